@@ -121,7 +121,10 @@ typedef struct Stat64 {
     uint64_t value;
 } Stat64;
 typedef int KemariOverloadPolicy;
+typedef uint64_t aligned_uint64_t;
+
 #define qatomic_set(at, value) (*(at) = (value))
+#define qatomic_set_u64 qatomic_set
 struct MigrationState;
 struct MigrationIncomingState;
 

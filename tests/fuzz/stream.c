@@ -391,8 +391,7 @@ static void write_seeds(const char *folder)
     save(folder, "primary", FUZZ_PRIMARY);
     kemari_send_refusal(&channel, "instance \1 is not the expected peer");
     save(folder, "refused", FUZZ_PRIMARY);
-    kemari.role = KEMARI_ROLE_PRIMARY;
-    kemari_send_busy(&channel, 20, &err);
+    kemari_send_busy(&channel, KEMARI_ROLE_PRIMARY, 20, &err);
     send_large();
     save(folder, "large", 0);
     g_hash_table_insert(machine, g_strdup("disk0"), g_strdup("virtio-blk"));

@@ -1,0 +1,177 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""QEMUs without a guest. The test itself drives their devices."""
+
+import os
+import select
+import socket
+import struct
+import subprocess
+import time
+
+from machine import Machine, MachineError
+
+QTEST = ["-accel", "qtest"]
+LIMIT_S = 120
+NEXT, WRITE = 1, 2  # flags of a virtio descriptor
+PORT_QUEUE = 5  # of virtio-serial: what the guest writes to port 1
+
+
+class Bench:
+    """Makes QEMUs, and ends them."""
+
+    def __init__(self, emulator, folder):
+        self.emulator = emulator
+        self.folder = folder
+        self.machines = []
+
+    def start(self, *arguments):
+        name = f"qemu{len(self.machines)}"
+        machine = Machine(name, self.folder, [
+            self.emulator, "-display", "none", "-nodefaults",
+            "-no-user-config", *arguments])
+        self.machines.append(machine)
+        return machine
+
+    def end(self):
+        for machine in self.machines:
+            machine.kill()
+        self.machines = []
+
+    def path(self, name):
+        return os.path.join(self.folder, name)
+
+    def image(self, name, size, form="raw"):
+        path = self.path(name)
+        subprocess.run([os.path.join(os.path.dirname(self.emulator),
+                                     "qemu-img"), "create", "-q", "-f", form,
+                        path, str(size)], check=True)
+        return path
+
+
+class Bus:
+    """What a processor would do to the devices, by the qtest protocol."""
+
+    def __init__(self, path):
+        self._socket = socket.socket(socket.AF_UNIX)
+        self._socket.bind(path)
+        self._socket.listen(1)
+        self.arguments = [*QTEST, "-qtest", f"unix:{path}"]
+        self._file = None
+
+    def __call__(self, *words):
+        if not self._file:
+            self._file = self._socket.accept()[0].makefile("rw")
+        self._file.write(" ".join(str(word) for word in words) + "\n")
+        self._file.flush()
+        while True:
+            answer = self._file.readline().split()
+            if not answer or answer[0] == "FAIL":
+                raise MachineError(f"qtest: {words}: {answer}")
+            if answer[0] == "OK":
+                return int(answer[1], 0) if len(answer) > 1 else None
+
+    def write(self, address, data):
+        self("write", address, len(data), "0x" + data.hex())
+
+
+def submit(bus, queue, *descriptors):
+    """Resets the legacy virtio device in slot 5, and gives it one request. A
+    descriptor is (address, length, flags, next). With none, only the reset."""
+    port, ring = 0xc000, 0x100000
+    for register, value in ((0x10, port), (0x04, 5)):
+        bus("outl", 0xcf8, 0x80000000 | 5 << 11 | register)
+        bus("outl", 0xcfc, value)
+    bus("outb", port + 18, 0)
+    bus("outb", port + 18, 3)
+    bus("outw", port + 14, queue)
+    number = bus("inw", port + 12)
+    for at, one in enumerate(descriptors):
+        bus.write(ring + 16 * at, struct.pack("<QIHH", *one))
+    bus.write(ring + 16 * number, struct.pack("<3H", 0, bool(descriptors), 0))
+    bus("outl", port + 8, ring >> 12)
+    bus("outb", port + 18, 7)
+    bus("outw", port + 16, queue)
+
+
+class SerialPort:
+    """A QEMU with one port of virtio-serial, which leads to a socket."""
+
+    def __init__(self, bench, name, *more):
+        self.bus = Bus(bench.path(f"{name}.qtest"))
+        self._path = bench.path(f"{name}.port")
+        self._link = None
+        self.machine = bench.start(
+            *self.bus.arguments, "-M", "pc", "-m", "64", "-chardev",
+            f"socket,id=port,path={self._path},server=on,wait=off", "-device",
+            "virtio-serial-pci,id=serial,addr=5,disable-modern=on",
+            "-device", "virtserialport,chardev=port", *more)
+
+    def _await_connected(self, wanted):
+        end = time.monotonic() + LIMIT_S
+        while wanted == any(one["filename"].startswith("disconnected")
+                            for one in self.machine.command("query-chardev")):
+            if time.monotonic() > end:
+                raise MachineError("QEMU does not notice the port's other end")
+
+    def connect(self):
+        self._link = socket.socket(socket.AF_UNIX)
+        self._link.connect(self._path)
+        self._await_connected(True)
+
+    def disconnect(self):
+        self._link.close()
+        self._await_connected(False)
+
+    def has_output(self, seconds):
+        return bool(select.select([self._link], [], [], seconds)[0])
+
+    def run(self):
+        self.machine.command("cont")
+        self.bus("clock_step", 1000)
+
+
+class Drive:
+    """A QEMU with a CD on port 0 of AHCI."""
+
+    BYTES = 2 * 2048
+    _PORT = 0xe0000100
+    _HEADERS, _FIS, _TABLE, _DATA = 0x100000, 0x101000, 0x102000, 0x110000
+
+    def __init__(self, bench, name, *more, latency_ms=0):
+        self.bus = Bus(bench.path(f"{name}.qtest"))
+        self.machine = bench.start(
+            *self.bus.arguments, "-M", "q35", "-m", "64", "-blockdev",
+            "null-co,node-name=cd,read-only=on,read-zeroes=on,"
+            f"latency-ns={latency_ms * 1000000}",
+            "-device", "ide-cd,drive=cd,bus=ide.0", *more)
+
+    def prepare_read(self, sector):
+        """Command 0 is to read BYTES by PIO."""
+        bus = self.bus
+        for register, value in ((0x24, self._PORT & ~0xfff), (0x04, 6)):
+            bus("outl", 0xcf8, 0x80000000 | 31 << 11 | 2 << 8 | register)
+            bus("outl", 0xcfc, value)
+        # one ATAPI command with one buffer: PACKET without DMA, READ(10)
+        bus.write(self._HEADERS, struct.pack("<HHIQ", 0x25, 1, 0, self._TABLE))
+        bus.write(self._TABLE,
+                  struct.pack("<5BH", 0x27, 0x80, 0xa0, 0, 0, self.BYTES))
+        bus.write(self._TABLE + 0x40,
+                  struct.pack(">BxIxH", 0x28, sector, self.BYTES // 2048))
+        bus.write(self._TABLE + 0x80,
+                  struct.pack("<QII", self._DATA, 0, self.BYTES - 1))
+        # PxCLB, PxFB, and PxCMD with "start" and "receive FIS"
+        for register, value in (0, self._HEADERS), (8, self._FIS), (0x18, 0x11):
+            bus("writel", self._PORT + register, value)
+
+    def issue(self):
+        self.bus("writel", self._PORT + 0x38, 1)
+
+    def bytes_read(self):
+        return self.bus("readl", self._HEADERS + 4)
+
+    def answers(self):
+        """The two pages in which the controller tells how a command ended."""
+        return self.machine.memory(2 * 4096, self._HEADERS)
+
+    def clear_fis(self):
+        self.bus("memset", self._FIS, 256, 0)
