@@ -429,28 +429,32 @@ static void read_local(struct kmr_vm *vm, const char *text)
 }
 
 /* Before a QEMU is adopted: that may add one. */
-static void read_late(struct kmr_vm *vm, const char *text)
+static void read_late(struct kmr_life *life, const char *text)
 {
     char what[16], id[KMR_UUID_MAX];
     unsigned count = 0;
 
-    memset(vm->life.late, 0, sizeof(vm->life.late));
+    memset(life->late, 0, sizeof(life->late));
     for (unsigned i = 0; i < KMR_LATE_MAX; i++) {
         snprintf(what, sizeof(what), "late%u", i);
         if (kmr_statefile_get(text, what, id, sizeof(id)) &&
             kmr_text_is_uuid(id)) {
-            kmr_text_set(vm->life.late[count++], KMR_UUID_MAX, id);
+            kmr_text_set(life->late[count++], KMR_UUID_MAX, id);
         }
     }
 }
 
-/* The state file could not be written any more (a full disk). */
-static bool has_newer(const struct kmr_vm *vm, const char *text)
+/* The state file could not be written any more (a full disk): `text` knows of
+ * later votes, or has given up the QEMU that the state file has `named`. */
+static bool has_newer(const struct kmr_vm *vm, const char *text,
+                      const char *named)
 {
+    struct kmr_life life;
     uint64_t writes = 0;
 
+    read_late(&life, text);
     return read_number(text, "", "writes", &writes) &&
-           writes > vm->pair.agreed.writes;
+           (writes > vm->pair.agreed.writes || kmr_life_is_late(&life, named));
 }
 
 /*
@@ -458,20 +462,18 @@ static bool has_newer(const struct kmr_vm *vm, const char *text)
  * counts even if the state file is lost or old: a QEMU that runs must not be
  * taken for dead. False: the state file may know more of it.
  */
-static bool adopt(struct kmr_vm *vm)
+static bool adopt(struct kmr_vm *vm, const char *named)
 {
     char name[KMR_VM_MAX + 8];
     bool newer = false;
     char *text;
-    int err;
 
     snprintf(name, sizeof(name), "%s.pid", vm->pair.vm);
-    err = kmr_statefile_read(KMR_RUN_DIR, name, &text);
     vm->unread = false;
-    if (err == 0) {
-        newer = has_newer(vm, text);
+    if (kmr_statefile_read(KMR_RUN_DIR, name, &text) == 0) {
+        newer = has_newer(vm, text, named);
         if (newer) {
-            read_late(vm, text);
+            read_late(&vm->life, text);
         }
         read_local(vm, text);
         free(text);
@@ -481,7 +483,7 @@ static bool adopt(struct kmr_vm *vm)
 
 void kmr_state_adopt(struct kmr_vm *vm)
 {
-    adopt(vm);
+    adopt(vm, "");
 }
 
 int kmr_state_forced(const struct kmr_vm *vm)
@@ -522,7 +524,7 @@ static void put_aside(struct kmr_vm *vm, const char *file, const char *reason)
 
 static void load_file(struct kmr_shell *shell, const char *file)
 {
-    char name[KMR_VM_MAX];
+    char name[KMR_VM_MAX], named[KMR_UUID_MAX] = "";
     const char *reason;
     struct kmr_vm *vm;
     char *text = NULL;
@@ -564,8 +566,9 @@ static void load_file(struct kmr_shell *shell, const char *file)
         strtoull(value, NULL, 16) == shell->boot) {
         kmr_statefile_get(text, "down", vm->pair.down_id,
                           sizeof(vm->pair.down_id));
-        read_late(vm, text);
-        if (!adopt(vm)) {
+        read_late(&vm->life, text);
+        kmr_statefile_get(text, "instance", named, sizeof(named));
+        if (!adopt(vm, named)) {
             read_local(vm, text);
         }
     }

@@ -206,6 +206,16 @@ void kmr_life_late_ended(struct kmr_life *life, const char *id)
     }
 }
 
+bool kmr_life_is_late(const struct kmr_life *life, const char *id)
+{
+    for (unsigned i = 0; i < KMR_LATE_MAX && life->late[i][0]; i++) {
+        if (kmr_text_same(life->late[i], id)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool kmr_life_begins(const struct kmr_life *life)
 {
     return life->stage >= KMR_LIFE_UNNAMED && life->stage <= KMR_LIFE_PAUSED;

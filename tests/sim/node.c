@@ -325,6 +325,17 @@ void sim_kemarid_stop(struct sim *sim, unsigned n)
     sim_beats_changed(sim);
 }
 
+/* As in kemarid/act/state.c */
+static bool has_newer(const struct sim_node *node)
+{
+    struct kmr_life life;
+
+    memcpy(life.late, node->run_late, sizeof(life.late));
+    return node->run_writes != 0 &&
+           (node->run_writes > node->disk.writes ||
+            kmr_life_is_late(&life, node->disk.instance));
+}
+
 static void load(struct sim *sim, unsigned n)
 {
     struct sim_node *node = &sim->node[n];
@@ -352,7 +363,7 @@ static void load(struct sim *sim, unsigned n)
             disk->want == KMR_WANT_STOPPED ? KMR_PHASE_STOPPED : KMR_PHASE_IDLE;
         inst = sim_inst_index(sim, disk->instance);
         pid = disk->pid;
-        if (node->run_writes > disk->writes) {
+        if (has_newer(node)) {
             memcpy(node->life.late, node->run_late, sizeof(disk->late));
             node->pair.want = node->pid_want;
             node->pair.alone = node->pid_alone;
