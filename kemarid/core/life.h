@@ -94,7 +94,7 @@ void kmr_life_handed(struct kmr_life *life, uint64_t ticket);
 void kmr_life_written(struct kmr_life *life, uint64_t ticket, uint64_t now_ms);
 /* `id`: one of `late` came, and was ended. */
 void kmr_life_late_ended(struct kmr_life *life, const char *id);
-/* Is `id` one of `late`? */
+/* The start of `id` was given up, and may still come true. */
 bool kmr_life_is_late(const struct kmr_life *life, const char *id);
 /* Its start is under way. */
 bool kmr_life_begins(const struct kmr_life *life);
