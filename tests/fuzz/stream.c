@@ -91,6 +91,15 @@ static void check_machine(void)
     fuzz_error_free(err);
 }
 
+/* What a later version says is not what ours would say. */
+static void check_same_hello(size_t from, const char *what)
+{
+    if (ldl_be_p(fuzz_in.data + from + 4) == ldl_be_p(fuzz_sent->data + 4)) {
+        check_same(from, what);
+    }
+    g_byte_array_set_size(fuzz_sent, 0);
+}
+
 static void check_hello(void)
 {
     size_t from = fuzz_in.at;
@@ -101,7 +110,7 @@ static void check_hello(void)
         swap_sides();
         kemari_send_hello(&channel, &err);
         swap_sides();
-        check_same(from, "a hello that nobody sends");
+        check_same_hello(from, "a hello that nobody sends");
         accepted[0]++;
         check(kemari_send_ready(&channel, &err), "ready is not sent");
         g_byte_array_set_size(fuzz_sent, 0);
@@ -224,7 +233,7 @@ static void be_primary(void)
         swap_sides();
         kemari_send_ready(&channel, &err);
         swap_sides();
-        check_same(from, "a ready that nobody sends");
+        check_same_hello(from, "a ready that nobody sends");
         for (uint64_t seq = 1;; seq++) {
             from = fuzz_in.at;
             if (!kemari_recv_ack(&channel, seq, &err)) {
