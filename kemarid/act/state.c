@@ -110,12 +110,12 @@ static void write_pid(struct kmr_vm *vm)
     } else if (kmr_phase_has_qemu(pair->phase)) {
         add(text, "instance=%s\nwant=%s\nalone=%d\n", pair->instance, want,
             pair->alone);
-    } else if (vm->abstains ||
+    } else if (vm->life.unsaved ||
                (pair->want == KMR_WANT_UNPROMOTED && !pair->alone)) {
         /* for a monitor without a kemarid (kmr_ctl_resource) */
         add(text, "want=%s\n", want);
     }
-    if (vm->abstains) { /* the state file is old: see has_newer() */
+    if (vm->life.unsaved) { /* for kmr_life_recall() */
         add(text, "writes=%" PRIu64 "\n", pair->agreed.writes);
         add_late(text, vm);
     }
@@ -227,6 +227,8 @@ bool kmr_state_written(struct kmr_shell *shell, const char *name,
     if (!vm) {
         return false;
     }
+    vm->life.unsaved = err != 0;
+    write_pid(vm);
     if (!err) {
         votes = vm->written < vm->id_ticket && ticket >= vm->id_ticket;
         vm->written = ticket;
@@ -243,7 +245,6 @@ bool kmr_state_written(struct kmr_shell *shell, const char *name,
     vm->state_text[0] = '\0';
     if (!vm->abstains) {
         vm->abstains = true;
-        write_pid(vm);
         qb_log(LOG_ERR,
                "pair %s: this node does not vote: its state can't be "
                "written: %s",
@@ -428,33 +429,19 @@ static void read_local(struct kmr_vm *vm, const char *text)
     kmr_vm_adopt(vm, &event);
 }
 
-/* Before a QEMU is adopted: that may add one. */
-static void read_late(struct kmr_life *life, const char *text)
+static void read_late(char late[KMR_LATE_MAX][KMR_UUID_MAX], const char *text)
 {
     char what[16], id[KMR_UUID_MAX];
     unsigned count = 0;
 
-    memset(life->late, 0, sizeof(life->late));
+    memset(late, 0, KMR_LATE_MAX * sizeof(late[0]));
     for (unsigned i = 0; i < KMR_LATE_MAX; i++) {
         snprintf(what, sizeof(what), "late%u", i);
         if (kmr_statefile_get(text, what, id, sizeof(id)) &&
             kmr_text_is_uuid(id)) {
-            kmr_text_set(life->late[count++], KMR_UUID_MAX, id);
+            kmr_text_set(late[count++], KMR_UUID_MAX, id);
         }
     }
-}
-
-/* The state file could not be written any more (a full disk): `text` knows of
- * later votes, or has given up the QEMU that the state file has `named`. */
-static bool has_newer(const struct kmr_vm *vm, const char *text,
-                      const char *named)
-{
-    struct kmr_life life;
-    uint64_t writes = 0;
-
-    read_late(&life, text);
-    return read_number(text, "", "writes", &writes) &&
-           (writes > vm->pair.agreed.writes || kmr_life_is_late(&life, named));
 }
 
 /*
@@ -465,20 +452,20 @@ static bool has_newer(const struct kmr_vm *vm, const char *text,
 static bool adopt(struct kmr_vm *vm, const char *named)
 {
     char name[KMR_VM_MAX + 8];
-    bool newer = false;
+    struct kmr_unsaved unsaved;
     char *text;
 
     snprintf(name, sizeof(name), "%s.pid", vm->pair.vm);
     vm->unread = false;
     if (kmr_statefile_read(KMR_RUN_DIR, name, &text) == 0) {
-        newer = has_newer(vm, text, named);
-        if (newer) {
-            read_late(&vm->life, text);
+        if (read_number(text, "", "writes", &unsaved.writes)) {
+            read_late(unsaved.late, text);
+            kmr_life_recall(&vm->life, &unsaved, vm->pair.agreed.writes, named);
         }
         read_local(vm, text);
         free(text);
     }
-    return newer || kmr_phase_has_qemu(vm->pair.phase);
+    return vm->life.unsaved || kmr_phase_has_qemu(vm->pair.phase);
 }
 
 void kmr_state_adopt(struct kmr_vm *vm)
@@ -566,7 +553,7 @@ static void load_file(struct kmr_shell *shell, const char *file)
         strtoull(value, NULL, 16) == shell->boot) {
         kmr_statefile_get(text, "down", vm->pair.down_id,
                           sizeof(vm->pair.down_id));
-        read_late(&vm->life, text);
+        read_late(vm->life.late, text);
         kmr_statefile_get(text, "instance", named, sizeof(named));
         if (!adopt(vm, named)) {
             read_local(vm, text);

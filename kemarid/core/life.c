@@ -14,10 +14,11 @@ static void add_late(struct kmr_life *life)
     kmr_text_set(life->late[0], sizeof(life->late[0]), life->id);
 }
 
-/* All is forgotten but for what libvirtd may still do. */
+/* Forgets the QEMU before, but not what libvirtd may still do. */
 static void begin(struct kmr_life *life, const struct kmr_life_event *event)
 {
-    struct kmr_life anew = { .since_ms = event->now_ms };
+    struct kmr_life anew = { .unsaved = life->unsaved,
+                             .since_ms = event->now_ms };
 
     memcpy(anew.late, life->late, sizeof(anew.late));
     if (event->id) {
@@ -206,14 +207,16 @@ void kmr_life_late_ended(struct kmr_life *life, const char *id)
     }
 }
 
-bool kmr_life_is_late(const struct kmr_life *life, const char *id)
+void kmr_life_recall(struct kmr_life *life, const struct kmr_unsaved *unsaved,
+                     uint64_t writes, const char *named)
 {
-    for (unsigned i = 0; i < KMR_LATE_MAX && life->late[i][0]; i++) {
-        if (kmr_text_same(life->late[i], id)) {
-            return true;
-        }
+    life->unsaved = unsaved->writes > writes;
+    for (unsigned i = 0; i < KMR_LATE_MAX && unsaved->late[i][0]; i++) {
+        life->unsaved |= kmr_text_same(unsaved->late[i], named);
     }
-    return false;
+    if (life->unsaved) {
+        memcpy(life->late, unsaved->late, sizeof(life->late));
+    }
 }
 
 bool kmr_life_begins(const struct kmr_life *life)

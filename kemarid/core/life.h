@@ -40,9 +40,18 @@ struct kmr_life {
     /* Starts that were given up and may come true, the newest first; ""
      * ends them. It would be nobody's QEMU. */
     char late[KMR_LATE_MAX][KMR_UUID_MAX];
+    /* The state file is old, because a write has failed. Until a write
+     * succeeds, /run has to keep a struct kmr_unsaved. */
+    bool unsaved;
     uint64_t since_ms;
     uint64_t due_ms; /* a DUE is wanted then; 0: none */
     uint64_t ticket; /* of the state file that names it; 0: not handed over */
+};
+
+/* What kemarid keeps in /run while it can't write its state file. */
+struct kmr_unsaved {
+    uint64_t writes; /* of struct kmr_consensus */
+    char late[KMR_LATE_MAX][KMR_UUID_MAX];
 };
 
 /* How libvirtd took an order. */
@@ -94,8 +103,14 @@ void kmr_life_handed(struct kmr_life *life, uint64_t ticket);
 void kmr_life_written(struct kmr_life *life, uint64_t ticket, uint64_t now_ms);
 /* `id`: one of `late` came, and was ended. */
 void kmr_life_late_ended(struct kmr_life *life, const char *id);
-/* The start of `id` was given up, and may still come true. */
-bool kmr_life_is_late(const struct kmr_life *life, const char *id);
+/*
+ * At kemarid's start, before ADOPT. The state file has `writes`, and names the
+ * QEMU `named` ("": none). It is old if `unsaved` knows of later votes, or has
+ * given up that QEMU. Then `life->unsaved` is set, and the caller must not
+ * adopt the QEMU from the state file: it may have been said to be dead.
+ */
+void kmr_life_recall(struct kmr_life *life, const struct kmr_unsaved *unsaved,
+                     uint64_t writes, const char *named);
 /* Its start is under way. */
 bool kmr_life_begins(const struct kmr_life *life);
 /* It is there, and is to stay. */

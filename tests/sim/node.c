@@ -74,10 +74,11 @@ void sim_written(struct sim *sim, unsigned n)
     uint64_t ticket = node->ticket_writing;
 
     node->writing = false;
+    node->life.unsaved = node->full;
     if (node->full) {
         sim_say(sim, "%s its state file can't be written", node->name);
         node->changed = true; /* the next step tries again */
-        node->abstains = node->unwritten = true;
+        node->unwritten = true;
         empty_outbox(sim, n, ticket, false);
     } else {
         if (!node->has_file || strcmp(node->disk.id, node->next.id) != 0) {
@@ -85,7 +86,6 @@ void sim_written(struct sim *sim, unsigned n)
         }
         node->disk = node->next;
         node->has_file = true;
-        node->abstains = false;
         empty_outbox(sim, n, ticket, true);
         kmr_life_written(&node->life, ticket, sim->now_ms);
     }
@@ -269,9 +269,10 @@ void sim_kemarid_stop(struct sim *sim, unsigned n)
                          ? sim_inst_index(sim, node->pair.instance) + 1
                          : 0;
     node->run_pid = node->qemu >= 0 && node->qemu == node->run_inst - 1;
-    node->run_writes = node->abstains ? node->pair.agreed.writes : 0;
-    memcpy(node->run_late, node->life.late, sizeof(node->run_late));
-    if (node->abstains) {
+    node->has_unsaved = node->life.unsaved;
+    if (node->has_unsaved) {
+        node->unsaved.writes = node->pair.agreed.writes;
+        memcpy(node->unsaved.late, node->life.late, sizeof(node->life.late));
         node->pid_want = node->pair.want;
         node->pid_alone = node->pair.alone;
     }
@@ -325,17 +326,6 @@ void sim_kemarid_stop(struct sim *sim, unsigned n)
     sim_beats_changed(sim);
 }
 
-/* As in kemarid/act/state.c */
-static bool has_newer(const struct sim_node *node)
-{
-    struct kmr_life life;
-
-    memcpy(life.late, node->run_late, sizeof(life.late));
-    return node->run_writes != 0 &&
-           (node->run_writes > node->disk.writes ||
-            kmr_life_is_late(&life, node->disk.instance));
-}
-
 static void load(struct sim *sim, unsigned n)
 {
     struct sim_node *node = &sim->node[n];
@@ -363,8 +353,11 @@ static void load(struct sim *sim, unsigned n)
             disk->want == KMR_WANT_STOPPED ? KMR_PHASE_STOPPED : KMR_PHASE_IDLE;
         inst = sim_inst_index(sim, disk->instance);
         pid = disk->pid;
-        if (has_newer(node)) {
-            memcpy(node->life.late, node->run_late, sizeof(disk->late));
+        if (node->has_unsaved) {
+            kmr_life_recall(&node->life, &node->unsaved, disk->writes,
+                            disk->instance);
+        }
+        if (node->life.unsaved) {
             node->pair.want = node->pid_want;
             node->pair.alone = node->pid_alone;
             node->pair.phase = node->pid_want == KMR_WANT_STOPPED
@@ -456,8 +449,7 @@ void sim_power_off(struct sim *sim, unsigned n)
     sim_kemarid_stop(sim, n);
     memset(node->later, 0, sizeof(node->later));
     node->run_inst = 0;
-    node->run_writes = 0;
-    node->abstains = false;
+    node->has_unsaved = false;
     node->power = false;
     node->back_ms = node->kill_ms = 0;
     node->corosync = 0;

@@ -203,10 +203,10 @@ struct sim_node {
     uint64_t ticks_since_ms;
     unsigned lives; /* of its kemarid */
     /* /run/kemari/VM.pid, while a QEMU is there, or is being started */
-    int run_inst;        /* + 1, as the last kemarid left it; 0: none */
-    bool run_pid;        /* and its process */
-    uint64_t run_writes; /* more than the file has: that is old; 0: not */
-    char run_late[KMR_LATE_MAX][KMR_UUID_MAX];
+    int run_inst; /* + 1, as the last kemarid left it; 0: none */
+    bool run_pid; /* and its process */
+    bool has_unsaved;
+    struct kmr_unsaved unsaved;
     enum kmr_want pid_want;
     bool pid_alone;
     /* the state file */
@@ -215,8 +215,7 @@ struct sim_node {
     bool writing, queued, changed;
     uint64_t write_ms, ticket, ticket_writing;
     bool full;      /* the disk */
-    bool abstains;  /* the last write failed */
-    bool unwritten; /* one did: a late start may be forgotten */
+    bool unwritten; /* a write has failed: a late start may be forgotten */
     bool bad_path;  /* to the guest's disk */
     struct kmr_outbox outbox;
     /* libvirt */

@@ -6,9 +6,9 @@ EXTRA_DIST += tests/unit/libvirt-sandbox tests/unit/test_virt.sh \
 	tests/unit/test_fencewatch.sh tests/unit/test_cpg.sh \
 	tests/unit/test_kemarictl.sh tests/unit/test_devices.sh \
 	tests/unit/own_folders.sh tests/unit/test_silent.sh \
-	tests/unit/test_unread.sh
+	tests/unit/test_unread.sh tests/unit/test_unsaved.sh
 TESTS += tests/unit/test_devices.sh tests/unit/test_silent.sh \
-	tests/unit/test_unread.sh
+	tests/unit/test_unread.sh tests/unit/test_unsaved.sh
 
 if HAVE_CMOCKA
 check_LIBRARIES += tests/unit/libkmrio.a

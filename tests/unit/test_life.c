@@ -184,6 +184,23 @@ static void test_sought(void **state)
     assert_string_equal(life.late[0], "");
 }
 
+static void test_recall(void **state)
+{
+    const struct kmr_unsaved unsaved = { .writes = 7, .late = { FIRST } };
+
+    (void)state;
+    kmr_life_recall(&life, &unsaved, 7, SECOND);
+    assert_false(life.unsaved);
+    assert_string_equal(life.late[0], "");
+    kmr_life_recall(&life, &unsaved, 6, SECOND);
+    assert_true(life.unsaved);
+    kmr_life_recall(&life, &unsaved, 7, FIRST);
+    assert_true(life.unsaved);
+    assert_string_equal(life.late[0], FIRST);
+    order(true, true);
+    assert_true(life.unsaved); /* only a write that succeeds ends it */
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -195,6 +212,7 @@ int main(void)
         cmocka_unit_test_setup(test_killed_early, setup),
         cmocka_unit_test_setup(test_late, setup),
         cmocka_unit_test_setup(test_sought, setup),
+        cmocka_unit_test_setup(test_recall, setup),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
