@@ -11,7 +11,6 @@
 
 #include "core/message.h"
 #include "core/text.h"
-#include "io/domxml.h"
 
 /*
  * The floor above act/, io/ and core/: it takes one event at a time, has core/
@@ -182,7 +181,7 @@ static void time_claim(struct kmr_vm *vm, uint64_t begun_us)
                "pair %s: claim to %s settled in %" PRIu64
                " us: generation %" PRIu64 ", %s, %u voters",
                vm->pair.vm, kmr_claim_text(vm->claim),
-               kmr_mono_us() - vm->claim_us, record->generation,
+               kmr_now_us() - vm->claim_us, record->generation,
                kmr_mode_text(record->mode), kmr_record_voters(record));
     }
     vm->claim = now;
@@ -214,14 +213,14 @@ static void turn(struct kmr_vm *vm, struct kmr_event *event)
     enum kmr_run run = vm->pair.trouble.run;
     bool stranger = vm->pair.stranger;
     uint64_t generation = vm->pair.agreed.record.generation;
-    uint64_t begun_us = kmr_mono_us();
+    uint64_t begun_us = kmr_now_us();
 
     if (event->type == KMR_EVENT_REAPED) {
         kmr_guest_forget(vm);
         kmr_vm_look_end(vm);
     }
     event->now_ms = kmr_now_ms();
-    kmr_domxml_new_instance(event->fresh);
+    kmr_new_uuid(event->fresh);
     before = vm->pair;
     kmr_pair_step(&vm->pair, event, effects);
     if (effects->count > 0 || memcmp(&before, &vm->pair, sizeof(before)) != 0) {

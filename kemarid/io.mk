@@ -7,6 +7,7 @@ kemari_io_sources = \
 	kemarid/io/attrwatch.h \
 	kemarid/io/child.c \
 	kemarid/io/child.h \
+	kemarid/io/clock.h \
 	kemarid/io/eventlog.c \
 	kemarid/io/eventlog.h \
 	kemarid/io/domxml.c \

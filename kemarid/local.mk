@@ -45,7 +45,6 @@ kemari_cluster_sources = \
 	kemarid/io/direct.c kemarid/io/direct.h \
 	kemarid/io/ipc.c kemarid/io/ipc.h \
 	kemarid/io/log.c kemarid/io/log.h \
-	kemarid/io/members.c kemarid/io/members.h \
 	kemarid/io/quorum.c kemarid/io/quorum.h \
 	kemarid/io/seal.c kemarid/io/seal.h \
 	kemarid/io/statefile.c kemarid/io/statefile.h
@@ -57,7 +56,6 @@ kemarid_kemarid_SOURCES = \
 	kemarid/act/attributes.c \
 	kemarid/act/doctor.c \
 	kemarid/act/engine.c \
-	kemarid/act/fence.h \
 	kemarid/act/fenced.c \
 	kemarid/act/fencer.c \
 	kemarid/act/group.c \

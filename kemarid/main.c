@@ -42,21 +42,13 @@ static int32_t on_hangup(int32_t signal_number, void *data)
     return 0;
 }
 
-static uint64_t hash(uint64_t sum, const char *text)
-{
-    for (; *text; text++) {
-        sum = (sum ^ (unsigned char)*text) * 1099511628211u;
-    }
-    return sum;
-}
-
 /*
  * This incarnation of the node. The kernel's boot_id alone would not do for
  * a node that is a container: pid 1's start and its pid namespace tell.
  */
 static uint64_t boot_of_node(void)
 {
-    uint64_t sum = 14695981039346656037u;
+    uint64_t sum = KMR_SUM_START;
     char text[256] = "";
     struct kmr_proc init = { 0, 0 };
     struct stat status;
@@ -64,17 +56,17 @@ static uint64_t boot_of_node(void)
 
     if (file) {
         if (fgets(text, sizeof(text), file)) {
-            sum = hash(sum, text);
+            sum = kmr_sum(sum, text, strlen(text));
         }
         fclose(file);
     }
     if (kmr_proc_read(1, &init) == 0) {
         snprintf(text, sizeof(text), "%llu", (unsigned long long)init.start);
-        sum = hash(sum, text);
+        sum = kmr_sum(sum, text, strlen(text));
     }
     if (stat("/proc/self/ns/pid", &status) == 0) {
         snprintf(text, sizeof(text), "%llu", (unsigned long long)status.st_ino);
-        sum = hash(sum, text);
+        sum = kmr_sum(sum, text, strlen(text));
     }
     return sum != 0 ? sum : 1;
 }
@@ -134,8 +126,12 @@ static int start(struct kmr_shell *shell)
     };
     static const struct kmr_fencewatch_ops fence_ops = {
         .connected = kmr_shell_fence_connected,
-        .fenced = kmr_shell_fenced,
+        .fenced = kmr_shell_fencing_ends,
         .begins = kmr_shell_fencing_begins,
+    };
+    static const struct kmr_quorum_ops quorum_ops = {
+        .quorum = kmr_shell_quorum,
+        .members = kmr_shell_fence_members,
     };
     const char *fabric[KMR_CONFIG_FABRIC_MAX + 1] = { NULL };
     char *rest = NULL;
@@ -172,9 +168,9 @@ static int start(struct kmr_shell *shell)
         return err;
     }
     /* 3. the cluster; not after a fencing, until the node has rebooted */
-    if ((err = kmr_shell_fence_start(shell)) ||
+    if ((err = kmr_fence_resume(shell)) ||
         (!shell->barred && (err = join(shell))) ||
-        (err = kmr_quorum_start(shell->loop, kmr_shell_quorum, shell,
+        (err = kmr_quorum_start(shell->loop, &quorum_ops, shell,
                                 &shell->quorum)) ||
         (err = kmr_fencewatch_start(shell->loop, fabric, &fence_ops, shell,
                                     &shell->fence))) {
@@ -190,7 +186,6 @@ static int start(struct kmr_shell *shell)
 
 static void stop(struct kmr_shell *shell)
 {
-    kmr_shell_fence_stop(shell);
     kmr_ipc_stop(shell->ipc);
     kmr_fencewatch_stop(shell->fence);
     kmr_quorum_stop(shell->quorum);

@@ -21,7 +21,7 @@
 #include "mce-monitor/source_edac.h"
 #include "mce-monitor/source_link.h"
 #include "mce-monitor/source_trace.h"
-#include "mce-monitor/now.h"
+#include "io/clock.h"
 
 #define EDAC "/sys/devices/system/edac/mc"
 #define HELLO_MS 1000u

@@ -4,6 +4,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "core/text.h"
+
 #define PAGE_SHIFT 12
 /* The kernel's numbers of devices (Documentation/admin-guide/devices.txt). */
 #define MAJOR_FLOPPY 2
@@ -33,10 +35,7 @@ const char *kmr_hw_kind_text(enum kmr_hw_kind kind)
 
 static uint64_t hash(uint64_t sum, const char *text)
 {
-    for (; *text; text++) {
-        sum = (sum ^ (unsigned char)*text) * UINT64_C(1099511628211);
-    }
-    return sum;
+    return kmr_sum(sum, text, strlen(text));
 }
 
 static void unknown(struct kmr_hw_finding *finding, const char *why)
@@ -262,7 +261,7 @@ void kmr_hw_decode(const struct kmr_hw_record *record,
     case KMR_HW_LINK:
         f->class = KMR_HW_INFO;
         f->kind = KMR_HW_K_LINK;
-        f->key = hash(UINT64_C(14695981039346656037), record->text);
+        f->key = hash(KMR_SUM_START, record->text);
         f->down = record->number[KMR_HW_UP_AT] == 0;
         return;
     case KMR_HW_LOST:

@@ -6,7 +6,7 @@ kemari_health_sources = \
 	mce-monitor/hwdecode.c mce-monitor/hwdecode.h \
 	mce-monitor/hwdecode_mce.c \
 	mce-monitor/hwrecord.c mce-monitor/hwrecord.h \
-	mce-monitor/limits.c mce-monitor/limits.h mce-monitor/now.h \
+	mce-monitor/limits.c mce-monitor/limits.h \
 	mce-monitor/policy.c mce-monitor/policy.h mce-monitor/policy_priv.h \
 	mce-monitor/policy_sources.c
 # what reads pages

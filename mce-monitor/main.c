@@ -22,7 +22,7 @@
 #include "mce-monitor/daemon.h"
 #include "mce-monitor/monitor.h"
 #include "mce-monitor/replay.h"
-#include "mce-monitor/now.h"
+#include "io/clock.h"
 
 #define RUN_DIR "/run/kemari"
 #define CONFIG KMR_SYSCONFDIR "/kemari/kemari.conf"

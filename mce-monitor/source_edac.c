@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "mce-monitor/source_edac.h"
-#include "mce-monitor/now.h"
+#include "io/clock.h"
 
 #include <ctype.h>
 #include <dirent.h>

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "act/fence.h"
+#include "act/shell.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -15,8 +15,14 @@
 #include "core/text.h"
 #include "io/child.h"
 
+/* Another node fences this one: we end all QEMUs, say so, and go down.
+ * core/nodefence.c decides. */
+
 #define BAR "fenced" /* in KMR_RUN_DIR: a reboot clears it */
 #define COMMAND_MS 60000u
+
+static struct kmr_fenced fenced;
+static qb_loop_timer_handle timer, down_timer;
 
 static void fenced_step(struct kmr_shell *shell,
                         struct kmr_fenced_event *event);
@@ -25,8 +31,7 @@ static int write_bar(struct kmr_shell *shell)
 {
     char text[128];
     int len = snprintf(text, sizeof(text), "boot=%016" PRIx64 "\naction=%s\n",
-                       shell->boot,
-                       kmr_fence_action_text(shell->nodefence->fenced.action));
+                       shell->boot, kmr_fence_action_text(fenced.action));
     int fd = open(KMR_RUN_DIR "/" BAR ".new",
                   O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644);
     int err = 0;
@@ -96,11 +101,10 @@ static void kill_all(struct kmr_shell *shell)
 
 void kmr_shell_fence_check(struct kmr_shell *shell)
 {
-    struct kmr_shell_fence *fence = shell->nodefence;
     struct kmr_fenced_event event = { .type = KMR_FENCED_EVENT_EMPTY };
     struct kmr_proc stray;
 
-    if (!fence || fence->fenced.phase != KMR_FENCED_ENDING) {
+    if (fenced.phase != KMR_FENCED_ENDING) {
         return;
     }
     for (unsigned i = 0; i < shell->vm_count; i++) {
@@ -112,9 +116,9 @@ void kmr_shell_fence_check(struct kmr_shell *shell)
 }
 
 /* At once: nothing is synchronised or asked, as in a power cut. */
-static void kernel_down(struct kmr_shell *shell)
+static void kernel_down(void)
 {
-    enum kmr_fence_action action = shell->nodefence->fenced.action;
+    enum kmr_fence_action action = fenced.action;
 
     qb_log(LOG_CRIT, "fence: this node goes down (%s)",
            kmr_fence_action_text(action));
@@ -126,8 +130,7 @@ static void kernel_down(struct kmr_shell *shell)
 
 static void on_command(const struct kmr_child_result *result, void *user)
 {
-    struct kmr_shell *shell = user;
-
+    (void)user;
     if (result->end == KMR_CHILD_EXITED && result->code == 0) {
         qb_log(LOG_CRIT, "fence: down_command has ended well; this node "
                          "should go down now");
@@ -135,13 +138,12 @@ static void on_command(const struct kmr_child_result *result, void *user)
     }
     qb_log(LOG_CRIT, "fence: down_command failed (%d): %s", result->code,
            result->err);
-    kernel_down(shell);
+    kernel_down();
 }
 
 static void go_down(void *data)
 {
     struct kmr_shell *shell = data;
-    struct kmr_shell_fence *fence = shell->nodefence;
     char action[64];
     const char *argv[] = { "sh", "-c", shell->config.down_command, NULL };
     const char *env[] = { action, NULL };
@@ -150,22 +152,22 @@ static void go_down(void *data)
     };
     int err;
 
-    fence->down_timer = 0;
+    down_timer = 0;
     /* What it says or votes from now on would be a dead node's word. */
     kmr_cpg_stop(shell->cpg);
     shell->cpg = NULL;
     shell->group.nodeid = 0;
     shell->hooks->left(shell);
     if (!shell->config.down_command[0]) {
-        kernel_down(shell);
+        kernel_down();
         return;
     }
     snprintf(action, sizeof(action), "KEMARI_FENCE_ACTION=%s",
-             kmr_fence_action_text(fence->fenced.action));
-    err = kmr_child_start(shell->loop, &spec, on_command, shell, NULL);
+             kmr_fence_action_text(fenced.action));
+    err = kmr_child_start(shell->loop, &spec, on_command, NULL, NULL);
     if (err) {
         qb_log(LOG_CRIT, "fence: can't run down_command: %s", strerror(-err));
-        kernel_down(shell);
+        kernel_down();
     }
 }
 
@@ -174,57 +176,53 @@ static void on_fenced_timer(void *data)
     struct kmr_shell *shell = data;
     struct kmr_fenced_event event = { .type = KMR_FENCED_EVENT_TICK };
 
-    shell->nodefence->timer = 0;
+    timer = 0;
     fenced_step(shell, &event);
     kmr_shell_fence_check(shell);
 }
 
 static void tell_done(struct kmr_shell *shell)
 {
-    const struct kmr_fenced *fenced = &shell->nodefence->fenced;
-
-    for (unsigned i = 0; i < fenced->count; i++) {
+    for (unsigned i = 0; i < fenced.count; i++) {
         kmr_fence_send(shell, KMR_FENCE_DONE, shell->config.node_name,
-                       fenced->boot, fenced->ids[i], fenced->action, "");
+                       fenced.boot, fenced.ids[i], fenced.action, "");
     }
 }
 
 static void fenced_step(struct kmr_shell *shell, struct kmr_fenced_event *event)
 {
-    struct kmr_shell_fence *fence = shell->nodefence;
-    struct kmr_fenced *fenced = &fence->fenced;
-    enum kmr_fenced_phase before = fenced->phase;
+    enum kmr_fenced_phase before = fenced.phase;
     unsigned todo;
     uint64_t when;
 
     event->now_ms = kmr_now_ms();
-    todo = kmr_fenced_step(fenced, event);
-    if (fenced->phase != before) {
+    todo = kmr_fenced_step(&fenced, event);
+    if (fenced.phase != before) {
         qb_log(LOG_CRIT, "fence: this node: %s -> %s",
                kmr_fenced_phase_text(before),
-               kmr_fenced_phase_text(fenced->phase));
+               kmr_fenced_phase_text(fenced.phase));
     }
     if (todo & KMR_FENCED_DO_REFUSE) {
-        qb_log(LOG_ERR, "fence: refused: %s", fenced->refusal);
+        qb_log(LOG_ERR, "fence: refused: %s", fenced.refusal);
         kmr_fence_send(shell, KMR_FENCE_REFUSE, shell->config.node_name,
-                       fenced->boot, fenced->refused, fenced->action,
-                       fenced->refusal);
+                       fenced.boot, fenced.refused, fenced.action,
+                       fenced.refusal);
     }
     if (todo & KMR_FENCED_DO_DONE) {
         tell_done(shell);
     }
-    if ((todo & KMR_FENCED_DO_DOWN) && !fence->down_timer) {
+    if ((todo & KMR_FENCED_DO_DOWN) && !down_timer) {
         /* Not from within a callback of what is to be closed. */
-        kmr_shell_timer(shell, 1, shell, go_down, &fence->down_timer);
+        kmr_shell_timer(shell, 1, shell, go_down, &down_timer);
     }
-    if (fence->timer) {
-        qb_loop_timer_del(shell->loop, fence->timer);
-        fence->timer = 0;
+    if (timer) {
+        qb_loop_timer_del(shell->loop, timer);
+        timer = 0;
     }
-    when = kmr_fenced_deadline(fenced);
+    when = kmr_fenced_deadline(&fenced);
     if (when != 0) {
         kmr_shell_timer(shell, when > event->now_ms ? when - event->now_ms : 1,
-                        shell, on_fenced_timer, &fence->timer);
+                        shell, on_fenced_timer, &timer);
     }
     if (todo & KMR_FENCED_DO_BAR) {
         bar(shell);
@@ -258,7 +256,7 @@ int kmr_fence_resume(struct kmr_shell *shell)
     char value[64];
     int err;
 
-    kmr_fenced_init(&shell->nodefence->fenced, shell->boot);
+    kmr_fenced_init(&fenced, shell->boot);
     err = kmr_statefile_read(KMR_RUN_DIR, BAR, &text);
     if (err == -ENOENT) {
         return 0;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "act/fence.h"
+#include "act/shell.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -10,7 +10,24 @@
 #include <qb/qblog.h>
 
 #include "core/text.h"
-#include "io/domxml.h"
+
+/* `kemarictl fence`: we ask the kemarid of another node to put its node down,
+ * and wait until that is certain. core/nodefence.c decides. */
+
+#define KMR_ASKS_MAX 8 /* requests at a time */
+
+/* A request of ours that somebody waits for. */
+struct kmr_ask {
+    struct kmr_shell *shell;
+    struct kmr_ipc_client *client; /* NULL: free */
+    char node[KMR_NODE_MAX];
+    uint32_t nodeid;
+    enum kmr_fence_action action;
+    struct kmr_fencer fencer;
+    qb_loop_timer_handle timer;
+};
+
+static struct kmr_ask asks[KMR_ASKS_MAX];
 
 static void ask_step(struct kmr_ask *ask, struct kmr_fencer_event *event);
 
@@ -68,11 +85,10 @@ static void ask_step(struct kmr_ask *ask, struct kmr_fencer_event *event)
 }
 
 /* Every request that waits; nodeid 0: of any node. */
-static void each(struct kmr_shell *shell, uint32_t nodeid,
-                 const struct kmr_fencer_event *event)
+static void each(uint32_t nodeid, const struct kmr_fencer_event *event)
 {
-    for (unsigned i = 0; shell->nodefence && i < KMR_ASKS_MAX; i++) {
-        struct kmr_ask *ask = &shell->nodefence->asks[i];
+    for (unsigned i = 0; i < KMR_ASKS_MAX; i++) {
+        struct kmr_ask *ask = &asks[i];
         struct kmr_fencer_event copy = *event;
 
         if (ask->client && (nodeid == 0 || ask->nodeid == nodeid)) {
@@ -93,33 +109,32 @@ void kmr_shell_fence_message(struct kmr_shell *shell, struct kmr_member *node,
     bool ours = strcmp(msg->target, shell->config.node_name) == 0;
 
     if (msg->step == KMR_FENCE_DONE || msg->step == KMR_FENCE_REFUSE) {
-        each(shell, node->nodeid, &event);
+        each(node->nodeid, &event);
     } else if (ours && node->nodeid != shell->group.nodeid) {
         kmr_fence_ordered(shell, msg);
     }
 }
 
-void kmr_shell_fence_heard(struct kmr_shell *shell, struct kmr_member *node,
-                           uint64_t boot)
+void kmr_shell_fence_heard(struct kmr_member *node, uint64_t boot)
 {
     struct kmr_fencer_event event = { .type = KMR_FENCER_EVENT_HEARD,
                                       .boot = boot };
 
-    each(shell, node->nodeid, &event);
+    each(node->nodeid, &event);
 }
 
-void kmr_shell_fence_quit(struct kmr_shell *shell, struct kmr_member *node)
+void kmr_shell_fence_quit(struct kmr_member *node)
 {
     struct kmr_fencer_event event = { .type = KMR_FENCER_EVENT_QUIT };
 
-    each(shell, node->nodeid, &event);
+    each(node->nodeid, &event);
 }
 
-void kmr_shell_fence_lost(struct kmr_shell *shell)
+void kmr_shell_fence_lost(void)
 {
     struct kmr_fencer_event event = { .type = KMR_FENCER_EVENT_LOST };
 
-    each(shell, 0, &event);
+    each(0, &event);
 }
 
 static bool in(const uint32_t *list, unsigned count, uint32_t nodeid)
@@ -132,17 +147,17 @@ static bool in(const uint32_t *list, unsigned count, uint32_t nodeid)
     return false;
 }
 
-static void on_members(const uint32_t *members, unsigned count,
-                       const uint32_t *left, unsigned left_count, void *user)
+void kmr_shell_fence_members(const uint32_t *members, unsigned count,
+                             const uint32_t *left, unsigned left_count,
+                             void *user)
 {
-    struct kmr_shell *shell = user;
-
+    (void)user;
     if (count == 0) {
-        kmr_shell_fence_lost(shell);
+        kmr_shell_fence_lost();
         return;
     }
     for (unsigned i = 0; i < KMR_ASKS_MAX; i++) {
-        struct kmr_ask *ask = &shell->nodefence->asks[i];
+        struct kmr_ask *ask = &asks[i];
         struct kmr_fencer_event event = { .type = KMR_FENCER_EVENT_LEFT };
 
         if (!ask->client) {
@@ -153,31 +168,6 @@ static void on_members(const uint32_t *members, unsigned count,
             event.type = KMR_FENCER_EVENT_BACK;
         }
         ask_step(ask, &event);
-    }
-}
-
-/* ---- start and end ---- */
-
-int kmr_shell_fence_start(struct kmr_shell *shell)
-{
-    int err;
-
-    shell->nodefence = calloc(1, sizeof(*shell->nodefence));
-    if (!shell->nodefence) {
-        return -ENOMEM;
-    }
-    err = kmr_fence_resume(shell);
-    return err ? err
-               : kmr_members_start(shell->loop, on_members, shell,
-                                   &shell->nodefence->members);
-}
-
-void kmr_shell_fence_stop(struct kmr_shell *shell)
-{
-    if (shell->nodefence) {
-        kmr_members_stop(shell->nodefence->members);
-        free(shell->nodefence);
-        shell->nodefence = NULL;
     }
 }
 
@@ -199,7 +189,7 @@ static const char *obstacle(struct kmr_shell *shell,
     if (!node->present || !node->heard) {
         return "its kemarid is not in the group";
     }
-    if (!kmr_members_has(shell->nodefence->members, node->nodeid)) {
+    if (!node->up) {
         return "it is not in corosync's membership";
     }
     return NULL;
@@ -253,7 +243,7 @@ static void start_ask(struct kmr_shell *shell, struct kmr_ipc_client *client,
                       uint32_t leave_ms)
 {
     char id[KMR_UUID_MAX];
-    struct kmr_ask *ask = shell->nodefence->asks;
+    struct kmr_ask *ask = asks;
     struct kmr_ask *end = ask + KMR_ASKS_MAX;
 
     while (ask < end && ask->client) {
@@ -269,7 +259,7 @@ static void start_ask(struct kmr_shell *shell, struct kmr_ipc_client *client,
     ask->nodeid = node->nodeid;
     ask->action = action;
     kmr_text_set(ask->node, sizeof(ask->node), node->name);
-    kmr_domxml_new_instance(id);
+    kmr_new_uuid(id);
     kmr_fencer_start(&ask->fencer, id, node->boot, confirm_ms, leave_ms,
                      shell->config.settle_ms, kmr_now_ms());
     qb_log(LOG_NOTICE,

@@ -31,7 +31,7 @@ static void left(struct kmr_shell *shell, unsigned index)
     struct kmr_member *member = &shell->group.members[index];
 
     qb_log(LOG_NOTICE, "kemarid on %s left the group", member->name);
-    kmr_shell_fence_quit(shell, member);
+    kmr_shell_fence_quit(member);
     kmr_shell_health_quit(shell, member);
     for (unsigned i = 0; i < shell->vm_count; i++) {
         /* another kemarid there will have to look anew */
@@ -136,7 +136,7 @@ void kmr_shell_cpg_connected(bool up, uint32_t nodeid, void *user)
     if (up) {
         kmr_shell_check_name(shell);
     } else {
-        kmr_shell_fence_lost(shell);
+        kmr_shell_fence_lost();
         kmr_shell_cpg_members(NULL, 0, shell);
     }
 }
@@ -269,7 +269,7 @@ void kmr_shell_cpg_message(uint32_t nodeid, const uint8_t *buf, size_t len,
     } else if (!node || !node->present) {
         ignored(shell, nodeid, "of a node that is not there", len);
     } else {
-        kmr_shell_fence_heard(shell, node, msg.boot);
+        kmr_shell_fence_heard(node, msg.boot);
         if (msg.type == KMR_MSG_FENCE) {
             kmr_shell_fence_message(shell, node, &msg);
         } else if (msg.type == KMR_MSG_STATUS) {
@@ -339,7 +339,7 @@ void kmr_shell_fencing_begins(const char *node, bool earlier, void *user)
     kmr_group_fencing_begins(&shell->group, node, earlier, kmr_now_ms());
 }
 
-void kmr_shell_fenced(const struct kmr_fence_event *event, void *user)
+void kmr_shell_fencing_ends(const struct kmr_fence_event *event, void *user)
 {
     struct kmr_shell *shell = user;
     struct kmr_event fenced = { .type = KMR_EVENT_FENCED };

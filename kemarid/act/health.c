@@ -355,7 +355,7 @@ void kmr_shell_health_look(struct kmr_shell *shell)
         }
         more = kmr_health_look(&health->core, pairs, shell->vm_count,
                                kmr_now_ms(), &out);
-        health->decided_us = kmr_mono_us();
+        health->decided_us = kmr_now_us();
         keep_moves(shell); /* before what was decided is begun */
         for (unsigned i = 0; i < out.count; i++) {
             act(shell, &out.list[i]);

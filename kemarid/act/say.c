@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "act/fence.h"
-#include "act/health.h"
+#include "act/shell.h"
 
 #include <string.h>
 
@@ -76,7 +75,7 @@ void kmr_shell_say_event(struct kmr_shell *shell, const char *vm,
     kmr_text_set(msg.to, sizeof(msg.to), to);
     kmr_text_set(msg.reason, sizeof(msg.reason), reason);
     msg.time_us = kmr_wall_us();
-    msg.mono_us = kmr_mono_us();
+    msg.mono_us = kmr_now_us();
     if (shell->group.joined) {
         kmr_shell_send(shell, &msg);
     } else {

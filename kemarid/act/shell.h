@@ -41,11 +41,13 @@
 #include "core/answer.h"
 #include "core/group.h"
 #include "core/life.h"
+#include "core/nodefence.h"
 #include "core/outbox.h"
 #include "core/pair.h"
 #include "core/wire.h"
 #include "io/attr.h"
 #include "io/child.h"
+#include "io/clock.h"
 #include "io/config.h"
 #include "io/cpg.h"
 #include "io/direct.h"
@@ -156,7 +158,6 @@ struct kmr_vm {
 
 struct kmr_qomwalk;
 struct kmr_request; /* an agent's action that is not answered yet */
-struct kmr_shell_fence;
 struct kmr_shell_health;
 struct kmr_doctor;
 
@@ -197,7 +198,6 @@ struct kmr_shell {
     uint64_t status_due_ms;
     qb_loop_timer_handle group_timer;
     struct kmr_request *requests;
-    struct kmr_shell_fence *nodefence;
     struct kmr_shell_health *health;
     struct kmr_doctor *doctor;
     uint64_t ignored, ignored_ms; /* messages; not logged until then */
@@ -210,11 +210,8 @@ struct kmr_shell {
     struct kmr_waiting *waiting; /* events for after it; the oldest first */
 };
 
-uint64_t kmr_now_ms(void);
-uint64_t kmr_mono_us(void);
-uint64_t kmr_wall_us(void);
-
 /* ---- vm.c ---- */
+void kmr_new_uuid(char ret_uuid[KMR_UUID_MAX]); /* a random one */
 struct kmr_vm *kmr_shell_vm(struct kmr_shell *shell, const char *name,
                             bool create);
 /* The event's time and fresh UUID are filled in. From within a step: when that
@@ -231,6 +228,10 @@ void kmr_shell_remember(struct kmr_shell *shell, const struct kmr_msg *msg);
 /* An entry of `kemarictl events`; `vm` "": of the node. */
 void kmr_shell_say_event(struct kmr_shell *shell, const char *vm,
                          const char *from, const char *to, const char *reason);
+/* `target` is the node that is fenced, also in what it says itself. */
+void kmr_fence_send(struct kmr_shell *shell, enum kmr_fence_step step,
+                    const char *target, uint64_t boot, const char *id,
+                    enum kmr_fence_action action, const char *reason);
 
 /* ---- heard.c ---- */
 extern const struct kmr_monitor_ops kmr_heard_ops;
@@ -350,24 +351,30 @@ void kmr_shell_quorum(bool quorate, const uint32_t *nodeids, unsigned count,
                       unsigned listed, void *user);
 void kmr_shell_fence_connected(bool up, const char *reason, void *user);
 void kmr_shell_fencing_begins(const char *node, bool earlier, void *user);
-void kmr_shell_fenced(const struct kmr_fence_event *event, void *user);
+void kmr_shell_fencing_ends(const struct kmr_fence_event *event, void *user);
 
 /* ---- message.c ---- */
 /* One about a pair, of a member of the group; ours come back, too. */
 void kmr_shell_message(struct kmr_shell *shell, const struct kmr_msg *msg);
 
-/* ---- fencer.c, fenced.c ---- */
-int kmr_shell_fence_start(struct kmr_shell *shell); /* after the VMs */
-void kmr_shell_fence_stop(struct kmr_shell *shell);
+/* ---- fencer.c ---- */
+void kmr_shell_fence_members(const uint32_t *members, unsigned count,
+                             const uint32_t *left, unsigned left_count,
+                             void *user);
 void kmr_shell_fence_ask(struct kmr_shell *shell, struct kmr_ipc_client *client,
                          int argc, const char *const *argv);
 void kmr_shell_fence_message(struct kmr_shell *shell, struct kmr_member *node,
                              const struct kmr_msg *msg);
 /* A message of any kind, of this boot of that node. */
-void kmr_shell_fence_heard(struct kmr_shell *shell, struct kmr_member *node,
-                           uint64_t boot);
-void kmr_shell_fence_quit(struct kmr_shell *shell, struct kmr_member *node);
-void kmr_shell_fence_lost(struct kmr_shell *shell);
+void kmr_shell_fence_heard(struct kmr_member *node, uint64_t boot);
+void kmr_shell_fence_quit(struct kmr_member *node);
+void kmr_shell_fence_lost(void);
+
+/* ---- fenced.c ---- */
+/* REQUEST or GO for this node. */
+void kmr_fence_ordered(struct kmr_shell *shell, const struct kmr_msg *msg);
+/* A kemarid that starts: was this boot of the node fenced? 0 or -errno. */
+int kmr_fence_resume(struct kmr_shell *shell);
 /* After each step of a pair: was that the last QEMU? */
 void kmr_shell_fence_check(struct kmr_shell *shell);
 

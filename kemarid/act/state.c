@@ -13,6 +13,7 @@
 #include <qb/qblog.h>
 
 #include "core/text.h"
+#include "core/outbox.h"
 
 /*
  * /var/lib/kemari/VM.state: what is agreed and what this node promised, and
@@ -75,16 +76,6 @@ static void add_ballot(char *text, const char *what,
     if (ballot->round != 0) {
         add(text, "%s=%" PRIu32 " %s\n", what, ballot->round, ballot->id);
     }
-}
-
-static uint64_t sum_of(const char *text, size_t len)
-{
-    uint64_t sum = 14695981039346656037u;
-
-    for (size_t i = 0; i < len; i++) {
-        sum = (sum ^ (unsigned char)text[i]) * 1099511628211u;
-    }
-    return sum;
 }
 
 static void add_late(char *text, const struct kmr_vm *vm)
@@ -185,7 +176,8 @@ void kmr_state_write(struct kmr_vm *vm)
         add(text, "down=%s\n", pair->down_id);
     }
     add_late(text, vm);
-    add(text, "sum=%016" PRIx64 "\n", sum_of(text, strlen(text)));
+    add(text, "sum=%016" PRIx64 "\n",
+        kmr_sum(KMR_SUM_START, text, strlen(text)));
     if (strcmp(text, vm->state_text) != 0) {
         strcpy(vm->state_text, text);
         snprintf(name, sizeof(name), "%s.state", pair->vm);
@@ -364,8 +356,8 @@ static const char *read_agreed(const char *text, struct kmr_consensus *agreed,
     char value[KMR_VM_MAX];
     uint64_t number;
 
-    if (!end ||
-        strtoull(end + 5, NULL, 16) != sum_of(text, (size_t)(end + 1 - text))) {
+    if (!end || strtoull(end + 5, NULL, 16) !=
+                    kmr_sum(KMR_SUM_START, text, (size_t)(end + 1 - text))) {
         return "it is damaged";
     }
     if (!read_number(text, "", "version", &number) || number != VERSION) {

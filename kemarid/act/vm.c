@@ -3,37 +3,22 @@
 
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 #include <qb/qbdefs.h>
 #include <qb/qblog.h>
+#include <uuid/uuid.h>
 
 #include "core/text.h"
 
 /* What every part needs: the VMs, clocks, timers, and the inbox: an event waits
  * there until the step before it has carried out all of its effects. */
 
-static uint64_t clock_us(clockid_t clock)
+void kmr_new_uuid(char ret_uuid[KMR_UUID_MAX])
 {
-    struct timespec now;
+    uuid_t uuid;
 
-    clock_gettime(clock, &now);
-    return (uint64_t)now.tv_sec * 1000000u + (uint64_t)now.tv_nsec / 1000u;
-}
-
-uint64_t kmr_mono_us(void)
-{
-    return clock_us(CLOCK_MONOTONIC);
-}
-
-uint64_t kmr_wall_us(void)
-{
-    return clock_us(CLOCK_REALTIME);
-}
-
-uint64_t kmr_now_ms(void)
-{
-    return kmr_mono_us() / 1000u;
+    uuid_generate_random(uuid);
+    uuid_unparse_lower(uuid, ret_uuid);
 }
 
 int kmr_shell_timer(struct kmr_shell *shell, uint64_t ms, void *data,

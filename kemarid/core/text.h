@@ -21,6 +21,17 @@ bool kmr_text_is_uuid(const char *text);
  * file names and attribute names. */
 bool kmr_text_is_name(const char *text);
 
+/* FNV-1a, to notice damage; it does not stop a forger. `sum`: that of the bytes
+ * before these, or KMR_SUM_START. */
+#define KMR_SUM_START UINT64_C(14695981039346656037)
+static inline uint64_t kmr_sum(uint64_t sum, const void *data, size_t len)
+{
+    for (size_t i = 0; i < len; i++) {
+        sum = (sum ^ ((const uint8_t *)data)[i]) * UINT64_C(1099511628211);
+    }
+    return sum;
+}
+
 /* Defines `const char *function(enum type)`; LIST: an X-macro's list, with X
  * giving the text and a comma. */
 #define KMR_TEXT_OF(function, type, LIST)                          \

@@ -505,17 +505,6 @@ size_t kmr_wire_encode(const struct kmr_msg *msg, uint8_t *buf, size_t size)
     return walk.at;
 }
 
-/* FNV-1a */
-static uint64_t sum_of(const uint8_t *buf, size_t len)
-{
-    uint64_t sum = 0xcbf29ce484222325u;
-
-    for (size_t i = 0; i < len; i++) {
-        sum = (sum ^ buf[i]) * 0x100000001b3u;
-    }
-    return sum;
-}
-
 bool kmr_wire_decode(const uint8_t *buf, size_t len, struct kmr_msg *msg)
 {
     struct walk walk = { .in = buf, .size = len };
@@ -539,7 +528,7 @@ bool kmr_wire_decode(const uint8_t *buf, size_t len, struct kmr_msg *msg)
     }
     walk_body(&walk, msg);
     if (msg->type == KMR_MSG_PAXOS) {
-        msg->paxos.sum = sum_of(buf, len);
+        msg->paxos.sum = kmr_sum(KMR_SUM_START, buf, len);
     }
     return !walk.bad && (walk.at == len || walk.version > KMR_WIRE_VERSION);
 }

@@ -16,6 +16,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "io/clock.h"
+
 #define ENV_MAX 64
 
 extern char **environ;
@@ -41,14 +43,6 @@ struct kmr_child {
 };
 
 static unsigned alive;
-
-static uint64_t now_ms(void)
-{
-    struct timespec ts;
-
-    clock_gettime(CLOCK_MONOTONIC, &ts);
-    return (uint64_t)ts.tv_sec * 1000 + (uint64_t)ts.tv_nsec / 1000000;
-}
 
 unsigned kmr_child_count(void)
 {
@@ -165,7 +159,7 @@ static void finish(struct kmr_child *child, const siginfo_t *info)
     res.err = child->err.buf;
     res.err_len = child->err.len;
     res.truncated = child->truncated;
-    res.took_ms = (uint32_t)(now_ms() - child->started_ms);
+    res.took_ms = (uint32_t)(kmr_now_ms() - child->started_ms);
     child->cb(&res, child->user);
 }
 
@@ -348,7 +342,7 @@ int kmr_child_start(qb_loop_t *loop, const struct kmr_child_spec *spec,
     child->out_max = spec->out_max;
     child->cb = cb;
     child->user = user;
-    child->started_ms = now_ms();
+    child->started_ms = kmr_now_ms();
 
     err = sink_open(child, &child->out, &out_w);
     if (err == 0) {

@@ -18,6 +18,7 @@
 #include <qb/qblog.h>
 
 #include "io/post.h"
+#include "io/clock.h"
 
 /*
  *   u32 node, a message or a beat (BEAT, u64 boot, u64 count), the seal
@@ -78,14 +79,6 @@ struct letter {
     size_t len; /* 0: about beats */
     uint8_t data[];
 };
-
-static uint64_t now_ms(void)
-{
-    struct timespec now;
-
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
-}
 
 static void put_be(uint8_t *at, uint64_t value, unsigned bytes)
 {
@@ -243,7 +236,7 @@ static void send_beat(struct kmr_direct *direct, const struct group *group)
 
     memcpy(beat, BEAT, strlen(BEAT));
     put_be(beat + strlen(BEAT), direct->boot, 8);
-    put_be(beat + strlen(BEAT) + 8, now_ms(), 8);
+    put_be(beat + strlen(BEAT) + 8, kmr_now_ms(), 8);
     send_to(direct, group, false, beat, sizeof(beat));
 }
 
@@ -322,12 +315,12 @@ static void *work(void *data)
     struct pollfd polled[] = { { .fd = direct->fd, .events = POLLIN },
                                { .fd = direct->end[0], .events = POLLIN } };
     static struct group group; /* one thread */
-    uint64_t next = now_ms();
+    uint64_t next = kmr_now_ms();
     unsigned changes = 0;
 
     memset(&group, 0, sizeof(group));
     while (polled[1].revents == 0) {
-        uint64_t now = now_ms();
+        uint64_t now = kmr_now_ms();
 
         if (now >= next) {
             refresh(direct, &group, &changes);

@@ -27,7 +27,6 @@ struct kmr_domxml {
     char *emulator;
     char uuid[37];
     unsigned vcpus;
-    uint64_t memory_kib;
 };
 
 __attribute__((format(printf, 4, 5))) static int fail(
@@ -92,25 +91,22 @@ static uint64_t unit_bytes(const char *unit)
     return bytes;
 }
 
-static int parse_memory(const xmlNode *node, uint64_t *ret_kib)
+static bool is_size(const xmlNode *node)
 {
     xmlChar *unit = xmlGetNoNsProp(node, BAD_CAST "unit");
     char *text = kmr_xml_text(node), *end = NULL;
     uint64_t scale = unit_bytes(unit ? (char *)unit : "KiB"), value = 0;
-    int err = -EBADMSG;
+    bool good = false;
 
     if (text && scale) {
         errno = 0;
         value = strtoull(text, &end, 10);
-        if (!errno && end != text && !*end && text[0] != '-' && value > 0 &&
-            value <= (UINT64_MAX - 1023) / scale) {
-            *ret_kib = (value * scale + 1023) / 1024; /* libvirt rounds up */
-            err = 0;
-        }
+        good = !errno && end != text && !*end && text[0] != '-' && value > 0 &&
+               value <= (UINT64_MAX - 1023) / scale;
     }
     xmlFree(unit);
     free(text);
-    return err;
+    return good;
 }
 
 /* Takes what is asked for often out of the tree, and checks it. */
@@ -160,7 +156,7 @@ static int inspect(struct kmr_domxml *dom, struct kmr_domxml_error *error)
     uuid_unparse_lower(uuid, dom->uuid);
 
     node = kmr_xml_child(root, "memory");
-    if (!node || parse_memory(node, &dom->memory_kib) < 0) {
+    if (!node || !is_size(node)) {
         return fail(error, dom->source, kmr_xml_line(node ? node : root),
                     "<domain> needs a <memory> with a size, as <memory "
                     "unit='MiB'>1024</memory>");
@@ -319,11 +315,6 @@ const char *kmr_domxml_emulator(const struct kmr_domxml *dom)
 unsigned kmr_domxml_vcpus(const struct kmr_domxml *dom)
 {
     return dom->vcpus;
-}
-
-uint64_t kmr_domxml_memory_kib(const struct kmr_domxml *dom)
-{
-    return dom->memory_kib;
 }
 
 struct _xmlDoc *kmr_domxml_doc(const struct kmr_domxml *dom)

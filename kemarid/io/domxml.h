@@ -62,7 +62,6 @@ const char *kmr_domxml_name(const struct kmr_domxml *dom);
 const char *kmr_domxml_uuid(const struct kmr_domxml *dom); /* given/derived */
 const char *kmr_domxml_emulator(const struct kmr_domxml *dom); /* NULL: none */
 unsigned kmr_domxml_vcpus(const struct kmr_domxml *dom);
-uint64_t kmr_domxml_memory_kib(const struct kmr_domxml *dom);
 
 enum kmr_domxml_role {
     KMR_DOMXML_PLAIN,   /* not a pair: no metadata, no -incoming */
@@ -81,16 +80,8 @@ struct kmr_domxml_pair {
 int kmr_domxml_derive(const struct kmr_domxml *dom, const char *emulator,
                       const struct kmr_domxml_pair *pair, char **ret_text);
 
-/* Our metadata in a domain's XML: how a running QEMU was *started* (its role
- * and peer may have changed since; its instance never does). 0 or -ENOENT. */
-int kmr_domxml_get_pair(const struct kmr_domxml *dom,
-                        struct kmr_domxml_pair *ret_pair);
-
 /* The tree, for check.c; not to be changed. (libxml2's xmlDoc.) */
 struct _xmlDoc;
 struct _xmlDoc *kmr_domxml_doc(const struct kmr_domxml *dom);
-
-/* A new random UUID (version 4) for an instance. */
-void kmr_domxml_new_instance(char ret_uuid[37]);
 
 #endif

@@ -7,7 +7,6 @@
 #include <string.h>
 
 #include <libxml/tree.h>
-#include <uuid/uuid.h>
 
 #include "monitor.h"
 #include "xmltree.h"
@@ -298,46 +297,4 @@ out:
         xmlFreeDoc(doc);
     }
     return err;
-}
-
-int kmr_domxml_get_pair(const struct kmr_domxml *dom,
-                        struct kmr_domxml_pair *ret_pair)
-{
-    xmlNode *meta =
-        kmr_xml_child(xmlDocGetRootElement(kmr_domxml_doc(dom)), "metadata");
-    struct kmr_domxml_pair pair = { 0 };
-    char role[16], generation[32], *end;
-
-    for (xmlNode *n = meta ? meta->children : NULL; n; n = n->next) {
-        if (!kmr_xml_is_ns(n, KMR_DOMXML_NS, "pair") ||
-            !kmr_xml_prop(n, "role", role, sizeof(role)) ||
-            !kmr_xml_prop(n, "instance", pair.instance,
-                          sizeof(pair.instance)) ||
-            !kmr_xml_prop(n, "generation", generation, sizeof(generation))) {
-            continue;
-        }
-        kmr_xml_prop(n, "peer", pair.peer, sizeof(pair.peer));
-        pair.generation = strtoull(generation, &end, 10);
-        if (*end || end == generation) {
-            continue;
-        }
-        if (!strcmp(role, role_text[KMR_DOMXML_PRIMARY])) {
-            pair.role = KMR_DOMXML_PRIMARY;
-        } else if (!strcmp(role, role_text[KMR_DOMXML_STANDBY])) {
-            pair.role = KMR_DOMXML_STANDBY;
-        } else {
-            continue;
-        }
-        *ret_pair = pair;
-        return 0;
-    }
-    return -ENOENT;
-}
-
-void kmr_domxml_new_instance(char ret_uuid[37])
-{
-    uuid_t uuid;
-
-    uuid_generate_random(uuid);
-    uuid_unparse_lower(uuid, ret_uuid);
 }

@@ -16,6 +16,7 @@
 
 #include "fencer_names.h"
 #include "post.h"
+#include "io/clock.h"
 
 #define CLIENT_NAME "kemarid"
 #define BACKOFF_MIN_MS 250
@@ -66,14 +67,6 @@ struct letter {
 /* libstonithd's notification callback has no pointer for the user, and this
  * thread handles one watch: the one that it belongs to. */
 static __thread struct kmr_fencewatch *mine;
-
-static uint64_t clock_us(clockid_t id)
-{
-    struct timespec ts;
-
-    clock_gettime(id, &ts);
-    return (uint64_t)ts.tv_sec * 1000000 + (uint64_t)ts.tv_nsec / 1000;
-}
 
 static void unref(struct kmr_fencewatch *watch)
 {
@@ -217,7 +210,7 @@ static void report(struct kmr_fencewatch *watch, stonith_t *st,
     ev->power = ok && only_power(watch, st, target);
     ev->history = history;
     ev->completed_us = completed_us;
-    ev->mono_us = clock_us(CLOCK_MONOTONIC);
+    ev->mono_us = kmr_now_us();
     kmr_post_send(watch->post, &letter->item);
 }
 
@@ -359,7 +352,7 @@ static void on_fence(stonith_t *st, stonith_event_t *e)
     }
     forget_pending(watch, e->target);
     report(watch, st, e->target, e->action, e->result == 0, false,
-           clock_us(CLOCK_REALTIME), e, NULL);
+           kmr_clock_us(CLOCK_REALTIME), e, NULL);
     if (e->result == 0) {
         fill(watch->told_target, sizeof(watch->told_target), e->target);
         fill(watch->told_action, sizeof(watch->told_action), e->action);

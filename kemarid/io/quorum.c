@@ -15,7 +15,7 @@
 
 struct kmr_quorum {
     qb_loop_t *loop;
-    kmr_quorum_cb cb;
+    const struct kmr_quorum_ops *ops;
     void *user;
     quorum_handle_t handle;
     int fd; /* -1: not connected */
@@ -24,19 +24,39 @@ struct kmr_quorum {
 
 static void try_connect(void *data);
 
-static void notify(quorum_handle_t handle, uint32_t quorate, uint64_t ring_seq,
-                   uint32_t entries, uint32_t *list)
+static const struct kmr_quorum *quorum_of(quorum_handle_t handle)
 {
     const void *context = NULL;
-    const struct kmr_quorum *quorum;
 
-    (void)ring_seq;
-    if (quorum_context_get(handle, &context) == CS_OK && context) {
-        quorum = context;
-        quorum->cb(quorate != 0, list,
-                   entries < KMR_QUORUM_NODES_MAX ? entries
-                                                  : KMR_QUORUM_NODES_MAX,
-                   kmr_cmap_count_nodes(), quorum->user);
+    return quorum_context_get(handle, &context) == CS_OK ? context : NULL;
+}
+
+static void on_quorum(quorum_handle_t handle, uint32_t quorate,
+                      struct quorum_ring_id ring_id, uint32_t count,
+                      const uint32_t *list)
+{
+    const struct kmr_quorum *quorum = quorum_of(handle);
+
+    (void)ring_id;
+    if (quorum) {
+        quorum->ops->quorum(quorate != 0, list,
+                            QB_MIN(count, KMR_QUORUM_NODES_MAX),
+                            kmr_cmap_count_nodes(), quorum->user);
+    }
+}
+
+static void on_nodelist(quorum_handle_t handle, struct quorum_ring_id ring_id,
+                        uint32_t count, const uint32_t *list,
+                        uint32_t joined_count, const uint32_t *joined,
+                        uint32_t left_count, const uint32_t *left)
+{
+    const struct kmr_quorum *quorum = quorum_of(handle);
+
+    (void)ring_id;
+    (void)joined_count;
+    (void)joined;
+    if (quorum) {
+        quorum->ops->members(list, count, left, left_count, quorum->user);
     }
 }
 
@@ -65,7 +85,8 @@ static int32_t dispatch(int32_t fd, int32_t revents, void *data)
         quorum_dispatch(quorum->handle, CS_DISPATCH_ALL) != CS_OK) {
         qb_log(LOG_WARNING, "lost corosync's quorum service");
         drop(quorum);
-        quorum->cb(false, NULL, 0, 0, quorum->user);
+        quorum->ops->members(NULL, 0, NULL, 0, quorum->user);
+        quorum->ops->quorum(false, NULL, 0, 0, quorum->user);
         retry(quorum);
     }
     return 0;
@@ -74,15 +95,17 @@ static int32_t dispatch(int32_t fd, int32_t revents, void *data)
 static void try_connect(void *data)
 {
     struct kmr_quorum *quorum = data;
-    quorum_callbacks_t callbacks = { .quorum_notify_fn = notify };
+    quorum_model_v1_data_t model = { .quorum_notify_fn = on_quorum,
+                                     .nodelist_notify_fn = on_nodelist };
     uint32_t type;
 
     quorum->timer = 0;
-    if (quorum_initialize(&quorum->handle, &callbacks, &type) != CS_OK) {
+    if (quorum_model_initialize(&quorum->handle, QUORUM_MODEL_V1,
+                                (quorum_model_data_t *)&model, &type,
+                                quorum) != CS_OK) {
         retry(quorum);
         return;
     }
-    quorum_context_set(quorum->handle, quorum);
     if (quorum_trackstart(quorum->handle,
                           CS_TRACK_CURRENT | CS_TRACK_CHANGES) != CS_OK ||
         quorum_fd_get(quorum->handle, &quorum->fd) != CS_OK) {
@@ -96,8 +119,8 @@ static void try_connect(void *data)
     quorum_dispatch(quorum->handle, CS_DISPATCH_ALL);
 }
 
-int kmr_quorum_start(qb_loop_t *loop, kmr_quorum_cb cb, void *user,
-                     struct kmr_quorum **ret_quorum)
+int kmr_quorum_start(qb_loop_t *loop, const struct kmr_quorum_ops *ops,
+                     void *user, struct kmr_quorum **ret_quorum)
 {
     struct kmr_quorum *quorum = calloc(1, sizeof(*quorum));
 
@@ -105,7 +128,7 @@ int kmr_quorum_start(qb_loop_t *loop, kmr_quorum_cb cb, void *user,
         return -ENOMEM;
     }
     quorum->loop = loop;
-    quorum->cb = cb;
+    quorum->ops = ops;
     quorum->user = user;
     quorum->fd = -1;
     *ret_quorum = quorum;

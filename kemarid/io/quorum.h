@@ -15,17 +15,20 @@ struct kmr_quorum;
 
 #define KMR_QUORUM_NODES_MAX 32
 
-/*
- * The nodes that are up, and how many corosync's node list has (0: unknown).
- * Called after every change. Without a connection nothing is quorate, and
- * nobody is up.
- */
-typedef void (*kmr_quorum_cb)(bool quorate, const uint32_t *nodeids,
-                              unsigned count, unsigned listed, void *user);
+struct kmr_quorum_ops {
+    /* After every change: the nodes that are up, and how many corosync's node
+     * list has (0: unknown). Without a connection nobody is up. */
+    void (*quorum)(bool quorate, const uint32_t *nodeids, unsigned count,
+                   unsigned listed, void *user);
+    /* Before that, if the membership has changed. A node that left and is back
+     * is in both lists. Without a connection both are empty. */
+    void (*members)(const uint32_t *members, unsigned count,
+                    const uint32_t *left, unsigned left_count, void *user);
+};
 
 /* Tracks, and connects again when corosync goes away. 0 or -errno. */
-int kmr_quorum_start(qb_loop_t *loop, kmr_quorum_cb cb, void *user,
-                     struct kmr_quorum **ret_quorum);
+int kmr_quorum_start(qb_loop_t *loop, const struct kmr_quorum_ops *ops,
+                     void *user, struct kmr_quorum **ret_quorum);
 void kmr_quorum_stop(struct kmr_quorum *quorum); /* NULL is allowed */
 
 #endif

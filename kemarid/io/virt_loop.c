@@ -14,6 +14,8 @@
 
 #include <libvirt/libvirt.h>
 
+#include "io/clock.h"
+
 /*
  * One list for handles and timeouts. An entry is looked up by its id for
  * every dispatch, so that what an earlier callback of the same round removed
@@ -50,14 +52,6 @@ static struct {
     struct entry *head;
     bool garbage; /* some entry is removed and waits for its ff */
 } vl = { .lock = PTHREAD_MUTEX_INITIALIZER, .epfd = -1, .timerfd = -1 };
-
-static uint64_t now_ms(void)
-{
-    struct timespec ts;
-
-    clock_gettime(CLOCK_MONOTONIC, &ts);
-    return (uint64_t)ts.tv_sec * 1000 + (uint64_t)ts.tv_nsec / 1000000;
-}
 
 static struct entry *find(int id)
 {
@@ -263,7 +257,7 @@ static int impl_add_timeout(int freq_ms, virEventTimeoutCallback cb,
     if (e) {
         e->is_timeout = true;
         e->freq_ms = freq_ms;
-        e->due = now_ms() + (freq_ms > 0 ? (uint64_t)freq_ms : 0);
+        e->due = kmr_now_ms() + (freq_ms > 0 ? (uint64_t)freq_ms : 0);
         e->timeout_cb = cb;
         e->opaque = opaque;
         e->ff = ff;
@@ -282,7 +276,7 @@ static void impl_update_timeout(int timer, int freq_ms)
     e = find(timer);
     if (e && e->is_timeout) {
         e->freq_ms = freq_ms;
-        e->due = now_ms() + (freq_ms > 0 ? (uint64_t)freq_ms : 0);
+        e->due = kmr_now_ms() + (freq_ms > 0 ? (uint64_t)freq_ms : 0);
         rearm();
     }
     pthread_mutex_unlock(&vl.lock);
@@ -350,7 +344,7 @@ static void dispatch_handle(int id, uint32_t revents)
 
 static void dispatch_timeouts(void)
 {
-    uint64_t now = now_ms();
+    uint64_t now = kmr_now_ms();
     int due[DISPATCH_MAX];
     unsigned n = 0;
 

@@ -11,6 +11,7 @@
 #include <libvirt/virterror.h>
 
 #include "virt_priv.h"
+#include "io/clock.h"
 
 #define ERROR_MAX 512
 
@@ -71,14 +72,6 @@ static const char *const op_text[] = {
 const char *kmr_virt_op_text(enum kmr_virt_op op)
 {
     return op_text[op];
-}
-
-static uint64_t now_us(void)
-{
-    struct timespec ts;
-
-    clock_gettime(CLOCK_MONOTONIC, &ts);
-    return (uint64_t)ts.tv_sec * 1000000 + (uint64_t)ts.tv_nsec / 1000;
 }
 
 static void order_free(struct order *order)
@@ -342,7 +335,7 @@ static void answered(struct kmr_post_item *item)
     res->op = order->op;
     res->error = res->err ? order->error : "";
     res->text = order->result_text ? order->result_text : "";
-    res->took_us = (uint32_t)(now_us() - order->started_us);
+    res->took_us = (uint32_t)(kmr_now_us() - order->started_us);
     order->cb(res, order->user);
     order_free(order);
 }
@@ -390,7 +383,7 @@ static void expired(void *data)
     if (was == ANSWERED) {
         return; /* its answer comes in this round */
     }
-    res.took_us = (uint32_t)(now_us() - order->started_us);
+    res.took_us = (uint32_t)(kmr_now_us() - order->started_us);
     if (was == QUEUED) {
         res.error = "deadline passed before it could start "
                     "(libvirt is busy with an earlier order)";
@@ -437,7 +430,7 @@ int kmr_virt_order(struct kmr_virt_worker *worker,
     order->op = spec->op;
     order->cb = cb;
     order->user = user;
-    order->started_us = now_us();
+    order->started_us = kmr_now_us();
     err = qb_loop_timer_add(worker->loop, QB_LOOP_MED,
                             (uint64_t)spec->timeout_ms * 1000000, order,
                             expired, &order->timer);

@@ -182,7 +182,7 @@ static void widen(int *widths, const json_t *pair)
 
 static void show_row(const int *widths, const json_t *pair)
 {
-    char cells[COLUMNS][CELL_MAX], line[COLUMNS * CELL_MAX];
+    char cells[COLUMNS][CELL_MAX], line[COLUMNS * (CELL_MAX + 2)];
     size_t used = 0;
 
     if (pair) {

@@ -106,16 +106,6 @@ int kmr_proc_alive(const struct kmr_proc *proc)
     return proc->start % 2 == 0;
 }
 
-uint64_t kmr_now_ms(void)
-{
-    return 1;
-}
-
-uint64_t kmr_wall_us(void)
-{
-    return 1;
-}
-
 /* ---- the target ---- */
 
 static bool load(const char *text)
@@ -191,10 +181,10 @@ size_t LLVMFuzzerCustomMutator(uint8_t *data, size_t size, size_t max_size,
         at = size - 23;
     }
     snprintf(sum, sizeof(sum), "\nsum=%016" PRIx64 "\n",
-             sum_of((char *)data, at + 1));
+             kmr_sum(KMR_SUM_START, (char *)data, at + 1));
     data[at] = '\n';
     snprintf(sum, sizeof(sum), "\nsum=%016" PRIx64 "\n",
-             sum_of((char *)data, at + 1));
+             kmr_sum(KMR_SUM_START, (char *)data, at + 1));
     memcpy(data + at, sum, 22);
     return at + 22;
 }

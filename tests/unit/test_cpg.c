@@ -91,10 +91,24 @@ static void on_quorum(bool is_quorate, const uint32_t *nodeids, unsigned count,
     listed = nodes_listed;
 }
 
+static unsigned node_count;
+
+static void on_nodes(const uint32_t *nodeids, unsigned count,
+                     const uint32_t *left, unsigned left_count, void *user)
+{
+    (void)nodeids;
+    (void)left;
+    (void)left_count;
+    (void)user;
+    node_count = count;
+}
+
+static const struct kmr_quorum_ops quorum_ops = { on_quorum, on_nodes };
+
 static bool one_member(void *arg)
 {
     (void)arg;
-    return member_count == 1 && quorate;
+    return member_count == 1 && node_count == 1 && quorate;
 }
 
 static bool is_lost(void *arg)
@@ -283,7 +297,7 @@ int main(void)
     }
     loop = qb_loop_create();
     if (kmr_cpg_start(loop, group, &ops, NULL, &cpg) < 0 ||
-        kmr_quorum_start(loop, on_quorum, NULL, &quorum) < 0) {
+        kmr_quorum_start(loop, &quorum_ops, NULL, &quorum) < 0) {
         return 1;
     }
     failed = cmocka_run_group_tests(tests, NULL, NULL);

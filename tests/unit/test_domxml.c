@@ -94,7 +94,6 @@ static void test_accessors(void **state)
                         "6b656d61-7269-5d00-8000-6e616d657300");
     assert_string_equal(kmr_domxml_emulator(dom), "/usr/bin/q");
     assert_int_equal(kmr_domxml_vcpus(dom), 4);
-    assert_int_equal(kmr_domxml_memory_kib(dom), 2 << 20);
     kmr_domxml_free(dom);
 
     /* no <uuid>: from the name, the same on every node and for ever */
@@ -137,7 +136,6 @@ static void test_memory(void **state)
         err = kmr_domxml_read_text(text, strlen(text), "f", &dom, &error);
         assert_int_equal(err, sizes[i].kib ? 0 : -EBADMSG);
         if (err == 0) {
-            assert_int_equal(kmr_domxml_memory_kib(dom), sizes[i].kib);
             kmr_domxml_free(dom);
         }
     }
@@ -205,8 +203,6 @@ static void test_derive(void **state)
     char *primary = derive(full, KMR_DOMXML_PRIMARY, "/opt/new&better");
     char *standby = derive(full, KMR_DOMXML_STANDBY, "/opt/new&better");
     char *chain, *again, *p;
-    struct kmr_domxml_pair pair;
-    struct kmr_domxml *dom;
 
     (void)state;
     has(primary, "<emulator>/opt/new&amp;better</emulator>");
@@ -253,16 +249,8 @@ static void test_derive(void **state)
     again = derive(chain, KMR_DOMXML_STANDBY, NULL);
     assert_string_equal(again, standby);
 
-    dom = parse(standby);
-    assert_int_equal(kmr_domxml_get_pair(dom, &pair), 0);
-    assert_int_equal(pair.role, KMR_DOMXML_STANDBY);
-    assert_string_equal(pair.instance, INSTANCE);
-    assert_string_equal(pair.peer, "21111111-2222-4333-8444-555555555555");
-    assert_int_equal(pair.generation, 12);
-    kmr_domxml_free(dom);
-    dom = parse(full);
-    assert_int_equal(kmr_domxml_get_pair(dom, &pair), -ENOENT);
-    kmr_domxml_free(dom);
+    has(standby, "role=\"standby\"");
+    has(standby, "peer=\"21111111-2222-4333-8444-555555555555\"");
     free(primary);
     free(standby);
     free(chain);
@@ -284,17 +272,6 @@ static void test_derive_minimal(void **state)
     lacks(plain, "metadata");
     free(text);
     free(plain);
-}
-
-static void test_instances_differ(void **state)
-{
-    char a[37], b[37];
-
-    (void)state;
-    kmr_domxml_new_instance(a);
-    kmr_domxml_new_instance(b);
-    assert_int_equal(strlen(a), 36);
-    assert_string_not_equal(a, b);
 }
 
 /* /dev/sdb and /dev/sdc of two nodes; `elsewhere` is what the second sees. */
@@ -365,13 +342,9 @@ static void test_disks(void **state)
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_refused),
-        cmocka_unit_test(test_accessors),
-        cmocka_unit_test(test_memory),
-        cmocka_unit_test(test_derive),
-        cmocka_unit_test(test_derive_minimal),
-        cmocka_unit_test(test_instances_differ),
-        cmocka_unit_test(test_disks),
+        cmocka_unit_test(test_refused),        cmocka_unit_test(test_accessors),
+        cmocka_unit_test(test_memory),         cmocka_unit_test(test_derive),
+        cmocka_unit_test(test_derive_minimal), cmocka_unit_test(test_disks),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
