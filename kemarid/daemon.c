@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "daemon.h"
 
+#include <assert.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -16,6 +17,15 @@
  * The floor above act/, io/ and core/: it takes one event at a time, has core/
  * decide, and has act/ carry that out. What is below calls up by `hooks` only.
  */
+
+#define TICK_LEAST_MS 5u
+
+static struct turns {
+    struct kmr_timer tick;
+    enum kmr_claim claim; /* under way since claim_us */
+    uint64_t claim_us;
+    bool wrong; /* kmr_phase_wrong() has been logged */
+} per_vm[KMR_VMS_MAX];
 
 static int level_of(const struct kmr_effect *effect)
 {
@@ -33,24 +43,12 @@ static int level_of(const struct kmr_effect *effect)
     }
 }
 
-/* A restart of kemarid does not begin a state anew (VM.pid has it). */
-static void keep_since(struct kmr_vm *vm, enum kmr_phase phase, uint64_t now_us)
-{
-    enum kmr_state state = kmr_state_of_owner(phase, true);
-
-    if (phase != KMR_PHASE_ADOPTING &&
-        (state != vm->since_state || vm->since_us == 0)) {
-        vm->since_state = state;
-        vm->since_us = now_us;
-    }
-}
-
 static void moved(struct kmr_vm *vm, const struct kmr_effect *effect)
 {
     qb_log(level_of(effect), "pair %s: %s -> %s (%s)", vm->pair.vm,
            kmr_phase_text(effect->from), kmr_phase_text(effect->to),
            effect->reason);
-    keep_since(vm, effect->to, kmr_wall_us());
+    kmr_state_moved(vm, effect->to);
     kmr_shell_say_event(vm->shell, vm->pair.vm, kmr_phase_text(effect->from),
                         kmr_phase_text(effect->to), effect->reason);
 }
@@ -64,8 +62,7 @@ static void say(struct kmr_vm *vm, const struct kmr_effect *effect)
         return;
     }
     if (effect->type == KMR_EFFECT_READY) {
-        kmr_text_set(msg.address, sizeof(msg.address), vm->address);
-        msg.staging_mib = vm->staging_mib;
+        kmr_engine_fill_ready(vm, &msg);
     } else if (effect->type == KMR_EFFECT_DEATH) {
         qb_log(LOG_NOTICE, "pair %s: instance %s is dead (%s)", vm->pair.vm,
                effect->id, effect->reason);
@@ -123,29 +120,7 @@ static void on_tick(void *data)
     struct kmr_vm *vm = data;
     struct kmr_event event = { .type = KMR_EVENT_TICK };
 
-    vm->tick = 0;
-    vm->tick_ms = 0;
     kmr_shell_step(vm, &event);
-}
-
-static void set_tick(struct kmr_vm *vm)
-{
-    uint64_t when = kmr_pair_deadline(&vm->pair);
-    uint64_t now = kmr_now_ms();
-
-    if (when == vm->tick_ms) {
-        return;
-    }
-    if (vm->tick) {
-        qb_loop_timer_del(vm->shell->loop, vm->tick);
-        vm->tick = 0;
-    }
-    vm->tick_ms = when;
-    if (when != 0) {
-        /* Never a busy loop, whatever the core says. */
-        kmr_shell_timer(vm->shell, when > now + 5 ? when - now : 5, vm, on_tick,
-                        &vm->tick);
-    }
 }
 
 static void end_if_left(struct kmr_shell *shell)
@@ -173,19 +148,19 @@ static void time_claim(struct kmr_vm *vm, uint64_t begun_us)
     const struct kmr_record *record = &vm->pair.agreed.record;
     enum kmr_claim now = vm->pair.claim;
 
-    if (now == vm->claim) {
+    if (now == OWN(vm).claim) {
         return;
     }
-    if (vm->claim != KMR_CLAIM_NONE) {
+    if (OWN(vm).claim != KMR_CLAIM_NONE) {
         qb_log(LOG_INFO,
                "pair %s: claim to %s settled in %" PRIu64
                " us: generation %" PRIu64 ", %s, %u voters",
-               vm->pair.vm, kmr_claim_text(vm->claim),
-               kmr_now_us() - vm->claim_us, record->generation,
+               vm->pair.vm, kmr_claim_text(OWN(vm).claim),
+               kmr_now_us() - OWN(vm).claim_us, record->generation,
                kmr_mode_text(record->mode), kmr_record_voters(record));
     }
-    vm->claim = now;
-    vm->claim_us = begun_us;
+    OWN(vm).claim = now;
+    OWN(vm).claim_us = begun_us;
 }
 
 /* The simulator has never seen one: whoever gets this has found a fault. */
@@ -193,21 +168,22 @@ static void check_phase(struct kmr_vm *vm)
 {
     const char *wrong = kmr_phase_wrong(&vm->pair);
 
-    if (wrong && !vm->wrong) {
+    if (wrong && !OWN(vm).wrong) {
         kmr_recorder_write(vm->shell->recorder, KMR_RECORDING);
         qb_log(LOG_ERR,
                "pair %s: a fault of kemarid: it is %s, and %s. Please report "
                "it, with " KMR_RECORDING,
                vm->pair.vm, kmr_phase_text(vm->pair.phase), wrong);
     }
-    vm->wrong = wrong != NULL;
+    OWN(vm).wrong = wrong != NULL;
 }
 
 static struct kmr_pair before; /* the step; too large for the stack */
 
 static void turn(struct kmr_vm *vm, struct kmr_event *event)
 {
-    struct kmr_effects *effects = &vm->shell->effects;
+    static struct kmr_effects effects; /* too large for the stack */
+    static bool turning;
     enum kmr_phase phase = vm->pair.phase;
     enum kmr_want want = vm->pair.want;
     enum kmr_run run = vm->pair.trouble.run;
@@ -215,23 +191,27 @@ static void turn(struct kmr_vm *vm, struct kmr_event *event)
     uint64_t generation = vm->pair.agreed.record.generation;
     uint64_t begun_us = kmr_now_us();
 
+    assert(!turning); /* the inbox sees to that */
+    turning = true;
     if (event->type == KMR_EVENT_REAPED) {
+        kmr_engine_forget(vm);
         kmr_guest_forget(vm);
         kmr_vm_look_end(vm);
     }
     event->now_ms = kmr_now_ms();
     kmr_new_uuid(event->fresh);
     before = vm->pair;
-    kmr_pair_step(&vm->pair, event, effects);
-    if (effects->count > 0 || memcmp(&before, &vm->pair, sizeof(before)) != 0) {
+    kmr_pair_step(&vm->pair, event, &effects);
+    if (effects.count > 0 || memcmp(&before, &vm->pair, sizeof(before)) != 0) {
         kmr_recorder_add(vm->shell->recorder, &before, event);
     }
     time_claim(vm, begun_us);
-    for (unsigned i = 0; i < effects->count; i++) {
-        act(vm, &effects->list[i]);
+    for (unsigned i = 0; i < effects.count; i++) {
+        act(vm, &effects.list[i]);
     }
     kmr_state_write(vm);
-    set_tick(vm);
+    kmr_timer_at(vm->shell, &OWN(vm).tick, kmr_pair_deadline(&vm->pair),
+                 TICK_LEAST_MS, on_tick, vm);
     kmr_vm_poll_on(vm);
     check_phase(vm);
     if (vm->pair.phase != phase || vm->pair.want != want ||
@@ -248,18 +228,19 @@ static void turn(struct kmr_vm *vm, struct kmr_event *event)
     if (vm->shell->ending) {
         end_if_left(vm->shell);
     }
+    turning = false;
 }
 
 void kmr_shell_leave(struct kmr_shell *shell)
 {
     struct kmr_event event = { .type = KMR_EVENT_LEAVE };
-    qb_loop_timer_handle timer;
+    static struct kmr_timer timer;
 
     if (shell->ending || !shell->group.joined || !shell->group.quorate) {
         qb_loop_stop(shell->loop);
         return;
     }
-    kmr_shell_timer(shell, KMR_LEAVE_MS, shell, stay_no_longer, &timer);
+    kmr_timer_in(shell, &timer, KMR_LEAVE_MS, stay_no_longer, shell);
     kmr_shell_step_all(shell, &event);
     shell->ending = true;
     kmr_shell_status_soon(shell); /* it votes no more */

@@ -47,7 +47,8 @@ kemari_cluster_sources = \
 	kemarid/io/log.c kemarid/io/log.h \
 	kemarid/io/quorum.c kemarid/io/quorum.h \
 	kemarid/io/seal.c kemarid/io/seal.h \
-	kemarid/io/statefile.c kemarid/io/statefile.h
+	kemarid/io/statefile.c kemarid/io/statefile.h \
+	kemarid/io/statetext.c kemarid/io/statetext.h
 
 sbin_PROGRAMS += kemarid/kemarid
 kemarid_kemarid_SOURCES = \

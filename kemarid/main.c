@@ -173,7 +173,7 @@ static int start(struct kmr_shell *shell)
         (err = kmr_quorum_start(shell->loop, &quorum_ops, shell,
                                 &shell->quorum)) ||
         (err = kmr_fencewatch_start(shell->loop, fabric, &fence_ops, shell,
-                                    &shell->fence))) {
+                                    &shell->fencewatch))) {
         return err;
     }
     /* 4. the door, last */
@@ -187,21 +187,19 @@ static int start(struct kmr_shell *shell)
 static void stop(struct kmr_shell *shell)
 {
     kmr_ipc_stop(shell->ipc);
-    kmr_fencewatch_stop(shell->fence);
+    kmr_fencewatch_stop(shell->fencewatch);
     kmr_quorum_stop(shell->quorum);
     kmr_cpg_stop(shell->cpg);
     kmr_direct_stop(shell->direct);
     for (unsigned i = 0; i < shell->vm_count; i++) {
-        kmr_virt_worker_free(shell->vms[i]->worker);
-        kmr_monitor_free(shell->vms[i]->monitor);
+        kmr_vm_let_go(shell->vms[i]);
         kmr_vm_look_end(shell->vms[i]);
-        kmr_pidwatch_stop(shell->vms[i]->watch);
         kmr_input_free(shell->vms[i]);
         kmr_state_free(shell->vms[i]);
     }
     kmr_virt_stop(shell->virt);
     kmr_shell_health_stop(shell);
-    kmr_doctor_stop(shell);
+    kmr_doctor_stop();
     kmr_attr_free(shell->attr);
     kmr_statefile_free(shell->states);
     kmr_statefile_free(shell->pids);
@@ -213,7 +211,7 @@ static void stop(struct kmr_shell *shell)
 struct heart {
     struct kmr_shell *shell;
     uint64_t us; /* WatchdogSec */
-    qb_loop_timer_handle timer;
+    struct kmr_timer timer;
 };
 
 static void say_alive(void *data)
@@ -221,8 +219,8 @@ static void say_alive(void *data)
     struct heart *heart = data;
 
     sd_notify(0, "WATCHDOG=1");
-    kmr_shell_timer(heart->shell, heart->us / 1000 / 3, heart, say_alive,
-                    &heart->timer);
+    kmr_timer_in(heart->shell, &heart->timer, heart->us / 1000 / 3, say_alive,
+                 heart);
 }
 
 static void usage(FILE *file)
@@ -317,9 +315,7 @@ int main(int argc, char **argv)
     }
     shell->loop = qb_loop_create();
     shell->boot = boot_of_node();
-    shell->buf = malloc(KMR_WIRE_MAX);
-    shell->pairs = calloc(KMR_WIRE_PAIRS_MAX, sizeof(*shell->pairs));
-    if (!shell->loop || !shell->buf || !shell->pairs) {
+    if (!shell->loop) {
         return 1;
     }
     err = kmr_monitor_make_dir();

@@ -13,6 +13,13 @@
 
 /* What Pacemaker and `crm_mon -A` are told of each VM. */
 
+static struct attributes {
+    struct kmr_timer timer;
+    uint64_t since_ms; /* when the timer was first set */
+    bool state_said;   /* the attribute of its state is set */
+} per_vm[KMR_VMS_MAX];
+static struct kmr_timer sweep_timer;
+
 static void write_attr(struct kmr_shell *shell, const char *name,
                        const char *value,
                        int (*write)(struct kmr_attr *, const char *,
@@ -80,7 +87,6 @@ static void sweep(void *data)
     bool any = false;
     int err;
 
-    shell->sweep_timer = 0;
     for (unsigned i = 0; i < shell->vm_count; i++) {
         any |= is_over(shell->vms[i]);
     }
@@ -98,21 +104,20 @@ static void sweep(void *data)
 }
 
 /* The same on each node: in `crm_mon -A` they are side by side. */
-static void publish_state(struct kmr_vm *vm)
+static void publish_state(struct kmr_vm *vm, const struct kmr_vm_view *view)
 {
     const struct kmr_pair *pair = &vm->pair;
-    struct kmr_vm_view view;
     char state[64];
 
-    kmr_vm_look_at(vm, &view);
     if (pair->phase == KMR_PHASE_SYNCING) {
         /* In tens: each change is a write to the cluster's database. */
-        snprintf(state, sizeof(state), "syncing %u%%", vm->progress / 10 * 10);
+        snprintf(state, sizeof(state), "syncing %u%%",
+                 view->own.progress / 10 * 10);
     } else {
-        snprintf(state, sizeof(state), "%s", kmr_state_text(view.state));
+        snprintf(state, sizeof(state), "%s", kmr_state_text(view->state));
     }
     set_attr(vm, "state", state);
-    vm->state_said = true;
+    OWN(vm).state_said = true;
 }
 
 static void publish(void *data)
@@ -120,10 +125,10 @@ static void publish(void *data)
     struct kmr_vm *vm = data;
     const struct kmr_pair *pair = &vm->pair;
     const char *reason = kmr_pair_reason(pair);
+    struct kmr_vm_view view;
     char lag[64];
     int32_t score = kmr_answer_score(pair);
 
-    vm->publish = 0;
     if (!vm->shell->attr || !vm->shell->group.joined) {
         return;
     }
@@ -137,22 +142,23 @@ static void publish(void *data)
         set_attr(vm, "peer", NULL);
         set_attr(vm, "lag", NULL);
         set_attr(vm, "reason", NULL);
-        if (vm->state_said && !vm->shell->sweep_timer) {
-            kmr_shell_timer(vm->shell, KMR_SWEEP_MS, vm->shell, sweep,
-                            &vm->shell->sweep_timer);
+        if (OWN(vm).state_said && !sweep_timer.due_ms) {
+            kmr_timer_in(vm->shell, &sweep_timer, KMR_SWEEP_MS, sweep,
+                         vm->shell);
         }
-        vm->state_said = false;
+        OWN(vm).state_said = false;
         return;
     }
-    publish_state(vm);
+    kmr_vm_look_at(vm, &view);
+    publish_state(vm, &view);
     set_attr(vm, "peer", pair->peer_node[0] ? pair->peer_node : NULL);
     if (pair->phase == KMR_PHASE_PROTECTED) {
-        snprintf(lag, sizeof(lag), "%" PRIu64 "s", vm->engine.lag_ms / 1000);
+        snprintf(lag, sizeof(lag), "%" PRIu64 "s", view.own.lag_ms / 1000);
         set_attr(vm, "lag", lag);
     } else {
         set_attr(vm, "lag", NULL);
     }
-    if (pair->phase == KMR_PHASE_PROTECTED && vm->engine.throttle > 0) {
+    if (pair->phase == KMR_PHASE_PROTECTED && view.own.throttle > 0) {
         /* no figure: each change is a write */
         reason = "overload: the guest is held back, it dirties memory faster "
                  "than the link carries it";
@@ -164,16 +170,11 @@ void kmr_shell_publish(struct kmr_vm *vm, bool anew)
 {
     uint64_t now_ms = kmr_now_ms();
 
-    if (vm->publish && !anew) {
+    if (!OWN(vm).timer.due_ms) {
+        OWN(vm).since_ms = now_ms;
+    } else if (!anew || now_ms + KMR_PUBLISH_MS >
+                            OWN(vm).since_ms + KMR_PUBLISH_MAX_MS) {
         return;
     }
-    if (!vm->publish) {
-        vm->publish_since_ms = now_ms;
-    } else if (now_ms + KMR_PUBLISH_MS >
-               vm->publish_since_ms + KMR_PUBLISH_MAX_MS) {
-        return;
-    } else {
-        qb_loop_timer_del(vm->shell->loop, vm->publish);
-    }
-    kmr_shell_timer(vm->shell, KMR_PUBLISH_MS, vm, publish, &vm->publish);
+    kmr_timer_in(vm->shell, &OWN(vm).timer, KMR_PUBLISH_MS, publish, vm);
 }

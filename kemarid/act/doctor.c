@@ -18,29 +18,17 @@
 #define LOOK_MS 20000u /* libvirt's first answer takes long */
 #define WAIT_MS (LOOK_MS + 2000u)
 
-struct kmr_doctor {
+static struct {
     struct kmr_child *child;       /* looks at this node */
     struct kmr_ipc_client *client; /* waits for all nodes */
     json_t *found;                 /* of each that has answered */
-    qb_loop_timer_handle timer;
-};
+    struct kmr_timer timer;
+} doctor;
 
-static struct kmr_doctor *doctor_of(struct kmr_shell *shell)
+void kmr_doctor_stop(void)
 {
-    if (!shell->doctor) {
-        shell->doctor = calloc(1, sizeof(*shell->doctor));
-    }
-    return shell->doctor;
-}
-
-void kmr_doctor_stop(struct kmr_shell *shell)
-{
-    if (shell->doctor) {
-        kmr_child_cancel(shell->doctor->child);
-        json_decref(shell->doctor->found);
-        free(shell->doctor);
-        shell->doctor = NULL;
-    }
+    kmr_child_cancel(doctor.child);
+    json_decref(doctor.found);
 }
 
 /* ---- who is asked ---- */
@@ -50,7 +38,7 @@ static void looked(const struct kmr_child_result *res, void *user)
     struct kmr_shell *shell = user;
     struct kmr_msg msg = { .type = KMR_MSG_FOUND };
 
-    shell->doctor->child = NULL;
+    doctor.child = NULL;
     if (res->end == KMR_CHILD_TIMEOUT || res->truncated || res->out_len == 0) {
         qb_log(LOG_WARNING, "kemarictl doctor --here: %s", res->err);
         return; /* who asks says that nothing came */
@@ -60,7 +48,7 @@ static void looked(const struct kmr_child_result *res, void *user)
     kmr_shell_send(shell, &msg);
 }
 
-static void look(struct kmr_shell *shell, struct kmr_doctor *doctor)
+static void look(struct kmr_shell *shell)
 {
     static const char *const argv[] = { "kemarictl", "--output-as=json",
                                         "doctor", "--here", NULL };
@@ -69,10 +57,10 @@ static void look(struct kmr_shell *shell, struct kmr_doctor *doctor)
                                    .out_max = KMR_WIRE_FOUND_MAX };
     int err;
 
-    if (doctor->child) {
+    if (doctor.child) {
         return; /* its answer is for all who ask */
     }
-    err = kmr_child_start(shell->loop, &spec, looked, shell, &doctor->child);
+    err = kmr_child_start(shell->loop, &spec, looked, shell, &doctor.child);
     if (err < 0) {
         qb_log(LOG_WARNING, "kemarictl: %s", strerror(-err));
     }
@@ -80,19 +68,18 @@ static void look(struct kmr_shell *shell, struct kmr_doctor *doctor)
 
 /* ---- who asks ---- */
 
-static void finish(void *data)
+static void finish(void *shell)
 {
-    struct kmr_doctor *doctor = data;
-    json_t *top = json_pack("{s:O}", "nodes", doctor->found);
+    json_t *top = json_pack("{s:O}", "nodes", doctor.found);
     char *text = json_dumps(top, JSON_COMPACT);
 
-    kmr_ipc_reply(doctor->client, text ? 0 : 1, text ? text : "", "");
+    kmr_ipc_reply(doctor.client, text ? 0 : 1, text ? text : "", "");
     free(text);
     json_decref(top);
-    json_decref(doctor->found);
-    doctor->found = NULL;
-    doctor->client = NULL;
-    doctor->timer = 0;
+    json_decref(doctor.found);
+    doctor.found = NULL;
+    doctor.client = NULL;
+    kmr_timer_stop(shell, &doctor.timer);
 }
 
 /* A silent kemarid is not waited for: the other nodes report it. */
@@ -111,54 +98,47 @@ static bool all_answered(const struct kmr_shell *shell, const json_t *found)
 
 void kmr_doctor_ask(struct kmr_shell *shell, struct kmr_ipc_client *client)
 {
-    struct kmr_doctor *doctor = doctor_of(shell);
     struct kmr_msg msg = { .type = KMR_MSG_EXAMINE };
 
-    if (!doctor || doctor->client || !shell->group.joined) {
+    if (doctor.client || !shell->group.joined) {
         kmr_ipc_reply(client, 1, "",
-                      !doctor ? "out of memory"
-                      : !shell->group.joined
+                      !shell->group.joined
                           ? KMR_NO_CLUSTER
                           : "another kemarictl doctor runs on this node: try "
                             "again soon");
         return;
     }
-    doctor->client = client;
-    doctor->found = json_object();
+    doctor.client = client;
+    doctor.found = json_object();
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
         const struct kmr_member *node = &shell->group.members[i];
 
         if (node->nodeid != 0 && node->present && node->heard) {
-            json_object_set_new(doctor->found, node->name, json_null());
+            json_object_set_new(doctor.found, node->name, json_null());
         }
     }
-    kmr_shell_timer(shell, WAIT_MS, doctor, finish, &doctor->timer);
+    kmr_timer_in(shell, &doctor.timer, WAIT_MS, finish, shell);
     kmr_shell_send(shell, &msg);
 }
 
 void kmr_doctor_message(struct kmr_shell *shell, struct kmr_member *node,
                         const struct kmr_msg *msg)
 {
-    struct kmr_doctor *doctor = doctor_of(shell);
     json_t *found;
 
-    if (!doctor) {
-        return;
-    }
     if (msg->type == KMR_MSG_EXAMINE) {
-        look(shell, doctor);
+        look(shell);
         return;
     }
     found =
-        doctor->client ? json_loadb(msg->blob, msg->blob_len, 0, NULL) : NULL;
+        doctor.client ? json_loadb(msg->blob, msg->blob_len, 0, NULL) : NULL;
     if (!found) {
         return;
     }
     json_object_set_new(found, "heard_s",
                         json_integer((json_int_t)(kmr_wall_us() / 1000000)));
-    json_object_set_new(doctor->found, node->name, found);
-    if (all_answered(shell, doctor->found)) {
-        qb_loop_timer_del(shell->loop, doctor->timer);
-        finish(doctor);
+    json_object_set_new(doctor.found, node->name, found);
+    if (all_answered(shell, doctor.found)) {
+        finish(shell);
     }
 }

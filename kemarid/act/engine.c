@@ -15,7 +15,55 @@
 #include "io/domxml_disks.h"
 #include "io/streamkey.h"
 
+/* The core's orders become QMP commands, and the engine's answers events. */
+
+#define KMR_SEQUENCE_MAX 6
+
+/* Commands to the engine, one after another, as one order. */
+struct kmr_sequence {
+    char text[KMR_SEQUENCE_MAX][KMR_QMP_COMMAND_MAX];
+    unsigned count, at;
+    unsigned may_fail; /* bit n: the engine may refuse number n */
+    enum kmr_order order;
+    uint32_t tag;
+};
+
+static struct engine {
+    struct kmr_sequence sequence;
+    char address[KMR_NODE_MAX]; /* where the standby listens; it may be ours */
+    uint32_t staging_mib;       /* of that standby */
+    struct kmr_timer poll;
+    uint64_t polled_generation; /* the pair's, when the engine was asked */
+    bool overloaded;            /* the engine asks to go on unprotected */
+} per_vm[KMR_VMS_MAX];
+
 static void run_sequence(struct kmr_vm *vm);
+static void poll_engine(void *data);
+
+static void keep_status(struct kmr_vm *vm, const struct kmr_qmp_status *status)
+{
+    OWN(vm).overloaded = status->unprotected;
+    kmr_status_engine(vm, status);
+}
+
+void kmr_engine_forget(struct kmr_vm *vm)
+{
+    keep_status(vm, &(struct kmr_qmp_status){ 0 });
+    kmr_status_progress(vm, 0);
+    kmr_timer_stop(vm->shell, &OWN(vm).poll);
+}
+
+void kmr_engine_fill_ready(const struct kmr_vm *vm, struct kmr_msg *msg)
+{
+    kmr_text_set(msg->address, sizeof(msg->address), OWN(vm).address);
+    msg->staging_mib = OWN(vm).staging_mib;
+}
+
+void kmr_engine_got_ready(struct kmr_vm *vm, const struct kmr_msg *msg)
+{
+    kmr_text_set(OWN(vm).address, sizeof(OWN(vm).address), msg->address);
+    OWN(vm).staging_mib = msg->staging_mib;
+}
 
 bool kmr_vm_is_ours(const struct kmr_vm *vm, const char *instance)
 {
@@ -45,17 +93,16 @@ void kmr_vm_engine_said(struct kmr_vm *vm, const struct kmr_qmp_status *now)
 static void on_queried(const struct kmr_monitor_reply *reply, void *user)
 {
     struct kmr_vm *vm = user;
-    struct kmr_sequence *sequence = &vm->sequence;
+    struct kmr_sequence *sequence = &OWN(vm).sequence;
     struct kmr_qmp_status status;
     uint32_t tag = sequence->tag;
     enum kmr_order order = sequence->order;
 
-    sequence->busy = false;
     if (vm->proc.pid == 0 && !kmr_vm_search(vm)) {
         return; /* it was never there */
     }
     if (reply->err == 0 && kmr_qmp_parse_query(reply->text, &status) == 0) {
-        vm->engine = status;
+        keep_status(vm, &status);
         kmr_vm_engine_said(vm, &status);
         kmr_vm_done(vm, order, tag, true, false, "");
     } else if (reply->err == -EREMOTEIO) {
@@ -71,7 +118,7 @@ static void on_queried(const struct kmr_monitor_reply *reply, void *user)
 static void on_sequence(const struct kmr_monitor_reply *reply, void *user)
 {
     struct kmr_vm *vm = user;
-    struct kmr_sequence *sequence = &vm->sequence;
+    struct kmr_sequence *sequence = &OWN(vm).sequence;
     char text[KMR_REASON_MAX];
 
     bool passed = reply->err == 0 || (reply->err == -EREMOTEIO &&
@@ -81,7 +128,6 @@ static void on_sequence(const struct kmr_monitor_reply *reply, void *user)
         run_sequence(vm);
         return;
     }
-    sequence->busy = false;
     kmr_guest_ordered(vm, sequence->order);
     if (reply->err == -EREMOTEIO && strstr(reply->error, "CommandNotFound")) {
         snprintf(text, sizeof(text), "%.200s is not the patched emulator",
@@ -96,13 +142,11 @@ static void on_sequence(const struct kmr_monitor_reply *reply, void *user)
 
 static void run_sequence(struct kmr_vm *vm)
 {
-    struct kmr_sequence *sequence = &vm->sequence;
+    struct kmr_sequence *sequence = &OWN(vm).sequence;
     int err;
 
-    sequence->busy = true;
     err = kmr_vm_tell(vm, sequence->text[sequence->at], on_sequence);
     if (err) {
-        sequence->busy = false;
         kmr_vm_done(vm, sequence->order, sequence->tag, false, false,
                     strerror(-err));
     }
@@ -112,12 +156,13 @@ static void run_sequence(struct kmr_vm *vm)
  * search begins behind it. */
 static int free_port(struct kmr_shell *shell)
 {
+    static unsigned last;
     const struct kmr_config *config = &shell->config;
     unsigned count = config->port_last - config->port_first + 1;
 
     for (unsigned i = 0; i < count; i++) {
         struct sockaddr_in address = { .sin_family = AF_INET };
-        unsigned port = config->port_first + (shell->port + 1 + i) % count;
+        unsigned port = config->port_first + (last + 1 + i) % count;
         int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
         int one = 1;
         int err;
@@ -130,7 +175,7 @@ static int free_port(struct kmr_shell *shell)
         err = bind(fd, (struct sockaddr *)&address, sizeof(address));
         close(fd);
         if (err == 0) {
-            shell->port = port - config->port_first;
+            last = port - config->port_first;
             return (int)port;
         }
     }
@@ -146,7 +191,7 @@ static void prepare(struct kmr_vm *vm, const struct kmr_effect *effect,
         .overload = config->overload,
         /* The engines agree on the smaller one, but only after the first copy;
          * and that ends when what is left fits. */
-        .staging_mib = QB_MIN(config->staging_mib, vm->staging_mib),
+        .staging_mib = QB_MIN(config->staging_mib, OWN(vm).staging_mib),
     };
 
     kmr_qmp_prepare(effect->id, effect->peer, effect->generation, &settings,
@@ -192,7 +237,7 @@ static int make_stream(struct kmr_vm *vm, const struct kmr_effect *effect,
                        bool standby)
 {
     const struct kmr_config *config = &vm->shell->config;
-    struct kmr_sequence *sequence = &vm->sequence;
+    struct kmr_sequence *sequence = &OWN(vm).sequence;
     char dir[KMR_CONFIG_TEXT];
     const char *kind;
     unsigned n = 0;
@@ -213,7 +258,7 @@ static int make_stream(struct kmr_vm *vm, const struct kmr_effect *effect,
     kmr_qmp_set_parameters(kind, standby, config->sync_mib_s,
                            sequence->text[n++], KMR_QMP_COMMAND_MAX);
     if (err == 0) {
-        err = kmr_qmp_migrate(vm->address, standby, sequence->text[n++],
+        err = kmr_qmp_migrate(OWN(vm).address, standby, sequence->text[n++],
                               KMR_QMP_COMMAND_MAX);
     }
     sequence->count = n;
@@ -228,17 +273,17 @@ static int order_prepare(struct kmr_vm *vm, const struct kmr_effect *effect)
     if (port < 0) {
         return port;
     }
-    if (snprintf(vm->address, sizeof(vm->address), "tcp:%s:%d", host, port) >=
-        (int)sizeof(vm->address)) {
+    if (snprintf(OWN(vm).address, sizeof(OWN(vm).address), "tcp:%s:%d", host,
+                 port) >= (int)sizeof(OWN(vm).address)) {
         return -ENAMETOOLONG;
     }
-    vm->staging_mib = vm->shell->config.staging_mib;
+    OWN(vm).staging_mib = vm->shell->config.staging_mib;
     return make_stream(vm, effect, true);
 }
 
 void kmr_vm_order(struct kmr_vm *vm, const struct kmr_effect *effect)
 {
-    struct kmr_sequence *sequence = &vm->sequence;
+    struct kmr_sequence *sequence = &OWN(vm).sequence;
     char query[KMR_QMP_COMMAND_MAX];
     int err = 0;
 
@@ -257,12 +302,8 @@ void kmr_vm_order(struct kmr_vm *vm, const struct kmr_effect *effect)
         break;
     case KMR_ORDER_SYNC:
         err = make_stream(vm, effect, false);
-        if (vm->poll) {
-            qb_loop_timer_del(vm->shell->loop, vm->poll);
-            vm->poll = 0;
-        }
-        kmr_shell_timer(vm->shell, KMR_POLL_SYNC_MS, vm, kmr_vm_poll,
-                        &vm->poll);
+        kmr_timer_in(vm->shell, &OWN(vm).poll, KMR_POLL_SYNC_MS, poll_engine,
+                     vm);
         break;
     case KMR_ORDER_CONFIRM:
         err = kmr_qmp_confirm(effect->id, effect->generation, sequence->text[0],
@@ -286,7 +327,7 @@ void kmr_vm_order(struct kmr_vm *vm, const struct kmr_effect *effect)
         err = kmr_guest_order(effect, sequence->text[0], KMR_QMP_COMMAND_MAX);
         break;
     case KMR_ORDER_DUMP:
-        err = kmr_guest_dump(vm);
+        err = kmr_guest_dump(vm, effect->tag);
         if (!err) {
             return;
         }
@@ -326,7 +367,7 @@ static void on_progress(const struct kmr_monitor_reply *reply, void *user)
         struct kmr_event event = { .type = KMR_EVENT_PROGRESS,
                                    .percent = percent };
 
-        vm->progress = percent;
+        kmr_status_progress(vm, percent);
         kmr_shell_step(vm, &event);
         kmr_shell_publish(vm, false);
     }
@@ -341,37 +382,36 @@ static void on_poll(const struct kmr_monitor_reply *reply, void *user)
         !kmr_vm_is_ours(vm, status.instance)) {
         return;
     }
-    vm->engine = status;
+    keep_status(vm, &status);
     /*
      * This is news only if an event was lost, and old if it was given an order
      * since. By our own count: the engine may never have got that order.
      */
     if (vm->pair.order == KMR_ORDER_NONE &&
         vm->pair.phase != KMR_PHASE_ADOPTING &&
-        vm->pair.engine_generation == vm->polled_generation) {
+        vm->pair.engine_generation == OWN(vm).polled_generation) {
         kmr_vm_engine_said(vm, &status);
     }
     kmr_shell_publish(vm, false);
 }
 
-void kmr_vm_poll(void *data)
+static void poll_engine(void *data)
 {
     struct kmr_vm *vm = data;
     char text[KMR_QMP_COMMAND_MAX];
     bool syncing = vm->pair.phase == KMR_PHASE_SYNCING;
     /* the guest waits for what is decided about it */
-    bool often = syncing || vm->engine.unprotected;
+    bool often = syncing || OWN(vm).overloaded;
 
-    vm->poll = 0;
     if (!kmr_phase_has_qemu(vm->pair.phase)) {
         return;
     }
-    kmr_shell_timer(vm->shell, often ? KMR_POLL_SYNC_MS : KMR_POLL_MS, vm,
-                    kmr_vm_poll, &vm->poll);
+    kmr_timer_in(vm->shell, &OWN(vm).poll,
+                 often ? KMR_POLL_SYNC_MS : KMR_POLL_MS, poll_engine, vm);
     if (vm->pair.order != KMR_ORDER_NONE || !kmr_life_goes_on(&vm->life)) {
         return;
     }
-    vm->polled_generation = vm->pair.engine_generation;
+    OWN(vm).polled_generation = vm->pair.engine_generation;
     kmr_qmp_simple("query-kemari", text, sizeof(text));
     kmr_vm_tell(vm, text, on_poll);
     kmr_vm_ask_guest(vm);
@@ -383,8 +423,24 @@ void kmr_vm_poll(void *data)
 
 void kmr_vm_poll_on(struct kmr_vm *vm)
 {
-    if (!vm->poll && vm->proc.pid != 0 && kmr_phase_has_qemu(vm->pair.phase)) {
-        kmr_shell_timer(vm->shell, KMR_POLL_SYNC_MS, vm, kmr_vm_poll,
-                        &vm->poll);
+    if (!OWN(vm).poll.due_ms && vm->proc.pid != 0 &&
+        kmr_phase_has_qemu(vm->pair.phase)) {
+        kmr_timer_in(vm->shell, &OWN(vm).poll, KMR_POLL_SYNC_MS, poll_engine,
+                     vm);
     }
+}
+
+void kmr_engine_connected(void *user)
+{
+    struct kmr_vm *vm = user;
+
+    if (OWN(vm).poll.due_ms) {
+        poll_engine(vm); /* events may have been lost */
+    }
+}
+
+void kmr_engine_overloaded(struct kmr_vm *vm, bool unprotected)
+{
+    OWN(vm).overloaded = unprotected;
+    poll_engine(vm); /* the answer says what is to be done */
 }

@@ -22,7 +22,7 @@
 #define COMMAND_MS 60000u
 
 static struct kmr_fenced fenced;
-static qb_loop_timer_handle timer, down_timer;
+static struct kmr_timer timer, down_timer;
 
 static void fenced_step(struct kmr_shell *shell,
                         struct kmr_fenced_event *event);
@@ -152,7 +152,6 @@ static void go_down(void *data)
     };
     int err;
 
-    down_timer = 0;
     /* What it says or votes from now on would be a dead node's word. */
     kmr_cpg_stop(shell->cpg);
     shell->cpg = NULL;
@@ -176,7 +175,6 @@ static void on_fenced_timer(void *data)
     struct kmr_shell *shell = data;
     struct kmr_fenced_event event = { .type = KMR_FENCED_EVENT_TICK };
 
-    timer = 0;
     fenced_step(shell, &event);
     kmr_shell_fence_check(shell);
 }
@@ -193,7 +191,6 @@ static void fenced_step(struct kmr_shell *shell, struct kmr_fenced_event *event)
 {
     enum kmr_fenced_phase before = fenced.phase;
     unsigned todo;
-    uint64_t when;
 
     event->now_ms = kmr_now_ms();
     todo = kmr_fenced_step(&fenced, event);
@@ -211,19 +208,12 @@ static void fenced_step(struct kmr_shell *shell, struct kmr_fenced_event *event)
     if (todo & KMR_FENCED_DO_DONE) {
         tell_done(shell);
     }
-    if ((todo & KMR_FENCED_DO_DOWN) && !down_timer) {
+    if ((todo & KMR_FENCED_DO_DOWN) && !down_timer.due_ms) {
         /* Not from within a callback of what is to be closed. */
-        kmr_shell_timer(shell, 1, shell, go_down, &down_timer);
+        kmr_timer_in(shell, &down_timer, 1, go_down, shell);
     }
-    if (timer) {
-        qb_loop_timer_del(shell->loop, timer);
-        timer = 0;
-    }
-    when = kmr_fenced_deadline(&fenced);
-    if (when != 0) {
-        kmr_shell_timer(shell, when > event->now_ms ? when - event->now_ms : 1,
-                        shell, on_fenced_timer, &timer);
-    }
+    kmr_timer_at(shell, &timer, kmr_fenced_deadline(&fenced), 1,
+                 on_fenced_timer, shell);
     if (todo & KMR_FENCED_DO_BAR) {
         bar(shell);
     }

@@ -24,7 +24,7 @@ struct kmr_ask {
     uint32_t nodeid;
     enum kmr_fence_action action;
     struct kmr_fencer fencer;
-    qb_loop_timer_handle timer;
+    struct kmr_timer timer;
 };
 
 static struct kmr_ask asks[KMR_ASKS_MAX];
@@ -36,7 +36,6 @@ static void on_ask_timer(void *data)
     struct kmr_ask *ask = data;
     struct kmr_fencer_event event = { .type = KMR_FENCER_EVENT_TICK };
 
-    ask->timer = 0;
     ask_step(ask, &event);
 }
 
@@ -69,19 +68,16 @@ static void ask_step(struct kmr_ask *ask, struct kmr_fencer_event *event)
                kmr_fencer_phase_text(before),
                kmr_fencer_phase_text(fencer->phase), fencer->reason);
     }
-    if (ask->timer) {
-        qb_loop_timer_del(shell->loop, ask->timer);
-        ask->timer = 0;
-    }
+    kmr_timer_stop(shell, &ask->timer);
     if (kmr_fencer_is_over(fencer)) {
         finish(ask);
         return;
     }
-    kmr_shell_timer(shell,
-                    fencer->deadline_ms > event->now_ms
-                        ? fencer->deadline_ms - event->now_ms
-                        : 1,
-                    ask, on_ask_timer, &ask->timer);
+    kmr_timer_in(shell, &ask->timer,
+                 fencer->deadline_ms > event->now_ms
+                     ? fencer->deadline_ms - event->now_ms
+                     : 1,
+                 on_ask_timer, ask);
 }
 
 /* Every request that waits; nodeid 0: of any node. */
@@ -268,7 +264,7 @@ static void start_ask(struct kmr_shell *shell, struct kmr_ipc_client *client,
            ask->node, kmr_fence_action_text(action));
     kmr_fence_send(shell, KMR_FENCE_REQUEST, ask->node, node->boot, id, action,
                    "");
-    kmr_shell_timer(shell, confirm_ms, ask, on_ask_timer, &ask->timer);
+    kmr_timer_in(shell, &ask->timer, confirm_ms, on_ask_timer, ask);
 }
 
 void kmr_shell_fence_ask(struct kmr_shell *shell, struct kmr_ipc_client *client,

@@ -14,6 +14,11 @@
 #include "core/text.h"
 #include "io/cmap.h"
 
+/* What corosync, the other kemarids and Pacemaker's fencer say. core/group.c
+ * makes events for the pairs of it. */
+
+static struct kmr_timer timer;
+
 /* ---- who is there ---- */
 
 static void tell(struct kmr_vm *vm, const struct kmr_news_item *item)
@@ -21,7 +26,7 @@ static void tell(struct kmr_vm *vm, const struct kmr_news_item *item)
     struct kmr_event event;
 
     if (kmr_group_event(&vm->shell->group, item, &vm->pair,
-                        vm->views[item->member], &event)) {
+                        kmr_status_of(vm, item->member), &event)) {
         kmr_shell_step(vm, &event);
     }
 }
@@ -35,8 +40,7 @@ static void left(struct kmr_shell *shell, unsigned index)
     kmr_shell_health_quit(shell, member);
     for (unsigned i = 0; i < shell->vm_count; i++) {
         /* another kemarid there will have to look anew */
-        free(shell->vms[i]->views[index]);
-        shell->vms[i]->views[index] = NULL;
+        kmr_status_heard(shell->vms[i], index, NULL);
     }
 }
 
@@ -100,8 +104,7 @@ static void look_after(void *data)
 {
     struct kmr_shell *shell = data;
 
-    kmr_shell_timer(shell, KMR_STATUS_MS, shell, look_after,
-                    &shell->group_timer);
+    kmr_timer_in(shell, &timer, KMR_STATUS_MS, look_after, shell);
     find_mute(shell);
     listen_to_members(shell);
     for (unsigned i = 0; i < shell->vm_count; i++) {
@@ -150,7 +153,7 @@ void kmr_shell_cpg_members(const uint32_t *ids, unsigned count, void *user)
                       &news);
     tell_all(shell, &news);
     listen_to_members(shell);
-    if (!shell->group_timer) {
+    if (!timer.due_ms) {
         look_after(shell);
     }
     if (shell->group.joined) {
@@ -193,12 +196,7 @@ static void got_status(struct kmr_shell *shell, struct kmr_member *member,
             qb_log(LOG_ERR, "too many VMs: %s is left out", pair->vm);
             continue;
         }
-        if (!vm->views[peer.member]) {
-            vm->views[peer.member] = calloc(1, sizeof(*pair));
-        }
-        if (vm->views[peer.member]) {
-            *vm->views[peer.member] = *pair;
-        }
+        kmr_status_heard(vm, peer.member, pair);
         if (!ours) {
             kmr_message_record(pair, msg->node, &event);
             kmr_shell_step(vm, &event);
@@ -222,20 +220,20 @@ static void got_status(struct kmr_shell *shell, struct kmr_member *member,
 /* ---- messages ---- */
 
 /* Whatever sends these may send very many: a line a minute. */
-static void ignored(struct kmr_shell *shell, uint32_t nodeid, const char *why,
-                    size_t len)
+static void ignored(uint32_t nodeid, const char *why, size_t len)
 {
+    static uint64_t count, next_ms;
     uint64_t now_ms = kmr_now_ms();
 
-    shell->ignored++;
-    if (shell->ignored_ms != 0 && now_ms < shell->ignored_ms) {
+    count++;
+    if (now_ms < next_ms) {
         return;
     }
-    shell->ignored_ms = now_ms + KMR_IGNORED_MS;
+    next_ms = now_ms + KMR_IGNORED_MS;
     qb_log(LOG_ERR,
            "ignored %" PRIu64 " messages so far, the last one from node %u: %s "
            "(%zu bytes)",
-           shell->ignored, nodeid, why, len);
+           count, nodeid, why, len);
 }
 
 void kmr_shell_cpg_unsealed(uint32_t nodeid, uint32_t pid, void *user)
@@ -246,7 +244,8 @@ void kmr_shell_cpg_unsealed(uint32_t nodeid, uint32_t pid, void *user)
              "process %u does not have the cluster's key "
              "(/etc/corosync/authkey)",
              pid);
-    ignored(user, nodeid, text, 0);
+    (void)user;
+    ignored(nodeid, text, 0);
 }
 
 void kmr_shell_cpg_message(uint32_t nodeid, const uint8_t *buf, size_t len,
@@ -265,9 +264,9 @@ void kmr_shell_cpg_message(uint32_t nodeid, const uint8_t *buf, size_t len,
     msg.pairs = pairs;
     msg.health = &health;
     if (!kmr_wire_decode(buf, len, &msg)) {
-        ignored(shell, nodeid, "malformed, or of another version", len);
+        ignored(nodeid, "malformed, or of another version", len);
     } else if (!node || !node->present) {
-        ignored(shell, nodeid, "of a node that is not there", len);
+        ignored(nodeid, "of a node that is not there", len);
     } else {
         kmr_shell_fence_heard(node, msg.boot);
         if (msg.type == KMR_MSG_FENCE) {

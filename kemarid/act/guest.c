@@ -14,6 +14,18 @@
  * errors: an event is only a reason to ask.
  */
 
+#define KMR_DUMPS_MAX 5u /* files of one VM */
+
+static struct guest {
+    bool asking;               /* a query-status is under way */
+    bool ask_again;            /* its answer will be old */
+    bool crashed;              /* libvirt thinks so */
+    char disk[KMR_DISK_MAX];   /* had the last I/O error */
+    uint32_t tag;              /* of the order to dump its memory */
+    struct kmr_child *listing; /* counts its older dumps */
+    char dump[512];            /* the new file */
+} per_vm[KMR_VMS_MAX];
+
 static enum kmr_run run_of(const char *status)
 {
     static const char *const names[] = {
@@ -42,9 +54,9 @@ static void on_guest(const struct kmr_monitor_reply *reply, void *user)
     struct kmr_event event = { .type = KMR_EVENT_GUEST };
     char status[32];
 
-    vm->asking = false;
-    if (vm->ask_again) {
-        vm->ask_again = false;
+    OWN(vm).asking = false;
+    if (OWN(vm).ask_again) {
+        OWN(vm).ask_again = false;
         kmr_vm_ask_guest(vm);
     }
     if (reply->err != 0 ||
@@ -52,26 +64,24 @@ static void on_guest(const struct kmr_monitor_reply *reply, void *user)
         return; /* the next poll asks again */
     }
     if (strcmp(status, "shutdown") == 0) {
-        if (!vm->life.killed && !vm->powered_off) {
-            kmr_vm_powered_off(vm);
-        }
+        kmr_vm_powered_off(vm);
         return;
     }
     event.run = run_of(status);
     if (strcmp(status, "prelaunch") == 0 &&
         vm->pair.trouble.run == KMR_RUN_UNKNOWN) {
-        /* The kemarid before this one died between its creation and that. Whose
-         * it is, is known when it is adopted: then it is asked again. */
+        /* The last kemarid created this QEMU, and died before it ran the
+         * guest. If we don't know yet that we own it, the next poll will. */
         if (kmr_phase_is_owner(vm->pair.phase)) {
             kmr_vm_give(vm, KMR_VIRT_OP_RESUME, NULL, KMR_ORDER_MS, on_resumed);
         }
         return;
     }
     if (event.run == KMR_RUN_IO_ERROR) {
-        kmr_text_set(event.reason, sizeof(event.reason), vm->disk);
-    } else if (event.run == KMR_RUN_RUNNING && vm->crashed) {
+        kmr_text_set(event.reason, sizeof(event.reason), OWN(vm).disk);
+    } else if (event.run == KMR_RUN_RUNNING && OWN(vm).crashed) {
         /* libvirt calls it crashed for ever, unless it may resume it */
-        vm->crashed = false;
+        OWN(vm).crashed = false;
         kmr_vm_give(vm, KMR_VIRT_OP_RESUME, NULL, KMR_ORDER_MS, on_resumed);
     }
     if (event.run != vm->pair.trouble.run) {
@@ -86,21 +96,27 @@ void kmr_vm_ask_guest(struct kmr_vm *vm)
     if (!kmr_phase_has_qemu(vm->pair.phase) || !kmr_life_goes_on(&vm->life)) {
         return;
     }
-    if (vm->asking) {
-        vm->ask_again = true;
+    if (OWN(vm).asking) {
+        OWN(vm).ask_again = true;
         return;
     }
     kmr_qmp_simple("query-status", text, sizeof(text));
-    vm->asking = kmr_vm_tell(vm, text, on_guest) == 0;
+    OWN(vm).asking = kmr_vm_tell(vm, text, on_guest) == 0;
 }
 
 void kmr_guest_io_error(struct kmr_vm *vm, const char *disk, bool stopped)
 {
-    if (strcmp(vm->disk, disk) != 0 || !stopped) {
+    if (strcmp(OWN(vm).disk, disk) != 0 || !stopped) {
         qb_log(LOG_ERR, "pair %s: I/O error on %s%s", vm->pair.vm, disk,
                stopped ? "" : ", the guest is told");
     }
-    kmr_text_set(vm->disk, sizeof(vm->disk), disk);
+    kmr_text_set(OWN(vm).disk, sizeof(OWN(vm).disk), disk);
+    kmr_vm_ask_guest(vm);
+}
+
+void kmr_guest_panicked(struct kmr_vm *vm)
+{
+    OWN(vm).crashed = true;
     kmr_vm_ask_guest(vm);
 }
 
@@ -131,9 +147,9 @@ static void on_dumped(const struct kmr_virt_reply *reply, void *user)
     qb_log(reply->err ? LOG_ERR : LOG_NOTICE, "pair %s: %s %s", vm->pair.vm,
            reply->err ? "its memory could not be written to"
                       : "its memory is in",
-           vm->dump);
-    kmr_vm_done(vm, KMR_ORDER_DUMP, vm->sequence.tag, reply->err == 0,
-                reply->maybe, reply->error);
+           OWN(vm).dump);
+    kmr_vm_done(vm, KMR_ORDER_DUMP, OWN(vm).tag, reply->err == 0, reply->maybe,
+                reply->error);
 }
 
 static unsigned lines(const struct kmr_child_result *result)
@@ -156,7 +172,10 @@ static void on_listed(const struct kmr_child_result *result, void *user)
     char why[KMR_REASON_MAX] = "";
     int err;
 
-    vm->reading = NULL;
+    OWN(vm).listing = NULL;
+    if (vm->life.killed) {
+        return;
+    }
     if (result->end != KMR_CHILD_EXITED || result->code != 0) {
         snprintf(why, sizeof(why), "%.100s can't be read: %.100s",
                  vm->shell->config.dump_dir,
@@ -167,19 +186,19 @@ static void on_listed(const struct kmr_child_result *result, void *user)
                  "%.100s has %u dumps of it, and gets no more",
                  vm->shell->config.dump_dir, KMR_DUMPS_MAX);
     } else {
-        snprintf(vm->dump, sizeof(vm->dump), "%s/%s-%llu.kdump",
+        snprintf(OWN(vm).dump, sizeof(OWN(vm).dump), "%s/%s-%llu.kdump",
                  vm->shell->config.dump_dir, vm->pair.vm,
                  (unsigned long long)(kmr_wall_us() / 1000000u));
-        err = kmr_vm_give(vm, KMR_VIRT_OP_DUMP, vm->dump,
+        err = kmr_vm_give(vm, KMR_VIRT_OP_DUMP, OWN(vm).dump,
                           KMR_VIRT_DEADLINE_MAX_MS, on_dumped);
         kmr_text_set(why, sizeof(why), err ? strerror(-err) : "");
     }
     if (why[0]) {
-        kmr_vm_done(vm, KMR_ORDER_DUMP, vm->sequence.tag, false, false, why);
+        kmr_vm_done(vm, KMR_ORDER_DUMP, OWN(vm).tag, false, false, why);
     }
 }
 
-int kmr_guest_dump(struct kmr_vm *vm)
+int kmr_guest_dump(struct kmr_vm *vm, uint32_t tag)
 {
     char pattern[KMR_VM_MAX + 16];
     /* by a child: the folder may lie on a server that is away */
@@ -190,12 +209,14 @@ int kmr_guest_dump(struct kmr_vm *vm)
                                    .timeout_ms = KMR_READ_MS,
                                    .out_max = 65536 };
 
+    OWN(vm).tag = tag;
     snprintf(pattern, sizeof(pattern), "%s-[0-9]*.kdump", vm->pair.vm);
-    return kmr_child_start(vm->shell->loop, &spec, on_listed, vm, &vm->reading);
+    return kmr_child_start(vm->shell->loop, &spec, on_listed, vm,
+                           &OWN(vm).listing);
 }
 
 void kmr_guest_forget(struct kmr_vm *vm)
 {
-    vm->asking = vm->ask_again = vm->crashed = false;
-    vm->disk[0] = vm->dump[0] = '\0';
+    kmr_child_cancel(OWN(vm).listing);
+    OWN(vm) = (struct guest){ 0 };
 }

@@ -15,6 +15,11 @@
 
 /* What kemari-mced says of this node: docs/interfaces.md. */
 
+static struct {
+    const void *connection; /* NULL: none */
+    int pid;                /* of the last kemari-mced that said hello */
+} mced;
+
 static bool is_colour(const char *text, enum kmr_colour *ret_colour)
 {
     for (unsigned i = KMR_COLOUR_GREEN; i < KMR_COLOUR_COUNT; i++) {
@@ -105,10 +110,10 @@ static const char *hello(struct kmr_shell *shell, struct kmr_ipc_client *client,
     qb_log(LOG_NOTICE, "kemari-mced (pid %d): %s, %" PRIu64 " lost: %s", pid,
            kmr_colour_text(colour), health->own.lost, health->own.sources);
     kmr_health_hello(&health->core, colour, why,
-                     connection != health->connection && pid != health->pid,
+                     connection != mced.connection && pid != mced.pid,
                      kmr_now_ms());
-    health->connection = connection;
-    health->pid = pid;
+    mced.connection = connection;
+    mced.pid = pid;
     kmr_shell_health_look(shell);
     return NULL;
 }
@@ -171,7 +176,7 @@ static const char *got_report(struct kmr_shell *shell,
     const char *vms[KMR_VMS_MAX];
     char why[KMR_REASON_MAX * 2];
 
-    if (kmr_ipc_connection(client) != health->connection) {
+    if (kmr_ipc_connection(client) != mced.connection) {
         return "say hello first";
     }
     if (argc < 1 || !is_verdict(argv[0], &report.verdict)) {
@@ -242,10 +247,10 @@ void kmr_shell_health_closed(const void *connection, void *user)
     struct kmr_shell *shell = user;
     struct kmr_shell_health *health = shell->health;
 
-    if (connection != health->connection) {
+    if (connection != mced.connection) {
         return;
     }
-    health->connection = NULL;
+    mced.connection = NULL;
     health->own.mced = KMR_MCED_ENDED;
     kmr_health_gone(&health->core);
     qb_log(LOG_WARNING, "kemari-mced has ended: the health stays %s",

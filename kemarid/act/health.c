@@ -14,9 +14,20 @@
 #include "core/moves.h"
 #include "core/text.h"
 #include "act/health.h"
+#include "io/attrwatch.h"
+
+/* Guests leave a node that is about to fail. core/health.c decides which. */
 
 #define SOON_MS 5u /* what there is to tell others is collected so long */
 #define LEAST_MS 50u
+
+static struct health {
+    bool cleared; /* we have removed its attribute of health */
+} per_vm[KMR_VMS_MAX];
+static struct kmr_node_health *nodes[KMR_GROUP_MAX]; /* as group.members */
+static struct kmr_attrwatch *attrd;
+static struct kmr_timer look_timer, send_timer;
+static bool waits, looking; /* a look is due; is under way */
 
 /* ---- what everybody is told ---- */
 
@@ -30,20 +41,15 @@ void kmr_shell_health_send(struct kmr_shell *shell)
     }
 }
 
-static void send_now(void *data)
+static void send_now(void *shell)
 {
-    struct kmr_shell *shell = data;
-
-    shell->health->send = 0;
     kmr_shell_health_send(shell);
 }
 
-static void tell(struct kmr_shell *shell, struct kmr_vm *vm, const char *node,
-                 enum kmr_colour colour)
+static void tell(struct kmr_vm *vm, const char *node, enum kmr_colour colour)
 {
     struct kmr_event event = { .type = KMR_EVENT_HEALTH, .colour = colour };
 
-    (void)shell;
     kmr_text_set(event.node, sizeof(event.node), node);
     kmr_shell_step(vm, &event);
 }
@@ -52,7 +58,7 @@ static void tell_all(struct kmr_shell *shell, const char *node,
                      enum kmr_colour colour)
 {
     for (unsigned i = 0; i < shell->vm_count; i++) {
-        tell(shell, shell->vms[i], node, colour);
+        tell(shell->vms[i], node, colour);
     }
     kmr_shell_health_soon(shell);
 }
@@ -61,11 +67,11 @@ void kmr_shell_health_tell(struct kmr_vm *vm)
 {
     struct kmr_shell *shell = vm->shell;
 
-    tell(shell, vm, shell->config.node_name, shell->health->core.colour);
+    tell(vm, shell->config.node_name, shell->health->core.colour);
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
-        if (shell->health->nodes[i] && shell->group.members[i].name[0]) {
-            tell(shell, vm, shell->group.members[i].name,
-                 (enum kmr_colour)shell->health->nodes[i]->colour);
+        if (nodes[i] && shell->group.members[i].name[0]) {
+            tell(vm, shell->group.members[i].name,
+                 (enum kmr_colour)nodes[i]->colour);
         }
     }
 }
@@ -79,8 +85,8 @@ void kmr_shell_health_publish(struct kmr_shell *shell)
 
     own->colour = (uint8_t)colour;
     kmr_text_set(own->reason, sizeof(own->reason), why);
-    if (!health->send) {
-        kmr_shell_timer(shell, SOON_MS, shell, send_now, &health->send);
+    if (!send_timer.due_ms) {
+        kmr_timer_in(shell, &send_timer, SOON_MS, send_now, shell);
     }
     if (colour == health->told) {
         /* each write is a write to the cluster's database: not what a green
@@ -180,7 +186,7 @@ static void set_said(struct kmr_vm *vm, const char *text)
 {
     char name[KMR_ATTR_NAME_MAX];
 
-    vm->health_said = text != NULL;
+    OWN(vm).cleared = text == NULL;
     snprintf(name, sizeof(name), "kemari-%s-health", vm->pair.vm);
     kmr_shell_attr_later(vm->shell, name, text);
 }
@@ -293,30 +299,9 @@ static void read_moves(struct kmr_shell *shell)
 
 /* ---- looking ---- */
 
-static void on_timer(void *data)
+static void on_timer(void *shell)
 {
-    struct kmr_shell *shell = data;
-
-    shell->health->timer = 0;
     kmr_shell_health_look(shell);
-}
-
-static void set_timer(struct kmr_shell *shell)
-{
-    struct kmr_shell_health *health = shell->health;
-    uint64_t when_ms = kmr_health_deadline(&health->core);
-    uint64_t now_ms = kmr_now_ms();
-
-    if (health->timer) {
-        qb_loop_timer_del(shell->loop, health->timer);
-        health->timer = 0;
-    }
-    if (when_ms != 0) {
-        kmr_shell_timer(shell,
-                        when_ms > now_ms + LEAST_MS ? when_ms - now_ms
-                                                    : LEAST_MS,
-                        shell, on_timer, &health->timer);
-    }
 }
 
 /* Of its attribute, whoever wrote it. */
@@ -343,10 +328,10 @@ void kmr_shell_health_look(struct kmr_shell *shell)
     struct kmr_vm *vms[KMR_VMS_MAX];
     bool more;
 
-    if (health->looking) {
+    if (looking) {
         return; /* a step that a decision has led to: it is looked again */
     }
-    health->looking = true;
+    looking = true;
     memcpy(vms, shell->vms, shell->vm_count * sizeof(vms[0]));
     qsort(vms, shell->vm_count, sizeof(vms[0]), by_priority);
     do {
@@ -362,32 +347,33 @@ void kmr_shell_health_look(struct kmr_shell *shell)
         }
     } while (more);
     for (unsigned i = 0; i < shell->vm_count; i++) {
-        if (vms[i]->health_said && nothing_to_say(vms[i])) {
+        if (!OWN(vms[i]).cleared && nothing_to_say(vms[i])) {
             set_said(vms[i], NULL);
         }
     }
-    health->looking = false;
+    looking = false;
     kmr_shell_health_publish(shell);
-    set_timer(shell);
+    kmr_timer_at(shell, &look_timer, kmr_health_deadline(&health->core),
+                 LEAST_MS, on_timer, shell);
 }
 
 static void look_now(void *data)
 {
     struct kmr_shell *shell = data;
 
-    shell->health->waits = false;
+    waits = false;
     kmr_shell_health_look(shell);
 }
 
 void kmr_shell_health_soon(struct kmr_shell *shell)
 {
-    if (shell->health && !shell->health->waits) {
-        shell->health->waits =
+    if (shell->health && !waits) {
+        waits =
             qb_loop_job_add(shell->loop, QB_LOOP_HIGH, shell, look_now) == 0;
     }
 }
 
-/* ---- libvirt's events ---- */
+/* ---- QEMU's events ---- */
 
 /*
  * The engine says by itself that a page of the guest's is lost, where it knows
@@ -426,7 +412,7 @@ void kmr_shell_health_message(struct kmr_shell *shell, struct kmr_member *node,
                               const struct kmr_msg *msg)
 {
     unsigned index = (unsigned)(node - shell->group.members);
-    struct kmr_node_health **slot = &shell->health->nodes[index];
+    struct kmr_node_health **slot = &nodes[index];
     bool changed;
 
     if (node->nodeid == shell->group.nodeid) {
@@ -459,9 +445,9 @@ void kmr_shell_health_quit(struct kmr_shell *shell, struct kmr_member *node)
 {
     unsigned index = (unsigned)(node - shell->group.members);
 
-    if (shell->health->nodes[index]) {
-        free(shell->health->nodes[index]);
-        shell->health->nodes[index] = NULL;
+    if (nodes[index]) {
+        free(nodes[index]);
+        nodes[index] = NULL;
         tell_all(shell, node->name, KMR_COLOUR_NONE);
     }
 }
@@ -469,7 +455,7 @@ void kmr_shell_health_quit(struct kmr_shell *shell, struct kmr_member *node)
 const struct kmr_node_health *kmr_shell_health_of(const struct kmr_shell *shell,
                                                   int index)
 {
-    return index < 0 ? &shell->health->own : shell->health->nodes[index];
+    return index < 0 ? &shell->health->own : nodes[index];
 }
 
 /* ---- start ---- */
@@ -495,16 +481,16 @@ int kmr_shell_health_start(struct kmr_shell *shell)
     shell->health = health;
     read_moves(shell);
     return kmr_attrwatch_start(shell->loop, NULL, attrd_restarted, shell,
-                               &health->attrd);
+                               &attrd);
 }
 
 void kmr_shell_health_stop(struct kmr_shell *shell)
 {
     struct kmr_shell_health *health = shell->health;
 
-    kmr_attrwatch_stop(health->attrd);
+    kmr_attrwatch_stop(attrd);
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
-        free(health->nodes[i]);
+        free(nodes[i]);
     }
     free(health);
     shell->health = NULL;

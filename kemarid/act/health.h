@@ -5,20 +5,13 @@
 /* What health.c and hardware.c share. */
 
 #include "core/health.h"
-#include "io/attrwatch.h"
 #include "act/shell.h"
 
 struct kmr_shell_health {
     struct kmr_health core;
     struct kmr_node_health own;
-    struct kmr_node_health *nodes[KMR_GROUP_MAX]; /* as group.members */
-    const void *connection; /* kemari-mced's; NULL: none */
-    int pid;                /* its last one's */
-    enum kmr_colour told;   /* the colour that everybody knows */
-    struct kmr_attrwatch *attrd;
-    qb_loop_timer_handle timer, send;
-    bool waits, looking; /* a look is due; is under way */
-    uint64_t decided_us; /* when the last look had decided */
+    enum kmr_colour told; /* the colour that everybody knows */
+    uint64_t decided_us;  /* when the last look had decided */
 };
 
 /* One more of the last verdicts and decisions that are shown. */

@@ -10,18 +10,6 @@
 
 /* The events that our QEMU sends. */
 
-static void on_connected(void *user)
-{
-    struct kmr_vm *vm = user;
-
-    /* events may have been lost */
-    if (vm->poll) {
-        qb_loop_timer_del(vm->shell->loop, vm->poll);
-        vm->poll = 0;
-        kmr_vm_poll(vm);
-    }
-}
-
 static void on_state(struct kmr_vm *vm, const char *data)
 {
     struct kmr_qmp_status status;
@@ -50,26 +38,21 @@ static void on_overload(struct kmr_vm *vm, const char *data)
                      "the link carries it, held for %u %% of the time"
                    : "pair %s: no overload any more (%u %%)",
                vm->pair.vm, (unsigned)status.throttle);
-        vm->engine.unprotected = status.unprotected;
-        /* what is to be done about it, the answer says */
-        if (vm->poll) {
-            qb_loop_timer_del(vm->shell->loop, vm->poll);
-        }
-        kmr_vm_poll(vm);
+        kmr_engine_overloaded(vm, status.unprotected);
     }
 }
 
 static void on_shutdown(struct kmr_vm *vm, const char *data)
 {
     /* QEMU pauses then (-no-shutdown): it is ended by libvirtd, or by us. */
-    if (kmr_qmp_is_by_guest(data) && !vm->life.killed) {
+    if (kmr_qmp_is_by_guest(data)) {
         kmr_vm_powered_off(vm);
     }
 }
 
 static void on_io_error(struct kmr_vm *vm, const char *data)
 {
-    char disk[sizeof(vm->disk)];
+    char disk[KMR_DISK_MAX];
     bool stopped;
 
     if (kmr_qmp_parse_io_error(data, disk, sizeof(disk), &stopped) == 0) {
@@ -91,8 +74,7 @@ static void on_memory_failure(struct kmr_vm *vm, const char *data)
 static void on_panicked(struct kmr_vm *vm, const char *data)
 {
     (void)data;
-    vm->crashed = true;
-    kmr_vm_ask_guest(vm);
+    kmr_guest_panicked(vm);
 }
 
 static void on_run_state(struct kmr_vm *vm, const char *data)
@@ -128,6 +110,6 @@ static void on_event(const char *name, const char *data, void *user)
 }
 
 const struct kmr_monitor_ops kmr_heard_ops = {
-    .connected = on_connected,
+    .connected = kmr_engine_connected,
     .event = on_event,
 };

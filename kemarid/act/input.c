@@ -14,14 +14,21 @@
  * rests on any of it.
  */
 
+static struct input {
+    struct kmr_taps *taps;      /* of our QEMU; NULL: not shared */
+    struct kmr_taps *dead_taps; /* of the one before, until `timer` */
+    struct kmr_timer timer;
+    enum kmr_engine engine; /* as the taps were told last */
+} per_vm[KMR_VMS_MAX];
+
 void kmr_input_watch(struct kmr_vm *vm)
 {
     int err;
 
-    if (vm->taps) {
+    if (OWN(vm).taps) {
         return;
     }
-    err = kmr_taps_open(vm->shell->loop, &vm->proc, &vm->taps);
+    err = kmr_taps_open(vm->shell->loop, &vm->proc, &OWN(vm).taps);
     if (err && err != -ESRCH) { /* it has just died: the watch says so */
         qb_log(LOG_WARNING, "pair %s: can't share the taps of pid %d: %s",
                vm->pair.vm, (int)vm->proc.pid, strerror(-err));
@@ -41,42 +48,34 @@ static void send_on(const uint8_t *blob, size_t len, void *user)
 
 void kmr_input_engine(struct kmr_vm *vm, enum kmr_engine engine)
 {
-    if (vm->taps) {
-        kmr_taps_stay(vm->taps);
+    if (OWN(vm).taps) {
+        kmr_taps_stay(OWN(vm).taps);
     }
-    if (!vm->taps || engine == vm->input_engine) {
+    if (!OWN(vm).taps || engine == OWN(vm).engine) {
         return; /* it is told again and again */
     }
-    vm->input_engine = engine;
+    OWN(vm).engine = engine;
     if (engine == KMR_ENGINE_PRIMARY_LOST) {
-        kmr_taps_expect(vm->taps);
+        kmr_taps_expect(OWN(vm).taps);
     } else if (engine == KMR_ENGINE_HANDED_OVER) {
-        kmr_taps_pass_on(vm->taps, send_on, vm);
+        kmr_taps_pass_on(OWN(vm).taps, send_on, vm);
     } else {
-        kmr_taps_keep(vm->taps);
+        kmr_taps_keep(OWN(vm).taps);
     }
 }
 
-static void late(void *data)
+static void let_go(void *data)
 {
     struct kmr_vm *vm = data;
 
-    vm->late = 0;
-    kmr_taps_close(vm->dead_taps);
-    vm->dead_taps = NULL;
-}
-
-static void let_go(struct kmr_vm *vm)
-{
-    if (vm->late) {
-        qb_loop_timer_del(vm->shell->loop, vm->late);
-        late(vm);
-    }
+    kmr_timer_stop(vm->shell, &OWN(vm).timer);
+    kmr_taps_close(OWN(vm).dead_taps);
+    OWN(vm).dead_taps = NULL;
 }
 
 bool kmr_input_make_room(struct kmr_vm *vm)
 {
-    if (vm->dead_taps && kmr_taps_are_named(vm->dead_taps)) {
+    if (OWN(vm).dead_taps && kmr_taps_are_named(OWN(vm).dead_taps)) {
         let_go(vm);
         return false;
     }
@@ -85,10 +84,10 @@ bool kmr_input_make_room(struct kmr_vm *vm)
 
 void kmr_input_dead(struct kmr_vm *vm)
 {
-    struct kmr_taps *taps = vm->taps;
+    struct kmr_taps *taps = OWN(vm).taps;
 
-    vm->taps = NULL;
-    vm->input_engine = KMR_ENGINE_NONE;
+    OWN(vm).taps = NULL;
+    OWN(vm).engine = KMR_ENGINE_NONE;
     if (!taps) {
         return;
     }
@@ -99,19 +98,20 @@ void kmr_input_dead(struct kmr_vm *vm)
         return;
     }
     let_go(vm);
-    vm->dead_taps = taps;
+    OWN(vm).dead_taps = taps;
     kmr_taps_pass_on(taps, send_on, vm);
-    kmr_shell_timer(vm->shell, KMR_INPUT_MS, vm, late, &vm->late);
+    kmr_timer_in(vm->shell, &OWN(vm).timer, KMR_INPUT_MS, let_go, vm);
 }
 
 void kmr_input_got(struct kmr_vm *vm, const struct kmr_msg *msg)
 {
     unsigned count;
 
-    if (!vm->taps || strcmp(msg->node, vm->shell->config.node_name) == 0) {
+    if (!OWN(vm).taps || strcmp(msg->node, vm->shell->config.node_name) == 0) {
         return;
     }
-    count = kmr_taps_put(vm->taps, (const uint8_t *)msg->blob, msg->blob_len);
+    count =
+        kmr_taps_put(OWN(vm).taps, (const uint8_t *)msg->blob, msg->blob_len);
     if (count != 0) {
         qb_log(LOG_NOTICE, "pair %s: %u frames that %s had not read",
                vm->pair.vm, count, msg->node);
@@ -121,6 +121,6 @@ void kmr_input_got(struct kmr_vm *vm, const struct kmr_msg *msg)
 void kmr_input_free(struct kmr_vm *vm)
 {
     let_go(vm);
-    kmr_taps_close(vm->taps);
-    vm->taps = NULL;
+    kmr_taps_close(OWN(vm).taps);
+    OWN(vm).taps = NULL;
 }

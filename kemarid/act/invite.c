@@ -18,10 +18,15 @@
  * what nobody checked.
  */
 
+static struct invite {
+    struct kmr_qomwalk *walk;  /* looks at the devices */
+    struct kmr_msg invitation; /* without its XML */
+} per_vm[KMR_VMS_MAX];
+
 static void on_xml(const struct kmr_virt_reply *reply, void *user)
 {
     struct kmr_vm *vm = user;
-    struct kmr_msg *msg = &vm->invitation;
+    struct kmr_msg *msg = &OWN(vm).invitation;
     char *text;
     int err;
 
@@ -69,7 +74,7 @@ static void ended(struct kmr_vm *vm, const char *why)
         return;
     }
     qb_log(LOG_ERR, "pair %s: not protected: %s", vm->pair.vm, why);
-    kmr_text_set(event.id, sizeof(event.id), vm->invitation.id);
+    kmr_text_set(event.id, sizeof(event.id), OWN(vm).invitation.id);
     kmr_text_set(event.reason, sizeof(event.reason), why);
     kmr_shell_step(vm, &event);
 }
@@ -84,7 +89,7 @@ static void on_looked(const struct kmr_monitor_reply *reply, void *user)
         snprintf(text, sizeof(text), "can't look at its devices: %.200s",
                  reply->error);
     } else {
-        err = kmr_qomwalk_take(vm->walk, reply->text);
+        err = kmr_qomwalk_take(OWN(vm).walk, reply->text);
         snprintf(text, sizeof(text), "can't look at its devices: %s",
                  strerror(-err));
     }
@@ -100,8 +105,8 @@ static void look_on(struct kmr_vm *vm)
     char text[KMR_QMP_COMMAND_MAX], why[KMR_REASON_MAX];
     int err;
 
-    if (!kmr_qomwalk_next(vm->walk, text, sizeof(text))) {
-        snprintf(why, sizeof(why), "%s", kmr_qomwalk_refused(vm->walk));
+    if (!kmr_qomwalk_next(OWN(vm).walk, text, sizeof(text))) {
+        snprintf(why, sizeof(why), "%s", kmr_qomwalk_refused(OWN(vm).walk));
         ended(vm, why);
         return;
     }
@@ -115,23 +120,23 @@ static void look_on(struct kmr_vm *vm)
 
 static void look(struct kmr_vm *vm)
 {
-    if (vm->walk) {
+    if (OWN(vm).walk) {
         return; /* under way for the candidate before */
     }
-    vm->walk = kmr_qomwalk_new();
-    if (vm->walk) {
+    OWN(vm).walk = kmr_qomwalk_new();
+    if (OWN(vm).walk) {
         look_on(vm);
     } /* else the deadline of the invitation tries again */
 }
 
 void kmr_vm_look_end(struct kmr_vm *vm)
 {
-    kmr_qomwalk_free(vm->walk);
-    vm->walk = NULL;
+    kmr_qomwalk_free(OWN(vm).walk);
+    OWN(vm).walk = NULL;
 }
 
 void kmr_vm_invite(struct kmr_vm *vm, const struct kmr_effect *effect)
 {
-    kmr_message_of(&vm->pair, effect, &vm->invitation);
+    kmr_message_of(&vm->pair, effect, &OWN(vm).invitation);
     look(vm);
 }

@@ -1,43 +1,36 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "act/shell.h"
 
-#include <errno.h>
-#include <stdio.h>
-#include <string.h>
-#include <unistd.h>
-
-#include <qb/qblog.h>
-
-#include "core/text.h"
-
 /* The monitor of our QEMU, and what it is told. heard.c: what it says. */
+
+static struct kmr_monitor *per_vm[KMR_VMS_MAX];
 
 int kmr_monitor_open(struct kmr_vm *vm)
 {
     char path[KMR_MONITOR_PATH_MAX];
 
-    if (vm->monitor) {
+    if (OWN(vm)) {
         return 0;
     }
     kmr_monitor_path(vm->pair.instance, path);
     return kmr_monitor_new(vm->shell->loop, path, vm->shell->hooks->monitor, vm,
-                           &vm->monitor);
+                           &OWN(vm));
 }
 
 int kmr_vm_tell(struct kmr_vm *vm, const char *command, kmr_monitor_cb cb)
 {
     int err = kmr_monitor_open(vm);
 
-    return err ? err
-               : kmr_monitor_send(vm->monitor, command, KMR_ORDER_MS, cb, vm);
+    return err ? err : kmr_monitor_send(OWN(vm), command, KMR_ORDER_MS, cb, vm);
 }
 
-void kmr_monitor_forget(struct kmr_vm *vm)
+void kmr_monitor_hear_rest(struct kmr_vm *vm)
 {
-    char path[KMR_MONITOR_PATH_MAX];
+    kmr_monitor_drain(OWN(vm));
+}
 
-    kmr_monitor_free(vm->monitor);
-    vm->monitor = NULL;
-    kmr_monitor_path(vm->pair.instance, path);
-    unlink(path); /* a QEMU that is killed leaves it */
+void kmr_monitor_close(struct kmr_vm *vm)
+{
+    kmr_monitor_free(OWN(vm));
+    OWN(vm) = NULL;
 }

@@ -5,11 +5,26 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include <qb/qbdefs.h>
 #include <qb/qblog.h>
 
 #include "core/text.h"
+
+/* This node's QEMU of a VM: it is started by libvirt, watched and killed. */
+
+static struct qemu {
+    struct kmr_virt_worker *worker;
+    struct kmr_pidwatch *watch;
+    struct kmr_child *reading; /* reads the XML for a start */
+    enum kmr_order order;      /* that start */
+    uint32_t tag;
+    struct kmr_timer due; /* for `due_ms` of its life */
+    struct kmr_timer gone;
+    bool powered_off;
+    char death[KMR_REASON_MAX]; /* why it ends */
+} per_vm[KMR_VMS_MAX];
 
 void kmr_vm_done(struct kmr_vm *vm, enum kmr_order order, uint32_t tag, bool ok,
                  bool maybe, const char *reason)
@@ -38,10 +53,11 @@ int kmr_vm_give(struct kmr_vm *vm, enum kmr_virt_op op, const char *text,
     };
     int err = 0;
 
-    if (!vm->worker) {
-        err = kmr_virt_worker_new(vm->shell->virt, vm->pair.vm, &vm->worker);
+    if (!OWN(vm).worker) {
+        err =
+            kmr_virt_worker_new(vm->shell->virt, vm->pair.vm, &OWN(vm).worker);
     }
-    return err ? err : kmr_virt_order(vm->worker, &order, cb, vm);
+    return err ? err : kmr_virt_order(OWN(vm).worker, &order, cb, vm);
 }
 
 /* ---- its life, as core/life.c decides it ---- */
@@ -49,30 +65,27 @@ int kmr_vm_give(struct kmr_vm *vm, enum kmr_virt_op op, const char *text,
 static void live(struct kmr_vm *vm, struct kmr_life_event *event,
                  const struct kmr_virt_reply *reply);
 
-/* It is dead. */
+void kmr_vm_let_go(struct kmr_vm *vm)
+{
+    kmr_pidwatch_stop(OWN(vm).watch);
+    OWN(vm).watch = NULL;
+    kmr_virt_worker_free(OWN(vm).worker);
+    OWN(vm).worker = NULL;
+    kmr_monitor_close(vm);
+}
+
 static void forget(struct kmr_vm *vm)
 {
+    char path[KMR_MONITOR_PATH_MAX];
+
     kmr_input_dead(vm);
     memset(&vm->proc, 0, sizeof(vm->proc));
-    kmr_pidwatch_stop(vm->watch);
-    vm->watch = NULL;
-    vm->powered_off = false;
-    vm->death[0] = '\0';
-    vm->progress = 0;
-    memset(&vm->engine, 0, sizeof(vm->engine));
-    if (vm->poll) {
-        qb_loop_timer_del(vm->shell->loop, vm->poll);
-        vm->poll = 0;
-    }
-    if (vm->gone) {
-        qb_loop_timer_del(vm->shell->loop, vm->gone);
-        vm->gone = 0;
-    }
-    /* Answers still to come belong to nobody. */
-    kmr_virt_worker_free(vm->worker);
-    vm->worker = NULL;
-    kmr_monitor_forget(vm);
-    vm->sequence.busy = false;
+    OWN(vm).powered_off = false;
+    OWN(vm).death[0] = '\0';
+    kmr_timer_stop(vm->shell, &OWN(vm).gone);
+    kmr_vm_let_go(vm);
+    kmr_monitor_path(vm->pair.instance, path);
+    unlink(path); /* a QEMU that is killed leaves it */
 }
 
 static void reaped(struct kmr_vm *vm)
@@ -80,32 +93,24 @@ static void reaped(struct kmr_vm *vm)
     struct kmr_event event = { .type = KMR_EVENT_REAPED };
 
     snprintf(event.reason, sizeof(event.reason), "%s",
-             vm->death[0] ? vm->death : "QEMU died");
+             OWN(vm).death[0] ? OWN(vm).death : "QEMU died");
     forget(vm);
     kmr_shell_step(vm, &event);
 }
 
-static void ended(struct kmr_vm *vm)
+static void ended(void *vm)
 {
     struct kmr_life_event event = { .type = KMR_LIFE_ENDED };
 
     live(vm, &event, NULL);
 }
 
-static void on_gone(void *data)
-{
-    struct kmr_vm *vm = data;
-
-    vm->gone = 0;
-    ended(vm);
-}
-
 /* The process ended before it could be watched. The caller may be in the middle
  * of a step. */
 static void gone(struct kmr_vm *vm)
 {
-    if (!vm->gone) {
-        kmr_shell_timer(vm->shell, 1, vm, on_gone, &vm->gone);
+    if (!OWN(vm).gone.due_ms) {
+        kmr_timer_in(vm->shell, &OWN(vm).gone, 1, ended, vm);
     }
 }
 
@@ -113,19 +118,19 @@ static void on_dead(const struct kmr_proc *proc, void *user)
 {
     struct kmr_vm *vm = user;
 
-    vm->watch = NULL;
-    if (!vm->life.killed && !vm->powered_off) {
-        snprintf(vm->death, sizeof(vm->death), "QEMU (pid %d) died",
+    OWN(vm).watch = NULL;
+    if (!vm->life.killed && !OWN(vm).powered_off) {
+        snprintf(OWN(vm).death, sizeof(OWN(vm).death), "QEMU (pid %d) died",
                  (int)proc->pid);
     }
-    kmr_monitor_drain(vm->monitor); /* it may have been a power-off */
+    kmr_monitor_hear_rest(vm); /* it may have been a power-off */
     ended(vm);
 }
 
 static void watch(struct kmr_vm *vm)
 {
-    int err =
-        kmr_pidwatch_start(vm->shell->loop, &vm->proc, on_dead, vm, &vm->watch);
+    int err = kmr_pidwatch_start(vm->shell->loop, &vm->proc, on_dead, vm,
+                                 &OWN(vm).watch);
 
     if (err == -ESRCH) {
         gone(vm);
@@ -166,8 +171,6 @@ static void on_due(void *data)
     struct kmr_life_event event = { .type = KMR_LIFE_DUE };
     struct kmr_vm *vm = data;
 
-    vm->due = 0;
-    vm->due_ms = 0;
     if (vm->life.killed) {
         find_process(vm);
     }
@@ -176,21 +179,7 @@ static void on_due(void *data)
 
 static void set_due(struct kmr_vm *vm)
 {
-    uint64_t now_ms = kmr_now_ms();
-
-    if (vm->life.due_ms == vm->due_ms) {
-        return;
-    }
-    if (vm->due) {
-        qb_loop_timer_del(vm->shell->loop, vm->due);
-        vm->due = 0;
-    }
-    vm->due_ms = vm->life.due_ms;
-    if (vm->due_ms != 0) {
-        kmr_shell_timer(vm->shell,
-                        vm->due_ms > now_ms ? vm->due_ms - now_ms : 0, vm,
-                        on_due, &vm->due);
-    }
+    kmr_timer_at(vm->shell, &OWN(vm).due, vm->life.due_ms, 0, on_due, vm);
 }
 
 void kmr_vm_start(struct kmr_vm *vm, const struct kmr_effect *effect)
@@ -202,13 +191,15 @@ void kmr_vm_start(struct kmr_vm *vm, const struct kmr_effect *effect)
         .id = effect->id,
     };
 
-    vm->death[0] = '\0';
+    OWN(vm).order = effect->order;
+    OWN(vm).tag = effect->tag;
+    OWN(vm).death[0] = '\0';
     live(vm, &event, NULL);
 }
 
-void kmr_vm_written(struct kmr_vm *vm)
+void kmr_vm_written(struct kmr_vm *vm, uint64_t ticket)
 {
-    kmr_life_written(&vm->life, vm->written, kmr_now_ms());
+    kmr_life_written(&vm->life, ticket, kmr_now_ms());
     set_due(vm);
 }
 
@@ -216,10 +207,10 @@ void kmr_vm_kill(struct kmr_vm *vm, const struct kmr_effect *effect)
 {
     struct kmr_life_event event = { .type = KMR_LIFE_KILL };
 
-    kmr_text_set(vm->death, sizeof(vm->death), "killed");
+    kmr_text_set(OWN(vm).death, sizeof(OWN(vm).death), "killed");
     if (effect->reason[0]) {
-        kmr_text_add(vm->death, sizeof(vm->death), ": ");
-        kmr_text_add(vm->death, sizeof(vm->death), effect->reason);
+        kmr_text_add(OWN(vm).death, sizeof(OWN(vm).death), ": ");
+        kmr_text_add(OWN(vm).death, sizeof(OWN(vm).death), effect->reason);
     }
     if (vm->life.stage != KMR_LIFE_CREATING) {
         find_process(vm);
@@ -239,7 +230,7 @@ void kmr_vm_adopt(struct kmr_vm *vm, struct kmr_event *event)
 
     kmr_life_step(&vm->life, &found, &reason);
     kmr_shell_step(vm, event);
-    if (vm->proc.pid != 0 && !vm->watch) {
+    if (vm->proc.pid != 0 && !OWN(vm).watch) {
         watch(vm); /* the pair knows its name now */
     }
 }
@@ -344,7 +335,7 @@ static void on_config(const struct kmr_child_result *config, void *user)
 {
     struct kmr_vm *vm = user;
 
-    vm->reading = NULL;
+    OWN(vm).reading = NULL;
     create(vm, config);
 }
 
@@ -362,7 +353,7 @@ static void start(struct kmr_vm *vm)
         create(vm, NULL);
     } else {
         err = kmr_xml_read(vm->shell, vm->config, vm->pair.limits.start_ms / 2,
-                           on_config, vm, &vm->reading);
+                           on_config, vm, &OWN(vm).reading);
         if (err) {
             refused(vm, strerror(-err));
         }
@@ -391,14 +382,14 @@ static void live(struct kmr_vm *vm, struct kmr_life_event *event,
     event->process = vm->proc.pid != 0;
     act = kmr_life_step(&vm->life, event, &reason);
     set_due(vm);
-    if (vm->reading && vm->life.stage != KMR_LIFE_READYING) {
-        kmr_child_cancel(vm->reading);
-        vm->reading = NULL;
+    if (OWN(vm).reading && vm->life.stage != KMR_LIFE_READYING) {
+        kmr_child_cancel(OWN(vm).reading);
+        OWN(vm).reading = NULL;
     }
     if (act == KMR_LIFE_DO_KILL) {
         kill_process(vm); /* before anything that takes time */
     }
-    if (vm->proc.pid != 0 && !vm->watch && act != KMR_LIFE_DEAD) {
+    if (vm->proc.pid != 0 && !OWN(vm).watch && act != KMR_LIFE_DEAD) {
         watch(vm);
     }
     switch (act) {
@@ -412,12 +403,11 @@ static void live(struct kmr_vm *vm, struct kmr_life_event *event,
         resume(vm);
         break;
     case KMR_LIFE_STARTED:
-        kmr_vm_done(vm, vm->sequence.order, vm->sequence.tag, reply->err == 0,
+        kmr_vm_done(vm, OWN(vm).order, OWN(vm).tag, reply->err == 0,
                     reply->maybe, reply->error ? reply->error : "");
         break;
     case KMR_LIFE_FAILED:
-        kmr_vm_done(vm, vm->sequence.order, vm->sequence.tag, false, false,
-                    reason);
+        kmr_vm_done(vm, OWN(vm).order, OWN(vm).tag, false, false, reason);
         break;
     case KMR_LIFE_DEAD:
         reaped(vm);
@@ -472,7 +462,10 @@ void kmr_vm_powered_off(struct kmr_vm *vm)
 {
     struct kmr_event event = { .type = KMR_EVENT_POWEROFF };
 
-    vm->powered_off = true;
-    kmr_text_set(vm->death, sizeof(vm->death), "the guest powered off");
+    if (vm->life.killed || OWN(vm).powered_off) {
+        return;
+    }
+    OWN(vm).powered_off = true;
+    kmr_text_set(OWN(vm).death, sizeof(OWN(vm).death), "the guest powered off");
     kmr_shell_step(vm, &event);
 }

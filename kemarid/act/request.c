@@ -11,11 +11,12 @@
 
 #include "core/text.h"
 
+/* The agent's actions and kemarictl's commands, until they are answered. */
+
 #define TIMEOUT_MS 20000u
 #define TIMEOUT_MAX_MS 3600000u
 #define REQUESTS_MAX 64
 
-/* name, text, waits for the pair */
 #define ACTIONS(X)              \
     X(START, "start")           \
     X(STOP, "stop")             \
@@ -40,11 +41,16 @@ struct kmr_request {
     struct kmr_ipc_client *client;
     struct kmr_vm *vm;
     enum action action;
-    qb_loop_timer_handle timer;
+    struct kmr_timer timer;
     uint64_t left_ms;          /* after the first half */
     char owner[KMR_UUID_MAX];  /* HANDOVER, MIGRATE_TO: the one that is to */
     char target[KMR_NODE_MAX]; /* MIGRATE_TO */
 };
+
+static struct kmr_request *requests; /* not answered yet */
+static struct agent {
+    bool first_monitor; /* the next one is the first after an action */
+} per_vm[KMR_VMS_MAX];
 
 static void reply(struct kmr_ipc_client *client, int code, const char *err)
 {
@@ -53,15 +59,13 @@ static void reply(struct kmr_ipc_client *client, int code, const char *err)
 
 static void finish(struct kmr_request *request, int code, const char *reason)
 {
-    struct kmr_request **at = &request->shell->requests;
+    struct kmr_request **at = &requests;
 
     while (*at != request) {
         at = &(*at)->next;
     }
     *at = request->next;
-    if (request->timer) {
-        qb_loop_timer_del(request->shell->loop, request->timer);
-    }
+    kmr_timer_stop(request->shell, &request->timer);
     reply(request->client, code, reason);
     free(request);
 }
@@ -112,7 +116,7 @@ static int ask(const struct kmr_request *request, char *ret_reason)
 
 void kmr_shell_answer(struct kmr_vm *vm)
 {
-    struct kmr_request *request = vm->shell->requests;
+    struct kmr_request *request = requests;
 
     while (request) {
         struct kmr_request *next = request->next;
@@ -144,12 +148,11 @@ static void on_timeout(void *data)
     bool migrates;
     int code;
 
-    request->timer = 0;
     if (request->left_ms != 0) {
         event.limit_ms = power_off_ms(request->left_ms);
         /* No handover in half of the time: the guest has to go down. */
-        kmr_shell_timer(request->shell, request->left_ms, request, on_timeout,
-                        &request->timer);
+        kmr_timer_in(request->shell, &request->timer, request->left_ms,
+                     on_timeout, request);
         request->left_ms = 0;
         kmr_shell_step(request->vm, &event);
         return;
@@ -177,7 +180,7 @@ static struct kmr_request *wait_for(struct kmr_ipc_client *client,
     struct kmr_request *request;
     unsigned count = 0;
 
-    for (request = shell->requests; request; request = request->next) {
+    for (request = requests; request; request = request->next) {
         count++;
     }
     request = count < REQUESTS_MAX ? calloc(1, sizeof(*request)) : NULL;
@@ -193,9 +196,9 @@ static struct kmr_request *wait_for(struct kmr_ipc_client *client,
         request->left_ms = timeout_ms - timeout_ms / 2;
         timeout_ms /= 2;
     }
-    request->next = shell->requests;
-    shell->requests = request;
-    kmr_shell_timer(shell, timeout_ms, request, on_timeout, &request->timer);
+    request->next = requests;
+    requests = request;
+    kmr_timer_in(shell, &request->timer, timeout_ms, on_timeout, request);
     return request;
 }
 
@@ -253,7 +256,8 @@ static void monitor(struct kmr_ipc_client *client, struct kmr_vm *vm,
     int code;
 
     code = kmr_answer_monitor(&vm->pair, probe, reason);
-    if (!vm->shell->config.degraded_monitor || (!probe && vm->first_monitor)) {
+    if (!vm->shell->config.degraded_monitor ||
+        (!probe && OWN(vm).first_monitor)) {
         /*
          * Pacemaker 2.1.5 keeps a recurring monitor "pending" for ever when
          * its first result is a degraded one; after a stop that entry makes
@@ -267,7 +271,7 @@ static void monitor(struct kmr_ipc_client *client, struct kmr_vm *vm,
                                                    : code;
     }
     if (!probe) {
-        vm->first_monitor = false;
+        OWN(vm).first_monitor = false;
     }
     if (code != KMR_OCF_NOT_RUNNING && code != KMR_OCF_SUCCESS &&
         code != KMR_OCF_RUNNING_PROMOTED && !vm->shell->group.joined) {
@@ -429,7 +433,7 @@ static void resource(struct kmr_shell *shell, struct kmr_ipc_client *client,
         reply(client, KMR_OCF_NOT_RUNNING, "not started here");
         return;
     }
-    vm->first_monitor = true;
+    OWN(vm).first_monitor = true;
     event.type = events[action];
     if (action == ACTION_DEMOTE || action == ACTION_STOP) {
         event.limit_ms = power_off_ms(timeout_ms);

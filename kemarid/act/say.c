@@ -11,6 +11,7 @@
 
 void kmr_shell_send(struct kmr_shell *shell, struct kmr_msg *msg)
 {
+    static uint8_t buf[KMR_WIRE_MAX];
     size_t len;
     int err;
 
@@ -20,16 +21,16 @@ void kmr_shell_send(struct kmr_shell *shell, struct kmr_msg *msg)
     kmr_text_set(msg->node, sizeof(msg->node), shell->config.node_name);
     msg->boot = shell->boot;
     msg->version = kmr_group_speaks(&shell->group, KMR_WIRE_VERSION);
-    len = kmr_wire_encode(msg, shell->buf, KMR_WIRE_MAX);
+    len = kmr_wire_encode(msg, buf, KMR_WIRE_MAX);
     if (len == 0) {
         qb_log(LOG_ERR, "pair %s: a %s message is too large", msg->vm,
                kmr_msg_text(msg->type));
         return;
     }
     if (msg->type == KMR_MSG_PAXOS) {
-        kmr_direct_send(shell->direct, shell->buf, len); /* and as always */
+        kmr_direct_send(shell->direct, buf, len); /* and as always */
     }
-    err = kmr_cpg_send(shell->cpg, shell->buf, len);
+    err = kmr_cpg_send(shell->cpg, buf, len);
     if (err && err != -ENOTCONN) {
         qb_log(LOG_ERR, "can't send a %s message: %s", kmr_msg_text(msg->type),
                strerror(-err));

@@ -3,11 +3,11 @@
 #define KMR_ACT_SHELL_H
 
 /*
- * The parts that act: callbacks become events, effects become calls. One struct
- * holds every handle; everything runs in the loop's thread. Who may call whom:
+ * The parts that act: callbacks become events, effects become calls. Each file
+ * keeps its own data. Everything runs in the loop's thread. Who may call whom:
  * docs/architecture.md.
  *
- *   vm.c          the VMs, clocks, timers, and the inbox of events
+ *   vm.c          the VMs, timers, and the inbox of events
  *   say.c         what is said to the group of the kemarids
  *   status.c      what is shown of a VM, and what the others are told of it
  *   attributes.c  what Pacemaker is told
@@ -42,7 +42,6 @@
 #include "core/group.h"
 #include "core/life.h"
 #include "core/nodefence.h"
-#include "core/outbox.h"
 #include "core/pair.h"
 #include "core/wire.h"
 #include "io/attr.h"
@@ -60,7 +59,6 @@
 #include "io/quorum.h"
 #include "io/recorder.h"
 #include "io/statefile.h"
-#include "io/taps.h"
 #include "io/virt.h"
 
 #define KMR_VMS_MAX 256
@@ -80,86 +78,31 @@
 #define KMR_STATE_DIR KMR_LOCALSTATEDIR "/lib/kemari"
 #define KMR_RUN_DIR "/run/kemari"
 #define KMR_RECORDING KMR_RUN_DIR "/recording"
-#define KMR_SEQUENCE_MAX 6
 
 struct kmr_shell;
 
-/* Commands to the engine, one after another, as one order. */
-struct kmr_sequence {
-    char text[KMR_SEQUENCE_MAX][KMR_QMP_COMMAND_MAX];
-    unsigned count, at;
-    unsigned may_fail; /* bit n: the engine may refuse number n */
-    enum kmr_order order;
-    uint32_t tag;
-    bool busy;
-};
-
+/* What every file may read of a VM. */
 struct kmr_vm {
     struct kmr_shell *shell;
+    unsigned index; /* in shell->vms; a VM stays there until kemarid ends */
     struct kmr_pair pair;
-    char config[256];   /* path of the operator's XML; "" unknown */
-    char resource[128]; /* Pacemaker's name; "" unknown */
-    bool first_monitor; /* the next one is the first after an action */
-    struct kmr_virt_worker *worker;
-    struct kmr_monitor *monitor; /* of our QEMU */
-    struct kmr_sequence sequence;
-    struct kmr_qomwalk *walk; /* its devices are looked at */
-    qb_loop_timer_handle tick, poll, publish;
-    uint64_t publish_since_ms; /* something is to be published */
-    uint64_t tick_ms;
-    enum kmr_claim claim; /* since claim_us; in the log when it is settled */
-    uint64_t claim_us;
-    /* our QEMU */
-    struct kmr_proc proc;
-    struct kmr_pidwatch *watch;
-    struct kmr_life life;
-    qb_loop_timer_handle due; /* its */
-    uint64_t due_ms;
-    qb_loop_timer_handle gone; /* it has ended; for after the step */
-    bool powered_off;
-    struct kmr_child *reading;  /* its XML, to create it */
-    struct kmr_taps *taps;      /* of our QEMU; NULL: not shared */
-    struct kmr_taps *dead_taps; /* of the one before, until `late` */
-    qb_loop_timer_handle late;
-    enum kmr_engine input_engine; /* as the taps were told last */
-    char death[KMR_REASON_MAX];
-    /* its guest */
-    bool asking, ask_again; /* how it is */
-    bool crashed;           /* so libvirt thinks */
-    char disk[64];          /* that had an error last, as libvirt calls it */
-#define KMR_DUMPS_MAX 5u    /* such files of one VM */
-    char dump[512];         /* the file that its memory goes to */
-    char *xml;              /* of the standby that we are invited to be */
-    size_t xml_len;
-    char address[KMR_NODE_MAX]; /* the standby's, or ours as one */
-    uint32_t staging_mib;       /* the same */
-    struct kmr_msg invitation;  /* ours, without its XML */
-    uint64_t polled_generation; /* the pair's, when it was asked */
-    /* as an owner it is in this state since then; us since 1970, 0: never */
-    enum kmr_state since_state;
-    uint64_t since_us;
-    /* the engine's last answer */
-    struct kmr_qmp_status engine;
-    unsigned progress;
-    /* what other nodes say, by index into shell->group.members */
-    struct kmr_pair_status *views[KMR_GROUP_MAX];
-    char state_text[KMR_STATEFILE_MAX]; /* as handed over last */
-    char pid_text[KMR_STATEFILE_MAX];   /* the same, of /run/kemari */
-    uint64_t ticket, written;           /* of the state file */
-    char id[KMR_UUID_MAX];              /* the file's, as handed over last */
-    uint64_t id_ticket;
-    struct kmr_outbox outbox; /* messages that wait for it */
-    bool abstains;            /* it can't be written */
-    bool unread;              /* nor may it be: it was not read yet */
-    bool health_said;         /* its attribute of health is set */
-    bool state_said;          /* the same of its state */
-    bool wrong;               /* kmr_phase_wrong() has been logged */
+    struct kmr_life life; /* of our QEMU */
+    struct kmr_proc proc; /* of our QEMU; pid 0: not known */
+    char config[256];     /* path of the operator's XML; "" unknown */
+    char resource[128];   /* Pacemaker's name; "" unknown */
 };
 
-struct kmr_qomwalk;
-struct kmr_request; /* an agent's action that is not answered yet */
+/* All else belongs to one file, which keeps it in its static array `per_vm`. */
+#define OWN(vm) (per_vm[(vm)->index])
+
+struct kmr_timer {
+    uint64_t due_ms; /* 0: it does not run */
+    qb_loop_timer_handle handle;
+    void (*fn)(void *data);
+    void *data;
+};
+
 struct kmr_shell_health;
-struct kmr_doctor;
 
 /* How a part calls the daemon above it. */
 struct kmr_hooks {
@@ -169,6 +112,7 @@ struct kmr_hooks {
     const struct kmr_monitor_ops *monitor;
 };
 
+/* The connections, the settings and the VMs. main.c makes them. */
 struct kmr_shell {
     const struct kmr_hooks *hooks;
     qb_loop_t *loop;
@@ -183,31 +127,19 @@ struct kmr_shell {
     struct kmr_quorum *quorum;
     struct kmr_virt *virt;
     struct kmr_attr *attr;
-    struct kmr_fencewatch *fence;
+    struct kmr_fencewatch *fencewatch;
     struct kmr_ipc *ipc;
     struct kmr_statefile *states, *pids;
-    bool loaded; /* the state files are read */
-    bool fence_up;
-    unsigned port; /* the last one tried, of a standby */
+    bool loaded;   /* the state files are read */
+    bool fence_up; /* Pacemaker's fencer is connected */
     struct kmr_group group;
     struct kmr_vm *vms[KMR_VMS_MAX];
     unsigned vm_count;
     struct kmr_eventlog *events;
     struct kmr_recorder *recorder;
-    qb_loop_timer_handle status_timer, sweep_timer;
-    uint64_t status_due_ms;
-    qb_loop_timer_handle group_timer;
-    struct kmr_request *requests;
     struct kmr_shell_health *health;
-    struct kmr_doctor *doctor;
-    uint64_t ignored, ignored_ms; /* messages; not logged until then */
-    bool ending;  /* as soon as this node's votes are given up */
-    bool barred;  /* nothing starts on this node until it reboots */
-    uint8_t *buf; /* KMR_WIRE_MAX */
-    struct kmr_pair_status *pairs; /* KMR_WIRE_PAIRS_MAX */
-    struct kmr_effects effects;    /* of the step under way */
-    bool stepping;
-    struct kmr_waiting *waiting; /* events for after it; the oldest first */
+    bool ending; /* kemarid ends when this node's votes are given up */
+    bool barred; /* nothing starts on this node until it reboots */
 };
 
 /* ---- vm.c ---- */
@@ -218,8 +150,15 @@ struct kmr_vm *kmr_shell_vm(struct kmr_shell *shell, const char *name,
  * one has carried out all of its effects. */
 void kmr_shell_step(struct kmr_vm *vm, struct kmr_event *event);
 void kmr_shell_step_all(struct kmr_shell *shell, const struct kmr_event *ev);
-int kmr_shell_timer(struct kmr_shell *shell, uint64_t ms, void *data,
-                    void (*fn)(void *), qb_loop_timer_handle *ret_timer);
+/* `fn` is called once, in `ms`. A timer that runs begins anew. */
+void kmr_timer_in(struct kmr_shell *shell, struct kmr_timer *timer, uint64_t ms,
+                  void (*fn)(void *), void *data);
+/* The same for a deadline of the core (0: none), but not sooner than in
+ * `least_ms`: a deadline in the past must not make a busy loop. */
+void kmr_timer_at(struct kmr_shell *shell, struct kmr_timer *timer,
+                  uint64_t due_ms, uint64_t least_ms, void (*fn)(void *),
+                  void *data);
+void kmr_timer_stop(struct kmr_shell *shell, struct kmr_timer *timer);
 
 /* ---- say.c ---- */
 void kmr_shell_send(struct kmr_shell *shell, struct kmr_msg *msg);
@@ -267,19 +206,31 @@ void kmr_state_send_later(struct kmr_vm *vm, const struct kmr_msg *msg);
 /* True: from now on this node may have a vote. */
 bool kmr_state_written(struct kmr_shell *shell, const char *name,
                        uint64_t ticket, int err);
+/* The pair has a new phase. */
+void kmr_state_moved(struct kmr_vm *vm, enum kmr_phase phase);
+/* Since when an owner is in its state, also across a restart of kemarid; in us
+ * since 1970, 0: never. */
+uint64_t kmr_state_since_us(const struct kmr_vm *vm);
 void kmr_state_free(struct kmr_vm *vm);
 
 /* ---- engine.c ---- */
-void kmr_vm_powered_off(struct kmr_vm *vm);
 void kmr_vm_order(struct kmr_vm *vm, const struct kmr_effect *effect);
-void kmr_vm_poll(void *data);
-/* The same now and then, as long as there is a QEMU. */
+void kmr_engine_forget(struct kmr_vm *vm); /* its QEMU is dead */
+/* READY says where the standby listens, and its staging memory. */
+void kmr_engine_fill_ready(const struct kmr_vm *vm, struct kmr_msg *msg);
+void kmr_engine_got_ready(struct kmr_vm *vm, const struct kmr_msg *msg);
+void kmr_engine_connected(void *user); /* the monitor of that VM is there */
+void kmr_engine_overloaded(struct kmr_vm *vm, bool unprotected);
+/* Asks the engine now and then, as long as there is a QEMU. */
 void kmr_vm_poll_on(struct kmr_vm *vm);
 bool kmr_vm_is_ours(const struct kmr_vm *vm, const char *instance);
 void kmr_vm_engine_said(struct kmr_vm *vm, const struct kmr_qmp_status *now);
+
 /* ---- guest.c ---- */
 /* Whether the guest runs, and why not; to be asked after any event. */
 void kmr_vm_ask_guest(struct kmr_vm *vm);
+void kmr_guest_panicked(struct kmr_vm *vm);
+#define KMR_DISK_MAX 64 /* bytes of a disk's name */
 /* `stopped`: the guest was paused by it; else it was told. */
 void kmr_guest_io_error(struct kmr_vm *vm, const char *disk, bool stopped);
 /* The command of an order that is about the guest; 0 or -errno. */
@@ -287,7 +238,7 @@ int kmr_guest_order(const struct kmr_effect *effect, char *ret_text,
                     size_t size);
 /* That order was answered. */
 void kmr_guest_ordered(struct kmr_vm *vm, enum kmr_order order);
-int kmr_guest_dump(struct kmr_vm *vm);
+int kmr_guest_dump(struct kmr_vm *vm, uint32_t tag);
 void kmr_guest_forget(struct kmr_vm *vm);
 
 /* ---- monitor.c ---- */
@@ -295,7 +246,9 @@ void kmr_guest_forget(struct kmr_vm *vm);
 int kmr_monitor_open(struct kmr_vm *vm);
 /* A QMP command to our QEMU; as kmr_monitor_send(). */
 int kmr_vm_tell(struct kmr_vm *vm, const char *command, kmr_monitor_cb cb);
-void kmr_monitor_forget(struct kmr_vm *vm); /* its QEMU is dead */
+/* Takes the last events of a QEMU that is dead. */
+void kmr_monitor_hear_rest(struct kmr_vm *vm);
+void kmr_monitor_close(struct kmr_vm *vm);
 
 /* ---- invite.c ---- */
 /* Looks at the devices of its QEMU, then invites; or tells the core which one
@@ -312,7 +265,9 @@ int kmr_xml_read(struct kmr_shell *shell, const char *path, uint32_t timeout_ms,
 /* Is it the XML of this VM? 0 or an OCF code. KMR_REASON_MAX bytes of why. */
 int kmr_xml_check(const char *vm, const char *path,
                   const struct kmr_child_result *result, char *ret_reason);
-/* What libvirt is to start for `vm->sequence`. `config`: a primary's file;
+/* Keeps the XML of an INVITE, for the standby. */
+void kmr_xml_keep(struct kmr_vm *vm, const struct kmr_msg *msg);
+/* What libvirt is to start. `config`: a primary's file;
  * NULL: a standby, after the primary's XML. 0 or -errno; free() the text. */
 int kmr_xml_derive(struct kmr_vm *vm, const struct kmr_child_result *config,
                    char **ret_text, char *ret_error);
@@ -325,10 +280,14 @@ void kmr_vm_done(struct kmr_vm *vm, enum kmr_order order, uint32_t tag, bool ok,
 int kmr_vm_give(struct kmr_vm *vm, enum kmr_virt_op op, const char *text,
                 uint32_t timeout_ms, kmr_virt_cb cb);
 void kmr_vm_start(struct kmr_vm *vm, const struct kmr_effect *effect);
-void kmr_vm_written(struct kmr_vm *vm); /* the state file is */
+/* The state file is on disk, up to `ticket`. */
+void kmr_vm_written(struct kmr_vm *vm, uint64_t ticket);
 /* The QEMU of a kemarid before us; `event` tells the pair. */
 void kmr_vm_adopt(struct kmr_vm *vm, struct kmr_event *event);
 void kmr_vm_kill(struct kmr_vm *vm, const struct kmr_effect *effect);
+void kmr_vm_powered_off(struct kmr_vm *vm);
+/* Closes the connections to its QEMU. No more answers come. */
+void kmr_vm_let_go(struct kmr_vm *vm);
 /* Its QEMU's process is not known: looks for it. False: there is none, and it
  * has been said so. */
 bool kmr_vm_search(struct kmr_vm *vm);
@@ -440,7 +399,7 @@ void kmr_operator_recording(struct kmr_shell *shell,
                             struct kmr_ipc_client *client);
 
 /* ---- doctor.c ---- */
-void kmr_doctor_stop(struct kmr_shell *shell);
+void kmr_doctor_stop(void);
 void kmr_doctor_ask(struct kmr_shell *shell, struct kmr_ipc_client *client);
 /* EXAMINE and FOUND, also our own */
 void kmr_doctor_message(struct kmr_shell *shell, struct kmr_member *node,
@@ -453,7 +412,14 @@ struct json_t;
 struct json_t *kmr_json_text(const char *value);
 char *kmr_shell_status_json(struct kmr_shell *shell, const char *vm);
 char *kmr_shell_events_json(struct kmr_shell *shell, const char *vm);
-void kmr_vm_fill_status(struct kmr_vm *vm, struct kmr_pair_status *ret);
+/* The engine's last answer, and how far the first copy is. */
+void kmr_status_engine(struct kmr_vm *vm, const struct kmr_qmp_status *status);
+void kmr_status_progress(struct kmr_vm *vm, unsigned percent);
+/* What shell->group.members[member] has said of the VM; NULL: nothing. */
+void kmr_status_heard(struct kmr_vm *vm, unsigned member,
+                      const struct kmr_pair_status *status);
+const struct kmr_pair_status *kmr_status_of(const struct kmr_vm *vm,
+                                            unsigned member);
 /* What the kemarids of the group say of a VM, taken together; it points into
  * `vm` and itself. */
 struct kmr_vm_view {

@@ -4,7 +4,6 @@
 #include <dirent.h>
 #include <errno.h>
 #include <inttypes.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -14,74 +13,35 @@
 
 #include "core/text.h"
 #include "core/outbox.h"
+#include "io/statetext.h"
 
 /*
  * /var/lib/kemari/VM.state: what is agreed and what this node promised, and
- * what it knows of its QEMU. Lines of key=value, the last one a sum of those
- * before it. A file that can't be used is put aside, and the node has no vote
+ * what it knows of its QEMU. A file that can't be used is put aside, and the node has no vote
  * until a decided record admits its new file (R3).
  */
 
-/* Of the format; a file of any other is refused. A line that older kemarids may
- * skip is no new version. */
-#define VERSION 2
+static struct state {
+    bool read;                    /* until then nothing may be written */
+    char text[KMR_STATEFILE_MAX]; /* as handed to the writer last */
+    uint64_t ticket;              /* of that text */
+    uint64_t written;             /* the last ticket that is on disk */
+    char id[KMR_UUID_MAX];        /* the voter's, in that text */
+    uint64_t id_ticket;           /* the first one with that id */
+    struct kmr_outbox outbox;     /* messages that wait for a ticket */
+    bool abstains;                /* a write has failed, and that was logged */
+    bool pid_written;             /* VM.pid is ours, and has `pid_text` */
+    char pid_text[KMR_STATEFILE_MAX];
+    enum kmr_state since_state;
+    uint64_t since_us;
+} per_vm[KMR_VMS_MAX];
 
 /* ---- writing ---- */
-
-static void add(char *text, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
-
-static void add(char *text, const char *format, ...)
-{
-    size_t used = strlen(text);
-    va_list args;
-
-    va_start(args, format);
-    vsnprintf(text + used, KMR_STATEFILE_MAX - used, format, args);
-    va_end(args);
-}
-
-static void add_inst(char *text, const char *prefix, const char *what,
-                     const struct kmr_inst *inst)
-{
-    if (inst->id[0]) {
-        add(text, "%s%s=%s %016" PRIx64 " %s %" PRIu64 " %d %d\n", prefix, what,
-            inst->node, inst->boot, inst->id, inst->until, inst->dead,
-            inst->frozen);
-    }
-}
-
-static void add_record(char *text, const char *prefix,
-                       const struct kmr_record *record)
-{
-    char what[16];
-
-    add(text, "%sgeneration=%" PRIu64 "\n%smode=%s\n", prefix,
-        record->generation, prefix, kmr_mode_text(record->mode));
-    add_inst(text, prefix, "owner", &record->owner);
-    add_inst(text, prefix, "standby", &record->standby);
-    for (unsigned i = 0; i < KMR_EARLIER_MAX; i++) {
-        snprintf(what, sizeof(what), "earlier%u", i);
-        add_inst(text, prefix, what, &record->earlier[i]);
-    }
-    for (unsigned i = 0; i < kmr_record_voters(record); i++) {
-        add(text, "%svoter%u=%s %s\n", prefix, i, record->voters[i].node,
-            record->voters[i].id);
-    }
-}
-
-static void add_ballot(char *text, const char *what,
-                       const struct kmr_ballot *ballot)
-{
-    if (ballot->round != 0) {
-        add(text, "%s=%" PRIu32 " %s\n", what, ballot->round, ballot->id);
-    }
-}
 
 static void add_late(char *text, const struct kmr_vm *vm)
 {
     for (unsigned i = 0; i < KMR_LATE_MAX && vm->life.late[i][0]; i++) {
-        add(text, "late%u=%s\n", i, vm->life.late[i]);
+        kmr_statetext_add(text, "late%u=%s\n", i, vm->life.late[i]);
     }
 }
 
@@ -93,27 +53,30 @@ static void write_pid(struct kmr_vm *vm)
     char name[KMR_VM_MAX + 8];
 
     if (vm->proc.pid) {
-        add(text,
-            "pid=%d\nstart=%" PRIu64 "\ninstance=%s\nwant=%s\nalone=%d\n"
-            "since=%" PRIu64 " %d\n",
-            (int)vm->proc.pid, vm->proc.start, pair->instance, want,
-            pair->alone, vm->since_us, (int)vm->since_state);
+        kmr_statetext_add(text,
+                          "pid=%d\nstart=%" PRIu64
+                          "\ninstance=%s\nwant=%s\nalone=%d\n"
+                          "since=%" PRIu64 " %d\n",
+                          (int)vm->proc.pid, vm->proc.start, pair->instance,
+                          want, pair->alone, OWN(vm).since_us,
+                          (int)OWN(vm).since_state);
     } else if (kmr_phase_has_qemu(pair->phase)) {
-        add(text, "instance=%s\nwant=%s\nalone=%d\n", pair->instance, want,
-            pair->alone);
+        kmr_statetext_add(text, "instance=%s\nwant=%s\nalone=%d\n",
+                          pair->instance, want, pair->alone);
     } else if (vm->life.unsaved ||
                (pair->want == KMR_WANT_UNPROMOTED && !pair->alone)) {
         /* for a monitor without a kemarid (kmr_ctl_resource) */
-        add(text, "want=%s\n", want);
+        kmr_statetext_add(text, "want=%s\n", want);
     }
     if (vm->life.unsaved) { /* for kmr_life_recall() */
-        add(text, "writes=%" PRIu64 "\n", pair->agreed.writes);
+        kmr_statetext_add(text, "writes=%" PRIu64 "\n", pair->agreed.writes);
         add_late(text, vm);
     }
-    if (strcmp(text, vm->pid_text) == 0) {
+    if (OWN(vm).pid_written && strcmp(text, OWN(vm).pid_text) == 0) {
         return;
     }
-    strcpy(vm->pid_text, text);
+    OWN(vm).pid_written = true;
+    strcpy(OWN(vm).pid_text, text);
     snprintf(name, sizeof(name), "%s.pid", pair->vm);
     kmr_statefile_write(vm->shell->pids, name, text[0] ? text : NULL, NULL);
 }
@@ -124,7 +87,7 @@ static void empty_outbox(struct kmr_vm *vm, uint64_t ticket, bool good)
 {
     uintptr_t item;
 
-    while (kmr_outbox_take(&vm->outbox, ticket, &item)) {
+    while (kmr_outbox_take(&OWN(vm).outbox, ticket, &item)) {
         if (good) {
             kmr_shell_send(vm->shell, (struct kmr_msg *)item);
         }
@@ -139,7 +102,7 @@ void kmr_state_send_later(struct kmr_vm *vm, const struct kmr_msg *msg)
     if (copy) {
         *copy = *msg;
     }
-    if (!copy || !kmr_outbox_add(&vm->outbox, (uintptr_t)copy)) {
+    if (!copy || !kmr_outbox_add(&OWN(vm).outbox, (uintptr_t)copy)) {
         free(copy); /* as if it were lost on the way */
     }
 }
@@ -151,59 +114,53 @@ void kmr_state_write(struct kmr_vm *vm)
     char text[KMR_STATEFILE_MAX] = "";
     char name[KMR_VM_MAX + 8];
 
-    if (vm->unread) {
+    if (!OWN(vm).read) {
         return; /* what the kemarid before knew would be overwritten */
     }
-    add(text, "version=%d\nvm=%s\nid=%s\nwrites=%" PRIu64 "\nlost=%d\n",
-        VERSION, pair->vm, agreed->id, agreed->writes, agreed->lost);
-    add_record(text, "", &agreed->record);
-    add_ballot(text, "promised", &agreed->promised);
-    add_ballot(text, "accepted", &agreed->accepted);
-    if (agreed->accepted.round != 0) {
-        add_record(text, "value.", &agreed->value);
-    }
-    add(text, "boot=%016" PRIx64 "\nwant=%s\nalone=%d\n", pair->boot,
-        kmr_want_text(pair->want), pair->alone);
-    add(text, "config=%s\nresource=%s\n", vm->config, vm->resource);
+    kmr_statetext_begin(text, pair->vm, agreed);
+    kmr_statetext_add(text, "boot=%016" PRIx64 "\nwant=%s\nalone=%d\n",
+                      pair->boot, kmr_want_text(pair->want), pair->alone);
+    kmr_statetext_add(text, "config=%s\nresource=%s\n", vm->config,
+                      vm->resource);
     if (kmr_phase_has_qemu(pair->phase)) {
-        add(text, "instance=%s\n", pair->instance);
+        kmr_statetext_add(text, "instance=%s\n", pair->instance);
     }
     if (vm->proc.pid) {
-        add(text, "pid=%d\nstart=%" PRIu64 "\n", (int)vm->proc.pid,
-            vm->proc.start);
+        kmr_statetext_add(text, "pid=%d\nstart=%" PRIu64 "\n",
+                          (int)vm->proc.pid, vm->proc.start);
     }
     if (pair->down_id[0]) {
-        add(text, "down=%s\n", pair->down_id);
+        kmr_statetext_add(text, "down=%s\n", pair->down_id);
     }
     add_late(text, vm);
-    add(text, "sum=%016" PRIx64 "\n",
-        kmr_sum(KMR_SUM_START, text, strlen(text)));
-    if (strcmp(text, vm->state_text) != 0) {
-        strcpy(vm->state_text, text);
+    kmr_statetext_end(text);
+    if (strcmp(text, OWN(vm).text) != 0) {
+        strcpy(OWN(vm).text, text);
         snprintf(name, sizeof(name), "%s.state", pair->vm);
-        if (kmr_statefile_write(vm->shell->states, name, text, &vm->ticket)) {
-            vm->state_text[0] = '\0';
+        if (kmr_statefile_write(vm->shell->states, name, text,
+                                &OWN(vm).ticket)) {
+            OWN(vm).text[0] = '\0';
             qb_log(LOG_ERR, "pair %s: can't write its state: no memory",
                    pair->vm);
             return;
         }
-        if (strcmp(vm->id, agreed->id) != 0) {
-            strcpy(vm->id, agreed->id);
-            vm->id_ticket = vm->ticket;
+        if (strcmp(OWN(vm).id, agreed->id) != 0) {
+            strcpy(OWN(vm).id, agreed->id);
+            OWN(vm).id_ticket = OWN(vm).ticket;
         }
     }
     write_pid(vm);
-    kmr_outbox_handed(&vm->outbox, vm->ticket);
-    kmr_life_handed(&vm->life, vm->ticket);
-    empty_outbox(vm, vm->written, true);
-    kmr_vm_written(vm);
+    kmr_outbox_handed(&OWN(vm).outbox, OWN(vm).ticket);
+    kmr_life_handed(&vm->life, OWN(vm).ticket);
+    empty_outbox(vm, OWN(vm).written, true);
+    kmr_vm_written(vm, OWN(vm).written);
 }
 
 /* The others make a voter of this id. If a crash took the file, that voter
  * would never vote: so nobody is told before it is on disk. */
 const char *kmr_state_id(const struct kmr_vm *vm)
 {
-    return vm->written >= vm->id_ticket ? vm->id : "";
+    return OWN(vm).written >= OWN(vm).id_ticket ? OWN(vm).id : "";
 }
 
 bool kmr_state_written(struct kmr_shell *shell, const char *name,
@@ -222,21 +179,22 @@ bool kmr_state_written(struct kmr_shell *shell, const char *name,
     vm->life.unsaved = err != 0;
     write_pid(vm);
     if (!err) {
-        votes = vm->written < vm->id_ticket && ticket >= vm->id_ticket;
-        vm->written = ticket;
-        if (vm->abstains) {
-            vm->abstains = false;
+        votes =
+            OWN(vm).written < OWN(vm).id_ticket && ticket >= OWN(vm).id_ticket;
+        OWN(vm).written = ticket;
+        if (OWN(vm).abstains) {
+            OWN(vm).abstains = false;
             qb_log(LOG_NOTICE, "pair %s: its state file is written again",
                    vm_name);
         }
-        empty_outbox(vm, vm->written, true);
-        kmr_vm_written(vm);
+        empty_outbox(vm, OWN(vm).written, true);
+        kmr_vm_written(vm, OWN(vm).written);
         return votes;
     }
     empty_outbox(vm, ticket, false);
-    vm->state_text[0] = '\0';
-    if (!vm->abstains) {
-        vm->abstains = true;
+    OWN(vm).text[0] = '\0';
+    if (!OWN(vm).abstains) {
+        OWN(vm).abstains = true;
         qb_log(LOG_ERR,
                "pair %s: this node does not vote: its state can't be "
                "written: %s",
@@ -245,141 +203,29 @@ bool kmr_state_written(struct kmr_shell *shell, const char *name,
     return false;
 }
 
+void kmr_state_moved(struct kmr_vm *vm, enum kmr_phase phase)
+{
+    enum kmr_state state = kmr_state_of_owner(phase, true);
+
+    if (phase != KMR_PHASE_ADOPTING &&
+        (state != OWN(vm).since_state || OWN(vm).since_us == 0)) {
+        OWN(vm).since_state = state;
+        OWN(vm).since_us = kmr_wall_us();
+    }
+}
+
+uint64_t kmr_state_since_us(const struct kmr_vm *vm)
+{
+    return OWN(vm).since_us;
+}
+
 void kmr_state_free(struct kmr_vm *vm)
 {
-    kmr_outbox_handed(&vm->outbox, 1);
+    kmr_outbox_handed(&OWN(vm).outbox, 1);
     empty_outbox(vm, UINT64_MAX, false);
 }
 
 /* ---- reading ---- */
-
-/* Each reader is false for a line that can't be right. */
-
-static bool get(const char *text, const char *prefix, const char *what,
-                char *ret_value, size_t size)
-{
-    char key[48];
-
-    snprintf(key, sizeof(key), "%s%s", prefix, what);
-    return kmr_statefile_get(text, key, ret_value, size);
-}
-
-static bool read_inst(const char *text, const char *prefix, const char *what,
-                      struct kmr_inst *inst)
-{
-    char value[256];
-    int dead, frozen;
-
-    if (!get(text, prefix, what, value, sizeof(value))) {
-        return true;
-    }
-    if (sscanf(value, "%63s %" SCNx64 " %36s %" SCNu64 " %d %d", inst->node,
-               &inst->boot, inst->id, &inst->until, &dead, &frozen) != 6 ||
-        !kmr_text_is_name(inst->node) || !kmr_text_is_uuid(inst->id)) {
-        return false;
-    }
-    inst->dead = dead != 0;
-    inst->frozen = frozen != 0;
-    return true;
-}
-
-static bool read_voter(const char *text, const char *prefix, unsigned i,
-                       struct kmr_voter *voter)
-{
-    char what[16], value[256];
-
-    snprintf(what, sizeof(what), "voter%u", i);
-    if (!get(text, prefix, what, value, sizeof(value))) {
-        return true;
-    }
-    return sscanf(value, "%63s %36s", voter->node, voter->id) == 2 &&
-           kmr_text_is_name(voter->node) && kmr_text_is_uuid(voter->id);
-}
-
-static bool read_number(const char *text, const char *prefix, const char *what,
-                        uint64_t *ret_number)
-{
-    char value[64];
-    char *end;
-
-    if (!get(text, prefix, what, value, sizeof(value)) || !value[0]) {
-        return false;
-    }
-    errno = 0;
-    *ret_number = strtoull(value, &end, 10);
-    return errno == 0 && *end == '\0';
-}
-
-static bool read_record(const char *text, const char *prefix,
-                        struct kmr_record *record)
-{
-    char value[64], what[16];
-    bool good = read_number(text, prefix, "generation", &record->generation) &&
-                get(text, prefix, "mode", value, sizeof(value));
-    bool mode = false;
-
-    for (int i = 0; good && i < KMR_MODE_COUNT; i++) {
-        if (strcmp(value, kmr_mode_text((enum kmr_mode)i)) == 0) {
-            record->mode = (enum kmr_mode)i;
-            mode = true;
-        }
-    }
-    good = good && mode && read_inst(text, prefix, "owner", &record->owner) &&
-           read_inst(text, prefix, "standby", &record->standby);
-    for (unsigned i = 0; good && i < KMR_EARLIER_MAX; i++) {
-        snprintf(what, sizeof(what), "earlier%u", i);
-        good = read_inst(text, prefix, what, &record->earlier[i]);
-    }
-    for (unsigned i = 0; good && i < KMR_VOTERS_MAX; i++) {
-        good = read_voter(text, prefix, i, &record->voters[i]);
-    }
-    return good && (record->generation == 0) == (record->mode == KMR_MODE_NONE);
-}
-
-static bool read_ballot(const char *text, const char *what,
-                        struct kmr_ballot *ballot)
-{
-    char value[64];
-
-    if (!get(text, "", what, value, sizeof(value))) {
-        return true;
-    }
-    return sscanf(value, "%" SCNu32 " %36s", &ballot->round, ballot->id) == 2 &&
-           kmr_text_is_uuid(ballot->id);
-}
-
-/* Why the file can't be used; NULL: it can. */
-static const char *read_agreed(const char *text, struct kmr_consensus *agreed,
-                               const char *vm)
-{
-    const char *end = strstr(text, "\nsum=");
-    char value[KMR_VM_MAX];
-    uint64_t number;
-
-    if (!end || strtoull(end + 5, NULL, 16) !=
-                    kmr_sum(KMR_SUM_START, text, (size_t)(end + 1 - text))) {
-        return "it is damaged";
-    }
-    if (!read_number(text, "", "version", &number) || number != VERSION) {
-        return "it is of another version";
-    }
-    if (!get(text, "", "vm", value, sizeof(value)) || strcmp(value, vm) != 0) {
-        return "it is another VM's";
-    }
-    if (!read_record(text, "", &agreed->record) ||
-        !read_number(text, "", "writes", &agreed->writes) ||
-        !read_number(text, "", "lost", &number) ||
-        !get(text, "", "id", agreed->id, sizeof(agreed->id)) ||
-        (agreed->id[0] && !kmr_text_is_uuid(agreed->id)) ||
-        !read_ballot(text, "promised", &agreed->promised) ||
-        !read_ballot(text, "accepted", &agreed->accepted) ||
-        (agreed->accepted.round != 0 &&
-         !read_record(text, "value.", &agreed->value))) {
-        return "it makes no sense";
-    }
-    agreed->lost = number != 0;
-    return NULL;
-}
 
 /* What this boot of the node knew of its QEMU. */
 static void read_local(struct kmr_vm *vm, const char *text)
@@ -404,13 +250,13 @@ static void read_local(struct kmr_vm *vm, const char *text)
         return;
     }
     if (kmr_statefile_get(text, "since", value, sizeof(value)) &&
-        sscanf(value, "%" SCNu64 " %d", &vm->since_us, &state) == 2) {
-        vm->since_state = (enum kmr_state)state; /* is compared, no more */
+        sscanf(value, "%" SCNu64 " %d", &OWN(vm).since_us, &state) == 2) {
+        OWN(vm).since_state = (enum kmr_state)state; /* is compared, no more */
     }
     kmr_monitor_path(event.id, path);
-    if (read_number(text, "", "pid", &pid)) {
+    if (kmr_statetext_number(text, "", "pid", &pid)) {
         vm->proc.pid = (pid_t)pid;
-        read_number(text, "", "start", &vm->proc.start);
+        kmr_statetext_number(text, "", "start", &vm->proc.start);
     } else if (kmr_proc_of_domain(NULL, pair->vm, path, &vm->proc) != 0) {
         memset(&vm->proc, 0, sizeof(vm->proc));
     }
@@ -448,9 +294,9 @@ static bool adopt(struct kmr_vm *vm, const char *named)
     char *text;
 
     snprintf(name, sizeof(name), "%s.pid", vm->pair.vm);
-    vm->unread = false;
+    OWN(vm).read = true;
     if (kmr_statefile_read(KMR_RUN_DIR, name, &text) == 0) {
-        if (read_number(text, "", "writes", &unsaved.writes)) {
+        if (kmr_statetext_number(text, "", "writes", &unsaved.writes)) {
             read_late(unsaved.late, text);
             kmr_life_recall(&vm->life, &unsaved, vm->pair.agreed.writes, named);
         }
@@ -525,11 +371,11 @@ static void load_file(struct kmr_shell *shell, const char *file)
         struct kmr_consensus agreed;
 
         kmr_consensus_init(&agreed, vm->pair.node);
-        reason = read_agreed(text, &agreed, name);
+        reason = kmr_statetext_read(text, &agreed, name);
         if (!reason) {
             agreed.nodes = vm->pair.agreed.nodes;
             vm->pair.agreed = agreed;
-            kmr_text_set(vm->id, sizeof(vm->id), agreed.id);
+            kmr_text_set(OWN(vm).id, sizeof(OWN(vm).id), agreed.id);
         }
     }
     if (reason) {
@@ -551,7 +397,7 @@ static void load_file(struct kmr_shell *shell, const char *file)
             read_local(vm, text);
         }
     }
-    vm->unread = false;
+    OWN(vm).read = true;
     free(text);
 }
 

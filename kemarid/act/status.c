@@ -10,6 +10,43 @@
 
 #include "core/message.h"
 
+/* What is known of each VM: for `kemarictl status`, and for the other nodes. */
+
+static struct status {
+    struct kmr_qmp_status engine;
+    unsigned progress;
+    struct kmr_pair_status *views[KMR_GROUP_MAX];
+} per_vm[KMR_VMS_MAX];
+
+void kmr_status_engine(struct kmr_vm *vm, const struct kmr_qmp_status *status)
+{
+    OWN(vm).engine = *status;
+}
+
+void kmr_status_progress(struct kmr_vm *vm, unsigned percent)
+{
+    OWN(vm).progress = percent;
+}
+
+void kmr_status_heard(struct kmr_vm *vm, unsigned member,
+                      const struct kmr_pair_status *status)
+{
+    struct kmr_pair_status **view = &OWN(vm).views[member];
+
+    if (!status) {
+        free(*view);
+        *view = NULL;
+    } else if (*view || (*view = malloc(sizeof(**view)))) {
+        **view = *status;
+    }
+}
+
+const struct kmr_pair_status *kmr_status_of(const struct kmr_vm *vm,
+                                            unsigned member)
+{
+    return OWN(vm).views[member];
+}
+
 static void copy_quantiles(struct kmr_quantiles *to,
                            const struct kmr_qmp_quantiles *from)
 {
@@ -19,18 +56,18 @@ static void copy_quantiles(struct kmr_quantiles *to,
     to->max = from->max;
 }
 
-void kmr_vm_fill_status(struct kmr_vm *vm, struct kmr_pair_status *ret)
+static void fill_status(struct kmr_vm *vm, struct kmr_pair_status *ret)
 {
     const struct kmr_pair *pair = &vm->pair;
 
     kmr_message_status(pair, kmr_state_id(vm), ret);
-    ret->since_us = vm->since_us;
-    ret->progress = vm->progress;
-    ret->checkpoints = vm->engine.checkpoints;
-    ret->lag_ms = vm->engine.lag_ms;
-    ret->throttle = (uint32_t)vm->engine.throttle;
-    copy_quantiles(&ret->freeze_us, &vm->engine.freeze_us);
-    copy_quantiles(&ret->ack_us, &vm->engine.ack_us);
+    ret->since_us = kmr_state_since_us(vm);
+    ret->progress = OWN(vm).progress;
+    ret->checkpoints = OWN(vm).engine.checkpoints;
+    ret->lag_ms = OWN(vm).engine.lag_ms;
+    ret->throttle = (uint32_t)OWN(vm).engine.throttle;
+    copy_quantiles(&ret->freeze_us, &OWN(vm).engine.freeze_us);
+    copy_quantiles(&ret->ack_us, &OWN(vm).engine.ack_us);
 }
 
 static json_t *quantiles(const struct kmr_quantiles *values)
@@ -63,9 +100,10 @@ void kmr_vm_look_at(struct kmr_vm *vm, struct kmr_vm_view *ret)
 
     memset(ret, 0, sizeof(*ret));
     ret->node = ret->standby_node = "";
-    kmr_vm_fill_status(vm, &ret->own);
+    fill_status(vm, &ret->own);
     for (int i = -1; i < KMR_GROUP_MAX; i++) {
-        const struct kmr_pair_status *view = i < 0 ? &ret->own : vm->views[i];
+        const struct kmr_pair_status *view =
+            i < 0 ? &ret->own : OWN(vm).views[i];
         const struct kmr_member *node = i < 0 ? NULL : &shell->group.members[i];
         enum kmr_phase phase;
 
@@ -198,26 +236,18 @@ char *kmr_shell_events_json(struct kmr_shell *shell, const char *vm)
 
 /* ---- STATUS ---- */
 
-static void on_status_timer(void *data)
+static void on_status_timer(void *shell)
 {
-    struct kmr_shell *shell = data;
-
-    shell->status_timer = 0;
     kmr_shell_send_status(shell);
 }
 
 static void status_in(struct kmr_shell *shell, uint64_t ms)
 {
-    uint64_t due_ms = kmr_now_ms() + ms;
+    static struct kmr_timer timer;
 
-    if (shell->status_timer) {
-        if (shell->status_due_ms <= due_ms) {
-            return;
-        }
-        qb_loop_timer_del(shell->loop, shell->status_timer);
+    if (timer.due_ms == 0 || timer.due_ms > kmr_now_ms() + ms) {
+        kmr_timer_in(shell, &timer, ms, on_status_timer, shell);
     }
-    shell->status_due_ms = due_ms;
-    kmr_shell_timer(shell, ms, shell, on_status_timer, &shell->status_timer);
 }
 
 void kmr_shell_status_soon(struct kmr_shell *shell)
@@ -227,14 +257,15 @@ void kmr_shell_status_soon(struct kmr_shell *shell)
 
 void kmr_shell_send_status(struct kmr_shell *shell)
 {
+    static struct kmr_pair_status pairs[KMR_WIRE_PAIRS_MAX];
     unsigned done = 0;
 
     do {
         struct kmr_msg msg = { .type = KMR_MSG_STATUS };
 
-        msg.pairs = shell->pairs;
+        msg.pairs = pairs;
         while (done < shell->vm_count && msg.count < KMR_WIRE_PAIRS_MAX) {
-            kmr_vm_fill_status(shell->vms[done++], &msg.pairs[msg.count++]);
+            fill_status(shell->vms[done++], &msg.pairs[msg.count++]);
         }
         msg.last = done == shell->vm_count;
         kmr_shell_send(shell, &msg);

@@ -10,8 +10,16 @@
 
 #include "core/text.h"
 
-/* What every part needs: the VMs, clocks, timers, and the inbox: an event waits
+/* What every part needs: the VMs, timers, and the inbox: an event waits
  * there until the step before it has carried out all of its effects. */
+
+/* Without an event or a deadline a pair would wait for ever. The next kemarid
+ * adopts it. */
+static _Noreturn void out_of_memory(void)
+{
+    qb_log(LOG_CRIT, "out of memory");
+    abort();
+}
 
 void kmr_new_uuid(char ret_uuid[KMR_UUID_MAX])
 {
@@ -21,11 +29,48 @@ void kmr_new_uuid(char ret_uuid[KMR_UUID_MAX])
     uuid_unparse_lower(uuid, ret_uuid);
 }
 
-int kmr_shell_timer(struct kmr_shell *shell, uint64_t ms, void *data,
-                    void (*fn)(void *), qb_loop_timer_handle *ret_timer)
+static void on_timer(void *data)
 {
-    return qb_loop_timer_add(shell->loop, QB_LOOP_HIGH, ms * QB_TIME_NS_IN_MSEC,
-                             data, fn, ret_timer);
+    struct kmr_timer *timer = data;
+
+    timer->due_ms = 0;
+    timer->fn(timer->data);
+}
+
+void kmr_timer_stop(struct kmr_shell *shell, struct kmr_timer *timer)
+{
+    if (timer->due_ms != 0) {
+        qb_loop_timer_del(shell->loop, timer->handle);
+        timer->due_ms = 0;
+    }
+}
+
+void kmr_timer_in(struct kmr_shell *shell, struct kmr_timer *timer, uint64_t ms,
+                  void (*fn)(void *), void *data)
+{
+    kmr_timer_stop(shell, timer);
+    *timer = (struct kmr_timer){ .due_ms = kmr_now_ms() + ms,
+                                 .fn = fn,
+                                 .data = data };
+    if (qb_loop_timer_add(shell->loop, QB_LOOP_HIGH, ms * QB_TIME_NS_IN_MSEC,
+                          timer, on_timer, &timer->handle) != 0) {
+        out_of_memory();
+    }
+}
+
+void kmr_timer_at(struct kmr_shell *shell, struct kmr_timer *timer,
+                  uint64_t due_ms, uint64_t least_ms, void (*fn)(void *),
+                  void *data)
+{
+    uint64_t now_ms = kmr_now_ms();
+
+    if (due_ms == 0) {
+        kmr_timer_stop(shell, timer);
+    } else if (due_ms != timer->due_ms) {
+        kmr_timer_in(shell, timer, QB_MAX(due_ms, now_ms + least_ms) - now_ms,
+                     fn, data);
+        timer->due_ms = due_ms;
+    }
 }
 
 struct kmr_vm *kmr_shell_vm(struct kmr_shell *shell, const char *name,
@@ -47,8 +92,7 @@ struct kmr_vm *kmr_shell_vm(struct kmr_shell *shell, const char *name,
         return NULL;
     }
     vm->shell = shell;
-    strcpy(vm->pid_text, "?"); /* what an earlier kemarid wrote */
-    vm->health_said = true;    /* it may have */
+    vm->index = shell->vm_count;
     kmr_pair_init(&vm->pair, name, shell->config.node_name, shell->boot);
     vm->pair.limits = shell->config.limits;
     vm->pair.policy = shell->config.policy;
@@ -57,7 +101,6 @@ struct kmr_vm *kmr_shell_vm(struct kmr_shell *shell, const char *name,
     vm->pair.agreed.nodes = shell->group.listed;
     vm->pair.agreed.there = kmr_group_there(&shell->group);
     shell->vms[shell->vm_count++] = vm;
-    vm->unread = true;
     if (shell->loaded) {
         shell->hooks->met(vm);
     }
@@ -73,14 +116,16 @@ struct kmr_waiting {
     struct kmr_event event;
 };
 
+static struct kmr_waiting *waiting; /* the oldest first */
+static bool stepping;
+
 static void wait_for_turn(struct kmr_vm *vm, const struct kmr_event *event)
 {
-    struct kmr_waiting **last = &vm->shell->waiting;
+    struct kmr_waiting **last = &waiting;
     struct kmr_waiting *it = calloc(1, sizeof(*it));
 
     if (!it) {
-        qb_log(LOG_CRIT, "out of memory");
-        abort();
+        out_of_memory();
     }
     it->vm = vm;
     it->event = *event;
@@ -94,20 +139,20 @@ void kmr_shell_step(struct kmr_vm *vm, struct kmr_event *event)
 {
     struct kmr_shell *shell = vm->shell;
 
-    if (shell->stepping) {
+    if (stepping) {
         wait_for_turn(vm, event);
         return;
     }
-    shell->stepping = true;
+    stepping = true;
     shell->hooks->turn(vm, event);
-    while (shell->waiting) {
-        struct kmr_waiting *it = shell->waiting;
+    while (waiting) {
+        struct kmr_waiting *it = waiting;
 
-        shell->waiting = it->next;
+        waiting = it->next;
         shell->hooks->turn(it->vm, &it->event);
         free(it);
     }
-    shell->stepping = false;
+    stepping = false;
 }
 
 void kmr_shell_step_all(struct kmr_shell *shell, const struct kmr_event *ev)

@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include <qb/qbdefs.h>
@@ -15,6 +16,8 @@
  * The operator's domain XML. It may lie on a server that is away, and then
  * whoever opens it stands still: a child does that.
  */
+
+static char *per_vm[KMR_VMS_MAX]; /* the XML of the primary that invites us */
 
 int kmr_xml_read(struct kmr_shell *shell, const char *path, uint32_t timeout_ms,
                  kmr_child_cb cb, void *user, struct kmr_child **ret_child)
@@ -78,6 +81,14 @@ int kmr_xml_check(const char *vm, const char *path,
     return err;
 }
 
+void kmr_xml_keep(struct kmr_vm *vm, const struct kmr_msg *msg)
+{
+    if (!kmr_phase_has_qemu(vm->pair.phase)) {
+        free(OWN(vm));
+        OWN(vm) = msg->blob_len ? strndup(msg->blob, msg->blob_len) : NULL;
+    }
+}
+
 int kmr_xml_derive(struct kmr_vm *vm, const struct kmr_child_result *config,
                    char **ret_text, char *ret_error)
 {
@@ -94,8 +105,10 @@ int kmr_xml_derive(struct kmr_vm *vm, const struct kmr_child_result *config,
     if (config) {
         err = parse(config, vm->config, &dom, ret_error);
     } else {
-        err = kmr_domxml_read_text(vm->xml ? vm->xml : "", vm->xml_len,
-                                   "the primary's XML", &dom, &error);
+        const char *text = OWN(vm) ? OWN(vm) : "";
+
+        err = kmr_domxml_read_text(text, strlen(text), "the primary's XML",
+                                   &dom, &error);
         kmr_text_set(ret_error, KMR_REASON_MAX, error.text);
     }
     if (err) {

@@ -19,7 +19,7 @@ static uint64_t accepted, refused;
 static void check(bool right, const char *what)
 {
     if (!right) {
-        fprintf(stderr, "wrong: %s\n%s---\n%s", what, first, vm.state_text);
+        fprintf(stderr, "wrong: %s\n%s---\n%s", what, first, OWN(&vm).text);
         abort();
     }
 }
@@ -45,16 +45,6 @@ void kmr_shell_send(struct kmr_shell *to, struct kmr_msg *msg)
     abort();
 }
 
-void kmr_shell_status_soon(struct kmr_shell *of)
-{
-    (void)of;
-}
-
-void kmr_shell_tell_peers(struct kmr_vm *of)
-{
-    (void)of;
-}
-
 struct kmr_vm *kmr_shell_vm(struct kmr_shell *of, const char *name, bool create)
 {
     (void)of;
@@ -70,19 +60,15 @@ void kmr_shell_step(struct kmr_vm *of, struct kmr_event *event)
     kmr_text_set(of->pair.instance, sizeof(of->pair.instance), event->id);
 }
 
-void kmr_vm_written(struct kmr_vm *of)
+void kmr_vm_written(struct kmr_vm *of, uint64_t ticket)
 {
     (void)of;
+    (void)ticket;
 }
 
 void kmr_vm_adopt(struct kmr_vm *of, struct kmr_event *event)
 {
     kmr_shell_step(of, event);
-}
-
-void kmr_vm_look_around(struct kmr_vm *of)
-{
-    (void)of;
 }
 
 void kmr_monitor_path(const char *instance, char *ret_path)
@@ -113,11 +99,12 @@ static bool load(const char *text)
     struct kmr_consensus agreed;
 
     memset(&vm, 0, sizeof(vm));
+    OWN(&vm) = (struct state){ .read = true };
     vm.shell = &shell;
     strcpy(vm.pair.vm, "vm0");
     strcpy(vm.pair.node, "node1");
     kmr_consensus_init(&agreed, vm.pair.node);
-    if (read_agreed(text, &agreed, "vm0")) {
+    if (kmr_statetext_read(text, &agreed, "vm0")) {
         return false;
     }
     vm.pair.agreed = agreed;
@@ -152,14 +139,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     }
     accepted++;
     kmr_state_write(&vm);
-    strcpy(first, vm.state_text);
+    strcpy(first, OWN(&vm).text);
     check(parse_number(first, "generation") == parse_number(text, "generation"),
           "another generation");
     check(parse_number(first, "writes") == parse_number(text, "writes"),
           "another count of writes");
     check(load(first), "what was written can't be read");
     kmr_state_write(&vm);
-    check(strcmp(first, vm.state_text) == 0, "what was read is not the same");
+    check(strcmp(first, OWN(&vm).text) == 0, "what was read is not the same");
     free(text);
     return 0;
 }
@@ -201,7 +188,7 @@ static void write_seed(const char *folder, const char *name)
     snprintf(path, sizeof(path), "%s/%s", folder, name);
     kmr_state_write(&vm);
     file = fopen(path, "w");
-    check(file && fputs(vm.state_text, file) >= 0 && fclose(file) == 0,
+    check(file && fputs(OWN(&vm).text, file) >= 0 && fclose(file) == 0,
           "can't write a seed");
 }
 
@@ -210,6 +197,7 @@ static void write_seeds(const char *folder)
     struct kmr_consensus *agreed = &vm.pair.agreed;
     struct kmr_record *record = &agreed->record;
 
+    OWN(&vm) = (struct state){ .read = true };
     vm.shell = &shell;
     strcpy(vm.pair.vm, "vm0");
     kmr_consensus_init(agreed, "node1");
