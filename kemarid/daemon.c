@@ -110,7 +110,6 @@ static void act(struct kmr_vm *vm, const struct kmr_effect *effect)
         qb_log(LOG_CRIT, "pair %s: BUG: %s -> %s: %s", vm->pair.vm,
                kmr_phase_text(effect->from), kmr_phase_text(effect->to),
                effect->reason);
-        kmr_recorder_write(vm->shell->recorder, KMR_RECORDING);
         abort();
     }
 }
@@ -178,8 +177,6 @@ static void check_phase(struct kmr_vm *vm)
     OWN(vm).wrong = wrong != NULL;
 }
 
-static struct kmr_pair before; /* the step; too large for the stack */
-
 static void turn(struct kmr_vm *vm, struct kmr_event *event)
 {
     static struct kmr_effects effects; /* too large for the stack */
@@ -200,11 +197,9 @@ static void turn(struct kmr_vm *vm, struct kmr_event *event)
     }
     event->now_ms = kmr_now_ms();
     kmr_new_uuid(event->fresh);
-    before = vm->pair;
+    kmr_recorder_begin(vm->shell->recorder, &vm->pair, event);
     kmr_pair_step(&vm->pair, event, &effects);
-    if (effects.count > 0 || memcmp(&before, &vm->pair, sizeof(before)) != 0) {
-        kmr_recorder_add(vm->shell->recorder, &before, event);
-    }
+    kmr_recorder_end(vm->shell->recorder, &vm->pair, effects.count > 0);
     time_claim(vm, begun_us);
     for (unsigned i = 0; i < effects.count; i++) {
         act(vm, &effects.list[i]);

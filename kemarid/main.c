@@ -21,6 +21,8 @@
 #include "core/text.h"
 #include "daemon.h"
 
+/* kemarid starts and stops its parts, in order. */
+
 #define GROUP "kemarid"
 /* Before guests: a takeover must not wait for the CPU they use. */
 #define KMR_NICE (-15)
@@ -40,6 +42,27 @@ static int32_t on_hangup(int32_t signal_number, void *data)
     (void)signal_number;
     kmr_shell_reload(data);
     return 0;
+}
+
+static struct kmr_recorder *recorder;
+
+/* Its own file: `kemarictl recording` of the next kemarid must not replace it. */
+static void on_crash(int signal_number)
+{
+    kmr_recorder_write(recorder, KMR_RECORDING ".crash");
+    raise(signal_number);
+}
+
+/* SIGABRT is also how systemd's watchdog ends a kemarid that hangs. */
+static void handle_crashes(void (*handler)(int))
+{
+    static const int signals[] = { SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV };
+    struct sigaction action = { .sa_handler = handler,
+                                .sa_flags = (int)SA_RESETHAND };
+
+    for (size_t i = 0; i < sizeof(signals) / sizeof(signals[0]); i++) {
+        sigaction(signals[i], &action, NULL);
+    }
 }
 
 /*
@@ -145,7 +168,8 @@ static int start(struct kmr_shell *shell)
     }
     /* 1. what remembers */
     shell->events = kmr_eventlog_new(KMR_RUN_DIR "/events");
-    shell->recorder = kmr_recorder_new();
+    shell->recorder = recorder = kmr_recorder_new();
+    handle_crashes(on_crash);
     if (!shell->events) {
         return -ENOMEM;
     }
@@ -204,6 +228,7 @@ static void stop(struct kmr_shell *shell)
     kmr_statefile_free(shell->states);
     kmr_statefile_free(shell->pids);
     kmr_eventlog_free(shell->events);
+    handle_crashes(SIG_DFL);
     kmr_recorder_free(shell->recorder);
 }
 

@@ -5,7 +5,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -19,6 +18,8 @@ struct entry {
 struct kmr_recorder {
     struct entry *first, **last;
     size_t bytes;
+    const struct kmr_event *event; /* of the step under way; NULL: none */
+    struct kmr_pair before;        /* that step */
     uint8_t packed[KMR_RECORDER_STEP_MAX];
 };
 
@@ -118,24 +119,36 @@ _Static_assert((sizeof(struct kmr_pair) + sizeof(struct kmr_event)) * 5 / 2 <
                    KMR_RECORDER_STEP_MAX,
                "a step may not fit");
 
-void kmr_recorder_add(struct kmr_recorder *recorder,
-                      const struct kmr_pair *pair,
-                      const struct kmr_event *event)
+void kmr_recorder_begin(struct kmr_recorder *recorder,
+                        const struct kmr_pair *pair,
+                        const struct kmr_event *event)
 {
-    struct entry *entry;
-    size_t len;
-
-    if (!recorder) {
-        return;
+    if (recorder) {
+        recorder->before = *pair;
+        recorder->event = event;
     }
-    len = kmr_recorder_pack(pair, sizeof(*pair), recorder->packed);
-    len += kmr_recorder_pack(event, sizeof(*event), recorder->packed + len);
-    entry = malloc(sizeof(*entry) + len);
+}
+
+static uint32_t pack_step(struct kmr_recorder *recorder)
+{
+    size_t len = kmr_recorder_pack(&recorder->before, sizeof(recorder->before),
+                                   recorder->packed);
+
+    len += kmr_recorder_pack(recorder->event, sizeof(*recorder->event),
+                             recorder->packed + len);
+    return (uint32_t)len;
+}
+
+static void keep_step(struct kmr_recorder *recorder)
+{
+    uint32_t len = pack_step(recorder);
+    struct entry *entry = malloc(sizeof(*entry) + len);
+
     if (!entry) {
         return;
     }
     entry->next = NULL;
-    entry->len = (uint32_t)len;
+    entry->len = len;
     memcpy(entry->data, recorder->packed, len);
     *recorder->last = entry;
     recorder->last = &entry->next;
@@ -145,9 +158,34 @@ void kmr_recorder_add(struct kmr_recorder *recorder,
     }
 }
 
-int kmr_recorder_write(const struct kmr_recorder *recorder, const char *path)
+void kmr_recorder_end(struct kmr_recorder *recorder,
+                      const struct kmr_pair *pair, bool has_effects)
 {
-    FILE *file;
+    if (!recorder) {
+        return;
+    }
+    if (has_effects || memcmp(&recorder->before, pair, sizeof(*pair)) != 0) {
+        keep_step(recorder);
+    }
+    recorder->event = NULL;
+}
+
+static int put(int fd, const void *data, size_t len)
+{
+    ssize_t done = write(fd, data, len);
+
+    return done < 0 ? -errno : (size_t)done < len ? -ENOSPC : 0;
+}
+
+static int put_step(int fd, const uint8_t *data, uint32_t len)
+{
+    int err = put(fd, &len, sizeof(len));
+
+    return err ? err : put(fd, data, len);
+}
+
+int kmr_recorder_write(struct kmr_recorder *recorder, const char *path)
+{
     int fd, err;
 
     if (!recorder) {
@@ -155,22 +193,16 @@ int kmr_recorder_write(const struct kmr_recorder *recorder, const char *path)
     }
     unlink(path);
     fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-    file = fd < 0 ? NULL : fdopen(fd, "w");
-    if (!file) {
-        err = -errno;
-        if (fd >= 0) {
-            close(fd);
-        }
-        return err;
+    if (fd < 0) {
+        return -errno;
     }
-    fputs(KMR_RECORDER_MAGIC, file);
-    for (const struct entry *it = recorder->first; it; it = it->next) {
-        fwrite(&it->len, sizeof(it->len), 1, file);
-        fwrite(it->data, it->len, 1, file);
+    err = put(fd, KMR_RECORDER_MAGIC, strlen(KMR_RECORDER_MAGIC));
+    for (const struct entry *it = recorder->first; it && !err; it = it->next) {
+        err = put_step(fd, it->data, it->len);
     }
-    err = ferror(file) ? -EIO : 0;
-    if (fclose(file) != 0 && !err) {
-        err = -errno;
+    if (!err && recorder->event) {
+        err = put_step(fd, recorder->packed, pack_step(recorder));
     }
+    close(fd);
     return err;
 }

@@ -23,13 +23,17 @@ struct kmr_recorder;
 struct kmr_recorder *kmr_recorder_new(void);           /* NULL: no memory */
 void kmr_recorder_free(struct kmr_recorder *recorder); /* NULL is allowed */
 
-/* `pair` as it was before the step. NULL is allowed. */
-void kmr_recorder_add(struct kmr_recorder *recorder,
-                      const struct kmr_pair *pair,
-                      const struct kmr_event *event);
+/* Around each step; NULL is allowed. `event` must stay until the end. A step
+ * that changes nothing and has no effects is not kept. */
+void kmr_recorder_begin(struct kmr_recorder *recorder,
+                        const struct kmr_pair *pair,
+                        const struct kmr_event *event);
+void kmr_recorder_end(struct kmr_recorder *recorder,
+                      const struct kmr_pair *pair, bool has_effects);
 
-/* All of it, into a new file for root only. 0 or -errno. */
-int kmr_recorder_write(const struct kmr_recorder *recorder, const char *path);
+/* Writes all steps into a new file for root only, also one that has not ended.
+ * A signal handler may call it. 0 or -errno. */
+int kmr_recorder_write(struct kmr_recorder *recorder, const char *path);
 
 /* Runs of zeros become short: what a step is packed to. */
 size_t kmr_recorder_pack(const void *data, size_t len, uint8_t *ret_packed);

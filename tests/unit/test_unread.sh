@@ -4,6 +4,7 @@
 # QEMU that runs would be taken for dead. The state file is a pipe here, so
 # that the reading takes as long as the test likes.
 set -u
+ulimit -c 0
 . "${0%/*}/own_folders.sh"
 mkfifo "$state/vm0.state"
 exec 3<>"$state/vm0.state"
@@ -21,8 +22,8 @@ kemarid=$!
 
 end()
 {
-    kill "$kemarid" "$qemu"
-    wait "$kemarid" "$qemu"
+    kill ${kemarid:+"$kemarid"} "$qemu"
+    wait
     rm -f "$log"
     exit "$1"
 }
@@ -50,7 +51,7 @@ reads()
     readlink "/proc/$kemarid/fd/"* | grep -q '/vm0.state$'
 }
 
-echo 1..5
+echo 1..6
 for ((i = 0; i < 600; i++)); do
     ! reads || break
     sleep 0.05
@@ -76,4 +77,13 @@ if ! file=$("$build/kemarictl" recording) ||
     bad "5 - its recording can be replayed"
 fi
 echo "ok 5 - its recording can be replayed"
+kill -ABRT "$kemarid"
+wait "$kemarid"
+code=$?
+kemarid=
+if [ $code -ne 134 ] ||
+    ! "$build/tests/sim/replay" "$file.crash" | grep -q ': adopt'; then
+    bad "6 - a kemarid that is aborted leaves a recording"
+fi
+echo "ok 6 - a kemarid that is aborted leaves a recording"
 end 0
