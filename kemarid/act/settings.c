@@ -41,9 +41,12 @@ static bool is_loopback(const struct sockaddr *address)
                      IN6_IS_ADDR_LOOPBACK(&v6->sin6_addr);
 }
 
-/* The cluster's first link, unless another one is given. */
-static int name_address(struct kmr_config *config, char *ret_error, size_t size)
+/* The cluster's first link, unless another one is given. While kemarid
+ * `runs`, no name server is asked. */
+static int name_address(struct kmr_config *config, bool runs, char *ret_error,
+                        size_t size)
 {
+    const struct addrinfo hints = { .ai_flags = AI_NUMERICHOST };
     struct addrinfo *found = NULL;
     bool loopback;
 
@@ -55,7 +58,8 @@ static int name_address(struct kmr_config *config, char *ret_error, size_t size)
         kmr_text_set(config->replication_address,
                      sizeof(config->replication_address), config->node_name);
     }
-    if (getaddrinfo(config->replication_address, NULL, NULL, &found) != 0) {
+    if (getaddrinfo(config->replication_address, NULL, runs ? &hints : NULL,
+                    &found) != 0) {
         return 0; /* it may be known later */
     }
     loopback = is_loopback(found->ai_addr);
@@ -71,16 +75,9 @@ static int name_address(struct kmr_config *config, char *ret_error, size_t size)
     return 0;
 }
 
-static int read_config(const struct kmr_shell *shell, struct kmr_config *config,
-                       char *ret_error, size_t size)
+static int complete(const struct kmr_shell *shell, struct kmr_config *config,
+                    char *ret_error, size_t size)
 {
-    int err;
-
-    kmr_config_init(config);
-    err = kmr_config_read(shell->config_path, config, ret_error, size);
-    if (err && (err != -ENOENT || shell->config_given)) {
-        return err;
-    }
     name_node(config);
     if (!kmr_text_is_name(config->node_name) ||
         strlen(config->node_name) >= KMR_NODE_MAX) {
@@ -93,25 +90,57 @@ static int read_config(const struct kmr_shell *shell, struct kmr_config *config,
                  shell->config_path);
         return -EINVAL;
     }
-    return name_address(config, ret_error, size);
+    return name_address(config, shell->loop != NULL, ret_error, size);
 }
 
 int kmr_shell_configure(struct kmr_shell *shell, char *ret_error, size_t size)
 {
-    int err = read_config(shell, &shell->config, ret_error, size);
+    int err;
 
+    kmr_config_init(&shell->config);
+    err = kmr_config_read(shell->config_path, &shell->config, ret_error, size);
+    if (err && (err != -ENOENT || shell->config_given)) {
+        return err;
+    }
     kmr_text_set(shell->emulator, sizeof(shell->emulator),
                  kmr_config_emulator(&shell->config));
-    return err;
+    return complete(shell, &shell->config, ret_error, size);
 }
 
-void kmr_shell_reload(struct kmr_shell *shell)
+static int parse(const struct kmr_shell *shell,
+                 const struct kmr_child_result *result,
+                 struct kmr_config *config, char *ret_error, size_t size)
 {
+    FILE *file = NULL;
+    int err;
+
+    if (result->end == KMR_CHILD_EXITED && result->code == 0 &&
+        !result->truncated) {
+        file = fmemopen((void *)(uintptr_t)result->out, result->out_len, "r");
+    }
+    if (!file) {
+        snprintf(ret_error, size, "%s can't be read: %s", shell->config_path,
+                 result->end == KMR_CHILD_TIMEOUT
+                     ? "its storage does not answer"
+                     : result->err);
+        return -EIO;
+    }
+    kmr_config_init(config);
+    err = kmr_config_parse(config, file, shell->config_path, ret_error, size);
+    fclose(file);
+    return err ? err : complete(shell, config, ret_error, size);
+}
+
+static struct kmr_child *reading;
+
+static void on_read(const struct kmr_child_result *result, void *user)
+{
+    struct kmr_shell *shell = user;
     struct kmr_config now;
     char error[512];
-    int err = read_config(shell, &now, error, sizeof(error));
+    int err = parse(shell, result, &now, error, sizeof(error));
 
-    kmr_log_reopen();
+    reading = NULL;
     if (err) {
         qb_log(LOG_ERR, "the configuration stays as it was: %s", error);
         return;
@@ -137,6 +166,25 @@ void kmr_shell_reload(struct kmr_shell *shell)
     }
     shell->health->core.limits = now.moves;
     qb_log(LOG_NOTICE, "read %s again", shell->config_path);
+}
+
+/* A child reads the file: /etc/kemari may lie on a server that is away. */
+void kmr_shell_reload(struct kmr_shell *shell)
+{
+    const char *argv[] = { "cat", "--", shell->config_path, NULL };
+    struct kmr_child_spec spec = { .argv = argv,
+                                   .timeout_ms = KMR_READ_MS,
+                                   .out_max = KMR_CHILD_OUTPUT_MAX };
+    int err;
+
+    kmr_log_reopen();
+    kmr_child_cancel(reading);
+    reading = NULL;
+    err = kmr_child_start(shell->loop, &spec, on_read, shell, &reading);
+    if (err) {
+        qb_log(LOG_ERR, "the configuration stays as it was: cat: %s",
+               strerror(-err));
+    }
 }
 
 void kmr_shell_check_name(struct kmr_shell *shell)

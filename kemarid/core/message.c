@@ -86,6 +86,9 @@ bool kmr_message_event(const struct kmr_msg *msg, const char *node,
     kmr_text_set(ret_event->peer, sizeof(ret_event->peer), msg->peer);
     if (msg->type == KMR_MSG_HANDOVER) {
         kmr_text_set(ret_event->reason, sizeof(ret_event->reason), "asked by ");
+        /* a standby that Pacemaker promotes gives no reason */
+        kmr_text_add(ret_event->reason, sizeof(ret_event->reason),
+                     msg->reason[0] ? "an operator on " : "");
         kmr_text_add(ret_event->reason, sizeof(ret_event->reason), msg->node);
     } else {
         kmr_text_set(ret_event->reason, sizeof(ret_event->reason), msg->reason);

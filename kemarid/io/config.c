@@ -332,8 +332,8 @@ static int take(struct kmr_config *config, const char *section, const char *key,
 
 /* ---- the file ---- */
 
-static int parse(struct kmr_config *config, FILE *file, const char *path,
-                 char *ret_error, size_t size)
+int kmr_config_parse(struct kmr_config *config, FILE *file, const char *path,
+                     char *ret_error, size_t size)
 {
     char line[KMR_CONFIG_LINE_MAX];
     char section[64] = "";
@@ -391,7 +391,7 @@ int kmr_config_read(const char *path, struct kmr_config *config,
         snprintf(ret_error, size, "%s: %s", path, strerror(-err));
         return err;
     }
-    err = parse(config, file, path, ret_error, size);
+    err = kmr_config_parse(config, file, path, ret_error, size);
     fclose(file);
     return err;
 }

@@ -7,6 +7,7 @@
 
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdio.h>
 #include <stdint.h>
 
 #include "core/health.h"
@@ -63,5 +64,8 @@ const char *kmr_config_emulator(const struct kmr_config *config);
  */
 int kmr_config_read(const char *path, struct kmr_config *config,
                     char *ret_error, size_t size);
+/* The same, of a file that is open. */
+int kmr_config_parse(struct kmr_config *config, FILE *file, const char *path,
+                     char *ret_error, size_t size);
 
 #endif

@@ -4,8 +4,8 @@
 #include <errno.h>
 #include <grp.h>
 #include <poll.h>
-#include <pwd.h>
 #include <stdbool.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -24,6 +24,7 @@ struct kmr_ipc {
     void (*closed)(const void *connection, void *user);
     void *user;
     unsigned clients;
+    gid_t gid; /* of KMR_IPC_GROUP; -1: there is none */
 };
 
 struct kmr_ipc_client {
@@ -33,43 +34,55 @@ struct kmr_ipc_client {
 /* libqb's handlers carry no context of ours. */
 static struct kmr_ipc *the_ipc;
 
-static bool in_group(uid_t uid, gid_t gid)
+static int pid_of(qb_ipcs_connection_t *connection)
 {
-    struct group *group = getgrnam(KMR_IPC_GROUP);
-    struct passwd *user;
-    gid_t wanted;
+    struct qb_ipcs_connection_stats stats;
 
-    if (!group) {
+    return qb_ipcs_connection_stats_get(connection, &stats, 0) == 0
+               ? stats.client_pid
+               : 0;
+}
+
+/* The kernel is asked, because a directory server may not answer. The uid is
+ * compared, because the pid may be another process's by now. */
+static bool in_group(int pid, uid_t uid)
+{
+    char path[32], word[16], *line = NULL;
+    unsigned effective = 0;
+    bool found = false;
+    size_t size = 0;
+    FILE *file;
+
+    snprintf(path, sizeof(path), "/proc/%d/status", pid);
+    snprintf(word, sizeof(word), " %u ", (unsigned)the_ipc->gid);
+    file = fopen(path, "re");
+    if (!file) {
         return false;
     }
-    wanted = group->gr_gid;
-    if (gid == wanted) {
-        return true;
-    }
-    user = getpwuid(uid);
-    for (char **name = group->gr_mem; user && *name; name++) {
-        if (strcmp(*name, user->pw_name) == 0) {
-            return true;
+    while (getline(&line, &size, file) > 0) {
+        sscanf(line, "Uid: %*u %u", &effective);
+        if (strncmp(line, "Groups:\t", 8) == 0) {
+            line[7] = line[strlen(line) - 1] = ' ';
+            found = strstr(line, word) != NULL;
         }
     }
-    return false;
+    free(line);
+    fclose(file);
+    return found && effective == uid;
 }
 
 static int32_t on_accept(qb_ipcs_connection_t *connection, uid_t uid, gid_t gid)
 {
-    struct group *group;
-
-    if (uid != 0 && !in_group(uid, gid)) {
+    if (uid != 0 && gid != the_ipc->gid && !in_group(pid_of(connection), uid)) {
         return -EACCES;
     }
     if (the_ipc->clients >= KMR_IPC_CLIENTS_MAX) {
         return -EAGAIN;
     }
-    group = getgrnam(KMR_IPC_GROUP);
     /* any pointer says root */
     qb_ipcs_context_set(connection, uid == 0 ? the_ipc : NULL);
-    qb_ipcs_connection_auth_set(connection, uid, group ? group->gr_gid : gid,
-                                0660);
+    /* Not for the group: a member could write orders into root's connection. */
+    qb_ipcs_connection_auth_set(connection, uid, gid, 0600);
     return 0;
 }
 
@@ -150,11 +163,7 @@ const void *kmr_ipc_connection(const struct kmr_ipc_client *client)
 
 int kmr_ipc_pid(const struct kmr_ipc_client *client)
 {
-    struct qb_ipcs_connection_stats stats;
-
-    return qb_ipcs_connection_stats_get(client->connection, &stats, 0) == 0
-               ? stats.client_pid
-               : 0;
+    return pid_of(client->connection);
 }
 
 bool kmr_ipc_is_root(const struct kmr_ipc_client *client)
@@ -257,12 +266,14 @@ int kmr_ipc_start(qb_loop_t *loop, kmr_ipc_cb cb, void *user,
         .dispatch_mod = dispatch_mod,
         .dispatch_del = dispatch_del,
     };
+    const struct group *group = getgrnam(KMR_IPC_GROUP);
     struct kmr_ipc *ipc = calloc(1, sizeof(*ipc));
     int err;
 
     if (!ipc) {
         return -ENOMEM;
     }
+    ipc->gid = group ? group->gr_gid : (gid_t)-1;
     ipc->loop = loop;
     ipc->cb = cb;
     ipc->user = user;

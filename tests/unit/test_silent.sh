@@ -33,6 +33,17 @@ result()
     fi
 }
 
+# reload TEXT: SIGHUP, until the log has TEXT
+reload()
+{
+    kill -HUP "$kemarid"
+    for ((i = 0; i < 600; i++)); do
+        ! grep -q "$1" "$log" || return 0
+        sleep 0.05
+    done
+    return 1
+}
+
 for ((i = 0; i < 600; i++)); do
     "$build/kemarictl" status >/dev/null 2>&1 3>&-
     [ $? -ge 3 ] || break
@@ -54,6 +65,15 @@ wait "$start"
 [ $? -eq 1 ] && grep -q 'vm0.xml: not read within' "$said"
 result $? "then the start fails, and says why"
 sed 's/^/# /' "$said"
+reload 'read /run/kemari.conf again'
+result $? "SIGHUP reads kemari.conf"
+echo nonsense >>/run/kemari.conf
+reload 'stays as it was: /run/kemari.conf:3:'
+result $? "... and names a bad line"
+rm /run/kemari.conf
+ln -s /run/silent/kemari.conf /run/kemari.conf
+reload 'stays as it was: .*does not answer'
+result $? "... and gives up a file that does not answer"
 exec 3>&-
 kill "$kemarid"
 wait "$kemarid"
