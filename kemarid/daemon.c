@@ -18,6 +18,7 @@
  * decide, and has act/ carry that out. What is below calls up by `hooks` only.
  */
 
+#define KMR_LEAVE_MS 2000u /* for the votes to be given up */
 #define TICK_LEAST_MS 5u
 
 static struct turns {

@@ -46,7 +46,7 @@ static int32_t on_hangup(int32_t signal_number, void *data)
 
 static struct kmr_recorder *recorder;
 
-/* Its own file: `kemarictl recording` of the next kemarid must not replace it. */
+/* A file of its own: `kemarictl recording` must not replace it. */
 static void on_crash(int signal_number)
 {
     kmr_recorder_write(recorder, KMR_RECORDING ".crash");

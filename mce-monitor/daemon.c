@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* The loop of kemari-mced: reads all sources, sends verdicts to kemarid. */
 #include "mce-monitor/daemon.h"
 
 #include <errno.h>

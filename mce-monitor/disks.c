@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Reads from sysfs the facts about a disk whose request has failed. */
 #include "mce-monitor/disks.h"
 
 #include <dirent.h>

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Decodes a raw record: which hardware has failed, and how badly. */
 #include "mce-monitor/hwdecode.h"
 
 #include <stdio.h>

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Defines the fields of raw hardware records, and their text form. */
 #include "mce-monitor/hwrecord.h"
 
 #include <ctype.h>

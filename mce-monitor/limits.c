@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* The error limits in [health] of kemari.conf, and their defaults. */
 #include "mce-monitor/limits.h"
 
 #include <ctype.h>

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Decodes, judges, logs and counts each hardware record. */
 #include "mce-monitor/monitor.h"
 
 #include <ctype.h>

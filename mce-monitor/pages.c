@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Turns pages of the kernel's ring buffer into hardware records. */
 #include "mce-monitor/pages.h"
 
 #include <ctype.h>

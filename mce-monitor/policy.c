@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Turns decoded hardware errors into verdicts about this node. */
 #include "mce-monitor/policy_priv.h"
 
 #include <stdarg.h>

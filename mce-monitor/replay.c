@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Reads hardware records from a recording instead of the kernel. */
 #include "mce-monitor/replay.h"
 
 #include <errno.h>

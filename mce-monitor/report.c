@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Sends verdicts to kemarid, and queues them until kemarid answers. */
 #include "mce-monitor/report.h"
 
 #include <errno.h>

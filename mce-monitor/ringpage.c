@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Parses one page of the kernel's ring buffer, and checks each length. */
 #include "mce-monitor/ringpage.h"
 
 #include <string.h>

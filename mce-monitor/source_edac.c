@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Turns EDAC's error counters in sysfs into hardware records. */
 #include "mce-monitor/source_edac.h"
 #include "io/clock.h"
 

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Watches the carrier of network interfaces, over rtnetlink. */
 #include "mce-monitor/source_link.h"
 #include "io/clock.h"
 

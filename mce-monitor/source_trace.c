@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Reads the kernel's tracepoints through our own tracefs instance. */
 #include "mce-monitor/source_trace.h"
 #include "io/clock.h"
 

@@ -13,6 +13,12 @@
 
 /* What Pacemaker and `crm_mon -A` are told of each VM. */
 
+/* Writing the attributes takes CPU that a takeover needs. So we wait until the
+ * pair has been calm for the shorter time, but at most the longer one. */
+#define KMR_PUBLISH_MS 250u
+#define KMR_PUBLISH_MAX_MS 1500u
+#define KMR_SWEEP_MS 60000u /* from a VM's end to that of its attributes */
+
 static struct attributes {
     struct kmr_timer timer;
     uint64_t since_ms; /* when the timer was first set */

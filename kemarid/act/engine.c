@@ -17,6 +17,8 @@
 
 /* The core's orders become QMP commands, and the engine's answers events. */
 
+#define KMR_POLL_MS 5000u     /* between two questions to the engine */
+#define KMR_POLL_SYNC_MS 500u /* ... while it synchronises, or is overloaded */
 #define KMR_SEQUENCE_MAX 6
 
 /* Commands to the engine, one after another, as one order. */

@@ -17,6 +17,8 @@
 /* What corosync, the other kemarids and Pacemaker's fencer say. core/group.c
  * makes events for the pairs of it. */
 
+#define KMR_IGNORED_MS 60000u /* between two lines of ignored messages */
+
 static struct kmr_timer timer;
 
 /* ---- who is there ---- */

@@ -14,6 +14,8 @@
  * rests on any of it.
  */
 
+#define KMR_INPUT_MS 1000u /* until the network knows a guest's new place */
+
 static struct input {
     struct kmr_taps *taps;      /* of our QEMU; NULL: not shared */
     struct kmr_taps *dead_taps; /* of the one before, until `timer` */

@@ -142,7 +142,7 @@ static void watch(struct kmr_vm *vm)
     kmr_monitor_open(vm); /* for its events; who needs it tries again */
 }
 
-/* A domain of that name that is not ours is none of ours to end. */
+/* By the path of its monitor: another domain may have the same name. */
 static void find_process(struct kmr_vm *vm)
 {
     char path[KMR_MONITOR_PATH_MAX];
@@ -246,7 +246,7 @@ bool kmr_vm_search(struct kmr_vm *vm)
 
 /* ---- starting a domain ---- */
 
-/* A start that was given up has come true after all: which one? NULL: none. */
+/* Finds a QEMU that libvirtd started after we gave up. Its id, or NULL. */
 static const char *find_late(struct kmr_vm *vm, struct kmr_proc *ret_proc)
 {
     char path[KMR_MONITOR_PATH_MAX];

@@ -42,7 +42,7 @@ static bool is_loopback(const struct sockaddr *address)
 }
 
 /* The cluster's first link, unless another one is given. While kemarid
- * `runs`, no name server is asked. */
+ * `runs`, no name server is asked: `systemctl reload` runs `kemarid -t`. */
 static int name_address(struct kmr_config *config, bool runs, char *ret_error,
                         size_t size)
 {
@@ -171,7 +171,11 @@ static void on_read(const struct kmr_child_result *result, void *user)
 /* A child reads the file: /etc/kemari may lie on a server that is away. */
 void kmr_shell_reload(struct kmr_shell *shell)
 {
-    const char *argv[] = { "cat", "--", shell->config_path, NULL };
+    /* the usual file may be missing: then all has its default */
+    const char *script = shell->config_given
+                             ? "exec cat -- \"$0\""
+                             : "! test -e \"$0\" || exec cat \"$0\"";
+    const char *argv[] = { "sh", "-c", script, shell->config_path, NULL };
     struct kmr_child_spec spec = { .argv = argv,
                                    .timeout_ms = KMR_READ_MS,
                                    .out_max = KMR_CHILD_OUTPUT_MAX };
@@ -182,7 +186,7 @@ void kmr_shell_reload(struct kmr_shell *shell)
     reading = NULL;
     err = kmr_child_start(shell->loop, &spec, on_read, shell, &reading);
     if (err) {
-        qb_log(LOG_ERR, "the configuration stays as it was: cat: %s",
+        qb_log(LOG_ERR, "the configuration stays as it was: sh: %s",
                strerror(-err));
     }
 }

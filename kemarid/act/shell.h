@@ -62,19 +62,8 @@
 #include "io/virt.h"
 
 #define KMR_VMS_MAX 256
-#define KMR_STATUS_MS 5000u   /* between two STATUS messages, if all is calm */
-#define KMR_STATUS_SOON_MS 5u /* changes are collected so long */
-/* Writing the attributes takes CPU that a takeover needs: only when the pair
- * has been calm for so long, and at the latest after the longer time. */
-#define KMR_PUBLISH_MS 250u
-#define KMR_PUBLISH_MAX_MS 1500u
-#define KMR_POLL_MS 5000u     /* the engine is asked */
-#define KMR_POLL_SYNC_MS 500u /* ... while it synchronises, or is overloaded */
-#define KMR_SWEEP_MS 60000u   /* from a VM's end to that of its attributes */
-#define KMR_IGNORED_MS 60000u /* between two lines of ignored messages */
-#define KMR_INPUT_MS 1000u    /* until the network knows a guest's new place */
-#define KMR_LEAVE_MS 2000u    /* for the votes to be given up */
-#define KMR_READ_MS 5000u     /* a file of the operator's */
+#define KMR_STATUS_MS 5000u /* between two STATUS messages, if all is calm */
+#define KMR_READ_MS 5000u   /* to read a file of the operator's */
 #define KMR_STATE_DIR KMR_LOCALSTATEDIR "/lib/kemari"
 #define KMR_RUN_DIR "/run/kemari"
 #define KMR_RECORDING KMR_RUN_DIR "/recording"

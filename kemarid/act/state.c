@@ -17,8 +17,8 @@
 
 /*
  * /var/lib/kemari/VM.state: what is agreed and what this node promised, and
- * what it knows of its QEMU. A file that can't be used is put aside, and the node has no vote
- * until a decided record admits its new file (R3).
+ * what it knows of its QEMU. A file that can't be used is put aside. Then the
+ * node has no vote until a decided record admits its new file (R3).
  */
 
 static struct state {

@@ -12,6 +12,8 @@
 
 /* What is known of each VM: for `kemarictl status`, and for the other nodes. */
 
+#define KMR_STATUS_SOON_MS 5u /* changes are collected so long */
+
 static struct status {
     struct kmr_qmp_status engine;
     unsigned progress;

@@ -4,9 +4,9 @@
 #include "core/text.h"
 
 /*
- * What a claim waits for, in the words of who can do something about it, and
- * the command that helps. Each name is in the text twice at most, so that the
- * longest one leaves room for the command.
+ * Tells the operator what a claim waits for, and which command helps. A text
+ * has each name twice at most, so that long names leave room for the
+ * command.
  */
 
 static void add(char *text, const char *a, const char *b)

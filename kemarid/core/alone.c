@@ -27,7 +27,7 @@ void kmr_alone_start(struct kmr_step *step)
     }
 }
 
-/* Pacemaker started it where it runs elsewhere: it has to hear that. */
+/* The start fails if the VM already runs elsewhere. */
 void kmr_alone_consider_start(struct kmr_step *step, enum kmr_gate gate)
 {
     struct kmr_pair *pair = step->pair;
@@ -68,7 +68,7 @@ void kmr_alone_migrate(struct kmr_step *step)
     const char *reason = NULL;
 
     if (event->node[0] == '\0') {
-        /* After the freeze the target has the word. */
+        /* Once the handover has begun, it can't be cancelled. */
         if (pair->phase != KMR_PHASE_HANDING_OVER &&
             pair->phase != KMR_PHASE_HANDED_OVER) {
             kmr_owner_migration_failed(step, "not done in time");
@@ -146,7 +146,7 @@ void kmr_alone_arrive(struct kmr_step *step)
     struct kmr_pair *pair = step->pair;
 
     if (!kmr_phase_has_qemu(pair->phase)) {
-        return; /* the answer says so */
+        return; /* kmr_answer_arrive() reports the failure */
     }
     pair->alone = true;
     pair->want = KMR_WANT_PROMOTED;

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Derives OCF codes, the state and the promotion score from a pair. */
 #include "core/answer.h"
 
 #include "core/text.h"
@@ -180,10 +181,10 @@ static int monitor_alone(const struct kmr_pair *pair, char *ret_reason)
 }
 
 /*
- * After a takeover the roles that Pacemaker knows are told for as long as it
- * takes to learn the new ones, which it does by the promotion scores: another
- * role than the one it asked for is a failure to it, and it restarts the guest.
- * It may take an hour: the resource is unmanaged, or a fencing fails.
+ * After a takeover we report the old roles until Pacemaker learns the new ones
+ * from the promotion scores. Pacemaker takes an unexpected role for a failure,
+ * and restarts the guest. Learning may take an hour if the resource is
+ * unmanaged, or a fencing fails.
  */
 int kmr_answer_monitor(const struct kmr_pair *pair, bool probe,
                        char *ret_reason)
@@ -203,7 +204,7 @@ int kmr_answer_monitor(const struct kmr_pair *pair, bool probe,
         return monitor_alone(pair, ret_reason);
     }
     if (pair->phase == KMR_PHASE_ADOPTING) {
-        /* It runs; as what, the engine will say. */
+        /* QEMU runs; the engine has not told its role yet. */
         if (pair->want == KMR_WANT_PROMOTED) {
             return as_owner(pair, ret_reason);
         }
@@ -356,8 +357,8 @@ int32_t kmr_answer_score(const struct kmr_pair *pair)
     if (pair->want == KMR_WANT_STOPPED || pair->alone) {
         return KMR_SCORE_NONE;
     }
-    /* Of a QEMU that was found running the record tells what it is, until it
-     * answers itself: a score that is low for a moment moves the guest. */
+    /* Until an adopted QEMU answers, the record tells its role. Even a short
+     * drop of the score would move the guest. */
     if (kmr_pair_owns(pair) || (adopting && kmr_pair_guest_here(pair))) {
         return KMR_SCORE_OWNER;
     }

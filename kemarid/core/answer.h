@@ -30,10 +30,11 @@ enum kmr_ocf {
 int kmr_answer_start(const struct kmr_pair *pair, char *ret_reason);
 int kmr_answer_stop(const struct kmr_pair *pair, char *ret_reason);
 int kmr_answer_promote(const struct kmr_pair *pair, char *ret_reason);
-/* Pacemaker's time is over, and it is not promoted yet. */
+/* The answer to a promote that did not finish in Pacemaker's time. */
 int kmr_answer_late_promote(const struct kmr_pair *pair);
 int kmr_answer_demote(const struct kmr_pair *pair, char *ret_reason);
-/* Of a VM alone. `instance`: that ran when the migration was asked for. */
+/* For a VM alone. `instance` is the QEMU that ran when Pacemaker asked for the
+ * migration. */
 int kmr_answer_migrate(const struct kmr_pair *pair, const char *instance,
                        const char *target, char *ret_reason);
 int kmr_answer_arrive(const struct kmr_pair *pair, char *ret_reason);

@@ -7,7 +7,7 @@
 
 /* The pair's claims to the record, and what becomes of them. */
 
-/* Ours, as the record names it. */
+/* Describes our instance for the record. */
 static void set_self(const struct kmr_pair *pair, struct kmr_inst *ret_inst)
 {
     memset(ret_inst, 0, sizeof(*ret_inst));
@@ -48,7 +48,8 @@ static bool can_do_without_us(const struct kmr_pair *pair,
     return kmr_record_voters(record) > 1;
 }
 
-/* A voter that is not there although all nodes are is no node any more. */
+/* If all nodes are present, an absent voter is no longer a node of the
+ * cluster. */
 static bool remove_left_over(const struct kmr_pair *pair,
                              struct kmr_record *next)
 {
@@ -72,7 +73,7 @@ static bool remove_left_over(const struct kmr_pair *pair,
     return false;
 }
 
-/* One voter more, under another id or less; false: all is as it should be. */
+/* Adds a voter, changes its id, or removes it. False: no change. */
 static bool change_voters(const struct kmr_pair *pair, struct kmr_record *next)
 {
     const struct kmr_consensus *agreed = &pair->agreed;
@@ -213,6 +214,7 @@ void kmr_claim_probe(struct kmr_step *step)
     }
 }
 
+/* R5: a claim waits until enough voters are present to decide it. */
 static bool majority_is_there(const struct kmr_pair *pair)
 {
     const struct kmr_consensus *agreed = &pair->agreed;
@@ -234,7 +236,7 @@ static bool majority_is_there(const struct kmr_pair *pair)
     return there > voters / 2 || kmr_consensus_alone_without(agreed);
 }
 
-/* For a domain of this name that somebody started by hand. */
+/* Has every present peer looked for a domain that was started by hand? */
 static bool all_have_looked(const struct kmr_pair *pair)
 {
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
@@ -355,7 +357,7 @@ void kmr_claim_out(struct kmr_step *step, const struct kmr_consensus_out *out)
     }
 }
 
-/* What has to be done when a record was decided under our feet. */
+/* Kills our standby if the new record goes on without it. */
 static void superseded(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;

@@ -10,14 +10,14 @@
  * when its standby is lost meanwhile.
  */
 
-/* It will never hear the button. */
+/* The guest can't react to its power button. */
 static bool is_deaf(const struct kmr_pair *pair)
 {
     return pair->trouble.run == KMR_RUN_PANICKED ||
            pair->trouble.run == KMR_RUN_INTERNAL_ERROR;
 }
 
-/* Another node could still have it, when the pair is protected. */
+/* Another node could take the guest, once the pair is protected. */
 static bool somebody_could(const struct kmr_pair *pair)
 {
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
@@ -78,7 +78,7 @@ bool kmr_closing_consider(struct kmr_step *step)
     case KMR_PHASE_HOLDING:
     case KMR_PHASE_PROTECTED:
         if (!pair->quorate && pair->agreed.record.mode == KMR_MODE_PAIRED) {
-            /* The others go on with it, and may as soon as this one is dead. */
+            /* The standby may resume as soon as our QEMU is dead. */
             kmr_owner_down(step, pair->closing_why);
             return true;
         }
@@ -97,7 +97,7 @@ bool kmr_closing_consider(struct kmr_step *step)
         kmr_owner_lost_candidate(step, "the guest shuts down");
         return true;
     case KMR_PHASE_SHUTTING_DOWN:
-        /* One that has just begun to boot does not hear it. */
+        /* A guest that is still booting misses the button. */
         if (pair->order == KMR_ORDER_NONE && kmr_step_expired(step)) {
             press(step);
         }

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Paxos: the voters agree on the next record of one VM (R3). */
 #include "core/consensus_priv.h"
 
 #include <string.h>
@@ -35,7 +36,7 @@ bool kmr_consensus_votes(const struct kmr_consensus *us)
     const struct kmr_voter *voter = kmr_record_voter(&us->record, us->node);
 
     if (us->record.generation == 0) {
-        /* Whoever lost a file may have lost more than "nothing". */
+        /* A lost state file may have held a record or a promise. */
         return !us->lost;
     }
     return voter && us->id[0] != '\0' && kmr_text_same(voter->id, us->id);
@@ -250,7 +251,8 @@ static void begin(struct kmr_consensus *us, uint64_t now_ms, const char *fresh,
     }
 }
 
-/* The next ballot: later the more were lost, by a time that differs. */
+/* Waits a random time before the next ballot. Each lost ballot widens the
+ * range, up to a limit. */
 static void lost_ballot(struct kmr_consensus *us, uint64_t now_ms,
                         const char *fresh)
 {
@@ -372,6 +374,7 @@ static bool alone_is_enough(const struct kmr_consensus *us)
            (us->best.round != 0 || !kmr_record_voter(&us->driven, peer->node));
 }
 
+/* R5: without a majority nobody decides. The exception is above. */
 static bool have_majority(const struct kmr_consensus *us)
 {
     unsigned voters =

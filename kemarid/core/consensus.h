@@ -16,13 +16,13 @@
 
 #include "core/record.h"
 
-#define KMR_TAKEN_MAX 32u    /* messages that are known when they come again */
+#define KMR_TAKEN_MAX 32u    /* messages remembered to detect duplicates */
 #define KMR_TALLY_MAX 32     /* nodes that answer a ballot */
-#define KMR_ROUND_MS 400u    /* a ballot without a majority: the next one */
+#define KMR_ROUND_MS 400u    /* a ballot waits this long for a majority */
 #define KMR_GATHER_MS 300u   /* the first record waits for all that are there */
 #define KMR_BALLOT_MIN_MS 5u /* back-off after a lost ballot, doubled ... */
 #define KMR_BALLOT_MAX_MS 1000u /* ... up to this */
-#define KMR_PROBES_MAX 5u       /* ballots, then not before something happens */
+#define KMR_PROBES_MAX 5u       /* a probe gives up after so many ballots */
 
 /* Ordered by round, then id. The id is made for one attempt: no ballot is
  * used twice, whatever a proposer forgets in a crash. Round 0: none. */
@@ -54,8 +54,9 @@ struct kmr_paxos {
     char id[KMR_UUID_MAX]; /* PROMISE, ACCEPTED: the sender's state file */
     uint64_t writes;       /* ... and how often it was written */
     struct kmr_record base, value;
-    uint64_t seen[KMR_VOTERS_MAX]; /* writes that base's voters spoke of */
-    uint64_t sum; /* over the message that it came in; 0: unknown. Not sent */
+    /* last `writes` heard from each voter of `base` */
+    uint64_t seen[KMR_VOTERS_MAX];
+    uint64_t sum; /* checksum of the received message; 0: unknown. Not sent */
 };
 
 /* What this node remembers of another voter; lost in a restart on purpose. */
@@ -160,7 +161,8 @@ void kmr_consensus_tick(struct kmr_consensus *us, uint64_t now_ms,
                         const char *fresh, struct kmr_consensus_out *out);
 uint64_t kmr_consensus_deadline(const struct kmr_consensus *us);
 
-/* The copy of `node` of the decided record; `id`: of its state file, or "". */
+/* Learns the decided record from `node`. `id` names that node's state file, or
+ * is "". */
 void kmr_consensus_learn(struct kmr_consensus *us, const char *node,
                          const struct kmr_record *record, const char *id,
                          const char *fresh, struct kmr_consensus_out *out);

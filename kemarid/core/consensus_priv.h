@@ -7,7 +7,8 @@
 #include "core/consensus.h"
 
 bool kmr_consensus_is_us(const struct kmr_consensus *us, const char *node);
-/* What is remembered of `node`; the first makes room. NULL: nothing, or none */
+/* The entry for `node`, or NULL. kmr_consensus_other() adds a missing entry if
+ * there is room. */
 struct kmr_acquaintance *kmr_consensus_other(struct kmr_consensus *us,
                                              const char *node);
 const struct kmr_acquaintance *kmr_consensus_known(
@@ -15,7 +16,7 @@ const struct kmr_acquaintance *kmr_consensus_known(
 /* `node` spoke, of state file `id` with `writes` ("": did not say). */
 void kmr_consensus_heard(struct kmr_consensus *us, const char *node,
                          const char *id, uint64_t writes);
-/* Who was removed is no voter again before it says that it wants to be. */
+/* A removed voter is not added again until it sends its id again. */
 void kmr_consensus_forget_gone(struct kmr_consensus *us,
                                const struct kmr_record *before);
 void kmr_consensus_exchanged(struct kmr_consensus *us, const char *node,

@@ -38,7 +38,7 @@ void kmr_fact_fenced(struct kmr_step *step)
     struct kmr_peer *peer = kmr_step_peer(step, event->node);
     const struct kmr_inst *inst;
 
-    /* Only what has left the group: core/group.c sees to it. */
+    /* group.c reports a fencing only after the node has left the group. */
     if ((peer && peer->present) || kmr_text_same(event->node, pair->node)) {
         return;
     }
@@ -47,14 +47,14 @@ void kmr_fact_fenced(struct kmr_step *step)
     }
     kmr_consensus_fenced(&pair->agreed, event->node);
     for (unsigned i = 0; (inst = named(&pair->agreed.record, i)); i++) {
-        /* one of another boot than the last that was heard: not known */
+        /* The fencing counts only for the boot that we heard last. */
         if (alive_on(inst, event->node) &&
             (!peer || peer->boot == 0 || inst->boot == peer->boot)) {
             announce(step, inst->id, "its node was fenced");
         }
     }
     if (pair->claim != KMR_CLAIM_NONE) {
-        /* It may do without that voter now. */
+        /* The claim may not need that voter any more. */
         kmr_claim_make(step, pair->claim);
         kmr_consensus_hurry(&pair->agreed, event->now_ms);
     }
@@ -160,7 +160,7 @@ static const char *is_gone(const struct kmr_pair *pair,
                    ? NULL
                    : "no such process on its node";
     }
-    /* It may have been named only after that. */
+    /* The record may have named the instance only after the fencing. */
     return peer && peer->dead_boot != 0 && inst->boot == peer->dead_boot
                ? "its node was fenced"
                : NULL;

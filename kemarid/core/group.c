@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Tracks the kemarids of the cluster, and decides when a fencing counts. */
 #include "core/group.h"
 
 #include <stddef.h>
@@ -61,7 +62,7 @@ uint16_t kmr_group_speaks(const struct kmr_group *group, uint16_t latest)
             continue;
         }
         if (!member->heard) {
-            return KMR_WIRE_OLDEST; /* whatever it is, it knows this one */
+            return KMR_WIRE_OLDEST; /* every kemarid knows this version */
         }
         latest = member->latest < latest ? member->latest : latest;
     }
@@ -130,7 +131,7 @@ void kmr_group_quorum(struct kmr_group *group, bool quorate,
         group->up[i] = nodeids[i];
     }
     if (!quorate) {
-        /* first: who is lost now has lost nothing */
+        /* Pairs must hear of the lost quorum before the lost peers. */
         tell(ret_news, KMR_NEWS_CLUSTER, 0);
     }
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
@@ -272,7 +273,7 @@ void kmr_group_beats(struct kmr_group *group, uint32_t nodeid,
 
 /* ---- fencing ---- */
 
-/* Its end may have been missed. */
+/* A fencing expires after a while, since we may have missed its end. */
 static bool is_open(const struct kmr_begun *begun, uint64_t now_ms)
 {
     return begun->done_ms == 0 && now_ms < begun->since_ms + KMR_FENCE_LONG_MS;
@@ -285,7 +286,7 @@ void kmr_group_fencing_begins(struct kmr_group *group, const char *node,
     struct kmr_begun *begun = find_begun(group, node);
 
     if (begun && is_open(begun, now_ms)) {
-        return; /* the fencer makes one of both */
+        return; /* the fencer merges the two fencings */
     }
     for (unsigned i = 0; !begun && i < KMR_GROUP_MAX; i++) {
         if (group->begun[i].node[0] == '\0' ||
@@ -300,7 +301,7 @@ void kmr_group_fencing_begins(struct kmr_group *group, const char *node,
     kmr_text_set(begun->node, sizeof(begun->node), node);
     begun->since_ms = now_ms;
     if (member) {
-        /* no fencing takes so long that it began before this boot, then */
+        /* The node joined so long ago that the fencing began in this boot. */
         bool is_old = now_ms >= member->joined_ms + KMR_FENCE_LONG_MS;
 
         begun->boot = !earlier || is_old ? member->boot : 0;

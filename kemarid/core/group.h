@@ -18,10 +18,10 @@
 #include "core/wire.h"
 
 #define KMR_GROUP_MAX 32    /* nodes of a cluster */
-#define KMR_MUTE_MS 10000u  /* a member of the group that says nothing */
+#define KMR_MUTE_MS 10000u  /* a member is mute if silent for so long */
 #define KMR_FENCE_MS 60000u /* a node may leave so long after its fencing */
-/* Who is heard so long after its fencing is alive: some switches report it
- * before the power is gone. */
+/* A node that is heard this long after its fencing is alive. Some switches
+ * report success before the power is gone. */
 #define KMR_FENCE_LIVES_MS 10000u
 #define KMR_FENCE_LONG_MS 600000u /* no fencing takes longer */
 
@@ -36,7 +36,7 @@ struct kmr_member {
     bool up;         /* it is in corosync's membership */
     enum kmr_beats beats;
     uint64_t joined_ms;
-    uint64_t left_wall_us; /* 0: it did not leave, in our time */
+    uint64_t left_wall_us; /* when it left; 0: we did not see it leave */
     uint64_t fenced_ms;    /* confirmed while it was still there; 0: not */
 };
 
@@ -44,7 +44,7 @@ struct kmr_member {
  * has booted again: it is of the boot that was there when it began. */
 struct kmr_begun {
     char node[KMR_NODE_MAX]; /* "": free */
-    uint64_t boot;           /* 0: one before all that was heard */
+    uint64_t boot;           /* 0: a boot before any that we heard */
     bool gone;               /* the node left corosync's membership since */
     uint64_t since_ms;
     uint64_t done_ms; /* confirmed; 0: not yet */
@@ -82,8 +82,8 @@ struct kmr_news {
 struct kmr_member *kmr_group_by_id(struct kmr_group *group, uint32_t nodeid);
 struct kmr_member *kmr_group_by_name(struct kmr_group *group, const char *name);
 unsigned kmr_group_there(const struct kmr_group *group); /* kemarids */
-/* The version of the messages that everybody who is there knows; `latest`: that
- * we do. */
+/* The newest message version that all present members know. `latest` is the
+ * newest that we know. */
 uint16_t kmr_group_speaks(const struct kmr_group *group, uint16_t latest);
 
 /* ---- what happens; `ret_news` is overwritten ---- */
@@ -95,16 +95,16 @@ void kmr_group_quorum(struct kmr_group *group, bool quorate,
 void kmr_group_members(struct kmr_group *group, const uint32_t *nodeids,
                        unsigned count, uint64_t now_ms, uint64_t wall_us,
                        struct kmr_news *ret_news);
-/* A status message begins. True: of a kemarid that was not heard before. */
+/* A status message begins. True: the sender's name or boot is new. */
 bool kmr_group_heard(struct kmr_member *member, const struct kmr_msg *msg,
                      uint64_t now_ms);
 /* It has told all that it knows, once more or for the first time. */
 void kmr_group_told(struct kmr_group *group, struct kmr_member *member,
                     struct kmr_news *ret_news);
 /*
- * Who joined the group and says nothing that we understand is a kemarid of
- * another version, one that hangs, or none at all. It stops nobody: whatever it
- * may know, a majority of the voters knows it, too (R3). Each is returned once;
+ * Finds a member that has said nothing we understand since it joined. It may
+ * have another version, hang, or be no kemarid. We don't wait for it: a
+ * majority of the voters knows all that it knows (R3). Each is returned once;
  * NULL: no more.
  */
 struct kmr_member *kmr_group_find_mute(struct kmr_group *group, uint64_t now_ms,

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Decides which guests leave this node when its hardware fails. */
 #include "core/health.h"
 
 #include <string.h>
@@ -46,7 +47,7 @@ static void set_colour(struct kmr_health *health, enum kmr_colour colour,
                        enum kmr_verdict verdict, const char *reason)
 {
     health->better = KMR_COLOUR_NONE;
-    /* not the last little thing, but why it is so bad */
+    /* Keep the reason of the worst verdict, not of the latest. */
     if (colour != health->colour || verdict >= health->verdict) {
         kmr_text_set(health->reason, sizeof(health->reason), reason);
         health->verdict = verdict;
@@ -58,12 +59,13 @@ static void set_colour(struct kmr_health *health, enum kmr_colour colour,
             health->vms[i].move = health->vms[i].takeover = false;
         }
         if (health->blind) {
-            health->colour = KMR_COLOUR_NONE; /* what it knows of is well */
+            /* no sources: green is not proven */
+            health->colour = KMR_COLOUR_NONE;
         }
     }
 }
 
-/* False: the run that says so can't know, and has to be quiet for longer. */
+/* False: kemari-mced was restarted too recently to report a better colour. */
 static bool believed(struct kmr_health *health, enum kmr_colour colour)
 {
     health->better = KMR_COLOUR_NONE;
@@ -122,7 +124,7 @@ void kmr_health_want(struct kmr_health *health, const char *vm,
     entry->takeover |= verdict == KMR_VERDICT_TAKEOVER;
     entry->failures = 0;
     entry->retry_ms = 0;
-    entry->stay = KMR_STAY_NONE; /* why not is to be said again */
+    entry->stay = KMR_STAY_NONE; /* report again why the guest stays */
     kmr_text_set(entry->why, sizeof(entry->why), reason);
 }
 
@@ -178,7 +180,7 @@ void kmr_health_moving(struct kmr_health *health, const char *vm,
     }
 }
 
-/* Those of the last hour; older ones are forgotten. */
+/* Counts the moves of the last hour, and forgets older ones. */
 static unsigned moves(struct kmr_health_vm *entry, uint64_t now_ms)
 {
     unsigned count = 0;
@@ -267,7 +269,7 @@ static void settle(struct kmr_health_vm *entry,
         return;
     }
     if (pair->busy) {
-        entry->ordered_ms = now_ms; /* should it come back, that takes time */
+        entry->ordered_ms = now_ms; /* the timeout begins after the handover */
         return;
     }
     if (now_ms < entry->ordered_ms + (takeover ? KMR_HEALTH_TAKEOVER_MS
@@ -275,7 +277,7 @@ static void settle(struct kmr_health_vm *entry,
         return;
     }
     entry->order = KMR_VERDICT_NOTE;
-    entry->takeover = false; /* by now the last commit is from afterwards */
+    entry->takeover = false; /* by now the last commit has the damage, too */
     for (unsigned i = 0; i < entry->failures && ms < KMR_HEALTH_RETRY_MAX_MS;
          i++) {
         ms *= 2;
@@ -381,7 +383,7 @@ static void consider(struct kmr_health *health, struct kmr_health_vm *entry,
         return;
     }
     if (entry->takeover) {
-        entry->takeover = false; /* now or never: then it goes as it is */
+        entry->takeover = false; /* too late after this: use a handover */
     }
     if (stay == KMR_STAY_NONE) {
         entry->stay = stay;
@@ -402,7 +404,7 @@ bool kmr_health_look(struct kmr_health *health,
                        "quiet since kemari-mced was restarted");
         }
     }
-    /* one decision per pair and round at most: `room` is all it takes */
+    /* A pair adds at most one decision per round: one free slot is enough. */
     for (unsigned round = 0; round < 3; round++) {
         for (unsigned i = 0; i < count; i++) {
             struct kmr_health_vm *entry = kmr_health_vm(health, pairs[i].vm);

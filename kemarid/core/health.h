@@ -19,7 +19,7 @@
 #define KMR_HEALTH_VMS_MAX 256      /* as KMR_VMS_MAX of the shell */
 #define KMR_HEALTH_DECISIONS_MAX 16 /* of one look; more: look again */
 #define KMR_HEALTH_WINDOW_MS 3600000u
-#define KMR_MOVES_KEPT 60 /* of one VM in that window */
+#define KMR_MOVES_KEPT 60 /* moves remembered per VM in that window */
 /* An order that has changed nothing after so long has failed. */
 #define KMR_HEALTH_HANDOVER_MS 1000u
 #define KMR_HEALTH_TAKEOVER_MS 5000u
@@ -52,7 +52,7 @@ const char *kmr_stay_text(enum kmr_stay stay);
 
 struct kmr_move_limits {
     uint32_t parallel_moves; /* handovers under way on this node */
-    uint32_t moves_per_hour; /* of one VM, by anybody's health */
+    uint32_t moves_per_hour; /* per VM, counted over all nodes */
 };
 
 #define KMR_MOVES_PARALLEL 1
@@ -81,7 +81,7 @@ struct kmr_health_vm {
     char came_from[KMR_NODE_MAX];      /* counts as long as the move does */
     uint64_t moved_ms[KMR_MOVES_KEPT]; /* the last ones, a ring */
     unsigned moved;
-    bool changed; /* these have, since the shell last wrote them down */
+    bool changed; /* the moves have changed since they were last saved */
 };
 
 struct kmr_health {
@@ -89,13 +89,13 @@ struct kmr_health {
     struct kmr_move_limits limits;
     enum kmr_colour colour;
     char reason[KMR_REASON_MAX]; /* of the colour */
-    enum kmr_verdict verdict;    /* that this reason came with */
+    enum kmr_verdict verdict;    /* the verdict that came with `reason` */
     bool leave;                  /* every guest has to go, a report said */
     bool heard, there;           /* a kemari-mced was heard; is connected now */
-    bool blind;       /* it has nothing that could tell: never green */
-    uint64_t last_id; /* of its reports */
-    /* This run came after one that had left it ill: what is better than the
-     * colour is not believed before; 0: it is. */
+    bool blind;                  /* kemari-mced has no sources: never green */
+    uint64_t last_id;            /* id of kemari-mced's last report */
+    /* kemari-mced was restarted while the node was yellow or red. We believe no
+     * better colour before this time; 0: no wait. */
     uint64_t unsure_ms;
     enum kmr_colour better; /* what is believed then; NONE: nothing waits */
     struct kmr_health_vm vms[KMR_HEALTH_VMS_MAX];

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* The state machine of one QEMU process, from its start to its death. */
 #include "core/life.h"
 
 #include <string.h>
 
 #include "core/text.h"
 
-/* It may come, though nobody waits for it. */
+/* Remembers that libvirtd may still start this QEMU. */
 static void add_late(struct kmr_life *life)
 {
     kmr_life_late_ended(life, life->id);
@@ -40,8 +41,8 @@ static bool is_in_time(const struct kmr_life *life,
     return event->now_ms <= life->since_ms + event->start_ms;
 }
 
-/* There is no process: it is dead. The caller learns it by a DUE, since he may
- * be in the middle of something. */
+/* A QEMU without a process is dead. The caller may be in the middle of a step,
+ * so it learns that at the next DUE. */
 static enum kmr_life_act kill_it(struct kmr_life *life,
                                  const struct kmr_life_event *event)
 {
@@ -124,7 +125,7 @@ static enum kmr_life_act on_kill(struct kmr_life *life,
 {
     life->killed = true;
     if (life->stage == KMR_LIFE_CREATING && !event->process) {
-        return KMR_LIFE_NOTHING; /* as soon as it is there */
+        return KMR_LIFE_NOTHING; /* QEMU is killed when it appears */
     }
     if (life->stage == KMR_LIFE_SOUGHT && !event->process &&
         is_in_time(life, event)) {
@@ -162,7 +163,7 @@ enum kmr_life_act kmr_life_step(struct kmr_life *life,
         begin(life, event);
         life->stage = event->process ? KMR_LIFE_THERE : KMR_LIFE_SOUGHT;
         if (!event->process) {
-            add_late(life); /* libvirtd may be at it */
+            add_late(life); /* libvirtd may still be starting it */
         }
         return KMR_LIFE_NOTHING;
     case KMR_LIFE_LOOKED:

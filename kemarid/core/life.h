@@ -27,7 +27,7 @@ enum kmr_life_stage {
     KMR_LIFE_READYING, /* what libvirtd is to start is made ready */
     KMR_LIFE_CREATING, /* libvirtd is to start it */
     KMR_LIFE_PAUSED,   /* it is there, and libvirtd is to run its guest */
-    KMR_LIFE_THERE,    /* as far as we know */
+    KMR_LIFE_THERE,    /* QEMU exists, as far as we know */
     KMR_LIFE_SOUGHT    /* the kemarid before had it started, and there is no
                         * process: it may still come */
 };
@@ -35,16 +35,16 @@ enum kmr_life_stage {
 struct kmr_life {
     enum kmr_life_stage stage;
     bool guest;  /* it is started to run a guest, not as a standby */
-    bool killed; /* it has to die */
+    bool killed; /* the pair has ordered a kill */
     char id[KMR_UUID_MAX];
-    /* Starts that were given up and may come true, the newest first; ""
-     * ends them. It would be nobody's QEMU. */
+    /* QEMUs whose start we gave up, the newest first; "" ends the list.
+     * libvirtd may still start them. */
     char late[KMR_LATE_MAX][KMR_UUID_MAX];
     /* The state file is old, because a write has failed. Until a write
      * succeeds, /run has to keep a struct kmr_unsaved. */
     bool unsaved;
     uint64_t since_ms;
-    uint64_t due_ms; /* a DUE is wanted then; 0: none */
+    uint64_t due_ms; /* when to send a DUE event; 0: never */
     uint64_t ticket; /* of the state file that names it; 0: not handed over */
 };
 
@@ -66,20 +66,20 @@ enum kmr_life_event_type {
     KMR_LIFE_ORDER,    /* `guest`, `durable`: start one */
     KMR_LIFE_DUE,      /* the time has come; `process` */
     KMR_LIFE_IN_WAY,   /* READYING: something is in the way, and goes soon */
-    KMR_LIFE_GIVEN,    /* READYING: libvirtd has it */
+    KMR_LIFE_GIVEN,    /* READYING: libvirtd has got the order */
     KMR_LIFE_ANSWERED, /* by libvirtd, or for it: `answer`, `process` */
     KMR_LIFE_KILL,     /* `process` */
-    KMR_LIFE_ENDED,    /* its process has */
-    KMR_LIFE_ADOPT,    /* one of the kemarid before us; `process` */
+    KMR_LIFE_ENDED,    /* QEMU's process has ended */
+    KMR_LIFE_ADOPT,    /* an earlier kemarid started QEMU; `process` */
     KMR_LIFE_LOOKED    /* SOUGHT: looked for it again; `process` */
 };
 
 struct kmr_life_event {
     enum kmr_life_event_type type;
     uint64_t now_ms;
-    uint32_t start_ms; /* that a start may take */
+    uint32_t start_ms; /* how long a start may take */
     bool guest, durable;
-    bool process;   /* it is there */
+    bool process;   /* QEMU's process exists */
     const char *id; /* ORDER, ADOPT */
     enum kmr_life_answer answer;
 };
@@ -90,8 +90,8 @@ enum kmr_life_act {
     KMR_LIFE_RESUME, /* libvirtd is to run its guest */
     KMR_LIFE_DO_KILL,
     KMR_LIFE_STARTED, /* the order is done, in the way that the answer says */
-    KMR_LIFE_FAILED,  /* it is not, and `reason` says why */
-    KMR_LIFE_DEAD     /* it is certain */
+    KMR_LIFE_FAILED,  /* the start has failed; `reason` says why */
+    KMR_LIFE_DEAD     /* QEMU is certainly dead */
 };
 
 enum kmr_life_act kmr_life_step(struct kmr_life *life,
@@ -111,9 +111,9 @@ void kmr_life_late_ended(struct kmr_life *life, const char *id);
  */
 void kmr_life_recall(struct kmr_life *life, const struct kmr_unsaved *unsaved,
                      uint64_t writes, const char *named);
-/* Its start is under way. */
+/* QEMU's start is under way. */
 bool kmr_life_begins(const struct kmr_life *life);
-/* It is there, and is to stay. */
+/* QEMU's start is over, and no kill was ordered. */
 bool kmr_life_goes_on(const struct kmr_life *life);
 
 #endif

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Turns a pair's effects into messages, and messages into events. */
 #include "core/message.h"
 
 #include <string.h>

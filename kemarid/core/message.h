@@ -12,10 +12,8 @@
 #include "core/pair.h"
 #include "core/wire.h"
 
-/*
- * The message that an effect is; false: it is none. Who sends it adds what the
- * pair does not know: READY its address and its staging memory, INVITE the XML.
- */
+/* Turns an effect into a message; false: this effect sends none. The caller
+ * adds the address and staging memory to READY, and the XML to INVITE. */
 bool kmr_message_of(const struct kmr_pair *pair,
                     const struct kmr_effect *effect, struct kmr_msg *ret_msg);
 /* The pair's part of a STATUS message. `voter`: the id of its state file, if

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Writes and parses the text that lists a VM's moves for health. */
 #include "core/moves.h"
 
 #include <string.h>

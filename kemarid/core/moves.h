@@ -3,9 +3,9 @@
 #define KMR_CORE_MOVES_H
 
 /*
- * What a kemarid that is restarted has to know of the moves that health has
- * asked for, or one that dies again and again would forget to count them: lines
- * `key=value`. Times are kmr_now_ms()'s, and of the boot that is said.
+ * Saves a VM's moves for health as `key=value` lines, so that a restarted
+ * kemarid still counts them. Times come from kmr_now_ms(), and are valid only
+ * in the boot that the text names.
  */
 
 #include "core/health.h"
@@ -16,10 +16,8 @@
 void kmr_moves_write(const struct kmr_health_vm *entry, uint64_t boot,
                      char *text, size_t size);
 
-/*
- * What is older than an hour is left out. NULL, or why nothing of it was taken:
- * `text` is then of another boot, damaged, or knows the future.
- */
+/* Reads the moves of the last hour. Returns NULL, or why nothing was read: for
+ * example, `text` is damaged or from another boot. */
 const char *kmr_moves_read(struct kmr_health *health, const char *vm,
                            uint64_t boot, const char *text, uint64_t now_ms);
 

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* The state machines of fence_kemari: the asker and the fenced node. */
 #include "core/nodefence.h"
 
 #include <string.h>
@@ -313,7 +314,7 @@ static unsigned on_tick(struct kmr_fenced *fenced, uint64_t now_ms)
         return 0;
     }
     if (late) {
-        return go_down(fenced); /* and was never confirmed */
+        return go_down(fenced); /* without DONE: a QEMU may be left */
     }
     fenced->again_ms = now_ms + KMR_FENCE_AGAIN_MS;
     return KMR_FENCED_DO_KILL;

@@ -22,9 +22,9 @@
 
 #include "core/record.h"
 
-#define KMR_FENCE_CONFIRM_MS 5000u      /* default: the node has confirmed */
-#define KMR_FENCE_LEAVE_MS 20000u       /* default: it has left */
-#define KMR_FENCE_LIMIT_MAX_MS 600000u  /* of either */
+#define KMR_FENCE_CONFIRM_MS 5000u      /* default wait for DONE */
+#define KMR_FENCE_LEAVE_MS 20000u       /* default wait for it to leave */
+#define KMR_FENCE_LIMIT_MAX_MS 600000u  /* limit of both waits */
 #define KMR_FENCE_SETTLE_MAX_MS 120000u /* a watchdog's limit */
 #define KMR_FENCE_GO_MS 1000u           /* without GO it goes by itself */
 #define KMR_FENCE_END_MS 30000u         /* QEMUs that don't end: goes down */

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Holds messages back until the state file is on disk (R3). */
 #include "core/outbox.h"
 
 #include <string.h>

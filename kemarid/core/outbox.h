@@ -27,8 +27,8 @@ struct kmr_outbox {
 bool kmr_outbox_add(struct kmr_outbox *box, uintptr_t message);
 /* The state as it is now goes to the disk under this ticket, or did. */
 void kmr_outbox_handed(struct kmr_outbox *box, uint64_t ticket);
-/* The oldest message that waits for no more than `ticket`, and it leaves the
- * box. False: there is none. */
+/* Takes out the oldest message if its ticket is at most `ticket`. False: there
+ * is none. */
 bool kmr_outbox_take(struct kmr_outbox *box, uint64_t ticket,
                      uintptr_t *ret_message);
 

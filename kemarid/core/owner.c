@@ -7,7 +7,7 @@
 
 /* The owner's side of a pair: what it wants. owner_engine.c: what it hears. */
 
-/* The engine's words, of a standby that it can't connect to. */
+/* The engine says this when it can't connect to a standby. */
 #define NO_ANSWER "no answer in "
 
 /* The back-off after `failures` in a row. */
@@ -73,7 +73,7 @@ void kmr_owner_down(struct kmr_step *step, const char *reason)
     struct kmr_effect *effect;
 
     if (pair->peer[0] != '\0') {
-        /* It would miss us, and resume the guest, before the record says so. */
+        /* Else the standby could take over before the record says down. */
         effect = kmr_step_effect(step, KMR_EFFECT_DROP);
         kmr_text_set(effect->id, sizeof(effect->id), pair->peer);
         kmr_text_set(effect->reason, sizeof(effect->reason), reason);
@@ -111,7 +111,7 @@ void kmr_owner_hand_over(struct kmr_step *step, const char *reason)
     enum kmr_gate gate = kmr_claim_gate(pair, KMR_CLAIM_SOLO);
 
     if (pair->claim != KMR_CLAIM_NONE || pair->order != KMR_ORDER_NONE) {
-        /* Frozen is said of a generation: let that be the last one. */
+        /* FROZEN names a generation: let the claim or order end first. */
         pair->handover_wanted = true;
         kmr_text_set(pair->handover_why, sizeof(pair->handover_why), reason);
         return;

@@ -216,7 +216,7 @@ void kmr_owner_consider(struct kmr_step *step)
         pair->agreed.record.mode == KMR_MODE_DOWN) {
         if (pair->phase == KMR_PHASE_HANDED_OVER &&
             step->event->now_ms < pair->since_ms + KMR_SETTLE_MS) {
-            /* Frozen for good: its end would cost the new owner CPU. */
+            /* Our QEMU is frozen. A kill now would cost the new owner CPU. */
             pair->deadline_ms = pair->since_ms + KMR_SETTLE_MS;
             return;
         }

@@ -122,7 +122,7 @@ void kmr_owner_done(struct kmr_step *step)
         kmr_step_within(step, KMR_BACKOFF_MIN_MS);
         if (event->flag && (pair->engine == KMR_ENGINE_SYNCHRONISED ||
                             pair->engine == KMR_ENGINE_PRIMARY_LOST)) {
-            /* It knows nothing of the order. */
+            /* The engine has not got the order. */
             kmr_step_order(step, KMR_ORDER_TAKEOVER,
                            kmr_step_order_generation(step));
         }
@@ -249,9 +249,11 @@ void kmr_owner_engine(struct kmr_step *step)
         }
         break;
     case KMR_ENGINE_MEMORY_LOST:
-        /* Its guest knows, or will, and the standby's doesn't. Should nobody
-         * hear this, the standby misses the primary, which is silent now; and
-         * if the standby is gone, we go on alone as after any other loss. */
+        /*
+         * The primary's memory is damaged; the standby's is not. If this
+         * message is lost, the standby notices that the primary is silent. If
+         * the standby is gone, we go on alone.
+         */
         if (pair->phase == KMR_PHASE_PROTECTED ||
             pair->phase == KMR_PHASE_HANDING_OVER ||
             pair->phase == KMR_PHASE_SHUTTING_DOWN) {

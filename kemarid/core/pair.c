@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Initialises a pair, and answers questions about its state. */
 #include "core/pair.h"
 
 #include <string.h>

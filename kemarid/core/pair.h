@@ -22,10 +22,10 @@
 
 /* Deadlines and limits. None of them decides anything: they say when to try,
  * or when to say something; core/limits.h has those that are settings. */
-#define KMR_ORDER_MS 10000u   /* an order to the engine */
-#define KMR_ANNOUNCE_MS 2000u /* a death that nobody took note of: again */
+#define KMR_ORDER_MS 10000u   /* timeout of an order to the engine */
+#define KMR_ANNOUNCE_MS 2000u /* an unrecorded death is announced again */
 #define KMR_KILL_MS 1000u     /* a kill that was not enough: once more */
-#define KMR_ADOPT_MS 15000u   /* for the engine of a QEMU that was found */
+#define KMR_ADOPT_MS 15000u   /* wait for an adopted QEMU's answer */
 #define KMR_LOAD_MS 20000u    /* a received checkpoint is being loaded */
 #define KMR_USELESS_MS 2000u  /* a copy that nobody needs is dropped */
 #define KMR_SETTLE_MS \
@@ -35,15 +35,13 @@
 #define KMR_BACKOFF_MAX_MS 60000u
 #define KMR_OVERLOAD_MS 60000u /* the same, after an overload */
 #define KMR_OVERLOAD_CALM_MS \
-    3000u /* one that is the synchronisation's own is over by then, and the \
-           * engine has seen a whole second without */
+    3000u /* ignore overload for so long: the first copy may be its cause */
 #define KMR_FAILURE_MS 30000u /* no promotion score after a failed boot */
 #define KMR_PRESS_MS 5000u /* the power button again, if nothing came of it */
 #define KMR_ELSEWHERE_MS \
-    3000u /* a start of a VM alone that runs elsewhere: what a stop there \
-           * has ended may not have been heard yet */
-#define KMR_DROP_MS 1000u /* a standby that has to go was told so: again */
-#define KMR_MISSED_MS 20u /* its node is missed: the engine is asked again */
+    3000u /* a VM alone seems to run elsewhere: wait for news of its stop */
+#define KMR_DROP_MS 1000u /* between two DROP messages to a standby */
+#define KMR_MISSED_MS 20u /* between queries while a standby is missed */
 /* Between two standbys that are replaced for their node's health; doubled each
  * time, since each time costs a synchronisation. */
 #define KMR_REPLACE_MIN_MS 60000u
@@ -86,8 +84,8 @@ bool kmr_phase_is_owner(enum kmr_phase phase);
 /* Declared transitions; every move is checked against them. */
 bool kmr_phase_may_move(enum kmr_phase from, enum kmr_phase to);
 struct kmr_pair;
-/* What has to be true in the phase that the pair is in, and is not; NULL: all
- * is. To be asked between two steps. */
+/* Returns which condition of its phase the pair breaks, or NULL. Call it
+ * between two steps. */
 const char *kmr_phase_wrong(const struct kmr_pair *pair);
 
 /* What Pacemaker asked for last. */
@@ -231,7 +229,7 @@ struct kmr_event {
     uint64_t now_ms;          /* monotonic */
     char fresh[KMR_UUID_MAX]; /* a new UUID, for whatever is started */
     bool flag;
-    /* DEMOTE, STOP, CLOSE: what the guest may take to power off; 0:
+    /* DEMOTE, STOP, CLOSE: how long the guest may take to power off; 0:
      * limits.shutdown_ms */
     uint32_t limit_ms;
     /* CLUSTER */
@@ -259,13 +257,13 @@ struct kmr_event {
     /* DONE */
     enum kmr_order order;
     uint32_t tag;
-    bool maybe; /* not `flag`: it may have happened, or happen still */
+    bool maybe; /* the order failed, but may take effect all the same */
     /* ENGINE; `flag`: of the connection, `reason` says what */
     enum kmr_engine engine;
     enum kmr_engine_role role;
     uint64_t checkpoint;
     char reason[KMR_REASON_MAX];
-    bool overloaded;  /* it is to go on without its standby */
+    bool overloaded;  /* the owner must go on without its standby */
     bool held;        /* output waits for the standby */
     enum kmr_run run; /* GUEST; `reason`: on which disk, or "" */
 };
@@ -318,7 +316,7 @@ struct kmr_effects {
 struct kmr_peer {
     char node[KMR_NODE_MAX]; /* "": free */
     uint64_t boot;
-    uint64_t dead_boot; /* that was fenced; 0: none */
+    uint64_t dead_boot; /* the boot that was fenced; 0: none */
     bool present, up, started, idle, has_qemu, looked, stranger;
     enum kmr_beats beats;
     enum kmr_colour colour;
@@ -340,7 +338,7 @@ struct kmr_pair {
     /* Pacemaker runs one instance and no standby; here, a standby is only on
      * its way to be the owner. */
     bool alone;
-    char moving_to[KMR_NODE_MAX];   /* of the owner: a migration; "": none */
+    char moving_to[KMR_NODE_MAX];   /* target of our migration; "": none */
     char migration[KMR_REASON_MAX]; /* why the last one failed */
 
     /* our QEMU */
@@ -348,7 +346,8 @@ struct kmr_pair {
     uint64_t engine_generation; /* of the last order to it, as far as known */
     enum kmr_engine engine;
 
-    /* Its node is missed, and output waits for this checkpoint, since then. */
+    /* While the standby's node is missed: the checkpoint that output waits for,
+     * and since when. */
     uint64_t stuck_checkpoint, stuck_ms;
 
     /* its other half: invited, synchronising or in step */
@@ -359,45 +358,45 @@ struct kmr_pair {
     enum kmr_order order;
     uint32_t tag;
     enum kmr_claim claim;
-    /* A standby was proposed and no record decided since, as far as we know:
-     * a solo record is no leave to release (R1). */
+    /* We proposed a standby and know of no decision since. So the solo record
+     * does not allow us to release output (R1). */
     bool proposed;
 
     bool promote;         /* asked for, not yet fulfilled */
-    bool handover_asked;  /* of the owner, once per promote */
+    bool handover_asked;  /* we asked the owner; once per promote */
     bool loading;         /* standby: the owner is dead, we load */
-    bool handover_wanted; /* when the claim is settled, once */
+    bool handover_wanted; /* hand over after the claim or order ends */
     char handover_why[KMR_REASON_MAX];
-    /* Another node is to have the guest: it is handed over, until it has. */
+    /* Another node must get the guest: we retry the handover until it works. */
     bool demoted;
-    unsigned percent;  /* most of the first copy that there was */
+    unsigned percent;  /* highest progress of the first copy */
     bool closing;      /* the guest is to power off ... */
     uint64_t close_ms; /* ... until then */
     char closing_why[KMR_REASON_MAX];
     bool stranger; /* a domain of this name runs here that is not ours */
-    char copy_text[KMR_REASON_MAX]; /* one does beside our guest, somewhere */
-    bool takeover_asked;            /* of this standby, by an operator */
+    char copy_text[KMR_REASON_MAX]; /* warns that the VM was started twice */
+    bool takeover_asked;            /* this standby was asked to take over */
     bool leaving;                   /* this node gives up its vote */
     char down_id[KMR_UUID_MAX];     /* must be recorded as down, then dead */
     char announced[KMR_UUID_MAX];   /* DEATH was sent for it ... */
     uint64_t announce_ms;           /* ... and is sent again then */
     uint64_t deadline_ms;           /* of the phase; 0: none */
-    uint64_t retry_ms;              /* not before: the next try for a standby */
-    bool overloaded;              /* why it is without a standby, or will be */
-    unsigned failures;            /* in a row */
+    uint64_t retry_ms; /* earliest next try for a standby or an order */
+    bool overloaded;   /* an overload makes us give up the standby */
+    unsigned failures; /* in a row */
     char failure[KMR_REASON_MAX]; /* why a boot failed; "" */
-    uint64_t failure_ms;          /* forgotten then; until then no score */
-    enum kmr_gate held;           /* the gate that was noted last */
+    uint64_t failure_ms; /* when `failure` expires; no promotion before */
+    enum kmr_gate held;  /* the gate that was noted last */
 
     /* health */
     enum kmr_colour colour; /* of this node */
     bool replacing;         /* the standby was told to go, for a better one */
-    unsigned replaced;      /* so often, in a row */
-    uint64_t replace_ms;    /* not before: the next time; 0: at once */
+    unsigned replaced;      /* standbys replaced in a row */
+    uint64_t replace_ms;    /* earliest next replacement; 0: at once */
 
     struct kmr_trouble trouble; /* with the guest of our QEMU */
     char trouble_text[KMR_REASON_MAX];
-    uint64_t io_moved_ms; /* it was handed over for its disk; 0: never */
+    uint64_t io_moved_ms; /* last handover for an I/O error; 0: never */
 
     struct kmr_limits limits;
     struct kmr_guest_policy policy;
@@ -421,8 +420,8 @@ bool kmr_pair_guest_here(const struct kmr_pair *pair);
 /* A standby that can be made anew: its memory is being filled, or kept. */
 bool kmr_pair_copy_here(const struct kmr_pair *pair);
 
-/* Why it is as it is: what stopped the guest, or the last move's reason. "":
- * all is well, and needs none. */
+/* The reason to show: a second copy runs, the guest has stopped, or why the
+ * phase changed last. "": all is well. */
 const char *kmr_pair_reason(const struct kmr_pair *pair);
 
 /* The guest is to go to another node, and has not begun to. */

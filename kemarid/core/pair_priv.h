@@ -24,9 +24,9 @@ void kmr_step_within(struct kmr_step *step, uint32_t ms);
 void kmr_step_sync(struct kmr_step *step);
 bool kmr_step_expired(const struct kmr_step *step);
 /*
- * R7: above that of every order that any kemarid of this node ever gave to this
- * QEMU, also of those that hang in libvirtd since a kemarid that has ended. The
- * node's monotonic clock, in us: no QEMU outlives it.
+ * R7: a generation above that of every earlier order to this QEMU, also from an
+ * earlier kemarid. It comes from the node's monotonic clock, in us: no QEMU
+ * outlives that clock.
  */
 uint64_t kmr_step_order_generation(const struct kmr_step *step);
 void kmr_step_order(struct kmr_step *step, enum kmr_order order,
@@ -63,7 +63,8 @@ void kmr_fact_peer(struct kmr_step *step);
 void kmr_fact_health(struct kmr_step *step);
 void kmr_fact_dead(struct kmr_step *step);
 void kmr_fact_frozen(struct kmr_step *step);
-/* Instances of ours that the record names and that are no more. */
+/* Announces the death of recorded instances that are gone from this node, or
+ * whose node was fenced. */
 void kmr_fact_announce(struct kmr_step *step);
 
 /* ---- place.c: where the standby should be ---- */
@@ -87,7 +88,7 @@ void kmr_alone_consider_solo(struct kmr_step *step);
 bool kmr_alone_consider_standby(struct kmr_step *step);
 
 /* ---- closing.c: a guest that is to end ---- */
-/* By its power button, within the event's `limit_ms`. */
+/* Shuts the guest down by its power button, within the event's `limit_ms`. */
 void kmr_owner_shut_down(struct kmr_step *step, const char *reason);
 /* True: that is all that the owner does for now. */
 bool kmr_closing_consider(struct kmr_step *step);
@@ -113,8 +114,8 @@ void kmr_owner_invited(struct kmr_step *step); /* READY, REFUSED */
 void kmr_owner_invite(struct kmr_step *step, const struct kmr_peer *peer);
 void kmr_owner_forget_candidate(struct kmr_pair *pair);
 void kmr_owner_lost_candidate(struct kmr_step *step, const char *reason);
-/* Tells the standby to go, and again until it is dead: that is what lets the
- * record go solo (R4). */
+/* Tells the standby to go. Later calls repeat that every KMR_DROP_MS. When the
+ * standby is lost, the owner claims solo (R4). */
 void kmr_owner_drop_standby(struct kmr_step *step, const char *reason);
 /* Nothing is heard of the standby's node. */
 bool kmr_owner_misses_standby(const struct kmr_pair *pair);

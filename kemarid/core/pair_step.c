@@ -119,7 +119,7 @@ static void action_stop(struct kmr_step *step)
         }
         kmr_step_move(step, KMR_PHASE_STOPPED, "stopped by Pacemaker");
     } else if (pair->demoted) {
-        return; /* to a node where it stays, as for a demote */
+        return; /* the guest is handed over, as for a demote */
     } else if (kmr_pair_guest_here(pair)) {
         kmr_owner_migration_failed(step, "stopped by Pacemaker");
         kmr_owner_shut_down(step, "stopped by Pacemaker");
@@ -148,10 +148,9 @@ static void action_demote(struct kmr_step *step)
         kmr_owner_shut_down(step, "demoted by Pacemaker, nobody promoted");
     }
     /*
-     * Else as soon as it is protected, and again where that fails. The node
-     * that it is for may be one that corosync has just lost, or that failed
-     * just now: the guest is not shut down for that. When half of Pacemaker's
-     * patience is over the shell sends a CLOSE.
+     * Otherwise the guest is handed over once it is protected, with retries. We
+     * don't shut it down just because the target is lost or has failed. The
+     * shell sends CLOSE after half of Pacemaker's timeout.
      */
 }
 
@@ -186,7 +185,7 @@ static void done(struct kmr_step *step)
     struct kmr_pair *pair = step->pair;
 
     if (step->event->tag != pair->tag || pair->order == KMR_ORDER_NONE) {
-        return; /* of an earlier life */
+        return; /* we no longer wait for this order */
     }
     pair->order = KMR_ORDER_NONE;
     if (kmr_phase_is_owner(pair->phase)) {
@@ -262,8 +261,8 @@ static void act(struct kmr_step *step)
         break;
     case KMR_EVENT_PROMOTE:
         pair->want = KMR_WANT_PROMOTED;
-        /* After a boot that failed the answer is why, and nothing else
-         * happens for a while: the score that goes takes Pacemaker time. */
+        /* After a failed boot we only report the failure for a while. Pacemaker
+         * needs time to see the lower score. */
         pair->promote = !kmr_pair_owns(pair) && pair->failure_ms == 0;
         pair->handover_asked = false;
         pair->handover_wanted = false;
@@ -367,7 +366,7 @@ static void act(struct kmr_step *step)
     }
 }
 
-/* Nothing locks a disk between hosts. Who sees this can still save it. */
+/* Nothing locks a disk between hosts. A warning may still save the disk. */
 static void look_for_copies(struct kmr_pair *pair)
 {
     const char *node =
@@ -385,9 +384,9 @@ static void look_for_copies(struct kmr_pair *pair)
 }
 
 /*
- * Nobody owns a VM that is down: the first of its voters that is there looks
- * after the others. One that lost its file is no voter any more, and after a
- * second one nobody could start the VM.
+ * A VM that is down has no owner, so its first present voter updates the
+ * voters. A node that loses its state file loses its vote. After a second such
+ * loss, the VM might never start.
  */
 static bool keeps_voters(const struct kmr_pair *pair)
 {

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* The record of a VM: its voters, its facts, and the claims it allows. */
 #include "core/record.h"
 
 #include <string.h>
@@ -114,7 +115,7 @@ enum kmr_gate kmr_record_may_boot(const struct kmr_record *record)
     if (!earlier_gone(record, false)) {
         return KMR_GATE_EARLIER_ALIVE;
     }
-    /* It may be about to take over, and knows more than the disk. */
+    /* The standby may take over soon, and has newer state than the disk. */
     if (record->mode == KMR_MODE_PAIRED && !is_gone(&record->standby)) {
         return KMR_GATE_STANDBY_ALIVE;
     }

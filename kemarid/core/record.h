@@ -109,14 +109,13 @@ enum kmr_gate kmr_record_may_pair(const struct kmr_record *record,
 /* Was `id` an owner, which is not known dead, before the present one? */
 bool kmr_record_was_owner(const struct kmr_record *record, const char *id);
 
-/* Was `id` an owner, of which another instance goes on, or may? */
+/* Is `id` an earlier owner, or an owner whose standby may take over? */
 bool kmr_record_goes_on(const struct kmr_record *record, const char *id);
 
 /*
- * The beginning of the record that follows `record`: the next generation, the
- * same voters, and of the earlier owners (the present one among them, unless
- * `id` is the same instance) those that are not known dead. The rest is the
- * claimant's.
+ * Prepares the next record: the next generation, the same voters, and the
+ * earlier owners that are not known dead. The present owner becomes an earlier
+ * one, unless it is `id`. The caller fills in the rest.
  */
 void kmr_record_next(const struct kmr_record *record, const char *id,
                      struct kmr_record *ret_next);

@@ -3,8 +3,8 @@
 
 #include "core/text.h"
 
-/* The standby's side of a pair, up to the decision to take over; and what a
- * QEMU is that was found running. */
+/* The standby's side of a pair, up to the decision to take over. Also finds the
+ * role of an adopted QEMU. */
 
 static void refuse(struct kmr_step *step, const char *id, const char *reason)
 {
@@ -248,10 +248,8 @@ void kmr_standby_consider(struct kmr_step *step)
         }
     } else if (pair->agreed.record.owner.dead &&
                kmr_inst_is(&pair->agreed.record.standby, pair->instance)) {
-        /*
-         * The acknowledgement is sent when all is received, before the
-         * engine says `synchronised`: it holds the checkpoint, and will.
-         */
+        /* The engine acknowledges a checkpoint before it says `synchronised`.
+         * Give it time to load the checkpoint. */
         if (!pair->loading) {
             pair->loading = true;
             kmr_step_within(step, KMR_LOAD_MS);

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Helpers for a pair's step: effects, phase changes, deadlines, orders. */
 #include "core/pair_priv.h"
 
 #include <string.h>
@@ -11,7 +12,7 @@ struct kmr_effect *kmr_step_effect(struct kmr_step *step,
     struct kmr_effects *effects = step->effects;
     struct kmr_effect *effect;
 
-    /* The last one is overwritten rather than memory; it says BUG then. */
+    /* If the list is full, its last effect becomes a BUG. */
     if (effects->count == KMR_EFFECTS_MAX) {
         effect = &effects->list[KMR_EFFECTS_MAX - 1];
         memset(effect, 0, sizeof(*effect));
@@ -43,7 +44,7 @@ void kmr_step_move(struct kmr_step *step, enum kmr_phase to, const char *reason)
     pair->deadline_ms = 0;
     pair->loading = false;
     pair->takeover_asked = false;
-    pair->handover_wanted = false; /* of the standby that there was */
+    pair->handover_wanted = false; /* it was meant for the old standby */
     pair->replacing = false;
     pair->held = KMR_GATE_OK;
 }
@@ -94,7 +95,7 @@ void kmr_step_order(struct kmr_step *step, enum kmr_order order,
     effect->order = order;
     effect->tag = pair->tag;
     effect->generation = generation;
-    /* Or a kemarid that dies just now would not know of that QEMU. */
+    /* Save the state first, so that a restarted kemarid knows this QEMU. */
     effect->durable =
         order == KMR_ORDER_CREATE_PRIMARY || order == KMR_ORDER_CREATE_STANDBY;
     kmr_text_set(effect->id, sizeof(effect->id), pair->instance);

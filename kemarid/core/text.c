@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Copies, compares and checks strings, without stdio. */
 #include "core/text.h"
 
 #include <string.h>

@@ -57,8 +57,8 @@ static uint64_t doubled(uint64_t ms, unsigned times, uint64_t most)
     return ms < most ? ms : most;
 }
 
-/* Between one try and the next. The first one is at once, but for a disk,
- * which needs time to get better. */
+/* The wait before the next try. The first try is at once, except after a disk
+ * error: a disk needs time to recover. */
 static uint64_t wait_ms(const struct kmr_pair *pair)
 {
     bool disk = pair->trouble.run == KMR_RUN_IO_ERROR;
@@ -77,8 +77,8 @@ static uint64_t wait_ms(const struct kmr_pair *pair)
     return doubled(KMR_BACKOFF_MIN_MS, tries > 1 ? tries - 1 : 0, most);
 }
 
-/* Whether the kemarid before this one had the guest told of errors is not
- * known; QEMU would go on with that for ever. */
+/* An earlier kemarid may have told QEMU to report I/O errors to the guest. QEMU
+ * does so until we end it. */
 void kmr_trouble_adopted(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
@@ -231,7 +231,7 @@ static void act(struct kmr_step *step)
     struct kmr_trouble *trouble = &pair->trouble;
     enum kmr_remedy what = remedy(pair);
 
-    /* should the answer to what is ordered now be lost */
+    /* Try again then, in case the answer to this order is lost. */
     trouble->act_ms = step->event->now_ms + 2 * KMR_ORDER_MS;
     if (what == KMR_REMEDY_TAKEOVER && pair->phase == KMR_PHASE_PROTECTED) {
         ask_for_takeover(step);
@@ -262,7 +262,7 @@ static void act(struct kmr_step *step)
         kmr_owner_down(step, pair->trouble_text);
         break;
     case KMR_REMEDY_RESTART:
-    case KMR_REMEDY_TAKEOVER: /* there is nobody */
+    case KMR_REMEDY_TAKEOVER: /* no standby can take over */
         note(step, ": it is restarted");
         order(step, KMR_ORDER_RESTART);
         break;

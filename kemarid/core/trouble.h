@@ -13,8 +13,8 @@
 #define KMR_IO_AGAIN_MS 30000u /* from one handover for a disk to the next */
 #define KMR_IO_RETRY_MAX_MS 30000u /* between two tries of a disk */
 #define KMR_REPORT_MS 60000u       /* a guest is told of errors for so long */
-#define KMR_CALM_MS 60000u         /* a guest that ran for so long runs */
-#define KMR_STUCK_MS 1000u         /* a takeover that nobody heard of: again */
+#define KMR_CALM_MS 60000u         /* running so long resets `tries` */
+#define KMR_STUCK_MS 1000u         /* between two takeover requests */
 #define KMR_REMEDY_WAIT_MS 5000u /* for a handover, before the policy is due */
 
 /* QEMU's run state, as far as it matters; from IO_ERROR on it is trouble. */
@@ -51,7 +51,7 @@ struct kmr_guest_policy {
     enum kmr_remedy panic;          /* RESTART, STOP, HOLD */
     enum kmr_remedy watchdog;       /* RESTART, STOP, HOLD */
     enum kmr_remedy internal_error; /* TAKEOVER, RESTART, STOP, HOLD */
-    bool dump;                      /* first, of a panic and a hang */
+    bool dump;                      /* dump memory first at a panic or hang */
 };
 
 static inline struct kmr_guest_policy kmr_guest_policy_default(void)
@@ -61,15 +61,15 @@ static inline struct kmr_guest_policy kmr_guest_policy_default(void)
                                       false };
 }
 
-/* Of the QEMU that a pair has here. */
+/* The trouble of the guest in this node's QEMU. */
 struct kmr_trouble {
     enum kmr_run run;
-    uint64_t act_ms;     /* something is done about it then; 0: nothing */
+    uint64_t act_ms;     /* when to apply the remedy; 0: never */
     uint64_t ran_ms;     /* since when it runs; 0: it doesn't */
     unsigned tries;      /* in a row */
     uint64_t report_ms;  /* the guest is told of errors until then; 0: not */
-    unsigned refused;    /* to end that, in a row */
-    enum kmr_run dumped; /* for this, in this series of tries */
+    unsigned refused;    /* failed orders to end the reporting, in a row */
+    enum kmr_run dumped; /* the trouble last dumped in this series of tries */
 };
 
 #endif

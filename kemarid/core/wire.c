@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Encodes and decodes the messages between the kemarids. */
 #include "core/wire.h"
 
 #include <string.h>

@@ -28,7 +28,7 @@
 #include "core/pair.h"
 
 #define KMR_WIRE_MAGIC 0x4b4d5244u
-#define KMR_WIRE_OLDEST 10 /* that is understood, and for ever will be */
+#define KMR_WIRE_OLDEST 10 /* every later kemarid must understand it */
 #define KMR_WIRE_VERSION 10
 #define KMR_WIRE_MAX (512u * 1024)      /* bytes of a message */
 #define KMR_WIRE_XML_MAX (384u * 1024)  /* bytes of an XML */
@@ -58,7 +58,7 @@
     X(MOVING, "moving")   /* the sender is about to give up a guest for its \
                          * node's health: health.h */  \
     X(EXAMINE, "examine") /* each is to look at its node */                    \
-    X(FOUND, "found")     /* what that gave */
+    X(FOUND, "found")     /* the answer to EXAMINE */
 
 enum kmr_msg_type {
 #define X(name, text) KMR_MSG_##name,
@@ -120,16 +120,17 @@ struct kmr_pair_status {
     char voter[KMR_UUID_MAX]; /* the id of its state file, or "" */
     bool stranger;            /* a domain of this name is there, not ours */
     uint32_t progress;        /* percent */
-    uint32_t throttle;        /* the same: held for so much of the time */
-    uint64_t since_us; /* of 1970: since then an owner is in this state; or 0 */
+    uint32_t throttle;        /* percent of time the guest is held */
+    /* when the owner entered this state (wall clock), or 0 */
+    uint64_t since_us;
     uint64_t checkpoints, lag_ms;
     struct kmr_quantiles freeze_us, ack_us;
 };
 
 struct kmr_msg {
     enum kmr_msg_type type;
-    uint16_t version; /* that it is written in; to be sent: 0 is the latest */
-    uint16_t latest;  /* that the sender knows; filled in */
+    uint16_t version; /* of this message; 0: send it in the latest version */
+    uint16_t latest;  /* the sender's newest version; wire.c sets it */
     char node[KMR_NODE_MAX]; /* sender */
     uint64_t boot;
     char vm[KMR_VM_MAX];

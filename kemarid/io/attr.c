@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Writes node attributes and promotion scores with attrd_updater. */
 #include "attr.h"
 
 #include <errno.h>

@@ -54,12 +54,11 @@ int kmr_attr_set(struct kmr_attr *attr, const char *node, const char *name,
                  const char *value);
 
 /*
- * The same, but the write waits for KMR_ATTR_LATER_MS since the first change
- * that is not written: what follows meanwhile goes with it. Each write is a
- * child here, and has Pacemaker compute all anew: not while a guest that has to
- * go is on its way. With the health of its node written at once its client
- * waited for 177 ms in the median, so for 128; 136 with an operator's handover
- * (tests/bench/blackout, two cores).
+ * The same, but writes KMR_ATTR_LATER_MS after the first unwritten change,
+ * together with later changes. Each write starts a child and makes Pacemaker
+ * recompute, which slows a handover. A client's median wait was 177 ms with the
+ * node's health written at once, 128 ms with this delay, and 136 ms with an
+ * operator's handover (tests/bench/blackout, two cores).
  */
 #define KMR_ATTR_LATER_MS 500u
 int kmr_attr_set_later(struct kmr_attr *attr, const char *node,

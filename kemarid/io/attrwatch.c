@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Notices when Pacemaker's attribute manager is restarted. */
 #include "io/attrwatch.h"
 
 #include <ctype.h>

@@ -22,9 +22,8 @@
 
 struct kmr_attrwatch;
 
-/* `restarted`: another process than the one before is there; told twice, lest
- * it was too early. `name`: NULL or
- * another program, for tests. 0 or -errno. */
+/* `restarted` is called twice for each new process, since the first call may be
+ * too early. `name`: NULL, or another program for tests. 0 or -errno. */
 int kmr_attrwatch_start(qb_loop_t *loop, const char *name,
                         void (*restarted)(void *user), void *user,
                         struct kmr_attrwatch **ret_watch);

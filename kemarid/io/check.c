@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Checks whether the domain in an XML can be protected. */
 #include "io/check_priv.h"
 
 #define QEMU_NS "http://libvirt.org/schemas/domain/qemu/1.0"

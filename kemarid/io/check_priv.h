@@ -37,10 +37,10 @@ struct kmr_check {
     unsigned errors_apart; /* of them, those that libvirt does not mind */
     const xmlNode *root;
     const struct kmr_emulator *emulator; /* NULL: not known what it has */
-    /* so that what libvirt makes of them is not told again */
+    /* Refused device types. The check by libvirt does not report them again. */
     char named[KMR_CHECK_NAMED_MAX][KMR_CHECK_VALUE_MAX];
     unsigned named_count;
-    unsigned names_given; /* of disks that are to have another one */
+    unsigned names_given; /* new disk names suggested so far */
 };
 
 /* One finding; `node` may be NULL. */

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Runs child processes with a deadline, and collects their output. */
 #include "child.h"
 
 #include <errno.h>

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Reads corosync's configuration: nodes, addresses, the key's path. */
 #include "io/cmap.h"
 
 #include <arpa/inet.h>

@@ -21,7 +21,8 @@ int kmr_cmap_node_name(char *ret_name, size_t size);
 /* Its address on the first link that it has; as above, but -ENOENT: none. */
 int kmr_cmap_node_address(char *ret_address, size_t size);
 
-/* The numeric addresses of a member, one for each link: how many of `most`. */
+/* Gets up to `most` numeric addresses of a member, one per link. Returns how
+ * many. */
 unsigned kmr_cmap_member_addresses(uint32_t nodeid, char (*ret_addresses)[64],
                                    unsigned most);
 

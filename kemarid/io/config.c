@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Reads kemari.conf, and sets the defaults. */
 #include "io/config.h"
 
 #include <ctype.h>

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Sends and receives messages in the kemarids' corosync group (CPG). */
 #include "io/cpg.h"
 
 #include <errno.h>

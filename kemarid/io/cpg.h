@@ -25,7 +25,8 @@ struct kmr_cpg_ops {
     void (*members)(const uint32_t *nodeids, unsigned count, void *user);
     void (*message)(uint32_t nodeid, const uint8_t *buf, size_t len,
                     void *user);
-    /* One that no kemarid sent, or one with another key: seal.h */
+    /* A message has no valid seal (seal.h): its sender is no kemarid, or has
+     * another key. */
     void (*unsealed)(uint32_t nodeid, uint32_t pid, void *user);
 };
 

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Looks up QEMU's device types in the device table. */
 #include "devices.h"
 
 #include <fnmatch.h>

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Maps the elements of a domain's XML to QEMU's device types. */
 #include "devxml.h"
 
 #include <stdio.h>

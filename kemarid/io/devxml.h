@@ -16,7 +16,7 @@
 #define KMR_DEVXML_INSTEAD_MAX 128
 
 struct kmr_devxml {
-    const char *attr;           /* that names the model */
+    const char *attr;           /* the attribute that names the model */
     char value[KMR_DEVXML_MAX]; /* "": it is absent */
     /* QEMU's type; "" no device of its own, or one that every board has */
     char type[KMR_DEVXML_MAX];

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Sends and receives datagrams between kemarids, without corosync. */
 #include "io/direct.h"
 
 #include <arpa/inet.h>

@@ -29,8 +29,8 @@ struct kmr_direct;
 struct kmr_direct_ops {
     void (*message)(uint32_t nodeid, const uint8_t *buf, size_t len,
                     void *user);
-    /* A member is heard, or missed; NONE: for so long that it may be something
-     * else. Nothing of who was not heard since he joined. */
+    /* A member is heard, or missed. NONE: it was missed for so long that the
+     * cause may be another. Not called before a member's first beat. */
     void (*beats)(uint32_t nodeid, enum kmr_beats beats, void *user);
 };
 

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Reads a domain's XML, and gives its name, UUID, emulator and vCPUs. */
 #include "domxml.h"
 
 #include <ctype.h>

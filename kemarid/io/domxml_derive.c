@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Derives the XML that libvirt starts from a domain's XML. */
 #include "domxml.h"
 
 #include <errno.h>

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Checks that a domain's block devices are the same disks on two nodes. */
 #include "domxml_disks.h"
 
 #include <errno.h>

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Asks a QEMU program whether it is patched, and what it supports. */
 #include "io/emulator.h"
 
 #include <errno.h>

@@ -31,9 +31,9 @@ typedef void (*kmr_emulator_cb)(enum kmr_emulator_kind kind, const char *text,
 int kmr_emulator_ask(qb_loop_t *loop, const char *path, kmr_emulator_cb cb,
                      void *user);
 
-/* Of `-machine`, by its name or its alias. */
+/* Does the emulator have this `-machine`, by name or alias? */
 bool kmr_emulator_has_machine(const struct kmr_emulator *has, const char *name);
-/* Of `-device`. */
+/* Does the emulator have this `-device`? */
 bool kmr_emulator_has_device(const struct kmr_emulator *has, const char *type);
 
 /*

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Keeps the last transitions of all pairs for `kemarictl events`. */
 #include "io/eventlog.h"
 
 #include <fcntl.h>

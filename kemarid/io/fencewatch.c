@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Hears from Pacemaker's fencer when a fencing begins and ends. */
 #include "fencewatch.h"
 
 #include <errno.h>

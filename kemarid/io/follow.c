@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Changes a domain's XML as a finding of the check advises. */
 #include "follow.h"
 
 #include <ctype.h>

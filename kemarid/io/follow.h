@@ -11,8 +11,8 @@
 
 struct _xmlDoc;
 
-/* Is part of what the finding's `text` says for people: an image that is to be
- * converted, a bridge that they choose? */
+/* Does the finding need a person, for example to convert an image or choose a
+ * bridge? */
 bool kmr_follow_needs_people(const char *text);
 
 /*

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Requests from kemarictl to kemarid: the server and a blocking client. */
 #include "io/ipc_priv.h"
 
 #include <errno.h>

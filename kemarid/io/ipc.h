@@ -41,7 +41,7 @@ bool kmr_ipc_is_root(const struct kmr_ipc_client *client);
 void kmr_ipc_on_closed(struct kmr_ipc *ipc,
                        void (*closed)(const void *connection, void *user));
 
-/* Also when the other side has gone; texts are cut off to what fits. */
+/* Call it even if the client has gone. Texts that don't fit are cut off. */
 void kmr_ipc_reply(struct kmr_ipc_client *client, int code, const char *out,
                    const char *err);
 
@@ -56,7 +56,7 @@ int kmr_ipc_ask(struct kmr_ipc_door *door, int argc, const char *const *argv,
                 int timeout_ms, char **ret_out, char **ret_err);
 void kmr_ipc_close(struct kmr_ipc_door *door); /* NULL is allowed */
 
-/* All of it for one question. */
+/* Opens a connection, asks one question, and closes it. */
 int kmr_ipc_call(int argc, const char *const *argv, int timeout_ms,
                  char **ret_out, char **ret_err);
 

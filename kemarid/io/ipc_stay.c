@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* A client of kemarid that runs in a loop and reconnects by itself. */
 #include "io/ipc_stay.h"
 
 #include <errno.h>

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Sets up logging to syslog, stderr and a file. */
 #include "io/log.h"
 
 #include <syslog.h>

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* The connection to one QEMU's monitor (QMP): commands and events. */
 #include "monitor.h"
 
 #include <errno.h>

@@ -70,7 +70,7 @@ int kmr_monitor_new(qb_loop_t *loop, const char *path,
 int kmr_monitor_send(struct kmr_monitor *monitor, const char *command,
                      uint32_t timeout_ms, kmr_monitor_cb cb, void *user);
 
-/* QEMU is dead: its last events, which may lie unread. */
+/* Delivers the unread events of a QEMU that has died. */
 void kmr_monitor_drain(struct kmr_monitor *monitor);
 
 /* Commands without an answer get no callback. May be called from a callback;

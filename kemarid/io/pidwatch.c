@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Finds, watches and kills processes that are not our children. */
 #include "pidwatch.h"
 
 #include <errno.h>

@@ -28,7 +28,7 @@
  *     server sees them before the end of the connection.
  * So "dead" is: it will issue nothing more. What it had issued to shared
  * storage is settled by the image lock (retry of the activation), by the
- * server's end of the connection, or by the disk check in domxml.h, which
+ * server's end of the connection, or by the check in check_disk.c, which
  * refuses io=io_uring.
  */
 

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Passes items from any thread to the loop, which runs them. */
 #include "post.h"
 
 #include <errno.h>

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Reads from a qcow2 image's header which features the image uses. */
 #include "io/qcow2.h"
 
 #include <endian.h>

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Builds QMP commands, and parses QEMU's replies and events. */
 #include "qmp.h"
 
 #include <errno.h>

@@ -37,10 +37,11 @@ struct kmr_qmp_status {
     bool unprotected;  /* ... and we are to go on without the standby */
 };
 
-/* Data of a KEMARI_STATE event (`kmr_virt_event.text`). 0 or -EBADMSG. */
+/* Data of a KEMARI_STATE event. 0 or -EBADMSG. */
 int kmr_qmp_parse_event(const char *json, struct kmr_qmp_status *ret_status);
 
-/* Data of a KEMARI_OVERLOAD event: instance, generation and those. */
+/* Data of a KEMARI_OVERLOAD event: instance, generation, throttle, overload and
+ * unprotected. */
 int kmr_qmp_parse_overload(const char *json, struct kmr_qmp_status *ret_status);
 
 /* Whole reply to query-kemari, `{"return": {...}}`. 0 or -EBADMSG. */

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Checks each device of a running QEMU against the device table. */
 #include "qomwalk.h"
 
 #include <errno.h>

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Tracks corosync's quorum and membership. */
 #include "io/quorum.h"
 
 #include <errno.h>

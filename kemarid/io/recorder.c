@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Records the last steps of all pairs for tests/sim/replay. */
 #include "io/recorder.h"
 
 #include <config.h>

@@ -35,9 +35,9 @@ void kmr_recorder_end(struct kmr_recorder *recorder,
  * A signal handler may call it. 0 or -errno. */
 int kmr_recorder_write(struct kmr_recorder *recorder, const char *path);
 
-/* Runs of zeros become short: what a step is packed to. */
+/* Packs a step by shortening its runs of zeros. */
 size_t kmr_recorder_pack(const void *data, size_t len, uint8_t *ret_packed);
-/* Bytes that were read, or 0: it is not that. */
+/* Returns the bytes read, or 0 if the data is malformed. */
 size_t kmr_recorder_unpack(const uint8_t *packed, size_t size, void *ret_data,
                            size_t len);
 

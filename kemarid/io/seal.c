@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Seals messages and derives stream keys with the cluster's key. */
 #include "io/seal.h"
 
 #include <errno.h>

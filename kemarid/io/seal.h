@@ -21,7 +21,8 @@ struct kmr_seal {
     uint8_t key[32], streams[32];
 };
 
-/* Of that file; where there is none messages are not sealed. 0 or -errno. */
+/* Derives the keys from `key_file`. Without that file, messages are not sealed.
+ * 0 or -errno. */
 int kmr_seal_init(struct kmr_seal *seal, const char *key_file);
 
 /* The sum of what that process sends, or has sent. */

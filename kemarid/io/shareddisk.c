@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Finds out from sysfs whether other nodes can share a block device. */
 #include "io/shareddisk.h"
 
 #include <dirent.h>

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Finds out whether a file is on a file system that nodes can share. */
 #include "io/sharedfs.h"
 
 #include <errno.h>

@@ -2,10 +2,8 @@
 #ifndef KMR_IO_SHAREDFS_H
 #define KMR_IO_SHAREDFS_H
 
-/*
- * Can another node have the same file under this path? Told by the file system
- * that it lies on: that two nodes really have the same is for who can ask both.
- */
+/* Can another node have the same file under this path? The type of the file
+ * system tells. This does not prove that two nodes have the same file. */
 
 #include <stdbool.h>
 #include <stddef.h>

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Reads small state files, and writes them to disk in a thread. */
 #include "io/statefile.h"
 
 #include <errno.h>

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Writes and parses the text of a VM's state file. */
 #include "io/statetext.h"
 
 #include <errno.h>

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Writes a stream's TLS key into the folder where QEMU reads it. */
 #include "io/streamkey.h"
 
 #include <errno.h>

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Passes unread frames from a QEMU's taps on to the guest's next QEMU. */
 #include "io/taps.h"
 
 #include <dirent.h>

@@ -35,7 +35,7 @@ typedef void (*kmr_taps_cb)(const uint8_t *blob, size_t len, void *user);
 /* The taps that `proc` has open; there may be none. 0 or -errno. */
 int kmr_taps_open(qb_loop_t *loop, const struct kmr_proc *proc,
                   struct kmr_taps **ret_taps);
-/* At once, but the interfaces may be there for some ms. NULL is allowed. */
+/* Returns at once; the interfaces may stay for some ms. NULL is allowed. */
 void kmr_taps_close(struct kmr_taps *taps);
 
 /* One of them has a name of the operator's (<target dev=>), which the next
@@ -52,9 +52,9 @@ void kmr_taps_pass_on(struct kmr_taps *taps, kmr_taps_cb cb, void *user);
 void kmr_taps_keep(struct kmr_taps *taps);
 
 /*
- * Of a standby that may have to resume: what lies there now is as old as the
- * standby, and is dropped; and its bridges forget where they have seen the
- * guest, so that they flood what still comes for it, also to these taps.
+ * For a standby that may have to resume. Drops the old frames in its taps. Its
+ * bridges forget where they saw the guest, so they flood new frames to these
+ * taps, too.
  */
 void kmr_taps_expect(struct kmr_taps *taps);
 
@@ -65,8 +65,8 @@ void kmr_taps_expect(struct kmr_taps *taps);
  */
 void kmr_taps_stay(struct kmr_taps *taps);
 
-/* Into the guest, whose MAC addresses the frames name. What does not fit any
- * of its cards, or is malformed, is dropped. Returns the frames put in. */
+/* Gives frames to the guest's cards, by MAC address. Drops frames that are
+ * malformed or fit no card. Returns how many it delivered. */
 unsigned kmr_taps_put(struct kmr_taps *taps, const uint8_t *blob, size_t len);
 
 #endif

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Finds out whether a QEMU uses a block device or a network interface. */
 #include "io/uses.h"
 
 #include <dirent.h>

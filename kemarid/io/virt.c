@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Keeps a connection to libvirt, and reports domains that start or end. */
 #include "virt.h"
 
 #include <errno.h>

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Runs libvirt's event loop inside libqb's loop. */
 #include "virt_loop.h"
 
 #include <errno.h>

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Gives one domain's orders to libvirt, in a thread of its own. */
 #include "virt.h"
 
 #include <errno.h>

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Helpers that read elements, text and attributes of a libxml2 tree. */
 #include "xmltree.h"
 
 #include <string.h>

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* `kemarictl check`: collects and prints the findings about a domain. */
 #include "ctl.h"
 
 #include <errno.h>

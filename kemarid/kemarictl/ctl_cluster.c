@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Asks Pacemaker (crm_mon) about the cluster and its plan for a VM. */
 #include "ctl.h"
 
 #include <stdio.h>

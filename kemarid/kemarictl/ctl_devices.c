@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* `kemarictl devices`: prints what the device table says. */
 #include "ctl.h"
 
 #include <stdbool.h>

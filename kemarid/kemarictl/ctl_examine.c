@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Examines this node for `kemarictl doctor`. */
 #include "ctl.h"
 
 #include <errno.h>

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Does the agent's `stop` and `monitor` when kemarid does not answer. */
 #include "ctl.h"
 
 #include <errno.h>

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Prints Kemari's state in Prometheus' text format. */
 #include "ctl.h"
 
 #include <stdarg.h>

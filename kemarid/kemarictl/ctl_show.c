@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Prints kemarid's answers as text, JSON or XML. */
 #include "ctl.h"
 
 #include <ctype.h>

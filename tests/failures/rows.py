@@ -249,6 +249,26 @@ def corosync_killed(row):
 
 # ---------------------------------------------------------------- state files
 
+def config_silent(row):
+    """/etc/kemari of the standby's node stops answering. kemarid is to read its
+    settings from there, and another VM's XML. Meanwhile the primary dies."""
+    sh(row.standby, 'exec 3<>/dev/fuse && mount -i -t fuse -o fd=3,'
+       'rootmode=40000,user_id=0,group_id=0 silent /etc/kemari && '
+       '{ sleep 600 </dev/null >/dev/null 2>&1 & echo $! >/run/silent.pid; }')
+    try:
+        signal_service(row.standby, 'kemarid', 1)
+        sh(row.standby, 'kemarictl resource start other --timeout-ms=60000 '
+           '--config=/etc/kemari/other.xml </dev/null >/dev/null 2>&1 & '
+           'echo $! >/run/start.pid')
+        time.sleep(1)
+        signal_qemu(row, row.primary, 9)
+        base.wait_for('the takeover', lambda: pair.primary() == row.standby,
+                      15, 0.2)
+        sh(row.standby, 'kill -0 $(cat /run/start.pid)')  # it still waits
+    finally:
+        sh(row.standby, 'umount -cil /etc/kemari; kill $(cat /run/silent.pid)')
+
+
 def disk_full(row):
     """The standby's node can't promise anything; the other two can."""
     sh(row.standby, 'mkdir -p /run/full && '
@@ -380,6 +400,8 @@ ROWS = [
      standby_libvirtd_hangs),
     ('pacemaker', 'SIGKILL for pacemakerd', 'either', pacemaker_killed),
     ('corosync', 'SIGKILL for corosync', 'standby', corosync_killed),
+    ('config-silent', '/etc/kemari does not answer, and the primary is killed',
+     'standby', config_silent),
     ('disk-full', 'no room for the standby\'s state file, and SIGKILL for the '
      'primary', 'standby', disk_full),
     ('state-lost', 'a voter\'s state file is gone', 'primary', state_lost),
@@ -407,6 +429,26 @@ def whole_cluster(report):
         pair.wait_protected(180, report.note)
     except base.LabError as problem:
         return str(problem)
+    return None
+
+
+def not_roots_member(report):
+    """A member of haclient, as pcs's web interface has them: he may look, and
+    hand over."""
+    node = pair.living()[0]
+    as_nobody = 'setpriv --reuid=nobody --regid=nogroup --groups=users'
+    if 'haclient only' not in sh(node, f'{as_nobody} kemarictl status 2>&1; :'):
+        return 'somebody who is no member of haclient was let in'
+    for words, allowed in (('status vm0', True), ('handover vm0', True),
+                           ('takeover vm0', False), ('fence node2', False),
+                           ('force-boot vm0 --accept-data-loss', False),
+                           ('resource stop vm0', False)):
+        out = sh(node, f'{as_nobody},haclient kemarictl {words} '
+                 '>/dev/null 2>&1; echo $?').strip()
+        if (out == '0') != allowed:
+            return f'a member of haclient: {words}: code {out}'
+        if words.startswith('handover'):
+            pair.wait_protected(120, report.note)
     return None
 
 

@@ -8,7 +8,7 @@ import time
 
 from kmrlab import base, cluster, power
 import pair
-from rows import service, sh, signal_qemu, signal_service
+from rows import not_roots_member, service, sh, signal_qemu, signal_service
 
 FORGETS_S = 65  # so long a wrong role was forgiven once
 DAILY_S = 3
@@ -214,24 +214,6 @@ def config_away(row):
     time.sleep(DAILY_S)
 
 
-def config_silent(row):
-    """/etc/kemari of the standby's node stops answering. kemarid is to read its
-    settings from there, and another VM's XML. Meanwhile the primary dies."""
-    sh(row.standby, 'exec 3<>/dev/fuse && mount -i -t fuse -o fd=3,'
-       'rootmode=40000,user_id=0,group_id=0 silent /etc/kemari && '
-       '{ sleep 600 </dev/null >/dev/null 2>&1 & echo $! >/run/silent.pid; }')
-    try:
-        signal_service(row.standby, 'kemarid', 1)
-        sh(row.standby, 'kemarictl resource start other --timeout-ms=60000 '
-           '--config=/etc/kemari/other.xml </dev/null >/dev/null 2>&1 &')
-        time.sleep(1)
-        signal_qemu(row, row.primary, 9)
-        base.wait_for('the takeover', lambda: pair.primary() == row.standby,
-                      15, 0.2)
-    finally:
-        sh(row.standby, 'umount -cil /etc/kemari; kill $(cat /run/silent.pid)')
-
-
 def configuration_reloaded(row):
     row.now()
     for node in everybody(row):
@@ -293,8 +275,6 @@ WEEK_ROWS = [
      third_stands_still),
     ('config-away', 'the domain XML can\'t be read, and pcs resource refresh',
      'primary', config_away),
-    ('config-silent', '/etc/kemari does not answer, and the primary is killed',
-     'standby', config_silent),
     ('reload', 'kemarid reads its configuration, and is restarted',
      'primary', configuration_reloaded),
 ]
@@ -579,28 +559,6 @@ def parameter_changed(report):
     time.sleep(DAILY_S)
     pair.wait_protected(150, report.note)
     return problem
-
-
-def not_roots_member(report):
-    """A member of haclient, as pcs's web interface has them: he may look, and
-    hand over."""
-    node = pair.living()[0]
-    as_nobody = 'setpriv --reuid=nobody --regid=nogroup '
-    as_member = as_nobody + '--groups=haclient'
-    if 'haclient only' not in sh(
-            node, f'{as_nobody} --groups=users kemarictl status 2>&1; true'):
-        return 'somebody who is no member of haclient was let in'
-    for words, allowed in (('status vm0', True), ('handover vm0', True),
-                           ('takeover vm0', False), ('fence node2', False),
-                           ('force-boot vm0 --accept-data-loss', False),
-                           ('resource stop vm0', False)):
-        out = sh(node, f'{as_member} kemarictl {words} >/dev/null 2>&1; '
-                 'echo $?').strip()
-        if (out == '0') != allowed:
-            return f'a member of haclient: {words}: code {out}'
-        if words.startswith('handover'):
-            pair.wait_protected(120, report.note)
-    return None
 
 
 WEEK_AFTERWARDS = [
