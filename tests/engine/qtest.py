@@ -145,12 +145,22 @@ class Drive:
             f"latency-ns={latency_ms * 1000000}",
             "-device", "ide-cd,drive=cd,bus=ide.0", *more)
 
+    def _map(self):
+        for register, value in ((0x24, self._PORT & ~0xfff), (0x04, 6)):
+            self.bus("outl", 0xcf8, 0x80000000 | 31 << 11 | 2 << 8 | register)
+            self.bus("outl", 0xcfc, value)
+
+    def status(self):
+        """PxTFD, with FIS reception on; also after a reset."""
+        self._map()
+        for register, value in (8, self._FIS), (0x18, 0x10):
+            self.bus("writel", self._PORT + register, value)
+        return self.bus("readl", self._PORT + 0x20)
+
     def prepare_read(self, sector):
         """Command 0 is to read BYTES by PIO."""
         bus = self.bus
-        for register, value in ((0x24, self._PORT & ~0xfff), (0x04, 6)):
-            bus("outl", 0xcf8, 0x80000000 | 31 << 11 | 2 << 8 | register)
-            bus("outl", 0xcfc, value)
+        self._map()
         # one ATAPI command with one buffer: PACKET without DMA, READ(10)
         bus.write(self._HEADERS, struct.pack("<HHIQ", 0x25, 1, 0, self._TABLE))
         bus.write(self._TABLE,

@@ -319,7 +319,8 @@ class Devices:
     @staticmethod
     def _check_flash(machine):
         """The image has what the guest has."""
-        for _ in range(20):
+        end = time.monotonic() + DEVICE_S
+        while time.monotonic() < end:
             machine.command("stop")
             memory = machine.memory(FLASH, FLASH_AT)
             with open(machine.flash, "rb") as file:
@@ -327,7 +328,9 @@ class Devices:
             machine.command("cont")
             if memory == image:
                 return
-            time.sleep(0.02)  # in the middle of a command, perhaps
+            # In the middle of a command the flash reads as its status. A busy
+            # guest may stay there for seconds.
+            time.sleep(0.1)
         raise MachineError("the image of the flash memory is another")
 
 
