@@ -202,7 +202,7 @@ class Client:
                  "--payload", str(payload)],
                 stdin=subprocess.DEVNULL, stdout=stderr, stderr=stderr)
 
-    def await_replies(self, count, timeout=10):
+    def await_replies(self, count, timeout=60):
         """Waits until COUNT more replies have come."""
         wanted = self._replies() + count
         end = time.monotonic() + timeout
