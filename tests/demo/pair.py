@@ -112,3 +112,14 @@ def events(vm='vm0'):
             key = (item['mono_us'], item['node'], item['from'], item['to'])
             found[key] = item
     return [found[key] for key in sorted(found)]
+
+
+def add_owners(owners, history, since_us):
+    """Adds each node that began to run the guest, by the events in `history`.
+    A kemarid may be killed after it has ordered a takeover. Then the only event
+    is that of the next kemarid, which adopts the guest."""
+    for event in history:
+        if event['mono_us'] >= since_us and event['to'] == 'SOLO' and \
+                event['from'] in ('TAKING_OVER', 'ADOPTING') and \
+                event['node'] != owners[-1]:
+            owners.append(event['node'])

@@ -80,4 +80,4 @@ def judge(outputs, owners):
     if doubles == 0:
         raise LabError('the records don\'t show every owner: expected '
                        f'{" ".join(owners)}, found {text}')
-    return doubles, text
+    return doubles, f'{text}; expected: {" ".join(owners)}'
