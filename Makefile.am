@@ -5,6 +5,7 @@
 
 ACLOCAL_AMFLAGS =
 AM_CPPFLAGS = -D_GNU_SOURCE -I$(top_srcdir)/kemarid -I$(top_srcdir) \
+	$(GLIB_CFLAGS) \
 	-DKMR_SYSCONFDIR='"$(sysconfdir)"' \
 	-DKMR_LOCALSTATEDIR='"$(localstatedir)"' \
 	-DKMR_EMULATOR='"$(libexecdir)/kemari/qemu-system-x86_64"'
@@ -16,7 +17,6 @@ sbin_PROGRAMS =
 noinst_PROGRAMS =
 noinst_LIBRARIES =
 check_PROGRAMS =
-check_LIBRARIES =
 check_SCRIPTS =
 TESTS =
 CLEANFILES =

@@ -130,16 +130,15 @@ static void end_if_left(struct kmr_shell *shell)
             return;
         }
     }
-    qb_loop_stop(shell->loop);
+    kmr_loop_stop();
 }
 
 static void stay_no_longer(void *data)
 {
-    struct kmr_shell *shell = data;
-
+    (void)data;
     qb_log(LOG_WARNING, "ends, but keeps its votes: the others did not agree "
                         "in time to remove them");
-    qb_loop_stop(shell->loop);
+    kmr_loop_stop();
 }
 
 /* How long agreement took, fsyncs included. */
@@ -189,7 +188,7 @@ static void turn(struct kmr_vm *vm, struct kmr_event *event)
     uint64_t generation = vm->pair.agreed.record.generation;
     uint64_t begun_us = kmr_now_us();
 
-    assert(!turning); /* the inbox sees to that */
+    assert(!turning && !kmr_loop_is_at_edge());
     turning = true;
     if (event->type == KMR_EVENT_REAPED) {
         kmr_engine_forget(vm);
@@ -206,8 +205,8 @@ static void turn(struct kmr_vm *vm, struct kmr_event *event)
         act(vm, &effects.list[i]);
     }
     kmr_state_write(vm);
-    kmr_timer_at(vm->shell, &OWN(vm).tick, kmr_pair_deadline(&vm->pair),
-                 TICK_LEAST_MS, on_tick, vm);
+    kmr_timer_at(&OWN(vm).tick, kmr_pair_deadline(&vm->pair), TICK_LEAST_MS,
+                 on_tick, vm);
     kmr_vm_poll_on(vm);
     check_phase(vm);
     if (vm->pair.phase != phase || vm->pair.want != want ||
@@ -233,10 +232,10 @@ void kmr_shell_leave(struct kmr_shell *shell)
     static struct kmr_timer timer;
 
     if (shell->ending || !shell->group.joined || !shell->group.quorate) {
-        qb_loop_stop(shell->loop);
+        kmr_loop_stop();
         return;
     }
-    kmr_timer_in(shell, &timer, KMR_LEAVE_MS, stay_no_longer, shell);
+    kmr_timer_in(&timer, KMR_LEAVE_MS, stay_no_longer, NULL);
     kmr_shell_step_all(shell, &event);
     shell->ending = true;
     kmr_shell_status_soon(shell); /* it votes no more */

@@ -37,19 +37,6 @@ noinst_LIBRARIES += kemarid/libkmrcore.a
 kemarid_libkmrcore_a_SOURCES = $(kemari_core_sources)
 kemarid_libkmrcore_a_CFLAGS = $(AM_CFLAGS)
 
-kemari_cluster_sources = \
-	kemarid/io/config.c kemarid/io/config.h \
-	mce-monitor/limits.c mce-monitor/limits.h \
-	kemarid/io/cmap.c kemarid/io/cmap.h \
-	kemarid/io/cpg.c kemarid/io/cpg.h \
-	kemarid/io/direct.c kemarid/io/direct.h \
-	kemarid/io/ipc.c kemarid/io/ipc.h \
-	kemarid/io/log.c kemarid/io/log.h \
-	kemarid/io/quorum.c kemarid/io/quorum.h \
-	kemarid/io/seal.c kemarid/io/seal.h \
-	kemarid/io/statefile.c kemarid/io/statefile.h \
-	kemarid/io/statetext.c kemarid/io/statetext.h
-
 sbin_PROGRAMS += kemarid/kemarid
 kemarid_kemarid_SOURCES = \
 	kemarid/main.c \
@@ -79,10 +66,8 @@ kemarid_kemarid_SOURCES = \
 	kemarid/act/status.c \
 	kemarid/act/vm.c \
 	kemarid/act/wish.c \
-	kemarid/act/xml.c \
-	$(kemari_cluster_sources) \
-	$(kemari_io_sources)
+	kemarid/act/xml.c
 kemarid_kemarid_CFLAGS = $(AM_CFLAGS) $(ALL_LIB_CFLAGS)
-kemarid_kemarid_LDADD = kemarid/libkmrcore.a $(CPG_LIBS) $(QUORUM_LIBS) $(CMAP_LIBS) $(QB_LIBS) \
+kemarid_kemarid_LDADD = $(kemari_libs) $(CPG_LIBS) $(QUORUM_LIBS) $(CMAP_LIBS) \
 	$(LIBVIRT_LIBS) $(XML_LIBS) $(JANSSON_LIBS) $(UUID_LIBS) \
-	$(FENCING_LIBS) $(SYSTEMD_LIBS) -lpthread
+	$(FENCING_LIBS) $(SYSTEMD_LIBS)

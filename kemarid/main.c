@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include <errno.h>
-#include <fcntl.h>
 #include <getopt.h>
 #include <signal.h>
 #include <stdio.h>
@@ -17,7 +16,7 @@
 #include "config.h"
 
 #include "io/log.h"
-#include "io/virt_loop.h"
+#include "io/file.h"
 #include "core/text.h"
 #include "daemon.h"
 
@@ -28,20 +27,18 @@
 #define KMR_NICE (-15)
 #define CONFIG KMR_SYSCONFDIR "/kemari/kemari.conf"
 
-static int32_t on_signal(int32_t signal_number, void *data)
+static void on_signal(int signal_number, void *data)
 {
     struct kmr_shell *shell = data;
 
     qb_log(LOG_NOTICE, "signal %d: ends; the pairs go on", signal_number);
     kmr_shell_leave(shell);
-    return 0;
 }
 
-static int32_t on_hangup(int32_t signal_number, void *data)
+static void on_hangup(int signal_number, void *data)
 {
     (void)signal_number;
     kmr_shell_reload(data);
-    return 0;
 }
 
 static struct kmr_recorder *recorder;
@@ -53,10 +50,12 @@ static void on_crash(int signal_number)
     raise(signal_number);
 }
 
-/* SIGABRT is also how systemd's watchdog ends a kemarid that hangs. */
+/* SIGABRT is also how systemd's watchdog ends a kemarid that hangs. SIGTRAP is
+ * how GLib ends one that has no memory. */
 static void handle_crashes(void (*handler)(int))
 {
-    static const int signals[] = { SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV };
+    static const int signals[] = { SIGABRT, SIGBUS,  SIGFPE,
+                                   SIGILL,  SIGSEGV, SIGTRAP };
     struct sigaction action = { .sa_handler = handler,
                                 .sa_flags = (int)SA_RESETHAND };
 
@@ -75,14 +74,9 @@ static uint64_t boot_of_node(void)
     char text[256] = "";
     struct kmr_proc init = { 0, 0 };
     struct stat status;
-    FILE *file = fopen("/proc/sys/kernel/random/boot_id", "re");
 
-    if (file) {
-        if (fgets(text, sizeof(text), file)) {
-            sum = kmr_sum(sum, text, strlen(text));
-        }
-        fclose(file);
-    }
+    kmr_file_read(text, sizeof(text), "/proc/sys/kernel/random/boot_id");
+    sum = kmr_sum(sum, text, strlen(text));
     if (kmr_proc_read(1, &init) == 0) {
         snprintf(text, sizeof(text), "%llu", (unsigned long long)init.start);
         sum = kmr_sum(sum, text, strlen(text));
@@ -94,24 +88,8 @@ static uint64_t boot_of_node(void)
     return sum != 0 ? sum : 1;
 }
 
-/* One kemarid per node: the lock ends with the process. */
-static int lock_node(void)
-{
-    struct flock lock = { .l_type = F_WRLCK, .l_whence = SEEK_SET };
-    int fd;
-
-    if (mkdir(KMR_RUN_DIR, 0755) != 0 && errno != EEXIST) {
-        return -errno;
-    }
-    fd = open(KMR_RUN_DIR "/kemarid.lock", O_RDWR | O_CREAT | O_CLOEXEC, 0644);
-    if (fd < 0) {
-        return -errno;
-    }
-    return fcntl(fd, F_SETLK, &lock) == 0 ? 0 : -errno;
-}
-
 /* The group of the kemarids; and beside it, if the port is free. */
-static int join(struct kmr_shell *shell)
+static void join(struct kmr_shell *shell)
 {
     static const struct kmr_cpg_ops cpg_ops = {
         .connected = kmr_shell_cpg_connected,
@@ -128,7 +106,7 @@ static int join(struct kmr_shell *shell)
 
     err = config->direct_port == 0
               ? 0
-              : kmr_direct_start(shell->loop, config->direct_port, shell->boot,
+              : kmr_direct_start(config->direct_port, shell->boot,
                                  config->limits.silent_ms, &direct_ops, shell,
                                  &shell->direct);
     if (err) {
@@ -138,7 +116,7 @@ static int join(struct kmr_shell *shell)
                "kemari.conf names another one, for all nodes",
                config->direct_port, strerror(-err));
     }
-    return kmr_cpg_start(shell->loop, GROUP, &cpg_ops, shell, &shell->cpg);
+    kmr_cpg_start(GROUP, &cpg_ops, shell, &shell->cpg);
 }
 
 static int start(struct kmr_shell *shell)
@@ -156,52 +134,36 @@ static int start(struct kmr_shell *shell)
         .quorum = kmr_shell_quorum,
         .members = kmr_shell_fence_members,
     };
-    const char *fabric[KMR_CONFIG_FABRIC_MAX + 1] = { NULL };
-    char *rest = NULL;
-    unsigned count = 0;
     int err;
 
-    for (char *name = strtok_r(shell->config.fabric, " ,", &rest);
-         name && count < KMR_CONFIG_FABRIC_MAX;
-         name = strtok_r(NULL, " ,", &rest)) {
-        fabric[count++] = name;
-    }
     /* 1. what remembers */
     shell->events = kmr_eventlog_new(KMR_RUN_DIR "/events");
     shell->recorder = recorder = kmr_recorder_new();
     handle_crashes(on_crash);
-    if (!shell->events) {
-        return -ENOMEM;
-    }
-    if ((err = kmr_statefile_new(KMR_STATE_DIR, shell->loop, kmr_daemon_written,
-                                 shell, &shell->states)) ||
-        (err = kmr_statefile_new(KMR_RUN_DIR, shell->loop, NULL, NULL,
-                                 &shell->pids)) ||
-        (err = kmr_attr_new(shell->loop, NULL, NULL, NULL, &shell->attr)) ||
-        (err = kmr_shell_health_start(shell))) {
+    if ((err = kmr_statefile_new(KMR_STATE_DIR, kmr_daemon_written, shell,
+                                 &shell->states)) ||
+        (err = kmr_statefile_new(KMR_RUN_DIR, NULL, NULL, &shell->pids))) {
         return err;
     }
+    shell->attr = kmr_attr_new("attrd_updater");
+    kmr_shell_health_start(shell);
     /* 2. libvirt, before what runs is adopted */
-    if ((err = kmr_virt_loop_init(shell->loop)) ||
-        (err = kmr_virt_start(shell->loop,
-                              shell->config.libvirt_uri[0]
-                                  ? shell->config.libvirt_uri
-                                  : NULL,
-                              &virt_ops, shell, &shell->virt)) ||
-        (err = kmr_daemon_load(shell))) {
+    if ((err = kmr_virt_start(shell->config.libvirt_uri, &virt_ops, shell)) ||
+        (err = kmr_daemon_load(shell)) || (err = kmr_fence_resume(shell))) {
         return err;
     }
     /* 3. the cluster; not after a fencing, until the node has rebooted */
-    if ((err = kmr_fence_resume(shell)) ||
-        (!shell->barred && (err = join(shell))) ||
-        (err = kmr_quorum_start(shell->loop, &quorum_ops, shell,
-                                &shell->quorum)) ||
-        (err = kmr_fencewatch_start(shell->loop, fabric, &fence_ops, shell,
-                                    &shell->fencewatch))) {
+    if (!shell->barred) {
+        join(shell);
+    }
+    kmr_quorum_start(&quorum_ops, shell);
+    err = kmr_fencewatch_start(shell->config.fabric, &fence_ops, shell,
+                               &shell->fencewatch);
+    if (err) {
         return err;
     }
     /* 4. the door, last */
-    err = kmr_ipc_start(shell->loop, kmr_shell_request, shell, &shell->ipc);
+    err = kmr_ipc_start(kmr_shell_request, shell, &shell->ipc);
     if (err == 0) {
         kmr_ipc_on_closed(shell->ipc, kmr_shell_health_closed);
     }
@@ -212,7 +174,7 @@ static void stop(struct kmr_shell *shell)
 {
     kmr_ipc_stop(shell->ipc);
     kmr_fencewatch_stop(shell->fencewatch);
-    kmr_quorum_stop(shell->quorum);
+    kmr_quorum_stop();
     kmr_cpg_stop(shell->cpg);
     kmr_direct_stop(shell->direct);
     for (unsigned i = 0; i < shell->vm_count; i++) {
@@ -221,7 +183,6 @@ static void stop(struct kmr_shell *shell)
         kmr_input_free(shell->vms[i]);
         kmr_state_free(shell->vms[i]);
     }
-    kmr_virt_stop(shell->virt);
     kmr_shell_health_stop(shell);
     kmr_doctor_stop();
     kmr_attr_free(shell->attr);
@@ -233,19 +194,15 @@ static void stop(struct kmr_shell *shell)
 }
 
 /* If systemd hears nothing for WatchdogSec, it ends us and starts us anew. */
-struct heart {
-    struct kmr_shell *shell;
-    uint64_t us; /* WatchdogSec */
-    struct kmr_timer timer;
-};
-
-static void say_alive(void *data)
+static void say_alive(void *unused)
 {
-    struct heart *heart = data;
+    static struct kmr_timer timer;
+    uint64_t us;
 
-    sd_notify(0, "WATCHDOG=1");
-    kmr_timer_in(heart->shell, &heart->timer, heart->us / 1000 / 3, say_alive,
-                 heart);
+    if (sd_watchdog_enabled(0, &us) > 0) {
+        sd_notify(0, "WATCHDOG=1");
+        kmr_timer_in(&timer, us / 1000 / 3, say_alive, unused);
+    }
 }
 
 static void usage(FILE *file)
@@ -262,7 +219,6 @@ static void usage(FILE *file)
 int main(int argc, char **argv)
 {
     struct kmr_shell *shell = calloc(1, sizeof(*shell));
-    struct heart heart = { 0 };
     const char *path = CONFIG;
     bool to_stderr = false, debug = false, given = false, test = false;
     char error[512];
@@ -316,7 +272,7 @@ int main(int argc, char **argv)
         fprintf(stderr, "kemarid: %s: %s\n", KMR_STATE_DIR, strerror(errno));
         return 1;
     }
-    err = lock_node();
+    err = kmr_file_lock(KMR_RUN_DIR, "kemarid");
     if (err) {
         fprintf(stderr, "kemarid: %s: %s\n", KMR_RUN_DIR,
                 err == -EAGAIN || err == -EACCES
@@ -325,9 +281,6 @@ int main(int argc, char **argv)
         return 1;
     }
     /* 3. log, loop, memory */
-    if (access("/dev/log", F_OK) != 0) {
-        to_stderr = true; /* no syslog: rather there than nowhere */
-    }
     if (kmr_log_start(debug ? LOG_DEBUG : shell->config.log_level, to_stderr,
                       shell->config.log_file[0] ? shell->config.log_file
                                                 : NULL)) {
@@ -338,22 +291,15 @@ int main(int argc, char **argv)
     if (setpriority(PRIO_PROCESS, 0, KMR_NICE) != 0) {
         qb_log(LOG_INFO, "can't raise the priority: %s", strerror(errno));
     }
-    shell->loop = qb_loop_create();
     shell->boot = boot_of_node();
-    if (!shell->loop) {
-        return 1;
-    }
     err = kmr_monitor_make_dir();
     if (err) {
         qb_log(LOG_CRIT, "%s: %s", KMR_MONITOR_DIR, strerror(-err));
         return 1;
     }
-    qb_loop_signal_add(shell->loop, QB_LOOP_HIGH, SIGTERM, shell, on_signal,
-                       NULL);
-    qb_loop_signal_add(shell->loop, QB_LOOP_HIGH, SIGINT, shell, on_signal,
-                       NULL);
-    qb_loop_signal_add(shell->loop, QB_LOOP_HIGH, SIGHUP, shell, on_hangup,
-                       NULL);
+    kmr_loop_on_signal(SIGTERM, on_signal, shell);
+    kmr_loop_on_signal(SIGINT, on_signal, shell);
+    kmr_loop_on_signal(SIGHUP, on_hangup, shell);
     /* 4. everything else */
     err = start(shell);
     if (err) {
@@ -364,11 +310,8 @@ int main(int argc, char **argv)
            shell->config.node_name,
            shell->emulator[0] ? shell->emulator : "of the domain");
     sd_notify(0, "READY=1");
-    heart.shell = shell;
-    if (sd_watchdog_enabled(0, &heart.us) > 0) {
-        say_alive(&heart);
-    }
-    qb_loop_run(shell->loop);
+    say_alive(NULL);
+    kmr_loop_run();
     stop(shell);
     kmr_log_fini();
     return shell->failed ? 1 : 0;

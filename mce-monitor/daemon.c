@@ -11,9 +11,9 @@
 #include <time.h>
 #include <unistd.h>
 
+#include <glib.h>
 #include <qb/qbdefs.h>
 #include <qb/qblog.h>
-#include <qb/qbloop.h>
 
 #include "mce-monitor/disks.h"
 #include "mce-monitor/monitor.h"
@@ -23,12 +23,12 @@
 #include "mce-monitor/source_link.h"
 #include "mce-monitor/source_trace.h"
 #include "io/clock.h"
+#include "io/loop.h"
 
 #define EDAC "/sys/devices/system/edac/mc"
 #define HELLO_MS 1000u
 
 struct mced {
-    qb_loop_t *loop;
     const struct kmr_mced_options *options;
     struct kmr_config config;
     struct kmr_monitor monitor;
@@ -38,8 +38,7 @@ struct mced {
     const char *edac_lacks;
     int link_err;
     struct kmr_report *report;
-    qb_loop_timer_handle timer, hello;
-    uint64_t timer_us; /* when it is due */
+    struct kmr_timer timer, hello, first;
     uint64_t lost_said;
     struct kmr_disks disks;
 };
@@ -94,26 +93,17 @@ static void on_timer(void *data);
 
 static void arm(struct mced *mced)
 {
-    uint64_t at_us = kmr_policy_deadline(&mced->monitor.policy);
-    uint64_t now = kmr_now_us();
+    uint64_t at_ms = (kmr_policy_deadline(&mced->monitor.policy) + 999) / 1000;
 
-    if (at_us == 0 || (mced->timer && mced->timer_us <= at_us)) {
-        return;
+    if (at_ms != 0 && (!mced->timer.due_ms || at_ms < mced->timer.due_ms)) {
+        kmr_timer_at(&mced->timer, at_ms, 0, on_timer, mced);
     }
-    if (mced->timer) {
-        qb_loop_timer_del(mced->loop, mced->timer);
-    }
-    mced->timer_us = at_us;
-    qb_loop_timer_add(mced->loop, QB_LOOP_MED,
-                      at_us > now ? (at_us - now) * QB_TIME_NS_IN_USEC : 0,
-                      mced, on_timer, &mced->timer);
 }
 
 static void on_timer(void *data)
 {
     struct mced *mced = data;
 
-    mced->timer = 0;
     kmr_monitor_time(&mced->monitor, kmr_now_us());
     arm(mced);
 }
@@ -124,7 +114,6 @@ static void on_hello(void *data)
 {
     struct mced *mced = data;
 
-    mced->hello = 0;
     mced->lost_said = mced->monitor.lost;
     kmr_report_hello(mced->report);
 }
@@ -152,10 +141,9 @@ static void on_record(const struct kmr_hw_record *record, void *user)
     }
     kmr_monitor_record(&mced->monitor, record, kmr_now_us());
     arm(mced);
-    if (mced->report && !mced->hello && mced->lost_said != mced->monitor.lost) {
-        qb_loop_timer_add(mced->loop, QB_LOOP_LOW,
-                          HELLO_MS * QB_TIME_NS_IN_MSEC, mced, on_hello,
-                          &mced->hello);
+    if (mced->report && !mced->hello.due_ms &&
+        mced->lost_said != mced->monitor.lost) {
+        kmr_timer_in(&mced->hello, HELLO_MS, on_hello, mced);
     }
 }
 
@@ -204,8 +192,8 @@ static void start_links(struct mced *mced)
     const char *names = mced->config.health.interfaces;
     const char *address = mced->config.replication_address;
     int err = mced->link ? kmr_link_set(mced->link, names, address)
-                         : kmr_link_start(mced->loop, names, address, on_record,
-                                          mced, &mced->link);
+                         : kmr_link_start(names, address, on_record, mced,
+                                          &mced->link);
 
     mced->link_err = -err;
     if (err) {
@@ -213,21 +201,17 @@ static void start_links(struct mced *mced)
     }
 }
 
-static int start_sources(struct mced *mced)
+static void start_sources(struct mced *mced)
 {
     const char *no_mc;
     unsigned have = 0;
-    int err;
 
     if (mced->options->source) {
         mced->edac_lacks = "recorded";
     } else {
-        err = kmr_trace_start(mced->loop, mced->options->instance,
-                              mced->config.health.ring_kib, on_record, mced,
-                              &mced->trace);
-        if (err) {
-            return err;
-        }
+        mced->trace =
+            kmr_trace_start(mced->options->instance,
+                            mced->config.health.ring_kib, on_record, mced);
         for (int event = 0; event < KMR_HW_TRACEPOINTS; event++) {
             const char *lacks =
                 kmr_trace_lacks(mced->trace, (enum kmr_hw_event)event);
@@ -243,8 +227,7 @@ static int start_sources(struct mced *mced)
         mced->edac_lacks = "not needed: ras:mc_event";
         if (no_mc) {
             mced->edac_lacks = "no memory controller";
-            if (kmr_edac_start(mced->loop, EDAC, on_record, mced,
-                               &mced->edac) != 0) {
+            if (kmr_edac_start(EDAC, on_record, mced, &mced->edac) != 0) {
                 mced->edac = NULL;
             }
         }
@@ -253,7 +236,6 @@ static int start_sources(struct mced *mced)
     if (!mced->options->source && have == 0 && !mced->edac) {
         qb_log(LOG_ERR, "health: no sources of the kernel's hardware errors");
     }
-    return 0;
 }
 
 /* As of now: what it was then has no meaning to this machine's clock. */
@@ -265,7 +247,7 @@ static void on_recorded(const struct kmr_hw_record *record, void *user)
     on_record(&now, user);
 }
 
-static int32_t on_play(int32_t signal_number, void *data)
+static void on_play(int signal_number, void *data)
 {
     struct mced *mced = data;
     struct kmr_pages_stats stats;
@@ -281,22 +263,20 @@ static int32_t on_play(int32_t signal_number, void *data)
                    stats.records);
         }
     }
-    return 0;
 }
 
 /* ---- signals ---- */
 
-static int32_t on_end(int32_t signal_number, void *data)
+static void on_end(int signal_number, void *data)
 {
     struct mced *mced = data;
 
     qb_log(LOG_NOTICE, "signal %d: ends; %" PRIu64 " records, %" PRIu64 " lost",
            signal_number, mced->monitor.records, mced->monitor.lost);
-    qb_loop_stop(mced->loop);
-    return 0;
+    kmr_loop_stop();
 }
 
-static int32_t on_reload(int32_t signal_number, void *data)
+static void on_reload(int signal_number, void *data)
 {
     struct mced *mced = data;
     struct kmr_config config;
@@ -308,7 +288,7 @@ static int32_t on_reload(int32_t signal_number, void *data)
     err = kmr_config_read(mced->options->config, &config, error, sizeof(error));
     if (err && err != -ENOENT) {
         qb_log(LOG_ERR, "%s; the configuration stays as it was", error);
-        return 0;
+        return;
     }
     kmr_policy_set_limits(&mced->monitor.policy, &config.health);
     if (strcmp(config.health.interfaces, mced->config.health.interfaces) != 0 ||
@@ -322,7 +302,6 @@ static int32_t on_reload(int32_t signal_number, void *data)
     if (mced->report) {
         kmr_report_hello(mced->report);
     }
-    return 0;
 }
 
 static void on_first(void *data)
@@ -333,7 +312,7 @@ static void on_first(void *data)
     if (mced->options->once) {
         on_sources(sources, sizeof(sources), mced);
         puts(sources);
-        qb_loop_stop(mced->loop);
+        kmr_loop_stop();
     } else if (mced->options->source) {
         on_play(0, mced);
     }
@@ -342,14 +321,8 @@ static void on_first(void *data)
 int kmr_mced_run(const struct kmr_config *config,
                  const struct kmr_mced_options *options)
 {
-    struct mced *mced = calloc(1, sizeof(*mced));
-    qb_loop_timer_handle first;
-    int err;
+    struct mced *mced = g_new0(struct mced, 1);
 
-    if (!mced || !(mced->loop = qb_loop_create())) {
-        free(mced);
-        return 1;
-    }
     /* 1. what decides */
     mced->options = options;
     mced->config = *config;
@@ -358,34 +331,23 @@ int kmr_mced_run(const struct kmr_config *config,
     mced->monitor.saw = options->dump ? kmr_mced_show : NULL;
     mced->monitor.user = mced;
     /* 2. sources: they may take a second */
-    err = start_sources(mced);
+    start_sources(mced);
     /* 3. who is told */
-    if (!err && options->report && !options->once) {
-        err = kmr_report_start(mced->loop, on_sources, on_again, mced,
-                               &mced->report);
+    if (options->report && !options->once) {
+        mced->report = kmr_report_start(on_sources, on_again, mced);
     }
-    if (!err) {
-        qb_loop_signal_add(mced->loop, QB_LOOP_HIGH, SIGTERM, mced, on_end,
-                           NULL);
-        qb_loop_signal_add(mced->loop, QB_LOOP_HIGH, SIGINT, mced, on_end,
-                           NULL);
-        qb_loop_signal_add(mced->loop, QB_LOOP_MED, SIGHUP, mced, on_reload,
-                           NULL);
-        qb_loop_signal_add(mced->loop, QB_LOOP_MED, SIGUSR1, mced, on_play,
-                           NULL);
-        /* after the first answer of rtnetlink */
-        qb_loop_timer_add(mced->loop, QB_LOOP_LOW, 10 * QB_TIME_NS_IN_MSEC,
-                          mced, on_first, &first);
-        qb_log(LOG_NOTICE, "ready");
-        qb_loop_run(mced->loop);
-    } else {
-        qb_log(LOG_CRIT, "can't start: %s", strerror(-err));
-    }
+    kmr_loop_on_signal(SIGTERM, on_end, mced);
+    kmr_loop_on_signal(SIGINT, on_end, mced);
+    kmr_loop_on_signal(SIGHUP, on_reload, mced);
+    kmr_loop_on_signal(SIGUSR1, on_play, mced);
+    /* after the first answer of rtnetlink */
+    kmr_timer_in(&mced->first, 10, on_first, mced);
+    qb_log(LOG_NOTICE, "ready");
+    kmr_loop_run();
     kmr_report_stop(mced->report);
     kmr_link_stop(mced->link);
     kmr_edac_stop(mced->edac);
     kmr_trace_stop(mced->trace);
-    qb_loop_destroy(mced->loop);
-    free(mced);
-    return err ? 1 : 0;
+    g_free(mced);
+    return 0;
 }

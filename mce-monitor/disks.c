@@ -2,103 +2,56 @@
 /* Reads from sysfs the facts about a disk whose request has failed. */
 #include "mce-monitor/disks.h"
 
-#include <dirent.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
+
+#include "io/file.h"
 
 #define MINOR_BITS 20
-
-static bool read_line(const char *folder, const char *name, char *ret_line,
-                      size_t size)
-{
-    char path[PATH_MAX];
-    FILE *file;
-    bool good;
-
-    if (snprintf(path, sizeof(path), "%s/%s", folder, name) >=
-        (int)sizeof(path)) {
-        return false;
-    }
-    file = fopen(path, "re");
-    if (!file) {
-        return false;
-    }
-    good = fgets(ret_line, (int)size, file) != NULL;
-    fclose(file);
-    return good;
-}
 
 /* Does the device `holder`, made of several, bear the loss of one? */
 static bool bears_loss(const char *holder)
 {
-    static const char *const levels[] = { "raid1", "raid4", "raid5", "raid6",
-                                          "raid10" };
+    static const char *const levels[] = { "raid1", "raid4",  "raid5",
+                                          "raid6", "raid10", NULL };
     char line[128];
 
-    if (read_line(holder, "dm/uuid", line, sizeof(line))) {
+    if (kmr_file_line(line, sizeof(line), "%s/dm/uuid", holder)) {
         return strncmp(line, "mpath-", strlen("mpath-")) == 0;
     }
-    if (!read_line(holder, "md/level", line, sizeof(line))) {
-        return false;
-    }
-    line[strcspn(line, "\n")] = '\0';
-    for (size_t i = 0; i < sizeof(levels) / sizeof(levels[0]); i++) {
-        if (strcmp(line, levels[i]) == 0) {
-            return true;
-        }
-    }
-    return false;
+    kmr_file_line(line, sizeof(line), "%s/md/level", holder);
+    return g_strv_contains(levels, line);
 }
 
 /* What is made of this disk or partition: how many, and how many of them bear
  * its loss. */
 static void count_holders(const char *device, unsigned *count, unsigned *bear)
 {
-    char path[PATH_MAX];
-    struct dirent *entry;
-    DIR *folder;
+    g_auto(GStrv) holders = kmr_file_list("%s/holders", device);
 
-    if (snprintf(path, sizeof(path), "%s/holders", device) >=
-        (int)sizeof(path)) {
-        return;
-    }
-    folder = opendir(path);
-    while (folder && (entry = readdir(folder))) {
-        if (entry->d_name[0] != '.' &&
-            snprintf(path, sizeof(path), "%s/holders/%s", device,
-                     entry->d_name) < (int)sizeof(path)) {
-            (*count)++;
-            *bear += bears_loss(path);
-        }
-    }
-    if (folder) {
-        closedir(folder);
+    for (char **name = holders; *name; name++) {
+        g_autofree char *holder = g_strconcat(device, "/holders/", *name, NULL);
+
+        (*count)++;
+        *bear += bears_loss(holder);
     }
 }
 
 static bool has_others(const char *disk)
 {
+    g_auto(GStrv) names = kmr_file_list("%s", disk);
     unsigned count = 0, bear = 0;
-    char path[PATH_MAX];
-    struct dirent *entry;
-    DIR *folder = opendir(disk);
+    char line[16];
 
     count_holders(disk, &count, &bear);
-    while (folder && (entry = readdir(folder))) {
-        if (entry->d_name[0] == '.' ||
-            snprintf(path, sizeof(path), "%s/%s/partition", disk,
-                     entry->d_name) >= (int)sizeof(path) ||
-            access(path, F_OK) != 0) {
-            continue;
+    for (char **name = names; *name; name++) {
+        g_autofree char *part = g_build_filename(disk, *name, NULL);
+
+        if (kmr_file_line(line, sizeof(line), "%s/partition", part)) {
+            count_holders(part, &count, &bear);
         }
-        *strrchr(path, '/') = '\0';
-        count_holders(path, &count, &bear);
-    }
-    if (folder) {
-        closedir(folder);
     }
     return count > 0 && bear == count;
 }
@@ -108,8 +61,8 @@ static bool is_removable(const char *disk)
 {
     char line[16];
 
-    return read_line(disk, "removable", line, sizeof(line)) && line[0] == '1' &&
-           !strstr(disk, "/ata");
+    return kmr_file_line(line, sizeof(line), "%s/removable", disk) &&
+           line[0] == '1' && !strstr(disk, "/ata");
 }
 
 static void look_up(struct kmr_disk *disk, const char *sys)
@@ -123,9 +76,9 @@ static void look_up(struct kmr_disk *disk, const char *sys)
     if (!realpath(path, real)) {
         return; /* gone: what was known of it holds */
     }
-    if (read_line(real, "partition", line, sizeof(line))) {
+    if (kmr_file_line(line, sizeof(line), "%s/partition", real)) {
         *strrchr(real, '/') = '\0';
-        if (read_line(real, "dev", line, sizeof(line)) &&
+        if (kmr_file_line(line, sizeof(line), "%s/dev", real) &&
             sscanf(line, "%u:%u", &major, &minor) == 2) {
             disk->whole = (uint64_t)major << MINOR_BITS | minor;
         }

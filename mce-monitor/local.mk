@@ -16,8 +16,6 @@ kemari_pages_sources = \
 	mce-monitor/replay.c mce-monitor/replay.h \
 	mce-monitor/ringpage.c mce-monitor/ringpage.h
 kemari_mced_io_sources = \
-	kemarid/io/ipc_priv.h \
-	kemarid/io/ipc_stay.c kemarid/io/ipc_stay.h \
 	mce-monitor/disks.c mce-monitor/disks.h \
 	mce-monitor/pages.c mce-monitor/pages.h \
 	mce-monitor/replay.c mce-monitor/replay.h \
@@ -29,16 +27,12 @@ kemari_mced_io_sources = \
 
 sbin_PROGRAMS += kemari-mced
 kemari_mced_SOURCES = \
-	kemarid/core/colour.h kemarid/core/text.c kemarid/core/text.h \
-	kemarid/core/verdict.h \
-	kemarid/io/config.c kemarid/io/config.h \
-	kemarid/io/log.c kemarid/io/log.h \
 	mce-monitor/daemon.c mce-monitor/daemon.h \
 	mce-monitor/main.c \
 	mce-monitor/monitor.c mce-monitor/monitor.h \
 	$(kemari_mced_io_sources) $(kemari_health_sources)
 kemari_mced_CFLAGS = $(AM_CFLAGS) $(QB_CFLAGS) $(TRACE_CFLAGS)
-kemari_mced_LDADD = $(QB_LIBS) $(TRACE_LIBS)
+kemari_mced_LDADD = $(kemari_libs) $(TRACE_LIBS)
 
 if HAVE_CMOCKA
 check_PROGRAMS += tests/mced/test_hwdecode tests/mced/test_policy
@@ -55,19 +49,19 @@ tests_mced_test_pages_SOURCES = tests/mced/test_pages.c \
 	$(kemari_pages_sources) mce-monitor/hwdecode.c mce-monitor/hwdecode_mce.c
 tests_mced_test_pages_CFLAGS = $(AM_CFLAGS) $(CMOCKA_CFLAGS) $(TRACE_CFLAGS) \
 	-DTESTS='"$(abs_top_srcdir)/tests"'
-tests_mced_test_pages_LDADD = $(CMOCKA_LIBS) $(TRACE_LIBS)
+tests_mced_test_pages_LDADD = $(kemari_libs) $(CMOCKA_LIBS) $(TRACE_LIBS)
 check_PROGRAMS += tests/mced/test_sources
 tests_mced_test_sources_SOURCES = tests/mced/test_sources.c \
-	tests/unit/loop_help.h kemarid/io/ipc.c kemarid/io/ipc_stay.c \
+	tests/unit/loop_help.h \
 	mce-monitor/report.c mce-monitor/source_edac.c $(kemari_health_sources)
 tests_mced_test_sources_CFLAGS = $(AM_CFLAGS) $(CMOCKA_CFLAGS) $(QB_CFLAGS)
-tests_mced_test_sources_LDADD = $(CMOCKA_LIBS) $(QB_LIBS)
+tests_mced_test_sources_LDADD = $(kemari_libs) $(CMOCKA_LIBS)
 TESTS += tests/mced/test_sources.sh
 check_PROGRAMS += tests/mced/test_disks
 tests_mced_test_disks_SOURCES = tests/mced/test_disks.c \
 	mce-monitor/disks.c mce-monitor/disks.h mce-monitor/hwrecord.c
 tests_mced_test_disks_CFLAGS = $(AM_CFLAGS) $(CMOCKA_CFLAGS)
-tests_mced_test_disks_LDADD = $(CMOCKA_LIBS)
+tests_mced_test_disks_LDADD = $(kemari_libs) $(CMOCKA_LIBS)
 TESTS += tests/mced/test_disks tests/mced/test_hwdecode tests/mced/test_pages \
 	tests/mced/test_policy
 endif
@@ -75,7 +69,7 @@ endif
 check_PROGRAMS += tests/mced/mkpages
 tests_mced_mkpages_SOURCES = tests/mced/mkpages.c $(kemari_pages_sources)
 tests_mced_mkpages_CFLAGS = $(AM_CFLAGS) $(TRACE_CFLAGS)
-tests_mced_mkpages_LDADD = $(TRACE_LIBS)
+tests_mced_mkpages_LDADD = $(kemari_libs) $(TRACE_LIBS)
 
 TESTS += tests/mced/replay-days
 EXTRA_DIST += tests/mced/rasdaemon tests/mced/rasdaemon-compare.py \

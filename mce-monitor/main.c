@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* kemari-mced: options, and what it does without a loop. */
 #include <errno.h>
-#include <fcntl.h>
 #include <getopt.h>
 #include <inttypes.h>
 #include <signal.h>
@@ -9,7 +8,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
-#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -23,6 +21,7 @@
 #include "mce-monitor/monitor.h"
 #include "mce-monitor/replay.h"
 #include "io/clock.h"
+#include "io/file.h"
 
 #define RUN_DIR "/run/kemari"
 #define CONFIG KMR_SYSCONFDIR "/kemari/kemari.conf"
@@ -33,8 +32,6 @@
 
 struct offline {
     struct kmr_monitor monitor;
-    bool dump;
-    bool pace;
     uint64_t first_us, start_us; /* of the recording, of ours */
 };
 
@@ -82,28 +79,23 @@ static uint64_t cpu_us(const struct rusage *usage)
 static int replay(const struct kmr_config *config, const char *path, bool dump,
                   bool pace, uint64_t until_us)
 {
-    struct offline *offline = calloc(1, sizeof(*offline));
+    g_autofree struct offline *offline = g_new0(struct offline, 1);
     struct kmr_pages_stats stats;
     struct rusage before, after;
     char error[512];
     int err;
 
-    if (!offline) {
-        return 1;
-    }
     kmr_monitor_init(&offline->monitor, &config->health);
     offline->monitor.said = on_said;
     offline->monitor.saw = dump ? kmr_mced_show : NULL;
     offline->monitor.user = offline;
     offline->monitor.quiet = true;
-    offline->pace = pace;
     getrusage(RUSAGE_SELF, &before);
     err = kmr_replay(path, pace ? on_due : NULL, on_record, offline, &stats,
                      error, sizeof(error));
     getrusage(RUSAGE_SELF, &after);
     if (err) {
         fprintf(stderr, "kemari-mced: %s\n", error);
-        free(offline);
         return 1;
     }
     kmr_monitor_time(&offline->monitor, until_us);
@@ -120,29 +112,10 @@ static int replay(const struct kmr_config *config, const char *path, bool dump,
             offline->start_us ? kmr_now_us() - offline->start_us : 0,
             after.ru_maxrss,
             kmr_colour_text(kmr_policy_health(&offline->monitor.policy)));
-    free(offline);
     return 0;
 }
 
 /* ---- start ---- */
-
-/* One kemari-mced per instance: the lock ends with the process. */
-static int lock_instance(const char *instance)
-{
-    struct flock lock = { .l_type = F_WRLCK, .l_whence = SEEK_SET };
-    char path[256];
-    int fd;
-
-    if (mkdir(RUN_DIR, 0755) != 0 && errno != EEXIST) {
-        return -errno;
-    }
-    snprintf(path, sizeof(path), RUN_DIR "/mced-%s.lock", instance);
-    fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0644);
-    if (fd < 0) {
-        return -errno;
-    }
-    return fcntl(fd, F_SETLK, &lock) == 0 ? 0 : -errno;
-}
 
 static void usage(FILE *file)
 {
@@ -263,7 +236,7 @@ int main(int argc, char **argv)
         .options = { .config = CONFIG, .instance = INSTANCE, .report = true }
     };
     struct kmr_config config;
-    char error[512];
+    char error[512], lock[80];
     int code = parse(argc, argv, &a), err;
 
     if (code >= 0) {
@@ -280,7 +253,8 @@ int main(int argc, char **argv)
         return replay(&config, a.replay, a.options.dump, a.pace, a.until_us);
     }
     /* 2. the lock */
-    err = lock_instance(a.options.instance);
+    snprintf(lock, sizeof(lock), "mced-%s", a.options.instance);
+    err = kmr_file_lock(RUN_DIR, lock);
     if (err && !a.options.once) {
         fprintf(stderr, "kemari-mced: %s: %s\n", RUN_DIR,
                 err == -EAGAIN || err == -EACCES
@@ -291,9 +265,6 @@ int main(int argc, char **argv)
         a.options.instance = INSTANCE "-look";
     }
     /* 3. log */
-    if (access("/dev/log", F_OK) != 0) {
-        a.to_stderr = true; /* no syslog: rather there than nowhere */
-    }
     kmr_log_init("kemari-mced");
     if (kmr_log_start(a.debug ? LOG_DEBUG : config.log_level, a.to_stderr,
                       NULL)) {

@@ -11,6 +11,7 @@
 #include <event-parse.h>
 
 #include "mce-monitor/ringpage.h"
+#include "io/file.h"
 
 #define NS_US 1000
 
@@ -43,26 +44,14 @@ struct kmr_pages {
 /* A small file as a whole. */
 static int slurp(const char *path, char **ret_text, size_t *ret_size)
 {
-    FILE *file = fopen(path, "re");
-    char *text;
-    size_t size;
+    g_autofree char *text = g_malloc(KMR_PAGES_FORMAT_MAX + 1);
+    ssize_t size = kmr_file_read(text, KMR_PAGES_FORMAT_MAX + 1, "%s", path);
 
-    if (!file) {
-        return -errno;
+    if (size <= 0 || size == KMR_PAGES_FORMAT_MAX) {
+        return size < 0 ? (int)size : -EINVAL;
     }
-    text = calloc(1, KMR_PAGES_FORMAT_MAX + 1);
-    if (!text) {
-        fclose(file);
-        return -ENOMEM;
-    }
-    size = fread(text, 1, KMR_PAGES_FORMAT_MAX, file);
-    fclose(file);
-    if (size == 0 || size == KMR_PAGES_FORMAT_MAX) {
-        free(text);
-        return -EINVAL;
-    }
-    *ret_text = text;
-    *ret_size = size;
+    *ret_text = g_steal_pointer(&text);
+    *ret_size = (size_t)size;
     return 0;
 }
 
@@ -135,7 +124,7 @@ static void lay_out(struct layout *layout, enum kmr_hw_event event,
 
 static int load_header(struct kmr_pages *pages, const char *events)
 {
-    char path[4096], *text;
+    char path[4096], *text = NULL;
     unsigned at, size, found = 0;
     size_t len;
     int err;
@@ -162,7 +151,7 @@ static int load_header(struct kmr_pages *pages, const char *events)
             found |= 2;
         }
     }
-    free(text);
+    g_free(text);
     return found == 3 && pages->ring.size <= KMR_PAGES_SIZE_MAX ? 0 : -EINVAL;
 }
 
@@ -172,8 +161,8 @@ static void load_event(struct kmr_pages *pages, const char *events,
     struct layout *layout = &pages->layouts[event];
     const char *system = kmr_hw_event_system(event);
     struct tep_event *format = NULL;
-    char path[4096], *text;
-    size_t size;
+    char path[4096], *text = NULL;
+    size_t size = 0;
     int err;
 
     layout->lacks = "not in this kernel";
@@ -193,21 +182,18 @@ static void load_event(struct kmr_pages *pages, const char *events,
         format) {
         lay_out(layout, event, format);
     }
-    free(text);
+    g_free(text);
 }
 
 int kmr_pages_new(const char *events, struct kmr_pages **ret_pages)
 {
-    struct kmr_pages *pages = calloc(1, sizeof(*pages));
+    struct kmr_pages *pages = g_new0(struct kmr_pages, 1);
     int err;
 
-    if (!pages) {
-        return -ENOMEM;
-    }
     tep_set_loglevel(TEP_LOG_NONE);
     pages->tep = tep_alloc();
     if (!pages->tep) {
-        free(pages);
+        g_free(pages);
         return -ENOMEM;
     }
     err = load_header(pages, events);
@@ -231,7 +217,7 @@ void kmr_pages_free(struct kmr_pages *pages)
         if (pages->tep) {
             tep_free(pages->tep);
         }
-        free(pages);
+        g_free(pages);
     }
 }
 

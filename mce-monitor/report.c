@@ -2,12 +2,11 @@
 /* Sends verdicts to kemarid, and queues them until kemarid answers. */
 #include "mce-monitor/report.h"
 
-#include <errno.h>
 #include <stdbool.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
+#include <glib.h>
 #include <qb/qblog.h>
 
 #include "io/ipc_stay.h"
@@ -140,34 +139,24 @@ static void on_answer(int code, const char *error, void *user)
     flush(report);
 }
 
-int kmr_report_start(qb_loop_t *loop, kmr_report_sources_cb sources,
-                     kmr_report_again_cb again, void *user,
-                     struct kmr_report **ret_report)
+struct kmr_report *kmr_report_start(kmr_report_sources_cb sources,
+                                    kmr_report_again_cb again, void *user)
 {
     static const struct kmr_ipc_stay_ops ops = { on_up, on_down, on_answer };
-    struct kmr_report *report = calloc(1, sizeof(*report));
-    int err;
+    struct kmr_report *report = g_new0(struct kmr_report, 1);
 
-    if (!report) {
-        return -ENOMEM;
-    }
     report->sources = sources;
     report->again = again;
     report->user = user;
-    err = kmr_ipc_stay_start(loop, &ops, report, &report->stay);
-    if (err) {
-        free(report);
-        return err;
-    }
-    *ret_report = report;
-    return 0;
+    report->stay = kmr_ipc_stay_start(&ops, report);
+    return report;
 }
 
 void kmr_report_stop(struct kmr_report *report)
 {
     if (report) {
         kmr_ipc_stay_stop(report->stay);
-        free(report);
+        g_free(report);
     }
 }
 

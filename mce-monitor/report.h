@@ -10,8 +10,6 @@
 
 #include <stddef.h>
 
-#include <qb/qbloop.h>
-
 #include "mce-monitor/policy.h"
 
 #define KMR_REPORT_QUEUE 64
@@ -26,9 +24,8 @@ typedef void (*kmr_report_sources_cb)(char *ret_json, size_t size, void *user);
  * as it lasts is to be said again. */
 typedef void (*kmr_report_again_cb)(void *user);
 
-int kmr_report_start(qb_loop_t *loop, kmr_report_sources_cb sources,
-                     kmr_report_again_cb again, void *user,
-                     struct kmr_report **ret_report);
+struct kmr_report *kmr_report_start(kmr_report_sources_cb sources,
+                                    kmr_report_again_cb again, void *user);
 void kmr_report_stop(struct kmr_report *report); /* NULL is allowed */
 
 void kmr_report_say(struct kmr_report *report,

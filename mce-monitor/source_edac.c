@@ -4,16 +4,13 @@
 #include "io/clock.h"
 
 #include <ctype.h>
-#include <dirent.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
-#include <unistd.h>
 
-#include <qb/qbdefs.h>
+#include "io/file.h"
+#include "io/loop.h"
 
 struct dimm {
     unsigned mc;
@@ -23,33 +20,13 @@ struct dimm {
 };
 
 struct kmr_edac {
-    qb_loop_t *loop;
     void (*cb)(const struct kmr_hw_record *record, void *user);
     void *user;
     char root[256];
     struct dimm dimms[KMR_EDAC_DIMMS_MAX];
     unsigned count;
-    qb_loop_timer_handle timer;
+    struct kmr_timer timer;
 };
-
-static bool read_line(const char *folder, const char *file, char *ret_line,
-                      size_t size)
-{
-    char path[1024];
-    ssize_t got;
-    int fd;
-
-    snprintf(path, sizeof(path), "%s/%s", folder, file);
-    fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0) {
-        return false;
-    }
-    got = read(fd, ret_line, size - 1);
-    close(fd);
-    ret_line[got > 0 ? got : 0] = '\0';
-    ret_line[strcspn(ret_line, "\n")] = '\0';
-    return got > 0;
-}
 
 static void tell(struct kmr_edac *edac, const struct dimm *dimm, unsigned type,
                  uint64_t errors)
@@ -93,7 +70,7 @@ static void look_dimm(struct kmr_edac *edac, unsigned mc, const char *folder,
         snprintf(dimm->name, sizeof(dimm->name), "%.31s", name);
         is_new = true;
     }
-    if (read_line(folder, "dimm_label", line, sizeof(line))) {
+    if (kmr_file_line(line, sizeof(line), "%s/dimm_label", folder)) {
         snprintf(dimm->label, sizeof(dimm->label), "%.63s", line);
         for (char *at = dimm->label; *at; at++) {
             *at = isgraph((unsigned char)*at) ? *at : '_';
@@ -102,7 +79,7 @@ static void look_dimm(struct kmr_edac *edac, unsigned mc, const char *folder,
     for (unsigned type = 0; type < 2; type++) {
         uint64_t count, before = dimm->counts[type];
 
-        if (!read_line(folder, files[type], line, sizeof(line))) {
+        if (!kmr_file_line(line, sizeof(line), "%s/%s", folder, files[type])) {
             continue;
         }
         count = strtoull(line, NULL, 10);
@@ -115,40 +92,28 @@ static void look_dimm(struct kmr_edac *edac, unsigned mc, const char *folder,
     }
 }
 
-static void look_mc(struct kmr_edac *edac, const char *name)
+static void look_mc(struct kmr_edac *edac, const char *mc)
 {
-    char folder[512], path[800];
-    unsigned mc = (unsigned)strtoul(name + 2, NULL, 10);
-    struct dirent *entry;
-    DIR *dir;
+    g_auto(GStrv) names = kmr_file_list("%s/%s", edac->root, mc);
 
-    snprintf(folder, sizeof(folder), "%s/%s", edac->root, name);
-    dir = opendir(folder);
-    while (dir && (entry = readdir(dir))) {
-        if (strncmp(entry->d_name, "dimm", 4) == 0 ||
-            strncmp(entry->d_name, "rank", 4) == 0) {
-            snprintf(path, sizeof(path), "%s/%s", folder, entry->d_name);
-            look_dimm(edac, mc, path, entry->d_name);
+    for (char **name = names; *name; name++) {
+        g_autofree char *path = g_build_filename(edac->root, mc, *name, NULL);
+
+        if (g_str_has_prefix(*name, "dimm") ||
+            g_str_has_prefix(*name, "rank")) {
+            look_dimm(edac, (unsigned)atoi(mc + 2), path, *name);
         }
-    }
-    if (dir) {
-        closedir(dir);
     }
 }
 
 unsigned kmr_edac_look(struct kmr_edac *edac)
 {
-    DIR *dir = opendir(edac->root);
-    struct dirent *entry;
+    g_auto(GStrv) names = kmr_file_list("%s", edac->root);
 
-    while (dir && (entry = readdir(dir))) {
-        if (strncmp(entry->d_name, "mc", 2) == 0 &&
-            isdigit((unsigned char)entry->d_name[2])) {
-            look_mc(edac, entry->d_name);
+    for (char **name = names; *name; name++) {
+        if (g_str_has_prefix(*name, "mc") && g_ascii_isdigit((*name)[2])) {
+            look_mc(edac, *name);
         }
-    }
-    if (dir) {
-        closedir(dir);
     }
     return edac->count;
 }
@@ -158,26 +123,20 @@ static void on_timer(void *data)
     struct kmr_edac *edac = data;
 
     kmr_edac_look(edac);
-    qb_loop_timer_add(edac->loop, QB_LOOP_LOW,
-                      KMR_EDAC_EVERY_MS * QB_TIME_NS_IN_MSEC, edac, on_timer,
-                      &edac->timer);
+    kmr_timer_in(&edac->timer, KMR_EDAC_EVERY_MS, on_timer, edac);
 }
 
-int kmr_edac_start(qb_loop_t *loop, const char *root,
+int kmr_edac_start(const char *root,
                    void (*cb)(const struct kmr_hw_record *record, void *user),
                    void *user, struct kmr_edac **ret_edac)
 {
-    struct kmr_edac *edac = calloc(1, sizeof(*edac));
+    struct kmr_edac *edac = g_new0(struct kmr_edac, 1);
 
-    if (!edac) {
-        return -ENOMEM;
-    }
-    edac->loop = loop;
     edac->cb = cb;
     edac->user = user;
     snprintf(edac->root, sizeof(edac->root), "%s", root);
     if (kmr_edac_look(edac) == 0) {
-        free(edac);
+        g_free(edac);
         return -ENOENT;
     }
     on_timer(edac);
@@ -188,7 +147,7 @@ int kmr_edac_start(qb_loop_t *loop, const char *root,
 void kmr_edac_stop(struct kmr_edac *edac)
 {
     if (edac) {
-        qb_loop_timer_del(edac->loop, edac->timer);
-        free(edac);
+        kmr_timer_stop(&edac->timer);
+        g_free(edac);
     }
 }

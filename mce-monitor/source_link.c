@@ -20,8 +20,11 @@
 #include <linux/netlink.h>
 #include <linux/rtnetlink.h>
 
+#include <glib.h>
 #include <qb/qbdefs.h>
 #include <qb/qblog.h>
+
+#include "io/loop.h"
 
 #define BUFFER 32768
 #define TURNS 32 /* datagrams in one turn of the loop */
@@ -48,7 +51,6 @@ struct one {
 };
 
 struct kmr_link {
-    qb_loop_t *loop;
     void (*cb)(const struct kmr_hw_record *record, void *user);
     void *user;
     int fd;
@@ -372,19 +374,15 @@ int kmr_link_set(struct kmr_link *link, const char *names, const char *address)
     return ask(link);
 }
 
-int kmr_link_start(qb_loop_t *loop, const char *names, const char *address,
+int kmr_link_start(const char *names, const char *address,
                    void (*cb)(const struct kmr_hw_record *record, void *user),
                    void *user, struct kmr_link **ret_link)
 {
     struct sockaddr_nl own = { .nl_family = AF_NETLINK,
                                .nl_groups = RTMGRP_LINK };
-    struct kmr_link *link = calloc(1, sizeof(*link));
+    struct kmr_link *link = g_new0(struct kmr_link, 1);
     int err = 0;
 
-    if (!link) {
-        return -ENOMEM;
-    }
-    link->loop = loop;
     link->cb = cb;
     link->user = user;
     set(link, names, address);
@@ -394,14 +392,14 @@ int kmr_link_start(qb_loop_t *loop, const char *names, const char *address,
         bind(link->fd, (struct sockaddr *)&own, sizeof(own)) != 0) {
         err = -errno;
     } else if ((err = ask(link)) == 0) {
-        err = qb_loop_poll_add(loop, QB_LOOP_HIGH, link->fd, POLLIN, link,
+        err = qb_loop_poll_add(kmr_loop(), QB_LOOP_HIGH, link->fd, POLLIN, link,
                                on_readable);
     }
     if (err) {
         if (link->fd >= 0) {
             close(link->fd);
         }
-        free(link);
+        g_free(link);
         return err;
     }
     *ret_link = link;
@@ -411,9 +409,9 @@ int kmr_link_start(qb_loop_t *loop, const char *names, const char *address,
 void kmr_link_stop(struct kmr_link *link)
 {
     if (link) {
-        qb_loop_poll_del(link->loop, link->fd);
+        qb_loop_poll_del(kmr_loop(), link->fd);
         close(link->fd);
-        free(link);
+        g_free(link);
     }
 }
 

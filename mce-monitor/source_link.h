@@ -11,8 +11,6 @@
  * down, until one of its name has a carrier, or it is not wanted any more.
  */
 
-#include <qb/qbloop.h>
-
 #include "mce-monitor/hwrecord.h"
 
 #define KMR_LINKS_MAX 256
@@ -20,7 +18,7 @@
 struct kmr_link;
 
 /* `names` and `address`: "" for none. 0 or -errno. */
-int kmr_link_start(qb_loop_t *loop, const char *names, const char *address,
+int kmr_link_start(const char *names, const char *address,
                    void (*cb)(const struct kmr_hw_record *record, void *user),
                    void *user, struct kmr_link **ret_link);
 void kmr_link_stop(struct kmr_link *link); /* NULL is allowed */

@@ -13,14 +13,16 @@
 #include <time.h>
 #include <unistd.h>
 
+#include <glib.h>
 #include <qb/qbdefs.h>
 #include <qb/qblog.h>
 #include <tracefs.h>
 
+#include "io/loop.h"
+
 #define WINDOW_MS 100
 
 struct kmr_trace {
-    qb_loop_t *loop;
     kmr_pages_cb cb;
     void *user;
     struct tracefs_instance *instance;
@@ -63,10 +65,10 @@ static void watch(struct kmr_trace *trace, bool on)
 {
     for (unsigned cpu = 0; cpu < trace->cpus; cpu++) {
         if (trace->fds[cpu] >= 0 && on) {
-            qb_loop_poll_add(trace->loop, QB_LOOP_HIGH, trace->fds[cpu], POLLIN,
+            qb_loop_poll_add(kmr_loop(), QB_LOOP_HIGH, trace->fds[cpu], POLLIN,
                              trace, on_readable);
         } else if (trace->fds[cpu] >= 0) {
-            qb_loop_poll_del(trace->loop, trace->fds[cpu]);
+            qb_loop_poll_del(kmr_loop(), trace->fds[cpu]);
         }
     }
 }
@@ -224,26 +226,22 @@ static void set_up(struct kmr_trace *trace, const char *name, uint32_t ring_kib)
     watch(trace, true);
 }
 
-int kmr_trace_start(qb_loop_t *loop, const char *instance, uint32_t ring_kib,
-                    kmr_pages_cb cb, void *user, struct kmr_trace **ret_trace)
+struct kmr_trace *kmr_trace_start(const char *instance, uint32_t ring_kib,
+                                  kmr_pages_cb cb, void *user)
 {
-    struct kmr_trace *trace = calloc(1, sizeof(*trace));
+    struct kmr_trace *trace = g_new0(struct kmr_trace, 1);
 
-    if (!trace) {
-        return -ENOMEM;
-    }
-    trace->loop = loop;
     trace->cb = cb;
     trace->user = user;
     trace->tick = timerfd_create(CLOCK_MONOTONIC, TFD_NONBLOCK | TFD_CLOEXEC);
-    if (trace->tick >= 0 && qb_loop_poll_add(loop, QB_LOOP_HIGH, trace->tick,
-                                             POLLIN, trace, on_tick) != 0) {
+    if (trace->tick >= 0 &&
+        qb_loop_poll_add(kmr_loop(), QB_LOOP_HIGH, trace->tick, POLLIN, trace,
+                         on_tick) != 0) {
         close(trace->tick);
         trace->tick = -1;
     }
     set_up(trace, instance, ring_kib);
-    *ret_trace = trace;
-    return 0;
+    return trace;
 }
 
 void kmr_trace_stop(struct kmr_trace *trace)
@@ -255,7 +253,7 @@ void kmr_trace_stop(struct kmr_trace *trace)
         watch(trace, false);
     }
     if (trace->tick >= 0) {
-        qb_loop_poll_del(trace->loop, trace->tick);
+        qb_loop_poll_del(kmr_loop(), trace->tick);
         close(trace->tick);
     }
     for (unsigned cpu = 0; cpu < trace->cpus; cpu++) {
@@ -273,7 +271,7 @@ void kmr_trace_stop(struct kmr_trace *trace)
     kmr_pages_free(trace->pages);
     free(trace->fds);
     free(trace->buf);
-    free(trace);
+    g_free(trace);
 }
 
 const char *kmr_trace_lacks(const struct kmr_trace *trace,

@@ -6,8 +6,6 @@
 
 #include <stdint.h>
 
-#include <qb/qbloop.h>
-
 #include "mce-monitor/pages.h"
 
 #define KMR_TRACE_CPUS_MAX 4096
@@ -19,10 +17,10 @@
 
 struct kmr_trace;
 
-/* Always gives a source: what it lacks, it says. Fails for want of memory
- * only. Blocks for as long as the kernel needs to set up the instance. */
-int kmr_trace_start(qb_loop_t *loop, const char *instance, uint32_t ring_kib,
-                    kmr_pages_cb cb, void *user, struct kmr_trace **ret_trace);
+/* Always gives a source: what it lacks, it says. Blocks for as long as the
+ * kernel needs to set up the instance. */
+struct kmr_trace *kmr_trace_start(const char *instance, uint32_t ring_kib,
+                                  kmr_pages_cb cb, void *user);
 /* The instance is gone afterwards. NULL is allowed. */
 void kmr_trace_stop(struct kmr_trace *trace);
 

@@ -29,7 +29,7 @@ static struct kmr_timer sweep_timer;
 static void write_attr(struct kmr_shell *shell, const char *name,
                        const char *value,
                        int (*write)(struct kmr_attr *, const char *,
-                                    const char *, const char *))
+                                    const char *))
 {
     char text[KMR_ATTR_VALUE_MAX];
     size_t len = 0;
@@ -43,7 +43,7 @@ static void write_attr(struct kmr_shell *shell, const char *name,
         text[len] = c < ' ' || c > '~' ? '?' : (char)c;
     }
     text[len] = '\0';
-    write(shell->attr, NULL, name, value ? text : NULL);
+    write(shell->attr, name, value ? text : NULL);
 }
 
 void kmr_shell_attr_later(struct kmr_shell *shell, const char *name,
@@ -103,7 +103,7 @@ static void sweep(void *data)
              "//node_state[@uname='%s']//nvpair[@value='' and "
              "starts-with(@name,'kemari-')]",
              shell->config.node_name);
-    err = kmr_child_start(shell->loop, &spec, swept, shell, NULL);
+    err = kmr_child_start(&spec, swept, shell, NULL);
     if (err) {
         qb_log(LOG_INFO, "cibadmin: %s", strerror(-err));
     }
@@ -139,7 +139,7 @@ static void publish(void *data)
         return;
     }
     if (vm->resource[0]) {
-        kmr_attr_set_score(vm->shell->attr, NULL, vm->resource,
+        kmr_attr_set_score(vm->shell->attr, vm->resource,
                            score == KMR_SCORE_NONE ? KMR_ATTR_SCORE_NONE
                                                    : score);
     }
@@ -149,8 +149,7 @@ static void publish(void *data)
         set_attr(vm, "lag", NULL);
         set_attr(vm, "reason", NULL);
         if (OWN(vm).state_said && !sweep_timer.due_ms) {
-            kmr_timer_in(vm->shell, &sweep_timer, KMR_SWEEP_MS, sweep,
-                         vm->shell);
+            kmr_timer_in(&sweep_timer, KMR_SWEEP_MS, sweep, vm->shell);
         }
         OWN(vm).state_said = false;
         return;
@@ -182,5 +181,5 @@ void kmr_shell_publish(struct kmr_vm *vm, bool anew)
                             OWN(vm).since_ms + KMR_PUBLISH_MAX_MS) {
         return;
     }
-    kmr_timer_in(vm->shell, &OWN(vm).timer, KMR_PUBLISH_MS, publish, vm);
+    kmr_timer_in(&OWN(vm).timer, KMR_PUBLISH_MS, publish, vm);
 }

@@ -60,7 +60,7 @@ static void look(struct kmr_shell *shell)
     if (doctor.child) {
         return; /* its answer is for all who ask */
     }
-    err = kmr_child_start(shell->loop, &spec, looked, shell, &doctor.child);
+    err = kmr_child_start(&spec, looked, shell, &doctor.child);
     if (err < 0) {
         qb_log(LOG_WARNING, "kemarictl: %s", strerror(-err));
     }
@@ -68,18 +68,19 @@ static void look(struct kmr_shell *shell)
 
 /* ---- who asks ---- */
 
-static void finish(void *shell)
+static void finish(void *unused)
 {
     json_t *top = json_pack("{s:O}", "nodes", doctor.found);
     char *text = json_dumps(top, JSON_COMPACT);
 
+    (void)unused;
     kmr_ipc_reply(doctor.client, text ? 0 : 1, text ? text : "", "");
     free(text);
     json_decref(top);
     json_decref(doctor.found);
     doctor.found = NULL;
     doctor.client = NULL;
-    kmr_timer_stop(shell, &doctor.timer);
+    kmr_timer_stop(&doctor.timer);
 }
 
 /* A silent kemarid is not waited for: the other nodes report it. */
@@ -117,7 +118,7 @@ void kmr_doctor_ask(struct kmr_shell *shell, struct kmr_ipc_client *client)
             json_object_set_new(doctor.found, node->name, json_null());
         }
     }
-    kmr_timer_in(shell, &doctor.timer, WAIT_MS, finish, shell);
+    kmr_timer_in(&doctor.timer, WAIT_MS, finish, NULL);
     kmr_shell_send(shell, &msg);
 }
 
@@ -139,6 +140,6 @@ void kmr_doctor_message(struct kmr_shell *shell, struct kmr_member *node,
                         json_integer((json_int_t)(kmr_wall_us() / 1000000)));
     json_object_set_new(doctor.found, node->name, found);
     if (all_answered(shell, doctor.found)) {
-        finish(shell);
+        finish(NULL);
     }
 }

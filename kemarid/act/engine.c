@@ -52,7 +52,7 @@ void kmr_engine_forget(struct kmr_vm *vm)
 {
     keep_status(vm, &(struct kmr_qmp_status){ 0 });
     kmr_status_progress(vm, 0);
-    kmr_timer_stop(vm->shell, &OWN(vm).poll);
+    kmr_timer_stop(&OWN(vm).poll);
 }
 
 void kmr_engine_fill_ready(const struct kmr_vm *vm, struct kmr_msg *msg)
@@ -286,7 +286,6 @@ static int order_prepare(struct kmr_vm *vm, const struct kmr_effect *effect)
 void kmr_vm_order(struct kmr_vm *vm, const struct kmr_effect *effect)
 {
     struct kmr_sequence *sequence = &OWN(vm).sequence;
-    char query[KMR_QMP_COMMAND_MAX];
     int err = 0;
 
     sequence->order = effect->order;
@@ -304,29 +303,17 @@ void kmr_vm_order(struct kmr_vm *vm, const struct kmr_effect *effect)
         break;
     case KMR_ORDER_SYNC:
         err = make_stream(vm, effect, false);
-        kmr_timer_in(vm->shell, &OWN(vm).poll, KMR_POLL_SYNC_MS, poll_engine,
-                     vm);
+        kmr_timer_in(&OWN(vm).poll, KMR_POLL_SYNC_MS, poll_engine, vm);
         break;
     case KMR_ORDER_CONFIRM:
-        err = kmr_qmp_confirm(effect->id, effect->generation, sequence->text[0],
-                              KMR_QMP_COMMAND_MAX);
-        break;
     case KMR_ORDER_RELEASE:
-        err = kmr_qmp_release(effect->id, effect->generation, sequence->text[0],
-                              KMR_QMP_COMMAND_MAX);
-        break;
     case KMR_ORDER_TAKEOVER:
-        err = kmr_qmp_takeover(effect->id, effect->generation,
-                               sequence->text[0], KMR_QMP_COMMAND_MAX);
-        break;
     case KMR_ORDER_HANDOVER:
-        err = kmr_qmp_handover(effect->id, effect->generation,
-                               sequence->text[0], KMR_QMP_COMMAND_MAX);
-        break;
     case KMR_ORDER_RETRY:
     case KMR_ORDER_REPORT:
     case KMR_ORDER_RESTART:
-        err = kmr_guest_order(effect, sequence->text[0], KMR_QMP_COMMAND_MAX);
+        err = kmr_qmp_order(effect->order, effect->id, effect->generation,
+                            sequence->text[0], KMR_QMP_COMMAND_MAX);
         break;
     case KMR_ORDER_DUMP:
         err = kmr_guest_dump(vm, effect->tag);
@@ -335,12 +322,10 @@ void kmr_vm_order(struct kmr_vm *vm, const struct kmr_effect *effect)
         }
         break;
     case KMR_ORDER_SHUTDOWN:
-        err = kmr_qmp_simple("system_powerdown", sequence->text[0],
-                             KMR_QMP_COMMAND_MAX);
+        strcpy(sequence->text[0], KMR_QMP("system_powerdown"));
         break;
     case KMR_ORDER_QUERY:
-        kmr_qmp_simple("query-kemari", query, sizeof(query));
-        err = kmr_vm_tell(vm, query, on_queried);
+        err = kmr_vm_tell(vm, KMR_QMP("query-kemari"), on_queried);
         if (!err) {
             return;
         }
@@ -400,7 +385,6 @@ static void on_poll(const struct kmr_monitor_reply *reply, void *user)
 static void poll_engine(void *data)
 {
     struct kmr_vm *vm = data;
-    char text[KMR_QMP_COMMAND_MAX];
     bool syncing = vm->pair.phase == KMR_PHASE_SYNCING;
     /* the guest waits for what is decided about it */
     bool often = syncing || OWN(vm).overloaded;
@@ -408,18 +392,16 @@ static void poll_engine(void *data)
     if (!kmr_phase_has_qemu(vm->pair.phase)) {
         return;
     }
-    kmr_timer_in(vm->shell, &OWN(vm).poll,
-                 often ? KMR_POLL_SYNC_MS : KMR_POLL_MS, poll_engine, vm);
+    kmr_timer_in(&OWN(vm).poll, often ? KMR_POLL_SYNC_MS : KMR_POLL_MS,
+                 poll_engine, vm);
     if (vm->pair.order != KMR_ORDER_NONE || !kmr_life_goes_on(&vm->life)) {
         return;
     }
     OWN(vm).polled_generation = vm->pair.engine_generation;
-    kmr_qmp_simple("query-kemari", text, sizeof(text));
-    kmr_vm_tell(vm, text, on_poll);
+    kmr_vm_tell(vm, KMR_QMP("query-kemari"), on_poll);
     kmr_vm_ask_guest(vm);
     if (syncing) {
-        kmr_qmp_simple("query-migrate", text, sizeof(text));
-        kmr_vm_tell(vm, text, on_progress);
+        kmr_vm_tell(vm, KMR_QMP("query-migrate"), on_progress);
     }
 }
 
@@ -427,8 +409,7 @@ void kmr_vm_poll_on(struct kmr_vm *vm)
 {
     if (!OWN(vm).poll.due_ms && vm->proc.pid != 0 &&
         kmr_phase_has_qemu(vm->pair.phase)) {
-        kmr_timer_in(vm->shell, &OWN(vm).poll, KMR_POLL_SYNC_MS, poll_engine,
-                     vm);
+        kmr_timer_in(&OWN(vm).poll, KMR_POLL_SYNC_MS, poll_engine, vm);
     }
 }
 

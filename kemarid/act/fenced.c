@@ -2,7 +2,6 @@
 #include "act/shell.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -14,6 +13,7 @@
 
 #include "core/text.h"
 #include "io/child.h"
+#include "io/file.h"
 
 /* Another node fences this one: we end all QEMUs, say so, and go down.
  * core/nodefence.c decides. */
@@ -27,32 +27,13 @@ static struct kmr_timer timer, down_timer;
 static void fenced_step(struct kmr_shell *shell,
                         struct kmr_fenced_event *event);
 
-static int write_bar(struct kmr_shell *shell)
-{
-    char text[128];
-    int len = snprintf(text, sizeof(text), "boot=%016" PRIx64 "\naction=%s\n",
-                       shell->boot, kmr_fence_action_text(fenced.action));
-    int fd = open(KMR_RUN_DIR "/" BAR ".new",
-                  O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644);
-    int err = 0;
-
-    if (fd < 0) {
-        return -errno;
-    }
-    if (write(fd, text, (size_t)len) != len || fsync(fd) != 0) {
-        err = errno ? -errno : -EIO;
-    }
-    close(fd);
-    if (!err && rename(KMR_RUN_DIR "/" BAR ".new", KMR_RUN_DIR "/" BAR) != 0) {
-        err = -errno;
-    }
-    return err;
-}
-
 static void bar(struct kmr_shell *shell)
 {
     struct kmr_fenced_event event = { .type = KMR_FENCED_EVENT_BARRED };
-    int err = write_bar(shell);
+    g_autofree char *text =
+        g_strdup_printf("boot=%016" PRIx64 "\naction=%s\n", shell->boot,
+                        kmr_fence_action_text(fenced.action));
+    int err = kmr_file_replace(KMR_RUN_DIR, BAR, text);
 
     if (err) {
         qb_log(LOG_ERR, "fence: can't write %s/%s: %s", KMR_RUN_DIR, BAR,
@@ -144,9 +125,9 @@ static void on_command(const struct kmr_child_result *result, void *user)
 static void go_down(void *data)
 {
     struct kmr_shell *shell = data;
-    char action[64];
     const char *argv[] = { "sh", "-c", shell->config.down_command, NULL };
-    const char *env[] = { action, NULL };
+    const char *env[] = { "KEMARI_FENCE_ACTION",
+                          kmr_fence_action_text(fenced.action), NULL };
     struct kmr_child_spec spec = {
         .argv = argv, .env = env, .timeout_ms = COMMAND_MS, .out_max = 512
     };
@@ -161,9 +142,7 @@ static void go_down(void *data)
         kernel_down();
         return;
     }
-    snprintf(action, sizeof(action), "KEMARI_FENCE_ACTION=%s",
-             kmr_fence_action_text(fenced.action));
-    err = kmr_child_start(shell->loop, &spec, on_command, NULL, NULL);
+    err = kmr_child_start(&spec, on_command, NULL, NULL);
     if (err) {
         qb_log(LOG_CRIT, "fence: can't run down_command: %s", strerror(-err));
         kernel_down();
@@ -209,11 +188,11 @@ static void fenced_step(struct kmr_shell *shell, struct kmr_fenced_event *event)
         tell_done(shell);
     }
     if ((todo & KMR_FENCED_DO_DOWN) && !down_timer.due_ms) {
-        /* Not from within a callback of what is to be closed. */
-        kmr_timer_in(shell, &down_timer, 1, go_down, shell);
+        /* Not from within the step of a pair. */
+        kmr_timer_in(&down_timer, 1, go_down, shell);
     }
-    kmr_timer_at(shell, &timer, kmr_fenced_deadline(&fenced), 1,
-                 on_fenced_timer, shell);
+    kmr_timer_at(&timer, kmr_fenced_deadline(&fenced), 1, on_fenced_timer,
+                 shell);
     if (todo & KMR_FENCED_DO_BAR) {
         bar(shell);
     }

@@ -68,12 +68,12 @@ static void ask_step(struct kmr_ask *ask, struct kmr_fencer_event *event)
                kmr_fencer_phase_text(before),
                kmr_fencer_phase_text(fencer->phase), fencer->reason);
     }
-    kmr_timer_stop(shell, &ask->timer);
+    kmr_timer_stop(&ask->timer);
     if (kmr_fencer_is_over(fencer)) {
         finish(ask);
         return;
     }
-    kmr_timer_in(shell, &ask->timer,
+    kmr_timer_in(&ask->timer,
                  fencer->deadline_ms > event->now_ms
                      ? fencer->deadline_ms - event->now_ms
                      : 1,
@@ -264,7 +264,7 @@ static void start_ask(struct kmr_shell *shell, struct kmr_ipc_client *client,
            ask->node, kmr_fence_action_text(action));
     kmr_fence_send(shell, KMR_FENCE_REQUEST, ask->node, node->boot, id, action,
                    "");
-    kmr_timer_in(shell, &ask->timer, confirm_ms, on_ask_timer, ask);
+    kmr_timer_in(&ask->timer, confirm_ms, on_ask_timer, ask);
 }
 
 void kmr_shell_fence_ask(struct kmr_shell *shell, struct kmr_ipc_client *client,

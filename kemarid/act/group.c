@@ -106,7 +106,7 @@ static void look_after(void *data)
 {
     struct kmr_shell *shell = data;
 
-    kmr_timer_in(shell, &timer, KMR_STATUS_MS, look_after, shell);
+    kmr_timer_in(&timer, KMR_STATUS_MS, look_after, shell);
     find_mute(shell);
     listen_to_members(shell);
     for (unsigned i = 0; i < shell->vm_count; i++) {
@@ -351,9 +351,8 @@ void kmr_shell_fencing_ends(const struct kmr_fence_event *event, void *user)
                                  event->completed_us, kmr_now_ms())) {
         return;
     }
-    qb_log(event->ok ? LOG_NOTICE : LOG_ERR, "fencing (%s) of %s: %s%s%s%s",
-           event->action, event->target,
-           event->ok ? "confirmed" : "failed: ", event->ok ? "" : event->reason,
+    qb_log(event->ok ? LOG_NOTICE : LOG_ERR, "fencing (%s) of %s: %s%s%s",
+           event->action, event->target, event->ok ? "confirmed" : "failed",
            event->ok && !event->power ? ", but not by power" : "",
            event->history ? " (history)" : "");
     if (!event->ok || !event->power) {

@@ -91,8 +91,6 @@ static void on_guest(const struct kmr_monitor_reply *reply, void *user)
 
 void kmr_vm_ask_guest(struct kmr_vm *vm)
 {
-    char text[KMR_QMP_COMMAND_MAX];
-
     if (!kmr_phase_has_qemu(vm->pair.phase) || !kmr_life_goes_on(&vm->life)) {
         return;
     }
@@ -100,8 +98,7 @@ void kmr_vm_ask_guest(struct kmr_vm *vm)
         OWN(vm).ask_again = true;
         return;
     }
-    kmr_qmp_simple("query-status", text, sizeof(text));
-    OWN(vm).asking = kmr_vm_tell(vm, text, on_guest) == 0;
+    OWN(vm).asking = kmr_vm_tell(vm, KMR_QMP("query-status"), on_guest) == 0;
 }
 
 void kmr_guest_io_error(struct kmr_vm *vm, const char *disk, bool stopped)
@@ -121,16 +118,6 @@ void kmr_guest_panicked(struct kmr_vm *vm)
 }
 
 /* ---- orders ---- */
-
-int kmr_guest_order(const struct kmr_effect *effect, char *ret_text,
-                    size_t size)
-{
-    if (effect->order == KMR_ORDER_RESTART) {
-        return kmr_qmp_restart(effect->id, effect->generation, ret_text, size);
-    }
-    return kmr_qmp_retry(effect->id, effect->generation,
-                         effect->order == KMR_ORDER_REPORT, ret_text, size);
-}
 
 void kmr_guest_ordered(struct kmr_vm *vm, enum kmr_order order)
 {
@@ -211,8 +198,7 @@ int kmr_guest_dump(struct kmr_vm *vm, uint32_t tag)
 
     OWN(vm).tag = tag;
     snprintf(pattern, sizeof(pattern), "%s-[0-9]*.kdump", vm->pair.vm);
-    return kmr_child_start(vm->shell->loop, &spec, on_listed, vm,
-                           &OWN(vm).listing);
+    return kmr_child_start(&spec, on_listed, vm, &OWN(vm).listing);
 }
 
 void kmr_guest_forget(struct kmr_vm *vm)

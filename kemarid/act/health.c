@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "act/shell.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -15,6 +14,7 @@
 #include "core/text.h"
 #include "act/health.h"
 #include "io/attrwatch.h"
+#include "io/file.h"
 
 /* Guests leave a node that is about to fail. core/health.c decides which. */
 
@@ -26,8 +26,8 @@ static struct health {
 } per_vm[KMR_VMS_MAX];
 static struct kmr_node_health *nodes[KMR_GROUP_MAX]; /* as group.members */
 static struct kmr_attrwatch *attrd;
+static bool looking; /* a look is under way */
 static struct kmr_timer look_timer, send_timer;
-static bool waits, looking; /* a look is due; is under way */
 
 /* ---- what everybody is told ---- */
 
@@ -86,7 +86,7 @@ void kmr_shell_health_publish(struct kmr_shell *shell)
     own->colour = (uint8_t)colour;
     kmr_text_set(own->reason, sizeof(own->reason), why);
     if (!send_timer.due_ms) {
-        kmr_timer_in(shell, &send_timer, SOON_MS, send_now, shell);
+        kmr_timer_in(&send_timer, SOON_MS, send_now, shell);
     }
     if (colour == health->told) {
         /* each write is a write to the cluster's database: not what a green
@@ -260,40 +260,34 @@ static void keep_moves(struct kmr_shell *shell)
         }
         kmr_moves_write(entry, shell->boot, text, sizeof(text));
         snprintf(name, sizeof(name), "%s" SUFFIX, entry->vm);
-        if (kmr_statefile_write(shell->pids, name, text[0] ? text : NULL,
-                                NULL) == 0) {
-            entry->changed = false;
-        }
+        kmr_statefile_write(shell->pids, name, text[0] ? text : NULL);
+        entry->changed = false;
     }
 }
 
 static void read_moves(struct kmr_shell *shell)
 {
-    DIR *folder = opendir(KMR_RUN_DIR);
-    struct dirent *entry;
+    g_auto(GStrv) files = kmr_file_list(KMR_RUN_DIR);
 
-    while (folder && (entry = readdir(folder))) {
-        size_t len = strlen(entry->d_name), end = strlen(SUFFIX);
+    for (char **file = files; *file; file++) {
+        size_t len = strlen(*file), end = strlen(SUFFIX);
         char vm[KMR_VM_MAX], *text = NULL;
         const char *why = "can't be read";
 
-        if (len <= end || len - end >= KMR_VM_MAX || entry->d_name[0] == '.' ||
-            strcmp(entry->d_name + len - end, SUFFIX) != 0) {
+        if (len <= end || len - end >= KMR_VM_MAX ||
+            strcmp(*file + len - end, SUFFIX) != 0) {
             continue;
         }
-        snprintf(vm, sizeof(vm), "%.*s", (int)(len - end), entry->d_name);
-        if (kmr_statefile_read(KMR_RUN_DIR, entry->d_name, &text) == 0) {
+        snprintf(vm, sizeof(vm), "%.*s", (int)(len - end), *file);
+        if (kmr_statefile_read(KMR_RUN_DIR, *file, &text) == 0) {
             why = kmr_moves_read(&shell->health->core, vm, shell->boot, text,
                                  kmr_now_ms());
         }
         free(text);
         if (why) {
             qb_log(LOG_WARNING, KMR_RUN_DIR "/%s: %s: moves are not counted",
-                   entry->d_name, why);
+                   *file, why);
         }
-    }
-    if (folder) {
-        closedir(folder);
     }
 }
 
@@ -353,23 +347,16 @@ void kmr_shell_health_look(struct kmr_shell *shell)
     }
     looking = false;
     kmr_shell_health_publish(shell);
-    kmr_timer_at(shell, &look_timer, kmr_health_deadline(&health->core),
-                 LEAST_MS, on_timer, shell);
-}
-
-static void look_now(void *data)
-{
-    struct kmr_shell *shell = data;
-
-    waits = false;
-    kmr_shell_health_look(shell);
+    kmr_timer_at(&look_timer, kmr_health_deadline(&health->core), LEAST_MS,
+                 on_timer, shell);
 }
 
 void kmr_shell_health_soon(struct kmr_shell *shell)
 {
-    if (shell->health && !waits) {
-        waits =
-            qb_loop_job_add(shell->loop, QB_LOOP_HIGH, shell, look_now) == 0;
+    static struct kmr_timer timer;
+
+    if (shell->health && !timer.due_ms) {
+        kmr_timer_in(&timer, 0, on_timer, shell);
     }
 }
 
@@ -468,20 +455,16 @@ static void attrd_restarted(void *user)
     kmr_attr_rewrite(shell->attr);
 }
 
-int kmr_shell_health_start(struct kmr_shell *shell)
+void kmr_shell_health_start(struct kmr_shell *shell)
 {
-    struct kmr_shell_health *health = calloc(1, sizeof(*health));
+    struct kmr_shell_health *health = g_new0(struct kmr_shell_health, 1);
 
-    if (!health) {
-        return -ENOMEM;
-    }
     kmr_health_init(&health->core, shell->config.node_name);
     health->core.limits = shell->config.moves;
     strcpy(health->own.sources, "{}");
     shell->health = health;
     read_moves(shell);
-    return kmr_attrwatch_start(shell->loop, NULL, attrd_restarted, shell,
-                               &attrd);
+    attrd = kmr_attrwatch_start(NULL, attrd_restarted, shell);
 }
 
 void kmr_shell_health_stop(struct kmr_shell *shell)
@@ -492,6 +475,6 @@ void kmr_shell_health_stop(struct kmr_shell *shell)
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
         free(nodes[i]);
     }
-    free(health);
+    g_free(health);
     shell->health = NULL;
 }

@@ -30,7 +30,7 @@ void kmr_input_watch(struct kmr_vm *vm)
     if (OWN(vm).taps) {
         return;
     }
-    err = kmr_taps_open(vm->shell->loop, &vm->proc, &OWN(vm).taps);
+    err = kmr_taps_open(&vm->proc, &OWN(vm).taps);
     if (err && err != -ESRCH) { /* it has just died: the watch says so */
         qb_log(LOG_WARNING, "pair %s: can't share the taps of pid %d: %s",
                vm->pair.vm, (int)vm->proc.pid, strerror(-err));
@@ -70,7 +70,7 @@ static void let_go(void *data)
 {
     struct kmr_vm *vm = data;
 
-    kmr_timer_stop(vm->shell, &OWN(vm).timer);
+    kmr_timer_stop(&OWN(vm).timer);
     kmr_taps_close(OWN(vm).dead_taps);
     OWN(vm).dead_taps = NULL;
 }
@@ -102,7 +102,7 @@ void kmr_input_dead(struct kmr_vm *vm)
     let_go(vm);
     OWN(vm).dead_taps = taps;
     kmr_taps_pass_on(taps, send_on, vm);
-    kmr_timer_in(vm->shell, &OWN(vm).timer, KMR_INPUT_MS, let_go, vm);
+    kmr_timer_in(&OWN(vm).timer, KMR_INPUT_MS, let_go, vm);
 }
 
 void kmr_input_got(struct kmr_vm *vm, const struct kmr_msg *msg)

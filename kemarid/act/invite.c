@@ -124,9 +124,7 @@ static void look(struct kmr_vm *vm)
         return; /* under way for the candidate before */
     }
     OWN(vm).walk = kmr_qomwalk_new();
-    if (OWN(vm).walk) {
-        look_on(vm);
-    } /* else the deadline of the invitation tries again */
+    look_on(vm);
 }
 
 void kmr_vm_look_end(struct kmr_vm *vm)

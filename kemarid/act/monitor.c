@@ -5,23 +5,18 @@
 
 static struct kmr_monitor *per_vm[KMR_VMS_MAX];
 
-int kmr_monitor_open(struct kmr_vm *vm)
+void kmr_monitor_open(struct kmr_vm *vm)
 {
-    char path[KMR_MONITOR_PATH_MAX];
-
-    if (OWN(vm)) {
-        return 0;
+    if (!OWN(vm)) {
+        OWN(vm) =
+            kmr_monitor_new(vm->pair.instance, vm->shell->hooks->monitor, vm);
     }
-    kmr_monitor_path(vm->pair.instance, path);
-    return kmr_monitor_new(vm->shell->loop, path, vm->shell->hooks->monitor, vm,
-                           &OWN(vm));
 }
 
 int kmr_vm_tell(struct kmr_vm *vm, const char *command, kmr_monitor_cb cb)
 {
-    int err = kmr_monitor_open(vm);
-
-    return err ? err : kmr_monitor_send(OWN(vm), command, KMR_ORDER_MS, cb, vm);
+    kmr_monitor_open(vm);
+    return kmr_monitor_send(OWN(vm), command, KMR_ORDER_MS, cb, vm);
 }
 
 void kmr_monitor_hear_rest(struct kmr_vm *vm)

@@ -230,8 +230,8 @@ static char *health_json(struct kmr_shell *shell)
                   kmr_json_text(shell->config.replication_address), "corosync",
                   shell->group.joined, "quorate", shell->group.quorate,
                   "all_heard", shell->group.synced, "libvirt",
-                  kmr_virt_is_connected(shell->virt), "fencer", shell->fence_up,
-                  "nodes", nodes);
+                  kmr_virt_is_connected(), "fencer", shell->fence_up, "nodes",
+                  nodes);
     result = json_dumps(top, JSON_COMPACT);
     json_decref(top);
     return result;
@@ -241,7 +241,7 @@ void kmr_operator_health(struct kmr_shell *shell, struct kmr_ipc_client *client)
 {
     char *json = health_json(shell);
     char text[LACKS_MAX] = "";
-    bool virt = kmr_virt_is_connected(shell->virt);
+    bool virt = kmr_virt_is_connected();
     bool good = shell->group.joined && shell->group.quorate &&
                 shell->group.synced && virt && shell->fence_up;
 

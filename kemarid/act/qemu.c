@@ -51,13 +51,11 @@ int kmr_vm_give(struct kmr_vm *vm, enum kmr_virt_op op, const char *text,
         .text = text,
         .timeout_ms = timeout_ms,
     };
-    int err = 0;
 
     if (!OWN(vm).worker) {
-        err =
-            kmr_virt_worker_new(vm->shell->virt, vm->pair.vm, &OWN(vm).worker);
+        OWN(vm).worker = kmr_virt_worker_new(vm->pair.vm);
     }
-    return err ? err : kmr_virt_order(OWN(vm).worker, &order, cb, vm);
+    return kmr_virt_order(OWN(vm).worker, &order, cb, vm);
 }
 
 /* ---- its life, as core/life.c decides it ---- */
@@ -82,7 +80,7 @@ static void forget(struct kmr_vm *vm)
     memset(&vm->proc, 0, sizeof(vm->proc));
     OWN(vm).powered_off = false;
     OWN(vm).death[0] = '\0';
-    kmr_timer_stop(vm->shell, &OWN(vm).gone);
+    kmr_timer_stop(&OWN(vm).gone);
     kmr_vm_let_go(vm);
     kmr_monitor_path(vm->pair.instance, path);
     unlink(path); /* a QEMU that is killed leaves it */
@@ -105,12 +103,12 @@ static void ended(void *vm)
     live(vm, &event, NULL);
 }
 
-/* The process ended before it could be watched. The caller may be in the middle
- * of a step. */
+/* The process has ended. What it said last is in the inbox, and comes first. */
 static void gone(struct kmr_vm *vm)
 {
     if (!OWN(vm).gone.due_ms) {
-        kmr_timer_in(vm->shell, &OWN(vm).gone, 1, ended, vm);
+        kmr_monitor_hear_rest(vm); /* it may have been a power-off */
+        kmr_timer_in(&OWN(vm).gone, 0, ended, vm);
     }
 }
 
@@ -123,14 +121,12 @@ static void on_dead(const struct kmr_proc *proc, void *user)
         snprintf(OWN(vm).death, sizeof(OWN(vm).death), "QEMU (pid %d) died",
                  (int)proc->pid);
     }
-    kmr_monitor_hear_rest(vm); /* it may have been a power-off */
-    ended(vm);
+    gone(vm);
 }
 
 static void watch(struct kmr_vm *vm)
 {
-    int err = kmr_pidwatch_start(vm->shell->loop, &vm->proc, on_dead, vm,
-                                 &OWN(vm).watch);
+    int err = kmr_pidwatch_start(&vm->proc, on_dead, vm, &OWN(vm).watch);
 
     if (err == -ESRCH) {
         gone(vm);
@@ -139,7 +135,7 @@ static void watch(struct kmr_vm *vm)
                (int)vm->proc.pid, strerror(-err));
     }
     kmr_input_watch(vm);
-    kmr_monitor_open(vm); /* for its events; who needs it tries again */
+    kmr_monitor_open(vm); /* for its events */
 }
 
 /* By the path of its monitor: another domain may have the same name. */
@@ -179,7 +175,7 @@ static void on_due(void *data)
 
 static void set_due(struct kmr_vm *vm)
 {
-    kmr_timer_at(vm->shell, &OWN(vm).due, vm->life.due_ms, 0, on_due, vm);
+    kmr_timer_at(&OWN(vm).due, vm->life.due_ms, 0, on_due, vm);
 }
 
 void kmr_vm_start(struct kmr_vm *vm, const struct kmr_effect *effect)
@@ -352,8 +348,8 @@ static void start(struct kmr_vm *vm)
     } else if (!vm->life.guest) {
         create(vm, NULL);
     } else {
-        err = kmr_xml_read(vm->shell, vm->config, vm->pair.limits.start_ms / 2,
-                           on_config, vm, &OWN(vm).reading);
+        err = kmr_xml_read(vm->config, vm->pair.limits.start_ms / 2, on_config,
+                           vm, &OWN(vm).reading);
         if (err) {
             refused(vm, strerror(-err));
         }

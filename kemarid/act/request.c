@@ -65,7 +65,7 @@ static void finish(struct kmr_request *request, int code, const char *reason)
         at = &(*at)->next;
     }
     *at = request->next;
-    kmr_timer_stop(request->shell, &request->timer);
+    kmr_timer_stop(&request->timer);
     reply(request->client, code, reason);
     free(request);
 }
@@ -151,8 +151,7 @@ static void on_timeout(void *data)
     if (request->left_ms != 0) {
         event.limit_ms = power_off_ms(request->left_ms);
         /* No handover in half of the time: the guest has to go down. */
-        kmr_timer_in(request->shell, &request->timer, request->left_ms,
-                     on_timeout, request);
+        kmr_timer_in(&request->timer, request->left_ms, on_timeout, request);
         request->left_ms = 0;
         kmr_shell_step(request->vm, &event);
         return;
@@ -198,7 +197,7 @@ static struct kmr_request *wait_for(struct kmr_ipc_client *client,
     }
     request->next = requests;
     requests = request;
-    kmr_timer_in(shell, &request->timer, timeout_ms, on_timeout, request);
+    kmr_timer_in(&request->timer, timeout_ms, on_timeout, request);
     return request;
 }
 
@@ -294,9 +293,9 @@ struct waiting {
 static void waiting_free(struct waiting *waiting)
 {
     for (int i = 0; i < waiting->argc; i++) {
-        free(waiting->argv[i]);
+        g_free(waiting->argv[i]);
     }
-    free(waiting);
+    g_free(waiting);
 }
 
 static void resource(struct kmr_shell *shell, struct kmr_ipc_client *client,
@@ -325,30 +324,23 @@ static void check_first(struct kmr_shell *shell, struct kmr_ipc_client *client,
                         enum action action, const char *name, int argc,
                         const char *const *argv, uint64_t timeout_ms)
 {
-    struct waiting *waiting = calloc(1, sizeof(*waiting));
-    int err = -ENOMEM;
+    struct waiting *waiting = g_new(struct waiting, 1);
+    int err;
 
-    if (waiting) {
-        waiting->shell = shell;
-        waiting->client = client;
-        waiting->action = action;
-        kmr_text_set(waiting->name, sizeof(waiting->name), name);
-        while (waiting->argc < argc &&
-               (waiting->argv[waiting->argc] = strdup(argv[waiting->argc]))) {
-            waiting->argc++;
-        }
-        err = waiting->argc < argc
-                  ? -ENOMEM
-                  : kmr_xml_read(shell, kmr_ipc_value(argc, argv, "config"),
-                                 (uint32_t)timeout_ms, on_xml, waiting, NULL);
+    *waiting = (struct waiting){
+        .shell = shell, .client = client, .action = action, .argc = argc
+    };
+    kmr_text_set(waiting->name, sizeof(waiting->name), name);
+    for (int i = 0; i < argc; i++) {
+        waiting->argv[i] = g_strdup(argv[i]);
     }
+    err = kmr_xml_read(kmr_ipc_value(argc, argv, "config"),
+                       (uint32_t)timeout_ms, on_xml, waiting, NULL);
     if (err) {
         reply(client,
               err == -EINVAL ? KMR_OCF_ERR_CONFIGURED : KMR_OCF_ERR_GENERIC,
               err == -EINVAL ? "config: not an absolute path" : strerror(-err));
-        if (waiting) {
-            waiting_free(waiting);
-        }
+        waiting_free(waiting);
     }
 }
 

@@ -90,7 +90,7 @@ static int complete(const struct kmr_shell *shell, struct kmr_config *config,
                  shell->config_path);
         return -EINVAL;
     }
-    return name_address(config, shell->loop != NULL, ret_error, size);
+    return name_address(config, shell->loaded, ret_error, size);
 }
 
 int kmr_shell_configure(struct kmr_shell *shell, char *ret_error, size_t size)
@@ -184,7 +184,7 @@ void kmr_shell_reload(struct kmr_shell *shell)
     kmr_log_reopen();
     kmr_child_cancel(reading);
     reading = NULL;
-    err = kmr_child_start(shell->loop, &spec, on_read, shell, &reading);
+    err = kmr_child_start(&spec, on_read, shell, &reading);
     if (err) {
         qb_log(LOG_ERR, "the configuration stays as it was: sh: %s",
                strerror(-err));
@@ -205,6 +205,6 @@ void kmr_shell_check_name(struct kmr_shell *shell)
             "it again",
             name, shell->config.node_name);
         shell->failed = true;
-        qb_loop_stop(shell->loop);
+        kmr_loop_stop();
     }
 }

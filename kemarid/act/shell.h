@@ -3,11 +3,11 @@
 #define KMR_ACT_SHELL_H
 
 /*
- * The parts that act: callbacks become events, effects become calls. Each file
+ * The parts that act: letters become events, effects become calls. Each file
  * keeps its own data. Everything runs in the loop's thread. Who may call whom:
  * docs/architecture.md.
  *
- *   vm.c          the VMs, timers, and the inbox of events
+ *   vm.c          the VMs, and one step of a pair at a time
  *   say.c         what is said to the group of the kemarids
  *   status.c      what is shown of a VM, and what the others are told of it
  *   attributes.c  what Pacemaker is told
@@ -36,7 +36,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include <qb/qbloop.h>
+#include <glib.h>
 
 #include "core/answer.h"
 #include "core/group.h"
@@ -53,6 +53,7 @@
 #include "io/eventlog.h"
 #include "io/fencewatch.h"
 #include "io/ipc.h"
+#include "io/loop.h"
 #include "io/monitor.h"
 #include "io/pidwatch.h"
 #include "io/qmp.h"
@@ -84,13 +85,6 @@ struct kmr_vm {
 /* All else belongs to one file, which keeps it in its static array `per_vm`. */
 #define OWN(vm) (per_vm[(vm)->index])
 
-struct kmr_timer {
-    uint64_t due_ms; /* 0: it does not run */
-    qb_loop_timer_handle handle;
-    void (*fn)(void *data);
-    void *data;
-};
-
 struct kmr_shell_health;
 
 /* How a part calls the daemon above it. */
@@ -104,7 +98,6 @@ struct kmr_hooks {
 /* The connections, the settings and the VMs. main.c makes them. */
 struct kmr_shell {
     const struct kmr_hooks *hooks;
-    qb_loop_t *loop;
     struct kmr_config config;
     const char *config_path;
     bool config_given;              /* by an option: it has to be there */
@@ -113,8 +106,6 @@ struct kmr_shell {
     uint64_t boot;
     struct kmr_cpg *cpg;
     struct kmr_direct *direct; /* NULL: everything waits for corosync */
-    struct kmr_quorum *quorum;
-    struct kmr_virt *virt;
     struct kmr_attr *attr;
     struct kmr_fencewatch *fencewatch;
     struct kmr_ipc *ipc;
@@ -139,15 +130,6 @@ struct kmr_vm *kmr_shell_vm(struct kmr_shell *shell, const char *name,
  * one has carried out all of its effects. */
 void kmr_shell_step(struct kmr_vm *vm, struct kmr_event *event);
 void kmr_shell_step_all(struct kmr_shell *shell, const struct kmr_event *ev);
-/* `fn` is called once, in `ms`. A timer that runs begins anew. */
-void kmr_timer_in(struct kmr_shell *shell, struct kmr_timer *timer, uint64_t ms,
-                  void (*fn)(void *), void *data);
-/* The same for a deadline of the core (0: none), but not sooner than in
- * `least_ms`: a deadline in the past must not make a busy loop. */
-void kmr_timer_at(struct kmr_shell *shell, struct kmr_timer *timer,
-                  uint64_t due_ms, uint64_t least_ms, void (*fn)(void *),
-                  void *data);
-void kmr_timer_stop(struct kmr_shell *shell, struct kmr_timer *timer);
 
 /* ---- say.c ---- */
 void kmr_shell_send(struct kmr_shell *shell, struct kmr_msg *msg);
@@ -222,20 +204,17 @@ void kmr_guest_panicked(struct kmr_vm *vm);
 #define KMR_DISK_MAX 64 /* bytes of a disk's name */
 /* `stopped`: the guest was paused by it; else it was told. */
 void kmr_guest_io_error(struct kmr_vm *vm, const char *disk, bool stopped);
-/* The command of an order that is about the guest; 0 or -errno. */
-int kmr_guest_order(const struct kmr_effect *effect, char *ret_text,
-                    size_t size);
-/* That order was answered. */
+/* An order was answered. */
 void kmr_guest_ordered(struct kmr_vm *vm, enum kmr_order order);
 int kmr_guest_dump(struct kmr_vm *vm, uint32_t tag);
 void kmr_guest_forget(struct kmr_vm *vm);
 
 /* ---- monitor.c ---- */
-/* Makes the connection, if there is none. 0 or -errno. */
-int kmr_monitor_open(struct kmr_vm *vm);
+/* Makes the connection, if there is none. */
+void kmr_monitor_open(struct kmr_vm *vm);
 /* A QMP command to our QEMU; as kmr_monitor_send(). */
 int kmr_vm_tell(struct kmr_vm *vm, const char *command, kmr_monitor_cb cb);
-/* Takes the last events of a QEMU that is dead. */
+/* Puts the last events of a dead QEMU into the inbox. */
 void kmr_monitor_hear_rest(struct kmr_vm *vm);
 void kmr_monitor_close(struct kmr_vm *vm);
 
@@ -249,8 +228,8 @@ void kmr_vm_look_end(struct kmr_vm *vm);
 /* ---- xml.c ---- */
 /* Reads it; the callback is for the two below. 0 or -errno:
  * -EINVAL where `path` is not absolute, or too long. */
-int kmr_xml_read(struct kmr_shell *shell, const char *path, uint32_t timeout_ms,
-                 kmr_child_cb cb, void *user, struct kmr_child **ret_child);
+int kmr_xml_read(const char *path, uint32_t timeout_ms, kmr_child_cb cb,
+                 void *user, struct kmr_child **ret_child);
 /* Is it the XML of this VM? 0 or an OCF code. KMR_REASON_MAX bytes of why. */
 int kmr_xml_check(const char *vm, const char *path,
                   const struct kmr_child_result *result, char *ret_reason);
@@ -327,7 +306,7 @@ int kmr_fence_resume(struct kmr_shell *shell);
 void kmr_shell_fence_check(struct kmr_shell *shell);
 
 /* ---- health.c ---- */
-int kmr_shell_health_start(struct kmr_shell *shell); /* before the VMs */
+void kmr_shell_health_start(struct kmr_shell *shell); /* before the VMs */
 void kmr_shell_health_stop(struct kmr_shell *shell);
 void kmr_shell_health_ask(struct kmr_shell *shell,
                           struct kmr_ipc_client *client, int argc,

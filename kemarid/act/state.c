@@ -78,7 +78,7 @@ static void write_pid(struct kmr_vm *vm)
     OWN(vm).pid_written = true;
     strcpy(OWN(vm).pid_text, text);
     snprintf(name, sizeof(name), "%s.pid", pair->vm);
-    kmr_statefile_write(vm->shell->pids, name, text[0] ? text : NULL, NULL);
+    kmr_statefile_write(vm->shell->pids, name, text[0] ? text : NULL);
 }
 
 /* Sends what waits for that ticket; or drops it: what was not written must
@@ -91,19 +91,16 @@ static void empty_outbox(struct kmr_vm *vm, uint64_t ticket, bool good)
         if (good) {
             kmr_shell_send(vm->shell, (struct kmr_msg *)item);
         }
-        free((void *)item);
+        g_free((void *)item);
     }
 }
 
 void kmr_state_send_later(struct kmr_vm *vm, const struct kmr_msg *msg)
 {
-    struct kmr_msg *copy = malloc(sizeof(*copy));
+    struct kmr_msg *copy = g_memdup2(msg, sizeof(*msg));
 
-    if (copy) {
-        *copy = *msg;
-    }
-    if (!copy || !kmr_outbox_add(&OWN(vm).outbox, (uintptr_t)copy)) {
-        free(copy); /* as if it were lost on the way */
+    if (!kmr_outbox_add(&OWN(vm).outbox, (uintptr_t)copy)) {
+        g_free(copy); /* as if it were lost on the way */
     }
 }
 
@@ -137,13 +134,7 @@ void kmr_state_write(struct kmr_vm *vm)
     if (strcmp(text, OWN(vm).text) != 0) {
         strcpy(OWN(vm).text, text);
         snprintf(name, sizeof(name), "%s.state", pair->vm);
-        if (kmr_statefile_write(vm->shell->states, name, text,
-                                &OWN(vm).ticket)) {
-            OWN(vm).text[0] = '\0';
-            qb_log(LOG_ERR, "pair %s: can't write its state: no memory",
-                   pair->vm);
-            return;
-        }
+        OWN(vm).ticket = kmr_statefile_write(vm->shell->states, name, text);
         if (strcmp(OWN(vm).id, agreed->id) != 0) {
             strcpy(OWN(vm).id, agreed->id);
             OWN(vm).id_ticket = OWN(vm).ticket;

@@ -188,7 +188,7 @@ char *kmr_shell_status_json(struct kmr_shell *shell, const char *vm)
     top = json_pack("{s:o, s:b, s:b, s:b, s:b, s:o, s:o}", "node",
                     kmr_json_text(shell->config.node_name), "quorate",
                     shell->group.quorate, "corosync", shell->group.joined,
-                    "libvirt", kmr_virt_is_connected(shell->virt), "fencer",
+                    "libvirt", kmr_virt_is_connected(), "fencer",
                     shell->fence_up, "nodes", nodes, "pairs", pairs);
     result = json_dumps(top, JSON_COMPACT);
     json_decref(top);
@@ -248,7 +248,7 @@ static void status_in(struct kmr_shell *shell, uint64_t ms)
     static struct kmr_timer timer;
 
     if (timer.due_ms == 0 || timer.due_ms > kmr_now_ms() + ms) {
-        kmr_timer_in(shell, &timer, ms, on_status_timer, shell);
+        kmr_timer_in(&timer, ms, on_status_timer, shell);
     }
 }
 

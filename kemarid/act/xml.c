@@ -19,8 +19,8 @@
 
 static char *per_vm[KMR_VMS_MAX]; /* the XML of the primary that invites us */
 
-int kmr_xml_read(struct kmr_shell *shell, const char *path, uint32_t timeout_ms,
-                 kmr_child_cb cb, void *user, struct kmr_child **ret_child)
+int kmr_xml_read(const char *path, uint32_t timeout_ms, kmr_child_cb cb,
+                 void *user, struct kmr_child **ret_child)
 {
     const char *argv[] = { "cat", "--", path, NULL };
     struct kmr_child_spec spec = {
@@ -33,7 +33,7 @@ int kmr_xml_read(struct kmr_shell *shell, const char *path, uint32_t timeout_ms,
         strlen(path) >= sizeof(((struct kmr_vm *)0)->config)) {
         return -EINVAL;
     }
-    return kmr_child_start(shell->loop, &spec, cb, user, ret_child);
+    return kmr_child_start(&spec, cb, user, ret_child);
 }
 
 /* 0 or -errno; `ret_error`: a line */
@@ -51,7 +51,7 @@ static int parse(const struct kmr_child_result *result, const char *path,
     }
     if (result->end != KMR_CHILD_EXITED || result->code != 0) {
         snprintf(ret_error, KMR_REASON_MAX, "%.200s",
-                 result->err_len ? result->err : "cat was killed");
+                 result->err[0] ? result->err : "cat was killed");
         return -EIO;
     }
     err = kmr_domxml_read_text(result->out, result->out_len, path, ret_dom,

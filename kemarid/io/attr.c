@@ -3,11 +3,14 @@
 #include "attr.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include <glib.h>
+#include <qb/qblog.h>
+
 #include "child.h"
+#include "io/loop.h"
 
 #define RETRY_MIN_MS 500u
 #define RETRY_MAX_MS 30000u
@@ -21,265 +24,156 @@ enum phase {
 };
 
 struct entry {
-    struct entry *next;
     struct kmr_attr *attr;
-    char name[KMR_ATTR_NAME_MAX + 1];
-    char node[KMR_ATTR_NAME_MAX + 1]; /* "": this one */
-    char value[KMR_ATTR_VALUE_MAX + 1];
-    bool is_set;  /* else: to be removed */
+    char *name;
+    char *value;  /* NULL: to be removed */
     bool changed; /* a newer value came while WRITING */
-    bool told;    /* this value's failure was reported */
     enum phase phase;
-    unsigned retry_ms;
-    qb_loop_timer_handle timer;
-    bool timer_set;
+    unsigned retry_ms; /* 0: this value has not failed */
+    struct kmr_timer timer;
     struct kmr_child *child;
-    /* a lower score that waits: see attr.h */
-    char lower[KMR_ATTR_VALUE_MAX + 1];
-    bool lower_is_set;
-    qb_loop_timer_handle settle;
-    bool settling;
+    char *lower; /* a score that waits for `settle`: see attr.h */
+    struct kmr_timer settle;
 };
 
 struct kmr_attr {
-    qb_loop_t *loop;
-    char *updater;
-    kmr_attr_cb cb;
-    void *user;
-    struct entry *head, **tail; /* in order of appearance: fair */
-    unsigned count, running;
+    const char *updater;
+    GQueue entries; /* in order of appearance: fair */
+    unsigned running;
 };
 
 static void pump(struct kmr_attr *attr);
-
-static void tell(struct entry *e, int err, const char *error)
-{
-    struct kmr_attr_note note = { .name = e->name,
-                                  .value = e->is_set ? e->value : NULL,
-                                  .err = err,
-                                  .error = error };
-
-    if (err && e->told) {
-        return;
-    }
-    e->told = err != 0;
-    if (e->attr->cb) {
-        e->attr->cb(&note, e->attr->user);
-    }
-}
 
 static void write_now(void *data)
 {
     struct entry *e = data;
 
-    e->timer_set = false;
     e->phase = DIRTY;
     pump(e->attr);
 }
 
 static void wait_for(struct entry *e, unsigned ms)
 {
-    e->timer_set =
-        qb_loop_timer_add(e->attr->loop, QB_LOOP_LOW, (uint64_t)ms * 1000000, e,
-                          write_now, &e->timer) == 0;
-    /* without a timer: the next pump() takes it */
-    e->phase = e->timer_set ? WAITING : DIRTY;
+    e->phase = WAITING;
+    kmr_timer_in(&e->timer, ms, write_now, e);
 }
 
-static void back_off(struct entry *e)
+/* Not an error: kemarid starts before Pacemaker. */
+static void back_off(struct entry *e, const char *why)
 {
-    e->retry_ms = e->retry_ms == 0 ? RETRY_MIN_MS : e->retry_ms * 2;
-    if (e->retry_ms > RETRY_MAX_MS) {
-        e->retry_ms = RETRY_MAX_MS;
+    if (e->retry_ms == 0) {
+        qb_log(LOG_INFO, "attribute %s is not written yet: %.*s", e->name,
+               (int)strcspn(why, "\n"), why);
     }
+    e->retry_ms = CLAMP(2 * e->retry_ms, RETRY_MIN_MS, RETRY_MAX_MS);
     wait_for(e, e->retry_ms);
 }
 
 static void written(const struct kmr_child_result *res, void *user)
 {
     struct entry *e = user;
-    struct kmr_attr *attr = e->attr;
-    char text[OUTPUT_MAX + 64];
-    int err = 0;
 
     e->child = NULL;
-    attr->running--;
-    if (res->end == KMR_CHILD_TIMEOUT) {
-        err = -ETIMEDOUT;
-        snprintf(text, sizeof(text), "attrd_updater did not end in time");
-    } else if (res->end == KMR_CHILD_SIGNALED || res->code != 0) {
-        err = -EIO;
-        snprintf(text, sizeof(text), "attrd_updater: %s %d: %.*s",
-                 res->end == KMR_CHILD_SIGNALED ? "signal" : "status",
-                 res->code, (int)strcspn(res->err, "\n"), res->err);
-    }
+    e->attr->running--;
     if (e->changed) {
         e->changed = false;
         e->phase = DIRTY; /* what was written is old news */
-    } else if (err) {
-        back_off(e);
-        tell(e, err, text);
+    } else if (res->end != KMR_CHILD_EXITED || res->code != 0) {
+        back_off(e, res->end == KMR_CHILD_TIMEOUT ? "no answer" : res->err);
     } else {
         e->phase = CLEAN;
         e->retry_ms = 0;
-        tell(e, 0, "");
     }
-    pump(attr);
+    pump(e->attr);
 }
 
-static int start(struct entry *e)
+static void start(struct entry *e)
 {
-    struct kmr_attr *attr = e->attr;
-    char name[KMR_ATTR_NAME_MAX + 16], node[KMR_ATTR_NAME_MAX + 16];
-    char value[KMR_ATTR_VALUE_MAX + 16];
-    const char *argv[6];
+    /* one word each: a value may begin with a dash */
+    g_autofree char *name = g_strconcat("--name=", e->name, NULL);
+    g_autofree char *value = g_strconcat("--update=", e->value, NULL);
+    const char *argv[] = { e->attr->updater, name,
+                           e->value ? value : "--delete", NULL };
     struct kmr_child_spec spec = { .argv = argv,
                                    .timeout_ms = KMR_ATTR_TIMEOUT_MS,
                                    .out_max = OUTPUT_MAX };
-    int n = 0, err;
+    int err = kmr_child_start(&spec, written, e, &e->child);
 
-    /* one word each: a value may begin with a dash */
-    snprintf(name, sizeof(name), "--name=%s", e->name);
-    snprintf(value, sizeof(value), "--update=%s", e->value);
-    snprintf(node, sizeof(node), "--node=%s", e->node);
-    argv[n++] = attr->updater;
-    argv[n++] = name;
-    argv[n++] = e->is_set ? value : "--delete";
-    if (e->node[0]) {
-        argv[n++] = node;
-    }
-    argv[n] = NULL;
-    err = kmr_child_start(attr->loop, &spec, written, e, &e->child);
-    if (err == 0) {
+    if (err) {
+        back_off(e, strerror(-err));
+    } else {
         e->phase = WRITING;
-        attr->running++;
+        e->attr->running++;
     }
-    return err;
 }
 
 static void pump(struct kmr_attr *attr)
 {
-    for (struct entry *e = attr->head; e; e = e->next) {
-        int err;
+    for (GList *at = attr->entries.head; at; at = at->next) {
+        struct entry *e = at->data;
 
-        if (attr->running >= KMR_ATTR_CHILDREN) {
-            return;
-        }
-        if (e->phase != DIRTY) {
-            continue;
-        }
-        err = start(e);
-        if (err < 0) {
-            back_off(e);
-            tell(e, err, strerror(-err));
+        if (e->phase == DIRTY && attr->running < KMR_ATTR_CHILDREN) {
+            start(e);
         }
     }
 }
 
-int kmr_attr_new(qb_loop_t *loop, const char *updater, kmr_attr_cb cb,
-                 void *user, struct kmr_attr **ret_attr)
+struct kmr_attr *kmr_attr_new(const char *updater)
 {
-    struct kmr_attr *attr = calloc(1, sizeof(*attr));
+    struct kmr_attr attr = { .updater = updater };
 
-    if (!attr) {
-        return -ENOMEM;
-    }
-    attr->updater = strdup(updater ? updater : "attrd_updater");
-    if (!attr->updater) {
-        free(attr);
-        return -ENOMEM;
-    }
-    attr->loop = loop;
-    attr->cb = cb;
-    attr->user = user;
-    attr->tail = &attr->head;
-    *ret_attr = attr;
-    return 0;
+    return g_memdup2(&attr, sizeof(attr));
 }
 
 void kmr_attr_free(struct kmr_attr *attr)
 {
-    struct entry *e, *next;
+    struct entry *e;
 
-    if (!attr) {
-        return;
-    }
-    for (e = attr->head; e; e = next) {
-        next = e->next;
+    while ((e = g_queue_pop_head(&attr->entries))) {
         kmr_child_cancel(e->child);
-        if (e->timer_set) {
-            qb_loop_timer_del(attr->loop, e->timer);
-        }
-        if (e->settling) {
-            qb_loop_timer_del(attr->loop, e->settle);
-        }
-        free(e);
+        kmr_timer_stop(&e->timer);
+        kmr_timer_stop(&e->settle);
+        g_free(e->name);
+        g_free(e->value);
+        g_free(e->lower);
+        g_free(e);
     }
-    free(attr->updater);
-    free(attr);
+    g_free(attr);
 }
 
-/* Printable, no control characters; names and nodes as XML ids are. */
-static bool word_ok(const char *s, size_t max)
+/* As an XML id is. */
+static bool name_ok(const char *name)
 {
-    size_t len = strlen(s);
+    size_t len = strlen(name);
 
-    return len > 0 && len <= max && s[0] != '-' &&
-           strspn(s, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
-                     "0123456789._-#:") == len;
+    return len > 0 && len <= KMR_ATTR_NAME_MAX && name[0] != '-' &&
+           strspn(name, G_CSET_A_2_Z G_CSET_a_2_z G_CSET_DIGITS "._-#:") == len;
 }
 
-static bool value_ok(const char *s)
+static bool value_ok(const char *value)
 {
-    size_t len = strlen(s);
-
-    if (len > KMR_ATTR_VALUE_MAX) {
-        return false;
-    }
-    for (size_t i = 0; i < len; i++) {
-        if ((unsigned char)s[i] < ' ' || s[i] == 0x7f) {
+    for (const char *at = value; *at; at++) {
+        if (g_ascii_iscntrl(*at)) {
             return false;
         }
     }
-    return true;
+    return strlen(value) <= KMR_ATTR_VALUE_MAX;
 }
 
-static int find_or_add(struct kmr_attr *attr, const char *node,
-                       const char *name, struct entry **ret)
+static struct entry *find(struct kmr_attr *attr, const char *name)
 {
-    struct entry *e;
-
-    for (e = attr->head; e; e = e->next) {
-        if (strcmp(e->name, name) == 0 && strcmp(e->node, node) == 0) {
-            *ret = e;
-            return 0;
+    for (GList *at = attr->entries.head; at; at = at->next) {
+        if (strcmp(((struct entry *)at->data)->name, name) == 0) {
+            return at->data;
         }
     }
-    if (attr->count >= KMR_ATTR_NAMES_MAX) {
-        return -ENOBUFS;
-    }
-    e = calloc(1, sizeof(*e));
-    if (!e) {
-        return -ENOMEM;
-    }
-    e->attr = attr;
-    snprintf(e->name, sizeof(e->name), "%s", name);
-    snprintf(e->node, sizeof(e->node), "%s", node);
-    *attr->tail = e;
-    attr->tail = &e->next;
-    attr->count++;
-    *ret = e;
-    return 1; /* new */
+    return NULL;
 }
 
 static void make_dirty(struct entry *e)
 {
-    if (e->timer_set) {
-        qb_loop_timer_del(e->attr->loop, e->timer);
-        e->timer_set = false;
-    }
+    kmr_timer_stop(&e->timer);
     e->retry_ms = 0;
-    e->told = false;
     if (e->phase == WRITING) {
         e->changed = true;
     } else {
@@ -287,32 +181,30 @@ static void make_dirty(struct entry *e)
     }
 }
 
-static int set(struct kmr_attr *attr, const char *node, const char *name,
-               const char *value, unsigned wait_ms)
+static int set(struct kmr_attr *attr, const char *name, const char *value,
+               unsigned wait_ms)
 {
-    struct entry *e;
+    struct entry *e = find(attr, name);
     bool waits;
-    int rc;
 
-    if (!word_ok(name, KMR_ATTR_NAME_MAX) ||
-        (node && !word_ok(node, KMR_ATTR_NAME_MAX)) ||
-        (value && !value_ok(value))) {
+    if (!name_ok(name) || (value && !value_ok(value))) {
         return -EINVAL;
     }
-    rc = find_or_add(attr, node ? node : "", name, &e);
-    if (rc < 0) {
-        return rc;
+    if (e) {
+        kmr_timer_stop(&e->settle); /* overtaken */
+        if (g_strcmp0(e->value, value) == 0) {
+            return 0; /* it is that, or is about to be */
+        }
+    } else if (attr->entries.length < KMR_ATTR_NAMES_MAX) {
+        e = g_new0(struct entry, 1);
+        e->attr = attr;
+        e->name = g_strdup(name);
+        g_queue_push_tail(&attr->entries, e);
+    } else {
+        return -ENOBUFS;
     }
-    if (e->settling) { /* overtaken */
-        qb_loop_timer_del(attr->loop, e->settle);
-        e->settling = false;
-    }
-    if (rc == 0 && e->is_set == (value != NULL) &&
-        (!value || strcmp(e->value, value) == 0)) {
-        return 0; /* it is that, or is about to be */
-    }
-    e->is_set = value != NULL;
-    snprintf(e->value, sizeof(e->value), "%s", value ? value : "");
+    g_free(e->value);
+    e->value = g_strdup(value);
     if (wait_ms != 0 && e->phase == WAITING && e->retry_ms == 0) {
         return 0; /* since the first change: this one goes with it */
     }
@@ -325,66 +217,49 @@ static int set(struct kmr_attr *attr, const char *node, const char *name,
     return 0;
 }
 
-int kmr_attr_set(struct kmr_attr *attr, const char *node, const char *name,
-                 const char *value)
+int kmr_attr_set(struct kmr_attr *attr, const char *name, const char *value)
 {
-    return set(attr, node, name, value, 0);
+    return set(attr, name, value, 0);
 }
 
-int kmr_attr_set_later(struct kmr_attr *attr, const char *node,
-                       const char *name, const char *value)
+int kmr_attr_set_later(struct kmr_attr *attr, const char *name,
+                       const char *value)
 {
-    return set(attr, node, name, value, KMR_ATTR_LATER_MS);
+    return set(attr, name, value, KMR_ATTR_LATER_MS);
 }
 
 static void settled(void *data)
 {
     struct entry *e = data;
 
-    e->settling = false;
-    kmr_attr_set(e->attr, e->node[0] ? e->node : NULL, e->name,
-                 e->lower_is_set ? e->lower : NULL);
+    kmr_attr_set(e->attr, e->name, e->lower);
 }
 
-int kmr_attr_set_score(struct kmr_attr *attr, const char *node,
-                       const char *resource, int32_t score)
+int kmr_attr_set_score(struct kmr_attr *attr, const char *resource,
+                       int32_t score)
 {
-    char name[KMR_ATTR_NAME_MAX + 1], value[32];
-    bool is_set = score != KMR_ATTR_SCORE_NONE;
-    struct entry *e;
+    g_autofree char *name = g_strconcat("master-", resource, NULL);
+    g_autofree char *value =
+        score == KMR_ATTR_SCORE_NONE ? NULL : g_strdup_printf("%d", score);
+    struct entry *e = find(attr, name);
 
-    if ((size_t)snprintf(name, sizeof(name), "master-%s", resource) >=
-        sizeof(name)) {
-        return -EINVAL;
+    if (!e || !e->value || (value && score >= atoi(e->value))) {
+        return kmr_attr_set(attr, name, value);
     }
-    snprintf(value, sizeof(value), "%d", score);
-    for (e = attr->head; e; e = e->next) {
-        if (strcmp(e->name, name) == 0 &&
-            strcmp(e->node, node ? node : "") == 0) {
-            break;
-        }
-    }
-    if (!e || !e->is_set || (is_set && score >= atoi(e->value))) {
-        return kmr_attr_set(attr, node, name, is_set ? value : NULL);
-    }
-    /* lower than what is written */
-    memcpy(e->lower, value, sizeof(value));
-    e->lower_is_set = is_set;
-    if (!e->settling) {
-        e->settling = qb_loop_timer_add(attr->loop, QB_LOOP_LOW,
-                                        (uint64_t)KMR_ATTR_SETTLE_MS * 1000000,
-                                        e, settled, &e->settle) == 0;
-        if (!e->settling) {
-            return kmr_attr_set(attr, node, name, is_set ? value : NULL);
-        }
+    g_free(e->lower);
+    e->lower = g_steal_pointer(&value);
+    if (!e->settle.due_ms) {
+        kmr_timer_in(&e->settle, KMR_ATTR_SETTLE_MS, settled, e);
     }
     return 0;
 }
 
 bool kmr_attr_is_idle(const struct kmr_attr *attr)
 {
-    for (const struct entry *e = attr->head; e; e = e->next) {
-        if (e->phase != CLEAN || e->settling) {
+    for (GList *at = attr->entries.head; at; at = at->next) {
+        const struct entry *e = at->data;
+
+        if (e->phase != CLEAN || e->settle.due_ms) {
             return false;
         }
     }
@@ -393,8 +268,8 @@ bool kmr_attr_is_idle(const struct kmr_attr *attr)
 
 void kmr_attr_rewrite(struct kmr_attr *attr)
 {
-    for (struct entry *e = attr->head; e; e = e->next) {
-        make_dirty(e);
+    for (GList *at = attr->entries.head; at; at = at->next) {
+        make_dirty(at->data);
     }
     pump(attr);
 }

@@ -18,40 +18,23 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include <qb/qbloop.h>
-
 #define KMR_ATTR_NAME_MAX 128
 #define KMR_ATTR_VALUE_MAX 256
-#define KMR_ATTR_NAMES_MAX 4096 /* different (name, node)s */
+#define KMR_ATTR_NAMES_MAX 4096
 #define KMR_ATTR_CHILDREN 4
 #define KMR_ATTR_TIMEOUT_MS 5000u
 
 struct kmr_attr;
 
-struct kmr_attr_note {
-    const char *name;
-    const char *value; /* NULL: removed */
-    int err;           /* 0: written; else first failure, -ETIMEDOUT, -EIO */
-    const char *error; /* one line, "" when written */
-};
-/* Told when a value was written, and at the first failure of a value (the
- * retries that follow are silent). */
-typedef void (*kmr_attr_cb)(const struct kmr_attr_note *note, void *user);
+/* `updater`: the program, "attrd_updater" except in tests; not copied. */
+struct kmr_attr *kmr_attr_new(const char *updater);
 
-/* `updater`: program, NULL: attrd_updater from PATH. `cb` may be NULL. */
-int kmr_attr_new(qb_loop_t *loop, const char *updater, kmr_attr_cb cb,
-                 void *user, struct kmr_attr **ret_attr);
-
-/* Kills children; what was not written is lost. NULL is allowed. */
+/* Kills children; what was not written is lost. */
 void kmr_attr_free(struct kmr_attr *attr);
 
-/*
- * Sets (value NULL: removes) an attribute of this node (`node` NULL) or of
- * another. Returns 0, -EINVAL (name or value of characters or length that
- * don't go), -ENOBUFS, -ENOMEM.
- */
-int kmr_attr_set(struct kmr_attr *attr, const char *node, const char *name,
-                 const char *value);
+/* Sets an attribute of this node; value NULL removes it. Returns 0, -ENOBUFS,
+ * or -EINVAL: the name or the value is too long, or has a wrong character. */
+int kmr_attr_set(struct kmr_attr *attr, const char *name, const char *value);
 
 /*
  * The same, but writes KMR_ATTR_LATER_MS after the first unwritten change,
@@ -61,8 +44,8 @@ int kmr_attr_set(struct kmr_attr *attr, const char *node, const char *name,
  * operator's handover (tests/bench/blackout, two cores).
  */
 #define KMR_ATTR_LATER_MS 500u
-int kmr_attr_set_later(struct kmr_attr *attr, const char *node,
-                       const char *name, const char *value);
+int kmr_attr_set_later(struct kmr_attr *attr, const char *name,
+                       const char *value);
 
 /*
  * A score that falls is written only when it has not risen again within
@@ -76,8 +59,8 @@ int kmr_attr_set_later(struct kmr_attr *attr, const char *node,
 
 /* Promotion score of a resource (its id as OCF_RESOURCE_INSTANCE has it). */
 #define KMR_ATTR_SCORE_NONE INT32_MIN /* remove: this copy has no score */
-int kmr_attr_set_score(struct kmr_attr *attr, const char *node,
-                       const char *resource, int32_t score);
+int kmr_attr_set_score(struct kmr_attr *attr, const char *resource,
+                       int32_t score);
 
 /* Nothing waits, runs or is to be retried. */
 bool kmr_attr_is_idle(const struct kmr_attr *attr);

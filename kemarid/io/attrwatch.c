@@ -3,22 +3,17 @@
 #include "io/attrwatch.h"
 
 #include <ctype.h>
-#include <dirent.h>
-#include <errno.h>
-#include <limits.h>
 #include <stdbool.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 
-#include <qb/qbdefs.h>
-
 #include "io/pidwatch.h"
+#include "io/file.h"
+#include "io/loop.h"
 
 struct kmr_attrwatch {
-    qb_loop_t *loop;
     char name[16];
     void (*restarted)(void *user);
     void *user;
@@ -26,34 +21,18 @@ struct kmr_attrwatch {
     bool seen;     /* there was one before */
     bool again;    /* `restarted` is told a second time */
     unsigned soon; /* looks that are left at short intervals */
-    qb_loop_timer_handle timer;
+    struct kmr_timer timer;
 };
 
 static void look(void *data);
 
-static void in(struct kmr_attrwatch *watch, uint32_t ms, void (*fn)(void *data))
-{
-    qb_loop_timer_add(watch->loop, QB_LOOP_LOW, ms * QB_TIME_NS_IN_MSEC, watch,
-                      fn, &watch->timer);
-}
-
 /* The same name, and not in a container's name space. */
 static bool is_it(const char *pid, const char *name)
 {
-    char path[PATH_MAX], comm[32] = "";
+    char path[64], comm[32];
     struct stat ours, its;
-    FILE *file;
 
-    snprintf(path, sizeof(path), "/proc/%s/comm", pid);
-    file = fopen(path, "re");
-    if (!file) {
-        return false;
-    }
-    if (!fgets(comm, sizeof(comm), file)) {
-        comm[0] = '\0';
-    }
-    fclose(file);
-    comm[strcspn(comm, "\n")] = '\0';
+    kmr_file_line(comm, sizeof(comm), "/proc/%s/comm", pid);
     snprintf(path, sizeof(path), "/proc/%s/ns/pid", pid);
     return strcmp(comm, name) == 0 && stat(path, &its) == 0 &&
            stat("/proc/self/ns/pid", &ours) == 0 && ours.st_ino == its.st_ino;
@@ -65,21 +44,17 @@ static void died(const struct kmr_proc *proc, void *user)
 
     (void)proc;
     watch->process = NULL;
-    if (watch->timer) {
-        qb_loop_timer_del(watch->loop, watch->timer);
-    }
     watch->soon = KMR_ATTRWATCH_SOON_MAX;
-    in(watch, KMR_ATTRWATCH_SOON_MS, look);
+    kmr_timer_in(&watch->timer, KMR_ATTRWATCH_SOON_MS, look, watch);
 }
 
 static void settled(void *data)
 {
     struct kmr_attrwatch *watch = data;
 
-    watch->timer = 0;
     if (!watch->again) {
         watch->again = true;
-        in(watch, KMR_ATTRWATCH_AGAIN_MS, settled);
+        kmr_timer_in(&watch->timer, KMR_ATTRWATCH_AGAIN_MS, settled, watch);
     }
     watch->restarted(watch->user);
 }
@@ -87,59 +62,47 @@ static void settled(void *data)
 static void look(void *data)
 {
     struct kmr_attrwatch *watch = data;
-    DIR *folder = opendir("/proc");
-    struct dirent *entry;
+    g_auto(GStrv) pids = kmr_file_list("/proc");
 
-    watch->timer = 0;
-    while (folder && !watch->process && (entry = readdir(folder))) {
+    for (char **pid = pids; *pid && !watch->process; pid++) {
         struct kmr_proc proc;
 
-        if (isdigit((unsigned char)entry->d_name[0]) &&
-            is_it(entry->d_name, watch->name) &&
-            kmr_proc_read((pid_t)atoi(entry->d_name), &proc) == 0) {
-            kmr_pidwatch_start(watch->loop, &proc, died, watch,
-                               &watch->process);
+        if (isdigit((unsigned char)**pid) && is_it(*pid, watch->name) &&
+            kmr_proc_read((pid_t)atoi(*pid), &proc) == 0) {
+            kmr_pidwatch_start(&proc, died, watch, &watch->process);
         }
-    }
-    if (folder) {
-        closedir(folder);
     }
     if (!watch->process) {
         watch->soon -= watch->soon != 0;
-        in(watch, watch->soon ? KMR_ATTRWATCH_SOON_MS : KMR_ATTRWATCH_MS, look);
+        kmr_timer_in(&watch->timer,
+                     watch->soon ? KMR_ATTRWATCH_SOON_MS : KMR_ATTRWATCH_MS,
+                     look, watch);
     } else if (watch->seen) {
         watch->again = false;
-        in(watch, KMR_ATTRWATCH_SETTLE_MS, settled);
+        kmr_timer_in(&watch->timer, KMR_ATTRWATCH_SETTLE_MS, settled, watch);
     }
     watch->seen |= watch->process != NULL;
 }
 
-int kmr_attrwatch_start(qb_loop_t *loop, const char *name,
-                        void (*restarted)(void *user), void *user,
-                        struct kmr_attrwatch **ret_watch)
+struct kmr_attrwatch *kmr_attrwatch_start(const char *name,
+                                          void (*restarted)(void *user),
+                                          void *user)
 {
-    struct kmr_attrwatch *watch = calloc(1, sizeof(*watch));
+    struct kmr_attrwatch *watch = g_new0(struct kmr_attrwatch, 1);
 
-    if (!watch) {
-        return -ENOMEM;
-    }
-    watch->loop = loop;
     snprintf(watch->name, sizeof(watch->name), "%s",
              name ? name : KMR_ATTRWATCH_NAME);
     watch->restarted = restarted;
     watch->user = user;
     look(watch);
-    *ret_watch = watch;
-    return 0;
+    return watch;
 }
 
 void kmr_attrwatch_stop(struct kmr_attrwatch *watch)
 {
     if (watch) {
-        if (watch->timer) {
-            qb_loop_timer_del(watch->loop, watch->timer);
-        }
+        kmr_timer_stop(&watch->timer);
         kmr_pidwatch_stop(watch->process);
-        free(watch);
+        g_free(watch);
     }
 }

@@ -8,8 +8,6 @@
  * notice. Watches the process; no other program's library is needed for that.
  */
 
-#include <qb/qbloop.h>
-
 #define KMR_ATTRWATCH_NAME "pacemaker-attrd" /* comm: 15 characters */
 #define KMR_ATTRWATCH_MS 2000u /* between looks for one that is not there */
 /* The same, just after one has ended: without a promotion score, Pacemaker may
@@ -23,10 +21,10 @@
 struct kmr_attrwatch;
 
 /* `restarted` is called twice for each new process, since the first call may be
- * too early. `name`: NULL, or another program for tests. 0 or -errno. */
-int kmr_attrwatch_start(qb_loop_t *loop, const char *name,
-                        void (*restarted)(void *user), void *user,
-                        struct kmr_attrwatch **ret_watch);
+ * too early. `name`: NULL, or another program for tests. */
+struct kmr_attrwatch *kmr_attrwatch_start(const char *name,
+                                          void (*restarted)(void *user),
+                                          void *user);
 void kmr_attrwatch_stop(struct kmr_attrwatch *watch); /* NULL is allowed */
 
 #endif

@@ -7,18 +7,6 @@
 
 #include "io/devxml.h"
 
-#define COUNT(array) (sizeof(array) / sizeof((array)[0]))
-
-static bool is_one_of(const char *text, const char *const *list, size_t count)
-{
-    for (size_t i = 0; i < count; i++) {
-        if (strcmp(text, list[i]) == 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* Is there another one of the kind? `before`: among those that come first. */
 static bool has_twin(const xmlNode *node, bool before)
 {
@@ -80,8 +68,8 @@ static void check_vhost(struct kmr_check *check, const xmlNode *nic,
 
 static void check_interface(struct kmr_check *check, const xmlNode *nic)
 {
-    static const char *const kinds[] = { "bridge", "network", "direct",
-                                         "ethernet", "user" };
+    static const char *const kinds[] = { "bridge",   "network", "direct",
+                                         "ethernet", "user",    NULL };
     char name[KMR_CHECK_LABEL_MAX], type[KMR_CHECK_VALUE_MAX],
         model[KMR_CHECK_VALUE_MAX], network[KMR_CHECK_VALUE_MAX];
 
@@ -89,7 +77,7 @@ static void check_interface(struct kmr_check *check, const xmlNode *nic)
     if (!kmr_xml_prop(nic, "type", type, sizeof(type))) {
         snprintf(type, sizeof(type), "user"); /* as libvirt takes it */
     }
-    if (!is_one_of(type, kinds, COUNT(kinds))) {
+    if (!g_strv_contains(kinds, type)) {
         kmr_check_say(check, true, nic, name,
                       "type='%s': its packets can't be held, or that was not "
                       "tried: say type='bridge', and write <source "
@@ -169,7 +157,7 @@ static void check_video(struct kmr_check *check, const xmlNode *video)
     if (!kmr_xml_prop_is(model, "type", "vga")) {
         return;
     }
-    for (size_t i = 0; i < COUNT(others); i++) {
+    for (size_t i = 0; i < G_N_ELEMENTS(others); i++) {
         if (kmr_xml_prop(model, others[i], value, sizeof(value))) {
             kmr_check_say(check, true, video, "video",
                           "libvirt does not take %s= for type='vga': write "
@@ -271,12 +259,12 @@ static void check_controller(struct kmr_check *check, const xmlNode *node)
 static void check_backend(struct kmr_check *check, const xmlNode *node,
                           const char *name)
 {
-    static const char *const kinds[] = { "dev", "file", "null", "pipe",
-                                         "pty", "tcp",  "udp",  "unix" };
+    static const char *const kinds[] = { "dev", "file", "null", "pipe", "pty",
+                                         "tcp", "udp",  "unix", NULL };
     char type[KMR_CHECK_VALUE_MAX];
 
     if (kmr_xml_prop(node, "type", type, sizeof(type)) &&
-        !is_one_of(type, kinds, COUNT(kinds))) {
+        !g_strv_contains(kinds, type)) {
         kmr_check_say(check, true, node, name,
                       "type='%s' is for SPICE, or was not tried: remove it",
                       type);
@@ -310,11 +298,11 @@ static const struct {
 };
 
 /* Those that are no device of the guest's. */
-static const char *const plain[] = { "emulator", "redirfilter" };
+static const char *const plain[] = { "emulator", "redirfilter", NULL };
 
 static bool check_refused(struct kmr_check *check, const xmlNode *node)
 {
-    for (size_t i = 0; i < COUNT(refused); i++) {
+    for (size_t i = 0; i < G_N_ELEMENTS(refused); i++) {
         if (kmr_xml_is(node, refused[i].element)) {
             kmr_check_say(check, true, node, refused[i].element, "%s",
                           refused[i].why);
@@ -329,7 +317,7 @@ void kmr_check_device(struct kmr_check *check, const xmlNode *node)
     const char *name = (const char *)node->name;
     struct kmr_devxml device;
 
-    if (is_one_of(name, plain, COUNT(plain)) || check_refused(check, node)) {
+    if (g_strv_contains(plain, name) || check_refused(check, node)) {
         return;
     }
     kmr_check_driver(check, node, name);

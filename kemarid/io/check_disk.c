@@ -8,7 +8,6 @@
 
 #include "io/devxml.h"
 
-#define COUNT(array) (sizeof(array) / sizeof((array)[0]))
 #define INSTEAD_MAX 256
 
 /* ---- the bus ---- */
@@ -92,7 +91,7 @@ static void say_bus(struct kmr_check *check, const xmlNode *disk,
     } prefixes[] = { { "virtio", "vd" }, { "sata", "sd" }, { "ide", "hd" } };
     char misfits[INSTEAD_MAX], dev[8] = "";
 
-    for (size_t i = 0; i < COUNT(prefixes); i++) {
+    for (size_t i = 0; i < G_N_ELEMENTS(prefixes); i++) {
         if (strcmp(prefixes[i].bus, bus) == 0) {
             find_name(check, disk, prefixes[i].prefix, dev);
         }
@@ -265,7 +264,7 @@ static void check_parts(struct kmr_check *check, const xmlNode *disk,
         if (n->type != XML_ELEMENT_NODE) {
             continue;
         }
-        for (size_t i = 0; i < COUNT(parts); i++) {
+        for (size_t i = 0; i < G_N_ELEMENTS(parts); i++) {
             if (kmr_xml_is(n, parts[i].element)) {
                 why = parts[i].why;
             }
@@ -285,7 +284,7 @@ static void say_lun(struct kmr_check *check, const xmlNode *disk,
     static const char *const others[] = { "rawio", "sgio" }; /* for it only */
     char value[KMR_CHECK_VALUE_MAX], gone[32] = "";
 
-    for (size_t i = 0; i < COUNT(others); i++) {
+    for (size_t i = 0; i < G_N_ELEMENTS(others); i++) {
         if (kmr_xml_prop(disk, others[i], value, sizeof(value))) {
             snprintf(value, sizeof(value), "%s=", others[i]);
             kmr_check_add(gone, sizeof(gone), value);

@@ -15,11 +15,10 @@
 
 struct file_check {
     struct kmr_check check;
-    const struct kmr_check_options *options;
     const struct kmr_domxml *dom;
     const char *emulator;
     const xmlNode *named; /* where the XML names it; NULL: kemari.conf does */
-    qb_loop_t *loop;
+    bool answered;        /* the emulator has said what it has */
 };
 
 /* ---- this host ---- */
@@ -102,20 +101,11 @@ static void check_emulator(struct file_check *file, enum kmr_emulator_kind kind,
 
 /* ---- one after the other ---- */
 
-static void finish(void *user)
-{
-    struct file_check *file = user;
-
-    qb_loop_stop(file->loop);
-}
-
 /* The emulator comes first: the XML is held against what it has. */
 static void emulator_known(enum kmr_emulator_kind kind, const char *text,
                            const struct kmr_emulator *has, void *user)
 {
     struct file_check *file = user;
-    const char *uri = file->options->libvirt_uri;
-    int err = -ENOENT;
 
     file->check.emulator = has;
     kmr_check_all(&file->check, file->dom);
@@ -124,20 +114,11 @@ static void emulator_known(enum kmr_emulator_kind kind, const char *text,
     file->check.errors_apart = file->check.errors;
     check_emulator(file, kind, text);
     file->check.errors_apart = file->check.errors - file->check.errors_apart;
-    if (uri && has && geteuid() == 0) {
-        err = kmr_check_libvirt(file->loop, &file->check, file->dom,
-                                file->emulator, uri, finish, file);
-    }
-    if (err < 0) {
-        finish(file);
-    }
+    file->answered = has != NULL;
 }
 
-/* Without one there is no answer to wait for. */
-static void go_without(void *data)
+static void go_without(struct file_check *file)
 {
-    struct file_check *file = data;
-
     kmr_check_all(&file->check, file->dom);
     check_host(&file->check);
     if (!file->emulator) {
@@ -150,18 +131,6 @@ static void go_without(void *data)
                       "kemari.conf (emulator = PATH)",
                       file->emulator);
     }
-    finish(file);
-}
-
-static void start(void *data)
-{
-    struct file_check *file = data;
-    int err;
-
-    err = kmr_emulator_ask(file->loop, file->emulator, emulator_known, file);
-    if (err < 0) {
-        emulator_known(KMR_EMULATOR_BROKEN, strerror(-err), NULL, file);
-    }
 }
 
 static unsigned check_dom(const struct kmr_domxml *dom,
@@ -171,10 +140,8 @@ static unsigned check_dom(const struct kmr_domxml *dom,
     const xmlNode *root = xmlDocGetRootElement(kmr_domxml_doc(dom));
     struct file_check file = {
         .check = { .report = report, .user = user },
-        .options = options,
         .dom = dom,
         .emulator = options->emulator,
-        .loop = qb_loop_create(),
     };
     bool asked = true;
 
@@ -183,14 +150,14 @@ static unsigned check_dom(const struct kmr_domxml *dom,
         file.named = kmr_xml_child(kmr_xml_child(root, "devices"), "emulator");
         asked = file.emulator && kmr_emulator_is_installed(file.emulator);
     }
-    if (!file.loop || qb_loop_job_add(file.loop, QB_LOOP_MED, &file,
-                                      asked ? start : go_without) < 0) {
-        kmr_check_say(&file.check, true, NULL, "host", "%s", strerror(ENOMEM));
+    if (asked) {
+        kmr_emulator_ask(file.emulator, emulator_known, &file);
     } else {
-        qb_loop_run(file.loop);
+        go_without(&file);
     }
-    if (file.loop) {
-        qb_loop_destroy(file.loop);
+    if (options->libvirt_uri && file.answered && geteuid() == 0) {
+        kmr_check_libvirt(&file.check, dom, file.emulator,
+                          options->libvirt_uri);
     }
     return file.check.errors;
 }

@@ -6,53 +6,18 @@
  */
 #include "io/check_priv.h"
 
-#include <errno.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
+#include <glib.h>
 #include <jansson.h>
-#include <libxml/parser.h>
 
 #include "io/child.h"
 
-#define COUNT(array) (sizeof(array) / sizeof((array)[0]))
 #define TIMEOUT_MS 20000u /* its first question to a new emulator takes long */
 #define OUTPUT_MAX (512u << 10)
-#define WORD_MAX 4096
-
-struct question {
-    struct kmr_check *check;
-    kmr_check_libvirt_cb done;
-    void *user;
-};
 
 /* ---- the command line ---- */
-
-/* The next word as a shell reads it, quotes taken off; longer ones are cut.
- * Returns where the next one begins; NULL: there was none. */
-static const char *next_word(const char *text, char ret_word[WORD_MAX])
-{
-    bool quoted = false;
-    size_t len = 0;
-
-    text += strspn(text, " \n");
-    if (!*text) {
-        return NULL;
-    }
-    for (; *text && (quoted || !strchr(" \n", *text)); text++) {
-        if (*text == '\'') {
-            quoted = !quoted;
-        } else {
-            text += *text == '\\' && !quoted && text[1];
-            if (len < WORD_MAX - 1) {
-                ret_word[len++] = *text;
-            }
-        }
-    }
-    ret_word[len] = '\0';
-    return text;
-}
 
 /* The driver and name of "-device DRIVER,id=NAME,...", or the same in JSON. */
 static void read_device(const char *word, char ret_type[KMR_CHECK_VALUE_MAX],
@@ -82,7 +47,7 @@ static void find_type(char type[KMR_CHECK_VALUE_MAX])
                   { "lsi", "lsi53c895a" } };
     char pci[KMR_CHECK_VALUE_MAX + 4];
 
-    for (size_t i = 0; i < COUNT(names); i++) {
+    for (size_t i = 0; i < G_N_ELEMENTS(names); i++) {
         if (strcmp(type, names[i].name) == 0) {
             snprintf(type, KMR_CHECK_VALUE_MAX, "%s", names[i].type);
         }
@@ -118,7 +83,7 @@ static void check_image(struct kmr_check *check, const char *word)
     char type[KMR_CHECK_VALUE_MAX], id[KMR_CHECK_VALUE_MAX];
 
     read_device(word, type, id);
-    for (size_t i = 0; i < COUNT(drivers); i++) {
+    for (size_t i = 0; i < G_N_ELEMENTS(drivers); i++) {
         if (strcmp(type, drivers[i]) == 0) {
             return;
         }
@@ -133,17 +98,19 @@ static void check_image(struct kmr_check *check, const char *word)
 
 static void check_command(struct kmr_check *check, const char *command)
 {
-    char word[WORD_MAX];
+    g_auto(GStrv) words = NULL;
+    int count = 0;
 
-    while ((command = next_word(command, word))) {
-        bool device = strcmp(word, "-device") == 0;
-
-        if (device || strcmp(word, "-blockdev") == 0) {
-            command = next_word(command, word);
-            if (!command) {
-                return;
-            }
-            (device ? check_device : check_image)(check, word);
+    if (!g_shell_parse_argv(command, &count, &words, NULL)) {
+        kmr_check_say(check, false, NULL, "libvirt",
+                      "its command line for QEMU can't be read, so the devices "
+                      "that it adds were not checked");
+    }
+    for (int i = 0; i + 1 < count; i++) {
+        if (strcmp(words[i], "-device") == 0) {
+            check_device(check, words[++i]);
+        } else if (strcmp(words[i], "-blockdev") == 0) {
+            check_image(check, words[++i]);
         }
     }
 }
@@ -154,13 +121,9 @@ static void check_command(struct kmr_check *check, const char *command)
 static const char *last_error(const char *err)
 {
     static const char mark[] = "error: ";
-    const char *last = err;
+    const char *last = g_strrstr(err, mark);
 
-    for (const char *at = err; (at = strstr(at, mark));) {
-        at += strlen(mark);
-        last = at;
-    }
-    return last;
+    return last ? last + strlen(mark) : err;
 }
 
 static void say_refused(struct kmr_check *check, const char *text)
@@ -178,94 +141,62 @@ static void say_refused(struct kmr_check *check, const char *text)
     }
 }
 
-static void answered(const struct kmr_child_result *res, void *user)
+static void answered(const struct kmr_child_result *res, void *check)
 {
-    struct question *question = user;
-
     if (res->end == KMR_CHILD_EXITED && res->code == 0) {
-        check_command(question->check, res->out);
+        check_command(check, res->out);
     } else if (res->end != KMR_CHILD_EXITED ||
                strstr(res->err, "failed to connect")) {
-        kmr_check_say(question->check, false, NULL, "libvirt",
+        kmr_check_say(check, false, NULL, "libvirt",
                       "it does not answer, so whether it takes this domain is "
                       "not known: systemctl restart libvirtd");
     } else {
-        say_refused(question->check, last_error(res->err));
+        say_refused(check, last_error(res->err));
     }
-    question->done(question->user);
-    free(question);
 }
 
 /*
  * What is started, without its network cards: for each libvirt would make a tap
  * and run the <script> that the file names, for a mere question.
  */
-static int make_text(const struct kmr_domxml *dom, const char *emulator,
-                     char **ret_text)
+static char *make_text(const struct kmr_domxml *dom, const char *emulator)
 {
     static const struct kmr_domxml_pair plain = { .role = KMR_DOMXML_PLAIN };
-    char *text;
-    xmlNode *devices, *next;
+    g_autofree char *whole = NULL;
+    xmlNode *devices, *card;
     xmlDoc *doc;
-    xmlChar *mem = NULL;
-    int err = kmr_domxml_derive(dom, emulator, &plain, &text), len = 0;
+    char *text;
 
-    if (err < 0) {
-        return err;
+    if (kmr_domxml_derive(dom, emulator, &plain, &whole) < 0) {
+        return NULL;
     }
-    doc = xmlReadMemory(text, (int)strlen(text), NULL, NULL, XML_PARSE_NONET);
-    free(text);
-    if (!doc) {
-        return -ENOMEM; /* we have just written it */
-    }
+    doc = kmr_xml_parse(whole, strlen(whole));
     devices = kmr_xml_child(xmlDocGetRootElement(doc), "devices");
-    for (xmlNode *n = devices ? devices->children : NULL; n; n = next) {
-        next = n->next;
-        if (kmr_xml_is(n, "interface")) {
-            xmlUnlinkNode(n);
-            xmlFreeNode(n);
-        }
+    while ((card = kmr_xml_child(devices, "interface"))) {
+        kmr_xml_drop(card);
     }
-    xmlDocDumpMemory(doc, &mem, &len);
+    text = kmr_xml_dump(doc, NULL);
     xmlFreeDoc(doc);
-    *ret_text = mem ? strdup((char *)mem) : NULL;
-    xmlFree(mem);
-    return *ret_text ? 0 : -ENOMEM;
+    return text;
 }
 
-int kmr_check_libvirt(qb_loop_t *loop, struct kmr_check *check,
-                      const struct kmr_domxml *dom, const char *emulator,
-                      const char *uri, kmr_check_libvirt_cb done, void *user)
+void kmr_check_libvirt(struct kmr_check *check, const struct kmr_domxml *dom,
+                       const char *emulator, const char *uri)
 {
-    static const char *const env[] = { "LC_ALL=C", NULL };
+    static const char *const env[] = { "LC_ALL", "C", NULL };
     const char *argv[] = { "virsh", "--quiet",          "--connect",
                            uri,     "domxml-to-native", "qemu-argv",
                            "--xml", "/dev/stdin",       NULL };
-    struct question *question = calloc(1, sizeof(*question));
     struct kmr_child_spec spec = {
         .argv = argv,
         .env = env,
         .timeout_ms = TIMEOUT_MS,
         .out_max = OUTPUT_MAX,
     };
-    char *text = NULL;
-    int err;
+    g_autofree char *text = make_text(dom, emulator);
 
-    if (!question) {
-        return -ENOMEM;
-    }
-    question->check = check;
-    question->done = done;
-    question->user = user;
-    err = make_text(dom, emulator, &text);
-    if (err == 0) {
+    if (text) {
         spec.input = text;
-        spec.input_len = strlen(text);
-        err = kmr_child_start(loop, &spec, answered, question, NULL);
+        kmr_child_run(&spec, answered, check);
     }
-    free(text);
-    if (err < 0) {
-        free(question);
-    }
-    return err;
 }

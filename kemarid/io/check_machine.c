@@ -6,7 +6,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define COUNT(array) (sizeof(array) / sizeof((array)[0]))
 #define VCPUS_MAX 8u
 
 /* ---- processors ---- */
@@ -82,7 +81,7 @@ static void write_vcpu(const xmlNode *vcpu, unsigned count, char *ret_text,
     static const char *const kept[] = { "placement", "cpuset" };
     char value[KMR_CHECK_VALUE_MAX];
 
-    for (size_t i = 0; i < COUNT(kept); i++) {
+    for (size_t i = 0; i < G_N_ELEMENTS(kept); i++) {
         if (kmr_xml_prop(vcpu, kept[i], value, sizeof(value))) {
             len += (size_t)snprintf(ret_text + len, size - len, " %s='%s'",
                                     kept[i], value);
@@ -229,7 +228,8 @@ static void check_hyperv(struct kmr_check *check, const xmlNode *hyperv)
         return;
     }
     for (const xmlNode *n = hyperv ? hyperv->children : NULL; n; n = n->next) {
-        if (!is_on(n) || is_known(n, enlightenments, COUNT(enlightenments)) ||
+        if (!is_on(n) ||
+            is_known(n, enlightenments, G_N_ELEMENTS(enlightenments)) ||
             (kmr_xml_is(n, "reenlightenment") && tsc_is_fixed(check))) {
             continue;
         }
@@ -255,7 +255,7 @@ static void check_features(struct kmr_check *check)
         if (!is_on(n)) {
             continue;
         }
-        if (!is_known(n, features, COUNT(features))) {
+        if (!is_known(n, features, G_N_ELEMENTS(features))) {
             kmr_check_say(check, true, n, "features",
                           "<%s> was not tried with Kemari: remove it",
                           (const char *)n->name);
@@ -318,7 +318,7 @@ static bool plain_firmware(const char *path, char *ret_path, size_t size)
 {
     static const char *const marks[] = { ".ms", ".secboot", ".snakeoil" };
 
-    for (size_t i = 0; i < COUNT(marks); i++) {
+    for (size_t i = 0; i < G_N_ELEMENTS(marks); i++) {
         const char *mark = strstr(path, marks[i]);
 
         if (mark) {

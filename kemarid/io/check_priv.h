@@ -20,6 +20,8 @@
 #include <stdbool.h>
 #include <stddef.h>
 
+#include <glib.h>
+
 #include "io/check.h"
 #include "io/devices.h"
 #include "io/emulator.h"
@@ -86,15 +88,11 @@ bool kmr_check_machine(struct kmr_check *check, const struct kmr_domxml *dom);
 /* All of the XML. */
 void kmr_check_all(struct kmr_check *check, const struct kmr_domxml *dom);
 
-typedef void (*kmr_check_libvirt_cb)(void *user);
-
 /*
  * Has libvirt translate what would be started, and holds the devices of that
- * against the table: what it adds, and what it refuses. `check` must live until
- * `done`. 0 or -errno (then it isn't called).
+ * against the table: what it adds, and what it refuses.
  */
-int kmr_check_libvirt(qb_loop_t *loop, struct kmr_check *check,
-                      const struct kmr_domxml *dom, const char *emulator,
-                      const char *uri, kmr_check_libvirt_cb done, void *user);
+void kmr_check_libvirt(struct kmr_check *check, const struct kmr_domxml *dom,
+                       const char *emulator, const char *uri);
 
 #endif

@@ -14,8 +14,6 @@
 #include "io/shareddisk.h"
 #include "io/sharedfs.h"
 
-#define COUNT(array) (sizeof(array) / sizeof((array)[0]))
-
 /* ---- on this node, or on all ---- */
 
 static void say_place(struct kmr_check *check, const xmlNode *source,
@@ -273,7 +271,7 @@ static void check_parts(struct kmr_check *check, const xmlNode *source,
     for (const xmlNode *n = source ? source->children : NULL; n; n = n->next) {
         bool known = n->type != XML_ELEMENT_NODE;
 
-        for (size_t i = 0; i < COUNT(parts); i++) {
+        for (size_t i = 0; i < G_N_ELEMENTS(parts); i++) {
             known |= kmr_xml_is(n, parts[i]);
         }
         if (kmr_xml_is(n, "dataStore")) {

@@ -15,11 +15,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include <qb/qbloop.h>
-
 #define KMR_CHILD_MAX 64                /* at a time, in the process */
 #define KMR_CHILD_NICE 5                /* what children run at */
-#define KMR_CHILD_INPUT_MAX (1u << 20)  /* largest input_len */
 #define KMR_CHILD_OUTPUT_MAX (1u << 20) /* largest out_max */
 #define KMR_CHILD_DEADLINE_MAX_MS 600000u
 
@@ -27,9 +24,8 @@ struct kmr_child;
 
 struct kmr_child_spec {
     const char *const *argv; /* NULL-terminated; argv[0] is looked up in PATH */
-    const char *const *env;  /* "NAME=VALUE", added to ours; may be NULL */
-    const char *input;       /* written to stdin, which is then closed ... */
-    size_t input_len;        /* ... 0: stdin is /dev/null */
+    const char *const *env;  /* name, value, ..., NULL: added; may be NULL */
+    const char *input;       /* its stdin; may be NULL */
     uint32_t timeout_ms;     /* 1 .. KMR_CHILD_DEADLINE_MAX_MS */
     size_t out_max;          /* bytes kept of stdout and of stderr, each;
                               * the rest is read and dropped */
@@ -47,8 +43,7 @@ struct kmr_child_result {
     const char *out; /* stdout, NUL-terminated, valid during the callback */
     size_t out_len;
     const char *err; /* stderr, likewise; a trailing newline is cut off */
-    size_t err_len;
-    bool truncated; /* some output was dropped */
+    bool truncated;  /* some output was dropped */
     uint32_t took_ms;
 };
 
@@ -60,8 +55,12 @@ typedef void (*kmr_child_cb)(const struct kmr_child_result *result, void *user);
  * (KMR_CHILD_MAX reached), -ENOENT (no such program) or another -errno; then
  * there is no callback. `ret_child` may be NULL.
  */
-int kmr_child_start(qb_loop_t *loop, const struct kmr_child_spec *spec,
-                    kmr_child_cb cb, void *user, struct kmr_child **ret_child);
+int kmr_child_start(const struct kmr_child_spec *spec, kmr_child_cb cb,
+                    void *user, struct kmr_child **ret_child);
+
+/* The same for a program that runs no loop: returns after the callback. */
+int kmr_child_run(const struct kmr_child_spec *spec, kmr_child_cb cb,
+                  void *user);
 
 /*
  * Kills the child's group and forgets it: no callback. Its end is still

@@ -2,15 +2,15 @@
 /* Reads kemari.conf, and sets the defaults. */
 #include "io/config.h"
 
-#include <ctype.h>
 #include <errno.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <syslog.h>
 #include <unistd.h>
+
+#include <glib.h>
 
 #include "core/text.h"
 
@@ -38,20 +38,6 @@ void kmr_config_init(struct kmr_config *config)
     kmr_health_limits_init(&config->health);
     config->moves = kmr_move_limits_default();
     config->policy = kmr_guest_policy_default();
-}
-
-static char *trim(char *text)
-{
-    char *end;
-
-    while (isspace((unsigned char)*text)) {
-        text++;
-    }
-    end = text + strlen(text);
-    while (end > text && isspace((unsigned char)end[-1])) {
-        *--end = '\0';
-    }
-    return text;
 }
 
 /* ---- every key, but those of [health] that are kemari-mced's ---- */
@@ -182,24 +168,6 @@ static bool are_vms(const char *value)
     return good;
 }
 
-static int set_number(uint32_t *ret_number, const char *value, uint32_t least,
-                      uint32_t most)
-{
-    unsigned long number;
-    char *end;
-
-    if (!isdigit((unsigned char)value[0])) {
-        return -EINVAL;
-    }
-    errno = 0;
-    number = strtoul(value, &end, 10);
-    if (errno || *end || number < least || number > most) {
-        return -EINVAL;
-    }
-    *ret_number = (uint32_t)number;
-    return 0;
-}
-
 static int set_ports(struct kmr_config *config, const char *value,
                      const struct setting *setting)
 {
@@ -244,7 +212,7 @@ static int set(struct kmr_config *config, const struct setting *setting,
                               : -EINVAL;
     case NUMBER:
     case MS:
-        return set_number(target, value, setting->least, setting->most);
+        return kmr_limits_number(target, setting->least, setting->most, value);
     case YES_NO:
         *(bool *)target = strcmp(value, "yes") == 0;
         return *(bool *)target || strcmp(value, "no") == 0 ? 0 : -EINVAL;
@@ -341,7 +309,7 @@ int kmr_config_parse(struct kmr_config *config, FILE *file, const char *path,
     unsigned number = 0;
 
     while (fgets(line, sizeof(line), file)) {
-        char *text = trim(line);
+        char *text = g_strstrip(line);
         char *equals, why[512];
         int err;
 
@@ -351,7 +319,7 @@ int kmr_config_parse(struct kmr_config *config, FILE *file, const char *path,
         }
         if (*text == '[' && text[strlen(text) - 1] == ']') {
             text[strlen(text) - 1] = '\0';
-            snprintf(section, sizeof(section), "%s", trim(text + 1));
+            snprintf(section, sizeof(section), "%s", g_strstrip(text + 1));
             continue;
         }
         equals = strchr(text, '=');
@@ -363,8 +331,8 @@ int kmr_config_parse(struct kmr_config *config, FILE *file, const char *path,
             return -EBADMSG;
         }
         *equals = '\0';
-        err = take(config, section, trim(text), trim(equals + 1), why,
-                   sizeof(why));
+        err = take(config, section, g_strstrip(text), g_strstrip(equals + 1),
+                   why, sizeof(why));
         if (err) {
             snprintf(ret_error, size, "%s:%u: %s", path, number, why);
             return -EBADMSG;

@@ -16,7 +16,6 @@
 #include "core/trouble.h"
 
 #define KMR_CONFIG_TEXT 256
-#define KMR_CONFIG_FABRIC_MAX 32
 #define KMR_CONFIG_LINE_MAX 1024
 
 /* How the streams between QEMUs are kept from others. */

@@ -3,43 +3,45 @@
 #include "io/cpg.h"
 
 #include <errno.h>
-#include <poll.h>
-#include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
-#include <time.h>
 #include <unistd.h>
 
+#include <glib.h>
 #include <corosync/cpg.h>
-#include <qb/qbdefs.h>
 #include <qb/qblog.h>
 
 #include "io/cmap.h"
 #include "io/seal.h"
+#include "io/clock.h"
+#include "io/loop.h"
 
-struct item {
-    struct item *next;
+#define AT_ONCE 256 /* messages that go into the inbox in one turn */
+
+struct message {
+    uint32_t nodeid, pid; /* its sender */
     size_t len;
     uint8_t data[];
 };
 
+struct members {
+    unsigned count;
+    uint32_t nodeids[KMR_CPG_NODES_MAX];
+};
+
 struct kmr_cpg {
-    qb_loop_t *loop;
     struct kmr_cpg_ops ops;
     void *user;
     struct cpg_name group;
     cpg_handle_t handle;
-    int fd; /* -1: not connected */
+    struct kmr_watch socket; /* on: connected */
     uint32_t nodeid;
     struct kmr_seal seal;
-    time_t key_read; /* at ..., monotonic */
-    qb_loop_timer_handle timer, flush_timer;
-    struct item *first, **last;
-    unsigned waiting;
+    uint64_t key_read_s; /* monotonic */
+    struct kmr_timer retry, flush;
+    GQueue unsent; /* of struct message */
 };
 
 static void try_connect(void *data);
-static void flush(void *data);
 
 static struct kmr_cpg *context(cpg_handle_t handle)
 {
@@ -51,16 +53,15 @@ static struct kmr_cpg *context(cpg_handle_t handle)
 /* The cluster's key may have been changed since we joined. */
 static bool has_new_key(struct kmr_cpg *cpg)
 {
-    struct timespec now;
+    uint64_t now_s = kmr_now_ms() / 1000;
     struct kmr_seal seal;
     char path[512];
     bool is_new;
 
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    if (now.tv_sec == cpg->key_read) {
+    if (now_s == cpg->key_read_s) {
         return false;
     }
-    cpg->key_read = now.tv_sec;
+    cpg->key_read_s = now_s;
     kmr_cmap_key_file(path, sizeof(path));
     is_new = kmr_seal_init(&seal, path) == 0 && seal.there &&
              memcmp(&seal, &cpg->seal, sizeof(seal)) != 0;
@@ -85,88 +86,92 @@ static bool is_sealed(struct kmr_cpg *cpg, uint32_t nodeid, uint32_t pid,
             kmr_seal_fits(&cpg->seal, nodeid, pid, data, len, sum));
 }
 
+static struct message *new_message(uint32_t nodeid, uint32_t pid,
+                                   const void *data, size_t len)
+{
+    struct message *message = g_malloc(sizeof(*message) + len);
+
+    *message = (struct message){ nodeid, pid, len };
+    memcpy(message->data, data, len);
+    return message;
+}
+
+static void take_message(void *owner, void *letter)
+{
+    struct kmr_cpg *cpg = owner;
+    struct message *it = letter;
+
+    if (is_sealed(cpg, it->nodeid, it->pid, it->data, it->len)) {
+        cpg->ops.message(it->nodeid, it->data, it->len - KMR_SEAL_BYTES,
+                         cpg->user);
+    } else {
+        cpg->ops.unsealed(it->nodeid, it->pid, cpg->user);
+    }
+}
+
 static void deliver(cpg_handle_t handle, const struct cpg_name *group,
                     uint32_t nodeid, uint32_t pid, void *msg, size_t len)
 {
-    struct kmr_cpg *cpg = context(handle);
-
-    const uint8_t *data = msg;
-
     (void)group;
-    if (!cpg) {
-        return;
-    }
-    if (!is_sealed(cpg, nodeid, pid, data, len)) {
-        cpg->ops.unsealed(nodeid, pid, cpg->user);
-        return;
-    }
-    cpg->ops.message(nodeid, data, len - KMR_SEAL_BYTES, cpg->user);
+    kmr_inbox_put(context(handle), take_message,
+                  new_message(nodeid, pid, msg, len));
+}
+
+static void take_members(void *owner, void *letter)
+{
+    struct kmr_cpg *cpg = owner;
+    struct members *members = letter;
+
+    cpg->ops.members(members->nodeids, members->count, cpg->user);
 }
 
 static void confchg(cpg_handle_t handle, const struct cpg_name *group,
-                    const struct cpg_address *members, size_t count,
+                    const struct cpg_address *list, size_t count,
                     const struct cpg_address *left, size_t left_count,
                     const struct cpg_address *joined, size_t joined_count)
 {
-    struct kmr_cpg *cpg = context(handle);
-    uint32_t nodeids[KMR_CPG_NODES_MAX];
-    unsigned n = 0;
+    struct members *members = g_new0(struct members, 1);
 
     (void)group;
     (void)left;
     (void)left_count;
     (void)joined;
     (void)joined_count;
-    if (!cpg) {
-        return;
+    for (size_t i = 0; i < MIN(count, KMR_CPG_NODES_MAX); i++) {
+        members->nodeids[members->count++] = list[i].nodeid;
     }
-    for (size_t i = 0; i < count && n < KMR_CPG_NODES_MAX; i++) {
-        nodeids[n++] = members[i].nodeid;
-    }
-    cpg->ops.members(nodeids, n, cpg->user);
-}
-
-static void drop_queue(struct kmr_cpg *cpg)
-{
-    while (cpg->first) {
-        struct item *item = cpg->first;
-
-        cpg->first = item->next;
-        free(item);
-    }
-    cpg->last = &cpg->first;
-    cpg->waiting = 0;
+    kmr_inbox_put(context(handle), take_members, members);
 }
 
 static void disconnect(struct kmr_cpg *cpg)
 {
-    if (cpg->fd >= 0) {
-        qb_loop_poll_del(cpg->loop, cpg->fd);
-        cpg->fd = -1;
+    if (cpg->socket.on) {
+        kmr_watch_stop(&cpg->socket);
         cpg_finalize(cpg->handle);
     }
-    drop_queue(cpg);
+    g_queue_clear_full(&cpg->unsent, g_free);
 }
 
-static void retry(struct kmr_cpg *cpg)
-{
-    qb_loop_timer_add(cpg->loop, QB_LOOP_MED,
-                      KMR_CPG_RETRY_MS * QB_TIME_NS_IN_MSEC, cpg, try_connect,
-                      &cpg->timer);
-}
-
-static int32_t dispatch(int32_t fd, int32_t revents, void *data)
+static void lost(void *data)
 {
     struct kmr_cpg *cpg = data;
 
-    (void)fd;
-    if ((revents & (POLLERR | POLLHUP | POLLNVAL)) ||
-        cpg_dispatch(cpg->handle, CS_DISPATCH_ALL) != CS_OK) {
-        disconnect(cpg);
-        cpg->ops.connected(false, 0, cpg->user);
-        retry(cpg);
+    kmr_timer_in(&cpg->retry, KMR_CPG_RETRY_MS, try_connect, cpg);
+    cpg->ops.connected(false, 0, cpg->user);
+}
+
+static void dispatch(void *data)
+{
+    struct kmr_cpg *cpg = data;
+    cs_error_t err = cpg->socket.broken ? CS_ERR_LIBRARY : CS_OK;
+
+    for (int i = 0; i < AT_ONCE && err == CS_OK; i++) {
+        err = cpg_dispatch(cpg->handle, CS_DISPATCH_ONE_NONBLOCKING);
     }
-    return 0;
+    if (err != CS_OK && err != CS_ERR_TRY_AGAIN) {
+        disconnect(cpg);
+        kmr_timer_in(&cpg->retry, 0, lost, cpg);
+    }
 }
 
 static void read_key(struct kmr_cpg *cpg)
@@ -194,63 +199,47 @@ static void try_connect(void *data)
         .cpg_deliver_fn = deliver,
         .cpg_confchg_fn = confchg,
     };
-    uint32_t nodeid = 0;
+    int fd;
 
-    cpg->timer = 0;
+    kmr_timer_in(&cpg->retry, KMR_CPG_RETRY_MS, try_connect, cpg);
     if (cpg_model_initialize(&cpg->handle, CPG_MODEL_V1,
                              (cpg_model_data_t *)&model, cpg) != CS_OK) {
-        retry(cpg);
         return;
     }
     if (cpg_join(cpg->handle, &cpg->group) != CS_OK ||
-        cpg_local_get(cpg->handle, &nodeid) != CS_OK ||
-        cpg_fd_get(cpg->handle, &cpg->fd) != CS_OK) {
+        cpg_local_get(cpg->handle, &cpg->nodeid) != CS_OK ||
+        cpg_fd_get(cpg->handle, &fd) != CS_OK) {
         cpg_finalize(cpg->handle);
-        cpg->fd = -1;
-        retry(cpg);
         return;
     }
-    cpg->nodeid = nodeid;
     read_key(cpg);
-    qb_loop_poll_add(cpg->loop, QB_LOOP_HIGH, cpg->fd, POLLIN, cpg, dispatch);
-    cpg->ops.connected(true, nodeid, cpg->user);
+    kmr_watch_start(&cpg->socket, fd, dispatch, cpg);
+    kmr_timer_stop(&cpg->retry);
+    cpg->ops.connected(true, cpg->nodeid, cpg->user);
 }
 
-int kmr_cpg_start(qb_loop_t *loop, const char *group,
-                  const struct kmr_cpg_ops *ops, void *user,
-                  struct kmr_cpg **ret_cpg)
+void kmr_cpg_start(const char *group, const struct kmr_cpg_ops *ops, void *user,
+                   struct kmr_cpg **ret_cpg)
 {
-    struct kmr_cpg *cpg = calloc(1, sizeof(*cpg));
+    struct kmr_cpg *cpg = g_new0(struct kmr_cpg, 1);
 
-    if (!cpg) {
-        return -ENOMEM;
-    }
-    cpg->loop = loop;
     cpg->ops = *ops;
     cpg->user = user;
-    cpg->fd = -1;
-    cpg->last = &cpg->first;
     cpg->group.length =
-        (uint32_t)snprintf(cpg->group.value, sizeof(cpg->group.value), "%s",
-                           group);
+        (uint32_t)g_strlcpy(cpg->group.value, group, sizeof(cpg->group.value));
     *ret_cpg = cpg;
     try_connect(cpg);
-    return 0;
 }
 
 void kmr_cpg_stop(struct kmr_cpg *cpg)
 {
-    if (!cpg) {
-        return;
+    if (cpg) {
+        kmr_timer_stop(&cpg->retry);
+        kmr_timer_stop(&cpg->flush);
+        kmr_inbox_forget(cpg);
+        disconnect(cpg);
+        g_free(cpg);
     }
-    if (cpg->timer) {
-        qb_loop_timer_del(cpg->loop, cpg->timer);
-    }
-    if (cpg->flush_timer) {
-        qb_loop_timer_del(cpg->loop, cpg->flush_timer);
-    }
-    disconnect(cpg);
-    free(cpg);
 }
 
 static cs_error_t mcast(struct kmr_cpg *cpg, const uint8_t *buf, size_t len)
@@ -266,59 +255,34 @@ static cs_error_t mcast(struct kmr_cpg *cpg, const uint8_t *buf, size_t len)
 static void flush(void *data)
 {
     struct kmr_cpg *cpg = data;
+    struct message *next;
 
-    cpg->flush_timer = 0;
-    while (cpg->first) {
-        struct item *item = cpg->first;
-        cs_error_t err = mcast(cpg, item->data, item->len);
-
-        if (err == CS_ERR_TRY_AGAIN) {
-            qb_loop_timer_add(cpg->loop, QB_LOOP_HIGH,
-                              KMR_CPG_FLUSH_MS * QB_TIME_NS_IN_MSEC, cpg, flush,
-                              &cpg->flush_timer);
+    while ((next = g_queue_peek_head(&cpg->unsent))) {
+        if (mcast(cpg, next->data, next->len) == CS_ERR_TRY_AGAIN) {
+            kmr_timer_in(&cpg->flush, KMR_CPG_FLUSH_MS, flush, cpg);
             return;
         }
-        cpg->first = item->next;
-        if (!cpg->first) {
-            cpg->last = &cpg->first;
-        }
-        cpg->waiting--;
-        free(item);
+        g_free(g_queue_pop_head(&cpg->unsent));
     }
 }
 
 int kmr_cpg_send(struct kmr_cpg *cpg, const uint8_t *buf, size_t len)
 {
-    struct item *item;
-
-    if (cpg->fd < 0) {
+    if (!cpg->socket.on) {
         return -ENOTCONN;
     }
-    if (!cpg->first) {
+    if (cpg->unsent.length == 0) {
         cs_error_t err = mcast(cpg, buf, len);
 
         if (err != CS_ERR_TRY_AGAIN) {
             return err == CS_OK ? 0 : -ENOTCONN;
         }
+        kmr_timer_in(&cpg->flush, KMR_CPG_FLUSH_MS, flush, cpg);
     }
-    if (cpg->waiting >= KMR_CPG_QUEUE_MAX) {
+    if (cpg->unsent.length >= KMR_CPG_QUEUE_MAX) {
         return -ENOBUFS;
     }
-    item = malloc(sizeof(*item) + len);
-    if (!item) {
-        return -ENOMEM;
-    }
-    item->next = NULL;
-    item->len = len;
-    memcpy(item->data, buf, len);
-    *cpg->last = item;
-    cpg->last = &item->next;
-    cpg->waiting++;
-    if (!cpg->flush_timer) {
-        qb_loop_timer_add(cpg->loop, QB_LOOP_HIGH,
-                          KMR_CPG_FLUSH_MS * QB_TIME_NS_IN_MSEC, cpg, flush,
-                          &cpg->flush_timer);
-    }
+    g_queue_push_tail(&cpg->unsent, new_message(0, 0, buf, len));
     return 0;
 }
 

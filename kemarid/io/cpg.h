@@ -8,8 +8,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include <qb/qbloop.h>
-
 #define KMR_CPG_RETRY_MS 1000 /* between attempts to connect */
 #define KMR_CPG_FLUSH_MS 5    /* corosync's queue was full */
 #define KMR_CPG_QUEUE_MAX 256 /* messages that wait */
@@ -30,12 +28,12 @@ struct kmr_cpg_ops {
     void (*unsealed)(uint32_t nodeid, uint32_t pid, void *user);
 };
 
-int kmr_cpg_start(qb_loop_t *loop, const char *group,
-                  const struct kmr_cpg_ops *ops, void *user,
-                  struct kmr_cpg **ret_cpg);
+/* `connected` may be called at once, after `ret_cpg` is set. */
+void kmr_cpg_start(const char *group, const struct kmr_cpg_ops *ops, void *user,
+                   struct kmr_cpg **ret_cpg);
 void kmr_cpg_stop(struct kmr_cpg *cpg); /* NULL is allowed */
 
-/* Sent in order. 0, -ENOTCONN, -ENOBUFS, -ENOMEM. Never blocks. */
+/* Sent in order. 0, -ENOTCONN, -ENOBUFS. Never blocks. */
 int kmr_cpg_send(struct kmr_cpg *cpg, const uint8_t *buf, size_t len);
 
 /* The seal of the cluster's key; changes when we join. */

@@ -10,15 +10,14 @@
 #include <pthread.h>
 #include <stdbool.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
-#include <time.h>
 #include <unistd.h>
 
+#include <glib.h>
 #include <qb/qblog.h>
 
-#include "io/post.h"
+#include "io/loop.h"
 #include "io/clock.h"
 
 /*
@@ -58,7 +57,6 @@ struct group {
 struct kmr_direct {
     struct kmr_direct_ops ops;
     void *user;
-    struct kmr_post *post;
     uint64_t boot;
     uint32_t silent_ms;
     uint16_t port;
@@ -67,14 +65,12 @@ struct kmr_direct {
     int out[LINKS]; /* one for each: a link that is dead fills its own queue */
     int end[2];
     pthread_t thread;
-    pthread_mutex_t lock; /* for what follows */
+    GMutex lock; /* for what follows */
     struct group group;
     unsigned changes, joins;
 };
 
 struct letter {
-    struct kmr_post_item item; /* first */
-    struct kmr_direct *direct;
     uint32_t nodeid;
     enum kmr_beats beats;
     size_t len; /* 0: about beats */
@@ -101,15 +97,10 @@ static uint64_t get_be(const uint8_t *at, unsigned bytes)
 
 /* ---- to the loop ---- */
 
-static void drop(struct kmr_post_item *item)
+static void take_letter(void *owner, void *data)
 {
-    free(item);
-}
-
-static void run(struct kmr_post_item *item)
-{
-    struct letter *letter = (struct letter *)item;
-    struct kmr_direct *direct = letter->direct;
+    struct kmr_direct *direct = owner;
+    struct letter *letter = data;
 
     if (letter->len > 0) {
         direct->ops.message(letter->nodeid, letter->data, letter->len,
@@ -117,27 +108,18 @@ static void run(struct kmr_post_item *item)
     } else {
         direct->ops.beats(letter->nodeid, letter->beats, direct->user);
     }
-    free(letter);
 }
 
 static void tell(struct kmr_direct *direct, const struct member *member,
                  const uint8_t *data, size_t len)
 {
-    struct letter *letter = malloc(sizeof(*letter) + len);
+    struct letter *letter = g_malloc(sizeof(*letter) + len);
 
-    if (!letter) {
-        return; /* as if it had been lost */
-    }
-    letter->item.run = run;
-    letter->item.drop = drop;
-    letter->direct = direct;
-    letter->nodeid = member->nodeid;
-    letter->beats = member->beats;
-    letter->len = len;
+    *letter = (struct letter){ member->nodeid, member->beats, len };
     if (len > 0) {
         memcpy(letter->data, data, len);
     }
-    kmr_post_send(direct->post, &letter->item);
+    kmr_inbox_put(direct, take_letter, letter);
 }
 
 /* ---- datagrams ---- */
@@ -176,9 +158,9 @@ void kmr_direct_send(struct kmr_direct *direct, const uint8_t *buf, size_t len)
     struct group group;
 
     if (direct) {
-        pthread_mutex_lock(&direct->lock);
+        g_mutex_lock(&direct->lock);
         group = direct->group;
-        pthread_mutex_unlock(&direct->lock);
+        g_mutex_unlock(&direct->lock);
         send_to(direct, &group, true, buf, len);
     }
 }
@@ -286,14 +268,14 @@ static void refresh(struct kmr_direct *direct, struct group *group,
 {
     struct group old = *group;
 
-    pthread_mutex_lock(&direct->lock);
+    g_mutex_lock(&direct->lock);
     if (*changes == direct->changes) {
-        pthread_mutex_unlock(&direct->lock);
+        g_mutex_unlock(&direct->lock);
         return;
     }
     *changes = direct->changes;
     *group = direct->group;
-    pthread_mutex_unlock(&direct->lock);
+    g_mutex_unlock(&direct->lock);
     for (unsigned i = 0; i < group->count; i++) {
         struct member *member = &group->list[i];
 
@@ -435,16 +417,13 @@ static int start_thread(struct kmr_direct *direct)
     return -err;
 }
 
-int kmr_direct_start(qb_loop_t *loop, unsigned port, uint64_t boot,
-                     uint32_t silent_ms, const struct kmr_direct_ops *ops,
-                     void *user, struct kmr_direct **ret_direct)
+int kmr_direct_start(unsigned port, uint64_t boot, uint32_t silent_ms,
+                     const struct kmr_direct_ops *ops, void *user,
+                     struct kmr_direct **ret_direct)
 {
-    struct kmr_direct *direct = calloc(1, sizeof(*direct));
+    struct kmr_direct *direct = g_new0(struct kmr_direct, 1);
     int err;
 
-    if (!direct) {
-        return -ENOMEM;
-    }
     direct->ops = *ops;
     direct->user = user;
     direct->port = (uint16_t)port;
@@ -452,25 +431,16 @@ int kmr_direct_start(qb_loop_t *loop, unsigned port, uint64_t boot,
     direct->silent_ms = silent_ms;
     direct->fd = direct->end[0] = direct->end[1] = -1;
     memset(direct->out, -1, sizeof(direct->out));
-    pthread_mutex_init(&direct->lock, NULL);
     err = open_all(direct);
     if (err == 0) {
-        err = kmr_post_new(loop, &direct->post);
-    }
-    if (err == 0) {
         err = start_thread(direct);
-        if (err) {
-            kmr_post_close(direct->post);
-            kmr_post_unref(direct->post);
-        }
     }
     if (err) {
         if (direct->end[1] >= 0) {
             close(direct->end[1]);
         }
         close_all(direct);
-        pthread_mutex_destroy(&direct->lock);
-        free(direct);
+        g_free(direct);
         return err;
     }
     *ret_direct = direct;
@@ -484,11 +454,9 @@ void kmr_direct_stop(struct kmr_direct *direct)
     }
     close(direct->end[1]); /* the thread sees that the other end hangs up */
     pthread_join(direct->thread, NULL);
-    kmr_post_close(direct->post);
-    kmr_post_unref(direct->post);
+    kmr_inbox_forget(direct);
     close_all(direct);
-    pthread_mutex_destroy(&direct->lock);
-    free(direct);
+    g_free(direct);
 }
 
 /* Who was there before, or NULL. */
@@ -529,8 +497,8 @@ void kmr_direct_members(struct kmr_direct *direct, const struct kmr_seal *seal,
                 j < links && parse(direct, text[j], &member->at[j]);
         }
     }
-    pthread_mutex_lock(&direct->lock);
+    g_mutex_lock(&direct->lock);
     direct->group = group;
     direct->changes++;
-    pthread_mutex_unlock(&direct->lock);
+    g_mutex_unlock(&direct->lock);
 }

@@ -15,8 +15,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include <qb/qbloop.h>
-
 #include "core/pair.h"
 #include "io/seal.h"
 
@@ -35,9 +33,9 @@ struct kmr_direct_ops {
 };
 
 /* `port`: the same on all nodes. `boot`: of this node. 0 or -errno. */
-int kmr_direct_start(qb_loop_t *loop, unsigned port, uint64_t boot,
-                     uint32_t silent_ms, const struct kmr_direct_ops *ops,
-                     void *user, struct kmr_direct **ret_direct);
+int kmr_direct_start(unsigned port, uint64_t boot, uint32_t silent_ms,
+                     const struct kmr_direct_ops *ops, void *user,
+                     struct kmr_direct **ret_direct);
 void kmr_direct_stop(struct kmr_direct *direct); /* NULL is allowed */
 
 /* Who is in the group, after each change and now and then; `own`: this node.

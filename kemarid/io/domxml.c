@@ -4,19 +4,18 @@
 
 #include <ctype.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
-#include <unistd.h>
 
 #include <libxml/parser.h>
 #include <libxml/tree.h>
 #include <uuid/uuid.h>
 
 #include "xmltree.h"
+#include "io/file.h"
 
 /* Namespace of the UUIDs that are made from names; never to be changed. */
 #define NAME_UUID_NS "6b656d61-7269-5d00-8000-6e616d657300"
@@ -218,16 +217,12 @@ int kmr_domxml_read_text(const char *text, size_t len, const char *what,
         fail(ret_error, what, 0, "larger than %u bytes", KMR_DOMXML_TEXT_MAX);
         return -E2BIG;
     }
-    dom = calloc(1, sizeof(*dom));
-    if (!dom) {
+    ctxt = xmlNewParserCtxt();
+    if (!ctxt) {
         return -ENOMEM;
     }
-    dom->source = strdup(what);
-    ctxt = xmlNewParserCtxt();
-    if (!dom->source || !ctxt) {
-        err = -ENOMEM;
-        goto out;
-    }
+    dom = g_new0(struct kmr_domxml, 1);
+    dom->source = g_strdup(what);
     /* nothing is fetched, nothing is printed; entity limits are libxml2's */
     ctxt->_private = &first;
     ctxt->sax->serror = on_parse_error;
@@ -254,34 +249,14 @@ out:
 int kmr_domxml_read_file(const char *path, struct kmr_domxml **ret_dom,
                          struct kmr_domxml_error *ret_error)
 {
-    char *buf = malloc(KMR_DOMXML_TEXT_MAX + 2);
-    size_t len = 0;
-    ssize_t n = 0;
-    int fd, err;
+    g_autofree char *text = g_malloc(KMR_DOMXML_TEXT_MAX + 2);
+    ssize_t len = kmr_file_read(text, KMR_DOMXML_TEXT_MAX + 2, "%s", path);
 
-    if (!buf) {
-        return -ENOMEM;
+    if (len < 0) {
+        fail(ret_error, path, 0, "%s", strerror((int)-len));
+        return (int)len;
     }
-    fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
-    if (fd < 0) {
-        err = -errno;
-        fail(ret_error, path, 0, "%s", strerror(-err));
-        goto out;
-    }
-    while (len < KMR_DOMXML_TEXT_MAX + 1 &&
-           (n = read(fd, buf + len, KMR_DOMXML_TEXT_MAX + 1 - len)) > 0) {
-        len += (size_t)n;
-    }
-    err = n < 0 ? -errno : 0;
-    close(fd);
-    if (err < 0) {
-        fail(ret_error, path, 0, "%s", strerror(-err));
-        goto out;
-    }
-    err = kmr_domxml_read_text(buf, len, path, ret_dom, ret_error);
-out:
-    free(buf);
-    return err;
+    return kmr_domxml_read_text(text, (size_t)len, path, ret_dom, ret_error);
 }
 
 void kmr_domxml_free(struct kmr_domxml *dom)
@@ -292,10 +267,10 @@ void kmr_domxml_free(struct kmr_domxml *dom)
     if (dom->doc) {
         xmlFreeDoc(dom->doc);
     }
-    free(dom->source);
+    g_free(dom->source);
     free(dom->name);
     free(dom->emulator);
-    free(dom);
+    g_free(dom);
 }
 
 const char *kmr_domxml_name(const struct kmr_domxml *dom)

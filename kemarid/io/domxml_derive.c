@@ -16,12 +16,6 @@
 
 static const char *const role_text[] = { "plain", "primary", "standby" };
 
-static void drop(xmlNode *node)
-{
-    xmlUnlinkNode(node);
-    xmlFreeNode(node);
-}
-
 static void set_text(xmlNode *parent, const char *name, const char *text)
 {
     xmlNode *node = kmr_xml_child(parent, name);
@@ -99,12 +93,12 @@ static void derive_metadata(xmlNode *root, const struct kmr_domxml_pair *pair)
         next = node->next;
         if (kmr_xml_is_ns(node, KMR_DOMXML_NS, "pair") ||
             kmr_xml_is_ns(node, KMR_DOMXML_NS, "disks")) {
-            drop(node);
+            kmr_xml_drop(node);
         }
     }
     if (pair->role == KMR_DOMXML_PLAIN) {
         if (meta && !meta->children) {
-            drop(meta);
+            kmr_xml_drop(meta);
         }
         return;
     }
@@ -196,13 +190,13 @@ static void derive_arguments(xmlNode *root, const struct kmr_domxml_pair *pair)
         next = node->next;
         if (is_ours(node, value)) {
             next = value->next;
-            drop(value);
-            drop(node);
+            kmr_xml_drop(value);
+            kmr_xml_drop(node);
         }
     }
     if (pair->role == KMR_DOMXML_PLAIN) {
         if (cmd && !cmd->children) {
-            drop(cmd);
+            kmr_xml_drop(cmd);
         }
         return;
     }
@@ -231,7 +225,7 @@ static void strip_runtime(xmlNode *root)
         next = node->next;
         if (kmr_xml_is(node, "seclabel") &&
             kmr_xml_prop_is(node, "type", "dynamic")) {
-            drop(node);
+            kmr_xml_drop(node);
         }
     }
 }
@@ -242,12 +236,11 @@ int kmr_domxml_derive(const struct kmr_domxml *dom, const char *emulator,
     xmlDoc *doc = xmlCopyDoc(kmr_domxml_doc(dom), 1);
     xmlNode *root = doc ? xmlDocGetRootElement(doc) : NULL;
     xmlNode *devices;
-    xmlChar *mem = NULL;
     char *text;
-    int len = 0, err = -ENOMEM;
 
     if (!root) {
-        goto out;
+        xmlFreeDoc(doc);
+        return -ENOMEM;
     }
     strip_runtime(root);
     set_text(root, "uuid", kmr_domxml_uuid(dom));
@@ -266,7 +259,7 @@ int kmr_domxml_derive(const struct kmr_domxml *dom, const char *emulator,
         } else if (kmr_xml_is(n, "watchdog") &&
                    kmr_xml_prop_is(n, "model", "itco")) {
             /* q35 has it anyway; libvirt 9.0 does not know the word */
-            drop(n);
+            kmr_xml_drop(n);
         } else if (kmr_xml_is(n, "watchdog")) {
             derive_watchdog(n);
         }
@@ -279,23 +272,12 @@ int kmr_domxml_derive(const struct kmr_domxml *dom, const char *emulator,
     derive_metadata(root, pair);
     derive_arguments(root, pair);
 
-    xmlDocDumpFormatMemoryEnc(doc, &mem, &len, "UTF-8", 1);
-    if (!mem) {
-        goto out;
+    text = kmr_xml_dump(doc, "UTF-8");
+    xmlFreeDoc(doc);
+    if (text && strlen(text) > KMR_DOMXML_TEXT_MAX) {
+        free(text);
+        return -E2BIG;
     }
-    if (len > (int)KMR_DOMXML_TEXT_MAX) {
-        err = -E2BIG;
-        goto out;
-    }
-    text = strdup((char *)mem);
-    if (text) {
-        *ret_text = text;
-        err = 0;
-    }
-out:
-    xmlFree(mem);
-    if (doc) {
-        xmlFreeDoc(doc);
-    }
-    return err;
+    *ret_text = text;
+    return text ? 0 : -ENOMEM;
 }

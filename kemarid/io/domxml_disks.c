@@ -64,8 +64,7 @@ int kmr_domxml_name_disks(const char *xml, kmr_disk_find_fn find,
     root = xmlDocGetRootElement(kmr_domxml_doc(dom));
     list = find_list(dom);
     if (list) { /* those that this QEMU was started with, elsewhere */
-        xmlUnlinkNode(list);
-        xmlFreeNode(list);
+        kmr_xml_drop(list);
     }
     meta = kmr_xml_child(root, "metadata");
     if (!meta) {

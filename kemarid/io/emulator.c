@@ -153,40 +153,6 @@ static void answered(const struct kmr_child_result *res, void *user)
     question->cb(kind, text, knows ? &has : NULL, question->user);
     json_decref(has.machines);
     json_decref(has.devices);
-    free(question);
-}
-
-struct missing {
-    kmr_emulator_cb cb;
-    void *user;
-    char text[TEXT_MAX];
-};
-
-static void tell_missing(void *data)
-{
-    struct missing *missing = data;
-
-    missing->cb(KMR_EMULATOR_MISSING, missing->text, NULL, missing->user);
-    free(missing);
-}
-
-static int find_missing(qb_loop_t *loop, const char *why, kmr_emulator_cb cb,
-                        void *user)
-{
-    struct missing *missing = calloc(1, sizeof(*missing));
-    int err;
-
-    if (!missing) {
-        return -ENOMEM;
-    }
-    missing->cb = cb;
-    missing->user = user;
-    snprintf(missing->text, sizeof(missing->text), "%s", why);
-    err = qb_loop_job_add(loop, QB_LOOP_MED, missing, tell_missing);
-    if (err < 0) {
-        free(missing);
-    }
-    return err;
 }
 
 /* setpriv's words for the first of `users` that this machine has. Returns its
@@ -205,8 +171,7 @@ static const char *find_user(char ret_uid[OPTION_MAX], char ret_gid[OPTION_MAX])
     return NULL;
 }
 
-int kmr_emulator_ask(qb_loop_t *loop, const char *path, kmr_emulator_cb cb,
-                     void *user)
+void kmr_emulator_ask(const char *path, kmr_emulator_cb cb, void *user)
 {
     static const char session[] =
         "{\"execute\":\"qmp_capabilities\"}\n{\"execute\":\"query-version\"}\n"
@@ -236,37 +201,24 @@ int kmr_emulator_ask(qb_loop_t *loop, const char *path, kmr_emulator_cb cb,
     struct kmr_child_spec spec = {
         .argv = argv,
         .input = session,
-        .input_len = sizeof(session) - 1,
         .timeout_ms = KMR_EMULATOR_TIMEOUT_MS,
         .out_max = OUTPUT_MAX,
     };
-    struct question *question;
-    int err;
+    struct question question = { .cb = cb, .user = user };
+    int err = 0;
 
-    if (path[0] != '/') {
-        return find_missing(loop, "not an absolute path", cb, user);
+    if (path[0] != '/' || access(path, X_OK) < 0) {
+        cb(KMR_EMULATOR_MISSING,
+           path[0] != '/' ? "not an absolute path" : strerror(errno), NULL,
+           user);
+        return;
     }
-    if (access(path, X_OK) < 0) {
-        return find_missing(loop, strerror(errno), cb, user);
-    }
-    question = calloc(1, sizeof(*question));
-    if (!question) {
-        return -ENOMEM;
-    }
-    question->cb = cb;
-    question->user = user;
     if (geteuid() != 0) {
         spec.argv += own;
-    } else {
-        question->as = find_user(uid, gid);
-        if (!question->as) {
-            free(question);
-            return -ENOENT;
-        }
+    } else if (!(question.as = find_user(uid, gid))) {
+        err = -ENOENT;
     }
-    err = kmr_child_start(loop, &spec, answered, question, NULL);
-    if (err < 0) {
-        free(question);
+    if (err || (err = kmr_child_run(&spec, answered, &question))) {
+        cb(KMR_EMULATOR_BROKEN, strerror(-err), NULL, user);
     }
-    return err;
 }

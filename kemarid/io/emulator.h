@@ -9,8 +9,6 @@
 
 #include <stdbool.h>
 
-#include <qb/qbloop.h>
-
 #define KMR_EMULATOR_TIMEOUT_MS 10000u
 
 enum kmr_emulator_kind {
@@ -27,9 +25,8 @@ struct kmr_emulator;
 typedef void (*kmr_emulator_cb)(enum kmr_emulator_kind kind, const char *text,
                                 const struct kmr_emulator *has, void *user);
 
-/* The callback comes once, later, from the loop. 0 or -errno (then none). */
-int kmr_emulator_ask(qb_loop_t *loop, const char *path, kmr_emulator_cb cb,
-                     void *user);
+/* Waits for the emulator, and calls `cb` once. */
+void kmr_emulator_ask(const char *path, kmr_emulator_cb cb, void *user);
 
 /* Does the emulator have this `-machine`, by name or alias? */
 bool kmr_emulator_has_machine(const struct kmr_emulator *has, const char *name);

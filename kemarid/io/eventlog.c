@@ -4,10 +4,11 @@
 
 #include <fcntl.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
+
+#include <glib.h>
 
 #include "core/text.h"
 
@@ -132,11 +133,8 @@ static void read_file(struct kmr_eventlog *log)
 
 struct kmr_eventlog *kmr_eventlog_new(const char *path)
 {
-    struct kmr_eventlog *log = calloc(1, sizeof(*log));
+    struct kmr_eventlog *log = g_new0(struct kmr_eventlog, 1);
 
-    if (!log) {
-        return NULL;
-    }
     kmr_text_set(log->path, sizeof(log->path), path);
     log->fd = -1;
     read_file(log);
@@ -149,7 +147,7 @@ void kmr_eventlog_free(struct kmr_eventlog *log)
     if (log && log->fd >= 0) {
         close(log->fd);
     }
-    free(log);
+    g_free(log);
 }
 
 void kmr_eventlog_add(struct kmr_eventlog *log,

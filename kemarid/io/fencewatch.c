@@ -3,152 +3,91 @@
 #include "fencewatch.h"
 
 #include <errno.h>
-#include <poll.h>
-#include <pthread.h>
-#include <signal.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
-#include <sys/eventfd.h>
-#include <time.h>
-#include <unistd.h>
 
-#include <glib-unix.h>
+#include <glib.h>
 
 #include "fencer_names.h"
-#include "post.h"
 #include "io/clock.h"
+#include "io/loop.h"
 
 #define CLIENT_NAME "kemarid"
 #define BACKOFF_MIN_MS 250
 #define BACKOFF_MAX_MS 5000
 #define HISTORY_TIMEOUT_S 10
 #define TEXT_MAX 256
-#define PENDING_MAX 32 /* fencings that are under way */
-
-/* A completion that was reported, as the fencer's history knows it. */
-struct seen {
-    char target[TEXT_MAX];
-    char action[16];
-    time_t completed;
-    long nsec;
-};
 
 struct kmr_fencewatch {
-    pthread_mutex_t lock;
-    unsigned refs;
-    bool stop; /* under the lock */
-    int stop_fd;
-
-    struct kmr_post *post;
     struct kmr_fencewatch_ops ops;
     void *user;
-    bool up, first_told; /* loop's thread */
-    char reason[TEXT_MAX];
+    _Atomic bool stop;
+    char *reason; /* the loop's: as told last; "": connected */
 
     /* the thread's */
-    char **fabric;
-    struct seen seen[KMR_FENCEWATCH_HISTORY_MAX];
-    unsigned seen_count, seen_next;
-    char pending[PENDING_MAX][TEXT_MAX]; /* targets that were told; "": free */
+    GStrv fabric;        /* NULL: none */
+    GQueue seen;         /* keys of reported completions, the newest first */
+    GHashTable *pending; /* targets whose fencing was told to begin */
     bool lost, reread;
-    bool unsure; /* when what is new in the history began */
-    char told_target[TEXT_MAX], told_action[16];
+    bool unsure;                 /* when what is new in the history began */
+    struct kmr_fence_event told; /* by a notification, since the last history */
 };
 
-struct letter {
-    struct kmr_post_item item;
-    struct kmr_fencewatch *watch;
-    bool is_fence, begins, earlier, up;
-    struct kmr_fence_event event;
-    char target[TEXT_MAX], action[16], device[TEXT_MAX];
-    char executioner[TEXT_MAX], id[TEXT_MAX], reason[TEXT_MAX];
+struct beginning {
+    char target[TEXT_MAX];
+    bool earlier;
 };
 
 /* libstonithd's notification callback has no pointer for the user, and this
  * thread handles one watch: the one that it belongs to. */
 static __thread struct kmr_fencewatch *mine;
 
-static void unref(struct kmr_fencewatch *watch)
-{
-    unsigned left;
+/* ---- letters ---- */
 
-    pthread_mutex_lock(&watch->lock);
-    left = --watch->refs;
-    pthread_mutex_unlock(&watch->lock);
-    if (left > 0) {
-        return;
+static void take_state(void *owner, void *reason)
+{
+    struct kmr_fencewatch *watch = owner;
+
+    if (!watch->stop && g_strcmp0(reason, watch->reason) != 0) {
+        g_free(watch->reason);
+        watch->reason = g_strdup(reason);
+        watch->ops.connected(!*watch->reason, reason, watch->user);
     }
-    kmr_post_unref(watch->post);
-    close(watch->stop_fd);
-    pthread_mutex_destroy(&watch->lock);
-    for (char **f = watch->fabric; f && *f; f++) {
-        free(*f);
+}
+
+static void take_beginning(void *owner, void *letter)
+{
+    struct kmr_fencewatch *watch = owner;
+    struct beginning *it = letter;
+
+    if (!watch->stop && watch->ops.begins) {
+        watch->ops.begins(it->target, it->earlier, watch->user);
     }
-    free(watch->fabric);
-    free(watch);
 }
 
-static void letter_drop(struct kmr_post_item *item)
+static void take_fenced(void *owner, void *event)
 {
-    struct letter *letter = (struct letter *)item;
+    struct kmr_fencewatch *watch = owner;
 
-    unref(letter->watch);
-    free(letter);
-}
-
-static void letter_run(struct kmr_post_item *item)
-{
-    struct letter *letter = (struct letter *)item;
-    struct kmr_fencewatch *watch = letter->watch;
-
-    if (letter->begins) {
-        if (watch->ops.begins) {
-            watch->ops.begins(letter->target, letter->earlier, watch->user);
-        }
-    } else if (letter->is_fence) {
-        watch->ops.fenced(&letter->event, watch->user);
-    } else if (!watch->first_told || letter->up != watch->up ||
-               strcmp(letter->reason, watch->reason) != 0) {
-        watch->first_told = true;
-        watch->up = letter->up;
-        memcpy(watch->reason, letter->reason, sizeof(watch->reason));
-        if (watch->ops.connected) {
-            watch->ops.connected(letter->up, letter->reason, watch->user);
-        }
+    if (!watch->stop) {
+        watch->ops.fenced(event, watch->user);
     }
-    letter_drop(item);
 }
 
-static struct letter *letter_new(struct kmr_fencewatch *watch)
+/* The thread's last letter. */
+static void take_end(void *owner, void *letter)
 {
-    struct letter *letter = calloc(1, sizeof(*letter));
+    struct kmr_fencewatch *watch = owner;
 
-    if (!letter) {
-        abort(); /* a confirmation must not be lost silently */
-    }
-    letter->item.run = letter_run;
-    letter->item.drop = letter_drop;
-    letter->watch = watch;
-    pthread_mutex_lock(&watch->lock);
-    watch->refs++;
-    pthread_mutex_unlock(&watch->lock);
-    return letter;
+    (void)letter;
+    g_queue_clear_full(&watch->seen, g_free);
+    g_hash_table_unref(watch->pending);
+    g_strfreev(watch->fabric);
+    g_free(watch->reason);
+    g_free(watch);
 }
 
-static void tell(struct kmr_fencewatch *watch, bool up, const char *reason)
-{
-    struct letter *letter = letter_new(watch);
-
-    letter->up = up;
-    snprintf(letter->reason, sizeof(letter->reason), "%s", reason);
-    kmr_post_send(watch->post, &letter->item);
-}
-
-static void fill(char *to, size_t size, const char *from)
-{
-    snprintf(to, size, "%s", from ? from : "");
-}
+/* ---- what the fencer says ---- */
 
 static bool is_power_action(const char *action)
 {
@@ -167,7 +106,7 @@ static bool only_power(struct kmr_fencewatch *watch, stonith_t *st,
     stonith_key_value_t *devices = NULL;
     bool ret = true;
 
-    if (!watch->fabric || !watch->fabric[0]) {
+    if (!watch->fabric) {
         return true;
     }
     if (st->cmds->query(st, st_opt_sync_call, target, &devices,
@@ -175,124 +114,55 @@ static bool only_power(struct kmr_fencewatch *watch, stonith_t *st,
         return false;
     }
     for (stonith_key_value_t *d = devices; d; d = d->next) {
-        for (char **f = watch->fabric; *f; f++) {
-            if (d->value && strcmp(d->value, *f) == 0) {
-                ret = false;
-            }
+        if (d->value &&
+            g_strv_contains((const char **)watch->fabric, d->value)) {
+            ret = false;
         }
     }
     stonith_key_value_freeall(devices, 1, 1);
     return ret;
 }
 
+/* Fills in the rest of `event`. */
 static void report(struct kmr_fencewatch *watch, stonith_t *st,
-                   const char *target, const char *action, bool ok,
-                   bool history, uint64_t completed_us,
-                   const stonith_event_t *e, const stonith_history_t *h)
+                   const char *target, const char *action,
+                   struct kmr_fence_event *event)
 {
-    struct letter *letter = letter_new(watch);
-    struct kmr_fence_event *ev = &letter->event;
-
-    letter->is_fence = true;
-    fill(letter->target, sizeof(letter->target), target);
-    fill(letter->action, sizeof(letter->action), action);
-    fill(letter->device, sizeof(letter->device), e ? e->device : NULL);
-    fill(letter->executioner, sizeof(letter->executioner),
-         e ? e->executioner : h->delegate);
-    fill(letter->id, sizeof(letter->id), e ? e->id : NULL);
-    fill(letter->reason, sizeof(letter->reason), h ? h->exit_reason : NULL);
-    ev->target = letter->target;
-    ev->action = letter->action;
-    ev->device = letter->device;
-    ev->executioner = letter->executioner;
-    ev->id = letter->id;
-    ev->reason = letter->reason;
-    ev->ok = ok;
-    ev->power = ok && only_power(watch, st, target);
-    ev->history = history;
-    ev->completed_us = completed_us;
-    ev->mono_us = kmr_now_us();
-    kmr_post_send(watch->post, &letter->item);
+    g_strlcpy(event->target, target, sizeof(event->target));
+    g_strlcpy(event->action, action, sizeof(event->action));
+    event->power = event->ok && only_power(watch, st, target);
+    kmr_inbox_put(watch, take_fenced, g_memdup2(event, sizeof(*event)));
 }
 
-/* ---- fencings that are under way ---- */
-
-static char *find_pending(struct kmr_fencewatch *watch, const char *target)
-{
-    for (unsigned i = 0; i < PENDING_MAX; i++) {
-        if (strcmp(watch->pending[i], target) == 0) {
-            return watch->pending[i];
-        }
-    }
-    return NULL;
-}
-
-static bool is_under_way(const stonith_history_t *h)
-{
-    return h->target && is_power_action(h->action) &&
-           (h->state == st_query || h->state == st_exec);
-}
-
-/* Tells each once. `earlier`: it may have begun long ago. */
+/* Tells of each fencing that is under way, once. */
 static void tell_pending(struct kmr_fencewatch *watch,
-                         const stonith_history_t *list, bool earlier)
+                         const stonith_history_t *list)
 {
+    struct beginning it = { .earlier = watch->unsure };
+
     for (const stonith_history_t *h = list; h; h = h->next) {
-        struct letter *letter;
-        char *place;
-
-        if (!is_under_way(h) || find_pending(watch, h->target)) {
-            continue;
+        if (h->target && is_power_action(h->action) &&
+            (h->state == st_query || h->state == st_exec) &&
+            g_hash_table_add(watch->pending, g_strdup(h->target))) {
+            g_strlcpy(it.target, h->target, sizeof(it.target));
+            kmr_inbox_put(watch, take_beginning, g_memdup2(&it, sizeof(it)));
         }
-        place = find_pending(watch, "");
-        if (place) {
-            fill(place, TEXT_MAX, h->target);
-        }
-        letter = letter_new(watch);
-        letter->begins = true;
-        letter->earlier = earlier;
-        fill(letter->target, sizeof(letter->target), h->target);
-        kmr_post_send(watch->post, &letter->item);
     }
 }
 
-static void forget_pending(struct kmr_fencewatch *watch, const char *target)
+/* False: that completion was known already. */
+static bool remember(struct kmr_fencewatch *watch, const stonith_history_t *h)
 {
-    char *place = find_pending(watch, target);
+    g_autofree char *key =
+        g_strdup_printf("%lld.%ld %s %s", (long long)h->completed,
+                        h->completed_nsec, h->action, h->target);
 
-    if (place) {
-        place[0] = '\0';
+    if (g_queue_find_custom(&watch->seen, key, (GCompareFunc)strcmp)) {
+        return false;
     }
-}
-
-/* ---- history ---- */
-
-static bool was_seen(struct kmr_fencewatch *watch, const stonith_history_t *h)
-{
-    for (unsigned i = 0; i < watch->seen_count; i++) {
-        const struct seen *s = &watch->seen[i];
-
-        if (s->completed == h->completed && s->nsec == h->completed_nsec &&
-            strcmp(s->target, h->target) == 0 &&
-            strcmp(s->action, h->action) == 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
-static void remember(struct kmr_fencewatch *watch, const stonith_history_t *h)
-{
-    struct seen *s = &watch->seen[watch->seen_next];
-
-    fill(s->target, sizeof(s->target), h->target);
-    fill(s->action, sizeof(s->action), h->action);
-    s->completed = h->completed;
-    s->nsec = h->completed_nsec;
-    watch->seen_next = (watch->seen_next + 1) % KMR_FENCEWATCH_HISTORY_MAX;
-    if (watch->seen_count < KMR_FENCEWATCH_HISTORY_MAX) {
-        watch->seen_count++;
-    }
+    g_queue_push_head(&watch->seen, g_steal_pointer(&key));
+    g_free(g_queue_pop_nth(&watch->seen, KMR_FENCEWATCH_HISTORY_MAX));
+    return true;
 }
 
 /*
@@ -310,12 +180,12 @@ static int read_history(struct kmr_fencewatch *watch, stonith_t *st)
     if (rc < 0) {
         return rc;
     }
-    tell_pending(watch, list, watch->unsure);
+    tell_pending(watch, list);
     watch->unsure = false;
     for (stonith_history_t *h = list; h; h = h->next) {
         if (h->state == st_done && h->target && h->action &&
-            strcmp(h->target, watch->told_target) == 0 &&
-            strcmp(h->action, watch->told_action) == 0 &&
+            strcmp(h->target, watch->told.target) == 0 &&
+            strcmp(h->action, watch->told.action) == 0 &&
             (!newest || h->completed > newest->completed ||
              (h->completed == newest->completed &&
               h->completed_nsec > newest->completed_nsec))) {
@@ -325,19 +195,19 @@ static int read_history(struct kmr_fencewatch *watch, stonith_t *st)
     for (stonith_history_t *h = list; h && n < KMR_FENCEWATCH_HISTORY_MAX;
          h = h->next) {
         if (h->state != st_done || !h->target || !is_power_action(h->action) ||
-            was_seen(watch, h)) {
+            !remember(watch, h)) {
             continue;
         }
         n++;
-        remember(watch, h);
         if (h != newest) {
-            report(watch, st, h->target, h->action, true, true,
-                   (uint64_t)h->completed * 1000000 +
-                       (uint64_t)h->completed_nsec / 1000,
-                   NULL, h);
+            struct kmr_fence_event event = { .ok = true, .history = true };
+
+            event.completed_us = (uint64_t)h->completed * 1000000 +
+                                 (uint64_t)h->completed_nsec / 1000;
+            report(watch, st, h->target, h->action, &event);
         }
     }
-    watch->told_target[0] = watch->told_action[0] = '\0';
+    watch->told.target[0] = watch->told.action[0] = '\0';
     stonith_history_free(list);
     return 0;
 }
@@ -347,16 +217,16 @@ static int read_history(struct kmr_fencewatch *watch, stonith_t *st)
 static void on_fence(stonith_t *st, stonith_event_t *e)
 {
     struct kmr_fencewatch *watch = mine;
+    struct kmr_fence_event event = { .completed_us = kmr_wall_us() };
 
     if (!watch || !e || !e->target || !is_power_action(e->action)) {
         return;
     }
-    forget_pending(watch, e->target);
-    report(watch, st, e->target, e->action, e->result == 0, false,
-           kmr_clock_us(CLOCK_REALTIME), e, NULL);
-    if (e->result == 0) {
-        fill(watch->told_target, sizeof(watch->told_target), e->target);
-        fill(watch->told_action, sizeof(watch->told_action), e->action);
+    g_hash_table_remove(watch->pending, e->target);
+    event.ok = e->result == 0;
+    report(watch, st, e->target, e->action, &event);
+    if (event.ok) {
+        watch->told = event;
         watch->reread = true;
     }
 }
@@ -390,16 +260,6 @@ static void on_disconnect(stonith_t *st, stonith_event_t *e)
 
 /* ---- the thread ---- */
 
-static bool should_stop(struct kmr_fencewatch *watch)
-{
-    bool ret;
-
-    pthread_mutex_lock(&watch->lock);
-    ret = watch->stop;
-    pthread_mutex_unlock(&watch->lock);
-    return ret;
-}
-
 /*
  * libstonithd without GLib's main loop (a descriptor and stonith_dispatch())
  * spins for ever once the fencer has died: its inner loop polls a connection
@@ -408,7 +268,7 @@ static bool should_stop(struct kmr_fencewatch *watch)
  */
 static void serve(struct kmr_fencewatch *watch, stonith_t *st)
 {
-    while (!watch->lost && !should_stop(watch)) {
+    while (!watch->lost && !watch->stop) {
         if (watch->reread) {
             watch->reread = false;
             if (read_history(watch, st) < 0) {
@@ -417,14 +277,6 @@ static void serve(struct kmr_fencewatch *watch, stonith_t *st)
         }
         g_main_context_iteration(NULL, TRUE);
     }
-}
-
-static gboolean on_stop(gint fd, GIOCondition condition, gpointer data)
-{
-    (void)fd;
-    (void)condition;
-    (void)data;
-    return G_SOURCE_CONTINUE; /* it only wakes the loop */
 }
 
 /* Connected, subscribed, history read, in this order: what is confirmed
@@ -438,7 +290,7 @@ static int open_and_serve(struct kmr_fencewatch *watch, stonith_t *st)
     }
     watch->lost = watch->reread = false;
     watch->unsure = true;
-    memset(watch->pending, 0, sizeof(watch->pending));
+    g_hash_table_remove_all(watch->pending);
     st->cmds->register_notification(st, T_STONITH_NOTIFY_DISCONNECT,
                                     on_disconnect);
     rc = st->cmds->register_notification(st, T_STONITH_NOTIFY_FENCE, on_fence);
@@ -455,11 +307,10 @@ static int open_and_serve(struct kmr_fencewatch *watch, stonith_t *st)
         rc = read_history(watch, st);
     }
     if (rc >= 0) {
-        tell(watch, true, "");
+        kmr_inbox_put(watch, take_state, g_strdup(""));
         serve(watch, st);
-        if (!should_stop(watch)) {
-            tell(watch, false, "the fencer closed the connection");
-        }
+        kmr_inbox_put(watch, take_state,
+                      g_strdup("the fencer closed the connection"));
         rc = 1;
     }
     st->cmds->remove_notification(st, NULL);
@@ -467,128 +318,57 @@ static int open_and_serve(struct kmr_fencewatch *watch, stonith_t *st)
     return rc;
 }
 
-static void *run(void *arg)
+static void *run(void *data)
 {
-    struct kmr_fencewatch *watch = arg;
-    int backoff_ms = BACKOFF_MIN_MS;
-    guint stop_source;
+    struct kmr_fencewatch *watch = mine = data;
 
-    mine = watch;
-    stop_source = g_unix_fd_add(watch->stop_fd, G_IO_IN, on_stop, NULL);
-    while (!should_stop(watch)) {
+    for (unsigned ms = BACKOFF_MIN_MS; !watch->stop;
+         ms = MIN(2 * ms, BACKOFF_MAX_MS)) {
         stonith_t *st = stonith_api_new();
-        struct pollfd pfd = { .fd = watch->stop_fd, .events = POLLIN };
         int rc = st ? open_and_serve(watch, st) : -ENOMEM;
 
         if (st) {
             stonith_api_delete(st);
         }
         if (rc > 0) {
-            backoff_ms = BACKOFF_MIN_MS;
-        } else if (!should_stop(watch)) {
-            char text[TEXT_MAX];
-
-            snprintf(text, sizeof(text), "can't reach the fencer: %s",
-                     strerror(-rc));
-            tell(watch, false, text);
+            ms = BACKOFF_MIN_MS;
+        } else {
+            kmr_inbox_put(watch, take_state,
+                          g_strdup_printf("can't reach the fencer: %s",
+                                          strerror(-rc)));
         }
-        poll(&pfd, 1, backoff_ms);
-        backoff_ms =
-            backoff_ms * 2 > BACKOFF_MAX_MS ? BACKOFF_MAX_MS : backoff_ms * 2;
+        g_usleep(ms * 1000ul);
     }
-    g_source_remove(stop_source);
-    unref(watch);
+    kmr_inbox_put(watch, take_end, NULL);
     return NULL;
 }
 
-static char **copy_names(const char *const *names)
-{
-    size_t n = 0;
-    char **ret;
-
-    while (names && names[n]) {
-        n++;
-    }
-    ret = calloc(n + 1, sizeof(*ret));
-    for (size_t i = 0; ret && i < n; i++) {
-        ret[i] = strdup(names[i]);
-        if (!ret[i]) {
-            while (i > 0) {
-                free(ret[--i]);
-            }
-            free(ret);
-            return NULL;
-        }
-    }
-    return ret;
-}
-
-int kmr_fencewatch_start(qb_loop_t *loop, const char *const *fabric,
+int kmr_fencewatch_start(const char *fabric,
                          const struct kmr_fencewatch_ops *ops, void *user,
                          struct kmr_fencewatch **ret_watch)
 {
-    struct kmr_fencewatch *watch = calloc(1, sizeof(*watch));
-    sigset_t all, old;
-    pthread_attr_t attr;
-    pthread_t thread;
+    struct kmr_fencewatch *watch = g_new0(struct kmr_fencewatch, 1);
     int err;
 
-    if (!watch) {
-        return -ENOMEM;
-    }
-    watch->refs = 2;
     watch->ops = *ops;
     watch->user = user;
-    watch->stop_fd = eventfd(0, EFD_CLOEXEC);
-    watch->fabric = copy_names(fabric);
-    if (watch->stop_fd < 0 || !watch->fabric) {
-        err = watch->stop_fd < 0 ? -errno : -ENOMEM;
-        goto out;
-    }
-    err = kmr_post_new(loop, &watch->post);
-    if (err < 0) {
-        goto out;
-    }
-    pthread_mutex_init(&watch->lock, NULL);
-    sigfillset(&all);
-    pthread_attr_init(&attr);
-    pthread_attr_setdetachstate(&attr, PTHREAD_CREATE_DETACHED);
-    pthread_sigmask(SIG_SETMASK, &all, &old);
-    err = -pthread_create(&thread, &attr, run, watch);
-    pthread_sigmask(SIG_SETMASK, &old, NULL);
-    pthread_attr_destroy(&attr);
-    if (err < 0) {
-        watch->refs = 1;
-        unref(watch);
+    watch->fabric =
+        fabric[strspn(fabric, " ,")] ? g_strsplit_set(fabric, " ,", 0) : NULL;
+    watch->pending =
+        g_hash_table_new_full(g_str_hash, g_str_equal, g_free, NULL);
+    err = kmr_loop_thread(run, watch);
+    if (err) {
+        take_end(watch, NULL);
         return err;
     }
     *ret_watch = watch;
     return 0;
-out:
-    if (watch->stop_fd >= 0) {
-        close(watch->stop_fd);
-    }
-    for (char **f = watch->fabric; f && *f; f++) {
-        free(*f);
-    }
-    free(watch->fabric);
-    free(watch);
-    return err;
 }
 
 void kmr_fencewatch_stop(struct kmr_fencewatch *watch)
 {
-    uint64_t one = 1;
-    ssize_t n;
-
-    if (!watch) {
-        return;
+    if (watch) {
+        watch->stop = true;
+        g_main_context_wakeup(NULL);
     }
-    pthread_mutex_lock(&watch->lock);
-    watch->stop = true;
-    pthread_mutex_unlock(&watch->lock);
-    kmr_post_close(watch->post);
-    n = write(watch->stop_fd, &one, sizeof(one));
-    (void)n;
-    unref(watch);
 }

@@ -31,31 +31,24 @@
  *       history (`history` true): it counts only when `completed_us` is later
  *       than the time at which this node saw that boot leave, and no other
  *       fencing can have begun before it.
- * `mono_us` is the arrival; the completion was 5 to 7 ms earlier (measured).
+ * A notification arrives 5 to 7 ms after the completion (measured).
  */
 
 #include <stdbool.h>
 #include <stdint.h>
-
-#include <qb/qbloop.h>
 
 #define KMR_FENCEWATCH_HISTORY_MAX 256 /* completions remembered */
 
 struct kmr_fencewatch;
 
 struct kmr_fence_event {
-    const char *target;      /* node name; valid during the callback */
-    const char *action;      /* "reboot", "off" */
-    bool ok;                 /* false: it failed (for the log) */
-    bool power;              /* ok, and no fabric-only device took part */
-    bool history;            /* read after a (re)connection, may be old */
-    const char *device;      /* that acted, or "" */
-    const char *executioner; /* node that did it, or "" */
-    const char *id;          /* fencer's operation id, or "" for history */
-    const char *reason;      /* why it failed, or "" */
-    uint64_t completed_us;   /* wall clock, us since 1970, of its end; for a
-                             * notification: of its arrival */
-    uint64_t mono_us;        /* CLOCK_MONOTONIC of its arrival here */
+    char target[256];      /* node name */
+    char action[16];       /* "reboot", "off" */
+    bool ok;               /* false: it failed (for the log) */
+    bool power;            /* ok, and no fabric-only device took part */
+    bool history;          /* read after a (re)connection, may be old */
+    uint64_t completed_us; /* wall clock, us since 1970, of its end; for a
+                            * notification: of its arrival */
 };
 
 struct kmr_fencewatch_ops {
@@ -69,10 +62,10 @@ struct kmr_fencewatch_ops {
 
 /*
  * One watch at a time in a process (it runs GLib's default context).
- * `fabric`: NULL-terminated names of devices that don't cut power; copied;
- * may be NULL. Returns at once: 0 or -errno.
+ * `fabric`: the devices that don't cut power, with spaces or commas between
+ * them. Returns at once: 0 or -errno.
  */
-int kmr_fencewatch_start(qb_loop_t *loop, const char *const *fabric,
+int kmr_fencewatch_start(const char *fabric,
                          const struct kmr_fencewatch_ops *ops, void *user,
                          struct kmr_fencewatch **ret_watch);
 

@@ -7,8 +7,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include <libxml/parser.h>
-
 #include "xmltree.h"
 
 #define WORD_MAX 64
@@ -135,12 +133,6 @@ static xmlNode *next_of(const xmlNode *root, const xmlNode *node)
                                                             : after(root, node);
 }
 
-static void drop(xmlNode *node)
-{
-    xmlUnlinkNode(node);
-    xmlFreeNode(node);
-}
-
 /* All elements below `root` of that name, or those of them with that attribute.
  */
 static void drop_each(xmlNode *root, const char *name, const char *attr,
@@ -151,7 +143,7 @@ static void drop_each(xmlNode *root, const char *name, const char *attr,
     for (xmlNode *n = next_of(root, root); n; n = next) {
         if (kmr_xml_is(n, name) && (!attr || kmr_xml_prop_is(n, attr, value))) {
             next = after(root, n);
-            drop(n);
+            kmr_xml_drop(n);
         } else {
             next = next_of(root, n);
         }
@@ -163,7 +155,7 @@ static void drop_children(xmlNode *node, const char *name)
     xmlNode *child;
 
     while ((child = kmr_xml_child(node, name))) {
-        drop(child);
+        kmr_xml_drop(child);
     }
 }
 
@@ -172,13 +164,8 @@ static xmlNode *take_element(struct advice *advice)
 {
     size_t len = element_at(advice->at);
     xmlNode *made = NULL;
-    xmlDoc *doc = NULL;
+    xmlDoc *doc = advice->doc ? kmr_xml_parse(advice->at, len) : NULL;
 
-    if (advice->doc) {
-        doc = xmlReadMemory(advice->at, (int)len, NULL, NULL,
-                            XML_PARSE_NONET | XML_PARSE_NOERROR |
-                                XML_PARSE_NOWARNING);
-    }
     if (doc) {
         made = xmlDocCopyNode(xmlDocGetRootElement(doc), advice->doc, 1);
         xmlFreeDoc(doc);
@@ -221,7 +208,7 @@ static void drop_twins(const xmlNode *node)
             kmr_xml_prop_is(n, "type", "usb")) {
             kmr_xml_prop(n, "index", other, sizeof(other));
             if (strcmp(index, other) == 0) {
-                drop(n);
+                kmr_xml_drop(n);
             }
         }
     }
@@ -340,7 +327,7 @@ static bool remove_things(struct advice *advice)
     }
     if (skip(advice, "it")) {
         if (advice->doc && advice->node) {
-            drop(advice->node);
+            kmr_xml_drop(advice->node);
             advice->node = NULL;
         }
         return true;
@@ -423,18 +410,12 @@ bool kmr_follow(xmlDoc *doc, int line, const char *text)
 char *kmr_follow_write(xmlDoc *doc)
 {
     xmlNode *root = xmlDocGetRootElement(doc), *next;
-    xmlChar *mem = NULL;
-    char *text;
-    int len;
 
     for (xmlNode *n = next_of(root, root); n; n = next) {
         next = next_of(root, n);
         if (xmlIsBlankNode(n)) {
-            drop(n);
+            kmr_xml_drop(n);
         }
     }
-    xmlDocDumpFormatMemory(doc, &mem, &len, 1);
-    text = mem ? strdup((char *)mem) : NULL;
-    xmlFree(mem);
-    return text;
+    return kmr_xml_dump(doc, NULL);
 }

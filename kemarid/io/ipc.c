@@ -16,10 +16,11 @@
 #include <qb/qbipcs.h>
 #include <qb/qblog.h>
 
+#include "io/loop.h"
+
 #define SLICE_MS 500
 
 struct kmr_ipc {
-    qb_loop_t *loop;
     qb_ipcs_service_t *service;
     kmr_ipc_cb cb;
     void (*closed)(const void *connection, void *user);
@@ -30,6 +31,12 @@ struct kmr_ipc {
 
 struct kmr_ipc_client {
     qb_ipcs_connection_t *connection;
+};
+
+struct letter {
+    qb_ipcs_connection_t *connection;
+    size_t size;
+    char request[];
 };
 
 /* libqb's handlers carry no context of ours. */
@@ -93,18 +100,23 @@ static void on_created(qb_ipcs_connection_t *connection)
     the_ipc->clients++;
 }
 
-static int32_t on_closed(qb_ipcs_connection_t *connection)
+static void take_closed(void *owner, void *data)
 {
-    the_ipc->clients--;
-    if (the_ipc->closed) {
-        the_ipc->closed(connection, the_ipc->user);
-    }
-    return 0;
+    struct kmr_ipc *ipc = owner;
+    struct letter *letter = data;
+
+    ipc->closed(letter->connection, ipc->user);
 }
 
-static void on_destroyed(qb_ipcs_connection_t *connection)
+static int32_t on_closed(qb_ipcs_connection_t *connection)
 {
-    (void)connection;
+    struct letter letter = { .connection = connection };
+
+    the_ipc->clients--;
+    if (the_ipc->closed) {
+        kmr_inbox_put(the_ipc, take_closed, g_memdup2(&letter, sizeof(letter)));
+    }
+    return 0;
 }
 
 static int split(const struct kmr_ipc_request *request, size_t len,
@@ -129,31 +141,38 @@ static int split(const struct kmr_ipc_request *request, size_t len,
     return (uint32_t)count == request->words ? count : -EPROTO;
 }
 
+static void take_request(void *owner, void *data)
+{
+    struct kmr_ipc *ipc = owner;
+    struct letter *letter = data;
+    struct kmr_ipc_request *request = (void *)letter->request;
+    struct kmr_ipc_client *client = g_new(struct kmr_ipc_client, 1);
+    const char *words[KMR_IPC_WORDS_MAX];
+    int count = -EPROTO;
+
+    if (letter->size >= sizeof(*request) &&
+        (size_t)request->header.size == letter->size) {
+        count = split(request, letter->size - sizeof(*request), words);
+    }
+    client->connection = letter->connection;
+    if (count < 0) {
+        kmr_ipc_reply(client, 2, "", "request of another version, or broken");
+    } else {
+        ipc->cb(client, count, words, ipc->user);
+    }
+}
+
+/* libqb takes `size` from the request's header, so it is the client's word. */
 static int32_t on_message(qb_ipcs_connection_t *connection, void *data,
                           size_t size)
 {
-    struct kmr_ipc_request *request = data;
-    const char *words[KMR_IPC_WORDS_MAX];
-    struct kmr_ipc_client *client;
-    int count = -EPROTO;
+    struct letter head = { connection, size <= KMR_IPC_MAX / 2 ? size : 0 };
+    struct letter *letter = g_malloc(sizeof(head) + head.size);
 
-    if (size >= sizeof(*request) && request->header.size >= 0 &&
-        (size_t)request->header.size <= size &&
-        (size_t)request->header.size >= sizeof(*request)) {
-        count = split(request, (size_t)request->header.size - sizeof(*request),
-                      words);
-    }
-    client = calloc(1, sizeof(*client));
-    if (!client) {
-        return -ENOMEM;
-    }
-    client->connection = connection;
+    *letter = head;
+    memcpy(letter->request, data, head.size);
     qb_ipcs_connection_ref(connection);
-    if (count < 0) {
-        kmr_ipc_reply(client, 2, "", "request of another version, or broken");
-        return 0;
-    }
-    the_ipc->cb(client, count, words, the_ipc->user);
+    kmr_inbox_put(the_ipc, take_request, letter);
     return 0;
 }
 
@@ -198,68 +217,56 @@ const char *kmr_ipc_value(int argc, const char *const *argv, const char *name)
 void kmr_ipc_reply(struct kmr_ipc_client *client, int code, const char *out,
                    const char *err)
 {
-    size_t err_len = strlen(err);
-    size_t out_len = strlen(out);
-    struct kmr_ipc_answer *answer;
-    size_t size;
+    g_autofree struct kmr_ipc_answer *answer = NULL;
+    size_t err_len = strnlen(err, 4096);
+    size_t out_len = strnlen(out, KMR_IPC_MAX - sizeof(*answer) - err_len - 64);
+    size_t size = sizeof(*answer) + out_len + err_len + 2;
 
-    if (err_len > 4096) {
-        err_len = 4096;
-    }
-    if (out_len > KMR_IPC_MAX - sizeof(*answer) - err_len - 64) {
-        out_len = KMR_IPC_MAX - sizeof(*answer) - err_len - 64;
-    }
-    size = sizeof(*answer) + out_len + err_len + 2;
-    answer = calloc(1, size);
-    if (answer) {
-        answer->header.size = (int32_t)size;
-        answer->version = KMR_IPC_VERSION;
-        answer->code = code;
-        answer->out_len = (uint32_t)out_len;
-        answer->err_len = (uint32_t)err_len;
-        memcpy(answer->text, out, out_len);
-        memcpy(answer->text + out_len + 1, err, err_len);
-        if (qb_ipcs_response_send(client->connection, answer, size) < 0) {
-            qb_log(LOG_DEBUG, "a client did not wait for its answer");
-        }
-        free(answer);
+    answer = g_malloc0(size);
+    answer->header.size = (int32_t)size;
+    answer->version = KMR_IPC_VERSION;
+    answer->code = code;
+    answer->out_len = (uint32_t)out_len;
+    answer->err_len = (uint32_t)err_len;
+    memcpy(answer->text, out, out_len);
+    memcpy(answer->text + out_len + 1, err, err_len);
+    if (qb_ipcs_response_send(client->connection, answer, size) < 0) {
+        qb_log(LOG_DEBUG, "a client did not wait for its answer");
     }
     qb_ipcs_connection_unref(client->connection);
-    free(client);
+    g_free(client);
 }
 
 static int32_t job_add(enum qb_loop_priority p, void *data,
                        qb_loop_job_dispatch_fn fn)
 {
-    return qb_loop_job_add(the_ipc->loop, p, data, fn);
+    return qb_loop_job_add(kmr_loop(), p, data, fn);
 }
 
 static int32_t dispatch_add(enum qb_loop_priority p, int32_t fd, int32_t events,
                             void *data, qb_ipcs_dispatch_fn_t fn)
 {
-    return qb_loop_poll_add(the_ipc->loop, p, fd, events, data, fn);
+    return qb_loop_poll_add(kmr_loop(), p, fd, events, data, fn);
 }
 
 static int32_t dispatch_mod(enum qb_loop_priority p, int32_t fd, int32_t events,
                             void *data, qb_ipcs_dispatch_fn_t fn)
 {
-    return qb_loop_poll_mod(the_ipc->loop, p, fd, events, data, fn);
+    return qb_loop_poll_mod(kmr_loop(), p, fd, events, data, fn);
 }
 
 static int32_t dispatch_del(int32_t fd)
 {
-    return qb_loop_poll_del(the_ipc->loop, fd);
+    return qb_loop_poll_del(kmr_loop(), fd);
 }
 
-int kmr_ipc_start(qb_loop_t *loop, kmr_ipc_cb cb, void *user,
-                  struct kmr_ipc **ret_ipc)
+int kmr_ipc_start(kmr_ipc_cb cb, void *user, struct kmr_ipc **ret_ipc)
 {
     struct qb_ipcs_service_handlers handlers = {
         .connection_accept = on_accept,
         .connection_created = on_created,
         .msg_process = on_message,
         .connection_closed = on_closed,
-        .connection_destroyed = on_destroyed,
     };
     struct qb_ipcs_poll_handlers poll = {
         .job_add = job_add,
@@ -268,19 +275,15 @@ int kmr_ipc_start(qb_loop_t *loop, kmr_ipc_cb cb, void *user,
         .dispatch_del = dispatch_del,
     };
     const struct group *group = getgrnam(KMR_IPC_GROUP);
-    struct kmr_ipc *ipc = calloc(1, sizeof(*ipc));
+    struct kmr_ipc *ipc = g_new0(struct kmr_ipc, 1);
     int err;
 
-    if (!ipc) {
-        return -ENOMEM;
-    }
     ipc->gid = group ? group->gr_gid : (gid_t)-1;
-    ipc->loop = loop;
     ipc->cb = cb;
     ipc->user = user;
     ipc->service = qb_ipcs_create(KMR_IPC_NAME, 0, QB_IPC_SHM, &handlers);
     if (!ipc->service) {
-        free(ipc);
+        g_free(ipc);
         return -ENOMEM;
     }
     the_ipc = ipc;
@@ -289,7 +292,7 @@ int kmr_ipc_start(qb_loop_t *loop, kmr_ipc_cb cb, void *user,
     err = qb_ipcs_run(ipc->service);
     if (err < 0) {
         the_ipc = NULL;
-        free(ipc);
+        g_free(ipc);
         return err;
     }
     *ret_ipc = ipc;
@@ -300,8 +303,9 @@ void kmr_ipc_stop(struct kmr_ipc *ipc)
 {
     if (ipc) {
         qb_ipcs_destroy(ipc->service);
+        kmr_inbox_forget(ipc);
         the_ipc = NULL;
-        free(ipc);
+        g_free(ipc);
     }
 }
 
@@ -351,27 +355,15 @@ struct kmr_ipc_door {
 
 int kmr_ipc_open(int timeout_ms, struct kmr_ipc_door **ret_door)
 {
-    struct kmr_ipc_door *door = calloc(1, sizeof(*door));
+    struct kmr_ipc_door door = { .connection = connect_within(timeout_ms) };
 
-    if (!door) {
-        return -ENOMEM;
+    if (!door.connection) {
+        return errno == EACCES || errno == ETIMEDOUT ? -errno
+               : errno == EAGAIN                     ? -EBUSY
+                                                     : -ENOTCONN;
     }
-    door->answer = calloc(1, KMR_IPC_MAX + 1);
-    if (!door->answer) {
-        free(door);
-        return -ENOMEM;
-    }
-    door->connection = connect_within(timeout_ms);
-    if (!door->connection) {
-        int err = errno == EACCES || errno == ETIMEDOUT ? -errno
-                  : errno == EAGAIN                     ? -EBUSY
-                                                        : -ENOTCONN;
-
-        free(door->answer);
-        free(door);
-        return err;
-    }
-    *ret_door = door;
+    door.answer = g_malloc0(KMR_IPC_MAX + 1);
+    *ret_door = g_memdup2(&door, sizeof(door));
     return 0;
 }
 
@@ -386,16 +378,14 @@ int kmr_ipc_ask(struct kmr_ipc_door *door, int argc, const char *const *argv,
         return -E2BIG;
     }
     got = qb_ipcc_send(door->connection, request, (size_t)request->header.size);
-    free(request);
+    g_free(request);
     if (got >= 0) {
         got = receive(door->connection, door->answer, timeout_ms);
     }
     if (got < 0) {
         return got == -EAGAIN ? -ETIMEDOUT : (int)got;
     }
-    if ((size_t)got < sizeof(*answer) || answer->version != KMR_IPC_VERSION ||
-        (uint64_t)answer->out_len + answer->err_len + 2 >
-            (size_t)got - sizeof(*answer)) {
+    if (!kmr_ipc_is_answer(answer, got)) {
         return -EPROTO;
     }
     *ret_out = strndup(answer->text, answer->out_len);
@@ -407,8 +397,8 @@ void kmr_ipc_close(struct kmr_ipc_door *door)
 {
     if (door) {
         qb_ipcc_disconnect(door->connection);
-        free(door->answer);
-        free(door);
+        g_free(door->answer);
+        g_free(door);
     }
 }
 

@@ -10,8 +10,6 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include <qb/qbloop.h>
-
 #define KMR_IPC_NAME "kemarid"
 #define KMR_IPC_VERSION 1
 #define KMR_IPC_MAX (512 * 1024) /* bytes of a request or an answer */
@@ -29,8 +27,7 @@ typedef void (*kmr_ipc_cb)(struct kmr_ipc_client *client, int argc,
 /* The value of the word `name=value`, or "". */
 const char *kmr_ipc_value(int argc, const char *const *argv, const char *name);
 
-int kmr_ipc_start(qb_loop_t *loop, kmr_ipc_cb cb, void *user,
-                  struct kmr_ipc **ret_ipc);
+int kmr_ipc_start(kmr_ipc_cb cb, void *user, struct kmr_ipc **ret_ipc);
 void kmr_ipc_stop(struct kmr_ipc *ipc); /* NULL is allowed */
 
 /* Who asks: the same for all requests of one connection. */

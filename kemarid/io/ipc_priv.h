@@ -5,9 +5,9 @@
 /* What goes over the wire: shared by ipc.c and ipc_stay.c. */
 
 #include <stdint.h>
-#include <stdlib.h>
 #include <string.h>
 
+#include <glib.h>
 #include <qb/qbipc_common.h>
 
 #include "io/ipc.h"
@@ -28,7 +28,7 @@ struct kmr_ipc_answer {
     char text[];
 };
 
-/* The words as a request, for free(); NULL: too many, or no memory. */
+/* The words as a request, for g_free(); NULL: too many. */
 static inline struct kmr_ipc_request *kmr_ipc_pack(int argc,
                                                    const char *const *argv)
 {
@@ -42,10 +42,7 @@ static inline struct kmr_ipc_request *kmr_ipc_pack(int argc,
     if (argc > KMR_IPC_WORDS_MAX || size > KMR_IPC_MAX / 2) {
         return NULL;
     }
-    request = calloc(1, size);
-    if (!request) {
-        return NULL;
-    }
+    request = g_malloc0(size);
     request->header.size = (int32_t)size;
     request->version = KMR_IPC_VERSION;
     request->words = (uint32_t)argc;
@@ -56,6 +53,16 @@ static inline struct kmr_ipc_request *kmr_ipc_pack(int argc,
         at += len;
     }
     return request;
+}
+
+/* Are these `got` bytes a whole answer of our version? */
+static inline bool kmr_ipc_is_answer(const struct kmr_ipc_answer *answer,
+                                     ssize_t got)
+{
+    return got >= (ssize_t)sizeof(*answer) &&
+           answer->version == KMR_IPC_VERSION &&
+           (uint64_t)answer->out_len + answer->err_len + 2 <=
+               (size_t)got - sizeof(*answer);
 }
 
 #endif

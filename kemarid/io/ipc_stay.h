@@ -8,8 +8,6 @@
  * come in the order of what was sent.
  */
 
-#include <qb/qbloop.h>
-
 #include "io/ipc.h"
 
 #define KMR_IPC_STAY_AHEAD 8 /* sent, and not answered yet */
@@ -26,8 +24,8 @@ struct kmr_ipc_stay_ops {
     void (*answer)(int code, const char *error, void *user);
 };
 
-int kmr_ipc_stay_start(qb_loop_t *loop, const struct kmr_ipc_stay_ops *ops,
-                       void *user, struct kmr_ipc_stay **ret_stay);
+struct kmr_ipc_stay *kmr_ipc_stay_start(const struct kmr_ipc_stay_ops *ops,
+                                        void *user);
 void kmr_ipc_stay_stop(struct kmr_ipc_stay *stay); /* NULL is allowed */
 
 /* 0, -ENOTCONN, -EAGAIN (too much is under way: after the next answer), or

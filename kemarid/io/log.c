@@ -3,6 +3,7 @@
 #include "io/log.h"
 
 #include <syslog.h>
+#include <unistd.h>
 
 #include <qb/qbdefs.h>
 #include <qb/qblog.h>
@@ -27,7 +28,8 @@ int kmr_log_start(int level, bool to_stderr, const char *file)
                       QB_LOG_FILTER_FILE, "*", LOG_TRACE);
     qb_log_format_set(QB_LOG_SYSLOG, "%b");
     enable(QB_LOG_SYSLOG, level < LOG_NOTICE ? level : LOG_NOTICE);
-    if (to_stderr) {
+    /* no syslog: rather there than nowhere */
+    if (to_stderr || access("/dev/log", F_OK) != 0) {
         qb_log_format_set(QB_LOG_STDERR, "%T %7p %b");
         enable(QB_LOG_STDERR, level);
     }

@@ -3,17 +3,17 @@
 #include "monitor.h"
 
 #include <errno.h>
-#include <poll.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/un.h>
 #include <unistd.h>
 
+#include <glib.h>
 #include <jansson.h>
-#include <qb/qbdefs.h>
+
+#include "io/loop.h"
 
 #define RETRY_MIN_MS 5u /* a QEMU that was started just now listens soon */
 #define RETRY_MAX_MS 1000u
@@ -21,33 +21,31 @@
 #define ERROR_MAX 512
 
 struct command {
-    struct command *next;
     struct kmr_monitor *monitor;
     json_int_t id;
-    char *text; /* NULL: sent */
-    qb_loop_timer_handle timer;
+    char *text;             /* NULL: sent */
+    struct kmr_timer timer; /* its deadline; at once when it is `over` */
     kmr_monitor_cb cb;
     void *user;
+    bool over;
+    char *answer;          /* NULL: there was none */
+    char error[ERROR_MAX]; /* in the answer */
 };
 
 struct kmr_monitor {
-    qb_loop_t *loop;
     struct kmr_monitor_ops ops;
     void *user;
     struct sockaddr_un address;
-    int fd; /* -1: no connection */
+    struct kmr_watch socket; /* on: there is a connection */
     bool greeted;
-    qb_loop_timer_handle retry;
+    struct kmr_timer retry;
     unsigned retry_ms;
     json_int_t last_id;
-    struct command *commands; /* the oldest first */
-    char *in;
-    size_t in_len, in_size;
-    unsigned busy; /* calls of ours on the stack that go on using it */
-    bool freed;
+    GQueue commands; /* the oldest first */
+    GString *in;     /* the beginning of a line */
 };
 
-static void try_later(struct kmr_monitor *monitor);
+static void try_now(void *data);
 
 int kmr_monitor_make_dir(void)
 {
@@ -63,167 +61,84 @@ void kmr_monitor_path(const char *instance, char *ret_path)
              instance);
 }
 
-/* ---- life ---- */
+/* ---- letters ---- */
 
-static void command_free(struct command *command)
-{
-    if (command->timer) {
-        qb_loop_timer_del(command->monitor->loop, command->timer);
-    }
-    free(command->text);
-    free(command);
-}
-
-static void hang_up(struct kmr_monitor *monitor)
-{
-    if (monitor->fd >= 0) {
-        qb_loop_poll_del(monitor->loop, monitor->fd);
-        close(monitor->fd);
-        monitor->fd = -1;
-    }
-    monitor->greeted = false;
-    monitor->in_len = 0;
-}
-
-static void enter(struct kmr_monitor *monitor)
-{
-    monitor->busy++;
-}
-
-/* False: a callback has freed it. */
-static bool leave(struct kmr_monitor *monitor)
-{
-    bool freed = monitor->freed;
-
-    if (--monitor->busy == 0 && freed) {
-        free(monitor->in);
-        free(monitor);
-    }
-    return !freed;
-}
-
-void kmr_monitor_free(struct kmr_monitor *monitor)
-{
-    struct command *command;
-
-    if (!monitor) {
-        return;
-    }
-    hang_up(monitor);
-    if (monitor->retry) {
-        qb_loop_timer_del(monitor->loop, monitor->retry);
-        monitor->retry = 0;
-    }
-    while ((command = monitor->commands)) {
-        monitor->commands = command->next;
-        command_free(command);
-    }
-    monitor->freed = true;
-    enter(monitor);
-    leave(monitor);
-}
-
-/* ---- answers ---- */
-
-static void answer(struct command *command,
-                   const struct kmr_monitor_reply *reply)
-{
-    struct command **at = &command->monitor->commands;
-    kmr_monitor_cb cb = command->cb;
-    void *user = command->user;
-
-    while (*at != command) {
-        at = &(*at)->next;
-    }
-    *at = command->next;
-    command_free(command);
-    cb(reply, user);
-}
-
-static void on_timeout(void *data)
+static void command_free(void *data)
 {
     struct command *command = data;
-    const struct kmr_monitor_reply reply = {
-        .err = -ETIMEDOUT,
-        .maybe = command->text == NULL,
-        .error = command->text ? "no connection to QEMU's monitor"
-                               : "QEMU does not answer",
-        .text = "",
-    };
 
-    command->timer = 0;
-    answer(command, &reply);
+    kmr_timer_stop(&command->timer);
+    g_free(command->text);
+    g_free(command->answer);
+    g_free(command);
 }
 
-static struct command *first_sent(const struct kmr_monitor *monitor)
+static void take_reply(void *data)
 {
-    struct command *command = monitor->commands;
+    struct command *command = data;
+    struct kmr_monitor_reply reply = { .maybe =
+                                           !command->text && !command->answer,
+                                       .text = "" };
 
-    while (command && command->text) {
-        command = command->next;
+    if (command->answer) {
+        reply.err = command->error[0] ? -EREMOTEIO : 0;
+        reply.error = command->error;
+        reply.text = command->answer;
+    } else if (command->over) {
+        reply.err = -ENOTCONN;
+        reply.error = "QEMU closed its monitor";
+    } else {
+        reply.err = -ETIMEDOUT;
+        reply.error = command->text ? "no connection to QEMU's monitor"
+                                    : "QEMU does not answer";
     }
-    return command;
+    g_queue_remove(&command->monitor->commands, command);
+    if (command->cb) {
+        command->cb(&reply, command->user);
+    }
+    command_free(command);
 }
 
-/* The connection ended: what was sent may have been heard. */
-static void lost(struct kmr_monitor *monitor)
+/* The letter has an event's name, a newline, and its data. NULL: a greeting. */
+static void take_event(void *owner, void *letter)
 {
-    const struct kmr_monitor_reply reply = {
-        .err = -ENOTCONN,
-        .maybe = true,
-        .error = "QEMU closed its monitor",
-        .text = "",
-    };
-    struct command *command;
+    struct kmr_monitor *monitor = owner;
+    char *data = letter;
+    const char *name = strsep(&data, "\n");
 
-    hang_up(monitor);
-    enter(monitor);
-    while (!monitor->freed && (command = first_sent(monitor))) {
-        answer(command, &reply);
+    if (name && monitor->ops.event) {
+        monitor->ops.event(name, data, monitor->user);
+    } else if (!name && monitor->ops.connected) {
+        monitor->ops.connected(monitor->user);
     }
-    if (leave(monitor)) {
-        try_later(monitor);
-    }
-}
-
-static void take_answer(struct kmr_monitor *monitor, const json_t *message,
-                        const char *text)
-{
-    const json_t *error = json_object_get(message, "error");
-    json_int_t id = json_integer_value(json_object_get(message, "id"));
-    struct command *command = monitor->commands;
-    struct kmr_monitor_reply reply = { .text = text, .error = "" };
-    char why[ERROR_MAX];
-
-    while (command && (command->text || command->id != id)) {
-        command = command->next;
-    }
-    if (!command) {
-        return; /* it was given up; or it is that to qmp_capabilities */
-    }
-    if (error) {
-        const char *class = json_string_value(json_object_get(error, "class"));
-        const char *desc = json_string_value(json_object_get(error, "desc"));
-
-        snprintf(why, sizeof(why), "%s: %s", class ? class : "error",
-                 desc ? desc : "no text");
-        reply.err = -EREMOTEIO;
-        reply.error = why;
-    }
-    answer(command, &reply);
-}
-
-static void take_event(struct kmr_monitor *monitor, const json_t *message,
-                       const char *name)
-{
-    const json_t *data = json_object_get(message, "data");
-    char *text = data ? json_dumps(data, JSON_COMPACT) : NULL;
-
-    monitor->ops.event(name, text ? text : "{}", monitor->user);
-    free(text);
 }
 
 /* ---- the connection ---- */
+
+/* An answer without a command: that was given up, or is qmp_capabilities. */
+static void got_answer(struct kmr_monitor *monitor, const json_t *message,
+                       const char *text)
+{
+    json_int_t id = json_integer_value(json_object_get(message, "id"));
+    const json_t *error = json_object_get(message, "error");
+    const char *class = json_string_value(json_object_get(error, "class"));
+    const char *desc = json_string_value(json_object_get(error, "desc"));
+
+    for (GList *at = monitor->commands.head; at; at = at->next) {
+        struct command *command = at->data;
+
+        if (command->id != id || command->text || command->over) {
+            continue;
+        }
+        if (error) {
+            snprintf(command->error, sizeof(command->error), "%s: %s",
+                     class ? class : "error", desc ? desc : "no text");
+        }
+        command->answer = g_strdup(text);
+        command->over = true;
+        kmr_timer_in(&command->timer, 0, take_reply, command);
+    }
+}
 
 /*
  * All that may wait is far less than what a socket takes: what does not go at
@@ -233,128 +148,112 @@ static bool write_all(struct kmr_monitor *monitor, const char *text)
 {
     size_t len = strlen(text);
 
-    return send(monitor->fd, text, len, MSG_NOSIGNAL | MSG_DONTWAIT) ==
-           (ssize_t)len;
+    return send(monitor->socket.fd, text, len, MSG_NOSIGNAL) == (ssize_t)len;
 }
 
 static bool send_waiting(struct kmr_monitor *monitor)
 {
-    for (struct command *command = monitor->commands; command;
-         command = command->next) {
-        if (!command->text) {
-            continue;
-        }
-        if (!write_all(monitor, command->text)) {
+    for (GList *at = monitor->commands.head; at; at = at->next) {
+        struct command *command = at->data;
+
+        if (command->text && !write_all(monitor, command->text)) {
             return false;
         }
-        free(command->text);
-        command->text = NULL;
+        g_clear_pointer(&command->text, g_free);
     }
     return true;
 }
 
 /* False: this is no monitor, or it does not take what it is told. */
-static bool take(struct kmr_monitor *monitor, const char *text)
+static bool got_line(struct kmr_monitor *monitor, const char *text)
 {
-    json_t *message = json_loads(text, 0, NULL);
+    json_auto_t *message = json_loads(text, 0, NULL);
     const char *event = json_string_value(json_object_get(message, "event"));
-    bool good = json_is_object(message);
 
     if (event) {
-        take_event(monitor, message, event);
-    } else if (!monitor->greeted) {
-        monitor->greeted = json_object_get(message, "QMP") != NULL;
-        good = monitor->greeted &&
+        g_autofree char *data =
+            json_dumps(json_object_get(message, "data"), JSON_COMPACT);
+
+        kmr_inbox_put(monitor, take_event,
+                      g_strdup_printf("%s\n%s", event, data ? data : "{}"));
+    } else if (monitor->greeted) {
+        got_answer(monitor, message, text);
+    } else if (json_object_get(message, "QMP") &&
                write_all(monitor, "{\"execute\": \"qmp_capabilities\"}\n") &&
-               send_waiting(monitor);
-        if (good) {
-            monitor->retry_ms = RETRY_MIN_MS;
-            monitor->ops.connected(monitor->user);
-        }
+               send_waiting(monitor)) {
+        monitor->greeted = true;
+        monitor->retry_ms = RETRY_MIN_MS;
+        kmr_inbox_put(monitor, take_event, NULL);
     } else {
-        take_answer(monitor, message, text);
-    }
-    json_decref(message);
-    return good;
-}
-
-/* Each message is a line. False: the monitor was freed, or is no good. */
-static bool take_lines(struct kmr_monitor *monitor)
-{
-    size_t from = 0;
-    char *end;
-
-    while ((end = memchr(monitor->in + from, '\n', monitor->in_len - from))) {
-        char *line = monitor->in + from;
-
-        *end = '\0';
-        from = (size_t)(end + 1 - monitor->in);
-        if (!take(monitor, line) || monitor->freed || monitor->fd < 0) {
-            return false;
-        }
-    }
-    monitor->in_len -= from;
-    memmove(monitor->in, monitor->in + from, monitor->in_len);
-    return true;
-}
-
-static bool make_room(struct kmr_monitor *monitor)
-{
-    size_t size = monitor->in_size ? monitor->in_size * 2 : READ_BYTES;
-    char *in;
-
-    if (monitor->in_len < monitor->in_size) {
-        return true;
-    }
-    in = size <= KMR_MONITOR_TEXT_MAX ? realloc(monitor->in, size) : NULL;
-    if (!in) {
         return false;
     }
-    monitor->in = in;
-    monitor->in_size = size;
+    return json_is_object(message);
+}
+
+/* Reads what is there. The limit keeps a QEMU that never stops from filling the
+ * inbox; a socket holds less. False: the connection ended. */
+static bool read_in(struct kmr_monitor *monitor)
+{
+    GString *in = monitor->in;
+    char buf[READ_BYTES], *end;
+
+    for (unsigned i = 0; i < KMR_MONITOR_TEXT_MAX / READ_BYTES; i++) {
+        ssize_t got = recv(monitor->socket.fd, buf, sizeof(buf), 0);
+
+        if (got <= 0 || in->len >= KMR_MONITOR_TEXT_MAX) {
+            return got < 0 && errno == EAGAIN;
+        }
+        g_string_append_len(in, buf, got);
+        while ((end = memchr(in->str, '\n', in->len))) {
+            *end = '\0';
+            if (!got_line(monitor, in->str)) {
+                return false;
+            }
+            g_string_erase(in, 0, end + 1 - in->str);
+        }
+    }
     return true;
 }
 
-/* Takes all that is there. False: the connection ended. */
-static bool read_in(struct kmr_monitor *monitor)
+static void hang_up(struct kmr_monitor *monitor)
 {
-    while (make_room(monitor)) {
-        ssize_t n = recv(monitor->fd, monitor->in + monitor->in_len,
-                         monitor->in_size - monitor->in_len, MSG_DONTWAIT);
-
-        if (n < 0 && errno == EINTR) {
-            continue;
-        }
-        if (n <= 0) {
-            return n < 0 && errno == EAGAIN;
-        }
-        monitor->in_len += (size_t)n;
-        if (!take_lines(monitor)) {
-            return false;
-        }
+    if (monitor->socket.on) {
+        kmr_watch_stop(&monitor->socket);
+        close(monitor->socket.fd);
     }
-    return false;
+    monitor->greeted = false;
+    g_string_truncate(monitor->in, 0);
 }
 
-static int32_t on_input(int32_t fd, int32_t events, void *data)
+static void try_later(struct kmr_monitor *monitor)
+{
+    kmr_timer_in(&monitor->retry, monitor->retry_ms, try_now, monitor);
+    monitor->retry_ms = MIN(monitor->retry_ms * 2, RETRY_MAX_MS);
+}
+
+static void on_input(void *data)
 {
     struct kmr_monitor *monitor = data;
-    bool good;
 
-    (void)fd;
-    (void)events;
-    enter(monitor);
-    good = read_in(monitor);
-    if (leave(monitor) && !good) {
-        lost(monitor);
+    if (read_in(monitor)) {
+        return;
     }
-    return 0;
+    hang_up(monitor);
+    for (GList *at = monitor->commands.head; at; at = at->next) {
+        struct command *command = at->data;
+
+        if (!command->text && !command->over) {
+            command->over = true;
+            kmr_timer_in(&command->timer, 0, take_reply, command);
+        }
+    }
+    try_later(monitor);
 }
 
 void kmr_monitor_drain(struct kmr_monitor *monitor)
 {
-    if (monitor && monitor->fd >= 0) {
-        on_input(monitor->fd, POLLIN, monitor);
+    if (monitor && monitor->socket.on) {
+        on_input(monitor);
     }
 }
 
@@ -363,14 +262,10 @@ static void try_now(void *data)
     struct kmr_monitor *monitor = data;
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
 
-    monitor->retry = 0;
     /* A socket's queue that is full is another client: as if nobody listened */
-    if (fd >= 0 &&
-        connect(fd, (const struct sockaddr *)&monitor->address,
-                sizeof(monitor->address)) == 0 &&
-        qb_loop_poll_add(monitor->loop, QB_LOOP_HIGH, fd, POLLIN, monitor,
-                         on_input) == 0) {
-        monitor->fd = fd;
+    if (fd >= 0 && connect(fd, (const struct sockaddr *)&monitor->address,
+                           sizeof(monitor->address)) == 0) {
+        kmr_watch_start(&monitor->socket, fd, on_input, monitor);
         return;
     }
     if (fd >= 0) {
@@ -379,72 +274,55 @@ static void try_now(void *data)
     try_later(monitor);
 }
 
-static void try_later(struct kmr_monitor *monitor)
+struct kmr_monitor *kmr_monitor_new(const char *instance,
+                                    const struct kmr_monitor_ops *ops,
+                                    void *user)
 {
-    qb_loop_timer_add(monitor->loop, QB_LOOP_HIGH,
-                      monitor->retry_ms * QB_TIME_NS_IN_MSEC, monitor, try_now,
-                      &monitor->retry);
-    monitor->retry_ms = QB_MIN(monitor->retry_ms * 2, RETRY_MAX_MS);
-}
+    struct kmr_monitor *monitor = g_new0(struct kmr_monitor, 1);
 
-int kmr_monitor_new(qb_loop_t *loop, const char *path,
-                    const struct kmr_monitor_ops *ops, void *user,
-                    struct kmr_monitor **ret_monitor)
-{
-    struct kmr_monitor *monitor;
-
-    if (strlen(path) >= sizeof(monitor->address.sun_path)) {
-        return -ENAMETOOLONG;
-    }
-    monitor = calloc(1, sizeof(*monitor));
-    if (!monitor) {
-        return -ENOMEM;
-    }
-    monitor->loop = loop;
-    monitor->ops = *ops;
+    monitor->ops = ops ? *ops : (struct kmr_monitor_ops){ 0 };
     monitor->user = user;
     monitor->address.sun_family = AF_UNIX;
-    strcpy(monitor->address.sun_path, path);
-    monitor->fd = -1;
+    kmr_monitor_path(instance, monitor->address.sun_path);
     monitor->retry_ms = RETRY_MIN_MS;
+    monitor->in = g_string_new("");
     try_now(monitor);
-    *ret_monitor = monitor;
-    return 0;
+    return monitor;
+}
+
+void kmr_monitor_free(struct kmr_monitor *monitor)
+{
+    if (monitor) {
+        hang_up(monitor);
+        kmr_timer_stop(&monitor->retry);
+        kmr_inbox_forget(monitor);
+        g_queue_clear_full(&monitor->commands, command_free);
+        g_string_free(monitor->in, TRUE);
+        g_free(monitor);
+    }
 }
 
 int kmr_monitor_send(struct kmr_monitor *monitor, const char *text,
                      uint32_t timeout_ms, kmr_monitor_cb cb, void *user)
 {
-    struct command **at = &monitor->commands;
-    struct command *command;
-    unsigned waiting = 0;
     const char *body = strchr(text, '{');
+    struct command *command;
 
-    while (*at) {
-        at = &(*at)->next;
-        waiting++;
-    }
     if (!body) {
         return -EINVAL;
     }
-    command =
-        waiting < KMR_MONITOR_QUEUE_MAX ? calloc(1, sizeof(*command)) : NULL;
-    if (!command) {
+    if (monitor->commands.length >= KMR_MONITOR_QUEUE_MAX) {
         return -ENOBUFS;
     }
+    command = g_new0(struct command, 1);
     command->monitor = monitor;
     command->id = ++monitor->last_id;
     command->cb = cb;
     command->user = user;
-    if (asprintf(&command->text, "{\"id\": %" JSON_INTEGER_FORMAT ", %s\n",
-                 command->id, body + 1) < 0) {
-        free(command);
-        return -ENOMEM;
-    }
-    qb_loop_timer_add(monitor->loop, QB_LOOP_HIGH,
-                      timeout_ms * QB_TIME_NS_IN_MSEC, command, on_timeout,
-                      &command->timer);
-    *at = command;
+    command->text = g_strdup_printf("{\"id\": %" JSON_INTEGER_FORMAT ", %s\n",
+                                    command->id, body + 1);
+    kmr_timer_in(&command->timer, timeout_ms, take_reply, command);
+    g_queue_push_tail(&monitor->commands, command);
     if (monitor->greeted) {
         send_waiting(monitor); /* what fails is an end that the reader sees */
     }

@@ -9,14 +9,12 @@
  * QEMU listens at a path that has the instance in it (domxml_derive.c adds the
  * arguments), and takes one client at a time. The connection is made when there
  * is somebody who listens, and made again when it was lost. Nothing here
- * blocks; every callback comes from the loop.
+ * blocks; every callback comes by the inbox (loop.h).
  */
 
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
-
-#include <qb/qbloop.h>
 
 /* QEMU runs as a user of its own: everybody may make a socket here, and only
  * root can see which there are. */
@@ -57,20 +55,20 @@ struct kmr_monitor_reply {
 typedef void (*kmr_monitor_cb)(const struct kmr_monitor_reply *reply,
                                void *user);
 
-/* `ops` is copied. Returns 0 or -errno. */
-int kmr_monitor_new(qb_loop_t *loop, const char *path,
-                    const struct kmr_monitor_ops *ops, void *user,
-                    struct kmr_monitor **ret_monitor);
+/* For the QEMU of that instance. `ops` is copied; NULL: no events. */
+struct kmr_monitor *kmr_monitor_new(const char *instance,
+                                    const struct kmr_monitor_ops *ops,
+                                    void *user);
 
 /*
  * Sends a command (JSON, one line), as soon as there is a connection. The
- * callback comes exactly once, later. Returns 0, or -errno (-ENOBUFS: too many
- * wait); then there is no callback.
+ * callback (may be NULL) comes exactly once, later. Returns 0, or -errno
+ * (-ENOBUFS: too many wait); then there is no callback.
  */
 int kmr_monitor_send(struct kmr_monitor *monitor, const char *command,
                      uint32_t timeout_ms, kmr_monitor_cb cb, void *user);
 
-/* Delivers the unread events of a QEMU that has died. */
+/* Puts the unread events of a QEMU that has died into the inbox. */
 void kmr_monitor_drain(struct kmr_monitor *monitor);
 
 /* Commands without an answer get no callback. May be called from a callback;

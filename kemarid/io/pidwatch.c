@@ -3,7 +3,6 @@
 #include "pidwatch.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdbool.h>
@@ -13,14 +12,16 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "io/file.h"
+#include "io/loop.h"
+
 #define RUN_DIR "/run/libvirt/qemu"
 #define CMDLINE_MAX 65536
 #define NAME_MAX_LEN 255
 
 struct kmr_pidwatch {
-    qb_loop_t *loop;
     struct kmr_proc proc;
-    int fd;
+    struct kmr_watch end; /* its pidfd */
     kmr_pidwatch_cb cb;
     void *user;
 };
@@ -32,37 +33,10 @@ static int sys_pidfd_open(pid_t pid)
     return fd < 0 ? -errno : fd;
 }
 
-/* Whole small file into buf, NUL-terminated; length or -errno. */
-static ssize_t slurp(const char *path, char *buf, size_t size)
-{
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    size_t len = 0;
-    ssize_t n;
-
-    if (fd < 0) {
-        return -errno;
-    }
-    while (len < size - 1) {
-        n = read(fd, buf + len, size - 1 - len);
-        if (n < 0) {
-            n = -errno;
-            close(fd);
-            return n;
-        }
-        if (n == 0) {
-            break;
-        }
-        len += (size_t)n;
-    }
-    close(fd);
-    buf[len] = '\0';
-    return (ssize_t)len;
-}
-
 /* State letter and start time; -ESRCH when there is no such process. */
 static int read_stat(pid_t pid, char *ret_state, uint64_t *ret_start)
 {
-    char path[64], buf[1024], state;
+    char buf[1024], state;
     unsigned long long start;
     const char *p;
     ssize_t n;
@@ -70,8 +44,7 @@ static int read_stat(pid_t pid, char *ret_state, uint64_t *ret_start)
     if (pid <= 0) {
         return -ESRCH;
     }
-    snprintf(path, sizeof(path), "/proc/%d/stat", (int)pid);
-    n = slurp(path, buf, sizeof(buf));
+    n = kmr_file_read(buf, sizeof(buf), "/proc/%d/stat", (int)pid);
     if (n < 0) {
         return n == -ENOENT ? -ESRCH : (int)n;
     }
@@ -153,31 +126,10 @@ static bool cmdline_matches(const char *args, size_t len, const char *name,
     return name_ok && word_ok;
 }
 
-static int verify_cmdline(pid_t pid, const char *name, const char *word)
-{
-    char path[64];
-    char *buf = malloc(CMDLINE_MAX);
-    ssize_t n;
-    int err;
-
-    if (!buf) {
-        return -ENOMEM;
-    }
-    snprintf(path, sizeof(path), "/proc/%d/cmdline", (int)pid);
-    n = slurp(path, buf, CMDLINE_MAX);
-    if (n < 0) {
-        err = n == -ENOENT ? -ESRCH : (int)n;
-    } else {
-        err = cmdline_matches(buf, (size_t)n, name, word) ? 0 : -ESRCH;
-    }
-    free(buf);
-    return err;
-}
-
 int kmr_proc_of_domain(const char *rundir, const char *name, const char *word,
                        struct kmr_proc *ret_proc)
 {
-    char path[4096], buf[64], *end;
+    char buf[CMDLINE_MAX], *end;
     struct kmr_proc proc;
     ssize_t n;
     long pid;
@@ -186,11 +138,8 @@ int kmr_proc_of_domain(const char *rundir, const char *name, const char *word,
     if (!*name || strchr(name, '/') || strlen(name) > NAME_MAX_LEN) {
         return -EINVAL;
     }
-    if ((size_t)snprintf(path, sizeof(path), "%s/%s.pid",
-                         rundir ? rundir : RUN_DIR, name) >= sizeof(path)) {
-        return -ENAMETOOLONG;
-    }
-    n = slurp(path, buf, sizeof(buf));
+    n = kmr_file_read(buf, sizeof(buf), "%s/%s.pid", rundir ? rundir : RUN_DIR,
+                      name);
     if (n < 0) {
         return (int)n;
     }
@@ -206,9 +155,12 @@ int kmr_proc_of_domain(const char *rundir, const char *name, const char *word,
     if (err < 0) {
         return err;
     }
-    err = verify_cmdline((pid_t)pid, name, word);
-    if (err < 0) {
-        return err;
+    n = kmr_file_read(buf, sizeof(buf), "/proc/%ld/cmdline", pid);
+    if (n < 0 && n != -ENOENT) {
+        return (int)n;
+    }
+    if (n < 0 || !cmdline_matches(buf, (size_t)n, name, word)) {
+        return -ESRCH;
     }
     *ret_proc = proc;
     return 0;
@@ -253,57 +205,33 @@ int kmr_proc_kill(const struct kmr_proc *proc)
     return err;
 }
 
-static int32_t dead(int32_t fd, int32_t revents, void *data)
+static void dead(void *data)
 {
-    struct kmr_pidwatch *watch = data;
-    struct kmr_proc proc = watch->proc;
-    kmr_pidwatch_cb cb = watch->cb;
-    void *user = watch->user;
+    struct kmr_pidwatch watch = *(struct kmr_pidwatch *)data;
 
-    (void)fd;
-    (void)revents;
-    kmr_pidwatch_stop(watch);
-    cb(&proc, user);
-    return 0;
+    kmr_pidwatch_stop(data);
+    watch.cb(&watch.proc, watch.user);
 }
 
-int kmr_pidwatch_start(qb_loop_t *loop, const struct kmr_proc *proc,
-                       kmr_pidwatch_cb cb, void *user,
-                       struct kmr_pidwatch **ret_watch)
+int kmr_pidwatch_start(const struct kmr_proc *proc, kmr_pidwatch_cb cb,
+                       void *user, struct kmr_pidwatch **ret_watch)
 {
-    struct kmr_pidwatch *watch;
+    struct kmr_pidwatch watch = { .proc = *proc, .cb = cb, .user = user };
     int fd = kmr_proc_open(proc);
-    int err;
 
     if (fd < 0) {
         return fd;
     }
-    watch = calloc(1, sizeof(*watch));
-    if (!watch) {
-        close(fd);
-        return -ENOMEM;
-    }
-    watch->loop = loop;
-    watch->proc = *proc;
-    watch->fd = fd;
-    watch->cb = cb;
-    watch->user = user;
-    err = qb_loop_poll_add(loop, QB_LOOP_HIGH, fd, POLLIN, watch, dead);
-    if (err < 0) {
-        close(fd);
-        free(watch);
-        return err;
-    }
-    *ret_watch = watch;
+    *ret_watch = g_memdup2(&watch, sizeof(watch));
+    kmr_watch_once(&(*ret_watch)->end, fd, dead, *ret_watch);
     return 0;
 }
 
 void kmr_pidwatch_stop(struct kmr_pidwatch *watch)
 {
-    if (!watch) {
-        return;
+    if (watch) {
+        kmr_watch_stop(&watch->end);
+        close(watch->end.fd);
+        g_free(watch);
     }
-    qb_loop_poll_del(watch->loop, watch->fd);
-    close(watch->fd);
-    free(watch);
 }

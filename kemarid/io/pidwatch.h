@@ -35,8 +35,6 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-#include <qb/qbloop.h>
-
 struct kmr_proc {
     pid_t pid;      /* 0: none */
     uint64_t start; /* clock ticks since boot; never 0 for a real process */
@@ -81,9 +79,8 @@ typedef void (*kmr_pidwatch_cb)(const struct kmr_proc *proc, void *user);
  * 0, -ESRCH when it is dead already (then there is no callback), or -errno.
  * After the callback the watch is freed; `*ret_watch` is then invalid.
  */
-int kmr_pidwatch_start(qb_loop_t *loop, const struct kmr_proc *proc,
-                       kmr_pidwatch_cb cb, void *user,
-                       struct kmr_pidwatch **ret_watch);
+int kmr_pidwatch_start(const struct kmr_proc *proc, kmr_pidwatch_cb cb,
+                       void *user, struct kmr_pidwatch **ret_watch);
 
 /* Ends the watch without a callback. NULL is allowed. */
 void kmr_pidwatch_stop(struct kmr_pidwatch *watch);

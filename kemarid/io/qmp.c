@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include <glib.h>
 #include <jansson.h>
 
 static const char *const role_text[] = {
@@ -19,7 +20,6 @@ static const char *const state_text[] = {
     KMR_ENGINES(X)
 #undef X
 };
-#define COUNT(a) (sizeof(a) / sizeof((a)[0]))
 
 static json_t *load(const char *json)
 {
@@ -59,30 +59,12 @@ static int get_u64(const json_t *obj, const char *key, uint64_t *ret)
 static int get_uuid(const json_t *obj, const char *key, char ret[37])
 {
     const json_t *v = json_object_get(obj, key);
-    const char *s;
+    const char *s = !v || json_is_null(v) ? "" : json_string_value(v);
 
-    ret[0] = '\0';
-    if (!v || json_is_null(v)) {
-        return 0;
-    }
-    s = json_string_value(v);
-    if (!s) {
+    if (!s || (*s && !g_uuid_string_is_valid(s))) {
         return -EBADMSG;
     }
-    if (*s == '\0') {
-        return 0;
-    }
-    if (strlen(s) != 36) {
-        return -EBADMSG;
-    }
-    for (int i = 0; i < 36; i++) {
-        bool dash = i == 8 || i == 13 || i == 18 || i == 23;
-
-        if (dash ? s[i] != '-' : !strchr("0123456789abcdefABCDEF", s[i])) {
-            return -EBADMSG;
-        }
-    }
-    memcpy(ret, s, 37);
+    strcpy(ret, s);
     return 0;
 }
 
@@ -124,10 +106,10 @@ static int get_quantiles(const json_t *obj, const char *key,
 
 static int get_common(const json_t *obj, struct kmr_qmp_status *st)
 {
-    int role =
-        lookup(json_object_get(obj, "role"), role_text, COUNT(role_text));
-    int state =
-        lookup(json_object_get(obj, "state"), state_text, COUNT(state_text));
+    int role = lookup(json_object_get(obj, "role"), role_text,
+                      G_N_ELEMENTS(role_text));
+    int state = lookup(json_object_get(obj, "state"), state_text,
+                       G_N_ELEMENTS(state_text));
 
     if (role < 0 || state < 0 || get_u64(obj, "generation", &st->generation) ||
         get_uuid(obj, "instance", st->instance) ||
@@ -146,18 +128,13 @@ static int get_common(const json_t *obj, struct kmr_qmp_status *st)
 int kmr_qmp_parse_event(const char *json, struct kmr_qmp_status *ret_status)
 {
     struct kmr_qmp_status st = { 0 };
-    json_t *root = load(json);
-    int err;
+    json_auto_t *root = load(json);
 
-    if (!root) {
+    if (get_common(root, &st)) {
         return -EBADMSG;
     }
-    err = get_common(root, &st);
-    json_decref(root);
-    if (err == 0) {
-        *ret_status = st;
-    }
-    return err;
+    *ret_status = st;
+    return 0;
 }
 
 /* `active` and `policy`, in the event and in the answer. */
@@ -177,18 +154,16 @@ static int get_overload(const json_t *obj, struct kmr_qmp_status *st)
 int kmr_qmp_parse_overload(const char *json, struct kmr_qmp_status *ret_status)
 {
     struct kmr_qmp_status st = { 0 };
-    json_t *root = load(json);
-    int err = -EBADMSG;
+    json_auto_t *root = load(json);
 
     if (root && get_uuid(root, "instance", st.instance) == 0 &&
         get_u64(root, "generation", &st.generation) == 0 &&
         get_u64(root, "throttle", &st.throttle) == 0 && st.throttle <= 100 &&
         get_overload(root, &st) == 0) {
         *ret_status = st;
-        err = 0;
+        return 0;
     }
-    json_decref(root);
-    return err;
+    return -EBADMSG;
 }
 
 int kmr_qmp_parse_query(const char *json, struct kmr_qmp_status *ret_status)
@@ -206,47 +181,42 @@ int kmr_qmp_parse_query(const char *json, struct kmr_qmp_status *ret_status)
         { "throttle", offsetof(struct kmr_qmp_status, throttle) },
     };
     struct kmr_qmp_status st = { 0 };
-    json_t *root = load(json);
+    json_auto_t *root = load(json);
     const json_t *obj = json_object_get(root, "return");
     const json_t *overload = json_object_get(obj, "overload");
-    int err = -EBADMSG;
 
     if (overload && get_overload(overload, &st)) {
-        goto out;
+        return -EBADMSG;
     }
     if (!json_is_object(obj) || get_common(obj, &st) ||
         get_quantiles(obj, "freeze-us", &st.freeze_us) ||
         get_quantiles(obj, "ack-us", &st.ack_us)) {
-        goto out;
+        return -EBADMSG;
     }
-    for (size_t i = 0; i < COUNT(counters); i++) {
+    for (size_t i = 0; i < G_N_ELEMENTS(counters); i++) {
         uint64_t *to = (uint64_t *)((char *)&st + counters[i].offset);
 
         if (json_object_get(obj, counters[i].key) &&
             get_u64(obj, counters[i].key, to)) {
-            goto out;
+            return -EBADMSG;
         }
     }
     *ret_status = st;
-    err = 0;
-out:
-    json_decref(root);
-    return err;
+    return 0;
 }
 
 int kmr_qmp_parse_migrate(const char *json, unsigned *ret_percent)
 {
-    json_t *root = load(json);
+    json_auto_t *root = load(json);
     const json_t *obj = json_object_get(root, "return");
     const json_t *status = json_object_get(obj, "status");
     const json_t *ram = json_object_get(obj, "ram");
     const char *text = "none";
     uint64_t total, remaining;
     unsigned percent = 0;
-    int err = -EBADMSG;
 
     if (!json_is_object(obj) || (status && !json_is_string(status))) {
-        goto out;
+        return -EBADMSG;
     }
     if (status) {
         text = json_string_value(status);
@@ -256,43 +226,36 @@ int kmr_qmp_parse_migrate(const char *json, unsigned *ret_percent)
     } else if (json_is_object(ram)) {
         if (get_u64(ram, "total", &total) ||
             get_u64(ram, "remaining", &remaining)) {
-            goto out;
+            return -EBADMSG;
         }
         if (total > 0 && remaining <= total) {
             percent = (unsigned)((total - remaining) / (total / 100 + 1));
         }
     }
     *ret_percent = percent > 100 ? 100 : percent;
-    err = 0;
-out:
-    json_decref(root);
-    return err;
+    return 0;
 }
 
 int kmr_qmp_parse_run(const char *json, char *ret_status, size_t size)
 {
-    json_t *root = load(json);
+    json_auto_t *root = load(json);
     const char *text = json_string_value(
         json_object_get(json_object_get(root, "return"), "status"));
-    int err = -EBADMSG;
 
     if (text && strlen(text) < size) {
         memcpy(ret_status, text, strlen(text) + 1);
-        err = 0;
+        return 0;
     }
-    json_decref(root);
-    return err;
+    return -EBADMSG;
 }
 
 /* ---- QEMU's own events ---- */
 
 bool kmr_qmp_is_by_guest(const char *json)
 {
-    json_t *root = load(json);
-    bool by_guest = json_is_true(json_object_get(root, "guest"));
+    json_auto_t *root = load(json);
 
-    json_decref(root);
-    return by_guest;
+    return json_is_true(json_object_get(root, "guest"));
 }
 
 /* "/machine/peripheral/virtio-disk0/virtio-backend": the device's id */
@@ -314,28 +277,25 @@ static void name_disk(const json_t *data, char *ret_disk, size_t size)
 int kmr_qmp_parse_io_error(const char *json, char *ret_disk, size_t size,
                            bool *ret_stopped)
 {
-    json_t *root = load(json);
+    json_auto_t *root = load(json);
     const char *action = json_string_value(json_object_get(root, "action"));
-    int err = -EBADMSG;
 
     if (action) {
         *ret_stopped = strcmp(action, "stop") == 0;
         name_disk(root, ret_disk, size);
-        err = 0;
+        return 0;
     }
-    json_decref(root);
-    return err;
+    return -EBADMSG;
 }
 
 int kmr_qmp_parse_memory_failure(const char *json, bool *ret_guest,
                                  char *ret_action, size_t action_size,
                                  char *ret_text, size_t text_size)
 {
-    json_t *root = load(json);
+    json_auto_t *root = load(json);
     const json_t *flags = json_object_get(root, "flags");
     const char *whose = json_string_value(json_object_get(root, "recipient"));
     const char *action = json_string_value(json_object_get(root, "action"));
-    int err = -EBADMSG;
 
     if (whose && action && strlen(action) < action_size) {
         *ret_guest = strcmp(whose, "guest") == 0;
@@ -347,26 +307,20 @@ int kmr_qmp_parse_memory_failure(const char *json, bool *ret_guest,
                  json_is_true(json_object_get(flags, "recursive"))
                      ? " recursive"
                      : "");
-        err = 0;
+        return 0;
     }
-    json_decref(root);
-    return err;
+    return -EBADMSG;
 }
 
 /* ---- commands ---- */
 
-/* Takes ownership of `args` (may be NULL). */
+/* Takes ownership of `args`. */
 static int command(const char *name, json_t *args, char *ret_text, size_t size)
 {
-    json_t *root = json_object();
-    size_t n;
+    json_auto_t *root =
+        json_pack("{s:s,s:o}", "execute", name, "arguments", args);
+    size_t n = json_dumpb(root, ret_text, size, JSON_COMPACT);
 
-    json_object_set_new(root, "execute", json_string(name));
-    if (args) {
-        json_object_set_new(root, "arguments", args);
-    }
-    n = json_dumpb(root, ret_text, size, JSON_COMPACT);
-    json_decref(root);
     if (n == 0 || n >= size) {
         if (size) {
             ret_text[0] = '\0';
@@ -379,12 +333,8 @@ static int command(const char *name, json_t *args, char *ret_text, size_t size)
 
 static json_t *order_args(const char *instance, uint64_t generation)
 {
-    json_t *args = json_object();
-
-    json_object_set_new(args, "instance", json_string(instance));
-    json_object_set_new(args, "generation",
-                        json_integer((json_int_t)generation));
-    return args;
+    return json_pack("{s:s,s:I}", "instance", instance, "generation",
+                     (json_int_t)generation);
 }
 
 int kmr_qmp_prepare(const char *instance, const char *peer, uint64_t generation,
@@ -460,51 +410,24 @@ int kmr_qmp_migrate(const char *uri, bool incoming, char *ret_text, size_t size)
                    json_pack("{s:s}", "uri", uri), ret_text, size);
 }
 
-int kmr_qmp_confirm(const char *instance, uint64_t generation, char *ret_text,
-                    size_t size)
+int kmr_qmp_order(enum kmr_order order, const char *instance,
+                  uint64_t generation, char *ret_text, size_t size)
 {
-    return command("x-kemari-confirm", order_args(instance, generation),
-                   ret_text, size);
-}
-
-int kmr_qmp_release(const char *instance, uint64_t generation, char *ret_text,
-                    size_t size)
-{
-    return command("x-kemari-release", order_args(instance, generation),
-                   ret_text, size);
-}
-
-int kmr_qmp_takeover(const char *instance, uint64_t generation, char *ret_text,
-                     size_t size)
-{
-    return command("x-kemari-takeover", order_args(instance, generation),
-                   ret_text, size);
-}
-
-int kmr_qmp_handover(const char *instance, uint64_t generation, char *ret_text,
-                     size_t size)
-{
-    return command("x-kemari-handover", order_args(instance, generation),
-                   ret_text, size);
-}
-
-int kmr_qmp_retry(const char *instance, uint64_t generation, bool report,
-                  char *ret_text, size_t size)
-{
+    static const char *const names[] = {
+        [KMR_ORDER_CONFIRM] = "x-kemari-confirm",
+        [KMR_ORDER_RELEASE] = "x-kemari-release",
+        [KMR_ORDER_TAKEOVER] = "x-kemari-takeover",
+        [KMR_ORDER_HANDOVER] = "x-kemari-handover",
+        [KMR_ORDER_RETRY] = "x-kemari-retry",
+        [KMR_ORDER_REPORT] = "x-kemari-retry",
+        [KMR_ORDER_RESTART] = "x-kemari-restart",
+    };
     json_t *args = order_args(instance, generation);
 
-    json_object_set_new(args, "report", json_boolean(report));
-    return command("x-kemari-retry", args, ret_text, size);
-}
-
-int kmr_qmp_restart(const char *instance, uint64_t generation, char *ret_text,
-                    size_t size)
-{
-    return command("x-kemari-restart", order_args(instance, generation),
-                   ret_text, size);
-}
-
-int kmr_qmp_simple(const char *name, char *ret_text, size_t size)
-{
-    return command(name, NULL, ret_text, size);
+    g_assert(order < G_N_ELEMENTS(names) && names[order]);
+    if (order == KMR_ORDER_RETRY || order == KMR_ORDER_REPORT) {
+        json_object_set_new(args, "report",
+                            json_boolean(order == KMR_ORDER_REPORT));
+    }
+    return command(names[order], args, ret_text, size);
 }

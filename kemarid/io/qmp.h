@@ -92,19 +92,11 @@ int kmr_qmp_set_parameters(const char *kind, bool server, uint32_t sync_mib_s,
                            char *ret_text, size_t size);
 int kmr_qmp_migrate(const char *uri, bool incoming, char *ret_text,
                     size_t size); /* `migrate` or `migrate-incoming` */
-int kmr_qmp_confirm(const char *instance, uint64_t generation, char *ret_text,
-                    size_t size);
-int kmr_qmp_release(const char *instance, uint64_t generation, char *ret_text,
-                    size_t size);
-int kmr_qmp_takeover(const char *instance, uint64_t generation, char *ret_text,
-                     size_t size);
-int kmr_qmp_handover(const char *instance, uint64_t generation, char *ret_text,
-                     size_t size);
-/* The guest goes on after an I/O error, and is told of the next ones or not */
-int kmr_qmp_retry(const char *instance, uint64_t generation, bool report,
-                  char *ret_text, size_t size);
-int kmr_qmp_restart(const char *instance, uint64_t generation, char *ret_text,
-                    size_t size);
-int kmr_qmp_simple(const char *command, char *ret_text, size_t size);
+/* CONFIRM, RELEASE, TAKEOVER, HANDOVER, RETRY, REPORT or RESTART. */
+int kmr_qmp_order(enum kmr_order order, const char *instance,
+                  uint64_t generation, char *ret_text, size_t size);
+
+/* A command without arguments. */
+#define KMR_QMP(name) "{\"execute\":\"" name "\"}"
 
 #endif

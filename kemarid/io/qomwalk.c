@@ -4,9 +4,9 @@
 
 #include <errno.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
+#include <glib.h>
 #include <jansson.h>
 
 #include "devices.h"
@@ -14,49 +14,33 @@
 #define ROOT "/machine"
 #define NAMED ROOT "/peripheral/" /* devices that got their id from us */
 
-struct type {
-    char name[KMR_QOMWALK_TYPE_MAX];
-};
-
 struct kmr_qomwalk {
-    char **paths; /* still to be looked at */
-    unsigned count, size;
+    GQueue paths; /* still to be looked at */
     unsigned seen;
-    char *path; /* of the last command; NULL: it was about types */
-    struct type unknown[KMR_QOMWALK_UNKNOWN_MAX];
-    unsigned unknown_count;
+    char *path;          /* of the last command; NULL: it was about types */
+    GHashTable *unknown; /* types that the table has no line for */
     bool types_asked, over;
     char refused[KMR_DEVICE_TEXT_MAX];
 };
 
 struct kmr_qomwalk *kmr_qomwalk_new(void)
 {
-    struct kmr_qomwalk *walk = calloc(1, sizeof(*walk));
+    struct kmr_qomwalk *walk = g_new0(struct kmr_qomwalk, 1);
 
-    if (!walk) {
-        return NULL;
-    }
-    walk->size = 64;
-    walk->paths = calloc(walk->size, sizeof(*walk->paths));
-    if (!walk->paths || !(walk->paths[0] = strdup(ROOT))) {
-        kmr_qomwalk_free(walk);
-        return NULL;
-    }
-    walk->count = 1;
+    walk->unknown =
+        g_hash_table_new_full(g_str_hash, g_str_equal, g_free, NULL);
+    g_queue_push_tail(&walk->paths, g_strdup(ROOT));
     return walk;
 }
 
 void kmr_qomwalk_free(struct kmr_qomwalk *walk)
 {
-    if (!walk) {
-        return;
+    if (walk) {
+        g_queue_clear_full(&walk->paths, g_free);
+        g_hash_table_unref(walk->unknown);
+        g_free(walk->path);
+        g_free(walk);
     }
-    for (unsigned i = 0; i < walk->count; i++) {
-        free(walk->paths[i]);
-    }
-    free(walk->paths);
-    free(walk->path);
-    free(walk);
 }
 
 static int push(struct kmr_qomwalk *walk, const char *parent, const char *name)
@@ -68,21 +52,7 @@ static int push(struct kmr_qomwalk *walk, const char *parent, const char *name)
         ++walk->seen > KMR_QOMWALK_OBJECTS_MAX) {
         return -E2BIG;
     }
-    if (walk->count == walk->size) {
-        char **more =
-            realloc(walk->paths, 2 * walk->size * sizeof(*walk->paths));
-
-        if (!more) {
-            return -ENOMEM;
-        }
-        walk->paths = more;
-        walk->size *= 2;
-    }
-    walk->paths[walk->count] = strdup(path);
-    if (!walk->paths[walk->count]) {
-        return -ENOMEM;
-    }
-    walk->count++;
+    g_queue_push_tail(&walk->paths, g_strdup(path));
     return 0;
 }
 
@@ -91,16 +61,15 @@ bool kmr_qomwalk_next(struct kmr_qomwalk *walk, char *ret_command, size_t size)
     json_t *root;
     size_t n;
 
-    free(walk->path);
-    walk->path = NULL;
+    g_clear_pointer(&walk->path, g_free);
     if (walk->over || walk->refused[0]) {
         return false;
     }
-    if (walk->count > 0) {
-        walk->path = walk->paths[--walk->count];
+    if (walk->paths.length > 0) {
+        walk->path = g_queue_pop_tail(&walk->paths);
         root = json_pack("{s:s,s:{s:s}}", "execute", "qom-list", "arguments",
                          "path", walk->path);
-    } else if (!walk->types_asked && walk->unknown_count > 0) {
+    } else if (!walk->types_asked && g_hash_table_size(walk->unknown) > 0) {
         walk->types_asked = true;
         root = json_pack("{s:s,s:{s:s,s:b}}", "execute", "qom-list-types",
                          "arguments", "implements", "device", "abstract", 0);
@@ -120,20 +89,6 @@ bool kmr_qomwalk_next(struct kmr_qomwalk *walk, char *ret_command, size_t size)
     return true;
 }
 
-static int note_unknown(struct kmr_qomwalk *walk, const char *type)
-{
-    for (unsigned i = 0; i < walk->unknown_count; i++) {
-        if (strcmp(walk->unknown[i].name, type) == 0) {
-            return 0;
-        }
-    }
-    if (walk->unknown_count == KMR_QOMWALK_UNKNOWN_MAX) {
-        return -E2BIG;
-    }
-    memcpy(walk->unknown[walk->unknown_count++].name, type, strlen(type) + 1);
-    return 0;
-}
-
 /* An object "name" with "child<TYPE>" was found below walk->path. */
 static int take_child(struct kmr_qomwalk *walk, const char *name,
                       const char *child)
@@ -141,7 +96,6 @@ static int take_child(struct kmr_qomwalk *walk, const char *name,
     char type[KMR_QOMWALK_TYPE_MAX], text[KMR_DEVICE_TEXT_MAX];
     char path[KMR_QOMWALK_PATH_MAX + 1];
     size_t len = strlen(child);
-    int err;
 
     if (len < 2 || child[len - 1] != '>' || len > sizeof(type)) {
         return -EBADMSG;
@@ -152,9 +106,9 @@ static int take_child(struct kmr_qomwalk *walk, const char *name,
         return 0; /* most of the objects, and nothing is below them */
     }
     if (!kmr_device_find(type)) {
-        err = note_unknown(walk, type);
-        if (err) {
-            return err;
+        g_hash_table_add(walk->unknown, g_strdup(type));
+        if (g_hash_table_size(walk->unknown) > KMR_QOMWALK_UNKNOWN_MAX) {
+            return -E2BIG;
         }
     } else if (!walk->refused[0] &&
                !kmr_device_accepted(type, text, sizeof(text))) {
@@ -207,11 +161,8 @@ static int take_types(struct kmr_qomwalk *walk, const json_t *list)
         if (!name) {
             return -EBADMSG;
         }
-        for (unsigned k = 0; k < walk->unknown_count && !walk->refused[0];
-             k++) {
-            if (strcmp(walk->unknown[k].name, name) == 0) {
-                kmr_device_accepted(name, walk->refused, sizeof(walk->refused));
-            }
+        if (!walk->refused[0] && g_hash_table_contains(walk->unknown, name)) {
+            kmr_device_accepted(name, walk->refused, sizeof(walk->refused));
         }
     }
     return 0;

@@ -7,11 +7,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include <qb/qbloop.h>
-
 #define KMR_QUORUM_RETRY_MS 1000
-
-struct kmr_quorum;
 
 #define KMR_QUORUM_NODES_MAX 32
 
@@ -26,9 +22,8 @@ struct kmr_quorum_ops {
                     const uint32_t *left, unsigned left_count, void *user);
 };
 
-/* Tracks, and connects again when corosync goes away. 0 or -errno. */
-int kmr_quorum_start(qb_loop_t *loop, const struct kmr_quorum_ops *ops,
-                     void *user, struct kmr_quorum **ret_quorum);
-void kmr_quorum_stop(struct kmr_quorum *quorum); /* NULL is allowed */
+/* Tracks, and connects again when corosync goes away. One in a process. */
+void kmr_quorum_start(const struct kmr_quorum_ops *ops, void *user);
+void kmr_quorum_stop(void);
 
 #endif

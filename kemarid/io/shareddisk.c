@@ -2,7 +2,6 @@
 /* Finds out from sysfs whether other nodes can share a block device. */
 #include "io/shareddisk.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -11,6 +10,8 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+
+#include "io/file.h"
 
 #define DEPTH_MAX 8 /* devices made of devices */
 
@@ -37,35 +38,12 @@ static const struct {
     { "/virtio", "virtio", KMR_SHARED_UNKNOWN },
 };
 
-/* The first line of a file in the folder of the device; "" when there is none.
- */
-static void read_text(const char *folder, const char *name, char *ret_text,
-                      size_t size)
-{
-    char path[PATH_MAX];
-    FILE *file;
-
-    ret_text[0] = '\0';
-    if ((size_t)snprintf(path, sizeof(path), "%s/%s", folder, name) >=
-        sizeof(path)) {
-        return;
-    }
-    file = fopen(path, "re");
-    if (file) {
-        if (!fgets(ret_text, (int)size, file)) {
-            ret_text[0] = '\0';
-        }
-        ret_text[strcspn(ret_text, "\n")] = '\0';
-        fclose(file);
-    }
-}
-
 /* NVMe: by a network, or in this machine's own slots? */
 static void find_transport(const char *folder, struct kmr_shareddisk *disk)
 {
     char text[32];
 
-    read_text(folder, "device/transport", text, sizeof(text));
+    kmr_file_line(text, sizeof(text), "%s/device/transport", folder);
     if (strcmp(text, "tcp") == 0 || strcmp(text, "rdma") == 0 ||
         strcmp(text, "fc") == 0) {
         disk->shared = KMR_SHARED_YES;
@@ -94,7 +72,8 @@ static void find_id(const char *folder, struct kmr_shareddisk *disk)
 
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
         if (!disk->id[0]) {
-            read_text(folder, names[i], disk->id, sizeof(disk->id));
+            kmr_file_line(disk->id, sizeof(disk->id), "%s/%s", folder,
+                          names[i]);
         }
     }
 }
@@ -104,25 +83,17 @@ static int look(const char *name, unsigned depth,
 
 /* What it is made of has the word: one part that is this node's own is enough,
  * and it is shared when all parts are. */
-static int look_below(const char *folder, unsigned depth,
-                      struct kmr_shareddisk *disk)
+static void look_below(const char *folder, unsigned depth,
+                       struct kmr_shareddisk *disk)
 {
     struct kmr_shareddisk part;
-    char path[PATH_MAX];
-    struct dirent *entry;
+    g_auto(GStrv) names = kmr_file_list("%s/slaves", folder);
     unsigned parts = 0;
-    DIR *dir;
 
-    if ((size_t)snprintf(path, sizeof(path), "%s/slaves", folder) >=
-        sizeof(path)) {
-        return -ENAMETOOLONG;
-    }
-    dir = opendir(path);
-    while (dir && (entry = readdir(dir))) {
-        if (entry->d_name[0] == '.' ||
-            (size_t)snprintf(path, sizeof(path), "%s/slaves/%s", folder,
-                             entry->d_name) >= sizeof(path) ||
-            look(path, depth + 1, &part) < 0) {
+    for (char **name = names; *name; name++) {
+        g_autofree char *path = g_strconcat(folder, "/slaves/", *name, NULL);
+
+        if (look(path, depth + 1, &part) < 0) {
             continue;
         }
         if (parts++ == 0 || part.shared == KMR_SHARED_NO ||
@@ -132,10 +103,6 @@ static int look_below(const char *folder, unsigned depth,
             memcpy(disk->what, part.what, sizeof(disk->what));
         }
     }
-    if (dir) {
-        closedir(dir);
-    }
-    return parts ? 0 : -ENOENT;
 }
 
 static int look(const char *name, unsigned depth,
@@ -152,9 +119,9 @@ static int look(const char *name, unsigned depth,
     if (!realpath(name, folder)) {
         return -errno;
     }
-    read_text(folder, "size", number, sizeof(number));
+    kmr_file_line(number, sizeof(number), "%s/size", folder);
     sectors = strtoull(number, NULL, 10);
-    read_text(folder, "partition", number, sizeof(number));
+    kmr_file_line(number, sizeof(number), "%s/partition", folder);
     if (number[0]) { /* a folder of its disk */
         int err;
 

@@ -3,222 +3,88 @@
 #include "io/statefile.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
-#include <poll.h>
-#include <pthread.h>
-#include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
-#include <sys/eventfd.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include <qb/qblog.h>
-#include <qb/qbutil.h>
+
+#include "io/clock.h"
+#include "io/file.h"
+#include "io/loop.h"
 
 #define SLOW_MS 100u /* a claim takes some 15, with two writes one by one */
 
 struct item {
-    struct item *next;
-    char *name;
     char *text; /* NULL: remove */
-    uint64_t ticket;
+    uint64_t ticket, took_ms;
     int err;
+    char name[];
 };
 
 struct kmr_statefile {
     char *folder;
-    pthread_t thread;
-    pthread_mutex_t lock;
-    pthread_cond_t wake;
-    struct item *first;
-    struct item *done; /* the newest first */
+    GThreadPool *writer; /* one thread, so the order is kept */
+    GMutex lock;         /* for `waiting` and its items */
+    GHashTable *waiting; /* by name: the items that the writer has not begun */
     uint64_t tickets;
-    bool end;
-    qb_loop_t *loop;
     kmr_statefile_cb cb;
     void *user;
-    int event_fd; /* `done` has something */
 };
 
-static int write_all(int fd, const char *text)
+static void take_written(void *owner, void *letter)
 {
-    size_t left = strlen(text);
+    struct kmr_statefile *files = owner;
+    struct item *item = letter;
 
-    while (left > 0) {
-        ssize_t done = write(fd, text, left);
-
-        if (done < 0 && errno == EINTR) {
-            continue;
-        }
-        if (done < 0) {
-            return -errno;
-        }
-        text += done;
-        left -= (size_t)done;
+    if (item->err) {
+        qb_log(LOG_ERR, "%s/%s: %s", files->folder, item->name,
+               strerror(-item->err));
     }
-    return fsync(fd) == 0 ? 0 : -errno;
-}
-
-static int replace(int folder, const char *name, const char *text)
-{
-    char temporary[300];
-    int fd, err;
-
-    snprintf(temporary, sizeof(temporary), ".%s.new", name);
-    fd = openat(folder, temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC,
-                0644);
-    if (fd < 0) {
-        return -errno;
-    }
-    err = write_all(fd, text);
-    close(fd);
-    if (!err && renameat(folder, temporary, folder, name) != 0) {
-        err = -errno;
-    }
-    if (!err && fsync(folder) != 0) {
-        err = -errno;
-    }
-    return err;
-}
-
-static void write_item(struct kmr_statefile *files, struct item *item)
-{
-    uint64_t since_ns = qb_util_nano_current_get(), took_ms;
-    int folder = open(files->folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    int err = folder < 0 ? -errno : 0;
-
-    if (!err && item->text) {
-        err = replace(folder, item->name, item->text);
-    } else if (!err && unlinkat(folder, item->name, 0) != 0 &&
-               errno != ENOENT) {
-        err = -errno;
-    }
-    if (err) {
-        qb_log(LOG_ERR, "%s/%s: %s", files->folder, item->name, strerror(-err));
-    }
-    took_ms = (qb_util_nano_current_get() - since_ns) / QB_TIME_NS_IN_MSEC;
-    if (took_ms >= SLOW_MS) {
+    if (item->took_ms >= SLOW_MS) {
         qb_log(LOG_WARNING,
                "%s/%s: written in %" PRIu64 " ms: a slow disk, "
                "for which takeovers wait",
-               files->folder, item->name, took_ms);
+               files->folder, item->name, item->took_ms);
     }
-    item->err = err;
-    if (folder >= 0) {
-        close(folder);
+    if (files->cb) {
+        files->cb(item->name, item->ticket, item->err, files->user);
     }
 }
 
-static void free_item(struct item *item)
+static void write_item(void *data, void *user)
 {
-    free(item->name);
-    free(item->text);
-    free(item);
+    struct kmr_statefile *files = user;
+    struct item *item = data;
+    g_autofree char *path = g_build_filename(files->folder, item->name, NULL);
+    uint64_t since_ms = kmr_now_ms();
+
+    g_mutex_lock(&files->lock);
+    g_hash_table_remove(files->waiting, item->name);
+    g_mutex_unlock(&files->lock);
+    if (item->text) {
+        item->err = kmr_file_replace(files->folder, item->name, item->text);
+    } else if (unlink(path) != 0 && errno != ENOENT) {
+        item->err = -errno;
+    }
+    item->took_ms = kmr_now_ms() - since_ms;
+    g_free(item->text);
+    kmr_inbox_put(files, take_written, item);
 }
 
-static void *run(void *arg)
+int kmr_statefile_new(const char *folder, kmr_statefile_cb cb, void *user,
+                      struct kmr_statefile **ret_files)
 {
-    struct kmr_statefile *files = arg;
+    struct kmr_statefile *files = g_new0(struct kmr_statefile, 1);
 
-    pthread_mutex_lock(&files->lock);
-    for (;;) {
-        struct item *item = files->first;
-
-        if (!item) {
-            if (files->end) {
-                break;
-            }
-            pthread_cond_wait(&files->wake, &files->lock);
-            continue;
-        }
-        files->first = item->next;
-        pthread_mutex_unlock(&files->lock);
-        write_item(files, item);
-        pthread_mutex_lock(&files->lock);
-        item->next = files->done;
-        files->done = item;
-        eventfd_write(files->event_fd, 1);
-    }
-    pthread_mutex_unlock(&files->lock);
-    return NULL;
-}
-
-static int32_t on_done(int32_t fd, int32_t revents, void *data)
-{
-    struct kmr_statefile *files = data;
-    struct item *done, *oldest = NULL;
-    eventfd_t value;
-
-    (void)revents;
-    eventfd_read(fd, &value);
-    pthread_mutex_lock(&files->lock);
-    done = files->done;
-    files->done = NULL;
-    pthread_mutex_unlock(&files->lock);
-    while (done) {
-        struct item *item = done;
-
-        done = item->next;
-        item->next = oldest;
-        oldest = item;
-    }
-    while (oldest) {
-        struct item *item = oldest;
-
-        oldest = item->next;
-        if (files->cb) {
-            files->cb(item->name, item->ticket, item->err, files->user);
-        }
-        free_item(item);
-    }
-    return 0;
-}
-
-static void free_files(struct kmr_statefile *files)
-{
-    if (files->event_fd >= 0) {
-        qb_loop_poll_del(files->loop, files->event_fd);
-        close(files->event_fd);
-    }
-    while (files->done) {
-        struct item *item = files->done;
-
-        files->done = item->next;
-        free_item(item);
-    }
-    free(files->folder);
-    free(files);
-}
-
-int kmr_statefile_new(const char *folder, qb_loop_t *loop, kmr_statefile_cb cb,
-                      void *user, struct kmr_statefile **ret_files)
-{
-    struct kmr_statefile *files = calloc(1, sizeof(*files));
-    int err;
-
-    if (!files) {
-        return -ENOMEM;
-    }
-    files->loop = loop;
+    files->folder = g_strdup(folder);
+    files->writer = g_thread_pool_new(write_item, files, 1, TRUE, NULL);
+    files->waiting = g_hash_table_new(g_str_hash, g_str_equal);
     files->cb = cb;
     files->user = user;
-    files->folder = strdup(folder);
-    files->event_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-    pthread_mutex_init(&files->lock, NULL);
-    pthread_cond_init(&files->wake, NULL);
-    err = files->event_fd < 0 ? errno : files->folder ? 0 : ENOMEM;
-    if (!err) {
-        err = -qb_loop_poll_add(loop, QB_LOOP_HIGH, files->event_fd, POLLIN,
-                                files, on_done);
-    }
-    if (!err) {
-        err = pthread_create(&files->thread, NULL, run, files);
-    }
-    if (err) {
-        free_files(files);
-        return -err;
+    if (g_thread_pool_get_num_threads(files->writer) == 0) {
+        kmr_statefile_free(files);
+        return -EAGAIN;
     }
     *ret_files = files;
     return 0;
@@ -226,82 +92,44 @@ int kmr_statefile_new(const char *folder, qb_loop_t *loop, kmr_statefile_cb cb,
 
 void kmr_statefile_free(struct kmr_statefile *files)
 {
-    if (!files) {
-        return;
-    }
-    pthread_mutex_lock(&files->lock);
-    files->end = true;
-    pthread_cond_signal(&files->wake);
-    pthread_mutex_unlock(&files->lock);
-    pthread_join(files->thread, NULL);
-    free_files(files);
+    g_thread_pool_free(files->writer, FALSE, TRUE);
+    kmr_inbox_forget(files);
+    g_hash_table_unref(files->waiting);
+    g_free(files->folder);
+    g_free(files);
 }
 
-int kmr_statefile_write(struct kmr_statefile *files, const char *name,
-                        const char *text, uint64_t *ret_ticket)
+uint64_t kmr_statefile_write(struct kmr_statefile *files, const char *name,
+                             const char *text)
 {
-    struct item *item = calloc(1, sizeof(*item));
-    struct item **at;
+    struct item *item;
 
+    g_mutex_lock(&files->lock);
+    item = g_hash_table_lookup(files->waiting, name);
     if (!item) {
-        return -ENOMEM;
+        item = g_malloc0(sizeof(*item) + strlen(name) + 1);
+        g_hash_table_insert(files->waiting, strcpy(item->name, name), item);
+        g_thread_pool_push(files->writer, item, NULL);
     }
-    item->name = strdup(name);
-    item->text = text ? strdup(text) : NULL;
-    if (!item->name || (text && !item->text) ||
-        (text && strlen(text) > KMR_STATEFILE_MAX)) {
-        free_item(item);
-        return -E2BIG;
-    }
-    pthread_mutex_lock(&files->lock);
+    g_free(item->text);
+    item->text = g_strdup(text);
     item->ticket = ++files->tickets;
-    if (ret_ticket) {
-        *ret_ticket = item->ticket;
-    }
-    for (at = &files->first; *at; at = &(*at)->next) {
-        if (strcmp((*at)->name, name) == 0) {
-            break;
-        }
-    }
-    if (*at) {
-        struct item *old = *at;
-
-        item->next = old->next;
-        free_item(old);
-    }
-    *at = item;
-    pthread_cond_signal(&files->wake);
-    pthread_mutex_unlock(&files->lock);
-    return 0;
+    g_mutex_unlock(&files->lock);
+    return files->tickets;
 }
 
 int kmr_statefile_read(const char *folder, const char *name, char **ret_text)
 {
-    char path[4096];
-    char *text;
-    FILE *file;
-    size_t len;
+    char text[KMR_STATEFILE_MAX + 2];
+    ssize_t len = kmr_file_read(text, sizeof(text), "%s/%s", folder, name);
 
-    if (snprintf(path, sizeof(path), "%s/%s", folder, name) >=
-        (int)sizeof(path)) {
-        return -ENAMETOOLONG;
+    if (len < 0) {
+        return (int)len;
     }
-    file = fopen(path, "re");
-    if (!file) {
-        return -errno;
-    }
-    text = calloc(1, KMR_STATEFILE_MAX + 2);
-    if (!text) {
-        fclose(file);
-        return -ENOMEM;
-    }
-    len = fread(text, 1, KMR_STATEFILE_MAX + 1, file);
-    fclose(file);
-    if (len > KMR_STATEFILE_MAX || strlen(text) != len) {
-        free(text);
+    if (len > KMR_STATEFILE_MAX || strlen(text) != (size_t)len) {
         return -EBADMSG;
     }
-    *ret_text = text;
+    *ret_text = g_strdup(text);
     return 0;
 }
 

@@ -12,8 +12,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include <qb/qbloop.h>
-
 #define KMR_STATEFILE_MAX 16384 /* bytes of a text */
 
 struct kmr_statefile;
@@ -26,15 +24,15 @@ typedef void (*kmr_statefile_cb)(const char *name, uint64_t ticket, int err,
                                  void *user);
 
 /* `cb` may be NULL. 0 or -errno. */
-int kmr_statefile_new(const char *folder, qb_loop_t *loop, kmr_statefile_cb cb,
-                      void *user, struct kmr_statefile **ret_files);
-/* Waits for what is still to be written. NULL is allowed. */
+int kmr_statefile_new(const char *folder, kmr_statefile_cb cb, void *user,
+                      struct kmr_statefile **ret_files);
+/* Waits for what is still to be written. */
 void kmr_statefile_free(struct kmr_statefile *files);
 
-/* Text NULL: removes the file. `ret_ticket` may be NULL; tickets grow. 0,
- * -E2BIG, -ENOMEM. */
-int kmr_statefile_write(struct kmr_statefile *files, const char *name,
-                        const char *text, uint64_t *ret_ticket);
+/* `text`: KMR_STATEFILE_MAX bytes at most; NULL removes the file. Returns its
+ * ticket. Tickets grow. */
+uint64_t kmr_statefile_write(struct kmr_statefile *files, const char *name,
+                             const char *text);
 
 /* Reads at once. Free the text. 0 or -errno. */
 int kmr_statefile_read(const char *folder, const char *name, char **ret_text);

@@ -2,7 +2,6 @@
 /* Passes unread frames from a QEMU's taps on to the guest's next QEMU. */
 #include "io/taps.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/if_packet.h>
@@ -11,10 +10,7 @@
 #include <linux/virtio_net.h>
 #include <net/ethernet.h>
 #include <net/if.h>
-#include <poll.h>
-#include <pthread.h>
 #include <stdbool.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/ioctl.h>
@@ -23,6 +19,9 @@
 #include <unistd.h>
 
 #include <qb/qblog.h>
+
+#include "io/file.h"
+#include "io/loop.h"
 
 #define FRAME_MAX 9216 /* a jumbo frame's; larger ones are the host's own */
 #define VNET_MAX 64    /* of a header; today's have 10 to 20 */
@@ -45,14 +44,13 @@ struct tap {
     char name[IFNAMSIZ];
     bool has_vnet; /* a header before each frame */
     uint8_t card[CARD_LEN];
-    bool polled;
+    struct kmr_watch watch;
     char bridge[IFNAMSIZ]; /* the last one that it was on, or "" */
     unsigned bridge_index;
 };
 
 struct kmr_taps {
-    qb_loop_t *loop;
-    kmr_taps_cb cb; /* NULL: not passed on */
+    kmr_taps_cb cb;
     void *user;
     size_t passed; /* bytes */
     int out;       /* into the guest; -1: not needed so far */
@@ -62,16 +60,12 @@ struct kmr_taps {
 
 /* ---- sharing them ---- */
 
-static bool is_tap(int dir, const char *name)
+static bool is_tap(pid_t pid, const char *fd)
 {
-    char target[32];
-    ssize_t len = readlinkat(dir, name, target, sizeof(target) - 1);
+    g_autofree char *path = g_strdup_printf("/proc/%d/fd/%s", (int)pid, fd);
+    g_autofree char *target = g_file_read_link(path, NULL);
 
-    if (len < 0) {
-        return false;
-    }
-    target[len] = '\0';
-    return strcmp(target, "/dev/net/tun") == 0;
+    return g_strcmp0(target, "/dev/net/tun") == 0;
 }
 
 static bool describe(struct tap *tap)
@@ -114,39 +108,22 @@ static void share(struct kmr_taps *taps, int pidfd, int number)
     }
 }
 
-int kmr_taps_open(qb_loop_t *loop, const struct kmr_proc *proc,
-                  struct kmr_taps **ret_taps)
+int kmr_taps_open(const struct kmr_proc *proc, struct kmr_taps **ret_taps)
 {
     struct kmr_taps *taps;
-    struct dirent *entry;
-    char path[64];
-    DIR *dir;
     int pidfd = kmr_proc_open(proc);
+    g_auto(GStrv) fds = kmr_file_list("/proc/%d/fd", (int)proc->pid);
 
     if (pidfd < 0) {
         return pidfd;
     }
-    snprintf(path, sizeof(path), "/proc/%d/fd", (int)proc->pid);
-    dir = opendir(path);
-    taps = calloc(1, sizeof(*taps));
-    if (!dir || !taps) {
-        int err = taps ? -errno : -ENOMEM;
-
-        if (dir) {
-            closedir(dir);
-        }
-        free(taps);
-        close(pidfd);
-        return err;
-    }
-    taps->loop = loop;
+    taps = g_new0(struct kmr_taps, 1);
     taps->out = -1;
-    while (taps->count < KMR_TAPS_MAX && (entry = readdir(dir))) {
-        if (is_tap(dirfd(dir), entry->d_name)) {
-            share(taps, pidfd, atoi(entry->d_name));
+    for (char **fd = fds; *fd && taps->count < KMR_TAPS_MAX; fd++) {
+        if (is_tap(proc->pid, *fd)) {
+            share(taps, pidfd, atoi(*fd));
         }
     }
-    closedir(dir);
     close(pidfd);
     *ret_taps = taps;
     return 0;
@@ -155,15 +132,9 @@ int kmr_taps_open(qb_loop_t *loop, const struct kmr_proc *proc,
 /* Not in the loop: the kernel's lock of the network can be held for long. */
 static void aside(void *(*run)(void *), void *data)
 {
-    pthread_attr_t attr;
-    pthread_t thread;
-
-    pthread_attr_init(&attr);
-    pthread_attr_setdetachstate(&attr, PTHREAD_CREATE_DETACHED);
-    if (pthread_create(&thread, &attr, run, data) != 0) {
+    if (kmr_loop_thread(run, data) != 0) {
         run(data);
     }
-    pthread_attr_destroy(&attr);
 }
 
 /* The last one to close a tap has the kernel remove the interface. */
@@ -177,7 +148,7 @@ static void *close_all(void *data)
     if (taps->out >= 0) {
         close(taps->out);
     }
-    free(taps);
+    g_free(taps);
     return NULL;
 }
 
@@ -185,6 +156,7 @@ void kmr_taps_close(struct kmr_taps *taps)
 {
     if (taps) {
         kmr_taps_keep(taps);
+        kmr_inbox_forget(taps);
         aside(close_all, taps);
     }
 }
@@ -244,73 +216,60 @@ static int take(struct tap *tap, int vnet, uint8_t *out)
     return (int)(HEAD_LEN + VNET_LEN + size);
 }
 
-static void pass(struct tap *tap)
+struct blob {
+    size_t len;
+    uint8_t data[KMR_TAPS_BLOB];
+};
+
+static void take_blob(void *owner, void *letter)
 {
-    uint8_t blob[KMR_TAPS_BLOB];
+    struct kmr_taps *taps = owner;
+    struct blob *blob = letter;
+
+    taps->cb(blob->data, blob->len, taps->user);
+}
+
+static void readable(void *data)
+{
+    g_autofree struct blob *blob = g_new0(struct blob, 1);
+    struct tap *tap = data;
     struct kmr_taps *taps = tap->taps;
-    size_t len = 0;
     int vnet = vnet_len(tap);
     int got = 1;
 
     /* What is not kept, as broadcasts, may come for as long as we read. */
     for (unsigned n = 0;
          n < ROUND_MAX && got != 0 && taps->passed < KMR_TAPS_BYTES_MAX &&
-         len + TAKEN_MAX <= sizeof(blob);
+         blob->len + TAKEN_MAX <= sizeof(blob->data);
          n++) {
-        got = take(tap, vnet, blob + len);
+        got = take(tap, vnet, blob->data + blob->len);
         if (got > 0) {
-            len += (size_t)got;
+            blob->len += (size_t)got;
             taps->passed += (size_t)got;
         }
     }
-    if (len != 0) {
-        taps->cb(blob, len, taps->user);
+    if (blob->len != 0) {
+        kmr_inbox_put(taps, take_blob, g_steal_pointer(&blob));
     }
-}
-
-static void forget(struct tap *tap)
-{
-    if (tap->polled) {
-        qb_loop_poll_del(tap->taps->loop, tap->fd);
-        tap->polled = false;
+    if (tap->watch.broken || taps->passed >= KMR_TAPS_BYTES_MAX) {
+        kmr_watch_stop(&tap->watch);
     }
-}
-
-static int32_t readable(int32_t fd, int32_t revents, void *data)
-{
-    struct tap *tap = data;
-
-    (void)fd;
-    if ((revents & POLLIN) && tap->taps->passed < KMR_TAPS_BYTES_MAX) {
-        pass(tap);
-    } else {
-        /* Not by returning -1: that leaves it in the epoll set, and libqb
-         * then sleeps 100 ms each time it hears of it. */
-        forget(tap);
-    }
-    return 0;
 }
 
 void kmr_taps_pass_on(struct kmr_taps *taps, kmr_taps_cb cb, void *user)
 {
     taps->cb = cb;
     taps->user = user;
-    for (unsigned i = 0; i < taps->count; i++) {
-        struct tap *tap = &taps->tap[i];
-
-        if (!tap->polled) {
-            tap->polled = qb_loop_poll_add(taps->loop, QB_LOOP_HIGH, tap->fd,
-                                           POLLIN, tap, readable) == 0;
-        }
+    for (struct tap *tap = taps->tap; tap < taps->tap + taps->count; tap++) {
+        kmr_watch_start(&tap->watch, tap->fd, readable, tap);
     }
 }
 
 void kmr_taps_keep(struct kmr_taps *taps)
 {
     for (unsigned i = 0; i < taps->count; i++) {
-        forget(&taps->tap[i]);
+        kmr_watch_stop(&taps->tap[i].watch);
     }
-    taps->cb = NULL;
     taps->passed = 0;
 }
 
@@ -326,18 +285,8 @@ static void *flush_bridge(void *data)
         (void)!write(fd, "1", 1);
         close(fd);
     }
-    free(path);
+    g_free(path);
     return NULL;
-}
-
-static void forget_place(const struct tap *tap)
-{
-    char *path;
-
-    if (asprintf(&path, "/sys/class/net/%s/master/bridge/flush", tap->name) >=
-        0) {
-        aside(flush_bridge, path);
-    }
 }
 
 void kmr_taps_expect(struct kmr_taps *taps)
@@ -351,7 +300,9 @@ void kmr_taps_expect(struct kmr_taps *taps)
                 break;
             }
         }
-        forget_place(&taps->tap[i]);
+        aside(flush_bridge,
+              g_strdup_printf("/sys/class/net/%s/master/bridge/flush",
+                              taps->tap[i].name));
     }
 }
 
@@ -373,22 +324,16 @@ static void *join_bridge(void *data)
         (void)!ioctl(fd, SIOCBRADDIF, &request); /* else the next time */
         close(fd);
     }
-    free(join);
+    g_free(join);
     return NULL;
 }
 
 /* A number in /sys/class/net/NAME/FILE; 0 without one. */
 static unsigned number_of(const char *name, const char *file)
 {
-    char path[IFNAMSIZ + 48], text[16] = "";
-    int fd;
+    char text[16];
 
-    snprintf(path, sizeof(path), "/sys/class/net/%s/%s", name, file);
-    fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (fd >= 0) {
-        (void)!read(fd, text, sizeof(text) - 1);
-        close(fd);
-    }
+    kmr_file_line(text, sizeof(text), "/sys/class/net/%s/%s", name, file);
     return (unsigned)strtoul(text, NULL, 10);
 }
 
@@ -415,17 +360,15 @@ void kmr_taps_stay(struct kmr_taps *taps)
 {
     for (unsigned i = 0; i < taps->count; i++) {
         struct tap *tap = &taps->tap[i];
-        struct join *join;
         unsigned index;
 
         if (find_bridge(tap) || tap->bridge[0] == '\0') {
             continue;
         }
         index = number_of(tap->bridge, "ifindex");
-        join = index != 0 && index != tap->bridge_index
-                   ? calloc(1, sizeof(*join))
-                   : NULL;
-        if (join) {
+        if (index != 0 && index != tap->bridge_index) {
+            struct join *join = g_new0(struct join, 1);
+
             qb_log(LOG_WARNING, "%s was made anew: %s is put on it again",
                    tap->bridge, tap->name);
             memcpy(join->bridge, tap->bridge, IFNAMSIZ);

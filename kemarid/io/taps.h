@@ -17,8 +17,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include <qb/qbloop.h>
-
 #include "io/pidwatch.h"
 
 #define KMR_TAPS_MAX 64           /* queues of one QEMU; more are left out */
@@ -33,8 +31,7 @@ struct kmr_taps;
 typedef void (*kmr_taps_cb)(const uint8_t *blob, size_t len, void *user);
 
 /* The taps that `proc` has open; there may be none. 0 or -errno. */
-int kmr_taps_open(qb_loop_t *loop, const struct kmr_proc *proc,
-                  struct kmr_taps **ret_taps);
+int kmr_taps_open(const struct kmr_proc *proc, struct kmr_taps **ret_taps);
 /* Returns at once; the interfaces may stay for some ms. NULL is allowed. */
 void kmr_taps_close(struct kmr_taps *taps);
 

@@ -2,63 +2,32 @@
 /* Keeps a connection to libvirt, and reports domains that start or end. */
 #include "virt.h"
 
-#include <errno.h>
-#include <signal.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
-#include <libvirt/libvirt.h>
+#include <glib.h>
 #include <libvirt/virterror.h>
 
+#include "io/loop.h"
+#include "virt_loop.h"
 #include "virt_priv.h"
 
-#define BACKOFF_MIN_MS 200
-#define BACKOFF_MAX_MS 5000
+#define BACKOFF_MIN_MS 200u
+#define BACKOFF_MAX_MS 5000u
+#define KEEPALIVE_S 2
+#define KEEPALIVE_COUNT 3
 #define REASON_MAX 256
 
-/*
- * The thread owns the connection. `stopped` and `up` belong to the loop's
- * thread, `stop` and `lost` to the lock. The struct lives until the thread
- * and every callback registration have let go of it.
- */
-struct kmr_virt {
-    pthread_mutex_t lock;
-    pthread_cond_t cond;
-    unsigned refs;
-    bool stop, lost;
-    char why_lost[64];
-
-    qb_loop_t *loop;
-    struct kmr_post *post;
+static struct {
     char *uri;
     struct kmr_virt_ops ops;
-    void *user;
-    bool stopped, up;
+    bool up; /* the loop's, as is the next one */
     char last_reason[REASON_MAX];
-};
+} virt;
 
-struct note {
-    struct kmr_post_item item;
-    struct kmr_virt *virt;
-    bool up;
-    char reason[REASON_MAX];
-};
-
-const char *kmr_virt_uri(const struct kmr_virt *virt)
+bool kmr_virt_is_connected(void)
 {
-    return virt->uri;
-}
-
-qb_loop_t *kmr_virt_loop_of(const struct kmr_virt *virt)
-{
-    return virt->loop;
-}
-
-bool kmr_virt_is_connected(const struct kmr_virt *virt)
-{
-    return virt->up;
+    return virt.up;
 }
 
 /* ---- shared with virt_worker.c ---- */
@@ -83,16 +52,15 @@ int kmr_virt_last_error(char *ret_error, size_t size)
     return e ? e->code : 0;
 }
 
-virConnectPtr kmr_virt_open(const char *uri, char *ret_error, size_t size)
+virConnectPtr kmr_virt_open(char *ret_error, size_t size)
 {
-    virConnectPtr conn = virConnectOpen(uri);
+    virConnectPtr conn = virConnectOpen(virt.uri);
 
     if (!conn) {
         kmr_virt_last_error(ret_error, size);
         return NULL;
     }
-    if (virConnectSetKeepAlive(conn, KMR_VIRT_KEEPALIVE_S,
-                               KMR_VIRT_KEEPALIVE_COUNT) < 0) {
+    if (virConnectSetKeepAlive(conn, KEEPALIVE_S, KEEPALIVE_COUNT) < 0) {
         kmr_virt_last_error(ret_error, size);
         virConnectClose(conn);
         return NULL;
@@ -100,285 +68,108 @@ virConnectPtr kmr_virt_open(const char *uri, char *ret_error, size_t size)
     return conn;
 }
 
-int kmr_virt_thread(void *(*run)(void *), void *arg)
+/* ---- letters ---- */
+
+/* `reason`: why there is no connection; "" when there is one. */
+static void take_state(void *user, void *letter)
 {
-    pthread_attr_t attr;
-    sigset_t all, old;
-    pthread_t thread;
-    int rc;
+    const char *reason = letter;
 
-    sigfillset(&all);
-    pthread_attr_init(&attr);
-    pthread_attr_setdetachstate(&attr, PTHREAD_CREATE_DETACHED);
-    pthread_attr_setstacksize(&attr, 1 << 20);
-    pthread_sigmask(SIG_SETMASK, &all, &old);
-    rc = pthread_create(&thread, &attr, run, arg);
-    pthread_sigmask(SIG_SETMASK, &old, NULL);
-    pthread_attr_destroy(&attr);
-    return -rc;
-}
-
-/* ---- life ---- */
-
-static void unref(struct kmr_virt *virt)
-{
-    unsigned left;
-
-    pthread_mutex_lock(&virt->lock);
-    left = --virt->refs;
-    pthread_mutex_unlock(&virt->lock);
-    if (left == 0) {
-        kmr_post_unref(virt->post);
-        pthread_mutex_destroy(&virt->lock);
-        pthread_cond_destroy(&virt->cond);
-        free(virt->uri);
-        free(virt);
+    if (virt.up != !*reason || strcmp(reason, virt.last_reason) != 0) {
+        virt.up = !*reason;
+        g_strlcpy(virt.last_reason, reason, sizeof(virt.last_reason));
+        virt.ops.connected(virt.up, reason, user);
     }
 }
 
-static void *get(struct kmr_virt *virt)
+static void take_domain(void *user, void *name)
 {
-    pthread_mutex_lock(&virt->lock);
-    virt->refs++;
-    pthread_mutex_unlock(&virt->lock);
-    return virt;
+    virt.ops.domain(name, user);
 }
 
-static void put(void *opaque)
+/* ---- libvirt's callbacks, in a thread of their own ---- */
+
+static void *run_callbacks(void *context)
 {
-    unref(opaque);
+    g_main_loop_run(g_main_loop_new(context, FALSE));
+    return NULL;
 }
-
-static void note_drop(struct kmr_post_item *item)
-{
-    struct note *note = (struct note *)item;
-
-    unref(note->virt);
-    free(note);
-}
-
-static void note_run(struct kmr_post_item *item)
-{
-    struct note *note = (struct note *)item;
-    struct kmr_virt *virt = note->virt;
-
-    if (!virt->stopped &&
-        (note->up != virt->up || strcmp(note->reason, virt->last_reason))) {
-        virt->up = note->up;
-        memcpy(virt->last_reason, note->reason, REASON_MAX);
-        if (virt->ops.connected) {
-            virt->ops.connected(note->up, note->reason, virt->user);
-        }
-    }
-    note_drop(item);
-}
-
-static void tell(struct kmr_virt *virt, bool up, const char *reason)
-{
-    struct note *note = calloc(1, sizeof(*note));
-
-    if (!note) {
-        return; /* the next change tells */
-    }
-    note->item.run = note_run;
-    note->item.drop = note_drop;
-    note->virt = get(virt);
-    note->up = up;
-    snprintf(note->reason, sizeof(note->reason), "%s", reason);
-    kmr_post_send(virt->post, &note->item);
-}
-
-/* ---- events, in the loop's thread ---- */
 
 static int on_lifecycle(virConnectPtr conn, virDomainPtr dom, int event,
-                        int detail, void *opaque)
+                        int detail, void *user)
 {
-    struct kmr_virt *virt = opaque;
-
     (void)conn;
     (void)detail;
-    if (!virt->stopped && (event == VIR_DOMAIN_EVENT_STARTED ||
-                           event == VIR_DOMAIN_EVENT_STOPPED)) {
-        virt->ops.domain(virDomainGetName(dom), virt->user);
+    if (event == VIR_DOMAIN_EVENT_STARTED ||
+        event == VIR_DOMAIN_EVENT_STOPPED) {
+        kmr_inbox_put(user, take_domain, g_strdup(virDomainGetName(dom)));
     }
     return 0;
 }
 
-static void on_close(virConnectPtr conn, int reason, void *opaque)
+static void on_close(virConnectPtr conn, int reason, void *lost)
 {
     static const char *const reasons[] = { "connection error",
                                            "libvirtd closed the connection",
                                            "keep-alive timeout", "closed" };
-    struct kmr_virt *virt = opaque;
 
     (void)conn;
-    pthread_mutex_lock(&virt->lock);
-    virt->lost = true;
-    snprintf(virt->why_lost, sizeof(virt->why_lost), "%s",
-             reason >= 0 && reason < 4 ? reasons[reason] : "lost");
-    pthread_cond_signal(&virt->cond);
-    pthread_mutex_unlock(&virt->lock);
+    g_async_queue_push(lost,
+                       g_strdup(reason >= 0 && reason < 4 ? reasons[reason]
+                                                          : "lost"));
 }
 
-/* ---- the thread ---- */
+/* ---- the thread that owns the connection ---- */
 
-struct registrations {
-    int lifecycle; /* -1: none */
-    bool close;
-};
-
-static int subscribe(struct kmr_virt *virt, virConnectPtr conn,
-                     struct registrations *reg)
+/* Returns when the connection is lost. False: it was never of use. */
+static bool serve(virConnectPtr conn, GAsyncQueue *lost, void *user)
 {
-    reg->lifecycle = -1;
-    reg->close =
-        virConnectRegisterCloseCallback(conn, on_close, get(virt), put) == 0;
-    if (!reg->close) {
-        unref(virt);
-        return -1;
-    }
-    reg->lifecycle = virConnectDomainEventRegisterAny(
-        conn, NULL, VIR_DOMAIN_EVENT_ID_LIFECYCLE,
-        VIR_DOMAIN_EVENT_CALLBACK(on_lifecycle), get(virt), put);
-    if (reg->lifecycle < 0) {
-        unref(virt);
-        return -1;
-    }
-    return 0;
-}
-
-/* On a lost connection these fail quickly; the ff callbacks come anyway. */
-static void unsubscribe(virConnectPtr conn, struct registrations *reg)
-{
-    if (reg->lifecycle >= 0) {
-        virConnectDomainEventDeregisterAny(conn, reg->lifecycle);
-    }
-    if (reg->close) {
-        virConnectUnregisterCloseCallback(conn, on_close);
-    }
-}
-
-/* Until lost or stopped (wait_ms 0), or the time is over. */
-static void wait_for(struct kmr_virt *virt, unsigned wait_ms)
-{
-    struct timespec ts;
-
-    clock_gettime(CLOCK_MONOTONIC, &ts);
-    ts.tv_nsec += (long)(wait_ms % 1000) * 1000000;
-    ts.tv_sec += wait_ms / 1000 + ts.tv_nsec / 1000000000;
-    ts.tv_nsec %= 1000000000;
-    pthread_mutex_lock(&virt->lock);
-    while (!virt->stop && !(wait_ms == 0 && virt->lost)) {
-        if (wait_ms == 0) {
-            pthread_cond_wait(&virt->cond, &virt->lock);
-        } else if (pthread_cond_timedwait(&virt->cond, &virt->lock, &ts)) {
-            break;
-        }
-    }
-    pthread_mutex_unlock(&virt->lock);
-}
-
-static bool should_stop(struct kmr_virt *virt)
-{
-    bool ret;
-
-    pthread_mutex_lock(&virt->lock);
-    ret = virt->stop;
-    pthread_mutex_unlock(&virt->lock);
-    return ret;
-}
-
-static void *run(void *arg)
-{
-    struct kmr_virt *virt = arg;
-    unsigned backoff_ms = BACKOFF_MIN_MS;
-    struct registrations reg;
     char error[REASON_MAX];
-    virConnectPtr conn;
+    int id = virConnectRegisterCloseCallback(conn, on_close, lost, NULL);
 
-    while (!should_stop(virt)) {
-        pthread_mutex_lock(&virt->lock);
-        virt->lost = false;
-        pthread_mutex_unlock(&virt->lock);
-        conn = kmr_virt_open(virt->uri, error, sizeof(error));
-        if (conn) {
-            if (subscribe(virt, conn, &reg) == 0) {
-                backoff_ms = BACKOFF_MIN_MS;
-                tell(virt, true, "");
-                wait_for(virt, 0);
-                snprintf(error, sizeof(error), "%s", virt->why_lost);
-            } else {
-                kmr_virt_last_error(error, sizeof(error));
-            }
-            if (!should_stop(virt)) {
-                tell(virt, false, error); /* before the closing, which can
-                                           * take its time */
-            }
-            unsubscribe(conn, &reg);
-            virConnectClose(conn);
-        } else {
-            tell(virt, false, error);
-        }
-        wait_for(virt, backoff_ms);
-        backoff_ms =
-            backoff_ms * 2 > BACKOFF_MAX_MS ? BACKOFF_MAX_MS : backoff_ms * 2;
+    if (id == 0) {
+        id = virConnectDomainEventRegisterAny(
+            conn, NULL, VIR_DOMAIN_EVENT_ID_LIFECYCLE,
+            VIR_DOMAIN_EVENT_CALLBACK(on_lifecycle), user, NULL);
     }
-    unref(virt);
+    if (id < 0) {
+        kmr_virt_last_error(error, sizeof(error));
+        kmr_inbox_put(user, take_state, g_strdup(error));
+    } else {
+        kmr_inbox_put(user, take_state, g_strdup(""));
+        kmr_inbox_put(user, take_state, g_async_queue_pop(lost));
+        virConnectDomainEventDeregisterAny(conn, id);
+    }
+    virConnectUnregisterCloseCallback(conn, on_close);
+    virConnectClose(conn);
+    return id >= 0;
+}
+
+static void *run(void *user)
+{
+    GAsyncQueue *lost = g_async_queue_new(); /* on_close() says why */
+    char error[REASON_MAX];
+
+    for (unsigned ms = BACKOFF_MIN_MS;; ms = MIN(2 * ms, BACKOFF_MAX_MS)) {
+        virConnectPtr conn = kmr_virt_open(error, sizeof(error));
+
+        g_free(g_async_queue_try_pop(lost)); /* of the connection before */
+        if (!conn) {
+            kmr_inbox_put(user, take_state, g_strdup(error));
+        } else if (serve(conn, lost, user)) {
+            ms = BACKOFF_MIN_MS;
+        }
+        g_usleep(ms * 1000ul);
+    }
     return NULL;
 }
 
-int kmr_virt_start(qb_loop_t *loop, const char *uri,
-                   const struct kmr_virt_ops *ops, void *user,
-                   struct kmr_virt **ret_virt)
+int kmr_virt_start(const char *uri, const struct kmr_virt_ops *ops, void *user)
 {
-    struct kmr_virt *virt = calloc(1, sizeof(*virt));
-    pthread_condattr_t attr;
-    int err;
+    int err = kmr_loop_thread(run_callbacks, kmr_virt_loop_new());
 
-    if (!virt) {
-        return -ENOMEM;
-    }
     virSetErrorFunc(NULL, quiet);
-    virt->uri = strdup(uri ? uri : KMR_VIRT_URI_DEFAULT);
-    if (!virt->uri) {
-        free(virt);
-        return -ENOMEM;
-    }
-    err = kmr_post_new(loop, &virt->post);
-    if (err < 0) {
-        free(virt->uri);
-        free(virt);
-        return err;
-    }
-    pthread_mutex_init(&virt->lock, NULL);
-    pthread_condattr_init(&attr);
-    pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
-    pthread_cond_init(&virt->cond, &attr);
-    pthread_condattr_destroy(&attr);
-    virt->refs = 2; /* the caller's and the thread's */
-    virt->loop = loop;
-    virt->ops = *ops;
-    virt->user = user;
-    err = kmr_virt_thread(run, virt);
-    if (err < 0) {
-        unref(virt);
-        kmr_virt_stop(virt);
-        return err;
-    }
-    *ret_virt = virt;
-    return 0;
-}
-
-void kmr_virt_stop(struct kmr_virt *virt)
-{
-    if (!virt) {
-        return;
-    }
-    virt->stopped = true;
-    pthread_mutex_lock(&virt->lock);
-    virt->stop = true;
-    pthread_cond_signal(&virt->cond);
-    pthread_mutex_unlock(&virt->lock);
-    kmr_post_close(virt->post);
-    unref(virt);
+    virt.uri = g_strdup(*uri ? uri : KMR_VIRT_URI_DEFAULT);
+    virt.ops = *ops;
+    return err ? err : kmr_loop_thread(run, user);
 }

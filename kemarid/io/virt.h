@@ -10,22 +10,17 @@
  * of its own, kept alive, and opened again with back-off when libvirtd goes
  * away. Every pair has a worker: a thread with its own connection and a bounded
  * queue, so that neither a hung libvirtd nor another pair's stuck order stalls
- * anything. Every callback comes in the loop's thread, from the loop.
- *
- * kmr_virt_loop_init() must have been called before kmr_virt_start().
+ * anything. Every callback comes by the inbox (loop.h).
  */
 
 #include <stdbool.h>
 #include <stdint.h>
-
-#include <qb/qbloop.h>
 
 #define KMR_VIRT_QUEUE_MAX 16        /* orders waiting, per worker */
 #define KMR_VIRT_TEXT_MAX (1u << 20) /* largest XML */
 #define KMR_VIRT_DEADLINE_MAX_MS 600000u
 #define KMR_VIRT_URI_DEFAULT "qemu:///system"
 
-struct kmr_virt;
 struct kmr_virt_worker;
 
 struct kmr_virt_ops {
@@ -37,38 +32,22 @@ struct kmr_virt_ops {
     void (*domain)(const char *name, void *user);
 };
 
-/*
- * Starts connecting to `uri` (NULL: the default); returns at once. `ops` is
- * copied. Returns 0 or -errno.
- */
-int kmr_virt_start(qb_loop_t *loop, const char *uri,
-                   const struct kmr_virt_ops *ops, void *user,
-                   struct kmr_virt **ret_virt);
+/* Starts connecting to `uri` ("": the default), once in a process. Returns at
+ * once, with 0 or -errno. `ops` is copied. */
+int kmr_virt_start(const char *uri, const struct kmr_virt_ops *ops, void *user);
 
-/*
- * Ends it, without a callback, also when libvirtd hangs (its thread is then
- * left behind). Free the workers first. NULL is allowed.
- */
-void kmr_virt_stop(struct kmr_virt *virt);
-
-bool kmr_virt_is_connected(const struct kmr_virt *virt);
+bool kmr_virt_is_connected(void);
 
 /* ---- orders ---- */
 
-#define KMR_VIRT_OPS(X)                                                       \
-    X(CREATE, "create") /* transient domain from `text` (XML), paused: a    \
-                         * start that comes late must not run a guest */ \
-    X(GET_XML, "get-xml") /* what runs, migratable and with secrets */        \
-    X(RESUME, "resume")                                                       \
-    X(DUMP, "dump") /* its memory, into the file `text`; libvirtd takes no  \
-                     * other order for it meanwhile */
-
 enum kmr_virt_op {
-#define X(name, text) KMR_VIRT_OP_##name,
-    KMR_VIRT_OPS(X)
-#undef X
+    KMR_VIRT_OP_CREATE,  /* a transient domain from `text` (XML), paused: a
+                         * start that comes late must not run a guest */
+    KMR_VIRT_OP_GET_XML, /* what runs, migratable and with secrets */
+    KMR_VIRT_OP_RESUME,
+    KMR_VIRT_OP_DUMP, /* its memory, into the file `text`; libvirtd takes no
+                       * other order for it meanwhile */
 };
-const char *kmr_virt_op_text(enum kmr_virt_op op);
 
 struct kmr_virt_order {
     enum kmr_virt_op op;
@@ -84,25 +63,22 @@ struct kmr_virt_order {
  *   -EIO        anything else that libvirt says
  */
 struct kmr_virt_reply {
-    enum kmr_virt_op op;
     int err;
     bool maybe;        /* libvirtd has got it: it may still take effect later */
     const char *error; /* one line; "" when err is 0 */
     const char *text;  /* GET_XML: XML; else ""; valid during the callback */
-    uint32_t took_us;  /* from order to answer */
 };
 
 typedef void (*kmr_virt_cb)(const struct kmr_virt_reply *reply, void *user);
 
 /* A worker for the domain of this name. No connection is made until the first
- * order, and a lost one is made again at the next order. Returns 0/-errno. */
-int kmr_virt_worker_new(struct kmr_virt *virt, const char *domain,
-                        struct kmr_virt_worker **ret_worker);
+ * order, and a lost one is made again at the next order. */
+struct kmr_virt_worker *kmr_virt_worker_new(const char *domain);
 
 /*
  * Queues an order; orders of one worker run one after another. The callback
  * comes exactly once, later, from the loop. Returns 0, -ENOBUFS (queue full),
- * -EINVAL, -E2BIG or -ENOMEM; then there is no callback.
+ * -EINVAL or -E2BIG; then there is no callback.
  */
 int kmr_virt_order(struct kmr_virt_worker *worker,
                    const struct kmr_virt_order *order, kmr_virt_cb cb,

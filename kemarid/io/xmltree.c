@@ -1,8 +1,11 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Helpers that read elements, text and attributes of a libxml2 tree. */
+/* Helpers for the elements, text and attributes of a libxml2 tree. */
 #include "xmltree.h"
 
 #include <string.h>
+
+#include <glib.h>
+#include <libxml/parser.h>
 
 bool kmr_xml_is(const xmlNode *node, const char *name)
 {
@@ -29,24 +32,11 @@ xmlNode *kmr_xml_child(const xmlNode *parent, const char *name)
 
 char *kmr_xml_text(const xmlNode *node)
 {
-    static const char blanks[] = " \t\r\n";
-    xmlChar *content = node ? xmlNodeGetContent(node) : NULL;
-    char *start, *end, *ret = NULL;
+    char *content = node ? (char *)xmlNodeGetContent(node) : NULL;
+    char *text = content && *g_strstrip(content) ? strdup(content) : NULL;
 
-    if (!content) {
-        return NULL;
-    }
-    start = (char *)content;
-    start += strspn(start, blanks);
-    end = start + strlen(start);
-    while (end > start && strchr(blanks, end[-1])) {
-        end--;
-    }
-    if (end > start) {
-        ret = strndup(start, (size_t)(end - start));
-    }
     xmlFree(content);
-    return ret;
+    return text;
 }
 
 bool kmr_xml_prop(const xmlNode *node, const char *attr, char *ret_value,
@@ -75,4 +65,29 @@ bool kmr_xml_prop_is(const xmlNode *node, const char *attr, const char *value)
 int kmr_xml_line(const xmlNode *node)
 {
     return node ? (int)xmlGetLineNo(node) : 0;
+}
+
+void kmr_xml_drop(xmlNode *node)
+{
+    xmlUnlinkNode(node);
+    xmlFreeNode(node);
+}
+
+xmlDoc *kmr_xml_parse(const char *text, size_t len)
+{
+    return xmlReadMemory(text, (int)len, NULL, NULL,
+                         XML_PARSE_NONET | XML_PARSE_NOERROR |
+                             XML_PARSE_NOWARNING);
+}
+
+char *kmr_xml_dump(xmlDoc *doc, const char *encoding)
+{
+    xmlChar *mem = NULL;
+    char *text;
+    int len;
+
+    xmlDocDumpFormatMemoryEnc(doc, &mem, &len, encoding, 1);
+    text = mem ? strdup((char *)mem) : NULL;
+    xmlFree(mem);
+    return text;
 }

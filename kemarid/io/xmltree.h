@@ -29,4 +29,10 @@ bool kmr_xml_prop(const xmlNode *node, const char *attr, char *ret_value,
 
 int kmr_xml_line(const xmlNode *node);
 
+void kmr_xml_drop(xmlNode *node); /* unlinks and frees it */
+/* Fetches nothing and prints nothing. NULL: not XML. */
+xmlDoc *kmr_xml_parse(const char *text, size_t len);
+/* Indented, for free(); NULL: no memory. `encoding` NULL: the document's. */
+char *kmr_xml_dump(xmlDoc *doc, const char *encoding);
+
 #endif

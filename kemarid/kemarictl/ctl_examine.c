@@ -18,6 +18,7 @@
 #include "config.h"
 #include "io/config.h"
 #include "io/xmltree.h"
+#include "io/file.h"
 
 #define SLOW_MBIT_S 1000
 #define CAPABILITIES_MAX (256u << 10)
@@ -65,17 +66,9 @@ static bool output(const char *command, char *ret_text, size_t size)
 
 static bool file_has(const char *path, const char *text)
 {
-    FILE *file = fopen(path, "re");
-    char line[1024];
-    bool found = false;
+    g_autofree char *all = NULL;
 
-    while (file && !found && fgets(line, sizeof(line), file)) {
-        found = strstr(line, text) != NULL;
-    }
-    if (file) {
-        fclose(file);
-    }
-    return found;
+    return g_file_get_contents(path, &all, NULL, NULL) && strstr(all, text);
 }
 
 static void look_at_kemarid(json_t *findings, const char *health,
@@ -321,23 +314,14 @@ static bool find_interface(const char *address, char ret_name[IF_NAMESIZE])
 /* 0: unknown, as of virtual cards, and of a bridge: its taps say 10 Mbit/s. */
 static long speed_of(const char *interface)
 {
-    char path[128];
-    long mbit_s = 0;
-    FILE *file;
+    char path[128], text[32];
 
     snprintf(path, sizeof(path), "/sys/class/net/%s/bridge", interface);
     if (access(path, F_OK) == 0) {
         return 0;
     }
-    snprintf(path, sizeof(path), "/sys/class/net/%s/speed", interface);
-    file = fopen(path, "re");
-    if (file) {
-        if (fscanf(file, "%ld", &mbit_s) != 1 || mbit_s < 0) {
-            mbit_s = 0;
-        }
-        fclose(file);
-    }
-    return mbit_s;
+    kmr_file_line(text, sizeof(text), "/sys/class/net/%s/speed", interface);
+    return MAX(atol(text), 0);
 }
 
 static void look_at_link(json_t *findings, const char *address)
@@ -370,19 +354,12 @@ static void look_at_link(json_t *findings, const char *address)
 
 static long long read_kib(const char *name)
 {
-    FILE *file = fopen("/proc/meminfo", "re");
-    long long kib = 0;
-    char line[256];
+    char text[4096];
+    const char *line;
 
-    while (file && kib == 0 && fgets(line, sizeof(line), file)) {
-        if (strncmp(line, name, strlen(name)) == 0) {
-            kib = strtoll(line + strlen(name), NULL, 10);
-        }
-    }
-    if (file) {
-        fclose(file);
-    }
-    return kib;
+    kmr_file_read(text, sizeof(text), "/proc/meminfo");
+    line = strstr(text, name);
+    return line ? atoll(line + strlen(name)) : 0;
 }
 
 /* As libvirt sees the processor, without what changes from start to start. */

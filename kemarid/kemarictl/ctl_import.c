@@ -14,7 +14,6 @@
 #include <unistd.h>
 
 #include <libxml/parser.h>
-#include <qb/qbloop.h>
 
 #include "io/child.h"
 #include "io/config.h"
@@ -28,31 +27,18 @@
 
 /* ---- where it comes from ---- */
 
-struct answer {
-    qb_loop_t *loop;
-    xmlDoc *doc;
-};
-
-static xmlDoc *read_xml(const char *text, size_t len)
-{
-    return xmlReadMemory(text, (int)len, NULL, NULL,
-                         XML_PARSE_NONET | XML_PARSE_NOERROR |
-                             XML_PARSE_NOWARNING);
-}
-
 static void answered(const struct kmr_child_result *res, void *user)
 {
-    struct answer *answer = user;
+    xmlDoc **doc = user;
 
     if (res->end == KMR_CHILD_EXITED && res->code == 0) {
-        answer->doc = read_xml(res->out, res->out_len);
+        *doc = kmr_xml_parse(res->out, res->out_len);
     } else if (res->end == KMR_CHILD_TIMEOUT) {
         fprintf(stderr, "libvirt does not answer: systemctl restart "
                         "libvirtd\n");
     } else {
         fprintf(stderr, "%s\n", res->err);
     }
-    qb_loop_stop(answer->loop);
 }
 
 /* What libvirt starts it with the next time; NULL: it was said why. */
@@ -65,7 +51,7 @@ static xmlDoc *ask_libvirt(const char *vm, const char *config_path)
     struct kmr_child_spec spec = { .argv = argv,
                                    .timeout_ms = TIMEOUT_MS,
                                    .out_max = KMR_VIRT_TEXT_MAX };
-    struct answer answer = { .loop = qb_loop_create() };
+    xmlDoc *doc = NULL;
     struct kmr_config config;
     char error[512];
     int err;
@@ -73,19 +59,12 @@ static xmlDoc *ask_libvirt(const char *vm, const char *config_path)
     kmr_config_init(&config);
     kmr_config_read(config_path, &config, error, sizeof(error));
     argv[3] = config.libvirt_uri[0] ? config.libvirt_uri : KMR_VIRT_URI_DEFAULT;
-    err = answer.loop
-              ? kmr_child_start(answer.loop, &spec, answered, &answer, NULL)
-              : -ENOMEM;
+    err = kmr_child_run(&spec, answered, &doc);
     if (err < 0) {
         fprintf(stderr, "virsh: %s: apt install libvirt-clients\n",
                 strerror(-err));
-    } else {
-        qb_loop_run(answer.loop);
     }
-    if (answer.loop) {
-        qb_loop_destroy(answer.loop);
-    }
-    return answer.doc;
+    return doc;
 }
 
 static xmlDoc *read_domain(const char *what, const char *config_path)
@@ -159,7 +138,7 @@ static json_t *change(char *text, const char *path, const char *config_path)
 {
     for (unsigned round = 1;; round++) {
         int err = text ? write_file(path, text) : -ENOMEM;
-        xmlDoc *doc = err == 0 ? read_xml(text, strlen(text)) : NULL;
+        xmlDoc *doc = err == 0 ? kmr_xml_parse(text, strlen(text)) : NULL;
         json_t *findings;
 
         free(text);

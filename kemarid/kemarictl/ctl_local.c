@@ -9,15 +9,13 @@
 #include <string.h>
 #include <unistd.h>
 
-#include <qb/qbdefs.h>
-#include <qb/qbloop.h>
-
 #include "core/answer.h"
 #include "core/text.h"
 #include "io/monitor.h"
 #include "io/pidwatch.h"
 #include "io/qmp.h"
 #include "io/statefile.h"
+#include "io/loop.h"
 
 #define RUN_DIR "/run/kemari"
 #define ASK_MS 5000
@@ -76,9 +74,9 @@ static int find_qemu(const char *vm, struct found *ret_found)
 
 /* A guest that is ended without a kemarid. */
 struct ending {
-    qb_loop_t *loop;
     struct kmr_monitor *monitor;
     const struct kmr_proc *proc;
+    struct kmr_timer press, kill, give_up;
     bool pressed, killed, dead;
 };
 
@@ -96,42 +94,23 @@ static void on_dead(const struct kmr_proc *proc, void *user)
 
     (void)proc;
     ending->dead = true;
-    qb_loop_stop(ending->loop);
+    kmr_loop_stop();
 }
 
 static void give_up(void *data)
 {
-    qb_loop_stop(((struct ending *)data)->loop);
-}
-
-static void on_connected(void *user)
-{
-    (void)user;
-}
-
-static void on_event(const char *name, const char *data, void *user)
-{
-    (void)name;
     (void)data;
-    (void)user;
-}
-
-static void on_pressed(const struct kmr_monitor_reply *reply, void *user)
-{
-    (void)reply;
-    (void)user;
+    kmr_loop_stop();
 }
 
 /* A guest that boots does not hear it. */
 static void press(void *data)
 {
     struct ending *ending = data;
-    qb_loop_timer_handle timer;
 
-    kmr_monitor_send(ending->monitor, "{\"execute\":\"system_powerdown\"}",
-                     PRESS_MS, on_pressed, ending);
-    qb_loop_timer_add(ending->loop, QB_LOOP_MED, PRESS_MS * QB_TIME_NS_IN_MSEC,
-                      ending, press, &timer);
+    kmr_monitor_send(ending->monitor, KMR_QMP("system_powerdown"), PRESS_MS,
+                     NULL, NULL);
+    kmr_timer_in(&ending->press, PRESS_MS, press, ending);
 }
 
 /* Who has a standby is continued there, with nothing lost; a power-off would
@@ -156,29 +135,17 @@ static void on_status(const struct kmr_monitor_reply *reply, void *user)
 /* Within the time-out, of which the guest gets three quarters. */
 static void end(struct ending *ending, const char *instance, int timeout_ms)
 {
-    uint64_t all_ns = (uint64_t)timeout_ms * QB_TIME_NS_IN_MSEC;
-    struct kmr_monitor_ops ops = { on_connected, on_event };
-    char path[KMR_MONITOR_PATH_MAX];
     struct kmr_pidwatch *watch;
-    qb_loop_timer_handle timer;
 
-    ending->loop = qb_loop_create();
-    kmr_monitor_path(instance, path);
-    if (!ending->loop || kmr_pidwatch_start(ending->loop, ending->proc, on_dead,
-                                            ending, &watch) != 0) {
+    if (kmr_pidwatch_start(ending->proc, on_dead, ending, &watch) != 0) {
         return;
     }
-    if (kmr_monitor_new(ending->loop, path, &ops, ending, &ending->monitor) !=
-            0 ||
-        kmr_monitor_send(ending->monitor, "{\"execute\":\"query-kemari\"}",
-                         ASK_MS, on_status, ending) != 0) {
-        kill_it(ending);
-    }
-    qb_loop_timer_add(ending->loop, QB_LOOP_MED, all_ns / 4 * 3, ending,
-                      kill_it, &timer);
-    qb_loop_timer_add(ending->loop, QB_LOOP_MED, all_ns, ending, give_up,
-                      &timer);
-    qb_loop_run(ending->loop);
+    ending->monitor = kmr_monitor_new(instance, NULL, NULL);
+    kmr_monitor_send(ending->monitor, KMR_QMP("query-kemari"), ASK_MS,
+                     on_status, ending);
+    kmr_timer_in(&ending->kill, (uint64_t)timeout_ms / 4 * 3, kill_it, ending);
+    kmr_timer_in(&ending->give_up, (uint64_t)timeout_ms, give_up, NULL);
+    kmr_loop_run();
     kmr_monitor_free(ending->monitor);
 }
 

@@ -3,8 +3,9 @@
 
 #include <poll.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
+
+#include <glib.h>
 
 #include "io/ipc.h"
 
@@ -17,22 +18,13 @@
 static json_t *ask(const char *command, const char *vm, char **ret_error)
 {
     const char *words[] = { command, vm };
-    char *out = NULL, *err = NULL;
+    g_autofree char *out = NULL, *err = NULL;
     int code = kmr_ipc_call(2, words, ANSWER_MS, &out, &err);
     json_t *root = code == 0 && out ? json_loads(out, 0, NULL) : NULL;
 
-    free(out);
-    free(*ret_error);
-    *ret_error = NULL;
-    if (!root && code < 0) {
-        free(err);
-        err = strdup("no answer from kemarid");
-    }
-    if (root) {
-        free(err);
-    } else {
-        *ret_error = err;
-    }
+    g_free(*ret_error);
+    *ret_error =
+        root ? NULL : g_strdup(code < 0 ? "no answer from kemarid" : err);
     return root;
 }
 
@@ -107,11 +99,12 @@ static json_t *ask_status(const char *vm, char **ret_error)
 
 int kmr_ctl_protect(const char *vm)
 {
-    char *error = NULL, last[512] = "";
+    g_autofree char *error = NULL;
+    char last[512] = "";
     bool asked = false;
 
     while (true) {
-        json_t *root = ask_status(vm, &error);
+        json_auto_t *root = ask_status(vm, &error);
         const json_t *pair = kmr_ctl_pair(root, vm);
         bool is_protected =
             strcmp(kmr_ctl_text(pair, "state"), "protected") == 0;
@@ -124,8 +117,6 @@ int kmr_ctl_protect(const char *vm)
                    kmr_ctl_text(json_object_get(pair, "standby"), "node"));
         }
         if (!pair || is_protected || is_in_vain(vm, pair)) {
-            json_decref(root);
-            free(error);
             return is_protected ? KMR_CTL_DONE : KMR_CTL_FAILED;
         }
         tell(pair, last, sizeof(last));
@@ -133,7 +124,6 @@ int kmr_ctl_protect(const char *vm)
             json_decref(ask("resync", vm, &error));
             asked = true;
         }
-        json_decref(root);
         poll(NULL, 0, LOOK_MS);
     }
 }
@@ -142,8 +132,9 @@ int kmr_ctl_protect(const char *vm)
  * it can't be told. */
 static double stood_still(const char *vm)
 {
-    char *error = NULL;
-    json_t *root = ask("events", vm, &error), *event;
+    g_autofree char *error = NULL;
+    json_auto_t *root = ask("events", vm, &error);
+    json_t *event;
     double begun = 0, seconds = -1;
     size_t i;
 
@@ -158,14 +149,12 @@ static double stood_still(const char *vm)
             seconds = when - begun;
         }
     }
-    json_decref(root);
-    free(error);
     return seconds;
 }
 
 int kmr_ctl_drill(const char *vm)
 {
-    char *error = NULL;
+    g_autofree char *error = NULL;
     double seconds;
     int code = kmr_ctl_protect(vm);
 
@@ -175,10 +164,8 @@ int kmr_ctl_drill(const char *vm)
     json_decref(ask("handover", vm, &error));
     if (error && *error) {
         fprintf(stderr, "%s\n", error);
-        free(error);
         return KMR_CTL_FAILED;
     }
-    free(error);
     poll(NULL, 0, LOOK_MS); /* its new owner has to say so */
     code = kmr_ctl_protect(vm);
     seconds = stood_still(vm);

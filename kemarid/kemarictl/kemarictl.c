@@ -13,6 +13,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include <glib.h>
+
 #include "config.h"
 #include "core/nodefence.h"
 #include "ctl.h"
@@ -316,7 +318,7 @@ struct question {
 /* One question; shows the answer. The code, or -errno (nothing shown). */
 static int ask(const struct question *q)
 {
-    char *out = NULL, *err = NULL;
+    g_autofree char *out = NULL, *err = NULL;
     int shown = KMR_CTL_DONE;
     int code =
         kmr_ipc_call(q->count, q->words, q->timeout_ms + GRACE_MS, &out, &err);
@@ -330,8 +332,6 @@ static int ask(const struct question *q)
                     err[strlen(err) - 1] == '\n' ? "" : "\n");
         }
     }
-    free(out);
-    free(err);
     return code == 0 && !q->again ? shown : code;
 }
 
@@ -385,21 +385,17 @@ static int watch(struct question *q)
 static json_t *examine(int timeout_ms)
 {
     const char *question = "health";
-    char *health = NULL, *lacks = NULL;
-    json_t *facts;
+    g_autofree char *health = NULL, *lacks = NULL;
 
     kmr_ipc_call(1, &question, timeout_ms + GRACE_MS, &health, &lacks);
-    facts = kmr_ctl_examine(health, lacks, CONFIG_FILE);
-    free(health);
-    free(lacks);
-    return facts;
+    return kmr_ctl_examine(health, lacks, CONFIG_FILE);
 }
 
 /* The same of all, by their kemarids; NULL: ours does not ask them. */
 static json_t *examine_all(void)
 {
     const char *question = "doctor";
-    char *answer = NULL, *err = NULL;
+    g_autofree char *answer = NULL, *err = NULL;
     int code = kmr_ipc_call(1, &question, DOCTOR_MS, &answer, &err);
     json_t *root = code == 0 && answer ? json_loads(answer, 0, NULL) : NULL;
     json_t *nodes = json_incref(json_object_get(root, "nodes"));
@@ -408,8 +404,6 @@ static json_t *examine_all(void)
         fprintf(stderr, "only this node is looked at: %s\n", err);
     }
     json_decref(root);
-    free(answer);
-    free(err);
     return nodes;
 }
 

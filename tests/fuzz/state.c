@@ -27,15 +27,13 @@ static void check(bool right, const char *what)
 /* ---- what act/state.c calls ---- */
 
 /* kemarid's own is in the same file as the reader's. */
-int fuzz_statefile_write(struct kmr_statefile *files, const char *name,
-                         const char *text, uint64_t *ret_ticket)
+uint64_t fuzz_statefile_write(struct kmr_statefile *files, const char *name,
+                              const char *text)
 {
     (void)files;
     (void)name;
-    if (ret_ticket) {
-        *ret_ticket = 1;
-    }
-    return text && strlen(text) > KMR_STATEFILE_MAX ? -E2BIG : 0;
+    check(!text || strlen(text) <= KMR_STATEFILE_MAX, "too long to be read");
+    return 1;
 }
 
 void kmr_shell_send(struct kmr_shell *to, struct kmr_msg *msg)

@@ -5,6 +5,6 @@ EXTRA_DIST += tests/hardware/README.md tests/hardware/run \
 	tests/hardware/door.py \
 	tests/hardware/fake-mc tests/hardware/recorded
 noinst_PROGRAMS += tests/hardware/say
-tests_hardware_say_SOURCES = tests/hardware/say.c kemarid/io/ipc.c
+tests_hardware_say_SOURCES = tests/hardware/say.c
 tests_hardware_say_CFLAGS = $(AM_CFLAGS) $(QB_CFLAGS)
-tests_hardware_say_LDADD = $(QB_LIBS)
+tests_hardware_say_LDADD = $(kemari_libs)

@@ -20,8 +20,6 @@
 
 #define PATIENCE_MS 20000
 
-static qb_loop_t *loop;
-
 /* ---- EDAC ---- */
 
 static struct kmr_hw_record edac[8];
@@ -53,8 +51,7 @@ static void counters(void **state)
 
     (void)state;
     assert_non_null(mkdtemp(root));
-    assert_int_equal(kmr_edac_start(loop, root, on_edac, NULL, &source),
-                     -ENOENT);
+    assert_int_equal(kmr_edac_start(root, on_edac, NULL, &source), -ENOENT);
     snprintf(path, sizeof(path), "%s/mc1", root);
     assert_int_equal(mkdir(path, 0700), 0);
     snprintf(path, sizeof(path), "%s/mc1/dimm3", root);
@@ -62,7 +59,7 @@ static void counters(void **state)
     put(root, "mc1/dimm3/dimm_label", "CPU 1 DIMM B\n");
     put(root, "mc1/dimm3/dimm_ce_count", "100\n");
     put(root, "mc1/dimm3/dimm_ue_count", "0\n");
-    assert_int_equal(kmr_edac_start(loop, root, on_edac, NULL, &source), 0);
+    assert_int_equal(kmr_edac_start(root, on_edac, NULL, &source), 0);
     assert_int_equal(kmr_edac_look(source), 1);
     assert_int_equal(edac_count, 0); /* what was before us */
     put(root, "mc1/dimm3/dimm_ce_count", "107\n");
@@ -163,7 +160,7 @@ static void start_server(void)
 {
     heard[0] = '\0';
     hellos = reports = 0;
-    assert_int_equal(kmr_ipc_start(loop, on_request, NULL, &server), 0);
+    assert_int_equal(kmr_ipc_start(on_request, NULL, &server), 0);
 }
 
 static void has(const char *line)
@@ -185,12 +182,10 @@ static void told(void **state)
 {
     (void)state;
     start_server();
-    assert_int_equal(kmr_report_start(loop, on_sources, on_again, NULL,
-                                      &report),
-                     0);
-    assert_true(run_until(loop, connected, NULL, PATIENCE_MS));
+    report = kmr_report_start(on_sources, on_again, NULL);
+    assert_true(run_until(connected, NULL, PATIENCE_MS));
     say(KMR_VERDICT_MOVE_PAIR, "the disk \"is\" dying");
-    assert_true(run_until(loop, all_answered, NULL, PATIENCE_MS));
+    assert_true(run_until(all_answered, NULL, PATIENCE_MS));
     assert_string_equal(heard,
                         "hello sources={\"health\": \"green\"}\n"
                         "report move-pair scope=block:8:16 health=red "
@@ -201,7 +196,7 @@ static void told(void **state)
         say(KMR_VERDICT_DEGRADE, "many");
     }
     kmr_report_hello(report);
-    assert_true(run_until(loop, all_answered, NULL, PATIENCE_MS));
+    assert_true(run_until(all_answered, NULL, PATIENCE_MS));
     assert_int_equal(reports, 41);
     for (const char *at = heard, *next; (next = strchr(at, '\n'));
          at = next + 1) {
@@ -216,7 +211,7 @@ static void told(void **state)
     /* refused: not said again */
     answer_code = 1;
     say(KMR_VERDICT_NOTE, "refused");
-    assert_true(run_until(loop, all_answered, NULL, PATIENCE_MS));
+    assert_true(run_until(all_answered, NULL, PATIENCE_MS));
     answer_code = 0;
     kmr_report_stop(report);
     kmr_ipc_stop(server);
@@ -229,17 +224,15 @@ static void waits(void **state)
 
     (void)state;
     agains = 0;
-    assert_int_equal(kmr_report_start(loop, on_sources, on_again, NULL,
-                                      &report),
-                     0);
+    report = kmr_report_start(on_sources, on_again, NULL);
     say(KMR_VERDICT_MOVE_NODE, "the one that counts");
     for (int i = 0; i < 200; i++) {
         say(KMR_VERDICT_NOTE, "noise");
     }
     assert_int_equal(kmr_report_waiting(report), KMR_REPORT_QUEUE);
-    run_for(loop, 50);
+    run_for(50);
     start_server();
-    assert_true(run_until(loop, all_answered, NULL, PATIENCE_MS));
+    assert_true(run_until(all_answered, NULL, PATIENCE_MS));
     assert_int_equal(strncmp(heard, "hello ", 6), 0);
     has("report move-node scope=block:8:16 health=red record-us=12345 id=1 "
         "reason=the one that counts\n");
@@ -248,13 +241,13 @@ static void waits(void **state)
     silent = true;
     reports = 0;
     say(KMR_VERDICT_TAKEOVER, "twice");
-    assert_true(run_until(loop, got_reports, &wanted, PATIENCE_MS));
+    assert_true(run_until(got_reports, &wanted, PATIENCE_MS));
     kmr_ipc_stop(server);
     silent = false;
-    run_for(loop, 50);
+    run_for(50);
     assert_int_equal(kmr_report_waiting(report), 1);
     start_server();
-    assert_true(run_until(loop, all_answered, NULL, PATIENCE_MS));
+    assert_true(run_until(all_answered, NULL, PATIENCE_MS));
     assert_int_equal(hellos, 1);
     assert_int_equal(agains, 2);
     has("report takeover scope=block:8:16 health=red record-us=12345 id=202 "
@@ -271,6 +264,5 @@ int main(void)
         cmocka_unit_test(waits),
     };
 
-    loop = qb_loop_create();
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

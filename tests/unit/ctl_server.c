@@ -4,9 +4,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include <qb/qbloop.h>
-
 #include "io/ipc.h"
+#include "io/loop.h"
 
 static const char status[] =
     "{\"node\":\"node1\",\"quorate\":true,\"nodes\":[\"node1\",\"node2\"],"
@@ -77,14 +76,13 @@ static void on_request(struct kmr_ipc_client *client, int argc,
 
 int main(void)
 {
-    qb_loop_t *loop = qb_loop_create();
     struct kmr_ipc *ipc;
 
-    if (kmr_ipc_start(loop, on_request, NULL, &ipc) < 0) {
+    if (kmr_ipc_start(on_request, NULL, &ipc) < 0) {
         return 1;
     }
     puts("ready");
     fflush(stdout);
-    qb_loop_run(loop);
+    kmr_loop_run();
     return 0;
 }

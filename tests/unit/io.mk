@@ -11,11 +11,7 @@ TESTS += tests/unit/test_devices.sh tests/unit/test_silent.sh \
 	tests/unit/test_unread.sh tests/unit/test_unsaved.sh
 
 if HAVE_CMOCKA
-check_LIBRARIES += tests/unit/libkmrio.a
-tests_unit_libkmrio_a_SOURCES = $(kemari_io_sources) $(kemari_check_sources)
-tests_unit_libkmrio_a_CPPFLAGS = $(AM_CPPFLAGS)
-tests_unit_libkmrio_a_CFLAGS = $(AM_CFLAGS) $(ALL_LIB_CFLAGS)
-io_test_libs = tests/unit/libkmrio.a $(QB_LIBS) $(CPG_LIBS) \
+io_test_libs = $(kemari_libs) $(CPG_LIBS) \
 	$(QUORUM_LIBS) $(CMAP_LIBS) $(LIBVIRT_LIBS) $(XML_LIBS) \
 	$(JANSSON_LIBS) $(UUID_LIBS) $(FENCING_LIBS) $(CMOCKA_LIBS) -lpthread
 io_test_cflags = $(AM_CFLAGS) $(ALL_LIB_CFLAGS) $(CMOCKA_CFLAGS)
@@ -33,16 +29,15 @@ tests_unit_test_attrwatch_LDADD = $(io_test_libs)
 TESTS += tests/unit/test_attrwatch
 
 check_PROGRAMS += tests/unit/test_uses
-tests_unit_test_uses_SOURCES = tests/unit/test_uses.c kemarid/io/uses.c
+tests_unit_test_uses_SOURCES = tests/unit/test_uses.c
 tests_unit_test_uses_CFLAGS = $(AM_CFLAGS) $(CMOCKA_CFLAGS)
-tests_unit_test_uses_LDADD = $(CMOCKA_LIBS)
+tests_unit_test_uses_LDADD = $(kemari_libs) $(CMOCKA_LIBS)
 TESTS += tests/unit/test_uses
 
 check_PROGRAMS += tests/unit/test_shared
-tests_unit_test_shared_SOURCES = tests/unit/test_shared.c \
-	kemarid/io/shareddisk.c kemarid/io/sharedfs.c
+tests_unit_test_shared_SOURCES = tests/unit/test_shared.c
 tests_unit_test_shared_CFLAGS = $(AM_CFLAGS) $(CMOCKA_CFLAGS)
-tests_unit_test_shared_LDADD = $(CMOCKA_LIBS)
+tests_unit_test_shared_LDADD = $(kemari_libs) $(CMOCKA_LIBS)
 TESTS += tests/unit/test_shared
 
 check_PROGRAMS += tests/unit/test_streamkey
@@ -50,6 +45,12 @@ tests_unit_test_streamkey_SOURCES = tests/unit/test_streamkey.c
 tests_unit_test_streamkey_CFLAGS = $(io_test_cflags)
 tests_unit_test_streamkey_LDADD = $(io_test_libs)
 TESTS += tests/unit/test_streamkey
+
+check_PROGRAMS += tests/unit/test_loop
+tests_unit_test_loop_SOURCES = tests/unit/test_loop.c tests/unit/loop_help.h
+tests_unit_test_loop_CFLAGS = $(io_test_cflags)
+tests_unit_test_loop_LDADD = $(io_test_libs)
+TESTS += tests/unit/test_loop
 
 check_PROGRAMS += tests/unit/test_child
 tests_unit_test_child_SOURCES = tests/unit/test_child.c tests/unit/loop_help.h
@@ -105,19 +106,16 @@ tests_unit_test_fencewatch_CFLAGS = $(io_test_cflags)
 tests_unit_test_fencewatch_LDADD = $(io_test_libs)
 
 check_PROGRAMS += tests/unit/test_cpg
-tests_unit_test_cpg_SOURCES = tests/unit/test_cpg.c tests/unit/loop_help.h \
-	kemarid/io/cmap.c kemarid/io/cpg.c kemarid/io/quorum.c kemarid/io/seal.c
+tests_unit_test_cpg_SOURCES = tests/unit/test_cpg.c tests/unit/loop_help.h
 tests_unit_test_cpg_CFLAGS = $(io_test_cflags)
-tests_unit_test_cpg_LDADD = $(FENCING_LIBS) $(CPG_LIBS) $(QUORUM_LIBS) $(CMAP_LIBS) $(QB_LIBS) \
+tests_unit_test_cpg_LDADD = $(kemari_libs) $(FENCING_LIBS) $(CPG_LIBS) $(QUORUM_LIBS) $(CMAP_LIBS) \
 	$(CMOCKA_LIBS)
 
 check_PROGRAMS += tests/unit/test_direct
 tests_unit_test_direct_SOURCES = tests/unit/test_direct.c \
-	tests/unit/loop_help.h \
-	kemarid/io/direct.c kemarid/io/post.c kemarid/io/seal.c
+	tests/unit/loop_help.h
 tests_unit_test_direct_CFLAGS = $(io_test_cflags)
-tests_unit_test_direct_LDADD = $(FENCING_LIBS) $(QB_LIBS) $(CMOCKA_LIBS) \
-	-lpthread
+tests_unit_test_direct_LDADD = $(kemari_libs) $(FENCING_LIBS) $(CMOCKA_LIBS)
 TESTS += tests/unit/test_direct
 
 check_PROGRAMS += tests/unit/test_nodefence
@@ -127,12 +125,10 @@ tests_unit_test_nodefence_LDADD = kemarid/libkmrcore.a $(CMOCKA_LIBS)
 TESTS += tests/unit/test_nodefence
 
 check_PROGRAMS += tests/unit/test_config
-tests_unit_test_config_SOURCES = tests/unit/test_config.c kemarid/io/config.c \
-	kemarid/io/config.h \
-	mce-monitor/limits.c mce-monitor/limits.h
+tests_unit_test_config_SOURCES = tests/unit/test_config.c
 tests_unit_test_config_CFLAGS = $(AM_CFLAGS) $(CMOCKA_CFLAGS) \
 	-DEXAMPLE='"$(abs_top_srcdir)/cluster-configs/kemari.conf"'
-tests_unit_test_config_LDADD = kemarid/libkmrcore.a $(CMOCKA_LIBS)
+tests_unit_test_config_LDADD = $(kemari_libs) $(CMOCKA_LIBS)
 TESTS += tests/unit/test_config
 
 check_PROGRAMS += tests/unit/test_health
@@ -216,9 +212,9 @@ TESTS += tests/unit/test_cpg.sh tests/unit/test_attr tests/unit/test_child tests
 endif
 
 check_PROGRAMS += tests/unit/ctl_server
-tests_unit_ctl_server_SOURCES = tests/unit/ctl_server.c kemarid/io/ipc.c
+tests_unit_ctl_server_SOURCES = tests/unit/ctl_server.c
 tests_unit_ctl_server_CFLAGS = $(AM_CFLAGS) $(QB_CFLAGS)
-tests_unit_ctl_server_LDADD = $(QB_LIBS)
+tests_unit_ctl_server_LDADD = $(kemari_libs)
 TESTS += tests/unit/test_kemarictl.sh
 
 check_PROGRAMS += tests/unit/test_events
@@ -229,9 +225,8 @@ tests_unit_test_events_LDADD = $(JANSSON_LIBS) $(CMOCKA_LIBS)
 TESTS += tests/unit/test_events
 
 check_PROGRAMS += tests/unit/test_eventlog
-tests_unit_test_eventlog_SOURCES = tests/unit/test_eventlog.c \
-	kemarid/io/eventlog.c kemarid/io/eventlog.h
+tests_unit_test_eventlog_SOURCES = tests/unit/test_eventlog.c
 tests_unit_test_eventlog_CFLAGS = $(AM_CFLAGS) $(JANSSON_CFLAGS) \
 	$(CMOCKA_CFLAGS)
-tests_unit_test_eventlog_LDADD = kemarid/libkmrcore.a $(JANSSON_LIBS) $(CMOCKA_LIBS)
+tests_unit_test_eventlog_LDADD = $(kemari_libs) $(JANSSON_LIBS) $(CMOCKA_LIBS)
 TESTS += tests/unit/test_eventlog

@@ -2,7 +2,7 @@
 #ifndef KMR_TESTS_LOOP_HELP_H
 #define KMR_TESTS_LOOP_HELP_H
 
-/* Runs a qb_loop until a condition holds or a deadline passes. */
+/* Runs the loop until a condition holds or a deadline passes. */
 
 #include <stdarg.h>
 #include <stdbool.h>
@@ -12,14 +12,15 @@
 #include <time.h>
 
 #include <cmocka.h>
-#include <qb/qbloop.h>
+
+#include "io/loop.h"
 
 struct until {
-    qb_loop_t *loop;
     bool (*cond)(void *arg);
     void *arg;
     uint64_t end_ms;
     bool ok;
+    struct kmr_timer timer;
 };
 
 static inline uint64_t help_now_ms(void)
@@ -33,25 +34,22 @@ static inline uint64_t help_now_ms(void)
 static inline void help_tick(void *data)
 {
     struct until *u = data;
-    qb_loop_timer_handle handle;
 
     u->ok = u->cond(u->arg);
     if (u->ok || help_now_ms() >= u->end_ms) {
-        qb_loop_stop(u->loop);
+        kmr_loop_stop();
         return;
     }
-    qb_loop_timer_add(u->loop, QB_LOOP_HIGH, 1000000, u, help_tick, &handle);
+    kmr_timer_in(&u->timer, 1, help_tick, u);
 }
 
 /* True when `cond` came true within `ms`. */
-static inline bool run_until(qb_loop_t *loop, bool (*cond)(void *), void *arg,
-                             unsigned ms)
+static inline bool run_until(bool (*cond)(void *), void *arg, unsigned ms)
 {
-    struct until u = { loop, cond, arg, help_now_ms() + ms, false };
-    qb_loop_timer_handle handle;
+    struct until u = { .cond = cond, .arg = arg, .end_ms = help_now_ms() + ms };
 
-    qb_loop_timer_add(loop, QB_LOOP_HIGH, 0, &u, help_tick, &handle);
-    qb_loop_run(loop);
+    kmr_timer_in(&u.timer, 0, help_tick, &u);
+    kmr_loop_run();
     return u.ok;
 }
 
@@ -61,9 +59,9 @@ static inline bool help_never(void *arg)
     return false;
 }
 
-static inline void run_for(qb_loop_t *loop, unsigned ms)
+static inline void run_for(unsigned ms)
 {
-    run_until(loop, help_never, NULL, ms);
+    run_until(help_never, NULL, ms);
 }
 
 #endif

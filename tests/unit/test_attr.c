@@ -12,21 +12,8 @@
 #include "io/attr.h"
 #include "io/child.h"
 
-static qb_loop_t *loop;
 static char dir[] = "/tmp/kmr-test-XXXXXX";
 static char program[64], log_path[64];
-static unsigned notes, failures;
-static char last_error[256];
-
-static void on_note(const struct kmr_attr_note *note, void *user)
-{
-    (void)user;
-    notes++;
-    if (note->err) {
-        failures++;
-        snprintf(last_error, sizeof(last_error), "%s", note->error);
-    }
-}
 
 static void script(const char *body)
 {
@@ -50,6 +37,16 @@ static const char *read_log(void)
     return buf;
 }
 
+static unsigned writes(void)
+{
+    unsigned count = 0;
+
+    for (const char *at = read_log(); *at; at++) {
+        count += *at == '\n';
+    }
+    return count;
+}
+
 static bool idle(void *arg)
 {
     return kmr_attr_is_idle(arg);
@@ -57,13 +54,9 @@ static bool idle(void *arg)
 
 static struct kmr_attr *fresh(const char *body)
 {
-    struct kmr_attr *attr;
-
     unlink(log_path);
-    notes = failures = 0;
     script(body);
-    assert_int_equal(kmr_attr_new(loop, program, on_note, NULL, &attr), 0);
-    return attr;
+    return kmr_attr_new(program);
 }
 
 static void test_words(void **state)
@@ -71,30 +64,27 @@ static void test_words(void **state)
     struct kmr_attr *attr = fresh("");
 
     (void)state;
-    assert_int_equal(kmr_attr_set(attr, NULL, "kemari-vm0-state",
-                                  "syncing 40%"),
-                     0);
-    assert_true(run_until(loop, idle, attr, 3000));
-    assert_int_equal(kmr_attr_set(attr, "node2", "a", NULL), 0);
-    assert_true(run_until(loop, idle, attr, 3000));
-    assert_int_equal(kmr_attr_set_score(attr, NULL, "vm0", -10), 0);
-    assert_true(run_until(loop, idle, attr, 3000));
-    assert_int_equal(kmr_attr_set_score(attr, NULL, "vm0", KMR_ATTR_SCORE_NONE),
-                     0);
-    assert_true(run_until(loop, idle, attr, 3000));
+    assert_int_equal(kmr_attr_set(attr, "kemari-vm0-state", "syncing 40%"), 0);
+    assert_true(run_until(idle, attr, 3000));
+    assert_int_equal(kmr_attr_set(attr, "a", NULL), 0);
+    assert_true(run_until(idle, attr, 3000));
+    assert_int_equal(kmr_attr_set_score(attr, "vm0", -10), 0);
+    assert_true(run_until(idle, attr, 3000));
+    assert_int_equal(kmr_attr_set_score(attr, "vm0", KMR_ATTR_SCORE_NONE), 0);
+    assert_true(run_until(idle, attr, 3000));
     assert_string_equal(read_log(),
                         "--name=kemari-vm0-state --update=syncing 40%\n"
-                        "--name=a --delete --node=node2\n"
+                        "--name=a --delete\n"
                         "--name=master-vm0 --update=-10\n"
                         "--name=master-vm0 --delete\n");
-    assert_int_equal(notes, 4);
+    assert_int_equal(writes(), 4);
     /* the same again does nothing */
-    assert_int_equal(kmr_attr_set(attr, "node2", "a", NULL), 0);
+    assert_int_equal(kmr_attr_set(attr, "a", NULL), 0);
     assert_true(kmr_attr_is_idle(attr));
-    assert_int_equal(kmr_attr_set(attr, NULL, "-x", "1"), -EINVAL);
-    assert_int_equal(kmr_attr_set(attr, NULL, "a b", "1"), -EINVAL);
-    assert_int_equal(kmr_attr_set(attr, NULL, "a", "1\n2"), -EINVAL);
-    assert_int_equal(kmr_attr_set(attr, "", "a", "1"), -EINVAL);
+    assert_int_equal(kmr_attr_set(attr, "-x", "1"), -EINVAL);
+    assert_int_equal(kmr_attr_set(attr, "a b", "1"), -EINVAL);
+    assert_int_equal(kmr_attr_set(attr, "a", "1\n2"), -EINVAL);
+    assert_int_equal(kmr_attr_set(attr, "", "1"), -EINVAL);
     kmr_attr_free(attr);
 }
 
@@ -107,9 +97,9 @@ static void test_coalescing(void **state)
     (void)state;
     for (int i = 0; i < 100; i++) {
         snprintf(value, sizeof(value), "%d", i);
-        assert_int_equal(kmr_attr_set(attr, NULL, "lag", value), 0);
+        assert_int_equal(kmr_attr_set(attr, "lag", value), 0);
     }
-    assert_true(run_until(loop, idle, attr, 3000));
+    assert_true(run_until(idle, attr, 3000));
     assert_string_equal(read_log(), "--name=lag --update=0\n"
                                     "--name=lag --update=99\n");
     kmr_attr_free(attr);
@@ -121,20 +111,20 @@ static void test_later(void **state)
     struct kmr_attr *attr = fresh("");
 
     (void)state;
-    assert_int_equal(kmr_attr_set_later(attr, NULL, "state", "holding"), 0);
-    assert_int_equal(kmr_attr_set_later(attr, NULL, "state", "solo"), 0);
+    assert_int_equal(kmr_attr_set_later(attr, "state", "holding"), 0);
+    assert_int_equal(kmr_attr_set_later(attr, "state", "solo"), 0);
     assert_int_equal(kmr_child_count(), 0);
     assert_false(kmr_attr_is_idle(attr));
-    assert_int_equal(kmr_attr_set_score(attr, NULL, "vm0", 1), 0);
+    assert_int_equal(kmr_attr_set_score(attr, "vm0", 1), 0);
     assert_int_equal(kmr_child_count(), 1);
-    assert_true(run_until(loop, idle, attr, 3000));
+    assert_true(run_until(idle, attr, 3000));
     assert_string_equal(read_log(), "--name=master-vm0 --update=1\n"
                                     "--name=state --update=solo\n");
-    assert_int_equal(kmr_attr_set_later(attr, NULL, "state", "syncing"), 0);
-    assert_int_equal(kmr_attr_set(attr, NULL, "state", "protected"), 0);
+    assert_int_equal(kmr_attr_set_later(attr, "state", "syncing"), 0);
+    assert_int_equal(kmr_attr_set(attr, "state", "protected"), 0);
     assert_int_equal(kmr_child_count(), 1);
-    assert_true(run_until(loop, idle, attr, 3000));
-    assert_int_equal(notes, 3);
+    assert_true(run_until(idle, attr, 3000));
+    assert_int_equal(writes(), 3);
     assert_non_null(strstr(read_log(), "--update=protected\n"));
     kmr_attr_free(attr);
 }
@@ -148,11 +138,11 @@ static void test_bounded(void **state)
     (void)state;
     for (int i = 0; i < 20; i++) {
         snprintf(name, sizeof(name), "n%d", i);
-        assert_int_equal(kmr_attr_set(attr, NULL, name, "1"), 0);
+        assert_int_equal(kmr_attr_set(attr, name, "1"), 0);
         assert_true(kmr_child_count() <= KMR_ATTR_CHILDREN);
     }
-    assert_true(run_until(loop, idle, attr, 5000));
-    assert_int_equal(notes, 20);
+    assert_true(run_until(idle, attr, 5000));
+    assert_int_equal(writes(), 20);
     assert_non_null(strstr(read_log(), "n19"));
     kmr_attr_free(attr);
 }
@@ -168,17 +158,14 @@ static void test_retry(void **state)
              "[ $(wc -l <%s) -ge 3 ] || { echo no attrd >&2; exit 107; }",
              log_path);
     attr = fresh(body);
-    assert_int_equal(kmr_attr_set(attr, NULL, "a", "1"), 0);
-    assert_true(run_until(loop, idle, attr, 5000));
-    assert_int_equal(failures, 1); /* told once */
-    assert_int_equal(notes, 2);
-    assert_string_equal(last_error, "attrd_updater: status 107: no attrd");
+    assert_int_equal(kmr_attr_set(attr, "a", "1"), 0);
+    assert_true(run_until(idle, attr, 5000));
     assert_string_equal(read_log(), "--name=a --update=1\n"
                                     "--name=a --update=1\n"
                                     "--name=a --update=1\n");
     kmr_attr_rewrite(attr);
-    assert_true(run_until(loop, idle, attr, 3000));
-    assert_int_equal(notes, 3);
+    assert_true(run_until(idle, attr, 3000));
+    assert_int_equal(writes(), 4);
     kmr_attr_free(attr);
 }
 
@@ -188,26 +175,24 @@ static void test_score_settles(void **state)
     struct kmr_attr *attr = fresh("");
 
     (void)state;
-    assert_int_equal(kmr_attr_set_score(attr, NULL, "vm0", 10000), 0);
-    assert_true(run_until(loop, idle, attr, 3000));
-    assert_int_equal(kmr_attr_set_score(attr, NULL, "vm0", KMR_ATTR_SCORE_NONE),
-                     0);
-    run_for(loop, 100);
-    assert_int_equal(kmr_attr_set_score(attr, NULL, "vm0", 100), 0);
-    run_for(loop, 100);
-    assert_int_equal(kmr_attr_set_score(attr, NULL, "vm0", 10000), 0);
-    run_for(loop, KMR_ATTR_SETTLE_MS + 200);
+    assert_int_equal(kmr_attr_set_score(attr, "vm0", 10000), 0);
+    assert_true(run_until(idle, attr, 3000));
+    assert_int_equal(kmr_attr_set_score(attr, "vm0", KMR_ATTR_SCORE_NONE), 0);
+    run_for(100);
+    assert_int_equal(kmr_attr_set_score(attr, "vm0", 100), 0);
+    run_for(100);
+    assert_int_equal(kmr_attr_set_score(attr, "vm0", 10000), 0);
+    run_for(KMR_ATTR_SETTLE_MS + 200);
     assert_string_equal(read_log(), "--name=master-vm0 --update=10000\n");
-    assert_int_equal(kmr_attr_set_score(attr, NULL, "vm0", KMR_ATTR_SCORE_NONE),
-                     0);
-    run_for(loop, 100);
-    assert_int_equal(kmr_attr_set_score(attr, NULL, "vm0", 100), 0);
+    assert_int_equal(kmr_attr_set_score(attr, "vm0", KMR_ATTR_SCORE_NONE), 0);
+    run_for(100);
+    assert_int_equal(kmr_attr_set_score(attr, "vm0", 100), 0);
     assert_false(kmr_attr_is_idle(attr));
-    assert_true(run_until(loop, idle, attr, 3000));
+    assert_true(run_until(idle, attr, 3000));
     assert_string_equal(read_log(), "--name=master-vm0 --update=10000\n"
                                     "--name=master-vm0 --update=100\n");
-    assert_int_equal(kmr_attr_set_score(attr, NULL, "vm0", 1000), 0);
-    run_for(loop, 100); /* up: at once */
+    assert_int_equal(kmr_attr_set_score(attr, "vm0", 1000), 0);
+    run_for(100); /* up: at once */
     assert_non_null(strstr(read_log(), "--update=1000\n"));
     kmr_attr_free(attr);
 }
@@ -217,11 +202,10 @@ static void test_free_while_writing(void **state)
     struct kmr_attr *attr = fresh("sleep 100");
 
     (void)state;
-    assert_int_equal(kmr_attr_set(attr, NULL, "a", "1"), 0);
+    assert_int_equal(kmr_attr_set(attr, "a", "1"), 0);
     kmr_attr_free(attr);
-    run_for(loop, 200);
+    run_for(200);
     assert_int_equal(kmr_child_count(), 0);
-    assert_int_equal(notes, 0);
 }
 
 int main(void)
@@ -242,9 +226,7 @@ int main(void)
     }
     snprintf(program, sizeof(program), "%s/updater", dir);
     snprintf(log_path, sizeof(log_path), "%s/log", dir);
-    loop = qb_loop_create();
     failed = cmocka_run_group_tests(tests, NULL, NULL);
-    qb_loop_destroy(loop);
     unlink(program);
     unlink(log_path);
     rmdir(dir);

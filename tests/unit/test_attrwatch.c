@@ -19,7 +19,6 @@
 
 #define NAME "kmr-test-attrd" /* at most 15 characters */
 
-static qb_loop_t *the_loop;
 static unsigned told;
 
 static void restarted(void *user)
@@ -35,7 +34,7 @@ static bool enough(void *arg)
 
 static bool told_within(unsigned times, unsigned ms)
 {
-    return run_until(the_loop, enough, &times, ms);
+    return run_until(enough, &times, ms);
 }
 
 static pid_t begin(void)
@@ -73,10 +72,7 @@ static void a_restart(void **state)
     pid_t pid = begin();
 
     (void)state;
-    the_loop = qb_loop_create();
-    assert_int_equal(kmr_attrwatch_start(the_loop, NAME, restarted, NULL,
-                                         &watch),
-                     0);
+    watch = kmr_attrwatch_start(NAME, restarted, NULL);
     end(pid);
     pid = begin();
     assert_true(told_within(2, 20000)); /* the first one may be too early */
@@ -86,7 +82,6 @@ static void a_restart(void **state)
     end(pid);
     kmr_attrwatch_stop(watch);
     assert_int_equal(told, 4);
-    qb_loop_destroy(the_loop);
 }
 
 /* The first one is no restart, whenever it comes. */
@@ -97,19 +92,15 @@ static void the_first(void **state)
 
     (void)state;
     told = 0;
-    the_loop = qb_loop_create();
-    assert_int_equal(kmr_attrwatch_start(the_loop, NAME, restarted, NULL,
-                                         &watch),
-                     0);
+    watch = kmr_attrwatch_start(NAME, restarted, NULL);
     pid = begin();
-    run_for(the_loop, KMR_ATTRWATCH_MS + KMR_ATTRWATCH_AGAIN_MS);
+    run_for(KMR_ATTRWATCH_MS + KMR_ATTRWATCH_AGAIN_MS);
     assert_int_equal(told, 0);
     end(pid);
     pid = begin();
     assert_true(told_within(1, 20000));
     end(pid);
     kmr_attrwatch_stop(watch);
-    qb_loop_destroy(the_loop);
 }
 
 int main(void)

@@ -13,8 +13,6 @@
 #include "io/child.h"
 #include "io/pidwatch.h"
 
-static qb_loop_t *loop;
-
 struct got {
     unsigned count;
     struct kmr_child_result res;
@@ -52,9 +50,9 @@ static void sh(const char *script, struct kmr_child_spec spec)
     spec.argv = argv;
     spec.timeout_ms = spec.timeout_ms ? spec.timeout_ms : 5000;
     spec.out_max = spec.out_max ? spec.out_max : 4096;
-    assert_int_equal(kmr_child_start(loop, &spec, on_end, &got, NULL), 0);
+    assert_int_equal(kmr_child_start(&spec, on_end, &got, NULL), 0);
     assert_int_equal(got.count, 0);
-    assert_true(run_until(loop, has_ended, &got, 8000));
+    assert_true(run_until(has_ended, &got, 8000));
     assert_int_equal(got.count, 1);
 }
 
@@ -62,27 +60,28 @@ static void sh(const char *script, struct kmr_child_spec spec)
 
 static void test_exit(void **state)
 {
-    const char *const env[] = { "KMR_TEST=two words", "HOME=/nowhere", NULL };
-    static char large[200000];
+    const char *const env[] = { "KMR_TEST", "two words", "HOME", "/nowhere",
+                                NULL };
+    static char large[200001];
 
     (void)state;
-    SH("echo out; echo err >&2; exit 3", .input_len = 0);
+    SH("echo out; echo err >&2; exit 3", .input = NULL);
     assert_int_equal(got.res.end, KMR_CHILD_EXITED);
     assert_int_equal(got.res.code, 3);
     assert_string_equal(got.out, "out\n");
     assert_string_equal(got.err, "err");
     SH("echo $KMR_TEST; echo $HOME; echo ${PATH:+path}", .env = env);
     assert_string_equal(got.out, "two words\n/nowhere\npath\n");
-    SH("kill -TERM $$", .input_len = 0);
+    SH("kill -TERM $$", .input = NULL);
     assert_int_equal(got.res.end, KMR_CHILD_SIGNALED);
     assert_int_equal(got.res.code, SIGTERM);
-    SH("cat; echo end", .input = "hello\n", .input_len = 6);
+    SH("cat; echo end", .input = "hello\n");
     assert_string_equal(got.out, "hello\nend\n");
     /* more than a pipe takes; also for who opens it by its name */
-    memset(large, 'x', sizeof(large));
-    SH("wc -c </dev/stdin; wc -c", .input = large, .input_len = sizeof(large));
+    memset(large, 'x', sizeof(large) - 1);
+    SH("wc -c </dev/stdin; wc -c", .input = large);
     assert_string_equal(got.out, "200000\n200000\n");
-    SH("ls /proc/self/fd | wc -l; cat", .input_len = 0);
+    SH("ls /proc/self/fd | wc -l; cat", .input = NULL);
     assert_string_equal(got.out, "4\n"); /* 0, 1, 2 and ls's own */
 }
 
@@ -144,19 +143,17 @@ static void test_cancel_and_limit(void **state)
     (void)state;
     memset(&got, 0, sizeof(got));
     for (unsigned i = 0; i < KMR_CHILD_MAX; i++) {
-        assert_int_equal(kmr_child_start(loop, &spec, on_end, &got,
-                                         &children[i]),
-                         0);
+        assert_int_equal(kmr_child_start(&spec, on_end, &got, &children[i]), 0);
     }
-    assert_int_equal(kmr_child_start(loop, &spec, on_end, &got, NULL), -EAGAIN);
+    assert_int_equal(kmr_child_start(&spec, on_end, &got, NULL), -EAGAIN);
     for (unsigned i = 0; i < KMR_CHILD_MAX; i++) {
         kmr_child_cancel(children[i]);
     }
-    assert_true(run_until(loop, none_left, NULL, 5000));
+    assert_true(run_until(none_left, NULL, 5000));
     assert_int_equal(got.count, 0);
     assert_int_equal(waitpid(-1, NULL, WNOHANG), -1); /* no zombie left */
     spec.argv = missing;
-    assert_int_equal(kmr_child_start(loop, &spec, on_end, &got, NULL), -ENOENT);
+    assert_int_equal(kmr_child_start(&spec, on_end, &got, NULL), -ENOENT);
     assert_int_equal(kmr_child_count(), 0);
 }
 
@@ -194,20 +191,18 @@ static void test_pidwatch(void **state)
     other = proc;
     other.start--;
     assert_int_equal(kmr_proc_alive(&other), 0);
-    assert_int_equal(kmr_pidwatch_start(loop, &other, on_death, NULL, &watch),
+    assert_int_equal(kmr_pidwatch_start(&other, on_death, NULL, &watch),
                      -ESRCH);
     assert_int_equal(kmr_proc_kill(&other), -ESRCH); /* a stranger lives */
-    run_for(loop, 20);
+    run_for(20);
     assert_int_equal(kmr_proc_alive(&proc), 1);
-    assert_int_equal(kmr_pidwatch_start(loop, &proc, on_death, NULL, &watch),
-                     0);
+    assert_int_equal(kmr_pidwatch_start(&proc, on_death, NULL, &watch), 0);
     kmr_pidwatch_stop(watch); /* no callback from this one */
-    assert_int_equal(kmr_pidwatch_start(loop, &proc, on_death, NULL, &watch),
-                     0);
-    run_for(loop, 20);
+    assert_int_equal(kmr_pidwatch_start(&proc, on_death, NULL, &watch), 0);
+    run_for(20);
     assert_int_equal(deaths, 0);
     assert_int_equal(kmr_proc_kill(&proc), 0);
-    assert_true(run_until(loop, has_died, NULL, 1000));
+    assert_true(run_until(has_died, NULL, 1000));
     /* dead though nobody has waited for it */
     assert_int_equal(kmr_proc_alive(&proc), 0);
     assert_int_equal(waitpid(pid, NULL, 0), pid);
@@ -282,8 +277,6 @@ int main(void)
     };
     int failed;
 
-    loop = qb_loop_create();
     failed = cmocka_run_group_tests(tests, NULL, NULL);
-    qb_loop_destroy(loop);
     return failed;
 }

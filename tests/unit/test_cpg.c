@@ -24,9 +24,7 @@
 
 static const char group[] = "kemari-test";
 
-static qb_loop_t *loop;
 static struct kmr_cpg *cpg;
-static struct kmr_quorum *quorum;
 
 static unsigned member_count, losses, received, wrong;
 static uint32_t nodeid;
@@ -132,7 +130,7 @@ static void test_order(void **state)
     unsigned want = 3000, full = 0;
 
     (void)state;
-    assert_true(run_until(loop, one_member, NULL, 10000));
+    assert_true(run_until(one_member, NULL, 10000));
     assert_true(nodeid != 0);
     assert_int_equal(up, nodeid);
     assert_int_equal(listed, 1);
@@ -141,13 +139,13 @@ static void test_order(void **state)
 
         if (err == -ENOBUFS) { /* bounded: the rest when there is room */
             full++;
-            run_for(loop, 5);
+            run_for(5);
             err = send_number(i);
         }
         assert_int_equal(err, 0);
     }
     print_message("queue full %u times\n", full);
-    assert_true(run_until(loop, all_received, &want, 20000));
+    assert_true(run_until(all_received, &want, 20000));
     assert_int_equal(wrong, 0);
 }
 
@@ -164,7 +162,7 @@ static void test_big(void **state)
     for (unsigned i = 0; i < want; i++) {
         assert_int_equal(kmr_cpg_send(cpg, buf, BIG), 0);
     }
-    assert_true(run_until(loop, all_received, &want, 10000));
+    assert_true(run_until(all_received, &want, 10000));
     assert_int_equal(last_len, BIG);
     assert_int_equal(wrong, 0);
 }
@@ -253,7 +251,7 @@ static void test_unsealed(void **state)
     if (speaker == 0) {
         speak();
     }
-    assert_true(run_until(loop, is_unsealed, NULL, 5000));
+    assert_true(run_until(is_unsealed, NULL, 5000));
     assert_int_equal(received, before);
     assert_int_equal(waitpid(speaker, &status, 0), speaker);
     assert_int_equal(status, 0);
@@ -266,15 +264,15 @@ static void test_corosync_restart(void **state)
     (void)state;
     losses = 0;
     assert_int_equal(system(getenv("COROSYNC_STOP")), 0);
-    assert_true(run_until(loop, is_lost, NULL, 5000));
+    assert_true(run_until(is_lost, NULL, 5000));
     assert_int_equal(send_number(0), -ENOTCONN);
-    run_for(loop, 1200);
+    run_for(1200);
     assert_int_equal(losses, 1);
     assert_int_equal(system(getenv("COROSYNC_START")), 0);
-    assert_true(run_until(loop, one_member, NULL, 15000));
+    assert_true(run_until(one_member, NULL, 15000));
     received = 0;
     assert_int_equal(send_number(0), 0);
-    assert_true(run_until(loop, all_received, &want, 5000));
+    assert_true(run_until(all_received, &want, 5000));
 }
 
 int main(void)
@@ -295,14 +293,10 @@ int main(void)
         fprintf(stderr, "run me by test_cpg.sh\n");
         return 2;
     }
-    loop = qb_loop_create();
-    if (kmr_cpg_start(loop, group, &ops, NULL, &cpg) < 0 ||
-        kmr_quorum_start(loop, &quorum_ops, NULL, &quorum) < 0) {
-        return 1;
-    }
+    kmr_cpg_start(group, &ops, NULL, &cpg);
+    kmr_quorum_start(&quorum_ops, NULL);
     failed = cmocka_run_group_tests(tests, NULL, NULL);
     kmr_cpg_stop(cpg);
-    kmr_quorum_stop(quorum);
-    qb_loop_destroy(loop);
+    kmr_quorum_stop();
     return failed;
 }

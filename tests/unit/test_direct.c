@@ -85,12 +85,10 @@ static void beat(unsigned port, const struct kmr_seal *seal, uint8_t node,
 }
 
 /* A free port */
-static unsigned start(qb_loop_t *loop, struct heard *it,
-                      struct kmr_direct **ret_direct)
+static unsigned start(struct heard *it, struct kmr_direct **ret_direct)
 {
     for (unsigned port = 40000; port < 40100; port++) {
-        if (kmr_direct_start(loop, port, 9, SILENT_MS, &ops, it, ret_direct) ==
-            0) {
+        if (kmr_direct_start(port, 9, SILENT_MS, &ops, it, ret_direct) == 0) {
             return port;
         }
     }
@@ -111,28 +109,26 @@ static bool has_news(void *arg)
 static void test_own_messages_come_back(void **state)
 {
     const uint32_t nodes[] = { 1, 2 };
-    qb_loop_t *loop = qb_loop_create();
     struct heard it = { 0 };
     struct kmr_direct *direct;
     struct kmr_seal seal;
 
     (void)state;
     get_seal(&seal, "a key");
-    start(loop, &it, &direct);
+    start(&it, &direct);
     kmr_direct_members(direct, &seal, 1, nodes, 2, loopback);
-    run_for(loop, 50); /* its thread has a look at the members now and then */
+    run_for(50); /* its thread has a look at the members now and then */
     kmr_direct_send(direct, (const uint8_t *)"a vote", 6);
-    assert_true(run_until(loop, has_message, &it, LIMIT_MS));
+    assert_true(run_until(has_message, &it, LIMIT_MS));
     assert_int_equal(it.nodeid, 1);
     assert_string_equal(it.text, "a vote");
     kmr_direct_stop(direct);
-    qb_loop_destroy(loop);
 }
 
 /* Beats of node 3, and of node 2 if `both`, for so long or until there is news.
  */
-static void live(qb_loop_t *loop, struct heard *it, unsigned port,
-                 const struct kmr_seal *seal, bool both, unsigned ms)
+static void live(struct heard *it, unsigned port, const struct kmr_seal *seal,
+                 bool both, unsigned ms)
 {
     static uint8_t count = 10;
     uint64_t end_ms = help_now_ms() + ms;
@@ -144,14 +140,13 @@ static void live(qb_loop_t *loop, struct heard *it, unsigned port,
         if (both) {
             beat(port, seal, 2, count);
         }
-        run_until(loop, has_news, it, 5);
+        run_until(has_news, it, 5);
     }
 }
 
 static void test_who_is_silent_is_missed(void **state)
 {
     const uint32_t nodes[] = { 1, 2, 3 };
-    qb_loop_t *loop = qb_loop_create();
     struct heard it = { 0 };
     struct kmr_direct *direct;
     struct kmr_seal seal, other;
@@ -160,33 +155,32 @@ static void test_who_is_silent_is_missed(void **state)
     (void)state;
     get_seal(&seal, "a key");
     get_seal(&other, "another key");
-    port = start(loop, &it, &direct);
+    port = start(&it, &direct);
     kmr_direct_members(direct, &seal, 1, nodes, 3, loopback);
-    live(loop, &it, port, &other, true, 2 * SILENT_MS);
+    live(&it, port, &other, true, 2 * SILENT_MS);
     assert_int_equal(it.said, 0); /* whoever that was */
 
-    live(loop, &it, port, &seal, false, LIMIT_MS);
+    live(&it, port, &seal, false, LIMIT_MS);
     assert_int_equal(it.beats[3], KMR_BEATS_HEARD);
-    live(loop, &it, port, &seal, false, 2 * SILENT_MS);
+    live(&it, port, &seal, false, 2 * SILENT_MS);
     assert_int_equal(it.beats[2], KMR_BEATS_NONE); /* it was never there */
 
     while (it.beats[2] != KMR_BEATS_HEARD) {
-        live(loop, &it, port, &seal, true, LIMIT_MS);
+        live(&it, port, &seal, true, LIMIT_MS);
     }
     it.said = 0;
-    run_for(loop, 3 * SILENT_MS); /* nobody is heard: it may be this node */
+    run_for(3 * SILENT_MS); /* nobody is heard: it may be this node */
     assert_int_equal(it.said, 0);
     while (it.beats[2] == KMR_BEATS_HEARD) {
-        live(loop, &it, port, &seal, false, LIMIT_MS);
+        live(&it, port, &seal, false, LIMIT_MS);
     }
     assert_int_equal(it.beats[2], KMR_BEATS_MISSED);
     beat(port, &seal, 2, 5); /* an old one: somebody sends it again */
-    live(loop, &it, port, &seal, false, SILENT_MS);
+    live(&it, port, &seal, false, SILENT_MS);
     assert_int_equal(it.beats[2], KMR_BEATS_MISSED);
-    live(loop, &it, port, &seal, true, LIMIT_MS);
+    live(&it, port, &seal, true, LIMIT_MS);
     assert_int_equal(it.beats[2], KMR_BEATS_HEARD);
     kmr_direct_stop(direct);
-    qb_loop_destroy(loop);
 }
 
 int main(void)

@@ -15,13 +15,12 @@
 #include "io/child.h"
 #include "io/fencewatch.h"
 
-static qb_loop_t *loop;
 static struct kmr_fencewatch *watch;
 static bool is_up;
 
 #define MAX 32
 static struct {
-    char target[64], action[16], executioner[64], id[64];
+    char target[64], action[16];
     bool ok, power, history;
     uint64_t completed_us;
 } events[MAX];
@@ -39,15 +38,11 @@ static void on_connected(bool up, const char *reason, void *user)
 static void on_fenced(const struct kmr_fence_event *ev, void *user)
 {
     (void)user;
-    print_message("fenced %s %s ok %d power %d history %d by '%s' id '%s' "
-                  "at %llu %s\n",
-                  ev->target, ev->action, ev->ok, ev->power, ev->history,
-                  ev->executioner, ev->id, (unsigned long long)ev->completed_us,
-                  ev->reason);
+    print_message("fenced %s %s ok %d power %d history %d\n", ev->target,
+                  ev->action, ev->ok, ev->power, ev->history);
     assert_in_range(count, 0, MAX - 1);
-    snprintf(events[count].target, 64, "%s", ev->target);
+    snprintf(events[count].target, 64, "%.63s", ev->target);
     snprintf(events[count].action, 16, "%s", ev->action);
-    snprintf(events[count].id, 64, "%s", ev->id);
     events[count].ok = ev->ok;
     events[count].power = ev->power;
     events[count].history = ev->history;
@@ -117,41 +112,40 @@ static int sh(const char *script)
                                    .out_max = 4096 };
 
     ended = 0;
-    assert_int_equal(kmr_child_start(loop, &spec, on_end, NULL, NULL), 0);
-    assert_true(run_until(loop, has_ended, NULL, 32000));
+    assert_int_equal(kmr_child_start(&spec, on_end, NULL, NULL), 0);
+    assert_true(run_until(has_ended, NULL, 32000));
     return status;
 }
 
 static void test_notifications(void **state)
 {
     (void)state;
-    assert_true(run_until(loop, up, NULL, 15000));
+    assert_true(run_until(up, NULL, 15000));
     assert_int_equal(count, 0);
     assert_int_equal(sh("stonith_admin --fence node8 -t 10"), 0);
     wanted = 1;
-    assert_true(run_until(loop, enough, NULL, 3000));
+    assert_true(run_until(enough, NULL, 3000));
     assert_string_equal(events[0].target, "node8");
     assert_string_equal(events[0].action, "off");
     assert_true(events[0].ok);
     assert_true(events[0].power);
     assert_false(events[0].history);
-    assert_true(events[0].id[0]);
     assert_int_equal(sh("stonith_admin --reboot node9 -t 10"), 0);
     wanted = 2;
-    assert_true(run_until(loop, enough, NULL, 3000));
+    assert_true(run_until(enough, NULL, 3000));
     assert_string_equal(events[1].action, "reboot");
     /* on is not fencing */
     sh("stonith_admin --unfence node9 -t 10");
-    run_for(loop, 500);
+    run_for(500);
     assert_int_equal(count, 2);
     /* a failure is told, and doesn't count */
     assert_int_not_equal(sh("stonith_admin --fence stubborn -t 3"), 0);
     wanted = 3;
-    assert_true(run_until(loop, enough, NULL, 5000));
+    assert_true(run_until(enough, NULL, 5000));
     assert_string_equal(events[2].target, "stubborn");
     assert_false(events[2].ok);
     assert_false(events[2].power);
-    run_for(loop, 500);
+    run_for(500);
     assert_int_equal(count, 3);
 }
 
@@ -164,9 +158,9 @@ static void test_history(void **state)
     kmr_fencewatch_stop(watch);
     is_up = false;
     count = 0;
-    assert_int_equal(kmr_fencewatch_start(loop, NULL, &ops, NULL, &watch), 0);
-    assert_true(run_until(loop, up, NULL, 10000));
-    run_for(loop, 300);
+    assert_int_equal(kmr_fencewatch_start("", &ops, NULL, &watch), 0);
+    assert_true(run_until(up, NULL, 10000));
+    run_for(300);
     assert_int_equal(count, 2); /* the failure is not among them */
     assert_true(events[0].history && events[1].history);
     assert_true(events[0].ok && events[0].power);
@@ -178,14 +172,14 @@ static void test_fencer_restart(void **state)
     (void)state;
     count = 0;
     assert_int_equal(sh("$FENCER_STOP"), 0);
-    assert_true(run_until(loop, down, NULL, 5000));
-    run_for(loop, 700);
+    assert_true(run_until(down, NULL, 5000));
+    run_for(700);
     assert_int_equal(sh("$FENCER_START"), 0);
-    assert_true(run_until(loop, up, NULL, 15000));
+    assert_true(run_until(up, NULL, 15000));
     assert_int_equal(sh("stonith_admin --fence node8 -t 10"), 0);
     wanted = 1;
-    assert_true(run_until(loop, enough, NULL, 3000));
-    run_for(loop, 300);
+    assert_true(run_until(enough, NULL, 3000));
+    run_for(300);
     assert_int_equal(count, 1);
     assert_false(events[0].history);
 }
@@ -199,31 +193,31 @@ static void test_begins(void **state)
     kmr_fencewatch_stop(watch);
     is_up = false;
     begun[0] = '\0';
-    assert_int_equal(kmr_fencewatch_start(loop, NULL, &ops, NULL, &watch), 0);
-    assert_true(run_until(loop, up, NULL, 10000));
-    run_for(loop, 300);
+    assert_int_equal(kmr_fencewatch_start("", &ops, NULL, &watch), 0);
+    assert_true(run_until(up, NULL, 10000));
+    run_for(300);
     assert_int_equal(begun[0], '\0');
     count = 0;
     /* the pause: what is still in the group of a child that ends is killed */
     assert_int_equal(sh("setsid -f stonith_admin --reboot slow -t 20 "
                         ">/dev/null 2>&1; sleep 1"),
                      0);
-    assert_true(run_until(loop, has_begun, NULL, 15000));
+    assert_true(run_until(has_begun, NULL, 15000));
     assert_string_equal(begun, "slow");
     assert_false(begun_earlier);
     assert_int_equal(count, 0);
     kmr_fencewatch_stop(watch);
     is_up = false;
     begun[0] = '\0';
-    assert_int_equal(kmr_fencewatch_start(loop, NULL, &ops, NULL, &watch), 0);
-    assert_true(run_until(loop, has_begun, NULL, 15000));
+    assert_int_equal(kmr_fencewatch_start("", &ops, NULL, &watch), 0);
+    assert_true(run_until(has_begun, NULL, 15000));
     assert_true(begun_earlier);
     count = 0;
     wanted = 1;
-    assert_true(run_until(loop, enough, NULL, 15000));
+    assert_true(run_until(enough, NULL, 15000));
     while (events[count - 1].history) { /* of the tests before */
         wanted = count + 1;
-        assert_true(run_until(loop, enough, NULL, 15000));
+        assert_true(run_until(enough, NULL, 15000));
     }
     assert_string_equal(events[count - 1].target, "slow");
 }
@@ -231,19 +225,19 @@ static void test_begins(void **state)
 /* A device that is configured as fabric makes its target uncertain. */
 static void test_fabric(void **state)
 {
-    static const char *const fabric[] = { "other", "dev-test", NULL };
+    static const char fabric[] = "other, dev-test";
     struct kmr_fencewatch_ops ops = { on_connected, on_fenced, NULL };
 
     (void)state;
     kmr_fencewatch_stop(watch);
     is_up = false;
-    assert_int_equal(kmr_fencewatch_start(loop, fabric, &ops, NULL, &watch), 0);
-    assert_true(run_until(loop, up, NULL, 10000));
-    run_for(loop, 300);
+    assert_int_equal(kmr_fencewatch_start(fabric, &ops, NULL, &watch), 0);
+    assert_true(run_until(up, NULL, 10000));
+    run_for(300);
     count = 0;
     assert_int_equal(sh("stonith_admin --fence node8 -t 10"), 0);
     wanted = 1;
-    assert_true(run_until(loop, enough, NULL, 3000));
+    assert_true(run_until(enough, NULL, 3000));
     assert_true(events[0].ok);
     assert_false(events[0].power);
 }
@@ -262,13 +256,11 @@ int main(void)
         fprintf(stderr, "run me by test_fencewatch.sh\n");
         return 2;
     }
-    loop = qb_loop_create();
-    if (kmr_fencewatch_start(loop, NULL, &ops, NULL, &watch) < 0) {
+    if (kmr_fencewatch_start("", &ops, NULL, &watch) < 0) {
         return 1;
     }
     failed = cmocka_run_group_tests(tests, NULL, NULL);
     kmr_fencewatch_stop(watch);
-    run_for(loop, 200);
-    qb_loop_destroy(loop);
+    run_for(200);
     return failed;
 }

@@ -246,22 +246,34 @@ static void test_commands(void **state)
               "\"" UUID_A "\",\"generation\":7,\"peer\":\"" UUID_B "\","
               "\"timeout-ms\":1000,\"overload\":\"wait\","
               "\"staging\":4294967296,\"confirm\":true}}");
-    assert_int_equal(kmr_qmp_confirm(UUID_A, 8, text, sizeof(text)), 0);
+    assert_int_equal(kmr_qmp_order(KMR_ORDER_CONFIRM, UUID_A, 8, text,
+                                   sizeof(text)),
+                     0);
     assert_string_equal(
         text, "{\"execute\":\"x-kemari-confirm\",\"arguments\":{\"instance\":"
               "\"" UUID_A "\",\"generation\":8}}");
-    assert_int_equal(kmr_qmp_takeover(UUID_A, 8, text, sizeof(text)), 0);
+    assert_int_equal(kmr_qmp_order(KMR_ORDER_TAKEOVER, UUID_A, 8, text,
+                                   sizeof(text)),
+                     0);
     assert_string_equal(
         text, "{\"execute\":\"x-kemari-takeover\",\"arguments\":{\"instance\":"
               "\"" UUID_A "\",\"generation\":8}}");
-    assert_int_equal(kmr_qmp_release(UUID_A, 9, text, sizeof(text)), 0);
+    assert_int_equal(kmr_qmp_order(KMR_ORDER_RELEASE, UUID_A, 9, text,
+                                   sizeof(text)),
+                     0);
     assert_non_null(strstr(text, "x-kemari-release"));
-    assert_int_equal(kmr_qmp_handover(UUID_A, 9, text, sizeof(text)), 0);
+    assert_int_equal(kmr_qmp_order(KMR_ORDER_HANDOVER, UUID_A, 9, text,
+                                   sizeof(text)),
+                     0);
     assert_non_null(strstr(text, "x-kemari-handover"));
-    assert_int_equal(kmr_qmp_retry(UUID_A, 9, true, text, sizeof(text)), 0);
+    assert_int_equal(kmr_qmp_order(KMR_ORDER_REPORT, UUID_A, 9, text,
+                                   sizeof(text)),
+                     0);
     assert_non_null(strstr(text, "x-kemari-retry"));
     assert_non_null(strstr(text, "\"report\":true"));
-    assert_int_equal(kmr_qmp_restart(UUID_A, 9, text, sizeof(text)), 0);
+    assert_int_equal(kmr_qmp_order(KMR_ORDER_RESTART, UUID_A, 9, text,
+                                   sizeof(text)),
+                     0);
     assert_non_null(strstr(text, "x-kemari-restart"));
     assert_non_null(strstr(text, UUID_A));
     assert_int_equal(kmr_qmp_set_capability(text, sizeof(text)), 0);
@@ -309,9 +321,9 @@ static void test_commands(void **state)
     assert_string_equal(text, "{\"execute\":\"migrate-set-parameters\","
                               "\"arguments\":{\"tls-creds\":\"\","
                               "\"max-bandwidth\":104857600000}}");
-    assert_int_equal(kmr_qmp_simple("query-kemari", text, sizeof(text)), 0);
+    strcpy(text, KMR_QMP("query-kemari"));
     assert_string_equal(text, "{\"execute\":\"query-kemari\"}");
-    assert_int_equal(kmr_qmp_simple("query-kemari", text, 20), -ENOSPC);
+    assert_int_equal(kmr_qmp_set_capability(text, 20), -ENOSPC);
 }
 
 int main(void)

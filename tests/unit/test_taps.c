@@ -157,13 +157,13 @@ static void negotiate(int talk)
     close(talk);
 }
 
-static struct kmr_taps *share(qb_loop_t *loop, pid_t pid)
+static struct kmr_taps *share(pid_t pid)
 {
     struct kmr_taps *taps;
     struct kmr_proc proc;
 
     assert_int_equal(kmr_proc_read(pid, &proc), 0);
-    assert_int_equal(kmr_taps_open(loop, &proc, &taps), 0);
+    assert_int_equal(kmr_taps_open(&proc, &taps), 0);
     return taps;
 }
 
@@ -182,12 +182,11 @@ static char mark_of(void)
 
 static void test_passed_on(void **state)
 {
-    qb_loop_t *loop = qb_loop_create();
     int old_talk, new_talk;
     pid_t old_pid = hanging("old0", &old_talk);
     pid_t new_pid = hanging("new0", &new_talk);
-    struct kmr_taps *old = share(loop, old_pid);
-    struct kmr_taps *taps = share(loop, new_pid);
+    struct kmr_taps *old = share(old_pid);
+    struct kmr_taps *taps = share(new_pid);
     unsigned wanted = 1;
 
     (void)state;
@@ -200,15 +199,15 @@ static void test_passed_on(void **state)
     /* It outlives its QEMU, and what comes later is passed on, too. */
     end(old_pid);
     kmr_taps_pass_on(old, passed, NULL);
-    assert_true(run_until(loop, is_passed, &wanted, 5000));
+    assert_true(run_until(is_passed, &wanted, 5000));
     assert_int_equal(mark_of(), 'a');
     transmit("old0", GUEST, CLIENT, 'd');
     wanted++;
-    assert_true(run_until(loop, is_passed, &wanted, 5000));
+    assert_true(run_until(is_passed, &wanted, 5000));
     assert_int_equal(mark_of(), 'd');
     kmr_taps_keep(old);
     transmit("old0", GUEST, CLIENT, 'e');
-    run_for(loop, 20);
+    run_for(20);
     assert_int_equal(blobs, wanted);
 
     /* A card that the guest has not, and whatever is malformed. */
@@ -228,26 +227,24 @@ static void test_passed_on(void **state)
     blob_len = 0;
     kmr_taps_pass_on(taps, passed, NULL);
     wanted++;
-    assert_true(run_until(loop, is_passed, &wanted, 5000));
+    assert_true(run_until(is_passed, &wanted, 5000));
     assert_int_equal(blob_len, 2 * (7 + 10 + FRAME_LEN) - 1);
     assert_int_equal(blob[7 + 10 + 14], 'd');
 
     assert_true(kmr_taps_are_named(old));
     kmr_taps_close(old);
-    assert_true(run_until(loop, is_gone, old_tap, 5000));
+    assert_true(run_until(is_gone, old_tap, 5000));
     kmr_taps_close(taps);
     end(new_pid);
-    assert_true(run_until(loop, is_gone, new_tap, 5000));
-    qb_loop_destroy(loop);
+    assert_true(run_until(is_gone, new_tap, 5000));
 }
 
 /* A guest under load: no more than the limit is passed on. */
 static void test_limit(void **state)
 {
-    qb_loop_t *loop = qb_loop_create();
     int talk;
     pid_t pid = hanging("old0", &talk);
-    struct kmr_taps *taps = share(loop, pid);
+    struct kmr_taps *taps = share(pid);
     unsigned rounds = 40;
 
     (void)state;
@@ -258,31 +255,29 @@ static void test_limit(void **state)
         for (unsigned j = 0; j < 100; j++) {
             transmit("old0", GUEST, CLIENT, 'a');
         }
-        run_for(loop, 2);
+        run_for(2);
     }
     assert_in_range(blobs, KMR_TAPS_BYTES_MAX / KMR_TAPS_BLOB,
                     KMR_TAPS_BYTES_MAX / FRAME_LEN);
     /* What lies there now is nobody's: the loop goes round as ever. */
     transmit("old0", GUEST, CLIENT, 'a');
-    assert_true(run_until(loop, is_round, &rounds, 2000));
+    assert_true(run_until(is_round, &rounds, 2000));
     /* Kept and begun again: the limit is that of one time. */
     kmr_taps_keep(taps);
     blobs = 0;
     kmr_taps_pass_on(taps, passed, NULL);
-    run_for(loop, 20);
+    run_for(20);
     assert_true(blobs > 0);
     kmr_taps_close(taps);
     end(pid);
-    assert_true(run_until(loop, is_gone, old_tap, 5000));
-    qb_loop_destroy(loop);
+    assert_true(run_until(is_gone, old_tap, 5000));
 }
 
 /* The bridge has learned that the guest is behind the other port. */
 static void test_expect(void **state)
 {
-    qb_loop_t *loop = qb_loop_create();
     int fd = make_tap("new0");
-    struct kmr_taps *taps = share(loop, getpid());
+    struct kmr_taps *taps = share(getpid());
     char mark = 0;
 
     (void)state;
@@ -296,13 +291,12 @@ static void test_expect(void **state)
     assert_int_equal(receive(fd), 0);
     for (unsigned i = 0; mark == 0 && i < 5000; i++) {
         transmit("v1", GUEST, CLIENT, 'c');
-        run_for(loop, 1);
+        run_for(1);
         mark = receive(fd);
     }
     assert_int_equal(mark, 'c');
     kmr_taps_close(taps);
     close(fd);
-    qb_loop_destroy(loop);
 }
 
 static bool is_on_bridge(void *taps)
@@ -314,9 +308,8 @@ static bool is_on_bridge(void *taps)
 /* As `systemctl restart networking` does it. */
 static void test_new_bridge(void **state)
 {
-    qb_loop_t *loop = qb_loop_create();
     int fd = make_tap("new0");
-    struct kmr_taps *taps = share(loop, getpid());
+    struct kmr_taps *taps = share(getpid());
 
     (void)state;
     kmr_taps_stay(taps); /* on none */
@@ -325,33 +318,30 @@ static void test_new_bridge(void **state)
     shell("ip link del br1");
     assert_false(is_on_bridge(taps));
     shell("ip link add br1 type bridge");
-    assert_true(run_until(loop, is_on_bridge, taps, 5000));
+    assert_true(run_until(is_on_bridge, taps, 5000));
     shell("ip link set new0 nomaster"); /* by somebody who wants that */
     assert_false(is_on_bridge(taps));
-    run_for(loop, 50);
+    run_for(50);
     assert_false(is_on_bridge(taps));
     kmr_taps_close(taps);
     close(fd);
-    assert_true(run_until(loop, is_gone, new_tap, 5000));
-    qb_loop_destroy(loop);
+    assert_true(run_until(is_gone, new_tap, 5000));
 }
 
 static void test_none(void **state)
 {
-    qb_loop_t *loop = qb_loop_create();
     struct kmr_taps *taps;
     struct kmr_proc proc;
 
     (void)state;
     assert_int_equal(kmr_proc_read(getpid(), &proc), 0);
-    assert_int_equal(kmr_taps_open(loop, &proc, &taps), 0);
+    assert_int_equal(kmr_taps_open(&proc, &taps), 0);
     kmr_taps_expect(taps);
     kmr_taps_pass_on(taps, passed, NULL);
     kmr_taps_close(taps);
     proc.start++;
-    assert_int_equal(kmr_taps_open(loop, &proc, &taps), -ESRCH);
+    assert_int_equal(kmr_taps_open(&proc, &taps), -ESRCH);
     kmr_taps_close(NULL);
-    qb_loop_destroy(loop);
 }
 
 int main(void)

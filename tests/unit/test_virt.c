@@ -21,13 +21,10 @@
 #include "io/pidwatch.h"
 #include "io/qmp.h"
 #include "io/virt.h"
-#include "io/virt_loop.h"
 
 #define INSTANCE "11111111-2222-4333-8444-555555555555"
 
 static const char *emulator;
-static qb_loop_t *loop;
-static struct kmr_virt *virt;
 static struct kmr_virt_worker *worker;
 
 static bool is_up;
@@ -87,8 +84,7 @@ static void on_reply(const struct kmr_virt_reply *reply, void *user)
     a->maybe = reply->maybe;
     snprintf(a->error, sizeof(a->error), "%s", reply->error);
     snprintf(a->text, sizeof(a->text), "%s", reply->text);
-    print_message("%s: %d %s (%u us)\n", kmr_virt_op_text(reply->op),
-                  reply->err, reply->error, reply->took_us);
+    print_message("libvirt: %d %s\n", reply->err, reply->error);
 }
 
 static bool is_answered(void *arg)
@@ -121,7 +117,7 @@ static int order(struct kmr_virt_order spec)
     }
     memset(&answer, 0, sizeof(answer));
     assert_int_equal(kmr_virt_order(worker, &spec, on_reply, &answer), 0);
-    assert_true(run_until(loop, is_answered, &answer, spec.timeout_ms + 2000));
+    assert_true(run_until(is_answered, &answer, spec.timeout_ms + 2000));
     assert_int_equal(answer.count, 1);
     return answer.err;
 }
@@ -146,7 +142,7 @@ static int tell(const char *command, uint32_t timeout_ms)
     assert_int_equal(kmr_monitor_send(monitor, command, timeout_ms, on_told,
                                       &answer),
                      0);
-    assert_true(run_until(loop, is_answered, &answer, timeout_ms + 2000));
+    assert_true(run_until(is_answered, &answer, timeout_ms + 2000));
     assert_int_equal(answer.count, 1);
     return answer.err;
 }
@@ -154,12 +150,10 @@ static int tell(const char *command, uint32_t timeout_ms)
 static void open_monitor(void)
 {
     static const struct kmr_monitor_ops ops = { on_monitor, on_event };
-    char path[KMR_MONITOR_PATH_MAX];
 
     kmr_monitor_free(monitor);
-    kmr_monitor_path(INSTANCE, path);
     monitors = 0;
-    assert_int_equal(kmr_monitor_new(loop, path, &ops, NULL, &monitor), 0);
+    monitor = kmr_monitor_new(INSTANCE, &ops, NULL);
 }
 
 static char *domain_xml(enum kmr_domxml_role role)
@@ -210,7 +204,7 @@ static void start(enum kmr_domxml_role role)
     } else {
         assert_non_null(strstr(answer.text, "\"inmigrate\""));
     }
-    assert_true(run_until(loop, some, &domains, 2000));
+    assert_true(run_until(some, &domains, 2000));
 }
 
 static bool died;
@@ -232,19 +226,18 @@ static void end(bool told)
 
     died = false;
     assert_int_equal(kmr_proc_of_domain(NULL, "t0", INSTANCE, &proc), 0);
-    assert_int_equal(kmr_pidwatch_start(loop, &proc, on_death, &proc, &watch),
-                     0);
+    assert_int_equal(kmr_pidwatch_start(&proc, on_death, &proc, &watch), 0);
     domains = 0;
     t0 = help_now_ms();
     assert_int_equal(kmr_proc_kill(&proc), 0);
-    assert_true(run_until(loop, flag, &died, 5000));
+    assert_true(run_until(flag, &died, 5000));
     print_message("death seen after %u ms\n", (unsigned)(died_ms - t0));
     assert_int_equal(kmr_proc_alive(&proc), 0);
     for (int i = 0; !told && i < 50 && ORDER(.op = KMR_VIRT_OP_GET_XML) == 0;
          i++) {
-        run_for(loop, 100);
+        run_for(100);
     }
-    assert_true(!told || run_until(loop, some, &domains, 5000));
+    assert_true(!told || run_until(some, &domains, 5000));
     assert_int_equal(ORDER(.op = KMR_VIRT_OP_GET_XML), -ENOENT);
 }
 
@@ -313,7 +306,7 @@ static void test_monitor(void **state)
                                       20000, on_told, &waits),
                      0);
     end(true);
-    assert_true(run_until(loop, is_answered, &waits, 1000));
+    assert_true(run_until(is_answered, &waits, 1000));
     assert_int_equal(waits.err, -ENOTCONN);
     assert_true(waits.maybe);
     assert_int_equal(tell("{\"execute\":\"query-status\"}", 300), -ETIMEDOUT);
@@ -357,14 +350,14 @@ static void test_poweroff(void **state)
     died = false;
     start(KMR_DOMXML_PRIMARY);
     assert_int_equal(kmr_proc_of_domain(NULL, "t0", NULL, &proc), 0);
-    assert_int_equal(kmr_pidwatch_start(loop, &proc, on_death, &proc, &watch),
-                     0);
-    assert_true(run_until(loop, flag, &died, 30000));
+    assert_int_equal(kmr_pidwatch_start(&proc, on_death, &proc, &watch), 0);
+    assert_true(run_until(flag, &died, 30000));
     kmr_monitor_drain(monitor);
+    run_for(0);
     assert_int_equal(powered_off, 1);
     set_boot_sector(false);
-    assert_true(run_until(loop, some, &domains, 5000));
-    run_for(loop, 500);
+    assert_true(run_until(some, &domains, 5000));
+    run_for(500);
 }
 
 static enum kmr_emulator_kind checked;
@@ -393,10 +386,10 @@ static void test_engine_event(void **state)
     char cmd[KMR_QMP_COMMAND_MAX];
 
     (void)state;
-    assert_int_equal(kmr_emulator_ask(loop, emulator, on_checked, NULL), 0);
-    assert_true(run_until(loop, flag, &check_done, 12000));
+    kmr_emulator_ask(emulator, on_checked, NULL);
+    assert_true(check_done);
     start(KMR_DOMXML_PRIMARY);
-    kmr_qmp_simple("query-kemari", cmd, sizeof(cmd));
+    strcpy(cmd, KMR_QMP("query-kemari"));
     if (checked == KMR_EMULATOR_UNPATCHED) {
         assert_int_equal(tell(cmd, 5000), -EREMOTEIO);
     } else {
@@ -407,7 +400,7 @@ static void test_engine_event(void **state)
         kmr_qmp_prepare(INSTANCE, "66666666-2222-4333-8444-555555555555", 8,
                         &settings, cmd, sizeof(cmd));
         assert_int_equal(tell(cmd, 5000), 0);
-        run_for(loop, 100);
+        run_for(100);
         assert_int_equal(kmr_qmp_parse_event(engine_text, &st), 0);
         assert_int_equal(st.state, KMR_ENGINE_PREPARING);
         assert_int_equal(st.generation, 8);
@@ -423,7 +416,7 @@ static void test_late(void **state)
 
     (void)state;
     kmr_virt_worker_free(worker);
-    assert_int_equal(kmr_virt_worker_new(virt, "t0", &worker), 0);
+    worker = kmr_virt_worker_new("t0");
     assert_int_equal(kill(libvirtd, SIGSTOP), 0);
     assert_int_equal(ORDER(.op = KMR_VIRT_OP_CREATE, .text = xml,
                            .timeout_ms = 300),
@@ -459,15 +452,15 @@ static void test_hang(void **state)
     assert_int_equal(kmr_virt_order(worker, &spec, on_reply, &none), 0);
     kmr_virt_worker_free(worker);
     assert_in_range(help_now_ms() - t0, 0, 50);
-    assert_int_equal(kmr_virt_worker_new(virt, "t0", &worker), 0);
+    worker = kmr_virt_worker_new("t0");
     assert_int_equal(ORDER(.op = KMR_VIRT_OP_GET_XML, .timeout_ms = 300),
                      -ETIMEDOUT);
     assert_int_equal(none.count, 0);
     /* keep-alive notices */
-    assert_true(run_until(loop, unflag, &is_up, 12000));
+    assert_true(run_until(unflag, &is_up, 12000));
     print_message("hang noticed after %u ms\n", (unsigned)(help_now_ms() - t0));
     assert_int_equal(kill(libvirtd, SIGCONT), 0);
-    assert_true(run_until(loop, flag, &is_up, 12000));
+    assert_true(run_until(flag, &is_up, 12000));
     assert_int_equal(ORDER(.op = KMR_VIRT_OP_GET_XML), 0);
 }
 
@@ -489,12 +482,12 @@ static void test_restart(void **state)
     (void)state;
     assert_int_equal(kmr_proc_of_domain(NULL, "t0", NULL, &proc), 0);
     assert_int_equal(kill(libvirtd, SIGKILL), 0);
-    assert_true(run_until(loop, unflag, &is_up, 3000));
+    assert_true(run_until(unflag, &is_up, 3000));
     assert_int_equal(ORDER(.op = KMR_VIRT_OP_GET_XML), -ENOTCONN);
     assert_int_equal(kmr_proc_alive(&proc), 1);
     assert_int_equal(tell("{\"execute\":\"query-status\"}", 5000), 0);
-    assert_int_equal(kmr_child_start(loop, &spec, child_gone, NULL, &child), 0);
-    assert_true(run_until(loop, flag, &is_up, 15000));
+    assert_int_equal(kmr_child_start(&spec, child_gone, NULL, &child), 0);
+    assert_true(run_until(flag, &is_up, 15000));
     assert_int_equal(ORDER(.op = KMR_VIRT_OP_GET_XML), 0);
     end(false); /* a libvirtd that has just begun may not tell */
     kmr_child_cancel(child);
@@ -514,9 +507,8 @@ static void test_queue_full(void **state)
         taken += err == 0;
     }
     assert_int_equal(err, -ENOBUFS);
-    /* the thread takes some out meanwhile */
-    assert_in_range(taken, KMR_VIRT_QUEUE_MAX, 63);
-    run_for(loop, 2000);
+    assert_int_equal(taken, KMR_VIRT_QUEUE_MAX + 1); /* one runs */
+    run_for(2000);
     for (unsigned i = 0; i < taken; i++) {
         answered += a[i].count;
     }
@@ -528,13 +520,11 @@ static int setup(void **state)
     struct kmr_virt_ops ops = { on_connected, on_domain };
 
     (void)state;
-    loop = qb_loop_create();
     mkdir("/run/kemari", 0755);
     assert_int_equal(kmr_monitor_make_dir(), 0);
-    assert_int_equal(kmr_virt_loop_init(loop), 0);
-    assert_int_equal(kmr_virt_start(loop, NULL, &ops, NULL, &virt), 0);
-    assert_int_equal(kmr_virt_worker_new(virt, "t0", &worker), 0);
-    assert_true(run_until(loop, flag, &is_up, 15000));
+    assert_int_equal(kmr_virt_start("", &ops, NULL), 0);
+    worker = kmr_virt_worker_new("t0");
+    assert_true(run_until(flag, &is_up, 15000));
     return 0;
 }
 
@@ -543,10 +533,7 @@ static int teardown(void **state)
     (void)state;
     kmr_monitor_free(monitor);
     kmr_virt_worker_free(worker);
-    kmr_virt_stop(virt);
-    run_for(loop, 500);
-    kmr_virt_loop_fini();
-    qb_loop_destroy(loop);
+    run_for(500);
     return 0;
 }
 

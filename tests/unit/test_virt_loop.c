@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* libvirt's event API over qb_loop, through libvirt's own entry points. */
+/* libvirt's event API over GLib, through libvirt's own entry points. */
 #include "loop_help.h"
 
 #include <errno.h>
@@ -11,7 +11,16 @@
 
 #include "io/virt_loop.h"
 
-static qb_loop_t *loop;
+static GMainContext *context;
+
+/* In this thread, so that no callback comes between two lines of a test. */
+static void iterate_for(unsigned ms)
+{
+    for (unsigned i = 0; i < ms; i++) {
+        g_main_context_iteration(context, FALSE);
+        usleep(1000);
+    }
+}
 
 struct watch {
     int id, other;
@@ -76,7 +85,7 @@ static void add(struct watch *w, int events)
 static void done(struct watch *w)
 {
     virEventRemoveHandle(w->id);
-    run_for(loop, 10);
+    iterate_for(10);
     assert_int_equal(w->freed, 1);
     close(w->fds[0]);
     if (w->fds[1] >= 0) {
@@ -95,18 +104,18 @@ static void test_handle(void **state)
 
     (void)state;
     add(&w, VIR_EVENT_HANDLE_READABLE);
-    run_for(loop, 20);
+    iterate_for(20);
     assert_int_equal(w.calls, 0);
     poke(&w);
-    run_for(loop, 20);
+    iterate_for(20);
     assert_int_equal(w.calls, 1);
     assert_int_equal(w.events, VIR_EVENT_HANDLE_READABLE);
     virEventUpdateHandle(w.id, 0);
     poke(&w);
-    run_for(loop, 20);
+    iterate_for(20);
     assert_int_equal(w.calls, 1); /* off */
     virEventUpdateHandle(w.id, VIR_EVENT_HANDLE_READABLE);
-    run_for(loop, 20);
+    iterate_for(20);
     assert_int_equal(w.calls, 2);
     done(&w);
     assert_int_equal(virEventRemoveHandle(w.id), -1); /* known no more */
@@ -121,11 +130,11 @@ static void test_hangup_while_off(void **state)
     add(&w, 0);
     close(w.fds[1]);
     w.fds[1] = -1;
-    run_for(loop, 20);
+    iterate_for(20);
     assert_int_equal(w.calls, 0);
     virEventUpdateHandle(w.id, VIR_EVENT_HANDLE_WRITABLE);
     w.remove_self = true;
-    run_for(loop, 20);
+    iterate_for(20);
     assert_int_equal(w.calls, 1);
     assert_true(w.events & VIR_EVENT_HANDLE_HANGUP);
     assert_int_equal(w.freed, 1);
@@ -145,7 +154,7 @@ static void test_remove_in_callback(void **state)
     b.other = a.id;
     poke(&a);
     poke(&b);
-    run_for(loop, 20);
+    iterate_for(20);
     /* whichever came first removed both: the other is never called */
     assert_int_equal(a.calls + b.calls, 1);
     assert_int_equal(a.freed, 1);
@@ -171,7 +180,7 @@ static void test_closed_before_removed(void **state)
     assert_int_equal(virEventRemoveHandle(a.id), 0);
     virEventUpdateHandle(b.id,
                          VIR_EVENT_HANDLE_READABLE | VIR_EVENT_HANDLE_ERROR);
-    run_for(loop, 10);
+    iterate_for(10);
     assert_int_equal(a.freed, 1);
     done(&b);
 }
@@ -189,10 +198,10 @@ static void test_two_watches_of_one_fd(void **state)
                                 &b, NULL);
     assert_true(b.id > 0 && a.other > 0);
     virEventRemoveHandle(a.other);
-    run_for(loop, 5);
+    iterate_for(5);
     assert_true(b.calls > 0);
     virEventRemoveHandle(b.id);
-    run_for(loop, 5);
+    iterate_for(5);
     assert_int_equal(b.freed, 1);
     done(&a);
 }
@@ -200,24 +209,26 @@ static void test_two_watches_of_one_fd(void **state)
 static void test_timeout(void **state)
 {
     struct watch w = { 0 };
+    uint64_t began_ms;
 
     (void)state;
     w.id = virEventAddTimeout(-1, on_timeout, &w, on_free);
-    run_for(loop, 30);
+    iterate_for(30);
     assert_int_equal(w.calls, 0);
+    began_ms = help_now_ms();
     virEventUpdateTimeout(w.id, 20);
-    run_for(loop, 130);
-    assert_in_range(w.calls, 3, 6); /* again and again */
+    iterate_for(130);
+    assert_in_range(w.calls, 3, (help_now_ms() - began_ms) / 20 + 1);
     virEventUpdateTimeout(w.id, -1);
     w.calls = 0;
-    run_for(loop, 50);
+    iterate_for(50);
     assert_int_equal(w.calls, 0);
     virEventUpdateTimeout(w.id, 0); /* every round */
-    run_for(loop, 10);
+    iterate_for(10);
     assert_true(w.calls > 2);
     w.remove_self = true;
     w.calls = 0;
-    run_for(loop, 10);
+    iterate_for(10);
     assert_int_equal(w.calls, 1);
     assert_int_equal(w.freed, 1);
     assert_int_equal(virEventRemoveTimeout(w.id), -1);
@@ -233,7 +244,7 @@ static void test_timeouts_remove_each_other(void **state)
     a.other = b.id;
     b.other = a.id;
     a.remove_self = b.remove_self = a.remove_other = b.remove_other = true;
-    run_for(loop, 40);
+    iterate_for(40);
     assert_int_equal(a.calls + b.calls, 1);
     assert_int_equal(a.freed + b.freed, 2);
 }
@@ -255,11 +266,6 @@ static void *from_thread(void *arg)
     return NULL;
 }
 
-static bool was_freed(void *arg)
-{
-    return ((struct watch *)arg)->freed == 1;
-}
-
 static void test_from_thread(void **state)
 {
     struct watch w = { 0 };
@@ -267,7 +273,10 @@ static void test_from_thread(void **state)
 
     (void)state;
     assert_int_equal(pthread_create(&thread, NULL, from_thread, &w), 0);
-    assert_true(run_until(loop, was_freed, &w, 1000));
+    alarm(60);
+    while (!w.freed) {
+        g_main_context_iteration(context, TRUE);
+    }
     assert_int_equal(w.calls, 1);
     pthread_join(thread, NULL);
 }
@@ -284,15 +293,7 @@ int main(void)
         cmocka_unit_test(test_timeouts_remove_each_other),
         cmocka_unit_test(test_from_thread),
     };
-    int failed;
 
-    loop = qb_loop_create();
-    if (kmr_virt_loop_init(loop) != 0 ||
-        kmr_virt_loop_init(loop) != -EALREADY) {
-        return 1;
-    }
-    failed = cmocka_run_group_tests(tests, NULL, NULL);
-    kmr_virt_loop_fini();
-    qb_loop_destroy(loop);
-    return failed;
+    context = kmr_virt_loop_new();
+    return cmocka_run_group_tests(tests, NULL, NULL);
 }
