@@ -31,13 +31,16 @@ class Client:
     """Its files are in the lab's records."""
 
     def __init__(self, program, vm='vm0', complaints=None, connections=4,
-                 interval_ms=40, host=None, door=None, first_s=20):
+                 interval_ms=40, host=None, door=None, first_s=20, last_s=10):
+        """`first_s`, `last_s`: how long it waits for the first answers, and for
+        each answer at its end."""
         self.program = program
         self.vm = vm
         self.host = host or base.address('guest',
                                          50 + int(vm.removeprefix('vm')))
         self.door = door or [base.HERE + '/lab', 'client']
         self.first_s = first_s
+        self.last_s = last_s
         self.log = f'{base.RECORDS}/client-{vm}.log'
         self.json = f'{base.RECORDS}/client-{vm}.json'
         self.complaints = complaints
@@ -54,7 +57,8 @@ class Client:
                 self.door + [self.program, '--host', self.host, '--port',
                              PORT] + self.load +
                 ['--ledger', f'{base.RECORDS}/client-{self.vm}.ledger',
-                 '--log', self.log, '--json', self.json],
+                 '--log', self.log, '--json', self.json,
+                 '--drain-ms', str(self.last_s * 1000)],
                 stdin=subprocess.DEVNULL, stderr=err)
         finally:
             if err:
@@ -88,7 +92,7 @@ class Client:
 
     def verdict(self):
         try:
-            self.child.wait(90)
+            self.child.wait(9 * self.last_s)
         except subprocess.TimeoutExpired:
             raise base.LabError('the client does not come to an end') \
                 from None

@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -149,7 +150,8 @@ static void take_state(struct client *client, const struct wit_state *state)
 
 void client_verify(struct client *client)
 {
-    struct timeval patience = { .tv_sec = PATIENCE_S };
+    unsigned drain_s = client->options.drain_ms / 1000; /* a slow guest's */
+    struct timeval patience = { .tv_sec = MAX(PATIENCE_S, drain_s) };
     struct wit_request request = { .op = WIT_STATE };
     struct wit_state state;
     bool has_state = false;
