@@ -12,7 +12,7 @@
 
 struct kmr_edac;
 
-/* `root`: "/sys/devices/system/edac/mc". 0, or -ENOENT: no memory controller. */
+/* `root`: "/sys/devices/system/edac/mc". 0, or -ENOENT: no controller. */
 int kmr_edac_start(const char *root,
                    void (*cb)(const struct kmr_hw_record *record, void *user),
                    void *user, struct kmr_edac **ret_edac);

@@ -13,8 +13,9 @@ static ssize_t read_file(char *text, size_t size, const char *format,
                          va_list args)
 {
     g_autofree char *path = g_strdup_vprintf(format, args);
+    /* A pipe without a writer is empty. One with a writer is waited for. */
     int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
-    ssize_t len = 0, got = fd < 0 ? -1 : 1;
+    ssize_t len = 0, got = fd < 0 || fcntl(fd, F_SETFL, 0) < 0 ? -1 : 1;
 
     while (got > 0 && (size_t)len < size - 1) {
         got = read(fd, text + len, size - 1 - (size_t)len);
