@@ -42,7 +42,7 @@ struct kmr_child_result {
     int code;
     const char *out; /* stdout, NUL-terminated, valid during the callback */
     size_t out_len;
-    const char *err; /* stderr, likewise; a trailing newline is cut off */
+    const char *err; /* stderr, likewise; trailing blanks are cut off */
     bool truncated;  /* some output was dropped */
     uint32_t took_ms;
 };

@@ -27,7 +27,7 @@ struct kmr_transition {
 
 struct kmr_eventlog;
 
-/* Reads what is in `path`. NULL: no memory. */
+/* Reads what is in `path`. */
 struct kmr_eventlog *kmr_eventlog_new(const char *path);
 void kmr_eventlog_free(struct kmr_eventlog *log); /* NULL is allowed */
 

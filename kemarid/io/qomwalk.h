@@ -25,7 +25,7 @@
 
 struct kmr_qomwalk;
 
-/* NULL: no memory. */
+/* Never NULL. */
 struct kmr_qomwalk *kmr_qomwalk_new(void);
 void kmr_qomwalk_free(struct kmr_qomwalk *walk); /* NULL is allowed */
 
@@ -33,7 +33,7 @@ void kmr_qomwalk_free(struct kmr_qomwalk *walk); /* NULL is allowed */
 bool kmr_qomwalk_next(struct kmr_qomwalk *walk, char *ret_command, size_t size);
 
 /* The whole reply to the last command. 0, or -errno: -EBADMSG not what was
- * asked for, -E2BIG more than the limits above, -ENOMEM. It is over then. */
+ * asked for, -E2BIG more than the limits above. It is over then. */
 int kmr_qomwalk_take(struct kmr_qomwalk *walk, const char *json);
 
 const char *kmr_qomwalk_refused(const struct kmr_qomwalk *walk);

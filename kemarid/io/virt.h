@@ -8,9 +8,9 @@
  *
  * One connection hears of domains that start and end; it is opened by a thread
  * of its own, kept alive, and opened again with back-off when libvirtd goes
- * away. Every pair has a worker: a thread with its own connection and a bounded
- * queue, so that neither a hung libvirtd nor another pair's stuck order stalls
- * anything. Every callback comes by the inbox (loop.h).
+ * away. Every pair has a worker, with its own connection and a bounded queue.
+ * Each order runs in a thread, so a hung libvirtd or a stuck order stalls
+ * nothing else. Every callback comes by the inbox (loop.h).
  */
 
 #include <stdbool.h>
