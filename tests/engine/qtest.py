@@ -6,6 +6,7 @@ import select
 import socket
 import struct
 import subprocess
+import tempfile
 import time
 
 from machine import Machine, MachineError
@@ -13,6 +14,7 @@ from machine import Machine, MachineError
 QTEST = ["-accel", "qtest"]
 LIMIT_S = 120
 NEXT, WRITE = 1, 2  # flags of a virtio descriptor
+PORT, RING = 0xc000, 0x100000  # where submit() puts the device, and its queue
 PORT_QUEUE = 5  # of virtio-serial: what the guest writes to port 1
 
 
@@ -20,7 +22,7 @@ class Bench:
     """Makes QEMUs, and ends them."""
 
     def __init__(self, emulator, folder):
-        self.emulator = emulator
+        self.emulator = os.environ["KEMARI_QEMU"] = emulator  # for image.py
         self.folder = folder
         self.machines = []
 
@@ -37,6 +39,15 @@ class Bench:
             machine.kill()
         self.machines = []
 
+    def complaints(self):
+        """What the QEMUs have printed, as comments of TAP."""
+        lines = []
+        for machine in self.machines:
+            with open(self.path(machine.name + ".stderr")) as file:
+                lines += [f"# {machine.name}: {line}" for line in file
+                          if not line.startswith("[")]
+        return "".join(lines[-20:]).rstrip()
+
     def path(self, name):
         return os.path.join(self.folder, name)
 
@@ -46,6 +57,28 @@ class Bench:
                                      "qemu-img"), "create", "-q", "-f", form,
                         path, str(size)], check=True)
         return path
+
+
+def run_points(emulator, points):
+    """Each gets a Bench, and says what is wrong. Prints TAP; returns the exit
+    code."""
+    bad = 0
+    for number, point in enumerate(points, 1):
+        with tempfile.TemporaryDirectory(prefix="kemari-qtest-") as folder:
+            bench = Bench(emulator, folder)
+            try:
+                wrong = point(bench)
+            except (MachineError, OSError) as error:
+                wrong = f"{error}\n{bench.complaints()}"
+            finally:
+                bench.end()
+        print(f"{'not ok' if wrong else 'ok'} {number} - {point.__doc__}",
+              flush=True)
+        if wrong:
+            print(f"# {wrong}")
+            bad += 1
+    print(f"1..{len(points)}")
+    return 1 if bad else 0
 
 
 class Bus:
@@ -77,20 +110,19 @@ class Bus:
 def submit(bus, queue, *descriptors):
     """Resets the legacy virtio device in slot 5, and gives it one request. A
     descriptor is (address, length, flags, next). With none, only the reset."""
-    port, ring = 0xc000, 0x100000
-    for register, value in ((0x10, port), (0x04, 5)):
+    for register, value in ((0x10, PORT), (0x04, 5)):
         bus("outl", 0xcf8, 0x80000000 | 5 << 11 | register)
         bus("outl", 0xcfc, value)
-    bus("outb", port + 18, 0)
-    bus("outb", port + 18, 3)
-    bus("outw", port + 14, queue)
-    number = bus("inw", port + 12)
+    bus("outb", PORT + 18, 0)
+    bus("outb", PORT + 18, 3)
+    bus("outw", PORT + 14, queue)
+    number = bus("inw", PORT + 12)
     for at, one in enumerate(descriptors):
-        bus.write(ring + 16 * at, struct.pack("<QIHH", *one))
-    bus.write(ring + 16 * number, struct.pack("<3H", 0, bool(descriptors), 0))
-    bus("outl", port + 8, ring >> 12)
-    bus("outb", port + 18, 7)
-    bus("outw", port + 16, queue)
+        bus.write(RING + 16 * at, struct.pack("<QIHH", *one))
+    bus.write(RING + 16 * number, struct.pack("<3H", 0, bool(descriptors), 0))
+    bus("outl", PORT + 8, RING >> 12)
+    bus("outb", PORT + 18, 7)
+    bus("outw", PORT + 16, queue)
 
 
 class SerialPort:

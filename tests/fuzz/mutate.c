@@ -173,7 +173,7 @@ void fuzz_repair(uint8_t *data, size_t size, unsigned seed)
 {
     struct repair r = { data, size, FUZZ_PRELUDE, seed | 1, 0 };
 
-    if (size < FUZZ_PRELUDE) {
+    if (size < FUZZ_PRELUDE || data[0] == FUZZ_LINES) {
         return;
     }
     if (data[0] & FUZZ_MACHINE) {

@@ -69,6 +69,11 @@ int fuzz_poll(struct pollfd *fds, unsigned long n, int timeout_ms);
 gint64 fuzz_time(void);
 void *fuzz_mmap(void *at, size_t size, int prot, int flags, int fd, off_t from);
 int fuzz_munmap(void *at, size_t size);
+/* Only for the data of lines, which is address space until it is received. */
+#define qemu_memalign(align, size)                                             \
+    fuzz_mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, \
+              -1, 0)
+#define qemu_vfree(at) ((void)(at))
 
 /* ---- memory of the VM ---- */
 
@@ -120,6 +125,9 @@ typedef struct BlockBackend BlockBackend;
 typedef struct Stat64 {
     uint64_t value;
 } Stat64;
+#define stat64_get(stat) ((stat)->value)
+#define stat64_set(stat, to) ((stat)->value = (to))
+#define stat64_add(stat, more) ((stat)->value += (more))
 typedef int KemariOverloadPolicy;
 typedef uint64_t aligned_uint64_t;
 

@@ -11,6 +11,7 @@
 
 #include "stream.h"
 
+#include "kemari-lines.h"
 #include "kemari.h"
 #include "net/filter-kemari.h"
 #include "qemu/bswap.h"
@@ -29,7 +30,8 @@ GByteArray *fuzz_hello, *fuzz_ready;
 static QIOChannel channel;
 static KemariCheckpoint c;
 static uint8_t *shadow[2]; /* the memory, as it should be */
-static uint64_t accepted[5];
+static uint64_t accepted[6];
+static KemariLines lines;
 static const QemuUUID own = { .data = "own instance...." };
 static const QemuUUID other = { .data = "the other one..." };
 
@@ -71,6 +73,39 @@ static size_t behind_signs(size_t from, size_t size)
         from += size;
     }
     return from;
+}
+
+static void check_lines(void)
+{
+    g_autoptr(GArray) ram = kemari_list_ram();
+    const int64_t sizes[] = { SMALL, 4096 };
+    Error *err = NULL;
+
+    if (!kemari_recv_lines(&channel, &lines, ram, sizes, 2, &err)) {
+        fuzz_error_free(err);
+        return;
+    }
+    for (unsigned i = 0; i < lines.lines->len; i++) {
+        KemariLine *line = &g_array_index(lines.lines, KemariLine, i);
+
+        check((__int128)line->offset + line->bytes <= sizes[line->disk],
+              "a line beyond its disk");
+    }
+    for (unsigned i = 0; i < lines.pieces->len; i++) {
+        KemariPiece *piece = &g_array_index(lines.pieces, KemariPiece, i);
+        bool own_data = piece->block == KEMARI_PIECE_INLINE;
+
+        check(own_data || piece->block < ram->len, "a piece of no block");
+        check(
+            (__int128)piece->offset + piece->bytes <=
+                (own_data
+                     ? lines.data_len
+                     : g_array_index(ram, struct iovec, piece->block).iov_len),
+            "a piece beyond its memory");
+    }
+    check(kemari_send_lines(&channel, &lines, &err), "not to be sent");
+    check_same(FUZZ_PRELUDE, "lines that nobody sends");
+    accepted[5]++;
 }
 
 static void check_machine(void)
@@ -268,6 +303,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     memset(fuzz_blocks[2].host, 0, BLOCK1 * PAGE);
     memset(shadow[0], 0, BLOCK0 * PAGE);
     memset(shadow[1], 0, BLOCK1 * PAGE);
+    if (data[0] == FUZZ_LINES) {
+        check_lines();
+        return 0;
+    }
     if (data[0] & FUZZ_MACHINE) {
         check_machine();
         return 0;
@@ -381,6 +420,21 @@ static void save_boast(const char *folder, const char *name, size_t field,
     c.seq = 0;
 }
 
+static void send_lines(void)
+{
+    KemariLine line = { .kind = KEMARI_LINE_WRITE,
+                        .disk = 1,
+                        .bytes = PAGE + 4 };
+    Error *err = NULL;
+
+    g_array_append_val(lines.lines, line);
+    kemari_lines_add_piece(&lines, (KemariPiece){ 1, PAGE, PAGE });
+    kemari_lines_add_data(&lines, (const uint8_t *)"data", 4);
+    line.kind = KEMARI_LINE_COMPARE;
+    g_array_append_val(lines.lines, line);
+    kemari_send_lines(&channel, &lines, &err);
+}
+
 /* Inputs that the sender's half makes: right in every version. */
 static void write_seeds(const char *folder)
 {
@@ -408,6 +462,8 @@ static void write_seeds(const char *folder)
     kemari_send_machine(&channel, machine, &err);
     save(folder, "machine", FUZZ_MACHINE);
     g_hash_table_unref(machine);
+    send_lines();
+    save(folder, "lines", FUZZ_LINES);
     save_boast(folder, "most-pages", 16, c.max_pages);
     save_boast(folder, "too-many-pages", 16, UINT32_MAX);
     save_boast(folder, "most-devices", 20, KEMARI_MAX_DEVICE_STATE);
@@ -436,8 +492,9 @@ static void report(void)
     fprintf(stderr,
             "accepted: %" PRIu64 " hellos, %" PRIu64 " checkpoints, %" PRIu64
             " acknowledgements, %" PRIu64 " with packets, %" PRIu64
-            " machines\n",
-            accepted[0], accepted[1], accepted[2], accepted[3], accepted[4]);
+            " machines, %" PRIu64 " with lines\n",
+            accepted[0], accepted[1], accepted[2], accepted[3], accepted[4],
+            accepted[5]);
 }
 
 int LLVMFuzzerInitialize(int *argc, char ***argv);
@@ -458,6 +515,7 @@ int LLVMFuzzerInitialize(int *argc, char ***argv)
     kemari_checkpoint_init(&c);
     kemari_checkpoint_destroy(&c);
     kemari_checkpoint_init(&c);
+    kemari_lines_init(&lines);
     make_beginnings();
     if (*argc == 3 && strcmp((*argv)[1], "--seeds") == 0) {
         write_seeds((*argv)[2]);

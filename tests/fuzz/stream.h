@@ -32,6 +32,7 @@ enum fuzz_mode {
     FUZZ_PRIMARY = 2, /* we are the primary: ready, acknowledgements */
     FUZZ_ENDLESS = 4, /* the peer goes on with zeros, for long */
     FUZZ_MACHINE = 8, /* the primary says what its machine is made of */
+    FUZZ_LINES = 16,  /* by itself: the lines for own disks */
 };
 
 /* Bytes of the header of a checkpoint in this version of the stream. */
