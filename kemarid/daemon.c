@@ -50,6 +50,7 @@ static void moved(struct kmr_vm *vm, const struct kmr_effect *effect)
            kmr_phase_text(effect->from), kmr_phase_text(effect->to),
            effect->reason);
     kmr_state_moved(vm, effect->to);
+    kmr_engine_moved(vm);
     kmr_shell_say_event(vm->shell, vm->pair.vm, kmr_phase_text(effect->from),
                         kmr_phase_text(effect->to), effect->reason);
 }

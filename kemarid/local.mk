@@ -9,6 +9,7 @@ kemari_core_sources = \
 	kemarid/core/colour.h \
 	kemarid/core/consensus.c kemarid/core/consensus.h \
 	kemarid/core/consensus_others.c kemarid/core/consensus_priv.h \
+	kemarid/core/disks.c kemarid/core/disks.h \
 	kemarid/core/fact.c \
 	kemarid/core/group.c kemarid/core/group.h \
 	kemarid/core/health.c kemarid/core/health.h kemarid/core/verdict.h \
@@ -42,6 +43,7 @@ kemarid_kemarid_SOURCES = \
 	kemarid/main.c \
 	kemarid/daemon.c kemarid/daemon.h \
 	kemarid/act/attributes.c \
+	kemarid/act/disks.c \
 	kemarid/act/doctor.c \
 	kemarid/act/engine.c \
 	kemarid/act/fenced.c \

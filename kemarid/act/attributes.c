@@ -23,6 +23,7 @@ static struct attributes {
     struct kmr_timer timer;
     uint64_t since_ms; /* when the timer was first set */
     bool state_said;   /* the attribute of its state is set */
+    bool disks_said;
 } per_vm[KMR_VMS_MAX];
 static struct kmr_timer sweep_timer;
 
@@ -126,6 +127,20 @@ static void publish_state(struct kmr_vm *vm, const struct kmr_vm_view *view)
     OWN(vm).state_said = true;
 }
 
+/* `view` NULL: there is nothing to say. */
+static void publish_disks(struct kmr_vm *vm, const struct kmr_vm_view *view)
+{
+    char text[KMR_REASON_MAX];
+
+    if (view) {
+        kmr_disks_attribute(vm, view, text, sizeof(text));
+        set_attr(vm, "disks", text);
+    } else if (OWN(vm).disks_said) {
+        set_attr(vm, "disks", NULL);
+    }
+    OWN(vm).disks_said = view != NULL;
+}
+
 static void publish(void *data)
 {
     struct kmr_vm *vm = data;
@@ -146,6 +161,7 @@ static void publish(void *data)
     if (is_over(vm)) {
         set_attr(vm, "state", NULL);
         set_attr(vm, "peer", NULL);
+        publish_disks(vm, NULL);
         set_attr(vm, "lag", NULL);
         set_attr(vm, "reason", NULL);
         if (OWN(vm).state_said && !sweep_timer.due_ms) {
@@ -156,6 +172,7 @@ static void publish(void *data)
     }
     kmr_vm_look_at(vm, &view);
     publish_state(vm, &view);
+    publish_disks(vm, pair->agreed.record.own_disks ? &view : NULL);
     set_attr(vm, "peer", pair->peer_node[0] ? pair->peer_node : NULL);
     if (pair->phase == KMR_PHASE_PROTECTED) {
         snprintf(lag, sizeof(lag), "%" PRIu64 "s", view.own.lag_ms / 1000);

@@ -20,6 +20,9 @@
 #define KMR_POLL_MS 5000u     /* between two questions to the engine */
 #define KMR_POLL_SYNC_MS 500u /* ... while it synchronises, or is overloaded */
 #define KMR_SEQUENCE_MAX 6
+#define KMR_POLL_MOVED_MS \
+    100u /* after a new phase, for the state of own disks */
+#define BEATS_IN_SILENCE 4u
 
 /* Commands to the engine, one after another, as one order. */
 struct kmr_sequence {
@@ -80,6 +83,7 @@ void kmr_vm_engine_said(struct kmr_vm *vm, const struct kmr_qmp_status *now)
     event.role = now->role;
     event.overloaded = now->unprotected;
     event.held = now->held_requests + now->held_packets > 0;
+    event.silent_ms = (uint32_t)MIN(now->silent_ms, UINT32_MAX);
     event.generation = now->generation;
     event.checkpoint = now->checkpoint;
     kmr_text_set(event.id, sizeof(event.id), now->instance);
@@ -188,7 +192,11 @@ static void prepare(struct kmr_vm *vm, const struct kmr_effect *effect,
                     char *ret_text)
 {
     const struct kmr_config *config = &vm->shell->config;
+    /* With a name that nobody knows, all of the disks is compared. */
+    const char *copy = vm->copy[0] ? vm->copy : effect->id;
     const struct kmr_qmp_settings settings = {
+        .copy = vm->pair.agreed.record.own_disks ? copy : NULL,
+        .beat_ms = config->limits.silent_ms / BEATS_IN_SILENCE,
         .lost_ms = config->limits.lost_ms,
         .overload = config->overload,
         /* The engines agree on the smaller one, but only after the first copy;
@@ -312,6 +320,11 @@ void kmr_vm_order(struct kmr_vm *vm, const struct kmr_effect *effect)
     case KMR_ORDER_RETRY:
     case KMR_ORDER_REPORT:
     case KMR_ORDER_RESTART:
+        if (effect->order == KMR_ORDER_TAKEOVER && vm->pair.disks.silent &&
+            vm->pair.engine == KMR_ENGINE_SYNCHRONISED) {
+            /* We know it before the engine does. */
+            kmr_input_engine(vm, KMR_ENGINE_PRIMARY_LOST);
+        }
         err = kmr_qmp_order(effect->order, effect->id, effect->generation,
                             sequence->text[0], KMR_QMP_COMMAND_MAX);
         break;
@@ -352,9 +365,9 @@ static void on_progress(const struct kmr_monitor_reply *reply, void *user)
 
     if (reply->err == 0 && kmr_qmp_parse_migrate(reply->text, &percent) == 0) {
         struct kmr_event event = { .type = KMR_EVENT_PROGRESS,
-                                   .percent = percent };
+                                   .percent =
+                                       kmr_status_progress(vm, percent) };
 
-        kmr_status_progress(vm, percent);
         kmr_shell_step(vm, &event);
         kmr_shell_publish(vm, false);
     }
@@ -410,6 +423,13 @@ void kmr_vm_poll_on(struct kmr_vm *vm)
     if (!OWN(vm).poll.due_ms && vm->proc.pid != 0 &&
         kmr_phase_has_qemu(vm->pair.phase)) {
         kmr_timer_in(&OWN(vm).poll, KMR_POLL_SYNC_MS, poll_engine, vm);
+    }
+}
+
+void kmr_engine_moved(struct kmr_vm *vm)
+{
+    if (vm->pair.agreed.record.own_disks && OWN(vm).poll.due_ms) {
+        kmr_timer_in(&OWN(vm).poll, KMR_POLL_MOVED_MS, poll_engine, vm);
     }
 }
 

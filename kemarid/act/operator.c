@@ -87,13 +87,18 @@ void kmr_operator_force(struct kmr_shell *shell, struct kmr_ipc_client *client,
     int err;
 
     if (argc < 1 || strcmp(argv[0], "--accept-data-loss") != 0) {
+        g_autofree char *loss =
+            record->own_disks ? kmr_disks_loss(&vm->pair) : NULL;
+        g_autofree char *all = NULL;
+
         snprintf(text, sizeof(text),
                  "%.60s last ran on %.60s (generation %" PRIu64 ", %s): if no "
                  "QEMU of it runs anywhere, add --accept-data-loss",
                  vm->pair.vm,
                  record->owner.node[0] ? record->owner.node : "no known node",
                  generation, kmr_mode_text(record->mode));
-        kmr_ipc_reply(client, 2, "", text);
+        all = g_strconcat(loss ? loss : "", text, NULL);
+        kmr_ipc_reply(client, 2, "", all);
         return;
     }
     if (!shell->group.synced) {

@@ -306,7 +306,7 @@ static void refused(struct kmr_vm *vm, const char *reason)
     on_answered(&reply, vm);
 }
 
-/* `config`: what a primary's file says, as it was read. */
+/* `config`: what this node's file says, as it was read. */
 static void create(struct kmr_vm *vm, const struct kmr_child_result *config)
 {
     struct kmr_life_event event = { .type = KMR_LIFE_GIVEN };
@@ -345,11 +345,10 @@ static void start(struct kmr_vm *vm)
         struct kmr_life_event event = { .type = KMR_LIFE_IN_WAY };
 
         live(vm, &event, NULL);
-    } else if (!vm->life.guest) {
+    } else if (!vm->life.guest && !vm->pair.agreed.record.own_disks) {
         create(vm, NULL);
     } else {
-        err = kmr_xml_read(vm->config, vm->pair.limits.start_ms / 2, on_config,
-                           vm, &OWN(vm).reading);
+        err = kmr_xml_read_to_start(vm, on_config, vm, &OWN(vm).reading);
         if (err) {
             refused(vm, strerror(-err));
         }

@@ -248,6 +248,17 @@ static void set_resource(struct kmr_vm *vm, const char *resource)
     }
 }
 
+static void set_parameters(struct kmr_vm *vm, int argc, const char *const *argv)
+{
+    struct kmr_disks *disks = &vm->pair.disks;
+
+    kmr_text_set(vm->config, sizeof(vm->config),
+                 kmr_ipc_value(argc, argv, "config"));
+    disks->own = strcmp(kmr_ipc_value(argc, argv, "disks"), "own") == 0;
+    kmr_text_set(disks->origin, sizeof(disks->origin),
+                 kmr_ipc_value(argc, argv, "origin"));
+}
+
 static void monitor(struct kmr_ipc_client *client, struct kmr_vm *vm,
                     bool probe)
 {
@@ -285,6 +296,7 @@ struct waiting {
     struct kmr_shell *shell;
     struct kmr_ipc_client *client;
     enum action action;
+    bool disks; /* a claim to boot would make all other copies stale */
     char name[KMR_VM_MAX];
     int argc;
     char *argv[KMR_IPC_WORDS_MAX];
@@ -310,7 +322,16 @@ static void on_xml(const struct kmr_child_result *result, void *user)
     int code = kmr_xml_check(waiting->name,
                              kmr_ipc_value(waiting->argc, argv, "config"),
                              result, reason);
+    struct kmr_vm *vm = kmr_shell_vm(waiting->shell, waiting->name, false);
 
+    if (code && waiting->disks && vm && vm->pair.want != KMR_WANT_STOPPED &&
+        !kmr_phase_has_qemu(vm->pair.phase)) {
+        struct kmr_event event = { .type = KMR_EVENT_PROMOTE, .flag = true };
+
+        kmr_text_set(event.reason, sizeof(event.reason), reason);
+        kmr_shell_step(vm, &event);
+        code = KMR_OCF_ERR_GENERIC;
+    }
     if (code) {
         reply(waiting->client, code, reason);
     } else {
@@ -320,22 +341,26 @@ static void on_xml(const struct kmr_child_result *result, void *user)
     waiting_free(waiting);
 }
 
-static void check_first(struct kmr_shell *shell, struct kmr_ipc_client *client,
-                        enum action action, const char *name, int argc,
-                        const char *const *argv, uint64_t timeout_ms)
+static void check_first(struct kmr_vm *vm, struct kmr_ipc_client *client,
+                        enum action action, int argc, const char *const *argv,
+                        uint64_t timeout_ms)
 {
     struct waiting *waiting = g_new(struct waiting, 1);
+    const char *path = kmr_ipc_value(argc, argv, "config");
     int err;
 
     *waiting = (struct waiting){
-        .shell = shell, .client = client, .action = action, .argc = argc
+        .shell = vm->shell, .client = client, .action = action, .argc = argc
     };
-    kmr_text_set(waiting->name, sizeof(waiting->name), name);
+    kmr_text_set(waiting->name, sizeof(waiting->name), vm->pair.vm);
+    waiting->disks = action == ACTION_PROMOTE && vm->pair.disks.own;
     for (int i = 0; i < argc; i++) {
         waiting->argv[i] = g_strdup(argv[i]);
     }
-    err = kmr_xml_read(kmr_ipc_value(argc, argv, "config"),
-                       (uint32_t)timeout_ms, on_xml, waiting, NULL);
+    err =
+        waiting->disks
+            ? kmr_xml_try_disks(vm, path, (uint32_t)timeout_ms, on_xml, waiting)
+            : kmr_xml_read(path, (uint32_t)timeout_ms, on_xml, waiting, NULL);
     if (err) {
         reply(client,
               err == -EINVAL ? KMR_OCF_ERR_CONFIGURED : KMR_OCF_ERR_GENERIC,
@@ -356,7 +381,6 @@ static void resource(struct kmr_shell *shell, struct kmr_ipc_client *client,
         [ACTION_MIGRATE_TO] = KMR_EVENT_MIGRATE,
         [ACTION_MIGRATE_FROM] = KMR_EVENT_ARRIVE,
     };
-    const char *config = kmr_ipc_value(argc, argv, "config");
     const char *target = kmr_ipc_value(argc, argv, "migrate-target");
     uint64_t timeout_ms =
         strtoull(kmr_ipc_value(argc, argv, "timeout-ms"), NULL, 10);
@@ -387,11 +411,13 @@ static void resource(struct kmr_shell *shell, struct kmr_ipc_client *client,
     if (needed) {
         /* What runs needs no XML: the operator may have taken it away. */
         if (!checked && !kmr_phase_has_qemu(vm->pair.phase)) {
-            check_first(shell, client, action, name, argc, argv,
-                        timeout_ms / 2);
+            check_first(vm, client, action, argc, argv, timeout_ms / 2);
             return;
         }
-        kmr_text_set(vm->config, sizeof(vm->config), config);
+    }
+    /* A lost state file takes them along. */
+    if (needed || (action == ACTION_MONITOR && vm->config[0] == '\0')) {
+        set_parameters(vm, argc, argv);
     }
     if (action != ACTION_NOTIFY) {
         kmr_vm_look_around(vm); /* it may have ended without a libvirtd */

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include <jansson.h>
 #include <qb/qblog.h>
 
 #include "core/text.h"
@@ -83,4 +84,11 @@ void kmr_shell_say_event(struct kmr_shell *shell, const char *vm,
         kmr_text_set(msg.node, sizeof(msg.node), shell->config.node_name);
         kmr_shell_remember(shell, &msg);
     }
+}
+
+json_t *kmr_json_text(const char *value)
+{
+    json_t *string = json_string(value);
+
+    return string ? string : json_string("(not UTF-8)");
 }

@@ -10,6 +10,7 @@
  *   vm.c          the VMs, and one step of a pair at a time
  *   say.c         what is said to the group of the kemarids
  *   status.c      what is shown of a VM, and what the others are told of it
+ *   disks.c       the same of own disks
  *   attributes.c  what Pacemaker is told
  *   settings.c    kemari.conf, at the start and at SIGHUP
  *   state.c       state files, and what may be said when they are written
@@ -76,10 +77,11 @@ struct kmr_vm {
     struct kmr_shell *shell;
     unsigned index; /* in shell->vms; a VM stays there until kemarid ends */
     struct kmr_pair pair;
-    struct kmr_life life; /* of our QEMU */
-    struct kmr_proc proc; /* of our QEMU; pid 0: not known */
-    char config[256];     /* path of the operator's XML; "" unknown */
-    char resource[128];   /* Pacemaker's name; "" unknown */
+    struct kmr_life life;    /* of our QEMU */
+    struct kmr_proc proc;    /* of our QEMU; pid 0: not known */
+    char config[256];        /* path of the operator's XML; "" unknown */
+    char resource[128];      /* Pacemaker's name; "" unknown */
+    char copy[KMR_UUID_MAX]; /* names this node's own disks; "" unknown */
 };
 
 /* All else belongs to one file, which keeps it in its static array `per_vm`. */
@@ -143,6 +145,11 @@ void kmr_fence_send(struct kmr_shell *shell, enum kmr_fence_step step,
                     const char *target, uint64_t boot, const char *id,
                     enum kmr_fence_action action, const char *reason);
 
+struct json_t;
+/* Texts come from QEMU and operators: what is no UTF-8 must not lose the whole
+ * answer. */
+struct json_t *kmr_json_text(const char *value);
+
 /* ---- heard.c ---- */
 extern const struct kmr_monitor_ops kmr_heard_ops;
 
@@ -194,6 +201,8 @@ void kmr_engine_connected(void *user); /* the monitor of that VM is there */
 void kmr_engine_overloaded(struct kmr_vm *vm, bool unprotected);
 /* Asks the engine now and then, as long as there is a QEMU. */
 void kmr_vm_poll_on(struct kmr_vm *vm);
+/* The pair has a new phase. */
+void kmr_engine_moved(struct kmr_vm *vm);
 bool kmr_vm_is_ours(const struct kmr_vm *vm, const char *instance);
 void kmr_vm_engine_said(struct kmr_vm *vm, const struct kmr_qmp_status *now);
 
@@ -235,8 +244,14 @@ int kmr_xml_check(const char *vm, const char *path,
                   const struct kmr_child_result *result, char *ret_reason);
 /* Keeps the XML of an INVITE, for the standby. */
 void kmr_xml_keep(struct kmr_vm *vm, const struct kmr_msg *msg);
-/* What libvirt is to start. `config`: a primary's file;
- * NULL: a standby, after the primary's XML. 0 or -errno; free() the text. */
+/* As kmr_xml_read(). It fails if this node's own disks could not be booted. */
+int kmr_xml_try_disks(const struct kmr_vm *vm, const char *path,
+                      uint32_t timeout_ms, kmr_child_cb cb, void *user);
+/* Reads it for a start. Own disks are checked, too. */
+int kmr_xml_read_to_start(const struct kmr_vm *vm, kmr_child_cb cb, void *user,
+                          struct kmr_child **ret_child);
+/* What libvirt is to start. `config`: what was read for the start; a standby
+ * with shared disks has NULL. 0 or -errno; free() the text. */
 int kmr_xml_derive(struct kmr_vm *vm, const struct kmr_child_result *config,
                    char **ret_text, char *ret_error);
 
@@ -374,15 +389,12 @@ void kmr_doctor_message(struct kmr_shell *shell, struct kmr_member *node,
                         const struct kmr_msg *msg);
 
 /* ---- status.c: JSON texts, to be freed ---- */
-struct json_t;
-/* Texts come from QEMU and operators: what is no UTF-8 must not lose the whole
- * answer. */
-struct json_t *kmr_json_text(const char *value);
 char *kmr_shell_status_json(struct kmr_shell *shell, const char *vm);
 char *kmr_shell_events_json(struct kmr_shell *shell, const char *vm);
-/* The engine's last answer, and how far the first copy is. */
+/* The engine's last answer. */
 void kmr_status_engine(struct kmr_vm *vm, const struct kmr_qmp_status *status);
-void kmr_status_progress(struct kmr_vm *vm, unsigned percent);
+/* Takes the per cent of the memory; returns those of memory and disks. */
+unsigned kmr_status_progress(struct kmr_vm *vm, unsigned percent);
 /* What shell->group.members[member] has said of the VM; NULL: nothing. */
 void kmr_status_heard(struct kmr_vm *vm, unsigned member,
                       const struct kmr_pair_status *status);
@@ -403,5 +415,19 @@ void kmr_vm_look_at(struct kmr_vm *vm, struct kmr_vm_view *ret);
 /* The STATUS message: now, or in some ms. */
 void kmr_shell_send_status(struct kmr_shell *shell);
 void kmr_shell_status_soon(struct kmr_shell *shell);
+
+/* ---- disks.c ---- */
+unsigned kmr_disks_progress(const struct kmr_disk_list *disks,
+                            unsigned memory_percent);
+struct json_t *kmr_disks_json(const struct kmr_pair_status *status);
+/* What crm_mon shows of this node's copy. */
+void kmr_disks_attribute(const struct kmr_vm *vm,
+                         const struct kmr_vm_view *view, char *ret_text,
+                         size_t size);
+/* An event for each disk with a new state. True: the status has changed. */
+bool kmr_disks_tell(struct kmr_vm *vm, const struct kmr_disk_list *before,
+                    const struct kmr_disk_list *now);
+/* What a force-boot on this node would lose. */
+char *kmr_disks_loss(const struct kmr_pair *pair);
 
 #endif

@@ -129,6 +129,10 @@ void kmr_state_write(struct kmr_vm *vm)
     if (pair->down_id[0]) {
         kmr_statetext_add(text, "down=%s\n", pair->down_id);
     }
+    if (pair->disks.own) {
+        kmr_statetext_add(text, "origin=%s\ncopy=%s\n%s", pair->disks.origin,
+                          vm->copy, pair->disks.torn ? "torn=1\n" : "");
+    }
     add_late(text, vm);
     kmr_statetext_end(text);
     if (strcmp(text, OWN(vm).text) != 0) {
@@ -378,6 +382,10 @@ static void load_file(struct kmr_shell *shell, const char *file)
     }
     kmr_statefile_get(text, "config", vm->config, sizeof(vm->config));
     kmr_statefile_get(text, "resource", vm->resource, sizeof(vm->resource));
+    kmr_statefile_get(text, "copy", vm->copy, sizeof(vm->copy));
+    vm->pair.disks.own =
+        kmr_statefile_get(text, "origin", vm->pair.disks.origin, KMR_NODE_MAX);
+    vm->pair.disks.torn = kmr_statefile_get(text, "torn", value, sizeof(value));
     if (kmr_statefile_get(text, "boot", value, sizeof(value)) &&
         strtoull(value, NULL, 16) == shell->boot) {
         kmr_statefile_get(text, "down", vm->pair.down_id,

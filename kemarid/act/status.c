@@ -22,12 +22,17 @@ static struct status {
 
 void kmr_status_engine(struct kmr_vm *vm, const struct kmr_qmp_status *status)
 {
+    if (kmr_pair_owns(&vm->pair) &&
+        kmr_disks_tell(vm, &OWN(vm).engine.disks, &status->disks)) {
+        kmr_shell_status_soon(vm->shell);
+    }
     OWN(vm).engine = *status;
 }
 
-void kmr_status_progress(struct kmr_vm *vm, unsigned percent)
+unsigned kmr_status_progress(struct kmr_vm *vm, unsigned percent)
 {
-    OWN(vm).progress = percent;
+    OWN(vm).progress = kmr_disks_progress(&OWN(vm).engine.disks, percent);
+    return OWN(vm).progress;
 }
 
 void kmr_status_heard(struct kmr_vm *vm, unsigned member,
@@ -68,6 +73,9 @@ static void fill_status(struct kmr_vm *vm, struct kmr_pair_status *ret)
     ret->checkpoints = OWN(vm).engine.checkpoints;
     ret->lag_ms = OWN(vm).engine.lag_ms;
     ret->throttle = (uint32_t)OWN(vm).engine.throttle;
+    if (kmr_pair_owns(pair)) {
+        ret->disks = OWN(vm).engine.disks;
+    }
     copy_quantiles(&ret->freeze_us, &OWN(vm).engine.freeze_us);
     copy_quantiles(&ret->ack_us, &OWN(vm).engine.ack_us);
 }
@@ -77,13 +85,6 @@ static json_t *quantiles(const struct kmr_quantiles *values)
     return json_pack("{s:I, s:I, s:I, s:I}", "p50", (json_int_t)values->p50,
                      "p95", (json_int_t)values->p95, "p99",
                      (json_int_t)values->p99, "max", (json_int_t)values->max);
-}
-
-json_t *kmr_json_text(const char *value)
-{
-    json_t *string = json_string(value);
-
-    return string ? string : json_string("(not UTF-8)");
 }
 
 static json_t *side(const char *node, const char *instance)
@@ -153,7 +154,7 @@ static json_t *pair_json(struct kmr_vm *vm)
     }
     return json_pack(
         "{s:o, s:o, s:s, s:o, s:i, s:o, s:I,"
-        " s:o, s:o, s:I, s:o, s:o, s:I, s:i}",
+        " s:o, s:o, s:I, s:o, s:o, s:I, s:i, s:o}",
         "name", kmr_json_text(vm->pair.vm), "resource",
         kmr_json_text(vm->resource), "state", kmr_state_text(view.state),
         "since", since[0] ? json_string(since) : json_null(), "progress",
@@ -164,7 +165,8 @@ static json_t *pair_json(struct kmr_vm *vm)
         standby ? side(view.standby_node, standby->instance) : json_null(),
         "checkpoints", (json_int_t)best->checkpoints, "freeze_us",
         quantiles(&best->freeze_us), "ack_us", quantiles(&best->ack_us),
-        "lag_ms", (json_int_t)best->lag_ms, "throttle", (int)best->throttle);
+        "lag_ms", (json_int_t)best->lag_ms, "throttle", (int)best->throttle,
+        "own_disks", kmr_disks_json(best));
 }
 
 char *kmr_shell_status_json(struct kmr_shell *shell, const char *vm)
@@ -257,7 +259,8 @@ void kmr_shell_status_soon(struct kmr_shell *shell)
     status_in(shell, KMR_STATUS_SOON_MS);
 }
 
-void kmr_shell_send_status(struct kmr_shell *shell)
+/* A kemarid of version 10 drops each message that has own disks in it. */
+static void send_pairs(struct kmr_shell *shell, bool own_disks)
 {
     static struct kmr_pair_status pairs[KMR_WIRE_PAIRS_MAX];
     unsigned done = 0;
@@ -267,10 +270,22 @@ void kmr_shell_send_status(struct kmr_shell *shell)
 
         msg.pairs = pairs;
         while (done < shell->vm_count && msg.count < KMR_WIRE_PAIRS_MAX) {
-            fill_status(shell->vms[done++], &msg.pairs[msg.count++]);
+            struct kmr_vm *vm = shell->vms[done++];
+
+            if (vm->pair.agreed.record.own_disks == own_disks) {
+                fill_status(vm, &msg.pairs[msg.count++]);
+            }
         }
-        msg.last = done == shell->vm_count;
-        kmr_shell_send(shell, &msg);
+        msg.last = !own_disks && done == shell->vm_count;
+        if (msg.count > 0 || msg.last) {
+            kmr_shell_send(shell, &msg);
+        }
     } while (done < shell->vm_count);
+}
+
+void kmr_shell_send_status(struct kmr_shell *shell)
+{
+    send_pairs(shell, true);
+    send_pairs(shell, false);
     status_in(shell, KMR_STATUS_MS);
 }

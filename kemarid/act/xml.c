@@ -19,10 +19,10 @@
 
 static char *per_vm[KMR_VMS_MAX]; /* the XML of the primary that invites us */
 
-int kmr_xml_read(const char *path, uint32_t timeout_ms, kmr_child_cb cb,
-                 void *user, struct kmr_child **ret_child)
+static int read_by(const char *const *argv, const char *path,
+                   uint32_t timeout_ms, kmr_child_cb cb, void *user,
+                   struct kmr_child **ret_child)
 {
-    const char *argv[] = { "cat", "--", path, NULL };
     struct kmr_child_spec spec = {
         .argv = argv,
         .timeout_ms = QB_MIN(timeout_ms, KMR_CHILD_DEADLINE_MAX_MS),
@@ -34,6 +34,36 @@ int kmr_xml_read(const char *path, uint32_t timeout_ms, kmr_child_cb cb,
         return -EINVAL;
     }
     return kmr_child_start(&spec, cb, user, ret_child);
+}
+
+int kmr_xml_read(const char *path, uint32_t timeout_ms, kmr_child_cb cb,
+                 void *user, struct kmr_child **ret_child)
+{
+    const char *argv[] = { "cat", "--", path, NULL };
+
+    return read_by(argv, path, timeout_ms, cb, user, ret_child);
+}
+
+int kmr_xml_try_disks(const struct kmr_vm *vm, const char *path,
+                      uint32_t timeout_ms, kmr_child_cb cb, void *user)
+{
+    enum kmr_use use = kmr_use_to_boot(&vm->pair.agreed.record);
+    const char *argv[] = { "kemarictl",       "own-disks", path,
+                           kmr_use_text(use), "try",       NULL };
+
+    return read_by(argv, path, timeout_ms, cb, user, NULL);
+}
+
+int kmr_xml_read_to_start(const struct kmr_vm *vm, kmr_child_cb cb, void *user,
+                          struct kmr_child **ret_child)
+{
+    const char *argv[] = { "kemarictl", "own-disks", vm->config,
+                           kmr_use_text(vm->pair.disks.use), NULL };
+    uint32_t timeout_ms = vm->pair.limits.start_ms / 2;
+
+    return vm->pair.agreed.record.own_disks
+               ? read_by(argv, vm->config, timeout_ms, cb, user, ret_child)
+               : kmr_xml_read(vm->config, timeout_ms, cb, user, ret_child);
 }
 
 /* 0 or -errno; `ret_error`: a line */
@@ -51,7 +81,7 @@ static int parse(const struct kmr_child_result *result, const char *path,
     }
     if (result->end != KMR_CHILD_EXITED || result->code != 0) {
         snprintf(ret_error, KMR_REASON_MAX, "%.200s",
-                 result->err[0] ? result->err : "cat was killed");
+                 result->err[0] ? result->err : "the reader was killed");
         return -EIO;
     }
     err = kmr_domxml_read_text(result->out, result->out_len, path, ret_dom,
@@ -89,43 +119,63 @@ void kmr_xml_keep(struct kmr_vm *vm, const struct kmr_msg *msg)
     }
 }
 
+/* kemarictl prints the id of the own disks' copy in a line before the XML. */
+static int parse_config(struct kmr_vm *vm, struct kmr_child_result config,
+                        struct kmr_domxml **ret_dom, char *ret_error)
+{
+    if (vm->pair.agreed.record.own_disks && config.out_len > KMR_UUID_MAX) {
+        kmr_text_set(vm->copy, sizeof(vm->copy), config.out);
+        config.out += KMR_UUID_MAX;
+        config.out_len -= KMR_UUID_MAX;
+    }
+    return parse(&config, vm->config, ret_dom, ret_error);
+}
+
+/* The primary's domain. `ours` has this node's own disks; NULL: shared ones. */
+static int parse_standby(const struct kmr_vm *vm, const struct kmr_domxml *ours,
+                         struct kmr_domxml **ret_dom, char *ret_error)
+{
+    const char *text = OWN(vm) ? OWN(vm) : "";
+    struct kmr_domxml_error error = { 0 };
+    int err = kmr_domxml_read_text(text, strlen(text), "the primary's XML",
+                                   ret_dom, &error);
+
+    if (err) {
+        kmr_text_set(ret_error, KMR_REASON_MAX, error.text);
+        return err;
+    }
+    return ours
+               ? kmr_domxml_own_disks(*ret_dom, ours, ret_error, KMR_REASON_MAX)
+               : kmr_domxml_same_disks(*ret_dom, kmr_shareddisk_find, ret_error,
+                                       KMR_REASON_MAX);
+}
+
 int kmr_xml_derive(struct kmr_vm *vm, const struct kmr_child_result *config,
                    char **ret_text, char *ret_error)
 {
     const struct kmr_pair *pair = &vm->pair;
-    struct kmr_domxml_pair want = { .generation =
-                                        pair->agreed.record.generation };
-    struct kmr_domxml_error error = { 0 };
-    struct kmr_domxml *dom;
-    int err;
+    struct kmr_domxml_pair want = {
+        .role = vm->life.guest ? KMR_DOMXML_PRIMARY : KMR_DOMXML_STANDBY,
+        .generation = pair->agreed.record.generation,
+        .own_disks = pair->agreed.record.own_disks,
+    };
+    struct kmr_domxml *ours = NULL, *theirs = NULL;
+    int err = config ? parse_config(vm, *config, &ours, ret_error) : 0;
 
-    want.role = config ? KMR_DOMXML_PRIMARY : KMR_DOMXML_STANDBY;
     kmr_text_set(want.instance, sizeof(want.instance), pair->instance);
     kmr_text_set(want.peer, sizeof(want.peer), pair->peer);
-    if (config) {
-        err = parse(config, vm->config, &dom, ret_error);
-    } else {
-        const char *text = OWN(vm) ? OWN(vm) : "";
-
-        err = kmr_domxml_read_text(text, strlen(text), "the primary's XML",
-                                   &dom, &error);
-        kmr_text_set(ret_error, KMR_REASON_MAX, error.text);
+    if (!err && !vm->life.guest) {
+        err = parse_standby(vm, ours, &theirs, ret_error);
     }
-    if (err) {
-        return err;
-    }
-    if (!config && kmr_domxml_same_disks(dom, kmr_shareddisk_find, ret_error,
-                                         KMR_REASON_MAX) < 0) {
-        kmr_domxml_free(dom);
-        return -ESTALE;
-    }
-    err = kmr_domxml_derive(dom,
-                            vm->shell->emulator[0] ? vm->shell->emulator : NULL,
-                            &want, ret_text);
-    if (err) {
+    if (!err) {
+        err = kmr_domxml_derive(theirs ? theirs : ours,
+                                vm->shell->emulator[0] ? vm->shell->emulator
+                                                       : NULL,
+                                &want, ret_text);
         snprintf(ret_error, KMR_REASON_MAX, "can't derive the domain: %s",
                  strerror(-err));
     }
-    kmr_domxml_free(dom);
+    kmr_domxml_free(ours);
+    kmr_domxml_free(theirs);
     return err;
 }

@@ -113,6 +113,31 @@ static void add_unheard(const struct kmr_pair *pair, char *text)
     add(text, kmr_gate_text(KMR_GATE_NOT_SYNCED), "");
 }
 
+static bool is_present(const struct kmr_pair *pair, const char *node)
+{
+    const struct kmr_peer *peer = kmr_pair_peer(pair, node);
+
+    return peer && peer->present;
+}
+
+static void add_stale(const struct kmr_pair *pair, char *text)
+{
+    const struct kmr_record *record = &pair->agreed.record;
+    bool there = is_present(pair, record->owner.node);
+
+    add(text, "its newest disks are on ", record->owner.node);
+    if (record->mode == KMR_MODE_PAIRED) {
+        add(text, " and ", record->standby.node);
+        there |= is_present(pair, record->standby.node);
+    }
+    if (there) {
+        add(text, "; Pacemaker has to start it there", "");
+    } else {
+        add(text, "; if they are lost for ever: kemarictl force-boot ",
+            pair->vm);
+    }
+}
+
 void kmr_advice(const struct kmr_pair *pair, enum kmr_claim claim,
                 enum kmr_gate gate, char *ret_text)
 {
@@ -138,6 +163,18 @@ void kmr_advice(const struct kmr_pair *pair, enum kmr_claim claim,
         add(ret_text, stranger ? stranger : "another node",
             "; there: virsh shutdown ");
         add(ret_text, pair->vm, "");
+        break;
+    case KMR_GATE_STALE:
+        add_stale(pair, ret_text);
+        break;
+    case KMR_GATE_NOT_ORIGIN:
+        add(ret_text, "the first boot has to be on its origin, ",
+            pair->disks.origin);
+        break;
+    case KMR_GATE_NOT_SHARED:
+        add(ret_text, kmr_gate_text(gate),
+            ": set disks=own; if the nodes share them now: ");
+        add(ret_text, "kemarictl force-boot ", pair->vm);
         break;
     case KMR_GATE_OK:
     case KMR_GATE_NOT_OWNER:
@@ -168,7 +205,9 @@ void kmr_advice_standby(struct kmr_pair *pair)
         return; /* why the last one failed is what counts */
     }
     kmr_text_set(text, KMR_REASON_MAX, "no node for a standby: ");
-    if (present) {
+    /* With own disks, the one that is present may only vote. */
+    if (present &&
+        !(away && kmr_text_same(away->node, pair->disks.last_node))) {
         add(text, "Pacemaker has not started it on another one; see pcs status",
             "");
     } else if (away->up) {

@@ -372,8 +372,7 @@ int32_t kmr_answer_score(const struct kmr_pair *pair)
         return KMR_SCORE_NEVER; /* or Pacemaker tries for ever, at once */
     }
     if (pair->phase == KMR_PHASE_IDLE && pair->synced &&
-        !kmr_pair_stranger(pair) &&
-        kmr_record_may_boot(&pair->agreed.record) == KMR_GATE_OK) {
+        !kmr_pair_stranger(pair) && kmr_pair_may_boot(pair) == KMR_GATE_OK) {
         return kmr_text_same(pair->agreed.record.owner.node, pair->node)
                    ? KMR_SCORE_LAST_OWNER
                    : KMR_SCORE_MEMBER;

@@ -118,6 +118,9 @@ static bool make_record(const struct kmr_pair *pair, enum kmr_claim claim,
     case KMR_CLAIM_NONE:
         return false;
     case KMR_CLAIM_BOOT:
+        ret_next->own_disks = pair->disks.own;
+        set_self(pair, &ret_next->owner);
+        break;
     case KMR_CLAIM_SOLO:
     case KMR_CLAIM_TAKEOVER:
         set_self(pair, &ret_next->owner);
@@ -151,6 +154,31 @@ bool kmr_claim_voters_wanted(const struct kmr_pair *pair)
            make_record(pair, KMR_CLAIM_VOTERS, &next);
 }
 
+/* R8, with the resource's parameters */
+enum kmr_gate kmr_pair_may_boot(const struct kmr_pair *pair)
+{
+    const struct kmr_record *record = &pair->agreed.record;
+
+    if (!record->own_disks && pair->disks.own &&
+        !kmr_text_same(pair->disks.origin, pair->node)) {
+        return KMR_GATE_NOT_ORIGIN;
+    }
+    /* The next record would call every node's copy current. */
+    if (record->own_disks && !pair->disks.own &&
+        !kmr_record_is_forced(record)) {
+        return KMR_GATE_NOT_SHARED;
+    }
+    return kmr_record_may_boot(record, pair->node);
+}
+
+enum kmr_use kmr_use_to_boot(const struct kmr_record *record)
+{
+    if (!record->own_disks) {
+        return KMR_USE_FIRST;
+    }
+    return kmr_record_is_forced(record) ? KMR_USE_FORCED : KMR_USE_CURRENT;
+}
+
 void kmr_claim_make(struct kmr_step *step, enum kmr_claim claim)
 {
     struct kmr_pair *pair = step->pair;
@@ -160,6 +188,9 @@ void kmr_claim_make(struct kmr_step *step, enum kmr_claim claim)
     if (claim == KMR_CLAIM_BOOT && pair->instance[0] == '\0') {
         kmr_text_set(pair->instance, sizeof(pair->instance),
                      step->event->fresh);
+    }
+    if (claim == KMR_CLAIM_BOOT) {
+        pair->disks.use = kmr_use_to_boot(&pair->agreed.record);
     }
     if (!make_record(pair, claim, &next)) {
         return;
@@ -193,7 +224,9 @@ void kmr_claim_force(struct kmr_step *step)
     }
     pair->claim = KMR_CLAIM_NONE;
     pair->instance[0] = '\0';
-    kmr_consensus_force(&pair->agreed, step->event->fresh, &out);
+    kmr_consensus_force(&pair->agreed,
+                        pair->disks.own || pair->agreed.record.own_disks,
+                        step->event->fresh, &out);
     kmr_claim_out(step, &out);
     kmr_step_note(step, "FORCED: down, an operator says; may lose data");
 }
@@ -261,7 +294,7 @@ enum kmr_gate kmr_claim_gate(const struct kmr_pair *pair, enum kmr_claim claim)
     case KMR_CLAIM_VOTERS:
         break;
     case KMR_CLAIM_BOOT:
-        gate = kmr_record_may_boot(record);
+        gate = kmr_pair_may_boot(pair);
         if (gate == KMR_GATE_OK && (!pair->synced || !all_have_looked(pair))) {
             gate = KMR_GATE_NOT_SYNCED; /* somebody may know better */
         }

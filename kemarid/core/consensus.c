@@ -280,8 +280,8 @@ void kmr_consensus_claim(struct kmr_consensus *us,
     }
 }
 
-void kmr_consensus_force(struct kmr_consensus *us, const char *fresh,
-                         struct kmr_consensus_out *out)
+void kmr_consensus_force(struct kmr_consensus *us, bool own_disks,
+                         const char *fresh, struct kmr_consensus_out *out)
 {
     struct kmr_record record = { .mode = KMR_MODE_DOWN };
 
@@ -289,6 +289,12 @@ void kmr_consensus_force(struct kmr_consensus *us, const char *fresh,
         kmr_text_set(us->id, sizeof(us->id), fresh);
     }
     record.generation = us->record.generation + KMR_FORCED_GENERATIONS;
+    if (own_disks) {
+        /* Only this node's copy is current then. */
+        record.own_disks = record.owner.dead = true;
+        kmr_text_set(record.owner.node, KMR_NODE_MAX, us->node);
+        kmr_text_set(record.owner.id, KMR_UUID_MAX, fresh);
+    }
     kmr_record_add_voter(&record, us->node, us->id);
     learn(us, &record, fresh, out);
     send_decided(us, out);

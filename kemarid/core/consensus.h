@@ -141,8 +141,8 @@ void kmr_consensus_probe(struct kmr_consensus *us, uint64_t now_ms,
 /* A record that nobody agreed to: down, this node its only voter, and newer
  * than what others may decide until they hear of it. */
 #define KMR_FORCED_GENERATIONS 1000000u
-void kmr_consensus_force(struct kmr_consensus *us, const char *fresh,
-                         struct kmr_consensus_out *out);
+void kmr_consensus_force(struct kmr_consensus *us, bool own_disks,
+                         const char *fresh, struct kmr_consensus_out *out);
 
 /* The other of two voters, if it is to be asked; or NULL. */
 const struct kmr_voter *kmr_consensus_stranger(const struct kmr_consensus *us);

@@ -15,8 +15,12 @@
     /* A peer's QEMU is silent: its stream counts as broken. */               \
     X(lost, 100, 1000, 600000)                                                \
     /* A standby's node is missed, and others are heard: the guest goes on  \
-     * without it if its output waits. */ \
+     * without it if its output waits. With own disks, a standby takes  \
+     * over from a primary that is silent for so long. */ \
     X(silent, 30, 60, 600000)                                                 \
+    /* Own disks: no full copy to a third node while the last peer may  \
+     * come back. */     \
+    X(rebuild, 0, 600000, 86400000)                                           \
     /* An initial synchronisation gets no further. */                         \
     X(sync, 10000, 900000, 86400000)                                          \
     /* A handover that leads to nothing is given up. */                       \

@@ -43,6 +43,9 @@ static void consider_solo(struct kmr_step *step)
         return;
     }
     best = kmr_place_best(pair, now_ms, KMR_COLOUR_COUNT);
+    if (kmr_disks_wait_for_last(step, &best)) {
+        return;
+    }
     if (best) {
         kmr_owner_invite(step, best);
     } else {
@@ -174,6 +177,7 @@ static void consider_holding(struct kmr_step *step)
 static void consider_claimed(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
+    bool own_disks = pair->agreed.record.own_disks;
     enum kmr_gate gate =
         kmr_record_may_resume(&pair->agreed.record, pair->instance);
 
@@ -181,8 +185,12 @@ static void consider_claimed(struct kmr_step *step)
         kmr_claim_held(step, KMR_CLAIM_TAKEOVER, gate);
         return;
     }
+    if (own_disks && pair->order != KMR_ORDER_NONE) {
+        return; /* a question whether the primary is silent */
+    }
     kmr_step_move(step, KMR_PHASE_TAKING_OVER,
-                  "no earlier owner can write any more");
+                  own_disks ? "it has disks of its own"
+                            : "no earlier owner can write any more");
     kmr_step_within(step, KMR_ORDER_MS);
     kmr_step_order(step, KMR_ORDER_TAKEOVER, kmr_step_order_generation(step));
 }

@@ -171,6 +171,7 @@ static void hold(struct kmr_step *step, const char *reason)
     if (reason[0] == '\0') {
         reason = "the stream broke";
     }
+    kmr_disks_stream_broke(step, reason);
     kmr_owner_migration_failed(step, reason);
     kmr_step_move(step, KMR_PHASE_HOLDING, reason);
 }

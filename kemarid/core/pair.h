@@ -13,6 +13,7 @@
 
 #include "core/colour.h"
 #include "core/consensus.h"
+#include "core/disks.h"
 #include "core/limits.h"
 #include "core/record.h"
 #include "core/trouble.h"
@@ -41,7 +42,7 @@
 #define KMR_ELSEWHERE_MS \
     3000u /* a VM alone seems to run elsewhere: wait for news of its stop */
 #define KMR_DROP_MS 1000u /* between two DROP messages to a standby */
-#define KMR_MISSED_MS 20u /* between queries while a standby is missed */
+#define KMR_MISSED_MS 20u /* between queries while a peer is missed */
 /* Between two standbys that are replaced for their node's health; doubled each
  * time, since each time costs a synchronisation. */
 #define KMR_REPLACE_MIN_MS 60000u
@@ -180,41 +181,41 @@ enum kmr_order {
 };
 const char *kmr_order_text(enum kmr_order order);
 
-#define KMR_EVENTS(X)                                                         \
-    X(TICK, "tick")         /* the deadline has come, or may have */          \
-    X(CLUSTER, "cluster")   /* quorate, synced, nodes, there */               \
-    X(PEER, "peer")         /* a node came, went, or its part changed */      \
+#define KMR_EVENTS(X)                                                        \
+    X(TICK, "tick")         /* the deadline has come, or may have */         \
+    X(CLUSTER, "cluster")   /* quorate, synced, nodes, there */              \
+    X(PEER, "peer")         /* a node came, went, or its part changed */     \
     X(STRANGER, "stranger") /* `flag`: here is a domain of this name that  \
-                             * is not ours */  \
-    X(HEALTH, "health")     /* of `node`, ours included: `colour` */          \
-    X(FENCED, "fenced")     /* power fencing of `node` is confirmed */        \
-    X(START, "start")       /* the agent's; `flag`: a VM alone */             \
-    X(PROMOTE, "promote")                                                     \
-    X(DEMOTE, "demote") /* `flag`: another node is to be promoted */          \
-    X(STOP, "stop")     /* `flag`: instances on other nodes stay */           \
-    X(CLOSE, "close")   /* no more time for a handover: it is to power off */ \
-    X(MIGRATE, "migrate")   /* alone: to `node`; "": not any more */          \
-    X(ARRIVE, "arrive")     /* alone: it was migrated to us */                \
-    X(HANDOVER, "handover") /* an operator's, or another node's wish */       \
-    X(TAKEOVER, "takeover") /* the standby is to take over, by force */       \
-    X(RESYNC, "resync")                                                       \
-    X(LEAVE, "leave")       /* this kemarid ends: give up the vote */         \
-    X(FORCE, "force")       /* the VM is down, an operator says */            \
-    X(ADOPT, "adopt")       /* `id`: an instance of ours was found */         \
-    X(PAXOS, "paxos")       /* a message of `node`, ours included */          \
-    X(RECORD, "record")     /* the copy of `node`; `id`: its state file */    \
-    X(DEAD, "dead")         /* instance `id` is dead, CPG says */             \
-    X(FROZEN, "frozen")     /* instance `id` handed over, CPG says */         \
+                             * is not ours */ \
+    X(HEALTH, "health")     /* of `node`, ours included: `colour` */         \
+    X(FENCED, "fenced")     /* power fencing of `node` is confirmed */       \
+    X(START, "start")       /* the agent's; `flag`: a VM alone */            \
+    X(PROMOTE, "promote")   /* `flag`: the disks can't boot; `reason` */     \
+    X(DEMOTE, "demote")     /* `flag`: another node is to be promoted */     \
+    X(STOP, "stop")         /* `flag`: instances on other nodes stay */      \
+    X(CLOSE, "close") /* no more time for a handover: it is to power off */  \
+    X(MIGRATE, "migrate")   /* alone: to `node`; "": not any more */         \
+    X(ARRIVE, "arrive")     /* alone: it was migrated to us */               \
+    X(HANDOVER, "handover") /* an operator's, or another node's wish */      \
+    X(TAKEOVER, "takeover") /* the standby is to take over, by force */      \
+    X(RESYNC, "resync")                                                      \
+    X(LEAVE, "leave")       /* this kemarid ends: give up the vote */        \
+    X(FORCE, "force")       /* the VM is down, an operator says */           \
+    X(ADOPT, "adopt")       /* `id`: an instance of ours was found */        \
+    X(PAXOS, "paxos")       /* a message of `node`, ours included */         \
+    X(RECORD, "record")     /* the copy of `node`; `id`: its state file */   \
+    X(DEAD, "dead")         /* instance `id` is dead, CPG says */            \
+    X(FROZEN, "frozen")     /* instance `id` handed over, CPG says */        \
     X(INVITE, "invite")     /* owner `peer` on `node` wants us, as `id`;   \
-                             * `flag`: to move there */  \
-    X(READY, "ready")       /* standby `id` listens */                        \
-    X(REFUSED, "refused")   /* standby `id` can't */                          \
-    X(DROP, "drop")         /* the owner gives standby `id` up */             \
-    X(DONE, "done")         /* order `order`/`tag` ended; `flag`: well */     \
-    X(PROGRESS, "progress") /* of the first copy: `percent` */                \
-    X(ENGINE, "engine")     /* the engine's state, by event or query */       \
-    X(POWEROFF, "poweroff") /* the guest powered itself off */                \
-    X(GUEST, "guest")       /* whether the guest runs: `run`, `reason` */     \
+                             * `flag`: to move there */ \
+    X(READY, "ready")       /* standby `id` listens */                       \
+    X(REFUSED, "refused")   /* standby `id` can't */                         \
+    X(DROP, "drop")         /* the owner gives standby `id` up */            \
+    X(DONE, "done")         /* order `order`/`tag` ended; `flag`: well */    \
+    X(PROGRESS, "progress") /* of the first copy: `percent` */               \
+    X(ENGINE, "engine")     /* the engine's state, by event or query */      \
+    X(POWEROFF, "poweroff") /* the guest powered itself off */               \
+    X(GUEST, "guest")       /* whether the guest runs: `run`, `reason` */    \
     X(REAPED, "reaped")     /* our QEMU is dead */
 
 enum kmr_event_type {
@@ -263,9 +264,10 @@ struct kmr_event {
     enum kmr_engine_role role;
     uint64_t checkpoint;
     char reason[KMR_REASON_MAX];
-    bool overloaded;  /* the owner must go on without its standby */
-    bool held;        /* output waits for the standby */
-    enum kmr_run run; /* GUEST; `reason`: on which disk, or "" */
+    bool overloaded;    /* the owner must go on without its standby */
+    bool held;          /* output waits for the standby */
+    uint32_t silent_ms; /* a standby has heard nothing for so long */
+    enum kmr_run run;   /* GUEST; `reason`: on which disk, or "" */
 };
 
 #define KMR_EFFECTS(X)                                                       \
@@ -394,6 +396,8 @@ struct kmr_pair {
     unsigned replaced;      /* standbys replaced in a row */
     uint64_t replace_ms;    /* earliest next replacement; 0: at once */
 
+    struct kmr_disks disks;
+
     struct kmr_trouble trouble; /* with the guest of our QEMU */
     char trouble_text[KMR_REASON_MAX];
     uint64_t io_moved_ms; /* last handover for an I/O error; 0: never */
@@ -419,6 +423,9 @@ bool kmr_pair_owns(const struct kmr_pair *pair);
 bool kmr_pair_guest_here(const struct kmr_pair *pair);
 /* A standby that can be made anew: its memory is being filled, or kept. */
 bool kmr_pair_copy_here(const struct kmr_pair *pair);
+
+/* R4, R8: may this node boot the VM, as far as record and disks go? */
+enum kmr_gate kmr_pair_may_boot(const struct kmr_pair *pair);
 
 /* The reason to show: a second copy runs, the guest has stopped, or why the
  * phase changed last. "": all is well. */

@@ -68,6 +68,8 @@ void kmr_fact_frozen(struct kmr_step *step);
 void kmr_fact_announce(struct kmr_step *step);
 
 /* ---- place.c: where the standby should be ---- */
+/* Could it take a standby now? */
+bool kmr_place_is_free(const struct kmr_peer *peer, uint64_t now_ms);
 /* The best node that could take one, by health, or NULL; one that is not better
  * than `than` (a rank) counts for nothing. */
 const struct kmr_peer *kmr_place_best(const struct kmr_pair *pair,
@@ -75,6 +77,20 @@ const struct kmr_peer *kmr_place_best(const struct kmr_pair *pair,
 /* A node that is only a standby and is about to fail loses that role where
  * there is a better one. True: its standby is being replaced. */
 bool kmr_place_replace(struct kmr_step *step);
+
+/* ---- disks.c: own disks ---- */
+bool kmr_disks_is_gate(const struct kmr_pair *pair, enum kmr_gate gate);
+/* Why the disks keep a VM down that runs nowhere; else OK. */
+enum kmr_gate kmr_disks_obstacle(const struct kmr_pair *pair);
+void kmr_disks_consider(struct kmr_pair *pair); /* in each step */
+void kmr_disks_stream_broke(struct kmr_step *step, const char *reason);
+/* True: invite nobody yet. Else the last peer may take the place of `best`. */
+bool kmr_disks_wait_for_last(struct kmr_step *step,
+                             const struct kmr_peer **best);
+/* For a recorded standby. It asks the engine until it knows. */
+bool kmr_disks_owner_vanished(struct kmr_step *step);
+/* From the end of the stream to the standby's claim. */
+uint32_t kmr_disks_takeover_ms(const struct kmr_pair *pair);
 
 /* ---- alone.c: the VM without `promotable` ---- */
 void kmr_alone_start(struct kmr_step *step);   /* START, `flag` */

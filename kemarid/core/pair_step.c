@@ -261,6 +261,10 @@ static void act(struct kmr_step *step)
         break;
     case KMR_EVENT_PROMOTE:
         pair->want = KMR_WANT_PROMOTED;
+        if (event->flag) { /* this node's disks are no good */
+            kmr_text_set(pair->failure, sizeof(pair->failure), event->reason);
+            pair->failure_ms = event->now_ms + KMR_FAILURE_MS;
+        }
         /* After a failed boot we only report the failure for a while. Pacemaker
          * needs time to see the lower score. */
         pair->promote = !kmr_pair_owns(pair) && pair->failure_ms == 0;
@@ -296,6 +300,7 @@ static void act(struct kmr_step *step)
         pair->takeover_asked = true;
         break;
     case KMR_EVENT_RESYNC:
+        pair->disks.rebuild_ms = event->now_ms;
         pair->failures = 0;
         pair->retry_ms = 0;
         for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
@@ -415,6 +420,7 @@ static void consider_always(struct kmr_step *step)
     struct kmr_pair *pair = step->pair;
 
     look_for_copies(pair);
+    kmr_disks_consider(pair);
     if (pair->down_id[0] != '\0') {
         if (!kmr_inst_is(&pair->agreed.record.owner, pair->down_id) ||
             pair->agreed.record.mode == KMR_MODE_DOWN) {
@@ -454,9 +460,12 @@ static void consider_idle(struct kmr_step *step)
     }
     if (!pair->promote) {
         pair->deadline_ms = 0;
-        if (kmr_pair_stranger(pair)) {
-            kmr_claim_held(step, KMR_CLAIM_BOOT, KMR_GATE_STRANGER);
-        } else if (pair->held == KMR_GATE_STRANGER) {
+        gate = kmr_pair_stranger(pair) ? KMR_GATE_STRANGER
+                                       : kmr_disks_obstacle(pair);
+        if (gate != KMR_GATE_OK) {
+            kmr_claim_held(step, KMR_CLAIM_BOOT, gate);
+        } else if (pair->held == KMR_GATE_STRANGER ||
+                   kmr_disks_is_gate(pair, pair->held)) {
             pair->held = KMR_GATE_OK;
             kmr_text_set(pair->reason, sizeof(pair->reason),
                          "started by Pacemaker");

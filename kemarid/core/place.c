@@ -5,6 +5,13 @@
 
 /* Where the standby should be, by the health of the nodes. */
 
+bool kmr_place_is_free(const struct kmr_peer *peer, uint64_t now_ms)
+{
+    return peer->node[0] != '\0' && peer->present && peer->started &&
+           peer->idle && peer->beats != KMR_BEATS_MISSED &&
+           now_ms >= peer->avoid_until_ms;
+}
+
 const struct kmr_peer *kmr_place_best(const struct kmr_pair *pair,
                                       uint64_t now_ms, unsigned than)
 {
@@ -13,9 +20,7 @@ const struct kmr_peer *kmr_place_best(const struct kmr_pair *pair,
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
         const struct kmr_peer *peer = &pair->peers[i];
 
-        if (peer->node[0] != '\0' && peer->present && peer->started &&
-            peer->idle && peer->beats != KMR_BEATS_MISSED &&
-            now_ms >= peer->avoid_until_ms &&
+        if (kmr_place_is_free(peer, now_ms) &&
             kmr_colour_rank(peer->colour) < than) {
             best = peer;
             than = kmr_colour_rank(peer->colour);

@@ -92,8 +92,13 @@ static bool is_gone(const struct kmr_inst *inst)
     return inst->id[0] == '\0' || inst->dead;
 }
 
+/* R6: can no earlier owner do any harm? */
 static bool earlier_gone(const struct kmr_record *record, bool frozen_is_gone)
 {
+    /* They write to their own disks, and show nothing without a standby. */
+    if (record->own_disks) {
+        return true;
+    }
     for (unsigned i = 0; i < KMR_EARLIER_MAX; i++) {
         const struct kmr_inst *inst = &record->earlier[i];
 
@@ -104,10 +109,27 @@ static bool earlier_gone(const struct kmr_record *record, bool frozen_is_gone)
     return true;
 }
 
-enum kmr_gate kmr_record_may_boot(const struct kmr_record *record)
+bool kmr_record_is_current(const struct kmr_record *record, const char *node)
+{
+    return !record->own_disks || kmr_text_same(record->owner.node, node) ||
+           (record->mode == KMR_MODE_PAIRED &&
+            kmr_text_same(record->standby.node, node));
+}
+
+/* Its owner never ran, in any boot: kmr_consensus_force(). */
+bool kmr_record_is_forced(const struct kmr_record *record)
+{
+    return record->mode == KMR_MODE_DOWN && record->owner.boot == 0;
+}
+
+enum kmr_gate kmr_record_may_boot(const struct kmr_record *record,
+                                  const char *node)
 {
     if (record->mode == KMR_MODE_NONE) {
         return KMR_GATE_OK;
+    }
+    if (!kmr_record_is_current(record, node)) {
+        return KMR_GATE_STALE;
     }
     if (!is_gone(&record->owner)) {
         return KMR_GATE_OWNER_ALIVE;
@@ -210,6 +232,7 @@ void kmr_record_next(const struct kmr_record *record, const char *id,
 {
     memset(ret_next, 0, sizeof(*ret_next));
     ret_next->generation = record->generation + 1;
+    ret_next->own_disks = record->own_disks;
     memcpy(ret_next->voters, record->voters, sizeof(ret_next->voters));
     for (unsigned i = 0; i < KMR_EARLIER_MAX; i++) {
         keep_earlier(ret_next, &record->earlier[i]);

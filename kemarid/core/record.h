@@ -54,6 +54,7 @@ struct kmr_voter {
 struct kmr_record {
     uint64_t generation;
     enum kmr_mode mode;
+    bool own_disks; /* each node has its own copy; else they share them */
     struct kmr_inst owner;
     struct kmr_inst standby;
     struct kmr_inst earlier[KMR_EARLIER_MAX]; /* the first are used */
@@ -61,16 +62,19 @@ struct kmr_record {
 };
 
 /* Why a claim is not made; OK means that it may be. */
-#define KMR_GATES(X)                                                   \
-    X(OK, "allowed")                                                   \
-    X(NO_MAJORITY, "no majority of the voters is in the group")        \
-    X(NOT_SYNCED, "not every kemarid of the cluster has reported yet") \
-    X(STRANGER, "a domain of this name that is not Kemari's runs")     \
-    X(OWNER_ALIVE, "the owner is not confirmed dead")                  \
-    X(EARLIER_ALIVE, "an earlier owner is not confirmed dead")         \
-    X(STANDBY_ALIVE, "the standby is not confirmed dead")              \
-    X(NOT_OWNER, "this instance is not the owner")                     \
-    X(NOT_STANDBY, "this instance is not the synchronised standby")    \
+#define KMR_GATES(X)                                                    \
+    X(OK, "allowed")                                                    \
+    X(NO_MAJORITY, "no majority of the voters is in the group")         \
+    X(NOT_SYNCED, "not every kemarid of the cluster has reported yet")  \
+    X(STRANGER, "a domain of this name that is not Kemari's runs")      \
+    X(OWNER_ALIVE, "the owner is not confirmed dead")                   \
+    X(EARLIER_ALIVE, "an earlier owner is not confirmed dead")          \
+    X(STANDBY_ALIVE, "the standby is not confirmed dead")               \
+    X(STALE, "this node's disks are stale")                             \
+    X(NOT_ORIGIN, "this node is not the origin of the disks")           \
+    X(NOT_SHARED, "it had disks=own, and the resource does not say so") \
+    X(NOT_OWNER, "this instance is not the owner")                      \
+    X(NOT_STANDBY, "this instance is not the synchronised standby")     \
     X(TOO_MANY, "too many earlier owners are not confirmed dead")
 
 enum kmr_gate {
@@ -91,12 +95,18 @@ bool kmr_record_add_voter(struct kmr_record *record, const char *node,
                           const char *id);
 void kmr_record_remove_voter(struct kmr_record *record, const char *node);
 
-/* R4, R8: boot from the disk */
-enum kmr_gate kmr_record_may_boot(const struct kmr_record *record);
+/* R8: do the disks of `node` have every flush that anybody has heard of? */
+bool kmr_record_is_current(const struct kmr_record *record, const char *node);
+/* Own disks: has an operator chosen the current copy, by force-boot? */
+bool kmr_record_is_forced(const struct kmr_record *record);
+
+/* R4, R8: boot from the disks of `node` */
+enum kmr_gate kmr_record_may_boot(const struct kmr_record *record,
+                                  const char *node);
 /* R4: standby `id` may claim to take over */
 enum kmr_gate kmr_record_may_take_over(const struct kmr_record *record,
                                        const char *id);
-/* R2, R6 (shared storage): owner `id` may resume */
+/* R2, R6: owner `id` may resume */
 enum kmr_gate kmr_record_may_resume(const struct kmr_record *record,
                                     const char *id);
 /* R1, R4: owner `id` may claim to go on alone */

@@ -42,7 +42,13 @@ void kmr_standby_invite(struct kmr_step *step)
         refuse(step, event->id, "the inviter is not the owner there");
         return;
     }
+    if (pair->disks.own && !pair->agreed.record.own_disks && !event->flag) {
+        refuse(step, event->id,
+               "the guest was booted without disks=own: restart it");
+        return;
+    }
     pair->alone = event->flag;
+    pair->disks.use = KMR_USE_STANDBY;
     pair->promote = false;
     kmr_text_set(pair->instance, sizeof(pair->instance), event->id);
     kmr_text_set(pair->peer, sizeof(pair->peer), event->peer);
@@ -83,6 +89,7 @@ void kmr_standby_done(struct kmr_step *step)
             return;
         }
         kmr_step_move(step, KMR_PHASE_STANDBY_READY, "listens");
+        pair->disks.torn = pair->agreed.record.own_disks;
         kmr_step_within(step, pair->limits.ready_ms);
         effect = kmr_step_effect(step, KMR_EFFECT_READY);
         kmr_text_set(effect->id, sizeof(effect->id), pair->instance);
@@ -102,6 +109,7 @@ void kmr_standby_engine(struct kmr_step *step)
         }
         break;
     case KMR_ENGINE_SYNCHRONISED:
+        pair->disks.silent = event->silent_ms >= pair->limits.silent_ms;
         if (pair->phase == KMR_PHASE_STANDBY_READY ||
             pair->phase == KMR_PHASE_STANDBY_SYNCING) {
             kmr_step_move(step, KMR_PHASE_SYNCHRONISED,
@@ -154,6 +162,7 @@ static const char *why_claim(struct kmr_step *step)
     struct kmr_pair *pair = step->pair;
     const struct kmr_inst *owner = &pair->agreed.record.owner;
     const struct kmr_peer *peer = kmr_pair_peer(pair, owner->node);
+    uint64_t due_ms = pair->since_ms + kmr_disks_takeover_ms(pair);
 
     if (owner->dead) {
         return "the owner is dead";
@@ -164,6 +173,9 @@ static const char *why_claim(struct kmr_step *step)
     if (pair->takeover_asked) {
         return "it was asked to";
     }
+    if (kmr_disks_owner_vanished(step)) {
+        return "the owner's node has vanished";
+    }
     /* As long as the stream lives the guest is served, whatever became of
      * corosync there: it may only be updated. */
     if (pair->phase != KMR_PHASE_PRIMARY_LOST) {
@@ -172,10 +184,10 @@ static const char *why_claim(struct kmr_step *step)
     if (pair->synced && peer && !peer->up) {
         return "the owner's node left the cluster";
     }
-    if (step->event->now_ms >= pair->since_ms + pair->limits.takeover_ms) {
+    if (step->event->now_ms >= due_ms) {
         return "the owner is silent";
     }
-    pair->deadline_ms = pair->since_ms + pair->limits.takeover_ms;
+    pair->deadline_ms = due_ms;
     return NULL;
 }
 

@@ -215,13 +215,20 @@ static void walk_voters(struct walk *walk, struct kmr_record *record)
     }
 }
 
+/* In the mode. Version 10 must refuse such a record: if it skipped a new field,
+ * it would boot a stale disk. */
+#define OWN_DISKS 0x80
+
 static void walk_record(struct walk *walk, struct kmr_record *record)
 {
     size_t part = begin_part(walk);
-    uint8_t mode = (uint8_t)record->mode;
+    uint8_t mode =
+        (uint8_t)(record->mode | (record->own_disks ? OWN_DISKS : 0));
 
     walk_u64(walk, &record->generation);
     walk_u8(walk, &mode);
+    record->own_disks = mode & OWN_DISKS;
+    mode &= (uint8_t)~OWN_DISKS;
     if (mode >= KMR_MODE_COUNT) {
         walk->bad = true;
         return;
@@ -278,6 +285,26 @@ static void walk_quantiles(struct walk *walk, struct kmr_quantiles *values)
     walk_u64(walk, &values->max);
 }
 
+static void walk_disks(struct walk *walk, struct kmr_disk_list *disks)
+{
+    walk_u8(walk, &disks->count);
+    walk->bad |= disks->count > KMR_DISKS_MAX;
+    for (unsigned i = 0; !walk->bad && i < disks->count; i++) {
+        struct kmr_disk_status *disk = &disks->list[i];
+        size_t part = begin_part(walk);
+
+        walk_text(walk, disk->name, sizeof(disk->name));
+        walk_u8(walk, &disk->state);
+        walk->bad |= disk->state >= KMR_DISK_COUNT;
+        walk_u64(walk, &disk->total);
+        walk_u64(walk, &disk->done);
+        walk_u64(walk, &disk->copied);
+        walk_u64(walk, &disk->marked);
+        walk_u64(walk, &disk->left_ms);
+        end_part(walk, part);
+    }
+}
+
 static void walk_pair(struct walk *walk, struct kmr_pair_status *pair)
 {
     size_t part = begin_part(walk);
@@ -300,6 +327,9 @@ static void walk_pair(struct walk *walk, struct kmr_pair_status *pair)
     walk_u64(walk, &pair->lag_ms);
     walk_quantiles(walk, &pair->freeze_us);
     walk_quantiles(walk, &pair->ack_us);
+    if (walk->version >= 11) {
+        walk_disks(walk, &pair->disks);
+    }
     end_part(walk, part);
 }
 

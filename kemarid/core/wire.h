@@ -29,7 +29,7 @@
 
 #define KMR_WIRE_MAGIC 0x4b4d5244u
 #define KMR_WIRE_OLDEST 10 /* every later kemarid must understand it */
-#define KMR_WIRE_VERSION 10
+#define KMR_WIRE_VERSION 11
 #define KMR_WIRE_MAX (512u * 1024)      /* bytes of a message */
 #define KMR_WIRE_XML_MAX (384u * 1024)  /* bytes of an XML */
 #define KMR_WIRE_INPUT_MAX (64u * 1024) /* bytes of frames */
@@ -125,6 +125,7 @@ struct kmr_pair_status {
     uint64_t since_us;
     uint64_t checkpoints, lag_ms;
     struct kmr_quantiles freeze_us, ack_us;
+    struct kmr_disk_list disks; /* own ones; since version 11 */
 };
 
 struct kmr_msg {

@@ -30,6 +30,7 @@ unsigned kmr_check_xml(const struct kmr_domxml *dom, kmr_check_cb report,
 struct kmr_check_options {
     const char *emulator;    /* the configured one; NULL: the XML's own */
     const char *libvirt_uri; /* NULL: libvirt is not asked */
+    bool own_disks;          /* each node has its own; else they are shared */
 };
 
 /*

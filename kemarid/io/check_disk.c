@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "io/devxml.h"
+#include "io/domxml_disks.h"
 
 #define INSTEAD_MAX 256
 
@@ -183,7 +184,13 @@ static void check_cache(struct kmr_check *check, const xmlNode *driver,
         strcmp(cache, "directsync") == 0) {
         return;
     }
-    if (qcow2) {
+    if (check->own_disks) {
+        if (strcmp(cache, "unsafe") == 0) {
+            kmr_check_say(check, true, driver, name,
+                          "cache='unsafe' ignores flushes, so a power cut may "
+                          "change the disk anywhere: say cache='none'");
+        }
+    } else if (qcow2) {
         kmr_check_say(check, true, driver, name,
                       "with cache='%s' the tables of a qcow2 image are in this "
                       "host's memory when a write is completed, and die with "
@@ -299,12 +306,10 @@ static void say_lun(struct kmr_check *check, const xmlNode *disk,
 void kmr_check_disk(struct kmr_check *check, const xmlNode *disk)
 {
     char name[KMR_CHECK_LABEL_MAX], device[KMR_CHECK_VALUE_MAX];
-    bool writable;
+    bool writable = kmr_domxml_is_writable(disk);
 
     kmr_check_label("disk", disk, "target", "dev", name);
     kmr_xml_prop(disk, "device", device, sizeof(device));
-    writable = strcmp(device, "cdrom") != 0 && strcmp(device, "floppy") != 0 &&
-               !kmr_xml_child(disk, "readonly");
     if (strcmp(device, "lun") == 0) {
         say_lun(check, disk, name);
     }

@@ -139,7 +139,9 @@ static unsigned check_dom(const struct kmr_domxml *dom,
 {
     const xmlNode *root = xmlDocGetRootElement(kmr_domxml_doc(dom));
     struct file_check file = {
-        .check = { .report = report, .user = user },
+        .check = { .report = report,
+                   .user = user,
+                   .own_disks = options->own_disks },
         .dom = dom,
         .emulator = options->emulator,
     };

@@ -37,6 +37,7 @@ struct kmr_check {
     void *user;
     unsigned errors;
     unsigned errors_apart; /* of them, those that libvirt does not mind */
+    bool own_disks;
     const xmlNode *root;
     const struct kmr_emulator *emulator; /* NULL: not known what it has */
     /* Refused device types. The check by libvirt does not report them again. */

@@ -20,6 +20,15 @@ static void say_place(struct kmr_check *check, const xmlNode *source,
                       const char *name, bool writable, const char *path,
                       enum kmr_shared shared, const char *what)
 {
+    if (check->own_disks && writable) {
+        if (shared == KMR_SHARED_YES) {
+            kmr_check_say(check, false, source, name,
+                          "other nodes may have %s, too (%s): with disks=own "
+                          "each node needs another image",
+                          path, what);
+        }
+        return;
+    }
     if (shared == KMR_SHARED_YES) {
         return;
     }
@@ -34,7 +43,8 @@ static void say_place(struct kmr_check *check, const xmlNode *source,
         kmr_check_say(check, true, source, name,
                       "%s is this node's own (%s), and a takeover would go on "
                       "with another disk: move it to storage that the nodes "
-                      "share (NFS, a LUN, DRBD, NBD)",
+                      "share (NFS, a LUN, DRBD, NBD), or give each "
+                      "node its own (--disks=own)",
                       path, what);
     } else {
         kmr_check_say(check, false, source, name,
@@ -115,7 +125,7 @@ static void check_image(struct kmr_check *check, const xmlNode *disk,
         !kmr_xml_child(kmr_xml_child(disk, "source"), "encryption")) {
         kmr_check_encryption(check, driver, name);
     }
-    if (image.lazy_refcounts) {
+    if (image.lazy_refcounts && !check->own_disks) {
         kmr_check_say(check, true, driver, name,
                       "with lazy refcounts all of the image would be checked "
                       "before a takeover: `qemu-img amend -o "
@@ -332,6 +342,10 @@ void kmr_check_source(struct kmr_check *check, const xmlNode *disk,
     check_parts(check, source, name);
     if (strcmp(type, "file") == 0 || strcmp(type, "block") == 0) {
         check_path(check, disk, source, name, writable);
+    } else if (strcmp(type, "network") == 0 && check->own_disks && writable) {
+        kmr_check_say(check, true, disk, name,
+                      "with disks=own a disk is a file or a block device of "
+                      "each node: convert it with `qemu-img convert` to one");
     } else if (strcmp(type, "network") == 0 && strcmp(protocol, "nbd") == 0) {
         check_nbd(check, source, name);
     } else if (strcmp(type, "network") == 0) {

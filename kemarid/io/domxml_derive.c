@@ -9,6 +9,7 @@
 
 #include <libxml/tree.h>
 
+#include "domxml_disks.h"
 #include "monitor.h"
 #include "xmltree.h"
 
@@ -35,13 +36,11 @@ static xmlNode *ensure(xmlNode *parent, const char *name)
     return node ? node : xmlNewChild(parent, NULL, BAD_CAST name, NULL);
 }
 
-static void derive_disk(xmlNode *disk)
+static void derive_disk(xmlNode *disk, bool own)
 {
     xmlNode *driver;
 
-    if (kmr_xml_child(disk, "readonly") ||
-        kmr_xml_prop_is(disk, "device", "cdrom") ||
-        kmr_xml_prop_is(disk, "device", "floppy")) {
+    if (!kmr_domxml_is_writable(disk)) {
         return;
     }
     driver = kmr_xml_child(disk, "driver");
@@ -53,9 +52,9 @@ static void derive_disk(xmlNode *disk)
     xmlSetProp(driver, BAD_CAST "error_policy", BAD_CAST "stop");
     xmlSetProp(driver, BAD_CAST "rerror_policy", BAD_CAST "stop");
     if (!xmlHasProp(driver, BAD_CAST "cache")) {
-        /* what is completed must not be in a cache (check.c) */
+        /* a shared disk must have what is completed (check_disk.c) */
         xmlSetProp(driver, BAD_CAST "cache",
-                   BAD_CAST(kmr_xml_prop_is(driver, "type", "qcow2")
+                   BAD_CAST(!own && kmr_xml_prop_is(driver, "type", "qcow2")
                                 ? "directsync"
                                 : "none"));
     }
@@ -255,7 +254,7 @@ int kmr_domxml_derive(const struct kmr_domxml *dom, const char *emulator,
     for (xmlNode *n = devices->children, *next; n; n = next) {
         next = n->next;
         if (kmr_xml_is(n, "disk")) {
-            derive_disk(n);
+            derive_disk(n, pair->own_disks);
         } else if (kmr_xml_is(n, "watchdog") &&
                    kmr_xml_prop_is(n, "model", "itco")) {
             /* q35 has it anyway; libvirt 9.0 does not know the word */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Checks that a domain's block devices are the same disks on two nodes. */
+/* A domain's disks on two nodes: the same ones, or each node's own. */
 #include "domxml_disks.h"
 
 #include <errno.h>
@@ -133,6 +133,76 @@ int kmr_domxml_same_disks(const struct kmr_domxml *dom, kmr_disk_find_fn find,
             !is_same(n, find, ret_why, size)) {
             return -ESTALE;
         }
+    }
+    return 0;
+}
+
+bool kmr_domxml_is_writable(const xmlNode *disk)
+{
+    return kmr_xml_is(disk, "disk") && !kmr_xml_child(disk, "readonly") &&
+           !kmr_xml_prop_is(disk, "device", "cdrom") &&
+           !kmr_xml_prop_is(disk, "device", "floppy");
+}
+
+xmlNode *kmr_domxml_writable(const struct kmr_domxml *dom, const xmlNode *after)
+{
+    xmlNode *devices =
+        kmr_xml_child(xmlDocGetRootElement(kmr_domxml_doc(dom)), "devices");
+    xmlNode *node = after ? after->next : devices ? devices->children : NULL;
+
+    while (node && !kmr_domxml_is_writable(node)) {
+        node = node->next;
+    }
+    return node;
+}
+
+static void take_type(xmlNode *to, const xmlNode *from, const char *otherwise)
+{
+    char type[16];
+
+    xmlSetProp(to, BAD_CAST "type",
+               BAD_CAST(kmr_xml_prop(from, "type", type, sizeof(type))
+                            ? type
+                            : otherwise));
+}
+
+static void take_child(xmlNode *to, const xmlNode *from, const char *name)
+{
+    xmlNode *old = kmr_xml_child(to, name), *new = kmr_xml_child(from, name);
+
+    if (old) {
+        kmr_xml_drop(old);
+    }
+    if (new) {
+        xmlAddChild(to, xmlDocCopyNode(new, to->doc, 1));
+    }
+}
+
+int kmr_domxml_own_disks(struct kmr_domxml *dom, const struct kmr_domxml *ours,
+                         char *ret_why, size_t size)
+{
+    for (xmlNode *disk = kmr_domxml_writable(dom, NULL); disk;
+         disk = kmr_domxml_writable(dom, disk)) {
+        const xmlNode *own = kmr_domxml_writable(ours, NULL);
+        char target[64];
+
+        kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", target,
+                     sizeof(target));
+        while (own &&
+               !kmr_xml_prop_is(kmr_xml_child(own, "target"), "dev", target)) {
+            own = kmr_domxml_writable(ours, own);
+        }
+        if (!own) {
+            snprintf(ret_why, size,
+                     "disk %s is missing in this node's XML of the domain",
+                     target);
+            return -ENOENT;
+        }
+        take_type(disk, own, "file");
+        take_type(kmr_xml_child(disk, "driver"), kmr_xml_child(own, "driver"),
+                  "raw");
+        take_child(disk, own, "source");
+        take_child(disk, own, "backingStore");
     }
     return 0;
 }

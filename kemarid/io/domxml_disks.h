@@ -27,4 +27,15 @@ int kmr_domxml_name_disks(const char *xml, kmr_disk_find_fn find,
 int kmr_domxml_same_disks(const struct kmr_domxml *dom, kmr_disk_find_fn find,
                           char *ret_why, size_t size);
 
+struct _xmlNode;
+bool kmr_domxml_is_writable(const struct _xmlNode *disk);
+/* The next <disk> that the guest can write to; `after` NULL: the first one. */
+struct _xmlNode *kmr_domxml_writable(const struct kmr_domxml *dom,
+                                     const struct _xmlNode *after);
+
+/* Own disks: `dom` gets the path and format of each writable disk from `ours`.
+ * 0, or -ENOENT: `ret_why` names a disk that `ours` lacks. */
+int kmr_domxml_own_disks(struct kmr_domxml *dom, const struct kmr_domxml *ours,
+                         char *ret_why, size_t size);
+
 #endif

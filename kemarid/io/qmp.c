@@ -166,6 +166,34 @@ int kmr_qmp_parse_overload(const char *json, struct kmr_qmp_status *ret_status)
     return -EBADMSG;
 }
 
+static int get_disks(const json_t *list, struct kmr_disk_list *ret)
+{
+    static const char *const states[] = {
+#define X(name, text) text,
+        KMR_DISK_STATES(X)
+#undef X
+    };
+
+    while (ret->count < MIN(json_array_size(list), KMR_DISKS_MAX)) {
+        const json_t *obj = json_array_get(list, ret->count);
+        struct kmr_disk_status *disk = &ret->list[ret->count++];
+        const char *name = json_string_value(json_object_get(obj, "name"));
+        int state =
+            lookup(json_object_get(obj, "state"), states, KMR_DISK_COUNT);
+
+        if (!name || state < 0 || get_u64(obj, "total", &disk->total) ||
+            get_u64(obj, "done", &disk->done) ||
+            get_u64(obj, "copied", &disk->copied) ||
+            get_u64(obj, "marked", &disk->marked)) {
+            return -EBADMSG;
+        }
+        get_u64(obj, "left-ms", &disk->left_ms); /* may be absent */
+        g_strlcpy(disk->name, name, sizeof(disk->name));
+        disk->state = (uint8_t)state;
+    }
+    return 0;
+}
+
 int kmr_qmp_parse_query(const char *json, struct kmr_qmp_status *ret_status)
 {
     static const struct {
@@ -178,6 +206,7 @@ int kmr_qmp_parse_query(const char *json, struct kmr_qmp_status *ret_status)
         { "held-requests", offsetof(struct kmr_qmp_status, held_requests) },
         { "held-packets", offsetof(struct kmr_qmp_status, held_packets) },
         { "lag-ms", offsetof(struct kmr_qmp_status, lag_ms) },
+        { "silent-ms", offsetof(struct kmr_qmp_status, silent_ms) },
         { "throttle", offsetof(struct kmr_qmp_status, throttle) },
     };
     struct kmr_qmp_status st = { 0 };
@@ -189,6 +218,7 @@ int kmr_qmp_parse_query(const char *json, struct kmr_qmp_status *ret_status)
         return -EBADMSG;
     }
     if (!json_is_object(obj) || get_common(obj, &st) ||
+        get_disks(json_object_get(obj, "disks"), &st.disks) ||
         get_quantiles(obj, "freeze-us", &st.freeze_us) ||
         get_quantiles(obj, "ack-us", &st.ack_us)) {
         return -EBADMSG;
@@ -350,6 +380,10 @@ int kmr_qmp_prepare(const char *instance, const char *peer, uint64_t generation,
     json_object_set_new(args, "overload", json_string(settings->overload));
     json_object_set_new(args, "staging",
                         json_integer((json_int_t)settings->staging_mib << 20));
+    if (settings->copy) {
+        json_object_set_new(args, "copy", json_string(settings->copy));
+        json_object_set_new(args, "beat-ms", json_integer(settings->beat_ms));
+    }
     /* Nothing is released before `confirm`: R1. */
     json_object_set_new(args, "confirm", json_true());
     return command("x-kemari-prepare", args, ret_text, size);

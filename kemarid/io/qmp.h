@@ -31,6 +31,8 @@ struct kmr_qmp_status {
     /* query-kemari only, else 0: */
     uint64_t checkpoints, pages, bytes, held_requests, held_packets, lag_ms;
     struct kmr_qmp_quantiles freeze_us, ack_us;
+    uint64_t silent_ms;
+    struct kmr_disk_list disks;
     /* query-kemari and KEMARI_OVERLOAD */
     uint64_t throttle; /* percent of the last second */
     bool overload;     /* the guest dirties memory too fast */
@@ -76,6 +78,8 @@ struct kmr_qmp_settings {
     uint32_t lost_ms; /* a peer that is silent for so long is lost */
     const char *overload;
     uint32_t staging_mib;
+    const char *copy; /* of own disks; NULL: they are shared */
+    uint32_t beat_ms; /* with own disks: between two signs of life */
 };
 int kmr_qmp_prepare(const char *instance, const char *peer, uint64_t generation,
                     const struct kmr_qmp_settings *settings, char *ret_text,

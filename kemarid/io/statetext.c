@@ -17,6 +17,9 @@
  * skip is no new version. */
 #define FORMAT 2
 
+/* Before the mode. An older kemarid must refuse such a record, not skip it. */
+#define OWN_DISKS "own disks, "
+
 void kmr_statetext_add(char *text, const char *format, ...)
 {
     size_t used = strlen(text);
@@ -42,8 +45,10 @@ static void add_record(char *text, const char *prefix,
 {
     char what[16];
 
-    kmr_statetext_add(text, "%sgeneration=%" PRIu64 "\n%smode=%s\n", prefix,
-                      record->generation, prefix, kmr_mode_text(record->mode));
+    kmr_statetext_add(text, "%sgeneration=%" PRIu64 "\n%smode=%s%s\n", prefix,
+                      record->generation, prefix,
+                      record->own_disks ? OWN_DISKS : "",
+                      kmr_mode_text(record->mode));
     add_inst(text, prefix, "owner", &record->owner);
     add_inst(text, prefix, "standby", &record->standby);
     for (unsigned i = 0; i < KMR_EARLIER_MAX; i++) {
@@ -150,9 +155,14 @@ static bool read_record(const char *text, const char *prefix,
         kmr_statetext_number(text, prefix, "generation", &record->generation) &&
         get(text, prefix, "mode", value, sizeof(value));
     bool mode = false;
+    const char *name = value;
 
+    if (good && kmr_text_begins(value, OWN_DISKS)) {
+        record->own_disks = true;
+        name += strlen(OWN_DISKS);
+    }
     for (int i = 0; good && i < KMR_MODE_COUNT; i++) {
-        if (strcmp(value, kmr_mode_text((enum kmr_mode)i)) == 0) {
+        if (strcmp(name, kmr_mode_text((enum kmr_mode)i)) == 0) {
             record->mode = (enum kmr_mode)i;
             mode = true;
         }

@@ -10,7 +10,8 @@
 /* The parts of kemarictl: what it shows (ctl_show.c, ctl_status.c,
  * ctl_events.c, ctl_metrics.c, ctl_doctor.c), what it waits for (ctl_wait.c),
  * what Pacemaker says (ctl_cluster.c), and what it does without kemarid
- * (ctl_check.c, ctl_import.c, ctl_examine.c, ctl_devices.c, ctl_local.c). */
+ * (ctl_check.c, ctl_import.c, ctl_examine.c, ctl_devices.c, ctl_disks.c,
+ * ctl_local.c). */
 
 enum {
     KMR_CTL_DONE = 0,
@@ -20,9 +21,12 @@ enum {
 };
 
 /* What a pair's clone needs, for pcs (ocf_kemari_vm(7) says why). */
-#define KMR_CTL_CLONE                                         \
-    "promoted-max=1 clone-max=2 notify=true interleave=true " \
-    "failure-timeout=60s resource-stickiness=INFINITY"
+#define KMR_CTL_META                                   \
+    "notify=true interleave=true failure-timeout=60s " \
+    "resource-stickiness=INFINITY"
+#define KMR_CTL_CLONE "promoted-max=1 clone-max=2 " KMR_CTL_META
+/* On each node: Pacemaker does not know which ones have the newest disks. */
+#define KMR_CTL_CLONE_OWN "promoted-max=1 " KMR_CTL_META
 
 enum kmr_ctl_format { KMR_CTL_TEXT, KMR_CTL_JSON, KMR_CTL_XML };
 
@@ -106,16 +110,25 @@ json_t *kmr_ctl_examine(const char *health, const char *lacks,
 int kmr_ctl_doctor(const json_t *nodes, enum kmr_ctl_format format);
 
 /* `check FILE`: every finding, then the verdict; the exit code. */
-int kmr_ctl_check(const char *path, enum kmr_ctl_format format,
+int kmr_ctl_check(const char *path, bool own_disks, enum kmr_ctl_format format,
                   const char *config_path);
 /* The findings only: an array of "severity", "line", "element", "text". */
-json_t *kmr_ctl_findings(const char *path, const char *config_path);
+json_t *kmr_ctl_findings(const char *path, bool own_disks,
+                         const char *config_path);
 
 /* `import VM`: libvirt's domain of that name, or a file with a '/' in its name,
  * changed so that it can be protected; it is written to `output` (NULL: a file
  * in /etc/kemari). Says each change; the exit code. */
-int kmr_ctl_import(const char *what, const char *output,
+int kmr_ctl_import(const char *what, const char *output, bool own_disks,
                    const char *config_path);
+
+/* `own-disks FILE USE`: may a QEMU use the images of that domain here? Prints
+ * the id of their copy in a line, and then the XML. `only_try`: changes
+ * nothing, and prints no id. The exit code. */
+int kmr_ctl_own_disks(const char *path, const char *use, bool only_try);
+/* Says when each of the VM's own images here was written last. */
+void kmr_ctl_tell_age(const char *vm);
+void kmr_ctl_warn_of_label(const char *vm); /* if it had own disks before */
 
 /* `devices`: what the device table says of these types; of none: all of it.
  * The exit code: KMR_CTL_FAILED when one of the types is not accepted. */

@@ -78,10 +78,10 @@ static void print_verdict(const char *path, const struct findings *all)
     }
 }
 
-static void look(const char *path, const char *config_path,
+static void look(const char *path, bool own_disks, const char *config_path,
                  struct findings *all)
 {
-    struct kmr_check_options options = { 0 };
+    struct kmr_check_options options = { .own_disks = own_disks };
     struct kmr_config config;
     char error[512];
     int err;
@@ -104,15 +104,16 @@ static void look(const char *path, const char *config_path,
     kmr_check_file(path, &options, found, all);
 }
 
-json_t *kmr_ctl_findings(const char *path, const char *config_path)
+json_t *kmr_ctl_findings(const char *path, bool own_disks,
+                         const char *config_path)
 {
     struct findings all = { .list = json_array() };
 
-    look(path, config_path, &all);
+    look(path, own_disks, config_path, &all);
     return all.list;
 }
 
-int kmr_ctl_check(const char *path, enum kmr_ctl_format format,
+int kmr_ctl_check(const char *path, bool own_disks, enum kmr_ctl_format format,
                   const char *config_path)
 {
     struct findings all = { .list = json_array() };
@@ -120,7 +121,7 @@ int kmr_ctl_check(const char *path, enum kmr_ctl_format format,
     char *text;
     size_t i;
 
-    look(path, config_path, &all);
+    look(path, own_disks, config_path, &all);
     if (format == KMR_CTL_TEXT) {
         json_array_foreach(all.list, i, item) {
             print_finding(path, item);

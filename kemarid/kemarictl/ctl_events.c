@@ -23,6 +23,7 @@ enum kind {
     MOVED,      /* to `taker` */
     NO_STANDBY, /* it was lost, the guest went on */
     ANOTHER,    /* got a standby */
+    DISK,       /* an own disk has a new state */
     DECIDED     /* for a node's health */
 };
 
@@ -177,6 +178,9 @@ static void ended(struct telling *t, struct guest *guest, const struct event *e)
         is(e->reason, "another instance is the owner")) {
         return; /* told already */
     }
+    if (is(e->from, "STOPPED") || is(e->from, "IDLE")) {
+        return; /* that node had no QEMU */
+    }
     if (!is(guest->owner, e->node)) {
         /* The one that was lost: now it is known why. */
         if (story && is(story->node, e->node) && !is(e->to, "KILLING") &&
@@ -199,12 +203,12 @@ static void ended(struct telling *t, struct guest *guest, const struct event *e)
     }
 }
 
-/* Not a phase, but what was decided for the health of a node. */
+/* Not a phase: a decision for a node's health, or news of an own disk. */
 static void decided(struct telling *t, const struct event *e)
 {
     struct guest nobody = { 0 };
 
-    begin(t, &nobody, DECIDED, e)->taker = e->to;
+    begin(t, &nobody, is(e->from, "disk") ? DISK : DECIDED, e)->taker = e->to;
 }
 
 static void protected_again(struct telling *t, struct guest *guest,
@@ -369,6 +373,9 @@ static void print_story(const struct story *s)
         break;
     case ANOTHER:
         printf("protected by %s", s->standby ? s->standby : "another node");
+        break;
+    case DISK:
+        fputs(s->reason, stdout);
         break;
     case DECIDED:
         printf("%s, for the health of %s", s->taker, node);

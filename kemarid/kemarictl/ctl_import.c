@@ -13,6 +13,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <glib.h>
 #include <libxml/parser.h>
 
 #include "io/child.h"
@@ -134,7 +135,8 @@ static unsigned follow(xmlDoc *doc, const json_t *findings)
 
 /* Writes the domain to `path`, changed as far as that goes; frees `text`.
  * Returns what is left to say of it; NULL: it was said why not. */
-static json_t *change(char *text, const char *path, const char *config_path)
+static json_t *change(char *text, const char *path, bool own_disks,
+                      const char *config_path)
 {
     for (unsigned round = 1;; round++) {
         int err = text ? write_file(path, text) : -ENOMEM;
@@ -146,7 +148,7 @@ static json_t *change(char *text, const char *path, const char *config_path)
             fprintf(stderr, "%s: %s\n", path, strerror(-err));
             return NULL;
         }
-        findings = kmr_ctl_findings(path, config_path);
+        findings = kmr_ctl_findings(path, own_disks, config_path);
         text = doc && round < ROUNDS_MAX && follow(doc, findings) > 0
                    ? kmr_follow_write(doc)
                    : NULL;
@@ -173,24 +175,32 @@ static bool tell_rest(const json_t *findings)
     return errors;
 }
 
-static void tell_next(const char *name, const char *path, bool in_libvirt)
+static void tell_next(const char *name, const char *path, bool in_libvirt,
+                      bool own_disks)
 {
     printf("%s is written. What is left to do:\n"
            "  copy it to every other node\n",
            path);
+    if (own_disks) {
+        puts("  there, make an empty image of the same size for each disk: "
+             "qemu-img create");
+        kmr_ctl_warn_of_label(name);
+    }
     if (in_libvirt) {
         printf("  virsh shutdown %s; when it is off: virsh undefine "
                "--keep-nvram %s\n",
                name, name);
     }
-    printf("  pcs resource create %s ocf:kemari:vm config=%s "
-           "promotable " KMR_CTL_CLONE "\n"
+    printf("  pcs resource create %s ocf:kemari:vm config=%s%s%s "
+           "promotable %s\n"
            "  kemarictl protect %s\n",
-           name, path, name);
+           name, path, own_disks ? " disks=own origin=" : "",
+           own_disks ? g_get_host_name() : "",
+           own_disks ? KMR_CTL_CLONE_OWN : KMR_CTL_CLONE, name);
 }
 
 static int import(xmlDoc *doc, const char *name, const char *path,
-                  bool in_libvirt, const char *config_path)
+                  bool in_libvirt, bool own_disks, const char *config_path)
 {
     char draft[PATH_MAX + 8];
     json_t *findings;
@@ -204,7 +214,7 @@ static int import(xmlDoc *doc, const char *name, const char *path,
         return KMR_CTL_FAILED;
     }
     snprintf(draft, sizeof(draft), "%s.new", path);
-    findings = change(kmr_follow_write(doc), draft, config_path);
+    findings = change(kmr_follow_write(doc), draft, own_disks, config_path);
     good = findings && !tell_rest(findings) && rename(draft, path) == 0;
     json_decref(findings);
     if (!good) {
@@ -214,11 +224,11 @@ static int import(xmlDoc *doc, const char *name, const char *path,
                name);
         return KMR_CTL_FAILED;
     }
-    tell_next(name, path, in_libvirt);
+    tell_next(name, path, in_libvirt, own_disks);
     return KMR_CTL_DONE;
 }
 
-int kmr_ctl_import(const char *what, const char *output,
+int kmr_ctl_import(const char *what, const char *output, bool own_disks,
                    const char *config_path)
 {
     xmlDoc *doc = read_domain(what, config_path);
@@ -230,7 +240,7 @@ int kmr_ctl_import(const char *what, const char *output,
     if (name && !strchr(name, '/')) {
         snprintf(path, sizeof(path), FOLDER "/%s.xml", name);
         code = import(doc, name, output ? output : path, !strchr(what, '/'),
-                      config_path);
+                      own_disks, config_path);
     } else if (doc) {
         fprintf(stderr, "%s: no domain, or one without a name\n", what);
     }

@@ -85,6 +85,24 @@ static void show_quantiles(const char *what, const json_t *q)
     }
 }
 
+static void show_disks(const json_t *own)
+{
+    const json_t *item;
+    size_t i;
+
+    if (!json_is_object(own)) {
+        return;
+    }
+    printf("  %-9s own; the newest are on", "disks");
+    json_array_foreach(json_object_get(own, "current"), i, item) {
+        printf("%s %s", i ? " and" : "", json_string_value(item));
+    }
+    putchar('\n');
+    json_array_foreach(json_object_get(own, "disks"), i, item) {
+        printf("  %-9s %s\n", "", kmr_ctl_text(item, "text"));
+    }
+}
+
 /* "vm0: protected since 14:02:11 (node1 -> node2)" */
 static void show_pair(const json_t *pair)
 {
@@ -107,6 +125,7 @@ static void show_pair(const json_t *pair)
     printf("%s%s\n", *reason ? ": " : "", reason);
     show_side(pair, "primary");
     show_side(pair, "standby");
+    show_disks(json_object_get(pair, "own_disks"));
     if (kmr_ctl_number(pair, "checkpoints") > 0) {
         printf("  %-9s %lld checkpoints, the last one %lld ms ago\n", "engine",
                kmr_ctl_number(pair, "checkpoints"),

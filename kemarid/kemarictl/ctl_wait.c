@@ -28,11 +28,16 @@ static json_t *ask(const char *command, const char *vm, char **ret_error)
     return root;
 }
 
-static void advise_resource(const char *vm)
+static void advise_resource(const char *vm, const json_t *pair)
 {
+    const json_t *current =
+        json_object_get(json_object_get(pair, "own_disks"), "current");
+    const char *origin = json_string_value(json_array_get(current, 0));
+
     printf("%s has no resource: pcs resource create %s ocf:kemari:vm "
-           "config=/etc/kemari/%s.xml promotable " KMR_CTL_CLONE "\n",
-           vm, vm, vm);
+           "config=/etc/kemari/%s.xml%s%s promotable %s\n",
+           vm, vm, vm, origin ? " disks=own origin=" : "", origin ? origin : "",
+           origin ? KMR_CTL_CLONE_OWN : KMR_CTL_CLONE);
 }
 
 /* Says why waiting is in vain, and what helps; false: it is not. */
@@ -40,7 +45,7 @@ static bool is_in_vain(const char *vm, const json_t *pair)
 {
     switch (kmr_ctl_plan(pair)) {
     case KMR_CTL_PLAN_NONE:
-        advise_resource(vm);
+        advise_resource(vm, pair);
         return true;
     case KMR_CTL_PLAN_STOPPED:
         printf("%s is disabled: pcs resource enable %s\n", vm, vm);

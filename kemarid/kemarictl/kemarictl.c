@@ -84,17 +84,17 @@ static const struct command {
       1,
       { "--accept-data-loss" } },
     { "check",
-      "FILE.xml",
+      "FILE.xml [--disks=own]",
       "can this domain be protected, and by this host?",
       1,
       1,
-      { NULL } },
+      { "--disks=own" } },
     { "import",
-      "VM [--output=FILE]",
+      "VM [--output=FILE] [--disks=own]",
       "make a VM of libvirt's one that can be protected",
       1,
       1,
-      { "--output=" } },
+      { "--output=", "--disks=own" } },
     { "devices",
       "[TYPE...]",
       "which devices may be in a VM that is protected",
@@ -127,6 +127,7 @@ static const struct command {
       0,
       1,
       { "--action=", "--confirm-ms=", "--leave-ms=", "--status", "--list" } },
+    { "own-disks", "FILE.xml USE [try]", "what kemarid calls", 2, 3, { NULL } },
     { "resource",
       "ACTION VM [--config=FILE] [--timeout-ms=N] [NAME=VALUE...]",
       "what the resource agent calls",
@@ -462,7 +463,7 @@ int main(int argc, char **argv)
     struct question q = { 0 };
     const struct command *command = NULL;
     int given = 0, format, code;
-    bool asks_only = false;
+    bool asks_only = false, own_disks = false;
 
     for (int i = 1; i < argc; i++) {
         bool is_option = argv[i][0] == '-';
@@ -491,6 +492,9 @@ int main(int argc, char **argv)
             continue;
         } else if (strcmp(argv[i], "--here") == 0) {
             q.here = true;
+            continue;
+        } else if (strcmp(argv[i], "--disks=own") == 0) {
+            own_disks = true;
             continue;
         }
         if (q.count == WORDS_MAX) {
@@ -524,10 +528,14 @@ int main(int argc, char **argv)
     q.command = command->name;
     q.format = (enum kmr_ctl_format)format;
     if (strcmp(command->name, "check") == 0) {
-        return kmr_ctl_check(q.words[1], q.format, CONFIG_FILE);
+        return kmr_ctl_check(q.words[1], own_disks, q.format, CONFIG_FILE);
     }
     if (strcmp(command->name, "import") == 0) {
-        return kmr_ctl_import(q.vm, option(argc, argv, "output"), CONFIG_FILE);
+        return kmr_ctl_import(q.vm, option(argc, argv, "output"), own_disks,
+                              CONFIG_FILE);
+    }
+    if (strcmp(command->name, "own-disks") == 0) {
+        return kmr_ctl_own_disks(q.words[1], q.words[2], given == 3);
     }
     if (strcmp(command->name, "devices") == 0) {
         return kmr_ctl_devices(given, q.words + 1, q.format);
@@ -547,6 +555,9 @@ int main(int argc, char **argv)
     code = strcmp(command->name, "watch") == 0      ? watch(&q)
            : strcmp(command->name, "resource") == 0 ? ask_patiently(&q)
                                                     : ask(&q);
+    if (code == KMR_CTL_USAGE && strcmp(command->name, "force-boot") == 0) {
+        kmr_ctl_tell_age(q.vm);
+    }
     if (code >= 0) {
         return code;
     }

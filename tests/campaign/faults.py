@@ -109,6 +109,13 @@ def off(role):
     return act
 
 
+def vanishes(row):
+    row.now()
+    power.order(f'vanish {row.primary}')
+    time.sleep(5)
+    power.order(f'on {row.primary}')
+
+
 def fenced_for(role, *links):
     """Pulled until the others have fenced the node."""
     def act(row):
@@ -223,13 +230,15 @@ KINDS = [
         *3 * ['crm_resource -r VM-clone --refresh'])),
     Kind('libvirtd-away', 3, orders.libvirtd_away, touches='@primary'),
 ]
+KINDS_OWN = [kind for kind in KINDS if kind.name != 'storage-cut'] + [
+    Kind('node-vanishes', 8, vanishes, hits='@primary')]
 ORDERS = ('handover', 'takeover', 'move', 'ban')
 
 
-def plan(random, places, overlap):
+def plan(random, places, overlap, kinds=KINDS):
     """One fault, or two and the seconds between them."""
     def draw():
-        kind = random.choices(KINDS, [kind.weight for kind in KINDS])[0]
+        kind = random.choices(kinds, [kind.weight for kind in kinds])[0]
         return Fault(kind, random.choice(sorted(places.places)), places)
 
     first = draw()

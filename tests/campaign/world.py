@@ -7,6 +7,7 @@ import time
 
 from kmrlab import base, cluster, power
 from client import Client
+import disks
 import faults
 import pair
 import records
@@ -25,7 +26,7 @@ class Stuck(Exception):
     did not outlive a fault."""
 
 
-def create():
+def create(own):
     """vmN: primary on node N + 1, standby on the next one. They stay where
     they are after a fault (stickiness): nobody moves them back."""
     nodes = base.nodes()
@@ -35,12 +36,17 @@ def create():
     cib = '/tmp/campaign.xml'
     pair.on('node1', 'pcs', 'cluster', 'cib', cib)
     for number, vm in enumerate(VMS):
+        first, second = nodes[number], nodes[(number + 1) % len(nodes)]
+        how = ['promotable', 'clone-max=2']
+        if own:
+            how = ['disks=own', f'origin={first}', 'promotable']
+            for node in nodes:
+                disks.give(node, vm, 'raw' if node == second else 'qcow2')
         pair.on('node1', 'pcs', '-f', cib, 'resource', 'create', vm,
-                'ocf:kemari:vm', f'config=/etc/kemari/{vm}.xml', 'promotable',
-                'promoted-max=1', 'clone-max=2', 'notify=true',
+                'ocf:kemari:vm', f'config=/etc/kemari/{vm}.xml', *how,
+                'promoted-max=1', 'notify=true',
                 'interleave=true', 'failure-timeout=60s', 'meta',
                 'resource-stickiness=100')
-        first, second = nodes[number], nodes[(number + 1) % len(nodes)]
         pair.on('node1', 'pcs', '-f', cib, 'constraint', 'location',
                 f'{vm}-clone', 'prefers', f'{first}=20', f'{second}=10',
                 '--force')
@@ -73,9 +79,9 @@ def failures():
 
 
 class World:
-    def __init__(self, program):
+    def __init__(self, program, own):
         cluster.up(3)
-        create()
+        create(own)
         self.clients = {vm: Client(program, vm, f'{base.RECORDS}/{vm}.err',
                                    interval_ms=INTERVAL_MS)
                         for vm in VMS}
@@ -105,6 +111,12 @@ class World:
             with open(client.complaints, encoding='utf-8') as file:
                 found += [f'{vm}: {line.strip()}' for line in file]
         return found
+
+    def compare_disks(self, sides):
+        for vm, client in self.clients.items():
+            difference = disks.difference(client, sides[vm])
+            if difference:
+                raise Stuck(f'the disks differ: {difference}')
 
     def judge(self):
         """Ends the clients; (their verdicts, double runs)."""

@@ -7,7 +7,8 @@ import os
 import signal
 import subprocess
 
-from kmrlab import base
+from kmrlab import base, net
+import pair
 import timeline
 
 PORT = '7000'
@@ -47,6 +48,15 @@ class Client:
         self.load = ['--connections', str(connections),
                      '--interval-ms', str(interval_ms)]
         self.child = None
+
+    def make_ordinary(self):
+        """One connection, TCP's default timers at both ends, and no signs of
+        life from the guest. Call it before the guest boots."""
+        self.load = ['--ordinary', '--connections', '1', '--interval-ms', '10']
+        net.route_client('')
+        for node in base.nodes():
+            pair.on(node, 'sed', '-i', 's/ witness.port/ witness.ordinary=1&/',
+                    f'/etc/kemari/{self.vm}.xml')
 
     def launch(self):
         with contextlib.suppress(FileNotFoundError):

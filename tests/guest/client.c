@@ -57,7 +57,7 @@ static void usage(FILE *file)
     fputs("usage: client --host IP --port N [--ledger FILE] [--log FILE]\n"
           "              [--json FILE] [--seconds N] [--connections N]\n"
           "              [--interval-ms N] [--payload BYTES] [--drain-ms N]\n"
-          "              [--quiet]\n"
+          "              [--quiet] [--ordinary]\n"
           "       client blackout --log FILE --at MONO_US\n",
           file);
 }
@@ -90,6 +90,7 @@ static void parse(int argc, char **argv, struct options *ret_options)
         { "payload", required_argument, NULL, 'b' },
         { "drain-ms", required_argument, NULL, 'd' },
         { "quiet", no_argument, NULL, 'q' },
+        { "ordinary", no_argument, NULL, 'O' },
         { NULL, 0, NULL, 0 },
     };
     struct options options = { .connections = 8,
@@ -135,6 +136,9 @@ static void parse(int argc, char **argv, struct options *ret_options)
             break;
         case 'd':
             options.drain_ms = number("drain-ms", optarg, 1, 600000);
+            break;
+        case 'O':
+            options.ordinary = true;
             break;
         case 'q':
             options.quiet = true;

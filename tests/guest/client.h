@@ -29,6 +29,7 @@ struct options {
     unsigned payload; /* bytes */
     unsigned drain_ms;
     bool quiet;
+    bool ordinary; /* TCP sends again when the kernel's defaults say so */
 };
 
 struct gap {

@@ -70,9 +70,12 @@ void client_link_open(struct client *client, struct connection *link)
         return;
     }
     setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof(one));
-    setsockopt(fd, IPPROTO_TCP, TCP_THIN_LINEAR_TIMEOUTS, &one, sizeof(one));
-    setsockopt(fd, IPPROTO_TCP, TCP_RTO_MAX_MS, &rto_max_ms,
-               sizeof(rto_max_ms));
+    if (!client->options.ordinary) {
+        setsockopt(fd, IPPROTO_TCP, TCP_THIN_LINEAR_TIMEOUTS, &one,
+                   sizeof(one));
+        setsockopt(fd, IPPROTO_TCP, TCP_RTO_MAX_MS, &rto_max_ms,
+                   sizeof(rto_max_ms));
+    }
     setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &give_up_ms,
                sizeof(give_up_ms));
     /* only while connecting: the time-out of a send is that of connect() */

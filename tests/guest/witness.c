@@ -254,6 +254,7 @@ static bool serve(struct session *session, struct wit_request *request,
 }
 
 static unsigned beat_ms = WIT_BEAT_MS;
+static int thin_timeouts = 1;
 
 static void *session_main(void *arg)
 {
@@ -262,8 +263,8 @@ static void *session_main(void *arg)
     int one = 1;
 
     setsockopt(session.fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof(one));
-    setsockopt(session.fd, IPPROTO_TCP, TCP_THIN_LINEAR_TIMEOUTS, &one,
-               sizeof(one));
+    setsockopt(session.fd, IPPROTO_TCP, TCP_THIN_LINEAR_TIMEOUTS,
+               &thin_timeouts, sizeof(thin_timeouts));
     if (posix_memalign(&session.buffer, WIT_BLOCK,
                        (size_t)WIT_VERIFY_MAX * WIT_BLOCK)) {
         session.buffer = NULL;
@@ -360,6 +361,10 @@ static void parse_word(struct wit_config *config, const char *word)
             inet_pton(AF_INET, text, &config->ip) == 1 && config->prefix <= 32;
     } else if (sscanf(word, "witness.disk=%127s", text) == 1) {
         memcpy(config->disk, text, sizeof(text));
+    } else if (strcmp(word, "witness.ordinary=1") == 0) {
+        config->ordinary = 1;
+        thin_timeouts = 0;
+        beat_ms = SILENCE_S * 1000;
     } else if (sscanf(word, "witness.port=%u", &config->port) == 1 ||
                sscanf(word, "witness.load=mem:%u", &config->load_mib) == 1 ||
                sscanf(word, "witness.load=full:%u", &config->full_mib) == 1 ||

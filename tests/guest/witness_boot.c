@@ -248,7 +248,7 @@ int wit_boot_network(const struct wit_config *config)
          one = one == config && config->has_ip2 ? &second : NULL) {
         ret = find_card(card, &above);
         ret = ret ? ret : bring_up(card, one);
-        if (ret == 0) {
+        if (ret == 0 && !config->ordinary) {
             int error = set_rto_min(one, (int)if_nametoindex(card));
             if (error) {
                 wit_say("rto_min: %s; failovers will look longer",

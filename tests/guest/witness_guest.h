@@ -29,6 +29,7 @@ struct wit_config {
     unsigned rng;
     unsigned cd; /* 1: by DMA, 2: without */
     unsigned agent;
+    unsigned ordinary;   /* TCP's default timers, and no signs of life */
     unsigned long flash; /* its address */
 };
 

@@ -51,7 +51,7 @@ void sim_news(struct sim *sim, int index, enum kmr_engine state, bool poweroff)
         at_ms = node->news[node->news_count - 1].at_ms;
     }
     it = &node->news[node->news_count++];
-    it->guest = it->overloaded = it->held = false;
+    it->guest = it->overloaded = it->held = it->silent = false;
     it->checkpoint = inst->acks;
     it->at_ms = at_ms;
     it->inst = index;
@@ -115,6 +115,7 @@ static void hear(struct sim *sim, unsigned n, const struct sim_news *it)
     event.checkpoint = it->checkpoint;
     event.overloaded = it->overloaded;
     event.held = it->held;
+    event.silent_ms = it->silent ? UINT32_MAX : 0;
     sim_inst_id(sim, it->inst, event.id);
     sim_inst_id(sim, it->peer, event.peer);
     sim_step(sim, n, &event);
@@ -151,6 +152,8 @@ static void hear_now(struct sim *sim, unsigned n, int index)
         .overloaded = overloaded(sim, inst),
         .held = inst->made > inst->released,
         .checkpoint = inst->acks,
+        .silent = inst->link >= 0 &&
+                  !sim_repl_is_up(sim, n, sim->insts[inst->link].node),
     };
 
     hear(sim, n, &it);
@@ -340,6 +343,7 @@ static bool start_sync(struct sim *sim, int index, uint64_t generation,
     inst->state = other->state = KMR_ENGINE_SYNCING;
     inst->link = peer;
     other->link = index;
+    sim->node[other->node].stale = true;
     inst->work_ms = sim->now_ms + sim_delay(sim, 50, 3000);
     sim_news(sim, index, KMR_ENGINE_SYNCING, false);
     sim_news(sim, peer, KMR_ENGINE_SYNCING, false);
@@ -350,7 +354,7 @@ void sim_release_up_to(struct sim *sim, int index, uint32_t number)
 {
     struct sim_inst *inst = &sim->insts[index];
 
-    if (number > inst->released) {
+    if (number > inst->released && sim_check_copies(sim, index, number)) {
         sim_check_release(sim, index, "releases");
         inst->released = number;
         if (number > sim->seen) {

@@ -388,6 +388,14 @@ static void load(struct sim *sim, unsigned n)
     sim_adopt(sim, n, &event);
 }
 
+void sim_set_disks(struct sim *sim, unsigned n)
+{
+    struct kmr_disks *disks = &sim->node[n].pair.disks;
+
+    disks->own = sim->own;
+    kmr_text_set(disks->origin, sizeof(disks->origin), sim->node[0].name);
+}
+
 void sim_kemarid_start(struct sim *sim, unsigned n)
 {
     struct sim_node *node = &sim->node[n];
@@ -400,6 +408,7 @@ void sim_kemarid_start(struct sim *sim, unsigned n)
     node->kemarid = true;
     node->lives++;
     kmr_pair_init(&node->pair, "vm0", node->name, node->boot);
+    sim_set_disks(sim, n);
     memset(&node->group, 0, sizeof(node->group));
     node->group.nodeid = n + 1;
     memset(node->said, 0, sizeof(node->said));

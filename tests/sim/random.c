@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * random --seed S --steps N [--nodes N] [--kind K] [--trace]: worlds with
- * random faults, one after another from seed S on, until N steps are done.
+ * random --seed S --steps N [--nodes N] [--kind K] [--own] [--trace]:
+ * worlds with random faults, from seed S on, until N steps are done.
  * Exit 1 and the end of the trace when a rule was broken. Without --kind every
  * fourth world is of a VM alone, and every fourth has a hasty Pacemaker.
  */
@@ -15,15 +15,20 @@
 #define EPISODE_STEPS 20000
 #define WELL_MS 900000 /* to run again, after the last fault */
 #define PROTECTED_MS 1800000
+#define VANISHED_MS 90000
 
 static struct sim sim;
 static enum sim_world kind = SIM_WORLDS;
+static bool own;
 
 static enum sim_world world_of(uint64_t seed)
 {
     static const enum sim_world usual[] = { SIM_PAIR, SIM_PAIR, SIM_ALONE,
                                             SIM_HASTY };
 
+    if (own && kind == SIM_WORLDS) {
+        return seed / 32 % 2 ? SIM_HASTY : SIM_PAIR;
+    }
     return kind == SIM_WORLDS ? usual[seed % 4] : kind;
 }
 
@@ -113,6 +118,31 @@ static bool exam(void)
     return false;
 }
 
+/* Own disks: the primary's node vanishes, and its fencing never ends. */
+static bool vanish(void)
+{
+    int n = idle() ? running() : -1;
+    int inst = n < 0 ? -1 : sim.node[n].qemu;
+
+    if (inst < 0) {
+        sim_fail(&sim, "rule 7: it is never calm");
+        return false;
+    }
+    sim_say(&sim, "---- %s vanishes", sim.node[n].name);
+    sim_power_off(&sim, (unsigned)n);
+    sim.node[n].boot_ms = 0;
+    sim.op.fence_ms[n] = UINT64_MAX;
+    if (!sim_run(&sim, VANISHED_MS)) {
+        return false;
+    }
+    n = running();
+    if (n < 0 || !sim_goes_on_with(&sim, sim.node[n].qemu, inst)) {
+        sim_fail(&sim, "rule 7: the guest does not go on without a fencing");
+        return false;
+    }
+    return true;
+}
+
 /* False: a rule was broken. */
 static bool episode(uint64_t seed, unsigned nodes)
 {
@@ -126,6 +156,11 @@ static bool episode(uint64_t seed, unsigned nodes)
         nodes = usual[sim_random(&sim, 6)];
         sim_init(&sim, nodes, seed, world_of(seed));
         sim_random(&sim, 6);
+    }
+    sim.own = own;
+    for (unsigned n = 0; n < sim.nodes; n++) {
+        sim.node[n].stale = n != 0;
+        sim_set_disks(&sim, n);
     }
     sim.op.freezes = sim_chance(&sim, 50);
     sim.faults.mean_ms = means[sim_random(&sim, 4)];
@@ -148,7 +183,7 @@ static bool episode(uint64_t seed, unsigned nodes)
     }
     sim_heal(&sim);
     return until(false, WELL_MS) && until(true, PROTECTED_MS) &&
-           (sim.world == SIM_PAIR || exam());
+           (sim.world == SIM_PAIR || exam()) && (!own || nodes < 3 || vanish());
 }
 
 static uint64_t number(const char *text)
@@ -166,6 +201,8 @@ int main(int argc, char **argv)
     for (int i = 1; i < argc; i++) {
         if (strcmp(argv[i], "--trace") == 0) {
             trace = true;
+        } else if (strcmp(argv[i], "--own") == 0) {
+            own = true;
         } else if (strcmp(argv[i], "--keep-on") == 0) {
             keep_on = true;
         } else if (i + 1 < argc && strcmp(argv[i], "--seed") == 0) {
@@ -180,7 +217,7 @@ int main(int argc, char **argv)
         } else {
             fprintf(stderr,
                     "usage: %s [--seed S] [--steps N] [--nodes 2..5] "
-                    "[--kind pair|alone|hasty] [--trace] [--keep-on]\n",
+                    "[--kind pair|alone|hasty] [--own] [--trace] [--keep-on]\n",
                     argv[0]);
             return 2;
         }
@@ -199,9 +236,10 @@ int main(int argc, char **argv)
                 sim_print_trace();
                 sim_print_world(&sim);
                 printf("seed %" PRIu64 ", step %" PRIu64 ": %s\nagain: %s "
-                       "--seed %" PRIu64 " --steps 1 --kind %s%s%s\n",
+                       "--seed %" PRIu64 " --steps 1 --kind %s%s%s%s\n",
                        seed, sim.steps, sim.failure, argv[0], seed,
-                       sim_world_text(sim.world), nodes ? " --nodes " : "",
+                       sim_world_text(sim.world), own ? " --own" : "",
+                       nodes ? " --nodes " : "",
                        nodes == 2   ? "2"
                        : nodes == 3 ? "3"
                        : nodes == 4 ? "4"

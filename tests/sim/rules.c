@@ -33,6 +33,7 @@ static uint64_t sum_record(const struct kmr_record *record)
     uint64_t so_far = 14695981039346656037u;
 
     so_far = sum(so_far, &record->mode, sizeof(record->mode));
+    so_far = sum(so_far, &record->own_disks, sizeof(record->own_disks));
     so_far = sum_inst(so_far, &record->owner);
     so_far = sum_inst(so_far, &record->standby);
     for (unsigned i = 0; i < KMR_EARLIER_MAX; i++) {
@@ -230,11 +231,53 @@ void sim_check_alone(struct sim *sim, int index)
     for (unsigned n = 0; n < sim->nodes; n++) {
         int other = sim->node[n].qemu;
 
-        if (other >= 0 && other != index && sim->insts[other].guest) {
+        if (other >= 0 && other != index && sim->insts[other].guest &&
+            !sim->insts[other].superseded && !sim->insts[index].superseded) {
             sim_fail(sim, "rule 1: i%u runs while i%u does",
                      sim->insts[index].id, sim->insts[other].id);
         }
     }
+}
+
+/* Own disks: `index` goes on with the copy of its node. Others may live, but
+ * show only what that copy has. */
+static void supersede(struct sim *sim, int index)
+{
+    const struct sim_node *node = &sim->node[sim->insts[index].node];
+
+    if (node->stale) {
+        sim_fail(sim, "rule 13: i%u runs on a stale copy",
+                 sim->insts[index].id);
+    }
+    for (unsigned n = 0; n < sim->nodes; n++) {
+        int other = sim->node[n].qemu;
+        struct sim_inst *inst = sim_inst(sim, other);
+
+        if (inst && other != index && inst->ran && !inst->superseded) {
+            inst->superseded = true;
+            inst->fork = node->copy_of == other ? node->copy_has : 0;
+        }
+    }
+}
+
+bool sim_check_copies(struct sim *sim, int index, uint32_t number)
+{
+    const struct sim_inst *inst = &sim->insts[index];
+
+    if (inst->superseded) {
+        if (number > inst->fork) {
+            sim_fail(sim, "rule 1: i%u shows %u, and was superseded at %u",
+                     inst->id, number, inst->fork);
+        }
+        return false;
+    }
+    for (unsigned n = 0; n < sim->nodes; n++) {
+        struct sim_node *node = &sim->node[n];
+
+        node->stale |= n != inst->node &&
+                       (node->copy_of != index || node->copy_has < number);
+    }
+    return true;
 }
 
 void sim_check_boot(struct sim *sim, int index)
@@ -242,6 +285,9 @@ void sim_check_boot(struct sim *sim, int index)
     const struct sim_decided *decided = &sim->decided[sim->newest];
     const struct sim_inst *inst = &sim->insts[index];
 
+    if (sim->own) {
+        supersede(sim, index);
+    }
     if (inst->declared) {
         sim_fail(sim, "rule 8: i%u boots after it was said to be dead",
                  inst->id);
@@ -252,7 +298,7 @@ void sim_check_boot(struct sim *sim, int index)
         if (other < 0 || other == index || sim->insts[other].peer == index) {
             continue; /* nobody, itself, or its own standby */
         }
-        if (sim->insts[other].ran) {
+        if (sim->insts[other].ran && !(sim->own && sim->insts[other].hold)) {
             sim_fail(sim, "rule 5: i%u boots while i%u lives", inst->id,
                      sim->insts[other].id);
         }
@@ -269,6 +315,9 @@ void sim_check_resume(struct sim *sim, int index)
     bool owner = false;
     int from = inst->peer;
 
+    if (sim->own) {
+        supersede(sim, index);
+    }
     for (uint64_t g = 1; g <= sim->newest; g++) {
         owner |= sim->decided[g].owner == index;
     }
@@ -278,7 +327,8 @@ void sim_check_resume(struct sim *sim, int index)
     for (unsigned n = 0; n < sim->nodes; n++) {
         int other = sim->node[n].qemu;
 
-        if (other >= 0 && other != index && sim->insts[other].ran &&
+        if (other >= 0 && !sim->own && other != index &&
+            sim->insts[other].ran &&
             sim->insts[other].state != KMR_ENGINE_HANDED_OVER) {
             sim_fail(sim, "rule 1: i%u resumes while i%u can write", inst->id,
                      sim->insts[other].id);

@@ -91,7 +91,10 @@ struct sim_inst {
     uint32_t released; /* of these, seen */
     uint32_t landed;   /* of these, written on the disk */
     uint32_t have;     /* standby: what it would go on with */
-    uint32_t first;    /* its rank among those that released; 0: none yet */
+    /* own disks: another one goes on from `fork`, and this one may live */
+    bool superseded;
+    uint32_t fork;
+    uint32_t first; /* its rank among those that released; 0: none yet */
 };
 
 /* ---- messages ---- */
@@ -146,6 +149,7 @@ struct sim_news {
     bool poweroff;
     bool overloaded;
     bool held;
+    bool silent;
     uint64_t checkpoint;
     bool guest; /* its run state changed: it is asked for */
 };
@@ -216,7 +220,11 @@ struct sim_node {
     uint64_t write_ms, ticket, ticket_writing;
     bool full;      /* the disk */
     bool unwritten; /* a write has failed: a late start may be forgotten */
-    bool bad_path;  /* to the guest's disk */
+    /* own disks: its copy has output `copy_has` of instance `copy_of` */
+    bool stale; /* it lacks what was seen, or is half copied */
+    int copy_of;
+    uint32_t copy_has;
+    bool bad_path; /* to the guest's disk */
     struct kmr_outbox outbox;
     /* libvirt */
     int qemu; /* the instance that runs here; -1 */
@@ -308,6 +316,7 @@ struct sim {
     uint64_t now_ms, seed, chance, steps;
     unsigned nodes;
     enum sim_world world;
+    bool own;   /* disks=own; the first node is the origin */
     bool fixed; /* no chance: each delay is the shortest */
     char failure[256];
     /* links: who is in the same part */
@@ -359,6 +368,8 @@ void sim_step(struct sim *sim, unsigned n, struct kmr_event *event);
 void sim_event(struct sim *sim, unsigned n, enum kmr_event_type type,
                bool flag);
 void sim_kemarid_start(struct sim *sim, unsigned n);
+/* The resource's parameters, as request.c and the state file give them. */
+void sim_set_disks(struct sim *sim, unsigned n);
 void sim_kemarid_stop(struct sim *sim, unsigned n);
 /* It is asked to end / has given up its vote, or waited long enough. */
 void sim_kemarid_leave(struct sim *sim, unsigned n);
@@ -466,6 +477,8 @@ void sim_check_boot(struct sim *sim, int inst);
 bool sim_goes_on_with(const struct sim *sim, int index, int from);
 void sim_check_alone(struct sim *sim, int inst);
 void sim_check_resume(struct sim *sim, int inst);
+/* Own disks. False: it is superseded, and shows nothing new. */
+bool sim_check_copies(struct sim *sim, int inst, uint32_t number);
 void sim_check_release(struct sim *sim, int inst, const char *what);
 
 #endif

@@ -71,9 +71,12 @@ static void carried(struct sim *sim, int index)
         return;
     }
     other->have = inst->carried;
+    sim->node[other->node].copy_of = index;
+    sim->node[other->node].copy_has = inst->carried;
     other->have_run = inst->carried_run;
     if (other->state == KMR_ENGINE_SYNCING) {
         other->state = KMR_ENGINE_SYNCHRONISED;
+        sim->node[other->node].stale = false;
         sim_news(sim, inst->link, KMR_ENGINE_SYNCHRONISED, false);
     }
     inst->ack_ms = sim->now_ms + sim_delay(sim, 1, 4);
@@ -239,7 +242,9 @@ static void work(struct sim *sim, int index)
     inst->work_ms = sim->now_ms + sim_delay(sim, 40, 300);
     if (inst->landed < inst->released && !write_fails(sim, index) &&
         !sim_chance(sim, 40)) {
-        sim_check_release(sim, index, "writes late");
+        if (!sim->own) {
+            sim_check_release(sim, index, "writes late");
+        }
         inst->landed = inst->released;
     }
     guest_fails(sim, index);

@@ -156,6 +156,13 @@ tests_unit_test_missed_CFLAGS = $(AM_CFLAGS) $(CMOCKA_CFLAGS)
 tests_unit_test_missed_LDADD = kemarid/libkmrcore.a $(CMOCKA_LIBS)
 TESTS += tests/unit/test_missed
 
+check_PROGRAMS += tests/unit/test_disks
+tests_unit_test_disks_SOURCES = tests/unit/test_disks.c tests/unit/cluster.c \
+	tests/unit/cluster.h
+tests_unit_test_disks_CFLAGS = $(AM_CFLAGS) $(CMOCKA_CFLAGS)
+tests_unit_test_disks_LDADD = kemarid/libkmrcore.a $(CMOCKA_LIBS)
+TESTS += tests/unit/test_disks
+
 check_PROGRAMS += tests/unit/test_place
 tests_unit_test_place_SOURCES = tests/unit/test_place.c tests/unit/cluster.c \
 	tests/unit/cluster.h

@@ -45,9 +45,12 @@ def start_namespaces():
     plug('storage', 'storage', 'storage', 100)
     plug('client', 'client', 'guest', 200)
     record('client')
-    ip_batch('client', [
-        f'route replace {address("guest", 0)}/24 dev guest '
-        f'src {address("guest", 200)} rto_min 20ms'])
+    route_client('rto_min 20ms')
+
+
+def route_client(tuning):
+    ip_batch('client', [f'route replace {address("guest", 0)}/24 dev guest '
+                        f'src {address("guest", 200)} {tuning}'])
 
 
 def no_ipv6(where):
@@ -133,6 +136,13 @@ def unplug_node(node):
     base.end(f'record-{node}')
     ip_batch('switch', [f'link del {port_name(node, link)}'
                         for link in LINKS], force=True)
+
+
+def silence(node):
+    """The switch passes nothing more from the node or to it. This is quicker
+    than taking the ports down, so all links end at the same moment."""
+    ip_batch('switch', [f'link set {port_name(node, link)} type bridge_slave '
+                        'state 0' for link in LINKS], force=True)
 
 
 def record(node):

@@ -21,6 +21,7 @@ class Room:
 
     def __init__(self):
         self.log_lock = threading.Lock()
+        self.vanished = set()  # their fence devices have no power either
 
     def log(self, text):
         with self.log_lock, open(RECORDS + '/power.log', 'a',
@@ -81,9 +82,18 @@ class Room:
             raise LabError(f'not an order: {line.strip()}')
         action, node = words
         with base.alone_with(node):
+            if action == 'vanish':
+                # Else the kernel would close the node's connections for it.
+                net.silence(node)
+                self.vanished.add(node)
+            elif action == 'on':
+                self.vanished.discard(node)
+            elif node in self.vanished:
+                self.log(f'{node} {action} failed')
+                raise LabError(f'the fence device of {node} does not answer')
             if action == 'status':
                 return 'on' if base.pid_of(node) else 'off'
-            if action in ('off', 'reboot'):
+            if action in ('off', 'reboot', 'vanish'):
                 self.off(node)
             if action == 'on':
                 self.on(node)

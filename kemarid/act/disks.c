@@ -1,0 +1,165 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Own disks, in words and figures: for status, crm_mon and the events. */
+#include "act/shell.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include <jansson.h>
+
+#include "core/text.h"
+
+static unsigned percent_of(uint64_t done, uint64_t total)
+{
+    return done >= total ? 100
+                         : (unsigned)(100.0 * (double)done / (double)total);
+}
+
+/* Disks are larger than memory, so they count for most of it. */
+unsigned kmr_disks_progress(const struct kmr_disk_list *disks,
+                            unsigned memory_percent)
+{
+    uint64_t done = 0, total = 0;
+
+    for (unsigned i = 0; i < disks->count; i++) {
+        done += disks->list[i].done;
+        total += disks->list[i].total;
+    }
+    return total ? (memory_percent + 9 * percent_of(done, total)) / 10
+                 : memory_percent;
+}
+
+static char *size_text(uint64_t bytes)
+{
+    return bytes < 10ull << 30
+               ? g_strdup_printf("%.1f MiB", (double)bytes / (1 << 20))
+               : g_strdup_printf("%.1f GiB", (double)bytes / (1 << 30));
+}
+
+/* For g_free() */
+static char *describe(const struct kmr_disk_status *disk)
+{
+    g_autofree char *total = size_text(disk->total);
+    g_autofree char *copied = size_text(disk->copied);
+    g_autofree char *marked = size_text(disk->marked);
+    char left[48] = "";
+
+    if (disk->state == KMR_DISK_STALE) {
+        return g_strdup_printf("%s has only stale copies; up to %s differ",
+                               disk->name, marked);
+    }
+    if (disk->state == KMR_DISK_EQUAL) {
+        return g_strdup_printf("%s is equal on both nodes (%s compared, %s "
+                               "copied)",
+                               disk->name, total, copied);
+    }
+    if (disk->left_ms) {
+        snprintf(left, sizeof(left), ", about %.0f s left",
+                 (double)disk->left_ms / 1000 + 0.5);
+    }
+    return g_strdup_printf("%s is being copied: %u %% of %s compared, %s "
+                           "sent%s",
+                           disk->name, percent_of(disk->done, disk->total),
+                           total, copied, left);
+}
+
+json_t *kmr_disks_json(const struct kmr_pair_status *status)
+{
+    const struct kmr_record *record = &status->record;
+    json_t *current, *list;
+
+    if (!record->own_disks) {
+        return json_null();
+    }
+    current = json_pack("[o]", kmr_json_text(record->owner.node));
+    if (record->mode == KMR_MODE_PAIRED) {
+        json_array_append_new(current, kmr_json_text(record->standby.node));
+    }
+    list = json_array();
+    for (unsigned i = 0; i < status->disks.count; i++) {
+        const struct kmr_disk_status *disk = &status->disks.list[i];
+        g_autofree char *text = describe(disk);
+
+        json_array_append_new(
+            list,
+            json_pack("{s:o, s:s, s:I, s:I, s:I, s:I, s:I, s:o}", "name",
+                      kmr_json_text(disk->name), "state",
+                      kmr_disk_state_text(disk->state), "total",
+                      (json_int_t)disk->total, "done", (json_int_t)disk->done,
+                      "copied", (json_int_t)disk->copied, "marked",
+                      (json_int_t)disk->marked, "left_ms",
+                      (json_int_t)disk->left_ms, "text", kmr_json_text(text)));
+    }
+    return json_pack("{s:o, s:o}", "current", current, "disks", list);
+}
+
+/* In tens of per cent: each change is a write to the cluster's database. */
+void kmr_disks_attribute(const struct kmr_vm *vm,
+                         const struct kmr_vm_view *view, char *ret_text,
+                         size_t size)
+{
+    const struct kmr_pair *pair = &vm->pair;
+    const struct kmr_record *record = &pair->agreed.record;
+    const struct kmr_disk_list *disks = &view->best->disks;
+
+    if (kmr_record_is_current(record, pair->node)) {
+        kmr_text_set(ret_text, size,
+                     record->mode == KMR_MODE_PAIRED ? "equal" : "newest");
+        return;
+    }
+    if (!kmr_pair_copy_here(pair)) {
+        kmr_text_set(ret_text, size,
+                     pair->disks.torn ? "stale, half copied" : "stale");
+        return;
+    }
+    kmr_text_set(ret_text, size, "copying");
+    for (unsigned i = 0; i < disks->count; i++) {
+        const struct kmr_disk_status *disk = &disks->list[i];
+        size_t used = strlen(ret_text);
+
+        snprintf(ret_text + used, size - used, " %s %u%%", disk->name,
+                 percent_of(disk->done, disk->total) / 10 * 10);
+    }
+}
+
+bool kmr_disks_tell(struct kmr_vm *vm, const struct kmr_disk_list *before,
+                    const struct kmr_disk_list *now)
+{
+    bool news = false;
+
+    for (unsigned i = 0; i < now->count; i++) {
+        const struct kmr_disk_status *disk = &now->list[i];
+
+        if (i >= before->count || before->list[i].state != disk->state) {
+            g_autofree char *text = describe(disk);
+
+            kmr_shell_say_event(vm->shell, vm->pair.vm, "disk",
+                                kmr_disk_state_text(disk->state), text);
+            news = true;
+        }
+        news |= disk->state == KMR_DISK_COPYING;
+    }
+    return news;
+}
+
+/* For g_free() */
+char *kmr_disks_loss(const struct kmr_pair *pair)
+{
+    const struct kmr_record *record = &pair->agreed.record;
+
+    if (kmr_record_is_current(record, pair->node)) {
+        return g_strdup_printf(
+            "%s would boot from the disks of %s. They are current, as far as "
+            "this node knows. A node that is away may have run it since: that "
+            "data would be lost.\n",
+            pair->vm, pair->node);
+    }
+    return g_strdup_printf(
+        "%s would boot from the disks of %s, which are STALE. The newest disks "
+        "are on %s. All that the guest wrote since this node lost its copy "
+        "would be lost, and the newest disks would be overwritten.%s\n",
+        pair->vm, pair->node, record->owner.node,
+        pair->disks.torn ? " A copy to this node was broken off: its disks may "
+                           "mix old and new blocks, and be of no use."
+                         : "");
+}

@@ -1,0 +1,154 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* What a pair does differently if each node has its own disks. */
+#include "core/pair_priv.h"
+
+#include <string.h>
+
+#include "core/text.h"
+
+/* The engine says this when a standby's disk fails, or is too slow. */
+#define BAD_DISK "refused: its disk "
+
+#define X(name, text) text,
+KMR_TEXT_OF(kmr_use_text, kmr_use, KMR_USES(X))
+KMR_TEXT_OF(kmr_disk_state_text, kmr_disk_state, KMR_DISK_STATES(X))
+#undef X
+
+/* ---- why nothing boots here ---- */
+
+bool kmr_disks_is_gate(const struct kmr_pair *pair, enum kmr_gate gate)
+{
+    if (gate == KMR_GATE_OWNER_ALIVE || gate == KMR_GATE_STANDBY_ALIVE) {
+        return pair->agreed.record.own_disks;
+    }
+    return gate == KMR_GATE_STALE || gate == KMR_GATE_NOT_ORIGIN ||
+           gate == KMR_GATE_NOT_SHARED;
+}
+
+/* Pacemaker does not try to promote here, so nothing else would say it. */
+enum kmr_gate kmr_disks_obstacle(const struct kmr_pair *pair)
+{
+    enum kmr_gate gate = kmr_pair_may_boot(pair);
+
+    if (!kmr_disks_is_gate(pair, gate) || !pair->synced) {
+        return KMR_GATE_OK;
+    }
+    for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
+        if (pair->peers[i].present && pair->peers[i].has_qemu) {
+            return KMR_GATE_OK;
+        }
+    }
+    return gate;
+}
+
+/* ---- where the standby goes ---- */
+
+void kmr_disks_consider(struct kmr_pair *pair)
+{
+    const struct kmr_record *record = &pair->agreed.record;
+    struct kmr_disks *disks = &pair->disks;
+    bool owner = kmr_inst_is(&record->owner, pair->instance);
+
+    if (kmr_record_is_current(record, pair->node)) {
+        disks->torn = false;
+    }
+    if (!record->own_disks || !kmr_phase_has_qemu(pair->phase)) {
+        disks->last_node[0] = '\0';
+    } else if (record->mode == KMR_MODE_PAIRED) {
+        kmr_text_set(disks->last_node, sizeof(disks->last_node),
+                     owner ? record->standby.node : record->owner.node);
+        disks->rebuild_ms = 0;
+    }
+}
+
+/* Such a disk may well pass the next copy, and then stop the guest again. */
+void kmr_disks_stream_broke(struct kmr_step *step, const char *reason)
+{
+    struct kmr_peer *peer = kmr_step_peer(step, step->pair->peer_node);
+
+    if (peer && strstr(reason, BAD_DISK)) {
+        peer->avoid_until_ms = step->event->now_ms + KMR_BAD_DISK_MS;
+        step->pair->failures = KMR_LAST_TRIES;
+    }
+}
+
+bool kmr_disks_wait_for_last(struct kmr_step *step,
+                             const struct kmr_peer **best)
+{
+    struct kmr_pair *pair = step->pair;
+    struct kmr_disks *disks = &pair->disks;
+    uint64_t now_ms = step->event->now_ms;
+    const struct kmr_peer *last =
+        disks->last_node[0] ? kmr_pair_peer(pair, disks->last_node) : NULL;
+
+    if (last && disks->rebuild_ms == 0) {
+        disks->rebuild_ms = now_ms + pair->limits.rebuild_ms;
+    }
+    if (!last || !*best || pair->failures >= KMR_LAST_TRIES ||
+        last->colour == KMR_COLOUR_YELLOW || last->colour == KMR_COLOUR_RED) {
+        return false;
+    }
+    if (kmr_place_is_free(last, now_ms)) {
+        *best = last;
+        return false;
+    }
+    /* A guest that has to leave this node can't wait. */
+    if (pair->demoted || pair->colour == KMR_COLOUR_YELLOW ||
+        pair->colour == KMR_COLOUR_RED || now_ms >= disks->rebuild_ms) {
+        return false;
+    }
+    kmr_text_set(pair->reason, sizeof(pair->reason), "waits for ");
+    kmr_text_add(pair->reason, sizeof(pair->reason), last->node);
+    kmr_text_add(pair->reason, sizeof(pair->reason),
+                 ", whose disks are nearly equal; for a full copy to another "
+                 "node now, on ");
+    kmr_text_add(pair->reason, sizeof(pair->reason), pair->node);
+    kmr_text_add(pair->reason, sizeof(pair->reason), ": kemarictl resync ");
+    kmr_text_add(pair->reason, sizeof(pair->reason), pair->vm);
+    pair->retry_ms = now_ms + KMR_BACKOFF_MIN_MS / 4;
+    return true;
+}
+
+/* ---- a primary that vanishes ---- */
+
+static enum kmr_beats owner_beats(const struct kmr_pair *pair)
+{
+    const struct kmr_record *record = &pair->agreed.record;
+    const struct kmr_peer *owner = kmr_pair_peer(pair, record->owner.node);
+
+    return record->own_disks && owner ? owner->beats : KMR_BEATS_NONE;
+}
+
+/*
+ * Both have to be silent: the owner's node, and its stream. So neither one cut
+ * cable nor a kemarid that hangs moves the guest.
+ */
+bool kmr_disks_owner_vanished(struct kmr_step *step)
+{
+    struct kmr_pair *pair = step->pair;
+
+    if (!pair->agreed.record.own_disks) {
+        return false;
+    }
+    if (owner_beats(pair) != KMR_BEATS_MISSED) {
+        pair->disks.silent = false;
+        pair->deadline_ms = 0;
+        return false;
+    }
+    if (pair->disks.silent || pair->phase == KMR_PHASE_PRIMARY_LOST) {
+        return true;
+    }
+    if (pair->deadline_ms == 0 || kmr_step_expired(step)) {
+        kmr_step_within(step, KMR_MISSED_MS);
+        if (pair->order == KMR_ORDER_NONE) {
+            kmr_step_order(step, KMR_ORDER_QUERY, 0);
+        }
+    }
+    return false;
+}
+
+uint32_t kmr_disks_takeover_ms(const struct kmr_pair *pair)
+{
+    return pair->limits.takeover_ms +
+           (owner_beats(pair) == KMR_BEATS_HEARD ? KMR_OWNER_FIRST_MS : 0);
+}

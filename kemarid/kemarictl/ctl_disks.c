@@ -1,0 +1,302 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * `own-disks`: kemarid asks whether a QEMU may use this node's images.
+ *
+ * The label /var/lib/kemari/VM.copy names the images that are this node's copy
+ * of the VM's disks. Only these are booted. Only these, or empty ones, are
+ * overwritten.
+ */
+#include "ctl.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "core/disks.h"
+#include "core/text.h"
+#include "io/child.h"
+#include "io/domxml_disks.h"
+#include "io/file.h"
+#include "io/statefile.h"
+#include "io/xmltree.h"
+
+#define FOLDER KMR_LOCALSTATEDIR "/lib/kemari"
+#define READ_MS 10000u
+/* Partition tables, file systems and volume managers all have a header here. */
+#define READ_START "read -q -P 0 0 1M"
+#define BLANK "booted-empty=yes\n"
+
+struct check {
+    const char *vm;
+    enum kmr_use use;
+    char *old;      /* the label; "": there is none */
+    GString *label; /* the new one */
+    bool any_known; /* an image of the old label, with data */
+    bool any_new;
+    bool any_data;
+};
+
+G_GNUC_PRINTF(1, 2) static bool refuse(const char *format, ...)
+{
+    va_list args;
+
+    va_start(args, format);
+    vfprintf(stderr, format, args);
+    va_end(args);
+    fputc('\n', stderr);
+    return false;
+}
+
+static bool refuse_boot(const struct check *check, const char *what,
+                        const char *why)
+{
+    return refuse("%s %s; on the node with the right data: kemarictl "
+                  "force-boot %s",
+                  what, why, check->vm);
+}
+
+/* A file keeps it when it is renamed. For g_free(); NULL: see errno. */
+static char *identify(const char *path)
+{
+    struct kmr_shareddisk device;
+    struct statx status = { 0 };
+
+    if (kmr_shareddisk_find(path, NULL, &device) == 0) {
+        return g_strdup_printf("device %s", device.id[0] ? device.id : path);
+    }
+    if (statx(AT_FDCWD, path, 0, STATX_INO | STATX_BTIME, &status) != 0) {
+        return NULL;
+    }
+    return g_strdup_printf("file %llu %lld.%u",
+                           (unsigned long long)status.stx_ino,
+                           (long long)status.stx_btime.tv_sec,
+                           status.stx_btime.tv_nsec);
+}
+
+static void on_read(const struct kmr_child_result *result, void *user)
+{
+    int *empty = user;
+
+    if (result->end != KMR_CHILD_EXITED) {
+        refuse("an image does not answer");
+    } else if (result->code == 0 ||
+               strstr(result->out, "verification failed")) {
+        *empty = result->code == 0;
+    } else {
+        g_autofree char *line =
+            g_strdup(result->err[0] ? result->err : result->out);
+
+        refuse("%s", g_strdelimit(line, "\n", ' '));
+    }
+}
+
+/* 1 or 0; -1: it was said why nobody knows. */
+static int is_empty(const char *path, const char *format)
+{
+    const char *argv[] = { "qemu-io", "-r",       "-f", format,
+                           "-c",      READ_START, path, NULL };
+    struct kmr_child_spec spec = { .argv = argv,
+                                   .timeout_ms = READ_MS,
+                                   .out_max = 1024 };
+    int empty = -1;
+    int err = kmr_child_run(&spec, on_read, &empty);
+
+    if (err) {
+        refuse("qemu-io: %s: apt install qemu-utils", strerror(-err));
+    }
+    return empty;
+}
+
+static bool check_disk(struct check *check, const xmlNode *disk)
+{
+    const xmlNode *source = kmr_xml_child(disk, "source");
+    char target[64], path[PATH_MAX], format[16], before[PATH_MAX + 16];
+    g_autofree char *id = NULL;
+    g_autofree char *data = NULL;
+    bool labelled, known;
+    int empty;
+
+    kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", target, sizeof(target));
+    if ((!kmr_xml_prop(source, "file", path, sizeof(path)) &&
+         !kmr_xml_prop(source, "dev", path, sizeof(path))) ||
+        path[0] != '/' || kmr_xml_child(disk, "shareable")) {
+        return refuse("disk %s: with disks=own it has to be a file or a block "
+                      "device of this node alone",
+                      target);
+    }
+    if (!kmr_xml_prop(kmr_xml_child(disk, "driver"), "type", format,
+                      sizeof(format))) {
+        strcpy(format, "raw");
+    }
+    id = identify(path);
+    if (!id) {
+        return refuse("disk %s: %s: %s%s", target, path, strerror(errno),
+                      check->use == KMR_USE_STANDBY
+                          ? "; make an empty image of the primary's size "
+                            "there: qemu-img create"
+                          : "");
+    }
+    empty = is_empty(path, format);
+    if (empty < 0) {
+        return false;
+    }
+    labelled = kmr_statefile_get(check->old, target, before, sizeof(before));
+    data = g_strdup_printf("\ndata.%s=yes\n", target);
+    /* qemu-img create keeps the inode */
+    known = labelled && strcmp(before, id) == 0 &&
+            !(empty && strstr(check->old, data));
+    if (check->use == KMR_USE_STANDBY && !known && !empty) {
+        return refuse("disk %s: %s has data that Kemari did not put there; if "
+                      "no node needs it, make an empty image there",
+                      target, path);
+    }
+    if (check->use == KMR_USE_CURRENT && labelled && !known) {
+        return refuse_boot(check, path, "is not the image that the VM had");
+    }
+    check->any_known |= known && !empty;
+    check->any_new |= !known;
+    check->any_data |= !empty;
+    g_string_append_printf(check->label, "%s=%s\npath.%s=%s%s", target, id,
+                           target, path, empty ? "\n" : data);
+    return true;
+}
+
+static bool check_disks(struct check *check, const struct kmr_domxml *dom)
+{
+    for (const xmlNode *disk = kmr_domxml_writable(dom, NULL); disk;
+         disk = kmr_domxml_writable(dom, disk)) {
+        if (!check_disk(check, disk)) {
+            return false;
+        }
+    }
+    if (check->use == KMR_USE_CURRENT && check->label->len > 0 &&
+        !check->any_known) {
+        return refuse_boot(check, "this node's disks",
+                           "are empty, or not known as the VM's");
+    }
+    if (check->use == KMR_USE_STANDBY || check->label->len == 0 ||
+        check->any_data) {
+        return true;
+    }
+    /* Only an installation begins with empty disks. It may be repeated. */
+    g_string_append(check->label, BLANK);
+    return check->use == KMR_USE_FIRST || strstr(check->old, BLANK) ||
+           refuse_boot(check, "this node's disks",
+                       "are empty, and would replace all other copies");
+}
+
+/* The engine trusts its marks for as long as the copy keeps its id. */
+static bool write_label(struct check *check, const char *name, char *ret_copy)
+{
+    g_autofree char *fresh = g_uuid_string_random();
+    int err = 0;
+
+    if (check->any_new || !check->any_known ||
+        !kmr_statefile_get(check->old, "copy", ret_copy, KMR_UUID_MAX) ||
+        !kmr_text_is_uuid(ret_copy)) {
+        strcpy(ret_copy, fresh);
+    }
+    g_string_append_printf(check->label, "copy=%s\n", ret_copy);
+    if (strcmp(check->label->str, check->old) != 0) {
+        err = kmr_file_replace(FOLDER, name, check->label->str);
+    }
+    return err == 0 || refuse(FOLDER "/%s: %s", name, strerror(-err));
+}
+
+/* For g_free(); "": there is none. */
+static char *read_label(const char *vm)
+{
+    g_autofree char *path = g_strdup_printf(FOLDER "/%s.copy", vm);
+    char *text;
+
+    return g_file_get_contents(path, &text, NULL, NULL) ? text : g_strdup("");
+}
+
+/* `ret_copy` NULL: only a try, which changes nothing. */
+static bool use_copy(const struct kmr_domxml *dom, enum kmr_use use,
+                     char *ret_copy)
+{
+    const char *vm = kmr_domxml_name(dom);
+    g_autofree char *name = g_strdup_printf("%s.copy", vm);
+    g_autofree char *old = read_label(vm);
+    g_autoptr(GString) label = g_string_new("");
+    struct check check = { .vm = vm, .use = use, .old = old, .label = label };
+
+    if (use == KMR_USE_FIRST && old[0]) {
+        if (ret_copy) { /* the new record calls this copy current */
+            kmr_file_replace(FOLDER, name, "");
+        }
+        return refuse_boot(&check, vm,
+                           "had own disks before, and no record says which "
+                           "are the newest");
+    }
+    return check_disks(&check, dom) &&
+           (!ret_copy || write_label(&check, name, ret_copy));
+}
+
+int kmr_ctl_own_disks(const char *path, const char *use_text, bool only_try)
+{
+    struct kmr_domxml_error error = { 0 };
+    struct kmr_domxml *dom;
+    char copy[KMR_UUID_MAX];
+    enum kmr_use use = 0;
+    bool good;
+
+    while (strcmp(kmr_use_text(use), use_text) != 0) {
+        if (++use == KMR_USE_COUNT) {
+            refuse("own-disks: unknown use %s", use_text);
+            return KMR_CTL_USAGE;
+        }
+    }
+    if (kmr_domxml_read_file(path, &dom, &error) != 0) {
+        refuse("%s", error.text);
+        return KMR_CTL_FAILED;
+    }
+    good = use_copy(dom, use, only_try ? NULL : copy);
+    if (good && !only_try) {
+        puts(copy);
+    }
+    if (good) {
+        xmlDocDump(stdout, kmr_domxml_doc(dom));
+    }
+    kmr_domxml_free(dom);
+    return good ? KMR_CTL_DONE : KMR_CTL_FAILED;
+}
+
+void kmr_ctl_warn_of_label(const char *vm)
+{
+    g_autofree char *label = read_label(vm);
+
+    if (label[0]) {
+        printf("  %s had own disks before, and the newest of "
+               "those would replace these.\n"
+               "  To keep these: kemarictl force-boot %s\n",
+               vm, vm);
+    }
+}
+
+void kmr_ctl_tell_age(const char *vm)
+{
+    g_autofree char *label = read_label(vm);
+    g_auto(GStrv) lines = g_strsplit(label, "\n", -1);
+
+    for (char **line = lines; *line; line++) {
+        const char *path = strchr(*line, '/');
+        struct stat status;
+
+        if (g_str_has_prefix(*line, "path.") && path &&
+            stat(path, &status) == 0 && S_ISREG(status.st_mode)) {
+            g_autoptr(GDateTime) time =
+                g_date_time_new_from_unix_local(status.st_mtime);
+            g_autofree char *when = g_date_time_format(time, "%F %T");
+
+            fprintf(stderr, "%s has nothing that is newer than %s.\n", path,
+                    when);
+        }
+    }
+}

@@ -1,0 +1,53 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""The lab's VMs with own disks: an image on each node, and no storage server."""
+
+import re
+import signal
+import time
+
+from kmrlab import base
+import pair
+
+FOLDER = '/var/lib/libvirt/images'
+SIZE = '64M'
+
+
+def outside(node, path):
+    """Where the machine has a file that the node has written."""
+    return f'{base.DATA}/nodes/{node}{path}'
+
+
+def image(node, vm='vm0'):
+    """The path in the node."""
+    with open(outside(node, f'/etc/kemari/{vm}.xml'), encoding='utf-8') as file:
+        return re.search("<source file='([^']*)'", file.read()).group(1)
+
+
+def give(node, vm='vm0', form='qcow2', size=SIZE):
+    """An empty image, in the place of the disk that the domain has."""
+    path = f'{FOLDER}/{vm}.{form}'
+    pair.on(node, 'mkdir', '-p', FOLDER)
+    pair.on(node, 'qemu-img', 'create', '-q', '-f', form, path, size)
+    pair.on(node, 'sed', '-i', "/<disk /,/<\\/disk>/c\\"
+            "<disk type='file' device='disk'>\\n"
+            f"<driver name='qemu' type='{form}' cache='none'/>\\n"
+            f"<source file='{path}'/>\\n"
+            "<target dev='vda' bus='virtio'/>\\n</disk>",
+            f'/etc/kemari/{vm}.xml')
+
+
+def difference(client, nodes):
+    """What qemu-img says if the images of two nodes differ, else ''. The guest
+    writes only for its client, so the client has to wait meanwhile."""
+    paths = [outside(node, image(node, client.vm)) for node in nodes]
+    client.child.send_signal(signal.SIGSTOP)
+    try:
+        # The last request may still be on its way.
+        for pause in (0.05, 0.5, 3):
+            time.sleep(pause)
+            done = base.run(['qemu-img', 'compare', '-U', *paths], check=False)
+            if done.returncode == 0:
+                return ''
+    finally:
+        client.child.send_signal(signal.SIGCONT)
+    return f'{client.vm} on {" and ".join(nodes)}: {done.stdout}{done.stderr}'

@@ -1,0 +1,131 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* disks=own: which copy boots, who takes over, and where the standby goes. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdio.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "cluster.h"
+#include "core/answer.h"
+
+static struct sim sim;
+
+static struct kmr_pair *pair(unsigned node)
+{
+    return &sim.nodes[node].pair;
+}
+
+static void start(unsigned node)
+{
+    pair(node)->disks.own = true;
+    strcpy(pair(node)->disks.origin, "node1");
+    sim_event(&sim, node, KMR_EVENT_START, false);
+}
+
+static int started(void **state)
+{
+    (void)state;
+    sim_init(&sim, 3);
+    start(0);
+    start(1);
+    sim_run(&sim, 10);
+    return 0;
+}
+
+static int paired(void **state)
+{
+    started(state);
+    sim_protect(&sim);
+    start(2);
+    sim_run(&sim, 10);
+    return 0;
+}
+
+/* What the standby hears of the owner's node, and of its stream. */
+static void owner_is(enum kmr_beats beats, uint32_t silent_ms)
+{
+    struct kmr_event peer = { .type = KMR_EVENT_PEER,
+                              .node = "node1",
+                              .beats = beats,
+                              .boot = sim.nodes[0].boot,
+                              .present = true,
+                              .up = true,
+                              .started = true,
+                              .looked = true };
+    struct kmr_event engine = { .type = KMR_EVENT_ENGINE,
+                                .role = KMR_ENGINE_ROLE_STANDBY,
+                                .engine = KMR_ENGINE_SYNCHRONISED,
+                                .silent_ms = silent_ms };
+
+    sim_step(&sim, 1, &peer);
+    sim_step(&sim, 1, &engine);
+    sim_run(&sim, 1);
+}
+
+static void test_only_the_origin_boots(void **state)
+{
+    (void)state;
+    assert_int_equal(kmr_pair_may_boot(pair(0)), KMR_GATE_OK);
+    sim_event(&sim, 1, KMR_EVENT_PROMOTE, false);
+    sim_run(&sim, 1000);
+    assert_false(sim.nodes[1].qemu.exists);
+    assert_non_null(strstr(pair(1)->reason, "on its origin, node1"));
+}
+
+/* A claim would make every other copy stale. */
+static void test_bad_disks_claim_nothing(void **state)
+{
+    (void)state;
+    sim_event(&sim, 0, KMR_EVENT_PROMOTE, true);
+    sim_run(&sim, 1000);
+    assert_int_equal(pair(0)->agreed.record.generation, 0);
+    assert_int_equal(kmr_answer_score(pair(0)), KMR_SCORE_NEVER);
+}
+
+static void test_both_must_be_silent(void **state)
+{
+    (void)state;
+    owner_is(KMR_BEATS_HEARD, 500);
+    owner_is(KMR_BEATS_MISSED, 59);
+    assert_int_equal(pair(1)->phase, KMR_PHASE_SYNCHRONISED);
+    owner_is(KMR_BEATS_MISSED, 60);
+    assert_string_equal(pair(2)->agreed.record.owner.node, "node2");
+}
+
+static void test_third_node_later(void **state)
+{
+    (void)state;
+    assert_int_equal(kmr_pair_may_boot(pair(2)), KMR_GATE_STALE);
+    sim_power_cut(&sim, 1);
+    sim_engine(&sim, 0, KMR_ENGINE_HOLDING, "the peer is silent");
+    sim_run(&sim, pair(0)->limits.rebuild_ms - 1000);
+    assert_false(kmr_record_is_current(&pair(0)->agreed.record, "node2"));
+    assert_non_null(strstr(pair(0)->reason, "waits for node2"));
+    sim_run(&sim, 5000);
+    assert_int_equal(pair(2)->phase, KMR_PHASE_SYNCHRONISED);
+}
+
+static void test_third_node_after_a_bad_disk(void **state)
+{
+    (void)state;
+    sim_engine(&sim, 0, KMR_ENGINE_HOLDING,
+               "the standby refused: its disk 'vda' is too slow");
+    sim_run(&sim, 5000);
+    assert_int_equal(pair(2)->phase, KMR_PHASE_SYNCHRONISED);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup(test_only_the_origin_boots, started),
+        cmocka_unit_test_setup(test_bad_disks_claim_nothing, started),
+        cmocka_unit_test_setup(test_both_must_be_silent, paired),
+        cmocka_unit_test_setup(test_third_node_later, paired),
+        cmocka_unit_test_setup(test_third_node_after_a_bad_disk, paired),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
