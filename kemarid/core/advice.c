@@ -113,22 +113,26 @@ static void add_unheard(const struct kmr_pair *pair, char *text)
     add(text, kmr_gate_text(KMR_GATE_NOT_SYNCED), "");
 }
 
-static bool is_present(const struct kmr_pair *pair, const char *node)
+static bool is_up(const struct kmr_pair *pair, const char *node)
 {
     const struct kmr_peer *peer = kmr_pair_peer(pair, node);
 
-    return peer && peer->present;
+    return peer && peer->up;
 }
 
 static void add_stale(const struct kmr_pair *pair, char *text)
 {
     const struct kmr_record *record = &pair->agreed.record;
-    bool there = is_present(pair, record->owner.node);
+    bool there = is_up(pair, record->owner.node);
 
+    if (!record->owner.dead) { /* the guest may be running */
+        add_alive(pair, KMR_GATE_OWNER_ALIVE, text);
+        return;
+    }
     add(text, "its newest disks are on ", record->owner.node);
     if (record->mode == KMR_MODE_PAIRED) {
         add(text, " and ", record->standby.node);
-        there |= is_present(pair, record->standby.node);
+        there |= is_up(pair, record->standby.node);
     }
     if (there) {
         add(text, "; Pacemaker has to start it there", "");

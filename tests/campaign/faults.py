@@ -2,6 +2,7 @@
 """The kinds of faults, which of them may overlap, and what a failed action in
 crm_mon may be explained by."""
 
+import contextlib
 import os
 import re
 import time
@@ -150,15 +151,19 @@ def degraded(role, link, *words):
 
 
 def killed(service, *roles, pause=1.0):
+    def start(node):
+        if base.pid_of(node):
+            rows.service(node, 'start', service)
+
     def act(row):
         nodes = [getattr(row, role) for role in roles]
         row.now()
-        for node in nodes:
-            rows.signal_service(node, service, 9)
-        time.sleep(pause)
-        for node in nodes:
-            if base.pid_of(node):
-                rows.service(node, 'start', service)
+        # A second fault may take a node away. The others still need a start.
+        with contextlib.ExitStack() as later:
+            for node in nodes:
+                rows.signal_service(node, service, 9)
+                later.callback(start, node)
+            time.sleep(pause)
     return act
 
 

@@ -117,6 +117,16 @@ static void test_third_node_after_a_bad_disk(void **state)
     assert_int_equal(pair(2)->phase, KMR_PHASE_SYNCHRONISED);
 }
 
+/* The guest runs on without its kemarid: force-boot would run it twice. */
+static void test_no_force_while_it_may_run(void **state)
+{
+    (void)state;
+    sim_kemarid_dies(&sim, 0);
+    sim_kemarid_dies(&sim, 1);
+    sim_run(&sim, 100);
+    assert_non_null(strstr(pair(2)->reason, "systemctl start kemarid"));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -125,6 +135,7 @@ int main(void)
         cmocka_unit_test_setup(test_both_must_be_silent, paired),
         cmocka_unit_test_setup(test_third_node_later, paired),
         cmocka_unit_test_setup(test_third_node_after_a_bad_disk, paired),
+        cmocka_unit_test_setup(test_no_force_while_it_may_run, paired),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
