@@ -20,9 +20,8 @@
 #define KMR_POLL_MS 5000u     /* between two questions to the engine */
 #define KMR_POLL_SYNC_MS 500u /* ... while it synchronises, or is overloaded */
 #define KMR_SEQUENCE_MAX 6
-#define KMR_POLL_MOVED_MS \
-    100u /* after a new phase, for the state of own disks */
-#define BEATS_IN_SILENCE 4u
+#define KMR_POLL_MOVED_MS 100u /* a new phase may change own disks' state */
+#define BEATS_IN_SILENCE 4u    /* so one late beat moves no guest */
 
 /* Commands to the engine, one after another, as one order. */
 struct kmr_sequence {

@@ -79,6 +79,7 @@ const struct kmr_peer *kmr_place_best(const struct kmr_pair *pair,
 bool kmr_place_replace(struct kmr_step *step);
 
 /* ---- disks.c: own disks ---- */
+/* Could kmr_disks_obstacle() have named this gate? */
 bool kmr_disks_is_gate(const struct kmr_pair *pair, enum kmr_gate gate);
 /* Why the disks keep a VM down that runs nowhere; else OK. */
 enum kmr_gate kmr_disks_obstacle(const struct kmr_pair *pair);

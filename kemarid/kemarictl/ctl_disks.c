@@ -228,7 +228,9 @@ static bool use_copy(const struct kmr_domxml *dom, enum kmr_use use,
     struct check check = { .vm = vm, .use = use, .old = old, .label = label };
 
     if (use == KMR_USE_FIRST && old[0]) {
-        if (ret_copy) { /* the new record calls this copy current */
+        /* The new record calls this copy current. Without its label the next
+         * boot is refused, too. */
+        if (ret_copy) {
             kmr_file_replace(FOLDER, name, "");
         }
         return refuse_boot(&check, vm,

@@ -204,7 +204,7 @@ static void ended(struct telling *t, struct guest *guest, const struct event *e)
 }
 
 /* Not a phase: a decision for a node's health, or news of an own disk. */
-static void decided(struct telling *t, const struct event *e)
+static void aside(struct telling *t, const struct event *e)
 {
     struct guest nobody = { 0 };
 
@@ -404,7 +404,7 @@ void kmr_ctl_tell_events(const json_t *root)
         struct guest *guest;
 
         if (e.vm[0] == '\0' || islower((unsigned char)e.to[0])) {
-            decided(t, &e);
+            aside(t, &e);
         } else if ((guest = guest_of(t, e.vm))) {
             tell(t, guest, &e);
         }
