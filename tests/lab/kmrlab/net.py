@@ -139,8 +139,8 @@ def unplug_node(node):
 
 
 def silence(node):
-    """The switch passes nothing more from the node or to it. This is quicker
-    than taking the ports down, so all links end at the same moment."""
+    """Meant to cut all links of the node at the same moment. It has no effect
+    yet: the ports go on forwarding. docs/STATUS.md has the fix."""
     ip_batch('switch', [f'link set {port_name(node, link)} type bridge_slave '
                         'state 0' for link in LINKS], force=True)
 
