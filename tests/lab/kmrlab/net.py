@@ -139,10 +139,10 @@ def unplug_node(node):
 
 
 def silence(node):
-    """Meant to cut all links of the node at the same moment. It has no effect
-    yet: the ports go on forwarding. docs/STATUS.md has the fix."""
-    ip_batch('switch', [f'link set {port_name(node, link)} type bridge_slave '
-                        'state 0' for link in LINKS], force=True)
+    """All ports of the node stop forwarding, within some microseconds."""
+    lines = [f'link set dev {port_name(node, link)} state 0' for link in LINKS]
+    base.run(namespace('switch') + ['bridge', '-force', '-batch', '-'],
+             text='\n'.join(lines) + '\n', check=False)
 
 
 def record(node):
