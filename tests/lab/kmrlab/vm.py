@@ -18,6 +18,7 @@ QEMU = '/usr/bin/qemu-system-x86_64'
 DOOR = 9            # 10.77.9.0/24
 OUTSIDE = '10.77.9.1'
 PORT = 77
+SPARE_MIB = 64
 CLONE_NEWNET = 0x40000000
 
 
@@ -53,6 +54,11 @@ def door(node):
 
 def console(node):
     return f'{LOGS}/{node}-console.log'
+
+
+def spare_disk(node):
+    """What the node has as /dev/vdb."""
+    return f'{DATA}/nodes/{node}/spare'
 
 
 def qmp_path(node):
@@ -109,6 +115,9 @@ def arguments(node, disk, env_file, port_name):
                    env_file, console(node), 'panic=0') + [
         '-qmp', f'unix:{qmp_path(node)},server=on,wait=off',
         '-device', 'i6300esb', '-action', 'watchdog=reset',
+        '-drive', f'file={spare_disk(node)},if=none,id=spare,format=raw,'
+                  'cache=unsafe',
+        '-device', 'virtio-blk-pci,drive=spare',
     ] + net_arguments(node, port_name)
 
 
@@ -132,6 +141,8 @@ def start(node, env, switch, port_name):
     disk = folder + '/disk'
     if not os.path.exists(disk):
         make_disk(disk)
+        with open(spare_disk(node), 'wb') as file:
+            file.truncate(SPARE_MIB << 20)
     write_environment(folder + '/env', env)
     child = base.start(node, switch + arguments(node, disk, folder + '/env',
                                                 port_name))
