@@ -13,6 +13,7 @@ from qtest import LIMIT_S, NEXT, PORT, RING, WRITE, Bus, submit
 KIB, MIB = 1 << 10, 1 << 20
 BLOCK = 4 * KIB
 OUT, FLUSH, DISCARD, ZEROES = 1, 4, 11, 13  # requests of virtio-blk
+WRITE_CACHE = 1 << 9  # without this feature QEMU flushes each write
 QUEUE = 1024
 AVAIL = RING + 16 * QUEUE
 USED = AVAIL + 4 * KIB
@@ -41,6 +42,8 @@ class Node:
         self.copy = str(uuid.uuid4())
         self.below = f"file,filename={self.path}"
         self.device = ""
+        self.features = WRITE_CACHE
+        self.lost = 0  # blocks that its last power cut took from the cache
         self.machine = self.bus = self._at_start = None
 
     def start(self, *more):
@@ -89,7 +92,9 @@ class Node:
             else:
                 apply(disk, cached)
                 cached = []
-        apply(disk, [block for block in blocks(cached) if chance.randrange(2)])
+        kept = [block for block in blocks(cached) if chance.randrange(2)]
+        self.lost = len(blocks(cached)) - len(kept)
+        apply(disk, kept)
         with open(self.path, "r+b") as file:
             file.write(disk)
 
@@ -147,7 +152,7 @@ class Vm:
 
     def reset(self):
         self.primary.bus("writew", USED + 2, 0)
-        submit(self.primary.bus, 0)
+        submit(self.primary.bus, 0, features=self.primary.features)
         self.requests = []
 
     def order(self, node, name, **more):

@@ -107,7 +107,7 @@ class Bus:
         self("write", address, len(data), "0x" + data.hex())
 
 
-def submit(bus, queue, *descriptors):
+def submit(bus, queue, *descriptors, features=0):
     """Resets the legacy virtio device in slot 5, and gives it one request. A
     descriptor is (address, length, flags, next). With none, only the reset."""
     for register, value in ((0x10, PORT), (0x04, 5)):
@@ -115,6 +115,8 @@ def submit(bus, queue, *descriptors):
         bus("outl", 0xcfc, value)
     bus("outb", PORT + 18, 0)
     bus("outb", PORT + 18, 3)
+    if features:
+        bus("outl", PORT + 4, features)
     bus("outw", PORT + 14, queue)
     number = bus("inw", PORT + 12)
     for at, one in enumerate(descriptors):
