@@ -143,7 +143,11 @@ typedef struct ObjectClass ObjectClass;
 typedef struct NetClientState NetClientState;
 typedef struct NetFilterState NetFilterState;
 typedef void NetPacketSent(NetClientState *sender, ssize_t result);
+typedef struct NetClientInfo {
+    void (*poll)(NetClientState *nc, bool enable);
+} NetClientInfo;
 struct NetClientState {
+    NetClientInfo *info;
     char *name;
     NetClientState *peer;
 };
