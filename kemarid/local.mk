@@ -27,6 +27,7 @@ kemari_core_sources = \
 	kemarid/core/phase.c \
 	kemarid/core/place.c \
 	kemarid/core/record.c kemarid/core/record.h \
+	kemarid/core/reserve.c \
 	kemarid/core/standby.c \
 	kemarid/core/step.c \
 	kemarid/core/text.c kemarid/core/text.h \
@@ -61,6 +62,7 @@ kemarid_kemarid_SOURCES = \
 	kemarid/act/operator.c \
 	kemarid/act/qemu.c \
 	kemarid/act/request.c \
+	kemarid/act/reserve.c \
 	kemarid/act/say.c \
 	kemarid/act/settings.c \
 	kemarid/act/shell.h \

@@ -22,6 +22,7 @@ BuildRequires:  pkgconfig(libtraceevent)
 BuildRequires:  pkgconfig(libtracefs)
 BuildRequires:  pkgconfig(libvirt)
 BuildRequires:  pkgconfig(libxml-2.0)
+BuildRequires:  pkgconfig(nbdkit)
 BuildRequires:  pkgconfig(pacemaker-fencing)
 BuildRequires:  pkgconfig(uuid)
 BuildRequires:  systemd-rpm-macros
@@ -87,7 +88,9 @@ fi
 %{_bindir}/kemarictl
 %{_sbindir}/fence_kemari
 %{_sbindir}/kemari-mced
+%{_sbindir}/kemari-reserve
 %{_sbindir}/kemarid
+%{_libexecdir}/kemari
 %{_usr}/lib/ocf/resource.d/kemari
 %{_unitdir}/kemari-mced.service
 %{_unitdir}/kemari-metrics.service
@@ -98,6 +101,7 @@ fi
 %{_mandir}/man7/ocf_kemari_vm.7*
 %{_mandir}/man8/fence_kemari.8*
 %{_mandir}/man8/kemari-mced.8*
+%{_mandir}/man8/kemari-reserve.8*
 %{_mandir}/man8/kemarictl.8*
 %{_mandir}/man8/kemarid.8*
 %dir %{_localstatedir}/log/kemari

@@ -195,7 +195,9 @@ static void prepare(struct kmr_vm *vm, const struct kmr_effect *effect,
     const char *copy = vm->copy[0] ? vm->copy : effect->id;
     const struct kmr_qmp_settings settings = {
         .copy = vm->pair.agreed.record.own_disks ? copy : NULL,
-        .beat_ms = config->limits.silent_ms / BEATS_IN_SILENCE,
+        .beat_ms = kmr_record_needs_no_fencing(&vm->pair.agreed.record)
+                       ? config->limits.silent_ms / BEATS_IN_SILENCE
+                       : 0,
         .lost_ms = config->limits.lost_ms,
         .overload = config->overload,
         /* The engines agree on the smaller one, but only after the first copy;
@@ -290,6 +292,13 @@ static int order_prepare(struct kmr_vm *vm, const struct kmr_effect *effect)
     return make_stream(vm, effect, true);
 }
 
+static void on_reserved(struct kmr_vm *vm, const char *error)
+{
+    const struct kmr_sequence *sequence = &OWN(vm).sequence;
+
+    kmr_vm_done(vm, sequence->order, sequence->tag, !error, false, error);
+}
+
 void kmr_vm_order(struct kmr_vm *vm, const struct kmr_effect *effect)
 {
     struct kmr_sequence *sequence = &OWN(vm).sequence;
@@ -319,10 +328,8 @@ void kmr_vm_order(struct kmr_vm *vm, const struct kmr_effect *effect)
     case KMR_ORDER_RETRY:
     case KMR_ORDER_REPORT:
     case KMR_ORDER_RESTART:
-        if (effect->order == KMR_ORDER_TAKEOVER && vm->pair.disks.silent &&
-            vm->pair.engine == KMR_ENGINE_SYNCHRONISED) {
-            /* We know it before the engine does. */
-            kmr_input_engine(vm, KMR_ENGINE_PRIMARY_LOST);
+        if (effect->order == KMR_ORDER_TAKEOVER) {
+            kmr_input_expect(vm);
         }
         err = kmr_qmp_order(effect->order, effect->id, effect->generation,
                             sequence->text[0], KMR_QMP_COMMAND_MAX);
@@ -338,6 +345,17 @@ void kmr_vm_order(struct kmr_vm *vm, const struct kmr_effect *effect)
         break;
     case KMR_ORDER_QUERY:
         err = kmr_vm_tell(vm, KMR_QMP("query-kemari"), on_queried);
+        if (!err) {
+            return;
+        }
+        break;
+    case KMR_ORDER_RESERVE:
+    case KMR_ORDER_CUT_OFF:
+        kmr_input_expect(vm);
+        err = kmr_reserve_run(vm,
+                              effect->order == KMR_ORDER_CUT_OFF ? "cut-off"
+                                                                 : "take",
+                              on_reserved);
         if (!err) {
             return;
         }

@@ -21,6 +21,7 @@ static struct input {
     struct kmr_taps *dead_taps; /* of the one before, until `timer` */
     struct kmr_timer timer;
     enum kmr_engine engine; /* as the taps were told last */
+    bool expects;           /* its taps have no old frames any more */
 } per_vm[KMR_VMS_MAX];
 
 void kmr_input_watch(struct kmr_vm *vm)
@@ -48,6 +49,15 @@ static void send_on(const uint8_t *blob, size_t len, void *user)
     kmr_shell_send(vm->shell, &msg);
 }
 
+/* Only once: a second time would drop the frames that the old owner sent on. */
+void kmr_input_expect(struct kmr_vm *vm)
+{
+    if (OWN(vm).taps && !OWN(vm).expects) {
+        OWN(vm).expects = true;
+        kmr_taps_expect(OWN(vm).taps);
+    }
+}
+
 void kmr_input_engine(struct kmr_vm *vm, enum kmr_engine engine)
 {
     if (OWN(vm).taps) {
@@ -58,7 +68,7 @@ void kmr_input_engine(struct kmr_vm *vm, enum kmr_engine engine)
     }
     OWN(vm).engine = engine;
     if (engine == KMR_ENGINE_PRIMARY_LOST) {
-        kmr_taps_expect(OWN(vm).taps);
+        kmr_input_expect(vm);
     } else if (engine == KMR_ENGINE_HANDED_OVER) {
         kmr_taps_pass_on(OWN(vm).taps, send_on, vm);
     } else {
@@ -90,6 +100,7 @@ void kmr_input_dead(struct kmr_vm *vm)
 
     OWN(vm).taps = NULL;
     OWN(vm).engine = KMR_ENGINE_NONE;
+    OWN(vm).expects = false;
     if (!taps) {
         return;
     }
@@ -111,6 +122,10 @@ void kmr_input_got(struct kmr_vm *vm, const struct kmr_msg *msg)
 
     if (!OWN(vm).taps || strcmp(msg->node, vm->shell->config.node_name) == 0) {
         return;
+    }
+    if (vm->pair.phase == KMR_PHASE_SYNCHRONISED ||
+        vm->pair.phase == KMR_PHASE_CLAIMED) {
+        kmr_input_expect(vm); /* the frames may come before the engine knows */
     }
     count =
         kmr_taps_put(OWN(vm).taps, (const uint8_t *)msg->blob, msg->blob_len);

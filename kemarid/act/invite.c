@@ -38,7 +38,8 @@ static void on_xml(const struct kmr_virt_reply *reply, void *user)
                reply->error);
         return; /* the deadline of the invitation tries again */
     }
-    err = kmr_domxml_name_disks(reply->text, kmr_shareddisk_find, &text);
+    err = kmr_domxml_name_disks(reply->text, kmr_shareddisk_find,
+                                vm->pair.agreed.record.own_disks, &text);
     if (err) {
         qb_log(LOG_ERR, "pair %s: libvirt's XML: %s", vm->pair.vm,
                strerror(-err));

@@ -18,6 +18,7 @@ static struct qemu {
     struct kmr_virt_worker *worker;
     struct kmr_pidwatch *watch;
     struct kmr_child *reading; /* reads the XML for a start */
+    char *domain;              /* for that start, while the storage is asked */
     enum kmr_order order;      /* that start */
     uint32_t tag;
     struct kmr_timer due; /* for `due_ms` of its life */
@@ -70,6 +71,7 @@ void kmr_vm_let_go(struct kmr_vm *vm)
     kmr_virt_worker_free(OWN(vm).worker);
     OWN(vm).worker = NULL;
     kmr_monitor_close(vm);
+    kmr_reserve_cancel(vm);
 }
 
 static void forget(struct kmr_vm *vm)
@@ -306,25 +308,46 @@ static void refused(struct kmr_vm *vm, const char *reason)
     on_answered(&reply, vm);
 }
 
-/* `config`: what this node's file says, as it was read. */
-static void create(struct kmr_vm *vm, const struct kmr_child_result *config)
+/* `error`: why the domain can't start; NULL: it can. */
+static void give_domain(struct kmr_vm *vm, const char *error)
 {
     struct kmr_life_event event = { .type = KMR_LIFE_GIVEN };
-    char error[KMR_REASON_MAX];
-    char *text = NULL;
-    int err = kmr_xml_derive(vm, config, &text, error);
+    char *text = g_steal_pointer(&OWN(vm).domain);
 
-    if (!err) {
-        err = kmr_vm_give(vm, KMR_VIRT_OP_CREATE, text,
-                          vm->pair.limits.start_ms, on_answered);
-        snprintf(error, sizeof(error), "%s", err ? strerror(-err) : "");
+    if (!error) {
+        int err = kmr_vm_give(vm, KMR_VIRT_OP_CREATE, text,
+                              vm->pair.limits.start_ms, on_answered);
+
+        error = err ? strerror(-err) : NULL;
     }
     free(text);
-    if (err) {
+    if (error) {
         refused(vm, error);
     } else {
         live(vm, &event, NULL);
     }
+}
+
+/* `config`: what this node's file says, as it was read. */
+static void create(struct kmr_vm *vm, const struct kmr_child_result *config)
+{
+    bool reserved = vm->pair.agreed.record.reserved;
+    char error[KMR_REASON_MAX];
+    int err = kmr_xml_derive(vm, config, &OWN(vm).domain, error);
+
+    if (!err && reserved) {
+        err = kmr_reserve_remember(vm, OWN(vm).domain, error);
+    }
+    if (!err && reserved) {
+        /* A standby only asks: a takeover is a bad time to find a fault. */
+        err =
+            kmr_reserve_run(vm, vm->life.guest ? "take" : "show", give_domain);
+        if (!err) {
+            return;
+        }
+        snprintf(error, sizeof(error), "kemari-reserve: %s", strerror(-err));
+    }
+    give_domain(vm, err ? error : NULL);
 }
 
 static void on_config(const struct kmr_child_result *config, void *user)
@@ -380,6 +403,10 @@ static void live(struct kmr_vm *vm, struct kmr_life_event *event,
     if (OWN(vm).reading && vm->life.stage != KMR_LIFE_READYING) {
         kmr_child_cancel(OWN(vm).reading);
         OWN(vm).reading = NULL;
+    }
+    if (OWN(vm).domain && vm->life.stage != KMR_LIFE_READYING) {
+        kmr_reserve_cancel(vm);
+        free(g_steal_pointer(&OWN(vm).domain));
     }
     if (act == KMR_LIFE_DO_KILL) {
         kill_process(vm); /* before anything that takes time */

@@ -255,6 +255,8 @@ static void set_parameters(struct kmr_vm *vm, int argc, const char *const *argv)
     kmr_text_set(vm->config, sizeof(vm->config),
                  kmr_ipc_value(argc, argv, "config"));
     disks->own = strcmp(kmr_ipc_value(argc, argv, "disks"), "own") == 0;
+    disks->reserved =
+        strcmp(kmr_ipc_value(argc, argv, "disks"), "reserved") == 0;
     kmr_text_set(disks->origin, sizeof(disks->origin),
                  kmr_ipc_value(argc, argv, "origin"));
 }

@@ -15,6 +15,7 @@
  *   settings.c    kemari.conf, at the start and at SIGHUP
  *   state.c       state files, and what may be said when they are written
  *   xml.c         the operator's domain XML
+ *   reserve.c     orders to the storage of reserved disks
  *   monitor.c     the connection to a QEMU
  *   heard.c       the events that it sends
  *   qemu.c        the domain and the process of a VM, libvirt's events
@@ -255,6 +256,17 @@ int kmr_xml_read_to_start(const struct kmr_vm *vm, kmr_child_cb cb, void *user,
 int kmr_xml_derive(struct kmr_vm *vm, const struct kmr_child_result *config,
                    char **ret_text, char *ret_error);
 
+/* ---- reserve.c ---- */
+/* Notes the disks of the domain that libvirt is to start. 0, or -errno and
+ * KMR_REASON_MAX bytes of why. */
+int kmr_reserve_remember(const struct kmr_vm *vm, const char *xml,
+                         char *ret_error);
+typedef void (*kmr_reserve_cb)(struct kmr_vm *vm, const char *error);
+/* An action of kemari-reserve(8), for those disks; it replaces one that is
+ * under way. 0 or -errno. `error` of the callback NULL: it is done. */
+int kmr_reserve_run(struct kmr_vm *vm, const char *action, kmr_reserve_cb cb);
+void kmr_reserve_cancel(struct kmr_vm *vm);
+
 /* ---- qemu.c ---- */
 /* An order's end becomes an event. */
 void kmr_vm_done(struct kmr_vm *vm, enum kmr_order order, uint32_t tag, bool ok,
@@ -346,7 +358,8 @@ const struct kmr_node_health *kmr_shell_health_of(const struct kmr_shell *shell,
 /* ---- input.c ---- */
 void kmr_input_watch(struct kmr_vm *vm); /* its QEMU has a process */
 void kmr_input_engine(struct kmr_vm *vm, enum kmr_engine engine);
-void kmr_input_dead(struct kmr_vm *vm); /* its process is dead */
+void kmr_input_expect(struct kmr_vm *vm); /* its standby may resume soon */
+void kmr_input_dead(struct kmr_vm *vm);   /* its process is dead */
 /* Another one will start; false: not yet, wait some ms. */
 bool kmr_input_make_room(struct kmr_vm *vm);
 void kmr_input_got(struct kmr_vm *vm, const struct kmr_msg *msg);

@@ -129,6 +129,9 @@ void kmr_state_write(struct kmr_vm *vm)
     if (pair->down_id[0]) {
         kmr_statetext_add(text, "down=%s\n", pair->down_id);
     }
+    if (pair->disks.reserved) {
+        kmr_statetext_add(text, "reserved=1\n");
+    }
     if (pair->disks.own) {
         kmr_statetext_add(text, "origin=%s\ncopy=%s\n%s", pair->disks.origin,
                           vm->copy, pair->disks.torn ? "torn=1\n" : "");
@@ -385,6 +388,8 @@ static void load_file(struct kmr_shell *shell, const char *file)
     kmr_statefile_get(text, "copy", vm->copy, sizeof(vm->copy));
     vm->pair.disks.own =
         kmr_statefile_get(text, "origin", vm->pair.disks.origin, KMR_NODE_MAX);
+    vm->pair.disks.reserved =
+        kmr_statefile_get(text, "reserved", value, sizeof(value));
     vm->pair.disks.torn = kmr_statefile_get(text, "torn", value, sizeof(value));
     if (kmr_statefile_get(text, "boot", value, sizeof(value)) &&
         strtoull(value, NULL, 16) == shell->boot) {

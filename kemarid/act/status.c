@@ -259,8 +259,8 @@ void kmr_shell_status_soon(struct kmr_shell *shell)
     status_in(shell, KMR_STATUS_SOON_MS);
 }
 
-/* A kemarid of version 10 drops each message that has own disks in it. */
-static void send_pairs(struct kmr_shell *shell, bool own_disks)
+/* A kemarid of version 10 drops each message with own or reserved disks. */
+static void send_pairs(struct kmr_shell *shell, bool newer)
 {
     static struct kmr_pair_status pairs[KMR_WIRE_PAIRS_MAX];
     unsigned done = 0;
@@ -272,11 +272,11 @@ static void send_pairs(struct kmr_shell *shell, bool own_disks)
         while (done < shell->vm_count && msg.count < KMR_WIRE_PAIRS_MAX) {
             struct kmr_vm *vm = shell->vms[done++];
 
-            if (vm->pair.agreed.record.own_disks == own_disks) {
+            if (kmr_record_needs_no_fencing(&vm->pair.agreed.record) == newer) {
                 fill_status(vm, &msg.pairs[msg.count++]);
             }
         }
-        msg.last = !own_disks && done == shell->vm_count;
+        msg.last = !newer && done == shell->vm_count;
         if (msg.count > 0 || msg.last) {
             kmr_shell_send(shell, &msg);
         }

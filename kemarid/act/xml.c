@@ -54,11 +54,27 @@ int kmr_xml_try_disks(const struct kmr_vm *vm, const char *path,
     return read_by(argv, path, timeout_ms, cb, user, NULL);
 }
 
+/* What the primary's images take, as an option of kemarictl. For g_free(). */
+static char *room_option(const struct kmr_vm *vm)
+{
+    g_autofree char *room = NULL;
+    struct kmr_domxml *dom;
+
+    if (!vm->life.guest && OWN(vm) &&
+        kmr_domxml_read_text(OWN(vm), strlen(OWN(vm)), "", &dom, NULL) == 0) {
+        room = kmr_domxml_room(dom);
+        kmr_domxml_free(dom);
+    }
+    return g_strconcat("--room=", room, NULL);
+}
+
 int kmr_xml_read_to_start(const struct kmr_vm *vm, kmr_child_cb cb, void *user,
                           struct kmr_child **ret_child)
 {
-    const char *argv[] = { "kemarictl", "own-disks", vm->config,
-                           kmr_use_text(vm->pair.disks.use), NULL };
+    g_autofree char *room = room_option(vm);
+    const char *argv[] = { "kemarictl", "own-disks",
+                           vm->config,  kmr_use_text(vm->pair.disks.use),
+                           room,        NULL };
     uint32_t timeout_ms = vm->pair.limits.start_ms / 2;
 
     return vm->pair.agreed.record.own_disks
@@ -158,6 +174,7 @@ int kmr_xml_derive(struct kmr_vm *vm, const struct kmr_child_result *config,
         .role = vm->life.guest ? KMR_DOMXML_PRIMARY : KMR_DOMXML_STANDBY,
         .generation = pair->agreed.record.generation,
         .own_disks = pair->agreed.record.own_disks,
+        .reserved = pair->agreed.record.reserved,
     };
     struct kmr_domxml *ours = NULL, *theirs = NULL;
     int err = config ? parse_config(vm, *config, &ours, ret_error) : 0;

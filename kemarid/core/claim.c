@@ -119,6 +119,7 @@ static bool make_record(const struct kmr_pair *pair, enum kmr_claim claim,
         return false;
     case KMR_CLAIM_BOOT:
         ret_next->own_disks = pair->disks.own;
+        ret_next->reserved = pair->disks.reserved;
         set_self(pair, &ret_next->owner);
         break;
     case KMR_CLAIM_SOLO:

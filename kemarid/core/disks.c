@@ -109,14 +109,15 @@ bool kmr_disks_wait_for_last(struct kmr_step *step,
     return true;
 }
 
-/* ---- a primary that vanishes ---- */
+/* ---- a primary that vanishes; also with reserved disks ---- */
 
 static enum kmr_beats owner_beats(const struct kmr_pair *pair)
 {
     const struct kmr_record *record = &pair->agreed.record;
     const struct kmr_peer *owner = kmr_pair_peer(pair, record->owner.node);
 
-    return record->own_disks && owner ? owner->beats : KMR_BEATS_NONE;
+    return kmr_record_needs_no_fencing(record) && owner ? owner->beats
+                                                        : KMR_BEATS_NONE;
 }
 
 /*
@@ -127,7 +128,7 @@ bool kmr_disks_owner_vanished(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
-    if (!pair->agreed.record.own_disks) {
+    if (!kmr_record_needs_no_fencing(&pair->agreed.record)) {
         return false;
     }
     if (owner_beats(pair) != KMR_BEATS_MISSED) {

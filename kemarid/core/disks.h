@@ -31,13 +31,14 @@ const char *kmr_use_text(enum kmr_use use);
 enum kmr_use kmr_use_to_boot(const struct kmr_record *record);
 
 struct kmr_disks {
-    /* The resource's parameters. The record gets `own` at each boot. */
-    bool own;
+    /* The resource's parameters. The record gets these two at each boot. */
+    bool own, reserved;
     char origin[KMR_NODE_MAX]; /* whose copy the first boot uses */
 
-    enum kmr_use use; /* by our QEMU */
-    bool torn;        /* a copy to this node began, and did not end */
-    bool silent;      /* standby: nothing comes from the primary */
+    enum kmr_use use;     /* by our QEMU */
+    bool torn;            /* a copy to this node began, and did not end */
+    bool silent;          /* standby: nothing comes from the primary */
+    bool has_reservation; /* our QEMU, which takes over */
 
     /* The last peer: our QEMU knows where its copy differs. The owner waits
      * for it until `rebuild_ms`; 0: the wait has not begun. */

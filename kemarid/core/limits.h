@@ -15,8 +15,8 @@
     /* A peer's QEMU is silent: its stream counts as broken. */               \
     X(lost, 100, 1000, 600000)                                                \
     /* A standby's node is missed, and others are heard: the guest goes on  \
-     * without it if its output waits. With own disks, a standby takes  \
-     * over from a primary that is silent for so long. */ \
+     * without it if its output waits. With own or reserved disks, a   \
+     * standby takes over from a primary that is silent for so long. */ \
     X(silent, 30, 60, 600000)                                                 \
     /* Own disks: no full copy to a third node while the last peer may  \
      * come back. */     \

@@ -177,20 +177,25 @@ static void consider_holding(struct kmr_step *step)
 static void consider_claimed(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
-    bool own_disks = pair->agreed.record.own_disks;
-    enum kmr_gate gate =
-        kmr_record_may_resume(&pair->agreed.record, pair->instance);
+    const struct kmr_record *record = &pair->agreed.record;
+    enum kmr_gate gate = kmr_record_may_resume(record, pair->instance);
+    const char *why = "no earlier owner can write any more";
 
-    if (gate != KMR_GATE_OK) {
+    if (record->reserved && gate != KMR_GATE_NOT_OWNER) {
+        if (!kmr_reserve_consider(step, gate == KMR_GATE_EARLIER_ALIVE)) {
+            return;
+        }
+        why = "the storage has reserved the disks for it";
+    } else if (gate != KMR_GATE_OK) {
         kmr_claim_held(step, KMR_CLAIM_TAKEOVER, gate);
         return;
+    } else if (record->own_disks) {
+        if (pair->order != KMR_ORDER_NONE) {
+            return; /* a question whether the primary is silent */
+        }
+        why = "it has disks of its own";
     }
-    if (own_disks && pair->order != KMR_ORDER_NONE) {
-        return; /* a question whether the primary is silent */
-    }
-    kmr_step_move(step, KMR_PHASE_TAKING_OVER,
-                  own_disks ? "it has disks of its own"
-                            : "no earlier owner can write any more");
+    kmr_step_move(step, KMR_PHASE_TAKING_OVER, why);
     kmr_step_within(step, KMR_ORDER_MS);
     kmr_step_order(step, KMR_ORDER_TAKEOVER, kmr_step_order_generation(step));
 }

@@ -133,6 +133,10 @@ void kmr_owner_done(struct kmr_step *step)
     case KMR_ORDER_DUMP:
         kmr_trouble_done(step);
         break;
+    case KMR_ORDER_RESERVE:
+    case KMR_ORDER_CUT_OFF:
+        kmr_reserve_done(step);
+        break;
     case KMR_ORDER_SHUTDOWN: /* pressed again, until the time is over */
     case KMR_ORDER_NONE:
     case KMR_ORDER_CREATE_STANDBY:
@@ -190,7 +194,9 @@ static bool is_silent(struct kmr_pair *pair, const struct kmr_event *event)
         pair->stuck_checkpoint = event->checkpoint;
         pair->stuck_ms = event->now_ms;
     }
-    return event->now_ms >= pair->stuck_ms + pair->limits.silent_ms;
+    /* The engine counts only while it reads. It may be stuck in sending. */
+    return event->silent_ms >= pair->limits.silent_ms ||
+           event->now_ms >= pair->stuck_ms + pair->limits.silent_ms;
 }
 
 void kmr_owner_engine(struct kmr_step *step)

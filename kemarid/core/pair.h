@@ -157,7 +157,7 @@ enum kmr_beats {
     KMR_BEATS_MISSED /* nothing for limits.silent_ms, while others are heard */
 };
 
-/* Orders to libvirt and the engine; one under way per pair. */
+/* Orders to libvirt, the engine and the storage; one under way per pair. */
 #define KMR_ORDERS(X)                               \
     X(NONE, "none")                                 \
     X(CREATE_PRIMARY, "start the domain")           \
@@ -173,7 +173,9 @@ enum kmr_beats {
     X(REPORT, "let the guest have its I/O errors")  \
     X(RESTART, "restart the guest")                 \
     X(DUMP, "dump the guest's memory")              \
-    X(QUERY, "ask the engine")
+    X(QUERY, "ask the engine")                      \
+    X(RESERVE, "reserve the disks")                 \
+    X(CUT_OFF, "cut the old owner off")
 enum kmr_order {
 #define X(name, text) KMR_ORDER_##name,
     KMR_ORDERS(X)
@@ -266,7 +268,7 @@ struct kmr_event {
     char reason[KMR_REASON_MAX];
     bool overloaded;    /* the owner must go on without its standby */
     bool held;          /* output waits for the standby */
-    uint32_t silent_ms; /* a standby has heard nothing for so long */
+    uint32_t silent_ms; /* it has waited so long for its peer */
     enum kmr_run run;   /* GUEST; `reason`: on which disk, or "" */
 };
 
@@ -427,8 +429,8 @@ bool kmr_pair_copy_here(const struct kmr_pair *pair);
 /* R4, R8: may this node boot the VM, as far as record and disks go? */
 enum kmr_gate kmr_pair_may_boot(const struct kmr_pair *pair);
 
-/* The reason to show: a second copy runs, the guest has stopped, or why the
- * phase changed last. "": all is well. */
+/* The reason to show: a second copy runs, the guest has stopped, a boot has
+ * failed, or why the phase changed last. "": all is well. */
 const char *kmr_pair_reason(const struct kmr_pair *pair);
 
 /* The guest is to go to another node, and has not begun to. */

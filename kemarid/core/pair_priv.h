@@ -93,6 +93,11 @@ bool kmr_disks_owner_vanished(struct kmr_step *step);
 /* From the end of the stream to the standby's claim. */
 uint32_t kmr_disks_takeover_ms(const struct kmr_pair *pair);
 
+/* ---- reserve.c: reserved disks ---- */
+/* For a new owner. True: it has the reservation, and may resume. */
+bool kmr_reserve_consider(struct kmr_step *step, bool earlier_may_write);
+void kmr_reserve_done(struct kmr_step *step);
+
 /* ---- alone.c: the VM without `promotable` ---- */
 void kmr_alone_start(struct kmr_step *step);   /* START, `flag` */
 void kmr_alone_migrate(struct kmr_step *step); /* MIGRATE */

@@ -109,6 +109,11 @@ static bool earlier_gone(const struct kmr_record *record, bool frozen_is_gone)
     return true;
 }
 
+bool kmr_record_needs_no_fencing(const struct kmr_record *record)
+{
+    return record->own_disks || record->reserved;
+}
+
 bool kmr_record_is_current(const struct kmr_record *record, const char *node)
 {
     return !record->own_disks || kmr_text_same(record->owner.node, node) ||
@@ -233,6 +238,7 @@ void kmr_record_next(const struct kmr_record *record, const char *id,
     memset(ret_next, 0, sizeof(*ret_next));
     ret_next->generation = record->generation + 1;
     ret_next->own_disks = record->own_disks;
+    ret_next->reserved = record->reserved;
     memcpy(ret_next->voters, record->voters, sizeof(ret_next->voters));
     for (unsigned i = 0; i < KMR_EARLIER_MAX; i++) {
         keep_earlier(ret_next, &record->earlier[i]);

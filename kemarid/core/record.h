@@ -55,6 +55,7 @@ struct kmr_record {
     uint64_t generation;
     enum kmr_mode mode;
     bool own_disks; /* each node has its own copy; else they share them */
+    bool reserved;  /* they share them, and the storage lets one write */
     struct kmr_inst owner;
     struct kmr_inst standby;
     struct kmr_inst earlier[KMR_EARLIER_MAX]; /* the first are used */
@@ -95,6 +96,8 @@ bool kmr_record_add_voter(struct kmr_record *record, const char *node,
                           const char *id);
 void kmr_record_remove_voter(struct kmr_record *record, const char *node);
 
+/* R6: may a standby take over from an owner that nobody knows dead? */
+bool kmr_record_needs_no_fencing(const struct kmr_record *record);
 /* R8: do the disks of `node` have every flush that anybody has heard of? */
 bool kmr_record_is_current(const struct kmr_record *record, const char *node);
 /* Own disks: has an operator chosen the current copy, by force-boot? */
@@ -106,7 +109,7 @@ enum kmr_gate kmr_record_may_boot(const struct kmr_record *record,
 /* R4: standby `id` may claim to take over */
 enum kmr_gate kmr_record_may_take_over(const struct kmr_record *record,
                                        const char *id);
-/* R2, R6: owner `id` may resume */
+/* R2, R6: owner `id` may resume; reserved disks can cut an EARLIER_ALIVE off */
 enum kmr_gate kmr_record_may_resume(const struct kmr_record *record,
                                     const char *id);
 /* R1, R4: owner `id` may claim to go on alone */

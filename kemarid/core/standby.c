@@ -152,6 +152,7 @@ static bool in_step(const struct kmr_pair *pair)
 
 static void claimed(struct kmr_step *step)
 {
+    step->pair->disks.has_reservation = false;
     kmr_step_effect(step, KMR_EFFECT_PERSIST);
     kmr_step_move(step, KMR_PHASE_CLAIMED, "the record names it the owner");
 }

@@ -215,21 +215,24 @@ static void walk_voters(struct walk *walk, struct kmr_record *record)
     }
 }
 
-/* In the mode. Version 10 must refuse such a record: if it skipped a new field,
- * it would boot a stale disk. */
+/* In the mode. An older kemarid must refuse such a record: if it skipped a new
+ * field, it would boot a stale disk, or one that it can't write. */
 #define OWN_DISKS 0x80
+#define RESERVED 0x40
 
 static void walk_record(struct walk *walk, struct kmr_record *record)
 {
     size_t part = begin_part(walk);
     uint8_t mode =
-        (uint8_t)(record->mode | (record->own_disks ? OWN_DISKS : 0));
+        (uint8_t)(record->mode | (record->own_disks ? OWN_DISKS : 0) |
+                  (record->reserved ? RESERVED : 0));
 
     walk_u64(walk, &record->generation);
     walk_u8(walk, &mode);
     record->own_disks = mode & OWN_DISKS;
-    mode &= (uint8_t)~OWN_DISKS;
-    if (mode >= KMR_MODE_COUNT) {
+    record->reserved = mode & RESERVED;
+    mode &= (uint8_t) ~(OWN_DISKS | RESERVED);
+    if (mode >= KMR_MODE_COUNT || (record->own_disks && record->reserved)) {
         walk->bad = true;
         return;
     }

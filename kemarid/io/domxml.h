@@ -17,6 +17,7 @@
  *   disks           writable ones: error_policy='stop' rerror_policy='stop',
  *                   cache='none' when no cache is given, io='native' when no
  *                   io is, and in files instead of 'threads'
+ *                   reserved ones on NBD: the export is NAME@INSTANCE
  *   memballoon      model='none' when there is none: libvirt would add one
  *   metadata        <kemari:pair xmlns:kemari=KMR_DOMXML_NS instance= peer=
  *                   generation= role=/>, replacing an older one
@@ -74,7 +75,7 @@ struct kmr_domxml_pair {
     char instance[37];
     char peer[37]; /* "" when there is none (yet) */
     uint64_t generation;
-    bool own_disks;
+    bool own_disks, reserved;
 };
 
 /* `emulator` may be NULL: keep. Free *ret_text with free(). 0 or -errno. */

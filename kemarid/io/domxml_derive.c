@@ -36,12 +36,29 @@ static xmlNode *ensure(xmlNode *parent, const char *name)
     return node ? node : xmlNewChild(parent, NULL, BAD_CAST name, NULL);
 }
 
-static void derive_disk(xmlNode *disk, bool own)
+/* The server tells the writers by their names: fence/nbdkit-kemari-plugin.c */
+static void name_writer(xmlNode *source, const char *instance)
 {
+    char old[256], name[sizeof(old) + 40];
+
+    if (kmr_xml_prop_is(source, "protocol", "nbd") &&
+        kmr_xml_prop(source, "name", old, sizeof(old))) {
+        snprintf(name, sizeof(name), "%.*s@%s", (int)strcspn(old, "@"), old,
+                 instance);
+        xmlSetProp(source, BAD_CAST "name", BAD_CAST name);
+    }
+}
+
+static void derive_disk(xmlNode *disk, const struct kmr_domxml_pair *pair)
+{
+    bool own = pair->own_disks;
     xmlNode *driver;
 
     if (!kmr_domxml_is_writable(disk)) {
         return;
+    }
+    if (pair->reserved) {
+        name_writer(kmr_xml_child(disk, "source"), pair->instance);
     }
     driver = kmr_xml_child(disk, "driver");
     if (!driver) {
@@ -254,7 +271,7 @@ int kmr_domxml_derive(const struct kmr_domxml *dom, const char *emulator,
     for (xmlNode *n = devices->children, *next; n; n = next) {
         next = n->next;
         if (kmr_xml_is(n, "disk")) {
-            derive_disk(n, pair->own_disks);
+            derive_disk(n, pair);
         } else if (kmr_xml_is(n, "watchdog") &&
                    kmr_xml_prop_is(n, "model", "itco")) {
             /* q35 has it anyway; libvirt 9.0 does not know the word */

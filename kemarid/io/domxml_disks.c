@@ -3,10 +3,14 @@
 #include "domxml_disks.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
+
+#include <glib.h>
 
 #include "xmltree.h"
 
@@ -48,8 +52,42 @@ static void add_below(const xmlNode *node, const char *target, xmlNode *list,
     }
 }
 
+static void add_room(const xmlNode *disk, const char *target, xmlNode *list)
+{
+    char path[PATH_MAX_XML], bytes[32];
+    struct statx status = { 0 };
+    xmlNode *item;
+
+    if (!kmr_xml_prop(kmr_xml_child(disk, "source"), "file", path,
+                      sizeof(path)) ||
+        statx(AT_FDCWD, path, AT_STATX_DONT_SYNC, STATX_BLOCKS, &status) != 0) {
+        return;
+    }
+    snprintf(bytes, sizeof(bytes), "%llu",
+             (unsigned long long)status.stx_blocks * 512);
+    item = xmlNewChild(list, list->ns, BAD_CAST "room", NULL);
+    xmlSetProp(item, BAD_CAST "target", BAD_CAST target);
+    xmlSetProp(item, BAD_CAST "bytes", BAD_CAST bytes);
+}
+
+char *kmr_domxml_room(const struct kmr_domxml *dom)
+{
+    const xmlNode *list = find_list(dom);
+    GString *text = g_string_new("");
+    char target[64], bytes[32];
+
+    for (const xmlNode *n = list ? list->children : NULL; n; n = n->next) {
+        if (kmr_xml_is_ns(n, KMR_DOMXML_NS, "room") &&
+            kmr_xml_prop(n, "target", target, sizeof(target)) &&
+            kmr_xml_prop(n, "bytes", bytes, sizeof(bytes))) {
+            g_string_append_printf(text, ",%s=%s", target, bytes);
+        }
+    }
+    return g_string_free(text, false);
+}
+
 int kmr_domxml_name_disks(const char *xml, kmr_disk_find_fn find,
-                          char **ret_text)
+                          bool own_disks, char **ret_text)
 {
     struct kmr_domxml *dom;
     xmlNode *root, *meta, *devices, *list;
@@ -78,6 +116,9 @@ int kmr_domxml_name_disks(const char *xml, kmr_disk_find_fn find,
             kmr_xml_prop(kmr_xml_child(n, "target"), "dev", target,
                          sizeof(target));
             add_below(n, target, list, find);
+            if (own_disks && kmr_domxml_is_writable(n)) {
+                add_room(n, target, list);
+            }
         }
     }
     xmlDocDumpMemoryEnc(kmr_domxml_doc(dom), &mem, &len, "UTF-8");
@@ -205,4 +246,66 @@ int kmr_domxml_own_disks(struct kmr_domxml *dom, const struct kmr_domxml *ours,
         take_child(disk, own, "backingStore");
     }
     return 0;
+}
+
+static bool add_reservable(GString *list, const xmlNode *disk)
+{
+    const xmlNode *source = kmr_xml_child(disk, "source");
+    const xmlNode *host = kmr_xml_child(source, "host");
+    char path[PATH_MAX_XML], server[256], port[8];
+    g_autofree char *name = NULL;
+
+    if (kmr_xml_child(disk, "shareable")) {
+        return false;
+    }
+    if (kmr_xml_prop(source, "dev", path, sizeof(path))) {
+        g_string_append_printf(list, "%s\n", path);
+        return true;
+    }
+    if (!kmr_xml_prop_is(source, "protocol", "nbd") ||
+        !kmr_xml_prop(source, "name", path, sizeof(path)) ||
+        !kmr_xml_prop(host, "name", server, sizeof(server))) {
+        return false;
+    }
+    name = g_uri_escape_string(path, "@", false);
+    g_string_append_printf(
+        list, strchr(server, ':') ? "nbd://[%s]:%s/%s\n" : "nbd://%s:%s/%s\n",
+        server, kmr_xml_prop(host, "port", port, sizeof(port)) ? port : "10809",
+        name);
+    return true;
+}
+
+int kmr_domxml_reservable(const char *xml, char **ret_list, char *ret_why,
+                          size_t size)
+{
+    g_autoptr(GString) list = g_string_new("");
+    struct kmr_domxml *dom;
+    const xmlNode *disk;
+    char target[64];
+    int err = kmr_domxml_read_text(xml, strlen(xml), "XML", &dom, NULL);
+
+    if (err) {
+        snprintf(ret_why, size, "can't read the domain: %s", strerror(-err));
+        return err;
+    }
+    disk = kmr_domxml_writable(dom, NULL);
+    while (disk && add_reservable(list, disk)) {
+        disk = kmr_domxml_writable(dom, disk);
+    }
+    if (disk) {
+        kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", target,
+                     sizeof(target));
+        snprintf(ret_why, size,
+                 "disk %s: disks=reserved needs a SCSI disk or a named NBD "
+                 "export of this VM alone",
+                 target);
+        err = -ENOTSUP;
+    } else if (list->len == 0) {
+        snprintf(ret_why, size, "there is no disk to reserve: say disks=own");
+        err = -ENOENT;
+    } else {
+        *ret_list = g_strdup(list->str);
+    }
+    kmr_domxml_free(dom);
+    return err;
 }

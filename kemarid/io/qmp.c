@@ -382,6 +382,8 @@ int kmr_qmp_prepare(const char *instance, const char *peer, uint64_t generation,
                         json_integer((json_int_t)settings->staging_mib << 20));
     if (settings->copy) {
         json_object_set_new(args, "copy", json_string(settings->copy));
+    }
+    if (settings->beat_ms) {
         json_object_set_new(args, "beat-ms", json_integer(settings->beat_ms));
     }
     /* Nothing is released before `confirm`: R1. */

@@ -79,7 +79,7 @@ struct kmr_qmp_settings {
     const char *overload;
     uint32_t staging_mib;
     const char *copy; /* of own disks; NULL: they are shared */
-    uint32_t beat_ms; /* with own disks: between two signs of life */
+    uint32_t beat_ms; /* between two signs of life; 0: the default */
 };
 int kmr_qmp_prepare(const char *instance, const char *peer, uint64_t generation,
                     const struct kmr_qmp_settings *settings, char *ret_text,

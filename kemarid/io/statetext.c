@@ -19,6 +19,7 @@
 
 /* Before the mode. An older kemarid must refuse such a record, not skip it. */
 #define OWN_DISKS "own disks, "
+#define RESERVED "reserved disks, "
 
 void kmr_statetext_add(char *text, const char *format, ...)
 {
@@ -47,7 +48,9 @@ static void add_record(char *text, const char *prefix,
 
     kmr_statetext_add(text, "%sgeneration=%" PRIu64 "\n%smode=%s%s\n", prefix,
                       record->generation, prefix,
-                      record->own_disks ? OWN_DISKS : "",
+                      record->own_disks  ? OWN_DISKS
+                      : record->reserved ? RESERVED
+                                         : "",
                       kmr_mode_text(record->mode));
     add_inst(text, prefix, "owner", &record->owner);
     add_inst(text, prefix, "standby", &record->standby);
@@ -160,6 +163,9 @@ static bool read_record(const char *text, const char *prefix,
     if (good && kmr_text_begins(value, OWN_DISKS)) {
         record->own_disks = true;
         name += strlen(OWN_DISKS);
+    } else if (good && kmr_text_begins(value, RESERVED)) {
+        record->reserved = true;
+        name += strlen(RESERVED);
     }
     for (int i = 0; good && i < KMR_MODE_COUNT; i++) {
         if (strcmp(name, kmr_mode_text((enum kmr_mode)i)) == 0) {

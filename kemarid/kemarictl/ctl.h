@@ -125,7 +125,8 @@ int kmr_ctl_import(const char *what, const char *output, bool own_disks,
 /* `own-disks FILE USE`: may a QEMU use the images of that domain here? Prints
  * the id of their copy in a line, and then the XML. `only_try`: changes
  * nothing, and prints no id. The exit code. */
-int kmr_ctl_own_disks(const char *path, const char *use, bool only_try);
+int kmr_ctl_own_disks(const char *path, const char *use, const char *room,
+                      bool only_try);
 /* Says when each of the VM's own images here was written last. */
 void kmr_ctl_tell_age(const char *vm);
 void kmr_ctl_warn_of_label(const char *vm); /* if it had own disks before */

@@ -10,11 +10,14 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <limits.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "core/disks.h"
@@ -34,9 +37,12 @@
 struct check {
     const char *vm;
     enum kmr_use use;
-    char *old;      /* the label; "": there is none */
-    GString *label; /* the new one */
-    bool any_known; /* an image of the old label, with data */
+    const char *room; /* what the primary's images take: kmr_domxml_room() */
+    dev_t device;     /* of the image before ... */
+    uint64_t growth;  /* ... and bytes that the images on it still need */
+    char *old;        /* the label; "": there is none */
+    GString *label;   /* the new one */
+    bool any_known;   /* an image of the old label, with data */
     bool any_new;
     bool any_data;
 };
@@ -112,6 +118,32 @@ static int is_empty(const char *path, const char *format)
     return empty;
 }
 
+/* A copy that ends half-way would spoil an old image for nothing. */
+static bool has_room(struct check *check, const char *target, const char *path)
+{
+    g_autofree char *key = g_strdup_printf(",%s=", target);
+    const char *at = check->room ? strstr(check->room, key) : NULL;
+    uint64_t bytes = at ? strtoull(at + strlen(key), NULL, 10) : 0;
+    uint64_t left;
+    struct stat image;
+    struct statvfs fs;
+
+    if (stat(path, &image) != 0 || !S_ISREG(image.st_mode) ||
+        statvfs(path, &fs) != 0) {
+        return true;
+    }
+    if (image.st_dev != check->device) {
+        check->device = image.st_dev;
+        check->growth = 0;
+    }
+    check->growth += bytes - MIN(bytes, (uint64_t)image.st_blocks * 512);
+    left = (uint64_t)fs.f_bavail * fs.f_frsize;
+    return check->growth <= left ||
+           refuse("disk %s: no room for %s: it needs %" PRIu64 " MiB more, and "
+                  "%" PRIu64 " MiB are free",
+                  target, path, (check->growth >> 20) + 1, left >> 20);
+}
+
 static bool check_disk(struct check *check, const xmlNode *disk)
 {
     const xmlNode *source = kmr_xml_child(disk, "source");
@@ -154,6 +186,9 @@ static bool check_disk(struct check *check, const xmlNode *disk)
         return refuse("disk %s: %s has data that Kemari did not put there; if "
                       "no node needs it, make an empty image there",
                       target, path);
+    }
+    if (!has_room(check, target, path)) {
+        return false;
     }
     if (check->use == KMR_USE_CURRENT && labelled && !known) {
         return refuse_boot(check, path, "is not the image that the VM had");
@@ -219,13 +254,15 @@ static char *read_label(const char *vm)
 
 /* `ret_copy` NULL: only a try, which changes nothing. */
 static bool use_copy(const struct kmr_domxml *dom, enum kmr_use use,
-                     char *ret_copy)
+                     const char *room, char *ret_copy)
 {
     const char *vm = kmr_domxml_name(dom);
     g_autofree char *name = g_strdup_printf("%s.copy", vm);
     g_autofree char *old = read_label(vm);
     g_autoptr(GString) label = g_string_new("");
-    struct check check = { .vm = vm, .use = use, .old = old, .label = label };
+    struct check check = {
+        .vm = vm, .use = use, .room = room, .old = old, .label = label
+    };
 
     if (use == KMR_USE_FIRST && old[0]) {
         /* The new record calls this copy current. Without its label the next
@@ -241,7 +278,8 @@ static bool use_copy(const struct kmr_domxml *dom, enum kmr_use use,
            (!ret_copy || write_label(&check, name, ret_copy));
 }
 
-int kmr_ctl_own_disks(const char *path, const char *use_text, bool only_try)
+int kmr_ctl_own_disks(const char *path, const char *use_text, const char *room,
+                      bool only_try)
 {
     struct kmr_domxml_error error = { 0 };
     struct kmr_domxml *dom;
@@ -259,7 +297,7 @@ int kmr_ctl_own_disks(const char *path, const char *use_text, bool only_try)
         refuse("%s", error.text);
         return KMR_CTL_FAILED;
     }
-    good = use_copy(dom, use, only_try ? NULL : copy);
+    good = use_copy(dom, use, room, only_try ? NULL : copy);
     if (good && !only_try) {
         puts(copy);
     }

@@ -127,7 +127,12 @@ static const struct command {
       0,
       1,
       { "--action=", "--confirm-ms=", "--leave-ms=", "--status", "--list" } },
-    { "own-disks", "FILE.xml USE [try]", "what kemarid calls", 2, 3, { NULL } },
+    { "own-disks",
+      "FILE.xml USE [try] [--room=LIST]",
+      "what kemarid calls",
+      2,
+      3,
+      { "--room=" } },
     { "resource",
       "ACTION VM [--config=FILE] [--timeout-ms=N] [NAME=VALUE...]",
       "what the resource agent calls",
@@ -535,7 +540,8 @@ int main(int argc, char **argv)
                               CONFIG_FILE);
     }
     if (strcmp(command->name, "own-disks") == 0) {
-        return kmr_ctl_own_disks(q.words[1], q.words[2], given == 3);
+        return kmr_ctl_own_disks(q.words[1], q.words[2],
+                                 option(argc, argv, "room"), given == 3);
     }
     if (strcmp(command->name, "devices") == 0) {
         return kmr_ctl_devices(given, q.words + 1, q.format);

@@ -1,15 +1,18 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""The lab's VMs with own disks: an image on each node, and no storage server."""
+"""The lab's VMs with own disks, or with reserved ones."""
 
+import os
 import re
 import signal
 import time
 
-from kmrlab import base
+from kmrlab import base, net
 import pair
 
 FOLDER = '/var/lib/libvirt/images'
 SIZE = '64M'
+PLUGIN = '/usr/libexec/kemari/nbdkit-kemari-plugin.so'
+PORT = '10810'  # beside the lab's own storage server
 
 
 def outside(node, path):
@@ -34,6 +37,23 @@ def give(node, vm='vm0', form='qcow2', size=SIZE):
             f"<source file='{path}'/>\\n"
             "<target dev='vda' bus='virtio'/>\\n</disk>",
             f'/etc/kemari/{vm}.xml')
+
+
+def serve_reserved():
+    """vm0 gets its disk from a server that cuts off: docs/reserved-disks.md"""
+    folder = base.DATA + '/reserved'
+    os.mkdir(folder)
+    base.run(['truncate', '-s', SIZE, folder + '/vm0'])
+    # nbdkit ends with its parent, and the lab may outlive this program.
+    base.start('reserved', net.namespace('storage') + [
+        'sh', '-c', '"$@" & wait', 'sh', 'nbdkit', '-f', '-P', folder + '.pid',
+        '-p', PORT, base.settings()['stage'] + PLUGIN, f'dir={folder}'])
+    base.wait_for('the server', lambda: os.path.exists(folder + '.pid') and
+                  os.path.getsize(folder + '.pid'), 10)
+    with open(folder + '.pid', encoding='utf-8') as file:
+        base.remember('reserved', int(file.read()))
+    for node in base.nodes():
+        pair.on(node, 'sed', '-i', f's/10809/{PORT}/', '/etc/kemari/vm0.xml')
 
 
 def difference(client, nodes):

@@ -71,6 +71,9 @@ qemu q[I];
 byte dead;        /* who is confirmed dead: bits */
 byte frozen[2];   /* 0, 1: generations in which it froze for good: bits */
 byte did_free, did_confirm; /* orders that may still hang somewhere: bits */
+byte writer;      /* RESERVED: the only one whose writes the storage takes */
+byte writer_gen;  /* ... and the generation that reserved it */
+byte ordered[I];  /* generation of an order to reserve that is under way */
 byte head;        /* ghost: whose history goes on */
 byte visible;     /* ghost: output seen of it */
 #define OPEN (LAST + 2)
@@ -185,11 +188,11 @@ byte visible;     /* ghost: output seen of it */
     }                                                             \
     :: d_step { /* output, and a write, without acknowledgement */ \
         q[p].is == RUNS && q[p].mode == FREE && MAY_SHOW(p) ->    \
-        SHOW(p, q[p].now); q[p].write = true                      \
+        SHOW(p, q[p].now); q[p].write = TAKEN(p)                  \
     }                                                             \
     :: d_step { /* the same, of an acknowledged checkpoint */     \
         q[p].is == RUNS && RELEASES(p) && q[p].acked > 0 ->       \
-        SHOW(p, q[p].acked); q[p].write = true                    \
+        SHOW(p, q[p].acked); q[p].write = TAKEN(p)                \
     }                                                             \
     :: d_step { /* solo again */                                  \
         OWNS(p) && K(p).mode == PAIRED && LIVE(p) &&              \
@@ -264,11 +267,46 @@ byte visible;     /* ghost: output seen of it */
 /* On shared storage: nothing of the old owner may land later. */
 #if !defined(SHARED) || defined(RESUME_ANY)
 #define QUIET(p, s) true
+#elif defined(RESERVED)
+#define QUIET(p, s) (writer == (s))
 #elif defined(FROZEN_EVER) /* a handover of long ago */
 #define QUIET(p, s) ((dead & BIT(p)) || frozen[p] != 0)
 #else
 #define QUIET(p, s) ((dead & BIT(p)) ||                           \
                      (frozen[p] & BIT(q[s].knows - 1)))
+#endif
+/* Reserved disks. An order may reach the storage much later, and again. */
+#ifdef RESERVED
+#define TAKEN(p) (writer == (p))
+#ifdef NO_ABORT /* what the storage has received may land later */
+#define ABORT skip
+#else
+#define ABORT q[writer].write = false
+#endif
+#ifdef ANY_ORDER /* the storage does not compare generations */
+#define NEWER(s) (writer != (s))
+#else
+#define NEWER(s) (ordered[s] > writer_gen)
+#endif
+#ifdef RESERVE_EARLY /* before it is decided who goes on */
+#define MAY_RESERVE(s) (K(s).mode == PAIRED && K(s).standby == (s))
+#else
+#define MAY_RESERVE(s) NAMED(s)
+#endif
+/* RESERVATION: an owner that runs by the last record can write. */
+#define RESERVE(s)                                                \
+    :: d_step {                                                   \
+        q[s].is == STANDBY && MAY_RESERVE(s) && ordered[s] == 0 -> \
+        ordered[s] = q[s].knows                                   \
+    }                                                             \
+    :: d_step {                                                   \
+        ordered[s] != 0 && NEWER(s) ->                            \
+        assert(R.owner != writer || q[writer].is != RUNS);        \
+        ABORT; writer = (s); writer_gen = ordered[s]              \
+    }
+#else
+#define TAKEN(p) true
+#define RESERVE(s)
 #endif
 #define TAKEOVER(p, s)                                            \
     :: d_step {                                                   \
@@ -390,6 +428,7 @@ end:
     PRIMARY(0) PRIMARY(1)
     LEARN(0) LEARN(1) LEARN(2)
     HANDOVER(0) HANDOVER(1)
+    RESERVE(1) RESERVE(2)
     CRASH(0) CRASH(1) CRASH(2)
     LAND(0) LAND(1)
     STOP(0) STOP(1)

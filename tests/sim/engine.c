@@ -276,6 +276,20 @@ void sim_repl_changed(struct sim *sim)
 
 /* ---- orders ---- */
 
+static bool is_for_storage(enum kmr_order order)
+{
+    return order == KMR_ORDER_RESERVE || order == KMR_ORDER_CUT_OFF;
+}
+
+bool sim_reserve(struct sim *sim, int index, uint64_t generation)
+{
+    if (generation > sim->writer_generation) {
+        sim->writer = index;
+        sim->writer_generation = generation;
+    }
+    return sim->writer == index && sim->writer_generation == generation;
+}
+
 void sim_order(struct sim *sim, unsigned n, const struct kmr_effect *effect)
 {
     struct sim_node *node = &sim->node[n];
@@ -293,6 +307,9 @@ void sim_order(struct sim *sim, unsigned n, const struct kmr_effect *effect)
     command->order = effect->order;
     command->tag = effect->tag;
     command->generation = effect->generation;
+    if (is_for_storage(effect->order)) {
+        command->generation = node->pair.agreed.record.generation;
+    }
     command->inst = sim_inst_index(sim, effect->id);
     command->peer = sim_inst_index(sim, effect->peer);
     command->outcome = (uint8_t)sim_luck(sim, n);
@@ -371,10 +388,13 @@ static bool execute(struct sim *sim, enum kmr_order order, int index,
     bool primary = inst->role == KMR_ENGINE_ROLE_PRIMARY;
     bool newer = generation > inst->generation;
 
-    if (!inst->exists) {
+    if (!inst->exists && !is_for_storage(order)) {
         return false;
     }
     switch (order) {
+    case KMR_ORDER_RESERVE:
+    case KMR_ORDER_CUT_OFF:
+        return sim_reserve(sim, index, generation);
     case KMR_ORDER_PREPARE:
         if (!newer || inst->role != KMR_ENGINE_ROLE_NONE || inst->ran) {
             return false;

@@ -393,6 +393,7 @@ void sim_set_disks(struct sim *sim, unsigned n)
     struct kmr_disks *disks = &sim->node[n].pair.disks;
 
     disks->own = sim->own;
+    disks->reserved = sim->reserved;
     kmr_text_set(disks->origin, sizeof(disks->origin), sim->node[0].name);
 }
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * random --seed S --steps N [--nodes N] [--kind K] [--own] [--trace]:
+ * random --seed S --steps N [--nodes N] [--kind K] [--own|--reserved]
+ * [--trace]:
  * worlds with random faults, from seed S on, until N steps are done.
  * Exit 1 and the end of the trace when a rule was broken. Without --kind every
  * fourth world is of a VM alone, and every fourth has a hasty Pacemaker.
@@ -19,7 +20,7 @@
 
 static struct sim sim;
 static enum sim_world kind = SIM_WORLDS;
-static bool own;
+static bool own, reserved;
 
 static enum sim_world world_of(uint64_t seed)
 {
@@ -118,7 +119,7 @@ static bool exam(void)
     return false;
 }
 
-/* Own disks: the primary's node vanishes, and its fencing never ends. */
+/* The primary's node vanishes, and its fencing never ends. */
 static bool vanish(void)
 {
     int n = idle() ? running() : -1;
@@ -158,6 +159,8 @@ static bool episode(uint64_t seed, unsigned nodes)
         sim_random(&sim, 6);
     }
     sim.own = own;
+    sim.reserved = reserved;
+    sim.writer = -1;
     for (unsigned n = 0; n < sim.nodes; n++) {
         sim.node[n].stale = n != 0;
         sim_set_disks(&sim, n);
@@ -183,7 +186,9 @@ static bool episode(uint64_t seed, unsigned nodes)
     }
     sim_heal(&sim);
     return until(false, WELL_MS) && until(true, PROTECTED_MS) &&
-           (sim.world == SIM_PAIR || exam()) && (!own || nodes < 3 || vanish());
+           (sim.world == SIM_PAIR || exam()) &&
+           (!(own || reserved) || sim.world == SIM_ALONE || nodes < 3 ||
+            vanish());
 }
 
 static uint64_t number(const char *text)
@@ -203,6 +208,8 @@ int main(int argc, char **argv)
             trace = true;
         } else if (strcmp(argv[i], "--own") == 0) {
             own = true;
+        } else if (strcmp(argv[i], "--reserved") == 0) {
+            reserved = true;
         } else if (strcmp(argv[i], "--keep-on") == 0) {
             keep_on = true;
         } else if (i + 1 < argc && strcmp(argv[i], "--seed") == 0) {
@@ -217,7 +224,8 @@ int main(int argc, char **argv)
         } else {
             fprintf(stderr,
                     "usage: %s [--seed S] [--steps N] [--nodes 2..5] "
-                    "[--kind pair|alone|hasty] [--own] [--trace] [--keep-on]\n",
+                    "[--kind pair|alone|hasty] [--own|--reserved] [--trace] "
+                    "[--keep-on]\n",
                     argv[0]);
             return 2;
         }
@@ -238,7 +246,10 @@ int main(int argc, char **argv)
                 printf("seed %" PRIu64 ", step %" PRIu64 ": %s\nagain: %s "
                        "--seed %" PRIu64 " --steps 1 --kind %s%s%s%s\n",
                        seed, sim.steps, sim.failure, argv[0], seed,
-                       sim_world_text(sim.world), own ? " --own" : "",
+                       sim_world_text(sim.world),
+                       own        ? " --own"
+                       : reserved ? " --reserved"
+                                  : "",
                        nodes ? " --nodes " : "",
                        nodes == 2   ? "2"
                        : nodes == 3 ? "3"

@@ -34,6 +34,7 @@ static uint64_t sum_record(const struct kmr_record *record)
 
     so_far = sum(so_far, &record->mode, sizeof(record->mode));
     so_far = sum(so_far, &record->own_disks, sizeof(record->own_disks));
+    so_far = sum(so_far, &record->reserved, sizeof(record->reserved));
     so_far = sum_inst(so_far, &record->owner);
     so_far = sum_inst(so_far, &record->standby);
     for (unsigned i = 0; i < KMR_EARLIER_MAX; i++) {
@@ -239,13 +240,17 @@ void sim_check_alone(struct sim *sim, int index)
     }
 }
 
-/* Own disks: `index` goes on with the copy of its node. Others may live, but
- * show only what that copy has. */
+/* Own or reserved disks: `index` goes on with what its node has. Others may
+ * live, but show nothing beyond that. */
 static void supersede(struct sim *sim, int index)
 {
     const struct sim_node *node = &sim->node[sim->insts[index].node];
 
-    if (node->stale) {
+    if (sim->reserved && sim->writer != index) {
+        sim_fail(sim, "rule 14: i%u runs without the reservation",
+                 sim->insts[index].id);
+    }
+    if (sim->own && node->stale) {
         sim_fail(sim, "rule 13: i%u runs on a stale copy",
                  sim->insts[index].id);
     }
@@ -285,7 +290,7 @@ void sim_check_boot(struct sim *sim, int index)
     const struct sim_decided *decided = &sim->decided[sim->newest];
     const struct sim_inst *inst = &sim->insts[index];
 
-    if (sim->own) {
+    if (sim->own || sim->reserved) {
         supersede(sim, index);
     }
     if (inst->declared) {
@@ -315,7 +320,7 @@ void sim_check_resume(struct sim *sim, int index)
     bool owner = false;
     int from = inst->peer;
 
-    if (sim->own) {
+    if (sim->own || sim->reserved) {
         supersede(sim, index);
     }
     for (uint64_t g = 1; g <= sim->newest; g++) {
@@ -327,7 +332,7 @@ void sim_check_resume(struct sim *sim, int index)
     for (unsigned n = 0; n < sim->nodes; n++) {
         int other = sim->node[n].qemu;
 
-        if (other >= 0 && !sim->own && other != index &&
+        if (other >= 0 && !sim->own && !sim->reserved && other != index &&
             sim->insts[other].ran &&
             sim->insts[other].state != KMR_ENGINE_HANDED_OVER) {
             sim_fail(sim, "rule 1: i%u resumes while i%u can write", inst->id,

@@ -316,8 +316,11 @@ struct sim {
     uint64_t now_ms, seed, chance, steps;
     unsigned nodes;
     enum sim_world world;
-    bool own;   /* disks=own; the first node is the origin */
-    bool fixed; /* no chance: each delay is the shortest */
+    bool own;                   /* disks=own; the first node is the origin */
+    bool reserved;              /* disks=reserved: */
+    int writer;                 /* the only instance that can write ... */
+    uint64_t writer_generation; /* ... since this generation */
+    bool fixed;                 /* no chance: each delay is the shortest */
     char failure[256];
     /* links: who is in the same part */
     uint8_t cluster[SIM_NODES], repl[SIM_NODES];
@@ -436,6 +439,8 @@ void sim_later_add(struct sim *sim, unsigned n, const struct sim_later *it);
 bool sim_repl_is_up(const struct sim *sim, unsigned a, unsigned b);
 void sim_close_stream(struct sim *sim, int inst);
 void sim_news(struct sim *sim, int inst, enum kmr_engine state, bool poweroff);
+/* Reserved disks. False: a later generation has them. */
+bool sim_reserve(struct sim *sim, int inst, uint64_t generation);
 void sim_release_up_to(struct sim *sim, int inst, uint32_t number);
 
 /* ---- stream.c ---- */
@@ -477,7 +482,7 @@ void sim_check_boot(struct sim *sim, int inst);
 bool sim_goes_on_with(const struct sim *sim, int index, int from);
 void sim_check_alone(struct sim *sim, int inst);
 void sim_check_resume(struct sim *sim, int inst);
-/* Own disks. False: it is superseded, and shows nothing new. */
+/* False: it is superseded, and shows nothing new. */
 bool sim_check_copies(struct sim *sim, int inst, uint32_t number);
 void sim_check_release(struct sim *sim, int inst, const char *what);
 

@@ -174,7 +174,8 @@ static bool write_fails(struct sim *sim, int index)
     if (inst->run == KMR_RUN_IO_ERROR) {
         return true;
     }
-    if (!sim->node[inst->node].bad_path || !inst->ran) {
+    if (!inst->ran || (!sim->node[inst->node].bad_path &&
+                       (!sim->reserved || sim->writer == index))) {
         return false;
     }
     if (inst->guest) {

@@ -151,6 +151,10 @@ static void live(struct sim *sim, unsigned n, struct kmr_life_event *event)
         if (!sim->faults.quiet && sim_chance(sim, 2)) {
             given.type = KMR_LIFE_IN_WAY; /* taps of the one before */
         } else {
+            if (sim->reserved && node->life.guest) {
+                sim_reserve(sim, node->virt.inst,
+                            node->pair.agreed.record.generation);
+            }
             give(sim, n, 400, node->pair.limits.start_ms);
         }
         live(sim, n, &given);

@@ -322,7 +322,7 @@ static void test_disks(void **state)
     char *named, *again;
 
     (void)state;
-    assert_int_equal(kmr_domxml_name_disks(xml, find_first, &named), 0);
+    assert_int_equal(kmr_domxml_name_disks(xml, find_first, false, &named), 0);
     find_first("/dev/sdc", NULL, &elsewhere);
     compare(named, NULL);
     elsewhere.sectors++;
@@ -333,7 +333,8 @@ static void test_disks(void **state)
     compare(named, "disk vdb: there is no block device /dev/sdc here");
     compare(xml, NULL); /* nobody has named them */
     /* a standby that is now the primary names its own */
-    assert_int_equal(kmr_domxml_name_disks(named, find_first, &again), 0);
+    assert_int_equal(kmr_domxml_name_disks(named, find_first, false, &again),
+                     0);
     assert_string_equal(named, again);
     free(named);
     free(again);

@@ -70,6 +70,23 @@ static void test_output_waits(void **state)
                      "standby's node)\n");
 }
 
+/* The two silences count at the same time, not one after the other. */
+static void test_engine_has_waited(void **state)
+{
+    struct kmr_event event = { .type = KMR_EVENT_ENGINE,
+                               .role = KMR_ENGINE_ROLE_PRIMARY,
+                               .engine = KMR_ENGINE_PROTECTED,
+                               .held = true,
+                               .silent_ms = 60 };
+
+    (void)state;
+    sim_step(&sim, 0, &event);
+    assert_false(holds());
+    beats(1, KMR_BEATS_MISSED);
+    sim_step(&sim, 0, &event);
+    assert_true(holds());
+}
+
 /* An idle guest is not mute: there is time to find out. */
 static void test_nothing_waits(void **state)
 {
@@ -110,6 +127,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(test_output_waits, begin),
+        cmocka_unit_test_setup(test_engine_has_waited, begin),
         cmocka_unit_test_setup(test_nothing_waits, begin),
         cmocka_unit_test_setup(test_its_kemarid_hangs, begin),
         cmocka_unit_test_setup(test_heard_again, begin),

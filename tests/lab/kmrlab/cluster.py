@@ -90,9 +90,10 @@ def check_free():
         raise LabError(f'a lab is up already: {RUN} (lab down)')
 
 
-def up(count, virtual=()):
+def up(count, virtual=(), token_ms=1000):
     check_machine()
     chosen = resolve_settings(count, list(virtual))
+    chosen['token_ms'] = 5000 if virtual else token_ms
     check_free()
     if os.path.lexists(RUN):
         base.say(f'{RUN}: the rest of a lab that was killed, removed')
@@ -137,10 +138,10 @@ def in_node(node, *words):
 
 def view(node):
     """Pacemaker's view from a node, as XML; None while it has none."""
-    done = in_node(node, 'crm_mon', '-1', '--output-as=xml')
     try:
+        done = in_node(node, 'crm_mon', '-1', '--output-as=xml')
         return ElementTree.fromstring(done.stdout)
-    except ElementTree.ParseError:
+    except (LabError, ElementTree.ParseError):  # it may be off just now
         return None
 
 

@@ -82,7 +82,9 @@ class Room:
             raise LabError(f'not an order: {line.strip()}')
         action, node = words
         with base.alone_with(node):
-            if action == 'vanish':
+            if action == 'unreachable':  # only its fence device
+                self.vanished.add(node)
+            elif action == 'vanish':
                 # Else the kernel would close the node's connections for it.
                 net.silence(node)
                 self.vanished.add(node)
@@ -120,7 +122,7 @@ def environment(node):
             'LAB_HERE': base.HERE, 'LAB_RUN': base.RUN, 'LAB_DATA': DATA,
             'LAB_NODE': node, 'LAB_NUMBER': str(base.number_of(node)),
             'LAB_NODES': str(chosen['nodes']),
-            'LAB_TOKEN': '5000' if chosen.get('vm') else '1000',
+            'LAB_TOKEN': str(chosen['token_ms']),
             'LAB_KERNEL': chosen.get('kernel', ''),
             'LAB_STAGE': chosen['stage'], 'LAB_QEMU': chosen['qemu'],
             'LAB_GUEST': chosen['guest'], 'LAB_SHARE': chosen['share']}

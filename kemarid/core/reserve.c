@@ -1,0 +1,39 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * disks=reserved: the storage lets only the owner write (R6). So a new owner
+ * does not wait for the end of the old one. It moves the reservation.
+ */
+#include "core/pair_priv.h"
+
+#include "core/text.h"
+
+bool kmr_reserve_consider(struct kmr_step *step, bool earlier_may_write)
+{
+    struct kmr_pair *pair = step->pair;
+
+    if (!pair->disks.has_reservation && pair->order == KMR_ORDER_NONE &&
+        (pair->deadline_ms == 0 || kmr_step_expired(step))) {
+        pair->deadline_ms = 0;
+        kmr_step_order(step,
+                       earlier_may_write ? KMR_ORDER_CUT_OFF
+                                         : KMR_ORDER_RESERVE,
+                       0);
+    }
+    return pair->disks.has_reservation;
+}
+
+/* This QEMU has the only copy of the guest's memory, so we never give up. */
+void kmr_reserve_done(struct kmr_step *step)
+{
+    struct kmr_pair *pair = step->pair;
+
+    if (pair->phase != KMR_PHASE_CLAIMED) {
+        return;
+    }
+    pair->disks.has_reservation = step->event->flag;
+    if (!step->event->flag) {
+        kmr_text_set(pair->reason, sizeof(pair->reason), "waits to ");
+        kmr_text_add(pair->reason, sizeof(pair->reason), step->event->reason);
+        kmr_step_within(step, KMR_BACKOFF_MIN_MS);
+    }
+}
