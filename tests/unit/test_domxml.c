@@ -8,6 +8,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include <glib.h>
+
 #include "io/domxml.h"
 #include "io/domxml_disks.h"
 
@@ -340,12 +342,50 @@ static void test_disks(void **state)
     free(again);
 }
 
+/* `wanted`: the list for kemari-reserve, or the begin of why there is none. */
+static void reserve(const char *disks, const char *wanted)
+{
+    g_autofree char *xml =
+        g_strconcat(HEAD "<devices>", disks, "</devices></domain>", NULL);
+    struct kmr_domxml_pair pair = { .role = KMR_DOMXML_PRIMARY,
+                                    .instance = "new",
+                                    .reserved = true };
+    struct kmr_domxml *dom = parse(xml);
+    g_autofree char *list = NULL;
+    char *derived, why[256];
+
+    assert_int_equal(kmr_domxml_derive(dom, NULL, &pair, &derived), 0);
+    if (kmr_domxml_reservable(derived, &list, why, sizeof(why)) == 0) {
+        assert_string_equal(list, wanted);
+    } else if (!g_str_has_prefix(why, wanted)) {
+        fail_msg("%s", why);
+    }
+    free(derived);
+    kmr_domxml_free(dom);
+}
+
+static void test_reserved(void **state)
+{
+    (void)state;
+    reserve("<disk type='block'><source dev='/dev/sdb'/></disk>"
+            "<disk device='cdrom'><source file='/cd'/></disk>"
+            "<disk type='network'><source protocol='nbd' name='a b@old'>"
+            "<host name='fd00::1'/></source></disk>",
+            "/dev/sdb\nnbd://[fd00::1]:10809/a%20b@new\n");
+    reserve("<disk><source file='/a'/><target dev='vdb'/></disk>", "disk vdb:");
+    reserve("<disk type='block'><source dev='/dev/sdb'/><target dev='vdc'/>"
+            "<shareable/></disk>",
+            "disk vdc:");
+    reserve("", "there is no disk");
+}
+
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_refused),        cmocka_unit_test(test_accessors),
         cmocka_unit_test(test_memory),         cmocka_unit_test(test_derive),
         cmocka_unit_test(test_derive_minimal), cmocka_unit_test(test_disks),
+        cmocka_unit_test(test_reserved),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
