@@ -3,6 +3,7 @@
 
 import os
 import time
+import uuid
 
 import counts
 import overload
@@ -37,6 +38,8 @@ class Pair:
         self.trial_ms = None  # how often the standby tries; None: seldom
         stage.limit_stream(link_mbit if policy else 0)
         self.old = []
+        self.copies = [{"copy": str(uuid.uuid4())} if shape.own else {}
+                       for _ in range(2)]
         stage.prepare_images(self.folder, shape)
         self.primary = self._start(None)
         try:
@@ -76,7 +79,7 @@ class Pair:
         for one, other in ((b, a), (a, b)):
             one.command("x-kemari-prepare", instance=one.instance,
                         peer=other.instance, generation=generation,
-                        confirm=True, **more)
+                        confirm=True, **self.copies[one.side], **more)
             one.capability()
         if self.stage.keys:
             self.stage.keys.use(b, "server")
@@ -94,6 +97,18 @@ class Pair:
                              generation=self.next())
         self.confirmed = self.primary.await_state("protected")["checkpoint"]
         self.protected_us = now_us()
+
+    def await_checkpoints(self, count):
+        last = self.primary.kemari()["checkpoint"] + count
+        while self.primary.kemari()["checkpoint"] < last:
+            time.sleep(0.01)
+
+    def compare_disks(self):
+        self.primary.command("stop")
+        self.await_checkpoints(2)
+        self.stage.compare_sides(self.shape)
+        self.primary.command("cont")
+        self.await_checkpoints(2)  # one before that would come up paused
 
     def takeover(self):
         """Returns milliseconds from the order to running vCPUs."""
@@ -114,7 +129,9 @@ class Pair:
         self.standby.await_state("none")
         self.old.append(self.primary)
         self.primary, self.standby = self.standby, None
-        wrong = counts.standby_wrong(self.primary.kemari())
+        # the copy of own disks takes numbers of checkpoints, too
+        wrong = not self.shape.own and counts.standby_wrong(
+            self.primary.kemari())
         if wrong:
             raise MachineError(f"{self.primary.name}: {wrong}")
         return took

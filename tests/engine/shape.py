@@ -37,6 +37,7 @@ class Shape:
         self.queues = queues
         self.extras = list(extras)
         self.formats = (list(formats) + ["raw"] * 2)[:len(self.disks)]
+        self.own = False  # each side has its own raw files
         self.on_error = ""  # of disks: what QEMU does then; its default
         self.devices = []  # more of them
         self.cd_dma = vcpus % 2 == 1  # else by the processor
@@ -117,9 +118,16 @@ class Shape:
                 "-device", f"scsi-hd,drive=disk{number},bus=scsi{number}.0"
                 f"{through}{self.on_error}"]
 
-    def _image(self, number, socket_path, base):
+    def make_own(self):
+        self.own = True
+        self.formats = ["raw"] * len(self.disks)
+
+    def _image(self, number, path, base):
+        if self.own:
+            return ["-blockdev", f"driver=file,node-name=disk{number},"
+                    f"filename={path}"]
         line = ["-blockdev", f"driver=nbd,node-name=nbd{number},"
-                f"cache.direct=on,server.type=unix,server.path={socket_path}"]
+                f"cache.direct=on,server.type=unix,server.path={path}"]
         form = self.formats[number]
         more = ""
         if form == "backed":

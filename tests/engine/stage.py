@@ -296,6 +296,9 @@ class Stage:
 
     def prepare_images(self, folder, shape):
         """Empty ones, for a guest that is about to boot."""
+        if shape.own:
+            for path in self.sockets(shape, 0) + self.sockets(shape, 1):
+                image.run("qemu-img", "create", "-q", path, f"{image.SIZE_MIB}M")
         if not self.tabled and any(form != "raw" for form in shape.formats):
             self.tabled = [Storage(self.folder, image.SIZE_MIB +
                                    image.ROOM_MIB, name)
@@ -315,8 +318,17 @@ class Stage:
                    for number, form in enumerate(shape.formats)
                    if form != "raw")
 
-    def sockets(self, shape, _side):
+    def compare_sides(self, shape):
+        """Of own disks. Nobody writes to them now."""
+        for paths in zip(self.sockets(shape, 0), self.sockets(shape, 1)):
+            image.run("qemu-img", "compare", "-U", "-f", "raw", "-F", "raw",
+                      *paths)
+
+    def sockets(self, shape, side):
         """Where the machine on a side finds its disks."""
+        if shape.own:
+            return [os.path.join(self.folder, f"side{side}-disk{number}")
+                    for number in range(len(shape.disks))]
         return [(self.storage if form == "raw" else self.tabled)[number].socket
                 for number, form in enumerate(shape.formats)]
 
