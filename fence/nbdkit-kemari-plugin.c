@@ -35,6 +35,7 @@
 #define GENERATION_LIMIT (UINT64_C(1) << 48)
 #define DISK_MAX 200  /* bytes of a name, with the NUL */
 #define WRITER_MAX 37 /* a UUID */
+#define KEPT_BYTES 64 /* of a reservation in its file */
 
 struct reservation {
     char writer[WRITER_MAX]; /* "": none */
@@ -92,46 +93,53 @@ static int kemari_config_complete(void)
 
 /* ---- a reservation outlives the server, in .DISK.reservation ---- */
 
+static int open_kept(const struct disk *disk, int flags)
+{
+    char path[DISK_MAX + 16];
+
+    snprintf(path, sizeof(path), ".%s.reservation", disk->name);
+    return openat(folder, path, flags | O_CLOEXEC, 0644);
+}
+
+/* An empty file is left by a first reservation that nobody has heard of. */
 static bool load(struct disk *disk)
 {
     struct reservation *kept = &disk->reservation;
-    char path[DISK_MAX + 16], text[80] = "";
-    bool good;
-    int fd;
+    int fd = open_kept(disk, O_RDONLY);
+    char text[KEPT_BYTES + 1] = "";
+    bool good = fd < 0 && errno == ENOENT;
 
-    snprintf(path, sizeof(path), ".%s.reservation", disk->name);
-    fd = openat(folder, path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0 && errno == ENOENT) {
-        return true;
-    }
-    good = fd >= 0 && read(fd, text, sizeof(text) - 1) > 0 &&
-           sscanf(text, "%" SCNu64 " %36s", &kept->generation, kept->writer) ==
-               (text[0] == '0' ? 1 : 2);
-    if (!good) {
-        nbdkit_error("can't read %s; remove it if the VM runs nowhere", path);
-    }
     if (fd >= 0) {
+        ssize_t len = read(fd, text, KEPT_BYTES);
+
+        good = len == 0 || sscanf(text, "%" SCNu64 " %36s", &kept->generation,
+                                  kept->writer) == (text[0] == '0' ? 1 : 2);
         close(fd);
+    }
+    if (!good) {
+        nbdkit_error("can't read .%s.reservation; remove it if the VM runs "
+                     "nowhere",
+                     disk->name);
     }
     return good;
 }
 
+/* In place, within one sector: a full folder must not prevent a takeover. */
 static bool save(const struct disk *disk, const struct reservation *wanted)
 {
-    char path[DISK_MAX + 16], draft[DISK_MAX + 16];
+    int fd = open_kept(disk, O_WRONLY | O_CREAT);
+    char text[KEPT_BYTES];
     bool good;
-    int fd;
 
-    snprintf(path, sizeof(path), ".%s.reservation", disk->name);
-    snprintf(draft, sizeof(draft), ".%s.draft", disk->name);
-    fd = openat(folder, draft, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644);
+    snprintf(text, sizeof(text), "%" PRIu64 " %s", wanted->generation,
+             wanted->writer);
     good = fd >= 0 &&
-           dprintf(fd, "%" PRIu64 " %s\n", wanted->generation, wanted->writer) >
-               0 &&
-           fsync(fd) == 0 && renameat(folder, draft, folder, path) == 0 &&
-           fsync(folder) == 0;
+           dprintf(fd, "%-*s\n", KEPT_BYTES - 1, text) == KEPT_BYTES &&
+           fdatasync(fd) == 0 &&
+           (disk->reservation.generation != 0 || fsync(folder) == 0);
     if (!good) {
-        nbdkit_error("can't write %s: %s", path, strerror(errno));
+        nbdkit_error("can't write .%s.reservation: %s", disk->name,
+                     strerror(errno));
     }
     if (fd >= 0) {
         close(fd);

@@ -123,6 +123,10 @@ void kmr_input_got(struct kmr_vm *vm, const struct kmr_msg *msg)
     if (!OWN(vm).taps || strcmp(msg->node, vm->shell->config.node_name) == 0) {
         return;
     }
+    if (vm->pair.phase == KMR_PHASE_SYNCHRONISED &&
+        strcmp(msg->node, vm->pair.agreed.record.owner.node) != 0) {
+        return; /* from an earlier owner, for our primary */
+    }
     if (vm->pair.phase == KMR_PHASE_SYNCHRONISED ||
         vm->pair.phase == KMR_PHASE_CLAIMED) {
         kmr_input_expect(vm); /* the frames may come before the engine knows */

@@ -71,7 +71,6 @@ void kmr_vm_let_go(struct kmr_vm *vm)
     kmr_virt_worker_free(OWN(vm).worker);
     OWN(vm).worker = NULL;
     kmr_monitor_close(vm);
-    kmr_reserve_cancel(vm);
 }
 
 static void forget(struct kmr_vm *vm)
@@ -79,6 +78,7 @@ static void forget(struct kmr_vm *vm)
     char path[KMR_MONITOR_PATH_MAX];
 
     kmr_input_dead(vm);
+    kmr_reserve_cancel(vm);
     memset(&vm->proc, 0, sizeof(vm->proc));
     OWN(vm).powered_off = false;
     OWN(vm).death[0] = '\0';

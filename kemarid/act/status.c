@@ -154,7 +154,7 @@ static json_t *pair_json(struct kmr_vm *vm)
     }
     return json_pack(
         "{s:o, s:o, s:s, s:o, s:i, s:o, s:I,"
-        " s:o, s:o, s:I, s:o, s:o, s:I, s:i, s:o}",
+        " s:o, s:o, s:I, s:o, s:o, s:I, s:i, s:o, s:b}",
         "name", kmr_json_text(vm->pair.vm), "resource",
         kmr_json_text(vm->resource), "state", kmr_state_text(view.state),
         "since", since[0] ? json_string(since) : json_null(), "progress",
@@ -166,7 +166,7 @@ static json_t *pair_json(struct kmr_vm *vm)
         "checkpoints", (json_int_t)best->checkpoints, "freeze_us",
         quantiles(&best->freeze_us), "ack_us", quantiles(&best->ack_us),
         "lag_ms", (json_int_t)best->lag_ms, "throttle", (int)best->throttle,
-        "own_disks", kmr_disks_json(best));
+        "own_disks", kmr_disks_json(best), "reserved", best->record.reserved);
 }
 
 char *kmr_shell_status_json(struct kmr_shell *shell, const char *vm)

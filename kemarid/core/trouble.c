@@ -30,6 +30,14 @@ static bool acts(const struct kmr_pair *pair)
             pair->trouble.run == KMR_RUN_IO_ERROR);
 }
 
+/* An I/O error may mean that the standby has reserved the disks. It would go on
+ * with a guest that has seen the error. */
+static bool may_report(const struct kmr_pair *pair)
+{
+    return !pair->agreed.record.reserved ||
+           pair->agreed.record.mode != KMR_MODE_PAIRED;
+}
+
 static enum kmr_remedy remedy(const struct kmr_pair *pair)
 {
     switch (pair->trouble.run) {
@@ -46,7 +54,9 @@ static enum kmr_remedy remedy(const struct kmr_pair *pair)
     case KMR_RUN_COUNT:
         break;
     }
-    return pair->policy.io_error;
+    return pair->policy.io_error == KMR_REMEDY_REPORT && !may_report(pair)
+               ? KMR_REMEDY_HOLD
+               : pair->policy.io_error;
 }
 
 static uint64_t doubled(uint64_t ms, unsigned times, uint64_t most)
@@ -284,7 +294,9 @@ void kmr_trouble_consider(struct kmr_step *step)
         return;
     }
     if (!is_trouble(trouble->run)) {
-        if (trouble->report_ms != 0 && now_ms >= trouble->report_ms) {
+        if (trouble->report_ms != 0 &&
+            (now_ms >= trouble->report_ms ||
+             (!may_report(pair) && trouble->refused == 0))) {
             order(step, KMR_ORDER_RETRY);
         }
         return;

@@ -126,6 +126,9 @@ static void show_pair(const json_t *pair)
     show_side(pair, "primary");
     show_side(pair, "standby");
     show_disks(json_object_get(pair, "own_disks"));
+    if (json_is_true(json_object_get(pair, "reserved"))) {
+        printf("  %-9s reserved: only the primary can write\n", "disks");
+    }
     if (kmr_ctl_number(pair, "checkpoints") > 0) {
         printf("  %-9s %lld checkpoints, the last one %lld ms ago\n", "engine",
                kmr_ctl_number(pair, "checkpoints"),

@@ -33,11 +33,15 @@ static void advise_resource(const char *vm, const json_t *pair)
     const json_t *current =
         json_object_get(json_object_get(pair, "own_disks"), "current");
     const char *origin = json_string_value(json_array_get(current, 0));
+    const char *disks = origin ? " disks=own origin="
+                        : json_is_true(json_object_get(pair, "reserved"))
+                            ? " disks=reserved"
+                            : "";
 
     printf("%s has no resource: pcs resource create %s ocf:kemari:vm "
            "config=/etc/kemari/%s.xml%s%s promotable %s\n",
-           vm, vm, vm, origin ? " disks=own origin=" : "", origin ? origin : "",
-           origin ? KMR_CTL_CLONE_OWN : KMR_CTL_CLONE);
+           vm, vm, vm, disks, origin ? origin : "",
+           disks[0] ? KMR_CTL_CLONE_OWN : KMR_CTL_CLONE);
 }
 
 /* Says why waiting is in vain, and what helps; false: it is not. */

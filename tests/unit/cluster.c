@@ -203,6 +203,8 @@ static void order(struct sim *sim, unsigned index, const struct kmr_effect *eff)
         }
         return;
     case KMR_ORDER_DUMP:
+    case KMR_ORDER_RESERVE:
+    case KMR_ORDER_CUT_OFF:
         break;
     case KMR_ORDER_SHUTDOWN:
         done(sim, index, eff, true, "");

@@ -190,6 +190,23 @@ static void test_report(void **state)
     assert_int_equal(count("tried again"), 0);
 }
 
+/* The error may be the standby's cut-off, which the guest must not see. */
+static void test_reserved_never_reports(void **state)
+{
+    struct kmr_guest_policy policy = kmr_guest_policy_default();
+
+    (void)state;
+    policy.io_error = KMR_REMEDY_REPORT;
+    protect(policy);
+    sim.nodes[0].pair.agreed.record.reserved = true;
+    sim.nodes[0].pair.io_moved_ms = sim.now_ms; /* so it does not hand over */
+    sim.nodes[0].bad_disk = true;
+    sim_guest(&sim, 0, KMR_RUN_IO_ERROR, "virtio-disk0");
+    sim_run(&sim, 2 * KMR_REMEDY_WAIT_MS);
+    assert_int_not_equal(count("tried again"), 0);
+    assert_int_equal(count("the guest is told"), 0);
+}
+
 /* QEMU knows nothing of the minute: a kemarid that is restarted ends it. */
 static void test_report_restarted(void **state)
 {
@@ -373,6 +390,7 @@ int main(void)
         cmocka_unit_test(test_moves_again),
         cmocka_unit_test(test_refused),
         cmocka_unit_test(test_report),
+        cmocka_unit_test(test_reserved_never_reports),
         cmocka_unit_test(test_report_restarted),
         cmocka_unit_test(test_stop),
         cmocka_unit_test(test_panic),
