@@ -16,6 +16,7 @@
 #include <sys/mount.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -305,6 +306,14 @@ static bool is_on_bridge(void *taps)
     return access("/sys/class/net/new0/master/bridge", F_OK) == 0;
 }
 
+static bool has_one_thread(void *unused)
+{
+    struct stat tasks;
+
+    (void)unused;
+    return stat("/proc/self/task", &tasks) == 0 && tasks.st_nlink == 3;
+}
+
 /* As `systemctl restart networking` does it. */
 static void test_new_bridge(void **state)
 {
@@ -319,6 +328,8 @@ static void test_new_bridge(void **state)
     assert_false(is_on_bridge(taps));
     shell("ip link add br1 type bridge");
     assert_true(run_until(is_on_bridge, taps, 5000));
+    /* Each look has started a thread. A late one would put it on again. */
+    assert_true(run_until(has_one_thread, NULL, 5000));
     shell("ip link set new0 nomaster"); /* by somebody who wants that */
     assert_false(is_on_bridge(taps));
     run_for(50);
