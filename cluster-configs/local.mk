@@ -2,10 +2,10 @@
 # Examples to start from, each checked offline; included by Makefile.am.
 kemariexamplesdir = $(docdir)/cluster-configs
 dist_kemariexamples_DATA = cluster-configs/README.md \
-	cluster-configs/corosync.conf \
+	cluster-configs/corosync.conf cluster-configs/drbd-vm0.res \
 	cluster-configs/grafana-dashboard.json cluster-configs/kemari.conf \
 	cluster-configs/prometheus-rules.yml cluster-configs/vm0.xml
-dist_kemariexamples_SCRIPTS = cluster-configs/pcs-setup \
+dist_kemariexamples_SCRIPTS = cluster-configs/pcs-setup cluster-configs/pcs-drbd \
 	cluster-configs/pcs-fencing-topology
 
 systemd_units = cluster-configs/kemarid.service \
