@@ -114,6 +114,9 @@ void kmr_standby_engine(struct kmr_step *step)
             pair->phase == KMR_PHASE_STANDBY_SYNCING) {
             kmr_step_move(step, KMR_PHASE_SYNCHRONISED,
                           "holds a committed checkpoint");
+            /* A boot that failed here must not fail this standby's promote. */
+            pair->failure[0] = '\0';
+            pair->failure_ms = 0;
         }
         break;
     case KMR_ENGINE_PRIMARY_LOST:

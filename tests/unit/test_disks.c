@@ -85,6 +85,18 @@ static void test_bad_disks_claim_nothing(void **state)
     assert_int_equal(kmr_answer_score(pair(0)), KMR_SCORE_NEVER);
 }
 
+/* Else its promote would fail, and Pacemaker would move the guest again. */
+static void test_standby_forgets_a_failed_boot(void **state)
+{
+    (void)state;
+    sim_event(&sim, 1, KMR_EVENT_PROMOTE, true);
+    sim_event(&sim, 1, KMR_EVENT_DEMOTE, false);
+    sim_protect(&sim);
+    sim_event(&sim, 1, KMR_EVENT_PROMOTE, false);
+    sim_run(&sim, 100);
+    assert_true(kmr_pair_owns(pair(1)));
+}
+
 static void test_both_must_be_silent(void **state)
 {
     (void)state;
@@ -132,6 +144,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(test_only_the_origin_boots, started),
         cmocka_unit_test_setup(test_bad_disks_claim_nothing, started),
+        cmocka_unit_test_setup(test_standby_forgets_a_failed_boot, started),
         cmocka_unit_test_setup(test_both_must_be_silent, paired),
         cmocka_unit_test_setup(test_third_node_later, paired),
         cmocka_unit_test_setup(test_third_node_after_a_bad_disk, paired),
