@@ -34,12 +34,17 @@
 #define READ_START "read -q -P 0 0 1M"
 #define BLANK "booted-empty=yes\n"
 
+/* What an image still needs of its file system. */
+struct growth {
+    dev_t device;
+    uint64_t bytes;
+};
+
 struct check {
     const char *vm;
     enum kmr_use use;
     const char *room; /* what the primary's images take: kmr_domxml_room() */
-    dev_t device;     /* of the image before ... */
-    uint64_t growth;  /* ... and bytes that the images on it still need */
+    GArray *growths;  /* struct growth, of each image so far */
     char *old;        /* the label; "": there is none */
     GString *label;   /* the new one */
     bool any_known;   /* an image of the old label, with data */
@@ -118,13 +123,27 @@ static int is_empty(const char *path, const char *format)
     return empty;
 }
 
+/* Returns what all images on that file system need. */
+static uint64_t add_growth(GArray *growths, struct growth growth)
+{
+    uint64_t sum = 0;
+
+    g_array_append_val(growths, growth);
+    for (unsigned i = 0; i < growths->len; i++) {
+        const struct growth *one = &g_array_index(growths, struct growth, i);
+
+        sum += one->device == growth.device ? one->bytes : 0;
+    }
+    return sum;
+}
+
 /* A copy that ends half-way would spoil an old image for nothing. */
 static bool has_room(struct check *check, const char *target, const char *path)
 {
     g_autofree char *key = g_strdup_printf(",%s=", target);
     const char *at = check->room ? strstr(check->room, key) : NULL;
     uint64_t bytes = at ? strtoull(at + strlen(key), NULL, 10) : 0;
-    uint64_t left;
+    uint64_t needed, left;
     struct stat image;
     struct statvfs fs;
 
@@ -132,16 +151,13 @@ static bool has_room(struct check *check, const char *target, const char *path)
         statvfs(path, &fs) != 0) {
         return true;
     }
-    if (image.st_dev != check->device) {
-        check->device = image.st_dev;
-        check->growth = 0;
-    }
-    check->growth += bytes - MIN(bytes, (uint64_t)image.st_blocks * 512);
+    bytes -= MIN(bytes, (uint64_t)image.st_blocks * 512);
+    needed = add_growth(check->growths, (struct growth){ image.st_dev, bytes });
     left = (uint64_t)fs.f_bavail * fs.f_frsize;
-    return check->growth <= left ||
+    return needed <= left ||
            refuse("disk %s: no room for %s: it needs %" PRIu64 " MiB more, and "
                   "%" PRIu64 " MiB are free",
-                  target, path, (check->growth >> 20) + 1, left >> 20);
+                  target, path, (needed >> 20) + 1, left >> 20);
 }
 
 static bool check_disk(struct check *check, const xmlNode *disk)
@@ -260,9 +276,14 @@ static bool use_copy(const struct kmr_domxml *dom, enum kmr_use use,
     g_autofree char *name = g_strdup_printf("%s.copy", vm);
     g_autofree char *old = read_label(vm);
     g_autoptr(GString) label = g_string_new("");
-    struct check check = {
-        .vm = vm, .use = use, .room = room, .old = old, .label = label
-    };
+    g_autoptr(GArray) growths =
+        g_array_new(false, false, sizeof(struct growth));
+    struct check check = { .vm = vm,
+                           .use = use,
+                           .room = room,
+                           .growths = growths,
+                           .old = old,
+                           .label = label };
 
     if (use == KMR_USE_FIRST && old[0]) {
         /* The new record calls this copy current. Without its label the next
