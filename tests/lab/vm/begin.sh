@@ -35,7 +35,7 @@ mount -n -t tracefs tracefs /sys/kernel/tracing
 ln -sfn /proc/self/fd /dev/fd
 
 # Its modules. kmod is not among the packages, so these are busybox's.
-for name in modprobe insmod rmmod lsmod reboot poweroff halt; do
+for name in modprobe modinfo insmod rmmod lsmod reboot poweroff halt; do
     [ -e "/usr/sbin/$name" ] || ln -s /bin/busybox "/usr/sbin/$name"
 done
 mkdir -p /usr/lib/modules
