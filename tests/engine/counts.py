@@ -99,7 +99,7 @@ def standby_wrong(info):
 
 
 def _common_wrong(info):
-    if info["bytes"] < info["pages"] * 4096:
+    if info["bytes"] < info["pages"] * 10:  # a name, and an empty difference
         return f"{info['pages']} pages in {info['bytes']} bytes"
     for name in ("freeze-us", "hold-us", "ack-us", "apply-us", "trial-us"):
         wrong = times_wrong(name, info[name])

@@ -10,6 +10,7 @@ STAGING = 64 << 20
 POLICIES = ("throttle", "wait", "unprotected")
 # of an emulator, whatever its guest has; where it runs, with translated code
 OVERHEAD_KIB = {"standby": 48 << 10, "primary": 160 << 10}
+SLOTS_KIB = 32 << 10  # kemari-diff.c
 
 
 def arguments(policy):
@@ -42,7 +43,7 @@ def check(primary, standby, policy):
             "standby": standby.memory_kib("VmHWM")}
     for side, kib in peak.items():
         limit = MEMORY_MIB * 1024 * 11 // 10 + STAGING // 1024 + \
-            OVERHEAD_KIB[side]
+            SLOTS_KIB + OVERHEAD_KIB[side]
         if kib > limit:
             raise MachineError(f"the {side} has {kib} KiB, not {limit}")
     return state, dict(overload, throttle=state["throttle"], peak_kib=peak)

@@ -10,6 +10,8 @@
 
 #include "qemu/bswap.h"
 
+GByteArray *fuzz_hello, *fuzz_ready;
+
 struct repair {
     uint8_t *data;
     size_t size, at;

@@ -26,7 +26,6 @@
 size_t LLVMFuzzerMutate(uint8_t *data, size_t size, size_t max_size);
 
 KemariVM kemari;
-GByteArray *fuzz_hello, *fuzz_ready;
 static QIOChannel channel;
 static KemariCheckpoint c;
 static uint8_t *shadow[2]; /* the memory, as it should be */

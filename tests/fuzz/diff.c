@@ -1,0 +1,157 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Target: checkpoints whose pages travel as differences.
+ *
+ * Each input is used twice. First it is what a peer says. Then it says how a
+ * guest changes its pages: the receiver must get exactly what the sender had.
+ */
+#include "qemu/osdep.h"
+
+#include "stream.h"
+
+#include "kemari.h"
+#include "qemu/bswap.h"
+#include "qemu/units.h"
+
+#define PAGE 64
+#define PAGES 80       /* more than two batches */
+#define SAME_SLOT 8192 /* pages so far apart */
+#define DEVICE (5 * PAGE)
+
+KemariVM kemari;
+static QIOChannel channel;
+static KemariCheckpoint sender, receiver;
+static uint8_t device[DEVICE] __attribute__((aligned(8)));
+static uint64_t heard, sent;
+
+static void check(bool right, const char *what)
+{
+    if (!right) {
+        fprintf(stderr, "wrong: %s\n", what);
+        abort();
+    }
+}
+
+static void begin(KemariCheckpoint *c)
+{
+    kemari_diff_free(c->diff);
+    c->diff = kemari_diff_new();
+    c->seq = 0;
+}
+
+static void hear(const uint8_t *data, size_t size)
+{
+    Error *err = NULL;
+
+    begin(&receiver);
+    fuzz_in = (struct fuzz_stream){ .data = data, .size = size };
+    while (kemari_recv_checkpoint(&channel, &receiver, &err)) {
+        heard++;
+    }
+    check(err, "no error beside failure");
+    fuzz_error_free(err);
+}
+
+static void send_one(unsigned n_pages, unsigned device_len, unsigned far)
+{
+    Error *err = NULL;
+
+    sender.seq++;
+    sender.n_pages = n_pages;
+    sender.device_len = device_len;
+    for (unsigned i = 0; i < n_pages; i++) {
+        sender.table[i] = cpu_to_be64(
+            KEMARI_PAGE(0, i / 2 + (i % 2 ? SAME_SLOT * far : PAGES)));
+    }
+    check(kemari_send_checkpoint(&channel, &sender, &err), "not to be sent");
+}
+
+static void receive_one(unsigned pieces)
+{
+    Error *err = NULL;
+
+    fuzz_in = (struct fuzz_stream){ .data = fuzz_sent->data,
+                                    .size = fuzz_sent->len,
+                                    .pieces = pieces };
+    check(kemari_recv_checkpoint(&channel, &receiver, &err), "refused");
+    check(fuzz_in.at == fuzz_sent->len, "bytes are left");
+    check(receiver.bytes == sender.bytes &&
+              sender.bytes == fuzz_sent->len - FUZZ_HEAD - FUZZ_MARK,
+          "the bytes are not counted right");
+    check(receiver.n_pages == sender.n_pages &&
+              !memcmp(receiver.pages, sender.pages, sender.n_pages * PAGE),
+          "other pages");
+    check(receiver.device_len == sender.device_len &&
+              !memcmp(receiver.device, device, sender.device_len),
+          "another state of the devices");
+    g_byte_array_set_size(fuzz_sent, 0);
+    sent++;
+}
+
+/* Four bytes for each step: a checkpoint, or a change of some bytes. */
+static void play(const uint8_t *data, size_t size)
+{
+    begin(&sender);
+    begin(&receiver);
+    memset(sender.pages, 0, PAGES * PAGE);
+    memset(device, 0, DEVICE);
+    for (; size >= 4; data += 4, size -= 4) {
+        size_t at = lduw_be_p(data + 1);
+        bool pages = data[0] % 8 != 1;
+        size_t end = pages ? PAGES * PAGE : DEVICE;
+
+        if (data[0] % 8 == 0) {
+            send_one(data[3] % (PAGES + 1), at % (DEVICE + 1), data[0] / 8 % 2);
+            receive_one(data[0] / 16);
+        } else {
+            memset((pages ? sender.pages : device) + at % end, data[3],
+                   MIN((size_t)1 << data[0] / 16, end - at % end));
+        }
+    }
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    hear(data, size);
+    play(data, size);
+    return 0;
+}
+
+static void write_seed(const char *folder)
+{
+    g_autofree char *path = g_strdup_printf("%s/checkpoints", folder);
+
+    send_one(3, PAGE + 5, 0);
+    memset(sender.pages + 5, 1, PAGE + 4);
+    send_one(3, 2 * PAGE, 1);
+    check(g_file_set_contents(path, (char *)fuzz_sent->data, fuzz_sent->len,
+                              NULL),
+          "can't write a seed");
+}
+
+static void report(void)
+{
+    fprintf(stderr, "accepted: %" PRIu64 " of a peer, %" PRIu64 " of ours\n",
+            heard, sent);
+}
+
+int LLVMFuzzerInitialize(int *argc, char ***argv);
+
+int LLVMFuzzerInitialize(int *argc, char ***argv)
+{
+    fuzz_blocks[0].used_length = fuzz_blocks[0].max_length =
+        2 * SAME_SLOT * PAGE;
+    fuzz_sent = g_byte_array_new();
+    kemari.timeout_ms = 1000;
+    kemari.staging = PAGES * PAGE;
+    kemari.version = UINT32_MAX;
+    kemari_checkpoint_init(&sender);
+    kemari_checkpoint_init(&receiver);
+    sender.device = device;
+    if (*argc == 3 && strcmp((*argv)[1], "--seeds") == 0) {
+        write_seed((*argv)[2]);
+        exit(0);
+    }
+    atexit(report);
+    return 0;
+}
