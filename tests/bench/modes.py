@@ -1,0 +1,385 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""One Debian guest, saved once and loaded into a QEMU for each mode. So all
+modes have the same life of the guest. Only one of them runs at a time."""
+
+import contextlib
+import os
+import re
+import shutil
+import socket
+import tempfile
+import time
+import uuid
+
+from machine import Machine, MachineError
+from stage import CLIENT_IP, FIRMWARE, GUEST_IP, run
+
+HERE = os.path.dirname(os.path.realpath(__file__))
+SHELL_PORT = 7000  # see ../guest/debian
+BOOT_S = 240
+ANSWER_S = 120
+PERIOD_MS = 25  # as in the paper on Remus
+CMDLINE = ("root=/dev/vda rw console=ttyS0 quiet net.ifnames=0 "
+           f"ip={GUEST_IP}::{CLIENT_IP}:255.255.255.0::eth0:none "
+           "systemd.wants=shell.socket systemd.wants=nginx.service")
+SET_UP = """cd /var/tmp
+cat >work.c <<'END'
+{source}
+END
+gcc -O2 -D_GNU_SOURCE -o work work.c && systemd-run -r ./work serve &&
+dd if=/dev/urandom of=data bs=1M count=64 status=none &&
+until /usr/lib/postgresql/*/bin/pg_isready -q; do sleep 1; done && sync"""
+
+
+def make_network(link_mbit):
+    """Only the streams use the loopback device."""
+    with contextlib.suppress(FileNotFoundError), \
+            open("/proc/sys/net/ipv6/conf/default/disable_ipv6", "w") as file:
+        file.write("1")
+    run("ip", "link", "set", "lo", "up")
+    if link_mbit:
+        run("tc", "qdisc", "add", "dev", "lo", "root", "tbf", "rate",
+            f"{link_mbit}mbit", "burst", "128kb", "latency", "20ms")
+    run("ip", "link", "add", "br0", "address", "52:54:00:00:00:01", "up",
+        "type", "bridge", "forward_delay", "0")
+    run("ip", "address", "add", CLIENT_IP + "/24", "dev", "br0")
+
+
+def until(what, is_so, seconds=ANSWER_S):
+    end = time.monotonic() + seconds
+    while not is_so():
+        if time.monotonic() > end:
+            raise MachineError(f"{what} took more than {seconds} s")
+        time.sleep(0.05)
+
+
+def await_migration(machine, wanted):
+    def is_there():
+        answer = machine.command("query-migrate")
+        if answer.get("status") == "failed":
+            raise MachineError(f"{machine.name}: {answer.get('error-desc')}")
+        return answer.get("status") == wanted
+    until("the migration", is_there, BOOT_S)
+
+
+class Saved:
+    """The guest after its boot: its disk and its state."""
+
+    def __init__(self, folder, debian, emulator, accel, vcpus, gib):
+        self.folder = folder
+        self.arguments = [
+            "-nodefaults", "-display", "none", "-msg", "timestamp=on",
+            # with q35, COLO's secondary fails an assertion
+            "-M", "pc", "-accel", accel, "-smp", str(vcpus), "-m", f"{gib}G",
+            *(["-cpu", "host"] if accel.startswith("kvm") else []),
+            *(word for path in FIRMWARE for word in ("-L", path)),
+            "-kernel", debian + "/vmlinuz", "-initrd", debian + "/initrd",
+            "-append", CMDLINE, "-device", "virtio-blk-pci,id=vda,drive=disk",
+            "-device", "virtio-net-pci,netdev=net,romfile="]
+        self.disk = debian + "/disk"
+        first = Unprotected(self, emulator)
+        self.disk = first.copy_disk()
+        self.state = first.folder + "/state"
+        first.primary = first.start(first.drive(self.disk), "-S")
+        with first.running(BOOT_S), open(HERE + "/work.c") as file:
+            first.ask(SET_UP.format(source=file.read()), BOOT_S)
+        first.migrate("file:" + self.state)
+        await_migration(first.primary, "completed")
+        first.primary.kill()
+
+
+class Unprotected:
+    """Also what all modes have in common."""
+
+    taps = 0
+    trace = ()  # the trace points that tell of a freeze
+
+    def __init__(self, saved, emulator):
+        self.saved = saved
+        self.emulator = emulator
+        self.folder = tempfile.mkdtemp(dir=saved.folder)
+        self.machines = []
+        self.primary = self.shell = self.answers = None
+
+    def copy_disk(self):
+        path = f"{self.folder}/disk{len(self.machines)}"
+        run("cp", "--sparse=always", self.saved.disk, path)
+        run("sync", path)
+        return path
+
+    @staticmethod
+    def drive(path):
+        return ["-blockdev",
+                f"file,node-name=disk,filename={path},cache.direct=on"]
+
+    def start(self, drive, *more):
+        Unprotected.taps += 1
+        tap = f"tap{self.taps}"
+        machine = Machine(f"qemu{len(self.machines)}", self.folder, [
+            self.emulator, *self.saved.arguments, *drive, "-netdev",
+            f"tap,id=net,ifname={tap},script=no,downscript=no", *more])
+        machine.tap = tap
+        run("ip", "link", "set", tap, "up")
+        self.machines.append(machine)
+        return machine
+
+    def load(self, drive, *more):
+        self.primary = self.start(drive, *more, "-S", "-incoming",
+                                  "file:" + self.saved.state)
+        await_migration(self.primary, "completed")
+
+    def migrate(self, uri):
+        self.primary.command("migrate-set-parameters", max_bandwidth=1 << 40)
+        self.primary.command("migrate", uri=uri)
+
+    def migrate_to(self, other):
+        uri = f"tcp:127.0.0.1:{20000 + self.taps}"
+        other.command("migrate-incoming", uri=uri)
+        self.migrate(uri)
+
+    def begin(self):
+        self.load(self.drive(self.copy_disk()))
+
+    def go_on(self):
+        self.primary.command("cont")
+
+    def rest(self):
+        self.primary.command("stop")
+
+    def _connect(self):
+        try:
+            self.shell = socket.create_connection((GUEST_IP, SHELL_PORT), 5)
+        except OSError:
+            return False
+        self.answers = self.shell.makefile()
+        return True
+
+    @contextlib.contextmanager
+    def running(self, seconds=20):
+        """All guests have one address: only this one is on the bridge."""
+        run("ip", "link", "set", self.primary.tap, "master", "br0")
+        try:
+            self.go_on()
+            if not self.shell:
+                until("the guest's first answer", self._connect, seconds)
+            self.ask("cd /var/tmp", seconds)
+            yield
+            # A late acknowledgement would reach the next guest.
+            self.shell.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
+            self.rest()
+        finally:
+            run("ip", "link", "set", self.primary.tap, "nomaster")
+
+    def ask(self, command, seconds=ANSWER_S):
+        """What the COMMAND prints, and the guest's seconds for one of ours.
+        COLO stops the guest's clock: a rate by that clock would be too good."""
+        self.shell.settimeout(seconds)
+        began = time.monotonic()
+        self.shell.sendall(
+            f't=$EPOCHREALTIME; {{ {command}\n}} &>/run/out; code=$?; '
+            'mapfile -t o </run/out; '
+            'printf "%s\\n" "${o[@]}" "end $code $t $EPOCHREALTIME"\n'.encode())
+        text = ""
+        for line in self.answers:
+            if end := re.match(r"end (\d+) (\S+) (\S+)$", line):
+                if end[1] != "0":
+                    break
+                return text, ((float(end[3]) - float(end[2])) /
+                              (time.monotonic() - began))
+            text += line
+        raise MachineError(f"in the guest, {command[:40]!r} failed: {text}")
+
+    def counts(self):
+        """Of checkpoints, their pages and their bytes, so far."""
+        return None
+
+    def _set_trace(self, enable):
+        for name in self.trace:
+            self.primary.command("trace-event-set-state", name=name,
+                                 enable=enable)
+
+    def traced(self, action):
+        """[{step: microseconds}], one for each checkpoint during ACTION."""
+        with open(f"{self.folder}/{self.primary.name}.stderr") as file:
+            file.seek(0, os.SEEK_END)
+            self._set_trace(True)
+            action()
+            self._set_trace(False)
+            return self.read_trace(file.read())
+
+    def cpu_s(self):
+        """Of all threads of its QEMUs"""
+        total_ns = 0
+        for machine in self.machines:
+            tasks = f"/proc/{machine.process.pid}/task"
+            for task in os.listdir(tasks):
+                with contextlib.suppress(FileNotFoundError, ProcessLookupError), \
+                        open(f"{tasks}/{task}/schedstat") as file:
+                    total_ns += int(file.read().split()[0])
+        return total_ns / 1e9
+
+    def last_words(self):
+        words = []
+        for machine in self.machines:
+            with open(f"{self.folder}/{machine.name}.stderr") as file:
+                words += [line.strip().partition(self.emulator.split("/")[-1] +
+                                                 ": ")[2] for line in file][-2:]
+        return [line for line in words if line]
+
+    def end(self):
+        for machine in self.machines:
+            machine.kill()
+        shutil.rmtree(self.folder)
+
+
+class Shared(Unprotected):
+    """Protected by output. Both QEMUs have the same image."""
+
+    trace = "kemari_checkpoint", "kemari_acknowledged"
+    own_disks = False
+    settings = {}
+
+    def begin(self):
+        disk = self.copy_disk()
+        self.load(self.drive(disk))
+        standby = self.start(
+            self.drive(self.copy_disk() if self.own_disks else disk),
+            "-incoming", "defer")
+        self.primary.command("cont")
+        for one, other in (standby, self.primary), (self.primary, standby):
+            copy = {"copy": str(uuid.uuid4())} if self.own_disks else {}
+            one.command("x-kemari-prepare", instance=one.instance, generation=1,
+                        peer=other.instance, **copy, **self.settings)
+            one.capability()
+        self.migrate_to(standby)
+        self.primary.await_state("protected", "none", timeout=BOOT_S)
+        self.rest()
+
+    def rest(self):
+        self.counts()
+        super().rest()
+
+    def counts(self):
+        now = self.primary.kemari()
+        if now["state"] != "protected":
+            raise MachineError(f"not protected: {now.get('reason')}")
+        return now["checkpoints"], now["pages"], now["bytes"]
+
+    @staticmethod
+    def read_trace(text):
+        found = []
+        for match in re.finditer(
+                r"in (\d+) us, pause (\d+) copy (\d+) devices (\d+) resume "
+                r"(\d+) us.*\n.*kemari_acknowledged .*: (\d+) us", text):
+            before, pause, copy, devices, resume, ack = map(int, match.groups())
+            found.append({"freeze": before + pause + copy + devices + resume,
+                          "pause": pause, "copy": copy, "devices": devices,
+                          "resume": resume, "acknowledgement": ack})
+        return found
+
+
+class Own(Shared):
+    own_disks = True
+
+
+class Period(Shared):
+    settings = {"interval_ms": PERIOD_MS, "min_interval_ms": PERIOD_MS}
+
+
+class Colo(Unprotected):
+    """As in QEMU's docs/COLO-FT.txt. Both guests run. COLO starts a guest that
+    was stopped, so its processes are stopped instead."""
+
+    trace = ("colo_vm_state_change",)
+
+    def _sockets(self, *pairs):
+        return [word for name, path, server in pairs for word in (
+            "-chardev", f"socket,id={name},path={self.folder}/{path}" +
+            (",server=on,wait=off" if server else ""))]
+
+    @staticmethod
+    def _objects(*texts):
+        return [word for text in texts
+                for word in ("-object", text + ",vnet_hdr_support=on")]
+
+    def _load_primary(self):
+        self.load(
+            ["-drive", "if=none,id=disk,driver=quorum,read-pattern=fifo,"
+             "vote-threshold=1,cache=none,children.0.driver=raw,"
+             f"children.0.file.filename={self.copy_disk()}"],
+            *self._sockets(("mirror", "in", True), ("second", "out", True),
+                           ("first", "a", True), ("first2", "a", False),
+                           ("equal", "b", True), ("equal2", "b", False)),
+            "-object", "iothread,id=io", *self._objects(
+                "filter-mirror,id=m,netdev=net,queue=tx,outdev=mirror",
+                "filter-redirector,id=r0,netdev=net,queue=rx,indev=equal",
+                "filter-redirector,id=r1,netdev=net,queue=rx,outdev=first",
+                "colo-compare,id=c,primary_in=first2,secondary_in=second,"
+                "outdev=equal2,iothread=io"))
+
+    def _start_secondary(self):
+        disk = self.copy_disk()
+        for name in "active", "hidden":
+            run("qemu-img", "create", "-q", "-f", "qcow2",
+                f"{self.folder}/{name}", str(os.path.getsize(disk)))
+        return self.start(
+            ["-drive", f"if=none,id=parent,driver=raw,cache=none,file={disk}",
+             "-drive", "if=none,id=child,driver=replication,mode=secondary,"
+             "top-id=disk,file.driver=qcow2,file.backing.driver=qcow2,"
+             f"file.file.filename={self.folder}/active,"
+             f"file.backing.file.filename={self.folder}/hidden,"
+             "file.backing.backing=parent",
+             "-drive", "if=none,id=disk,driver=quorum,read-pattern=fifo,"
+             "vote-threshold=1,children.0=child"],
+            *self._sockets(("in", "in", False), ("out", "out", False)),
+            *self._objects(
+                "filter-redirector,id=r0,netdev=net,queue=tx,indev=in",
+                "filter-redirector,id=r1,netdev=net,queue=rx,outdev=out",
+                "filter-rewriter,id=w,netdev=net,queue=all"),
+            "-incoming", "defer")
+
+    def begin(self):
+        self._load_primary()
+        secondary = self._start_secondary()
+        nbd = self.folder + "/nbd"
+        secondary.command("nbd-server-start",
+                          addr={"type": "unix", "data": {"path": nbd}})
+        secondary.command("nbd-server-add", device="parent", writable=True)
+        self.primary.command(
+            "human-monitor-command", command_line="drive_add -n buddy "
+            "driver=replication,mode=primary,node-name=copy,file.driver=nbd,"
+            f"file.path={nbd},file.export=parent")
+        self.primary.command("x-blockdev-change", parent="disk", node="copy")
+        for machine in self.machines:
+            machine.command("migrate-set-capabilities", capabilities=[
+                {"capability": "x-colo", "state": True}])
+        self.primary.command("cont")
+        self.migrate_to(secondary)
+        await_migration(self.primary, "colo")
+        self.rest()
+
+    def go_on(self):
+        for machine in self.machines:
+            machine.go_on()
+
+    def rest(self):
+        if self.primary.command("query-colo-status")["mode"] != "primary":
+            raise MachineError("COLO has ended")
+        for machine in self.machines:
+            machine.stop()
+
+    def traced(self, action):
+        """A writer causes no checkpoints here. Rare ones would be large, and
+        so their freeze would be too bad."""
+        before = self.primary.command("query-migrate-parameters")
+        self.primary.command("migrate-set-parameters", x_checkpoint_delay=5)
+        found = super().traced(action)
+        self.primary.command("migrate-set-parameters",
+                             x_checkpoint_delay=before["x-checkpoint-delay"])
+        return found
+
+    @staticmethod
+    def read_trace(text):
+        return [{"freeze": round((float(end) - float(begin)) * 1e6)}
+                for begin, end in re.findall(
+                    r"@([\d.]+):.*'run' => 'stop'\n\d+@([\d.]+):.*'run'", text)]

@@ -1,0 +1,185 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""The page and the plots of tests/bench/price, made of its JSON alone."""
+
+import html
+import math
+import statistics
+
+from works import WORKS, percentile
+
+BASE = "unprotected"
+COLOURS = ("#777777", "#0072b2", "#009e73", "#e69f00", "#cc79a7", "#d55e00",
+           "#56b4e9")
+STEPS = ("pause", "copy", "devices", "resume", "acknowledgement")
+
+
+def spread(values):
+    """The median, and its interval of 95 % by ranks. Fewer than six values
+    have none: it is their range then."""
+    values = sorted(values)
+    n = len(values)
+    out = 0
+    while sum(math.comb(n, k) for k in range(out + 2)) / 2 ** n <= 0.025:
+        out += 1
+    return statistics.median(values), values[out], values[-1 - out]
+
+
+def number(value):
+    return f"{value:,.0f}" if abs(value) >= 100 else f"{value:.3g}"
+
+
+def table(head, rows):
+    return "".join("| " + " | ".join(row) + " |\n"
+                   for row in (head, ["---"] * len(head), *rows)) + "\n"
+
+
+class Page:
+    def __init__(self, result):
+        self.result = result
+        self.samples = result["samples"]
+        self.modes = [mode for mode in result["modes"]
+                      if any(mode in one for one in self.samples.values())]
+        self.others = [mode for mode in self.modes if mode != BASE]
+
+    def values(self, work, mode, figure):
+        return [sample[figure] for sample in self.samples[work].get(mode, [])
+                if figure in sample]
+
+    def works(self, figure):
+        return [work for work in self.samples if self.values(work, BASE, figure)]
+
+    def paired(self, work, mode, figure, compare):
+        """Each sample beside the unprotected one of the same round"""
+        both = [compare(*pair) for pair in zip(self.values(work, mode, figure),
+                                               self.values(work, BASE, figure))]
+        return spread(both) if both else None
+
+    def ratio(self, work, mode):
+        return self.paired(work, mode, "rate", lambda one, base: one / base)
+
+    def added(self, work, mode, figure):
+        return self.paired(work, mode, figure,
+                           lambda one, base: (one - base) / 1000)
+
+    def median(self, work, mode, figure):
+        values = self.values(work, mode, figure)
+        return number(statistics.median(values)) if values else ""
+
+    @staticmethod
+    def cell(found):
+        return "{:.2f} ({:.2f} to {:.2f})".format(*found) if found else ""
+
+    def rates(self):
+        return table(["work", BASE, *self.others], [
+            [WORKS[work].title,
+             f"{self.median(work, BASE, 'rate')} {WORKS[work].unit}",
+             *(self.cell(self.ratio(work, mode)) for mode in self.others)]
+            for work in self.works("rate")])
+
+    def waits(self):
+        return table(["work", BASE, *self.others], [
+            [f"{WORKS[work].title}, {figure}",
+             f"{self.median(work, BASE, figure)} us",
+             *(self.cell(self.added(work, mode, figure)) for mode in self.others)]
+            for work in self.works("p50") for figure in ("p50", "p99")])
+
+    def checkpoints(self):
+        figures = "checkpoints_per_s", "pages", "bytes_per_page"
+        modes = [mode for mode in self.modes if any(
+            self.values(work, mode, "pages") for work in self.samples)]
+        return table(["work", *modes], [
+            [WORKS[work].title,
+             *(" / ".join(self.median(work, mode, figure) for figure in figures)
+               for mode in modes)] for work in self.samples])
+
+    def idle(self):
+        return table(self.modes, [[self.median(work, mode, "cpu")
+                                   for mode in self.modes]
+                                  for work in self.works("cpu")])
+
+    def freezes(self):
+        def cell(rounds, step, percent):
+            values = [one[step][percent] for one in rounds if step in one]
+            return number(statistics.median(values)) if values else ""
+        return table(["mode", "freeze p50", "p99", *STEPS], [
+            [mode, cell(rounds, "freeze", "p50"), cell(rounds, "freeze", "p99"),
+             *(cell(rounds, step, "p50") for step in STEPS)]
+            for mode, rounds in self.result["profile"].items()])
+
+    def text(self, plots):
+        """PLOTS: what the names of the two SVG files begin with"""
+        parts = [
+            "".join(f"- {name}: {value}\n"
+                    for name, value in self.result["machine"].items()),
+            "\n### Speed\n\nEach mode over the unprotected guest of the same "
+            "round: the median, and its interval of 95 %.\n\n", self.rates(),
+            f"![speed]({plots}speed.svg)\n\n",
+            "### Waiting\n\nMilliseconds that each mode adds to an answer.\n\n",
+            self.waits(), f"![waiting]({plots}waiting.svg)\n\n",
+            "### Checkpoints\n\nCheckpoints a second / pages in one / bytes on "
+            "the wire for a page.\n\n", self.checkpoints(),
+            "### An idle guest\n\nPer cent of a core, for all its QEMUs.\n\n",
+            self.idle(),
+            "### Where a checkpoint's time goes\n\nMicroseconds, from trace "
+            "points, with the O_SYNC writer.\n\n", self.freezes()]
+        if self.result["failed"]:
+            parts.append("### Modes that failed\n\n")
+            parts += [f"- {mode}: {why}\n"
+                      for mode, why in self.result["failed"].items()]
+        return "".join(parts)
+
+    def plots(self):
+        return {
+            "speed.svg": plot("speed over unprotected", self.others, {
+                WORKS[work].title: [self.ratio(work, mode) for mode in self.others]
+                for work in self.works("rate")}, 1.2),
+            "waiting.svg": plot("milliseconds added", self.others, {
+                f"{WORKS[work].title}, {figure}":
+                [self.added(work, mode, figure) for mode in self.others]
+                for work in self.works("p50") for figure in ("p50", "p99")}, 6)}
+
+
+def profile(checkpoints):
+    return {step: {f"p{percent}": percentile([one[step] for one in checkpoints],
+                                             percent) for percent in (50, 99)}
+            for step in (checkpoints[0] if checkpoints else ())}
+
+
+def plot(title, modes, rows, most):
+    """A bar for each median, and a line for its interval. What is beyond MOST
+    is cut off, and has its number."""
+    left, width, top, bar = 190, 480, 50, 7
+    height = len(modes) * bar + 10
+    bottom = top + len(rows) * height
+
+    def x(value):
+        return round(left + min(max(value, 0), most) / most * width, 1)
+
+    def text(at, y, words, more=""):
+        return f'<text x="{at}" y="{y}" {more}>{html.escape(words)}</text>'
+
+    parts = ['<rect width="100%" height="100%" fill="white"/>',
+             text(left + width / 2, bottom + 34, title, 'text-anchor="middle"')]
+    for value in (most * step / 6 for step in range(7)):
+        parts += [f'<path d="M{x(value)} {top - 5}V{bottom}" stroke="#ccc"/>',
+                  text(x(value), bottom + 14, f"{value:.2g}",
+                       'text-anchor="middle"')]
+    for column, mode in enumerate(modes):
+        fill = f'fill="{COLOURS[column % len(COLOURS)]}"'
+        parts.append(text(left + column % 4 * 120, 16 + column // 4 * 16,
+                          "\u25a0 " + mode, fill))
+        for row, found in enumerate(cells[column] for cells in rows.values()):
+            y = top + row * height + column * bar
+            if found:
+                parts.append(
+                    f'<path d="M{left} {y}H{x(found[0])}v{bar - 1}H{left}z" '
+                    f'{fill}/><path d="M{x(found[1])} {y + 3}H{x(found[2])}" '
+                    'stroke="black"/>')
+            if found and found[0] > most:
+                parts.append(text(x(most) + 4, y + bar, number(found[0]),
+                                  'font-size="8"'))
+    parts += [text(left - 8, top + row * height + height / 2, name,
+                   'text-anchor="end"') for row, name in enumerate(rows)]
+    return (f'<svg xmlns="http://www.w3.org/2000/svg" width="{left + width + 40}" '
+            f'height="{bottom + 44}" font-family="sans-serif" font-size="12">\n' +
+            "\n".join(parts) + "\n</svg>\n")
