@@ -45,7 +45,7 @@ def make_network(link_mbit):
     run("ip", "address", "add", CLIENT_IP + "/24", "dev", "br0")
 
 
-def until(what, is_so, seconds=ANSWER_S):
+def until(what, is_so, seconds):
     end = time.monotonic() + seconds
     while not is_so():
         if time.monotonic() > end:
@@ -256,7 +256,7 @@ class Shared(Unprotected):
         self.rest()
 
     def rest(self):
-        self.counts()
+        self.counts()  # fails if the pair has ended: that sample is too good
         super().rest()
 
     def counts(self):
@@ -292,8 +292,8 @@ class Colo(Unprotected):
 
     trace = ("colo_vm_state_change",)
 
-    def _sockets(self, *pairs):
-        return [word for name, path, server in pairs for word in (
+    def _sockets(self, *ends):
+        return [word for name, path, server in ends for word in (
             "-chardev", f"socket,id={name},path={self.folder}/{path}" +
             (",server=on,wait=off" if server else ""))]
 

@@ -106,16 +106,15 @@ class Page:
              *(cell(rounds, step, "p50") for step in STEPS)]
             for mode, rounds in self.result["profile"].items()])
 
-    def text(self, plots):
-        """PLOTS: what the names of the two SVG files begin with"""
+    def text(self):
         parts = [
             "".join(f"- {name}: {value}\n"
                     for name, value in self.result["machine"].items()),
             "\n### Speed\n\nEach mode over the unprotected guest of the same "
             "round: the median, and its interval of 95 %.\n\n", self.rates(),
-            f"![speed]({plots}speed.svg)\n\n",
+            "![speed](speed.svg)\n\n",
             "### Waiting\n\nMilliseconds that each mode adds to an answer.\n\n",
-            self.waits(), f"![waiting]({plots}waiting.svg)\n\n",
+            self.waits(), "![waiting](waiting.svg)\n\n",
             "### Checkpoints\n\nCheckpoints a second / pages in one / bytes on "
             "the wire for a page.\n\n", self.checkpoints(),
             "### An idle guest\n\nPer cent of a core, for all its QEMUs.\n\n",
