@@ -330,6 +330,8 @@ static void test_new_bridge(void **state)
     assert_true(run_until(is_on_bridge, taps, 5000));
     /* Each look has started a thread. A late one would put it on again. */
     assert_true(run_until(has_one_thread, NULL, 5000));
+    /* The last look may have come just before the thread put it on. */
+    assert_true(is_on_bridge(taps));
     shell("ip link set new0 nomaster"); /* by somebody who wants that */
     assert_false(is_on_bridge(taps));
     run_for(50);
