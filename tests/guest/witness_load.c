@@ -36,7 +36,7 @@ static void *load_main(void *arg)
             }
             page[0] = round + 1;
             /* Else the differences are too small to fill any link. */
-            for (unsigned k = 1; load->full && k < 511; k++) {
+            for (unsigned k = 1; k < 511; k++) {
                 page[k] = n * 0x9e3779b97f4a7c15u;
             }
             page[511] = ~(round + 1) + 1;
