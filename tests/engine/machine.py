@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """One QEMU and its monitor."""
 
+import contextlib
 import json
 import os
 import re
@@ -118,6 +119,13 @@ class Machine:
                 f"{self.name}: {name}: {answer['error']['desc']}")
         return answer["return"]
 
+    def give(self, name, link):
+        """The socket LINK becomes fd:NAME."""
+        text = json.dumps({"execute": "getfd", "arguments": {"fdname": name}})
+        self._note(">", text)
+        socket.send_fds(self._socket, [text.encode() + b"\n"], [link.fileno()])
+        self.answer("getfd")
+
     def capability(self):
         self.command("migrate-set-capabilities", capabilities=[
             {"capability": "x-kemari", "state": True},
@@ -152,6 +160,16 @@ class Machine:
                 if line.startswith(what + ":"):
                     return int(line.split()[1])
         raise MachineError(f"{self.name}: no {what}")
+
+    def cpu_s(self):
+        """Of the threads that it has now"""
+        tasks = f"/proc/{self.process.pid}/task"
+        total_ns = 0
+        for task in os.listdir(tasks):
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError), \
+                    open(f"{tasks}/{task}/schedstat") as file:
+                total_ns += int(file.read().split()[0])
+        return total_ns / 1e9
 
     def forget_events(self):
         self.events = []

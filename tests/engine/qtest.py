@@ -159,6 +159,9 @@ class SerialPort:
     def has_output(self, seconds):
         return bool(select.select([self._link], [], [], seconds)[0])
 
+    def take_output(self, seconds):
+        return self.has_output(seconds) and self._link.recv(4096)
+
     def run(self):
         self.machine.command("cont")
         self.bus("clock_step", 1000)

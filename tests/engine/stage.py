@@ -39,6 +39,13 @@ def find_emulator():
     return output_of(os.path.join(TOP, "qemu-patches/build"), "--path")
 
 
+def guestless():
+    """The command for a small machine that runs only its BIOS."""
+    return [find_emulator(), "-nodefaults", "-display", "none",
+            "-machine", "pc", "-accel", "tcg", "-m", "16",
+            *(word for path in FIRMWARE for word in ("-L", path))]
+
+
 def find_guest():
     if os.environ.get("KEMARI_GUEST"):
         return os.environ["KEMARI_GUEST"]
