@@ -208,15 +208,7 @@ class Unprotected:
             return self.read_trace(file.read())
 
     def cpu_s(self):
-        """Of all threads of its QEMUs"""
-        total_ns = 0
-        for machine in self.machines:
-            tasks = f"/proc/{machine.process.pid}/task"
-            for task in os.listdir(tasks):
-                with contextlib.suppress(FileNotFoundError, ProcessLookupError), \
-                        open(f"{tasks}/{task}/schedstat") as file:
-                    total_ns += int(file.read().split()[0])
-        return total_ns / 1e9
+        return sum(machine.cpu_s() for machine in self.machines)
 
     def last_words(self):
         words = []
