@@ -136,6 +136,9 @@ void kmr_state_write(struct kmr_vm *vm)
         kmr_statetext_add(text, "origin=%s\ncopy=%s\n%s", pair->disks.origin,
                           vm->copy, pair->disks.torn ? "torn=1\n" : "");
     }
+    if (pair->disks.last_node[0]) {
+        kmr_statetext_add(text, "last_peer=%s\n", pair->disks.last_node);
+    }
     add_late(text, vm);
     kmr_statetext_end(text);
     if (strcmp(text, OWN(vm).text) != 0) {
@@ -395,6 +398,8 @@ static void load_file(struct kmr_shell *shell, const char *file)
         strtoull(value, NULL, 16) == shell->boot) {
         kmr_statefile_get(text, "down", vm->pair.down_id,
                           sizeof(vm->pair.down_id));
+        kmr_statefile_get(text, "last_peer", vm->pair.disks.last_node,
+                          sizeof(vm->pair.disks.last_node));
         read_late(vm->life.late, text);
         kmr_statefile_get(text, "instance", named, sizeof(named));
         if (!adopt(vm, named)) {

@@ -274,6 +274,10 @@ void kmr_standby_consider(struct kmr_step *step)
         }
     } else if (pair->agreed.record.owner.dead) {
         kmr_step_kill(step, "the primary died before the first checkpoint");
+    } else if (pair->agreed.record.mode == KMR_MODE_PAIRED &&
+               !kmr_inst_is(&pair->agreed.record.standby, pair->instance)) {
+        /* A kemarid that was restarted does not know whom it had invited. */
+        refuse_and_kill(step, "another standby is recorded");
     } else if (kmr_step_expired(step) && pair->order == KMR_ORDER_NONE) {
         refuse_and_kill(step, "no stream in time");
     }

@@ -35,6 +35,7 @@ static void snapshot(const struct sim_node *node, struct sim_disk *ret)
         memcpy(ret->instance, node->pair.instance, sizeof(ret->instance));
     }
     memcpy(ret->down_id, node->pair.down_id, sizeof(ret->down_id));
+    strcpy(ret->last_peer, node->pair.disks.last_node);
     memcpy(ret->late, node->life.late, sizeof(ret->late));
     ret->pid = node->qemu >= 0 && (node->life.stage == KMR_LIFE_PAUSED ||
                                    node->life.stage == KMR_LIFE_THERE);
@@ -346,6 +347,7 @@ static void load(struct sim *sim, unsigned n)
     }
     if (node->has_file && disk->boot == node->boot) {
         memcpy(node->pair.down_id, disk->down_id, sizeof(disk->down_id));
+        strcpy(node->pair.disks.last_node, disk->last_peer);
         node->pair.want = disk->want;
         node->pair.alone = disk->alone;
         memcpy(node->life.late, disk->late, sizeof(disk->late));

@@ -164,6 +164,7 @@ struct sim_disk {
     struct kmr_ballot promised, accepted;
     enum kmr_want want;
     char instance[KMR_UUID_MAX], down_id[KMR_UUID_MAX];
+    char last_peer[KMR_NODE_MAX];
     bool pid; /* its process is known */
     bool alone;
     char late[KMR_LATE_MAX][KMR_UUID_MAX];

@@ -125,11 +125,32 @@ static void test_best_place(void **state)
     assert_int_equal(sim.nodes[1].pair.phase, KMR_PHASE_SYNCHRONISED);
 }
 
+/* The owner's new kemarid invites another node. The first one must not wait. */
+static void test_forgotten_standby_goes(void **state)
+{
+    (void)state;
+    sim_init(&sim, 3);
+    sim_event(&sim, 0, KMR_EVENT_START, false);
+    sim_event(&sim, 1, KMR_EVENT_START, false);
+    sim_run(&sim, 10);
+    sim.nodes[1].mute = true;
+    sim_event(&sim, 0, KMR_EVENT_PROMOTE, false);
+    sim_run(&sim, 1000);
+    assert_int_equal(sim.nodes[1].pair.phase, KMR_PHASE_STANDBY_STARTING);
+    sim_event(&sim, 2, KMR_EVENT_START, false);
+    sim_kemarid_dies(&sim, 0);
+    sim_kemarid_back(&sim, 0);
+    sim_run(&sim, 3000);
+    assert_int_equal(sim.nodes[2].pair.phase, KMR_PHASE_SYNCHRONISED);
+    assert_int_equal(sim.nodes[1].pair.phase, KMR_PHASE_KILLING);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_standby_replaced),
         cmocka_unit_test(test_best_place),
+        cmocka_unit_test(test_forgotten_standby_goes),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
