@@ -326,15 +326,16 @@ def disabled_while_it_boots(report):
 
 
 def deleted_by_force(report):
-    create = 'resource create vm0 ocf:kemari:vm config=/etc/kemari/vm0.xml ' \
-        'promotable promoted-max=1 clone-max=2 notify=true interleave=true'
     node = pair.living()[0]
+    clone = pair.on(node, 'cibadmin', '--query', '--xpath',
+                    '//clone[@id="vm0-clone"]')
     at = now_us()
     pcs(node, 'resource', 'delete', 'vm0', '--force')
     base.wait_for('the end', gone, 110, 0.5)
     problem = ended_well(at)
     pcs(node, 'resource', 'cleanup')
-    pcs(node, *create.split())
+    pair.on(node, 'cibadmin', '--create', '--scope', 'resources', '--xml-text',
+            clone)
     pair.wait_protected(120, report.note)
     return problem
 
