@@ -72,33 +72,40 @@ void kmr_disks_stream_broke(struct kmr_step *step, const char *reason)
     }
 }
 
+static bool is_ill(enum kmr_colour colour)
+{
+    return colour == KMR_COLOUR_YELLOW || colour == KMR_COLOUR_RED;
+}
+
 bool kmr_disks_wait_for_last(struct kmr_step *step,
                              const struct kmr_peer **best)
 {
     struct kmr_pair *pair = step->pair;
     struct kmr_disks *disks = &pair->disks;
     uint64_t now_ms = step->event->now_ms;
-    const struct kmr_peer *last =
-        disks->last_node[0] ? kmr_pair_peer(pair, disks->last_node) : NULL;
+    /* NULL: a kemarid that was restarted has not heard of that node */
+    const struct kmr_peer *last = kmr_pair_peer(pair, disks->last_node);
 
-    if (last && disks->rebuild_ms == 0) {
-        disks->rebuild_ms = now_ms + pair->limits.rebuild_ms;
-    }
-    if (!last || !*best || pair->failures >= KMR_LAST_TRIES ||
-        last->colour == KMR_COLOUR_YELLOW || last->colour == KMR_COLOUR_RED) {
+    if (disks->last_node[0] == '\0') {
         return false;
     }
-    if (kmr_place_is_free(last, now_ms)) {
+    if (disks->rebuild_ms == 0) {
+        disks->rebuild_ms = now_ms + pair->limits.rebuild_ms;
+    }
+    if (!*best || pair->failures >= KMR_LAST_TRIES ||
+        (last && is_ill(last->colour))) {
+        return false;
+    }
+    if (last && kmr_place_is_free(last, now_ms)) {
         *best = last;
         return false;
     }
     /* A guest that has to leave this node can't wait. */
-    if (pair->demoted || pair->colour == KMR_COLOUR_YELLOW ||
-        pair->colour == KMR_COLOUR_RED || now_ms >= disks->rebuild_ms) {
+    if (pair->demoted || is_ill(pair->colour) || now_ms >= disks->rebuild_ms) {
         return false;
     }
     kmr_text_set(pair->reason, sizeof(pair->reason), "waits for ");
-    kmr_text_add(pair->reason, sizeof(pair->reason), last->node);
+    kmr_text_add(pair->reason, sizeof(pair->reason), disks->last_node);
     kmr_text_add(pair->reason, sizeof(pair->reason),
                  ", whose disks are nearly equal; for a full copy to another "
                  "node now, on ");
