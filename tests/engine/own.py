@@ -160,8 +160,9 @@ class Vm:
         node.machine.command(f"x-kemari-{name}", generation=self.generation,
                              instance=node.machine.instance, **more)
 
-    def ask(self, *requests):
-        """Each is (type, offset, bytes). The ones before must be done."""
+    def ask(self, *requests, filler=None):
+        """Each is (type, offset, bytes). The ones before must be done. Data is
+        a stamp and then FILLER, or a byte that changes with each request."""
         bus = self.primary.bus
         for slot, (kind, offset, size) in enumerate(requests):
             head, buffer = HEADERS + 64 * slot, BUFFERS + slot * BUFFER
@@ -170,7 +171,7 @@ class Vm:
             data, parts = bytes(size), [(head, 16)]
             if kind == OUT:
                 self.stamp += 1
-                byte = self.stamp % 255 + 1
+                byte = filler or self.stamp % 255 + 1
                 data = struct.pack("<Q", self.stamp).ljust(size, bytes([byte]))
                 bus("memset", buffer, size, byte)
                 bus.write(buffer, data[:8])
@@ -190,8 +191,8 @@ class Vm:
     def is_done(self):
         return self.primary.bus("readw", USED + 2) == len(self.requests) & 0xffff
 
-    def do(self, *requests):
-        self.ask(*requests)
+    def do(self, *requests, **more):
+        self.ask(*requests, **more)
         until("the requests complete", self.is_done)
 
     def flush(self):

@@ -9,7 +9,7 @@
 
 #include "stream.h"
 
-#include "kemari.h"
+#include "kemari-lines.h"
 #include "qemu/bswap.h"
 #include "qemu/units.h"
 
@@ -21,6 +21,7 @@
 KemariVM kemari;
 static QIOChannel channel;
 static KemariCheckpoint sender, receiver;
+static KemariLines lines_sent, lines_received;
 static uint8_t device[DEVICE] __attribute__((aligned(8)));
 static uint64_t heard, sent;
 
@@ -88,7 +89,32 @@ static void receive_one(unsigned pieces)
     sent++;
 }
 
-/* Four bytes for each step: a checkpoint, or a change of some bytes. */
+/* A write with the first BYTES of the pages as its own data */
+static void pass_line(unsigned bytes, unsigned pieces)
+{
+    const KemariLine line = { .kind = KEMARI_LINE_WRITE, .bytes = bytes };
+    const int64_t size = bytes;
+    Error *err = NULL;
+
+    kemari_lines_reset(&lines_sent);
+    g_array_append_val(lines_sent.lines, line);
+    kemari_lines_add_data(&lines_sent, sender.pages, bytes);
+    check(kemari_send_lines(&channel, &lines_sent, sender.diff, &err),
+          "a line is not to be sent");
+    fuzz_in = (struct fuzz_stream){ .data = fuzz_sent->data,
+                                    .size = fuzz_sent->len,
+                                    .pieces = pieces };
+    check(kemari_recv_lines(&channel, &lines_received, receiver.diff, NULL,
+                            &size, 1, &err),
+          "a line is refused");
+    check(fuzz_in.at == fuzz_sent->len, "bytes are left behind a line");
+    check(lines_received.data_len == bytes &&
+              !memcmp(lines_received.data, sender.pages, bytes),
+          "other data");
+    g_byte_array_set_size(fuzz_sent, 0);
+}
+
+/* Four bytes for each step: a checkpoint, a line, or a change of some bytes. */
 static void play(const uint8_t *data, size_t size)
 {
     begin(&sender);
@@ -103,6 +129,8 @@ static void play(const uint8_t *data, size_t size)
         if (data[0] % 8 == 0) {
             send_one(data[3] % (PAGES + 1), at % (DEVICE + 1), data[0] / 8 % 2);
             receive_one(data[0] / 16);
+        } else if (data[0] % 8 == 2) {
+            pass_line(at % (end + 1), data[0] / 16);
         } else {
             memset((pages ? sender.pages : device) + at % end, data[3],
                    MIN((size_t)1 << data[0] / 16, end - at % end));
@@ -147,6 +175,8 @@ int LLVMFuzzerInitialize(int *argc, char ***argv)
     kemari.version = UINT32_MAX;
     kemari_checkpoint_init(&sender);
     kemari_checkpoint_init(&receiver);
+    kemari_lines_init(&lines_sent);
+    kemari_lines_init(&lines_received);
     sender.device = device;
     if (*argc == 3 && strcmp((*argv)[1], "--seeds") == 0) {
         write_seed((*argv)[2]);

@@ -32,6 +32,7 @@
 #define HOST_BIG_ENDIAN (__BYTE_ORDER__ == __ORDER_BIG_ENDIAN__)
 #undef ARRAY_SIZE
 #define ARRAY_SIZE(x) (sizeof(x) / sizeof((x)[0]))
+#define ROUND_UP(n, d) (((n) + (d)-1) / (d) * (d))
 
 /* ---- errors ---- */
 

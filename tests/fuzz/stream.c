@@ -80,7 +80,7 @@ static void check_lines(void)
     const int64_t sizes[] = { SMALL, 4096 };
     Error *err = NULL;
 
-    if (!kemari_recv_lines(&channel, &lines, ram, sizes, 2, &err)) {
+    if (!kemari_recv_lines(&channel, &lines, NULL, ram, sizes, 2, &err)) {
         fuzz_error_free(err);
         return;
     }
@@ -102,7 +102,7 @@ static void check_lines(void)
                      : g_array_index(ram, struct iovec, piece->block).iov_len),
             "a piece beyond its memory");
     }
-    check(kemari_send_lines(&channel, &lines, &err), "not to be sent");
+    check(kemari_send_lines(&channel, &lines, NULL, &err), "not to be sent");
     check_same(FUZZ_PRELUDE, "lines that nobody sends");
     accepted[5]++;
 }
@@ -431,7 +431,7 @@ static void send_lines(void)
     kemari_lines_add_data(&lines, (const uint8_t *)"data", 4);
     line.kind = KEMARI_LINE_COMPARE;
     g_array_append_val(lines.lines, line);
-    kemari_send_lines(&channel, &lines, &err);
+    kemari_send_lines(&channel, &lines, NULL, &err);
 }
 
 /* Inputs that the sender's half makes: right in every version. */
