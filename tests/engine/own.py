@@ -206,7 +206,8 @@ class Vm:
               lambda: machine.kemari()["checkpoint"] >= wanted)
 
     def invite(self, node, **settings):
-        settings = {"timeout_ms": LIMIT_S * 1000, "interval_ms": 5, **settings}
+        settings = {"timeout_ms": LIMIT_S * 1000, "interval_ms": 5,
+                    "confirm": True, **settings}
         primary = self.primary.machine
         until("the last migration ends", lambda: primary.command(
             "query-migrate").get("status") in (None, "failed", "completed"))
@@ -214,8 +215,7 @@ class Vm:
         node.start("-incoming", "defer")
         primary.forget_events()
         for one, other in (node, self.primary), (self.primary, node):
-            self.order(one, "prepare", peer=other.machine.instance,
-                       confirm=True, **settings,
+            self.order(one, "prepare", peer=other.machine.instance, **settings,
                        **({"copy": one.copy} if one.copy else {}))
             one.machine.capability()
         uri = "unix:" + node.bench.path(f"{node.machine.name}.stream")
