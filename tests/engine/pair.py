@@ -106,7 +106,14 @@ class Pair:
     def compare_disks(self):
         self.primary.command("stop")
         self.await_checkpoints(2)
-        self.stage.compare_sides(self.shape)
+        try:
+            self.stage.compare_sides(self.shape)
+        except MachineError:
+            # A write that waited for its mark goes on after the stop. A later
+            # checkpoint has its line. A real difference stays.
+            print("# the disks differ: waiting for writes on their way")
+            self.await_checkpoints(4)
+            self.stage.compare_sides(self.shape)
         self.primary.command("cont")
         self.await_checkpoints(2)  # one before that would come up paused
 
