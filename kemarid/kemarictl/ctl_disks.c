@@ -32,6 +32,8 @@
 #define READ_MS 10000u
 /* Partition tables, file systems and volume managers all have a header here. */
 #define READ_START "read -q -P 0 0 1M"
+/* Holes are skipped. A device has none, and reading all of it takes hours. */
+#define SCAN_MS 2000u
 #define BLANK "booted-empty=yes\n"
 
 /* What an image still needs of its file system. */
@@ -89,6 +91,14 @@ static char *identify(const char *path)
                            status.stx_btime.tv_nsec);
 }
 
+static void refuse_as_tool(const struct kmr_child_result *result)
+{
+    g_autofree char *line =
+        g_strdup(result->err[0] ? result->err : result->out);
+
+    refuse("%s", g_strdelimit(line, "\n", ' '));
+}
+
 static void on_read(const struct kmr_child_result *result, void *user)
 {
     int *empty = user;
@@ -99,28 +109,52 @@ static void on_read(const struct kmr_child_result *result, void *user)
                strstr(result->out, "verification failed")) {
         *empty = result->code == 0;
     } else {
-        g_autofree char *line =
-            g_strdup(result->err[0] ? result->err : result->out);
-
-        refuse("%s", g_strdelimit(line, "\n", ' '));
+        refuse_as_tool(result);
     }
 }
 
-/* 1 or 0; -1: it was said why nobody knows. */
-static int is_empty(const char *path, const char *format)
+static void on_scanned(const struct kmr_child_result *result, void *user)
 {
-    const char *argv[] = { "qemu-io", "-r",       "-f", format,
-                           "-c",      READ_START, path, NULL };
+    int *empty = user;
+
+    if (result->end == KMR_CHILD_TIMEOUT) {
+        *empty = true;
+    } else if (result->end == KMR_CHILD_EXITED && result->code <= 1) {
+        *empty = result->code == 0;
+    } else {
+        refuse_as_tool(result);
+    }
+}
+
+static int ask_tool(const char *const *argv, uint32_t timeout_ms,
+                    kmr_child_cb cb)
+{
     struct kmr_child_spec spec = { .argv = argv,
-                                   .timeout_ms = READ_MS,
+                                   .timeout_ms = timeout_ms,
                                    .out_max = 1024 };
     int empty = -1;
-    int err = kmr_child_run(&spec, on_read, &empty);
+    int err = kmr_child_run(&spec, cb, &empty);
 
     if (err) {
-        refuse("qemu-io: %s: apt install qemu-utils", strerror(-err));
+        refuse("%s: %s: apt install qemu-utils", argv[0], strerror(-err));
     }
     return empty;
+}
+
+/*
+ * 1 or 0; -1: it was said why nobody knows. `scan`: look behind the first MiB,
+ * too, for SCAN_MS at most.
+ */
+static int is_empty(const char *path, const char *format, bool scan)
+{
+    const char *start[] = { "qemu-io", "-r",       "-f", format,
+                            "-c",      READ_START, path, NULL };
+    /* qemu-img takes the missing rest of the shorter image for zeroes. */
+    const char *rest[] = { "qemu-img", "compare", "-f",        format, "-F",
+                           "raw",      path,      "/dev/null", NULL };
+    int empty = ask_tool(start, READ_MS, on_read);
+
+    return empty == 1 && scan ? ask_tool(rest, SCAN_MS, on_scanned) : empty;
 }
 
 /* Returns what all images on that file system need. */
@@ -166,7 +200,7 @@ static bool check_disk(struct check *check, const xmlNode *disk)
     char target[64], path[PATH_MAX], format[16], before[PATH_MAX + 16];
     g_autofree char *id = NULL;
     g_autofree char *data = NULL;
-    bool labelled, known;
+    bool labelled, same, known;
     int empty;
 
     kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", target, sizeof(target));
@@ -189,15 +223,15 @@ static bool check_disk(struct check *check, const xmlNode *disk)
                             "there: qemu-img create"
                           : "");
     }
-    empty = is_empty(path, format);
+    labelled = kmr_statefile_get(check->old, target, before, sizeof(before));
+    same = labelled && strcmp(before, id) == 0;
+    empty = is_empty(path, format, check->use == KMR_USE_STANDBY && !same);
     if (empty < 0) {
         return false;
     }
-    labelled = kmr_statefile_get(check->old, target, before, sizeof(before));
     data = g_strdup_printf("\ndata.%s=yes\n", target);
     /* qemu-img create keeps the inode */
-    known = labelled && strcmp(before, id) == 0 &&
-            !(empty && strstr(check->old, data));
+    known = same && !(empty && strstr(check->old, data));
     if (check->use == KMR_USE_STANDBY && !known && !empty) {
         return refuse("disk %s: %s has data that Kemari did not put there; if "
                       "no node needs it, make an empty image there",

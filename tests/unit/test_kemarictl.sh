@@ -90,6 +90,10 @@ room=--room=,vda=2097152,vdb=2097152
 expect 0 "<name>room" own-disks /run/room.xml standby try "$room"
 expect 1 "no room for /run/small/c: it needs 5 MiB" own-disks /run/room.xml \
     standby try "$room,vdc=2097152"
+# foreign data behind the first MiB
+printf x | dd of=/run/b bs=1M seek=5000 status=none
+expect 1 "/run/b has data that Kemari did not put there" own-disks \
+    /run/room.xml standby try "$room"
 
 # no kemarid, but a QEMU that it left behind
 mkdir /run/kemari
