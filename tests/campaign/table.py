@@ -3,6 +3,7 @@
 
 COUNTS = ('lost', 'duplicated', 'resets', 'double_runs',
           'unexplained_failed_actions', 'stuck', 'not_good')
+ORDINARY = 'vm2'  # its client has default TCP timers; the others are tuned
 
 
 def spread(values):
@@ -21,25 +22,37 @@ def kind_of(result):
         'two, overlapping'
 
 
+def blackouts(results, ordinary):
+    """By kind, of the ordinary client or of the tuned ones."""
+    found, others = {kind_of(result): [] for result in results}, []
+    for result in results:
+        for vm, ms in result['blackout_ms'].items():
+            if (vm == ORDINARY) == ordinary:
+                (found[kind_of(result)] if vm in result['concerned']
+                 else others).append(ms)
+    return {kind: spread(values) for kind, values in sorted(found.items())} | {
+        'all': spread(sum(found.values(), [])),
+        'VMs that were not concerned': spread(others)}
+
+
+def cell(figures, *names):
+    if not figures.get('count'):
+        return ''
+    return ' / '.join(str(figures[name]) for name in names) + \
+        f' ({figures["count"]})'
+
+
 def summary(state):
     """Adds the figures to the state that is the --json file."""
-    blackouts, protected, others = {}, {}, []
-    longest = []
+    protected, longest = {}, []
     for result in state['results']:
-        kind = kind_of(result)
-        for vm, ms in result['blackout_ms'].items():
-            if vm not in result['concerned']:
-                others.append(ms)
-                continue
-            blackouts.setdefault(kind, []).append(ms)
-            longest.append({'ms': ms, 'vm': vm, 'fault': result['number'],
-                            'what': result['text']})
-        protected.setdefault(kind, []).append(
+        longest += [{'ms': result['blackout_ms'][vm], 'vm': vm,
+                     'fault': result['number'], 'what': result['text']}
+                    for vm in result['concerned']]
+        protected.setdefault(kind_of(result), []).append(
             max(result['protected_s'].values()))
-    state['blackout_ms'] = {kind: spread(values)
-                            for kind, values in sorted(blackouts.items())}
-    state['blackout_ms']['all'] = spread(sum(blackouts.values(), []))
-    state['blackout_ms']['VMs that were not concerned'] = spread(others)
+    state['blackout_ms'] = blackouts(state['results'], False)
+    state['ordinary_blackout_ms'] = blackouts(state['results'], True)
     state['protected_s'] = {kind: spread(values)
                             for kind, values in sorted(protected.items())}
     state['longest'] = sorted(longest, key=lambda item: -item['ms'])[:10]
@@ -59,16 +72,15 @@ def table(state):
               for name in COUNTS]
     lines += [f'| requests acknowledged | {state["acknowledged"]} |',
               f'| outputs judged | {state["outputs"]} |', '',
-              '| kind | blackouts | median ms | p95 | max | '
-              'protected again: median s | max |',
-              '|---|---|---|---|---|---|---|']
-    for kind, now in state['blackout_ms'].items():
-        if not now['count']:
-            continue
-        again = state['protected_s'].get(kind, {})
-        lines.append(f'| {kind} | {now["count"]} | {now["median"]} | '
-                     f'{now["p95"]} | {now["max"]} | '
-                     f'{again.get("median", "")} | {again.get("max", "")} |')
+              '| kind | tuned clients wait, ms: median / p95 / max (count) | '
+              f'the ordinary client of {ORDINARY} | '
+              'protected again, s: median / max |',
+              '|---|---|---|---|']
+    for kind in state['blackout_ms']:
+        waits = [cell(state[whose][kind], 'median', 'p95', 'max')
+                 for whose in ('blackout_ms', 'ordinary_blackout_ms')]
+        again = cell(state['protected_s'].get(kind, {}), 'median', 'max')
+        lines.append(f'| {kind} | {" | ".join(waits)} | {again} |')
     lines += ['', 'The longest:', '', '| ms | VM | fault | what |',
               '|---|---|---|---|']
     lines += [f'| {item["ms"]} | {item["vm"]} | {item["fault"]} | '

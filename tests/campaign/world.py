@@ -4,6 +4,7 @@
 import os
 import shutil
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 from kmrlab import base, cluster, power
 from client import Client
@@ -11,6 +12,7 @@ import disks
 import faults
 import pair
 import records
+from table import ORDINARY
 
 VMS = ('vm0', 'vm1', 'vm2')
 PROTECT_S = 150   # until all are protected again, fencing included
@@ -19,6 +21,7 @@ ANSWER_S = 90
 # usual 40 and 25 ms the checkpoints keep two cores busy, and a fault takes long
 INTERVAL_MS = 200
 BEAT_MS = 100
+ORDINARY_MS = 50  # one connection, with as many requests as the others' four
 
 
 class Stuck(Exception):
@@ -32,7 +35,7 @@ def create(own):
     nodes = base.nodes()
     for node in nodes:
         pair.on(node, 'sed', '-i', f's/ witness.port/ witness.beat={BEAT_MS}&/',
-                *[f'/etc/kemari/{vm}.xml' for vm in VMS])
+                *[f'/etc/kemari/{vm}.xml' for vm in VMS if vm != ORDINARY])
     cib = '/tmp/campaign.xml'
     pair.on('node1', 'pcs', 'cluster', 'cib', cib)
     for number, vm in enumerate(VMS):
@@ -81,10 +84,11 @@ def failures():
 class World:
     def __init__(self, program, own):
         cluster.up(3)
-        create(own)
         self.clients = {vm: Client(program, vm, f'{base.RECORDS}/{vm}.err',
                                    interval_ms=INTERVAL_MS)
                         for vm in VMS}
+        self.clients[ORDINARY].make_ordinary(ORDINARY_MS)
+        create(own)
         self.answers = {}
         self.protected_at = {}
         self.wait_protected(time.monotonic_ns() // 1000)
@@ -113,10 +117,11 @@ class World:
         return found
 
     def compare_disks(self, sides):
-        for vm, client in self.clients.items():
-            difference = disks.difference(client, sides[vm])
-            if difference:
-                raise Stuck(f'the disks differ: {difference}')
+        with ThreadPoolExecutor() as pool:
+            difference = ''.join(pool.map(
+                lambda vm: disks.difference(self.clients[vm], sides[vm]), VMS))
+        if difference:
+            raise Stuck(f'the disks differ: {difference}')
 
     def judge(self):
         """Ends the clients; (their verdicts, double runs)."""

@@ -49,11 +49,12 @@ class Client:
                      '--interval-ms', str(interval_ms)]
         self.child = None
 
-    def make_ordinary(self):
+    def make_ordinary(self, interval_ms=10):
         """One connection, TCP's default timers at both ends, and no signs of
         life from the guest. Call it before the guest boots."""
-        self.load = ['--ordinary', '--connections', '1', '--interval-ms', '10']
-        net.route_client('')
+        self.load = ['--ordinary', '--connections', '1',
+                     '--interval-ms', str(interval_ms)]
+        net.route_client(self.host)
         for node in base.nodes():
             pair.on(node, 'sed', '-i', 's/ witness.port/ witness.ordinary=1&/',
                     f'/etc/kemari/{self.vm}.xml')

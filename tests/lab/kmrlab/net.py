@@ -45,11 +45,11 @@ def start_namespaces():
     plug('storage', 'storage', 'storage', 100)
     plug('client', 'client', 'guest', 200)
     record('client')
-    route_client('rto_min 20ms')
+    route_client(address('guest', 0) + '/24', 'rto_min 20ms')
 
 
-def route_client(tuning):
-    ip_batch('client', [f'route replace {address("guest", 0)}/24 dev guest '
+def route_client(target, tuning=''):
+    ip_batch('client', [f'route replace {target} dev guest '
                         f'src {address("guest", 200)} {tuning}'])
 
 
