@@ -47,13 +47,15 @@ class Node:
         self.machine = self.bus = self._at_start = None
 
     def start(self, *more):
-        nodes = [f"{self.below},node-name=f", f"{self.form},node-name=d,file=f"]
-        if self.logged:
-            self._at_start = self.content()
+        nodes = [f"{self.below},node-name=f"]
+        if self.logged:  # below the format: qcow2's tables are lost, too
+            self._at_start = read(self.path)
             with open(self.path + ".log", "wb"):
                 pass
-            nodes.append("blklogwrites,node-name=l,file=d,log.driver=file,"
+            nodes.append("blklogwrites,node-name=l,file=f,log.driver=file,"
                          f"log.filename={self.path}.log,log.cache.no-flush=on")
+        nodes.append(f"{self.form},node-name=d,file="
+                     f"{'l' if self.logged else 'f'}")
         self.bus = Bus(self.bench.path(f"{len(self.bench.machines)}.qtest"))
         self.machine = self.bench.start(
             *self.bus.arguments, "-qtest-log", "none", "-M", "pc", "-m", "16",
@@ -61,8 +63,7 @@ class Node:
               for word in ("-blockdev", node + ",discard=unmap")),
             "-object", "iothread,id=io", "-device",
             "virtio-blk-pci,id=vda,addr=5,disable-modern=on,werror=stop,"
-            f"queue-size={QUEUE},"
-            f"drive={'l' if self.logged else 'd'}{self.device}", *more)
+            f"queue-size={QUEUE},drive=d{self.device}", *more)
         return self.machine
 
     def kill(self, chance=None):
@@ -95,8 +96,10 @@ class Node:
         kept = [block for block in blocks(cached) if chance.randrange(2)]
         self.lost = len(blocks(cached)) - len(kept)
         apply(disk, kept)
-        with open(self.path, "r+b") as file:
+        with open(self.path, "wb") as file:
             file.write(disk)
+        if self.form == "qcow2":
+            image.run("qemu-img", "check", self.path, good=(0, image.LEAKS))
 
     def content(self):
         path = self.path
@@ -104,8 +107,7 @@ class Node:
             path += ".raw"
             image.run("qemu-img", "convert", "-U", "-f", self.form, self.path,
                       path)
-        with open(path, "rb") as file:
-            return bytearray(file.read())
+        return read(path)
 
     def said(self):
         with open(self.bench.path(self.machine.name + ".stderr")) as file:
@@ -115,14 +117,20 @@ class Node:
         return self.machine.kemari()["disks"][0]
 
 
+def read(path):
+    with open(path, "rb") as file:
+        return bytearray(file.read())
+
+
 def apply(disk, writes):
     for offset, data in writes:
+        disk.extend(bytes(max(offset - len(disk), 0)))  # a qcow2 file grows
         disk[offset:offset + len(data)] = data
 
 
 def blocks(writes):
     return [(offset + at, data[at:at + BLOCK]) for offset, data in writes
-            for at in range(0, len(data) - BLOCK + 1, BLOCK)]
+            for at in range(0, len(data), BLOCK)]
 
 
 def differing(one, other):
@@ -205,7 +213,7 @@ class Vm:
         until("two checkpoints",
               lambda: machine.kemari()["checkpoint"] >= wanted)
 
-    def invite(self, node, **settings):
+    def prepare(self, node, **settings):
         settings = {"timeout_ms": LIMIT_S * 1000, "interval_ms": 5,
                     "confirm": True, **settings}
         primary = self.primary.machine
@@ -218,9 +226,16 @@ class Vm:
             self.order(one, "prepare", peer=other.machine.instance, **settings,
                        **({"copy": one.copy} if one.copy else {}))
             one.machine.capability()
-        uri = "unix:" + node.bench.path(f"{node.machine.name}.stream")
-        node.machine.command("migrate-incoming", uri=uri)
-        primary.command("migrate", uri=uri)
+
+    def migrate(self):
+        standby = self.standby.machine
+        uri = "unix:" + self.standby.bench.path(f"{standby.name}.stream")
+        standby.command("migrate-incoming", uri=uri)
+        self.primary.machine.command("migrate", uri=uri)
+
+    def invite(self, node, **settings):
+        self.prepare(node, **settings)
+        self.migrate()
 
     def confirm(self):
         state = self.primary.machine.await_state("in-step", "none",
