@@ -55,6 +55,10 @@ class Pair:
         return self.stage.start_machine(self.folder, self.shape,
                                         self.words, primary)
 
+    def start_peer(self):
+        """A QEMU that waits for the primary's guest."""
+        return self._start(self.primary)
+
     def next(self):
         self.generation += 1
         return self.generation
@@ -63,7 +67,7 @@ class Pair:
         """Up to the beginning of the initial synchronisation; PREPARED: more
         arguments of x-kemari-prepare."""
         self.protected_us = None
-        self.standby = self._start(self.primary)
+        self.standby = self.start_peer()
         generation = self.next()
         self.port += 1
         uri = f"tcp:127.0.0.1:{self.port}"

@@ -376,6 +376,7 @@ static void parse_word(struct wit_config *config, const char *word)
                sscanf(word, "witness.cd=%u", &config->cd) == 1 ||
                sscanf(word, "witness.agent=%u", &config->agent) == 1 ||
                sscanf(word, "witness.flash=%lx", &config->flash) == 1 ||
+               sscanf(word, "witness.noise=%u", &config->noise) == 1 ||
                sscanf(word, "witness.writers=%u", &config->writers) == 1 ||
                (sscanf(word, "witness.beat=%u", &beat_ms) == 1 &&
                 beat_ms > 0)) {
@@ -484,7 +485,7 @@ int main(int argc, char **argv)
                                       : wit_load_start(config.load_mib, false);
         ret = ret || !config.full_mib ? ret
                                       : wit_load_start(config.full_mib, true);
-        ret = ret ? ret : wit_disk_start_writers(config.writers);
+        ret = ret ? ret : wit_disk_start_writers(config.writers, config.noise);
         ret = ret || !config.port_load ? ret : wit_port_start();
         ret = ret || !config.clocks ? ret : wit_clock_start();
         ret = ret || !config.rng ? ret : wit_rng_start();

@@ -30,6 +30,7 @@ static unsigned disk_count;
 static uint64_t ring_blocks = RING_MAX;
 static uint64_t writer_start = UINT64_MAX; /* block */
 static uint64_t writer_blocks = WRITER_BLOCKS_MAX;
+static bool with_noise;
 static struct entry *table;
 static uint64_t table_sum; /* of all entries, order does not matter */
 static pthread_mutex_t table_lock = PTHREAD_MUTEX_INITIALIZER;
@@ -266,6 +267,16 @@ void wit_disk_check_table(void)
 }
 
 /* Writes its own blocks round and round, and believes none of them. */
+static void fill_with_noise(struct wit_record *record)
+{
+    uint64_t word = record->mono_ns;
+
+    for (size_t at = 0; at < sizeof(record->data); at += sizeof(word)) {
+        word = wit_mix(word, at);
+        memcpy(record->data + at, &word, sizeof(word));
+    }
+}
+
 static void *writer_main(void *arg)
 {
     unsigned number = (unsigned)(uintptr_t)arg;
@@ -307,6 +318,9 @@ static void *writer_main(void *arg)
         record->connection = boot;
         record->seq = seq;
         wit_clock(&record->mono_ns, &real_ns);
+        if (with_noise) {
+            fill_with_noise(record);
+        }
         record->sum = record_sum(record);
         if (pwrite(fd, record, WIT_BLOCK, offset) != WIT_BLOCK) {
             wit_count(&wit_state.io_errors);
@@ -320,8 +334,9 @@ static void *writer_main(void *arg)
     return NULL;
 }
 
-int wit_disk_start_writers(unsigned count)
+int wit_disk_start_writers(unsigned count, bool noise)
 {
+    with_noise = noise;
     for (unsigned i = 0; i < count; i++) {
         pthread_t thread;
         int error =

@@ -23,6 +23,7 @@ struct wit_config {
     unsigned soil_mib;
     unsigned full_mib; /* the same, without a pause */
     unsigned writers;
+    unsigned noise; /* their blocks have random data, not zeroes */
     unsigned clocks;
     unsigned port_load;
     unsigned more; /* drivers */
@@ -70,7 +71,7 @@ uint16_t wit_disk_write(unsigned slot, const struct wit_request *request,
 void wit_disk_verify(unsigned slot, const struct wit_request *request,
                      struct wit_answer *answer, void *buffer);
 void wit_disk_check_table(void);
-int wit_disk_start_writers(unsigned count);
+int wit_disk_start_writers(unsigned count, bool noise);
 
 /* witness.c: waits for the requests under way; no other is begun. */
 void wit_stop_serving(void);
