@@ -81,8 +81,10 @@ class Node:
                 if flags & LOG_FLUSH:
                     yield None
                 else:
-                    yield sector * LOG_SECTOR, (
-                        bytes(size) if flags & LOG_DISCARD else file.read(size))
+                    data = bytes(size) if flags & LOG_DISCARD else file.read(size)
+                    if len(data) < size:  # the kill came in the middle of it
+                        data = data[:len(data) // BLOCK * BLOCK]
+                    yield sector * LOG_SECTOR, data
 
     def _lose_cache(self, chance):
         """All up to the last flush stays. Of the rest, any block may."""
