@@ -2,12 +2,18 @@
 /* Own disks, in words and figures: for status, crm_mon and the events. */
 #include "act/shell.h"
 
+#include <inttypes.h>
 #include <stdio.h>
-#include <string.h>
 
 #include <jansson.h>
 
 #include "core/text.h"
+
+#define KMR_NOTE_CURRENT_MS 60000u
+
+static struct disks {
+    uint64_t next_note_ms;
+} per_vm[KMR_VMS_MAX];
 
 static unsigned percent_of(uint64_t done, uint64_t total)
 {
@@ -93,7 +99,18 @@ json_t *kmr_disks_json(const struct kmr_pair_status *status)
     return json_pack("{s:o, s:o}", "current", current, "disks", list);
 }
 
-/* In tens of per cent: each change is a write to the cluster's database. */
+/* Rounded up to one digit: 1 to 9, 10, 20, ... */
+static uint64_t rough_minutes(uint64_t ms)
+{
+    uint64_t minutes = ms / 60000 + 1, unit = 1;
+
+    while (minutes > 10 * unit) {
+        unit *= 10;
+    }
+    return (minutes + unit - 1) / unit * unit;
+}
+
+/* The figures are rough: each change is a write to the cluster's database. */
 void kmr_disks_attribute(const struct kmr_vm *vm,
                          const struct kmr_vm_view *view, char *ret_text,
                          size_t size)
@@ -101,6 +118,8 @@ void kmr_disks_attribute(const struct kmr_vm *vm,
     const struct kmr_pair *pair = &vm->pair;
     const struct kmr_record *record = &pair->agreed.record;
     const struct kmr_disk_list *disks = &view->best->disks;
+    g_autoptr(GString) text = NULL;
+    uint64_t left_ms = 0;
 
     if (kmr_record_is_current(record, pair->node)) {
         kmr_text_set(ret_text, size,
@@ -112,14 +131,49 @@ void kmr_disks_attribute(const struct kmr_vm *vm,
                      pair->disks.torn ? "stale, half copied" : "stale");
         return;
     }
-    kmr_text_set(ret_text, size, "copying");
+    text = g_string_new("copying");
     for (unsigned i = 0; i < disks->count; i++) {
         const struct kmr_disk_status *disk = &disks->list[i];
-        size_t used = strlen(ret_text);
+        g_autofree char *total = size_text(disk->total);
 
-        snprintf(ret_text + used, size - used, " %s %u%%", disk->name,
-                 percent_of(disk->done, disk->total) / 10 * 10);
+        g_string_append_printf(text, "%s %s %u%% of %s", i ? "," : "",
+                               disk->name,
+                               percent_of(disk->done, disk->total) / 10 * 10,
+                               total);
+        left_ms = MAX(left_ms, disk->left_ms);
     }
+    if (left_ms) {
+        g_string_append_printf(text, ", about %" PRIu64 " min left",
+                               rough_minutes(left_ms));
+    }
+    kmr_text_set(ret_text, size, text->str);
+}
+
+/* The record alone is not enough: a node that is cut off has an old one. */
+static bool is_surely_current(const struct kmr_pair *pair)
+{
+    const struct kmr_record *record = &pair->agreed.record;
+
+    if (!record->own_disks || !kmr_record_is_current(record, pair->node)) {
+        return false;
+    }
+    return (record->mode == KMR_MODE_SOLO && kmr_pair_owns(pair)) ||
+           pair->phase == KMR_PHASE_PROTECTED ||
+           pair->phase == KMR_PHASE_SYNCHRONISED;
+}
+
+void kmr_disks_note_current(struct kmr_vm *vm)
+{
+    uint64_t now_ms = kmr_now_ms();
+    char name[KMR_VM_MAX + 16], text[32];
+
+    if (now_ms < OWN(vm).next_note_ms || !is_surely_current(&vm->pair)) {
+        return;
+    }
+    OWN(vm).next_note_ms = now_ms + KMR_NOTE_CURRENT_MS;
+    snprintf(name, sizeof(name), "%s.current", vm->pair.vm);
+    snprintf(text, sizeof(text), "%" PRIu64 "\n", kmr_wall_us() / 1000000);
+    kmr_statefile_write(vm->shell->notes, name, text);
 }
 
 bool kmr_disks_tell(struct kmr_vm *vm, const struct kmr_disk_list *before,

@@ -409,6 +409,7 @@ static void on_poll(const struct kmr_monitor_reply *reply, void *user)
         vm->pair.engine_generation == OWN(vm).polled_generation) {
         kmr_vm_engine_said(vm, &status);
     }
+    kmr_disks_note_current(vm);
     kmr_shell_publish(vm, false);
 }
 

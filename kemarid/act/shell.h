@@ -113,8 +113,9 @@ struct kmr_shell {
     struct kmr_fencewatch *fencewatch;
     struct kmr_ipc *ipc;
     struct kmr_statefile *states, *pids;
-    bool loaded;   /* the state files are read */
-    bool fence_up; /* Pacemaker's fencer is connected */
+    struct kmr_statefile *notes; /* apart, so that no vote waits for one */
+    bool loaded;                 /* the state files are read */
+    bool fence_up;               /* Pacemaker's fencer is connected */
     struct kmr_group group;
     struct kmr_vm *vms[KMR_VMS_MAX];
     unsigned vm_count;
@@ -442,5 +443,7 @@ bool kmr_disks_tell(struct kmr_vm *vm, const struct kmr_disk_list *before,
                     const struct kmr_disk_list *now);
 /* What a force-boot on this node would lose. */
 char *kmr_disks_loss(const struct kmr_pair *pair);
+/* Writes the time to VM.current, once a minute at most. force-boot shows it. */
+void kmr_disks_note_current(struct kmr_vm *vm);
 
 #endif

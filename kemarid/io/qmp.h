@@ -88,7 +88,7 @@ int kmr_qmp_set_capability(char *ret_text, size_t size); /* x-kemari: true */
 /* The keys of a stream over TLS: the object is made anew (what is in `dir` may
  * be newer; removing may fail, it may be the first time), then used; `kind` is
  * "psk" or "x509". Or, with NULL, no TLS. `server`: the standby's side.
- * `sync_mib_s`: MiB a second, of the memory's first copy only. */
+ * `sync_mib_s`: MiB a second, of the copy that a new standby gets. */
 int kmr_qmp_remove_keys(bool server, char *ret_text, size_t size);
 int kmr_qmp_add_keys(const char *kind, const char *dir, bool server,
                      char *ret_text, size_t size);

@@ -127,7 +127,7 @@ int kmr_ctl_import(const char *what, const char *output, bool own_disks,
  * nothing, and prints no id. The exit code. */
 int kmr_ctl_own_disks(const char *path, const char *use, const char *room,
                       bool only_try);
-/* Says when each of the VM's own images here was written last. */
+/* Says when the VM's own images here were last current, and last written. */
 void kmr_ctl_tell_age(const char *vm);
 void kmr_ctl_warn_of_label(const char *vm); /* if it had own disks before */
 

@@ -375,23 +375,33 @@ void kmr_ctl_warn_of_label(const char *vm)
     }
 }
 
+static void tell_time(const char *what, const char *words, int64_t seconds)
+{
+    g_autoptr(GDateTime) time = g_date_time_new_from_unix_local(seconds);
+    g_autofree char *when = time ? g_date_time_format(time, "%F %T") : NULL;
+
+    if (when) {
+        fprintf(stderr, "%s %s %s.\n", what, words, when);
+    }
+}
+
 void kmr_ctl_tell_age(const char *vm)
 {
     g_autofree char *label = read_label(vm);
     g_auto(GStrv) lines = g_strsplit(label, "\n", -1);
+    char noted[32];
 
+    if (kmr_file_line(noted, sizeof(noted), FOLDER "/%s.current", vm)) {
+        tell_time("This node's disks", "were last known to be current at",
+                  strtoll(noted, NULL, 10));
+    }
     for (char **line = lines; *line; line++) {
         const char *path = strchr(*line, '/');
         struct stat status;
 
         if (g_str_has_prefix(*line, "path.") && path &&
             stat(path, &status) == 0 && S_ISREG(status.st_mode)) {
-            g_autoptr(GDateTime) time =
-                g_date_time_new_from_unix_local(status.st_mtime);
-            g_autofree char *when = g_date_time_format(time, "%F %T");
-
-            fprintf(stderr, "%s has nothing that is newer than %s.\n", path,
-                    when);
+            tell_time(path, "has nothing that is newer than", status.st_mtime);
         }
     }
 }

@@ -90,10 +90,12 @@ def check_free():
         raise LabError(f'a lab is up already: {RUN} (lab down)')
 
 
-def up(count, virtual=(), token_ms=1000):
+def up(count, virtual=(), token_ms=1000, two_links=False):
+    """TWO_LINKS: corosync gets the file in cluster-configs, for three nodes."""
     check_machine()
     chosen = resolve_settings(count, list(virtual))
     chosen['token_ms'] = 5000 if virtual else token_ms
+    chosen['two_links'] = two_links
     check_free()
     if os.path.lexists(RUN):
         base.say(f'{RUN}: the rest of a lab that was killed, removed')

@@ -123,6 +123,7 @@ def environment(node):
             'LAB_NODE': node, 'LAB_NUMBER': str(base.number_of(node)),
             'LAB_NODES': str(chosen['nodes']),
             'LAB_TOKEN': str(chosen['token_ms']),
+            'LAB_TWO_LINKS': 'yes' if chosen['two_links'] else '',
             'LAB_KERNEL': chosen.get('kernel', ''),
             'LAB_STAGE': chosen['stage'], 'LAB_QEMU': chosen['qemu'],
             'LAB_GUEST': chosen['guest'], 'LAB_SHARE': chosen['share']}
