@@ -82,7 +82,8 @@ def failures():
 
 
 class World:
-    def __init__(self, program, own):
+    def __init__(self, program, own, settle_s):
+        self.settle_s = settle_s
         cluster.up(3)
         self.clients = {vm: Client(program, vm, f'{base.RECORDS}/{vm}.err',
                                    interval_ms=INTERVAL_MS)
@@ -146,7 +147,7 @@ class World:
                     power.order(f'on {node}')
 
     def wait_protected(self, at):
-        """All three, the same two seconds later, in a whole cluster. Notes
+        """All three, the same settle_s later, in a whole cluster. Notes
         when each was."""
         self.protected_at = {}
         end = time.monotonic() + PROTECT_S
@@ -163,7 +164,7 @@ class World:
                 if now == before and cluster.is_complete(pair.living()[0]):
                     return {vm: entry[:2] for vm, entry in now.items()}
                 before = now
-                time.sleep(2)
+                time.sleep(self.settle_s)
             else:
                 before = None
                 time.sleep(0.5)
