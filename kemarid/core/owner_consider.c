@@ -228,8 +228,12 @@ void kmr_owner_consider(struct kmr_step *step)
     if (!kmr_inst_is(&pair->agreed.record.owner, pair->instance) ||
         pair->agreed.record.mode == KMR_MODE_DOWN) {
         if (pair->phase == KMR_PHASE_HANDED_OVER &&
+            kmr_record_needs_no_fencing(&pair->agreed.record) &&
             step->event->now_ms < pair->since_ms + KMR_SETTLE_MS) {
-            /* Our QEMU is frozen. A kill now would cost the new owner CPU. */
+            /*
+             * Our QEMU is frozen. A kill now would cost the new owner CPU. Not
+             * with shared disks: it waits for our locks on the image files.
+             */
             pair->deadline_ms = pair->since_ms + KMR_SETTLE_MS;
             return;
         }

@@ -472,7 +472,10 @@ static void test_handover_waits(void **state)
                "owner)\n"
                "node2 CLAIMED -> TAKING_OVER (no earlier owner can write any "
                "more)\n"
-               "node2 TAKING_OVER -> SOLO (took over, the guest runs)\n");
+               "node2 TAKING_OVER -> SOLO (took over, the guest runs)\n"
+               /* at once: it may have locks on shared image files */
+               "node1 HANDED_OVER -> KILLING (handed over)\n"
+               "node1 KILLING -> IDLE (QEMU is dead)\n");
 }
 
 /* And it is forgotten with the standby that it was for. */
