@@ -22,6 +22,7 @@
 #define STAGING_MIN_MIB 64
 #define STAGING_MIB 128
 #define STAGING_MAX_MIB 65536
+#define IN_FLIGHT_MAX 8
 #define SYNC_MAX_MIB_S 100000 /* more than any link */
 
 void kmr_config_init(struct kmr_config *config)
@@ -34,6 +35,7 @@ void kmr_config_init(struct kmr_config *config)
     config->overload = "throttle";
     config->staging_mib = STAGING_MIB;
     config->sync_mib_s = SYNC_MAX_MIB_S;
+    config->max_in_flight = 1;
     config->limits = kmr_limits_default();
     kmr_health_limits_init(&config->health);
     config->moves = kmr_move_limits_default();
@@ -92,6 +94,8 @@ static const struct setting {
     { "replication.tls", CHOICE, AT(tls), 0, UINT32_MAX, tls_names },
     { "replication.tls_dir", PATH, AT(tls_dir), 0, 0, NULL },
     { "replication.sync_mib_s", NUMBER, AT(sync_mib_s), 1, SYNC_MAX_MIB_S,
+      NULL },
+    { "replication.max_in_flight", NUMBER, AT(max_in_flight), 1, IN_FLIGHT_MAX,
       NULL },
     { "engine.emulator", TEXT, AT(emulator), 0, 0, NULL },
     { "overload.policy", WORD, AT(overload), 0, 0, overload_names },

@@ -78,8 +78,9 @@ struct kmr_qmp_settings {
     uint32_t lost_ms; /* a peer that is silent for so long is lost */
     const char *overload;
     uint32_t staging_mib;
-    const char *copy; /* of own disks; NULL: they are shared */
-    uint32_t beat_ms; /* between two signs of life; 0: the default */
+    const char *copy;       /* of own disks; NULL: they are shared */
+    uint32_t beat_ms;       /* between two signs of life; 0: the default */
+    uint32_t max_in_flight; /* checkpoints */
 };
 int kmr_qmp_prepare(const char *instance, const char *peer, uint64_t generation,
                     const struct kmr_qmp_settings *settings, char *ret_text,

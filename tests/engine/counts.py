@@ -53,7 +53,7 @@ def times_wrong(name, times):
     return None
 
 
-def primary_wrong(info, confirmed):
+def primary_wrong(info, confirmed, in_flight=1):
     """INFO of a primary whose checkpoint CONFIRMED was the last before its
     output went out. Returns what does not add up, or None."""
     reasons = {r["reason"]: r["count"] for r in info["reasons"]}
@@ -68,7 +68,7 @@ def primary_wrong(info, confirmed):
         return f"{info['large']} large ones of {taken} checkpoints"
     if info["ack-us"]["count"] != taken:
         return f"{info['ack-us']['count']} acknowledgements of {taken}"
-    if not 0 <= info["freeze-us"]["count"] - taken <= 1:
+    if not 0 <= info["freeze-us"]["count"] - taken <= in_flight:
         return f"{info['freeze-us']['count']} freezes for {taken}"
     held = info["hold-us"]["count"]
     wanted = sum(reasons[name] for name in ("write", "packet", "device"))

@@ -6,6 +6,7 @@ import time
 import uuid
 
 import counts
+import link
 import overload
 from machine import MachineError
 
@@ -36,6 +37,8 @@ class Pair:
         self.confirmed = 0
         self.policy = policy
         self.trial_ms = None  # how often the standby tries; None: seldom
+        self.in_flight = 1  # checkpoints, at most
+        self.round_trip_ms = 0  # more than the loopback device has
         stage.limit_stream(link_mbit if policy else 0)
         self.old = []
         self.copies = [{"copy": str(uuid.uuid4())} if shape.own else {}
@@ -78,6 +81,8 @@ class Pair:
             more["interval_ms"] = self.stage.interval_ms
         if self.trial_ms:
             more["trial_ms"] = self.trial_ms
+        if self.in_flight > 1:
+            more["max_in_flight"] = self.in_flight
         if self.policy:
             more.update(overload.arguments(self.policy))
         for one, other in ((b, a), (a, b)):
@@ -89,6 +94,8 @@ class Pair:
             self.stage.keys.use(b, "server")
             self.stage.keys.use(a, "client")
         b.command("migrate-incoming", uri=uri)
+        if self.round_trip_ms:
+            uri = f"tcp:127.0.0.1:{link.delay(self.port, self.round_trip_ms)}"
         a.command("migrate", uri=uri)
 
     def protect(self, silence_ms=None, **prepared):

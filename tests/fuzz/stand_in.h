@@ -58,6 +58,8 @@ typedef struct QEMUFile QEMUFile;
 #define object_dynamic_cast(obj, type) ((type)[0] == 's' ? (obj) : NULL)
 #define qio_channel_set_blocking(ioc, enabled, errp) 0
 #define qio_channel_set_delay(ioc, enabled) ((void)(ioc))
+#define SCALE_US 1000
+#define qemu_poll_ns(fds, n, ns) 1 /* only the primary's loop asks */
 ssize_t qio_channel_readv(QIOChannel *ioc, const struct iovec *iov, size_t n,
                           Error **errp);
 ssize_t qio_channel_writev(QIOChannel *ioc, const struct iovec *iov, size_t n,

@@ -66,6 +66,9 @@ static void bandwidth(void **state)
     assert_int_equal(config.sync_mib_s, 128);
     refused("[replication]\nsync_mib_s = 0\n",
             ":2: bad value for 'sync_mib_s' in [replication]");
+    assert_int_equal(read_text("[replication]\nmax_in_flight = 8\n"), 0);
+    assert_int_equal(config.max_in_flight, 8);
+    refused("[replication]\nmax_in_flight = 9\n", ":2: bad value");
     refused("[replication]\nsync_mib_s = 100001\n", ":2: bad value");
 }
 

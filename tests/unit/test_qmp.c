@@ -231,8 +231,9 @@ static void test_qemu_events(void **state)
 static void test_commands(void **state)
 {
     char text[KMR_QMP_COMMAND_MAX];
-    static const struct kmr_qmp_settings settings = {
+    struct kmr_qmp_settings settings = {
         .lost_ms = 1000,
+        .max_in_flight = 1,
         .overload = "wait",
         .staging_mib = 4096,
     };
@@ -246,6 +247,9 @@ static void test_commands(void **state)
               "\"" UUID_A "\",\"generation\":7,\"peer\":\"" UUID_B "\","
               "\"timeout-ms\":1000,\"overload\":\"wait\","
               "\"staging\":4294967296,\"confirm\":true}}");
+    settings.max_in_flight = 4;
+    kmr_qmp_prepare(UUID_A, UUID_B, 7, &settings, text, sizeof(text));
+    assert_non_null(strstr(text, "\"max-in-flight\":4"));
     assert_int_equal(kmr_qmp_order(KMR_ORDER_CONFIRM, UUID_A, 8, text,
                                    sizeof(text)),
                      0);
