@@ -25,6 +25,16 @@ FLASH_SECTOR = 4096  # that the guest uses, see ../guest/witness_device.c
 FLASH_AT = (4 << 30) - (256 << 10) - FLASH
 
 
+def words_of(known, fewest=1, most=2):
+    """For words with commas between them."""
+    def parse(text):
+        words = [word for word in text.split(",") if word]
+        if not fewest <= len(words) <= most or set(words) - set(known):
+            raise ValueError
+        return words
+    return parse
+
+
 class Shape:
     """A board, its processors, disks, network cards, and extras."""
 
