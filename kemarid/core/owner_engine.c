@@ -146,6 +146,17 @@ void kmr_owner_done(struct kmr_step *step)
 }
 
 /*
+ * The order to synchronise is several commands, and it ended after the first.
+ * Such an engine holds nothing. It refuses a release, and takes the next order
+ * to synchronise.
+ */
+bool kmr_owner_only_prepared(const struct kmr_event *event)
+{
+    return event->role == KMR_ENGINE_ROLE_PRIMARY &&
+           event->engine == KMR_ENGINE_PREPARING;
+}
+
+/*
  * An order that hung fired after its candidate was given up. The engine would
  * hold output for ever, and take no other standby.
  */
@@ -154,6 +165,7 @@ static bool follows_nobody(struct kmr_step *step)
     struct kmr_pair *pair = step->pair;
 
     if (step->event->role != KMR_ENGINE_ROLE_PRIMARY ||
+        kmr_owner_only_prepared(step->event) ||
         (pair->phase != KMR_PHASE_SOLO && pair->phase != KMR_PHASE_INVITING)) {
         return false;
     }

@@ -129,6 +129,7 @@ void kmr_standby_consider(struct kmr_step *step);
 
 /* Events about our QEMU, by side. */
 void kmr_owner_engine(struct kmr_step *step);
+bool kmr_owner_only_prepared(const struct kmr_event *event);
 void kmr_standby_engine(struct kmr_step *step);
 void kmr_owner_done(struct kmr_step *step);
 void kmr_standby_done(struct kmr_step *step);

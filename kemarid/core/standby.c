@@ -291,7 +291,7 @@ static void adopted_owner(struct kmr_step *step)
     const struct kmr_event *event = step->event;
     struct kmr_effect *effect;
 
-    if (event->role == KMR_ENGINE_ROLE_NONE) {
+    if (event->role == KMR_ENGINE_ROLE_NONE || kmr_owner_only_prepared(event)) {
         kmr_step_move(step, KMR_PHASE_SOLO, "adopted");
         return;
     }

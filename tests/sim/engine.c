@@ -336,13 +336,20 @@ void sim_order(struct sim *sim, unsigned n, const struct kmr_effect *effect)
     }
 }
 
+static bool is_only_prepared(const struct sim_inst *inst)
+{
+    return inst->role == KMR_ENGINE_ROLE_PRIMARY &&
+           inst->state == KMR_ENGINE_PREPARING;
+}
+
 static bool start_sync(struct sim *sim, int index, uint64_t generation,
                        int peer)
 {
     struct sim_inst *inst = &sim->insts[index];
     struct sim_inst *other = sim_inst(sim, peer);
 
-    if (inst->role != KMR_ENGINE_ROLE_NONE || generation <= inst->generation) {
+    if ((inst->role != KMR_ENGINE_ROLE_NONE && !is_only_prepared(inst)) ||
+        generation <= inst->generation) {
         return false;
     }
     inst->generation = generation;
@@ -351,8 +358,14 @@ static bool start_sync(struct sim *sim, int index, uint64_t generation,
         other->state != KMR_ENGINE_PREPARING || other->peer != index ||
         !sim_repl_is_up(sim, inst->node, other->node)) {
         if (sim_chance(sim, 50)) {
+            /* The order is several commands, and only the first was done. */
+            inst->role = KMR_ENGINE_ROLE_PRIMARY;
+            inst->state = KMR_ENGINE_PREPARING;
+            sim_news(sim, index, KMR_ENGINE_PREPARING, false);
             return false;
         }
+        inst->role = KMR_ENGINE_ROLE_NONE;
+        inst->state = KMR_ENGINE_NONE;
         sim_news(sim, index, KMR_ENGINE_NONE, false);
         return true;
     }
@@ -416,7 +429,7 @@ static bool execute(struct sim *sim, enum kmr_order order, int index,
         sim_release_up_to(sim, index, inst->acked);
         return true;
     case KMR_ORDER_RELEASE:
-        if (!newer || !primary) {
+        if (!newer || !primary || is_only_prepared(inst)) {
             return false;
         }
         inst->generation = generation;
