@@ -74,9 +74,10 @@ bool kmr_vm_is_ours(const struct kmr_vm *vm, const char *instance)
     return instance[0] == '\0' || strcmp(instance, vm->pair.instance) == 0;
 }
 
-void kmr_vm_engine_said(struct kmr_vm *vm, const struct kmr_qmp_status *now)
+void kmr_vm_engine_said(struct kmr_vm *vm, const struct kmr_qmp_status *now,
+                        bool asked)
 {
-    struct kmr_event event = { .type = KMR_EVENT_ENGINE };
+    struct kmr_event event = { .type = KMR_EVENT_ENGINE, .flag = !asked };
 
     event.engine = now->state;
     event.role = now->role;
@@ -108,12 +109,12 @@ static void on_queried(const struct kmr_monitor_reply *reply, void *user)
     }
     if (reply->err == 0 && kmr_qmp_parse_query(reply->text, &status) == 0) {
         keep_status(vm, &status);
-        kmr_vm_engine_said(vm, &status);
+        kmr_vm_engine_said(vm, &status, true);
         kmr_vm_done(vm, order, tag, true, false, "");
     } else if (reply->err == -EREMOTEIO) {
         /* Unpatched: it runs all the same. */
         memset(&status, 0, sizeof(status));
-        kmr_vm_engine_said(vm, &status);
+        kmr_vm_engine_said(vm, &status, true);
         kmr_vm_done(vm, order, tag, true, false, "");
     } else {
         kmr_vm_done(vm, order, tag, false, true, reply->error);
@@ -408,7 +409,7 @@ static void on_poll(const struct kmr_monitor_reply *reply, void *user)
     if (vm->pair.order == KMR_ORDER_NONE &&
         vm->pair.phase != KMR_PHASE_ADOPTING &&
         vm->pair.engine_generation == OWN(vm).polled_generation) {
-        kmr_vm_engine_said(vm, &status);
+        kmr_vm_engine_said(vm, &status, true);
     }
     kmr_disks_note_current(vm);
     kmr_shell_publish(vm, false);

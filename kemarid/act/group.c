@@ -172,7 +172,7 @@ static void tell_progress(struct kmr_vm *vm, const struct kmr_pair_status *view)
     struct kmr_event event = { .type = KMR_EVENT_PROGRESS,
                                .percent = view->progress };
 
-    if (view->instance[0] != '\0' &&
+    if (view->phase == KMR_PHASE_SYNCING && view->instance[0] != '\0' &&
         strcmp(view->instance, vm->pair.peer) == 0) {
         kmr_shell_step(vm, &event);
     }

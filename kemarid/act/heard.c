@@ -20,7 +20,7 @@ static void on_state(struct kmr_vm *vm, const char *data)
     } else if (kmr_vm_is_ours(vm, status.instance)) {
         qb_log(LOG_INFO, "pair %s: engine: %s (%s)", vm->pair.vm,
                kmr_engine_text(status.state), status.reason);
-        kmr_vm_engine_said(vm, &status);
+        kmr_vm_engine_said(vm, &status, false);
     }
 }
 

@@ -65,8 +65,8 @@
 #include "io/virt.h"
 
 #define KMR_VMS_MAX 256
-#define KMR_STATUS_MS 5000u /* between two STATUS messages, if all is calm */
-#define KMR_READ_MS 5000u   /* to read a file of the operator's */
+#define KMR_STATUS_MS KMR_PROGRESS_MS /* between two STATUS, if all is calm */
+#define KMR_READ_MS 5000u             /* to read a file of the operator's */
 #define KMR_STATE_DIR KMR_LOCALSTATEDIR "/lib/kemari"
 #define KMR_RUN_DIR "/run/kemari"
 #define KMR_RECORDING KMR_RUN_DIR "/recording"
@@ -206,7 +206,8 @@ void kmr_vm_poll_on(struct kmr_vm *vm);
 /* The pair has a new phase. */
 void kmr_engine_moved(struct kmr_vm *vm);
 bool kmr_vm_is_ours(const struct kmr_vm *vm, const char *instance);
-void kmr_vm_engine_said(struct kmr_vm *vm, const struct kmr_qmp_status *now);
+void kmr_vm_engine_said(struct kmr_vm *vm, const struct kmr_qmp_status *now,
+                        bool asked);
 
 /* ---- guest.c ---- */
 /* Whether the guest runs, and why not; to be asked after any event. */

@@ -27,6 +27,7 @@
 #define KMR_ANNOUNCE_MS 2000u /* an unrecorded death is announced again */
 #define KMR_KILL_MS 1000u     /* a kill that was not enough: once more */
 #define KMR_ADOPT_MS 15000u   /* wait for an adopted QEMU's answer */
+#define KMR_PROGRESS_MS 5000u /* between two reports of an owner that copies */
 #define KMR_LOAD_MS 20000u    /* a received checkpoint is being loaded */
 #define KMR_USELESS_MS 2000u  /* a copy that nobody needs is dropped */
 #define KMR_SETTLE_MS \
@@ -261,7 +262,7 @@ struct kmr_event {
     enum kmr_order order;
     uint32_t tag;
     bool maybe; /* the order failed, but may take effect all the same */
-    /* ENGINE; `flag`: of the connection, `reason` says what */
+    /* ENGINE; `flag`: nobody asked for it, and it has no `peer` */
     enum kmr_engine engine;
     enum kmr_engine_role role;
     uint64_t checkpoint;

@@ -204,6 +204,9 @@ static void engine(struct kmr_step *step)
     if (!kmr_phase_has_qemu(pair->phase) || pair->phase == KMR_PHASE_KILLING) {
         return;
     }
+    if (pair->phase == KMR_PHASE_ADOPTING && step->event->flag) {
+        return; /* it does not name the peer; the answer to our query will */
+    }
     pair->engine = step->event->engine;
     if (step->event->generation > pair->engine_generation) {
         pair->engine_generation = step->event->generation;
@@ -214,6 +217,21 @@ static void engine(struct kmr_step *step)
         kmr_owner_engine(step);
     } else {
         kmr_standby_engine(step);
+    }
+}
+
+static void progress(struct kmr_step *step)
+{
+    struct kmr_pair *pair = step->pair;
+
+    if (pair->phase == KMR_PHASE_STANDBY_READY) {
+        /* Our engine says nothing until it has all of the memory. */
+        kmr_step_within(step, pair->limits.ready_ms + KMR_PROGRESS_MS);
+    } else if (step->event->percent > pair->percent &&
+               (pair->phase == KMR_PHASE_SYNCING ||
+                pair->phase == KMR_PHASE_STANDBY_SYNCING)) {
+        pair->percent = step->event->percent;
+        kmr_step_within(step, pair->limits.sync_ms);
     }
 }
 
@@ -347,12 +365,7 @@ static void act(struct kmr_step *step)
         done(step);
         break;
     case KMR_EVENT_PROGRESS:
-        if (event->percent > pair->percent &&
-            (pair->phase == KMR_PHASE_SYNCING ||
-             pair->phase == KMR_PHASE_STANDBY_SYNCING)) {
-            pair->percent = event->percent;
-            kmr_step_within(step, pair->limits.sync_ms);
-        }
+        progress(step);
         break;
     case KMR_EVENT_ENGINE:
         engine(step);

@@ -338,6 +338,7 @@ static void adopted_owner(struct kmr_step *step)
         break;
     case KMR_ENGINE_HANDED_OVER:
         kmr_step_move(step, KMR_PHASE_HANDED_OVER, "adopted");
+        kmr_step_within(step, pair->limits.handover_ms);
         effect = kmr_step_effect(step, KMR_EFFECT_FROZEN);
         kmr_text_set(effect->id, sizeof(effect->id), pair->instance);
         effect->generation = pair->agreed.record.generation;

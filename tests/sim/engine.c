@@ -58,7 +58,6 @@ void sim_news(struct sim *sim, int index, enum kmr_engine state, bool poweroff)
     it->state = state;
     it->role = inst->role;
     it->generation = inst->generation;
-    it->peer = inst->peer;
     it->poweroff = poweroff;
 }
 
@@ -90,7 +89,8 @@ static void hear_guest(struct sim *sim, unsigned n, int index)
     sim_step(sim, n, &event);
 }
 
-static void hear(struct sim *sim, unsigned n, const struct sim_news *it)
+static void hear(struct sim *sim, unsigned n, const struct sim_news *it,
+                 bool asked)
 {
     struct sim_node *node = &sim->node[n];
     struct kmr_event event = { .type = KMR_EVENT_ENGINE };
@@ -117,7 +117,10 @@ static void hear(struct sim *sim, unsigned n, const struct sim_news *it)
     event.held = it->held;
     event.silent_ms = it->silent ? UINT32_MAX : 0;
     sim_inst_id(sim, it->inst, event.id);
-    sim_inst_id(sim, it->peer, event.peer);
+    event.flag = !asked;
+    if (asked) {
+        sim_inst_id(sim, it->peer, event.peer);
+    }
     sim_step(sim, n, &event);
 }
 
@@ -129,7 +132,7 @@ void sim_news_due(struct sim *sim, unsigned n)
     node->news_count--;
     memmove(node->news, node->news + 1,
             node->news_count * sizeof(node->news[0]));
-    hear(sim, n, &it);
+    hear(sim, n, &it, false);
 }
 
 /* In every eighth world a guest is too fast now and then. Takes nothing from
@@ -156,7 +159,7 @@ static void hear_now(struct sim *sim, unsigned n, int index)
                   !sim_repl_is_up(sim, n, sim->insts[inst->link].node),
     };
 
-    hear(sim, n, &it);
+    hear(sim, n, &it, true);
 }
 
 void sim_poll(struct sim *sim, unsigned n)

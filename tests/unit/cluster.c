@@ -144,6 +144,9 @@ static void order(struct sim *sim, unsigned index, const struct kmr_effect *eff)
         qemu->role = KMR_ENGINE_ROLE_PRIMARY;
         snprintf(qemu->peer, sizeof(qemu->peer), "%s", eff->peer);
         done(sim, index, eff, true, "");
+        if (peer->receives) {
+            return;
+        }
         sim_engine(sim, index_of(sim, peer), KMR_ENGINE_SYNCING, "");
         if (!peer->loads_slowly) {
             sim_engine(sim, index_of(sim, peer), KMR_ENGINE_SYNCHRONISED, "");

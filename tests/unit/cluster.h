@@ -46,6 +46,7 @@ struct sim_node {
     bool sync_fails, create_fails;
     bool bad_disk;     /* what is tried again fails again */
     bool loads_slowly; /* as a standby: the test says `synchronised` */
+    bool receives;     /* as a standby: the memory has not come yet */
     bool copies;       /* as the owner: the first copy has no end */
     unsigned deaf;     /* so often its guest does not hear the power button */
     struct kmr_pair pair;

@@ -144,6 +144,47 @@ static void test_long_copy(void **state)
     assert_non_null(strstr(sim.trace, "node1 SYNCING -> "));
 }
 
+/* Until all memory has come, only the owner's reports say that it is sent. */
+static void test_much_memory(void **state)
+{
+    uint32_t limit_ms = kmr_limits_default().ready_ms;
+
+    (void)state;
+    sim_init(&sim, 2);
+    sim.nodes[1].receives = true;
+    sim_event(&sim, 0, KMR_EVENT_START, false);
+    sim_event(&sim, 1, KMR_EVENT_START, false);
+    sim_event(&sim, 0, KMR_EVENT_PROMOTE, false);
+    sim_run(&sim, 1000);
+    for (uint32_t ms = 0; ms < 3 * limit_ms; ms += KMR_PROGRESS_MS) {
+        progress(0);
+        sim_run(&sim, KMR_PROGRESS_MS);
+    }
+    assert_null(strstr(sim.trace, "KILLING"));
+    sim_run(&sim, limit_ms + KMR_PROGRESS_MS);
+    assert_non_null(strstr(sim.trace, "KILLING (no stream in time)"));
+}
+
+/* The primary dies while the standby's new kemarid waits for its query. */
+static void test_event_while_adopting(void **state)
+{
+    struct kmr_event event = { .type = KMR_EVENT_ENGINE,
+                               .flag = true,
+                               .role = KMR_ENGINE_ROLE_STANDBY,
+                               .engine = KMR_ENGINE_PRIMARY_LOST };
+
+    (void)state;
+    sim_init(&sim, 3);
+    sim_protect(&sim);
+    sim_kemarid_dies(&sim, 1);
+    sim.nodes[1].mute = true;
+    sim_kemarid_back(&sim, 1);
+    sim_run(&sim, 10);
+    assert_int_equal(pair(1)->phase, KMR_PHASE_ADOPTING);
+    sim_step(&sim, 1, &event);
+    assert_int_equal(pair(1)->phase, KMR_PHASE_ADOPTING);
+}
+
 /* Somebody runs a domain of this name: no second guest, here or elsewhere, and
  * no score; when it has ended all is as ever. */
 static void test_stranger(void **state)
@@ -236,6 +277,8 @@ int main(void)
         cmocka_unit_test(test_standby_lost_meanwhile),
         cmocka_unit_test(test_shut_down_while_syncing),
         cmocka_unit_test(test_long_copy),
+        cmocka_unit_test(test_much_memory),
+        cmocka_unit_test(test_event_while_adopting),
         cmocka_unit_test(test_stranger),
         cmocka_unit_test(test_roles_for_hours),
         cmocka_unit_test(test_scores_of_the_adopted),
