@@ -384,6 +384,7 @@ static void on_progress(const struct kmr_monitor_reply *reply, void *user)
 
     if (reply->err == 0 && kmr_qmp_parse_migrate(reply->text, &percent) == 0) {
         struct kmr_event event = { .type = KMR_EVENT_PROGRESS,
+                                   .flag = kmr_status_disks_got_further(vm),
                                    .percent =
                                        kmr_status_progress(vm, percent) };
 

@@ -166,11 +166,10 @@ void kmr_shell_cpg_members(const uint32_t *ids, unsigned count, void *user)
 
 /* ---- STATUS ---- */
 
-/* How far a standby's owner is with it. */
+/* A standby waits for as long as its owner copies. */
 static void tell_progress(struct kmr_vm *vm, const struct kmr_pair_status *view)
 {
-    struct kmr_event event = { .type = KMR_EVENT_PROGRESS,
-                               .percent = view->progress };
+    struct kmr_event event = { .type = KMR_EVENT_PROGRESS };
 
     if (view->phase == KMR_PHASE_SYNCING && view->instance[0] != '\0' &&
         strcmp(view->instance, vm->pair.peer) == 0) {

@@ -410,6 +410,7 @@ char *kmr_shell_events_json(struct kmr_shell *shell, const char *vm);
 void kmr_status_engine(struct kmr_vm *vm, const struct kmr_qmp_status *status);
 /* Takes the per cent of the memory; returns those of memory and disks. */
 unsigned kmr_status_progress(struct kmr_vm *vm, unsigned percent);
+bool kmr_status_disks_got_further(struct kmr_vm *vm); /* since the last call */
 /* What shell->group.members[member] has said of the VM; NULL: nothing. */
 void kmr_status_heard(struct kmr_vm *vm, unsigned member,
                       const struct kmr_pair_status *status);

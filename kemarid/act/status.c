@@ -17,6 +17,7 @@
 static struct status {
     struct kmr_qmp_status engine;
     unsigned progress;
+    uint64_t compared; /* bytes of own disks, at the last look */
     struct kmr_pair_status *views[KMR_GROUP_MAX];
 } per_vm[KMR_VMS_MAX];
 
@@ -33,6 +34,19 @@ unsigned kmr_status_progress(struct kmr_vm *vm, unsigned percent)
 {
     OWN(vm).progress = kmr_disks_progress(&OWN(vm).engine.disks, percent);
     return OWN(vm).progress;
+}
+
+/* One per cent of a large disk may take longer than sync_ms. */
+bool kmr_status_disks_got_further(struct kmr_vm *vm)
+{
+    const struct kmr_disk_list *disks = &OWN(vm).engine.disks;
+    uint64_t before = OWN(vm).compared;
+
+    OWN(vm).compared = 0;
+    for (unsigned i = 0; i < disks->count; i++) {
+        OWN(vm).compared += disks->list[i].done;
+    }
+    return OWN(vm).compared != before;
 }
 
 void kmr_status_heard(struct kmr_vm *vm, unsigned member,

@@ -257,7 +257,7 @@ struct kmr_event {
     uint64_t generation;
     struct kmr_record record; /* RECORD */
     struct kmr_paxos paxos;   /* PAXOS */
-    unsigned percent;         /* PROGRESS */
+    unsigned percent;         /* PROGRESS; `flag`: own disks got further */
     /* DONE */
     enum kmr_order order;
     uint32_t tag;

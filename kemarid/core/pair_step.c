@@ -223,14 +223,17 @@ static void engine(struct kmr_step *step)
 static void progress(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
+    const struct kmr_event *event = step->event;
 
     if (pair->phase == KMR_PHASE_STANDBY_READY) {
         /* Our engine says nothing until it has all of the memory. */
         kmr_step_within(step, pair->limits.ready_ms + KMR_PROGRESS_MS);
-    } else if (step->event->percent > pair->percent &&
-               (pair->phase == KMR_PHASE_SYNCING ||
-                pair->phase == KMR_PHASE_STANDBY_SYNCING)) {
-        pair->percent = step->event->percent;
+    } else if (pair->phase == KMR_PHASE_STANDBY_SYNCING) {
+        /* The owner decides whether it is too slow. */
+        kmr_step_within(step, pair->limits.sync_ms);
+    } else if (pair->phase == KMR_PHASE_SYNCING &&
+               (event->flag || event->percent > pair->percent)) {
+        pair->percent = event->percent;
         kmr_step_within(step, pair->limits.sync_ms);
     }
 }

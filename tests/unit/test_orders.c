@@ -108,10 +108,11 @@ static void test_shut_down_while_syncing(void **state)
     assert_non_null(strstr(sim.trace, "(the guest powered off)"));
 }
 
-static void progress(unsigned percent)
+static void progress(unsigned percent, bool disks)
 {
     for (unsigned i = 0; i < 2; i++) {
         struct kmr_event event = { .type = KMR_EVENT_PROGRESS,
+                                   .flag = disks,
                                    .percent = percent };
 
         sim_step(&sim, i, &event);
@@ -132,14 +133,15 @@ static void test_long_copy(void **state)
     sim_event(&sim, 1, KMR_EVENT_START, false);
     sim_event(&sim, 0, KMR_EVENT_PROMOTE, false);
     sim_run(&sim, 1000);
-    for (unsigned percent = 1; percent < 10; percent++) {
-        progress(percent);
+    for (unsigned step = 1; step < 15; step++) {
+        /* At the end only the disks get further, by less than one per cent. */
+        progress(step < 10 ? step : 9, step >= 10);
         sim_run(&sim, limit_ms - 1000);
         assert_int_equal(pair(0)->phase, KMR_PHASE_SYNCING);
         assert_int_equal(pair(1)->phase, KMR_PHASE_STANDBY_SYNCING);
     }
     assert_null(strstr(sim.trace, "node1 SYNCING -> "));
-    progress(9); /* copied again and again */
+    progress(9, false); /* copied again and again */
     sim_run(&sim, 2000);
     assert_non_null(strstr(sim.trace, "node1 SYNCING -> "));
 }
@@ -157,7 +159,7 @@ static void test_much_memory(void **state)
     sim_event(&sim, 0, KMR_EVENT_PROMOTE, false);
     sim_run(&sim, 1000);
     for (uint32_t ms = 0; ms < 3 * limit_ms; ms += KMR_PROGRESS_MS) {
-        progress(0);
+        progress(0, false);
         sim_run(&sim, KMR_PROGRESS_MS);
     }
     assert_null(strstr(sim.trace, "KILLING"));
