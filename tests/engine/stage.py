@@ -210,16 +210,15 @@ class Client:
                 stdin=subprocess.DEVNULL, stdout=stderr, stderr=stderr)
 
     def await_replies(self, count, timeout=60):
-        """Waits until COUNT more replies have come. Returns how many have."""
-        before = self._replies()
+        """Waits until COUNT more replies have come."""
+        wanted = self._replies() + count
         end = time.monotonic() + timeout
-        while (come := self._replies() - before) < count:
+        while self._replies() < wanted:
             if time.monotonic() > end:
                 raise MachineError("the client gets no replies")
             if self.process.poll() is not None:
                 raise MachineError("the client has ended by itself")
             time.sleep(0.02)
-        return come
 
     def _replies(self):
         try:
