@@ -26,6 +26,7 @@ kemari_core_sources = \
 	kemarid/core/pair_step.c \
 	kemarid/core/phase.c \
 	kemarid/core/place.c \
+	kemarid/core/promote.c \
 	kemarid/core/record.c kemarid/core/record.h \
 	kemarid/core/reserve.c \
 	kemarid/core/standby.c \

@@ -457,6 +457,8 @@ static void resource(struct kmr_shell *shell, struct kmr_ipc_client *client,
     event.type = events[action];
     if (action == ACTION_DEMOTE || action == ACTION_STOP) {
         event.limit_ms = power_off_ms(timeout_ms);
+    } else if (action == ACTION_PROMOTE) {
+        event.limit_ms = (uint32_t)timeout_ms;
     }
     if (action == ACTION_START) {
         event.flag = strcmp(kmr_ipc_value(argc, argv, "promotable"), "0") == 0;

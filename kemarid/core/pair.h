@@ -41,7 +41,7 @@
 #define KMR_FAILURE_MS 30000u /* no promotion score after a failed boot */
 #define KMR_PRESS_MS 5000u /* the power button again, if nothing came of it */
 #define KMR_ELSEWHERE_MS \
-    3000u /* a VM alone seems to run elsewhere: wait for news of its stop */
+    3000u /* a VM seems to run elsewhere: wait for news of its stop */
 #define KMR_DROP_MS 1000u /* between two DROP messages to a standby */
 #define KMR_MISSED_MS 20u /* between queries while a peer is missed */
 /* Between two standbys that are replaced for their node's health; doubled each
@@ -234,7 +234,7 @@ struct kmr_event {
     char fresh[KMR_UUID_MAX]; /* a new UUID, for whatever is started */
     bool flag;
     /* DEMOTE, STOP, CLOSE: how long the guest may take to power off; 0:
-     * limits.shutdown_ms */
+     * limits.shutdown_ms. PROMOTE: how long Pacemaker waits; 0: for ever */
     uint32_t limit_ms;
     /* CLUSTER */
     bool quorate, synced;
@@ -367,8 +367,10 @@ struct kmr_pair {
      * does not allow us to release output (R1). */
     bool proposed;
 
-    bool promote;         /* asked for, not yet fulfilled */
-    bool handover_asked;  /* we asked the owner; once per promote */
+    bool promote;             /* asked for, not yet fulfilled */
+    uint64_t promote_end_ms;  /* later it does not move a guest any more */
+    uint64_t promote_next_ms; /* then it asks the owner again, or fails */
+
     bool loading;         /* standby: the owner is dead, we load */
     bool handover_wanted; /* hand over after the claim or order ends */
     char handover_why[KMR_REASON_MAX];

@@ -98,6 +98,10 @@ uint32_t kmr_disks_takeover_ms(const struct kmr_pair *pair);
 bool kmr_reserve_consider(struct kmr_step *step, bool earlier_may_write);
 void kmr_reserve_done(struct kmr_step *step);
 
+/* ---- promote.c: a promote has to end, also on the wrong node ---- */
+void kmr_promote(struct kmr_step *step); /* PROMOTE */
+void kmr_promote_consider(struct kmr_step *step);
+
 /* ---- alone.c: the VM without `promotable` ---- */
 void kmr_alone_start(struct kmr_step *step);   /* START, `flag` */
 void kmr_alone_migrate(struct kmr_step *step); /* MIGRATE */

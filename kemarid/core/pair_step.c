@@ -42,6 +42,7 @@ uint64_t kmr_pair_deadline(const struct kmr_pair *pair)
     }
     earliest(&when, pair->announce_ms);
     earliest(&when, pair->failure_ms);
+    earliest(&when, pair->promote_next_ms);
     earliest(&when, kmr_consensus_deadline(&pair->agreed));
     earliest(&when, kmr_trouble_deadline(pair));
     if (ends) {
@@ -281,19 +282,7 @@ static void act(struct kmr_step *step)
         }
         break;
     case KMR_EVENT_PROMOTE:
-        pair->want = KMR_WANT_PROMOTED;
-        if (event->flag) { /* this node's disks are no good */
-            kmr_text_set(pair->failure, sizeof(pair->failure), event->reason);
-            pair->failure_ms = event->now_ms + KMR_FAILURE_MS;
-        }
-        /* After a failed boot we only report the failure for a while. Pacemaker
-         * needs time to see the lower score. */
-        pair->promote = !kmr_pair_owns(pair) && pair->failure_ms == 0;
-        pair->handover_asked = false;
-        pair->handover_wanted = false;
-        pair->demoted = false;
-        pair->held = KMR_GATE_OK;
-        kmr_step_effect(step, KMR_EFFECT_PERSIST);
+        kmr_promote(step);
         break;
     case KMR_EVENT_DEMOTE:
         action_demote(step);
@@ -584,4 +573,5 @@ void kmr_pair_step(struct kmr_pair *pair, const struct kmr_event *event,
         before = pair->phase;
         consider(&step);
     } while (pair->phase != before && effects->count < 8);
+    kmr_promote_consider(&step);
 }

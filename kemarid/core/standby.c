@@ -49,7 +49,7 @@ void kmr_standby_invite(struct kmr_step *step)
     }
     pair->alone = event->flag;
     pair->disks.use = KMR_USE_STANDBY;
-    pair->promote = false;
+    pair->promote = pair->promote && !pair->alone;
     kmr_text_set(pair->instance, sizeof(pair->instance), event->id);
     kmr_text_set(pair->peer, sizeof(pair->peer), event->peer);
     kmr_text_set(pair->peer_node, sizeof(pair->peer_node), event->node);
@@ -198,26 +198,19 @@ static const char *why_claim(struct kmr_step *step)
 static void consider_paired(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
-    const struct kmr_inst *owner = &pair->agreed.record.owner;
     const char *reason = why_claim(step);
-    struct kmr_effect *effect;
     enum kmr_gate gate;
 
-    if (reason) {
-        gate = kmr_claim_gate(pair, KMR_CLAIM_TAKEOVER);
-        pair->deadline_ms = 0;
-        if (gate != KMR_GATE_OK) {
-            kmr_claim_held(step, KMR_CLAIM_TAKEOVER, gate);
-        } else if (pair->claim != KMR_CLAIM_TAKEOVER) {
-            kmr_text_set(pair->reason, sizeof(pair->reason), reason);
-            kmr_claim_make(step, KMR_CLAIM_TAKEOVER);
-        }
-    } else if (pair->phase == KMR_PHASE_SYNCHRONISED && pair->promote &&
-               !pair->handover_asked) {
-        pair->handover_asked = true;
-        effect = kmr_step_effect(step, KMR_EFFECT_HANDOVER);
-        kmr_text_set(effect->node, sizeof(effect->node), owner->node);
-        kmr_text_set(effect->id, sizeof(effect->id), owner->id);
+    if (!reason) {
+        return;
+    }
+    gate = kmr_claim_gate(pair, KMR_CLAIM_TAKEOVER);
+    pair->deadline_ms = 0;
+    if (gate != KMR_GATE_OK) {
+        kmr_claim_held(step, KMR_CLAIM_TAKEOVER, gate);
+    } else if (pair->claim != KMR_CLAIM_TAKEOVER) {
+        kmr_text_set(pair->reason, sizeof(pair->reason), reason);
+        kmr_claim_make(step, KMR_CLAIM_TAKEOVER);
     }
 }
 

@@ -50,6 +50,7 @@ static bool ask(struct sim *sim, unsigned n, int *ret_code)
     uint64_t patience_ms = run->end_ms - run->since_ms;
 
     run->life = node->lives;
+    run->asked_ms = sim->now_ms;
     kmr_text_set(event.reason, sizeof(event.reason), "asked");
     if (sim->world != SIM_PAIR) {
         if (run->action == SIM_PROMOTE && node->pair.want == KMR_WANT_STOPPED) {
@@ -61,6 +62,8 @@ static bool ask(struct sim *sim, unsigned n, int *ret_code)
     run->half_ms = sim->now_ms + patience_ms / 2;
     if (run->action == SIM_START) {
         event.flag = sim->world == SIM_ALONE;
+    } else if (run->action == SIM_PROMOTE) {
+        event.limit_ms = (uint32_t)patience_ms;
     } else if (run->action == SIM_DEMOTE) {
         event.flag = run->other;
     } else if (run->action == SIM_STOP) {
@@ -90,6 +93,7 @@ void sim_begin(struct sim *sim, enum sim_action action, unsigned n, bool other)
     memset(run, 0, sizeof(*run));
     run->action = action;
     run->other = other;
+    run->code = KMR_OCF_PENDING;
     run->since_ms = sim->now_ms;
     run->end_ms =
         sim->now_ms + (hurried ? sim_delay(sim, 200, 10000) : PATIENCE_MS);
@@ -113,7 +117,8 @@ static int answer(struct sim *sim, unsigned n)
     case SIM_STOP:
         return kmr_answer_stop(pair, reason);
     case SIM_PROMOTE:
-        return kmr_answer_promote(pair, reason);
+        return run->code != KMR_OCF_PENDING ? run->code
+                                            : kmr_answer_promote(pair, reason);
     case SIM_DEMOTE:
         return kmr_answer_demote(pair, reason);
     case SIM_MIGRATE:
@@ -123,6 +128,16 @@ static int answer(struct sim *sim, unsigned n)
         return kmr_answer_arrive(pair, reason);
     }
     return KMR_OCF_PENDING;
+}
+
+/* After each step: the answer may be another one when Pacemaker looks. */
+void sim_answer_promote(struct sim *sim, unsigned n)
+{
+    struct sim_run *run = &sim->op.run[n];
+
+    if (run->action == SIM_PROMOTE && run->life == sim->node[n].lives) {
+        run->code = answer(sim, n);
+    }
 }
 
 /* Half of the time is over: request.c gives the handover up. */
@@ -175,10 +190,13 @@ static void out_of_time(struct sim *sim, unsigned n, uint8_t part)
     struct sim_run *run = &sim->op.run[n];
     enum sim_action action = run->action;
     struct kmr_event event = { .type = KMR_EVENT_MIGRATE };
+    /* A promote has to end also if it began among the faults. */
+    bool hangs = action == SIM_PROMOTE && sim->now_ms > run->asked_ms + CALM_MS;
 
     sim_say(sim, "Pacemaker has no more patience with %s", sim->node[n].name);
     if (sim->world != SIM_PAIR && sim->faults.quiet &&
-        run->since_ms > sim->faults.quiet_ms + CALM_MS) {
+        (hangs ? sim->now_ms : run->since_ms) >
+            sim->faults.quiet_ms + CALM_MS) {
         sim_fail(sim, "rule 7: %s of %s runs out of time",
                  kmr_event_text(events[action]), sim->node[n].name);
     }

@@ -218,6 +218,7 @@ void sim_step(struct sim *sim, unsigned n, struct kmr_event *event)
     if (node->leave_ms != 0 && kmr_pair_left(&node->pair)) {
         node->leave_ms = sim->now_ms;
     }
+    sim_answer_promote(sim, n);
     sim_check_step(sim, n, event, &effects);
 }
 

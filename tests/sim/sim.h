@@ -264,7 +264,8 @@ enum sim_action {
 struct sim_run {
     enum sim_action action;
     bool other; /* DEMOTE: another node is to be promoted */
-    uint64_t since_ms, end_ms, half_ms;
+    int code;   /* PROMOTE: the answer, until Pacemaker looks */
+    uint64_t since_ms, asked_ms, end_ms, half_ms;
     unsigned life;            /* of the kemarid that was asked; 0: not yet */
     char owner[KMR_UUID_MAX]; /* MIGRATE: that was there */
 };
@@ -454,6 +455,7 @@ void sim_inst_due(struct sim *sim, int index);
 /* ---- action.c ---- */
 void sim_begin(struct sim *sim, enum sim_action action, unsigned n, bool other);
 /* Is it done? Whoever is Pacemaker hears that by sim_ended(). */
+void sim_answer_promote(struct sim *sim, unsigned n);
 void sim_check_action(struct sim *sim, unsigned n, uint8_t part);
 bool sim_is_busy(const struct sim *sim);
 #define SIM_NO_PATIENCE (-2) /* a code: time is up */

@@ -270,6 +270,74 @@ static void test_owner_leaves_corosync(void **state)
     assert_int_equal(pair(1)->phase, KMR_PHASE_SYNCHRONISED);
 }
 
+static int promote_answer(unsigned node)
+{
+    char reason[KMR_REASON_MAX];
+
+    return kmr_answer_promote(pair(node), reason);
+}
+
+/* The guest has left node1, which has no QEMU and is not invited yet. */
+static void move_away(void)
+{
+    sim_init(&sim, 3);
+    sim_protect(&sim);
+    sim_event(&sim, 0, KMR_EVENT_STOP, true);
+    sim_run(&sim, 5000);
+    assert_true(kmr_pair_owns(pair(1)));
+}
+
+/* Pacemaker promotes the node that it has just demoted. */
+static void test_promote_before_invitation(void **state)
+{
+    (void)state;
+    move_away();
+    sim_event(&sim, 0, KMR_EVENT_START, false);
+    sim_event(&sim, 0, KMR_EVENT_PROMOTE, false);
+    sim_run(&sim, 10000);
+    assert_int_equal(promote_answer(0), KMR_OCF_SUCCESS);
+    assert_int_equal(sim.max_running, 1);
+}
+
+static void test_promote_of_a_third_node(void **state)
+{
+    (void)state;
+    move_away();
+    sim_event(&sim, 2, KMR_EVENT_START, false);
+    sim_run(&sim, 5000);
+    sim_event(&sim, 0, KMR_EVENT_START, false);
+    sim_event(&sim, 0, KMR_EVENT_PROMOTE, false);
+    sim_run(&sim, KMR_ELSEWHERE_MS + 100);
+    assert_int_equal(promote_answer(0), KMR_OCF_ERR_GENERIC);
+    assert_string_equal(pair(0)->failure,
+                        "it runs on node2, and its standby on node3");
+    assert_int_equal(pair(1)->phase, KMR_PHASE_PROTECTED);
+}
+
+/* The owner's kemarid is away for 5 s, and does not hear the first wish. */
+static void promote_unheard(uint32_t limit_ms)
+{
+    struct kmr_event event = { .type = KMR_EVENT_PROMOTE,
+                               .limit_ms = limit_ms };
+
+    sim_init(&sim, 3);
+    sim_protect(&sim);
+    sim_kemarid_dies(&sim, 0);
+    sim_step(&sim, 1, &event);
+    sim_run(&sim, 5000);
+    sim_kemarid_back(&sim, 0);
+    sim_run(&sim, 10000);
+}
+
+static void test_promote_asks_again(void **state)
+{
+    (void)state;
+    promote_unheard(60000);
+    assert_int_equal(promote_answer(1), KMR_OCF_SUCCESS);
+    promote_unheard(2000); /* Pacemaker has given up */
+    assert_int_equal(pair(0)->phase, KMR_PHASE_PROTECTED);
+}
+
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
@@ -285,6 +353,9 @@ int main(void)
         cmocka_unit_test(test_roles_for_hours),
         cmocka_unit_test(test_scores_of_the_adopted),
         cmocka_unit_test(test_owner_leaves_corosync),
+        cmocka_unit_test(test_promote_before_invitation),
+        cmocka_unit_test(test_promote_of_a_third_node),
+        cmocka_unit_test(test_promote_asks_again),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,0 +1,117 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#include "core/pair_priv.h"
+
+#include "core/text.h"
+
+/*
+ * Pacemaker may promote the wrong node, because its scores are a moment old. It
+ * does nothing else until that promote ends. So the guest has to come here, or
+ * the promote has to fail soon.
+ */
+
+void kmr_promote(struct kmr_step *step)
+{
+    struct kmr_pair *pair = step->pair;
+    const struct kmr_event *event = step->event;
+
+    pair->want = KMR_WANT_PROMOTED;
+    if (event->flag) { /* this node's disks are no good */
+        kmr_text_set(pair->failure, sizeof(pair->failure), event->reason);
+        pair->failure_ms = event->now_ms + KMR_FAILURE_MS;
+    }
+    /* After a failed boot we only report the failure for a while. Pacemaker
+     * needs time to see the lower score. */
+    pair->promote = !kmr_pair_owns(pair) && pair->failure_ms == 0;
+    pair->promote_end_ms =
+        event->limit_ms != 0 ? event->now_ms + event->limit_ms : UINT64_MAX;
+    pair->promote_next_ms = 0;
+    pair->handover_wanted = false;
+    pair->demoted = false;
+    pair->held = KMR_GATE_OK;
+    kmr_step_effect(step, KMR_EFFECT_PERSIST);
+}
+
+static bool has_qemu(const struct kmr_peer *peer)
+{
+    return peer && peer->present && peer->has_qemu;
+}
+
+/* True if this idle node will neither boot the guest nor be its standby. */
+static bool is_left_out(const struct kmr_pair *pair, char *ret_why)
+{
+    const struct kmr_inst *owner = &pair->agreed.record.owner;
+    const struct kmr_peer *owners = kmr_pair_peer(pair, owner->node);
+    enum kmr_gate gate = kmr_disks_obstacle(pair);
+
+    if (gate == KMR_GATE_STALE || gate == KMR_GATE_NOT_ORIGIN ||
+        gate == KMR_GATE_NOT_SHARED) {
+        kmr_text_set(ret_why, KMR_REASON_MAX, pair->reason);
+        return true;
+    }
+    if (owner->dead || !has_qemu(owners)) {
+        return false;
+    }
+    for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
+        if (&pair->peers[i] != owners && has_qemu(&pair->peers[i])) {
+            kmr_text_set(ret_why, KMR_REASON_MAX, "it runs on ");
+            kmr_text_add(ret_why, KMR_REASON_MAX, owner->node);
+            kmr_text_add(ret_why, KMR_REASON_MAX, ", and its standby on ");
+            kmr_text_add(ret_why, KMR_REASON_MAX, pair->peers[i].node);
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The owner ignores this while it is not protected, so we ask again. */
+static void ask_for_handover(struct kmr_step *step)
+{
+    struct kmr_pair *pair = step->pair;
+    const struct kmr_inst *owner = &pair->agreed.record.owner;
+    struct kmr_effect *effect;
+
+    if (step->event->now_ms < pair->promote_next_ms) {
+        return;
+    }
+    pair->promote_next_ms = step->event->now_ms + KMR_BACKOFF_MIN_MS;
+    effect = kmr_step_effect(step, KMR_EFFECT_HANDOVER);
+    kmr_text_set(effect->node, sizeof(effect->node), owner->node);
+    kmr_text_set(effect->id, sizeof(effect->id), owner->id);
+}
+
+static void fail_soon(struct kmr_step *step, const char *why)
+{
+    struct kmr_pair *pair = step->pair;
+    uint64_t now_ms = step->event->now_ms;
+
+    if (pair->promote_next_ms == 0) {
+        pair->promote_next_ms = now_ms + KMR_ELSEWHERE_MS;
+    }
+    if (now_ms < pair->promote_next_ms) {
+        return;
+    }
+    pair->promote = false;
+    pair->promote_next_ms = 0;
+    kmr_text_set(pair->failure, sizeof(pair->failure), why);
+    /* Only for a moment: this node may have to boot the guest next. */
+    pair->failure_ms = now_ms + KMR_ELSEWHERE_MS;
+}
+
+void kmr_promote_consider(struct kmr_step *step)
+{
+    struct kmr_pair *pair = step->pair;
+    char why[KMR_REASON_MAX];
+    bool waits = pair->promote && !pair->alone &&
+                 pair->claim == KMR_CLAIM_NONE &&
+                 step->event->now_ms < pair->promote_end_ms;
+
+    if (waits && pair->phase == KMR_PHASE_SYNCHRONISED &&
+        kmr_inst_is(&pair->agreed.record.standby, pair->instance)) {
+        ask_for_handover(step);
+    } else if (waits && pair->phase == KMR_PHASE_IDLE &&
+               is_left_out(pair, why)) {
+        fail_soon(step, why);
+    } else {
+        pair->promote_next_ms = 0;
+    }
+}
