@@ -368,7 +368,7 @@ struct kmr_pair {
     bool proposed;
 
     bool promote;             /* asked for, not yet fulfilled */
-    uint64_t promote_end_ms;  /* later it does not move a guest any more */
+    uint64_t promote_end_ms;  /* then a standby forgets it */
     uint64_t promote_next_ms; /* then it asks the owner again, or fails */
 
     bool loading;         /* standby: the owner is dead, we load */

@@ -22,8 +22,9 @@ void kmr_promote(struct kmr_step *step)
     /* After a failed boot we only report the failure for a while. Pacemaker
      * needs time to see the lower score. */
     pair->promote = !kmr_pair_owns(pair) && pair->failure_ms == 0;
+    /* A handover that begins later could end after Pacemaker has given up. */
     pair->promote_end_ms =
-        event->limit_ms != 0 ? event->now_ms + event->limit_ms : UINT64_MAX;
+        event->limit_ms != 0 ? event->now_ms + event->limit_ms / 2 : UINT64_MAX;
     pair->promote_next_ms = 0;
     pair->handover_wanted = false;
     pair->demoted = false;
@@ -101,10 +102,17 @@ void kmr_promote_consider(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     char why[KMR_REASON_MAX];
-    bool waits = pair->promote && !pair->alone &&
-                 pair->claim == KMR_CLAIM_NONE &&
-                 step->event->now_ms < pair->promote_end_ms;
+    bool waits;
 
+    if (pair->alone) {
+        pair->promote_next_ms = 0;
+        return; /* alone.c */
+    }
+    if (kmr_pair_copy_here(pair) &&
+        step->event->now_ms >= pair->promote_end_ms) {
+        pair->promote = false; /* or it would boot the guest some day */
+    }
+    waits = pair->promote && pair->claim == KMR_CLAIM_NONE;
     if (waits && pair->phase == KMR_PHASE_SYNCHRONISED &&
         kmr_inst_is(&pair->agreed.record.standby, pair->instance)) {
         ask_for_handover(step);

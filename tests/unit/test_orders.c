@@ -334,8 +334,17 @@ static void test_promote_asks_again(void **state)
     (void)state;
     promote_unheard(60000);
     assert_int_equal(promote_answer(1), KMR_OCF_SUCCESS);
-    promote_unheard(2000); /* Pacemaker has given up */
+}
+
+/* After half of Pacemaker's time it neither moves the guest nor boots it. */
+static void test_promote_expires(void **state)
+{
+    (void)state;
+    promote_unheard(8000);
     assert_int_equal(pair(0)->phase, KMR_PHASE_PROTECTED);
+    sim_event(&sim, 0, KMR_EVENT_POWEROFF, false);
+    sim_run(&sim, 10000);
+    assert_int_equal(pair(1)->agreed.record.mode, KMR_MODE_DOWN);
 }
 
 int main(void)
@@ -356,6 +365,7 @@ int main(void)
         cmocka_unit_test(test_promote_before_invitation),
         cmocka_unit_test(test_promote_of_a_third_node),
         cmocka_unit_test(test_promote_asks_again),
+        cmocka_unit_test(test_promote_expires),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
