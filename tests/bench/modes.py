@@ -62,6 +62,18 @@ def await_migration(machine, wanted):
     until("the migration", is_there, BOOT_S)
 
 
+def protect(primary, standby, seconds=20, **settings):
+    """For machines without a guest."""
+    for one, other in (standby, primary), (primary, standby):
+        one.command("x-kemari-prepare", instance=one.instance, generation=1,
+                    peer=other.instance, **settings)
+        one.capability()
+    standby.command("migrate-incoming", uri="tcp:127.0.0.1:0")
+    port = standby.command("query-migrate")["socket-address"][0]["port"]
+    primary.command("migrate", uri=f"tcp:127.0.0.1:{port}")
+    primary.await_state("protected", timeout=seconds)
+
+
 class Saved:
     """The guest after its boot: its disk and its state."""
 

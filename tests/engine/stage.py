@@ -39,10 +39,10 @@ def find_emulator():
     return output_of(os.path.join(TOP, "qemu-patches/build"), "--path")
 
 
-def guestless():
+def guestless(accel="tcg", mib=16):
     """The command for a small machine that runs only its BIOS."""
     return [find_emulator(), "-nodefaults", "-display", "none",
-            "-machine", "pc", "-accel", "tcg", "-m", "16",
+            "-machine", "pc", "-accel", accel, "-m", str(mib),
             *(word for path in FIRMWARE for word in ("-L", path))]
 
 
