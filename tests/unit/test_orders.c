@@ -15,15 +15,21 @@ static struct kmr_pair *pair(unsigned node)
     return &sim.nodes[node].pair;
 }
 
-/* The node's instance is to stop, and others stay: the guest goes to one. */
-static void test_stop_hands_over(void **state)
+/* The guest has left node1, which has no QEMU and is not invited yet. */
+static void move_away(void)
 {
-    (void)state;
     sim_init(&sim, 3);
     sim_protect(&sim);
     sim_event(&sim, 0, KMR_EVENT_STOP, true);
     sim_run(&sim, 5000);
     assert_true(kmr_pair_owns(pair(1)));
+}
+
+/* The node's instance is to stop, and others stay: the guest goes to one. */
+static void test_stop_hands_over(void **state)
+{
+    (void)state;
+    move_away();
     assert_int_equal(pair(0)->phase, KMR_PHASE_STOPPED);
     assert_null(strstr(sim.trace, "SHUTTING_DOWN"));
     assert_int_equal(sim.max_running, 1);
@@ -275,16 +281,6 @@ static int promote_answer(unsigned node)
     char reason[KMR_REASON_MAX];
 
     return kmr_answer_promote(pair(node), reason);
-}
-
-/* The guest has left node1, which has no QEMU and is not invited yet. */
-static void move_away(void)
-{
-    sim_init(&sim, 3);
-    sim_protect(&sim);
-    sim_event(&sim, 0, KMR_EVENT_STOP, true);
-    sim_run(&sim, 5000);
-    assert_true(kmr_pair_owns(pair(1)));
 }
 
 /* Pacemaker promotes the node that it has just demoted. */
