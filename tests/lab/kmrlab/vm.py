@@ -111,7 +111,9 @@ def machine(name, cpu, vcpus, folder, disk, env_file, log, words):
 
 def arguments(node, disk, env_file, port_name):
     chosen = base.settings()
-    return machine(node, chosen['vm_cpu'], 2, chosen['kernel'], disk,
+    # With two, TCG breaks the node's KVM: lost_paging in docs/qemu-bugs.md
+    vcpus = 1 if '+svm' in chosen['vm_cpu'] else 2
+    return machine(node, chosen['vm_cpu'], vcpus, chosen['kernel'], disk,
                    env_file, console(node), 'panic=0') + [
         '-qmp', f'unix:{qmp_path(node)},server=on,wait=off',
         '-device', 'i6300esb', '-action', 'watchdog=reset',
