@@ -61,6 +61,8 @@ kemarid_kemarid_SOURCES = \
 	kemarid/act/message.c \
 	kemarid/act/monitor.c \
 	kemarid/act/operator.c \
+	kemarid/act/pending.c \
+	kemarid/act/pending.h \
 	kemarid/act/qemu.c \
 	kemarid/act/request.c \
 	kemarid/act/reserve.c \

@@ -141,6 +141,19 @@ static void publish_disks(struct kmr_vm *vm, const struct kmr_vm_view *view)
     OWN(vm).disks_said = view != NULL;
 }
 
+static int32_t score_of(const struct kmr_vm *vm)
+{
+    int32_t score = kmr_answer_score(&vm->pair);
+
+    return score == KMR_SCORE_NONE ? KMR_ATTR_SCORE_NONE : score;
+}
+
+bool kmr_shell_score_is_due(const struct kmr_vm *vm)
+{
+    return vm->shell->attr && vm->shell->group.joined && vm->resource[0] &&
+           kmr_attr_score_is_due(vm->shell->attr, vm->resource, score_of(vm));
+}
+
 static void publish(void *data)
 {
     struct kmr_vm *vm = data;
@@ -148,15 +161,12 @@ static void publish(void *data)
     const char *reason = kmr_pair_reason(pair);
     struct kmr_vm_view view;
     char lag[64];
-    int32_t score = kmr_answer_score(pair);
 
     if (!vm->shell->attr || !vm->shell->group.joined) {
         return;
     }
     if (vm->resource[0]) {
-        kmr_attr_set_score(vm->shell->attr, vm->resource,
-                           score == KMR_SCORE_NONE ? KMR_ATTR_SCORE_NONE
-                                                   : score);
+        kmr_attr_set_score(vm->shell->attr, vm->resource, score_of(vm));
     }
     if (is_over(vm)) {
         set_attr(vm, "state", NULL);

@@ -9,45 +9,14 @@
 #include <qb/qbdefs.h>
 #include <qb/qblog.h>
 
+#include "act/pending.h"
 #include "core/text.h"
 
-/* The agent's actions and kemarictl's commands, until they are answered. */
+/* The agent's actions and kemarictl's commands. */
 
 #define TIMEOUT_MS 20000u
 #define TIMEOUT_MAX_MS 3600000u
-#define REQUESTS_MAX 64
 
-#define ACTIONS(X)              \
-    X(START, "start")           \
-    X(STOP, "stop")             \
-    X(PROMOTE, "promote")       \
-    X(DEMOTE, "demote")         \
-    X(MONITOR, "monitor")       \
-    X(NOTIFY, "notify")         \
-    X(MIGRATE_TO, "migrate_to") \
-    X(MIGRATE_FROM, "migrate_from")
-
-enum action {
-#define X(name, text) ACTION_##name,
-    ACTIONS(X)
-#undef X
-        ACTION_COUNT,
-    ACTION_HANDOVER /* an operator's */
-};
-
-struct kmr_request {
-    struct kmr_request *next;
-    struct kmr_shell *shell;
-    struct kmr_ipc_client *client;
-    struct kmr_vm *vm;
-    enum action action;
-    struct kmr_timer timer;
-    uint64_t left_ms;          /* after the first half */
-    char owner[KMR_UUID_MAX];  /* HANDOVER, MIGRATE_TO: the one that is to */
-    char target[KMR_NODE_MAX]; /* MIGRATE_TO */
-};
-
-static struct kmr_request *requests; /* not answered yet */
 static struct agent {
     bool first_monitor; /* the next one is the first after an action */
 } per_vm[KMR_VMS_MAX];
@@ -55,150 +24,6 @@ static struct agent {
 static void reply(struct kmr_ipc_client *client, int code, const char *err)
 {
     kmr_ipc_reply(client, code, "", err);
-}
-
-static void finish(struct kmr_request *request, int code, const char *reason)
-{
-    struct kmr_request **at = &requests;
-
-    while (*at != request) {
-        at = &(*at)->next;
-    }
-    *at = request->next;
-    kmr_timer_stop(&request->timer);
-    reply(request->client, code, reason);
-    free(request);
-}
-
-/* Of an operator's wish: who would take over may wait, on any node. */
-static int why_not_moved(struct kmr_vm *vm, char *ret_reason)
-{
-    struct kmr_vm_view view;
-    const char *reason;
-
-    kmr_vm_look_at(vm, &view);
-    reason = view.standby && kmr_text_begins(view.standby->reason, "waits to ")
-                 ? view.standby->reason
-                 : view.best->reason;
-    kmr_text_set(ret_reason, KMR_REASON_MAX, "not moved in time: ");
-    kmr_text_add(ret_reason, KMR_REASON_MAX, reason);
-    return KMR_OCF_PENDING;
-}
-
-static int ask(const struct kmr_request *request, char *ret_reason)
-{
-    const struct kmr_pair *pair = &request->vm->pair;
-
-    switch (request->action) {
-    case ACTION_START:
-        return kmr_answer_start(pair, ret_reason);
-    case ACTION_STOP:
-        return kmr_answer_stop(pair, ret_reason);
-    case ACTION_PROMOTE:
-        return kmr_answer_promote(pair, ret_reason);
-    case ACTION_DEMOTE:
-        return kmr_answer_demote(pair, ret_reason);
-    case ACTION_MIGRATE_TO:
-        return kmr_answer_migrate(pair, request->owner, request->target,
-                                  ret_reason);
-    case ACTION_MIGRATE_FROM:
-        return kmr_answer_arrive(pair, ret_reason);
-    case ACTION_HANDOVER:
-        if (pair->agreed.record.mode != KMR_MODE_NONE &&
-            !kmr_inst_is(&pair->agreed.record.owner, request->owner)) {
-            return KMR_OCF_SUCCESS;
-        }
-        return why_not_moved(request->vm, ret_reason);
-    default:
-        return KMR_OCF_SUCCESS;
-    }
-}
-
-void kmr_shell_answer(struct kmr_vm *vm)
-{
-    struct kmr_request *request = requests;
-
-    while (request) {
-        struct kmr_request *next = request->next;
-        char reason[KMR_REASON_MAX] = "";
-        int code;
-
-        if (request->vm == vm) {
-            code = ask(request, reason);
-            if (code != KMR_OCF_PENDING) {
-                finish(request, code, reason);
-            }
-        }
-        request = next;
-    }
-}
-
-/* What the guest may take of the time that Pacemaker waits. */
-static uint32_t power_off_ms(uint64_t timeout_ms)
-{
-    return (uint32_t)(timeout_ms - timeout_ms / 4);
-}
-
-static void on_timeout(void *data)
-{
-    struct kmr_request *request = data;
-    struct kmr_event event = { .type = KMR_EVENT_CLOSE };
-    char reason[KMR_REASON_MAX] = "";
-    struct kmr_vm *vm;
-    bool migrates;
-    int code;
-
-    if (request->left_ms != 0) {
-        event.limit_ms = power_off_ms(request->left_ms);
-        /* No handover in half of the time: the guest has to go down. */
-        kmr_timer_in(&request->timer, request->left_ms, on_timeout, request);
-        request->left_ms = 0;
-        kmr_shell_step(request->vm, &event);
-        return;
-    }
-    code = ask(request, reason);
-    if (code == KMR_OCF_PENDING) {
-        code = request->action == ACTION_PROMOTE
-                   ? kmr_answer_late_promote(&request->vm->pair)
-                   : KMR_OCF_ERR_GENERIC;
-    }
-    vm = request->vm;
-    migrates = request->action == ACTION_MIGRATE_TO;
-    finish(request, code, reason);
-    if (migrates && code != KMR_OCF_SUCCESS) {
-        event.type = KMR_EVENT_MIGRATE; /* to nowhere: given up */
-        kmr_shell_step(vm, &event);
-    }
-}
-
-static struct kmr_request *wait_for(struct kmr_ipc_client *client,
-                                    struct kmr_vm *vm, enum action action,
-                                    uint64_t timeout_ms)
-{
-    struct kmr_shell *shell = vm->shell;
-    struct kmr_request *request;
-    unsigned count = 0;
-
-    for (request = requests; request; request = request->next) {
-        count++;
-    }
-    request = count < REQUESTS_MAX ? calloc(1, sizeof(*request)) : NULL;
-    if (!request) {
-        reply(client, KMR_OCF_ERR_GENERIC, "too many requests wait");
-        return NULL;
-    }
-    request->shell = shell;
-    request->client = client;
-    request->vm = vm;
-    request->action = action;
-    if (action == ACTION_DEMOTE || action == ACTION_STOP) {
-        request->left_ms = timeout_ms - timeout_ms / 2;
-        timeout_ms /= 2;
-    }
-    request->next = requests;
-    requests = request;
-    kmr_timer_in(&request->timer, timeout_ms, on_timeout, request);
-    return request;
 }
 
 /* Without an instance's number. */
@@ -389,7 +214,6 @@ static void resource(struct kmr_shell *shell, struct kmr_ipc_client *client,
     struct kmr_event event = { .type = KMR_EVENT_TICK };
     bool needed = action == ACTION_START || action == ACTION_PROMOTE ||
                   action == ACTION_MIGRATE_FROM;
-    struct kmr_request *request;
     struct kmr_vm *vm;
     int code;
 
@@ -456,7 +280,7 @@ static void resource(struct kmr_shell *shell, struct kmr_ipc_client *client,
     OWN(vm).first_monitor = true;
     event.type = events[action];
     if (action == ACTION_DEMOTE || action == ACTION_STOP) {
-        event.limit_ms = power_off_ms(timeout_ms);
+        event.limit_ms = kmr_power_off_ms(timeout_ms);
     } else if (action == ACTION_PROMOTE) {
         event.limit_ms = (uint32_t)timeout_ms;
     }
@@ -468,10 +292,8 @@ static void resource(struct kmr_shell *shell, struct kmr_ipc_client *client,
         event.flag = kmr_wish_others_stay(shell, argc, argv);
     }
     kmr_text_set(event.node, sizeof(event.node), target);
-    request = wait_for(client, vm, action, timeout_ms);
-    if (request) {
-        kmr_text_set(request->owner, sizeof(request->owner), vm->pair.instance);
-        kmr_text_set(request->target, sizeof(request->target), target);
+    if (kmr_pending_add(client, vm, action, timeout_ms, vm->pair.instance,
+                        target)) {
         kmr_shell_step(vm, &event);
     }
 }
@@ -483,7 +305,6 @@ static void move_vm(struct kmr_shell *shell, struct kmr_ipc_client *client,
     struct kmr_msg msg = { .type = type };
     const struct kmr_record *record = &vm->pair.agreed.record;
     char text[KMR_REASON_MAX + KMR_VM_MAX + KMR_NODE_MAX + 64];
-    struct kmr_request *request;
     struct kmr_vm_view view;
 
     if (!shell->group.joined) {
@@ -495,12 +316,8 @@ static void move_vm(struct kmr_shell *shell, struct kmr_ipc_client *client,
         kmr_answer_no_standby(vm->pair.vm, (enum kmr_phase)view.best->phase,
                               view.node, view.best->reason, text, sizeof(text));
         reply(client, 1, text);
-    } else {
-        request = wait_for(client, vm, ACTION_HANDOVER, TIMEOUT_MS);
-        if (!request) {
-            return;
-        }
-        kmr_text_set(request->owner, sizeof(request->owner), record->owner.id);
+    } else if (kmr_pending_add(client, vm, ACTION_HANDOVER, TIMEOUT_MS,
+                               record->owner.id, "")) {
         kmr_text_set(msg.vm, sizeof(msg.vm), vm->pair.vm);
         kmr_text_set(msg.reason, sizeof(msg.reason), "by an operator");
         kmr_shell_send(shell, &msg);

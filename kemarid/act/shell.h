@@ -31,6 +31,7 @@
  *   health.c      what becomes of guests when it is about to fail
  *   doctor.c      each node looks at itself, and one asks them all
  *   operator.c    what only kemarictl asks for
+ *   pending.c     requests that wait for a pair
  *   request.c     kemarictl and the agent
  *   wish.c        what Pacemaker means by an action
  */
@@ -158,6 +159,8 @@ extern const struct kmr_monitor_ops kmr_heard_ops;
 /* ---- attributes.c ---- */
 /* The node attributes, soon. `anew`: the pair is not calm. */
 void kmr_shell_publish(struct kmr_vm *vm, bool anew);
+/* Pacemaker does not have the pair's promotion score yet, and will get it. */
+bool kmr_shell_score_is_due(const struct kmr_vm *vm);
 /*
  * An attribute of this node, after what was decided with it was begun; NULL:
  * removed. What does not go is left out.
@@ -370,6 +373,8 @@ void kmr_input_free(struct kmr_vm *vm);
 /* ---- request.c ---- */
 void kmr_shell_request(struct kmr_ipc_client *client, int argc,
                        const char *const *argv, void *user);
+
+/* ---- pending.c ---- */
 void kmr_shell_answer(struct kmr_vm *vm); /* who waits for this VM? */
 
 /* ---- wish.c: `argv` is of the agent's action ---- */

@@ -235,12 +235,21 @@ static void settled(void *data)
     kmr_attr_set(e->attr, e->name, e->lower);
 }
 
+static char *score_name(const char *resource)
+{
+    return g_strconcat("master-", resource, NULL);
+}
+
+static char *score_value(int32_t score)
+{
+    return score == KMR_ATTR_SCORE_NONE ? NULL : g_strdup_printf("%d", score);
+}
+
 int kmr_attr_set_score(struct kmr_attr *attr, const char *resource,
                        int32_t score)
 {
-    g_autofree char *name = g_strconcat("master-", resource, NULL);
-    g_autofree char *value =
-        score == KMR_ATTR_SCORE_NONE ? NULL : g_strdup_printf("%d", score);
+    g_autofree char *name = score_name(resource);
+    g_autofree char *value = score_value(score);
     struct entry *e = find(attr, name);
 
     if (!e || !e->value || (value && score >= atoi(e->value))) {
@@ -252,6 +261,17 @@ int kmr_attr_set_score(struct kmr_attr *attr, const char *resource,
         kmr_timer_in(&e->settle, KMR_ATTR_SETTLE_MS, settled, e);
     }
     return 0;
+}
+
+bool kmr_attr_score_is_due(struct kmr_attr *attr, const char *resource,
+                           int32_t score)
+{
+    g_autofree char *name = score_name(resource);
+    g_autofree char *value = score_value(score);
+    const struct entry *e = find(attr, name);
+
+    return !e || (e->retry_ms == 0 &&
+                  (e->phase != CLEAN || g_strcmp0(e->value, value) != 0));
 }
 
 bool kmr_attr_is_idle(const struct kmr_attr *attr)

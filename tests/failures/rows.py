@@ -101,6 +101,32 @@ def taken_over(row):
     pair.on(row.third, 'kemarictl', 'takeover', row.vm)
 
 
+AGENT = '/usr/lib/ocf/resource.d/kemari/vm'
+KILLING_AGENT = '''#!/bin/sh
+if [ "$1" = promote ] && mkdir /run/late/killed; then
+    kemarictl protect {vm} && kill -9 $(sed -n s/^pid=//p /run/kemari/{vm}.pid)
+    sleep 1
+fi >/dev/null 2>&1
+exec /run/late/vm "$@"
+'''
+
+
+def promote_is_stale(row):
+    """The new owner's QEMU dies when Pacemaker has just sent its promote. The
+    guest has to come back for that promote, and then to stay."""
+    pair.on(row.standby, 'sh', '-ec', f'''
+        mkdir /run/late
+        cp {AGENT} /run/late/vm
+        printf %s "$0" >/run/late/agent
+        chmod +x /run/late/agent
+        mount --bind /run/late/agent {AGENT}''', KILLING_AGENT.format(vm=row.vm))
+    row.undo.append(lambda: sh(row.standby, f'umount -l {AGENT}; rm -r /run/late'))
+    handed_over(row)
+    base.wait_for('the promote', lambda: cluster.in_node(
+        row.standby, 'test', '-d', '/run/late/killed').returncode == 0, 60, 0.2)
+    pair.on(row.third, 'crm_resource', '--wait', '--timeout=60s')
+
+
 # --------------------------------------------------------------------- links
 
 def cut(node_of, *links, fences=False):
@@ -386,6 +412,8 @@ ROWS = [
      'standby', one_way('loss_in=100')),
     ('cluster-dumb', 'nothing leaves on the primary\'s cluster link',
      'standby', one_way('loss_out=100')),
+    ('promote-stale', 'the new owner\'s QEMU dies before its promote', 'standby',
+     promote_is_stale),
     ('kemarid', 'SIGKILL for all kemarids', 'primary', kemarid_killed),
     ('kemarid-claim', 'SIGKILL for the claimant in its claim', 'standby',
      kemarid_killed_in_claim),

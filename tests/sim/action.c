@@ -140,7 +140,7 @@ void sim_answer_promote(struct sim *sim, unsigned n)
     }
 }
 
-/* Half of the time is over: request.c gives the handover up. */
+/* Half of the time is over: pending.c gives the handover up. */
 static void half_time(struct sim *sim, unsigned n)
 {
     struct sim_run *run = &sim->op.run[n];

@@ -197,6 +197,33 @@ static void test_score_settles(void **state)
     kmr_attr_free(attr);
 }
 
+static bool has_failed(void *attr)
+{
+    return !kmr_attr_score_is_due(attr, "vm0", 1000);
+}
+
+static void test_score_is_due(void **state)
+{
+    struct kmr_attr *attr = fresh("");
+
+    (void)state;
+    assert_true(kmr_attr_score_is_due(attr, "vm0", 10000));
+    assert_int_equal(kmr_attr_set_score(attr, "vm0", 10000), 0);
+    assert_true(kmr_attr_score_is_due(attr, "vm0", 10000));
+    assert_true(run_until(idle, attr, 3000));
+    assert_false(kmr_attr_score_is_due(attr, "vm0", 10000));
+    assert_int_equal(kmr_attr_set_score(attr, "vm0", 100), 0);
+    assert_true(kmr_attr_score_is_due(attr, "vm0", 100));
+    assert_true(run_until(idle, attr, 3000));
+    assert_false(kmr_attr_score_is_due(attr, "vm0", 100));
+    kmr_attr_free(attr);
+
+    attr = fresh("exit 1");
+    assert_int_equal(kmr_attr_set_score(attr, "vm0", 1000), 0);
+    assert_true(run_until(has_failed, attr, 3000));
+    kmr_attr_free(attr);
+}
+
 static void test_free_while_writing(void **state)
 {
     struct kmr_attr *attr = fresh("sleep 100");
@@ -217,6 +244,7 @@ int main(void)
         cmocka_unit_test(test_bounded),
         cmocka_unit_test(test_retry),
         cmocka_unit_test(test_score_settles),
+        cmocka_unit_test(test_score_is_due),
         cmocka_unit_test(test_free_while_writing),
     };
     int failed;
