@@ -11,6 +11,9 @@
 #include "io/domxml_disks.h"
 
 #define DISKS_FILE KMR_RUN_DIR "/%s.disks"
+/* A cut-off that we end leaves a SCSI disk's reservation unfinished, and only
+ * fencing helps then. sg_persist itself gives a command 60 s. */
+#define SCSI_MS 120000u
 
 static struct reserve {
     struct kmr_child *child;
@@ -70,6 +73,9 @@ int kmr_reserve_run(struct kmr_vm *vm, const char *action, kmr_reserve_cb cb)
     }
     for (char **disk = disks; *disk; disk++) {
         g_ptr_array_add(words, *disk);
+        if (g_str_has_prefix(*disk, "/dev/") && strcmp(action, "show") != 0) {
+            spec.timeout_ms = SCSI_MS;
+        }
     }
     g_ptr_array_add(words, NULL);
     spec.argv = (const char *const *)words->pdata;
