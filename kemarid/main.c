@@ -107,8 +107,8 @@ static void join(struct kmr_shell *shell)
     err = config->direct_port == 0
               ? 0
               : kmr_direct_start(config->direct_port, shell->boot,
-                                 config->limits.silent_ms, &direct_ops, shell,
-                                 &shell->direct);
+                                 config->beat_ms, config->limits.silent_ms,
+                                 &direct_ops, shell, &shell->direct);
     if (err) {
         qb_log(LOG_ERR,
                "UDP port %u: %s: a guest whose standby's node dies is mute "

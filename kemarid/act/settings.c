@@ -151,10 +151,11 @@ static void on_read(const struct kmr_child_result *result, void *user)
         strcmp(now.log_file, shell->config.log_file) != 0 ||
         now.log_level != shell->config.log_level ||
         now.direct_port != shell->config.direct_port ||
+        now.beat_ms != shell->config.beat_ms ||
         now.limits.silent_ms != shell->config.limits.silent_ms) {
         qb_log(LOG_WARNING,
-               "[node] name, [libvirt], [log], fabric_devices, direct_port and "
-               "silent_ms count from kemarid's next start on");
+               "[node] name, [libvirt], [log], fabric_devices, direct_port, "
+               "beat_ms and silent_ms count from kemarid's next start on");
     }
     kmr_text_set(now.node_name, sizeof(now.node_name), shell->config.node_name);
     shell->config = now;

@@ -17,7 +17,10 @@
 #define PORT_FIRST 49300
 #define PORT_LAST 49363
 #define DIRECT_PORT 49364
-#define SETTLE_MAX_MS 120000 /* KMR_FENCE_SETTLE_MAX_MS */
+#define BEAT_MS 10
+#define BEAT_MAX_MS 1000
+#define BEATS_IN_SILENCE_MIN 3 /* one lost and one late beat must not count */
+#define SETTLE_MAX_MS 120000   /* KMR_FENCE_SETTLE_MAX_MS */
 /* the engine's: qapi/kemari.json */
 #define STAGING_MIN_MIB 64
 #define STAGING_MIB 128
@@ -31,6 +34,7 @@ void kmr_config_init(struct kmr_config *config)
     config->port_first = PORT_FIRST;
     config->port_last = PORT_LAST;
     config->direct_port = DIRECT_PORT;
+    config->beat_ms = BEAT_MS;
     config->log_level = LOG_INFO;
     config->overload = "throttle";
     config->staging_mib = STAGING_MIB;
@@ -91,6 +95,7 @@ static const struct setting {
     { "node.replication_address", TEXT, AT(replication_address), 0, 0, NULL },
     { "node.replication_ports", PORTS, AT(port_first), 1024, 65535, NULL },
     { "cluster.direct_port", NUMBER, AT(direct_port), 0, 65535, NULL },
+    { "cluster.beat_ms", MS, AT(beat_ms), BEAT_MS, BEAT_MAX_MS, NULL },
     { "replication.tls", CHOICE, AT(tls), 0, UINT32_MAX, tls_names },
     { "replication.tls_dir", PATH, AT(tls_dir), 0, 0, NULL },
     { "replication.sync_mib_s", NUMBER, AT(sync_mib_s), 1, SYNC_MAX_MIB_S,
@@ -341,6 +346,13 @@ int kmr_config_parse(struct kmr_config *config, FILE *file, const char *path,
             snprintf(ret_error, size, "%s:%u: %s", path, number, why);
             return -EBADMSG;
         }
+    }
+    if (config->limits.silent_ms < BEATS_IN_SILENCE_MIN * config->beat_ms) {
+        snprintf(ret_error, size,
+                 "%s: [cluster] beat_ms = %u needs [limits] silent_ms = %u or "
+                 "more",
+                 path, config->beat_ms, BEATS_IN_SILENCE_MIN * config->beat_ms);
+        return -EBADMSG;
     }
     config->policy.dump = config->dump_dir[0] != '\0';
     return 0;

@@ -32,6 +32,7 @@ struct kmr_config {
     char replication_address[KMR_CONFIG_TEXT]; /* [node] */
     unsigned port_first, port_last;     /* [node] replication_ports = A-B */
     uint32_t direct_port;               /* [cluster] direct_port; 0: none */
+    uint32_t beat_ms;                   /* [cluster] beat_ms */
     enum kmr_tls tls;                   /* [replication] tls */
     char tls_dir[KMR_CONFIG_TEXT];      /* [replication] tls_dir */
     uint32_t sync_mib_s;                /* [replication] 1 .. 100000 */

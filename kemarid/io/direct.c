@@ -58,7 +58,7 @@ struct kmr_direct {
     struct kmr_direct_ops ops;
     void *user;
     uint64_t boot;
-    uint32_t silent_ms;
+    uint32_t beat_ms, silent_ms;
     uint16_t port;
     sa_family_t family;
     int fd;         /* hears all */
@@ -233,7 +233,7 @@ static void set_beats(struct kmr_direct *direct, struct member *member,
 }
 
 /*
- * Each KMR_DIRECT_BEAT_MS. While nobody is heard it may be this node that is
+ * At each beat. While nobody is heard it may be this node that is
  * cut off; and while this thread slept nothing was counted.
  */
 static void count(struct kmr_direct *direct, struct group *group)
@@ -250,7 +250,7 @@ static void count(struct kmr_direct *direct, struct group *group)
             member->quiet = 0;
             set_beats(direct, member, KMR_BEATS_HEARD);
         } else if (member->beats != KMR_BEATS_NONE) {
-            uint32_t ms = ++member->quiet * KMR_DIRECT_BEAT_MS;
+            uint32_t ms = ++member->quiet * direct->beat_ms;
 
             if (ms > KMR_DIRECT_MISS_MS + direct->silent_ms) {
                 set_beats(direct, member, KMR_BEATS_NONE);
@@ -310,7 +310,7 @@ static void *work(void *data)
             send_beat(direct, &group);
             take_all(direct, &group); /* what has come meanwhile counts */
             count(direct, &group);
-            next = now + KMR_DIRECT_BEAT_MS;
+            next = now + direct->beat_ms;
         }
         poll(polled, 2, next > now ? (int)(next - now) : 0);
         if (polled[0].revents) {
@@ -417,9 +417,9 @@ static int start_thread(struct kmr_direct *direct)
     return -err;
 }
 
-int kmr_direct_start(unsigned port, uint64_t boot, uint32_t silent_ms,
-                     const struct kmr_direct_ops *ops, void *user,
-                     struct kmr_direct **ret_direct)
+int kmr_direct_start(unsigned port, uint64_t boot, uint32_t beat_ms,
+                     uint32_t silent_ms, const struct kmr_direct_ops *ops,
+                     void *user, struct kmr_direct **ret_direct)
 {
     struct kmr_direct *direct = g_new0(struct kmr_direct, 1);
     int err;
@@ -428,6 +428,7 @@ int kmr_direct_start(unsigned port, uint64_t boot, uint32_t silent_ms,
     direct->user = user;
     direct->port = (uint16_t)port;
     direct->boot = boot;
+    direct->beat_ms = beat_ms;
     direct->silent_ms = silent_ms;
     direct->fd = direct->end[0] = direct->end[1] = -1;
     memset(direct->out, -1, sizeof(direct->out));

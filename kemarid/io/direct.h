@@ -18,7 +18,6 @@
 #include "core/pair.h"
 #include "io/seal.h"
 
-#define KMR_DIRECT_BEAT_MS 10u
 #define KMR_DIRECT_MISS_MS 10000u /* corosync gives a node up long before */
 #define KMR_DIRECT_MAX 8192u      /* bytes of a message */
 
@@ -32,10 +31,11 @@ struct kmr_direct_ops {
     void (*beats)(uint32_t nodeid, enum kmr_beats beats, void *user);
 };
 
-/* `port`: the same on all nodes. `boot`: of this node. 0 or -errno. */
-int kmr_direct_start(unsigned port, uint64_t boot, uint32_t silent_ms,
-                     const struct kmr_direct_ops *ops, void *user,
-                     struct kmr_direct **ret_direct);
+/* `port` and `beat_ms` are the same on all nodes. `boot`: of this node.
+ * Returns 0 or -errno. */
+int kmr_direct_start(unsigned port, uint64_t boot, uint32_t beat_ms,
+                     uint32_t silent_ms, const struct kmr_direct_ops *ops,
+                     void *user, struct kmr_direct **ret_direct);
 void kmr_direct_stop(struct kmr_direct *direct); /* NULL is allowed */
 
 /* Who is in the group, after each change and now and then; `own`: this node.

@@ -59,6 +59,17 @@ static void defaults(void **state)
     assert_int_equal(config.sync_mib_s, 100000);
 }
 
+static void beats(void **state)
+{
+    (void)state;
+    assert_int_equal(read_text("[limits]\nsilent_ms = 30\n"), 0);
+    assert_int_equal(config.beat_ms, 10);
+    refused("[cluster]\nbeat_ms = 500\n", "needs [limits] silent_ms = 1500");
+    assert_int_equal(
+        read_text("[cluster]\nbeat_ms = 500\n[limits]\nsilent_ms = 1500\n"), 0);
+    assert_int_equal(config.beat_ms, 500);
+}
+
 static void bandwidth(void **state)
 {
     (void)state;
@@ -278,7 +289,8 @@ static void example(void **state)
     if (read_text(text) != 0) {
         fail_msg("%s", error);
     }
-    assert_int_equal(found, sizeof(want) / sizeof(uint32_t) + 1);
+    /* the limits, settle_ms and beat_ms */
+    assert_int_equal(found, sizeof(want) / sizeof(uint32_t) + 2);
     assert_memory_equal(&config.limits, &want, sizeof(want));
 #define X(...) +1
     assert_true(found_health >= 0 KMR_HEALTH_RATES(X) KMR_HEALTH_TIMES(X)
@@ -296,8 +308,9 @@ int main(void)
         cmocka_unit_test(no_numbers), cmocka_unit_test(one_leaves_the_others),
         cmocka_unit_test(tls),        cmocka_unit_test(unknown),
         cmocka_unit_test(moves),      cmocka_unit_test(example),
-        cmocka_unit_test(bandwidth),  cmocka_unit_test(overload),
-        cmocka_unit_test(remedies),   cmocka_unit_test(health),
+        cmocka_unit_test(beats),      cmocka_unit_test(bandwidth),
+        cmocka_unit_test(overload),   cmocka_unit_test(remedies),
+        cmocka_unit_test(health),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

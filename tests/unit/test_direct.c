@@ -14,6 +14,7 @@
 /* This node is 1; nodes 2 and 3 are a socket of the test. */
 
 #define LIMIT_MS 10000 /* safety */
+#define BEAT_MS 10
 #define SILENT_MS 200
 
 struct heard {
@@ -88,7 +89,8 @@ static void beat(unsigned port, const struct kmr_seal *seal, uint8_t node,
 static unsigned start(struct heard *it, struct kmr_direct **ret_direct)
 {
     for (unsigned port = 40000; port < 40100; port++) {
-        if (kmr_direct_start(port, 9, SILENT_MS, &ops, it, ret_direct) == 0) {
+        if (kmr_direct_start(port, 9, BEAT_MS, SILENT_MS, &ops, it,
+                             ret_direct) == 0) {
             return port;
         }
     }
