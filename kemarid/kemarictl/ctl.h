@@ -127,6 +127,9 @@ int kmr_ctl_import(const char *what, const char *output, bool own_disks,
  * nothing, and prints no id. The exit code. */
 int kmr_ctl_own_disks(const char *path, const char *use, const char *room,
                       bool only_try);
+/* `assume-empty FILE`: that domain's images here are not searched for data
+ * before their first copy. The exit code. */
+int kmr_ctl_assume_empty(const char *path);
 /* Says when the VM's own images here were last current, and last written. */
 void kmr_ctl_tell_age(const char *vm);
 void kmr_ctl_warn_of_label(const char *vm); /* if it had own disks before */

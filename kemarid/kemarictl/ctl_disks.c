@@ -5,6 +5,9 @@
  * The label /var/lib/kemari/VM.copy names the images that are this node's copy
  * of the VM's disks. Only these are booted. Only these, or empty ones, are
  * overwritten.
+ *
+ * `assume-empty` names images in /run/kemari/VM.empty. Only their first MiB is
+ * read then.
  */
 #include "ctl.h"
 
@@ -33,8 +36,16 @@
 /* Partition tables, file systems and volume managers all have a header here. */
 #define READ_START "read -q -P 0 0 1M"
 /* Holes are skipped. A device has none, and reading all of it takes hours. */
-#define SCAN_MS 2000u
+#define SCAN_MS 5000u
 #define BLANK "booted-empty=yes\n"
+#define ASSUMED "/run/kemari/%s.empty"
+
+enum content {
+    CONTENT_ERROR, /* it was said why nobody knows */
+    CONTENT_DATA,
+    CONTENT_ZEROES,
+    CONTENT_TOO_LARGE, /* zeroes, as far as it was read in SCAN_MS */
+};
 
 /* What an image still needs of its file system. */
 struct growth {
@@ -49,6 +60,7 @@ struct check {
     GArray *growths;  /* struct growth, of each image so far */
     char *old;        /* the label; "": there is none */
     GString *label;   /* the new one */
+    char *assumed;    /* the images that the operator calls empty */
     bool any_known;   /* an image of the old label, with data */
     bool any_new;
     bool any_data;
@@ -101,13 +113,13 @@ static void refuse_as_tool(const struct kmr_child_result *result)
 
 static void on_read(const struct kmr_child_result *result, void *user)
 {
-    int *empty = user;
+    enum content *content = user;
 
     if (result->end != KMR_CHILD_EXITED) {
         refuse("an image does not answer");
     } else if (result->code == 0 ||
                strstr(result->out, "verification failed")) {
-        *empty = result->code == 0;
+        *content = result->code == 0 ? CONTENT_ZEROES : CONTENT_DATA;
     } else {
         refuse_as_tool(result);
     }
@@ -115,46 +127,45 @@ static void on_read(const struct kmr_child_result *result, void *user)
 
 static void on_scanned(const struct kmr_child_result *result, void *user)
 {
-    int *empty = user;
+    enum content *content = user;
 
     if (result->end == KMR_CHILD_TIMEOUT) {
-        *empty = true;
+        *content = CONTENT_TOO_LARGE;
     } else if (result->end == KMR_CHILD_EXITED && result->code <= 1) {
-        *empty = result->code == 0;
+        *content = result->code == 0 ? CONTENT_ZEROES : CONTENT_DATA;
     } else {
         refuse_as_tool(result);
     }
 }
 
-static int ask_tool(const char *const *argv, uint32_t timeout_ms,
-                    kmr_child_cb cb)
+static enum content ask_tool(const char *const *argv, uint32_t timeout_ms,
+                             kmr_child_cb cb)
 {
     struct kmr_child_spec spec = { .argv = argv,
                                    .timeout_ms = timeout_ms,
                                    .out_max = 1024 };
-    int empty = -1;
-    int err = kmr_child_run(&spec, cb, &empty);
+    enum content content = CONTENT_ERROR;
+    int err = kmr_child_run(&spec, cb, &content);
 
     if (err) {
         refuse("%s: %s: apt install qemu-utils", argv[0], strerror(-err));
     }
-    return empty;
+    return content;
 }
 
-/*
- * 1 or 0; -1: it was said why nobody knows. `scan`: look behind the first MiB,
- * too, for SCAN_MS at most.
- */
-static int is_empty(const char *path, const char *format, bool scan)
+/* `scan`: look behind the first MiB, too. */
+static enum content content_of(const char *path, const char *format, bool scan)
 {
     const char *start[] = { "qemu-io", "-r",       "-f", format,
                             "-c",      READ_START, path, NULL };
     /* qemu-img takes the missing rest of the shorter image for zeroes. */
     const char *rest[] = { "qemu-img", "compare", "-f",        format, "-F",
                            "raw",      path,      "/dev/null", NULL };
-    int empty = ask_tool(start, READ_MS, on_read);
+    enum content content = ask_tool(start, READ_MS, on_read);
 
-    return empty == 1 && scan ? ask_tool(rest, SCAN_MS, on_scanned) : empty;
+    return content == CONTENT_ZEROES && scan
+               ? ask_tool(rest, SCAN_MS, on_scanned)
+               : content;
 }
 
 /* Returns what all images on that file system need. */
@@ -194,41 +205,78 @@ static bool has_room(struct check *check, const char *target, const char *path)
                   target, path, (needed >> 20) + 1, left >> 20);
 }
 
-static bool check_disk(struct check *check, const xmlNode *disk)
+struct image {
+    char target[64], path[PATH_MAX], format[16];
+};
+
+/* Returns the image's identity, for g_free(). NULL: it was said why. */
+static char *find_image(const xmlNode *disk, enum kmr_use use,
+                        struct image *ret)
 {
     const xmlNode *source = kmr_xml_child(disk, "source");
-    char target[64], path[PATH_MAX], format[16], before[PATH_MAX + 16];
-    g_autofree char *id = NULL;
-    g_autofree char *data = NULL;
-    bool labelled, same, known;
-    int empty;
+    char *id;
 
-    kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", target, sizeof(target));
-    if ((!kmr_xml_prop(source, "file", path, sizeof(path)) &&
-         !kmr_xml_prop(source, "dev", path, sizeof(path))) ||
-        path[0] != '/' || kmr_xml_child(disk, "shareable")) {
-        return refuse("disk %s: with disks=own it has to be a file or a block "
-                      "device of this node alone",
-                      target);
+    kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", ret->target,
+                 sizeof(ret->target));
+    if ((!kmr_xml_prop(source, "file", ret->path, sizeof(ret->path)) &&
+         !kmr_xml_prop(source, "dev", ret->path, sizeof(ret->path))) ||
+        ret->path[0] != '/' || kmr_xml_child(disk, "shareable")) {
+        refuse("disk %s: with disks=own it has to be a file or a block "
+               "device of this node alone",
+               ret->target);
+        return NULL;
     }
-    if (!kmr_xml_prop(kmr_xml_child(disk, "driver"), "type", format,
-                      sizeof(format))) {
-        strcpy(format, "raw");
+    if (!kmr_xml_prop(kmr_xml_child(disk, "driver"), "type", ret->format,
+                      sizeof(ret->format))) {
+        strcpy(ret->format, "raw");
     }
-    id = identify(path);
+    id = identify(ret->path);
     if (!id) {
-        return refuse("disk %s: %s: %s%s", target, path, strerror(errno),
-                      check->use == KMR_USE_STANDBY
-                          ? "; make an empty image of the primary's size "
-                            "there: qemu-img create"
-                          : "");
+        refuse("disk %s: %s: %s%s", ret->target, ret->path, strerror(errno),
+               use == KMR_USE_STANDBY
+                   ? "; make an empty image of the primary's size "
+                     "there: qemu-img create"
+                   : "");
+    }
+    return id;
+}
+
+/* `list`: lines TARGET=ID. */
+static bool is_listed(const char *list, const char *target, const char *id)
+{
+    char listed[PATH_MAX + 16];
+
+    return kmr_statefile_get(list, target, listed, sizeof(listed)) &&
+           strcmp(listed, id) == 0;
+}
+
+static bool check_disk(struct check *check, const xmlNode *disk)
+{
+    struct image image;
+    const char *target = image.target, *path = image.path;
+    g_autofree char *id = find_image(disk, check->use, &image);
+    g_autofree char *data = NULL;
+    char before[PATH_MAX + 16];
+    bool labelled, same, known, empty;
+    enum content content;
+
+    if (!id) {
+        return false;
     }
     labelled = kmr_statefile_get(check->old, target, before, sizeof(before));
     same = labelled && strcmp(before, id) == 0;
-    empty = is_empty(path, format, check->use == KMR_USE_STANDBY && !same);
-    if (empty < 0) {
+    content = content_of(path, image.format,
+                         check->use == KMR_USE_STANDBY && !same &&
+                             !is_listed(check->assumed, target, id));
+    if (content == CONTENT_ERROR) {
         return false;
     }
+    if (content == CONTENT_TOO_LARGE) {
+        return refuse("disk %s: %s is too large to search for data; if nobody "
+                      "needs what is on it: kemarictl assume-empty FILE.xml",
+                      target, path);
+    }
+    empty = content == CONTENT_ZEROES;
     data = g_strdup_printf("\ndata.%s=yes\n", target);
     /* qemu-img create keeps the inode */
     known = same && !(empty && strstr(check->old, data));
@@ -294,12 +342,18 @@ static bool write_label(struct check *check, const char *name, char *ret_copy)
 }
 
 /* For g_free(); "": there is none. */
-static char *read_label(const char *vm)
+static char *read_text(const char *path)
 {
-    g_autofree char *path = g_strdup_printf(FOLDER "/%s.copy", vm);
     char *text;
 
     return g_file_get_contents(path, &text, NULL, NULL) ? text : g_strdup("");
+}
+
+static char *read_label(const char *vm)
+{
+    g_autofree char *path = g_strdup_printf(FOLDER "/%s.copy", vm);
+
+    return read_text(path);
 }
 
 /* `ret_copy` NULL: only a try, which changes nothing. */
@@ -309,6 +363,8 @@ static bool use_copy(const struct kmr_domxml *dom, enum kmr_use use,
     const char *vm = kmr_domxml_name(dom);
     g_autofree char *name = g_strdup_printf("%s.copy", vm);
     g_autofree char *old = read_label(vm);
+    g_autofree char *assumed_path = g_strdup_printf(ASSUMED, vm);
+    g_autofree char *assumed = read_text(assumed_path);
     g_autoptr(GString) label = g_string_new("");
     g_autoptr(GArray) growths =
         g_array_new(false, false, sizeof(struct growth));
@@ -317,7 +373,8 @@ static bool use_copy(const struct kmr_domxml *dom, enum kmr_use use,
                            .room = room,
                            .growths = growths,
                            .old = old,
-                           .label = label };
+                           .label = label,
+                           .assumed = assumed };
 
     if (use == KMR_USE_FIRST && old[0]) {
         /* The new record calls this copy current. Without its label the next
@@ -329,8 +386,14 @@ static bool use_copy(const struct kmr_domxml *dom, enum kmr_use use,
                            "had own disks before, and no record says which "
                            "are the newest");
     }
-    return check_disks(&check, dom) &&
-           (!ret_copy || write_label(&check, name, ret_copy));
+    if (!check_disks(&check, dom) ||
+        (ret_copy && !write_label(&check, name, ret_copy))) {
+        return false;
+    }
+    if (ret_copy) {
+        unlink(assumed_path); /* the label names them now */
+    }
+    return true;
 }
 
 int kmr_ctl_own_disks(const char *path, const char *use_text, const char *room,
@@ -359,6 +422,49 @@ int kmr_ctl_own_disks(const char *path, const char *use_text, const char *room,
     if (good) {
         xmlDocDump(stdout, kmr_domxml_doc(dom));
     }
+    kmr_domxml_free(dom);
+    return good ? KMR_CTL_DONE : KMR_CTL_FAILED;
+}
+
+static bool assume_empty(const struct kmr_domxml *dom)
+{
+    const char *vm = kmr_domxml_name(dom);
+    g_autofree char *path = g_strdup_printf(ASSUMED, vm);
+    g_autoptr(GString) list = g_string_new("");
+    g_autoptr(GString) said = g_string_new("");
+    g_autoptr(GError) error = NULL;
+
+    for (const xmlNode *disk = kmr_domxml_writable(dom, NULL); disk;
+         disk = kmr_domxml_writable(dom, disk)) {
+        struct image image;
+        g_autofree char *id = find_image(disk, KMR_USE_STANDBY, &image);
+
+        if (!id) {
+            return false;
+        }
+        g_string_append_printf(list, "%s=%s\n", image.target, id);
+        g_string_append_printf(
+            said, "%s may overwrite %s, if its first MiB has only zeroes\n", vm,
+            image.path);
+    }
+    if (!g_file_set_contents(path, list->str, -1, &error)) {
+        return refuse("%s", error->message);
+    }
+    fputs(said->str, stdout);
+    return true;
+}
+
+int kmr_ctl_assume_empty(const char *path)
+{
+    struct kmr_domxml_error error = { 0 };
+    struct kmr_domxml *dom;
+    bool good;
+
+    if (kmr_domxml_read_file(path, &dom, &error) != 0) {
+        refuse("%s", error.text);
+        return KMR_CTL_FAILED;
+    }
+    good = assume_empty(dom);
     kmr_domxml_free(dom);
     return good ? KMR_CTL_DONE : KMR_CTL_FAILED;
 }

@@ -95,6 +95,13 @@ static const struct command {
       1,
       1,
       { "--output=", "--disks=own" } },
+    { "assume-empty",
+      "FILE.xml",
+      "own disks: this node's images may be overwritten,\n"
+      "without a search for data",
+      1,
+      1,
+      { NULL } },
     { "devices",
       "[TYPE...]",
       "which devices may be in a VM that is protected",
@@ -542,6 +549,9 @@ int main(int argc, char **argv)
     if (strcmp(command->name, "own-disks") == 0) {
         return kmr_ctl_own_disks(q.words[1], q.words[2],
                                  option(argc, argv, "room"), given == 3);
+    }
+    if (strcmp(command->name, "assume-empty") == 0) {
+        return kmr_ctl_assume_empty(q.words[1]);
     }
     if (strcmp(command->name, "devices") == 0) {
         return kmr_ctl_devices(given, q.words + 1, q.format);
