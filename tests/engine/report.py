@@ -28,7 +28,8 @@ def _by(key, names, results, measured):
 def summary(arguments, results, scenarios, loads):
     """What --json says of all RESULTS."""
     total = {"runs": len(results), "seed": arguments.seed,
-             "accel": arguments.accel, "tls": arguments.tls}
+             "accel": arguments.accel, "tls": arguments.tls,
+             "ordinary": arguments.ordinary}
     for name in COUNTED:
         total[name] = sum(r.get("client", {}).get(name, 0) for r in results)
     total["failed_runs"] = [r for r in results if "failure" in r]

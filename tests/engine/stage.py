@@ -97,7 +97,7 @@ def in_namespaces(*command):
         process.wait()
 
 
-def make_network():
+def make_network(ordinary=False):
     """Two bridges with the client's addresses, and TAP devices on them: one
     for each side, on the first bridge also with several queues."""
     run("ip", "link", "set", "lo", "up")
@@ -115,9 +115,9 @@ def make_network():
             run("ip", "tuntap", "add", name, "mode", "tap", *more)
             run("ip", "link", "set", name, "master", bridge, "up")
         run("ip", "link", "set", bridge, "up")
-        # as in the guest: without it, a lost segment costs 200 ms
-        run("ip", "route", "change", address.rsplit(".", 1)[0] + ".0/24",
-            "dev", bridge, "src", address, "rto_min", "20ms")
+        if not ordinary:  # as in the guest; else a lost segment costs 200 ms
+            run("ip", "route", "change", address.rsplit(".", 1)[0] + ".0/24",
+                "dev", bridge, "src", address, "rto_min", "20ms")
 
 
 def await_server(server):
@@ -195,7 +195,7 @@ class Client:
     """The witness's client, and what it found."""
 
     def __init__(self, program, folder, connections=8, interval_ms=5,
-                 payload=0, host=GUEST_IP, name="client"):
+                 payload=0, host=GUEST_IP, name="client", ordinary=False):
         self._program = program
         self._log = os.path.join(folder, name + ".log")
         self._json = os.path.join(folder, name + ".json")
@@ -206,7 +206,7 @@ class Client:
                  "--ledger", os.path.join(folder, name + ".ledger"),
                  "--connections", str(connections),
                  "--interval-ms", str(interval_ms),
-                 "--payload", str(payload)],
+                 "--payload", str(payload)] + ["--ordinary"] * ordinary,
                 stdin=subprocess.DEVNULL, stdout=stderr, stderr=stderr)
 
     def await_replies(self, count, timeout=60):
@@ -275,7 +275,8 @@ class Stage:
     """Everything that the runs share."""
 
     def __init__(self, folder, accel="tcg", silence_ms=1000, tls=None,
-                 interval_ms=None):
+                 interval_ms=None, ordinary=False):
+        self.ordinary = ordinary  # the client and the guest have default TCP
         self.folder = folder
         self.accel = accel
         self.silence_ms = silence_ms  # 1000 is what kemarid uses
@@ -285,7 +286,7 @@ class Stage:
         self.client_program = find_client(folder)
         self.machines = 0
         self.limited = False
-        make_network()
+        make_network(ordinary)
         self.storage = [Storage(folder), Storage(folder, name="nbd1")]
         self.disc = Disc(folder)
         self.tabled = []  # for images with tables
@@ -372,6 +373,8 @@ class Stage:
 
     def start_clients(self, folder, shape, options):
         """One for each card; the first has the load."""
+        if self.ordinary:
+            options = {**options, "connections": 1, "ordinary": True}
         clients = [Client(self.client_program, folder, **options)]
         if len(shape.cards) > 1:
             clients.append(Client(self.client_program, folder, connections=4,
