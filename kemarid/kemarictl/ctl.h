@@ -20,6 +20,8 @@ enum {
     KMR_CTL_NO_KEMARID = 3,
 };
 
+#define KMR_CTL_RUN_DIR "/run/kemari"
+
 /* What a pair's clone needs, for pcs (ocf_kemari_vm(7) says why). */
 #define KMR_CTL_META                                   \
     "notify=true interleave=true failure-timeout=60s " \

@@ -38,7 +38,7 @@
 /* Holes are skipped. A device has none, and reading all of it takes hours. */
 #define SCAN_MS 5000u
 #define BLANK "booted-empty=yes\n"
-#define ASSUMED "/run/kemari/%s.empty"
+#define ASSUMED KMR_CTL_RUN_DIR "/%s.empty"
 
 enum content {
     CONTENT_ERROR, /* it was said why nobody knows */

@@ -17,7 +17,6 @@
 #include "io/statefile.h"
 #include "io/loop.h"
 
-#define RUN_DIR "/run/kemari"
 #define ASK_MS 5000
 #define PRESS_MS 5000
 
@@ -40,7 +39,7 @@ static int find_qemu(const char *vm, struct found *ret_found)
         return -EINVAL;
     }
     snprintf(name, sizeof(name), "%s.pid", vm);
-    err = kmr_statefile_read(RUN_DIR, name, &text);
+    err = kmr_statefile_read(KMR_CTL_RUN_DIR, name, &text);
     if (err == 0) {
         kmr_statefile_get(text, "want", found.want, sizeof(found.want));
         kmr_statefile_get(text, "instance", found.instance,
@@ -152,9 +151,9 @@ static void end(struct ending *ending, const char *instance, int timeout_ms)
 /* Pacemaker wants nothing here any more, and a monitor is to know. */
 static void forget(const char *vm)
 {
-    char path[sizeof(RUN_DIR) + KMR_VM_MAX + 8];
+    char path[sizeof(KMR_CTL_RUN_DIR) + KMR_VM_MAX + 8];
 
-    snprintf(path, sizeof(path), RUN_DIR "/%s.pid", vm);
+    snprintf(path, sizeof(path), KMR_CTL_RUN_DIR "/%s.pid", vm);
     unlink(path);
 }
 

@@ -103,8 +103,9 @@ def taken_over(row):
 
 AGENT = '/usr/lib/ocf/resource.d/kemari/vm'
 KILLING_AGENT = '''#!/bin/sh
-if [ "$1" = promote ] && mkdir /run/late/killed; then
-    kemarictl protect {vm} && kill -9 $(sed -n s/^pid=//p /run/kemari/{vm}.pid)
+if [ "$1" = promote ] && mkdir /run/late/tried; then
+    kemarictl protect {vm} && kill -9 $(sed -n s/^pid=//p /run/kemari/{vm}.pid) &&
+        mkdir /run/late/killed
     sleep 1
 fi >/dev/null 2>&1
 exec /run/late/vm "$@"
@@ -122,7 +123,7 @@ def promote_is_stale(row):
         mount --bind /run/late/agent {AGENT}''', KILLING_AGENT.format(vm=row.vm))
     row.undo.append(lambda: sh(row.standby, f'umount -l {AGENT}; rm -r /run/late'))
     handed_over(row)
-    base.wait_for('the promote', lambda: cluster.in_node(
+    base.wait_for('the kill', lambda: cluster.in_node(
         row.standby, 'test', '-d', '/run/late/killed').returncode == 0, 60, 0.2)
     pair.on(row.third, 'crm_resource', '--wait', '--timeout=60s')
 
