@@ -131,6 +131,11 @@ void kmr_vm_look_at(struct kmr_vm *vm, struct kmr_vm_view *ret)
         phase = (enum kmr_phase)view->phase;
         if (kmr_phase_is_owner(phase) &&
             kmr_inst_is(&view->record.owner, view->instance)) {
+            /* A vanished owner's last word stays until corosync drops it. */
+            if (ret->best &&
+                ret->best->record.generation > view->record.generation) {
+                continue;
+            }
             ret->best = view;
             ret->node = node ? node->name : shell->config.node_name;
         } else if (kmr_phase_has_qemu(phase) && phase != KMR_PHASE_KILLING) {

@@ -38,9 +38,9 @@ def ask(node, *words):
         return None
 
 
-def status(vm='vm0'):
+def status(vm='vm0', nodes=None):
     """The pair as the first node that knows of it sees it, else None."""
-    for node in living():
+    for node in nodes or living():
         answer = ask(node, 'status', vm)
         for found in (answer or {}).get('pairs', []):
             if found['name'] == vm and found.get('primary'):
@@ -48,8 +48,8 @@ def status(vm='vm0'):
     return None
 
 
-def primary():
-    now = status()
+def primary(nodes=None):
+    now = status(nodes=nodes)
     return now['primary']['node'] if now else None
 
 
