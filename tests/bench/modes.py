@@ -16,7 +16,7 @@ from stage import CLIENT_IP, FIRMWARE, GUEST_IP, run
 
 HERE = os.path.dirname(os.path.realpath(__file__))
 SHELL_PORT = 7000  # see ../guest/debian
-BOOT_S = 240
+BOOT_S = 600  # enough for nested KVM under emulation
 ANSWER_S = 120
 PERIOD_MS = 25  # as in the paper on Remus
 CMDLINE = ("root=/dev/vda rw console=ttyS0 quiet net.ifnames=0 "
