@@ -18,6 +18,7 @@ static struct qemu {
     struct kmr_virt_worker *worker;
     struct kmr_pidwatch *watch;
     struct kmr_child *reading; /* reads the XML for a start */
+    struct kmr_child *looking; /* looks at the own disks after it */
     char *domain;              /* for that start, while the storage is asked */
     enum kmr_order order;      /* that start */
     uint32_t tag;
@@ -308,6 +309,43 @@ static void refused(struct kmr_vm *vm, const char *reason)
     on_answered(&reply, vm);
 }
 
+static void on_looked(const struct kmr_child_result *result, void *user)
+{
+    const struct kmr_virt_reply well = { .error = "" };
+    struct kmr_vm *vm = user;
+
+    OWN(vm).looking = NULL;
+    if (result->end == KMR_CHILD_EXITED && result->code == 0) {
+        on_answered(&well, vm);
+    } else {
+        refused(vm, result->err[0] ? result->err : "an image does not answer");
+    }
+}
+
+/*
+ * Own disks were checked before the start. Somebody may have replaced one
+ * since, and QEMU would use an image that nobody has checked. It is still
+ * paused, so the answer waits for a second look.
+ */
+static void on_created(const struct kmr_virt_reply *reply, void *user)
+{
+    struct kmr_vm *vm = user;
+    const char *argv[] = { "kemarictl", "same-disks", vm->pair.vm, NULL };
+    struct kmr_child_spec spec = { .argv = argv,
+                                   .timeout_ms = KMR_ORDER_MS,
+                                   .out_max = KMR_REASON_MAX };
+    int err;
+
+    if (reply->err || !vm->pair.agreed.record.own_disks || vm->life.killed) {
+        on_answered(reply, vm);
+        return;
+    }
+    err = kmr_child_start(&spec, on_looked, vm, &OWN(vm).looking);
+    if (err) {
+        refused(vm, strerror(-err));
+    }
+}
+
 /* `error`: why the domain can't start; NULL: it can. */
 static void give_domain(struct kmr_vm *vm, const char *error)
 {
@@ -316,7 +354,7 @@ static void give_domain(struct kmr_vm *vm, const char *error)
 
     if (!error) {
         int err = kmr_vm_give(vm, KMR_VIRT_OP_CREATE, text,
-                              vm->pair.limits.start_ms, on_answered);
+                              vm->pair.limits.start_ms, on_created);
 
         error = err ? strerror(-err) : NULL;
     }
@@ -403,6 +441,9 @@ static void live(struct kmr_vm *vm, struct kmr_life_event *event,
     if (OWN(vm).reading && vm->life.stage != KMR_LIFE_READYING) {
         kmr_child_cancel(OWN(vm).reading);
         OWN(vm).reading = NULL;
+    }
+    if (OWN(vm).looking && vm->life.stage != KMR_LIFE_CREATING) {
+        kmr_child_cancel(g_steal_pointer(&OWN(vm).looking));
     }
     if (OWN(vm).domain && vm->life.stage != KMR_LIFE_READYING) {
         kmr_reserve_cancel(vm);

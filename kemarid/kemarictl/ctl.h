@@ -129,6 +129,9 @@ int kmr_ctl_import(const char *what, const char *output, bool own_disks,
  * nothing, and prints no id. The exit code. */
 int kmr_ctl_own_disks(const char *path, const char *use, const char *room,
                       bool only_try);
+/* `same-disks VM`: do the paths still lead to the images that `own-disks`
+ * accepted last? The exit code. */
+int kmr_ctl_same_disks(const char *vm);
 /* `assume-empty FILE`: that domain's images here are not searched for data
  * before their first copy. The exit code. */
 int kmr_ctl_assume_empty(const char *path);

@@ -6,6 +6,8 @@
  * of the VM's disks. Only these are booted. Only these, or empty ones, are
  * overwritten.
  *
+ * `same-disks`: kemarid asks again when the QEMU has opened them.
+ *
  * `assume-empty` names images in /run/kemari/VM.empty. Only their first MiB is
  * read then.
  */
@@ -424,6 +426,29 @@ int kmr_ctl_own_disks(const char *path, const char *use_text, const char *room,
     }
     kmr_domxml_free(dom);
     return good ? KMR_CTL_DONE : KMR_CTL_FAILED;
+}
+
+int kmr_ctl_same_disks(const char *vm)
+{
+    g_autofree char *label = read_label(vm);
+    g_auto(GStrv) lines = g_strsplit(label, "\n", -1);
+
+    for (char **line = lines; *line; line++) {
+        char *target, *path = strchr(*line, '=');
+        g_autofree char *id = NULL;
+
+        if (!g_str_has_prefix(*line, "path.") || !path) {
+            continue;
+        }
+        target = *line + strlen("path.");
+        *path++ = '\0';
+        id = identify(path);
+        if (!id || !is_listed(label, target, id)) {
+            refuse("disk %s: %s was replaced while QEMU started", target, path);
+            return KMR_CTL_FAILED;
+        }
+    }
+    return KMR_CTL_DONE;
 }
 
 static bool assume_empty(const struct kmr_domxml *dom)

@@ -140,6 +140,7 @@ static const struct command {
       2,
       3,
       { "--room=" } },
+    { "same-disks", "VM", "what kemarid calls", 1, 1, { NULL } },
     { "resource",
       "ACTION VM [--config=FILE] [--timeout-ms=N] [NAME=VALUE...]",
       "what the resource agent calls",
@@ -549,6 +550,9 @@ int main(int argc, char **argv)
     if (strcmp(command->name, "own-disks") == 0) {
         return kmr_ctl_own_disks(q.words[1], q.words[2],
                                  option(argc, argv, "room"), given == 3);
+    }
+    if (strcmp(command->name, "same-disks") == 0) {
+        return kmr_ctl_same_disks(q.vm);
     }
     if (strcmp(command->name, "assume-empty") == 0) {
         return kmr_ctl_assume_empty(q.words[1]);
