@@ -29,6 +29,8 @@ def number(value):
 
 
 def table(head, rows):
+    if not rows:
+        return "Not measured in this run.\n\n"
     return "".join("| " + " | ".join(row) + " |\n"
                    for row in (head, ["---"] * len(head), *rows)) + "\n"
 

@@ -18,6 +18,7 @@ BAD_WORDS = re.compile(
     r"Kernel panic|BUG:|Oops|blocked for more than|soft lockup|rcu_sched")
 
 PAGE = 4096
+START_S = 60  # enough for nested KVM under emulation
 
 
 class MachineError(Exception):
@@ -47,12 +48,12 @@ class Machine:
                              "-serial", "null",
                              "-qmp", f"unix:{path},server=on,wait=off"],
                 stdin=subprocess.DEVNULL, stdout=stderr, stderr=stderr)
-        self._socket = self._connect(path)
-        self._read_until(lambda m: "QMP" in m, 10)
+        self._socket = self._connect(path, stderr.name)
+        self._read_until(lambda m: "QMP" in m, START_S)
         self.command("qmp_capabilities")
 
-    def _connect(self, path):
-        end = time.monotonic() + 10
+    def _connect(self, path, stderr):
+        end = time.monotonic() + START_S
         while time.monotonic() < end:
             if self.process.poll() is not None:
                 break
@@ -63,7 +64,9 @@ class Machine:
             except OSError:
                 link.close()
                 time.sleep(0.01)
-        raise MachineError(f"{self.name}: no monitor (see {self.name}.stderr)")
+        with open(stderr, errors="replace") as file:
+            said = file.read().strip() or "it says nothing"
+        raise MachineError(f"{self.name}: no monitor: {said}")
 
     def _note(self, direction, text):
         self._log.write(f"{time.monotonic():.6f} {direction} {text}\n")

@@ -123,9 +123,9 @@ def arguments(node, disk, env_file, port_name):
     ] + net_arguments(node, port_name)
 
 
-def make_disk(path):
+def make_disk(path, gib=4):
     with open(path + '.new', 'wb') as file:
-        file.truncate(4 << 30)
+        file.truncate(gib << 30)
     base.run(['mke2fs', '-q', '-F', '-t', 'ext4', path + '.new'])
     os.rename(path + '.new', path)
 
