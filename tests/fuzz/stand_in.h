@@ -110,6 +110,15 @@ static inline void pstrcpy(char *buf, int size, const char *text)
     g_strlcpy(buf, text, (gsize)size);
 }
 
+/* For xbzrle.c: our encoder is used where the processor has AVX2. */
+#ifdef __x86_64__
+#define CONFIG_AVX2_OPT
+#define CPUINFO_AVX2 1u
+#define cpuinfo_init()                                                         \
+    (__builtin_cpu_init(), __builtin_cpu_supports("avx2") ? CPUINFO_AVX2 : 0)
+#define ctz32 __builtin_ctz
+#endif
+
 /* For xbzrle.c: a number below 2^14, in one byte or two. Returns how many. */
 static inline int uleb128_encode_small(uint8_t *out, uint32_t n)
 {
