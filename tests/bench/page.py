@@ -102,7 +102,8 @@ class Page:
     def freezes(self):
         def cell(rounds, step, percent):
             values = [one[step][percent] for one in rounds if step in one]
-            return number(statistics.median(values)) if values else ""
+            return ("{} ({} to {})".format(*map(number, spread(values)))
+                    if values else "")
         return table(["mode", "freeze p50", "p99", *STEPS], [
             [mode, cell(rounds, "freeze", "p50"), cell(rounds, "freeze", "p99"),
              *(cell(rounds, step, "p50") for step in STEPS)]
