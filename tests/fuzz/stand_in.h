@@ -114,7 +114,7 @@ static inline void pstrcpy(char *buf, int size, const char *text)
 #ifdef __x86_64__
 #define CONFIG_AVX2_OPT
 #define CPUINFO_AVX2 1u
-#define cpuinfo_init()                                                         \
+#define cpuinfo_init() \
     (__builtin_cpu_init(), __builtin_cpu_supports("avx2") ? CPUINFO_AVX2 : 0)
 #define ctz32 __builtin_ctz
 #endif
