@@ -287,7 +287,7 @@ static void resource(struct kmr_shell *shell, struct kmr_ipc_client *client,
     if (action == ACTION_START) {
         event.flag = strcmp(kmr_ipc_value(argc, argv, "promotable"), "0") == 0;
     } else if (action == ACTION_DEMOTE) {
-        event.flag = kmr_wish_moves(shell, argc, argv);
+        event.flag = kmr_wish_moves(vm, argc, argv);
     } else if (action == ACTION_STOP) {
         event.flag = kmr_wish_others_stay(shell, argc, argv);
     }

@@ -383,8 +383,7 @@ bool kmr_wish_others_stay(const struct kmr_shell *shell, int argc,
                           const char *const *argv);
 /* A demote: the guest is to go on elsewhere, at once or as soon as a standby is
  * there. */
-bool kmr_wish_moves(const struct kmr_shell *shell, int argc,
-                    const char *const *argv);
+bool kmr_wish_moves(const struct kmr_vm *vm, int argc, const char *const *argv);
 
 /* ---- operator.c ---- */
 #define KMR_NO_CLUSTER "this node is not in the cluster: pcs cluster start"

@@ -67,11 +67,28 @@ static bool is_leaving(const struct kmr_shell *shell, int argc,
            kmr_wish_others_stay(shell, argc, argv);
 }
 
-bool kmr_wish_moves(const struct kmr_shell *shell, int argc,
-                    const char *const *argv)
+/*
+ * Pacemaker restarts this instance for parameters that only a boot can apply.
+ * It does not restart an instance whose last action was a demote. So after a
+ * handover the standby stays, and the guest seems to be leaving this node.
+ */
+static bool is_reconfigured(const struct kmr_vm *vm, int argc,
+                            const char *const *argv)
+{
+    const char *disks = kmr_ipc_value(argc, argv, "disks");
+
+    return has_word(kmr_ipc_value(argc, argv, "start-nodes"),
+                    vm->shell->config.node_name) &&
+           (strcmp(kmr_ipc_value(argc, argv, "config"), vm->config) != 0 ||
+            (strcmp(disks, "own") == 0) != vm->pair.disks.own ||
+            (strcmp(disks, "reserved") == 0) != vm->pair.disks.reserved);
+}
+
+bool kmr_wish_moves(const struct kmr_vm *vm, int argc, const char *const *argv)
 {
     return names_another(kmr_ipc_value(argc, argv, "promote-nodes"),
-                         shell->config.node_name, "") ||
+                         vm->shell->config.node_name, "") ||
            (kmr_ipc_value(argc, argv, "ends")[0] == '\0' &&
-            is_leaving(shell, argc, argv));
+            !is_reconfigured(vm, argc, argv) &&
+            is_leaving(vm->shell, argc, argv));
 }

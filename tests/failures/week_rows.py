@@ -292,7 +292,9 @@ def ended_well(at, vm='vm0'):
             item['from'] in ('SOLO', 'SYNCING', 'PROTECTED', 'HOLDING',
                              'SHUTTING_DOWN')]
     if not ends:
-        return 'no guest ended'
+        return 'no guest ended' + ''.join(
+            '\n{node}: {from} -> {to} ({reason})'.format(**item)
+            for item in since(at, vm))
     bad = [item for item in ends if 'powered off' not in item['reason']]
     return f'{bad[0]["node"]}: {bad[0]["from"]} -> KILLING ' \
         f'({bad[0]["reason"]})' if bad else None
@@ -546,20 +548,24 @@ def lock_daemon(_report):
 
 
 def parameter_changed(report):
-    """Another file for the same domain: Pacemaker restarts what has it."""
+    """Another file for the same domain: the guest boots anew. After a handover
+    Pacemaker restarts only the primary's instance."""
+    def update(path):
+        pair.on(node, 'crm_resource', '--wait')
+        at = now_us()
+        pcs(node, 'resource', 'update', 'vm0', f'config={path}')
+        base.wait_for('the end', lambda: any(
+            item['to'] == 'KILLING' for item in since(at)), 110, 0.5)
+        pair.wait_protected(150, report.note)
+        return ended_well(at)
+
     node = pair.living()[0]
     for name in pair.living():
         sh(name, 'cp /etc/kemari/vm0.xml /etc/kemari/new.xml')
-    at = now_us()
-    pcs(node, 'resource', 'update', 'vm0', 'config=/etc/kemari/new.xml')
-    base.wait_for('the end', lambda: any(
-        item['to'] == 'KILLING' for item in since(at)), 110, 0.5)
+    problem = update('/etc/kemari/new.xml')
+    pair.on(node, 'kemarictl', 'handover', 'vm0')
     pair.wait_protected(150, report.note)
-    problem = ended_well(at)
-    pcs(node, 'resource', 'update', 'vm0', 'config=/etc/kemari/vm0.xml')
-    time.sleep(DAILY_S)
-    pair.wait_protected(150, report.note)
-    return problem
+    return update('/etc/kemari/vm0.xml') or problem
 
 
 WEEK_AFTERWARDS = [
