@@ -2,8 +2,9 @@
 /*
  * Target: checkpoints whose pages travel as differences.
  *
- * Each input is used twice. First it is what a peer says. Then it says how a
- * guest changes its pages: the receiver must get exactly what the sender had.
+ * Each input is used three times. First it is what a peer says. Then it says
+ * how a guest changes its pages: the receiver must get exactly what the sender
+ * had. Last it is a changed page for our encoder and for QEMU's plain one.
  */
 #include "qemu/osdep.h"
 
@@ -12,6 +13,7 @@
 #include "kemari-lines.h"
 #include "qemu/bswap.h"
 #include "qemu/units.h"
+#include "xbzrle.h"
 
 #define PAGE 64
 #define PAGES 80       /* more than two batches */
@@ -138,10 +140,33 @@ static void play(const uint8_t *data, size_t size)
     }
 }
 
+int plain_encode(uint8_t *old, uint8_t *new, int len, uint8_t *to, int room);
+
+/* A page of zeroes has become DATA. Its first byte also limits the room. */
+static void compare_encoders(const uint8_t *data, size_t size)
+{
+    static uint8_t old[4 * KiB] __attribute__((aligned(8)));
+    static uint8_t new[4 * KiB] __attribute__((aligned(8)));
+    static uint8_t ours[4 * KiB], plain[4 * KiB];
+    int len = (int)MIN(size, sizeof(new)) / 8 * 8;
+    int room, used;
+
+    if (len == 0) {
+        return;
+    }
+    memcpy(new, data, len);
+    room = len * (data[0] + 1) / 256;
+    used = xbzrle_encode_buffer(old, new, len, ours, room);
+    check(used == plain_encode(old, new, len, plain, room) &&
+              (used < 0 || !memcmp(ours, plain, used)),
+          "the encoders differ");
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     hear(data, size);
     play(data, size);
+    compare_encoders(data, size);
     return 0;
 }
 

@@ -111,7 +111,7 @@ static inline void pstrcpy(char *buf, int size, const char *text)
 }
 
 /* For xbzrle.c: our encoder is used where the processor has AVX2. */
-#ifdef __x86_64__
+#if defined(__x86_64__) && !defined(FUZZ_PLAIN)
 #define CONFIG_AVX2_OPT
 #define CPUINFO_AVX2 1u
 #define cpuinfo_init() \
