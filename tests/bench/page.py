@@ -3,11 +3,13 @@
 
 import html
 import math
+import operator
 import statistics
 
 from works import WORKS, percentile
 
 BASE = "unprotected"
+ENGINE = "shared"  # other engines and other guests are compared with this mode
 COLOURS = ("#777777", "#0072b2", "#009e73", "#e69f00", "#cc79a7", "#d55e00",
            "#56b4e9")
 STEPS = ("pause", "copy", "devices", "resume", "acknowledgement")
@@ -68,8 +70,8 @@ class Page:
         return number(statistics.median(values)) if values else ""
 
     @staticmethod
-    def cell(found):
-        return "{:.2f} ({:.2f} to {:.2f})".format(*found) if found else ""
+    def cell(found, show="{:.2f}".format):
+        return "{} ({} to {})".format(*map(show, found)) if found else ""
 
     def rates(self):
         return table(["work", BASE, *self.others], [
@@ -102,12 +104,26 @@ class Page:
     def freezes(self):
         def cell(rounds, step, percent):
             values = [one[step][percent] for one in rounds if step in one]
-            return ("{} ({} to {})".format(*map(number, spread(values)))
-                    if values else "")
+            return self.cell(values and spread(values), number)
         return table(["mode", "freeze p50", "p99", *STEPS], [
             [mode, cell(rounds, "freeze", "p50"), cell(rounds, "freeze", "p99"),
              *(cell(rounds, step, "p50") for step in STEPS)]
             for mode, rounds in self.result["profile"].items()])
+
+    def beside_engine(self):
+        def paired(rounds, step, compare):
+            both = [compare(one[step]["p50"], engine[step]["p50"])
+                    for one, engine in zip(rounds, profiles.get(ENGINE, []))
+                    if step in one and step in engine]
+            return spread(both) if both else None
+
+        profiles = self.result["profile"]
+        return table(["mode", "freeze, times", *STEPS], [
+            [mode, self.cell(paired(rounds, "freeze", operator.truediv)),
+             *(self.cell(paired(rounds, step, operator.sub), number)
+               for step in STEPS)]
+            for mode, rounds in profiles.items()
+            if mode != ENGINE and ENGINE in profiles])
 
     def text(self):
         parts = [
@@ -123,7 +139,10 @@ class Page:
             "### An idle guest\n\nPer cent of a core, for all its QEMUs.\n\n",
             self.idle(),
             "### Where a checkpoint's time goes\n\nMicroseconds, from trace "
-            "points, with the O_SYNC writer.\n\n", self.freezes()]
+            "points, with the O_SYNC writer.\n\n", self.freezes(),
+            f"Each mode beside `{ENGINE}` of the same round: how many times as "
+            "long its freeze is, and how many microseconds more each step "
+            "takes.\n\n", self.beside_engine()]
         if self.result["failed"]:
             parts.append("### Modes that failed\n\n")
             parts += [f"- {mode}: {why}\n"
