@@ -32,9 +32,9 @@ class Client:
     """Its files are in the lab's records."""
 
     def __init__(self, program, vm='vm0', complaints=None, connections=4,
-                 interval_ms=40, host=None, door=None, first_s=20, last_s=10):
+                 interval_ms=40, host=None, door=None, first_s=60, last_s=10):
         """`first_s`, `last_s`: how long it waits for the first answers, and for
-        each answer at its end."""
+        each answer at its end. The guest may boot in the first time."""
         self.program = program
         self.vm = vm
         self.host = host or base.address('guest',
@@ -69,6 +69,7 @@ class Client:
                              PORT] + self.load +
                 ['--ledger', f'{base.RECORDS}/client-{self.vm}.ledger',
                  '--log', self.log, '--json', self.json,
+                 '--connect-ms', str(self.first_s * 1000),
                  '--drain-ms', str(self.last_s * 1000)],
                 stdin=subprocess.DEVNULL, stderr=err)
         finally:

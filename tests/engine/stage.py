@@ -206,6 +206,7 @@ class Client:
                  "--ledger", os.path.join(folder, name + ".ledger"),
                  "--connections", str(connections),
                  "--interval-ms", str(interval_ms),
+                 "--connect-ms", "60000",
                  "--payload", str(payload)] + ["--ordinary"] * ordinary,
                 stdin=subprocess.DEVNULL, stdout=stderr, stderr=stderr)
 

@@ -17,7 +17,6 @@
 #include <time.h>
 #include <unistd.h>
 
-#define CONNECT_US (10u * 1000 * 1000) /* for the first connection */
 #define FLUSH_US 50000
 #define COMPLAINTS_MAX 50
 
@@ -57,7 +56,7 @@ static void usage(FILE *file)
     fputs("usage: client --host IP --port N [--ledger FILE] [--log FILE]\n"
           "              [--json FILE] [--seconds N] [--connections N]\n"
           "              [--interval-ms N] [--payload BYTES] [--drain-ms N]\n"
-          "              [--quiet] [--ordinary]\n"
+          "              [--connect-ms N] [--quiet] [--ordinary]\n"
           "       client blackout --log FILE --at MONO_US\n",
           file);
 }
@@ -89,12 +88,14 @@ static void parse(int argc, char **argv, struct options *ret_options)
         { "interval-ms", required_argument, NULL, 'i' },
         { "payload", required_argument, NULL, 'b' },
         { "drain-ms", required_argument, NULL, 'd' },
+        { "connect-ms", required_argument, NULL, 'f' },
         { "quiet", no_argument, NULL, 'q' },
         { "ordinary", no_argument, NULL, 'O' },
         { NULL, 0, NULL, 0 },
     };
     struct options options = { .connections = 8,
                                .interval_ms = 2,
+                               .connect_ms = 10000,
                                .drain_ms = 10000 };
     int option;
     int index;
@@ -136,6 +137,9 @@ static void parse(int argc, char **argv, struct options *ret_options)
             break;
         case 'd':
             options.drain_ms = number("drain-ms", optarg, 1, 600000);
+            break;
+        case 'f':
+            options.connect_ms = number("connect-ms", optarg, 1, 3600000);
             break;
         case 'O':
             options.ordinary = true;
@@ -224,7 +228,7 @@ static void wait_and_receive(struct client *client, uint64_t until)
 static bool connect_first(struct client *client)
 {
     struct connection *link = &client->connection[0];
-    uint64_t end = client_now_us() + CONNECT_US;
+    uint64_t end = client_now_us() + client->options.connect_ms * 1000u;
 
     while (!signalled && client_now_us() < end) {
         client_link_open(client, link);

@@ -27,6 +27,7 @@ struct options {
     unsigned connections;
     unsigned interval_ms;
     unsigned payload; /* bytes */
+    unsigned connect_ms; /* for the first connection */
     unsigned drain_ms;
     bool quiet;
     bool ordinary; /* TCP sends again when the kernel's defaults say so */
