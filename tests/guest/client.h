@@ -26,7 +26,7 @@ struct options {
     double seconds; /* 0: until SIGTERM or SIGINT */
     unsigned connections;
     unsigned interval_ms;
-    unsigned payload; /* bytes */
+    unsigned payload;    /* bytes */
     unsigned connect_ms; /* for the first connection */
     unsigned drain_ms;
     bool quiet;
