@@ -34,7 +34,7 @@ class Client:
     def __init__(self, program, vm='vm0', complaints=None, connections=4,
                  interval_ms=40, host=None, door=None, first_s=60, last_s=10):
         """`first_s`, `last_s`: how long it waits for the first answers, and for
-        each answer at its end. The guest may boot in the first time."""
+        each answer at its end. `first_s` includes a boot of the guest."""
         self.program = program
         self.vm = vm
         self.host = host or base.address('guest',
