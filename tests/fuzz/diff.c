@@ -16,8 +16,9 @@
 #include "xbzrle.h"
 
 #define PAGE 64
-#define PAGES 80       /* more than two batches */
-#define SAME_SLOT 8192 /* pages so far apart */
+#define PAGES 80         /* more than two batches */
+#define SAME_SLOT 8192   /* pages so far apart */
+#define BLOCK_SLOTS 1021 /* each RAM block begins so many slots later */
 #define DEVICE (5 * PAGE)
 
 KemariVM kemari;
@@ -49,14 +50,21 @@ static void hear(const uint8_t *data, size_t size)
     begin(&receiver);
     fuzz_in = (struct fuzz_stream){ .data = data, .size = size };
     while (kemari_recv_checkpoint(&channel, &receiver, &err)) {
+        kemari_apply_checkpoint(&receiver);
         heard++;
     }
     check(err, "no error beside failure");
     fuzz_error_free(err);
 }
 
+/*
+ * If FAR, each two pages share a slot. The first ones may also share theirs
+ * with the devices or with the data of lines.
+ */
 static void send_one(unsigned n_pages, unsigned device_len, unsigned far)
 {
+    static const unsigned blocks[] = { 0, UINT16_MAX, UINT16_MAX - 1 };
+    unsigned first = blocks[n_pages % 3] * BLOCK_SLOTS % SAME_SLOT;
     Error *err = NULL;
 
     sender.seq++;
@@ -64,7 +72,7 @@ static void send_one(unsigned n_pages, unsigned device_len, unsigned far)
     sender.device_len = device_len;
     for (unsigned i = 0; i < n_pages; i++) {
         sender.table[i] = cpu_to_be64(
-            KEMARI_PAGE(0, i / 2 + (i % 2 ? SAME_SLOT * far : PAGES)));
+            KEMARI_PAGE(0, first + i / 2 + i % 2 * (far ? SAME_SLOT : PAGES)));
     }
     check(kemari_send_checkpoint(&channel, &sender, &err), "not to be sent");
 }
@@ -81,14 +89,22 @@ static void receive_one(unsigned pieces)
     check(receiver.bytes == sender.bytes &&
               sender.bytes == fuzz_sent->len - FUZZ_HEAD - FUZZ_MARK,
           "the bytes are not counted right");
-    check(receiver.n_pages == sender.n_pages &&
-              !memcmp(receiver.pages, sender.pages, sender.n_pages * PAGE),
-          "other pages");
+    check(receiver.n_pages == sender.n_pages, "another number of pages");
     check(receiver.device_len == sender.device_len &&
               !memcmp(receiver.device, device, sender.device_len),
           "another state of the devices");
     g_byte_array_set_size(fuzz_sent, 0);
     sent++;
+}
+
+static void apply_one(void)
+{
+    kemari_apply_checkpoint(&receiver);
+    for (unsigned i = 0; i < sender.n_pages; i++) {
+        check(!memcmp(fuzz_blocks[0].host + be64_to_cpu(sender.table[i]) * PAGE,
+                      sender.pages + i * PAGE, PAGE),
+              "other pages");
+    }
 }
 
 /* A write with the first BYTES of the pages as its own data */
@@ -116,7 +132,7 @@ static void pass_line(unsigned bytes, unsigned pieces)
     g_byte_array_set_size(fuzz_sent, 0);
 }
 
-/* Four bytes for each step: a checkpoint, a line, or a change of some bytes. */
+/* Four bytes for each step: a checkpoint, one with a line, or a change. */
 static void play(const uint8_t *data, size_t size)
 {
     begin(&sender);
@@ -128,11 +144,13 @@ static void play(const uint8_t *data, size_t size)
         bool pages = data[0] % 8 != 1;
         size_t end = pages ? PAGES * PAGE : DEVICE;
 
-        if (data[0] % 8 == 0) {
+        if (data[0] % 8 == 0 || data[0] % 8 == 2) {
             send_one(data[3] % (PAGES + 1), at % (DEVICE + 1), data[0] / 8 % 2);
             receive_one(data[0] / 16);
-        } else if (data[0] % 8 == 2) {
-            pass_line(at % (end + 1), data[0] / 16);
+            if (data[0] % 8 == 2) {
+                pass_line(at % (end + 1), data[0] / 16);
+            }
+            apply_one();
         } else {
             memset((pages ? sender.pages : device) + at % end, data[3],
                    MIN((size_t)1 << data[0] / 16, end - at % end));
@@ -194,6 +212,7 @@ int LLVMFuzzerInitialize(int *argc, char ***argv)
 {
     fuzz_blocks[0].used_length = fuzz_blocks[0].max_length =
         2 * SAME_SLOT * PAGE;
+    fuzz_blocks[0].host = g_malloc0(fuzz_blocks[0].used_length);
     fuzz_sent = g_byte_array_new();
     kemari.timeout_ms = 1000;
     kemari.staging = PAGES * PAGE;

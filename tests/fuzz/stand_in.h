@@ -176,7 +176,10 @@ typedef struct ObjectClass ObjectClass;
 typedef struct NetClientState NetClientState;
 typedef struct NetFilterState NetFilterState;
 typedef void NetPacketSent(NetClientState *sender, ssize_t result);
+#define NET_CLIENT_DRIVER_TAP 1
+#define qemu_notify_event() ((void)0)
 typedef struct NetClientInfo {
+    int type;
     void (*poll)(NetClientState *nc, bool enable);
 } NetClientInfo;
 struct NetClientState {
@@ -195,6 +198,7 @@ typedef struct NICState {
 } NICState;
 struct NetFilterState {
     char *netdev_id;
+    NetClientState *netdev;
 };
 typedef struct UserCreatable UserCreatable;
 typedef struct UserCreatableClass {
