@@ -185,7 +185,11 @@ static void publish(void *data)
     publish_disks(vm, pair->agreed.record.own_disks ? &view : NULL);
     set_attr(vm, "peer", pair->peer_node[0] ? pair->peer_node : NULL);
     if (pair->phase == KMR_PHASE_PROTECTED) {
-        snprintf(lag, sizeof(lag), "%" PRIu64 "s", view.own.lag_ms / 1000);
+        /* A pair that rests does not lag, and each change is a write. */
+        uint64_t rest_ms = MIN(view.own.lag_ms, vm->shell->config.interval_ms);
+
+        snprintf(lag, sizeof(lag), "%" PRIu64 "s",
+                 (view.own.lag_ms - rest_ms) / 1000);
         set_attr(vm, "lag", lag);
     } else {
         set_attr(vm, "lag", NULL);

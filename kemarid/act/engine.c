@@ -200,6 +200,7 @@ static void prepare(struct kmr_vm *vm, const struct kmr_effect *effect,
                        ? config->limits.silent_ms / BEATS_IN_SILENCE
                        : 0,
         .lost_ms = config->limits.lost_ms,
+        .interval_ms = config->interval_ms,
         .max_in_flight = config->max_in_flight,
         .overload = config->overload,
         /* The engines agree on the smaller one, but only after the first copy;

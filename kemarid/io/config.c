@@ -26,6 +26,8 @@
 #define STAGING_MIB 128
 #define STAGING_MAX_MIB 65536
 #define IN_FLIGHT_MAX 8
+#define INTERVAL_MS 100
+#define INTERVAL_MAX_MS 10000
 #define SYNC_MAX_MIB_S 100000 /* more than any link */
 
 void kmr_config_init(struct kmr_config *config)
@@ -39,6 +41,7 @@ void kmr_config_init(struct kmr_config *config)
     config->overload = "throttle";
     config->staging_mib = STAGING_MIB;
     config->sync_mib_s = SYNC_MAX_MIB_S;
+    config->interval_ms = INTERVAL_MS;
     config->max_in_flight = 1;
     config->limits = kmr_limits_default();
     kmr_health_limits_init(&config->health);
@@ -101,6 +104,8 @@ static const struct setting {
     { "replication.sync_mib_s", NUMBER, AT(sync_mib_s), 1, SYNC_MAX_MIB_S,
       NULL },
     { "replication.max_in_flight", NUMBER, AT(max_in_flight), 1, IN_FLIGHT_MAX,
+      NULL },
+    { "replication.interval_ms", MS, AT(interval_ms), 1, INTERVAL_MAX_MS,
       NULL },
     { "engine.emulator", TEXT, AT(emulator), 0, 0, NULL },
     { "overload.policy", WORD, AT(overload), 0, 0, overload_names },

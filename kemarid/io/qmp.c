@@ -386,6 +386,10 @@ int kmr_qmp_prepare(const char *instance, const char *peer, uint64_t generation,
     if (settings->beat_ms) {
         json_object_set_new(args, "beat-ms", json_integer(settings->beat_ms));
     }
+    if (settings->interval_ms) {
+        json_object_set_new(args, "interval-ms",
+                            json_integer(settings->interval_ms));
+    }
     if (settings->max_in_flight > 1) { /* an older engine refuses it */
         json_object_set_new(args, "max-in-flight",
                             json_integer(settings->max_in_flight));

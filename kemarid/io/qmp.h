@@ -80,6 +80,7 @@ struct kmr_qmp_settings {
     uint32_t staging_mib;
     const char *copy;       /* of own disks; NULL: they are shared */
     uint32_t beat_ms;       /* between two signs of life; 0: the default */
+    uint32_t interval_ms;   /* between two idle checkpoints; 0: the default */
     uint32_t max_in_flight; /* checkpoints */
 };
 int kmr_qmp_prepare(const char *instance, const char *peer, uint64_t generation,

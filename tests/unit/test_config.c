@@ -80,6 +80,9 @@ static void bandwidth(void **state)
     assert_int_equal(read_text("[replication]\nmax_in_flight = 8\n"), 0);
     assert_int_equal(config.max_in_flight, 8);
     refused("[replication]\nmax_in_flight = 9\n", ":2: bad value");
+    assert_int_equal(read_text("[replication]\ninterval_ms = 10000\n"), 0);
+    assert_int_equal(config.interval_ms, 10000);
+    refused("[replication]\ninterval_ms = 10001\n", ":2: bad value");
     refused("[replication]\nsync_mib_s = 100001\n", ":2: bad value");
 }
 
@@ -289,8 +292,8 @@ static void example(void **state)
     if (read_text(text) != 0) {
         fail_msg("%s", error);
     }
-    /* the limits, settle_ms and beat_ms */
-    assert_int_equal(found, sizeof(want) / sizeof(uint32_t) + 2);
+    /* the limits, settle_ms, beat_ms and interval_ms */
+    assert_int_equal(found, sizeof(want) / sizeof(uint32_t) + 3);
     assert_memory_equal(&config.limits, &want, sizeof(want));
 #define X(...) +1
     assert_true(found_health >= 0 KMR_HEALTH_RATES(X) KMR_HEALTH_TIMES(X)

@@ -248,8 +248,10 @@ static void test_commands(void **state)
               "\"timeout-ms\":1000,\"overload\":\"wait\","
               "\"staging\":4294967296,\"confirm\":true}}");
     settings.max_in_flight = 4;
+    settings.interval_ms = 5000;
     kmr_qmp_prepare(UUID_A, UUID_B, 7, &settings, text, sizeof(text));
     assert_non_null(strstr(text, "\"max-in-flight\":4"));
+    assert_non_null(strstr(text, "\"interval-ms\":5000"));
     assert_int_equal(kmr_qmp_order(KMR_ORDER_CONFIRM, UUID_A, 8, text,
                                    sizeof(text)),
                      0);
