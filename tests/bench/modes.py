@@ -81,6 +81,7 @@ class Saved:
         self.folder = folder
         self.arguments = [
             "-nodefaults", "-display", "none", "-msg", "timestamp=on",
+            "-name", "price,debug-threads=on",  # for perf
             # with q35, COLO's secondary fails an assertion
             "-M", "pc", "-accel", accel, "-smp", str(vcpus), "-m", f"{gib}G",
             *(["-cpu", "host"] if accel.startswith("kvm") else []),
@@ -113,8 +114,8 @@ class Unprotected:
         self.machines = []
         self.primary = self.shell = self.answers = None
 
-    def copy_disk(self):
-        path = f"{self.folder}/disk{len(self.machines)}"
+    def copy_disk(self, folder=None):
+        path = f"{folder or self.folder}/disk{len(self.machines)}"
         run("cp", "--sparse=always", self.saved.disk, path)
         run("sync", path)
         return path
@@ -220,7 +221,7 @@ class Unprotected:
             return self.read_trace(file.read())
 
     def cpu_s(self):
-        return sum(machine.cpu_s() for machine in self.machines)
+        return [machine.cpu_s() for machine in self.machines]
 
     def last_words(self):
         words = []
@@ -239,16 +240,18 @@ class Unprotected:
 class Shared(Unprotected):
     """Protected by output. Both QEMUs have the same image."""
 
-    trace = "kemari_checkpoint", "kemari_acknowledged"
+    trace = "kemari_checkpoint", "kemari_acknowledged", "kemari_released"
     own_disks = False
     settings = {}
+
+    def standby_disk(self, disk):
+        return self.copy_disk() if self.own_disks else disk
 
     def begin(self):
         disk = self.copy_disk()
         self.load(self.drive(disk))
-        standby = self.start(
-            self.drive(self.copy_disk() if self.own_disks else disk),
-            "-incoming", "defer")
+        standby = self.start(self.drive(self.standby_disk(disk)),
+                             "-incoming", "defer")
         self.primary.command("cont")
         for one, other in (standby, self.primary), (self.primary, standby):
             copy = {"copy": str(uuid.uuid4())} if self.own_disks else {}
@@ -274,16 +277,30 @@ class Shared(Unprotected):
         found = []
         for match in re.finditer(
                 r"in (\d+) us, pause (\d+) copy (\d+) devices (\d+) resume "
-                r"(\d+) us.*\n.*kemari_acknowledged .*: (\d+) us", text):
-            before, pause, copy, devices, resume, ack = map(int, match.groups())
+                r"(\d+) us.*\n.*kemari_acknowledged .*: (\d+) us"
+                r"(?:\n.*kemari_released .* (\d+) us)?", text):
+            *steps, held = match.groups()
+            before, pause, copy, devices, resume, ack = map(int, steps)
             found.append({"freeze": before + pause + copy + devices + resume,
                           "pause": pause, "copy": copy, "devices": devices,
-                          "resume": resume, "acknowledgement": ack})
+                          "resume": resume, "acknowledgement": ack,
+                          **({"output held": int(held)} if held else {})})
         return found
 
 
 class Own(Shared):
     own_disks = True
+
+
+class OwnApart(Own):
+    """The standby's image is in memory. So it leaves the primary's disk alone,
+    as on two hosts. O_DIRECT on tmpfs needs Linux 6.6."""
+
+    def standby_disk(self, _):
+        # The mount ends with the benchmark's namespace.
+        folder = tempfile.mkdtemp(dir=self.saved.folder)
+        run("mount", "-t", "tmpfs", "standby", folder)
+        return self.copy_disk(folder)
 
 
 class Period(Shared):

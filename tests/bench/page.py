@@ -12,7 +12,8 @@ BASE = "unprotected"
 ENGINE = "shared"  # other engines and other guests are compared with this mode
 COLOURS = ("#777777", "#0072b2", "#009e73", "#e69f00", "#cc79a7", "#d55e00",
            "#56b4e9")
-STEPS = ("pause", "copy", "devices", "resume", "acknowledgement")
+SIDES = ("primary_cpu", "standby_cpu")
+STEPS = ("pause", "copy", "devices", "resume", "acknowledgement", "output held")
 
 
 def spread(values):
@@ -96,10 +97,12 @@ class Page:
              *(" / ".join(self.median(work, mode, figure) for figure in figures)
                for mode in modes)] for work in self.samples])
 
-    def idle(self):
-        return table(self.modes, [[self.median(work, mode, "cpu")
-                                   for mode in self.modes]
-                                  for work in self.works("cpu")])
+    def processors(self):
+        return table(["work", *self.modes], [
+            [WORKS[work].title,
+             *(" + ".join(filter(None, (self.median(work, mode, side)
+                                        for side in SIDES)))
+               for mode in self.modes)] for work in self.samples])
 
     def freezes(self):
         def cell(rounds, step, percent):
@@ -136,10 +139,10 @@ class Page:
             self.waits(), "![waiting](waiting.svg)\n\n",
             "### Checkpoints\n\nCheckpoints a second / pages in one / bytes on "
             "the wire for a page.\n\n", self.checkpoints(),
-            "### An idle guest\n\nPer cent of a core, for all its QEMUs.\n\n",
-            self.idle(),
+            "### Processors\n\nPer cent of a core: the primary + the standby."
+            "\n\n", self.processors(),
             "### Where a checkpoint's time goes\n\nMicroseconds, from trace "
-            "points, with the O_SYNC writer.\n\n", self.freezes(),
+            "points.\n\n", self.freezes(),
             f"Each mode beside `{ENGINE}` of the same round: how many times as "
             "long its freeze is, and how many microseconds more each step "
             "takes.\n\n", self.beside_engine()]
@@ -161,9 +164,12 @@ class Page:
 
 
 def profile(checkpoints):
-    return {step: {f"p{percent}": percentile([one[step] for one in checkpoints],
-                                             percent) for percent in (50, 99)}
-            for step in (checkpoints[0] if checkpoints else ())}
+    times = {}
+    for one in checkpoints:
+        for step, us in one.items():
+            times.setdefault(step, []).append(us)
+    return {step: {f"p{percent}": percentile(values, percent)
+                   for percent in (50, 99)} for step, values in times.items()}
 
 
 def plot(title, modes, rows, most):

@@ -95,10 +95,9 @@ def bulk(port):
     return work
 
 
-def idle(mode, seconds):
-    before = mode.cpu_s()
+def idle(_, seconds):
     time.sleep(seconds)
-    return {"cpu": (mode.cpu_s() - before) / seconds * 100}
+    return {}
 
 
 WORKS = {

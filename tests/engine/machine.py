@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """One QEMU and its monitor."""
 
-import contextlib
+import ctypes
 import json
 import os
 import re
@@ -165,14 +165,12 @@ class Machine:
         raise MachineError(f"{self.name}: no {what}")
 
     def cpu_s(self):
-        """Of the threads that it has now"""
-        tasks = f"/proc/{self.process.pid}/task"
-        total_ns = 0
-        for task in os.listdir(tasks):
-            with contextlib.suppress(FileNotFoundError, ProcessLookupError), \
-                    open(f"{tasks}/{task}/schedstat") as file:
-                total_ns += int(file.read().split()[0])
-        return total_ns / 1e9
+        """Of all its threads, also those that have ended"""
+        clock = ctypes.c_int()
+        if error := ctypes.CDLL(None).clock_getcpuclockid(self.process.pid,
+                                                          ctypes.byref(clock)):
+            raise OSError(error, f"{self.name}: {os.strerror(error)}")
+        return time.clock_gettime(clock.value)
 
     def forget_events(self):
         self.events = []
