@@ -164,6 +164,10 @@ class Machine:
                     return int(line.split()[1])
         raise MachineError(f"{self.name}: no {what}")
 
+    def checkpoints_for(self, reason):
+        return sum(each["count"] for each in self.kemari()["reasons"]
+                   if each["reason"] == reason)
+
     def cpu_s(self):
         """Of all its threads, also those that have ended"""
         clock = ctypes.c_int()

@@ -348,7 +348,10 @@ class Stage:
         agent = agent_path(folder, name)
         guest = find_generic_guest() if shape.is_generic() else find_guest()
         self.machines += 1
-        line = ["console=ttyS0", "quiet", f"witness.ip={GUEST_IP}/24",
+        # On a starved host, Linux fails its check of the timer and panics.
+        # Under KVM it skips that check by itself.
+        line = ["console=ttyS0", "quiet", "no_timer_check",
+                f"witness.ip={GUEST_IP}/24",
                 f"witness.port={PORT}"] + shape.words() + [words]
         if len(shape.cards) > 1:
             line.append(f"witness.ip2={GUEST_IP2}")
