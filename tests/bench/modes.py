@@ -105,6 +105,8 @@ class Unprotected:
     """Also what all modes have in common."""
 
     taps = 0
+    answer_s = ANSWER_S
+    stops_clock = False  # the guest's, in a checkpoint
     trace = ()  # the trace points that tell of a freeze
 
     def __init__(self, saved, emulator):
@@ -183,10 +185,9 @@ class Unprotected:
         finally:
             run("ip", "link", "set", self.primary.tap, "nomaster")
 
-    def ask(self, command, seconds=ANSWER_S):
-        """What the COMMAND prints, and the guest's seconds for one of ours.
-        COLO stops the guest's clock: a rate by that clock would be too good."""
-        self.shell.settimeout(seconds)
+    def ask(self, command, seconds=None):
+        """What the COMMAND prints, and the guest's seconds for one of ours."""
+        self.shell.settimeout(seconds or self.answer_s)
         began = time.monotonic()
         self.shell.sendall(
             f't=$EPOCHREALTIME; {{ {command}\n}} &>/run/out; code=$?; '
@@ -212,7 +213,7 @@ class Unprotected:
                                  enable=enable)
 
     def traced(self, action):
-        """[{step: microseconds}], one for each checkpoint during ACTION."""
+        """[{step: microseconds}], of the checkpoints during ACTION."""
         with open(f"{self.folder}/{self.primary.name}.stderr") as file:
             file.seek(0, os.SEEK_END)
             self._set_trace(True)
@@ -275,16 +276,16 @@ class Shared(Unprotected):
     @staticmethod
     def read_trace(text):
         found = []
-        for match in re.finditer(
-                r"in (\d+) us, pause (\d+) copy (\d+) devices (\d+) resume "
-                r"(\d+) us.*\n.*kemari_acknowledged .*: (\d+) us"
-                r"(?:\n.*kemari_released .* (\d+) us)?", text):
-            *steps, held = match.groups()
-            before, pause, copy, devices, resume, ack = map(int, steps)
+        for steps in re.findall(r"in (\d+) us, pause (\d+) copy (\d+) "
+                                r"devices (\d+) resume (\d+) us", text):
+            before, pause, copy, devices, resume = map(int, steps)
             found.append({"freeze": before + pause + copy + devices + resume,
                           "pause": pause, "copy": copy, "devices": devices,
-                          "resume": resume, "acknowledgement": ack,
-                          **({"output held": int(held)} if held else {})})
+                          "resume": resume})
+        for step, point in (("acknowledgement", "kemari_acknowledged"),
+                            ("output held", "kemari_released")):
+            found += [{step: int(us)}
+                      for us in re.findall(point + r" .* (\d+) us", text)]
         return found
 
 
@@ -311,6 +312,8 @@ class Colo(Unprotected):
     """As in QEMU's docs/COLO-FT.txt. Both guests run. COLO starts a guest that
     was stopped, so its processes are stopped instead."""
 
+    answer_s = 40  # as it is shipped, it hangs
+    stops_clock = True
     trace = ("colo_vm_state_change",)
 
     def _sockets(self, *ends):

@@ -14,6 +14,11 @@ COLOURS = ("#777777", "#0072b2", "#009e73", "#e69f00", "#cc79a7", "#d55e00",
            "#56b4e9")
 SIDES = ("primary_cpu", "standby_cpu")
 STEPS = ("pause", "copy", "devices", "resume", "acknowledgement", "output held")
+LIMITS = """
+Both QEMUs share one machine and one disk; two hosts would not. The link has no
+delay: add its round trip to each answer. The unprotected guest has no vhost,
+because a protected one can't have it. A p99 is the median of the rounds' p99.
+"""
 
 
 def spread(values):
@@ -91,10 +96,11 @@ class Page:
     def checkpoints(self):
         figures = "checkpoints_per_s", "pages", "bytes_per_page"
         modes = [mode for mode in self.modes if any(
-            self.values(work, mode, "pages") for work in self.samples)]
+            self.values(work, mode, figures[0]) for work in self.samples)]
         return table(["work", *modes], [
             [WORKS[work].title,
-             *(" / ".join(self.median(work, mode, figure) for figure in figures)
+             *(" / ".join(filter(None, (self.median(work, mode, figure)
+                                        for figure in figures)))
                for mode in modes)] for work in self.samples])
 
     def processors(self):
@@ -131,7 +137,7 @@ class Page:
     def text(self):
         parts = [
             "".join(f"- {name}: {value}\n"
-                    for name, value in self.result["machine"].items()),
+                    for name, value in self.result["machine"].items()), LIMITS,
             "\n### Speed\n\nEach mode over the unprotected guest of the same "
             "round: the median, and its interval of 95 %.\n\n", self.rates(),
             "![speed](speed.svg)\n\n",

@@ -32,7 +32,7 @@
 #define SOURCE_PORT 7003
 
 static uint64_t buffer[MIB / sizeof(uint64_t)] __attribute__((aligned(PAGE)));
-static double end_s;
+static double begin_s, length_s;
 static long number;
 
 static long must(long result, const char *what)
@@ -53,7 +53,7 @@ static double now_s(void)
 
 static int has_time(void)
 {
-    return now_s() < end_s;
+    return now_s() < begin_s + length_s;
 }
 
 static uint64_t chance(void)
@@ -175,6 +175,9 @@ static long dirty(void)
     char *area = map(bytes);
     long count = 0;
 
+    /* Page faults are another work. */
+    must(mlock(area, bytes), "mlock");
+    begin_s = now_s();
     for (; has_time(); count += MIB / PAGE) {
         char *part = area + (size_t)count * PAGE % bytes;
 
@@ -320,9 +323,10 @@ int main(int argc, char **argv)
     }
     for (size_t i = 0; argc >= 3 && i < sizeof(works) / sizeof(*works); i++) {
         if (strcmp(argv[1], works[i].name) == 0) {
-            double begin_s = now_s(), count;
+            double count;
 
-            end_s = begin_s + atof(argv[2]);
+            begin_s = now_s();
+            length_s = atof(argv[2]);
             number = argc > 3 ? atol(argv[3]) : 1;
             count = (double)works[i].run();
             printf("%f\n", count / (now_s() - begin_s));

@@ -3,6 +3,7 @@
 "rate" (more is better), or "p50" and "p99" in microseconds."""
 
 import collections
+import math
 import os
 import re
 import socket
@@ -24,10 +25,12 @@ def percentile(values, percent):
     return sorted(values)[min(len(values) * percent // 100, len(values) - 1)]
 
 
-def inside(name, number=""):
+def inside(name, number="", writes=False):
+    """WRITES count only when the standby has them: when the answer has come.
+    For other works, the wait for that answer is no part of the sample."""
     def work(mode, seconds):
         text, pace = mode.ask(f"./work {name} {seconds} {number}")
-        return {"rate": float(text) * pace}
+        return {"rate": float(text) * (pace if writes or mode.stops_clock else 1)}
     return work
 
 
@@ -60,14 +63,13 @@ def receive(link, size=65536):
     return data
 
 
-def requests(port, request, end):
+def requests(port, request, end, most=math.inf):
     """One after the other. END is how an answer ends."""
     def work(_, seconds):
         times_us = []
         with connect(port) as link:
             last = time.monotonic() + seconds
-            # nginx closes a connection after 1,000 requests
-            while (began := time.monotonic()) < last and len(times_us) < 999:
+            while (began := time.monotonic()) < last and len(times_us) < most:
                 link.sendall(request)
                 answer = b""
                 while not answer.endswith(end):
@@ -110,16 +112,19 @@ WORKS = {
     **{f"dirty{mib}": Work(f"dirtying {mib} MiB", "pages/s", inside("dirty", mib))
        for mib in (1, 16, 128)},
     "build": Work("gcc", "programs/min", build),
-    "osync": Work("O_SYNC writes", "4 KiB/s", inside("osync")),
-    "fsync": Work("fsync each 32 writes", "4 KiB/s", inside("fsync")),
+    "osync": Work("O_SYNC writes", "4 KiB/s", inside("osync", writes=True)),
+    "fsync": Work("fsync each 32 writes", "4 KiB/s",
+                  inside("fsync", writes=True)),
     "reads": Work("8 random readers", "4 KiB/s", inside("reads", 8)),
-    "writes": Work("8 random writers", "4 KiB/s", inside("writes", 8)),
+    "writes": Work("8 random writers", "4 KiB/s",
+                   inside("writes", 8, writes=True)),
     "pgbench": Work("pgbench in the guest", "tps", pgbench),
     "in": Work("TCP into the guest", "Mbit/s", bulk(SINK_PORT)),
     "out": Work("TCP out of the guest", "Mbit/s", bulk(SOURCE_PORT)),
     "echo": Work("request and answer", "us",
                  requests(ECHO_PORT, b"x" * 63 + b"\n", b"\n")),
     "web": Work("nginx", "us", requests(
-        80, b"GET / HTTP/1.1\r\nHost: guest\r\n\r\n", b"</html>\n")),
+        80, b"GET / HTTP/1.1\r\nHost: guest\r\n\r\n", b"</html>\n",
+        most=999)),  # nginx closes a connection after 1,000
     "idle": Work("idle", "% of a core", idle),
 }
