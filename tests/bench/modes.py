@@ -94,11 +94,13 @@ class Saved:
         self.disk = first.copy_disk()
         self.state = first.folder + "/state"
         first.primary = first.start(first.drive(self.disk), "-S")
-        with first.running(BOOT_S), open(HERE + "/work.c") as file:
-            first.ask(SET_UP.format(source=file.read()), BOOT_S)
-        first.migrate("file:" + self.state)
-        await_migration(first.primary, "completed")
-        first.primary.kill()
+        try:
+            with first.running(BOOT_S), open(HERE + "/work.c") as file:
+                first.ask(SET_UP.format(source=file.read()), BOOT_S)
+            first.migrate("file:" + self.state)
+            await_migration(first.primary, "completed")
+        finally:
+            first.primary.kill()
 
 
 class Unprotected:

@@ -18,6 +18,7 @@ LIMITS = """
 Both QEMUs share one machine and one disk; two hosts would not. The link has no
 delay: add its round trip to each answer. The unprotected guest has no vhost,
 because a protected one can't have it. A p99 is the median of the rounds' p99.
+With fewer than six rounds, an interval is only their range.
 """
 
 
