@@ -31,6 +31,7 @@ kemarid_libkmrio_a_SOURCES = \
 	kemarid/io/fencewatch.c kemarid/io/fencewatch.h \
 	kemarid/io/file.c kemarid/io/file.h \
 	kemarid/io/follow.c kemarid/io/follow.h \
+	kemarid/io/image.c kemarid/io/image.h \
 	kemarid/io/ipc.c kemarid/io/ipc.h \
 	kemarid/io/ipc_priv.h \
 	kemarid/io/ipc_stay.c kemarid/io/ipc_stay.h \
@@ -43,6 +44,7 @@ kemarid_libkmrio_a_SOURCES = \
 	kemarid/io/qomwalk.c kemarid/io/qomwalk.h \
 	kemarid/io/quorum.c kemarid/io/quorum.h \
 	kemarid/io/recorder.c kemarid/io/recorder.h \
+	kemarid/io/safepath.c kemarid/io/safepath.h \
 	kemarid/io/seal.c kemarid/io/seal.h \
 	kemarid/io/shareddisk.c kemarid/io/shareddisk.h \
 	kemarid/io/sharedfs.c kemarid/io/sharedfs.h \

@@ -10,7 +10,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "io/qcow2.h"
+#include "io/image.h"
 #include "io/shareddisk.h"
 #include "io/sharedfs.h"
 
@@ -104,7 +104,7 @@ static void check_image(struct kmr_check *check, const xmlNode *disk,
     const xmlNode *driver = kmr_xml_child(disk, "driver");
     bool said = kmr_xml_prop_is(driver, "type", "qcow2");
     struct kmr_qcow2 image = { 0 };
-    int err = kmr_qcow2_read(path, &image);
+    int err = kmr_image_qcow2_header(path, &image);
 
     if (err == -EBADMSG && said) {
         kmr_check_say(check, true, driver, name,

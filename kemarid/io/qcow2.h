@@ -2,27 +2,41 @@
 #ifndef KMR_IO_QCOW2_H
 #define KMR_IO_QCOW2_H
 
-/* What the header of a qcow2 image says that its domain doesn't. */
+/*
+ * Reads the header and the cluster tables of a qcow2 image. The input is not
+ * trusted, so only the unprivileged child of image.c calls these functions.
+ */
 
 #include <stdbool.h>
-#include <stddef.h>
 #include <stdint.h>
-
-#define KMR_QCOW2_HEADER 104 /* bytes, as far as it is read here */
 
 struct kmr_qcow2 {
     bool encrypted;
     bool data_file;      /* the guest's data is in another file */
     bool lazy_refcounts; /* checked as a whole when its QEMU was killed */
     bool bitmaps;        /* stored when it is closed, so maybe too late */
+    bool has_backing;
+    bool has_snapshots;
+    bool extended_l2;
+    bool unreadable; /* It is marked corrupt, or needs an unknown feature. */
+    uint32_t cluster_bits;
+    uint32_t l1_entries;
+    uint64_t l1_offset;
+    uint64_t virtual_bytes;
 };
 
-/* false: that is no qcow2 image. */
-bool kmr_qcow2_parse(const uint8_t header[KMR_QCOW2_HEADER],
-                     struct kmr_qcow2 *ret_image);
+/* Returns 0, -EBADMSG if this is no qcow2 image, or another -errno. */
+int kmr_qcow2_read(int fd, struct kmr_qcow2 *ret_image);
 
-/* The same of a file or block device. 0, -EBADMSG: no qcow2 image, or -errno.
- * May wait for a server of files that is away: not for kemarid's loop. */
-int kmr_qcow2_read(const char *path, struct kmr_qcow2 *ret_image);
+/* Returns 1 if a byte in that range of the file is not zero, 0, or -errno. */
+typedef int (*kmr_qcow2_search_fn)(int fd, uint64_t offset, uint64_t bytes);
+
+/*
+ * Returns 1 if the image itself holds data, 0 if it does not, -EBADMSG if its
+ * tables are damaged, or another -errno. Zeroes count as data in an overlay,
+ * where they hide the backing image. The caller has to limit the time.
+ */
+int kmr_qcow2_has_data(int fd, const struct kmr_qcow2 *image,
+                       kmr_qcow2_search_fn search);
 
 #endif

@@ -8,8 +8,8 @@
  *
  * `same-disks`: kemarid asks again when the QEMU has opened them.
  *
- * `assume-empty` names images in /run/kemari/VM.empty. Only their first MiB is
- * read then.
+ * `assume-empty` names images in /run/kemari/VM.empty. They count as empty
+ * if the search for data runs out of time.
  */
 #include "ctl.h"
 
@@ -27,27 +27,17 @@
 
 #include "core/disks.h"
 #include "core/text.h"
-#include "io/child.h"
 #include "io/domxml_disks.h"
 #include "io/file.h"
+#include "io/image.h"
 #include "io/statefile.h"
 #include "io/xmltree.h"
 
 #define FOLDER KMR_LOCALSTATEDIR "/lib/kemari"
-#define READ_MS 10000u
-/* Partition tables, file systems and volume managers all have a header here. */
-#define READ_START "read -q -P 0 0 1M"
 /* Holes are skipped. A device has none, and reading all of it takes hours. */
 #define SCAN_MS 5000u
 #define BLANK "booted-empty=yes\n"
 #define ASSUMED KMR_CTL_RUN_DIR "/%s.empty"
-
-enum content {
-    CONTENT_ERROR, /* it was said why nobody knows */
-    CONTENT_DATA,
-    CONTENT_ZEROES,
-    CONTENT_TOO_LARGE, /* zeroes, as far as it was read in SCAN_MS */
-};
 
 /* What an image still needs of its file system. */
 struct growth {
@@ -103,71 +93,6 @@ static char *identify(const char *path)
                            (unsigned long long)status.stx_ino,
                            (long long)status.stx_btime.tv_sec,
                            status.stx_btime.tv_nsec);
-}
-
-static void refuse_as_tool(const struct kmr_child_result *result)
-{
-    g_autofree char *line =
-        g_strdup(result->err[0] ? result->err : result->out);
-
-    refuse("%s", g_strdelimit(line, "\n", ' '));
-}
-
-static void on_read(const struct kmr_child_result *result, void *user)
-{
-    enum content *content = user;
-
-    if (result->end != KMR_CHILD_EXITED) {
-        refuse("an image does not answer");
-    } else if (result->code == 0 ||
-               strstr(result->out, "verification failed")) {
-        *content = result->code == 0 ? CONTENT_ZEROES : CONTENT_DATA;
-    } else {
-        refuse_as_tool(result);
-    }
-}
-
-static void on_scanned(const struct kmr_child_result *result, void *user)
-{
-    enum content *content = user;
-
-    if (result->end == KMR_CHILD_TIMEOUT) {
-        *content = CONTENT_TOO_LARGE;
-    } else if (result->end == KMR_CHILD_EXITED && result->code <= 1) {
-        *content = result->code == 0 ? CONTENT_ZEROES : CONTENT_DATA;
-    } else {
-        refuse_as_tool(result);
-    }
-}
-
-static enum content ask_tool(const char *const *argv, uint32_t timeout_ms,
-                             kmr_child_cb cb)
-{
-    struct kmr_child_spec spec = { .argv = argv,
-                                   .timeout_ms = timeout_ms,
-                                   .out_max = 1024 };
-    enum content content = CONTENT_ERROR;
-    int err = kmr_child_run(&spec, cb, &content);
-
-    if (err) {
-        refuse("%s: %s: apt install qemu-utils", argv[0], strerror(-err));
-    }
-    return content;
-}
-
-/* `scan`: look behind the first MiB, too. */
-static enum content content_of(const char *path, const char *format, bool scan)
-{
-    const char *start[] = { "qemu-io", "-r",       "-f", format,
-                            "-c",      READ_START, path, NULL };
-    /* qemu-img takes the missing rest of the shorter image for zeroes. */
-    const char *rest[] = { "qemu-img", "compare", "-f",        format, "-F",
-                           "raw",      path,      "/dev/null", NULL };
-    enum content content = ask_tool(start, READ_MS, on_read);
-
-    return content == CONTENT_ZEROES && scan
-               ? ask_tool(rest, SCAN_MS, on_scanned)
-               : content;
 }
 
 /* Returns what all images on that file system need. */
@@ -260,25 +185,27 @@ static bool check_disk(struct check *check, const xmlNode *disk)
     g_autofree char *data = NULL;
     char before[PATH_MAX + 16];
     bool labelled, same, known, empty;
-    enum content content;
+    char why[KMR_IMAGE_WHY_MAX];
+    struct kmr_image found;
 
     if (!id) {
         return false;
     }
     labelled = kmr_statefile_get(check->old, target, before, sizeof(before));
     same = labelled && strcmp(before, id) == 0;
-    content = content_of(path, image.format,
-                         check->use == KMR_USE_STANDBY && !same &&
-                             !is_listed(check->assumed, target, id));
-    if (content == CONTENT_ERROR) {
-        return false;
+    if (kmr_image_inspect(path, image.format, SCAN_MS, &found, why) != 0) {
+        return refuse("disk %s: %s", target, why);
     }
-    if (content == CONTENT_TOO_LARGE) {
+    if (found.in_use) {
+        return refuse("disk %s: another process is using %s", target, path);
+    }
+    if (found.data == KMR_IMAGE_UNKNOWN && check->use == KMR_USE_STANDBY &&
+        !same && !is_listed(check->assumed, target, id)) {
         return refuse("disk %s: %s is too large to search for data; if nobody "
                       "needs what is on it: kemarictl assume-empty FILE.xml",
                       target, path);
     }
-    empty = content == CONTENT_ZEROES;
+    empty = found.data != KMR_IMAGE_DATA;
     data = g_strdup_printf("\ndata.%s=yes\n", target);
     /* qemu-img create keeps the inode */
     known = same && !(empty && strstr(check->old, data));
@@ -469,7 +396,7 @@ static bool assume_empty(const struct kmr_domxml *dom)
         }
         g_string_append_printf(list, "%s=%s\n", image.target, id);
         g_string_append_printf(
-            said, "%s may overwrite %s, if its first MiB has only zeroes\n", vm,
+            said, "%s may overwrite %s, unless data is found in it\n", vm,
             image.path);
     }
     if (!g_file_set_contents(path, list->str, -1, &error)) {

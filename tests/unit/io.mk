@@ -40,6 +40,12 @@ tests_unit_test_shared_CFLAGS = $(AM_CFLAGS) $(CMOCKA_CFLAGS)
 tests_unit_test_shared_LDADD = $(kemari_libs) $(CMOCKA_LIBS)
 TESTS += tests/unit/test_shared
 
+check_PROGRAMS += tests/unit/test_image
+tests_unit_test_image_SOURCES = tests/unit/test_image.c
+tests_unit_test_image_CFLAGS = $(io_test_cflags)
+tests_unit_test_image_LDADD = $(io_test_libs)
+TESTS += tests/unit/test_image
+
 check_PROGRAMS += tests/unit/test_streamkey
 tests_unit_test_streamkey_SOURCES = tests/unit/test_streamkey.c
 tests_unit_test_streamkey_CFLAGS = $(io_test_cflags)

@@ -94,20 +94,9 @@ expect 1 "no room for /run/small/c: it needs 5 MiB" own-disks /run/room.xml \
 printf x | dd of=/run/b bs=1M seek=5000 status=none
 expect 1 "/run/b has data that Kemari did not put there" own-disks \
     /run/room.xml standby try "$room"
-# A search that does not end proves nothing. The operator may take the risk.
-mkdir /run/kemari /run/slow
-printf '#!/bin/sh\nexec sleep 100\n' >/run/slow/qemu-img
-chmod +x /run/slow/qemu-img
-PATH=/run/slow:$PATH expect 1 "/run/small/a is too large to search" own-disks \
-    /run/room.xml standby try "$room"
+# The operator's word does not count against data that was found.
+mkdir /run/kemari
 expect 0 "room may overwrite /run/b" assume-empty /run/room.xml
-expect 0 "<name>room" own-disks /run/room.xml standby try "$room"
-# not for another image at that path, and not for one with a header
-cp --sparse=always /run/b /run/b.new
-mv /run/b.new /run/b
-expect 1 "/run/b has data" own-disks /run/room.xml standby try "$room"
-printf x | dd of=/run/b conv=notrunc status=none
-expect 0 "" assume-empty /run/room.xml
 expect 1 "/run/b has data" own-disks /run/room.xml standby try "$room"
 
 # no kemarid, but a QEMU that it left behind
