@@ -108,6 +108,9 @@ static void look_after(void *data)
 
     kmr_timer_in(&timer, KMR_STATUS_MS, look_after, shell);
     find_mute(shell);
+    if (shell->cpg) {
+        kmr_cpg_check_key(shell->cpg, kmr_now_ms());
+    }
     listen_to_members(shell);
     for (unsigned i = 0; i < shell->vm_count; i++) {
         if (shell->vms[i]->pair.stranger) {

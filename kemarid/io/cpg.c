@@ -36,6 +36,10 @@ struct kmr_cpg {
     struct kmr_watch socket; /* on: connected */
     uint32_t nodeid;
     struct kmr_seal seal;
+    struct kmr_seal next; /* a new key that is not in use yet */
+    struct members members;
+    bool has_next[KMR_CPG_NODES_MAX]; /* for each of `members` */
+    uint64_t old_key_until_ms;
     uint64_t key_read_s; /* monotonic */
     struct kmr_timer retry, flush;
     GQueue unsent; /* of struct message */
@@ -50,40 +54,79 @@ static struct kmr_cpg *context(cpg_handle_t handle)
     return cpg_context_get(handle, &cpg) == CS_OK ? cpg : NULL;
 }
 
-/* The cluster's key may have been changed since we joined. */
-static bool has_new_key(struct kmr_cpg *cpg)
+static void accept_too(struct kmr_cpg *cpg, const struct kmr_seal *second)
+{
+    cpg->seal.has_second = second->there;
+    memcpy(cpg->seal.second, second->key, sizeof(second->key));
+}
+
+/* A file that is missing or can't be read changes nothing. */
+static void read_next_key(struct kmr_cpg *cpg)
+{
+    struct kmr_seal found;
+    char path[512];
+
+    kmr_cmap_key_file(path, sizeof(path));
+    if (kmr_seal_init(&found, path) != 0 || !found.there) {
+        return;
+    }
+    if (memcmp(found.key, cpg->seal.key, sizeof(found.key)) == 0) {
+        cpg->next.there = false;
+    } else if (memcmp(&found, &cpg->next, sizeof(found)) != 0) {
+        qb_log(LOG_NOTICE, "%s has changed: waiting until all nodes have it",
+               path);
+        cpg->next = found;
+        memset(cpg->has_next, 0, sizeof(cpg->has_next));
+        accept_too(cpg, &found);
+    }
+}
+
+static void use_next_key(struct kmr_cpg *cpg)
+{
+    struct kmr_seal old = cpg->seal;
+
+    qb_log(LOG_NOTICE, "the cluster has a new key");
+    cpg->seal = cpg->next;
+    cpg->next.there = false;
+    accept_too(cpg, &old);
+    cpg->old_key_until_ms = kmr_now_ms() + KMR_CPG_OLD_KEY_MS;
+}
+
+/* Notes that a node has the next key, and returns whether all have it. */
+static bool count_next_key(struct kmr_cpg *cpg, uint32_t nodeid)
+{
+    bool all = true;
+
+    for (unsigned i = 0; i < cpg->members.count; i++) {
+        cpg->has_next[i] |= cpg->members.nodeids[i] == nodeid;
+        all &= cpg->has_next[i];
+    }
+    return all;
+}
+
+static bool fits(const struct kmr_seal *seal, const struct message *it)
+{
+    size_t len = it->len - KMR_SEAL_BYTES;
+
+    return it->len >= KMR_SEAL_BYTES &&
+           kmr_seal_fits(seal, it->nodeid, it->pid, it->data, len,
+                         it->data + len);
+}
+
+/* The sender may have found a new key before we did. */
+static bool is_sealed(struct kmr_cpg *cpg, const struct message *it)
 {
     uint64_t now_s = kmr_now_ms() / 1000;
-    struct kmr_seal seal;
-    char path[512];
-    bool is_new;
 
+    if (fits(&cpg->seal, it)) {
+        return true;
+    }
     if (now_s == cpg->key_read_s) {
         return false;
     }
     cpg->key_read_s = now_s;
-    kmr_cmap_key_file(path, sizeof(path));
-    is_new = kmr_seal_init(&seal, path) == 0 && seal.there &&
-             memcmp(&seal, &cpg->seal, sizeof(seal)) != 0;
-    if (is_new) {
-        qb_log(LOG_NOTICE, "%s: the cluster has a new key", path);
-        cpg->seal = seal;
-    }
-    return is_new;
-}
-
-static bool is_sealed(struct kmr_cpg *cpg, uint32_t nodeid, uint32_t pid,
-                      const uint8_t *data, size_t len)
-{
-    const uint8_t *sum = data + len - KMR_SEAL_BYTES;
-
-    if (len < KMR_SEAL_BYTES) {
-        return false;
-    }
-    len -= KMR_SEAL_BYTES;
-    return kmr_seal_fits(&cpg->seal, nodeid, pid, data, len, sum) ||
-           (has_new_key(cpg) &&
-            kmr_seal_fits(&cpg->seal, nodeid, pid, data, len, sum));
+    read_next_key(cpg);
+    return fits(&cpg->seal, it);
 }
 
 static struct message *new_message(uint32_t nodeid, uint32_t pid,
@@ -100,12 +143,19 @@ static void take_message(void *owner, void *letter)
 {
     struct kmr_cpg *cpg = owner;
     struct message *it = letter;
+    bool announcement = it->len == KMR_SEAL_BYTES;
 
-    if (is_sealed(cpg, it->nodeid, it->pid, it->data, it->len)) {
+    if (!is_sealed(cpg, it)) {
+        cpg->ops.unsealed(it->nodeid, it->pid, cpg->user);
+        return;
+    }
+    if (cpg->next.there && fits(&cpg->next, it) &&
+        (!announcement || count_next_key(cpg, it->nodeid))) {
+        use_next_key(cpg);
+    }
+    if (!announcement) {
         cpg->ops.message(it->nodeid, it->data, it->len - KMR_SEAL_BYTES,
                          cpg->user);
-    } else {
-        cpg->ops.unsealed(it->nodeid, it->pid, cpg->user);
     }
 }
 
@@ -122,6 +172,8 @@ static void take_members(void *owner, void *letter)
     struct kmr_cpg *cpg = owner;
     struct members *members = letter;
 
+    cpg->members = *members;
+    memset(cpg->has_next, 0, sizeof(cpg->has_next));
     cpg->ops.members(members->nodeids, members->count, cpg->user);
 }
 
@@ -180,6 +232,7 @@ static void read_key(struct kmr_cpg *cpg)
     int err;
 
     kmr_cmap_key_file(path, sizeof(path));
+    cpg->next.there = false;
     err = kmr_seal_init(&cpg->seal, path);
     if (err) {
         qb_log(LOG_ERR, "%s: %s", path, strerror(-err));
@@ -242,13 +295,14 @@ void kmr_cpg_stop(struct kmr_cpg *cpg)
     }
 }
 
-static cs_error_t mcast(struct kmr_cpg *cpg, const uint8_t *buf, size_t len)
+static cs_error_t mcast(struct kmr_cpg *cpg, const struct kmr_seal *seal,
+                        const uint8_t *buf, size_t len)
 {
     uint8_t sum[KMR_SEAL_BYTES];
     struct iovec iov[] = { { (void *)(uintptr_t)buf, len },
                            { sum, sizeof(sum) } };
 
-    kmr_seal_make(&cpg->seal, cpg->nodeid, (uint32_t)getpid(), buf, len, sum);
+    kmr_seal_make(seal, cpg->nodeid, (uint32_t)getpid(), buf, len, sum);
     return cpg_mcast_joined(cpg->handle, CPG_TYPE_AGREED, iov, 2);
 }
 
@@ -258,7 +312,7 @@ static void flush(void *data)
     struct message *next;
 
     while ((next = g_queue_peek_head(&cpg->unsent))) {
-        if (mcast(cpg, next->data, next->len) == CS_ERR_TRY_AGAIN) {
+        if (mcast(cpg, &cpg->seal, next->data, next->len) == CS_ERR_TRY_AGAIN) {
             kmr_timer_in(&cpg->flush, KMR_CPG_FLUSH_MS, flush, cpg);
             return;
         }
@@ -272,7 +326,7 @@ int kmr_cpg_send(struct kmr_cpg *cpg, const uint8_t *buf, size_t len)
         return -ENOTCONN;
     }
     if (cpg->unsent.length == 0) {
-        cs_error_t err = mcast(cpg, buf, len);
+        cs_error_t err = mcast(cpg, &cpg->seal, buf, len);
 
         if (err != CS_ERR_TRY_AGAIN) {
             return err == CS_OK ? 0 : -ENOTCONN;
@@ -284,6 +338,23 @@ int kmr_cpg_send(struct kmr_cpg *cpg, const uint8_t *buf, size_t len)
     }
     g_queue_push_tail(&cpg->unsent, new_message(0, 0, buf, len));
     return 0;
+}
+
+void kmr_cpg_check_key(struct kmr_cpg *cpg, uint64_t now_ms)
+{
+    if (!cpg->socket.on) {
+        return;
+    }
+    read_next_key(cpg);
+    /* An announcement that can't be sent is repeated by the next call. */
+    if (cpg->next.there) {
+        mcast(cpg, &cpg->next, (const uint8_t *)"", 0);
+    } else if (cpg->seal.has_second && now_ms < cpg->old_key_until_ms) {
+        mcast(cpg, &cpg->seal, (const uint8_t *)"", 0);
+    } else if (cpg->seal.has_second) {
+        qb_log(LOG_NOTICE, "the replaced cluster key is no longer accepted");
+        cpg->seal.has_second = false;
+    }
 }
 
 const struct kmr_seal *kmr_cpg_seal(const struct kmr_cpg *cpg)

@@ -12,6 +12,7 @@
 #define KMR_CPG_FLUSH_MS 5    /* corosync's queue was full */
 #define KMR_CPG_QUEUE_MAX 256 /* messages that wait */
 #define KMR_CPG_NODES_MAX 32
+#define KMR_CPG_OLD_KEY_MS 30000 /* a replaced key stays valid for so long */
 
 struct kmr_cpg;
 struct kmr_seal;
@@ -36,11 +37,20 @@ void kmr_cpg_stop(struct kmr_cpg *cpg); /* NULL is allowed */
 /* Sent in order. 0, -ENOTCONN, -ENOBUFS. Never blocks. */
 int kmr_cpg_send(struct kmr_cpg *cpg, const uint8_t *buf, size_t len);
 
-/* The seal of the cluster's key; changes when we join. */
+/*
+ * Looks for a new cluster key, and lets the previous one expire. Call it every
+ * few seconds, with kmr_now_ms().
+ *
+ * The key file reaches the nodes one by one. So a node at first only accepts a
+ * new key, and announces it with an empty message. It signs with that key once
+ * all members have announced it, or one of them has begun to use it.
+ */
+void kmr_cpg_check_key(struct kmr_cpg *cpg, uint64_t now_ms);
+
+/* The keys that are valid now. */
 const struct kmr_seal *kmr_cpg_seal(const struct kmr_cpg *cpg);
 
-/* kmr_seal_stream_key() with the cluster's key, as it was at the last
- * connection. */
+/* kmr_seal_stream_key() with the key that is in use now. */
 bool kmr_cpg_stream_key(const struct kmr_cpg *cpg, const char *instance,
                         uint8_t *ret_key);
 

@@ -124,14 +124,79 @@ static void tell(struct kmr_direct *direct, const struct member *member,
 
 /* ---- datagrams ---- */
 
+/* Returns the node's place in the list, or `group->count`. */
+static unsigned find_member(const struct group *group, uint32_t nodeid)
+{
+    unsigned i = 0;
+
+    while (i < group->count && group->list[i].nodeid != nodeid) {
+        i++;
+    }
+    return i;
+}
+
+/* IPv4 addresses are returned in their mapped form. */
+static struct in6_addr host_of(const struct sockaddr_storage *address)
+{
+    const struct sockaddr_in6 *v6 = (const void *)address;
+    const struct sockaddr_in *v4 = (const void *)address;
+    struct in6_addr host = { .s6_addr = { [10] = 0xff, 0xff } };
+
+    if (address->ss_family == AF_INET6) {
+        return v6->sin6_addr;
+    }
+    host.s6_addr32[3] = v4->sin_addr.s_addr;
+    return host;
+}
+
+static bool has_address(const struct member *member,
+                        const struct sockaddr_storage *address)
+{
+    struct in6_addr host = host_of(address);
+
+    for (unsigned i = 0; i < LINKS; i++) {
+        struct in6_addr link = host_of(&member->at[i]);
+
+        if (member->there[i] && memcmp(&host, &link, sizeof(host)) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The receiver knows only corosync's addresses, and the kernel might choose
+ * another one of this node as the source. */
+static void send_from(int fd, const struct sockaddr_storage *from,
+                      struct sockaddr_storage to, struct iovec data)
+{
+    struct in6_pktinfo v6 = { .ipi6_addr = host_of(from) };
+    struct in_pktinfo v4 = { .ipi_spec_dst = { v6.ipi6_addr.s6_addr32[3] } };
+    bool is_v4 = IN6_IS_ADDR_V4MAPPED(&v6.ipi6_addr);
+    size_t size = is_v4 ? sizeof(v4) : sizeof(v6);
+    _Alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof(v6))] = { 0 };
+    struct cmsghdr header = { .cmsg_len = CMSG_LEN(size),
+                              .cmsg_level = is_v4 ? IPPROTO_IP : IPPROTO_IPV6,
+                              .cmsg_type = is_v4 ? IP_PKTINFO : IPV6_PKTINFO };
+    struct msghdr message = { .msg_name = &to,
+                              .msg_namelen = sizeof(to),
+                              .msg_iov = &data,
+                              .msg_iovlen = 1,
+                              .msg_control = control,
+                              .msg_controllen = CMSG_SPACE(size) };
+
+    memcpy(control, &header, sizeof(header));
+    memcpy(control + CMSG_LEN(0), is_v4 ? (void *)&v4 : (void *)&v6, size);
+    sendmsg(fd, &message, MSG_DONTWAIT);
+}
+
 static void send_to(struct kmr_direct *direct, const struct group *group,
                     bool ourselves, const uint8_t *data, size_t len)
 {
-    socklen_t size = direct->family == AF_INET6 ? sizeof(struct sockaddr_in6)
-                                                : sizeof(struct sockaddr_in);
+    unsigned own = find_member(group, group->own);
     uint8_t buf[ROOM];
+    struct iovec datagram = { buf, HEAD_BYTES + len + KMR_SEAL_BYTES };
 
-    if (!group->seal.there || len > KMR_DIRECT_MAX) {
+    if (!group->seal.there || len > KMR_DIRECT_MAX || own == group->count) {
         return;
     }
     put_be(buf, group->own, HEAD_BYTES);
@@ -143,11 +208,10 @@ static void send_to(struct kmr_direct *direct, const struct group *group,
         const struct member *member = &group->list[i];
 
         for (unsigned j = 0; j < LINKS; j++) {
-            if (member->there[j] &&
+            if (member->there[j] && group->list[own].there[j] &&
                 (ourselves || member->nodeid != group->own)) {
-                sendto(direct->out[j], buf, HEAD_BYTES + len + KMR_SEAL_BYTES,
-                       MSG_DONTWAIT, (const struct sockaddr *)&member->at[j],
-                       size);
+                send_from(direct->out[j], &group->list[own].at[j],
+                          member->at[j], datagram);
             }
         }
     }
@@ -176,19 +240,18 @@ static void take_beat(struct member *member, uint64_t boot, uint64_t count)
 }
 
 static void take(struct kmr_direct *direct, struct group *group,
-                 const uint8_t *buf, size_t len)
+                 const struct sockaddr_storage *from, const uint8_t *buf,
+                 size_t len)
 {
     uint32_t nodeid = (uint32_t)get_be(buf, HEAD_BYTES);
     const uint8_t *data = buf + HEAD_BYTES;
-    struct member *member = NULL;
+    unsigned sender = find_member(group, nodeid);
+    struct member *member = group->list + sender;
 
-    for (unsigned i = 0; i < group->count; i++) {
-        if (group->list[i].nodeid == nodeid) {
-            member = &group->list[i];
-        }
-    }
     len -= HEAD_BYTES + KMR_SEAL_BYTES;
-    if (!member || !group->seal.there ||
+    /* The address comes first: an HMAC costs time at real-time priority. */
+    if (sender == group->count || !has_address(member, from) ||
+        !group->seal.there ||
         !kmr_seal_fits(&group->seal, nodeid, 0, data, len, data + len)) {
         return;
     }
@@ -206,9 +269,13 @@ static void take_all(struct kmr_direct *direct, struct group *group)
     ssize_t len = 0;
 
     for (unsigned i = 0; i < AT_ONCE && len >= 0; i++) {
-        len = recv(direct->fd, buf, sizeof(buf), MSG_DONTWAIT);
+        struct sockaddr_storage from = { 0 };
+        socklen_t size = sizeof(from);
+
+        len = recvfrom(direct->fd, buf, sizeof(buf), MSG_DONTWAIT,
+                       (struct sockaddr *)&from, &size);
         if (len > (ssize_t)(HEAD_BYTES + KMR_SEAL_BYTES)) {
-            take(direct, group, buf, (size_t)len);
+            take(direct, group, &from, buf, (size_t)len);
         }
     }
 }
@@ -464,12 +531,9 @@ void kmr_direct_stop(struct kmr_direct *direct)
 static const struct member *known(const struct kmr_direct *direct,
                                   uint32_t nodeid)
 {
-    for (unsigned i = 0; i < direct->group.count; i++) {
-        if (direct->group.list[i].nodeid == nodeid) {
-            return &direct->group.list[i];
-        }
-    }
-    return NULL;
+    unsigned i = find_member(&direct->group, nodeid);
+
+    return i < direct->group.count ? &direct->group.list[i] : NULL;
 }
 
 void kmr_direct_members(struct kmr_direct *direct, const struct kmr_seal *seal,

@@ -9,7 +9,8 @@
  * missed within ms.
  *
  * Nothing may rest on a datagram: it can be lost, late, or doubled. Each is
- * sealed with the cluster's key; where there is none, nothing is sent.
+ * sealed with the cluster's key; where there is none, nothing is sent. It is
+ * accepted only from one of corosync's addresses of its sender.
  */
 
 #include <stddef.h>

@@ -61,8 +61,8 @@ void kmr_seal_make(const struct kmr_seal *seal, uint32_t nodeid, uint32_t pid,
     }
 }
 
-bool kmr_seal_fits(const struct kmr_seal *seal, uint32_t nodeid, uint32_t pid,
-                   const uint8_t *data, size_t len, const uint8_t *sum)
+static bool fits_key(const struct kmr_seal *seal, uint32_t nodeid, uint32_t pid,
+                     const uint8_t *data, size_t len, const uint8_t *sum)
 {
     uint8_t right[KMR_SEAL_BYTES];
     uint8_t differs = 0;
@@ -72,6 +72,16 @@ bool kmr_seal_fits(const struct kmr_seal *seal, uint32_t nodeid, uint32_t pid,
         differs |= right[i] ^ sum[i]; /* always all of it */
     }
     return differs == 0;
+}
+
+bool kmr_seal_fits(const struct kmr_seal *seal, uint32_t nodeid, uint32_t pid,
+                   const uint8_t *data, size_t len, const uint8_t *sum)
+{
+    struct kmr_seal second = { .there = true };
+
+    memcpy(second.key, seal->second, sizeof(second.key));
+    return fits_key(seal, nodeid, pid, data, len, sum) ||
+           (seal->has_second && fits_key(&second, nodeid, pid, data, len, sum));
 }
 
 bool kmr_seal_stream_key(const struct kmr_seal *seal, const char *instance,

@@ -19,6 +19,9 @@
 struct kmr_seal {
     bool there; /* the cluster has a key */
     uint8_t key[32], streams[32];
+    /* While the key is changed, the next or the previous one is valid, too. */
+    bool has_second;
+    uint8_t second[32];
 };
 
 /* Derives the keys from `key_file`. Without that file, messages are not sealed.

@@ -15,6 +15,7 @@
 
 #include <corosync/cpg.h>
 
+#include "io/clock.h"
 #include "io/cpg.h"
 #include "io/quorum.h"
 #include "io/seal.h"
@@ -257,6 +258,41 @@ static void test_unsealed(void **state)
     assert_int_equal(status, 0);
 }
 
+static bool accepts(const struct kmr_seal *seal)
+{
+    uint8_t data = 0, sum[KMR_SEAL_BYTES];
+
+    kmr_seal_make(seal, 1, 0, &data, 1, sum);
+    return kmr_seal_fits(kmr_cpg_seal(cpg), 1, 0, &data, 1, sum);
+}
+
+static bool signs_with(void *arg)
+{
+    const struct kmr_seal *seal = arg;
+
+    return memcmp(kmr_cpg_seal(cpg)->key, seal->key, sizeof(seal->key)) == 0;
+}
+
+static void test_replaced_key_expires(void **state)
+{
+    struct kmr_seal old = *kmr_cpg_seal(cpg), new;
+    unsigned before = received;
+
+    (void)state;
+    assert_int_equal(system("echo new >/etc/corosync/authkey"), 0);
+    assert_int_equal(kmr_seal_init(&new, "/etc/corosync/authkey"), 0);
+    assert_false(accepts(&new));
+    kmr_cpg_check_key(cpg, kmr_now_ms());
+    assert_true(accepts(&new) && signs_with(&old));
+    assert_true(run_until(signs_with, &new, 10000));
+    assert_int_equal(received, before);
+    kmr_cpg_check_key(cpg, kmr_now_ms());
+    assert_true(accepts(&old));
+    kmr_cpg_check_key(cpg, kmr_now_ms() + KMR_CPG_OLD_KEY_MS);
+    assert_false(accepts(&old));
+    assert_true(accepts(&new));
+}
+
 static void test_corosync_restart(void **state)
 {
     unsigned want = 1;
@@ -283,6 +319,7 @@ int main(void)
         cmocka_unit_test(test_seal),
         cmocka_unit_test(test_node_name),
         cmocka_unit_test(test_unsealed),
+        cmocka_unit_test(test_replaced_key_expires),
         cmocka_unit_test(test_corosync_restart),
     };
     struct kmr_cpg_ops ops = { on_connected, on_members, on_message,

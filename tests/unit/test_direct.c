@@ -45,10 +45,11 @@ static void on_beats(uint32_t nodeid, enum kmr_beats beats, void *user)
 
 static const struct kmr_direct_ops ops = { on_message, on_beats };
 
+/* The kernel would choose none of these as a source address. */
 static unsigned loopback(uint32_t nodeid, char (*ret)[64], unsigned most)
 {
     assert_true(most > 0);
-    snprintf(ret[0], sizeof(ret[0]), "%s", nodeid == 1 ? "127.0.0.1" : "::1");
+    snprintf(ret[0], sizeof(ret[0]), "127.0.1.%u", nodeid);
     return 1;
 }
 
@@ -64,6 +65,8 @@ static void get_seal(struct kmr_seal *seal, const char *key)
     unlink(path);
 }
 
+static uint32_t network = 0x7f000100; /* Heartbeats are sent from here. */
+
 /* A beat, as direct.c says it looks. */
 static void beat(unsigned port, const struct kmr_seal *seal, uint8_t node,
                  uint8_t count)
@@ -74,8 +77,11 @@ static void beat(unsigned port, const struct kmr_seal *seal, uint8_t node,
     uint8_t buf[4 + 20 + KMR_SEAL_BYTES] = {
         0, 0, 0, node, 'K', 'M', 'R', 'B'
     };
+    struct sockaddr_in from = { .sin_family = AF_INET,
+                                .sin_addr = { htonl(network + node) } };
     int fd = socket(AF_INET, SOCK_DGRAM, 0);
 
+    assert_int_equal(bind(fd, (const struct sockaddr *)&from, sizeof(from)), 0);
     buf[15] = 1; /* its boot */
     buf[23] = count;
     kmr_seal_make(seal, node, 0, buf + 4, 20, buf + 24);
@@ -159,6 +165,9 @@ static void test_who_is_silent_is_missed(void **state)
     get_seal(&other, "another key");
     port = start(&it, &direct);
     kmr_direct_members(direct, &seal, 1, nodes, 3, loopback);
+    network += 0x100; /* A host that is no member has the right key. */
+    beat(port, &seal, 3, 1);
+    network -= 0x100;
     live(&it, port, &other, true, 2 * SILENT_MS);
     assert_int_equal(it.said, 0); /* whoever that was */
 
