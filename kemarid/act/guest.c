@@ -173,9 +173,11 @@ static void on_listed(const struct kmr_child_result *result, void *user)
                  "%.100s has %u dumps of it, and gets no more",
                  vm->shell->config.dump_dir, KMR_DUMPS_MAX);
     } else {
-        snprintf(OWN(vm).dump, sizeof(OWN(vm).dump), "%s/%s-%llu.kdump",
+        /* libvirtd would follow a link that was planted under a known name. */
+        snprintf(OWN(vm).dump, sizeof(OWN(vm).dump), "%s/%s-%llu-%08x.kdump",
                  vm->shell->config.dump_dir, vm->pair.vm,
-                 (unsigned long long)(kmr_wall_us() / 1000000u));
+                 (unsigned long long)(kmr_wall_us() / 1000000u),
+                 g_random_int());
         err = kmr_vm_give(vm, KMR_VIRT_OP_DUMP, OWN(vm).dump,
                           KMR_VIRT_DEADLINE_MAX_MS, on_dumped);
         kmr_text_set(why, sizeof(why), err ? strerror(-err) : "");

@@ -8,8 +8,8 @@ static struct kmr_monitor *per_vm[KMR_VMS_MAX];
 void kmr_monitor_open(struct kmr_vm *vm)
 {
     if (!OWN(vm)) {
-        OWN(vm) =
-            kmr_monitor_new(vm->pair.instance, vm->shell->hooks->monitor, vm);
+        OWN(vm) = kmr_monitor_new(vm->pair.instance, vm->proc.pid,
+                                  vm->shell->hooks->monitor, vm);
     }
 }
 

@@ -36,6 +36,7 @@ struct kmr_monitor {
     struct kmr_monitor_ops ops;
     void *user;
     struct sockaddr_un address;
+    pid_t pid;               /* of the QEMU; 0: not known */
     struct kmr_watch socket; /* on: there is a connection */
     bool greeted;
     struct kmr_timer retry;
@@ -190,6 +191,23 @@ static bool got_line(struct kmr_monitor *monitor, const char *text)
     return json_is_object(message);
 }
 
+/*
+ * QEMU's strings reach logs, state files and terminals. JSON has to escape the
+ * control characters, so one pass over the escapes blanks all of them.
+ */
+static void blank_controls(char *json)
+{
+    for (char *at = json; (at = strchr(at, '\\')) && at[1]; at += 2) {
+        if (strchr("bfnrt", at[1])) {
+            at[0] = at[1] = ' ';
+        } else if (strncmp(at + 1, "u00", 3) == 0 &&
+                   (at[4] == '0' || at[4] == '1') && at[5]) {
+            at[4] = '2';
+            at[5] = '0';
+        }
+    }
+}
+
 /* Reads what is there. The limit keeps a QEMU that never stops from filling the
  * inbox; a socket holds less. False: the connection ended. */
 static bool read_in(struct kmr_monitor *monitor)
@@ -206,6 +224,7 @@ static bool read_in(struct kmr_monitor *monitor)
         g_string_append_len(in, buf, got);
         while ((end = memchr(in->str, '\n', in->len))) {
             *end = '\0';
+            blank_controls(in->str);
             if (!got_line(monitor, in->str)) {
                 return false;
             }
@@ -257,14 +276,27 @@ void kmr_monitor_drain(struct kmr_monitor *monitor)
     }
 }
 
+/* All QEMUs share a user, so any of them can replace the socket. */
+static bool is_our_qemu(const struct kmr_monitor *monitor, int fd)
+{
+    struct ucred peer;
+    socklen_t size = sizeof(peer);
+
+    return monitor->pid == 0 ||
+           (getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &peer, &size) == 0 &&
+            peer.pid == monitor->pid);
+}
+
 static void try_now(void *data)
 {
     struct kmr_monitor *monitor = data;
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
 
     /* A socket's queue that is full is another client: as if nobody listened */
-    if (fd >= 0 && connect(fd, (const struct sockaddr *)&monitor->address,
-                           sizeof(monitor->address)) == 0) {
+    if (fd >= 0 &&
+        connect(fd, (const struct sockaddr *)&monitor->address,
+                sizeof(monitor->address)) == 0 &&
+        is_our_qemu(monitor, fd)) {
         kmr_watch_start(&monitor->socket, fd, on_input, monitor);
         return;
     }
@@ -274,7 +306,7 @@ static void try_now(void *data)
     try_later(monitor);
 }
 
-struct kmr_monitor *kmr_monitor_new(const char *instance,
+struct kmr_monitor *kmr_monitor_new(const char *instance, pid_t pid,
                                     const struct kmr_monitor_ops *ops,
                                     void *user)
 {
@@ -282,6 +314,7 @@ struct kmr_monitor *kmr_monitor_new(const char *instance,
 
     monitor->ops = ops ? *ops : (struct kmr_monitor_ops){ 0 };
     monitor->user = user;
+    monitor->pid = pid;
     monitor->address.sun_family = AF_UNIX;
     kmr_monitor_path(instance, monitor->address.sun_path);
     monitor->retry_ms = RETRY_MIN_MS;

@@ -15,6 +15,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <sys/types.h>
 
 /* QEMU runs as a user of its own: everybody may make a socket here, and only
  * root can see which there are. */
@@ -55,8 +56,9 @@ struct kmr_monitor_reply {
 typedef void (*kmr_monitor_cb)(const struct kmr_monitor_reply *reply,
                                void *user);
 
-/* For the QEMU of that instance. `ops` is copied; NULL: no events. */
-struct kmr_monitor *kmr_monitor_new(const char *instance,
+/* For the QEMU of that instance. Only the process `pid` is accepted at the
+ * other end, unless that is 0. `ops` is copied; NULL: no events. */
+struct kmr_monitor *kmr_monitor_new(const char *instance, pid_t pid,
                                     const struct kmr_monitor_ops *ops,
                                     void *user);
 

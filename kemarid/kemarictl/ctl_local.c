@@ -139,7 +139,7 @@ static void end(struct ending *ending, const char *instance, int timeout_ms)
     if (kmr_pidwatch_start(ending->proc, on_dead, ending, &watch) != 0) {
         return;
     }
-    ending->monitor = kmr_monitor_new(instance, NULL, NULL);
+    ending->monitor = kmr_monitor_new(instance, ending->proc->pid, NULL, NULL);
     kmr_monitor_send(ending->monitor, KMR_QMP("query-kemari"), ASK_MS,
                      on_status, ending);
     kmr_timer_in(&ending->kill, (uint64_t)timeout_ms / 4 * 3, kill_it, ending);

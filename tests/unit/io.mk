@@ -40,6 +40,12 @@ tests_unit_test_shared_CFLAGS = $(AM_CFLAGS) $(CMOCKA_CFLAGS)
 tests_unit_test_shared_LDADD = $(kemari_libs) $(CMOCKA_LIBS)
 TESTS += tests/unit/test_shared
 
+check_PROGRAMS += tests/unit/test_monitor
+tests_unit_test_monitor_SOURCES = tests/unit/test_monitor.c tests/unit/loop_help.h
+tests_unit_test_monitor_CFLAGS = $(io_test_cflags)
+tests_unit_test_monitor_LDADD = $(io_test_libs)
+TESTS += tests/unit/test_monitor
+
 check_PROGRAMS += tests/unit/test_image
 tests_unit_test_image_SOURCES = tests/unit/test_image.c
 tests_unit_test_image_CFLAGS = $(io_test_cflags)

@@ -122,16 +122,15 @@ expect 0 "" resource stop vm0
 expect 7 "does not run" resource monitor vm0
 # one that hears its power button, on the second time
 python3 - <<'END' &
-import json, os, socket, subprocess
-guest = subprocess.Popen(['sleep', '1000'])
-with open(f'/proc/{guest.pid}/stat') as file:
+import json, os, socket
+with open('/proc/self/stat') as file:
     start = file.read().rsplit(') ', 1)[1].split()[19]
 os.makedirs('/run/kemari/monitor', exist_ok=True)
 listener = socket.socket(socket.AF_UNIX)
 listener.bind('/run/kemari/monitor/11111111-2222-4333-8444-555555555555')
 listener.listen()
 with open('/run/kemari/vm0.pid', 'w') as file:
-    file.write(f'pid={guest.pid}\nstart={start}\n'
+    file.write(f'pid={os.getpid()}\nstart={start}\n'
                'instance=11111111-2222-4333-8444-555555555555\n')
 connection = listener.accept()[0]
 orders, answers = connection.makefile('r'), connection.makefile('w')
@@ -147,9 +146,7 @@ for line in orders:
             'instance': '', 'peer': '', 'checkpoint': 0}
     print(json.dumps(answer), file=answers, flush=True)
     if presses == 2:
-        guest.terminate()
         break
-guest.wait()
 END
 for ((i = 0; i < 100; i++)); do
     grep -qs instance=1111 /run/kemari/vm0.pid && break

@@ -153,7 +153,7 @@ static void open_monitor(void)
 
     kmr_monitor_free(monitor);
     monitors = 0;
-    monitor = kmr_monitor_new(INSTANCE, &ops, NULL);
+    monitor = kmr_monitor_new(INSTANCE, 0, &ops, NULL);
 }
 
 static char *domain_xml(enum kmr_domxml_role role)

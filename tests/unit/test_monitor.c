@@ -1,0 +1,92 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* The test plays a hostile QEMU on a monitor socket, with a private /run. */
+#include "loop_help.h"
+
+#include <sched.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/mount.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#include "io/monitor.h"
+
+static char error[64];
+
+/* Returns QEMU's end of a new monitor's connection. */
+static int connect_to(const char *instance, pid_t pid,
+                      struct kmr_monitor **ret_monitor)
+{
+    struct sockaddr_un address = { .sun_family = AF_UNIX };
+    int listener = socket(AF_UNIX, SOCK_STREAM, 0), fd;
+
+    kmr_monitor_path(instance, address.sun_path);
+    assert_int_equal(bind(listener, (struct sockaddr *)&address,
+                          sizeof(address)),
+                     0);
+    assert_int_equal(listen(listener, 1), 0);
+    *ret_monitor = kmr_monitor_new(instance, pid, NULL, NULL);
+    fd = accept(listener, NULL, NULL);
+    close(listener);
+    return fd;
+}
+
+static void another_process_is_disconnected(void **state)
+{
+    struct kmr_monitor *monitor;
+    int fd = connect_to("a", getpid() + 1, &monitor);
+    char byte;
+
+    (void)state;
+    assert_int_equal(recv(fd, &byte, 1, MSG_DONTWAIT), 0);
+    kmr_monitor_free(monitor);
+    close(fd);
+}
+
+static void on_reply(const struct kmr_monitor_reply *reply, void *user)
+{
+    (void)user;
+    snprintf(error, sizeof(error), "%s", reply->error);
+}
+
+static bool has_reply(void *arg)
+{
+    (void)arg;
+    return error[0];
+}
+
+static void control_characters_become_blanks(void **state)
+{
+    struct kmr_monitor *monitor;
+    int fd = connect_to("b", getpid(), &monitor);
+
+    (void)state;
+    kmr_monitor_send(monitor, "{\"execute\": \"x\"}", 10000, on_reply, NULL);
+    dprintf(fd, "{\"QMP\": {}}\n{\"id\": 1, \"error\": "
+                "{\"desc\": \"a\\nb\\u001B[2J\\\\n\"}}\n");
+    assert_true(run_until(has_reply, NULL, 10000));
+    assert_string_equal(error, "error: a  b [2J\\n");
+    kmr_monitor_free(monitor);
+    close(fd);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(another_process_is_disconnected),
+        cmocka_unit_test(control_characters_become_blanks),
+    };
+
+    if (unshare(CLONE_NEWNS) < 0 ||
+        mount("none", "/", NULL, MS_REC | MS_PRIVATE, NULL) < 0 ||
+        mount("tmpfs", "/run", "tmpfs", 0, NULL) < 0) {
+        puts("not root, or no namespaces");
+        return 77;
+    }
+    if (mkdir("/run/kemari", 0755) < 0 || kmr_monitor_make_dir() < 0) {
+        return 1;
+    }
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
