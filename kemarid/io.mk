@@ -5,6 +5,7 @@ kemarid_libkmrio_a_CFLAGS = $(AM_CFLAGS) $(ALL_LIB_CFLAGS)
 kemarid_libkmrio_a_SOURCES = \
 	kemarid/io/attr.c kemarid/io/attr.h \
 	kemarid/io/attrwatch.c kemarid/io/attrwatch.h \
+	kemarid/io/bootrisk.c kemarid/io/bootrisk.h \
 	kemarid/io/check.c kemarid/io/check.h \
 	kemarid/io/check_device.c \
 	kemarid/io/check_disk.c \
@@ -22,6 +23,7 @@ kemarid_libkmrio_a_SOURCES = \
 	kemarid/io/devices.c kemarid/io/devices.h \
 	kemarid/io/devxml.c kemarid/io/devxml.h \
 	kemarid/io/direct.c kemarid/io/direct.h \
+	kemarid/io/domfiles.c kemarid/io/domfiles.h \
 	kemarid/io/domxml.c kemarid/io/domxml.h \
 	kemarid/io/domxml_derive.c \
 	kemarid/io/domxml_disks.c kemarid/io/domxml_disks.h \

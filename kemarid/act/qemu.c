@@ -17,7 +17,7 @@
 static struct qemu {
     struct kmr_virt_worker *worker;
     struct kmr_pidwatch *watch;
-    struct kmr_child *reading; /* reads the XML for a start */
+    struct kmr_child *reading; /* reads or checks the XML for a start */
     struct kmr_child *looking; /* looks at the own disks after it */
     char *domain;              /* for that start, while the storage is asked */
     enum kmr_order order;      /* that start */
@@ -366,14 +366,26 @@ static void give_domain(struct kmr_vm *vm, const char *error)
     }
 }
 
-/* `config`: what this node's file says, as it was read. */
-static void create(struct kmr_vm *vm, const struct kmr_child_result *config)
+static void on_files_checked(const struct kmr_child_result *result, void *user)
 {
+    struct kmr_vm *vm = user;
     bool reserved = vm->pair.agreed.record.reserved;
     char error[KMR_REASON_MAX];
-    int err = kmr_xml_derive(vm, config, &OWN(vm).domain, error);
+    int err = 0;
 
-    if (!err && reserved) {
+    OWN(vm).reading = NULL;
+    if (result->end != KMR_CHILD_EXITED || result->code != 0) {
+        snprintf(error, sizeof(error), "%.*s", (int)strcspn(result->err, "\n"),
+                 result->err);
+        refused(
+            vm,
+            error[0]
+                ? error
+                : "the domain's files were not checked in time: does their storage answer?");
+        return;
+    }
+    OWN(vm).domain = g_strdup(result->out);
+    if (reserved) {
         err = kmr_reserve_remember(vm, OWN(vm).domain, error);
     }
     if (!err && reserved) {
@@ -386,6 +398,30 @@ static void create(struct kmr_vm *vm, const struct kmr_child_result *config)
         snprintf(error, sizeof(error), "kemari-reserve: %s", strerror(-err));
     }
     give_domain(vm, err ? error : NULL);
+}
+
+/* `config`: what this node's file says, as it was read. */
+static void create(struct kmr_vm *vm, const struct kmr_child_result *config)
+{
+    const char *argv[] = { "kemarictl", "check-files", "/dev/stdin", NULL };
+    struct kmr_child_spec spec = {
+        .argv = argv,
+        .timeout_ms =
+            QB_MIN(vm->pair.limits.start_ms / 2, KMR_CHILD_DEADLINE_MAX_MS),
+        .out_max = KMR_CHILD_OUTPUT_MAX,
+    };
+    g_autofree char *domain = NULL;
+    char error[KMR_REASON_MAX];
+    int err = kmr_xml_derive(vm, config, &domain, error);
+
+    if (!err) {
+        spec.input = domain;
+        err = kmr_child_start(&spec, on_files_checked, vm, &OWN(vm).reading);
+        snprintf(error, sizeof(error), "kemarictl: %s", strerror(-err));
+    }
+    if (err) {
+        refused(vm, error);
+    }
 }
 
 static void on_config(const struct kmr_child_result *config, void *user)

@@ -2,6 +2,8 @@
 /* Checks whether the domain in an XML can be protected. */
 #include "io/check_priv.h"
 
+#include "io/domfiles.h"
+
 #define QEMU_NS "http://libvirt.org/schemas/domain/qemu/1.0"
 
 static void check_devices(struct kmr_check *check)
@@ -53,6 +55,11 @@ static void check_passed_on(struct kmr_check *check)
     }
 }
 
+static void report_file(const xmlNode *node, const char *text, void *check)
+{
+    kmr_check_say(check, true, node, (const char *)node->name, "%s", text);
+}
+
 void kmr_check_all(struct kmr_check *check, const struct kmr_domxml *dom)
 {
     check->root = xmlDocGetRootElement(kmr_domxml_doc(dom));
@@ -61,6 +68,7 @@ void kmr_check_all(struct kmr_check *check, const struct kmr_domxml *dom)
     }
     check_devices(check);
     check_passed_on(check);
+    kmr_domfiles_check(check->root, report_file, check);
 }
 
 unsigned kmr_check_xml(const struct kmr_domxml *dom, kmr_check_cb report,

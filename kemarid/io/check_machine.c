@@ -331,6 +331,18 @@ static bool plain_firmware(const char *path, char *ret_path, size_t size)
     return false;
 }
 
+/* A template belongs to one firmware, and has to go when that is replaced. */
+static void check_template(struct kmr_check *check, const xmlNode *nvram)
+{
+    if (nvram && xmlHasProp(nvram, BAD_CAST "template")) {
+        kmr_check_say(
+            check, true, nvram, "os",
+            "libvirt chooses the template together with the new firmware: remove template=%s",
+            xmlHasProp(nvram, BAD_CAST "templateFormat") ? ", templateFormat="
+                                                         : "");
+    }
+}
+
 /* Where libvirt chooses the firmware, it takes one with secure boot for a q35,
  * if nothing is said against it. */
 static void check_chosen(struct kmr_check *check, const xmlNode *os)
@@ -356,6 +368,7 @@ static void check_chosen(struct kmr_check *check, const xmlNode *os)
                       secure ? ""
                              : "libvirt chooses firmware for it here, and ",
                       loader ? ", remove <loader>" : "");
+        check_template(check, kmr_xml_child(os, "nvram"));
     }
 }
 

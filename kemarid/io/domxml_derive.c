@@ -98,6 +98,16 @@ static void derive_watchdog(xmlNode *watchdog)
     }
 }
 
+/* Our domains are transient, so libvirt would delete a TPM's state at a stop. */
+static void derive_tpm(xmlNode *tpm)
+{
+    xmlNode *backend = kmr_xml_child(tpm, "backend");
+
+    if (kmr_xml_prop_is(backend, "type", "emulator")) {
+        xmlSetProp(backend, BAD_CAST "persistent_state", BAD_CAST "yes");
+    }
+}
+
 static void derive_metadata(xmlNode *root, const struct kmr_domxml_pair *pair)
 {
     xmlNode *meta = kmr_xml_child(root, "metadata");
@@ -278,6 +288,8 @@ int kmr_domxml_derive(const struct kmr_domxml *dom, const char *emulator,
             kmr_xml_drop(n);
         } else if (kmr_xml_is(n, "watchdog")) {
             derive_watchdog(n);
+        } else if (kmr_xml_is(n, "tpm")) {
+            derive_tpm(n);
         }
     }
     if (!kmr_xml_child(devices, "memballoon")) {

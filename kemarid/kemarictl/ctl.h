@@ -111,18 +111,28 @@ json_t *kmr_ctl_examine(const char *health, const char *lacks,
  * exit code. */
 int kmr_ctl_doctor(const json_t *nodes, enum kmr_ctl_format format);
 
+/* `doctor` and `metrics`: they ask kemarid, print the result and return the exit
+ * code. `here` limits the examination to this node. */
+int kmr_ctl_collect_doctor(bool here, enum kmr_ctl_format format,
+                           int timeout_ms, const char *config_path);
+int kmr_ctl_collect_metrics(int timeout_ms);
+
 /* `check FILE`: every finding, then the verdict; the exit code. */
 int kmr_ctl_check(const char *path, bool own_disks, enum kmr_ctl_format format,
                   const char *config_path);
+/* `check-files FILE`: prints the XML that libvirt may start (io/domfiles.h), or
+ * the reasons against it. Returns the exit code. */
+int kmr_ctl_check_files(const char *path);
 /* The findings only: an array of "severity", "line", "element", "text". */
 json_t *kmr_ctl_findings(const char *path, bool own_disks,
                          const char *config_path);
 
 /* `import VM`: libvirt's domain of that name, or a file with a '/' in its name,
  * changed so that it can be protected; it is written to `output` (NULL: a file
- * in /etc/kemari). Says each change; the exit code. */
+ * in /etc/kemari). Says each change. One that may keep the guest from booting
+ * needs `guest_changes`. Returns the exit code. */
 int kmr_ctl_import(const char *what, const char *output, bool own_disks,
-                   const char *config_path);
+                   bool guest_changes, const char *config_path);
 
 /* `own-disks FILE USE`: may a QEMU use the images of that domain here? Prints
  * the id of their copy in a line, and then the XML. `only_try`: changes

@@ -3,6 +3,7 @@
 bin_PROGRAMS += kemarictl
 kemarictl_SOURCES = kemarid/kemarictl/kemarictl.c kemarid/kemarictl/ctl.h \
 	kemarid/kemarictl/ctl_check.c kemarid/kemarictl/ctl_devices.c kemarid/kemarictl/ctl_local.c \
+	kemarid/kemarictl/ctl_collect.c \
 	kemarid/kemarictl/ctl_cluster.c kemarid/kemarictl/ctl_doctor.c kemarid/kemarictl/ctl_events.c \
 	kemarid/kemarictl/ctl_examine.c \
 	kemarid/kemarictl/ctl_disks.c \

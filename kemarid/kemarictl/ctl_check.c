@@ -12,6 +12,7 @@
 
 #include "io/check.h"
 #include "io/config.h"
+#include "io/domfiles.h"
 #include "io/virt.h"
 
 struct findings {
@@ -137,4 +138,30 @@ int kmr_ctl_check(const char *path, bool own_disks, enum kmr_ctl_format format,
         json_decref(root);
     }
     return all.errors ? KMR_CTL_FAILED : KMR_CTL_DONE;
+}
+
+static void print_refusal(const xmlNode *node, const char *text, void *user)
+{
+    (void)node;
+    (void)user;
+    fprintf(stderr, "%s\n", text);
+}
+
+int kmr_ctl_check_files(const char *path)
+{
+    struct kmr_domxml_error error = { 0 };
+    struct kmr_domxml *dom;
+    xmlDoc *doc;
+    bool good;
+
+    if (kmr_domxml_read_file(path, &dom, &error) != 0) {
+        fprintf(stderr, "%s\n", error.text);
+        return KMR_CTL_FAILED;
+    }
+    doc = kmr_domxml_doc(dom);
+    good = kmr_domfiles_prepare(xmlDocGetRootElement(doc), print_refusal,
+                                NULL) == 0 &&
+           xmlDocDump(stdout, doc) > 0;
+    kmr_domxml_free(dom);
+    return good ? KMR_CTL_DONE : KMR_CTL_FAILED;
 }

@@ -16,6 +16,7 @@
 #include <glib.h>
 #include <libxml/parser.h>
 
+#include "io/bootrisk.h"
 #include "io/child.h"
 #include "io/config.h"
 #include "io/follow.h"
@@ -175,6 +176,27 @@ static bool tell_rest(const json_t *findings)
     return errors;
 }
 
+/* Returns whether the changes from `before` to the file `path` may be made. */
+static bool accept_risks(xmlDoc *before, const char *path, bool allowed)
+{
+    xmlDoc *after = xmlReadFile(path, NULL, XML_PARSE_NONET);
+    g_auto(GStrv) risks = NULL;
+
+    if (!after) {
+        return false;
+    }
+    risks = kmr_bootrisk_find(before, after);
+    xmlFreeDoc(after);
+    for (char **risk = risks; *risk; risk++) {
+        printf("%-8s guest: %s\n", allowed ? "WARNING" : "ERROR", *risk);
+    }
+    if (risks[0] && !allowed) {
+        puts(
+            "The guest may not boot after these changes. Prepare it, then add --allow-guest-changes");
+    }
+    return allowed || !risks[0];
+}
+
 static void tell_next(const char *name, const char *path, bool in_libvirt,
                       bool own_disks)
 {
@@ -188,7 +210,7 @@ static void tell_next(const char *name, const char *path, bool in_libvirt,
     }
     if (in_libvirt) {
         printf("  virsh shutdown %s; when it is off: virsh undefine "
-               "--keep-nvram %s\n",
+               "--keep-nvram --keep-tpm %s\n",
                name, name);
     }
     printf("  pcs resource create %s ocf:kemari:vm config=%s%s%s "
@@ -200,7 +222,8 @@ static void tell_next(const char *name, const char *path, bool in_libvirt,
 }
 
 static int import(xmlDoc *doc, const char *name, const char *path,
-                  bool in_libvirt, bool own_disks, const char *config_path)
+                  bool in_libvirt, bool own_disks, bool guest_changes,
+                  const char *config_path)
 {
     char draft[PATH_MAX + 8];
     json_t *findings;
@@ -215,7 +238,9 @@ static int import(xmlDoc *doc, const char *name, const char *path,
     }
     snprintf(draft, sizeof(draft), "%s.new", path);
     findings = change(kmr_follow_write(doc), draft, own_disks, config_path);
-    good = findings && !tell_rest(findings) && rename(draft, path) == 0;
+    good = findings && !tell_rest(findings);
+    good = findings && accept_risks(doc, draft, guest_changes) && good &&
+           rename(draft, path) == 0;
     json_decref(findings);
     if (!good) {
         unlink(draft);
@@ -229,7 +254,7 @@ static int import(xmlDoc *doc, const char *name, const char *path,
 }
 
 int kmr_ctl_import(const char *what, const char *output, bool own_disks,
-                   const char *config_path)
+                   bool guest_changes, const char *config_path)
 {
     xmlDoc *doc = read_domain(what, config_path);
     const xmlNode *root = doc ? xmlDocGetRootElement(doc) : NULL;
@@ -240,7 +265,7 @@ int kmr_ctl_import(const char *what, const char *output, bool own_disks,
     if (name && !strchr(name, '/')) {
         snprintf(path, sizeof(path), FOLDER "/%s.xml", name);
         code = import(doc, name, output ? output : path, !strchr(what, '/'),
-                      own_disks, config_path);
+                      own_disks, guest_changes, config_path);
     } else if (doc) {
         fprintf(stderr, "%s: no domain, or one without a name\n", what);
     }

@@ -27,7 +27,6 @@
 #define RETRY_MS 100    /* between two attempts to reach kemarid */
 #define RESTART_MS 2000 /* a restart of kemarid takes less */
 #define GRACE_MS 2000   /* kemarid's own deadline comes first */
-#define DOCTOR_MS 25000 /* the same, of all nodes */
 #define WORDS_MAX 64
 
 /* Least and most words after it, without options; kemarid knows options with a
@@ -90,11 +89,11 @@ static const struct command {
       1,
       { "--disks=own" } },
     { "import",
-      "VM [--output=FILE] [--disks=own]",
+      "VM [--output=FILE] [--disks=own] [--allow-guest-changes]",
       "make a VM of libvirt's one that can be protected",
       1,
       1,
-      { "--output=", "--disks=own" } },
+      { "--output=", "--disks=own", "--allow-guest-changes" } },
     { "assume-empty",
       "FILE.xml",
       "own disks: this node's images may be overwritten,\n"
@@ -141,6 +140,7 @@ static const struct command {
       3,
       { "--room=" } },
     { "same-disks", "VM", "what kemarid calls", 1, 1, { NULL } },
+    { "check-files", "FILE.xml", "what kemarid calls", 1, 1, { NULL } },
     { "resource",
       "ACTION VM [--config=FILE] [--timeout-ms=N] [NAME=VALUE...]",
       "what the resource agent calls",
@@ -395,71 +395,6 @@ static int watch(struct question *q)
     }
 }
 
-/* What the node says of itself. */
-static json_t *examine(int timeout_ms)
-{
-    const char *question = "health";
-    g_autofree char *health = NULL, *lacks = NULL;
-
-    kmr_ipc_call(1, &question, timeout_ms + GRACE_MS, &health, &lacks);
-    return kmr_ctl_examine(health, lacks, CONFIG_FILE);
-}
-
-/* The same of all, by their kemarids; NULL: ours does not ask them. */
-static json_t *examine_all(void)
-{
-    const char *question = "doctor";
-    g_autofree char *answer = NULL, *err = NULL;
-    int code = kmr_ipc_call(1, &question, DOCTOR_MS, &answer, &err);
-    json_t *root = code == 0 && answer ? json_loads(answer, 0, NULL) : NULL;
-    json_t *nodes = json_incref(json_object_get(root, "nodes"));
-
-    if (code > 0 && err && *err) {
-        fprintf(stderr, "only this node is looked at: %s\n", err);
-    }
-    json_decref(root);
-    return nodes;
-}
-
-static int doctor(const struct question *q)
-{
-    json_t *nodes = q->here ? NULL : examine_all();
-    int code;
-
-    if (!nodes) {
-        json_t *facts = examine(q->timeout_ms);
-
-        if (q->here && q->format == KMR_CTL_JSON) { /* kemarid asks */
-            json_dumpf(facts, stdout, JSON_COMPACT);
-            json_decref(facts);
-            return KMR_CTL_DONE;
-        }
-        nodes = json_pack("{s:o}", "this node", facts);
-    }
-    code = kmr_ctl_doctor(nodes, q->format);
-    json_decref(nodes);
-    return code;
-}
-
-/* Never fails: that nobody answers is a value, too. */
-static int metrics(int timeout_ms)
-{
-    static const char *const questions[] = { "status", "health" };
-    char *answers[2] = { NULL, NULL };
-
-    for (int i = 0; i < 2; i++) {
-        char *err = NULL;
-
-        kmr_ipc_call(1, &questions[i], timeout_ms + GRACE_MS, &answers[i],
-                     &err);
-        free(err);
-    }
-    kmr_ctl_metrics(answers[0], answers[1]);
-    free(answers[0]);
-    free(answers[1]);
-    return KMR_CTL_DONE;
-}
-
 static int format_of(const char *text)
 {
     if (!text || strcmp(text, "text") == 0) {
@@ -476,7 +411,7 @@ int main(int argc, char **argv)
     struct question q = { 0 };
     const struct command *command = NULL;
     int given = 0, format, code;
-    bool asks_only = false, own_disks = false;
+    bool asks_only = false, own_disks = false, guest_changes = false;
 
     for (int i = 1; i < argc; i++) {
         bool is_option = argv[i][0] == '-';
@@ -508,6 +443,9 @@ int main(int argc, char **argv)
             continue;
         } else if (strcmp(argv[i], "--disks=own") == 0) {
             own_disks = true;
+            continue;
+        } else if (strcmp(argv[i], "--allow-guest-changes") == 0) {
+            guest_changes = true;
             continue;
         }
         if (q.count == WORDS_MAX) {
@@ -543,9 +481,12 @@ int main(int argc, char **argv)
     if (strcmp(command->name, "check") == 0) {
         return kmr_ctl_check(q.words[1], own_disks, q.format, CONFIG_FILE);
     }
+    if (strcmp(command->name, "check-files") == 0) {
+        return kmr_ctl_check_files(q.words[1]);
+    }
     if (strcmp(command->name, "import") == 0) {
         return kmr_ctl_import(q.vm, option(argc, argv, "output"), own_disks,
-                              CONFIG_FILE);
+                              guest_changes, CONFIG_FILE);
     }
     if (strcmp(command->name, "own-disks") == 0) {
         return kmr_ctl_own_disks(q.words[1], q.words[2],
@@ -567,10 +508,11 @@ int main(int argc, char **argv)
         return kmr_ctl_drill(q.vm);
     }
     if (strcmp(command->name, "doctor") == 0) {
-        return doctor(&q);
+        return kmr_ctl_collect_doctor(q.here, q.format, q.timeout_ms + GRACE_MS,
+                                      CONFIG_FILE);
     }
     if (strcmp(command->name, "metrics") == 0) {
-        return metrics(q.timeout_ms);
+        return kmr_ctl_collect_metrics(q.timeout_ms + GRACE_MS);
     }
     code = strcmp(command->name, "watch") == 0      ? watch(&q)
            : strcmp(command->name, "resource") == 0 ? ask_patiently(&q)

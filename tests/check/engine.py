@@ -184,8 +184,18 @@ class Engine:
         if not defined:
             return [said]
         expect(1, "can't be protected: ", "check", path)
-        expect(0, "pcs resource create web1", "import", "web1", output)
+        expect(0, "--keep-nvram --keep-tpm web1\n  pcs resource create web1",
+               "import", "web1", output)
         expect(0, "can be protected", "check", path + ".xml")
         expect(1, "is there already", "import", "web1", output)
         self._virsh("undefine", "web1")
+        for name in ("19-efi-with-template.xml", "20-tpm-and-sata.xml"):
+            with open(os.path.join(os.path.dirname(__file__), "files", name),
+                      encoding="utf-8") as file:
+                text = prepare(file.read(), True)
+            with open(path, "w", encoding="utf-8") as file:
+                file.write(text)
+            words = ("import", path, "--disks=own", f"--output={path}-{name}")
+            expect(1, "then add --allow-guest-changes", *words)
+            expect(0, "WARNING  guest: ", *words, "--allow-guest-changes")
         return wrong
