@@ -27,6 +27,7 @@ man_MANS =
 EXTRA_DIST = autogen.sh quickstart packages.list tests/run tests/list \
 	tests/expected-skips tests/README.md README.md CHANGELOG.md \
 	CONTRIBUTING.md \
+	SECURITY.md \
 	COPYING .clang-format .ci docs qemu-patches \
 	mce-monitor/README.md packaging tests/bench tests/demo tests/engine \
 	tests/packages tests/releases
