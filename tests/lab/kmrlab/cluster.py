@@ -49,7 +49,8 @@ def resolve_settings(count, virtual):
     if not os.access(qemu, os.X_OK):
         raise LabError(f'KEMARI_QEMU: no such program: {qemu}')
     share = {cache, os.path.dirname(qemu),
-             os.path.dirname(os.path.realpath(qemu)), guest, HERE}
+             os.path.dirname(os.path.realpath(qemu)), guest, HERE,
+             os.path.normpath(HERE + '/../../cluster-configs')}
     if stage:
         stage = os.path.realpath(stage)
         share.add(stage)
