@@ -6,6 +6,7 @@ kemarid_libkmrio_a_SOURCES = \
 	kemarid/io/attr.c kemarid/io/attr.h \
 	kemarid/io/attrwatch.c kemarid/io/attrwatch.h \
 	kemarid/io/bootrisk.c kemarid/io/bootrisk.h \
+	kemarid/io/bridge.c kemarid/io/bridge.h \
 	kemarid/io/check.c kemarid/io/check.h \
 	kemarid/io/check_device.c \
 	kemarid/io/check_disk.c \
@@ -40,6 +41,7 @@ kemarid_libkmrio_a_SOURCES = \
 	kemarid/io/log.c kemarid/io/log.h \
 	kemarid/io/loop.c kemarid/io/loop.h \
 	kemarid/io/monitor.c kemarid/io/monitor.h \
+	kemarid/io/mtu.c kemarid/io/mtu.h \
 	kemarid/io/pidwatch.c kemarid/io/pidwatch.h \
 	kemarid/io/qcow2.c kemarid/io/qcow2.h \
 	kemarid/io/qmp.c kemarid/io/qmp.h \

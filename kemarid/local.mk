@@ -17,11 +17,13 @@ kemari_core_sources = \
 	kemarid/core/limits.h \
 	kemarid/core/message.c kemarid/core/message.h \
 	kemarid/core/moves.c kemarid/core/moves.h \
+	kemarid/core/network.c kemarid/core/network.h \
 	kemarid/core/nodefence.c kemarid/core/nodefence.h \
 	kemarid/core/outbox.c kemarid/core/outbox.h \
 	kemarid/core/owner.c \
 	kemarid/core/owner_consider.c \
 	kemarid/core/owner_engine.c \
+	kemarid/core/owner_network.c \
 	kemarid/core/pair.c kemarid/core/pair.h kemarid/core/pair_priv.h \
 	kemarid/core/pair_step.c \
 	kemarid/core/phase.c \
@@ -33,7 +35,7 @@ kemari_core_sources = \
 	kemarid/core/step.c \
 	kemarid/core/text.c kemarid/core/text.h \
 	kemarid/core/trouble.c kemarid/core/trouble.h \
-	kemarid/core/wire.c kemarid/core/wire.h
+	kemarid/core/wire.c kemarid/core/wire.h kemarid/core/wire_walk.h
 
 # compiled once: for kemarid, the simulator and the unit tests
 noinst_LIBRARIES += kemarid/libkmrcore.a
@@ -60,6 +62,7 @@ kemarid_kemarid_SOURCES = \
 	kemarid/act/invite.c \
 	kemarid/act/message.c \
 	kemarid/act/monitor.c \
+	kemarid/act/network.c \
 	kemarid/act/operator.c \
 	kemarid/act/pending.c \
 	kemarid/act/pending.h \

@@ -148,6 +148,7 @@ static int start(struct kmr_shell *shell)
     }
     shell->attr = kmr_attr_new("attrd_updater");
     kmr_shell_health_start(shell);
+    kmr_network_start(shell);
     /* 2. libvirt, before what runs is adopted */
     if ((err = kmr_virt_start(shell->config.libvirt_uri, &virt_ops, shell)) ||
         (err = kmr_daemon_load(shell)) || (err = kmr_fence_resume(shell))) {

@@ -22,6 +22,7 @@ static struct {
     struct kmr_child *child;       /* looks at this node */
     struct kmr_ipc_client *client; /* waits for all nodes */
     json_t *found;                 /* of each that has answered */
+    bool answered;                 /* at least one has */
     struct kmr_timer timer;
 } doctor;
 
@@ -74,7 +75,13 @@ static void finish(void *unused)
     char *text = json_dumps(top, JSON_COMPACT);
 
     (void)unused;
-    kmr_ipc_reply(doctor.client, text ? 0 : 1, text ? text : "", "");
+    if (doctor.answered) {
+        kmr_ipc_reply(doctor.client, text ? 0 : 1, text ? text : "", "");
+    } else {
+        /* kemarictl then examines this node, and may find the cause. */
+        kmr_ipc_reply(doctor.client, 1, "", "no node answers through corosync");
+    }
+    doctor.answered = false;
     free(text);
     json_decref(top);
     json_decref(doctor.found);
@@ -139,6 +146,7 @@ void kmr_doctor_message(struct kmr_shell *shell, struct kmr_member *node,
     json_object_set_new(found, "heard_s",
                         json_integer((json_int_t)(kmr_wall_us() / 1000000)));
     json_object_set_new(doctor.found, node->name, found);
+    doctor.answered = true;
     if (all_answered(shell, doctor.found)) {
         finish(NULL);
     }

@@ -205,6 +205,7 @@ static void got_status(struct kmr_shell *shell, struct kmr_member *member,
             kmr_message_record(pair, msg->node, &event);
             kmr_shell_step(vm, &event);
             tell_progress(vm, pair);
+            kmr_network_status_received(vm);
         }
     }
     if (msg->last && !member->heard) {

@@ -36,6 +36,9 @@ void kmr_shell_health_send(struct kmr_shell *shell)
     struct kmr_msg msg = { .type = KMR_MSG_HEALTH };
 
     msg.health = &shell->health->own;
+    kmr_text_set(msg.health->replication_address,
+                 sizeof(msg.health->replication_address),
+                 shell->config.replication_address);
     if (shell->group.joined) {
         kmr_shell_send(shell, &msg);
     }
@@ -151,6 +154,7 @@ static void view(const struct kmr_vm *vm, struct kmr_health_pair *ret_pair)
         .standby_colour = paired && peer ? peer->colour : KMR_COLOUR_NONE,
         .owns = kmr_pair_guest_here(pair),
         .alone = pair->alone,
+        .no_network = pair->network.move == KMR_NET_MOVE_REFUSED,
         .ready = pair->phase == KMR_PHASE_PROTECTED && !pair->replacing &&
                  pair->claim == KMR_CLAIM_NONE,
         .busy = pair->phase == KMR_PHASE_HANDING_OVER ||

@@ -38,6 +38,12 @@ void kmr_input_watch(struct kmr_vm *vm)
     }
 }
 
+unsigned kmr_input_tap_names(const struct kmr_vm *vm, const char **ret_names,
+                             unsigned most)
+{
+    return OWN(vm).taps ? kmr_taps_names(OWN(vm).taps, ret_names, most) : 0;
+}
+
 static void send_on(const uint8_t *blob, size_t len, void *user)
 {
     struct kmr_vm *vm = user;

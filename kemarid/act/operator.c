@@ -198,7 +198,7 @@ static json_t *node_health(const char *name,
                                                  "state", state));
     }
     json_decref(states);
-    return json_pack("{s:o, s:s, s:o, s:s, s:o, s:I, s:I, s:I, s:I, s:o}",
+    return json_pack("{s:o, s:s, s:o, s:s, s:o, s:I, s:I, s:I, s:I, s:o, s:o}",
                      "node", kmr_json_text(name), "health",
                      kmr_colour_text((enum kmr_colour)health->colour), "reason",
                      kmr_json_text(health->reason), "watched",
@@ -208,7 +208,9 @@ static json_t *node_health(const char *name,
                      "sources", sources, "lost", (json_int_t)health->lost,
                      "reports", (json_int_t)health->reports, "moves",
                      (json_int_t)health->moves, "memory_failures",
-                     (json_int_t)health->memory_failures, "last", last);
+                     (json_int_t)health->memory_failures, "last", last,
+                     "replication_address",
+                     kmr_json_text(health->replication_address));
 }
 
 static char *health_json(struct kmr_shell *shell)

@@ -305,16 +305,25 @@ static void move_vm(struct kmr_shell *shell, struct kmr_ipc_client *client,
     struct kmr_msg msg = { .type = type };
     const struct kmr_record *record = &vm->pair.agreed.record;
     char text[KMR_REASON_MAX + KMR_VM_MAX + KMR_NODE_MAX + 64];
+    struct kmr_net_verdict network;
     struct kmr_vm_view view;
 
+    kmr_vm_look_at(vm, &view);
+    kmr_vm_judge_network(&view, &network);
     if (!shell->group.joined) {
         reply(client, 1, KMR_NO_CLUSTER);
     } else if (!shell->group.quorate) {
         reply(client, 1, KMR_NO_QUORUM);
     } else if (record->mode != KMR_MODE_PAIRED) {
-        kmr_vm_look_at(vm, &view);
         kmr_answer_no_standby(vm->pair.vm, (enum kmr_phase)view.best->phase,
                               view.node, view.best->reason, text, sizeof(text));
+        reply(client, 1, text);
+    } else if (type == KMR_MSG_HANDOVER &&
+               network.move == KMR_NET_MOVE_REFUSED) {
+        snprintf(
+            text, sizeof(text),
+            "not moved: %s\nTo move it all the same: kemarictl takeover %s",
+            network.reason, vm->pair.vm);
         reply(client, 1, text);
     } else if (kmr_pending_add(client, vm, ACTION_HANDOVER, TIMEOUT_MS,
                                record->owner.id, "")) {

@@ -166,6 +166,7 @@ static void on_read(const struct kmr_child_result *result, void *user)
         shell->vms[i]->pair.policy = now.policy;
     }
     shell->health->core.limits = now.moves;
+    kmr_shell_health_send(shell); /* it has the replication address */
     qb_log(LOG_NOTICE, "read %s again", shell->config_path);
 }
 

@@ -22,6 +22,7 @@
  *   engine.c      orders to its engine
  *   guest.c       its guest: whether it runs, and why not
  *   input.c       frames that no QEMU reads
+ *   network.c     the guest's links, probes and announcements
  *   invite.c      a standby is invited, if the devices can be protected
  *   message.c     messages about a pair
  *   group.c       membership, fencing, status messages
@@ -369,6 +370,16 @@ void kmr_input_dead(struct kmr_vm *vm);   /* its process is dead */
 bool kmr_input_make_room(struct kmr_vm *vm);
 void kmr_input_got(struct kmr_vm *vm, const struct kmr_msg *msg);
 void kmr_input_free(struct kmr_vm *vm);
+/* As kmr_taps_names(), for our QEMU. */
+unsigned kmr_input_tap_names(const struct kmr_vm *vm, const char **ret_names,
+                             unsigned most);
+
+/* ---- network.c ---- */
+void kmr_network_start(struct kmr_shell *shell);
+/* The pair has a new phase. */
+void kmr_network_moved(struct kmr_vm *vm, enum kmr_phase phase);
+/* Another node's STATUS has named the VM. */
+void kmr_network_status_received(struct kmr_vm *vm);
 
 /* ---- request.c ---- */
 void kmr_shell_request(struct kmr_ipc_client *client, int argc,
@@ -432,6 +443,10 @@ struct kmr_vm_view {
     struct kmr_pair_status own;
 };
 void kmr_vm_look_at(struct kmr_vm *vm, struct kmr_vm_view *ret);
+void kmr_vm_judge_network(const struct kmr_vm_view *view,
+                          struct kmr_net_verdict *ret_verdict);
+/* Sets what the next STATUS says of the guest's network on this node. */
+void kmr_status_network(struct kmr_vm *vm, const struct kmr_net_report *report);
 /* The STATUS message: now, or in some ms. */
 void kmr_shell_send_status(struct kmr_shell *shell);
 void kmr_shell_status_soon(struct kmr_shell *shell);

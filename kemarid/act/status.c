@@ -17,6 +17,7 @@
 static struct status {
     struct kmr_qmp_status engine;
     unsigned progress;
+    struct kmr_net_report network;
     uint64_t compared; /* bytes of own disks, at the last look */
     struct kmr_pair_status *views[KMR_GROUP_MAX];
 } per_vm[KMR_VMS_MAX];
@@ -28,6 +29,11 @@ void kmr_status_engine(struct kmr_vm *vm, const struct kmr_qmp_status *status)
         kmr_shell_status_soon(vm->shell);
     }
     OWN(vm).engine = *status;
+}
+
+void kmr_status_network(struct kmr_vm *vm, const struct kmr_net_report *report)
+{
+    OWN(vm).network = *report;
 }
 
 unsigned kmr_status_progress(struct kmr_vm *vm, unsigned percent)
@@ -84,6 +90,7 @@ static void fill_status(struct kmr_vm *vm, struct kmr_pair_status *ret)
     kmr_message_status(pair, kmr_state_id(vm), ret);
     ret->since_us = kmr_state_since_us(vm);
     ret->progress = OWN(vm).progress;
+    ret->network = OWN(vm).network;
     ret->checkpoints = OWN(vm).engine.checkpoints;
     ret->lag_ms = OWN(vm).engine.lag_ms;
     ret->throttle = (uint32_t)OWN(vm).engine.throttle;
@@ -159,6 +166,34 @@ void kmr_vm_look_at(struct kmr_vm *vm, struct kmr_vm_view *ret)
     }
 }
 
+void kmr_vm_judge_network(const struct kmr_vm_view *view,
+                          struct kmr_net_verdict *ret_verdict)
+{
+    static const struct kmr_net_report none;
+
+    kmr_net_judge(view->node[0] ? &view->best->network : &none, view->node,
+                  view->standby ? &view->standby->network : NULL,
+                  view->standby_node, ret_verdict);
+}
+
+static json_t *network_json(const struct kmr_vm_view *view)
+{
+    const struct kmr_net_report *report = &view->best->network;
+    json_t *bridges = json_array();
+    struct kmr_net_verdict verdict;
+
+    for (unsigned i = 0; i < report->count; i++) {
+        if (report->nics[i].bridge[0] != '\0') {
+            json_array_append_new(bridges,
+                                  kmr_json_text(report->nics[i].bridge));
+        }
+    }
+    kmr_vm_judge_network(view, &verdict);
+    return json_pack("{s:s, s:o, s:o}", "state",
+                     kmr_net_state_text(verdict.state), "reason",
+                     kmr_json_text(verdict.reason), "bridges", bridges);
+}
+
 static json_t *pair_json(struct kmr_vm *vm)
 {
     const struct kmr_pair_status *best, *standby;
@@ -173,7 +208,7 @@ static json_t *pair_json(struct kmr_vm *vm)
     }
     return json_pack(
         "{s:o, s:o, s:s, s:o, s:i, s:o, s:I,"
-        " s:o, s:o, s:I, s:o, s:o, s:I, s:i, s:o, s:b}",
+        " s:o, s:o, s:I, s:o, s:o, s:I, s:i, s:o, s:b, s:o}",
         "name", kmr_json_text(vm->pair.vm), "resource",
         kmr_json_text(vm->resource), "state", kmr_state_text(view.state),
         "since", since[0] ? json_string(since) : json_null(), "progress",
@@ -185,7 +220,8 @@ static json_t *pair_json(struct kmr_vm *vm)
         "checkpoints", (json_int_t)best->checkpoints, "freeze_us",
         quantiles(&best->freeze_us), "ack_us", quantiles(&best->ack_us),
         "lag_ms", (json_int_t)best->lag_ms, "throttle", (int)best->throttle,
-        "own_disks", kmr_disks_json(best), "reserved", best->record.reserved);
+        "own_disks", kmr_disks_json(best), "reserved", best->record.reserved,
+        "network", network_json(&view));
 }
 
 char *kmr_shell_status_json(struct kmr_shell *shell, const char *vm)

@@ -321,6 +321,9 @@ static enum kmr_stay why_stay(const struct kmr_health *health,
     if (!pair->ready || pair->standby[0] == '\0') {
         return KMR_STAY_UNPROTECTED;
     }
+    if (pair->no_network && !entry->takeover) {
+        return KMR_STAY_NETWORK;
+    }
     if (kmr_colour_rank(pair->standby_colour) >= rank) {
         return KMR_STAY_NOT_BETTER;
     }

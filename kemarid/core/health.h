@@ -36,6 +36,7 @@
     X(NONE, "nothing is wrong")                                         \
     X(ALONE, "it has no standby: where it goes is Pacemaker's to say")  \
     X(UNPROTECTED, "it has no synchronised standby now")                \
+    X(NETWORK, "it would lose its network on its standby's node")       \
     X(NOT_BETTER, "its standby's node is no better")                    \
     X(CAME_FROM, "it came from its standby's node, which is not green") \
     X(RATE, "it was moved too often in the last hour")                  \
@@ -117,10 +118,11 @@ struct kmr_health_pair {
     const char *owner;   /* node, by the record; "": it runs nowhere */
     const char *standby; /* node; "": none */
     enum kmr_colour standby_colour;
-    bool owns;  /* its guest runs here */
-    bool alone; /* has no standby by its nature */
-    bool ready; /* protected */
-    bool busy;  /* is being handed over */
+    bool owns;       /* its guest runs here */
+    bool alone;      /* has no standby by its nature */
+    bool ready;      /* protected */
+    bool busy;       /* is being handed over */
+    bool no_network; /* the standby's node lacks the guest's network */
 };
 
 #define KMR_HEALTH_ACTS(X)                                       \

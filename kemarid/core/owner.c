@@ -109,8 +109,13 @@ void kmr_owner_hand_over(struct kmr_step *step, const char *reason)
 {
     struct kmr_pair *pair = step->pair;
     enum kmr_gate gate = kmr_claim_gate(pair, KMR_CLAIM_SOLO);
+    bool held_back = kmr_network_holds_back(pair);
 
-    if (pair->claim != KMR_CLAIM_NONE || pair->order != KMR_ORDER_NONE) {
+    if (held_back && pair->network.move == KMR_NET_MOVE_REFUSED) {
+        return; /* kmr_pair_reason() says why */
+    }
+    if (held_back || pair->claim != KMR_CLAIM_NONE ||
+        pair->order != KMR_ORDER_NONE) {
         /* FROZEN names a generation: let the claim or order end first. */
         pair->handover_wanted = true;
         kmr_text_set(pair->handover_why, sizeof(pair->handover_why), reason);

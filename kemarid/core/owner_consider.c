@@ -130,9 +130,10 @@ static void consider_protected(struct kmr_step *step)
             kmr_step_order(step, KMR_ORDER_QUERY, 0);
         }
         kmr_place_replace(step); /* has deadlines of its own */
-    } else if ((pair->handover_wanted || pair->demoted) &&
-               pair->retry_ms == 0 && pair->claim == KMR_CLAIM_NONE &&
-               pair->order == KMR_ORDER_NONE) {
+    } else if ((pair->handover_wanted || pair->demoted ||
+                pair->network.move == KMR_NET_MOVE_WANTED) &&
+               !kmr_network_holds_back(pair) && pair->retry_ms == 0 &&
+               pair->claim == KMR_CLAIM_NONE && pair->order == KMR_ORDER_NONE) {
         char why[KMR_REASON_MAX] = "demoted by Pacemaker";
 
         if (pair->replacing) { /* this standby is wanted now, if it is left */
@@ -141,6 +142,8 @@ static void consider_protected(struct kmr_step *step)
         }
         if (pair->handover_wanted) {
             kmr_text_set(why, sizeof(why), pair->handover_why);
+        } else if (!pair->demoted) {
+            kmr_text_set(why, sizeof(why), pair->network.reason);
         }
         kmr_owner_hand_over(step, why);
     } else if (!kmr_place_replace(step)) {

@@ -57,6 +57,9 @@ const char *kmr_pair_reason(const struct kmr_pair *pair)
     if (pair->failure[0] != '\0' && pair->phase == KMR_PHASE_IDLE) {
         return pair->failure; /* Pacemaker's restart has replaced `reason` */
     }
+    if (pair->network.reason[0] != '\0' && pair->phase == KMR_PHASE_PROTECTED) {
+        return pair->network.reason;
+    }
     return good && !kmr_text_begins(pair->reason, "waits to ") ? ""
                                                                : pair->reason;
 }

@@ -15,6 +15,7 @@
 #include "core/consensus.h"
 #include "core/disks.h"
 #include "core/limits.h"
+#include "core/network.h"
 #include "core/record.h"
 #include "core/trouble.h"
 
@@ -191,6 +192,7 @@ const char *kmr_order_text(enum kmr_order order);
     X(STRANGER, "stranger") /* `flag`: here is a domain of this name that  \
                              * is not ours */ \
     X(HEALTH, "health")     /* of `node`, ours included: `colour` */         \
+    X(NETWORK, "network")   /* of the guest: `move`, `reason` */             \
     X(FENCED, "fenced")     /* power fencing of `node` is confirmed */       \
     X(START, "start")       /* the agent's; `flag`: a VM alone */            \
     X(PROMOTE, "promote")   /* `flag`: the disks can't boot; `reason` */     \
@@ -251,6 +253,7 @@ struct kmr_event {
     bool stranger; /* and there is one */
     enum kmr_beats beats;
     enum kmr_colour colour; /* HEALTH */
+    enum kmr_net_move move; /* NETWORK */
     /* instances */
     char id[KMR_UUID_MAX];
     char peer[KMR_UUID_MAX];
@@ -400,6 +403,13 @@ struct kmr_pair {
     bool replacing;         /* the standby was told to go, for a better one */
     unsigned replaced;      /* standbys replaced in a row */
     uint64_t replace_ms;    /* earliest next replacement; 0: at once */
+
+    /* the owner's verdict on the guest's network */
+    struct {
+        enum kmr_net_move move;
+        char reason[KMR_REASON_MAX];
+        bool overruled; /* a refusal would end the guest */
+    } network;
 
     struct kmr_disks disks;
 

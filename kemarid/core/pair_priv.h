@@ -113,6 +113,14 @@ void kmr_alone_consider_solo(struct kmr_step *step);
 /* A standby that no migration wants. True: it was, or is being, dropped. */
 bool kmr_alone_consider_standby(struct kmr_step *step);
 
+/* ---- owner_network.c: planned moves and the guest's network ---- */
+void kmr_network_changed(struct kmr_step *step); /* NETWORK */
+/* Is a handover refused or deferred now? */
+bool kmr_network_holds_back(const struct kmr_pair *pair);
+/* Call it before a guest is shut down for want of a handover. True: the guest
+ * is handed over instead, to a standby without its network. */
+bool kmr_network_last_resort(struct kmr_step *step);
+
 /* ---- closing.c: a guest that is to end ---- */
 /* Shuts the guest down by its power button, within the event's `limit_ms`. */
 void kmr_owner_shut_down(struct kmr_step *step, const char *reason);

@@ -265,6 +265,9 @@ static void act(struct kmr_step *step)
     case KMR_EVENT_HEALTH:
         kmr_fact_health(step);
         break;
+    case KMR_EVENT_NETWORK:
+        kmr_network_changed(step);
+        break;
     case KMR_EVENT_FENCED:
         kmr_fact_fenced(step);
         break;
@@ -291,7 +294,7 @@ static void act(struct kmr_step *step)
         action_stop(step);
         break;
     case KMR_EVENT_CLOSE:
-        if (kmr_pair_handover_waits(pair)) {
+        if (kmr_pair_handover_waits(pair) && !kmr_network_last_resort(step)) {
             kmr_owner_shut_down(step, "could not be handed over in time");
         }
         break;

@@ -28,6 +28,7 @@ void kmr_promote(struct kmr_step *step)
     pair->promote_next_ms = 0;
     pair->handover_wanted = false;
     pair->demoted = false;
+    pair->network.overruled = false;
     pair->held = KMR_GATE_OK;
     kmr_step_effect(step, KMR_EFFECT_PERSIST);
 }

@@ -46,6 +46,9 @@ void kmr_step_move(struct kmr_step *step, enum kmr_phase to, const char *reason)
     pair->takeover_asked = false;
     pair->handover_wanted = false; /* it was meant for the old standby */
     pair->replacing = false;
+    if (!kmr_phase_has_qemu(to)) {
+        memset(&pair->network, 0, sizeof(pair->network));
+    }
     pair->held = KMR_GATE_OK;
 }
 

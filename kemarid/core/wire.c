@@ -5,167 +5,12 @@
 #include <string.h>
 
 #include "core/text.h"
-
-/* One walk over a message for both directions, so that they can't differ. */
-struct walk {
-    uint8_t *out;      /* encoding: writes here; NULL: decoding ... */
-    const uint8_t *in; /* ... from here */
-    size_t at, size;
-    bool bad;
-    uint16_t version; /* of the message */
-};
+#include "core/wire_walk.h"
 
 #define X(name, text) text,
 KMR_TEXT_OF(kmr_msg_text, kmr_msg_type, KMR_MSGS(X))
 KMR_TEXT_OF(kmr_mced_text, kmr_mced, KMR_MCEDS(X))
 #undef X
-
-static bool room(struct walk *walk, size_t bytes)
-{
-    if (walk->bad || bytes > walk->size - walk->at) {
-        walk->bad = true;
-        return false;
-    }
-    return true;
-}
-
-static uint64_t number(struct walk *walk, uint64_t value, unsigned bytes)
-{
-    uint64_t result = 0;
-
-    if (!room(walk, bytes)) {
-        return walk->out ? value : 0; /* a failed encode changes nothing */
-    }
-    for (unsigned i = 0; i < bytes; i++) {
-        unsigned shift = 8 * (bytes - 1 - i);
-
-        if (walk->out) {
-            walk->out[walk->at++] = (uint8_t)(value >> shift);
-        } else {
-            result |= (uint64_t)walk->in[walk->at++] << shift;
-        }
-    }
-    return walk->out ? value : result;
-}
-
-static void walk_u64(struct walk *walk, uint64_t *value)
-{
-    *value = number(walk, *value, 8);
-}
-
-static void walk_u32(struct walk *walk, uint32_t *value)
-{
-    *value = (uint32_t)number(walk, *value, 4);
-}
-
-static void walk_u16(struct walk *walk, uint16_t *value)
-{
-    *value = (uint16_t)number(walk, *value, 2);
-}
-
-static void walk_u8(struct walk *walk, uint8_t *value)
-{
-    *value = (uint8_t)number(walk, *value, 1);
-}
-
-static void walk_bool(struct walk *walk, bool *value)
-{
-    uint8_t byte = *value ? 1 : 0;
-
-    walk_u8(walk, &byte);
-    if (byte > 1) {
-        walk->bad = true;
-    }
-    *value = byte == 1;
-}
-
-static void walk_text(struct walk *walk, char *text, size_t size)
-{
-    uint16_t len = walk->out ? (uint16_t)strlen(text) : 0;
-
-    walk_u16(walk, &len);
-    if (len >= size || !room(walk, len)) {
-        walk->bad = true;
-        return;
-    }
-    if (walk->out) {
-        memcpy(walk->out + walk->at, text, len);
-    } else {
-        if (memchr(walk->in + walk->at, '\0', len)) {
-            walk->bad = true;
-            return;
-        }
-        memcpy(text, walk->in + walk->at, len);
-        text[len] = '\0';
-    }
-    walk->at += len;
-}
-
-/*
- * What belongs together, with its length before it. What a later version has at
- * its end is skipped. The result is for end_part().
- */
-static size_t begin_part(struct walk *walk)
-{
-    uint32_t len = 0;
-    size_t before = walk->out ? walk->at : walk->size;
-
-    walk_u32(walk, &len);
-    if (!walk->out && room(walk, len)) {
-        walk->size = walk->at + len;
-    }
-    return before;
-}
-
-static void end_part(struct walk *walk, size_t before)
-{
-    if (walk->bad) {
-        return;
-    }
-    if (walk->out) {
-        struct walk length = { .out = walk->out,
-                               .at = before,
-                               .size = walk->at };
-
-        number(&length, walk->at - before - 4, 4);
-        return;
-    }
-    walk->bad = walk->at != walk->size && walk->version <= KMR_WIRE_VERSION;
-    walk->at = walk->size;
-    walk->size = before;
-}
-
-static void walk_name(struct walk *walk, char *text, size_t size, bool empty)
-{
-    walk_text(walk, text, size);
-    if (!walk->bad && !(empty && text[0] == '\0') && !kmr_text_is_name(text)) {
-        walk->bad = true;
-    }
-}
-
-static void walk_uuid(struct walk *walk, char *text, bool empty)
-{
-    walk_text(walk, text, KMR_UUID_MAX);
-    if (!walk->bad && !(empty && text[0] == '\0') && !kmr_text_is_uuid(text)) {
-        walk->bad = true;
-    }
-}
-
-static void walk_blob(struct walk *walk, const char **data, uint32_t *len,
-                      uint32_t max)
-{
-    walk_u32(walk, len);
-    if (*len > max || !room(walk, *len)) {
-        walk->bad = true;
-        return;
-    }
-    if (walk->out) {
-        memcpy(walk->out + walk->at, *data, *len);
-    } else {
-        *data = (const char *)walk->in + walk->at;
-    }
-    walk->at += *len;
-}
 
 static void walk_inst(struct walk *walk, struct kmr_inst *inst)
 {
@@ -308,6 +153,35 @@ static void walk_disks(struct walk *walk, struct kmr_disk_list *disks)
     }
 }
 
+static void walk_mac(struct walk *walk, uint8_t *mac)
+{
+    for (unsigned i = 0; i < KMR_MAC_BYTES; i++) {
+        walk_u8(walk, &mac[i]);
+    }
+}
+
+static void walk_network(struct walk *walk, struct kmr_net_report *report)
+{
+    walk_u64(walk, &report->token);
+    walk_u64(walk, &report->peer_token);
+    walk_u64(walk, &report->sent);
+    walk_u8(walk, &report->count);
+    walk->bad |= report->count > KMR_NICS_MAX;
+    for (unsigned i = 0; !walk->bad && i < report->count; i++) {
+        struct kmr_nic *nic = &report->nics[i];
+        size_t part = begin_part(walk);
+
+        walk_mac(walk, nic->id);
+        walk_text(walk, nic->bridge, sizeof(nic->bridge));
+        walk_mac(walk, nic->bridge_mac);
+        walk_u8(walk, &nic->link);
+        walk_u8(walk, &nic->probe);
+        walk->bad |=
+            nic->link >= KMR_LINK_COUNT || nic->probe >= KMR_PROBE_COUNT;
+        end_part(walk, part);
+    }
+}
+
 static void walk_pair(struct walk *walk, struct kmr_pair_status *pair)
 {
     size_t part = begin_part(walk);
@@ -332,6 +206,9 @@ static void walk_pair(struct walk *walk, struct kmr_pair_status *pair)
     walk_quantiles(walk, &pair->ack_us);
     if (walk->version >= 11) {
         walk_disks(walk, &pair->disks);
+    }
+    if (walk->version >= 12) {
+        walk_network(walk, &pair->network);
     }
     end_part(walk, part);
 }
@@ -390,6 +267,10 @@ static void walk_health(struct walk *walk, struct kmr_node_health *health)
     }
     for (unsigned i = 0; !walk->bad && i < health->count; i++) {
         walk_said(walk, &health->said[i]);
+    }
+    if (walk->version >= 12) {
+        walk_text(walk, health->replication_address,
+                  sizeof(health->replication_address));
     }
 }
 

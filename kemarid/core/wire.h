@@ -29,7 +29,7 @@
 
 #define KMR_WIRE_MAGIC 0x4b4d5244u
 #define KMR_WIRE_OLDEST 10 /* every later kemarid must understand it */
-#define KMR_WIRE_VERSION 11
+#define KMR_WIRE_VERSION 12
 #define KMR_WIRE_MAX (512u * 1024)      /* bytes of a message */
 #define KMR_WIRE_XML_MAX (384u * 1024)  /* bytes of an XML */
 #define KMR_WIRE_INPUT_MAX (64u * 1024) /* bytes of frames */
@@ -107,7 +107,8 @@ struct kmr_node_health {
     uint64_t memory_failures;      /* of QEMUs, as libvirt says */
     char sources[KMR_SOURCES_MAX]; /* JSON, {"NAME": "ok" or why not} */
     uint8_t count;
-    struct kmr_said said[KMR_SAID_MAX]; /* the newest last */
+    struct kmr_said said[KMR_SAID_MAX];     /* the newest last */
+    char replication_address[KMR_NODE_MAX]; /* since version 12 */
 };
 
 /* What one node says of one pair. */
@@ -125,7 +126,8 @@ struct kmr_pair_status {
     uint64_t since_us;
     uint64_t checkpoints, lag_ms;
     struct kmr_quantiles freeze_us, ack_us;
-    struct kmr_disk_list disks; /* own ones; since version 11 */
+    struct kmr_disk_list disks;    /* own ones; since version 11 */
+    struct kmr_net_report network; /* since version 12 */
 };
 
 struct kmr_msg {

@@ -4,6 +4,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <net/if.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -37,6 +38,28 @@ static bool needs_tap(const struct kmr_check *check)
     return false;
 }
 
+/* This is only a warning, because a node that only votes needs no bridge. */
+static void check_bridges(struct kmr_check *check)
+{
+    const xmlNode *devices = kmr_xml_child(check->root, "devices");
+
+    for (const xmlNode *n = devices ? devices->children : NULL; n;
+         n = n->next) {
+        const xmlNode *source = kmr_xml_child(n, "source");
+        char bridge[KMR_CHECK_VALUE_MAX];
+
+        if (kmr_xml_is(n, "interface") &&
+            kmr_xml_prop_is(n, "type", "bridge") && source &&
+            kmr_xml_prop(source, "bridge", bridge, sizeof(bridge)) &&
+            if_nametoindex(bridge) == 0) {
+            kmr_check_say(check, false, source, "host",
+                          "there is no bridge %s, so the VM can't run on "
+                          "this node: create the bridge, or name another",
+                          bridge);
+        }
+    }
+}
+
 static int can_open(const char *path)
 {
     int fd = open(path, O_RDWR | O_CLOEXEC);
@@ -52,6 +75,7 @@ static void check_host(struct kmr_check *check)
 {
     int err;
 
+    check_bridges(check);
     if (geteuid() != 0) {
         kmr_check_say(check, true, NULL, "host",
                       "only root can tell whether the VM runs here: run this "

@@ -46,6 +46,7 @@ void kmr_config_init(struct kmr_config *config)
     config->limits = kmr_limits_default();
     kmr_health_limits_init(&config->health);
     config->moves = kmr_move_limits_default();
+    config->network_probes = true;
     config->policy = kmr_guest_policy_default();
 }
 
@@ -129,6 +130,7 @@ static const struct setting {
       KMR_MOVES_PARALLEL_MAX, NULL },
     { "health.vm_moves_per_hour", NUMBER, AT(moves.moves_per_hour), 1,
       KMR_MOVES_KEPT, NULL },
+    { "health.network_probes", YES_NO, AT(network_probes), 0, 0, NULL },
     { "health.priority", VMS, AT(priority), 0, 0, NULL },
     { "log.file", TEXT, AT(log_file), 0, 0, NULL },
     { "log.level", CHOICE, AT(log_level), 0, UINT32_MAX, level_names },

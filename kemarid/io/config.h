@@ -52,6 +52,7 @@ struct kmr_config {
     struct kmr_health_limits health;    /* [health] */
     struct kmr_move_limits moves;       /* [health] parallel_moves, ... */
     char priority[KMR_CONFIG_LINE_MAX]; /* [health] priority = VM VM ... */
+    bool network_probes;                /* [health]; default yes */
     struct kmr_guest_policy policy;     /* [io_error] policy, [guest] */
     char dump_dir[KMR_CONFIG_TEXT];     /* [guest] dump_dir */
 };

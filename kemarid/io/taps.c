@@ -389,6 +389,19 @@ static const struct tap *card_of(const struct kmr_taps *taps,
     return NULL;
 }
 
+unsigned kmr_taps_names(const struct kmr_taps *taps, const char **ret_names,
+                        unsigned most)
+{
+    unsigned count = 0;
+
+    for (unsigned i = 0; i < taps->count && count < most; i++) {
+        if (card_of(taps, taps->tap[i].card) == &taps->tap[i]) {
+            ret_names[count++] = taps->tap[i].name;
+        }
+    }
+    return count;
+}
+
 /* Kept: closing one takes the kernel milliseconds. */
 static bool open_out(struct kmr_taps *taps)
 {

@@ -35,6 +35,11 @@ int kmr_taps_open(const struct kmr_proc *proc, struct kmr_taps **ret_taps);
 /* Returns at once; the interfaces may stay for some ms. NULL is allowed. */
 void kmr_taps_close(struct kmr_taps *taps);
 
+/* Gets the names of up to `most` devices, valid until kmr_taps_close(). A
+ * device with several queues counts once. Returns how many. */
+unsigned kmr_taps_names(const struct kmr_taps *taps, const char **ret_names,
+                        unsigned most);
+
 /* One of them has a name of the operator's (<target dev=>), which the next
  * QEMU of the domain can't have before this one is closed. */
 bool kmr_taps_are_named(const struct kmr_taps *taps);

@@ -4,6 +4,7 @@
 
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 
 #include <jansson.h>
 
@@ -83,6 +84,10 @@ enum kmr_ctl_verdict {
     KMR_CTL_UNKNOWN = 3,
 };
 enum kmr_ctl_verdict kmr_ctl_judge(const json_t *pair);
+/* What is wrong with the guest's network on its two nodes, or "". */
+const char *kmr_ctl_network_fault(const json_t *pair);
+/* `state` is a text of KMR_NET_STATES. */
+bool kmr_ctl_network_is(const json_t *pair, const char *state);
 
 /* Kemari's state in Prometheus' text format, of the answers to `status` and
  * `health`; NULL: there was none. */
@@ -116,6 +121,12 @@ int kmr_ctl_doctor(const json_t *nodes, enum kmr_ctl_format format);
 int kmr_ctl_collect_doctor(bool here, enum kmr_ctl_format format,
                            int timeout_ms, const char *config_path);
 int kmr_ctl_collect_metrics(int timeout_ms);
+
+/* Adds the findings about the MTU and the guests' networks, which takes some
+ * seconds. `health`: kemarid's answer, or NULL. `begun_ms`: when the
+ * examination began, by kmr_now_ms(). */
+void kmr_ctl_examine_network(json_t *findings, const json_t *health,
+                             uint64_t begun_ms);
 
 /* `check FILE`: every finding, then the verdict; the exit code. */
 int kmr_ctl_check(const char *path, bool own_disks, enum kmr_ctl_format format,

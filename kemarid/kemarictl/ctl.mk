@@ -5,7 +5,7 @@ kemarictl_SOURCES = kemarid/kemarictl/kemarictl.c kemarid/kemarictl/ctl.h \
 	kemarid/kemarictl/ctl_check.c kemarid/kemarictl/ctl_devices.c kemarid/kemarictl/ctl_local.c \
 	kemarid/kemarictl/ctl_collect.c \
 	kemarid/kemarictl/ctl_cluster.c kemarid/kemarictl/ctl_doctor.c kemarid/kemarictl/ctl_events.c \
-	kemarid/kemarictl/ctl_examine.c \
+	kemarid/kemarictl/ctl_examine.c kemarid/kemarictl/ctl_network.c \
 	kemarid/kemarictl/ctl_disks.c \
 	kemarid/kemarictl/ctl_import.c kemarid/kemarictl/ctl_metrics.c \
 	kemarid/kemarictl/ctl_show.c kemarid/kemarictl/ctl_status.c kemarid/kemarictl/ctl_wait.c

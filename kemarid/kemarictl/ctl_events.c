@@ -23,7 +23,7 @@ enum kind {
     MOVED,      /* to `taker` */
     NO_STANDBY, /* it was lost, the guest went on */
     ANOTHER,    /* got a standby */
-    DISK,       /* an own disk has a new state */
+    NEWS,       /* an own disk or the network has a new state */
     DECIDED     /* for a node's health */
 };
 
@@ -203,12 +203,13 @@ static void ended(struct telling *t, struct guest *guest, const struct event *e)
     }
 }
 
-/* Not a phase: a decision for a node's health, or news of an own disk. */
+/* Not a phase: a decision for a node's health, or other news. */
 static void aside(struct telling *t, const struct event *e)
 {
     struct guest nobody = { 0 };
+    bool news = is(e->from, "disk") || is(e->from, "network");
 
-    begin(t, &nobody, is(e->from, "disk") ? DISK : DECIDED, e)->taker = e->to;
+    begin(t, &nobody, news ? NEWS : DECIDED, e)->taker = e->to;
 }
 
 static void protected_again(struct telling *t, struct guest *guest,
@@ -374,7 +375,7 @@ static void print_story(const struct story *s)
     case ANOTHER:
         printf("protected by %s", s->standby ? s->standby : "another node");
         break;
-    case DISK:
+    case NEWS:
         fputs(s->reason, stdout);
         break;
     case DECIDED:

@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #include "config.h"
+#include "io/clock.h"
 #include "io/config.h"
 #include "io/xmltree.h"
 #include "io/file.h"
@@ -399,6 +400,7 @@ json_t *kmr_ctl_examine(const char *health, const char *lacks,
     json_t *root = health ? json_loads(health, 0, NULL) : NULL;
     json_t *findings = json_array(), *facts;
     char emulator[KMR_CONFIG_TEXT] = "";
+    uint64_t begun_ms = kmr_now_ms();
 
     look_at_kemarid(findings, health, lacks ? lacks : "");
     if (root) {
@@ -417,6 +419,7 @@ json_t *kmr_ctl_examine(const char *health, const char *lacks,
                   "emulator", look_at_version(emulator), "cpu", look_at_cpu(),
                   "memory_kib", (json_int_t)read_kib("MemTotal:"), "free_kib",
                   (json_int_t)read_kib("MemAvailable:"), "findings", findings);
+    kmr_ctl_examine_network(json_object_get(facts, "findings"), root, begun_ms);
     /* the last thing: who asks holds it against his own clock */
     json_object_set_new(facts, "time_s", json_integer(time(NULL)));
     json_decref(root);

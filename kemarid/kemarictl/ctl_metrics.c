@@ -86,6 +86,12 @@ static void show_pairs(const json_t *pairs)
     json_array_foreach(pairs, i, pair) {
         sample("kemari_vm_verdict", pair, NULL, NULL, kmr_ctl_judge(pair));
     }
+    family("kemari_vm_network_fault", "gauge",
+           "1: the guest or its standby lacks the guest's network");
+    json_array_foreach(pairs, i, pair) {
+        sample("kemari_vm_network_fault", pair, NULL, NULL,
+               *kmr_ctl_network_fault(pair) != '\0');
+    }
     family("kemari_vm_node", "gauge", "1 for the node on which the VM runs");
     json_array_foreach(pairs, i, pair) {
         const json_t *primary = json_object_get(pair, "primary");

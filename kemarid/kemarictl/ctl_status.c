@@ -31,10 +31,27 @@ const json_t *kmr_ctl_pair(const json_t *root, const char *vm)
     return NULL;
 }
 
+const char *kmr_ctl_network_fault(const json_t *pair)
+{
+    return kmr_ctl_text(json_object_get(pair, "network"), "reason");
+}
+
+bool kmr_ctl_network_is(const json_t *pair, const char *state)
+{
+    return strcmp(kmr_ctl_text(json_object_get(pair, "network"), "state"),
+                  state) == 0;
+}
+
 enum kmr_ctl_verdict kmr_ctl_judge(const json_t *pair)
 {
     enum kmr_ctl_plan plan = kmr_ctl_plan(pair);
 
+    if (kmr_ctl_network_is(pair, "primary-down")) {
+        return KMR_CTL_CRITICAL;
+    }
+    if (is(pair, "protected") && *kmr_ctl_network_fault(pair)) {
+        return KMR_CTL_WARNING;
+    }
     if (is(pair, "protected") || plan == KMR_CTL_PLAN_STOPPED ||
         plan == KMR_CTL_PLAN_NONE) {
         return KMR_CTL_OK;
@@ -103,6 +120,18 @@ static void show_disks(const json_t *own)
     }
 }
 
+static void show_network(const json_t *pair)
+{
+    const char *state = kmr_ctl_text(json_object_get(pair, "network"), "state");
+    const char *fault = kmr_ctl_network_fault(pair);
+
+    if (*fault && strcmp(fault, kmr_ctl_text(pair, "reason")) != 0) {
+        printf("  %-9s %s: %s\n", "network", state, fault);
+    } else if (*state && is(pair, "protected")) {
+        printf("  %-9s %s\n", "network", state);
+    }
+}
+
 /* "vm0: protected since 14:02:11 (node1 -> node2)" */
 static void show_pair(const json_t *pair)
 {
@@ -125,6 +154,7 @@ static void show_pair(const json_t *pair)
     printf("%s%s\n", *reason ? ": " : "", reason);
     show_side(pair, "primary");
     show_side(pair, "standby");
+    show_network(pair);
     show_disks(json_object_get(pair, "own_disks"));
     if (json_is_true(json_object_get(pair, "reserved"))) {
         printf("  %-9s reserved: only the primary can write\n", "disks");
@@ -183,7 +213,11 @@ static void fill_row(const json_t *pair, char (*ret_cells)[CELL_MAX])
         cell(ret_cells[LAG], "%lld ms", kmr_ctl_number(pair, "lag_ms"));
     }
     since(pair, ret_cells[SINCE], CELL_MAX);
-    if (is(pair, "protected") && throttle > 0) {
+    if (!is(pair, "protected") && kmr_ctl_network_is(pair, "primary-down")) {
+        cell(ret_cells[NOTE], "%s; %s", kmr_ctl_text(pair, "reason"),
+             kmr_ctl_network_fault(pair));
+    } else if (is(pair, "protected") && throttle > 0 &&
+               !*kmr_ctl_network_fault(pair)) {
         cell(ret_cells[NOTE], "held back %lld %% of the time", throttle);
     } else {
         cell(ret_cells[NOTE], "%s", kmr_ctl_text(pair, "reason"));
@@ -235,7 +269,8 @@ static void count_pair(struct count *count, const json_t *pair)
         count->alone++;
     } else if (verdict != KMR_CTL_OK || is(pair, "protected")) {
         count->wanted++;
-        count->protected += is(pair, "protected");
+        count->protected +=
+            is(pair, "protected") && !*kmr_ctl_network_fault(pair);
     }
 }
 

@@ -76,6 +76,10 @@ static void tell(const json_t *pair, char *last, size_t size)
     if (strcmp(state, "syncing") == 0 && kmr_ctl_number(pair, "progress") > 0) {
         snprintf(line, sizeof(line), "syncing %lld%%",
                  kmr_ctl_number(pair, "progress") / 10 * 10);
+    } else if (strcmp(state, "protected") == 0) {
+        reason = kmr_ctl_network_fault(pair);
+        snprintf(line, sizeof(line), "in sync; %s",
+                 *reason ? reason : "its network is being probed");
     } else {
         snprintf(line, sizeof(line), "%s%s%s", state, *reason ? ": " : "",
                  reason);
@@ -118,6 +122,18 @@ int kmr_ctl_protect(const char *vm)
         bool is_protected =
             strcmp(kmr_ctl_text(pair, "state"), "protected") == 0;
 
+        /* These two states end by themselves. */
+        if (is_protected && (kmr_ctl_network_is(pair, "probing") ||
+                             kmr_ctl_network_is(pair, "blocked"))) {
+            tell(pair, last, sizeof(last));
+            poll(NULL, 0, LOOK_MS);
+            continue;
+        }
+        if (is_protected && *kmr_ctl_network_fault(pair)) {
+            fprintf(stderr, "%s is in sync, but %s\n", vm,
+                    kmr_ctl_network_fault(pair));
+            return KMR_CTL_FAILED;
+        }
         if (!pair) {
             fprintf(stderr, "%s\n", error ? error : "kemarid makes no sense");
         } else if (is_protected) {

@@ -175,6 +175,13 @@ tests_unit_test_disks_CFLAGS = $(AM_CFLAGS) $(CMOCKA_CFLAGS)
 tests_unit_test_disks_LDADD = kemarid/libkmrcore.a $(CMOCKA_LIBS)
 TESTS += tests/unit/test_disks
 
+check_PROGRAMS += tests/unit/test_network
+tests_unit_test_network_SOURCES = tests/unit/test_network.c \
+	tests/unit/cluster.c tests/unit/cluster.h
+tests_unit_test_network_CFLAGS = $(AM_CFLAGS) $(CMOCKA_CFLAGS)
+tests_unit_test_network_LDADD = $(kemari_libs) $(CMOCKA_LIBS)
+TESTS += tests/unit/test_network
+
 check_PROGRAMS += tests/unit/test_place
 tests_unit_test_place_SOURCES = tests/unit/test_place.c tests/unit/cluster.c \
 	tests/unit/cluster.h

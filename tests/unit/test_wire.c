@@ -121,6 +121,9 @@ static void fill(struct kmr_msg *msg, enum kmr_msg_type type)
         pairs[i].want = KMR_WANT_PROMOTED;
         fill_record(&pairs[i].record);
         pairs[i].progress = 100;
+        pairs[i].network.count = 2;
+        pairs[i].network.nics[1].link = KMR_LINK_UP;
+        strcpy(pairs[i].network.nics[1].bridge, "br0");
         pairs[i].since_us = 1795240873925488;
         pairs[i].ack_us.max = 1ULL << 40;
     }

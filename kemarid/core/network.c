@@ -1,0 +1,297 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Judges the guest's network on the two nodes of a pair. */
+#include "core/network.h"
+
+#include <string.h>
+
+#include "core/text.h"
+
+#define X(name, text) text,
+KMR_TEXT_OF(kmr_net_state_text, kmr_net_state, KMR_NET_STATES(X))
+#undef X
+
+static bool same_mac(const uint8_t *a, const uint8_t *b)
+{
+    return memcmp(a, b, KMR_MAC_BYTES) == 0;
+}
+
+static const struct kmr_nic *find_nic(const struct kmr_net_report *report,
+                                      const uint8_t *id)
+{
+    for (unsigned i = 0; report && i < report->count; i++) {
+        if (same_mac(report->nics[i].id, id)) {
+            return &report->nics[i];
+        }
+    }
+    return NULL;
+}
+
+static bool takes_probes(const struct kmr_nic *nic)
+{
+    static const uint8_t none[KMR_MAC_BYTES];
+
+    return nic && nic->link == KMR_LINK_UP && !same_mac(nic->bridge_mac, none);
+}
+
+const struct kmr_nic *kmr_net_probe_target(const struct kmr_nic *nic,
+                                           const struct kmr_net_report *peer)
+{
+    const struct kmr_nic *other = find_nic(peer, nic->id);
+
+    /* The bridges of cloned hosts may have the same address. */
+    if (!takes_probes(nic) || !takes_probes(other) ||
+        same_mac(nic->bridge_mac, other->bridge_mac)) {
+        return NULL;
+    }
+    return other;
+}
+
+/* ---- the verdict ---- */
+
+/* One NIC on one node. */
+struct end {
+    const struct kmr_net_report *report;
+    const struct kmr_nic *nic;
+    const char *node;
+};
+
+/* A routed network has no bridge or no uplink, but then on both nodes. */
+static bool is_faulty(const struct kmr_nic *nic, const struct kmr_nic *other)
+{
+    if (nic->link == KMR_LINK_NO_BRIDGE || nic->link == KMR_LINK_NO_UPLINK) {
+        return other && other->link > KMR_LINK_NO_UPLINK;
+    }
+    return nic->link != KMR_LINK_UP;
+}
+
+static void add(struct kmr_net_verdict *verdict, const char *a, const char *b)
+{
+    kmr_text_add(verdict->reason, sizeof(verdict->reason), a);
+    kmr_text_add(verdict->reason, sizeof(verdict->reason), b);
+}
+
+static void link_fault(const struct end *end, bool primary,
+                       struct kmr_net_verdict *verdict)
+{
+    static const char *const texts[KMR_LINK_COUNT] = {
+        [KMR_LINK_NO_BRIDGE] = "its TAP device is on no bridge",
+        [KMR_LINK_NO_UPLINK] = " has no uplink",
+        [KMR_LINK_DOWN] = " or its uplink is down",
+        [KMR_LINK_BLOCKED] = " has a port that does not forward (STP?)",
+    };
+
+    if (end->nic->link == KMR_LINK_BLOCKED) {
+        verdict->state = KMR_NET_BLOCKED;
+    } else {
+        verdict->state = primary ? KMR_NET_PRIMARY_DOWN : KMR_NET_STANDBY_DOWN;
+    }
+    add(verdict, primary ? "the guest" : "the standby", " has no network on ");
+    add(verdict, end->node, ": ");
+    add(verdict, end->nic->bridge, texts[end->nic->link]);
+    add(verdict, "; there: bridge link", "");
+}
+
+static enum kmr_probe probe_result(const struct end *to, const struct end *from)
+{
+    return to->report->peer_token == from->report->token
+               ? (enum kmr_probe)to->nic->probe
+               : KMR_PROBE_PENDING;
+}
+
+static void judge_probes(const struct end *primary, const struct end *standby,
+                         struct kmr_net_verdict *verdict)
+{
+    enum kmr_probe there = probe_result(standby, primary);
+    enum kmr_probe back = probe_result(primary, standby);
+
+    if (there == KMR_PROBE_LOST || back == KMR_PROBE_LOST) {
+        verdict->state = KMR_NET_SEPARATE;
+        verdict->move = KMR_NET_MOVE_REFUSED;
+        add(verdict, primary->nic->bridge, " is not the same network on ");
+        add(verdict, primary->node, " and ");
+        add(verdict, standby->node,
+            ": probes are lost; check the switch ports and their VLANs");
+    } else if (there == KMR_PROBE_PENDING || back == KMR_PROBE_PENDING) {
+        verdict->state = KMR_NET_PROBING;
+        verdict->move = KMR_NET_MOVE_DEFERRED;
+    }
+}
+
+static void judge_nic(const struct end *primary, const struct end *standby,
+                      struct kmr_net_verdict *verdict)
+{
+    if (is_faulty(primary->nic, standby->nic)) {
+        link_fault(primary, true, verdict);
+        /* STP ends by itself, and a TAP device is detached on purpose. */
+        if (standby->nic && standby->nic->link == KMR_LINK_UP &&
+            (primary->nic->link == KMR_LINK_DOWN ||
+             primary->nic->link == KMR_LINK_NO_UPLINK)) {
+            verdict->move = KMR_NET_MOVE_WANTED;
+        }
+    } else if (standby->nic && is_faulty(standby->nic, primary->nic)) {
+        link_fault(standby, false, verdict);
+        verdict->move = KMR_NET_MOVE_REFUSED;
+    } else if (kmr_net_probe_target(primary->nic, standby->report)) {
+        judge_probes(primary, standby, verdict);
+    } else {
+        verdict->state = KMR_NET_UNCHECKED;
+    }
+}
+
+void kmr_net_judge(const struct kmr_net_report *primary,
+                   const char *primary_node,
+                   const struct kmr_net_report *standby,
+                   const char *standby_node,
+                   struct kmr_net_verdict *ret_verdict)
+{
+    enum kmr_net_move move = KMR_NET_MOVE_ALLOWED;
+
+    memset(ret_verdict, 0, sizeof(*ret_verdict));
+    ret_verdict->state = primary->count > 0 ? KMR_NET_OK : KMR_NET_UNCHECKED;
+    for (unsigned i = 0; i < primary->count; i++) {
+        const struct kmr_nic *nic = &primary->nics[i];
+        struct end here = { primary, nic, primary_node };
+        struct end there = { standby, find_nic(standby, nic->id),
+                             standby_node };
+        struct kmr_net_verdict verdict = { .state = KMR_NET_OK };
+
+        judge_nic(&here, &there, &verdict);
+        if (verdict.state > ret_verdict->state) {
+            *ret_verdict = verdict;
+        }
+        if (verdict.move > move) {
+            move = verdict.move;
+        }
+    }
+    ret_verdict->move = move;
+}
+
+/* ---- the probe session ---- */
+
+static void restart(struct kmr_net_session *session)
+{
+    session->report.sent = 0;
+    for (unsigned i = 0; i < KMR_NICS_MAX; i++) {
+        session->report.nics[i].probe = KMR_PROBE_PENDING;
+        session->received[i] = 0;
+        session->quiet[i] = 0;
+    }
+}
+
+bool kmr_net_set_links(struct kmr_net_session *session,
+                       const struct kmr_nic *nics, unsigned count)
+{
+    struct kmr_net_report *report = &session->report;
+    bool same = count == report->count;
+
+    for (unsigned i = 0; same && i < count; i++) {
+        const struct kmr_nic *old = &report->nics[i];
+
+        same = same_mac(old->id, nics[i].id) && old->link == nics[i].link &&
+               same_mac(old->bridge_mac, nics[i].bridge_mac) &&
+               kmr_text_same(old->bridge, nics[i].bridge);
+    }
+    if (same) {
+        return false;
+    }
+    memcpy(report->nics, nics, count * sizeof(nics[0]));
+    report->count = (uint8_t)count;
+    report->token++;
+    restart(session);
+    return true;
+}
+
+bool kmr_net_set_peer(struct kmr_net_session *session,
+                      const struct kmr_net_report *peer)
+{
+    uint64_t token = peer ? peer->token : 0;
+
+    if (token == session->report.peer_token) {
+        return false;
+    }
+    if (token == 0) {
+        /* If the same peer returns, it has to restart its counters, too. */
+        session->report.token++;
+    }
+    session->report.peer_token = token;
+    restart(session);
+    return true;
+}
+
+bool kmr_net_count_sent(struct kmr_net_session *session)
+{
+    bool report = false;
+
+    session->report.sent++;
+    /* If we receive nothing, the peer probably receives nothing either. It can
+     * tell only when it learns how many probes we have sent. */
+    for (unsigned i = 0; i < session->report.count; i++) {
+        report |= ++session->quiet[i] == KMR_NET_PROBES_LOST + 1;
+    }
+    return report;
+}
+
+void kmr_net_receive(struct kmr_net_session *session,
+                     const struct kmr_net_probe *probe)
+{
+    const struct kmr_net_report *report = &session->report;
+
+    if (probe->to_token != report->token ||
+        probe->from_token != report->peer_token) {
+        return;
+    }
+    for (unsigned i = 0; i < report->count; i++) {
+        if (same_mac(report->nics[i].id, probe->nic) &&
+            kmr_text_same(report->nics[i].bridge, probe->bridge) &&
+            probe->sequence > session->received[i]) {
+            session->received[i] = probe->sequence;
+            session->quiet[i] = 0;
+        }
+    }
+}
+
+bool kmr_net_count_lost(struct kmr_net_session *session,
+                        const struct kmr_net_report *peer)
+{
+    struct kmr_net_report *report = &session->report;
+    uint64_t sent = peer && peer->peer_token == report->token ? peer->sent : 0;
+    bool changed = false;
+
+    for (unsigned i = 0; i < report->count; i++) {
+        uint64_t received = session->received[i];
+        uint8_t probe = received > 0 ? KMR_PROBE_RECEIVED : KMR_PROBE_PENDING;
+
+        if (sent > received && sent - received >= KMR_NET_PROBES_LOST) {
+            probe = KMR_PROBE_LOST;
+        }
+        changed |= report->nics[i].probe != probe;
+        report->nics[i].probe = probe;
+    }
+    return changed;
+}
+
+enum kmr_net_move kmr_net_debounce(struct kmr_net_session *session,
+                                   enum kmr_net_move move, uint32_t hold_ms,
+                                   uint64_t now_ms)
+{
+    if (move != KMR_NET_MOVE_WANTED) {
+        session->wanted_ms = 0;
+        return move;
+    }
+    if (session->wanted_ms == 0) {
+        session->wanted_ms = now_ms;
+    }
+    return now_ms >= session->wanted_ms + hold_ms ? move : KMR_NET_MOVE_ALLOWED;
+}
+
+bool kmr_net_is_contested(const struct kmr_record *record)
+{
+    for (unsigned i = 0; i < KMR_EARLIER_MAX; i++) {
+        const struct kmr_inst *earlier = &record->earlier[i];
+
+        if (earlier->id[0] != '\0' && !earlier->dead && !earlier->frozen) {
+            return true;
+        }
+    }
+    return false;
+}

@@ -1,0 +1,154 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_CORE_NETWORK_H
+#define KMR_CORE_NETWORK_H
+
+/*
+ * Would the guest be reachable on its standby's node? Each node with a QEMU
+ * reports the links of the guest's NICs in its STATUS message, and whether the
+ * probes from the other node's bridges arrive. Any node can judge the two
+ * reports. docs/network.md has the rules. No safety rule depends on them.
+ */
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "core/record.h"
+
+#define KMR_NICS_MAX 16   /* further NICs of a guest are not checked */
+#define KMR_IFNAME_MAX 16 /* bytes, with the NUL */
+#define KMR_MAC_BYTES 6
+#define KMR_NET_INTERVAL_MS 500u /* between two link checks, and two probes */
+#define KMR_NET_PROBES_LOST 4u   /* so many lost in a row are a fault */
+/* A fault that affects both directions is reported within this time. */
+#define KMR_NET_DETECT_MS ((KMR_NET_PROBES_LOST + 3) * KMR_NET_INTERVAL_MS)
+/* The standby's link must be the better one for so long before the guest
+ * moves: the ports of a switch that restarts do not come up together. */
+#define KMR_NET_HOLD_MS 3000u
+
+/* The path from a TAP device to the wire. The numbers are sent in STATUS. */
+enum kmr_link {
+    KMR_LINK_NO_BRIDGE, /* the TAP device is no port of a Linux bridge */
+    KMR_LINK_NO_UPLINK, /* the bridge has only TAP devices as ports */
+    KMR_LINK_DOWN,      /* the bridge or all of its uplinks are down */
+    KMR_LINK_BLOCKED,   /* the TAP device or the uplinks do not forward */
+    KMR_LINK_UP,
+    KMR_LINK_COUNT
+};
+
+/* What became of the peer's probes. The numbers are sent in STATUS. */
+enum kmr_probe {
+    KMR_PROBE_PENDING,
+    KMR_PROBE_RECEIVED,
+    KMR_PROBE_LOST,
+    KMR_PROBE_COUNT
+};
+
+struct kmr_nic {
+    uint8_t id[KMR_MAC_BYTES];   /* the TAP's address, equal on both nodes */
+    char bridge[KMR_IFNAME_MAX]; /* "": none */
+    uint8_t bridge_mac[KMR_MAC_BYTES]; /* all zero: it takes no probes */
+    uint8_t link;                      /* enum kmr_link */
+    uint8_t probe;                     /* enum kmr_probe */
+};
+
+/*
+ * One node's report. The two tokens name a probe session. A node changes its
+ * token when one of its links changes, which voids all earlier results.
+ */
+struct kmr_net_report {
+    uint64_t token;
+    uint64_t peer_token; /* 0: there is no peer */
+    uint64_t sent;       /* probes per NIC in this session */
+    uint8_t count;
+    struct kmr_nic nics[KMR_NICS_MAX];
+};
+
+/* Each state is graver than the ones before it. */
+#define KMR_NET_STATES(X)                                             \
+    X(OK, "ok")                                                       \
+    X(UNCHECKED, "unchecked") /* no fault, but no probes are sent */  \
+    X(PROBING, "probing")     /* the first probes are on their way */ \
+    X(BLOCKED, "blocked")     /* a bridge port does not forward */    \
+    X(SEPARATE, "separate")   /* the probes are lost */               \
+    X(STANDBY_DOWN, "standby-down")                                   \
+    X(PRIMARY_DOWN, "primary-down")
+enum kmr_net_state {
+#define X(name, text) KMR_NET_##name,
+    KMR_NET_STATES(X)
+#undef X
+};
+const char *kmr_net_state_text(enum kmr_net_state state);
+
+/* What follows for a planned move. Of several NICs the highest value counts. */
+enum kmr_net_move {
+    KMR_NET_MOVE_ALLOWED,
+    KMR_NET_MOVE_WANTED,   /* only the standby's node has the network */
+    KMR_NET_MOVE_DEFERRED, /* until the first probes have arrived */
+    KMR_NET_MOVE_REFUSED
+};
+
+struct kmr_net_verdict {
+    enum kmr_net_state state;
+    enum kmr_net_move move;
+    char reason[KMR_REASON_MAX]; /* names the fault; "": there is none */
+};
+
+/* `standby` is NULL if the guest has none. */
+void kmr_net_judge(const struct kmr_net_report *primary,
+                   const char *primary_node,
+                   const struct kmr_net_report *standby,
+                   const char *standby_node,
+                   struct kmr_net_verdict *ret_verdict);
+
+/* Returns the peer's end of `nic` if the two exchange probes, else NULL. */
+const struct kmr_nic *kmr_net_probe_target(const struct kmr_nic *nic,
+                                           const struct kmr_net_report *peer);
+
+/*
+ * This node's end of the probes. It starts as zeroes with a random token.
+ *
+ * Loss is counted, not timed: a probe is lost if the peer reports through
+ * corosync that it has sent it, and it has not arrived. So a node that is too
+ * busy to send or to read probes raises no alarm.
+ */
+struct kmr_net_session {
+    struct kmr_net_report report;
+    uint64_t received[KMR_NICS_MAX]; /* the highest sequence number */
+    unsigned quiet[KMR_NICS_MAX];    /* probes sent since one was received */
+    uint64_t wanted_ms; /* since when the standby is better; 0: it is not */
+};
+
+/*
+ * The functions that return bool return true if the peer needs the new report.
+ * `peer` is its last report, or NULL.
+ */
+bool kmr_net_set_links(struct kmr_net_session *session,
+                       const struct kmr_nic *nics, unsigned count);
+bool kmr_net_set_peer(struct kmr_net_session *session,
+                      const struct kmr_net_report *peer);
+/* Counts a round of probes. Their sequence number is the new `report.sent`. */
+bool kmr_net_count_sent(struct kmr_net_session *session);
+/* Call it only after all probes that have arrived were passed in. */
+bool kmr_net_count_lost(struct kmr_net_session *session,
+                        const struct kmr_net_report *peer);
+
+struct kmr_net_probe {
+    uint64_t from_token, to_token;
+    uint64_t sequence; /* from 1 */
+    uint8_t nic[KMR_MAC_BYTES];
+    char bridge[KMR_IFNAME_MAX]; /* where it leaves or enters this host */
+};
+
+/* Ignores the probes of other sessions. */
+void kmr_net_receive(struct kmr_net_session *session,
+                     const struct kmr_net_probe *probe);
+
+/* Returns `move`, but ALLOWED for WANTED until that has lasted `hold_ms`. */
+enum kmr_net_move kmr_net_debounce(struct kmr_net_session *session,
+                                   enum kmr_net_move move, uint32_t hold_ms,
+                                   uint64_t now_ms);
+
+/* Might an earlier owner still send frames with the guest's MAC address? */
+bool kmr_net_is_contested(const struct kmr_record *record);
+
+#endif

@@ -1,0 +1,44 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Keeps planned moves from taking a guest off its network. */
+#include "core/pair_priv.h"
+
+#include "core/text.h"
+
+void kmr_network_changed(struct kmr_step *step)
+{
+    struct kmr_pair *pair = step->pair;
+
+    pair->network.move = step->event->move;
+    kmr_text_set(pair->network.reason, sizeof(pair->network.reason),
+                 step->event->reason);
+    if (pair->network.move == KMR_NET_MOVE_REFUSED) {
+        /* A deferred request must not move the guest hours later. */
+        pair->handover_wanted = false;
+    }
+}
+
+bool kmr_network_holds_back(const struct kmr_pair *pair)
+{
+    /* Pacemaker restarts a guest whose migration fails, and a guest that has
+     * stopped for an I/O error serves nobody here either. */
+    if (pair->alone || pair->trouble.run == KMR_RUN_IO_ERROR ||
+        (pair->demoted && pair->network.overruled)) {
+        return false;
+    }
+    return pair->network.move == KMR_NET_MOVE_DEFERRED ||
+           pair->network.move == KMR_NET_MOVE_REFUSED;
+}
+
+bool kmr_network_last_resort(struct kmr_step *step)
+{
+    struct kmr_pair *pair = step->pair;
+
+    if (pair->phase != KMR_PHASE_PROTECTED || !kmr_network_holds_back(pair) ||
+        kmr_claim_gate(pair, KMR_CLAIM_SOLO) != KMR_GATE_OK) {
+        return false;
+    }
+    pair->network.overruled = true;
+    kmr_step_note(step, "the guest has to leave this node: it is handed over "
+                        "although its standby may have no network");
+    return true;
+}

@@ -1,0 +1,319 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* The guest's network: bridges, probes, verdicts, and planned moves. */
+#include <errno.h>
+
+#include <glib.h>
+
+#include "cluster.h"
+#include "core/health.h"
+#include "io/bridge.h"
+
+/* ---- probes and verdicts ---- */
+
+enum { PRIMARY, STANDBY };
+static struct kmr_net_session ends[2];
+
+static void set_links(unsigned end, enum kmr_link first, enum kmr_link second)
+{
+    const struct kmr_nic nics[] = {
+        { { 0xfe, 1 }, "br0", { 2, (uint8_t)end }, (uint8_t)first, 0 },
+        { { 0xfe, 2 }, "br1", { 6, (uint8_t)end }, (uint8_t)second, 0 },
+    };
+
+    kmr_net_set_links(&ends[end], nics, 2);
+    kmr_net_set_peer(&ends[!end], &ends[end].report);
+}
+
+/* `bridge` is where the second NIC's probes arrive; "": nowhere. */
+static void send_probes(unsigned from, unsigned rounds, const char *bridge)
+{
+    const struct kmr_net_report *report = &ends[from].report;
+
+    while (rounds-- > 0) {
+        kmr_net_count_sent(&ends[from]);
+        for (unsigned i = 0; i < report->count; i++) {
+            struct kmr_net_probe probe = { .from_token = report->token,
+                                           .to_token = report->peer_token,
+                                           .sequence = report->sent };
+
+            memcpy(probe.nic, report->nics[i].id, sizeof(probe.nic));
+            strcpy(probe.bridge, i == 0 ? "br0" : bridge);
+            kmr_net_receive(&ends[!from], &probe);
+        }
+    }
+}
+
+static void expect(enum kmr_net_state state, enum kmr_net_move move)
+{
+    struct kmr_net_verdict verdict;
+
+    kmr_net_count_lost(&ends[PRIMARY], &ends[STANDBY].report);
+    kmr_net_count_lost(&ends[STANDBY], &ends[PRIMARY].report);
+    kmr_net_judge(&ends[PRIMARY].report, "node1", &ends[STANDBY].report,
+                  "node2", &verdict);
+    assert_string_equal(kmr_net_state_text(verdict.state),
+                        kmr_net_state_text(state));
+    assert_int_equal(verdict.move, move);
+    assert_int_equal(verdict.reason[0] != '\0', state > KMR_NET_PROBING);
+}
+
+static int connected(void **state)
+{
+    (void)state;
+    memset(ends, 0, sizeof(ends));
+    ends[STANDBY].report.token = 1000;
+    set_links(PRIMARY, KMR_LINK_UP, KMR_LINK_UP);
+    set_links(STANDBY, KMR_LINK_UP, KMR_LINK_UP);
+    send_probes(PRIMARY, 1, "br1");
+    expect(KMR_NET_PROBING, KMR_NET_MOVE_DEFERRED);
+    send_probes(STANDBY, 1, "br1");
+    expect(KMR_NET_OK, KMR_NET_MOVE_ALLOWED);
+    return 0;
+}
+
+static void test_loss_in_one_direction(void **state)
+{
+    (void)state;
+    for (unsigned end = PRIMARY; end <= STANDBY; end++) {
+        send_probes(end, KMR_NET_PROBES_LOST - 1, "");
+        expect(KMR_NET_OK, KMR_NET_MOVE_ALLOWED);
+        send_probes(end, 1, "br0"); /* the wrong bridge */
+        expect(KMR_NET_SEPARATE, KMR_NET_MOVE_REFUSED);
+        send_probes(end, 1, "br1");
+        expect(KMR_NET_OK, KMR_NET_MOVE_ALLOWED);
+    }
+}
+
+static void test_stalled_peer_is_no_fault(void **state)
+{
+    (void)state;
+    send_probes(PRIMARY, 1000, "br1");
+    expect(KMR_NET_OK, KMR_NET_MOVE_ALLOWED);
+}
+
+static void test_new_session_voids_results(void **state)
+{
+    (void)state;
+    send_probes(STANDBY, 100, "br1");
+    kmr_net_set_peer(&ends[PRIMARY], NULL);
+    kmr_net_set_peer(&ends[PRIMARY], &ends[STANDBY].report);
+    expect(KMR_NET_PROBING, KMR_NET_MOVE_DEFERRED);
+    set_links(STANDBY, KMR_LINK_UP, KMR_LINK_DOWN);
+    send_probes(PRIMARY, 100, "");
+    set_links(STANDBY, KMR_LINK_UP, KMR_LINK_UP);
+    expect(KMR_NET_PROBING, KMR_NET_MOVE_DEFERRED);
+}
+
+static void test_links(void **state)
+{
+    static const struct {
+        enum kmr_link primary, standby;
+        enum kmr_net_state state;
+        enum kmr_net_move move;
+    } cases[] = {
+#define CASE(a, b, c, d) \
+    { KMR_LINK_##a, KMR_LINK_##b, KMR_NET_##c, KMR_NET_MOVE_##d }
+        CASE(UP, DOWN, STANDBY_DOWN, REFUSED),
+        CASE(UP, NO_UPLINK, STANDBY_DOWN, REFUSED),
+        CASE(UP, NO_BRIDGE, STANDBY_DOWN, REFUSED),
+        CASE(UP, BLOCKED, BLOCKED, REFUSED),
+        CASE(DOWN, UP, PRIMARY_DOWN, WANTED),
+        CASE(NO_UPLINK, UP, PRIMARY_DOWN, WANTED),
+        CASE(NO_BRIDGE, UP, PRIMARY_DOWN, ALLOWED),
+        CASE(BLOCKED, UP, BLOCKED, ALLOWED),
+        CASE(DOWN, DOWN, PRIMARY_DOWN, ALLOWED),
+        CASE(NO_UPLINK, NO_UPLINK, UNCHECKED, ALLOWED),
+        CASE(NO_BRIDGE, NO_BRIDGE, UNCHECKED, ALLOWED),
+#undef CASE
+    };
+
+    (void)state;
+    for (size_t i = 0; i < G_N_ELEMENTS(cases); i++) {
+        set_links(PRIMARY, KMR_LINK_UP, cases[i].primary);
+        set_links(STANDBY, KMR_LINK_UP, cases[i].standby);
+        send_probes(PRIMARY, 10, "");
+        send_probes(STANDBY, 10, "");
+        expect(cases[i].state, cases[i].move);
+    }
+    /* The guest must not move back and forth if each node lacks one network. */
+    set_links(PRIMARY, KMR_LINK_DOWN, KMR_LINK_UP);
+    set_links(STANDBY, KMR_LINK_UP, KMR_LINK_DOWN);
+    expect(KMR_NET_PRIMARY_DOWN, KMR_NET_MOVE_REFUSED);
+}
+
+static void test_older_peer_is_not_refused(void **state)
+{
+    (void)state;
+    memset(&ends[STANDBY], 0, sizeof(ends[STANDBY]));
+    expect(KMR_NET_UNCHECKED, KMR_NET_MOVE_ALLOWED);
+}
+
+static void test_short_outage_moves_nothing(void **state)
+{
+    const enum kmr_net_move wanted = KMR_NET_MOVE_WANTED;
+
+    (void)state;
+    assert_int_not_equal(kmr_net_debounce(ends, wanted, 30, 100), wanted);
+    kmr_net_debounce(ends, KMR_NET_MOVE_ALLOWED, 30, 120);
+    assert_int_not_equal(kmr_net_debounce(ends, wanted, 30, 140), wanted);
+    assert_int_equal(kmr_net_debounce(ends, wanted, 30, 170), wanted);
+}
+
+/* ---- planned moves ---- */
+
+static struct sim sim;
+
+static void network_is(enum kmr_net_move move)
+{
+    struct kmr_event event = { .type = KMR_EVENT_NETWORK, .move = move };
+
+    sim_step(&sim, 0, &event);
+}
+
+static void expect_owner(unsigned node)
+{
+    sim_run(&sim, 5000);
+    assert_true(kmr_pair_owns(&sim.nodes[node].pair));
+    assert_true(sim.nodes[node].qemu.running);
+}
+
+static int refused(void **state)
+{
+    (void)state;
+    sim_init(&sim, 3);
+    sim_protect(&sim);
+    network_is(KMR_NET_MOVE_REFUSED);
+    return 0;
+}
+
+static void test_handover_is_dropped_or_deferred(void **state)
+{
+    (void)state;
+    sim_event(&sim, 0, KMR_EVENT_HANDOVER, false);
+    network_is(KMR_NET_MOVE_ALLOWED);
+    expect_owner(0);
+    network_is(KMR_NET_MOVE_DEFERRED);
+    sim_event(&sim, 0, KMR_EVENT_HANDOVER, false);
+    expect_owner(0);
+    network_is(KMR_NET_MOVE_ALLOWED);
+    expect_owner(1);
+}
+
+static void test_demote_waits(void **state)
+{
+    (void)state;
+    sim_event(&sim, 0, KMR_EVENT_DEMOTE, true);
+    expect_owner(0);
+    network_is(KMR_NET_MOVE_ALLOWED);
+    expect_owner(1);
+}
+
+static void test_stop_does_not_end_the_guest(void **state)
+{
+    (void)state;
+    sim_event(&sim, 0, KMR_EVENT_STOP, true);
+    expect_owner(0);
+    sim_event(&sim, 0, KMR_EVENT_CLOSE, false);
+    expect_owner(1);
+}
+
+static void test_guest_leaves_once(void **state)
+{
+    (void)state;
+    network_is(KMR_NET_MOVE_WANTED);
+    expect_owner(1);
+    assert_int_equal(sim.nodes[0].pair.network.move, KMR_NET_MOVE_ALLOWED);
+}
+
+static void test_health_moves_only_damaged_memory(void **state)
+{
+    static struct kmr_health health;
+    struct kmr_health_pair pair = { .vm = "vm0",
+                                    .owner = "node1",
+                                    .standby = "node2",
+                                    .standby_colour = KMR_COLOUR_GREEN,
+                                    .owns = true,
+                                    .ready = true,
+                                    .no_network = true };
+    struct kmr_health_out out;
+
+    (void)state;
+    kmr_health_init(&health, "node1");
+    kmr_health_want(&health, "vm0", KMR_VERDICT_MOVE_PAIR, "");
+    kmr_health_look(&health, &pair, 1, 1, &out);
+    assert_int_equal(out.list[0].stay, KMR_STAY_NETWORK);
+    kmr_health_want(&health, "vm0", KMR_VERDICT_TAKEOVER, "");
+    kmr_health_look(&health, &pair, 1, 2, &out);
+    assert_int_equal(out.list[0].act, KMR_HEALTH_ACT_TAKEOVER);
+}
+
+/* ---- bridges that the lab does not have, in a folder like sysfs ---- */
+
+static struct kmr_nic inspect_after(const char *folder, const char *script)
+{
+    g_autofree char *command = g_strdup_printf(
+        "set -e; cd %s; port() { mkdir -p $1/brport br0/brif/$1; "
+        "echo $2 >$1/brport/state; }; %s",
+        folder, script);
+    struct kmr_bridge_scan *scan = kmr_bridge_scan_new(folder);
+    struct kmr_nic nic;
+
+    assert_int_equal(system(command), 0);
+    assert_int_equal(kmr_bridge_inspect(scan, "none", &nic), -ENODEV);
+    assert_int_equal(kmr_bridge_inspect(scan, "tap", &nic), 0);
+    kmr_bridge_scan_free(scan);
+    return nic;
+}
+
+static void test_uplinks(void **state)
+{
+    static const struct {
+        const char *script;
+        enum kmr_link link;
+    } steps[] = {
+        { "mkdir tap; echo fe:0:0:0:0:1 >tap/address", KMR_LINK_NO_BRIDGE },
+        { "port tap 3; echo 0x2 >tap/tun_flags; "
+          "ln -s ../../br0 tap/brport/bridge",
+          KMR_LINK_NO_UPLINK },
+        { "port veth 3", KMR_LINK_UP },
+        { "port bond 0; mkdir -p bond/lower_eth0 eth0/device", KMR_LINK_DOWN },
+        { "port eth1 4; mkdir eth1/device", KMR_LINK_BLOCKED },
+        { "port bond 3", KMR_LINK_UP },
+        { "port tap 2", KMR_LINK_BLOCKED },
+    };
+    g_autofree char *folder = g_dir_make_tmp("kmr-test-XXXXXX", NULL);
+    g_autofree char *remove = g_strconcat("rm -r ", folder, NULL);
+    struct kmr_nic nic;
+
+    (void)state;
+    for (size_t i = 0; i < G_N_ELEMENTS(steps); i++) {
+        assert_int_equal(inspect_after(folder, steps[i].script).link,
+                         steps[i].link);
+    }
+    nic = inspect_after(folder, "echo 2:0:0:0:0:1 >br0/address");
+    assert_int_equal(nic.bridge_mac[0], 2);
+    nic = inspect_after(folder,
+                        "mkdir br0/bridge; echo 1 >br0/bridge/vlan_filtering");
+    assert_int_equal(nic.bridge_mac[0], 0);
+    assert_int_equal(system(remove), 0);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup(test_loss_in_one_direction, connected),
+        cmocka_unit_test_setup(test_stalled_peer_is_no_fault, connected),
+        cmocka_unit_test_setup(test_new_session_voids_results, connected),
+        cmocka_unit_test_setup(test_links, connected),
+        cmocka_unit_test_setup(test_older_peer_is_not_refused, connected),
+        cmocka_unit_test_setup(test_short_outage_moves_nothing, connected),
+        cmocka_unit_test_setup(test_handover_is_dropped_or_deferred, refused),
+        cmocka_unit_test_setup(test_demote_waits, refused),
+        cmocka_unit_test_setup(test_stop_does_not_end_the_guest, refused),
+        cmocka_unit_test_setup(test_guest_leaves_once, refused),
+        cmocka_unit_test(test_health_moves_only_damaged_memory),
+        cmocka_unit_test(test_uplinks),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
