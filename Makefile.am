@@ -30,7 +30,7 @@ EXTRA_DIST = autogen.sh quickstart packages.list tests/run tests/list \
 	SECURITY.md \
 	COPYING .clang-format .ci docs qemu-patches \
 	mce-monitor/README.md packaging tests/bench tests/demo tests/engine \
-	tests/packages tests/releases
+	tests/packages tests/releases tests/replicas
 
 # Programs in a fragment name their libraries themselves, as in
 #   kemarid_LDADD = $(QB_LIBS) $(CPG_LIBS)

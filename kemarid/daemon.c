@@ -10,6 +10,7 @@
 #include <qb/qbdefs.h>
 #include <qb/qblog.h>
 
+#include "act/replica.h"
 #include "core/message.h"
 #include "core/text.h"
 
@@ -86,6 +87,9 @@ static void act(struct kmr_vm *vm, const struct kmr_effect *effect)
         break;
     case KMR_EFFECT_KILL:
         kmr_vm_kill(vm, effect);
+        break;
+    case KMR_EFFECT_STORE:
+        kmr_replica_store(vm);
         break;
     case KMR_EFFECT_INVITE:
         kmr_vm_invite(vm, effect);
@@ -213,6 +217,9 @@ static void turn(struct kmr_vm *vm, struct kmr_event *event)
     check_phase(vm);
     if (vm->pair.phase != phase || vm->pair.want != want ||
         vm->pair.trouble.run != run || vm->pair.stranger != stranger) {
+        kmr_shell_status_soon(vm->shell);
+    }
+    if (event->type == KMR_EVENT_REPLICA || event->type == KMR_EVENT_DAMAGE) {
         kmr_shell_status_soon(vm->shell);
     }
     kmr_shell_publish(vm, vm->pair.phase != phase);

@@ -36,6 +36,7 @@ kemarid_libkmrio_a_SOURCES = \
 	kemarid/io/follow.c kemarid/io/follow.h \
 	kemarid/io/image.c kemarid/io/image.h \
 	kemarid/io/ipc.c kemarid/io/ipc.h \
+	kemarid/io/imagewatch.c kemarid/io/imagewatch.h \
 	kemarid/io/ipc_priv.h \
 	kemarid/io/ipc_stay.c kemarid/io/ipc_stay.h \
 	kemarid/io/log.c kemarid/io/log.h \
@@ -47,6 +48,7 @@ kemarid_libkmrio_a_SOURCES = \
 	kemarid/io/qmp.c kemarid/io/qmp.h \
 	kemarid/io/qomwalk.c kemarid/io/qomwalk.h \
 	kemarid/io/quorum.c kemarid/io/quorum.h \
+	kemarid/io/replicajson.c kemarid/io/replicajson.h \
 	kemarid/io/recorder.c kemarid/io/recorder.h \
 	kemarid/io/safepath.c kemarid/io/safepath.h \
 	kemarid/io/seal.c kemarid/io/seal.h \

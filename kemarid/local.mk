@@ -30,6 +30,9 @@ kemari_core_sources = \
 	kemarid/core/place.c \
 	kemarid/core/promote.c \
 	kemarid/core/record.c kemarid/core/record.h \
+	kemarid/core/replica.c kemarid/core/replica.h \
+	kemarid/core/replica_boot.c \
+	kemarid/core/replica_step.c \
 	kemarid/core/reserve.c \
 	kemarid/core/standby.c \
 	kemarid/core/step.c \
@@ -47,6 +50,7 @@ kemarid_kemarid_SOURCES = \
 	kemarid/main.c \
 	kemarid/daemon.c kemarid/daemon.h \
 	kemarid/act/attributes.c \
+	kemarid/act/choice.c \
 	kemarid/act/disks.c \
 	kemarid/act/doctor.c \
 	kemarid/act/engine.c \
@@ -67,6 +71,8 @@ kemarid_kemarid_SOURCES = \
 	kemarid/act/pending.c \
 	kemarid/act/pending.h \
 	kemarid/act/qemu.c \
+	kemarid/act/replica.c \
+	kemarid/act/replica.h \
 	kemarid/act/request.c \
 	kemarid/act/reserve.c \
 	kemarid/act/say.c \

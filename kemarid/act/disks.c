@@ -7,13 +7,8 @@
 
 #include <jansson.h>
 
+#include "act/replica.h"
 #include "core/text.h"
-
-#define KMR_NOTE_CURRENT_MS 60000u
-
-static struct disks {
-    uint64_t next_note_ms;
-} per_vm[KMR_VMS_MAX];
 
 static unsigned percent_of(uint64_t done, uint64_t total)
 {
@@ -51,8 +46,9 @@ static char *describe(const struct kmr_disk_status *disk)
     char left[48] = "";
 
     if (disk->state == KMR_DISK_STALE) {
-        return g_strdup_printf("%s has only stale copies; up to %s differ",
-                               disk->name, marked);
+        return g_strdup_printf(
+            "%s has no second replica in sync; up to %s differ", disk->name,
+            marked);
     }
     if (disk->state == KMR_DISK_EQUAL) {
         return g_strdup_printf("%s is equal on both nodes (%s compared, %s "
@@ -69,16 +65,19 @@ static char *describe(const struct kmr_disk_status *disk)
                            total, copied, left);
 }
 
-json_t *kmr_disks_json(const struct kmr_pair_status *status)
+json_t *kmr_disks_json(const struct kmr_vm *vm,
+                       const struct kmr_pair_status *status)
 {
     const struct kmr_record *record = &status->record;
-    json_t *current, *list;
+    json_t *current, *list, *all;
 
-    if (!record->own_disks) {
+    if (!record->own_disks && !vm->pair.disks.own) {
         return json_null();
     }
-    current = json_pack("[o]", kmr_json_text(record->owner.node));
-    if (record->mode == KMR_MODE_PAIRED) {
+    current = record->own_disks
+                  ? json_pack("[o]", kmr_json_text(record->owner.node))
+                  : json_array();
+    if (record->own_disks && record->standby.node[0]) {
         json_array_append_new(current, kmr_json_text(record->standby.node));
     }
     list = json_array();
@@ -96,7 +95,9 @@ json_t *kmr_disks_json(const struct kmr_pair_status *status)
                       (json_int_t)disk->marked, "left_ms",
                       (json_int_t)disk->left_ms, "text", kmr_json_text(text)));
     }
-    return json_pack("{s:o, s:o}", "current", current, "disks", list);
+    all = json_pack("{s:o, s:o}", "current", current, "disks", list);
+    kmr_choice_json(vm, all);
+    return all;
 }
 
 /* Rounded up to one digit: 1 to 9, 10, 20, ... */
@@ -121,9 +122,15 @@ void kmr_disks_attribute(const struct kmr_vm *vm,
     g_autoptr(GString) text = NULL;
     uint64_t left_ms = 0;
 
-    if (kmr_record_is_current(record, pair->node)) {
+    if (pair->disks.replica.images == KMR_IMAGES_CHANGED ||
+        pair->disks.replica.meta.tainted) {
+        kmr_text_set(ret_text, size, kmr_images_text(KMR_IMAGES_CHANGED));
+        return;
+    }
+    if (kmr_record_is_current(record, pair->node) &&
+        pair->disks.replica.images < KMR_IMAGES_EMPTIED) {
         kmr_text_set(ret_text, size,
-                     record->mode == KMR_MODE_PAIRED ? "equal" : "newest");
+                     record->standby.node[0] ? "equal" : "newest");
         return;
     }
     if (!kmr_pair_copy_here(pair)) {
@@ -149,33 +156,6 @@ void kmr_disks_attribute(const struct kmr_vm *vm,
     kmr_text_set(ret_text, size, text->str);
 }
 
-/* The record alone is not enough: a node that is cut off has an old one. */
-static bool is_surely_current(const struct kmr_pair *pair)
-{
-    const struct kmr_record *record = &pair->agreed.record;
-
-    if (!record->own_disks || !kmr_record_is_current(record, pair->node)) {
-        return false;
-    }
-    return (record->mode == KMR_MODE_SOLO && kmr_pair_owns(pair)) ||
-           pair->phase == KMR_PHASE_PROTECTED ||
-           pair->phase == KMR_PHASE_SYNCHRONISED;
-}
-
-void kmr_disks_note_current(struct kmr_vm *vm)
-{
-    uint64_t now_ms = kmr_now_ms();
-    char name[KMR_VM_MAX + 16], text[32];
-
-    if (now_ms < OWN(vm).next_note_ms || !is_surely_current(&vm->pair)) {
-        return;
-    }
-    OWN(vm).next_note_ms = now_ms + KMR_NOTE_CURRENT_MS;
-    snprintf(name, sizeof(name), "%s.current", vm->pair.vm);
-    snprintf(text, sizeof(text), "%" PRIu64 "\n", kmr_wall_us() / 1000000);
-    kmr_statefile_write(vm->shell->notes, name, text);
-}
-
 bool kmr_disks_tell(struct kmr_vm *vm, const struct kmr_disk_list *before,
                     const struct kmr_disk_list *now)
 {
@@ -194,26 +174,4 @@ bool kmr_disks_tell(struct kmr_vm *vm, const struct kmr_disk_list *before,
         news |= disk->state == KMR_DISK_COPYING;
     }
     return news;
-}
-
-/* For g_free() */
-char *kmr_disks_loss(const struct kmr_pair *pair)
-{
-    const struct kmr_record *record = &pair->agreed.record;
-
-    if (kmr_record_is_current(record, pair->node)) {
-        return g_strdup_printf(
-            "%s would boot from the disks of %s. They are current, as far as "
-            "this node knows. A node that is away may have run it since: that "
-            "data would be lost.\n",
-            pair->vm, pair->node);
-    }
-    return g_strdup_printf(
-        "%s would boot from the disks of %s, which are STALE. The newest disks "
-        "are on %s. All that the guest wrote since this node lost its copy "
-        "would be lost, and the newest disks would be overwritten.%s\n",
-        pair->vm, pair->node, record->owner.node,
-        pair->disks.torn ? " A copy to this node was broken off: its disks may "
-                           "mix old and new blocks, and be of no use."
-                         : "");
 }

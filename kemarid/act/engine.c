@@ -413,7 +413,6 @@ static void on_poll(const struct kmr_monitor_reply *reply, void *user)
         vm->pair.engine_generation == OWN(vm).polled_generation) {
         kmr_vm_engine_said(vm, &status, true);
     }
-    kmr_disks_note_current(vm);
     kmr_shell_publish(vm, false);
 }
 

@@ -6,6 +6,7 @@
 
 #include <qb/qblog.h>
 
+#include "act/replica.h"
 #include "core/text.h"
 
 /* The events that our QEMU sends. */
@@ -20,6 +21,9 @@ static void on_state(struct kmr_vm *vm, const char *data)
     } else if (kmr_vm_is_ours(vm, status.instance)) {
         qb_log(LOG_INFO, "pair %s: engine: %s (%s)", vm->pair.vm,
                kmr_engine_text(status.state), status.reason);
+        if (status.state == KMR_ENGINE_IN_STEP) {
+            kmr_replica_check(vm); /* The copy may have spread damage. */
+        }
         kmr_vm_engine_said(vm, &status, false);
     }
 }
@@ -48,6 +52,12 @@ static void on_shutdown(struct kmr_vm *vm, const char *data)
     if (kmr_qmp_is_by_guest(data)) {
         kmr_vm_powered_off(vm);
     }
+}
+
+static void on_in_sync(struct kmr_vm *vm, const char *data)
+{
+    (void)data;
+    kmr_shell_step(vm, &(struct kmr_event){ .type = KMR_EVENT_IN_SYNC });
 }
 
 static void on_io_error(struct kmr_vm *vm, const char *data)
@@ -91,6 +101,7 @@ static void on_event(const char *name, const char *data, void *user)
     } events[] = {
         { "KEMARI_STATE", on_state },
         { "KEMARI_OVERLOAD", on_overload },
+        { "KEMARI_DISKS_IN_SYNC", on_in_sync },
         { "SHUTDOWN", on_shutdown },
         { "BLOCK_IO_ERROR", on_io_error },
         { "MEMORY_FAILURE", on_memory_failure },

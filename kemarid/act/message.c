@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "act/replica.h"
 #include "core/message.h"
 
 /* Messages about a pair, and what becomes of them here. */
@@ -25,6 +26,10 @@ void kmr_shell_message(struct kmr_shell *shell, const struct kmr_msg *msg)
     }
     if (!kmr_message_event(msg, shell->config.node_name, &event)) {
         return;
+    }
+    /* No guest moves to a deleted image, and no damaged one is copied. */
+    if (msg->type == KMR_MSG_FROZEN || msg->type == KMR_MSG_READY) {
+        kmr_replica_check(vm);
     }
     if (msg->type == KMR_MSG_INVITE) {
         kmr_xml_keep(vm, msg);

@@ -18,10 +18,9 @@
  * the kemarids have agreed. */
 bool kmr_operator_needs_root(int argc, const char *const *argv)
 {
-    static const char *const words[] = {
-        "resource",   "hardware",  "takeover",
-        "force-boot", "recording", "evacuate"
-    };
+    static const char *const words[] = { "resource",   "hardware", "takeover",
+                                         "force-boot", "discard",  "recording",
+                                         "evacuate" };
     const char *what = argc > 0 ? argv[0] : "";
 
     for (size_t i = 0; i < sizeof(words) / sizeof(words[0]); i++) {
@@ -39,16 +38,6 @@ bool kmr_operator_needs_root(int argc, const char *const *argv)
         }
     }
     return true;
-}
-
-static const char *node_with_qemu(const struct kmr_pair *pair)
-{
-    for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
-        if (pair->peers[i].present && pair->peers[i].has_qemu) {
-            return pair->peers[i].node;
-        }
-    }
-    return pair->node;
 }
 
 /*
@@ -74,52 +63,6 @@ void kmr_operator_evacuate(struct kmr_shell *shell,
         kmr_text_add(text, sizeof(text), vm->pair.vm);
     }
     kmr_ipc_reply(client, text[0] ? 1 : 0, "", text);
-}
-
-/* R8: what the record says is not true any more, an operator says. */
-void kmr_operator_force(struct kmr_shell *shell, struct kmr_ipc_client *client,
-                        struct kmr_vm *vm, int argc, const char *const *argv)
-{
-    struct kmr_event event = { .type = KMR_EVENT_FORCE };
-    const struct kmr_record *record = &vm->pair.agreed.record;
-    uint64_t generation = record->generation;
-    char text[KMR_REASON_MAX];
-    int err;
-
-    if (argc < 1 || strcmp(argv[0], "--accept-data-loss") != 0) {
-        g_autofree char *loss =
-            record->own_disks ? kmr_disks_loss(&vm->pair) : NULL;
-        g_autofree char *all = NULL;
-
-        snprintf(text, sizeof(text),
-                 "%.60s last ran on %.60s (generation %" PRIu64 ", %s): if no "
-                 "QEMU of it runs anywhere, add --accept-data-loss",
-                 vm->pair.vm,
-                 record->owner.node[0] ? record->owner.node : "no known node",
-                 generation, kmr_mode_text(record->mode));
-        all = g_strconcat(loss ? loss : "", text, NULL);
-        kmr_ipc_reply(client, 2, "", all);
-        return;
-    }
-    if (!shell->group.synced) {
-        kmr_ipc_reply(client, 1, "",
-                      "not all kemarids have reported yet: kemarictl health");
-        return;
-    }
-    err = kmr_state_forced(vm);
-    if (err) {
-        snprintf(text, sizeof(text), "can't be logged: %s", strerror(-err));
-        kmr_ipc_reply(client, 1, "", text);
-        return;
-    }
-    kmr_shell_step(vm, &event);
-    if (record->generation == generation) {
-        snprintf(text, sizeof(text), "refused: %.60s has a QEMU of it",
-                 node_with_qemu(&vm->pair));
-        kmr_ipc_reply(client, 1, "", text);
-    } else {
-        kmr_ipc_reply(client, 0, "", "");
-    }
 }
 
 void kmr_operator_recording(struct kmr_shell *shell,

@@ -10,6 +10,7 @@
 #include <qb/qbdefs.h>
 #include <qb/qblog.h>
 
+#include "act/replica.h"
 #include "core/text.h"
 
 /* This node's QEMU of a VM: it is started by libvirt, watched and killed. */
@@ -18,7 +19,6 @@ static struct qemu {
     struct kmr_virt_worker *worker;
     struct kmr_pidwatch *watch;
     struct kmr_child *reading; /* reads or checks the XML for a start */
-    struct kmr_child *looking; /* looks at the own disks after it */
     char *domain;              /* for that start, while the storage is asked */
     enum kmr_order order;      /* that start */
     uint32_t tag;
@@ -138,6 +138,7 @@ static void watch(struct kmr_vm *vm)
                (int)vm->proc.pid, strerror(-err));
     }
     kmr_input_watch(vm);
+    kmr_replica_note_qemu(vm);
     kmr_monitor_open(vm); /* for its events */
 }
 
@@ -309,41 +310,17 @@ static void refused(struct kmr_vm *vm, const char *reason)
     on_answered(&reply, vm);
 }
 
-static void on_looked(const struct kmr_child_result *result, void *user)
-{
-    const struct kmr_virt_reply well = { .error = "" };
-    struct kmr_vm *vm = user;
-
-    OWN(vm).looking = NULL;
-    if (result->end == KMR_CHILD_EXITED && result->code == 0) {
-        on_answered(&well, vm);
-    } else {
-        refused(vm, result->err[0] ? result->err : "an image does not answer");
-    }
-}
-
-/*
- * Own disks were checked before the start. Somebody may have replaced one
- * since, and QEMU would use an image that nobody has checked. It is still
- * paused, so the answer waits for a second look.
- */
+/* QEMU is still paused. If somebody has replaced an image since its inspection,
+ * the pair kills that QEMU now. */
 static void on_created(const struct kmr_virt_reply *reply, void *user)
 {
     struct kmr_vm *vm = user;
-    const char *argv[] = { "kemarictl", "same-disks", vm->pair.vm, NULL };
-    struct kmr_child_spec spec = { .argv = argv,
-                                   .timeout_ms = KMR_ORDER_MS,
-                                   .out_max = KMR_REASON_MAX };
-    int err;
 
-    if (reply->err || !vm->pair.agreed.record.own_disks || vm->life.killed) {
-        on_answered(reply, vm);
-        return;
+    if (reply->err == 0) {
+        find_process(vm);
+        kmr_replica_check(vm);
     }
-    err = kmr_child_start(&spec, on_looked, vm, &OWN(vm).looking);
-    if (err) {
-        refused(vm, strerror(-err));
-    }
+    on_answered(reply, vm);
 }
 
 /* `error`: why the domain can't start; NULL: it can. */
@@ -377,11 +354,9 @@ static void on_files_checked(const struct kmr_child_result *result, void *user)
     if (result->end != KMR_CHILD_EXITED || result->code != 0) {
         snprintf(error, sizeof(error), "%.*s", (int)strcspn(result->err, "\n"),
                  result->err);
-        refused(
-            vm,
-            error[0]
-                ? error
-                : "the domain's files were not checked in time: does their storage answer?");
+        refused(vm, error[0] ? error
+                             : "the domain's files were not checked in time: "
+                               "does their storage answer?");
         return;
     }
     OWN(vm).domain = g_strdup(result->out);
@@ -434,31 +409,66 @@ static void on_config(const struct kmr_child_result *config, void *user)
 
 static void start(struct kmr_vm *vm)
 {
+    bool own_disks = vm->pair.agreed.record.own_disks;
     int err;
 
     if (vm->shell->barred) {
         refused(vm, "this node was fenced, nothing starts until it reboots");
-    } else if (!kmr_input_make_room(vm)) {
+    } else if (!kmr_input_make_room(vm) ||
+               (own_disks && !kmr_pair_replica_is_open(&vm->pair))) {
         struct kmr_life_event event = { .type = KMR_LIFE_IN_WAY };
 
         live(vm, &event, NULL);
-    } else if (!vm->life.guest && !vm->pair.agreed.record.own_disks) {
+    } else if (own_disks) {
+        const char *xml = kmr_replica_xml(vm);
+
+        create(vm, &(struct kmr_child_result){ .end = KMR_CHILD_EXITED,
+                                               .out = xml,
+                                               .out_len = strlen(xml) });
+    } else if (!vm->life.guest) {
         create(vm, NULL);
     } else {
-        err = kmr_xml_read_to_start(vm, on_config, vm, &OWN(vm).reading);
+        err = kmr_xml_read(vm->config, vm->pair.limits.start_ms / 2, on_config,
+                           vm, &OWN(vm).reading);
         if (err) {
             refused(vm, strerror(-err));
         }
     }
 }
 
-static void resume(struct kmr_vm *vm)
+/* If the engine has refused, the first copy only compares more. */
+static void run_guest(const struct kmr_monitor_reply *reply, void *user)
 {
-    int err =
-        kmr_vm_give(vm, KMR_VIRT_OP_RESUME, NULL, KMR_ORDER_MS, on_answered);
+    struct kmr_vm *vm = user;
+    int err = -ECANCELED;
 
+    (void)reply;
+    if (!vm->life.killed) {
+        kmr_shell_step(vm, &(struct kmr_event){ .type = KMR_EVENT_RESUMING });
+        err = kmr_vm_give(vm, KMR_VIRT_OP_RESUME, NULL, KMR_ORDER_MS,
+                          on_answered);
+    }
     if (err) {
         refused(vm, strerror(-err));
+    }
+}
+
+static void resume(struct kmr_vm *vm)
+{
+    char command[KMR_QMP_COMMAND_MAX] = KMR_QMP("query-status"),
+         copy[KMR_UUID_MAX];
+
+    if (vm->pair.disks.boot.equal_copy != 0) {
+        kmr_replica_uuid(vm->pair.disks.boot.equal_copy, copy);
+        snprintf(command, sizeof(command),
+                 "{\"execute\":\"x-kemari-assume-in-sync\","
+                 "\"arguments\":{\"copy\":\"%s\"}}",
+                 copy);
+    }
+    /* The engine has to know about the replicas before the guest writes. */
+    if (!vm->pair.agreed.record.own_disks ||
+        kmr_vm_tell(vm, command, run_guest) != 0) {
+        run_guest(NULL, vm);
     }
 }
 
@@ -477,9 +487,6 @@ static void live(struct kmr_vm *vm, struct kmr_life_event *event,
     if (OWN(vm).reading && vm->life.stage != KMR_LIFE_READYING) {
         kmr_child_cancel(OWN(vm).reading);
         OWN(vm).reading = NULL;
-    }
-    if (OWN(vm).looking && vm->life.stage != KMR_LIFE_CREATING) {
-        kmr_child_cancel(g_steal_pointer(&OWN(vm).looking));
     }
     if (OWN(vm).domain && vm->life.stage != KMR_LIFE_READYING) {
         kmr_reserve_cancel(vm);

@@ -10,6 +10,7 @@
 #include <qb/qblog.h>
 
 #include "act/pending.h"
+#include "act/replica.h"
 #include "core/text.h"
 
 /* The agent's actions and kemarictl's commands. */
@@ -184,10 +185,7 @@ static void check_first(struct kmr_vm *vm, struct kmr_ipc_client *client,
     for (int i = 0; i < argc; i++) {
         waiting->argv[i] = g_strdup(argv[i]);
     }
-    err =
-        waiting->disks
-            ? kmr_xml_try_disks(vm, path, (uint32_t)timeout_ms, on_xml, waiting)
-            : kmr_xml_read(path, (uint32_t)timeout_ms, on_xml, waiting, NULL);
+    err = kmr_xml_read(path, (uint32_t)timeout_ms, on_xml, waiting, NULL);
     if (err) {
         reply(client,
               err == -EINVAL ? KMR_OCF_ERR_CONFIGURED : KMR_OCF_ERR_GENERIC,
@@ -351,6 +349,7 @@ void kmr_shell_request(struct kmr_ipc_client *client, int argc,
     struct kmr_shell *shell = user;
     const char *what = argc > 0 ? argv[0] : "";
     const char *name = argc > 1 && argv[1][0] ? argv[1] : NULL;
+    bool accepted = argc > 2 && strcmp(argv[2], "--accept-data-loss") == 0;
     struct kmr_vm *vm;
 
     if (!kmr_ipc_is_root(client) && kmr_operator_needs_root(argc, argv)) {
@@ -401,7 +400,9 @@ void kmr_shell_request(struct kmr_ipc_client *client, int argc,
     } else if (vm && strcmp(what, "takeover") == 0) {
         move_vm(shell, client, vm, KMR_MSG_TAKEOVER);
     } else if (vm && strcmp(what, "force-boot") == 0) {
-        kmr_operator_force(shell, client, vm, argc - 2, argv + 2);
+        kmr_choice_force(vm, client, accepted);
+    } else if (vm && strcmp(what, "discard") == 0) {
+        kmr_choice_discard(vm, client, accepted);
     } else if (vm && strcmp(what, "resync") == 0) {
         struct kmr_event event = { .type = KMR_EVENT_RESYNC };
 

@@ -11,6 +11,8 @@
  *   say.c         what is said to the group of the kemarids
  *   status.c      what is shown of a VM, and what the others are told of it
  *   disks.c       the same of own disks
+ *   replica.c     this node's replica: its store, and its images (replica.h)
+ *   choice.c      the operator's choice between replicas (replica.h)
  *   attributes.c  what Pacemaker is told
  *   settings.c    kemari.conf, at the start and at SIGHUP
  *   state.c       state files, and what may be said when they are written
@@ -115,9 +117,8 @@ struct kmr_shell {
     struct kmr_fencewatch *fencewatch;
     struct kmr_ipc *ipc;
     struct kmr_statefile *states, *pids;
-    struct kmr_statefile *notes; /* apart, so that no vote waits for one */
-    bool loaded;                 /* the state files are read */
-    bool fence_up;               /* Pacemaker's fencer is connected */
+    bool loaded;   /* the state files are read */
+    bool fence_up; /* Pacemaker's fencer is connected */
     struct kmr_group group;
     struct kmr_vm *vms[KMR_VMS_MAX];
     unsigned vm_count;
@@ -251,12 +252,8 @@ int kmr_xml_check(const char *vm, const char *path,
                   const struct kmr_child_result *result, char *ret_reason);
 /* Keeps the XML of an INVITE, for the standby. */
 void kmr_xml_keep(struct kmr_vm *vm, const struct kmr_msg *msg);
-/* As kmr_xml_read(). It fails if this node's own disks could not be booted. */
-int kmr_xml_try_disks(const struct kmr_vm *vm, const char *path,
-                      uint32_t timeout_ms, kmr_child_cb cb, void *user);
-/* Reads it for a start. Own disks are checked, too. */
-int kmr_xml_read_to_start(const struct kmr_vm *vm, kmr_child_cb cb, void *user,
-                          struct kmr_child **ret_child);
+/* Returns kmr_domxml_room() of the primary that invites us, or NULL. */
+char *kmr_xml_room(const struct kmr_vm *vm);
 /* What libvirt is to start. `config`: what was read for the start; a standby
  * with shared disks has NULL. 0 or -errno; free() the text. */
 int kmr_xml_derive(struct kmr_vm *vm, const struct kmr_child_result *config,
@@ -400,9 +397,6 @@ bool kmr_wish_moves(const struct kmr_vm *vm, int argc, const char *const *argv);
 #define KMR_NO_CLUSTER "this node is not in the cluster: pcs cluster start"
 #define KMR_NO_QUORUM "most of the nodes are away: pcs cluster start --all"
 bool kmr_operator_needs_root(int argc, const char *const *argv);
-/* R8: the VM is down, whatever was agreed. */
-void kmr_operator_force(struct kmr_shell *shell, struct kmr_ipc_client *client,
-                        struct kmr_vm *vm, int argc, const char *const *argv);
 void kmr_operator_evacuate(struct kmr_shell *shell,
                            struct kmr_ipc_client *client);
 void kmr_operator_health(struct kmr_shell *shell,
@@ -454,7 +448,8 @@ void kmr_shell_status_soon(struct kmr_shell *shell);
 /* ---- disks.c ---- */
 unsigned kmr_disks_progress(const struct kmr_disk_list *disks,
                             unsigned memory_percent);
-struct json_t *kmr_disks_json(const struct kmr_pair_status *status);
+struct json_t *kmr_disks_json(const struct kmr_vm *vm,
+                              const struct kmr_pair_status *status);
 /* What crm_mon shows of this node's copy. */
 void kmr_disks_attribute(const struct kmr_vm *vm,
                          const struct kmr_vm_view *view, char *ret_text,
@@ -462,9 +457,5 @@ void kmr_disks_attribute(const struct kmr_vm *vm,
 /* An event for each disk with a new state. True: the status has changed. */
 bool kmr_disks_tell(struct kmr_vm *vm, const struct kmr_disk_list *before,
                     const struct kmr_disk_list *now);
-/* What a force-boot on this node would lose. */
-char *kmr_disks_loss(const struct kmr_pair *pair);
-/* Writes the time to VM.current, once a minute at most. force-boot shows it. */
-void kmr_disks_note_current(struct kmr_vm *vm);
 
 #endif

@@ -136,6 +136,11 @@ void kmr_state_write(struct kmr_vm *vm)
         kmr_statetext_add(text, "origin=%s\ncopy=%s\n%s", pair->disks.origin,
                           vm->copy, pair->disks.torn ? "torn=1\n" : "");
     }
+    if (pair->disks.seen_instance) {
+        kmr_statetext_add(text,
+                          "seen_instance=%" PRIu64 "\nseen_epoch=%" PRIu64 "\n",
+                          pair->disks.seen_instance, pair->disks.seen_epoch);
+    }
     if (pair->disks.last_node[0]) {
         kmr_statetext_add(text, "last_peer=%s\n", pair->disks.last_node);
     }
@@ -391,6 +396,9 @@ static void load_file(struct kmr_shell *shell, const char *file)
     kmr_statefile_get(text, "copy", vm->copy, sizeof(vm->copy));
     vm->pair.disks.own =
         kmr_statefile_get(text, "origin", vm->pair.disks.origin, KMR_NODE_MAX);
+    kmr_statetext_number(text, "", "seen_instance",
+                         &vm->pair.disks.seen_instance);
+    kmr_statetext_number(text, "", "seen_epoch", &vm->pair.disks.seen_epoch);
     vm->pair.disks.reserved =
         kmr_statefile_get(text, "reserved", value, sizeof(value));
     vm->pair.disks.torn = kmr_statefile_get(text, "torn", value, sizeof(value));

@@ -220,8 +220,8 @@ static json_t *pair_json(struct kmr_vm *vm)
         "checkpoints", (json_int_t)best->checkpoints, "freeze_us",
         quantiles(&best->freeze_us), "ack_us", quantiles(&best->ack_us),
         "lag_ms", (json_int_t)best->lag_ms, "throttle", (int)best->throttle,
-        "own_disks", kmr_disks_json(best), "reserved", best->record.reserved,
-        "network", network_json(&view));
+        "own_disks", kmr_disks_json(vm, best), "reserved",
+        best->record.reserved, "network", network_json(&view));
 }
 
 char *kmr_shell_status_json(struct kmr_shell *shell, const char *vm)

@@ -19,10 +19,10 @@
 
 static char *per_vm[KMR_VMS_MAX]; /* the XML of the primary that invites us */
 
-static int read_by(const char *const *argv, const char *path,
-                   uint32_t timeout_ms, kmr_child_cb cb, void *user,
-                   struct kmr_child **ret_child)
+int kmr_xml_read(const char *path, uint32_t timeout_ms, kmr_child_cb cb,
+                 void *user, struct kmr_child **ret_child)
 {
+    const char *argv[] = { "cat", "--", path, NULL };
     struct kmr_child_spec spec = {
         .argv = argv,
         .timeout_ms = QB_MIN(timeout_ms, KMR_CHILD_DEADLINE_MAX_MS),
@@ -36,50 +36,17 @@ static int read_by(const char *const *argv, const char *path,
     return kmr_child_start(&spec, cb, user, ret_child);
 }
 
-int kmr_xml_read(const char *path, uint32_t timeout_ms, kmr_child_cb cb,
-                 void *user, struct kmr_child **ret_child)
+char *kmr_xml_room(const struct kmr_vm *vm)
 {
-    const char *argv[] = { "cat", "--", path, NULL };
-
-    return read_by(argv, path, timeout_ms, cb, user, ret_child);
-}
-
-int kmr_xml_try_disks(const struct kmr_vm *vm, const char *path,
-                      uint32_t timeout_ms, kmr_child_cb cb, void *user)
-{
-    enum kmr_use use = kmr_use_to_boot(&vm->pair.agreed.record);
-    const char *argv[] = { "kemarictl",       "own-disks", path,
-                           kmr_use_text(use), "try",       NULL };
-
-    return read_by(argv, path, timeout_ms, cb, user, NULL);
-}
-
-/* What the primary's images take, as an option of kemarictl. For g_free(). */
-static char *room_option(const struct kmr_vm *vm)
-{
-    g_autofree char *room = NULL;
+    char *room = NULL;
     struct kmr_domxml *dom;
 
-    if (!vm->life.guest && OWN(vm) &&
+    if (vm->pair.phase == KMR_PHASE_STANDBY_STARTING && OWN(vm) &&
         kmr_domxml_read_text(OWN(vm), strlen(OWN(vm)), "", &dom, NULL) == 0) {
         room = kmr_domxml_room(dom);
         kmr_domxml_free(dom);
     }
-    return g_strconcat("--room=", room, NULL);
-}
-
-int kmr_xml_read_to_start(const struct kmr_vm *vm, kmr_child_cb cb, void *user,
-                          struct kmr_child **ret_child)
-{
-    g_autofree char *room = room_option(vm);
-    const char *argv[] = { "kemarictl", "own-disks",
-                           vm->config,  kmr_use_text(vm->pair.disks.use),
-                           room,        NULL };
-    uint32_t timeout_ms = vm->pair.limits.start_ms / 2;
-
-    return vm->pair.agreed.record.own_disks
-               ? read_by(argv, vm->config, timeout_ms, cb, user, ret_child)
-               : kmr_xml_read(vm->config, timeout_ms, cb, user, ret_child);
+    return room;
 }
 
 /* 0 or -errno; `ret_error`: a line */
@@ -135,18 +102,6 @@ void kmr_xml_keep(struct kmr_vm *vm, const struct kmr_msg *msg)
     }
 }
 
-/* kemarictl prints the id of the own disks' copy in a line before the XML. */
-static int parse_config(struct kmr_vm *vm, struct kmr_child_result config,
-                        struct kmr_domxml **ret_dom, char *ret_error)
-{
-    if (vm->pair.agreed.record.own_disks && config.out_len > KMR_UUID_MAX) {
-        kmr_text_set(vm->copy, sizeof(vm->copy), config.out);
-        config.out += KMR_UUID_MAX;
-        config.out_len -= KMR_UUID_MAX;
-    }
-    return parse(&config, vm->config, ret_dom, ret_error);
-}
-
 /* The primary's domain. `ours` has this node's own disks; NULL: shared ones. */
 static int parse_standby(const struct kmr_vm *vm, const struct kmr_domxml *ours,
                          struct kmr_domxml **ret_dom, char *ret_error)
@@ -177,7 +132,7 @@ int kmr_xml_derive(struct kmr_vm *vm, const struct kmr_child_result *config,
         .reserved = pair->agreed.record.reserved,
     };
     struct kmr_domxml *ours = NULL, *theirs = NULL;
-    int err = config ? parse_config(vm, *config, &ours, ret_error) : 0;
+    int err = config ? parse(config, vm->config, &ours, ret_error) : 0;
 
     kmr_text_set(want.instance, sizeof(want.instance), pair->instance);
     kmr_text_set(want.peer, sizeof(want.peer), pair->peer);

@@ -130,7 +130,7 @@ static void add_stale(const struct kmr_pair *pair, char *text)
         return;
     }
     add(text, "its newest disks are on ", record->owner.node);
-    if (record->mode == KMR_MODE_PAIRED) {
+    if (record->standby.node[0] != '\0') {
         add(text, " and ", record->standby.node);
         there |= is_up(pair, record->standby.node);
     }
@@ -180,7 +180,21 @@ void kmr_advice(const struct kmr_pair *pair, enum kmr_claim claim,
             ": set disks=own; if the nodes share them now: ");
         add(ret_text, "kemarictl force-boot ", pair->vm);
         break;
+    case KMR_GATE_UNUSABLE:
+        add(ret_text, pair->disks.problem, "");
+        break;
+    case KMR_GATE_CHANGED:
+    case KMR_GATE_EMPTY:
+    case KMR_GATE_OUTDATED:
+    case KMR_GATE_OTHER_VM:
+    case KMR_GATE_RIVAL:
+    case KMR_GATE_NODE_AWAY:
+        add(ret_text, kmr_gate_text(gate),
+            "; on the node with the right data: ");
+        add(ret_text, "kemarictl force-boot ", pair->vm);
+        break;
     case KMR_GATE_OK:
+    case KMR_GATE_UNINSPECTED:
     case KMR_GATE_NOT_OWNER:
     case KMR_GATE_NOT_STANDBY:
         add(ret_text, kmr_gate_text(gate), "");

@@ -39,6 +39,12 @@ int kmr_answer_start(const struct kmr_pair *pair, char *ret_reason)
         say(ret_reason, "not started: ", pair->reason);
         return KMR_OCF_PENDING;
     }
+    /* Pacemaker chooses whom to promote when all have started. */
+    if (pair->disks.own &&
+        pair->disks.replica.images == KMR_IMAGES_UNINSPECTED) {
+        say(ret_reason, "not started: ", kmr_gate_text(KMR_GATE_UNINSPECTED));
+        return KMR_OCF_PENDING;
+    }
     return KMR_OCF_SUCCESS;
 }
 

@@ -139,8 +139,10 @@ static bool make_record(const struct kmr_pair *pair, enum kmr_claim claim,
         ret_next->mode = record->mode;
         ret_next->owner = record->owner;
         ret_next->standby = record->standby;
+        ret_next->data = record->data;
         return change_voters(pair, ret_next);
     }
+    kmr_replica_record(pair, claim, ret_next);
     if (gone) {
         kmr_record_remove_voter(ret_next, gone->node);
     }
@@ -160,24 +162,14 @@ enum kmr_gate kmr_pair_may_boot(const struct kmr_pair *pair)
 {
     const struct kmr_record *record = &pair->agreed.record;
 
-    if (!record->own_disks && pair->disks.own &&
-        !kmr_text_same(pair->disks.origin, pair->node)) {
-        return KMR_GATE_NOT_ORIGIN;
+    if (pair->disks.own) {
+        return kmr_replica_may_boot(pair);
     }
     /* The next record would call every node's copy current. */
-    if (record->own_disks && !pair->disks.own &&
-        !kmr_record_is_forced(record)) {
+    if (record->own_disks && !kmr_record_is_forced(record)) {
         return KMR_GATE_NOT_SHARED;
     }
     return kmr_record_may_boot(record, pair->node);
-}
-
-enum kmr_use kmr_use_to_boot(const struct kmr_record *record)
-{
-    if (!record->own_disks) {
-        return KMR_USE_FIRST;
-    }
-    return kmr_record_is_forced(record) ? KMR_USE_FORCED : KMR_USE_CURRENT;
 }
 
 void kmr_claim_make(struct kmr_step *step, enum kmr_claim claim)
@@ -189,9 +181,7 @@ void kmr_claim_make(struct kmr_step *step, enum kmr_claim claim)
     if (claim == KMR_CLAIM_BOOT && pair->instance[0] == '\0') {
         kmr_text_set(pair->instance, sizeof(pair->instance),
                      step->event->fresh);
-    }
-    if (claim == KMR_CLAIM_BOOT) {
-        pair->disks.use = kmr_use_to_boot(&pair->agreed.record);
+        kmr_replica_plan_boot(pair);
     }
     if (!make_record(pair, claim, &next)) {
         return;
@@ -203,33 +193,54 @@ void kmr_claim_make(struct kmr_step *step, enum kmr_claim claim)
     kmr_claim_out(step, &out);
 }
 
+bool kmr_claim_may_force(struct kmr_step *step)
+{
+    const struct kmr_pair *pair = step->pair;
+
+    if (kmr_phase_has_qemu(pair->phase)) {
+        kmr_step_note(step, "not forced: a QEMU of it is here");
+        return false;
+    }
+    for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
+        if (pair->peers[i].present && pair->peers[i].has_qemu) {
+            kmr_step_note(step, "not forced: another node has a QEMU of it");
+            return false;
+        }
+    }
+    return true;
+}
+
 /*
  * R8: an operator says that nothing of the VM runs anywhere. Not agreed with
  * anybody: the generation is beyond all that the others may decide meanwhile,
  * and this node is the only voter.
  */
-void kmr_claim_force(struct kmr_step *step)
+void kmr_claim_force(struct kmr_step *step, const struct kmr_data *data)
 {
     struct kmr_pair *pair = step->pair;
     struct kmr_consensus_out out = { .count = 0 };
 
-    if (kmr_phase_has_qemu(pair->phase)) {
-        kmr_step_note(step, "not forced: a QEMU of it is here");
-        return;
-    }
-    for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
-        if (pair->peers[i].present && pair->peers[i].has_qemu) {
-            kmr_step_note(step, "not forced: another node has a QEMU of it");
-            return;
-        }
-    }
     pair->claim = KMR_CLAIM_NONE;
     pair->instance[0] = '\0';
     kmr_consensus_force(&pair->agreed,
-                        pair->disks.own || pair->agreed.record.own_disks,
+                        pair->disks.own || pair->agreed.record.own_disks ? data
+                                                                         : NULL,
                         step->event->fresh, &out);
     kmr_claim_out(step, &out);
     kmr_step_note(step, "FORCED: down, an operator says; may lose data");
+}
+
+/* A node is back whose claim to leave was never decided. The next takeover
+ * would adopt that claim, and lose a voter just when it needs one. */
+static bool leave_is_pending(const struct kmr_step *step)
+{
+    const struct kmr_consensus *agreed = &step->pair->agreed;
+    const struct kmr_event *event = step->event;
+
+    return event->type == KMR_EVENT_RECORD && event->id[0] != '\0' &&
+           agreed->accepted.round != 0 &&
+           kmr_record_voter(&agreed->record, event->node) &&
+           !kmr_record_voter(&agreed->value, event->node);
 }
 
 /* R3, two voters: what may the other one have decided while we were away? */
@@ -241,7 +252,7 @@ void kmr_claim_probe(struct kmr_step *step)
         other ? kmr_pair_peer(pair, other->node) : NULL;
     struct kmr_consensus_out out = { .count = 0 };
 
-    if (peer && peer->present && pair->synced) {
+    if (((peer && peer->present) || leave_is_pending(step)) && pair->synced) {
         kmr_consensus_probe(&pair->agreed, step->event->now_ms,
                             step->event->fresh, &out);
         kmr_claim_out(step, &out);
@@ -299,6 +310,10 @@ enum kmr_gate kmr_claim_gate(const struct kmr_pair *pair, enum kmr_claim claim)
         if (gate == KMR_GATE_OK && (!pair->synced || !all_have_looked(pair))) {
             gate = KMR_GATE_NOT_SYNCED; /* somebody may know better */
         }
+        if (gate == KMR_GATE_OK && pair->disks.own &&
+            (pair->disks.request.op != KMR_STORE_NONE || pair->disks.failed)) {
+            gate = KMR_GATE_UNINSPECTED;
+        }
         if (gate == KMR_GATE_OK && kmr_pair_stranger(pair)) {
             gate = KMR_GATE_STRANGER;
         }
@@ -325,6 +340,10 @@ void kmr_claim_held(struct kmr_step *step, enum kmr_claim claim,
     struct kmr_pair *pair = step->pair;
     char text[KMR_REASON_MAX];
 
+    if (gate == KMR_GATE_UNINSPECTED &&
+        pair->disks.request.op != KMR_STORE_NONE) {
+        return; /* Each boot waits for that, and only for a moment. */
+    }
     /* A node that is away now, or back, changes what helps. */
     kmr_advice(pair, claim, gate, text);
     if (pair->held == gate && kmr_text_same(pair->reason, text)) {

@@ -280,7 +280,7 @@ void kmr_consensus_claim(struct kmr_consensus *us,
     }
 }
 
-void kmr_consensus_force(struct kmr_consensus *us, bool own_disks,
+void kmr_consensus_force(struct kmr_consensus *us, const struct kmr_data *data,
                          const char *fresh, struct kmr_consensus_out *out)
 {
     struct kmr_record record = { .mode = KMR_MODE_DOWN };
@@ -289,9 +289,10 @@ void kmr_consensus_force(struct kmr_consensus *us, bool own_disks,
         kmr_text_set(us->id, sizeof(us->id), fresh);
     }
     record.generation = us->record.generation + KMR_FORCED_GENERATIONS;
-    if (own_disks) {
+    if (data) {
         /* Only this node's copy is current then. */
         record.own_disks = record.owner.dead = true;
+        record.data = *data;
         kmr_text_set(record.owner.node, KMR_NODE_MAX, us->node);
         kmr_text_set(record.owner.id, KMR_UUID_MAX, fresh);
     }

@@ -139,9 +139,10 @@ void kmr_consensus_probe(struct kmr_consensus *us, uint64_t now_ms,
                          const char *fresh, struct kmr_consensus_out *out);
 
 /* A record that nobody agreed to: down, this node its only voter, and newer
- * than what others may decide until they hear of it. */
+ * than what others may decide until they hear of it. `data` is NULL with
+ * shared disks. */
 #define KMR_FORCED_GENERATIONS 1000000u
-void kmr_consensus_force(struct kmr_consensus *us, bool own_disks,
+void kmr_consensus_force(struct kmr_consensus *us, const struct kmr_data *data,
                          const char *fresh, struct kmr_consensus_out *out);
 
 /* The other of two voters, if it is to be asked; or NULL. */

@@ -10,7 +10,6 @@
 #define BAD_DISK "refused: its disk "
 
 #define X(name, text) text,
-KMR_TEXT_OF(kmr_use_text, kmr_use, KMR_USES(X))
 KMR_TEXT_OF(kmr_disk_state_text, kmr_disk_state, KMR_DISK_STATES(X))
 #undef X
 
@@ -21,8 +20,7 @@ bool kmr_disks_is_gate(const struct kmr_pair *pair, enum kmr_gate gate)
     if (gate == KMR_GATE_OWNER_ALIVE || gate == KMR_GATE_STANDBY_ALIVE) {
         return pair->agreed.record.own_disks;
     }
-    return gate == KMR_GATE_STALE || gate == KMR_GATE_NOT_ORIGIN ||
-           gate == KMR_GATE_NOT_SHARED;
+    return kmr_gate_is_of_data(gate);
 }
 
 /* Pacemaker does not try to promote here, so nothing else would say it. */
@@ -86,6 +84,9 @@ bool kmr_disks_wait_for_last(struct kmr_step *step,
     /* NULL: a kemarid that was restarted has not heard of that node */
     const struct kmr_peer *last = kmr_pair_peer(pair, disks->last_node);
 
+    if (disks->damage == KMR_DAMAGE_WRITTEN) {
+        return true; /* R9: an earlier replica may be the better one now. */
+    }
     if (disks->last_node[0] == '\0') {
         return false;
     }
@@ -101,7 +102,8 @@ bool kmr_disks_wait_for_last(struct kmr_step *step,
         return false;
     }
     /* A guest that has to leave this node can't wait. */
-    if (pair->demoted || is_ill(pair->colour) || now_ms >= disks->rebuild_ms) {
+    if (pair->demoted || is_ill(pair->colour) ||
+        disks->damage != KMR_DAMAGE_NONE || now_ms >= disks->rebuild_ms) {
         return false;
     }
     kmr_text_set(pair->reason, sizeof(pair->reason), "waits for ");

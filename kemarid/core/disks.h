@@ -8,6 +8,7 @@
  */
 
 #include "core/record.h"
+#include "core/replica.h"
 
 /* The stream broke, and the owner's node is heard: the owner gets this long to
  * go on alone. It may notice one checkpoint interval later than its standby. */
@@ -15,27 +16,42 @@
 #define KMR_LAST_TRIES 2u /* with the last peer, before a third node is used */
 #define KMR_BAD_DISK_MS 60000u /* a node whose disk ended a pair is avoided */
 
-/* Why a QEMU may use this node's copy. */
-#define KMR_USES(X)                                                  \
-    X(CURRENT, "current") /* the record says that it is current */   \
-    X(FIRST, "first")     /* the resource names it as the origin */  \
-    X(FORCED, "forced")   /* an operator has said force-boot here */ \
-    X(STANDBY, "standby") /* it is overwritten */
-enum kmr_use {
-#define X(name, text) KMR_USE_##name,
-    KMR_USES(X)
-#undef X
-        KMR_USE_COUNT
+#define KMR_ALIVE_MS 60000u /* An open replica's metadata is stored so often. */
+#define KMR_INSPECT_MS 5000u /* A replica that can't boot is inspected again. */
+
+/* What somebody did to an image behind QEMU's back. */
+enum kmr_damage {
+    KMR_DAMAGE_NONE,
+    KMR_DAMAGE_DETACHED, /* Its path leads to another image, or to none. */
+    KMR_DAMAGE_WRITTEN   /* Another process wrote to it. */
 };
-const char *kmr_use_text(enum kmr_use use);
-enum kmr_use kmr_use_to_boot(const struct kmr_record *record);
+
+/* What this node knew when it claimed its last boot. */
+struct kmr_boot {
+    uint64_t unstarted;    /* The instance, until its guest may have run. */
+    uint64_t fingerprint;  /* Of the replica that was allowed to boot. */
+    uint64_t equal_copy;   /* The `copy` of an equal replica; 0: none is. */
+    struct kmr_inst other; /* Its replica is current until the guest runs. */
+    bool forks;            /* The boot begins a timeline. */
+};
 
 struct kmr_disks {
     /* The resource's parameters. The record gets these two at each boot. */
     bool own, reserved;
     char origin[KMR_NODE_MAX]; /* whose copy the first boot uses */
 
-    enum kmr_use use;     /* by our QEMU */
+    struct kmr_replica replica;       /* As the store reported it last. */
+    struct kmr_store_request request; /* Under way, unless its `op` is NONE. */
+    bool inspect;                     /* The images may have changed. */
+    bool failed;                      /* No request is made before `due_ms`. */
+    uint64_t due_ms;                  /* Of the next request; 0: none. */
+    enum kmr_damage damage;
+    char problem[KMR_REASON_MAX]; /* Explains `damage` or `replica.images`. */
+    struct kmr_boot boot;
+    uint64_t in_sync; /* The instance that ended with two equal replicas. */
+    /* The last epoch that our QEMU lived to see; the state file keeps both. */
+    uint64_t seen_instance, seen_epoch;
+
     bool torn;            /* a copy to this node began, and did not end */
     bool silent;          /* standby: nothing comes from the primary */
     bool has_reservation; /* our QEMU, which takes over */

@@ -88,6 +88,13 @@ void kmr_fact_peer(struct kmr_step *step)
         peer->boot = event->boot;
         peer->avoid_until_ms = 0;
     }
+    if (!peer->replica.meta.open && !event->replica.meta.open &&
+        peer->replica.meta.instance == event->replica.meta.instance &&
+        (peer->replica.stamp != event->replica.stamp ||
+         peer->replica.meta.discarded != event->replica.meta.discarded)) {
+        peer->avoid_until_ms = 0; /* An operator has seen to its images. */
+    }
+    peer->replica = event->replica;
     peer->present = event->present;
     peer->up = event->up;
     peer->started = event->started;

@@ -388,6 +388,7 @@ static bool peer_event(const struct kmr_group *group,
         event->idle = event->started && view->phase == KMR_PHASE_IDLE;
         event->has_qemu = view->instance[0] != '\0';
         event->stranger = view->stranger;
+        event->replica = view->replica;
     }
     return true;
 }

@@ -66,6 +66,7 @@ void kmr_message_status(const struct kmr_pair *pair, const char *voter,
         kmr_text_set(ret_status->voter, sizeof(ret_status->voter), voter);
     }
     ret_status->stranger = pair->stranger;
+    ret_status->replica = pair->disks.replica;
 }
 
 bool kmr_message_event(const struct kmr_msg *msg, const char *node,

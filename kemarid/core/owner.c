@@ -84,6 +84,16 @@ void kmr_owner_down(struct kmr_step *step, const char *reason)
     kmr_step_kill(step, reason);
 }
 
+void kmr_owner_boot_failed(struct kmr_step *step, const char *reason)
+{
+    struct kmr_pair *pair = step->pair;
+
+    pair->promote = false;
+    kmr_text_set(pair->failure, sizeof(pair->failure), reason);
+    pair->failure_ms = step->event->now_ms + KMR_FAILURE_MS;
+    kmr_owner_down(step, reason);
+}
+
 void kmr_owner_drop_standby(struct kmr_step *step, const char *reason)
 {
     struct kmr_pair *pair = step->pair;

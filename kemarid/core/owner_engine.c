@@ -59,10 +59,7 @@ void kmr_owner_done(struct kmr_step *step)
             kmr_step_effect(step, KMR_EFFECT_PERSIST);
             kmr_step_move(step, KMR_PHASE_SOLO, "the guest boots");
         } else {
-            pair->promote = false;
-            kmr_text_set(pair->failure, sizeof(pair->failure), event->reason);
-            pair->failure_ms = event->now_ms + KMR_FAILURE_MS;
-            kmr_owner_down(step, event->reason);
+            kmr_owner_boot_failed(step, event->reason);
         }
         break;
     case KMR_ORDER_SYNC:

@@ -54,6 +54,9 @@ const char *kmr_pair_reason(const struct kmr_pair *pair)
     if (pair->trouble_text[0] != '\0') {
         return pair->trouble_text;
     }
+    if (pair->disks.damage != KMR_DAMAGE_NONE && kmr_pair_owns(pair)) {
+        return pair->disks.problem;
+    }
     if (pair->failure[0] != '\0' && pair->phase == KMR_PHASE_IDLE) {
         return pair->failure; /* Pacemaker's restart has replaced `reason` */
     }

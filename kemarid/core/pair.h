@@ -206,6 +206,12 @@ const char *kmr_order_text(enum kmr_order order);
     X(RESYNC, "resync")                                                      \
     X(LEAVE, "leave")       /* this kemarid ends: give up the vote */        \
     X(FORCE, "force")       /* the VM is down, an operator says */           \
+    X(DISCARD, "discard")   /* our replica may be overwritten */             \
+    X(INSPECT, "inspect")   /* our closed images may have changed */         \
+    X(REPLICA, "replica")   /* the store's `replica`; `flag`: done */        \
+    X(DAMAGE, "damage")     /* of our images: `damage`, `reason` */          \
+    X(RESUMING, "resuming") /* the booted guest may run from now on */       \
+    X(IN_SYNC, "in sync")   /* the guest ends with equal replicas */         \
     X(ADOPT, "adopt")       /* `id`: an instance of ours was found */        \
     X(PAXOS, "paxos")       /* a message of `node`, ours included */         \
     X(RECORD, "record")     /* the copy of `node`; `id`: its state file */   \
@@ -258,9 +264,11 @@ struct kmr_event {
     char id[KMR_UUID_MAX];
     char peer[KMR_UUID_MAX];
     uint64_t generation;
-    struct kmr_record record; /* RECORD */
-    struct kmr_paxos paxos;   /* PAXOS */
-    unsigned percent;         /* PROGRESS; `flag`: own disks got further */
+    struct kmr_record record;   /* RECORD */
+    struct kmr_paxos paxos;     /* PAXOS */
+    unsigned percent;           /* PROGRESS; `flag`: own disks got further */
+    struct kmr_replica replica; /* PEER, REPLICA */
+    enum kmr_damage damage;     /* DAMAGE */
     /* DONE */
     enum kmr_order order;
     uint32_t tag;
@@ -291,6 +299,7 @@ struct kmr_event {
     X(MOVED, "moved")       /* transition `from` -> `to`: `reason` */        \
     X(NOTE, "note")         /* worth a line in the log: `reason` */          \
     X(PERSIST, "persist")   /* write the state file */                       \
+    X(STORE, "store")       /* carry out `disks.request` of the pair */      \
     X(BUG, "bug")           /* a move that was not declared: `reason` */
 
 enum kmr_effect_type {
@@ -328,7 +337,8 @@ struct kmr_peer {
     bool present, up, started, idle, has_qemu, looked, stranger;
     enum kmr_beats beats;
     enum kmr_colour colour;
-    uint64_t avoid_until_ms; /* it failed as a standby */
+    uint64_t avoid_until_ms;    /* it failed as a standby */
+    struct kmr_replica replica; /* All is 0 unless it is present. */
 };
 
 struct kmr_pair {
@@ -441,6 +451,14 @@ bool kmr_pair_copy_here(const struct kmr_pair *pair);
 
 /* R4, R8: may this node boot the VM, as far as record and disks go? */
 enum kmr_gate kmr_pair_may_boot(const struct kmr_pair *pair);
+
+/* R9: is the replica marked open for our QEMU? That must not start before. */
+bool kmr_pair_replica_is_open(const struct kmr_pair *pair);
+/* Returns the metadata of the owner's replica, as far as this node knows. */
+struct kmr_metadata kmr_pair_source(const struct kmr_pair *pair);
+/* These return why our replica rules out a DISCARD, or a FORCE; else NULL. */
+const char *kmr_pair_choice_refusal(const struct kmr_pair *pair);
+const char *kmr_pair_force_refusal(const struct kmr_pair *pair);
 
 /* The reason to show: a second copy runs, the guest has stopped, a boot has
  * failed, or why the phase changed last. "": all is well. */

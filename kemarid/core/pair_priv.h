@@ -48,7 +48,8 @@ void kmr_claim_out(struct kmr_step *step, const struct kmr_consensus_out *out);
 void kmr_claim_event(struct kmr_step *step); /* PAXOS, RECORD */
 void kmr_claim_tick(struct kmr_step *step);
 void kmr_claim_probe(struct kmr_step *step);
-void kmr_claim_force(struct kmr_step *step);
+bool kmr_claim_may_force(struct kmr_step *step); /* If not, it notes why. */
+void kmr_claim_force(struct kmr_step *step, const struct kmr_data *data);
 
 /* ---- advice.c ---- */
 /* "waits to CLAIM: WHY; what now"; `ret_text`: KMR_REASON_MAX. */
@@ -92,6 +93,27 @@ bool kmr_disks_wait_for_last(struct kmr_step *step,
 bool kmr_disks_owner_vanished(struct kmr_step *step);
 /* From the end of the stream to the standby's claim. */
 uint32_t kmr_disks_takeover_ms(const struct kmr_pair *pair);
+
+/* ---- replica_boot.c ---- */
+/* Is the QEMU `instance` the owner or the standby of `record`? */
+bool kmr_replica_is_named(const struct kmr_record *record, uint64_t instance);
+/* The replica is current, and its metadata has yet to get the last epoch. */
+bool kmr_replica_lags(const struct kmr_pair *pair);
+/* R8: may this node's replica boot, as far as the last inspection goes? */
+enum kmr_gate kmr_replica_may_boot(const struct kmr_pair *pair);
+/* Returns the instance that had the second current replica, or NULL. */
+const struct kmr_inst *kmr_replica_other(const struct kmr_pair *pair);
+/* Fills in `disks.boot`, when a claim to boot gets its instance. */
+void kmr_replica_plan_boot(struct kmr_pair *pair);
+/* Adds what the record `next` of `claim` says about the replicas. */
+void kmr_replica_record(const struct kmr_pair *pair, enum kmr_claim claim,
+                        struct kmr_record *next);
+
+/* ---- replica_step.c ---- */
+void kmr_replica_event(struct kmr_step *step); /* From FORCE to IN_SYNC. */
+/* The node gets no promotion score until its images are inspected again. */
+void kmr_replica_forget(struct kmr_pair *pair);
+void kmr_replica_consider(struct kmr_step *step);
 
 /* ---- reserve.c: reserved disks ---- */
 /* For a new owner. True: it has the reservation, and may resume. */
@@ -156,6 +178,9 @@ void kmr_owner_drop_standby(struct kmr_step *step, const char *reason);
 bool kmr_owner_misses_standby(const struct kmr_pair *pair);
 void kmr_owner_hand_over(struct kmr_step *step, const char *reason);
 void kmr_owner_down(struct kmr_step *step, const char *reason);
+void kmr_owner_boot_failed(struct kmr_step *step, const char *reason);
+/* Tells the owner why, and kills our QEMU. */
+void kmr_standby_give_up(struct kmr_step *step, const char *reason);
 void kmr_standby_invite(struct kmr_step *step);
 void kmr_pair_adopted(struct kmr_step *step);
 

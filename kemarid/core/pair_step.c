@@ -42,6 +42,7 @@ uint64_t kmr_pair_deadline(const struct kmr_pair *pair)
     }
     earliest(&when, pair->announce_ms);
     earliest(&when, pair->failure_ms);
+    earliest(&when, pair->disks.due_ms);
     earliest(&when, pair->promote_next_ms);
     earliest(&when, kmr_consensus_deadline(&pair->agreed));
     earliest(&when, kmr_trouble_deadline(pair));
@@ -281,6 +282,7 @@ static void act(struct kmr_step *step)
             kmr_step_effect(step, KMR_EFFECT_PERSIST);
         }
         if (pair->phase == KMR_PHASE_STOPPED) {
+            kmr_replica_forget(pair);
             kmr_step_move(step, KMR_PHASE_IDLE, "started by Pacemaker");
         }
         break;
@@ -324,7 +326,13 @@ static void act(struct kmr_step *step)
         leave(step);
         break;
     case KMR_EVENT_FORCE:
-        kmr_claim_force(step);
+    case KMR_EVENT_DISCARD:
+    case KMR_EVENT_INSPECT:
+    case KMR_EVENT_REPLICA:
+    case KMR_EVENT_DAMAGE:
+    case KMR_EVENT_RESUMING:
+    case KMR_EVENT_IN_SYNC:
+        kmr_replica_event(step);
         break;
     case KMR_EVENT_ADOPT:
         adopt(step);
@@ -429,6 +437,7 @@ static void consider_always(struct kmr_step *step)
 
     look_for_copies(pair);
     kmr_disks_consider(pair);
+    kmr_replica_consider(step);
     if (pair->down_id[0] != '\0') {
         if (!kmr_inst_is(&pair->agreed.record.owner, pair->down_id) ||
             pair->agreed.record.mode == KMR_MODE_DOWN) {

@@ -15,6 +15,7 @@ void kmr_promote(struct kmr_step *step)
     const struct kmr_event *event = step->event;
 
     pair->want = KMR_WANT_PROMOTED;
+    pair->disks.inspect = true;
     if (event->flag) { /* this node's disks are no good */
         kmr_text_set(pair->failure, sizeof(pair->failure), event->reason);
         pair->failure_ms = event->now_ms + KMR_FAILURE_MS;
@@ -45,13 +46,19 @@ static bool is_left_out(const struct kmr_pair *pair, char *ret_why)
     const struct kmr_peer *owners = kmr_pair_peer(pair, owner->node);
     enum kmr_gate gate = kmr_disks_obstacle(pair);
 
-    if (gate == KMR_GATE_STALE || gate == KMR_GATE_NOT_ORIGIN ||
-        gate == KMR_GATE_NOT_SHARED) {
+    if (kmr_gate_is_of_data(gate)) {
         kmr_text_set(ret_why, KMR_REASON_MAX, pair->reason);
         return true;
     }
     if (owner->dead || !has_qemu(owners)) {
         return false;
+    }
+    /* Our replica may be refused, and a copy may outlast any promote. */
+    if (pair->agreed.record.own_disks &&
+        pair->agreed.record.mode == KMR_MODE_SOLO) {
+        kmr_text_set(ret_why, KMR_REASON_MAX, "it runs without a standby on ");
+        kmr_text_add(ret_why, KMR_REASON_MAX, owner->node);
+        return true;
     }
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
         if (&pair->peers[i] != owners && has_qemu(&pair->peers[i])) {
@@ -120,6 +127,8 @@ void kmr_promote_consider(struct kmr_step *step)
     } else if (waits && pair->phase == KMR_PHASE_IDLE &&
                is_left_out(pair, why)) {
         fail_soon(step, why);
+    } else if (waits && pair->phase == KMR_PHASE_STOPPED) {
+        fail_soon(step, "the resource is not started on this node");
     } else {
         pair->promote_next_ms = 0;
     }

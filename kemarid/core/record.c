@@ -30,6 +30,11 @@ const char *kmr_gate_text(enum kmr_gate gate)
     return "?";
 }
 
+bool kmr_gate_is_of_data(enum kmr_gate gate)
+{
+    return gate >= KMR_GATE_STALE && gate <= KMR_GATE_NODE_AWAY;
+}
+
 bool kmr_inst_is(const struct kmr_inst *inst, const char *id)
 {
     return inst->id[0] != '\0' && kmr_text_same(inst->id, id);
@@ -117,8 +122,7 @@ bool kmr_record_needs_no_fencing(const struct kmr_record *record)
 bool kmr_record_is_current(const struct kmr_record *record, const char *node)
 {
     return !record->own_disks || kmr_text_same(record->owner.node, node) ||
-           (record->mode == KMR_MODE_PAIRED &&
-            kmr_text_same(record->standby.node, node));
+           kmr_text_same(record->standby.node, node);
 }
 
 /* Its owner never ran, in any boot: kmr_consensus_force(). */

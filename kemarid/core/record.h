@@ -51,31 +51,49 @@ struct kmr_voter {
     char id[KMR_UUID_MAX];
 };
 
+/* Which data the current replicas hold (replica.h). All is 0 with shared
+ * disks, and in a record that a kemarid of wire version 11 booted. */
+struct kmr_data {
+    uint64_t vm, timeline;
+    uint64_t epoch; /* Each boot and each change of roles adds one. */
+    uint64_t floor; /* A current replica has at least this epoch. */
+    bool in_sync;   /* The guest powered off with two equal replicas. */
+};
+
 struct kmr_record {
     uint64_t generation;
     enum kmr_mode mode;
     bool own_disks; /* each node has its own copy; else they share them */
     bool reserved;  /* they share them, and the storage lets one write */
+    struct kmr_data data;
     struct kmr_inst owner;
-    struct kmr_inst standby;
+    struct kmr_inst standby; /* If DOWN, it had the second current replica. */
     struct kmr_inst earlier[KMR_EARLIER_MAX]; /* the first are used */
     struct kmr_voter voters[KMR_VOTERS_MAX];
 };
 
 /* Why a claim is not made; OK means that it may be. */
-#define KMR_GATES(X)                                                    \
-    X(OK, "allowed")                                                    \
-    X(NO_MAJORITY, "no majority of the voters is in the group")         \
-    X(NOT_SYNCED, "not every kemarid of the cluster has reported yet")  \
-    X(STRANGER, "a domain of this name that is not Kemari's runs")      \
-    X(OWNER_ALIVE, "the owner is not confirmed dead")                   \
-    X(EARLIER_ALIVE, "an earlier owner is not confirmed dead")          \
-    X(STANDBY_ALIVE, "the standby is not confirmed dead")               \
-    X(STALE, "this node's disks are stale")                             \
-    X(NOT_ORIGIN, "this node is not the origin of the disks")           \
-    X(NOT_SHARED, "it had disks=own, and the resource does not say so") \
-    X(NOT_OWNER, "this instance is not the owner")                      \
-    X(NOT_STANDBY, "this instance is not the synchronised standby")     \
+#define KMR_GATES(X)                                                      \
+    X(OK, "allowed")                                                      \
+    X(NO_MAJORITY, "no majority of the voters is in the group")           \
+    X(NOT_SYNCED, "not every kemarid of the cluster has reported yet")    \
+    X(STRANGER, "a domain of this name that is not Kemari's runs")        \
+    X(OWNER_ALIVE, "the owner is not confirmed dead")                     \
+    X(EARLIER_ALIVE, "an earlier owner is not confirmed dead")            \
+    X(STANDBY_ALIVE, "the standby is not confirmed dead")                 \
+    X(STALE, "this node's disks are stale")                               \
+    X(NOT_ORIGIN, "this node is not the origin of the disks")             \
+    X(NOT_SHARED, "it had disks=own, and the resource does not say so")   \
+    X(UNUSABLE, "this node's images can't be used")                       \
+    X(CHANGED, "this node's images are not those that the VM left")       \
+    X(EMPTY, "this node's images are empty")                              \
+    X(OUTDATED, "this node's replica is older than the VM's last state")  \
+    X(OTHER_VM, "the XML's <uuid> is not that of the VM in the replicas") \
+    X(RIVAL, "another node may have the better replica")                  \
+    X(NODE_AWAY, "a node that is away may have the better replica")       \
+    X(UNINSPECTED, "the replicas are being inspected")                    \
+    X(NOT_OWNER, "this instance is not the owner")                        \
+    X(NOT_STANDBY, "this instance is not the synchronised standby")       \
     X(TOO_MANY, "too many earlier owners are not confirmed dead")
 
 enum kmr_gate {
@@ -84,6 +102,8 @@ enum kmr_gate {
 #undef X
 };
 const char *kmr_gate_text(enum kmr_gate gate);
+/* Does the gate say that this node has the wrong data to boot? */
+bool kmr_gate_is_of_data(enum kmr_gate gate);
 
 bool kmr_inst_is(const struct kmr_inst *inst, const char *id);
 

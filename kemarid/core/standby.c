@@ -48,7 +48,7 @@ void kmr_standby_invite(struct kmr_step *step)
         return;
     }
     pair->alone = event->flag;
-    pair->disks.use = KMR_USE_STANDBY;
+    pair->disks.inspect = true;
     pair->promote = pair->promote && !pair->alone;
     kmr_text_set(pair->instance, sizeof(pair->instance), event->id);
     kmr_text_set(pair->peer, sizeof(pair->peer), event->peer);
@@ -60,7 +60,7 @@ void kmr_standby_invite(struct kmr_step *step)
     kmr_step_order(step, KMR_ORDER_CREATE_STANDBY, 0);
 }
 
-static void refuse_and_kill(struct kmr_step *step, const char *reason)
+void kmr_standby_give_up(struct kmr_step *step, const char *reason)
 {
     refuse(step, step->pair->instance, reason);
     kmr_step_kill(step, reason);
@@ -75,7 +75,7 @@ void kmr_standby_done(struct kmr_step *step)
     if (pair->phase == KMR_PHASE_STANDBY_STARTING &&
         event->order == KMR_ORDER_CREATE_STANDBY) {
         if (!event->flag) {
-            refuse_and_kill(step, event->reason);
+            kmr_standby_give_up(step, event->reason);
             return;
         }
         kmr_step_effect(step, KMR_EFFECT_PERSIST);
@@ -85,7 +85,7 @@ void kmr_standby_done(struct kmr_step *step)
     } else if (pair->phase == KMR_PHASE_STANDBY_PREPARING &&
                event->order == KMR_ORDER_PREPARE) {
         if (!event->flag) {
-            refuse_and_kill(step, event->reason);
+            kmr_standby_give_up(step, event->reason);
             return;
         }
         kmr_step_move(step, KMR_PHASE_STANDBY_READY, "listens");
@@ -129,8 +129,9 @@ void kmr_standby_engine(struct kmr_step *step)
         }
         break;
     case KMR_ENGINE_FAILED:
-        refuse_and_kill(step, event->reason[0] != '\0' ? event->reason
-                                                       : "the engine gave up");
+        kmr_standby_give_up(step, event->reason[0] != '\0'
+                                      ? event->reason
+                                      : "the engine gave up");
         break;
     case KMR_ENGINE_NONE:
     case KMR_ENGINE_PREPARING:
@@ -220,7 +221,7 @@ static void consider_unpaired(struct kmr_step *step)
     struct kmr_pair *pair = step->pair;
 
     if (pair->agreed.record.owner.dead || kmr_step_expired(step)) {
-        refuse_and_kill(step, "its copy was never recorded as in step");
+        kmr_standby_give_up(step, "its copy was never recorded as in step");
     } else if (pair->phase == KMR_PHASE_PRIMARY_LOST &&
                pair->deadline_ms == 0) {
         kmr_step_within(step, KMR_USELESS_MS);
@@ -263,16 +264,16 @@ void kmr_standby_consider(struct kmr_step *step)
             pair->loading = true;
             kmr_step_within(step, KMR_LOAD_MS);
         } else if (kmr_step_expired(step)) {
-            refuse_and_kill(step, "never became synchronised");
+            kmr_standby_give_up(step, "never became synchronised");
         }
     } else if (pair->agreed.record.owner.dead) {
         kmr_step_kill(step, "the primary died before the first checkpoint");
     } else if (pair->agreed.record.mode == KMR_MODE_PAIRED &&
                !kmr_inst_is(&pair->agreed.record.standby, pair->instance)) {
         /* A kemarid that was restarted does not know whom it had invited. */
-        refuse_and_kill(step, "another standby is recorded");
+        kmr_standby_give_up(step, "another standby is recorded");
     } else if (kmr_step_expired(step) && pair->order == KMR_ORDER_NONE) {
-        refuse_and_kill(step, "no stream in time");
+        kmr_standby_give_up(step, "no stream in time");
     }
 }
 

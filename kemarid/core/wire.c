@@ -64,19 +64,34 @@ static void walk_voters(struct walk *walk, struct kmr_record *record)
  * field, it would boot a stale disk, or one that it can't write. */
 #define OWN_DISKS 0x80
 #define RESERVED 0x40
+#define HAS_DATA 0x20
+
+static void walk_data(struct walk *walk, struct kmr_data *data)
+{
+    walk_u64(walk, &data->vm);
+    walk_u64(walk, &data->timeline);
+    walk_u64(walk, &data->epoch);
+    walk_u64(walk, &data->floor);
+    walk_bool(walk, &data->in_sync);
+    walk->bad |= data->vm == 0;
+}
 
 static void walk_record(struct walk *walk, struct kmr_record *record)
 {
     size_t part = begin_part(walk);
     uint8_t mode =
         (uint8_t)(record->mode | (record->own_disks ? OWN_DISKS : 0) |
-                  (record->reserved ? RESERVED : 0));
+                  (record->reserved ? RESERVED : 0) |
+                  (record->data.vm != 0 ? HAS_DATA : 0));
 
     walk_u64(walk, &record->generation);
     walk_u8(walk, &mode);
     record->own_disks = mode & OWN_DISKS;
     record->reserved = mode & RESERVED;
-    mode &= (uint8_t) ~(OWN_DISKS | RESERVED);
+    if (mode & HAS_DATA) {
+        walk_data(walk, &record->data);
+    }
+    mode &= (uint8_t) ~(OWN_DISKS | RESERVED | HAS_DATA);
     if (mode >= KMR_MODE_COUNT || (record->own_disks && record->reserved)) {
         walk->bad = true;
         return;
@@ -182,6 +197,37 @@ static void walk_network(struct walk *walk, struct kmr_net_report *report)
     }
 }
 
+#define WALK_NUMBER(name) walk_u64(walk, &it->name);
+#define WALK_FLAG(name) walk_bool(walk, &it->name);
+
+static void walk_metadata(struct walk *walk, struct kmr_metadata *it)
+{
+    size_t part = begin_part(walk);
+
+    for (unsigned i = 0; i < KMR_HISTORY_MAX; i++) {
+        walk_u64(walk, &it->history[i].id);
+        walk_u64(walk, &it->history[i].epoch);
+    }
+    for (unsigned i = 0; i < KMR_REPLACES_MAX; i++) {
+        walk_u64(walk, &it->replaces[i]);
+    }
+    KMR_METADATA_FIELDS(WALK_NUMBER, WALK_FLAG)
+    end_part(walk, part);
+}
+
+static void walk_replica(struct walk *walk, struct kmr_replica *it)
+{
+    size_t part = begin_part(walk);
+
+    walk_u8(walk, &it->images);
+    walk->bad |= it->images >= KMR_IMAGES_COUNT;
+    if (it->images != KMR_IMAGES_UNINSPECTED) {
+        walk_metadata(walk, &it->meta);
+        KMR_REPLICA_FIELDS(WALK_NUMBER, WALK_FLAG)
+    }
+    end_part(walk, part);
+}
+
 static void walk_pair(struct walk *walk, struct kmr_pair_status *pair)
 {
     size_t part = begin_part(walk);
@@ -209,6 +255,7 @@ static void walk_pair(struct walk *walk, struct kmr_pair_status *pair)
     }
     if (walk->version >= 12) {
         walk_network(walk, &pair->network);
+        walk_replica(walk, &pair->replica);
     }
     end_part(walk, part);
 }

@@ -125,6 +125,7 @@ struct kmr_pair_status {
     /* when the owner entered this state (wall clock), or 0 */
     uint64_t since_us;
     uint64_t checkpoints, lag_ms;
+    struct kmr_replica replica; /* since version 12 */
     struct kmr_quantiles freeze_us, ack_us;
     struct kmr_disk_list disks;    /* own ones; since version 11 */
     struct kmr_net_report network; /* since version 12 */

@@ -52,6 +52,14 @@ static void add_record(char *text, const char *prefix,
                       : record->reserved ? RESERVED
                                          : "",
                       kmr_mode_text(record->mode));
+    if (record->data.vm != 0) {
+        kmr_statetext_add(text,
+                          "%sdata=%" PRIx64 " %" PRIx64 " %" PRIu64 " %" PRIu64
+                          " %d\n",
+                          prefix, record->data.vm, record->data.timeline,
+                          record->data.epoch, record->data.floor,
+                          record->data.in_sync);
+    }
     add_inst(text, prefix, "owner", &record->owner);
     add_inst(text, prefix, "standby", &record->standby);
     for (unsigned i = 0; i < KMR_EARLIER_MAX; i++) {
@@ -123,6 +131,24 @@ static bool read_inst(const char *text, const char *prefix, const char *what,
     return true;
 }
 
+static bool read_data(const char *text, const char *prefix,
+                      struct kmr_data *data)
+{
+    char value[128];
+    int in_sync;
+
+    if (!get(text, prefix, "data", value, sizeof(value))) {
+        return true;
+    }
+    if (sscanf(value, "%" SCNx64 " %" SCNx64 " %" SCNu64 " %" SCNu64 " %d",
+               &data->vm, &data->timeline, &data->epoch, &data->floor,
+               &in_sync) != 5) {
+        return false;
+    }
+    data->in_sync = in_sync != 0;
+    return data->vm != 0;
+}
+
 static bool read_voter(const char *text, const char *prefix, unsigned i,
                        struct kmr_voter *voter)
 {
@@ -173,7 +199,8 @@ static bool read_record(const char *text, const char *prefix,
             mode = true;
         }
     }
-    good = good && mode && read_inst(text, prefix, "owner", &record->owner) &&
+    good = good && mode && read_data(text, prefix, &record->data) &&
+           read_inst(text, prefix, "owner", &record->owner) &&
            read_inst(text, prefix, "standby", &record->standby);
     for (unsigned i = 0; good && i < KMR_EARLIER_MAX; i++) {
         snprintf(what, sizeof(what), "earlier%u", i);

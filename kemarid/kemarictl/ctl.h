@@ -145,20 +145,9 @@ json_t *kmr_ctl_findings(const char *path, bool own_disks,
 int kmr_ctl_import(const char *what, const char *output, bool own_disks,
                    bool guest_changes, const char *config_path);
 
-/* `own-disks FILE USE`: may a QEMU use the images of that domain here? Prints
- * the id of their copy in a line, and then the XML. `only_try`: changes
- * nothing, and prints no id. The exit code. */
-int kmr_ctl_own_disks(const char *path, const char *use, const char *room,
-                      bool only_try);
-/* `same-disks VM`: do the paths still lead to the images that `own-disks`
- * accepted last? The exit code. */
-int kmr_ctl_same_disks(const char *vm);
-/* `assume-empty FILE`: that domain's images here are not searched for data
- * before their first copy. The exit code. */
-int kmr_ctl_assume_empty(const char *path);
-/* Says when the VM's own images here were last current, and last written. */
-void kmr_ctl_tell_age(const char *vm);
-void kmr_ctl_warn_of_label(const char *vm); /* if it had own disks before */
+/* `replica VM`: carries out the request on stdin, and prints the reply. Returns
+ * the exit code, which is 0 also if the reply reports a failure. */
+int kmr_ctl_replica(const char *vm);
 
 /* `devices`: what the device table says of these types; of none: all of it.
  * The exit code: KMR_CTL_FAILED when one of the types is not accepted. */

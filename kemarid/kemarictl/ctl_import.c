@@ -206,7 +206,6 @@ static void tell_next(const char *name, const char *path, bool in_libvirt,
     if (own_disks) {
         puts("  there, make an empty image of the same size for each disk: "
              "qemu-img create");
-        kmr_ctl_warn_of_label(name);
     }
     if (in_libvirt) {
         printf("  virsh shutdown %s; when it is off: virsh undefine "

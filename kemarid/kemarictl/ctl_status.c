@@ -110,13 +110,23 @@ static void show_disks(const json_t *own)
     if (!json_is_object(own)) {
         return;
     }
-    printf("  %-9s own; the newest are on", "disks");
+    printf("  %-9s own", "disks");
     json_array_foreach(json_object_get(own, "current"), i, item) {
-        printf("%s %s", i ? " and" : "", json_string_value(item));
+        printf("%s %s", i ? " and" : "; the newest are on",
+               json_string_value(item));
     }
     putchar('\n');
     json_array_foreach(json_object_get(own, "disks"), i, item) {
         printf("  %-9s %s\n", "", kmr_ctl_text(item, "text"));
+    }
+    json_array_foreach(json_object_get(own, "replicas"), i, item) {
+        const json_t *choice;
+        size_t k;
+
+        printf("  %-9s %s\n", "", kmr_ctl_text(item, "text"));
+        json_array_foreach(json_object_get(item, "choices"), k, choice) {
+            printf("  %-11s %s\n", "", json_string_value(choice));
+        }
     }
 }
 

@@ -23,6 +23,7 @@
 #define CONFIG_FILE KMR_SYSCONFDIR "/kemari/kemari.conf"
 #define TIMEOUT_MS 10000
 #define TIMEOUT_MAX_MS 3600000
+#define CHOICE_MS 120000 /* The images are inspected twice. */
 #define WATCH_MS 1000
 #define RETRY_MS 100    /* between two attempts to reach kemarid */
 #define RESTART_MS 2000 /* a restart of kemarid takes less */
@@ -78,7 +79,14 @@ static const struct command {
       { NULL } },
     { "force-boot",
       "VM --accept-data-loss",
-      "nothing of it runs anywhere, whatever was agreed",
+      "nothing of it runs anywhere, whatever was agreed;\n"
+      "this node's replica replaces the others",
+      1,
+      1,
+      { "--accept-data-loss" } },
+    { "discard",
+      "VM --accept-data-loss",
+      "this node's replica may be overwritten",
       1,
       1,
       { "--accept-data-loss" } },
@@ -94,13 +102,6 @@ static const struct command {
       1,
       1,
       { "--output=", "--disks=own", "--allow-guest-changes" } },
-    { "assume-empty",
-      "FILE.xml",
-      "own disks: this node's images may be overwritten,\n"
-      "without a search for data",
-      1,
-      1,
-      { NULL } },
     { "devices",
       "[TYPE...]",
       "which devices may be in a VM that is protected",
@@ -133,13 +134,7 @@ static const struct command {
       0,
       1,
       { "--action=", "--confirm-ms=", "--leave-ms=", "--status", "--list" } },
-    { "own-disks",
-      "FILE.xml USE [try] [--room=LIST]",
-      "what kemarid calls",
-      2,
-      3,
-      { "--room=" } },
-    { "same-disks", "VM", "what kemarid calls", 1, 1, { NULL } },
+    { "replica", "VM", "what kemarid calls", 1, 1, { NULL } },
     { "check-files", "FILE.xml", "what kemarid calls", 1, 1, { NULL } },
     { "resource",
       "ACTION VM [--config=FILE] [--timeout-ms=N] [NAME=VALUE...]",
@@ -285,6 +280,9 @@ static int timeout_of(const char *command, bool asks_only, int argc,
 {
     int confirm_ms, leave_ms;
 
+    if (strcmp(command, "force-boot") == 0 || strcmp(command, "discard") == 0) {
+        return CHOICE_MS;
+    }
     if (strcmp(command, "fence") != 0) {
         return ms_of(argc, argv, "timeout-ms", TIMEOUT_MS, TIMEOUT_MAX_MS);
     }
@@ -488,15 +486,8 @@ int main(int argc, char **argv)
         return kmr_ctl_import(q.vm, option(argc, argv, "output"), own_disks,
                               guest_changes, CONFIG_FILE);
     }
-    if (strcmp(command->name, "own-disks") == 0) {
-        return kmr_ctl_own_disks(q.words[1], q.words[2],
-                                 option(argc, argv, "room"), given == 3);
-    }
-    if (strcmp(command->name, "same-disks") == 0) {
-        return kmr_ctl_same_disks(q.vm);
-    }
-    if (strcmp(command->name, "assume-empty") == 0) {
-        return kmr_ctl_assume_empty(q.words[1]);
+    if (strcmp(command->name, "replica") == 0) {
+        return kmr_ctl_replica(q.vm);
     }
     if (strcmp(command->name, "devices") == 0) {
         return kmr_ctl_devices(given, q.words + 1, q.format);
@@ -517,9 +508,6 @@ int main(int argc, char **argv)
     code = strcmp(command->name, "watch") == 0      ? watch(&q)
            : strcmp(command->name, "resource") == 0 ? ask_patiently(&q)
                                                     : ask(&q);
-    if (code == KMR_CTL_USAGE && strcmp(command->name, "force-boot") == 0) {
-        kmr_ctl_tell_age(q.vm);
-    }
     if (code >= 0) {
         return code;
     }

@@ -25,6 +25,7 @@ bool wrote[2]; /* LAZY_FLUSH only: this QEMU has written */
 #define TAKEN 2 /* solo, and S is the owner */
 #define DOWN 3
 byte record;
+bool in_sync; /* The guest has powered off with two equal replicas. */
 bool claimed; /* the pair: it is decided at any time, or never */
 
 /* The primary. */
@@ -135,11 +136,8 @@ hidden byte x;
 #endif
 #ifdef ANY_COPY
 #define S_CURRENT true
-#elif defined(DOWN_BOTH)
-#define S_CURRENT (record == PAIRED || (record == DOWN && was_paired))
-bool was_paired;
 #else
-#define S_CURRENT (record == PAIRED)
+#define S_CURRENT (record == PAIRED || (record == DOWN && in_sync))
 #endif
 #ifdef LAZY_FLUSH
 #define WROTE(n) wrote[n] = true
@@ -212,7 +210,8 @@ inline change_places()
                      may[n] = (may[n] & (BIT(NEWEST + 1) - 1)) | BIT(ALIEN))
 inline go_on()
 {
-    FORK(P); FORK(S); record = SOLO; claimed = false; phase = ALONE; SHOW
+    FORK(P); FORK(S); record = SOLO; claimed = false; phase = ALONE; SHOW;
+    in_sync = false
 }
 
 /*
@@ -365,11 +364,21 @@ end:
     :: d_step { claimed -> claimed = false; record = PAIRED }
     :: d_step { claimed || record == PAIRED -> claimed = false; record = SOLO }
     :: d_step { record == PAIRED -> record = TAKEN }
+    :: d_step { /* A clean stop: the last checkpoint flushes both disks. */
+        phase == JOINED && standby && counts && !flight && !owes &&
+        len(journal) == 0 && len(lines) == 0 ->
+        FLUSH_P;
+#ifndef STOP_UNFLUSHED
+        may[S] = BIT(reads[S]);
+#endif
+        synced = done; end_primary(); in_sync = true
+    }
     :: d_step {
         phase == DEAD && record <= PAIRED ->
 #ifdef DOWN_BOTH
-        was_paired = (record == PAIRED);
+        in_sync = true;
 #endif
+        in_sync = in_sync && record == PAIRED;
         record = DOWN; claimed = false; durable = synced
     }
     :: d_step { /* the standby shuts its acknowledgements, and resumes */
@@ -398,6 +407,7 @@ end:
             assert(reads[P] <= done);    /* ONE HISTORY */
             assert(reads[P] >= durable); /* NOTHING MISSING */
             done = reads[P]; synced = durable;
+            knows = in_sync && record == DOWN;
             may[P] = may[P] & (BIT(done + 1) - 1);
             go_on()
         }

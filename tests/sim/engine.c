@@ -59,6 +59,7 @@ void sim_news(struct sim *sim, int index, enum kmr_engine state, bool poweroff)
     it->role = inst->role;
     it->generation = inst->generation;
     it->poweroff = poweroff;
+    it->in_sync = sim->own && state == KMR_ENGINE_PROTECTED;
 }
 
 /* As QEMU says when it is asked, which events are only the reason for. */
@@ -106,6 +107,9 @@ static void hear(struct sim *sim, unsigned n, const struct sim_news *it,
         return;
     }
     if (it->poweroff) {
+        if (it->in_sync) {
+            sim_event(sim, n, KMR_EVENT_IN_SYNC, false);
+        }
         sim_event(sim, n, KMR_EVENT_POWEROFF, false);
         return;
     }
@@ -377,6 +381,7 @@ static bool start_sync(struct sim *sim, int index, uint64_t generation,
     inst->link = peer;
     other->link = index;
     sim->node[other->node].stale = true;
+    sim_data_overwritten(sim, index, peer);
     inst->work_ms = sim->now_ms + sim_delay(sim, 50, 3000);
     sim_news(sim, index, KMR_ENGINE_SYNCING, false);
     sim_news(sim, peer, KMR_ENGINE_SYNCING, false);

@@ -13,7 +13,7 @@ static bool may_be_leaving(const struct sim_node *node, unsigned nodes)
 }
 
 /* Everybody else has a vote and says so: one file may be lost. */
-static bool others_vote(const struct sim *sim, unsigned n)
+bool sim_may_lose_state_file(const struct sim *sim, unsigned n)
 {
     for (unsigned m = 0; m < sim->nodes; m++) {
         const struct kmr_consensus *agreed = &sim->node[m].pair.agreed;
@@ -21,11 +21,12 @@ static bool others_vote(const struct sim *sim, unsigned n)
         if (may_be_leaving(&sim->node[m], sim->nodes)) {
             return false;
         }
-        if (m != n && (!sim->node[m].kemarid || !sim->node[m].has_file ||
-                       agreed->record.generation == 0 ||
-                       agreed->record.generation != sim->newest ||
-                       sim->node[m].disk.record.generation != sim->newest ||
-                       !kmr_consensus_votes(agreed))) {
+        if (m != n &&
+            (!sim->node[m].kemarid || !sim->node[m].has_file ||
+             agreed->record.generation == 0 ||
+             sim_generation_index(agreed->record.generation) != sim->newest ||
+             sim->node[m].disk.record.generation != agreed->record.generation ||
+             !kmr_consensus_votes(agreed))) {
             return false;
         }
     }
@@ -36,8 +37,8 @@ static void file_fault(struct sim *sim, unsigned n)
 {
     struct sim_node *node = &sim->node[n];
 
-    if (!sim->faults.files || node->kemarid || !others_vote(sim, n) ||
-        !node->has_file) {
+    if (!sim->faults.files || node->kemarid ||
+        !sim_may_lose_state_file(sim, n) || !node->has_file) {
         return;
     }
     sim_say(sim, "%s its state file is lost", node->name);
@@ -102,6 +103,10 @@ void sim_fault(struct sim *sim)
     }
     sim->faults.at_ms =
         sim->now_ms + 1 + sim_random(sim, 2 * sim->faults.mean_ms);
+    if (sim->faults.mistakes && sim_chance(sim, 25)) {
+        sim_mistake(sim, n);
+        return;
+    }
     if (sim->world != SIM_PAIR && sim_chance(sim, 8)) {
         blink(sim, n);
         return;
@@ -230,6 +235,7 @@ bool sim_is_well(const struct sim *sim, bool protected)
         if (runs(sim, n)) {
             running += !protected || sim->world == SIM_ALONE ||
                        (node->pair.phase == KMR_PHASE_PROTECTED &&
+                        node->pair.disks.damage == KMR_DAMAGE_NONE &&
                         node->pair.agreed.record.mode == KMR_MODE_PAIRED);
         }
     }

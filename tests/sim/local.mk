@@ -3,6 +3,7 @@
 sim_sources = tests/sim/sim.h tests/sim/world.c tests/sim/node.c \
 	tests/sim/group.c tests/sim/virt.c tests/sim/engine.c tests/sim/stream.c \
 	tests/sim/operator.c tests/sim/action.c tests/sim/alone.c \
+	tests/sim/replica.c tests/sim/mistakes.c \
 	tests/sim/faults.c tests/sim/rules.c
 check_PROGRAMS += tests/sim/random tests/sim/explore tests/sim/replay
 tests_sim_replay_SOURCES = tests/sim/replay.c kemarid/io/recorder.c \

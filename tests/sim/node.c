@@ -35,6 +35,8 @@ static void snapshot(const struct sim_node *node, struct sim_disk *ret)
         memcpy(ret->instance, node->pair.instance, sizeof(ret->instance));
     }
     memcpy(ret->down_id, node->pair.down_id, sizeof(ret->down_id));
+    ret->seen_instance = node->pair.disks.seen_instance;
+    ret->seen_epoch = node->pair.disks.seen_epoch;
     strcpy(ret->last_peer, node->pair.disks.last_node);
     memcpy(ret->late, node->life.late, sizeof(ret->late));
     ret->pid = node->qemu >= 0 && (node->life.stage == KMR_LIFE_PAUSED ||
@@ -162,6 +164,9 @@ static void do_effect(struct sim *sim, unsigned n,
     case KMR_EFFECT_KILL:
         sim_live(sim, n, KMR_LIFE_KILL);
         break;
+    case KMR_EFFECT_STORE:
+        sim_store_ask(sim, n);
+        break;
     case KMR_EFFECT_SEND:
     case KMR_EFFECT_DEATH:
     case KMR_EFFECT_FROZEN:
@@ -210,7 +215,7 @@ void sim_step(struct sim *sim, unsigned n, struct kmr_event *event)
     state_write(sim, n);
     node->tick_ms = sim->now_ms + 5;
     if ((node->pair.phase != phase || node->pair.want != want ||
-         node->pair.trouble.run != run) &&
+         node->pair.trouble.run != run || event->type == KMR_EVENT_REPLICA) &&
         (node->status_ms == 0 ||
          node->status_ms > sim->now_ms + STATUS_SOON_MS)) {
         node->status_ms = sim->now_ms + STATUS_SOON_MS;
@@ -265,6 +270,7 @@ void sim_kemarid_stop(struct sim *sim, unsigned n)
         return;
     }
     sim_say(sim, "%s kemarid ends", node->name);
+    sim_store_interrupted(sim, n);
     node->kemarid = false;
     node->leave_ms = 0;
     node->run_inst = kmr_phase_has_qemu(node->pair.phase)
@@ -345,6 +351,8 @@ static void load(struct sim *sim, unsigned n)
         agreed->promised = disk->promised;
         agreed->accepted = disk->accepted;
         agreed->value = disk->value;
+        node->pair.disks.seen_instance = disk->seen_instance;
+        node->pair.disks.seen_epoch = disk->seen_epoch;
     }
     if (node->has_file && disk->boot == node->boot) {
         memcpy(node->pair.down_id, disk->down_id, sizeof(disk->down_id));

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * random --seed S --steps N [--nodes N] [--kind K] [--own|--reserved]
- * [--trace]:
+ * random --seed S --steps N [--nodes N] [--kind K]
+ * [--own|--mistakes|--reserved] [--trace]:
  * worlds with random faults, from seed S on, until N steps are done.
  * Exit 1 and the end of the trace when a rule was broken. Without --kind every
  * fourth world is of a VM alone, and every fourth has a hasty Pacemaker.
@@ -16,11 +16,13 @@
 #define EPISODE_STEPS 20000
 #define WELL_MS 900000 /* to run again, after the last fault */
 #define PROTECTED_MS 1800000
+#define ANSWER_S 300 /* The operator gives the cluster so long to settle. */
+#define ROUNDS 8     /* of faults and answers, in a world with mistakes */
 #define VANISHED_MS 90000
 
 static struct sim sim;
 static enum sim_world kind = SIM_WORLDS;
-static bool own, reserved;
+static bool own, reserved, mistakes;
 
 static enum sim_world world_of(uint64_t seed)
 {
@@ -37,7 +39,10 @@ static bool until(bool protected, uint64_t ms)
 {
     uint64_t end_ms = sim.now_ms + ms;
 
-    while (sim.now_ms < end_ms) {
+    for (unsigned s = 1; sim.now_ms < end_ms; s++) {
+        if (own && s % ANSWER_S == 0) {
+            sim_answer_questions(&sim);
+        }
         if (!sim_run(&sim, 1000)) {
             return false;
         }
@@ -144,10 +149,28 @@ static bool vanish(void)
     return true;
 }
 
+static bool faults_and_repair(uint64_t steps)
+{
+    uint64_t end = sim.steps + steps;
+
+    sim.faults.at_ms = sim.now_ms + sim_random(&sim, 20000);
+    sim.faults.quiet = false;
+    while (sim.failure[0] == '\0' && sim.steps < end &&
+           sim.fresh + 20000 < SIM_IDS && sim.inst_count + 60 < SIM_INSTS) {
+        sim_next(&sim);
+    }
+    if (sim.failure[0] != '\0') {
+        return false;
+    }
+    sim_heal(&sim);
+    return until(false, WELL_MS) && until(true, PROTECTED_MS);
+}
+
 /* False: a rule was broken. */
 static bool episode(uint64_t seed, unsigned nodes)
 {
     static const uint32_t means[] = { 400, 1500, 5000, 20000 };
+    unsigned rounds = mistakes ? ROUNDS : 1;
 
     sim_init(&sim, nodes, seed, world_of(seed));
     if (nodes == 0) {
@@ -165,6 +188,8 @@ static bool episode(uint64_t seed, unsigned nodes)
         sim.node[n].stale = n != 0;
         sim_set_disks(&sim, n);
     }
+    sim_replicas_init(&sim);
+    sim.faults.mistakes = mistakes;
     sim.op.freezes = sim_chance(&sim, 50);
     sim.faults.mean_ms = means[sim_random(&sim, 4)];
     sim.faults.paxos = sim_chance(&sim, 30);
@@ -175,18 +200,12 @@ static bool episode(uint64_t seed, unsigned nodes)
     sim.faults.sbd = seed % 16 == 4 || seed % 16 == 7;
     sim.faults.trouble = seed % 8 == 5 || seed % 16 == 10 || seed % 16 == 15;
     sim.faults.direct = 0x9eedc411u >> seed % 32 & 1; /* no kept seed's */
-    sim.faults.at_ms = sim.now_ms + sim_random(&sim, 20000);
-    sim.faults.quiet = false;
-    while (sim.failure[0] == '\0' && sim.steps < EPISODE_STEPS &&
-           sim.fresh + 20000 < SIM_IDS && sim.inst_count + 60 < SIM_INSTS) {
-        sim_next(&sim);
+    for (unsigned round = 0; round < rounds; round++) {
+        if (!faults_and_repair(EPISODE_STEPS / rounds)) {
+            return false;
+        }
     }
-    if (sim.failure[0] != '\0') {
-        return false;
-    }
-    sim_heal(&sim);
-    return until(false, WELL_MS) && until(true, PROTECTED_MS) &&
-           (sim.world == SIM_PAIR || exam()) &&
+    return (sim.world == SIM_PAIR || exam()) &&
            (!(own || reserved) || sim.world == SIM_ALONE || nodes < 3 ||
             vanish());
 }
@@ -201,13 +220,15 @@ int main(int argc, char **argv)
     uint64_t seed = 1, steps = 100000, done = 0, virtual_ms = 0;
     unsigned nodes = 0, episodes = 0;
     bool keep_on = false, trace = false;
-    unsigned failed = 0;
+    unsigned failed = 0, made = 0, questions = 0;
 
     for (int i = 1; i < argc; i++) {
         if (strcmp(argv[i], "--trace") == 0) {
             trace = true;
         } else if (strcmp(argv[i], "--own") == 0) {
             own = true;
+        } else if (strcmp(argv[i], "--mistakes") == 0) {
+            own = mistakes = true;
         } else if (strcmp(argv[i], "--reserved") == 0) {
             reserved = true;
         } else if (strcmp(argv[i], "--keep-on") == 0) {
@@ -224,7 +245,8 @@ int main(int argc, char **argv)
         } else {
             fprintf(stderr,
                     "usage: %s [--seed S] [--steps N] [--nodes 2..5] "
-                    "[--kind pair|alone|hasty] [--own|--reserved] [--trace] "
+                    "[--kind pair|alone|hasty] "
+                    "[--own|--mistakes|--reserved] [--trace] "
                     "[--keep-on]\n",
                     argv[0]);
             return 2;
@@ -247,7 +269,8 @@ int main(int argc, char **argv)
                        "--seed %" PRIu64 " --steps 1 --kind %s%s%s%s\n",
                        seed, sim.steps, sim.failure, argv[0], seed,
                        sim_world_text(sim.world),
-                       own        ? " --own"
+                       mistakes   ? " --mistakes"
+                       : own      ? " --own"
                        : reserved ? " --reserved"
                                   : "",
                        nodes ? " --nodes " : "",
@@ -260,10 +283,15 @@ int main(int argc, char **argv)
             }
         }
         done += sim.steps;
+        made += sim.data.mistakes;
+        questions += sim.data.questions;
         virtual_ms += sim.now_ms;
     }
     if (trace) {
         sim_print_trace();
+    }
+    if (own) {
+        printf("%u mistakes, %u questions; ", made, questions);
     }
     printf("%u worlds, %" PRIu64 " steps, %" PRIu64
            " virtual minutes, %u failed\n",

@@ -35,6 +35,7 @@ static uint64_t sum_record(const struct kmr_record *record)
     so_far = sum(so_far, &record->mode, sizeof(record->mode));
     so_far = sum(so_far, &record->own_disks, sizeof(record->own_disks));
     so_far = sum(so_far, &record->reserved, sizeof(record->reserved));
+    so_far = sum(so_far, &record->data, offsetof(struct kmr_data, in_sync));
     so_far = sum_inst(so_far, &record->owner);
     so_far = sum_inst(so_far, &record->standby);
     for (unsigned i = 0; i < KMR_EARLIER_MAX; i++) {
@@ -61,17 +62,25 @@ static void check_phase(struct sim *sim, unsigned n)
     }
 }
 
+/* One more generation may be decided, unknown to the node that forces. */
+uint64_t sim_generation_index(uint64_t generation)
+{
+    return generation % KMR_FORCED_GENERATIONS +
+           2 * (generation / KMR_FORCED_GENERATIONS);
+}
+
 /* Rule 4: one value per generation. */
 static void check_decided(struct sim *sim, unsigned n)
 {
     const struct kmr_record *record = &sim->node[n].pair.agreed.record;
     struct sim_decided *decided;
     uint64_t value = sum_record(record);
+    uint64_t index = sim_generation_index(record->generation);
 
-    if (record->generation == 0 || record->generation >= SIM_GENERATIONS) {
+    if (index == 0 || index >= SIM_GENERATIONS) {
         return;
     }
-    decided = &sim->decided[record->generation];
+    decided = &sim->decided[index];
     if (decided->value != 0) {
         if (decided->value != value) {
             sim_fail(sim,
@@ -84,11 +93,12 @@ static void check_decided(struct sim *sim, unsigned n)
     decided->mode = record->mode;
     decided->owner = sim_inst_index(sim, record->owner.id);
     decided->standby = sim_inst_index(sim, record->standby.id);
-    if (decided->standby >= 0) {
+    if (decided->standby >= 0 && !sim->insts[decided->standby].named) {
+        sim_data_paired(sim, decided->standby);
         sim->insts[decided->standby].named = true;
     }
-    if (record->generation > sim->newest) {
-        sim->newest = record->generation;
+    if (index > sim->newest) {
+        sim->newest = index;
     }
     sim_say(sim, "%s decided %" PRIu64 ": %s i%u i%u, %u voters",
             sim->node[n].name, record->generation, kmr_mode_text(record->mode),
@@ -250,7 +260,7 @@ static void supersede(struct sim *sim, int index)
         sim_fail(sim, "rule 14: i%u runs without the reservation",
                  sim->insts[index].id);
     }
-    if (sim->own && node->stale) {
+    if (sim->own && node->stale && !sim->faults.mistakes) {
         sim_fail(sim, "rule 13: i%u runs on a stale copy",
                  sim->insts[index].id);
     }
@@ -282,6 +292,7 @@ bool sim_check_copies(struct sim *sim, int index, uint32_t number)
         node->stale |= n != inst->node &&
                        (node->copy_of != index || node->copy_has < number);
     }
+    sim_data_released(sim, index, number);
     return true;
 }
 
@@ -293,6 +304,7 @@ void sim_check_boot(struct sim *sim, int index)
     if (sim->own || sim->reserved) {
         supersede(sim, index);
     }
+    sim_data_boots(sim, index);
     if (inst->declared) {
         sim_fail(sim, "rule 8: i%u boots after it was said to be dead",
                  inst->id);

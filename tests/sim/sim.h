@@ -18,6 +18,8 @@
  *   action.c    one action of the agent on one node
  *   alone.c     Pacemaker, where the VM has no `promotable`
  *   faults.c    what goes wrong in a random run
+ *   replica.c   images and their metadata, and the rules about them
+ *   mistakes.c  an operator who damages images, and answers questions
  *   rules.c     what must never be
  */
 
@@ -94,6 +96,8 @@ struct sim_inst {
     /* own disks: another one goes on from `fork`, and this one may live */
     bool superseded;
     uint32_t fork;
+    uint32_t inode; /* of the image that it has open */
+    uint16_t data;  /* the state of that image */
     uint32_t first; /* its rank among those that released; 0: none yet */
 };
 
@@ -147,11 +151,51 @@ struct sim_news {
     uint64_t generation;
     int peer;
     bool poweroff;
+    bool in_sync; /* KEMARI_DISKS_IN_SYNC came before the power-off. */
     bool overloaded;
     bool held;
     bool silent;
     uint64_t checkpoint;
     bool guest; /* its run state changed: it is asked for */
+};
+
+/* ---- replicas ---- */
+
+#define SIM_STATES 8192 /* of the data, in one world */
+
+/* What is true of a node's image. Kemari sees only the first three members. */
+struct sim_image {
+    uint32_t inode; /* 0: there is no image. */
+    uint32_t mtime;
+    bool empty;
+    uint16_t state;  /* The acknowledged data in it; 0: none. */
+    uint16_t copied; /* That of a copy which no record has confirmed yet. */
+    bool foreign;    /* Somebody else put its content there. */
+    bool consent;    /* The operator has agreed to lose that content. */
+    bool doubtful;   /* The evidence for its history is lost. */
+};
+
+/* VM.replica */
+struct sim_store {
+    struct kmr_metadata meta;
+    uint32_t inode, mtime;
+};
+
+struct sim_replica {
+    struct sim_image image, backup;
+    struct sim_store store, backup_store;
+    uint64_t due_ms; /* The store answers then; 0: it was not asked. */
+};
+
+struct sim_data {
+    uint64_t vm;    /* The UUID in all XML files. */
+    uint32_t clock; /* For inodes and mtimes. */
+    /* The states form a tree. Each holds all data of its parent. */
+    uint16_t parent[SIM_STATES];
+    uint16_t states;
+    uint16_t tip;    /* This state still grows, ... */
+    uint8_t holders; /* ... on these nodes. */
+    unsigned mistakes, questions;
 };
 
 /* ---- a node ---- */
@@ -165,6 +209,7 @@ struct sim_disk {
     enum kmr_want want;
     char instance[KMR_UUID_MAX], down_id[KMR_UUID_MAX];
     char last_peer[KMR_NODE_MAX];
+    uint64_t seen_instance, seen_epoch;
     bool pid; /* its process is known */
     bool alone;
     char late[KMR_LATE_MAX][KMR_UUID_MAX];
@@ -225,6 +270,7 @@ struct sim_node {
     bool stale; /* it lacks what was seen, or is half copied */
     int copy_of;
     uint32_t copy_has;
+    struct sim_replica replica;
     bool bad_path; /* to the guest's disk */
     struct kmr_outbox outbox;
     /* libvirt */
@@ -301,11 +347,12 @@ struct sim_faults {
     bool handover_fails; /* once */
     bool files;          /* state files are lost, or come back old */
     bool slow_disk;
-    bool memory;  /* pages of a primary's memory are lost */
-    bool trouble; /* guests panic, disks have errors, QEMU doesn't go on */
-    bool health;  /* nodes become yellow, red, and green again */
-    bool direct;  /* no fault: datagrams beside corosync, io/direct.h */
-    bool sbd;     /* a fencing is confirmed late: the node has booted again */
+    bool mistakes; /* mistakes.c */
+    bool memory;   /* pages of a primary's memory are lost */
+    bool trouble;  /* guests panic, disks have errors, QEMU doesn't go on */
+    bool health;   /* nodes become yellow, red, and green again */
+    bool direct;   /* no fault: datagrams beside corosync, io/direct.h */
+    bool sbd;      /* a fencing is confirmed late: the node has booted again */
 };
 
 struct sim_decided {
@@ -329,6 +376,7 @@ struct sim {
     uint64_t reform_ms;
     struct sim_operator op;
     struct sim_faults faults;
+    struct sim_data data;
     unsigned fresh;
     uint16_t inst_of[SIM_IDS]; /* of a UUID's number; 0: none, else + 1 */
     struct sim_inst insts[SIM_INSTS];
@@ -475,7 +523,29 @@ void sim_fault(struct sim *sim);
 void sim_heal(struct sim *sim);
 bool sim_is_well(const struct sim *sim, bool protected);
 
+/* ---- replica.c ---- */
+void sim_replicas_init(struct sim *sim);
+uint16_t sim_new_state(struct sim *sim, uint16_t parent);
+bool sim_state_holds(const struct sim *sim, uint16_t state, uint16_t part);
+void sim_store_ask(struct sim *sim, unsigned n);
+void sim_store_due(struct sim *sim, unsigned n);
+void sim_store_interrupted(struct sim *sim, unsigned n);
+/* What happens to the data. `inst` is an index. */
+void sim_data_boots(struct sim *sim, int inst);
+void sim_data_overwritten(struct sim *sim, int source, int target);
+void sim_data_copied(struct sim *sim, int source, int target);
+void sim_data_paired(struct sim *sim, int standby);
+void sim_data_released(struct sim *sim, int inst, uint32_t number);
+
+/* ---- mistakes.c ---- */
+void sim_mistake(struct sim *sim, unsigned n);
+/* In a calm cluster: answers each question, and checks that it was needed. */
+void sim_answer_questions(struct sim *sim);
+bool sim_may_lose_state_file(const struct sim *sim, unsigned n); /* faults.c */
+
 /* ---- rules.c ---- */
+/* Returns where `decided` has that generation; force-boot skips a million. */
+uint64_t sim_generation_index(uint64_t generation);
 void sim_check_step(struct sim *sim, unsigned n, const struct kmr_event *event,
                     const struct kmr_effects *did);
 /* Pacemaker was told that it is so. */

@@ -77,6 +77,7 @@ static void carried(struct sim *sim, int index)
     if (other->state == KMR_ENGINE_SYNCING) {
         other->state = KMR_ENGINE_SYNCHRONISED;
         sim->node[other->node].stale = false;
+        sim_data_copied(sim, index, inst->link);
         sim_news(sim, inst->link, KMR_ENGINE_SYNCHRONISED, false);
     }
     inst->ack_ms = sim->now_ms + sim_delay(sim, 1, 4);

@@ -67,6 +67,8 @@ bool sim_create_qemu(struct sim *sim, unsigned n, int index,
     }
     inst->exists = inst->ever = true;
     inst->peer = peer;
+    inst->inode = node->replica.image.inode;
+    inst->data = node->replica.image.state;
     if (order == KMR_ORDER_CREATE_PRIMARY) {
         inst->waits = inst->booted = true;
         /* The disk has all that was written. */
@@ -148,7 +150,8 @@ static void live(struct sim *sim, unsigned n, struct kmr_life_event *event)
     case KMR_LIFE_NOTHING:
         break;
     case KMR_LIFE_START:
-        if (!sim->faults.quiet && sim_chance(sim, 2)) {
+        if ((sim->own && !kmr_pair_replica_is_open(&node->pair)) ||
+            (!sim->faults.quiet && sim_chance(sim, 2))) {
             given.type = KMR_LIFE_IN_WAY; /* taps of the one before */
         } else {
             if (sim->reserved && node->life.guest) {
@@ -160,6 +163,9 @@ static void live(struct sim *sim, unsigned n, struct kmr_life_event *event)
         live(sim, n, &given);
         break;
     case KMR_LIFE_RESUME:
+        if (sim->own) {
+            sim_event(sim, n, KMR_EVENT_RESUMING, false);
+        }
         give(sim, n, 8, KMR_ORDER_MS);
         break;
     case KMR_LIFE_DO_KILL:

@@ -151,6 +151,7 @@ enum what {
     COMMAND,
     VIRT,
     LIFE,
+    STORE,
     WRITTEN,
     TICK,
     STATUS,
@@ -226,6 +227,7 @@ static void of_node(struct sim *sim, struct next *next, unsigned n)
     }
     earliest(next, node->virt.at_ms, VIRT, n, 0);
     earliest(next, node->life.due_ms, LIFE, n, 0);
+    earliest(next, node->replica.due_ms, STORE, n, 0);
     if (node->writing) {
         earliest(next, node->write_ms, WRITTEN, n, 0);
     }
@@ -334,6 +336,9 @@ static void happen(struct sim *sim, const struct next *next)
         break;
     case LIFE:
         sim_live(sim, next->n, KMR_LIFE_DUE);
+        break;
+    case STORE:
+        sim_store_due(sim, next->n);
         break;
     case WRITTEN:
         sim_written(sim, next->n);

@@ -61,6 +61,7 @@ static void tell_peers(struct sim *sim, unsigned about)
         event.has_qemu = kmr_phase_has_qemu(node->pair.phase);
         event.looked = node->present;
         event.stranger = node->pair.stranger;
+        event.replica = node->pair.disks.replica;
         sim_step(sim, i, &event);
         if (node->present) {
             event.type = KMR_EVENT_RECORD;
@@ -226,6 +227,23 @@ static void order(struct sim *sim, unsigned index, const struct kmr_effect *eff)
     done(sim, index, eff, true, "");
 }
 
+/* Nobody touches the images here; tests/sim does that. */
+static void store(struct sim *sim, unsigned index)
+{
+    const struct kmr_metadata *meta =
+        &sim->nodes[index].pair.disks.request.meta;
+    struct kmr_event event = {
+        .type = KMR_EVENT_REPLICA,
+        .flag = true,
+        .replica = { .meta = *meta,
+                     .images = KMR_IMAGES_INTACT,
+                     .empty = meta->instance == 0,
+                     .defined_vm = 1 },
+    };
+
+    sim_step(sim, index, &event);
+}
+
 static void effect(struct sim *sim, unsigned index,
                    const struct kmr_effect *eff)
 {
@@ -263,6 +281,7 @@ static void effect(struct sim *sim, unsigned index,
         snprintf(sim->trace + used, sizeof(sim->trace) - used, "%s %s\n",
                  node->name, eff->reason);
         return;
+    case KMR_EFFECT_STORE: /* It has come before the start of a QEMU. */
     case KMR_EFFECT_PERSIST:
         return;
     case KMR_EFFECT_BUG:
@@ -285,12 +304,15 @@ void sim_step(struct sim *sim, unsigned index, struct kmr_event *event)
     snprintf(event->fresh, sizeof(event->fresh),
              "00000000-0000-4000-8000-%012u", ++sim->fresh);
     kmr_pair_step(&node->pair, event, effects);
+    if (node->pair.disks.request.op != KMR_STORE_NONE) {
+        store(sim, index);
+    }
     for (unsigned i = 0; i < effects->count; i++) {
         effect(sim, index, &effects->list[i]);
     }
     free(effects);
     if (node->pair.phase != phase || node->pair.want != want ||
-        node->pair.stranger != stranger) {
+        node->pair.stranger != stranger || event->type == KMR_EVENT_REPLICA) {
         struct kmr_msg msg = { .type = KMR_MSG_STATUS };
 
         send_msg(sim, index, &msg);

@@ -5,6 +5,7 @@
 EXTRA_DIST += tests/unit/libvirt-sandbox tests/unit/test_virt.sh \
 	tests/unit/test_fencewatch.sh tests/unit/test_cpg.sh \
 	tests/unit/test_kemarictl.sh tests/unit/test_devices.sh \
+	tests/unit/store.py tests/unit/test_store.sh \
 	tests/unit/own_folders.sh tests/unit/test_silent.sh \
 	tests/unit/test_unread.sh tests/unit/test_unsaved.sh
 TESTS += tests/unit/test_devices.sh tests/unit/test_silent.sh \
@@ -173,7 +174,7 @@ tests_unit_test_disks_SOURCES = tests/unit/test_disks.c tests/unit/cluster.c \
 	tests/unit/cluster.h
 tests_unit_test_disks_CFLAGS = $(AM_CFLAGS) $(CMOCKA_CFLAGS)
 tests_unit_test_disks_LDADD = kemarid/libkmrcore.a $(CMOCKA_LIBS)
-TESTS += tests/unit/test_disks
+TESTS += tests/unit/test_disks tests/unit/test_store.sh
 
 check_PROGRAMS += tests/unit/test_network
 tests_unit_test_network_SOURCES = tests/unit/test_network.c \

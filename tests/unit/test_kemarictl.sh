@@ -73,31 +73,7 @@ expect 1 "can't be read" import /nonexistent.xml
 echo "<domain/>" >/run/none.xml
 expect 1 "no domain, or one without a name" import /run/none.xml
 
-# a and c share a file system. Each fits there alone, and both do not.
-mkdir /run/small
-mount -t tmpfs -o size=3m kemari-test /run/small
-{
-    echo "<domain type='kvm'><name>room</name><memory>65536</memory>"
-    echo "<os><type arch='x86_64'>hvm</type></os><devices>"
-    for image in small/a b small/c; do
-        truncate -s 2M "/run/$image"
-        echo "<disk type='file'><source file='/run/$image'/>" \
-            "<target dev='vd${image#*/}'/></disk>"
-    done
-    echo "</devices></domain>"
-} >/run/room.xml
-room=--room=,vda=2097152,vdb=2097152
-expect 0 "<name>room" own-disks /run/room.xml standby try "$room"
-expect 1 "no room for /run/small/c: it needs 5 MiB" own-disks /run/room.xml \
-    standby try "$room,vdc=2097152"
-# foreign data behind the first MiB
-printf x | dd of=/run/b bs=1M seek=5000 status=none
-expect 1 "/run/b has data that Kemari did not put there" own-disks \
-    /run/room.xml standby try "$room"
-# The operator's word does not count against data that was found.
-mkdir /run/kemari
-expect 0 "room may overwrite /run/b" assume-empty /run/room.xml
-expect 1 "/run/b has data" own-disks /run/room.xml standby try "$room"
+mkdir -p /run/kemari
 
 # no kemarid, but a QEMU that it left behind
 sleep 1000 &

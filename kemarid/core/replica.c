@@ -1,0 +1,157 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* R9: the rule that decides whether one replica may overwrite another. */
+#include "core/replica.h"
+
+#include <string.h>
+
+#include "core/text.h"
+
+#define X(name, text) text,
+KMR_TEXT_OF(kmr_images_text, kmr_images, KMR_IMAGE_STATES(X))
+KMR_TEXT_OF(kmr_store_op_text, kmr_store_op, KMR_STORE_OPS(X))
+#undef X
+#define X(name, overwrite, text) text,
+KMR_TEXT_OF(kmr_relation_text, kmr_relation, KMR_RELATIONS(X))
+#undef X
+
+bool kmr_relation_allows_copy(enum kmr_relation relation)
+{
+#define X(name, overwrite, text) overwrite,
+    static const bool allows[] = { KMR_RELATIONS(X) };
+#undef X
+
+    return allows[relation];
+}
+
+uint64_t kmr_replica_id(const char *uuid)
+{
+    uint64_t sum = KMR_SUM_START;
+
+    /* libvirt ignores the case and the hyphens of a UUID. */
+    for (const char *at = uuid; *at != '\0'; at++) {
+        char lower = (char)(*at | ('a' - 'A'));
+
+        if (*at != '-') {
+            sum = kmr_sum(sum, &lower, 1);
+        }
+    }
+    return uuid[0] != '\0' ? sum : 0;
+}
+
+uint64_t kmr_replica_fingerprint(const struct kmr_replica *replica)
+{
+    const uint64_t parts[] = { replica->stamp, replica->defined_vm,
+                               replica->meta.history[0].id,
+                               replica->meta.instance, replica->meta.tainted };
+
+    return kmr_sum(KMR_SUM_START, parts, sizeof(parts));
+}
+
+bool kmr_replica_is_of(const struct kmr_replica *replica, uint64_t vm)
+{
+    return replica->meta.history[0].id != 0 && replica->meta.vm == vm;
+}
+
+bool kmr_replica_is_whole(const struct kmr_replica *replica)
+{
+    return !replica->meta.tainted && (replica->images == KMR_IMAGES_INTACT ||
+                                      replica->images == KMR_IMAGES_ADDED ||
+                                      replica->images == KMR_IMAGES_EXTENDED);
+}
+
+bool kmr_replica_went_back(const struct kmr_metadata *meta,
+                           const struct kmr_metadata *peer)
+{
+    return peer->peer_copy == meta->copy && peer->peer_serial > meta->serial;
+}
+
+struct kmr_metadata kmr_replica_fork(const struct kmr_replica *replica,
+                                     uint64_t id)
+{
+    struct kmr_metadata meta = { .vm = replica->defined_vm,
+                                 .history = { { .id = id } },
+                                 .copy = id };
+
+    /* Only a replica that holds its whole past may replace that past. */
+    if (kmr_replica_is_of(replica, meta.vm) && kmr_replica_is_whole(replica) &&
+        !replica->meta.outdated) {
+        memcpy(&meta.history[1], replica->meta.history,
+               sizeof(meta.history) - sizeof(meta.history[0]));
+        meta.copy = replica->meta.copy;
+        meta.serial = replica->meta.serial;
+        meta.peer_copy = replica->meta.peer_copy;
+        meta.peer_serial = replica->meta.peer_serial;
+    }
+    return meta;
+}
+
+static const struct kmr_timeline *find(const struct kmr_metadata *meta,
+                                       uint64_t id)
+{
+    for (unsigned i = 0; id != 0 && i < KMR_HISTORY_MAX; i++) {
+        if (meta->history[i].id == id) {
+            return &meta->history[i];
+        }
+    }
+    return NULL;
+}
+
+enum kmr_relation kmr_history_compare(const struct kmr_metadata *source,
+                                      const struct kmr_metadata *target)
+{
+    const struct kmr_timeline *shared = find(source, target->history[0].id);
+
+    /*
+     * A crashed target may have taken over without storing that epoch. Within
+     * the source's own timeline the consensus rules that out.
+     */
+    if (shared && target->history[0].epoch <= shared->epoch &&
+        (shared == &source->history[0] || !target->crashed)) {
+        return KMR_RELATION_EARLIER;
+    }
+    for (unsigned i = 0; i < KMR_HISTORY_MAX; i++) {
+        if (find(source, target->history[i].id)) {
+            return KMR_RELATION_DIVERGED;
+        }
+    }
+    return KMR_RELATION_UNRELATED;
+}
+
+static bool is_discarded(const struct kmr_metadata *source,
+                         const struct kmr_replica *target)
+{
+    uint64_t fingerprint = kmr_replica_fingerprint(target);
+
+    for (unsigned i = 0; i < KMR_REPLACES_MAX; i++) {
+        if (source->replaces[i] == fingerprint) {
+            return true;
+        }
+    }
+    return target->meta.discarded == fingerprint;
+}
+
+enum kmr_relation kmr_replica_compare(const struct kmr_metadata *source,
+                                      const struct kmr_replica *target)
+{
+    if (target->images == KMR_IMAGES_UNINSPECTED ||
+        target->images == KMR_IMAGES_UNUSABLE) {
+        return KMR_RELATION_UNUSABLE;
+    }
+    if (target->empty) {
+        return KMR_RELATION_EMPTY;
+    }
+    if (is_discarded(source, target)) {
+        return KMR_RELATION_DISCARDED;
+    }
+    if (target->meta.history[0].id == 0) {
+        return KMR_RELATION_UNKNOWN;
+    }
+    if (target->meta.vm != source->vm) {
+        return KMR_RELATION_OTHER_VM;
+    }
+    if (target->meta.tainted || target->images == KMR_IMAGES_CHANGED ||
+        target->images == KMR_IMAGES_EXTENDED) {
+        return KMR_RELATION_CHANGED;
+    }
+    return kmr_history_compare(source, &target->meta);
+}

@@ -1,0 +1,262 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* R8: which replica may boot, and what a record says about the data. */
+#include "core/pair_priv.h"
+
+#include <string.h>
+
+#include "core/text.h"
+
+bool kmr_replica_is_named(const struct kmr_record *record, uint64_t instance)
+{
+    return instance != 0 && (kmr_replica_id(record->owner.id) == instance ||
+                             kmr_replica_id(record->standby.id) == instance);
+}
+
+bool kmr_replica_lags(const struct kmr_pair *pair)
+{
+    const struct kmr_record *record = &pair->agreed.record;
+    const struct kmr_disks *disks = &pair->disks;
+    const struct kmr_metadata *meta = &disks->replica.meta;
+
+    /* A snapshot of a running host looks like a crash, but its state file has
+     * not seen the later epochs. */
+    return meta->history[0].epoch < record->data.floor &&
+           kmr_replica_is_named(record, meta->instance) &&
+           (!meta->crashed || (disks->seen_instance == meta->instance &&
+                               disks->seen_epoch >= record->data.floor));
+}
+
+/* The record is of a deleted VM that had the same name. */
+static bool is_new_vm(const struct kmr_pair *pair)
+{
+    uint64_t vm = pair->agreed.record.data.vm;
+
+    return vm != 0 && vm != pair->disks.replica.defined_vm;
+}
+
+/* The record knows nothing about the data that this node would boot. */
+static bool begins_timeline(const struct kmr_pair *pair)
+{
+    const struct kmr_data *data = &pair->agreed.record.data;
+
+    return data->vm == 0 || is_new_vm(pair) ||
+           (data->floor == 0 &&
+            pair->disks.replica.meta.history[0].id != data->timeline);
+}
+
+static bool may_have_data(const struct kmr_replica *replica, uint64_t vm)
+{
+    return kmr_replica_is_of(replica, vm) && !replica->empty;
+}
+
+/* Might `theirs` be the better one to boot, if no record can tell? */
+static bool is_rival(const struct kmr_replica *ours,
+                     const struct kmr_replica *theirs, bool at_origin)
+{
+    uint64_t vm = ours->defined_vm;
+    struct kmr_metadata fork = kmr_replica_fork(ours, 0);
+    enum kmr_relation relation = kmr_replica_compare(&fork, theirs);
+
+    if (!may_have_data(ours, vm)) {
+        return may_have_data(theirs, vm) ||
+               (ours->empty && relation == KMR_RELATION_UNKNOWN);
+    }
+    if (kmr_replica_is_of(theirs, vm) &&
+        kmr_history_compare(&fork, &theirs->meta) != KMR_RELATION_EARLIER) {
+        return true;
+    }
+    return at_origin && relation != KMR_RELATION_UNUSABLE &&
+           !kmr_relation_allows_copy(relation);
+}
+
+static bool is_outdated(const struct kmr_pair *pair)
+{
+    const struct kmr_metadata *meta = &pair->disks.replica.meta;
+
+    for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
+        if (kmr_replica_went_back(meta, &pair->peers[i].replica.meta)) {
+            return true;
+        }
+    }
+    return meta->outdated;
+}
+
+/* Without a record, the replicas of all nodes decide among themselves. */
+static enum kmr_gate first_gate(const struct kmr_pair *pair)
+{
+    const struct kmr_record *record = &pair->agreed.record;
+    const struct kmr_replica *ours = &pair->disks.replica;
+    bool known = may_have_data(ours, ours->defined_vm);
+    bool current = record->own_disks && !is_new_vm(pair);
+
+    if (known && !kmr_replica_is_whole(ours)) {
+        return KMR_GATE_CHANGED;
+    }
+    if (known && is_outdated(pair)) {
+        return KMR_GATE_OUTDATED;
+    }
+    if (!known && !current && !kmr_text_same(pair->disks.origin, pair->node)) {
+        return KMR_GATE_NOT_ORIGIN;
+    }
+    if (!known && may_have_data(ours, ours->meta.vm) &&
+        kmr_replica_is_whole(ours)) {
+        return KMR_GATE_OTHER_VM;
+    }
+    for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
+        const struct kmr_peer *peer = &pair->peers[i];
+        const struct kmr_replica *theirs = &peer->replica;
+
+        if (!peer->present) {
+            continue;
+        }
+        if (theirs->images == KMR_IMAGES_UNINSPECTED) {
+            return KMR_GATE_UNINSPECTED;
+        }
+        if (is_new_vm(pair) && theirs->defined_vm == record->data.vm &&
+            kmr_record_is_current(record, peer->node)) {
+            return KMR_GATE_OTHER_VM; /* Our XML may be the wrong one. */
+        }
+        if (is_rival(ours, theirs,
+                     kmr_text_same(pair->disks.origin, peer->node))) {
+            return KMR_GATE_RIVAL;
+        }
+    }
+    if ((known || is_new_vm(pair)) && pair->agreed.there < pair->agreed.nodes) {
+        return KMR_GATE_NODE_AWAY;
+    }
+    return KMR_GATE_OK;
+}
+
+const struct kmr_inst *kmr_replica_other(const struct kmr_pair *pair)
+{
+    const struct kmr_record *record = &pair->agreed.record;
+    const struct kmr_inst *other = kmr_text_same(record->owner.node, pair->node)
+                                       ? &record->standby
+                                       : &record->owner;
+
+    return other->id[0] != '\0' ? other : NULL;
+}
+
+/* No stamps were taken at a crash, so the other replicas have to bear out that
+ * ours was not emptied. */
+static enum kmr_gate crash_gate(const struct kmr_pair *pair)
+{
+    const struct kmr_replica *ours = &pair->disks.replica;
+    const struct kmr_inst *other = kmr_replica_other(pair);
+    const struct kmr_peer *peer =
+        other ? kmr_pair_peer(pair, other->node) : NULL;
+    bool present = peer && peer->present;
+
+    if (present && peer->replica.images == KMR_IMAGES_UNINSPECTED) {
+        return KMR_GATE_UNINSPECTED;
+    }
+    if (ours->empty && ours->has_disks) {
+        for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
+            if (may_have_data(&pair->peers[i].replica, ours->meta.vm)) {
+                return KMR_GATE_EMPTY;
+            }
+        }
+        return other && !present ? KMR_GATE_EMPTY : KMR_GATE_OK;
+    }
+    return KMR_GATE_OK;
+}
+
+enum kmr_gate kmr_replica_may_boot(const struct kmr_pair *pair)
+{
+    const struct kmr_record *record = &pair->agreed.record;
+    const struct kmr_replica *ours = &pair->disks.replica;
+    bool new_vm = ours->defined_vm != 0 && is_new_vm(pair);
+    /* It does not matter to a new VM where the old one's data is. */
+    enum kmr_gate gate =
+        kmr_record_may_boot(record, new_vm ? record->owner.node : pair->node);
+
+    if (gate != KMR_GATE_OK) {
+        return gate;
+    }
+    if (ours->images == KMR_IMAGES_UNINSPECTED || ours->meta.open ||
+        kmr_replica_lags(pair)) {
+        return KMR_GATE_UNINSPECTED;
+    }
+    if (ours->images == KMR_IMAGES_UNUSABLE) {
+        return KMR_GATE_UNUSABLE;
+    }
+    if (begins_timeline(pair)) {
+        return first_gate(pair);
+    }
+    if (!kmr_replica_is_of(ours, record->data.vm) ||
+        !kmr_replica_is_whole(ours)) {
+        return ours->empty ? KMR_GATE_EMPTY : KMR_GATE_CHANGED;
+    }
+    if (ours->meta.history[0].id != record->data.timeline ||
+        ours->meta.history[0].epoch < record->data.floor || is_outdated(pair)) {
+        return KMR_GATE_OUTDATED;
+    }
+    return ours->meta.crashed ? crash_gate(pair) : KMR_GATE_OK;
+}
+
+void kmr_replica_plan_boot(struct kmr_pair *pair)
+{
+    const struct kmr_replica *ours = &pair->disks.replica;
+    const struct kmr_inst *other = kmr_replica_other(pair);
+    struct kmr_boot *boot = &pair->disks.boot;
+
+    memset(boot, 0, sizeof(*boot));
+    boot->unstarted = kmr_replica_id(pair->instance);
+    boot->fingerprint = kmr_replica_fingerprint(ours);
+    boot->forks = begins_timeline(pair);
+    if (ours->meta.in_sync && ours->images == KMR_IMAGES_INTACT &&
+        !ours->meta.tainted) {
+        boot->equal_copy = ours->meta.peer_copy;
+    }
+    /* The other replica lacks the data of a disk that was added here. */
+    if (other && !boot->forks && ours->images != KMR_IMAGES_EXTENDED) {
+        boot->other = *other;
+    }
+}
+
+static void record_down(const struct kmr_pair *pair, struct kmr_record *next)
+{
+    const struct kmr_record *record = &pair->agreed.record;
+    uint64_t owner = kmr_replica_id(record->owner.id);
+
+    if (pair->disks.boot.unstarted == owner) {
+        next->standby = pair->disks.boot.other;
+        return;
+    }
+    if (pair->disks.replica.meta.instance != owner) {
+        return; /* Our metadata may not be able to reach a new floor. */
+    }
+    next->data.floor = ++next->data.epoch;
+    /* Otherwise the guest's last flush may have been in no checkpoint. */
+    if (record->mode == KMR_MODE_PAIRED && pair->disks.in_sync == owner) {
+        next->standby = record->standby;
+        next->data.in_sync = true;
+    }
+}
+
+void kmr_replica_record(const struct kmr_pair *pair, enum kmr_claim claim,
+                        struct kmr_record *next)
+{
+    struct kmr_data *data = &next->data;
+
+    if (!next->own_disks) {
+        return;
+    }
+    if (claim == KMR_CLAIM_BOOT && pair->disks.boot.forks) {
+        data->vm = pair->disks.replica.defined_vm;
+        data->timeline = kmr_replica_id(pair->instance);
+    } else {
+        *data = pair->agreed.record.data;
+    }
+    if (data->vm == 0) {
+        return;
+    }
+    data->in_sync = false;
+    if (claim == KMR_CLAIM_DOWN) {
+        record_down(pair, next);
+    } else if (claim == KMR_CLAIM_BOOT) {
+        data->epoch++; /* The floor stays, because the boot may fail. */
+    } else {
+        data->floor = ++data->epoch;
+    }
+}

@@ -1,0 +1,472 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Keeps this node's replica metadata in line with its QEMU and the record. */
+#include "core/pair_priv.h"
+
+#include <string.h>
+
+#include "core/text.h"
+
+bool kmr_pair_replica_is_open(const struct kmr_pair *pair)
+{
+    const struct kmr_metadata *meta = &pair->disks.replica.meta;
+
+    return meta->open && kmr_phase_has_qemu(pair->phase) &&
+           meta->instance == kmr_replica_id(pair->instance);
+}
+
+struct kmr_metadata kmr_pair_source(const struct kmr_pair *pair)
+{
+    const struct kmr_record *record = &pair->agreed.record;
+    const struct kmr_peer *peer = kmr_pair_peer(pair, record->owner.node);
+    struct kmr_metadata meta =
+        peer ? peer->replica.meta : pair->disks.replica.meta;
+
+    /* The record alone allows less, because it has no history. */
+    if (meta.instance != kmr_replica_id(record->owner.id)) {
+        memset(&meta, 0, sizeof(meta));
+    }
+    meta.vm = record->data.vm;
+    meta.history[0].id = record->data.timeline;
+    meta.history[0].epoch = record->data.epoch;
+    return meta;
+}
+
+/* A vote is stored before it counts. So the state file has an epoch even if the
+ * power fails before the metadata has it. */
+static void note_epoch(struct kmr_pair *pair, const struct kmr_record *record)
+{
+    struct kmr_disks *disks = &pair->disks;
+    uint64_t instance = kmr_replica_id(
+        kmr_phase_has_qemu(pair->phase) ? pair->instance : pair->down_id);
+
+    if (record->own_disks && kmr_replica_is_named(record, instance) &&
+        (disks->seen_instance != instance ||
+         disks->seen_epoch < record->data.floor)) {
+        disks->seen_instance = instance;
+        disks->seen_epoch = record->data.floor;
+    }
+}
+
+static void request(struct kmr_step *step, enum kmr_store_op op,
+                    const struct kmr_metadata *meta)
+{
+    struct kmr_pair *pair = step->pair;
+    struct kmr_disks *disks = &pair->disks;
+
+    disks->request.op = op;
+    disks->request.meta = *meta;
+    disks->request.fingerprint = kmr_replica_fingerprint(&disks->replica);
+    disks->request.instance = op == KMR_STORE_INSPECT
+                                  ? kmr_replica_id(pair->instance)
+                                  : disks->replica.meta.instance;
+    disks->due_ms = 0;
+    disks->inspect = false; /* Each operation ends with an inspection. */
+    kmr_step_effect(step, KMR_EFFECT_STORE);
+}
+
+/* ---- opening ---- */
+
+static bool is_starting(const struct kmr_pair *pair)
+{
+    return pair->agreed.record.own_disks &&
+           (pair->phase == KMR_PHASE_BOOTING ||
+            pair->phase == KMR_PHASE_STANDBY_STARTING);
+}
+
+static void fail_start(struct kmr_step *step, const char *reason)
+{
+    if (step->pair->phase == KMR_PHASE_BOOTING) {
+        kmr_owner_boot_failed(step, reason);
+    } else {
+        kmr_standby_give_up(step, reason);
+    }
+}
+
+static void open_to_boot(struct kmr_step *step)
+{
+    struct kmr_pair *pair = step->pair;
+    const struct kmr_data *data = &pair->agreed.record.data;
+    const struct kmr_replica *ours = &pair->disks.replica;
+    struct kmr_metadata meta = pair->disks.boot.forks
+                                   ? kmr_replica_fork(ours, data->timeline)
+                                   : ours->meta;
+
+    if (kmr_replica_fingerprint(ours) != pair->disks.boot.fingerprint) {
+        fail_start(step, "its images changed while the boot was agreed");
+        return;
+    }
+    meta.history[0].epoch = data->epoch;
+    meta.instance = kmr_replica_id(pair->instance);
+    meta.serial++;
+    meta.open = true;
+    meta.crashed = meta.in_sync = false;
+    request(step, KMR_STORE_ACCEPT, &meta);
+}
+
+/* Does the source's write-intent bitmap cover all that differs from ours? */
+static bool keeps_copy(const struct kmr_metadata *source,
+                       const struct kmr_replica *ours)
+{
+    return ours->images == KMR_IMAGES_INTACT && !ours->meta.tainted &&
+           !(ours->meta.crashed && ours->empty) &&
+           kmr_history_compare(source, &ours->meta) == KMR_RELATION_EARLIER &&
+           source->instance != 0 &&
+           !kmr_replica_went_back(&ours->meta, source) &&
+           (ours->meta.source == 0 || ours->meta.source == source->instance);
+}
+
+/* R9: this is the only way by which a replica comes to be overwritten. */
+static void open_as_target(struct kmr_step *step)
+{
+    struct kmr_pair *pair = step->pair;
+    const struct kmr_replica *ours = &pair->disks.replica;
+    const struct kmr_metadata source = kmr_pair_source(pair);
+    struct kmr_metadata meta = source;
+    enum kmr_relation relation = kmr_replica_compare(&source, ours);
+    char text[KMR_REASON_MAX] = "its replica ";
+
+    if (meta.vm != 0 && meta.vm != ours->defined_vm) {
+        fail_start(step, "its XML has another <uuid> than the primary's");
+        return;
+    }
+    if (!kmr_relation_allows_copy(relation)) {
+        kmr_text_add(text, sizeof(text), kmr_relation_text(relation));
+        kmr_text_add(text, sizeof(text),
+                     ", and is kept; for the choices: kemarictl status ");
+        kmr_text_add(text, sizeof(text), pair->vm);
+        fail_start(step, text);
+        return;
+    }
+    meta.instance = kmr_replica_id(pair->instance);
+    meta.source = source.instance;
+    meta.copy = keeps_copy(&source, ours) ? ours->meta.copy : meta.instance;
+    meta.serial = ours->meta.serial + 1;
+    meta.peer_copy = source.copy;
+    meta.peer_serial = source.serial;
+    meta.open = meta.outdated = true;
+    meta.crashed = meta.in_sync = false;
+    request(step, KMR_STORE_ACCEPT, &meta);
+}
+
+/* ---- the operator's choices ---- */
+
+static void choose(struct kmr_step *step)
+{
+    struct kmr_pair *pair = step->pair;
+    struct kmr_metadata meta =
+        kmr_replica_fork(&pair->disks.replica,
+                         kmr_replica_id(step->event->fresh));
+    unsigned count = 0;
+
+    /* The consent covers only the replicas that force-boot could show. */
+    for (unsigned i = 0; i < KMR_PEERS_MAX && count < KMR_REPLACES_MAX; i++) {
+        const struct kmr_replica *theirs = &pair->peers[i].replica;
+
+        if (theirs->stamp != 0 && !theirs->empty) {
+            meta.replaces[count++] = kmr_replica_fingerprint(theirs);
+        }
+    }
+    meta.copy = meta.history[0].id; /* What others remember of it is void. */
+    request(step, KMR_STORE_ACCEPT, &meta);
+}
+
+const char *kmr_pair_choice_refusal(const struct kmr_pair *pair)
+{
+    const struct kmr_replica *ours = &pair->disks.replica;
+
+    if (ours->images == KMR_IMAGES_UNUSABLE) {
+        return pair->disks.problem;
+    }
+    if (pair->disks.request.op != KMR_STORE_NONE || ours->meta.open ||
+        ours->images == KMR_IMAGES_UNINSPECTED) {
+        return "this node's replica is in use";
+    }
+    return NULL;
+}
+
+const char *kmr_pair_force_refusal(const struct kmr_pair *pair)
+{
+    const char *refusal = kmr_pair_choice_refusal(pair);
+
+    for (unsigned i = 0; !refusal && i < KMR_PEERS_MAX; i++) {
+        const struct kmr_replica *theirs = &pair->peers[i].replica;
+
+        if (pair->disks.replica.empty && theirs->stamp != 0 && !theirs->empty) {
+            refusal = "this node's disks are empty, and would replace a "
+                      "replica that has data; choose that node, or empty its "
+                      "images first";
+        }
+    }
+    return refusal;
+}
+
+static void force(struct kmr_step *step)
+{
+    if (!kmr_claim_may_force(step)) {
+        return;
+    }
+    if (!step->pair->disks.own) {
+        kmr_claim_force(step, &(struct kmr_data){ 0 });
+    } else if (!kmr_pair_force_refusal(step->pair)) {
+        choose(step); /* The record follows when this is on disk. */
+    }
+}
+
+static void discard(struct kmr_step *step)
+{
+    const struct kmr_replica *ours = &step->pair->disks.replica;
+    struct kmr_metadata meta = ours->meta;
+
+    if (!kmr_pair_choice_refusal(step->pair)) {
+        meta.discarded = kmr_replica_fingerprint(ours);
+        request(step, KMR_STORE_UPDATE, &meta);
+    }
+}
+
+/* ---- events ---- */
+
+static void stored(struct kmr_step *step)
+{
+    struct kmr_pair *pair = step->pair;
+    struct kmr_disks *disks = &pair->disks;
+    const struct kmr_event *event = step->event;
+    const struct kmr_metadata *meta = &event->replica.meta;
+    enum kmr_store_op op = disks->request.op;
+
+    disks->request.op = KMR_STORE_NONE;
+    disks->failed = !event->flag;
+    if (event->replica.images != KMR_IMAGES_UNINSPECTED) {
+        disks->replica = event->replica;
+    } else if (!disks->replica.meta.open) { /* The store did not answer. */
+        disks->replica.images = KMR_IMAGES_UNUSABLE;
+        disks->replica.empty = false;
+        disks->inspect = true;
+    }
+    if (disks->damage == KMR_DAMAGE_NONE || !disks->replica.meta.open) {
+        kmr_text_set(disks->problem, sizeof(disks->problem), event->reason);
+    }
+    if (disks->failed) {
+        disks->due_ms = event->now_ms + KMR_INSPECT_MS;
+        if (is_starting(pair)) {
+            fail_start(step, event->reason);
+        }
+    } else if (op == KMR_STORE_ACCEPT && !meta->open &&
+               kmr_claim_may_force(step)) {
+        kmr_claim_force(step,
+                        &(struct kmr_data){ .vm = meta->vm,
+                                            .timeline = meta->history[0].id });
+    }
+}
+
+static void damaged(struct kmr_step *step)
+{
+    struct kmr_disks *disks = &step->pair->disks;
+
+    if (disks->damage != KMR_DAMAGE_WRITTEN) {
+        disks->damage = step->event->damage;
+        kmr_text_set(disks->problem, sizeof(disks->problem),
+                     step->event->reason);
+    }
+}
+
+void kmr_replica_forget(struct kmr_pair *pair)
+{
+    pair->disks.inspect = true;
+    if (!pair->disks.replica.meta.open) {
+        pair->disks.replica.images = KMR_IMAGES_UNINSPECTED;
+    }
+}
+
+void kmr_replica_event(struct kmr_step *step)
+{
+    struct kmr_pair *pair = step->pair;
+    enum kmr_event_type type = step->event->type;
+
+    if (type == KMR_EVENT_FORCE) {
+        force(step);
+    } else if (type == KMR_EVENT_DISCARD) {
+        discard(step);
+    } else if (type == KMR_EVENT_REPLICA) {
+        stored(step);
+    } else if (type == KMR_EVENT_DAMAGE) {
+        damaged(step);
+    } else if (type == KMR_EVENT_INSPECT) {
+        pair->disks.inspect = true;
+        pair->disks.failed = false;
+    } else if (type == KMR_EVENT_RESUMING) {
+        pair->disks.boot.unstarted = 0;
+    } else if (type == KMR_EVENT_IN_SYNC) {
+        pair->disks.in_sync = kmr_replica_id(pair->instance);
+    }
+}
+
+/* ---- in each step ---- */
+
+/* The guest belongs on the replica that nobody has touched. */
+static void consider_damage(struct kmr_step *step)
+{
+    struct kmr_pair *pair = step->pair;
+    const struct kmr_inst *owner = &pair->agreed.record.owner;
+    struct kmr_disks *disks = &pair->disks;
+    const struct kmr_metadata *meta = &disks->replica.meta;
+
+    if (!meta->open && (disks->damage == KMR_DAMAGE_DETACHED ||
+                        (meta->tainted && meta->discarded == 0))) {
+        disks->damage = KMR_DAMAGE_NONE; /* The inspection knows it now. */
+    }
+    if (meta->open && meta->tainted && disks->damage != KMR_DAMAGE_WRITTEN) {
+        disks->damage = KMR_DAMAGE_WRITTEN; /* kemarid was restarted. */
+        kmr_text_set(disks->problem, sizeof(disks->problem),
+                     "another process wrote to its images");
+    }
+    if (disks->damage == KMR_DAMAGE_NONE || !kmr_pair_replica_is_open(pair)) {
+        return;
+    }
+    if (is_starting(pair)) {
+        fail_start(step, disks->problem);
+    } else if (pair->phase == KMR_PHASE_PROTECTED) {
+        pair->handover_wanted = true;
+        kmr_text_set(pair->handover_why, sizeof(pair->handover_why),
+                     disks->problem);
+    } else if (disks->damage == KMR_DAMAGE_WRITTEN &&
+               (pair->phase == KMR_PHASE_INVITING ||
+                pair->phase == KMR_PHASE_SYNCING)) {
+        kmr_owner_lost_candidate(step, disks->problem);
+    } else if ((pair->phase == KMR_PHASE_STANDBY_PREPARING ||
+                kmr_pair_copy_here(pair)) &&
+               kmr_inst_is(owner, pair->peer) && !owner->dead &&
+               pair->claim == KMR_CLAIM_NONE) {
+        /* A standby that is about to take over has the guest's only memory. */
+        kmr_standby_give_up(step, disks->problem);
+    }
+}
+
+/* Returns the metadata of the replica that is current together with ours. */
+static const struct kmr_metadata *find_partner(const struct kmr_pair *pair)
+{
+    const struct kmr_inst *other = kmr_replica_other(pair);
+    const struct kmr_peer *peer =
+        other ? kmr_pair_peer(pair, other->node) : NULL;
+
+    return peer && peer->replica.meta.instance == kmr_replica_id(other->id) &&
+                   kmr_replica_is_named(&pair->agreed.record,
+                                        pair->disks.replica.meta.instance)
+               ? &peer->replica.meta
+               : NULL;
+}
+
+/* Brings `meta` up to date. Returns false if it was so already. */
+static bool update(const struct kmr_pair *pair, struct kmr_metadata *meta)
+{
+    const struct kmr_record *record = &pair->agreed.record;
+    const struct kmr_data *data = &record->data;
+    const struct kmr_metadata *partner = find_partner(pair);
+    bool changed = false;
+
+    if (partner && (meta->peer_copy != partner->copy ||
+                    meta->peer_serial < partner->serial)) {
+        meta->peer_copy = partner->copy;
+        meta->peer_serial = partner->serial;
+        changed = true;
+    }
+    if (kmr_replica_lags(pair)) {
+        meta->history[0].epoch = data->floor;
+        meta->outdated = false;
+        meta->source = 0;
+        meta->in_sync = data->in_sync && partner && !meta->crashed;
+        changed = true;
+    } else if (!meta->open && (!meta->outdated || meta->crashed) &&
+               meta->history[0].id == data->timeline &&
+               meta->history[0].epoch < data->floor &&
+               data->floor == data->epoch && pair->synced && pair->quorate &&
+               !kmr_record_is_current(record, pair->node)) {
+        /* The replica still knows that it is stale if all records are lost. */
+        meta->history[0].epoch = data->floor;
+        meta->outdated = true;
+        meta->crashed = false;
+        changed = true;
+    }
+    if (pair->disks.damage == KMR_DAMAGE_WRITTEN &&
+        (!meta->tainted || meta->discarded != 0)) {
+        meta->tainted = true;
+        meta->discarded = 0;
+        changed = true;
+    }
+    return changed;
+}
+
+static void consider_store(struct kmr_step *step, bool due)
+{
+    struct kmr_pair *pair = step->pair;
+    struct kmr_disks *disks = &pair->disks;
+    struct kmr_metadata meta = disks->replica.meta;
+    bool changed = update(pair, &meta);
+
+    if (meta.open && !kmr_pair_replica_is_open(pair)) {
+        meta.open = false;
+        meta.serial++;
+        meta.in_sync |= disks->boot.unstarted == meta.instance &&
+                        disks->boot.equal_copy != 0;
+        request(step, KMR_STORE_CLOSE, &meta);
+    } else if (!meta.open &&
+               (due || disks->inspect ||
+                disks->replica.images == KMR_IMAGES_UNINSPECTED)) {
+        request(step, KMR_STORE_INSPECT, &meta);
+    } else if (changed || due) {
+        meta.serial += due;
+        request(step, KMR_STORE_UPDATE, &meta);
+    } else if (meta.open || !is_starting(pair)) {
+        return;
+    } else if (disks->replica.images == KMR_IMAGES_UNUSABLE) {
+        fail_start(step, disks->problem);
+    } else if (pair->phase == KMR_PHASE_BOOTING) {
+        open_to_boot(step);
+    } else {
+        open_as_target(step);
+    }
+}
+
+/* A node that only votes has to say, too, that it has no replica. */
+static bool is_replicated(const struct kmr_pair *pair)
+{
+    bool replicated = pair->disks.own || pair->agreed.record.own_disks ||
+                      pair->disks.replica.images != KMR_IMAGES_UNINSPECTED;
+
+    for (unsigned i = 0; !replicated && i < KMR_PEERS_MAX; i++) {
+        replicated = pair->peers[i].replica.images != KMR_IMAGES_UNINSPECTED;
+    }
+    return replicated;
+}
+
+void kmr_replica_consider(struct kmr_step *step)
+{
+    struct kmr_pair *pair = step->pair;
+    struct kmr_disks *disks = &pair->disks;
+    uint64_t now_ms = step->event->now_ms;
+    bool due = disks->due_ms != 0 && now_ms >= disks->due_ms;
+
+    if (!is_replicated(pair)) {
+        disks->due_ms = 0;
+        return;
+    }
+    note_epoch(pair, &pair->agreed.record);
+    if (pair->agreed.accepted.round != 0) {
+        note_epoch(pair, &pair->agreed.value);
+    }
+    if (pair->claim != KMR_CLAIM_NONE) {
+        note_epoch(pair, &pair->agreed.mine);
+    }
+    consider_damage(step);
+    if (disks->request.op == KMR_STORE_NONE && (due || !disks->failed)) {
+        consider_store(step, due);
+    }
+    if (disks->request.op != KMR_STORE_NONE || disks->due_ms != 0) {
+        return;
+    }
+    if (disks->replica.meta.open) {
+        disks->due_ms = now_ms + KMR_ALIVE_MS;
+    } else if (pair->phase == KMR_PHASE_IDLE &&
+               kmr_disks_obstacle(pair) != KMR_GATE_OK) {
+        disks->due_ms = now_ms + KMR_INSPECT_MS; /* The XML is not watched. */
+    }
+}

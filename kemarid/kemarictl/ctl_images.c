@@ -1,0 +1,384 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Finds the images of a replica, and tells whether they have changed. */
+#include "ctl_images.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <limits.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+#include <glib.h>
+
+#include "core/text.h"
+#include "io/clock.h"
+#include "io/domxml_disks.h"
+#include "io/imagewatch.h"
+#include "io/replicajson.h"
+#include "io/safepath.h"
+#include "io/xmltree.h"
+
+/* A device has no holes, and reading all of it takes hours. An image that is
+ * not proved empty in this time counts as one with data. */
+#define SCAN_MS 5000u
+#define SCAN_KNOWN_MS 200u /* An unchanged image has a history to go by. */
+/* A device has no mtime. Partition tables and superblocks are near its ends. */
+#define SAMPLE_BYTES (32 << 10)
+#define SAMPLES_AT_START 64
+#define SAMPLES_SPREAD 32
+#define NVRAM_DEFAULT "/var/lib/libvirt/qemu/nvram/%s_VARS.fd"
+
+G_GNUC_PRINTF(2, 3) static bool fail(char *ret_why, const char *format, ...)
+{
+    va_list args;
+
+    va_start(args, format);
+    vsnprintf(ret_why, KMR_IMAGE_WHY_MAX, format, args);
+    va_end(args);
+    return false;
+}
+
+static bool is_kind(const json_t *image, const char *kind)
+{
+    return strcmp(kmr_json_string(image, "kind"), kind) == 0;
+}
+
+/* ---- the XML ---- */
+
+static json_t *add_image(json_t *list, const char *name, const char *kind,
+                         const char *path)
+{
+    json_t *image = json_pack("{s:s, s:s}", "kind", kind, "path", path);
+
+    json_object_set_new(list, name, image);
+    return image;
+}
+
+static bool source_path(const xmlNode *node, char ret_path[PATH_MAX])
+{
+    const xmlNode *source = kmr_xml_child(node, "source");
+
+    return (kmr_xml_prop(source, "file", ret_path, PATH_MAX) ||
+            kmr_xml_prop(source, "dev", ret_path, PATH_MAX)) &&
+           ret_path[0] == '/';
+}
+
+static bool add_disk(json_t *list, const xmlNode *disk, char *ret_why)
+{
+    char target[64], path[PATH_MAX], format[16];
+    unsigned depth = 0;
+
+    kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", target, sizeof(target));
+    if (!source_path(disk, path) || kmr_xml_child(disk, "shareable")) {
+        return fail(ret_why,
+                    "disk %s: with disks=own it has to be a file or a block "
+                    "device of this node alone",
+                    target);
+    }
+    if (!kmr_xml_prop(kmr_xml_child(disk, "driver"), "type", format,
+                      sizeof(format))) {
+        strcpy(format, "raw");
+    }
+    json_object_set_new(add_image(list, target, "disk", path), "format",
+                        json_string(format));
+    for (const xmlNode *base = kmr_xml_child(disk, "backingStore");
+         source_path(base, path); base = kmr_xml_child(base, "backingStore")) {
+        g_autofree char *name = g_strdup_printf("%s[%u]", target, ++depth);
+
+        add_image(list, name, "base", path);
+    }
+    return true;
+}
+
+static void add_nvram(json_t *list, const struct kmr_domxml *dom)
+{
+    const xmlNode *os =
+        kmr_xml_child(xmlDocGetRootElement(kmr_domxml_doc(dom)), "os");
+    const xmlNode *nvram = kmr_xml_child(os, "nvram");
+    g_autofree char *text = kmr_xml_text(nvram);
+    char path[PATH_MAX];
+
+    if (text && text[0] == '/') {
+        add_image(list, "nvram", "nvram", text);
+    } else if (source_path(nvram, path)) {
+        add_image(list, "nvram", "nvram", path);
+    } else if (nvram || kmr_xml_prop_is(os, "firmware", "efi") ||
+               kmr_xml_prop_is(kmr_xml_child(os, "loader"), "type", "pflash")) {
+        snprintf(path, sizeof(path), NVRAM_DEFAULT, kmr_domxml_name(dom));
+        add_image(list, "nvram", "nvram", path);
+    }
+}
+
+bool kmr_images_of(const struct kmr_domxml *dom, json_t *list,
+                   char ret_why[KMR_IMAGE_WHY_MAX])
+{
+    for (const xmlNode *disk = kmr_domxml_writable(dom, NULL); disk;
+         disk = kmr_domxml_writable(dom, disk)) {
+        if (!add_disk(list, disk, ret_why)) {
+            return false;
+        }
+    }
+    add_nvram(list, dom);
+    return true;
+}
+
+/* ---- stamps ---- */
+
+static uint64_t add_sample(uint64_t sum, int fd, off_t offset)
+{
+    static _Alignas(4096) char block[SAMPLE_BYTES];
+    ssize_t len = pread(fd, block, sizeof(block), offset);
+
+    return kmr_sum(sum, block, (size_t)MAX(len, 0));
+}
+
+static uint64_t add_samples(uint64_t sum, int fd)
+{
+    off_t last = lseek(fd, 0, SEEK_END) / SAMPLE_BYTES - 1;
+
+    for (off_t i = 0; i < SAMPLES_AT_START; i++) {
+        sum = add_sample(sum, fd, i * SAMPLE_BYTES);
+    }
+    for (off_t i = 1; i <= SAMPLES_SPREAD; i++) {
+        sum = add_sample(sum, fd, last * i / SAMPLES_SPREAD * SAMPLE_BYTES);
+    }
+    return sum;
+}
+
+/* QEMU's fdatasync(2) does not store the mtime. Without `flush`, a power cut
+ * could make the image look changed. */
+static void stamp(json_t *image, struct kmr_imagestat status, bool flush)
+{
+    int fd = kmr_safepath_open(kmr_json_string(image, "path"),
+                               O_RDONLY | O_NONBLOCK |
+                                   (status.device ? O_DIRECT : 0));
+
+    if (fd >= 0) {
+        if (flush) {
+            fsync(fd);
+        }
+        if (status.device) {
+            status.stamp = add_samples(status.stamp, fd);
+        }
+        close(fd);
+    }
+    kmr_json_set_u64(image, "id", status.id);
+    kmr_json_set_u64(image, "stamp", status.stamp);
+    json_object_del(image, "crashed");
+    json_object_del(image, "moved");
+}
+
+/* libvirt creates the nvram file after the replica was marked open. */
+static bool is_same(const json_t *image, struct kmr_imagestat status)
+{
+    uint64_t id = kmr_json_u64(image, "id");
+
+    return id == status.id || id == 0;
+}
+
+void kmr_images_close(json_t *recorded)
+{
+    const char *name;
+    json_t *image;
+
+    json_object_foreach(recorded, name, image) {
+        struct kmr_imagestat status =
+            kmr_imagewatch_stat(kmr_json_string(image, "path"));
+
+        if (is_kind(image, "base")) {
+            continue;
+        }
+        if (is_same(image, status)) {
+            stamp(image, status, true);
+        } else {
+            json_object_del(image, "stamp");
+            kmr_json_set_u64(image, "moved", kmr_wall_us() * 1000);
+        }
+    }
+}
+
+void kmr_images_crashed(json_t *recorded, uint64_t until_ns)
+{
+    const char *name;
+    json_t *image;
+
+    json_object_foreach(recorded, name, image) {
+        if (!is_kind(image, "base")) {
+            /* A backup from before QEMU's start would match the old stamp. */
+            json_object_del(image, "stamp");
+            kmr_json_set_u64(image, "crashed", until_ns);
+        }
+    }
+}
+
+void kmr_images_settle(json_t *recorded)
+{
+    const char *name;
+    json_t *image;
+
+    json_object_foreach(recorded, name, image) {
+        struct kmr_imagestat status =
+            kmr_imagewatch_stat(kmr_json_string(image, "path"));
+
+        if (is_same(image, status) &&
+            (status.ctime_ns < kmr_json_u64(image, "crashed") ||
+             status.mtime_ns < kmr_json_u64(image, "moved"))) {
+            stamp(image, status, true);
+        }
+    }
+}
+
+/* ---- inspection ---- */
+
+static bool is_unchanged(const json_t *image, const json_t *before)
+{
+    return json_equal(json_object_get(image, "stamp"),
+                      json_object_get(before, "stamp"));
+}
+
+static enum kmr_images judge(const json_t *image, const json_t *before,
+                             bool empty)
+{
+    if (!before) {
+        return empty ? KMR_IMAGES_ADDED : KMR_IMAGES_EXTENDED;
+    }
+    if (is_unchanged(image, before)) {
+        return KMR_IMAGES_INTACT;
+    }
+    return empty ? KMR_IMAGES_EMPTIED : KMR_IMAGES_CHANGED;
+}
+
+static bool scan(const json_t *image, const json_t *before, bool exclusive,
+                 bool *ret_empty, char *ret_why)
+{
+    const char *path = kmr_json_string(image, "path");
+    struct kmr_image content;
+
+    if (kmr_image_inspect(path, kmr_json_string(image, "format"),
+                          is_unchanged(image, before) ? SCAN_KNOWN_MS : SCAN_MS,
+                          &content, ret_why) != 0) {
+        return false;
+    }
+    *ret_empty = content.data == KMR_IMAGE_EMPTY;
+    return !(exclusive && content.in_use) ||
+           fail(ret_why, "%s is in use by another process", path);
+}
+
+static bool has_dropped_disk(const json_t *found, json_t *recorded)
+{
+    const char *name;
+    json_t *image;
+
+    json_object_foreach(recorded, name, image) {
+        if (is_kind(image, "disk") && !json_object_get(found, name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool kmr_images_inspect(json_t *found, json_t *recorded, bool exclusive,
+                        struct kmr_replica *replica,
+                        char ret_why[KMR_IMAGE_WHY_MAX])
+{
+    const char *host = g_get_host_name(), *name;
+    struct kmr_replica now = { .meta = replica->meta,
+                               .defined_vm = replica->defined_vm,
+                               .images = KMR_IMAGES_INTACT,
+                               .empty = true,
+                               .stamp =
+                                   kmr_sum(KMR_SUM_START, host, strlen(host)) };
+    json_t *image;
+
+    json_object_foreach(found, name, image) {
+        const char *path = kmr_json_string(image, "path");
+        const json_t *before = json_object_get(recorded, name);
+        struct kmr_imagestat status = kmr_imagewatch_stat(path);
+        bool empty = status.id == 0;
+        enum kmr_images state;
+        uint64_t sum;
+
+        if (empty && !is_kind(image, "nvram")) {
+            return fail(
+                ret_why,
+                "disk %s: %s: %s; a standby needs an empty image of the "
+                "primary's size there: qemu-img create",
+                name, path, strerror(errno));
+        }
+        stamp(image, status, exclusive);
+        if (is_kind(image, "disk")) {
+            if (!scan(image, before, exclusive, &empty, ret_why)) {
+                return false;
+            }
+            now.has_disks = true;
+            now.empty &= empty;
+        }
+        state = judge(image, before, empty);
+        /* A new disk in the place of an old one is a replaced image. */
+        if (!before && has_dropped_disk(found, recorded)) {
+            state = empty ? KMR_IMAGES_EMPTIED : KMR_IMAGES_CHANGED;
+        }
+        if (state > now.images) {
+            now.images = (uint8_t)state;
+            kmr_text_set(ret_why, KMR_IMAGE_WHY_MAX, path);
+        }
+        sum = kmr_json_u64(image, "stamp");
+        now.stamp = kmr_sum(now.stamp, &sum, sizeof(sum));
+        now.written_s = MAX(now.written_s, status.mtime_ns / 1000000000);
+    }
+    *replica = now;
+    return true;
+}
+
+/* Returns the bytes that the image `name` still needs of `device`. */
+static uint64_t growth(const char *name, const json_t *image, const char *room,
+                       dev_t device)
+{
+    g_autofree char *key = g_strdup_printf(",%s=", name);
+    const char *at = strstr(room, key);
+    uint64_t bytes = at ? strtoull(at + strlen(key), NULL, 10) : 0;
+    struct stat status;
+
+    if (stat(kmr_json_string(image, "path"), &status) != 0 ||
+        !S_ISREG(status.st_mode) || status.st_dev != device) {
+        return 0;
+    }
+    return bytes - MIN(bytes, (uint64_t)status.st_blocks * 512);
+}
+
+/* A copy that ends half-way would spoil an old image for nothing. */
+bool kmr_images_have_room(json_t *found, const char *room,
+                          char ret_why[KMR_IMAGE_WHY_MAX])
+{
+    const char *name, *other_name;
+    json_t *image, *other;
+
+    json_object_foreach(found, name, image) {
+        const char *path = kmr_json_string(image, "path");
+        uint64_t needed = 0, left;
+        struct stat status;
+        struct statvfs fs;
+
+        if (stat(path, &status) != 0 || statvfs(path, &fs) != 0) {
+            continue;
+        }
+        json_object_foreach(found, other_name, other) {
+            needed += growth(other_name, other, room, status.st_dev);
+        }
+        left = (uint64_t)fs.f_bavail * fs.f_frsize;
+        if (needed > left) {
+            return fail(ret_why,
+                        "disk %s: no room for %s: it needs %" PRIu64
+                        " MiB more, and "
+                        "%" PRIu64 " MiB are free",
+                        name, path, (needed >> 20) + 1, left >> 20);
+        }
+    }
+    return true;
+}

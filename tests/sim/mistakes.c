@@ -1,0 +1,300 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* A tired operator: what he does to images, and how he answers Kemari. */
+#include "sim.h"
+
+#include <string.h>
+
+static bool is_closed(const struct sim_node *node)
+{
+    return node->qemu < 0 && !(node->power && node->replica.store.meta.open);
+}
+
+static bool runs_nowhere(const struct sim *sim)
+{
+    for (unsigned n = 0; n < sim->nodes; n++) {
+        const struct sim_node *node = &sim->node[n];
+
+        if (!is_closed(node) || (node->kemarid && node->pair.instance[0])) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* kemarid's timer notices the change. */
+static void notice(struct sim *sim, unsigned n)
+{
+    if (sim->node[n].kemarid) {
+        sim_event(sim, n, KMR_EVENT_INSPECT, false);
+    }
+}
+
+/* As cp(1) and qemu-img do, this keeps the inode. `content` NULL: zeroes. */
+static void put(struct sim *sim, unsigned n, const struct sim_image *content)
+{
+    struct sim_image *image = &sim->node[n].replica.image;
+    bool data = content && content->inode != 0 && !content->empty;
+
+    sim->data.clock++;
+    *image = (struct sim_image){ .inode = image->inode ? image->inode
+                                                       : sim->data.clock,
+                                 .mtime = sim->data.clock,
+                                 .empty = !data,
+                                 .foreign = data,
+                                 .state = data ? content->state : 0,
+                                 .doubtful = true };
+    notice(sim, n);
+}
+
+static const char *under_qemu(struct sim *sim, unsigned n)
+{
+    struct sim_node *node = &sim->node[n];
+    struct kmr_event event = { .type = KMR_EVENT_DAMAGE,
+                               .damage = KMR_DAMAGE_WRITTEN,
+                               .reason = "its image is damaged" };
+
+    if (!node->kemarid || node->life.stage != KMR_LIFE_THERE ||
+        !kmr_pair_replica_is_open(&node->pair)) {
+        return NULL;
+    }
+    if (sim_chance(sim, 50)) {
+        event.damage = KMR_DAMAGE_DETACHED;
+        node->replica.image = (struct sim_image){ .empty = true };
+    }
+    node->replica.image.doubtful = true;
+    sim_step(sim, n, &event);
+    return event.damage == KMR_DAMAGE_WRITTEN ? "writes to an open image"
+                                              : "deletes an open image";
+}
+
+static const char *reinstall(struct sim *sim, unsigned n)
+{
+    struct sim_node *node = &sim->node[n];
+
+    if (!sim_may_lose_state_file(sim, n)) {
+        return NULL;
+    }
+    sim_power_off(sim, n);
+    node->has_file = false;
+    memset(&node->replica.store, 0, sizeof(node->replica.store));
+    node->replica.image.inode = 0;
+    put(sim, n, NULL);
+    return "reinstalls the node";
+}
+
+/* The image comes back with its metadata, so no stamp differs. */
+static const char *roll_back(struct sim *sim, unsigned n)
+{
+    struct sim_replica *replica = &sim->node[n].replica;
+
+    if (replica->backup.inode == 0) {
+        return NULL;
+    }
+    sim_power_off(sim, n);
+    sim->node[n].disk.seen_instance = 0;
+    replica->store = replica->backup_store;
+    replica->image = replica->backup;
+    replica->image.doubtful = true;
+    return "restores the whole host";
+}
+
+static const char *reuse_name(struct sim *sim)
+{
+    struct sim_image fresh = { .inode = 1 };
+
+    if (!runs_nowhere(sim)) {
+        return NULL;
+    }
+    sim->data.vm++;
+    fresh.state = sim_new_state(sim, 0);
+    for (unsigned n = 0; n < sim->nodes; n++) {
+        sim->node[n].replica.image.doubtful = true;
+        notice(sim, n);
+    }
+    put(sim, 0, &fresh);
+    return "gives the name to a new VM";
+}
+
+static const char *new_cluster(struct sim *sim)
+{
+    for (unsigned n = 0; n < sim->nodes; n++) {
+        struct sim_replica *replica = &sim->node[n].replica;
+
+        sim_power_off(sim, n);
+        sim->node[n].has_file = false;
+        replica->image.doubtful |=
+            replica->store.meta.open || replica->store.meta.crashed;
+    }
+    memset(sim->decided, 0, sizeof(sim->decided));
+    sim->newest = 0;
+    return "sets the cluster up again";
+}
+
+static const char *on_closed(struct sim *sim, unsigned n)
+{
+    struct sim_replica *replica = &sim->node[n].replica;
+    unsigned m = (n + 1) % sim->nodes;
+    struct sim_image before = replica->image;
+
+    switch (sim_random(sim, 6)) {
+    case 0:
+        put(sim, n, &replica->backup);
+        return "restores the image";
+    case 1:
+        put(sim, n, NULL);
+        return "empties the image";
+    case 2:
+        replica->image = (struct sim_image){ .empty = true, .doubtful = true };
+        notice(sim, n);
+        return "deletes the image";
+    case 3:
+        if (!is_closed(&sim->node[m])) {
+            return NULL;
+        }
+        put(sim, n, &sim->node[m].replica.image);
+        put(sim, m, &before);
+        return "swaps the image with the next node's";
+    default:
+        replica->backup = replica->image;
+        replica->backup_store = replica->store;
+        return NULL; /* A backup is no mistake. */
+    }
+}
+
+void sim_mistake(struct sim *sim, unsigned n)
+{
+    uint32_t luck = sim_random(sim, 100);
+    const char *what = luck < 2                   ? new_cluster(sim)
+                       : luck < 8                 ? reuse_name(sim)
+                       : luck < 20                ? reinstall(sim, n)
+                       : luck < 32                ? roll_back(sim, n)
+                       : is_closed(&sim->node[n]) ? on_closed(sim, n)
+                                                  : under_qemu(sim, n);
+
+    sim->data.tip = 0;
+    if (what) {
+        sim->data.mistakes++;
+        sim_say(sim, "%s: the operator %s", sim->node[n].name, what);
+    }
+}
+
+/* ---- rule 17: Kemari asks no question whose answer is certain ---- */
+
+/* Consent is for a content, so it covers a backup of just that content. */
+static void consent(struct sim_replica *replica)
+{
+    replica->image.consent = true;
+    replica->backup.consent |= replica->backup.state == replica->image.state &&
+                               replica->backup.mtime == replica->image.mtime;
+}
+
+static void answer_discard(struct sim *sim, unsigned n, uint16_t source)
+{
+    struct sim_node *node = &sim->node[n];
+    const struct sim_image *image = &node->replica.image;
+    struct kmr_metadata meta = kmr_pair_source(&node->pair);
+
+    if (kmr_pair_choice_refusal(&node->pair) ||
+        kmr_relation_allows_copy(
+            kmr_replica_compare(&meta, &node->pair.disks.replica))) {
+        return;
+    }
+    if (image->empty ||
+        (!image->foreign && !image->doubtful && image->state != 0 &&
+         sim_state_holds(sim, source, image->state))) {
+        sim_fail(sim, "rule 17: %s keeps an earlier replica", node->name);
+    }
+    sim_say(sim, "%s: the operator discards the replica", node->name);
+    sim->data.questions++;
+    consent(&node->replica);
+    sim_event(sim, n, KMR_EVENT_DISCARD, false);
+}
+
+/* A host that crashes before it has stored its last epoch anywhere can't be
+ * told from one that was restored. */
+static bool is_certain(const struct sim_node *node)
+{
+    const struct kmr_metadata *meta = &node->replica.store.meta;
+    const struct sim_image *image = &node->replica.image;
+
+    return !image->foreign && !image->doubtful &&
+           !(meta->crashed &&
+             (image->empty ||
+              (meta->history[0].epoch < node->pair.agreed.record.data.floor &&
+               node->disk.seen_epoch < node->pair.agreed.record.data.floor)));
+}
+
+static void answer_boot(struct sim *sim)
+{
+    const struct kmr_record *record = &sim->node[0].pair.agreed.record;
+    unsigned best = 0;
+    bool all = true, current = false;
+
+    for (unsigned n = 0; n < sim->nodes; n++) {
+        const struct sim_node *node = &sim->node[n];
+        const struct sim_image *image = &node->replica.image,
+                               *chosen = &sim->node[best].replica.image;
+
+        if (!kmr_gate_is_of_data(kmr_pair_may_boot(&node->pair))) {
+            return;
+        }
+        all &= is_certain(node);
+        current |= is_certain(node) && record->data.floor != 0 &&
+                   kmr_record_is_current(record, node->name);
+        if (sim->faults.mistakes
+                ? !image->empty && (chosen->empty || sim_chance(sim, 50))
+                : kmr_record_is_current(record, node->name)) {
+            best = n;
+        }
+    }
+    if (all || current) {
+        sim_fail(sim, "rule 17: a current replica does not boot");
+    }
+    sim_say(sim, "%s: the operator forces the boot", sim->node[best].name);
+    sim->data.questions++;
+    for (unsigned n = 0; n < sim->nodes; n++) {
+        consent(&sim->node[n].replica);
+    }
+    sim_event(sim, best, KMR_EVENT_FORCE, false);
+}
+
+static bool stores_are_idle(const struct sim *sim)
+{
+    for (unsigned n = 0; n < sim->nodes; n++) {
+        if (sim->node[n].replica.due_ms != 0) {
+            return false;
+        }
+    }
+    return true;
+}
+
+void sim_answer_questions(struct sim *sim)
+{
+    for (unsigned n = 0; n < sim->nodes; n++) {
+        if (sim->node[n].replica.image.inode == 0) {
+            put(sim, n, NULL);
+        }
+    }
+    sim_run(sim, 2000);
+    for (unsigned i = 0; i < 100 && !stores_are_idle(sim); i++) {
+        sim_run(sim, 100);
+    }
+    if (runs_nowhere(sim)) {
+        answer_boot(sim);
+        return;
+    }
+    for (unsigned n = 0; n < sim->nodes; n++) {
+        const struct sim_node *owner = &sim->node[n];
+
+        if (!kmr_pair_owns(&owner->pair) || owner->qemu < 0) {
+            continue;
+        }
+        if (owner->pair.disks.damage == KMR_DAMAGE_WRITTEN) {
+            sim->insts[owner->qemu].powers_off = true;
+            return;
+        }
+        for (unsigned m = 0; m < sim->nodes; m++) {
+            answer_discard(sim, m, sim->insts[owner->qemu].data);
+        }
+    }
+}

@@ -1,0 +1,247 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * The replica store, as `kemarictl replica` keeps it, and what is really in the
+ * images. Rules 15 and 16 judge by the second, which the core never sees.
+ */
+#include "sim.h"
+
+uint16_t sim_new_state(struct sim *sim, uint16_t parent)
+{
+    if (sim->data.states + 1 == SIM_STATES) {
+        sim_fail(sim, "too many states of the data");
+        return parent;
+    }
+    sim->data.parent[++sim->data.states] = parent;
+    return sim->data.states;
+}
+
+bool sim_state_holds(const struct sim *sim, uint16_t state, uint16_t part)
+{
+    while (state > part) {
+        state = sim->data.parent[state];
+    }
+    return state == part;
+}
+
+void sim_replicas_init(struct sim *sim)
+{
+    sim->data.vm = 1;
+    for (unsigned n = 0; n < sim->nodes; n++) {
+        sim->node[n].replica.image = (struct sim_image){
+            .inode = ++sim->data.clock,
+            .empty = n != 0,
+            .state = n == 0 ? sim_new_state(sim, 0) : 0,
+        };
+    }
+}
+
+/* ---- the store ---- */
+
+/* QEMU's own writes leave `mtime` alone here, so closing needs no new stamp. */
+static struct kmr_replica inspect(const struct sim *sim,
+                                  const struct sim_replica *replica)
+{
+    const struct sim_image *image = &replica->image;
+    const struct sim_store *store = &replica->store;
+    struct kmr_replica found = { .meta = store->meta,
+                                 .defined_vm = sim->data.vm,
+                                 .images = KMR_IMAGES_INTACT };
+
+    if (store->meta.open) {
+        return found;
+    }
+    if (image->inode == 0) {
+        found.images = KMR_IMAGES_UNUSABLE;
+        return found;
+    }
+    found.has_disks = true;
+    found.empty = image->empty;
+    found.stamp = (uint64_t)image->inode << 32 | image->mtime;
+    if (store->inode == 0) {
+        found.images = image->empty ? KMR_IMAGES_ADDED : KMR_IMAGES_EXTENDED;
+    } else if (store->inode != image->inode || store->mtime != image->mtime) {
+        found.images = image->empty ? KMR_IMAGES_EMPTIED : KMR_IMAGES_CHANGED;
+    }
+    return found;
+}
+
+static bool carry_out(struct sim *sim, unsigned n)
+{
+    const struct kmr_store_request *request = &sim->node[n].pair.disks.request;
+    struct sim_replica *replica = &sim->node[n].replica;
+    struct kmr_metadata *meta = &replica->store.meta;
+    bool expected = meta->instance == request->instance;
+    struct kmr_replica found;
+
+    if (meta->open && !expected) {
+        meta->open = meta->in_sync = false;
+        meta->crashed = true;
+    }
+    if (request->op == KMR_STORE_INSPECT) {
+        return true;
+    }
+    if (request->op != KMR_STORE_ACCEPT) {
+        *meta = expected ? request->meta : *meta;
+        replica->image.foreign |= meta->tainted && !replica->image.empty;
+        return expected;
+    }
+    found = inspect(sim, replica);
+    if (found.images == KMR_IMAGES_UNUSABLE ||
+        kmr_replica_fingerprint(&found) != request->fingerprint) {
+        return false;
+    }
+    replica->store = (struct sim_store){ request->meta, replica->image.inode,
+                                         replica->image.mtime };
+    return true;
+}
+
+void sim_store_ask(struct sim *sim, unsigned n)
+{
+    sim->node[n].replica.due_ms =
+        sim->now_ms + sim_delay(sim, 10, sim->faults.slow_disk ? 500 : 60);
+}
+
+void sim_store_due(struct sim *sim, unsigned n)
+{
+    struct sim_node *node = &sim->node[n];
+    struct kmr_event event = { .type = KMR_EVENT_REPLICA,
+                               .reason = "no image, or no answer" };
+    const struct kmr_metadata *meta = &node->replica.store.meta;
+
+    if (!sim->faults.quiet && sim_chance(sim, 1)) {
+        sim_store_interrupted(sim, n);
+    } else {
+        node->replica.due_ms = 0;
+        event.flag = carry_out(sim, n);
+        event.replica = inspect(sim, &node->replica);
+    }
+    sim_say(sim, "%s %s: %s, timeline %x epoch %u%s%s%s", node->name,
+            kmr_store_op_text(node->pair.disks.request.op),
+            kmr_images_text(event.replica.images),
+            (unsigned)(meta->history[0].id & 0xffff),
+            (unsigned)meta->history[0].epoch, meta->open ? " open" : "",
+            meta->crashed ? " crashed" : "", meta->outdated ? " outdated" : "");
+    sim_step(sim, n, &event);
+}
+
+/* The request may have reached the disk all the same. */
+void sim_store_interrupted(struct sim *sim, unsigned n)
+{
+    if (sim->node[n].replica.due_ms != 0 && sim_chance(sim, 50)) {
+        carry_out(sim, n);
+    }
+    sim->node[n].replica.due_ms = 0;
+}
+
+/* ---- the truth ---- */
+
+/* Returns NULL if the image that this QEMU has open has left its path. */
+static struct sim_image *image_of(struct sim *sim, int index)
+{
+    const struct sim_inst *inst = &sim->insts[index];
+    struct sim_image *image = &sim->node[inst->node].replica.image;
+
+    return sim->own && image->inode == inst->inode ? image : NULL;
+}
+
+/* Rule 16: no guest boots on foreign data, or while a node that is up has more
+ * of its data, unless the operator has chosen that. */
+void sim_data_boots(struct sim *sim, int index)
+{
+    const struct sim_inst *inst = &sim->insts[index];
+    const struct kmr_pair *pair = &sim->node[inst->node].pair;
+    struct sim_image *image = image_of(sim, index);
+
+    if (!image) {
+        return;
+    }
+    /* A first boot takes what the origin has. */
+    if (!pair->disks.boot.forks && pair->agreed.record.data.floor != 0) {
+        if (image->foreign) {
+            sim_fail(sim, "rule 16: i%u boots on foreign data", inst->id);
+        }
+        for (unsigned n = 0; n < sim->nodes; n++) {
+            const struct sim_image *other = &sim->node[n].replica.image;
+
+            if (!other->foreign && !other->consent && !other->doubtful &&
+                image->state != 0 && other->state != image->state &&
+                sim_state_holds(sim, other->state, image->state)) {
+                sim_fail(sim, "rule 16: i%u boots, and %s has newer data",
+                         inst->id, sim->node[n].name);
+            }
+        }
+    }
+    image->foreign = image->consent = image->doubtful = false;
+}
+
+/* Rule 15: a copy destroys no data without the operator's consent. */
+void sim_data_overwritten(struct sim *sim, int source, int target)
+{
+    struct sim_image *image = image_of(sim, target);
+
+    if (!image) {
+        return;
+    }
+    if (image->foreign ||
+        !sim_state_holds(sim, sim->insts[source].data, image->state)) {
+        if (!image->consent) {
+            sim_fail(sim, "rule 15: i%u overwrites %s data on %s",
+                     sim->insts[source].id,
+                     image->foreign ? "foreign" : "acknowledged",
+                     sim->node[sim->insts[target].node].name);
+        }
+        image->state = 0;
+    }
+    image->empty &= sim->insts[source].data == 0;
+    image->foreign = image->consent = image->doubtful = false;
+}
+
+void sim_data_copied(struct sim *sim, int source, int target)
+{
+    struct sim_image *image = image_of(sim, target);
+
+    sim->insts[target].data = sim->insts[source].data;
+    sim->data.tip = 0;
+    if (image) {
+        image->copied = sim->insts[source].data;
+        image->empty &= image->copied == 0;
+    }
+}
+
+void sim_data_paired(struct sim *sim, int standby)
+{
+    struct sim_image *image = image_of(sim, standby);
+
+    if (image && image->copied > image->state) {
+        image->state = image->copied;
+    }
+}
+
+void sim_data_released(struct sim *sim, int index, uint32_t number)
+{
+    struct sim_inst *inst = &sim->insts[index];
+    struct sim_inst *peer = sim_inst(sim, inst->peer);
+    const struct sim_node *node = peer ? &sim->node[peer->node] : NULL;
+    bool both = node && peer->named && node->copy_of == index &&
+                node->copy_has >= number;
+    uint8_t holders =
+        (uint8_t)(1u << inst->node | (both ? 1u << peer->node : 0));
+    uint16_t before = inst->data;
+
+    if (!sim->own || (before != 0 && before == sim->data.tip &&
+                      holders == sim->data.holders)) {
+        return;
+    }
+    sim->data.tip = sim_new_state(sim, before);
+    sim->data.holders = holders;
+    for (int i = 0; i <= both; i++) {
+        int holder = i ? inst->peer : index;
+        struct sim_image *image = image_of(sim, holder);
+
+        sim->insts[holder].data = sim->data.tip;
+        if (image && image->state == before) {
+            image->state = sim->data.tip;
+            image->empty = false;
+        }
+    }
+}
