@@ -11,17 +11,29 @@ static const struct {
     const char *text;
 } risks[] = {
     { "//devices/tpm",
-      "the TPM is removed: Windows 11 requires one, and a disk that it unlocks stays locked. Save the recovery key, and turn off BitLocker or add a LUKS passphrase" },
-    { "//os/loader | //os/loader/@secure | //os/firmware/feature/@*",
-      "the firmware changes, and Secure Boot is off: make sure that the guest boots without it" },
+      "the TPM is removed: Windows 11 requires one, and a disk that it "
+      "unlocks stays locked. Save the recovery key, and turn off BitLocker "
+      "or add a LUKS passphrase" },
+    { "//os/loader | //os/loader/@secure | "
+      "//os[not(loader/text())]/firmware/feature/@*",
+      "the firmware changes, and Secure Boot is off: make sure that the "
+      "guest boots without it" },
     { "//os/nvram",
-      "the UEFI variables are reset, and the boot entries with them: install the fallback boot loader EFI/BOOT/BOOTX64.EFI" },
-    { "//devices/disk[not(@device='cdrom' or @device='floppy')]/target/@* | //devices/disk/@device[.='lun'] | //devices/controller[@type='scsi']/@model",
-      "a disk gets another controller or name: make the guest load its virtio driver at boot (virtio-win, or the initramfs), and mount file systems by UUID" },
-    { "//devices/hostdev | //devices/filesystem | //devices/smartcard | //devices/disk[@device='floppy']/source",
-      "a host device, shared directory, smart card or floppy is removed: make sure that the guest boots without it, and see its /etc/fstab" },
+      "the UEFI variables are reset, and the boot entries with them: install "
+      "the fallback boot loader EFI/BOOT/BOOTX64.EFI" },
+    { "//devices/disk[not(@device='cdrom' or @device='floppy')]/target/@* | "
+      "//devices/disk/@device[.='lun'] | "
+      "//devices/controller[@type='scsi']/@model",
+      "a disk gets another controller or name: make the guest load its "
+      "virtio driver at boot (virtio-win, or the initramfs), and mount file "
+      "systems by UUID" },
+    { "//devices/hostdev | //devices/filesystem | //devices/smartcard | "
+      "//devices/disk[@device='floppy']/source",
+      "a host device, shared directory, smart card or floppy is removed: "
+      "make sure that the guest boots without it, and see its /etc/fstab" },
     { "//devices/interface/model/@type",
-      "a NIC gets another model: install the virtio driver, and make sure that the network settings apply to the new NIC" },
+      "a NIC gets another model: install the virtio driver, and make sure "
+      "that the network settings apply to the new NIC" },
 };
 
 /* Returns the names and values of the selected nodes, for g_free(). */

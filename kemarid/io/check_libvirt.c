@@ -141,8 +141,18 @@ static void say_refused(struct kmr_check *check, const char *text)
     }
 }
 
-static void answered(const struct kmr_child_result *res, void *check)
+static bool names_loader(const struct kmr_check *check)
 {
+    g_autofree char *path =
+        kmr_xml_text(kmr_xml_child(kmr_xml_child(check->root, "os"), "loader"));
+
+    return path != NULL;
+}
+
+static void answered(const struct kmr_child_result *res, void *user)
+{
+    struct kmr_check *check = user;
+
     if (res->end == KMR_CHILD_EXITED && res->code == 0) {
         check_command(check, res->out);
     } else if (res->end != KMR_CHILD_EXITED ||
@@ -150,6 +160,12 @@ static void answered(const struct kmr_child_result *res, void *check)
         kmr_check_say(check, false, NULL, "libvirt",
                       "it does not answer, so whether it takes this domain is "
                       "not known: systemctl restart libvirtd");
+    } else if (check->errors == check->errors_apart && names_loader(check) &&
+               strstr(res->err, "when firmware autoselection is enabled")) {
+        /* Newer versions of libvirt record their choice in the XML. */
+        kmr_check_say(check, true, kmr_xml_child(check->root, "os"), "os",
+                      "this libvirt does not take firmware='efi' together "
+                      "with a loader: remove firmware=, <firmware>");
     } else {
         say_refused(check, last_error(res->err));
     }

@@ -335,11 +335,12 @@ static bool plain_firmware(const char *path, char *ret_path, size_t size)
 static void check_template(struct kmr_check *check, const xmlNode *nvram)
 {
     if (nvram && xmlHasProp(nvram, BAD_CAST "template")) {
-        kmr_check_say(
-            check, true, nvram, "os",
-            "libvirt chooses the template together with the new firmware: remove template=%s",
-            xmlHasProp(nvram, BAD_CAST "templateFormat") ? ", templateFormat="
-                                                         : "");
+        kmr_check_say(check, true, nvram, "os",
+                      "libvirt chooses the template together with the new "
+                      "firmware: remove template=%s",
+                      xmlHasProp(nvram, BAD_CAST "templateFormat")
+                          ? ", templateFormat="
+                          : "");
     }
 }
 

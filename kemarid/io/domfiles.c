@@ -111,20 +111,22 @@ static void check_last_layer(struct walk *walk, xmlNode *layer)
         refuse(walk, layer, "%s: %s", path,
                err == -EBADMSG ? "not in qcow2 format" : strerror(-err));
     } else if (err) {
-        refuse(
-            walk, layer,
-            "can't tell whether %s has a backing image (%s): name its whole chain in the XML, and end it with <backingStore/>",
-            path, strerror(-err));
+        refuse(walk, layer,
+               "can't tell whether %s has a backing image (%s): name "
+               "its whole chain in the XML, and end it with "
+               "<backingStore/>",
+               path, strerror(-err));
     } else if (header.data_file) {
-        refuse(
-            walk, layer,
-            "%s names an external data file: restore the image, unless you made it so",
-            path);
+        refuse(walk, layer,
+               "%s names an external data file: restore the image, "
+               "unless you made it so",
+               path);
     } else if (header.has_backing) {
-        refuse(
-            walk, layer,
-            "%s names a backing image, but the XML does not: if you made this overlay, name its base in <backingStore>",
-            path);
+        refuse(walk, layer,
+               "%s names a backing image, but the XML does not: if "
+               "you made this overlay, name its base in "
+               "<backingStore>",
+               path);
     } else if (walk->starting) {
         xmlNewChild(layer, NULL, BAD_CAST "backingStore", NULL);
     }

@@ -191,8 +191,8 @@ static bool accept_risks(xmlDoc *before, const char *path, bool allowed)
         printf("%-8s guest: %s\n", allowed ? "WARNING" : "ERROR", *risk);
     }
     if (risks[0] && !allowed) {
-        puts(
-            "The guest may not boot after these changes. Prepare it, then add --allow-guest-changes");
+        puts("The guest may not boot after these changes. Prepare "
+             "it, then add --allow-guest-changes");
     }
     return allowed || !risks[0];
 }

@@ -189,13 +189,23 @@ class Engine:
         expect(0, "can be protected", "check", path + ".xml")
         expect(1, "is there already", "import", "web1", output)
         self._virsh("undefine", "web1")
-        for name in ("19-efi-with-template.xml", "20-tpm-and-sata.xml"):
+
+        def command(name, output, *edits):
             with open(os.path.join(os.path.dirname(__file__), "files", name),
                       encoding="utf-8") as file:
                 text = prepare(file.read(), True)
+            for edit in edits:
+                text = text.replace(*edit)
             with open(path, "w", encoding="utf-8") as file:
                 file.write(text)
-            words = ("import", path, "--disks=own", f"--output={path}-{name}")
+            return "import", path, "--disks=own", f"--output={path}-{output}"
+
+        for name in ("19-efi-with-template.xml", "20-tpm-and-sata.xml"):
+            words = command(name, name)
             expect(1, "then add --allow-guest-changes", *words)
             expect(0, "WARNING  guest: ", *words, "--allow-guest-changes")
+        # Without Secure Boot the firmware stays, so the guest is not at risk.
+        expect(0, "is written", *command(
+            "19-efi-with-template.xml", "plain", (".ms.", "."),
+            ("enabled='yes'", "enabled='no'"), (" secure='yes'", "")))
         return wrong
