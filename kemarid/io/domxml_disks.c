@@ -219,6 +219,33 @@ static void take_child(xmlNode *to, const xmlNode *from, const char *name)
     }
 }
 
+static xmlNode *find_os(const struct kmr_domxml *dom)
+{
+    return kmr_xml_child(xmlDocGetRootElement(kmr_domxml_doc(dom)), "os");
+}
+
+/* The standby has to write the file from which this node would boot. If `ours`
+ * names none, libvirt chooses the same path for both. */
+static void take_nvram(xmlNode *os, const xmlNode *ours)
+{
+    xmlNode *nvram = kmr_xml_child(os, "nvram");
+    char template[PATH_MAX_XML];
+    bool has_template;
+
+    if (!nvram) {
+        return;
+    }
+    has_template = kmr_xml_prop(nvram, "template", template, sizeof(template));
+    take_child(os, ours, "nvram");
+    nvram = kmr_xml_child(os, "nvram");
+    /* With firmware='efi', only the primary's XML names the template. */
+    if (has_template && !xmlHasProp(nvram, BAD_CAST "template")) {
+        xmlSetProp(nvram ? nvram
+                         : xmlNewChild(os, NULL, BAD_CAST "nvram", NULL),
+                   BAD_CAST "template", BAD_CAST template);
+    }
+}
+
 int kmr_domxml_own_disks(struct kmr_domxml *dom, const struct kmr_domxml *ours,
                          char *ret_why, size_t size)
 {
@@ -245,6 +272,7 @@ int kmr_domxml_own_disks(struct kmr_domxml *dom, const struct kmr_domxml *ours,
         take_child(disk, own, "source");
         take_child(disk, own, "backingStore");
     }
+    take_nvram(find_os(dom), find_os(ours));
     return 0;
 }
 

@@ -36,7 +36,8 @@ bool kmr_domxml_is_writable(const struct _xmlNode *disk);
 struct _xmlNode *kmr_domxml_writable(const struct kmr_domxml *dom,
                                      const struct _xmlNode *after);
 
-/* Own disks: `dom` gets the path and format of each writable disk from `ours`.
+/* Own disks: `dom` gets the path and format of each writable disk, and its
+ * <nvram>, from `ours`.
  * 0, or -ENOENT: `ret_why` names a disk that `ours` lacks. */
 int kmr_domxml_own_disks(struct kmr_domxml *dom, const struct kmr_domxml *ours,
                          char *ret_why, size_t size);

@@ -12,6 +12,7 @@
 
 #include "io/domxml.h"
 #include "io/domxml_disks.h"
+#include "io/xmltree.h"
 
 #define HEAD                                                                   \
     "<domain type='qemu'>\n<name>vm0</name>\n<memory unit='MiB'>64</memory>\n" \
@@ -342,6 +343,36 @@ static void test_disks(void **state)
     free(again);
 }
 
+/* The standby's <nvram> is `wanted` if this node's XML has `own`. */
+static void take_nvram(const char *own, const char *wanted)
+{
+    g_autofree char *xml =
+        g_strconcat(HEAD "<os>", own, "</os></domain>", NULL);
+    struct kmr_domxml *ours = parse(xml);
+    struct kmr_domxml *dom =
+        parse(HEAD "<os><nvram template='/t'>/theirs</nvram></os></domain>");
+    xmlChar *text;
+    char why[512];
+    int len;
+
+    assert_int_equal(kmr_domxml_own_disks(dom, ours, why, sizeof(why)), 0);
+    xmlDocDumpMemory(kmr_domxml_doc(dom), &text, &len);
+    if (!strstr((char *)text, wanted) || strstr((char *)text, "/theirs")) {
+        fail_msg("%s", text);
+    }
+    xmlFree(text);
+    kmr_domxml_free(dom);
+    kmr_domxml_free(ours);
+}
+
+static void test_nvram(void **state)
+{
+    (void)state;
+    take_nvram("<nvram template='/u'>/ours</nvram>", "template=\"/u\">/ours<");
+    take_nvram("<nvram>/ours</nvram>", "template=\"/t\">/ours<");
+    take_nvram("", "<nvram template=\"/t\"/>");
+}
+
 /* `wanted`: the list for kemari-reserve, or the begin of why there is none. */
 static void reserve(const char *disks, const char *wanted)
 {
@@ -385,7 +416,7 @@ int main(void)
         cmocka_unit_test(test_refused),        cmocka_unit_test(test_accessors),
         cmocka_unit_test(test_memory),         cmocka_unit_test(test_derive),
         cmocka_unit_test(test_derive_minimal), cmocka_unit_test(test_disks),
-        cmocka_unit_test(test_reserved),
+        cmocka_unit_test(test_reserved),       cmocka_unit_test(test_nvram),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
