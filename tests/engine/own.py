@@ -12,7 +12,7 @@ from qtest import LIMIT_S, NEXT, PORT, RING, WRITE, Bus, submit
 
 KIB, MIB = 1 << 10, 1 << 20
 BLOCK = 4 * KIB
-OUT, FLUSH, DISCARD, ZEROES = 1, 4, 11, 13  # requests of virtio-blk
+IN, OUT, FLUSH, DISCARD, ZEROES = 0, 1, 4, 11, 13  # requests of virtio-blk
 WRITE_CACHE = 1 << 9  # without this feature QEMU flushes each write
 QUEUE = 1024
 AVAIL = RING + 16 * QUEUE
@@ -42,6 +42,8 @@ class Node:
         self.copy = str(uuid.uuid4())
         self.below = f"file,filename={self.path}"
         self.device = ""
+        self.memory_mib = 16
+        self.arguments = []
         self.features = WRITE_CACHE
         self.lost = 0  # blocks that its last power cut took from the cache
         self.machine = self.bus = self._at_start = None
@@ -58,7 +60,8 @@ class Node:
                      f"{'l' if self.logged else 'f'}")
         self.bus = Bus(self.bench.path(f"{len(self.bench.machines)}.qtest"))
         self.machine = self.bench.start(
-            *self.bus.arguments, "-qtest-log", "none", "-M", "pc", "-m", "16",
+            *self.bus.arguments, "-qtest-log", "none", "-M", "pc",
+            "-m", str(self.memory_mib), *self.arguments,
             *(word for node in nodes
               for word in ("-blockdev", node + ",discard=unmap")),
             "-object", "iothread,id=io", "-device",
@@ -170,27 +173,33 @@ class Vm:
         node.machine.command(f"x-kemari-{name}", generation=self.generation,
                              instance=node.machine.instance, **more)
 
-    def ask(self, *requests, filler=None):
+    def ask(self, *requests, filler=None, first_slot=0, source=None):
         """Each is (type, offset, bytes). The ones before must be done. Data is
-        a stamp and then FILLER, or a byte that changes with each request."""
+        a stamp and then FILLER, or a byte that changes with each request; or
+        what is at the address SOURCE. FIRST_SLOT leaves room for requests that
+        are still in flight."""
         bus = self.primary.bus
-        for slot, (kind, offset, size) in enumerate(requests):
+        for slot, (kind, offset, size) in enumerate(requests, first_slot):
             head, buffer = HEADERS + 64 * slot, BUFFERS + slot * BUFFER
             bus.write(head, struct.pack("<IIQQIIB", kind, 0, offset // 512,
                                         offset // 512, size // 512, 0, 0xff))
-            data, parts = bytes(size), [(head, 16)]
-            if kind == OUT:
+            data, parts = bytes(size), [(head, 16, NEXT)]
+            if kind == IN:
+                parts.append((buffer, size, NEXT | WRITE))
+            elif source:
+                parts.append((source, size, NEXT))
+            elif kind == OUT:
                 self.stamp += 1
                 byte = filler or self.stamp % 255 + 1
                 data = struct.pack("<Q", self.stamp).ljust(size, bytes([byte]))
                 bus("memset", buffer, size, byte)
                 bus.write(buffer, data[:8])
-                parts.append((buffer, size))
+                parts.append((buffer, size, NEXT))
             elif kind != FLUSH:
-                parts.append((head + 16, 16))
+                parts.append((head + 16, 16, NEXT))
             first = 4 * slot
             bus.write(RING + 16 * first, b"".join(
-                struct.pack("<QIHH", *part, NEXT, first + number)
+                struct.pack("<QIHH", *part, first + number)
                 for number, part in enumerate(parts, 1)) +
                 struct.pack("<QIHH", head + 32, 1, WRITE, 0))
             bus("writew", AVAIL + 4 + 2 * (len(self.requests) % QUEUE), first)
