@@ -50,6 +50,12 @@ static char *describe(const struct kmr_disk_status *disk)
             "%s has no second replica in sync; up to %s differ", disk->name,
             marked);
     }
+    if (disk->state == KMR_DISK_EQUAL && disk->unreadable) {
+        return g_strdup_printf(
+            "%s was copied without %" PRIu64
+            " bytes that are UNREADABLE on the primary; its QEMU's log has the offsets",
+            disk->name, disk->unreadable);
+    }
     if (disk->state == KMR_DISK_EQUAL) {
         return g_strdup_printf("%s is equal on both nodes (%s compared, %s "
                                "copied)",
@@ -87,13 +93,15 @@ json_t *kmr_disks_json(const struct kmr_vm *vm,
 
         json_array_append_new(
             list,
-            json_pack("{s:o, s:s, s:I, s:I, s:I, s:I, s:I, s:o}", "name",
+            json_pack("{s:o, s:s, s:I, s:I, s:I, s:I, s:I, s:I, s:o}", "name",
                       kmr_json_text(disk->name), "state",
                       kmr_disk_state_text(disk->state), "total",
                       (json_int_t)disk->total, "done", (json_int_t)disk->done,
                       "copied", (json_int_t)disk->copied, "marked",
                       (json_int_t)disk->marked, "left_ms",
-                      (json_int_t)disk->left_ms, "text", kmr_json_text(text)));
+                      (json_int_t)disk->left_ms, "unreadable",
+                      (json_int_t)disk->unreadable, "text",
+                      kmr_json_text(text)));
     }
     all = json_pack("{s:o, s:o}", "current", current, "disks", list);
     kmr_choice_json(vm, all);

@@ -83,8 +83,9 @@ struct kmr_disk_status {
     uint8_t state;
     /* Bytes. The copy has to compare `total`, has `done`, and sent `copied`. */
     uint64_t total, done, copied;
-    uint64_t marked;  /* bytes that may differ if the standby is lost */
-    uint64_t left_ms; /* of the copy; 0: not known */
+    uint64_t marked;     /* bytes that may differ if the standby is lost */
+    uint64_t left_ms;    /* of the copy; 0: not known */
+    uint64_t unreadable; /* bytes that the last copy had to leave out */
 };
 
 struct kmr_disk_list {

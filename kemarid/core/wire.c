@@ -164,6 +164,9 @@ static void walk_disks(struct walk *walk, struct kmr_disk_list *disks)
         walk_u64(walk, &disk->copied);
         walk_u64(walk, &disk->marked);
         walk_u64(walk, &disk->left_ms);
+        if (walk->version >= 12) {
+            walk_u64(walk, &disk->unreadable);
+        }
         end_part(walk, part);
     }
 }

@@ -188,6 +188,7 @@ static int get_disks(const json_t *list, struct kmr_disk_list *ret)
             return -EBADMSG;
         }
         get_u64(obj, "left-ms", &disk->left_ms); /* may be absent */
+        get_u64(obj, "unreadable", &disk->unreadable);
         g_strlcpy(disk->name, name, sizeof(disk->name));
         disk->state = (uint8_t)state;
     }

@@ -81,6 +81,8 @@ static void test_query(void **state)
             "\"bytes\":12,\"held-requests\":13,\"held-packets\":14,"
             "\"lag-ms\":15,\"throttle\":16,\"overload\":{\"active\":true,"
             "\"policy\":\"unprotected\",\"staging\":67108864},"
+            "\"disks\":[{\"name\":\"vda\",\"state\":\"equal\",\"total\":1,"
+            "\"done\":1,\"copied\":1,\"marked\":0,\"unreadable\":512}],"
             "\"new-member\":true},\"id\":\"x\"}",
             &st),
         0);
@@ -92,6 +94,7 @@ static void test_query(void **state)
     assert_int_equal(st.held_packets, 14);
     assert_int_equal(st.lag_ms, 15);
     assert_int_equal(st.throttle, 16);
+    assert_int_equal(st.disks.list[0].unreadable, 512);
     assert_true(st.overload);
     assert_true(st.unprotected);
     assert_int_equal(kmr_qmp_parse_query("{\"error\":{}}", &st), -EBADMSG);
