@@ -150,6 +150,9 @@ bool sim_resume(struct sim *sim, int index)
         inst->frozen) {
         return false;
     }
+    if (inst->waits) {
+        sim_data_boots(sim, index);
+    }
     inst->guest = true;
     inst->run = KMR_RUN_RUNNING;
     sim_check_alone(sim, index);
