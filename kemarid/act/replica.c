@@ -230,6 +230,10 @@ static void finish(struct kmr_vm *vm, json_t *reply, const char *why)
     const struct kmr_metadata *meta = &event.replica.meta;
     enum kmr_store_op op = vm->pair.disks.request.op;
     bool opened = op == KMR_STORE_ACCEPT && event.flag && meta->open;
+    /* A QEMU whose metadata was deleted still has its images open. */
+    uint64_t instance = meta->open          ? meta->instance
+                        : vm->proc.pid != 0 ? kmr_replica_id(vm->pair.instance)
+                                            : 0;
 
     kmr_text_set(event.reason, sizeof(event.reason), why);
     if (!event.flag && !vm->pair.disks.failed) {
@@ -239,9 +243,8 @@ static void finish(struct kmr_vm *vm, json_t *reply, const char *why)
     /* The new stamps would hide a write that came after QEMU's end. */
     check_writers(vm);
     if (event.replica.images != KMR_IMAGES_UNINSPECTED &&
-        !(meta->open && meta->instance == OWN(vm).instance)) {
-        watch(vm, json_object_get(reply, "watch"),
-              meta->open ? meta->instance : 0);
+        (instance == 0 || instance != OWN(vm).instance)) {
+        watch(vm, json_object_get(reply, "watch"), instance);
     }
     if (opened) {
         g_free(OWN(vm).xml);

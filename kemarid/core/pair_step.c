@@ -94,6 +94,7 @@ static void reaped(struct kmr_step *step)
     pair->takeover_asked = false;
     kmr_owner_migration_failed(step, reason);
     kmr_trouble_reset(pair);
+    pair->disks.inspect = true;
     pair->order = KMR_ORDER_NONE;
     if (pair->claim != KMR_CLAIM_DOWN) {
         pair->claim = KMR_CLAIM_NONE;

@@ -137,9 +137,9 @@ const struct kmr_inst *kmr_replica_other(const struct kmr_pair *pair)
     return other->id[0] != '\0' ? other : NULL;
 }
 
-/* No stamps were taken at a crash, so the other replicas have to bear out that
- * ours was not emptied. */
-static enum kmr_gate crash_gate(const struct kmr_pair *pair)
+/* An image can be emptied unseen, above all around a crash. So the other
+ * replicas have to bear out that the disks of this VM are empty. */
+static enum kmr_gate empty_gate(const struct kmr_pair *pair)
 {
     const struct kmr_replica *ours = &pair->disks.replica;
     const struct kmr_inst *other = kmr_replica_other(pair);
@@ -147,18 +147,21 @@ static enum kmr_gate crash_gate(const struct kmr_pair *pair)
         other ? kmr_pair_peer(pair, other->node) : NULL;
     bool present = peer && peer->present;
 
-    if (present && peer->replica.images == KMR_IMAGES_UNINSPECTED) {
-        return KMR_GATE_UNINSPECTED;
+    if (ours->meta.crashed && present &&
+        peer->replica.images == KMR_IMAGES_UNINSPECTED) {
+        return KMR_GATE_UNINSPECTED; /* is_outdated() needs its word, too. */
     }
-    if (ours->empty && ours->has_disks) {
-        for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
-            if (may_have_data(&pair->peers[i].replica, ours->meta.vm)) {
-                return KMR_GATE_EMPTY;
-            }
+    if (!ours->empty || !ours->has_disks) {
+        return KMR_GATE_OK;
+    }
+    for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
+        if ((ours->meta.crashed || &pair->peers[i] == peer) &&
+            may_have_data(&pair->peers[i].replica, ours->meta.vm)) {
+            return KMR_GATE_EMPTY;
         }
-        return other && !present ? KMR_GATE_EMPTY : KMR_GATE_OK;
     }
-    return KMR_GATE_OK;
+    return ours->meta.crashed && other && !present ? KMR_GATE_EMPTY
+                                                   : KMR_GATE_OK;
 }
 
 enum kmr_gate kmr_replica_may_boot(const struct kmr_pair *pair)
@@ -191,7 +194,7 @@ enum kmr_gate kmr_replica_may_boot(const struct kmr_pair *pair)
         ours->meta.history[0].epoch < record->data.floor || is_outdated(pair)) {
         return KMR_GATE_OUTDATED;
     }
-    return ours->meta.crashed ? crash_gate(pair) : KMR_GATE_OK;
+    return empty_gate(pair);
 }
 
 void kmr_replica_plan_boot(struct kmr_pair *pair)

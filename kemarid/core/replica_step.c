@@ -242,7 +242,8 @@ static void stored(struct kmr_step *step)
         disks->replica.empty = false;
         disks->inspect = true;
     }
-    if (disks->damage == KMR_DAMAGE_NONE || !disks->replica.meta.open) {
+    if (disks->damage == KMR_DAMAGE_NONE ||
+        (!disks->replica.meta.open && !kmr_pair_owns(pair))) {
         kmr_text_set(disks->problem, sizeof(disks->problem), event->reason);
     }
     if (disks->failed) {
@@ -309,9 +310,13 @@ static void consider_damage(struct kmr_step *step)
     const struct kmr_inst *owner = &pair->agreed.record.owner;
     struct kmr_disks *disks = &pair->disks;
     const struct kmr_metadata *meta = &disks->replica.meta;
+    /* A QEMU may outlive its metadata. */
+    bool in_use = kmr_pair_replica_is_open(pair) ||
+                  (kmr_phase_has_qemu(pair->phase) && !is_starting(pair));
 
-    if (!meta->open && (disks->damage == KMR_DAMAGE_DETACHED ||
-                        (meta->tainted && meta->discarded == 0))) {
+    if (!meta->open && !in_use &&
+        (disks->damage == KMR_DAMAGE_DETACHED ||
+         (meta->tainted && meta->discarded == 0))) {
         disks->damage = KMR_DAMAGE_NONE; /* The inspection knows it now. */
     }
     if (meta->open && meta->tainted && disks->damage != KMR_DAMAGE_WRITTEN) {
@@ -319,7 +324,7 @@ static void consider_damage(struct kmr_step *step)
         kmr_text_set(disks->problem, sizeof(disks->problem),
                      "another process wrote to its images");
     }
-    if (disks->damage == KMR_DAMAGE_NONE || !kmr_pair_replica_is_open(pair)) {
+    if (disks->damage == KMR_DAMAGE_NONE || !in_use) {
         return;
     }
     if (is_starting(pair)) {

@@ -58,10 +58,10 @@ static void add_room(const xmlNode *disk, const char *target, xmlNode *list)
     struct statx status = { 0 };
     xmlNode *item;
 
-    if (!kmr_xml_prop(kmr_xml_child(disk, "source"), "file", path,
-                      sizeof(path)) ||
-        statx(AT_FDCWD, path, AT_STATX_DONT_SYNC, STATX_BLOCKS, &status) != 0) {
-        return;
+    /* A device is listed with 0 bytes. */
+    if (kmr_xml_prop(kmr_xml_child(disk, "source"), "file", path,
+                     sizeof(path))) {
+        statx(AT_FDCWD, path, AT_STATX_DONT_SYNC, STATX_BLOCKS, &status);
     }
     snprintf(bytes, sizeof(bytes), "%llu",
              (unsigned long long)status.stx_blocks * 512);

@@ -5,8 +5,8 @@
 /*
  * Notices what happens to an image behind QEMU's back, without reading it.
  * statx(2) tells which image a path leads to. fanotify(7) tells which processes
- * wrote to it; it does not see a write through mmap(2), or through another
- * device node.
+ * wrote to it; it does not see a write through mmap(2), Linux AIO, an ioctl or
+ * another device node.
  */
 
 #include <stdbool.h>

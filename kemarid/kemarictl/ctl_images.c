@@ -49,6 +49,11 @@ static bool is_kind(const json_t *image, const char *kind)
     return strcmp(kmr_json_string(image, "kind"), kind) == 0;
 }
 
+static bool is_writable(const json_t *image)
+{
+    return is_kind(image, "disk") || is_kind(image, "nvram");
+}
+
 /* ---- the XML ---- */
 
 static json_t *add_image(json_t *list, const char *name, const char *kind,
@@ -170,6 +175,7 @@ static void stamp(json_t *image, struct kmr_imagestat status, bool flush)
     }
     kmr_json_set_u64(image, "id", status.id);
     kmr_json_set_u64(image, "stamp", status.stamp);
+    kmr_json_set_u64(image, "mtime", status.mtime_ns);
     json_object_del(image, "crashed");
     json_object_del(image, "moved");
 }
@@ -182,6 +188,22 @@ static bool is_same(const json_t *image, struct kmr_imagestat status)
     return id == status.id || id == 0;
 }
 
+void kmr_images_advance(json_t *recorded)
+{
+    const char *name;
+    json_t *image;
+
+    json_object_foreach(recorded, name, image) {
+        struct kmr_imagestat status =
+            kmr_imagewatch_stat(kmr_json_string(image, "path"));
+
+        if (is_writable(image) && is_same(image, status) &&
+            status.mtime_ns != kmr_json_u64(image, "mtime")) {
+            stamp(image, status, true);
+        }
+    }
+}
+
 void kmr_images_close(json_t *recorded)
 {
     const char *name;
@@ -191,7 +213,7 @@ void kmr_images_close(json_t *recorded)
         struct kmr_imagestat status =
             kmr_imagewatch_stat(kmr_json_string(image, "path"));
 
-        if (is_kind(image, "base")) {
+        if (!is_writable(image)) {
             continue;
         }
         if (is_same(image, status)) {
@@ -209,7 +231,7 @@ void kmr_images_crashed(json_t *recorded, uint64_t until_ns)
     json_t *image;
 
     json_object_foreach(recorded, name, image) {
-        if (!is_kind(image, "base")) {
+        if (is_writable(image)) {
             /* A backup from before QEMU's start would match the old stamp. */
             json_object_del(image, "stamp");
             kmr_json_set_u64(image, "crashed", until_ns);
@@ -227,6 +249,7 @@ void kmr_images_settle(json_t *recorded)
             kmr_imagewatch_stat(kmr_json_string(image, "path"));
 
         if (is_same(image, status) &&
+            status.mtime_ns >= kmr_json_u64(image, "mtime") &&
             (status.ctime_ns < kmr_json_u64(image, "crashed") ||
              status.mtime_ns < kmr_json_u64(image, "moved"))) {
             stamp(image, status, true);
@@ -318,6 +341,10 @@ bool kmr_images_inspect(json_t *found, json_t *recorded, bool exclusive,
             }
             now.has_disks = true;
             now.empty &= empty;
+            json_object_set_new(image, "empty", json_boolean(empty));
+        } else if (is_kind(image, "base") && json_object_size(recorded) > 0) {
+            /* `qemu-img commit` leaves an empty overlay on the VM's data. */
+            now.empty &= is_unchanged(image, before);
         }
         state = judge(image, before, empty);
         /* A new disk in the place of an old one is a replaced image. */
@@ -334,6 +361,19 @@ bool kmr_images_inspect(json_t *found, json_t *recorded, bool exclusive,
     }
     *replica = now;
     return true;
+}
+
+void kmr_images_keep_dropped(json_t *found, json_t *recorded)
+{
+    const char *name;
+    json_t *image;
+
+    json_object_foreach(recorded, name, image) {
+        if ((is_kind(image, "disk") || is_kind(image, "dropped")) &&
+            !json_object_get(found, name)) {
+            add_image(found, name, "dropped", "");
+        }
+    }
 }
 
 /* Returns the bytes that the image `name` still needs of `device`. */
@@ -353,8 +393,8 @@ static uint64_t growth(const char *name, const json_t *image, const char *room,
 }
 
 /* A copy that ends half-way would spoil an old image for nothing. */
-bool kmr_images_have_room(json_t *found, const char *room,
-                          char ret_why[KMR_IMAGE_WHY_MAX])
+bool kmr_images_fit(json_t *found, const char *room,
+                    char ret_why[KMR_IMAGE_WHY_MAX])
 {
     const char *name, *other_name;
     json_t *image, *other;
@@ -364,7 +404,16 @@ bool kmr_images_have_room(json_t *found, const char *room,
         uint64_t needed = 0, left;
         struct stat status;
         struct statvfs fs;
+        g_autofree char *key = g_strdup_printf(",%s=", name);
 
+        /* Such a disk is not copied, and would count as current afterwards. */
+        if (json_is_false(json_object_get(image, "empty")) &&
+            !strstr(room, key)) {
+            return fail(ret_why,
+                        "disk %s has data here, and the primary has no such "
+                        "disk; the XML files have to name the same disks",
+                        name);
+        }
         if (stat(path, &status) != 0 || statvfs(path, &fs) != 0) {
             continue;
         }

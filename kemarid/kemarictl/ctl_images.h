@@ -8,10 +8,12 @@
  * A list of images is a JSON object. Its keys are the disks' targets ("vda"),
  * their backing images ("vda[1]") and "nvram". Each value has:
  *
- *   kind     "disk", "base" or "nvram"
+ *   kind     "disk", "base", "nvram", or "dropped" for a former disk
  *   path     as the XML has it; a disk has its "format", too
  *   id       of struct kmr_imagestat; 0 if there is no such file
  *   stamp    of struct kmr_imagestat; for a device, with samples of its data
+ *   mtime    when the stamp was taken (ns); a crash leaves no earlier one
+ *   empty    whether a disk had no data when it was inspected
  *   crashed  no stamp was taken; a later ctime than this (ns) is not QEMU's
  *   moved    the same for the mtime, if the image had left its path
  *
@@ -28,6 +30,8 @@
 bool kmr_images_of(const struct kmr_domxml *dom, json_t *list,
                    char ret_why[KMR_IMAGE_WHY_MAX]);
 
+/* Stamps the open files of `recorded` that QEMU has written to. */
+void kmr_images_advance(json_t *recorded);
 /* Stamps the images of `recorded`, whose QEMU has just ended. */
 void kmr_images_close(json_t *recorded);
 /* Notes that their QEMU ended unseen, and wrote nothing after `until_ns`. */
@@ -44,8 +48,12 @@ bool kmr_images_inspect(json_t *found, json_t *recorded, bool exclusive,
                         struct kmr_replica *replica,
                         char ret_why[KMR_IMAGE_WHY_MAX]);
 
-/* Can the images grow to `room`, a list from kmr_domxml_room()? */
-bool kmr_images_have_room(json_t *found, const char *room,
-                          char ret_why[KMR_IMAGE_WHY_MAX]);
+/* Remembers the disks that have left the XML. If one came back as a new, empty
+ * disk, it would replace the data that another node still has. */
+void kmr_images_keep_dropped(json_t *found, json_t *recorded);
+
+/* Can the images take the primary's disks, a list from kmr_domxml_room()? */
+bool kmr_images_fit(json_t *found, const char *room,
+                    char ret_why[KMR_IMAGE_WHY_MAX]);
 
 #endif

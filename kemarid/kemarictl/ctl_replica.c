@@ -7,8 +7,10 @@
 #include "ctl.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -29,7 +31,7 @@
 #define CRASH_GRACE_NS (2 * KMR_ALIVE_MS / 1000 * NS_PER_S)
 
 struct store {
-    const char *vm;
+    const char *vm, *path;
     json_t *request, *reply;
     struct kmr_replica replica;
     json_t *recorded;  /* The images as VM.replica has them. */
@@ -59,8 +61,7 @@ static json_t *content(const struct store *store,
  * are neither booted nor overwritten without a question. */
 static void load(struct store *store)
 {
-    g_autofree char *path = g_strdup_printf(FOLDER "/%s.replica", store->vm);
-    json_auto_t *json = json_load_file(path, 0, NULL);
+    json_auto_t *json = json_load_file(store->path, 0, NULL);
 
     store->recorded = json_object();
     if (json_integer_value(json_object_get(json, "format")) == FORMAT &&
@@ -108,11 +109,20 @@ static uint64_t boot_ns(void)
            init.start * (NS_PER_S / (uint64_t)sysconf(_SC_CLK_TCK));
 }
 
+/* The file's mtime tells this, too, because that needs no free space. */
+static void note_alive(struct store *store)
+{
+    store->alive_ns = kmr_wall_us() * 1000;
+    utimensat(AT_FDCWD, store->path, NULL, 0);
+}
+
 static void note_crash(struct store *store)
 {
-    uint64_t until_ns = store->alive_ns + CRASH_GRACE_NS, booted_ns = boot_ns();
+    uint64_t alive_ns =
+        MAX(store->alive_ns, kmr_imagewatch_stat(store->path).mtime_ns);
+    uint64_t until_ns = alive_ns + CRASH_GRACE_NS, booted_ns = boot_ns();
 
-    if (booted_ns > store->alive_ns) {
+    if (booted_ns > alive_ns) {
         until_ns = MIN(until_ns, booted_ns);
     }
     kmr_images_crashed(store->recorded, until_ns);
@@ -167,10 +177,11 @@ static bool inspect(struct store *store, json_t *found, bool exclusive)
 static bool accept_images(struct store *store, const struct kmr_metadata *meta)
 {
     json_auto_t *found = json_object();
+    const char *room =
+        json_string_value(json_object_get(store->request, "room"));
 
     if (!inspect(store, found, true) ||
-        !kmr_images_have_room(found, kmr_json_string(store->request, "room"),
-                              store->why)) {
+        (room && !kmr_images_fit(found, room, store->why))) {
         return false;
     }
     if (kmr_replica_fingerprint(&store->replica) !=
@@ -178,6 +189,7 @@ static bool accept_images(struct store *store, const struct kmr_metadata *meta)
         return fail(store, "its images are being changed right now");
     }
     store->alive_ns = kmr_wall_us() * 1000;
+    kmr_images_keep_dropped(found, store->recorded);
     if (!save(store, meta, found)) {
         return false;
     }
@@ -215,9 +227,11 @@ static bool run(struct store *store)
 
     if (stored->open && expected &&
         (closes || wanted.open || is_op(store, KMR_STORE_INSPECT))) {
-        store->alive_ns = kmr_wall_us() * 1000;
+        note_alive(store);
         if (closes) {
             kmr_images_close(store->recorded);
+        } else {
+            kmr_images_advance(store->recorded);
         }
     } else if (stored->open) {
         note_crash(store);
@@ -242,7 +256,10 @@ int kmr_ctl_replica(const char *vm)
 {
     json_auto_t *request = json_loadf(stdin, 0, NULL);
     json_auto_t *reply = json_object();
-    struct store store = { .vm = vm, .request = request, .reply = reply };
+    g_autofree char *path = g_strdup_printf(FOLDER "/%s.replica", vm);
+    struct store store = {
+        .vm = vm, .path = path, .request = request, .reply = reply
+    };
     g_autofree char *lock = g_strdup_printf("%s.replica", vm);
     g_autofree char *why = NULL;
     bool done;

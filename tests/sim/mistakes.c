@@ -61,6 +61,7 @@ static const char *under_qemu(struct sim *sim, unsigned n)
         event.damage = KMR_DAMAGE_DETACHED;
         node->replica.image = (struct sim_image){ .empty = true };
     }
+    node->replica.image.witness = node->lives;
     node->replica.image.doubtful = true;
     sim_step(sim, n, &event);
     return event.damage == KMR_DAMAGE_WRITTEN ? "writes to an open image"

@@ -82,7 +82,11 @@ static bool carry_out(struct sim *sim, unsigned n)
     }
     if (request->op != KMR_STORE_ACCEPT) {
         *meta = expected ? request->meta : *meta;
-        replica->image.foreign |= meta->tainted && !replica->image.empty;
+        /* A kemarid that ends right after such a write may forget it. */
+        replica->image.foreign |= request->op == KMR_STORE_CLOSE &&
+                                  !replica->image.empty &&
+                                  replica->image.witness == sim->node[n].lives;
+        replica->image.witness = meta->open ? replica->image.witness : 0;
         return expected;
     }
     found = inspect(sim, replica);

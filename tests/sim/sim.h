@@ -168,11 +168,12 @@ struct sim_image {
     uint32_t inode; /* 0: there is no image. */
     uint32_t mtime;
     bool empty;
-    uint16_t state;  /* The acknowledged data in it; 0: none. */
-    uint16_t copied; /* That of a copy which no record has confirmed yet. */
-    bool foreign;    /* Somebody else put its content there. */
-    bool consent;    /* The operator has agreed to lose that content. */
-    bool doubtful;   /* The evidence for its history is lost. */
+    uint16_t state;   /* The acknowledged data in it; 0: none. */
+    uint16_t copied;  /* That of a copy which no record has confirmed yet. */
+    unsigned witness; /* This life of kemarid saw a write under QEMU. */
+    bool foreign;     /* Somebody else put its content there. */
+    bool consent;     /* The operator has agreed to lose that content. */
+    bool doubtful;    /* The evidence for its history is lost. */
 };
 
 /* VM.replica */

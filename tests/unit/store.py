@@ -47,10 +47,11 @@ def images():
 
 
 def fingerprint():
-    """As kmr_replica_fingerprint() of a replica without metadata."""
+    """As kmr_replica_fingerprint() of a replica without a history."""
     found, total = store()['replica'], 14695981039346656037
     for byte in struct.pack('5Q', int(found['stamp'], 16),
-                            int(found['defined_vm'], 16), 0, 0, 0):
+                            int(found['defined_vm'], 16), 0,
+                            int(found['meta']['instance'], 16), 0):
         total = (total ^ byte) * 1099511628211 % 2**64
     return f'{total:x}'
 
@@ -163,7 +164,37 @@ class Store(unittest.TestCase):
         stored = json.loads(METADATA.read_text())
         stored['alive'] = f'{time.time_ns() - 130 * 10**9:x}'
         METADATA.write_text(json.dumps(stored))
+        os.utime(METADATA, (0, 0))
         self.assertEqual(images(), CHANGED)
+
+    def test_older_image_after_a_crash(self):
+        self.run_guest()
+        shutil.copy2(B, C)
+        write(B)
+        store('update', instance='1', meta={'instance': '1', 'open': True})
+        shutil.copy2(C, B)
+        self.assertEqual(images(), CHANGED)
+
+    def test_dropped_disk_comes_back_empty(self):
+        self.stop_guest()
+        define(vda=A)
+        self.stop_guest()
+        define(vda=A, vdb=C)
+        self.assertEqual(images(), EMPTIED)
+
+    def test_disk_that_the_primary_lacks(self):
+        write(B)
+        self.assertIn('no such disk', accept(room=',vda=0')['why'])
+        write(B, b'\0')
+        self.assertTrue(accept(room=',vda=0')['done'])
+
+    def test_data_moves_into_a_base(self):
+        define(vda=A)
+        self.stop_guest()
+        define(vda=C)
+        XML.write_text(XML.read_text().replace('<target', (
+            f"<backingStore><source file='{A}'/></backingStore><target")))
+        self.assertFalse(store()['replica']['empty'])
 
     def test_damaged_metadata_vouches_for_nothing(self):
         self.run_guest()
