@@ -37,6 +37,7 @@ class Machine:
         self.agent = None
         self.objects = set()
         self.flash = None
+        self.event_names = []
         self.overloads = []
         self._log = open(os.path.join(folder, name + ".qmp"), "w")
         self._buffer = b""
@@ -92,6 +93,8 @@ class Machine:
         end = time.monotonic() + timeout
         while True:
             message = self._read_message(end)
+            if "event" in message:
+                self.event_names.append(message["event"])
             if message.get("event") == "KEMARI_STATE":
                 self.events.append(message["data"])
             if message.get("event") == "KEMARI_OVERLOAD":

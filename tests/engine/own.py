@@ -157,10 +157,10 @@ class Vm:
         self.stamp = 0
         self.boot(node)
 
-    def boot(self, node):
+    def boot(self, node, *more):
         self.primary, self.standby = node, None
         self.requests = []  # since the boot: (offset, data); None: a flush
-        node.start()
+        node.start(*more)
         self.reset()
 
     def reset(self):
