@@ -13,6 +13,7 @@ kemari_core_sources = \
 	kemarid/core/fact.c \
 	kemarid/core/group.c kemarid/core/group.h \
 	kemarid/core/health.c kemarid/core/health.h kemarid/core/verdict.h \
+	kemarid/core/heartbeat.c kemarid/core/heartbeat.h \
 	kemarid/core/life.c kemarid/core/life.h \
 	kemarid/core/limits.h \
 	kemarid/core/message.c kemarid/core/message.h \

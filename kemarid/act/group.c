@@ -313,6 +313,10 @@ void kmr_shell_beats(uint32_t nodeid, enum kmr_beats beats, void *user)
     if (node && beats == KMR_BEATS_MISSED) {
         qb_log(LOG_WARNING, "nothing is heard of %s for %u ms", node->name,
                shell->config.limits.silent_ms);
+    } else if (node && beats == KMR_BEATS_RELAYED) {
+        qb_log(LOG_WARNING,
+               "the heartbeats of %s reach another node, but not this one",
+               node->name);
     } else if (node && beats == KMR_BEATS_NONE) {
         qb_log(LOG_WARNING,
                "nothing is heard of %s, and corosync keeps it: does a firewall "

@@ -159,6 +159,8 @@ bool kmr_disks_owner_vanished(struct kmr_step *step)
 
 uint32_t kmr_disks_takeover_ms(const struct kmr_pair *pair)
 {
-    return pair->limits.takeover_ms +
-           (owner_beats(pair) == KMR_BEATS_HEARD ? KMR_OWNER_FIRST_MS : 0);
+    bool alive = owner_beats(pair) == KMR_BEATS_HEARD ||
+                 owner_beats(pair) == KMR_BEATS_RELAYED;
+
+    return pair->limits.takeover_ms + (alive ? KMR_OWNER_FIRST_MS : 0);
 }

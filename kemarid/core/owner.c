@@ -112,7 +112,8 @@ bool kmr_owner_misses_standby(const struct kmr_pair *pair)
 {
     const struct kmr_peer *standby = kmr_pair_peer(pair, pair->peer_node);
 
-    return standby && standby->beats == KMR_BEATS_MISSED;
+    return standby && (standby->beats == KMR_BEATS_MISSED ||
+                       standby->beats == KMR_BEATS_RELAYED);
 }
 
 void kmr_owner_hand_over(struct kmr_step *step, const char *reason)

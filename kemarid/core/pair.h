@@ -156,7 +156,8 @@ enum kmr_engine_role {
 enum kmr_beats {
     KMR_BEATS_NONE, /* nothing, for long or ever: a firewall may be the cause */
     KMR_BEATS_HEARD,
-    KMR_BEATS_MISSED /* nothing for limits.silent_ms, while others are heard */
+    KMR_BEATS_MISSED, /* nothing for limits.silent_ms, while others are heard */
+    KMR_BEATS_RELAYED /* the same, but a third node still hears it */
 };
 
 /* Orders to libvirt, the engine and the storage; one under way per pair. */

@@ -9,7 +9,7 @@ bool kmr_place_is_free(const struct kmr_peer *peer, uint64_t now_ms)
 {
     return peer->node[0] != '\0' && peer->present && peer->started &&
            peer->idle && peer->beats != KMR_BEATS_MISSED &&
-           now_ms >= peer->avoid_until_ms;
+           peer->beats != KMR_BEATS_RELAYED && now_ms >= peer->avoid_until_ms;
 }
 
 const struct kmr_peer *kmr_place_best(const struct kmr_pair *pair,

@@ -17,11 +17,16 @@
 #include <glib.h>
 #include <qb/qblog.h>
 
+#include "core/heartbeat.h"
 #include "io/loop.h"
 #include "io/clock.h"
 
 /*
  *   u32 node, a message or a beat (BEAT, u64 boot, u64 count), the seal
+ *
+ * QUERY and RELAY have the form of a heartbeat, followed by a u32 node. QUERY
+ * asks for a later heartbeat of that node, and RELAY has one. An older kemarid
+ * takes them for malformed messages, and ignores them.
  *
  * A thread of its own sends and hears the beats, before all that the node's
  * other processes want: one that came late would cost a guest its standby.
@@ -29,6 +34,9 @@
 
 #define BEAT "KMRB"
 #define BEAT_BYTES 20u
+#define QUERY "KMRQ"
+#define RELAY "KMRR"
+#define INDIRECT_BYTES (BEAT_BYTES + 4u)
 #define HEAD_BYTES 4u
 #define ROOM (HEAD_BYTES + KMR_DIRECT_MAX + KMR_SEAL_BYTES)
 #define MEMBERS 32u
@@ -40,11 +48,7 @@ struct member {
     unsigned join; /* counts: it may leave and come back between two beats */
     bool there[LINKS];
     struct sockaddr_storage at[LINKS];
-    /* the thread's */
-    bool heard; /* since the last tick */
-    uint64_t boot, count;
-    unsigned quiet; /* ticks in which others were heard, and it was not */
-    enum kmr_beats beats;
+    struct kmr_detector detector; /* the thread's */
 };
 
 struct group {
@@ -115,7 +119,7 @@ static void tell(struct kmr_direct *direct, const struct member *member,
 {
     struct letter *letter = g_malloc(sizeof(*letter) + len);
 
-    *letter = (struct letter){ member->nodeid, member->beats, len };
+    *letter = (struct letter){ member->nodeid, member->detector.state, len };
     if (len > 0) {
         memcpy(letter->data, data, len);
     }
@@ -229,13 +233,41 @@ void kmr_direct_send(struct kmr_direct *direct, const uint8_t *buf, size_t len)
     }
 }
 
-/* Of the same boot only newer ones: somebody may send old ones again. */
-static void take_beat(struct member *member, uint64_t boot, uint64_t count)
+/* `about` is the node whose heartbeat it is, or 0 for our own. */
+static void send_heartbeat(struct kmr_direct *direct, const struct group *group,
+                           const char *kind, struct kmr_heartbeat heartbeat,
+                           uint32_t about)
 {
-    if (boot != member->boot || count > member->count) {
-        member->boot = boot;
-        member->count = count;
-        member->heard = true;
+    uint8_t data[INDIRECT_BYTES];
+
+    memcpy(data, kind, strlen(BEAT));
+    put_be(data + strlen(BEAT), heartbeat.boot, 8);
+    put_be(data + strlen(BEAT) + 8, heartbeat.time_ms, 8);
+    put_be(data + BEAT_BYTES, about, 4);
+    send_to(direct, group, false, data, about ? INDIRECT_BYTES : BEAT_BYTES);
+}
+
+static struct kmr_heartbeat get_heartbeat(const uint8_t *data)
+{
+    data += strlen(BEAT);
+    return (struct kmr_heartbeat){ get_be(data, 8), get_be(data + 8, 8) };
+}
+
+static void take_indirect(struct kmr_direct *direct, struct group *group,
+                          const uint8_t *data)
+{
+    uint32_t about = (uint32_t)get_be(data + BEAT_BYTES, 4);
+    unsigned index = find_member(group, about);
+    struct kmr_detector *detector;
+
+    if (index == group->count) {
+        return;
+    }
+    detector = &group->list[index].detector;
+    if (memcmp(data, RELAY, strlen(RELAY)) == 0) {
+        kmr_heartbeat_relayed(detector, get_heartbeat(data), direct->silent_ms);
+    } else if (kmr_heartbeat_is_after(detector->last, get_heartbeat(data))) {
+        send_heartbeat(direct, group, RELAY, detector->last, about);
     }
 }
 
@@ -255,11 +287,13 @@ static void take(struct kmr_direct *direct, struct group *group,
         !kmr_seal_fits(&group->seal, nodeid, 0, data, len, data + len)) {
         return;
     }
-    if (len != BEAT_BYTES || memcmp(data, BEAT, strlen(BEAT)) != 0) {
+    if (len == INDIRECT_BYTES && (memcmp(data, QUERY, strlen(QUERY)) == 0 ||
+                                  memcmp(data, RELAY, strlen(RELAY)) == 0)) {
+        take_indirect(direct, group, data);
+    } else if (len != BEAT_BYTES || memcmp(data, BEAT, strlen(BEAT)) != 0) {
         tell(direct, member, data, len);
     } else if (nodeid != group->own) {
-        data += strlen(BEAT);
-        take_beat(member, get_be(data, 8), get_be(data + 8, 8));
+        kmr_heartbeat_received(&member->detector, get_heartbeat(data));
     }
 }
 
@@ -280,25 +314,6 @@ static void take_all(struct kmr_direct *direct, struct group *group)
     }
 }
 
-static void send_beat(struct kmr_direct *direct, const struct group *group)
-{
-    uint8_t beat[BEAT_BYTES];
-
-    memcpy(beat, BEAT, strlen(BEAT));
-    put_be(beat + strlen(BEAT), direct->boot, 8);
-    put_be(beat + strlen(BEAT) + 8, kmr_now_ms(), 8);
-    send_to(direct, group, false, beat, sizeof(beat));
-}
-
-static void set_beats(struct kmr_direct *direct, struct member *member,
-                      enum kmr_beats beats)
-{
-    if (member->beats != beats) {
-        member->beats = beats;
-        tell(direct, member, NULL, 0);
-    }
-}
-
 /*
  * At each beat. While nobody is heard it may be this node that is
  * cut off; and while this thread slept nothing was counted.
@@ -308,24 +323,21 @@ static void count(struct kmr_direct *direct, struct group *group)
     bool any = false;
 
     for (unsigned i = 0; i < group->count; i++) {
-        any |= group->list[i].heard;
+        any |= group->list[i].detector.received;
     }
     for (unsigned i = 0; any && i < group->count; i++) {
         struct member *member = &group->list[i];
+        struct kmr_detector *detector = &member->detector;
+        enum kmr_beats before = detector->state;
 
-        if (member->heard) {
-            member->quiet = 0;
-            set_beats(direct, member, KMR_BEATS_HEARD);
-        } else if (member->beats != KMR_BEATS_NONE) {
-            uint32_t ms = ++member->quiet * direct->beat_ms;
-
-            if (ms > KMR_DIRECT_MISS_MS + direct->silent_ms) {
-                set_beats(direct, member, KMR_BEATS_NONE);
-            } else if (ms > direct->silent_ms) {
-                set_beats(direct, member, KMR_BEATS_MISSED);
-            }
+        if (kmr_heartbeat_tick(detector, direct->beat_ms, direct->silent_ms)) {
+            send_heartbeat(direct, group, QUERY,
+                           kmr_heartbeat_threshold(detector, direct->silent_ms),
+                           member->nodeid);
         }
-        member->heard = false;
+        if (detector->state != before) {
+            tell(direct, member, NULL, 0);
+        }
     }
 }
 
@@ -349,11 +361,7 @@ static void refresh(struct kmr_direct *direct, struct group *group,
         for (unsigned j = 0; j < old.count; j++) {
             if (member->nodeid == old.list[j].nodeid &&
                 member->join == old.list[j].join) {
-                member->heard = old.list[j].heard;
-                member->boot = old.list[j].boot;
-                member->count = old.list[j].count;
-                member->quiet = old.list[j].quiet;
-                member->beats = old.list[j].beats;
+                member->detector = old.list[j].detector;
             }
         }
     }
@@ -374,7 +382,8 @@ static void *work(void *data)
 
         if (now >= next) {
             refresh(direct, &group, &changes);
-            send_beat(direct, &group);
+            send_heartbeat(direct, &group, BEAT,
+                           (struct kmr_heartbeat){ direct->boot, now }, 0);
             take_all(direct, &group); /* what has come meanwhile counts */
             count(direct, &group);
             next = now + direct->beat_ms;

@@ -19,8 +19,7 @@
 #include "core/pair.h"
 #include "io/seal.h"
 
-#define KMR_DIRECT_MISS_MS 10000u /* corosync gives a node up long before */
-#define KMR_DIRECT_MAX 8192u      /* bytes of a message */
+#define KMR_DIRECT_MAX 8192u /* bytes of a message */
 
 struct kmr_direct;
 

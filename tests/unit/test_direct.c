@@ -9,6 +9,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "core/heartbeat.h"
 #include "io/direct.h"
 
 /* This node is 1; nodes 2 and 3 are a socket of the test. */
@@ -194,10 +195,39 @@ static void test_who_is_silent_is_missed(void **state)
     kmr_direct_stop(direct);
 }
 
+/* Our last heartbeat is of time 0. A third node gets them until `death_ms`. */
+static unsigned missed_at_ms(unsigned death_ms)
+{
+    struct kmr_detector detector = { .state = KMR_BEATS_NONE };
+
+    kmr_heartbeat_received(&detector, (struct kmr_heartbeat){ 1, 0 });
+    for (unsigned ms = 0;; ms += BEAT_MS) {
+        struct kmr_heartbeat last = { 1, ms < death_ms ? ms : death_ms };
+
+        if (kmr_heartbeat_tick(&detector, BEAT_MS, SILENT_MS)) {
+            kmr_heartbeat_relayed(&detector, last, SILENT_MS);
+        }
+        if (detector.state == KMR_BEATS_MISSED) {
+            return ms;
+        }
+        assert_int_equal(detector.state,
+                         ms > SILENT_MS ? KMR_BEATS_RELAYED : KMR_BEATS_HEARD);
+    }
+}
+
+static void test_relays_do_not_hide_a_death(void **state)
+{
+    (void)state;
+    assert_int_equal(missed_at_ms(0), SILENT_MS + BEAT_MS);
+    assert_int_equal(missed_at_ms(BEAT_MS), SILENT_MS + BEAT_MS);
+    assert_int_equal(missed_at_ms(1000), 1000 + SILENT_MS + BEAT_MS);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_own_messages_come_back),
+        cmocka_unit_test(test_relays_do_not_hide_a_death),
         cmocka_unit_test(test_who_is_silent_is_missed),
     };
 

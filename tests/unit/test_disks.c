@@ -101,9 +101,20 @@ static void test_both_must_be_silent(void **state)
 {
     (void)state;
     owner_is(KMR_BEATS_HEARD, 500);
+    owner_is(KMR_BEATS_RELAYED, 500);
     owner_is(KMR_BEATS_MISSED, 59);
     assert_int_equal(pair(1)->phase, KMR_PHASE_SYNCHRONISED);
     owner_is(KMR_BEATS_MISSED, 60);
+    assert_string_equal(pair(2)->agreed.record.owner.node, "node2");
+}
+
+/* The third node can delay a takeover, but never prevent it. */
+static void test_relayed_owner_that_hangs(void **state)
+{
+    (void)state;
+    owner_is(KMR_BEATS_RELAYED, 500);
+    sim_engine(&sim, 1, KMR_ENGINE_PRIMARY_LOST, "the peer is silent");
+    sim_run(&sim, pair(1)->limits.takeover_ms + KMR_OWNER_FIRST_MS);
     assert_string_equal(pair(2)->agreed.record.owner.node, "node2");
 }
 
@@ -146,6 +157,7 @@ int main(void)
         cmocka_unit_test_setup(test_bad_disks_claim_nothing, started),
         cmocka_unit_test_setup(test_standby_forgets_a_failed_boot, started),
         cmocka_unit_test_setup(test_both_must_be_silent, paired),
+        cmocka_unit_test_setup(test_relayed_owner_that_hangs, paired),
         cmocka_unit_test_setup(test_third_node_later, paired),
         cmocka_unit_test_setup(test_third_node_after_a_bad_disk, paired),
         cmocka_unit_test_setup(test_no_force_while_it_may_run, paired),

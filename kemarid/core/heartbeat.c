@@ -1,0 +1,62 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Decides from heartbeats whether another node is reachable. */
+#include "core/heartbeat.h"
+
+void kmr_heartbeat_received(struct kmr_detector *detector,
+                            struct kmr_heartbeat heartbeat)
+{
+    if (heartbeat.boot != detector->last.boot ||
+        kmr_heartbeat_is_after(heartbeat, detector->last)) {
+        detector->last = heartbeat;
+        detector->received = true;
+    }
+}
+
+struct kmr_heartbeat kmr_heartbeat_threshold(
+    const struct kmr_detector *detector, uint32_t silent_ms)
+{
+    struct kmr_heartbeat threshold = detector->last;
+
+    /* The last heartbeat of a dying node may reach only some of the others. */
+    threshold.time_ms += silent_ms / 2;
+    if (detector->relayed_ms > threshold.time_ms) {
+        threshold.time_ms = detector->relayed_ms;
+    }
+    return threshold;
+}
+
+void kmr_heartbeat_relayed(struct kmr_detector *detector,
+                           struct kmr_heartbeat heartbeat, uint32_t silent_ms)
+{
+    if (kmr_heartbeat_is_after(heartbeat,
+                               kmr_heartbeat_threshold(detector, silent_ms))) {
+        detector->relayed_ms = heartbeat.time_ms;
+        detector->relayed_quiet_ms = detector->quiet_ms;
+    }
+}
+
+bool kmr_heartbeat_tick(struct kmr_detector *detector, uint32_t interval_ms,
+                        uint32_t silent_ms)
+{
+    if (detector->received) {
+        *detector = (struct kmr_detector){ .state = KMR_BEATS_HEARD,
+                                           .last = detector->last };
+        return false;
+    }
+    if (detector->state == KMR_BEATS_NONE) {
+        return false;
+    }
+    detector->quiet_ms += interval_ms;
+    if (detector->quiet_ms > KMR_HEARTBEAT_FORGET_MS + silent_ms) {
+        detector->state = KMR_BEATS_NONE;
+        return false;
+    }
+    if (detector->quiet_ms - detector->relayed_quiet_ms > silent_ms) {
+        detector->state = KMR_BEATS_MISSED;
+        return false;
+    }
+    if (detector->quiet_ms > silent_ms) {
+        detector->state = KMR_BEATS_RELAYED;
+    }
+    return detector->quiet_ms >= silent_ms / 2;
+}
