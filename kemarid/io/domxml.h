@@ -22,7 +22,8 @@
  *   metadata        <kemari:pair xmlns:kemari=KMR_DOMXML_NS instance= peer=
  *                   generation= role=/>, replacing an older one
  *   qemu:commandline  a pair's: -chardev and -mon of kemarid's own monitor
- *                   (monitor.h), a standby's: -incoming defer; those of an
+ *                   (monitor.h) and -global migration.x-kemari-pin-disks=on;
+ *                   a standby's: -incoming defer; those of an
  *                   earlier QEMU are removed. Other arguments stay
  *   from a live XML (a primary's, GET_XML): run-time ids of libvirt
  *                   (domain/@id) and the dynamic <seclabel> are removed

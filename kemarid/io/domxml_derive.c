@@ -145,12 +145,14 @@ static void derive_metadata(xmlNode *root, const struct kmr_domxml_pair *pair)
 /* Options that are ours, by the begin of their value; what an earlier QEMU of
  * the pair had is replaced. */
 #define MONITOR_ID "kemari"
+#define PIN_DISKS "migration.x-kemari-pin-disks="
 static const struct {
     const char *name, *value;
 } our_args[] = {
     { "-incoming", "defer" },
     { "-chardev", "socket,id=" MONITOR_ID "," },
     { "-mon", "chardev=" MONITOR_ID "," },
+    { "-global", PIN_DISKS },
 };
 
 static xmlNode *next_element(xmlNode *node)
@@ -236,6 +238,9 @@ static void derive_arguments(xmlNode *root, const struct kmr_domxml_pair *pair)
     add_arg(cmd, text);
     add_arg(cmd, "-mon");
     add_arg(cmd, "chardev=" MONITOR_ID ",mode=control");
+    /* The next boot uses the images that the operator's XML names. */
+    add_arg(cmd, "-global");
+    add_arg(cmd, PIN_DISKS "on");
     if (pair->role == KMR_DOMXML_STANDBY) {
         add_arg(cmd, "-incoming");
         add_arg(cmd, "defer");

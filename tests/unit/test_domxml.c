@@ -234,6 +234,8 @@ static void test_derive(void **state)
         "<qemu:arg value=\"socket,id=kemari,path=/run/kemari/monitor/" INSTANCE
         ",server=on,wait=off\"/>");
     has(primary, "<qemu:arg value=\"chardev=kemari,mode=control\"/>");
+    has(primary, "<qemu:arg value=\"migration.x-kemari-pin-disks=on\"/>");
+    has(standby, "<qemu:arg value=\"migration.x-kemari-pin-disks=on\"/>");
     lacks(primary, "-incoming");
     lacks(primary, " id=\"7\"");
     lacks(primary, "dynamic");
