@@ -81,6 +81,28 @@ def run_points(emulator, points):
     return 1 if bad else 0
 
 
+def bring_in_step(bench, primary, standby, **settings):
+    """The primary holds all output then, until it is confirmed."""
+    for one, other in (standby, primary), (primary, standby):
+        one.command("x-kemari-prepare", instance=one.instance,
+                    peer=other.instance, generation=1, confirm=True,
+                    **{"timeout_ms": LIMIT_S * 1000, **settings})
+        one.capability()
+    uri = "unix:" + bench.path("stream")
+    standby.command("migrate-incoming", uri=uri)
+    primary.command("migrate", uri=uri)
+    primary.await_state("in-step", timeout=LIMIT_S)
+
+
+def await_checkpoints(primary, count):
+    last = primary.kemari()["checkpoint"] + count
+    end = time.monotonic() + LIMIT_S
+    while primary.kemari()["checkpoint"] < last:
+        if time.monotonic() > end:
+            raise MachineError("no more checkpoints")
+        time.sleep(0.01)
+
+
 class Bus:
     """What a processor would do to the devices, by the qtest protocol."""
 
