@@ -10,11 +10,14 @@ dist_kemariexamples_SCRIPTS = cluster-configs/pcs-setup cluster-configs/pcs-drbd
 
 systemd_units = cluster-configs/kemarid.service \
 	cluster-configs/kemari-mced.service \
-	cluster-configs/kemari-metrics.service
+	cluster-configs/kemari-metrics.service \
+	cluster-configs/kemari-verify.service
 nodist_systemdsystemunit_DATA = $(systemd_units)
-dist_systemdsystemunit_DATA = cluster-configs/kemari-metrics.timer
+dist_systemdsystemunit_DATA = cluster-configs/kemari-metrics.timer \
+	cluster-configs/kemari-verify.timer
 EXTRA_DIST += cluster-configs/kemarid.service.in \
 	cluster-configs/kemari-mced.service.in \
+	cluster-configs/kemari-verify.service.in \
 	cluster-configs/kemari-metrics.service.in tests/configs/check \
 	tests/metrics cluster-configs/kemarictl.bash-completion
 CLEANFILES += $(systemd_units)
@@ -26,6 +29,7 @@ $(systemd_units): Makefile
 cluster-configs/kemarid.service: cluster-configs/kemarid.service.in
 cluster-configs/kemari-mced.service: cluster-configs/kemari-mced.service.in
 cluster-configs/kemari-metrics.service: cluster-configs/kemari-metrics.service.in
+cluster-configs/kemari-verify.service: cluster-configs/kemari-verify.service.in
 
 completiondir = $(datadir)/bash-completion/completions
 install-data-hook:

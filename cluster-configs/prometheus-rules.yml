@@ -35,6 +35,14 @@ groups:
           summary: "{{ $labels.vm }} dirties memory faster than the link carries it"
           description: "It is held for {{ $value | humanizePercentage }} of the time: a faster link, or [overload] in kemari.conf"
 
+      - alert: KemariReplicasDiffer
+        expr: max by (vm) (kemari_vm_mismatch_bytes and on (instance) kemari_quorate == 1) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "one replica of {{ $labels.vm }} is damaged"
+          description: "Where, and how to choose the good one: kemarictl status {{ $labels.vm }}"
+
       - alert: KemariNodeHardware
         expr: max by (node, colour) (kemari_node_health{colour=~"yellow|red"}) == 1
         for: 1m

@@ -52,6 +52,7 @@ static void moved(struct kmr_vm *vm, const struct kmr_effect *effect)
            effect->reason);
     kmr_state_moved(vm, effect->to);
     kmr_engine_moved(vm);
+    kmr_verify_moved(vm);
     kmr_network_moved(vm, effect->to);
     kmr_shell_say_event(vm->shell, vm->pair.vm, kmr_phase_text(effect->from),
                         kmr_phase_text(effect->to), effect->reason);

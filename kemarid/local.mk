@@ -38,7 +38,7 @@ kemari_core_sources = \
 	kemarid/core/standby.c \
 	kemarid/core/step.c \
 	kemarid/core/text.c kemarid/core/text.h \
-	kemarid/core/trouble.c kemarid/core/trouble.h \
+	kemarid/core/trouble.c kemarid/core/trouble.h kemarid/core/verify.h \
 	kemarid/core/wire.c kemarid/core/wire.h kemarid/core/wire_walk.h
 
 # compiled once: for kemarid, the simulator and the unit tests
@@ -66,6 +66,7 @@ kemarid_kemarid_SOURCES = \
 	kemarid/act/input.c \
 	kemarid/act/invite.c \
 	kemarid/act/message.c \
+	kemarid/act/mismatch.c \
 	kemarid/act/monitor.c \
 	kemarid/act/network.c \
 	kemarid/act/operator.c \
@@ -81,6 +82,7 @@ kemarid_kemarid_SOURCES = \
 	kemarid/act/shell.h \
 	kemarid/act/state.c \
 	kemarid/act/status.c \
+	kemarid/act/verify.c \
 	kemarid/act/vm.c \
 	kemarid/act/wish.c \
 	kemarid/act/xml.c

@@ -142,6 +142,8 @@ static int start(struct kmr_shell *shell)
     handle_crashes(on_crash);
     if ((err = kmr_statefile_new(KMR_STATE_DIR, kmr_daemon_written, shell,
                                  &shell->states)) ||
+        (err = kmr_statefile_new(KMR_STATE_DIR, kmr_mismatch_written, shell,
+                                 &shell->mismatches)) ||
         (err = kmr_statefile_new(KMR_RUN_DIR, NULL, NULL, &shell->pids))) {
         return err;
     }
@@ -188,6 +190,7 @@ static void stop(struct kmr_shell *shell)
     kmr_doctor_stop();
     kmr_attr_free(shell->attr);
     kmr_statefile_free(shell->states);
+    kmr_statefile_free(shell->mismatches);
     kmr_statefile_free(shell->pids);
     kmr_eventlog_free(shell->events);
     handle_crashes(SIG_DFL);

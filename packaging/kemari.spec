@@ -65,7 +65,7 @@ install -d %{buildroot}%{_localstatedir}/log/kemari
 # make check needs what ./quickstart test installs, and has been run there.
 
 %post
-%systemd_post kemarid.service kemari-mced.service kemari-metrics.timer
+%systemd_post kemarid.service kemari-mced.service kemari-metrics.timer kemari-verify.timer
 
 %preun
 # Without kemarictl the resource agent can't stop a guest, and Pacemaker would
@@ -74,7 +74,7 @@ if [ "$1" -eq 0 ] && ls /run/kemari/*.pid >/dev/null 2>&1; then
     echo "kemari: not removed: virtual machines of Kemari run on this node" >&2
     exit 1
 fi
-%systemd_preun kemarid.service kemari-mced.service kemari-metrics.timer
+%systemd_preun kemarid.service kemari-mced.service kemari-metrics.timer kemari-verify.timer
 
 %postun
 %systemd_postun_with_restart kemarid.service kemari-mced.service
@@ -95,6 +95,8 @@ fi
 %{_unitdir}/kemari-mced.service
 %{_unitdir}/kemari-metrics.service
 %{_unitdir}/kemari-metrics.timer
+%{_unitdir}/kemari-verify.service
+%{_unitdir}/kemari-verify.timer
 %{_unitdir}/kemarid.service
 %{_datadir}/bash-completion/completions/kemarictl
 %{_mandir}/man5/kemari.conf.5*

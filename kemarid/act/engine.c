@@ -55,6 +55,7 @@ void kmr_engine_forget(struct kmr_vm *vm)
     keep_status(vm, &(struct kmr_qmp_status){ 0 });
     kmr_status_progress(vm, 0);
     kmr_timer_stop(&OWN(vm).poll);
+    kmr_verify_forget(vm);
 }
 
 void kmr_engine_fill_ready(const struct kmr_vm *vm, struct kmr_msg *msg)
@@ -258,7 +259,7 @@ static int make_stream(struct kmr_vm *vm, const struct kmr_effect *effect,
     int err = find_keys(vm, standby ? effect->id : effect->peer, &kind, dir,
                         sizeof(dir));
 
-    if (err) {
+    if (err || (err = kmr_mismatch_restore(vm))) {
         return err;
     }
     prepare(vm, effect, sequence->text[n++]);
@@ -461,6 +462,7 @@ void kmr_engine_connected(void *user)
     if (OWN(vm).poll.due_ms) {
         poll_engine(vm); /* events may have been lost */
     }
+    kmr_verify_query(vm);
 }
 
 void kmr_engine_overloaded(struct kmr_vm *vm, bool unprotected)

@@ -81,6 +81,12 @@ static void on_memory_failure(struct kmr_vm *vm, const char *data)
     }
 }
 
+static void on_verify(struct kmr_vm *vm, const char *data)
+{
+    (void)data;
+    kmr_verify_query(vm);
+}
+
 static void on_panicked(struct kmr_vm *vm, const char *data)
 {
     (void)data;
@@ -100,6 +106,7 @@ static void on_event(const char *name, const char *data, void *user)
         void (*take)(struct kmr_vm *vm, const char *data);
     } events[] = {
         { "KEMARI_STATE", on_state },
+        { "KEMARI_VERIFY", on_verify },
         { "KEMARI_OVERLOAD", on_overload },
         { "KEMARI_DISKS_IN_SYNC", on_in_sync },
         { "SHUTDOWN", on_shutdown },

@@ -24,6 +24,10 @@ void kmr_shell_message(struct kmr_shell *shell, const struct kmr_msg *msg)
         kmr_input_got(vm, msg);
         return;
     }
+    if (msg->type == KMR_MSG_VERIFY) {
+        kmr_verify_message(vm, msg);
+        return;
+    }
     if (!kmr_message_event(msg, shell->config.node_name, &event)) {
         return;
     }

@@ -28,6 +28,9 @@ bool kmr_operator_needs_root(int argc, const char *const *argv)
             return true;
         }
     }
+    if (strcmp(what, "verify") == 0) {
+        return argc > 2 && strcmp(argv[2], "repair") == 0;
+    }
     if (strcmp(what, "fence") != 0) {
         return false;
     }

@@ -458,7 +458,9 @@ static void resume(struct kmr_vm *vm)
     char command[KMR_QMP_COMMAND_MAX] = KMR_QMP("query-status"),
          copy[KMR_UUID_MAX];
 
-    if (vm->pair.disks.boot.equal_copy != 0) {
+    kmr_mismatch_restore(vm); /* If it fails, the first stream repeats it. */
+    vm->assumed_in_sync = vm->pair.disks.boot.equal_copy != 0;
+    if (vm->assumed_in_sync) {
         kmr_replica_uuid(vm->pair.disks.boot.equal_copy, copy);
         snprintf(command, sizeof(command),
                  "{\"execute\":\"x-kemari-assume-in-sync\","

@@ -50,11 +50,6 @@ const char *kmr_replica_xml(const struct kmr_vm *vm)
     return OWN(vm).xml ? OWN(vm).xml : "";
 }
 
-bool kmr_replica_has_device(const struct kmr_vm *vm)
-{
-    return OWN(vm).has_device;
-}
-
 /* ---- watching ---- */
 
 static void report(struct kmr_vm *vm, enum kmr_damage damage, const char *path)
@@ -219,6 +214,15 @@ bool kmr_replica_when_idle(struct kmr_vm *vm, kmr_replica_cb cb, void *user)
     return true;
 }
 
+/* Does accepting `meta` give up the data of `old`, or force its boot? */
+static bool starts_over(const struct kmr_replica *old,
+                        const struct kmr_metadata *meta)
+{
+    return meta->copy != old->meta.copy &&
+           (!meta->open || old->empty || !kmr_replica_is_whole(old) ||
+            kmr_history_compare(meta, &old->meta) != KMR_RELATION_EARLIER);
+}
+
 /* `reply` is NULL if the store gave none. */
 static void finish(struct kmr_vm *vm, json_t *reply, const char *why)
 {
@@ -245,6 +249,11 @@ static void finish(struct kmr_vm *vm, json_t *reply, const char *why)
     if (event.replica.images != KMR_IMAGES_UNINSPECTED &&
         (instance == 0 || instance != OWN(vm).instance)) {
         watch(vm, json_object_get(reply, "watch"), instance);
+    }
+    event.replica.has_device = OWN(vm).has_device;
+    if (op == KMR_STORE_ACCEPT && event.flag &&
+        starts_over(&vm->pair.disks.replica, meta)) {
+        kmr_mismatch_reset(vm);
     }
     if (opened) {
         g_free(OWN(vm).xml);

@@ -23,7 +23,6 @@ void kmr_replica_note_qemu(struct kmr_vm *vm);
 
 /* Returns the operator's XML as it was when the replica was marked open. */
 const char *kmr_replica_xml(const struct kmr_vm *vm);
-bool kmr_replica_has_device(const struct kmr_vm *vm);
 /* Writes the `copy` of a replica as the UUID that the engine takes. */
 void kmr_replica_uuid(uint64_t id, char ret_uuid[KMR_UUID_MAX]);
 void kmr_replica_free(struct kmr_vm *vm);

@@ -395,6 +395,8 @@ void kmr_shell_request(struct kmr_ipc_client *client, int argc,
         kmr_operator_evacuate(shell, client);
     } else if (strcmp(what, "recording") == 0) {
         kmr_operator_recording(shell, client);
+    } else if (vm && strcmp(what, "verify") == 0) {
+        kmr_verify_ask(client, vm, argc - 2, argv + 2);
     } else if (vm && strcmp(what, "handover") == 0) {
         move_vm(shell, client, vm, KMR_MSG_HANDOVER);
     } else if (vm && strcmp(what, "takeover") == 0) {

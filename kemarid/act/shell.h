@@ -13,6 +13,8 @@
  *   disks.c       the same of own disks
  *   replica.c     this node's replica: its store, and its images (replica.h)
  *   choice.c      the operator's choice between replicas (replica.h)
+ *   mismatch.c    the stored list of blocks in which the replicas differ
+ *   verify.c      the engine compares and repairs the replicas
  *   attributes.c  what Pacemaker is told
  *   settings.c    kemari.conf, at the start and at SIGHUP
  *   state.c       state files, and what may be said when they are written
@@ -82,6 +84,8 @@ struct kmr_vm {
     struct kmr_shell *shell;
     unsigned index; /* in shell->vms; a VM stays there until kemarid ends */
     struct kmr_pair pair;
+    struct kmr_verify_run verify;
+    bool assumed_in_sync;    /* Nothing was compared since a clean stop. */
     struct kmr_life life;    /* of our QEMU */
     struct kmr_proc proc;    /* of our QEMU; pid 0: not known */
     char config[256];        /* path of the operator's XML; "" unknown */
@@ -117,8 +121,9 @@ struct kmr_shell {
     struct kmr_fencewatch *fencewatch;
     struct kmr_ipc *ipc;
     struct kmr_statefile *states, *pids;
-    bool loaded;   /* the state files are read */
-    bool fence_up; /* Pacemaker's fencer is connected */
+    struct kmr_statefile *mismatches; /* Apart, so no vote waits for them. */
+    bool loaded;                      /* the state files are read */
+    bool fence_up;                    /* Pacemaker's fencer is connected */
     struct kmr_group group;
     struct kmr_vm *vms[KMR_VMS_MAX];
     unsigned vm_count;
@@ -213,6 +218,37 @@ void kmr_engine_moved(struct kmr_vm *vm);
 bool kmr_vm_is_ours(const struct kmr_vm *vm, const char *instance);
 void kmr_vm_engine_said(struct kmr_vm *vm, const struct kmr_qmp_status *now,
                         bool asked);
+
+/* ---- mismatch.c ---- */
+/* This node's replica gets other data, so no known mismatch is about it. */
+void kmr_mismatch_reset(struct kmr_vm *vm);
+/* For kmr_statefile_new(); `user` is the shell. */
+void kmr_mismatch_written(const char *name, uint64_t ticket, int err,
+                          void *user);
+/* Stores the engine's list. Anything but an array is ignored. */
+void kmr_mismatch_store(struct kmr_vm *vm, struct json_t *list);
+void kmr_mismatch_verified(struct kmr_vm *vm); /* A comparison has ended. */
+/* Gives our QEMU the stored mismatches, ahead of any later command. It may be
+ * repeated. Returns 0 or -errno. */
+int kmr_mismatch_restore(struct kmr_vm *vm);
+void kmr_mismatch_status(const struct kmr_vm *vm,
+                         struct kmr_verify_status *ret);
+/* Returns what differs and what to do, or "". For g_free(). */
+char *kmr_mismatch_text(const char *vm, const struct kmr_verify_status *status);
+struct json_t *kmr_mismatch_json(const char *vm,
+                                 const struct kmr_verify_status *status);
+
+/* ---- verify.c ---- */
+/* Starts a comparison within verify_mib_s if the primary is here. The pair must
+ * be protected; a failure is logged. */
+void kmr_verify_start(struct kmr_vm *vm);
+void kmr_verify_moved(struct kmr_vm *vm);  /* The pair has a new phase. */
+void kmr_verify_query(struct kmr_vm *vm);  /* The engine may have news. */
+void kmr_verify_forget(struct kmr_vm *vm); /* Its QEMU is dead. */
+/* `argv` has the action, the primary's instance, and MiB/s or 0. */
+void kmr_verify_ask(struct kmr_ipc_client *client, struct kmr_vm *vm, int argc,
+                    const char *const *argv);
+void kmr_verify_message(struct kmr_vm *vm, const struct kmr_msg *msg);
 
 /* ---- guest.c ---- */
 /* Whether the guest runs, and why not; to be asked after any event. */

@@ -91,6 +91,7 @@ static void fill_status(struct kmr_vm *vm, struct kmr_pair_status *ret)
     ret->since_us = kmr_state_since_us(vm);
     ret->progress = OWN(vm).progress;
     ret->network = OWN(vm).network;
+    kmr_mismatch_status(vm, &ret->verify);
     ret->checkpoints = OWN(vm).engine.checkpoints;
     ret->lag_ms = OWN(vm).engine.lag_ms;
     ret->throttle = (uint32_t)OWN(vm).engine.throttle;
@@ -224,6 +225,39 @@ static json_t *pair_json(struct kmr_vm *vm)
         best->record.reserved, "network", network_json(&view));
 }
 
+/* Without a primary, the nodes with a current replica know the mismatches. */
+static json_t *verify_json(struct kmr_vm *vm)
+{
+    struct kmr_verify_status status = { 0 };
+    uint64_t verified_s = 0;
+    struct kmr_vm_view view;
+
+    kmr_vm_look_at(vm, &view);
+    if (!view.best->record.own_disks) {
+        return json_null();
+    }
+    for (int i = -1; i < KMR_GROUP_MAX; i++) {
+        const struct kmr_pair_status *one =
+            i < 0 ? &view.own : OWN(vm).views[i];
+        const char *node =
+            i < 0 ? vm->pair.node : vm->shell->group.members[i].name;
+
+        if (!one) {
+            continue;
+        }
+        verified_s = MAX(verified_s, one->verify.verified_s);
+        if (kmr_record_is_current(&view.best->record, node) &&
+            one->verify.mismatch_bytes > status.mismatch_bytes) {
+            status = one->verify;
+        }
+    }
+    if (view.node[0]) {
+        status = view.best->verify;
+    }
+    status.verified_s = verified_s;
+    return kmr_mismatch_json(vm->pair.vm, &status);
+}
+
 char *kmr_shell_status_json(struct kmr_shell *shell, const char *vm)
 {
     json_t *pairs = json_array();
@@ -233,7 +267,10 @@ char *kmr_shell_status_json(struct kmr_shell *shell, const char *vm)
 
     for (unsigned i = 0; i < shell->vm_count; i++) {
         if (!vm || strcmp(vm, shell->vms[i]->pair.vm) == 0) {
-            json_array_append_new(pairs, pair_json(shell->vms[i]));
+            json_t *pair = pair_json(shell->vms[i]);
+
+            json_object_set_new(pair, "verify", verify_json(shell->vms[i]));
+            json_array_append_new(pairs, pair);
         }
     }
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {

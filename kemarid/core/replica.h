@@ -73,6 +73,7 @@ struct kmr_replica {
     struct kmr_metadata meta;
     uint8_t images;      /* enum kmr_images */
     bool has_disks;      /* The VM has at least one writable disk. */
+    bool has_device;     /* One of them is on a block device. */
     bool empty;          /* No writable disk holds any data. */
     uint64_t defined_vm; /* The VM that this node's XML defines. */
     uint64_t stamp;      /* Any change of an image changes this sum. */
@@ -87,7 +88,7 @@ struct kmr_replica {
     FLAG(open) FLAG(crashed) FLAG(outdated) FLAG(tainted) FLAG(in_sync)
 #define KMR_REPLICA_FIELDS(NUMBER, FLAG) \
     NUMBER(defined_vm) NUMBER(stamp) NUMBER(written_s) \
-    FLAG(has_disks) FLAG(empty)
+    FLAG(has_disks) FLAG(has_device) FLAG(empty)
 /* clang-format on */
 
 /* What a target is to a source: name, may it be overwritten, text. */

@@ -10,6 +10,8 @@
 #define X(name, text) text,
 KMR_TEXT_OF(kmr_msg_text, kmr_msg_type, KMR_MSGS(X))
 KMR_TEXT_OF(kmr_mced_text, kmr_mced, KMR_MCEDS(X))
+KMR_TEXT_OF(kmr_verify_action_text, kmr_verify_action, KMR_VERIFY_ACTIONS(X))
+KMR_TEXT_OF(kmr_verify_state_text, kmr_verify_state, KMR_VERIFY_STATES(X))
 #undef X
 
 static void walk_inst(struct walk *walk, struct kmr_inst *inst)
@@ -148,6 +150,24 @@ static void walk_quantiles(struct walk *walk, struct kmr_quantiles *values)
     walk_u64(walk, &values->max);
 }
 
+static void walk_verify(struct walk *walk, struct kmr_verify_status *verify)
+{
+    size_t part = begin_part(walk);
+
+    walk_u8(walk, &verify->run.state);
+    walk->bad |= verify->run.state >= KMR_VERIFY_STATE_COUNT;
+    walk_bool(walk, &verify->run.repair);
+    walk_u64(walk, &verify->run.total);
+    walk_u64(walk, &verify->run.done);
+    walk_u64(walk, &verify->run.skipped);
+    walk_u32(walk, &verify->run.requests);
+    walk_text(walk, verify->run.error, sizeof(verify->run.error));
+    walk_u64(walk, &verify->verified_s);
+    walk_u64(walk, &verify->mismatch_bytes);
+    walk_text(walk, verify->first, sizeof(verify->first));
+    end_part(walk, part);
+}
+
 static void walk_disks(struct walk *walk, struct kmr_disk_list *disks)
 {
     walk_u8(walk, &disks->count);
@@ -259,6 +279,7 @@ static void walk_pair(struct walk *walk, struct kmr_pair_status *pair)
     if (walk->version >= 12) {
         walk_network(walk, &pair->network);
         walk_replica(walk, &pair->replica);
+        walk_verify(walk, &pair->verify);
     }
     end_part(walk, part);
 }
@@ -409,6 +430,12 @@ static void walk_body(struct walk *walk, struct kmr_msg *msg)
         walk_uuid(walk, msg->id, false);
         walk_text(walk, msg->address, sizeof(msg->address));
         walk_u32(walk, &msg->staging_mib);
+        break;
+    case KMR_MSG_VERIFY:
+        walk_uuid(walk, msg->id, false);
+        walk_u8(walk, &msg->verify.action);
+        walk->bad |= msg->verify.action >= KMR_VERIFY_ACTION_COUNT;
+        walk_u32(walk, &msg->verify.mib_s);
         break;
     case KMR_MSG_EVENT:
         walk_text(walk, msg->from, sizeof(msg->from));

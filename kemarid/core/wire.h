@@ -26,6 +26,7 @@
 #include "core/health.h"
 #include "core/nodefence.h"
 #include "core/pair.h"
+#include "core/verify.h"
 
 #define KMR_WIRE_MAGIC 0x4b4d5244u
 #define KMR_WIRE_OLDEST 10 /* every later kemarid must understand it */
@@ -58,7 +59,8 @@
     X(MOVING, "moving")   /* the sender is about to give up a guest for its \
                          * node's health: health.h */  \
     X(EXAMINE, "examine") /* each is to look at its node */                    \
-    X(FOUND, "found")     /* the answer to EXAMINE */
+    X(FOUND, "found")     /* the answer to EXAMINE */                          \
+    X(VERIFY, "verify")   /* for the primary `id`; since version 12 */
 
 enum kmr_msg_type {
 #define X(name, text) KMR_MSG_##name,
@@ -127,8 +129,9 @@ struct kmr_pair_status {
     uint64_t checkpoints, lag_ms;
     struct kmr_replica replica; /* since version 12 */
     struct kmr_quantiles freeze_us, ack_us;
-    struct kmr_disk_list disks;    /* own ones; since version 11 */
-    struct kmr_net_report network; /* since version 12 */
+    struct kmr_disk_list disks;      /* own ones; since version 11 */
+    struct kmr_net_report network;   /* since version 12 */
+    struct kmr_verify_status verify; /* since version 12 */
 };
 
 struct kmr_msg {
@@ -158,6 +161,7 @@ struct kmr_msg {
     enum kmr_fence_action action;
     uint64_t target_boot;
     uint32_t settle_ms;
+    struct kmr_verify_request verify;
     bool last; /* STATUS */
     uint16_t count;
     struct kmr_pair_status *pairs;  /* room for KMR_WIRE_PAIRS_MAX */

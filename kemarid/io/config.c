@@ -28,6 +28,7 @@
 #define IN_FLIGHT_MAX 8
 #define INTERVAL_MS 100
 #define INTERVAL_MAX_MS 10000
+#define VERIFY_MIB_S 50 /* A hard disk keeps most of its time for the guest. */
 #define SYNC_MAX_MIB_S 100000 /* more than any link */
 
 void kmr_config_init(struct kmr_config *config)
@@ -41,6 +42,7 @@ void kmr_config_init(struct kmr_config *config)
     config->overload = "throttle";
     config->staging_mib = STAGING_MIB;
     config->sync_mib_s = SYNC_MAX_MIB_S;
+    config->verify_mib_s = VERIFY_MIB_S;
     config->interval_ms = INTERVAL_MS;
     config->max_in_flight = 1;
     config->limits = kmr_limits_default();
@@ -103,6 +105,8 @@ static const struct setting {
     { "replication.tls", CHOICE, AT(tls), 0, UINT32_MAX, tls_names },
     { "replication.tls_dir", PATH, AT(tls_dir), 0, 0, NULL },
     { "replication.sync_mib_s", NUMBER, AT(sync_mib_s), 1, SYNC_MAX_MIB_S,
+      NULL },
+    { "replication.verify_mib_s", NUMBER, AT(verify_mib_s), 1, SYNC_MAX_MIB_S,
       NULL },
     { "replication.max_in_flight", NUMBER, AT(max_in_flight), 1, IN_FLIGHT_MAX,
       NULL },

@@ -36,6 +36,7 @@ struct kmr_config {
     enum kmr_tls tls;                   /* [replication] tls */
     char tls_dir[KMR_CONFIG_TEXT];      /* [replication] tls_dir */
     uint32_t sync_mib_s;                /* [replication] 1 .. 100000 */
+    uint32_t verify_mib_s;              /* [replication] 1 .. 100000 */
     uint32_t interval_ms;               /* [replication] 1 .. 10000 */
     uint32_t max_in_flight;             /* [replication] 1 .. 8 */
     char emulator[KMR_CONFIG_TEXT];     /* [engine] */

@@ -29,8 +29,8 @@ int kmr_statefile_new(const char *folder, kmr_statefile_cb cb, void *user,
 /* Waits for what is still to be written. */
 void kmr_statefile_free(struct kmr_statefile *files);
 
-/* `text`: KMR_STATEFILE_MAX bytes at most; NULL removes the file. Returns its
- * ticket. Tickets grow. */
+/* NULL removes the file. kmr_statefile_read() refuses a `text` of more than
+ * KMR_STATEFILE_MAX bytes. Returns its ticket. Tickets grow. */
 uint64_t kmr_statefile_write(struct kmr_statefile *files, const char *name,
                              const char *text);
 

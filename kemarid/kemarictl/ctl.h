@@ -106,6 +106,17 @@ int kmr_ctl_protect(const char *vm);
 /* Hands it over, says how long it stood still, and waits again. */
 int kmr_ctl_drill(const char *vm);
 
+/* The options of `verify`; a text is NULL if it was not given. */
+struct kmr_ctl_verify {
+    const char *keep, *mib_s;
+    bool all, here, cancel;
+};
+/* `vm` is NULL with --all. Returns the exit code, 1 for a mismatch. */
+int kmr_ctl_verify(const char *vm, const struct kmr_ctl_verify *options);
+/* Returns in what the pair's replicas differ and what to do, or "". */
+const char *kmr_ctl_mismatch(const json_t *pair);
+int kmr_ctl_verify_percent(const json_t *pair);
+
 /* What keeps this node from protecting VMs, with the command that helps:
  * "findings" of "severity", "what" and "text", and what is to be held against
  * other nodes. `health`: kemarid's answer, or NULL; `lacks`: what it says that

@@ -9,7 +9,8 @@ kemarictl_SOURCES = kemarid/kemarictl/kemarictl.c kemarid/kemarictl/ctl.h \
 	kemarid/kemarictl/ctl_images.c kemarid/kemarictl/ctl_images.h \
 	kemarid/kemarictl/ctl_replica.c \
 	kemarid/kemarictl/ctl_import.c kemarid/kemarictl/ctl_metrics.c \
-	kemarid/kemarictl/ctl_show.c kemarid/kemarictl/ctl_status.c kemarid/kemarictl/ctl_wait.c
+	kemarid/kemarictl/ctl_show.c kemarid/kemarictl/ctl_status.c \
+	kemarid/kemarictl/ctl_verify.c kemarid/kemarictl/ctl_wait.c
 kemarictl_CFLAGS = $(AM_CFLAGS) $(QB_CFLAGS) $(XML_CFLAGS) $(JANSSON_CFLAGS) \
 	$(UUID_CFLAGS)
 kemarictl_LDADD = $(kemari_libs) $(XML_LIBS) $(JANSSON_LIBS) $(UUID_LIBS)

@@ -48,7 +48,7 @@ static void sample(const char *name, const json_t *pair, const char *further,
         putchar(',');
         label(further, value);
     }
-    printf("} %.9g\n", number);
+    printf("} %.12g\n", number);
 }
 
 static void show_times(const json_t *pairs, const char *name, const char *key,
@@ -64,6 +64,22 @@ static void show_times(const json_t *pairs, const char *name, const char *key,
         for (int k = 0; k < 3 && kmr_ctl_number(times, "max") > 0; k++) {
             sample(name, pair, "quantile", shares[k],
                    (double)kmr_ctl_number(times, quantiles[k]) / 1e6);
+        }
+    }
+}
+
+static void show_verify(const json_t *pairs, const char *name, const char *key,
+                        const char *help)
+{
+    const json_t *pair;
+    size_t i;
+
+    family(name, "gauge", help);
+    json_array_foreach(pairs, i, pair) {
+        const json_t *verify = json_object_get(pair, "verify");
+
+        if (json_is_object(verify)) {
+            sample(name, pair, NULL, NULL, (double)kmr_ctl_number(verify, key));
         }
     }
 }
@@ -122,6 +138,10 @@ static void show_pairs(const json_t *pairs)
         sample("kemari_vm_held_back_ratio", pair, NULL, NULL,
                (double)kmr_ctl_number(pair, "throttle") / 100);
     }
+    show_verify(pairs, "kemari_vm_mismatch_bytes", "mismatch_bytes",
+                "size of the blocks in which the replicas are known to differ");
+    show_verify(pairs, "kemari_vm_verified_timestamp_seconds", "verified",
+                "when the last verification ended; 0: never");
     show_times(pairs, "kemari_vm_freeze_seconds", "freeze_us",
                "how long the guest stands still for a checkpoint, of the last "
                "1024");

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 /* `kemarictl status` for people. */
 
@@ -71,6 +72,31 @@ bool kmr_ctl_is_deleted(const json_t *pair)
     return is(pair, "stopped") && kmr_ctl_plan(pair) == KMR_CTL_PLAN_NONE;
 }
 
+const char *kmr_ctl_mismatch(const json_t *pair)
+{
+    return kmr_ctl_text(json_object_get(pair, "verify"), "mismatch");
+}
+
+int kmr_ctl_verify_percent(const json_t *pair)
+{
+    const json_t *verify = json_object_get(pair, "verify");
+    long long done = kmr_ctl_number(verify, "done");
+    long long total = kmr_ctl_number(verify, "total");
+
+    return done < 0 || done >= total
+               ? 100
+               : (int)(100.0 * (double)done / (double)total);
+}
+
+/* kmr_ctl_judge() leaves mismatches out, because they have their own metric. */
+static enum kmr_ctl_verdict exit_code(const json_t *pair)
+{
+    enum kmr_ctl_verdict verdict = kmr_ctl_judge(pair);
+
+    return verdict == KMR_CTL_OK && *kmr_ctl_mismatch(pair) ? KMR_CTL_WARNING
+                                                            : verdict;
+}
+
 static void since(const json_t *pair, char *ret_text, size_t size)
 {
     const char *stamp = kmr_ctl_text(pair, "since");
@@ -99,6 +125,24 @@ static void show_quantiles(const char *what, const json_t *q)
         printf("  %-9s p50 %lld  p95 %lld  p99 %lld  max %lld us\n", what,
                kmr_ctl_number(q, "p50"), kmr_ctl_number(q, "p95"),
                kmr_ctl_number(q, "p99"), kmr_ctl_number(q, "max"));
+    }
+}
+
+static void show_verify(const json_t *pair)
+{
+    const json_t *verify = json_object_get(pair, "verify");
+    time_t verified = (time_t)kmr_ctl_number(verify, "verified");
+    char when[32];
+    struct tm tm;
+
+    if (strcmp(kmr_ctl_text(verify, "state"), "running") == 0) {
+        printf("  %-9s %d %% done\n", "verify", kmr_ctl_verify_percent(pair));
+    } else if (verified && localtime_r(&verified, &tm) &&
+               strftime(when, sizeof(when), "%F %R", &tm)) {
+        printf("  %-9s %s\n", "verified", when);
+    }
+    if (*kmr_ctl_mismatch(pair)) {
+        printf("  %-9s %s\n", "MISMATCH", kmr_ctl_mismatch(pair));
     }
 }
 
@@ -169,6 +213,7 @@ static void show_pair(const json_t *pair)
     if (json_is_true(json_object_get(pair, "reserved"))) {
         printf("  %-9s reserved: only the primary can write\n", "disks");
     }
+    show_verify(pair);
     if (kmr_ctl_number(pair, "checkpoints") > 0) {
         printf("  %-9s %lld checkpoints, the last one %lld ms ago\n", "engine",
                kmr_ctl_number(pair, "checkpoints"),
@@ -232,6 +277,12 @@ static void fill_row(const json_t *pair, char (*ret_cells)[CELL_MAX])
     } else {
         cell(ret_cells[NOTE], "%s", kmr_ctl_text(pair, "reason"));
     }
+    if (*kmr_ctl_mismatch(pair)) {
+        size_t used = strlen(ret_cells[NOTE]);
+
+        snprintf(ret_cells[NOTE] + used, CELL_MAX - used, "%s%s",
+                 used ? "; " : "", kmr_ctl_mismatch(pair));
+    }
 }
 
 static void widen(int *widths, const json_t *pair)
@@ -265,7 +316,7 @@ static void show_row(const int *widths, const json_t *pair)
 }
 
 struct count {
-    unsigned wanted, protected, unprotected, down, alone;
+    unsigned wanted, protected, unprotected, down, alone, mismatched;
 };
 
 static void count_pair(struct count *count, const json_t *pair)
@@ -274,6 +325,7 @@ static void count_pair(struct count *count, const json_t *pair)
     enum kmr_ctl_plan plan = kmr_ctl_plan(pair);
 
     count->unprotected += verdict == KMR_CTL_WARNING;
+    count->mismatched += *kmr_ctl_mismatch(pair) != '\0';
     count->down += verdict == KMR_CTL_CRITICAL;
     if (plan == KMR_CTL_PLAN_ALONE) {
         count->alone++;
@@ -291,8 +343,9 @@ static enum kmr_ctl_verdict show_verdict(const json_t *root,
     size_t nodes = json_array_size(json_object_get(root, "nodes"));
     bool quorate = json_is_true(json_object_get(root, "quorate"));
     enum kmr_ctl_verdict verdict = !quorate || count->down ? KMR_CTL_CRITICAL
-                                   : count->unprotected    ? KMR_CTL_WARNING
-                                                           : KMR_CTL_OK;
+                                   : count->unprotected || count->mismatched
+                                       ? KMR_CTL_WARNING
+                                       : KMR_CTL_OK;
 
     printf("%s: %u of %u VMs protected",
            verdict == KMR_CTL_OK        ? "OK"
@@ -301,6 +354,9 @@ static enum kmr_ctl_verdict show_verdict(const json_t *root,
            count->protected, count->wanted);
     if (count->down) {
         printf(", %u down", count->down);
+    }
+    if (count->mismatched) {
+        printf(", %u with replicas that differ", count->mismatched);
     }
     if (count->alone) {
         printf(", %u without promotable", count->alone);
@@ -336,7 +392,7 @@ int kmr_ctl_tell_status(const json_t *root, const char *vm, bool all)
     }
     if (pair || !list) {
         free(list);
-        return pair ? kmr_ctl_judge(pair) : KMR_CTL_UNKNOWN;
+        return pair ? exit_code(pair) : KMR_CTL_UNKNOWN;
     }
     json_array_foreach(pairs, i, pair) {
         if (!all && kmr_ctl_is_deleted(pair)) {

@@ -70,6 +70,13 @@ static const struct command {
       1,
       { NULL } },
     { "resync", "VM", "look for a standby now", 1, 1, { NULL } },
+    { "verify",
+      "VM|--all [--here] [--bandwidth=MIB_S] [--cancel] [--keep=NODE]",
+      "compare the replicas while the guest runs; or overwrite\n"
+      "the blocks that differ with those of NODE",
+      0,
+      1,
+      { "--all", "--here", "--bandwidth=", "--cancel", "--keep=" } },
     { "evacuate",
       "",
       "this node goes down: hand its guests over, end its\n"
@@ -427,7 +434,7 @@ int main(int argc, char **argv)
                 return unknown_command(argv[i]);
             }
         } else if (!is_option) {
-            given++;
+            q.vm = given++ ? q.vm : argv[i];
         } else if (strncmp(argv[i], "--output-as=", 12) == 0) {
             continue; /* ours; kemarid gives data */
         } else if (!command || !is_option_of(command, argv[i])) {
@@ -473,7 +480,6 @@ int main(int argc, char **argv)
                                       : "bad time-out: milliseconds",
                            "");
     }
-    q.vm = given > 0 ? q.words[1] : NULL;
     q.command = command->name;
     q.format = (enum kmr_ctl_format)format;
     if (strcmp(command->name, "check") == 0) {
@@ -494,6 +500,17 @@ int main(int argc, char **argv)
     }
     if (strcmp(command->name, "protect") == 0) {
         return kmr_ctl_protect(q.vm);
+    }
+    if (strcmp(command->name, "verify") == 0) {
+        const struct kmr_ctl_verify options = {
+            .keep = option(argc, argv, "keep"),
+            .mib_s = option(argc, argv, "bandwidth"),
+            .all = q.all,
+            .here = q.here,
+            .cancel = g_strv_contains((const char *const *)argv, "--cancel"),
+        };
+
+        return kmr_ctl_verify(q.vm, &options);
     }
     if (strcmp(command->name, "drill") == 0) {
         return kmr_ctl_drill(q.vm);

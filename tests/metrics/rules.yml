@@ -3,6 +3,27 @@
 rule_files: [prometheus-rules.yml]
 evaluation_interval: 15s
 tests:
+  - name: a mismatch is found, and repaired
+    interval: 1m
+    input_series:
+      - series: 'kemari_quorate{instance="node1"}'
+        values: '1x9'
+      - series: 'kemari_vm_mismatch_bytes{instance="node1",vm="vm0"}'
+        values: '65536x4 0x4'
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: KemariReplicasDiffer
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              vm: vm0
+            exp_annotations:
+              summary: "one replica of vm0 is damaged"
+              description: "Where, and how to choose the good one: kemarictl status vm0"
+      - eval_time: 8m
+        alertname: KemariReplicasDiffer
+        exp_alerts: []
+
   - name: a VM without its standby, a node that was cut off and is behind
     interval: 15s
     input_series:

@@ -75,6 +75,8 @@ static void bandwidth(void **state)
     (void)state;
     assert_int_equal(read_text("[replication]\nsync_mib_s = 128\n"), 0);
     assert_int_equal(config.sync_mib_s, 128);
+    assert_int_equal(read_text("[replication]\nverify_mib_s = 7\n"), 0);
+    assert_int_equal(config.verify_mib_s, 7);
     refused("[replication]\nsync_mib_s = 0\n",
             ":2: bad value for 'sync_mib_s' in [replication]");
     assert_int_equal(read_text("[replication]\nmax_in_flight = 8\n"), 0);

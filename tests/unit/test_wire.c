@@ -89,6 +89,7 @@ static void fill(struct kmr_msg *msg, enum kmr_msg_type type)
     strcpy(msg->reason, "because of \"that\"");
     strcpy(msg->address, "tcp:10.77.2.12:49300");
     msg->staging_mib = 128;
+    msg->verify = (struct kmr_verify_request){ KMR_VERIFY_REPAIR, 50 };
     msg->blob = xml;
     msg->blob_len = sizeof(xml) - 1;
     strcpy(msg->from, "SOLO");
@@ -173,6 +174,11 @@ static void test_there_and_back(void **state)
             assert_true(got.paxos.sum != 0);
             got.paxos.sum = 0;
             assert_memory_equal(&got.paxos, &msg.paxos, sizeof(msg.paxos));
+        }
+        if (type == KMR_MSG_VERIFY) {
+            assert_string_equal(got.id, UUID_A);
+            assert_int_equal(got.verify.action, KMR_VERIFY_REPAIR);
+            assert_int_equal(got.verify.mib_s, 50);
         }
         if (type == KMR_MSG_FENCE) {
             assert_int_equal(got.step, KMR_FENCE_DONE);

@@ -1,0 +1,53 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_CORE_VERIFY_H
+#define KMR_CORE_VERIFY_H
+
+/* What the kemarids tell each other of a verification (docs/verify.md). */
+
+#include "core/record.h"
+
+#define KMR_VERIFY_WIRE_VERSION 12
+#define KMR_VERIFY_MAX_MIB_S 100000u
+#define KMR_VERIFY_TEXT_MAX 96 /* Bytes, with the NUL. */
+
+/* The texts of both lists are the engine's. */
+#define KMR_VERIFY_ACTIONS(X) \
+    X(COMPARE, "compare")     \
+    X(REPAIR, "repair")       \
+    X(CANCEL, "cancel")
+#define KMR_VERIFY_STATES(X) \
+    X(NONE, "none")          \
+    X(RUNNING, "running")    \
+    X(DONE, "done")          \
+    X(ABORTED, "aborted")
+
+#define X(name, text) KMR_VERIFY_##name,
+enum kmr_verify_action { KMR_VERIFY_ACTIONS(X) KMR_VERIFY_ACTION_COUNT };
+enum kmr_verify_state { KMR_VERIFY_STATES(X) KMR_VERIFY_STATE_COUNT };
+#undef X
+const char *kmr_verify_action_text(enum kmr_verify_action action);
+const char *kmr_verify_state_text(enum kmr_verify_state state);
+
+struct kmr_verify_request {
+    uint8_t action; /* enum kmr_verify_action */
+    uint32_t mib_s; /* 0 stands for the primary's setting. */
+};
+
+/* The last run in this node's QEMU. */
+struct kmr_verify_run {
+    uint8_t state; /* enum kmr_verify_state */
+    bool repair;
+    uint64_t total, done, skipped; /* Bytes. */
+    /* It grows when the other members show the outcome of a request. */
+    uint32_t requests;
+    char error[KMR_VERIFY_TEXT_MAX]; /* Why the last request failed, or "". */
+};
+
+struct kmr_verify_status {
+    struct kmr_verify_run run;
+    uint64_t verified_s; /* The end of the last comparison; since 1970, or 0. */
+    uint64_t mismatch_bytes;
+    char first[KMR_VERIFY_TEXT_MAX]; /* Says where one of the mismatches is. */
+};
+
+#endif
