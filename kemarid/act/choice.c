@@ -111,6 +111,26 @@ static char *describe(const struct kmr_pair *pair, const struct entry *entry)
     return g_string_free(text, false);
 }
 
+/* Is the VM down for want of a choice? A node that merely lacks the data must
+ * not advise force-boot while another one can boot. */
+static bool needs_choice(const struct kmr_pair *pair)
+{
+    struct entry entry;
+
+    if (pair->held != KMR_GATE_STALE) {
+        return kmr_gate_is_of_data(pair->held) &&
+               pair->held != KMR_GATE_NOT_ORIGIN &&
+               pair->held != KMR_GATE_UNUSABLE;
+    }
+    for (unsigned i = 0; i <= KMR_PEERS_MAX; i++) {
+        if (entry_at(pair, i, &entry) && kmr_replica_is_whole(entry.replica) &&
+            kmr_record_is_current(&pair->agreed.record, entry.node)) {
+            return false;
+        }
+    }
+    return true;
+}
+
 static void add_choices(const struct kmr_vm *vm, const struct entry *entry,
                         json_t *choices)
 {
@@ -135,8 +155,7 @@ static void add_choices(const struct kmr_vm *vm, const struct entry *entry,
                          pair->vm));
     } else if (!runs(&pair->agreed.record) && replica->stamp != 0 &&
                !replica->empty &&
-               (kmr_gate_is_of_data(pair->held) ||
-                !kmr_replica_is_whole(replica))) {
+               (needs_choice(pair) || !kmr_replica_is_whole(replica))) {
         json_array_append_new(
             choices, json_sprintf("to boot it, on %s: kemarictl force-boot %s",
                                   node, pair->vm));
