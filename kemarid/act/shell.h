@@ -88,6 +88,7 @@ struct kmr_vm {
     bool assumed_in_sync;    /* Nothing was compared since a clean stop. */
     struct kmr_life life;    /* of our QEMU */
     struct kmr_proc proc;    /* of our QEMU; pid 0: not known */
+    uint64_t peer_boot;      /* of the other node of the last pair; 0: none */
     char config[256];        /* path of the operator's XML; "" unknown */
     char resource[128];      /* Pacemaker's name; "" unknown */
     char copy[KMR_UUID_MAX]; /* names this node's own disks; "" unknown */

@@ -191,15 +191,21 @@ void kmr_verify_start(struct kmr_vm *vm)
     }
 }
 
-/* A block device has no mtime, so it may have changed while the VM was off. */
+/* A block device has no mtime, so it may have changed while nobody watched. */
 void kmr_verify_moved(struct kmr_vm *vm)
 {
     const struct kmr_pair *pair = &vm->pair;
     const struct kmr_peer *peer = kmr_pair_peer(pair, pair->peer_node);
+    bool rebooted;
 
-    if (pair->phase == KMR_PHASE_PROTECTED && vm->assumed_in_sync &&
-        (pair->disks.replica.has_device ||
-         (peer && peer->replica.has_device))) {
+    if (!peer || (pair->phase != KMR_PHASE_PROTECTED &&
+                  pair->phase != KMR_PHASE_SYNCHRONISED)) {
+        return;
+    }
+    rebooted = vm->peer_boot != 0 && vm->peer_boot != peer->boot;
+    vm->peer_boot = peer->boot;
+    if ((vm->assumed_in_sync && pair->disks.replica.has_device) ||
+        ((vm->assumed_in_sync || rebooted) && peer->replica.has_device)) {
         kmr_verify_start(vm);
     }
 }

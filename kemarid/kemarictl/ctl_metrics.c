@@ -138,6 +138,13 @@ static void show_pairs(const json_t *pairs)
         sample("kemari_vm_held_back_ratio", pair, NULL, NULL,
                (double)kmr_ctl_number(pair, "throttle") / 100);
     }
+    family("kemari_vm_kept_replicas", "gauge",
+           "replicas that are not overwritten until an operator has chosen");
+    json_array_foreach(pairs, i, pair) {
+        sample("kemari_vm_kept_replicas", pair, NULL, NULL,
+               (double)kmr_ctl_number(json_object_get(pair, "own_disks"),
+                                      "kept"));
+    }
     show_verify(pairs, "kemari_vm_mismatch_bytes", "mismatch_bytes",
                 "size of the blocks in which the replicas are known to differ");
     show_verify(pairs, "kemari_vm_verified_timestamp_seconds", "verified",

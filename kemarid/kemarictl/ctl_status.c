@@ -88,13 +88,23 @@ int kmr_ctl_verify_percent(const json_t *pair)
                : (int)(100.0 * (double)done / (double)total);
 }
 
-/* kmr_ctl_judge() leaves mismatches out, because they have their own metric. */
+static bool has_kept_replica(const json_t *pair)
+{
+    return kmr_ctl_number(json_object_get(pair, "own_disks"), "kept") > 0;
+}
+
+/* kmr_ctl_judge() leaves these out, because they have their own metrics. */
+static bool replicas_differ(const json_t *pair)
+{
+    return *kmr_ctl_mismatch(pair) || has_kept_replica(pair);
+}
+
 static enum kmr_ctl_verdict exit_code(const json_t *pair)
 {
     enum kmr_ctl_verdict verdict = kmr_ctl_judge(pair);
 
-    return verdict == KMR_CTL_OK && *kmr_ctl_mismatch(pair) ? KMR_CTL_WARNING
-                                                            : verdict;
+    return verdict == KMR_CTL_OK && replicas_differ(pair) ? KMR_CTL_WARNING
+                                                          : verdict;
 }
 
 static void since(const json_t *pair, char *ret_text, size_t size)
@@ -277,6 +287,10 @@ static void fill_row(const json_t *pair, char (*ret_cells)[CELL_MAX])
     } else {
         cell(ret_cells[NOTE], "%s", kmr_ctl_text(pair, "reason"));
     }
+    if (has_kept_replica(pair) && !ret_cells[NOTE][0]) {
+        cell(ret_cells[NOTE], "another replica is kept: kemarictl status %s",
+             kmr_ctl_text(pair, "name"));
+    }
     if (*kmr_ctl_mismatch(pair)) {
         size_t used = strlen(ret_cells[NOTE]);
 
@@ -325,7 +339,7 @@ static void count_pair(struct count *count, const json_t *pair)
     enum kmr_ctl_plan plan = kmr_ctl_plan(pair);
 
     count->unprotected += verdict == KMR_CTL_WARNING;
-    count->mismatched += *kmr_ctl_mismatch(pair) != '\0';
+    count->mismatched += replicas_differ(pair);
     count->down += verdict == KMR_CTL_CRITICAL;
     if (plan == KMR_CTL_PLAN_ALONE) {
         count->alone++;
