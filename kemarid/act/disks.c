@@ -51,10 +51,10 @@ static char *describe(const struct kmr_disk_status *disk)
             marked);
     }
     if (disk->state == KMR_DISK_EQUAL && disk->unreadable) {
-        return g_strdup_printf(
-            "%s was copied without %" PRIu64
-            " bytes that are UNREADABLE on the primary; its QEMU's log has the offsets",
-            disk->name, disk->unreadable);
+        return g_strdup_printf("%s was copied without %" PRIu64
+                               " bytes that are UNREADABLE on the primary; "
+                               "its QEMU's log has the offsets",
+                               disk->name, disk->unreadable);
     }
     if (disk->state == KMR_DISK_EQUAL) {
         return g_strdup_printf("%s is equal on both nodes (%s compared, %s "

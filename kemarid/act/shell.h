@@ -240,9 +240,6 @@ struct json_t *kmr_mismatch_json(const char *vm,
                                  const struct kmr_verify_status *status);
 
 /* ---- verify.c ---- */
-/* Starts a comparison within verify_mib_s if the primary is here. The pair must
- * be protected; a failure is logged. */
-void kmr_verify_start(struct kmr_vm *vm);
 void kmr_verify_moved(struct kmr_vm *vm);  /* The pair has a new phase. */
 void kmr_verify_query(struct kmr_vm *vm);  /* The engine may have news. */
 void kmr_verify_forget(struct kmr_vm *vm); /* Its QEMU is dead. */

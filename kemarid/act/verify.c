@@ -184,13 +184,6 @@ static bool is_primary(const struct kmr_vm *vm)
            kmr_life_goes_on(&vm->life);
 }
 
-void kmr_verify_start(struct kmr_vm *vm)
-{
-    if (is_primary(vm)) {
-        carry_out(vm, (struct kmr_verify_request){ KMR_VERIFY_COMPARE, 0 });
-    }
-}
-
 /* A block device has no mtime, so it may have changed while nobody watched. */
 void kmr_verify_moved(struct kmr_vm *vm)
 {
@@ -204,9 +197,12 @@ void kmr_verify_moved(struct kmr_vm *vm)
     }
     rebooted = vm->peer_boot != 0 && vm->peer_boot != peer->boot;
     vm->peer_boot = peer->boot;
+    if (!is_primary(vm)) {
+        return;
+    }
     if ((vm->assumed_in_sync && pair->disks.replica.has_device) ||
         ((vm->assumed_in_sync || rebooted) && peer->replica.has_device)) {
-        kmr_verify_start(vm);
+        carry_out(vm, (struct kmr_verify_request){ KMR_VERIFY_COMPARE, 0 });
     }
 }
 

@@ -98,7 +98,7 @@ static void derive_watchdog(xmlNode *watchdog)
     }
 }
 
-/* Our domains are transient, so libvirt would delete a TPM's state at a stop. */
+/* libvirt would delete the TPM state of our transient domains at a stop. */
 static void derive_tpm(xmlNode *tpm)
 {
     xmlNode *backend = kmr_xml_child(tpm, "backend");

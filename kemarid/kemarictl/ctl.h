@@ -127,7 +127,7 @@ json_t *kmr_ctl_examine(const char *health, const char *lacks,
  * exit code. */
 int kmr_ctl_doctor(const json_t *nodes, enum kmr_ctl_format format);
 
-/* `doctor` and `metrics`: they ask kemarid, print the result and return the exit
+/* `doctor` and `metrics` ask kemarid, print the result and return the exit
  * code. `here` limits the examination to this node. */
 int kmr_ctl_collect_doctor(bool here, enum kmr_ctl_format format,
                            int timeout_ms, const char *config_path);

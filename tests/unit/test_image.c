@@ -26,7 +26,8 @@ static void shell(const char *script)
     g_autofree char *all = g_strconcat(
         "set -e; new() { qemu-img create -q -f qcow2 \"$@\" i 64M; };"
         "put() { qemu-io -t unsafe -f qcow2 -c \"write -q $*\" i; };"
-        "poke() { printf $2 | dd of=i bs=1 seek=$1 conv=notrunc status=none; };",
+        "poke() { printf $2 | dd of=i bs=1 seek=$1 "
+        "conv=notrunc status=none; };",
         script, NULL);
 
     assert_int_equal(system(all), 0);
