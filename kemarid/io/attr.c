@@ -15,6 +15,7 @@
 #define RETRY_MIN_MS 500u
 #define RETRY_MAX_MS 30000u
 #define OUTPUT_MAX 1024
+#define SCORE_PREFIX "master-"
 
 enum phase {
     CLEAN,   /* written */
@@ -40,6 +41,7 @@ struct kmr_attr {
     const char *updater;
     GQueue entries; /* in order of appearance: fair */
     unsigned running;
+    unsigned timeout_ms; /* of the next child */
 };
 
 static void pump(struct kmr_attr *attr);
@@ -69,12 +71,22 @@ static void back_off(struct entry *e, const char *why)
     wait_for(e, e->retry_ms);
 }
 
+/* A child that is killed on a starved node has only added to the load. */
+static void adapt_timeout(struct kmr_attr *attr,
+                          const struct kmr_child_result *res)
+{
+    attr->timeout_ms =
+        CLAMP(MAX(4 * (uint64_t)res->took_ms, attr->timeout_ms / 2),
+              KMR_ATTR_TIMEOUT_MS, KMR_ATTR_TIMEOUT_MAX_MS);
+}
+
 static void written(const struct kmr_child_result *res, void *user)
 {
     struct entry *e = user;
 
     e->child = NULL;
     e->attr->running--;
+    adapt_timeout(e->attr, res);
     if (e->changed) {
         e->changed = false;
         e->phase = DIRTY; /* what was written is old news */
@@ -95,7 +107,7 @@ static void start(struct entry *e)
     const char *argv[] = { e->attr->updater, name,
                            e->value ? value : "--delete", NULL };
     struct kmr_child_spec spec = { .argv = argv,
-                                   .timeout_ms = KMR_ATTR_TIMEOUT_MS,
+                                   .timeout_ms = e->attr->timeout_ms,
                                    .out_max = OUTPUT_MAX };
     int err = kmr_child_start(&spec, written, e, &e->child);
 
@@ -107,20 +119,29 @@ static void start(struct entry *e)
     }
 }
 
-static void pump(struct kmr_attr *attr)
+static void start_dirty(struct kmr_attr *attr, const char *prefix)
 {
     for (GList *at = attr->entries.head; at; at = at->next) {
         struct entry *e = at->data;
 
-        if (e->phase == DIRTY && attr->running < KMR_ATTR_CHILDREN) {
+        if (e->phase == DIRTY && attr->running < KMR_ATTR_CHILDREN &&
+            g_str_has_prefix(e->name, prefix)) {
             start(e);
         }
     }
 }
 
+/* Scores come first, because no VM boots without one. */
+static void pump(struct kmr_attr *attr)
+{
+    start_dirty(attr, SCORE_PREFIX);
+    start_dirty(attr, "");
+}
+
 struct kmr_attr *kmr_attr_new(const char *updater)
 {
-    struct kmr_attr attr = { .updater = updater };
+    struct kmr_attr attr = { .updater = updater,
+                             .timeout_ms = KMR_ATTR_TIMEOUT_MS };
 
     return g_memdup2(&attr, sizeof(attr));
 }
@@ -237,7 +258,7 @@ static void settled(void *data)
 
 static char *score_name(const char *resource)
 {
-    return g_strconcat("master-", resource, NULL);
+    return g_strconcat(SCORE_PREFIX, resource, NULL);
 }
 
 static char *score_value(int32_t score)

@@ -8,7 +8,7 @@
  * child (attrd_updater) with a deadline; at most KMR_ATTR_CHILDREN at a time.
  * Only the newest value of a name is ever written (coalescing); a failed
  * write is retried with back-off until it succeeds or a newer value replaces
- * it. Setting what is already written does nothing.
+ * it. Setting what is already written does nothing. Scores are written first.
  *
  * A promotion score is the node attribute `master-RSC` of Pacemaker 2.1
  * (what crm_attribute --promotion writes, with lifetime reboot, after asking
@@ -22,7 +22,9 @@
 #define KMR_ATTR_VALUE_MAX 256
 #define KMR_ATTR_NAMES_MAX 4096
 #define KMR_ATTR_CHILDREN 4
+/* Within these bounds a child gets four times as long as the last one took. */
 #define KMR_ATTR_TIMEOUT_MS 5000u
+#define KMR_ATTR_TIMEOUT_MAX_MS 300000u
 
 struct kmr_attr;
 

@@ -235,6 +235,39 @@ static void test_free_while_writing(void **state)
     assert_int_equal(kmr_child_count(), 0);
 }
 
+/* Each write takes longer than the first timeout. */
+static void test_starved(void **state)
+{
+    struct kmr_attr *attr = fresh("sleep 6");
+
+    (void)state;
+    assert_int_equal(kmr_attr_set_score(attr, "vm0", 50), 0);
+    assert_true(run_until(idle, attr, 40000));
+    kmr_attr_free(attr);
+}
+
+static bool score_is_written(void *attr)
+{
+    return !kmr_attr_score_is_due(attr, "vm0", 50);
+}
+
+/* The score gets the only child that ends, although it was set last. */
+static void test_score_first(void **state)
+{
+    struct kmr_attr *attr = fresh("case $1 in *slow*) sleep 60 ;; esac");
+    char name[16];
+
+    (void)state;
+    assert_int_equal(kmr_attr_set(attr, "fast", "1"), 0);
+    for (int i = 0; i < KMR_ATTR_CHILDREN; i++) {
+        snprintf(name, sizeof(name), "slow%d", i);
+        assert_int_equal(kmr_attr_set(attr, name, "1"), 0);
+    }
+    assert_int_equal(kmr_attr_set_score(attr, "vm0", 50), 0);
+    assert_true(run_until(score_is_written, attr, KMR_ATTR_TIMEOUT_MS - 500));
+    kmr_attr_free(attr);
+}
+
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
@@ -246,6 +279,8 @@ int main(void)
         cmocka_unit_test(test_score_settles),
         cmocka_unit_test(test_score_is_due),
         cmocka_unit_test(test_free_while_writing),
+        cmocka_unit_test(test_starved),
+        cmocka_unit_test(test_score_first),
     };
     int failed;
 
