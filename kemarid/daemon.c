@@ -208,6 +208,9 @@ static void turn(struct kmr_vm *vm, struct kmr_event *event)
     kmr_pair_step(&vm->pair, event, &effects);
     kmr_recorder_end(vm->shell->recorder, &vm->pair, effects.count > 0);
     time_claim(vm, begun_us);
+    if (!kmr_pair_is_dormant(&vm->pair)) {
+        vm->active_ms = event->now_ms;
+    }
     for (unsigned i = 0; i < effects.count; i++) {
         act(vm, &effects.list[i]);
     }
@@ -257,10 +260,30 @@ void kmr_shell_leave(struct kmr_shell *shell)
 /* Somebody spoke of a VM that was not known here. */
 static void met(struct kmr_vm *vm)
 {
-    kmr_state_adopt(vm); /* its state file is lost, or there was none */
+    kmr_state_recall(vm);
     kmr_shell_tell_peers(vm);
     kmr_vm_look_around(vm);
     kmr_shell_status_soon(vm->shell); /* others wait for us to have looked */
+}
+
+/*
+ * The VM's files stay, and met() reads them if its name returns. So for the
+ * consensus this is a restart of kemarid: no promise is lost (R3).
+ */
+static bool forget(struct kmr_vm *vm)
+{
+    /* libvirt may still carry out a start that was given up. */
+    if (vm->life.late[0][0] != '\0' || !kmr_state_forget(vm)) {
+        return false;
+    }
+    qb_log(LOG_INFO, "pair %s: forgotten, to make room", vm->pair.vm);
+    kmr_vm_let_go(vm);
+    kmr_input_free(vm);
+    kmr_replica_free(vm);
+    kmr_status_forget(vm);
+    kmr_timer_stop(&OWN(vm).tick);
+    memset(&OWN(vm), 0, sizeof(OWN(vm)));
+    return true;
 }
 
 static void left(struct kmr_shell *shell)
@@ -271,6 +294,7 @@ static void left(struct kmr_shell *shell)
 const struct kmr_hooks kmr_daemon_hooks = {
     .turn = turn,
     .met = met,
+    .forget = forget,
     .left = left,
     .monitor = &kmr_heard_ops,
 };

@@ -180,6 +180,14 @@ static void tell_progress(struct kmr_vm *vm, const struct kmr_pair_status *view)
     }
 }
 
+/* The nodes may forget different VMs. They must not remind each other. */
+static bool deserves_slot(const struct kmr_shell *shell,
+                          const struct kmr_pair_status *pair)
+{
+    return shell->vm_count < KMR_VMS_MAX || pair->phase != KMR_PHASE_STOPPED ||
+           !kmr_record_all_dead(&pair->record);
+}
+
 static void got_status(struct kmr_shell *shell, struct kmr_member *member,
                        const struct kmr_msg *msg)
 {
@@ -193,11 +201,14 @@ static void got_status(struct kmr_shell *shell, struct kmr_member *member,
     }
     for (unsigned i = 0; i < msg->count; i++) {
         const struct kmr_pair_status *pair = &msg->pairs[i];
-        struct kmr_vm *vm = kmr_shell_vm(shell, pair->vm, true);
+        bool create = deserves_slot(shell, pair);
+        struct kmr_vm *vm = kmr_shell_vm(shell, pair->vm, create);
         struct kmr_event event;
 
         if (!vm) {
-            qb_log(LOG_ERR, "too many VMs: %s is left out", pair->vm);
+            if (create) {
+                qb_log(LOG_ERR, "too many VMs: %s is left out", pair->vm);
+            }
             continue;
         }
         kmr_status_heard(vm, peer.member, pair);

@@ -225,7 +225,10 @@ static void resource(struct kmr_shell *shell, struct kmr_ipc_client *client,
                        action == ACTION_DEMOTE
                    ? KMR_OCF_SUCCESS
                    : KMR_OCF_ERR_GENERIC;
-        reply(client, code, "no such VM here");
+        reply(client, code,
+              needed && shell->vm_count == KMR_VMS_MAX
+                  ? "too many VMs are started in this cluster: disable one"
+                  : "no such VM here");
         return;
     }
     if (is_of_another(client, vm, action,

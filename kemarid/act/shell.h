@@ -82,7 +82,8 @@ struct kmr_shell;
 /* What every file may read of a VM. */
 struct kmr_vm {
     struct kmr_shell *shell;
-    unsigned index; /* in shell->vms; a VM stays there until kemarid ends */
+    unsigned index;     /* in shell->vms; see kmr_shell_vm() */
+    uint64_t active_ms; /* when it was last seen not dormant, or was met */
     struct kmr_pair pair;
     struct kmr_verify_run verify;
     bool assumed_in_sync;    /* Nothing was compared since a clean stop. */
@@ -102,7 +103,9 @@ struct kmr_shell_health;
 /* How a part calls the daemon above it. */
 struct kmr_hooks {
     void (*turn)(struct kmr_vm *vm, struct kmr_event *event);
-    void (*met)(struct kmr_vm *vm);        /* nobody had spoken of it here */
+    void (*met)(struct kmr_vm *vm); /* nobody had spoken of it here */
+    /* Its slot is wanted. False: it has to stay. */
+    bool (*forget)(struct kmr_vm *vm);
     void (*left)(struct kmr_shell *shell); /* we left the group ourselves */
     const struct kmr_monitor_ops *monitor;
 };
@@ -137,6 +140,11 @@ struct kmr_shell {
 
 /* ---- vm.c ---- */
 void kmr_new_uuid(char ret_uuid[KMR_UUID_MAX]); /* a random one */
+/*
+ * Finds a VM, or creates it. If all slots are taken, a dormant VM is forgotten,
+ * and the new one gets its struct and index. NULL: unknown, a bad name, or
+ * KMR_VMS_MAX VMs are in use.
+ */
 struct kmr_vm *kmr_shell_vm(struct kmr_shell *shell, const char *name,
                             bool create);
 /* The event's time and fresh UUID are filled in. From within a step: when that
@@ -186,7 +194,10 @@ void kmr_shell_check_name(struct kmr_shell *shell);
 /* ---- state.c ---- */
 /* Reads the state files and adopts what runs. */
 int kmr_state_load(struct kmr_shell *shell);
-void kmr_state_adopt(struct kmr_vm *vm); /* what /run/kemari knows of it */
+/* Reads the files of a VM that is new in memory, if it has any. */
+void kmr_state_recall(struct kmr_vm *vm);
+/* Clears the slot, and keeps the files. False: not all is on disk yet. */
+bool kmr_state_forget(struct kmr_vm *vm);
 void kmr_state_write(struct kmr_vm *vm);
 /* One more line of what is kept for ever: who overruled which record. */
 int kmr_state_forced(const struct kmr_vm *vm);
@@ -449,6 +460,7 @@ void kmr_doctor_message(struct kmr_shell *shell, struct kmr_member *node,
 /* ---- status.c: JSON texts, to be freed ---- */
 char *kmr_shell_status_json(struct kmr_shell *shell, const char *vm);
 char *kmr_shell_events_json(struct kmr_shell *shell, const char *vm);
+void kmr_status_forget(struct kmr_vm *vm); /* clears the slot */
 /* The engine's last answer. */
 void kmr_status_engine(struct kmr_vm *vm, const struct kmr_qmp_status *status);
 /* Takes the per cent of the memory; returns those of memory and disks. */

@@ -231,6 +231,16 @@ void kmr_state_free(struct kmr_vm *vm)
     empty_outbox(vm, UINT64_MAX, false);
 }
 
+bool kmr_state_forget(struct kmr_vm *vm)
+{
+    if (OWN(vm).written < OWN(vm).ticket || vm->life.unsaved) {
+        return false;
+    }
+    kmr_state_free(vm);
+    memset(&OWN(vm), 0, sizeof(OWN(vm)));
+    return true;
+}
+
 /* ---- reading ---- */
 
 /* What this boot of the node knew of its QEMU. */
@@ -312,11 +322,6 @@ static bool adopt(struct kmr_vm *vm, const char *named)
     return vm->life.unsaved || kmr_phase_has_qemu(vm->pair.phase);
 }
 
-void kmr_state_adopt(struct kmr_vm *vm)
-{
-    adopt(vm, "");
-}
-
 int kmr_state_forced(const struct kmr_vm *vm)
 {
     const struct kmr_record *record = &vm->pair.agreed.record;
@@ -380,13 +385,14 @@ static void load_file(struct kmr_shell *shell, const char *file)
         reason = kmr_statetext_read(text, &agreed, name);
         if (!reason) {
             agreed.nodes = vm->pair.agreed.nodes;
+            agreed.there = MAX(agreed.there, vm->pair.agreed.there);
             vm->pair.agreed = agreed;
             kmr_text_set(OWN(vm).id, sizeof(OWN(vm).id), agreed.id);
         }
     }
     if (reason) {
         put_aside(vm, file, reason);
-        kmr_state_adopt(vm);
+        adopt(vm, "");
         kmr_state_write(vm);
         free(text);
         return;
@@ -416,6 +422,18 @@ static void load_file(struct kmr_shell *shell, const char *file)
     }
     OWN(vm).read = true;
     free(text);
+}
+
+void kmr_state_recall(struct kmr_vm *vm)
+{
+    g_autofree char *file = g_strconcat(vm->pair.vm, ".state", NULL);
+    g_autofree char *path = g_build_filename(KMR_STATE_DIR, file, NULL);
+
+    if (access(path, F_OK) != 0 && errno == ENOENT) {
+        adopt(vm, ""); /* its state file is lost, or there was none */
+    } else {
+        load_file(vm->shell, file);
+    }
 }
 
 int kmr_state_load(struct kmr_shell *shell)

@@ -68,6 +68,14 @@ void kmr_status_heard(struct kmr_vm *vm, unsigned member,
     }
 }
 
+void kmr_status_forget(struct kmr_vm *vm)
+{
+    for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
+        free(OWN(vm).views[i]);
+    }
+    memset(&OWN(vm), 0, sizeof(OWN(vm)));
+}
+
 const struct kmr_pair_status *kmr_status_of(const struct kmr_vm *vm,
                                             unsigned member)
 {

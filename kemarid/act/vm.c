@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "act/shell.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #include <uuid/uuid.h>
@@ -17,6 +18,40 @@ void kmr_new_uuid(char ret_uuid[KMR_UUID_MAX])
     uuid_unparse_lower(uuid, ret_uuid);
 }
 
+static int by_activity(const void *a, const void *b)
+{
+    const struct kmr_vm *const *x = a, *const *y = b;
+
+    return ((*x)->active_ms > (*y)->active_ms) -
+           ((*x)->active_ms < (*y)->active_ms);
+}
+
+/* Returns a free slot, or that of the VM that is dormant longest, or NULL. */
+static struct kmr_vm *take_slot(struct kmr_shell *shell)
+{
+    struct kmr_vm *vms[KMR_VMS_MAX], *vm;
+
+    if (shell->vm_count < KMR_VMS_MAX) {
+        vm = g_new0(struct kmr_vm, 1);
+        vm->index = shell->vm_count++;
+        shell->vms[vm->index] = vm;
+        return vm;
+    }
+    memcpy(vms, shell->vms, sizeof(vms));
+    qsort(vms, KMR_VMS_MAX, sizeof(vms[0]), by_activity);
+    for (unsigned i = 0; i < KMR_VMS_MAX; i++) {
+        unsigned index = vms[i]->index;
+
+        vm = vms[i];
+        if (kmr_pair_is_dormant(&vm->pair) && shell->hooks->forget(vm)) {
+            memset(vm, 0, sizeof(*vm));
+            vm->index = index;
+            return vm;
+        }
+    }
+    return NULL;
+}
+
 struct kmr_vm *kmr_shell_vm(struct kmr_shell *shell, const char *name,
                             bool create)
 {
@@ -27,13 +62,15 @@ struct kmr_vm *kmr_shell_vm(struct kmr_shell *shell, const char *name,
             return shell->vms[i];
         }
     }
-    if (!create || shell->vm_count == KMR_VMS_MAX || !kmr_text_is_name(name) ||
-        strlen(name) >= KMR_VM_MAX) {
+    if (!create || !kmr_text_is_name(name) || strlen(name) >= KMR_VM_MAX) {
         return NULL;
     }
-    vm = g_new0(struct kmr_vm, 1);
+    vm = take_slot(shell);
+    if (!vm) {
+        return NULL;
+    }
     vm->shell = shell;
-    vm->index = shell->vm_count;
+    vm->active_ms = kmr_now_ms();
     kmr_pair_init(&vm->pair, name, shell->config.node_name, shell->boot);
     vm->pair.limits = shell->config.limits;
     vm->pair.policy = shell->config.policy;
@@ -41,7 +78,6 @@ struct kmr_vm *kmr_shell_vm(struct kmr_shell *shell, const char *name,
     vm->pair.synced = shell->group.synced;
     vm->pair.agreed.nodes = shell->group.listed;
     vm->pair.agreed.there = kmr_group_there(&shell->group);
-    shell->vms[shell->vm_count++] = vm;
     if (shell->loaded) {
         shell->hooks->met(vm);
     }

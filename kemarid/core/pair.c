@@ -94,6 +94,21 @@ const struct kmr_peer *kmr_pair_peer(const struct kmr_pair *pair,
     return NULL;
 }
 
+bool kmr_pair_is_dormant(const struct kmr_pair *pair)
+{
+    for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
+        const struct kmr_peer *peer = &pair->peers[i];
+
+        if (peer->present && (peer->started || peer->has_qemu)) {
+            return false;
+        }
+    }
+    return pair->phase == KMR_PHASE_STOPPED && pair->claim == KMR_CLAIM_NONE &&
+           pair->disks.request.op == KMR_STORE_NONE &&
+           !pair->disks.replica.meta.open &&
+           kmr_record_all_dead(&pair->agreed.record);
+}
+
 bool kmr_pair_left(const struct kmr_pair *pair)
 {
     return !pair->leaving || pair->agreed.record.mode == KMR_MODE_DOWN ||

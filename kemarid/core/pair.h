@@ -471,6 +471,9 @@ bool kmr_pair_handover_waits(const struct kmr_pair *pair);
 /* The node where a domain of this name runs that is not ours, or NULL. */
 const char *kmr_pair_stranger(const struct kmr_pair *pair);
 
+/* The VM is stopped on all nodes, and nothing about it is being decided. */
+bool kmr_pair_is_dormant(const struct kmr_pair *pair);
+
 /* After LEAVE: nothing has to be decided any more before this kemarid ends. */
 bool kmr_pair_left(const struct kmr_pair *pair);
 

@@ -213,6 +213,21 @@ bool kmr_record_goes_on(const struct kmr_record *record, const char *id)
            kmr_record_was_owner(record, id);
 }
 
+static bool may_live(const struct kmr_inst *inst)
+{
+    return inst->id[0] != '\0' && !inst->dead;
+}
+
+bool kmr_record_all_dead(const struct kmr_record *record)
+{
+    for (unsigned i = 0; i < KMR_EARLIER_MAX; i++) {
+        if (may_live(&record->earlier[i])) {
+            return false;
+        }
+    }
+    return !may_live(&record->owner) && !may_live(&record->standby);
+}
+
 bool kmr_record_was_owner(const struct kmr_record *record, const char *id)
 {
     for (unsigned i = 0; i < KMR_EARLIER_MAX; i++) {

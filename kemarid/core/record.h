@@ -139,6 +139,9 @@ enum kmr_gate kmr_record_may_go_solo(const struct kmr_record *record,
 enum kmr_gate kmr_record_may_pair(const struct kmr_record *record,
                                   const char *id);
 
+/* Is every QEMU that the record names known to be dead? */
+bool kmr_record_all_dead(const struct kmr_record *record);
+
 /* Was `id` an owner, which is not known dead, before the present one? */
 bool kmr_record_was_owner(const struct kmr_record *record, const char *id);
 

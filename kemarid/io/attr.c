@@ -146,20 +146,38 @@ struct kmr_attr *kmr_attr_new(const char *updater)
     return g_memdup2(&attr, sizeof(attr));
 }
 
+static void free_entry(void *data)
+{
+    struct entry *e = data;
+
+    kmr_child_cancel(e->child);
+    kmr_timer_stop(&e->timer);
+    kmr_timer_stop(&e->settle);
+    g_free(e->name);
+    g_free(e->value);
+    g_free(e->lower);
+    g_free(e);
+}
+
 void kmr_attr_free(struct kmr_attr *attr)
 {
-    struct entry *e;
-
-    while ((e = g_queue_pop_head(&attr->entries))) {
-        kmr_child_cancel(e->child);
-        kmr_timer_stop(&e->timer);
-        kmr_timer_stop(&e->settle);
-        g_free(e->name);
-        g_free(e->value);
-        g_free(e->lower);
-        g_free(e);
-    }
+    g_queue_clear_full(&attr->entries, free_entry);
     g_free(attr);
+}
+
+/* Forgets the oldest attribute that has been removed. False: there is none. */
+static bool make_room(struct kmr_attr *attr)
+{
+    for (GList *at = attr->entries.head; at; at = at->next) {
+        struct entry *e = at->data;
+
+        if (e->phase == CLEAN && !e->value) {
+            g_queue_delete_link(&attr->entries, at);
+            free_entry(e);
+            return true;
+        }
+    }
+    return false;
 }
 
 /* As an XML id is. */
@@ -216,7 +234,7 @@ static int set(struct kmr_attr *attr, const char *name, const char *value,
         if (g_strcmp0(e->value, value) == 0) {
             return 0; /* it is that, or is about to be */
         }
-    } else if (attr->entries.length < KMR_ATTR_NAMES_MAX) {
+    } else if (attr->entries.length < KMR_ATTR_NAMES_MAX || make_room(attr)) {
         e = g_new0(struct entry, 1);
         e->attr = attr;
         e->name = g_strdup(name);

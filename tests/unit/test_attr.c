@@ -268,6 +268,23 @@ static void test_score_first(void **state)
     kmr_attr_free(attr);
 }
 
+/* The attributes of deleted VMs do not fill the table. */
+static void test_removed_makes_room(void **state)
+{
+    struct kmr_attr *attr = fresh("");
+    char name[16];
+
+    (void)state;
+    assert_int_equal(kmr_attr_set(attr, "removed", NULL), 0);
+    assert_true(run_until(idle, attr, 30000));
+    for (int i = 0; i < KMR_ATTR_NAMES_MAX; i++) {
+        snprintf(name, sizeof(name), "a%d", i);
+        assert_int_equal(kmr_attr_set(attr, name, "1"), 0);
+    }
+    assert_int_equal(kmr_attr_set(attr, "more", "1"), -ENOBUFS);
+    kmr_attr_free(attr);
+}
+
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
@@ -281,6 +298,7 @@ int main(void)
         cmocka_unit_test(test_free_while_writing),
         cmocka_unit_test(test_starved),
         cmocka_unit_test(test_score_first),
+        cmocka_unit_test(test_removed_makes_room),
     };
     int failed;
 
