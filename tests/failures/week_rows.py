@@ -472,10 +472,25 @@ def kept_apart(report):
     return problem
 
 
+def on_shared_file():
+    """Writes file.xml, which is vm1 on an image file. Returns the image."""
+    image = '/tmp/kemari-vm1.raw'  # the nodes share this machine's /tmp
+    with open(image, 'wb') as file:
+        file.truncate(64 << 20)
+    for node in pair.living():
+        text = re.sub(
+            "<disk type='network'(.*?)<source.*?</source>",
+            rf"<disk type='file'\1<source file='{image}'/>",
+            sh(node, 'cat /etc/kemari/vm1.xml'), flags=re.S)
+        sh(node, f"cat >/etc/kemari/file.xml <<'END'\n{text}\nEND\n")
+    return image
+
+
 def in_a_group(_report):
     """What is before a VM in a group and fails takes it with it, as the manual
     says: by its power button."""
-    second_vm(kind='')
+    image = on_shared_file()  # a plain VM on NBD would be refused
+    second_vm('/etc/kemari/file.xml', kind='')
     node = pair.living()[0]
     pcs(node, 'resource', 'create', 'before', 'ocf:pacemaker:Dummy')
     pcs(node, 'resource', 'group', 'add', 'both', 'before', 'vm1')
@@ -489,6 +504,7 @@ def in_a_group(_report):
         item['to'] == 'BOOTING' for item in since(at, 'vm1')), 120, 0.5)
     problem = ended_well(at, 'vm1')
     second_vm_goes('both')
+    os.unlink(image)
     return problem
 
 
@@ -517,16 +533,9 @@ def defined_too(_report):
 def lock_daemon(_report):
     """virtlockd keeps two domains from one image. A pair is no such thing, and
     the lock of a primary that died is in nobody's way."""
-    image = '/tmp/kemari-vm1.raw'  # the nodes share this machine's /tmp
-    with open(image, 'wb') as file:
-        file.truncate(64 << 20)
+    image = on_shared_file()
     for node in pair.living():
-        text = re.sub(
-            "<disk type='network'(.*?)<source.*?</source>",
-            rf"<disk type='file'\1<source file='{image}'/>",
-            sh(node, 'cat /etc/kemari/vm1.xml'), flags=re.S)
-        sh(node, f"cat >/etc/kemari/file.xml <<'END'\n{text}\nEND\n"
-           "echo 'lock_manager = \"lockd\"' >>/etc/libvirt/qemu.conf; "
+        sh(node, "echo 'lock_manager = \"lockd\"' >>/etc/libvirt/qemu.conf; "
            'setsid virtlockd -d')
         service(node, 'restart', 'libvirtd')
     second_vm('/etc/kemari/file.xml')
