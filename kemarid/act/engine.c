@@ -203,7 +203,9 @@ static void prepare(struct kmr_vm *vm, const struct kmr_effect *effect,
         .lost_ms = config->limits.lost_ms,
         .interval_ms = config->interval_ms,
         .max_in_flight = config->max_in_flight,
-        .overload = config->overload,
+        /* A copy that gives up would keep a busy guest here for ever. */
+        .overload =
+            kmr_pair_must_move(&vm->pair) ? "throttle" : config->overload,
         /* The engines agree on the smaller one, but only after the first copy;
          * and that ends when what is left fits. */
         .staging_mib = QB_MIN(config->staging_mib, OWN(vm).staging_mib),

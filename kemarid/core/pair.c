@@ -67,6 +67,11 @@ const char *kmr_pair_reason(const struct kmr_pair *pair)
                                                                : pair->reason;
 }
 
+bool kmr_pair_must_move(const struct kmr_pair *pair)
+{
+    return pair->demoted || pair->moving_to[0] != '\0';
+}
+
 bool kmr_pair_handover_waits(const struct kmr_pair *pair)
 {
     return pair->demoted && pair->phase != KMR_PHASE_HANDING_OVER &&

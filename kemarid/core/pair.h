@@ -465,6 +465,8 @@ const char *kmr_pair_force_refusal(const struct kmr_pair *pair);
  * failed, or why the phase changed last. "": all is well. */
 const char *kmr_pair_reason(const struct kmr_pair *pair);
 
+/* Pacemaker waits for the guest to get to another node. */
+bool kmr_pair_must_move(const struct kmr_pair *pair);
 /* The guest is to go to another node, and has not begun to. */
 bool kmr_pair_handover_waits(const struct kmr_pair *pair);
 
