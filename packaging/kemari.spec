@@ -91,6 +91,7 @@ fi
 %{_sbindir}/kemari-reserve
 %{_sbindir}/kemarid
 %{_libexecdir}/kemari
+%{_usr}/lib/ocf/lib/kemari
 %{_usr}/lib/ocf/resource.d/kemari
 %{_unitdir}/kemari-mced.service
 %{_unitdir}/kemari-metrics.service

@@ -2,6 +2,8 @@
 # The resource agent ocf:kemari:vm; included by Makefile.am.
 kemariocfdir = $(ocfdir)/resource.d/kemari
 kemariocf_SCRIPTS = resource-agents/vm
+kemariocflibdir = $(ocfdir)/lib/kemari
+dist_kemariocflib_DATA = resource-agents/drain.sh
 man_MANS += resource-agents/ocf_kemari_vm.7
 EXTRA_DIST += resource-agents/vm.in resource-agents/ocf_kemari_vm.7.in
 CLEANFILES += resource-agents/vm resource-agents/ocf_kemari_vm.7

@@ -6,6 +6,7 @@
 #include "core/text.h"
 
 #define REQUESTS_MAX 64
+#define STUCK_LOOK_MS 500u
 #define SCORE_LOOK_MS 50u
 #define SCORE_MAX_MS 10000u
 
@@ -19,6 +20,7 @@ struct kmr_request {
     uint64_t answer_ms;       /* not 0: it succeeded, and is answered by then */
     char owner[KMR_UUID_MAX]; /* HANDOVER, MIGRATE_TO: the one that is to */
     char target[KMR_NODE_MAX]; /* MIGRATE_TO */
+    enum kmr_if_stuck if_stuck;
 };
 
 static struct kmr_request *requests; /* not answered yet */
@@ -130,6 +132,26 @@ static void on_timeout(void *data)
     bool migrates;
     int code;
 
+    if (request->if_stuck == KMR_STUCK_REPORT &&
+        kmr_pair_handover_waits(&request->vm->pair)) {
+        const struct kmr_pair *pair = &request->vm->pair;
+
+        kmr_text_set(reason, sizeof(reason),
+                     "the guest runs on until it can be handed over: ");
+        kmr_text_add(reason, sizeof(reason),
+                     kmr_pair_reason(pair)[0] ? kmr_pair_reason(pair)
+                                              : pair->reason);
+        finish(request, KMR_OCF_STILL_HERE, reason);
+        return;
+    }
+    if (request->if_stuck == KMR_STUCK_REPORT && request->left_ms != 0) {
+        /* A handover that has begun can still fail. */
+        uint64_t look_ms = MIN(request->left_ms, STUCK_LOOK_MS);
+
+        request->left_ms -= look_ms;
+        kmr_timer_in(&request->timer, look_ms, on_timeout, request);
+        return;
+    }
     if (request->left_ms != 0) {
         event.limit_ms = kmr_power_off_ms(request->left_ms);
         /* No handover in half of the time: the guest has to go down. */
@@ -155,7 +177,7 @@ static void on_timeout(void *data)
 
 bool kmr_pending_add(struct kmr_ipc_client *client, struct kmr_vm *vm,
                      enum action action, uint64_t timeout_ms, const char *owner,
-                     const char *target)
+                     const char *target, enum kmr_if_stuck if_stuck)
 {
     struct kmr_request *request;
     unsigned count = 0;
@@ -175,8 +197,11 @@ bool kmr_pending_add(struct kmr_ipc_client *client, struct kmr_vm *vm,
     kmr_text_set(request->owner, sizeof(request->owner), owner);
     kmr_text_set(request->target, sizeof(request->target), target);
     if (action == ACTION_DEMOTE || action == ACTION_STOP) {
-        request->left_ms = timeout_ms - timeout_ms / 2;
-        timeout_ms /= 2;
+        request->if_stuck = if_stuck;
+        request->left_ms = if_stuck == KMR_STUCK_END_NOW
+                               ? timeout_ms
+                               : timeout_ms - timeout_ms / 2;
+        timeout_ms -= request->left_ms;
     }
     request->next = requests;
     requests = request;

@@ -24,6 +24,13 @@ enum action {
     ACTION_HANDOVER /* an operator's */
 };
 
+/* What a demote or a stop does if the guest can't be handed over. */
+enum kmr_if_stuck {
+    KMR_STUCK_END,     /* shut it down after half of the timeout */
+    KMR_STUCK_END_NOW, /* shut it down at once */
+    KMR_STUCK_REPORT,  /* answer KMR_OCF_STILL_HERE after half of the timeout */
+};
+
 /* What the guest may take of the time that Pacemaker waits. */
 static inline uint32_t kmr_power_off_ms(uint64_t timeout_ms)
 {
@@ -37,6 +44,6 @@ static inline uint32_t kmr_power_off_ms(uint64_t timeout_ms)
  */
 bool kmr_pending_add(struct kmr_ipc_client *client, struct kmr_vm *vm,
                      enum action action, uint64_t timeout_ms, const char *owner,
-                     const char *target);
+                     const char *target, enum kmr_if_stuck if_stuck);
 
 #endif

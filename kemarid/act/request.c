@@ -87,6 +87,15 @@ static void set_parameters(struct kmr_vm *vm, int argc, const char *const *argv)
                  kmr_ipc_value(argc, argv, "origin"));
 }
 
+static enum kmr_if_stuck if_stuck(int argc, const char *const *argv)
+{
+    const char *word = kmr_ipc_value(argc, argv, "if-stuck");
+
+    return strcmp(word, "report") == 0    ? KMR_STUCK_REPORT
+           : strcmp(word, "end-now") == 0 ? KMR_STUCK_END_NOW
+                                          : KMR_STUCK_END;
+}
+
 static void monitor(struct kmr_ipc_client *client, struct kmr_vm *vm,
                     bool probe)
 {
@@ -289,12 +298,18 @@ static void resource(struct kmr_shell *shell, struct kmr_ipc_client *client,
         event.flag = strcmp(kmr_ipc_value(argc, argv, "promotable"), "0") == 0;
     } else if (action == ACTION_DEMOTE) {
         event.flag = kmr_wish_moves(vm, argc, argv);
+        event.mistaken = kmr_ipc_value(argc, argv, "mistaken")[0] != '\0' &&
+                         kmr_pair_guest_here(&vm->pair);
     } else if (action == ACTION_STOP) {
         event.flag = kmr_wish_others_stay(shell, argc, argv);
     }
     kmr_text_set(event.node, sizeof(event.node), target);
-    if (kmr_pending_add(client, vm, action, timeout_ms, vm->pair.instance,
-                        target)) {
+    if (event.mistaken) {
+        kmr_shell_step(vm, &event);
+        reply(client, KMR_OCF_SUCCESS, "");
+    } else if (kmr_pending_add(client, vm, action, timeout_ms,
+                               vm->pair.instance, target,
+                               if_stuck(argc, argv))) {
         kmr_shell_step(vm, &event);
     }
 }
@@ -327,7 +342,7 @@ static void move_vm(struct kmr_shell *shell, struct kmr_ipc_client *client,
             network.reason, vm->pair.vm);
         reply(client, 1, text);
     } else if (kmr_pending_add(client, vm, ACTION_HANDOVER, TIMEOUT_MS,
-                               record->owner.id, "")) {
+                               record->owner.id, "", KMR_STUCK_END)) {
         kmr_text_set(msg.vm, sizeof(msg.vm), vm->pair.vm);
         kmr_text_set(msg.reason, sizeof(msg.reason), "by an operator");
         kmr_shell_send(shell, &msg);

@@ -21,6 +21,7 @@ enum kmr_ocf {
     KMR_OCF_NOT_RUNNING = 7,
     KMR_OCF_RUNNING_PROMOTED = 8,
     KMR_OCF_FAILED_PROMOTED = 9,
+    KMR_OCF_STILL_HERE = 75, /* only for the agent: no handover has begun */
     KMR_OCF_DEGRADED = 190,
     KMR_OCF_DEGRADED_PROMOTED = 191,
     KMR_OCF_PENDING = -1, /* not decided yet: ask again after the next step */

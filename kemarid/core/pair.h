@@ -245,6 +245,7 @@ struct kmr_event {
     /* DEMOTE, STOP, CLOSE: how long the guest may take to power off; 0:
      * limits.shutdown_ms. PROMOTE: how long Pacemaker waits; 0: for ever */
     uint32_t limit_ms;
+    bool mistaken; /* DEMOTE: this node will be promoted again; see the agent */
     /* CLUSTER */
     bool quorate, synced;
     unsigned nodes, there; /* as in struct kmr_consensus */

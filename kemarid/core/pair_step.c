@@ -138,7 +138,8 @@ static void action_demote(struct kmr_step *step)
 
     pair->want = KMR_WANT_UNPROMOTED;
     pair->promote = false;
-    pair->demoted = step->event->flag && !pair->closing &&
+    pair->demoted = step->event->flag && !step->event->mistaken &&
+                    !pair->closing &&
                     (kmr_pair_owns(pair) || pair->phase == KMR_PHASE_ADOPTING);
     kmr_step_effect(step, KMR_EFFECT_PERSIST);
     if (!kmr_pair_owns(pair)) {
@@ -147,13 +148,13 @@ static void action_demote(struct kmr_step *step)
         }
         return;
     }
-    if (!step->event->flag) {
+    if (!step->event->flag && !step->event->mistaken) {
         kmr_owner_shut_down(step, "demoted by Pacemaker, nobody promoted");
     }
     /*
      * Otherwise the guest is handed over once it is protected, with retries. We
      * don't shut it down just because the target is lost or has failed. The
-     * shell sends CLOSE after half of Pacemaker's timeout.
+     * daemon sends CLOSE if the agent can't make Pacemaker wait.
      */
 }
 

@@ -179,6 +179,39 @@ static void look_at_fencing(json_t *findings)
     }
 }
 
+/* The agent does not override an on-fail that the operator has set. */
+static void look_at_operations(json_t *findings)
+{
+    static char text[CAPABILITIES_MAX];
+    xmlDoc *doc;
+    xmlNode *first;
+
+    if (!output("timeout 5 cibadmin --query --no-children --xpath \"//primitive"
+                "[@provider='kemari'][operations/op[@name='demote' or "
+                "@name='stop'][@on-fail!='block']]\" 2>/dev/null",
+                text, sizeof(text))) {
+        return;
+    }
+    doc = kmr_xml_parse(text, strlen(text));
+    first = doc ? xmlDocGetRootElement(doc) : NULL;
+    if (kmr_xml_is(first, "xpath-query")) {
+        first = first->children;
+    }
+    for (const xmlNode *n = first; n; n = n->next) {
+        char id[128];
+
+        if (kmr_xml_is(n, "primitive") &&
+            kmr_xml_prop(n, "id", id, sizeof(id))) {
+            say(findings, WARNING, "resources",
+                "%s has an on-fail with which a drain can shut the guest down: "
+                "pcs resource update %s op demote timeout=240s op stop "
+                "timeout=120s",
+                id, id);
+        }
+    }
+    xmlFreeDoc(doc);
+}
+
 static void look_at_corosync(json_t *findings)
 {
     char text[256];
@@ -410,6 +443,7 @@ json_t *kmr_ctl_examine(const char *health, const char *lacks,
         }
     }
     look_at_fencing(findings);
+    look_at_operations(findings);
     look_at_corosync(findings);
     look_at_emulator(findings, config_path, emulator);
     look_at_clock(findings);
