@@ -113,6 +113,8 @@ struct kmr_ctl_verify {
 };
 /* `vm` is NULL with --all. Returns the exit code, 1 for a mismatch. */
 int kmr_ctl_verify(const char *vm, const struct kmr_ctl_verify *options);
+/* Returns the bytes of all disks that the last copy had to leave out. */
+long long kmr_ctl_unreadable_bytes(const json_t *pair);
 /* Returns in what the pair's replicas differ and what to do, or "". */
 const char *kmr_ctl_mismatch(const json_t *pair);
 int kmr_ctl_verify_percent(const json_t *pair);

@@ -145,6 +145,12 @@ static void show_pairs(const json_t *pairs)
                (double)kmr_ctl_number(json_object_get(pair, "own_disks"),
                                       "kept"));
     }
+    family("kemari_vm_unreadable_bytes", "gauge",
+           "size of the sectors that the last copy could not read");
+    json_array_foreach(pairs, i, pair) {
+        sample("kemari_vm_unreadable_bytes", pair, NULL, NULL,
+               (double)kmr_ctl_unreadable_bytes(pair));
+    }
     show_verify(pairs, "kemari_vm_mismatch_bytes", "mismatch_bytes",
                 "size of the blocks in which the replicas are known to differ");
     show_verify(pairs, "kemari_vm_verified_timestamp_seconds", "verified",

@@ -88,6 +88,19 @@ int kmr_ctl_verify_percent(const json_t *pair)
                : (int)(100.0 * (double)done / (double)total);
 }
 
+long long kmr_ctl_unreadable_bytes(const json_t *pair)
+{
+    const json_t *own_disks = json_object_get(pair, "own_disks");
+    const json_t *disk;
+    unsigned long long bytes = 0;
+    size_t i;
+
+    json_array_foreach(json_object_get(own_disks, "disks"), i, disk) {
+        bytes += (unsigned long long)kmr_ctl_number(disk, "unreadable");
+    }
+    return (long long)bytes;
+}
+
 static bool has_kept_replica(const json_t *pair)
 {
     return kmr_ctl_number(json_object_get(pair, "own_disks"), "kept") > 0;
@@ -96,7 +109,8 @@ static bool has_kept_replica(const json_t *pair)
 /* kmr_ctl_judge() leaves these out, because they have their own metrics. */
 static bool replicas_differ(const json_t *pair)
 {
-    return *kmr_ctl_mismatch(pair) || has_kept_replica(pair);
+    return *kmr_ctl_mismatch(pair) || has_kept_replica(pair) ||
+           kmr_ctl_unreadable_bytes(pair) > 0;
 }
 
 static enum kmr_ctl_verdict exit_code(const json_t *pair)

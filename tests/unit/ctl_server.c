@@ -20,6 +20,9 @@ static const char status[] =
     "\"primary\":{\"node\":\"node1\",\"instance\":\"i2\"},"
     "\"standby\":{\"node\":\"node2\",\"instance\":\"i3\"}},"
     "{\"name\":\"old\",\"resource\":\"vm2\",\"state\":\"stopped\"}]}";
+static const char unreadable[] =
+    "{\"quorate\":true,\"pairs\":[{\"name\":\"worn\",\"state\":\"protected\","
+    "\"own_disks\":{\"disks\":[{\"unreadable\":512},{\"unreadable\":0}]}}]}";
 static const char health[] =
     "{\"nodes\":[{\"node\":\"node1\",\"health\":\"green\","
     "\"watched\":\"no kemari-mced\"}]}";
@@ -59,6 +62,8 @@ static void on_request(struct kmr_ipc_client *client, int argc,
     }
     if (argc > 1 && strcmp(argv[1], "new") == 0) {
         kmr_ipc_reply(client, 1, "", "no such VM: new");
+    } else if (argc > 1 && strcmp(argv[1], "worn") == 0) {
+        kmr_ipc_reply(client, 0, unreadable, "");
     } else if (argc > 0 && strcmp(argv[0], "status") == 0) {
         kmr_ipc_reply(client, 0, status, "");
     } else if (argc > 0 && strcmp(argv[0], "health") == 0) {

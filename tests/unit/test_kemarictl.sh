@@ -159,6 +159,7 @@ expect 1 "old  stopped" status
 expect 1 "vm0: syncing 40% (node1): a <b> & c" status vm0
 expect 1 "primary   node1" status vm0
 expect 1 "p50 1  p95 2  p99 3  max 4 us" status vm0
+expect 1 "worn: protected" status worn
 
 # pacemaker "RESOURCES": what is to run, by crm_mon
 pacemaker()
@@ -240,6 +241,7 @@ expect 1 "it failed" drill vm1
 
 expect 0 'kemari_vm_state{vm="vm0",state="syncing"} 1' metrics
 expect 0 'kemari_vm_freeze_seconds{vm="vm0",quantile="0.95"} 2e-06' metrics
+expect 0 'kemari_vm_unreadable_bytes{vm="vm1"} 0' metrics
 expect 0 'kemari_node_health{node="node1",colour="green"} 1' metrics
 expect 0 '"progress": 40' --output-as=json status
 expect 0 '<reason>a &lt;b&gt; &amp; c</reason>' status --output-as=xml
