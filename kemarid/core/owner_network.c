@@ -20,8 +20,10 @@ void kmr_network_changed(struct kmr_step *step)
 bool kmr_network_holds_back(const struct kmr_pair *pair)
 {
     /* Pacemaker restarts a guest whose migration fails, and a guest that has
-     * stopped for an I/O error serves nobody here either. */
-    if (pair->alone || pair->trouble.run == KMR_RUN_IO_ERROR ||
+     * stopped for an I/O error serves nobody here either. One that reads an
+     * overwritten image would spoil the good replica. */
+    if (pair->alone || pair->disks.damage == KMR_DAMAGE_WRITTEN ||
+        pair->trouble.run == KMR_RUN_IO_ERROR ||
         (pair->demoted && pair->network.overruled)) {
         return false;
     }

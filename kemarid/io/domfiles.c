@@ -78,10 +78,11 @@ static void check_paths(struct walk *walk, const xmlNode *node)
     }
 }
 
-/* `layer` is the last image that the XML names for a disk. */
-static void check_last_layer(struct walk *walk, xmlNode *layer)
+/* `layer` is a <disk>, or a <backingStore> of it. */
+static void check_layer(struct walk *walk, xmlNode *layer)
 {
     const xmlNode *source = kmr_xml_child(layer, "source");
+    const xmlNode *below = kmr_xml_child(layer, "backingStore");
     bool top = kmr_xml_is(layer, "disk");
     char path[PATH_MAX], format[16];
     struct kmr_qcow2 header = { 0 };
@@ -110,7 +111,7 @@ static void check_last_layer(struct walk *walk, xmlNode *layer)
     if (err == -ENOENT || err == -ELOOP || err == -EBADMSG) {
         refuse(walk, layer, "%s: %s", path,
                err == -EBADMSG ? "not in qcow2 format" : strerror(-err));
-    } else if (err) {
+    } else if (err && !below) {
         refuse(walk, layer,
                "can't tell whether %s has a backing image (%s): name "
                "its whole chain in the XML, and end it with "
@@ -121,13 +122,13 @@ static void check_last_layer(struct walk *walk, xmlNode *layer)
                "%s names an external data file: restore the image, "
                "unless you made it so",
                path);
-    } else if (header.has_backing) {
+    } else if (header.has_backing && !kmr_xml_child(below, "source")) {
         refuse(walk, layer,
                "%s names a backing image, but the XML does not: if "
                "you made this overlay, name its base in "
                "<backingStore>",
                path);
-    } else if (walk->starting) {
+    } else if (walk->starting && !below) {
         xmlNewChild(layer, NULL, BAD_CAST "backingStore", NULL);
     }
 }
@@ -149,13 +150,9 @@ static unsigned walk_domain(struct walk *walk, const xmlNode *root)
         return walk->errors;
     }
     for (xmlNode *node = devices->children; node; node = node->next) {
-        xmlNode *layer = node;
-
-        while (kmr_xml_child(layer, "backingStore")) {
-            layer = kmr_xml_child(layer, "backingStore");
-        }
-        if (kmr_xml_is(node, "disk")) {
-            check_last_layer(walk, layer);
+        for (xmlNode *layer = kmr_xml_is(node, "disk") ? node : NULL; layer;
+             layer = kmr_xml_child(layer, "backingStore")) {
+            check_layer(walk, layer);
         }
     }
     return walk->errors;

@@ -224,6 +224,7 @@ static int import(xmlDoc *doc, const char *name, const char *path,
                   bool in_libvirt, bool own_disks, bool guest_changes,
                   const char *config_path)
 {
+    g_autofree char *folder = g_path_get_dirname(path);
     char draft[PATH_MAX + 8];
     json_t *findings;
     bool good;
@@ -233,6 +234,13 @@ static int import(xmlDoc *doc, const char *name, const char *path,
                 "%s is there already: remove it, or give another name with "
                 "--output=FILE\n",
                 path);
+        return KMR_CTL_FAILED;
+    }
+    if (access(folder, W_OK) != 0) {
+        fprintf(
+            stderr,
+            "can't write to %s: %s; name another place with --output=FILE\n",
+            folder, strerror(errno));
         return KMR_CTL_FAILED;
     }
     snprintf(draft, sizeof(draft), "%s.new", path);
