@@ -37,7 +37,7 @@ static bool names_another(const char *list, const char *self, const char *but)
     return false;
 }
 
-/* Are there instances on other nodes that stay? Where Pacemaker does not say
+/* Do instances on other nodes stay, or start? Where Pacemaker does not say
  * (no notify=true), the core waits and sees. */
 bool kmr_wish_others_stay(const struct kmr_shell *shell, int argc,
                           const char *const *argv)
@@ -46,6 +46,8 @@ bool kmr_wish_others_stay(const struct kmr_shell *shell, int argc,
     const char *going = kmr_ipc_value(argc, argv, "stop-nodes");
 
     return going[0] == '\0' ||
+           names_another(kmr_ipc_value(argc, argv, "start-nodes"), self,
+                         going) ||
            names_another(kmr_ipc_value(argc, argv, "unpromoted-nodes"), self,
                          going) ||
            names_another(kmr_ipc_value(argc, argv, "promoted-nodes"), self,

@@ -122,10 +122,10 @@ static void judge_nic(const struct end *primary, const struct end *standby,
 {
     if (is_faulty(primary->nic, standby->nic)) {
         link_fault(primary, true, verdict);
-        /* STP ends by itself, and a TAP device is detached on purpose. */
+        /* STP ends by itself, and a TAP device is detached on purpose. A bridge
+         * without an uplink may be host-only, with a container on the peer. */
         if (standby->nic && standby->nic->link == KMR_LINK_UP &&
-            (primary->nic->link == KMR_LINK_DOWN ||
-             primary->nic->link == KMR_LINK_NO_UPLINK)) {
+            primary->nic->link == KMR_LINK_DOWN) {
             verdict->move = KMR_NET_MOVE_WANTED;
         }
     } else if (standby->nic && is_faulty(standby->nic, primary->nic)) {
