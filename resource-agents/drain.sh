@@ -14,6 +14,7 @@ NODE_STATE="//node_state[@uname='$NODE']"
 BLOCK_NOTE="on-fail is set by Kemari during a drain"
 NOT_CONNECTED=102 # exit codes of cibadmin
 NO_SUCH_OBJECT=105
+TIMED_OUT=124 # of timeout(1)
 SCORE_OWNER=10000 # KMR_SCORE_OWNER
 SCORE_WAIT_S=30
 RETRY_TIMEOUT_MS=7000
@@ -67,13 +68,17 @@ await_score()
     while cib_lacks "$score" && [ "$(date +%s)" -lt "$deadline" ]; do
         sleep 1
     done
+    ! cib_lacks "$score"
 }
 
 # The injected result stands in for the one that the pending demote replaced.
+# If the scheduler does not answer in time, the guest stays.
 would_stay_promoted()
 {
-    timeout 20 crm_simulate --live-check --simulate --output-as=xml \
-        --op-inject "${RESOURCE}_promote_0@$NODE=0" 2>/dev/null |
+    plan=$(timeout 20 crm_simulate --live-check --simulate --output-as=xml \
+        --op-inject "${RESOURCE}_promote_0@$NODE=0" 2>/dev/null)
+    [ $? -ne "$TIMED_OUT" ] || return 0
+    printf '%s\n' "$plan" |
         xmllint --xpath "//revised_cluster_status/resources//resource[\
 @id='$RESOURCE'][@role='Promoted' or @role='Master']/node[@name='$NODE']" - \
             >/dev/null 2>&1
@@ -91,8 +96,7 @@ ${OCF_RESKEY_CRM_meta_notify_promote_uname:-}" || return
     *"value=\"$SCORE_OWNER\""*) ;;
     *value=\"[-0-9]*) return 1 ;; # the guest has left already
     esac
-    timed await_score
-    timed would_stay_promoted
+    ! timed await_score || timed would_stay_promoted
 }
 
 # ---- on-fail=block ----
@@ -166,7 +170,8 @@ await_departure()
     while sleep 1; do
         cib_has "$failure"
         case $? in
-        "$NO_SUCH_OBJECT" | "$NOT_CONNECTED") return 1 ;;
+        "$NO_SUCH_OBJECT") return 1 ;;
+        "$NOT_CONNECTED") pidof pacemakerd >/dev/null || return 1 ;;
         esac
         if must_end; then
             ask_kemarid stop if-stuck=end-now && return

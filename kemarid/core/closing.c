@@ -17,13 +17,15 @@ static bool is_deaf(const struct kmr_pair *pair)
            pair->trouble.run == KMR_RUN_INTERNAL_ERROR;
 }
 
-/* Another node could take the guest, once the pair is protected. */
+/* Another node could take the guest, once the pair is protected. A node that
+ * left without a stop is restarting its kemarid, or rebooting. */
 static bool somebody_could(const struct kmr_pair *pair)
 {
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
         const struct kmr_peer *peer = &pair->peers[i];
 
-        if (peer->node[0] != '\0' && peer->present && peer->started) {
+        if (peer->present ? peer->started
+                          : peer->was_started && pair->quorate) {
             return true;
         }
     }

@@ -98,6 +98,7 @@ void kmr_fact_peer(struct kmr_step *step)
     peer->present = event->present;
     peer->up = event->up;
     peer->started = event->started;
+    peer->was_started = event->present ? event->started : peer->was_started;
     peer->idle = event->idle;
     peer->has_qemu = event->has_qemu;
     peer->looked = event->looked;

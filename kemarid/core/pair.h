@@ -337,6 +337,7 @@ struct kmr_peer {
     uint64_t boot;
     uint64_t dead_boot; /* the boot that was fenced; 0: none */
     bool present, up, started, idle, has_qemu, looked, stranger;
+    bool was_started; /* `started`, when it was last present */
     enum kmr_beats beats;
     enum kmr_colour colour;
     uint64_t avoid_until_ms;    /* it failed as a standby */

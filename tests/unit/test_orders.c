@@ -35,6 +35,20 @@ static void test_stop_hands_over(void **state)
     assert_int_equal(sim.max_running, 1);
 }
 
+static void test_stop_waits_for_an_absent_peer(void **state)
+{
+    (void)state;
+    sim_init(&sim, 3);
+    sim_protect(&sim);
+    sim_event(&sim, 2, KMR_EVENT_STOP, false);
+    sim_kemarid_dies(&sim, 1);
+    sim_run(&sim, 100);
+    sim_event(&sim, 0, KMR_EVENT_STOP, true);
+    sim_run(&sim, 30000);
+    assert_true(kmr_pair_owns(pair(0)));
+    assert_null(strstr(sim.trace, "SHUTTING_DOWN"));
+}
+
 /* A whole cluster stops, and the nodes don't begin at the same moment: the
  * last one shuts the guest down, nobody kills it. */
 static void test_cluster_stops(void **state)
@@ -347,6 +361,7 @@ int main(void)
 {
     static const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_stop_hands_over),
+        cmocka_unit_test(test_stop_waits_for_an_absent_peer),
         cmocka_unit_test(test_cluster_stops),
         cmocka_unit_test(test_button_again),
         cmocka_unit_test(test_standby_lost_meanwhile),
