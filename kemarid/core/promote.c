@@ -13,6 +13,9 @@ void kmr_promote(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     const struct kmr_event *event = step->event;
+    /* A takeover can still fail, and then the promote has to end, too. */
+    bool takes_over = pair->phase == KMR_PHASE_CLAIMED ||
+                      pair->phase == KMR_PHASE_TAKING_OVER;
 
     pair->want = KMR_WANT_PROMOTED;
     pair->disks.inspect = true;
@@ -22,7 +25,8 @@ void kmr_promote(struct kmr_step *step)
     }
     /* After a failed boot we only report the failure for a while. Pacemaker
      * needs time to see the lower score. */
-    pair->promote = !kmr_pair_owns(pair) && pair->failure_ms == 0;
+    pair->promote =
+        (!kmr_pair_owns(pair) || takes_over) && pair->failure_ms == 0;
     /* A handover that begins later could end after Pacemaker has given up. */
     pair->promote_end_ms =
         event->limit_ms != 0 ? event->now_ms + event->limit_ms / 2 : UINT64_MAX;
