@@ -126,6 +126,12 @@ void sim_store_due(struct sim *sim, unsigned n)
             (unsigned)meta->history[0].epoch, meta->open ? " open" : "",
             meta->crashed ? " crashed" : "", meta->outdated ? " outdated" : "");
     sim_step(sim, n, &event);
+    /* A kemarid that was restarted finds a deleted image, too. */
+    if (meta->open && node->replica.store.inode != node->replica.image.inode) {
+        sim_step(sim, n,
+                 &(struct kmr_event){ .type = KMR_EVENT_DAMAGE,
+                                      .damage = KMR_DAMAGE_DETACHED });
+    }
 }
 
 /* The request may have reached the disk all the same. */

@@ -304,7 +304,6 @@ void sim_check_boot(struct sim *sim, int index)
     if (sim->own || sim->reserved) {
         supersede(sim, index);
     }
-    sim_data_boots(sim, index);
     if (inst->declared) {
         sim_fail(sim, "rule 8: i%u boots after it was said to be dead",
                  inst->id);

@@ -164,6 +164,7 @@ static void live(struct sim *sim, unsigned n, struct kmr_life_event *event)
         break;
     case KMR_LIFE_RESUME:
         if (sim->own) {
+            sim_data_boots(sim, node->qemu);
             sim_event(sim, n, KMR_EVENT_RESUMING, false);
         }
         give(sim, n, 8, KMR_ORDER_MS);
