@@ -153,6 +153,16 @@ $NODE_STATE//${shutdown}[@value<$(($(date +%s) - SHUTDOWN_WAIT_S)) or \
 not(//node_state[@crmd!='offline'][@crmd!='0'][not(.//$shutdown)])]]"
 }
 
+# This node is in standby, and not all are. The guest then waits, even if no
+# other node can take it now.
+only_some_in_standby()
+{
+    standby="instance_attributes/nvpair[@name='standby']\
+[@value='on' or @value='true' or @value='yes' or @value='1']"
+    cib_has "//nodes[node[@uname='$NODE']/$standby][node[not($standby)]]" &&
+        ! must_end
+}
+
 ask_briefly()
 {
     TIMEOUT_MS=$RETRY_TIMEOUT_MS
@@ -207,6 +217,9 @@ finish_drain()
 # A demote or a stop. Arguments as for ask_kemarid.
 drain()
 {
+    if timed only_some_in_standby; then
+        set -- "$@" waits=1
+    fi
     timed ask_kemarid_with_nodes "$@" if-stuck=report
     rc=$?
     [ "$rc" -eq "$STILL_HERE" ] || return "$rc"

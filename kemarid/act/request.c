@@ -302,6 +302,7 @@ static void resource(struct kmr_shell *shell, struct kmr_ipc_client *client,
                          kmr_pair_guest_here(&vm->pair);
     } else if (action == ACTION_STOP) {
         event.flag = kmr_wish_others_stay(shell, argc, argv);
+        event.waits = kmr_ipc_value(argc, argv, "waits")[0] != '\0';
     }
     kmr_text_set(event.node, sizeof(event.node), target);
     if (event.mistaken) {

@@ -45,7 +45,7 @@ bool kmr_wish_others_stay(const struct kmr_shell *shell, int argc,
     const char *self = shell->config.node_name;
     const char *going = kmr_ipc_value(argc, argv, "stop-nodes");
 
-    return going[0] == '\0' ||
+    return going[0] == '\0' || kmr_ipc_value(argc, argv, "waits")[0] != '\0' ||
            names_another(kmr_ipc_value(argc, argv, "start-nodes"), self,
                          going) ||
            names_another(kmr_ipc_value(argc, argv, "unpromoted-nodes"), self,

@@ -58,7 +58,7 @@ bool kmr_closing_consider(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
-    if (pair->demoted && pair->want == KMR_WANT_STOPPED &&
+    if (pair->demoted && pair->want == KMR_WANT_STOPPED && !pair->stop_waits &&
         !somebody_could(pair)) {
         kmr_owner_shut_down(step, "stopped by Pacemaker, on all nodes");
     }

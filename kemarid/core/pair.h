@@ -245,6 +245,7 @@ struct kmr_event {
     /* DEMOTE, STOP, CLOSE: how long the guest may take to power off; 0:
      * limits.shutdown_ms. PROMOTE: how long Pacemaker waits; 0: for ever */
     uint32_t limit_ms;
+    bool waits;    /* STOP: the guest waits even if no node could take it now */
     bool mistaken; /* DEMOTE: this node will be promoted again; see the agent */
     /* CLUSTER */
     bool quorate, synced;
@@ -392,6 +393,7 @@ struct kmr_pair {
     char handover_why[KMR_REASON_MAX];
     /* Another node must get the guest: we retry the handover until it works. */
     bool demoted;
+    bool stop_waits;   /* `waits` of the last STOP */
     unsigned percent;  /* highest progress of the first copy */
     bool closing;      /* the guest is to power off ... */
     uint64_t close_ms; /* ... until then */

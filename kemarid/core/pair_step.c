@@ -111,6 +111,7 @@ static void action_stop(struct kmr_step *step)
     struct kmr_pair *pair = step->pair;
 
     pair->want = KMR_WANT_STOPPED;
+    pair->stop_waits = step->event->waits;
     pair->promote = false;
     pair->demoted = step->event->flag && !pair->alone && !pair->closing &&
                     kmr_pair_guest_here(pair);
