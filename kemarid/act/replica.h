@@ -29,7 +29,7 @@ void kmr_replica_free(struct kmr_vm *vm);
 
 /* ---- choice.c: the operator chooses between replicas ---- */
 
-/* Adds "replicas", "kept" and "choices" to the "own_disks" of a status. */
+/* Adds "replicas" and "kept" to the "own_disks" of a status. */
 void kmr_choice_json(const struct kmr_vm *vm, struct json_t *own_disks);
 /* `force-boot` and `discard`. Without `accepted` they only show the loss. */
 void kmr_choice_force(struct kmr_vm *vm, struct kmr_ipc_client *client,

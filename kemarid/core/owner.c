@@ -9,6 +9,8 @@
 
 /* The engine says this when it can't connect to a standby. */
 #define NO_ANSWER "no answer in "
+/* A standby's engine says this when its image has another size. */
+#define OTHER_SIZE "'size of disk "
 
 /* The back-off after `failures` in a row. */
 static uint64_t backoff_ms(unsigned failures)
@@ -59,6 +61,8 @@ void kmr_owner_lost_candidate(struct kmr_step *step, const char *reason)
     kmr_text_add(text, sizeof(text), reason);
     if (strstr(reason, NO_ANSWER)) {
         kmr_text_add(text, sizeof(text), "; does a firewall shut that port?");
+    } else if (strstr(reason, OTHER_SIZE)) {
+        kmr_text_add(text, sizeof(text), "; there: qemu-img resize");
     }
     kmr_owner_forget_candidate(pair);
     pair->order = KMR_ORDER_NONE;

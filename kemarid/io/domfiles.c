@@ -11,6 +11,7 @@
 
 #include <glib.h>
 
+#include "io/domxml_disks.h"
 #include "io/image.h"
 #include "io/safepath.h"
 #include "io/xmltree.h"
@@ -133,6 +134,19 @@ static void check_layer(struct walk *walk, xmlNode *layer)
     }
 }
 
+/* For `kemarictl check`, check_source.c says this. */
+static void check_transport(struct walk *walk, const xmlNode *disk)
+{
+    const xmlNode *host = kmr_xml_child(kmr_xml_child(disk, "source"), "host");
+
+    if (walk->starting && kmr_domxml_is_writable(disk) &&
+        kmr_xml_prop_is(host, "transport", "unix")) {
+        refuse(walk, host,
+               "a storage server behind a unix socket may write after a "
+               "takeover: name it by the address that all nodes reach");
+    }
+}
+
 static unsigned walk_domain(struct walk *walk, const xmlNode *root)
 {
     const xmlNode *os = kmr_xml_child(root, "os");
@@ -150,6 +164,7 @@ static unsigned walk_domain(struct walk *walk, const xmlNode *root)
         return walk->errors;
     }
     for (xmlNode *node = devices->children; node; node = node->next) {
+        check_transport(walk, node);
         for (xmlNode *layer = kmr_xml_is(node, "disk") ? node : NULL; layer;
              layer = kmr_xml_child(layer, "backingStore")) {
             check_layer(walk, layer);
