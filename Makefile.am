@@ -52,6 +52,7 @@ include tests/agent/local.mk
 include tests/check/local.mk
 include tests/runner/local.mk
 include tests/sim/local.mk
+include tests/coverage/local.mk
 include tests/model/local.mk
 include tests/fuzz/local.mk
 include tests/hardware/local.mk

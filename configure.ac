@@ -89,6 +89,11 @@ AS_IF([test "x$enable_sanitizers" = xyes],
       [AS_CASE([" $CFLAGS $CPPFLAGS "],
                [*" -O0 "*|*_FORTIFY_SOURCE*], [],
                [KMR_CFLAGS="$KMR_CFLAGS -D_FORTIFY_SOURCE=2"])])
+AC_ARG_ENABLE([coverage],
+              [AS_HELP_STRING([--enable-coverage],
+                              [line coverage with gcov, for tests only])],
+              [], [enable_coverage=no])
+AM_CONDITIONAL([COVERAGE], [test "x$enable_coverage" = xyes])
 AC_SUBST([KMR_CFLAGS])
 AC_SUBST([KMR_LDFLAGS])
 
@@ -110,4 +115,5 @@ AC_MSG_NOTICE([
     OCF agents in   $ocfdir/resource.d/kemari
     unit tests      $have_cmocka (cmocka)
     sanitizers      $enable_sanitizers
+    coverage        $enable_coverage
 ])
