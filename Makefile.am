@@ -25,6 +25,7 @@ dist_man_MANS =
 man_MANS =
 
 EXTRA_DIST = autogen.sh quickstart packages.list tests/run tests/list \
+	tests/conftest.py tests/pytest.ini tests/sandbox tests/kmrtest .flake8 \
 	tests/expected-skips tests/README.md README.md CHANGELOG.md \
 	CONTRIBUTING.md \
 	SECURITY.md \

@@ -11,8 +11,8 @@ import tempfile
 import time
 import uuid
 
-from machine import Machine, MachineError
-from stage import CLIENT_IP, FIRMWARE, GUEST_IP, run
+from kmrtest.engine.machine import Machine, MachineError
+from kmrtest.engine.stage import CLIENT_IP, FIRMWARE, GUEST_IP, run
 
 HERE = os.path.dirname(os.path.realpath(__file__))
 SHELL_PORT = 7000  # see ../guest/debian
@@ -192,8 +192,8 @@ class Unprotected:
         self.shell.settimeout(seconds or self.answer_s)
         began = time.monotonic()
         self.shell.sendall(
-            f't=$EPOCHREALTIME; {{ {command}\n}} &>/run/out; code=$?; '
-            'mapfile -t o </run/out; '
+            f"t=$EPOCHREALTIME; {{ {command}\n}} &>/run/out; code=$?; "
+            "mapfile -t o </run/out; "
             'printf "%s\\n" "${o[@]}" "end $code $t $EPOCHREALTIME"\n'.encode())
         text = ""
         for line in self.answers:

@@ -10,9 +10,9 @@ import socket
 import struct
 import time
 
-from machine import MachineError
+from kmrtest.engine.machine import MachineError
 from modes import ANSWER_S
-from stage import GUEST_IP
+from kmrtest.engine.stage import GUEST_IP
 
 ECHO_PORT, SINK_PORT, SOURCE_PORT = 7001, 7002, 7003  # see work.c
 PGBENCH = ("setpriv --reuid postgres /usr/lib/postgresql/*/bin/pgbench "

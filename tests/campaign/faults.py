@@ -7,9 +7,9 @@ import os
 import re
 import time
 
-from kmrlab import base, net, power
+from kmrtest.lab import base, net, power
 import orders
-import pair
+from kmrtest.lab import pair
 import rows
 
 
@@ -22,7 +22,7 @@ class Map:
     def on(self, node):
         """{vm: roles} of a node."""
         return {vm: {role for role, place in
-                     zip(('primary', 'standby'), places) if place == node}
+                     zip(("primary", "standby"), places) if place == node}
                 for vm, places in self.places.items() if node in places}
 
     def row(self, vm):
@@ -53,12 +53,12 @@ class Fault:
         self.lost = {}       # vm: roles
         self.unsettled = set()
         self.node = None     # that goes down
-        if kind.hits in ('primary', 'standby'):
+        if kind.hits in ("primary", "standby"):
             self.lost[vm] = {kind.hits}
         elif kind.hits:
             self.node = getattr(self.row, kind.hits[1:])
             self.lost = places.on(self.node)
-        if kind.unsettles == 'pair':
+        if kind.unsettles == "pair":
             self.unsettled = {vm}
         elif kind.unsettles:
             self.unsettled = set(places.on(getattr(self.row,
@@ -66,7 +66,7 @@ class Fault:
 
         touched = []
         if kind.touches:
-            touched = base.nodes() if kind.touches == 'all' else \
+            touched = base.nodes() if kind.touches == "all" else \
                 [getattr(self.row, kind.touches[1:])]
         # whose blackouts count as this fault's
         self.concerned = {vm} | self.endangers()
@@ -83,14 +83,14 @@ class Fault:
             return False
         for vm in self.endangers() & other.endangers():
             if vm in self.unsettled or vm in other.unsettled or \
-                    self.lost[vm] | other.lost[vm] == {'primary', 'standby'}:
+                    self.lost[vm] | other.lost[vm] == {"primary", "standby"}:
                 return False
         # a node's boot takes links and services with it: one at a time
         return not (self.node and self.node == other.node)
 
     def text(self):
-        return f'{self.kind.name} {self.vm} ({self.row.primary} -> ' \
-            f'{self.row.standby})'
+        return f"{self.kind.name} {self.vm} ({self.row.primary} -> " \
+            f"{self.row.standby})"
 
     def do(self):
         """Why it could not be done, or None."""
@@ -106,15 +106,15 @@ class Fault:
 def off(role):
     def act(row):
         row.now()
-        power.order(f'off {getattr(row, role)}')
+        power.command(f"off {getattr(row, role)}")
     return act
 
 
 def vanishes(row):
     row.now()
-    power.order(f'vanish {row.primary}')
+    power.command(f"vanish {row.primary}")
     time.sleep(5)
-    power.order(f'on {row.primary}')
+    power.command(f"on {row.primary}")
 
 
 def fenced_for(role, *links):
@@ -125,7 +125,7 @@ def fenced_for(role, *links):
         row.now()
         for link in links:
             net.cut(node, link)
-        base.wait_for(f'{node} to be fenced',
+        base.wait_for(f"{node} to be fenced",
                       lambda: base.pid_of(node) != lived, 30)
     return act
 
@@ -153,7 +153,7 @@ def degraded(role, link, *words):
 def killed(service, *roles, pause=1.0):
     def start(node):
         if base.pid_of(node):
-            rows.service(node, 'start', service)
+            rows.service(node, "start", service)
 
     def act(row):
         nodes = [getattr(row, role) for role in roles]
@@ -181,63 +181,63 @@ def hung(service, role, seconds):
 # What kills the third node of a pair as well is left to the other pairs: each
 # node is the primary's, the standby's and the third one of some pair.
 KINDS = [
-    Kind('qemu-killed', 10, rows.qemu_killed, hits='primary'),
-    Kind('qemu-hangs', 5, rows.qemu_hangs, hits='primary'),
-    Kind('standby-killed', 6, rows.standby_killed, hits='standby'),
-    Kind('standby-hangs', 4, rows.standby_hangs, hits='standby'),
-    Kind('node-off', 6, off('primary'), hits='@primary'),
-    Kind('repl-cut', 4, brief('primary', 'repl', 4), unsettles='@primary'),
-    Kind('repl-flaps', 3, brief('standby', 'repl', 0.5),
-         unsettles='@standby'),
-    Kind('cluster-cut', 3, fenced_for('primary', 'cluster'), hits='@primary'),
-    Kind('all-cut', 2, fenced_for('primary', *base.LINKS), hits='@primary'),
-    Kind('storage-cut', 3, brief('primary', 'storage', 2),
-         touches='@primary'),
-    Kind('repl-loss', 2, degraded('primary', 'repl', 'loss=20'),
-         unsettles='@primary'),
-    Kind('repl-delay', 2, degraded('primary', 'repl', 'delay=100'),
-         unsettles='@primary'),
-    Kind('cluster-loss', 2, degraded('standby', 'cluster', 'loss=10'),
-         hits='@standby'),
-    Kind('kemarid', 4, killed('kemarid', 'primary'),
-         touches='@primary'),
-    Kind('kemarid-standby', 4, killed('kemarid', 'standby'),
-         touches='@standby'),
-    Kind('kemarid-all', 3, killed('kemarid', 'primary', 'standby', 'third'),
-         touches='all'),
-    Kind('libvirtd', 4, killed('libvirtd', 'primary'),
-         touches='@primary'),
-    Kind('libvirtd-hangs', 4, hung('libvirtd', 'standby', 3),
-         touches='@standby'),
-    Kind('pacemaker', 3, killed('pacemaker', 'primary'), hits='@primary'),
-    Kind('corosync', 3, lambda row: (row.now(), rows.signal_service(
-        row.primary, 'corosync', 9)), hits='@primary'),
-    Kind('handover', 8, orders.given('kemarictl handover VM'),
-         hits='primary'),
-    Kind('takeover', 4, orders.given('kemarictl takeover VM'),
-         hits='primary'),
-    Kind('move', 5, orders.given(
-        'crm_resource -r VM-clone --move --promoted'), hits='primary'),
-    Kind('ban', 3, orders.given(
-        'crm_resource -r VM-clone --ban -N PRIMARY --promoted',
-        'crm_resource -r VM-clone --clear', pause=4), hits='primary'),
-    Kind('node-standby', 4, orders.given(
-        'crm_standby -N PRIMARY -v on', 'crm_standby -N PRIMARY -D', pause=6),
-         hits='@primary'),
-    Kind('cluster-left', 3, orders.cluster_left, hits='@primary'),
-    Kind('maintenance', 3, orders.given(
-        'crm_attribute -n maintenance-mode -v true',
-        'crm_attribute -n maintenance-mode -D', pause=5), touches='all'),
-    Kind('unmanaged', 3, orders.given(
-        'crm_resource -r VM-clone --meta -p is-managed -v false',
-        'crm_resource -r VM-clone --meta -d is-managed', pause=5)),
-    Kind('refresh', 3, orders.given(
-        *3 * ['crm_resource -r VM-clone --refresh'])),
-    Kind('libvirtd-away', 3, orders.libvirtd_away, touches='@primary'),
+    Kind("qemu-killed", 10, rows.qemu_killed, hits="primary"),
+    Kind("qemu-hangs", 5, rows.qemu_hangs, hits="primary"),
+    Kind("standby-killed", 6, rows.standby_killed, hits="standby"),
+    Kind("standby-hangs", 4, rows.standby_hangs, hits="standby"),
+    Kind("node-off", 6, off("primary"), hits="@primary"),
+    Kind("repl-cut", 4, brief("primary", "repl", 4), unsettles="@primary"),
+    Kind("repl-flaps", 3, brief("standby", "repl", 0.5),
+         unsettles="@standby"),
+    Kind("cluster-cut", 3, fenced_for("primary", "cluster"), hits="@primary"),
+    Kind("all-cut", 2, fenced_for("primary", *base.LINKS), hits="@primary"),
+    Kind("storage-cut", 3, brief("primary", "storage", 2),
+         touches="@primary"),
+    Kind("repl-loss", 2, degraded("primary", "repl", "loss=20"),
+         unsettles="@primary"),
+    Kind("repl-delay", 2, degraded("primary", "repl", "delay=100"),
+         unsettles="@primary"),
+    Kind("cluster-loss", 2, degraded("standby", "cluster", "loss=10"),
+         hits="@standby"),
+    Kind("kemarid", 4, killed("kemarid", "primary"),
+         touches="@primary"),
+    Kind("kemarid-standby", 4, killed("kemarid", "standby"),
+         touches="@standby"),
+    Kind("kemarid-all", 3, killed("kemarid", "primary", "standby", "third"),
+         touches="all"),
+    Kind("libvirtd", 4, killed("libvirtd", "primary"),
+         touches="@primary"),
+    Kind("libvirtd-hangs", 4, hung("libvirtd", "standby", 3),
+         touches="@standby"),
+    Kind("pacemaker", 3, killed("pacemaker", "primary"), hits="@primary"),
+    Kind("corosync", 3, lambda row: (row.now(), rows.signal_service(
+        row.primary, "corosync", 9)), hits="@primary"),
+    Kind("handover", 8, orders.given("kemarictl handover VM"),
+         hits="primary"),
+    Kind("takeover", 4, orders.given("kemarictl takeover VM"),
+         hits="primary"),
+    Kind("move", 5, orders.given(
+        "crm_resource -r VM-clone --move --promoted"), hits="primary"),
+    Kind("ban", 3, orders.given(
+        "crm_resource -r VM-clone --ban -N PRIMARY --promoted",
+        "crm_resource -r VM-clone --clear", pause=4), hits="primary"),
+    Kind("node-standby", 4, orders.given(
+        "crm_standby -N PRIMARY -v on", "crm_standby -N PRIMARY -D", pause=6),
+         hits="@primary"),
+    Kind("cluster-left", 3, orders.cluster_left, hits="@primary"),
+    Kind("maintenance", 3, orders.given(
+        "crm_attribute -n maintenance-mode -v true",
+        "crm_attribute -n maintenance-mode -D", pause=5), touches="all"),
+    Kind("unmanaged", 3, orders.given(
+        "crm_resource -r VM-clone --meta -p is-managed -v false",
+        "crm_resource -r VM-clone --meta -d is-managed", pause=5)),
+    Kind("refresh", 3, orders.given(
+        *3 * ["crm_resource -r VM-clone --refresh"])),
+    Kind("libvirtd-away", 3, orders.libvirtd_away, touches="@primary"),
 ]
-KINDS_OWN = [kind for kind in KINDS if kind.name != 'storage-cut'] + [
-    Kind('node-vanishes', 8, vanishes, hits='@primary')]
-ORDERS = ('handover', 'takeover', 'move', 'ban')
+KINDS_OWN = [kind for kind in KINDS if kind.name != "storage-cut"] + [
+    Kind("node-vanishes", 8, vanishes, hits="@primary")]
+ORDERS = ("handover", "takeover", "move", "ban")
 
 
 def plan(random, places, overlap, kinds=KINDS):
@@ -262,18 +262,18 @@ def plan(random, places, overlap, kinds=KINDS):
 # says "degraded" is never a failure: the VM was not protected, as it said.
 EXPLAINED = {
     # The agent's commands have nobody to talk to while it is dead.
-    'kemarid': (r'.', r'no kemarid|[Nn]ot running'),
-    'kemarid-standby': (r'.', r'no kemarid|[Nn]ot running'),
-    'kemarid-all': (r'.', r'no kemarid|[Nn]ot running'),
+    "kemarid": (r".", r"no kemarid|[Nn]ot running"),
+    "kemarid-standby": (r".", r"no kemarid|[Nn]ot running"),
+    "kemarid-all": (r".", r"no kemarid|[Nn]ot running"),
     # Pacemaker's own parts were killed under their actions.
-    'pacemaker': (r'.', r'pending|pacemaker|executor|[Ll]ost'),
+    "pacemaker": (r".", r"pending|pacemaker|executor|[Ll]ost"),
     # They end with corosync, one after the other, and a probe may be between.
-    'corosync': (r'.', r'Lost connection to fencer'),
+    "corosync": (r".", r"Lost connection to fencer"),
 }
 
 
 def is_explained(failure, kinds):
-    action, text = failure['action'], failure['text']
+    action, text = failure["action"], failure["text"]
     return any(kind in EXPLAINED and
                re.search(EXPLAINED[kind][0], action) and
                re.search(EXPLAINED[kind][1], text) for kind in kinds)

@@ -16,13 +16,13 @@ waiting = set()
 def listen(seconds):
     end = time.monotonic() + seconds
     while select.select([link], [], [], max(end - time.monotonic(), 0))[0]:
-        kind, number = struct.unpack_from('>B5xH', link.recv(100), 20)
+        kind, number = struct.unpack_from(">B5xH", link.recv(100), 20)
         if kind == REPLY:
             waiting.discard(number)
 
 
 for sent in range(1, 0xf000):
-    link.sendto(struct.pack('>BxH2xH', ECHO, 0xffff - (ECHO << 8) - sent, sent),
+    link.sendto(struct.pack(">BxH2xH", ECHO, 0xffff - (ECHO << 8) - sent, sent),
                 (sys.argv[1], 0))
     waiting.add(sent)
     listen(0.005)

@@ -5,22 +5,22 @@ a virtual machine."""
 import os
 import tempfile
 
-from kmrlab import base
+from kmrtest.lab import base
 
-TARGET = '/sys/kernel/config/target'
-STORE = TARGET + '/core/iblock_0/lun'
-NAME = 'iqn.2026-01.example.kemari'
-PORTAL = f'{TARGET}/iscsi/{NAME}:array/tpgt_1'
+TARGET = "/sys/kernel/config/target"
+STORE = TARGET + "/core/iblock_0/lun"
+NAME = "iqn.2026-01.example.kemari"
+PORTAL = f"{TARGET}/iscsi/{NAME}:array/tpgt_1"
 
 
 def unpack_initiator():
     """Its folder. Installed, open-iscsi would add to the machine's boot."""
-    cache = os.environ.get('KEMARI_CACHE', '/var/cache/kemari')
-    folder = cache + '/open-iscsi'
+    cache = os.environ.get("KEMARI_CACHE", "/var/cache/kemari")
+    folder = cache + "/open-iscsi"
     if not os.path.isdir(folder):
         os.makedirs(cache, exist_ok=True)
         with tempfile.TemporaryDirectory(dir=cache) as work:
-            base.run(['bash', '-ec', f'''
+            base.run(["bash", "-ec", f'''
                 cd {work}
                 apt-get -o APT::Sandbox::User=root download -qq \\
                     open-iscsi libopeniscsiusr
@@ -50,8 +50,8 @@ def serve(device):
 
 
 def admit(node):
-    access = f'{PORTAL}/acls/{NAME}:{node}/lun_0'
-    return f'mkdir -p {access}; ln -s {PORTAL}/lun/lun_0 {access}/lun\n'
+    access = f"{PORTAL}/acls/{NAME}:{node}/lun_0"
+    return f"mkdir -p {access}; ln -s {PORTAL}/lun/lun_0 {access}/lun\n"
 
 
 def log_in(initiator, node, address):

@@ -6,14 +6,14 @@ import concurrent.futures
 import os
 import time
 
-from kmrlab import base, cluster, tap
-from kmrlab.tap import check, need, note
-from client import PORT, Client, find_client
-import pair
-import timeline
+from kmrtest.lab import base, cluster, tap
+from kmrtest.lab.tap import check, need, note
+from kmrtest.lab.client import PORT, Client, find_client
+from kmrtest.lab import pair
+from kmrtest.lab import timeline
 
-HOSTS = ['node1', 'node2']
-LITTLE = 'node3'  # the only fast node: all questions go to it
+HOSTS = ["node1", "node2"]
+LITTLE = "node3"  # the only fast node: all questions go to it
 LIMIT_S = 600
 # An emulator in an emulator is silent for longer than a host should be. The
 # beats of the direct port would take a third of such a node's time.
@@ -38,7 +38,7 @@ setsid /usr/sbin/attrd_updater "$@" >/dev/null 2>&1
 
 
 def shell(node, script):
-    return pair.on(node, 'bash', '-ec', script)
+    return pair.on(node, "bash", "-ec", script)
 
 
 def on_all(nodes, script):
@@ -61,7 +61,7 @@ def now_us():
 
 
 def overview():
-    return tap.inside(LITTLE, 'kemarictl status; crm_mon -1Arf').stdout
+    return tap.inside(LITTLE, "kemarictl status; crm_mon -1Arf").stdout
 
 
 def give_disk(name, device):
@@ -89,28 +89,28 @@ class Guest:
 
     def is_calm(self):
         """Protected, and Pacemaker has nothing more in mind."""
-        answer = pair.ask(LITTLE, 'status', self.name) or {}
-        now = (answer.get('pairs') or [{}])[0]
-        if now.get('state') != 'protected' or not now.get('standby'):
+        answer = pair.kemarictl(LITTLE, "status", self.name) or {}
+        now = (answer.get("pairs") or [{}])[0]
+        if now.get("state") != "protected" or not now.get("standby"):
             return False
-        self.primary = now['primary']['node']
-        self.standby = now['standby']['node']
-        return cluster.in_node(LITTLE, 'crm_resource', '--wait',
-                               '--timeout=5s').returncode == 0
+        self.primary = now["primary"]["node"]
+        self.standby = now["standby"]["node"]
+        return cluster.in_node(LITTLE, "crm_resource", "--wait",
+                               "--timeout=5s").returncode == 0
 
     def protected(self, text, primary=None):
         need(within(LIMIT_S, self.is_calm) and primary in (None, self.primary),
-             f'{self.kind}: {text}', overview())
+             f"{self.kind}: {text}", overview())
 
     def start_client(self):
-        console = f'cat /var/log/libvirt/qemu/{self.name}-console.log'
-        need(within(LIMIT_S, lambda: 'ready on port' in
-                    shell(self.primary, console)), f'{self.kind}: the guest is up')
+        console = f"cat /var/log/libvirt/qemu/{self.name}-console.log"
+        need(within(LIMIT_S, lambda: "ready on port" in
+                    shell(self.primary, console)), f"{self.kind}: the guest is up")
         # The client gives up if it can't connect within seconds.
         need(within(LIMIT_S, lambda: tap.lab(
-            'client', 'timeout', '3', 'bash', '-c',
-            f': </dev/tcp/{self.client.host}/{PORT}').returncode == 0),
-            f'{self.kind}: ... and can be reached')
+            "client", "timeout", "3", "bash", "-c",
+            f": </dev/tcp/{self.client.host}/{PORT}").returncode == 0),
+            f"{self.kind}: ... and can be reached")
         self.client.start()
 
     def answers(self, since, seconds=LIMIT_S):
@@ -118,22 +118,22 @@ class Guest:
 
     def goes_on(self, text, at):
         """Notes the client's longest wait since the fault."""
-        need(self.answers(at + 15000000), f'{self.kind}: {text}', overview())
+        need(self.answers(at + 15000000), f"{self.kind}: {text}", overview())
         times = timeline.reply_times(self.client.log)
         wait = max(new - old for old, new in zip(times, times[1:]) if new > at)
-        note(f'{self.kind}: the client waited {wait / 1e6:.1f} s')
+        note(f"{self.kind}: the client waited {wait / 1e6:.1f} s")
 
     def kill_qemu(self):
         pid = pair.qemu_pid(self.primary, self.name)
         at = now_us()
-        shell(self.primary, f'kill -9 {pid}')
+        shell(self.primary, f"kill -9 {pid}")
         self.goes_on('the primary\'s QEMU is killed, and the guest goes on', at)
-        self.protected('... and is protected again', self.standby)
+        self.protected("... and is protected again", self.standby)
 
     def check_ledger(self):
         verdict = self.client.stop()
-        check(verdict['good'], f'{self.kind}: the ledger is good', verdict)
-        note({key: value for key, value in verdict.items() if key != 'gaps'})
+        check(verdict["good"], f"{self.kind}: the ledger is good", verdict)
+        note({key: value for key, value in verdict.items() if key != "gaps"})
 
 
 def make_patient():
@@ -142,7 +142,7 @@ def make_patient():
         chmod +x /usr/local/sbin/attrd_updater
         echo '{PATIENT}' | tee /etc/kemari/lab.conf >>/etc/kemari/kemari.conf
         systemctl restart kemarid''')
-    shell(LITTLE, 'pcs resource op defaults update timeout=300s')
+    shell(LITTLE, "pcs resource op defaults update timeout=300s")
 
 
 def configure(commands):
@@ -170,18 +170,18 @@ def run(test, diagnosis):
     """Runs TEST in a new lab; the exit code. If it breaks off, each node runs
     the command DIAGNOSIS."""
     # Under emulation in such a node, the guest does not get through its boot.
-    os.environ['KEMARI_VM_CPU'] = 'EPYC,+svm,+npt'
+    os.environ["KEMARI_VM_CPU"] = "EPYC,+svm,+npt"
     cluster.check_free()
     try:
         cluster.up(3, HOSTS)
         make_patient()
         test()
     except (tap.Broken, base.LabError) as problem:
-        check(False, 'the test comes to its end', problem)
-        for node in pair.living() if cluster.is_up() else []:
-            note(tap.inside(node, 'hostname; tail -n 30 /var/log/kemarid.out; '
+        check(False, "the test comes to its end", problem)
+        for node in pair.powered_nodes() if cluster.is_up() else []:
+            note(tap.inside(node, "hostname; tail -n 30 /var/log/kemarid.out; "
                             + diagnosis).stdout)
     finally:
-        if 'KEMARI_LAB_KEEP' not in os.environ:
+        if "KEMARI_LAB_KEEP" not in os.environ:
             cluster.down()
     return tap.end()

@@ -12,20 +12,20 @@ import time
 import uuid
 
 sys.dont_write_bytecode = True
-os.environ.setdefault('KEMARI_LAB', 'replicas')
+os.environ.setdefault("KEMARI_LAB", "replicas")
 HERE = os.path.dirname(os.path.realpath(__file__))
-sys.path[:0] = [HERE + '/../lab', HERE + '/../demo']
+sys.path[:0] = [HERE + "/../lab", HERE + "/../demo"]
 
-from kmrlab import base, cluster, power, tap  # noqa: E402
-import disks  # noqa: E402
-import pair  # noqa: E402
+from kmrtest.lab import base, cluster, power, tap  # noqa: E402
+from kmrtest.lab import disks  # noqa: E402
+from kmrtest.lab import pair  # noqa: E402
 
-NODES = ('node1', 'node2', 'node3')
+NODES = ("node1", "node2", "node3")
 LIMIT_S = 120
 LEDGER_OFFSET = 0x8000 * 512
 WRITTEN_ADDRESS = 0x8200
 # These tests are about data. A busy machine must not add takeovers of its own.
-SETTINGS = '[limits]\nsilent_ms = 2000\nlost_ms = 5000\nrebuild_ms = 5000\n'
+SETTINGS = "[limits]\nsilent_ms = 2000\nlost_ms = 5000\nrebuild_ms = 5000\n"
 TOKEN_MS = 3000
 DOMAIN = """<domain type='qemu'><name>{name}</name><uuid>{uuid}</uuid>
 <memory unit='MiB'>16</memory><vcpu>1</vcpu>
@@ -40,16 +40,16 @@ DISK = """
 
 
 def path_in(node, path):
-    """Unlike disks.outside(), this leads through the node's own overlay."""
-    return f'/proc/{base.pid_of(node)}/root{path}'
+    """Unlike disks.host_path(), this leads through the node's own overlay."""
+    return f"/proc/{base.pid_of(node)}/root{path}"
 
 
 def shell(node, script):
-    return pair.on(node, 'sh', '-ec', script)
+    return pair.on(node, "sh", "-ec", script)
 
 
 def says(node, script):
-    done = cluster.in_node(node, 'sh', '-c', script)
+    done = cluster.in_node(node, "sh", "-c", script)
     return done.stdout + done.stderr
 
 
@@ -58,36 +58,36 @@ def lab():
     cluster.check_free()
     try:
         cluster.up(3, token_ms=TOKEN_MS)
-        sector = base.DATA + '/ledger'
-        base.run(['as', '--32', '-o', sector + '.o', HERE + '/ledger.S'])
-        base.run(['ld', '-m', 'elf_i386', '--oformat=binary', '-Ttext=0x7c00',
-                  '-o', sector, sector + '.o'])
+        sector = base.DATA + "/ledger"
+        base.run(["as", "--32", "-o", sector + ".o", HERE + "/ledger.S"])
+        base.run(["ld", "-m", "elf_i386", "--oformat=binary", "-Ttext=0x7c00",
+                  "-o", sector, sector + ".o"])
         for node in NODES:
             shell(node, f'mkdir -p {disks.FOLDER}; printf "{SETTINGS}" | '
-                  'tee /etc/kemari/lab.conf >>/etc/kemari/kemari.conf; '
-                  'systemctl restart kemarid')
+                  "tee /etc/kemari/lab.conf >>/etc/kemari/kemari.conf; "
+                  "systemctl restart kemarid")
         yield
     finally:
         cluster.down()
 
 
 def explain(vm):
-    for node in pair.living():
-        tap.note(says(node, f'hostname; kemarictl status {vm.name}; '
-                      f'grep {vm.name} /var/log/kemarid.out | tail -n 25'))
-    tap.note(says(pair.living()[0], 'crm_mon -1Af'))
+    for node in pair.powered_nodes():
+        tap.note(says(node, f"hostname; kemarictl status {vm.name}; "
+                      f"grep {vm.name} /var/log/kemarid.out | tail -n 25"))
+    tap.note(says(pair.powered_nodes()[0], "crm_mon -1Af"))
 
 
 @contextlib.contextmanager
 def switched_off(*nodes):
     """Cuts the power. Nobody can boot the nodes until the block ends."""
     for node in nodes:
-        power.order(f'vanish {node}')
+        power.command(f"vanish {node}")
     try:
         yield
     finally:
         for node in nodes:
-            power.order(f'on {node}')
+            power.command(f"on {node}")
         cluster.wait_for_cluster()
 
 
@@ -96,91 +96,91 @@ class VM:
 
     def __init__(self, name):
         self.name = name
-        self.xml = f'/etc/kemari/{name}.xml'
-        self.image = f'{disks.FOLDER}/{name}.qcow2'
-        self.second = f'{disks.FOLDER}/{name}-data.qcow2'
-        self.size = '64M'
-        self.ledger = ''
+        self.xml = f"/etc/kemari/{name}.xml"
+        self.image = f"{disks.FOLDER}/{name}.qcow2"
+        self.second = f"{disks.FOLDER}/{name}-data.qcow2"
+        self.size = "64M"
+        self.ledger = ""
 
     # ---- files ----
 
     def define(self, two_disks=False):
         """Gives the VM a new UUID."""
-        text = DISK.format(path=self.image, target='vda')
+        text = DISK.format(path=self.image, target="vda")
         if two_disks:
-            text += DISK.format(path=self.second, target='vdb')
+            text += DISK.format(path=self.second, target="vdb")
         text = DOMAIN.format(name=self.name, uuid=uuid.uuid4(), disks=text)
         for node in NODES:
-            pair.on(node, 'sh', '-c', 'echo "$1" >$0', self.xml, text)
+            pair.on(node, "sh", "-c", 'echo "$1" >$0', self.xml, text)
 
     def empty(self, node, path=None):
-        base.run(['qemu-img', 'create', '-q', '-f', 'qcow2',
+        base.run(["qemu-img", "create", "-q", "-f", "qcow2",
                   path_in(node, path or self.image), self.size])
 
     def qemu_io(self, node, command, *options, path=None):
-        return base.run(['qemu-io', '-f', 'qcow2', *options, '-c', command,
+        return base.run(["qemu-io", "-f", "qcow2", *options, "-c", command,
                          path_in(node, path or self.image)]).stdout
 
     def install(self, node):
         self.empty(node)
-        self.qemu_io(node, f'write -s {base.DATA}/ledger 0 512')
-        self.ledger = ''
+        self.qemu_io(node, f"write -s {base.DATA}/ledger 0 512")
+        self.ledger = ""
 
     def ledger_on(self, node):
-        dump = self.qemu_io(node, f'read -v {LEDGER_OFFSET} 512', '-rU')
-        rows = re.findall(r'^\w+:  ((?:\w\w ){16})', dump, re.MULTILINE)
-        return bytes.fromhex(''.join(rows)).rstrip(b'\0').decode()
+        dump = self.qemu_io(node, f"read -v {LEDGER_OFFSET} 512", "-rU")
+        rows = re.findall(r"^\w+:  ((?:\w\w ){16})", dump, re.MULTILINE)
+        return bytes.fromhex("".join(rows)).rstrip(b"\0").decode()
 
     def digest(self, node):
-        with open(path_in(node, self.image), 'rb') as file:
+        with open(path_in(node, self.image), "rb") as file:
             return hashlib.sha256(file.read()).hexdigest()
 
     def backup(self, node):
         """Returns a function that restores it on any node, in place."""
-        path = f'{base.DATA}/{uuid.uuid4()}'
-        base.run(['cp', '-p', path_in(node, self.image), path])
-        return lambda to: base.run(['cp', '-p', path, path_in(to, self.image)])
+        path = f"{base.DATA}/{uuid.uuid4()}"
+        base.run(["cp", "-p", path_in(node, self.image), path])
+        return lambda to: base.run(["cp", "-p", path, path_in(to, self.image)])
 
     # ---- Pacemaker ----
 
     def pcs(self, words):
-        shell(pair.living()[0], 'pcs ' + words)
+        shell(pair.powered_nodes()[0], "pcs " + words)
 
     def create(self):
-        self.pcs(f'resource create {self.name} ocf:kemari:vm '
-                 f'config={self.xml} disks=own origin=node1 promotable '
-                 'promoted-max=1 notify=true interleave=true '
-                 'failure-timeout=60s resource-stickiness=INFINITY')
+        self.pcs(f"resource create {self.name} ocf:kemari:vm "
+                 f"config={self.xml} disks=own origin=node1 promotable "
+                 "promoted-max=1 notify=true interleave=true "
+                 "failure-timeout=60s resource-stickiness=INFINITY")
 
     def begin(self, nodes=NODES[:2]):
         """Leaves it protected, with its primary on node1."""
         self.define()
         for node in nodes:
             self.empty(node)
-        self.install('node1')
+        self.install("node1")
         self.create()
         self.write()
 
     def set_role(self, role):
-        shell(pair.living()[0], f'crm_resource -r {self.name}-clone --meta '
-              f'-p target-role {role}')
+        shell(pair.powered_nodes()[0], f"crm_resource -r {self.name}-clone --meta "
+              f"-p target-role {role}")
 
     def settle(self):
-        shell(pair.living()[0], f'crm_resource --wait --timeout={LIMIT_S}s')
+        shell(pair.powered_nodes()[0], f"crm_resource --wait --timeout={LIMIT_S}s")
 
     def stop(self):
         self.settle()
-        self.set_role('-v Stopped')
+        self.set_role("-v Stopped")
         self.settle()
-        self.wait('is stopped', lambda: not self.qemus() and not any(
-            'in use' in item['text'] for item in self.replicas()))
+        self.wait("is stopped", lambda: not self.qemus() and not any(
+            "in use" in item["text"] for item in self.replicas()))
 
     def start(self):
-        self.set_role('-v Promoted')
+        self.set_role("-v Promoted")
 
     def delete(self):
         self.stop()
-        self.pcs(f'resource delete {self.name} --force')
+        self.pcs(f"resource delete {self.name} --force")
 
     # ---- Kemari ----
 
@@ -191,55 +191,55 @@ class VM:
             if result:
                 return result
             time.sleep(0.3)
-        raise tap.Broken(f'timeout: {self.name} {what}')
+        raise tap.Broken(f"timeout: {self.name} {what}")
 
     def status(self, node=None):
-        answer = pair.ask(node or pair.living()[0], 'status', self.name)
-        return answer['pairs'][0] if answer else {}
+        answer = pair.kemarictl(node or pair.powered_nodes()[0], "status", self.name)
+        return answer["pairs"][0] if answer else {}
 
     def replicas(self):
-        return (self.status().get('own_disks') or {}).get('replicas', [])
+        return (self.status().get("own_disks") or {}).get("replicas", [])
 
     def kept(self):
-        return {item['node'] for item in self.replicas() if item['kept']}
+        return {item["node"] for item in self.replicas() if item["kept"]}
 
     def qemus(self):
-        return [node for node in pair.living()
-                if says(node, f'pgrep -f [g]uest={self.name},')]
+        return [node for node in pair.powered_nodes()
+                if says(node, f"pgrep -f [g]uest={self.name},")]
 
     def protected(self):
         """Returns the nodes of the primary and of the standby."""
-        return self.wait('is protected', lambda: pair.roles(self.name))
+        return self.wait("is protected", lambda: pair.roles(self.name))
 
-    def shows(self, node, words, command='status'):
+    def shows(self, node, words, command="status"):
         self.wait(f'shows "{words}" on {node}', lambda: words in says(
-            node, f'kemarictl {command} {self.name}'))
+            node, f"kemarictl {command} {self.name}"))
 
     def choose(self, command, node):
-        shell(node, f'kemarictl {command} {self.name} --accept-data-loss')
+        shell(node, f"kemarictl {command} {self.name} --accept-data-loss")
 
     def kill(self, node):
-        pair.on(node, 'kill', '-9', str(pair.qemu_pid(node, self.name)))
+        pair.on(node, "kill", "-9", str(pair.qemu_pid(node, self.name)))
 
     # ---- the guest ----
 
     def monitor(self, node, command):
-        return says(node, f'virsh qemu-monitor-command --hmp {self.name} '
+        return says(node, f"virsh qemu-monitor-command --hmp {self.name} "
                     f'"{command}"')
 
     def written(self, node):
         """Returns the length of the guest's ledger; -1 while it boots."""
-        found = re.search(r': +(\d+)\s*$',
-                          self.monitor(node, f'xp /1uh {WRITTEN_ADDRESS}'))
+        found = re.search(r": +(\d+)\s*$",
+                          self.monitor(node, f"xp /1uh {WRITTEN_ADDRESS}"))
         return int(found.group(1)) - 1 if found else -1
 
     def running(self):
         """Waits for the guest, checks its ledger, and returns its node."""
         def find():
-            node = (self.status().get('primary') or {}).get('node')
-            return node in pair.living() and self.written(node) >= 0 and node
+            node = (self.status().get("primary") or {}).get("node")
+            return node in pair.powered_nodes() and self.written(node) >= 0 and node
 
-        node = self.wait('runs', find)
+        node = self.wait("runs", find)
         self.expect_ledger(node)
         return node
 
@@ -253,7 +253,7 @@ class VM:
         nodes = self.protected() if protected else ()
         node = self.running()
         self.ledger += random.choice(string.ascii_lowercase)
-        self.monitor(node, f'sendkey {self.ledger[-1]} 1')
-        self.wait('writes', lambda: self.written(node) == len(self.ledger))
-        self.wait('has the write on both nodes', lambda: all(
+        self.monitor(node, f"sendkey {self.ledger[-1]} 1")
+        self.wait("writes", lambda: self.written(node) == len(self.ledger))
+        self.wait("has the write on both nodes", lambda: all(
             self.ledger_on(each) == self.ledger for each in nodes))

@@ -12,15 +12,15 @@ import unittest
 from pathlib import Path
 
 KEMARICTL, STATE = sys.argv[1:]
-XML, NVRAM, A, B, C = (Path('/run', name) for name in (
-    'vm.xml', 'nvram', 'small/a', 'b', 'small/c'))
-METADATA = Path(STATE, 'vm.replica')
+XML, NVRAM, A, B, C = (Path("/run", name) for name in (
+    "vm.xml", "nvram", "small/a", "b", "small/c"))
+METADATA = Path(STATE, "vm.replica")
 INTACT, ADDED, EXTENDED, EMPTIED, CHANGED, UNUSABLE = range(1, 7)
 MIB = 1 << 20
 
 
 def define(**images):
-    disks = ''.join(f"<disk type='file'><source file='{path}'/>"
+    disks = "".join(f"<disk type='file'><source file='{path}'/>"
                     f"<target dev='{target}'/></disk>"
                     for target, path in images.items())
     XML.write_text("<domain type='kvm'><name>vm</name><memory>65536</memory>"
@@ -28,41 +28,41 @@ def define(**images):
                    f"<devices>{disks}</devices></domain>")
 
 
-def write(path, data=b'x', offset=0):
+def write(path, data=b"x", offset=0):
     time.sleep(0.011)  # An mtime has the resolution of the kernel's tick.
-    with open(path, 'r+b') as file:
+    with open(path, "r+b") as file:
         file.seek(offset)
         file.write(data)
 
 
-def store(op='inspect', **request):
+def store(op="inspect", **request):
     return json.loads(subprocess.run(
-        [KEMARICTL, 'replica', 'vm'], check=True, text=True,
-        input=json.dumps({'op': op, 'config': str(XML), **request}),
+        [KEMARICTL, "replica", "vm"], check=True, text=True,
+        input=json.dumps({"op": op, "config": str(XML), **request}),
         stdout=subprocess.PIPE).stdout)
 
 
 def images():
-    return store()['replica']['images']
+    return store()["replica"]["images"]
 
 
 def fingerprint():
     """As kmr_replica_fingerprint() of a replica without a history."""
-    found, total = store()['replica'], 14695981039346656037
-    for byte in struct.pack('5Q', int(found['stamp'], 16),
-                            int(found['defined_vm'], 16), 0,
-                            int(found['meta']['instance'], 16), 0):
+    found, total = store()["replica"], 14695981039346656037
+    for byte in struct.pack("5Q", int(found["stamp"], 16),
+                            int(found["defined_vm"], 16), 0,
+                            int(found["meta"]["instance"], 16), 0):
         total = (total ^ byte) * 1099511628211 % 2**64
-    return f'{total:x}'
+    return f"{total:x}"
 
 
 def accept(**request):
-    return store('accept', meta={'instance': '1', 'open': True},
-                 **{'fingerprint': fingerprint(), **request})
+    return store("accept", meta={"instance": "1", "open": True},
+                 **{"fingerprint": fingerprint(), **request})
 
 
 def close():
-    return store('close', instance='1', meta={'instance': '1'})
+    return store("close", instance="1", meta={"instance": "1"})
 
 
 class Store(unittest.TestCase):
@@ -75,31 +75,31 @@ class Store(unittest.TestCase):
         define(vda=A, vdb=B)
 
     def run_guest(self):
-        self.assertTrue(accept()['done'])
-        NVRAM.write_text('variables')
+        self.assertTrue(accept()["done"])
+        NVRAM.write_text("variables")
         write(A)
         write(B)
 
     def stop_guest(self):
         self.run_guest()
-        self.assertEqual(close()['replica']['images'], INTACT)
+        self.assertEqual(close()["replica"]["images"], INTACT)
 
     def test_data_far_inside(self):
-        self.assertTrue(store()['replica']['empty'])
+        self.assertTrue(store()["replica"]["empty"])
         write(B, offset=5000 * MIB)
-        self.assertFalse(store()['replica']['empty'])
+        self.assertFalse(store()["replica"]["empty"])
 
     def test_room_is_summed_for_each_file_system(self):
         define(vda=A, vdb=B, vdc=C)
-        room = f',vda={2 * MIB},vdb={2 * MIB}'
-        self.assertIn('it needs 5 MiB',
-                      accept(room=f'{room},vdc={2 * MIB}')['why'])
-        self.assertTrue(accept(room=room)['done'])
+        room = f",vda={2 * MIB},vdb={2 * MIB}"
+        self.assertIn("it needs 5 MiB",
+                      accept(room=f"{room},vdc={2 * MIB}")["why"])
+        self.assertTrue(accept(room=room)["done"])
 
     def test_change_between_decision_and_start(self):
         before = fingerprint()
         write(A)
-        self.assertFalse(accept(fingerprint=before)['done'])
+        self.assertFalse(accept(fingerprint=before)["done"])
         self.assertFalse(METADATA.exists())
 
     def test_chown_and_rename_change_nothing(self):
@@ -118,13 +118,13 @@ class Store(unittest.TestCase):
 
     def test_one_disk_emptied(self):
         self.stop_guest()
-        write(B, b'\0')
+        write(B, b"\0")
         self.assertEqual(images(), EMPTIED)
 
     def test_guest_zeroes_a_disk(self):
         self.run_guest()
-        write(B, b'\0')
-        self.assertEqual(close()['replica']['images'], INTACT)
+        write(B, b"\0")
+        self.assertEqual(close()["replica"]["images"], INTACT)
 
     def test_variables(self):
         self.stop_guest()
@@ -147,22 +147,22 @@ class Store(unittest.TestCase):
     def test_moved_away_while_open(self):
         self.run_guest()
         A.rename(C)
-        self.assertEqual(close()['replica']['images'], UNUSABLE)
+        self.assertEqual(close()["replica"]["images"], UNUSABLE)
         C.rename(A)
         self.assertEqual(images(), INTACT)
 
     def test_crash(self):
         self.run_guest()
-        found = store()['replica']
-        self.assertTrue(found['meta']['crashed'])
-        self.assertEqual(found['images'], INTACT)
+        found = store()["replica"]
+        self.assertTrue(found["meta"]["crashed"])
+        self.assertEqual(found["images"], INTACT)
         write(A)
         self.assertEqual(images(), CHANGED)
 
     def test_written_long_after_a_crash(self):
         self.run_guest()
         stored = json.loads(METADATA.read_text())
-        stored['alive'] = f'{time.time_ns() - 130 * 10**9:x}'
+        stored["alive"] = f"{time.time_ns() - 130 * 10**9:x}"
         METADATA.write_text(json.dumps(stored))
         os.utime(METADATA, (0, 0))
         self.assertEqual(images(), CHANGED)
@@ -171,7 +171,7 @@ class Store(unittest.TestCase):
         self.run_guest()
         shutil.copy2(B, C)
         write(B)
-        store('update', instance='1', meta={'instance': '1', 'open': True})
+        store("update", instance="1", meta={"instance": "1", "open": True})
         shutil.copy2(C, B)
         self.assertEqual(images(), CHANGED)
 
@@ -184,24 +184,24 @@ class Store(unittest.TestCase):
 
     def test_disk_that_the_primary_lacks(self):
         write(B)
-        self.assertIn('no such disk', accept(room=',vda=0')['why'])
-        write(B, b'\0')
-        self.assertTrue(accept(room=',vda=0')['done'])
+        self.assertIn("no such disk", accept(room=",vda=0")["why"])
+        write(B, b"\0")
+        self.assertTrue(accept(room=",vda=0")["done"])
 
     def test_data_moves_into_a_base(self):
         define(vda=A)
         self.stop_guest()
         define(vda=C)
-        XML.write_text(XML.read_text().replace('<target', (
+        XML.write_text(XML.read_text().replace("<target", (
             f"<backingStore><source file='{A}'/></backingStore><target")))
-        self.assertFalse(store()['replica']['empty'])
+        self.assertFalse(store()["replica"]["empty"])
 
     def test_damaged_metadata_vouches_for_nothing(self):
         self.run_guest()
-        METADATA.write_text('{')
+        METADATA.write_text("{")
         reply = close()
-        self.assertFalse(reply['done'])
-        self.assertEqual(reply['replica']['meta']['instance'], '0')
+        self.assertFalse(reply["done"])
+        self.assertEqual(reply["replica"]["meta"]["instance"], "0")
 
 
 unittest.main(argv=sys.argv[:1])

@@ -1,0 +1,16 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Loads the plugins and fixtures of kmrtest."""
+
+import pytest
+
+pytest.register_assert_rewrite("kmrtest")
+
+pytest_plugins = [
+    "kmrtest.plugin.selection",
+    "kmrtest.plugin.failures",
+    "kmrtest.plugin.results",
+    "kmrtest.plugin.scheduling",
+    "kmrtest.engine.fixtures",
+    "kmrtest.lab.fixtures",
+    "pytester",
+]

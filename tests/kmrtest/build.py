@@ -1,0 +1,36 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Locates the sources, and what ./quickstart has built from them."""
+
+import os
+from pathlib import Path
+
+TESTS = Path(__file__).resolve().parents[1]
+TOP = TESTS.parent
+CACHE = Path(os.environ.get("KEMARI_CACHE", "/var/cache/kemari"))
+
+
+def _from_environment(name):
+    if not os.environ.get(name):
+        raise RuntimeError(f"{name} is not set: use ./quickstart, or export "
+                           "what `./quickstart build` prints")
+    return Path(os.environ[name])
+
+
+def directory():
+    """Returns the directory in which make has run."""
+    return _from_environment("KEMARI_BUILD")
+
+
+def stage():
+    """Returns the DESTDIR of `make install`."""
+    return _from_environment("KEMARI_STAGE")
+
+
+def emulator():
+    """Returns the patched qemu-system-x86_64. qemu-img is beside it."""
+    return _from_environment("KEMARI_QEMU")
+
+
+def guest():
+    """Returns the directory with the test guest's vmlinuz and initrd."""
+    return _from_environment("KEMARI_GUEST")

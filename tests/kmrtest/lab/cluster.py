@@ -1,0 +1,242 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""The whole lab up and down."""
+
+import dataclasses
+import json
+import os
+import shutil
+import subprocess
+import time
+import xml.etree.ElementTree as ElementTree
+
+from kmrtest.lab import base, net, power, vm
+from kmrtest.lab.base import DATA, HERE, LOGS, PIDS, POWER, RECORDS, RUN, LabError
+from kmrtest.wait import wait_for
+
+NEEDED = ["unshare", "nsenter", "ip", "sysctl", "cc", "nbdkit", "pcs",
+          "/usr/sbin/corosync", "/usr/sbin/pacemakerd", "/usr/sbin/libvirtd"]
+PROGRAMS = {
+    "relay": ["relay/relay.c", "relay/queue.c"],
+    "record": ["relay/record.c"],
+    "kmrdisk.so": ["-fPIC", "-shared", "storage/kmrdisk.c"],
+}
+
+
+@dataclasses.dataclass(frozen=True)
+class Options:
+    """The defaults make a cluster like a real one."""
+
+    nodes: int = 3
+    # These nodes are virtual machines with a kernel of their own.
+    vm_nodes: tuple = ()
+    # This is their CPU model. "EPYC,+svm,+npt" gives them KVM.
+    vm_cpu: str = "Skylake-Server"
+    # This is corosync's token timeout. With VM nodes it is at least 5000.
+    token_ms: int = 1000
+    # corosync uses cluster-configs/corosync.conf, which has a second link.
+    two_links: bool = False
+    # Each node starts kemari-mced.
+    mced: bool = True
+    # The guest and its client retransmit after 20 ms in place of 200 ms.
+    tuned_tcp: bool = False
+    # This text is appended to kemari.conf on each node.
+    settings: str = ""
+
+
+# With these options, a busy machine causes no failover of its own.
+RELAXED_TIMEOUTS = {
+    "why": "long timeouts let this file run beside others",
+    "token_ms": 3000,
+    "settings": "[limits]\nsilent_ms = 2000\nlost_ms = 5000\n",
+}
+
+
+def check_machine():
+    missing = [name for name in NEEDED if shutil.which(name) is None]
+    if missing:
+        raise LabError(f"missing: {' '.join(missing)} (./quickstart build "
+                       "installs what is needed)")
+    if not os.path.exists("/usr/include/nbdkit-plugin.h"):
+        raise LabError("missing: the package nbdkit-plugin-dev")
+
+
+def resolve_settings(options):
+    """Where the parts are. Without them the lab is a cluster without
+    Kemari."""
+    cache = os.environ.get("KEMARI_CACHE", "/var/cache/kemari")
+    stage = os.environ.get("KEMARI_STAGE")
+    if stage is None and os.path.isdir(cache + "/stage"):
+        stage = cache + "/stage"
+    qemu = os.environ.get("KEMARI_QEMU")
+    if not qemu:
+        done = base.run([HERE + "/../../qemu-patches/build", "--path"],
+                        check=False)
+        qemu = done.stdout.strip() if done.returncode == 0 else \
+            "/usr/bin/qemu-system-x86_64"
+    guest = os.environ.get("KEMARI_GUEST", cache + "/guest")
+    if stage and not os.path.isdir(stage + "/usr"):
+        raise LabError(f"KEMARI_STAGE: {stage}/usr is not there")
+    if not os.access(qemu, os.X_OK):
+        raise LabError(f"KEMARI_QEMU: no such program: {qemu}")
+    share = {cache, os.path.dirname(qemu),
+             os.path.dirname(os.path.realpath(qemu)), guest, HERE,
+             os.path.normpath(HERE + "/../../cluster-configs")}
+    if stage:
+        stage = os.path.realpath(stage)
+        share.add(stage)
+    # only what an overlay would hide; the shortest of nested ones
+    share = sorted(path for path in share
+                   if path.startswith("/var/") and os.path.isdir(path))
+    share = [path for path in share
+             if not any(path.startswith(other + "/") for other in share)]
+    chosen = dataclasses.asdict(options)
+    chosen.update(stage=stage or "", qemu=qemu, guest=guest,
+                  share=" ".join(share))
+    if options.vm_nodes:
+        chosen.update(kernel=vm.kernel(), token_ms=max(options.token_ms, 5000))
+    return chosen
+
+
+def build_programs():
+    os.makedirs(DATA + "/bin")
+    jobs = []
+    for name, sources in PROGRAMS.items():
+        words = [word if word.startswith("-") else f"{HERE}/{word}"
+                 for word in sources]
+        jobs.append((name, subprocess.Popen(
+            ["cc", "-std=c11", "-D_GNU_SOURCE", "-O2", "-Wall", "-Wextra",
+             "-o", f"{DATA}/bin/{name}"] + words,
+            stdin=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)))
+    for name, job in jobs:
+        error = job.communicate()[1]
+        if job.returncode != 0:
+            raise LabError(f"{name}: {error}")
+
+
+def is_up():
+    return any(map(base.pid_of, base.remembered()))
+
+
+def check_free():
+    """Before anything that ends with down(): that would be somebody's."""
+    if is_up():
+        raise LabError(f"a lab is up already: {RUN} (lab down)")
+
+
+def up(options=Options()):
+    """Boots the cluster. The caller calls down(), also after a failure."""
+    check_machine()
+    chosen = resolve_settings(options)
+    check_free()
+    if os.path.lexists(RUN):
+        print(f"{RUN}: the rest of a lab that was killed, removed")
+        down()
+    os.makedirs(PIDS)
+    # a second `up` sees this one before the first node is there
+    base.remember("up", os.getpid())
+    began = time.monotonic()
+    try:
+        shutil.rmtree(DATA, ignore_errors=True)
+        for path in (POWER, LOGS, RECORDS, DATA + "/nodes"):
+            os.makedirs(path)
+        base.write_atomically(RUN + "/settings.json", json.dumps(chosen))
+        build_programs()
+        net.start_namespaces()
+        base.start("pdu", [HERE + "/lab", "pdu"])
+        wait_for("the PDU", power.is_open, 30)
+        # virtual machines first: they are slow, and Pacemaker fences at
+        # once who is missing when it starts
+        for node in options.vm_nodes:
+            power.command(f"on {node}")
+        for node in options.vm_nodes:
+            wait_for_vm(node)
+        for node in base.nodes():
+            power.command(f"on {node}")
+        wait_for_cluster()
+    finally:
+        base.forget("up")
+    print(f"lab: {options.nodes} nodes, quorate, in "
+          f"{time.monotonic() - began:.1f} s")
+
+
+def in_node(node, *words, text="", timeout=None):
+    """Runs a command with `text` as its input. Returns a CompletedProcess."""
+    return base.run([*power.exec_prefix(node), "--", *words], check=False,
+                    text=text, env=power.exec_environment(node),
+                    timeout=timeout)
+
+
+def view(node):
+    """Pacemaker's view from a node, as XML; None while it has none."""
+    try:
+        done = in_node(node, "crm_mon", "-1", "--output-as=xml")
+        return ElementTree.fromstring(done.stdout)
+    except (LabError, ElementTree.ParseError):  # it may be off just now
+        return None
+
+
+def is_complete(node):
+    root = view(node)
+    if root is None:
+        return False
+    dc = root.find("./summary/current_dc")
+    if dc is None or dc.get("with_quorum") != "true":
+        return False
+    online = [item for item in root.findall("./nodes/node")
+              if item.get("online") == "true" and
+              item.get("pending") == "false"]
+    fence = root.find("./resources/resource[@id='fence-lab']")
+    return len(online) == len(base.nodes()) and fence is not None and \
+        fence.get("active") == "true" and fence.get("failed") == "false"
+
+
+def wait_for_vm(node):
+    """Its Pacemaker is started, so its corosync is ready."""
+    wait_for(f"{node}, a virtual machine", lambda: in_node(
+        node, "test", "-e", "/run/lab/pacemaker").returncode == 0, 240, 1)
+
+
+def wait_for_cluster():
+    # Each poll takes CPU time from a VM node, which is slow enough.
+    timeout, interval = (300, 1) if base.settings()["vm_nodes"] else (90, 0.2)
+    wait_for("all nodes to be online", lambda: is_complete("node1"), timeout,
+             interval)
+
+
+def down():
+    # the PDU first: it would boot nodes again
+    base.end("pdu")
+    names = base.remembered()
+    order = [n for n in names if n.startswith("node")] + \
+        [n for n in names if not n.startswith("node")]
+    stuck = [name for name in order if not base.end(name)]
+    if stuck:
+        raise LabError(f"does not die: {' '.join(stuck)}")
+    for path in (DATA, RUN):
+        shutil.rmtree(path, ignore_errors=True)
+        if os.path.lexists(path):
+            raise LabError(f'{path} can\'t be removed')
+
+
+def status():
+    chosen = base.settings()
+    print(f"emulator {chosen['qemu']}")
+    print(f"kemari   {chosen['stage'] or 'not installed'}")
+    print(f"guest    {chosen['guest']}")
+    for node in base.nodes():
+        state = "on" if base.pid_of(node) else "off"
+        trouble = [f"{link} cut" for link in base.LINKS
+                   if net.is_cut(node, link)]
+        trouble += [f"{link} degraded" for link in base.LINKS
+                    if os.path.exists(net.degrade_file(node, link))]
+        if vm.is_vm(node):
+            state += " (virtual machine)"
+        print(f"{node}    {state} {', '.join(trouble)}".rstrip())
+    for name in ("pdu", "nbdkit"):
+        if base.pid_of(name) is None:
+            print(f"{name} is dead")
+            return 1
+    first = next((n for n in base.nodes() if base.pid_of(n)), None)
+    if first:
+        print(in_node(first, "crm_mon", "-1A").stdout, end="")
+    return 0

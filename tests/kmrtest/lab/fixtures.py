@@ -1,0 +1,94 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Fixtures for tests on a cluster."""
+
+import pytest
+
+from kmrtest.lab import cluster, evidence
+from kmrtest.lab.protected import ProtectedVM
+
+
+class Lab:
+    """Keeps a cluster up for as long as the tests of a file can share it."""
+
+    def __init__(self):
+        self._key = None
+        self._done = {}
+
+    def acquire(self, options, disks):
+        if self._key != (options, disks):
+            self.close()
+            cluster.up(options)
+            self._key = options, disks
+
+    def once(self, setup, *arguments):
+        """Calls setup(*arguments) once per cluster, and returns its result."""
+        if (setup, arguments) not in self._done:
+            self._done[setup, arguments] = setup(*arguments)
+        return self._done[setup, arguments]
+
+    def discard(self):
+        """Gives the next test a new cluster."""
+        self._key = None
+
+    def close(self):
+        self.discard()
+        self._done.clear()
+        cluster.down()
+
+
+def options_of(item):
+    """Merges the `lab` markers of a test and of its file."""
+    options = {}
+    for marker in reversed(list(item.iter_markers("lab"))):
+        options.update(marker.kwargs)
+        assert options.pop("why", None), \
+            "a test that changes the default cluster must say why"
+    return cluster.Options(**options)
+
+
+def disks_of(item):
+    marker = item.get_closest_marker("disks")
+    return marker.args[0] if marker else "shared"
+
+
+@pytest.fixture(scope="module")
+def _lab():
+    cluster.check_free()
+    lab = Lab()
+    yield lab
+    lab.close()
+
+
+@pytest.fixture
+def lab(request, _lab, on_failure):
+    """A quorate cluster: node1 to node3, with fencing and without a VM.
+
+    With the `reuse_lab` marker, a test gets the cluster as the test before it
+    left it, if that one has passed and has the same markers.
+    """
+    def keep_evidence(logs):
+        _lab.discard()
+        evidence.save(logs)
+        return evidence.summary()
+
+    on_failure(keep_evidence)
+    reuse = request.node.get_closest_marker("reuse_lab")
+    if not reuse:
+        _lab.discard()
+    _lab.acquire(options_of(request.node), disks_of(request.node))
+    yield _lab
+    if not reuse:
+        _lab.close()
+
+
+@pytest.fixture
+def vm(request, lab, final_check):
+    """A ProtectedVM named vm0, under a client.
+
+    The test fails if the client loses anything or the guest runs twice. A test
+    that ends the guest calls vm.verify() before it does so.
+    """
+    vm = lab.once(ProtectedVM, disks_of(request.node))
+    vm.start_client()
+    final_check(lambda: vm.client and vm.verify())
+    return vm

@@ -1,0 +1,139 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""What the demo asks the nodes about a pair, vm0 unless told otherwise."""
+
+import json
+import time
+from xml.etree import ElementTree
+
+from kmrtest.lab import base, cluster
+from kmrtest.wait import Timeout
+
+in_node = cluster.in_node  # tests/hosts has another way in
+
+
+def on(node, *words, errors=False):
+    """Runs a command in a node; its output. A failure is an error."""
+    done = in_node(node, *words)
+    if done.returncode != 0:
+        raise base.LabError(f"{node}: {' '.join(words)[:120]}: "
+                            f"{(done.stderr or done.stdout).strip()}")
+    return done.stdout + (done.stderr if errors else "")
+
+
+def shell(node, script):
+    """Runs a script with `bash -e`, and returns its output, as on() does."""
+    return on(node, "bash", "-ec", script)
+
+
+def powered_nodes():
+    return [node for node in base.nodes() if base.pid_of(node)]
+
+
+def others(node):
+    return [name for name in powered_nodes() if name != node]
+
+
+def kemarictl(node, *words):
+    """kemarictl's answer as data; None where kemarid does not answer."""
+    try:
+        done = in_node(node, "kemarictl", *words, "--output-as=json")
+    except base.LabError:
+        return None  # switched off meanwhile
+    try:
+        return json.loads(done.stdout) if done.returncode == 0 else None
+    except ValueError:
+        return None
+
+
+def status(vm="vm0", nodes=None):
+    """The pair as the first node that knows of it sees it, else None."""
+    for node in nodes or powered_nodes():
+        answer = kemarictl(node, "status", vm)
+        for found in (answer or {}).get("pairs", []):
+            if found["name"] == vm and found.get("primary"):
+                return found
+    return None
+
+
+def primary(nodes=None):
+    now = status(nodes=nodes)
+    return now["primary"]["node"] if now else None
+
+
+def roles(vm="vm0"):
+    """The primary's and the standby's node, by one look; None when the pair is
+    not protected. Two looks can see two states."""
+    now = status(vm)
+    if not now or now["state"] != "protected" or not now.get("standby"):
+        return None
+    return now["primary"]["node"], now["standby"]["node"]
+
+
+def sides(vm="vm0"):
+    """As roles(), where a pair without protection is a failure."""
+    found = roles(vm)
+    if not found:
+        raise base.LabError(f"{vm} is not protected: {status(vm)}")
+    return found
+
+
+def wait_protected(timeout=150, vm="vm0"):
+    """Returns the status of the protected pair. Prints each change."""
+    began = time.monotonic()
+    shown = "unknown to all nodes"
+    while (elapsed := time.monotonic() - began) < timeout:
+        if now := status(vm):
+            reason = f": {now['reason']}" if now["reason"] else ""
+            text = (f"{now['state']} (primary on {now['primary']['node']}"
+                    f"{reason})")
+            if text != shown:
+                print(f"  {elapsed:5.1f} s  {vm}: {text}")
+                shown = text
+            if now["state"] == "protected" and now.get("standby"):
+                return now
+        time.sleep(0.25)
+    raise Timeout(f"{vm} is not protected after {timeout} s, but {shown}")
+
+
+def failed_actions():
+    """Returns the failed actions that crm_mon shows.
+
+    A degraded monitor does not count. It only says that a VM is unprotected.
+    """
+    root = ElementTree.fromstring(
+        on(powered_nodes()[0], "crm_mon", "-1", "--output-as=xml"))
+    return [" ".join(f"{name}={item.get(name)}" for name in
+                     ("op_key", "node", "exitstatus", "exitreason"))
+            for item in root.iter("failure")
+            if "degraded" not in item.get("exitstatus", "")]
+
+
+def qemu_pid(node, vm="vm0"):
+    """The pid (inside the node) that kemarid wrote down."""
+    for line in on(node, "cat", f"/run/kemari/{vm}.pid").splitlines():
+        name, _, value = line.partition("=")
+        if name == "pid":
+            return int(value)
+    raise base.LabError(f"{node}: no pid in /run/kemari/{vm}.pid")
+
+
+def events(vm="vm0"):
+    """Of all nodes that live, in the order of time. One machine: they share
+    the clock."""
+    found = {}
+    for node in powered_nodes():
+        for item in kemarictl(node, "events", vm) or []:
+            key = (item["mono_us"], item["node"], item["from"], item["to"])
+            found[key] = item
+    return [found[key] for key in sorted(found)]
+
+
+def add_owners(owners, history, since_us):
+    """Adds each node that began to run the guest, by the events in `history`.
+    A kemarid may be killed after it has ordered a takeover. Then the only event
+    is that of the next kemarid, which adopts the guest."""
+    for event in history:
+        if event["mono_us"] >= since_us and event["to"] == "SOLO" and \
+                event["from"] in ("TAKING_OVER", "ADOPTING") and \
+                event["node"] != owners[-1]:
+            owners.append(event["node"])

@@ -1,0 +1,68 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""A protected VM whose client and records show whether anything was lost."""
+
+from kmrtest.lab import base, detector, disks, pair
+from kmrtest.lab.client import Client, mac
+from kmrtest.wait import now_us
+
+DISK_PARAMETERS = {"shared": "", "replicated": "disks=own origin=node1",
+                   "reserved": "disks=reserved"}
+
+
+def create_command(kind="shared", name="vm0", parameters=""):
+    """Returns the words of the README's pcs command for a kind of disks."""
+    clone_max = "clone-max=2" if kind == "shared" else ""
+    return (f"pcs resource create {name} ocf:kemari:vm "
+            f"config=/etc/kemari/{name}.xml {DISK_PARAMETERS[kind]} "
+            f"{parameters} promotable promoted-max=1 {clone_max} notify=true "
+            "interleave=true failure-timeout=60s "
+            "resource-stickiness=INFINITY").split()
+
+
+class ProtectedVM:
+    """Creates the resource, with a `kind` of disks, and waits for protection.
+
+    `primary`, `standby` and `third` name the nodes as start_client() found
+    them. They do not follow a failover; pair.sides() does.
+    """
+
+    def __init__(self, kind="shared", name="vm0", parameters=""):
+        self.kind = kind
+        self.name = name
+        self.client = None
+        self.primary = self.standby = self.third = None
+        self._since_us = None
+        disks.prepare(kind, name)
+        pair.on("node1", *create_command(kind, name, parameters))
+        pair.wait_protected(vm=name)
+
+    def start_client(self, **options):
+        """Begins the period that verify() judges. See Client for `options`."""
+        status = pair.wait_protected(vm=self.name)
+        self.primary = status["primary"]["node"]
+        self.standby = status["standby"]["node"]
+        self.third = next((node for node in base.nodes()
+                           if node not in (self.primary, self.standby)), None)
+        self._since_us = now_us()
+        self.client = Client(self.name, **options)
+        self.client.start()
+
+    def verify(self):
+        """Stops the client. Asserts no loss, and no second running guest.
+
+        Each node that has taken over meanwhile must be up, because its events
+        say that it was allowed to run the guest.
+        """
+        client, self.client = self.client, None
+        client.wait_for_answers()
+        client.verify()
+        owners = [self.primary]
+        pair.add_owners(owners, pair.events(self.name), self._since_us)
+        outputs = {"frames": detector.all_frames(mac(self.name))}
+        if self.kind == "shared":  # Only the lab's storage server has a log.
+            outputs["disk writes"] = detector.all_writes(self.name)
+        for what, records in outputs.items():
+            double_runs, sources = detector.count_double_runs(
+                [each for each in records if each[0] >= self._since_us], owners)
+            assert double_runs == 0, \
+                f"the guest ran twice; its {what} came from {sources}"

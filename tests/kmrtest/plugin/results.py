@@ -1,0 +1,124 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Prints and records each result, and resumes an earlier run.
+
+results.jsonl in the results directory has one object per finished test:
+"test" (pytest's node ID), "result" ("passed", "failed" or "skipped"),
+"seconds", "revision", and "properties" (what record_property() got).
+"""
+
+import collections
+import json
+import os
+import time
+from pathlib import Path
+
+import pytest
+
+from kmrtest import build
+from kmrtest.plugin.failures import log_directory
+from kmrtest.plugin.selection import keep, normalize
+
+
+def pytest_addoption(parser):
+    # The workers of pytest-xdist inherit this variable.
+    default = os.environ.setdefault("KEMARI_RESULTS", str(
+        build.CACHE / "results" / time.strftime("%Y%m%d-%H%M%S")))
+    group = parser.getgroup("kemari")
+    group.addoption("--results", type=Path, default=default, metavar="DIR",
+                    help="where results and the logs of failures go")
+    group.addoption("--resume", action="store_true",
+                    help="leave out the tests that have passed in --results")
+
+
+def load(config):
+    """Returns the latest record of each test, by node ID."""
+    path = config.option.results / "results.jsonl"
+    lines = path.read_text().splitlines() if path.exists() else []
+    return {record["test"]: record for record in map(json.loads, lines)}
+
+
+def passed_before(config):
+    if not config.option.resume:
+        return set()
+    return {test for test, record in load(config).items()
+            if record["result"] == "passed"}
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_configure(config):
+    config.option.results.mkdir(parents=True, exist_ok=True)
+    if not (hasattr(config, "workerinput") or config.option.collectonly
+            or config.option.help or config.option.showfixtures):
+        config.pluginmanager.register(Recorder(config))
+
+
+def pytest_collection_modifyitems(config, items):
+    passed = passed_before(config)
+    keep(config, items, lambda item: item.nodeid not in passed)
+
+
+class Recorder:
+    """Joins a test's setup, call and teardown into one result."""
+
+    def __init__(self, config):
+        self.config = config
+        self.phases = collections.defaultdict(list)
+        self.resumed = len(passed_before(config))
+        self.counts = collections.Counter(passed=self.resumed)
+        self.session = None
+
+    def print(self, line, **markup):
+        terminal = self.config.pluginmanager.get_plugin("terminalreporter")
+        terminal.write_line(line, **markup)
+        terminal.flush()
+
+    def pytest_sessionstart(self, session):
+        self.session = session
+
+    @pytest.hookimpl(hookwrapper=True)
+    def pytest_report_teststatus(self):
+        """Drops pytest's dots, because each test gets a line."""
+        outcome = yield
+        category, _, word = outcome.get_result()
+        outcome.force_result((category, "", word))
+
+    def pytest_runtest_logreport(self, report):
+        self.phases[report.nodeid].append(report)
+        # The report of a worker that has crashed has no phase.
+        if report.when not in ("setup", "call"):
+            self.record(report.nodeid, self.phases.pop(report.nodeid))
+
+    def record(self, test, phases):
+        worst = max(phases, key=lambda phase: (phase.failed, phase.skipped))
+        seconds = sum(phase.duration for phase in phases)
+        self.counts[worst.outcome] += 1
+        with open(self.config.option.results / "results.jsonl", "a") as file:
+            print(json.dumps({
+                "test": test, "result": worst.outcome,
+                "seconds": round(seconds, 1),
+                "revision": os.environ.get("KEMARI_REVISION", "unknown"),
+                "properties": dict(phases[-1].user_properties)}), file=file)
+        done = self.counts.total() - self.resumed
+        self.print(f"{done:4}/{self.session.testscollected} "
+                   f"{'FAILED' if worst.failed else worst.outcome:7} "
+                   f"{seconds:6.1f} s  {normalize(test)}", red=worst.failed)
+        if worst.failed:
+            crash = getattr(worst.longrepr, "reprcrash", None)
+            reason = crash.message if crash else worst.longreprtext
+            self.print("         " + reason.partition("\n")[0][:200])
+            self.print(f"         logs: {log_directory(self.config, test)}")
+            self.print(f"         rerun: ./quickstart test '{normalize(test)}'")
+
+    def pytest_sessionfinish(self, session, exitstatus):
+        if exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED and self.resumed:
+            session.exitstatus = pytest.ExitCode.OK
+
+    def pytest_unconfigure(self):
+        if not self.session:
+            return
+        # A run that ends with an error must not read as "0 failed".
+        failed = max(self.counts["failed"], int(self.session.exitstatus != 0))
+        if self.resumed:
+            self.print(f"{self.resumed} tests had passed earlier in this run.")
+        self.print(f"{self.counts['passed']} passed, {failed} failed, "
+                   f"{self.counts['skipped']} skipped")

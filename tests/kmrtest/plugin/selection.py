@@ -1,0 +1,106 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Selects tests by tier or by name, and sizes the random ones."""
+
+import difflib
+
+import pytest
+
+TIERS = ("quick", "ci", "full")
+
+
+def pytest_addoption(parser):
+    group = parser.getgroup("kemari")
+    group.addoption("--tier", choices=TIERS, default="full",
+                    help="run this tier and the shorter ones")
+    group.addoption("--only", action="append", default=[], metavar="NAME",
+                    help="run this test, file or directory")
+    group.addoption("--runs", type=int, metavar="N",
+                    help="runs, faults or steps of each random test")
+    group.addoption("--seed", type=int, default=1, metavar="N",
+                    help="first seed of the random tests (default: 1)")
+
+
+def tier_of(item):
+    return next((tier for tier in TIERS[:-1] if item.get_closest_marker(tier)),
+                "full")
+
+
+def normalize(name):
+    """Drops what may be left out of a name: tests/, test_ and .py."""
+    parts = name.removeprefix("tests/").replace("::", "/").strip("/")
+    return "/".join(part.removeprefix("test_").removesuffix(".py")
+                    for part in parts.replace("-", "_").split("/"))
+
+
+def names_of(item):
+    """Returns each run of consecutive parts of directory/file/function."""
+    names = set()
+    for nodeid in item.nodeid, item.nodeid.partition("[")[0]:
+        parts = normalize(nodeid).split("/")
+        names.update("/".join(parts[first:last + 1])
+                     for last in range(len(parts))
+                     for first in range(last + 1))
+    return names
+
+
+def check_known(name, known):
+    wanted = normalize(name)
+    if wanted in known:
+        return
+    alike = sorted(each for each in known
+                   if each.count("/") == wanted.count("/")
+                   and ("[" in each) == ("[" in wanted))
+    near = difflib.get_close_matches(wanted, alike, n=5)
+    near += [each for each in alike if wanted in each and each not in near]
+    hint = f" Did you mean: {', '.join(near[:8])}?" if near else ""
+    raise pytest.UsageError(f"no test is named {name}.{hint} "
+                            "`./quickstart test --full --list` shows all.")
+
+
+def keep(config, items, is_wanted):
+    """Deselects the items for which `is_wanted` is false."""
+    config.hook.pytest_deselected(
+        items=[item for item in items if not is_wanted(item)])
+    items[:] = filter(is_wanted, items)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(config, items):
+    if config.option.only:
+        known = set().union(*map(names_of, items))
+        for name in config.option.only:
+            check_known(name, known)
+        wanted = set(map(normalize, config.option.only))
+        keep(config, items, lambda item: wanted & names_of(item))
+    tiers = TIERS[:TIERS.index(config.option.tier) + 1]
+    keep(config, items, lambda item: tier_of(item) in tiers)
+    if config.option.runs:
+        # A test's timeout is sized for its default count.
+        for item in items:
+            if "runs" in item.fixturenames:
+                item.add_marker(pytest.mark.timeout(0), append=False)
+
+
+def pytest_generate_tests(metafunc):
+    """Makes one test per seed of a function with the `seeds` marker."""
+    marker = metafunc.definition.get_closest_marker("seeds")
+    if not marker:
+        return
+    option = metafunc.config.option
+    metafunc.parametrize("seed", [
+        pytest.param(option.seed + index, marks=[
+            getattr(pytest.mark, tier) for tier in TIERS[:-1]
+            if index < marker.kwargs.get(tier, 0)])
+        for index in range(option.runs or max(marker.kwargs.values()))])
+
+
+@pytest.fixture
+def seed(pytestconfig):
+    """The seed of a random test."""
+    return pytestconfig.option.seed
+
+
+@pytest.fixture
+def runs(pytestconfig):
+    """The value of --runs, or None. A test uses `runs or ITS_DEFAULT`."""
+    return pytestconfig.option.runs
