@@ -1,10 +1,12 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Injects faults into the lab. Faults of links are in net.py."""
 
+import contextlib
 import os
 import signal
 
-from kmrtest.lab import base, cluster, net, pair, power
+from kmrtest.lab import base, cluster, net, pair, power, timeline
+from kmrtest.wait import Timeout, wait_for
 
 
 def signal_qemu(node, number=signal.SIGKILL, vm="vm0"):
@@ -13,6 +15,10 @@ def signal_qemu(node, number=signal.SIGKILL, vm="vm0"):
 
 def signal_service(node, name, number=signal.SIGKILL):
     pair.shell(node, f"read -r pid _ </run/lab/{name}; kill -{number:d} $pid")
+
+
+def systemctl(node, action, name):
+    pair.on(node, "systemctl", action, name)
 
 
 def power_off(node):
@@ -29,12 +35,30 @@ def power_on(node):
     power.command(f"on {node}")
 
 
-def repair():
-    """Restores all links and nodes, and waits until the cluster is whole."""
+def wait_fenced(node, since_us):
+    """Returns the time at which the PDU confirmed the fencing."""
+    return wait_for(f"{node} to be fenced", lambda: timeline.power_time(
+        f"{node} reboot confirmed", since_us), 60)
+
+
+def wait_rebooted():
+    """Gives fencing the time to boot the nodes that are off."""
+    with contextlib.suppress(Timeout):
+        wait_for("all nodes to have power",
+                 lambda: pair.powered_nodes() == base.nodes(), 20)
+
+
+def heal_links():
     for node in base.nodes():
-        power_on(node)
         for link in base.LINKS:
             if net.is_cut(node, link) or os.path.exists(
                     net.degrade_file(node, link)):
                 net.heal(node, link)
+
+
+def repair():
+    """Restores all links and nodes, and waits until the cluster is whole."""
+    heal_links()
+    for node in base.nodes():
+        power_on(node)
     cluster.wait_for_cluster()

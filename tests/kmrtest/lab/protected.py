@@ -1,9 +1,11 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A protected VM whose client and records show whether anything was lost."""
 
-from kmrtest.lab import base, detector, disks, pair
+import time
+
+from kmrtest.lab import base, detector, disks, faults, pair
 from kmrtest.lab.client import Client, mac
-from kmrtest.wait import now_us
+from kmrtest.wait import now_us, wait_for
 
 DISK_PARAMETERS = {"shared": "", "replicated": "disks=own origin=node1",
                    "reserved": "disks=reserved"}
@@ -19,11 +21,38 @@ def create_command(kind="shared", name="vm0", parameters=""):
             "resource-stickiness=INFINITY").split()
 
 
+def wait_stable(name="vm0"):
+    """Returns the status once the same pair has been protected for 2 s."""
+    def stable():
+        before = pair.wait_protected(vm=name)
+        time.sleep(2)
+        now = pair.status(name)
+        return (now and now["state"] == "protected"
+                and now["generation"] == before["generation"] and now)
+
+    return wait_for(f"{name} to stay protected", stable, 150)
+
+
+def assert_recovers(on=None, name="vm0"):
+    """Repairs the lab, and asserts that the VM is protected again.
+
+    The guest must run on the node `on`, if one is given. Pacemaker must show
+    no failed action.
+    """
+    faults.wait_rebooted()
+    faults.repair()
+    node = wait_stable(name)["primary"]["node"]
+    assert on in (node, None), f"{name} runs on {node}, and not on {on}"
+    failed = pair.failed_actions()
+    assert not failed, f"Pacemaker shows failed actions: {failed}"
+
+
 class ProtectedVM:
     """Creates the resource, with a `kind` of disks, and waits for protection.
 
     `primary`, `standby` and `third` name the nodes as start_client() found
-    them. They do not follow a failover; pair.sides() does.
+    them. They do not follow a failover; pair.sides() does. `since_us` is the
+    time of that call.
     """
 
     def __init__(self, kind="shared", name="vm0", parameters=""):
@@ -31,7 +60,7 @@ class ProtectedVM:
         self.name = name
         self.client = None
         self.primary = self.standby = self.third = None
-        self._since_us = None
+        self.since_us = None
         disks.prepare(kind, name)
         pair.on("node1", *create_command(kind, name, parameters))
         pair.wait_protected(vm=name)
@@ -43,9 +72,14 @@ class ProtectedVM:
         self.standby = status["standby"]["node"]
         self.third = next((node for node in base.nodes()
                            if node not in (self.primary, self.standby)), None)
-        self._since_us = now_us()
+        self.since_us = now_us()
         self.client = Client(self.name, **options)
         self.client.start()
+
+    def assert_recovers(self, on=None):
+        """Asserts that the guest answers before any repair, and recovers."""
+        self.client.wait_for_answers()
+        assert_recovers(on, self.name)
 
     def verify(self):
         """Stops the client. Asserts no loss, and no second running guest.
@@ -57,12 +91,12 @@ class ProtectedVM:
         client.wait_for_answers()
         client.verify()
         owners = [self.primary]
-        pair.add_owners(owners, pair.events(self.name), self._since_us)
+        pair.add_owners(owners, pair.events(self.name), self.since_us)
         outputs = {"frames": detector.all_frames(mac(self.name))}
         if self.kind == "shared":  # Only the lab's storage server has a log.
             outputs["disk writes"] = detector.all_writes(self.name)
         for what, records in outputs.items():
             double_runs, sources = detector.count_double_runs(
-                [each for each in records if each[0] >= self._since_us], owners)
+                [each for each in records if each[0] >= self.since_us], owners)
             assert double_runs == 0, \
                 f"the guest ran twice; its {what} came from {sources}"
