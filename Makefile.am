@@ -56,7 +56,6 @@ include tests/sim/local.mk
 include tests/coverage/local.mk
 include tests/model/local.mk
 include tests/fuzz/local.mk
-include tests/hardware/local.mk
 include docs/man/local.mk
 
 # What the checks need to know; they are run in the build folder.

@@ -74,4 +74,9 @@ tests_mced_mkpages_LDADD = $(kemari_libs) $(TRACE_LIBS)
 TESTS += tests/mced/replay-days
 EXTRA_DIST += tests/mced/rasdaemon tests/mced/rasdaemon-compare.py \
 	tests/mced/bench tests/mced/test_sources.sh tests/mced/replay-days tests/mced/days tests/mced/formats \
-	tests/hardware/recorded
+	tests/mced/recorded
+
+noinst_PROGRAMS += tests/mced/stub
+tests_mced_stub_SOURCES = tests/mced/stub.c
+tests_mced_stub_CFLAGS = $(AM_CFLAGS) $(QB_CFLAGS)
+tests_mced_stub_LDADD = $(kemari_libs)

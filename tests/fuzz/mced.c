@@ -160,7 +160,7 @@ static void write_seeds(const char *folder)
         FILE *file;
         size_t used;
 
-        snprintf(path, sizeof(path), FORMATS "/hardware/recorded/6.1/%s.raw",
+        snprintf(path, sizeof(path), FORMATS "/mced/recorded/6.1/%s.raw",
                  recorded[i]);
         file = fopen(path, "r");
         check(file && fread(page, sizeof(page), 1, file) == 1, path);
@@ -189,8 +189,7 @@ static void report(void)
 
 int LLVMFuzzerInitialize(int *argc, char ***argv)
 {
-    check(kmr_pages_new(FORMATS "/hardware/recorded/6.1/events", &layouts[0]) ==
-              0,
+    check(kmr_pages_new(FORMATS "/mced/recorded/6.1/events", &layouts[0]) == 0,
           "formats of 6.1");
     check(kmr_pages_new(FORMATS "/mced/formats/6.12/events", &layouts[1]) == 0,
           "formats of 6.12");

@@ -23,7 +23,7 @@
 #include "mce-monitor/ringpage.h"
 
 #define PAGE 4096
-#define RECORDED TESTS "/hardware/recorded/6.1"
+#define RECORDED TESTS "/mced/recorded/6.1"
 #define NEWER TESTS "/mced/formats/6.12"
 
 static const struct kmr_ringpage_layout layout = { 8, 8, 16, PAGE };

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * say: stands in for kemari-mced at kemarid's door. Each line of stdin is a
- * request, its words divided by tabs; the answer, "CODE TEXT", is a line of
- * stdout. The connection stays until the end of stdin, as kemari-mced's does.
- * `record-us=now` is the time of the moment.
+ * Stands in for kemari-mced on the IPC socket of kemarid. Each line of stdin is
+ * a request of tab-separated words. Each reply is a line "CODE TEXT" on stdout.
+ * The connection stays open until stdin ends. `record-us=now` is replaced by
+ * the current time.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -32,12 +32,12 @@ static char *time_of(char *word)
 
 int main(void)
 {
-    struct kmr_ipc_door *door;
+    struct kmr_ipc_door *conn;
     char line[8192];
-    int err = kmr_ipc_open(TIMEOUT_MS, &door);
+    int err = kmr_ipc_open(TIMEOUT_MS, &conn);
 
     if (err) {
-        fprintf(stderr, "say: %s\n", strerror(-err));
+        fprintf(stderr, "stub: %s\n", strerror(-err));
         return 1;
     }
     while (fgets(line, sizeof(line), stdin)) {
@@ -50,12 +50,12 @@ int main(void)
              word && count < WORDS_MAX; word = strtok_r(NULL, "\t", &rest)) {
             words[count++] = time_of(word);
         }
-        code = kmr_ipc_ask(door, count, words, TIMEOUT_MS, &out, &text);
+        code = kmr_ipc_ask(conn, count, words, TIMEOUT_MS, &out, &text);
         printf("%d %s\n", code, text ? text : "");
         fflush(stdout);
         free(out);
         free(text);
     }
-    kmr_ipc_close(door);
+    kmr_ipc_close(conn);
     return 0;
 }
