@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""A link with a long round trip. Not every kernel has tc-netem."""
+"""A TCP proxy that adds latency, because not every kernel has tc-netem."""
 
 import contextlib
 import queue
@@ -10,17 +10,17 @@ import time
 
 def _in_thread(function, *arguments):
     def run():
-        with contextlib.suppress(OSError):  # one of the QEMUs was killed
+        with contextlib.suppress(OSError):  # One of the QEMUs was killed.
             function(*arguments)
     threading.Thread(target=run, daemon=True).start()
 
 
-def _pass(source, sink, delay_s):
-    """Only what is delayed is kept here. All else slows its sender down."""
-    under_way = queue.SimpleQueue()
+def _forward(source, sink, delay_s):
+    """Copies one direction. Without a delay, backpressure is preserved."""
+    in_flight = queue.SimpleQueue()
 
     def deliver():
-        while item := under_way.get():
+        while item := in_flight.get():
             time.sleep(max(item[0] - time.monotonic(), 0))
             sink.sendall(item[1])
         sink.shutdown(socket.SHUT_WR)
@@ -29,16 +29,18 @@ def _pass(source, sink, delay_s):
     try:
         while data := source.recv(1 << 20):
             if delay_s:
-                under_way.put((time.monotonic() + delay_s, data))
+                in_flight.put((time.monotonic() + delay_s, data))
             else:
                 sink.sendall(data)
     finally:
-        under_way.put(None)
+        in_flight.put(None)
 
 
 def delay(port, round_trip_ms):
-    """Returns the port for the primary. Its stream goes on to the standby's
-    PORT at once, and the answers come back ROUND_TRIP_MS later."""
+    """Starts a proxy to the standby's `port`, and returns the proxy's port.
+
+    The stream is forwarded at once, and the acknowledgements are delayed.
+    """
     listener = socket.create_server(("127.0.0.1", 0))
 
     def relay():
@@ -47,9 +49,9 @@ def delay(port, round_trip_ms):
         standby = socket.create_connection(("127.0.0.1", port))
         for end in primary, standby:
             end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        _in_thread(_pass, standby, primary, round_trip_ms / 1000)
-        _pass(primary, standby, 0)
+        _in_thread(_forward, standby, primary, round_trip_ms / 1000)
+        _forward(primary, standby, 0)
 
-    own_port = listener.getsockname()[1]
+    proxy_port = listener.getsockname()[1]
     _in_thread(relay)
-    return own_port
+    return proxy_port

@@ -1,271 +1,243 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""One QEMU and its monitor."""
+"""Runs one QEMU process."""
 
 import ctypes
-import json
 import os
 import re
-import select
 import signal
-import socket
 import subprocess
 import time
 import uuid
+from pathlib import Path
 
-BAD_WORDS = re.compile(
+from kmrtest.qmp import Monitor, QemuError
+from kmrtest.wait import wait_for
+
+# The test workload and the guest's kernel report errors with these words.
+CONSOLE_ERRORS = re.compile(
     r"EARLY|LOST|TWICE|CLOCK went|I/O error|MEMORY page|PORT |TABLE damaged|"
-    r"FAILED|"
-    r"Kernel panic|BUG:|Oops|blocked for more than|soft lockup|rcu_sched")
+    r"FAILED|Kernel panic|BUG:|Oops|blocked for more than|soft lockup|"
+    r"rcu_sched")
 
 PAGE = 4096
-START_S = 60  # enough for nested KVM under emulation
+START_S = 60  # This is enough for nested KVM under emulation.
 
 
-class MachineError(Exception):
-    """What a QEMU did or said that it should not."""
+class Machine(Monitor):
+    """A QEMU process and its monitor.
 
-
-class Machine:
-    """A QEMU process; it is killed with the pid namespace at the latest."""
+    Its logs are NAME.console, NAME.stderr and NAME.qmp in `folder`.
+    """
 
     def __init__(self, name, folder, arguments):
-        self.name = name
         self.instance = str(uuid.uuid4())
-        self.console = os.path.join(folder, name + ".console")
-        self.events = []
+        self.event_names = []
+        self.events = []  # the data of each KEMARI_STATE
+        self.overloads = []  # the data of each KEMARI_OVERLOAD
+        self._prefix = prefix = os.path.join(folder, name)
+        self.console = prefix + ".console"
         self.side = 0
         self.agent = None
-        self.objects = set()
         self.flash = None
-        self.event_names = []
-        self.overloads = []
-        self._log = open(os.path.join(folder, name + ".qmp"), "w")
-        self._buffer = b""
-        path = os.path.join(folder, name + ".sock")
-        with open(os.path.join(folder, name + ".stderr"), "w") as stderr:
+        with open(prefix + ".stderr", "w") as stderr:
+            # The test workload's load=port writes to the second serial port.
             self.process = subprocess.Popen(
-                arguments + ["-serial", "file:" + self.console,
-                             # for the guest's load=port
-                             "-serial", "null",
-                             "-qmp", f"unix:{path},server=on,wait=off"],
+                [*arguments, "-serial", "file:" + self.console,
+                 "-serial", "null",
+                 "-qmp", f"unix:{prefix}.sock,server=on,wait=off"],
                 stdin=subprocess.DEVNULL, stdout=stderr, stderr=stderr)
-        self._socket = self._connect(path, stderr.name)
-        self._read_until(lambda m: "QMP" in m, START_S)
-        self.command("qmp_capabilities")
-
-    def _connect(self, path, stderr):
-        end = time.monotonic() + START_S
-        while time.monotonic() < end:
-            if self.process.poll() is not None:
-                break
-            link = socket.socket(socket.AF_UNIX)
-            try:
-                link.connect(path)
-                return link
-            except OSError:
-                link.close()
-                time.sleep(0.01)
-        with open(stderr, errors="replace") as file:
-            said = file.read().strip() or "it says nothing"
-        raise MachineError(f"{self.name}: no monitor: {said}")
-
-    def _note(self, direction, text):
-        self._log.write(f"{time.monotonic():.6f} {direction} {text}\n")
-        self._log.flush()
-
-    def _read_message(self, end):
-        while b"\n" not in self._buffer:
-            left = end - time.monotonic()
-            if left <= 0 or not select.select([self._socket], [], [], left)[0]:
-                raise MachineError(f"{self.name}: no answer in time")
-            try:
-                data = self._socket.recv(65536)
-            except ConnectionResetError:
-                data = b""
-            if not data:
-                raise MachineError(f"{self.name}: monitor closed")
-            self._buffer += data
-        line, self._buffer = self._buffer.split(b"\n", 1)
-        self._note("<", line.decode().strip())
-        return json.loads(line)
-
-    def _read_until(self, is_wanted, timeout):
-        end = time.monotonic() + timeout
-        while True:
-            message = self._read_message(end)
-            if "event" in message:
-                self.event_names.append(message["event"])
-            if message.get("event") == "KEMARI_STATE":
-                self.events.append(message["data"])
-            if message.get("event") == "KEMARI_OVERLOAD":
-                self.overloads.append(message["data"])
-            if is_wanted(message):
-                return message
-
-    def command(self, name, /, timeout=20, **arguments):
-        """Returns what the command returned, or raises MachineError."""
-        self.order(name, **arguments)
-        return self.answer(name, timeout)
-
-    def order(self, name, /, **arguments):
-        """A command whose answer is for answer()."""
-        arguments = {k.replace("_", "-"): v for k, v in arguments.items()}
-        text = json.dumps({"execute": name, "arguments": arguments})
-        self._note(">", text)
+        log = open(prefix + ".qmp", "w")
         try:
-            self._socket.sendall(text.encode() + b"\n")
-        except OSError as error:
-            raise MachineError(f"{self.name}: {name}: {error}") from error
+            wait_for(f"the monitor of {name}",
+                     lambda: self._connect(name, log), START_S, 0.01)
+        except BaseException:
+            self.kill()
+            log.close()
+            raise
 
-    def answer(self, name, timeout=20):
-        answer = self._read_until(
-            lambda m: "return" in m or "error" in m, timeout)
-        if "error" in answer:
-            raise MachineError(
-                f"{self.name}: {name}: {answer['error']['desc']}")
-        return answer["return"]
+    def _connect(self, name, log):
+        try:
+            super().__init__(name, self._prefix + ".sock", START_S, log)
+        except (OSError, QemuError) as error:
+            if isinstance(error, OSError) and self.process.poll() is None:
+                return False
+            raise QemuError(f"{name}: no monitor: "
+                            f"{self.stderr_text().strip() or error}") from None
+        return True
 
-    def give(self, name, link):
-        """The socket LINK becomes fd:NAME."""
-        text = json.dumps({"execute": "getfd", "arguments": {"fdname": name}})
-        self._note(">", text)
-        socket.send_fds(self._socket, [text.encode() + b"\n"], [link.fileno()])
-        self.answer("getfd")
+    def close(self):
+        """Kills the process, and closes the monitor and its log."""
+        self.kill()
+        super().close()
+        self._log.close()
 
-    def capability(self):
+    # The engine
+
+    def on_event(self, name, data):
+        self.event_names.append(name)
+        if name == "KEMARI_STATE":
+            self.events.append(data)
+        elif name == "KEMARI_OVERLOAD":
+            self.overloads.append(data)
+
+    def clear_events(self):
+        self.events = []
+        self.overloads = []
+
+    def enable_kemari(self):
         self.command("migrate-set-capabilities", capabilities=[
             {"capability": "x-kemari", "state": True},
             {"capability": "events", "state": True}])
 
-    def await_state(self, *states, timeout=20):
-        """Waits for one of the STATES; those already seen count."""
+    def kemari(self):
+        return self.command("query-kemari")
+
+    def run_state(self):
+        return self.command("query-status")["status"]
+
+    def checkpoints_for(self, reason):
+        """Returns how many checkpoints were taken for `reason`."""
+        return sum(each["count"] for each in self.kemari()["reasons"]
+                   if each["reason"] == reason)
+
+    def wait_checkpoints(self, count, timeout=120):
+        """Waits until `count` more checkpoints are acknowledged."""
+        __tracebackhide__ = True
+        last = self.kemari()["checkpoint"] + count
+        wait_for(f"checkpoint {last} of {self.name}",
+                 lambda: self.kemari()["checkpoint"] >= last, timeout, 0.003)
+
+    def wait_state(self, *states, timeout=20):
+        """Returns the first event since clear_events() with one of `states`."""
+        __tracebackhide__ = True
         for data in self.events:
             if data["state"] in states:
                 return data
-        message = self._read_until(
+        return self.read_until(
+            "the state " + " or ".join(states),
             lambda m: m.get("event") == "KEMARI_STATE" and
-            m["data"]["state"] in states, timeout)
-        return message["data"]
+            m["data"]["state"] in states, timeout)["data"]
 
-    def await_overload(self, active, timeout=30):
-        """Waits until the last word on it is ACTIVE."""
+    def wait_overload(self, active, timeout=30):
+        """Waits until the latest KEMARI_OVERLOAD has this value of `active`."""
         if not self.overloads or self.overloads[-1]["active"] != active:
-            self._read_until(
+            self.read_until(
+                f"the overload to {'begin' if active else 'end'}",
                 lambda m: m.get("event") == "KEMARI_OVERLOAD" and
                 m["data"]["active"] == active, timeout)
         return self.overloads[-1]
 
-    def await_event(self, name, timeout=20):
-        """One that has not been read yet."""
-        return self._read_until(lambda m: m.get("event") == name, timeout)
+    def yank(self):
+        """Shuts the stream down, even if QEMU is blocked on it."""
+        self.command("yank", instances=[{"type": "migration"}])
 
-    def memory_kib(self, what):
-        """WHAT (VmHWM, RssAnon, ...) of the process."""
-        with open(f"/proc/{self.process.pid}/status") as file:
-            for line in file:
-                if line.startswith(what + ":"):
-                    return int(line.split()[1])
-        raise MachineError(f"{self.name}: no {what}")
+    # The process
 
-    def checkpoints_for(self, reason):
-        return sum(each["count"] for each in self.kemari()["reasons"]
-                   if each["reason"] == reason)
+    def freeze(self):
+        """Sends SIGSTOP: QEMU hangs, but its connections stay open."""
+        self.process.send_signal(signal.SIGSTOP)
+
+    def thaw(self):
+        self.process.send_signal(signal.SIGCONT)
+
+    def kill(self):
+        """Sends SIGKILL, and waits until the process is gone."""
+        self.process.kill()
+        self.process.wait()
+
+    def stderr_text(self):
+        return Path(self._prefix + ".stderr").read_text(errors="replace")
+
+    def summary(self):
+        """Describes the process for the report of a failed test."""
+        status = self.process.poll()
+        states = " > ".join(
+            f"{each['state']} ({each.get('reason')})"
+            for each in self.events[-4:])
+        return "\n  ".join([
+            f"{self.name}: "
+            f"{'alive' if status is None else f'exit status {status}'}"
+            f"{states and '; states: '}{states}",
+            *self.stderr_text().splitlines()[-8:]])
+
+    def memory_kib(self, field):
+        """Returns a field of /proc/PID/status, such as VmHWM."""
+        status = Path(f"/proc/{self.process.pid}/status").read_text()
+        if match := re.search(rf"^{field}:\s*(\d+)", status, re.MULTILINE):
+            return int(match[1])
+        raise QemuError(f"{self.name}: the process has no {field}")
 
     def cpu_s(self):
-        """Of all its threads, also those that have ended"""
+        """Returns the CPU time of all threads, including those that ended."""
         clock = ctypes.c_int()
         if error := ctypes.CDLL(None).clock_getcpuclockid(self.process.pid,
                                                           ctypes.byref(clock)):
             raise OSError(error, f"{self.name}: {os.strerror(error)}")
         return time.clock_gettime(clock.value)
 
-    def forget_events(self):
-        self.events = []
-        self.overloads = []
-
-    def yank(self):
-        """End the stream, whatever it is waiting for."""
-        self.command("yank", instances=[{"type": "migration"}])
-
-    def kemari(self):
-        return self.command("query-kemari")
+    # The guest
 
     def memory(self, size, start):
-        """What the guest has there."""
-        path = os.path.join(os.path.dirname(self.console),
-                            self.name + ".memory")
+        """Returns `size` bytes from the guest-physical address `start`."""
+        path = Path(self._prefix + ".memory")
         self.command("pmemsave", val=start, size=size, filename=path)
-        with open(path, "rb") as file:
-            data = file.read()
-        os.unlink(path)
+        data = path.read_bytes()
+        path.unlink()
         return data
 
-    def stop(self):
-        """SIGSTOP: a primary that does not answer, and is not dead."""
-        self.process.send_signal(signal.SIGSTOP)
-
-    def go_on(self):
-        self.process.send_signal(signal.SIGCONT)
-
-    def kill(self):
-        """SIGKILL, and waits until the process is gone."""
-        self.process.kill()
-        self.process.wait()
-
-    def random_frame(self, size, chance):
-        """The number of a page frame that the guest's memory of SIZE is in."""
+    def random_frame(self, size, rng):
+        """Returns a host page frame of the guest's RAM of `size` bytes."""
         with open(f"/proc/{self.process.pid}/maps") as file:
             areas = [[int(n, 16) for n in line.split()[0].split("-")]
                      for line in file]
         begin = next(a for a, b in areas if b - a == size)
         with open(f"/proc/{self.process.pid}/pagemap", "rb") as file:
             while True:
-                page = begin // PAGE + chance.randrange(size // PAGE)
+                page = begin // PAGE + rng.randrange(size // PAGE)
                 file.seek(page * 8)
                 entry = int.from_bytes(file.read(8), "little")
-                if entry >> 63:  # present
+                if entry >> 63:  # The page is present.
                     return entry & ((1 << 55) - 1)
 
     def console_text(self):
         try:
-            with open(self.console, errors="replace") as file:
-                return file.read()
+            return Path(self.console).read_text(errors="replace")
         except FileNotFoundError:
             return ""
 
-    def await_console(self, text, timeout):
-        end = time.monotonic() + timeout
-        while text not in self.console_text():
-            if time.monotonic() > end or self.process.poll() is not None:
-                raise MachineError(f"{self.name}: the guest never said "
-                                   f"\"{text}\"")
-            time.sleep(0.02)
+    def wait_console(self, text, timeout, count=1):
+        """Waits until the guest has printed `text`, `count` times in all."""
+        def is_printed():
+            has_exited = self.process.poll() is not None
+            if self.console_text().count(text) >= count:
+                return True
+            if has_exited:
+                raise QemuError(f"{self.name}: exited before the guest "
+                                f"printed {text!r}")
+            return False
 
-    def await_more(self, text, timeout):
-        """Waits until the guest says TEXT once more than it has."""
-        wanted = self.console_text().count(text) + 1
-        end = time.monotonic() + timeout
-        while self.console_text().count(text) < wanted:
-            if time.monotonic() > end or self.process.poll() is not None:
-                raise MachineError(f"{self.name}: the guest says no more "
-                                   f"\"{text}\"")
-            time.sleep(0.02)
+        wait_for(f"{text!r} on the console of {self.name}", is_printed,
+                 timeout, 0.02)
 
-    def complaints(self):
-        """Lines on the console that there should not be."""
+    def wait_console_again(self, text, timeout):
+        """Waits until the guest prints `text` once more."""
+        self.wait_console(text, timeout, self.console_text().count(text) + 1)
+
+    def console_errors(self):
+        """Returns the lines of the console that report an error."""
         return [line for line in self.console_text().splitlines()
-                if BAD_WORDS.search(line)]
+                if CONSOLE_ERRORS.search(line)]
 
 
-def compare_memory(one, other, mib):
-    """All but the first MiB, of two machines whose memory does not change any
-    more: what is seen there depends on registers of the chipset, which a
-    standby loads when it takes over."""
-    ours, theirs = (machine.memory((mib - 1) << 20, 1 << 20)
-                    for machine in (one, other))
-    pages = [at >> 12 for at in range(0, len(ours), 4096)
-             if ours[at:at + 4096] != theirs[at:at + 4096]]
-    if pages or len(ours) != len(theirs):
-        raise MachineError(f"{len(pages)} pages of the memory differ, the "
-                           "first after 1 MiB: " +
-                           " ".join(f"{page:x}" for page in pages[:8]))
+def assert_same_memory(one, other, mib):
+    """Compares the RAM of two machines whose guests do not run.
+
+    The first MiB is left out. Its mapping depends on chipset registers, which
+    a standby loads only when it takes over.
+    """
+    start, size = 1 << 20, (mib - 1) << 20
+    ours, theirs = (machine.memory(size, start) for machine in (one, other))
+    pages = [hex(start + at) for at in range(0, size, PAGE)
+             if ours[at:at + PAGE] != theirs[at:at + PAGE]]
+    assert not pages, (f"{len(pages)} pages of guest memory differ between "
+                       f"{one.name} and {other.name}")

@@ -8,7 +8,7 @@ import uuid
 from kmrtest.engine import counts
 from kmrtest.engine import link
 from kmrtest.engine import overload
-from kmrtest.engine.machine import MachineError
+from kmrtest.qmp import QemuError
 
 READY_S = 120
 
@@ -46,8 +46,8 @@ class Pair:
         stage.prepare_images(self.folder, shape)
         self.primary = self._start(None)
         try:
-            self.primary.await_console("ready on port", READY_S)
-        except MachineError:
+            self.primary.wait_console("ready on port", READY_S)
+        except QemuError:
             self.end()
             raise
 
@@ -75,7 +75,7 @@ class Pair:
         self.port += 1
         uri = f"tcp:127.0.0.1:{self.port}"
         a, b = self.primary, self.standby
-        a.forget_events()
+        a.clear_events()
         more = {"timeout_ms": silence_ms or self.stage.silence_ms, **prepared}
         if self.stage.interval_ms:
             more["interval_ms"] = self.stage.interval_ms
@@ -89,7 +89,7 @@ class Pair:
             one.command("x-kemari-prepare", instance=one.instance,
                         peer=other.instance, generation=generation,
                         confirm=True, **self.copies[one.side], **more)
-            one.capability()
+            one.enable_kemari()
         if self.stage.keys:
             self.stage.keys.use(b, "server")
             self.stage.keys.use(a, "client")
@@ -100,13 +100,13 @@ class Pair:
 
     def protect(self, silence_ms=None, **prepared):
         self.start_protection(silence_ms, **prepared)
-        state = self.primary.await_state("in-step", "none", timeout=READY_S)
+        state = self.primary.wait_state("in-step", "none", timeout=READY_S)
         if state["state"] != "in-step":
-            raise MachineError(f"not in step: {state.get('reason')}")
+            raise QemuError(f"not in step: {state.get('reason')}")
         self.primary.command("x-kemari-confirm",
                              instance=self.primary.instance,
                              generation=self.next())
-        self.confirmed = self.primary.await_state("protected")["checkpoint"]
+        self.confirmed = self.primary.wait_state("protected")["checkpoint"]
         self.protected_us = now_us()
 
     def await_checkpoints(self, count):
@@ -119,7 +119,7 @@ class Pair:
         self.await_checkpoints(2)
         try:
             self.stage.compare_sides(self.shape)
-        except MachineError:
+        except QemuError:
             # A write that waited for its mark goes on after the stop. A later
             # checkpoint has its line. A real difference stays.
             print("# the disks differ: waiting for writes on their way")
@@ -136,30 +136,30 @@ class Pair:
 
     def order_takeover(self):
         # the acknowledgement may be out before the standby says it is ready
-        self.standby.await_state("synchronised", "primary-lost")
+        self.standby.wait_state("synchronised", "primary-lost")
         self.standby.command("x-kemari-takeover",
                              instance=self.standby.instance,
                              generation=self.next())
 
     def await_takeover(self, start):
-        self.reason = self.standby.await_state("running")["reason"]
+        self.reason = self.standby.wait_state("running")["reason"]
         took = (time.monotonic() - start) * 1000
-        self.standby.await_state("none")
+        self.standby.wait_state("none")
         self.old.append(self.primary)
         self.primary, self.standby = self.standby, None
         # the copy of own disks takes numbers of checkpoints, too
         wrong = not self.shape.own and counts.standby_wrong(
             self.primary.kemari())
         if wrong:
-            raise MachineError(f"{self.primary.name}: {wrong}")
+            raise QemuError(f"{self.primary.name}: {wrong}")
         return took
 
     def release(self):
-        self.primary.await_state("holding")
+        self.primary.wait_state("holding")
         self.primary.command("x-kemari-release",
                              instance=self.primary.instance,
                              generation=self.next())
-        self.primary.await_state("none")
+        self.primary.wait_state("none")
         self.old.append(self.standby)
         self.standby = None
 
@@ -171,4 +171,4 @@ class Pair:
     def complaints(self):
         return [f"{m.name}: {line}"
                 for m in [self.primary, self.standby] + self.old if m
-                for line in m.complaints()]
+                for line in m.console_errors()]

@@ -8,7 +8,7 @@ import subprocess
 import time
 
 from kmrtest.engine.image import ROOM_MIB, SIZE_MIB
-from kmrtest.engine.machine import MachineError
+from kmrtest.qmp import QemuError
 from kmrtest.engine.pair import Pair
 from kmrtest.engine.stage import Stage, await_server
 
@@ -91,7 +91,7 @@ def await_checkpoints(machine, count=3):
 def refused(machine, why, order, **arguments):
     try:
         machine.command(order, **arguments)
-    except MachineError as error:
+    except QemuError as error:
         if why not in str(error):
             raise Failure(f"refused without \"{why}\": {error}") from error
         return
@@ -157,7 +157,7 @@ class Points:
         except Unable as reason:
             print(f"ok {self.count} - {name} # SKIP {reason}", flush=True)
             self._abandon()
-        except (Failure, MachineError, OSError) as error:
+        except (Failure, QemuError, OSError) as error:
             self.bad += 1
             print(f"not ok {self.count} - {name}\n# {error}", flush=True)
             self._abandon()

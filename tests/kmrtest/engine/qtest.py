@@ -1,140 +1,131 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""QEMUs without a guest. The test itself drives their devices."""
+"""Runs QEMU without a guest. The test drives the devices through qtest."""
 
+import contextlib
 import os
 import select
 import socket
 import struct
-import subprocess
-import tempfile
-import time
 
-from kmrtest.engine.machine import Machine, MachineError
+from kmrtest.engine import image
+from kmrtest.engine.machine import Machine
+from kmrtest.qmp import QemuError
+from kmrtest.wait import wait_for
 
-QTEST = ["-accel", "qtest"]
-LIMIT_S = 120
-NEXT, WRITE = 1, 2  # flags of a virtio descriptor
-PORT, RING = 0xc000, 0x100000  # where submit() puts the device, and its queue
-PORT_QUEUE = 5  # of virtio-serial: what the guest writes to port 1
+QTEST = ("-accel", "qtest")
+INCOMING = ("-incoming", "defer")
+FIRMWARE = ("-L", "/usr/share/seabios", "-L", "/usr/share/qemu")
+TIMEOUT_S = 120
+NEXT, WRITE = 1, 2  # the flags of a virtio descriptor
+PORT, RING = 0xc000, 0x100000  # where submit() maps the device and its queue
+PORT_QUEUE = 5  # the transmit queue of port 1 of virtio-serial
 
 
-class Bench:
-    """Makes QEMUs, and ends them."""
+class Launcher:
+    """Starts QEMU processes whose files are in `folder`."""
 
     def __init__(self, emulator, folder):
-        self.emulator = os.environ["KEMARI_QEMU"] = emulator  # for image.py
+        self.emulator = emulator
         self.folder = folder
         self.machines = []
+        self._buses = []
 
     def start(self, *arguments):
-        name = f"qemu{len(self.machines)}"
-        machine = Machine(name, self.folder, [
+        machine = Machine(f"qemu{len(self.machines)}", self.folder, [
             self.emulator, "-display", "none", "-nodefaults",
             "-no-user-config", *arguments])
         self.machines.append(machine)
         return machine
 
-    def end(self):
-        for machine in self.machines:
-            machine.kill()
-        self.machines = []
+    def bus(self):
+        """Returns a new Bus. Pass its `arguments` to start()."""
+        self._buses.append(Bus(self.path(f"{len(self._buses)}.qtest")))
+        return self._buses[-1]
 
-    def complaints(self):
-        """What the QEMUs have printed, as comments of TAP."""
-        lines = []
-        for machine in self.machines:
-            with open(self.path(machine.name + ".stderr")) as file:
-                lines += [f"# {machine.name}: {line}" for line in file
-                          if not line.startswith("[")]
-        return "".join(lines[-20:]).rstrip()
+    def close(self):
+        """Kills all processes."""
+        for each in self.machines + self._buses:
+            each.close()
+
+    def summary(self):
+        return "\n".join(machine.summary() for machine in self.machines[-4:])
 
     def path(self, name):
         return os.path.join(self.folder, name)
 
-    def image(self, name, size, form="raw"):
+    def image(self, name, size, fmt="raw"):
+        """Creates an empty disk image, and returns its path."""
         path = self.path(name)
-        subprocess.run([os.path.join(os.path.dirname(self.emulator),
-                                     "qemu-img"), "create", "-q", "-f", form,
-                        path, str(size)], check=True)
+        image.run("qemu-img", "create", "-q", "-f", fmt, path, str(size))
         return path
 
 
-def run_points(emulator, points):
-    """Each gets a Bench, and says what is wrong. Prints TAP; returns the exit
-    code."""
-    bad = 0
-    for number, point in enumerate(points, 1):
-        with tempfile.TemporaryDirectory(prefix="kemari-qtest-") as folder:
-            bench = Bench(emulator, folder)
-            try:
-                wrong = point(bench)
-            except (MachineError, OSError) as error:
-                wrong = f"{error}\n{bench.complaints()}"
-            finally:
-                bench.end()
-        print(f"{'not ok' if wrong else 'ok'} {number} - {point.__doc__}",
-              flush=True)
-        if wrong:
-            print(f"# {wrong}")
-            bad += 1
-    print(f"1..{len(points)}")
-    return 1 if bad else 0
+def poll(what, condition, timeout=TIMEOUT_S):
+    """Like wait_for(), for conditions that change within milliseconds."""
+    __tracebackhide__ = True
+    return wait_for(what, condition, timeout, 0.001)
 
 
-def bring_in_step(bench, primary, standby, **settings):
-    """The primary holds all output then, until it is confirmed."""
+def synchronize(qemu, primary, standby, **settings):
+    """Brings a pair in sync. Output is held until x-kemari-confirm."""
     for one, other in (standby, primary), (primary, standby):
         one.command("x-kemari-prepare", instance=one.instance,
                     peer=other.instance, generation=1, confirm=True,
-                    **{"timeout_ms": LIMIT_S * 1000, **settings})
-        one.capability()
-    uri = "unix:" + bench.path("stream")
+                    **{"timeout_ms": TIMEOUT_S * 1000, **settings})
+        one.enable_kemari()
+    uri = "unix:" + qemu.path("stream")
     standby.command("migrate-incoming", uri=uri)
     primary.command("migrate", uri=uri)
-    primary.await_state("in-step", timeout=LIMIT_S)
-
-
-def await_checkpoints(primary, count):
-    last = primary.kemari()["checkpoint"] + count
-    end = time.monotonic() + LIMIT_S
-    while primary.kemari()["checkpoint"] < last:
-        if time.monotonic() > end:
-            raise MachineError("no more checkpoints")
-        time.sleep(0.01)
+    primary.wait_state("in-step", timeout=TIMEOUT_S)
 
 
 class Bus:
-    """What a processor would do to the devices, by the qtest protocol."""
+    """Accesses guest memory and I/O ports through the qtest protocol."""
 
     def __init__(self, path):
         self._socket = socket.socket(socket.AF_UNIX)
         self._socket.bind(path)
         self._socket.listen(1)
-        self.arguments = [*QTEST, "-qtest", f"unix:{path}"]
+        self.arguments = [*QTEST, "-qtest", f"unix:{path}",
+                          "-qtest-log", "none"]
         self._file = None
 
     def __call__(self, *words):
         if not self._file:
-            self._file = self._socket.accept()[0].makefile("rw")
+            with self._socket.accept()[0] as connection:
+                self._file = connection.makefile("rw")
         self._file.write(" ".join(str(word) for word in words) + "\n")
         self._file.flush()
         while True:
-            answer = self._file.readline().split()
-            if not answer or answer[0] == "FAIL":
-                raise MachineError(f"qtest: {words}: {answer}")
-            if answer[0] == "OK":
-                return int(answer[1], 0) if len(answer) > 1 else None
+            reply = self._file.readline().split()
+            if not reply or reply[0] == "FAIL":
+                raise QemuError(f"qtest: {words}: {reply}")
+            if reply[0] == "OK":
+                return int(reply[1], 0) if len(reply) > 1 else None
 
     def write(self, address, data):
         self("write", address, len(data), "0x" + data.hex())
 
+    def write_config(self, slot, function, registers):
+        """Writes {offset: value} to the configuration space of a PCI device."""
+        for offset, value in registers.items():
+            self("outl", 0xcf8, 1 << 31 | slot << 11 | function << 8 | offset)
+            self("outl", 0xcfc, value)
+
+    def close(self):
+        self._socket.close()
+        if self._file:
+            with contextlib.suppress(BrokenPipeError):
+                self._file.close()
+
 
 def submit(bus, queue, *descriptors, features=0):
-    """Resets the legacy virtio device in slot 5, and gives it one request. A
-    descriptor is (address, length, flags, next). With none, only the reset."""
-    for register, value in ((0x10, PORT), (0x04, 5)):
-        bus("outl", 0xcf8, 0x80000000 | 5 << 11 | register)
-        bus("outl", 0xcfc, value)
+    """Resets the legacy virtio device in slot 5, and submits one request.
+
+    A descriptor is (address, length, flags, next). Without descriptors, the
+    device is only reset.
+    """
+    bus.write_config(5, 0, {0x10: PORT, 0x04: 5})
     bus("outb", PORT + 18, 0)
     bus("outb", PORT + 18, 3)
     if features:
@@ -152,31 +143,30 @@ def submit(bus, queue, *descriptors, features=0):
 class SerialPort:
     """A QEMU with one port of virtio-serial, which leads to a socket."""
 
-    def __init__(self, bench, name, *more):
-        self.bus = Bus(bench.path(f"{name}.qtest"))
-        self._path = bench.path(f"{name}.port")
+    def __init__(self, qemu, *more):
+        self.bus = qemu.bus()
+        self._path = qemu.path(f"{len(qemu.machines)}.port")
         self._link = None
-        self.machine = bench.start(
+        self.machine = qemu.start(
             *self.bus.arguments, "-M", "pc", "-m", "64", "-chardev",
             f"socket,id=port,path={self._path},server=on,wait=off", "-device",
             "virtio-serial-pci,id=serial,addr=5,disable-modern=on",
             "-device", "virtserialport,chardev=port", *more)
 
-    def _await_connected(self, wanted):
-        end = time.monotonic() + LIMIT_S
-        while wanted == any(one["filename"].startswith("disconnected")
-                            for one in self.machine.command("query-chardev")):
-            if time.monotonic() > end:
-                raise MachineError("QEMU does not notice the port's other end")
+    def _wait_connected(self, wanted):
+        poll("QEMU to notice the change of the port's connection",
+             lambda: wanted != any(
+                 chardev["filename"].startswith("disconnected")
+                 for chardev in self.machine.command("query-chardev")))
 
     def connect(self):
         self._link = socket.socket(socket.AF_UNIX)
         self._link.connect(self._path)
-        self._await_connected(True)
+        self._wait_connected(True)
 
     def disconnect(self):
         self._link.close()
-        self._await_connected(False)
+        self._wait_connected(False)
 
     def has_output(self, seconds):
         return bool(select.select([self._link], [], [], seconds)[0])
@@ -189,35 +179,33 @@ class SerialPort:
         self.bus("clock_step", 1000)
 
 
-class Drive:
+class AhciCdrom:
     """A QEMU with a CD on port 0 of AHCI."""
 
     BYTES = 2 * 2048
     _PORT = 0xe0000100
     _HEADERS, _FIS, _TABLE, _DATA = 0x100000, 0x101000, 0x102000, 0x110000
 
-    def __init__(self, bench, name, *more, latency_ms=0):
-        self.bus = Bus(bench.path(f"{name}.qtest"))
-        self.machine = bench.start(
+    def __init__(self, qemu, *more, latency_ms=0):
+        self.bus = qemu.bus()
+        self.machine = qemu.start(
             *self.bus.arguments, "-M", "q35", "-m", "64", "-blockdev",
             "null-co,node-name=cd,read-only=on,read-zeroes=on,"
             f"latency-ns={latency_ms * 1000000}",
             "-device", "ide-cd,drive=cd,bus=ide.0", *more)
 
     def _map(self):
-        for register, value in ((0x24, self._PORT & ~0xfff), (0x04, 6)):
-            self.bus("outl", 0xcf8, 0x80000000 | 31 << 11 | 2 << 8 | register)
-            self.bus("outl", 0xcfc, value)
+        self.bus.write_config(31, 2, {0x24: self._PORT & ~0xfff, 0x04: 6})
 
     def status(self):
-        """PxTFD, with FIS reception on; also after a reset."""
+        """Enables FIS reception, and returns the register PxTFD."""
         self._map()
         for register, value in (8, self._FIS), (0x18, 0x10):
             self.bus("writel", self._PORT + register, value)
         return self.bus("readl", self._PORT + 0x20)
 
     def prepare_read(self, sector):
-        """Command 0 is to read BYTES by PIO."""
+        """Sets up command slot 0 to read BYTES by PIO."""
         bus = self.bus
         self._map()
         # one ATAPI command with one buffer: PACKET without DMA, READ(10)
@@ -238,8 +226,8 @@ class Drive:
     def bytes_read(self):
         return self.bus("readl", self._HEADERS + 4)
 
-    def answers(self):
-        """The two pages in which the controller tells how a command ended."""
+    def result_pages(self):
+        """Returns the two pages in which the controller reports results."""
         return self.machine.memory(2 * 4096, self._HEADERS)
 
     def clear_fis(self):

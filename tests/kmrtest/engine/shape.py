@@ -8,7 +8,7 @@ import threading
 import time
 
 from kmrtest.engine.image import FORMATS
-from kmrtest.engine.machine import MachineError
+from kmrtest.qmp import QemuError
 
 BOARDS = ("pc", "q35")
 DISKS = ("blk", "scsi")
@@ -273,13 +273,13 @@ class Agent:
                         if line.startswith(b"have "):
                             have = int(line.split()[1])
                             if have < self.done:
-                                raise MachineError(
+                                raise QemuError(
                                     f"the agent has done {self.done} and "
                                     f"knows of {have}")
                             return
                 except (TimeoutError, ValueError):
                     pass
-        raise MachineError("the agent does not answer")
+        raise QemuError("the agent does not answer")
 
 
 class Devices:
@@ -311,7 +311,7 @@ class Devices:
             self._agent.check(machine.agent)
         for extra in ("rng", "flash", "cd"):
             if extra in self._extras:
-                machine.await_more(f"alive: {extra}", DEVICE_S)
+                machine.wait_console_again(f"alive: {extra}", DEVICE_S)
         if "flash" in self._extras:
             self._check_flash(machine)
         if "balloon" in self._extras:
@@ -319,19 +319,19 @@ class Devices:
             end = time.monotonic() + DEVICE_S
             while machine.command("query-balloon")["actual"] != left:
                 if time.monotonic() > end:
-                    raise MachineError("the balloon does not move")
+                    raise QemuError("the balloon does not move")
                 time.sleep(0.02)
 
     def check_standby(self, standby):
         """Nobody has said so far that it takes over."""
         if "flash" in self._extras:
-            standby.await_state("primary-lost")
+            standby.wait_state("primary-lost")
             with open(standby.flash, "rb") as file:
                 image = file.read()
             ahead, committed = (last_number(data) for data in (
                 image, standby.memory(FLASH, FLASH_AT)))
             if None not in (ahead, committed) and ahead > committed:
-                raise MachineError(f"the image of the flash memory has {ahead}"
+                raise QemuError(f"the image of the flash memory has {ahead}"
                                    f", the checkpoint {committed}")
 
     @staticmethod
@@ -349,7 +349,7 @@ class Devices:
             # In the middle of a command the flash reads as its status. A busy
             # guest may stay there for seconds.
             time.sleep(0.1)
-        raise MachineError("the image of the flash memory is another")
+        raise QemuError("the image of the flash memory is another")
 
 
 def agent_path(folder, name):

@@ -13,8 +13,9 @@ import time
 
 from kmrtest.build import TOP
 from kmrtest.engine import image
-from kmrtest.engine.machine import Machine, MachineError
-from kmrtest.engine.secure import Keys
+from kmrtest.engine.machine import Machine
+from kmrtest.qmp import QemuError
+from kmrtest.engine.tls import Keys
 from kmrtest.engine.shape import agent_path
 
 FIRMWARE = ["/usr/share/seabios", "/usr/share/qemu"]
@@ -124,7 +125,7 @@ def await_server(server):
     end = time.monotonic() + 40
     while not os.path.exists(server.socket):
         if time.monotonic() > end or server.process.poll() is not None:
-            raise MachineError("nbdkit does not start")
+            raise QemuError("nbdkit does not start")
         time.sleep(0.01)
 
 
@@ -215,9 +216,9 @@ class Client:
         end = time.monotonic() + timeout
         while self._replies() < wanted:
             if time.monotonic() > end:
-                raise MachineError("the client gets no replies")
+                raise QemuError("the client gets no replies")
             if self.process.poll() is not None:
-                raise MachineError("the client has ended by itself")
+                raise QemuError("the client has ended by itself")
             time.sleep(0.02)
 
     def _replies(self):
@@ -239,12 +240,12 @@ class Client:
             self.process.wait(60)
         except subprocess.TimeoutExpired as error:
             self.kill()
-            raise MachineError("the client does not end") from error
+            raise QemuError("the client does not end") from error
         try:
             with open(self._json) as file:
                 report = json.load(file)
         except (OSError, ValueError) as error:
-            raise MachineError(f"the client left no report: {error}") \
+            raise QemuError(f"the client left no report: {error}") \
                 from error
         report["exit"] = self.process.returncode
         return report

@@ -4,8 +4,8 @@ can't do. Its ports are TAPs in the switch with the names that a node's ports
 have, so that faults and records are the same; a fifth link, the door, is
 for us alone."""
 
+import contextlib
 import ctypes
-import json
 import os
 import shlex
 import socket
@@ -13,6 +13,7 @@ import threading
 
 from kmrtest.lab import base
 from kmrtest.lab.base import DATA, HERE, LINKS, LOGS, RUN, LabError
+from kmrtest.qmp import Monitor, QemuError
 
 QEMU = "/usr/bin/qemu-system-x86_64"
 MANAGEMENT = 9            # 10.77.9.0/24
@@ -176,30 +177,13 @@ def pdu_socket():
 
 # ------------------------------------------------------------------- monitor
 
-def qmp(node, command, **how):
-    """One command to the node's QEMU; what it returned."""
-    with socket.socket(socket.AF_UNIX) as conn:
-        conn.settimeout(10)
-        try:
-            conn.connect(qmp_path(node))
-            stream = conn.makefile("rw")
-            stream.readline()
-            for name, values in (("qmp_capabilities", {}), (command, how)):
-                stream.write(json.dumps({"execute": name,
-                                         "arguments": values}) + "\n")
-                stream.flush()
-                while True:
-                    answer = json.loads(stream.readline() or '{"error":'
-                                        '{"desc": "it hung up"}}')
-                    if "error" in answer:
-                        raise LabError(f"{node}: {name}: "
-                                       f"{answer['error']['desc']}")
-                    if "return" in answer:
-                        break
-        except OSError as error:
-            raise LabError(f"{node}: its monitor does not answer: "
-                           f"{error}") from None
-    return answer["return"]
+def qmp(node, command, **arguments):
+    """Runs a QMP command in the node's QEMU, and returns its result."""
+    try:
+        with contextlib.closing(Monitor(node, qmp_path(node))) as session:
+            return session.command(command, **arguments)
+    except (OSError, QemuError) as error:
+        raise LabError(f"the monitor of {node}: {error}") from None
 
 
 def monitor(node, words):

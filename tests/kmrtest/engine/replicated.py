@@ -1,14 +1,14 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Nodes with a disk each, and a guest that the test plays by qtest."""
+"""Nodes with replicated disks, and a guest that is simulated by qtest."""
 
 import os
 import struct
-import time
 import uuid
 
 from kmrtest.engine import image
-from kmrtest.engine.machine import MachineError
-from kmrtest.engine.qtest import LIMIT_S, NEXT, PORT, RING, WRITE, Bus, submit
+from kmrtest.engine.qtest import (INCOMING, NEXT, PORT, RING, TIMEOUT_S, WRITE,
+                                  poll, submit)
+from kmrtest.qmp import QemuError
 
 KIB, MIB = 1 << 10, 1 << 20
 BLOCK = 4 * KIB
@@ -22,45 +22,42 @@ BUFFER = MIB
 LOG_SECTOR, LOG_FLUSH, LOG_DISCARD = 512, 1, 4  # of blklogwrites
 
 
-def until(what, is_so):
-    end = time.monotonic() + LIMIT_S
-    while not is_so():
-        if time.monotonic() > end:
-            raise MachineError(f"never: {what}")
-        time.sleep(0.001)
-
-
 class Node:
-    """An image. If LOGGED, each end of its QEMU is a power cut."""
+    """A host with one disk image and at most one QEMU.
 
-    def __init__(self, bench, name, size, form="raw", logged=False):
-        self.bench = bench
+    With `volatile_cache`, kill() is a power failure: it loses a random part of
+    the writes since the last flush.
+    """
+
+    def __init__(self, qemu, name, size, fmt="raw", volatile_cache=False):
+        self.qemu = qemu
         self.name = name
-        self.form = form
-        self.logged = logged
-        self.path = bench.image(f"{name}.{form}", size, form)
+        self.fmt = fmt
+        self.volatile_cache = volatile_cache
+        self.path = qemu.image(f"{name}.{fmt}", size, fmt)
         self.copy = str(uuid.uuid4())
-        self.below = f"file,filename={self.path}"
+        self.protocol = f"file,filename={self.path}"
         self.device = ""
         self.memory_mib = 16
         self.arguments = []
         self.features = WRITE_CACHE
-        self.lost = 0  # blocks that its last power cut took from the cache
+        self.lost = 0  # the blocks that the last power failure lost
         self.machine = self.bus = self._at_start = None
 
     def start(self, *more):
-        nodes = [f"{self.below},node-name=f"]
-        if self.logged:  # below the format: qcow2's tables are lost, too
+        nodes = [f"{self.protocol},node-name=f"]
+        if self.volatile_cache:
+            # The log is below the format, so qcow2 metadata is lost too.
             self._at_start = read(self.path)
             with open(self.path + ".log", "wb"):
                 pass
             nodes.append("blklogwrites,node-name=l,file=f,log.driver=file,"
                          f"log.filename={self.path}.log,log.cache.no-flush=on")
-        nodes.append(f"{self.form},node-name=d,file="
-                     f"{'l' if self.logged else 'f'}")
-        self.bus = Bus(self.bench.path(f"{len(self.bench.machines)}.qtest"))
-        self.machine = self.bench.start(
-            *self.bus.arguments, "-qtest-log", "none", "-M", "pc",
+        nodes.append(f"{self.fmt},node-name=d,file="
+                     f"{'l' if self.volatile_cache else 'f'}")
+        self.bus = self.qemu.bus()
+        self.machine = self.qemu.start(
+            *self.bus.arguments, "-M", "pc",
             "-m", str(self.memory_mib), *self.arguments,
             *(word for node in nodes
               for word in ("-blockdev", node + ",discard=unmap")),
@@ -69,13 +66,13 @@ class Node:
             f"queue-size={QUEUE},drive=d{self.device}", *more)
         return self.machine
 
-    def kill(self, chance=None):
+    def kill(self, rng=None):
         self.machine.kill()
-        if self.logged:
-            self._lose_cache(chance)
+        if self.volatile_cache:
+            self._lose_cache(rng)
 
     def _log(self):
-        """(offset, data) for each write, None for each flush"""
+        """Yields (offset, data) for each write, and None for each flush."""
         with open(self.path + ".log", "rb") as file:
             file.seek(LOG_SECTOR)
             while len(head := file.read(LOG_SECTOR)) == LOG_SECTOR:
@@ -84,13 +81,14 @@ class Node:
                 if flags & LOG_FLUSH:
                     yield None
                 else:
-                    data = bytes(size) if flags & LOG_DISCARD else file.read(size)
-                    if len(data) < size:  # the kill came in the middle of it
+                    data = (bytes(size) if flags & LOG_DISCARD
+                            else file.read(size))
+                    if len(data) < size:  # The kill has truncated the entry.
                         data = data[:len(data) // BLOCK * BLOCK]
                     yield sector * LOG_SECTOR, data
 
-    def _lose_cache(self, chance):
-        """All up to the last flush stays. Of the rest, any block may."""
+    def _lose_cache(self, rng):
+        """Keeps the flushed writes, and a random half of the other blocks."""
         disk, cached = self._at_start, []
         for entry in self._log():
             if entry:
@@ -98,25 +96,21 @@ class Node:
             else:
                 apply(disk, cached)
                 cached = []
-        kept = [block for block in blocks(cached) if chance.randrange(2)]
+        kept = [block for block in blocks(cached) if rng.randrange(2)]
         self.lost = len(blocks(cached)) - len(kept)
         apply(disk, kept)
         with open(self.path, "wb") as file:
             file.write(disk)
-        if self.form == "qcow2":
+        if self.fmt == "qcow2":
             image.run("qemu-img", "check", self.path, good=(0, image.LEAKS))
 
     def content(self):
         path = self.path
-        if self.form != "raw":
+        if self.fmt != "raw":
             path += ".raw"
-            image.run("qemu-img", "convert", "-U", "-f", self.form, self.path,
+            image.run("qemu-img", "convert", "-U", "-f", self.fmt, self.path,
                       path)
         return read(path)
-
-    def said(self):
-        with open(self.bench.path(self.machine.name + ".stderr")) as file:
-            return file.read()
 
     def disk(self):
         return self.machine.kemari()["disks"][0]
@@ -139,7 +133,7 @@ def blocks(writes):
 
 
 def differing(one, other):
-    """The offsets of the blocks"""
+    """Returns the offsets of the blocks that differ."""
     if one == other:
         return []
     return [at for at in range(0, max(len(one), len(other)), BLOCK)
@@ -147,10 +141,11 @@ def differing(one, other):
 
 
 class Vm:
-    """The guest's driver, and who gives the orders to its QEMUs.
+    """Acts as a guest's virtio-blk driver, and as kemarid for its QEMUs.
 
-    The guest's memory says how many requests it has made. So after a takeover
-    the test knows which of them are part of the history that goes on."""
+    The available ring in guest memory counts the requests. After a takeover it
+    therefore shows which requests the surviving guest has made.
+    """
 
     def __init__(self, node):
         self.generation = 0
@@ -168,16 +163,20 @@ class Vm:
         submit(self.primary.bus, 0, features=self.primary.features)
         self.requests = []
 
-    def order(self, node, name, **more):
+    def command(self, node, name, **more):
+        """Runs x-kemari-`name` on `node`, with the next generation."""
         self.generation += 1
         node.machine.command(f"x-kemari-{name}", generation=self.generation,
                              instance=node.machine.instance, **more)
 
-    def ask(self, *requests, filler=None, first_slot=0, source=None):
-        """Each is (type, offset, bytes). The ones before must be done. Data is
-        a stamp and then FILLER, or a byte that changes with each request; or
-        what is at the address SOURCE. FIRST_SLOT leaves room for requests that
-        are still in flight."""
+    def submit(self, *requests, filler=None, first_slot=0, source=None):
+        """Submits requests, each of them (type, offset, bytes).
+
+        A write's data is a serial number followed by the byte `filler`, which
+        by default changes with each request. With `source`, the data is read
+        from that guest address. Earlier requests must be complete, unless
+        `first_slot` leaves room for them.
+        """
         bus = self.primary.bus
         for slot, (kind, offset, size) in enumerate(requests, first_slot):
             head, buffer = HEADERS + 64 * slot, BUFFERS + slot * BUFFER
@@ -208,86 +207,84 @@ class Vm:
         bus("outw", PORT + 16, 0)
 
     def is_done(self):
-        return self.primary.bus("readw", USED + 2) == len(self.requests) & 0xffff
+        used = self.primary.bus("readw", USED + 2)
+        return used == len(self.requests) & 0xffff
 
-    def do(self, *requests, **more):
-        self.ask(*requests, **more)
-        until("the requests complete", self.is_done)
+    def complete(self, *requests, **more):
+        self.submit(*requests, **more)
+        poll("the disk requests to complete", self.is_done)
 
     def flush(self):
-        self.do((FLUSH, 0, 0))
+        self.complete((FLUSH, 0, 0))
 
-    def show(self):
+    def wait_committed(self):
         """Waits until a packet that the guest sends now would have left."""
-        machine = self.primary.machine
-        wanted = machine.kemari()["checkpoint"] + 2
-        until("two checkpoints",
-              lambda: machine.kemari()["checkpoint"] >= wanted)
+        self.primary.machine.wait_checkpoints(2)
 
     def prepare(self, node, **settings):
-        settings = {"timeout_ms": LIMIT_S * 1000, "interval_ms": 5,
+        settings = {"timeout_ms": TIMEOUT_S * 1000, "interval_ms": 5,
                     "confirm": True, **settings}
         primary = self.primary.machine
-        until("the last migration ends", lambda: primary.command(
+        poll("the last migration to end", lambda: primary.command(
             "query-migrate").get("status") in (None, "failed", "completed"))
         self.standby = node
-        node.start("-incoming", "defer")
-        primary.forget_events()
+        node.start(*INCOMING)
+        primary.clear_events()
         for one, other in (node, self.primary), (self.primary, node):
-            self.order(one, "prepare", peer=other.machine.instance, **settings,
-                       **({"copy": one.copy} if one.copy else {}))
-            one.machine.capability()
+            self.command(one, "prepare", peer=other.machine.instance,
+                         **settings, **({"copy": one.copy} if one.copy else {}))
+            one.machine.enable_kemari()
 
     def migrate(self):
         standby = self.standby.machine
-        uri = "unix:" + self.standby.bench.path(f"{standby.name}.stream")
+        uri = "unix:" + self.standby.qemu.path(f"{standby.name}.stream")
         standby.command("migrate-incoming", uri=uri)
         self.primary.machine.command("migrate", uri=uri)
 
-    def invite(self, node, **settings):
+    def start_sync(self, node, **settings):
         self.prepare(node, **settings)
         self.migrate()
 
     def confirm(self):
-        state = self.primary.machine.await_state("in-step", "none",
-                                                 timeout=LIMIT_S)
+        state = self.primary.machine.wait_state("in-step", "none",
+                                                timeout=TIMEOUT_S)
         if state["state"] == "none":
-            raise MachineError(state["reason"])
-        self.order(self.primary, "confirm")
+            raise QemuError(state["reason"])
+        self.command(self.primary, "confirm")
 
     def protect(self, node, **settings):
-        self.invite(node, **settings)
+        self.start_sync(node, **settings)
         self.confirm()
 
     def release(self):
         machine = self.primary.machine
-        if machine.await_state("holding", "none")["state"] == "holding":
-            self.order(self.primary, "release")
+        if machine.wait_state("holding", "none")["state"] == "holding":
+            self.command(self.primary, "release")
         self.standby = None
 
     def take_over(self):
-        self.order(self.standby, "takeover")
-        state = self.standby.machine.await_state("none", "failed")
+        self.command(self.standby, "takeover")
+        state = self.standby.machine.wait_state("none", "failed")
         if state["state"] == "failed":
-            raise MachineError(state["reason"])
+            raise QemuError(state["reason"])
 
-    def go_on(self):
-        """With the guest that has taken over."""
+    def swap_roles(self):
+        """Continues with the guest on the node that has taken over."""
         self.primary, self.standby = self.standby, None
         made = self.primary.bus("readw", AVAIL + 2)
         del self.requests[len(self.requests) -
                           (len(self.requests) - made & 0xffff):]
-        until("the requests in flight complete", self.is_done)
+        poll("the requests in flight to complete", self.is_done)
 
-    def check_equal(self):
+    def assert_in_sync(self):
         self.flush()
-        self.show()
-        image.run("qemu-img", "compare", "-U", "-f", self.primary.form, "-F",
-                  self.standby.form, self.primary.path, self.standby.path)
+        self.wait_committed()
+        image.run("qemu-img", "compare", "-U", "-f", self.primary.fmt, "-F",
+                  self.standby.fmt, self.primary.path, self.standby.path)
 
 
 def fill(node, offset, size):
-    """Of a raw image that no QEMU has."""
+    """Writes random data to a raw image that no QEMU has open."""
     with open(node.path, "r+b") as file:
         file.seek(offset)
         for _ in range(size // MIB):

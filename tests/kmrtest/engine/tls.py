@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Keys for streams over TLS, made at run time, and QEMU's objects of them."""
+"""Generates TLS credentials for the replication stream."""
 
 import os
 import secrets
@@ -7,15 +7,14 @@ import subprocess
 
 USER = "kemari"
 NAME = "127.0.0.1"
-# Of what goes with a key of its own, GnuTLS takes ChaCha20 first; AES is ten
-# times as fast where the processor has it.
+# With a pre-shared key GnuTLS prefers ChaCha20. AES-NI is ten times as fast.
 PSK_PRIORITY = "NORMAL:-CHACHA20-POLY1305"
 KINDS = ("psk", "x509")
 NEW_KEY = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes")
 
 
-def openssl(folder, *words):
-    subprocess.run(("openssl",) + words, cwd=folder, check=True,
+def openssl(folder, *arguments):
+    subprocess.run(("openssl",) + arguments, cwd=folder, check=True,
                    stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL,
                    stderr=subprocess.DEVNULL)
 
@@ -34,8 +33,10 @@ def make_authority(folder):
 
 
 def make_x509(folder, address=NAME, authority=None):
-    """A certificate of each kind for the node with that address, of the
-    authority in that folder; without one it is made."""
+    """Issues a server and a client certificate for `address`.
+
+    `authority` is the directory of the CA. By default a new CA is made.
+    """
     if not authority:
         make_authority(folder)
         authority = folder
@@ -56,7 +57,7 @@ def make_x509(folder, address=NAME, authority=None):
 
 
 class Keys:
-    """What both sides of a pair have to have."""
+    """The credentials that both sides of a pair share."""
 
     def __init__(self, kind, folder):
         self.kind = kind
@@ -65,10 +66,13 @@ class Keys:
         {"psk": make_psk, "x509": make_x509}[kind](folder)
 
     def use(self, machine, endpoint):
-        """The next stream of MACHINE is over TLS; ENDPOINT is "server" on the
-        standby, "client" on the primary."""
+        """Makes the next stream of `machine` use TLS.
+
+        `endpoint` is "server" on the standby, and "client" on the primary.
+        """
         name = f"{os.path.basename(self.folder)}-{endpoint}"
-        if name not in machine.objects:
+        objects = machine.command("qom-list", path="/objects")
+        if not any(each["name"] == name for each in objects):
             more = {}
             if self.kind == "psk":
                 more["priority"] = PSK_PRIORITY
@@ -77,5 +81,4 @@ class Keys:
             machine.command("object-add", id=name, endpoint=endpoint,
                             qom_type=f"tls-creds-{self.kind}",
                             dir=self.folder, **more)
-            machine.objects.add(name)
         machine.command("migrate-set-parameters", tls_creds=name)
