@@ -24,13 +24,13 @@ BUILT_SOURCES =
 dist_man_MANS =
 man_MANS =
 
-EXTRA_DIST = autogen.sh quickstart packages.list tests/run tests/list \
+EXTRA_DIST = autogen.sh quickstart packages.list tests/harness \
 	tests/conftest.py tests/pytest.ini tests/sandbox tests/kmrtest .flake8 \
 	tests/expected-skips tests/README.md README.md CHANGELOG.md \
 	CONTRIBUTING.md \
 	SECURITY.md \
 	COPYING .clang-format .ci docs qemu-patches \
-	mce-monitor/README.md packaging tests/bench tests/demo tests/engine \
+	mce-monitor/README.md packaging tests/bench tests/engine \
 	tests/packages tests/releases tests/replicas
 
 # Programs in a fragment name their libraries themselves, as in
@@ -51,7 +51,6 @@ include fence/local.mk
 include tests/lint/local.mk
 include tests/agent/local.mk
 include tests/check/local.mk
-include tests/runner/local.mk
 include tests/sim/local.mk
 include tests/coverage/local.mk
 include tests/model/local.mk

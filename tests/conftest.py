@@ -9,6 +9,7 @@ pytest_plugins = [
     "kmrtest.plugin.selection",
     "kmrtest.plugin.failures",
     "kmrtest.plugin.results",
+    "kmrtest.plugin.report",
     "kmrtest.plugin.scheduling",
     "kmrtest.engine.fixtures",
     "kmrtest.lab.fixtures",

@@ -46,9 +46,10 @@ def passed_before(config):
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_configure(config):
-    config.option.results.mkdir(parents=True, exist_ok=True)
-    if not (hasattr(config, "workerinput") or config.option.collectonly
-            or config.option.help or config.option.showfixtures):
+    option = config.option
+    option.results.mkdir(parents=True, exist_ok=True)
+    if not (hasattr(config, "workerinput") or option.collectonly
+            or option.showfixtures or option.list or option.report):
         config.pluginmanager.register(Recorder(config))
 
 

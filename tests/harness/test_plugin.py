@@ -1,0 +1,119 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""kmrtest's plugins select, judge and report tests correctly."""
+
+import shutil
+
+import pytest
+
+from kmrtest import build
+
+pytestmark = [pytest.mark.ci, pytest.mark.parallel]
+
+TIERED = """
+@pytest.mark.quick
+def test_qemu_killed(): pass
+@pytest.mark.ci
+def test_node_fenced(): pass
+def test_campaign(): pass
+"""
+
+
+@pytest.fixture
+def run(pytester, monkeypatch):
+    """Runs pytest on a suite with one file, whose source is the argument."""
+    for name in "conftest.py", "pytest.ini":
+        shutil.copy(build.TESTS / name, pytester.path)
+    (pytester.path / "expected-skips").write_text("*::test_listed no network")
+    monkeypatch.setenv("PYTHONPATH", str(build.TESTS))
+    monkeypatch.setenv("KEMARI_RESULTS", str(pytester.path / "results"))
+
+    def run(source, *arguments):
+        pytester.makepyfile(test_sample="import pytest\n" + source)
+        return pytester.runpytest_subprocess("--assert=plain", *arguments)
+    return run
+
+
+def assert_ends(result, passed=0, failed=0, skipped=0):
+    assert result.outlines[-1] == \
+        f"{passed} passed, {failed} failed, {skipped} skipped"
+    assert (result.ret != 0) == (failed > 0)
+
+
+@pytest.mark.parametrize("tier, count", [("quick", 1), ("ci", 2), ("full", 3)])
+def test_tier_includes_the_shorter_ones(run, tier, count):
+    assert_ends(run(TIERED, "--tier", tier), passed=count)
+
+
+def test_names_select_tests(run):
+    assert_ends(run(TIERED, "--only=qemu-killed",
+                    "--only=tests/test_sample.py::test_campaign"), passed=2)
+
+
+def test_unknown_name_gets_the_near_ones(run):
+    result = run(TIERED, "--only=qemu-kiled")
+    assert_ends(result, failed=1)
+    assert "Did you mean: qemu_killed?" in result.stderr.str()
+
+
+def test_runs_option_sets_the_number_of_seeds(run):
+    source = "@pytest.mark.seeds(quick=1, full=3)\ndef test_kill(seed): pass"
+    assert_ends(run(source, "--tier=quick"), passed=1)
+    assert_ends(run(source, "--runs=5"), passed=5)
+
+
+def test_what_counts_as_a_failure(run):
+    assert_ends(run("""
+import time
+def test_listed(): pytest.skip()
+def test_unlisted(): pytest.skip()
+def test_xfail(): pytest.xfail()
+def test_final_check(final_check): final_check(lambda: 1 / 0)
+def test_teardown(request): request.addfinalizer(lambda: 1 / 0)
+@pytest.mark.timeout(0.1)
+def test_hang(): time.sleep(60)
+"""), failed=5, skipped=1)
+
+
+@pytest.mark.parametrize("source", [
+    "import missing", "pytest.importorskip('missing')"], ids=["error", "skip"])
+def test_file_that_is_not_collected_fails_the_run(run, pytester, source):
+    pytester.makepyfile(test_other="def test_good(): pass")
+    assert_ends(run(source), failed=1)
+
+
+def test_failure_keeps_its_logs(run, pytester):
+    result = run("""
+def test_bad(workdir):
+    (workdir / "qemu.log").write_text("evidence")
+    assert False
+""")
+    logs = pytester.path / "results/logs/sample/bad"
+    assert str(logs) in result.stdout.str()
+    assert (logs / "qemu.log").read_text() == "evidence"
+
+
+def test_resumed_run_reports_each_revision(run, pytester, monkeypatch):
+    source = "def test_first(): assert {}\ndef test_second(): assert {}\n"
+    monkeypatch.setenv("KEMARI_REVISION", "old")
+    assert_ends(run(source.format(1, 0)), passed=1, failed=1)
+    monkeypatch.setenv("KEMARI_REVISION", "new")
+    assert_ends(run(source.format(0, 1), "--resume"), passed=2)
+    run(source + "def test_third(): pass", "--report=report.md")
+    report = (pytester.path / "report.md").read_text()
+    pytest.LineMatcher(report.splitlines()).fnmatch_lines([
+        "| all | 2 | 0 | 0 | 1 | 0 |",
+        "| `first` | full | passed | * | old |",
+        "| `second` | full | passed | * | new |",
+        "| `third` | full | not run | 0 |  |"])
+
+
+def test_file_without_the_parallel_marker_runs_alone(run, pytester):
+    source = """
+import os, time
+def test_alone():
+    os.mkdir("busy")
+    time.sleep(1)
+    os.rmdir("busy")
+"""
+    pytester.makepyfile(test_other=source)
+    assert_ends(run(source, "-n2", "--dist=loadfile"), passed=2)

@@ -1,0 +1,104 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Lists the tests, and writes the report of the full tier."""
+
+import collections
+import itertools
+from pathlib import Path
+
+from kmrtest import build, coverage
+from kmrtest.plugin import results
+from kmrtest.plugin.selection import TIERS, normalize, tier_of
+
+RESULTS = ("passed", "failed", "skipped", "not run")
+NOT_RUN = {"result": "not run", "seconds": 0, "revision": ""}
+INTRODUCTION = """\
+# Test report
+
+`./quickstart test --full` generates this page. It shows the last result of each
+test, and the revision on which the test ran. Durations include setup. Their sum
+exceeds the duration of a run, because some tests run side by side.
+"""
+
+
+def pytest_addoption(parser):
+    group = parser.getgroup("kemari")
+    group.addoption("--list", action="store_true",
+                    help="only print the tier and the name of each test")
+    group.addoption("--report", type=Path, metavar="FILE",
+                    help="only write a report of --results, in Markdown")
+
+
+def pytest_configure(config):
+    if config.option.list or config.option.report:
+        config.pluginmanager.register(Reporter())
+
+
+class Reporter:
+    """Takes the place of the loop that runs the tests."""
+
+    def pytest_runtestloop(self, session):
+        config = session.config
+        items = sorted(session.items, key=lambda item: item.path)
+        if config.option.list:
+            for item in items:
+                print(f"{tier_of(item):5}  {normalize(item.nodeid)}")
+        elif not session.testsfailed:  # A collection error hides tests.
+            write_report(config, items)
+        return True
+
+
+def write_report(config, items):
+    recorded = results.load(config)
+    config.option.report.write_text(render(items, recorded))
+    # This file tells ./quickstart that there is nothing left to resume.
+    complete = config.option.results / "complete"
+    complete.unlink(missing_ok=True)
+    if all(recorded.get(item.nodeid, NOT_RUN)["result"] in ("passed", "skipped")
+           for item in items):
+        complete.touch()
+
+
+def table(heading, columns, rows):
+    lines = [columns, ["---"] * len(columns), *rows]
+    return f"\n{heading}\n\n" + "".join(
+        "| " + " | ".join(str(cell).replace("|", r"\|") for cell in line)
+        + " |\n" for line in lines)
+
+
+def totals(label, records):
+    counts = collections.Counter(record["result"] for record in records)
+    minutes = sum(record["seconds"] for record in records) / 60
+    return [label, *(counts[result] for result in RESULTS), f"{minutes:.0f}"]
+
+
+def coverage_rows():
+    return [[f"`{directory}`", covered, total, f"{100 * covered / total:.0f} %"]
+            for directory, (covered, total)
+            in sorted(coverage.measure(build.directory()).items()) if total]
+
+
+def render(items, recorded):
+    records = [{**recorded.get(item.nodeid, NOT_RUN), "tier": tier_of(item),
+                "file": normalize(item.nodeid.partition("::")[0]),
+                "name": normalize(item.name)} for item in items]
+    files = {file: list(group) for file, group
+             in itertools.groupby(records, lambda record: record["file"])}
+    columns = [*RESULTS, "minutes"]
+    text = INTRODUCTION + table("## Summary", ["tier", *columns], [
+        *(totals(tier, [each for each in records if each["tier"] == tier])
+          for tier in TIERS), totals("all", records)])
+    if incomplete := [totals(f"`{file}`", group)
+                      for file, group in files.items()
+                      if any(each["result"] != "passed" for each in group)]:
+        text += table("## Files that have not passed", ["file", *columns],
+                      incomplete)
+    if rows := coverage_rows():
+        text += table("## Line coverage of the C, without QEMU",
+                      ["directory", "executed", "lines", "coverage"], rows)
+    text += "\n## Tests\n"
+    for file, group in files.items():
+        text += table(
+            f"### {file}", ["test", "tier", "result", "seconds", "revision"],
+            [[f"`{each['name']}`", each["tier"], each["result"],
+              each["seconds"], each["revision"]] for each in group])
+    return text
