@@ -12,7 +12,7 @@ USAGE = '''usage: lab COMMAND
   up [--nodes N] [--vm NODE]...
                         three nodes unless told otherwise; --vm: this one is a
                         virtual machine with a kernel of its own
-  down                  everything ends and vanishes
+  down                  stop and remove everything
   status                what runs
   exec NODE CMD...      run a command in a node
   client CMD...         run a command on the guests' network
@@ -23,7 +23,7 @@ USAGE = '''usage: lab COMMAND
   degrade NODE LINK [delay=MS] [loss=PCT] [dup=PCT] [reorder=PCT]
   monitor NODE CMD...   a command to the emulator of a node that is a virtual
                         machine: nmi, mce ..., info ...
-  heal [NODE [LINK]]    cables back, no more trouble on them
+  heal [NODE [LINK]]    undo cut and degrade
 
 NODE: node1 to nodeN. LINK: cluster, repl, storage, guest.
 From the environment: KEMARI_STAGE (a `make install DESTDIR=` to put on every

@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Names, places and processes. Every process of the lab is kept with its
-start time, and only such a process is ever ended."""
+"""The lab's directories, addresses and processes.
+
+Each process has a pid file with its start time. The lab kills no other process.
+"""
 
 import contextlib
 import fcntl
@@ -17,10 +19,10 @@ HERE = str(build.TESTS / "lab")
 SUFFIX = "".join("-" + os.environ[name]
                  for name in ("KEMARI_LAB", "PYTEST_XDIST_WORKER")
                  if os.environ.get(name))
-RUN = "/run/kemari-lab" + SUFFIX     # pids, sockets: what is up now
+RUN = "/run/kemari-lab" + SUFFIX     # pid files and sockets
 DATA = "/var/tmp/kemari-lab" + SUFFIX  # the nodes' disks, logs, records
 PIDS = RUN + "/pids"
-POWER = RUN + "/power"               # the only folder that nodes see, too
+POWER = RUN + "/power"               # shared with the nodes
 LOGS = DATA + "/logs"
 RECORDS = DATA + "/records"
 LINKS = {"cluster": 1, "repl": 2, "storage": 3, "guest": 4}
@@ -28,7 +30,7 @@ MAX_NODES = 9
 
 
 class LabError(Exception):
-    """Something that the user is told in one line."""
+    """An operation on the lab has failed. The message is for the user."""
 
 
 def number_of(node):
@@ -40,7 +42,7 @@ def address(link, last):
 
 
 def settings():
-    """What `up` was called with."""
+    """Returns the running lab's cluster.Options and paths, as a dict."""
     try:
         with open(RUN + "/settings.json", encoding="utf-8") as file:
             return json.load(file)
@@ -54,9 +56,10 @@ def nodes():
 
 @contextlib.contextmanager
 def node_lock(node):
-    """One at a time for a node's power and links, threads and processes
-    alike: a link that is healed while its node is plugged in would take the
-    relay away under the PDU's hands."""
+    """Serializes changes of a node's power and links, across processes.
+
+    Otherwise, healing a link could remove the relay of a node that is booting.
+    """
     with open(f"{RUN}/lock-{node}", "w", encoding="utf-8") as file:
         fcntl.flock(file, fcntl.LOCK_EX)
         yield
@@ -78,7 +81,7 @@ def check_link(link):
 # ---------------------------------------------------------------- processes
 
 def start_time(pid):
-    """Start time of a living process in clock ticks, else None."""
+    """Returns a live process's start time in clock ticks, or None."""
     try:
         with open(f"/proc/{pid}/stat", encoding="utf-8") as file:
             fields = file.read().rpartition(")")[2].split()
@@ -101,7 +104,7 @@ def remember(name, pid):
 
 
 def pid_of(name):
-    """The pid of a process that was remembered and lives, else None."""
+    """Returns the pid from a pid file if that process is alive, or None."""
     try:
         with open(f"{PIDS}/{name}", encoding="utf-8") as file:
             pid, started = map(int, file.read().split())
@@ -125,7 +128,7 @@ def forget(name):
 
 
 def end(name, timeout=10.0, sig=signal.SIGKILL):
-    """Ends a remembered process; True when it is certainly dead."""
+    """Kills the process of a pid file. Returns whether it has exited."""
     pid = pid_of(name)
     if pid is None:
         forget(name)
@@ -136,7 +139,7 @@ def end(name, timeout=10.0, sig=signal.SIGKILL):
         forget(name)
         return True
     try:
-        # the handle is of the process that we meant: looked at again
+        # The pid may have been reused before pidfd_open().
         if pid_of(name) == pid:
             try:
                 signal.pidfd_send_signal(handle, sig)
@@ -161,7 +164,7 @@ def start(name, argv, env=None, own_session=True):
 
 
 def run(argv, check=True, text=None, env=None, timeout=None):
-    """Runs a command to its end; what it said is in the exception."""
+    """Runs a command with `text` as its input, and captures its output."""
     done = subprocess.run(argv, input=text, capture_output=True, text=True,
                           errors="replace", env=env, timeout=timeout,
                           check=False)

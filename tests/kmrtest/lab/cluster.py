@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""The whole lab up and down."""
+"""Starts and stops the whole lab."""
 
 import dataclasses
 import json
@@ -10,7 +10,8 @@ import time
 import xml.etree.ElementTree as ElementTree
 
 from kmrtest.lab import base, net, power, vm
-from kmrtest.lab.base import DATA, HERE, LOGS, PIDS, POWER, RECORDS, RUN, LabError
+from kmrtest.lab.base import (DATA, HERE, LOGS, PIDS, POWER, RECORDS, RUN,
+                              LabError)
 from kmrtest.wait import wait_for
 
 NEEDED = ["unshare", "nsenter", "ip", "sysctl", "cc", "nbdkit", "pcs",
@@ -61,8 +62,7 @@ def check_machine():
 
 
 def resolve_settings(options):
-    """Where the parts are. Without them the lab is a cluster without
-    Kemari."""
+    """Adds the paths of the build. Without a stage, nodes get no Kemari."""
     cache = os.environ.get("KEMARI_CACHE", "/var/cache/kemari")
     stage = os.environ.get("KEMARI_STAGE")
     if stage is None and os.path.isdir(cache + "/stage"):
@@ -84,7 +84,7 @@ def resolve_settings(options):
     if stage:
         stage = os.path.realpath(stage)
         share.add(stage)
-    # only what an overlay would hide; the shortest of nested ones
+    # The nodes bind-mount the outermost paths that their overlay would hide.
     share = sorted(path for path in share
                    if path.startswith("/var/") and os.path.isdir(path))
     share = [path for path in share
@@ -118,7 +118,7 @@ def is_up():
 
 
 def check_free():
-    """Before anything that ends with down(): that would be somebody's."""
+    """Raises LabError if a lab of this name is up, so down() can't hit it."""
     if is_up():
         raise LabError(f"a lab is up already: {RUN} (lab down)")
 
@@ -129,10 +129,10 @@ def up(options=Options()):
     chosen = resolve_settings(options)
     check_free()
     if os.path.lexists(RUN):
-        print(f"{RUN}: the rest of a lab that was killed, removed")
+        print(f"{RUN}: removing the remains of a lab that was killed")
         down()
     os.makedirs(PIDS)
-    # a second `up` sees this one before the first node is there
+    # This pid file keeps a second `lab up` out until the nodes exist.
     base.remember("up", os.getpid())
     began = time.monotonic()
     try:
@@ -144,8 +144,8 @@ def up(options=Options()):
         net.start_namespaces()
         base.start("pdu", [HERE + "/lab", "pdu"])
         wait_for("the PDU", power.is_open, 30)
-        # virtual machines first: they are slow, and Pacemaker fences at
-        # once who is missing when it starts
+        # VM nodes boot first. They are slow, and Pacemaker fences a node that
+        # is missing when it starts.
         for node in options.vm_nodes:
             power.command(f"on {node}")
         for node in options.vm_nodes:
@@ -167,11 +167,11 @@ def in_node(node, *words, text="", timeout=None):
 
 
 def view(node):
-    """Pacemaker's view from a node, as XML; None while it has none."""
+    """Returns crm_mon's XML from a node, or None if it has none yet."""
     try:
         done = in_node(node, "crm_mon", "-1", "--output-as=xml")
         return ElementTree.fromstring(done.stdout)
-    except (LabError, ElementTree.ParseError):  # it may be off just now
+    except (LabError, ElementTree.ParseError):  # The node may be off.
         return None
 
 
@@ -191,7 +191,7 @@ def is_complete(node):
 
 
 def wait_for_vm(node):
-    """Its Pacemaker is started, so its corosync is ready."""
+    """Waits until a VM node has started Pacemaker, and so corosync."""
     wait_for(f"{node}, a virtual machine", lambda: in_node(
         node, "test", "-e", "/run/lab/pacemaker").returncode == 0, 240, 1)
 
@@ -204,7 +204,7 @@ def wait_for_cluster():
 
 
 def down():
-    # the PDU first: it would boot nodes again
+    # The PDU goes first, because it would boot nodes again.
     base.end("pdu")
     names = base.remembered()
     order = [n for n in names if n.startswith("node")] + \
@@ -225,13 +225,13 @@ def status():
     print(f"guest    {chosen['guest']}")
     for node in base.nodes():
         state = "on" if base.pid_of(node) else "off"
-        trouble = [f"{link} cut" for link in base.LINKS
+        faults = [f"{link} cut" for link in base.LINKS
                    if net.is_cut(node, link)]
-        trouble += [f"{link} degraded" for link in base.LINKS
+        faults += [f"{link} degraded" for link in base.LINKS
                     if os.path.exists(net.degrade_file(node, link))]
         if vm.is_vm(node):
             state += " (virtual machine)"
-        print(f"{node}    {state} {', '.join(trouble)}".rstrip())
+        print(f"{node}    {state} {', '.join(faults)}".rstrip())
     for name in ("pdu", "nbdkit"):
         if base.pid_of(name) is None:
             print(f"{name} is dead")

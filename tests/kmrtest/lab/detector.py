@@ -1,10 +1,9 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""The double-run detector. It believes nobody who may be wrong: only the
-frames that came out of the nodes' ports and the storage server's own log,
-both with CLOCK_MONOTONIC.
+"""Detects a guest that has run on two nodes at once.
 
-Whoever a guest's output comes from owns the guest. Where output of an old
-owner follows output of a new one, the guest ran twice."""
+The detector reads only the switch's packet captures and the storage server's
+log. Output of an old primary after output of a new one is a double run.
+"""
 
 import os
 import struct
@@ -13,7 +12,7 @@ from kmrtest.lab.base import LOGS, RECORDS, LabError, address, nodes, number_of
 
 
 def frames_of(node, mac):
-    """Times (us) of the guest's frames that left this node."""
+    """Returns the times, in microseconds, of a node's frames from `mac`."""
     path = f"{RECORDS}/guest-{node}.pcap"
     wanted = bytes.fromhex(mac.replace(":", ""))
     times = []
@@ -35,13 +34,13 @@ def frames_of(node, mac):
 
 
 def all_frames(mac):
-    """(time, node), in the order of time."""
+    """Returns (time, node) for each frame from `mac`, sorted by time."""
     return sorted((time, node) for node in nodes()
                   for time in frames_of(node, mac))
 
 
 def all_writes(export):
-    """(time, node) of what changed the disk."""
+    """Returns (time, node) for each write to an export, sorted by time."""
     names = {address("storage", 10 + number_of(node)): node
              for node in nodes()}
     found = []
@@ -54,7 +53,7 @@ def all_writes(export):
 
 
 def owners_seen(outputs):
-    """[(node, first, last, count)] of each uninterrupted run of outputs."""
+    """Returns (node, first, last, count) for each series from one node."""
     runs = []
     for time, node in outputs:
         if runs and runs[-1][0] == node:
@@ -66,10 +65,11 @@ def owners_seen(outputs):
 
 
 def count_double_runs(outputs, owners):
-    """(double runs, text). `owners`: the nodes that are known to have owned
-    the guest, in order. An output of an earlier owner after one of a later
-    owner is a double run; so is any of a node that never owned it. Records
-    that don't show every owner prove nothing: that's an error."""
+    """Returns the number of double runs, and a description of the sources.
+
+    `owners` lists the legitimate primaries in order. Records that lack one of
+    them prove nothing, and raise LabError.
+    """
     runs = owners_seen(outputs)
     seen = [run[0] for run in runs]
     text = ", ".join(f"{node}: {count}" for node, _, _, count in runs)

@@ -1,6 +1,9 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""The links. The "switch" is a namespace with one bridge per link; a node has
-a veth into each. Nothing is made in the machine's own network namespace."""
+"""The lab's links, and their faults.
+
+The switch is a network namespace with one bridge per link. Each node has a veth
+pair into each bridge. The machine's own namespace is not changed.
+"""
 
 import json
 import os
@@ -23,7 +26,7 @@ def ip_batch(where, lines, force=False):
 
 
 def start_empty(names):
-    """Namespaces without a link; the first one is the switch."""
+    """Creates network namespaces. The first one is the switch."""
     for name in names:
         base.start(name, ["unshare", "--net", "sleep", "infinity"])
     own = os.readlink("/proc/self/ns/net")
@@ -58,7 +61,7 @@ def no_ipv6(where):
 
 
 def plug(where, owner, link, last):
-    """One port: PORT in the switch, an interface named LINK in `where`."""
+    """Connects the namespace `where` to a link. `last` ends its address."""
     port = port_name(owner, link)
     ip_batch("switch", [f"link del {port}"], force=True)
     ip_batch("switch", [
@@ -75,13 +78,12 @@ def port_name(node, link):
 
 
 def plug_node(node):
-    """All ports of a node that was just switched on; recorded from the
-    first frame."""
+    """Creates the NICs of a node that was just powered on."""
     number = base.number_of(node)
     pid = base.pid_of(node)
     make_ports(node, lambda link: f"link add {port_name(node, link)} "
                f"type veth peer name {link} netns {pid}")
-    # as a real card's: the others' neighbour tables outlive a power cut
+    # MAC addresses are fixed, because the peers' ARP caches outlive a reboot.
     lines = [f"link set {link} address 02:6b:6d:00:{index:02x}:{number:02x}"
              for index, link in enumerate(LINKS)]
     lines += ["link set lo up",
@@ -116,7 +118,7 @@ def start_relays(node):
 
 
 def plug_vm(node):
-    """All ports of a virtual machine that is about to be switched on."""
+    """Creates the TAP devices of a VM node before it is powered on."""
     port = vm.management_port(node)
     ip_batch("switch", [f"link del {port}"], force=True)
     make_ports(node, lambda link: f"tuntap add dev {port_name(node, link)} "
@@ -144,7 +146,7 @@ def silence(node):
 
 
 def record(node):
-    """Every frame of the node's port on the guests' link."""
+    """Captures each frame that the node sends on the guests' link."""
     port = port_name(node, "guest")
     base.start(f"record-{node}", namespace("switch") + [
         base.DATA + "/bin/record", port, f"{RECORDS}/guest-{node}.pcap"])

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""What the demo asks the nodes about a pair, vm0 unless told otherwise."""
+"""Runs commands on the nodes, and queries the state of a pair."""
 
 import json
 import time
@@ -12,7 +12,7 @@ in_node = cluster.in_node  # tests/hosts has another way in
 
 
 def on(node, *words, errors=False):
-    """Runs a command in a node; its output. A failure is an error."""
+    """Runs a command in a node. Returns its output or raises LabError."""
     done = in_node(node, *words)
     if done.returncode != 0:
         raise base.LabError(f"{node}: {' '.join(words)[:120]}: "
@@ -34,7 +34,7 @@ def others(node):
 
 
 def kemarictl(node, *words):
-    """kemarictl's answer as data; None where kemarid does not answer."""
+    """Returns kemarictl's JSON output, or None if the command fails."""
     try:
         done = in_node(node, "kemarictl", *words, "--output-as=json")
     except base.LabError:
@@ -46,7 +46,7 @@ def kemarictl(node, *words):
 
 
 def status(vm="vm0", nodes=None):
-    """The pair as the first node that knows of it sees it, else None."""
+    """Returns the pair's status from the first node that sees a primary."""
     for node in nodes or powered_nodes():
         answer = kemarictl(node, "status", vm)
         for found in (answer or {}).get("pairs", []):
@@ -61,8 +61,7 @@ def primary(nodes=None):
 
 
 def roles(vm="vm0"):
-    """The primary's and the standby's node, by one look; None when the pair is
-    not protected. Two looks can see two states."""
+    """Returns the nodes (primary, standby), or None if not protected."""
     now = status(vm)
     if not now or now["state"] != "protected" or not now.get("standby"):
         return None
@@ -70,7 +69,7 @@ def roles(vm="vm0"):
 
 
 def sides(vm="vm0"):
-    """As roles(), where a pair without protection is a failure."""
+    """Returns roles(), but raises LabError if the VM is not protected."""
     found = roles(vm)
     if not found:
         raise base.LabError(f"{vm} is not protected: {status(vm)}")
@@ -109,7 +108,7 @@ def failed_actions():
 
 
 def qemu_pid(node, vm="vm0"):
-    """The pid (inside the node) that kemarid wrote down."""
+    """Returns QEMU's pid in the node's PID namespace."""
     for line in on(node, "cat", f"/run/kemari/{vm}.pid").splitlines():
         name, _, value = line.partition("=")
         if name == "pid":
@@ -118,8 +117,7 @@ def qemu_pid(node, vm="vm0"):
 
 
 def events(vm="vm0"):
-    """Of all nodes that live, in the order of time. One machine: they share
-    the clock."""
+    """Returns the events of all powered nodes, sorted by their shared clock."""
     found = {}
     for node in powered_nodes():
         for item in kemarictl(node, "events", vm) or []:
@@ -129,9 +127,11 @@ def events(vm="vm0"):
 
 
 def add_owners(owners, history, since_us):
-    """Adds each node that began to run the guest, by the events in `history`.
-    A kemarid may be killed after it has ordered a takeover. Then the only event
-    is that of the next kemarid, which adopts the guest."""
+    """Appends each node that began to run the guest, according to `history`.
+
+    A kemarid may be killed in a takeover. Then the only event is that of the
+    next kemarid, which adopts the guest.
+    """
     for event in history:
         if event["mono_us"] >= since_us and event["to"] == "SOLO" and \
                 event["from"] in ("TAKING_OVER", "ADOPTING") and \

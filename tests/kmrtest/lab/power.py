@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""The PDU: the process outside the nodes that switches them on and
-off. Fence devices and `lab kill` talk to its socket, one line each way."""
+"""The lab's power distribution unit (PDU), a process outside the nodes.
+
+fence_lab and the tests send it one line per command, and get one line back.
+"""
 
 import os
 import signal
@@ -18,7 +20,7 @@ SOCKET = POWER + "/socket"
 
 
 class PDU:
-    """Orders for one node come one after the other."""
+    """Switches the nodes. Commands for one node run one at a time."""
 
     def __init__(self):
         self.log_lock = threading.Lock()
@@ -30,9 +32,10 @@ class PDU:
             file.write(f"{time.monotonic_ns() // 1000} {text}\n")
 
     def off(self, node):
-        """Pulls the plug. Returns only when every process of the node is
-        dead: its pid 1 can't be reaped before the rest of its pid
-        namespace."""
+        """Cuts the power, and returns when all processes of the node are dead.
+
+        Process 1 of a PID namespace exits after all the others.
+        """
         if base.pid_of(node) is None:
             return
         self.log(f"{node} off")
@@ -51,8 +54,8 @@ class PDU:
                      net.port_name)
             for link in base.LINKS:
                 if net.is_cut(node, link):
-                    wait_for(f'{node}\'s monitor', lambda:
-                                  os.path.exists(vm.qmp_path(node)), 20)
+                    wait_for(f"the monitor of {node}",
+                             lambda: os.path.exists(vm.qmp_path(node)), 20)
                     vm.set_carrier(node, link, False)
             return
         report = f"{base.RUN}/{node}.pid"
@@ -80,7 +83,7 @@ class PDU:
         if words == ["list"]:
             return " ".join(base.nodes())
         if len(words) != 2 or words[1] not in base.nodes():
-            raise LabError(f"not an order: {line.strip()}")
+            raise LabError(f"unknown command: {line.strip()}")
         action, node = words
         with base.node_lock(node):
             if action == "unreachable":  # only its fence device
@@ -102,7 +105,7 @@ class PDU:
                 self.on(node)
             self.log(f"{node} {action} confirmed")
         if action == "reboot":
-            # off is what the caller must know; on comes by itself
+            # Fencing is confirmed once the node is off. It boots afterwards.
             threading.Thread(target=self.later_on, args=(node,)).start()
         return "done"
 
@@ -112,7 +115,7 @@ class PDU:
                 self.on(node)
             except (LabError, Timeout, OSError) as error:
                 self.log(f"{node} on: failed: {error}")
-                self.off(node)  # half on, it could never be booted
+                self.off(node)  # A half-started node could never boot.
 
 
 def environment(node):
@@ -140,8 +143,7 @@ def storage_server():
 
 
 def start_storage():
-    """nbdkit ends with the thread that started it: so that is the main thread
-    of the PDU."""
+    """Starts nbdkit, which exits with the thread that has started it."""
     os.makedirs(DATA + "/disks")
     base.start("nbdkit", net.namespace("storage") + storage_server())
     # a socket that listens: state 0A, port 10809 = 2A39
@@ -154,7 +156,7 @@ def start_storage():
 
 
 def exec_prefix(node):
-    """The command that enters a node."""
+    """Returns the words that run a command in a node."""
     pid = base.pid_of(node)
     if pid is None:
         raise LabError(f"{node} is off")
@@ -165,7 +167,7 @@ def exec_prefix(node):
 
 
 def exec_environment(node):
-    """The environment of a command in a node."""
+    """Returns the environment for a command in a node."""
     env = {key: value for key, value in environment(node).items()
            if not key.startswith("LAB_")}
     env["TERM"] = os.environ.get("TERM", "linux")
@@ -190,7 +192,7 @@ class Server(socketserver.ThreadingUnixStreamServer):
 
 
 class OuterServer(socketserver.ThreadingTCPServer):
-    """The same for the fence agents in virtual machines."""
+    """Serves the fence agents of VM nodes over TCP."""
     daemon_threads = True
 
     def __init__(self, listener, handler):
@@ -215,13 +217,13 @@ def serve():
 
 
 def is_open():
-    """The socket is there before anybody listens on it."""
+    """Returns whether the PDU accepts connections."""
     with socket.socket(socket.AF_UNIX) as conn:
         return conn.connect_ex(SOCKET) == 0
 
 
 def command(text):
-    """Gives an order to the PDU; raises when it isn't done."""
+    """Sends a command to the PDU. Returns its answer or raises LabError."""
     with socket.socket(socket.AF_UNIX) as conn:
         conn.settimeout(30)
         try:

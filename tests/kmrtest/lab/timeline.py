@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""What happened when, from records that were made by different programs on
-the same clock."""
+"""Builds a failover's timeline from the lab's records.
+
+All times are microseconds of CLOCK_MONOTONIC unless a name says otherwise.
+"""
 
 from kmrtest.lab import base
 
@@ -21,8 +23,11 @@ def reply_times(path):
 
 
 def blackout(path, at):
-    """(ms, first answer after it): the longest time between two replies,
-    over all connections, that spans the fault or begins within 10 s of it."""
+    """Returns the client's blackout in ms, and the time at which it ended.
+
+    The blackout is the longest gap between two replies, over all connections,
+    that spans the fault or begins within 10 s after it.
+    """
     longest, end, before = 0, None, None
     for now in reply_times(path):
         if before is not None and now >= at and before <= at + 10000000 and \
@@ -35,7 +40,7 @@ def blackout(path, at):
 
 
 def power_time(text, after=0):
-    """When the PDU wrote this last; None if never after `after`."""
+    """Returns when the PDU last logged `text`, or None if not since `after`."""
     found = None
     with open(base.RECORDS + "/power.log", encoding="utf-8") as file:
         for line in file:
@@ -46,7 +51,7 @@ def power_time(text, after=0):
 
 
 def of_fault(events, at, first, primary, with_fencing):
-    """Steps of one failover, ms since the fault."""
+    """Returns the steps of a failover, each with its ms since the fault."""
     after = [item for item in events if item["mono_us"] >= at]
     steps = [(at, "fault", primary)]
 
