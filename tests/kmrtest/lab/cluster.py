@@ -226,9 +226,9 @@ def status():
     for node in base.nodes():
         state = "on" if base.pid_of(node) else "off"
         faults = [f"{link} cut" for link in base.LINKS
-                   if net.is_cut(node, link)]
+                  if net.is_cut(node, link)]
         faults += [f"{link} degraded" for link in base.LINKS
-                    if os.path.exists(net.degrade_file(node, link))]
+                   if os.path.exists(net.degrade_file(node, link))]
         if vm.is_vm(node):
             state += " (virtual machine)"
         print(f"{node}    {state} {', '.join(faults)}".rstrip())
