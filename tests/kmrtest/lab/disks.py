@@ -1,10 +1,11 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""The lab's VMs with own disks, or with reserved ones."""
+"""Gives the lab's VMs replicated or reserved disks."""
 
 import os
 import re
 import signal
 import time
+from pathlib import Path
 
 from kmrtest.lab import base, net, pair
 from kmrtest.wait import wait_for
@@ -12,22 +13,28 @@ from kmrtest.wait import wait_for
 FOLDER = "/var/lib/libvirt/images"
 SIZE = "64M"
 PLUGIN = "/usr/libexec/kemari/nbdkit-kemari-plugin.so"
-PORT = "10810"  # beside the lab's own storage server
+PORT = "10810"  # The lab's own storage server has 10809.
 
 
 def host_path(node, path):
-    """Where the machine has a file that the node has written."""
+    """Returns the machine's path of a file that the node has written."""
     return f"{base.DATA}/nodes/{node}{path}"
 
 
 def image(node, vm="vm0"):
-    """The path in the node."""
-    with open(host_path(node, f"/etc/kemari/{vm}.xml"), encoding="utf-8") as file:
-        return re.search("<source file='([^']*)'", file.read()).group(1)
+    """Returns the node's path of its replica."""
+    domain = Path(host_path(node, f"/etc/kemari/{vm}.xml")).read_text()
+    return re.search("<source file='([^']*)'", domain).group(1)
+
+
+def qemu_io(node, path, command, *options):
+    """Runs qemu-io on an image whose suffix is its format."""
+    return pair.on(node, "qemu-io", "-f", path.rpartition(".")[2], *options,
+                   "-c", command, path)
 
 
 def add_replica(node, vm="vm0", form="qcow2", size=SIZE):
-    """An empty image, in the place of the disk that the domain has."""
+    """Replaces the domain's disk on one node with an empty image."""
     path = f"{FOLDER}/{vm}.{form}"
     pair.on(node, "mkdir", "-p", FOLDER)
     pair.on(node, "qemu-img", "create", "-q", "-f", form, path, size)
@@ -40,7 +47,7 @@ def add_replica(node, vm="vm0", form="qcow2", size=SIZE):
 
 
 def serve_reserved():
-    """vm0 gets its disk from a server that cuts off: docs/reserved-disks.md"""
+    """Serves vm0's disk with storage fencing. See docs/reserved-disks.md."""
     folder = base.DATA + "/reserved"
     os.mkdir(folder)
     base.run(["truncate", "-s", SIZE, folder + "/vm0"])
@@ -48,12 +55,17 @@ def serve_reserved():
     base.start("reserved", net.namespace("storage") + [
         "sh", "-c", '"$@" & wait', "sh", "nbdkit", "-f", "-P", folder + ".pid",
         "-p", PORT, base.settings()["stage"] + PLUGIN, f"dir={folder}"])
-    wait_for("the server", lambda: os.path.exists(folder + ".pid") and
-                  os.path.getsize(folder + ".pid"), 10)
+    wait_for("the NBD server", lambda: os.path.exists(folder + ".pid")
+             and os.path.getsize(folder + ".pid"), 10)
     with open(folder + ".pid", encoding="utf-8") as file:
         base.remember("reserved", int(file.read()))
     for node in base.nodes():
         pair.on(node, "sed", "-i", f"s/10809/{PORT}/", "/etc/kemari/vm0.xml")
+
+
+def refused_writes():
+    """Counts the writes that the server of reserved disks has refused."""
+    return Path(base.LOGS, "reserved.log").read_text().count("refused a write")
 
 
 def prepare(kind, vm="vm0"):
@@ -66,8 +78,10 @@ def prepare(kind, vm="vm0"):
 
 
 def difference(client, nodes):
-    """What qemu-img says if the images of two nodes differ, else ''. The guest
-    writes only for its client, so the client has to wait meanwhile."""
+    """Returns qemu-img's message if two nodes' images differ, or else "".
+
+    The client is paused meanwhile, because the guest writes only for it.
+    """
     paths = [host_path(node, image(node, client.vm)) for node in nodes]
     client.child.send_signal(signal.SIGSTOP)
     try:

@@ -31,6 +31,14 @@ def vanish(node):
     power.command(f"vanish {node}")
 
 
+def blackout(*nodes):
+    """Makes the nodes vanish, so that none of them sees another one fail."""
+    for node in nodes:
+        net.silence(node)
+    for node in nodes:
+        vanish(node)
+
+
 def power_on(node):
     power.command(f"on {node}")
 
@@ -39,6 +47,11 @@ def wait_fenced(node, since_us):
     """Returns the time at which the PDU confirmed the fencing."""
     return wait_for(f"{node} to be fenced", lambda: timeline.power_time(
         f"{node} reboot confirmed", since_us), 60)
+
+
+def wait_fencing_failed(node, since_us):
+    wait_for(f"a failed attempt to fence {node}", lambda: timeline.power_time(
+        f"{node} reboot failed", since_us), 120)
 
 
 def wait_rebooted():

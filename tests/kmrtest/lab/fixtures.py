@@ -82,13 +82,19 @@ def lab(request, _lab, on_failure):
 
 
 @pytest.fixture
-def vm(request, lab, final_check):
+def vm_class():
+    """A file overrides this fixture if its VM is set up differently."""
+    return ProtectedVM
+
+
+@pytest.fixture
+def vm(request, lab, vm_class, final_check):
     """A ProtectedVM named vm0, under a client.
 
     The test fails if the client loses anything or the guest runs twice. A test
     that ends the guest calls vm.verify() before it does so.
     """
-    vm = lab.once(ProtectedVM, disks_of(request.node))
+    vm = lab.once(vm_class, disks_of(request.node))
     vm.start_client()
     final_check(lambda: vm.client and vm.verify())
     return vm

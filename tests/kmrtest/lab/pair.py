@@ -25,6 +25,24 @@ def shell(node, script):
     return on(node, "bash", "-ec", script)
 
 
+def output(node, script):
+    """Returns all that a script prints, whatever its exit status is."""
+    done = in_node(node, "bash", "-c", script)
+    return done.stdout + done.stderr
+
+
+def wait_for_output(node, script, text, timeout=120):
+    """Repeats a script until it prints `text`, and returns that output."""
+    __tracebackhide__ = True
+    deadline = time.monotonic() + timeout
+    while text not in (printed := output(node, script)):
+        if time.monotonic() > deadline:
+            raise Timeout(f"`{script}` on {node} did not print {text!r} in "
+                          f"{timeout} s. Its last output:\n{printed[-3000:]}")
+        time.sleep(0.3)
+    return printed
+
+
 def powered_nodes():
     return [node for node in base.nodes() if base.pid_of(node)]
 

@@ -61,9 +61,13 @@ class ProtectedVM:
         self.client = None
         self.primary = self.standby = self.third = None
         self.since_us = None
-        disks.prepare(kind, name)
-        pair.on("node1", *create_command(kind, name, parameters))
+        self.create(create_command(kind, name, parameters))
         pair.wait_protected(vm=name)
+
+    def create(self, command):
+        """Makes the disks and the resource. A subclass may do more."""
+        disks.prepare(self.kind, self.name)
+        pair.on("node1", *command)
 
     def start_client(self, **options):
         """Begins the period that verify() judges. See Client for `options`."""
