@@ -1,0 +1,18 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Fixtures for the tests of disks."""
+
+import itertools
+
+import pytest
+
+from kmrtest.lab import ledger, pacemaker
+
+
+@pytest.fixture
+def guest(lab, final_check):
+    """A LedgerVM that is not defined yet, with a name new to the cluster."""
+    lab.once(ledger.assemble)
+    guest = ledger.LedgerVM(f"ledger{next(lab.once(itertools.count))}")
+    # After a failure the whole cluster is discarded.
+    final_check(lambda: pacemaker.delete(guest.resource))
+    return guest
