@@ -1,0 +1,56 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Builds the Debian packages, and clean Debian root directories."""
+
+import os
+import platform
+import subprocess
+from pathlib import Path
+
+from kmrtest import build
+
+
+def local_release():
+    return platform.freedesktop_os_release()["VERSION_CODENAME"]
+
+
+def build_package(script, *options):
+    """Runs a script of packaging/, and returns the path of its package."""
+    return Path(subprocess.check_output(
+        [build.TOP / "packaging" / script, *options], text=True).strip())
+
+
+def packages(release):
+    """Returns kemari and kemari-qemu: from $KEMARI_PACKAGES, or newly built."""
+    if directory := os.environ.get("KEMARI_PACKAGES"):
+        return sorted(Path(directory).glob("kemari*.deb"))
+    options = [] if release == local_release() else ["--release", release]
+    return [build_package(script, *options)
+            for script in ("build", "build-qemu")]
+
+
+class Root:
+    """A Debian installation in a directory. `root / "etc"` is a path in it."""
+
+    def __init__(self, path):
+        self.path = path
+
+    def __truediv__(self, name):
+        return self.path / name
+
+    def create(self, release, depends=()):
+        subprocess.run([build.TESTS / "system/build-root", release, self.path,
+                        ", ".join(depends)], check=True)
+
+    def run(self, script, status=0):
+        """Runs a bash script, checks its exit status and returns its output."""
+        __tracebackhide__ = True
+        done = subprocess.run(
+            [build.TESTS / "system/enter-root", self.path,
+             "bash", "-e", "-o", "pipefail", "-c", script],
+            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT, text=True, errors="replace")
+        if done.returncode != status:
+            print(done.stdout)
+            raise AssertionError(
+                f"exit status {done.returncode}, not {status}: {script}")
+        return done.stdout

@@ -1,0 +1,158 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Installs Kemari on the hosts, by the commands in its documentation."""
+
+import itertools
+import json
+import re
+import time
+from pathlib import Path
+
+from kmrtest import build
+from kmrtest.hosts import ssh, state
+from kmrtest.hosts.machines import HOSTS
+from kmrtest.lab import base
+
+GUEST_ADDRESS = "10.77.3.50"
+IMAGES = "/var/lib/libvirt/images"
+REPLICA = IMAGES + "/vm0.qcow2"
+REPLICA_SIZE = "64M"  # Comparing the documented 20G would take 15 minutes.
+REPLICA_XML = f"""<disk type='file' device='disk'>
+      <driver name='qemu' type='qcow2' cache='none'/>
+      <source file='{REPLICA}'/>
+      <target dev='vda' bus='virtio'/>
+    </disk>"""
+
+# The remaining constants adapt timeouts and intervals to emulated hosts.
+KEMARI_CONF = """
+[cluster]
+beat_ms = 1000
+[replication]
+interval_ms = 2000
+[limits]
+silent_ms = 15000
+lost_ms = 30000
+handover_ms = 120000
+start_ms = 300000
+ready_ms = 400000
+"""
+# pcs lists all unit files again and again, and enabling a SysV script reloads
+# systemd twice more. Both take minutes in all.
+TUNE_PCS = r"""
+cat >/usr/local/sbin/pcs-systemctl <<'END'
+#!/bin/sh
+[ "$1" != list-unit-files ] || set -- "$@" 'corosync*' 'pacemaker*' 'pcsd*'
+SYSTEMD_BUS_TIMEOUT=600 SYSTEMCTL_SKIP_SYSV=1 exec systemctl "$@"
+END
+chmod +x /usr/local/sbin/pcs-systemctl
+cat >>"$(dpkg -L pcs | grep '/pcs/settings\.py$')" <<'END'
+default_request_timeout = 900
+systemctl_binary = systemctl_exec = "/usr/local/sbin/pcs-systemctl"
+END
+"""
+TUNE_TOKEN = "sed -i '/^totem {/a token: 20000' /etc/corosync/corosync.conf"
+FENCE_DEVICE = """<primitive id="{0}">
+<instance_attributes id="{0}-instance_attributes">
+<nvpair id="{0}-monitor" name="pcmk_monitor_timeout" value="300"/>
+<nvpair id="{0}-reboot" name="pcmk_reboot_timeout" value="300"/>
+<nvpair id="{0}-off" name="pcmk_off_timeout" value="300"/>
+</instance_attributes><operations>
+<op id="{0}-monitor-interval-60s" name="monitor" interval="1h" timeout="300s"/>
+<op id="{0}-start" name="start" interval="0s" timeout="300s"/>
+</operations></primitive>"""
+TUNE_FENCING = "cibadmin --modify -X '<resources>{}</resources>'".format(
+    "".join(FENCE_DEVICE.format(f"ipmi{n}") for n in (1, 2, 3)))
+TUNE_OPERATIONS = r"""
+cibadmin --query --xpath "//primitive[@id='vm0']" |
+    sed -E -e 's/ timeout="[0-9]+s?"/ timeout="400s"/' \
+        -e 's/ interval="1([01])s"/ interval="6\1s"/' |
+    cibadmin --modify --xml-pipe
+"""
+# Pacemaker starts no resource until that has its longer timeouts.
+HOLD_RESOURCES = "crm_attribute --name stop-all-resources --update true"
+RELEASE_RESOURCES = "crm_attribute --name stop-all-resources --delete"
+
+
+def documented_commands(page, heading):
+    """Yields (hosts, command) for the first code block under a heading."""
+    section = (build.TOP / page).read_text().split(f"\n## {heading}\n")[1]
+    block = re.search(r"(^    .*\n)+", section, re.M)[0]
+    for line in re.sub(r"\\\n +", "", block).splitlines():
+        command, _, comment = line.partition("  #")
+        if "on every node" in comment:
+            yield HOSTS, command.strip()
+        elif "on the OTHER nodes" in comment:
+            yield HOSTS[1:], command.strip()
+        else:
+            yield HOSTS[:1], command.strip()
+
+
+def commands(disks):
+    """Returns the installation for "shared" or "replicated" disks."""
+    readme = documented_commands("README.md", "Install it")
+    if disks == "shared":
+        return list(readme)
+    cluster = itertools.takewhile(
+        lambda step: not step[1].startswith("pcs resource create"), readme)
+    resource = documented_commands("docs/own-disks.md", "Set it up")
+    return [(hosts, command.replace("20G", REPLICA_SIZE))
+            for hosts, command in (*cluster, *resource)]
+
+
+def domain_xml(disks):
+    """Adapts the lab's domain. It uses KVM, as TCG inside TCG is too slow."""
+    text = (build.TESTS / "lab/vm0.xml.in").read_text()
+    changes = {
+        "@GUEST@": IMAGES, "@QEMU@": "/usr/libexec/kemari/qemu-system-x86_64",
+        "br-guest": "br0", r"10\.77\.4\.50": GUEST_ADDRESS,
+        "type='qemu'>": "type='kvm'>", r"'MiB'>\d+<": "'MiB'>128<",
+        "<cmdline>": "<cmdline>mitigations=off cryptomgr.notests "}
+    if disks == "replicated":
+        changes["(?s)<disk .*</disk>"] = REPLICA_XML
+    for pattern, replacement in changes.items():
+        text, count = re.subn(pattern, replacement, text)
+        assert count, f"vm0.xml.in has no {pattern}"
+    return text
+
+
+def prepare_host(host, disks):
+    """Adds the administrator's VM, and the settings for a slow host."""
+    ssh.run(host, "cat >/etc/kemari/vm0.xml", domain_xml(disks))
+    ssh.copy(host, [build.guest() / "vmlinuz", build.guest() / "initrd"],
+             IMAGES)
+    if disks == "replicated" and host == "node1":
+        ssh.run(host, f"qemu-img create -f qcow2 {REPLICA} {REPLICA_SIZE}")
+    ssh.run(host, "cat >>/etc/kemari/kemari.conf && kemarid -t", KEMARI_CONF)
+    ssh.run(host, "sh -e", TUNE_PCS)
+
+
+def after(command, disks):
+    """Does what the test has to add after a documented command."""
+    if command.startswith("apt install"):
+        ssh.on_each(HOSTS, prepare_host, disks)
+    elif command.startswith("pcs cluster setup"):
+        ssh.on_each(HOSTS, ssh.run, TUNE_TOKEN)
+        ssh.run("node1", f"corosync-cfgtool -R && {HOLD_RESOURCES}")
+    elif "pcs stonith create" in command:
+        ssh.run("node1", TUNE_FENCING)
+    elif command.startswith("pcs resource create"):
+        ssh.run("node1", TUNE_OPERATIONS)
+        ssh.run("node1", RELEASE_RESOURCES)
+
+
+def install(disks):
+    """Runs the commands that these hosts have not run yet.
+
+    Returns the seconds that each command took.
+    """
+    progress = Path(base.RUN, "installation.json")
+    seconds = json.loads(progress.read_text()) if progress.exists() else {}
+    for hosts, command in commands(disks):
+        if command in seconds:
+            continue
+        state.log(f"{' '.join(hosts)}: {command}")
+        began = time.monotonic()
+        ssh.on_each(hosts, ssh.run, command)
+        after(command, disks)
+        seconds[command] = round(time.monotonic() - began)
+        progress.write_text(json.dumps(seconds))
+    return seconds

@@ -1,0 +1,204 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""The documented installation on three complete Debian hosts, and failovers.
+
+Only these tests run Kemari under systemd and AppArmor, with IPMI fencing.
+"""
+
+import os
+import subprocess
+
+import pytest
+
+from kmrtest import debian
+from kmrtest.hosts import install, machines, ssh, state
+from kmrtest.hosts.machines import HOSTS
+from kmrtest.lab import base, cluster, detector
+from kmrtest.lab.client import Client
+from kmrtest.plugin.failures import log_directory
+from kmrtest.wait import now_us
+
+# The first test of a class also builds the packages, and installs them.
+pytestmark = pytest.mark.timeout(7200)
+
+QEMU_PID = "$(sed -n s/^pid=//p /run/kemari/vm0.pid)"
+BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
+
+
+class VM:
+    """The protected VM under a client. The roles are those before the fault."""
+
+    def __init__(self, disks):
+        self.disks = disks
+        self.primary, self.standby = state.wait_protected()
+        self.third, = set(HOSTS) - {self.primary, self.standby}
+        self.since_us = now_us()
+        # Each request causes checkpoints, which are expensive here.
+        self.client = Client(
+            host=install.GUEST_ADDRESS, exec_prefix=machines.in_switch(),
+            connections=2, interval_ms=1000, first_s=900, last_s=120)
+
+    def wait_for_takeover(self):
+        state.wait_for(f"{self.standby} to become the primary",
+                       lambda: state.primary(self.standby) == self.standby)
+        self.client.wait_for_answers(timeout=state.TIMEOUT)
+
+    def assert_recovers(self, on):
+        """Asserts a whole cluster, a VM protected `on` a host, and no loss."""
+        state.wait_all_online(on)
+        primary, standby = state.wait_protected(on)
+        assert primary == on
+        self.client.wait_for_answers(timeout=state.TIMEOUT)
+        self.client.verify()
+        if self.disks == "replicated":
+            assert_equal_replicas(primary, standby)
+            return
+        writes = [write for write in detector.all_writes("vm0")
+                  if write[0] >= self.since_us]
+        double_runs, sources = detector.count_double_runs(
+            writes, [self.primary, on])
+        assert double_runs == 0, f"the guest ran twice: {sources}"
+
+
+def assert_equal_replicas(*hosts):
+    """The guest must have no client, so that it does not write."""
+    def download(host):
+        with open(f"{base.DATA}/{host}-replica.qcow2", "wb") as file:
+            subprocess.run(ssh.command(host, f"cat {install.REPLICA}"),
+                           stdin=subprocess.DEVNULL, stdout=file, check=True)
+        return file.name
+
+    done = base.run(["qemu-img", "compare", *ssh.on_each(hosts, download)],
+                    check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+def assert_no_apparmor_denial():
+    # journalctl exits with 1 if nothing matches.
+    denials = ssh.on_each(
+        HOSTS, ssh.run, "journalctl -q _TRANSPORT=audit _TRANSPORT=kernel "
+        "--grep 'apparmor=.DENIED' 2>&1 || [ $? = 1 ]")
+    assert not any(denials), "\n".join(denials)
+
+
+@pytest.fixture(scope="class")
+def installation(request):
+    """Installs Kemari on new hosts. Returns the seconds of each command."""
+    if not os.environ.get("KEMARI_KEEP_HOSTS"):
+        cluster.check_free()
+        request.addfinalizer(machines.down)
+    release = request.cls.release
+    try:
+        if not cluster.is_up():
+            machines.up(release, debian.packages(release))
+        assert base.settings()["release"] == release
+        return install.install(request.cls.disks)
+    except Exception:
+        logs = log_directory(request.config, request.node.nodeid)
+        print(state.save_logs(logs), f"\nlogs of the hosts: {logs}")
+        raise
+
+
+@pytest.fixture
+def hosts(installation, on_failure, final_check):
+    on_failure(state.save_logs)
+    final_check(assert_no_apparmor_denial)
+
+
+@pytest.fixture
+def vm(request, hosts):
+    vm = VM(request.cls.disks)
+    request.addfinalizer(lambda: base.end("client-vm0"))
+    vm.client.start()
+    return vm
+
+
+def test_readme_has_at_most_eight_commands():
+    assert 0 < len(install.commands("shared")) <= 8
+
+
+class CommonTests:
+    """These tests run on both installations."""
+
+    def test_installation(self, installation, vm, record_property):
+        record_property("packages", ssh.run("node1", "echo *.deb"))
+        record_property("installation_s", sum(installation.values()))
+        vm.client.verify()
+
+    def test_processes_are_confined(self, hosts):
+        for host in state.wait_protected():
+            profile = ssh.run(host, f"cat /proc/{QEMU_PID}/attr/current")
+            assert profile.startswith("libvirt-") and "(enforce)" in profile
+            pid = ssh.run(host, "systemctl show -P MainPID kemarid")
+            assert "Seccomp:\t2" in ssh.run(host, f"cat /proc/{pid}/status")
+
+    def test_qemu_killed(self, vm):
+        ssh.run(vm.primary, f"kill -KILL {QEMU_PID}")
+        vm.wait_for_takeover()
+        vm.assert_recovers(on=vm.standby)
+
+    def test_reboot(self, vm):
+        old_boot = ssh.run(vm.primary, BOOT_ID)
+        ssh.query(vm.primary, "systemctl reboot")  # It may close the session.
+        ssh.disconnect(vm.primary)
+        vm.wait_for_takeover()
+        state.wait_for(f"{vm.primary} to reboot", lambda: ssh.query(
+            vm.primary, BOOT_ID) not in ("", old_boot))
+        vm.assert_recovers(on=vm.standby)
+
+
+class TestDebian12Replicated(CommonTests):
+    release = "bookworm"
+    disks = "replicated"
+
+    def test_foreign_write_is_noticed(self, vm):
+        """kemarid's unit must allow fanotify."""
+        ssh.run(vm.standby, f"printf QFI 1<>{install.REPLICA}")
+        state.wait_for(
+            "kemarid to keep the changed replica",
+            lambda: f"on {vm.standby}: kemarictl discard vm0"
+            in ssh.query(vm.standby, "kemarictl status"))
+        assert "was written by another process" in ssh.run(
+            vm.standby, "journalctl --boot --unit=kemarid")
+        ssh.run(vm.standby, "kemarictl discard vm0 --accept-data-loss")
+        vm.assert_recovers(on=vm.primary)
+
+    def test_takeover_without_fencing(self, vm):
+        machines.unplug(vm.primary)
+        try:
+            vm.client.wait_for_answers(timeout=state.TIMEOUT)
+            assert state.primary(vm.standby) == vm.standby
+            state.wait_for(
+                f"Pacemaker to call {vm.primary} unclean",
+                lambda: state.count_nodes(vm.standby, name=vm.primary,
+                                          unclean="true"))
+        finally:
+            machines.plug(vm.primary)
+        vm.assert_recovers(on=vm.standby)
+
+
+class TestDebian13Shared(CommonTests):
+    release = "trixie"
+    disks = "shared"
+
+    def test_power_loss(self, vm):
+        machines.power_off(vm.primary)  # Fencing powers it on again.
+        vm.wait_for_takeover()
+        vm.assert_recovers(on=vm.standby)
+
+    def test_node_standby(self, vm):
+        ssh.run(vm.third, f"pcs node standby {vm.primary}")
+        try:
+            vm.wait_for_takeover()
+            state.wait_protected(vm.standby)
+        finally:
+            ssh.run(vm.third, f"pcs node unstandby {vm.primary}")
+        vm.assert_recovers(on=vm.standby)
+
+    def test_cluster_stop(self, vm):
+        ssh.run(vm.primary, "pcs cluster stop")
+        try:
+            vm.wait_for_takeover()
+            state.wait_protected(vm.standby)
+        finally:
+            ssh.run(vm.primary, "pcs cluster start --wait")
+        vm.assert_recovers(on=vm.standby)
