@@ -31,7 +31,7 @@ EXTRA_DIST = autogen.sh quickstart packages.list tests/harness \
 	SECURITY.md \
 	COPYING .clang-format .ci docs qemu-patches \
 	mce-monitor/README.md packaging tests/bench tests/engine \
-	tests/packages tests/releases
+	tests/system
 
 # Programs in a fragment name their libraries themselves, as in
 #   kemarid_LDADD = $(QB_LIBS) $(CPG_LIBS)

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 # shellcheck shell=bash
-# Sourced by build and build-qemu, and by tests/packages/run; $top is the tree.
+# Sourced by build and build-qemu, and by tests/system; $top is the tree.
 : "${top:?}"
 
 say()

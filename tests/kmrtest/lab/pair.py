@@ -8,12 +8,10 @@ from xml.etree import ElementTree
 from kmrtest.lab import base, cluster
 from kmrtest.wait import Timeout
 
-in_node = cluster.in_node  # tests/hosts has another way in
-
 
 def on(node, *words, errors=False):
     """Runs a command in a node. Returns its output or raises LabError."""
-    done = in_node(node, *words)
+    done = cluster.in_node(node, *words)
     if done.returncode != 0:
         raise base.LabError(f"{node}: {' '.join(words)[:120]}: "
                             f"{(done.stderr or done.stdout).strip()}")
@@ -27,7 +25,7 @@ def shell(node, script):
 
 def output(node, script):
     """Returns all that a script prints, whatever its exit status is."""
-    done = in_node(node, "bash", "-c", script)
+    done = cluster.in_node(node, "bash", "-c", script)
     return done.stdout + done.stderr
 
 
@@ -54,7 +52,7 @@ def others(node):
 def kemarictl(node, *words):
     """Returns kemarictl's JSON output, or None if the command fails."""
     try:
-        done = in_node(node, "kemarictl", *words, "--output-as=json")
+        done = cluster.in_node(node, "kemarictl", *words, "--output-as=json")
     except base.LabError:
         return None  # switched off meanwhile
     try:

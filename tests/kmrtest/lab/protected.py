@@ -55,6 +55,8 @@ class ProtectedVM:
     time of that call.
     """
 
+    client_class = Client
+
     def __init__(self, kind="shared", name="vm0", parameters=""):
         self.kind = kind
         self.name = name
@@ -77,7 +79,7 @@ class ProtectedVM:
         self.third = next((node for node in base.nodes()
                            if node not in (self.primary, self.standby)), None)
         self.since_us = now_us()
-        self.client = Client(self.name, **options)
+        self.client = self.client_class(self.name, **options)
         self.client.start()
 
     def assert_recovers(self, on=None):
