@@ -48,8 +48,9 @@ class Campaign:
         pid = node in self.current and pair.qemu_pid(node, guest.name)
         yield
         if pid:
+            process = disks.live_path(node, f"/proc/{pid}")
             guest.wait(f"to end its QEMU on {node}",
-                       lambda: not ledger.path_in(node, f"/proc/{pid}").exists()
+                       lambda: not process.exists()
                        and guest.status()["generation"] > generation)
 
     @contextlib.contextmanager

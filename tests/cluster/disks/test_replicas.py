@@ -23,7 +23,7 @@ def assert_kept(guest, node, digest):
     """Asserts that the replica is asked for, refused and untouched."""
     guest.wait(f"to refuse the replica on {node}",
                lambda: guest.digest(node) != digest
-               or "is kept" in guest.output(node, "events --verbose"))
+               or "is kept" in guest.output(node, "events", "--verbose"))
     assert guest.digest(node) == digest, f"the image on {node} was overwritten"
     guest.wait(f"to show {node} as kept", lambda: guest.kept() == {node})
 
@@ -61,7 +61,7 @@ def test_restored_backup_is_kept_until_force_boot(guest):
     assert "last written" in status
     assert "node2: kemarictl discard" in status
     assert "node2: kemarictl force-boot" in status
-    assert "refused" in guest.output("node1", "discard --accept-data-loss")
+    assert "refused" in guest.output("node1", "discard", "--accept-data-loss")
 
     guest.stop()
     print(guest.output("node2", "force-boot"))

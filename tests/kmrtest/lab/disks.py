@@ -21,6 +21,11 @@ def host_path(node, path):
     return f"{base.DATA}/nodes/{node}{path}"
 
 
+def live_path(node, path):
+    """Unlike host_path(), this leads through the running node's mounts."""
+    return Path(f"/proc/{base.pid_of(node)}/root{path}")
+
+
 def image(node, vm="vm0"):
     """Returns the node's path of its replica."""
     domain = Path(host_path(node, f"/etc/kemari/{vm}.xml")).read_text()
@@ -82,7 +87,7 @@ def difference(client, nodes):
 
     The client is paused meanwhile, because the guest writes only for it.
     """
-    paths = [host_path(node, image(node, client.vm)) for node in nodes]
+    paths = [live_path(node, image(node, client.vm)) for node in nodes]
     client.child.send_signal(signal.SIGSTOP)
     try:
         # The last request may still be on its way.

@@ -13,6 +13,7 @@ import uuid
 from pathlib import Path
 
 from kmrtest.lab import base, cluster, disks, faults, pacemaker, pair
+from kmrtest.lab.disks import live_path
 from kmrtest.lab.protected import create_command
 from kmrtest.wait import wait_for
 
@@ -44,11 +45,6 @@ def assemble():
               "-o", BOOT_SECTOR, BOOT_SECTOR + ".o"])
 
 
-def path_in(node, path):
-    """Unlike disks.host_path(), this leads through the node's own overlay."""
-    return Path(f"/proc/{base.pid_of(node)}/root{path}")
-
-
 class LedgerVM:
     """`ledger` is what the guest has acknowledged. The origin is node1.
 
@@ -73,7 +69,7 @@ class LedgerVM:
 
     def file(self, node, disk=0):
         """Returns the path of an image, as the test sees it."""
-        return path_in(node, self.image(node, disk))
+        return live_path(node, self.image(node, disk))
 
     def define(self, targets=("vda",)):
         """Writes the domain's XML on all nodes, with a new UUID."""
@@ -83,8 +79,8 @@ class LedgerVM:
                 DISK.format(form=self.formats[node], target=target,
                             path=self.image(node, disk))
                 for disk, target in enumerate(targets))
-            path_in(node, self.folder).mkdir(parents=True, exist_ok=True)
-            path_in(node, self.xml).write_text(
+            live_path(node, self.folder).mkdir(parents=True, exist_ok=True)
+            live_path(node, self.xml).write_text(
                 DOMAIN.format(name=self.name, uuid=identifier, disks=devices))
 
     def create_image(self, node, disk=0, size=None):
@@ -155,9 +151,9 @@ class LedgerVM:
         """Runs a command about this VM, which has to succeed."""
         return pair.on(node, "kemarictl", command, self.name, *options)
 
-    def output(self, node, command):
+    def output(self, node, command, options=""):
         """Returns what kemarictl prints about this VM, even if it fails."""
-        return pair.output(node, f"kemarictl {command} {self.name}")
+        return pair.output(node, f"kemarictl {command} {self.name} {options}")
 
     def wait_for_output(self, node, command, text):
         __tracebackhide__ = True

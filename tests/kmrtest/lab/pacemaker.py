@@ -13,6 +13,16 @@ def settle(timeout=120):
     _run("crm_resource", "--wait", f"--timeout={timeout}s")
 
 
+def wait_promoted(node, resource="vm0-clone"):
+    """Waits until Pacemaker has followed the guest to `node`.
+
+    A fault during that promotion would cause a further handover.
+    """
+    pair.wait_for_output(node, f"crm_resource --locate -r {resource}",
+                         f"{node} Promoted")
+    settle()
+
+
 def disable(resource="vm0-clone"):
     """Stops the resource, and waits for that."""
     _run("crm_resource", "-r", resource, "--meta", "-p", "target-role",

@@ -6,7 +6,7 @@ import time
 from xml.etree import ElementTree
 
 from kmrtest.lab import base, cluster
-from kmrtest.wait import Timeout
+from kmrtest.wait import Timeout, wait_for
 
 
 def on(node, *words, errors=False):
@@ -27,6 +27,21 @@ def output(node, script):
     """Returns all that a script prints, whatever its exit status is."""
     done = cluster.in_node(node, "bash", "-c", script)
     return done.stdout + done.stderr
+
+
+def assert_kemarictl(node, command, status, text=""):
+    """Asserts kemarictl's exit status and a part of its output.
+
+    With a status of None, any is right. Returns the whole output.
+    """
+    __tracebackhide__ = True
+    done = cluster.in_node(node, "timeout", "120", "kemarictl",
+                           *command.split())
+    printed = done.stdout + done.stderr
+    assert status in (None, done.returncode) and text in printed, (
+        f"`kemarictl {command}` on {node}: expected status {status} and "
+        f"{text!r}, but got status {done.returncode} and:\n{printed}")
+    return printed
 
 
 def wait_for_output(node, script, text, timeout=120):
@@ -140,6 +155,18 @@ def events(vm="vm0"):
             key = (item["mono_us"], item["node"], item["from"], item["to"])
             found[key] = item
     return [found[key] for key in sorted(found)]
+
+
+def transitions(since_us, *states):
+    """Returns vm0's events after `since_us` that lead to one of the states."""
+    return [event for event in events()
+            if event["mono_us"] > since_us and event["to"] in states]
+
+
+def wait_protected_again(since_us):
+    """Waits for protection by a standby that is newer than `since_us`."""
+    wait_for("a new standby to be in sync",
+             lambda: roles() and transitions(since_us, "PROTECTED"), 150, 0.3)
 
 
 def add_owners(owners, history, since_us):

@@ -1,6 +1,9 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""pings.py HOST: a ping each 5 ms until stdin ends; prints how many got no
-answer. Nobody repeats a ping, so each frame that is lost shows."""
+"""usage: lost_pings.py HOST
+
+Sends a ping each 5 ms until stdin ends, and prints how many got no answer.
+No ping is repeated, so each lost frame shows.
+"""
 
 import select
 import socket

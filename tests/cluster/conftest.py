@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Fixtures for the tests of disks."""
+"""Fixtures for the tests on a cluster."""
 
 import itertools
 

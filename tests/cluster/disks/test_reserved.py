@@ -1,0 +1,97 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""The storage preempts the old primary: docs/reserved-disks.md."""
+
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import pytest
+
+from kmrtest.lab import base, disks, faults, net, pacemaker, pair, power
+from kmrtest.lab.protected import create_command
+from kmrtest.wait import wait_for
+
+pytestmark = pytest.mark.disks("reserved")
+
+STATUS = "kemarictl status vm0; crm_mon -1Af"
+
+
+@pytest.fixture
+def vm(vm):
+    pacemaker.wait_promoted(vm.primary)
+    return vm
+
+
+def nft_on_storage(command):
+    return base.run([*net.namespace("storage"), "nft", command]).stdout
+
+
+def assert_standby_serves(vm):
+    vm.client.wait_for_answers(timeout=30)
+    assert pair.primary(nodes=[vm.standby]) == vm.standby
+
+
+def test_server_that_cannot_reserve_is_refused(lab):
+    pair.on("node1", *create_command("reserved"))
+    pair.wait_for_output("node1", STATUS, "kemari-plugin.so")
+    pacemaker.disable()
+    disks.serve_reserved()
+    pair.on("node1", "crm_resource", "--cleanup", "-r", "vm0-clone")
+    pacemaker.enable()
+    pair.wait_protected()
+
+
+@pytest.mark.reuse_lab
+def test_status_shows_the_reservation(vm):
+    assert "only the primary can write" in pair.output(vm.standby, STATUS)
+
+
+@pytest.mark.reuse_lab
+def test_handover_moves_reservation_and_loses_no_frame(vm):
+    refused = disks.refused_writes()
+    with subprocess.Popen(
+            [*net.namespace("client"), sys.executable,
+             Path(__file__).with_name("lost_pings.py"), vm.client.host],
+            stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as pings:
+        time.sleep(0.5)
+        pair.on(vm.primary, "kemarictl", "handover", "vm0")
+        assert_standby_serves(vm)
+        lost_pings = int(pings.communicate()[0])
+    assert lost_pings == 0
+    assert disks.refused_writes() == refused
+    pair.wait_protected()
+
+
+@pytest.mark.reuse_lab
+def test_late_write_of_unfenced_primary_is_refused(vm):
+    """TCP delivers a write of the old primary only after the takeover."""
+    refused = disks.refused_writes()
+    source = base.address("storage", 10 + base.number_of(vm.primary))
+    power.command(f"unreachable {vm.primary}")
+    nft_on_storage(
+        "table ip late { chain in { type filter hook input priority 0; "
+        f"ip saddr {source} meta length > 1000 counter drop; }}; }}")
+    wait_for("a write of the primary to be dropped",
+             lambda: "packets 0" not in nft_on_storage("list ruleset"), 30)
+    for link in "repl", "cluster":
+        net.cut(vm.primary, link)
+    assert_standby_serves(vm)
+    faults.wait_fencing_failed(vm.primary, vm.since_us)
+
+    nft_on_storage("delete table ip late")
+    wait_for("the storage to refuse the old primary's write",
+             lambda: disks.refused_writes() > refused, 90)
+    faults.vanish(vm.primary)
+    faults.repair()
+    pair.wait_protected()
+
+
+@pytest.mark.reuse_lab
+def test_takeover_waits_for_the_storage(vm):
+    net.cut(vm.standby, "storage")
+    faults.signal_qemu(vm.primary)
+    pair.wait_for_output(vm.standby, STATUS, "waits to reserve")
+    net.heal(vm.standby, "storage")
+    assert_standby_serves(vm)
+    pair.wait_protected()

@@ -1,0 +1,135 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Pacemaker starts, migrates, restarts and stops a VM that has no standby."""
+
+import pytest
+
+from kmrtest.lab import cluster, detector, disks, faults, pacemaker, pair
+from kmrtest.lab.client import Client, mac
+from kmrtest.wait import now_us, wait_for
+
+pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
+              pytest.mark.lab(**cluster.RELAXED_TIMEOUTS)]
+
+# kemarid waits 30 s for a start.
+SLOW_HOOK = '#!/bin/sh\n[ "$2" != prepare ] || sleep 40\n'
+
+
+def create():
+    disks.serve_reserved()
+    pair.shell("node1", "pcs resource create vm0 ocf:kemari:vm "
+               "config=/etc/kemari/vm0.xml disks=reserved "
+               "meta allow-migrate=true resource-stickiness=1")
+
+
+def location():
+    """Returns the VM's node, if Pacemaker and kemarid agree about it."""
+    printed = pair.output(pair.powered_nodes()[0], "crm_resource -W -r vm0")
+    nodes = [line.split()[5] for line in printed.splitlines()
+             if "is running on" in line]
+    return nodes[0] if nodes == [pair.primary()] else None
+
+
+def wait_running(not_on=None):
+    return wait_for("vm0 to run" + (f" off {not_on}" if not_on else ""),
+                    lambda: (node := location()) != not_on and node, 120, 0.5)
+
+
+def instance():
+    return (pair.status() or {}).get("primary", {}).get("instance")
+
+
+def start_client():
+    client = Client()
+    client.start()
+    return client
+
+
+def assert_served(client):
+    answers = client.answers()
+    wait_for("answers", lambda: client.answers() > answers + 50, 30, 0.2)
+    assert client.verify()["resets"] == 0
+
+
+@pytest.fixture
+def node(lab):
+    """The node on which the VM runs."""
+    lab.once(create)
+    pacemaker.enable("vm0")
+    wait_running()
+    pacemaker.settle()
+    return wait_running()
+
+
+def test_vm_has_no_standby(node):
+    assert pair.status()["standby"] is None
+
+
+@pytest.mark.parametrize("command, undo", [
+    pytest.param("resource move vm0 {other}", "resource clear vm0", id="move"),
+    pytest.param("node standby {node}", "node unstandby --all", id="drain")])
+def test_live_migration_loses_nothing(node, command, undo):
+    other = pair.others(node)[-1]
+    since_us, refused = now_us(), disks.refused_writes()
+    client = start_client()
+    pair.shell(other, "pcs " + command.format(node=node, other=other))
+    target = wait_running(not_on=node)
+    pid_file = disks.live_path(node, "/run/kemari/vm0.pid")
+    wait_for("the source's QEMU to end", lambda: not pid_file.exists(), 20)
+    assert_served(client)
+    assert not pair.transitions(since_us, "BOOTING")
+    double_runs, senders = detector.count_double_runs(
+        [frame for frame in detector.all_frames(mac("vm0"))
+         if frame[0] > since_us], [node, target])
+    assert double_runs == 0, senders
+    assert disks.refused_writes() == refused
+    pair.shell(other, "pcs " + undo)
+
+
+def test_restart_after_qemu_is_killed(node):
+    old = instance()
+    faults.signal_qemu(node)
+    wait_for("a new QEMU", lambda: instance() not in (None, old), 60, 0.3)
+    wait_running()
+    assert_served(start_client())
+
+
+def test_restart_after_power_loss(node):
+    faults.power_off(node)
+    wait_running(not_on=node)
+    assert_served(start_client())
+    faults.repair()
+
+
+def test_stop_shuts_guest_down_and_is_recorded(node):
+    since_us = now_us()
+    pacemaker.disable("vm0")
+    assert location() is None
+    assert not pair.output(node, "pgrep -f [g]uest=vm0")
+    assert "\nmode=reserved disks, down\n" in pair.on(
+        node, "cat", "/var/lib/kemari/vm0.state")
+    assert pair.transitions(since_us, "SHUTTING_DOWN")
+
+
+def test_late_start_is_ended_while_vm_runs_elsewhere(node, lab):
+    """libvirtd starts QEMU after kemarid has given that start up."""
+    lab.discard()
+    pacemaker.disable("vm0")
+    hook = disks.live_path(node, "/etc/libvirt/hooks/qemu")
+    hook.parent.mkdir(exist_ok=True)
+    hook.write_text(SLOW_HOOK)
+    hook.chmod(0o755)
+    faults.systemctl(node, "restart", "libvirtd")
+    pair.shell(node, f"pcs constraint location vm0 prefers {node}")
+    pacemaker.enable("vm0")
+    elsewhere = wait_running(not_on=node)
+    pair.wait_for_output(node, "cat /var/log/kemarid.out", "came too late", 30)
+    assert location() == elsewhere
+
+
+def test_running_vm_is_made_promotable_without_reboot(node, lab):
+    lab.discard()
+    since_us = now_us()
+    pair.shell(node, "pcs resource promotable vm0 promoted-max=1 clone-max=2 "
+               "notify=true interleave=true failure-timeout=60s")
+    pair.wait_protected()
+    assert not pair.transitions(since_us, "BOOTING")
