@@ -23,6 +23,7 @@ RUN = "/run/kemari-lab" + SUFFIX     # pid files and sockets
 DATA = "/var/tmp/kemari-lab" + SUFFIX  # the nodes' disks, logs, records
 PIDS = RUN + "/pids"
 POWER = RUN + "/power"               # shared with the nodes
+SHARED = "/run/kemari-lab/shared"    # in a node: a file system that all share
 LOGS = DATA + "/logs"
 RECORDS = DATA + "/records"
 LINKS = {"cluster": 1, "repl": 2, "storage": 3, "guest": 4}

@@ -88,7 +88,7 @@ def vm_class():
 
 
 @pytest.fixture
-def vm(request, lab, vm_class, final_check):
+def vm(request, lab, vm_class, final_check, record_property):
     """A ProtectedVM named vm0, under a client.
 
     The test fails if the client loses anything or the guest runs twice. A test
@@ -96,5 +96,6 @@ def vm(request, lab, vm_class, final_check):
     """
     vm = lab.once(vm_class, disks_of(request.node))
     vm.start_client()
-    final_check(lambda: vm.client and vm.verify())
+    final_check(
+        lambda: vm.client and record_property("blackout_ms", vm.verify()))
     return vm

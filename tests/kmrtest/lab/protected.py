@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A protected VM whose client and records show whether anything was lost."""
 
+import itertools
 import time
 
-from kmrtest.lab import base, detector, disks, faults, pair
+from kmrtest.lab import admin, base, detector, disks, faults, pair, timeline
 from kmrtest.lab.client import Client, mac
 from kmrtest.wait import now_us, wait_for
 
@@ -82,6 +83,22 @@ class ProtectedVM:
         self.client = self.client_class(self.name, **options)
         self.client.start()
 
+    def wait_for_failover(self, timeout=120):
+        """Waits until the standby's node reports that it is the primary."""
+        def moved():
+            status = pair.status(self.name, [self.standby])
+            return status and status["primary"]["node"] == self.standby
+
+        wait_for(f"{self.name} to move to {self.standby}", moved, timeout, 0.2)
+
+    def assert_fenced_before_takeover(self):
+        fenced_us = faults.wait_fenced(self.primary, self.since_us)
+        admin.wait_for_phase(self.since_us, "TAKING_OVER", self.name)
+        first, *_ = admin.transitions(self.since_us, "TAKING_OVER",
+                                      vm=self.name)
+        assert first["mono_us"] > fenced_us, \
+            f"{first['node']} took over before {self.primary} was fenced"
+
     def assert_recovers(self, on=None):
         """Asserts that the guest answers before any repair, and recovers."""
         self.client.wait_for_answers()
@@ -91,7 +108,8 @@ class ProtectedVM:
         """Stops the client. Asserts no loss, and no second running guest.
 
         Each node that has taken over meanwhile must be up, because its events
-        say that it was allowed to run the guest.
+        say that it was allowed to run the guest. Returns the longest time
+        between two answers, in milliseconds.
         """
         client, self.client = self.client, None
         client.wait_for_answers()
@@ -106,3 +124,5 @@ class ProtectedVM:
                 [each for each in records if each[0] >= self.since_us], owners)
             assert double_runs == 0, \
                 f"the guest ran twice; its {what} came from {sources}"
+        return max(after - before for before, after in itertools.pairwise(
+            timeline.reply_times(client.log))) // 1000

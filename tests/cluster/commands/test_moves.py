@@ -1,0 +1,80 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Commands that move the guest to its standby's node."""
+
+import pytest
+
+from kmrtest.lab import admin, base, cluster, faults, pacemaker, pair, protected
+from kmrtest.wait import wait_for
+
+pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
+              pytest.mark.lab(**cluster.RELAXED_TIMEOUTS)]
+
+
+@pytest.mark.ci
+def test_pcs_cluster_stop(vm):
+    admin.pcs("cluster stop --force", vm.primary)
+    vm.client.wait_for_answers()
+    admin.pcs("cluster start", vm.primary)
+    vm.assert_recovers(on=vm.standby)
+
+
+@pytest.mark.ci
+def test_pcs_resource_move(vm):
+    pacemaker.settle()  # pcs refuses to move a resource in a changing cluster.
+    admin.pcs("resource move vm0-clone --promoted", vm.third)
+    vm.assert_recovers(on=vm.standby)
+
+
+@pytest.mark.parametrize("command", ["handover", "takeover"])
+def test_kemarictl(vm, command):
+    admin.run(f"kemarictl {command} vm0", vm.third)
+    vm.assert_recovers(on=vm.standby)
+
+
+@pytest.mark.parametrize("command, undo", [
+    pytest.param("node standby {}", "node unstandby --all", id="standby"),
+    pytest.param("resource ban vm0-clone {} --promoted",
+                 "resource clear vm0-clone", id="ban"),
+])
+def test_move_during_initial_sync(vm, command, undo):
+    """A rolling upgrade drains a node before the new standby is in sync."""
+    for node in base.nodes():
+        admin.configure(node, "[replication]\nsync_mib_s = 8")
+    faults.signal_qemu(vm.standby)
+    wait_for("a new standby", lambda: pair.status().get("progress"), 30)
+    admin.pcs(command.format(vm.primary), vm.third)
+    vm.wait_for_failover()
+    vm.client.wait_for_answers()
+    for node in base.nodes():
+        admin.configure(node)
+    admin.pcs(undo)
+    vm.assert_recovers(on=vm.standby)
+
+
+def test_node_standby_with_ordered_clone(vm):
+    """A file system that starts on one node restarts no guest on another."""
+    admin.pcs("resource create fs ocf:pacemaker:Dummy clone interleave=true")
+    admin.pcs("constraint order start fs-clone then vm0-clone")
+    admin.pcs(f"node standby {vm.primary}")
+    vm.wait_for_failover()
+    protected.wait_stable()
+    admin.pcs(f"node unstandby {vm.primary}")
+    pacemaker.settle()
+    vm.client.wait_for_answers()
+    admin.pcs("resource delete fs --force")
+    vm.assert_recovers(on=vm.standby)
+
+
+def test_haclient_may_only_query_and_hand_over(vm):
+    def kemarictl(command, groups="users,haclient"):
+        return cluster.in_node(
+            "node1", "setpriv", "--reuid=nobody", "--regid=nogroup",
+            f"--groups={groups}", "kemarictl", *command.split())
+
+    assert "haclient only" in kemarictl("status", groups="users").stderr
+    for command in "status vm0", "handover vm0":
+        assert kemarictl(command).returncode == 0
+    vm.assert_recovers(on=vm.standby)
+    for command in ("takeover vm0", "fence node2", "resource stop vm0",
+                    "force-boot vm0 --accept-data-loss"):
+        assert kemarictl(command).returncode != 0

@@ -1,0 +1,76 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""A node loses its votes, or cannot store them. See docs/authority.md."""
+
+import pytest
+
+from kmrtest.lab import admin, cluster, faults, pair
+from kmrtest.wait import wait_for
+
+pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
+              pytest.mark.lab(**cluster.RELAXED_TIMEOUTS)]
+
+STATE = "/var/lib/kemari/vm0.state"
+
+
+def voter_entries(vm, node):
+    """Returns what the standby's state file records of a voter."""
+    lines = pair.on(vm.standby, "cat", STATE).splitlines()
+    voters = [line.split("=")[1] for line in lines if line.startswith("voter")]
+    return {voter for voter in voters if voter.split()[0] == node}
+
+
+def wait_admitted(vm, node, old=frozenset()):
+    """Waits until `node` is a voter with an entry that is not in `old`."""
+    return wait_for(f"{node} to be admitted as a voter",
+                    lambda: voter_entries(vm, node) - old, 20, 0.2)
+
+
+def tamper(node, command):
+    """Runs a command between a crash of kemarid and its restart."""
+    faults.signal_service(node, "kemarid")
+    faults.systemctl(node, "stop", "kemarid")  # This waits for the exit.
+    admin.run(command, node)
+    faults.systemctl(node, "start", "kemarid")
+
+
+@pytest.mark.parametrize("role", [
+    pytest.param("third", marks=pytest.mark.ci), "primary"])
+def test_state_file_lost(vm, role):
+    """The primary's kemarid must also find its running QEMU again."""
+    node = getattr(vm, role)
+    old = wait_admitted(vm, node)
+    tamper(node, f"rm {STATE}")
+    wait_admitted(vm, node, old)
+    vm.assert_recovers(on=vm.primary)
+
+
+def test_state_file_corrupt(vm):
+    old = wait_admitted(vm, vm.third)
+    tamper(vm.third, f"sed -i s/paired/solo/ {STATE}")
+    wait_admitted(vm, vm.third, old)
+    vm.assert_recovers(on=vm.primary)
+
+
+def test_state_file_rolled_back(vm):
+    """The node has made promises since the copy, so it must not use it."""
+    old = wait_admitted(vm, vm.third)
+    admin.run(f"cp {STATE} /run/old.state; kemarictl handover vm0", vm.third)
+    pair.wait_protected(60)
+    tamper(vm.third, f"cp /run/old.state {STATE}")
+    admin.run("kemarictl handover vm0", vm.primary)
+    wait_admitted(vm, vm.third, old)
+    vm.assert_recovers(on=vm.primary)
+
+
+def test_takeover_with_full_state_directory(vm):
+    """The standby's node cannot vote, but the other two are a majority."""
+    wait_admitted(vm, vm.third)
+    pair.shell(vm.standby, """
+        mount --mkdir -t tmpfs -o size=32k none /run/full
+        cp -a /var/lib/kemari/. /run/full
+        mount --bind /run/full /var/lib/kemari
+        cat /dev/zero >/var/lib/kemari/filler || :""")
+    faults.signal_qemu(vm.primary)
+    vm.client.wait_for_answers()
+    pair.on(vm.standby, "umount", "/var/lib/kemari", "/run/full")
+    vm.assert_recovers(on=vm.standby)

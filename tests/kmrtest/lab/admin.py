@@ -1,0 +1,56 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Runs an administrator's commands, and waits for their effects."""
+
+from kmrtest.lab import pair
+from kmrtest.wait import wait_for
+
+
+def run(command, node=None):
+    """Runs a shell command on `node`, or on any node that has power."""
+    print(f"{node or ''}# {command}")
+    return pair.shell(node or pair.powered_nodes()[0], command)
+
+
+def pcs(arguments, node=None):
+    return run(f"pcs {arguments}", node)
+
+
+def configure(node, settings=""):
+    """Adds `settings` to a node's kemari.conf, in place of the last call's."""
+    pair.shell(node, f"""
+        cd /etc/kemari
+        [ -e kemari.conf.orig ] || cp kemari.conf kemari.conf.orig
+        echo '{settings}' | cat kemari.conf.orig - >kemari.conf
+        systemctl reload kemarid""")
+
+
+def transitions(since_us, *phases, vm="vm0"):
+    """Returns the events since `since_us` that enter one of `phases`."""
+    return [event for event in pair.events(vm)
+            if event["mono_us"] >= since_us and event["to"] in phases]
+
+
+def wait_for_phase(since_us, phase, vm="vm0"):
+    wait_for(f"{vm} to enter {phase}",
+             lambda: transitions(since_us, phase, vm=vm), 120, 0.5)
+
+
+def assert_never_entered(since_us, *phases, vm="vm0"):
+    found = ["{node}: {from} -> {to} ({reason})".format(**event)
+             for event in transitions(since_us, *phases, vm=vm)]
+    assert not found, f"{vm} must not enter {' or '.join(phases)}: {found}"
+
+
+def wait_for_reason(*words, timeout=60):
+    """Waits until the reason in vm0's status contains all `words`."""
+    def found():
+        reason = (pair.status() or {}).get("reason", "")
+        return all(word in reason for word in words)
+
+    wait_for(f"a status whose reason contains {words}", found, timeout, 0.2)
+
+
+def wait_stopped(vm="vm0"):
+    wait_for(f"each QEMU of {vm} to exit", lambda: not any(
+        pair.shell(node, f"grep -s ^pid= /run/kemari/{vm}.pid || :")
+        for node in pair.powered_nodes()), 120, 0.5)
