@@ -1,0 +1,137 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""The campaign's detector finds double runs, and its plans are survivable."""
+
+import datetime
+import random
+import struct
+import time
+
+import pytest
+
+from kmrtest.campaign import plan, records
+from kmrtest.campaign.faults import KINDS
+from kmrtest.lab import base, pair
+from kmrtest.wait import now_us
+
+pytestmark = [pytest.mark.quick, pytest.mark.parallel]
+
+FRAME = bytes(6) + bytes.fromhex("5254004b6d00") + bytes(48)
+OUTPUTS = ("frames", "writes")
+
+
+class History:
+    """Writes a lab's records for vm0. Times are seconds since the start."""
+
+    def __init__(self, directory):
+        self.directory = directory
+        self.start, self.start_us = time.time(), now_us()
+        self.verify = records.Detector(["vm0"]).verify
+        for node in plan.NODES:
+            self.append(f"guest-{node}.pcap", struct.pack(
+                "<IHHiIII", 0xa1b23c4d, 2, 4, 0, 0, 256, 1))
+
+    def append(self, name, data):
+        path = self.directory / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        with path.open("ab") as file:
+            file.write(data)
+
+    def take_over(self, node, at):
+        when = datetime.datetime.fromtimestamp(self.start + at)
+        line = (f"{when:%b %d %T}.{when.microsecond // 1000:03} warning "
+                "pair vm0: CLAIMED -> TAKING_OVER (test)\n")
+        self.append(f"nodes/{node}/var/log/kemarid.out", line.encode())
+
+    def output(self, node, at, what):
+        at_us = self.start_us + int(at * 1e6)
+        if what == "frames":
+            self.append(f"guest-{node}.pcap", struct.pack(
+                "<IIII", *divmod(at_us * 1000, 10**9), 60, 60) + FRAME)
+        else:
+            line = f"{at_us} 10.77.3.1{node[-1]} vm0 write 0 512\n"
+            self.append("storage.log", line.encode())
+
+    def run(self, node, at):
+        """The node takes over, and runs the guest for less than a second."""
+        self.take_over(node, at)
+        for tick in range(25, 75):
+            for what in OUTPUTS:
+                self.output(node, at + tick / 100, what)
+
+
+@pytest.fixture
+def history(workdir, monkeypatch):
+    for name in "DATA", "LOGS", "RECORDS":
+        monkeypatch.setattr(base, name, str(workdir))
+    return History(workdir)
+
+
+@pytest.mark.parametrize("batches", [
+    pytest.param([["node1", "node2"]], id="once"),
+    pytest.param([["node1"], ["node2"]], id="between-checks"),
+    pytest.param([["node1", "node2", "node1"]], id="and-back"),
+])
+def test_takeover_is_no_double_run(history, batches):
+    for index, nodes in enumerate(batches):
+        for at, node in enumerate(nodes, 10 * index):
+            history.run(node, at)
+        history.verify()
+
+
+@pytest.mark.parametrize("what", OUTPUTS)
+@pytest.mark.parametrize("node", [pytest.param("node1", id="old-owner"),
+                                  pytest.param("node3", id="never-owner")])
+def test_output_of_another_node_is_found(history, node, what):
+    history.run("node1", 0)
+    history.run("node2", 1)
+    history.output(node, 1.5, what)
+    with pytest.raises(AssertionError, match=f"{what} came from {node}"):
+        history.verify()
+
+
+@pytest.mark.parametrize("what", OUTPUTS)
+def test_output_of_old_owner_is_found_in_a_later_check(history, what):
+    for at, node in enumerate(["node1", "node2"]):
+        history.run(node, at)
+        history.verify()
+    history.output("node1", 3, what)
+    with pytest.raises(AssertionError, match=f"{what} came from node1"):
+        history.verify()
+
+
+def test_empty_records_are_refused(history):
+    history.take_over("node1", 0)
+    with pytest.raises(AssertionError, match="no output"):
+        history.verify()
+
+
+@pytest.mark.parametrize("events, expected", [
+    pytest.param(["node2 ADOPTING SOLO", "node1 TAKING_OVER SOLO"],
+                 ["node1", "node2", "node1"], id="kemarid-killed-in-takeover"),
+    pytest.param(["node1 ADOPTING SOLO", "node2 ADOPTING SYNCHRONISED"],
+                 ["node1"], id="kemarid-restarted"),
+])
+def test_owners_follow_from_events(events, expected):
+    owners = ["node1"]
+    pair.add_owners(owners, [
+        dict(zip(("node", "from", "to"), event.split()), mono_us=1)
+        for event in events], 0)
+    assert owners == expected
+
+
+@pytest.mark.parametrize("disks", KINDS)
+def test_plans_spare_a_majority_and_one_copy(disks):
+    rng = random.Random(1)
+    double_faults = 0
+    for _ in range(7000):
+        placement = {vm: rng.sample(plan.NODES, 2)
+                     for vm in ("vm0", "vm1", "vm2")}
+        chosen, _ = plan.draw(rng, KINDS[disks], placement)
+        double_faults += len(chosen) > 1
+        down = {fault.node for fault in chosen if fault.kind.effect == "node"}
+        assert len(down) <= 1
+        for vm, nodes in placement.items():
+            killed = {fault.node for fault in chosen
+                      if fault.kind.effect == "qemu" and fault.vm == vm}
+            assert set(nodes) - down - killed, list(map(str, chosen))
+    assert double_faults > 2000
