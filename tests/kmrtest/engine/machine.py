@@ -136,6 +136,9 @@ class Machine(Monitor):
     def freeze(self):
         """Sends SIGSTOP: QEMU hangs, but its connections stay open."""
         self.process.send_signal(signal.SIGSTOP)
+        # Threads run on for a moment after kill(2) has returned.
+        os.waitid(os.P_PID, self.process.pid,
+                  os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def thaw(self):
         self.process.send_signal(signal.SIGCONT)

@@ -10,8 +10,10 @@ from kmrtest.engine.qtest import (INCOMING, NEXT, PORT, RING, TIMEOUT_S, WRITE,
                                   poll, submit)
 from kmrtest.qmp import QemuError
 
-KIB, MIB = 1 << 10, 1 << 20
-BLOCK = 4 * KIB
+KIB, MIB, GIB, TIB = 1 << 10, 1 << 20, 1 << 30, 1 << 40
+SECTOR, BLOCK = 512, 4 * KIB
+REGION = 4 * MIB  # what one bit of the write-intent bitmap covers
+SIZE = 16 * MIB  # the default size of a disk
 IN, OUT, FLUSH, DISCARD, ZEROES = 0, 1, 4, 11, 13  # requests of virtio-blk
 WRITE_CACHE = 1 << 9  # without this feature QEMU flushes each write
 QUEUE = 1024
@@ -43,6 +45,11 @@ class Node:
         self.features = WRITE_CACHE
         self.lost = 0  # the blocks that the last power failure lost
         self.machine = self.bus = self._at_start = None
+
+    def use_blkdebug(self, options):
+        """Puts blkdebug between the format and the protocol."""
+        self.protocol = (f"blkdebug,{options},image.driver=" +
+                         self.protocol.replace(",", ",image."))
 
     def start(self, *more):
         nodes = [f"{self.protocol},node-name=f"]
@@ -112,8 +119,21 @@ class Node:
                       path)
         return read(path)
 
+    def read(self, offset, size):
+        return bytes(self.content()[offset:offset + size])
+
     def disk(self):
         return self.machine.kemari()["disks"][0]
+
+    def assert_state(self, state):
+        """Checks the engine's state, and returns all of query-kemari."""
+        info = self.machine.kemari()
+        assert info["state"] == state, f"node {self.name}: {info['reason']}"
+        return info
+
+
+def two_nodes(qemu, size=SIZE, standby_format="raw"):
+    return Node(qemu, "a", size), Node(qemu, "b", size, standby_format)
 
 
 def read(path):
@@ -210,9 +230,22 @@ class Vm:
         used = self.primary.bus("readw", USED + 2)
         return used == len(self.requests) & 0xffff
 
-    def complete(self, *requests, **more):
-        self.submit(*requests, **more)
+    def is_held(self):
+        """Waits until the requests are held (True) or complete (False)."""
+        def outcome():
+            if self.primary.machine.kemari()["held-requests"]:
+                return "held"
+            return self.is_done()
+
+        return poll("the requests to be held or to complete", outcome) == "held"
+
+    def wait_done(self):
         poll("the disk requests to complete", self.is_done)
+
+    def complete(self, *requests, **more):
+        """Submits requests, and waits until the guest sees them complete."""
+        self.submit(*requests, **more)
+        self.wait_done()
 
     def flush(self):
         self.complete((FLUSH, 0, 0))
@@ -262,6 +295,10 @@ class Vm:
             self.command(self.primary, "release")
         self.standby = None
 
+    def lose_standby(self, rng=None):
+        self.standby.kill(rng)
+        self.release()
+
     def take_over(self):
         self.command(self.standby, "takeover")
         state = self.standby.machine.wait_state("none", "failed")
@@ -274,7 +311,7 @@ class Vm:
         made = self.primary.bus("readw", AVAIL + 2)
         del self.requests[len(self.requests) -
                           (len(self.requests) - made & 0xffff):]
-        poll("the requests in flight to complete", self.is_done)
+        self.wait_done()
 
     def assert_in_sync(self):
         self.flush()

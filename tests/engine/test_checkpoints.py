@@ -1,0 +1,121 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""What causes a checkpoint, and device states that a real guest rarely hits."""
+
+import time
+
+import pytest
+
+from kmrtest.engine.qtest import (FIRMWARE, INCOMING, PORT_QUEUE, QTEST,
+                                  TIMEOUT_S, AhciCdrom, SerialPort, poll,
+                                  submit, synchronize)
+
+pytestmark = pytest.mark.parallel
+
+ONE_BYTE = (16 << 20, 1, 0, 0)  # a virtio descriptor
+
+
+@pytest.mark.quick
+def test_serial_output_is_held_after_device_reset(qemu):
+    """The reset drops held output. That must not release later output."""
+    port = SerialPort(qemu)
+    primary, standby = port.machine, SerialPort(qemu, *INCOMING).machine
+    port.connect()
+    synchronize(qemu, primary, standby)
+    submit(port.bus, PORT_QUEUE, ONE_BYTE)
+    primary.wait_checkpoints(2)
+    submit(port.bus, PORT_QUEUE)
+    primary.command("x-kemari-confirm", instance=primary.instance, generation=2)
+    primary.wait_checkpoints(2)
+    standby.kill()
+    primary.wait_state("holding")
+    submit(port.bus, PORT_QUEUE, ONE_BYTE)
+    assert not port.has_output(0.5), "output left without a checkpoint"
+    primary.command("x-kemari-release", instance=primary.instance, generation=3)
+    assert port.has_output(10), "the release did not send the held output"
+
+
+@pytest.mark.quick
+def test_output_waits_for_min_interval(qemu):
+    interval_ms, count = 100, 10
+    port = SerialPort(qemu)
+    primary, standby = port.machine, SerialPort(qemu, *INCOMING).machine
+    port.connect()
+    synchronize(qemu, primary, standby, min_interval_ms=interval_ms)
+    primary.command("x-kemari-confirm", instance=primary.instance, generation=2)
+    began = time.monotonic()
+    for _ in range(count):
+        submit(port.bus, PORT_QUEUE, ONE_BYTE)
+        assert port.take_output(TIMEOUT_S), "the output is never released"
+    # A slow machine only takes longer. The first checkpoint may have begun.
+    assert (time.monotonic() - began) * 1000 >= (count - 2) * interval_ms
+
+
+@pytest.mark.ci
+def test_interval_may_exceed_the_timeouts(qemu):
+    primary, standby = qemu.start(*QTEST), qemu.start(*QTEST, *INCOMING)
+    synchronize(qemu, primary, standby, interval_ms=10000, timeout_ms=3000,
+                busy_timeout_ms=0)
+    primary.wait_checkpoints(1)
+    before = primary.checkpoints_for("run-state")
+    last = primary.kemari()["checkpoint"]
+    primary.command("system_reset")
+    poll("the next checkpoint", lambda: primary.kemari()["checkpoint"] > last)
+    assert primary.checkpoints_for("run-state") > before, \
+        "the reset waited for the interval"
+    standby.kill()
+    primary.wait_state("holding", timeout=5)  # The interval is not over yet.
+
+
+@pytest.mark.quick
+def test_ahci_does_not_repeat_a_failed_command(qemu):
+    primary, standby = AhciCdrom(qemu), AhciCdrom(qemu, *INCOMING)
+    primary.prepare_read(1 << 30)  # This is beyond the end of the CD.
+    primary.issue()
+    primary.clear_fis()
+    before = primary.result_pages()
+    synchronize(qemu, primary.machine, standby.machine)
+    assert standby.result_pages() == before, "the trial load repeated it"
+    primary.machine.kill()
+    standby.machine.command("x-kemari-takeover", generation=2,
+                            instance=standby.machine.instance)
+    standby.machine.wait_state("none")
+    assert standby.result_pages() == before, "the takeover repeated it"
+
+
+@pytest.mark.ci
+def test_large_dma_causes_a_checkpoint_of_an_idle_guest(qemu):
+    bus = qemu.bus()
+    arguments = ("-M", "pc", "-accel", "tcg", "-m", "64", *FIRMWARE)
+    primary = qemu.start(*arguments, *bus.arguments[len(QTEST):])
+    synchronize(qemu, primary, qemu.start(*arguments, *INCOMING))
+    # The engine also polls once a second, but can't hit three times in a row.
+    hits = 0
+    for byte in range(100):
+        primary.wait_checkpoints(2)
+        before = primary.checkpoints_for("memory")
+        bus("memset", 32 << 20, 17 << 20, byte)  # over an eighth of staging
+        primary.wait_checkpoints(1)
+        hits = hits + 1 if primary.checkpoints_for("memory") > before else 0
+        if hits == 3:
+            return
+    pytest.fail("only the interval caused checkpoints")
+
+
+@pytest.mark.quick
+def test_unchanged_framebuffer_is_not_sent_again(qemu, record_property):
+    address, size = 0xe0000000, 1024 * 768 * 4
+    bus = qemu.bus()
+    vga = "-device", "VGA,addr=5,romfile="
+    primary = qemu.start(*bus.arguments, *vga)
+    bus.write_config(5, 0, {0x10: address, 0x04: 2})
+    synchronize(qemu, primary, qemu.start(*QTEST, *vga, *INCOMING))
+
+    def bytes_to_draw():
+        before = primary.kemari()["bytes"]
+        bus("memset", address, size, 0x55)
+        primary.wait_checkpoints(2)
+        return primary.kemari()["bytes"] - before
+
+    first, second = bytes_to_draw(), bytes_to_draw()
+    record_property("bytes", [first, second])
+    assert first > size > 10 * second

@@ -1,0 +1,114 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Several checkpoints in flight, with a shared disk and a long round trip."""
+
+import time
+
+import pytest
+
+from kmrtest.engine import link
+from kmrtest.engine.qtest import TIMEOUT_S, poll
+from kmrtest.engine.replicated import BLOCK, MIB, OUT, Vm, two_nodes
+
+pytestmark = pytest.mark.parallel
+
+ROUND_TRIP_MS = 400
+
+
+class DistantVm(Vm):
+    """A VM that has begun to synchronize with a distant standby."""
+
+    def __init__(self, qemu, **settings):
+        a, b = two_nodes(qemu, MIB)
+        a.copy = b.copy = None
+        a.protocol = b.protocol = a.protocol + ",cache.direct=on"
+        b.path = a.path
+        super().__init__(a)
+        self.start_sync(b, **settings)
+
+    def migrate(self):
+        standby = self.standby.machine
+        standby.command("migrate-incoming", uri="tcp:127.0.0.1:0")
+        port = standby.command("query-migrate")["socket-address"][0]["port"]
+        self.primary.machine.command(
+            "migrate", uri=f"tcp:127.0.0.1:{link.delay(port, ROUND_TRIP_MS)}")
+
+    def in_flight(self):
+        info = self.primary.machine.kemari()
+        return info["freeze-us"]["count"] - info["checkpoints"]
+
+    def write_until_two_in_flight(self, tries=20):
+        """Writes until a write's checkpoint overlaps the previous checkpoint.
+
+        Returns the time at which that write was submitted, or None.
+        """
+        for number in range(tries):
+            self.wait_committed()
+            poll("a checkpoint in flight", self.in_flight)
+            submitted = time.monotonic()
+            self.submit((OUT, number * BLOCK, BLOCK))
+            while not self.is_done():
+                if self.in_flight() > 1:
+                    return submitted
+                time.sleep(0.005)
+        return None
+
+    def last_write_is_on_disk(self):
+        offset, data = self.requests[-1]
+        return self.primary.read(offset, BLOCK) == data
+
+
+@pytest.fixture
+def distant(qemu):
+    """A protected VM that allows four checkpoints in flight."""
+    vm = DistantVm(qemu, max_in_flight=4)
+    vm.confirm()
+    return vm
+
+
+def test_default_is_one_checkpoint_in_flight(qemu):
+    vm = DistantVm(qemu)
+    vm.confirm()
+    assert not vm.write_until_two_in_flight(tries=2)
+
+
+@pytest.mark.quick
+def test_shared_disk_write_waits_for_its_own_acknowledgement(distant):
+    submitted = distant.write_until_two_in_flight()
+    assert submitted, "no write was held for a checkpoint of its own"
+    poll("the write to reach the disk", distant.last_write_is_on_disk)
+    held_ms = (time.monotonic() - submitted) * 1000
+    assert held_ms >= ROUND_TRIP_MS, "it was written before the acknowledgement"
+
+
+def test_handover_waits_for_all_checkpoints(distant):
+    assert distant.write_until_two_in_flight()
+    distant.command(distant.primary, "handover")
+    distant.primary.machine.wait_state("handed-over")
+    assert distant.in_flight() == 0
+    distant.primary.kill()  # It holds the image's lock.
+    distant.take_over()
+    distant.swap_roles()
+    assert distant.last_write_is_on_disk()
+
+
+@pytest.mark.quick
+def test_takeover_from_an_unacknowledged_checkpoint(distant):
+    assert distant.write_until_two_in_flight()
+    taken = distant.primary.machine.kemari()["freeze-us"]["count"]
+    poll("the checkpoint to reach the standby",
+         lambda: distant.standby.machine.kemari()["checkpoint"] >= taken)
+    submitted = len(distant.requests)
+    distant.primary.kill()
+    distant.take_over()
+    distant.swap_roles()
+    assert len(distant.requests) == submitted, "the guest forgot the write"
+    assert distant.last_write_is_on_disk()
+
+
+def test_stop_just_before_sync_does_not_wait_for_the_interval(qemu):
+    vm = DistantVm(qemu, interval_ms=10000)
+    primary = vm.primary.machine
+    vm.standby.machine.wait_state("synchronised", timeout=TIMEOUT_S)
+    primary.command("stop")  # The acknowledgement is still on the link.
+    poll("the next checkpoint", lambda: primary.kemari()["checkpoint"] > 2)
+    assert primary.checkpoints_for("run-state") > 0
