@@ -11,7 +11,9 @@ pytest_plugins = [
     "kmrtest.plugin.results",
     "kmrtest.plugin.report",
     "kmrtest.plugin.scheduling",
+    "kmrtest.plugin.nested",
     "kmrtest.engine.fixtures",
+    "kmrtest.engine.guest_fixtures",
     "kmrtest.lab.fixtures",
     "pytester",
 ]

@@ -37,8 +37,6 @@ class Machine(Monitor):
         self._prefix = prefix = os.path.join(folder, name)
         self.console = prefix + ".console"
         self.side = 0
-        self.agent = None
-        self.flash = None
         with open(prefix + ".stderr", "w") as stderr:
             # The test workload's load=port writes to the second serial port.
             self.process = subprocess.Popen(

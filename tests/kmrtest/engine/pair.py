@@ -1,174 +1,214 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""A guest that is protected, and who gives the orders to its two QEMUs."""
+"""Protects the test guest with two QEMUs, in the way that kemarid does."""
 
-import os
+import itertools
 import time
 import uuid
 
-from kmrtest.engine import counts
-from kmrtest.engine import link
-from kmrtest.engine import overload
+from kmrtest.engine import link, network, statistics
+from kmrtest.engine.qtest import INCOMING
+from kmrtest.engine.tls import Keys
+from kmrtest.engine.vmconfig import LOADS
 from kmrtest.qmp import QemuError
 
-READY_S = 120
+READY = "ready on port"  # The workload prints this when it has started.
+BOOT_S = 300  # This is enough for nested KVM and for the thread sanitizer.
+SYNC_S = 120
 
-
-def now_us():
-    return time.monotonic_ns() // 1000
+# These are values for timeout-ms. The long one outlasts each wait for a state.
+# A busy host does not reach the short one, but a test can wait for it.
+LONG_TIMEOUT_MS = 60000
+SHORT_TIMEOUT_MS = 5000
+KEMARID_TIMEOUT_MS = 1000
 
 
 class Pair:
-    """A guest with its primary, from its boot on."""
+    """Boots the guest of a Testbed, and follows it from QEMU to QEMU."""
 
-    def __init__(self, stage, number, words, shape, policy=None,
-                 link_mbit=overload.LINK_MBIT):
-        """WORDS are for the kernel: what the guest does. With a POLICY it
-        does more than its link carries, LINK_MBIT."""
-        self.stage = stage
-        self.words = words
-        self.shape = shape
-        self.folder = os.path.join(stage.folder, f"chain{number}")
-        os.mkdir(self.folder)
-        self.generation = 0
+    def __init__(self, testbed):
+        self.testbed = testbed
+        self.config = testbed.config
+        self.clients = []
+        self.confirmed = 0  # the last checkpoint before x-kemari-confirm
+        self._generations = itertools.count(1)
+        self._ports = itertools.count(20000)
+        self._replica_ids = str(uuid.uuid4()), str(uuid.uuid4())
+        self._keys = {}
+        self.configure()
         self.standby = None
-        self.port = 20000
-        self.reason = None
-        self.protected_us = None
-        self.confirmed = 0
-        self.policy = policy
-        self.trial_ms = None  # how often the standby tries; None: seldom
-        self.in_flight = 1  # checkpoints, at most
-        self.round_trip_ms = 0  # more than the loopback device has
-        stage.limit_stream(link_mbit if policy else 0)
-        self.old = []
-        self.copies = [{"copy": str(uuid.uuid4())} if shape.own else {}
-                       for _ in range(2)]
-        stage.prepare_images(self.folder, shape)
-        self.primary = self._start(None)
-        try:
-            self.primary.wait_console("ready on port", READY_S)
-        except QemuError:
-            self.end()
-            raise
+        self.primary = testbed.start_machine(0)
+        self.primary.wait_console(READY, BOOT_S)
 
-    def has_tables(self):
-        return any(form != "raw" for form in self.shape.formats)
+    def configure(self, tls="psk", round_trip_ms=0, **settings):
+        """Sets up the next streams. `settings` are for x-kemari-prepare."""
+        self.tls = tls
+        self.round_trip_ms = round_trip_ms
+        self.settings = {"timeout_ms": LONG_TIMEOUT_MS, **settings}
 
-    def _start(self, primary):
-        return self.stage.start_machine(self.folder, self.shape,
-                                        self.words, primary)
+    def command(self, machine, name, **arguments):
+        """Runs x-kemari-`name` with the next generation."""
+        __tracebackhide__ = True
+        return machine.command(f"x-kemari-{name}", **{
+            "instance": machine.instance,
+            "generation": next(self._generations), **arguments})
+
+    def path(self, machine):
+        """Returns the StoragePath of `machine`."""
+        return self.testbed.paths[machine.side]
+
+    # Protection
 
     def start_peer(self):
-        """A QEMU that waits for the primary's guest."""
-        return self._start(self.primary)
+        """Starts a QEMU on the other side, which waits for a migration."""
+        return self.testbed.start_machine(1 - self.primary.side, *INCOMING)
 
-    def next(self):
-        self.generation += 1
-        return self.generation
+    def _set_up_tls(self):
+        if not self.tls:
+            self.primary.command("migrate-set-parameters", tls_creds="")
+            return
+        if self.tls not in self._keys:
+            self._keys[self.tls] = Keys(self.tls,
+                                        self.testbed.directory / self.tls)
+        self._keys[self.tls].use(self.standby, "server")
+        self._keys[self.tls].use(self.primary, "client")
 
-    def start_protection(self, silence_ms=None, **prepared):
-        """Up to the beginning of the initial synchronisation; PREPARED: more
-        arguments of x-kemari-prepare."""
-        self.protected_us = None
-        self.standby = self.start_peer()
-        generation = self.next()
-        self.port += 1
-        uri = f"tcp:127.0.0.1:{self.port}"
-        a, b = self.primary, self.standby
-        a.clear_events()
-        more = {"timeout_ms": silence_ms or self.stage.silence_ms, **prepared}
-        if self.stage.interval_ms:
-            more["interval_ms"] = self.stage.interval_ms
-        if self.trial_ms:
-            more["trial_ms"] = self.trial_ms
-        if self.in_flight > 1:
-            more["max_in_flight"] = self.in_flight
-        if self.policy:
-            more.update(overload.arguments(self.policy))
-        for one, other in ((b, a), (a, b)):
-            one.command("x-kemari-prepare", instance=one.instance,
-                        peer=other.instance, generation=generation,
-                        confirm=True, **self.copies[one.side], **more)
-            one.enable_kemari()
-        if self.stage.keys:
-            self.stage.keys.use(b, "server")
-            self.stage.keys.use(a, "client")
-        b.command("migrate-incoming", uri=uri)
+    def start_sync(self, **settings):
+        """Starts a standby and the initial synchronization."""
+        primary = self.primary
+        standby = self.standby = self.start_peer()
+        settings = {**self.settings, **settings, "confirm": True,
+                    "generation": next(self._generations)}
+        primary.clear_events()
+        for machine, peer in (standby, primary), (primary, standby):
+            if self.config.replicated:
+                settings["copy"] = self._replica_ids[machine.side]
+            self.command(machine, "prepare", peer=peer.instance, **settings)
+            machine.enable_kemari()
+        self._set_up_tls()
+        port = next(self._ports)
+        standby.command("migrate-incoming", uri=f"tcp:127.0.0.1:{port}")
         if self.round_trip_ms:
-            uri = f"tcp:127.0.0.1:{link.delay(self.port, self.round_trip_ms)}"
-        a.command("migrate", uri=uri)
+            port = link.delay(port, self.round_trip_ms)
+        primary.command("migrate", uri=f"tcp:127.0.0.1:{port}")
 
-    def protect(self, silence_ms=None, **prepared):
-        self.start_protection(silence_ms, **prepared)
-        state = self.primary.wait_state("in-step", "none", timeout=READY_S)
-        if state["state"] != "in-step":
-            raise QemuError(f"not in step: {state.get('reason')}")
-        self.primary.command("x-kemari-confirm",
-                             instance=self.primary.instance,
-                             generation=self.next())
+    def wait_in_sync(self):
+        event = self.primary.wait_state("in-step", "none", timeout=SYNC_S)
+        assert event["state"] == "in-step", event.get("reason")
+
+    def confirm(self):
+        self.command(self.primary, "confirm")
         self.confirmed = self.primary.wait_state("protected")["checkpoint"]
-        self.protected_us = now_us()
 
-    def await_checkpoints(self, count):
-        last = self.primary.kemari()["checkpoint"] + count
-        while self.primary.kemari()["checkpoint"] < last:
-            time.sleep(0.01)
+    def protect(self, **settings):
+        self.start_sync(**settings)
+        self.wait_in_sync()
+        self.confirm()
 
-    def compare_disks(self):
+    def assert_protected(self):
+        """Returns the primary's reply to query-kemari."""
+        info = self.primary.kemari()
+        assert info["state"] == "protected", info.get("reason")
+        return info
+
+    def assert_replicas_equal(self):
         self.primary.command("stop")
-        self.await_checkpoints(2)
+        self.primary.wait_checkpoints(2)
         try:
-            self.stage.compare_sides(self.shape)
+            self.testbed.compare_replicas()
         except QemuError:
-            # A write that waited for its mark goes on after the stop. A later
-            # checkpoint has its line. A real difference stays.
-            print("# the disks differ: waiting for writes on their way")
-            self.await_checkpoints(4)
-            self.stage.compare_sides(self.shape)
+            # A write that waited for the write-intent bitmap continues after
+            # the stop, and is in a later checkpoint. A real difference stays.
+            self.primary.wait_checkpoints(4)
+            self.testbed.compare_replicas()
+        self.resume()
+
+    def resume(self):
+        """Resumes the guest, and waits until a takeover would do so, too."""
         self.primary.command("cont")
-        self.await_checkpoints(2)  # one before that would come up paused
+        self.primary.wait_checkpoints(2)
 
-    def takeover(self):
-        """Returns milliseconds from the order to running vCPUs."""
-        start = time.monotonic()
-        self.order_takeover()
-        return self.await_takeover(start)
+    # The end of protection
 
-    def order_takeover(self):
-        # the acknowledgement may be out before the standby says it is ready
+    def start_takeover(self):
+        # The standby may acknowledge a checkpoint before it reports its state.
         self.standby.wait_state("synchronised", "primary-lost")
-        self.standby.command("x-kemari-takeover",
-                             instance=self.standby.instance,
-                             generation=self.next())
+        self.command(self.standby, "takeover")
 
-    def await_takeover(self, start):
-        self.reason = self.standby.wait_state("running")["reason"]
-        took = (time.monotonic() - start) * 1000
+    def finish_takeover(self):
+        self.standby.wait_state("running")
         self.standby.wait_state("none")
-        self.old.append(self.primary)
         self.primary, self.standby = self.standby, None
-        # the copy of own disks takes numbers of checkpoints, too
-        wrong = not self.shape.own and counts.standby_wrong(
-            self.primary.kemari())
-        if wrong:
-            raise QemuError(f"{self.primary.name}: {wrong}")
-        return took
+        # The copy of replicated disks uses up checkpoint numbers, too.
+        if not self.config.replicated:
+            statistics.check_standby(self.primary.kemari())
+
+    def take_over(self):
+        """Returns the milliseconds from the command to running vCPUs."""
+        began = time.monotonic()
+        self.start_takeover()
+        self.standby.wait_state("running")
+        elapsed = time.monotonic() - began
+        self.finish_takeover()
+        return elapsed * 1000
+
+    def fail_over(self):
+        """Kills the primary, and makes the standby take over."""
+        self.primary.kill()
+        self.take_over()
+
+    def hand_over(self):
+        """Makes the primary give up the guest, and returns that QEMU."""
+        self.command(self.primary, "handover")
+        event = self.primary.wait_state("handed-over", "holding")
+        assert event["state"] == "handed-over", event.get("reason")
+        return self.primary
 
     def release(self):
+        """Lets a primary that has lost its standby continue unprotected."""
         self.primary.wait_state("holding")
-        self.primary.command("x-kemari-release",
-                             instance=self.primary.instance,
-                             generation=self.next())
+        self.command(self.primary, "release")
         self.primary.wait_state("none")
-        self.old.append(self.standby)
+        self.drop_standby()
+
+    def drop_standby(self):
+        self.standby.kill()
         self.standby = None
 
-    def end(self):
-        for machine in [self.primary, self.standby] + self.old:
-            if machine:
-                machine.kill()
+    # The clients
 
-    def complaints(self):
-        return [f"{m.name}: {line}"
-                for m in [self.primary, self.standby] + self.old if m
-                for line in m.console_errors()]
+    def start_clients(self):
+        """Starts a client for each NIC. The first one makes the load."""
+        options = LOADS[self.config.load].client
+        if self.config.default_tcp:
+            options = {**options, "connections": 1, "default_tcp": True}
+        self.clients = [self.testbed.start_client(**options)]
+        if len(self.config.nics) > 1:
+            self.clients.append(self.testbed.start_client(
+                host=network.GUEST_IPS[1], connections=4, interval_ms=10))
+        self.wait_replies()
+
+    def kill_clients(self):
+        while self.clients:
+            self.clients.pop().close()
+
+    def wait_replies(self):
+        for client in self.clients:
+            client.wait_replies(LOADS[self.config.load].replies)
+
+    def wait_reboot(self):
+        """Waits for a guest that was just reset, and starts new clients."""
+        self.kill_clients()
+        self.primary.wait_console_again(READY, BOOT_S)
+        self.start_clients()
+
+    def verify(self):
+        """Asserts that the guest serves its clients and has lost nothing.
+
+        Ends the clients, and returns their reports.
+        """
+        assert self.clients
+        self.wait_replies()
+        reports = [client.verify() for client in self.clients]
+        errors = self.testbed.console_errors()
+        assert not errors, f"the guest has printed an error: {errors[0]}"
+        return reports

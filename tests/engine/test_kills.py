@@ -1,0 +1,56 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Runs each scenario of kmrtest/engine/kills.py once on a fixed guest."""
+
+import pytest
+
+from kmrtest.engine import kills
+from kmrtest.engine.vmconfig import VmConfig
+
+pytestmark = pytest.mark.parallel
+
+SHARED = VmConfig(board="pc", load="parallel", disks=("blk", "scsi"),
+                  formats=("raw", "qcow2"), extras=("agent", "flash"))
+REPLICATED = VmConfig(board="q35", vcpus=2, load="writer", replicated=True,
+                      disks=("scsi", "blk"),
+                      extras=("balloon", "agent", "iothread"))
+
+
+def each_scenario(quick, ci):
+    return pytest.mark.parametrize("scenario", [
+        pytest.param(scenario, marks=(pytest.mark.quick if scenario in quick
+                                      else pytest.mark.ci if scenario in ci
+                                      else ()))
+        for scenario in kills.SCENARIOS])
+
+
+@each_scenario(
+    quick=(kills.kill, kills.kill_after_link_loss,
+           kills.kill_with_unsent_packet, kills.handover, kills.kill_standby),
+    ci=kills.SCENARIOS)
+def test_shared_disks(boot_guest, run_scenario, scenario):
+    run_scenario(boot_guest(SHARED), scenario)
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("tls", ["x509", pytest.param(None, id="none")])
+def test_other_credentials(boot_guest, run_scenario, tls):
+    """All other tests encrypt the stream with a pre-shared key."""
+    pair = boot_guest(SHARED)
+    pair.configure(tls=tls)
+    run_scenario(pair, kills.kill_twice)
+
+
+@each_scenario(
+    quick=(kills.kill, kills.kill_early, kills.kill_after_link_loss,
+           kills.hang_then_wake),
+    ci=(kills.handover, kills.kill_standby))
+def test_replicated_disks(boot_guest, run_scenario, scenario):
+    run_scenario(boot_guest(REPLICATED), scenario)
+
+
+@pytest.mark.ci
+def test_other_devices(boot_guest, run_scenario):
+    pair = boot_guest(VmConfig(board="q35", load="network", queues=2,
+                               nics=("virtio", "e1000"), extras=("rng", "cd")))
+    pair.configure(trial_ms=200)
+    run_scenario(pair, kills.kill_twice)

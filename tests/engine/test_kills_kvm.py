@@ -1,0 +1,53 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Runs the scenarios of kmrtest/engine/kills.py under KVM."""
+
+from pathlib import Path
+
+import pytest
+
+from kmrtest.engine import kills
+from kmrtest.engine.vmconfig import BOARDS, RANDOM_LOADS, VmConfig
+from kmrtest.qmp import QemuError
+
+pytestmark = [pytest.mark.nested_kvm, pytest.mark.parallel,
+              pytest.mark.timeout(900)]
+
+GUEST = VmConfig(accel="kvm", board="q35", load="writer")
+CORRUPT_PFN = Path("/sys/kernel/debug/hwpoison/corrupt-pfn")
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("scenario", [kills.kill, kills.kill_after_pause,
+                                      kills.handover])
+def test_scenario(boot_guest, run_scenario, scenario):
+    run_scenario(boot_guest(GUEST), scenario)
+
+
+def test_host_memory_error(boot_guest, run_scenario):
+    """A primary that has lost a page of the guest takes no more checkpoints."""
+    def poison_page(run, pair):
+        primary = pair.primary
+        run.protect()
+        run.work()
+        frame = primary.random_frame(pair.config.memory_mib << 20, run.rng)
+        run.mark_fault()
+        CORRUPT_PFN.write_text(f"{frame:#x}\n")
+        try:
+            primary.wait_state("memory-lost")
+            last = primary.kemari()["checkpoint"]
+        except QemuError:
+            # If QEMU itself is the first to read the page, it dies.
+            run.measured["exit_status"] = primary.process.wait(20)
+        else:
+            run.sleep(0.2, 0.5)
+            assert primary.kemari()["checkpoint"] == last
+        run.fail_over()
+
+    run_scenario(boot_guest(GUEST), poison_page)
+
+
+@pytest.mark.seeds(full=16)
+def test_random(boot_guest, run_scenario, seed):
+    rng = kills.guest_rng("kvm", seed)
+    run_scenario(boot_guest(VmConfig(
+        accel="kvm", board=rng.choice(BOARDS), load=rng.choice(RANDOM_LOADS))))

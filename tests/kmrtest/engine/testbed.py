@@ -1,0 +1,190 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Provides the network and the storage of one guest, and starts its QEMUs."""
+
+import contextlib
+import functools
+import itertools
+import subprocess
+from pathlib import Path
+
+from kmrtest import build
+from kmrtest.engine import image, nbd, network
+from kmrtest.engine.client import Client
+from kmrtest.engine.machine import Machine
+from kmrtest.engine.qtest import FIRMWARE
+from kmrtest.engine.vmconfig import flash_arguments
+
+SIDES = 0, 1
+
+
+@functools.cache
+def generic_guest():
+    """Builds the guest whose kernel has the e1000 and AHCI drivers."""
+    output = subprocess.check_output([build.TESTS / "guest/build", "--generic"],
+                                     stdin=subprocess.DEVNULL, text=True)
+    return Path(output.splitlines()[-1])
+
+
+def _nbd_node(name, socket, options):
+    return (f"driver=nbd,node-name={name},{options},server.type=unix,"
+            f"server.path={socket}")
+
+
+class Testbed(contextlib.ExitStack):
+    """Stands for two hosts, the sides 0 and 1, that can run the VM `config`.
+
+    The calling thread is in a new network namespace until close(), which also
+    kills all processes. Each QEMU gets the additional variables `env`, and
+    runs through the command `wrapper`.
+    """
+
+    __test__ = False
+
+    def __init__(self, directory, config, emulator=None, env=None, wrapper=()):
+        super().__init__()
+        self.directory = Path(directory)
+        self.config = config
+        self.flash = self.directory / "flash"
+        self.machines = []
+        self.paths = []  # the StoragePath of each side
+        self.qcow2_sockets = []
+        self._clients = itertools.count()
+        self._command = [*wrapper, emulator or build.emulator()]
+        if env:
+            self._command[:0] = ["env", *(f"{name}={value}"
+                                          for name, value in env.items())]
+        # The build may download a kernel, so it precedes the namespace.
+        self._guest = (generic_guest() if config.needs_generic_kernel
+                       else build.guest())
+        try:
+            self._set_up()
+        except BaseException:
+            self.close()
+            raise
+
+    def _own(self, resource):
+        self.callback(resource.close)
+        return resource
+
+    def _serve(self, name, *arguments):
+        return self._own(nbd.Server(self.directory, name, *arguments)).socket
+
+    def _create_file(self, name, mib):
+        with open(self.directory / name, "wb") as file:
+            file.truncate(mib << 20)
+        return self.directory / name
+
+    def _set_up(self):
+        config = self.config
+        self.enter_context(network.namespace())
+        for nic in range(len(config.nics)):
+            network.add_bridge(nic, config.is_multi_queue(nic),
+                               config.default_tcp)
+        disks = range(len(config.disks))
+        if "backed" in map(config.format_of, disks):
+            self._base = self._serve("base", "memory", f"{image.SIZE_MIB}M")
+            image.fill_base(self._base)
+        self._disks = [self._create_disk(disk) for disk in disks]
+        if "cd" in config.extras:
+            # With this delay, a read is in flight when the primary dies.
+            self._cd = self._serve("cd", "-r", "--filter=delay", "pattern",
+                                   "16M", "rdelay=20ms")
+
+    def _create_disk(self, disk):
+        """Returns the file or NBD socket at which each side finds the disk."""
+        name, fmt = f"disk{disk}", self.config.format_of(disk)
+        mib = image.SIZE_MIB + (0 if fmt == "raw" else image.ROOM_MIB)
+        if self.config.replicated:
+            return [self._create_file(f"{name}-side{side}", mib)
+                    for side in SIDES]
+        if self.config.storage_paths:
+            file = self._create_file(name, mib)
+            self.paths = [
+                self._own(nbd.StoragePath(self.directory, f"path{side}", file))
+                for side in SIDES]
+            sockets = [path.socket for path in self.paths]
+        else:
+            sockets = [self._serve(name, "memory", f"{mib}M")] * len(SIDES)
+        if fmt != "raw":
+            image.format_qcow2(self.directory, sockets[0],
+                               self._base if fmt == "backed" else None)
+            self.qcow2_sockets.append(sockets[0])
+        return sockets
+
+    def check_images(self):
+        """Checks the idle qcow2 images. Returns the leaked clusters' count."""
+        return sum(map(image.check, self.qcow2_sockets))
+
+    def compare_replicas(self):
+        """Raises QemuError if the two replicas of a disk differ."""
+        for replicas in self._disks:
+            image.run("qemu-img", "compare", "-U", "-f", "raw", "-F", "raw",
+                      *map(str, replicas))
+
+    def _block_nodes(self, disk, side):
+        source, fmt = self._disks[disk][side], self.config.format_of(disk)
+        if self.config.replicated:
+            return [f"driver=file,node-name=disk{disk},filename={source}"]
+        nodes = [_nbd_node(f"nbd{disk}", source, "cache.direct=on")]
+        top = (f"driver={'raw' if fmt == 'raw' else 'qcow2'},"
+               f"node-name=disk{disk},cache.direct=on,file=nbd{disk}")
+        if fmt == "backed":
+            nodes += [_nbd_node(f"basenbd{disk}", self._base, "read-only=on"),
+                      f"driver=raw,node-name=base{disk},read-only=on,"
+                      f"file=basenbd{disk}"]
+            top += f",backing=base{disk}"
+        return [*nodes, top]
+
+    def agent_socket(self, machine_name):
+        return self.directory / f"{machine_name}.agent"
+
+    def _device_arguments(self, name, side):
+        config = self.config
+        arguments = []
+        for disk in range(len(config.disks)):
+            for node in self._block_nodes(disk, side):
+                arguments += ["-blockdev", node]
+            arguments += config.disk_arguments(disk)
+        for nic in range(len(config.nics)):
+            arguments += config.nic_arguments(nic, side)
+        if "rng" in config.extras:
+            arguments += ["-device", "virtio-rng-pci"]
+        if "balloon" in config.extras:
+            arguments += ["-device", "virtio-balloon-pci"]
+        if "flash" in config.extras:
+            arguments += flash_arguments(self.flash)
+        if "cd" in config.extras:
+            arguments += [
+                "-blockdev", _nbd_node("cd", self._cd, "read-only=on"),
+                "-device", "ide-cd,drive=cd,bus=ide.0"]
+        if "agent" in config.extras:
+            arguments += [
+                "-device", "virtio-serial-pci",
+                "-chardev", f"socket,id=agent,path={self.agent_socket(name)},"
+                            "server=on,wait=off",
+                "-device", "virtserialport,chardev=agent,name=agent"]
+        return arguments
+
+    def start_machine(self, side, *arguments):
+        config = self.config
+        name = f"qemu{len(self.machines)}"
+        machine = self._own(Machine(name, self.directory, [
+            *self._command, "-nodefaults", "-display", "none", *FIRMWARE,
+            "-machine", config.board, "-accel", config.accel,
+            "-smp", str(config.vcpus), "-m", str(config.memory_mib),
+            "-kernel", self._guest / "vmlinuz",
+            "-initrd", self._guest / "initrd",
+            "-append", config.kernel_command_line(),
+            *self._device_arguments(name, side), *config.qemu_args,
+            *arguments]))
+        machine.side = side
+        self.machines.append(machine)
+        return machine
+
+    def start_client(self, **options):
+        return self._own(Client(self.directory / f"client{next(self._clients)}",
+                                **options))
+
+    def console_errors(self):
+        return [f"{machine.name}: {line}" for machine in self.machines
+                for line in machine.console_errors()]
