@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""A node that is a virtual machine: a kernel of its own, for what namespaces
-can't do. Its ports are TAPs in the switch with the names that a node's ports
-have, so that faults and records are the same; a fifth link, the door, is
-for us alone."""
+"""Runs a node as a virtual machine, which gives it a kernel of its own.
+
+Its switch ports are TAP devices with the same names as those of a namespace
+node, so faults and records work alike. A fifth link is for management.
+"""
 
 import contextlib
 import ctypes
@@ -28,7 +29,7 @@ def is_vm(node):
 
 
 def kernel():
-    """The folder that vm/build makes."""
+    """Returns the directory with the kernel, and builds it if necessary."""
     done = base.run([HERE + "/vm/build"], check=False)
     if done.returncode != 0:
         raise LabError(done.stderr.strip() or "vm/build failed")
@@ -48,9 +49,10 @@ def management_address(node):
 
 
 def exec_prefix(node):
-    """The command that enters such a node."""
+    """Returns the prefix of a command that is to run in the node."""
     return ["nsenter", "-t", str(base.pid_of("switch")), "-n",
-            "/usr/bin/python3", "-I", HERE + "/vm/remote-exec", management_address(node)]
+            "/usr/bin/python3", "-IS", HERE + "/vm/remote-exec",
+            management_address(node)]
 
 
 def console(node):
@@ -58,7 +60,7 @@ def console(node):
 
 
 def spare_disk(node):
-    """What the node has as /dev/vdb."""
+    """Returns the image behind the node's /dev/vdb."""
     return f"{DATA}/nodes/{node}/spare"
 
 
@@ -71,7 +73,7 @@ def net_arguments(node, port_name):
     ports = [(number, port_name(node, link)) for link, number in
              LINKS.items()] + [(MANAGEMENT, management_port(node))]
     for number, port in ports:
-        # behind root ports with error reporting: a place for PCIe errors
+        # Root ports with AER allow the injection of PCIe errors.
         words += ["-netdev", f"tap,id=net{number},ifname={port},script=no,"
                   "downscript=no",
                   "-device", f"pcie-root-port,id=port{number},"
@@ -83,24 +85,25 @@ def net_arguments(node, port_name):
 
 
 def machine(name, cpu, vcpus, folder, disk, env_file, log, words):
-    """What every such QEMU has. FOLDER: kernel() made it; LOG: the console's;
-    WORDS: for the kernel."""
+    """Returns the QEMU command line that all VMs of the lab share.
+
+    `folder` comes from kernel(), `log` gets the console's output, and `words`
+    are kernel parameters.
+    """
     return [
         QEMU, "-name", name, "-no-user-config", "-nodefaults",
         "-display", "none", "-machine", "q35",
-        # Emulating an emulator fills what it may keep of translated code; then
-        # all is translated anew, and an answer takes 10 ms more. The most there
-        # is, in MiB; used only when it is filled.
+        # Nested emulation fills the translation cache, and each flush delays
+        # an answer by 10 ms. This is the maximum, in MiB.
         "-accel", "tcg,tb-size=2047",
         "-cpu", cpu, "-smp", str(vcpus), "-m", "1536",
         "-kernel", folder + "/vmlinuz", "-initrd", folder + "/initrd",
-        "-append", f"console=ttyS0 quiet mitigations=off {words} "
-                   f"lab.env={env_file}",
-        # it outlives a power cut: a panic is read there
+        "-append", "console=ttyS0 quiet mitigations=off no_timer_check "
+                   f"cryptomgr.notests {words} lab.env={env_file}",
+        # The log outlives a power cut, so that a panic can be read there.
         "-chardev", f"file,id=console,path={log},append=on",
         "-serial", "chardev:console",
-        # what was written is kept when the power is cut, what the node's
-        # kernel had not yet written is lost: as with a disk
+        # A power cut loses only what the node's kernel has not yet written.
         "-drive", f"file={disk},if=none,id=disk,format=raw,cache=writeback",
         "-device", "virtio-blk-pci,drive=disk",
         "-fsdev", "local,id=machine,path=/,security_model=none,readonly=on,"
@@ -137,8 +140,7 @@ def write_environment(path, env):
 
 
 def start(node, env, switch, port_name):
-    """Switches it on; its ports are there. The node's process is QEMU:
-    its death is the power cut."""
+    """Starts the node's QEMU. Killing that process cuts the node's power."""
     folder = f"{DATA}/nodes/{node}"
     os.makedirs(folder, exist_ok=True)
     disk = folder + "/disk"
@@ -152,11 +154,11 @@ def start(node, env, switch, port_name):
     threading.Thread(target=child.wait, daemon=True).start()
 
 
-# ------------------------------------------------------------ the PDU
-
 def pdu_socket():
-    """A listening socket in the switch, for the fence agents in such nodes.
-    To be called before other threads are there."""
+    """Returns a listening socket for the fence agents of VM nodes.
+
+    It enters the switch's namespace, so no other thread may exist yet.
+    """
     libc = ctypes.CDLL(None, use_errno=True)
 
     def enter(handle):
@@ -175,8 +177,6 @@ def pdu_socket():
         os.close(other)
 
 
-# ------------------------------------------------------------------- monitor
-
 def qmp(node, command, **arguments):
     """Runs a QMP command in the node's QEMU, and returns its result."""
     try:
@@ -187,7 +187,7 @@ def qmp(node, command, **arguments):
 
 
 def monitor(node, words):
-    """A command of the human monitor: mce, nmi, pcie_aer_inject_error..."""
+    """Runs an HMP command, such as mce, in the node's QEMU."""
     if not is_vm(node):
         raise LabError(f"{node} is not a virtual machine")
     return qmp(node, "human-monitor-command",
@@ -195,6 +195,6 @@ def monitor(node, words):
 
 
 def set_carrier(node, link, up):
-    """A TAP that is down is no cable pulled: that must be told."""
+    """Sets a NIC's carrier, which does not follow the state of its TAP."""
     if is_vm(node) and base.pid_of(node):
         qmp(node, "set_link", name=f"nic{LINKS[link]}", up=up)

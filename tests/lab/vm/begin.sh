@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 # shellcheck shell=bash
 #
-# What process 1 of any virtual machine of the lab begins with: file systems
-# and modules. $LAB_SHARE, $LAB_HERE: folders of the machine that it needs;
-# $LAB_KERNEL: what vm/build made.
+# Process 1 of each VM of the lab sources this to mount its file systems.
+# $LAB_SHARE and $LAB_HERE are the host's directories that the VM needs.
+# $LAB_KERNEL is the output of vm/build.
 
-# What the node must see of the machine under folders that get covered.
+# Shared directories wait on /mnt while a tmpfs covers their parent.
 mount -n -t tmpfs -o mode=755 aside /mnt
 shares=()
 i=0
@@ -34,7 +34,7 @@ mount -n -t debugfs debugfs /sys/kernel/debug
 mount -n -t tracefs tracefs /sys/kernel/tracing
 ln -sfn /proc/self/fd /dev/fd
 
-# Its modules. kmod is not among the packages, so these are busybox's.
+# kmod is not installed, so busybox provides its commands.
 for name in modprobe modinfo insmod rmmod lsmod reboot poweroff halt; do
     [ -e "/usr/sbin/$name" ] || ln -s /bin/busybox "/usr/sbin/$name"
 done
