@@ -1,8 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 # Fencing of nodes and by the storage; included by Makefile.am.
 sbin_SCRIPTS = fence/fence_kemari
-EXTRA_DIST += fence/README.md fence/fence_kemari.in tests/agent/fence-offline \
-	tests/agent/reserve-nbd tests/agent/slow-write.c tests/failures/fence
+EXTRA_DIST += fence/README.md fence/fence_kemari.in tests/agent/fence-offline
 CLEANFILES += fence/fence_kemari
 TESTS += tests/agent/fence-offline
 

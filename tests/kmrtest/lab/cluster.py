@@ -166,6 +166,14 @@ def in_node(node, *words, text="", timeout=None):
                     timeout=timeout)
 
 
+def spawn(node, *words):
+    """Starts a command in a node, with pipes for its input and its output."""
+    return subprocess.Popen(
+        [*power.exec_prefix(node), "--", *words], text=True,
+        env=power.exec_environment(node), stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+
+
 def view(node):
     """Returns crm_mon's XML from a node, or None if it has none yet."""
     try:

@@ -3,10 +3,9 @@
 
 import json
 import re
-import subprocess
 
 from kmrtest import build
-from kmrtest.lab import cluster, pair, power
+from kmrtest.lab import cluster, pair
 from kmrtest.wait import now_us, wait_for
 
 SOURCES = {"mce:mce_record": "ok", "ras:mc_event": "not in this kernel"}
@@ -18,10 +17,7 @@ class McedStub:
     def __init__(self, node):
         self.node = node
         self._id = 0
-        self._child = subprocess.Popen(
-            [*power.exec_prefix(node), "--",
-             build.directory() / "tests/mced/stub"],
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        self._child = cluster.spawn(node, build.directory() / "tests/mced/stub")
 
     def request(self, *words):
         """Returns kemarid's reply: "0 ", or "1 " and the reason."""

@@ -107,12 +107,12 @@ def sides(vm="vm0"):
     return found
 
 
-def wait_protected(timeout=150, vm="vm0"):
+def wait_protected(timeout=150, vm="vm0", nodes=None):
     """Returns the status of the protected pair. Prints each change."""
     began = time.monotonic()
     shown = "unknown to all nodes"
     while (elapsed := time.monotonic() - began) < timeout:
-        if now := status(vm):
+        if now := status(vm, nodes):
             reason = f": {now['reason']}" if now["reason"] else ""
             text = (f"{now['state']} (primary on {now['primary']['node']}"
                     f"{reason})")

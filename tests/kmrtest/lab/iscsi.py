@@ -1,10 +1,9 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""The kernel's iSCSI target and initiator, as shell scripts for a node that is
-a virtual machine."""
+"""Makes shell scripts for the iSCSI target and initiator of a VM node."""
 
-import os
 import tempfile
 
+from kmrtest import build
 from kmrtest.lab import base
 
 TARGET = "/sys/kernel/config/target"
@@ -14,23 +13,24 @@ PORTAL = f"{TARGET}/iscsi/{NAME}:array/tpgt_1"
 
 
 def unpack_initiator():
-    """Its folder. Installed, open-iscsi would add to the machine's boot."""
-    cache = os.environ.get("KEMARI_CACHE", "/var/cache/kemari")
-    folder = cache + "/open-iscsi"
-    if not os.path.isdir(folder):
-        os.makedirs(cache, exist_ok=True)
-        with tempfile.TemporaryDirectory(dir=cache) as work:
-            base.run(["bash", "-ec", f'''
+    """Unpacks open-iscsi into the cache, and returns its directory.
+
+    Installing the package would add services to the machine's boot.
+    """
+    folder = build.CACHE / "open-iscsi"
+    if not folder.is_dir():
+        with tempfile.TemporaryDirectory(dir=build.CACHE) as work:
+            base.run(["bash", "-ec", f"""
                 cd {work}
                 apt-get -o APT::Sandbox::User=root download -qq \\
                     open-iscsi libopeniscsiusr
                 for file in *.deb; do dpkg-deb -x $file tree; done
-                mv -T tree {folder}'''])
+                mv -T tree {folder}"""])
     return folder
 
 
 def serve(device):
-    return f'''
+    return f"""
         for module in configfs target_core_iblock iscsi_target_mod; do
             modprobe $module
         done
@@ -46,7 +46,7 @@ def serve(device):
         ln -s {STORE} {PORTAL}/lun/lun_0/lun
         echo 0 >{PORTAL}/attrib/authentication
         echo 1 >{PORTAL}/enable
-        '''
+        """
 
 
 def admit(node):
@@ -54,12 +54,13 @@ def admit(node):
     return f"mkdir -p {access}; ln -s {PORTAL}/lun/lun_0 {access}/lun\n"
 
 
-def log_in(initiator, node, address):
-    """INITIATOR: from unpack_initiator(). Nothing mends a session that breaks."""
-    return f'''
+def log_in(node, address):
+    """Opens a session. No daemon runs that would restore a broken one."""
+    initiator = unpack_initiator()
+    return f"""
         modprobe sd_mod
         modprobe iscsi_tcp
         export LD_LIBRARY_PATH={initiator}/usr/lib/x86_64-linux-gnu
         $(find {initiator} -type f -name iscsistart) -i {NAME}:{node} \\
             -t {NAME}:array -g 1 -a {address}
-        '''
+        """
