@@ -201,7 +201,7 @@ def is_complete(node):
 def wait_for_vm(node):
     """Waits until a VM node has started Pacemaker, and so corosync."""
     wait_for(f"{node}, a virtual machine", lambda: in_node(
-        node, "test", "-e", "/run/lab/pacemaker").returncode == 0, 240, 1)
+        node, "test", "-e", "/run/lab/pacemaker").returncode == 0, 600, 2)
 
 
 def wait_for_cluster():

@@ -117,8 +117,11 @@ def arguments(node, disk, env_file, port_name):
     chosen = base.settings()
     # With two, TCG breaks the node's KVM: lost_paging in docs/qemu-bugs.md
     vcpus = 1 if "+svm" in chosen["vm_cpu"] else 2
-    return machine(node, chosen["vm_cpu"], vcpus, chosen["kernel"], disk,
-                   env_file, console(node), "panic=0") + [
+    # TCG emulates `rep movsb` byte by byte, and translates a program again for
+    # each address that it is loaded at.
+    return machine(node, chosen["vm_cpu"] + ",-erms", vcpus, chosen["kernel"],
+                   disk, env_file, console(node),
+                   "panic=0 norandmaps init_on_alloc=0") + [
         "-qmp", f"unix:{qmp_path(node)},server=on,wait=off",
         "-device", "i6300esb", "-action", "watchdog=reset",
         "-drive", f"file={spare_disk(node)},if=none,id=spare,format=raw,"
