@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from kmrtest.lab import (base, cluster, disks, faults, kemarid, pair, protected,
-                         timeline)
+from kmrtest.lab import (base, cluster, configure, disks, faults, kemarid,
+                         pacemaker, pair, protected, timeline)
 from kmrtest.wait import assert_stays, now_us, wait_for
 
 CONFIRM_TIMEOUT_S = 5  # This is the default of fence_kemari.
@@ -66,20 +66,19 @@ def fence(node, by):
     return seconds
 
 
-def configure(node, settings):
-    kemarid.restart(node, "[fencing]\n" + settings)
+def set_fencing(node, settings):
+    configure.kemarid(node, "[fencing]", settings, action="restart")
     protected.wait_stable()
 
 
 def assert_taken_over(vm):
-    kemarid.wait_primary(vm.standby)
+    vm.wait_for_failover()
     vm.client.wait_for_answers()
 
 
 def recover():
     faults.repair()
-    pair.on("node1", "crm_resource", "--wait")
-    protected.wait_stable()
+    pacemaker.wait_promoted(pair.wait_protected()["primary"]["node"])
 
 
 def agent(arguments, node="node1"):
@@ -110,7 +109,7 @@ def test_no_takeover_of_shared_disks_until_fencing_is_confirmed(vm):
     logs.wait(vm.standby, "-> PRIMARY_LOST")
     assert_stays("the standby does not take over from an unfenced primary",
                  standby_waits, 2)
-    pair.on(vm.standby, "stonith_admin", "--confirm", vm.primary)
+    pacemaker.confirm_fenced(vm.primary)
     assert_taken_over(vm)
     assert not standby_waits()
     recover()
@@ -139,7 +138,7 @@ def test_level_2_fences_a_node_whose_kemarid_hangs(vm):
 
 def test_node_that_confirms_but_stays_up_is_not_fenced(vm):
     node = vm.primary
-    configure(node, "down_command = true")
+    set_fencing(node, "down_command = true")
     qemu = str(pair.qemu_pid(node))
     logs = kemarid.Logs()
     done = agent(f"-o reboot -n {node} --leave-timeout=4", vm.third)
@@ -167,8 +166,8 @@ def test_reboot_is_proof_without_the_settle_time(vm):
         return Path(base.RECORDS, "power.log").read_text().count(
             f"{vm.standby} reboot confirmed")
 
-    configure(vm.standby, "settle_ms = 60000\n"
-              f"down_command = fence_lab -o reboot -n {vm.standby}")
+    set_fencing(vm.standby, "settle_ms = 60000\n"
+                f"down_command = fence_lab -o reboot -n {vm.standby}")
     logs, before = kemarid.Logs(), reboots()
     assert fence(vm.standby, by="fence-kemari") < 60
     assert reboots() == before + 1
@@ -178,7 +177,7 @@ def test_reboot_is_proof_without_the_settle_time(vm):
 
 
 def test_level_1_waits_for_the_settle_time(vm):
-    configure(vm.standby, "settle_ms = 6000")
+    set_fencing(vm.standby, "settle_ms = 6000")
     logs = kemarid.Logs()
     # The node leaves the membership no earlier than the token timeout.
     assert fence(vm.standby, by="fence-kemari") > \

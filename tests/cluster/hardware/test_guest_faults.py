@@ -9,8 +9,8 @@ import time
 
 import pytest
 
-from kmrtest.lab import (base, cluster, detector, kemarid, pair, protected,
-                         timeline)
+from kmrtest.lab import (admin, base, cluster, configure, detector, kemarid,
+                         pacemaker, pair, protected)
 from kmrtest.lab.client import mac
 from kmrtest.wait import assert_stays, now_us, wait_for
 
@@ -62,11 +62,9 @@ def set_policy(io_error="hold", panic="restart"):
         settings += f"[io_error]\npolicy = {io_error}\n"
     if panic != "restart":
         settings += f"[guest]\npanic = {panic}\n"
-    pair.on("node1", "crm_resource", "--wait")
+    pacemaker.wait_promoted(pair.sides()[0])
     for node in base.nodes():
-        pair.on(node, "sed", "-Ei", "/^(policy|panic) =/d",
-                "/etc/kemari/kemari.conf")
-        kemarid.restart(node, settings)
+        configure.kemarid(node, settings, action="restart")
     protected.wait_stable()
 
 
@@ -100,10 +98,6 @@ def reason():
     return (pair.status() or {}).get("reason") or ""
 
 
-def wait_reason(text):
-    wait_for(f"the status to show {text!r}", lambda: text in reason(), 60, 0.2)
-
-
 def wait_reason_cleared(text):
     wait_for(f"{text!r} to leave the status", lambda: text not in reason(), 60)
 
@@ -127,7 +121,7 @@ def dumps(node):
 
 
 @pytest.mark.ci
-def test_io_error_on_one_path_moves_the_guest(vm, record_property):
+def test_io_error_on_one_path_moves_the_guest(vm):
     set_policy()
     errors = console_count("I/O error")
     at_us = fail_paths(vm.primary)
@@ -138,7 +132,6 @@ def test_io_error_on_one_path_moves_the_guest(vm, record_property):
     moves = kemarid.events(at_us, "HANDING_OVER")
     assert len(moves) == 1 and "I/O error on" in moves[0]["reason"]
     assert console_count("I/O error") == errors, "the guest saw the error"
-    record_property("blackout_ms", timeline.blackout(vm.client.log, at_us)[0])
 
 
 def test_io_error_on_all_paths_holds_the_guest(vm):
@@ -149,7 +142,7 @@ def test_io_error_on_all_paths_holds_the_guest(vm):
     first = kemarid.wait_event(at_us, "HANDING_OVER", "I/O error on")
     time.sleep(HOLD_S)  # Neither the guest nor a connection may end meanwhile.
     # Each retry and each handover clears the reason for a moment.
-    wait_reason("I/O error on")
+    admin.wait_for_reason("I/O error on")
     moves = [event for event in kemarid.events(at_us, "HANDING_OVER")
              if event["mono_us"] < first["mono_us"] + HOLD_S * 10**6]
     assert len(moves) <= 2
@@ -304,7 +297,7 @@ def test_panic_policy_hold(vm):
     vm.verify()
     boots_before, logs = boots(), kemarid.Logs()
     panic(vm.primary)
-    wait_reason("panicked")
+    admin.wait_for_reason("panicked")
     logs.wait(vm.primary, "its memory is in", 120)
     assert_stays("the guest is held", lambda: "panicked" in reason(), 3)
     assert pair.sides() == (vm.primary, vm.standby)
@@ -312,7 +305,7 @@ def test_panic_policy_hold(vm):
 
     pair.on(vm.primary, "kemarictl", "handover", "vm0")
     kemarid.wait_primary(vm.standby)
-    wait_reason("panicked")
+    admin.wait_for_reason("panicked")
     assert pair.wait_protected()["primary"]["node"] == vm.standby
     assert "panicked" in reason()
 

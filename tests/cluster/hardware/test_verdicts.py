@@ -5,11 +5,13 @@ Most tests send the verdicts through a stub. tests/mced checks how kemari-mced
 derives them from the kernel's records.
 """
 
+import contextlib
+
 import pytest
 
 from kmrtest import build
-from kmrtest.lab import (base, cluster, faults, health, kemarid, pair,
-                         protected, timeline)
+from kmrtest.lab import (base, cluster, faults, health, kemarid, pacemaker,
+                         pair, protected)
 from kmrtest.lab.health import McedStub
 from kmrtest.wait import assert_stays, now_us, wait_for
 
@@ -64,7 +66,7 @@ def mced(lab, vm, final_check):
     for node in base.nodes():
         stubs.connect(node)
     stubs.all_green()
-    pair.on("node1", "crm_resource", "--wait")
+    pacemaker.wait_promoted(vm.primary)
     final_check(recover)
     yield stubs
     for stub in stubs.values():
@@ -84,8 +86,8 @@ def assert_moves(vm, record_property):
         decided_us = decided[0]["mono_us"]
         record_property("decision_ms", (decided_us - record_us) / 1000)
         record_property("move_ms", (resumed[0]["mono_us"] - decided_us) / 1000)
-        record_property("blackout_ms",
-                        timeline.blackout(vm.client.log, record_us)[0])
+        pair.wait_protected()
+        pacemaker.wait_promoted(target)
 
     return check
 
@@ -104,34 +106,6 @@ def assert_move_refused(since_us, node, reason):
 def wait_roles(primary, standby):
     wait_for(f"the primary on {primary} and the standby on {standby}",
              lambda: pair.roles() == (primary, standby), 150, 0.3)
-
-
-@pytest.mark.quick
-def test_recorded_dimm_error_moves_the_guest(vm, mced, assert_moves):
-    """The real kemari-mced reads pages of a real kernel's ring buffer."""
-    node = vm.primary
-    mced[node].close()
-    at_us = now_us()
-    pid = pair.shell(node, f"""
-        kemari-mced -f --source {build.TESTS}/mced/recorded/6.1/a \\
-            >/var/log/kemari-mced.out 2>&1 &
-        echo $!""")
-    assert_moves(at_us, vm.standby)
-    status = health.wait_status(node, vm.standby, health="red")
-    assert "FAKE_DIMM_2" in status["reason"]
-
-    # The next run of kemari-mced cannot know that the DIMM is well.
-    pair.shell(node, f"kill {pid}")
-    health.wait_status(node, watched="kemari-mced has ended")
-    mced.connect(node)
-    mced[node].report("note", "green", "its first error")
-    assert health.status(node)["health"] == "red"
-
-    # Only a new kemarid believes it.
-    wait_roles(vm.standby, vm.third)
-    pair.on(node, "crm_resource", "--wait")
-    kemarid.restart(node)
-    mced.connect(node)
 
 
 @pytest.mark.ci
@@ -228,7 +202,7 @@ def test_health_outlives_both_daemons(vm, mced):
     mced.connect(node, "green")
     assert health.status(node)["health"] == "yellow"
 
-    kemarid.restart(node)
+    faults.systemctl(node, "restart", "kemarid")
     health.wait_status(node, other, watched="no kemari-mced")
     assert health.attribute(node) == "yellow"
     mced.connect(node, "red")
@@ -246,6 +220,31 @@ def test_memory_failure_in_qemu_causes_a_takeover(vm):
     kemarid.wait_event(at_us, "takeover", "memory failure")
     health.wait_status(vm.primary, vm.standby, memory_failures=1)
     protected.wait_stable()
+
+
+@pytest.mark.quick
+def test_recorded_dimm_error_moves_the_guest(lab, vm, assert_moves):
+    """The real kemari-mced reads pages of a real kernel's ring buffer."""
+    lab.discard()  # The node stays red.
+    node = vm.primary
+    pacemaker.wait_promoted(node)
+    at_us = now_us()
+    pid = pair.shell(node, f"""
+        kemari-mced -f --source {build.TESTS}/mced/recorded/6.1/a \\
+            >/var/log/kemari-mced.out 2>&1 &
+        echo $!""")
+    assert_moves(at_us, vm.standby)
+    status = health.wait_status(node, vm.standby, health="red")
+    assert "FAKE_DIMM_2" in status["reason"]
+
+    # The next run of kemari-mced cannot know that the DIMM is well.
+    pair.shell(node, f"kill {pid}")
+    health.wait_status(node, watched="kemari-mced has ended")
+    with contextlib.closing(McedStub(node)) as stub:
+        stub.hello("green")
+        stub.report("note", "green", "its first error")
+        assert health.status(node)["health"] == "red"
+    assert not pair.failed_actions()
 
 
 @pytest.mark.lab(why="the limit of moves is the subject",
@@ -268,7 +267,7 @@ def test_moves_are_rate_limited_across_a_crash(vm, mced, assert_moves):
     vm.start_client()
 
     faults.signal_service(node, "kemarid")
-    kemarid.restart(node)
+    faults.systemctl(node, "restart", "kemarid")
     protected.wait_stable()
     health.wait_attribute(node, "", "kemari-vm0-health")
     at_us = now_us()

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Reconfigures a node's kemarid, and reads what it has logged."""
+"""Reads the logs and the events of the nodes' kemarids."""
 
 import re
 from pathlib import Path
@@ -8,12 +8,6 @@ from kmrtest.lab import base, disks, pair, vm
 from kmrtest.wait import wait_for
 
 LOG = "/var/log/kemarid.out"
-
-
-def restart(node, settings=""):
-    """Restarts kemarid. The `settings` hold until the node's next boot."""
-    pair.shell(node, f"echo '{settings}' >>/etc/kemari/kemari.conf\n"
-               "systemctl restart kemarid")
 
 
 def log(node):
