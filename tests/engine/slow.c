@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Preloaded into a QEMU (storage), whose surroundings are slow then.  Its
- * iothreads wait in each system call that writes to their storage, as
- * io_submit() does where a device's queue is full.  Its taps are full as long
- * as the file SLOW_TAP exists.
+ * test_slow_io.py preloads this into QEMU.  An iothread then blocks in each
+ * system call that writes to its storage, as io_submit() does if a device's
+ * queue is full.  TAP devices are full while the file $SLOW_TAP exists.
  */
 #include <dlfcn.h>
 #include <errno.h>

@@ -20,5 +20,5 @@ tests_guest_witness_LDFLAGS = $(AM_LDFLAGS) -pthread
 
 TESTS += tests/guest/test_client tests/guest/test_doublerun
 EXTRA_DIST += tests/guest/build tests/guest/kernel.sh tests/guest/debian tests/guest/test_client tests/guest/liar.py \
-	tests/guest/doublerun tests/guest/test_doublerun tests/guest/power \
+	tests/guest/doublerun tests/guest/test_doublerun \
 	tests/guest/README.md tests/engine

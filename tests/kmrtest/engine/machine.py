@@ -11,7 +11,7 @@ import uuid
 from pathlib import Path
 
 from kmrtest.qmp import Monitor, QemuError
-from kmrtest.wait import wait_for
+from kmrtest.wait import assert_stays, wait_for
 
 # The test workload and the guest's kernel report errors with these words.
 CONSOLE_ERRORS = re.compile(
@@ -115,6 +115,12 @@ class Machine(Monitor):
             "the state " + " or ".join(states),
             lambda m: m.get("event") == "KEMARI_STATE" and
             m["data"]["state"] in states, timeout)["data"]
+
+    def assert_state_stays(self, state, duration):
+        """Polls query-kemari for `duration`, and returns one more reply."""
+        assert_stays(f"{self.name} is in the state {state}",
+                     lambda: self.kemari()["state"] == state, duration)
+        return self.kemari()
 
     def wait_overload(self, active, timeout=30):
         """Waits until the latest KEMARI_OVERLOAD has this value of `active`."""

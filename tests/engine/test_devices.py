@@ -1,0 +1,231 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Compares kemarid/devices.table with the emulator. See docs/devices.md."""
+
+import contextlib
+import json
+import re
+import subprocess
+import tempfile
+
+import pytest
+
+from kmrtest import build
+from kmrtest.engine import nbd
+from kmrtest.engine.pair import BOOT_S, LONG_TIMEOUT_MS, READY, SYNC_S
+from kmrtest.engine.qtest import FIRMWARE, INCOMING, Launcher
+from kmrtest.engine.tls import Keys
+from kmrtest.engine.vmconfig import BOARDS, VmConfig, flash_arguments
+from kmrtest.engine.vnc import Screen
+from kmrtest.qmp import QemuError
+
+pytestmark = [pytest.mark.ci, pytest.mark.parallel]
+
+CPU_SUFFIX = "-x86_64-cpu"
+TYPES_PER_CALL = 60  # kemarictl limits the number of its arguments.
+CURSOR_PIXELS = 2 * 9 * 16  # The cursor blinks.
+BANNER_PIXELS = 500  # The firmware's banner has more.
+
+# The table accepts these devices, and the boards do not have them built in.
+EXTRAS = {
+    "pc": ["pci-bridge,id=b1,chassis_nr=9", "piix3-usb-uhci,id=u1",
+           "piix4-usb-uhci", "usb-mouse,bus=u1.0", "VGA", "vmgenid",
+           "pvpanic", "i6300esb", "isa-parallel,chardev=p0",
+           "ide-cd,bus=ide.1,drive=cd0",
+           "virtio-blk-pci-transitional,drive=d1,bus=b1,addr=1",
+           "virtio-net-pci-transitional,netdev=n1,romfile=",
+           "virtio-scsi-pci,id=s0", "scsi-hd,bus=s0.0,drive=d2",
+           "virtio-scsi-pci-transitional",
+           "virtio-serial-pci,id=v0", "virtconsole,bus=v0.0,chardev=v0",
+           "virtserialport,bus=v0.0,nr=1,chardev=v1",
+           "virtio-serial-pci-transitional", "virtio-rng-pci",
+           "virtio-rng-pci-transitional", "virtio-balloon-pci",
+           "e1000,netdev=n2,romfile="],
+    "q35": ["pcie-root-port,id=r1,chassis=1,slot=1",
+            "pcie-root-port,id=r2,chassis=2,slot=2",
+            "ioh3420,id=r3,chassis=3,slot=3", "i82801b11-bridge,id=i1",
+            "pci-bridge,id=i2,chassis_nr=4,bus=i1,addr=1",
+            "pcie-pci-bridge,id=x1,bus=r3", "qemu-xhci,id=u1,bus=r1",
+            "usb-tablet,bus=u1.0", "usb-kbd,bus=u1.0", "VGA",
+            "pvpanic-pci", "ide-cd,bus=ide.0,drive=cd0",
+            "virtio-blk-pci-non-transitional,drive=d1,bus=x1,addr=1",
+            "virtio-net-pci-non-transitional,netdev=n1,bus=r2,romfile=",
+            "virtio-scsi-pci-non-transitional,id=s0",
+            "scsi-cd,bus=s0.0,drive=cd1",
+            "virtio-serial-pci-non-transitional,id=v0",
+            "virtconsole,bus=v0.0,chardev=v0",
+            "virtio-rng-pci-non-transitional",
+            "virtio-balloon-pci-non-transitional",
+            "e1000e,netdev=n2,romfile="],
+}
+
+
+def query_table(*types):
+    """Returns the verdicts on `types`, or else all lines of the table."""
+    done = subprocess.run(
+        [build.directory() / "kemarictl", "devices", "--output-as=json",
+         *types], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True)
+    assert done.returncode in (0, 1)
+    return json.loads(done.stdout)["devices"]
+
+
+@pytest.fixture(scope="module")
+def verdicts():
+    """The table's verdict on each device type that the emulator knows."""
+    names = set()
+    with tempfile.TemporaryDirectory() as directory, \
+            contextlib.closing(Launcher(build.emulator(), directory)) as qemu:
+        for board in "none", *BOARDS:
+            machine = qemu.start("-S", "-machine", board, "-accel", "tcg",
+                                 *FIRMWARE)
+            names.update(each["name"] for each in machine.command(
+                "qom-list-types", implements="device", abstract=False))
+    names = sorted(names)
+    found = {verdict["type"]: verdict
+             for first in range(0, len(names), TYPES_PER_CALL)
+             for verdict in query_table(*names[first:first + TYPES_PER_CALL])}
+    assert sorted(found) == names
+    return found
+
+
+def types_of_class(verdicts, *classes):
+    return {name for name in verdicts if verdicts[name]["class"] in classes}
+
+
+def without_cpus(types):
+    return {name for name in types if not name.endswith(CPU_SUFFIX)}
+
+
+def test_each_type_has_a_verdict(verdicts):
+    missing = types_of_class(verdicts, "unknown")
+    assert not missing, "kemarid/devices.table lacks these types"
+
+
+def test_each_line_matches_a_type(verdicts):
+    used = {verdict.get("line") for verdict in verdicts.values()}
+    assert not {line["line"] for line in query_table()} - used
+
+
+def test_each_line_has_a_reason():
+    assert not [line for line in query_table() if not line["reason"].strip()]
+
+
+def engine_types():
+    """Returns the types that kemari-devices.c accepts, from the patches."""
+    entry = re.compile(r'^([-+]) +\{ "([^"]+)", (?:REPLICATED|TAPPED|LOOSE),',
+                       re.MULTILINE)
+    types = set()
+    for patch in sorted(build.TOP.glob("qemu-patches/*.patch")):
+        for sign, name in entry.findall(patch.read_text(errors="replace")):
+            (types.add if sign == "+" else types.discard)(name)
+    assert len(types) >= 20, "the engine's list is not in qemu-patches"
+    return types
+
+
+def test_engine_accepts_the_same_types(verdicts):
+    engine = engine_types() & verdicts.keys()
+    table = without_cpus(name for name in verdicts
+                         if verdicts[name]["accepted"])
+    assert not table - engine, "only the table accepts these types"
+    assert not engine - table - types_of_class(verdicts, "internal"), (
+        "only the engine accepts these types")
+
+
+@pytest.fixture
+def start_full_machine(qemu, workdir, request):
+    """A function that starts the guest with all EXTRAS of a board."""
+    common = [
+        "-accel", "tcg", "-m", "128", *FIRMWARE,
+        "-kernel", build.guest() / "vmlinuz",
+        "-initrd", build.guest() / "initrd",
+        "-append", VmConfig(kernel_args="witness.more=1").kernel_command_line(),
+        "-device", "virtio-net-pci,netdev=n0,romfile=",
+        "-device", "virtio-blk-pci,drive=d0"]
+    for n in range(3):
+        server = nbd.Server(workdir, f"disk{n}", "memory", "16M")
+        request.addfinalizer(server.close)
+        common += [
+            "-netdev", f"hubport,id=n{n},hubid={n}",
+            "-blockdev", f"nbd,node-name=nbd{n},cache.direct=on,"
+                         f"server.type=unix,server.path={server.socket}",
+            "-blockdev", f"raw,node-name=d{n},cache.direct=on,file=nbd{n}"]
+    for name in "p0", "v0", "v1":
+        common += ["-chardev", f"null,id={name}"]
+    # The BIOS would wait half a minute for an empty CD drive.
+    for name in "cd0", "cd1":
+        common += ["-blockdev", f"null-co,node-name={name},read-only=on,"
+                                "read-zeroes=on,size=1048576"]
+
+    def start(board, *more):
+        arguments = ["-machine", board, *common, *more]
+        if board == "q35":
+            arguments += flash_arguments(workdir / "flash")
+        for device in EXTRAS[board]:
+            arguments += ["-device", device]
+        return qemu.start(*arguments)
+    return start
+
+
+def present_types(machine, path="/machine"):
+    """Returns the types of the QOM objects below `path`."""
+    types = set()
+    for each in machine.command("qom-list", path=path):
+        child = re.fullmatch(r"child<(.*)>", each["type"])
+        # These two are numerous, and have no children.
+        if child and child[1] not in ("irq", "memory-region"):
+            types.add(child[1])
+            types |= present_types(machine, f"{path}/{each['name']}")
+    return types
+
+
+def test_each_accepted_type_is_tested(start_full_machine, verdicts):
+    # The class "kvm" is left to test_kills_kvm.py.
+    untested = without_cpus(
+        types_of_class(verdicts, "protected", "loose", "machine"))
+    for board in BOARDS:
+        untested -= present_types(start_full_machine(board, "-S"))
+    assert not untested, "add these types to EXTRAS"
+
+
+def protect(primary, standby, workdir):
+    """Unlike Pair.protect(), this does without x-kemari-confirm."""
+    keys = Keys("psk", workdir / "psk")
+    for machine, peer, endpoint in ((standby, primary, "server"),
+                                    (primary, standby, "client")):
+        machine.command("x-kemari-prepare", instance=machine.instance,
+                        peer=peer.instance, generation=1,
+                        timeout_ms=LONG_TIMEOUT_MS)
+        machine.enable_kemari()
+        keys.use(machine, endpoint)
+    standby.command("migrate-incoming", uri=f"unix:{workdir}/stream")
+    primary.command("migrate", uri=f"unix:{workdir}/stream")
+    primary.wait_state("protected", timeout=SYNC_S)
+    primary.wait_checkpoints(5)
+
+
+@pytest.mark.parametrize("board", BOARDS)
+def test_takeover_with_all_devices(start_full_machine, verdicts, workdir,
+                                   board):
+    primary = start_full_machine(board, "-vnc", f"unix:{workdir}/old.vnc")
+    primary.wait_console(READY, BOOT_S)
+    standby = start_full_machine(board, "-vnc", f"unix:{workdir}/new.vnc",
+                                 *INCOMING)
+    protect(primary, standby, workdir)
+    devices = present_types(primary) & verdicts.keys()
+    assert not {name for name in devices if not verdicts[name]["accepted"]}
+    with pytest.raises(QemuError, match="not allowed while migrating"):
+        primary.command("device_add", driver="usb-tablet", id="late")
+
+    with contextlib.closing(Screen(f"{workdir}/old.vnc")) as before:
+        primary.kill()
+        standby.command("x-kemari-takeover", instance=standby.instance,
+                        generation=2)
+        standby.wait_state("none")
+        assert before.is_closed()
+    with contextlib.closing(Screen(f"{workdir}/new.vnc")) as after:
+        assert before.lit() >= BANNER_PIXELS
+        assert before.differing(after) <= CURSOR_PIXELS
+    assert present_types(standby) & verdicts.keys() == devices
+
+    standby.command("system_powerdown")
+    assert standby.process.wait(60) == 0
+    assert not primary.console_errors() + standby.console_errors()

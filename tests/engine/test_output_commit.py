@@ -1,0 +1,85 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""No output leaves before the standby has acknowledged its checkpoint.
+
+A proxy delays each acknowledgement, so output must take at least that long.
+This is a lower bound: a busy machine cannot make these tests fail.
+"""
+
+import itertools
+import os
+import socket
+import struct
+import time
+
+import pytest
+
+from kmrtest.engine.network import GUEST_IP, WORKLOAD_PORT, Ping
+from kmrtest.engine.vmconfig import VmConfig
+from kmrtest.wait import wait_for
+
+pytestmark = [pytest.mark.quick, pytest.mark.parallel]
+
+ACK_DELAY_MS = 300
+SAMPLES = 3
+TIMEOUT_S = 60
+WIT_HELLO, WIT_WRITE = 1, 2
+WIT_BLOCK = 4096
+
+
+def wit_request(operation, sequence):
+    """Returns a struct wit_request: see tests/guest/witness.h."""
+    client, connection, check = 1, 0, 1
+    for value in client, connection, sequence:
+        check = (check ^ value) * 0x9e3779b97f4a7c15 % 2**64
+        check ^= check >> 29
+    return struct.pack("<4sH2xQI4xQI4x", b"WTK1", operation, client, connection,
+                       sequence, check >> 32 | 2)
+
+
+@pytest.fixture
+def pair(boot_guest):
+    return boot_guest(VmConfig(storage_paths=True))
+
+
+def assert_is_held(pair, what, cause_output):
+    """`cause_output` makes the guest produce output, and waits for it."""
+    cause_output()  # The first time is slow, because of ARP and translation.
+    pair.configure(round_trip_ms=ACK_DELAY_MS, interval_ms=1)
+    pair.protect()
+    pair.primary.wait_checkpoints(1)
+    for _ in range(SAMPLES):
+        # An acknowledgement has just arrived. The next one does not cover this
+        # output, and is due in less than the full delay.
+        time.sleep(ACK_DELAY_MS / 2000)
+        began = time.monotonic()
+        cause_output()
+        held_ms = (time.monotonic() - began) * 1000
+        assert held_ms >= ACK_DELAY_MS, (
+            f"{what} was released before its checkpoint was acknowledged")
+    pair.fail_over()
+    cause_output()
+
+
+def test_packet_waits_for_acknowledgement(pair):
+    def ping_guest():
+        with Ping() as ping:
+            assert ping.is_answered(TIMEOUT_S)
+
+    assert_is_held(pair, "a packet", ping_guest)
+
+
+def test_disk_write_waits_for_acknowledgement(pair):
+    def write_block():
+        # Request N of the guest's first connection writes block N.
+        block = next(blocks)
+        connection.sendall(wit_request(WIT_WRITE, block))
+        wait_for(f"block {block} on the shared disk",
+                 lambda: any(os.pread(disk.fileno(), 8, block * WIT_BLOCK)),
+                 TIMEOUT_S, 0.005)
+
+    blocks = itertools.count(1)
+    with socket.create_connection((GUEST_IP, WORKLOAD_PORT)) as connection, \
+            open(pair.path(pair.primary).image, "rb") as disk:
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        connection.sendall(wit_request(WIT_HELLO, 1))
+        assert_is_held(pair, "a disk write", write_block)
