@@ -56,8 +56,8 @@ def assert_is_held(pair, what, cause_output):
         held_ms = (time.monotonic() - began) * 1000
         assert held_ms >= ACK_DELAY_MS, (
             f"{what} was released before its checkpoint was acknowledged")
-    pair.fail_over()
-    cause_output()
+    pair.standby.kill()
+    pair.release()
 
 
 def test_packet_waits_for_acknowledgement(pair):

@@ -9,7 +9,7 @@ from kmrtest.engine import link, network, statistics
 from kmrtest.engine.qtest import INCOMING
 from kmrtest.engine.tls import Keys
 from kmrtest.engine.vmconfig import LOADS
-from kmrtest.qmp import QemuError
+from kmrtest.wait import wait_for
 
 READY = "ready on port"  # The workload prints this when it has started.
 BOOT_S = 300  # This is enough for nested KVM and for the thread sanitizer.
@@ -113,13 +113,10 @@ class Pair:
     def assert_replicas_equal(self):
         self.primary.command("stop")
         self.primary.wait_checkpoints(2)
-        try:
-            self.testbed.compare_replicas()
-        except QemuError:
-            # A write that waited for the write-intent bitmap continues after
-            # the stop, and is in a later checkpoint. A real difference stays.
-            self.primary.wait_checkpoints(4)
-            self.testbed.compare_replicas()
+        # A write that waited for the write-intent bitmap continues after the
+        # stop, and is in a later checkpoint. A real difference stays.
+        wait_for("the replicas of the paused guest to be equal",
+                 self.testbed.replicas_are_equal, 20, 0.3)
         self.resume()
 
     def resume(self):

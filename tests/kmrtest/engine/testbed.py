@@ -115,11 +115,10 @@ class Testbed(contextlib.ExitStack):
         """Checks the idle qcow2 images. Returns the leaked clusters' count."""
         return sum(map(image.check, self.qcow2_sockets))
 
-    def compare_replicas(self):
-        """Raises QemuError if the two replicas of a disk differ."""
-        for replicas in self._disks:
-            image.run("qemu-img", "compare", "-U", "-f", "raw", "-F", "raw",
-                      *map(str, replicas))
+    def replicas_are_equal(self):
+        return all("Images are identical" in image.run(
+            "qemu-img", "compare", "-U", "-f", "raw", "-F", "raw",
+            *map(str, replicas), good=(0, 1)) for replicas in self._disks)
 
     def _block_nodes(self, disk, side):
         source, fmt = self._disks[disk][side], self.config.format_of(disk)
