@@ -60,9 +60,9 @@ class Monitor:
             raise QemuError(f"{self.name}: {name}: {reply['error']['desc']}")
         return reply["return"]
 
-    def hmp(self, line):
+    def hmp(self, line, timeout=20):
         """Runs a command of the human monitor, and returns its output."""
-        return self.command("human-monitor-command", command_line=line)
+        return self.command("human-monitor-command", timeout, command_line=line)
 
     def pass_fd(self, name, file):
         """Makes a file or socket available to QEMU as fd:`name`."""

@@ -10,8 +10,14 @@ from kmrtest.engine.qtest import Launcher
 
 
 @pytest.fixture
-def qemu(workdir, on_failure):
-    """A Launcher for the patched emulator. Its processes end with the test."""
-    with contextlib.closing(Launcher(build.emulator(), workdir)) as launcher:
+def emulator():
+    """The program that the `qemu` fixture runs."""
+    return build.emulator()
+
+
+@pytest.fixture
+def qemu(emulator, workdir, on_failure):
+    """A Launcher whose processes end with the test."""
+    with contextlib.closing(Launcher(emulator, workdir)) as launcher:
         on_failure(lambda logs: launcher.summary())
         yield launcher

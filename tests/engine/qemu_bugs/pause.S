@@ -5,7 +5,7 @@
  * Each time the guest also sets off the watchdog ib700, if there is one.
  */
 
-#define ORDER 0x81                      /* a page register of the DMA chip */
+#define COMMAND 0x81                    /* a page register of the DMA chip */
 #define APIC  0xfee00000
 /* nop; nop; outb %al, $0x7e. QEMU overwrites two of these bytes each time. */
 #define PAUSE 0x7ee69090
@@ -21,11 +21,11 @@ _start:
     movw $0x443, %dx
 next:
     incl COUNTERS
-    inb $ORDER, %al
+    inb $COMMAND, %al
     testb %al, %al
     jz next
     andb $2, %al
-    outb %al, $ORDER
+    outb %al, $COMMAND
     movl $PAUSE, 1f
     movb $15, %al                       /* the watchdog expires at once */
     outb %al, %dx

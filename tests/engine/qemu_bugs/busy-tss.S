@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * A guest's guest that reads a port, which the bitmap in its TSS allows. Its TR is
+ * A nested guest that reads a port, which the bitmap in its TSS allows. Its TR is
  * as a processor has it: the TSS is busy. Says by isa-debug-exit how that ended.
  */
 

@@ -1,0 +1,168 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Bugs that an ordinary live migration shows."""
+
+import struct
+
+import pytest
+
+from kmrtest.engine.machine import PAGE
+from kmrtest.engine.qtest import (INCOMING, PORT_QUEUE, QTEST, TIMEOUT_S,
+                                  AhciCdrom, SerialPort, submit)
+from kmrtest.engine.replicated import GIB, MIB, differing
+from kmrtest.wait import wait_for
+
+pytestmark = pytest.mark.parallel
+
+
+def migrate(qemu, source, target, bandwidth):
+    uri = "unix:" + qemu.path("stream")
+    target.command("migrate-incoming", uri=uri)
+    source.command("migrate-set-parameters", max_bandwidth=bandwidth)
+    source.command("migrate", uri=uri)
+
+
+def status(machine):
+    return machine.command("query-migrate").get("status")
+
+
+def passes(source):
+    ram = source.command("query-migrate").get("ram", {})
+    return ram.get("dirty-sync-count", 0)
+
+
+def wait_migrated(source, target):
+    wait_for("the migration to complete",
+             lambda: status(source) == status(target) == "completed", TIMEOUT_S)
+
+
+def migrate_around(qemu, source, bus, target, action):
+    """Migrates, and calls `action` after the first 16 MiB have been copied."""
+    source.command("migrate-set-capabilities", capabilities=[
+        {"capability": "pause-before-switchover", "state": True}])
+    # These pages take so long that all below them are sent before the pause.
+    bus("memset", 16 * MIB, 16 * MIB, 0x5a)
+    migrate(qemu, source, target, 8 * MIB)
+    wait_for("the migration to pause",
+             lambda: status(source) == "pre-switchover", TIMEOUT_S)
+    action()
+    source.command("migrate-continue", state="pre-switchover")
+    wait_migrated(source, target)
+
+
+def test_lost_pages(qemu, kernel, bug):
+    """Patch 0001: TCG does not log a second write to a page."""
+    start = 160 * MIB  # This is in the second RAM block.
+    arguments = ["-accel", "tcg,thread=multi", "-M", "pc", "-m", "256",
+                 "-kernel", kernel("dirty", counters=start)]
+    for node in "ab":
+        arguments += ["-object", f"memory-backend-ram,id={node},size=128M",
+                      "-numa", f"node,memdev={node}"]
+    source = qemu.start(*arguments)
+    target = qemu.start(*arguments, "-S", *INCOMING)
+    wait_for("the guest to start", lambda: any(source.memory(4, start)),
+             TIMEOUT_S)
+    # On a busy host the guest may not run during the first pass.
+    source.command("migrate-set-parameters", downtime_limit=1)
+    migrate(qemu, source, target, 4 * MIB)
+    wait_for("six passes", lambda: passes(source) >= 6
+             or status(source) not in ("setup", "active"), TIMEOUT_S)
+    source.command("migrate-set-parameters", downtime_limit=10000)
+    wait_migrated(source, target)
+    stale = differing(source.memory(MIB, start), target.memory(MIB, start))
+    with bug():
+        assert not stale, f"{len(stale)} of 256 pages differ"
+
+
+def test_flash_commands(qemu, bug):
+    """Patch 0004: the dirty log misses what flash commands change."""
+    def start(name, *arguments):
+        flash = qemu.image(name, MIB)
+        return qemu.start(*arguments, "-M", "pc", "-m", "128",
+                          "-drive", f"if=pflash,format=raw,file={flash}")
+
+    address = 4 * GIB - MIB
+    bus = qemu.bus()
+    source, target = start("a", *bus.arguments), start("b", *QTEST, *INCOMING)
+    bus("memset", MIB, 32 * MIB, 0x5a)
+    migrate(qemu, source, target, 16 * MIB)
+    number = 0
+    while number < 2:  # The first pass copies the flash.
+        bus("memset", MIB, 32 * MIB, 0x5b + number)
+        number = passes(source)
+    for command in 0x20, 0xd0, 0xff:  # CFI: erase, confirm, read array
+        bus("writeb", address, command)
+    wait_migrated(source, target)
+    assert set(source.memory(PAGE, address)) == {0xff}
+    with bug():
+        assert set(target.memory(PAGE, address)) == {0xff}
+
+
+def test_received_fis(qemu, bug):
+    """Patch 0004: the dirty log misses what AHCI reports to the guest."""
+    source, target = AhciCdrom(qemu), AhciCdrom(qemu, "-S", *INCOMING)
+    source.prepare_read(0)
+    migrate_around(qemu, source.machine, source.bus, target.machine,
+                   source.issue)
+    stale = differing(source.result_pages(), target.result_pages())
+    with bug():
+        assert not stale, "the target lacks the command's result"
+
+
+def test_ballooned_page(qemu, bug):
+    """Patch 0004: the dirty log misses a page that the balloon discards."""
+    page, request = 4 * MIB, 2 * MIB
+    bus = qemu.bus()
+    arguments = ["-M", "pc", "-m", "64", "-device", "virtio-balloon,addr=5"]
+    source = qemu.start(*bus.arguments, *arguments)
+    target = qemu.start(*QTEST, *arguments, "-S", *INCOMING)
+    bus("memset", page, PAGE, 0x5a)
+    bus.write(request, struct.pack("<I", page // PAGE))
+    migrate_around(qemu, source, bus, target,
+                   lambda: submit(bus, 0, (request, 4, 0, 0)))
+    assert set(source.memory(PAGE, page)) == {0}
+    with bug():
+        assert set(target.memory(PAGE, page)) == {0}
+
+
+def migrated_port(qemu, connected):
+    """Returns a paused target whose port has output pending from the source."""
+    source, target = SerialPort(qemu), SerialPort(qemu, "-S", *INCOMING)
+    source.connect()
+    if connected:
+        target.connect()
+    submit(source.bus, PORT_QUEUE, (16 * MIB, 32 * MIB, 0, 0))
+    assert source.has_output(TIMEOUT_S)
+    migrate(qemu, source.machine, target.machine, GIB)
+    wait_migrated(source.machine, target.machine)
+    return target
+
+
+def test_early_port(qemu, bug):
+    """Patch 0010: a virtio-serial port writes before its VM runs."""
+    port = migrated_port(qemu, connected=True)
+    with bug():
+        assert not port.has_output(0.5), "the paused VM has sent output"
+    port.run()
+    assert port.has_output(10)
+
+
+def test_mute_port(qemu, bug):
+    """Patch 0010: a port that is connected after a migration never writes."""
+    port = migrated_port(qemu, connected=False)
+    port.run()
+    port.machine.run_state()  # By the reply, QEMU has tried to write.
+    port.connect()
+    with bug():
+        assert port.has_output(10), "the pending output is never sent"
+
+
+def test_miscounted_port(qemu, bug):
+    """Patch 0010: a port that is closed after a migration leaks a buffer."""
+    port = migrated_port(qemu, connected=True)
+    port.run()
+    port.disconnect()
+    queue = port.machine.command(
+        "x-query-virtio-queue-status", queue=PORT_QUEUE,
+        path="/machine/peripheral/serial/virtio-backend")
+    with bug():
+        assert (queue["inuse"], queue["used-idx"]) == (0, 1)

@@ -1,0 +1,188 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""KVM's dirty log and pending vCPU events, with firmware.S as the guest."""
+
+import contextlib
+import os
+from pathlib import Path
+
+import pytest
+
+from kmrtest.engine import bare_metal
+from kmrtest.engine.machine import PAGE, assert_same_memory
+from kmrtest.engine.qtest import INCOMING, synchronize
+from kmrtest.wait import wait_for
+
+pytestmark = [pytest.mark.nested_kvm, pytest.mark.parallel]
+
+EVENT_S = 30  # An event that takes longer is lost.
+# The firmware's interface. The ports are spare registers of the DMA controller.
+COUNTERS = {"COMMANDS": 0x1000, "STARTS": 0x1004, "SMIS": 0x1008,
+            "WRITES": 0x100c}
+COMMAND_PORT, STAY_IN_SMM_PORT = 0x81, 0x82
+CMD_WRITE, CMD_SMI, CMD_INIT, CMD_SIPI = 1, 0x42, 0x45, 0x46
+WRITER_MIB = 32
+# With chunks of 256 KiB, a small guest has as many as a large one.
+SMALL_CHUNKS = ("-global", "migration.x-clear-bitmap-shift=6")
+
+
+@pytest.fixture(scope="module")
+def firmware(tmp_path_factory):
+    return bare_metal.assemble(
+        Path(__file__).with_name("firmware.S"),
+        tmp_path_factory.mktemp("kvm") / "firmware", bare_metal.ROM,
+        COMMAND_PORT=COMMAND_PORT, STAY_IN_SMM_PORT=STAY_IN_SMM_PORT,
+        CMD_WRITE=CMD_WRITE, WRITER_MIB=WRITER_MIB, **COUNTERS)
+
+
+class Guest:
+    """The firmware on two vCPUs."""
+
+    def __init__(self, qemu, firmware, *more, mib=4):
+        self.qemu = qemu
+        self.arguments = ("-accel", "kvm", "-bios", firmware, "-M", "pc",
+                          "-smp", "2", "-m", str(mib),
+                          "-global", "apic-common.vapic=off", *more)
+        self.primary, self.standby = qemu.start(*self.arguments), None
+        self.expect("COMMANDS", 1)
+
+    def count(self, name):
+        return int.from_bytes(self.primary.memory(4, COUNTERS[name]), "little")
+
+    def expect(self, name, wanted):
+        wait_for(f"the guest's count of {name} to reach {wanted}",
+                 lambda: self.count(name) >= wanted, EVENT_S, 0.02)
+        assert self.count(name) == wanted
+
+    def out(self, port, value, size="b"):
+        self.primary.hmp(f"o /{size} {port:#x} {value:#x}")
+
+    def send(self, *ipis):
+        for ipi in ipis:
+            done = self.count("COMMANDS")
+            self.out(COMMAND_PORT, ipi)
+            self.expect("COMMANDS", done + 1)
+
+    def protect(self):
+        self.standby = self.qemu.start(*self.arguments, *INCOMING)
+        synchronize(self.qemu, self.primary, self.standby)
+        self.primary.command("x-kemari-confirm", generation=2,
+                             instance=self.primary.instance)
+
+    def take_over(self):
+        self.primary.kill()
+        self.primary = self.standby
+        self.primary.command("x-kemari-takeover", generation=3,
+                             instance=self.primary.instance)
+        self.primary.wait_state("none")
+
+    @contextlib.contextmanager
+    def second_vcpu_starved(self):
+        """Lets the second vCPU run only while the first one does not.
+
+        They share a host CPU, and the first has a higher real-time priority.
+        """
+        first, second = (cpu["thread-id"] for cpu in
+                         self.primary.command("query-cpus-fast"))
+        threads = [0] + [int(thread) for one in (self.primary, self.standby)
+                         for thread in
+                         os.listdir(f"/proc/{one.process.pid}/task")]
+        for thread in first, second:
+            os.sched_setaffinity(thread, {min(os.sched_getaffinity(0))})
+        try:
+            schedule(threads, os.SCHED_FIFO, 3)
+            schedule([second], os.SCHED_FIFO, 1)
+            schedule([first], os.SCHED_FIFO, 2)
+            self.primary.wait_checkpoints(2)
+            yield
+        finally:
+            schedule([first, second, *threads], os.SCHED_OTHER, 0)
+
+
+def schedule(threads, policy, priority):
+    for thread in threads:
+        with contextlib.suppress(ProcessLookupError):
+            os.sched_setscheduler(thread, policy, os.sched_param(priority))
+
+
+@pytest.mark.parametrize("options", [(), SMALL_CHUNKS],
+                         ids=["one_chunk", "many_chunks"])
+def test_initial_sync_sends_each_page_once(qemu, firmware, options,
+                                           record_property):
+    guest = Guest(qemu, firmware, *options, mib=128)
+    guest.protect()
+    ram = guest.primary.command("query-migrate")["ram"]
+    ratio = (ram["duplicate"] + ram["normal"]) * PAGE / ram["total"]
+    record_property("sent_per_page", round(ratio, 2))
+    assert 1 <= ratio <= 1.1
+
+
+def test_dirty_log_misses_no_write(qemu, firmware):
+    guest = Guest(qemu, firmware, *SMALL_CHUNKS, mib=WRITER_MIB)
+    guest.out(COMMAND_PORT, CMD_WRITE)
+    guest.protect()
+    guest.primary.wait_checkpoints(3)
+    guest.primary.command("stop")
+    guest.primary.wait_checkpoints(3)
+    assert_same_memory(guest.primary, guest.standby, WRITER_MIB)
+    assert guest.count("WRITES") > 0
+
+
+@pytest.fixture
+def guest(qemu, firmware):
+    """A protected guest whose second vCPU has started once."""
+    guest = Guest(qemu, firmware)
+    guest.send(CMD_INIT, CMD_SIPI)
+    guest.expect("STARTS", 1)
+    guest.protect()
+    return guest
+
+
+def test_late_vcpu(guest):
+    """A vCPU that resumes late from a checkpoint gets its INIT, once."""
+    for starts in range(2, 7):
+        with guest.second_vcpu_starved():
+            guest.send(CMD_INIT, CMD_SIPI)
+        guest.expect("STARTS", starts)
+
+
+def test_init_in_checkpoint(guest):
+    """A checkpoint has the INIT of a vCPU that has not run since the last."""
+    with guest.second_vcpu_starved():
+        guest.send(CMD_INIT, CMD_SIPI)
+        guest.primary.wait_checkpoints(2)
+        guest.primary.process.kill()
+    guest.take_over()
+    guest.expect("STARTS", 2)
+
+
+def test_latched_init(guest):
+    """An INIT that is latched in SMM survives checkpoints and a takeover."""
+    guest.out(STAY_IN_SMM_PORT, 1)
+    guest.send(CMD_SMI)
+    guest.expect("SMIS", 1)
+    guest.send(CMD_INIT)
+    guest.primary.wait_checkpoints(3)
+    guest.take_over()
+    guest.out(STAY_IN_SMM_PORT, 0)
+
+    def starts():
+        guest.send(CMD_SIPI)  # It is ignored until the vCPU has left SMM.
+        return guest.count("STARTS") > 1
+
+    wait_for("the second vCPU to start again", starts, EVENT_S)
+    assert guest.count("STARTS") == 2
+
+
+def test_paused_smi(qemu, firmware):
+    """A paused vCPU keeps a device's SMI when its registers are read."""
+    guest = Guest(qemu, firmware)
+    guest.out(0xcf8, 0x80000b58, "w")  # DEVACTB of the PIIX4
+    guest.out(0xcff, 2)  # A write to the APM port raises an SMI.
+    guest.out(0xb2, 0)
+    guest.expect("SMIS", 1)
+    guest.primary.command("stop")
+    guest.out(0xb2, 0)
+    guest.primary.hmp("info registers")
+    guest.primary.command("cont")
+    guest.send(CMD_INIT)  # The vCPU has left SMM when this is done.
+    guest.expect("SMIS", 2)
