@@ -158,10 +158,10 @@ static inline void walk_blob(struct walk *walk, const char **data,
         walk->bad = true;
         return;
     }
-    if (walk->out) {
-        memcpy(walk->out + walk->at, *data, *len);
-    } else {
+    if (!walk->out) {
         *data = (const char *)walk->in + walk->at;
+    } else if (*len > 0) { /* An empty blob may be NULL. */
+        memcpy(walk->out + walk->at, *data, *len);
     }
     walk->at += *len;
 }
