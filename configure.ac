@@ -85,6 +85,7 @@ AC_ARG_ENABLE([sanitizers],
               [], [enable_sanitizers=no])
 AS_IF([test "x$enable_sanitizers" = xyes],
       [KMR_CFLAGS="$KMR_CFLAGS -fsanitize=address,undefined"
+       KMR_CFLAGS="$KMR_CFLAGS -fno-sanitize-recover=undefined"
        KMR_LDFLAGS="$KMR_LDFLAGS -fsanitize=address,undefined"],
       [AS_CASE([" $CFLAGS $CPPFLAGS "],
                [*" -O0 "*|*_FORTIFY_SOURCE*], [],

@@ -42,6 +42,8 @@ class Options:
     tuned_tcp: bool = False
     # This text is appended to kemari.conf on each node.
     settings: str = ""
+    # The processes of a node get these (name, value) pairs as variables.
+    environment: tuple = ()
 
 
 # With these options, a busy machine causes no failover of its own.

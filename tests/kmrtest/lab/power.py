@@ -123,6 +123,7 @@ def environment(node):
     return {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:"
                     "/sbin:/bin",
             "HOME": "/root", "LC_ALL": "C.UTF-8", "TERM": "linux",
+            **dict(chosen["environment"]),
             "LAB_HERE": base.HERE, "LAB_RUN": base.RUN, "LAB_DATA": DATA,
             "LAB_NODE": node, "LAB_NUMBER": str(base.number_of(node)),
             "LAB_NODES": str(chosen["nodes"]),
