@@ -1,0 +1,74 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""qemu-patches/build makes each variant, and rebuilds only what has changed."""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+import uuid
+from pathlib import Path
+
+import pytest
+
+from kmrtest import build
+from kmrtest.engine import series
+
+pytestmark = [pytest.mark.parallel, pytest.mark.timeout(3600)]
+
+ONE_LINE = """\
+--- a/migration/kemari-stream.c
++++ b/migration/kemari-stream.c
+@@ -0,0 +1 @@
++const char kemari_test_marker[] = "{}";
+"""
+
+
+def build_with_new_line(patch):
+    """Returns the objects that the build has compiled."""
+    marker = uuid.uuid4().hex
+    patch.write_text(ONE_LINE.format(marker))
+    emulator = Path(series.run_build("--patch", patch))
+    log = emulator.parents[1].with_suffix(".log")
+    try:
+        found = marker.encode() in emulator.read_bytes()
+        assert found, "the emulator lacks the new line"
+        return re.findall(r"Compiling C object \S+/(\S+)", log.read_text())
+    finally:
+        shutil.rmtree(emulator.parents[1])
+        log.unlink()
+
+
+def test_one_changed_line_compiles_one_file(tmp_path):
+    """The file is part of the patch set, whose sum changes with it."""
+    # The first build brings the tree up to date.
+    build_with_new_line(tmp_path / "first.patch")
+    objects = build_with_new_line(tmp_path / "second.patch")
+    assert objects == ["migration_kemari-stream.c.o"]
+
+
+def test_switches_patch_compiles():
+    emulator = Path(series.run_build("--switches"))
+    applied = (emulator.parents[1] / "patches").read_text().split()
+    assert "switches.patch" in applied
+
+
+def test_qemu_10_2_compiles():
+    emulator = series.run_build("--qemu", "10.2")
+    version = subprocess.check_output([emulator, "--version"], text=True)
+    assert "version 10.2." in version
+
+
+@pytest.mark.parametrize("name", [
+    "checkpoints", "devices", "disk_faults", "guest_faults", "guest_io",
+    "in_flight", "kills", "monitor_commands", "output_commit", "pinned_disks",
+    "replication", "stream", "verify"])
+def test_qemu_10_2_passes(workdir, name):
+    """Runs the ci tier of one file of this directory on QEMU 10.2."""
+    emulator = series.run_build("--qemu", "10.2")
+    done = subprocess.run(
+        [sys.executable, "-m", "pytest", "--tier=ci", f"engine/test_{name}.py"],
+        cwd=build.TESTS,
+        env={**os.environ, "KEMARI_QEMU": emulator, "KEMARI_RESULTS": workdir})
+    assert done.returncode == 0, \
+        f"engine/{name} fails with KEMARI_QEMU={emulator}"
