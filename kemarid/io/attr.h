@@ -43,7 +43,7 @@ int kmr_attr_set(struct kmr_attr *attr, const char *name, const char *value);
  * together with later changes. Each write starts a child and makes Pacemaker
  * recompute, which slows a handover. A client's median wait was 177 ms with the
  * node's health written at once, 128 ms with this delay, and 136 ms with an
- * operator's handover (tests/bench/blackout, two cores).
+ * operator's handover (tests/bench/blackout.py, two cores).
  */
 #define KMR_ATTR_LATER_MS 500u
 int kmr_attr_set_later(struct kmr_attr *attr, const char *name,

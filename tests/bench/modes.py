@@ -1,6 +1,9 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""One Debian guest, saved once and loaded into a QEMU for each mode. So all
-modes have the same life of the guest. Only one of them runs at a time."""
+"""The modes that the overhead benchmark compares.
+
+One Debian guest boots once and is saved. Each mode loads that state into its
+own QEMU. Only one mode runs at a time.
+"""
 
 import contextlib
 import os
@@ -11,10 +14,14 @@ import tempfile
 import time
 import uuid
 
-from kmrtest.engine.machine import Machine, MachineError
-from kmrtest.engine.stage import CLIENT_IP, FIRMWARE, GUEST_IP, run
+from bench.common import run
+from kmrtest import build
+from kmrtest.engine.machine import Machine
+from kmrtest.engine.network import CLIENT_IP, GUEST_IP
+from kmrtest.engine.qtest import FIRMWARE
+from kmrtest.qmp import QemuError
+from kmrtest.wait import wait_for
 
-HERE = os.path.dirname(os.path.realpath(__file__))
 SHELL_PORT = 7000  # see ../guest/debian
 BOOT_S = 600  # enough for nested KVM under emulation
 ANSWER_S = 120
@@ -22,11 +29,13 @@ PERIOD_MS = 25  # as in the paper on Remus
 CMDLINE = ("root=/dev/vda rw console=ttyS0 quiet net.ifnames=0 "
            f"ip={GUEST_IP}::{CLIENT_IP}:255.255.255.0::eth0:none "
            "systemd.wants=shell.socket systemd.wants=nginx.service")
+SOURCE = build.TESTS / "bench/workload.c"
 SET_UP = """cd /var/tmp
-cat >work.c <<'END'
+cat >workload.c <<'END'
 {source}
 END
-gcc -O2 -D_GNU_SOURCE -o work work.c && systemd-run -r ./work serve &&
+gcc -O2 -D_GNU_SOURCE -o workload workload.c &&
+systemd-run -r ./workload serve &&
 dd if=/dev/urandom of=data bs=1M count=64 status=none &&
 until /usr/lib/postgresql/*/bin/pg_isready -q; do sleep 1; done && sync"""
 
@@ -36,7 +45,6 @@ def make_network(link_mbit):
     with contextlib.suppress(FileNotFoundError), \
             open("/proc/sys/net/ipv6/conf/default/disable_ipv6", "w") as file:
         file.write("1")
-    run("ip", "link", "set", "lo", "up")
     if link_mbit:
         run("tc", "qdisc", "add", "dev", "lo", "root", "tbf", "rate",
             f"{link_mbit}mbit", "burst", "128kb", "latency", "20ms")
@@ -45,33 +53,13 @@ def make_network(link_mbit):
     run("ip", "address", "add", CLIENT_IP + "/24", "dev", "br0")
 
 
-def until(what, is_so, seconds):
-    end = time.monotonic() + seconds
-    while not is_so():
-        if time.monotonic() > end:
-            raise MachineError(f"{what} took more than {seconds} s")
-        time.sleep(0.05)
-
-
-def await_migration(machine, wanted):
+def wait_migration(machine, wanted):
     def is_there():
         answer = machine.command("query-migrate")
         if answer.get("status") == "failed":
-            raise MachineError(f"{machine.name}: {answer.get('error-desc')}")
+            raise QemuError(f"{machine.name}: {answer.get('error-desc')}")
         return answer.get("status") == wanted
-    until("the migration", is_there, BOOT_S)
-
-
-def protect(primary, standby, seconds=20, **settings):
-    """For machines without a guest."""
-    for one, other in (standby, primary), (primary, standby):
-        one.command("x-kemari-prepare", instance=one.instance, generation=1,
-                    peer=other.instance, **settings)
-        one.capability()
-    standby.command("migrate-incoming", uri="tcp:127.0.0.1:0")
-    port = standby.command("query-migrate")["socket-address"][0]["port"]
-    primary.command("migrate", uri=f"tcp:127.0.0.1:{port}")
-    primary.await_state("protected", timeout=seconds)
+    wait_for("the migration", is_there, BOOT_S)
 
 
 class Saved:
@@ -81,11 +69,11 @@ class Saved:
         self.folder = folder
         self.arguments = [
             "-nodefaults", "-display", "none", "-msg", "timestamp=on",
-            "-name", "price,debug-threads=on",  # for perf
+            "-name", "overhead,debug-threads=on",  # for perf
             # with q35, COLO's secondary fails an assertion
             "-M", "pc", "-accel", accel, "-smp", str(vcpus), "-m", f"{gib}G",
             *(["-cpu", "host"] if accel.startswith("kvm") else []),
-            *(word for path in FIRMWARE for word in ("-L", path)),
+            *FIRMWARE,
             "-kernel", debian + "/vmlinuz", "-initrd", debian + "/initrd",
             "-append", CMDLINE, "-device", "virtio-blk-pci,id=vda,drive=disk",
             "-device", "virtio-net-pci,netdev=net,romfile="]
@@ -95,21 +83,21 @@ class Saved:
         self.state = first.folder + "/state"
         first.primary = first.start(first.drive(self.disk), "-S")
         try:
-            with first.running(BOOT_S), open(HERE + "/work.c") as file:
-                first.ask(SET_UP.format(source=file.read()), BOOT_S)
+            with first.running(BOOT_S):
+                first.execute(SET_UP.format(source=SOURCE.read_text()), BOOT_S)
             first.migrate("file:" + self.state)
-            await_migration(first.primary, "completed")
+            wait_migration(first.primary, "completed")
         finally:
             first.primary.kill()
 
 
 class Unprotected:
-    """Also what all modes have in common."""
+    """Runs the guest in one QEMU. All other modes derive from this one."""
 
     taps = 0
     answer_s = ANSWER_S
-    stops_clock = False  # the guest's, in a checkpoint
-    trace = ()  # the trace points that tell of a freeze
+    stops_clock = False  # whether a checkpoint stops the guest's clock
+    trace = ()  # the trace points that measure a freeze
 
     def __init__(self, saved, emulator):
         self.saved = saved
@@ -143,7 +131,7 @@ class Unprotected:
     def load(self, drive, *more):
         self.primary = self.start(drive, *more, "-S", "-incoming",
                                   "file:" + self.saved.state)
-        await_migration(self.primary, "completed")
+        wait_migration(self.primary, "completed")
 
     def migrate(self, uri):
         self.primary.command("migrate-set-parameters", max_bandwidth=1 << 40)
@@ -157,10 +145,10 @@ class Unprotected:
     def begin(self):
         self.load(self.drive(self.copy_disk()))
 
-    def go_on(self):
+    def resume(self):
         self.primary.command("cont")
 
-    def rest(self):
+    def pause(self):
         self.primary.command("stop")
 
     def _connect(self):
@@ -176,19 +164,19 @@ class Unprotected:
         """All guests have one address: only this one is on the bridge."""
         run("ip", "link", "set", self.primary.tap, "master", "br0")
         try:
-            self.go_on()
+            self.resume()
             if not self.shell:
-                until("the guest's first answer", self._connect, seconds)
-            self.ask("cd /var/tmp", seconds)
+                wait_for("the guest's first answer", self._connect, seconds)
+            self.execute("cd /var/tmp", seconds)
             yield
             # A late acknowledgement would reach the next guest.
             self.shell.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
-            self.rest()
+            self.pause()
         finally:
             run("ip", "link", "set", self.primary.tap, "nomaster")
 
-    def ask(self, command, seconds=None):
-        """What the COMMAND prints, and the guest's seconds for one of ours."""
+    def execute(self, command, seconds=None):
+        """Returns a command's output, and the guest's seconds per ours."""
         self.shell.settimeout(seconds or self.answer_s)
         began = time.monotonic()
         self.shell.sendall(
@@ -203,10 +191,10 @@ class Unprotected:
                 return text, ((float(end[3]) - float(end[2])) /
                               (time.monotonic() - began))
             text += line
-        raise MachineError(f"in the guest, {command[:40]!r} failed: {text}")
+        raise QemuError(f"in the guest, {command[:40]!r} failed: {text}")
 
     def counts(self):
-        """Of checkpoints, their pages and their bytes, so far."""
+        """Returns the totals of checkpoints, pages and bytes, if known."""
         return None
 
     def _set_trace(self, enable):
@@ -215,7 +203,7 @@ class Unprotected:
                                  enable=enable)
 
     def traced(self, action):
-        """[{step: microseconds}], of the checkpoints during ACTION."""
+        """Returns [{step: microseconds}] for the checkpoints of `action`."""
         with open(f"{self.folder}/{self.primary.name}.stderr") as file:
             file.seek(0, os.SEEK_END)
             self._set_trace(True)
@@ -226,13 +214,11 @@ class Unprotected:
     def cpu_s(self):
         return [machine.cpu_s() for machine in self.machines]
 
-    def last_words(self):
-        words = []
-        for machine in self.machines:
-            with open(f"{self.folder}/{machine.name}.stderr") as file:
-                words += [line.strip().partition(self.emulator.split("/")[-1] +
-                                                 ": ")[2] for line in file][-2:]
-        return [line for line in words if line]
+    def last_errors(self):
+        prefix = os.path.basename(self.emulator) + ": "
+        return [line.partition(prefix)[2] for machine in self.machines
+                for line in machine.stderr_text().splitlines()[-2:]
+                if prefix in line]
 
     def end(self):
         for machine in self.machines:
@@ -241,14 +227,14 @@ class Unprotected:
 
 
 class Shared(Unprotected):
-    """Protected by output. Both QEMUs have the same image."""
+    """Protects the guest. Both QEMUs use the same image."""
 
     trace = "kemari_checkpoint", "kemari_acknowledged", "kemari_released"
-    own_disks = False
+    replicated = False
     settings = {}
 
     def standby_disk(self, disk):
-        return self.copy_disk() if self.own_disks else disk
+        return self.copy_disk() if self.replicated else disk
 
     def begin(self):
         disk = self.copy_disk()
@@ -257,22 +243,22 @@ class Shared(Unprotected):
                              "-incoming", "defer")
         self.primary.command("cont")
         for one, other in (standby, self.primary), (self.primary, standby):
-            copy = {"copy": str(uuid.uuid4())} if self.own_disks else {}
+            copy = {"copy": str(uuid.uuid4())} if self.replicated else {}
             one.command("x-kemari-prepare", instance=one.instance, generation=1,
                         peer=other.instance, **copy, **self.settings)
-            one.capability()
+            one.enable_kemari()
         self.migrate_to(standby)
-        self.primary.await_state("protected", "none", timeout=BOOT_S)
-        self.rest()
+        self.primary.wait_state("protected", "none", timeout=BOOT_S)
+        self.pause()
 
-    def rest(self):
-        self.counts()  # fails if the pair has ended: that sample is too good
-        super().rest()
+    def pause(self):
+        self.counts()  # This rejects a sample in which protection was lost.
+        super().pause()
 
     def counts(self):
         now = self.primary.kemari()
         if now["state"] != "protected":
-            raise MachineError(f"not protected: {now.get('reason')}")
+            raise QemuError(f"not protected: {now.get('reason')}")
         return now["checkpoints"], now["pages"], now["bytes"]
 
     @staticmethod
@@ -291,19 +277,26 @@ class Shared(Unprotected):
         return found
 
 
-class Own(Shared):
-    own_disks = True
+class Replicated(Shared):
+    replicated = True
 
 
-class OwnApart(Own):
+class ReplicatedTmpfs(Replicated):
     """The standby's image is in memory. So it leaves the primary's disk alone,
     as on two hosts. O_DIRECT on tmpfs needs Linux 6.6."""
 
+    tmpfs = None
+
     def standby_disk(self, _):
-        # The mount ends with the benchmark's namespace.
         folder = tempfile.mkdtemp(dir=self.saved.folder)
         run("mount", "-t", "tmpfs", "standby", folder)
+        self.tmpfs = folder
         return self.copy_disk(folder)
+
+    def end(self):
+        super().end()
+        if self.tmpfs:
+            run("umount", self.tmpfs)
 
 
 class Period(Shared):
@@ -314,7 +307,7 @@ class Colo(Unprotected):
     """As in QEMU's docs/COLO-FT.txt. Both guests run. COLO starts a guest that
     was stopped, so its processes are stopped instead."""
 
-    answer_s = 40  # as it is shipped, it hangs
+    answer_s = 40  # Without our fix, COLO hangs.
     stops_clock = True
     trace = ("colo_vm_state_change",)
 
@@ -381,22 +374,22 @@ class Colo(Unprotected):
                 {"capability": "x-colo", "state": True}])
         self.primary.command("cont")
         self.migrate_to(secondary)
-        await_migration(self.primary, "colo")
-        self.rest()
+        wait_migration(self.primary, "colo")
+        self.pause()
 
-    def go_on(self):
+    def resume(self):
         for machine in self.machines:
-            machine.go_on()
+            machine.thaw()
 
-    def rest(self):
+    def pause(self):
         if self.primary.command("query-colo-status")["mode"] != "primary":
-            raise MachineError("COLO has ended")
+            raise QemuError("COLO has ended")
         for machine in self.machines:
-            machine.stop()
+            machine.freeze()
 
     def traced(self, action):
         """A writer causes no checkpoints here. Rare ones would be large, and
-        so their freeze would be too bad."""
+        so their freeze would be unfairly long."""
         before = self.primary.command("query-migrate-parameters")
         self.primary.command("migrate-set-parameters", x_checkpoint_delay=5)
         found = super().traced(action)

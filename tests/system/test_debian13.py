@@ -25,6 +25,7 @@ COMPONENT_TESTS = (
     "component/replica_store", "check", "mced/days", "mced/daemon")
 # As in `make distcheck`, the sources are read-only. There is no network.
 MAKE_CHECK = """
+export CLANG_FORMAT=none SHELLCHECK=none
 cp -a /kemari /tmp/source
 /tmp/source/autogen.sh
 mount --bind -o ro /tmp/source /tmp/source

@@ -21,7 +21,7 @@ TRAFFIC_S = 2  # The client runs undisturbed for this long around each fault.
 TIMED_KILL = """
 import os, sys, time
 now = time.monotonic_ns()
-os.kill(int(sys.argv[1]), 9)
+os.kill(int(sys.argv[1]), int(sys.argv[2]))
 print(now // 1000)
 """
 
@@ -30,13 +30,18 @@ def step(title):
     print(f"\n== {title}")
 
 
+def signal_qemu(node, number):
+    """Returns the time of the signal, without the time to enter the node."""
+    pid = pair.qemu_pid(node)
+    print(f"$ kill -{number:d} {pid}        # on {node}: QEMU of vm0")
+    return int(pair.on(node, "/usr/bin/python3", "-ISc", TIMED_KILL, str(pid),
+                       f"{number:d}"))
+
+
 # Each fault takes the pair's nodes, and returns its time in microseconds.
 
 def kill_qemu(primary, _standby):
-    pid = pair.qemu_pid(primary)
-    print(f"$ kill -9 {pid}        # on {primary}: QEMU of vm0")
-    return int(pair.on(primary, "/usr/bin/python3", "-ISc", TIMED_KILL,
-                       str(pid)))
+    return signal_qemu(primary, signal.SIGKILL)
 
 
 def kill_node(primary, _standby):
@@ -124,13 +129,7 @@ def compare_replicas(client):
     print("  qemu-img compare: both disks are equal")
 
 
-def verdict(client, kind, failovers):
-    ledger = client.stop()
-    print(f"ledger: {ledger['acknowledged']} requests acknowledged, "
-          f"{ledger['lost']} lost, {ledger['duplicated']} applied twice, "
-          f"{ledger['resets']} resets: "
-          f"{'good' if ledger['good'] else 'NOT GOOD'}")
-    owners = [failovers[0]["from"], *(each["to"] for each in failovers)]
+def count_double_runs(kind, owners):
     outputs = {"frames": detector.all_frames(mac("vm0"))}
     if kind == "shared":
         outputs["writes"] = detector.all_writes("vm0")
@@ -139,6 +138,17 @@ def verdict(client, kind, failovers):
         count, sources = detector.count_double_runs(records, owners)
         double_runs += count
         print(f"double runs by {what}: {count} ({sources})")
+    return double_runs
+
+
+def verdict(client, kind, failovers):
+    ledger = client.stop()
+    print(f"ledger: {ledger['acknowledged']} requests acknowledged, "
+          f"{ledger['lost']} lost, {ledger['duplicated']} applied twice, "
+          f"{ledger['resets']} resets: "
+          f"{'good' if ledger['good'] else 'NOT GOOD'}")
+    owners = [failovers[0]["from"], *(each["to"] for each in failovers)]
+    double_runs = count_double_runs(kind, owners)
     for each in failovers:
         fencing = (f", of which {each['fenced_ms']:.1f} until fencing was "
                    "confirmed" if "fenced_ms" in each else "")

@@ -1,0 +1,35 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""The benchmarks still start. Their figures are not judged."""
+
+import subprocess
+
+import pytest
+
+from kmrtest import build
+
+pytestmark = pytest.mark.parallel
+
+SHORTEST_RUNS = {
+    "baseline": "--pairs 1 --rounds 1",
+    "disks": "--runs 1",
+    "distance": "--runs 1",
+    "handover": "--runs 1",
+    "size": "--mib 16 64 --seconds 1",
+}
+
+
+def run(*arguments):
+    return subprocess.check_output([build.TESTS / "bench/run", *arguments],
+                                   text=True)
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize("name",
+                         [*SHORTEST_RUNS, "blackout", "overhead", "rdma"])
+def test_help(name):
+    assert run(name, "--help").startswith(f"usage: tests/bench/run {name}")
+
+
+@pytest.mark.parametrize("name", SHORTEST_RUNS)
+def test_shortest_run(name):
+    assert run(name, *SHORTEST_RUNS[name].split())
