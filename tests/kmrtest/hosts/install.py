@@ -23,14 +23,15 @@ REPLICA_XML = f"""<disk type='file' device='disk'>
     </disk>"""
 
 # The remaining constants adapt timeouts and intervals to emulated hosts.
+# They are in the hosts' time: see slow-clock.c.
 KEMARI_CONF = """
 [cluster]
-beat_ms = 1000
+beat_ms = 500
 [replication]
-interval_ms = 2000
+interval_ms = 1000
 [limits]
-silent_ms = 15000
-lost_ms = 30000
+silent_ms = 5000
+lost_ms = 15000
 handover_ms = 120000
 start_ms = 300000
 ready_ms = 400000
@@ -49,7 +50,7 @@ default_request_timeout = 900
 systemctl_binary = systemctl_exec = "/usr/local/sbin/pcs-systemctl"
 END
 """
-TUNE_TOKEN = "sed -i '/^totem {/a token: 20000' /etc/corosync/corosync.conf"
+TUNE_TOKEN = "sed -i '/^totem {/a token: 10000' /etc/corosync/corosync.conf"
 FENCE_DEVICE = """<primitive id="{0}">
 <instance_attributes id="{0}-instance_attributes">
 <nvpair id="{0}-monitor" name="pcmk_monitor_timeout" value="300"/>
@@ -64,12 +65,14 @@ TUNE_FENCING = "cibadmin --modify -X '<resources>{}</resources>'".format(
 TUNE_OPERATIONS = r"""
 cibadmin --query --xpath "//primitive[@id='vm0']" |
     sed -E -e 's/ timeout="[0-9]+s?"/ timeout="400s"/' \
-        -e 's/ interval="1([01])s"/ interval="6\1s"/' |
+        -e 's/ interval="1([01])s"/ interval="3\1s"/' |
     cibadmin --modify --xml-pipe
 """
 # Pacemaker starts no resource until that has its longer timeouts.
 HOLD_RESOURCES = "crm_attribute --name stop-all-resources --update true"
 RELEASE_RESOURCES = "crm_attribute --name stop-all-resources --delete"
+# Nothing needs pcsd after the setup, and its start is half of a reboot.
+STOP_PCSD = "systemctl mask --now --no-reload pcsd pcsd-ruby"
 
 
 def documented_commands(page, heading):
@@ -132,6 +135,7 @@ def after(command, disks):
     elif command.startswith("pcs cluster setup"):
         ssh.on_each(HOSTS, ssh.run, TUNE_TOKEN)
         ssh.run("node1", f"corosync-cfgtool -R && {HOLD_RESOURCES}")
+        ssh.on_each(HOSTS, ssh.run, STOP_PCSD)
     elif "pcs stonith create" in command:
         ssh.run("node1", TUNE_FENCING)
     elif command.startswith("pcs resource create"):

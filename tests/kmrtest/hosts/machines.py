@@ -15,15 +15,17 @@ from kmrtest.lab.base import DATA, LOGS, RECORDS, RUN, LabError
 from kmrtest.wait import wait_for
 
 HOSTS = ("node1", "node2", "node3")
-BOOT_TIMEOUT = 900
+BOOT_TIMEOUT = 1500
+SLOW_CLOCK = DATA + "/slow-clock.so"
 # This model has SVM for the guest, and lacks what TCG emulates slowly:
 # five-level paging, SMAP and "fast" string instructions.
 CPU = "EPYC,+svm,+npt,-smap,check=off"
-# These units would take the CPU at random times.
+# No test needs these units, and they take CPU time.
 MASKED_UNITS = (
     "apt-daily.timer", "apt-daily-upgrade.timer", "cron.service",
     "dpkg-db-backup.timer", "e2scrub_all.timer", "e2scrub_reap.service",
-    "fstrim.timer", "getty.target", "man-db.timer")
+    "fstrim.timer", "getty.target", "logd.service", "man-db.timer",
+    "networking.service", "user@0.service")
 KERNEL_ARGUMENTS = (
     "root=/dev/vda rw console=ttyS0 quiet",
     # These defaults are expensive under emulation.
@@ -80,8 +82,9 @@ def qemu_command(host):
     settings = base.settings()
     number = base.number_of(host)
     return [
+        "env", f"LD_PRELOAD={SLOW_CLOCK}",
         settings["emulator"], "-name", host, "-no-user-config", "-nodefaults",
-        "-display", "none", "-machine", "q35", "-m", "2048",
+        "-display", "none", "-machine", "q35", "-m", "2048", "-rtc", "clock=vm",
         # With two vCPUs, TCG breaks KVM: lost_paging in docs/qemu-bugs.md.
         "-cpu", CPU, "-smp", "1", "-accel", "tcg,tb-size=1024",
         "-uuid", f"6b656d61-7269-4000-8000-00000000000{number}",
@@ -177,6 +180,8 @@ def up(release, packages):
         {"nodes": len(HOSTS), "release": release, "image": image,
          "emulator": str(build.emulator())}))
     cluster.build_programs()
+    base.run(["cc", "-D_GNU_SOURCE", "-O2", "-shared", "-fPIC", "-o",
+              SLOW_CLOCK, Path(__file__).with_name("slow-clock.c")])
     start_switch()
     # nbdkit exits with its parent, so it gets a shell as a parent that stays.
     base.start("nbdkit", in_switch(
