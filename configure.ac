@@ -103,9 +103,8 @@ AC_ARG_VAR([SHELLCHECK], [path of shellcheck])
 AC_PATH_PROG([SHELLCHECK], [shellcheck])
 AC_ARG_VAR([CLANG_FORMAT], [path of clang-format])
 AC_PATH_PROG([CLANG_FORMAT], [clang-format])
-AC_ARG_VAR([XMLLINT], [path of xmllint])
-AC_PATH_PROG([XMLLINT], [xmllint])
-AC_PATH_PROG([CRM_VERIFY], [crm_verify], [], [$PATH:/usr/sbin:/sbin])
+AC_ARG_VAR([FLAKE8], [path of flake8])
+AC_PATH_PROG([FLAKE8], [flake8])
 
 AC_CONFIG_FILES([Makefile])
 AC_OUTPUT

@@ -15,7 +15,7 @@ sources()
         -o -name '.deps' \) -prune -o -type f \
         ! -name '*.o' ! -name '*.log' ! -name '*.trs' ! -name '*.tar.*' \
         ! -name 'configure' ! -name 'configure~' ! -name 'aclocal.m4' \
-        ! -name 'Makefile' ! -name 'Makefile.in' ! -name 'config.*' \
+        ! -name 'Makefile' ! -name 'Makefile.in' ! -path './config.*' \
         ! -name 'stamp-h1' -print | sed 's|^\./||' | sort
 }
 
@@ -24,23 +24,21 @@ c_sources()
     sources | grep '\.[ch]$'
 }
 
-# Those that start with a shell's #! line, and the shell libraries.
-shell_sources()
+# scripts SUFFIX INTERPRETER: prints the files whose name or "#!" line matches.
+scripts()
 {
-    sources | while IFS= read -r file; do
-        case $file in
-        *.sh)
-            echo "$file"
-            continue
-            ;;
-        esac
-        IFS= read -r line <"$file" 2>/dev/null || continue
-        case $line in
-        '#!'*/sh | '#!'*/sh\ * | '#!'*bash* | '#!'*dash*)
-            echo "$file"
-            ;;
-        esac
-    done
+    # shellcheck disable=SC2016 # awk expands it
+    sources | xargs awk -v name="[.]$1\$" -v line="^#!.*($2)" \
+        'FILENAME ~ name || $0 ~ line { print FILENAME } { nextfile }'
+}
+
+# require PROGRAM: skips the check if PROGRAM is missing.
+require()
+{
+    if ! command -v "$1" >/dev/null 2>&1; then
+        echo "$1 is not installed"
+        exit 77
+    fi
 }
 
 failed=0

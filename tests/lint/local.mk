@@ -7,6 +7,7 @@ lint_tests = \
 	tests/lint/hardening \
 	tests/lint/headers \
 	tests/lint/length \
+	tests/lint/python \
 	tests/lint/shell \
 	tests/lint/spdx \
 	tests/lint/words
