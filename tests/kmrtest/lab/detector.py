@@ -46,8 +46,10 @@ def all_writes(export):
     found = []
     with open(f"{RECORDS}/storage.log", encoding="utf-8") as file:
         for line in file:
+            if not line.endswith("\n"):
+                break  # The server is still writing this line.
             time, peer, name, action, _, _ = line.split()
-            if name == export and action.startswith("write"):
+            if name == export and action.startswith(("write", "trim", "zero")):
                 found.append((int(time), names.get(peer, peer)))
     return sorted(found)
 
