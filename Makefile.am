@@ -5,7 +5,7 @@
 
 ACLOCAL_AMFLAGS =
 AM_CPPFLAGS = -D_GNU_SOURCE -I$(top_srcdir)/kemarid -I$(top_srcdir) \
-	$(GLIB_CFLAGS) \
+	$(GLIB_CFLAGS) $(ALL_LIB_CFLAGS) $(CMOCKA_CFLAGS) \
 	-DKMR_SYSCONFDIR='"$(sysconfdir)"' \
 	-DKMR_LOCALSTATEDIR='"$(localstatedir)"' \
 	-DKMR_EMULATOR='"$(libexecdir)/kemari/qemu-system-x86_64"'
@@ -24,15 +24,18 @@ BUILT_SOURCES =
 dist_man_MANS =
 man_MANS =
 
-EXTRA_DIST = autogen.sh quickstart packages.list tests/harness \
-	tests/conftest.py tests/pytest.ini tests/sandbox tests/kmrtest .flake8 \
-	tests/expected-skips tests/README.md README.md CHANGELOG.md \
-	CONTRIBUTING.md \
-	SECURITY.md \
-	COPYING .clang-format .ci docs qemu-patches \
-	mce-monitor/README.md packaging tests/bench tests/engine \
-	tests/system
+EXTRA_DIST = .ci .clang-format .flake8 CHANGELOG.md CONTRIBUTING.md COPYING \
+	README.md SECURITY.md autogen.sh docs mce-monitor/README.md \
+	packages.list packaging qemu-patches quickstart
 
+# make builds nothing in these folders, so they are distributed whole.
+EXTRA_DIST += tests/bench tests/cluster tests/component tests/engine \
+	tests/fuzz tests/harness tests/kmrtest tests/lab tests/model \
+	tests/system tests/tools
+EXTRA_DIST += tests/README.md tests/conftest.py tests/expected-skips \
+	tests/pytest.ini tests/sandbox
+
+# Programs that pytest runs are noinst_PROGRAMS, so that no test calls make.
 # Programs in a fragment name their libraries themselves, as in
 #   kemarid_LDADD = $(QB_LIBS) $(CPG_LIBS)
 # with the names that PKG_CHECK_MODULES in configure.ac gives.
@@ -42,30 +45,25 @@ include kemarid/devices.mk
 include kemarid/local.mk
 include kemarid/kemarictl/ctl.mk
 include mce-monitor/local.mk
-include tests/unit/io.mk
+include tests/lint/local.mk
+include tests/sim/local.mk
+include tests/unit/local.mk
+include tests/mced/local.mk
 include tests/guest/local.mk
-include tests/lab/local.mk
 include resource-agents/local.mk
 include cluster-configs/local.mk
 include fence/local.mk
-include tests/lint/local.mk
-include tests/agent/local.mk
 include tests/check/local.mk
-include tests/sim/local.mk
 include tests/coverage/local.mk
-include tests/model/local.mk
-include tests/fuzz/local.mk
 include docs/man/local.mk
 
 # What the checks need to know; they are run in the build folder.
 AM_TESTS_ENVIRONMENT = \
 	top_srcdir='$(abs_top_srcdir)'; export top_srcdir; \
 	top_builddir='$(abs_top_builddir)'; export top_builddir; \
-	localstatedir='$(localstatedir)'; export localstatedir; \
 	SHELLCHECK='$(SHELLCHECK)'; export SHELLCHECK; \
 	CLANG_FORMAT='$(CLANG_FORMAT)'; export CLANG_FORMAT; \
-	XMLLINT='$(XMLLINT)'; export XMLLINT; \
-	CRM_VERIFY='$(CRM_VERIFY)'; export CRM_VERIFY; \
+	FLAKE8='$(FLAKE8)'; export FLAKE8; \
 	CC='$(CC)'; export CC; \
 	CHECK_CPPFLAGS='-DHAVE_CONFIG_H -D_GNU_SOURCE -I$(abs_top_builddir) -I$(abs_top_srcdir)/kemarid -I$(abs_top_srcdir) $(ALL_LIB_CFLAGS)'; \
 	export CHECK_CPPFLAGS; \

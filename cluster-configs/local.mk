@@ -18,10 +18,9 @@ dist_systemdsystemunit_DATA = cluster-configs/kemari-metrics.timer \
 EXTRA_DIST += cluster-configs/kemarid.service.in \
 	cluster-configs/kemari-mced.service.in \
 	cluster-configs/kemari-verify.service.in \
-	cluster-configs/kemari-metrics.service.in tests/configs/check \
-	tests/metrics cluster-configs/kemarictl.bash-completion
+	cluster-configs/kemari-metrics.service.in \
+	cluster-configs/kemarictl.bash-completion
 CLEANFILES += $(systemd_units)
-TESTS += tests/configs/check
 
 $(systemd_units): Makefile
 	$(AM_V_GEN)$(MKDIR_P) $(@D) && \

@@ -1,9 +1,8 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 # Fencing of nodes and by the storage; included by Makefile.am.
 sbin_SCRIPTS = fence/fence_kemari
-EXTRA_DIST += fence/README.md fence/fence_kemari.in tests/agent/fence-offline
+EXTRA_DIST += fence/README.md fence/fence_kemari.in
 CLEANFILES += fence/fence_kemari
-TESTS += tests/agent/fence-offline
 
 dist_sbin_SCRIPTS = fence/kemari-reserve
 plugindir = $(pkglibexecdir)

@@ -4,7 +4,7 @@
 
 /*
  * What migration/kemari-stream.c and net/filter-kemari.c use of QEMU and that
- * can't be had without the rest of it. tests/fuzz/run puts this file, behind
+ * can't be had without the rest of it. ./build puts this file, behind
  * QEMU's compiler.h, in place of each of those headers; byte order, vectors
  * and UUIDs are QEMU's own.
  *

@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""A relay in front of the real witness that lies in one way.
+"""A relay in front of the real workload that lies in one way.
 
-usage: liar.py LISTEN_PORT WITNESS_PORT LIE
+usage: liar.py LISTEN_PORT WORKLOAD_PORT LIE
 """
 
+import os
 import socket
 import struct
 import sys
@@ -28,12 +29,14 @@ def read(link, count):
 
 
 def requests(client, server, lie):
-    """Client to witness."""
+    """Client to workload."""
     try:
         while True:
             head = read(client, REQUEST.size)
             fields = list(REQUEST.unpack(head))
             payload = read(client, fields[2])
+            if fields[1] == WRITE:
+                os.write(1, b"request %d\n" % fields[6])
             if fields[1] == WRITE and fields[6] == AT:
                 if lie == "twice":
                     server.sendall(head + payload)
@@ -45,7 +48,7 @@ def requests(client, server, lie):
 
 
 class Replies:
-    """Witness to client."""
+    """Workload to client."""
 
     def __init__(self, client, server, lie):
         self.client = client
@@ -95,18 +98,20 @@ class Replies:
             payload[5 * 8] = 1
         message = REPLY.pack(*head) + payload
         self.client.sendall(message)
+        if head[1] == WRITE:
+            os.write(1, b"reply %d\n" % head[3])
         if lie == "reply-twice" and at_request:
             self.client.sendall(message)
         return True
 
 
 def main():
-    port, witness, lie = int(sys.argv[1]), int(sys.argv[2]), sys.argv[3]
+    port, workload, lie = int(sys.argv[1]), int(sys.argv[2]), sys.argv[3]
     listener = socket.create_server(("127.0.0.1", port))
     print("ready", flush=True)
     while True:
         client, _ = listener.accept()
-        server = socket.create_connection(("127.0.0.1", witness))
+        server = socket.create_connection(("127.0.0.1", workload))
         for link in (client, server):
             link.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         threading.Thread(target=requests, args=(client, server, lie),
@@ -115,4 +120,5 @@ def main():
                          daemon=True).start()
 
 
-main()
+if __name__ == "__main__":
+    main()

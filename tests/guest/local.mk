@@ -18,7 +18,5 @@ tests_guest_witness_SOURCES = tests/guest/witness.c tests/guest/witness.h \
 tests_guest_witness_CFLAGS = $(AM_CFLAGS) -pthread
 tests_guest_witness_LDFLAGS = $(AM_LDFLAGS) -pthread
 
-TESTS += tests/guest/test_client tests/guest/test_doublerun
-EXTRA_DIST += tests/guest/build tests/guest/kernel.sh tests/guest/debian tests/guest/test_client tests/guest/liar.py \
-	tests/guest/doublerun tests/guest/test_doublerun \
-	tests/guest/README.md tests/engine
+EXTRA_DIST += tests/guest/README.md tests/guest/build tests/guest/debian \
+	tests/guest/kernel.sh tests/guest/liar.py tests/guest/test_client.py

@@ -58,7 +58,9 @@ static void on_request(struct kmr_ipc_client *client, int argc,
         snprintf(words + used, sizeof(words) - used, "[%s]", argv[i]);
     }
     if (argc > 1 && strcmp(argv[1], "never") == 0) {
-        return; /* the caller waits */
+        puts("not answering");
+        fflush(stdout);
+        return;
     }
     if (argc > 1 && strcmp(argv[1], "new") == 0) {
         kmr_ipc_reply(client, 1, "", "no such VM: new");

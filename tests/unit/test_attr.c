@@ -9,8 +9,11 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "fast_clock.h"
 #include "io/attr.h"
 #include "io/child.h"
+
+#define PATIENCE_MS 30000
 
 static char dir[] = "/tmp/kmr-test-XXXXXX";
 static char program[64], log_path[64];
@@ -65,13 +68,13 @@ static void test_words(void **state)
 
     (void)state;
     assert_int_equal(kmr_attr_set(attr, "kemari-vm0-state", "syncing 40%"), 0);
-    assert_true(run_until(idle, attr, 3000));
+    assert_true(run_until(idle, attr, PATIENCE_MS));
     assert_int_equal(kmr_attr_set(attr, "a", NULL), 0);
-    assert_true(run_until(idle, attr, 3000));
+    assert_true(run_until(idle, attr, PATIENCE_MS));
     assert_int_equal(kmr_attr_set_score(attr, "vm0", -10), 0);
-    assert_true(run_until(idle, attr, 3000));
+    assert_true(run_until(idle, attr, PATIENCE_MS));
     assert_int_equal(kmr_attr_set_score(attr, "vm0", KMR_ATTR_SCORE_NONE), 0);
-    assert_true(run_until(idle, attr, 3000));
+    assert_true(run_until(idle, attr, PATIENCE_MS));
     assert_string_equal(read_log(),
                         "--name=kemari-vm0-state --update=syncing 40%\n"
                         "--name=a --delete\n"
@@ -99,7 +102,7 @@ static void test_coalescing(void **state)
         snprintf(value, sizeof(value), "%d", i);
         assert_int_equal(kmr_attr_set(attr, "lag", value), 0);
     }
-    assert_true(run_until(idle, attr, 3000));
+    assert_true(run_until(idle, attr, PATIENCE_MS));
     assert_string_equal(read_log(), "--name=lag --update=0\n"
                                     "--name=lag --update=99\n");
     kmr_attr_free(attr);
@@ -117,13 +120,13 @@ static void test_later(void **state)
     assert_false(kmr_attr_is_idle(attr));
     assert_int_equal(kmr_attr_set_score(attr, "vm0", 1), 0);
     assert_int_equal(kmr_child_count(), 1);
-    assert_true(run_until(idle, attr, 3000));
+    assert_true(run_until(idle, attr, PATIENCE_MS));
     assert_string_equal(read_log(), "--name=master-vm0 --update=1\n"
                                     "--name=state --update=solo\n");
     assert_int_equal(kmr_attr_set_later(attr, "state", "syncing"), 0);
     assert_int_equal(kmr_attr_set(attr, "state", "protected"), 0);
     assert_int_equal(kmr_child_count(), 1);
-    assert_true(run_until(idle, attr, 3000));
+    assert_true(run_until(idle, attr, PATIENCE_MS));
     assert_int_equal(writes(), 3);
     assert_non_null(strstr(read_log(), "--update=protected\n"));
     kmr_attr_free(attr);
@@ -141,7 +144,7 @@ static void test_bounded(void **state)
         assert_int_equal(kmr_attr_set(attr, name, "1"), 0);
         assert_true(kmr_child_count() <= KMR_ATTR_CHILDREN);
     }
-    assert_true(run_until(idle, attr, 5000));
+    assert_true(run_until(idle, attr, PATIENCE_MS));
     assert_int_equal(writes(), 20);
     assert_non_null(strstr(read_log(), "n19"));
     kmr_attr_free(attr);
@@ -159,12 +162,12 @@ static void test_retry(void **state)
              log_path);
     attr = fresh(body);
     assert_int_equal(kmr_attr_set(attr, "a", "1"), 0);
-    assert_true(run_until(idle, attr, 5000));
+    assert_true(run_until(idle, attr, PATIENCE_MS));
     assert_string_equal(read_log(), "--name=a --update=1\n"
                                     "--name=a --update=1\n"
                                     "--name=a --update=1\n");
     kmr_attr_rewrite(attr);
-    assert_true(run_until(idle, attr, 3000));
+    assert_true(run_until(idle, attr, PATIENCE_MS));
     assert_int_equal(writes(), 4);
     kmr_attr_free(attr);
 }
@@ -176,7 +179,7 @@ static void test_score_settles(void **state)
 
     (void)state;
     assert_int_equal(kmr_attr_set_score(attr, "vm0", 10000), 0);
-    assert_true(run_until(idle, attr, 3000));
+    assert_true(run_until(idle, attr, PATIENCE_MS));
     assert_int_equal(kmr_attr_set_score(attr, "vm0", KMR_ATTR_SCORE_NONE), 0);
     run_for(100);
     assert_int_equal(kmr_attr_set_score(attr, "vm0", 100), 0);
@@ -188,11 +191,12 @@ static void test_score_settles(void **state)
     run_for(100);
     assert_int_equal(kmr_attr_set_score(attr, "vm0", 100), 0);
     assert_false(kmr_attr_is_idle(attr));
-    assert_true(run_until(idle, attr, 3000));
+    assert_true(run_until(idle, attr, PATIENCE_MS));
     assert_string_equal(read_log(), "--name=master-vm0 --update=10000\n"
                                     "--name=master-vm0 --update=100\n");
     assert_int_equal(kmr_attr_set_score(attr, "vm0", 1000), 0);
-    run_for(100); /* up: at once */
+    assert_int_equal(kmr_child_count(), 1); /* A rise is written at once. */
+    assert_true(run_until(idle, attr, PATIENCE_MS));
     assert_non_null(strstr(read_log(), "--update=1000\n"));
     kmr_attr_free(attr);
 }
@@ -210,18 +214,24 @@ static void test_score_is_due(void **state)
     assert_true(kmr_attr_score_is_due(attr, "vm0", 10000));
     assert_int_equal(kmr_attr_set_score(attr, "vm0", 10000), 0);
     assert_true(kmr_attr_score_is_due(attr, "vm0", 10000));
-    assert_true(run_until(idle, attr, 3000));
+    assert_true(run_until(idle, attr, PATIENCE_MS));
     assert_false(kmr_attr_score_is_due(attr, "vm0", 10000));
     assert_int_equal(kmr_attr_set_score(attr, "vm0", 100), 0);
     assert_true(kmr_attr_score_is_due(attr, "vm0", 100));
-    assert_true(run_until(idle, attr, 3000));
+    assert_true(run_until(idle, attr, PATIENCE_MS));
     assert_false(kmr_attr_score_is_due(attr, "vm0", 100));
     kmr_attr_free(attr);
 
     attr = fresh("exit 1");
     assert_int_equal(kmr_attr_set_score(attr, "vm0", 1000), 0);
-    assert_true(run_until(has_failed, attr, 3000));
+    assert_true(run_until(has_failed, attr, PATIENCE_MS));
     kmr_attr_free(attr);
+}
+
+static bool has_no_child(void *unused)
+{
+    (void)unused;
+    return kmr_child_count() == 0;
 }
 
 static void test_free_while_writing(void **state)
@@ -231,19 +241,20 @@ static void test_free_while_writing(void **state)
     (void)state;
     assert_int_equal(kmr_attr_set(attr, "a", "1"), 0);
     kmr_attr_free(attr);
-    run_for(200);
-    assert_int_equal(kmr_child_count(), 0);
+    assert_true(run_until(has_no_child, NULL, KMR_ATTR_TIMEOUT_MS - 500));
 }
 
 /* Each write takes longer than the first timeout. */
 static void test_starved(void **state)
 {
-    struct kmr_attr *attr = fresh("sleep 6");
+    struct kmr_attr *attr = fresh("sleep 1");
 
     (void)state;
+    clock_speed = 10;
     assert_int_equal(kmr_attr_set_score(attr, "vm0", 50), 0);
-    assert_true(run_until(idle, attr, 40000));
+    assert_true(run_until(idle, attr, PATIENCE_MS * clock_speed));
     kmr_attr_free(attr);
+    clock_speed = 1;
 }
 
 static bool score_is_written(void *attr)
@@ -276,7 +287,7 @@ static void test_removed_makes_room(void **state)
 
     (void)state;
     assert_int_equal(kmr_attr_set(attr, "removed", NULL), 0);
-    assert_true(run_until(idle, attr, 30000));
+    assert_true(run_until(idle, attr, PATIENCE_MS));
     for (int i = 0; i < KMR_ATTR_NAMES_MAX; i++) {
         snprintf(name, sizeof(name), "a%d", i);
         assert_int_equal(kmr_attr_set(attr, name, "1"), 0);

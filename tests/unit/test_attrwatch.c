@@ -14,6 +14,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "fast_clock.h"
 #include "io/attrwatch.h"
 #include "loop_help.h"
 
@@ -34,7 +35,7 @@ static bool enough(void *arg)
 
 static bool told_within(unsigned times, unsigned ms)
 {
-    return run_until(enough, &times, ms);
+    return run_until(enough, &times, ms * clock_speed);
 }
 
 static pid_t begin(void)
@@ -94,7 +95,8 @@ static void the_first(void **state)
     told = 0;
     watch = kmr_attrwatch_start(NAME, restarted, NULL);
     pid = begin();
-    run_for(KMR_ATTRWATCH_MS + KMR_ATTRWATCH_AGAIN_MS);
+    run_for(KMR_ATTRWATCH_MS);
+    run_for(KMR_ATTRWATCH_AGAIN_MS);
     assert_int_equal(told, 0);
     end(pid);
     pid = begin();
@@ -110,5 +112,6 @@ int main(void)
         cmocka_unit_test(the_first),
     };
 
+    clock_speed = 10;
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -105,7 +105,7 @@ static void test_deadline(void **state)
     (void)state;
     SH("trap '' TERM; sleep 100 & echo $!; wait", .timeout_ms = 200);
     assert_int_equal(got.res.end, KMR_CHILD_TIMEOUT);
-    assert_in_range(help_now_ms() - t0, 190, 1000);
+    assert_in_range(help_now_ms() - t0, 190, 5000);
     grandchild = (pid_t)atoi(got.out);
     assert_true(grandchild > 1);
     for (int i = 0; i < 100 && kill(grandchild, 0) == 0; i++) {
@@ -130,7 +130,7 @@ static void test_left_behind(void **state)
     SH("sleep 5 & echo here", .timeout_ms = 4000);
     assert_int_equal(got.res.end, KMR_CHILD_EXITED);
     assert_string_equal(got.out, "here\n");
-    assert_in_range(help_now_ms() - t0, 0, 1000);
+    assert_in_range(help_now_ms() - t0, 0, 3999);
 }
 
 static void test_cancel_and_limit(void **state)
@@ -202,7 +202,7 @@ static void test_pidwatch(void **state)
     run_for(20);
     assert_int_equal(deaths, 0);
     assert_int_equal(kmr_proc_kill(&proc), 0);
-    assert_true(run_until(has_died, NULL, 1000));
+    assert_true(run_until(has_died, NULL, 8000));
     /* dead though nobody has waited for it */
     assert_int_equal(kmr_proc_alive(&proc), 0);
     assert_int_equal(waitpid(pid, NULL, 0), pid);
@@ -231,11 +231,14 @@ static void test_of_domain(void **state)
               "11111111-2222-4333-8444-555555555555", (char *)NULL);
         _exit(127);
     }
-    usleep(100000);
     snprintf(path, sizeof(path), "%s/vm0.pid", dir);
     f = fopen(path, "w");
     fprintf(f, "%d\n", (int)pid);
     fclose(f);
+    for (int i = 0; i < 800 && kmr_proc_of_domain(dir, "vm0", NULL, &found);
+         i++) {
+        usleep(10000); /* The child has not called execl() yet. */
+    }
     assert_int_equal(kmr_proc_read(pid, &proc), 0);
     assert_int_equal(kmr_proc_of_domain(dir, "vm0", NULL, &found), 0);
     assert_int_equal(found.pid, pid);

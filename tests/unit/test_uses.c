@@ -2,7 +2,7 @@
 /*
  * Which hardware a process uses: this one's own files, on a made-up /sys (the
  * disks of the machine are none of a test's business); and a real tap on a real
- * bridge, where this machine lets us make them.
+ * bridge. The latter needs root, and runs only with the argument "links".
  */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -92,24 +92,18 @@ static void disks(void **state)
     assert_false(kmr_uses_block(1 << 30, 8, 0, sys));
 }
 
-/* A tap on a bridge whose port is a VLAN on a bond of two cards. */
+/* A tap on a bridge whose port is a VLAN on a bond of two NICs. */
 static void links(void **state)
 {
     struct ifreq wanted = { .ifr_flags = IFF_TAP | IFF_NO_PI };
     int fd = -1;
 
     (void)state;
-    if (unshare(CLONE_NEWNET) != 0 ||
-        (fd = open("/dev/net/tun", O_RDWR | O_CLOEXEC)) < 0) {
-        print_message("no taps here\n");
-        skip();
-    }
+    assert_int_equal(unshare(CLONE_NEWNET), 0);
+    fd = open("/dev/net/tun", O_RDWR | O_CLOEXEC);
+    assert_true(fd >= 0);
     strcpy(wanted.ifr_name, "tap7");
-    if (ioctl(fd, TUNSETIFF, &wanted) != 0) {
-        close(fd);
-        print_message("no taps here\n");
-        skip();
-    }
+    assert_int_equal(ioctl(fd, TUNSETIFF, &wanted), 0);
     make("mkdir -p class/net/tap7 class/net/br0/lower_tap7 "
          "class/net/br0/lower_bond0.5 class/net/bond0.5/lower_bond0 "
          "class/net/bond0/lower_eth0 class/net/bond0/lower_eth1 "
@@ -124,12 +118,13 @@ static void links(void **state)
     assert_false(kmr_uses_link(getpid(), "eth1", sys));
 }
 
-int main(void)
+int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(disks),
         cmocka_unit_test(links),
     };
 
+    cmocka_set_test_filter(argc > 1 ? argv[1] : "disks");
     return cmocka_run_group_tests(tests, setup, teardown);
 }

@@ -27,7 +27,7 @@ def ip(*commands):
                    check=True)
 
 
-def _call_libc(name, *arguments):
+def call_libc(name, *arguments):
     if getattr(ctypes.CDLL(None, use_errno=True), name)(*arguments) != 0:
         error = ctypes.get_errno()
         raise OSError(error, f"{name}: {os.strerror(error)}")
@@ -37,12 +37,12 @@ def _call_libc(name, *arguments):
 def namespace():
     """Moves this thread and its future children to a new network namespace."""
     with open("/proc/thread-self/ns/net") as original:
-        _call_libc("unshare", CLONE_NEWNET)
+        call_libc("unshare", CLONE_NEWNET)
         try:
             ip("link set lo up")
             yield
         finally:
-            _call_libc("setns", original.fileno(), CLONE_NEWNET)
+            call_libc("setns", original.fileno(), CLONE_NEWNET)
 
 
 def tap_name(nic, side):

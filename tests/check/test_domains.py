@@ -1,0 +1,47 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Tests `kemarictl check` and `import` on domains as people have them."""
+
+import re
+
+import pytest
+
+from kmrtest.component import kemarictl, program, run
+from kmrtest.domains import SAMPLES, Domain, each_sample
+
+pytestmark = [pytest.mark.quick, pytest.mark.parallel]
+
+RISKS = {
+    "05-scsi-without-controller": ["a disk"],
+    "19-efi-with-template": ["the firmware"],
+    "20-tpm-and-sata": ["the TPM", "the firmware", "a disk"],
+    "21-virt-manager": [],
+    "30-from-vmware": ["the firmware", "a disk", "a NIC"],
+    "39-good-uefi": [],
+}
+
+
+def offline(errors):
+    """Drops the errors that are found only if the emulator is installed."""
+    return sorted(error for error in errors
+                  if "Kemari's emulator does not know" not in error)
+
+
+@each_sample
+def test_errors_are_found_and_advice_fixes_them(sample, workdir):
+    domain = Domain(sample, workdir)
+    assert offline(domain.errors()) == offline(domain.expected_errors())
+    unfixable = domain.follow_advice()
+    assert domain.errors(ignore=unfixable) == set()
+
+
+@pytest.mark.parametrize("sample", RISKS)
+def test_import_names_risks_to_guest(sample, workdir):
+    output = kemarictl("import", SAMPLES / f"{sample}.xml", "--disks=own",
+                       f"--output={workdir}/vm.xml", status=None)
+    assert re.findall(r"(\w+) +guest: (\w+ \w+)", output) == [
+        ("ERROR", risk) for risk in RISKS[sample]]
+
+
+def test_tpm_state_survives_stop():
+    assert 'persistent_state="yes"' in run(program("tests/check/derive"),
+                                           SAMPLES / "20-tpm-and-sata.xml")

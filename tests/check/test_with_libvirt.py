@@ -1,0 +1,150 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Lets libvirt and the engine judge the advice of `kemarictl check`."""
+
+import functools
+import json
+from xml.etree import ElementTree
+
+import pytest
+
+from kmrtest import build
+from kmrtest.component import TIMEOUT, Process, children, program, run
+from kmrtest.domains import Domain, each_sample
+
+pytestmark = pytest.mark.parallel
+
+# The patched emulator is mounted over the distribution's.
+EMULATOR = "/usr/bin/qemu-system-x86_64"
+ORDINARY_DOMAIN = f"""<domain type='qemu'>
+<name>web1</name><memory unit='MiB'>256</memory><vcpu>2</vcpu>
+<os><type arch='x86_64' machine='q35'>hvm</type></os>
+<features><acpi/><apic/><vmport state='off'/></features>
+<devices><emulator>{EMULATOR}</emulator>
+<disk type='network' device='disk'><driver name='qemu' type='raw'/>
+<source protocol='nbd' name='web1'><host name='192.0.2.7' port='10809'/>
+</source><target dev='vda' bus='virtio'/></disk>
+<interface type='bridge'><source bridge='br0'/><model type='virtio'/>
+</interface>
+<graphics type='vnc'/><video><model type='virtio'/></video>
+<memballoon model='virtio' freePageReporting='on'/>
+</devices></domain>
+"""
+PREPARE = json.dumps({"execute": "x-kemari-prepare", "arguments": {
+    "instance": "11111111-2222-4333-8444-555555555555",
+    "peer": "66666666-2222-4333-8444-555555555555", "generation": 1}})
+
+
+@pytest.fixture(scope="module")
+def on_host(tmp_path_factory):
+    """Runs a command in namespaces with a libvirtd and the patched emulator."""
+    command = [build.TESTS / "unit/libvirt-sandbox", "sh", "-c",
+               "echo ready; cat"]
+    log = tmp_path_factory.mktemp("libvirt") / "sandbox.log"
+    with Process(command, log) as sandbox:
+        sandbox.wait_output("ready")
+        [unshare] = children(sandbox.pid)
+        [init] = children(unshare)
+        inside = functools.partial(run, "nsenter", "--target", init, "--mount",
+                                   "--net", "--pid", "--ipc", "--uts")
+        inside("mount", "--bind", build.emulator(), EMULATOR)
+        inside("ip", "link", "add", "br0", "type", "bridge")
+        yield inside
+        sandbox.communicate(timeout=TIMEOUT)
+
+
+@pytest.fixture
+def kemarictl(on_host):
+    return functools.partial(on_host, program("kemarictl"))
+
+
+def set_backend(device, kind, *obsolete):
+    device.set("type", kind)
+    device[:] = [child for child in device
+                 if child.tag not in ("source", *obsolete)]
+
+
+def use_local_backends(tree, directory):
+    """Gives the guest's devices backends that this machine has."""
+    for cpu in tree.findall("cpu"):
+        if cpu.get("mode") != "custom":
+            for name in "mode", "migratable", "match":
+                cpu.attrib.pop(name, None)
+        cpu.set("check", "none")
+    for disk in tree.findall("devices/disk"):
+        set_backend(disk, "file", "backingStore", "auth")
+        if disk.get("device") != "cdrom":
+            driver = disk.find("driver[@type]")
+            image = directory / disk.find("target").get("dev")
+            run("qemu-img", "create", "-f",
+                "raw" if driver is None else driver.get("type"), image, "1M")
+            ElementTree.SubElement(disk, "source", file=str(image))
+    for nic in tree.findall("devices/interface"):
+        set_backend(nic, "bridge", "target", "virtualport", "filterref",
+                    "bandwidth")
+        ElementTree.SubElement(nic, "source", bridge="br0")
+    for tag, kind in ("serial", "pty"), ("console", "pty"), ("channel", "unix"):
+        for device in tree.findall(f"devices/{tag}"):
+            set_backend(device, kind, "log", "protocol")
+    for graphics in tree.findall("devices/graphics"):
+        graphics.clear()
+        graphics.attrib.update(type="vnc", autoport="yes")
+
+
+@each_sample
+def test_advised_domain_starts_and_is_accepted(on_host, sample, workdir):
+    domain = Domain(sample, workdir, EMULATOR, on_host)
+    assert domain.errors() == domain.expected_errors()
+    unfixable = domain.follow_advice()
+    assert domain.errors(ignore=unfixable) == set()
+    if unfixable:
+        return
+    # The CPU modes host-model and host-passthrough need KVM.
+    assert [finding for finding in domain.check()["findings"]
+            if finding["element"] == "libvirt"
+            and "host-" not in finding["text"]] == []
+
+    tree = ElementTree.parse(domain.path)
+    use_local_backends(tree, workdir)
+    tree.write(domain.path)
+    domain.path.write_text(
+        on_host(program("tests/check/derive"), domain.path, stderr=None))
+    name = tree.findtext("name").strip()
+    on_host("virsh", "create", domain.path, "--paused")
+    try:
+        reply = on_host("virsh", "qemu-monitor-command", name, PREPARE)
+        assert "return" in json.loads(reply), reply
+    finally:
+        on_host("virsh", "destroy", name)
+
+
+def test_import_from_libvirt(on_host, kemarictl, workdir):
+    original, result = workdir / "original.xml", workdir / "web1.xml"
+    original.write_text(ORDINARY_DOMAIN)
+    command = "import", "web1", f"--output={result}"
+    assert "failed to get domain" in kemarictl(*command, status=1)
+    on_host("virsh", "define", original)
+    try:
+        assert "can't be protected: " in kemarictl("check", original, status=1)
+        assert ("--keep-nvram --keep-tpm web1\n  pcs resource create web1"
+                in kemarictl(*command))
+        assert "can be protected" in kemarictl("check", result)
+        assert "is there already" in kemarictl(*command, status=1)
+    finally:
+        on_host("virsh", "undefine", "web1")
+
+
+@pytest.mark.parametrize("sample", ["19-efi-with-template", "20-tpm-and-sata"])
+def test_risky_import_needs_consent(kemarictl, workdir, sample):
+    command = ("import", Domain(sample, workdir, EMULATOR).path, "--disks=own",
+               f"--output={workdir}/vm.xml")
+    assert "then add --allow-guest-changes" in kemarictl(*command, status=1)
+    assert "WARNING  guest: " in kemarictl(*command, "--allow-guest-changes")
+
+
+def test_import_without_secure_boot_needs_no_consent(kemarictl, workdir):
+    path = Domain("19-efi-with-template", workdir, EMULATOR).path
+    path.write_text(path.read_text().replace(".ms.", ".")
+                    .replace("enabled='yes'", "enabled='no'")
+                    .replace(" secure='yes'", ""))
+    assert "is written" in kemarictl("import", path, "--disks=own",
+                                     f"--output={workdir}/vm.xml")

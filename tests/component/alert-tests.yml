@@ -1,0 +1,96 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+# What the alerts of cluster-configs/prometheus-rules.yml do; for promtool.
+rule_files: [../../cluster-configs/prometheus-rules.yml]
+evaluation_interval: 15s
+tests:
+  - name: a mismatch is found, and repaired
+    interval: 1m
+    input_series:
+      - series: 'kemari_quorate{instance="node1"}'
+        values: '1x9'
+      - series: 'kemari_vm_mismatch_bytes{instance="node1",vm="vm0"}'
+        values: '65536x4 0x4'
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: KemariReplicasDiffer
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              vm: vm0
+            exp_annotations:
+              summary: "one replica of vm0 is damaged"
+              description: "Where, and how to choose the good one: kemarictl status vm0"
+      - eval_time: 8m
+        alertname: KemariReplicasDiffer
+        exp_alerts: []
+
+  - name: a VM without its standby, a node that was cut off and is behind
+    interval: 15s
+    input_series:
+      - series: 'kemari_quorate{instance="node1"}'
+        values: '1x60'
+      - series: 'kemari_quorate{instance="node2"}'
+        values: '0x60'
+      - series: 'kemari_vm_verdict{instance="node1",vm="vm0"}'
+        values: '0x4 1x55'
+      - series: 'kemari_vm_verdict{instance="node2",vm="vm0"}'
+        values: '2x60'
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: KemariVmUnprotected
+        exp_alerts: []
+      - eval_time: 10m
+        alertname: KemariVmUnprotected
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              vm: vm0
+            exp_annotations:
+              summary: "vm0 has had no standby for 5 minutes"
+              description: "If its host fails now, it boots anew. Why: kemarictl status vm0"
+      - eval_time: 10m
+        alertname: KemariVmDown
+        exp_alerts: []
+
+  - name: a VM that is down, a kemarid that is gone, a host that fails
+    interval: 15s
+    input_series:
+      - series: 'kemari_quorate{instance="node1"}'
+        values: '1x20'
+      - series: 'kemari_vm_verdict{instance="node1",vm="vm0"}'
+        values: '2x20'
+      - series: 'kemari_up{instance="node2"}'
+        values: '0x20'
+      - series: 'kemari_node_health{instance="node1",node="node3",colour="red"}'
+        values: '1x20'
+      - series: 'kemari_node_health{instance="node1",node="node3",colour="yellow"}'
+        values: '0x20'
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: KemariVmDown
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              vm: vm0
+            exp_annotations:
+              summary: "vm0 does not run, or waits for a decision"
+              description: "On a node of the cluster: kemarictl status vm0"
+      - eval_time: 3m
+        alertname: KemariNoDaemon
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              instance: node2
+            exp_annotations:
+              summary: "no kemarid answers on node2"
+              description: "VMs there run on, and can't be taken over by it: systemctl status kemarid"
+      - eval_time: 3m
+        alertname: KemariNodeHardware
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              node: node3
+              colour: red
+            exp_annotations:
+              summary: "the hardware of node3 is red"
+              description: "On a node of the cluster: kemarictl health"

@@ -1,0 +1,229 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Tests how kemarictl presents fixed replies of kemarid and Pacemaker."""
+
+import json
+import shlex
+import signal
+import time
+
+import pytest
+
+from kmrtest.component import cases, kemarictl, program
+
+pytestmark = [pytest.mark.quick, pytest.mark.parallel,
+              pytest.mark.usefixtures("kemarid_stub")]
+
+FENCE_DEVICE = ("<resource resource_agent='stonith:fence_ipmilan' "
+                "active='true' failed='false'/>")
+UPGRADES = 'APT::Periodic::Unattended-Upgrade "1";\n'
+BLACKLIST = 'Unattended-Upgrade::Package-Blacklist:: "corosync";\n'
+REBOOT = 'Unattended-Upgrade::Automatic-Reboot "true";\n'
+
+
+def promotable(*names):
+    return "".join("<clone id='c' multi_state='true' disabled='false'>"
+                   f"<resource id='{name}'/></clone>" for name in names)
+
+
+def doctor_here():
+    return kemarictl("doctor", "--here", status=1)
+
+
+@pytest.fixture
+def set_output(fake_command):
+    return lambda name, text: fake_command(name, f"echo {shlex.quote(text)}")
+
+
+@pytest.fixture(autouse=True)
+def pacemaker(fake_command, set_output):
+    """Sets the resources and nodes that crm_mon shows. Until then it fails."""
+    def configure(resources, *nodes):
+        online = "".join(f"<node name='{node}' online='true'/>"
+                         for node in nodes)
+        set_output("crm_mon", f"<pacemaker-result><nodes>{online}</nodes>"
+                   f"<resources>{resources}</resources></pacemaker-result>")
+
+    fake_command("crm_mon", "exit 1")
+    return configure
+
+
+def test_status_table(monkeypatch):
+    monkeypatch.setenv("TZ", "UTC-1")
+    text = kemarictl("status", status=1)
+    assert "WARNING: 1 of 2 VMs protected; 2 nodes, quorate" in text
+    assert "vm0  syncing 40%  node1  " in text
+    assert "  a <b> & c" in text
+    assert ("vm1  protected    node1    node2    3 ms  2026-02-03 15:02:11"
+            in text)
+    assert "old  stopped" in text
+
+
+def test_status_of_one_vm():
+    text = kemarictl("status", "vm0", status=1)
+    assert "vm0: syncing 40% (node1): a <b> & c" in text
+    assert "primary   node1" in text
+    assert "p50 1  p95 2  p99 3  max 4 us" in text
+
+
+def test_status_warns_of_unreadable_sectors():
+    assert "worn: protected" in kemarictl("status", "worn", status=1)
+
+
+def test_status_hides_vm_without_resource(pacemaker):
+    pacemaker(promotable("vm0", "vm1"))
+    assert "(1 without a resource any more" in kemarictl("status", status=1)
+    assert "old  stopped" in kemarictl("status", "--all", status=1)
+
+
+def test_status_is_critical_if_enabled_vm_is_down(pacemaker):
+    pacemaker(promotable("vm0", "vm1", "vm2"))
+    assert ("CRITICAL: 1 of 3 VMs protected, 1 down; 2 nodes, quorate"
+            in kemarictl("status", status=2))
+    assert "old: stopped" in kemarictl("status", "old", status=2)
+
+
+def test_status_accepts_non_promotable_and_disabled_vms(pacemaker):
+    pacemaker("<resource id='vm0'/>" + promotable("vm1")
+              + "<resource id='vm2' target_role='Stopped'/>")
+    assert ("OK: 1 of 1 VMs protected, 1 without promotable; 2 nodes"
+            in kemarictl("status"))
+    assert "old: stopped" in kemarictl("status", "old")
+
+
+def test_status_accepts_disabled_clone(pacemaker):
+    pacemaker("<clone disabled='true'><resource id='vm0'/></clone>")
+    assert "OK: 1 of 1 VMs protected; 2 nodes" in kemarictl("status")
+
+
+def test_status_as_json():
+    pair = json.loads(kemarictl("--output-as=json", "status"))["pairs"][0]
+    assert (pair["name"], pair["progress"]) == ("vm0", 40)
+
+
+def test_status_as_xml():
+    assert ("<reason>a &lt;b&gt; &amp; c</reason>"
+            in kemarictl("status", "--output-as=xml"))
+
+
+def test_doctor_finds_missing_daemons(pacemaker):
+    pacemaker(FENCE_DEVICE, "node1", "node3")
+    text = doctor_here()
+    assert "ERROR    kemarid      libvirt is away" in text
+    assert ("WARNING  hardware     of node1 is not watched (no kemari-mced)"
+            in text)
+    assert "ERROR    nodes        node3 has no kemarid" in text
+
+
+def test_doctor_wants_tested_fencing(pacemaker, set_output):
+    pacemaker(promotable("vm0"))
+    assert "ERROR    fencing      has no device that works" in doctor_here()
+    pacemaker(FENCE_DEVICE, "node1", "node3")
+    assert "WARNING  fencing      was not tried" in doctor_here()
+    set_output("stonith_admin", "reboot of node2 successful: delegate=node1")
+    assert "ok       fencing      1 device" in doctor_here()
+
+
+def test_doctor_wants_encryption(set_output):
+    set_output("corosync-cmapctl", "totem.crypto_cipher (str) = none")
+    assert "ERROR    encryption   corosync has none" in doctor_here()
+    set_output("corosync-cmapctl", "totem.crypto_cipher (str) = aes256")
+    assert "ok       encryption   aes256" in doctor_here()
+
+
+def test_doctor_warns_of_unattended_upgrades(set_output):
+    warning = "WARNING  updates      unattended-upgrades may"
+    set_output("apt-config", UPGRADES)
+    assert f"{warning} restart corosync" in doctor_here()
+    set_output("apt-config", UPGRADES + BLACKLIST)
+    assert "ok       updates" in doctor_here()
+    set_output("apt-config", UPGRADES + BLACKLIST + REBOOT)
+    assert f"{warning} reboot" in doctor_here()
+
+
+def test_doctor_compares_all_nodes():
+    text = kemarictl("doctor", status=1)
+    assert "ERROR    nodes        node3 did not answer" in text
+    assert ("ok       clock        node1: synchronised\n"
+            "ERROR    clock        node2: stands\n"
+            "WARNING  clock        of node2 is 60 s behind ours") in text
+    assert "ok       updates      node1, node2: restart nothing" in text
+    assert ("of the emulator differ (node1: QEMU 10.0.7, node2: QEMU 10.0.8)"
+            in text)
+    assert "WARNING  processors   differ" in text
+    assert ("WARNING  memory       10.0 GiB are used, and without node1 there "
+            "are 4.0") in text
+    assert "2 errors, 4 warnings" in text
+    assert '"severity": "error"' in kemarictl("doctor", "--output-as=json",
+                                              status=1)
+
+
+def test_protect_reports_protected_vm(pacemaker):
+    pacemaker(promotable("vm1"))
+    assert ("vm1 is protected: it runs on node1, its standby is on node2"
+            in kemarictl("protect", "vm1"))
+
+
+@cases("name", known_vm="vm0", unknown_vm="new")
+def test_protect_needs_resource(pacemaker, name):
+    pacemaker(promotable("vm1"))
+    assert (f"{name} has no resource: pcs resource create {name} "
+            in kemarictl("protect", name, status=1))
+
+
+def test_protect_needs_promotable_resource(pacemaker):
+    pacemaker("<resource id='vm0'/>")
+    assert ("vm0 has a resource without promotable: pcs"
+            in kemarictl("protect", "vm0", status=1))
+
+
+def test_protect_waits_for_new_resource(pacemaker, spawn):
+    pacemaker(promotable("new"))
+    protect = spawn(program("kemarictl"), "protect", "new")
+    protect.wait_output("Pacemaker has not started it yet")
+
+
+def test_metric_values():
+    text = kemarictl("metrics")
+    assert 'kemari_vm_state{vm="vm0",state="syncing"} 1' in text
+    assert 'kemari_vm_freeze_seconds{vm="vm0",quantile="0.95"} 2e-06' in text
+    assert 'kemari_vm_unreadable_bytes{vm="vm1"} 0' in text
+    assert 'kemari_node_health{node="node1",colour="green"} 1' in text
+
+
+def test_event_list():
+    assert "node1 vm0: SOLO -> SYNCING (x)" in kemarictl("events", "--verbose")
+    assert "nothing yet" in kemarictl("events", "vm0")
+    assert '"to": "SYNCING"' in kemarictl("events", "--output-as=json")
+
+
+@cases("command, status, received",
+       resource=("resource monitor vm0 --config=/x --timeout-ms=50 'a=b c'", 8,
+                 "[resource][monitor][vm0][config=/x][timeout-ms=50][a=b c]"),
+       fence=("fence node2 --action=off --confirm-ms=7", 1,
+              "[fence][node2][action=off][confirm-ms=7]"),
+       fence_status=("fence --status node2", 1, "[fence][--status][node2]"),
+       handover=("handover vm0", 1, "[handover][vm0]"))
+def test_arguments_reach_kemarid(command, status, received):
+    assert received in kemarictl(*shlex.split(command), status=status)
+
+
+@pytest.mark.parametrize("command", ["handover", "drill"])
+def test_error_of_kemarid_is_shown(command):
+    assert "it failed" in kemarictl(command, "vm1", status=1)
+
+
+def test_frozen_kemarid_times_out(kemarid_stub):
+    """The kernel still accepts the connection."""
+    kemarid_stub.send_signal(signal.SIGSTOP)
+    began = time.monotonic()
+    assert "did not answer" in kemarictl("resource", "monitor", "vm0",
+                                         "--timeout-ms=300", status=1)
+    assert time.monotonic() - began < 10, "the default timeout was used"
+
+
+def test_death_of_kemarid_is_noticed_before_timeout(kemarid_stub, spawn):
+    fence = spawn(program("kemarictl"), "fence", "never")
+    kemarid_stub.wait_output("not answering")
+    kemarid_stub.kill()
+    assert fence.wait(10) == 3
+    assert "no kemarid" in fence.output()

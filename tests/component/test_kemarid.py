@@ -1,0 +1,157 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Tests how kemarid starts and reloads, without corosync and libvirt."""
+
+import contextlib
+import os
+import re
+import resource
+import signal
+from pathlib import Path
+
+import pytest
+
+from kmrtest.component import (PID_FILE, STATE_DIRECTORY, TIMEOUT, children,
+                               kemarictl, program, run, write_pid_file)
+from kmrtest.wait import assert_stays, wait_for
+
+pytestmark = [pytest.mark.quick, pytest.mark.parallel]
+
+CONFIG = Path("/run/kemari.conf")
+STATE_FILE = STATE_DIRECTORY / "vm0.state"
+INSTANCE = "6ac6d2b6-5a1e-4c52-8b1c-1d8d3b9f6f01"
+
+
+@pytest.fixture
+def start_kemarid(empty_state, spawn):
+    CONFIG.write_text("[node]\nname = node1\n")
+    return lambda: spawn(program("kemarid/kemarid"), "-f", "-c", CONFIG)
+
+
+@pytest.fixture
+def kemarid(start_kemarid, final_check):
+    """A kemarid that answers, and that must exit cleanly after the test."""
+    def check_exit():
+        assert daemon.stop() == 0
+
+    daemon = start_kemarid()
+    wait_for("kemarid to answer",
+             lambda: "kemari_up 1" in kemarictl("metrics"), TIMEOUT)
+    final_check(check_exit)
+    return daemon
+
+
+@contextlib.contextmanager
+def hung_file_system():
+    """Mounts a FUSE file system whose server never answers."""
+    path = Path("/run/hung")
+    path.mkdir()
+    with open("/dev/fuse", "r+b", buffering=0) as device:
+        options = f"fd={device.fileno()},rootmode=40000,user_id=0,group_id=0"
+        run("mount", "-i", "-t", "fuse", "-o", options, "hung", path,
+            pass_fds=[device.fileno()])
+        yield path
+
+
+@pytest.fixture
+def orphan(empty_state, spawn):
+    """A process that an earlier kemarid has recorded as its QEMU."""
+    process = spawn("sleep", "infinity")
+    write_pid_file(pid=process.pid, start=process.start_time(),
+                   instance=INSTANCE, want="promoted", alone=0)
+    return process
+
+
+def test_start_fails_if_domain_xml_hangs(kemarid, spawn):
+    with hung_file_system() as hung:
+        start = spawn(program("kemarictl"), "resource", "start", "vm0",
+                      f"--config={hung}/vm0.xml", "--timeout-ms=30000",
+                      "promotable=1")
+        wait_for("kemarid's reader", lambda: children(kemarid.pid), TIMEOUT)
+        kemarictl("events")
+        assert start.poll() is None, "kemarid answered only after the start"
+        assert start.wait(TIMEOUT) == 1
+    assert "vm0.xml: not read within" in start.output()
+
+
+def test_sighup_reloads_configuration(kemarid):
+    kemarid.send_signal(signal.SIGHUP)
+    kemarid.wait_output(f"read {CONFIG} again")
+
+
+def test_reload_names_bad_line(kemarid):
+    CONFIG.write_text(CONFIG.read_text() + "nonsense\n")
+    kemarid.send_signal(signal.SIGHUP)
+    kemarid.wait_output(f"stays as it was: {CONFIG}:3:")
+
+
+def test_reload_gives_up_on_hung_file(kemarid):
+    with hung_file_system() as hung:
+        CONFIG.unlink()
+        CONFIG.symlink_to(hung / "kemari.conf")
+        kemarid.send_signal(signal.SIGHUP)
+        kemarid.wait_output("stays as it was: .*does not answer")
+
+
+def test_state_is_read_before_anything_is_written(orphan, start_kemarid):
+    """An earlier write would declare a running QEMU dead."""
+    def is_reading():
+        return str(STATE_FILE) in run("ls", "-l", f"/proc/{daemon.pid}/fd",
+                                      status=None)
+
+    identity = PID_FILE.read_text().partition("want=")[0]
+    # The read of a FIFO lasts until the test closes it.
+    os.mkfifo(STATE_FILE)
+    with open(STATE_FILE, "r+b", buffering=0):
+        daemon = start_kemarid()
+        wait_for("kemarid to open its state file", is_reading, TIMEOUT)
+        assert_stays("kemarid reads, and replaces no file", lambda: (
+            is_reading() and STATE_FILE.is_fifo() and PID_FILE.read_text()), 1)
+    daemon.wait_output("can't be used")
+    daemon.wait_output("vm0: .*found running")
+    assert PID_FILE.read_text().partition("want=")[0] == identity
+
+
+def test_recording_is_written_on_request_and_on_crash(orphan, start_kemarid):
+    replay = program("tests/sim/replay")
+    STATE_FILE.touch()
+    daemon = start_kemarid()
+    daemon.wait_output("vm0: .*found running")
+    recording = kemarictl("recording").strip()
+    assert re.search("(STOPPED|IDLE): adopt", run(replay, recording))
+
+    resource.prlimit(daemon.pid, resource.RLIMIT_CORE, (0, 0))
+    daemon.send_signal(signal.SIGABRT)
+    assert daemon.wait(TIMEOUT) == -signal.SIGABRT
+    assert ": adopt" in run(replay, f"{recording}.crash")
+
+
+def test_abandoned_start_is_remembered_until_state_is_saved(start_kemarid):
+    """With a full disk, only /run records that a start was abandoned.
+
+    If a restart lost that, kemarid would adopt a QEMU that was declared dead.
+    """
+    def state_names_qemu():
+        # kemarid may have moved the damaged file away.
+        with contextlib.suppress(FileNotFoundError):
+            return "\ninstance=" in STATE_FILE.read_text()
+
+    STATE_FILE.write_text("damaged\n")
+    write_pid_file(instance=INSTANCE, want="promoted")
+    with start_kemarid():
+        wait_for("the state file to name a QEMU", state_names_qemu, TIMEOUT)
+
+    write_pid_file(by="test", want="stopped", writes=9, late0=INSTANCE)
+    # The FIFO blocks the next write of the state file.
+    temporary = STATE_DIRECTORY / ".vm0.state.new"
+    temporary.unlink(missing_ok=True)
+    os.mkfifo(temporary)
+    with start_kemarid():
+        wait_for("the second kemarid to write to /run",
+                 lambda: "by=test" not in PID_FILE.read_text(), TIMEOUT)
+        assert f"late0={INSTANCE}" in PID_FILE.read_text()
+
+    temporary.unlink()
+    with start_kemarid():
+        wait_for("the third kemarid to drop the QEMU",
+                 lambda: not state_names_qemu(), TIMEOUT)
+        wait_for("/run to forget it", lambda: not PID_FILE.exists(), TIMEOUT)

@@ -1,0 +1,222 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Tests what `kemarictl replica` finds in real image files."""
+
+import json
+import os
+import shutil
+import struct
+import time
+from pathlib import Path
+
+import pytest
+
+from kmrtest.component import STATE_DIRECTORY, kemarictl, mount_tmpfs
+
+pytestmark = [pytest.mark.quick, pytest.mark.parallel]
+
+XML, NVRAM, A, B, C = (Path("/run", name) for name in (
+    "vm.xml", "nvram", "small/a", "b", "small/c"))
+METADATA = STATE_DIRECTORY / "vm.replica"
+INTACT, ADDED, EXTENDED, EMPTIED, CHANGED, UNUSABLE = range(1, 7)
+MIB = 1 << 20
+
+
+def define(**images):
+    disks = "".join(f"<disk type='file'><source file='{path}'/>"
+                    f"<target dev='{target}'/></disk>"
+                    for target, path in images.items())
+    XML.write_text("<domain type='kvm'><name>vm</name><memory>65536</memory>"
+                   f"<os><type>hvm</type><nvram>{NVRAM}</nvram></os>"
+                   f"<devices>{disks}</devices></domain>")
+
+
+def write(path, data=b"x", offset=0):
+    time.sleep(0.011)  # An mtime has the resolution of the kernel's tick.
+    with open(path, "r+b") as file:
+        file.seek(offset)
+        file.write(data)
+
+
+def store(op="inspect", **request):
+    return json.loads(kemarictl(
+        "replica", "vm", stderr=None,
+        input=json.dumps({"op": op, "config": str(XML), **request})))
+
+
+def images():
+    return store()["replica"]["images"]
+
+
+def fingerprint():
+    """Returns kmr_replica_fingerprint() of a replica without a history."""
+    found, total = store()["replica"], 14695981039346656037
+    for byte in struct.pack("5Q", int(found["stamp"], 16),
+                            int(found["defined_vm"], 16), 0,
+                            int(found["meta"]["instance"], 16), 0):
+        total = (total ^ byte) * 1099511628211 % 2**64
+    return f"{total:x}"
+
+
+def accept(**request):
+    return store("accept", meta={"instance": "1", "open": True},
+                 **{"fingerprint": fingerprint(), **request})
+
+
+def close():
+    return store("close", instance="1", meta={"instance": "1"})
+
+
+@pytest.fixture(autouse=True)
+def empty_images(empty_state):
+    mount_tmpfs(A.parent, "size=3m")
+    for path in A, B, C:
+        path.touch()
+        os.truncate(path, 2 * MIB)
+    define(vda=A, vdb=B)
+
+
+def run_guest():
+    assert accept()["done"]
+    NVRAM.write_text("variables")
+    write(A)
+    write(B)
+
+
+def stop_guest():
+    run_guest()
+    assert close()["replica"]["images"] == INTACT
+
+
+def test_data_far_inside():
+    assert store()["replica"]["empty"]
+    write(B, offset=5000 * MIB)
+    assert not store()["replica"]["empty"]
+
+
+def test_space_is_summed_for_each_file_system():
+    define(vda=A, vdb=B, vdc=C)
+    room = f",vda={2 * MIB},vdb={2 * MIB}"
+    assert "it needs 5 MiB" in accept(room=f"{room},vdc={2 * MIB}")["why"]
+    assert accept(room=room)["done"]
+
+
+def test_change_between_decision_and_start():
+    before = fingerprint()
+    write(A)
+    assert not accept(fingerprint=before)["done"]
+    assert not METADATA.exists()
+
+
+def test_chown_and_rename_change_nothing():
+    stop_guest()
+    os.chown(A, 1, 1)
+    A.rename(C)
+    assert images() == UNUSABLE
+    define(vda=C, vdb=B)
+    assert images() == INTACT
+
+
+def test_copy_with_the_same_times():
+    stop_guest()
+    shutil.copy2(A, C)
+    C.rename(A)
+    assert images() == CHANGED
+
+
+def test_one_disk_emptied():
+    stop_guest()
+    write(B, b"\0")
+    assert images() == EMPTIED
+
+
+def test_guest_zeroes_a_disk():
+    run_guest()
+    write(B, b"\0")
+    assert close()["replica"]["images"] == INTACT
+
+
+def test_uefi_variables_change():
+    stop_guest()
+    write(NVRAM)
+    assert images() == CHANGED
+    NVRAM.unlink()
+    assert images() == EMPTIED
+
+
+def test_disks_of_the_xml():
+    stop_guest()
+    define(vda=B, vdb=A)
+    assert images() == CHANGED
+    define(vda=A, vdb=B, vdc=C)
+    assert images() == ADDED
+    write(C)
+    assert images() == EXTENDED
+    define(vda=A, sda=C)
+    assert images() == CHANGED
+
+
+def test_moved_away_while_open():
+    run_guest()
+    A.rename(C)
+    assert close()["replica"]["images"] == UNUSABLE
+    C.rename(A)
+    assert images() == INTACT
+
+
+def test_written_after_crash_was_noticed():
+    run_guest()
+    found = store()["replica"]
+    assert found["meta"]["crashed"]
+    assert found["images"] == INTACT
+    write(A)
+    assert images() == CHANGED
+
+
+def test_written_long_after_a_crash():
+    run_guest()
+    stored = json.loads(METADATA.read_text())
+    stored["alive"] = f"{time.time_ns() - 130 * 10**9:x}"
+    METADATA.write_text(json.dumps(stored))
+    os.utime(METADATA, (0, 0))
+    assert images() == CHANGED
+
+
+def test_older_image_after_a_crash():
+    run_guest()
+    shutil.copy2(B, C)
+    write(B)
+    store("update", instance="1", meta={"instance": "1", "open": True})
+    shutil.copy2(C, B)
+    assert images() == CHANGED
+
+
+def test_dropped_disk_comes_back_empty():
+    stop_guest()
+    define(vda=A)
+    stop_guest()
+    define(vda=A, vdb=C)
+    assert images() == EMPTIED
+
+
+def test_disk_that_the_primary_lacks():
+    write(B)
+    assert "no such disk" in accept(room=",vda=0")["why"]
+    write(B, b"\0")
+    assert accept(room=",vda=0")["done"]
+
+
+def test_data_moves_into_a_base():
+    define(vda=A)
+    stop_guest()
+    define(vda=C)
+    XML.write_text(XML.read_text().replace("<target", (
+        f"<backingStore><source file='{A}'/></backingStore><target")))
+    assert not store()["replica"]["empty"]
+
+
+def test_damaged_metadata_vouches_for_nothing():
+    run_guest()
+    METADATA.write_text("{")
+    reply = close()
+    assert not reply["done"]
+    assert reply["replica"]["meta"]["instance"] == "0"

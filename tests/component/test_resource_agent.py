@@ -1,0 +1,228 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Tests ocf:kemari:vm with the real kemarictl, while no kemarid runs."""
+
+import os
+import re
+import time
+from pathlib import Path
+from xml.etree import ElementTree
+
+import pytest
+
+from kmrtest import build
+from kmrtest.component import TIMEOUT, cases, program, run, write_pid_file
+
+pytestmark = [pytest.mark.ci, pytest.mark.parallel]
+
+SUCCESS, ERR_GENERIC, ERR_UNIMPLEMENTED = 0, 1, 3
+ERR_INSTALLED, ERR_CONFIGURED, NOT_RUNNING = 5, 6, 7
+AGENT = "resource-agents/vm"
+EXAMPLE = build.TOP / "cluster-configs/vm0.xml"
+MISSING = "/etc/kemari/none.xml"
+PROMOTABLE = {"CRM_meta_promoted_max": 1, "CRM_meta_master_max": 1}
+CLONE_OPTIONS = {"interleave": "true", "notify": "true",
+                 "failure-timeout": "60s", "resource-stickiness": "INFINITY"}
+
+
+def run_without_parameters(action):
+    return run(program(AGENT), action, stderr=None,
+               env={"PATH": os.defpath, "OCF_ROOT": "/usr/lib/ocf"})
+
+
+@pytest.fixture(scope="module")
+def metadata():
+    return ElementTree.fromstring(run_without_parameters("meta-data"))
+
+
+@pytest.fixture
+def agent(isolated, workdir, monkeypatch):
+    """Runs an action, asserts its status, and returns its exit reason."""
+    monkeypatch.setenv("PATH", str(build.directory()), prepend=os.pathsep)
+
+    def act(action, status, **parameters):
+        __tracebackhide__ = True
+        # An action waits for a kemarid until shortly before its timeout.
+        parameters = {"config": EXAMPLE, "CRM_meta_timeout": 2000, **parameters}
+        environment = {f"OCF_RESKEY_{name}": str(value)
+                       for name, value in parameters.items()
+                       if value is not None}
+        environment.update(
+            os.environ, OCF_ROOT="/usr/lib/ocf", OCF_RESOURCE_INSTANCE="vm0",
+            HA_LOGFILE=workdir / "agent.log")
+        output = run(program(AGENT), action, status=status, env=environment,
+                     timeout=TIMEOUT)
+        return "\n".join(re.findall("(?m)^ocf-exit-reason:(.*)", output))
+
+    return act
+
+
+@pytest.fixture
+def without_kemarictl(agent, monkeypatch):
+    monkeypatch.setenv("PATH", os.defpath)
+    if Path("/usr/bin/kemarictl").exists():
+        run("mount", "--bind", "/dev/null", "/usr/bin/kemarictl")
+
+
+def test_metadata_is_valid(metadata):
+    # Which schemas are installed depends on the Debian release.
+    schemas = [path for path in ("/usr/share/pcs/data/ocf-1.1.rng",
+                                 "/usr/share/resource-agents/metadata.rng",
+                                 "/usr/share/resource-agents/ra-api-1.dtd")
+               if Path(path).exists()]
+    assert schemas
+    for schema in schemas:
+        kind = "--dtdvalid" if schema.endswith(".dtd") else "--relaxng"
+        run("xmllint", "--noout", "--nonet", kind, schema, "-",
+            input=ElementTree.tostring(metadata, "unicode"))
+
+
+def test_metadata_has_all_actions_with_timeout_units(metadata):
+    actions = metadata.findall(".//action")
+    assert {action.get("name") for action in actions} >= {
+        "start", "stop", "promote", "demote", "monitor", "notify",
+        "migrate_to", "migrate_from", "validate-all", "meta-data"}
+    for action in actions:
+        assert not action.get("timeout").isdigit()
+
+
+def test_metadata_has_one_monitor_per_role(metadata):
+    first, second = metadata.findall(".//action[@name='monitor']")
+    assert [first.get("role"), second.get("role")].count("Promoted") == 1
+    assert first.get("interval") != second.get("interval")
+
+
+def test_metadata_has_the_parameters_that_are_used(metadata):
+    used = re.findall("OCF_RESKEY_([a-z_]+)", program(AGENT).read_text())
+    assert (sorted(each.get("name") for each in metadata.iter("parameter"))
+            == sorted({name.removesuffix("_default") for name in used}))
+
+
+def test_usage_names_actions():
+    assert run_without_parameters("usage").startswith("usage: vm {start|")
+
+
+def test_unknown_action(agent):
+    agent("dance", ERR_UNIMPLEMENTED)
+
+
+@cases("config, status, reason",
+       unset=(None, ERR_CONFIGURED, "config is missing"),
+       empty=("", ERR_CONFIGURED, "config is missing"),
+       relative=("vm0.xml", ERR_CONFIGURED, "not an absolute path: vm0.xml"),
+       long=("/" + "0" * 255, ERR_CONFIGURED, "more than 255 bytes"),
+       missing=(MISSING, ERR_INSTALLED, f"no such file: {MISSING}"),
+       nbd=(EXAMPLE, ERR_CONFIGURED, "NBD disk: set disks=reserved"))
+def test_start_refuses_config(agent, config, status, reason):
+    assert reason in agent("start", status, config=config)
+    assert not Path("/run/kemari").exists()
+
+
+def test_validation_refuses_config(agent):
+    assert "config is missing" in agent("validate-all", ERR_CONFIGURED,
+                                        config=None)
+    assert "no such file" in agent("validate-all", ERR_INSTALLED,
+                                   config=MISSING)
+    assert not Path("/run/kemari").exists()
+
+
+@cases("xml", malformed="<domain type='kvm'><name>vm0</name>",
+       unnamed="<domain type='kvm'><memory>1</memory></domain>")
+def test_start_refuses_domain(agent, workdir, xml):
+    (workdir / "vm.xml").write_text(xml)
+    assert "not a domain XML with a name" in agent("start", ERR_INSTALLED,
+                                                   config=workdir / "vm.xml")
+    assert not Path("/run/kemari").exists()
+
+
+def test_node_without_kemarictl_runs_nothing(agent, without_kemarictl):
+    agent("monitor", NOT_RUNNING)
+    agent("stop", SUCCESS)
+    assert "kemarictl is not installed" in agent("start", ERR_INSTALLED)
+
+
+def test_pid_file_without_kemarictl_is_an_error(agent, without_kemarictl):
+    write_pid_file(instance="x")
+    assert "kemarictl is not installed" in agent("stop", ERR_INSTALLED)
+    agent("monitor", ERR_INSTALLED)
+
+
+def test_probe_finds_nothing(agent):
+    agent("monitor", NOT_RUNNING, CRM_meta_interval=0)
+    agent("monitor", NOT_RUNNING, config=MISSING)
+
+
+@cases("config", valid=EXAMPLE, missing=MISSING, unset=None)
+def test_stop_succeeds_with_any_config(agent, config):
+    agent("stop", SUCCESS, config=config)
+
+
+@pytest.mark.parametrize("action", ["promote", "demote", "migrate_to",
+                                    "migrate_from"])
+def test_action_needs_kemarid(agent, action):
+    assert "kemarid" in agent(action, ERR_GENERIC)
+
+
+def test_failed_start_leaves_vm_name_for_stop(agent):
+    name = Path("/run/kemari/vm0.name")
+    assert "kemarid" in agent("start", ERR_GENERIC, disks="reserved")
+    assert name.read_text().strip() == "vm0"
+    agent("stop", SUCCESS, config=MISSING)
+    assert not name.exists()
+
+
+@cases("wrong", none={}, interleave={"interleave": "false"},
+       notify={"notify": ""}, failure_timeout={"failure-timeout": ""},
+       stickiness={"resource-stickiness": "100"},
+       all=dict.fromkeys(CLONE_OPTIONS, ""))
+def test_start_advises_clone_options(agent, fake_command, workdir, wrong):
+    fake_command("crm_resource", "\n".join(
+        f"case $* in *{name}) echo {value} ;; esac"
+        for name, value in (CLONE_OPTIONS | wrong).items()))
+    assert "kemarid" in agent("start", ERR_GENERIC, **PROMOTABLE)
+    advice = re.findall("pcs resource meta vm0-clone(.*)",
+                        (workdir / "agent.log").read_text())
+    assert "".join(advice).split() == [f"{name}={CLONE_OPTIONS[name]}"
+                                       for name in wrong]
+
+
+def test_process_with_reused_pid_is_spared(agent, spawn):
+    process = spawn("sleep", "infinity")
+    write_pid_file(pid=process.pid, start=process.start_time() + 1)
+    agent("monitor", NOT_RUNNING)
+    agent("stop", SUCCESS)
+    assert process.poll() is None
+
+
+def test_orphaned_qemu_is_found_and_stopped(agent, spawn):
+    process = spawn("sleep", "infinity")
+    write_pid_file(pid=process.pid, start=process.start_time())
+    assert str(process.pid) in agent("monitor", ERR_GENERIC)
+    agent("stop", SUCCESS, CRM_meta_timeout=None)
+    assert process.poll() is not None
+    agent("monitor", NOT_RUNNING)
+
+
+@cases("quorum, shutdown_ages, gives_up",
+       this_node_shuts_down=(1, {"node1": 0}, "no"),
+       other_node_shuts_down=(1, {"node2": 0}, "no"),
+       all_nodes_shut_down=(1, {"node1": 0, "node2": 0}, "yes"),
+       shutdown_escalates_soon=(1, {"node1": 1000}, "yes"),
+       no_quorum=(0, {}, "yes"))
+def test_whether_drain_gives_up(workdir, quorum, shutdown_ages, gives_up):
+    now = int(time.time())
+    online = "".join(
+        f"<node_state uname='{node}' crmd='online'><nvpair name='shutdown' "
+        f"value='{now - shutdown_ages.get(node, now)}'/></node_state>"
+        for node in ("node1", "node2"))
+    (workdir / "cib.xml").write_text(
+        f"<cib have-quorum='{quorum}'><primitive id='vm0'/>{online}"
+        "<node_state uname='node3' crmd='offline'/></cib>")
+    script = """
+        NODE=node1 RESOURCE=vm0
+        . "$0"
+        is_to_end() { false; }
+        cib_has() { xmllint --xpath "$1" cib.xml >&2; }
+        must_end && echo yes || echo no
+    """
+    assert run("sh", "-c", script, build.TOP / "resource-agents/drain.sh",
+               cwd=workdir, stderr=None).strip() == gives_up

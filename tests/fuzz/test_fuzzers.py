@@ -1,0 +1,65 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Fuzzes the parsers of a peer's bytes and of files; see README.md.
+
+--runs counts thousands of executions.
+"""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from kmrtest.component import run
+
+pytestmark = [pytest.mark.parallel, pytest.mark.timeout(1800)]
+
+# A peer must not be able to allocate memory that it does not fill.
+OPTIONS = "-timeout=60", "-rss_limit_mb=768", "-malloc_limit_mb=16"
+
+
+@pytest.fixture(scope="module")
+def build_directory(tmp_path_factory):
+    return tmp_path_factory.mktemp("fuzz")
+
+
+@pytest.fixture(scope="module",
+                params=["stream", "diff", "wire", "state", "mced"])
+def fuzzer(request, build_directory):
+    run(Path(__file__).with_name("build"), request.param, build_directory)
+    return build_directory / request.param
+
+
+def accepted(output):
+    """Returns the target's counts of the kinds of message that it accepted."""
+    return re.findall("(?m)^accepted:(.*)", output)[-1]
+
+
+@pytest.fixture
+def fuzz(fuzzer, workdir, seed, record_property):
+    """Runs the fuzzer. An input that fails is kept with the test's logs."""
+    def execute(thousands):
+        __tracebackhide__ = True
+        (workdir / "new").mkdir()
+        output = run(fuzzer, *OPTIONS, "-max_len=2048", "-verbosity=0",
+                     f"-seed={seed}", f"-runs={thousands * 1000}", "new",
+                     f"{fuzzer}-corpus", cwd=workdir)
+        record_property("accepted", accepted(output))
+
+    return execute
+
+
+@pytest.mark.ci
+def test_corpus_has_each_kind_of_message(fuzzer, workdir):
+    """A fuzzer would hardly get past the first check of a missing kind."""
+    inputs = sorted(Path(f"{fuzzer}-corpus").iterdir())
+    assert inputs
+    assert " 0 " not in accepted(run(fuzzer, *OPTIONS, *inputs, cwd=workdir))
+
+
+@pytest.mark.ci
+def test_mutations(fuzz):
+    fuzz(30)
+
+
+def test_many_mutations(fuzz, runs):
+    fuzz(runs or 500)

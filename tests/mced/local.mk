@@ -1,0 +1,25 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+# The tests of kemari-mced; included by Makefile.am.
+EXTRA_DIST += tests/mced/conftest.py tests/mced/days tests/mced/formats \
+	tests/mced/recorded tests/mced/test_daemon.py tests/mced/test_days.py \
+	tests/mced/test_overhead.py tests/mced/test_rasdaemon.py
+
+noinst_PROGRAMS += tests/mced/mkpages
+tests_mced_mkpages_LDADD = $(mced_libs)
+
+if HAVE_CMOCKA
+mced_tests = tests/mced/test_disks tests/mced/test_hwdecode \
+	tests/mced/test_pages tests/mced/test_policy
+check_PROGRAMS += $(mced_tests)
+TESTS += $(mced_tests)
+
+# tests/unit/test_adapters.py runs this program as root.
+noinst_PROGRAMS += tests/mced/test_sources
+
+tests_mced_test_disks_LDADD = $(mced_libs) $(CMOCKA_LIBS)
+tests_mced_test_hwdecode_LDADD = $(mced_libs) $(CMOCKA_LIBS)
+tests_mced_test_pages_LDADD = $(mced_libs) $(CMOCKA_LIBS)
+tests_mced_test_policy_LDADD = $(mced_libs) $(CMOCKA_LIBS)
+tests_mced_test_sources_LDADD = $(mced_libs) $(CMOCKA_LIBS)
+tests_mced_test_pages_CFLAGS = $(AM_CFLAGS) -DTESTS='"$(abs_top_srcdir)/tests"'
+endif

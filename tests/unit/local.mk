@@ -1,0 +1,120 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+# The C unit tests. A program's source file has the program's name.
+
+EXTRA_DIST += tests/unit/README.md tests/unit/libvirt-sandbox \
+	tests/unit/loop_help.h tests/unit/test_adapters.py \
+	tests/unit/test_cpg.sh tests/unit/test_devices.sh \
+	tests/unit/test_fencewatch.sh tests/unit/test_make_check.py \
+	tests/unit/test_virt.sh
+TESTS += tests/unit/test_devices.sh
+
+noinst_PROGRAMS += tests/unit/ctl_server
+tests_unit_ctl_server_LDADD = $(kemari_libs)
+
+if HAVE_CMOCKA
+unit_tests = \
+	tests/unit/test_alone \
+	tests/unit/test_attr \
+	tests/unit/test_attrwatch \
+	tests/unit/test_check \
+	tests/unit/test_child \
+	tests/unit/test_config \
+	tests/unit/test_devices \
+	tests/unit/test_direct \
+	tests/unit/test_disks \
+	tests/unit/test_domxml \
+	tests/unit/test_eventlog \
+	tests/unit/test_events \
+	tests/unit/test_flapping \
+	tests/unit/test_group \
+	tests/unit/test_health \
+	tests/unit/test_image \
+	tests/unit/test_life \
+	tests/unit/test_loop \
+	tests/unit/test_missed \
+	tests/unit/test_moves \
+	tests/unit/test_network \
+	tests/unit/test_nodefence \
+	tests/unit/test_orders \
+	tests/unit/test_pair \
+	tests/unit/test_people \
+	tests/unit/test_place \
+	tests/unit/test_qmp \
+	tests/unit/test_qomwalk \
+	tests/unit/test_shared \
+	tests/unit/test_streamkey \
+	tests/unit/test_trouble \
+	tests/unit/test_virt_loop \
+	tests/unit/test_wire
+check_PROGRAMS += $(unit_tests)
+TESTS += $(unit_tests) tests/unit/test_uses
+
+# test_adapters.py runs these programs as root.
+noinst_PROGRAMS += \
+	tests/unit/test_cpg \
+	tests/unit/test_fencewatch \
+	tests/unit/test_monitor \
+	tests/unit/test_taps \
+	tests/unit/test_uses \
+	tests/unit/test_virt
+
+check_LIBRARIES = tests/unit/libcluster.a
+tests_unit_libcluster_a_SOURCES = tests/unit/cluster.c tests/unit/cluster.h
+
+core_test_libs = tests/unit/libcluster.a kemarid/libkmrcore.a $(CMOCKA_LIBS)
+tests_unit_test_alone_LDADD = $(core_test_libs)
+tests_unit_test_disks_LDADD = $(core_test_libs)
+tests_unit_test_flapping_LDADD = $(core_test_libs)
+tests_unit_test_group_LDADD = $(core_test_libs)
+tests_unit_test_health_LDADD = $(core_test_libs)
+tests_unit_test_life_LDADD = $(core_test_libs)
+tests_unit_test_missed_LDADD = $(core_test_libs)
+tests_unit_test_moves_LDADD = $(core_test_libs)
+tests_unit_test_network_LDADD = $(core_test_libs) $(kemari_libs)
+tests_unit_test_nodefence_LDADD = $(core_test_libs)
+tests_unit_test_orders_LDADD = $(core_test_libs)
+tests_unit_test_pair_LDADD = $(core_test_libs)
+tests_unit_test_people_LDADD = $(core_test_libs)
+tests_unit_test_place_LDADD = $(core_test_libs)
+tests_unit_test_trouble_LDADD = $(core_test_libs)
+tests_unit_test_wire_LDADD = $(core_test_libs)
+
+io_test_libs = $(kemari_libs) $(CPG_LIBS) $(QUORUM_LIBS) $(CMAP_LIBS) \
+	$(LIBVIRT_LIBS) $(XML_LIBS) $(JANSSON_LIBS) $(UUID_LIBS) \
+	$(FENCING_LIBS) $(CMOCKA_LIBS)
+tests_unit_test_attr_LDADD = $(io_test_libs)
+tests_unit_test_attrwatch_LDADD = $(io_test_libs)
+tests_unit_test_check_LDADD = $(io_test_libs)
+tests_unit_test_child_LDADD = $(io_test_libs)
+tests_unit_test_config_LDADD = $(io_test_libs)
+tests_unit_test_cpg_LDADD = $(io_test_libs)
+tests_unit_test_devices_LDADD = $(io_test_libs)
+tests_unit_test_direct_LDADD = $(io_test_libs)
+tests_unit_test_domxml_LDADD = $(io_test_libs)
+tests_unit_test_eventlog_LDADD = $(io_test_libs)
+tests_unit_test_events_LDADD = $(io_test_libs)
+tests_unit_test_fencewatch_LDADD = $(io_test_libs)
+tests_unit_test_image_LDADD = $(io_test_libs)
+tests_unit_test_loop_LDADD = $(io_test_libs)
+tests_unit_test_monitor_LDADD = $(io_test_libs)
+tests_unit_test_qmp_LDADD = $(io_test_libs)
+tests_unit_test_qomwalk_LDADD = $(io_test_libs)
+tests_unit_test_shared_LDADD = $(io_test_libs)
+tests_unit_test_streamkey_LDADD = $(io_test_libs)
+tests_unit_test_taps_LDADD = $(io_test_libs)
+tests_unit_test_uses_LDADD = $(io_test_libs)
+tests_unit_test_virt_LDADD = $(io_test_libs)
+tests_unit_test_virt_loop_LDADD = $(io_test_libs)
+
+fast_clock = tests/unit/fast_clock.c tests/unit/fast_clock.h
+fast_clock_ldflags = -Wl,--wrap=clock_gettime,--wrap=qb_loop_timer_add
+tests_unit_test_attr_SOURCES = tests/unit/test_attr.c $(fast_clock)
+tests_unit_test_attr_LDFLAGS = $(AM_LDFLAGS) $(fast_clock_ldflags)
+tests_unit_test_attrwatch_SOURCES = tests/unit/test_attrwatch.c $(fast_clock)
+tests_unit_test_attrwatch_LDFLAGS = $(AM_LDFLAGS) $(fast_clock_ldflags)
+
+tests_unit_test_config_CFLAGS = $(AM_CFLAGS) \
+	-DEXAMPLE='"$(abs_top_srcdir)/cluster-configs/kemari.conf"'
+tests_unit_test_events_SOURCES = tests/unit/test_events.c \
+	kemarid/kemarictl/ctl_events.c
+endif

@@ -1,0 +1,37 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Runs `make check`: the C unit tests, lint and the kept simulator seeds.
+
+No other test calls make in the build directory.
+"""
+
+import os
+import re
+import subprocess
+
+import pytest
+
+from kmrtest import build
+
+
+def log_excerpt(test):
+    log = (build.directory() / f"{test}.log").read_text(errors="replace")
+    lines = [line for line in log.splitlines()
+             if not re.match(r"\[ +(RUN|OK) +\]|.* 0 failed$", line)]
+    return "\n".join([f"--- make -C {build.directory()} check TESTS={test}",
+                      *lines[-60:]])
+
+
+@pytest.mark.quick
+def test_make_check():
+    # The extra job uses the time in which a unit test waits for a timer.
+    jobs = len(os.sched_getaffinity(0)) + 1
+    make = subprocess.run(
+        ["make", "--silent", f"--jobs={jobs}", "check"], text=True,
+        cwd=build.directory(), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE)
+    bad = re.findall(r"^(FAIL|ERROR|SKIP): (\S+)", make.stdout, re.MULTILINE)
+    if bad:
+        pytest.fail("\n\n".join([", ".join(map(" ".join, bad)),
+                                 *(log_excerpt(test) for _, test in bad)]),
+                    pytrace=False)
+    assert make.returncode == 0, "the test programs do not build"
+    assert "PASS: tests/unit/test_pair" in make.stdout, "cmocka is missing"
