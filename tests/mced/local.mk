@@ -4,8 +4,9 @@ EXTRA_DIST += tests/mced/conftest.py tests/mced/days tests/mced/formats \
 	tests/mced/recorded tests/mced/test_daemon.py tests/mced/test_days.py \
 	tests/mced/test_overhead.py tests/mced/test_rasdaemon.py
 
-noinst_PROGRAMS += tests/mced/mkpages
+noinst_PROGRAMS += tests/mced/mkpages tests/mced/stub
 tests_mced_mkpages_LDADD = $(mced_libs)
+tests_mced_stub_LDADD = $(kemari_libs)
 
 if HAVE_CMOCKA
 mced_tests = tests/mced/test_disks tests/mced/test_hwdecode \
