@@ -9,15 +9,12 @@ import pytest
 from kmrtest.engine import image
 from kmrtest.engine.faulty_disk import FAIL, HANG, ScriptedDisk
 from kmrtest.engine.qtest import poll
-from kmrtest.engine.replicated import (BLOCK, BUFFER, BUFFERS, DISCARD, GIB, IN,
-                                       KIB, MIB, OUT, SECTOR, SIZE, USED, Vm,
-                                       fill, read, two_nodes)
+from kmrtest.engine.replicated import (BLOCK, BUFFER, BUFFERS, DISCARD, IN,
+                                       MIB, OUT, SECTOR, SIZE, USED, Vm, fill,
+                                       read, two_nodes)
+from kmrtest.engine.vmconfig import BIOS, FLASH_ADDRESS, FLASH_SIZE
 
 pytestmark = pytest.mark.parallel
-
-BIOS = "/usr/share/seabios/bios-256k.bin"
-FLASH_SIZE = 128 * KIB
-FLASH_ADDRESS = 4 * GIB - 256 * KIB - FLASH_SIZE  # just below the BIOS
 
 
 @pytest.mark.quick

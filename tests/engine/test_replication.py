@@ -20,7 +20,7 @@ from kmrtest.wait import assert_stays
 pytestmark = pytest.mark.parallel
 
 
-@pytest.mark.quick
+@pytest.mark.ci
 def test_resync_copies_only_what_the_standby_missed(qemu, record_property):
     a, b = two_nodes(qemu, 8 * GIB, "qcow2")
     fill(a, 0, 96 * MIB)
@@ -76,7 +76,7 @@ def test_old_primary_resyncs_by_the_write_intent_bitmap(qemu):
     assert b.disk()["total"] <= 18 * REGION
 
 
-@pytest.mark.quick
+@pytest.mark.ci
 def test_restored_old_image_is_detected_and_repaired(qemu):
     a, b = two_nodes(qemu, GIB, "qcow2")
     vm = Vm(a)

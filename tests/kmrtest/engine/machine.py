@@ -102,8 +102,16 @@ class Machine(Monitor):
         """Waits until `count` more checkpoints are acknowledged."""
         __tracebackhide__ = True
         last = self.kemari()["checkpoint"] + count
-        wait_for(f"checkpoint {last} of {self.name}",
-                 lambda: self.kemari()["checkpoint"] >= last, timeout, 0.003)
+
+        def is_reached():
+            info = self.kemari()
+            if info["checkpoint"] < last and info["state"] == "holding":
+                raise QemuError(f"{self.name} has lost its standby: "
+                                f"{info['reason']}")
+            return info["checkpoint"] >= last
+
+        wait_for(f"checkpoint {last} of {self.name}", is_reached, timeout,
+                 0.003)
 
     def wait_state(self, *states, timeout=20):
         """Returns the first event since clear_events() with one of `states`."""

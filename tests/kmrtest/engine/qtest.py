@@ -48,7 +48,13 @@ class Launcher:
             each.close()
 
     def summary(self):
-        return "\n".join(machine.summary() for machine in self.machines[-4:])
+        """Describes the latest processes for the report of a failed test."""
+        machines = self.machines[-4:]
+        for machine in machines:
+            # This reads the pending events.
+            with contextlib.suppress(QemuError):
+                machine.command("query-kemari", timeout=2)
+        return "\n".join(machine.summary() for machine in machines)
 
     def path(self, name):
         return os.path.join(self.folder, name)
