@@ -35,7 +35,7 @@ def kemarid(start_kemarid, final_check):
 
     daemon = start_kemarid()
     wait_for("kemarid to answer",
-             lambda: "kemari_up 1" in kemarictl("metrics"), TIMEOUT)
+             lambda: "\nkemari_up 1" in kemarictl("metrics"), TIMEOUT)
     final_check(check_exit)
     return daemon
 

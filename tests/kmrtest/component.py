@@ -104,8 +104,9 @@ class Process(subprocess.Popen):
         def has_matches():
             status = self.poll()
             found = len(re.findall(pattern, self.output())) >= count
-            assert found or status is None, (
-                f"{self.args[0]} exited before it printed {pattern!r}")
+            if not found and status is not None:
+                pytest.fail(f"{self.args[0]} exited with status {status} "
+                            f"before it printed {pattern!r}")
             return found
 
         wait_for(f"match {count} of {pattern!r} in {self.log.name}",

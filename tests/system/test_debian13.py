@@ -22,10 +22,11 @@ RESULTS = "var/cache/kemari/results"
 COMPONENT_TESTS = (
     "unit/adapters", "component/resource_agent", "component/fence_agent",
     "component/examples", "component/kemarictl", "component/kemarid",
-    "component/replica_store", "check", "mced/days", "mced/daemon")
+    "component/kemarictl_offline", "component/replica_store", "check",
+    "mced/days", "mced/daemon")
 # As in `make distcheck`, the sources are read-only. There is no network.
 MAKE_CHECK = """
-export CLANG_FORMAT=none SHELLCHECK=none
+export CLANG_FORMAT=none FLAKE8=none SHELLCHECK=none
 cp -a /kemari /tmp/source
 /tmp/source/autogen.sh
 mount --bind -o ro /tmp/source /tmp/source
@@ -70,7 +71,8 @@ def root(built, on_failure):
 def test_make_check_without_warnings(root):
     skipped = re.findall(r"^SKIP: (\S+)", root.run(MAKE_CHECK), re.M)
     # The text of the sources is checked with the tools of one release only.
-    assert set(skipped) <= {"tests/lint/format", "tests/lint/shell"}
+    assert set(skipped) <= {"tests/lint/format", "tests/lint/python",
+                            "tests/lint/shell"}
 
 
 def test_components(root):
