@@ -105,8 +105,8 @@ def test_domain_can_be_protected():
     assert not re.findall(r"error: .*vm0\.xml:\d+: (?!emulator: ).*", findings)
 
 
-def test_pacemaker_accepts_setup(cib):
-    run("crm_verify", "--verbose", "--xml-file", cib.path)
+def test_pacemaker_accepts_setup(configured):
+    run("crm_verify", "--verbose", "--xml-pipe", input=configured)
 
 
 def test_best_score_is_promoted(running):
@@ -189,7 +189,8 @@ def test_vm_stays_when_preferred_node_returns(cib):
     assert cib.roles["Promoted"] == "node2"
 
 
-def test_fencing_topology(cib):
+def test_fencing_topology(configured, workdir):
+    cib = Cib(workdir / "cib.xml", configured)
     cib.apply("pcs-fencing-topology")
     run("crm_verify", "--verbose", "--xml-file", cib.path)
     tree = ElementTree.parse(cib.path)

@@ -69,8 +69,8 @@ def sanitized():
 
 def test_unit_tests(sanitized):
     programs = make(
-        sanitized, "list",
-        "--eval=list:; @echo $(filter $(check_PROGRAMS),$(TESTS))").strip()
+        sanitized, "list", "--eval=list:; @echo "
+        "$(filter $(check_PROGRAMS) $(noinst_PROGRAMS),$(TESTS))").strip()
     assert programs
     make(sanitized, "check", "VERBOSE=1", f"TESTS={programs}",
          f"check_PROGRAMS={programs}")
