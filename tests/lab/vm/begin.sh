@@ -33,6 +33,9 @@ mount -n -t devpts -o ptmxmode=0666,mode=620 devpts /dev/pts
 mount -n -t debugfs debugfs /sys/kernel/debug
 mount -n -t tracefs tracefs /sys/kernel/tracing
 ln -sfn /proc/self/fd /dev/fd
+ln -sfn fd/0 /dev/stdin
+ln -sfn fd/1 /dev/stdout
+ln -sfn fd/2 /dev/stderr
 
 # kmod is not installed, so busybox provides its commands.
 for name in modprobe modinfo insmod rmmod lsmod reboot poweroff halt; do
