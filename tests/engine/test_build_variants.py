@@ -16,6 +16,14 @@ from kmrtest.engine import series
 
 pytestmark = [pytest.mark.parallel, pytest.mark.timeout(3600)]
 
+# These files of this directory run on QEMU 10.2, each up to a tier.
+MAIN_TESTS = {
+    "checkpoints": "ci", "devices": "ci", "disk_faults": "ci",
+    "guest_faults": "full", "guest_io": "ci", "in_flight": "ci", "kills": "ci",
+    "monitor_commands": "full", "output_commit": "ci", "pinned_disks": "ci",
+    "replication": "ci", "stream": "ci", "verify": "ci",
+}
+
 ONE_LINE = """\
 --- a/migration/kemari-stream.c
 +++ b/migration/kemari-stream.c
@@ -59,15 +67,12 @@ def test_qemu_10_2_compiles():
     assert "version 10.2." in version
 
 
-@pytest.mark.parametrize("name", [
-    "checkpoints", "devices", "disk_faults", "guest_faults", "guest_io",
-    "in_flight", "kills", "monitor_commands", "output_commit", "pinned_disks",
-    "replication", "stream", "verify"])
+@pytest.mark.parametrize("name", MAIN_TESTS)
 def test_qemu_10_2_passes(workdir, name):
-    """Runs the ci tier of one file of this directory on QEMU 10.2."""
     emulator = series.run_build("--qemu", "10.2")
     done = subprocess.run(
-        [sys.executable, "-m", "pytest", "--tier=ci", f"engine/test_{name}.py"],
+        [sys.executable, "-m", "pytest", f"engine/test_{name}.py",
+         "--tier", MAIN_TESTS[name]],
         cwd=build.TESTS,
         env={**os.environ, "KEMARI_QEMU": emulator, "KEMARI_RESULTS": workdir})
     assert done.returncode == 0, \
