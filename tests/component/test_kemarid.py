@@ -64,7 +64,7 @@ def orphan(empty_state, spawn):
 def test_start_fails_if_domain_xml_hangs(kemarid, spawn):
     with hung_file_system() as hung:
         start = spawn(program("kemarictl"), "resource", "start", "vm0",
-                      f"--config={hung}/vm0.xml", "--timeout-ms=30000",
+                      f"--config={hung}/vm0.xml", "--timeout-ms=10000",
                       "promotable=1")
         wait_for("kemarid's reader", lambda: children(kemarid.pid), TIMEOUT)
         kemarictl("events")

@@ -31,7 +31,6 @@ def test_make_check():
     bad = re.findall(r"^(FAIL|ERROR|SKIP): (\S+)", make.stdout, re.MULTILINE)
     if bad:
         pytest.fail("\n\n".join([", ".join(map(" ".join, bad)),
-                                 *(log_excerpt(test) for _, test in bad)]),
-                    pytrace=False)
+                                 *(log_excerpt(test) for _, test in bad)]))
     assert make.returncode == 0, "the test programs do not build"
     assert "PASS: tests/unit/test_pair" in make.stdout, "cmocka is missing"
