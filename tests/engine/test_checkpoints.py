@@ -118,4 +118,5 @@ def test_unchanged_framebuffer_is_not_sent_again(qemu, record_property):
 
     first, second = bytes_to_draw(), bytes_to_draw()
     record_property("bytes", [first, second])
-    assert first > size > 10 * second
+    assert first > size, "checkpoints lack some of the dirty pages"
+    assert second < size / 10, "unchanged pages were sent again"

@@ -223,7 +223,7 @@ def test_accepts_a_newer_peer_that_supports_our_version(peers):
 @pytest.mark.parametrize("deltas", [
     pytest.param(True, id="deltas", marks=pytest.mark.quick),
     pytest.param(False, id="whole_pages_for_an_older_peer")])
-def test_memory_reaches_the_standby(peers, deltas):
+def test_memory_reaches_the_standby(peers, deltas, record_property):
     edits = [] if deltas else [(magic, VERSION, WITHOUT_DELTAS)
                                for magic in (HELLO, READY)]
     peers.protect(peers.listen_behind_proxy(*edits))
@@ -233,6 +233,7 @@ def test_memory_reaches_the_standby(peers, deltas):
     after = peers.primary.kemari()
     pages, size = (after[name] - before[name] for name in ("pages", "bytes"))
     assert pages > 0
+    record_property("bytes_per_page", size // pages)
     assert (size < pages * PAGE) == deltas
     peers.primary.command("stop")
     peers.primary.wait_checkpoints(3)
