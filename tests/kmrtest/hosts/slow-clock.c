@@ -7,6 +7,7 @@
  */
 #include <dlfcn.h>
 #include <poll.h>
+#include <signal.h>
 #include <stdint.h>
 #include <time.h>
 
