@@ -38,7 +38,10 @@ def vm_class():
 
 
 def fill_node1(vm):
-    """Also starts a new client, because that one writes to new blocks."""
+    """Also starts a new client, because that one writes to new blocks.
+
+    The workload has new blocks for only eight clients in each boot.
+    """
     vm.verify()
     assert "No space left" in pair.output("node1", f"cat /dev/zero >{FILLER}")
     vm.start_client()
