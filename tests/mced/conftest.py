@@ -33,9 +33,10 @@ def make_pages(workdir):
 def replay():
     """Returns kemari-mced's output and its summary for a recording."""
     def play(recording, *options):
+        # A direct child would report the peak RSS of pytest as its own.
         done = subprocess.run(
-            [program("kemari-mced"), "-c", "/dev/null", "--replay", recording,
-             *options], capture_output=True, text=True)
+            ["timeout", "300", program("kemari-mced"), "-c", "/dev/null",
+             "--replay", recording, *options], capture_output=True, text=True)
         assert done.returncode == 0, done.stderr
         return done.stdout, json.loads(done.stderr)
 
