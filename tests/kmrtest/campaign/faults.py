@@ -116,13 +116,11 @@ def restart_cluster_stack(fault):
 
 
 def run(*commands, pause=0):
-    """The commands run on the third node, if that has power."""
     def inject(fault):
         for index, command in enumerate(commands):
             time.sleep(pause if index else 0)
-            third = fault.nodes["third"]
             pair.shell(
-                third if base.pid_of(third) else pair.powered_nodes()[0],
+                fault.command_node,
                 "timeout 60 " + command.format(vm=fault.vm, node=fault.node))
     return inject
 

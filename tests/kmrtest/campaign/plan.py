@@ -15,6 +15,7 @@ class Fault:
         self.vm = vm
         self.nodes = {"primary": primary, "standby": standby, "third": third}
         self.node = self.nodes[kind.role]
+        self.command_node = third
         on_node = {name for name in placement if self.node in placement[name]}
         # These VMs may lose a copy.
         self.endangered = {"qemu": {vm}, "node": on_node,
@@ -50,4 +51,8 @@ def draw(rng, kinds, placement):
     second = draw_one()
     while not first.may_overlap(second):
         second = draw_one()
+    # A command that undoes a fault needs a node that stays in the cluster.
+    for fault, other in (first, second), (second, first):
+        if other.kind.effect == "node" and other.node == fault.command_node:
+            fault.command_node = fault.nodes["standby"]
     return [first, second], delay
