@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Runs the scenarios of kmrtest/engine/kills.py under KVM."""
+"""Runs the scenarios of kmrtest/engine/kills.py under KVM.
+
+A starved L1 host spends its time on timer interrupts, so this file runs alone.
+"""
 
 from pathlib import Path
 
@@ -9,8 +12,7 @@ from kmrtest.engine import kills
 from kmrtest.engine.vmconfig import BOARDS, RANDOM_LOADS, VmConfig
 from kmrtest.qmp import QemuError
 
-pytestmark = [pytest.mark.nested_kvm, pytest.mark.parallel,
-              pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.nested_kvm, pytest.mark.timeout(900)]
 
 GUEST = VmConfig(accel="kvm", board="q35", load="writer")
 CORRUPT_PFN = Path("/sys/kernel/debug/hwpoison/corrupt-pfn")

@@ -231,8 +231,9 @@ class Machine(Monitor):
                                 f"printed {text!r}")
             return False
 
+        # Under nested KVM, frequent polls would slow down a boot.
         wait_for(f"{text!r} on the console of {self.name}", is_printed,
-                 timeout, 0.02)
+                 timeout, max(0.02, timeout / 1000))
 
     def wait_console_again(self, text, timeout):
         """Waits until the guest prints `text` once more."""

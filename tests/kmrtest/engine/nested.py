@@ -21,11 +21,12 @@ from kmrtest.engine.qtest import FIRMWARE
 from kmrtest.lab import base, vm
 from kmrtest.qmp import Monitor, QemuError
 
-CPU = "EPYC,+svm,+npt"
+CPU = "EPYC,+svm,+npt,-erms"  # TCG emulates `rep movsb` byte by byte.
 VCPUS = 1  # TCG breaks KVM with two: see lost_paging in docs/qemu-bugs.md.
-# The emulated TSC is stable, but the kernel cannot know that.
+# The emulated TSC is stable, but the kernel cannot know that. The last two
+# parameters save TCG work.
 KERNEL_ARGS = ("panic=-1 unknown_nmi_panic no_timer_check tsc=reliable "
-               "clocksource=tsc")
+               "clocksource=tsc norandmaps init_on_alloc=0")
 DISK_GIB = 16  # The disk is sparse. The benchmarks need 12 GiB.
 HEARTBEAT_S = 0.1
 TIMEOUT_S = 180  # for the boot, and for the echo of a heartbeat
