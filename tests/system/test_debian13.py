@@ -26,7 +26,7 @@ COMPONENT_TESTS = (
     "mced/days", "mced/daemon")
 # As in `make distcheck`, the sources are read-only. There is no network.
 MAKE_CHECK = """
-export CLANG_FORMAT=/nonexistent FLAKE8=/nonexistent SHELLCHECK=/nonexistent FLAKE8=/nonexistent
+export CLANG_FORMAT=/nonexistent FLAKE8=/nonexistent SHELLCHECK=/nonexistent
 cp -a /kemari /tmp/source
 /tmp/source/autogen.sh
 mount --bind -o ro /tmp/source /tmp/source
