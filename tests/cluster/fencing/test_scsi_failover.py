@@ -79,7 +79,7 @@ def test_unfenceable_primary_is_preempted(lab, guest, record_property):
     owners = [OTHER] if guest.primary == OTHER else [TARGET, OTHER]
     guest.move_to(OTHER)
     assert_reserved_by(OTHER)
-    nested.install_wrapper(TARGET, "sg_persist", SLOW_SG_PERSIST)
+    faults.install_wrapper(TARGET, "sg_persist", SLOW_SG_PERSIST)
     at_us = now_us()
     power.command(f"unreachable {OTHER}")
     for link in "repl", "cluster":

@@ -21,6 +21,12 @@ def systemctl(node, action, name):
     pair.on(node, "systemctl", action, name)
 
 
+def install_wrapper(node, name, script):
+    """Puts a script before the program `name` in the node's PATH."""
+    pair.on(node, "sh", "-ec", 'echo "$1" >$0; chmod +x $0; sync $0',
+            f"/usr/local/sbin/{name}", script)
+
+
 def power_off(node):
     """Cuts a node's power. The cluster fences the node, which boots it."""
     power.command(f"off {node}")

@@ -3,7 +3,7 @@
 
 import concurrent.futures
 
-from kmrtest.lab import cluster, pair, timeline, vm
+from kmrtest.lab import cluster, faults, pair, timeline, vm
 from kmrtest.lab.client import Client
 from kmrtest.wait import wait_for
 
@@ -51,12 +51,6 @@ def on_hosts(script):
         list(pool.map(lambda node: pair.shell(node, script), HOSTS))
 
 
-def install_wrapper(node, name, script):
-    """Puts a script before the program `name` in the node's PATH."""
-    path = f"/usr/local/sbin/{name}"
-    pair.shell(node, f"echo '{script}' >{path}; chmod +x {path}; sync")
-
-
 def edit_domain(script):
     """Runs a sed script on the domain XML of both hosts."""
     on_hosts(f'sed -i "{script}" /etc/kemari/vm0.xml; sync')
@@ -77,7 +71,7 @@ def configure(commands):
     """Applies $PCS commands at once, with long timeouts and rare monitors."""
     edit_domain("s/'MiB'>256</'MiB'>128</")
     for node in filter(vm.is_vm, HOSTS):
-        install_wrapper(node, "attrd_updater", SERIAL_ATTRD_UPDATER)
+        faults.install_wrapper(node, "attrd_updater", SERIAL_ATTRD_UPDATER)
     pair.shell(QUORUM_NODE, f"""
         crm_attribute --type op_defaults --name timeout --update 300s
         cib=/run/cib.xml
