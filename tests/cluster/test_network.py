@@ -211,7 +211,9 @@ def test_guest_is_announced_until_stalled_primary_is_dead(vm):
 
 def test_guest_without_uplink_moves_to_yellow_node(vm, lab):
     lab.discard()  # kemari-mced keeps the node yellow for an hour.
-    faults.systemctl(vm.standby, "start", "kemari-mced")
+    # Without a source of hardware events, the node's health would be unknown.
+    pair.shell(vm.standby, "touch /run/no-records; kemari-mced -f "
+               "--source /run/no-records >/var/log/kemari-mced.out 2>&1 &")
     pair.wait_for_output(VOTER, "kemarictl health", "green")
     net.cut(vm.standby, "guest")
     pair.wait_for_output(VOTER, "kemarictl health", "yellow")
