@@ -358,7 +358,9 @@ static void test_check_file(void **state)
             QMP_ANSWER("commands", "{\"name\":\"query-kemari\"}")
                 QMP_ANSWER("machines", "{\"name\":\"pc-q35-8\"}")
                     QMP_ANSWER("devices", "{\"name\":\"VGA\"}"));
-    setenv("SECRET", "x", 1);
+    if (geteuid() == 0) { /* Other users have no privileges to drop. */
+        setenv("SECRET", "x", 1);
+    }
     emu = fake_emulator(dir, "patched", text);
     check_with(xml, emu);
     unsetenv("SECRET");
