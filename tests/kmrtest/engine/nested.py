@@ -118,7 +118,7 @@ class Host:
             raise self._error("has crashed") from None
 
     def _heartbeat(self):
-        # A heartbeat is an interrupt, too. So it wakes a host whose timer
+        # A heartbeat is an interrupt, too. It should wake a host whose timer
         # interrupt TCG has lost: see "The L1 host" in docs/kvm.md.
         self._missed_heartbeats += 1
         with contextlib.suppress(BlockingIOError, ConnectionError):
