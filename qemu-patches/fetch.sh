@@ -1,0 +1,70 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+# shellcheck shell=bash
+# shellcheck disable=SC2154 # build sets these variables
+#
+# Downloads QEMU's source package and meson. The script "build" sources this.
+
+# apt with lists of its own: the machine's sources stay as they are. The
+# mirror is the one that the machine's configuration names for its release.
+private_apt()
+{
+    apt-get -q -o "Dir::Etc::SourceList=$tmp/sources.list" \
+        -o "Dir::Etc::SourceParts=$tmp/none" \
+        -o "Dir::State::Lists=$tmp/lists" -o "Dir::Cache=$tmp/cache" \
+        -o APT::Sandbox::User=root -o Acquire::Languages=none \
+        -o APT::Get::List-Cleanup=false "$@"
+}
+
+prepare_apt()
+{
+    local codename mirror keyring release=${releases[$qemu]}
+    # shellcheck source=/dev/null
+    codename=$(. /etc/os-release && echo "${VERSION_CODENAME:-}")
+    [ -n "$codename" ] || die "/etc/os-release names no release"
+    mirror=$(apt-get --print-uris update 2>/dev/null |
+        sed -n "s|^'\\([^']*\\)/dists/$codename/\\(In\\)\\{0,1\\}Release'.*|\\1|p" |
+        head -n 1)
+    [ -n "$mirror" ] || die "no mirror for $codename in apt's configuration"
+    keyring=/usr/share/keyrings/debian-archive-keyring.gpg
+    [ -r "$keyring" ] ||
+        die "missing $keyring (package debian-archive-keyring)"
+    mkdir -p "$tmp/none" "$tmp/lists/partial" "$tmp/cache/archives/partial"
+    tools_release=$release
+    if [ "$codename" = bookworm ]; then
+        tools_release=bookworm-backports
+    fi
+    cat >"$tmp/sources.list" <<END
+deb-src [signed-by=$keyring] $mirror $release main
+deb [signed-by=$keyring] $mirror $tools_release main
+END
+    say "reading the package lists of $release and $tools_release from $mirror"
+    private_apt update >"$log" 2>&1 ||
+        die "can't read the package lists, see $log"
+}
+
+fetch()
+{
+    local dsc version
+    prepare_apt
+    # a release may have more than one
+    # shellcheck disable=SC2016  # apt reads that
+    version=$(private_apt indextargets --format '$(FILENAME)' \
+        'Created-By: Sources' | xargs -r /usr/lib/apt/apt-helper cat-file |
+        awk -v wanted="$qemu." '/^Package: / { name = $2 }
+            /^Version: / && name == "qemu" && index($2, wanted) { print $2 }' |
+        sort -V | tail -n 1)
+    [ -n "$version" ] ||
+        die "${releases[$qemu]} has no QEMU $qemu any more; the patches are" \
+            "for $qemu.*"
+    say "downloading the source package"
+    mkdir -p "$tmp/get" "$root/source"
+    (cd "$tmp/get" && private_apt source --download-only --only-source \
+        "qemu=$version" \
+        && private_apt download meson) >>"$log" 2>&1 ||
+        die "the download failed, see $log"
+    dsc=$(find "$tmp/get" -name 'qemu_*.dsc')
+    # the .dsc last: whoever finds it finds all
+    find "$tmp/get" -type f ! -name '*.dsc' -exec mv -t "$root/source" {} +
+    mv "$dsc" "$root/source/"
+    say "have QEMU $version"
+}
