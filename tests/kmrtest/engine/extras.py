@@ -95,12 +95,16 @@ class Extras:
         self._pair.primary.command("balloon", value=size)
         return size
 
+    def _read_flash_image(self):
+        pair = self._pair
+        return pair.testbed.flash_image(pair.primary.side).read_bytes()
+
     def check_before_takeover(self):
         if "flash" not in self._names:
             return
         standby = self._pair.standby
         standby.wait_state("primary-lost")
-        stored = _flash_counter(self._pair.testbed.flash.read_bytes())
+        stored = _flash_counter(self._read_flash_image())
         committed = _flash_counter(standby.memory(FLASH_SIZE, FLASH_ADDRESS))
         if None not in (stored, committed):
             assert stored <= committed, "a write to flash was released early"
@@ -109,7 +113,7 @@ class Extras:
         primary = self._pair.primary
         primary.command("stop")
         is_stored = (primary.memory(FLASH_SIZE, FLASH_ADDRESS)
-                     == self._pair.testbed.flash.read_bytes())
+                     == self._read_flash_image())
         primary.command("cont")
         return is_stored
 

@@ -44,7 +44,6 @@ class Testbed(contextlib.ExitStack):
         super().__init__()
         self.directory = Path(directory)
         self.config = config
-        self.flash = self.directory / "flash"
         self.machines = []
         self.paths = []  # the StoragePath of each side
         self.qcow2_sockets = []
@@ -134,6 +133,11 @@ class Testbed(contextlib.ExitStack):
             top += f",backing=base{disk}"
         return [*nodes, top]
 
+    def flash_image(self, side):
+        """With replicated disks, each side writes an image of its own."""
+        name = f"flash-side{side}" if self.config.replicated else "flash"
+        return self.directory / name
+
     def agent_socket(self, machine_name):
         return self.directory / f"{machine_name}.agent"
 
@@ -151,7 +155,7 @@ class Testbed(contextlib.ExitStack):
         if "balloon" in config.extras:
             arguments += ["-device", "virtio-balloon-pci"]
         if "flash" in config.extras:
-            arguments += flash_arguments(self.flash)
+            arguments += flash_arguments(self.flash_image(side))
         if "cd" in config.extras:
             arguments += [
                 "-blockdev", _nbd_node("cd", self._cd, "read-only=on"),
