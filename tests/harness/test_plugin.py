@@ -69,7 +69,7 @@ def test_unlisted(): pytest.skip()
 def test_xfail(): pytest.xfail()
 def test_final_check(final_check): final_check(lambda: 1 / 0)
 def test_teardown(request): request.addfinalizer(lambda: 1 / 0)
-@pytest.mark.timeout(0.1)
+@pytest.mark.timeout(2)
 def test_hang(): time.sleep(60)
 """), failed=5, skipped=1)
 
