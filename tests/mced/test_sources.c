@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * EDAC's counters in a folder; kemarid as a server of the real kind, asked
- * over the connection that stays. Run by test_sources.sh in namespaces of its
- * own, or a kemarid of this machine would be told.
+ * over the connection that stays. unit/test_adapters.py runs it in new
+ * namespaces, so that it does not reach a kemarid of this machine.
  */
 #include "tests/unit/loop_help.h"
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Stands in for kemarid in test_kemarictl.sh: answers by what it is asked,
+/* Stands in for kemarid in test_kemarictl.py: answers by what it is asked,
  * and says which words it got. */
 #include <stdio.h>
 #include <string.h>
