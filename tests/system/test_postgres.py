@@ -38,7 +38,6 @@ def guest_notices_nothing(vm, final_check, record_property):
 
     def check():
         record_property("transactions", len(pgbench.commit_times))
-        record_property("longest_pause_s", round(pgbench.longest_pause(), 2))
         assert postgres.identity() == vm.identity, "the server has restarted"
         server_log = postgres.query(SERVER_LOG)
         assert "ready to accept connections" in server_log

@@ -11,7 +11,7 @@ from pathlib import Path
 from kmrtest.campaign import plan, records, table
 from kmrtest.campaign.faults import KINDS
 from kmrtest.lab import (admin, base, cluster, disks, faults, pacemaker, pair,
-                         shutdowns, timeline)
+                         shutdowns)
 from kmrtest.lab.client import Client
 from kmrtest.wait import Timeout, now_us, wait_for
 
@@ -98,12 +98,6 @@ def check_failed_actions(kinds):
         admin.run("crm_resource --cleanup")
 
 
-def blackout_ms(client, since_us):
-    return max(after - before for before, after
-               in itertools.pairwise(timeline.reply_times(client.log))
-               if after >= since_us) // 1000
-
-
 class Campaign:
     """Creates the VMs, with "shared" or "replicated" disks."""
 
@@ -141,7 +135,8 @@ class Campaign:
         self.results.append(table.Result(
             chosen[0].kind.name if len(chosen) == 1 else "two, overlapping",
             description, set().union(*(fault.affected for fault in chosen)),
-            {client.vm: blackout_ms(client, began) for client in self.clients},
+            {client.vm: client.longest_gap_ms(began)
+             for client in self.clients},
             (now_us() - began) / 1e6 - STABLE_S))
         if self.kind == "replicated":
             for client in self.clients:

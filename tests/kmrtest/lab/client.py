@@ -2,6 +2,7 @@
 """The client of a guest's test workload. See tests/guest/README.md."""
 
 import contextlib
+import itertools
 import json
 import os
 import signal
@@ -82,6 +83,12 @@ class Client:
         since_us = since_us or now_us()
         wait_for(f"answers of {self.vm}",
                  lambda: self.answers_since(since_us) > 10, timeout, 0.2)
+
+    def longest_gap_ms(self, since_us=0):
+        """Returns the longest time between two answers."""
+        return max(after - before for before, after
+                   in itertools.pairwise(timeline.reply_times(self.log))
+                   if after >= since_us) // 1000
 
     def request_stop(self):
         """Makes the client ask the guest for each acknowledged request."""

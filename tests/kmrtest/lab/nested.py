@@ -3,7 +3,7 @@
 
 import concurrent.futures
 
-from kmrtest.lab import cluster, faults, pair, timeline, vm
+from kmrtest.lab import cluster, faults, pair, vm
 from kmrtest.lab.client import Client
 from kmrtest.wait import wait_for
 
@@ -142,9 +142,7 @@ class Guest:
         """Waits for answers from `on`. Returns the longest outage in ms."""
         wait_primary(on, TIMEOUT_S)
         self.client.wait_for_answers(timeout=TIMEOUT_S)
-        times = timeline.reply_times(self.client.log)
-        return max(new - old for old, new in zip(times, times[1:])
-                   if new > fault_us) // 1000
+        return self.client.longest_gap_ms(fault_us)
 
     def move_to(self, node):
         if self.primary != node:

@@ -85,10 +85,6 @@ class Pgbench:
         assert count - self.earlier == len(self.commit_times)
         assert len(set(sums)) == 1, f"the balances differ: {sums}"
 
-    def longest_pause(self):
-        return max(later - earlier for earlier, later
-                   in itertools.pairwise(self.commit_times))
-
 
 class Ledger(threading.Thread):
     """Inserts numbered rows over one connection, and counts the commits."""
@@ -152,6 +148,11 @@ class Clients:
     def verify(self):
         self.ledger.verify()
         self.pgbench.verify()
+
+    def longest_gap_ms(self):
+        return round(1000 * max(
+            after - before for before, after
+            in itertools.pairwise(self.pgbench.commit_times)))
 
 
 class PostgresVM(ProtectedVM):

@@ -1,10 +1,9 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A protected VM whose client and records show whether anything was lost."""
 
-import itertools
 import time
 
-from kmrtest.lab import admin, base, detector, disks, faults, pair, timeline
+from kmrtest.lab import admin, base, detector, disks, faults, pair
 from kmrtest.lab.client import Client, mac
 from kmrtest.wait import now_us, wait_for
 
@@ -124,5 +123,4 @@ class ProtectedVM:
                 [each for each in records if each[0] >= self.since_us], owners)
             assert double_runs == 0, \
                 f"the guest ran twice; its {what} came from {sources}"
-        return max(after - before for before, after in itertools.pairwise(
-            timeline.reply_times(client.log))) // 1000
+        return client.longest_gap_ms()
