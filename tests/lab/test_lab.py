@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from kmrtest.lab import base, cluster, detector, net, pair
+from kmrtest.lab import base, cluster, detector, net, pair, timeline
 from kmrtest.wait import now_us, wait_for
 
 pytestmark = pytest.mark.reuse_lab
@@ -134,6 +134,9 @@ def test_cut_link_carries_nothing(echo):
     lab_command("cut", "node1", "repl")
     assert not echo(1)
     lab_command("heal", "node1", "repl")
+    # Datagrams would queue behind the failing ARP query, and be dropped.
+    for node in "node1", "node2":
+        pair.shell(node, "ip neighbour flush dev repl")
     assert len(echo(3)) == 3
 
 
@@ -191,11 +194,13 @@ def test_fence_agent_reports_only_what_it_knows(lab):
     lab.discard()
     assert "<resource-agent" in pair.shell("node1", "fence_lab -o metadata")
     assert agent("-o off -n node9").returncode != 0
+    began = now_us()
     os.kill(base.pid_of("pdu"), signal.SIGSTOP)
     done = agent("-o off -n node2 --timeout 1")
     os.kill(base.pid_of("pdu"), signal.SIGCONT)
     assert done.returncode != 0 and "does not answer" in done.stderr
-    wait_for("the queued command", lambda: "node2 is off" in power_log(), 40)
+    wait_for("the queued command",
+             lambda: timeline.power_time("node2 is off", began), 40)
     lab_command("boot", "node2")
     wait_for("node2 to join", lambda: cluster.is_complete("node2"), 90)
 

@@ -167,8 +167,8 @@ def test_node_that_confirms_but_stays_up_is_not_fenced(vm):
 
     fence(node, by="fence-lab")
     recover()
-    assert "fenced" not in pair.on(node, "ls", "/run/kemari").split()
     wait_for(f"kemarid on {node}", lambda: pair.kemarictl(node, "health"), 60)
+    assert "fenced" not in pair.on(node, "ls", "/run/kemari").split()
 
 
 def test_reboot_is_proof_without_the_settle_time(vm):

@@ -224,12 +224,13 @@ def route_disk_through_device_mapper():
     pair.shell(FAILING, f"""
         modprobe nbd max_part=0
         modprobe dm-mod
-        qemu-nbd --fork -c /dev/nbd0 -f raw --cache=none nbd://{storage}/vm0
+        qemu-nbd --fork -c /dev/nbd0 -f raw --cache=none \\
+            nbd://{storage}/vm0 &>/var/log/qemu-nbd-client.out
         dmsetup create vm0 --noudevrules --noudevsync \\
             --table "0 $(blockdev --getsz /dev/nbd0) linear /dev/nbd0 0"
         dmsetup mknodes
         qemu-nbd --fork -t -e 8 -f raw --cache=none -b 127.0.0.1 -x vm0 \\
-            /dev/mapper/vm0""")
+            /dev/mapper/vm0 &>/var/log/qemu-nbd-server.out""")
     pair.shell(HEALTHY, f"nbdkit -i 127.0.0.1 nbd hostname={storage} "
                "export=vm0 </dev/null >/dev/null 2>&1")
     nested.edit_domain(f"s/{storage}/127.0.0.1/")

@@ -98,8 +98,9 @@ def panic():
 
 
 def test_vm_node_is_a_voter():
-    assert NODE in " ".join(value for name, value in wait_record().items()
-                            if name.startswith("voter"))
+    wait_for(f"{NODE} to be a voter", lambda: any(
+        name.startswith("voter") and NODE in value
+        for name, value in wait_record().items()), 30, 1)
 
 
 def test_clock_steps_disturb_nothing():

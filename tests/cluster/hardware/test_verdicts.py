@@ -210,8 +210,9 @@ def test_health_outlives_both_daemons(vm, mced):
     health.wait_status(node, other, health="red")
 
 
-def test_memory_failure_in_qemu_causes_a_takeover(vm):
+def test_memory_failure_in_qemu_causes_a_takeover(lab, vm):
     """The guest's CPU answers this machine check with a reset."""
+    lab.discard()  # kemarid remembers the failure.
     vm.verify()
     at_us = now_us()
     pair.on(vm.primary, "virsh", "qemu-monitor-command", "--hmp", "vm0",
