@@ -69,7 +69,7 @@ def test_vm_has_no_standby(node):
     pytest.param("node standby {node}", "node unstandby --all", id="drain")])
 def test_live_migration_loses_nothing(node, command, undo):
     other = pair.others(node)[-1]
-    since_us, refused = now_us(), disks.refused_writes()
+    since_us = now_us()
     client = start_client()
     pair.shell(other, "pcs " + command.format(node=node, other=other))
     target = wait_running(not_on=node)
@@ -81,7 +81,7 @@ def test_live_migration_loses_nothing(node, command, undo):
         [frame for frame in detector.all_frames(mac("vm0"))
          if frame[0] > since_us], [node, target])
     assert double_runs == 0, senders
-    assert disks.refused_writes() == refused
+    assert disks.refused_writes() == 0
     pair.shell(other, "pcs " + undo)
 
 

@@ -49,7 +49,6 @@ def test_status_shows_the_reservation(vm):
 
 @pytest.mark.reuse_lab
 def test_handover_moves_reservation_and_loses_no_frame(vm):
-    refused = disks.refused_writes()
     with subprocess.Popen(
             [*net.namespace("client"), sys.executable,
              Path(__file__).with_name("lost_pings.py"), vm.client.host],
@@ -59,13 +58,14 @@ def test_handover_moves_reservation_and_loses_no_frame(vm):
         assert_standby_serves(vm)
         lost_pings = int(pings.communicate()[0])
     assert lost_pings == 0
-    assert disks.refused_writes() == refused
+    assert disks.refused_writes() == 0
     pair.wait_protected()
 
 
 @pytest.mark.reuse_lab
-def test_late_write_of_unfenced_primary_is_refused(vm):
+def test_late_write_of_unfenced_primary_is_refused(vm, lab):
     """TCP delivers a write of the old primary only after the takeover."""
+    lab.discard()  # The server's log keeps the refusal.
     refused = disks.refused_writes()
     source = base.address("storage", 10 + base.number_of(vm.primary))
     power.command(f"unreachable {vm.primary}")
