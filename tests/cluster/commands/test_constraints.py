@@ -46,14 +46,14 @@ def test_anti_colocation_survives_node_loss(lab):
     began = now_us()
     faults.power_off(node)
     wait_for("a takeover", lambda: any(
-        admin.transitions(began, "TAKING_OVER", vm=name) for name in VMS),
+        pair.transitions(began, "TAKING_OVER", vm=name) for name in VMS),
         60, 0.5)
     wait_for("both VMs to be protected, and to run apart", apart, 150, 0.5)
     faults.repair()
     settle()
     for name in VMS:
         admin.assert_never_entered(began, "BOOTING", vm=name)
-        moves = len(admin.transitions(began, "TAKING_OVER", vm=name))
+        moves = len(pair.transitions(began, "TAKING_OVER", vm=name))
         assert moves <= 2, f"{name} has moved back and forth"
 
 

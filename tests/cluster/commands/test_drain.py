@@ -9,7 +9,7 @@ import time
 
 import pytest
 
-from kmrtest.lab import admin, base, cluster, faults, net, pair
+from kmrtest.lab import admin, base, cluster, configure, faults, net, pair
 from kmrtest.lab.pair import output
 from kmrtest.wait import assert_stays, now_us, wait_for
 
@@ -66,7 +66,7 @@ def sides(lab, final_check):
 def syncing_node(sides):
     """The primary's node, during an initial sync that takes minutes."""
     primary, standby = sides
-    admin.configure(primary, "[replication]\nsync_mib_s = 1")
+    configure.kemarid(primary, "[replication]\nsync_mib_s = 1")
     restart_sync(standby)
     return primary
 
@@ -82,7 +82,7 @@ def monitor(node, command):
 
 
 def speed_up_sync(node):
-    admin.configure(node)
+    configure.kemarid(node)
     monitor(node, "--hmp migrate_set_parameter max-bandwidth 1G")
 
 
@@ -196,7 +196,7 @@ def test_disable_ends_a_blocked_guest(syncing_node):
     admin.pcs("resource disable vm0-clone")
     admin.wait_stopped()
     wait_unblocked(syncing_node)
-    admin.configure(syncing_node)
+    configure.kemarid(syncing_node)
     admin.pcs("resource clear vm0-clone")
     admin.pcs("resource enable vm0-clone")
 
@@ -207,7 +207,7 @@ def test_delete_ends_a_blocked_guest(syncing_node):
     admin.wait_stopped()
     wait("Pacemaker to forget vm0",
          lambda: "vm0" not in output(syncing_node, "crm_mon -1"))
-    admin.configure(syncing_node)
+    configure.kemarid(syncing_node)
     admin.pcs(f"node unstandby {syncing_node}")
     admin.pcs(CREATE)
 

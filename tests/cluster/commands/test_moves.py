@@ -3,7 +3,8 @@
 
 import pytest
 
-from kmrtest.lab import admin, base, cluster, faults, pacemaker, pair, protected
+from kmrtest.lab import (admin, base, cluster, configure, faults, pacemaker,
+                         pair, protected)
 from kmrtest.wait import wait_for
 
 pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
@@ -39,14 +40,14 @@ def test_kemarictl(vm, command):
 def test_move_during_initial_sync(vm, command, undo):
     """A rolling upgrade drains a node before the new standby is in sync."""
     for node in base.nodes():
-        admin.configure(node, "[replication]\nsync_mib_s = 8")
+        configure.kemarid(node, "[replication]\nsync_mib_s = 8")
     faults.signal_qemu(vm.standby)
     wait_for("a new standby", lambda: pair.status().get("progress"), 30)
     admin.pcs(command.format(vm.primary), vm.third)
     vm.wait_for_failover()
     vm.client.wait_for_answers()
     for node in base.nodes():
-        admin.configure(node)
+        configure.kemarid(node)
     admin.pcs(undo)
     vm.assert_recovers(on=vm.standby)
 

@@ -246,4 +246,4 @@ def test_guest_leaves_a_failing_dm_device(lab, final_check, record_property):
         dmsetup resume --noudevsync vm0""")
     record_property("blackout_ms", guest.wait_resumed(HEALTHY, at_us))
     assert FAILING in [event["node"] for event in
-                       kemarid.events(0, reason="I/O error on")]
+                       pair.transitions(0, reason="I/O error on")]

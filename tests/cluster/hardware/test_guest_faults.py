@@ -129,7 +129,7 @@ def test_io_error_on_one_path_moves_the_guest(vm):
     vm.client.wait_for_answers()
     restore_paths()
     assert pair.wait_protected()["primary"]["node"] == vm.standby
-    moves = kemarid.events(at_us, "HANDING_OVER")
+    moves = pair.transitions(at_us, "HANDING_OVER")
     assert len(moves) == 1 and "I/O error on" in moves[0]["reason"]
     assert console_count("I/O error") == errors, "the guest saw the error"
 
@@ -143,7 +143,7 @@ def test_io_error_on_all_paths_holds_the_guest(vm):
     time.sleep(HOLD_S)  # Neither the guest nor a connection may end meanwhile.
     # Each retry and each handover clears the reason for a moment.
     admin.wait_for_reason("I/O error on")
-    moves = [event for event in kemarid.events(at_us, "HANDING_OVER")
+    moves = [event for event in pair.transitions(at_us, "HANDING_OVER")
              if event["mono_us"] < first["mono_us"] + HOLD_S * 10**6]
     assert len(moves) <= 2
 
@@ -192,7 +192,8 @@ def test_io_error_policy_report(lab, vm):
     logs = kemarid.Logs()
     at_us = report_errors_to_guest(vm)
     assert_stays("the guest was moved once",
-                 lambda: len(kemarid.events(at_us, "HANDING_OVER")) == 1, 6, 1)
+                 lambda: len(pair.transitions(at_us, "HANDING_OVER")) == 1,
+                 6, 1)
     assert pair.primary() == vm.standby
     assert virsh(vm.standby, "domstate") == "running"
     assert ": the guest is told" in logs.of(vm.standby)
@@ -208,7 +209,7 @@ def test_io_error_policy_report(lab, vm):
                   "early", "reboots"):
         assert not report[fault], fault
     assert vm.standby not in [event["node"] for event in
-                              kemarid.events(at_us, "KILLING")]
+                              pair.transitions(at_us, "KILLING")]
 
 
 def test_io_error_policy_stop(lab, vm):
@@ -231,10 +232,10 @@ def test_io_error_policy_stop(lab, vm):
         (pair.kemarictl(standby, "status", "vm0") or {}).get("pairs", [])
         if not status["primary"]], 60)
     assert "I/O error on" in stopped[0]["reason"]
-    kills = [event for event in kemarid.events(at_us, "KILLING")
+    kills = [event for event in pair.transitions(at_us, "KILLING")
              if event["node"] == standby]
     assert "I/O error on" in kills[0]["reason"]
-    assert len(kemarid.events(at_us, "HANDING_OVER")) == 1
+    assert len(pair.transitions(at_us, "HANDING_OVER")) == 1
     wait_for("Pacemaker to show a failed monitor",
              lambda: f"monitor on {standby} returned" in
              pair.on(standby, "crm_mon", "-1"), 60, 0.5)
@@ -325,4 +326,4 @@ def test_panic_policy_stop(lab, vm):
     kemarid.wait_event(at_us, "KILLING", "panicked")
     wait_boot(boots_before)
     pair.wait_protected()
-    assert not kemarid.events(at_us, "TAKING_OVER")
+    assert not pair.transitions(at_us, "TAKING_OVER")

@@ -79,8 +79,8 @@ def assert_moves(vm, record_property):
     def check(record_us, target):
         kemarid.wait_primary(target)
         vm.client.wait_for_answers()
-        decided = kemarid.events(record_us, "handover", "takeover")
-        resumed = [event for event in kemarid.events(record_us, "SOLO")
+        decided = pair.transitions(record_us, "handover", "takeover")
+        resumed = [event for event in pair.transitions(record_us, "SOLO")
                    if event["from"] == "TAKING_OVER"]
         assert decided and resumed, "the events do not show the move"
         decided_us = decided[0]["mono_us"]
@@ -96,7 +96,7 @@ def assert_move_refused(since_us, node, reason):
     """Asserts that the guest stays, and that the other nodes know why."""
     kemarid.wait_event(since_us, "stays", reason)
     assert pair.primary() == node
-    assert not kemarid.events(since_us, "HANDING_OVER")
+    assert not pair.transitions(since_us, "HANDING_OVER")
     other = pair.others(node)[0]
     wait_for(f"{other} to show the reason {reason!r}", lambda: any(
         entry["scope"] == "pair:vm0" and reason in entry["reason"]
@@ -112,7 +112,7 @@ def wait_roles(primary, standby):
 def test_standby_leaves_a_red_node(vm, mced):
     at_us = mced[vm.standby].report("move-node", "red", "a DIMM")
     wait_roles(vm.primary, vm.third)
-    assert not kemarid.events(at_us, "HANDING_OVER")
+    assert not pair.transitions(at_us, "HANDING_OVER")
     health.wait_attribute(vm.standby, "red")
     report = pair.shell(vm.primary, "crm_resource --wait; crm_mon -1")
     assert f"Promoted: [ {vm.primary} ]" in report
@@ -133,7 +133,7 @@ def test_promoting_a_node_without_a_standby_does_nothing(vm, mced):
         crm_resource --wait""")
     protected.wait_stable()
     assert pair.sides() == (vm.primary, vm.standby)
-    assert not kemarid.events(at_us)
+    assert not pair.transitions(at_us)
     pair.shell(vm.primary, "crm_resource --clear --resource vm0-clone")
 
 
@@ -152,7 +152,7 @@ def test_guest_stays_until_another_node_is_better(vm, mced, assert_moves):
 def test_damaged_memory_is_not_handed_over(vm, mced, assert_moves):
     at_us = mced[vm.primary].report("takeover", "red", "an uncorrected error")
     assert_moves(at_us, vm.standby)
-    assert not kemarid.events(at_us, "HANDING_OVER")
+    assert not pair.transitions(at_us, "HANDING_OVER")
 
 
 @pytest.mark.ci
@@ -162,7 +162,7 @@ def test_only_a_device_in_use_moves_the_guest(vm, mced, assert_moves):
     stub.report("move-pair", "yellow", "unused disk", "block:250:250")
     health.wait_attribute(vm.primary, "yellow")
     assert_stays("no move is decided",
-                 lambda: not kemarid.events(at_us, "handover", "takeover"), 1)
+                 lambda: not pair.transitions(at_us, "handover", "takeover"), 1)
     at_us = stub.report("move-pair", "yellow", "the link flaps", "link:guest")
     assert_moves(at_us, vm.standby)
 

@@ -15,29 +15,14 @@ def pcs(arguments, node=None):
     return run(f"pcs {arguments}", node)
 
 
-def configure(node, settings=""):
-    """Adds `settings` to a node's kemari.conf, in place of the last call's."""
-    pair.shell(node, f"""
-        cd /etc/kemari
-        [ -e kemari.conf.orig ] || cp kemari.conf kemari.conf.orig
-        echo '{settings}' | cat kemari.conf.orig - >kemari.conf
-        systemctl reload kemarid""")
-
-
-def transitions(since_us, *phases, vm="vm0"):
-    """Returns the events since `since_us` that enter one of `phases`."""
-    return [event for event in pair.events(vm)
-            if event["mono_us"] >= since_us and event["to"] in phases]
-
-
 def wait_for_phase(since_us, phase, vm="vm0"):
     wait_for(f"{vm} to enter {phase}",
-             lambda: transitions(since_us, phase, vm=vm), 120, 0.5)
+             lambda: pair.transitions(since_us, phase, vm=vm), 120, 0.5)
 
 
 def assert_never_entered(since_us, *phases, vm="vm0"):
     found = ["{node}: {from} -> {to} ({reason})".format(**event)
-             for event in transitions(since_us, *phases, vm=vm)]
+             for event in pair.transitions(since_us, *phases, vm=vm)]
     assert not found, f"{vm} must not enter {' or '.join(phases)}: {found}"
 
 

@@ -39,17 +39,10 @@ class Logs:
             r"decided (\d+) us after the kernel's record", self.of(node))]
 
 
-def events(since_us, *targets, reason=""):
-    """Returns vm0's events that lead to one of `targets`, or all of them."""
-    return [event for event in pair.events() if event["mono_us"] >= since_us
-            and (not targets or event["to"] in targets)
-            and reason in event["reason"]]
-
-
 def wait_event(since_us, target, reason="", timeout=90):
-    """Waits for such an event, and returns the first one."""
+    """Waits until vm0 enters `target`, and returns the first such event."""
     return wait_for(f"the event {target} {reason}",
-                    lambda: events(since_us, target, reason=reason),
+                    lambda: pair.transitions(since_us, target, reason=reason),
                     timeout, 0.3)[0]
 
 

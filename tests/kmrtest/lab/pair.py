@@ -157,10 +157,14 @@ def events(vm="vm0"):
     return [found[key] for key in sorted(found)]
 
 
-def transitions(since_us, *states):
-    """Returns vm0's events after `since_us` that lead to one of the states."""
-    return [event for event in events()
-            if event["mono_us"] > since_us and event["to"] in states]
+def transitions(since_us, *states, vm="vm0", reason=""):
+    """Returns the events since `since_us` that enter one of `states`.
+
+    Without states, it returns all. Each one's reason must contain `reason`.
+    """
+    return [event for event in events(vm) if event["mono_us"] >= since_us
+            and (not states or event["to"] in states)
+            and reason in event["reason"]]
 
 
 def wait_protected_again(since_us):

@@ -93,8 +93,8 @@ class ProtectedVM:
     def assert_fenced_before_takeover(self):
         fenced_us = faults.wait_fenced(self.primary, self.since_us)
         admin.wait_for_phase(self.since_us, "TAKING_OVER", self.name)
-        first, *_ = admin.transitions(self.since_us, "TAKING_OVER",
-                                      vm=self.name)
+        first, *_ = pair.transitions(self.since_us, "TAKING_OVER",
+                                     vm=self.name)
         assert first["mono_us"] > fenced_us, \
             f"{first['node']} took over before {self.primary} was fenced"
 

@@ -14,7 +14,7 @@ RUNNING = ("SOLO", "SYNCING", "PROTECTED", "HOLDING", "SHUTTING_DOWN")
 
 def assert_powered_off(since_us, vm="vm0"):
     """Asserts that the guest has ended, and only by powering itself off."""
-    ends = [event for event in admin.transitions(since_us, "KILLING", vm=vm)
+    ends = [event for event in pair.transitions(since_us, "KILLING", vm=vm)
             if event["from"] in RUNNING]
     assert ends, f"the guest of {vm} has not ended"
     for event in ends:
