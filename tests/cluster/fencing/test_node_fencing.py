@@ -15,15 +15,6 @@ from kmrtest.lab import (base, cluster, configure, disks, faults, kemarid,
 from kmrtest.wait import assert_stays, now_us, wait_for
 
 CONFIRM_TIMEOUT_S = 5  # This is the default of fence_kemari.
-# A namespace node can reboot within the token timeout. Its new Pacemaker would
-# then receive the confirmation of its own fencing, and shut down for good.
-DELAYED_PACEMAKER = """#!/bin/sh
-if [ "$*" = "start pacemaker" ]; then
-    until corosync-quorumtool -s | grep -q "Quorate: *Yes"; do sleep 0.2; done
-    sleep 2
-fi
-exec /usr/bin/systemctl "$@"
-"""
 
 pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
               pytest.mark.lab(**cluster.RELAXED_TIMEOUTS)]
@@ -63,8 +54,6 @@ def fence(node, by):
 
     The device `by` must be the one that succeeds.
     """
-    if by == "fence-lab":
-        faults.install_wrapper(node, "systemctl", DELAYED_PACEMAKER)
     before = {device: fenced_by(node, device)
               for device in ("fence-kemari", "fence-lab")}
     at_us = now_us()
@@ -179,7 +168,6 @@ def test_reboot_is_proof_without_the_settle_time(vm):
 
     set_fencing(vm.standby, "settle_ms = 60000\n"
                 f"down_command = fence_lab -o reboot -n {vm.standby}")
-    faults.install_wrapper(vm.standby, "systemctl", DELAYED_PACEMAKER)
     logs, before = kemarid.Logs(), reboots()
     assert fence(vm.standby, by="fence-kemari") < 60
     assert reboots() == before + 1

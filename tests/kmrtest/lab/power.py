@@ -99,6 +99,8 @@ class PDU:
                 raise LabError(f"the fence device of {node} does not answer")
             if action == "status":
                 return "on" if base.pid_of(node) else "off"
+            if action == "reboot" and base.pid_of(node):
+                open(f"{POWER}/{node}.reset", "w").close()  # See node/init.
             if action in ("off", "reboot", "vanish"):
                 self.off(node)
             if action == "on":
