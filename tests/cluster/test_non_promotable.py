@@ -77,10 +77,8 @@ def test_live_migration_loses_nothing(node, command, undo):
     wait_for("the source's QEMU to end", lambda: not pid_file.exists(), 20)
     assert_served(client)
     assert not pair.transitions(since_us, "BOOTING")
-    double_runs, senders = detector.count_double_runs(
-        [frame for frame in detector.all_frames(mac("vm0"))
-         if frame[0] > since_us], [node, target])
-    assert double_runs == 0, senders
+    frames = detector.all_frames(mac("vm0"))
+    detector.assert_no_double_run(frames, [node, target], since_us)
     assert disks.refused_writes() == 0
     pair.shell(other, "pcs " + undo)
 

@@ -52,11 +52,8 @@ class VM:
         if self.disks == "replicated":
             assert_equal_replicas(primary, standby)
             return
-        writes = [write for write in detector.all_writes("vm0")
-                  if write[0] >= self.since_us]
-        double_runs, sources = detector.count_double_runs(
-            writes, [self.primary, on])
-        assert double_runs == 0, f"the guest ran twice: {sources}"
+        detector.assert_no_double_run(detector.all_writes("vm0"),
+                                      [self.primary, on], self.since_us)
 
 
 def assert_equal_replicas(*hosts):

@@ -52,10 +52,8 @@ def assert_owners(guest, owners):
     """Asserts that these nodes ran the guest in turn, never two at once."""
     assert_reserved_by(owners[-1])
     since_us = timeline.reply_times(guest.client.log)[0]
-    double_runs, sources = detector.count_double_runs(
-        [frame for frame in detector.all_frames(mac("vm0"))
-         if frame[0] >= since_us], owners)
-    assert double_runs == 0, f"the guest's frames came from {sources}"
+    frames = detector.all_frames(mac("vm0"))
+    detector.assert_no_double_run(frames, owners, since_us)
 
 
 def handover(node):

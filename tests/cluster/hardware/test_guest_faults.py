@@ -156,10 +156,8 @@ def test_io_error_on_all_paths_holds_the_guest(vm):
     # vm.verify() would miss disk writes from the owners that had no path.
     owners = [vm.primary]
     pair.add_owners(owners, pair.events(), at_us)
-    double_runs, sources = detector.count_double_runs(
-        [frame for frame in detector.all_frames(mac("vm0"))
-         if frame[0] >= vm.since_us], owners)
-    assert double_runs == 0, sources
+    frames = detector.all_frames(mac("vm0"))
+    detector.assert_no_double_run(frames, owners, vm.since_us)
 
 
 def test_internal_error_causes_a_takeover(vm):

@@ -83,3 +83,10 @@ def count_double_runs(outputs, owners):
         raise LabError('the records don\'t show every owner: expected '
                        f"{' '.join(owners)}, found {text}")
     return doubles, f"{text}; expected: {' '.join(owners)}"
+
+
+def assert_no_double_run(outputs, owners, since_us):
+    """Applies count_double_runs() to the outputs from `since_us` on."""
+    double_runs, sources = count_double_runs(
+        [output for output in outputs if output[0] >= since_us], owners)
+    assert double_runs == 0, f"the guest ran twice; output came from {sources}"

@@ -115,12 +115,9 @@ class ProtectedVM:
         client.verify()
         owners = [self.primary]
         pair.add_owners(owners, pair.events(self.name), self.since_us)
-        outputs = {"frames": detector.all_frames(mac(self.name))}
+        frames = detector.all_frames(mac(self.name))
+        detector.assert_no_double_run(frames, owners, self.since_us)
         if self.kind == "shared":  # Only the lab's storage server has a log.
-            outputs["disk writes"] = detector.all_writes(self.name)
-        for what, records in outputs.items():
-            double_runs, sources = detector.count_double_runs(
-                [each for each in records if each[0] >= self.since_us], owners)
-            assert double_runs == 0, \
-                f"the guest ran twice; its {what} came from {sources}"
+            writes = detector.all_writes(self.name)
+            detector.assert_no_double_run(writes, owners, self.since_us)
         return client.longest_gap_ms()
