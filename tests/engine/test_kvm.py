@@ -12,7 +12,7 @@ from kmrtest.engine.machine import PAGE, assert_same_memory
 from kmrtest.engine.qtest import INCOMING, synchronize
 from kmrtest.wait import wait_for
 
-pytestmark = [pytest.mark.nested_kvm, pytest.mark.parallel]
+pytestmark = pytest.mark.nested_kvm
 
 EVENT_S = 30  # An event that takes longer is lost.
 # The firmware's interface. The ports are spare registers of the DMA controller.

@@ -12,7 +12,7 @@ from kmrtest.engine.qtest import TIMEOUT_S
 from kmrtest.qmp import QemuError
 from kmrtest.wait import wait_for
 
-pytestmark = [pytest.mark.nested_kvm, pytest.mark.parallel]
+pytestmark = pytest.mark.nested_kvm
 
 PTRACE_DETACH, PTRACE_SEIZE, PTRACE_INTERRUPT = 17, 0x4206, 0x4207
 WAIT_ALL = 0x40000000  # With __WALL, waitpid() also waits for threads.
