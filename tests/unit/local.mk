@@ -41,7 +41,9 @@ unit_tests = \
 	tests/unit/test_place \
 	tests/unit/test_qmp \
 	tests/unit/test_qomwalk \
+	tests/unit/test_replica \
 	tests/unit/test_shared \
+	tests/unit/test_state \
 	tests/unit/test_streamkey \
 	tests/unit/test_trouble \
 	tests/unit/test_virt_loop \
@@ -76,6 +78,7 @@ tests_unit_test_orders_LDADD = $(core_test_libs)
 tests_unit_test_pair_LDADD = $(core_test_libs)
 tests_unit_test_people_LDADD = $(core_test_libs)
 tests_unit_test_place_LDADD = $(core_test_libs)
+tests_unit_test_replica_LDADD = $(core_test_libs)
 tests_unit_test_trouble_LDADD = $(core_test_libs)
 tests_unit_test_wire_LDADD = $(core_test_libs)
 
@@ -100,6 +103,7 @@ tests_unit_test_monitor_LDADD = $(io_test_libs)
 tests_unit_test_qmp_LDADD = $(io_test_libs)
 tests_unit_test_qomwalk_LDADD = $(io_test_libs)
 tests_unit_test_shared_LDADD = $(io_test_libs)
+tests_unit_test_state_LDADD = $(io_test_libs)
 tests_unit_test_streamkey_LDADD = $(io_test_libs)
 tests_unit_test_taps_LDADD = $(io_test_libs)
 tests_unit_test_uses_LDADD = $(io_test_libs)
@@ -117,4 +121,5 @@ tests_unit_test_config_CFLAGS = $(AM_CFLAGS) \
 	-DEXAMPLE='"$(abs_top_srcdir)/cluster-configs/kemari.conf"'
 tests_unit_test_events_SOURCES = tests/unit/test_events.c \
 	kemarid/kemarictl/ctl_events.c
+tests_unit_test_state_LDFLAGS = $(AM_LDFLAGS) -Wl,--wrap=fsync
 endif

@@ -1,0 +1,199 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * R3: a vote is sent only when it is on disk. The simulator has a model of this
+ * code, so the daemon's own is tested here, with the real writer and files.
+ */
+#include "act/state.c"
+
+#include <sys/stat.h>
+
+#include "loop_help.h"
+
+#define ID "11111111-2222-4333-8444-555555555555"
+#define TIMEOUT_MS 60000
+
+static struct kmr_shell shell;
+static struct kmr_vm vm;
+static char *directory;
+static unsigned writes_finished, votes_sent;
+static _Atomic mode_t failing_type; /* fsync() fails for this type of file. */
+
+int __real_fsync(int fd);
+int __wrap_fsync(int fd);
+
+int __wrap_fsync(int fd)
+{
+    struct stat status;
+
+    if (fstat(fd, &status) == 0 && (status.st_mode & S_IFMT) == failing_type) {
+        errno = EIO;
+        return -1;
+    }
+    return __real_fsync(fd);
+}
+
+/* These functions stand in for the rest of the daemon. */
+
+void kmr_shell_send(struct kmr_shell *from G_GNUC_UNUSED,
+                    struct kmr_msg *msg G_GNUC_UNUSED)
+{
+    votes_sent++;
+}
+
+struct kmr_vm *kmr_shell_vm(struct kmr_shell *of G_GNUC_UNUSED,
+                            const char *name G_GNUC_UNUSED,
+                            bool create G_GNUC_UNUSED)
+{
+    return &vm;
+}
+
+void kmr_vm_written(struct kmr_vm *of G_GNUC_UNUSED,
+                    uint64_t ticket G_GNUC_UNUSED)
+{
+}
+
+void kmr_vm_adopt(struct kmr_vm *of G_GNUC_UNUSED,
+                  struct kmr_event *event G_GNUC_UNUSED)
+{
+    fail();
+}
+
+static void on_written(const char *name, uint64_t ticket, int err, void *user)
+{
+    kmr_state_written(user, name, ticket, err);
+    writes_finished++;
+}
+
+static int setup(void **state)
+{
+    (void)state;
+    writes_finished = votes_sent = failing_type = 0;
+    vm = (struct kmr_vm){ .shell = &shell, .pair.vm = "vm0" };
+    OWN(&vm) = (struct state){ .read = true };
+    kmr_consensus_init(&vm.pair.agreed, "node1");
+    strcpy(vm.pair.agreed.id, ID);
+    directory = g_dir_make_tmp("kemari-state.XXXXXX", NULL);
+    return !directory ||
+           kmr_statefile_new(directory, on_written, &shell, &shell.states) ||
+           kmr_statefile_new(directory, NULL, NULL, &shell.pids);
+}
+
+static int teardown(void **state)
+{
+    g_autofree char *path = g_steal_pointer(&directory);
+    g_autoptr(GDir) files = NULL;
+    const char *name;
+
+    (void)state;
+    kmr_statefile_free(shell.states);
+    kmr_statefile_free(shell.pids);
+    kmr_state_free(&vm);
+    files = g_dir_open(path, 0, NULL);
+    while ((name = g_dir_read_name(files))) {
+        g_autofree char *file = g_build_filename(path, name, NULL);
+
+        unlink(file);
+    }
+    return rmdir(path);
+}
+
+/* The daemon does this after a step in which the core has voted. */
+static void vote(uint32_t round)
+{
+    static const struct kmr_msg msg;
+
+    vm.pair.agreed.promised = (struct kmr_ballot){ .round = round, .id = ID };
+    kmr_state_send_later(&vm, &msg);
+    kmr_state_write(&vm);
+}
+
+static bool has_finished(void *count)
+{
+    return writes_finished == *(unsigned *)count;
+}
+
+static void finish_write(void)
+{
+    unsigned count = writes_finished + 1;
+
+    assert_true(run_until(has_finished, &count, TIMEOUT_MS));
+}
+
+static struct kmr_consensus stored(void)
+{
+    g_autofree char *text = NULL;
+    struct kmr_consensus agreed;
+
+    kmr_consensus_init(&agreed, "node1");
+    assert_int_equal(kmr_statefile_read(directory, "vm0.state", &text), 0);
+    assert_null(kmr_statetext_read(text, &agreed, "vm0"));
+    return agreed;
+}
+
+static void vote_is_not_sent_before_it_is_stored(void **state)
+{
+    (void)state;
+    for (unsigned round = 1; round <= 2; round++) {
+        vote(round);
+        assert_int_equal(votes_sent, round - 1);
+        finish_write();
+        assert_int_equal(votes_sent, round);
+        assert_int_equal(stored().promised.round, round);
+    }
+}
+
+static void accepted_record_is_stored(void **state)
+{
+    (void)state;
+    vm.pair.agreed.accepted = (struct kmr_ballot){ .round = 2, .id = ID };
+    vm.pair.agreed.value = (struct kmr_record){
+        .generation = 7,
+        .mode = KMR_MODE_SOLO,
+        .owner = { .node = "node2", .id = ID },
+    };
+    vote(3);
+    finish_write();
+    assert_int_equal(stored().accepted.round, 2);
+    assert_int_equal(stored().value.generation, 7);
+    assert_string_equal(stored().value.owner.node, "node2");
+}
+
+static void vote_is_dropped_if_a_flush_fails(void **state)
+{
+    static const mode_t types[] = { S_IFREG, S_IFDIR };
+
+    (void)state;
+    for (unsigned i = 0; i < G_N_ELEMENTS(types); i++) {
+        failing_type = types[i];
+        vote(1);
+        finish_write();
+        assert_int_equal(votes_sent, 0);
+    }
+    failing_type = 0;
+    vote(1);
+    finish_write();
+    assert_int_equal(votes_sent, 1);
+}
+
+static void voter_is_not_announced_before_it_is_stored(void **state)
+{
+    (void)state;
+    kmr_state_write(&vm);
+    assert_string_equal(kmr_state_id(&vm), "");
+    finish_write();
+    assert_string_equal(kmr_state_id(&vm), ID);
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(vote_is_not_sent_before_it_is_stored),
+        TEST(accepted_record_is_stored),
+        TEST(vote_is_dropped_if_a_flush_fails),
+        TEST(voter_is_not_announced_before_it_is_stored),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
