@@ -46,7 +46,8 @@ class Agent:
             [sys.executable, "fence_kemari", *arguments.split()], input=input,
             cwd=self.directory, capture_output=True, text=True, timeout=TIMEOUT)
         assert "Traceback" not in done.stderr
-        assert done.returncode == status, done.stderr
+        assert done.returncode == status, \
+            f"fence_kemari {arguments}: {done.stdout}{done.stderr}"
         return done
 
     def calls(self):
