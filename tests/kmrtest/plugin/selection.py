@@ -74,6 +74,10 @@ def pytest_collection_modifyitems(config, items):
         keep(config, items, lambda item: wanted & names_of(item))
     tiers = TIERS[:TIERS.index(config.option.tier) + 1]
     keep(config, items, lambda item: tier_of(item) in tiers)
+    if config.option.only and not items:
+        raise pytest.UsageError(
+            f"the {config.option.tier} tier has none of these tests. "
+            "Without a tier, a name selects the tests of all tiers.")
     if config.option.runs:
         # A test's timeout is sized for its default count.
         for item in items:
