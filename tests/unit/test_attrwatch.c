@@ -18,7 +18,8 @@
 #include "io/attrwatch.h"
 #include "loop_help.h"
 
-#define NAME "kmr-test-attrd" /* at most 15 characters */
+/* The name has our pid, because two builds may run this test at once. */
+static char name[16];
 
 static unsigned told;
 
@@ -48,7 +49,7 @@ static pid_t begin(void)
     pid = fork();
     assert_true(pid >= 0);
     if (pid == 0) {
-        prctl(PR_SET_NAME, NAME);
+        prctl(PR_SET_NAME, name);
         prctl(PR_SET_PDEATHSIG, SIGKILL);
         if (write(ends[1], "x", 1) == 1) {
             pause();
@@ -73,7 +74,7 @@ static void a_restart(void **state)
     pid_t pid = begin();
 
     (void)state;
-    watch = kmr_attrwatch_start(NAME, restarted, NULL);
+    watch = kmr_attrwatch_start(name, restarted, NULL);
     end(pid);
     pid = begin();
     assert_true(told_within(2, 20000)); /* the first one may be too early */
@@ -93,7 +94,7 @@ static void the_first(void **state)
 
     (void)state;
     told = 0;
-    watch = kmr_attrwatch_start(NAME, restarted, NULL);
+    watch = kmr_attrwatch_start(name, restarted, NULL);
     pid = begin();
     run_for(KMR_ATTRWATCH_MS);
     run_for(KMR_ATTRWATCH_AGAIN_MS);
@@ -113,5 +114,6 @@ int main(void)
     };
 
     clock_speed = 10;
+    snprintf(name, sizeof(name), "kmr-%d", (int)getpid());
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
