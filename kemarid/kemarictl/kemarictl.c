@@ -411,6 +411,14 @@ static int format_of(const char *text)
     return strcmp(text, "xml") == 0 ? KMR_CTL_XML : -1;
 }
 
+static void insert_word(struct question *q, int index, const char *word)
+{
+    for (int i = q->count++; i > index; i--) {
+        q->words[i] = q->words[i - 1];
+    }
+    q->words[index] = word;
+}
+
 int main(int argc, char **argv)
 {
     struct question q = { 0 };
@@ -461,7 +469,9 @@ int main(int argc, char **argv)
         if (is_option && strchr(argv[i], '=')) {
             argv[i] += 2;
         }
-        q.words[q.count++] = argv[i];
+        /* kemarid expects the required arguments before all options. */
+        insert_word(&q, !is_option && given <= command->min ? given : q.count,
+                    argv[i]);
     }
     if (!command) {
         return usage_error(NULL, "no command", "");
