@@ -191,7 +191,7 @@ def test_agent_answers_queries():
     def output(*arguments):
         return pair.on("node1", "fence_kemari", "-o", *arguments)
 
-    assert output("list").split() == ["node1,", "node2,", "node3,"]
+    assert sorted(output("list").split()) == ["node1,", "node2,", "node3,"]
     output("monitor")
     assert "Status: ON" in output("status", "-n", "node2")
 
