@@ -3,68 +3,68 @@
 noinst_LIBRARIES += kemarid/libkmrio.a
 kemarid_libkmrio_a_CFLAGS = $(AM_CFLAGS) $(ALL_LIB_CFLAGS)
 kemarid_libkmrio_a_SOURCES = \
-	kemarid/io/attr.c kemarid/io/attr.h \
-	kemarid/io/attrwatch.c kemarid/io/attrwatch.h \
-	kemarid/io/bootrisk.c kemarid/io/bootrisk.h \
-	kemarid/io/bridge.c kemarid/io/bridge.h \
-	kemarid/io/check.c kemarid/io/check.h \
-	kemarid/io/check_device.c \
-	kemarid/io/check_disk.c \
-	kemarid/io/check_host.c \
-	kemarid/io/check_libvirt.c \
-	kemarid/io/check_machine.c \
-	kemarid/io/check_priv.h \
-	kemarid/io/check_say.c \
-	kemarid/io/check_source.c \
-	kemarid/io/child.c kemarid/io/child.h \
-	kemarid/io/clock.h \
-	kemarid/io/cmap.c kemarid/io/cmap.h \
-	kemarid/io/config.c kemarid/io/config.h \
-	kemarid/io/cpg.c kemarid/io/cpg.h \
-	kemarid/io/devices.c kemarid/io/devices.h \
-	kemarid/io/devxml.c kemarid/io/devxml.h \
-	kemarid/io/direct.c kemarid/io/direct.h \
-	kemarid/io/domfiles.c kemarid/io/domfiles.h \
-	kemarid/io/domxml.c kemarid/io/domxml.h \
-	kemarid/io/domxml_derive.c \
-	kemarid/io/domxml_disks.c kemarid/io/domxml_disks.h \
-	kemarid/io/emulator.c kemarid/io/emulator.h \
-	kemarid/io/eventlog.c kemarid/io/eventlog.h \
-	kemarid/io/fencer_names.h \
-	kemarid/io/fencewatch.c kemarid/io/fencewatch.h \
-	kemarid/io/file.c kemarid/io/file.h \
-	kemarid/io/follow.c kemarid/io/follow.h \
-	kemarid/io/image.c kemarid/io/image.h \
-	kemarid/io/ipc.c kemarid/io/ipc.h \
-	kemarid/io/imagewatch.c kemarid/io/imagewatch.h \
-	kemarid/io/ipc_priv.h \
-	kemarid/io/ipc_stay.c kemarid/io/ipc_stay.h \
-	kemarid/io/log.c kemarid/io/log.h \
-	kemarid/io/loop.c kemarid/io/loop.h \
-	kemarid/io/monitor.c kemarid/io/monitor.h \
-	kemarid/io/mtu.c kemarid/io/mtu.h \
-	kemarid/io/pidwatch.c kemarid/io/pidwatch.h \
-	kemarid/io/qcow2.c kemarid/io/qcow2.h \
-	kemarid/io/qmp.c kemarid/io/qmp.h \
-	kemarid/io/qomwalk.c kemarid/io/qomwalk.h \
-	kemarid/io/quorum.c kemarid/io/quorum.h \
-	kemarid/io/replicajson.c kemarid/io/replicajson.h \
-	kemarid/io/recorder.c kemarid/io/recorder.h \
-	kemarid/io/safepath.c kemarid/io/safepath.h \
-	kemarid/io/seal.c kemarid/io/seal.h \
-	kemarid/io/shareddisk.c kemarid/io/shareddisk.h \
-	kemarid/io/sharedfs.c kemarid/io/sharedfs.h \
-	kemarid/io/statefile.c kemarid/io/statefile.h \
-	kemarid/io/statetext.c kemarid/io/statetext.h \
-	kemarid/io/streamkey.c kemarid/io/streamkey.h \
-	kemarid/io/taps.c kemarid/io/taps.h \
-	kemarid/io/uses.c kemarid/io/uses.h \
-	kemarid/io/virt.c kemarid/io/virt.h \
-	kemarid/io/virt_loop.c kemarid/io/virt_loop.h \
-	kemarid/io/virt_priv.h \
-	kemarid/io/virt_worker.c \
-	kemarid/io/xmltree.c kemarid/io/xmltree.h \
-	mce-monitor/limits.c mce-monitor/limits.h
+	kemarid/cluster/attr.c kemarid/cluster/attr.h \
+	kemarid/cluster/attrwatch.c kemarid/cluster/attrwatch.h \
+	kemarid/cluster/cmap.c kemarid/cluster/cmap.h \
+	kemarid/cluster/cpg.c kemarid/cluster/cpg.h \
+	kemarid/cluster/direct.c kemarid/cluster/direct.h \
+	kemarid/cluster/fencer_names.h \
+	kemarid/cluster/fencewatch.c kemarid/cluster/fencewatch.h \
+	kemarid/cluster/mtu.c kemarid/cluster/mtu.h \
+	kemarid/cluster/quorum.c kemarid/cluster/quorum.h \
+	kemarid/cluster/seal.c kemarid/cluster/seal.h \
+	kemarid/common/child.c kemarid/common/child.h \
+	kemarid/common/clock.h \
+	kemarid/common/config.c kemarid/common/config.h \
+	kemarid/common/file.c kemarid/common/file.h \
+	kemarid/common/health_limits.c kemarid/common/health_limits.h \
+	kemarid/common/ipc.c kemarid/common/ipc.h \
+	kemarid/common/ipc_priv.h \
+	kemarid/common/ipc_stay.c kemarid/common/ipc_stay.h \
+	kemarid/common/log.c kemarid/common/log.h \
+	kemarid/common/loop.c kemarid/common/loop.h \
+	kemarid/common/pidwatch.c kemarid/common/pidwatch.h \
+	kemarid/common/safepath.c kemarid/common/safepath.h \
+	kemarid/hypervisor/bridge.c kemarid/hypervisor/bridge.h \
+	kemarid/hypervisor/devices.c kemarid/hypervisor/devices.h \
+	kemarid/hypervisor/domfiles.c kemarid/hypervisor/domfiles.h \
+	kemarid/hypervisor/domxml.c kemarid/hypervisor/domxml.h \
+	kemarid/hypervisor/domxml_derive.c \
+	kemarid/hypervisor/domxml_disks.c kemarid/hypervisor/domxml_disks.h \
+	kemarid/hypervisor/monitor.c kemarid/hypervisor/monitor.h \
+	kemarid/hypervisor/qmp.c kemarid/hypervisor/qmp.h \
+	kemarid/hypervisor/qomwalk.c kemarid/hypervisor/qomwalk.h \
+	kemarid/hypervisor/streamkey.c kemarid/hypervisor/streamkey.h \
+	kemarid/hypervisor/taps.c kemarid/hypervisor/taps.h \
+	kemarid/hypervisor/uses.c kemarid/hypervisor/uses.h \
+	kemarid/hypervisor/virt.c kemarid/hypervisor/virt.h \
+	kemarid/hypervisor/virt_loop.c kemarid/hypervisor/virt_loop.h \
+	kemarid/hypervisor/virt_priv.h \
+	kemarid/hypervisor/virt_worker.c \
+	kemarid/hypervisor/xmltree.c kemarid/hypervisor/xmltree.h \
+	kemarid/kemarictl/check/bootrisk.c kemarid/kemarictl/check/bootrisk.h \
+	kemarid/kemarictl/check/check.c kemarid/kemarictl/check/check.h \
+	kemarid/kemarictl/check/check_device.c \
+	kemarid/kemarictl/check/check_disk.c \
+	kemarid/kemarictl/check/check_host.c \
+	kemarid/kemarictl/check/check_libvirt.c \
+	kemarid/kemarictl/check/check_machine.c \
+	kemarid/kemarictl/check/check_priv.h \
+	kemarid/kemarictl/check/check_say.c \
+	kemarid/kemarictl/check/check_source.c \
+	kemarid/kemarictl/check/devxml.c kemarid/kemarictl/check/devxml.h \
+	kemarid/kemarictl/check/emulator.c kemarid/kemarictl/check/emulator.h \
+	kemarid/kemarictl/check/follow.c kemarid/kemarictl/check/follow.h \
+	kemarid/state/eventlog.c kemarid/state/eventlog.h \
+	kemarid/state/recorder.c kemarid/state/recorder.h \
+	kemarid/state/replicajson.c kemarid/state/replicajson.h \
+	kemarid/state/statefile.c kemarid/state/statefile.h \
+	kemarid/state/statetext.c kemarid/state/statetext.h \
+	kemarid/storage/image.c kemarid/storage/image.h \
+	kemarid/storage/imagewatch.c kemarid/storage/imagewatch.h \
+	kemarid/storage/qcow2.c kemarid/storage/qcow2.h \
+	kemarid/storage/shareddisk.c kemarid/storage/shareddisk.h \
+	kemarid/storage/sharedfs.c kemarid/storage/sharedfs.h
 
 # Each program adds the libraries of the adapters that it uses.
 kemari_libs = kemarid/libkmrio.a kemarid/libkmrcore.a $(QB_LIBS) $(GLIB_LIBS) \

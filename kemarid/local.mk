@@ -48,44 +48,44 @@ kemarid_libkmrcore_a_CFLAGS = $(AM_CFLAGS)
 
 sbin_PROGRAMS += kemarid/kemarid
 kemarid_kemarid_SOURCES = \
-	kemarid/main.c \
-	kemarid/daemon.c kemarid/daemon.h \
-	kemarid/act/attributes.c \
-	kemarid/act/choice.c \
-	kemarid/act/disks.c \
-	kemarid/act/doctor.c \
-	kemarid/act/engine.c \
-	kemarid/act/fenced.c \
-	kemarid/act/fencer.c \
-	kemarid/act/group.c \
-	kemarid/act/guest.c \
-	kemarid/act/hardware.c \
-	kemarid/act/health.c \
-	kemarid/act/health.h \
-	kemarid/act/heard.c \
-	kemarid/act/input.c \
-	kemarid/act/invite.c \
-	kemarid/act/message.c \
-	kemarid/act/mismatch.c \
-	kemarid/act/monitor.c \
-	kemarid/act/network.c \
-	kemarid/act/operator.c \
-	kemarid/act/pending.c \
-	kemarid/act/pending.h \
-	kemarid/act/qemu.c \
-	kemarid/act/replica.c \
-	kemarid/act/replica.h \
-	kemarid/act/request.c \
-	kemarid/act/reserve.c \
-	kemarid/act/say.c \
-	kemarid/act/settings.c \
-	kemarid/act/shell.h \
-	kemarid/act/state.c \
-	kemarid/act/status.c \
-	kemarid/act/verify.c \
-	kemarid/act/vm.c \
-	kemarid/act/wish.c \
-	kemarid/act/xml.c
+	kemarid/daemon/main.c \
+	kemarid/daemon/daemon.c kemarid/daemon/daemon.h \
+	kemarid/daemon/attributes.c \
+	kemarid/daemon/choice.c \
+	kemarid/daemon/disks.c \
+	kemarid/daemon/doctor.c \
+	kemarid/daemon/engine.c \
+	kemarid/daemon/fenced.c \
+	kemarid/daemon/fencer.c \
+	kemarid/daemon/group.c \
+	kemarid/daemon/guest.c \
+	kemarid/daemon/hardware.c \
+	kemarid/daemon/health.c \
+	kemarid/daemon/health.h \
+	kemarid/daemon/heard.c \
+	kemarid/daemon/input.c \
+	kemarid/daemon/invite.c \
+	kemarid/daemon/message.c \
+	kemarid/daemon/mismatch.c \
+	kemarid/daemon/monitor.c \
+	kemarid/daemon/network.c \
+	kemarid/daemon/operator.c \
+	kemarid/daemon/pending.c \
+	kemarid/daemon/pending.h \
+	kemarid/daemon/qemu.c \
+	kemarid/daemon/replica.c \
+	kemarid/daemon/replica.h \
+	kemarid/daemon/request.c \
+	kemarid/daemon/reserve.c \
+	kemarid/daemon/say.c \
+	kemarid/daemon/settings.c \
+	kemarid/daemon/shell.h \
+	kemarid/daemon/state.c \
+	kemarid/daemon/status.c \
+	kemarid/daemon/verify.c \
+	kemarid/daemon/vm.c \
+	kemarid/daemon/wish.c \
+	kemarid/daemon/xml.c
 kemarid_kemarid_CFLAGS = $(AM_CFLAGS) $(ALL_LIB_CFLAGS)
 kemarid_kemarid_LDADD = $(kemari_libs) $(CPG_LIBS) $(QUORUM_LIBS) $(CMAP_LIBS) \
 	$(LIBVIRT_LIBS) $(XML_LIBS) $(JANSSON_LIBS) $(UUID_LIBS) \

@@ -22,8 +22,8 @@
 #include "mce-monitor/source_edac.h"
 #include "mce-monitor/source_link.h"
 #include "mce-monitor/source_trace.h"
-#include "io/clock.h"
-#include "io/loop.h"
+#include "common/clock.h"
+#include "common/loop.h"
 
 #define EDAC "/sys/devices/system/edac/mc"
 #define HELLO_MS 1000u

@@ -6,7 +6,7 @@
 
 #include <stdbool.h>
 
-#include "io/config.h"
+#include "common/config.h"
 
 struct kmr_mced_options {
     const char *config;   /* path; read again at SIGHUP */

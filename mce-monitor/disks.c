@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "io/file.h"
+#include "common/file.h"
 
 #define MINOR_BITS 20
 

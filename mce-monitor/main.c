@@ -16,12 +16,12 @@
 
 #include "config.h"
 
-#include "io/log.h"
+#include "common/log.h"
 #include "mce-monitor/daemon.h"
 #include "mce-monitor/monitor.h"
 #include "mce-monitor/replay.h"
-#include "io/clock.h"
-#include "io/file.h"
+#include "common/clock.h"
+#include "common/file.h"
 
 #define RUN_DIR "/run/kemari"
 #define CONFIG KMR_SYSCONFDIR "/kemari/kemari.conf"

@@ -11,7 +11,7 @@
 #include <event-parse.h>
 
 #include "mce-monitor/ringpage.h"
-#include "io/file.h"
+#include "common/file.h"
 
 #define NS_US 1000
 

@@ -23,7 +23,7 @@
 #include "core/colour.h"
 #include "core/verdict.h"
 #include "mce-monitor/hwdecode.h"
-#include "mce-monitor/limits.h"
+#include "common/health_limits.h"
 
 #define KMR_POLICY_SOURCES 192 /* all but pages */
 #define KMR_POLICY_PAGES 192   /* pages with corrected errors */

@@ -9,7 +9,7 @@
 #include <glib.h>
 #include <qb/qblog.h>
 
-#include "io/ipc_stay.h"
+#include "common/ipc_stay.h"
 
 struct one {
     bool sent;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Turns EDAC's error counters in sysfs into hardware records. */
 #include "mce-monitor/source_edac.h"
-#include "io/clock.h"
+#include "common/clock.h"
 
 #include <ctype.h>
 #include <errno.h>
@@ -9,8 +9,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "io/file.h"
-#include "io/loop.h"
+#include "common/file.h"
+#include "common/loop.h"
 
 struct dimm {
     unsigned mc;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Watches the carrier of network interfaces, over rtnetlink. */
 #include "mce-monitor/source_link.h"
-#include "io/clock.h"
+#include "common/clock.h"
 
 #include <arpa/inet.h>
 #include <errno.h>
@@ -24,7 +24,7 @@
 #include <qb/qbdefs.h>
 #include <qb/qblog.h>
 
-#include "io/loop.h"
+#include "common/loop.h"
 
 #define BUFFER 32768
 #define TURNS 32 /* datagrams in one turn of the loop */

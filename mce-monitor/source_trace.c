@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Reads the kernel's tracepoints through our own tracefs instance. */
 #include "mce-monitor/source_trace.h"
-#include "io/clock.h"
+#include "common/clock.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -18,7 +18,7 @@
 #include <qb/qblog.h>
 #include <tracefs.h>
 
-#include "io/loop.h"
+#include "common/loop.h"
 
 #define WINDOW_MS 100
 

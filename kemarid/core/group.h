@@ -110,7 +110,7 @@ void kmr_group_told(struct kmr_group *group, struct kmr_member *member,
 struct kmr_member *kmr_group_find_mute(struct kmr_group *group, uint64_t now_ms,
                                        struct kmr_news *ret_news);
 
-/* ---- what does not wait for corosync: io/direct.h ---- */
+/* ---- what does not wait for corosync: cluster/direct.h ---- */
 
 /*
  * A message that came directly counts if its sender is in the group, in that

@@ -152,7 +152,7 @@ enum kmr_engine_role {
 #undef X
 };
 
-/* What is heard of a node beside corosync: io/direct.h */
+/* What is heard of a node beside corosync: cluster/direct.h */
 enum kmr_beats {
     KMR_BEATS_NONE, /* nothing, for long or ever: a firewall may be the cause */
     KMR_BEATS_HEARD,

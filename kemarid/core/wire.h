@@ -149,7 +149,7 @@ struct kmr_msg {
     char reason[KMR_REASON_MAX];
     char address[KMR_NODE_MAX]; /* READY: "tcp:ADDR:PORT" */
     uint32_t staging_mib;       /* READY: [overload], of the sender */
-    /* INVITE: the XML, INPUT: frames (io/taps.c), FOUND: JSON; in the message
+    /* INVITE: the XML, INPUT: frames (taps.c), FOUND: JSON; in the message
      * itself */
     const char *blob;
     uint32_t blob_len;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#ifndef KMR_CTL_H
-#define KMR_CTL_H
+#ifndef KMR_KEMARICTL_CTL_H
+#define KMR_KEMARICTL_CTL_H
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -144,7 +144,7 @@ void kmr_ctl_examine_network(json_t *findings, const json_t *health,
 /* `check FILE`: every finding, then the verdict; the exit code. */
 int kmr_ctl_check(const char *path, bool own_disks, enum kmr_ctl_format format,
                   const char *config_path);
-/* `check-files FILE`: prints the XML that libvirt may start (io/domfiles.h), or
+/* `check-files FILE`: prints the XML that libvirt may start (domfiles.h), or
  * the reasons against it. Returns the exit code. */
 int kmr_ctl_check_files(const char *path);
 /* The findings only: an array of "severity", "line", "element", "text". */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* `kemarictl check`: collects and prints the findings about a domain. */
-#include "ctl.h"
+#include "kemarictl/ctl.h"
 
 #include <errno.h>
 #include <stdbool.h>
@@ -10,10 +10,10 @@
 
 #include <jansson.h>
 
-#include "io/check.h"
-#include "io/config.h"
-#include "io/domfiles.h"
-#include "io/virt.h"
+#include "kemarictl/check/check.h"
+#include "common/config.h"
+#include "hypervisor/domfiles.h"
+#include "hypervisor/virt.h"
 
 struct findings {
     json_t *list; /* by their lines; those without one are last */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Asks Pacemaker (crm_mon) about the cluster and its plan for a VM. */
-#include "ctl.h"
+#include "kemarictl/ctl.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -8,7 +8,7 @@
 
 #include <libxml/parser.h>
 
-#include "io/xmltree.h"
+#include "hypervisor/xmltree.h"
 
 #define ASK_S 30 /* `watch` would ask each second */
 

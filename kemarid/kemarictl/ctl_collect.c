@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Collects from kemarid what `doctor` and `metrics` show. */
-#include "ctl.h"
+#include "kemarictl/ctl.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 
 #include <glib.h>
 
-#include "io/ipc.h"
+#include "common/ipc.h"
 
 #define DOCTOR_MS 25000 /* kemarid's own deadline for all nodes comes first. */
 

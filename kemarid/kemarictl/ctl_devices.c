@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* `kemarictl devices`: prints what the device table says. */
-#include "ctl.h"
+#include "kemarictl/ctl.h"
 
 #include <stdbool.h>
 #include <stdio.h>
@@ -8,7 +8,7 @@
 
 #include <jansson.h>
 
-#include "io/devices.h"
+#include "hypervisor/devices.h"
 
 /* Of a type, or of a line of the table when `type` is NULL. */
 static void show_text(const char *type, const struct kmr_device *device)

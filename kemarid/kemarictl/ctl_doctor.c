@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* `kemarictl doctor`: what each node found at itself, once where several found
  * the same, and what shows only when they are held against each other. */
-#include "ctl.h"
+#include "kemarictl/ctl.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -11,7 +11,7 @@
 
 #include <libxml/parser.h>
 
-#include "io/xmltree.h"
+#include "hypervisor/xmltree.h"
 
 #define CLOCK_S 2 /* between nodes; the answers' way takes part of it */
 #define TEXT_MAX 2048

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "ctl.h"
+#include "kemarictl/ctl.h"
 
 #include <ctype.h>
 #include <stdio.h>

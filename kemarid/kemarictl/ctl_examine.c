@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Examines this node for `kemarictl doctor`. */
-#include "ctl.h"
+#include "kemarictl/ctl.h"
 
 #include <errno.h>
 #include <ifaddrs.h>
@@ -16,10 +16,10 @@
 #include <unistd.h>
 
 #include "config.h"
-#include "io/clock.h"
-#include "io/config.h"
-#include "io/xmltree.h"
-#include "io/file.h"
+#include "common/clock.h"
+#include "common/config.h"
+#include "hypervisor/xmltree.h"
+#include "common/file.h"
 
 #define SLOW_MBIT_S 1000
 #define CAPABILITIES_MAX (256u << 10)

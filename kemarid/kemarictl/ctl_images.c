@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Finds the images of a replica, and tells whether they have changed. */
-#include "ctl_images.h"
+#include "kemarictl/ctl_images.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -17,12 +17,12 @@
 #include <glib.h>
 
 #include "core/text.h"
-#include "io/clock.h"
-#include "io/domxml_disks.h"
-#include "io/imagewatch.h"
-#include "io/replicajson.h"
-#include "io/safepath.h"
-#include "io/xmltree.h"
+#include "common/clock.h"
+#include "hypervisor/domxml_disks.h"
+#include "storage/imagewatch.h"
+#include "state/replicajson.h"
+#include "common/safepath.h"
+#include "hypervisor/xmltree.h"
 
 /* A device has no holes, and reading all of it takes hours. An image that is
  * not proved empty in this time counts as one with data. */

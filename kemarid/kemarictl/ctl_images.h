@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#ifndef KMR_CTL_IMAGES_H
-#define KMR_CTL_IMAGES_H
+#ifndef KMR_KEMARICTL_CTL_IMAGES_H
+#define KMR_KEMARICTL_CTL_IMAGES_H
 
 /*
  * The images of a replica, and their stamps. These calls block.
@@ -23,8 +23,8 @@
 #include <jansson.h>
 
 #include "core/replica.h"
-#include "io/domxml.h"
-#include "io/image.h"
+#include "hypervisor/domxml.h"
+#include "storage/image.h"
 
 /* Adds the images that `dom` names to `list`, without stamps. */
 bool kmr_images_of(const struct kmr_domxml *dom, json_t *list,

@@ -3,7 +3,7 @@
  * `import`: the findings of the check, carried out one round after the other:
  * what one change leaves behind, the next round finds.
  */
-#include "ctl.h"
+#include "kemarictl/ctl.h"
 
 #include <errno.h>
 #include <limits.h>
@@ -16,12 +16,12 @@
 #include <glib.h>
 #include <libxml/parser.h>
 
-#include "io/bootrisk.h"
-#include "io/child.h"
-#include "io/config.h"
-#include "io/follow.h"
-#include "io/virt.h"
-#include "io/xmltree.h"
+#include "kemarictl/check/bootrisk.h"
+#include "common/child.h"
+#include "common/config.h"
+#include "kemarictl/check/follow.h"
+#include "hypervisor/virt.h"
+#include "hypervisor/xmltree.h"
 
 #define FOLDER KMR_SYSCONFDIR "/kemari"
 #define TIMEOUT_MS 20000u

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Does the agent's `stop` and `monitor` when kemarid does not answer. */
-#include "ctl.h"
+#include "kemarictl/ctl.h"
 
 #include <errno.h>
 #include <stdbool.h>
@@ -11,11 +11,11 @@
 
 #include "core/answer.h"
 #include "core/text.h"
-#include "io/monitor.h"
-#include "io/pidwatch.h"
-#include "io/qmp.h"
-#include "io/statefile.h"
-#include "io/loop.h"
+#include "hypervisor/monitor.h"
+#include "common/pidwatch.h"
+#include "hypervisor/qmp.h"
+#include "state/statefile.h"
+#include "common/loop.h"
 
 #define ASK_MS 5000
 #define PRESS_MS 5000

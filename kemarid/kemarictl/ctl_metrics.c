@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Prints Kemari's state in Prometheus' text format. */
-#include "ctl.h"
+#include "kemarictl/ctl.h"
 
 #include <stdarg.h>
 #include <stdio.h>

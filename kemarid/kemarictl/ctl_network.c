@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Examines this node's networks for `kemarictl doctor`. */
-#include "ctl.h"
+#include "kemarictl/ctl.h"
 
 #include <poll.h>
 #include <stdio.h>
@@ -9,10 +9,10 @@
 
 #include <glib.h>
 
-#include "io/bridge.h"
-#include "io/clock.h"
-#include "io/ipc.h"
-#include "io/mtu.h"
+#include "hypervisor/bridge.h"
+#include "common/clock.h"
+#include "common/ipc.h"
+#include "cluster/mtu.h"
 
 #define PATHS_MAX 128
 #define ANSWER_MS 3000

@@ -4,7 +4,7 @@
  * can hang. It carries out one struct kmr_store_request, and decides nothing.
  * docs/interfaces.md has the request, the reply and the file VM.replica.
  */
-#include "ctl.h"
+#include "kemarictl/ctl.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -16,13 +16,13 @@
 
 #include "core/disks.h"
 #include "core/text.h"
-#include "ctl_images.h"
-#include "io/clock.h"
-#include "io/file.h"
-#include "io/imagewatch.h"
-#include "io/pidwatch.h"
-#include "io/replicajson.h"
-#include "io/xmltree.h"
+#include "kemarictl/ctl_images.h"
+#include "common/clock.h"
+#include "common/file.h"
+#include "storage/imagewatch.h"
+#include "common/pidwatch.h"
+#include "state/replicajson.h"
+#include "hypervisor/xmltree.h"
 
 #define FOLDER KMR_LOCALSTATEDIR "/lib/kemari"
 #define FORMAT 1

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Prints kemarid's answers as text, JSON or XML. */
-#include "ctl.h"
+#include "kemarictl/ctl.h"
 
 #include <ctype.h>
 #include <stdio.h>

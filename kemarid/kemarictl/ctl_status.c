@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "ctl.h"
+#include "kemarictl/ctl.h"
 
 #include <stdarg.h>
 #include <stdio.h>

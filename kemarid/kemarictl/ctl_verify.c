@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* `kemarictl verify` sends a request to the primary, and follows its status. */
-#include "ctl.h"
+#include "kemarictl/ctl.h"
 
 #include <errno.h>
 #include <poll.h>
@@ -11,8 +11,8 @@
 #include <glib.h>
 
 #include "core/verify.h"
-#include "io/clock.h"
-#include "io/ipc.h"
+#include "common/clock.h"
+#include "common/ipc.h"
 
 #define POLL_MS 300
 #define ANSWER_MS 12000

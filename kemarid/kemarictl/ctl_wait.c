@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "ctl.h"
+#include "kemarictl/ctl.h"
 
 #include <poll.h>
 #include <stdio.h>
@@ -7,7 +7,7 @@
 
 #include <glib.h>
 
-#include "io/ipc.h"
+#include "common/ipc.h"
 
 /* `protect` and `drill`: what takes its time, with what happens meanwhile. */
 

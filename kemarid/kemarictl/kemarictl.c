@@ -17,8 +17,8 @@
 
 #include "config.h"
 #include "core/nodefence.h"
-#include "ctl.h"
-#include "io/ipc.h"
+#include "kemarictl/ctl.h"
+#include "common/ipc.h"
 
 #define CONFIG_FILE KMR_SYSCONFDIR "/kemari/kemari.conf"
 #define TIMEOUT_MS 10000

@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "io/domxml.h"
+#include "hypervisor/domxml.h"
 
 int main(int argc, char **argv)
 {

@@ -12,7 +12,7 @@
 #include <jansson.h>
 #include <libxml/parser.h>
 
-#include "io/follow.h"
+#include "kemarictl/check/follow.h"
 
 int main(int argc, char **argv)
 {

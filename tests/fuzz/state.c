@@ -3,7 +3,7 @@
  * Target: a state file, as kemarid finds it when it starts. What was read is
  * written and read again: the text must be the same from then on.
  */
-#include "../../kemarid/act/state.c"
+#include "../../kemarid/daemon/state.c"
 
 size_t LLVMFuzzerMutate(uint8_t *data, size_t size, size_t max_size);
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -24,7 +24,7 @@ static void check(bool right, const char *what)
     }
 }
 
-/* ---- what act/state.c calls ---- */
+/* ---- what daemon/state.c calls ---- */
 
 /* kemarid's own is in the same file as the reader's. */
 uint64_t fuzz_statefile_write(struct kmr_statefile *files, const char *name,

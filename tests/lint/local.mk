@@ -2,7 +2,7 @@
 # Checks of the text of the sources; included by Makefile.am.
 lint_tests = \
 	tests/lint/core-includes \
-	tests/lint/floors \
+	tests/lint/layers \
 	tests/lint/format \
 	tests/lint/hardening \
 	tests/lint/headers \

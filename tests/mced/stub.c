@@ -10,7 +10,7 @@
 #include <string.h>
 #include <time.h>
 
-#include "io/ipc.h"
+#include "common/ipc.h"
 
 #define WORDS_MAX 16
 #define TIMEOUT_MS 10000

@@ -14,7 +14,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "io/ipc.h"
+#include "common/ipc.h"
 #include "mce-monitor/report.h"
 #include "mce-monitor/source_edac.h"
 

@@ -288,7 +288,7 @@ void sim_reform(struct sim *sim)
     }
 }
 
-/* ---- what a kemarid makes of it; act/group.c ---- */
+/* ---- what a kemarid makes of it; daemon/group.c ---- */
 
 #define NODEID(n) ((n) + 1)
 
@@ -457,7 +457,7 @@ void sim_deliver_direct(struct sim *sim, unsigned n, int index)
     got_msg(sim, n, &sim->pool[index], true);
 }
 
-/* What the thread of io/direct.c says: only changes, of nobody who was not
+/* What the thread of cluster/direct.c says: only changes, of nobody who was not
  * heard before, and nothing while nobody is heard. */
 void sim_beats(struct sim *sim, unsigned n, unsigned who, bool heard)
 {

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "io/recorder.h"
+#include "state/recorder.h"
 
 #include <config.h>
 

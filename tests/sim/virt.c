@@ -5,7 +5,7 @@
 
 /*
  * libvirt: it starts QEMUs, or does not, or much later. What kemarid makes of
- * it is core/life.c, as it ships; round that, this does what act/qemu.c does.
+ * it is core/life.c, as it ships; round that, this does what qemu.c does.
  */
 
 static int make_inst(struct sim *sim, unsigned n, const char *id)
@@ -102,7 +102,7 @@ static void give(struct sim *sim, unsigned n, uint32_t most_ms,
     }
 }
 
-/* ---- act/qemu.c ---- */
+/* ---- daemon/qemu.c ---- */
 
 static void done(struct sim *sim, unsigned n, bool good, bool maybe,
                  const char *reason)

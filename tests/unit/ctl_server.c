@@ -4,8 +4,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "io/ipc.h"
-#include "io/loop.h"
+#include "common/ipc.h"
+#include "common/loop.h"
 
 static const char status[] =
     "{\"node\":\"node1\",\"quorate\":true,\"nodes\":[\"node1\",\"node2\"],"

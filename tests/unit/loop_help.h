@@ -13,7 +13,7 @@
 
 #include <cmocka.h>
 
-#include "io/loop.h"
+#include "common/loop.h"
 
 struct until {
     bool (*cond)(void *arg);

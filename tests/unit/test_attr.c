@@ -10,8 +10,8 @@
 #include <unistd.h>
 
 #include "fast_clock.h"
-#include "io/attr.h"
-#include "io/child.h"
+#include "cluster/attr.h"
+#include "common/child.h"
 
 #define PATIENCE_MS 30000
 

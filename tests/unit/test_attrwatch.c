@@ -15,7 +15,7 @@
 #include <unistd.h>
 
 #include "fast_clock.h"
-#include "io/attrwatch.h"
+#include "cluster/attrwatch.h"
 #include "loop_help.h"
 
 /* The name has our pid, because two builds may run this test at once. */

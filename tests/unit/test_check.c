@@ -10,8 +10,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "io/check.h"
-#include "io/domxml.h"
+#include "kemarictl/check/check.h"
+#include "hypervisor/domxml.h"
 
 #define HEAD                                                                   \
     "<domain type='qemu'>\n<name>vm0</name>\n<memory unit='MiB'>64</memory>\n" \

@@ -10,8 +10,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "io/child.h"
-#include "io/pidwatch.h"
+#include "common/child.h"
+#include "common/pidwatch.h"
 
 struct got {
     unsigned count;

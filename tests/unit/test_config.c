@@ -14,7 +14,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "io/config.h"
+#include "common/config.h"
 
 static struct kmr_config config;
 static char error[512];

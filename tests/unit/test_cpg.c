@@ -15,11 +15,11 @@
 
 #include <corosync/cpg.h>
 
-#include "io/clock.h"
-#include "io/cpg.h"
-#include "io/quorum.h"
-#include "io/seal.h"
-#include "io/cmap.h"
+#include "common/clock.h"
+#include "cluster/cpg.h"
+#include "cluster/quorum.h"
+#include "cluster/seal.h"
+#include "cluster/cmap.h"
 
 #define BIG (400u * 1024)
 

@@ -10,7 +10,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "io/devices.h"
+#include "hypervisor/devices.h"
 
 static char text[KMR_DEVICE_TEXT_MAX];
 

@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "core/heartbeat.h"
-#include "io/direct.h"
+#include "cluster/direct.h"
 
 /* This node is 1; nodes 2 and 3 are a socket of the test. */
 

@@ -10,9 +10,9 @@
 
 #include <glib.h>
 
-#include "io/domxml.h"
-#include "io/domxml_disks.h"
-#include "io/xmltree.h"
+#include "hypervisor/domxml.h"
+#include "hypervisor/domxml_disks.h"
+#include "hypervisor/xmltree.h"
 
 #define HEAD                                                                   \
     "<domain type='qemu'>\n<name>vm0</name>\n<memory unit='MiB'>64</memory>\n" \

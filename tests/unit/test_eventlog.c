@@ -11,7 +11,7 @@
 
 #include <cmocka.h>
 
-#include "io/eventlog.h"
+#include "state/eventlog.h"
 
 static char folder[] = "/tmp/kemari-events-XXXXXX";
 static char path[sizeof(folder) + 8];

@@ -12,8 +12,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "io/child.h"
-#include "io/fencewatch.h"
+#include "common/child.h"
+#include "cluster/fencewatch.h"
 
 static struct kmr_fencewatch *watch;
 static bool is_up;

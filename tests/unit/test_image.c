@@ -13,7 +13,7 @@
 #include <cmocka.h>
 #include <glib.h>
 
-#include "io/image.h"
+#include "storage/image.h"
 
 #define SCAN_MS 60000u
 

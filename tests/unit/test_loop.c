@@ -8,8 +8,8 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include "io/file.h"
-#include "io/statefile.h"
+#include "common/file.h"
+#include "state/statefile.h"
 
 #define PATIENCE_MS 20000
 #define MANY 20000

@@ -11,7 +11,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#include "io/monitor.h"
+#include "hypervisor/monitor.h"
 
 static char error[64];
 

@@ -6,7 +6,7 @@
 
 #include "cluster.h"
 #include "core/health.h"
-#include "io/bridge.h"
+#include "hypervisor/bridge.h"
 
 /* ---- probes and verdicts ---- */
 

@@ -5,7 +5,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include "io/qmp.h"
+#include "hypervisor/qmp.h"
 
 #define UUID_A "11111111-2222-4333-8444-555555555555"
 #define UUID_B "66666666-2222-4333-8444-555555555555"

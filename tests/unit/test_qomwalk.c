@@ -12,7 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "io/qomwalk.h"
+#include "hypervisor/qomwalk.h"
 
 /* What QEMU would answer: by path, the rest of a list; NULL ends it. */
 struct object {

@@ -18,8 +18,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "io/shareddisk.h"
-#include "io/sharedfs.h"
+#include "storage/shareddisk.h"
+#include "storage/sharedfs.h"
 
 static char top[] = "/tmp/kemari-test-shared.XXXXXX";
 

@@ -3,7 +3,7 @@
  * R3: a vote is sent only when it is on disk. The simulator has a model of this
  * code, so the daemon's own is tested here, with the real writer and files.
  */
-#include "act/state.c"
+#include "daemon/state.c"
 
 #include <sys/stat.h>
 

@@ -12,7 +12,7 @@
 
 #include <cmocka.h>
 
-#include "io/streamkey.h"
+#include "hypervisor/streamkey.h"
 
 static char top[] = "/tmp/kemari-streamkey-XXXXXX";
 static const uint8_t key[KMR_STREAMKEY_BYTES] = { 0x4b, 0xff };

@@ -22,7 +22,7 @@
 
 #include "loop_help.h"
 
-#include "io/taps.h"
+#include "hypervisor/taps.h"
 
 #define VNET_LEN 12 /* as QEMU sets it */
 #define GUEST "\x52\x54\x00\x00\x00\x01"

@@ -23,7 +23,7 @@
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
-#include "io/uses.h"
+#include "hypervisor/uses.h"
 
 static char sys[] = "/tmp/kemari-test-uses.XXXXXX";
 

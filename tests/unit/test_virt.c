@@ -14,13 +14,13 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "io/emulator.h"
-#include "io/child.h"
-#include "io/domxml.h"
-#include "io/monitor.h"
-#include "io/pidwatch.h"
-#include "io/qmp.h"
-#include "io/virt.h"
+#include "kemarictl/check/emulator.h"
+#include "common/child.h"
+#include "hypervisor/domxml.h"
+#include "hypervisor/monitor.h"
+#include "common/pidwatch.h"
+#include "hypervisor/qmp.h"
+#include "hypervisor/virt.h"
 
 #define INSTANCE "11111111-2222-4333-8444-555555555555"
 

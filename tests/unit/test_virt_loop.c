@@ -9,7 +9,7 @@
 
 #include <libvirt/libvirt.h>
 
-#include "io/virt_loop.h"
+#include "hypervisor/virt_loop.h"
 
 static GMainContext *context;
 

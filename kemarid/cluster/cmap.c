@@ -1,0 +1,156 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Reads corosync's configuration: nodes, addresses, the key's path. */
+#include "cluster/cmap.h"
+
+#include <arpa/inet.h>
+#include <errno.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <corosync/cmap.h>
+#include <corosync/corotypes.h>
+
+#define LINKS_MAX 8                      /* corosync's */
+#define KEY_FILE "/etc/corosync/authkey" /* corosync's own default */
+
+unsigned kmr_cmap_count_nodes(void)
+{
+    char key[CMAP_KEYNAME_MAXLEN + 1];
+    cmap_iter_handle_t iter;
+    cmap_handle_t cmap;
+    unsigned count = 0;
+
+    if (cmap_initialize(&cmap) != CS_OK) {
+        return 0;
+    }
+    if (cmap_iter_init(cmap, "nodelist.node.", &iter) == CS_OK) {
+        while (cmap_iter_next(cmap, iter, key, NULL, NULL) == CS_OK) {
+            const char *dot = strrchr(key, '.');
+
+            count += strcmp(dot, ".nodeid") == 0;
+        }
+        cmap_iter_finalize(cmap, iter);
+    }
+    cmap_finalize(cmap);
+    return count;
+}
+
+static bool get_text(cmap_handle_t cmap, const char *key, char *ret_text,
+                     size_t size)
+{
+    char *text = NULL;
+
+    if (cmap_get_string(cmap, key, &text) != CS_OK) {
+        return false;
+    }
+    snprintf(ret_text, size, "%s", text);
+    free(text);
+    return true;
+}
+
+static bool is_address(const char *text)
+{
+    unsigned char buf[sizeof(struct in6_addr)];
+
+    return inet_pton(AF_INET, text, buf) == 1 ||
+           inet_pton(AF_INET6, text, buf) == 1;
+}
+
+/* This node's place in the node list, or -1. */
+static int own_index(cmap_handle_t cmap)
+{
+    char key[CMAP_KEYNAME_MAXLEN + 1];
+    uint32_t own = 0, nodeid;
+
+    cmap_get_uint32(cmap, "runtime.votequorum.this_node_id", &own);
+    for (int i = 0; own != 0; i++) {
+        snprintf(key, sizeof(key), "nodelist.node.%d.nodeid", i);
+        if (cmap_get_uint32(cmap, key, &nodeid) != CS_OK) {
+            break;
+        }
+        if (nodeid == own) {
+            return i;
+        }
+    }
+    return -1;
+}
+
+static bool get_own(cmap_handle_t cmap, const char *what, char *ret_text,
+                    size_t size)
+{
+    char key[CMAP_KEYNAME_MAXLEN + 1];
+    int index = own_index(cmap);
+
+    snprintf(key, sizeof(key), "nodelist.node.%d.%s", index, what);
+    return index >= 0 && get_text(cmap, key, ret_text, size);
+}
+
+int kmr_cmap_node_name(char *ret_name, size_t size)
+{
+    cmap_handle_t cmap;
+
+    ret_name[0] = '\0';
+    if (cmap_initialize(&cmap) != CS_OK) {
+        return -ENOTCONN;
+    }
+    if (!get_own(cmap, "name", ret_name, size) &&
+        get_own(cmap, "ring0_addr", ret_name, size) && is_address(ret_name)) {
+        ret_name[0] = '\0';
+    }
+    cmap_finalize(cmap);
+    return 0;
+}
+
+int kmr_cmap_node_address(char *ret_address, size_t size)
+{
+    cmap_handle_t cmap;
+    bool there = false;
+
+    if (cmap_initialize(&cmap) != CS_OK) {
+        return -ENOTCONN;
+    }
+    for (int link = 0; !there && link < LINKS_MAX; link++) {
+        char key[16];
+
+        snprintf(key, sizeof(key), "ring%d_addr", link);
+        there = get_own(cmap, key, ret_address, size);
+    }
+    cmap_finalize(cmap);
+    return there ? 0 : -ENOENT;
+}
+
+/* "r(0) ip(10.0.0.1) r(1) ip(10.0.1.1)" */
+unsigned kmr_cmap_member_addresses(uint32_t nodeid, char (*ret_addresses)[64],
+                                   unsigned most)
+{
+    char key[64], text[512];
+    const char *at = text;
+    cmap_handle_t cmap;
+    unsigned count = 0;
+    bool there;
+
+    if (cmap_initialize(&cmap) != CS_OK) {
+        return 0;
+    }
+    snprintf(key, sizeof(key), "runtime.members.%u.ip", nodeid);
+    there = get_text(cmap, key, text, sizeof(text));
+    cmap_finalize(cmap);
+    while (there && count < most && (at = strstr(at, "ip("))) {
+        at += strlen("ip(");
+        count += sscanf(at, "%63[0-9a-fA-F.:]", ret_addresses[count]) == 1;
+    }
+    return count;
+}
+
+void kmr_cmap_key_file(char *ret_path, size_t size)
+{
+    cmap_handle_t cmap;
+
+    snprintf(ret_path, size, "%s", KEY_FILE);
+    if (cmap_initialize(&cmap) == CS_OK) {
+        get_text(cmap, "totem.keyfile", ret_path, size);
+        cmap_finalize(cmap);
+    }
+}

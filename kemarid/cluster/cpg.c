@@ -1,0 +1,369 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Sends and receives messages in the kemarids' corosync group (CPG). */
+#include "cluster/cpg.h"
+
+#include <errno.h>
+#include <string.h>
+#include <unistd.h>
+
+#include <glib.h>
+#include <corosync/cpg.h>
+#include <qb/qblog.h>
+
+#include "cluster/cmap.h"
+#include "cluster/seal.h"
+#include "common/clock.h"
+#include "common/loop.h"
+
+#define AT_ONCE 256 /* messages that go into the inbox in one turn */
+
+struct message {
+    uint32_t nodeid, pid; /* its sender */
+    size_t len;
+    uint8_t data[];
+};
+
+struct members {
+    unsigned count;
+    uint32_t nodeids[KMR_CPG_NODES_MAX];
+};
+
+struct kmr_cpg {
+    struct kmr_cpg_ops ops;
+    void *user;
+    struct cpg_name group;
+    cpg_handle_t handle;
+    struct kmr_watch socket; /* on: connected */
+    uint32_t nodeid;
+    struct kmr_seal seal;
+    struct kmr_seal next; /* a new key that is not in use yet */
+    struct members members;
+    bool has_next[KMR_CPG_NODES_MAX]; /* for each of `members` */
+    uint64_t old_key_until_ms;
+    uint64_t key_read_s; /* monotonic */
+    struct kmr_timer retry, flush;
+    GQueue unsent; /* of struct message */
+};
+
+static void try_connect(void *data);
+
+static struct kmr_cpg *context(cpg_handle_t handle)
+{
+    void *cpg = NULL;
+
+    return cpg_context_get(handle, &cpg) == CS_OK ? cpg : NULL;
+}
+
+static void accept_too(struct kmr_cpg *cpg, const struct kmr_seal *second)
+{
+    cpg->seal.has_second = second->there;
+    memcpy(cpg->seal.second, second->key, sizeof(second->key));
+}
+
+/* A file that is missing or can't be read changes nothing. */
+static void read_next_key(struct kmr_cpg *cpg)
+{
+    struct kmr_seal found;
+    char path[512];
+
+    kmr_cmap_key_file(path, sizeof(path));
+    if (kmr_seal_init(&found, path) != 0 || !found.there) {
+        return;
+    }
+    if (memcmp(found.key, cpg->seal.key, sizeof(found.key)) == 0) {
+        cpg->next.there = false;
+    } else if (memcmp(&found, &cpg->next, sizeof(found)) != 0) {
+        qb_log(LOG_NOTICE, "%s has changed: waiting until all nodes have it",
+               path);
+        cpg->next = found;
+        memset(cpg->has_next, 0, sizeof(cpg->has_next));
+        accept_too(cpg, &found);
+    }
+}
+
+static void use_next_key(struct kmr_cpg *cpg)
+{
+    struct kmr_seal old = cpg->seal;
+
+    qb_log(LOG_NOTICE, "the cluster has a new key");
+    cpg->seal = cpg->next;
+    cpg->next.there = false;
+    accept_too(cpg, &old);
+    cpg->old_key_until_ms = kmr_now_ms() + KMR_CPG_OLD_KEY_MS;
+}
+
+/* Notes that a node has the next key, and returns whether all have it. */
+static bool count_next_key(struct kmr_cpg *cpg, uint32_t nodeid)
+{
+    bool all = true;
+
+    for (unsigned i = 0; i < cpg->members.count; i++) {
+        cpg->has_next[i] |= cpg->members.nodeids[i] == nodeid;
+        all &= cpg->has_next[i];
+    }
+    return all;
+}
+
+static bool fits(const struct kmr_seal *seal, const struct message *it)
+{
+    size_t len = it->len - KMR_SEAL_BYTES;
+
+    return it->len >= KMR_SEAL_BYTES &&
+           kmr_seal_fits(seal, it->nodeid, it->pid, it->data, len,
+                         it->data + len);
+}
+
+/* The sender may have found a new key before we did. */
+static bool is_sealed(struct kmr_cpg *cpg, const struct message *it)
+{
+    uint64_t now_s = kmr_now_ms() / 1000;
+
+    if (fits(&cpg->seal, it)) {
+        return true;
+    }
+    if (now_s == cpg->key_read_s) {
+        return false;
+    }
+    cpg->key_read_s = now_s;
+    read_next_key(cpg);
+    return fits(&cpg->seal, it);
+}
+
+static struct message *new_message(uint32_t nodeid, uint32_t pid,
+                                   const void *data, size_t len)
+{
+    struct message *message = g_malloc(sizeof(*message) + len);
+
+    *message = (struct message){ nodeid, pid, len };
+    memcpy(message->data, data, len);
+    return message;
+}
+
+static void take_message(void *owner, void *letter)
+{
+    struct kmr_cpg *cpg = owner;
+    struct message *it = letter;
+    bool announcement = it->len == KMR_SEAL_BYTES;
+
+    if (!is_sealed(cpg, it)) {
+        cpg->ops.unsealed(it->nodeid, it->pid, cpg->user);
+        return;
+    }
+    if (cpg->next.there && fits(&cpg->next, it) &&
+        (!announcement || count_next_key(cpg, it->nodeid))) {
+        use_next_key(cpg);
+    }
+    if (!announcement) {
+        cpg->ops.message(it->nodeid, it->data, it->len - KMR_SEAL_BYTES,
+                         cpg->user);
+    }
+}
+
+static void deliver(cpg_handle_t handle, const struct cpg_name *group,
+                    uint32_t nodeid, uint32_t pid, void *msg, size_t len)
+{
+    (void)group;
+    kmr_inbox_put(context(handle), take_message,
+                  new_message(nodeid, pid, msg, len));
+}
+
+static void take_members(void *owner, void *letter)
+{
+    struct kmr_cpg *cpg = owner;
+    struct members *members = letter;
+
+    cpg->members = *members;
+    memset(cpg->has_next, 0, sizeof(cpg->has_next));
+    cpg->ops.members(members->nodeids, members->count, cpg->user);
+}
+
+static void confchg(cpg_handle_t handle, const struct cpg_name *group,
+                    const struct cpg_address *list, size_t count,
+                    const struct cpg_address *left, size_t left_count,
+                    const struct cpg_address *joined, size_t joined_count)
+{
+    struct members *members = g_new0(struct members, 1);
+
+    (void)group;
+    (void)left;
+    (void)left_count;
+    (void)joined;
+    (void)joined_count;
+    for (size_t i = 0; i < MIN(count, KMR_CPG_NODES_MAX); i++) {
+        members->nodeids[members->count++] = list[i].nodeid;
+    }
+    kmr_inbox_put(context(handle), take_members, members);
+}
+
+static void disconnect(struct kmr_cpg *cpg)
+{
+    if (cpg->socket.on) {
+        kmr_watch_stop(&cpg->socket);
+        cpg_finalize(cpg->handle);
+    }
+    g_queue_clear_full(&cpg->unsent, g_free);
+}
+
+static void lost(void *data)
+{
+    struct kmr_cpg *cpg = data;
+
+    kmr_timer_in(&cpg->retry, KMR_CPG_RETRY_MS, try_connect, cpg);
+    cpg->ops.connected(false, 0, cpg->user);
+}
+
+static void dispatch(void *data)
+{
+    struct kmr_cpg *cpg = data;
+    cs_error_t err = cpg->socket.broken ? CS_ERR_LIBRARY : CS_OK;
+
+    for (int i = 0; i < AT_ONCE && err == CS_OK; i++) {
+        err = cpg_dispatch(cpg->handle, CS_DISPATCH_ONE_NONBLOCKING);
+    }
+    if (err != CS_OK && err != CS_ERR_TRY_AGAIN) {
+        disconnect(cpg);
+        kmr_timer_in(&cpg->retry, 0, lost, cpg);
+    }
+}
+
+static void read_key(struct kmr_cpg *cpg)
+{
+    char path[512];
+    int err;
+
+    kmr_cmap_key_file(path, sizeof(path));
+    cpg->next.there = false;
+    err = kmr_seal_init(&cpg->seal, path);
+    if (err) {
+        qb_log(LOG_ERR, "%s: %s", path, strerror(-err));
+    } else if (!cpg->seal.there) {
+        qb_log(LOG_WARNING,
+               "the cluster has no key (%s): every member of the group "
+               "haclient may speak for kemarid, and the streams between QEMUs "
+               "are not encrypted; corosync-keygen makes one, for all nodes",
+               path);
+    }
+}
+
+static void try_connect(void *data)
+{
+    struct kmr_cpg *cpg = data;
+    cpg_model_v1_data_t model = {
+        .cpg_deliver_fn = deliver,
+        .cpg_confchg_fn = confchg,
+    };
+    int fd;
+
+    kmr_timer_in(&cpg->retry, KMR_CPG_RETRY_MS, try_connect, cpg);
+    if (cpg_model_initialize(&cpg->handle, CPG_MODEL_V1,
+                             (cpg_model_data_t *)&model, cpg) != CS_OK) {
+        return;
+    }
+    if (cpg_join(cpg->handle, &cpg->group) != CS_OK ||
+        cpg_local_get(cpg->handle, &cpg->nodeid) != CS_OK ||
+        cpg_fd_get(cpg->handle, &fd) != CS_OK) {
+        cpg_finalize(cpg->handle);
+        return;
+    }
+    read_key(cpg);
+    kmr_watch_start(&cpg->socket, fd, dispatch, cpg);
+    kmr_timer_stop(&cpg->retry);
+    cpg->ops.connected(true, cpg->nodeid, cpg->user);
+}
+
+void kmr_cpg_start(const char *group, const struct kmr_cpg_ops *ops, void *user,
+                   struct kmr_cpg **ret_cpg)
+{
+    struct kmr_cpg *cpg = g_new0(struct kmr_cpg, 1);
+
+    cpg->ops = *ops;
+    cpg->user = user;
+    cpg->group.length =
+        (uint32_t)g_strlcpy(cpg->group.value, group, sizeof(cpg->group.value));
+    *ret_cpg = cpg;
+    try_connect(cpg);
+}
+
+void kmr_cpg_stop(struct kmr_cpg *cpg)
+{
+    if (cpg) {
+        kmr_timer_stop(&cpg->retry);
+        kmr_timer_stop(&cpg->flush);
+        kmr_inbox_forget(cpg);
+        disconnect(cpg);
+        g_free(cpg);
+    }
+}
+
+static cs_error_t mcast(struct kmr_cpg *cpg, const struct kmr_seal *seal,
+                        const uint8_t *buf, size_t len)
+{
+    uint8_t sum[KMR_SEAL_BYTES];
+    struct iovec iov[] = { { (void *)(uintptr_t)buf, len },
+                           { sum, sizeof(sum) } };
+
+    kmr_seal_make(seal, cpg->nodeid, (uint32_t)getpid(), buf, len, sum);
+    return cpg_mcast_joined(cpg->handle, CPG_TYPE_AGREED, iov, 2);
+}
+
+static void flush(void *data)
+{
+    struct kmr_cpg *cpg = data;
+    struct message *next;
+
+    while ((next = g_queue_peek_head(&cpg->unsent))) {
+        if (mcast(cpg, &cpg->seal, next->data, next->len) == CS_ERR_TRY_AGAIN) {
+            kmr_timer_in(&cpg->flush, KMR_CPG_FLUSH_MS, flush, cpg);
+            return;
+        }
+        g_free(g_queue_pop_head(&cpg->unsent));
+    }
+}
+
+int kmr_cpg_send(struct kmr_cpg *cpg, const uint8_t *buf, size_t len)
+{
+    if (!cpg->socket.on) {
+        return -ENOTCONN;
+    }
+    if (cpg->unsent.length == 0) {
+        cs_error_t err = mcast(cpg, &cpg->seal, buf, len);
+
+        if (err != CS_ERR_TRY_AGAIN) {
+            return err == CS_OK ? 0 : -ENOTCONN;
+        }
+        kmr_timer_in(&cpg->flush, KMR_CPG_FLUSH_MS, flush, cpg);
+    }
+    if (cpg->unsent.length >= KMR_CPG_QUEUE_MAX) {
+        return -ENOBUFS;
+    }
+    g_queue_push_tail(&cpg->unsent, new_message(0, 0, buf, len));
+    return 0;
+}
+
+void kmr_cpg_check_key(struct kmr_cpg *cpg, uint64_t now_ms)
+{
+    if (!cpg->socket.on) {
+        return;
+    }
+    read_next_key(cpg);
+    /* An announcement that can't be sent is repeated by the next call. */
+    if (cpg->next.there) {
+        mcast(cpg, &cpg->next, (const uint8_t *)"", 0);
+    } else if (cpg->seal.has_second && now_ms < cpg->old_key_until_ms) {
+        mcast(cpg, &cpg->seal, (const uint8_t *)"", 0);
+    } else if (cpg->seal.has_second) {
+        qb_log(LOG_NOTICE, "the replaced cluster key is no longer accepted");
+        cpg->seal.has_second = false;
+    }
+}
+
+const struct kmr_seal *kmr_cpg_seal(const struct kmr_cpg *cpg)
+{
+    return &cpg->seal;
+}
+
+bool kmr_cpg_stream_key(const struct kmr_cpg *cpg, const char *instance,
+                        uint8_t *ret_key)
+{
+    return kmr_seal_stream_key(&cpg->seal, instance, ret_key);
+}

@@ -1,0 +1,147 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Tracks corosync's quorum and membership. */
+#include "cluster/quorum.h"
+
+#include <corosync/corotypes.h>
+#include <corosync/quorum.h>
+#include <glib.h>
+#include <qb/qblog.h>
+
+#include "cluster/cmap.h"
+#include "common/loop.h"
+
+static struct {
+    const struct kmr_quorum_ops *ops;
+    void *user;
+    quorum_handle_t handle;
+    struct kmr_watch socket; /* on: connected */
+    struct kmr_timer retry;
+} quorum;
+
+struct news {
+    bool of_members; /* else of the quorum */
+    bool quorate;
+    unsigned count, left_count;
+    uint32_t nodeids[]; /* those that are up, then those that left */
+};
+
+static void try_connect(void *user);
+
+static void take(void *owner, void *letter)
+{
+    struct news *news = letter;
+
+    (void)owner;
+    if (news->of_members) {
+        quorum.ops->members(news->nodeids, news->count,
+                            news->nodeids + news->count, news->left_count,
+                            quorum.user);
+    } else {
+        quorum.ops->quorum(news->quorate, news->nodeids,
+                           MIN(news->count, KMR_QUORUM_NODES_MAX),
+                           kmr_cmap_count_nodes(), quorum.user);
+    }
+}
+
+static void put(const struct news *head, const uint32_t *up,
+                const uint32_t *left)
+{
+    unsigned all = head->count + head->left_count;
+    struct news *news = g_malloc(sizeof(*news) + all * sizeof(*up));
+
+    *news = *head;
+    for (unsigned i = 0; i < all; i++) {
+        news->nodeids[i] = i < head->count ? up[i] : left[i - head->count];
+    }
+    kmr_inbox_put(&quorum, take, news);
+}
+
+static void on_quorum(quorum_handle_t handle, uint32_t quorate,
+                      struct quorum_ring_id ring_id, uint32_t count,
+                      const uint32_t *list)
+{
+    struct news news = { .quorate = quorate != 0, .count = count };
+
+    (void)handle;
+    (void)ring_id;
+    put(&news, list, NULL);
+}
+
+static void on_nodelist(quorum_handle_t handle, struct quorum_ring_id ring_id,
+                        uint32_t count, const uint32_t *list,
+                        uint32_t joined_count, const uint32_t *joined,
+                        uint32_t left_count, const uint32_t *left)
+{
+    struct news news = { .of_members = true,
+                         .count = count,
+                         .left_count = left_count };
+
+    (void)handle;
+    (void)ring_id;
+    (void)joined_count;
+    (void)joined;
+    put(&news, list, left);
+}
+
+static void disconnect(void)
+{
+    if (quorum.socket.on) {
+        kmr_watch_stop(&quorum.socket);
+        quorum_finalize(quorum.handle);
+    }
+}
+
+static void lost(void *user)
+{
+    qb_log(LOG_WARNING, "lost corosync's quorum service");
+    kmr_timer_in(&quorum.retry, KMR_QUORUM_RETRY_MS, try_connect, user);
+    quorum.ops->members(NULL, 0, NULL, 0, user);
+    quorum.ops->quorum(false, NULL, 0, 0, user);
+}
+
+static void dispatch(void *user)
+{
+    if (quorum.socket.broken ||
+        quorum_dispatch(quorum.handle, CS_DISPATCH_ALL) != CS_OK) {
+        disconnect();
+        kmr_timer_in(&quorum.retry, 0, lost, user);
+    }
+}
+
+static void try_connect(void *user)
+{
+    quorum_model_v1_data_t model = { .quorum_notify_fn = on_quorum,
+                                     .nodelist_notify_fn = on_nodelist };
+    uint32_t type;
+    int fd;
+
+    kmr_timer_in(&quorum.retry, KMR_QUORUM_RETRY_MS, try_connect, user);
+    if (quorum_model_initialize(&quorum.handle, QUORUM_MODEL_V1,
+                                (quorum_model_data_t *)&model, &type,
+                                NULL) != CS_OK) {
+        return;
+    }
+    if (quorum_trackstart(quorum.handle, CS_TRACK_CURRENT | CS_TRACK_CHANGES) !=
+            CS_OK ||
+        quorum_fd_get(quorum.handle, &fd) != CS_OK) {
+        quorum_finalize(quorum.handle);
+        return;
+    }
+    kmr_timer_stop(&quorum.retry);
+    kmr_watch_start(&quorum.socket, fd, dispatch, user);
+    dispatch(user);
+}
+
+void kmr_quorum_start(const struct kmr_quorum_ops *ops, void *user)
+{
+    quorum.ops = ops;
+    quorum.user = user;
+    try_connect(user);
+}
+
+void kmr_quorum_stop(void)
+{
+    kmr_timer_stop(&quorum.retry);
+    kmr_inbox_forget(&quorum);
+    disconnect();
+}

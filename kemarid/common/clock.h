@@ -1,0 +1,22 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_COMMON_CLOCK_H
+#define KMR_COMMON_CLOCK_H
+
+/* The time. Deadlines and the kernel's records use the monotonic clock. */
+
+#include <stdint.h>
+#include <time.h>
+
+static inline uint64_t kmr_clock_us(clockid_t clock)
+{
+    struct timespec now;
+
+    clock_gettime(clock, &now);
+    return (uint64_t)now.tv_sec * 1000000u + (uint64_t)now.tv_nsec / 1000u;
+}
+
+#define kmr_now_us() kmr_clock_us(CLOCK_MONOTONIC)
+#define kmr_now_ms() (kmr_now_us() / 1000u)
+#define kmr_wall_us() kmr_clock_us(CLOCK_REALTIME) /* since 1970 */
+
+#endif

@@ -1,0 +1,237 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Finds, watches and kills processes that are not our children. */
+#include "common/pidwatch.h"
+
+#include <errno.h>
+#include <poll.h>
+#include <signal.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include "common/file.h"
+#include "common/loop.h"
+
+#define RUN_DIR "/run/libvirt/qemu"
+#define CMDLINE_MAX 65536
+#define NAME_MAX_LEN 255
+
+struct kmr_pidwatch {
+    struct kmr_proc proc;
+    struct kmr_watch end; /* its pidfd */
+    kmr_pidwatch_cb cb;
+    void *user;
+};
+
+static int sys_pidfd_open(pid_t pid)
+{
+    int fd = (int)syscall(SYS_pidfd_open, pid, 0u);
+
+    return fd < 0 ? -errno : fd;
+}
+
+/* State letter and start time; -ESRCH when there is no such process. */
+static int read_stat(pid_t pid, char *ret_state, uint64_t *ret_start)
+{
+    char buf[1024], state;
+    unsigned long long start;
+    const char *p;
+    ssize_t n;
+
+    if (pid <= 0) {
+        return -ESRCH;
+    }
+    n = kmr_file_read(buf, sizeof(buf), "/proc/%d/stat", (int)pid);
+    if (n < 0) {
+        return n == -ENOENT ? -ESRCH : (int)n;
+    }
+    p = strrchr(buf, ')'); /* the name before it may hold anything */
+    if (!p || sscanf(p + 1,
+                     " %c %*d %*d %*d %*d %*d %*u %*u %*u %*u %*u %*u %*u"
+                     " %*d %*d %*d %*d %*d %*d %llu",
+                     &state, &start) != 2) {
+        return -EBADMSG;
+    }
+    *ret_state = state;
+    *ret_start = start;
+    return 0;
+}
+
+int kmr_proc_read(pid_t pid, struct kmr_proc *ret_proc)
+{
+    uint64_t start;
+    char state;
+    int err = read_stat(pid, &state, &start);
+
+    if (err < 0) {
+        return err;
+    }
+    ret_proc->pid = pid;
+    ret_proc->start = start;
+    return 0;
+}
+
+int kmr_proc_alive(const struct kmr_proc *proc)
+{
+    uint64_t start;
+    char state;
+    int err = read_stat(proc->pid, &state, &start);
+
+    if (err == -ESRCH) {
+        return 0;
+    }
+    if (err < 0) {
+        return err;
+    }
+    if (start != proc->start) {
+        return 0;
+    }
+    if (state != 'Z' && state != 'X') {
+        return 1;
+    }
+    /* a zombie leader can still have threads that run: ask the pidfd */
+    int fd = sys_pidfd_open(proc->pid);
+
+    if (fd < 0) {
+        return fd == -ESRCH ? 0 : fd;
+    }
+    struct pollfd pfd = { .fd = fd, .events = POLLIN };
+    int n = poll(&pfd, 1, 0);
+
+    close(fd);
+    return n == 0;
+}
+
+/* Does an argument after `-name` say guest=NAME, and has one `word` inside? */
+static bool cmdline_matches(const char *args, size_t len, const char *name,
+                            const char *word)
+{
+    bool name_ok = false, word_ok = !word;
+    const char *prev = "";
+    char want[NAME_MAX_LEN + 8];
+    size_t want_len;
+
+    want_len = (size_t)snprintf(want, sizeof(want), "guest=%s", name);
+    for (const char *p = args; p < args + len; p += strlen(p) + 1) {
+        if (strcmp(prev, "-name") == 0 && strncmp(p, want, want_len) == 0 &&
+            (p[want_len] == '\0' || p[want_len] == ',')) {
+            name_ok = true;
+        }
+        word_ok = word_ok || strstr(p, word);
+        prev = p;
+    }
+    return name_ok && word_ok;
+}
+
+int kmr_proc_of_domain(const char *rundir, const char *name, const char *word,
+                       struct kmr_proc *ret_proc)
+{
+    char buf[CMDLINE_MAX], *end;
+    struct kmr_proc proc;
+    ssize_t n;
+    long pid;
+    int err;
+
+    if (!*name || strchr(name, '/') || strlen(name) > NAME_MAX_LEN) {
+        return -EINVAL;
+    }
+    n = kmr_file_read(buf, sizeof(buf), "%s/%s.pid", rundir ? rundir : RUN_DIR,
+                      name);
+    if (n < 0) {
+        return (int)n;
+    }
+    errno = 0;
+    pid = strtol(buf, &end, 10);
+    if (errno || end == buf || (*end && *end != '\n') || pid <= 1 ||
+        pid > INT32_MAX) {
+        return -EBADMSG;
+    }
+    /* start time first: if the pid changes hands after it, the start time
+     * no longer fits and every later use fails safely */
+    err = kmr_proc_read((pid_t)pid, &proc);
+    if (err < 0) {
+        return err;
+    }
+    n = kmr_file_read(buf, sizeof(buf), "/proc/%ld/cmdline", pid);
+    if (n < 0 && n != -ENOENT) {
+        return (int)n;
+    }
+    if (n < 0 || !cmdline_matches(buf, (size_t)n, name, word)) {
+        return -ESRCH;
+    }
+    *ret_proc = proc;
+    return 0;
+}
+
+int kmr_proc_open(const struct kmr_proc *proc)
+{
+    struct kmr_proc now;
+    int fd, err;
+
+    if (proc->pid <= 1 || proc->start == 0) {
+        return -EINVAL;
+    }
+    /* Opened first, compared then. */
+    fd = sys_pidfd_open(proc->pid);
+    if (fd < 0) {
+        return fd == -EINVAL ? -ESRCH : fd;
+    }
+    err = kmr_proc_read(proc->pid, &now);
+    if (err == 0 && now.start != proc->start) {
+        err = -ESRCH;
+    }
+    if (err < 0) {
+        close(fd);
+        return err;
+    }
+    return fd;
+}
+
+int kmr_proc_kill(const struct kmr_proc *proc)
+{
+    int fd = kmr_proc_open(proc);
+    int err = 0;
+
+    if (fd < 0) {
+        return fd;
+    }
+    if (syscall(SYS_pidfd_send_signal, fd, SIGKILL, NULL, 0u) < 0) {
+        err = -errno;
+    }
+    close(fd);
+    return err;
+}
+
+static void dead(void *data)
+{
+    struct kmr_pidwatch watch = *(struct kmr_pidwatch *)data;
+
+    kmr_pidwatch_stop(data);
+    watch.cb(&watch.proc, watch.user);
+}
+
+int kmr_pidwatch_start(const struct kmr_proc *proc, kmr_pidwatch_cb cb,
+                       void *user, struct kmr_pidwatch **ret_watch)
+{
+    struct kmr_pidwatch watch = { .proc = *proc, .cb = cb, .user = user };
+    int fd = kmr_proc_open(proc);
+
+    if (fd < 0) {
+        return fd;
+    }
+    *ret_watch = g_memdup2(&watch, sizeof(watch));
+    kmr_watch_once(&(*ret_watch)->end, fd, dead, *ret_watch);
+    return 0;
+}
+
+void kmr_pidwatch_stop(struct kmr_pidwatch *watch)
+{
+    if (watch) {
+        kmr_watch_stop(&watch->end);
+        close(watch->end.fd);
+        g_free(watch);
+    }
+}

@@ -1,0 +1,474 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#include "daemon/shell.h"
+
+#include <arpa/inet.h>
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include <qb/qblog.h>
+
+#include "core/text.h"
+#include "hypervisor/domxml_disks.h"
+#include "hypervisor/streamkey.h"
+
+/* The core's orders become QMP commands, and the engine's answers events. */
+
+#define KMR_POLL_MS 5000u     /* between two questions to the engine */
+#define KMR_POLL_SYNC_MS 500u /* ... while it synchronises, or is overloaded */
+#define KMR_SEQUENCE_MAX 6
+#define KMR_POLL_MOVED_MS 100u /* a new phase may change own disks' state */
+#define BEATS_IN_SILENCE 4u    /* so one late beat moves no guest */
+
+/* Commands to the engine, one after another, as one order. */
+struct kmr_sequence {
+    char text[KMR_SEQUENCE_MAX][KMR_QMP_COMMAND_MAX];
+    unsigned count, at;
+    unsigned may_fail; /* bit n: the engine may refuse number n */
+    enum kmr_order order;
+    uint32_t tag;
+};
+
+static struct engine {
+    struct kmr_sequence sequence;
+    char address[KMR_NODE_MAX]; /* where the standby listens; it may be ours */
+    uint32_t staging_mib;       /* of that standby */
+    struct kmr_timer poll;
+    uint64_t polled_generation; /* the pair's, when the engine was asked */
+    bool overloaded;            /* the engine asks to go on unprotected */
+} per_vm[KMR_VMS_MAX];
+
+static void run_sequence(struct kmr_vm *vm);
+static void poll_engine(void *data);
+
+static void keep_status(struct kmr_vm *vm, const struct kmr_qmp_status *status)
+{
+    OWN(vm).overloaded = status->unprotected;
+    kmr_status_engine(vm, status);
+}
+
+void kmr_engine_forget(struct kmr_vm *vm)
+{
+    keep_status(vm, &(struct kmr_qmp_status){ 0 });
+    kmr_status_progress(vm, 0);
+    kmr_timer_stop(&OWN(vm).poll);
+    kmr_verify_forget(vm);
+}
+
+void kmr_engine_fill_ready(const struct kmr_vm *vm, struct kmr_msg *msg)
+{
+    kmr_text_set(msg->address, sizeof(msg->address), OWN(vm).address);
+    msg->staging_mib = OWN(vm).staging_mib;
+}
+
+void kmr_engine_got_ready(struct kmr_vm *vm, const struct kmr_msg *msg)
+{
+    kmr_text_set(OWN(vm).address, sizeof(OWN(vm).address), msg->address);
+    OWN(vm).staging_mib = msg->staging_mib;
+}
+
+bool kmr_vm_is_ours(const struct kmr_vm *vm, const char *instance)
+{
+    return instance[0] == '\0' || strcmp(instance, vm->pair.instance) == 0;
+}
+
+void kmr_vm_engine_said(struct kmr_vm *vm, const struct kmr_qmp_status *now,
+                        bool asked)
+{
+    struct kmr_event event = { .type = KMR_EVENT_ENGINE, .flag = !asked };
+
+    event.engine = now->state;
+    event.role = now->role;
+    event.overloaded = now->unprotected;
+    event.held = now->held_requests + now->held_packets > 0;
+    event.silent_ms = (uint32_t)MIN(now->silent_ms, UINT32_MAX);
+    event.generation = now->generation;
+    event.checkpoint = now->checkpoint;
+    kmr_text_set(event.id, sizeof(event.id), now->instance);
+    kmr_text_set(event.peer, sizeof(event.peer), now->peer);
+    kmr_text_set(event.reason, sizeof(event.reason), now->reason);
+    kmr_shell_step(vm, &event);
+    kmr_input_engine(vm, event.engine);
+    if (event.engine == KMR_ENGINE_RUNNING) {
+        kmr_vm_ask_guest(vm); /* what was taken over may have been stopped */
+    }
+}
+
+static void on_queried(const struct kmr_monitor_reply *reply, void *user)
+{
+    struct kmr_vm *vm = user;
+    struct kmr_sequence *sequence = &OWN(vm).sequence;
+    struct kmr_qmp_status status;
+    uint32_t tag = sequence->tag;
+    enum kmr_order order = sequence->order;
+
+    if (vm->proc.pid == 0 && !kmr_vm_search(vm)) {
+        return; /* it was never there */
+    }
+    if (reply->err == 0 && kmr_qmp_parse_query(reply->text, &status) == 0) {
+        keep_status(vm, &status);
+        kmr_vm_engine_said(vm, &status, true);
+        kmr_vm_done(vm, order, tag, true, false, "");
+    } else if (reply->err == -EREMOTEIO) {
+        /* Unpatched: it runs all the same. */
+        memset(&status, 0, sizeof(status));
+        kmr_vm_engine_said(vm, &status, true);
+        kmr_vm_done(vm, order, tag, true, false, "");
+    } else {
+        kmr_vm_done(vm, order, tag, false, true, reply->error);
+    }
+}
+
+static void on_sequence(const struct kmr_monitor_reply *reply, void *user)
+{
+    struct kmr_vm *vm = user;
+    struct kmr_sequence *sequence = &OWN(vm).sequence;
+    char text[KMR_REASON_MAX];
+
+    bool passed = reply->err == 0 || (reply->err == -EREMOTEIO &&
+                                      sequence->may_fail >> sequence->at & 1);
+
+    if (passed && ++sequence->at < sequence->count) {
+        run_sequence(vm);
+        return;
+    }
+    kmr_guest_ordered(vm, sequence->order);
+    if (reply->err == -EREMOTEIO && strstr(reply->error, "CommandNotFound")) {
+        snprintf(text, sizeof(text), "%.200s is not the patched emulator",
+                 vm->shell->emulator[0] ? vm->shell->emulator
+                                        : "the domain's <emulator>");
+    } else {
+        kmr_text_set(text, sizeof(text), reply->error);
+    }
+    kmr_vm_done(vm, sequence->order, sequence->tag, reply->err == 0,
+                reply->err != 0 && reply->err != -EREMOTEIO, text);
+}
+
+static void run_sequence(struct kmr_vm *vm)
+{
+    struct kmr_sequence *sequence = &OWN(vm).sequence;
+    int err;
+
+    err = kmr_vm_tell(vm, sequence->text[sequence->at], on_sequence);
+    if (err) {
+        kmr_vm_done(vm, sequence->order, sequence->tag, false, false,
+                    strerror(-err));
+    }
+}
+
+/* A port of ours that nobody listens on. The engine binds it soon; so the next
+ * search begins behind it. */
+static int free_port(struct kmr_shell *shell)
+{
+    static unsigned last;
+    const struct kmr_config *config = &shell->config;
+    unsigned count = config->port_last - config->port_first + 1;
+
+    for (unsigned i = 0; i < count; i++) {
+        struct sockaddr_in address = { .sin_family = AF_INET };
+        unsigned port = config->port_first + (last + 1 + i) % count;
+        int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+        int one = 1;
+        int err;
+
+        if (fd < 0) {
+            return -errno;
+        }
+        address.sin_port = htons((uint16_t)port);
+        setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one));
+        err = bind(fd, (struct sockaddr *)&address, sizeof(address));
+        close(fd);
+        if (err == 0) {
+            last = port - config->port_first;
+            return (int)port;
+        }
+    }
+    return -EADDRINUSE;
+}
+
+static void prepare(struct kmr_vm *vm, const struct kmr_effect *effect,
+                    char *ret_text)
+{
+    const struct kmr_config *config = &vm->shell->config;
+    /* With a name that nobody knows, all of the disks is compared. */
+    const char *copy = vm->copy[0] ? vm->copy : effect->id;
+    const struct kmr_qmp_settings settings = {
+        .copy = vm->pair.agreed.record.own_disks ? copy : NULL,
+        .beat_ms = kmr_record_needs_no_fencing(&vm->pair.agreed.record)
+                       ? config->limits.silent_ms / BEATS_IN_SILENCE
+                       : 0,
+        .lost_ms = config->limits.lost_ms,
+        .interval_ms = config->interval_ms,
+        .max_in_flight = config->max_in_flight,
+        /* A copy that gives up would keep a busy guest here for ever. */
+        .overload =
+            kmr_pair_must_move(&vm->pair) ? "throttle" : config->overload,
+        /* The engines agree on the smaller one, but only after the first copy;
+         * and that ends when what is left fits. */
+        .staging_mib = QB_MIN(config->staging_mib, OWN(vm).staging_mib),
+    };
+
+    kmr_qmp_prepare(effect->id, effect->peer, effect->generation, &settings,
+                    ret_text, KMR_QMP_COMMAND_MAX);
+}
+
+/* How the stream to the standby `instance` is kept from others: "psk", "x509"
+ * or NULL, and the folder with the keys. */
+static int find_keys(struct kmr_vm *vm, const char *instance,
+                     const char **ret_kind, char *ret_dir, size_t size)
+{
+    const struct kmr_config *config = &vm->shell->config;
+    uint8_t key[KMR_STREAMKEY_BYTES];
+    int err;
+
+    *ret_kind = NULL;
+    if (config->tls == KMR_TLS_NO) {
+        return 0;
+    }
+    if (config->tls != KMR_TLS_AUTO) {
+        *ret_kind = kmr_tls_text(config->tls);
+        kmr_text_set(ret_dir, size, config->tls_dir);
+        return 0;
+    }
+    if (!kmr_cpg_stream_key(vm->shell->cpg, instance, key)) {
+        return 0; /* said when it was looked for */
+    }
+    *ret_kind = kmr_tls_text(KMR_TLS_PSK);
+    err = kmr_streamkey_put(NULL, vm->pair.vm, key, ret_dir, size);
+    explicit_bzero(key, sizeof(key));
+    if (err) {
+        qb_log(LOG_ERR,
+               "pair %s: no place for the key of its stream in libvirt's "
+               "folder of the domain: %s; [replication] tls = no does without",
+               vm->pair.vm, strerror(-err));
+    }
+    return err;
+}
+
+/* All commands that start the stream; the last one is `migrate` (primary) or
+ * `migrate-incoming` (standby). */
+static int make_stream(struct kmr_vm *vm, const struct kmr_effect *effect,
+                       bool standby)
+{
+    const struct kmr_config *config = &vm->shell->config;
+    struct kmr_sequence *sequence = &OWN(vm).sequence;
+    char dir[KMR_CONFIG_TEXT];
+    const char *kind;
+    unsigned n = 0;
+    int err = find_keys(vm, standby ? effect->id : effect->peer, &kind, dir,
+                        sizeof(dir));
+
+    if (err || (err = kmr_mismatch_restore(vm))) {
+        return err;
+    }
+    prepare(vm, effect, sequence->text[n++]);
+    kmr_qmp_set_capability(sequence->text[n++], KMR_QMP_COMMAND_MAX);
+    if (kind) {
+        sequence->may_fail = 1u << n;
+        kmr_qmp_remove_keys(standby, sequence->text[n++], KMR_QMP_COMMAND_MAX);
+        err = kmr_qmp_add_keys(kind, dir, standby, sequence->text[n++],
+                               KMR_QMP_COMMAND_MAX);
+    }
+    kmr_qmp_set_parameters(kind, standby, config->sync_mib_s,
+                           sequence->text[n++], KMR_QMP_COMMAND_MAX);
+    if (err == 0) {
+        err = kmr_qmp_migrate(OWN(vm).address, standby, sequence->text[n++],
+                              KMR_QMP_COMMAND_MAX);
+    }
+    sequence->count = n;
+    return err;
+}
+
+static int order_prepare(struct kmr_vm *vm, const struct kmr_effect *effect)
+{
+    const char *host = vm->shell->config.replication_address;
+    int port = free_port(vm->shell);
+
+    if (port < 0) {
+        return port;
+    }
+    if (snprintf(OWN(vm).address, sizeof(OWN(vm).address), "tcp:%s:%d", host,
+                 port) >= (int)sizeof(OWN(vm).address)) {
+        return -ENAMETOOLONG;
+    }
+    OWN(vm).staging_mib = vm->shell->config.staging_mib;
+    return make_stream(vm, effect, true);
+}
+
+static void on_reserved(struct kmr_vm *vm, const char *error)
+{
+    const struct kmr_sequence *sequence = &OWN(vm).sequence;
+
+    kmr_vm_done(vm, sequence->order, sequence->tag, !error, false, error);
+}
+
+void kmr_vm_order(struct kmr_vm *vm, const struct kmr_effect *effect)
+{
+    struct kmr_sequence *sequence = &OWN(vm).sequence;
+    int err = 0;
+
+    sequence->order = effect->order;
+    sequence->tag = effect->tag;
+    sequence->at = 0;
+    sequence->count = 1;
+    sequence->may_fail = 0;
+    switch (effect->order) {
+    case KMR_ORDER_CREATE_PRIMARY:
+    case KMR_ORDER_CREATE_STANDBY:
+        kmr_vm_start(vm, effect);
+        return;
+    case KMR_ORDER_PREPARE:
+        err = order_prepare(vm, effect);
+        break;
+    case KMR_ORDER_SYNC:
+        err = make_stream(vm, effect, false);
+        kmr_timer_in(&OWN(vm).poll, KMR_POLL_SYNC_MS, poll_engine, vm);
+        break;
+    case KMR_ORDER_CONFIRM:
+    case KMR_ORDER_RELEASE:
+    case KMR_ORDER_TAKEOVER:
+    case KMR_ORDER_HANDOVER:
+    case KMR_ORDER_RETRY:
+    case KMR_ORDER_REPORT:
+    case KMR_ORDER_RESTART:
+        if (effect->order == KMR_ORDER_TAKEOVER) {
+            kmr_input_expect(vm);
+        }
+        err = kmr_qmp_order(effect->order, effect->id, effect->generation,
+                            sequence->text[0], KMR_QMP_COMMAND_MAX);
+        break;
+    case KMR_ORDER_DUMP:
+        err = kmr_guest_dump(vm, effect->tag);
+        if (!err) {
+            return;
+        }
+        break;
+    case KMR_ORDER_SHUTDOWN:
+        strcpy(sequence->text[0], KMR_QMP("system_powerdown"));
+        break;
+    case KMR_ORDER_QUERY:
+        err = kmr_vm_tell(vm, KMR_QMP("query-kemari"), on_queried);
+        if (!err) {
+            return;
+        }
+        break;
+    case KMR_ORDER_RESERVE:
+    case KMR_ORDER_CUT_OFF:
+        kmr_input_expect(vm);
+        err = kmr_reserve_run(vm,
+                              effect->order == KMR_ORDER_CUT_OFF ? "cut-off"
+                                                                 : "take",
+                              on_reserved);
+        if (!err) {
+            return;
+        }
+        break;
+    case KMR_ORDER_NONE:
+        return;
+    }
+    if (err) {
+        qb_log(LOG_ERR, "pair %s: %s: %s", vm->pair.vm,
+               kmr_order_text(effect->order), strerror(-err));
+        kmr_vm_done(vm, effect->order, effect->tag, false, false,
+                    strerror(-err));
+        return;
+    }
+    run_sequence(vm);
+}
+
+/* ---- the engine is asked now and then ---- */
+
+static void on_progress(const struct kmr_monitor_reply *reply, void *user)
+{
+    struct kmr_vm *vm = user;
+    unsigned percent;
+
+    if (reply->err == 0 && kmr_qmp_parse_migrate(reply->text, &percent) == 0) {
+        struct kmr_event event = { .type = KMR_EVENT_PROGRESS,
+                                   .flag = kmr_status_disks_got_further(vm),
+                                   .percent =
+                                       kmr_status_progress(vm, percent) };
+
+        kmr_shell_step(vm, &event);
+        kmr_shell_publish(vm, false);
+    }
+}
+
+static void on_poll(const struct kmr_monitor_reply *reply, void *user)
+{
+    struct kmr_vm *vm = user;
+    struct kmr_qmp_status status;
+
+    if (reply->err != 0 || kmr_qmp_parse_query(reply->text, &status) != 0 ||
+        !kmr_vm_is_ours(vm, status.instance)) {
+        return;
+    }
+    keep_status(vm, &status);
+    /*
+     * This is news only if an event was lost, and old if it was given an order
+     * since. By our own count: the engine may never have got that order.
+     */
+    if (vm->pair.order == KMR_ORDER_NONE &&
+        vm->pair.phase != KMR_PHASE_ADOPTING &&
+        vm->pair.engine_generation == OWN(vm).polled_generation) {
+        kmr_vm_engine_said(vm, &status, true);
+    }
+    kmr_shell_publish(vm, false);
+}
+
+static void poll_engine(void *data)
+{
+    struct kmr_vm *vm = data;
+    bool syncing = vm->pair.phase == KMR_PHASE_SYNCING;
+    /* the guest waits for what is decided about it */
+    bool often = syncing || OWN(vm).overloaded;
+
+    if (!kmr_phase_has_qemu(vm->pair.phase)) {
+        return;
+    }
+    kmr_timer_in(&OWN(vm).poll, often ? KMR_POLL_SYNC_MS : KMR_POLL_MS,
+                 poll_engine, vm);
+    if (vm->pair.order != KMR_ORDER_NONE || !kmr_life_goes_on(&vm->life)) {
+        return;
+    }
+    OWN(vm).polled_generation = vm->pair.engine_generation;
+    kmr_vm_tell(vm, KMR_QMP("query-kemari"), on_poll);
+    kmr_vm_ask_guest(vm);
+    if (syncing) {
+        kmr_vm_tell(vm, KMR_QMP("query-migrate"), on_progress);
+    }
+}
+
+void kmr_vm_poll_on(struct kmr_vm *vm)
+{
+    if (!OWN(vm).poll.due_ms && vm->proc.pid != 0 &&
+        kmr_phase_has_qemu(vm->pair.phase)) {
+        kmr_timer_in(&OWN(vm).poll, KMR_POLL_SYNC_MS, poll_engine, vm);
+    }
+}
+
+void kmr_engine_moved(struct kmr_vm *vm)
+{
+    if (vm->pair.agreed.record.own_disks && OWN(vm).poll.due_ms) {
+        kmr_timer_in(&OWN(vm).poll, KMR_POLL_MOVED_MS, poll_engine, vm);
+    }
+}
+
+void kmr_engine_connected(void *user)
+{
+    struct kmr_vm *vm = user;
+
+    if (OWN(vm).poll.due_ms) {
+        poll_engine(vm); /* events may have been lost */
+    }
+    kmr_verify_query(vm);
+}
+
+void kmr_engine_overloaded(struct kmr_vm *vm, bool unprotected)
+{
+    OWN(vm).overloaded = unprotected;
+    poll_engine(vm); /* the answer says what is to be done */
+}

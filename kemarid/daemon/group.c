@@ -1,0 +1,394 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#include "daemon/shell.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <qb/qbdefs.h>
+#include <qb/qblog.h>
+
+#include "core/message.h"
+#include "core/text.h"
+#include "cluster/cmap.h"
+
+/* What corosync, the other kemarids and Pacemaker's fencer say. core/group.c
+ * makes events for the pairs of it. */
+
+#define KMR_IGNORED_MS 60000u /* between two lines of ignored messages */
+
+static struct kmr_timer timer;
+
+/* ---- who is there ---- */
+
+static void tell(struct kmr_vm *vm, const struct kmr_news_item *item)
+{
+    struct kmr_event event;
+
+    if (kmr_group_event(&vm->shell->group, item, &vm->pair,
+                        kmr_status_of(vm, item->member), &event)) {
+        kmr_shell_step(vm, &event);
+    }
+}
+
+static void left(struct kmr_shell *shell, unsigned index)
+{
+    struct kmr_member *member = &shell->group.members[index];
+
+    qb_log(LOG_NOTICE, "kemarid on %s left the group", member->name);
+    kmr_shell_fence_quit(member);
+    kmr_shell_health_quit(shell, member);
+    for (unsigned i = 0; i < shell->vm_count; i++) {
+        /* another kemarid there will have to look anew */
+        kmr_status_heard(shell->vms[i], index, NULL);
+    }
+}
+
+static void tell_all(struct kmr_shell *shell, const struct kmr_news *news)
+{
+    for (unsigned i = 0; i < news->count; i++) {
+        if (news->list[i].type == KMR_NEWS_LEFT) {
+            left(shell, news->list[i].member);
+        }
+        for (unsigned j = 0; j < shell->vm_count; j++) {
+            tell(shell->vms[j], &news->list[i]);
+        }
+    }
+}
+
+void kmr_shell_tell_peers(struct kmr_vm *vm)
+{
+    struct kmr_news_item item = { .type = KMR_NEWS_PEER };
+
+    for (; item.member < KMR_GROUP_MAX; item.member++) {
+        tell(vm, &item);
+    }
+    kmr_shell_health_tell(vm);
+}
+
+static void find_mute(struct kmr_shell *shell)
+{
+    const struct kmr_member *member;
+    struct kmr_news news;
+
+    while ((member = kmr_group_find_mute(&shell->group, kmr_now_ms(), &news))) {
+        qb_log(LOG_ERR,
+               "node %u is in the group of the kemarids, and says nothing that "
+               "this one understands: it is not waited for. Is its kemarid of "
+               "another version? See `kemarid -V` there",
+               member->nodeid);
+        tell_all(shell, &news);
+    }
+}
+
+/* Also where their addresses may have changed. */
+static void listen_to_members(struct kmr_shell *shell)
+{
+    uint32_t nodeids[KMR_GROUP_MAX];
+    unsigned count = 0;
+
+    for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
+        if (shell->group.members[i].present) {
+            nodeids[count++] = shell->group.members[i].nodeid;
+        }
+    }
+    if (shell->cpg) {
+        kmr_direct_members(shell->direct, kmr_cpg_seal(shell->cpg),
+                           shell->group.nodeid, nodeids, count,
+                           kmr_cmap_member_addresses);
+    }
+}
+
+/* What no event tells. */
+static void look_after(void *data)
+{
+    struct kmr_shell *shell = data;
+
+    kmr_timer_in(&timer, KMR_STATUS_MS, look_after, shell);
+    find_mute(shell);
+    if (shell->cpg) {
+        kmr_cpg_check_key(shell->cpg, kmr_now_ms());
+    }
+    listen_to_members(shell);
+    for (unsigned i = 0; i < shell->vm_count; i++) {
+        if (shell->vms[i]->pair.stranger) {
+            kmr_vm_look_around(shell->vms[i]); /* it may have ended */
+        }
+    }
+}
+
+void kmr_shell_quorum(bool quorate, const uint32_t *nodeids, unsigned count,
+                      unsigned listed, void *user)
+{
+    struct kmr_shell *shell = user;
+    struct kmr_news news;
+
+    if (quorate != shell->group.quorate) {
+        qb_log(quorate ? LOG_NOTICE : LOG_WARNING, "quorum: %s",
+               quorate ? "yes" : "no");
+    }
+    kmr_group_quorum(&shell->group, quorate, nodeids, count, listed,
+                     kmr_now_ms(), &news);
+    tell_all(shell, &news);
+}
+
+void kmr_shell_cpg_connected(bool up, uint32_t nodeid, void *user)
+{
+    struct kmr_shell *shell = user;
+
+    qb_log(up ? LOG_NOTICE : LOG_ERR, "corosync: %s",
+           up ? "joined the group" : "lost");
+    shell->group.nodeid = up ? nodeid : 0;
+    if (up) {
+        kmr_shell_check_name(shell);
+    } else {
+        kmr_shell_fence_lost();
+        kmr_shell_cpg_members(NULL, 0, shell);
+    }
+}
+
+void kmr_shell_cpg_members(const uint32_t *ids, unsigned count, void *user)
+{
+    struct kmr_shell *shell = user;
+    struct kmr_news news;
+
+    kmr_group_members(&shell->group, ids, count, kmr_now_ms(), kmr_wall_us(),
+                      &news);
+    tell_all(shell, &news);
+    listen_to_members(shell);
+    if (!timer.due_ms) {
+        look_after(shell);
+    }
+    if (shell->group.joined) {
+        kmr_shell_send_status(shell); /* newcomers know nothing */
+        kmr_shell_health_send(shell);
+    }
+}
+
+/* ---- STATUS ---- */
+
+/* A standby waits for as long as its owner copies. */
+static void tell_progress(struct kmr_vm *vm, const struct kmr_pair_status *view)
+{
+    struct kmr_event event = { .type = KMR_EVENT_PROGRESS };
+
+    if (view->phase == KMR_PHASE_SYNCING && view->instance[0] != '\0' &&
+        strcmp(view->instance, vm->pair.peer) == 0) {
+        kmr_shell_step(vm, &event);
+    }
+}
+
+/* The nodes may forget different VMs. They must not remind each other. */
+static bool deserves_slot(const struct kmr_shell *shell,
+                          const struct kmr_pair_status *pair)
+{
+    return shell->vm_count < KMR_VMS_MAX || pair->phase != KMR_PHASE_STOPPED ||
+           !kmr_record_all_dead(&pair->record);
+}
+
+static void got_status(struct kmr_shell *shell, struct kmr_member *member,
+                       const struct kmr_msg *msg)
+{
+    struct kmr_news_item peer = { .type = KMR_NEWS_PEER };
+    bool ours = member->nodeid == shell->group.nodeid;
+    struct kmr_news news;
+
+    peer.member = (unsigned)(member - shell->group.members);
+    if (kmr_group_heard(member, msg, kmr_now_ms())) {
+        qb_log(LOG_NOTICE, "kemarid on %s is in the group", msg->node);
+    }
+    for (unsigned i = 0; i < msg->count; i++) {
+        const struct kmr_pair_status *pair = &msg->pairs[i];
+        bool create = deserves_slot(shell, pair);
+        struct kmr_vm *vm = kmr_shell_vm(shell, pair->vm, create);
+        struct kmr_event event;
+
+        if (!vm) {
+            if (create) {
+                qb_log(LOG_ERR, "too many VMs: %s is left out", pair->vm);
+            }
+            continue;
+        }
+        kmr_status_heard(vm, peer.member, pair);
+        if (!ours) {
+            kmr_message_record(pair, msg->node, &event);
+            kmr_shell_step(vm, &event);
+            tell_progress(vm, pair);
+            kmr_network_status_received(vm);
+        }
+    }
+    if (msg->last && !member->heard) {
+        kmr_group_told(&shell->group, member, &news);
+        tell_all(shell, &news);
+    } else if (member->heard) {
+        for (unsigned i = 0; i < msg->count; i++) {
+            struct kmr_vm *vm = kmr_shell_vm(shell, msg->pairs[i].vm, false);
+
+            if (vm) {
+                tell(vm, &peer);
+            }
+        }
+    }
+}
+
+/* ---- messages ---- */
+
+/* Whatever sends these may send very many: a line a minute. */
+static void ignored(uint32_t nodeid, const char *why, size_t len)
+{
+    static uint64_t count, next_ms;
+    uint64_t now_ms = kmr_now_ms();
+
+    count++;
+    if (now_ms < next_ms) {
+        return;
+    }
+    next_ms = now_ms + KMR_IGNORED_MS;
+    qb_log(LOG_ERR,
+           "ignored %" PRIu64 " messages so far, the last one from node %u: %s "
+           "(%zu bytes)",
+           count, nodeid, why, len);
+}
+
+void kmr_shell_cpg_unsealed(uint32_t nodeid, uint32_t pid, void *user)
+{
+    char text[128];
+
+    snprintf(text, sizeof(text),
+             "process %u does not have the cluster's key "
+             "(/etc/corosync/authkey)",
+             pid);
+    (void)user;
+    ignored(nodeid, text, 0);
+}
+
+void kmr_shell_cpg_message(uint32_t nodeid, const uint8_t *buf, size_t len,
+                           void *user)
+{
+    struct kmr_shell *shell = user;
+    struct kmr_member *node = kmr_group_by_id(&shell->group, nodeid);
+    static struct kmr_node_health health; /* large, and copied where kept */
+    struct kmr_pair_status *pairs;
+    struct kmr_msg msg;
+
+    pairs = calloc(KMR_WIRE_PAIRS_MAX, sizeof(*pairs));
+    if (!pairs) {
+        return;
+    }
+    msg.pairs = pairs;
+    msg.health = &health;
+    if (!kmr_wire_decode(buf, len, &msg)) {
+        ignored(nodeid, "malformed, or of another version", len);
+    } else if (!node || !node->present) {
+        ignored(nodeid, "of a node that is not there", len);
+    } else {
+        kmr_shell_fence_heard(node, msg.boot);
+        if (msg.type == KMR_MSG_FENCE) {
+            kmr_shell_fence_message(shell, node, &msg);
+        } else if (msg.type == KMR_MSG_STATUS) {
+            got_status(shell, node, &msg);
+        } else if (msg.type == KMR_MSG_HEALTH || msg.type == KMR_MSG_MOVING) {
+            kmr_shell_health_message(shell, node, &msg);
+        } else if (msg.type == KMR_MSG_EXAMINE || msg.type == KMR_MSG_FOUND) {
+            kmr_doctor_message(shell, node, &msg);
+        } else {
+            kmr_shell_message(shell, &msg);
+        }
+    }
+    free(pairs);
+}
+
+/* ---- what does not wait for corosync ---- */
+
+void kmr_shell_direct_message(uint32_t nodeid, const uint8_t *buf, size_t len,
+                              void *user)
+{
+    struct kmr_shell *shell = user;
+    struct kmr_member *node = kmr_group_by_id(&shell->group, nodeid);
+    struct kmr_msg msg = { .pairs = NULL };
+
+    if (kmr_wire_decode(buf, len, &msg) && msg.type == KMR_MSG_PAXOS &&
+        kmr_group_knows(node, msg.boot)) {
+        kmr_shell_message(shell, &msg);
+    }
+}
+
+void kmr_shell_beats(uint32_t nodeid, enum kmr_beats beats, void *user)
+{
+    struct kmr_shell *shell = user;
+    const struct kmr_member *node = kmr_group_by_id(&shell->group, nodeid);
+    struct kmr_news news;
+
+    if (node && beats == KMR_BEATS_MISSED) {
+        qb_log(LOG_WARNING, "nothing is heard of %s for %u ms", node->name,
+               shell->config.limits.silent_ms);
+    } else if (node && beats == KMR_BEATS_RELAYED) {
+        qb_log(LOG_WARNING,
+               "the heartbeats of %s reach another node, but not this one",
+               node->name);
+    } else if (node && beats == KMR_BEATS_NONE) {
+        qb_log(LOG_WARNING,
+               "nothing is heard of %s, and corosync keeps it: does a firewall "
+               "shut UDP port %u?",
+               node->name, shell->config.direct_port);
+    }
+    kmr_group_beats(&shell->group, nodeid, beats, &news);
+    tell_all(shell, &news);
+}
+
+/* ---- fencing ---- */
+
+void kmr_shell_fence_connected(bool up, const char *reason, void *user)
+{
+    struct kmr_shell *shell = user;
+
+    shell->fence_up = up;
+    qb_log(up ? LOG_NOTICE : LOG_WARNING, "fencer: %s%s",
+           up ? "subscribed" : "not connected: ", up ? "" : reason);
+}
+
+void kmr_shell_fencing_begins(const char *node, bool earlier, void *user)
+{
+    struct kmr_shell *shell = user;
+
+    qb_log(LOG_INFO, "fencing of %s begins%s", node,
+           earlier ? ", or has begun before" : "");
+    kmr_group_fencing_begins(&shell->group, node, earlier, kmr_now_ms());
+}
+
+void kmr_shell_fencing_ends(const struct kmr_fence_event *event, void *user)
+{
+    struct kmr_shell *shell = user;
+    struct kmr_event fenced = { .type = KMR_EVENT_FENCED };
+
+    if (event->history &&
+        kmr_group_is_old_fencing(kmr_group_by_name(&shell->group,
+                                                   event->target),
+                                 event->completed_us, kmr_now_ms())) {
+        return;
+    }
+    qb_log(event->ok ? LOG_NOTICE : LOG_ERR, "fencing (%s) of %s: %s%s%s",
+           event->action, event->target, event->ok ? "confirmed" : "failed",
+           event->ok && !event->power ? ", but not by power" : "",
+           event->history ? " (history)" : "");
+    if (!event->ok || !event->power) {
+        kmr_group_fencing_fails(&shell->group, event->target);
+        return;
+    }
+    switch (kmr_group_fenced(&shell->group, event->target, kmr_now_ms())) {
+    case KMR_FENCING_COUNTS:
+        kmr_text_set(fenced.node, sizeof(fenced.node), event->target);
+        kmr_shell_step_all(shell, &fenced);
+        break;
+    case KMR_FENCING_WAITS:
+        break;
+    case KMR_FENCING_OLD:
+        qb_log(LOG_WARNING,
+               "that fencing began before %s booted: what runs there since is "
+               "not known to be dead",
+               event->target);
+        break;
+    }
+}

@@ -1,0 +1,206 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * VM.mismatches keeps the engine's list of mismatches while no QEMU runs. It is
+ * JSON: "replica" names this node's replica in the lists of the other nodes,
+ * "mismatches" is the list, and "verified" is the end of the last comparison.
+ */
+#include "daemon/shell.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include <jansson.h>
+#include <qb/qblog.h>
+
+#include "core/text.h"
+#include "common/file.h"
+
+#define FILE_MAX (128u * 1024) /* The engine's longest list takes a third. */
+#define RETRY_MS 10000u        /* A write that failed is repeated after this. */
+
+static struct mismatches {
+    char vm[KMR_VM_MAX]; /* The slot may have gone to another VM. */
+    json_t *stored;
+    uint64_t ticket; /* Of the last write. */
+    struct kmr_timer retry;
+} per_vm[KMR_VMS_MAX];
+
+static json_t *stored(const struct kmr_vm *vm)
+{
+    g_autofree char *text = NULL;
+    ssize_t len;
+
+    if (strcmp(OWN(vm).vm, vm->pair.vm) == 0) {
+        return OWN(vm).stored;
+    }
+    text = g_malloc(FILE_MAX);
+    len = kmr_file_read(text, FILE_MAX, KMR_STATE_DIR "/%s.mismatches",
+                        vm->pair.vm);
+    kmr_text_set(OWN(vm).vm, sizeof(OWN(vm).vm), vm->pair.vm);
+    json_decref(OWN(vm).stored);
+    OWN(vm).stored = json_loads(text, 0, NULL);
+    if (!json_is_object(OWN(vm).stored)) {
+        if (len != -ENOENT) {
+            qb_log(LOG_ERR,
+                   "pair %s: " KMR_STATE_DIR "/%s.mismatches can't be read: "
+                   "a copy may overwrite the blocks that it listed",
+                   vm->pair.vm, vm->pair.vm);
+        }
+        json_decref(OWN(vm).stored);
+        OWN(vm).stored = json_object();
+    }
+    return OWN(vm).stored;
+}
+
+static void write_file(void *data)
+{
+    struct kmr_vm *vm = data;
+    g_autofree char *name = g_strconcat(vm->pair.vm, ".mismatches", NULL);
+    g_autofree char *text = json_dumps(stored(vm), JSON_COMPACT);
+
+    if (text && strlen(text) < FILE_MAX) {
+        OWN(vm).ticket = kmr_statefile_write(vm->shell->mismatches, name, text);
+    } else {
+        qb_log(LOG_ERR, "pair %s: its mismatches can't be stored: too many",
+               vm->pair.vm);
+    }
+}
+
+void kmr_mismatch_written(const char *name, uint64_t ticket, int err,
+                          void *user)
+{
+    struct kmr_shell *shell = user;
+
+    for (unsigned i = 0; err && i < shell->vm_count; i++) {
+        struct kmr_vm *vm = shell->vms[i];
+
+        if (OWN(vm).ticket == ticket) {
+            qb_log(LOG_ERR, KMR_STATE_DIR "/%s can't be written: %s", name,
+                   strerror(-err));
+            kmr_timer_in(&OWN(vm).retry, RETRY_MS, write_file, vm);
+        }
+    }
+}
+
+/* Takes ownership of `value`. */
+static void store(struct kmr_vm *vm, const char *key, json_t *value)
+{
+    json_object_set_new(stored(vm), key, value);
+    write_file(vm);
+}
+
+void kmr_mismatch_reset(struct kmr_vm *vm)
+{
+    char replica[KMR_UUID_MAX];
+
+    kmr_new_uuid(replica);
+    json_object_clear(stored(vm));
+    json_object_set_new(stored(vm), "mismatches", json_array());
+    store(vm, "replica", json_string(replica));
+}
+
+void kmr_mismatch_store(struct kmr_vm *vm, json_t *list)
+{
+    if (json_is_array(list) &&
+        !json_equal(list, json_object_get(stored(vm), "mismatches"))) {
+        store(vm, "mismatches", json_incref(list));
+    }
+}
+
+void kmr_mismatch_verified(struct kmr_vm *vm)
+{
+    store(vm, "verified", json_integer((json_int_t)(kmr_wall_us() / 1000000)));
+}
+
+static void on_restored(const struct kmr_monitor_reply *reply, void *user)
+{
+    struct kmr_vm *vm = user;
+
+    if (reply->err == -EREMOTEIO &&
+        json_array_size(json_object_get(stored(vm), "mismatches")) > 0) {
+        g_autofree char *text =
+            g_strconcat("a copy may overwrite the known mismatches: ",
+                        reply->error, NULL);
+
+        qb_log(LOG_ERR, "pair %s: %s", vm->pair.vm, text);
+        kmr_shell_say_event(vm->shell, vm->pair.vm, "disk", "mismatch", text);
+    }
+}
+
+int kmr_mismatch_restore(struct kmr_vm *vm)
+{
+    json_auto_t *command = NULL;
+    g_autofree char *text = NULL;
+    json_t *replica, *list;
+
+    if (!vm->pair.agreed.record.own_disks) {
+        return 0;
+    }
+    while (json_unpack(stored(vm), "{s:o, s:o}", "replica", &replica,
+                       "mismatches", &list) != 0) {
+        kmr_mismatch_reset(vm);
+    }
+    command =
+        json_pack("{s:s, s:{s:O, s:O}}", "execute", "x-kemari-load-mismatches",
+                  "arguments", "replica", replica, "mismatches", list);
+    text = json_dumps(command, JSON_COMPACT);
+    return text ? kmr_vm_tell(vm, text, on_restored) : -ENOMEM;
+}
+
+void kmr_mismatch_status(const struct kmr_vm *vm, struct kmr_verify_status *ret)
+{
+    json_int_t lowest = INT64_MAX, offset, bytes;
+    const char *disk;
+    json_t *entry;
+    size_t i;
+
+    *ret = (struct kmr_verify_status){ .run = vm->verify };
+    if (!vm->pair.agreed.record.own_disks) {
+        return;
+    }
+    ret->verified_s =
+        (uint64_t)json_integer_value(json_object_get(stored(vm), "verified"));
+    json_array_foreach(json_object_get(stored(vm), "mismatches"), i, entry) {
+        if (json_unpack(entry, "{s:s, s:I, s:I}", "disk", &disk, "offset",
+                        &offset, "bytes", &bytes) != 0) {
+            continue;
+        }
+        ret->mismatch_bytes += (uint64_t)bytes;
+        if (json_object_get(entry, "sectors") && offset < lowest) {
+            lowest = offset;
+            snprintf(ret->first, sizeof(ret->first), "byte %lld of %.40s",
+                     offset, kmr_text_is_name(disk) ? disk : "a disk");
+        }
+    }
+}
+
+char *kmr_mismatch_text(const char *vm, const struct kmr_verify_status *status)
+{
+    if (status->mismatch_bytes == 0) {
+        return g_strdup("");
+    }
+    return g_strdup_printf("the replicas differ in %" PRIu64 " KiB%s%s; choose "
+                           "the good one: kemarictl verify %s --keep=NODE",
+                           status->mismatch_bytes / 1024,
+                           status->first[0] ? ", from " : "", status->first,
+                           vm);
+}
+
+json_t *kmr_mismatch_json(const char *vm,
+                          const struct kmr_verify_status *status)
+{
+    const struct kmr_verify_run *run = &status->run;
+    g_autofree char *text = kmr_mismatch_text(vm, status);
+
+    return json_pack("{s:s, s:b, s:I, s:I, s:I, s:I, s:o, s:I, s:I, s:o}",
+                     "state", kmr_verify_state_text(run->state), "repair",
+                     run->repair, "total", (json_int_t)run->total, "done",
+                     (json_int_t)run->done, "skipped", (json_int_t)run->skipped,
+                     "requests", (json_int_t)run->requests, "error",
+                     kmr_json_text(run->error), "verified",
+                     (json_int_t)status->verified_s, "mismatch_bytes",
+                     (json_int_t)status->mismatch_bytes, "mismatch",
+                     kmr_json_text(text));
+}

@@ -1,0 +1,31 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#include "daemon/shell.h"
+
+/* The monitor of our QEMU, and what it is told. heard.c: what it says. */
+
+static struct kmr_monitor *per_vm[KMR_VMS_MAX];
+
+void kmr_monitor_open(struct kmr_vm *vm)
+{
+    if (!OWN(vm)) {
+        OWN(vm) = kmr_monitor_new(vm->pair.instance, vm->proc.pid,
+                                  vm->shell->hooks->monitor, vm);
+    }
+}
+
+int kmr_vm_tell(struct kmr_vm *vm, const char *command, kmr_monitor_cb cb)
+{
+    kmr_monitor_open(vm);
+    return kmr_monitor_send(OWN(vm), command, KMR_ORDER_MS, cb, vm);
+}
+
+void kmr_monitor_hear_rest(struct kmr_vm *vm)
+{
+    kmr_monitor_drain(OWN(vm));
+}
+
+void kmr_monitor_close(struct kmr_vm *vm)
+{
+    kmr_monitor_free(OWN(vm));
+    OWN(vm) = NULL;
+}

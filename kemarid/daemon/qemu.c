@@ -1,0 +1,579 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#include "daemon/shell.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include <qb/qbdefs.h>
+#include <qb/qblog.h>
+
+#include "daemon/replica.h"
+#include "core/text.h"
+
+/* This node's QEMU of a VM: it is started by libvirt, watched and killed. */
+
+static struct qemu {
+    struct kmr_virt_worker *worker;
+    struct kmr_pidwatch *watch;
+    struct kmr_child *reading; /* reads or checks the XML for a start */
+    char *domain;              /* for that start, while the storage is asked */
+    enum kmr_order order;      /* that start */
+    uint32_t tag;
+    struct kmr_timer due; /* for `due_ms` of its life */
+    struct kmr_timer gone;
+    bool powered_off;
+    char death[KMR_REASON_MAX]; /* why it ends */
+} per_vm[KMR_VMS_MAX];
+
+void kmr_vm_done(struct kmr_vm *vm, enum kmr_order order, uint32_t tag, bool ok,
+                 bool maybe, const char *reason)
+{
+    struct kmr_event event = { .type = KMR_EVENT_DONE };
+
+    event.order = order;
+    event.tag = tag;
+    event.flag = ok;
+    event.maybe = maybe;
+    if (!ok) {
+        snprintf(event.reason, sizeof(event.reason), "%s: %s",
+                 kmr_order_text(order), reason);
+        qb_log(LOG_WARNING, "pair %s: %s", vm->pair.vm, event.reason);
+    }
+    kmr_shell_step(vm, &event);
+}
+
+int kmr_vm_give(struct kmr_vm *vm, enum kmr_virt_op op, const char *text,
+                uint32_t timeout_ms, kmr_virt_cb cb)
+{
+    struct kmr_virt_order order = {
+        .op = op,
+        .text = text,
+        .timeout_ms = timeout_ms,
+    };
+
+    if (!OWN(vm).worker) {
+        OWN(vm).worker = kmr_virt_worker_new(vm->pair.vm);
+    }
+    return kmr_virt_order(OWN(vm).worker, &order, cb, vm);
+}
+
+/* ---- its life, as core/life.c decides it ---- */
+
+static void live(struct kmr_vm *vm, struct kmr_life_event *event,
+                 const struct kmr_virt_reply *reply);
+
+void kmr_vm_let_go(struct kmr_vm *vm)
+{
+    kmr_pidwatch_stop(OWN(vm).watch);
+    OWN(vm).watch = NULL;
+    kmr_virt_worker_free(OWN(vm).worker);
+    OWN(vm).worker = NULL;
+    kmr_monitor_close(vm);
+}
+
+static void forget(struct kmr_vm *vm)
+{
+    char path[KMR_MONITOR_PATH_MAX];
+
+    kmr_input_dead(vm);
+    kmr_reserve_cancel(vm);
+    memset(&vm->proc, 0, sizeof(vm->proc));
+    OWN(vm).powered_off = false;
+    OWN(vm).death[0] = '\0';
+    kmr_timer_stop(&OWN(vm).gone);
+    kmr_vm_let_go(vm);
+    kmr_monitor_path(vm->pair.instance, path);
+    unlink(path); /* a QEMU that is killed leaves it */
+}
+
+static void reaped(struct kmr_vm *vm)
+{
+    struct kmr_event event = { .type = KMR_EVENT_REAPED };
+
+    snprintf(event.reason, sizeof(event.reason), "%s",
+             OWN(vm).death[0] ? OWN(vm).death : "QEMU died");
+    forget(vm);
+    kmr_shell_step(vm, &event);
+}
+
+static void ended(void *vm)
+{
+    struct kmr_life_event event = { .type = KMR_LIFE_ENDED };
+
+    live(vm, &event, NULL);
+}
+
+/* The process has ended. What it said last is in the inbox, and comes first. */
+static void gone(struct kmr_vm *vm)
+{
+    if (!OWN(vm).gone.due_ms) {
+        kmr_monitor_hear_rest(vm); /* it may have been a power-off */
+        kmr_timer_in(&OWN(vm).gone, 0, ended, vm);
+    }
+}
+
+static void on_dead(const struct kmr_proc *proc, void *user)
+{
+    struct kmr_vm *vm = user;
+
+    OWN(vm).watch = NULL;
+    if (!vm->life.killed && !OWN(vm).powered_off) {
+        snprintf(OWN(vm).death, sizeof(OWN(vm).death), "QEMU (pid %d) died",
+                 (int)proc->pid);
+    }
+    gone(vm);
+}
+
+static void watch(struct kmr_vm *vm)
+{
+    int err = kmr_pidwatch_start(&vm->proc, on_dead, vm, &OWN(vm).watch);
+
+    if (err == -ESRCH) {
+        gone(vm);
+    } else if (err) {
+        qb_log(LOG_ERR, "pair %s: can't watch pid %d: %s", vm->pair.vm,
+               (int)vm->proc.pid, strerror(-err));
+    }
+    kmr_input_watch(vm);
+    kmr_replica_note_qemu(vm);
+    kmr_monitor_open(vm); /* for its events */
+}
+
+/* By the path of its monitor: another domain may have the same name. */
+static void find_process(struct kmr_vm *vm)
+{
+    char path[KMR_MONITOR_PATH_MAX];
+
+    kmr_monitor_path(vm->pair.instance, path);
+    if (vm->proc.pid == 0 &&
+        kmr_proc_of_domain(NULL, vm->pair.vm, path, &vm->proc) != 0) {
+        memset(&vm->proc, 0, sizeof(vm->proc));
+    }
+}
+
+static void kill_process(struct kmr_vm *vm)
+{
+    int err = kmr_proc_kill(&vm->proc);
+
+    if (err == -ESRCH) {
+        gone(vm);
+    } else if (err) {
+        qb_log(LOG_CRIT, "pair %s: can't kill pid %d: %s", vm->pair.vm,
+               (int)vm->proc.pid, strerror(-err));
+    }
+}
+
+static void on_due(void *data)
+{
+    struct kmr_life_event event = { .type = KMR_LIFE_DUE };
+    struct kmr_vm *vm = data;
+
+    if (vm->life.killed) {
+        find_process(vm);
+    }
+    live(vm, &event, NULL);
+}
+
+static void set_due(struct kmr_vm *vm)
+{
+    kmr_timer_at(&OWN(vm).due, vm->life.due_ms, 0, on_due, vm);
+}
+
+void kmr_vm_start(struct kmr_vm *vm, const struct kmr_effect *effect)
+{
+    struct kmr_life_event event = {
+        .type = KMR_LIFE_ORDER,
+        .guest = effect->order == KMR_ORDER_CREATE_PRIMARY,
+        .durable = effect->durable,
+        .id = effect->id,
+    };
+
+    OWN(vm).order = effect->order;
+    OWN(vm).tag = effect->tag;
+    OWN(vm).death[0] = '\0';
+    live(vm, &event, NULL);
+}
+
+void kmr_vm_written(struct kmr_vm *vm, uint64_t ticket)
+{
+    kmr_life_written(&vm->life, ticket, kmr_now_ms());
+    set_due(vm);
+}
+
+void kmr_vm_kill(struct kmr_vm *vm, const struct kmr_effect *effect)
+{
+    struct kmr_life_event event = { .type = KMR_LIFE_KILL };
+
+    kmr_text_set(OWN(vm).death, sizeof(OWN(vm).death), "killed");
+    if (effect->reason[0]) {
+        kmr_text_add(OWN(vm).death, sizeof(OWN(vm).death), ": ");
+        kmr_text_add(OWN(vm).death, sizeof(OWN(vm).death), effect->reason);
+    }
+    if (vm->life.stage != KMR_LIFE_CREATING) {
+        find_process(vm);
+    }
+    live(vm, &event, NULL);
+}
+
+void kmr_vm_adopt(struct kmr_vm *vm, struct kmr_event *event)
+{
+    struct kmr_life_event found = {
+        .type = KMR_LIFE_ADOPT,
+        .now_ms = kmr_now_ms(),
+        .process = vm->proc.pid != 0,
+        .id = event->id,
+    };
+    const char *reason;
+
+    kmr_life_step(&vm->life, &found, &reason);
+    kmr_shell_step(vm, event);
+    if (vm->proc.pid != 0 && !OWN(vm).watch) {
+        watch(vm); /* the pair knows its name now */
+    }
+}
+
+bool kmr_vm_search(struct kmr_vm *vm)
+{
+    struct kmr_life_event event = { .type = KMR_LIFE_LOOKED };
+
+    find_process(vm);
+    live(vm, &event, NULL);
+    return vm->life.stage != KMR_LIFE_NONE;
+}
+
+/* ---- starting a domain ---- */
+
+/* Finds a QEMU that libvirtd started after we gave up. Its id, or NULL. */
+static const char *find_late(struct kmr_vm *vm, struct kmr_proc *ret_proc)
+{
+    char path[KMR_MONITOR_PATH_MAX];
+
+    for (unsigned i = 0; i < KMR_LATE_MAX && vm->life.late[i][0]; i++) {
+        kmr_monitor_path(vm->life.late[i], path);
+        if (kmr_proc_of_domain(NULL, vm->pair.vm, path, ret_proc) == 0) {
+            return vm->life.late[i];
+        }
+    }
+    return NULL;
+}
+
+/* Its guest is paused, and nobody would have it run. */
+static void end_late(struct kmr_vm *vm)
+{
+    struct kmr_proc proc;
+    const char *id = find_late(vm, &proc);
+
+    if (id && !kmr_text_same(id, vm->life.id) && kmr_proc_kill(&proc) == 0) {
+        kmr_life_late_ended(&vm->life, id);
+        qb_log(LOG_NOTICE, "pair %s: QEMU (pid %d) killed: it came too late",
+               vm->pair.vm, (int)proc.pid);
+    }
+}
+
+static enum kmr_life_answer answer_of(const struct kmr_virt_reply *reply)
+{
+    if (reply->err == 0) {
+        return KMR_LIFE_WELL;
+    }
+    /* libvirtd has not noticed yet that the one before is dead, or is at it. */
+    if (reply->err == -EEXIST ||
+        (reply->error && (strstr(reply->error, "already active") ||
+                          strstr(reply->error, "already being removed")))) {
+        return KMR_LIFE_OCCUPIED;
+    }
+    return reply->maybe ? KMR_LIFE_MAYBE : KMR_LIFE_REFUSED;
+}
+
+static void on_answered(const struct kmr_virt_reply *reply, void *user)
+{
+    struct kmr_life_event event = {
+        .type = KMR_LIFE_ANSWERED,
+        .answer = answer_of(reply),
+    };
+    struct kmr_vm *vm = user;
+
+    if (event.answer == KMR_LIFE_OCCUPIED) {
+        end_late(vm);
+    } else {
+        find_process(vm);
+    }
+    live(vm, &event, reply);
+}
+
+static void refused(struct kmr_vm *vm, const char *reason)
+{
+    const struct kmr_virt_reply reply = { .err = -ECANCELED, .error = reason };
+
+    on_answered(&reply, vm);
+}
+
+/* QEMU is still paused. If somebody has replaced an image since its inspection,
+ * the pair kills that QEMU now. */
+static void on_created(const struct kmr_virt_reply *reply, void *user)
+{
+    struct kmr_vm *vm = user;
+
+    if (reply->err == 0) {
+        find_process(vm);
+        kmr_replica_check(vm);
+    }
+    on_answered(reply, vm);
+}
+
+/* `error`: why the domain can't start; NULL: it can. */
+static void give_domain(struct kmr_vm *vm, const char *error)
+{
+    struct kmr_life_event event = { .type = KMR_LIFE_GIVEN };
+    char *text = g_steal_pointer(&OWN(vm).domain);
+
+    if (!error) {
+        int err = kmr_vm_give(vm, KMR_VIRT_OP_CREATE, text,
+                              vm->pair.limits.start_ms, on_created);
+
+        error = err ? strerror(-err) : NULL;
+    }
+    free(text);
+    if (error) {
+        refused(vm, error);
+    } else {
+        live(vm, &event, NULL);
+    }
+}
+
+static void on_files_checked(const struct kmr_child_result *result, void *user)
+{
+    struct kmr_vm *vm = user;
+    bool reserved = vm->pair.agreed.record.reserved;
+    char error[KMR_REASON_MAX];
+    int err = 0;
+
+    OWN(vm).reading = NULL;
+    if (result->end != KMR_CHILD_EXITED || result->code != 0) {
+        snprintf(error, sizeof(error), "%.*s", (int)strcspn(result->err, "\n"),
+                 result->err);
+        refused(vm, error[0] ? error
+                             : "the domain's files were not checked in time: "
+                               "does their storage answer?");
+        return;
+    }
+    OWN(vm).domain = g_strdup(result->out);
+    if (reserved) {
+        err = kmr_reserve_remember(vm, OWN(vm).domain, error);
+    }
+    if (!err && reserved) {
+        /* A standby only asks: a takeover is a bad time to find a fault. */
+        err =
+            kmr_reserve_run(vm, vm->life.guest ? "take" : "show", give_domain);
+        if (!err) {
+            return;
+        }
+        snprintf(error, sizeof(error), "kemari-reserve: %s", strerror(-err));
+    }
+    give_domain(vm, err ? error : NULL);
+}
+
+/* `config`: what this node's file says, as it was read. */
+static void create(struct kmr_vm *vm, const struct kmr_child_result *config)
+{
+    const char *argv[] = { "kemarictl", "check-files", "/dev/stdin", NULL };
+    struct kmr_child_spec spec = {
+        .argv = argv,
+        .timeout_ms =
+            QB_MIN(vm->pair.limits.start_ms / 2, KMR_CHILD_DEADLINE_MAX_MS),
+        .out_max = KMR_CHILD_OUTPUT_MAX,
+    };
+    g_autofree char *domain = NULL;
+    char error[KMR_REASON_MAX];
+    int err = kmr_xml_derive(vm, config, &domain, error);
+
+    if (!err) {
+        spec.input = domain;
+        err = kmr_child_start(&spec, on_files_checked, vm, &OWN(vm).reading);
+        snprintf(error, sizeof(error), "kemarictl: %s", strerror(-err));
+    }
+    if (err) {
+        refused(vm, error);
+    }
+}
+
+static void on_config(const struct kmr_child_result *config, void *user)
+{
+    struct kmr_vm *vm = user;
+
+    OWN(vm).reading = NULL;
+    create(vm, config);
+}
+
+static void start(struct kmr_vm *vm)
+{
+    bool own_disks = vm->pair.agreed.record.own_disks;
+    int err;
+
+    if (vm->shell->barred) {
+        refused(vm, "this node was fenced, nothing starts until it reboots");
+    } else if (!kmr_input_make_room(vm) ||
+               (own_disks && !kmr_pair_replica_is_open(&vm->pair))) {
+        struct kmr_life_event event = { .type = KMR_LIFE_IN_WAY };
+
+        live(vm, &event, NULL);
+    } else if (own_disks) {
+        const char *xml = kmr_replica_xml(vm);
+
+        create(vm, &(struct kmr_child_result){ .end = KMR_CHILD_EXITED,
+                                               .out = xml,
+                                               .out_len = strlen(xml) });
+    } else if (!vm->life.guest) {
+        create(vm, NULL);
+    } else {
+        err = kmr_xml_read(vm->config, vm->pair.limits.start_ms / 2, on_config,
+                           vm, &OWN(vm).reading);
+        if (err) {
+            refused(vm, strerror(-err));
+        }
+    }
+}
+
+/* If the engine has refused, the first copy only compares more. */
+static void run_guest(const struct kmr_monitor_reply *reply, void *user)
+{
+    struct kmr_vm *vm = user;
+    int err = -ECANCELED;
+
+    (void)reply;
+    if (!vm->life.killed) {
+        kmr_shell_step(vm, &(struct kmr_event){ .type = KMR_EVENT_RESUMING });
+        err = kmr_vm_give(vm, KMR_VIRT_OP_RESUME, NULL, KMR_ORDER_MS,
+                          on_answered);
+    }
+    if (err) {
+        refused(vm, strerror(-err));
+    }
+}
+
+static void resume(struct kmr_vm *vm)
+{
+    char command[KMR_QMP_COMMAND_MAX] = KMR_QMP("query-status"),
+         copy[KMR_UUID_MAX];
+
+    kmr_mismatch_restore(vm); /* If it fails, the first stream repeats it. */
+    vm->assumed_in_sync = vm->pair.disks.boot.equal_copy != 0;
+    if (vm->assumed_in_sync) {
+        kmr_replica_uuid(vm->pair.disks.boot.equal_copy, copy);
+        snprintf(command, sizeof(command),
+                 "{\"execute\":\"x-kemari-assume-in-sync\","
+                 "\"arguments\":{\"copy\":\"%s\"}}",
+                 copy);
+    }
+    /* The engine has to know about the replicas before the guest writes. */
+    if (!vm->pair.agreed.record.own_disks ||
+        kmr_vm_tell(vm, command, run_guest) != 0) {
+        run_guest(NULL, vm);
+    }
+}
+
+/* `reply`: what libvirtd answered, if that is the event. */
+static void live(struct kmr_vm *vm, struct kmr_life_event *event,
+                 const struct kmr_virt_reply *reply)
+{
+    const char *reason = "";
+    enum kmr_life_act act;
+
+    event->now_ms = kmr_now_ms();
+    event->start_ms = vm->pair.limits.start_ms;
+    event->process = vm->proc.pid != 0;
+    act = kmr_life_step(&vm->life, event, &reason);
+    set_due(vm);
+    if (OWN(vm).reading && vm->life.stage != KMR_LIFE_READYING) {
+        kmr_child_cancel(OWN(vm).reading);
+        OWN(vm).reading = NULL;
+    }
+    if (OWN(vm).domain && vm->life.stage != KMR_LIFE_READYING) {
+        kmr_reserve_cancel(vm);
+        free(g_steal_pointer(&OWN(vm).domain));
+    }
+    if (act == KMR_LIFE_DO_KILL) {
+        kill_process(vm); /* before anything that takes time */
+    }
+    if (vm->proc.pid != 0 && !OWN(vm).watch && act != KMR_LIFE_DEAD) {
+        watch(vm);
+    }
+    switch (act) {
+    case KMR_LIFE_NOTHING:
+    case KMR_LIFE_DO_KILL:
+        break;
+    case KMR_LIFE_START:
+        start(vm);
+        break;
+    case KMR_LIFE_RESUME:
+        resume(vm);
+        break;
+    case KMR_LIFE_STARTED:
+        kmr_vm_done(vm, OWN(vm).order, OWN(vm).tag, reply->err == 0,
+                    reply->maybe, reply->error ? reply->error : "");
+        break;
+    case KMR_LIFE_FAILED:
+        kmr_vm_done(vm, OWN(vm).order, OWN(vm).tag, false, false, reason);
+        break;
+    case KMR_LIFE_DEAD:
+        reaped(vm);
+        break;
+    }
+}
+
+/* ---- libvirt's events ---- */
+
+void kmr_vm_look_around(struct kmr_vm *vm)
+{
+    struct kmr_event event = { .type = KMR_EVENT_STRANGER };
+    struct kmr_proc proc;
+    /* Where none of ours is known or on its way, our arguments don't make it
+     * ours: `virsh migrate` copies them to another node. */
+    bool expected =
+        kmr_phase_has_qemu(vm->pair.phase) || find_late(vm, &proc) != NULL;
+
+    event.flag = kmr_proc_of_domain(NULL, vm->pair.vm, NULL, &proc) == 0 &&
+                 (!expected || kmr_proc_of_domain(NULL, vm->pair.vm,
+                                                  KMR_MONITOR_DIR, &proc) != 0);
+    if (event.flag != vm->pair.stranger) {
+        kmr_shell_step(vm, &event);
+    }
+}
+
+void kmr_shell_virt_connected(bool up, const char *reason, void *user)
+{
+    struct kmr_shell *shell = user;
+
+    qb_log(up ? LOG_NOTICE : LOG_WARNING, "libvirt: %s%s",
+           up ? "connected" : "not connected: ", up ? "" : reason);
+    for (unsigned i = 0; up && i < shell->vm_count; i++) {
+        struct kmr_vm *vm = shell->vms[i];
+
+        end_late(vm);
+        kmr_vm_look_around(vm);
+    }
+}
+
+void kmr_shell_virt_domain(const char *name, void *user)
+{
+    struct kmr_vm *vm = kmr_shell_vm(user, name, false);
+
+    if (vm) {
+        end_late(vm);
+        kmr_vm_look_around(vm);
+    }
+}
+
+void kmr_vm_powered_off(struct kmr_vm *vm)
+{
+    struct kmr_event event = { .type = KMR_EVENT_POWEROFF };
+
+    if (vm->life.killed || OWN(vm).powered_off) {
+        return;
+    }
+    OWN(vm).powered_off = true;
+    kmr_text_set(OWN(vm).death, sizeof(OWN(vm).death), "the guest powered off");
+    kmr_shell_step(vm, &event);
+}

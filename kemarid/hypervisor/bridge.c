@@ -1,0 +1,237 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Inspects Linux bridges, and sends probes through them. */
+#include "hypervisor/bridge.h"
+
+#include <arpa/inet.h>
+#include <endian.h>
+#include <errno.h>
+#include <linux/if_bridge.h>
+#include <linux/if_ether.h>
+#include <linux/if_packet.h>
+#include <net/if.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+
+#include "common/file.h"
+
+#define DEPTH_MAX 4     /* of stacked devices, such as a VLAN on a bond */
+#define TICKS_PER_S 100 /* the unit of forward_delay */
+
+struct kmr_bridge_scan {
+    const char *folder;
+    GHashTable *bridges; /* name -> struct kmr_nic without its id */
+};
+
+/* Returns -1 if the device has no such attribute. */
+static long read_number(const char *folder, const char *device,
+                        const char *attribute)
+{
+    char text[32];
+
+    return kmr_file_line(text, sizeof(text), "%s/%s/%s", folder, device,
+                         attribute)
+               ? strtol(text, NULL, 0)
+               : -1;
+}
+
+static bool read_mac(const char *folder, const char *device, uint8_t *ret_mac)
+{
+    char text[32];
+
+    return kmr_file_line(text, sizeof(text), "%s/%s/address", folder, device) &&
+           sscanf(text, "%hhx:%hhx:%hhx:%hhx:%hhx:%hhx", &ret_mac[0],
+                  &ret_mac[1], &ret_mac[2], &ret_mac[3], &ret_mac[4],
+                  &ret_mac[5]) == KMR_MAC_BYTES;
+}
+
+/* Is the device a physical NIC, or stacked on one? */
+static bool is_physical(const char *folder, const char *device, unsigned depth)
+{
+    g_auto(GStrv) files = kmr_file_list("%s/%s", folder, device);
+
+    for (char **file = files; *file; file++) {
+        if (strcmp(*file, "device") == 0 ||
+            (depth < DEPTH_MAX && g_str_has_prefix(*file, "lower_") &&
+             is_physical(folder, *file + strlen("lower_"), depth + 1))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The kernel disables a port if it has no carrier or its bridge is down. */
+static enum kmr_link port_link(const char *folder, const char *port)
+{
+    long state = read_number(folder, port, "brport/state");
+
+    if (state == BR_STATE_FORWARDING) {
+        return KMR_LINK_UP;
+    }
+    return state > BR_STATE_DISABLED ? KMR_LINK_BLOCKED : KMR_LINK_DOWN;
+}
+
+/* Beside a physical port, the virtual ones probably lead to containers. */
+static enum kmr_link best_uplink(const char *folder, const char *bridge)
+{
+    g_auto(GStrv) ports = kmr_file_list("%s/%s/brif", folder, bridge);
+    enum kmr_link physical = KMR_LINK_NO_UPLINK, any = KMR_LINK_NO_UPLINK;
+
+    for (char **port = ports; *port; port++) {
+        enum kmr_link link;
+
+        /* The second test skips a TAP device that has just been removed. */
+        if (read_number(folder, *port, "tun_flags") >= 0 ||
+            read_number(folder, *port, "brport/state") < 0) {
+            continue;
+        }
+        link = port_link(folder, *port);
+        any = MAX(any, link);
+        if (is_physical(folder, *port, 0)) {
+            physical = MAX(physical, link);
+        }
+    }
+    return physical != KMR_LINK_NO_UPLINK ? physical : any;
+}
+
+static const struct kmr_nic *find_bridge(struct kmr_bridge_scan *scan,
+                                         const char *name)
+{
+    struct kmr_nic *nic = g_hash_table_lookup(scan->bridges, name);
+
+    if (nic) {
+        return nic;
+    }
+    nic = g_new0(struct kmr_nic, 1);
+    g_strlcpy(nic->bridge, name, sizeof(nic->bridge));
+    nic->link = (uint8_t)best_uplink(scan->folder, name);
+    /* With VLAN filtering, a probe would not travel in the guest's VLAN. */
+    if (read_number(scan->folder, name, "bridge/vlan_filtering") <= 0) {
+        read_mac(scan->folder, name, nic->bridge_mac);
+    }
+    g_hash_table_replace(scan->bridges, nic->bridge, nic);
+    return nic;
+}
+
+struct kmr_bridge_scan *kmr_bridge_scan_new(const char *folder)
+{
+    struct kmr_bridge_scan *scan = g_new(struct kmr_bridge_scan, 1);
+
+    scan->folder = folder;
+    scan->bridges =
+        g_hash_table_new_full(g_str_hash, g_str_equal, NULL, g_free);
+    return scan;
+}
+
+void kmr_bridge_scan_free(struct kmr_bridge_scan *scan)
+{
+    g_hash_table_destroy(scan->bridges);
+    g_free(scan);
+}
+
+int kmr_bridge_inspect(struct kmr_bridge_scan *scan, const char *tap,
+                       struct kmr_nic *ret_nic)
+{
+    g_autofree char *path =
+        g_strdup_printf("%s/%s/brport/bridge", scan->folder, tap);
+    g_autofree char *bridge = g_file_read_link(path, NULL);
+    struct kmr_nic nic = { .link = KMR_LINK_NO_BRIDGE };
+
+    if (bridge) {
+        nic = *find_bridge(scan, basename(bridge));
+    }
+    if (nic.link == KMR_LINK_UP &&
+        port_link(scan->folder, tap) != KMR_LINK_UP) {
+        nic.link = KMR_LINK_BLOCKED;
+    }
+    if (!read_mac(scan->folder, tap, nic.id)) {
+        return -ENODEV;
+    }
+    *ret_nic = nic;
+    return 0;
+}
+
+unsigned kmr_bridge_stp_delay_s(const char *bridge)
+{
+    long ticks = read_number(KMR_SYS_NET, bridge, "bridge/forward_delay");
+
+    if (ticks < 0 ||
+        read_number(KMR_SYS_NET, bridge, "bridge/stp_state") <= 0) {
+        return 0;
+    }
+    /* A port listens for one forward delay, and learns for another. */
+    return (unsigned)((2 * ticks + TICKS_PER_S / 2) / TICKS_PER_S);
+}
+
+/*
+ * A probe has IEEE 802's first local experimental EtherType. Its payload is
+ * "KMRP", the two tokens and the sequence number (each u64, big-endian), and
+ * the id of the NIC.
+ */
+#define MAGIC "KMRP"
+#define NUMBERS_AT 4
+#define NIC_AT (NUMBERS_AT + 3 * 8)
+#define PROBE_BYTES (NIC_AT + KMR_MAC_BYTES)
+#define QUEUE_BYTES (4 << 20) /* the probes of 256 guests for over 10 s */
+
+int kmr_bridge_probe_open(void)
+{
+    int fd = socket(AF_PACKET, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK,
+                    htons(ETH_P_802_EX1));
+    int bytes = QUEUE_BYTES;
+
+    if (fd < 0) {
+        return -errno;
+    }
+    setsockopt(fd, SOL_SOCKET, SO_RCVBUFFORCE, &bytes, sizeof(bytes));
+    setsockopt(fd, SOL_SOCKET, SO_SNDBUFFORCE, &bytes, sizeof(bytes));
+    return fd;
+}
+
+void kmr_bridge_probe_send(int fd, const uint8_t to[KMR_MAC_BYTES],
+                           const struct kmr_net_probe *probe)
+{
+    struct sockaddr_ll address = {
+        .sll_family = AF_PACKET,
+        .sll_protocol = htons(ETH_P_802_EX1),
+        .sll_ifindex = (int)read_number(KMR_SYS_NET, probe->bridge, "ifindex"),
+        .sll_halen = KMR_MAC_BYTES,
+    };
+    uint64_t numbers[3] = { htobe64(probe->from_token),
+                            htobe64(probe->to_token),
+                            htobe64(probe->sequence) };
+    uint8_t payload[ETH_ZLEN - ETH_HLEN] = MAGIC;
+
+    memcpy(address.sll_addr, to, KMR_MAC_BYTES);
+    memcpy(payload + NUMBERS_AT, numbers, sizeof(numbers));
+    memcpy(payload + NIC_AT, probe->nic, KMR_MAC_BYTES);
+    sendto(fd, payload, sizeof(payload), 0, (struct sockaddr *)&address,
+           sizeof(address));
+}
+
+int kmr_bridge_probe_receive(int fd, struct kmr_net_probe *ret_probe)
+{
+    struct sockaddr_ll address = { .sll_family = AF_PACKET };
+    socklen_t size = sizeof(address);
+    uint8_t payload[PROBE_BYTES];
+    uint64_t numbers[3];
+    ssize_t len = recvfrom(fd, payload, sizeof(payload), 0,
+                           (struct sockaddr *)&address, &size);
+
+    if (len < 0) {
+        return -errno;
+    }
+    if (len != PROBE_BYTES || address.sll_pkttype != PACKET_HOST ||
+        memcmp(payload, MAGIC, NUMBERS_AT) != 0) {
+        return -EBADMSG;
+    }
+    memcpy(numbers, payload + NUMBERS_AT, sizeof(numbers));
+    ret_probe->from_token = be64toh(numbers[0]);
+    ret_probe->to_token = be64toh(numbers[1]);
+    ret_probe->sequence = be64toh(numbers[2]);
+    memcpy(ret_probe->nic, payload + NIC_AT, KMR_MAC_BYTES);
+    ret_probe->bridge[0] = '\0';
+    if_indextoname((unsigned)address.sll_ifindex, ret_probe->bridge);
+    return 0;
+}

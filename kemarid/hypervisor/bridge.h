@@ -1,0 +1,43 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_HYPERVISOR_BRIDGE_H
+#define KMR_HYPERVISOR_BRIDGE_H
+
+/*
+ * The Linux bridges that guests are attached to: the state of their ports, and
+ * probe frames from one node's bridge to another's. Nothing here blocks: only
+ * attributes are read that the kernel shows without its RTNL lock.
+ */
+
+#include "core/network.h"
+
+#define KMR_SYS_NET "/sys/class/net"
+
+/* Remembers each bridge, so that many guests cost one walk over its ports. */
+struct kmr_bridge_scan;
+
+/* `folder` is KMR_SYS_NET, except in tests. It must outlive the scan. */
+struct kmr_bridge_scan *kmr_bridge_scan_new(const char *folder);
+void kmr_bridge_scan_free(struct kmr_bridge_scan *scan);
+
+/* Describes the path from the TAP device `tap` to the wire. Returns 0, or
+ * -ENODEV if there is no such device. */
+int kmr_bridge_inspect(struct kmr_bridge_scan *scan, const char *tap,
+                       struct kmr_nic *ret_nic);
+
+/* Returns for how many seconds STP blocks a new port; 0 without STP. */
+unsigned kmr_bridge_stp_delay_s(const char *bridge);
+
+/* Returns a socket for the probes of all bridges, or -errno (-EPERM without
+ * CAP_NET_RAW). */
+int kmr_bridge_probe_open(void);
+
+/* Sends a unicast frame from the bridge's own address, never from the guest's.
+ * A probe that can't be sent is lost like any other. */
+void kmr_bridge_probe_send(int fd, const uint8_t to[KMR_MAC_BYTES],
+                           const struct kmr_net_probe *probe);
+
+/* Reads one frame. Returns 0, -EBADMSG if it is no probe for this host, or
+ * another -errno (-EAGAIN: none is left). */
+int kmr_bridge_probe_receive(int fd, struct kmr_net_probe *ret_probe);
+
+#endif

@@ -1,0 +1,189 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Keeps libvirt from opening files that a domain's XML does not name. */
+#include "hypervisor/domfiles.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdarg.h>
+#include <string.h>
+#include <unistd.h>
+
+#include <glib.h>
+
+#include "hypervisor/domxml_disks.h"
+#include "storage/image.h"
+#include "common/safepath.h"
+#include "hypervisor/xmltree.h"
+
+/* libvirt keeps the UEFI variables here if the XML names no file. */
+#define DEFAULT_NVRAM "/var/lib/libvirt/qemu/nvram/%s_VARS.fd"
+
+struct walk {
+    bool starting;
+    kmr_domfiles_cb report;
+    void *user;
+    unsigned errors;
+};
+
+G_GNUC_PRINTF(3, 4)
+static void refuse(struct walk *walk, const xmlNode *node, const char *format,
+                   ...)
+{
+    g_autofree char *text = NULL;
+    va_list args;
+
+    va_start(args, format);
+    text = g_strdup_vprintf(format, args);
+    va_end(args);
+    walk->errors++;
+    walk->report(node, text, walk->user);
+}
+
+/* Other errors are left to libvirt, which creates some of these files. */
+static void check_path(struct walk *walk, const xmlNode *node, const char *path)
+{
+    int fd = path && path[0] == '/' ? kmr_safepath_open(path, O_PATH) : -ENOENT;
+
+    if (fd >= 0) {
+        close(fd);
+    } else if (fd == -ELOOP) {
+        refuse(walk, node, "%s " KMR_SAFEPATH_REFUSED, path);
+    }
+}
+
+/* Paths are recognized by their form, which covers future elements, too. */
+static void check_paths(struct walk *walk, const xmlNode *node)
+{
+    bool leaf = true;
+
+    if (!node) {
+        return;
+    }
+    for (const xmlAttr *attr = node->properties; attr; attr = attr->next) {
+        char path[PATH_MAX];
+
+        kmr_xml_prop(node, (const char *)attr->name, path, sizeof(path));
+        check_path(walk, node, path);
+    }
+    for (const xmlNode *child = node->children; child; child = child->next) {
+        if (child->type == XML_ELEMENT_NODE) {
+            leaf = false;
+            check_paths(walk, child);
+        }
+    }
+    if (leaf) {
+        g_autofree char *text = kmr_xml_text(node);
+
+        check_path(walk, node, text);
+    }
+}
+
+/* `layer` is a <disk>, or a <backingStore> of it. */
+static void check_layer(struct walk *walk, xmlNode *layer)
+{
+    const xmlNode *source = kmr_xml_child(layer, "source");
+    const xmlNode *below = kmr_xml_child(layer, "backingStore");
+    bool top = kmr_xml_is(layer, "disk");
+    char path[PATH_MAX], format[16];
+    struct kmr_qcow2 header = { 0 };
+    int err = -ENOTSUP;
+
+    kmr_xml_prop(kmr_xml_child(layer, top ? "driver" : "format"), "type",
+                 format, sizeof(format));
+    if (strcmp(format, "raw") == 0 || (top && !format[0])) {
+        return;
+    }
+    if (kmr_xml_prop(source, "file", path, sizeof(path)) ||
+        kmr_xml_prop(source, "dev", path, sizeof(path))) {
+        if (strcmp(format, "qcow2") == 0) {
+            err = kmr_image_qcow2_header(path, &header);
+        } else if (access(path, F_OK) < 0) {
+            err = -errno;
+        }
+    } else if (!kmr_xml_prop(source, "volume", path, sizeof(path))) {
+        return; /* The drive is empty, or only QEMU opens it, as with NBD. */
+    } else if (!walk->starting) {
+        return; /* check_source.c refuses every volume. */
+    }
+    if (err == -ENOENT && !walk->starting) {
+        return;
+    }
+    if (err == -ENOENT || err == -ELOOP || err == -EBADMSG) {
+        refuse(walk, layer, "%s: %s", path,
+               err == -EBADMSG ? "not in qcow2 format" : strerror(-err));
+    } else if (err && !below) {
+        refuse(walk, layer,
+               "can't tell whether %s has a backing image (%s): name "
+               "its whole chain in the XML, and end it with "
+               "<backingStore/>",
+               path, strerror(-err));
+    } else if (header.data_file) {
+        refuse(walk, layer,
+               "%s names an external data file: restore the image, "
+               "unless you made it so",
+               path);
+    } else if (header.has_backing && !kmr_xml_child(below, "source")) {
+        refuse(walk, layer,
+               "%s names a backing image, but the XML does not: if "
+               "you made this overlay, name its base in "
+               "<backingStore>",
+               path);
+    } else if (walk->starting && !below) {
+        xmlNewChild(layer, NULL, BAD_CAST "backingStore", NULL);
+    }
+}
+
+/* For `kemarictl check`, check_source.c says this. */
+static void check_transport(struct walk *walk, const xmlNode *disk)
+{
+    const xmlNode *host = kmr_xml_child(kmr_xml_child(disk, "source"), "host");
+
+    if (walk->starting && kmr_domxml_is_writable(disk) &&
+        kmr_xml_prop_is(host, "transport", "unix")) {
+        refuse(walk, host,
+               "a storage server behind a unix socket may write after a "
+               "takeover: name it by the address that all nodes reach");
+    }
+}
+
+static unsigned walk_domain(struct walk *walk, const xmlNode *root)
+{
+    const xmlNode *os = kmr_xml_child(root, "os");
+    const xmlNode *devices = kmr_xml_child(root, "devices");
+    g_autofree char *name = kmr_xml_text(kmr_xml_child(root, "name"));
+    g_autofree char *nvram = kmr_xml_text(kmr_xml_child(os, "nvram"));
+
+    if (name && !nvram) {
+        nvram = g_strdup_printf(DEFAULT_NVRAM, name);
+        check_path(walk, root, nvram);
+    }
+    check_paths(walk, os);
+    check_paths(walk, devices);
+    if (walk->errors > 0 || !devices) {
+        return walk->errors;
+    }
+    for (xmlNode *node = devices->children; node; node = node->next) {
+        check_transport(walk, node);
+        for (xmlNode *layer = kmr_xml_is(node, "disk") ? node : NULL; layer;
+             layer = kmr_xml_child(layer, "backingStore")) {
+            check_layer(walk, layer);
+        }
+    }
+    return walk->errors;
+}
+
+unsigned kmr_domfiles_check(const xmlNode *root, kmr_domfiles_cb report,
+                            void *user)
+{
+    struct walk walk = { .report = report, .user = user };
+
+    return walk_domain(&walk, root);
+}
+
+unsigned kmr_domfiles_prepare(xmlNode *root, kmr_domfiles_cb report, void *user)
+{
+    struct walk walk = { .starting = true, .report = report, .user = user };
+
+    return walk_domain(&walk, root);
+}

@@ -1,0 +1,37 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_HYPERVISOR_DOMFILES_H
+#define KMR_HYPERVISOR_DOMFILES_H
+
+/*
+ * libvirt gives QEMU's user access to each file of a domain. It follows
+ * symbolic links, and it completes a backing chain from the image headers. A
+ * compromised QEMU can write both, and Kemari restarts it unattended. So only
+ * the XML may decide which files belong to a domain.
+ *
+ * These calls block on storage: they are for kemarictl, not for kemarid.
+ */
+
+#include <stdbool.h>
+
+#include <libxml/tree.h>
+
+/* `text` is one line about the element `node`. */
+typedef void (*kmr_domfiles_cb)(const xmlNode *node, const char *text,
+                                void *user);
+
+/*
+ * Reports each reason to refuse the <domain> `root`, and returns their number.
+ * An image that does not exist yet is no such reason.
+ */
+unsigned kmr_domfiles_check(const xmlNode *root, kmr_domfiles_cb report,
+                            void *user);
+
+/*
+ * The same just before a start, when a missing image is an error. It also ends
+ * each chain that it has verified with <backingStore/>, so that neither libvirt
+ * nor QEMU looks for a backing image.
+ */
+unsigned kmr_domfiles_prepare(xmlNode *root, kmr_domfiles_cb report,
+                              void *user);
+
+#endif

@@ -1,0 +1,316 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Derives the XML that libvirt starts from a domain's XML. */
+#include "hypervisor/domxml.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <libxml/tree.h>
+
+#include "hypervisor/domxml_disks.h"
+#include "hypervisor/monitor.h"
+#include "hypervisor/xmltree.h"
+
+#define QEMU_NS "http://libvirt.org/schemas/domain/qemu/1.0"
+
+static const char *const role_text[] = { "plain", "primary", "standby" };
+
+static void set_text(xmlNode *parent, const char *name, const char *text)
+{
+    xmlNode *node = kmr_xml_child(parent, name);
+
+    if (node) {
+        xmlNodeSetContent(node, NULL);
+        xmlNodeAddContent(node, BAD_CAST text); /* escapes */
+    } else {
+        xmlNewTextChild(parent, NULL, BAD_CAST name, BAD_CAST text);
+    }
+}
+
+static xmlNode *ensure(xmlNode *parent, const char *name)
+{
+    xmlNode *node = kmr_xml_child(parent, name);
+
+    return node ? node : xmlNewChild(parent, NULL, BAD_CAST name, NULL);
+}
+
+/* The server tells the writers by their names: fence/nbdkit-kemari-plugin.c */
+static void name_writer(xmlNode *source, const char *instance)
+{
+    char old[256], name[sizeof(old) + 40];
+
+    if (kmr_xml_prop_is(source, "protocol", "nbd") &&
+        kmr_xml_prop(source, "name", old, sizeof(old))) {
+        snprintf(name, sizeof(name), "%.*s@%s", (int)strcspn(old, "@"), old,
+                 instance);
+        xmlSetProp(source, BAD_CAST "name", BAD_CAST name);
+    }
+}
+
+static void derive_disk(xmlNode *disk, const struct kmr_domxml_pair *pair)
+{
+    bool own = pair->own_disks;
+    xmlNode *driver;
+
+    if (!kmr_domxml_is_writable(disk)) {
+        return;
+    }
+    if (pair->reserved) {
+        name_writer(kmr_xml_child(disk, "source"), pair->instance);
+    }
+    driver = kmr_xml_child(disk, "driver");
+    if (!driver) {
+        driver = xmlNewChild(disk, NULL, BAD_CAST "driver", NULL);
+        xmlSetProp(driver, BAD_CAST "name", BAD_CAST "qemu");
+        xmlSetProp(driver, BAD_CAST "type", BAD_CAST "raw");
+    }
+    xmlSetProp(driver, BAD_CAST "error_policy", BAD_CAST "stop");
+    xmlSetProp(driver, BAD_CAST "rerror_policy", BAD_CAST "stop");
+    if (!xmlHasProp(driver, BAD_CAST "cache")) {
+        /* a shared disk must have what is completed (check_disk.c) */
+        xmlSetProp(driver, BAD_CAST "cache",
+                   BAD_CAST(!own && kmr_xml_prop_is(driver, "type", "qcow2")
+                                ? "directsync"
+                                : "none"));
+    }
+    if ((!xmlHasProp(driver, BAD_CAST "io") ||
+         (kmr_xml_prop_is(driver, "io", "threads") &&
+          !kmr_xml_prop_is(disk, "type", "block"))) &&
+        !kmr_xml_prop_is(disk, "type", "network") &&
+        (kmr_xml_prop_is(driver, "cache", "none") ||
+         kmr_xml_prop_is(driver, "cache", "directsync"))) {
+        /* A thread that is killed leaves its write to NFS to the kernel, which
+         * may send it after those of who took over; this is waited for. Whether
+         * a file is on NFS is not known here. */
+        xmlSetProp(driver, BAD_CAST "io", BAD_CAST "native");
+    }
+}
+
+/* A watchdog's own actions, but those that only tell the guest: kemari.conf
+ * says what is to be done about one that hangs. */
+static void derive_watchdog(xmlNode *watchdog)
+{
+    if (!kmr_xml_prop_is(watchdog, "action", "none") &&
+        !kmr_xml_prop_is(watchdog, "action", "inject-nmi")) {
+        xmlSetProp(watchdog, BAD_CAST "action", BAD_CAST "pause");
+    }
+}
+
+/* libvirt would delete the TPM state of our transient domains at a stop. */
+static void derive_tpm(xmlNode *tpm)
+{
+    xmlNode *backend = kmr_xml_child(tpm, "backend");
+
+    if (kmr_xml_prop_is(backend, "type", "emulator")) {
+        xmlSetProp(backend, BAD_CAST "persistent_state", BAD_CAST "yes");
+    }
+}
+
+static void derive_metadata(xmlNode *root, const struct kmr_domxml_pair *pair)
+{
+    xmlNode *meta = kmr_xml_child(root, "metadata");
+    xmlNode *next, *node;
+    char generation[32];
+    xmlNs *ns;
+
+    for (node = meta ? meta->children : NULL; node; node = next) {
+        next = node->next;
+        if (kmr_xml_is_ns(node, KMR_DOMXML_NS, "pair") ||
+            kmr_xml_is_ns(node, KMR_DOMXML_NS, "disks")) {
+            kmr_xml_drop(node);
+        }
+    }
+    if (pair->role == KMR_DOMXML_PLAIN) {
+        if (meta && !meta->children) {
+            kmr_xml_drop(meta);
+        }
+        return;
+    }
+    meta = ensure(root, "metadata");
+    node = xmlNewChild(meta, NULL, BAD_CAST "pair", NULL);
+    ns = xmlNewNs(node, BAD_CAST KMR_DOMXML_NS, BAD_CAST "kemari");
+    xmlSetNs(node, ns);
+    snprintf(generation, sizeof(generation), "%llu",
+             (unsigned long long)pair->generation);
+    xmlSetProp(node, BAD_CAST "role", BAD_CAST role_text[pair->role]);
+    xmlSetProp(node, BAD_CAST "instance", BAD_CAST pair->instance);
+    if (pair->peer[0]) {
+        xmlSetProp(node, BAD_CAST "peer", BAD_CAST pair->peer);
+    }
+    xmlSetProp(node, BAD_CAST "generation", BAD_CAST generation);
+}
+
+/* Options that are ours, by the begin of their value; what an earlier QEMU of
+ * the pair had is replaced. */
+#define MONITOR_ID "kemari"
+#define PIN_DISKS "migration.x-kemari-pin-disks="
+static const struct {
+    const char *name, *value;
+} our_args[] = {
+    { "-incoming", "defer" },
+    { "-chardev", "socket,id=" MONITOR_ID "," },
+    { "-mon", "chardev=" MONITOR_ID "," },
+    { "-global", PIN_DISKS },
+};
+
+static xmlNode *next_element(xmlNode *node)
+{
+    do {
+        node = node->next;
+    } while (node && node->type != XML_ELEMENT_NODE);
+    return node;
+}
+
+static bool is_ours(const xmlNode *name, const xmlNode *value)
+{
+    char text[2][256];
+
+    if (!kmr_xml_is_ns(name, QEMU_NS, "arg") ||
+        !kmr_xml_prop(name, "value", text[0], sizeof(text[0])) || !value ||
+        !kmr_xml_is_ns(value, QEMU_NS, "arg") ||
+        !kmr_xml_prop(value, "value", text[1], sizeof(text[1]))) {
+        return false;
+    }
+    for (size_t i = 0; i < sizeof(our_args) / sizeof(our_args[0]); i++) {
+        if (strcmp(text[0], our_args[i].name) == 0 &&
+            strncmp(text[1], our_args[i].value, strlen(our_args[i].value)) ==
+                0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void add_arg(xmlNode *cmd, const char *value)
+{
+    xmlNode *arg = xmlNewChild(cmd, cmd->ns, BAD_CAST "arg", NULL);
+
+    xmlSetProp(arg, BAD_CAST "value", BAD_CAST value);
+}
+
+static xmlNode *add_commandline(xmlNode *root)
+{
+    xmlNode *cmd = xmlNewChild(root, NULL, BAD_CAST "commandline", NULL);
+    xmlNs *ns = xmlSearchNsByHref(root->doc, root, BAD_CAST QEMU_NS);
+
+    if (!ns || !ns->prefix) {
+        ns = xmlNewNs(cmd, BAD_CAST QEMU_NS, BAD_CAST "qemu");
+    }
+    xmlSetNs(cmd, ns);
+    return cmd;
+}
+
+static void derive_arguments(xmlNode *root, const struct kmr_domxml_pair *pair)
+{
+    char path[KMR_MONITOR_PATH_MAX], text[KMR_MONITOR_PATH_MAX + 64];
+    xmlNode *cmd = NULL, *next, *node;
+
+    for (node = root->children; node; node = node->next) {
+        if (kmr_xml_is_ns(node, QEMU_NS, "commandline")) {
+            cmd = node;
+        }
+    }
+    for (node = cmd ? cmd->children : NULL; node; node = next) {
+        xmlNode *value = next_element(node);
+
+        next = node->next;
+        if (is_ours(node, value)) {
+            next = value->next;
+            kmr_xml_drop(value);
+            kmr_xml_drop(node);
+        }
+    }
+    if (pair->role == KMR_DOMXML_PLAIN) {
+        if (cmd && !cmd->children) {
+            kmr_xml_drop(cmd);
+        }
+        return;
+    }
+    if (!cmd) {
+        cmd = add_commandline(root);
+    }
+    kmr_monitor_path(pair->instance, path);
+    snprintf(text, sizeof(text),
+             "socket,id=" MONITOR_ID ",path=%s,server=on,wait=off", path);
+    add_arg(cmd, "-chardev");
+    add_arg(cmd, text);
+    add_arg(cmd, "-mon");
+    add_arg(cmd, "chardev=" MONITOR_ID ",mode=control");
+    /* The next boot uses the images that the operator's XML names. */
+    add_arg(cmd, "-global");
+    add_arg(cmd, PIN_DISKS "on");
+    if (pair->role == KMR_DOMXML_STANDBY) {
+        add_arg(cmd, "-incoming");
+        add_arg(cmd, "defer");
+    }
+}
+
+static void strip_runtime(xmlNode *root)
+{
+    xmlNode *next;
+
+    xmlUnsetProp(root, BAD_CAST "id");
+    for (xmlNode *node = root->children; node; node = next) {
+        next = node->next;
+        if (kmr_xml_is(node, "seclabel") &&
+            kmr_xml_prop_is(node, "type", "dynamic")) {
+            kmr_xml_drop(node);
+        }
+    }
+}
+
+int kmr_domxml_derive(const struct kmr_domxml *dom, const char *emulator,
+                      const struct kmr_domxml_pair *pair, char **ret_text)
+{
+    xmlDoc *doc = xmlCopyDoc(kmr_domxml_doc(dom), 1);
+    xmlNode *root = doc ? xmlDocGetRootElement(doc) : NULL;
+    xmlNode *devices;
+    char *text;
+
+    if (!root) {
+        xmlFreeDoc(doc);
+        return -ENOMEM;
+    }
+    strip_runtime(root);
+    set_text(root, "uuid", kmr_domxml_uuid(dom));
+    set_text(root, "on_poweroff", "destroy");
+    set_text(root, "on_reboot", "restart");
+    /* the guest stays as it is, and kemari.conf says what is to be done */
+    set_text(root, "on_crash", "preserve");
+    devices = ensure(root, "devices");
+    if (emulator) {
+        set_text(devices, "emulator", emulator);
+    }
+    for (xmlNode *n = devices->children, *next; n; n = next) {
+        next = n->next;
+        if (kmr_xml_is(n, "disk")) {
+            derive_disk(n, pair);
+        } else if (kmr_xml_is(n, "watchdog") &&
+                   kmr_xml_prop_is(n, "model", "itco")) {
+            /* q35 has it anyway; libvirt 9.0 does not know the word */
+            kmr_xml_drop(n);
+        } else if (kmr_xml_is(n, "watchdog")) {
+            derive_watchdog(n);
+        } else if (kmr_xml_is(n, "tpm")) {
+            derive_tpm(n);
+        }
+    }
+    if (!kmr_xml_child(devices, "memballoon")) {
+        xmlNode *balloon = ensure(devices, "memballoon");
+
+        xmlSetProp(balloon, BAD_CAST "model", BAD_CAST "none");
+    }
+    derive_metadata(root, pair);
+    derive_arguments(root, pair);
+
+    text = kmr_xml_dump(doc, "UTF-8");
+    xmlFreeDoc(doc);
+    if (text && strlen(text) > KMR_DOMXML_TEXT_MAX) {
+        free(text);
+        return -E2BIG;
+    }
+    *ret_text = text;
+    return text ? 0 : -ENOMEM;
+}

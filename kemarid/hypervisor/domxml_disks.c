@@ -1,0 +1,339 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* A domain's disks on two nodes: the same ones, or each node's own. */
+#include "hypervisor/domxml_disks.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include <glib.h>
+
+#include "hypervisor/xmltree.h"
+
+#define PATH_MAX_XML 512
+
+static xmlNode *find_list(const struct kmr_domxml *dom)
+{
+    xmlNode *meta =
+        kmr_xml_child(xmlDocGetRootElement(kmr_domxml_doc(dom)), "metadata");
+
+    for (xmlNode *n = meta ? meta->children : NULL; n; n = n->next) {
+        if (kmr_xml_is_ns(n, KMR_DOMXML_NS, "disks")) {
+            return n;
+        }
+    }
+    return NULL;
+}
+
+/* The disk's own device and those that its image builds upon. */
+static void add_below(const xmlNode *node, const char *target, xmlNode *list,
+                      kmr_disk_find_fn find)
+{
+    struct kmr_shareddisk disk;
+    char path[PATH_MAX_XML], sectors[32];
+
+    for (const xmlNode *n = node->children; n; n = n->next) {
+        if (kmr_xml_is(n, "source") &&
+            kmr_xml_prop(n, "dev", path, sizeof(path)) &&
+            find(path, NULL, &disk) == 0) {
+            xmlNode *item = xmlNewChild(list, list->ns, BAD_CAST "disk", NULL);
+
+            snprintf(sectors, sizeof(sectors), "%" PRIu64, disk.sectors);
+            xmlSetProp(item, BAD_CAST "target", BAD_CAST target);
+            xmlSetProp(item, BAD_CAST "path", BAD_CAST path);
+            xmlSetProp(item, BAD_CAST "id", BAD_CAST disk.id);
+            xmlSetProp(item, BAD_CAST "sectors", BAD_CAST sectors);
+        }
+        add_below(n, target, list, find);
+    }
+}
+
+static void add_room(const xmlNode *disk, const char *target, xmlNode *list)
+{
+    char path[PATH_MAX_XML], bytes[32];
+    struct statx status = { 0 };
+    xmlNode *item;
+
+    /* A device is listed with 0 bytes. */
+    if (kmr_xml_prop(kmr_xml_child(disk, "source"), "file", path,
+                     sizeof(path))) {
+        statx(AT_FDCWD, path, AT_STATX_DONT_SYNC, STATX_BLOCKS, &status);
+    }
+    snprintf(bytes, sizeof(bytes), "%llu",
+             (unsigned long long)status.stx_blocks * 512);
+    item = xmlNewChild(list, list->ns, BAD_CAST "room", NULL);
+    xmlSetProp(item, BAD_CAST "target", BAD_CAST target);
+    xmlSetProp(item, BAD_CAST "bytes", BAD_CAST bytes);
+}
+
+char *kmr_domxml_room(const struct kmr_domxml *dom)
+{
+    const xmlNode *list = find_list(dom);
+    GString *text = g_string_new("");
+    char target[64], bytes[32];
+
+    for (const xmlNode *n = list ? list->children : NULL; n; n = n->next) {
+        if (kmr_xml_is_ns(n, KMR_DOMXML_NS, "room") &&
+            kmr_xml_prop(n, "target", target, sizeof(target)) &&
+            kmr_xml_prop(n, "bytes", bytes, sizeof(bytes))) {
+            g_string_append_printf(text, ",%s=%s", target, bytes);
+        }
+    }
+    return g_string_free(text, false);
+}
+
+int kmr_domxml_name_disks(const char *xml, kmr_disk_find_fn find,
+                          bool own_disks, char **ret_text)
+{
+    struct kmr_domxml *dom;
+    xmlNode *root, *meta, *devices, *list;
+    char target[64];
+    xmlChar *mem = NULL;
+    int len = 0, err;
+
+    err = kmr_domxml_read_text(xml, strlen(xml), "libvirt's XML", &dom, NULL);
+    if (err) {
+        return err;
+    }
+    root = xmlDocGetRootElement(kmr_domxml_doc(dom));
+    list = find_list(dom);
+    if (list) { /* those that this QEMU was started with, elsewhere */
+        kmr_xml_drop(list);
+    }
+    meta = kmr_xml_child(root, "metadata");
+    if (!meta) {
+        meta = xmlNewChild(root, NULL, BAD_CAST "metadata", NULL);
+    }
+    list = xmlNewChild(meta, NULL, BAD_CAST "disks", NULL);
+    xmlSetNs(list, xmlNewNs(list, BAD_CAST KMR_DOMXML_NS, BAD_CAST "kemari"));
+    devices = kmr_xml_child(root, "devices");
+    for (xmlNode *n = devices ? devices->children : NULL; n; n = n->next) {
+        if (kmr_xml_is(n, "disk")) {
+            kmr_xml_prop(kmr_xml_child(n, "target"), "dev", target,
+                         sizeof(target));
+            add_below(n, target, list, find);
+            if (own_disks && kmr_domxml_is_writable(n)) {
+                add_room(n, target, list);
+            }
+        }
+    }
+    xmlDocDumpMemoryEnc(kmr_domxml_doc(dom), &mem, &len, "UTF-8");
+    *ret_text = mem ? strdup((char *)mem) : NULL;
+    xmlFree(mem);
+    kmr_domxml_free(dom);
+    return *ret_text ? 0 : -ENOMEM;
+}
+
+static bool is_same(const xmlNode *there, kmr_disk_find_fn find, char *ret_why,
+                    size_t size)
+{
+    struct kmr_shareddisk here;
+    char target[64], path[PATH_MAX_XML], id[KMR_SHAREDDISK_ID], sectors[32];
+    int err;
+
+    kmr_xml_prop(there, "target", target, sizeof(target));
+    kmr_xml_prop(there, "path", path, sizeof(path));
+    kmr_xml_prop(there, "id", id, sizeof(id));
+    kmr_xml_prop(there, "sectors", sectors, sizeof(sectors));
+    err = find(path, NULL, &here);
+    if (err) {
+        snprintf(ret_why, size, "disk %s: there is no block device %s here: %s",
+                 target, path, strerror(-err));
+        return false;
+    }
+    if (strcmp(id, here.id) != 0) {
+        snprintf(ret_why, size,
+                 "disk %s: %s is another disk here: its identifier is '%s', "
+                 "and '%s' on the primary's node; give it a name that means "
+                 "the same disk on all nodes (/dev/disk/by-id)",
+                 target, path, here.id, id);
+        return false;
+    }
+    if (strtoull(sectors, NULL, 10) != here.sectors) {
+        snprintf(ret_why, size,
+                 "disk %s: %s has %" PRIu64 " sectors here, and %s on the "
+                 "primary's node: it is another disk, or one that has grown "
+                 "and has to be scanned again",
+                 target, path, here.sectors, sectors);
+        return false;
+    }
+    return true;
+}
+
+int kmr_domxml_same_disks(const struct kmr_domxml *dom, kmr_disk_find_fn find,
+                          char *ret_why, size_t size)
+{
+    const xmlNode *list = find_list(dom);
+
+    for (const xmlNode *n = list ? list->children : NULL; n; n = n->next) {
+        if (kmr_xml_is_ns(n, KMR_DOMXML_NS, "disk") &&
+            !is_same(n, find, ret_why, size)) {
+            return -ESTALE;
+        }
+    }
+    return 0;
+}
+
+bool kmr_domxml_is_writable(const xmlNode *disk)
+{
+    return kmr_xml_is(disk, "disk") && !kmr_xml_child(disk, "readonly") &&
+           !kmr_xml_prop_is(disk, "device", "cdrom") &&
+           !kmr_xml_prop_is(disk, "device", "floppy");
+}
+
+xmlNode *kmr_domxml_writable(const struct kmr_domxml *dom, const xmlNode *after)
+{
+    xmlNode *devices =
+        kmr_xml_child(xmlDocGetRootElement(kmr_domxml_doc(dom)), "devices");
+    xmlNode *node = after ? after->next : devices ? devices->children : NULL;
+
+    while (node && !kmr_domxml_is_writable(node)) {
+        node = node->next;
+    }
+    return node;
+}
+
+static void take_type(xmlNode *to, const xmlNode *from, const char *otherwise)
+{
+    char type[16];
+
+    xmlSetProp(to, BAD_CAST "type",
+               BAD_CAST(kmr_xml_prop(from, "type", type, sizeof(type))
+                            ? type
+                            : otherwise));
+}
+
+static void take_child(xmlNode *to, const xmlNode *from, const char *name)
+{
+    xmlNode *old = kmr_xml_child(to, name), *new = kmr_xml_child(from, name);
+
+    if (old) {
+        kmr_xml_drop(old);
+    }
+    if (new) {
+        xmlAddChild(to, xmlDocCopyNode(new, to->doc, 1));
+    }
+}
+
+static xmlNode *find_os(const struct kmr_domxml *dom)
+{
+    return kmr_xml_child(xmlDocGetRootElement(kmr_domxml_doc(dom)), "os");
+}
+
+/* The standby has to write the file from which this node would boot. If `ours`
+ * names none, libvirt chooses the same path for both. */
+static void take_nvram(xmlNode *os, const xmlNode *ours)
+{
+    xmlNode *nvram = kmr_xml_child(os, "nvram");
+    char template[PATH_MAX_XML];
+    bool has_template;
+
+    if (!nvram) {
+        return;
+    }
+    has_template = kmr_xml_prop(nvram, "template", template, sizeof(template));
+    take_child(os, ours, "nvram");
+    nvram = kmr_xml_child(os, "nvram");
+    /* With firmware='efi', only the primary's XML names the template. */
+    if (has_template && !xmlHasProp(nvram, BAD_CAST "template")) {
+        xmlSetProp(nvram ? nvram
+                         : xmlNewChild(os, NULL, BAD_CAST "nvram", NULL),
+                   BAD_CAST "template", BAD_CAST template);
+    }
+}
+
+int kmr_domxml_own_disks(struct kmr_domxml *dom, const struct kmr_domxml *ours,
+                         char *ret_why, size_t size)
+{
+    for (xmlNode *disk = kmr_domxml_writable(dom, NULL); disk;
+         disk = kmr_domxml_writable(dom, disk)) {
+        const xmlNode *own = kmr_domxml_writable(ours, NULL);
+        char target[64];
+
+        kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", target,
+                     sizeof(target));
+        while (own &&
+               !kmr_xml_prop_is(kmr_xml_child(own, "target"), "dev", target)) {
+            own = kmr_domxml_writable(ours, own);
+        }
+        if (!own) {
+            snprintf(ret_why, size,
+                     "disk %s is missing in this node's XML of the domain",
+                     target);
+            return -ENOENT;
+        }
+        take_type(disk, own, "file");
+        take_type(kmr_xml_child(disk, "driver"), kmr_xml_child(own, "driver"),
+                  "raw");
+        take_child(disk, own, "source");
+        take_child(disk, own, "backingStore");
+    }
+    take_nvram(find_os(dom), find_os(ours));
+    return 0;
+}
+
+static bool add_reservable(GString *list, const xmlNode *disk)
+{
+    const xmlNode *source = kmr_xml_child(disk, "source");
+    const xmlNode *host = kmr_xml_child(source, "host");
+    char path[PATH_MAX_XML], server[256], port[8];
+    g_autofree char *name = NULL;
+
+    if (kmr_xml_child(disk, "shareable")) {
+        return false;
+    }
+    if (kmr_xml_prop(source, "dev", path, sizeof(path))) {
+        g_string_append_printf(list, "%s\n", path);
+        return true;
+    }
+    if (!kmr_xml_prop_is(source, "protocol", "nbd") ||
+        !kmr_xml_prop(source, "name", path, sizeof(path)) ||
+        !kmr_xml_prop(host, "name", server, sizeof(server))) {
+        return false;
+    }
+    name = g_uri_escape_string(path, "@", false);
+    g_string_append_printf(
+        list, strchr(server, ':') ? "nbd://[%s]:%s/%s\n" : "nbd://%s:%s/%s\n",
+        server, kmr_xml_prop(host, "port", port, sizeof(port)) ? port : "10809",
+        name);
+    return true;
+}
+
+int kmr_domxml_reservable(const char *xml, char **ret_list, char *ret_why,
+                          size_t size)
+{
+    g_autoptr(GString) list = g_string_new("");
+    struct kmr_domxml *dom;
+    const xmlNode *disk;
+    char target[64];
+    int err = kmr_domxml_read_text(xml, strlen(xml), "XML", &dom, NULL);
+
+    if (err) {
+        snprintf(ret_why, size, "can't read the domain: %s", strerror(-err));
+        return err;
+    }
+    disk = kmr_domxml_writable(dom, NULL);
+    while (disk && add_reservable(list, disk)) {
+        disk = kmr_domxml_writable(dom, disk);
+    }
+    if (disk) {
+        kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", target,
+                     sizeof(target));
+        snprintf(ret_why, size,
+                 "disk %s: disks=reserved needs a SCSI disk or a named NBD "
+                 "export of this VM alone",
+                 target);
+        err = -ENOTSUP;
+    } else if (list->len == 0) {
+        snprintf(ret_why, size, "there is no disk to reserve: say disks=own");
+        err = -ENOENT;
+    } else {
+        *ret_list = g_strdup(list->str);
+    }
+    kmr_domxml_free(dom);
+    return err;
+}

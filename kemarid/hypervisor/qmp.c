@@ -1,0 +1,478 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Builds QMP commands, and parses QEMU's replies and events. */
+#include "hypervisor/qmp.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <glib.h>
+#include <jansson.h>
+
+static const char *const role_text[] = {
+#define X(name, text) text,
+    KMR_ENGINE_ROLES(X)
+#undef X
+};
+static const char *const state_text[] = {
+#define X(name, text) text,
+    KMR_ENGINES(X)
+#undef X
+};
+
+static json_t *load(const char *json)
+{
+    json_t *root = json_loads(json, JSON_REJECT_DUPLICATES, NULL);
+
+    if (root && !json_is_object(root)) {
+        json_decref(root);
+        root = NULL;
+    }
+    return root;
+}
+
+static int lookup(const json_t *value, const char *const *texts, size_t count)
+{
+    const char *s = json_string_value(value);
+
+    for (size_t i = 0; s && i < count; i++) {
+        if (strcmp(s, texts[i]) == 0) {
+            return (int)i;
+        }
+    }
+    return -EBADMSG;
+}
+
+static int get_u64(const json_t *obj, const char *key, uint64_t *ret)
+{
+    const json_t *v = json_object_get(obj, key);
+
+    if (!json_is_integer(v) || json_integer_value(v) < 0) {
+        return -EBADMSG;
+    }
+    *ret = (uint64_t)json_integer_value(v);
+    return 0;
+}
+
+/* A UUID in its usual form; absent, null and "" are "none". */
+static int get_uuid(const json_t *obj, const char *key, char ret[37])
+{
+    const json_t *v = json_object_get(obj, key);
+    const char *s = !v || json_is_null(v) ? "" : json_string_value(v);
+
+    if (!s || (*s && !g_uuid_string_is_valid(s))) {
+        return -EBADMSG;
+    }
+    strcpy(ret, s);
+    return 0;
+}
+
+static int get_reason(const json_t *obj, char ret[KMR_QMP_REASON_MAX])
+{
+    const json_t *v = json_object_get(obj, "reason");
+
+    ret[0] = '\0';
+    if (!v || json_is_null(v)) {
+        return 0;
+    }
+    if (!json_is_string(v)) {
+        return -EBADMSG;
+    }
+    snprintf(ret, KMR_QMP_REASON_MAX, "%s", json_string_value(v));
+    for (char *p = ret; *p; p++) {
+        if ((unsigned char)*p < ' ') {
+            *p = ' '; /* it goes into one line of a log */
+        }
+    }
+    return 0;
+}
+
+static int get_quantiles(const json_t *obj, const char *key,
+                         struct kmr_qmp_quantiles *ret)
+{
+    const json_t *v = json_object_get(obj, key);
+
+    if (!v || json_is_null(v)) {
+        return 0; /* no checkpoint yet */
+    }
+    if (!json_is_object(v) || get_u64(v, "p50", &ret->p50) ||
+        get_u64(v, "p95", &ret->p95) || get_u64(v, "p99", &ret->p99) ||
+        get_u64(v, "max", &ret->max)) {
+        return -EBADMSG;
+    }
+    return 0;
+}
+
+static int get_common(const json_t *obj, struct kmr_qmp_status *st)
+{
+    int role = lookup(json_object_get(obj, "role"), role_text,
+                      G_N_ELEMENTS(role_text));
+    int state = lookup(json_object_get(obj, "state"), state_text,
+                       G_N_ELEMENTS(state_text));
+
+    if (role < 0 || state < 0 || get_u64(obj, "generation", &st->generation) ||
+        get_uuid(obj, "instance", st->instance) ||
+        get_uuid(obj, "peer", st->peer) || get_reason(obj, st->reason)) {
+        return -EBADMSG;
+    }
+    st->role = (enum kmr_engine_role)role;
+    st->state = (enum kmr_engine)state;
+    if (json_object_get(obj, "checkpoint") &&
+        get_u64(obj, "checkpoint", &st->checkpoint)) {
+        return -EBADMSG;
+    }
+    return 0;
+}
+
+int kmr_qmp_parse_event(const char *json, struct kmr_qmp_status *ret_status)
+{
+    struct kmr_qmp_status st = { 0 };
+    json_auto_t *root = load(json);
+
+    if (get_common(root, &st)) {
+        return -EBADMSG;
+    }
+    *ret_status = st;
+    return 0;
+}
+
+/* `active` and `policy`, in the event and in the answer. */
+static int get_overload(const json_t *obj, struct kmr_qmp_status *st)
+{
+    const json_t *active = json_object_get(obj, "active");
+    const char *policy = json_string_value(json_object_get(obj, "policy"));
+
+    if (!json_is_boolean(active) || !policy) {
+        return -EBADMSG;
+    }
+    st->overload = json_is_true(active);
+    st->unprotected = st->overload && strcmp(policy, "unprotected") == 0;
+    return 0;
+}
+
+int kmr_qmp_parse_overload(const char *json, struct kmr_qmp_status *ret_status)
+{
+    struct kmr_qmp_status st = { 0 };
+    json_auto_t *root = load(json);
+
+    if (root && get_uuid(root, "instance", st.instance) == 0 &&
+        get_u64(root, "generation", &st.generation) == 0 &&
+        get_u64(root, "throttle", &st.throttle) == 0 && st.throttle <= 100 &&
+        get_overload(root, &st) == 0) {
+        *ret_status = st;
+        return 0;
+    }
+    return -EBADMSG;
+}
+
+static int get_disks(const json_t *list, struct kmr_disk_list *ret)
+{
+    static const char *const states[] = {
+#define X(name, text) text,
+        KMR_DISK_STATES(X)
+#undef X
+    };
+
+    while (ret->count < MIN(json_array_size(list), KMR_DISKS_MAX)) {
+        const json_t *obj = json_array_get(list, ret->count);
+        struct kmr_disk_status *disk = &ret->list[ret->count++];
+        const char *name = json_string_value(json_object_get(obj, "name"));
+        int state =
+            lookup(json_object_get(obj, "state"), states, KMR_DISK_COUNT);
+
+        if (!name || state < 0 || get_u64(obj, "total", &disk->total) ||
+            get_u64(obj, "done", &disk->done) ||
+            get_u64(obj, "copied", &disk->copied) ||
+            get_u64(obj, "marked", &disk->marked)) {
+            return -EBADMSG;
+        }
+        get_u64(obj, "left-ms", &disk->left_ms); /* may be absent */
+        get_u64(obj, "unreadable", &disk->unreadable);
+        g_strlcpy(disk->name, name, sizeof(disk->name));
+        disk->state = (uint8_t)state;
+    }
+    return 0;
+}
+
+int kmr_qmp_parse_query(const char *json, struct kmr_qmp_status *ret_status)
+{
+    static const struct {
+        const char *key;
+        size_t offset;
+    } counters[] = {
+        { "checkpoints", offsetof(struct kmr_qmp_status, checkpoints) },
+        { "pages", offsetof(struct kmr_qmp_status, pages) },
+        { "bytes", offsetof(struct kmr_qmp_status, bytes) },
+        { "held-requests", offsetof(struct kmr_qmp_status, held_requests) },
+        { "held-packets", offsetof(struct kmr_qmp_status, held_packets) },
+        { "lag-ms", offsetof(struct kmr_qmp_status, lag_ms) },
+        { "silent-ms", offsetof(struct kmr_qmp_status, silent_ms) },
+        { "throttle", offsetof(struct kmr_qmp_status, throttle) },
+    };
+    struct kmr_qmp_status st = { 0 };
+    json_auto_t *root = load(json);
+    const json_t *obj = json_object_get(root, "return");
+    const json_t *overload = json_object_get(obj, "overload");
+
+    if (overload && get_overload(overload, &st)) {
+        return -EBADMSG;
+    }
+    if (!json_is_object(obj) || get_common(obj, &st) ||
+        get_disks(json_object_get(obj, "disks"), &st.disks) ||
+        get_quantiles(obj, "freeze-us", &st.freeze_us) ||
+        get_quantiles(obj, "ack-us", &st.ack_us)) {
+        return -EBADMSG;
+    }
+    for (size_t i = 0; i < G_N_ELEMENTS(counters); i++) {
+        uint64_t *to = (uint64_t *)((char *)&st + counters[i].offset);
+
+        if (json_object_get(obj, counters[i].key) &&
+            get_u64(obj, counters[i].key, to)) {
+            return -EBADMSG;
+        }
+    }
+    *ret_status = st;
+    return 0;
+}
+
+int kmr_qmp_parse_migrate(const char *json, unsigned *ret_percent)
+{
+    json_auto_t *root = load(json);
+    const json_t *obj = json_object_get(root, "return");
+    const json_t *status = json_object_get(obj, "status");
+    const json_t *ram = json_object_get(obj, "ram");
+    const char *text = "none";
+    uint64_t total, remaining;
+    unsigned percent = 0;
+
+    if (!json_is_object(obj) || (status && !json_is_string(status))) {
+        return -EBADMSG;
+    }
+    if (status) {
+        text = json_string_value(status);
+    }
+    if (strcmp(text, "kemari") == 0 || strcmp(text, "completed") == 0) {
+        percent = 100;
+    } else if (json_is_object(ram)) {
+        if (get_u64(ram, "total", &total) ||
+            get_u64(ram, "remaining", &remaining)) {
+            return -EBADMSG;
+        }
+        if (total > 0 && remaining <= total) {
+            percent = (unsigned)((total - remaining) / (total / 100 + 1));
+        }
+    }
+    *ret_percent = percent > 100 ? 100 : percent;
+    return 0;
+}
+
+int kmr_qmp_parse_run(const char *json, char *ret_status, size_t size)
+{
+    json_auto_t *root = load(json);
+    const char *text = json_string_value(
+        json_object_get(json_object_get(root, "return"), "status"));
+
+    if (text && strlen(text) < size) {
+        memcpy(ret_status, text, strlen(text) + 1);
+        return 0;
+    }
+    return -EBADMSG;
+}
+
+/* ---- QEMU's own events ---- */
+
+bool kmr_qmp_is_by_guest(const char *json)
+{
+    json_auto_t *root = load(json);
+
+    return json_is_true(json_object_get(root, "guest"));
+}
+
+/* "/machine/peripheral/virtio-disk0/virtio-backend": the device's id */
+static void name_disk(const json_t *data, char *ret_disk, size_t size)
+{
+    static const char folder[] = "/peripheral/";
+    const char *path = json_string_value(json_object_get(data, "qom-path"));
+    const char *id = path ? strstr(path, folder) : NULL;
+    const char *node = json_string_value(json_object_get(data, "node-name"));
+
+    if (id) {
+        id += sizeof(folder) - 1;
+        snprintf(ret_disk, size, "%.*s", (int)strcspn(id, "/"), id);
+    } else {
+        snprintf(ret_disk, size, "%s", node ? node : "a disk");
+    }
+}
+
+int kmr_qmp_parse_io_error(const char *json, char *ret_disk, size_t size,
+                           bool *ret_stopped)
+{
+    json_auto_t *root = load(json);
+    const char *action = json_string_value(json_object_get(root, "action"));
+
+    if (action) {
+        *ret_stopped = strcmp(action, "stop") == 0;
+        name_disk(root, ret_disk, size);
+        return 0;
+    }
+    return -EBADMSG;
+}
+
+int kmr_qmp_parse_memory_failure(const char *json, bool *ret_guest,
+                                 char *ret_action, size_t action_size,
+                                 char *ret_text, size_t text_size)
+{
+    json_auto_t *root = load(json);
+    const json_t *flags = json_object_get(root, "flags");
+    const char *whose = json_string_value(json_object_get(root, "recipient"));
+    const char *action = json_string_value(json_object_get(root, "action"));
+
+    if (whose && action && strlen(action) < action_size) {
+        *ret_guest = strcmp(whose, "guest") == 0;
+        strcpy(ret_action, action);
+        snprintf(ret_text, text_size, "%s %s%s%s", whose, action,
+                 json_is_true(json_object_get(flags, "action-required"))
+                     ? " action-required"
+                     : "",
+                 json_is_true(json_object_get(flags, "recursive"))
+                     ? " recursive"
+                     : "");
+        return 0;
+    }
+    return -EBADMSG;
+}
+
+/* ---- commands ---- */
+
+/* Takes ownership of `args`. */
+static int command(const char *name, json_t *args, char *ret_text, size_t size)
+{
+    json_auto_t *root =
+        json_pack("{s:s,s:o}", "execute", name, "arguments", args);
+    size_t n = json_dumpb(root, ret_text, size, JSON_COMPACT);
+
+    if (n == 0 || n >= size) {
+        if (size) {
+            ret_text[0] = '\0';
+        }
+        return -ENOSPC;
+    }
+    ret_text[n] = '\0';
+    return 0;
+}
+
+static json_t *order_args(const char *instance, uint64_t generation)
+{
+    return json_pack("{s:s,s:I}", "instance", instance, "generation",
+                     (json_int_t)generation);
+}
+
+int kmr_qmp_prepare(const char *instance, const char *peer, uint64_t generation,
+                    const struct kmr_qmp_settings *settings, char *ret_text,
+                    size_t size)
+{
+    json_t *args = order_args(instance, generation);
+
+    if (peer) {
+        json_object_set_new(args, "peer", json_string(peer));
+    }
+    json_object_set_new(args, "timeout-ms", json_integer(settings->lost_ms));
+    json_object_set_new(args, "overload", json_string(settings->overload));
+    json_object_set_new(args, "staging",
+                        json_integer((json_int_t)settings->staging_mib << 20));
+    if (settings->copy) {
+        json_object_set_new(args, "copy", json_string(settings->copy));
+    }
+    if (settings->beat_ms) {
+        json_object_set_new(args, "beat-ms", json_integer(settings->beat_ms));
+    }
+    if (settings->interval_ms) {
+        json_object_set_new(args, "interval-ms",
+                            json_integer(settings->interval_ms));
+    }
+    if (settings->max_in_flight > 1) { /* an older engine refuses it */
+        json_object_set_new(args, "max-in-flight",
+                            json_integer(settings->max_in_flight));
+    }
+    /* Nothing is released before `confirm`: R1. */
+    json_object_set_new(args, "confirm", json_true());
+    return command("x-kemari-prepare", args, ret_text, size);
+}
+
+int kmr_qmp_set_capability(char *ret_text, size_t size)
+{
+    json_t *args = json_pack("{s:[{s:s,s:b}]}", "capabilities", "capability",
+                             "x-kemari", "state", 1);
+
+    return command("migrate-set-capabilities", args, ret_text, size);
+}
+
+static const char *keys_id(bool server)
+{
+    return server ? "kemari-standby-keys" : "kemari-primary-keys";
+}
+
+int kmr_qmp_remove_keys(bool server, char *ret_text, size_t size)
+{
+    return command("object-del", json_pack("{s:s}", "id", keys_id(server)),
+                   ret_text, size);
+}
+
+int kmr_qmp_add_keys(const char *kind, const char *dir, bool server,
+                     char *ret_text, size_t size)
+{
+    bool psk = strcmp(kind, "psk") == 0;
+    json_t *args = json_pack("{s:s,s:s,s:s}", "id", keys_id(server), "endpoint",
+                             server ? "server" : "client", "dir", dir);
+
+    json_object_set_new(args, "qom-type",
+                        json_string(psk ? "tls-creds-psk" : "tls-creds-x509"));
+    if (psk) {
+        /* GnuTLS takes ChaCha20 first here; AES is ten times as fast. */
+        json_object_set_new(args, "priority",
+                            json_string("NORMAL:-CHACHA20-POLY1305"));
+    }
+    if (psk && !server) {
+        json_object_set_new(args, "username", json_string("kemari"));
+    }
+    return command("object-add", args, ret_text, size);
+}
+
+int kmr_qmp_set_parameters(const char *kind, bool server, uint32_t sync_mib_s,
+                           char *ret_text, size_t size)
+{
+    return command("migrate-set-parameters",
+                   json_pack("{s:s,s:I}", "tls-creds",
+                             kind ? keys_id(server) : "", "max-bandwidth",
+                             (json_int_t)sync_mib_s << 20),
+                   ret_text, size);
+}
+
+int kmr_qmp_migrate(const char *uri, bool incoming, char *ret_text, size_t size)
+{
+    return command(incoming ? "migrate-incoming" : "migrate",
+                   json_pack("{s:s}", "uri", uri), ret_text, size);
+}
+
+int kmr_qmp_order(enum kmr_order order, const char *instance,
+                  uint64_t generation, char *ret_text, size_t size)
+{
+    static const char *const names[] = {
+        [KMR_ORDER_CONFIRM] = "x-kemari-confirm",
+        [KMR_ORDER_RELEASE] = "x-kemari-release",
+        [KMR_ORDER_TAKEOVER] = "x-kemari-takeover",
+        [KMR_ORDER_HANDOVER] = "x-kemari-handover",
+        [KMR_ORDER_RETRY] = "x-kemari-retry",
+        [KMR_ORDER_REPORT] = "x-kemari-retry",
+        [KMR_ORDER_RESTART] = "x-kemari-restart",
+    };
+    json_t *args = order_args(instance, generation);
+
+    g_assert(order < G_N_ELEMENTS(names) && names[order]);
+    if (order == KMR_ORDER_RETRY || order == KMR_ORDER_REPORT) {
+        json_object_set_new(args, "report",
+                            json_boolean(order == KMR_ORDER_REPORT));
+    }
+    return command(names[order], args, ret_text, size);
+}

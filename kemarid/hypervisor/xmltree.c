@@ -1,0 +1,93 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Helpers for the elements, text and attributes of a libxml2 tree. */
+#include "hypervisor/xmltree.h"
+
+#include <string.h>
+
+#include <glib.h>
+#include <libxml/parser.h>
+
+bool kmr_xml_is(const xmlNode *node, const char *name)
+{
+    return node && node->type == XML_ELEMENT_NODE && !node->ns &&
+           xmlStrEqual(node->name, BAD_CAST name);
+}
+
+bool kmr_xml_is_ns(const xmlNode *node, const char *ns, const char *name)
+{
+    return node && node->type == XML_ELEMENT_NODE && node->ns &&
+           xmlStrEqual(node->ns->href, BAD_CAST ns) &&
+           xmlStrEqual(node->name, BAD_CAST name);
+}
+
+xmlNode *kmr_xml_child(const xmlNode *parent, const char *name)
+{
+    for (xmlNode *n = parent ? parent->children : NULL; n; n = n->next) {
+        if (kmr_xml_is(n, name)) {
+            return n;
+        }
+    }
+    return NULL;
+}
+
+char *kmr_xml_text(const xmlNode *node)
+{
+    char *content = node ? (char *)xmlNodeGetContent(node) : NULL;
+    char *text = content && *g_strstrip(content) ? strdup(content) : NULL;
+
+    xmlFree(content);
+    return text;
+}
+
+bool kmr_xml_prop(const xmlNode *node, const char *attr, char *ret_value,
+                  size_t size)
+{
+    xmlChar *value = node ? xmlGetNoNsProp(node, BAD_CAST attr) : NULL;
+    bool ok = value && strlen((char *)value) < size;
+
+    ret_value[0] = '\0';
+    if (ok) {
+        memcpy(ret_value, value, strlen((char *)value) + 1);
+    }
+    xmlFree(value);
+    return ok;
+}
+
+bool kmr_xml_prop_is(const xmlNode *node, const char *attr, const char *value)
+{
+    xmlChar *have = node ? xmlGetNoNsProp(node, BAD_CAST attr) : NULL;
+    bool ret = have && strcmp((char *)have, value) == 0;
+
+    xmlFree(have);
+    return ret;
+}
+
+int kmr_xml_line(const xmlNode *node)
+{
+    return node ? (int)xmlGetLineNo(node) : 0;
+}
+
+void kmr_xml_drop(xmlNode *node)
+{
+    xmlUnlinkNode(node);
+    xmlFreeNode(node);
+}
+
+xmlDoc *kmr_xml_parse(const char *text, size_t len)
+{
+    return xmlReadMemory(text, (int)len, NULL, NULL,
+                         XML_PARSE_NONET | XML_PARSE_NOERROR |
+                             XML_PARSE_NOWARNING);
+}
+
+char *kmr_xml_dump(xmlDoc *doc, const char *encoding)
+{
+    xmlChar *mem = NULL;
+    char *text;
+    int len;
+
+    xmlDocDumpFormatMemoryEnc(doc, &mem, &len, encoding, 1);
+    text = mem ? strdup((char *)mem) : NULL;
+    xmlFree(mem);
+    return text;
+}

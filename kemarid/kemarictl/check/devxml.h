@@ -1,0 +1,35 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_CHECK_DEVXML_H
+#define KMR_KEMARICTL_CHECK_DEVXML_H
+
+/*
+ * Which of QEMU's devices an element of a domain leads to, as far as the XML
+ * says so: libvirt has the last word, and kemarid looks at the machine itself
+ * before it is protected.
+ */
+
+#include <stdbool.h>
+
+#include "hypervisor/xmltree.h"
+
+#define KMR_DEVXML_MAX 64
+#define KMR_DEVXML_INSTEAD_MAX 128
+
+struct kmr_devxml {
+    const char *attr;           /* the attribute that names the model */
+    char value[KMR_DEVXML_MAX]; /* "": it is absent */
+    /* QEMU's type; "" no device of its own, or one that every board has */
+    char type[KMR_DEVXML_MAX];
+    /* What to write if that type is refused; "": nothing fits in its place */
+    char instead[KMR_DEVXML_INSTEAD_MAX];
+};
+
+/* false: nothing is known of such an element. An unknown model of a known
+ * element is told as a type that no table has. */
+bool kmr_devxml_find(const xmlNode *node, struct kmr_devxml *ret_device);
+
+/* Of a disk: `bus` as in <target bus=>, `device` as in <disk device=>, "" is
+ * a disk. Never NULL. */
+const char *kmr_devxml_disk(const char *bus, const char *device);
+
+#endif

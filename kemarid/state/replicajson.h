@@ -1,0 +1,28 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_STATE_REPLICAJSON_H
+#define KMR_STATE_REPLICAJSON_H
+
+/*
+ * The structures of core/replica.h as JSON: in VM.replica, and between kemarid
+ * and `kemarictl replica`. A number of 64 bits is a hexadecimal string, because
+ * jansson's integers are signed. A member that is missing reads as 0.
+ */
+
+#include <jansson.h>
+
+#include "core/replica.h"
+
+void kmr_json_set_u64(json_t *object, const char *key, uint64_t value);
+uint64_t kmr_json_u64(const json_t *object, const char *key);
+/* Returns "" unless the member is a string. */
+const char *kmr_json_string(const json_t *object, const char *key);
+
+/* The caller owns the reference that these return. */
+json_t *kmr_metadata_to_json(const struct kmr_metadata *meta);
+json_t *kmr_replica_to_json(const struct kmr_replica *replica);
+
+/* `json` may be NULL. */
+struct kmr_metadata kmr_metadata_from_json(const json_t *json);
+struct kmr_replica kmr_replica_from_json(const json_t *json);
+
+#endif

@@ -1,0 +1,157 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Reads small state files, and writes them to disk in a thread. */
+#include "state/statefile.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <string.h>
+#include <unistd.h>
+
+#include <qb/qblog.h>
+
+#include "common/clock.h"
+#include "common/file.h"
+#include "common/loop.h"
+
+#define SLOW_MS 100u /* a claim takes some 15, with two writes one by one */
+
+struct item {
+    char *text; /* NULL: remove */
+    uint64_t ticket, took_ms;
+    int err;
+    char name[];
+};
+
+struct kmr_statefile {
+    char *folder;
+    GThreadPool *writer; /* one thread, so the order is kept */
+    GMutex lock;         /* for `waiting` and its items */
+    GHashTable *waiting; /* by name: the items that the writer has not begun */
+    uint64_t tickets;
+    kmr_statefile_cb cb;
+    void *user;
+};
+
+static void take_written(void *owner, void *letter)
+{
+    struct kmr_statefile *files = owner;
+    struct item *item = letter;
+
+    if (item->err) {
+        qb_log(LOG_ERR, "%s/%s: %s", files->folder, item->name,
+               strerror(-item->err));
+    }
+    if (item->took_ms >= SLOW_MS) {
+        qb_log(LOG_WARNING,
+               "%s/%s: written in %" PRIu64 " ms: a slow disk, "
+               "for which takeovers wait",
+               files->folder, item->name, item->took_ms);
+    }
+    if (files->cb) {
+        files->cb(item->name, item->ticket, item->err, files->user);
+    }
+}
+
+static void write_item(void *data, void *user)
+{
+    struct kmr_statefile *files = user;
+    struct item *item = data;
+    g_autofree char *path = g_build_filename(files->folder, item->name, NULL);
+    uint64_t since_ms = kmr_now_ms();
+
+    g_mutex_lock(&files->lock);
+    g_hash_table_remove(files->waiting, item->name);
+    g_mutex_unlock(&files->lock);
+    if (item->text) {
+        item->err = kmr_file_replace(files->folder, item->name, item->text);
+    } else if (unlink(path) != 0 && errno != ENOENT) {
+        item->err = -errno;
+    }
+    item->took_ms = kmr_now_ms() - since_ms;
+    g_free(item->text);
+    kmr_inbox_put(files, take_written, item);
+}
+
+int kmr_statefile_new(const char *folder, kmr_statefile_cb cb, void *user,
+                      struct kmr_statefile **ret_files)
+{
+    struct kmr_statefile *files = g_new0(struct kmr_statefile, 1);
+
+    files->folder = g_strdup(folder);
+    files->writer = g_thread_pool_new(write_item, files, 1, TRUE, NULL);
+    files->waiting = g_hash_table_new(g_str_hash, g_str_equal);
+    files->cb = cb;
+    files->user = user;
+    if (g_thread_pool_get_num_threads(files->writer) == 0) {
+        kmr_statefile_free(files);
+        return -EAGAIN;
+    }
+    *ret_files = files;
+    return 0;
+}
+
+void kmr_statefile_free(struct kmr_statefile *files)
+{
+    g_thread_pool_free(files->writer, FALSE, TRUE);
+    kmr_inbox_forget(files);
+    g_hash_table_unref(files->waiting);
+    g_free(files->folder);
+    g_free(files);
+}
+
+uint64_t kmr_statefile_write(struct kmr_statefile *files, const char *name,
+                             const char *text)
+{
+    struct item *item;
+
+    g_mutex_lock(&files->lock);
+    item = g_hash_table_lookup(files->waiting, name);
+    if (!item) {
+        item = g_malloc0(sizeof(*item) + strlen(name) + 1);
+        g_hash_table_insert(files->waiting, strcpy(item->name, name), item);
+        g_thread_pool_push(files->writer, item, NULL);
+    }
+    g_free(item->text);
+    item->text = g_strdup(text);
+    item->ticket = ++files->tickets;
+    g_mutex_unlock(&files->lock);
+    return files->tickets;
+}
+
+int kmr_statefile_read(const char *folder, const char *name, char **ret_text)
+{
+    char text[KMR_STATEFILE_MAX + 2];
+    ssize_t len = kmr_file_read(text, sizeof(text), "%s/%s", folder, name);
+
+    if (len < 0) {
+        return (int)len;
+    }
+    if (len > KMR_STATEFILE_MAX || strlen(text) != (size_t)len) {
+        return -EBADMSG;
+    }
+    *ret_text = g_strdup(text);
+    return 0;
+}
+
+bool kmr_statefile_get(const char *text, const char *key, char *ret_value,
+                       size_t size)
+{
+    size_t key_len = strlen(key);
+
+    while (*text) {
+        const char *end = strchrnul(text, '\n');
+
+        if (strncmp(text, key, key_len) == 0 && text[key_len] == '=') {
+            size_t len = (size_t)(end - text) - key_len - 1;
+
+            if (len >= size) {
+                return false;
+            }
+            memcpy(ret_value, text + key_len + 1, len);
+            ret_value[len] = '\0';
+            return true;
+        }
+        text = *end ? end + 1 : end;
+    }
+    return false;
+}

@@ -1,0 +1,251 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Inspects a disk image in a child process that has no privileges. */
+#include "storage/image.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <grp.h>
+#include <poll.h>
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/resource.h>
+#include <sys/stat.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <glib.h>
+
+#include "common/safepath.h"
+
+#define HEADER_MS 10000u
+#define NOBODY 65534
+/* QEMU locks byte 100 + n for its permission n, and writing is number 1. */
+#define QEMU_WRITE_LOCK 101
+
+/* The child sends one report after the header, and one after the search. */
+struct report {
+    int err;
+    bool searched, has_data;
+    struct kmr_qcow2 header;
+};
+
+/* ---- the child ---- */
+
+static int search(int fd, uint64_t offset, uint64_t bytes)
+{
+    static uint8_t block[256 * 1024];
+    uint64_t end = offset + bytes;
+
+    while (offset < end) {
+        off_t data = lseek(fd, (off_t)offset, SEEK_DATA);
+        ssize_t got;
+
+        if (data < 0 ? errno == ENXIO : (uint64_t)data >= end) {
+            return 0;
+        }
+        /* A block device can't tell where its holes are. */
+        offset = data < 0 ? offset : (uint64_t)data;
+        got = pread(fd, block, MIN(sizeof(block), end - offset), (off_t)offset);
+        if (got <= 0) {
+            return got < 0 ? -errno : 0;
+        }
+        if (block[0] != 0 || memcmp(block, block + 1, (size_t)got - 1) != 0) {
+            return 1;
+        }
+        offset += (uint64_t)got;
+    }
+    return 0;
+}
+
+/* The limits leave the child no way to open a file or socket, or to fork. */
+static int drop_privileges(void)
+{
+    const struct rlimit none = { 0, 0 };
+
+    if (geteuid() == 0 &&
+        (setgroups(0, NULL) < 0 || setgid(NOBODY) < 0 || setuid(NOBODY) < 0)) {
+        return -errno;
+    }
+    if (prctl(PR_SET_NO_NEW_PRIVS, 1L, 0L, 0L, 0L) < 0 ||
+        prctl(PR_SET_DUMPABLE, 0L) < 0 ||
+        prctl(PR_SET_PDEATHSIG, (long)SIGKILL) < 0 ||
+        setrlimit(RLIMIT_NOFILE, &none) < 0 ||
+        setrlimit(RLIMIT_NPROC, &none) < 0) {
+        return -errno;
+    }
+    return 0;
+}
+
+static bool send_report(const struct report *report)
+{
+    return write(STDOUT_FILENO, report, sizeof(*report)) == sizeof(*report);
+}
+
+/* The image is on standard input, and the reports go to standard output. */
+static void run_child(bool qcow2, bool scan)
+{
+    struct report report;
+    int found;
+
+    memset(&report, 0, sizeof(report));
+    closefrom(STDERR_FILENO);
+    report.err = drop_privileges();
+    if (!report.err && qcow2) {
+        report.err = kmr_qcow2_read(STDIN_FILENO, &report.header);
+    }
+    if (!send_report(&report) || report.err || !scan) {
+        return;
+    }
+    found = qcow2 ? kmr_qcow2_has_data(STDIN_FILENO, &report.header, search)
+                  : search(STDIN_FILENO, 0, INT64_MAX);
+    report.err = MIN(found, 0);
+    report.searched = true;
+    report.has_data = found > 0;
+    send_report(&report);
+}
+
+/* ---- the parent ---- */
+
+static int receive_report(int fd, uint32_t timeout_ms, struct report *ret)
+{
+    struct pollfd polled = { .fd = fd, .events = POLLIN };
+
+    if (TEMP_FAILURE_RETRY(poll(&polled, 1, (int)timeout_ms)) <= 0) {
+        return -ETIMEDOUT;
+    }
+    return read(fd, ret, sizeof(*ret)) == sizeof(*ret) ? ret->err : -EIO;
+}
+
+static int ask_child(int fd, bool qcow2, uint32_t scan_ms, struct report *ret)
+{
+    int ends[2], err;
+    pid_t pid;
+
+    if (pipe2(ends, O_CLOEXEC) < 0) {
+        return -errno;
+    }
+    pid = fork();
+    if (pid == 0) {
+        if (dup2(fd, STDIN_FILENO) >= 0 && dup2(ends[1], STDOUT_FILENO) >= 0) {
+            run_child(qcow2, scan_ms > 0);
+        }
+        _exit(0);
+    }
+    err = pid < 0 ? -errno : 0;
+    close(ends[1]);
+    err = err ? err : receive_report(ends[0], HEADER_MS, ret);
+    if (!err && scan_ms > 0) {
+        err = receive_report(ends[0], scan_ms, ret);
+        err = err == -ETIMEDOUT && !ret->searched ? 0 : err;
+    }
+    close(ends[0]);
+    if (pid > 0) {
+        kill(pid, SIGKILL);
+        /* A read from dead storage may outlast the signal. */
+        waitpid(pid, NULL, err == -ETIMEDOUT ? WNOHANG : 0);
+    }
+    return err;
+}
+
+/* Takes from the kernel what needs no look at the content. */
+static int measure(int fd, struct kmr_image *image)
+{
+    struct flock lock = { .l_type = F_WRLCK,
+                          .l_start = QEMU_WRITE_LOCK,
+                          .l_len = 1 };
+    off_t size = lseek(fd, 0, SEEK_END);
+    struct stat status;
+
+    if (size < 0 || fstat(fd, &status) < 0) {
+        return -errno;
+    }
+    if (!S_ISREG(status.st_mode) && !S_ISBLK(status.st_mode)) {
+        return -ENOTBLK;
+    }
+    image->virtual_bytes = (uint64_t)size;
+    image->allocated_bytes =
+        (uint64_t)(S_ISBLK(status.st_mode) ? size : status.st_blocks * 512);
+    image->in_use =
+        fcntl(fd, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
+    return 0;
+}
+
+static int examine(const char *path, bool qcow2, uint32_t scan_ms,
+                   struct kmr_image *image, struct report *report)
+{
+    /* Without O_NONBLOCK, a FIFO in the image's place would block for ever. */
+    int fd = kmr_safepath_open(path, O_RDONLY | O_NONBLOCK | O_NOCTTY), err;
+
+    if (fd < 0) {
+        return fd;
+    }
+    err = measure(fd, image);
+    err = err ? err : ask_child(fd, qcow2, scan_ms, report);
+    close(fd);
+    return err;
+}
+
+static int refuse(int err, const char *path, const char *why, char *ret_why)
+{
+    snprintf(ret_why, KMR_IMAGE_WHY_MAX, "%.300s: %s", path, why);
+    return err;
+}
+
+int kmr_image_inspect(const char *path, const char *format, uint32_t scan_ms,
+                      struct kmr_image *ret_image,
+                      char ret_why[KMR_IMAGE_WHY_MAX])
+{
+    bool qcow2 = strcmp(format, "qcow2") == 0;
+    struct kmr_image image = { .data = KMR_IMAGE_UNKNOWN };
+    struct report report = { 0 };
+    int err;
+
+    if (!qcow2 && strcmp(format, "raw") != 0) {
+        return refuse(
+            -ENOTSUP, path,
+            "only raw and qcow2 can be protected; use qemu-img convert",
+            ret_why);
+    }
+    err = examine(path, qcow2, scan_ms, &image, &report);
+    if (report.header.data_file) {
+        return refuse(-ENOTSUP, path,
+                      "an image with an external data file can't be protected",
+                      ret_why);
+    }
+    if (report.header.encrypted) {
+        return refuse(-ENOTSUP, path, "an encrypted image can't be protected",
+                      ret_why);
+    }
+    if (err == -EBADMSG || report.header.unreadable) {
+        return refuse(-EBADMSG, path,
+                      "the image is damaged, or not in qcow2 format", ret_why);
+    }
+    if (err) {
+        return refuse(err, path,
+                      err == -ELOOP ? KMR_SAFEPATH_REFUSED : strerror(-err),
+                      ret_why);
+    }
+    if (qcow2) {
+        image.virtual_bytes = report.header.virtual_bytes;
+        image.has_backing = report.header.has_backing;
+    }
+    if (report.searched) {
+        image.data = report.has_data ? KMR_IMAGE_DATA : KMR_IMAGE_EMPTY;
+    }
+    *ret_image = image;
+    return 0;
+}
+
+int kmr_image_qcow2_header(const char *path, struct kmr_qcow2 *ret_header)
+{
+    struct kmr_image image;
+    struct report report = { 0 };
+    int err = examine(path, true, 0, &image, &report);
+
+    if (!err) {
+        *ret_header = report.header;
+    }
+    return err;
+}

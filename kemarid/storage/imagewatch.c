@@ -1,0 +1,236 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Identifies images, and collects the processes that write to them. */
+#include "storage/imagewatch.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <string.h>
+#include <sys/fanotify.h>
+#include <sys/stat.h>
+#include <sys/statfs.h>
+#include <sys/sysmacros.h>
+#include <unistd.h>
+
+#include <glib.h>
+
+#include "core/text.h"
+#include "storage/shareddisk.h"
+
+#define READ_BYTES 2048 /* Each event of one read may take a descriptor. */
+#define READS_MAX 16    /* Busy guests refill the queue while it is read. */
+#ifndef AT_HANDLE_FID
+#define AT_HANDLE_FID 0x200 /* since Linux 6.5 */
+#endif
+
+/* How a group's events name their file. Only a group of file handles hears of
+ * a truncation, but not each file system has handles. */
+enum naming { BY_HANDLE, BY_DESCRIPTOR, NAMINGS };
+
+struct kmr_imagewatch {
+    char *path;
+    enum naming naming;
+    uint64_t key;     /* A sum of the name that the events give the file. */
+    unsigned writers; /* 0, 1, or 2 for more than one. */
+    pid_t writer;     /* The first one. */
+};
+
+/* All watches share these groups, because a user may have only 128. */
+static int groups[NAMINGS] = { -1, -1 };
+static GList *watches;
+
+static uint64_t nanoseconds(struct statx_timestamp time)
+{
+    return (uint64_t)time.tv_sec * 1000000000 + time.tv_nsec;
+}
+
+static uint64_t add(uint64_t sum, uint64_t value)
+{
+    return kmr_sum(sum, &value, sizeof(value));
+}
+
+static int stat_cached(int fd, const char *path, struct statx *ret_status)
+{
+    return statx(fd, path, AT_STATX_DONT_SYNC | (fd >= 0 ? AT_EMPTY_PATH : 0),
+                 STATX_BASIC_STATS | STATX_BTIME, ret_status);
+}
+
+struct kmr_imagestat kmr_imagewatch_stat(const char *path)
+{
+    struct kmr_imagestat image = { 0 };
+    struct kmr_shareddisk disk = { 0 };
+    struct statx status = { 0 };
+
+    if (stat_cached(AT_FDCWD, path, &status) != 0) {
+        return image;
+    }
+    if (S_ISBLK(status.stx_mode)) {
+        const char *name;
+
+        kmr_shareddisk_of(status.stx_rdev_major, status.stx_rdev_minor, NULL,
+                          &disk);
+        name = disk.id[0] ? disk.id : path;
+        image.device = true;
+        image.id = kmr_sum(KMR_SUM_START, name, strlen(name));
+        image.stamp = add(image.id, disk.sectors);
+        return image;
+    }
+    image.mtime_ns = nanoseconds(status.stx_mtime);
+    image.ctime_ns = nanoseconds(status.stx_ctime);
+    image.id =
+        add(add(KMR_SUM_START, status.stx_ino), nanoseconds(status.stx_btime));
+    image.stamp = add(add(image.id, status.stx_size), image.mtime_ns);
+    return image;
+}
+
+static uint64_t inode_key(int fd, const char *path)
+{
+    struct statx status = { 0 };
+
+    stat_cached(fd, path, &status);
+    return add(add(KMR_SUM_START, status.stx_ino),
+               makedev(status.stx_dev_major, status.stx_dev_minor));
+}
+
+static uint64_t handle_key(const void *fsid, const struct file_handle *handle)
+{
+    return kmr_sum(kmr_sum(KMR_SUM_START, fsid, sizeof(fsid_t)),
+                   handle->f_handle, handle->handle_bytes);
+}
+
+/* Returns 0 if the file has no such name. */
+static uint64_t path_key(enum naming naming, const char *path)
+{
+    g_autofree struct file_handle *handle =
+        g_malloc(sizeof(*handle) + MAX_HANDLE_SZ);
+    struct statfs fs;
+    int mount;
+
+    if (naming == BY_DESCRIPTOR) {
+        return inode_key(AT_FDCWD, path);
+    }
+    handle->handle_bytes = MAX_HANDLE_SZ;
+    if (statfs(path, &fs) != 0 ||
+        (name_to_handle_at(AT_FDCWD, path, handle, &mount,
+                           AT_SYMLINK_FOLLOW | AT_HANDLE_FID) != 0 &&
+         name_to_handle_at(AT_FDCWD, path, handle, &mount, AT_SYMLINK_FOLLOW) !=
+             0)) {
+        return 0;
+    }
+    return handle_key(&fs.f_fsid, handle);
+}
+
+/* Returns the length of the event at `at`, which has only 4-byte alignment. */
+static size_t take(const char *at)
+{
+    struct fanotify_event_metadata event;
+    uint64_t key = 0;
+
+    memcpy(&event, at, sizeof(event));
+    if (event.fd >= 0) {
+        key = inode_key(event.fd, "");
+        close(event.fd);
+    } else if (event.event_len > event.metadata_len) {
+        const struct fanotify_event_info_fid *fid =
+            (const void *)(at + event.metadata_len);
+
+        key = handle_key(&fid->fsid, (const void *)fid->handle);
+    }
+    for (GList *item = watches; item; item = item->next) {
+        struct kmr_imagewatch *watch = item->data;
+
+        if (watch->key == key && watch->writers == 0) {
+            watch->writers = 1;
+            watch->writer = event.pid;
+        } else if (watch->key == key && watch->writer != event.pid) {
+            watch->writers = 2;
+        }
+    }
+    return event.event_len;
+}
+
+static void drain(enum naming naming)
+{
+    _Alignas(8) char events[READ_BYTES];
+    ssize_t len = READ_BYTES;
+
+    for (unsigned reads = 0; len > READ_BYTES / 2 && reads < READS_MAX;
+         reads++) {
+        len = read(groups[naming], events, sizeof(events));
+        for (ssize_t at = 0; at < len;) {
+            at += (ssize_t)take(events + at);
+        }
+    }
+}
+
+static int mark(enum naming naming, const char *path)
+{
+    if (groups[naming] < 0) {
+        groups[naming] = fanotify_init(
+            /* FAN_UNLIMITED_MARKS fails where the events would lack a pid. */
+            FAN_CLASS_NOTIF | FAN_CLOEXEC | FAN_NONBLOCK | FAN_UNLIMITED_MARKS |
+                (naming == BY_HANDLE ? FAN_REPORT_FID : 0),
+            O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    }
+    if (groups[naming] < 0) {
+        return -errno;
+    }
+    drain(naming); /* Earlier writes are not this watch's. */
+    return fanotify_mark(groups[naming], FAN_MARK_ADD, FAN_MODIFY, AT_FDCWD,
+                         path) == 0
+               ? 0
+               : -errno;
+}
+
+int kmr_imagewatch_new(const char *path, struct kmr_imagewatch **ret_watch)
+{
+    struct kmr_imagewatch watch = { .naming = BY_HANDLE,
+                                    .key = path_key(BY_HANDLE, path) };
+
+    if (watch.key == 0 || mark(BY_HANDLE, path) != 0) {
+        int err = mark(BY_DESCRIPTOR, path);
+
+        if (err) {
+            return err;
+        }
+        watch.naming = BY_DESCRIPTOR;
+        watch.key = path_key(BY_DESCRIPTOR, path);
+    }
+    watch.path = g_strdup(path);
+    *ret_watch = g_memdup2(&watch, sizeof(watch));
+    watches = g_list_prepend(watches, *ret_watch);
+    return 0;
+}
+
+bool kmr_imagewatch_written(struct kmr_imagewatch *watch, pid_t owner)
+{
+    bool written;
+
+    drain(watch->naming);
+    written =
+        watch->writers > 1 || (watch->writers == 1 && watch->writer != owner);
+    watch->writers = 0;
+    return written;
+}
+
+void kmr_imagewatch_free(struct kmr_imagewatch *watch)
+{
+    bool wanted = false;
+    uint64_t key;
+
+    if (!watch) {
+        return;
+    }
+    watches = g_list_remove(watches, watch);
+    key = path_key(watch->naming, watch->path);
+    for (GList *item = watches; item; item = item->next) {
+        wanted |= ((const struct kmr_imagewatch *)item->data)->key == key;
+    }
+    /* The mark of an image that has left its path ends with its inode. */
+    if (!wanted) {
+        fanotify_mark(groups[watch->naming], FAN_MARK_REMOVE, FAN_MODIFY,
+                      AT_FDCWD, watch->path);
+    }
+    drain(watch->naming); /* An event may keep its file system busy. */
+    g_free(watch->path);
+    g_free(watch);
+}

@@ -1,0 +1,191 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Reads which features a qcow2 image uses, and whether it holds data. */
+#include "storage/qcow2.h"
+
+#include <endian.h>
+#include <errno.h>
+#include <string.h>
+#include <unistd.h>
+
+#include <glib.h>
+
+/* Offsets and bits of docs/interop/qcow2.txt in QEMU's sources; numbers are
+ * big-endian. Version 2 has no features. */
+#define VERSION 4
+#define BACKING_OFFSET 8
+#define CLUSTER_BITS 20
+#define SIZE 24
+#define CRYPT_METHOD 32
+#define L1_SIZE 36
+#define L1_OFFSET 40
+#define SNAPSHOTS 60
+#define INCOMPATIBLE 72
+#define COMPATIBLE 80
+#define AUTOCLEAR 88
+#define HEADER_BYTES 104
+#define INCOMPATIBLE_CORRUPT (1u << 1)
+#define INCOMPATIBLE_DATA_FILE (1u << 2)
+#define INCOMPATIBLE_EXTENDED_L2 (1u << 4)
+#define INCOMPATIBLE_KNOWN UINT64_C(0x1f)
+#define COMPATIBLE_LAZY_REFCOUNTS (1u << 0)
+#define AUTOCLEAR_BITMAPS (1u << 0)
+#define ENTRY_OFFSET UINT64_C(0x00fffffffffffe00)
+#define ENTRY_COMPRESSED (UINT64_C(1) << 62)
+#define ENTRY_ZERO 1u
+
+/* These are QEMU's limits. */
+#define CLUSTER_BITS_MIN 9u
+#define CLUSTER_BITS_MAX 21u
+#define L1_ENTRIES_MAX (4u << 20)
+
+static const uint8_t magic[] = { 'Q', 'F', 'I', 0xfb };
+
+static uint32_t number32(const uint8_t *at)
+{
+    uint32_t number;
+
+    memcpy(&number, at, sizeof(number));
+    return be32toh(number);
+}
+
+static uint64_t number64(const uint8_t *at)
+{
+    uint64_t number;
+
+    memcpy(&number, at, sizeof(number));
+    return be64toh(number);
+}
+
+int kmr_qcow2_read(int fd, struct kmr_qcow2 *ret_image)
+{
+    uint8_t header[HEADER_BYTES] = { 0 };
+    uint64_t incompatible;
+    uint32_t version;
+
+    if (pread(fd, header, sizeof(header), 0) < 0) {
+        return -errno;
+    }
+    if (memcmp(header, magic, sizeof(magic)) != 0) {
+        return -EBADMSG;
+    }
+    version = number32(header + VERSION);
+    if (version < 3) {
+        memset(header + INCOMPATIBLE, 0, sizeof(header) - INCOMPATIBLE);
+    }
+    incompatible = number64(header + INCOMPATIBLE);
+    *ret_image = (struct kmr_qcow2){
+        .encrypted = number32(header + CRYPT_METHOD) != 0,
+        .data_file = incompatible & INCOMPATIBLE_DATA_FILE,
+        .lazy_refcounts =
+            number64(header + COMPATIBLE) & COMPATIBLE_LAZY_REFCOUNTS,
+        .bitmaps = number64(header + AUTOCLEAR) & AUTOCLEAR_BITMAPS,
+        .has_backing = number64(header + BACKING_OFFSET) != 0,
+        .has_snapshots = number32(header + SNAPSHOTS) != 0,
+        .extended_l2 = incompatible & INCOMPATIBLE_EXTENDED_L2,
+        .unreadable =
+            version < 2 || version > 3 ||
+            (incompatible & (INCOMPATIBLE_CORRUPT | ~INCOMPATIBLE_KNOWN)),
+        .cluster_bits = number32(header + CLUSTER_BITS),
+        .l1_entries = number32(header + L1_SIZE),
+        .l1_offset = number64(header + L1_OFFSET),
+        .virtual_bytes = number64(header + SIZE),
+    };
+    return 0;
+}
+
+static size_t cluster_bytes(const struct kmr_qcow2 *image)
+{
+    return (size_t)1 << image->cluster_bits;
+}
+
+static size_t l2_entry_bytes(const struct kmr_qcow2 *image)
+{
+    return image->extended_l2 ? 16 : 8;
+}
+
+static bool has_valid_geometry(const struct kmr_qcow2 *image)
+{
+    return image->cluster_bits >= CLUSTER_BITS_MIN &&
+           image->cluster_bits <= CLUSTER_BITS_MAX && image->l1_entries > 0 &&
+           image->l1_entries <= L1_ENTRIES_MAX &&
+           image->virtual_bytes <=
+               (uint64_t)image->l1_entries *
+                   (cluster_bytes(image) / l2_entry_bytes(image)) *
+                   cluster_bytes(image);
+}
+
+static int read_table(int fd, const struct kmr_qcow2 *image, uint64_t offset,
+                      size_t bytes, uint8_t *ret_table)
+{
+    ssize_t got;
+
+    if (offset == 0 || offset > ENTRY_OFFSET || offset % cluster_bytes(image)) {
+        return -EBADMSG;
+    }
+    got = pread(fd, ret_table, bytes, (off_t)offset);
+    if (got < 0) {
+        return -errno;
+    }
+    return (size_t)got == bytes ? 0 : -EBADMSG;
+}
+
+/* Preallocation maps clusters that were never written, so a mapped cluster is
+ * searched. Adjacent ones are searched together to skip large holes at once. */
+static int search_l2(int fd, const struct kmr_qcow2 *image,
+                     const uint8_t *table, kmr_qcow2_search_fn search)
+{
+    uint64_t start = 0, end = 0;
+    int found = 0;
+
+    for (size_t at = 0; at < cluster_bytes(image) && !found;
+         at += l2_entry_bytes(image)) {
+        uint64_t entry = number64(table + at), offset = entry & ENTRY_OFFSET;
+        bool zero = entry & ENTRY_ZERO, mapped = offset != 0 && !zero;
+
+        if (image->extended_l2) {
+            zero = number32(table + at + 8) != 0;
+            mapped = number32(table + at + 12) != 0;
+        }
+        if ((entry & ENTRY_COMPRESSED) ||
+            (image->has_backing && (zero || mapped))) {
+            return 1;
+        }
+        if (!mapped) {
+            continue;
+        }
+        if (offset != end) {
+            found = search(fd, start, end - start);
+            start = offset;
+        }
+        end = offset + cluster_bytes(image);
+    }
+    return found ? found : search(fd, start, end - start);
+}
+
+int kmr_qcow2_has_data(int fd, const struct kmr_qcow2 *image,
+                       kmr_qcow2_search_fn search)
+{
+    size_t l1_bytes = image->l1_entries * sizeof(uint64_t);
+    g_autofree uint8_t *l1 = NULL;
+    g_autofree uint8_t *l2 = NULL;
+    int found;
+
+    if (!has_valid_geometry(image)) {
+        return -EBADMSG;
+    }
+    if (image->has_snapshots) {
+        return 1;
+    }
+    l1 = g_malloc(l1_bytes);
+    l2 = g_malloc(cluster_bytes(image));
+    found = read_table(fd, image, image->l1_offset, l1_bytes, l1);
+    for (size_t at = 0; at < l1_bytes && !found; at += sizeof(uint64_t)) {
+        uint64_t offset = number64(l1 + at) & ENTRY_OFFSET;
+
+        if (offset != 0) {
+            found = read_table(fd, image, offset, cluster_bytes(image), l2);
+            found = found ? found : search_l2(fd, image, l2, search);
+        }
+    }
+    return found;
+}
