@@ -124,7 +124,7 @@ def prepare_host(host, disks):
              IMAGES)
     if disks == "replicated" and host == "node1":
         ssh.run(host, f"qemu-img create -f qcow2 {REPLICA} {REPLICA_SIZE}")
-    ssh.run(host, "cat >>/etc/kemari/kemari.conf && kemarid -t", KEMARI_CONF)
+    ssh.run(host, "cat >>/etc/kemari/kemari.conf", KEMARI_CONF)
     ssh.run(host, "sh -e", TUNE_PCS)
 
 
