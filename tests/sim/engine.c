@@ -78,6 +78,7 @@ static void hear_guest(struct sim *sim, unsigned n, int index)
         };
 
         if (kmr_phase_is_owner(sim->node[n].pair.phase)) {
+            sim_data_boots(sim, index);
             sim_later_add(sim, n, &run);
         }
         return;
