@@ -41,9 +41,9 @@ EXTRA_DIST += tests/README.md tests/conftest.py tests/expected-skips \
 # with the names that PKG_CHECK_MODULES in configure.ac gives.
 
 include kemarid/io.mk
-include kemarid/devices.mk
+include kemarid/hypervisor/devices.mk
 include kemarid/local.mk
-include kemarid/kemarictl/ctl.mk
+include kemarid/kemarictl/local.mk
 include mce-monitor/local.mk
 include tests/lint/local.mk
 include tests/sim/local.mk

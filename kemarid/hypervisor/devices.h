@@ -4,7 +4,7 @@
 
 /*
  * The device table: a verdict on every type of device that the emulator
- * knows. kemarid/devices.table has the lines; they are compiled in
+ * knows. kemarid/hypervisor/devices.table has the lines; they are compiled in
  * (docs/devices.md says why). No I/O here.
  */
 

@@ -12,7 +12,7 @@
 #include <jansson.h>
 #include <libxml/parser.h>
 
-#include "kemarictl/check/follow.h"
+#include "kemarictl/check/edit.h"
 
 int main(int argc, char **argv)
 {

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Compares kemarid/devices.table with the emulator. See docs/devices.md."""
+"""Compares kemarid/hypervisor/devices.table with the emulator. See docs/devices.md."""
 
 import contextlib
 import json
@@ -97,7 +97,7 @@ def without_cpus(types):
 
 def test_each_type_has_a_verdict(verdicts):
     missing = types_of_class(verdicts, "unknown")
-    assert not missing, "kemarid/devices.table lacks these types"
+    assert not missing, "kemarid/hypervisor/devices.table lacks these types"
 
 
 def test_each_line_matches_a_type(verdicts):

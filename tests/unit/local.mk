@@ -120,6 +120,6 @@ tests_unit_test_attrwatch_LDFLAGS = $(AM_LDFLAGS) $(fast_clock_ldflags)
 tests_unit_test_config_CFLAGS = $(AM_CFLAGS) \
 	-DEXAMPLE='"$(abs_top_srcdir)/cluster-configs/kemari.conf"'
 tests_unit_test_events_SOURCES = tests/unit/test_events.c \
-	kemarid/kemarictl/ctl_events.c
+	kemarid/kemarictl/events.c
 tests_unit_test_state_LDFLAGS = $(AM_LDFLAGS) -Wl,--wrap=fsync
 endif

@@ -10,7 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "kemarictl/check/check.h"
+#include "kemarictl/check/domain.h"
 #include "hypervisor/domxml.h"
 
 #define HEAD                                                                   \

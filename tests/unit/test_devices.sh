@@ -3,7 +3,7 @@
 # The device table's reader: what it makes of good lines, and that it names
 # file and line of a bad one, and makes nothing of the table then.
 
-reader=${top_srcdir:-.}/kemarid/devices.awk
+reader=${top_srcdir:-.}/kemarid/hypervisor/devices.awk
 : "${AWK:=awk}"
 folder=$(mktemp -d) || exit 1
 trap 'rm -rf "$folder"' EXIT

@@ -386,7 +386,7 @@ static void test_engine_event(void **state)
     char cmd[KMR_QMP_COMMAND_MAX];
 
     (void)state;
-    kmr_emulator_ask(emulator, on_checked, NULL);
+    kmr_emulator_probe(emulator, on_checked, NULL);
     assert_true(check_done);
     start(KMR_DOMXML_PRIMARY);
     strcpy(cmd, KMR_QMP("query-kemari"));

@@ -171,7 +171,7 @@ static const char *find_user(char ret_uid[OPTION_MAX], char ret_gid[OPTION_MAX])
     return NULL;
 }
 
-void kmr_emulator_ask(const char *path, kmr_emulator_cb cb, void *user)
+void kmr_emulator_probe(const char *path, kmr_emulator_cb cb, void *user)
 {
     static const char session[] =
         "{\"execute\":\"qmp_capabilities\"}\n{\"execute\":\"query-version\"}\n"

@@ -26,7 +26,7 @@ typedef void (*kmr_emulator_cb)(enum kmr_emulator_kind kind, const char *text,
                                 const struct kmr_emulator *has, void *user);
 
 /* Waits for the emulator, and calls `cb` once. */
-void kmr_emulator_ask(const char *path, kmr_emulator_cb cb, void *user);
+void kmr_emulator_probe(const char *path, kmr_emulator_cb cb, void *user);
 
 /* Does the emulator have this `-machine`, by name or alias? */
 bool kmr_emulator_has_machine(const struct kmr_emulator *has, const char *name);

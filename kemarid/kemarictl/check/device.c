@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Everything in <devices> but the disks. */
-#include "kemarictl/check/check_priv.h"
+#include "kemarictl/check/context.h"
 
 #include <stdio.h>
 #include <string.h>
 
-#include "kemarictl/check/devxml.h"
+#include "kemarictl/check/device_map.h"
 
 /* Is there another one of the kind? `before`: among those that come first. */
 static bool has_twin(const xmlNode *node, bool before)
@@ -26,9 +26,9 @@ static void check_type(struct kmr_check *check, const xmlNode *node,
                        const char *name)
 {
     char why[KMR_DEVICE_TEXT_MAX], instead[KMR_DEVICE_TEXT_MAX];
-    struct kmr_devxml device;
+    struct kmr_device_map device;
 
-    if (!kmr_devxml_find(node, &device) || !device.type[0] ||
+    if (!kmr_device_map_find(node, &device) || !device.type[0] ||
         kmr_check_type(check, device.type, why, instead)) {
         return;
     }
@@ -315,7 +315,7 @@ static bool check_refused(struct kmr_check *check, const xmlNode *node)
 void kmr_check_device(struct kmr_check *check, const xmlNode *node)
 {
     const char *name = (const char *)node->name;
-    struct kmr_devxml device;
+    struct kmr_device_map device;
 
     if (g_strv_contains(plain, name) || check_refused(check, node)) {
         return;
@@ -334,7 +334,7 @@ void kmr_check_device(struct kmr_check *check, const xmlNode *node)
     } else if (kmr_xml_is(node, "serial") || kmr_xml_is(node, "parallel") ||
                kmr_xml_is(node, "console") || kmr_xml_is(node, "channel")) {
         check_backend(check, node, name);
-    } else if (kmr_devxml_find(node, &device)) {
+    } else if (kmr_device_map_find(node, &device)) {
         check_type(check, node, name);
     } else {
         kmr_check_say(check, true, node, name,

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "kemarictl/check/check_priv.h"
+#include "kemarictl/check/context.h"
 
 #include <stdarg.h>
 #include <stdio.h>

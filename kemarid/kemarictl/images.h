@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#ifndef KMR_KEMARICTL_CTL_IMAGES_H
-#define KMR_KEMARICTL_CTL_IMAGES_H
+#ifndef KMR_KEMARICTL_IMAGES_H
+#define KMR_KEMARICTL_IMAGES_H
 
 /*
  * The images of a replica, and their stamps. These calls block.

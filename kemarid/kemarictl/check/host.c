@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* This host, its emulator, and the order in which all is looked at. */
-#include "kemarictl/check/check_priv.h"
+#include "kemarictl/check/context.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -177,7 +177,7 @@ static unsigned check_dom(const struct kmr_domxml *dom,
         asked = file.emulator && kmr_emulator_is_installed(file.emulator);
     }
     if (asked) {
-        kmr_emulator_ask(file.emulator, emulator_known, &file);
+        kmr_emulator_probe(file.emulator, emulator_known, &file);
     } else {
         go_without(&file);
     }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#ifndef KMR_KEMARICTL_CHECK_CHECK_PRIV_H
-#define KMR_KEMARICTL_CHECK_CHECK_PRIV_H
+#ifndef KMR_KEMARICTL_CHECK_CONTEXT_H
+#define KMR_KEMARICTL_CHECK_CONTEXT_H
 
 /*
  * Shared by the parts of the check.
@@ -22,7 +22,7 @@
 
 #include <glib.h>
 
-#include "kemarictl/check/check.h"
+#include "kemarictl/check/domain.h"
 #include "hypervisor/devices.h"
 #include "kemarictl/check/emulator.h"
 #include "hypervisor/xmltree.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#ifndef KMR_KEMARICTL_CHECK_CHECK_H
-#define KMR_KEMARICTL_CHECK_CHECK_H
+#ifndef KMR_KEMARICTL_CHECK_DOMAIN_H
+#define KMR_KEMARICTL_CHECK_DOMAIN_H
 
 /*
  * What can't be protected, ahead of time and by name: each finding names the

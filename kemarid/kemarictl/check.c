@@ -10,7 +10,7 @@
 
 #include <jansson.h>
 
-#include "kemarictl/check/check.h"
+#include "kemarictl/check/domain.h"
 #include "common/config.h"
 #include "hypervisor/domfiles.h"
 #include "hypervisor/virt.h"

@@ -4,7 +4,7 @@
  * not fit together, and adds devices that no XML names. So it is asked for the
  * command line, where it runs; nothing is started by that.
  */
-#include "kemarictl/check/check_priv.h"
+#include "kemarictl/check/context.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -16,10 +16,10 @@
 #include <glib.h>
 #include <libxml/parser.h>
 
-#include "kemarictl/check/bootrisk.h"
+#include "kemarictl/check/boot_risk.h"
 #include "common/child.h"
 #include "common/config.h"
-#include "kemarictl/check/follow.h"
+#include "kemarictl/check/edit.h"
 #include "hypervisor/virt.h"
 #include "hypervisor/xmltree.h"
 
@@ -185,7 +185,7 @@ static bool accept_risks(xmlDoc *before, const char *path, bool allowed)
     if (!after) {
         return false;
     }
-    risks = kmr_bootrisk_find(before, after);
+    risks = kmr_boot_risk_find(before, after);
     xmlFreeDoc(after);
     for (char **risk = risks; *risk; risk++) {
         printf("%-8s guest: %s\n", allowed ? "WARNING" : "ERROR", *risk);

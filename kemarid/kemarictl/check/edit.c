@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Changes a domain's XML as a finding of the check advises. */
-#include "kemarictl/check/follow.h"
+#include "kemarictl/check/edit.h"
 
 #include <ctype.h>
 #include <stdio.h>

@@ -16,7 +16,7 @@
 
 #include "core/disks.h"
 #include "core/text.h"
-#include "kemarictl/ctl_images.h"
+#include "kemarictl/images.h"
 #include "common/clock.h"
 #include "common/file.h"
 #include "storage/imagewatch.h"

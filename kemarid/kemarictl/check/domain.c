@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Checks whether the domain in an XML can be protected. */
-#include "kemarictl/check/check_priv.h"
+#include "kemarictl/check/context.h"
 
 #include "hypervisor/domfiles.h"
 

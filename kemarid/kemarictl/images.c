@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Finds the images of a replica, and tells whether they have changed. */
-#include "kemarictl/ctl_images.h"
+#include "kemarictl/images.h"
 
 #include <errno.h>
 #include <fcntl.h>

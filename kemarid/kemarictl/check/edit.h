@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#ifndef KMR_KEMARICTL_CHECK_FOLLOW_H
-#define KMR_KEMARICTL_CHECK_FOLLOW_H
+#ifndef KMR_KEMARICTL_CHECK_EDIT_H
+#define KMR_KEMARICTL_CHECK_EDIT_H
 
 /*
  * Does to a domain what a finding of the check says. The words that it knows

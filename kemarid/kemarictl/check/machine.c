@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* What a domain says outside of <devices>. */
-#include "kemarictl/check/check_priv.h"
+#include "kemarictl/check/context.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* What a disk lies on: does QEMU reach it in a way that can be protected, and
  * is it the same for every node? */
-#include "kemarictl/check/check_priv.h"
+#include "kemarictl/check/context.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Maps the elements of a domain's XML to QEMU's device types. */
-#include "kemarictl/check/devxml.h"
+#include "kemarictl/check/device_map.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -192,7 +192,7 @@ static const struct {
       0 },
 };
 
-static void find_instead(const xmlNode *node, struct kmr_devxml *ret)
+static void find_instead(const xmlNode *node, struct kmr_device_map *ret)
 {
     char kept[16] = "0";
     const char *mark;
@@ -222,7 +222,7 @@ static void find_instead(const xmlNode *node, struct kmr_devxml *ret)
 
 /* What the element is about, if no row says where its model stands. */
 static void unknown(const xmlNode *node, const char *attr,
-                    struct kmr_devxml *ret)
+                    struct kmr_device_map *ret)
 {
     ret->attr = attr;
     kmr_xml_prop(node, attr, ret->value, sizeof(ret->value));
@@ -230,7 +230,7 @@ static void unknown(const xmlNode *node, const char *attr,
              ret->value[0] ? ret->value : "(none)");
 }
 
-static bool row_fits(size_t i, const xmlNode *node, struct kmr_devxml *ret)
+static bool row_fits(size_t i, const xmlNode *node, struct kmr_device_map *ret)
 {
     const xmlNode *at =
         rows[i].child ? kmr_xml_child(node, rows[i].child) : node;
@@ -253,9 +253,9 @@ static bool row_fits(size_t i, const xmlNode *node, struct kmr_devxml *ret)
     return true;
 }
 
-bool kmr_devxml_find(const xmlNode *node, struct kmr_devxml *ret_device)
+bool kmr_device_map_find(const xmlNode *node, struct kmr_device_map *ret_device)
 {
-    struct kmr_devxml found = { 0 };
+    struct kmr_device_map found = { 0 };
     const char *attr = NULL;
     bool fits = false;
 
@@ -276,7 +276,7 @@ bool kmr_devxml_find(const xmlNode *node, struct kmr_devxml *ret_device)
     return true;
 }
 
-const char *kmr_devxml_disk(const char *bus, const char *device)
+const char *kmr_device_map_disk(const char *bus, const char *device)
 {
     static const struct {
         const char *bus, *device, *type;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Compares the parts of two domains that a guest needs in order to boot. */
-#include "kemarictl/check/bootrisk.h"
+#include "kemarictl/check/boot_risk.h"
 
 #include <string.h>
 
@@ -57,7 +57,7 @@ static char *select_text(xmlDoc *doc, const char *xpath)
     return g_string_free(text, FALSE);
 }
 
-GStrv kmr_bootrisk_find(xmlDoc *before, xmlDoc *after)
+GStrv kmr_boot_risk_find(xmlDoc *before, xmlDoc *after)
 {
     g_autoptr(GStrvBuilder) lines = g_strv_builder_new();
 

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* A <disk>: its bus, and how QEMU is to treat it. What it lies on is in
  * check_source.c. */
-#include "kemarictl/check/check_priv.h"
+#include "kemarictl/check/context.h"
 
 #include <stdio.h>
 #include <string.h>
 
-#include "kemarictl/check/devxml.h"
+#include "kemarictl/check/device_map.h"
 #include "hypervisor/domxml_disks.h"
 
 #define INSTEAD_MAX 256
@@ -142,7 +142,7 @@ static void check_bus(struct kmr_check *check, const xmlNode *disk,
     const char *type;
 
     find_bus(disk, device, bus);
-    type = kmr_devxml_disk(bus, cdrom ? device : "");
+    type = kmr_device_map_disk(bus, cdrom ? device : "");
     if (strcmp(device, "floppy") == 0) {
         kmr_check_type(check, type, why, instead);
         kmr_check_say(check, true, disk, name, "a %s %s: remove it", type, why);
