@@ -42,19 +42,6 @@ kemarid_libkmrio_a_SOURCES = \
 	kemarid/hypervisor/virt_priv.h \
 	kemarid/hypervisor/virt_worker.c \
 	kemarid/hypervisor/xmltree.c kemarid/hypervisor/xmltree.h \
-	kemarid/kemarictl/check/boot_risk.c kemarid/kemarictl/check/boot_risk.h \
-	kemarid/kemarictl/check/domain.c kemarid/kemarictl/check/domain.h \
-	kemarid/kemarictl/check/device.c \
-	kemarid/kemarictl/check/disk.c \
-	kemarid/kemarictl/check/host.c \
-	kemarid/kemarictl/check/libvirt.c \
-	kemarid/kemarictl/check/machine.c \
-	kemarid/kemarictl/check/context.h \
-	kemarid/kemarictl/check/context.c \
-	kemarid/kemarictl/check/disk_source.c \
-	kemarid/kemarictl/check/device_map.c kemarid/kemarictl/check/device_map.h \
-	kemarid/kemarictl/check/emulator.c kemarid/kemarictl/check/emulator.h \
-	kemarid/kemarictl/check/edit.c kemarid/kemarictl/check/edit.h \
 	kemarid/state/eventlog.c kemarid/state/eventlog.h \
 	kemarid/state/recorder.c kemarid/state/recorder.h \
 	kemarid/state/replicajson.c kemarid/state/replicajson.h \

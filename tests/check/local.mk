@@ -5,4 +5,4 @@ EXTRA_DIST += tests/check/expected tests/check/files \
 	tests/check/test_with_libvirt.py
 noinst_PROGRAMS += tests/check/derive tests/check/follow
 tests_check_derive_LDADD = $(kemari_libs) $(XML_LIBS) $(JANSSON_LIBS) $(UUID_LIBS)
-tests_check_follow_LDADD = $(kemari_libs) $(XML_LIBS) $(JANSSON_LIBS)
+tests_check_follow_LDADD = $(check_libs) $(kemari_libs) $(XML_LIBS) $(JANSSON_LIBS)

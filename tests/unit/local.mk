@@ -87,7 +87,7 @@ io_test_libs = $(kemari_libs) $(CPG_LIBS) $(QUORUM_LIBS) $(CMAP_LIBS) \
 	$(FENCING_LIBS) $(CMOCKA_LIBS)
 tests_unit_test_attr_LDADD = $(io_test_libs)
 tests_unit_test_attrwatch_LDADD = $(io_test_libs)
-tests_unit_test_check_LDADD = $(io_test_libs)
+tests_unit_test_check_LDADD = $(check_libs) $(io_test_libs)
 tests_unit_test_child_LDADD = $(io_test_libs)
 tests_unit_test_config_LDADD = $(io_test_libs)
 tests_unit_test_cpg_LDADD = $(io_test_libs)
@@ -107,7 +107,7 @@ tests_unit_test_state_LDADD = $(io_test_libs)
 tests_unit_test_streamkey_LDADD = $(io_test_libs)
 tests_unit_test_taps_LDADD = $(io_test_libs)
 tests_unit_test_uses_LDADD = $(io_test_libs)
-tests_unit_test_virt_LDADD = $(io_test_libs)
+tests_unit_test_virt_LDADD = $(check_libs) $(io_test_libs)
 tests_unit_test_virt_loop_LDADD = $(io_test_libs)
 
 fast_clock = tests/unit/fast_clock.c tests/unit/fast_clock.h
