@@ -30,7 +30,7 @@ PKG_CHECK_MODULES([LIBVIRT], [libvirt >= 9.0 libvirt-qemu >= 9.0])
 PKG_CHECK_MODULES([XML], [libxml-2.0 >= 2.9])
 PKG_CHECK_MODULES([JANSSON], [jansson >= 2.10])
 PKG_CHECK_MODULES([UUID], [uuid])
-# Not a Pacemaker that nobody tried: it could be silent (docs/fencing.md).
+# Not a Pacemaker that nobody tried: it could be silent (docs/design/node-fencing.md).
 PKG_CHECK_MODULES([FENCING], [pacemaker-fencing >= 2.1 pacemaker-fencing < 4
                               glib-2.0 libxml-2.0])
 PKG_CHECK_MODULES([NBDKIT], [nbdkit >= 1.24])

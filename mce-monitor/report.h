@@ -3,7 +3,7 @@
 #define KMR_MCE_REPORT_H
 
 /*
- * Verdicts to kemarid (docs/interfaces.md). Where there is no kemarid they
+ * Verdicts to kemarid (docs/develop/internal-interfaces.md). Where there is no kemarid they
  * wait for it; of more than there is room for, the oldest notes go first. One
  * is kept until it was answered.
  */

@@ -6,7 +6,7 @@
  * Pacemaker 3 has the fencer's notifications still, and no longer their
  * names: these are the old ones. A name that the fencer does not know gets no
  * error and no notification, so configure refuses a Pacemaker that was not
- * tried. Why this interface, and what comes after it: docs/fencing.md.
+ * tried. Why this interface, and what comes after it: docs/design/node-fencing.md.
  */
 #include <crm/stonith-ng.h>
 

@@ -18,7 +18,7 @@
  * device that kemari.conf lists as fabric (`fabric_devices`) *could* have
  * fenced this target. A level of fence_kemari counts as power: it succeeds only
  * when the QEMUs' end was confirmed by their own kemarid, nothing can start
- * there any more, and the node is gone (docs/fencing.md).
+ * there any more, and the node is gone (docs/design/node-fencing.md).
  *
  * Which boot of the node was it (R3, R4: the node's *incarnation* was fenced)?
  * The fencer knows node names and wall-clock times only. So core/group.c notes

@@ -6,7 +6,7 @@
  * [health] of kemari.conf: how many errors of what are too many. Where a
  * default comes from: dimm and channel are mcelog's (10 of a DIMM, 100 of a
  * socket), page and bank rasdaemon's (50 of a page, 18 of a CPU), all in 24
- * hours. The others have no reference; docs/health.md says why they are so.
+ * hours. The others have no reference; docs/design/hardware-health.md says why they are so.
  */
 
 #include <stdbool.h>

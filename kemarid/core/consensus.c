@@ -371,7 +371,7 @@ const struct kmr_voter *kmr_consensus_stranger(const struct kmr_consensus *us)
     return other && other->exchanged ? NULL : peer;
 }
 
-/* The exception of R3: see docs/authority.md, "Two voters". */
+/* The exception of R3: see docs/design/ownership.md, "Two voters". */
 static bool alone_is_enough(const struct kmr_consensus *us)
 {
     const struct kmr_voter *peer = kmr_consensus_alone_without(us);

@@ -4,7 +4,7 @@
 
 /*
  * How the record of one VM is agreed (R3): Paxos, once per generation, by the
- * voters that the decided record names. docs/authority.md tells it in words.
+ * voters that the decided record names. docs/design/ownership.md tells it in words.
  *
  * Pure: what is to be sent and written leaves in struct kmr_consensus_out. A
  * message that is `durable` leaves the node only when the state as it is after

@@ -3,7 +3,7 @@
 #define KMR_CORE_DISKS_H
 
 /*
- * disks=own: each node has its own copy of a VM's disks (docs/own-disks.md).
+ * disks=own: each node has its own copy of a VM's disks (docs/design/replicated-disks.md).
  * The record says which copies are current: kmr_record_is_current().
  */
 

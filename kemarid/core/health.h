@@ -6,7 +6,7 @@
  * From a verdict about this node to a move: which guests go to their standby,
  * in what order, how often at most, and where they had better stay. No clock,
  * no call: kemari-mced's reports and what is known of the pairs come in,
- * decisions go out. docs/health.md has the rules in words.
+ * decisions go out. docs/design/hardware-health.md has the rules in words.
  */
 
 #include <stdbool.h>

@@ -6,7 +6,7 @@
  * Would the guest be reachable on its standby's node? Each node with a QEMU
  * reports the links of the guest's NICs in its STATUS message, and whether the
  * probes from the other node's bridges arrive. Any node can judge the two
- * reports. docs/network.md has the rules. No safety rule depends on them.
+ * reports. docs/design/network.md has the rules. No safety rule depends on them.
  */
 
 #include <stdbool.h>

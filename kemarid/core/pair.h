@@ -118,7 +118,7 @@ enum kmr_claim {
 };
 const char *kmr_claim_text(enum kmr_claim claim);
 
-/* The engine, as docs/interfaces.md names its states. */
+/* The engine, as docs/develop/internal-interfaces.md names its states. */
 #define KMR_ENGINES(X)              \
     X(NONE, "none")                 \
     X(PREPARING, "preparing")       \

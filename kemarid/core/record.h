@@ -4,7 +4,7 @@
 
 /*
  * Who may run a VM: the record that the kemarids agreed upon, and who may
- * supersede it (R4, R8). docs/authority.md has the rules; consensus.h makes
+ * supersede it (R4, R8). docs/design/ownership.md has the rules; consensus.h makes
  * the agreement.
  *
  * `dead` and `frozen` are not part of what is agreed: they are facts, true

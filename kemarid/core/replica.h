@@ -4,7 +4,7 @@
 
 /*
  * The identity of a replica, and the rule that decides the direction of a copy
- * (R9; docs/replicas.md). A replica is one node's set of a VM's writable disks,
+ * (R9; docs/design/replicas.md). A replica is one node's set of a VM's writable disks,
  * their backing images and its UEFI variables.
  *
  * A timeline is a stretch of the data's life during which the consensus knew

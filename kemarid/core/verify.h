@@ -2,7 +2,7 @@
 #ifndef KMR_CORE_VERIFY_H
 #define KMR_CORE_VERIFY_H
 
-/* What the kemarids tell each other of a verification (docs/verify.md). */
+/* What the kemarids tell each other of a verification (docs/operate/verify.md). */
 
 #include "core/record.h"
 

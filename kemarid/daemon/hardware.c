@@ -13,7 +13,7 @@
 #include "hypervisor/uses.h"
 #include "daemon/health.h"
 
-/* What kemari-mced says of this node: docs/interfaces.md. */
+/* What kemari-mced says of this node: docs/develop/internal-interfaces.md. */
 
 static struct {
     const void *connection; /* NULL: none */

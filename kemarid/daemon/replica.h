@@ -2,7 +2,7 @@
 #ifndef KMR_DAEMON_REPLICA_H
 #define KMR_DAEMON_REPLICA_H
 
-/* This node's replica of a VM (docs/replicas.md). */
+/* This node's replica of a VM (docs/design/replicas.md). */
 
 #include "daemon/shell.h"
 

@@ -5,7 +5,7 @@
 /*
  * The parts that act: letters become events, effects become calls. Each file
  * keeps its own data. Everything runs in the loop's thread. Who may call whom:
- * docs/architecture.md.
+ * docs/develop/architecture.md.
  *
  *   vm.c          the VMs, and one step of a pair at a time
  *   say.c         what is said to the group of the kemarids

@@ -5,7 +5,7 @@
 /*
  * The device table: a verdict on every type of device that the emulator
  * knows. kemarid/hypervisor/devices.table has the lines; they are compiled in
- * (docs/devices.md says why). No I/O here.
+ * (docs/reference/devices.md says why). No I/O here.
  */
 
 #include <stdbool.h>

@@ -3,7 +3,7 @@
 #define KMR_HYPERVISOR_QMP_H
 
 /*
- * The engine's JSON (docs/interfaces.md), read strictly: a missing or
+ * The engine's JSON (docs/develop/internal-interfaces.md), read strictly: a missing or
  * mistyped member that is not optional, an unknown state, a number out of
  * range or a duplicate key is -EBADMSG. No I/O here.
  */

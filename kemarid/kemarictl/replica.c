@@ -2,7 +2,7 @@
 /*
  * `replica VM`: the replica store, which kemarid runs as a child because disks
  * can hang. It carries out one struct kmr_store_request, and decides nothing.
- * docs/interfaces.md has the request, the reply and the file VM.replica.
+ * docs/develop/internal-interfaces.md has the request, the reply and the file VM.replica.
  */
 #include "kemarictl/ctl.h"
 

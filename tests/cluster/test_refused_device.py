@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""A VM with a device that Kemari can't protect: docs/devices.md."""
+"""A VM with a device that Kemari can't protect: docs/reference/devices.md."""
 
 import pytest
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Compares kemarid/hypervisor/devices.table with the emulator. See docs/devices.md."""
+"""Compares kemarid/hypervisor/devices.table with the emulator. See docs/reference/devices.md."""
 
 import contextlib
 import json

@@ -5,7 +5,7 @@
 #include <string.h>
 
 /* QEMUs, and the orders of their engine, by the contract of
- * docs/interfaces.md. */
+ * docs/develop/internal-interfaces.md. */
 
 /* ---- instances ---- */
 

@@ -5,7 +5,7 @@
 /*
  * A cluster in one process for tests of the pair's core: virtual time, an
  * ordered message queue in place of CPG, QEMUs that answer by the contract of
- * docs/interfaces.md. Each transition is a line of the trace.
+ * docs/develop/internal-interfaces.md. Each transition is a line of the trace.
  */
 
 #include <stdbool.h>

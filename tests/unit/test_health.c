@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * From a verdict to a move: each rule of docs/health.md. Random streams of
+ * From a verdict to a move: each rule of docs/design/hardware-health.md. Random streams of
  * reports: test_flapping.c.
  */
 #include <setjmp.h>

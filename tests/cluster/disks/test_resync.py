@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""A replica is copied, runs out of space, or is lost: docs/own-disks.md."""
+"""A replica is copied, runs out of space, or is lost: docs/design/replicated-disks.md."""
 
 import pytest
 

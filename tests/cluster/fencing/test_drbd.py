@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Compares DRBD, set up as in cluster-configs/, with replicated disks.
 
-The recorded properties are the figures of docs/drbd.md.
+The recorded properties are the figures of docs/install/drbd.md.
 """
 
 import re
@@ -32,7 +32,7 @@ def quoted_config(name):
 
 
 def create_drbd_vm():
-    """Runs the commands of docs/drbd.md."""
+    """Runs the commands of docs/install/drbd.md."""
     nested.on_hosts(f"""
         echo '{DRBD_SETTINGS}' >/etc/drbd.d/global_common.conf
         echo {quoted_config('drbd-vm0.res')} >/etc/drbd.d/vm0.res

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Runs each reproducer of docs/qemu-bugs.md on stock and on patched QEMU."""
+"""Runs each reproducer of docs/develop/qemu-bugs.md on stock and on patched QEMU."""
 
 import contextlib
 import os

@@ -96,7 +96,7 @@ def commands(disks):
         return list(readme)
     cluster = itertools.takewhile(
         lambda step: not step[1].startswith("pcs resource create"), readme)
-    resource = documented_commands("docs/own-disks.md", "Set it up")
+    resource = documented_commands("docs/design/replicated-disks.md", "Set it up")
     return [(hosts, command.replace("20G", REPLICA_SIZE))
             for hosts, command in (*cluster, *resource)]
 

@@ -32,7 +32,7 @@ KVM_HOSTS = {
     "settings": SETTINGS,
 }
 # kemarid starts four attrd_updaters at once, and kills each after 5 s. On a
-# busy VM node none would ever finish. See docs/known-gaps.md.
+# busy VM node none would ever finish. See docs/known-issues.md.
 SERIAL_ATTRD_UPDATER = """#!/bin/sh
 exec 9>/run/attrd_updater.lock
 flock 9
