@@ -16,11 +16,11 @@ AC_PROG_SED
 AC_PROG_MKDIR_P
 PKG_PROG_PKG_CONFIG
 AS_CASE([$ac_cv_prog_cc_c11],
-        [no], [AC_MSG_ERROR([the compiler knows no C11])])
+        [no], [AC_MSG_ERROR([a C11 compiler is required])])
 AC_CHECK_HEADERS([linux/if_tun.h sys/signalfd.h], [],
-                 [AC_MSG_ERROR([Kemari is for Linux: a header is missing])])
+                 [AC_MSG_ERROR([the Linux kernel headers are required])])
 
-# Libraries. Each message of pkg-config names what is missing.
+# Libraries
 PKG_CHECK_MODULES([CPG], [libcpg >= 3.1])
 PKG_CHECK_MODULES([QUORUM], [libquorum >= 3.1])
 PKG_CHECK_MODULES([CMAP], [libcmap >= 3.1])
@@ -30,7 +30,7 @@ PKG_CHECK_MODULES([LIBVIRT], [libvirt >= 9.0 libvirt-qemu >= 9.0])
 PKG_CHECK_MODULES([XML], [libxml-2.0 >= 2.9])
 PKG_CHECK_MODULES([JANSSON], [jansson >= 2.10])
 PKG_CHECK_MODULES([UUID], [uuid])
-# Not a Pacemaker that nobody tried: it could be silent (docs/design/node-fencing.md).
+# An untested major release of Pacemaker might send no fencing notifications.
 PKG_CHECK_MODULES([FENCING], [pacemaker-fencing >= 2.1 pacemaker-fencing < 4
                               glib-2.0 libxml-2.0])
 PKG_CHECK_MODULES([NBDKIT], [nbdkit >= 1.24])
@@ -40,22 +40,22 @@ PKG_CHECK_MODULES([CMOCKA], [cmocka >= 1.1], [have_cmocka=yes],
                   [have_cmocka=no])
 AM_CONDITIONAL([HAVE_CMOCKA], [test "x$have_cmocka" = xyes])
 
-# Where things go
+# Installation directories
 AC_ARG_WITH([ocfdir],
             [AS_HELP_STRING([--with-ocfdir=DIR],
-                            [OCF's root (default: ${prefix}/lib/ocf)])],
+                            [OCF root directory (default: ${prefix}/lib/ocf)])],
             [ocfdir=$withval], [ocfdir='${prefix}/lib/ocf'])
 AC_SUBST([ocfdir])
 AC_ARG_WITH([systemdsystemunitdir],
             [AS_HELP_STRING([--with-systemdsystemunitdir=DIR],
-                            [systemd's units (default: ${prefix}/lib/systemd/system)])],
+                            [systemd unit directory (default: ${prefix}/lib/systemd/system)])],
             [systemdsystemunitdir=$withval],
             [systemdsystemunitdir='${prefix}/lib/systemd/system'])
 AC_SUBST([systemdsystemunitdir])
 
-# Compiler flags: the warnings and the hardening that the compiler has
+# Warning and hardening flags are used if the compiler supports them.
 AC_DEFUN([KMR_ADD_FLAG],
-         [AC_MSG_CHECKING([whether the compiler takes $2])
+         [AC_MSG_CHECKING([whether the compiler supports $2])
           kmr_saved=$CFLAGS
           CFLAGS="$CFLAGS -Werror $2"
           AC_LINK_IFELSE([AC_LANG_PROGRAM([], [])],
@@ -98,7 +98,7 @@ AM_CONDITIONAL([COVERAGE], [test "x$enable_coverage" = xyes])
 AC_SUBST([KMR_CFLAGS])
 AC_SUBST([KMR_LDFLAGS])
 
-# Programs that only checks and developers use; a check that lacks one says so
+# "make check" skips a linter that is not installed.
 AC_ARG_VAR([SHELLCHECK], [path of shellcheck])
 AC_PATH_PROG([SHELLCHECK], [shellcheck])
 AC_ARG_VAR([CLANG_FORMAT], [path of clang-format])

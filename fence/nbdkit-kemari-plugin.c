@@ -1,17 +1,20 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * An NBD server that cuts off: a plugin for nbdkit. It serves the files and
- * block devices of one folder. A disk can be reserved for one writer. The name
- * of the export says what a client wants:
+ * An nbdkit plugin for storage fencing. It exports the files and block devices
+ * of one directory, and each of them can be reserved for one writer.
  *
- *   DISK                     reads; writes while DISK is not reserved
- *   DISK@WRITER              also writes while DISK is reserved for WRITER
- *   DISK@WRITER@GENERATION   reserves DISK, unless a later generation has it
- *   DISK@@0                  releases DISK
- *   DISK@@                   only asks
+ * NBD has no reservation commands, so the export name encodes them:
  *
- * The last three answer with their size: ANSWER plus the generation that has
- * the reservation now. No other server has a disk of that size.
+ *   DISK                     I/O; writes fail while DISK is reserved
+ *   DISK@WRITER              I/O; writes fail while another writer holds DISK
+ *   DISK@WRITER@GENERATION   reserve DISK, unless a newer generation holds it
+ *   DISK@@0                  release DISK
+ *   DISK@@                   query the reservation
+ *
+ * WRITER is the UUID of a QEMU instance, and GENERATION comes from the VM's
+ * ownership record. The last three forms are control connections, which
+ * kemari-reserve(8) opens. Their reply is the export size: REPLY_MAGIC plus the
+ * generation of the current reservation. No real disk is that large.
  */
 #include "config.h"
 
@@ -31,23 +34,23 @@
 
 #define THREAD_MODEL NBDKIT_THREAD_MODEL_PARALLEL
 
-#define ANSWER (INT64_C(0x4b4d) << 48)
+#define REPLY_MAGIC (INT64_C(0x4b4d) << 48)
 #define GENERATION_LIMIT (UINT64_C(1) << 48)
-#define DISK_MAX 200  /* bytes of a name, with the NUL */
-#define WRITER_MAX 37 /* a UUID */
-#define KEPT_BYTES 64 /* of a reservation in its file */
+#define DISK_MAX 200         /* size of a disk name, including the NUL */
+#define WRITER_MAX 37        /* size of a UUID, including the NUL */
+#define RESERVATION_BYTES 64 /* size of a reservation file */
 
 struct reservation {
-    char writer[WRITER_MAX]; /* "": none */
+    char writer[WRITER_MAX]; /* empty if the disk is not reserved */
     uint64_t generation;
 };
 
-/* One for each disk that was ever opened. */
+/* All connections to one disk share this state. It is never freed. */
 struct disk {
     struct disk *next;
     char name[DISK_MAX];
-    /* Each write holds it shared. So who changes the reservation waits until
-     * the old writer's writes are through. */
+    /* Each write holds this lock shared. A change of the reservation takes it
+     * exclusively, and so waits for the old writer's requests in flight. */
     pthread_rwlock_t lock;
     struct reservation reservation;
 };
@@ -56,10 +59,10 @@ struct client {
     struct disk *disk;
     int fd;
     char writer[WRITER_MAX];
-    int64_t answer; /* 0: it wants the disk itself */
+    int64_t reply; /* export size of a control connection, otherwise 0 */
 };
 
-static int folder = -1;
+static int dir_fd = -1;
 static struct disk *disks;
 static pthread_mutex_t disks_lock = PTHREAD_MUTEX_INITIALIZER;
 
@@ -69,14 +72,14 @@ static int kemari_config(const char *key, const char *value)
         nbdkit_error("unknown parameter %s", key);
         return -1;
     }
-    folder = open(value, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (folder < 0) {
+    dir_fd = open(value, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (dir_fd < 0) {
         nbdkit_error("%s: %s", value, strerror(errno));
         return -1;
     }
     /* A second server would not see our reservations. */
-    if (flock(folder, LOCK_EX | LOCK_NB) < 0) {
-        nbdkit_error("%s: another server has this folder", value);
+    if (flock(dir_fd, LOCK_EX | LOCK_NB) < 0) {
+        nbdkit_error("%s: another server is using this directory", value);
         return -1;
     }
     return 0;
@@ -84,87 +87,95 @@ static int kemari_config(const char *key, const char *value)
 
 static int kemari_config_complete(void)
 {
-    if (folder < 0) {
-        nbdkit_error("dir=FOLDER is missing");
+    if (dir_fd < 0) {
+        nbdkit_error("the parameter dir=DIRECTORY is required");
         return -1;
     }
     return 0;
 }
 
-/* ---- a reservation outlives the server, in .DISK.reservation ---- */
-
-static int open_kept(const struct disk *disk, int flags)
+/* Opens the file that keeps a disk's reservation across server restarts. */
+static int open_reservation(const struct disk *disk, int flags)
 {
     char path[DISK_MAX + 16];
 
     snprintf(path, sizeof(path), ".%s.reservation", disk->name);
-    return openat(folder, path, flags | O_CLOEXEC, 0644);
+    return openat(dir_fd, path, flags | O_CLOEXEC, 0644);
 }
 
-/* An empty file is left by a first reservation that nobody has heard of. */
-static bool load(struct disk *disk)
+/*
+ * Reads a disk's reservation, or logs an error and returns false. An empty file
+ * means "not reserved": the server crashed before it confirmed the first one.
+ */
+static bool load_reservation(struct disk *disk)
 {
-    struct reservation *kept = &disk->reservation;
-    int fd = open_kept(disk, O_RDONLY);
-    char text[KEPT_BYTES + 1] = "";
-    bool good = fd < 0 && errno == ENOENT;
+    struct reservation *stored = &disk->reservation;
+    int fd = open_reservation(disk, O_RDONLY);
+    char text[RESERVATION_BYTES + 1] = "";
+    bool ok = fd < 0 && errno == ENOENT;
 
     if (fd >= 0) {
-        ssize_t len = read(fd, text, KEPT_BYTES);
+        ssize_t len = read(fd, text, RESERVATION_BYTES);
 
-        good = len == 0 || sscanf(text, "%" SCNu64 " %36s", &kept->generation,
-                                  kept->writer) == (text[0] == '0' ? 1 : 2);
+        ok = len == 0 || sscanf(text, "%" SCNu64 " %36s", &stored->generation,
+                                stored->writer) == (text[0] == '0' ? 1 : 2);
         close(fd);
     }
-    if (!good) {
-        nbdkit_error("can't read .%s.reservation; remove it if the VM runs "
-                     "nowhere",
+    if (!ok) {
+        nbdkit_error("cannot read .%s.reservation; remove it if the VM is "
+                     "stopped on all nodes",
                      disk->name);
     }
-    return good;
+    return ok;
 }
 
-/* In place, within one sector: a full folder must not prevent a takeover. */
-static bool save(const struct disk *disk, const struct reservation *wanted)
+/*
+ * Stores a reservation durably, or logs an error and returns false. The file is
+ * overwritten in place, within one sector, so that a full file system cannot
+ * prevent a takeover.
+ */
+static bool save_reservation(const struct disk *disk,
+                             const struct reservation *wanted)
 {
-    int fd = open_kept(disk, O_WRONLY | O_CREAT);
-    char text[KEPT_BYTES];
-    bool good;
+    int fd = open_reservation(disk, O_WRONLY | O_CREAT);
+    char text[RESERVATION_BYTES];
+    bool ok;
 
     snprintf(text, sizeof(text), "%" PRIu64 " %s", wanted->generation,
              wanted->writer);
-    good = fd >= 0 &&
-           dprintf(fd, "%-*s\n", KEPT_BYTES - 1, text) == KEPT_BYTES &&
-           fdatasync(fd) == 0 &&
-           (disk->reservation.generation != 0 || fsync(folder) == 0);
-    if (!good) {
-        nbdkit_error("can't write .%s.reservation: %s", disk->name,
+    ok = fd >= 0 &&
+         dprintf(fd, "%-*s\n", RESERVATION_BYTES - 1, text) ==
+             RESERVATION_BYTES &&
+         fdatasync(fd) == 0 &&
+         (disk->reservation.generation != 0 || fsync(dir_fd) == 0);
+    if (!ok) {
+        nbdkit_error("cannot write .%s.reservation: %s", disk->name,
                      strerror(errno));
     }
     if (fd >= 0) {
         close(fd);
     }
-    return good;
+    return ok;
 }
 
 static struct disk *new_disk(const char *name)
 {
     struct disk *disk = calloc(1, sizeof(*disk));
-    pthread_rwlockattr_t how;
+    pthread_rwlockattr_t attr;
 
     if (!disk) {
         return NULL;
     }
     strcpy(disk->name, name);
-    if (!load(disk)) {
+    if (!load_reservation(disk)) {
         free(disk);
         return NULL;
     }
-    /* Else a busy writer could delay its cut-off for ever. */
-    pthread_rwlockattr_init(&how);
-    pthread_rwlockattr_setkind_np(&how,
+    /* By default, a steady stream of writes would starve a preemption. */
+    pthread_rwlockattr_init(&attr);
+    pthread_rwlockattr_setkind_np(&attr,
                                   PTHREAD_RWLOCK_PREFER_WRITER_NONRECURSIVE_NP);
-    pthread_rwlock_init(&disk->lock, &how);
+    pthread_rwlock_init(&disk->lock, &attr);
     disk->next = disks;
     disks = disk;
     return disk;
@@ -191,10 +202,14 @@ static struct disk *find_disk(const char *name)
 struct export_name {
     char disk[DISK_MAX];
     struct reservation wanted;
-    bool asks, orders;
+    bool is_control; /* The client reserves, releases or queries. */
+    bool modifies;   /* The client reserves or releases. */
 };
 
-/* Copies up to the next @, and steps over that. False: it is too long. */
+/*
+ * Copies the text before the next '@' to `ret_part`, and advances `at` past the
+ * '@'. Returns false if the text does not fit.
+ */
 static bool next_part(const char **at, char *ret_part, size_t size)
 {
     size_t len = strcspn(*at, "@");
@@ -208,11 +223,12 @@ static bool next_part(const char **at, char *ret_part, size_t size)
     return true;
 }
 
-static bool parse(const char *text, struct export_name *name)
+/* Splits an export name into its fields. Returns false if it is invalid. */
+static bool parse_export_name(const char *text, struct export_name *name)
 {
     struct reservation *wanted = &name->wanted;
 
-    name->asks = text && strchr(text, '@') != strrchr(text, '@');
+    name->is_control = text && strchr(text, '@') != strrchr(text, '@');
     if (!text || !next_part(&text, name->disk, sizeof(name->disk)) ||
         !next_part(&text, wanted->writer, sizeof(wanted->writer)) ||
         name->disk[0] == '\0' || name->disk[0] == '.' ||
@@ -221,30 +237,30 @@ static bool parse(const char *text, struct export_name *name)
         text[strspn(text, "0123456789")]) {
         return false;
     }
-    name->orders = text[0] != '\0';
+    name->modifies = text[0] != '\0';
     wanted->generation = strtoull(text, NULL, 10);
-    return !name->asks ||
+    return !name->is_control ||
            (wanted->generation < GENERATION_LIMIT &&
             (wanted->generation == 0) == (wanted->writer[0] == '\0'));
 }
 
-/* Returns the answer; 0: the reservation could not be saved. */
+/* Runs a control command. Returns its reply, or 0 if it cannot be stored. */
 static int64_t reserve(struct disk *disk, const struct export_name *name)
 {
     const struct reservation *wanted = &name->wanted;
-    struct reservation *now = &disk->reservation;
+    struct reservation *current = &disk->reservation;
     bool changes;
-    int64_t answer = 0;
+    int64_t reply = 0;
 
     pthread_rwlock_wrlock(&disk->lock);
-    changes = name->orders && (wanted->generation == 0 ||
-                               wanted->generation >= now->generation);
-    if (!changes || save(disk, wanted)) {
-        *now = changes ? *wanted : *now;
-        answer = ANSWER + (int64_t)now->generation;
+    changes = name->modifies && (wanted->generation == 0 ||
+                                 wanted->generation >= current->generation);
+    if (!changes || save_reservation(disk, wanted)) {
+        *current = changes ? *wanted : *current;
+        reply = REPLY_MAGIC + (int64_t)current->generation;
     }
     pthread_rwlock_unlock(&disk->lock);
-    return answer;
+    return reply;
 }
 
 static void kemari_close(void *handle)
@@ -260,8 +276,8 @@ static void *kemari_open(int readonly)
     struct export_name name;
     struct client *client;
 
-    if (!parse(nbdkit_export_name(), &name)) {
-        nbdkit_error("not an export's name: %s", nbdkit_export_name());
+    if (!parse_export_name(nbdkit_export_name(), &name)) {
+        nbdkit_error("invalid export name: %s", nbdkit_export_name());
         return NULL;
     }
     client = calloc(1, sizeof(*client));
@@ -269,7 +285,7 @@ static void *kemari_open(int readonly)
         return NULL;
     }
     client->fd =
-        openat(folder, name.disk, (readonly ? O_RDONLY : O_RDWR) | O_CLOEXEC);
+        openat(dir_fd, name.disk, (readonly ? O_RDONLY : O_RDWR) | O_CLOEXEC);
     if (client->fd < 0) {
         nbdkit_error("%s: %s", name.disk, strerror(errno));
         free(client);
@@ -277,10 +293,10 @@ static void *kemari_open(int readonly)
     }
     strcpy(client->writer, name.wanted.writer);
     client->disk = find_disk(name.disk);
-    if (client->disk && name.asks) {
-        client->answer = reserve(client->disk, &name);
+    if (client->disk && name.is_control) {
+        client->reply = reserve(client->disk, &name);
     }
-    if (!client->disk || (name.asks && !client->answer)) {
+    if (!client->disk || (name.is_control && !client->reply)) {
         kemari_close(client);
         return NULL;
     }
@@ -291,7 +307,7 @@ static int64_t kemari_get_size(void *handle)
 {
     struct client *client = handle;
 
-    return client->answer ? client->answer : lseek(client->fd, 0, SEEK_END);
+    return client->reply ? client->reply : lseek(client->fd, 0, SEEK_END);
 }
 
 static int transfer(const struct client *client, bool writes, char *buf,
@@ -322,7 +338,7 @@ static int kemari_pread(void *handle, void *buf, uint32_t count,
     return transfer(handle, false, buf, count, offset);
 }
 
-/* nbdkit makes zeroes and FUA of this and of flush. */
+/* nbdkit emulates zeroing and FUA by this callback and kemari_flush(). */
 static int kemari_pwrite(void *handle, const void *buf, uint32_t count,
                          uint64_t offset, uint32_t flags)
 {
@@ -336,7 +352,7 @@ static int kemari_pwrite(void *handle, const void *buf, uint32_t count,
     if (holder[0] == '\0' || strcmp(holder, client->writer) == 0) {
         result = transfer(client, true, (char *)buf, count, offset);
     } else {
-        nbdkit_error("%s: refused a write of '%s': it is reserved for %s",
+        nbdkit_error("%s: refused a write by '%s': the disk is reserved for %s",
                      disk->name, client->writer, holder);
         nbdkit_set_error(EPERM);
     }
@@ -357,7 +373,7 @@ static struct nbdkit_plugin plugin = {
     .longname           = "Kemari: disks that can be reserved for one writer",
     .config             = kemari_config,
     .config_complete    = kemari_config_complete,
-    .config_help        = "dir=FOLDER  each file in it is an export",
+    .config_help        = "dir=DIRECTORY  Export each file in this directory.",
     .open               = kemari_open,
     .close              = kemari_close,
     .get_size           = kemari_get_size,

@@ -1,20 +1,21 @@
 # shellcheck shell=sh
 # SPDX-License-Identifier: GPL-2.0-or-later
 #
-# The part of ocf:kemari:vm that keeps a demote or a stop from ending a guest
-# that is meant to run. It uses the agent's functions and variables.
+# This part of ocf:kemari:vm keeps a demote or a stop from shutting down a guest
+# that has no standby yet. It uses the agent's functions and variables.
 #
-# A copy can take hours. An action must not wait so long, because Pacemaker
-# recovers nothing else meanwhile. So the action fails, with on-fail=block, and
-# goes on in the background. on-fail=block is set only for that failure: a node
-# whose QEMU can't be killed has to be fenced, or its standby waits for ever.
+# A resync can take hours. An action must not wait that long, because Pacemaker
+# recovers nothing else meanwhile. So the action fails with on-fail=block, and
+# the handover completes in the background. on-fail=block is set only for that
+# failure. A node whose QEMU cannot be killed must still be fenced, or its
+# standby would wait forever.
 
 PRIMITIVE="//primitive[@id='$RESOURCE']"
 NODE_STATE="//node_state[@uname='$NODE']"
 BLOCK_NOTE="on-fail is set by Kemari during a drain"
 NOT_CONNECTED=102 # exit codes of cibadmin
 NO_SUCH_OBJECT=105
-TIMED_OUT=124 # of timeout(1)
+TIMED_OUT=124 # exit code of timeout(1)
 SCORE_OWNER=10000 # KMR_SCORE_OWNER
 SCORE_WAIT_S=30
 RETRY_TIMEOUT_MS=7000
@@ -32,7 +33,7 @@ cib_has()
     cib --query --no-children --xpath "$1" >/dev/null
 }
 
-# This is false, too, if the CIB can't be read.
+# Succeeds only if the CIB is readable and nothing matches the XPath $1.
 cib_lacks()
 {
     cib_has "$1"
@@ -47,7 +48,7 @@ names_this_node()
     return 1
 }
 
-# Runs a command, and takes its time off the action's timeout.
+# Runs a command, and subtracts its duration from the action's timeout.
 timed()
 {
     began=$(date +%s%3N)
@@ -57,8 +58,9 @@ timed()
     return "$1"
 }
 
-# ---- a demote for a missing score ----
+# ---- spurious demotes ----
 
+# Waits for this node's promotion score to reach the CIB. Fails on a timeout.
 await_score()
 {
     score="$NODE_STATE//nvpair[@name='master-$RESOURCE'][@value!='']"
@@ -71,8 +73,8 @@ await_score()
     ! cib_lacks "$score"
 }
 
-# The injected result stands in for the one that the pending demote replaced.
-# If the scheduler does not answer in time, the guest stays.
+# Succeeds if the scheduler would now keep this node promoted, or if it times
+# out. The injected promote result overrides the pending demote.
 would_stay_promoted()
 {
     plan=$(timeout 20 crm_simulate --live-check --simulate --output-as=xml \
@@ -84,17 +86,17 @@ would_stay_promoted()
             >/dev/null 2>&1
 }
 
-# When a node joins, the CIB can lack the attributes of other nodes for a
-# moment. Pacemaker then demotes their primaries for want of a score. The score
+# Succeeds if the demote has no cause but a missing promotion score. When a node
+# joins, the CIB can briefly lack the attributes of the other nodes. The score
 # may be back by now, so only the scheduler can tell whether that was the cause.
-demote_is_mistaken()
+demote_is_spurious()
 {
     ! names_this_node "${OCF_RESKEY_CRM_meta_notify_stop_uname:-} \
 ${OCF_RESKEY_CRM_meta_notify_promote_uname:-}" || return
     case $(timeout 5 attrd_updater --query --name "master-$RESOURCE" \
         --node "$NODE" 2>/dev/null) in
     *"value=\"$SCORE_OWNER\""*) ;;
-    *value=\"[-0-9]*) return 1 ;; # the guest has left already
+    *value=\"[-0-9]*) return 1 ;; # The guest has already moved.
     esac
     ! timed await_score || timed would_stay_promoted
 }
@@ -110,8 +112,9 @@ failure_of()
 $2//nvpair[@name='fail-count-$RESOURCE#$1_0'][@value!=''][@value!='0']"
 }
 
-# Fails if the operator has chosen another on-fail. It has to be an attribute
-# of <op>: anywhere else failure-timeout would end the block.
+# Sets on-fail=block for the current action. Fails if the administrator has set
+# another value. on-fail must be an attribute of <op>; anywhere else,
+# failure-timeout would lift the block.
 block()
 {
     op="$PRIMITIVE/operations/op[@name='$__OCF_ACTION']"
@@ -141,41 +144,42 @@ unblock()
 
 # ---- the drain ----
 
-# The resource is disabled or deleted, the quorum is lost and the policy says
-# stop, the whole cluster shuts down, or this node can't wait any longer.
-must_end()
+# Succeeds if the guest must be shut down: the resource is disabled or deleted,
+# quorum is lost and the policy is to stop, the whole cluster is shutting down,
+# or this node has been shutting down for SHUTDOWN_WAIT_S.
+must_shut_down()
 {
     shutdown="nvpair[@name='shutdown'][@value>0]"
-    is_to_end || cib_has "/cib[not($PRIMITIVE) or \
+    is_disabled || cib_has "/cib[not($PRIMITIVE) or \
 (@have-quorum=0 and not(//nvpair[@name='no-quorum-policy']\
 [@value='freeze' or @value='ignore'])) or \
 $NODE_STATE//${shutdown}[@value<$(($(date +%s) - SHUTDOWN_WAIT_S)) or \
 not(//node_state[@crmd!='offline'][@crmd!='0'][not(.//$shutdown)])]]"
 }
 
-# This node is in standby, and not all are. The guest then waits, even if no
-# other node can take it now.
+# Succeeds if this node is in standby mode and another node is not. The guest
+# then keeps running, even if no other node can take it yet.
 only_some_in_standby()
 {
     standby="instance_attributes/nvpair[@name='standby']\
 [@value='on' or @value='true' or @value='yes' or @value='1']"
     cib_has "//nodes[node[@uname='$NODE']/$standby][node[not($standby)]]" &&
-        ! must_end
+        ! must_shut_down
 }
 
-ask_briefly()
+retry_demote()
 {
     TIMEOUT_MS=$RETRY_TIMEOUT_MS
-    ask_kemarid demote if-stuck=report
+    call_kemarid demote if-stuck=report
     set -- $?
     TIMEOUT_MS=${OCF_RESKEY_CRM_meta_timeout:-$TIMEOUT_MS}
     return "$1"
 }
 
-# Succeeds when the guest has left or ended. Fails when the operator has cleaned
-# the failure up, or Pacemaker is gone. The demote is repeated because a
-# restarted kemarid does not know of it.
-await_departure()
+# Waits until the guest has moved or stopped. Fails if the administrator cleans
+# up the failure, or if Pacemaker exits. The demote is repeated because kemarid
+# forgets it when it restarts.
+await_handover()
 {
     while sleep 1; do
         cib_has "$failure"
@@ -183,18 +187,19 @@ await_departure()
         "$NO_SUCH_OBJECT") return 1 ;;
         "$NOT_CONNECTED") pidof pacemakerd >/dev/null || return 1 ;;
         esac
-        if must_end; then
-            ask_kemarid stop if-stuck=end-now && return
-        elif ask_briefly; then
+        if must_shut_down; then
+            call_kemarid stop if-stuck=end-now && return
+        elif retry_demote; then
             # A node that shuts down gets no stop after the cleanup.
             if names_this_node "${OCF_RESKEY_CRM_meta_notify_stop_uname:-}"; then
-                ask_kemarid stop if-stuck=report || continue
+                call_kemarid stop if-stuck=report || continue
             fi
             return 0
         fi
     done
 }
 
+# Completes a blocked drain in the background, and then cleans up its failure.
 finish_drain()
 {
     failure=$(failure_of "$__OCF_ACTION" "$NODE_STATE")
@@ -204,7 +209,7 @@ finish_drain()
         cib_has "($failure)[not(@op-status=-1)]" && break
         sleep 1
     done
-    if await_departure; then
+    if await_handover; then
         while cib_has "$failure"; do
             timeout 60 crm_resource --cleanup --resource "$RESOURCE" \
                 --node "$NODE"
@@ -214,17 +219,17 @@ finish_drain()
     unblock
 }
 
-# A demote or a stop. Arguments as for ask_kemarid.
+# Runs a demote or a stop. The arguments are those of call_kemarid.
 drain()
 {
     if timed only_some_in_standby; then
         set -- "$@" waits=1
     fi
-    timed ask_kemarid_with_nodes "$@" if-stuck=report
+    timed call_kemarid_with_nodes "$@" if-stuck=report
     rc=$?
-    [ "$rc" -eq "$STILL_HERE" ] || return "$rc"
-    if timed must_end || ! timed block; then
-        ask_kemarid_with_nodes "$@" if-stuck=end-now
+    [ "$rc" -eq "$HANDOVER_PENDING" ] || return "$rc"
+    if timed must_shut_down || ! timed block; then
+        call_kemarid_with_nodes "$@" if-stuck=end-now
         return
     fi
     ocf_exit_reason "%s" "${reason:-}"

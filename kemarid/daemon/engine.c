@@ -359,7 +359,7 @@ void kmr_vm_order(struct kmr_vm *vm, const struct kmr_effect *effect)
     case KMR_ORDER_CUT_OFF:
         kmr_input_expect(vm);
         err = kmr_reserve_run(vm,
-                              effect->order == KMR_ORDER_CUT_OFF ? "cut-off"
+                              effect->order == KMR_ORDER_CUT_OFF ? "preempt"
                                                                  : "take",
                               on_reserved);
         if (!err) {

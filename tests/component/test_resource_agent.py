@@ -220,9 +220,9 @@ def test_whether_drain_gives_up(workdir, quorum, shutdown_ages, gives_up):
     script = """
         NODE=node1 RESOURCE=vm0
         . "$0"
-        is_to_end() { false; }
+        is_disabled() { false; }
         cib_has() { xmllint --xpath "$1" cib.xml >&2; }
-        must_end && echo yes || echo no
+        must_shut_down && echo yes || echo no
     """
     assert run("sh", "-c", script, build.TOP / "resource-agents/drain.sh",
                cwd=workdir, stderr=None).strip() == gives_up

@@ -96,18 +96,18 @@ def test_preemption_waits_for_writes_in_flight(server, workdir):
     with subprocess.Popen(qemu_io(disk + "@a", f"write -P {ord('S')} 0 4k")):
         wait_for("the old holder's write to reach the server",
                  lambda: "slow write" in server.log.read_text(), 30)
-        reserve("cut-off", "7", disk + "@b")
+        reserve("preempt", "7", disk + "@b")
         assert server.image.read_bytes()[:1] == b"S"
         assert succeeds(disk + "@b", "write -P 1 0 4k")
     assert succeeds(disk, "read -P 1 0 4k"), "the old write came last"
     assert not succeeds(disk + "@a")
-    reserve("cut-off", "7", disk + "@b")  # The command is idempotent.
+    reserve("preempt", "7", disk + "@b")  # The command is idempotent.
 
 
 def test_stale_command_is_refused_after_a_server_crash(server):
     disk = server.start()
     reserve("take", "5", disk + "@a")
-    reserve("cut-off", "7", disk + "@b")
+    reserve("preempt", "7", disk + "@b")
     server.kill()
     disk = server.start()
     with pytest.raises(base.LabError, match="under generation 7"):
@@ -133,5 +133,5 @@ def test_bad_export_names_are_refused(server, workdir):
 
 def test_server_that_accepts_any_name_is_not_trusted(server):
     disk = server.start("file", server.image)
-    with pytest.raises(base.LabError, match="can't reserve"):
-        reserve("cut-off", "9", disk + "@a")
+    with pytest.raises(base.LabError, match="support reservations"):
+        reserve("preempt", "9", disk + "@a")

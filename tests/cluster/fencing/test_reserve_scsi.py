@@ -105,18 +105,18 @@ def slow_write():
 def preempt_and_write(program=RESERVE):
     """B preempts A and writes "n". Returns what was still in flight between."""
     assert writes_in_flight(), "this machine is too slow for the test"
-    reserve(f"cut-off 9 {B}", program)
+    reserve(f"preempt 9 {B}", program)
     in_flight = writes_in_flight()
     shell(write_command(B, "n"))
     return in_flight
 
 
 def test_preemption_needs_a_reservation():
-    assert_refused(f"cut-off 1 {B}", "fence that node")
+    assert_refused(f"preempt 1 {B}", "fence that node")
 
 
 def test_only_the_holder_writes():
-    run(f"{RESERVE} cut-off 1 {B}")  # This leaves B with a key; C has none.
+    run(f"{RESERVE} preempt 1 {B}")  # This leaves B with a key; C has none.
     reserve(f"take 1 {A}")
     assert "reserved, generation 1" in reserve(f"show {C}")
     assert writers() == [A]
@@ -129,10 +129,10 @@ def test_only_the_holder_writes():
 def test_only_a_newer_generation_moves_the_reservation():
     reserve(f"take 1 {A}")
     reserve(f"take 2 {A}")
-    reserve(f"cut-off 3 {B}")
+    reserve(f"preempt 3 {B}")
     assert writers() == [B]
-    reserve(f"cut-off 3 {B}")  # The command is idempotent.
-    for command in "take", "cut-off":
+    reserve(f"preempt 3 {B}")  # The command is idempotent.
+    for command in "take", "preempt":
         assert_refused(f"{command} 2 {A}", "reserved under generation 3")
     assert_refused(f"take 3 {C}", "another node")
     assert writers() == [B]
@@ -167,12 +167,12 @@ def test_write_under_an_earlier_key_is_not_aborted():
 
 def test_unfinished_preemption_does_not_count():
     with slow_write():
-        pid = shell(f"{RESERVE} cut-off 2 {B} >/dev/null 2>&1 & echo $!")
+        pid = shell(f"{RESERVE} preempt 2 {B} >/dev/null 2>&1 & echo $!")
         wait_for("the preemption to begin", lambda: f"{iscsi.NAME}:node2" in
                  shell(f"cat {iscsi.STORE}/pr/res_holder"), 30, 0.5)
-        assert_refused(f"cut-off 3 {C}", "fence that node")
+        assert_refused(f"preempt 3 {C}", "fence that node")
         shell(f"kill -9 {pid}")
-        assert_refused(f"cut-off 2 {B}", "fence that node")
+        assert_refused(f"preempt 2 {B}", "fence that node")
     reserve(f"take 3 {C}")
     assert writers() == [C]
 
@@ -186,21 +186,21 @@ def test_foreign_reservation_is_refused(key, kind):
         sg_persist --out --register-ignore --param-sark={key} {B}
         sg_persist --out --reserve --param-rk={key} --prout-type={kind} {B}""")
     for command in "show", "take 5", "release":
-        assert_refused(f"{command} {A}", f"{A}: somebody else has reserved it")
+        assert_refused(f"{command} {A}", f"{A}: another program has reserved")
     shell(f"sg_persist --out --clear --param-rk={key} {B}")
 
 
 def test_only_whole_scsi_disks_are_accepted():
     shell(f"addpart {A} 1 2048 2048")
     for disk in A + "1", "/dev/mapper/lun", "/dev/vda":
-        assert_refused(f"take 5 {disk}", f"{disk}: it is not a whole SCSI disk")
+        assert_refused(f"take 5 {disk}", f"{disk}: not a whole SCSI disk")
     shell(f"delpart {A} 1")
 
 
 def test_disk_under_the_device_mapper_is_refused():
     shell("dmsetup create user --noudevrules --noudevsync "
           f"--table '0 8 linear {A} 0'")
-    assert_refused(f"take 5 {A}", "is a part of dm-")
+    assert_refused(f"take 5 {A}", "as a part of dm-")
     shell("dmsetup remove --noudevsync user")
 
 
@@ -225,7 +225,7 @@ def test_standby_opens_the_disk_before_it_may_write():
         output = execute(f"read -P {ord('a')} 0 4k")
         assert "read 4096/4096" in output and "failed" not in output
         assert "write failed" in execute("write 0 4k")
-        reserve(f"cut-off 2 {B}")
+        reserve(f"preempt 2 {B}")
         assert "wrote 4096/4096" in execute(f"write -P {ord('q')} 0 4k")
         assert first_byte(A) == "q"
 
@@ -253,5 +253,5 @@ def test_needs_only_cap_sys_rawio_and_read_access():
     reserve(f"take 1 {A}")
     assert_refused(f"show {B}", "CAP_SYS_RAWIO",
                    confined(granted - {"CAP_SYS_RAWIO"}))
-    for command in "show", "cut-off 2", "take 3", "release":
+    for command in "show", "preempt 2", "take 3", "release":
         reserve(f"{command} {B}", confined(["CAP_SYS_RAWIO"]))
