@@ -1,45 +1,45 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 # kemarid and kemarictl; included by Makefile.am after kemarid/io.mk.
 kemari_core_sources = \
-	kemarid/core/answer.c kemarid/core/answer.h \
-	kemarid/core/advice.c \
-	kemarid/core/alone.c \
+	kemarid/core/ocf.c kemarid/core/ocf.h \
+	kemarid/core/wait_reason.c \
+	kemarid/core/nonpromotable.c \
 	kemarid/core/claim.c \
-	kemarid/core/closing.c \
-	kemarid/core/colour.h \
+	kemarid/core/guest_shutdown.c \
+	kemarid/core/health_color.h \
 	kemarid/core/consensus.c kemarid/core/consensus.h \
-	kemarid/core/consensus_others.c kemarid/core/consensus_priv.h \
+	kemarid/core/consensus_peers.c kemarid/core/consensus_peers.h \
 	kemarid/core/disks.c kemarid/core/disks.h \
-	kemarid/core/fact.c \
+	kemarid/core/liveness.c \
 	kemarid/core/group.c kemarid/core/group.h \
-	kemarid/core/health.c kemarid/core/health.h kemarid/core/verdict.h \
+	kemarid/core/health.c kemarid/core/health.h kemarid/core/health_verdict.h \
 	kemarid/core/heartbeat.c kemarid/core/heartbeat.h \
-	kemarid/core/life.c kemarid/core/life.h \
-	kemarid/core/limits.h \
+	kemarid/core/process.c kemarid/core/process.h \
+	kemarid/core/timeouts.h \
 	kemarid/core/message.c kemarid/core/message.h \
-	kemarid/core/moves.c kemarid/core/moves.h \
+	kemarid/core/move_history.c kemarid/core/move_history.h \
 	kemarid/core/network.c kemarid/core/network.h \
 	kemarid/core/nodefence.c kemarid/core/nodefence.h \
-	kemarid/core/outbox.c kemarid/core/outbox.h \
+	kemarid/core/vote_queue.c kemarid/core/vote_queue.h \
 	kemarid/core/owner.c \
-	kemarid/core/owner_consider.c \
+	kemarid/core/owner_reconcile.c \
 	kemarid/core/owner_engine.c \
 	kemarid/core/owner_network.c \
 	kemarid/core/pair.c kemarid/core/pair.h kemarid/core/pair_priv.h \
 	kemarid/core/pair_step.c \
 	kemarid/core/phase.c \
-	kemarid/core/place.c \
+	kemarid/core/placement.c \
 	kemarid/core/promote.c \
 	kemarid/core/record.c kemarid/core/record.h \
 	kemarid/core/replica.c kemarid/core/replica.h \
 	kemarid/core/replica_boot.c \
-	kemarid/core/replica_step.c \
-	kemarid/core/reserve.c \
+	kemarid/core/replica_lifecycle.c \
+	kemarid/core/reservation.c \
 	kemarid/core/standby.c \
 	kemarid/core/step.c \
 	kemarid/core/text.c kemarid/core/text.h \
-	kemarid/core/trouble.c kemarid/core/trouble.h kemarid/core/verify.h \
-	kemarid/core/wire.c kemarid/core/wire.h kemarid/core/wire_walk.h
+	kemarid/core/guest_fault.c kemarid/core/guest_fault.h kemarid/core/verify.h \
+	kemarid/core/wire.c kemarid/core/wire.h kemarid/core/wire_codec.h
 
 # compiled once: for kemarid, the simulator and the unit tests
 noinst_LIBRARIES += kemarid/libkmrcore.a

@@ -36,7 +36,7 @@ const char *kmr_hw_kind_text(enum kmr_hw_kind kind)
 
 static uint64_t hash(uint64_t sum, const char *text)
 {
-    return kmr_sum(sum, text, strlen(text));
+    return kmr_fnv1a(sum, text, strlen(text));
 }
 
 static void unknown(struct kmr_hw_finding *finding, const char *why)
@@ -262,7 +262,7 @@ void kmr_hw_decode(const struct kmr_hw_record *record,
     case KMR_HW_LINK:
         f->class = KMR_HW_INFO;
         f->kind = KMR_HW_K_LINK;
-        f->key = hash(KMR_SUM_START, record->text);
+        f->key = hash(KMR_FNV1A_INIT, record->text);
         f->down = record->number[KMR_HW_UP_AT] == 0;
         return;
     case KMR_HW_LOST:

@@ -111,7 +111,7 @@ static int replay(const struct kmr_config *config, const char *path, bool dump,
             cpu_us(&after) - cpu_us(&before),
             offline->start_us ? kmr_now_us() - offline->start_us : 0,
             after.ru_maxrss,
-            kmr_colour_text(kmr_policy_health(&offline->monitor.policy)));
+            kmr_color_text(kmr_policy_health(&offline->monitor.policy)));
     return 0;
 }
 

@@ -37,11 +37,11 @@ uint64_t kmr_policy_deadline(const struct kmr_policy *policy)
     return policy->deadline_us;
 }
 
-enum kmr_colour kmr_policy_health(const struct kmr_policy *policy)
+enum kmr_color kmr_policy_health(const struct kmr_policy *policy)
 {
-    return policy->reds > 0      ? KMR_COLOUR_RED
-           : policy->yellows > 0 ? KMR_COLOUR_YELLOW
-                                 : KMR_COLOUR_GREEN;
+    return policy->reds > 0      ? KMR_COLOR_RED
+           : policy->yellows > 0 ? KMR_COLOR_YELLOW
+                                 : KMR_COLOR_GREEN;
 }
 
 static void expect(struct kmr_policy *policy, uint64_t at_us)
@@ -124,9 +124,9 @@ static bool node_moves(const struct kmr_policy *policy)
 
 /* Red is for the whole node, and its guests leave it: not for what only some
  * of them use. */
-static enum kmr_colour colour_of(enum kmr_verdict word)
+static enum kmr_color colour_of(enum kmr_verdict word)
 {
-    return word >= KMR_VERDICT_MOVE_NODE ? KMR_COLOUR_RED : KMR_COLOUR_YELLOW;
+    return word >= KMR_VERDICT_MOVE_NODE ? KMR_COLOR_RED : KMR_COLOR_YELLOW;
 }
 
 static void worsen(struct step *step, struct kmr_policy_source *source,
@@ -139,7 +139,7 @@ static void worsen(struct step *step, struct kmr_policy_source *source,
     uint64_t again_us;
 
     expect(policy, policy->now_us + policy->limits.recover_ms * MS_US);
-    if (word <= source->issued && source->health > KMR_COLOUR_GREEN) {
+    if (word <= source->issued && source->health > KMR_COLOR_GREEN) {
         return; /* said */
     }
     snprintf(name, sizeof(name), "%s%s%s", kind, source->name[0] ? " " : "",
@@ -165,7 +165,7 @@ static void worsen(struct step *step, struct kmr_policy_source *source,
         if (source->wanted == KMR_VERDICT_NOTE) {
             source->wanted = word;
             policy->withheld++;
-            kmr_policy_set_health(policy, source, KMR_COLOUR_YELLOW);
+            kmr_policy_set_health(policy, source, KMR_COLOR_YELLOW);
             say(step, KMR_VERDICT_DEGRADE, source,
                 "%s: %s; %s held back for %llu s: too many moves", name, why,
                 kmr_verdict_text(word),
@@ -258,11 +258,11 @@ static void count_errors(struct step *step, struct kmr_policy_source *source,
         return; /* held back already */
     }
     if (reached(source->fill, rate->count)) {
-        if (source->issued >= full && source->health > KMR_COLOUR_GREEN) {
+        if (source->issued >= full && source->health > KMR_COLOR_GREEN) {
             return;
         }
     } else if (f->warned || reached(source->fill, yellow_from(policy, rate))) {
-        if (source->health > KMR_COLOUR_GREEN) {
+        if (source->health > KMR_COLOR_GREEN) {
             return;
         }
         full = KMR_VERDICT_DEGRADE;
@@ -337,7 +337,7 @@ static void find_link(struct step *step, struct kmr_policy_source *source,
     source->down = f->down;
     source->last_us = policy->now_us;
     if (!f->down) {
-        if (source->health == KMR_COLOUR_GREEN ||
+        if (source->health == KMR_COLOR_GREEN ||
             policy->now_us - source->down_us >=
                 policy->limits.link_down_ms * MS_US) {
             note(step, source, "has its carrier again");
@@ -353,7 +353,7 @@ static void find_link(struct step *step, struct kmr_policy_source *source,
              source->fill, limit);
     if (reached(source->fill, policy->limits.flaps.count)) {
         worsen(step, source, KMR_VERDICT_MOVE_PAIR, why);
-    } else if (is_new || source->health == KMR_COLOUR_GREEN) {
+    } else if (is_new || source->health == KMR_COLOR_GREEN) {
         note(step, source, why);
     }
 }
@@ -506,7 +506,7 @@ static void tick_source(struct step *step, struct kmr_policy_source *source)
             source->wanted = KMR_VERDICT_NOTE; /* it got better meanwhile */
         }
     }
-    if (source->health == KMR_COLOUR_GREEN || source->down) {
+    if (source->health == KMR_COLOR_GREEN || source->down) {
         return;
     }
     left = kmr_policy_fill_at(source, rate, policy->now_us) - low;
@@ -521,7 +521,7 @@ static void tick_source(struct step *step, struct kmr_policy_source *source)
         expect(policy, quiet_us);
         return;
     }
-    kmr_policy_set_health(policy, source, KMR_COLOUR_GREEN);
+    kmr_policy_set_health(policy, source, KMR_COLOR_GREEN);
     source->issued = KMR_VERDICT_NOTE;
     source->wanted = KMR_VERDICT_NOTE;
     say(step, KMR_VERDICT_NOTE, source, "%s%s%s: quiet again",

@@ -20,8 +20,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "core/colour.h"
-#include "core/verdict.h"
+#include "core/health_color.h"
+#include "core/health_verdict.h"
 #include "mce-monitor/hwdecode.h"
 #include "common/health_limits.h"
 
@@ -34,7 +34,7 @@
 
 struct kmr_hw_verdict {
     enum kmr_verdict word;
-    enum kmr_colour health;       /* the node's, from now on */
+    enum kmr_color health;        /* the node's, from now on */
     uint64_t record_us;           /* of the record that led to it; 0: none */
     char scope[KMR_POLICY_SCOPE]; /* "node", "block:8:16", "link:eth1" */
     char reason[KMR_POLICY_REASON];
@@ -45,7 +45,7 @@ struct kmr_policy_source {
     enum kmr_hw_kind kind;
     bool uncorrected; /* another bucket than for corrected errors */
     uint64_t key;
-    enum kmr_colour health;
+    enum kmr_color health;
     enum kmr_verdict issued; /* the gravest since it was green */
     enum kmr_verdict wanted; /* NOTE: none is held back */
     bool down;               /* K_LINK: no carrier since down_us */
@@ -97,7 +97,7 @@ unsigned kmr_policy_step(struct kmr_policy *policy,
 /* Step again at this time at the latest; 0: not before the next record. */
 uint64_t kmr_policy_deadline(const struct kmr_policy *policy);
 
-enum kmr_colour kmr_policy_health(const struct kmr_policy *policy);
+enum kmr_color kmr_policy_health(const struct kmr_policy *policy);
 /* What guests that use it are kept away from as long as it lasts, one source
  * after the other, for a kemarid that was restarted. `*at`: 0, then as it was
  * left. False: there are no more. */

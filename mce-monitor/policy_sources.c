@@ -7,13 +7,13 @@
 
 void kmr_policy_set_health(struct kmr_policy *policy,
                            struct kmr_policy_source *source,
-                           enum kmr_colour health)
+                           enum kmr_color health)
 {
-    policy->reds -= source->health == KMR_COLOUR_RED;
-    policy->yellows -= source->health == KMR_COLOUR_YELLOW;
+    policy->reds -= source->health == KMR_COLOR_RED;
+    policy->yellows -= source->health == KMR_COLOR_YELLOW;
     source->health = health;
-    policy->reds += health == KMR_COLOUR_RED;
-    policy->yellows += health == KMR_COLOUR_YELLOW;
+    policy->reds += health == KMR_COLOR_RED;
+    policy->yellows += health == KMR_COLOR_YELLOW;
 }
 
 const struct kmr_rate *kmr_policy_rate(const struct kmr_policy *policy,
@@ -159,7 +159,7 @@ struct kmr_policy_source *kmr_policy_add(struct kmr_policy *policy,
     struct kmr_policy_source *table = table_of(policy, kind, &count);
     struct kmr_policy_source *source = victim(policy, table, count);
     /* Where all are ill, the node's health must not get better by that. */
-    enum kmr_colour health = source->used ? source->health : KMR_COLOUR_GREEN;
+    enum kmr_color health = source->used ? source->health : KMR_COLOR_GREEN;
 
     memset(source, 0, sizeof(*source));
     source->used = true;
@@ -178,7 +178,7 @@ void kmr_policy_why(const struct kmr_policy *policy, char *ret_text,
     unsigned said = 0;
 
     ret_text[0] = '\0';
-    for (int health = KMR_COLOUR_RED; health > KMR_COLOUR_GREEN; health--) {
+    for (int health = KMR_COLOR_RED; health > KMR_COLOR_GREEN; health--) {
         for (unsigned i = 0; i < KMR_POLICY_SOURCES + KMR_POLICY_PAGES; i++) {
             const struct kmr_policy_source *source =
                 i < KMR_POLICY_SOURCES ? &policy->sources[i]
@@ -191,7 +191,7 @@ void kmr_policy_why(const struct kmr_policy *policy, char *ret_text,
             snprintf(ret_text + used, size - used, "%s%s%s%s %s",
                      used ? ", " : "", kmr_hw_kind_text(source->kind),
                      source->name[0] ? " " : "", source->name,
-                     kmr_colour_text(source->health));
+                     kmr_color_text(source->health));
         }
     }
 }

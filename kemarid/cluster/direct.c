@@ -76,7 +76,7 @@ struct kmr_direct {
 
 struct letter {
     uint32_t nodeid;
-    enum kmr_beats beats;
+    enum kmr_reachability beats;
     size_t len; /* 0: about beats */
     uint8_t data[];
 };
@@ -328,7 +328,7 @@ static void count(struct kmr_direct *direct, struct group *group)
     for (unsigned i = 0; any && i < group->count; i++) {
         struct member *member = &group->list[i];
         struct kmr_detector *detector = &member->detector;
-        enum kmr_beats before = detector->state;
+        enum kmr_reachability before = detector->state;
 
         if (kmr_heartbeat_tick(detector, direct->beat_ms, direct->silent_ms)) {
             send_heartbeat(direct, group, QUERY,

@@ -45,7 +45,7 @@ void kmr_config_init(struct kmr_config *config)
     config->verify_mib_s = VERIFY_MIB_S;
     config->interval_ms = INTERVAL_MS;
     config->max_in_flight = 1;
-    config->limits = kmr_limits_default();
+    config->limits = kmr_timeouts_default();
     kmr_health_limits_init(&config->health);
     config->moves = kmr_move_limits_default();
     config->network_probes = true;
@@ -71,7 +71,7 @@ static const char *const level_names[] = {
 };
 static const char *const remedy_names[] = {
 #define X(name, text) text,
-    KMR_REMEDIES(X)
+    KMR_RECOVERY_ACTIONS(X)
 #undef X
         NULL,
 };
@@ -96,7 +96,7 @@ static const struct setting {
     const char *const *names;
 } settings[] = {
 #define AT(member) offsetof(struct kmr_config, member)
-#define BIT(name) (1u << KMR_REMEDY_##name)
+#define BIT(name) (1u << KMR_RECOVERY_##name)
     { "node.name", TEXT, AT(node_name), 0, 0, NULL },
     { "node.replication_address", TEXT, AT(replication_address), 0, 0, NULL },
     { "node.replication_ports", PORTS, AT(port_first), 1024, 65535, NULL },
@@ -140,7 +140,7 @@ static const struct setting {
     { "log.level", CHOICE, AT(log_level), 0, UINT32_MAX, level_names },
 #define X(name, least, preset, most) \
     { "limits." #name "_ms", MS, AT(limits.name##_ms), (least), (most), NULL },
-    KMR_LIMITS(X)
+    KMR_TIMEOUTS(X)
 #undef X
 #undef BIT
 #undef AT

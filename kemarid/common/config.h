@@ -11,9 +11,9 @@
 #include <stdint.h>
 
 #include "core/health.h"
-#include "core/limits.h"
+#include "core/timeouts.h"
 #include "common/health_limits.h"
-#include "core/trouble.h"
+#include "core/guest_fault.h"
 
 #define KMR_CONFIG_TEXT 256
 #define KMR_CONFIG_LINE_MAX 1024
@@ -49,7 +49,7 @@ struct kmr_config {
     unsigned settle_ms;                 /* [fencing] 0 .. 120000 */
     char log_file[KMR_CONFIG_TEXT];     /* [log] file */
     int log_level;                      /* [log] level */
-    struct kmr_limits limits;           /* [limits] NAME_ms */
+    struct kmr_timeouts limits;         /* [limits] NAME_ms */
     struct kmr_health_limits health;    /* [health] */
     struct kmr_move_limits moves;       /* [health] parallel_moves, ... */
     char priority[KMR_CONFIG_LINE_MAX]; /* [health] priority = VM VM ... */

@@ -38,10 +38,10 @@ static bool can_do_without_us(const struct kmr_pair *pair,
         const struct kmr_voter *voter = &record->voters[i];
         const struct kmr_peer *peer = kmr_pair_peer(pair, voter->node);
 
-        if (!kmr_text_same(voter->node, pair->node) &&
+        if (!kmr_text_equal(voter->node, pair->node) &&
             (!peer || !peer->present ||
-             !kmr_text_same(kmr_consensus_id_of(&pair->agreed, voter->node),
-                            voter->id))) {
+             !kmr_text_equal(kmr_consensus_id_of(&pair->agreed, voter->node),
+                             voter->id))) {
             return false;
         }
     }
@@ -65,7 +65,7 @@ static bool remove_left_over(const struct kmr_pair *pair,
         const char *node = next->voters[i].node;
         const struct kmr_peer *peer = kmr_pair_peer(pair, node);
 
-        if (!kmr_text_same(node, pair->node) && (!peer || !peer->present)) {
+        if (!kmr_text_equal(node, pair->node) && (!peer || !peer->present)) {
             kmr_record_remove_voter(next, node);
             return true;
         }
@@ -77,7 +77,7 @@ static bool remove_left_over(const struct kmr_pair *pair,
 static bool change_voters(const struct kmr_pair *pair, struct kmr_record *next)
 {
     const struct kmr_consensus *agreed = &pair->agreed;
-    bool votes = kmr_consensus_votes(agreed);
+    bool votes = kmr_consensus_is_voter(agreed);
 
     if (pair->leaving) {
         if (!kmr_record_voter(next, pair->node) ||
@@ -96,7 +96,7 @@ static bool change_voters(const struct kmr_pair *pair, struct kmr_record *next)
         const struct kmr_voter *voter = kmr_record_voter(next, peer->node);
 
         if (peer->node[0] != '\0' && peer->present && id[0] != '\0' &&
-            (!voter || !kmr_text_same(voter->id, id)) &&
+            (!voter || !kmr_text_equal(voter->id, id)) &&
             kmr_record_add_voter(next, peer->node, id)) {
             return true;
         }
@@ -109,11 +109,11 @@ static bool make_record(const struct kmr_pair *pair, enum kmr_claim claim,
                         struct kmr_record *ret_next)
 {
     const struct kmr_record *record = &pair->agreed.record;
-    const struct kmr_voter *gone = kmr_consensus_alone_without(&pair->agreed);
+    const struct kmr_voter *gone = kmr_consensus_fenced_peer(&pair->agreed);
     bool same = claim == KMR_CLAIM_DOWN || claim == KMR_CLAIM_VOTERS;
 
     kmr_record_next(record, same ? record->owner.id : pair->instance, ret_next);
-    ret_next->mode = KMR_MODE_SOLO;
+    ret_next->mode = KMR_MODE_DEGRADED;
     switch (claim) {
     case KMR_CLAIM_NONE:
         return false;
@@ -122,7 +122,7 @@ static bool make_record(const struct kmr_pair *pair, enum kmr_claim claim,
         ret_next->reserved = pair->disks.reserved;
         set_self(pair, &ret_next->owner);
         break;
-    case KMR_CLAIM_SOLO:
+    case KMR_CLAIM_DEGRADED:
     case KMR_CLAIM_TAKEOVER:
         set_self(pair, &ret_next->owner);
         break;
@@ -142,7 +142,7 @@ static bool make_record(const struct kmr_pair *pair, enum kmr_claim claim,
         ret_next->data = record->data;
         return change_voters(pair, ret_next);
     }
-    kmr_replica_record(pair, claim, ret_next);
+    kmr_replica_fill_record(pair, claim, ret_next);
     if (gone) {
         kmr_record_remove_voter(ret_next, gone->node);
     }
@@ -158,7 +158,7 @@ bool kmr_claim_voters_wanted(const struct kmr_pair *pair)
 }
 
 /* R8, with the resource's parameters */
-enum kmr_gate kmr_pair_may_boot(const struct kmr_pair *pair)
+enum kmr_blocker kmr_pair_may_boot(const struct kmr_pair *pair)
 {
     const struct kmr_record *record = &pair->agreed.record;
 
@@ -167,12 +167,12 @@ enum kmr_gate kmr_pair_may_boot(const struct kmr_pair *pair)
     }
     /* The next record would call every node's copy current. */
     if (record->own_disks && !kmr_record_is_forced(record)) {
-        return KMR_GATE_NOT_SHARED;
+        return KMR_BLOCKER_NOT_SHARED;
     }
     return kmr_record_may_boot(record, pair->node);
 }
 
-void kmr_claim_make(struct kmr_step *step, enum kmr_claim claim)
+void kmr_claim_propose(struct kmr_step *step, enum kmr_claim claim)
 {
     struct kmr_pair *pair = step->pair;
     struct kmr_consensus_out out = { .count = 0 };
@@ -190,7 +190,7 @@ void kmr_claim_make(struct kmr_step *step, enum kmr_claim claim)
     pair->proposed |= claim == KMR_CLAIM_PAIR;
     kmr_consensus_claim(&pair->agreed, &next, step->event->now_ms,
                         step->event->fresh, &out);
-    kmr_claim_out(step, &out);
+    kmr_claim_apply_output(step, &out);
 }
 
 bool kmr_claim_may_force(struct kmr_step *step)
@@ -198,12 +198,12 @@ bool kmr_claim_may_force(struct kmr_step *step)
     const struct kmr_pair *pair = step->pair;
 
     if (kmr_phase_has_qemu(pair->phase)) {
-        kmr_step_note(step, "not forced: a QEMU of it is here");
+        kmr_step_log(step, "not forced: a QEMU of it is here");
         return false;
     }
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
         if (pair->peers[i].present && pair->peers[i].has_qemu) {
-            kmr_step_note(step, "not forced: another node has a QEMU of it");
+            kmr_step_log(step, "not forced: another node has a QEMU of it");
             return false;
         }
     }
@@ -215,7 +215,7 @@ bool kmr_claim_may_force(struct kmr_step *step)
  * anybody: the generation is beyond all that the others may decide meanwhile,
  * and this node is the only voter.
  */
-void kmr_claim_force(struct kmr_step *step, const struct kmr_data *data)
+void kmr_claim_force(struct kmr_step *step, const struct kmr_data_version *data)
 {
     struct kmr_pair *pair = step->pair;
     struct kmr_consensus_out out = { .count = 0 };
@@ -226,8 +226,8 @@ void kmr_claim_force(struct kmr_step *step, const struct kmr_data *data)
                         pair->disks.own || pair->agreed.record.own_disks ? data
                                                                          : NULL,
                         step->event->fresh, &out);
-    kmr_claim_out(step, &out);
-    kmr_step_note(step, "FORCED: down, an operator says; may lose data");
+    kmr_claim_apply_output(step, &out);
+    kmr_step_log(step, "FORCED: down, an operator says; may lose data");
 }
 
 /* A node is back whose claim to leave was never decided. The next takeover
@@ -247,7 +247,7 @@ static bool leave_is_pending(const struct kmr_step *step)
 void kmr_claim_probe(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
-    const struct kmr_voter *other = kmr_consensus_stranger(&pair->agreed);
+    const struct kmr_voter *other = kmr_consensus_unprobed_peer(&pair->agreed);
     const struct kmr_peer *peer =
         other ? kmr_pair_peer(pair, other->node) : NULL;
     struct kmr_consensus_out out = { .count = 0 };
@@ -255,7 +255,7 @@ void kmr_claim_probe(struct kmr_step *step)
     if (((peer && peer->present) || leave_is_pending(step)) && pair->synced) {
         kmr_consensus_probe(&pair->agreed, step->event->now_ms,
                             step->event->fresh, &out);
-        kmr_claim_out(step, &out);
+        kmr_claim_apply_output(step, &out);
     }
 }
 
@@ -274,11 +274,11 @@ static bool majority_is_there(const struct kmr_pair *pair)
         const struct kmr_peer *peer = kmr_pair_peer(pair, voter->node);
 
         there +=
-            (kmr_text_same(voter->node, pair->node) ||
+            (kmr_text_equal(voter->node, pair->node) ||
              (peer && peer->present)) &&
-            kmr_text_same(kmr_consensus_id_of(agreed, voter->node), voter->id);
+            kmr_text_equal(kmr_consensus_id_of(agreed, voter->node), voter->id);
     }
-    return there > voters / 2 || kmr_consensus_alone_without(agreed);
+    return there > voters / 2 || kmr_consensus_fenced_peer(agreed);
 }
 
 /* Has every present peer looked for a domain that was started by hand? */
@@ -295,10 +295,11 @@ static bool all_have_looked(const struct kmr_pair *pair)
 }
 
 /* R4; record.c has what the record itself allows. */
-enum kmr_gate kmr_claim_gate(const struct kmr_pair *pair, enum kmr_claim claim)
+enum kmr_blocker kmr_claim_blocker(const struct kmr_pair *pair,
+                                   enum kmr_claim claim)
 {
     const struct kmr_record *record = &pair->agreed.record;
-    enum kmr_gate gate = KMR_GATE_OK;
+    enum kmr_blocker gate = KMR_BLOCKER_NONE;
 
     switch (claim) {
     case KMR_CLAIM_NONE:
@@ -307,51 +308,52 @@ enum kmr_gate kmr_claim_gate(const struct kmr_pair *pair, enum kmr_claim claim)
         break;
     case KMR_CLAIM_BOOT:
         gate = kmr_pair_may_boot(pair);
-        if (gate == KMR_GATE_OK && (!pair->synced || !all_have_looked(pair))) {
-            gate = KMR_GATE_NOT_SYNCED; /* somebody may know better */
+        if (gate == KMR_BLOCKER_NONE &&
+            (!pair->synced || !all_have_looked(pair))) {
+            gate = KMR_BLOCKER_NOT_SYNCED; /* somebody may know better */
         }
-        if (gate == KMR_GATE_OK && pair->disks.own &&
+        if (gate == KMR_BLOCKER_NONE && pair->disks.own &&
             (pair->disks.request.op != KMR_STORE_NONE || pair->disks.failed)) {
-            gate = KMR_GATE_UNINSPECTED;
+            gate = KMR_BLOCKER_UNINSPECTED;
         }
-        if (gate == KMR_GATE_OK && kmr_pair_stranger(pair)) {
-            gate = KMR_GATE_STRANGER;
+        if (gate == KMR_BLOCKER_NONE && kmr_pair_unmanaged_node(pair)) {
+            gate = KMR_BLOCKER_UNMANAGED;
         }
         break;
     case KMR_CLAIM_PAIR:
         gate = kmr_record_may_pair(record, pair->instance);
         break;
-    case KMR_CLAIM_SOLO:
-        gate = kmr_record_may_go_solo(record, pair->instance);
+    case KMR_CLAIM_DEGRADED:
+        gate = kmr_record_may_degrade(record, pair->instance);
         break;
     case KMR_CLAIM_TAKEOVER:
         gate = kmr_record_may_take_over(record, pair->instance);
         break;
     }
-    if (gate == KMR_GATE_OK && !majority_is_there(pair)) {
-        gate = KMR_GATE_NO_MAJORITY;
+    if (gate == KMR_BLOCKER_NONE && !majority_is_there(pair)) {
+        gate = KMR_BLOCKER_NO_MAJORITY;
     }
     return gate;
 }
 
-void kmr_claim_held(struct kmr_step *step, enum kmr_claim claim,
-                    enum kmr_gate gate)
+void kmr_claim_report_blocker(struct kmr_step *step, enum kmr_claim claim,
+                              enum kmr_blocker gate)
 {
     struct kmr_pair *pair = step->pair;
     char text[KMR_REASON_MAX];
 
-    if (gate == KMR_GATE_UNINSPECTED &&
+    if (gate == KMR_BLOCKER_UNINSPECTED &&
         pair->disks.request.op != KMR_STORE_NONE) {
         return; /* Each boot waits for that, and only for a moment. */
     }
     /* A node that is away now, or back, changes what helps. */
-    kmr_advice(pair, claim, gate, text);
-    if (pair->held == gate && kmr_text_same(pair->reason, text)) {
+    kmr_wait_reason_format(pair, claim, gate, text);
+    if (pair->held == gate && kmr_text_equal(pair->reason, text)) {
         return;
     }
     pair->held = gate;
     kmr_text_set(pair->reason, sizeof(pair->reason), text);
-    kmr_step_note(step, text);
+    kmr_step_log(step, text);
 }
 
 static bool came_true(const struct kmr_pair *pair, enum kmr_claim claim)
@@ -364,9 +366,9 @@ static bool came_true(const struct kmr_pair *pair, enum kmr_claim claim)
     case KMR_CLAIM_VOTERS:
         return true;
     case KMR_CLAIM_BOOT:
-    case KMR_CLAIM_SOLO:
+    case KMR_CLAIM_DEGRADED:
     case KMR_CLAIM_TAKEOVER:
-        return ours && record->mode == KMR_MODE_SOLO;
+        return ours && record->mode == KMR_MODE_DEGRADED;
     case KMR_CLAIM_PAIR:
         return ours && kmr_inst_is(&record->standby, pair->peer);
     case KMR_CLAIM_DOWN:
@@ -383,21 +385,22 @@ static void decided(struct kmr_step *step)
 
     pair->claim = KMR_CLAIM_NONE;
     pair->proposed = false;
-    pair->held = KMR_GATE_OK;
+    pair->held = KMR_BLOCKER_NONE;
     if (came_true(pair, claim)) {
         return;
     }
     kmr_text_add(text, sizeof(text), kmr_claim_text(claim));
-    kmr_step_note(step, text);
+    kmr_step_log(step, text);
     if (pair->phase == KMR_PHASE_IDLE) {
         pair->instance[0] = '\0';
     }
 }
 
-void kmr_claim_out(struct kmr_step *step, const struct kmr_consensus_out *out)
+void kmr_claim_apply_output(struct kmr_step *step,
+                            const struct kmr_consensus_out *out)
 {
     for (unsigned i = 0; i < out->count; i++) {
-        struct kmr_effect *effect = kmr_step_effect(step, KMR_EFFECT_SEND);
+        struct kmr_effect *effect = kmr_step_effect(step, KMR_EFFECT_PAXOS);
 
         effect->paxos = out->list[i];
         effect->durable = out->durable[i];
@@ -426,7 +429,7 @@ static void superseded(struct kmr_step *step)
     kmr_step_kill(step, "the owner goes on without it");
 }
 
-void kmr_claim_event(struct kmr_step *step)
+void kmr_claim_on_message(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     const struct kmr_event *event = step->event;
@@ -435,13 +438,13 @@ void kmr_claim_event(struct kmr_step *step)
     struct kmr_consensus_out out = { .count = 0 };
 
     if (event->type == KMR_EVENT_PAXOS) {
-        kmr_consensus_message(&pair->agreed, event->node, &event->paxos,
+        kmr_consensus_receive(&pair->agreed, event->node, &event->paxos,
                               event->now_ms, event->fresh, &out);
     } else {
         kmr_consensus_learn(&pair->agreed, event->node, &event->record,
                             event->id, event->fresh, &out);
     }
-    kmr_claim_out(step, &out);
+    kmr_claim_apply_output(step, &out);
     if (out.decided && was_standby) {
         superseded(step);
     }
@@ -453,5 +456,5 @@ void kmr_claim_tick(struct kmr_step *step)
 
     kmr_consensus_tick(&step->pair->agreed, step->event->now_ms,
                        step->event->fresh, &out);
-    kmr_claim_out(step, &out);
+    kmr_claim_apply_output(step, &out);
 }

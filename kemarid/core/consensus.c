@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Paxos: the voters agree on the next record of one VM (R3). */
-#include "core/consensus_priv.h"
+#include "core/consensus_peers.h"
 
 #include <string.h>
 
@@ -31,7 +31,7 @@ static uint64_t next_generation(const struct kmr_consensus *us)
     return us->record.generation + 1;
 }
 
-bool kmr_consensus_votes(const struct kmr_consensus *us)
+bool kmr_consensus_is_voter(const struct kmr_consensus *us)
 {
     const struct kmr_voter *voter = kmr_record_voter(&us->record, us->node);
 
@@ -39,7 +39,7 @@ bool kmr_consensus_votes(const struct kmr_consensus *us)
         /* A lost state file may have held a record or a promise. */
         return !us->lost;
     }
-    return voter && us->id[0] != '\0' && kmr_text_same(voter->id, us->id);
+    return voter && us->id[0] != '\0' && kmr_text_equal(voter->id, us->id);
 }
 
 /* ---- sending ---- */
@@ -101,7 +101,7 @@ static void learn(struct kmr_consensus *us, const struct kmr_record *record,
     }
     persist(us, fresh, out);
     if (newer) {
-        kmr_consensus_forget_gone(us, &before);
+        kmr_consensus_peers_prune(us, &before);
         /* Promises were of a generation that is decided now. */
         memset(&us->promised, 0, sizeof(us->promised));
         memset(&us->accepted, 0, sizeof(us->accepted));
@@ -117,10 +117,10 @@ void kmr_consensus_learn(struct kmr_consensus *us, const char *node,
                          const struct kmr_record *record, const char *id,
                          const char *fresh, struct kmr_consensus_out *out)
 {
-    struct kmr_acquaintance *other = kmr_consensus_other(us, node);
+    struct kmr_consensus_peer *other = kmr_consensus_peers_get(us, node);
 
     learn(us, record, fresh, out);
-    kmr_consensus_heard(us, node, id, 0);
+    kmr_consensus_peers_update(us, node, id, 0);
     if (other && id[0] == '\0') {
         other->id[0] = '\0'; /* it gives up its vote, or has none */
     }
@@ -149,8 +149,8 @@ static bool rolled_back(struct kmr_consensus *us, const struct kmr_paxos *msg,
     for (unsigned i = 0; i < kmr_record_voters(&msg->base); i++) {
         const struct kmr_voter *voter = &msg->base.voters[i];
 
-        if (kmr_consensus_is_us(us, voter->node) && us->id[0] != '\0' &&
-            kmr_text_same(voter->id, us->id) && msg->seen[i] > us->writes) {
+        if (kmr_consensus_is_local(us, voter->node) && us->id[0] != '\0' &&
+            kmr_text_equal(voter->id, us->id) && msg->seen[i] > us->writes) {
             kmr_text_set(us->id, sizeof(us->id), fresh);
             us->writes = 0;
             memset(&us->promised, 0, sizeof(us->promised));
@@ -179,7 +179,7 @@ static void on_prepare(struct kmr_consensus *us, const struct kmr_paxos *msg,
 
     learn(us, &msg->base, fresh, out);
     if (rolled_back(us, msg, fresh, out) || !is_current(us, msg, out) ||
-        !kmr_consensus_votes(us)) {
+        !kmr_consensus_is_voter(us)) {
         return;
     }
     if (compare(&msg->ballot, &us->promised) < 0) {
@@ -201,7 +201,7 @@ static void on_accept(struct kmr_consensus *us, const struct kmr_paxos *msg,
 {
     struct kmr_paxos *answer;
 
-    if (!is_current(us, msg, out) || !kmr_consensus_votes(us)) {
+    if (!is_current(us, msg, out) || !kmr_consensus_is_voter(us)) {
         return;
     }
     if (compare(&msg->ballot, &us->promised) < 0) {
@@ -242,10 +242,10 @@ static void begin(struct kmr_consensus *us, uint64_t now_ms, const char *fresh,
     msg->base = us->record;
     for (unsigned i = 0; i < kmr_record_voters(&us->record); i++) {
         const struct kmr_voter *voter = &us->record.voters[i];
-        const struct kmr_acquaintance *other =
-            kmr_consensus_known(us, voter->node);
+        const struct kmr_consensus_peer *other =
+            kmr_consensus_peers_find(us, voter->node);
 
-        if (other && kmr_text_same(other->id, voter->id)) {
+        if (other && kmr_text_equal(other->id, voter->id)) {
             msg->seen[i] = other->writes;
         }
     }
@@ -280,8 +280,9 @@ void kmr_consensus_claim(struct kmr_consensus *us,
     }
 }
 
-void kmr_consensus_force(struct kmr_consensus *us, const struct kmr_data *data,
-                         const char *fresh, struct kmr_consensus_out *out)
+void kmr_consensus_force(struct kmr_consensus *us,
+                         const struct kmr_data_version *data, const char *fresh,
+                         struct kmr_consensus_out *out)
 {
     struct kmr_record record = { .mode = KMR_MODE_DOWN };
 
@@ -311,7 +312,7 @@ void kmr_consensus_probe(struct kmr_consensus *us, uint64_t now_ms,
     }
 }
 
-void kmr_consensus_hurry(struct kmr_consensus *us, uint64_t now_ms)
+void kmr_consensus_retry_now(struct kmr_consensus *us, uint64_t now_ms)
 {
     if (us->proposer == KMR_PROPOSER_IDLE) {
         return;
@@ -326,11 +327,11 @@ static void count(struct kmr_consensus *us, const char *node, const char *id)
     const struct kmr_voter *voter = kmr_record_voter(&us->record, node);
 
     if (us->record.generation != 0 &&
-        (!voter || !kmr_text_same(voter->id, id))) {
+        (!voter || !kmr_text_equal(voter->id, id))) {
         return;
     }
     for (unsigned i = 0; i < us->tally_count; i++) {
-        if (kmr_text_same(us->tally[i].node, node)) {
+        if (kmr_text_equal(us->tally[i].node, node)) {
             return;
         }
     }
@@ -346,27 +347,28 @@ static const struct kmr_voter *other_of_two(const struct kmr_consensus *us)
 {
     const struct kmr_voter *voters = us->record.voters;
 
-    if (kmr_record_voters(&us->record) != 2 || !kmr_consensus_votes(us)) {
+    if (kmr_record_voters(&us->record) != 2 || !kmr_consensus_is_voter(us)) {
         return NULL;
     }
-    return kmr_consensus_is_us(us, voters[0].node) ? &voters[1] : &voters[0];
+    return kmr_consensus_is_local(us, voters[0].node) ? &voters[1] : &voters[0];
 }
 
-const struct kmr_voter *kmr_consensus_alone_without(
+const struct kmr_voter *kmr_consensus_fenced_peer(
     const struct kmr_consensus *us)
 {
     const struct kmr_voter *peer = other_of_two(us);
-    const struct kmr_acquaintance *other =
-        peer ? kmr_consensus_known(us, peer->node) : NULL;
+    const struct kmr_consensus_peer *other =
+        peer ? kmr_consensus_peers_find(us, peer->node) : NULL;
 
     return other && other->fenced && other->exchanged ? peer : NULL;
 }
 
-const struct kmr_voter *kmr_consensus_stranger(const struct kmr_consensus *us)
+const struct kmr_voter *kmr_consensus_unprobed_peer(
+    const struct kmr_consensus *us)
 {
     const struct kmr_voter *peer = other_of_two(us);
-    const struct kmr_acquaintance *other =
-        peer ? kmr_consensus_known(us, peer->node) : NULL;
+    const struct kmr_consensus_peer *other =
+        peer ? kmr_consensus_peers_find(us, peer->node) : NULL;
 
     return other && other->exchanged ? NULL : peer;
 }
@@ -374,10 +376,10 @@ const struct kmr_voter *kmr_consensus_stranger(const struct kmr_consensus *us)
 /* The exception of R3: see docs/design/ownership.md, "Two voters". */
 static bool alone_is_enough(const struct kmr_consensus *us)
 {
-    const struct kmr_voter *peer = kmr_consensus_alone_without(us);
+    const struct kmr_voter *peer = kmr_consensus_fenced_peer(us);
 
     return peer && us->tally_count == 1 &&
-           kmr_text_same(us->tally[0].node, us->node) &&
+           kmr_text_equal(us->tally[0].node, us->node) &&
            (us->best.round != 0 || !kmr_record_voter(&us->driven, peer->node));
 }
 
@@ -426,7 +428,7 @@ static void on_promise(struct kmr_consensus *us, const char *node,
         return;
     }
     if (compare(&msg->other, &us->accepted) <= 0) {
-        kmr_consensus_exchanged(us, node, msg->id);
+        kmr_consensus_peers_set_exchanged(us, node, msg->id);
     }
     if (us->proposer != KMR_PROPOSER_PREPARING) {
         return;
@@ -460,7 +462,8 @@ static void on_accepted(struct kmr_consensus *us, const char *node,
     count(us, node, msg->id);
     if (have_majority(us)) {
         for (unsigned i = 0; i < us->tally_count; i++) {
-            kmr_consensus_exchanged(us, us->tally[i].node, us->tally[i].id);
+            kmr_consensus_peers_set_exchanged(us, us->tally[i].node,
+                                              us->tally[i].id);
         }
         learn(us, &driven, fresh, out);
         send_decided(us, out);
@@ -483,7 +486,7 @@ static void on_reject(struct kmr_consensus *us, const struct kmr_paxos *msg,
 
 static bool was_taken(const struct kmr_consensus *us, uint64_t sum)
 {
-    for (unsigned i = 0; sum != 0 && i < KMR_TAKEN_MAX; i++) {
+    for (unsigned i = 0; sum != 0 && i < KMR_RECENT_MAX; i++) {
         if (us->taken[i] == sum) {
             return true;
         }
@@ -491,7 +494,7 @@ static bool was_taken(const struct kmr_consensus *us, uint64_t sum)
     return false;
 }
 
-void kmr_consensus_message(struct kmr_consensus *us, const char *node,
+void kmr_consensus_receive(struct kmr_consensus *us, const char *node,
                            const struct kmr_paxos *msg, uint64_t now_ms,
                            const char *fresh, struct kmr_consensus_out *out)
 {
@@ -526,9 +529,9 @@ void kmr_consensus_message(struct kmr_consensus *us, const char *node,
     case KMR_PAXOS_COUNT:
         break;
     }
-    kmr_consensus_heard(us, node, msg->id, msg->writes);
+    kmr_consensus_peers_update(us, node, msg->id, msg->writes);
     if (msg->generation <= next_generation(us)) { /* else it was too early */
-        us->taken[us->taken_at++ % KMR_TAKEN_MAX] = msg->sum;
+        us->taken[us->taken_at++ % KMR_RECENT_MAX] = msg->sum;
     }
 }
 

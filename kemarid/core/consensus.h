@@ -16,7 +16,7 @@
 
 #include "core/record.h"
 
-#define KMR_TAKEN_MAX 32u    /* messages remembered to detect duplicates */
+#define KMR_RECENT_MAX 32u   /* messages remembered to detect duplicates */
 #define KMR_TALLY_MAX 32     /* nodes that answer a ballot */
 #define KMR_ROUND_MS 400u    /* a ballot waits this long for a majority */
 #define KMR_GATHER_MS 300u   /* the first record waits for all that are there */
@@ -60,7 +60,7 @@ struct kmr_paxos {
 };
 
 /* What this node remembers of another voter; lost in a restart on purpose. */
-struct kmr_acquaintance {
+struct kmr_consensus_peer {
     char node[KMR_NODE_MAX];
     char id[KMR_UUID_MAX];
     uint64_t writes;
@@ -100,13 +100,13 @@ struct kmr_consensus {
 
     /* Messages that have been dealt with, by their sums: each may come twice,
      * once by the group and once directly. */
-    uint64_t taken[KMR_TAKEN_MAX];
+    uint64_t taken[KMR_RECENT_MAX];
     unsigned taken_at;
 
     /* the group */
     unsigned nodes; /* in corosync's node list; 0: unknown */
     unsigned there; /* kemarids in the group, ours included */
-    struct kmr_acquaintance others[KMR_TALLY_MAX];
+    struct kmr_consensus_peer others[KMR_TALLY_MAX];
 };
 
 #define KMR_CONSENSUS_OUT_MAX 3
@@ -122,7 +122,7 @@ struct kmr_consensus_out {
 void kmr_consensus_init(struct kmr_consensus *us, const char *node);
 
 /* This node's acceptances count. */
-bool kmr_consensus_votes(const struct kmr_consensus *us);
+bool kmr_consensus_is_voter(const struct kmr_consensus *us);
 
 /*
  * Drives the next generation to a decision, `wanted` if that is still free. A
@@ -142,18 +142,20 @@ void kmr_consensus_probe(struct kmr_consensus *us, uint64_t now_ms,
  * than what others may decide until they hear of it. `data` is NULL with
  * shared disks. */
 #define KMR_FORCED_GENERATIONS 1000000u
-void kmr_consensus_force(struct kmr_consensus *us, const struct kmr_data *data,
-                         const char *fresh, struct kmr_consensus_out *out);
+void kmr_consensus_force(struct kmr_consensus *us,
+                         const struct kmr_data_version *data, const char *fresh,
+                         struct kmr_consensus_out *out);
 
 /* The other of two voters, if it is to be asked; or NULL. */
-const struct kmr_voter *kmr_consensus_stranger(const struct kmr_consensus *us);
+const struct kmr_voter *kmr_consensus_unprobed_peer(
+    const struct kmr_consensus *us);
 
 /* Somebody came, or is known dead: the next ballot of our claim, if any, need
  * not wait. */
-void kmr_consensus_hurry(struct kmr_consensus *us, uint64_t now_ms);
+void kmr_consensus_retry_now(struct kmr_consensus *us, uint64_t now_ms);
 
 /* A message of `node`, our own ones included. */
-void kmr_consensus_message(struct kmr_consensus *us, const char *node,
+void kmr_consensus_receive(struct kmr_consensus *us, const char *node,
                            const struct kmr_paxos *msg, uint64_t now_ms,
                            const char *fresh, struct kmr_consensus_out *out);
 
@@ -172,7 +174,7 @@ void kmr_consensus_learn(struct kmr_consensus *us, const char *node,
 void kmr_consensus_fenced(struct kmr_consensus *us, const char *node);
 
 /* The two-voter exception holds: the peer, or NULL. */
-const struct kmr_voter *kmr_consensus_alone_without(
+const struct kmr_voter *kmr_consensus_fenced_peer(
     const struct kmr_consensus *us);
 
 /* The id of the state file that `node` last spoke of, or "". */

@@ -15,25 +15,25 @@ KMR_TEXT_OF(kmr_disk_state_text, kmr_disk_state, KMR_DISK_STATES(X))
 
 /* ---- why nothing boots here ---- */
 
-bool kmr_disks_is_gate(const struct kmr_pair *pair, enum kmr_gate gate)
+bool kmr_disks_is_blocker(const struct kmr_pair *pair, enum kmr_blocker gate)
 {
-    if (gate == KMR_GATE_OWNER_ALIVE || gate == KMR_GATE_STANDBY_ALIVE) {
+    if (gate == KMR_BLOCKER_OWNER_ALIVE || gate == KMR_BLOCKER_STANDBY_ALIVE) {
         return pair->agreed.record.own_disks;
     }
-    return kmr_gate_is_of_data(gate);
+    return kmr_blocker_is_data_error(gate);
 }
 
 /* Pacemaker does not try to promote here, so nothing else would say it. */
-enum kmr_gate kmr_disks_obstacle(const struct kmr_pair *pair)
+enum kmr_blocker kmr_disks_boot_blocker(const struct kmr_pair *pair)
 {
-    enum kmr_gate gate = kmr_pair_may_boot(pair);
+    enum kmr_blocker gate = kmr_pair_may_boot(pair);
 
-    if (!kmr_disks_is_gate(pair, gate) || !pair->synced) {
-        return KMR_GATE_OK;
+    if (!kmr_disks_is_blocker(pair, gate) || !pair->synced) {
+        return KMR_BLOCKER_NONE;
     }
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
         if (pair->peers[i].present && pair->peers[i].has_qemu) {
-            return KMR_GATE_OK;
+            return KMR_BLOCKER_NONE;
         }
     }
     return gate;
@@ -41,7 +41,7 @@ enum kmr_gate kmr_disks_obstacle(const struct kmr_pair *pair)
 
 /* ---- where the standby goes ---- */
 
-void kmr_disks_consider(struct kmr_pair *pair)
+void kmr_disks_reconcile(struct kmr_pair *pair)
 {
     const struct kmr_record *record = &pair->agreed.record;
     struct kmr_disks *disks = &pair->disks;
@@ -65,18 +65,18 @@ void kmr_disks_stream_broke(struct kmr_step *step, const char *reason)
     struct kmr_peer *peer = kmr_step_peer(step, step->pair->peer_node);
 
     if (peer && strstr(reason, BAD_DISK)) {
-        peer->avoid_until_ms = step->event->now_ms + KMR_BAD_DISK_MS;
-        step->pair->failures = KMR_LAST_TRIES;
+        peer->avoid_until_ms = step->event->now_ms + KMR_FAILED_DISK_AVOID_MS;
+        step->pair->failures = KMR_LAST_PEER_TRIES;
     }
 }
 
-static bool is_ill(enum kmr_colour colour)
+static bool is_ill(enum kmr_color colour)
 {
-    return colour == KMR_COLOUR_YELLOW || colour == KMR_COLOUR_RED;
+    return colour == KMR_COLOR_YELLOW || colour == KMR_COLOR_RED;
 }
 
-bool kmr_disks_wait_for_last(struct kmr_step *step,
-                             const struct kmr_peer **best)
+bool kmr_disks_wait_for_last_peer(struct kmr_step *step,
+                                  const struct kmr_peer **best)
 {
     struct kmr_pair *pair = step->pair;
     struct kmr_disks *disks = &pair->disks;
@@ -93,11 +93,11 @@ bool kmr_disks_wait_for_last(struct kmr_step *step,
     if (disks->rebuild_ms == 0) {
         disks->rebuild_ms = now_ms + pair->limits.rebuild_ms;
     }
-    if (!*best || pair->failures >= KMR_LAST_TRIES ||
+    if (!*best || pair->failures >= KMR_LAST_PEER_TRIES ||
         (last && is_ill(last->colour))) {
         return false;
     }
-    if (last && kmr_place_is_free(last, now_ms)) {
+    if (last && kmr_placement_is_available(last, now_ms)) {
         *best = last;
         return false;
     }
@@ -120,27 +120,27 @@ bool kmr_disks_wait_for_last(struct kmr_step *step,
 
 /* ---- a primary that vanishes; also with reserved disks ---- */
 
-static enum kmr_beats owner_beats(const struct kmr_pair *pair)
+static enum kmr_reachability owner_beats(const struct kmr_pair *pair)
 {
     const struct kmr_record *record = &pair->agreed.record;
     const struct kmr_peer *owner = kmr_pair_peer(pair, record->owner.node);
 
     return kmr_record_needs_no_fencing(record) && owner ? owner->beats
-                                                        : KMR_BEATS_NONE;
+                                                        : KMR_REACH_UNKNOWN;
 }
 
 /*
  * Both have to be silent: the owner's node, and its stream. So neither one cut
  * cable nor a kemarid that hangs moves the guest.
  */
-bool kmr_disks_owner_vanished(struct kmr_step *step)
+bool kmr_disks_owner_unreachable(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
     if (!kmr_record_needs_no_fencing(&pair->agreed.record)) {
         return false;
     }
-    if (owner_beats(pair) != KMR_BEATS_MISSED) {
+    if (owner_beats(pair) != KMR_REACH_LOST) {
         pair->disks.silent = false;
         pair->deadline_ms = 0;
         return false;
@@ -149,9 +149,9 @@ bool kmr_disks_owner_vanished(struct kmr_step *step)
         return true;
     }
     if (pair->deadline_ms == 0 || kmr_step_expired(step)) {
-        kmr_step_within(step, KMR_MISSED_MS);
-        if (pair->order == KMR_ORDER_NONE) {
-            kmr_step_order(step, KMR_ORDER_QUERY, 0);
+        kmr_step_set_timeout(step, KMR_UNREACHABLE_POLL_MS);
+        if (pair->order == KMR_COMMAND_NONE) {
+            kmr_step_command(step, KMR_COMMAND_QUERY, 0);
         }
     }
     return false;
@@ -159,8 +159,8 @@ bool kmr_disks_owner_vanished(struct kmr_step *step)
 
 uint32_t kmr_disks_takeover_ms(const struct kmr_pair *pair)
 {
-    bool alive = owner_beats(pair) == KMR_BEATS_HEARD ||
-                 owner_beats(pair) == KMR_BEATS_RELAYED;
+    bool alive = owner_beats(pair) == KMR_REACH_DIRECT ||
+                 owner_beats(pair) == KMR_REACH_INDIRECT;
 
     return pair->limits.takeover_ms + (alive ? KMR_OWNER_FIRST_MS : 0);
 }

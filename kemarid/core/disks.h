@@ -13,10 +13,13 @@
 /* The stream broke, and the owner's node is heard: the owner gets this long to
  * go on alone. It may notice one checkpoint interval later than its standby. */
 #define KMR_OWNER_FIRST_MS 300u
-#define KMR_LAST_TRIES 2u /* with the last peer, before a third node is used */
-#define KMR_BAD_DISK_MS 60000u /* a node whose disk ended a pair is avoided */
+#define KMR_LAST_PEER_TRIES \
+    2u /* with the last peer, before a third node is used */
+#define KMR_FAILED_DISK_AVOID_MS \
+    60000u /* a node whose disk ended a pair is avoided */
 
-#define KMR_ALIVE_MS 60000u /* An open replica's metadata is stored so often. */
+#define KMR_METADATA_REFRESH_MS \
+    60000u /* An open replica's metadata is stored so often. */
 #define KMR_INSPECT_MS 5000u /* A replica that can't boot is inspected again. */
 
 /* What somebody did to an image behind QEMU's back. */

@@ -7,10 +7,10 @@
 
 #include "core/text.h"
 
-static void tell(struct kmr_news *news, enum kmr_news_type type,
+static void tell(struct kmr_changes *news, enum kmr_change_type type,
                  unsigned member)
 {
-    if (news->count < KMR_NEWS_MAX) {
+    if (news->count < KMR_CHANGE_MAX) {
         news->list[news->count].type = type;
         news->list[news->count++].member = member;
     }
@@ -36,14 +36,14 @@ struct kmr_member *kmr_group_by_name(struct kmr_group *group, const char *name)
 {
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
         if (group->members[i].nodeid != 0 &&
-            kmr_text_same(group->members[i].name, name)) {
+            kmr_text_equal(group->members[i].name, name)) {
             return &group->members[i];
         }
     }
     return NULL;
 }
 
-unsigned kmr_group_there(const struct kmr_group *group)
+unsigned kmr_group_online(const struct kmr_group *group)
 {
     unsigned count = 0;
 
@@ -53,7 +53,7 @@ unsigned kmr_group_there(const struct kmr_group *group)
     return count;
 }
 
-uint16_t kmr_group_speaks(const struct kmr_group *group, uint16_t latest)
+uint16_t kmr_group_wire_version(const struct kmr_group *group, uint16_t latest)
 {
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
         const struct kmr_member *member = &group->members[i];
@@ -71,10 +71,11 @@ uint16_t kmr_group_speaks(const struct kmr_group *group, uint16_t latest)
 
 /* ---- membership ---- */
 
-static struct kmr_begun *find_begun(struct kmr_group *group, const char *node)
+static struct kmr_fencing_op *find_begun(struct kmr_group *group,
+                                         const char *node)
 {
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
-        if (kmr_text_same(group->begun[i].node, node)) {
+        if (kmr_text_equal(group->begun[i].node, node)) {
             return &group->begun[i];
         }
     }
@@ -91,7 +92,7 @@ static bool has(const uint32_t *nodeids, unsigned count, uint32_t nodeid)
     return false;
 }
 
-static void check_synced(struct kmr_group *group, struct kmr_news *news)
+static void check_synced(struct kmr_group *group, struct kmr_changes *news)
 {
     group->synced = group->joined && group->up_count != 0;
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
@@ -102,26 +103,27 @@ static void check_synced(struct kmr_group *group, struct kmr_news *news)
             group->synced = false;
         }
     }
-    tell(news, KMR_NEWS_CLUSTER, 0);
+    tell(news, KMR_CHANGE_CLUSTER, 0);
 }
 
 /* A fencing that was confirmed while the node was there counts now. */
 static void check_fenced(const struct kmr_group *group,
                          struct kmr_member *member, uint64_t now_ms,
-                         struct kmr_news *news)
+                         struct kmr_changes *news)
 {
     if (member->fenced_ms == 0 || member->present || member->up) {
         return;
     }
-    if (now_ms < member->fenced_ms + KMR_FENCE_MS && group->joined) {
-        tell(news, KMR_NEWS_FENCED, index_of(group, member));
+    if (now_ms < member->fenced_ms + KMR_FENCING_VALID_MS && group->joined) {
+        tell(news, KMR_CHANGE_FENCED, index_of(group, member));
     }
     member->fenced_ms = 0;
 }
 
-void kmr_group_quorum(struct kmr_group *group, bool quorate,
-                      const uint32_t *nodeids, unsigned count, unsigned listed,
-                      uint64_t now_ms, struct kmr_news *ret_news)
+void kmr_group_set_quorum(struct kmr_group *group, bool quorate,
+                          const uint32_t *nodeids, unsigned count,
+                          unsigned listed, uint64_t now_ms,
+                          struct kmr_changes *ret_news)
 {
     ret_news->count = 0;
     group->quorate = quorate;
@@ -132,7 +134,7 @@ void kmr_group_quorum(struct kmr_group *group, bool quorate,
     }
     if (!quorate) {
         /* Pairs must hear of the lost quorum before the lost peers. */
-        tell(ret_news, KMR_NEWS_CLUSTER, 0);
+        tell(ret_news, KMR_CHANGE_CLUSTER, 0);
     }
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
         struct kmr_member *member = &group->members[i];
@@ -140,13 +142,13 @@ void kmr_group_quorum(struct kmr_group *group, bool quorate,
                   has(group->up, group->up_count, member->nodeid);
 
         if (up != member->up) {
-            struct kmr_begun *begun = find_begun(group, member->name);
+            struct kmr_fencing_op *begun = find_begun(group, member->name);
 
             if (begun) {
                 begun->gone |= !up;
             }
             member->up = up;
-            tell(ret_news, KMR_NEWS_PEER, i);
+            tell(ret_news, KMR_CHANGE_PEER, i);
             check_fenced(group, member, now_ms, ret_news);
         }
     }
@@ -154,15 +156,15 @@ void kmr_group_quorum(struct kmr_group *group, bool quorate,
 }
 
 static void left(struct kmr_group *group, struct kmr_member *member,
-                 uint64_t now_ms, uint64_t wall_us, struct kmr_news *news)
+                 uint64_t now_ms, uint64_t wall_us, struct kmr_changes *news)
 {
     unsigned i = index_of(group, member);
 
     member->present = member->heard = false;
-    member->beats = KMR_BEATS_NONE;
+    member->beats = KMR_REACH_UNKNOWN;
     member->left_wall_us = wall_us;
-    tell(news, KMR_NEWS_LEFT, i);
-    tell(news, KMR_NEWS_PEER, i);
+    tell(news, KMR_CHANGE_LEFT, i);
+    tell(news, KMR_CHANGE_PEER, i);
     check_fenced(group, member, now_ms, news);
 }
 
@@ -186,9 +188,9 @@ static void joined(struct kmr_group *group, uint32_t nodeid, uint64_t now_ms)
     }
 }
 
-void kmr_group_members(struct kmr_group *group, const uint32_t *nodeids,
-                       unsigned count, uint64_t now_ms, uint64_t wall_us,
-                       struct kmr_news *ret_news)
+void kmr_group_set_members(struct kmr_group *group, const uint32_t *nodeids,
+                           unsigned count, uint64_t now_ms, uint64_t wall_us,
+                           struct kmr_changes *ret_news)
 {
     ret_news->count = 0;
     group->joined = group->nodeid != 0 && has(nodeids, count, group->nodeid);
@@ -206,14 +208,14 @@ void kmr_group_members(struct kmr_group *group, const uint32_t *nodeids,
     check_synced(group, ret_news);
 }
 
-bool kmr_group_heard(struct kmr_member *member, const struct kmr_msg *msg,
-                     uint64_t now_ms)
+bool kmr_group_status_begin(struct kmr_member *member,
+                            const struct kmr_msg *msg, uint64_t now_ms)
 {
     bool is_new =
-        !kmr_text_same(member->name, msg->node) || member->boot != msg->boot;
+        !kmr_text_equal(member->name, msg->node) || member->boot != msg->boot;
 
     if (member->boot != msg->boot ||
-        now_ms > member->fenced_ms + KMR_FENCE_LIVES_MS) {
+        now_ms > member->fenced_ms + KMR_FENCING_GRACE_MS) {
         member->fenced_ms = 0;
     }
     kmr_text_set(member->name, sizeof(member->name), msg->node);
@@ -222,8 +224,8 @@ bool kmr_group_heard(struct kmr_member *member, const struct kmr_msg *msg,
     return is_new;
 }
 
-void kmr_group_told(struct kmr_group *group, struct kmr_member *member,
-                    struct kmr_news *ret_news)
+void kmr_group_status_end(struct kmr_group *group, struct kmr_member *member,
+                          struct kmr_changes *ret_news)
 {
     ret_news->count = 0;
     if (member->heard) {
@@ -231,19 +233,21 @@ void kmr_group_told(struct kmr_group *group, struct kmr_member *member,
     }
     member->heard = true;
     member->mute = false;
-    tell(ret_news, KMR_NEWS_PEER, index_of(group, member));
+    tell(ret_news, KMR_CHANGE_PEER, index_of(group, member));
     check_synced(group, ret_news);
 }
 
-struct kmr_member *kmr_group_find_mute(struct kmr_group *group, uint64_t now_ms,
-                                       struct kmr_news *ret_news)
+struct kmr_member *kmr_group_find_unresponsive(struct kmr_group *group,
+                                               uint64_t now_ms,
+                                               struct kmr_changes *ret_news)
 {
     ret_news->count = 0;
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
         struct kmr_member *member = &group->members[i];
 
         if (member->nodeid != 0 && member->present && !member->heard &&
-            !member->mute && now_ms >= member->joined_ms + KMR_MUTE_MS) {
+            !member->mute &&
+            now_ms >= member->joined_ms + KMR_UNRESPONSIVE_MS) {
             member->mute = true;
             check_synced(group, ret_news);
             return member;
@@ -254,36 +258,37 @@ struct kmr_member *kmr_group_find_mute(struct kmr_group *group, uint64_t now_ms,
 
 /* ---- what does not wait for corosync ---- */
 
-bool kmr_group_knows(const struct kmr_member *member, uint64_t boot)
+bool kmr_group_accepts_datagram(const struct kmr_member *member, uint64_t boot)
 {
     return member && member->present && member->heard && member->boot == boot;
 }
 
-void kmr_group_beats(struct kmr_group *group, uint32_t nodeid,
-                     enum kmr_beats beats, struct kmr_news *ret_news)
+void kmr_group_set_reachability(struct kmr_group *group, uint32_t nodeid,
+                                enum kmr_reachability beats,
+                                struct kmr_changes *ret_news)
 {
     struct kmr_member *member = kmr_group_by_id(group, nodeid);
 
     ret_news->count = 0;
     if (member && member->present) {
         member->beats = beats;
-        tell(ret_news, KMR_NEWS_PEER, index_of(group, member));
+        tell(ret_news, KMR_CHANGE_PEER, index_of(group, member));
     }
 }
 
 /* ---- fencing ---- */
 
 /* A fencing expires after a while, since we may have missed its end. */
-static bool is_open(const struct kmr_begun *begun, uint64_t now_ms)
+static bool is_open(const struct kmr_fencing_op *begun, uint64_t now_ms)
 {
-    return begun->done_ms == 0 && now_ms < begun->since_ms + KMR_FENCE_LONG_MS;
+    return begun->done_ms == 0 && now_ms < begun->since_ms + KMR_FENCING_MAX_MS;
 }
 
 void kmr_group_fencing_begins(struct kmr_group *group, const char *node,
                               bool earlier, uint64_t now_ms)
 {
     const struct kmr_member *member = kmr_group_by_name(group, node);
-    struct kmr_begun *begun = find_begun(group, node);
+    struct kmr_fencing_op *begun = find_begun(group, node);
 
     if (begun && is_open(begun, now_ms)) {
         return; /* the fencer merges the two fencings */
@@ -302,7 +307,7 @@ void kmr_group_fencing_begins(struct kmr_group *group, const char *node,
     begun->since_ms = now_ms;
     if (member) {
         /* The node joined so long ago that the fencing began in this boot. */
-        bool is_old = now_ms >= member->joined_ms + KMR_FENCE_LONG_MS;
+        bool is_old = now_ms >= member->joined_ms + KMR_FENCING_MAX_MS;
 
         begun->boot = !earlier || is_old ? member->boot : 0;
         begun->gone = !member->up;
@@ -311,30 +316,30 @@ void kmr_group_fencing_begins(struct kmr_group *group, const char *node,
 
 void kmr_group_fencing_fails(struct kmr_group *group, const char *node)
 {
-    struct kmr_begun *begun = find_begun(group, node);
+    struct kmr_fencing_op *begun = find_begun(group, node);
 
     if (begun) {
         memset(begun, 0, sizeof(*begun));
     }
 }
 
-bool kmr_group_is_old_fencing(const struct kmr_member *member,
-                              uint64_t completed_us, uint64_t now_ms)
+bool kmr_group_fencing_may_be_stale(const struct kmr_member *member,
+                                    uint64_t completed_us, uint64_t now_ms)
 {
     return !member || member->present || member->left_wall_us == 0 ||
            completed_us + 1000000u < member->left_wall_us ||
-           now_ms < member->joined_ms + KMR_FENCE_LONG_MS;
+           now_ms < member->joined_ms + KMR_FENCING_MAX_MS;
 }
 
 enum kmr_fencing kmr_group_fenced(struct kmr_group *group, const char *node,
                                   uint64_t now_ms)
 {
     struct kmr_member *member = kmr_group_by_name(group, node);
-    struct kmr_begun *begun = find_begun(group, node);
+    struct kmr_fencing_op *begun = find_begun(group, node);
     bool gone = false;
 
     if (begun && !is_open(begun, now_ms) &&
-        now_ms > begun->done_ms + KMR_FENCE_MS) {
+        now_ms > begun->done_ms + KMR_FENCING_VALID_MS) {
         begun = NULL; /* this one was so short that its beginning was missed */
     }
     if (begun) {
@@ -342,15 +347,15 @@ enum kmr_fencing kmr_group_fenced(struct kmr_group *group, const char *node,
             begun->done_ms = now_ms; /* it may be confirmed more than once */
         }
         if (member && member->boot != 0 && member->boot != begun->boot) {
-            return KMR_FENCING_OLD;
+            return KMR_FENCING_STALE;
         }
         gone = begun->gone;
     }
     if (member && (member->present || (member->up && !gone))) {
         member->fenced_ms = now_ms;
-        return KMR_FENCING_WAITS;
+        return KMR_FENCING_DEFERRED;
     }
-    return KMR_FENCING_COUNTS;
+    return KMR_FENCING_EFFECTIVE;
 }
 
 /* ---- what a pair is told ---- */
@@ -362,7 +367,7 @@ static bool cluster_event(const struct kmr_group *group,
     event->quorate = group->quorate;
     event->synced = group->synced;
     event->nodes = group->listed;
-    event->there = kmr_group_there(group);
+    event->there = kmr_group_online(group);
     return pair->quorate != event->quorate || pair->synced != event->synced ||
            pair->agreed.nodes != event->nodes ||
            pair->agreed.there != event->there;
@@ -394,8 +399,7 @@ static bool peer_event(const struct kmr_group *group,
 }
 
 bool kmr_group_event(const struct kmr_group *group,
-                     const struct kmr_news_item *item,
-                     const struct kmr_pair *pair,
+                     const struct kmr_change *item, const struct kmr_pair *pair,
                      const struct kmr_pair_status *view,
                      struct kmr_event *ret_event)
 {
@@ -403,13 +407,13 @@ bool kmr_group_event(const struct kmr_group *group,
 
     memset(ret_event, 0, sizeof(*ret_event));
     switch (item->type) {
-    case KMR_NEWS_CLUSTER:
+    case KMR_CHANGE_CLUSTER:
         return cluster_event(group, pair, ret_event);
-    case KMR_NEWS_LEFT:
+    case KMR_CHANGE_LEFT:
         return false;
-    case KMR_NEWS_PEER:
+    case KMR_CHANGE_PEER:
         return peer_event(group, member, view, ret_event);
-    case KMR_NEWS_FENCED:
+    case KMR_CHANGE_FENCED:
         ret_event->type = KMR_EVENT_FENCED;
         kmr_text_set(ret_event->node, sizeof(ret_event->node), member->name);
         return true;

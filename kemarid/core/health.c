@@ -7,11 +7,11 @@
 #include "core/text.h"
 
 /* Worse than red: the guest's memory here is damaged, not just in danger. */
-#define RANK_DAMAGED ((unsigned)KMR_COLOUR_COUNT)
+#define RANK_DAMAGED ((unsigned)KMR_COLOR_COUNT)
 
 #define X(name, text) text,
-KMR_TEXT_OF(kmr_stay_text, kmr_stay, KMR_STAYS(X))
-KMR_TEXT_OF(kmr_health_act_text, kmr_health_act, KMR_HEALTH_ACTS(X))
+KMR_TEXT_OF(kmr_stay_text, kmr_stay, KMR_STAY_REASONS(X))
+KMR_TEXT_OF(kmr_health_action_text, kmr_health_action, KMR_HEALTH_ACTIONS(X))
 #undef X
 
 void kmr_health_init(struct kmr_health *health, const char *node)
@@ -28,7 +28,7 @@ struct kmr_health_vm *kmr_health_vm(struct kmr_health *health, const char *vm)
     for (unsigned i = 0; i < KMR_HEALTH_VMS_MAX; i++) {
         struct kmr_health_vm *entry = &health->vms[i];
 
-        if (kmr_text_same(entry->vm, vm)) {
+        if (kmr_text_equal(entry->vm, vm)) {
             return entry;
         }
         if (!spare && entry->vm[0] == '\0') {
@@ -43,59 +43,59 @@ struct kmr_health_vm *kmr_health_vm(struct kmr_health *health, const char *vm)
 
 /* ---- what kemari-mced says ---- */
 
-static void set_colour(struct kmr_health *health, enum kmr_colour colour,
+static void set_colour(struct kmr_health *health, enum kmr_color colour,
                        enum kmr_verdict verdict, const char *reason)
 {
-    health->better = KMR_COLOUR_NONE;
+    health->better = KMR_COLOR_NONE;
     /* Keep the reason of the worst verdict, not of the latest. */
     if (colour != health->colour || verdict >= health->verdict) {
         kmr_text_set(health->reason, sizeof(health->reason), reason);
         health->verdict = verdict;
     }
     health->colour = colour;
-    if (colour == KMR_COLOUR_GREEN) {
+    if (colour == KMR_COLOR_GREEN) {
         health->leave = false;
         for (unsigned i = 0; i < KMR_HEALTH_VMS_MAX; i++) {
             health->vms[i].move = health->vms[i].takeover = false;
         }
         if (health->blind) {
             /* no sources: green is not proven */
-            health->colour = KMR_COLOUR_NONE;
+            health->colour = KMR_COLOR_NONE;
         }
     }
 }
 
 /* False: kemari-mced was restarted too recently to report a better colour. */
-static bool believed(struct kmr_health *health, enum kmr_colour colour)
+static bool believed(struct kmr_health *health, enum kmr_color colour)
 {
-    health->better = KMR_COLOUR_NONE;
+    health->better = KMR_COLOR_NONE;
     if (health->unsure_ms != 0 &&
-        kmr_colour_rank(colour) < kmr_colour_rank(health->colour)) {
+        kmr_color_rank(colour) < kmr_color_rank(health->colour)) {
         health->better = colour;
     }
-    return health->better == KMR_COLOUR_NONE;
+    return health->better == KMR_COLOR_NONE;
 }
 
-void kmr_health_hello(struct kmr_health *health, enum kmr_colour colour,
+void kmr_health_hello(struct kmr_health *health, enum kmr_color colour,
                       const char *why, bool new_run, uint64_t now_ms)
 {
     if (new_run) {
         health->last_id = 0;
     }
-    if (new_run && health->heard && health->colour != KMR_COLOUR_GREEN &&
-        health->colour != KMR_COLOUR_NONE) {
-        health->unsure_ms = now_ms + KMR_HEALTH_QUIET_MS;
+    if (new_run && health->heard && health->colour != KMR_COLOR_GREEN &&
+        health->colour != KMR_COLOR_NONE) {
+        health->unsure_ms = now_ms + KMR_HEALTH_HOLD_DOWN_MS;
     }
     health->there = true;
-    health->blind = colour == KMR_COLOUR_NONE;
-    if (colour == KMR_COLOUR_NONE) {
+    health->blind = colour == KMR_COLOR_NONE;
+    if (colour == KMR_COLOR_NONE) {
         /* it has no source that could tell: not a green */
-        health->better = KMR_COLOUR_NONE;
-        if (!health->heard || health->colour == KMR_COLOUR_GREEN) {
+        health->better = KMR_COLOR_NONE;
+        if (!health->heard || health->colour == KMR_COLOR_GREEN) {
             set_colour(health, colour, KMR_VERDICT_NOTE,
                        "kemari-mced has no sources");
         }
-    } else if (!health->heard || health->colour == KMR_COLOUR_NONE) {
+    } else if (!health->heard || health->colour == KMR_COLOR_NONE) {
         set_colour(health, colour, KMR_VERDICT_NOTE,
                    why[0] ? why : "as kemari-mced found it");
     } else if (believed(health, colour) && colour != health->colour) {
@@ -105,14 +105,14 @@ void kmr_health_hello(struct kmr_health *health, enum kmr_colour colour,
     health->heard = true;
 }
 
-void kmr_health_gone(struct kmr_health *health)
+void kmr_health_disconnected(struct kmr_health *health)
 {
     health->there = false;
-    health->better = KMR_COLOUR_NONE; /* not unsure_ms: it may come again */
+    health->better = KMR_COLOR_NONE; /* not unsure_ms: it may come again */
 }
 
-void kmr_health_want(struct kmr_health *health, const char *vm,
-                     enum kmr_verdict verdict, const char *reason)
+void kmr_health_request_move(struct kmr_health *health, const char *vm,
+                             enum kmr_verdict verdict, const char *reason)
 {
     struct kmr_health_vm *entry = kmr_health_vm(health, vm);
 
@@ -148,18 +148,19 @@ bool kmr_health_report(struct kmr_health *health,
         health->leave = true;
     } else {
         for (unsigned i = 0; i < report->vm_count; i++) {
-            kmr_health_want(health, report->vms[i], verdict, report->reason);
+            kmr_health_request_move(health, report->vms[i], verdict,
+                                    report->reason);
         }
     }
     return true;
 }
 
-enum kmr_verdict kmr_health_memory(bool guest, const char *action)
+enum kmr_verdict kmr_health_memory_verdict(bool guest, const char *action)
 {
     if (guest) {
         /* "ignore": nothing of it reached the guest */
-        return kmr_text_same(action, "ignore") ? KMR_VERDICT_NOTE
-                                               : KMR_VERDICT_TAKEOVER;
+        return kmr_text_equal(action, "ignore") ? KMR_VERDICT_NOTE
+                                                : KMR_VERDICT_TAKEOVER;
     }
     /* QEMU's own memory: "ignore" means that it goes on, until it touches it;
      * with "fatal" it is about to end, and its standby will notice. */
@@ -202,7 +203,7 @@ static void note_moves(struct kmr_health_vm *entry,
         return;
     }
     if (pair->owner[0] != '\0' &&
-        !kmr_text_same(pair->owner, entry->moving_from)) {
+        !kmr_text_equal(pair->owner, entry->moving_from)) {
         entry->changed = true;
         entry->moved_ms[entry->moved++ % KMR_MOVES_KEPT] = now_ms;
         kmr_text_set(entry->came_from, sizeof(entry->came_from),
@@ -215,7 +216,7 @@ static void note_moves(struct kmr_health_vm *entry,
 }
 
 static struct kmr_health_decision *decide(struct kmr_health_out *out,
-                                          enum kmr_health_act act,
+                                          enum kmr_health_action act,
                                           const char *vm, const char *reason)
 {
     struct kmr_health_decision *decision = &out->list[out->count++];
@@ -237,14 +238,15 @@ static void stays(struct kmr_health_vm *entry,
         return; /* said already */
     }
     entry->stay = stay;
-    decision = decide(out, KMR_HEALTH_ACT_STAY, entry->vm, kmr_stay_text(stay));
+    decision =
+        decide(out, KMR_HEALTH_ACTION_STAY, entry->vm, kmr_stay_text(stay));
     decision->stay = stay;
     if (stay == KMR_STAY_NOT_BETTER || stay == KMR_STAY_CAME_FROM) {
         kmr_text_add(decision->reason, sizeof(decision->reason), " (");
         kmr_text_add(decision->reason, sizeof(decision->reason), pair->standby);
         kmr_text_add(decision->reason, sizeof(decision->reason), " is ");
         kmr_text_add(decision->reason, sizeof(decision->reason),
-                     kmr_colour_text(pair->standby_colour));
+                     kmr_color_text(pair->standby_colour));
         kmr_text_add(decision->reason, sizeof(decision->reason), ")");
     }
 }
@@ -264,7 +266,7 @@ static void settle(struct kmr_health_vm *entry,
         entry->order = KMR_VERDICT_NOTE;
         entry->failures = 0;
         if (pair->owner[0] != '\0') {
-            decide(out, KMR_HEALTH_ACT_MOVED, entry->vm, pair->owner);
+            decide(out, KMR_HEALTH_ACTION_MOVED, entry->vm, pair->owner);
         }
         return;
     }
@@ -293,13 +295,13 @@ static void settle(struct kmr_health_vm *entry,
 static unsigned rank_here(const struct kmr_health *health,
                           const struct kmr_health_vm *entry)
 {
-    unsigned rank = kmr_colour_rank(health->colour);
-    unsigned least = kmr_colour_rank(KMR_COLOUR_YELLOW);
+    unsigned rank = kmr_color_rank(health->colour);
+    unsigned least = kmr_color_rank(KMR_COLOR_YELLOW);
 
     if (entry->takeover) {
         return RANK_DAMAGED;
     }
-    if (!entry->move && !health->leave && health->colour != KMR_COLOUR_RED) {
+    if (!entry->move && !health->leave && health->colour != KMR_COLOR_RED) {
         return 0;
     }
     return rank > least ? rank : least;
@@ -316,7 +318,7 @@ static enum kmr_stay why_stay(const struct kmr_health *health,
         return KMR_STAY_NONE;
     }
     if (pair->alone) {
-        return KMR_STAY_ALONE;
+        return KMR_STAY_NONPROMOTABLE;
     }
     if (!pair->ready || pair->standby[0] == '\0') {
         return KMR_STAY_UNPROTECTED;
@@ -324,22 +326,22 @@ static enum kmr_stay why_stay(const struct kmr_health *health,
     if (pair->no_network && !entry->takeover) {
         return KMR_STAY_NETWORK;
     }
-    if (kmr_colour_rank(pair->standby_colour) >= rank) {
+    if (kmr_color_rank(pair->standby_colour) >= rank) {
         return KMR_STAY_NOT_BETTER;
     }
-    if (!entry->takeover && pair->standby_colour != KMR_COLOUR_GREEN &&
+    if (!entry->takeover && pair->standby_colour != KMR_COLOR_GREEN &&
         moves(entry, now_ms) != 0 && /* it came within the last hour */
-        kmr_text_same(entry->came_from, pair->standby)) {
+        kmr_text_equal(entry->came_from, pair->standby)) {
         return KMR_STAY_CAME_FROM;
     }
     if (moves(entry, now_ms) >= health->limits.moves_per_hour) {
-        return KMR_STAY_RATE;
+        return KMR_STAY_RATE_LIMIT;
     }
     if (now_ms < entry->retry_ms) {
         return KMR_STAY_FAILED;
     }
     if (!entry->takeover && under_way >= health->limits.parallel_moves) {
-        return KMR_STAY_TURN;
+        return KMR_STAY_QUEUED;
     }
     return KMR_STAY_NONE;
 }
@@ -355,7 +357,8 @@ static void order(struct kmr_health *health, struct kmr_health_vm *entry,
     entry->stay = KMR_STAY_NONE;
     kmr_health_moving(health, entry->vm, health->node, now_ms);
     decide(out,
-           entry->takeover ? KMR_HEALTH_ACT_TAKEOVER : KMR_HEALTH_ACT_HANDOVER,
+           entry->takeover ? KMR_HEALTH_ACTION_TAKEOVER
+                           : KMR_HEALTH_ACTION_HANDOVER,
            entry->vm, asked ? entry->why : health->reason);
 }
 
@@ -395,14 +398,14 @@ static void consider(struct kmr_health *health, struct kmr_health_vm *entry,
     }
 }
 
-bool kmr_health_look(struct kmr_health *health,
-                     const struct kmr_health_pair *pairs, unsigned count,
-                     uint64_t now_ms, struct kmr_health_out *out)
+bool kmr_health_evaluate(struct kmr_health *health,
+                         const struct kmr_health_pair *pairs, unsigned count,
+                         uint64_t now_ms, struct kmr_health_out *out)
 {
     out->count = 0;
     if (health->unsure_ms != 0 && now_ms >= health->unsure_ms) {
         health->unsure_ms = 0;
-        if (health->better != KMR_COLOUR_NONE) {
+        if (health->better != KMR_COLOR_NONE) {
             set_colour(health, health->better, KMR_VERDICT_NOTE,
                        "quiet since kemari-mced was restarted");
         }
@@ -455,7 +458,7 @@ uint64_t kmr_health_deadline(const struct kmr_health *health)
                                               : KMR_HEALTH_HANDOVER_MS));
         } else if (entry->stay == KMR_STAY_FAILED) {
             earliest(&when, entry->retry_ms);
-        } else if (entry->stay == KMR_STAY_RATE ||
+        } else if (entry->stay == KMR_STAY_RATE_LIMIT ||
                    entry->stay == KMR_STAY_CAME_FROM) {
             for (unsigned j = 0; j < KMR_MOVES_KEPT; j++) {
                 if (entry->moved_ms[j] != 0) {

@@ -12,9 +12,9 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "core/colour.h"
+#include "core/health_color.h"
 #include "core/record.h"
-#include "core/verdict.h"
+#include "core/health_verdict.h"
 
 #define KMR_HEALTH_VMS_MAX 256      /* as KMR_VMS_MAX of the shell */
 #define KMR_HEALTH_DECISIONS_MAX 16 /* of one look; more: look again */
@@ -29,10 +29,10 @@
 #define KMR_HEALTH_MOVING_MS 60000u
 /* A kemari-mced that was restarted knows nothing of what its last run saw: its
  * word that things are better is believed after so long. */
-#define KMR_HEALTH_QUIET_MS 600000u
+#define KMR_HEALTH_HOLD_DOWN_MS 600000u
 
 /* Why a guest that should go doesn't. */
-#define KMR_STAYS(X)                                                    \
+#define KMR_STAY_REASONS(X)                                             \
     X(NONE, "nothing is wrong")                                         \
     X(ALONE, "it has no standby: where it goes is Pacemaker's to say")  \
     X(UNPROTECTED, "it has no synchronised standby now")                \
@@ -45,7 +45,7 @@
 
 enum kmr_stay {
 #define X(name, text) KMR_STAY_##name,
-    KMR_STAYS(X)
+    KMR_STAY_REASONS(X)
 #undef X
         KMR_STAY_COUNT
 };
@@ -88,7 +88,7 @@ struct kmr_health_vm {
 struct kmr_health {
     char node[KMR_NODE_MAX];
     struct kmr_move_limits limits;
-    enum kmr_colour colour;
+    enum kmr_color colour;
     char reason[KMR_REASON_MAX]; /* of the colour */
     enum kmr_verdict verdict;    /* the verdict that came with `reason` */
     bool leave;                  /* every guest has to go, a report said */
@@ -98,13 +98,13 @@ struct kmr_health {
     /* kemari-mced was restarted while the node was yellow or red. We believe no
      * better colour before this time; 0: no wait. */
     uint64_t unsure_ms;
-    enum kmr_colour better; /* what is believed then; NONE: nothing waits */
+    enum kmr_color better; /* what is believed then; NONE: nothing waits */
     struct kmr_health_vm vms[KMR_HEALTH_VMS_MAX];
 };
 
 struct kmr_health_report {
     enum kmr_verdict verdict;
-    enum kmr_colour colour;
+    enum kmr_color colour;
     uint64_t id; /* 0: none, never a duplicate */
     const char *reason;
     bool node; /* it is about the node, not about what `vms` use */
@@ -117,7 +117,7 @@ struct kmr_health_pair {
     const char *vm;
     const char *owner;   /* node, by the record; "": it runs nowhere */
     const char *standby; /* node; "": none */
-    enum kmr_colour standby_colour;
+    enum kmr_color standby_colour;
     bool owns;       /* its guest runs here */
     bool alone;      /* has no standby by its nature */
     bool ready;      /* protected */
@@ -125,21 +125,21 @@ struct kmr_health_pair {
     bool no_network; /* the standby's node lacks the guest's network */
 };
 
-#define KMR_HEALTH_ACTS(X)                                       \
+#define KMR_HEALTH_ACTIONS(X)                                    \
     X(HANDOVER, "handover") /* announce it, then order it */     \
     X(TAKEOVER, "takeover") /* the same, from the last commit */ \
     X(STAY, "stays")        /* say why */                        \
     X(MOVED, "moved")       /* what was ordered has happened */
 
-enum kmr_health_act {
-#define X(name, text) KMR_HEALTH_ACT_##name,
-    KMR_HEALTH_ACTS(X)
+enum kmr_health_action {
+#define X(name, text) KMR_HEALTH_ACTION_##name,
+    KMR_HEALTH_ACTIONS(X)
 #undef X
 };
-const char *kmr_health_act_text(enum kmr_health_act act);
+const char *kmr_health_action_text(enum kmr_health_action act);
 
 struct kmr_health_decision {
-    enum kmr_health_act act;
+    enum kmr_health_action act;
     enum kmr_stay stay;
     char vm[KMR_VM_MAX];
     char reason[KMR_REASON_MAX];
@@ -156,19 +156,19 @@ struct kmr_health_vm *kmr_health_vm(struct kmr_health *health, const char *vm);
 
 /* kemari-mced is there; `new_run`: not the one that was there last. `colour`
  * NONE: it has no source. `why`: of the colour, may be empty. */
-void kmr_health_hello(struct kmr_health *health, enum kmr_colour colour,
+void kmr_health_hello(struct kmr_health *health, enum kmr_color colour,
                       const char *why, bool new_run, uint64_t now_ms);
-void kmr_health_gone(struct kmr_health *health);
+void kmr_health_disconnected(struct kmr_health *health);
 
 /* False: a duplicate. */
 bool kmr_health_report(struct kmr_health *health,
                        const struct kmr_health_report *report);
 
 /* What QEMU's MEMORY_FAILURE event asks for; `action` as QMP names it. */
-enum kmr_verdict kmr_health_memory(bool guest, const char *action);
+enum kmr_verdict kmr_health_memory_verdict(bool guest, const char *action);
 /* One guest has to go: MOVE_PAIR or TAKEOVER; else nothing. */
-void kmr_health_want(struct kmr_health *health, const char *vm,
-                     enum kmr_verdict verdict, const char *reason);
+void kmr_health_request_move(struct kmr_health *health, const char *vm,
+                             enum kmr_verdict verdict, const char *reason);
 
 /* Node `from` has announced that it moves `vm` away. */
 void kmr_health_moving(struct kmr_health *health, const char *vm,
@@ -178,9 +178,9 @@ void kmr_health_moving(struct kmr_health *health, const char *vm,
  * `pairs`: all of them, the most important first. `out` is overwritten; true:
  * it is full, look again.
  */
-bool kmr_health_look(struct kmr_health *health,
-                     const struct kmr_health_pair *pairs, unsigned count,
-                     uint64_t now_ms, struct kmr_health_out *out);
+bool kmr_health_evaluate(struct kmr_health *health,
+                         const struct kmr_health_pair *pairs, unsigned count,
+                         uint64_t now_ms, struct kmr_health_out *out);
 
 /* When to look again; 0: at the next change. */
 uint64_t kmr_health_deadline(const struct kmr_health *health);

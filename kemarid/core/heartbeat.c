@@ -39,24 +39,24 @@ bool kmr_heartbeat_tick(struct kmr_detector *detector, uint32_t interval_ms,
                         uint32_t silent_ms)
 {
     if (detector->received) {
-        *detector = (struct kmr_detector){ .state = KMR_BEATS_HEARD,
+        *detector = (struct kmr_detector){ .state = KMR_REACH_DIRECT,
                                            .last = detector->last };
         return false;
     }
-    if (detector->state == KMR_BEATS_NONE) {
+    if (detector->state == KMR_REACH_UNKNOWN) {
         return false;
     }
     detector->quiet_ms += interval_ms;
     if (detector->quiet_ms > KMR_HEARTBEAT_FORGET_MS + silent_ms) {
-        detector->state = KMR_BEATS_NONE;
+        detector->state = KMR_REACH_UNKNOWN;
         return false;
     }
     if (detector->quiet_ms - detector->relayed_quiet_ms > silent_ms) {
-        detector->state = KMR_BEATS_MISSED;
+        detector->state = KMR_REACH_LOST;
         return false;
     }
     if (detector->quiet_ms > silent_ms) {
-        detector->state = KMR_BEATS_RELAYED;
+        detector->state = KMR_REACH_INDIRECT;
     }
     return detector->quiet_ms >= silent_ms / 2;
 }

@@ -23,7 +23,7 @@ struct kmr_heartbeat {
 
 /* It starts as zeroes. */
 struct kmr_detector {
-    enum kmr_beats state;
+    enum kmr_reachability state;
     struct kmr_heartbeat last;
     bool received;       /* a heartbeat has come since the last tick */
     uint32_t quiet_ms;   /* since `last` came, counted in ticks */

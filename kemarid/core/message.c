@@ -12,7 +12,7 @@ static const struct {
     enum kmr_effect_type effect;
     enum kmr_event_type event;
 } messages[] = {
-    { KMR_MSG_PAXOS, KMR_EFFECT_SEND, KMR_EVENT_PAXOS },
+    { KMR_MSG_PAXOS, KMR_EFFECT_PAXOS, KMR_EVENT_PAXOS },
     { KMR_MSG_DEATH, KMR_EFFECT_DEATH, KMR_EVENT_DEAD },
     { KMR_MSG_FROZEN, KMR_EFFECT_FROZEN, KMR_EVENT_FROZEN },
     { KMR_MSG_INVITE, KMR_EFFECT_INVITE, KMR_EVENT_INVITE },
@@ -24,8 +24,9 @@ static const struct {
 };
 #define MESSAGES (sizeof(messages) / sizeof(messages[0]))
 
-bool kmr_message_of(const struct kmr_pair *pair,
-                    const struct kmr_effect *effect, struct kmr_msg *ret_msg)
+bool kmr_message_from_effect(const struct kmr_pair *pair,
+                             const struct kmr_effect *effect,
+                             struct kmr_msg *ret_msg)
 {
     unsigned i = 0;
 
@@ -69,8 +70,8 @@ void kmr_message_status(const struct kmr_pair *pair, const char *voter,
     ret_status->replica = pair->disks.replica;
 }
 
-bool kmr_message_event(const struct kmr_msg *msg, const char *node,
-                       struct kmr_event *ret_event)
+bool kmr_message_to_event(const struct kmr_msg *msg, const char *node,
+                          struct kmr_event *ret_event)
 {
     unsigned i = 0;
 
@@ -78,7 +79,7 @@ bool kmr_message_event(const struct kmr_msg *msg, const char *node,
         i++;
     }
     if (i == MESSAGES ||
-        (msg->type == KMR_MSG_INVITE && !kmr_text_same(msg->target, node))) {
+        (msg->type == KMR_MSG_INVITE && !kmr_text_equal(msg->target, node))) {
         return false;
     }
     memset(ret_event, 0, sizeof(*ret_event));
@@ -101,8 +102,8 @@ bool kmr_message_event(const struct kmr_msg *msg, const char *node,
     return true;
 }
 
-void kmr_message_record(const struct kmr_pair_status *status, const char *from,
-                        struct kmr_event *ret_event)
+void kmr_message_to_record_event(const struct kmr_pair_status *status,
+                                 const char *from, struct kmr_event *ret_event)
 {
     memset(ret_event, 0, sizeof(*ret_event));
     ret_event->type = KMR_EVENT_RECORD;

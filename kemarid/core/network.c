@@ -138,11 +138,11 @@ static void judge_nic(const struct end *primary, const struct end *standby,
     }
 }
 
-void kmr_net_judge(const struct kmr_net_report *primary,
-                   const char *primary_node,
-                   const struct kmr_net_report *standby,
-                   const char *standby_node,
-                   struct kmr_net_verdict *ret_verdict)
+void kmr_net_evaluate(const struct kmr_net_report *primary,
+                      const char *primary_node,
+                      const struct kmr_net_report *standby,
+                      const char *standby_node,
+                      struct kmr_net_verdict *ret_verdict)
 {
     enum kmr_net_move move = KMR_NET_MOVE_ALLOWED;
 
@@ -189,7 +189,7 @@ bool kmr_net_set_links(struct kmr_net_session *session,
 
         same = same_mac(old->id, nics[i].id) && old->link == nics[i].link &&
                same_mac(old->bridge_mac, nics[i].bridge_mac) &&
-               kmr_text_same(old->bridge, nics[i].bridge);
+               kmr_text_equal(old->bridge, nics[i].bridge);
     }
     if (same) {
         return false;
@@ -242,7 +242,7 @@ void kmr_net_receive(struct kmr_net_session *session,
     }
     for (unsigned i = 0; i < report->count; i++) {
         if (same_mac(report->nics[i].id, probe->nic) &&
-            kmr_text_same(report->nics[i].bridge, probe->bridge) &&
+            kmr_text_equal(report->nics[i].bridge, probe->bridge) &&
             probe->sequence > session->received[i]) {
             session->received[i] = probe->sequence;
             session->quiet[i] = 0;

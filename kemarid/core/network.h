@@ -94,11 +94,11 @@ struct kmr_net_verdict {
 };
 
 /* `standby` is NULL if the guest has none. */
-void kmr_net_judge(const struct kmr_net_report *primary,
-                   const char *primary_node,
-                   const struct kmr_net_report *standby,
-                   const char *standby_node,
-                   struct kmr_net_verdict *ret_verdict);
+void kmr_net_evaluate(const struct kmr_net_report *primary,
+                      const char *primary_node,
+                      const struct kmr_net_report *standby,
+                      const char *standby_node,
+                      struct kmr_net_verdict *ret_verdict);
 
 /* Returns the peer's end of `nic` if the two exchange probes, else NULL. */
 const struct kmr_nic *kmr_net_probe_target(const struct kmr_nic *nic,

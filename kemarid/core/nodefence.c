@@ -22,7 +22,7 @@ TEXTS(kmr_fencer_phase_text, KMR_FENCER_PHASES, enum kmr_fencer_phase,
 TEXTS(kmr_fenced_phase_text, KMR_FENCED_PHASES, enum kmr_fenced_phase,
       KMR_FENCED_PHASE_COUNT)
 
-bool kmr_fence_action_read(const char *text, enum kmr_fence_action *ret_action)
+bool kmr_fence_action_parse(const char *text, enum kmr_fence_action *ret_action)
 {
     for (int i = 0; i < KMR_FENCE_ACTION_COUNT; i++) {
         if (strcmp(text, kmr_fence_action_text((enum kmr_fence_action)i)) ==
@@ -41,7 +41,7 @@ void kmr_fencer_start(struct kmr_fencer *fencer, const char *id, uint64_t boot,
                       uint32_t settle_ms, uint64_t now_ms)
 {
     memset(fencer, 0, sizeof(*fencer));
-    fencer->phase = KMR_FENCER_ASKED;
+    fencer->phase = KMR_FENCER_REQUESTED;
     kmr_text_set(fencer->id, sizeof(fencer->id), id);
     fencer->boot = boot;
     fencer->leave_ms = leave_ms;
@@ -52,9 +52,9 @@ void kmr_fencer_start(struct kmr_fencer *fencer, const char *id, uint64_t boot,
                  "its kemarid was asked");
 }
 
-bool kmr_fencer_is_over(const struct kmr_fencer *fencer)
+bool kmr_fencer_is_finished(const struct kmr_fencer *fencer)
 {
-    return fencer->phase == KMR_FENCER_GONE ||
+    return fencer->phase == KMR_FENCER_VERIFIED ||
            fencer->phase == KMR_FENCER_FAILED;
 }
 
@@ -74,7 +74,7 @@ static void fail(struct kmr_fencer *fencer, const char *reason)
 static bool on_message(struct kmr_fencer *fencer,
                        const struct kmr_fencer_event *event)
 {
-    if (fencer->phase != KMR_FENCER_ASKED || event->boot != fencer->boot ||
+    if (fencer->phase != KMR_FENCER_REQUESTED || event->boot != fencer->boot ||
         strcmp(event->id, fencer->id) != 0) {
         return false; /* another request's, or another boot's */
     }
@@ -103,7 +103,7 @@ static void on_heard(struct kmr_fencer *fencer, uint64_t boot)
     bool same = boot == fencer->boot;
 
     switch (fencer->phase) {
-    case KMR_FENCER_ASKED:
+    case KMR_FENCER_REQUESTED:
         if (!same) {
             fail(fencer, "it rebooted before it confirmed anything");
         }
@@ -113,12 +113,12 @@ static void on_heard(struct kmr_fencer *fencer, uint64_t boot)
     case KMR_FENCER_RETURNED:
         if (!same) {
             /* The best proof: nothing of a boot outlives it. */
-            to(fencer, KMR_FENCER_GONE, 0, "it has rebooted");
+            to(fencer, KMR_FENCER_VERIFIED, 0, "it has rebooted");
         } else if (fencer->phase != KMR_FENCER_CONFIRMED) {
             fail(fencer, "it is back without having rebooted");
         }
         break;
-    case KMR_FENCER_GONE:
+    case KMR_FENCER_VERIFIED:
     case KMR_FENCER_FAILED:
     case KMR_FENCER_PHASE_COUNT:
         break;
@@ -129,7 +129,7 @@ static void on_left(struct kmr_fencer *fencer,
                     const struct kmr_fencer_event *event)
 {
     fencer->present = event->present;
-    if (fencer->phase == KMR_FENCER_ASKED) {
+    if (fencer->phase == KMR_FENCER_REQUESTED) {
         fail(fencer, "it left the membership before it confirmed anything");
     } else if (fencer->phase == KMR_FENCER_CONFIRMED) {
         to(fencer, KMR_FENCER_SETTLING, event->now_ms + fencer->settle_ms,
@@ -140,7 +140,7 @@ static void on_left(struct kmr_fencer *fencer,
 static void on_deadline(struct kmr_fencer *fencer, uint64_t now_ms)
 {
     switch (fencer->phase) {
-    case KMR_FENCER_ASKED:
+    case KMR_FENCER_REQUESTED:
         fail(fencer, "its kemarid did not confirm in time");
         break;
     case KMR_FENCER_CONFIRMED:
@@ -151,13 +151,13 @@ static void on_deadline(struct kmr_fencer *fencer, uint64_t now_ms)
             to(fencer, KMR_FENCER_RETURNED, now_ms + fencer->leave_ms,
                "it is in the membership again");
         } else {
-            to(fencer, KMR_FENCER_GONE, 0, "it left the membership");
+            to(fencer, KMR_FENCER_VERIFIED, 0, "it left the membership");
         }
         break;
     case KMR_FENCER_RETURNED:
         fail(fencer, "it came back and does not say that it rebooted");
         break;
-    case KMR_FENCER_GONE:
+    case KMR_FENCER_VERIFIED:
     case KMR_FENCER_FAILED:
     case KMR_FENCER_PHASE_COUNT:
         break;
@@ -169,25 +169,25 @@ bool kmr_fencer_step(struct kmr_fencer *fencer,
 {
     bool go = false;
 
-    if (kmr_fencer_is_over(fencer)) {
+    if (kmr_fencer_is_finished(fencer)) {
         return false;
     }
     switch (event->type) {
     case KMR_FENCER_EVENT_MESSAGE:
         go = on_message(fencer, event);
         break;
-    case KMR_FENCER_EVENT_HEARD:
+    case KMR_FENCER_EVENT_SEEN:
         on_heard(fencer, event->boot);
         break;
     case KMR_FENCER_EVENT_QUIT:
-        if (fencer->phase == KMR_FENCER_ASKED) {
+        if (fencer->phase == KMR_FENCER_REQUESTED) {
             fail(fencer, "its kemarid left the group before it confirmed");
         }
         break;
     case KMR_FENCER_EVENT_LEFT:
         on_left(fencer, event);
         break;
-    case KMR_FENCER_EVENT_BACK:
+    case KMR_FENCER_EVENT_REJOINED:
         fencer->present = true;
         break;
     case KMR_FENCER_EVENT_LOST:
@@ -213,7 +213,7 @@ void kmr_fenced_init(struct kmr_fenced *fenced, uint64_t boot)
 
 uint64_t kmr_fenced_deadline(const struct kmr_fenced *fenced)
 {
-    return fenced->phase == KMR_FENCED_ENDING      ? fenced->again_ms
+    return fenced->phase == KMR_FENCED_KILLING     ? fenced->again_ms
            : fenced->phase == KMR_FENCED_CONFIRMED ? fenced->deadline_ms
                                                    : 0;
 }
@@ -253,33 +253,33 @@ static unsigned on_request(struct kmr_fenced *fenced,
     if (fenced->phase == KMR_FENCED_CONFIRMED) {
         return KMR_FENCED_DO_DONE;
     }
-    if (fenced->phase != KMR_FENCED_FREE) {
+    if (fenced->phase != KMR_FENCED_IDLE) {
         return 0;
     }
     fenced->action = event->action;
-    fenced->phase = KMR_FENCED_BARRING;
-    return KMR_FENCED_DO_BAR;
+    fenced->phase = KMR_FENCED_INHIBITING;
+    return KMR_FENCED_DO_INHIBIT;
 }
 
 static unsigned end_all(struct kmr_fenced *fenced, uint64_t now_ms)
 {
-    fenced->phase = KMR_FENCED_ENDING;
-    fenced->deadline_ms = now_ms + KMR_FENCE_END_MS;
-    fenced->again_ms = now_ms + KMR_FENCE_AGAIN_MS;
+    fenced->phase = KMR_FENCED_KILLING;
+    fenced->deadline_ms = now_ms + KMR_FENCE_KILL_TIMEOUT_MS;
+    fenced->again_ms = now_ms + KMR_FENCE_KILL_RETRY_MS;
     return KMR_FENCED_DO_KILL;
 }
 
 static unsigned on_barred(struct kmr_fenced *fenced,
                           const struct kmr_fenced_event *event)
 {
-    if (fenced->phase != KMR_FENCED_BARRING) {
+    if (fenced->phase != KMR_FENCED_INHIBITING) {
         return 0;
     }
     if (event->flag) {
         return end_all(fenced, event->now_ms);
     }
     /* Nothing is killed, and Pacemaker tries its next level. */
-    fenced->phase = KMR_FENCED_FREE;
+    fenced->phase = KMR_FENCED_IDLE;
     fenced->count = 0;
     return refuse(fenced, fenced->ids[0], "starts could not be barred");
 }
@@ -292,7 +292,7 @@ static unsigned go_down(struct kmr_fenced *fenced)
 
 static unsigned on_empty(struct kmr_fenced *fenced, uint64_t now_ms)
 {
-    if (fenced->phase != KMR_FENCED_ENDING) {
+    if (fenced->phase != KMR_FENCED_KILLING) {
         return 0;
     }
     if (fenced->count == 0) {
@@ -310,13 +310,13 @@ static unsigned on_tick(struct kmr_fenced *fenced, uint64_t now_ms)
     if (fenced->phase == KMR_FENCED_CONFIRMED && late) {
         return go_down(fenced);
     }
-    if (fenced->phase != KMR_FENCED_ENDING || now_ms < fenced->again_ms) {
+    if (fenced->phase != KMR_FENCED_KILLING || now_ms < fenced->again_ms) {
         return 0;
     }
     if (late) {
         return go_down(fenced); /* without DONE: a QEMU may be left */
     }
-    fenced->again_ms = now_ms + KMR_FENCE_AGAIN_MS;
+    fenced->again_ms = now_ms + KMR_FENCE_KILL_RETRY_MS;
     return KMR_FENCED_DO_KILL;
 }
 
@@ -326,9 +326,9 @@ unsigned kmr_fenced_step(struct kmr_fenced *fenced,
     switch (event->type) {
     case KMR_FENCED_EVENT_REQUEST:
         return on_request(fenced, event);
-    case KMR_FENCED_EVENT_BARRED:
+    case KMR_FENCED_EVENT_INHIBITED:
         return on_barred(fenced, event);
-    case KMR_FENCED_EVENT_EMPTY:
+    case KMR_FENCED_EVENT_ALL_DEAD:
         return on_empty(fenced, event->now_ms);
     case KMR_FENCED_EVENT_GO:
         if (fenced->phase == KMR_FENCED_CONFIRMED && knows(fenced, event->id)) {
@@ -336,7 +336,7 @@ unsigned kmr_fenced_step(struct kmr_fenced *fenced,
         }
         return 0;
     case KMR_FENCED_EVENT_RESUME:
-        if (fenced->phase != KMR_FENCED_FREE) {
+        if (fenced->phase != KMR_FENCED_IDLE) {
             return 0;
         }
         fenced->action = event->action;

@@ -22,14 +22,14 @@
 
 #include "core/record.h"
 
-#define KMR_FENCE_CONFIRM_MS 5000u      /* default wait for DONE */
-#define KMR_FENCE_LEAVE_MS 20000u       /* default wait for it to leave */
-#define KMR_FENCE_LIMIT_MAX_MS 600000u  /* limit of both waits */
-#define KMR_FENCE_SETTLE_MAX_MS 120000u /* a watchdog's limit */
-#define KMR_FENCE_GO_MS 1000u           /* without GO it goes by itself */
-#define KMR_FENCE_END_MS 30000u         /* QEMUs that don't end: goes down */
-#define KMR_FENCE_AGAIN_MS 200u         /* kills what is left once more */
-#define KMR_FENCE_IDS_MAX 4             /* askers of one fencing */
+#define KMR_FENCE_CONFIRM_MS 5000u       /* default wait for DONE */
+#define KMR_FENCE_LEAVE_MS 20000u        /* default wait for it to leave */
+#define KMR_FENCE_TIMEOUT_MAX_MS 600000u /* limit of both waits */
+#define KMR_FENCE_SETTLE_MAX_MS 120000u  /* a watchdog's limit */
+#define KMR_FENCE_GO_MS 1000u            /* without GO it goes by itself */
+#define KMR_FENCE_KILL_TIMEOUT_MS 30000u /* QEMUs that don't end: goes down */
+#define KMR_FENCE_KILL_RETRY_MS 200u     /* kills what is left once more */
+#define KMR_FENCE_IDS_MAX 4              /* askers of one fencing */
 
 #define KMR_FENCE_STEPS(X) \
     X(REQUEST, "request")  \
@@ -55,7 +55,8 @@ enum kmr_fence_action {
 };
 const char *kmr_fence_action_text(enum kmr_fence_action action);
 /* False: no such action. */
-bool kmr_fence_action_read(const char *text, enum kmr_fence_action *ret_action);
+bool kmr_fence_action_parse(const char *text,
+                            enum kmr_fence_action *ret_action);
 
 /* ---- the asker's end: one per request ---- */
 
@@ -117,7 +118,7 @@ void kmr_fencer_start(struct kmr_fencer *fencer, const char *id, uint64_t boot,
 /* True: GO is to be sent. */
 bool kmr_fencer_step(struct kmr_fencer *fencer,
                      const struct kmr_fencer_event *event);
-bool kmr_fencer_is_over(const struct kmr_fencer *fencer);
+bool kmr_fencer_is_finished(const struct kmr_fencer *fencer);
 
 /* ---- the end of the node that is fenced: one per kemarid ---- */
 
@@ -160,11 +161,11 @@ struct kmr_fenced_event {
 
 /* What is to be done, in this order. */
 enum kmr_fenced_effect {
-    KMR_FENCED_DO_BAR = 1,    /* durable until a reboot; answer BARRED */
-    KMR_FENCED_DO_KILL = 2,   /* every QEMU; EMPTY when none is left */
-    KMR_FENCED_DO_DONE = 4,   /* say it to all of `ids` */
-    KMR_FENCED_DO_REFUSE = 8, /* say it to `refused` */
-    KMR_FENCED_DO_DOWN = 16   /* leave the group, then go down: `action` */
+    KMR_FENCED_DO_INHIBIT = 1, /* durable until a reboot; answer BARRED */
+    KMR_FENCED_DO_KILL = 2,    /* every QEMU; EMPTY when none is left */
+    KMR_FENCED_DO_DONE = 4,    /* say it to all of `ids` */
+    KMR_FENCED_DO_REFUSE = 8,  /* say it to `refused` */
+    KMR_FENCED_DO_DOWN = 16    /* leave the group, then go down: `action` */
 };
 
 struct kmr_fenced {

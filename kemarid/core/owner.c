@@ -65,13 +65,13 @@ void kmr_owner_lost_candidate(struct kmr_step *step, const char *reason)
         kmr_text_add(text, sizeof(text), "; there: qemu-img resize");
     }
     kmr_owner_forget_candidate(pair);
-    pair->order = KMR_ORDER_NONE;
+    pair->order = KMR_COMMAND_NONE;
     pair->engine = KMR_ENGINE_NONE;
     kmr_owner_migration_failed(step, text);
-    kmr_step_move(step, KMR_PHASE_SOLO, text);
+    kmr_step_transition(step, KMR_PHASE_DEGRADED, text);
 }
 
-void kmr_owner_down(struct kmr_step *step, const char *reason)
+void kmr_owner_stop_vm(struct kmr_step *step, const char *reason)
 {
     struct kmr_pair *pair = step->pair;
     struct kmr_effect *effect;
@@ -95,7 +95,7 @@ void kmr_owner_boot_failed(struct kmr_step *step, const char *reason)
     pair->promote = false;
     kmr_text_set(pair->failure, sizeof(pair->failure), reason);
     pair->failure_ms = step->event->now_ms + KMR_FAILURE_MS;
-    kmr_owner_down(step, reason);
+    kmr_owner_stop_vm(step, reason);
 }
 
 void kmr_owner_drop_standby(struct kmr_step *step, const char *reason)
@@ -109,28 +109,28 @@ void kmr_owner_drop_standby(struct kmr_step *step, const char *reason)
     effect = kmr_step_effect(step, KMR_EFFECT_DROP);
     kmr_text_set(effect->id, sizeof(effect->id), pair->peer);
     kmr_text_set(effect->reason, sizeof(effect->reason), reason);
-    kmr_step_within(step, KMR_DROP_MS);
+    kmr_step_set_timeout(step, KMR_DROP_MS);
 }
 
-bool kmr_owner_misses_standby(const struct kmr_pair *pair)
+bool kmr_owner_standby_unreachable(const struct kmr_pair *pair)
 {
     const struct kmr_peer *standby = kmr_pair_peer(pair, pair->peer_node);
 
-    return standby && (standby->beats == KMR_BEATS_MISSED ||
-                       standby->beats == KMR_BEATS_RELAYED);
+    return standby && (standby->beats == KMR_REACH_LOST ||
+                       standby->beats == KMR_REACH_INDIRECT);
 }
 
 void kmr_owner_hand_over(struct kmr_step *step, const char *reason)
 {
     struct kmr_pair *pair = step->pair;
-    enum kmr_gate gate = kmr_claim_gate(pair, KMR_CLAIM_SOLO);
-    bool held_back = kmr_network_holds_back(pair);
+    enum kmr_blocker gate = kmr_claim_blocker(pair, KMR_CLAIM_DEGRADED);
+    bool held_back = kmr_owner_network_blocks_handover(pair);
 
     if (held_back && pair->network.move == KMR_NET_MOVE_REFUSED) {
         return; /* kmr_pair_reason() says why */
     }
     if (held_back || pair->claim != KMR_CLAIM_NONE ||
-        pair->order != KMR_ORDER_NONE) {
+        pair->order != KMR_COMMAND_NONE) {
         /* FROZEN names a generation: let the claim or order end first. */
         pair->handover_wanted = true;
         kmr_text_set(pair->handover_why, sizeof(pair->handover_why), reason);
@@ -139,9 +139,9 @@ void kmr_owner_hand_over(struct kmr_step *step, const char *reason)
     pair->handover_wanted = false;
     if (pair->agreed.record.mode != KMR_MODE_PAIRED ||
         pair->agreed.record.standby.dead) {
-        gate = KMR_GATE_NOT_STANDBY;
+        gate = KMR_BLOCKER_NOT_STANDBY;
     }
-    if (gate != KMR_GATE_OK) {
+    if (gate != KMR_BLOCKER_NONE) {
         char text[KMR_REASON_MAX] = "no handover: ";
 
         if (pair->held == gate) {
@@ -149,14 +149,15 @@ void kmr_owner_hand_over(struct kmr_step *step, const char *reason)
         }
         pair->held = gate;
         kmr_text_add(text, sizeof(text),
-                     gate == KMR_GATE_NOT_STANDBY ? "no standby is in step"
-                                                  : kmr_gate_text(gate));
-        kmr_step_note(step, text);
+                     gate == KMR_BLOCKER_NOT_STANDBY ? "no standby is in step"
+                                                     : kmr_blocker_text(gate));
+        kmr_step_log(step, text);
         return;
     }
-    kmr_step_move(step, KMR_PHASE_HANDING_OVER, reason);
-    kmr_step_within(step, pair->limits.handover_ms);
-    kmr_step_order(step, KMR_ORDER_HANDOVER, kmr_step_order_generation(step));
+    kmr_step_transition(step, KMR_PHASE_HANDING_OVER, reason);
+    kmr_step_set_timeout(step, pair->limits.handover_ms);
+    kmr_step_command(step, KMR_COMMAND_HANDOVER,
+                     kmr_step_next_generation(step));
 }
 
 void kmr_owner_invite(struct kmr_step *step, const struct kmr_peer *peer)
@@ -168,8 +169,8 @@ void kmr_owner_invite(struct kmr_step *step, const struct kmr_peer *peer)
     kmr_text_set(pair->peer, sizeof(pair->peer), step->event->fresh);
     kmr_text_set(pair->peer_node, sizeof(pair->peer_node), peer->node);
     kmr_text_add(text, sizeof(text), peer->node);
-    kmr_step_move(step, KMR_PHASE_INVITING, text);
-    kmr_step_within(step, pair->limits.ready_ms);
+    kmr_step_transition(step, KMR_PHASE_INVITING, text);
+    kmr_step_set_timeout(step, pair->limits.ready_ms);
     effect = kmr_step_effect(step, KMR_EFFECT_INVITE);
     effect->moving = pair->alone;
     kmr_text_set(effect->node, sizeof(effect->node), peer->node);

@@ -5,12 +5,12 @@
 
 /* The owner's side of a pair: what its engine and its candidate say. */
 
-void kmr_owner_invited(struct kmr_step *step)
+void kmr_owner_on_invite_reply(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     char text[KMR_REASON_MAX] = "the standby on ";
 
-    if (!kmr_text_same(pair->peer, step->event->id) || pair->peer[0] == '\0' ||
+    if (!kmr_text_equal(pair->peer, step->event->id) || pair->peer[0] == '\0' ||
         (pair->phase != KMR_PHASE_INVITING &&
          pair->phase != KMR_PHASE_SYNCING)) {
         return;
@@ -24,9 +24,9 @@ void kmr_owner_invited(struct kmr_step *step)
     }
     kmr_text_add(text, sizeof(text), pair->peer_node);
     kmr_text_add(text, sizeof(text), " is ready");
-    kmr_step_move(step, KMR_PHASE_SYNCING, text);
-    kmr_step_sync(step);
-    kmr_step_order(step, KMR_ORDER_SYNC, kmr_step_order_generation(step));
+    kmr_step_transition(step, KMR_PHASE_SYNCING, text);
+    kmr_step_begin_sync(step);
+    kmr_step_command(step, KMR_COMMAND_SYNC, kmr_step_next_generation(step));
 }
 
 /* To begin again at once would lead to the same overload. */
@@ -38,47 +38,48 @@ static void released(struct kmr_step *step)
     if (pair->overloaded) {
         pair->overloaded = false;
         pair->retry_ms = step->event->now_ms + KMR_OVERLOAD_MS;
-        kmr_step_move(step, KMR_PHASE_SOLO,
-                      "overload: runs on without a standby for a minute");
+        kmr_step_transition(step, KMR_PHASE_DEGRADED,
+                            "overload: runs on without a standby for a minute");
     } else {
-        kmr_step_move(step, KMR_PHASE_SOLO, "runs on without a standby");
+        kmr_step_transition(step, KMR_PHASE_DEGRADED,
+                            "runs on without a standby");
     }
 }
 
-void kmr_owner_done(struct kmr_step *step)
+void kmr_owner_on_done(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     const struct kmr_event *event = step->event;
 
     switch (event->order) {
-    case KMR_ORDER_CREATE_PRIMARY:
+    case KMR_COMMAND_CREATE_PRIMARY:
         if (pair->phase != KMR_PHASE_BOOTING) {
             break;
         }
         if (event->flag) {
             kmr_step_effect(step, KMR_EFFECT_PERSIST);
-            kmr_step_move(step, KMR_PHASE_SOLO, "the guest boots");
+            kmr_step_transition(step, KMR_PHASE_DEGRADED, "the guest boots");
         } else {
             kmr_owner_boot_failed(step, event->reason);
         }
         break;
-    case KMR_ORDER_SYNC:
+    case KMR_COMMAND_SYNC:
         if (pair->phase == KMR_PHASE_SYNCING && !event->flag) {
             kmr_owner_lost_candidate(step, event->reason);
-            kmr_step_order(step, KMR_ORDER_QUERY, 0);
+            kmr_step_command(step, KMR_COMMAND_QUERY, 0);
         }
         break;
-    case KMR_ORDER_CONFIRM:
-        if (pair->phase == KMR_PHASE_IN_STEP) {
+    case KMR_COMMAND_CONFIRM:
+        if (pair->phase == KMR_PHASE_IN_SYNC) {
             /* The engine will say that it is protected; or not. */
             pair->retry_ms = event->now_ms + KMR_BACKOFF_MIN_MS;
             if (!event->flag) {
-                kmr_step_note(step, event->reason);
-                kmr_step_order(step, KMR_ORDER_QUERY, 0);
+                kmr_step_log(step, event->reason);
+                kmr_step_command(step, KMR_COMMAND_QUERY, 0);
             }
         }
         break;
-    case KMR_ORDER_RELEASE:
+    case KMR_COMMAND_RELEASE:
         if (pair->phase != KMR_PHASE_HOLDING) {
             break;
         }
@@ -87,57 +88,57 @@ void kmr_owner_done(struct kmr_step *step)
         } else {
             /* It may have been released all the same. */
             pair->retry_ms = event->now_ms + KMR_BACKOFF_MIN_MS;
-            kmr_step_note(step, event->reason);
-            kmr_step_order(step, KMR_ORDER_QUERY, 0);
+            kmr_step_log(step, event->reason);
+            kmr_step_command(step, KMR_COMMAND_QUERY, 0);
         }
         break;
-    case KMR_ORDER_TAKEOVER:
+    case KMR_COMMAND_TAKEOVER:
         if (pair->phase != KMR_PHASE_TAKING_OVER) {
             break;
         }
         if (event->flag) {
-            kmr_step_within(step, KMR_ORDER_MS);
+            kmr_step_set_timeout(step, KMR_COMMAND_TIMEOUT_MS);
         } else if (event->maybe) {
             /* The last copy: ask what became of it. */
-            kmr_step_within(step, KMR_BACKOFF_MIN_MS);
+            kmr_step_set_timeout(step, KMR_BACKOFF_MIN_MS);
         } else {
             kmr_step_kill(step, event->reason);
         }
         break;
-    case KMR_ORDER_HANDOVER:
+    case KMR_COMMAND_HANDOVER:
         if (pair->phase == KMR_PHASE_HANDING_OVER && !event->flag) {
             kmr_owner_migration_failed(step, event->reason);
             pair->retry_ms = event->now_ms + KMR_BACKOFF_MIN_MS;
-            kmr_step_move(step, KMR_PHASE_PROTECTED, event->reason);
-            kmr_step_order(step, KMR_ORDER_QUERY, 0);
+            kmr_step_transition(step, KMR_PHASE_PROTECTED, event->reason);
+            kmr_step_command(step, KMR_COMMAND_QUERY, 0);
         }
         break;
-    case KMR_ORDER_QUERY:
+    case KMR_COMMAND_QUERY:
         if (pair->phase != KMR_PHASE_TAKING_OVER) {
             break;
         }
-        kmr_step_within(step, KMR_BACKOFF_MIN_MS);
-        if (event->flag && (pair->engine == KMR_ENGINE_SYNCHRONISED ||
+        kmr_step_set_timeout(step, KMR_BACKOFF_MIN_MS);
+        if (event->flag && (pair->engine == KMR_ENGINE_SYNCHRONIZED ||
                             pair->engine == KMR_ENGINE_PRIMARY_LOST)) {
             /* The engine has not got the order. */
-            kmr_step_order(step, KMR_ORDER_TAKEOVER,
-                           kmr_step_order_generation(step));
+            kmr_step_command(step, KMR_COMMAND_TAKEOVER,
+                             kmr_step_next_generation(step));
         }
         break;
-    case KMR_ORDER_RETRY:
-    case KMR_ORDER_REPORT:
-    case KMR_ORDER_RESTART:
-    case KMR_ORDER_DUMP:
-        kmr_trouble_done(step);
+    case KMR_COMMAND_RETRY_IO:
+    case KMR_COMMAND_REPORT_IO:
+    case KMR_COMMAND_RESTART:
+    case KMR_COMMAND_DUMP:
+        kmr_guest_fault_on_done(step);
         break;
-    case KMR_ORDER_RESERVE:
-    case KMR_ORDER_CUT_OFF:
-        kmr_reserve_done(step);
+    case KMR_COMMAND_RESERVE:
+    case KMR_COMMAND_PREEMPT:
+        kmr_reservation_on_done(step);
         break;
-    case KMR_ORDER_SHUTDOWN: /* pressed again, until the time is over */
-    case KMR_ORDER_NONE:
-    case KMR_ORDER_CREATE_STANDBY:
-    case KMR_ORDER_PREPARE:
+    case KMR_COMMAND_SHUTDOWN: /* pressed again, until the time is over */
+    case KMR_COMMAND_NONE:
+    case KMR_COMMAND_CREATE_STANDBY:
+    case KMR_COMMAND_PREPARE:
         break;
     }
 }
@@ -163,15 +164,16 @@ static bool follows_nobody(struct kmr_step *step)
 
     if (step->event->role != KMR_ENGINE_ROLE_PRIMARY ||
         kmr_owner_only_prepared(step->event) ||
-        (pair->phase != KMR_PHASE_SOLO && pair->phase != KMR_PHASE_INVITING)) {
+        (pair->phase != KMR_PHASE_DEGRADED &&
+         pair->phase != KMR_PHASE_INVITING)) {
         return false;
     }
     if (pair->phase == KMR_PHASE_INVITING) {
         kmr_owner_lost_candidate(step, "the one before is still followed");
     }
     pair->retry_ms = 0;
-    kmr_step_move(step, KMR_PHASE_HOLDING,
-                  "follows a standby that was given up");
+    kmr_step_transition(step, KMR_PHASE_HOLDING,
+                        "follows a standby that was given up");
     return true;
 }
 
@@ -186,7 +188,7 @@ static void hold(struct kmr_step *step, const char *reason)
     }
     kmr_disks_stream_broke(step, reason);
     kmr_owner_migration_failed(step, reason);
-    kmr_step_move(step, KMR_PHASE_HOLDING, reason);
+    kmr_step_transition(step, KMR_PHASE_HOLDING, reason);
 }
 
 /*
@@ -195,7 +197,7 @@ static void hold(struct kmr_step *step, const char *reason)
  */
 static bool is_silent(struct kmr_pair *pair, const struct kmr_event *event)
 {
-    if (!kmr_owner_misses_standby(pair) || !event->held) {
+    if (!kmr_owner_standby_unreachable(pair) || !event->held) {
         pair->stuck_ms = 0;
         return false;
     }
@@ -208,7 +210,7 @@ static bool is_silent(struct kmr_pair *pair, const struct kmr_event *event)
            event->now_ms >= pair->stuck_ms + pair->limits.silent_ms;
 }
 
-void kmr_owner_engine(struct kmr_step *step)
+void kmr_owner_on_engine(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     const struct kmr_event *event = step->event;
@@ -219,20 +221,22 @@ void kmr_owner_engine(struct kmr_step *step)
     }
     switch (event->engine) {
     case KMR_ENGINE_NONE:
-        if (pair->phase == KMR_PHASE_SYNCING && pair->order != KMR_ORDER_SYNC) {
+        if (pair->phase == KMR_PHASE_SYNCING &&
+            pair->order != KMR_COMMAND_SYNC) {
             kmr_owner_lost_candidate(step, event->reason);
         } else if (pair->phase == KMR_PHASE_TAKING_OVER &&
                    event->role == KMR_ENGINE_ROLE_NONE) {
             kmr_owner_forget_candidate(pair);
             pair->retry_ms = event->now_ms + KMR_SETTLE_MS;
-            kmr_step_move(step, KMR_PHASE_SOLO, "took over, the guest runs");
+            kmr_step_transition(step, KMR_PHASE_DEGRADED,
+                                "took over, the guest runs");
         } else if (pair->phase == KMR_PHASE_HOLDING &&
                    event->role == KMR_ENGINE_ROLE_NONE) {
             /* An order of ours whose answer was lost. */
             released(step);
         }
         break;
-    case KMR_ENGINE_IN_STEP:
+    case KMR_ENGINE_IN_SYNC:
     case KMR_ENGINE_PROTECTED:
         if (pair->phase == KMR_PHASE_SYNCING) {
             char text[KMR_REASON_MAX] = "standby on ";
@@ -242,9 +246,9 @@ void kmr_owner_engine(struct kmr_step *step)
             kmr_text_add(text, sizeof(text), " acknowledged checkpoint ");
             kmr_text_add_u64(text, sizeof(text), event->checkpoint);
             pair->retry_ms = 0;
-            kmr_step_move(step, KMR_PHASE_IN_STEP, text);
+            kmr_step_transition(step, KMR_PHASE_IN_SYNC, text);
         } else if (pair->phase == KMR_PHASE_PROTECTED && event->overloaded &&
-                   event->now_ms >= pair->since_ms + KMR_OVERLOAD_CALM_MS) {
+                   event->now_ms >= pair->since_ms + KMR_OVERLOAD_GRACE_MS) {
             /* The engine goes on until it is released: until then, the
              * standby may take over. */
             hold(step, "overload: the guest dirties memory faster than the "
@@ -257,7 +261,7 @@ void kmr_owner_engine(struct kmr_step *step)
         break;
     case KMR_ENGINE_HOLDING:
         if (pair->phase == KMR_PHASE_SYNCING ||
-            pair->phase == KMR_PHASE_IN_STEP ||
+            pair->phase == KMR_PHASE_IN_SYNC ||
             pair->phase == KMR_PHASE_PROTECTED ||
             pair->phase == KMR_PHASE_HANDING_OVER ||
             pair->phase == KMR_PHASE_SHUTTING_DOWN) {
@@ -276,19 +280,20 @@ void kmr_owner_engine(struct kmr_step *step)
             effect = kmr_step_effect(step, KMR_EFFECT_TAKEOVER);
             kmr_text_set(effect->reason, sizeof(effect->reason), event->reason);
         } else if (pair->phase == KMR_PHASE_SYNCING ||
-                   pair->phase == KMR_PHASE_IN_STEP) {
+                   pair->phase == KMR_PHASE_IN_SYNC) {
             hold(step, event->reason); /* nobody may take over yet */
         }
         break;
     case KMR_ENGINE_HANDED_OVER:
         if (pair->phase == KMR_PHASE_PROTECTED) {
             /* The order hung, was given up, and fired: it is frozen. */
-            kmr_step_move(step, KMR_PHASE_HANDING_OVER, "late, all the same");
+            kmr_step_transition(step, KMR_PHASE_HANDING_OVER,
+                                "late, all the same");
         }
         if (pair->phase == KMR_PHASE_HANDING_OVER) {
-            kmr_step_move(step, KMR_PHASE_HANDED_OVER,
-                          "frozen, the standby has all of it");
-            kmr_step_within(step, pair->limits.handover_ms);
+            kmr_step_transition(step, KMR_PHASE_HANDED_OVER,
+                                "frozen, the standby has all of it");
+            kmr_step_set_timeout(step, pair->limits.handover_ms);
             effect = kmr_step_effect(step, KMR_EFFECT_FROZEN);
             kmr_text_set(effect->id, sizeof(effect->id), pair->instance);
             effect->generation = pair->agreed.record.generation;
@@ -298,7 +303,8 @@ void kmr_owner_engine(struct kmr_step *step)
         if (pair->phase == KMR_PHASE_TAKING_OVER) {
             kmr_owner_forget_candidate(pair);
             pair->retry_ms = event->now_ms + KMR_SETTLE_MS;
-            kmr_step_move(step, KMR_PHASE_SOLO, "took over, the guest runs");
+            kmr_step_transition(step, KMR_PHASE_DEGRADED,
+                                "took over, the guest runs");
         }
         break;
     case KMR_ENGINE_FAILED:
@@ -307,12 +313,12 @@ void kmr_owner_engine(struct kmr_step *step)
             kmr_step_kill(step, event->reason);
         }
         break;
-    case KMR_ENGINE_SYNCHRONISED:
+    case KMR_ENGINE_SYNCHRONIZED:
     case KMR_ENGINE_PRIMARY_LOST:
         if (pair->phase == KMR_PHASE_TAKING_OVER &&
-            pair->order == KMR_ORDER_NONE && kmr_step_expired(step)) {
-            kmr_step_order(step, KMR_ORDER_TAKEOVER,
-                           kmr_step_order_generation(step));
+            pair->order == KMR_COMMAND_NONE && kmr_step_expired(step)) {
+            kmr_step_command(step, KMR_COMMAND_TAKEOVER,
+                             kmr_step_next_generation(step));
         }
         break;
     case KMR_ENGINE_SYNCING:

@@ -4,7 +4,7 @@
 
 #include "core/text.h"
 
-void kmr_network_changed(struct kmr_step *step)
+void kmr_owner_network_update(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
@@ -17,7 +17,7 @@ void kmr_network_changed(struct kmr_step *step)
     }
 }
 
-bool kmr_network_holds_back(const struct kmr_pair *pair)
+bool kmr_owner_network_blocks_handover(const struct kmr_pair *pair)
 {
     /* Pacemaker restarts a guest whose migration fails, and a guest that has
      * stopped for an I/O error serves nobody here either. One that reads an
@@ -31,16 +31,17 @@ bool kmr_network_holds_back(const struct kmr_pair *pair)
            pair->network.move == KMR_NET_MOVE_REFUSED;
 }
 
-bool kmr_network_last_resort(struct kmr_step *step)
+bool kmr_owner_network_override(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
-    if (pair->phase != KMR_PHASE_PROTECTED || !kmr_network_holds_back(pair) ||
-        kmr_claim_gate(pair, KMR_CLAIM_SOLO) != KMR_GATE_OK) {
+    if (pair->phase != KMR_PHASE_PROTECTED ||
+        !kmr_owner_network_blocks_handover(pair) ||
+        kmr_claim_blocker(pair, KMR_CLAIM_DEGRADED) != KMR_BLOCKER_NONE) {
         return false;
     }
     pair->network.overruled = true;
-    kmr_step_note(step, "the guest has to leave this node: it is handed over "
-                        "although its standby may have no network");
+    kmr_step_log(step, "the guest has to leave this node: it is handed over "
+                       "although its standby may have no network");
     return true;
 }

@@ -14,7 +14,7 @@ void kmr_pair_init(struct kmr_pair *pair, const char *vm, const char *node,
     kmr_text_set(pair->vm, sizeof(pair->vm), vm);
     kmr_text_set(pair->node, sizeof(pair->node), node);
     pair->boot = boot;
-    pair->limits = kmr_limits_default();
+    pair->limits = kmr_timeouts_default();
     pair->policy = kmr_guest_policy_default();
     kmr_consensus_init(&pair->agreed, node);
 }
@@ -27,7 +27,7 @@ bool kmr_pair_owns(const struct kmr_pair *pair)
            !pair->agreed.record.owner.dead;
 }
 
-bool kmr_pair_guest_here(const struct kmr_pair *pair)
+bool kmr_pair_hosts_guest(const struct kmr_pair *pair)
 {
     const struct kmr_inst *owner = &pair->agreed.record.owner;
 
@@ -36,17 +36,17 @@ bool kmr_pair_guest_here(const struct kmr_pair *pair)
            !owner->dead && kmr_inst_is(owner, pair->instance);
 }
 
-bool kmr_pair_copy_here(const struct kmr_pair *pair)
+bool kmr_pair_hosts_standby(const struct kmr_pair *pair)
 {
     return pair->phase == KMR_PHASE_STANDBY_READY ||
            pair->phase == KMR_PHASE_STANDBY_SYNCING ||
-           pair->phase == KMR_PHASE_SYNCHRONISED;
+           pair->phase == KMR_PHASE_SYNCHRONIZED;
 }
 
 const char *kmr_pair_reason(const struct kmr_pair *pair)
 {
     bool good = pair->phase == KMR_PHASE_PROTECTED ||
-                pair->phase == KMR_PHASE_SYNCHRONISED;
+                pair->phase == KMR_PHASE_SYNCHRONIZED;
 
     if (pair->copy_text[0] != '\0') {
         return pair->copy_text;
@@ -63,8 +63,9 @@ const char *kmr_pair_reason(const struct kmr_pair *pair)
     if (pair->network.reason[0] != '\0' && pair->phase == KMR_PHASE_PROTECTED) {
         return pair->network.reason;
     }
-    return good && !kmr_text_begins(pair->reason, "waits to ") ? ""
-                                                               : pair->reason;
+    return good && !kmr_text_has_prefix(pair->reason, "waits to ")
+               ? ""
+               : pair->reason;
 }
 
 bool kmr_pair_must_move(const struct kmr_pair *pair)
@@ -72,13 +73,13 @@ bool kmr_pair_must_move(const struct kmr_pair *pair)
     return pair->demoted || pair->moving_to[0] != '\0';
 }
 
-bool kmr_pair_handover_waits(const struct kmr_pair *pair)
+bool kmr_pair_handover_pending(const struct kmr_pair *pair)
 {
     return pair->demoted && pair->phase != KMR_PHASE_HANDING_OVER &&
            pair->phase != KMR_PHASE_HANDED_OVER;
 }
 
-const char *kmr_pair_stranger(const struct kmr_pair *pair)
+const char *kmr_pair_unmanaged_node(const struct kmr_pair *pair)
 {
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
         if (pair->peers[i].present && pair->peers[i].stranger) {
@@ -92,7 +93,7 @@ const struct kmr_peer *kmr_pair_peer(const struct kmr_pair *pair,
                                      const char *node)
 {
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
-        if (kmr_text_same(pair->peers[i].node, node)) {
+        if (kmr_text_equal(pair->peers[i].node, node)) {
             return &pair->peers[i];
         }
     }
@@ -114,7 +115,7 @@ bool kmr_pair_is_dormant(const struct kmr_pair *pair)
            kmr_record_all_dead(&pair->agreed.record);
 }
 
-bool kmr_pair_left(const struct kmr_pair *pair)
+bool kmr_pair_has_left(const struct kmr_pair *pair)
 {
     return !pair->leaving || pair->agreed.record.mode == KMR_MODE_DOWN ||
            !kmr_record_voter(&pair->agreed.record, pair->node) ||

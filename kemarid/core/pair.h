@@ -11,40 +11,41 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "core/colour.h"
+#include "core/health_color.h"
 #include "core/consensus.h"
 #include "core/disks.h"
-#include "core/limits.h"
+#include "core/timeouts.h"
 #include "core/network.h"
 #include "core/record.h"
-#include "core/trouble.h"
+#include "core/guest_fault.h"
 
 #define KMR_PEERS_MAX 32   /* nodes of a cluster */
 #define KMR_EFFECTS_MAX 24 /* of one step */
 
 /* Deadlines and limits. None of them decides anything: they say when to try,
- * or when to say something; core/limits.h has those that are settings. */
-#define KMR_ORDER_MS 10000u   /* timeout of an order to the engine */
+ * or when to say something; core/timeouts.h has those that are settings. */
+#define KMR_COMMAND_TIMEOUT_MS 10000u /* timeout of an order to the engine */
 #define KMR_ANNOUNCE_MS 2000u /* an unrecorded death is announced again */
 #define KMR_KILL_MS 1000u     /* a kill that was not enough: once more */
 #define KMR_ADOPT_MS 15000u   /* wait for an adopted QEMU's answer */
 #define KMR_PROGRESS_MS 5000u /* between two reports of an owner that copies */
 #define KMR_LOAD_MS 20000u    /* a received checkpoint is being loaded */
-#define KMR_USELESS_MS 2000u  /* a copy that nobody needs is dropped */
+#define KMR_ORPHAN_TIMEOUT_MS 2000u /* a copy that nobody needs is dropped */
 #define KMR_SETTLE_MS \
     800u                         /* after a takeover the guest comes first: a
                                   * new standby's start costs CPU */
 #define KMR_BACKOFF_MIN_MS 1000u /* until the next try for a standby */
 #define KMR_BACKOFF_MAX_MS 60000u
 #define KMR_OVERLOAD_MS 60000u /* the same, after an overload */
-#define KMR_OVERLOAD_CALM_MS \
+#define KMR_OVERLOAD_GRACE_MS \
     3000u /* ignore overload for so long: the first copy may be its cause */
 #define KMR_FAILURE_MS 30000u /* no promotion score after a failed boot */
-#define KMR_PRESS_MS 5000u /* the power button again, if nothing came of it */
+#define KMR_POWER_BUTTON_RETRY_MS \
+    5000u /* the power button again, if nothing came of it */
 #define KMR_ELSEWHERE_MS \
     3000u /* a VM seems to run elsewhere: wait for news of its stop */
-#define KMR_DROP_MS 1000u /* between two DROP messages to a standby */
-#define KMR_MISSED_MS 20u /* between queries while a peer is missed */
+#define KMR_DROP_MS 1000u           /* between two DROP messages to a standby */
+#define KMR_UNREACHABLE_POLL_MS 20u /* between queries while a peer is missed */
 /* Between two standbys that are replaced for their node's health; doubled each
  * time, since each time costs a synchronisation. */
 #define KMR_REPLACE_MIN_MS 60000u
@@ -85,11 +86,11 @@ const char *kmr_phase_text(enum kmr_phase phase);
 bool kmr_phase_has_qemu(enum kmr_phase phase);
 bool kmr_phase_is_owner(enum kmr_phase phase);
 /* Declared transitions; every move is checked against them. */
-bool kmr_phase_may_move(enum kmr_phase from, enum kmr_phase to);
+bool kmr_phase_allows_transition(enum kmr_phase from, enum kmr_phase to);
 struct kmr_pair;
 /* Returns which condition of its phase the pair breaks, or NULL. Call it
  * between two steps. */
-const char *kmr_phase_wrong(const struct kmr_pair *pair);
+const char *kmr_phase_check_invariant(const struct kmr_pair *pair);
 
 /* What Pacemaker asked for last. */
 #define KMR_WANTS(X)            \
@@ -119,7 +120,7 @@ enum kmr_claim {
 const char *kmr_claim_text(enum kmr_claim claim);
 
 /* The engine, as docs/develop/internal-interfaces.md names its states. */
-#define KMR_ENGINES(X)              \
+#define KMR_ENGINE_STATES(X)        \
     X(NONE, "none")                 \
     X(PREPARING, "preparing")       \
     X(SYNCING, "syncing")           \
@@ -136,7 +137,7 @@ const char *kmr_claim_text(enum kmr_claim claim);
     X(FAILED, "failed")
 enum kmr_engine {
 #define X(name, text) KMR_ENGINE_##name,
-    KMR_ENGINES(X)
+    KMR_ENGINE_STATES(X)
 #undef X
         KMR_ENGINE_COUNT
 };
@@ -153,15 +154,15 @@ enum kmr_engine_role {
 };
 
 /* What is heard of a node beside corosync: cluster/direct.h */
-enum kmr_beats {
-    KMR_BEATS_NONE, /* nothing, for long or ever: a firewall may be the cause */
-    KMR_BEATS_HEARD,
-    KMR_BEATS_MISSED, /* nothing for limits.silent_ms, while others are heard */
-    KMR_BEATS_RELAYED /* the same, but a third node still hears it */
+enum kmr_reachability {
+    KMR_REACH_UNKNOWN, /* nothing, for long or ever: a firewall may be the cause */
+    KMR_REACH_DIRECT,
+    KMR_REACH_LOST, /* nothing for limits.silent_ms, while others are heard */
+    KMR_REACH_INDIRECT /* the same, but a third node still hears it */
 };
 
 /* Orders to libvirt, the engine and the storage; one under way per pair. */
-#define KMR_ORDERS(X)                               \
+#define KMR_COMMANDS(X)                             \
     X(NONE, "none")                                 \
     X(CREATE_PRIMARY, "start the domain")           \
     X(CREATE_STANDBY, "start the standby's domain") \
@@ -179,12 +180,12 @@ enum kmr_beats {
     X(QUERY, "ask the engine")                      \
     X(RESERVE, "reserve the disks")                 \
     X(CUT_OFF, "cut the old owner off")
-enum kmr_order {
-#define X(name, text) KMR_ORDER_##name,
-    KMR_ORDERS(X)
+enum kmr_command {
+#define X(name, text) KMR_COMMAND_##name,
+    KMR_COMMANDS(X)
 #undef X
 };
-const char *kmr_order_text(enum kmr_order order);
+const char *kmr_command_text(enum kmr_command order);
 
 #define KMR_EVENTS(X)                                                        \
     X(TICK, "tick")         /* the deadline has come, or may have */         \
@@ -260,8 +261,8 @@ struct kmr_event {
     bool has_qemu;
     bool looked;   /* it has looked for strangers */
     bool stranger; /* and there is one */
-    enum kmr_beats beats;
-    enum kmr_colour colour; /* HEALTH */
+    enum kmr_reachability beats;
+    enum kmr_color colour;  /* HEALTH */
     enum kmr_net_move move; /* NETWORK */
     /* instances */
     char id[KMR_UUID_MAX];
@@ -273,7 +274,7 @@ struct kmr_event {
     struct kmr_replica replica; /* PEER, REPLICA */
     enum kmr_damage damage;     /* DAMAGE */
     /* DONE */
-    enum kmr_order order;
+    enum kmr_command order;
     uint32_t tag;
     bool maybe; /* the order failed, but may take effect all the same */
     /* ENGINE; `flag`: nobody asked for it, and it has no `peer` */
@@ -281,10 +282,10 @@ struct kmr_event {
     enum kmr_engine_role role;
     uint64_t checkpoint;
     char reason[KMR_REASON_MAX];
-    bool overloaded;    /* the owner must go on without its standby */
-    bool held;          /* output waits for the standby */
-    uint32_t silent_ms; /* it has waited so long for its peer */
-    enum kmr_run run;   /* GUEST; `reason`: on which disk, or "" */
+    bool overloaded;        /* the owner must go on without its standby */
+    bool held;              /* output waits for the standby */
+    uint32_t silent_ms;     /* it has waited so long for its peer */
+    enum kmr_run_state run; /* GUEST; `reason`: on which disk, or "" */
 };
 
 #define KMR_EFFECTS(X)                                                       \
@@ -314,7 +315,7 @@ const char *kmr_effect_text(enum kmr_effect_type type);
 
 struct kmr_effect {
     enum kmr_effect_type type;
-    enum kmr_order order;
+    enum kmr_command order;
     uint32_t tag;
     uint64_t generation;
     char node[KMR_NODE_MAX];
@@ -339,8 +340,8 @@ struct kmr_peer {
     uint64_t dead_boot; /* the boot that was fenced; 0: none */
     bool present, up, started, idle, has_qemu, looked, stranger;
     bool was_started; /* `started`, when it was last present */
-    enum kmr_beats beats;
-    enum kmr_colour colour;
+    enum kmr_reachability beats;
+    enum kmr_color colour;
     uint64_t avoid_until_ms;    /* it failed as a standby */
     struct kmr_replica replica; /* All is 0 unless it is present. */
 };
@@ -377,7 +378,7 @@ struct kmr_pair {
     char peer_node[KMR_NODE_MAX];
 
     /* the order and the claim under way */
-    enum kmr_order order;
+    enum kmr_command order;
     uint32_t tag;
     enum kmr_claim claim;
     /* We proposed a standby and know of no decision since. So the solo record
@@ -410,14 +411,14 @@ struct kmr_pair {
     bool overloaded;   /* an overload makes us give up the standby */
     unsigned failures; /* in a row */
     char failure[KMR_REASON_MAX]; /* why a boot failed; "" */
-    uint64_t failure_ms; /* when `failure` expires; no promotion before */
-    enum kmr_gate held;  /* the gate that was noted last */
+    uint64_t failure_ms;   /* when `failure` expires; no promotion before */
+    enum kmr_blocker held; /* the gate that was noted last */
 
     /* health */
-    enum kmr_colour colour; /* of this node */
-    bool replacing;         /* the standby was told to go, for a better one */
-    unsigned replaced;      /* standbys replaced in a row */
-    uint64_t replace_ms;    /* earliest next replacement; 0: at once */
+    enum kmr_color colour; /* of this node */
+    bool replacing;        /* the standby was told to go, for a better one */
+    unsigned replaced;     /* standbys replaced in a row */
+    uint64_t replace_ms;   /* earliest next replacement; 0: at once */
 
     /* the owner's verdict on the guest's network */
     struct {
@@ -428,11 +429,11 @@ struct kmr_pair {
 
     struct kmr_disks disks;
 
-    struct kmr_trouble trouble; /* with the guest of our QEMU */
+    struct kmr_guest_fault trouble; /* with the guest of our QEMU */
     char trouble_text[KMR_REASON_MAX];
     uint64_t io_moved_ms; /* last handover for an I/O error; 0: never */
 
-    struct kmr_limits limits;
+    struct kmr_timeouts limits;
     struct kmr_guest_policy policy;
     struct kmr_peer peers[KMR_PEERS_MAX];
 };
@@ -450,19 +451,19 @@ uint64_t kmr_pair_deadline(const struct kmr_pair *pair);
 /* The owner's QEMU is this node's and (as far as we know) runs. */
 bool kmr_pair_owns(const struct kmr_pair *pair);
 /* The same, also while it is being handed over, or adopted. */
-bool kmr_pair_guest_here(const struct kmr_pair *pair);
+bool kmr_pair_hosts_guest(const struct kmr_pair *pair);
 /* A standby that can be made anew: its memory is being filled, or kept. */
-bool kmr_pair_copy_here(const struct kmr_pair *pair);
+bool kmr_pair_hosts_standby(const struct kmr_pair *pair);
 
 /* R4, R8: may this node boot the VM, as far as record and disks go? */
-enum kmr_gate kmr_pair_may_boot(const struct kmr_pair *pair);
+enum kmr_blocker kmr_pair_may_boot(const struct kmr_pair *pair);
 
 /* R9: is the replica marked open for our QEMU? That must not start before. */
 bool kmr_pair_replica_is_open(const struct kmr_pair *pair);
 /* Returns the metadata of the owner's replica, as far as this node knows. */
 struct kmr_metadata kmr_pair_source(const struct kmr_pair *pair);
 /* These return why our replica rules out a DISCARD, or a FORCE; else NULL. */
-const char *kmr_pair_choice_refusal(const struct kmr_pair *pair);
+const char *kmr_pair_discard_refusal(const struct kmr_pair *pair);
 const char *kmr_pair_force_refusal(const struct kmr_pair *pair);
 
 /* The reason to show: a second copy runs, the guest has stopped, a boot has
@@ -472,16 +473,16 @@ const char *kmr_pair_reason(const struct kmr_pair *pair);
 /* Pacemaker waits for the guest to get to another node. */
 bool kmr_pair_must_move(const struct kmr_pair *pair);
 /* The guest is to go to another node, and has not begun to. */
-bool kmr_pair_handover_waits(const struct kmr_pair *pair);
+bool kmr_pair_handover_pending(const struct kmr_pair *pair);
 
 /* The node where a domain of this name runs that is not ours, or NULL. */
-const char *kmr_pair_stranger(const struct kmr_pair *pair);
+const char *kmr_pair_unmanaged_node(const struct kmr_pair *pair);
 
 /* The VM is stopped on all nodes, and nothing about it is being decided. */
 bool kmr_pair_is_dormant(const struct kmr_pair *pair);
 
 /* After LEAVE: nothing has to be decided any more before this kemarid ends. */
-bool kmr_pair_left(const struct kmr_pair *pair);
+bool kmr_pair_has_left(const struct kmr_pair *pair);
 
 const struct kmr_peer *kmr_pair_peer(const struct kmr_pair *pair,
                                      const char *node);

@@ -17,9 +17,9 @@ static void earliest(uint64_t *ret_when, uint64_t when)
 static bool waits(const struct kmr_pair *pair)
 {
     if (pair->phase == KMR_PHASE_ADOPTING) {
-        return !pair->synced || pair->order != KMR_ORDER_NONE;
+        return !pair->synced || pair->order != KMR_COMMAND_NONE;
     }
-    return pair->order != KMR_ORDER_NONE &&
+    return pair->order != KMR_COMMAND_NONE &&
            (pair->phase == KMR_PHASE_BOOTING ||
             pair->phase == KMR_PHASE_TAKING_OVER ||
             pair->phase == KMR_PHASE_SHUTTING_DOWN ||
@@ -30,7 +30,7 @@ static bool waits(const struct kmr_pair *pair)
 uint64_t kmr_pair_deadline(const struct kmr_pair *pair)
 {
     /* No other standby is looked for, and this one is not looked after. */
-    bool ends = pair->closing && (pair->phase == KMR_PHASE_SOLO ||
+    bool ends = pair->closing && (pair->phase == KMR_PHASE_DEGRADED ||
                                   pair->phase == KMR_PHASE_PROTECTED);
     uint64_t when = 0;
 
@@ -45,11 +45,11 @@ uint64_t kmr_pair_deadline(const struct kmr_pair *pair)
     earliest(&when, pair->disks.due_ms);
     earliest(&when, pair->promote_next_ms);
     earliest(&when, kmr_consensus_deadline(&pair->agreed));
-    earliest(&when, kmr_trouble_deadline(pair));
+    earliest(&when, kmr_guest_fault_deadline(pair));
     if (ends) {
         return when;
     }
-    if (pair->phase == KMR_PHASE_SOLO || pair->phase == KMR_PHASE_IN_STEP ||
+    if (pair->phase == KMR_PHASE_DEGRADED || pair->phase == KMR_PHASE_IN_SYNC ||
         pair->phase == KMR_PHASE_PROTECTED ||
         pair->phase == KMR_PHASE_HOLDING) {
         earliest(&when, pair->retry_ms);
@@ -57,7 +57,7 @@ uint64_t kmr_pair_deadline(const struct kmr_pair *pair)
     if (pair->phase == KMR_PHASE_PROTECTED) {
         earliest(&when, pair->replace_ms);
     }
-    if (pair->phase == KMR_PHASE_SOLO) {
+    if (pair->phase == KMR_PHASE_DEGRADED) {
         for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
             earliest(&when, pair->peers[i].avoid_until_ms);
         }
@@ -71,7 +71,7 @@ static void reaped(struct kmr_step *step)
     struct kmr_effect *effect;
     const char *reason = step->event->reason;
     bool keep = pair->down_id[0] != '\0' &&
-                kmr_text_same(pair->down_id, pair->instance);
+                kmr_text_equal(pair->down_id, pair->instance);
 
     if (!kmr_phase_has_qemu(pair->phase)) {
         return;
@@ -93,17 +93,17 @@ static void reaped(struct kmr_step *step)
     pair->closing = false;
     pair->takeover_asked = false;
     kmr_owner_migration_failed(step, reason);
-    kmr_trouble_reset(pair);
+    kmr_guest_fault_reset(pair);
     pair->disks.inspect = true;
-    pair->order = KMR_ORDER_NONE;
+    pair->order = KMR_COMMAND_NONE;
     if (pair->claim != KMR_CLAIM_DOWN) {
         pair->claim = KMR_CLAIM_NONE;
     }
     kmr_step_effect(step, KMR_EFFECT_PERSIST);
-    kmr_step_move(step,
-                  pair->want == KMR_WANT_STOPPED ? KMR_PHASE_STOPPED
-                                                 : KMR_PHASE_IDLE,
-                  reason);
+    kmr_step_transition(step,
+                        pair->want == KMR_WANT_STOPPED ? KMR_PHASE_STOPPED
+                                                       : KMR_PHASE_IDLE,
+                        reason);
 }
 
 static void action_stop(struct kmr_step *step)
@@ -114,19 +114,19 @@ static void action_stop(struct kmr_step *step)
     pair->stop_waits = step->event->waits;
     pair->promote = false;
     pair->demoted = step->event->flag && !pair->alone && !pair->closing &&
-                    kmr_pair_guest_here(pair);
+                    kmr_pair_hosts_guest(pair);
     kmr_step_effect(step, KMR_EFFECT_PERSIST);
     if (pair->phase == KMR_PHASE_IDLE) {
         pair->instance[0] = '\0';
         if (pair->claim != KMR_CLAIM_DOWN) {
             pair->claim = KMR_CLAIM_NONE;
         }
-        kmr_step_move(step, KMR_PHASE_STOPPED, "stopped by Pacemaker");
+        kmr_step_transition(step, KMR_PHASE_STOPPED, "stopped by Pacemaker");
     } else if (pair->demoted) {
         return; /* the guest is handed over, as for a demote */
-    } else if (kmr_pair_guest_here(pair)) {
+    } else if (kmr_pair_hosts_guest(pair)) {
         kmr_owner_migration_failed(step, "stopped by Pacemaker");
-        kmr_owner_shut_down(step, "stopped by Pacemaker");
+        kmr_guest_shutdown_begin(step, "stopped by Pacemaker");
     } else if (kmr_phase_has_qemu(pair->phase) &&
                pair->phase != KMR_PHASE_KILLING) {
         kmr_step_kill(step, "stopped by Pacemaker");
@@ -150,7 +150,7 @@ static void action_demote(struct kmr_step *step)
         return;
     }
     if (!step->event->flag && !step->event->mistaken) {
-        kmr_owner_shut_down(step, "demoted by Pacemaker, nobody promoted");
+        kmr_guest_shutdown_begin(step, "demoted by Pacemaker, nobody promoted");
     }
     /*
      * Otherwise the guest is handed over once it is protected, with retries. We
@@ -169,7 +169,7 @@ static void leave(struct kmr_step *step)
     struct kmr_pair *pair = step->pair;
 
     pair->leaving = !kmr_phase_has_qemu(pair->phase) &&
-                    (pair->agreed.record.mode == KMR_MODE_SOLO ||
+                    (pair->agreed.record.mode == KMR_MODE_DEGRADED ||
                      pair->agreed.record.mode == KMR_MODE_PAIRED);
     pair->promote = false;
 }
@@ -182,23 +182,23 @@ static void adopt(struct kmr_step *step)
         return;
     }
     kmr_text_set(pair->instance, sizeof(pair->instance), step->event->id);
-    kmr_step_move(step, KMR_PHASE_ADOPTING, "found running");
+    kmr_step_transition(step, KMR_PHASE_ADOPTING, "found running");
 }
 
 static void done(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
-    if (step->event->tag != pair->tag || pair->order == KMR_ORDER_NONE) {
+    if (step->event->tag != pair->tag || pair->order == KMR_COMMAND_NONE) {
         return; /* we no longer wait for this order */
     }
-    pair->order = KMR_ORDER_NONE;
+    pair->order = KMR_COMMAND_NONE;
     if (kmr_phase_is_owner(pair->phase)) {
-        kmr_owner_done(step);
+        kmr_owner_on_done(step);
     } else if (pair->phase == KMR_PHASE_ADOPTING) {
-        kmr_step_within(step, KMR_BACKOFF_MIN_MS);
+        kmr_step_set_timeout(step, KMR_BACKOFF_MIN_MS);
     } else {
-        kmr_standby_done(step);
+        kmr_standby_on_done(step);
     }
 }
 
@@ -217,11 +217,11 @@ static void engine(struct kmr_step *step)
         pair->engine_generation = step->event->generation;
     }
     if (pair->phase == KMR_PHASE_ADOPTING) {
-        kmr_pair_adopted(step);
+        kmr_adopt_on_engine(step);
     } else if (kmr_phase_is_owner(pair->phase)) {
-        kmr_owner_engine(step);
+        kmr_owner_on_engine(step);
     } else {
-        kmr_standby_engine(step);
+        kmr_standby_on_engine(step);
     }
 }
 
@@ -232,14 +232,14 @@ static void progress(struct kmr_step *step)
 
     if (pair->phase == KMR_PHASE_STANDBY_READY) {
         /* Our engine says nothing until it has all of the memory. */
-        kmr_step_within(step, pair->limits.ready_ms + KMR_PROGRESS_MS);
+        kmr_step_set_timeout(step, pair->limits.ready_ms + KMR_PROGRESS_MS);
     } else if (pair->phase == KMR_PHASE_STANDBY_SYNCING) {
         /* The owner decides whether it is too slow. */
-        kmr_step_within(step, pair->limits.sync_ms);
+        kmr_step_set_timeout(step, pair->limits.sync_ms);
     } else if (pair->phase == KMR_PHASE_SYNCING &&
                (event->flag || event->percent > pair->percent)) {
         pair->percent = event->percent;
-        kmr_step_within(step, pair->limits.sync_ms);
+        kmr_step_set_timeout(step, pair->limits.sync_ms);
     }
 }
 
@@ -255,30 +255,30 @@ static void act(struct kmr_step *step)
         pair->quorate = event->quorate;
         pair->synced = event->synced;
         if (event->there > pair->agreed.there) {
-            kmr_consensus_hurry(&pair->agreed, event->now_ms);
+            kmr_consensus_retry_now(&pair->agreed, event->now_ms);
         }
         pair->agreed.nodes = event->nodes;
         pair->agreed.there = event->there;
         break;
     case KMR_EVENT_PEER:
-        kmr_fact_peer(step);
+        kmr_liveness_on_peer(step);
         break;
-    case KMR_EVENT_STRANGER:
+    case KMR_EVENT_UNMANAGED:
         pair->stranger = event->flag;
         break;
     case KMR_EVENT_HEALTH:
-        kmr_fact_health(step);
+        kmr_liveness_on_health(step);
         break;
     case KMR_EVENT_NETWORK:
-        kmr_network_changed(step);
+        kmr_owner_network_update(step);
         break;
     case KMR_EVENT_FENCED:
-        kmr_fact_fenced(step);
+        kmr_liveness_on_fenced(step);
         break;
     case KMR_EVENT_START:
         if (event->flag) {
             pair->alone = true;
-            kmr_alone_start(step);
+            kmr_nonpromotable_start(step);
         } else if (pair->want == KMR_WANT_STOPPED || pair->alone) {
             pair->alone = false; /* it may run, and gets a standby now */
             pair->want = KMR_WANT_UNPROMOTED;
@@ -286,11 +286,11 @@ static void act(struct kmr_step *step)
         }
         if (pair->phase == KMR_PHASE_STOPPED) {
             kmr_replica_forget(pair);
-            kmr_step_move(step, KMR_PHASE_IDLE, "started by Pacemaker");
+            kmr_step_transition(step, KMR_PHASE_IDLE, "started by Pacemaker");
         }
         break;
     case KMR_EVENT_PROMOTE:
-        kmr_promote(step);
+        kmr_promote_begin(step);
         break;
     case KMR_EVENT_DEMOTE:
         action_demote(step);
@@ -298,16 +298,17 @@ static void act(struct kmr_step *step)
     case KMR_EVENT_STOP:
         action_stop(step);
         break;
-    case KMR_EVENT_CLOSE:
-        if (kmr_pair_handover_waits(pair) && !kmr_network_last_resort(step)) {
-            kmr_owner_shut_down(step, "could not be handed over in time");
+    case KMR_EVENT_HANDOVER_TIMEOUT:
+        if (kmr_pair_handover_pending(pair) &&
+            !kmr_owner_network_override(step)) {
+            kmr_guest_shutdown_begin(step, "could not be handed over in time");
         }
         break;
-    case KMR_EVENT_MIGRATE:
-        kmr_alone_migrate(step);
+    case KMR_EVENT_MIGRATE_TO:
+        kmr_nonpromotable_migrate_to(step);
         break;
-    case KMR_EVENT_ARRIVE:
-        kmr_alone_arrive(step);
+    case KMR_EVENT_MIGRATE_FROM:
+        kmr_nonpromotable_migrate_from(step);
         break;
     case KMR_EVENT_HANDOVER:
         if (pair->phase == KMR_PHASE_PROTECTED) {
@@ -328,38 +329,38 @@ static void act(struct kmr_step *step)
     case KMR_EVENT_LEAVE:
         leave(step);
         break;
-    case KMR_EVENT_FORCE:
+    case KMR_EVENT_FORCE_BOOT:
     case KMR_EVENT_DISCARD:
     case KMR_EVENT_INSPECT:
     case KMR_EVENT_REPLICA:
     case KMR_EVENT_DAMAGE:
     case KMR_EVENT_RESUMING:
     case KMR_EVENT_IN_SYNC:
-        kmr_replica_event(step);
+        kmr_replica_on_event(step);
         break;
     case KMR_EVENT_ADOPT:
         adopt(step);
         break;
     case KMR_EVENT_PAXOS:
     case KMR_EVENT_RECORD:
-        kmr_claim_event(step);
+        kmr_claim_on_message(step);
         break;
     case KMR_EVENT_DEAD:
-        kmr_fact_dead(step);
+        kmr_liveness_on_dead(step);
         break;
     case KMR_EVENT_FROZEN:
-        kmr_fact_frozen(step);
+        kmr_liveness_on_frozen(step);
         break;
     case KMR_EVENT_INVITE:
-        kmr_standby_invite(step);
+        kmr_standby_on_invite(step);
         break;
     case KMR_EVENT_READY:
     case KMR_EVENT_REFUSED:
-        kmr_owner_invited(step);
+        kmr_owner_on_invite_reply(step);
         break;
     case KMR_EVENT_DROP:
         /* A takeover under way is settled by its claim, not by this. */
-        if (kmr_text_same(pair->instance, event->id) &&
+        if (kmr_text_equal(pair->instance, event->id) &&
             kmr_phase_has_qemu(pair->phase) &&
             !kmr_phase_is_owner(pair->phase) &&
             pair->phase != KMR_PHASE_KILLING &&
@@ -378,11 +379,11 @@ static void act(struct kmr_step *step)
         break;
     case KMR_EVENT_POWEROFF:
         if (kmr_pair_owns(pair)) {
-            kmr_owner_down(step, "the guest powered off");
+            kmr_owner_stop_vm(step, "the guest powered off");
         }
         break;
     case KMR_EVENT_GUEST:
-        kmr_trouble_heard(step);
+        kmr_guest_fault_on_run_state(step);
         break;
     case KMR_EVENT_REAPED:
         reaped(step);
@@ -394,7 +395,7 @@ static void act(struct kmr_step *step)
 static void look_for_copies(struct kmr_pair *pair)
 {
     const char *node =
-        kmr_phase_has_qemu(pair->phase) ? kmr_pair_stranger(pair) : NULL;
+        kmr_phase_has_qemu(pair->phase) ? kmr_pair_unmanaged_node(pair) : NULL;
 
     pair->copy_text[0] = '\0';
     if (node) {
@@ -423,11 +424,11 @@ static bool keeps_voters(const struct kmr_pair *pair)
     for (unsigned i = 0; i < kmr_record_voters(record); i++) {
         const struct kmr_voter *voter = &record->voters[i];
         const struct kmr_peer *peer = kmr_pair_peer(pair, voter->node);
-        bool ours = kmr_text_same(voter->node, pair->node);
+        bool ours = kmr_text_equal(voter->node, pair->node);
 
         if ((ours || (peer && peer->present)) &&
-            kmr_text_same(kmr_consensus_id_of(&pair->agreed, voter->node),
-                          voter->id)) {
+            kmr_text_equal(kmr_consensus_id_of(&pair->agreed, voter->node),
+                           voter->id)) {
             return ours;
         }
     }
@@ -439,54 +440,55 @@ static void consider_always(struct kmr_step *step)
     struct kmr_pair *pair = step->pair;
 
     look_for_copies(pair);
-    kmr_disks_consider(pair);
-    kmr_replica_consider(step);
+    kmr_disks_reconcile(pair);
+    kmr_replica_reconcile(step);
     if (pair->down_id[0] != '\0') {
         if (!kmr_inst_is(&pair->agreed.record.owner, pair->down_id) ||
             pair->agreed.record.mode == KMR_MODE_DOWN) {
             pair->down_id[0] = '\0';
             kmr_step_effect(step, KMR_EFFECT_PERSIST);
         } else if (pair->claim != KMR_CLAIM_DOWN &&
-                   kmr_claim_gate(pair, KMR_CLAIM_DOWN) == KMR_GATE_OK) {
-            kmr_claim_make(step, KMR_CLAIM_DOWN);
+                   kmr_claim_blocker(pair, KMR_CLAIM_DOWN) ==
+                       KMR_BLOCKER_NONE) {
+            kmr_claim_propose(step, KMR_CLAIM_DOWN);
         }
     }
     if (pair->failure_ms != 0 && step->event->now_ms >= pair->failure_ms) {
         pair->failure_ms = 0;
         pair->failure[0] = '\0';
     }
-    kmr_fact_announce(step);
+    kmr_liveness_announce_deaths(step);
     kmr_claim_probe(step);
     if ((pair->leaving || keeps_voters(pair)) &&
         pair->claim == KMR_CLAIM_NONE && kmr_claim_voters_wanted(pair) &&
-        kmr_claim_gate(pair, KMR_CLAIM_VOTERS) == KMR_GATE_OK) {
-        kmr_claim_make(step, KMR_CLAIM_VOTERS);
+        kmr_claim_blocker(pair, KMR_CLAIM_VOTERS) == KMR_BLOCKER_NONE) {
+        kmr_claim_propose(step, KMR_CLAIM_VOTERS);
     }
 }
 
 static void consider_idle(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
-    enum kmr_gate gate;
+    enum kmr_blocker gate;
 
     if (kmr_inst_is(&pair->agreed.record.owner, pair->instance) &&
         !pair->agreed.record.owner.dead) {
-        kmr_step_move(step, KMR_PHASE_BOOTING,
-                      pair->alone ? "started by Pacemaker"
-                                  : "promoted by Pacemaker");
-        kmr_step_within(step, pair->limits.start_ms);
-        kmr_step_order(step, KMR_ORDER_CREATE_PRIMARY, 0);
+        kmr_step_transition(step, KMR_PHASE_BOOTING,
+                            pair->alone ? "started by Pacemaker"
+                                        : "promoted by Pacemaker");
+        kmr_step_set_timeout(step, pair->limits.start_ms);
+        kmr_step_command(step, KMR_COMMAND_CREATE_PRIMARY, 0);
         return;
     }
     if (!pair->promote) {
         pair->deadline_ms = 0;
-        gate = kmr_pair_stranger(pair) ? KMR_GATE_STRANGER
-                                       : kmr_disks_obstacle(pair);
-        if (gate != KMR_GATE_OK) {
-            kmr_claim_held(step, KMR_CLAIM_BOOT, gate);
-        } else if (pair->held == KMR_GATE_STRANGER ||
-                   kmr_disks_is_gate(pair, pair->held)) {
-            pair->held = KMR_GATE_OK;
+        gate = kmr_pair_unmanaged_node(pair) ? KMR_BLOCKER_UNMANAGED
+                                             : kmr_disks_boot_blocker(pair);
+        if (gate != KMR_BLOCKER_NONE) {
+            kmr_claim_report_blocker(step, KMR_CLAIM_BOOT, gate);
+        } else if (pair->held == KMR_BLOCKER_UNMANAGED ||
+                   kmr_disks_is_blocker(pair, pair->held)) {
+            pair->held = KMR_BLOCKER_NONE;
             kmr_text_set(pair->reason, sizeof(pair->reason),
                          "started by Pacemaker");
         }
@@ -494,19 +496,20 @@ static void consider_idle(struct kmr_step *step)
     }
     if (pair->claim != KMR_CLAIM_NONE) {
         if (kmr_step_expired(step)) {
-            kmr_step_within(step, KMR_ELSEWHERE_MS); /* it is looked at then */
+            kmr_step_set_timeout(step,
+                                 KMR_ELSEWHERE_MS); /* it is looked at then */
         }
         return;
     }
-    gate = kmr_claim_gate(pair, KMR_CLAIM_BOOT);
-    if (gate != KMR_GATE_OK) {
-        kmr_claim_held(step, KMR_CLAIM_BOOT, gate);
+    gate = kmr_claim_blocker(pair, KMR_CLAIM_BOOT);
+    if (gate != KMR_BLOCKER_NONE) {
+        kmr_claim_report_blocker(step, KMR_CLAIM_BOOT, gate);
         if (pair->alone) {
-            kmr_alone_consider_start(step, gate);
+            kmr_nonpromotable_check_start(step, gate);
         }
         return;
     }
-    kmr_claim_make(step, KMR_CLAIM_BOOT);
+    kmr_claim_propose(step, KMR_CLAIM_BOOT);
 }
 
 /*
@@ -519,7 +522,7 @@ static void consider_adopting(struct kmr_step *step)
     const struct kmr_record *record = &pair->agreed.record;
 
     if (pair->closing && step->event->now_ms >= pair->close_ms) {
-        kmr_owner_down(step, "it was to power off, and does not answer");
+        kmr_owner_stop_vm(step, "it was to power off, and does not answer");
         return;
     }
     /* The others may know a newer record than our disk; or the only one, if
@@ -535,9 +538,9 @@ static void consider_adopting(struct kmr_step *step)
                !kmr_inst_is(&record->standby, pair->instance) &&
                step->event->now_ms >= pair->since_ms + KMR_ADOPT_MS) {
         kmr_step_kill(step, "no record names it, and it does not answer");
-    } else if (pair->order == KMR_ORDER_NONE &&
+    } else if (pair->order == KMR_COMMAND_NONE &&
                (pair->deadline_ms == 0 || kmr_step_expired(step))) {
-        kmr_step_order(step, KMR_ORDER_QUERY, 0);
+        kmr_step_command(step, KMR_COMMAND_QUERY, 0);
         pair->deadline_ms = 0;
     }
 }
@@ -559,14 +562,14 @@ static void consider(struct kmr_step *step)
     } else if (pair->phase == KMR_PHASE_KILLING) {
         if (kmr_step_expired(step)) {
             kmr_step_effect(step, KMR_EFFECT_KILL);
-            kmr_step_within(step, KMR_KILL_MS);
+            kmr_step_set_timeout(step, KMR_KILL_MS);
         }
     } else if (pair->phase == KMR_PHASE_ADOPTING) {
         consider_adopting(step);
     } else if (kmr_phase_is_owner(pair->phase)) {
-        kmr_owner_consider(step);
+        kmr_owner_reconcile(step);
     } else {
-        kmr_standby_consider(step);
+        kmr_standby_reconcile(step);
     }
     if (pair->promote && kmr_pair_owns(pair) &&
         pair->phase != KMR_PHASE_BOOTING && pair->phase != KMR_PHASE_CLAIMED &&
@@ -588,5 +591,5 @@ void kmr_pair_step(struct kmr_pair *pair, const struct kmr_event *event,
         before = pair->phase;
         consider(&step);
     } while (pair->phase != before && effects->count < 8);
-    kmr_promote_consider(&step);
+    kmr_promote_reconcile(&step);
 }

@@ -8,8 +8,8 @@
 #define X(name, text) text,
 KMR_TEXT_OF(kmr_want_text, kmr_want, KMR_WANTS(X))
 KMR_TEXT_OF(kmr_claim_text, kmr_claim, KMR_CLAIMS(X))
-KMR_TEXT_OF(kmr_engine_text, kmr_engine, KMR_ENGINES(X))
-KMR_TEXT_OF(kmr_order_text, kmr_order, KMR_ORDERS(X))
+KMR_TEXT_OF(kmr_engine_text, kmr_engine, KMR_ENGINE_STATES(X))
+KMR_TEXT_OF(kmr_command_text, kmr_command, KMR_COMMANDS(X))
 KMR_TEXT_OF(kmr_event_text, kmr_event_type, KMR_EVENTS(X))
 KMR_TEXT_OF(kmr_effect_text, kmr_effect_type, KMR_EFFECTS(X))
 #undef X
@@ -37,11 +37,11 @@ static const struct {
         B(STANDBY_SYNCING) | B(SYNCHRONISED) | B(PRIMARY_LOST) |              \
         B(TAKING_OVER)
 #define KMR_PHASE_TO_BOOTING DIES | B(SOLO)
-#define KMR_PHASE_TO_SOLO                                                     \
+#define KMR_PHASE_TO_DEGRADED                                                     \
     DIES | B(INVITING) | B(HOLDING) | B(SHUTTING_DOWN)
 #define KMR_PHASE_TO_INVITING DIES | B(SOLO) | B(SYNCING)
 #define KMR_PHASE_TO_SYNCING DIES | B(SOLO) | B(IN_STEP) | B(HOLDING)
-#define KMR_PHASE_TO_IN_STEP DIES | B(PROTECTED) | B(HOLDING)
+#define KMR_PHASE_TO_IN_SYNC DIES | B(PROTECTED) | B(HOLDING)
 #define KMR_PHASE_TO_PROTECTED                                                \
     DIES | B(HOLDING) | B(HANDING_OVER) | B(SHUTTING_DOWN)
 #define KMR_PHASE_TO_HOLDING DIES | B(SOLO)
@@ -55,7 +55,7 @@ static const struct {
     DIES | B(STANDBY_SYNCING) | B(SYNCHRONISED) | B(PRIMARY_LOST)
 #define KMR_PHASE_TO_STANDBY_SYNCING                                          \
     DIES | B(SYNCHRONISED) | B(PRIMARY_LOST)
-#define KMR_PHASE_TO_SYNCHRONISED DIES | B(PRIMARY_LOST) | B(CLAIMED)
+#define KMR_PHASE_TO_SYNCHRONIZED DIES | B(PRIMARY_LOST) | B(CLAIMED)
 #define KMR_PHASE_TO_PRIMARY_LOST DIES | B(CLAIMED)
 #define KMR_PHASE_TO_CLAIMED DIES | B(TAKING_OVER)
 #define KMR_PHASE_TO_TAKING_OVER DIES | B(SOLO)
@@ -80,7 +80,7 @@ bool kmr_phase_is_owner(enum kmr_phase phase)
     return phases[phase].owner;
 }
 
-bool kmr_phase_may_move(enum kmr_phase from, enum kmr_phase to)
+bool kmr_phase_allows_transition(enum kmr_phase from, enum kmr_phase to)
 {
     return (phases[from].to & (1u << to)) != 0;
 }
@@ -130,17 +130,17 @@ static const char *standby(const struct kmr_pair *pair)
     return is_owner(pair) ? "the record names it the owner" : NULL;
 }
 
-const char *kmr_phase_wrong(const struct kmr_pair *pair)
+const char *kmr_phase_check_invariant(const struct kmr_pair *pair)
 {
     if (kmr_phase_has_qemu(pair->phase) && !pair->instance[0]) {
         return "it has no instance";
     }
     switch (pair->phase) {
-    case KMR_PHASE_SOLO:
+    case KMR_PHASE_DEGRADED:
         return solo(pair);
     case KMR_PHASE_INVITING:
     case KMR_PHASE_SYNCING:
-    case KMR_PHASE_IN_STEP:
+    case KMR_PHASE_IN_SYNC:
         return with_candidate(pair);
     case KMR_PHASE_PROTECTED:
     case KMR_PHASE_HANDING_OVER:
@@ -152,7 +152,7 @@ const char *kmr_phase_wrong(const struct kmr_pair *pair)
     case KMR_PHASE_STANDBY_PREPARING:
     case KMR_PHASE_STANDBY_READY:
     case KMR_PHASE_STANDBY_SYNCING:
-    case KMR_PHASE_SYNCHRONISED:
+    case KMR_PHASE_SYNCHRONIZED:
     case KMR_PHASE_PRIMARY_LOST:
         return standby(pair);
     case KMR_PHASE_STOPPED:

@@ -9,7 +9,7 @@
  * the promote has to fail soon.
  */
 
-void kmr_promote(struct kmr_step *step)
+void kmr_promote_begin(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     const struct kmr_event *event = step->event;
@@ -34,7 +34,7 @@ void kmr_promote(struct kmr_step *step)
     pair->handover_wanted = false;
     pair->demoted = false;
     pair->network.overruled = false;
-    pair->held = KMR_GATE_OK;
+    pair->held = KMR_BLOCKER_NONE;
     kmr_step_effect(step, KMR_EFFECT_PERSIST);
 }
 
@@ -48,9 +48,9 @@ static bool is_left_out(const struct kmr_pair *pair, char *ret_why)
 {
     const struct kmr_inst *owner = &pair->agreed.record.owner;
     const struct kmr_peer *owners = kmr_pair_peer(pair, owner->node);
-    enum kmr_gate gate = kmr_disks_obstacle(pair);
+    enum kmr_blocker gate = kmr_disks_boot_blocker(pair);
 
-    if (kmr_gate_is_of_data(gate)) {
+    if (kmr_blocker_is_data_error(gate)) {
         kmr_text_set(ret_why, KMR_REASON_MAX, pair->reason);
         return true;
     }
@@ -59,7 +59,7 @@ static bool is_left_out(const struct kmr_pair *pair, char *ret_why)
     }
     /* Our replica may be refused, and a copy may outlast any promote. */
     if (pair->agreed.record.own_disks &&
-        pair->agreed.record.mode == KMR_MODE_SOLO) {
+        pair->agreed.record.mode == KMR_MODE_DEGRADED) {
         kmr_text_set(ret_why, KMR_REASON_MAX, "it runs without a standby on ");
         kmr_text_add(ret_why, KMR_REASON_MAX, owner->node);
         return true;
@@ -110,7 +110,7 @@ static void fail_soon(struct kmr_step *step, const char *why)
     pair->failure_ms = now_ms + KMR_ELSEWHERE_MS;
 }
 
-void kmr_promote_consider(struct kmr_step *step)
+void kmr_promote_reconcile(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     char why[KMR_REASON_MAX];
@@ -120,12 +120,12 @@ void kmr_promote_consider(struct kmr_step *step)
         pair->promote_next_ms = 0;
         return; /* alone.c */
     }
-    if (kmr_pair_copy_here(pair) &&
+    if (kmr_pair_hosts_standby(pair) &&
         step->event->now_ms >= pair->promote_end_ms) {
         pair->promote = false; /* or it would boot the guest some day */
     }
     waits = pair->promote && pair->claim == KMR_CLAIM_NONE;
-    if (waits && pair->phase == KMR_PHASE_SYNCHRONISED &&
+    if (waits && pair->phase == KMR_PHASE_SYNCHRONIZED &&
         kmr_inst_is(&pair->agreed.record.standby, pair->instance)) {
         ask_for_handover(step);
     } else if (waits && pair->phase == KMR_PHASE_IDLE &&

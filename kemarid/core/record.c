@@ -18,26 +18,26 @@ const char *kmr_mode_text(enum kmr_mode mode)
     return "?";
 }
 
-const char *kmr_gate_text(enum kmr_gate gate)
+const char *kmr_blocker_text(enum kmr_blocker gate)
 {
     switch (gate) {
-#define X(name, text)     \
-    case KMR_GATE_##name: \
+#define X(name, text)        \
+    case KMR_BLOCKER_##name: \
         return text;
-        KMR_GATES(X)
+        KMR_BLOCKERS(X)
 #undef X
     }
     return "?";
 }
 
-bool kmr_gate_is_of_data(enum kmr_gate gate)
+bool kmr_blocker_is_data_error(enum kmr_blocker gate)
 {
-    return gate >= KMR_GATE_STALE && gate <= KMR_GATE_NODE_AWAY;
+    return gate >= KMR_BLOCKER_STALE && gate <= KMR_BLOCKER_NODE_OFFLINE;
 }
 
 bool kmr_inst_is(const struct kmr_inst *inst, const char *id)
 {
-    return inst->id[0] != '\0' && kmr_text_same(inst->id, id);
+    return inst->id[0] != '\0' && kmr_text_equal(inst->id, id);
 }
 
 unsigned kmr_record_voters(const struct kmr_record *record)
@@ -54,7 +54,7 @@ const struct kmr_voter *kmr_record_voter(const struct kmr_record *record,
                                          const char *node)
 {
     for (unsigned i = 0; i < kmr_record_voters(record); i++) {
-        if (kmr_text_same(record->voters[i].node, node)) {
+        if (kmr_text_equal(record->voters[i].node, node)) {
             return &record->voters[i];
         }
     }
@@ -67,7 +67,7 @@ bool kmr_record_add_voter(struct kmr_record *record, const char *node,
     unsigned at = 0;
 
     while (at < KMR_VOTERS_MAX && record->voters[at].node[0] != '\0' &&
-           !kmr_text_same(record->voters[at].node, node)) {
+           !kmr_text_equal(record->voters[at].node, node)) {
         at++;
     }
     if (at == KMR_VOTERS_MAX) {
@@ -84,7 +84,7 @@ void kmr_record_remove_voter(struct kmr_record *record, const char *node)
     unsigned kept = 0;
 
     for (unsigned i = 0; i < count; i++) {
-        if (!kmr_text_same(record->voters[i].node, node)) {
+        if (!kmr_text_equal(record->voters[i].node, node)) {
             record->voters[kept++] = record->voters[i];
         }
     }
@@ -121,8 +121,8 @@ bool kmr_record_needs_no_fencing(const struct kmr_record *record)
 
 bool kmr_record_is_current(const struct kmr_record *record, const char *node)
 {
-    return !record->own_disks || kmr_text_same(record->owner.node, node) ||
-           kmr_text_same(record->standby.node, node);
+    return !record->own_disks || kmr_text_equal(record->owner.node, node) ||
+           kmr_text_equal(record->standby.node, node);
 }
 
 /* Its owner never ran, in any boot: kmr_consensus_force(). */
@@ -131,82 +131,84 @@ bool kmr_record_is_forced(const struct kmr_record *record)
     return record->mode == KMR_MODE_DOWN && record->owner.boot == 0;
 }
 
-enum kmr_gate kmr_record_may_boot(const struct kmr_record *record,
-                                  const char *node)
+enum kmr_blocker kmr_record_may_boot(const struct kmr_record *record,
+                                     const char *node)
 {
     if (record->mode == KMR_MODE_NONE) {
-        return KMR_GATE_OK;
+        return KMR_BLOCKER_NONE;
     }
     if (!kmr_record_is_current(record, node)) {
-        return KMR_GATE_STALE;
+        return KMR_BLOCKER_STALE;
     }
     if (!is_gone(&record->owner)) {
-        return KMR_GATE_OWNER_ALIVE;
+        return KMR_BLOCKER_OWNER_ALIVE;
     }
     if (!earlier_gone(record, false)) {
-        return KMR_GATE_EARLIER_ALIVE;
+        return KMR_BLOCKER_EARLIER_ALIVE;
     }
     /* The standby may take over soon, and has newer state than the disk. */
     if (record->mode == KMR_MODE_PAIRED && !is_gone(&record->standby)) {
-        return KMR_GATE_STANDBY_ALIVE;
+        return KMR_BLOCKER_STANDBY_ALIVE;
     }
-    return KMR_GATE_OK;
+    return KMR_BLOCKER_NONE;
 }
 
-enum kmr_gate kmr_record_may_take_over(const struct kmr_record *record,
-                                       const char *id)
+enum kmr_blocker kmr_record_may_take_over(const struct kmr_record *record,
+                                          const char *id)
 {
     struct kmr_record next;
 
     if (record->mode != KMR_MODE_PAIRED || !kmr_inst_is(&record->standby, id) ||
         record->standby.dead) {
-        return KMR_GATE_NOT_STANDBY;
+        return KMR_BLOCKER_NOT_STANDBY;
     }
     kmr_record_next(record, id, &next);
     for (unsigned i = 0; i < KMR_EARLIER_MAX; i++) {
         if (is_gone(&record->owner) ||
             kmr_inst_is(&next.earlier[i], record->owner.id)) {
-            return KMR_GATE_OK;
+            return KMR_BLOCKER_NONE;
         }
     }
-    return KMR_GATE_TOO_MANY;
+    return KMR_BLOCKER_TOO_MANY_OWNERS;
 }
 
-enum kmr_gate kmr_record_may_resume(const struct kmr_record *record,
-                                    const char *id)
+enum kmr_blocker kmr_record_may_resume(const struct kmr_record *record,
+                                       const char *id)
 {
-    if (record->mode != KMR_MODE_SOLO || !kmr_inst_is(&record->owner, id) ||
+    if (record->mode != KMR_MODE_DEGRADED || !kmr_inst_is(&record->owner, id) ||
         record->owner.dead) {
-        return KMR_GATE_NOT_OWNER;
+        return KMR_BLOCKER_NOT_OWNER;
     }
-    return earlier_gone(record, true) ? KMR_GATE_OK : KMR_GATE_EARLIER_ALIVE;
+    return earlier_gone(record, true) ? KMR_BLOCKER_NONE
+                                      : KMR_BLOCKER_EARLIER_ALIVE;
 }
 
 static bool is_owner(const struct kmr_record *record, const char *id)
 {
-    return (record->mode == KMR_MODE_SOLO || record->mode == KMR_MODE_PAIRED) &&
+    return (record->mode == KMR_MODE_DEGRADED ||
+            record->mode == KMR_MODE_PAIRED) &&
            kmr_inst_is(&record->owner, id) && !record->owner.dead;
 }
 
-enum kmr_gate kmr_record_may_go_solo(const struct kmr_record *record,
+enum kmr_blocker kmr_record_may_degrade(const struct kmr_record *record,
+                                        const char *id)
+{
+    return is_owner(record, id) ? KMR_BLOCKER_NONE : KMR_BLOCKER_NOT_OWNER;
+}
+
+enum kmr_blocker kmr_record_may_pair(const struct kmr_record *record,
                                      const char *id)
 {
-    return is_owner(record, id) ? KMR_GATE_OK : KMR_GATE_NOT_OWNER;
-}
-
-enum kmr_gate kmr_record_may_pair(const struct kmr_record *record,
-                                  const char *id)
-{
     if (!is_owner(record, id)) {
-        return KMR_GATE_NOT_OWNER;
+        return KMR_BLOCKER_NOT_OWNER;
     }
-    if (record->mode != KMR_MODE_SOLO) {
-        return KMR_GATE_STANDBY_ALIVE;
+    if (record->mode != KMR_MODE_DEGRADED) {
+        return KMR_BLOCKER_STANDBY_ALIVE;
     }
-    return KMR_GATE_OK;
+    return KMR_BLOCKER_NONE;
 }
 
-bool kmr_record_goes_on(const struct kmr_record *record, const char *id)
+bool kmr_record_has_successor(const struct kmr_record *record, const char *id)
 {
     return (record->mode == KMR_MODE_PAIRED &&
             kmr_inst_is(&record->owner, id)) ||
@@ -272,7 +274,7 @@ void kmr_record_next(const struct kmr_record *record, const char *id,
 
 static bool join_dead(struct kmr_record *record, const struct kmr_inst *inst)
 {
-    return inst->dead && kmr_record_dead(record, inst->id);
+    return inst->dead && kmr_record_set_dead(record, inst->id);
 }
 
 /* What `other` knows of instances that `record` names. */
@@ -287,12 +289,12 @@ static bool join_facts(struct kmr_record *record,
 
         changed |= join_dead(record, inst);
         if (inst->frozen) {
-            changed |= kmr_record_frozen(record, inst->id, inst->until - 1);
+            changed |= kmr_record_set_frozen(record, inst->id, inst->until - 1);
         }
     }
     if (other->owner.frozen) {
         changed |=
-            kmr_record_frozen(record, other->owner.id, other->generation);
+            kmr_record_set_frozen(record, other->owner.id, other->generation);
     }
     return changed;
 }
@@ -320,7 +322,7 @@ static bool set_dead(struct kmr_inst *inst, const char *id)
     return true;
 }
 
-bool kmr_record_dead(struct kmr_record *record, const char *id)
+bool kmr_record_set_dead(struct kmr_record *record, const char *id)
 {
     bool changed = set_dead(&record->owner, id);
 
@@ -335,8 +337,8 @@ bool kmr_record_dead(struct kmr_record *record, const char *id)
  * An owner that froze under a generation stays frozen unless it is let go
  * under a later one of its own: hence the generation.
  */
-bool kmr_record_frozen(struct kmr_record *record, const char *id,
-                       uint64_t generation)
+bool kmr_record_set_frozen(struct kmr_record *record, const char *id,
+                           uint64_t generation)
 {
     struct kmr_inst *inst = NULL;
 

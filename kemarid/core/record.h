@@ -53,7 +53,7 @@ struct kmr_voter {
 
 /* Which data the current replicas hold (replica.h). All is 0 with shared
  * disks, and in a record that a kemarid of wire version 11 booted. */
-struct kmr_data {
+struct kmr_data_version {
     uint64_t vm, timeline;
     uint64_t epoch; /* Each boot and each change of roles adds one. */
     uint64_t floor; /* A current replica has at least this epoch. */
@@ -65,7 +65,7 @@ struct kmr_record {
     enum kmr_mode mode;
     bool own_disks; /* each node has its own copy; else they share them */
     bool reserved;  /* they share them, and the storage lets one write */
-    struct kmr_data data;
+    struct kmr_data_version data;
     struct kmr_inst owner;
     struct kmr_inst standby; /* If DOWN, it had the second current replica. */
     struct kmr_inst earlier[KMR_EARLIER_MAX]; /* the first are used */
@@ -73,7 +73,7 @@ struct kmr_record {
 };
 
 /* Why a claim is not made; OK means that it may be. */
-#define KMR_GATES(X)                                                      \
+#define KMR_BLOCKERS(X)                                                   \
     X(OK, "allowed")                                                      \
     X(NO_MAJORITY, "no majority of the voters is in the group")           \
     X(NOT_SYNCED, "not every kemarid of the cluster has reported yet")    \
@@ -96,14 +96,14 @@ struct kmr_record {
     X(NOT_STANDBY, "this instance is not the synchronised standby")       \
     X(TOO_MANY, "too many earlier owners are not confirmed dead")
 
-enum kmr_gate {
-#define X(name, text) KMR_GATE_##name,
-    KMR_GATES(X)
+enum kmr_blocker {
+#define X(name, text) KMR_BLOCKER_##name,
+    KMR_BLOCKERS(X)
 #undef X
 };
-const char *kmr_gate_text(enum kmr_gate gate);
+const char *kmr_blocker_text(enum kmr_blocker gate);
 /* Does the gate say that this node has the wrong data to boot? */
-bool kmr_gate_is_of_data(enum kmr_gate gate);
+bool kmr_blocker_is_data_error(enum kmr_blocker gate);
 
 bool kmr_inst_is(const struct kmr_inst *inst, const char *id);
 
@@ -124,20 +124,20 @@ bool kmr_record_is_current(const struct kmr_record *record, const char *node);
 bool kmr_record_is_forced(const struct kmr_record *record);
 
 /* R4, R8: boot from the disks of `node` */
-enum kmr_gate kmr_record_may_boot(const struct kmr_record *record,
-                                  const char *node);
+enum kmr_blocker kmr_record_may_boot(const struct kmr_record *record,
+                                     const char *node);
 /* R4: standby `id` may claim to take over */
-enum kmr_gate kmr_record_may_take_over(const struct kmr_record *record,
-                                       const char *id);
+enum kmr_blocker kmr_record_may_take_over(const struct kmr_record *record,
+                                          const char *id);
 /* R2, R6: owner `id` may resume; reserved disks can cut an EARLIER_ALIVE off */
-enum kmr_gate kmr_record_may_resume(const struct kmr_record *record,
-                                    const char *id);
+enum kmr_blocker kmr_record_may_resume(const struct kmr_record *record,
+                                       const char *id);
 /* R1, R4: owner `id` may claim to go on alone */
-enum kmr_gate kmr_record_may_go_solo(const struct kmr_record *record,
-                                     const char *id);
+enum kmr_blocker kmr_record_may_degrade(const struct kmr_record *record,
+                                        const char *id);
 /* R1, R4: owner `id` may name its standby */
-enum kmr_gate kmr_record_may_pair(const struct kmr_record *record,
-                                  const char *id);
+enum kmr_blocker kmr_record_may_pair(const struct kmr_record *record,
+                                     const char *id);
 
 /* Is every QEMU that the record names known to be dead? */
 bool kmr_record_all_dead(const struct kmr_record *record);
@@ -146,7 +146,7 @@ bool kmr_record_all_dead(const struct kmr_record *record);
 bool kmr_record_was_owner(const struct kmr_record *record, const char *id);
 
 /* Is `id` an earlier owner, or an owner whose standby may take over? */
-bool kmr_record_goes_on(const struct kmr_record *record, const char *id);
+bool kmr_record_has_successor(const struct kmr_record *record, const char *id);
 
 /*
  * Prepares the next record: the next generation, the same voters, and the
@@ -164,8 +164,8 @@ bool kmr_record_learn(struct kmr_record *record, const struct kmr_record *other,
                       bool *ret_newer);
 
 /* Facts. True when `record` changed. */
-bool kmr_record_dead(struct kmr_record *record, const char *id);
-bool kmr_record_frozen(struct kmr_record *record, const char *id,
-                       uint64_t generation);
+bool kmr_record_set_dead(struct kmr_record *record, const char *id);
+bool kmr_record_set_frozen(struct kmr_record *record, const char *id,
+                           uint64_t generation);
 
 #endif

@@ -25,14 +25,14 @@ bool kmr_relation_allows_copy(enum kmr_relation relation)
 
 uint64_t kmr_replica_id(const char *uuid)
 {
-    uint64_t sum = KMR_SUM_START;
+    uint64_t sum = KMR_FNV1A_INIT;
 
     /* libvirt ignores the case and the hyphens of a UUID. */
     for (const char *at = uuid; *at != '\0'; at++) {
         char lower = (char)(*at | ('a' - 'A'));
 
         if (*at != '-') {
-            sum = kmr_sum(sum, &lower, 1);
+            sum = kmr_fnv1a(sum, &lower, 1);
         }
     }
     return uuid[0] != '\0' ? sum : 0;
@@ -44,23 +44,23 @@ uint64_t kmr_replica_fingerprint(const struct kmr_replica *replica)
                                replica->meta.history[0].id,
                                replica->meta.instance, replica->meta.tainted };
 
-    return kmr_sum(KMR_SUM_START, parts, sizeof(parts));
+    return kmr_fnv1a(KMR_FNV1A_INIT, parts, sizeof(parts));
 }
 
-bool kmr_replica_is_of(const struct kmr_replica *replica, uint64_t vm)
+bool kmr_replica_belongs_to(const struct kmr_replica *replica, uint64_t vm)
 {
     return replica->meta.history[0].id != 0 && replica->meta.vm == vm;
 }
 
-bool kmr_replica_is_whole(const struct kmr_replica *replica)
+bool kmr_replica_is_intact(const struct kmr_replica *replica)
 {
     return !replica->meta.tainted && (replica->images == KMR_IMAGES_INTACT ||
                                       replica->images == KMR_IMAGES_ADDED ||
                                       replica->images == KMR_IMAGES_EXTENDED);
 }
 
-bool kmr_replica_went_back(const struct kmr_metadata *meta,
-                           const struct kmr_metadata *peer)
+bool kmr_replica_was_rolled_back(const struct kmr_metadata *meta,
+                                 const struct kmr_metadata *peer)
 {
     return peer->peer_copy == meta->copy && peer->peer_serial > meta->serial;
 }
@@ -73,8 +73,8 @@ struct kmr_metadata kmr_replica_fork(const struct kmr_replica *replica,
                                  .copy = id };
 
     /* Only a replica that holds its whole past may replace that past. */
-    if (kmr_replica_is_of(replica, meta.vm) && kmr_replica_is_whole(replica) &&
-        !replica->meta.outdated) {
+    if (kmr_replica_belongs_to(replica, meta.vm) &&
+        kmr_replica_is_intact(replica) && !replica->meta.outdated) {
         memcpy(&meta.history[1], replica->meta.history,
                sizeof(meta.history) - sizeof(meta.history[0]));
         meta.copy = replica->meta.copy;

@@ -123,12 +123,12 @@ uint64_t kmr_replica_id(const char *uuid);
  * lapses when anything writes to the replica. */
 uint64_t kmr_replica_fingerprint(const struct kmr_replica *replica);
 /* Did the VM `vm` write this replica under Kemari? */
-bool kmr_replica_is_of(const struct kmr_replica *replica, uint64_t vm);
+bool kmr_replica_belongs_to(const struct kmr_replica *replica, uint64_t vm);
 /* Do the images still hold all that the metadata says? */
-bool kmr_replica_is_whole(const struct kmr_replica *replica);
+bool kmr_replica_is_intact(const struct kmr_replica *replica);
 /* Has the replica of `peer` seen a later state of the replica of `meta`? */
-bool kmr_replica_went_back(const struct kmr_metadata *meta,
-                           const struct kmr_metadata *peer);
+bool kmr_replica_was_rolled_back(const struct kmr_metadata *meta,
+                                 const struct kmr_metadata *peer);
 /* Returns the metadata of `replica` at epoch 0 of the new timeline `id`. */
 struct kmr_metadata kmr_replica_fork(const struct kmr_replica *replica,
                                      uint64_t id);

@@ -37,7 +37,7 @@ static bool is_new_vm(const struct kmr_pair *pair)
 /* The record knows nothing about the data that this node would boot. */
 static bool begins_timeline(const struct kmr_pair *pair)
 {
-    const struct kmr_data *data = &pair->agreed.record.data;
+    const struct kmr_data_version *data = &pair->agreed.record.data;
 
     return data->vm == 0 || is_new_vm(pair) ||
            (data->floor == 0 &&
@@ -46,7 +46,7 @@ static bool begins_timeline(const struct kmr_pair *pair)
 
 static bool may_have_data(const struct kmr_replica *replica, uint64_t vm)
 {
-    return kmr_replica_is_of(replica, vm) && !replica->empty;
+    return kmr_replica_belongs_to(replica, vm) && !replica->empty;
 }
 
 /* Might `theirs` be the better one to boot, if no record can tell? */
@@ -61,7 +61,7 @@ static bool is_rival(const struct kmr_replica *ours,
         return may_have_data(theirs, vm) ||
                (ours->empty && relation == KMR_RELATION_UNKNOWN);
     }
-    if (kmr_replica_is_of(theirs, vm) &&
+    if (kmr_replica_belongs_to(theirs, vm) &&
         kmr_history_compare(&fork, &theirs->meta) != KMR_RELATION_EARLIER) {
         return true;
     }
@@ -74,7 +74,7 @@ static bool is_outdated(const struct kmr_pair *pair)
     const struct kmr_metadata *meta = &pair->disks.replica.meta;
 
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
-        if (kmr_replica_went_back(meta, &pair->peers[i].replica.meta)) {
+        if (kmr_replica_was_rolled_back(meta, &pair->peers[i].replica.meta)) {
             return true;
         }
     }
@@ -82,25 +82,25 @@ static bool is_outdated(const struct kmr_pair *pair)
 }
 
 /* Without a record, the replicas of all nodes decide among themselves. */
-static enum kmr_gate first_gate(const struct kmr_pair *pair)
+static enum kmr_blocker first_gate(const struct kmr_pair *pair)
 {
     const struct kmr_record *record = &pair->agreed.record;
     const struct kmr_replica *ours = &pair->disks.replica;
     bool known = may_have_data(ours, ours->defined_vm);
     bool current = record->own_disks && !is_new_vm(pair);
 
-    if (known && !kmr_replica_is_whole(ours)) {
-        return KMR_GATE_CHANGED;
+    if (known && !kmr_replica_is_intact(ours)) {
+        return KMR_BLOCKER_CHANGED;
     }
     if (known && is_outdated(pair)) {
-        return KMR_GATE_OUTDATED;
+        return KMR_BLOCKER_OUTDATED;
     }
-    if (!known && !current && !kmr_text_same(pair->disks.origin, pair->node)) {
-        return KMR_GATE_NOT_ORIGIN;
+    if (!known && !current && !kmr_text_equal(pair->disks.origin, pair->node)) {
+        return KMR_BLOCKER_NOT_ORIGIN;
     }
     if (!known && may_have_data(ours, ours->meta.vm) &&
-        kmr_replica_is_whole(ours)) {
-        return KMR_GATE_OTHER_VM;
+        kmr_replica_is_intact(ours)) {
+        return KMR_BLOCKER_OTHER_VM;
     }
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
         const struct kmr_peer *peer = &pair->peers[i];
@@ -110,36 +110,36 @@ static enum kmr_gate first_gate(const struct kmr_pair *pair)
             continue;
         }
         if (theirs->images == KMR_IMAGES_UNINSPECTED) {
-            return KMR_GATE_UNINSPECTED;
+            return KMR_BLOCKER_UNINSPECTED;
         }
         if (is_new_vm(pair) && theirs->defined_vm == record->data.vm &&
             kmr_record_is_current(record, peer->node)) {
-            return KMR_GATE_OTHER_VM; /* Our XML may be the wrong one. */
+            return KMR_BLOCKER_OTHER_VM; /* Our XML may be the wrong one. */
         }
         if (is_rival(ours, theirs,
-                     kmr_text_same(pair->disks.origin, peer->node))) {
-            return KMR_GATE_RIVAL;
+                     kmr_text_equal(pair->disks.origin, peer->node))) {
+            return KMR_BLOCKER_CONFLICT;
         }
     }
     if ((known || is_new_vm(pair)) && pair->agreed.there < pair->agreed.nodes) {
-        return KMR_GATE_NODE_AWAY;
+        return KMR_BLOCKER_NODE_OFFLINE;
     }
-    return KMR_GATE_OK;
+    return KMR_BLOCKER_NONE;
 }
 
 const struct kmr_inst *kmr_replica_other(const struct kmr_pair *pair)
 {
     const struct kmr_record *record = &pair->agreed.record;
-    const struct kmr_inst *other = kmr_text_same(record->owner.node, pair->node)
-                                       ? &record->standby
-                                       : &record->owner;
+    const struct kmr_inst *other =
+        kmr_text_equal(record->owner.node, pair->node) ? &record->standby
+                                                       : &record->owner;
 
     return other->id[0] != '\0' ? other : NULL;
 }
 
 /* An image can be emptied unseen, above all around a crash. So the other
  * replicas have to bear out that the disks of this VM are empty. */
-static enum kmr_gate empty_gate(const struct kmr_pair *pair)
+static enum kmr_blocker empty_gate(const struct kmr_pair *pair)
 {
     const struct kmr_replica *ours = &pair->disks.replica;
     const struct kmr_inst *other = kmr_replica_other(pair);
@@ -149,50 +149,50 @@ static enum kmr_gate empty_gate(const struct kmr_pair *pair)
 
     if (ours->meta.crashed && present &&
         peer->replica.images == KMR_IMAGES_UNINSPECTED) {
-        return KMR_GATE_UNINSPECTED; /* is_outdated() needs its word, too. */
+        return KMR_BLOCKER_UNINSPECTED; /* is_outdated() needs its word, too. */
     }
     if (!ours->empty || !ours->has_disks) {
-        return KMR_GATE_OK;
+        return KMR_BLOCKER_NONE;
     }
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
         if ((ours->meta.crashed || &pair->peers[i] == peer) &&
             may_have_data(&pair->peers[i].replica, ours->meta.vm)) {
-            return KMR_GATE_EMPTY;
+            return KMR_BLOCKER_EMPTY;
         }
     }
-    return ours->meta.crashed && other && !present ? KMR_GATE_EMPTY
-                                                   : KMR_GATE_OK;
+    return ours->meta.crashed && other && !present ? KMR_BLOCKER_EMPTY
+                                                   : KMR_BLOCKER_NONE;
 }
 
-enum kmr_gate kmr_replica_may_boot(const struct kmr_pair *pair)
+enum kmr_blocker kmr_replica_may_boot(const struct kmr_pair *pair)
 {
     const struct kmr_record *record = &pair->agreed.record;
     const struct kmr_replica *ours = &pair->disks.replica;
     bool new_vm = ours->defined_vm != 0 && is_new_vm(pair);
     /* It does not matter to a new VM where the old one's data is. */
-    enum kmr_gate gate =
+    enum kmr_blocker gate =
         kmr_record_may_boot(record, new_vm ? record->owner.node : pair->node);
 
-    if (gate != KMR_GATE_OK) {
+    if (gate != KMR_BLOCKER_NONE) {
         return gate;
     }
     if (ours->images == KMR_IMAGES_UNINSPECTED || ours->meta.open ||
         kmr_replica_lags(pair)) {
-        return KMR_GATE_UNINSPECTED;
+        return KMR_BLOCKER_UNINSPECTED;
     }
     if (ours->images == KMR_IMAGES_UNUSABLE) {
-        return KMR_GATE_UNUSABLE;
+        return KMR_BLOCKER_UNUSABLE;
     }
     if (begins_timeline(pair)) {
         return first_gate(pair);
     }
-    if (!kmr_replica_is_of(ours, record->data.vm) ||
-        !kmr_replica_is_whole(ours)) {
-        return ours->empty ? KMR_GATE_EMPTY : KMR_GATE_CHANGED;
+    if (!kmr_replica_belongs_to(ours, record->data.vm) ||
+        !kmr_replica_is_intact(ours)) {
+        return ours->empty ? KMR_BLOCKER_EMPTY : KMR_BLOCKER_CHANGED;
     }
     if (ours->meta.history[0].id != record->data.timeline ||
         ours->meta.history[0].epoch < record->data.floor || is_outdated(pair)) {
-        return KMR_GATE_OUTDATED;
+        return KMR_BLOCKER_OUTDATED;
     }
     return empty_gate(pair);
 }
@@ -237,10 +237,10 @@ static void record_down(const struct kmr_pair *pair, struct kmr_record *next)
     }
 }
 
-void kmr_replica_record(const struct kmr_pair *pair, enum kmr_claim claim,
-                        struct kmr_record *next)
+void kmr_replica_fill_record(const struct kmr_pair *pair, enum kmr_claim claim,
+                             struct kmr_record *next)
 {
-    struct kmr_data *data = &next->data;
+    struct kmr_data_version *data = &next->data;
 
     if (!next->own_disks) {
         return;

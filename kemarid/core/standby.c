@@ -14,7 +14,7 @@ static void refuse(struct kmr_step *step, const char *id, const char *reason)
     kmr_text_set(effect->reason, sizeof(effect->reason), reason);
 }
 
-void kmr_standby_invite(struct kmr_step *step)
+void kmr_standby_on_invite(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     const struct kmr_event *event = step->event;
@@ -37,7 +37,7 @@ void kmr_standby_invite(struct kmr_step *step)
         return;
     }
     if (!kmr_inst_is(&pair->agreed.record.owner, event->peer) ||
-        pair->agreed.record.mode != KMR_MODE_SOLO ||
+        pair->agreed.record.mode != KMR_MODE_DEGRADED ||
         pair->agreed.record.owner.dead) {
         refuse(step, event->id, "the inviter is not the owner there");
         return;
@@ -55,48 +55,48 @@ void kmr_standby_invite(struct kmr_step *step)
     kmr_text_set(pair->peer_node, sizeof(pair->peer_node), event->node);
     kmr_step_effect(step, KMR_EFFECT_PERSIST);
     kmr_text_add(text, sizeof(text), event->node);
-    kmr_step_move(step, KMR_PHASE_STANDBY_STARTING, text);
-    kmr_step_within(step, pair->limits.start_ms);
-    kmr_step_order(step, KMR_ORDER_CREATE_STANDBY, 0);
+    kmr_step_transition(step, KMR_PHASE_STANDBY_STARTING, text);
+    kmr_step_set_timeout(step, pair->limits.start_ms);
+    kmr_step_command(step, KMR_COMMAND_CREATE_STANDBY, 0);
 }
 
-void kmr_standby_give_up(struct kmr_step *step, const char *reason)
+void kmr_standby_abort(struct kmr_step *step, const char *reason)
 {
     refuse(step, step->pair->instance, reason);
     kmr_step_kill(step, reason);
 }
 
-void kmr_standby_done(struct kmr_step *step)
+void kmr_standby_on_done(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     const struct kmr_event *event = step->event;
     struct kmr_effect *effect;
 
     if (pair->phase == KMR_PHASE_STANDBY_STARTING &&
-        event->order == KMR_ORDER_CREATE_STANDBY) {
+        event->order == KMR_COMMAND_CREATE_STANDBY) {
         if (!event->flag) {
-            kmr_standby_give_up(step, event->reason);
+            kmr_standby_abort(step, event->reason);
             return;
         }
         kmr_step_effect(step, KMR_EFFECT_PERSIST);
-        kmr_step_move(step, KMR_PHASE_STANDBY_PREPARING, "QEMU waits");
-        kmr_step_order(step, KMR_ORDER_PREPARE,
-                       kmr_step_order_generation(step));
+        kmr_step_transition(step, KMR_PHASE_STANDBY_PREPARING, "QEMU waits");
+        kmr_step_command(step, KMR_COMMAND_PREPARE,
+                         kmr_step_next_generation(step));
     } else if (pair->phase == KMR_PHASE_STANDBY_PREPARING &&
-               event->order == KMR_ORDER_PREPARE) {
+               event->order == KMR_COMMAND_PREPARE) {
         if (!event->flag) {
-            kmr_standby_give_up(step, event->reason);
+            kmr_standby_abort(step, event->reason);
             return;
         }
-        kmr_step_move(step, KMR_PHASE_STANDBY_READY, "listens");
+        kmr_step_transition(step, KMR_PHASE_STANDBY_READY, "listens");
         pair->disks.torn = pair->agreed.record.own_disks;
-        kmr_step_within(step, pair->limits.ready_ms);
+        kmr_step_set_timeout(step, pair->limits.ready_ms);
         effect = kmr_step_effect(step, KMR_EFFECT_READY);
         kmr_text_set(effect->id, sizeof(effect->id), pair->instance);
     }
 }
 
-void kmr_standby_engine(struct kmr_step *step)
+void kmr_standby_on_engine(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     const struct kmr_event *event = step->event;
@@ -104,16 +104,17 @@ void kmr_standby_engine(struct kmr_step *step)
     switch (event->engine) {
     case KMR_ENGINE_SYNCING:
         if (pair->phase == KMR_PHASE_STANDBY_READY) {
-            kmr_step_move(step, KMR_PHASE_STANDBY_SYNCING, "receives RAM");
-            kmr_step_sync(step);
+            kmr_step_transition(step, KMR_PHASE_STANDBY_SYNCING,
+                                "receives RAM");
+            kmr_step_begin_sync(step);
         }
         break;
-    case KMR_ENGINE_SYNCHRONISED:
+    case KMR_ENGINE_SYNCHRONIZED:
         pair->disks.silent = event->silent_ms >= pair->limits.silent_ms;
         if (pair->phase == KMR_PHASE_STANDBY_READY ||
             pair->phase == KMR_PHASE_STANDBY_SYNCING) {
-            kmr_step_move(step, KMR_PHASE_SYNCHRONISED,
-                          "holds a committed checkpoint");
+            kmr_step_transition(step, KMR_PHASE_SYNCHRONIZED,
+                                "holds a committed checkpoint");
             /* A boot that failed here must not fail this standby's promote. */
             pair->failure[0] = '\0';
             pair->failure_ms = 0;
@@ -122,20 +123,20 @@ void kmr_standby_engine(struct kmr_step *step)
     case KMR_ENGINE_PRIMARY_LOST:
         if (pair->phase == KMR_PHASE_STANDBY_READY ||
             pair->phase == KMR_PHASE_STANDBY_SYNCING ||
-            pair->phase == KMR_PHASE_SYNCHRONISED) {
-            kmr_step_move(step, KMR_PHASE_PRIMARY_LOST,
-                          event->reason[0] != '\0' ? event->reason
-                                                   : "the stream broke");
+            pair->phase == KMR_PHASE_SYNCHRONIZED) {
+            kmr_step_transition(step, KMR_PHASE_PRIMARY_LOST,
+                                event->reason[0] != '\0' ? event->reason
+                                                         : "the stream broke");
         }
         break;
     case KMR_ENGINE_FAILED:
-        kmr_standby_give_up(step, event->reason[0] != '\0'
-                                      ? event->reason
-                                      : "the engine gave up");
+        kmr_standby_abort(step, event->reason[0] != '\0'
+                                    ? event->reason
+                                    : "the engine gave up");
         break;
     case KMR_ENGINE_NONE:
     case KMR_ENGINE_PREPARING:
-    case KMR_ENGINE_IN_STEP:
+    case KMR_ENGINE_IN_SYNC:
     case KMR_ENGINE_PROTECTED:
     case KMR_ENGINE_HOLDING:
     case KMR_ENGINE_MEMORY_LOST:
@@ -150,7 +151,7 @@ void kmr_standby_engine(struct kmr_step *step)
 
 static bool in_step(const struct kmr_pair *pair)
 {
-    return pair->phase == KMR_PHASE_SYNCHRONISED ||
+    return pair->phase == KMR_PHASE_SYNCHRONIZED ||
            pair->phase == KMR_PHASE_PRIMARY_LOST;
 }
 
@@ -158,7 +159,8 @@ static void claimed(struct kmr_step *step)
 {
     step->pair->disks.has_reservation = false;
     kmr_step_effect(step, KMR_EFFECT_PERSIST);
-    kmr_step_move(step, KMR_PHASE_CLAIMED, "the record names it the owner");
+    kmr_step_transition(step, KMR_PHASE_CLAIMED,
+                        "the record names it the owner");
 }
 
 /* Why the standby should claim now; NULL: not yet. */
@@ -178,7 +180,7 @@ static const char *why_claim(struct kmr_step *step)
     if (pair->takeover_asked) {
         return "it was asked to";
     }
-    if (kmr_disks_owner_vanished(step)) {
+    if (kmr_disks_owner_unreachable(step)) {
         return "the owner's node has vanished";
     }
     /* As long as the stream lives the guest is served, whatever became of
@@ -200,18 +202,18 @@ static void consider_paired(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     const char *reason = why_claim(step);
-    enum kmr_gate gate;
+    enum kmr_blocker gate;
 
     if (!reason) {
         return;
     }
-    gate = kmr_claim_gate(pair, KMR_CLAIM_TAKEOVER);
+    gate = kmr_claim_blocker(pair, KMR_CLAIM_TAKEOVER);
     pair->deadline_ms = 0;
-    if (gate != KMR_GATE_OK) {
-        kmr_claim_held(step, KMR_CLAIM_TAKEOVER, gate);
+    if (gate != KMR_BLOCKER_NONE) {
+        kmr_claim_report_blocker(step, KMR_CLAIM_TAKEOVER, gate);
     } else if (pair->claim != KMR_CLAIM_TAKEOVER) {
         kmr_text_set(pair->reason, sizeof(pair->reason), reason);
-        kmr_claim_make(step, KMR_CLAIM_TAKEOVER);
+        kmr_claim_propose(step, KMR_CLAIM_TAKEOVER);
     }
 }
 
@@ -221,14 +223,14 @@ static void consider_unpaired(struct kmr_step *step)
     struct kmr_pair *pair = step->pair;
 
     if (pair->agreed.record.owner.dead || kmr_step_expired(step)) {
-        kmr_standby_give_up(step, "its copy was never recorded as in step");
+        kmr_standby_abort(step, "its copy was never recorded as in step");
     } else if (pair->phase == KMR_PHASE_PRIMARY_LOST &&
                pair->deadline_ms == 0) {
-        kmr_step_within(step, KMR_USELESS_MS);
+        kmr_step_set_timeout(step, KMR_ORPHAN_TIMEOUT_MS);
     }
 }
 
-void kmr_standby_consider(struct kmr_step *step)
+void kmr_standby_reconcile(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
@@ -251,7 +253,7 @@ void kmr_standby_consider(struct kmr_step *step)
     if (in_step(pair)) {
         if (kmr_inst_is(&pair->agreed.record.standby, pair->instance)) {
             consider_paired(step);
-        } else if (pair->agreed.record.mode == KMR_MODE_SOLO) {
+        } else if (pair->agreed.record.mode == KMR_MODE_DEGRADED) {
             consider_unpaired(step);
         } else {
             kmr_step_kill(step, "another standby is recorded");
@@ -262,18 +264,18 @@ void kmr_standby_consider(struct kmr_step *step)
          * Give it time to load the checkpoint. */
         if (!pair->loading) {
             pair->loading = true;
-            kmr_step_within(step, KMR_LOAD_MS);
+            kmr_step_set_timeout(step, KMR_LOAD_MS);
         } else if (kmr_step_expired(step)) {
-            kmr_standby_give_up(step, "never became synchronised");
+            kmr_standby_abort(step, "never became synchronised");
         }
     } else if (pair->agreed.record.owner.dead) {
         kmr_step_kill(step, "the primary died before the first checkpoint");
     } else if (pair->agreed.record.mode == KMR_MODE_PAIRED &&
                !kmr_inst_is(&pair->agreed.record.standby, pair->instance)) {
         /* A kemarid that was restarted does not know whom it had invited. */
-        kmr_standby_give_up(step, "another standby is recorded");
-    } else if (kmr_step_expired(step) && pair->order == KMR_ORDER_NONE) {
-        kmr_standby_give_up(step, "no stream in time");
+        kmr_standby_abort(step, "another standby is recorded");
+    } else if (kmr_step_expired(step) && pair->order == KMR_COMMAND_NONE) {
+        kmr_standby_abort(step, "no stream in time");
     }
 }
 
@@ -286,17 +288,17 @@ static void adopted_owner(struct kmr_step *step)
     struct kmr_effect *effect;
 
     if (event->role == KMR_ENGINE_ROLE_NONE || kmr_owner_only_prepared(event)) {
-        kmr_step_move(step, KMR_PHASE_SOLO, "adopted");
+        kmr_step_transition(step, KMR_PHASE_DEGRADED, "adopted");
         return;
     }
     if (event->role == KMR_ENGINE_ROLE_STANDBY) {
-        if (event->engine == KMR_ENGINE_SYNCHRONISED ||
+        if (event->engine == KMR_ENGINE_SYNCHRONIZED ||
             event->engine == KMR_ENGINE_PRIMARY_LOST) {
             claimed(step);
         } else if (event->engine == KMR_ENGINE_TAKING_OVER ||
                    event->engine == KMR_ENGINE_RUNNING) {
-            kmr_step_move(step, KMR_PHASE_TAKING_OVER, "adopted");
-            kmr_step_within(step, KMR_BACKOFF_MIN_MS);
+            kmr_step_transition(step, KMR_PHASE_TAKING_OVER, "adopted");
+            kmr_step_set_timeout(step, KMR_BACKOFF_MIN_MS);
         } else {
             kmr_step_kill(step, "owner by record, but not in step");
         }
@@ -310,62 +312,62 @@ static void adopted_owner(struct kmr_step *step)
     /* What was proposed before the restart is not known any more. */
     pair->proposed = true;
     switch (event->engine) {
-    case KMR_ENGINE_IN_STEP:
-        kmr_step_move(step, KMR_PHASE_IN_STEP, "adopted");
+    case KMR_ENGINE_IN_SYNC:
+        kmr_step_transition(step, KMR_PHASE_IN_SYNC, "adopted");
         break;
     case KMR_ENGINE_PROTECTED:
-        kmr_step_move(step, KMR_PHASE_PROTECTED, "adopted");
+        kmr_step_transition(step, KMR_PHASE_PROTECTED, "adopted");
         break;
     case KMR_ENGINE_MEMORY_LOST:
-        /* paired: kmr_owner_engine() asks for a takeover next time */
-        kmr_step_move(step,
-                      pair->agreed.record.mode == KMR_MODE_PAIRED
-                          ? KMR_PHASE_PROTECTED
-                          : KMR_PHASE_HOLDING,
-                      "adopted");
+        /* paired: kmr_owner_on_engine() asks for a takeover next time */
+        kmr_step_transition(step,
+                            pair->agreed.record.mode == KMR_MODE_PAIRED
+                                ? KMR_PHASE_PROTECTED
+                                : KMR_PHASE_HOLDING,
+                            "adopted");
         break;
     case KMR_ENGINE_HOLDING:
-        kmr_step_move(step, KMR_PHASE_HOLDING, "adopted");
+        kmr_step_transition(step, KMR_PHASE_HOLDING, "adopted");
         break;
     case KMR_ENGINE_HANDING_OVER:
-        kmr_step_move(step, KMR_PHASE_HANDING_OVER, "adopted");
+        kmr_step_transition(step, KMR_PHASE_HANDING_OVER, "adopted");
         break;
     case KMR_ENGINE_HANDED_OVER:
-        kmr_step_move(step, KMR_PHASE_HANDED_OVER, "adopted");
-        kmr_step_within(step, pair->limits.handover_ms);
+        kmr_step_transition(step, KMR_PHASE_HANDED_OVER, "adopted");
+        kmr_step_set_timeout(step, pair->limits.handover_ms);
         effect = kmr_step_effect(step, KMR_EFFECT_FROZEN);
         kmr_text_set(effect->id, sizeof(effect->id), pair->instance);
         effect->generation = pair->agreed.record.generation;
         break;
     case KMR_ENGINE_SYNCING:
-        kmr_step_move(step, KMR_PHASE_SYNCING, "adopted");
-        kmr_step_sync(step);
+        kmr_step_transition(step, KMR_PHASE_SYNCING, "adopted");
+        kmr_step_begin_sync(step);
         break;
     case KMR_ENGINE_NONE:
     case KMR_ENGINE_PREPARING:
-    case KMR_ENGINE_SYNCHRONISED:
+    case KMR_ENGINE_SYNCHRONIZED:
     case KMR_ENGINE_PRIMARY_LOST:
     case KMR_ENGINE_TAKING_OVER:
     case KMR_ENGINE_RUNNING:
     case KMR_ENGINE_FAILED:
     case KMR_ENGINE_COUNT:
-        kmr_step_move(step, KMR_PHASE_SOLO, "adopted");
+        kmr_step_transition(step, KMR_PHASE_DEGRADED, "adopted");
         break;
     }
 }
 
-void kmr_pair_adopted(struct kmr_step *step)
+void kmr_adopt_on_engine(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     const struct kmr_event *event = step->event;
 
-    if (event->id[0] != '\0' && !kmr_text_same(event->id, pair->instance)) {
+    if (event->id[0] != '\0' && !kmr_text_equal(event->id, pair->instance)) {
         kmr_step_kill(step, "another instance than the recorded one");
         return;
     }
     if (kmr_inst_is(&pair->agreed.record.owner, pair->instance)) {
         adopted_owner(step);
-        kmr_trouble_adopted(step);
+        kmr_guest_fault_adopted(step);
         return;
     }
     if (event->role != KMR_ENGINE_ROLE_STANDBY) {
@@ -375,13 +377,13 @@ void kmr_pair_adopted(struct kmr_step *step)
     kmr_text_set(pair->peer, sizeof(pair->peer), event->peer);
     kmr_text_set(pair->peer_node, sizeof(pair->peer_node),
                  pair->agreed.record.owner.node);
-    if (event->engine == KMR_ENGINE_SYNCHRONISED) {
-        kmr_step_move(step, KMR_PHASE_SYNCHRONISED, "adopted");
+    if (event->engine == KMR_ENGINE_SYNCHRONIZED) {
+        kmr_step_transition(step, KMR_PHASE_SYNCHRONIZED, "adopted");
     } else if (event->engine == KMR_ENGINE_PRIMARY_LOST) {
-        kmr_step_move(step, KMR_PHASE_PRIMARY_LOST, "adopted");
+        kmr_step_transition(step, KMR_PHASE_PRIMARY_LOST, "adopted");
     } else if (event->engine == KMR_ENGINE_SYNCING) {
-        kmr_step_move(step, KMR_PHASE_STANDBY_SYNCING, "adopted");
-        kmr_step_sync(step);
+        kmr_step_transition(step, KMR_PHASE_STANDBY_SYNCING, "adopted");
+        kmr_step_begin_sync(step);
     } else {
         kmr_step_kill(step, "a standby that had not begun");
     }

@@ -27,12 +27,13 @@ struct kmr_effect *kmr_step_effect(struct kmr_step *step,
     return effect;
 }
 
-void kmr_step_move(struct kmr_step *step, enum kmr_phase to, const char *reason)
+void kmr_step_transition(struct kmr_step *step, enum kmr_phase to,
+                         const char *reason)
 {
     struct kmr_pair *pair = step->pair;
-    bool allowed = kmr_phase_may_move(pair->phase, to);
+    bool allowed = kmr_phase_allows_transition(pair->phase, to);
     struct kmr_effect *effect =
-        kmr_step_effect(step, allowed ? KMR_EFFECT_MOVED : KMR_EFFECT_BUG);
+        kmr_step_effect(step, allowed ? KMR_EFFECT_TRANSITION : KMR_EFFECT_BUG);
 
     effect->from = pair->phase;
     effect->to = to;
@@ -49,25 +50,25 @@ void kmr_step_move(struct kmr_step *step, enum kmr_phase to, const char *reason)
     if (!kmr_phase_has_qemu(to)) {
         memset(&pair->network, 0, sizeof(pair->network));
     }
-    pair->held = KMR_GATE_OK;
+    pair->held = KMR_BLOCKER_NONE;
 }
 
-void kmr_step_note(struct kmr_step *step, const char *reason)
+void kmr_step_log(struct kmr_step *step, const char *reason)
 {
-    struct kmr_effect *effect = kmr_step_effect(step, KMR_EFFECT_NOTE);
+    struct kmr_effect *effect = kmr_step_effect(step, KMR_EFFECT_LOG);
 
     kmr_text_set(effect->reason, sizeof(effect->reason), reason);
 }
 
-void kmr_step_within(struct kmr_step *step, uint32_t ms)
+void kmr_step_set_timeout(struct kmr_step *step, uint32_t ms)
 {
     step->pair->deadline_ms = ms == 0 ? 0 : step->event->now_ms + ms;
 }
 
-void kmr_step_sync(struct kmr_step *step)
+void kmr_step_begin_sync(struct kmr_step *step)
 {
     step->pair->percent = 0;
-    kmr_step_within(step, step->pair->limits.sync_ms);
+    kmr_step_set_timeout(step, step->pair->limits.sync_ms);
 }
 
 bool kmr_step_expired(const struct kmr_step *step)
@@ -76,7 +77,7 @@ bool kmr_step_expired(const struct kmr_step *step)
            step->event->now_ms >= step->pair->deadline_ms;
 }
 
-uint64_t kmr_step_order_generation(const struct kmr_step *step)
+uint64_t kmr_step_next_generation(const struct kmr_step *step)
 {
     uint64_t last = step->pair->engine_generation;
     uint64_t now = step->event->now_ms * 1000;
@@ -84,11 +85,11 @@ uint64_t kmr_step_order_generation(const struct kmr_step *step)
     return now > last ? now : last + 1;
 }
 
-void kmr_step_order(struct kmr_step *step, enum kmr_order order,
-                    uint64_t generation)
+void kmr_step_command(struct kmr_step *step, enum kmr_command order,
+                      uint64_t generation)
 {
     struct kmr_pair *pair = step->pair;
-    struct kmr_effect *effect = kmr_step_effect(step, KMR_EFFECT_ORDER);
+    struct kmr_effect *effect = kmr_step_effect(step, KMR_EFFECT_COMMAND);
 
     pair->order = order;
     pair->tag++;
@@ -99,8 +100,8 @@ void kmr_step_order(struct kmr_step *step, enum kmr_order order,
     effect->tag = pair->tag;
     effect->generation = generation;
     /* Save the state first, so that a restarted kemarid knows this QEMU. */
-    effect->durable =
-        order == KMR_ORDER_CREATE_PRIMARY || order == KMR_ORDER_CREATE_STANDBY;
+    effect->durable = order == KMR_COMMAND_CREATE_PRIMARY ||
+                      order == KMR_COMMAND_CREATE_STANDBY;
     kmr_text_set(effect->id, sizeof(effect->id), pair->instance);
     kmr_text_set(effect->peer, sizeof(effect->peer), pair->peer);
 }
@@ -110,9 +111,9 @@ void kmr_step_kill(struct kmr_step *step, const char *reason)
     struct kmr_pair *pair = step->pair;
     struct kmr_effect *effect;
 
-    kmr_step_move(step, KMR_PHASE_KILLING, reason);
-    kmr_step_within(step, KMR_KILL_MS);
-    pair->order = KMR_ORDER_NONE;
+    kmr_step_transition(step, KMR_PHASE_KILLING, reason);
+    kmr_step_set_timeout(step, KMR_KILL_MS);
+    pair->order = KMR_COMMAND_NONE;
     pair->closing = false;
     if (pair->claim != KMR_CLAIM_DOWN) {
         pair->claim = KMR_CLAIM_NONE;
@@ -127,11 +128,11 @@ struct kmr_peer *kmr_step_peer(struct kmr_step *step, const char *node)
     struct kmr_pair *pair = step->pair;
     struct kmr_peer *spare = NULL;
 
-    if (node[0] == '\0' || kmr_text_same(node, pair->node)) {
+    if (node[0] == '\0' || kmr_text_equal(node, pair->node)) {
         return NULL;
     }
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
-        if (kmr_text_same(pair->peers[i].node, node)) {
+        if (kmr_text_equal(pair->peers[i].node, node)) {
             return &pair->peers[i];
         }
         if (!spare && pair->peers[i].node[0] == '\0') {

@@ -38,12 +38,12 @@ void kmr_text_add_u64(char *buf, size_t size, uint64_t number)
     kmr_text_add(buf, size, digits + at);
 }
 
-bool kmr_text_same(const char *a, const char *b)
+bool kmr_text_equal(const char *a, const char *b)
 {
     return strcmp(a, b) == 0;
 }
 
-bool kmr_text_begins(const char *text, const char *beginning)
+bool kmr_text_has_prefix(const char *text, const char *beginning)
 {
     return strncmp(text, beginning, strlen(beginning)) == 0;
 }

@@ -11,8 +11,8 @@
 void kmr_text_set(char *buf, size_t size, const char *text);
 void kmr_text_add(char *buf, size_t size, const char *text);
 void kmr_text_add_u64(char *buf, size_t size, uint64_t number);
-bool kmr_text_same(const char *a, const char *b);
-bool kmr_text_begins(const char *text, const char *beginning);
+bool kmr_text_equal(const char *a, const char *b);
+bool kmr_text_has_prefix(const char *text, const char *beginning);
 
 /* A UUID in its usual text form (36 characters, lower-case or not). */
 bool kmr_text_is_uuid(const char *text);
@@ -22,9 +22,9 @@ bool kmr_text_is_uuid(const char *text);
 bool kmr_text_is_name(const char *text);
 
 /* FNV-1a, to notice damage; it does not stop a forger. `sum`: that of the bytes
- * before these, or KMR_SUM_START. */
-#define KMR_SUM_START UINT64_C(14695981039346656037)
-static inline uint64_t kmr_sum(uint64_t sum, const void *data, size_t len)
+ * before these, or KMR_FNV1A_INIT. */
+#define KMR_FNV1A_INIT UINT64_C(14695981039346656037)
+static inline uint64_t kmr_fnv1a(uint64_t sum, const void *data, size_t len)
 {
     for (size_t i = 0; i < len; i++) {
         sum = (sum ^ ((const uint8_t *)data)[i]) * UINT64_C(1099511628211);

@@ -5,11 +5,11 @@
 #include <string.h>
 
 #include "core/text.h"
-#include "core/wire_walk.h"
+#include "core/wire_codec.h"
 
 #define X(name, text) text,
 KMR_TEXT_OF(kmr_msg_text, kmr_msg_type, KMR_MSGS(X))
-KMR_TEXT_OF(kmr_mced_text, kmr_mced, KMR_MCEDS(X))
+KMR_TEXT_OF(kmr_mced_text, kmr_mced, KMR_MCED_STATES(X))
 KMR_TEXT_OF(kmr_verify_action_text, kmr_verify_action, KMR_VERIFY_ACTIONS(X))
 KMR_TEXT_OF(kmr_verify_state_text, kmr_verify_state, KMR_VERIFY_STATES(X))
 #undef X
@@ -68,7 +68,7 @@ static void walk_voters(struct walk *walk, struct kmr_record *record)
 #define RESERVED 0x40
 #define HAS_DATA 0x20
 
-static void walk_data(struct walk *walk, struct kmr_data *data)
+static void walk_data(struct walk *walk, struct kmr_data_version *data)
 {
     walk_u64(walk, &data->vm);
     walk_u64(walk, &data->timeline);
@@ -300,15 +300,14 @@ static void walk_status(struct walk *walk, struct kmr_msg *msg)
     }
 }
 
-static void walk_said(struct walk *walk, struct kmr_said *said)
+static void walk_said(struct walk *walk, struct kmr_health_log_entry *said)
 {
     size_t part = begin_part(walk);
 
     walk_u64(walk, &said->time_us);
     walk_u8(walk, &said->verdict);
     walk_u8(walk, &said->colour);
-    if (said->verdict >= KMR_VERDICT_COUNT ||
-        said->colour >= KMR_COLOUR_COUNT) {
+    if (said->verdict >= KMR_VERDICT_COUNT || said->colour >= KMR_COLOR_COUNT) {
         walk->bad = true;
     }
     walk_text(walk, said->scope, sizeof(said->scope));
@@ -323,7 +322,7 @@ static void walk_health(struct walk *walk, struct kmr_node_health *health)
     }
     walk_u8(walk, &health->mced);
     walk_u8(walk, &health->colour);
-    if (health->mced >= KMR_MCED_COUNT || health->colour >= KMR_COLOUR_COUNT) {
+    if (health->mced >= KMR_MCED_COUNT || health->colour >= KMR_COLOR_COUNT) {
         walk->bad = true;
     }
     walk_text(walk, health->reason, sizeof(health->reason));
@@ -333,7 +332,7 @@ static void walk_health(struct walk *walk, struct kmr_node_health *health)
     walk_u64(walk, &health->memory_failures);
     walk_text(walk, health->sources, sizeof(health->sources));
     walk_u8(walk, &health->count);
-    if (health->count > KMR_SAID_MAX) {
+    if (health->count > KMR_HEALTH_LOG_MAX) {
         walk->bad = true;
     }
     for (unsigned i = 0; !walk->bad && i < health->count; i++) {
@@ -382,11 +381,11 @@ static void walk_body(struct walk *walk, struct kmr_msg *msg)
         walk_health(walk, msg->health);
         return;
     }
-    if (msg->type == KMR_MSG_EXAMINE) {
+    if (msg->type == KMR_MSG_DOCTOR_REQUEST) {
         return;
     }
-    if (msg->type == KMR_MSG_FOUND) {
-        walk_blob(walk, &msg->blob, &msg->blob_len, KMR_WIRE_FOUND_MAX);
+    if (msg->type == KMR_MSG_DOCTOR_REPLY) {
+        walk_blob(walk, &msg->blob, &msg->blob_len, KMR_WIRE_DOCTOR_MAX);
         return;
     }
     walk_name(walk, msg->vm, sizeof(msg->vm), msg->type == KMR_MSG_EVENT);
@@ -394,8 +393,8 @@ static void walk_body(struct walk *walk, struct kmr_msg *msg)
     case KMR_MSG_STATUS:
     case KMR_MSG_FENCE:
     case KMR_MSG_HEALTH:
-    case KMR_MSG_EXAMINE:
-    case KMR_MSG_FOUND:
+    case KMR_MSG_DOCTOR_REQUEST:
+    case KMR_MSG_DOCTOR_REPLY:
     case KMR_MSG_COUNT:
         break;
     case KMR_MSG_PAXOS:
@@ -520,7 +519,7 @@ bool kmr_wire_decode(const uint8_t *buf, size_t len, struct kmr_msg *msg)
     }
     walk_body(&walk, msg);
     if (msg->type == KMR_MSG_PAXOS) {
-        msg->paxos.sum = kmr_sum(KMR_SUM_START, buf, len);
+        msg->paxos.sum = kmr_fnv1a(KMR_FNV1A_INIT, buf, len);
     }
     return !walk.bad && (walk.at == len || walk.version > KMR_WIRE_VERSION);
 }

@@ -31,11 +31,11 @@
 #define KMR_WIRE_MAGIC 0x4b4d5244u
 #define KMR_WIRE_OLDEST 10 /* every later kemarid must understand it */
 #define KMR_WIRE_VERSION 12
-#define KMR_WIRE_MAX (512u * 1024)      /* bytes of a message */
-#define KMR_WIRE_XML_MAX (384u * 1024)  /* bytes of an XML */
-#define KMR_WIRE_INPUT_MAX (64u * 1024) /* bytes of frames */
-#define KMR_WIRE_FOUND_MAX (32u * 1024) /* bytes of what a node found */
-#define KMR_WIRE_PAIRS_MAX 32           /* pairs in one STATUS */
+#define KMR_WIRE_MAX (512u * 1024)       /* bytes of a message */
+#define KMR_WIRE_XML_MAX (384u * 1024)   /* bytes of an XML */
+#define KMR_WIRE_INPUT_MAX (64u * 1024)  /* bytes of frames */
+#define KMR_WIRE_DOCTOR_MAX (32u * 1024) /* bytes of what a node found */
+#define KMR_WIRE_PAIRS_MAX 32            /* pairs in one STATUS */
 #define KMR_WIRE_HEADER 12
 
 /* Add at the end only: the place is the number on the wire. The same for the
@@ -75,25 +75,25 @@ struct kmr_quantiles {
 };
 
 /* Is the node's hardware watched? */
-#define KMR_MCEDS(X)          \
+#define KMR_MCED_STATES(X)    \
     X(NONE, "no kemari-mced") \
     X(THERE, "watched")       \
     X(BLIND, "no sources")    \
     X(ENDED, "kemari-mced has ended")
 enum kmr_mced {
 #define X(name, text) KMR_MCED_##name,
-    KMR_MCEDS(X)
+    KMR_MCED_STATES(X)
 #undef X
         KMR_MCED_COUNT
 };
 const char *kmr_mced_text(enum kmr_mced mced);
 
-#define KMR_SAID_MAX 16 /* reports and decisions that are shown */
+#define KMR_HEALTH_LOG_MAX 16 /* reports and decisions that are shown */
 #define KMR_SCOPE_MAX 64
 #define KMR_SOURCES_MAX 4096 /* with the NUL */
 
 /* One report of a kemari-mced, or what was decided then: scope pair:VM. */
-struct kmr_said {
+struct kmr_health_log_entry {
     uint64_t time_us; /* since 1970 */
     uint8_t verdict, colour;
     char scope[KMR_SCOPE_MAX];
@@ -109,8 +109,8 @@ struct kmr_node_health {
     uint64_t memory_failures;      /* of QEMUs, as libvirt says */
     char sources[KMR_SOURCES_MAX]; /* JSON, {"NAME": "ok" or why not} */
     uint8_t count;
-    struct kmr_said said[KMR_SAID_MAX];     /* the newest last */
-    char replication_address[KMR_NODE_MAX]; /* since version 12 */
+    struct kmr_health_log_entry said[KMR_HEALTH_LOG_MAX]; /* the newest last */
+    char replication_address[KMR_NODE_MAX];               /* since version 12 */
 };
 
 /* What one node says of one pair. */

@@ -143,7 +143,7 @@ static void publish_disks(struct kmr_vm *vm, const struct kmr_vm_view *view)
 
 static int32_t score_of(const struct kmr_vm *vm)
 {
-    int32_t score = kmr_answer_score(&vm->pair);
+    int32_t score = kmr_ocf_promotion_score(&vm->pair);
 
     return score == KMR_SCORE_NONE ? KMR_ATTR_SCORE_NONE : score;
 }

@@ -117,13 +117,13 @@ static bool needs_choice(const struct kmr_pair *pair)
 {
     struct entry entry;
 
-    if (pair->held != KMR_GATE_STALE) {
-        return kmr_gate_is_of_data(pair->held) &&
-               pair->held != KMR_GATE_NOT_ORIGIN &&
-               pair->held != KMR_GATE_UNUSABLE;
+    if (pair->held != KMR_BLOCKER_STALE) {
+        return kmr_blocker_is_data_error(pair->held) &&
+               pair->held != KMR_BLOCKER_NOT_ORIGIN &&
+               pair->held != KMR_BLOCKER_UNUSABLE;
     }
     for (unsigned i = 0; i <= KMR_PEERS_MAX; i++) {
-        if (entry_at(pair, i, &entry) && kmr_replica_is_whole(entry.replica) &&
+        if (entry_at(pair, i, &entry) && kmr_replica_is_intact(entry.replica) &&
             kmr_record_is_current(&pair->agreed.record, entry.node)) {
             return false;
         }
@@ -155,7 +155,7 @@ static void add_choices(const struct kmr_vm *vm, const struct entry *entry,
                          pair->vm));
     } else if (!runs(&pair->agreed.record) && replica->stamp != 0 &&
                !replica->empty &&
-               (needs_choice(pair) || !kmr_replica_is_whole(replica))) {
+               (needs_choice(pair) || !kmr_replica_is_intact(replica))) {
         json_array_append_new(
             choices, json_sprintf("to boot it, on %s: kemarictl force-boot %s",
                                   node, pair->vm));
@@ -299,7 +299,7 @@ static void force(struct kmr_vm *vm, void *client)
     } else if ((err = kmr_state_forced(vm))) {
         reply(client, FAILED, "can't be logged: %s", strerror(-err));
     } else {
-        after(vm, KMR_EVENT_FORCE, forced, client);
+        after(vm, KMR_EVENT_FORCE_BOOT, forced, client);
     }
 }
 
@@ -314,7 +314,7 @@ static bool may_discard(const struct kmr_pair *pair,
                         struct kmr_ipc_client *client)
 {
     const struct kmr_record *record = &pair->agreed.record;
-    const char *refusal = kmr_pair_choice_refusal(pair);
+    const char *refusal = kmr_pair_discard_refusal(pair);
 
     if (!runs(record)) {
         reply(client, FAILED,

@@ -26,7 +26,7 @@ static struct turns {
     struct kmr_timer tick;
     enum kmr_claim claim; /* under way since claim_us */
     uint64_t claim_us;
-    bool wrong; /* kmr_phase_wrong() has been logged */
+    bool wrong; /* kmr_phase_check_invariant() has been logged */
 } per_vm[KMR_VMS_MAX];
 
 static int level_of(const struct kmr_effect *effect)
@@ -63,7 +63,7 @@ static void say(struct kmr_vm *vm, const struct kmr_effect *effect)
 {
     struct kmr_msg msg;
 
-    if (!kmr_message_of(&vm->pair, effect, &msg)) {
+    if (!kmr_message_from_effect(&vm->pair, effect, &msg)) {
         return;
     }
     if (effect->type == KMR_EFFECT_READY) {
@@ -83,7 +83,7 @@ static void say(struct kmr_vm *vm, const struct kmr_effect *effect)
 static void act(struct kmr_vm *vm, const struct kmr_effect *effect)
 {
     switch (effect->type) {
-    case KMR_EFFECT_ORDER:
+    case KMR_EFFECT_COMMAND:
         kmr_vm_order(vm, effect);
         break;
     case KMR_EFFECT_KILL:
@@ -95,7 +95,7 @@ static void act(struct kmr_vm *vm, const struct kmr_effect *effect)
     case KMR_EFFECT_INVITE:
         kmr_vm_invite(vm, effect);
         break;
-    case KMR_EFFECT_SEND:
+    case KMR_EFFECT_PAXOS:
     case KMR_EFFECT_DEATH:
     case KMR_EFFECT_FROZEN:
     case KMR_EFFECT_READY:
@@ -105,10 +105,10 @@ static void act(struct kmr_vm *vm, const struct kmr_effect *effect)
     case KMR_EFFECT_TAKEOVER:
         say(vm, effect);
         break;
-    case KMR_EFFECT_MOVED:
+    case KMR_EFFECT_TRANSITION:
         moved(vm, effect);
         break;
-    case KMR_EFFECT_NOTE:
+    case KMR_EFFECT_LOG:
         qb_log(LOG_WARNING, "pair %s: %s: %s", vm->pair.vm,
                kmr_phase_text(vm->pair.phase), effect->reason);
         break;
@@ -133,7 +133,7 @@ static void on_tick(void *data)
 static void end_if_left(struct kmr_shell *shell)
 {
     for (unsigned i = 0; i < shell->vm_count; i++) {
-        if (!kmr_pair_left(&shell->vms[i]->pair)) {
+        if (!kmr_pair_has_left(&shell->vms[i]->pair)) {
             return;
         }
     }
@@ -172,7 +172,7 @@ static void time_claim(struct kmr_vm *vm, uint64_t begun_us)
 /* The simulator has never seen one: whoever gets this has found a fault. */
 static void check_phase(struct kmr_vm *vm)
 {
-    const char *wrong = kmr_phase_wrong(&vm->pair);
+    const char *wrong = kmr_phase_check_invariant(&vm->pair);
 
     if (wrong && !OWN(vm).wrong) {
         kmr_recorder_write(vm->shell->recorder, KMR_RECORDING);
@@ -190,7 +190,7 @@ static void turn(struct kmr_vm *vm, struct kmr_event *event)
     static bool turning;
     enum kmr_phase phase = vm->pair.phase;
     enum kmr_want want = vm->pair.want;
-    enum kmr_run run = vm->pair.trouble.run;
+    enum kmr_run_state run = vm->pair.trouble.run;
     bool stranger = vm->pair.stranger;
     uint64_t generation = vm->pair.agreed.record.generation;
     uint64_t begun_us = kmr_now_us();

@@ -141,7 +141,7 @@ void kmr_disks_attribute(const struct kmr_vm *vm,
                      record->standby.node[0] ? "equal" : "newest");
         return;
     }
-    if (!kmr_pair_copy_here(pair)) {
+    if (!kmr_pair_hosts_standby(pair)) {
         kmr_text_set(ret_text, size,
                      pair->disks.torn ? "stale, half copied" : "stale");
         return;

@@ -37,7 +37,7 @@ void kmr_doctor_stop(void)
 static void looked(const struct kmr_child_result *res, void *user)
 {
     struct kmr_shell *shell = user;
-    struct kmr_msg msg = { .type = KMR_MSG_FOUND };
+    struct kmr_msg msg = { .type = KMR_MSG_DOCTOR_REPLY };
 
     doctor.child = NULL;
     if (res->end == KMR_CHILD_TIMEOUT || res->truncated || res->out_len == 0) {
@@ -55,7 +55,7 @@ static void look(struct kmr_shell *shell)
                                         "doctor", "--here", NULL };
     struct kmr_child_spec spec = { .argv = argv,
                                    .timeout_ms = LOOK_MS,
-                                   .out_max = KMR_WIRE_FOUND_MAX };
+                                   .out_max = KMR_WIRE_DOCTOR_MAX };
     int err;
 
     if (doctor.child) {
@@ -106,7 +106,7 @@ static bool all_answered(const struct kmr_shell *shell, const json_t *found)
 
 void kmr_doctor_ask(struct kmr_shell *shell, struct kmr_ipc_client *client)
 {
-    struct kmr_msg msg = { .type = KMR_MSG_EXAMINE };
+    struct kmr_msg msg = { .type = KMR_MSG_DOCTOR_REQUEST };
 
     if (doctor.client || !shell->group.joined) {
         kmr_ipc_reply(client, 1, "",
@@ -134,7 +134,7 @@ void kmr_doctor_message(struct kmr_shell *shell, struct kmr_member *node,
 {
     json_t *found;
 
-    if (msg->type == KMR_MSG_EXAMINE) {
+    if (msg->type == KMR_MSG_DOCTOR_REQUEST) {
         look(shell);
         return;
     }

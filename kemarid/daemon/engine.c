@@ -28,7 +28,7 @@ struct kmr_sequence {
     char text[KMR_SEQUENCE_MAX][KMR_QMP_COMMAND_MAX];
     unsigned count, at;
     unsigned may_fail; /* bit n: the engine may refuse number n */
-    enum kmr_order order;
+    enum kmr_command order;
     uint32_t tag;
 };
 
@@ -103,7 +103,7 @@ static void on_queried(const struct kmr_monitor_reply *reply, void *user)
     struct kmr_sequence *sequence = &OWN(vm).sequence;
     struct kmr_qmp_status status;
     uint32_t tag = sequence->tag;
-    enum kmr_order order = sequence->order;
+    enum kmr_command order = sequence->order;
 
     if (vm->proc.pid == 0 && !kmr_vm_search(vm)) {
         return; /* it was never there */
@@ -316,62 +316,62 @@ void kmr_vm_order(struct kmr_vm *vm, const struct kmr_effect *effect)
     sequence->count = 1;
     sequence->may_fail = 0;
     switch (effect->order) {
-    case KMR_ORDER_CREATE_PRIMARY:
-    case KMR_ORDER_CREATE_STANDBY:
+    case KMR_COMMAND_CREATE_PRIMARY:
+    case KMR_COMMAND_CREATE_STANDBY:
         kmr_vm_start(vm, effect);
         return;
-    case KMR_ORDER_PREPARE:
+    case KMR_COMMAND_PREPARE:
         err = order_prepare(vm, effect);
         break;
-    case KMR_ORDER_SYNC:
+    case KMR_COMMAND_SYNC:
         err = make_stream(vm, effect, false);
         kmr_timer_in(&OWN(vm).poll, KMR_POLL_SYNC_MS, poll_engine, vm);
         break;
-    case KMR_ORDER_CONFIRM:
-    case KMR_ORDER_RELEASE:
-    case KMR_ORDER_TAKEOVER:
-    case KMR_ORDER_HANDOVER:
-    case KMR_ORDER_RETRY:
-    case KMR_ORDER_REPORT:
-    case KMR_ORDER_RESTART:
-        if (effect->order == KMR_ORDER_TAKEOVER) {
+    case KMR_COMMAND_CONFIRM:
+    case KMR_COMMAND_RELEASE:
+    case KMR_COMMAND_TAKEOVER:
+    case KMR_COMMAND_HANDOVER:
+    case KMR_COMMAND_RETRY_IO:
+    case KMR_COMMAND_REPORT_IO:
+    case KMR_COMMAND_RESTART:
+        if (effect->order == KMR_COMMAND_TAKEOVER) {
             kmr_input_expect(vm);
         }
         err = kmr_qmp_order(effect->order, effect->id, effect->generation,
                             sequence->text[0], KMR_QMP_COMMAND_MAX);
         break;
-    case KMR_ORDER_DUMP:
+    case KMR_COMMAND_DUMP:
         err = kmr_guest_dump(vm, effect->tag);
         if (!err) {
             return;
         }
         break;
-    case KMR_ORDER_SHUTDOWN:
+    case KMR_COMMAND_SHUTDOWN:
         strcpy(sequence->text[0], KMR_QMP("system_powerdown"));
         break;
-    case KMR_ORDER_QUERY:
+    case KMR_COMMAND_QUERY:
         err = kmr_vm_tell(vm, KMR_QMP("query-kemari"), on_queried);
         if (!err) {
             return;
         }
         break;
-    case KMR_ORDER_RESERVE:
-    case KMR_ORDER_CUT_OFF:
+    case KMR_COMMAND_RESERVE:
+    case KMR_COMMAND_PREEMPT:
         kmr_input_expect(vm);
         err = kmr_reserve_run(vm,
-                              effect->order == KMR_ORDER_CUT_OFF ? "preempt"
-                                                                 : "take",
+                              effect->order == KMR_COMMAND_PREEMPT ? "preempt"
+                                                                   : "take",
                               on_reserved);
         if (!err) {
             return;
         }
         break;
-    case KMR_ORDER_NONE:
+    case KMR_COMMAND_NONE:
         return;
     }
     if (err) {
         qb_log(LOG_ERR, "pair %s: %s: %s", vm->pair.vm,
-               kmr_order_text(effect->order), strerror(-err));
+               kmr_command_text(effect->order), strerror(-err));
         kmr_vm_done(vm, effect->order, effect->tag, false, false,
                     strerror(-err));
         return;
@@ -411,7 +411,7 @@ static void on_poll(const struct kmr_monitor_reply *reply, void *user)
      * This is news only if an event was lost, and old if it was given an order
      * since. By our own count: the engine may never have got that order.
      */
-    if (vm->pair.order == KMR_ORDER_NONE &&
+    if (vm->pair.order == KMR_COMMAND_NONE &&
         vm->pair.phase != KMR_PHASE_ADOPTING &&
         vm->pair.engine_generation == OWN(vm).polled_generation) {
         kmr_vm_engine_said(vm, &status, true);
@@ -431,7 +431,8 @@ static void poll_engine(void *data)
     }
     kmr_timer_in(&OWN(vm).poll, often ? KMR_POLL_SYNC_MS : KMR_POLL_MS,
                  poll_engine, vm);
-    if (vm->pair.order != KMR_ORDER_NONE || !kmr_life_goes_on(&vm->life)) {
+    if (vm->pair.order != KMR_COMMAND_NONE ||
+        !kmr_process_is_active(&vm->life)) {
         return;
     }
     OWN(vm).polled_generation = vm->pair.engine_generation;

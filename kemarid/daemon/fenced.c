@@ -29,7 +29,7 @@ static void fenced_step(struct kmr_shell *shell,
 
 static void bar(struct kmr_shell *shell)
 {
-    struct kmr_fenced_event event = { .type = KMR_FENCED_EVENT_BARRED };
+    struct kmr_fenced_event event = { .type = KMR_FENCED_EVENT_INHIBITED };
     g_autofree char *text =
         g_strdup_printf("boot=%016" PRIx64 "\naction=%s\n", shell->boot,
                         kmr_fence_action_text(fenced.action));
@@ -48,7 +48,7 @@ static void bar(struct kmr_shell *shell)
 static bool lives(const struct kmr_vm *vm, struct kmr_proc *ret_stray)
 {
     memset(ret_stray, 0, sizeof(*ret_stray));
-    if (vm->proc.pid != 0 || kmr_life_begins(&vm->life) ||
+    if (vm->proc.pid != 0 || kmr_process_is_starting(&vm->life) ||
         kmr_phase_has_qemu(vm->pair.phase)) {
         return true;
     }
@@ -82,10 +82,10 @@ static void kill_all(struct kmr_shell *shell)
 
 void kmr_shell_fence_check(struct kmr_shell *shell)
 {
-    struct kmr_fenced_event event = { .type = KMR_FENCED_EVENT_EMPTY };
+    struct kmr_fenced_event event = { .type = KMR_FENCED_EVENT_ALL_DEAD };
     struct kmr_proc stray;
 
-    if (fenced.phase != KMR_FENCED_ENDING) {
+    if (fenced.phase != KMR_FENCED_KILLING) {
         return;
     }
     for (unsigned i = 0; i < shell->vm_count; i++) {
@@ -193,7 +193,7 @@ static void fenced_step(struct kmr_shell *shell, struct kmr_fenced_event *event)
     }
     kmr_timer_at(&timer, kmr_fenced_deadline(&fenced), 1, on_fenced_timer,
                  shell);
-    if (todo & KMR_FENCED_DO_BAR) {
+    if (todo & KMR_FENCED_DO_INHIBIT) {
         bar(shell);
     }
     if (todo & KMR_FENCED_DO_KILL) {
@@ -237,7 +237,7 @@ int kmr_fence_resume(struct kmr_shell *shell)
         strtoull(value, NULL, 16) == shell->boot) {
         shell->barred = true;
         if (kmr_statefile_get(text, "action", value, sizeof(value))) {
-            kmr_fence_action_read(value, &event.action);
+            kmr_fence_action_parse(value, &event.action);
         }
         qb_log(LOG_CRIT, "fence: this boot of the node was fenced: nothing "
                          "starts, it goes down");

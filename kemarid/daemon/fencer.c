@@ -41,7 +41,7 @@ static void on_ask_timer(void *data)
 
 static void finish(struct kmr_ask *ask)
 {
-    bool gone = ask->fencer.phase == KMR_FENCER_GONE;
+    bool gone = ask->fencer.phase == KMR_FENCER_VERIFIED;
     char text[KMR_REASON_MAX + KMR_NODE_MAX + 16];
 
     snprintf(text, sizeof(text), "%s: %s%s", ask->node,
@@ -69,7 +69,7 @@ static void ask_step(struct kmr_ask *ask, struct kmr_fencer_event *event)
                kmr_fencer_phase_text(fencer->phase), fencer->reason);
     }
     kmr_timer_stop(&ask->timer);
-    if (kmr_fencer_is_over(fencer)) {
+    if (kmr_fencer_is_finished(fencer)) {
         finish(ask);
         return;
     }
@@ -113,7 +113,7 @@ void kmr_shell_fence_message(struct kmr_shell *shell, struct kmr_member *node,
 
 void kmr_shell_fence_heard(struct kmr_member *node, uint64_t boot)
 {
-    struct kmr_fencer_event event = { .type = KMR_FENCER_EVENT_HEARD,
+    struct kmr_fencer_event event = { .type = KMR_FENCER_EVENT_SEEN,
                                       .boot = boot };
 
     each(node->nodeid, &event);
@@ -161,7 +161,7 @@ void kmr_shell_fence_members(const uint32_t *members, unsigned count,
         }
         event.present = in(members, count, ask->nodeid);
         if (!in(left, left_count, ask->nodeid) && event.present) {
-            event.type = KMR_FENCER_EVENT_BACK;
+            event.type = KMR_FENCER_EVENT_REJOINED;
         }
         ask_step(ask, &event);
     }
@@ -226,7 +226,7 @@ static bool read_ms(const char *text, uint32_t *ret_ms)
     unsigned long ms = strtoul(text, &end, 10);
 
     if (text[0] < '0' || text[0] > '9' || *end || ms == 0 ||
-        ms > KMR_FENCE_LIMIT_MAX_MS) {
+        ms > KMR_FENCE_TIMEOUT_MAX_MS) {
         return false;
     }
     *ret_ms = (uint32_t)ms;
@@ -285,7 +285,7 @@ void kmr_shell_fence_ask(struct kmr_shell *shell, struct kmr_ipc_client *client,
         } else if (strcmp(word, "--status") == 0) {
             status = true;
         } else if (strncmp(word, "action=", 7) == 0) {
-            good = good && kmr_fence_action_read(word + 7, &action);
+            good = good && kmr_fence_action_parse(word + 7, &action);
         } else if (strncmp(word, "confirm-ms=", 11) == 0) {
             good = good && read_ms(word + 11, &confirm_ms);
         } else if (strncmp(word, "leave-ms=", 9) == 0) {

@@ -23,7 +23,7 @@ static struct kmr_timer timer;
 
 /* ---- who is there ---- */
 
-static void tell(struct kmr_vm *vm, const struct kmr_news_item *item)
+static void tell(struct kmr_vm *vm, const struct kmr_change *item)
 {
     struct kmr_event event;
 
@@ -46,10 +46,10 @@ static void left(struct kmr_shell *shell, unsigned index)
     }
 }
 
-static void tell_all(struct kmr_shell *shell, const struct kmr_news *news)
+static void tell_all(struct kmr_shell *shell, const struct kmr_changes *news)
 {
     for (unsigned i = 0; i < news->count; i++) {
-        if (news->list[i].type == KMR_NEWS_LEFT) {
+        if (news->list[i].type == KMR_CHANGE_LEFT) {
             left(shell, news->list[i].member);
         }
         for (unsigned j = 0; j < shell->vm_count; j++) {
@@ -60,7 +60,7 @@ static void tell_all(struct kmr_shell *shell, const struct kmr_news *news)
 
 void kmr_shell_tell_peers(struct kmr_vm *vm)
 {
-    struct kmr_news_item item = { .type = KMR_NEWS_PEER };
+    struct kmr_change item = { .type = KMR_CHANGE_PEER };
 
     for (; item.member < KMR_GROUP_MAX; item.member++) {
         tell(vm, &item);
@@ -71,9 +71,10 @@ void kmr_shell_tell_peers(struct kmr_vm *vm)
 static void find_mute(struct kmr_shell *shell)
 {
     const struct kmr_member *member;
-    struct kmr_news news;
+    struct kmr_changes news;
 
-    while ((member = kmr_group_find_mute(&shell->group, kmr_now_ms(), &news))) {
+    while ((member = kmr_group_find_unresponsive(&shell->group, kmr_now_ms(),
+                                                 &news))) {
         qb_log(LOG_ERR,
                "node %u is in the group of the kemarids, and says nothing that "
                "this one understands: it is not waited for. Is its kemarid of "
@@ -123,14 +124,14 @@ void kmr_shell_quorum(bool quorate, const uint32_t *nodeids, unsigned count,
                       unsigned listed, void *user)
 {
     struct kmr_shell *shell = user;
-    struct kmr_news news;
+    struct kmr_changes news;
 
     if (quorate != shell->group.quorate) {
         qb_log(quorate ? LOG_NOTICE : LOG_WARNING, "quorum: %s",
                quorate ? "yes" : "no");
     }
-    kmr_group_quorum(&shell->group, quorate, nodeids, count, listed,
-                     kmr_now_ms(), &news);
+    kmr_group_set_quorum(&shell->group, quorate, nodeids, count, listed,
+                         kmr_now_ms(), &news);
     tell_all(shell, &news);
 }
 
@@ -152,10 +153,10 @@ void kmr_shell_cpg_connected(bool up, uint32_t nodeid, void *user)
 void kmr_shell_cpg_members(const uint32_t *ids, unsigned count, void *user)
 {
     struct kmr_shell *shell = user;
-    struct kmr_news news;
+    struct kmr_changes news;
 
-    kmr_group_members(&shell->group, ids, count, kmr_now_ms(), kmr_wall_us(),
-                      &news);
+    kmr_group_set_members(&shell->group, ids, count, kmr_now_ms(),
+                          kmr_wall_us(), &news);
     tell_all(shell, &news);
     listen_to_members(shell);
     if (!timer.due_ms) {
@@ -191,12 +192,12 @@ static bool deserves_slot(const struct kmr_shell *shell,
 static void got_status(struct kmr_shell *shell, struct kmr_member *member,
                        const struct kmr_msg *msg)
 {
-    struct kmr_news_item peer = { .type = KMR_NEWS_PEER };
+    struct kmr_change peer = { .type = KMR_CHANGE_PEER };
     bool ours = member->nodeid == shell->group.nodeid;
-    struct kmr_news news;
+    struct kmr_changes news;
 
     peer.member = (unsigned)(member - shell->group.members);
-    if (kmr_group_heard(member, msg, kmr_now_ms())) {
+    if (kmr_group_status_begin(member, msg, kmr_now_ms())) {
         qb_log(LOG_NOTICE, "kemarid on %s is in the group", msg->node);
     }
     for (unsigned i = 0; i < msg->count; i++) {
@@ -213,14 +214,14 @@ static void got_status(struct kmr_shell *shell, struct kmr_member *member,
         }
         kmr_status_heard(vm, peer.member, pair);
         if (!ours) {
-            kmr_message_record(pair, msg->node, &event);
+            kmr_message_to_record_event(pair, msg->node, &event);
             kmr_shell_step(vm, &event);
             tell_progress(vm, pair);
             kmr_network_status_received(vm);
         }
     }
     if (msg->last && !member->heard) {
-        kmr_group_told(&shell->group, member, &news);
+        kmr_group_status_end(&shell->group, member, &news);
         tell_all(shell, &news);
     } else if (member->heard) {
         for (unsigned i = 0; i < msg->count; i++) {
@@ -291,7 +292,8 @@ void kmr_shell_cpg_message(uint32_t nodeid, const uint8_t *buf, size_t len,
             got_status(shell, node, &msg);
         } else if (msg.type == KMR_MSG_HEALTH || msg.type == KMR_MSG_MOVING) {
             kmr_shell_health_message(shell, node, &msg);
-        } else if (msg.type == KMR_MSG_EXAMINE || msg.type == KMR_MSG_FOUND) {
+        } else if (msg.type == KMR_MSG_DOCTOR_REQUEST ||
+                   msg.type == KMR_MSG_DOCTOR_REPLY) {
             kmr_doctor_message(shell, node, &msg);
         } else {
             kmr_shell_message(shell, &msg);
@@ -310,31 +312,31 @@ void kmr_shell_direct_message(uint32_t nodeid, const uint8_t *buf, size_t len,
     struct kmr_msg msg = { .pairs = NULL };
 
     if (kmr_wire_decode(buf, len, &msg) && msg.type == KMR_MSG_PAXOS &&
-        kmr_group_knows(node, msg.boot)) {
+        kmr_group_accepts_datagram(node, msg.boot)) {
         kmr_shell_message(shell, &msg);
     }
 }
 
-void kmr_shell_beats(uint32_t nodeid, enum kmr_beats beats, void *user)
+void kmr_shell_beats(uint32_t nodeid, enum kmr_reachability beats, void *user)
 {
     struct kmr_shell *shell = user;
     const struct kmr_member *node = kmr_group_by_id(&shell->group, nodeid);
-    struct kmr_news news;
+    struct kmr_changes news;
 
-    if (node && beats == KMR_BEATS_MISSED) {
+    if (node && beats == KMR_REACH_LOST) {
         qb_log(LOG_WARNING, "nothing is heard of %s for %u ms", node->name,
                shell->config.limits.silent_ms);
-    } else if (node && beats == KMR_BEATS_RELAYED) {
+    } else if (node && beats == KMR_REACH_INDIRECT) {
         qb_log(LOG_WARNING,
                "the heartbeats of %s reach another node, but not this one",
                node->name);
-    } else if (node && beats == KMR_BEATS_NONE) {
+    } else if (node && beats == KMR_REACH_UNKNOWN) {
         qb_log(LOG_WARNING,
                "nothing is heard of %s, and corosync keeps it: does a firewall "
                "shut UDP port %u?",
                node->name, shell->config.direct_port);
     }
-    kmr_group_beats(&shell->group, nodeid, beats, &news);
+    kmr_group_set_reachability(&shell->group, nodeid, beats, &news);
     tell_all(shell, &news);
 }
 
@@ -364,9 +366,9 @@ void kmr_shell_fencing_ends(const struct kmr_fence_event *event, void *user)
     struct kmr_event fenced = { .type = KMR_EVENT_FENCED };
 
     if (event->history &&
-        kmr_group_is_old_fencing(kmr_group_by_name(&shell->group,
-                                                   event->target),
-                                 event->completed_us, kmr_now_ms())) {
+        kmr_group_fencing_may_be_stale(kmr_group_by_name(&shell->group,
+                                                         event->target),
+                                       event->completed_us, kmr_now_ms())) {
         return;
     }
     qb_log(event->ok ? LOG_NOTICE : LOG_ERR, "fencing (%s) of %s: %s%s%s",
@@ -378,13 +380,13 @@ void kmr_shell_fencing_ends(const struct kmr_fence_event *event, void *user)
         return;
     }
     switch (kmr_group_fenced(&shell->group, event->target, kmr_now_ms())) {
-    case KMR_FENCING_COUNTS:
+    case KMR_FENCING_EFFECTIVE:
         kmr_text_set(fenced.node, sizeof(fenced.node), event->target);
         kmr_shell_step_all(shell, &fenced);
         break;
-    case KMR_FENCING_WAITS:
+    case KMR_FENCING_DEFERRED:
         break;
-    case KMR_FENCING_OLD:
+    case KMR_FENCING_STALE:
         qb_log(LOG_WARNING,
                "that fencing began before %s booted: what runs there since is "
                "not known to be dead",

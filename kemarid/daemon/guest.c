@@ -26,17 +26,17 @@ static struct guest {
     char dump[512];            /* the new file */
 } per_vm[KMR_VMS_MAX];
 
-static enum kmr_run run_of(const char *status)
+static enum kmr_run_state run_of(const char *status)
 {
     static const char *const names[] = {
 #define X(name, text) text,
-        KMR_RUNS(X)
+        KMR_RUN_STATES(X)
 #undef X
     };
 
     for (unsigned i = KMR_RUN_RUNNING; i < KMR_RUN_COUNT; i++) {
         if (strcmp(names[i], status) == 0) {
-            return (enum kmr_run)i;
+            return (enum kmr_run_state)i;
         }
     }
     return KMR_RUN_PAUSED; /* a handover, a standby, an operator's doing */
@@ -73,7 +73,8 @@ static void on_guest(const struct kmr_monitor_reply *reply, void *user)
         /* The last kemarid created this QEMU, and died before it ran the
          * guest. If we don't know yet that we own it, the next poll will. */
         if (kmr_phase_is_owner(vm->pair.phase)) {
-            kmr_vm_give(vm, KMR_VIRT_OP_RESUME, NULL, KMR_ORDER_MS, on_resumed);
+            kmr_vm_give(vm, KMR_VIRT_OP_RESUME, NULL, KMR_COMMAND_TIMEOUT_MS,
+                        on_resumed);
         }
         return;
     }
@@ -82,7 +83,8 @@ static void on_guest(const struct kmr_monitor_reply *reply, void *user)
     } else if (event.run == KMR_RUN_RUNNING && OWN(vm).crashed) {
         /* libvirt calls it crashed for ever, unless it may resume it */
         OWN(vm).crashed = false;
-        kmr_vm_give(vm, KMR_VIRT_OP_RESUME, NULL, KMR_ORDER_MS, on_resumed);
+        kmr_vm_give(vm, KMR_VIRT_OP_RESUME, NULL, KMR_COMMAND_TIMEOUT_MS,
+                    on_resumed);
     }
     if (event.run != vm->pair.trouble.run) {
         kmr_shell_step(vm, &event);
@@ -91,7 +93,8 @@ static void on_guest(const struct kmr_monitor_reply *reply, void *user)
 
 void kmr_vm_ask_guest(struct kmr_vm *vm)
 {
-    if (!kmr_phase_has_qemu(vm->pair.phase) || !kmr_life_goes_on(&vm->life)) {
+    if (!kmr_phase_has_qemu(vm->pair.phase) ||
+        !kmr_process_is_active(&vm->life)) {
         return;
     }
     if (OWN(vm).asking) {
@@ -119,10 +122,10 @@ void kmr_guest_panicked(struct kmr_vm *vm)
 
 /* ---- orders ---- */
 
-void kmr_guest_ordered(struct kmr_vm *vm, enum kmr_order order)
+void kmr_guest_ordered(struct kmr_vm *vm, enum kmr_command order)
 {
-    if (order == KMR_ORDER_RETRY || order == KMR_ORDER_REPORT ||
-        order == KMR_ORDER_RESTART) {
+    if (order == KMR_COMMAND_RETRY_IO || order == KMR_COMMAND_REPORT_IO ||
+        order == KMR_COMMAND_RESTART) {
         kmr_vm_ask_guest(vm);
     }
 }
@@ -135,8 +138,8 @@ static void on_dumped(const struct kmr_virt_reply *reply, void *user)
            reply->err ? "its memory could not be written to"
                       : "its memory is in",
            OWN(vm).dump);
-    kmr_vm_done(vm, KMR_ORDER_DUMP, OWN(vm).tag, reply->err == 0, reply->maybe,
-                reply->error);
+    kmr_vm_done(vm, KMR_COMMAND_DUMP, OWN(vm).tag, reply->err == 0,
+                reply->maybe, reply->error);
 }
 
 static unsigned lines(const struct kmr_child_result *result)
@@ -183,7 +186,7 @@ static void on_listed(const struct kmr_child_result *result, void *user)
         kmr_text_set(why, sizeof(why), err ? strerror(-err) : "");
     }
     if (why[0]) {
-        kmr_vm_done(vm, KMR_ORDER_DUMP, OWN(vm).tag, false, false, why);
+        kmr_vm_done(vm, KMR_COMMAND_DUMP, OWN(vm).tag, false, false, why);
     }
 }
 

@@ -20,11 +20,11 @@ static struct {
     int pid;                /* of the last kemari-mced that said hello */
 } mced;
 
-static bool is_colour(const char *text, enum kmr_colour *ret_colour)
+static bool is_colour(const char *text, enum kmr_color *ret_colour)
 {
-    for (unsigned i = KMR_COLOUR_GREEN; i < KMR_COLOUR_COUNT; i++) {
-        if (strcmp(text, kmr_colour_text((enum kmr_colour)i)) == 0) {
-            *ret_colour = (enum kmr_colour)i;
+    for (unsigned i = KMR_COLOR_GREEN; i < KMR_COLOR_COUNT; i++) {
+        if (strcmp(text, kmr_color_text((enum kmr_color)i)) == 0) {
+            *ret_colour = (enum kmr_color)i;
             return true;
         }
     }
@@ -44,7 +44,7 @@ static bool is_verdict(const char *text, enum kmr_verdict *ret_verdict)
 
 /* Names and states of its sources, and the few other things among them. */
 static const char *read_sources(struct kmr_node_health *own, const char *text,
-                                enum kmr_colour *ret_colour, char *ret_why)
+                                enum kmr_color *ret_colour, char *ret_why)
 {
     json_t *json = json_loads(text, 0, NULL);
     json_t *sources = json_object();
@@ -58,7 +58,7 @@ static const char *read_sources(struct kmr_node_health *own, const char *text,
         json_decref(sources);
         return "sources: not a JSON object";
     }
-    *ret_colour = KMR_COLOUR_NONE;
+    *ret_colour = KMR_COLOR_NONE;
     json_object_foreach(json, name, value) {
         const char *state = json_string_value(value);
 
@@ -85,9 +85,9 @@ static const char *read_sources(struct kmr_node_health *own, const char *text,
     }
     strcpy(own->sources, packed);
     free(packed);
-    own->mced = good != 0 ? KMR_MCED_THERE : KMR_MCED_BLIND;
+    own->mced = good != 0 ? KMR_MCED_CONNECTED : KMR_MCED_NO_SOURCES;
     if (good == 0) {
-        *ret_colour = KMR_COLOUR_NONE; /* it can't know */
+        *ret_colour = KMR_COLOR_NONE; /* it can't know */
     }
     return NULL;
 }
@@ -98,7 +98,7 @@ static const char *hello(struct kmr_shell *shell, struct kmr_ipc_client *client,
     struct kmr_shell_health *health = shell->health;
     const void *connection = kmr_ipc_connection(client);
     int pid = kmr_ipc_pid(client);
-    enum kmr_colour colour;
+    enum kmr_color colour;
     char why[KMR_REASON_MAX] = "";
     const char *wrong =
         read_sources(&health->own, kmr_ipc_value(argc, argv, "sources"),
@@ -108,7 +108,7 @@ static const char *hello(struct kmr_shell *shell, struct kmr_ipc_client *client,
         return wrong;
     }
     qb_log(LOG_NOTICE, "kemari-mced (pid %d): %s, %" PRIu64 " lost: %s", pid,
-           kmr_colour_text(colour), health->own.lost, health->own.sources);
+           kmr_color_text(colour), health->own.lost, health->own.sources);
     kmr_health_hello(&health->core, colour, why,
                      connection != mced.connection && pid != mced.pid,
                      kmr_now_ms());
@@ -154,7 +154,7 @@ static unsigned affected(struct kmr_shell *shell,
     for (unsigned i = 0; i < shell->vm_count; i++) {
         const struct kmr_vm *vm = shell->vms[i];
 
-        if (kmr_pair_guest_here(&vm->pair) &&
+        if (kmr_pair_hosts_guest(&vm->pair) &&
             report->verdict >= KMR_VERDICT_MOVE_PAIR &&
             (report->node ? report->verdict == KMR_VERDICT_TAKEOVER
                           : uses(vm, scope))) {
@@ -203,15 +203,15 @@ static const char *got_report(struct kmr_shell *shell,
     kmr_shell_health_remember(shell, report.verdict, scope, report.reason);
     if (health->core.colour == health->told &&
         report.verdict >= KMR_VERDICT_MOVE_PAIR) {
-        kmr_shell_say_event(shell, "", kmr_colour_text(health->told),
-                            kmr_colour_text(health->told), why);
+        kmr_shell_say_event(shell, "", kmr_color_text(health->told),
+                            kmr_color_text(health->told), why);
     }
     kmr_shell_health_look(shell);
     qb_log(report.verdict >= KMR_VERDICT_MOVE_PAIR ? LOG_WARNING
            : report.verdict == KMR_VERDICT_DEGRADE ? LOG_NOTICE
                                                    : LOG_INFO,
            "hardware: report %" PRIu64 ": %s (%s)", report.id, why,
-           kmr_colour_text(report.colour));
+           kmr_color_text(report.colour));
     if (!report.node) {
         qb_log(LOG_NOTICE, "hardware: %s: %u guests of this node use it", scope,
                report.vm_count);
@@ -251,9 +251,9 @@ void kmr_shell_health_closed(const void *connection, void *user)
         return;
     }
     mced.connection = NULL;
-    health->own.mced = KMR_MCED_ENDED;
-    kmr_health_gone(&health->core);
+    health->own.mced = KMR_MCED_EXITED;
+    kmr_health_disconnected(&health->core);
     qb_log(LOG_WARNING, "kemari-mced has ended: the health stays %s",
-           kmr_colour_text(health->core.colour));
+           kmr_color_text(health->core.colour));
     kmr_shell_health_publish(shell);
 }

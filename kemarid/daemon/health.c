@@ -10,7 +10,7 @@
 #include <qb/qbdefs.h>
 #include <qb/qblog.h>
 
-#include "core/moves.h"
+#include "core/move_history.h"
 #include "core/text.h"
 #include "daemon/health.h"
 #include "cluster/attrwatch.h"
@@ -49,7 +49,7 @@ static void send_now(void *shell)
     kmr_shell_health_send(shell);
 }
 
-static void tell(struct kmr_vm *vm, const char *node, enum kmr_colour colour)
+static void tell(struct kmr_vm *vm, const char *node, enum kmr_color colour)
 {
     struct kmr_event event = { .type = KMR_EVENT_HEALTH, .colour = colour };
 
@@ -58,7 +58,7 @@ static void tell(struct kmr_vm *vm, const char *node, enum kmr_colour colour)
 }
 
 static void tell_all(struct kmr_shell *shell, const char *node,
-                     enum kmr_colour colour)
+                     enum kmr_color colour)
 {
     for (unsigned i = 0; i < shell->vm_count; i++) {
         tell(shell->vms[i], node, colour);
@@ -74,7 +74,7 @@ void kmr_shell_health_tell(struct kmr_vm *vm)
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
         if (nodes[i] && shell->group.members[i].name[0]) {
             tell(vm, shell->group.members[i].name,
-                 (enum kmr_colour)nodes[i]->colour);
+                 (enum kmr_color)nodes[i]->colour);
         }
     }
 }
@@ -83,7 +83,7 @@ void kmr_shell_health_publish(struct kmr_shell *shell)
 {
     struct kmr_shell_health *health = shell->health;
     const char *why = health->core.reason;
-    enum kmr_colour colour = health->core.colour;
+    enum kmr_color colour = health->core.colour;
     struct kmr_node_health *own = &health->own;
 
     own->colour = (uint8_t)colour;
@@ -94,20 +94,20 @@ void kmr_shell_health_publish(struct kmr_shell *shell)
     if (colour == health->told) {
         /* each write is a write to the cluster's database: not what a green
          * node notes */
-        if (kmr_colour_rank(colour) >= kmr_colour_rank(KMR_COLOUR_YELLOW)) {
+        if (kmr_color_rank(colour) >= kmr_color_rank(KMR_COLOR_YELLOW)) {
             kmr_shell_attr_later(shell, "kemari-health", own->reason);
         }
         return;
     }
-    qb_log(colour == KMR_COLOUR_GREEN ? LOG_NOTICE : LOG_WARNING,
-           "health: %s -> %s (%s)", kmr_colour_text(health->told),
-           kmr_colour_text(colour), why);
-    kmr_shell_say_event(shell, "", kmr_colour_text(health->told),
-                        kmr_colour_text(colour), why);
+    qb_log(colour == KMR_COLOR_GREEN ? LOG_NOTICE : LOG_WARNING,
+           "health: %s -> %s (%s)", kmr_color_text(health->told),
+           kmr_color_text(colour), why);
+    kmr_shell_say_event(shell, "", kmr_color_text(health->told),
+                        kmr_color_text(colour), why);
     health->told = colour;
     kmr_shell_attr_later(shell, "#health-kemari",
-                         colour == KMR_COLOUR_NONE ? NULL
-                                                   : kmr_colour_text(colour));
+                         colour == KMR_COLOR_NONE ? NULL
+                                                  : kmr_color_text(colour));
     kmr_shell_attr_later(shell, "kemari-health", own->reason);
     tell_all(shell, shell->config.node_name, colour);
 }
@@ -144,15 +144,15 @@ static void view(const struct kmr_vm *vm, struct kmr_health_pair *ret_pair)
     const struct kmr_record *record = &pair->agreed.record;
     const struct kmr_peer *peer = kmr_pair_peer(pair, record->standby.node);
     bool runs =
-        record->mode == KMR_MODE_SOLO || record->mode == KMR_MODE_PAIRED;
+        record->mode == KMR_MODE_DEGRADED || record->mode == KMR_MODE_PAIRED;
     bool paired = record->mode == KMR_MODE_PAIRED && !record->standby.dead;
 
     *ret_pair = (struct kmr_health_pair){
         .vm = pair->vm,
         .owner = runs && !record->owner.dead ? record->owner.node : "",
         .standby = paired && peer ? record->standby.node : "",
-        .standby_colour = paired && peer ? peer->colour : KMR_COLOUR_NONE,
-        .owns = kmr_pair_guest_here(pair),
+        .standby_colour = paired && peer ? peer->colour : KMR_COLOR_NONE,
+        .owns = kmr_pair_hosts_guest(pair),
         .alone = pair->alone,
         .no_network = pair->network.move == KMR_NET_MOVE_REFUSED,
         .ready = pair->phase == KMR_PHASE_PROTECTED && !pair->replacing &&
@@ -167,14 +167,14 @@ void kmr_shell_health_remember(struct kmr_shell *shell,
                                const char *reason)
 {
     struct kmr_node_health *own = &shell->health->own;
-    struct kmr_said *said;
+    struct kmr_health_log_entry *said;
 
     if (verdict == KMR_VERDICT_NOTE && own->count != 0 &&
         own->said[own->count - 1].verdict == KMR_VERDICT_NOTE) {
         own->count--; /* many of these push out nothing of weight */
-    } else if (own->count == KMR_SAID_MAX) {
+    } else if (own->count == KMR_HEALTH_LOG_MAX) {
         memmove(&own->said[0], &own->said[1],
-                (KMR_SAID_MAX - 1) * sizeof(own->said[0]));
+                (KMR_HEALTH_LOG_MAX - 1) * sizeof(own->said[0]));
         own->count--;
     }
     said = &own->said[own->count++];
@@ -207,7 +207,7 @@ static void order(struct kmr_vm *vm, const struct kmr_health_decision *decision)
     kmr_shell_send(shell, &msg); /* before the claim that it leads to */
     kmr_text_set(step.reason, sizeof(step.reason), "health: ");
     kmr_text_add(step.reason, sizeof(step.reason), decision->reason);
-    if (decision->act == KMR_HEALTH_ACT_HANDOVER) {
+    if (decision->act == KMR_HEALTH_ACTION_HANDOVER) {
         kmr_shell_step(vm, &step);
         return;
     }
@@ -220,18 +220,18 @@ static void act(struct kmr_shell *shell,
                 const struct kmr_health_decision *decision)
 {
     struct kmr_vm *vm = kmr_shell_vm(shell, decision->vm, false);
-    const char *what = kmr_health_act_text(decision->act);
+    const char *what = kmr_health_action_text(decision->act);
     char text[KMR_REASON_MAX + 32], scope[KMR_SCOPE_MAX];
 
     if (!vm) {
         return;
     }
-    qb_log(decision->act == KMR_HEALTH_ACT_STAY &&
-                   decision->stay == KMR_STAY_TURN
+    qb_log(decision->act == KMR_HEALTH_ACTION_STAY &&
+                   decision->stay == KMR_STAY_QUEUED
                ? LOG_INFO
                : LOG_WARNING,
            "pair %s: health: %s (%s)", vm->pair.vm, what, decision->reason);
-    if (decision->act == KMR_HEALTH_ACT_MOVED) {
+    if (decision->act == KMR_HEALTH_ACTION_MOVED) {
         return; /* the transitions say so */
     }
     kmr_shell_say_event(shell, vm->pair.vm, kmr_phase_text(vm->pair.phase),
@@ -240,11 +240,11 @@ static void act(struct kmr_shell *shell,
     set_said(vm, text);
     snprintf(scope, sizeof(scope), "pair:%.50s", vm->pair.vm);
     kmr_shell_health_remember(shell,
-                              decision->act == KMR_HEALTH_ACT_TAKEOVER
+                              decision->act == KMR_HEALTH_ACTION_TAKEOVER
                                   ? KMR_VERDICT_TAKEOVER
                                   : KMR_VERDICT_MOVE_PAIR,
                               scope, text);
-    if (decision->act != KMR_HEALTH_ACT_STAY) {
+    if (decision->act != KMR_HEALTH_ACTION_STAY) {
         order(vm, decision);
     }
 }
@@ -257,12 +257,12 @@ static void keep_moves(struct kmr_shell *shell)
 {
     for (unsigned i = 0; i < KMR_HEALTH_VMS_MAX; i++) {
         struct kmr_health_vm *entry = &shell->health->core.vms[i];
-        char name[KMR_VM_MAX + sizeof(SUFFIX)], text[KMR_MOVES_TEXT_MAX];
+        char name[KMR_VM_MAX + sizeof(SUFFIX)], text[KMR_MOVE_HISTORY_TEXT_MAX];
 
         if (!entry->changed) {
             continue;
         }
-        kmr_moves_write(entry, shell->boot, text, sizeof(text));
+        kmr_move_history_format(entry, shell->boot, text, sizeof(text));
         snprintf(name, sizeof(name), "%s" SUFFIX, entry->vm);
         kmr_statefile_write(shell->pids, name, text[0] ? text : NULL);
         entry->changed = false;
@@ -284,8 +284,8 @@ static void read_moves(struct kmr_shell *shell)
         }
         snprintf(vm, sizeof(vm), "%.*s", (int)(len - end), *file);
         if (kmr_statefile_read(KMR_RUN_DIR, *file, &text) == 0) {
-            why = kmr_moves_read(&shell->health->core, vm, shell->boot, text,
-                                 kmr_now_ms());
+            why = kmr_move_history_parse(&shell->health->core, vm, shell->boot,
+                                         text, kmr_now_ms());
         }
         free(text);
         if (why) {
@@ -308,12 +308,12 @@ static bool nothing_to_say(const struct kmr_vm *vm)
     struct kmr_health *core = &vm->shell->health->core;
     const struct kmr_health_vm *entry = kmr_health_vm(core, vm->pair.vm);
 
-    if (!kmr_pair_guest_here(&vm->pair)) {
+    if (!kmr_pair_hosts_guest(&vm->pair)) {
         return true;
     }
     return vm->pair.phase == KMR_PHASE_PROTECTED &&
-           (core->colour == KMR_COLOUR_GREEN ||
-            core->colour == KMR_COLOUR_NONE) &&
+           (core->colour == KMR_COLOR_GREEN ||
+            core->colour == KMR_COLOR_NONE) &&
            (!entry ||
             (entry->stay == KMR_STAY_NONE && entry->order == KMR_VERDICT_NOTE));
 }
@@ -336,8 +336,8 @@ void kmr_shell_health_look(struct kmr_shell *shell)
         for (unsigned i = 0; i < shell->vm_count; i++) {
             view(vms[i], &pairs[i]);
         }
-        more = kmr_health_look(&health->core, pairs, shell->vm_count,
-                               kmr_now_ms(), &out);
+        more = kmr_health_evaluate(&health->core, pairs, shell->vm_count,
+                                   kmr_now_ms(), &out);
         health->decided_us = kmr_now_us();
         keep_moves(shell); /* before what was decided is begun */
         for (unsigned i = 0; i < out.count; i++) {
@@ -376,7 +376,7 @@ void kmr_shell_health_memory(struct kmr_vm *vm, bool guest, const char *action,
 {
     struct kmr_shell *shell = vm->shell;
     char text[KMR_REASON_MAX] = "memory failure: ";
-    enum kmr_verdict verdict = kmr_health_memory(guest, action);
+    enum kmr_verdict verdict = kmr_health_memory_verdict(guest, action);
 
     kmr_text_add(text, sizeof(text), what);
     shell->health->own.memory_failures++;
@@ -384,10 +384,12 @@ void kmr_shell_health_memory(struct kmr_vm *vm, bool guest, const char *action,
     kmr_shell_say_event(shell, vm->pair.vm, kmr_phase_text(vm->pair.phase),
                         kmr_verdict_text(verdict), text);
     kmr_shell_health_publish(shell);
-    if (kmr_pair_guest_here(&vm->pair)) {
-        kmr_health_want(&shell->health->core, vm->pair.vm, verdict, text);
+    if (kmr_pair_hosts_guest(&vm->pair)) {
+        kmr_health_request_move(&shell->health->core, vm->pair.vm, verdict,
+                                text);
         kmr_shell_health_look(shell);
-    } else if (kmr_pair_copy_here(&vm->pair) && verdict != KMR_VERDICT_NOTE) {
+    } else if (kmr_pair_hosts_standby(&vm->pair) &&
+               verdict != KMR_VERDICT_NOTE) {
         /* a copy with a hole in it: another one is made */
         struct kmr_event drop = { .type = KMR_EVENT_DROP };
 
@@ -426,9 +428,9 @@ void kmr_shell_health_message(struct kmr_shell *shell, struct kmr_member *node,
     }
     if (changed) {
         qb_log(LOG_NOTICE, "health of %s: %s (%s)", msg->node,
-               kmr_colour_text((enum kmr_colour)msg->health->colour),
+               kmr_color_text((enum kmr_color)msg->health->colour),
                msg->health->reason);
-        tell_all(shell, msg->node, (enum kmr_colour)msg->health->colour);
+        tell_all(shell, msg->node, (enum kmr_color)msg->health->colour);
     }
 }
 
@@ -439,7 +441,7 @@ void kmr_shell_health_quit(struct kmr_shell *shell, struct kmr_member *node)
     if (nodes[index]) {
         free(nodes[index]);
         nodes[index] = NULL;
-        tell_all(shell, node->name, KMR_COLOUR_NONE);
+        tell_all(shell, node->name, KMR_COLOR_NONE);
     }
 }
 

@@ -10,8 +10,8 @@
 struct kmr_shell_health {
     struct kmr_health core;
     struct kmr_node_health own;
-    enum kmr_colour told; /* the colour that everybody knows */
-    uint64_t decided_us;  /* when the last look had decided */
+    enum kmr_color told; /* the colour that everybody knows */
+    uint64_t decided_us; /* when the last look had decided */
 };
 
 /* One more of the last verdicts and decisions that are shown. */

@@ -21,7 +21,7 @@ static void on_state(struct kmr_vm *vm, const char *data)
     } else if (kmr_vm_is_ours(vm, status.instance)) {
         qb_log(LOG_INFO, "pair %s: engine: %s (%s)", vm->pair.vm,
                kmr_engine_text(status.state), status.reason);
-        if (status.state == KMR_ENGINE_IN_STEP) {
+        if (status.state == KMR_ENGINE_IN_SYNC) {
             kmr_replica_check(vm); /* The copy may have spread damage. */
         }
         kmr_vm_engine_said(vm, &status, false);

@@ -112,7 +112,7 @@ void kmr_input_dead(struct kmr_vm *vm)
     }
     /* Not of a standby: what was flooded to it since it began was the
      * owner's, which has had it long ago. */
-    if (!kmr_record_goes_on(&vm->pair.agreed.record, vm->pair.instance)) {
+    if (!kmr_record_has_successor(&vm->pair.agreed.record, vm->pair.instance)) {
         kmr_taps_close(taps);
         return;
     }
@@ -129,11 +129,11 @@ void kmr_input_got(struct kmr_vm *vm, const struct kmr_msg *msg)
     if (!OWN(vm).taps || strcmp(msg->node, vm->shell->config.node_name) == 0) {
         return;
     }
-    if (vm->pair.phase == KMR_PHASE_SYNCHRONISED &&
+    if (vm->pair.phase == KMR_PHASE_SYNCHRONIZED &&
         strcmp(msg->node, vm->pair.agreed.record.owner.node) != 0) {
         return; /* from an earlier owner, for our primary */
     }
-    if (vm->pair.phase == KMR_PHASE_SYNCHRONISED ||
+    if (vm->pair.phase == KMR_PHASE_SYNCHRONIZED ||
         vm->pair.phase == KMR_PHASE_CLAIMED) {
         kmr_input_expect(vm); /* the frames may come before the engine knows */
     }

@@ -54,7 +54,8 @@ static void on_xml(const struct kmr_virt_reply *reply, void *user)
 
 static void invite_now(struct kmr_vm *vm)
 {
-    int err = kmr_vm_give(vm, KMR_VIRT_OP_GET_XML, NULL, KMR_ORDER_MS, on_xml);
+    int err = kmr_vm_give(vm, KMR_VIRT_OP_GET_XML, NULL, KMR_COMMAND_TIMEOUT_MS,
+                          on_xml);
     if (err) {
         qb_log(LOG_ERR, "pair %s: can't ask libvirt: %s", vm->pair.vm,
                strerror(-err));
@@ -136,6 +137,6 @@ void kmr_vm_look_end(struct kmr_vm *vm)
 
 void kmr_vm_invite(struct kmr_vm *vm, const struct kmr_effect *effect)
 {
-    kmr_message_of(&vm->pair, effect, &OWN(vm).invitation);
+    kmr_message_from_effect(&vm->pair, effect, &OWN(vm).invitation);
     look(vm);
 }

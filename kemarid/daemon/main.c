@@ -70,20 +70,20 @@ static void handle_crashes(void (*handler)(int))
  */
 static uint64_t boot_of_node(void)
 {
-    uint64_t sum = KMR_SUM_START;
+    uint64_t sum = KMR_FNV1A_INIT;
     char text[256] = "";
     struct kmr_proc init = { 0, 0 };
     struct stat status;
 
     kmr_file_read(text, sizeof(text), "/proc/sys/kernel/random/boot_id");
-    sum = kmr_sum(sum, text, strlen(text));
+    sum = kmr_fnv1a(sum, text, strlen(text));
     if (kmr_proc_read(1, &init) == 0) {
         snprintf(text, sizeof(text), "%llu", (unsigned long long)init.start);
-        sum = kmr_sum(sum, text, strlen(text));
+        sum = kmr_fnv1a(sum, text, strlen(text));
     }
     if (stat("/proc/self/ns/pid", &status) == 0) {
         snprintf(text, sizeof(text), "%llu", (unsigned long long)status.st_ino);
-        sum = kmr_sum(sum, text, strlen(text));
+        sum = kmr_fnv1a(sum, text, strlen(text));
     }
     return sum != 0 ? sum : 1;
 }

@@ -28,7 +28,7 @@ void kmr_shell_message(struct kmr_shell *shell, const struct kmr_msg *msg)
         kmr_verify_message(vm, msg);
         return;
     }
-    if (!kmr_message_event(msg, shell->config.node_name, &event)) {
+    if (!kmr_message_to_event(msg, shell->config.node_name, &event)) {
         return;
     }
     /* No guest moves to a deleted image, and no damaged one is copied. */

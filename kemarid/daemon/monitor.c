@@ -16,7 +16,7 @@ void kmr_monitor_open(struct kmr_vm *vm)
 int kmr_vm_tell(struct kmr_vm *vm, const char *command, kmr_monitor_cb cb)
 {
     kmr_monitor_open(vm);
-    return kmr_monitor_send(OWN(vm), command, KMR_ORDER_MS, cb, vm);
+    return kmr_monitor_send(OWN(vm), command, KMR_COMMAND_TIMEOUT_MS, cb, vm);
 }
 
 void kmr_monitor_hear_rest(struct kmr_vm *vm)

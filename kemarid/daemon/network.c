@@ -100,8 +100,8 @@ static void tell_pair(struct kmr_vm *vm, const struct kmr_net_report *peer)
     struct kmr_event event = { .type = KMR_EVENT_NETWORK };
     struct kmr_net_verdict verdict;
 
-    kmr_net_judge(&OWN(vm).session.report, pair->node, peer, pair->peer_node,
-                  &verdict);
+    kmr_net_evaluate(&OWN(vm).session.report, pair->node, peer, pair->peer_node,
+                     &verdict);
     report_change(vm, &verdict);
     event.move =
         kmr_net_debounce(&OWN(vm).session, verdict.move, hold_ms, kmr_now_ms());
@@ -180,9 +180,10 @@ static void announce(struct kmr_vm *vm)
 {
     const struct kmr_pair *pair = &vm->pair;
     bool contested = kmr_net_is_contested(&pair->agreed.record);
-    bool runs =
-        pair->phase == KMR_PHASE_SOLO || pair->phase == KMR_PHASE_INVITING ||
-        pair->phase == KMR_PHASE_SYNCING || pair->phase == KMR_PHASE_PROTECTED;
+    bool runs = pair->phase == KMR_PHASE_DEGRADED ||
+                pair->phase == KMR_PHASE_INVITING ||
+                pair->phase == KMR_PHASE_SYNCING ||
+                pair->phase == KMR_PHASE_PROTECTED;
     uint64_t now_ms = kmr_now_ms();
 
     if (!runs || OWN(vm).announcing || now_ms < OWN(vm).announce_ms ||
@@ -204,7 +205,8 @@ static void on_timer(void *data)
     for (unsigned i = 0; i < shell->vm_count; i++) {
         struct kmr_vm *vm = shell->vms[i];
 
-        if (kmr_phase_has_qemu(vm->pair.phase) && kmr_life_goes_on(&vm->life)) {
+        if (kmr_phase_has_qemu(vm->pair.phase) &&
+            kmr_process_is_active(&vm->life)) {
             check_links(vm, scan);
             update(vm, true);
             announce(vm);

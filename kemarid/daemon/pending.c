@@ -45,9 +45,10 @@ static int why_not_moved(struct kmr_vm *vm, char *ret_reason)
     const char *reason;
 
     kmr_vm_look_at(vm, &view);
-    reason = view.standby && kmr_text_begins(view.standby->reason, "waits to ")
-                 ? view.standby->reason
-                 : view.best->reason;
+    reason =
+        view.standby && kmr_text_has_prefix(view.standby->reason, "waits to ")
+            ? view.standby->reason
+            : view.best->reason;
     kmr_text_set(ret_reason, KMR_REASON_MAX, "not moved in time: ");
     kmr_text_add(ret_reason, KMR_REASON_MAX, reason);
     return KMR_OCF_PENDING;
@@ -59,18 +60,18 @@ static int ask(const struct kmr_request *request, char *ret_reason)
 
     switch (request->action) {
     case ACTION_START:
-        return kmr_answer_start(pair, ret_reason);
+        return kmr_ocf_start(pair, ret_reason);
     case ACTION_STOP:
-        return kmr_answer_stop(pair, ret_reason);
+        return kmr_ocf_stop(pair, ret_reason);
     case ACTION_PROMOTE:
-        return kmr_answer_promote(pair, ret_reason);
+        return kmr_ocf_promote(pair, ret_reason);
     case ACTION_DEMOTE:
-        return kmr_answer_demote(pair, ret_reason);
+        return kmr_ocf_demote(pair, ret_reason);
     case ACTION_MIGRATE_TO:
-        return kmr_answer_migrate(pair, request->owner, request->target,
+        return kmr_ocf_migrate_to(pair, request->owner, request->target,
                                   ret_reason);
     case ACTION_MIGRATE_FROM:
-        return kmr_answer_arrive(pair, ret_reason);
+        return kmr_ocf_migrate_from(pair, ret_reason);
     case ACTION_HANDOVER:
         if (pair->agreed.record.mode != KMR_MODE_NONE &&
             !kmr_inst_is(&pair->agreed.record.owner, request->owner)) {
@@ -126,14 +127,14 @@ void kmr_shell_answer(struct kmr_vm *vm)
 static void on_timeout(void *data)
 {
     struct kmr_request *request = data;
-    struct kmr_event event = { .type = KMR_EVENT_CLOSE };
+    struct kmr_event event = { .type = KMR_EVENT_HANDOVER_TIMEOUT };
     char reason[KMR_REASON_MAX] = "";
     struct kmr_vm *vm;
     bool migrates;
     int code;
 
     if (request->if_stuck == KMR_STUCK_REPORT &&
-        kmr_pair_handover_waits(&request->vm->pair)) {
+        kmr_pair_handover_pending(&request->vm->pair)) {
         const struct kmr_pair *pair = &request->vm->pair;
 
         kmr_text_set(reason, sizeof(reason),
@@ -163,14 +164,14 @@ static void on_timeout(void *data)
     code = ask(request, reason);
     if (code == KMR_OCF_PENDING) {
         code = request->action == ACTION_PROMOTE
-                   ? kmr_answer_late_promote(&request->vm->pair)
+                   ? kmr_ocf_promote_timed_out(&request->vm->pair)
                    : KMR_OCF_ERR_GENERIC;
     }
     vm = request->vm;
     migrates = request->action == ACTION_MIGRATE_TO;
     finish(request, code, reason);
     if (migrates && code != KMR_OCF_SUCCESS) {
-        event.type = KMR_EVENT_MIGRATE; /* to nowhere: given up */
+        event.type = KMR_EVENT_MIGRATE_TO; /* to nowhere: given up */
         kmr_shell_step(vm, &event);
     }
 }

@@ -20,7 +20,7 @@ static struct qemu {
     struct kmr_pidwatch *watch;
     struct kmr_child *reading; /* reads or checks the XML for a start */
     char *domain;              /* for that start, while the storage is asked */
-    enum kmr_order order;      /* that start */
+    enum kmr_command order;    /* that start */
     uint32_t tag;
     struct kmr_timer due; /* for `due_ms` of its life */
     struct kmr_timer gone;
@@ -28,8 +28,8 @@ static struct qemu {
     char death[KMR_REASON_MAX]; /* why it ends */
 } per_vm[KMR_VMS_MAX];
 
-void kmr_vm_done(struct kmr_vm *vm, enum kmr_order order, uint32_t tag, bool ok,
-                 bool maybe, const char *reason)
+void kmr_vm_done(struct kmr_vm *vm, enum kmr_command order, uint32_t tag,
+                 bool ok, bool maybe, const char *reason)
 {
     struct kmr_event event = { .type = KMR_EVENT_DONE };
 
@@ -39,7 +39,7 @@ void kmr_vm_done(struct kmr_vm *vm, enum kmr_order order, uint32_t tag, bool ok,
     event.maybe = maybe;
     if (!ok) {
         snprintf(event.reason, sizeof(event.reason), "%s: %s",
-                 kmr_order_text(order), reason);
+                 kmr_command_text(order), reason);
         qb_log(LOG_WARNING, "pair %s: %s", vm->pair.vm, event.reason);
     }
     kmr_shell_step(vm, &event);
@@ -60,9 +60,9 @@ int kmr_vm_give(struct kmr_vm *vm, enum kmr_virt_op op, const char *text,
     return kmr_virt_order(OWN(vm).worker, &order, cb, vm);
 }
 
-/* ---- its life, as core/life.c decides it ---- */
+/* ---- its life, as core/process.c decides it ---- */
 
-static void live(struct kmr_vm *vm, struct kmr_life_event *event,
+static void live(struct kmr_vm *vm, struct kmr_process_event *event,
                  const struct kmr_virt_reply *reply);
 
 void kmr_vm_let_go(struct kmr_vm *vm)
@@ -101,7 +101,7 @@ static void reaped(struct kmr_vm *vm)
 
 static void ended(void *vm)
 {
-    struct kmr_life_event event = { .type = KMR_LIFE_ENDED };
+    struct kmr_process_event event = { .type = KMR_PROCESS_EVENT_EXITED };
 
     live(vm, &event, NULL);
 }
@@ -168,7 +168,7 @@ static void kill_process(struct kmr_vm *vm)
 
 static void on_due(void *data)
 {
-    struct kmr_life_event event = { .type = KMR_LIFE_DUE };
+    struct kmr_process_event event = { .type = KMR_PROCESS_EVENT_TIMER };
     struct kmr_vm *vm = data;
 
     if (vm->life.killed) {
@@ -184,9 +184,9 @@ static void set_due(struct kmr_vm *vm)
 
 void kmr_vm_start(struct kmr_vm *vm, const struct kmr_effect *effect)
 {
-    struct kmr_life_event event = {
-        .type = KMR_LIFE_ORDER,
-        .guest = effect->order == KMR_ORDER_CREATE_PRIMARY,
+    struct kmr_process_event event = {
+        .type = KMR_PROCESS_EVENT_START,
+        .guest = effect->order == KMR_COMMAND_CREATE_PRIMARY,
         .durable = effect->durable,
         .id = effect->id,
     };
@@ -199,20 +199,20 @@ void kmr_vm_start(struct kmr_vm *vm, const struct kmr_effect *effect)
 
 void kmr_vm_written(struct kmr_vm *vm, uint64_t ticket)
 {
-    kmr_life_written(&vm->life, ticket, kmr_now_ms());
+    kmr_process_write_done(&vm->life, ticket, kmr_now_ms());
     set_due(vm);
 }
 
 void kmr_vm_kill(struct kmr_vm *vm, const struct kmr_effect *effect)
 {
-    struct kmr_life_event event = { .type = KMR_LIFE_KILL };
+    struct kmr_process_event event = { .type = KMR_PROCESS_EVENT_KILL };
 
     kmr_text_set(OWN(vm).death, sizeof(OWN(vm).death), "killed");
     if (effect->reason[0]) {
         kmr_text_add(OWN(vm).death, sizeof(OWN(vm).death), ": ");
         kmr_text_add(OWN(vm).death, sizeof(OWN(vm).death), effect->reason);
     }
-    if (vm->life.stage != KMR_LIFE_CREATING) {
+    if (vm->life.stage != KMR_PROCESS_CREATING) {
         find_process(vm);
     }
     live(vm, &event, NULL);
@@ -220,15 +220,15 @@ void kmr_vm_kill(struct kmr_vm *vm, const struct kmr_effect *effect)
 
 void kmr_vm_adopt(struct kmr_vm *vm, struct kmr_event *event)
 {
-    struct kmr_life_event found = {
-        .type = KMR_LIFE_ADOPT,
+    struct kmr_process_event found = {
+        .type = KMR_PROCESS_EVENT_ADOPT,
         .now_ms = kmr_now_ms(),
         .process = vm->proc.pid != 0,
         .id = event->id,
     };
     const char *reason;
 
-    kmr_life_step(&vm->life, &found, &reason);
+    kmr_process_step(&vm->life, &found, &reason);
     kmr_shell_step(vm, event);
     if (vm->proc.pid != 0 && !OWN(vm).watch) {
         watch(vm); /* the pair knows its name now */
@@ -237,11 +237,11 @@ void kmr_vm_adopt(struct kmr_vm *vm, struct kmr_event *event)
 
 bool kmr_vm_search(struct kmr_vm *vm)
 {
-    struct kmr_life_event event = { .type = KMR_LIFE_LOOKED };
+    struct kmr_process_event event = { .type = KMR_PROCESS_EVENT_SEARCHED };
 
     find_process(vm);
     live(vm, &event, NULL);
-    return vm->life.stage != KMR_LIFE_NONE;
+    return vm->life.stage != KMR_PROCESS_NONE;
 }
 
 /* ---- starting a domain ---- */
@@ -251,7 +251,7 @@ static const char *find_late(struct kmr_vm *vm, struct kmr_proc *ret_proc)
 {
     char path[KMR_MONITOR_PATH_MAX];
 
-    for (unsigned i = 0; i < KMR_LATE_MAX && vm->life.late[i][0]; i++) {
+    for (unsigned i = 0; i < KMR_ABANDONED_MAX && vm->life.late[i][0]; i++) {
         kmr_monitor_path(vm->life.late[i], path);
         if (kmr_proc_of_domain(NULL, vm->pair.vm, path, ret_proc) == 0) {
             return vm->life.late[i];
@@ -266,36 +266,37 @@ static void end_late(struct kmr_vm *vm)
     struct kmr_proc proc;
     const char *id = find_late(vm, &proc);
 
-    if (id && !kmr_text_same(id, vm->life.id) && kmr_proc_kill(&proc) == 0) {
-        kmr_life_late_ended(&vm->life, id);
+    if (id && !kmr_text_equal(id, vm->life.id) && kmr_proc_kill(&proc) == 0) {
+        kmr_process_forget_abandoned(&vm->life, id);
         qb_log(LOG_NOTICE, "pair %s: QEMU (pid %d) killed: it came too late",
                vm->pair.vm, (int)proc.pid);
     }
 }
 
-static enum kmr_life_answer answer_of(const struct kmr_virt_reply *reply)
+static enum kmr_process_result answer_of(const struct kmr_virt_reply *reply)
 {
     if (reply->err == 0) {
-        return KMR_LIFE_WELL;
+        return KMR_PROCESS_RESULT_OK;
     }
     /* libvirtd has not noticed yet that the one before is dead, or is at it. */
     if (reply->err == -EEXIST ||
         (reply->error && (strstr(reply->error, "already active") ||
                           strstr(reply->error, "already being removed")))) {
-        return KMR_LIFE_OCCUPIED;
+        return KMR_PROCESS_RESULT_BUSY;
     }
-    return reply->maybe ? KMR_LIFE_MAYBE : KMR_LIFE_REFUSED;
+    return reply->maybe ? KMR_PROCESS_RESULT_UNKNOWN
+                        : KMR_PROCESS_RESULT_FAILED;
 }
 
 static void on_answered(const struct kmr_virt_reply *reply, void *user)
 {
-    struct kmr_life_event event = {
-        .type = KMR_LIFE_ANSWERED,
+    struct kmr_process_event event = {
+        .type = KMR_PROCESS_EVENT_REPLY,
         .answer = answer_of(reply),
     };
     struct kmr_vm *vm = user;
 
-    if (event.answer == KMR_LIFE_OCCUPIED) {
+    if (event.answer == KMR_PROCESS_RESULT_BUSY) {
         end_late(vm);
     } else {
         find_process(vm);
@@ -326,7 +327,7 @@ static void on_created(const struct kmr_virt_reply *reply, void *user)
 /* `error`: why the domain can't start; NULL: it can. */
 static void give_domain(struct kmr_vm *vm, const char *error)
 {
-    struct kmr_life_event event = { .type = KMR_LIFE_GIVEN };
+    struct kmr_process_event event = { .type = KMR_PROCESS_EVENT_SUBMITTED };
     char *text = g_steal_pointer(&OWN(vm).domain);
 
     if (!error) {
@@ -416,7 +417,7 @@ static void start(struct kmr_vm *vm)
         refused(vm, "this node was fenced, nothing starts until it reboots");
     } else if (!kmr_input_make_room(vm) ||
                (own_disks && !kmr_pair_replica_is_open(&vm->pair))) {
-        struct kmr_life_event event = { .type = KMR_LIFE_IN_WAY };
+        struct kmr_process_event event = { .type = KMR_PROCESS_EVENT_BUSY };
 
         live(vm, &event, NULL);
     } else if (own_disks) {
@@ -445,7 +446,7 @@ static void run_guest(const struct kmr_monitor_reply *reply, void *user)
     (void)reply;
     if (!vm->life.killed) {
         kmr_shell_step(vm, &(struct kmr_event){ .type = KMR_EVENT_RESUMING });
-        err = kmr_vm_give(vm, KMR_VIRT_OP_RESUME, NULL, KMR_ORDER_MS,
+        err = kmr_vm_give(vm, KMR_VIRT_OP_RESUME, NULL, KMR_COMMAND_TIMEOUT_MS,
                           on_answered);
     }
     if (err) {
@@ -475,49 +476,50 @@ static void resume(struct kmr_vm *vm)
 }
 
 /* `reply`: what libvirtd answered, if that is the event. */
-static void live(struct kmr_vm *vm, struct kmr_life_event *event,
+static void live(struct kmr_vm *vm, struct kmr_process_event *event,
                  const struct kmr_virt_reply *reply)
 {
     const char *reason = "";
-    enum kmr_life_act act;
+    enum kmr_process_action act;
 
     event->now_ms = kmr_now_ms();
     event->start_ms = vm->pair.limits.start_ms;
     event->process = vm->proc.pid != 0;
-    act = kmr_life_step(&vm->life, event, &reason);
+    act = kmr_process_step(&vm->life, event, &reason);
     set_due(vm);
-    if (OWN(vm).reading && vm->life.stage != KMR_LIFE_READYING) {
+    if (OWN(vm).reading && vm->life.stage != KMR_PROCESS_PREPARING) {
         kmr_child_cancel(OWN(vm).reading);
         OWN(vm).reading = NULL;
     }
-    if (OWN(vm).domain && vm->life.stage != KMR_LIFE_READYING) {
+    if (OWN(vm).domain && vm->life.stage != KMR_PROCESS_PREPARING) {
         kmr_reserve_cancel(vm);
         free(g_steal_pointer(&OWN(vm).domain));
     }
-    if (act == KMR_LIFE_DO_KILL) {
+    if (act == KMR_PROCESS_DO_KILL) {
         kill_process(vm); /* before anything that takes time */
     }
-    if (vm->proc.pid != 0 && !OWN(vm).watch && act != KMR_LIFE_DEAD) {
+    if (vm->proc.pid != 0 && !OWN(vm).watch &&
+        act != KMR_PROCESS_REPORT_DEATH) {
         watch(vm);
     }
     switch (act) {
-    case KMR_LIFE_NOTHING:
-    case KMR_LIFE_DO_KILL:
+    case KMR_PROCESS_DO_NOTHING:
+    case KMR_PROCESS_DO_KILL:
         break;
-    case KMR_LIFE_START:
+    case KMR_PROCESS_DO_START:
         start(vm);
         break;
-    case KMR_LIFE_RESUME:
+    case KMR_PROCESS_DO_RESUME:
         resume(vm);
         break;
-    case KMR_LIFE_STARTED:
+    case KMR_PROCESS_REPORT_RESULT:
         kmr_vm_done(vm, OWN(vm).order, OWN(vm).tag, reply->err == 0,
                     reply->maybe, reply->error ? reply->error : "");
         break;
-    case KMR_LIFE_FAILED:
+    case KMR_PROCESS_REPORT_FAILURE:
         kmr_vm_done(vm, OWN(vm).order, OWN(vm).tag, false, false, reason);
         break;
-    case KMR_LIFE_DEAD:
+    case KMR_PROCESS_REPORT_DEATH:
         reaped(vm);
         break;
     }
@@ -527,7 +529,7 @@ static void live(struct kmr_vm *vm, struct kmr_life_event *event,
 
 void kmr_vm_look_around(struct kmr_vm *vm)
 {
-    struct kmr_event event = { .type = KMR_EVENT_STRANGER };
+    struct kmr_event event = { .type = KMR_EVENT_UNMANAGED };
     struct kmr_proc proc;
     /* Where none of ours is known or on its way, our arguments don't make it
      * ours: `virsh migrate` copies them to another node. */

@@ -219,7 +219,7 @@ static bool starts_over(const struct kmr_replica *old,
                         const struct kmr_metadata *meta)
 {
     return meta->copy != old->meta.copy &&
-           (!meta->open || old->empty || !kmr_replica_is_whole(old) ||
+           (!meta->open || old->empty || !kmr_replica_is_intact(old) ||
             kmr_history_compare(meta, &old->meta) != KMR_RELATION_EARLIER);
 }
 

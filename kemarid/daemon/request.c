@@ -102,7 +102,7 @@ static void monitor(struct kmr_ipc_client *client, struct kmr_vm *vm,
     char reason[KMR_REASON_MAX] = "";
     int code;
 
-    code = kmr_answer_monitor(&vm->pair, probe, reason);
+    code = kmr_ocf_monitor(&vm->pair, probe, reason);
     if (!vm->shell->config.degraded_monitor ||
         (!probe && OWN(vm).first_monitor)) {
         /*
@@ -212,8 +212,8 @@ static void resource(struct kmr_shell *shell, struct kmr_ipc_client *client,
         [ACTION_STOP] = KMR_EVENT_STOP,
         [ACTION_PROMOTE] = KMR_EVENT_PROMOTE,
         [ACTION_DEMOTE] = KMR_EVENT_DEMOTE,
-        [ACTION_MIGRATE_TO] = KMR_EVENT_MIGRATE,
-        [ACTION_MIGRATE_FROM] = KMR_EVENT_ARRIVE,
+        [ACTION_MIGRATE_TO] = KMR_EVENT_MIGRATE_TO,
+        [ACTION_MIGRATE_FROM] = KMR_EVENT_MIGRATE_FROM,
     };
     const char *target = kmr_ipc_value(argc, argv, "migrate-target");
     uint64_t timeout_ms =
@@ -299,7 +299,7 @@ static void resource(struct kmr_shell *shell, struct kmr_ipc_client *client,
     } else if (action == ACTION_DEMOTE) {
         event.flag = kmr_wish_moves(vm, argc, argv);
         event.mistaken = kmr_ipc_value(argc, argv, "mistaken")[0] != '\0' &&
-                         kmr_pair_guest_here(&vm->pair);
+                         kmr_pair_hosts_guest(&vm->pair);
     } else if (action == ACTION_STOP) {
         event.flag = kmr_wish_others_stay(shell, argc, argv);
         event.waits = kmr_ipc_value(argc, argv, "waits")[0] != '\0';
@@ -332,8 +332,10 @@ static void move_vm(struct kmr_shell *shell, struct kmr_ipc_client *client,
     } else if (!shell->group.quorate) {
         reply(client, 1, KMR_NO_QUORUM);
     } else if (record->mode != KMR_MODE_PAIRED) {
-        kmr_answer_no_standby(vm->pair.vm, (enum kmr_phase)view.best->phase,
-                              view.node, view.best->reason, text, sizeof(text));
+        kmr_state_explain_no_standby(vm->pair.vm,
+                                     (enum kmr_phase)view.best->phase,
+                                     view.node, view.best->reason, text,
+                                     sizeof(text));
         reply(client, 1, text);
     } else if (type == KMR_MSG_HANDOVER &&
                network.move == KMR_NET_MOVE_REFUSED) {

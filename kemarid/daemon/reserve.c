@@ -56,7 +56,7 @@ int kmr_reserve_run(struct kmr_vm *vm, const char *action, kmr_reserve_cb cb)
     g_autoptr(GPtrArray) words = g_ptr_array_new();
     g_autofree char *list = NULL;
     g_auto(GStrv) disks = NULL;
-    struct kmr_child_spec spec = { .timeout_ms = KMR_ORDER_MS,
+    struct kmr_child_spec spec = { .timeout_ms = KMR_COMMAND_TIMEOUT_MS,
                                    .out_max = KMR_REASON_MAX };
     char generation[24];
 

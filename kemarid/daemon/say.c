@@ -21,7 +21,7 @@ void kmr_shell_send(struct kmr_shell *shell, struct kmr_msg *msg)
     }
     kmr_text_set(msg->node, sizeof(msg->node), shell->config.node_name);
     msg->boot = shell->boot;
-    msg->version = kmr_group_speaks(&shell->group, KMR_WIRE_VERSION);
+    msg->version = kmr_group_wire_version(&shell->group, KMR_WIRE_VERSION);
     len = kmr_wire_encode(msg, buf, KMR_WIRE_MAX);
     if (len == 0) {
         qb_log(LOG_ERR, "pair %s: a %s message is too large", msg->vm,

@@ -46,9 +46,9 @@
 
 #include <glib.h>
 
-#include "core/answer.h"
+#include "core/ocf.h"
 #include "core/group.h"
-#include "core/life.h"
+#include "core/process.h"
 #include "core/nodefence.h"
 #include "core/pair.h"
 #include "core/wire.h"
@@ -87,7 +87,7 @@ struct kmr_vm {
     struct kmr_pair pair;
     struct kmr_verify_run verify;
     bool assumed_in_sync;    /* Nothing was compared since a clean stop. */
-    struct kmr_life life;    /* of our QEMU */
+    struct kmr_process life; /* of our QEMU */
     struct kmr_proc proc;    /* of our QEMU; pid 0: not known */
     uint64_t peer_boot;      /* of the other node of the last pair; 0: none */
     char config[256];        /* path of the operator's XML; "" unknown */
@@ -267,7 +267,7 @@ void kmr_guest_panicked(struct kmr_vm *vm);
 /* `stopped`: the guest was paused by it; else it was told. */
 void kmr_guest_io_error(struct kmr_vm *vm, const char *disk, bool stopped);
 /* An order was answered. */
-void kmr_guest_ordered(struct kmr_vm *vm, enum kmr_order order);
+void kmr_guest_ordered(struct kmr_vm *vm, enum kmr_command order);
 int kmr_guest_dump(struct kmr_vm *vm, uint32_t tag);
 void kmr_guest_forget(struct kmr_vm *vm);
 
@@ -317,8 +317,8 @@ void kmr_reserve_cancel(struct kmr_vm *vm);
 
 /* ---- qemu.c ---- */
 /* An order's end becomes an event. */
-void kmr_vm_done(struct kmr_vm *vm, enum kmr_order order, uint32_t tag, bool ok,
-                 bool maybe, const char *reason);
+void kmr_vm_done(struct kmr_vm *vm, enum kmr_command order, uint32_t tag,
+                 bool ok, bool maybe, const char *reason);
 /* Queues a call to libvirt for this VM's worker. 0 or -errno. */
 int kmr_vm_give(struct kmr_vm *vm, enum kmr_virt_op op, const char *text,
                 uint32_t timeout_ms, kmr_virt_cb cb);
@@ -348,7 +348,7 @@ void kmr_shell_cpg_message(uint32_t nodeid, const uint8_t *buf, size_t len,
 void kmr_shell_cpg_unsealed(uint32_t nodeid, uint32_t pid, void *user);
 void kmr_shell_direct_message(uint32_t nodeid, const uint8_t *buf, size_t len,
                               void *user);
-void kmr_shell_beats(uint32_t nodeid, enum kmr_beats beats, void *user);
+void kmr_shell_beats(uint32_t nodeid, enum kmr_reachability beats, void *user);
 void kmr_shell_quorum(bool quorate, const uint32_t *nodeids, unsigned count,
                       unsigned listed, void *user);
 void kmr_shell_fence_connected(bool up, const char *reason, void *user);

@@ -12,7 +12,7 @@
 #include <qb/qblog.h>
 
 #include "core/text.h"
-#include "core/outbox.h"
+#include "core/vote_queue.h"
 #include "state/statetext.h"
 
 /*
@@ -28,7 +28,7 @@ static struct state {
     uint64_t written;             /* the last ticket that is on disk */
     char id[KMR_UUID_MAX];        /* the voter's, in that text */
     uint64_t id_ticket;           /* the first one with that id */
-    struct kmr_outbox outbox;     /* messages that wait for a ticket */
+    struct kmr_vote_queue outbox; /* messages that wait for a ticket */
     bool abstains;                /* a write has failed, and that was logged */
     bool pid_written;             /* VM.pid is ours, and has `pid_text` */
     char pid_text[KMR_STATEFILE_MAX];
@@ -40,7 +40,7 @@ static struct state {
 
 static void add_late(char *text, const struct kmr_vm *vm)
 {
-    for (unsigned i = 0; i < KMR_LATE_MAX && vm->life.late[i][0]; i++) {
+    for (unsigned i = 0; i < KMR_ABANDONED_MAX && vm->life.late[i][0]; i++) {
         kmr_statetext_add(text, "late%u=%s\n", i, vm->life.late[i]);
     }
 }
@@ -68,7 +68,7 @@ static void write_pid(struct kmr_vm *vm)
         /* for a monitor without a kemarid (kmr_ctl_resource) */
         kmr_statetext_add(text, "want=%s\n", want);
     }
-    if (vm->life.unsaved) { /* for kmr_life_recall() */
+    if (vm->life.unsaved) { /* for kmr_process_restore() */
         kmr_statetext_add(text, "writes=%" PRIu64 "\n", pair->agreed.writes);
         add_late(text, vm);
     }
@@ -87,7 +87,7 @@ static void empty_outbox(struct kmr_vm *vm, uint64_t ticket, bool good)
 {
     uintptr_t item;
 
-    while (kmr_outbox_take(&OWN(vm).outbox, ticket, &item)) {
+    while (kmr_vote_queue_pop(&OWN(vm).outbox, ticket, &item)) {
         if (good) {
             kmr_shell_send(vm->shell, (struct kmr_msg *)item);
         }
@@ -99,7 +99,7 @@ void kmr_state_send_later(struct kmr_vm *vm, const struct kmr_msg *msg)
 {
     struct kmr_msg *copy = g_memdup2(msg, sizeof(*msg));
 
-    if (!kmr_outbox_add(&OWN(vm).outbox, (uintptr_t)copy)) {
+    if (!kmr_vote_queue_push(&OWN(vm).outbox, (uintptr_t)copy)) {
         g_free(copy); /* as if it were lost on the way */
     }
 }
@@ -156,8 +156,8 @@ void kmr_state_write(struct kmr_vm *vm)
         }
     }
     write_pid(vm);
-    kmr_outbox_handed(&OWN(vm).outbox, OWN(vm).ticket);
-    kmr_life_handed(&vm->life, OWN(vm).ticket);
+    kmr_vote_queue_set_ticket(&OWN(vm).outbox, OWN(vm).ticket);
+    kmr_process_write_submitted(&vm->life, OWN(vm).ticket);
     empty_outbox(vm, OWN(vm).written, true);
     kmr_vm_written(vm, OWN(vm).written);
 }
@@ -227,7 +227,7 @@ uint64_t kmr_state_since_us(const struct kmr_vm *vm)
 
 void kmr_state_free(struct kmr_vm *vm)
 {
-    kmr_outbox_handed(&OWN(vm).outbox, 1);
+    kmr_vote_queue_set_ticket(&OWN(vm).outbox, 1);
     empty_outbox(vm, UINT64_MAX, false);
 }
 
@@ -283,13 +283,14 @@ static void read_local(struct kmr_vm *vm, const char *text)
     kmr_vm_adopt(vm, &event);
 }
 
-static void read_late(char late[KMR_LATE_MAX][KMR_UUID_MAX], const char *text)
+static void read_late(char late[KMR_ABANDONED_MAX][KMR_UUID_MAX],
+                      const char *text)
 {
     char what[16], id[KMR_UUID_MAX];
     unsigned count = 0;
 
-    memset(late, 0, KMR_LATE_MAX * sizeof(late[0]));
-    for (unsigned i = 0; i < KMR_LATE_MAX; i++) {
+    memset(late, 0, KMR_ABANDONED_MAX * sizeof(late[0]));
+    for (unsigned i = 0; i < KMR_ABANDONED_MAX; i++) {
         snprintf(what, sizeof(what), "late%u", i);
         if (kmr_statefile_get(text, what, id, sizeof(id)) &&
             kmr_text_is_uuid(id)) {
@@ -314,7 +315,8 @@ static bool adopt(struct kmr_vm *vm, const char *named)
     if (kmr_statefile_read(KMR_RUN_DIR, name, &text) == 0) {
         if (kmr_statetext_number(text, "", "writes", &unsaved.writes)) {
             read_late(unsaved.late, text);
-            kmr_life_recall(&vm->life, &unsaved, vm->pair.agreed.writes, named);
+            kmr_process_restore(&vm->life, &unsaved, vm->pair.agreed.writes,
+                                named);
         }
         read_local(vm, text);
         free(text);

@@ -171,7 +171,7 @@ void kmr_vm_look_at(struct kmr_vm *vm, struct kmr_vm_view *ret)
         ret->state = kmr_state_of_standby((enum kmr_phase)ret->best->phase);
     } else {
         ret->best = &ret->own;
-        ret->state = kmr_answer_state(&vm->pair);
+        ret->state = kmr_state_of_pair(&vm->pair);
     }
 }
 
@@ -180,9 +180,9 @@ void kmr_vm_judge_network(const struct kmr_vm_view *view,
 {
     static const struct kmr_net_report none;
 
-    kmr_net_judge(view->node[0] ? &view->best->network : &none, view->node,
-                  view->standby ? &view->standby->network : NULL,
-                  view->standby_node, ret_verdict);
+    kmr_net_evaluate(view->node[0] ? &view->best->network : &none, view->node,
+                     view->standby ? &view->standby->network : NULL,
+                     view->standby_node, ret_verdict);
 }
 
 static json_t *network_json(const struct kmr_vm_view *view)

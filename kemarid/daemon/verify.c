@@ -181,7 +181,7 @@ static void carry_out(struct kmr_vm *vm, struct kmr_verify_request request)
 static bool is_primary(const struct kmr_vm *vm)
 {
     return vm->pair.agreed.record.own_disks && kmr_pair_owns(&vm->pair) &&
-           kmr_life_goes_on(&vm->life);
+           kmr_process_is_active(&vm->life);
 }
 
 /* A block device has no mtime, so it may have changed while nobody watched. */
@@ -192,7 +192,7 @@ void kmr_verify_moved(struct kmr_vm *vm)
     bool rebooted;
 
     if (!peer || (pair->phase != KMR_PHASE_PROTECTED &&
-                  pair->phase != KMR_PHASE_SYNCHRONISED)) {
+                  pair->phase != KMR_PHASE_SYNCHRONIZED)) {
         return;
     }
     rebooted = vm->peer_boot != 0 && vm->peer_boot != peer->boot;
@@ -241,7 +241,7 @@ void kmr_verify_ask(struct kmr_ipc_client *client, struct kmr_vm *vm, int argc,
         kmr_ipc_reply(client, 2, "", "usage: verify VM ACTION INSTANCE MIB_S");
     } else if (!shell->group.joined) {
         kmr_ipc_reply(client, 1, "", KMR_NO_CLUSTER);
-    } else if (kmr_group_speaks(&shell->group, KMR_WIRE_VERSION) <
+    } else if (kmr_group_wire_version(&shell->group, KMR_WIRE_VERSION) <
                KMR_VERIFY_WIRE_VERSION) {
         kmr_ipc_reply(client, 1, "",
                       "a node has an older kemarid: update all nodes first");

@@ -77,7 +77,7 @@ struct kmr_vm *kmr_shell_vm(struct kmr_shell *shell, const char *name,
     vm->pair.quorate = shell->group.quorate;
     vm->pair.synced = shell->group.synced;
     vm->pair.agreed.nodes = shell->group.listed;
-    vm->pair.agreed.there = kmr_group_there(&shell->group);
+    vm->pair.agreed.there = kmr_group_online(&shell->group);
     if (shell->loaded) {
         shell->hooks->met(vm);
     }

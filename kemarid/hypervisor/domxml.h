@@ -13,7 +13,7 @@
  *                   same on every node
  *   on_poweroff     destroy (libvirt pauses QEMU first: see virt.h)
  *   on_reboot       restart (QEMU resets itself, the pair stays)
- *   on_crash        preserve: what is done then is kemarid's (core/trouble.c)
+ *   on_crash        preserve: what is done then is kemarid's (core/guest_fault.c)
  *   disks           writable ones: error_policy='stop' rerror_policy='stop',
  *                   cache='none' when no cache is given, io='native' when no
  *                   io is, and in files instead of 'threads'

@@ -17,7 +17,7 @@ static const char *const role_text[] = {
 };
 static const char *const state_text[] = {
 #define X(name, text) text,
-    KMR_ENGINES(X)
+    KMR_ENGINE_STATES(X)
 #undef X
 };
 
@@ -455,24 +455,24 @@ int kmr_qmp_migrate(const char *uri, bool incoming, char *ret_text, size_t size)
                    json_pack("{s:s}", "uri", uri), ret_text, size);
 }
 
-int kmr_qmp_order(enum kmr_order order, const char *instance,
+int kmr_qmp_order(enum kmr_command order, const char *instance,
                   uint64_t generation, char *ret_text, size_t size)
 {
     static const char *const names[] = {
-        [KMR_ORDER_CONFIRM] = "x-kemari-confirm",
-        [KMR_ORDER_RELEASE] = "x-kemari-release",
-        [KMR_ORDER_TAKEOVER] = "x-kemari-takeover",
-        [KMR_ORDER_HANDOVER] = "x-kemari-handover",
-        [KMR_ORDER_RETRY] = "x-kemari-retry",
-        [KMR_ORDER_REPORT] = "x-kemari-retry",
-        [KMR_ORDER_RESTART] = "x-kemari-restart",
+        [KMR_COMMAND_CONFIRM] = "x-kemari-confirm",
+        [KMR_COMMAND_RELEASE] = "x-kemari-release",
+        [KMR_COMMAND_TAKEOVER] = "x-kemari-takeover",
+        [KMR_COMMAND_HANDOVER] = "x-kemari-handover",
+        [KMR_COMMAND_RETRY_IO] = "x-kemari-retry",
+        [KMR_COMMAND_REPORT_IO] = "x-kemari-retry",
+        [KMR_COMMAND_RESTART] = "x-kemari-restart",
     };
     json_t *args = order_args(instance, generation);
 
     g_assert(order < G_N_ELEMENTS(names) && names[order]);
-    if (order == KMR_ORDER_RETRY || order == KMR_ORDER_REPORT) {
+    if (order == KMR_COMMAND_RETRY_IO || order == KMR_COMMAND_REPORT_IO) {
         json_object_set_new(args, "report",
-                            json_boolean(order == KMR_ORDER_REPORT));
+                            json_boolean(order == KMR_COMMAND_REPORT_IO));
     }
     return command(names[order], args, ret_text, size);
 }

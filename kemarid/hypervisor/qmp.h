@@ -99,7 +99,7 @@ int kmr_qmp_set_parameters(const char *kind, bool server, uint32_t sync_mib_s,
 int kmr_qmp_migrate(const char *uri, bool incoming, char *ret_text,
                     size_t size); /* `migrate` or `migrate-incoming` */
 /* CONFIRM, RELEASE, TAKEOVER, HANDOVER, RETRY, REPORT or RESTART. */
-int kmr_qmp_order(enum kmr_order order, const char *instance,
+int kmr_qmp_order(enum kmr_command order, const char *instance,
                   uint64_t generation, char *ret_text, size_t size);
 
 /* A command without arguments. */

@@ -140,7 +140,7 @@ static uint64_t add_sample(uint64_t sum, int fd, off_t offset)
     static _Alignas(4096) char block[SAMPLE_BYTES];
     ssize_t len = pread(fd, block, sizeof(block), offset);
 
-    return kmr_sum(sum, block, (size_t)MAX(len, 0));
+    return kmr_fnv1a(sum, block, (size_t)MAX(len, 0));
 }
 
 static uint64_t add_samples(uint64_t sum, int fd)
@@ -315,8 +315,8 @@ bool kmr_images_inspect(json_t *found, json_t *recorded, bool exclusive,
                                .defined_vm = replica->defined_vm,
                                .images = KMR_IMAGES_INTACT,
                                .empty = true,
-                               .stamp =
-                                   kmr_sum(KMR_SUM_START, host, strlen(host)) };
+                               .stamp = kmr_fnv1a(KMR_FNV1A_INIT, host,
+                                                  strlen(host)) };
     json_t *image;
 
     json_object_foreach(found, name, image) {
@@ -356,7 +356,7 @@ bool kmr_images_inspect(json_t *found, json_t *recorded, bool exclusive,
             kmr_text_set(ret_why, KMR_IMAGE_WHY_MAX, path);
         }
         sum = kmr_json_u64(image, "stamp");
-        now.stamp = kmr_sum(now.stamp, &sum, sizeof(sum));
+        now.stamp = kmr_fnv1a(now.stamp, &sum, sizeof(sum));
         now.written_s = MAX(now.written_s, status.mtime_ns / 1000000000);
     }
     *replica = now;

@@ -294,9 +294,9 @@ static int timeout_of(const char *command, bool asks_only, int argc,
         return ms_of(argc, argv, "timeout-ms", TIMEOUT_MS, TIMEOUT_MAX_MS);
     }
     confirm_ms = ms_of(argc, argv, "confirm-ms", KMR_FENCE_CONFIRM_MS,
-                       KMR_FENCE_LIMIT_MAX_MS);
+                       KMR_FENCE_TIMEOUT_MAX_MS);
     leave_ms = ms_of(argc, argv, "leave-ms", KMR_FENCE_LEAVE_MS,
-                     KMR_FENCE_LIMIT_MAX_MS);
+                     KMR_FENCE_TIMEOUT_MAX_MS);
     if (confirm_ms < 0 || leave_ms < 0 || asks_only) {
         return confirm_ms < 0 || leave_ms < 0 ? -1 : TIMEOUT_MS;
     }

@@ -28,7 +28,7 @@
 #define FORMAT 1
 #define NS_PER_S UINT64_C(1000000000)
 /* A QEMU that crashed may have written so long after the last update. */
-#define CRASH_GRACE_NS (2 * KMR_ALIVE_MS / 1000 * NS_PER_S)
+#define CRASH_GRACE_NS (2 * KMR_METADATA_REFRESH_MS / 1000 * NS_PER_S)
 
 struct store {
     const char *vm, *path;

@@ -9,7 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "core/answer.h"
+#include "core/ocf.h"
 #include "core/text.h"
 #include "hypervisor/monitor.h"
 #include "common/pidwatch.h"

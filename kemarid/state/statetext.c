@@ -98,7 +98,7 @@ void kmr_statetext_begin(char *text, const char *vm,
 void kmr_statetext_end(char *text)
 {
     kmr_statetext_add(text, "sum=%016" PRIx64 "\n",
-                      kmr_sum(KMR_SUM_START, text, strlen(text)));
+                      kmr_fnv1a(KMR_FNV1A_INIT, text, strlen(text)));
 }
 
 /* Each reader is false for a line that can't be right. */
@@ -132,7 +132,7 @@ static bool read_inst(const char *text, const char *prefix, const char *what,
 }
 
 static bool read_data(const char *text, const char *prefix,
-                      struct kmr_data *data)
+                      struct kmr_data_version *data)
 {
     char value[128];
     int in_sync;
@@ -186,10 +186,10 @@ static bool read_record(const char *text, const char *prefix,
     bool mode = false;
     const char *name = value;
 
-    if (good && kmr_text_begins(value, OWN_DISKS)) {
+    if (good && kmr_text_has_prefix(value, OWN_DISKS)) {
         record->own_disks = true;
         name += strlen(OWN_DISKS);
-    } else if (good && kmr_text_begins(value, RESERVED)) {
+    } else if (good && kmr_text_has_prefix(value, RESERVED)) {
         record->reserved = true;
         name += strlen(RESERVED);
     }
@@ -232,7 +232,7 @@ const char *kmr_statetext_read(const char *text, struct kmr_consensus *agreed,
     uint64_t number;
 
     if (!end || strtoull(end + 5, NULL, 16) !=
-                    kmr_sum(KMR_SUM_START, text, (size_t)(end + 1 - text))) {
+                    kmr_fnv1a(KMR_FNV1A_INIT, text, (size_t)(end + 1 - text))) {
         return "it is damaged";
     }
     if (!kmr_statetext_number(text, "", "version", &number) ||

@@ -45,7 +45,7 @@ static uint64_t nanoseconds(struct statx_timestamp time)
 
 static uint64_t add(uint64_t sum, uint64_t value)
 {
-    return kmr_sum(sum, &value, sizeof(value));
+    return kmr_fnv1a(sum, &value, sizeof(value));
 }
 
 static int stat_cached(int fd, const char *path, struct statx *ret_status)
@@ -70,14 +70,14 @@ struct kmr_imagestat kmr_imagewatch_stat(const char *path)
                           &disk);
         name = disk.id[0] ? disk.id : path;
         image.device = true;
-        image.id = kmr_sum(KMR_SUM_START, name, strlen(name));
+        image.id = kmr_fnv1a(KMR_FNV1A_INIT, name, strlen(name));
         image.stamp = add(image.id, disk.sectors);
         return image;
     }
     image.mtime_ns = nanoseconds(status.stx_mtime);
     image.ctime_ns = nanoseconds(status.stx_ctime);
     image.id =
-        add(add(KMR_SUM_START, status.stx_ino), nanoseconds(status.stx_btime));
+        add(add(KMR_FNV1A_INIT, status.stx_ino), nanoseconds(status.stx_btime));
     image.stamp = add(add(image.id, status.stx_size), image.mtime_ns);
     return image;
 }
@@ -87,14 +87,14 @@ static uint64_t inode_key(int fd, const char *path)
     struct statx status = { 0 };
 
     stat_cached(fd, path, &status);
-    return add(add(KMR_SUM_START, status.stx_ino),
+    return add(add(KMR_FNV1A_INIT, status.stx_ino),
                makedev(status.stx_dev_major, status.stx_dev_minor));
 }
 
 static uint64_t handle_key(const void *fsid, const struct file_handle *handle)
 {
-    return kmr_sum(kmr_sum(KMR_SUM_START, fsid, sizeof(fsid_t)),
-                   handle->f_handle, handle->handle_bytes);
+    return kmr_fnv1a(kmr_fnv1a(KMR_FNV1A_INIT, fsid, sizeof(fsid_t)),
+                     handle->f_handle, handle->handle_bytes);
 }
 
 /* Returns 0 if the file has no such name. */

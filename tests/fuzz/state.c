@@ -54,7 +54,7 @@ struct kmr_vm *kmr_shell_vm(struct kmr_shell *of, const char *name, bool create)
 void kmr_shell_step(struct kmr_vm *of, struct kmr_event *event)
 {
     check(kmr_text_is_uuid(event->id), "an instance without an id");
-    of->pair.phase = KMR_PHASE_SOLO;
+    of->pair.phase = KMR_PHASE_DEGRADED;
     kmr_text_set(of->pair.instance, sizeof(of->pair.instance), event->id);
 }
 
@@ -166,10 +166,10 @@ size_t LLVMFuzzerCustomMutator(uint8_t *data, size_t size, size_t max_size,
         at = size - 23;
     }
     snprintf(sum, sizeof(sum), "\nsum=%016" PRIx64 "\n",
-             kmr_sum(KMR_SUM_START, (char *)data, at + 1));
+             kmr_fnv1a(KMR_FNV1A_INIT, (char *)data, at + 1));
     data[at] = '\n';
     snprintf(sum, sizeof(sum), "\nsum=%016" PRIx64 "\n",
-             kmr_sum(KMR_SUM_START, (char *)data, at + 1));
+             kmr_fnv1a(KMR_FNV1A_INIT, (char *)data, at + 1));
     memcpy(data + at, sum, 22);
     return at + 22;
 }
@@ -218,7 +218,7 @@ static void write_seeds(const char *folder)
     strcpy(agreed->promised.id, UUID);
     strcpy(agreed->accepted.id, UUID);
     agreed->value = *record;
-    vm.pair.phase = KMR_PHASE_SOLO;
+    vm.pair.phase = KMR_PHASE_DEGRADED;
     vm.pair.want = KMR_WANT_PROMOTED;
     strcpy(vm.pair.instance, UUID);
     strcpy(vm.pair.down_id, UUID);

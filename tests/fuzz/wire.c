@@ -58,13 +58,13 @@ static void check_health(void)
     CHECK_TEXT(health.reason);
     CHECK_TEXT(health.sources);
     check(health.mced < KMR_MCED_COUNT, "mced");
-    check(health.colour < KMR_COLOUR_COUNT, "colour");
-    check(health.count <= KMR_SAID_MAX, "reports");
-    for (unsigned i = 0; i < KMR_SAID_MAX; i++) {
+    check(health.colour < KMR_COLOR_COUNT, "colour");
+    check(health.count <= KMR_HEALTH_LOG_MAX, "reports");
+    for (unsigned i = 0; i < KMR_HEALTH_LOG_MAX; i++) {
         CHECK_TEXT(health.said[i].scope);
         CHECK_TEXT(health.said[i].reason);
         check(health.said[i].verdict < KMR_VERDICT_COUNT, "verdict");
-        check(health.said[i].colour < KMR_COLOUR_COUNT, "its colour");
+        check(health.said[i].colour < KMR_COLOR_COUNT, "its colour");
         check(i < health.count || health.said[i].time_us == 0,
               "something of the message before");
     }
@@ -191,7 +191,7 @@ static void fill(struct kmr_msg *msg, enum kmr_msg_type type,
     fill_record(&msg->paxos.value);
     msg->health = &health;
     memset(&health, 0, sizeof(health));
-    health.colour = KMR_COLOUR_RED;
+    health.colour = KMR_COLOR_RED;
     strcpy(health.sources, "{\"mce:mce_record\":\"ok\"}");
     health.count = 2;
     strcpy(health.said[1].scope, "block:8:16");

@@ -15,9 +15,9 @@
 #define RESTART_MS 2000u /* a stop waits so long for a kemarid */
 
 static const enum kmr_event_type events[] = {
-    [SIM_START] = KMR_EVENT_START,     [SIM_STOP] = KMR_EVENT_STOP,
-    [SIM_PROMOTE] = KMR_EVENT_PROMOTE, [SIM_DEMOTE] = KMR_EVENT_DEMOTE,
-    [SIM_MIGRATE] = KMR_EVENT_MIGRATE, [SIM_ARRIVE] = KMR_EVENT_ARRIVE,
+    [SIM_START] = KMR_EVENT_START,        [SIM_STOP] = KMR_EVENT_STOP,
+    [SIM_PROMOTE] = KMR_EVENT_PROMOTE,    [SIM_DEMOTE] = KMR_EVENT_DEMOTE,
+    [SIM_MIGRATE] = KMR_EVENT_MIGRATE_TO, [SIM_ARRIVE] = KMR_EVENT_MIGRATE_FROM,
 };
 
 bool sim_is_busy(const struct sim *sim)
@@ -113,19 +113,19 @@ static int answer(struct sim *sim, unsigned n)
     case SIM_IDLE:
         break;
     case SIM_START:
-        return kmr_answer_start(pair, reason);
+        return kmr_ocf_start(pair, reason);
     case SIM_STOP:
-        return kmr_answer_stop(pair, reason);
+        return kmr_ocf_stop(pair, reason);
     case SIM_PROMOTE:
         return run->code != KMR_OCF_PENDING ? run->code
-                                            : kmr_answer_promote(pair, reason);
+                                            : kmr_ocf_promote(pair, reason);
     case SIM_DEMOTE:
-        return kmr_answer_demote(pair, reason);
+        return kmr_ocf_demote(pair, reason);
     case SIM_MIGRATE:
-        return kmr_answer_migrate(pair, run->owner,
+        return kmr_ocf_migrate_to(pair, run->owner,
                                   sim->node[sim->op.target].name, reason);
     case SIM_ARRIVE:
-        return kmr_answer_arrive(pair, reason);
+        return kmr_ocf_migrate_from(pair, reason);
     }
     return KMR_OCF_PENDING;
 }
@@ -144,7 +144,7 @@ void sim_answer_promote(struct sim *sim, unsigned n)
 static void half_time(struct sim *sim, unsigned n)
 {
     struct sim_run *run = &sim->op.run[n];
-    struct kmr_event event = { .type = KMR_EVENT_CLOSE };
+    struct kmr_event event = { .type = KMR_EVENT_HANDOVER_TIMEOUT };
     uint64_t left_ms = run->end_ms - run->half_ms;
 
     if ((run->action != SIM_DEMOTE && run->action != SIM_STOP) ||
@@ -153,7 +153,7 @@ static void half_time(struct sim *sim, unsigned n)
     }
     run->half_ms = 0;
     event.limit_ms = (uint32_t)(left_ms - left_ms / 4);
-    if (kmr_pair_handover_waits(&sim->node[n].pair)) {
+    if (kmr_pair_handover_pending(&sim->node[n].pair)) {
         sim_say(sim, "%s half of its time is over", sim->node[n].name);
         sim_step(sim, n, &event);
     }
@@ -189,7 +189,7 @@ static void out_of_time(struct sim *sim, unsigned n, uint8_t part)
 {
     struct sim_run *run = &sim->op.run[n];
     enum sim_action action = run->action;
-    struct kmr_event event = { .type = KMR_EVENT_MIGRATE };
+    struct kmr_event event = { .type = KMR_EVENT_MIGRATE_TO };
     /* A promote has to end also if it began among the faults. */
     bool hangs = action == SIM_PROMOTE && sim->now_ms > run->asked_ms + CALM_MS;
 

@@ -86,8 +86,8 @@ void sim_alone_probe(struct sim *sim, uint8_t part)
     for (unsigned n = 0; n < sim->nodes; n++) {
         op->ban_ms[n] = 0;
         if (in(part, n) && sim->node[n].kemarid) {
-            op->role[n] = kmr_answer_monitor(&sim->node[n].pair, true,
-                                             reason) == KMR_OCF_NOT_RUNNING
+            op->role[n] = kmr_ocf_monitor(&sim->node[n].pair, true, reason) ==
+                                  KMR_OCF_NOT_RUNNING
                               ? SIM_STOPPED
                               : SIM_STARTED;
             op->failed[n] = false;
@@ -165,7 +165,7 @@ static void watch(struct sim *sim, uint8_t part, unsigned n)
     char reason[KMR_REASON_MAX];
 
     if (node->kemarid &&
-        kmr_answer_monitor(&node->pair, false, reason) != KMR_OCF_SUCCESS) {
+        kmr_ocf_monitor(&node->pair, false, reason) != KMR_OCF_SUCCESS) {
         sim_say(sim, "Pacemaker: it does not run on %s (%s)", node->name,
                 reason);
         op->failed[n] = true;

@@ -174,14 +174,14 @@ void sim_poll(struct sim *sim, unsigned n)
 
     node->poll_ms =
         sim->now_ms + (node->pair.phase == KMR_PHASE_SYNCING ? 500 : 5000);
-    if (!node->mute && node->pair.order == KMR_ORDER_NONE &&
+    if (!node->mute && node->pair.order == KMR_COMMAND_NONE &&
         node->pair.phase != KMR_PHASE_ADOPTING &&
-        kmr_life_goes_on(&node->life) &&
+        kmr_process_is_active(&node->life) &&
         inst->generation == node->pair.engine_generation) {
         hear_now(sim, n, node->qemu);
     }
-    if (!node->mute && node->pair.order == KMR_ORDER_NONE &&
-        kmr_life_goes_on(&node->life)) {
+    if (!node->mute && node->pair.order == KMR_COMMAND_NONE &&
+        kmr_process_is_active(&node->life)) {
         hear_guest(sim, n, node->qemu);
     }
 }
@@ -284,9 +284,9 @@ void sim_repl_changed(struct sim *sim)
 
 /* ---- orders ---- */
 
-static bool is_for_storage(enum kmr_order order)
+static bool is_for_storage(enum kmr_command order)
 {
-    return order == KMR_ORDER_RESERVE || order == KMR_ORDER_CUT_OFF;
+    return order == KMR_COMMAND_RESERVE || order == KMR_COMMAND_PREEMPT;
 }
 
 bool sim_reserve(struct sim *sim, int index, uint64_t generation)
@@ -304,10 +304,10 @@ void sim_order(struct sim *sim, unsigned n, const struct kmr_effect *effect)
     struct sim_command *command = &node->command;
 
     sim_say(sim, "%s order: %s i%u (%u)", node->name,
-            kmr_order_text(effect->order), sim_uuid_number(effect->id),
+            kmr_command_text(effect->order), sim_uuid_number(effect->id),
             (unsigned)effect->generation);
-    if (effect->order == KMR_ORDER_CREATE_PRIMARY ||
-        effect->order == KMR_ORDER_CREATE_STANDBY) {
+    if (effect->order == KMR_COMMAND_CREATE_PRIMARY ||
+        effect->order == KMR_COMMAND_CREATE_STANDBY) {
         sim_start_qemu(sim, n, effect);
         return;
     }
@@ -322,7 +322,7 @@ void sim_order(struct sim *sim, unsigned n, const struct kmr_effect *effect)
     command->peer = sim_inst_index(sim, effect->peer);
     command->outcome = (uint8_t)sim_luck(sim, n);
     command->at_ms = sim->now_ms + sim_delay(sim, 1, 8);
-    if (sim->faults.handover_fails && effect->order == KMR_ORDER_HANDOVER) {
+    if (sim->faults.handover_fails && effect->order == KMR_COMMAND_HANDOVER) {
         sim->faults.handover_fails = false;
         command->outcome = SIM_FAILS;
     }
@@ -403,7 +403,7 @@ void sim_release_up_to(struct sim *sim, int index, uint32_t number)
 }
 
 /* False: refused. */
-static bool execute(struct sim *sim, enum kmr_order order, int index,
+static bool execute(struct sim *sim, enum kmr_command order, int index,
                     uint64_t generation, int peer)
 {
     struct sim_inst *inst = &sim->insts[index];
@@ -414,10 +414,10 @@ static bool execute(struct sim *sim, enum kmr_order order, int index,
         return false;
     }
     switch (order) {
-    case KMR_ORDER_RESERVE:
-    case KMR_ORDER_CUT_OFF:
+    case KMR_COMMAND_RESERVE:
+    case KMR_COMMAND_PREEMPT:
         return sim_reserve(sim, index, generation);
-    case KMR_ORDER_PREPARE:
+    case KMR_COMMAND_PREPARE:
         if (!newer || inst->role != KMR_ENGINE_ROLE_NONE || inst->ran) {
             return false;
         }
@@ -426,10 +426,10 @@ static bool execute(struct sim *sim, enum kmr_order order, int index,
         inst->state = KMR_ENGINE_PREPARING;
         inst->peer = peer;
         return true;
-    case KMR_ORDER_SYNC:
+    case KMR_COMMAND_SYNC:
         return start_sync(sim, index, generation, peer);
-    case KMR_ORDER_CONFIRM:
-        if (!newer || !primary || inst->state != KMR_ENGINE_IN_STEP) {
+    case KMR_COMMAND_CONFIRM:
+        if (!newer || !primary || inst->state != KMR_ENGINE_IN_SYNC) {
             return false;
         }
         inst->generation = generation;
@@ -437,7 +437,7 @@ static bool execute(struct sim *sim, enum kmr_order order, int index,
         sim_news(sim, index, KMR_ENGINE_PROTECTED, false);
         sim_release_up_to(sim, index, inst->acked);
         return true;
-    case KMR_ORDER_RELEASE:
+    case KMR_COMMAND_RELEASE:
         if (!newer || !primary || is_only_prepared(inst)) {
             return false;
         }
@@ -455,9 +455,9 @@ static bool execute(struct sim *sim, enum kmr_order order, int index,
         inst->work_ms = sim->now_ms + sim_delay(sim, 5, 100);
         sim_news(sim, index, KMR_ENGINE_NONE, false);
         return true;
-    case KMR_ORDER_TAKEOVER:
+    case KMR_COMMAND_TAKEOVER:
         if (!newer || inst->role != KMR_ENGINE_ROLE_STANDBY ||
-            (inst->state != KMR_ENGINE_SYNCHRONISED &&
+            (inst->state != KMR_ENGINE_SYNCHRONIZED &&
              inst->state != KMR_ENGINE_PRIMARY_LOST)) {
             return false;
         }
@@ -468,7 +468,7 @@ static bool execute(struct sim *sim, enum kmr_order order, int index,
         inst->run_ms = sim->now_ms + sim_delay(sim, 5, 100);
         sim_check_resume(sim, index);
         return true;
-    case KMR_ORDER_HANDOVER:
+    case KMR_COMMAND_HANDOVER:
         if (!newer || !primary || inst->state != KMR_ENGINE_PROTECTED) {
             return false;
         }
@@ -478,28 +478,28 @@ static bool execute(struct sim *sim, enum kmr_order order, int index,
         inst->frozen = true;
         inst->work_ms = sim->now_ms + 1;
         return true;
-    case KMR_ORDER_RETRY:
-    case KMR_ORDER_REPORT:
+    case KMR_COMMAND_RETRY_IO:
+    case KMR_COMMAND_REPORT_IO:
         if (!newer || inst->role == KMR_ENGINE_ROLE_STANDBY || inst->frozen) {
             return false;
         }
         inst->generation = generation;
         return inst->run != KMR_RUN_IO_ERROR || sim_resume(sim, index);
-    case KMR_ORDER_RESTART:
+    case KMR_COMMAND_RESTART:
         if (!newer || !sim_resume(sim, index)) {
             return false;
         }
         inst->generation = generation;
         return true;
-    case KMR_ORDER_DUMP:
+    case KMR_COMMAND_DUMP:
         return true;
-    case KMR_ORDER_SHUTDOWN:
+    case KMR_COMMAND_SHUTDOWN:
         inst->powers_off = inst->guest && !sim_chance(sim, 15);
         return true;
-    case KMR_ORDER_QUERY:
-    case KMR_ORDER_NONE:
-    case KMR_ORDER_CREATE_PRIMARY:
-    case KMR_ORDER_CREATE_STANDBY:
+    case KMR_COMMAND_QUERY:
+    case KMR_COMMAND_NONE:
+    case KMR_COMMAND_CREATE_PRIMARY:
+    case KMR_COMMAND_CREATE_STANDBY:
         return true;
     }
     return false;
@@ -508,9 +508,9 @@ static bool execute(struct sim *sim, enum kmr_order order, int index,
 void sim_execute_late(struct sim *sim, unsigned n, const struct sim_later *it)
 {
     sim_say(sim, "%s (an order fires late: %s)", sim->node[n].name,
-            kmr_order_text(it->order));
-    if (it->order == KMR_ORDER_CREATE_PRIMARY ||
-        it->order == KMR_ORDER_CREATE_STANDBY) {
+            kmr_command_text(it->order));
+    if (it->order == KMR_COMMAND_CREATE_PRIMARY ||
+        it->order == KMR_COMMAND_CREATE_STANDBY) {
         sim_create_qemu(sim, n, it->a, it->order, it->peer);
     } else {
         execute(sim, it->order, it->a, it->generation, it->peer);
@@ -524,11 +524,11 @@ void sim_command_due(struct sim *sim, unsigned n)
     struct kmr_event event = { .type = KMR_EVENT_DONE };
     bool good = false;
 
-    node->command.order = KMR_ORDER_NONE;
-    if (command.order == KMR_ORDER_QUERY &&
-        node->life.stage == KMR_LIFE_SOUGHT) {
-        sim_live(sim, n, KMR_LIFE_LOOKED);
-        if (node->life.stage == KMR_LIFE_NONE) {
+    node->command.order = KMR_COMMAND_NONE;
+    if (command.order == KMR_COMMAND_QUERY &&
+        node->life.stage == KMR_PROCESS_SEARCHING) {
+        sim_live(sim, n, KMR_PROCESS_EVENT_SEARCHED);
+        if (node->life.stage == KMR_PROCESS_NONE) {
             return; /* it was never there */
         }
     }
@@ -537,7 +537,7 @@ void sim_command_due(struct sim *sim, unsigned n)
                        command.peer);
     }
     if (good && command.outcome == SIM_WELL &&
-        command.order == KMR_ORDER_QUERY) {
+        command.order == KMR_COMMAND_QUERY) {
         hear_now(sim, n, command.inst);
     }
     event.order = command.order;
@@ -548,8 +548,9 @@ void sim_command_due(struct sim *sim, unsigned n)
     kmr_text_set(event.reason, sizeof(event.reason),
                  event.flag ? "" : "QEMU says no");
     sim_step(sim, n, &event);
-    if (command.order == KMR_ORDER_RETRY || command.order == KMR_ORDER_REPORT ||
-        command.order == KMR_ORDER_RESTART) {
+    if (command.order == KMR_COMMAND_RETRY_IO ||
+        command.order == KMR_COMMAND_REPORT_IO ||
+        command.order == KMR_COMMAND_RESTART) {
         sim_ask_guest(sim, n);
     }
 }

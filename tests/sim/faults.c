@@ -26,7 +26,7 @@ bool sim_may_lose_state_file(const struct sim *sim, unsigned n)
              agreed->record.generation == 0 ||
              sim_generation_index(agreed->record.generation) != sim->newest ||
              sim->node[m].disk.record.generation != agreed->record.generation ||
-             !kmr_consensus_votes(agreed))) {
+             !kmr_consensus_is_voter(agreed))) {
             return false;
         }
     }
@@ -82,10 +82,10 @@ static void cut_repl(struct sim *sim)
 }
 
 /* What kemari-mced says of a node is heard by every kemarid. */
-static void colour(struct sim *sim, unsigned n, enum kmr_colour colour)
+static void colour(struct sim *sim, unsigned n, enum kmr_color colour)
 {
     sim->node[n].colour = colour;
-    sim_say(sim, "%s is %s", sim->node[n].name, kmr_colour_text(colour));
+    sim_say(sim, "%s is %s", sim->node[n].name, kmr_color_text(colour));
     for (unsigned m = 0; m < sim->nodes; m++) {
         sim_tell_health(sim, m, n);
     }
@@ -122,8 +122,7 @@ void sim_fault(struct sim *sim)
         return;
     }
     if (sim->faults.health && sim_chance(sim, 30)) {
-        colour(sim, n,
-               (enum kmr_colour)(KMR_COLOUR_GREEN + sim_random(sim, 3)));
+        colour(sim, n, (enum kmr_color)(KMR_COLOR_GREEN + sim_random(sim, 3)));
         return;
     }
     switch (sim_random(sim, 16)) {

@@ -52,8 +52,8 @@ int sim_msg_new(struct sim *sim, unsigned n, struct kmr_msg *msg)
     int index = new_slot(sim);
     struct sim_msg *it = &sim->pool[index];
     uint16_t version =
-        kmr_group_speaks(&node->group,
-                         (uint16_t)(KMR_WIRE_VERSION + node->newer));
+        kmr_group_wire_version(&node->group,
+                               (uint16_t)(KMR_WIRE_VERSION + node->newer));
 
     kmr_text_set(msg->node, sizeof(msg->node), node->name);
     msg->boot = node->boot;
@@ -128,7 +128,7 @@ void sim_send_status(struct sim *sim, unsigned n)
 {
     struct sim_node *node = &sim->node[n];
     bool written =
-        node->has_file && kmr_text_same(node->disk.id, node->pair.agreed.id);
+        node->has_file && kmr_text_equal(node->disk.id, node->pair.agreed.id);
     static struct kmr_pair_status status; /* large */
     struct kmr_msg msg = {
         .type = KMR_MSG_STATUS,
@@ -319,14 +319,14 @@ void sim_tell_health(struct sim *sim, unsigned n, unsigned m)
 }
 
 static void tell_pair(struct sim *sim, unsigned n,
-                      const struct kmr_news_item *item)
+                      const struct kmr_change *item)
 {
     struct sim_node *node = &sim->node[n];
     uint32_t nodeid = node->group.members[item->member].nodeid;
     const struct kmr_pair_status *view = NULL;
     struct kmr_event event;
 
-    if (item->type == KMR_NEWS_LEFT) {
+    if (item->type == KMR_CHANGE_LEFT) {
         node->said[nodeid - 1].vm[0] = '\0';
     } else if (nodeid != 0 && node->said[nodeid - 1].vm[0]) {
         view = &node->said[nodeid - 1];
@@ -335,12 +335,13 @@ static void tell_pair(struct sim *sim, unsigned n,
         return;
     }
     sim_step(sim, n, &event);
-    if (item->type == KMR_NEWS_PEER && sim->faults.health) {
+    if (item->type == KMR_CHANGE_PEER && sim->faults.health) {
         sim_tell_health(sim, n, nodeid - 1);
     }
 }
 
-static void tell_all(struct sim *sim, unsigned n, const struct kmr_news *news)
+static void tell_all(struct sim *sim, unsigned n,
+                     const struct kmr_changes *news)
 {
     for (unsigned i = 0; i < news->count; i++) {
         tell_pair(sim, n, &news->list[i]);
@@ -352,10 +353,10 @@ static void got_quorum(struct sim *sim, unsigned n, uint8_t mask)
     uint32_t nodeids[SIM_NODES];
     unsigned count = list(mask, nodeids);
     bool quorate = sim->nodes == 2 ? count != 0 : count > sim->nodes / 2;
-    struct kmr_news news;
+    struct kmr_changes news;
 
-    kmr_group_quorum(&sim->node[n].group, quorate, nodeids, count,
-                     count != 0 ? sim->nodes : 0, sim->now_ms, &news);
+    kmr_group_set_quorum(&sim->node[n].group, quorate, nodeids, count,
+                         count != 0 ? sim->nodes : 0, sim->now_ms, &news);
     tell_all(sim, n, &news);
 }
 
@@ -364,10 +365,10 @@ static void got_members(struct sim *sim, unsigned n, uint8_t mask)
     struct kmr_group *group = &sim->node[n].group;
     uint32_t nodeids[SIM_NODES];
     unsigned count = list(mask, nodeids);
-    struct kmr_news news;
+    struct kmr_changes news;
 
-    kmr_group_members(group, nodeids, count, sim->now_ms, sim->now_ms * 1000,
-                      &news);
+    kmr_group_set_members(group, nodeids, count, sim->now_ms,
+                          sim->now_ms * 1000, &news);
     tell_all(sim, n, &news);
     sim_beats_changed(sim);
     if (group->joined) {
@@ -379,23 +380,23 @@ static void got_status(struct sim *sim, unsigned n, struct kmr_member *member,
                        const struct kmr_msg *msg)
 {
     struct sim_node *node = &sim->node[n];
-    struct kmr_news_item peer = {
-        .type = KMR_NEWS_PEER,
+    struct kmr_change peer = {
+        .type = KMR_CHANGE_PEER,
         .member = (unsigned)(member - node->group.members),
     };
     struct kmr_event event;
-    struct kmr_news news;
+    struct kmr_changes news;
 
-    kmr_group_heard(member, msg, sim->now_ms);
+    kmr_group_status_begin(member, msg, sim->now_ms);
     node->said[member->nodeid - 1] = msg->pairs[0];
     if (member->nodeid != node->group.nodeid) {
-        kmr_message_record(&msg->pairs[0], msg->node, &event);
+        kmr_message_to_record_event(&msg->pairs[0], msg->node, &event);
         sim_step(sim, n, &event);
     }
     if (member->heard) {
         tell_pair(sim, n, &peer);
     } else {
-        kmr_group_told(&node->group, member, &news);
+        kmr_group_status_end(&node->group, member, &news);
         tell_all(sim, n, &news);
     }
 }
@@ -421,7 +422,7 @@ static void got_msg(struct sim *sim, unsigned n, const struct sim_msg *it,
         got_status(sim, n, member, &msg);
         return;
     }
-    if (direct && !kmr_group_knows(member, msg.boot)) {
+    if (direct && !kmr_group_accepts_datagram(member, msg.boot)) {
         return;
     }
     if (msg.type == KMR_MSG_PAXOS) {
@@ -430,7 +431,7 @@ static void got_msg(struct sim *sim, unsigned n, const struct sim_msg *it,
                 (unsigned)msg.paxos.generation, msg.paxos.ballot.round,
                 sim_uuid_number(msg.paxos.ballot.id));
     }
-    if (kmr_message_event(&msg, sim->node[n].name, &event)) {
+    if (kmr_message_to_event(&msg, sim->node[n].name, &event)) {
         sim_step(sim, n, &event);
     }
 }
@@ -463,18 +464,18 @@ void sim_beats(struct sim *sim, unsigned n, unsigned who, bool heard)
 {
     struct kmr_group *group = &sim->node[n].group;
     const struct kmr_member *member = kmr_group_by_id(group, NODEID(who));
-    enum kmr_beats beats = heard ? KMR_BEATS_HEARD : KMR_BEATS_MISSED;
-    struct kmr_news news;
+    enum kmr_reachability beats = heard ? KMR_REACH_DIRECT : KMR_REACH_LOST;
+    struct kmr_changes news;
     bool any = heard;
 
     for (unsigned m = 0; m < sim->nodes; m++) {
         any |= m != n && m != who && reaches(sim, n, m) && sim->node[m].kemarid;
     }
     if (any && member && member->present && member->beats != beats &&
-        (heard || member->beats == KMR_BEATS_HEARD)) {
+        (heard || member->beats == KMR_REACH_DIRECT)) {
         sim_say(sim, "%s %s %s", sim->node[n].name, heard ? "hears" : "misses",
                 sim->node[who].name);
-        kmr_group_beats(group, NODEID(who), beats, &news);
+        kmr_group_set_reachability(group, NODEID(who), beats, &news);
         tell_all(sim, n, &news);
     }
 }
@@ -536,10 +537,10 @@ void sim_fenced(struct sim *sim, unsigned n, unsigned who)
 
     sim_say(sim, "%s is told that %s was fenced%s", sim->node[n].name,
             sim->node[who].name,
-            fencing == KMR_FENCING_COUNTS  ? ""
-            : fencing == KMR_FENCING_WAITS ? ", and still sees it"
-                                           : ": its boot before this one");
-    if (fencing == KMR_FENCING_COUNTS) {
+            fencing == KMR_FENCING_EFFECTIVE  ? ""
+            : fencing == KMR_FENCING_DEFERRED ? ", and still sees it"
+                                              : ": its boot before this one");
+    if (fencing == KMR_FENCING_EFFECTIVE) {
         kmr_text_set(event.node, sizeof(event.node), sim->node[who].name);
         sim_step(sim, n, &event);
     }

@@ -53,7 +53,7 @@ static const char *under_qemu(struct sim *sim, unsigned n)
                                .damage = KMR_DAMAGE_WRITTEN,
                                .reason = "its image is damaged" };
 
-    if (!node->kemarid || node->life.stage != KMR_LIFE_THERE ||
+    if (!node->kemarid || node->life.stage != KMR_PROCESS_ACTIVE ||
         !kmr_pair_replica_is_open(&node->pair)) {
         return NULL;
     }
@@ -195,7 +195,7 @@ static void answer_discard(struct sim *sim, unsigned n, uint16_t source)
     const struct sim_image *image = &node->replica.image;
     struct kmr_metadata meta = kmr_pair_source(&node->pair);
 
-    if (kmr_pair_choice_refusal(&node->pair) ||
+    if (kmr_pair_discard_refusal(&node->pair) ||
         kmr_relation_allows_copy(
             kmr_replica_compare(&meta, &node->pair.disks.replica))) {
         return;
@@ -236,7 +236,7 @@ static void answer_boot(struct sim *sim)
         const struct sim_image *image = &node->replica.image,
                                *chosen = &sim->node[best].replica.image;
 
-        if (!kmr_gate_is_of_data(kmr_pair_may_boot(&node->pair))) {
+        if (!kmr_blocker_is_data_error(kmr_pair_may_boot(&node->pair))) {
             return;
         }
         all &= is_certain(node);
@@ -256,7 +256,7 @@ static void answer_boot(struct sim *sim)
     for (unsigned n = 0; n < sim->nodes; n++) {
         consent(&sim->node[n].replica);
     }
-    sim_event(sim, best, KMR_EVENT_FORCE, false);
+    sim_event(sim, best, KMR_EVENT_FORCE_BOOT, false);
 }
 
 static bool stores_are_idle(const struct sim *sim)

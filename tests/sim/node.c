@@ -39,8 +39,8 @@ static void snapshot(const struct sim_node *node, struct sim_disk *ret)
     ret->seen_epoch = node->pair.disks.seen_epoch;
     strcpy(ret->last_peer, node->pair.disks.last_node);
     memcpy(ret->late, node->life.late, sizeof(ret->late));
-    ret->pid = node->qemu >= 0 && (node->life.stage == KMR_LIFE_PAUSED ||
-                                   node->life.stage == KMR_LIFE_THERE);
+    ret->pid = node->qemu >= 0 && (node->life.stage == KMR_PROCESS_PAUSED ||
+                                   node->life.stage == KMR_PROCESS_ACTIVE);
 }
 
 static void write_begins(struct sim *sim, unsigned n)
@@ -62,7 +62,7 @@ static void empty_outbox(struct sim *sim, unsigned n, uint64_t ticket,
 {
     uintptr_t msg;
 
-    while (kmr_outbox_take(&sim->node[n].outbox, ticket, &msg)) {
+    while (kmr_vote_queue_pop(&sim->node[n].outbox, ticket, &msg)) {
         if (good) {
             sim_send(sim, n, (int)msg);
         } else {
@@ -90,7 +90,7 @@ void sim_written(struct sim *sim, unsigned n)
         node->disk = node->next;
         node->has_file = true;
         empty_outbox(sim, n, ticket, true);
-        kmr_life_written(&node->life, ticket, sim->now_ms);
+        kmr_process_write_done(&node->life, ticket, sim->now_ms);
     }
     if (node->queued) {
         write_begins(sim, n);
@@ -117,11 +117,11 @@ static void state_write(struct sim *sim, unsigned n)
             write_begins(sim, n);
         }
     }
-    kmr_outbox_handed(&node->outbox, node->ticket);
-    kmr_life_handed(&node->life, node->ticket);
+    kmr_vote_queue_set_ticket(&node->outbox, node->ticket);
+    kmr_process_write_submitted(&node->life, node->ticket);
     if (!node->writing) {
         empty_outbox(sim, n, node->ticket, true);
-        kmr_life_written(&node->life, node->ticket, sim->now_ms);
+        kmr_process_write_done(&node->life, node->ticket, sim->now_ms);
     }
 }
 
@@ -133,7 +133,7 @@ static void say(struct sim *sim, unsigned n, const struct kmr_effect *effect)
     struct kmr_msg msg;
     int index;
 
-    kmr_message_of(&node->pair, effect, &msg);
+    kmr_message_from_effect(&node->pair, effect, &msg);
     if (effect->type == KMR_EFFECT_DEATH) {
         int inst = sim_inst_index(sim, effect->id);
 
@@ -146,7 +146,7 @@ static void say(struct sim *sim, unsigned n, const struct kmr_effect *effect)
     index = sim_msg_new(sim, n, &msg);
     if (!effect->durable) {
         sim_send(sim, n, index);
-    } else if (!kmr_outbox_add(&node->outbox, (uintptr_t)index)) {
+    } else if (!kmr_vote_queue_push(&node->outbox, (uintptr_t)index)) {
         sim_fail(sim, "%s: too many messages wait for its disk", node->name);
         sim_msg_drop(sim, index);
     }
@@ -158,16 +158,16 @@ static void do_effect(struct sim *sim, unsigned n,
     struct sim_node *node = &sim->node[n];
 
     switch (effect->type) {
-    case KMR_EFFECT_ORDER:
+    case KMR_EFFECT_COMMAND:
         sim_order(sim, n, effect);
         break;
     case KMR_EFFECT_KILL:
-        sim_live(sim, n, KMR_LIFE_KILL);
+        sim_live(sim, n, KMR_PROCESS_EVENT_KILL);
         break;
     case KMR_EFFECT_STORE:
         sim_store_ask(sim, n);
         break;
-    case KMR_EFFECT_SEND:
+    case KMR_EFFECT_PAXOS:
     case KMR_EFFECT_DEATH:
     case KMR_EFFECT_FROZEN:
     case KMR_EFFECT_INVITE:
@@ -178,12 +178,12 @@ static void do_effect(struct sim *sim, unsigned n,
     case KMR_EFFECT_TAKEOVER:
         say(sim, n, effect);
         break;
-    case KMR_EFFECT_MOVED:
+    case KMR_EFFECT_TRANSITION:
         sim_say(sim, "%s %s -> %s (%s)", node->name,
                 kmr_phase_text(effect->from), kmr_phase_text(effect->to),
                 effect->reason);
         break;
-    case KMR_EFFECT_NOTE:
+    case KMR_EFFECT_LOG:
         sim_say(sim, "%s %s", node->name, effect->reason);
         break;
     case KMR_EFFECT_PERSIST:
@@ -204,7 +204,7 @@ void sim_step(struct sim *sim, unsigned n, struct kmr_event *event)
     struct sim_node *node = &sim->node[n];
     enum kmr_phase phase = node->pair.phase;
     enum kmr_want want = node->pair.want;
-    enum kmr_run run = node->pair.trouble.run;
+    enum kmr_run_state run = node->pair.trouble.run;
 
     event->now_ms = sim->now_ms;
     sim_uuid(sim, event->fresh);
@@ -220,7 +220,7 @@ void sim_step(struct sim *sim, unsigned n, struct kmr_event *event)
          node->status_ms > sim->now_ms + STATUS_SOON_MS)) {
         node->status_ms = sim->now_ms + STATUS_SOON_MS;
     }
-    if (node->leave_ms != 0 && kmr_pair_left(&node->pair)) {
+    if (node->leave_ms != 0 && kmr_pair_has_left(&node->pair)) {
         node->leave_ms = sim->now_ms;
     }
     sim_answer_promote(sim, n);
@@ -290,7 +290,7 @@ void sim_kemarid_stop(struct sim *sim, unsigned n)
         node->has_file = true;
     }
     node->writing = node->queued = false;
-    kmr_outbox_handed(&node->outbox, node->ticket + 1);
+    kmr_vote_queue_set_ticket(&node->outbox, node->ticket + 1);
     empty_outbox(sim, n, UINT64_MAX, false);
     for (unsigned i = 0; i < node->out_count; i++) {
         sim_msg_drop(sim, node->out[i]);
@@ -318,7 +318,7 @@ void sim_kemarid_stop(struct sim *sim, unsigned n)
     }
     memset(&node->virt, 0, sizeof(node->virt));
     memset(&node->life, 0, sizeof(node->life));
-    if (node->command.order != KMR_ORDER_NONE && !node->command.hangs) {
+    if (node->command.order != KMR_COMMAND_NONE && !node->command.hangs) {
         may_come_late(sim, n,
                       (struct sim_later){ .a = node->command.inst,
                                           .order = node->command.order,
@@ -326,7 +326,7 @@ void sim_kemarid_stop(struct sim *sim, unsigned n)
                                               node->command.generation,
                                           .peer = node->command.peer });
     }
-    node->command.order = KMR_ORDER_NONE;
+    node->command.order = KMR_COMMAND_NONE;
     node->news_count = 0;
     node->group.joined = false;
     node->status_ms = node->poll_ms = 0;
@@ -365,8 +365,8 @@ static void load(struct sim *sim, unsigned n)
         inst = sim_inst_index(sim, disk->instance);
         pid = disk->pid;
         if (node->has_unsaved) {
-            kmr_life_recall(&node->life, &node->unsaved, disk->writes,
-                            disk->instance);
+            kmr_process_restore(&node->life, &node->unsaved, disk->writes,
+                                disk->instance);
         }
         if (node->life.unsaved) {
             node->pair.want = node->pid_want;

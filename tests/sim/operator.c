@@ -184,7 +184,7 @@ static int32_t score(const struct sim *sim, uint8_t part, unsigned n)
     if (sim->op.sight[n] != 0) {
         return sim->op.sight[n] == SIGHT_OLD ? sim->op.old[n] : KMR_SCORE_NONE;
     }
-    return kmr_answer_score(&sim->node[n].pair);
+    return kmr_ocf_promotion_score(&sim->node[n].pair);
 }
 
 /* A new DC: what it knows of the scores is what attrd happens to have. */
@@ -195,7 +195,7 @@ static void elections(struct sim *sim, uint8_t part)
 
     op->part = part;
     for (unsigned n = 0; n < sim->nodes; n++) {
-        int32_t its = kmr_answer_score(&sim->node[n].pair);
+        int32_t its = kmr_ocf_promotion_score(&sim->node[n].pair);
 
         if (op->sight[n] == 0 && sim_chance(sim, its > 0 ? 10 : 1)) {
             op->old[n] = its;
@@ -259,7 +259,7 @@ static bool monitor(struct sim *sim, unsigned n)
     if (op->role[n] == SIM_STOPPED || !sim->node[n].kemarid) {
         return false;
     }
-    code = kmr_answer_monitor(&sim->node[n].pair, false, reason);
+    code = kmr_ocf_monitor(&sim->node[n].pair, false, reason);
     is = code == KMR_OCF_RUNNING_PROMOTED || code == KMR_OCF_DEGRADED_PROMOTED;
     if (code != KMR_OCF_NOT_RUNNING && is == should) {
         op->wrong[n] = 0;

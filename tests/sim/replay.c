@@ -24,7 +24,7 @@ static void show(const struct kmr_pair *before, const struct kmr_event *event,
         printf(" %s", kmr_engine_text(event->engine));
     }
     if (event->type == KMR_EVENT_DONE) {
-        printf(" (%s)%s", kmr_order_text(event->order),
+        printf(" (%s)%s", kmr_command_text(event->order),
                event->flag ? "" : ", not well");
     }
     printf("%s%s\n", event->reason[0] ? ": " : "", event->reason);
@@ -32,11 +32,11 @@ static void show(const struct kmr_pair *before, const struct kmr_event *event,
         const struct kmr_effect *effect = &effects->list[i];
 
         printf("              %s", kmr_effect_text(effect->type));
-        if (effect->type == KMR_EFFECT_ORDER) {
-            printf(" %s", kmr_order_text(effect->order));
-        } else if (effect->type == KMR_EFFECT_SEND) {
+        if (effect->type == KMR_EFFECT_COMMAND) {
+            printf(" %s", kmr_command_text(effect->order));
+        } else if (effect->type == KMR_EFFECT_PAXOS) {
             printf(" %s", kmr_paxos_text(effect->paxos.kind));
-        } else if (effect->type == KMR_EFFECT_MOVED ||
+        } else if (effect->type == KMR_EFFECT_TRANSITION ||
                    effect->type == KMR_EFFECT_BUG) {
             printf(" %s -> %s", kmr_phase_text(effect->from),
                    kmr_phase_text(effect->to));

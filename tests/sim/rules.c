@@ -35,7 +35,8 @@ static uint64_t sum_record(const struct kmr_record *record)
     so_far = sum(so_far, &record->mode, sizeof(record->mode));
     so_far = sum(so_far, &record->own_disks, sizeof(record->own_disks));
     so_far = sum(so_far, &record->reserved, sizeof(record->reserved));
-    so_far = sum(so_far, &record->data, offsetof(struct kmr_data, in_sync));
+    so_far =
+        sum(so_far, &record->data, offsetof(struct kmr_data_version, in_sync));
     so_far = sum_inst(so_far, &record->owner);
     so_far = sum_inst(so_far, &record->standby);
     for (unsigned i = 0; i < KMR_EARLIER_MAX; i++) {
@@ -54,7 +55,7 @@ static uint64_t sum_record(const struct kmr_record *record)
 static void check_phase(struct sim *sim, unsigned n)
 {
     const struct kmr_pair *pair = &sim->node[n].pair;
-    const char *wrong = kmr_phase_wrong(pair);
+    const char *wrong = kmr_phase_check_invariant(pair);
 
     if (wrong) {
         sim_fail(sim, "rule 11: %s is %s, and %s", sim->node[n].name,
@@ -134,7 +135,8 @@ static void check_dead(struct sim *sim, unsigned n, const struct kmr_inst *inst)
  */
 static bool may_end(const struct kmr_pair *pair, const struct kmr_event *event)
 {
-    return pair->want == KMR_WANT_STOPPED || event->type == KMR_EVENT_CLOSE ||
+    return pair->want == KMR_WANT_STOPPED ||
+           event->type == KMR_EVENT_HANDOVER_TIMEOUT ||
            (event->type == KMR_EVENT_DEMOTE && !event->flag);
 }
 
@@ -211,7 +213,7 @@ void sim_check_step(struct sim *sim, unsigned n, const struct kmr_event *event,
         sim_fail(sim, "rule 6: %s: %u effects", node->name, did->count);
     }
     for (unsigned i = 0; i < did->count && i < KMR_EFFECTS_MAX; i++) {
-        if (did->list[i].type == KMR_EFFECT_MOVED) {
+        if (did->list[i].type == KMR_EFFECT_TRANSITION) {
             check_end(sim, n, event, &did->list[i]);
         }
     }

@@ -26,11 +26,11 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "core/answer.h"
+#include "core/ocf.h"
 #include "core/group.h"
-#include "core/life.h"
+#include "core/process.h"
 #include "core/message.h"
-#include "core/outbox.h"
+#include "core/vote_queue.h"
 #include "core/pair.h"
 #include "core/text.h"
 
@@ -76,8 +76,8 @@ struct sim_inst {
     uint64_t generation;
     int peer; /* that it was prepared for; -1 */
     bool guest, frozen, hold, shut, confirmed, powers_off;
-    enum kmr_run run, carried_run, have_run; /* in worlds with trouble */
-    int link;                                /* the stream's other end; -1 */
+    enum kmr_run_state run, carried_run, have_run; /* in worlds with trouble */
+    int link;          /* the stream's other end; -1 */
     uint64_t carry_ms; /* a checkpoint arrives at the standby then; 0: none */
     uint64_t ack_ms;   /* its acknowledgement arrives then; 0 */
     uint64_t acks;     /* that did */
@@ -138,7 +138,7 @@ struct sim_later {
     enum sim_later_kind kind;
     uint64_t at_ms;
     int a;
-    enum kmr_order order;
+    enum kmr_command order;
     uint64_t generation;
     int peer;
 };
@@ -213,11 +213,11 @@ struct sim_disk {
     uint64_t seen_instance, seen_epoch;
     bool pid; /* its process is known */
     bool alone;
-    char late[KMR_LATE_MAX][KMR_UUID_MAX];
+    char late[KMR_ABANDONED_MAX][KMR_UUID_MAX];
 };
 
 struct sim_command {
-    enum kmr_order order; /* NONE: nothing under way */
+    enum kmr_command order; /* NONE: nothing under way */
     uint32_t tag;
     uint64_t generation, at_ms;
     int inst, peer;
@@ -228,7 +228,7 @@ struct sim_command {
 /* What libvirtd is at: it starts a QEMU, or runs its guest. */
 struct sim_virt {
     uint64_t at_ms; /* it answers then; 0: nothing is under way */
-    enum kmr_order order;
+    enum kmr_command order;
     uint32_t tag;
     int inst, peer;
     uint8_t outcome;
@@ -239,7 +239,7 @@ struct sim_node {
     uint64_t boot;
     bool newer; /* its kemarid is of the next version */
     bool power, kemarid;
-    enum kmr_colour colour;
+    enum kmr_color colour;
     uint64_t boot_ms, back_ms; /* it boots, its kemarid starts; 0: not */
     uint8_t corosync;          /* the membership that it is in */
     bool alone; /* wait_for_all: no other was seen since its boot */
@@ -273,11 +273,11 @@ struct sim_node {
     uint32_t copy_has;
     struct sim_replica replica;
     bool bad_path; /* to the guest's disk */
-    struct kmr_outbox outbox;
+    struct kmr_vote_queue outbox;
     /* libvirt */
     int qemu; /* the instance that runs here; -1 */
     struct sim_command command;
-    struct kmr_life life;
+    struct kmr_process life;
     struct sim_virt virt;
     bool mute;         /* libvirt doesn't answer */
     uint64_t leave_ms; /* its kemarid ends then, or when it has left; 0 */
@@ -465,10 +465,10 @@ void sim_start_qemu(struct sim *sim, unsigned n,
                     const struct kmr_effect *effect);
 /* False: there is one already. */
 bool sim_create_qemu(struct sim *sim, unsigned n, int index,
-                     enum kmr_order order, int peer);
+                     enum kmr_command order, int peer);
 void sim_run_guest(struct sim *sim, int index);
-/* An event of its life: struct kmr_life. */
-void sim_live(struct sim *sim, unsigned n, enum kmr_life_event_type type);
+/* An event of its life: struct kmr_process. */
+void sim_live(struct sim *sim, unsigned n, enum kmr_process_event_type type);
 void sim_adopt(struct sim *sim, unsigned n, struct kmr_event *event);
 void sim_virt_due(struct sim *sim, unsigned n);
 void sim_kill(struct sim *sim, unsigned n, uint64_t after_ms);

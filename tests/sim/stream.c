@@ -39,12 +39,12 @@ static void broken(struct sim *sim, int index)
             inst->state = KMR_ENGINE_FAILED;
         }
         break;
-    case KMR_ENGINE_IN_STEP:
+    case KMR_ENGINE_IN_SYNC:
     case KMR_ENGINE_PROTECTED:
     case KMR_ENGINE_HANDING_OVER:
         inst->state = KMR_ENGINE_HOLDING;
         break;
-    case KMR_ENGINE_SYNCHRONISED:
+    case KMR_ENGINE_SYNCHRONIZED:
         inst->state = KMR_ENGINE_PRIMARY_LOST;
         break;
     default:
@@ -75,10 +75,10 @@ static void carried(struct sim *sim, int index)
     sim->node[other->node].copy_has = inst->carried;
     other->have_run = inst->carried_run;
     if (other->state == KMR_ENGINE_SYNCING) {
-        other->state = KMR_ENGINE_SYNCHRONISED;
+        other->state = KMR_ENGINE_SYNCHRONIZED;
         sim->node[other->node].stale = false;
         sim_data_copied(sim, index, inst->link);
-        sim_news(sim, inst->link, KMR_ENGINE_SYNCHRONISED, false);
+        sim_news(sim, inst->link, KMR_ENGINE_SYNCHRONIZED, false);
     }
     inst->ack_ms = sim->now_ms + sim_delay(sim, 1, 4);
 }
@@ -95,8 +95,8 @@ static void acknowledged(struct sim *sim, int index)
     inst->acks++;
     inst->acked = inst->carried;
     if (inst->state == KMR_ENGINE_SYNCING) {
-        inst->state = KMR_ENGINE_IN_STEP;
-        sim_news(sim, index, KMR_ENGINE_IN_STEP, false);
+        inst->state = KMR_ENGINE_IN_SYNC;
+        sim_news(sim, index, KMR_ENGINE_IN_SYNC, false);
     } else if (inst->state == KMR_ENGINE_PROTECTED) {
         sim_release_up_to(sim, index, inst->acked);
     } else if (inst->state == KMR_ENGINE_HANDING_OVER) {
@@ -115,7 +115,7 @@ static bool loses_memory(struct sim *sim, int index)
     struct sim_inst *inst = &sim->insts[index];
 
     if (!sim->faults.memory || sim->faults.quiet ||
-        (inst->state != KMR_ENGINE_IN_STEP &&
+        (inst->state != KMR_ENGINE_IN_SYNC &&
          inst->state != KMR_ENGINE_PROTECTED &&
          inst->state != KMR_ENGINE_HANDING_OVER) ||
         !sim_chance(sim, 3)) {
@@ -159,14 +159,14 @@ bool sim_resume(struct sim *sim, int index)
     return true;
 }
 
-static void stops(struct sim *sim, int index, enum kmr_run run)
+static void stops(struct sim *sim, int index, enum kmr_run_state run)
 {
     struct sim_inst *inst = &sim->insts[index];
 
     inst->guest = false;
     inst->run = run;
     sim_say(sim, "%s i%u: its guest stops: %s", sim->node[inst->node].name,
-            inst->id, kmr_run_text(run));
+            inst->id, kmr_run_state_text(run));
     sim_ask_guest(sim, inst->node);
 }
 
@@ -206,7 +206,7 @@ static bool is_stuck(struct sim *sim, int index)
     struct sim_inst *inst = &sim->insts[index];
 
     if (inst->run != KMR_RUN_INTERNAL_ERROR ||
-        (inst->state != KMR_ENGINE_IN_STEP &&
+        (inst->state != KMR_ENGINE_IN_SYNC &&
          inst->state != KMR_ENGINE_PROTECTED)) {
         return false;
     }

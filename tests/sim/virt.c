@@ -5,7 +5,7 @@
 
 /*
  * libvirt: it starts QEMUs, or does not, or much later. What kemarid makes of
- * it is core/life.c, as it ships; round that, this does what qemu.c does.
+ * it is core/process.c, as it ships; round that, this does what qemu.c does.
  */
 
 static int make_inst(struct sim *sim, unsigned n, const char *id)
@@ -57,7 +57,7 @@ void sim_run_guest(struct sim *sim, int index)
 }
 
 bool sim_create_qemu(struct sim *sim, unsigned n, int index,
-                     enum kmr_order order, int peer)
+                     enum kmr_command order, int peer)
 {
     struct sim_inst *inst = &sim->insts[index];
     struct sim_node *node = &sim->node[n];
@@ -69,7 +69,7 @@ bool sim_create_qemu(struct sim *sim, unsigned n, int index,
     inst->peer = peer;
     inst->inode = node->replica.image.inode;
     inst->data = node->replica.image.state;
-    if (order == KMR_ORDER_CREATE_PRIMARY) {
+    if (order == KMR_COMMAND_CREATE_PRIMARY) {
         inst->waits = inst->booted = true;
         /* The disk has all that was written. */
         inst->start = inst->made = inst->acked = inst->released = inst->landed =
@@ -134,25 +134,25 @@ static void kill_process(struct sim *sim, unsigned n)
     sim_kill(sim, n, sim_delay(sim, 1, sim_chance(sim, 5) ? 3000 : 10));
 }
 
-static void live(struct sim *sim, unsigned n, struct kmr_life_event *event)
+static void live(struct sim *sim, unsigned n, struct kmr_process_event *event)
 {
     struct sim_node *node = &sim->node[n];
-    struct kmr_life_event given = { .type = KMR_LIFE_GIVEN };
+    struct kmr_process_event given = { .type = KMR_PROCESS_EVENT_SUBMITTED };
     const char *reason = "libvirt says no";
-    bool hidden =
-        event->type == KMR_LIFE_KILL && node->life.stage == KMR_LIFE_CREATING;
+    bool hidden = event->type == KMR_PROCESS_EVENT_KILL &&
+                  node->life.stage == KMR_PROCESS_CREATING;
 
     event->now_ms = sim->now_ms;
     event->start_ms = node->pair.limits.start_ms;
     event->process = node->qemu >= 0 && !hidden &&
                      node->qemu == sim_inst_index(sim, node->pair.instance);
-    switch (kmr_life_step(&node->life, event, &reason)) {
-    case KMR_LIFE_NOTHING:
+    switch (kmr_process_step(&node->life, event, &reason)) {
+    case KMR_PROCESS_DO_NOTHING:
         break;
-    case KMR_LIFE_START:
+    case KMR_PROCESS_DO_START:
         if ((sim->own && !kmr_pair_replica_is_open(&node->pair)) ||
             (!sim->faults.quiet && sim_chance(sim, 2))) {
-            given.type = KMR_LIFE_IN_WAY; /* taps of the one before */
+            given.type = KMR_PROCESS_EVENT_BUSY; /* taps of the one before */
         } else {
             if (sim->reserved && node->life.guest) {
                 sim_reserve(sim, node->virt.inst,
@@ -162,33 +162,33 @@ static void live(struct sim *sim, unsigned n, struct kmr_life_event *event)
         }
         live(sim, n, &given);
         break;
-    case KMR_LIFE_RESUME:
+    case KMR_PROCESS_DO_RESUME:
         if (sim->own) {
             sim_data_boots(sim, node->qemu);
             sim_event(sim, n, KMR_EVENT_RESUMING, false);
         }
-        give(sim, n, 8, KMR_ORDER_MS);
+        give(sim, n, 8, KMR_COMMAND_TIMEOUT_MS);
         break;
-    case KMR_LIFE_DO_KILL:
+    case KMR_PROCESS_DO_KILL:
         kill_process(sim, n);
         break;
-    case KMR_LIFE_STARTED:
-        done(sim, n, event->answer == KMR_LIFE_WELL,
-             event->answer == KMR_LIFE_MAYBE, reason);
+    case KMR_PROCESS_REPORT_RESULT:
+        done(sim, n, event->answer == KMR_PROCESS_RESULT_OK,
+             event->answer == KMR_PROCESS_RESULT_UNKNOWN, reason);
         break;
-    case KMR_LIFE_FAILED:
+    case KMR_PROCESS_REPORT_FAILURE:
         done(sim, n, false, false, reason);
         break;
-    case KMR_LIFE_DEAD:
+    case KMR_PROCESS_REPORT_DEATH:
         memset(&node->virt, 0, sizeof(node->virt));
         sim_event(sim, n, KMR_EVENT_REAPED, false);
         break;
     }
 }
 
-void sim_live(struct sim *sim, unsigned n, enum kmr_life_event_type type)
+void sim_live(struct sim *sim, unsigned n, enum kmr_process_event_type type)
 {
-    struct kmr_life_event event = { .type = type };
+    struct kmr_process_event event = { .type = type };
 
     live(sim, n, &event);
 }
@@ -197,9 +197,9 @@ void sim_start_qemu(struct sim *sim, unsigned n,
                     const struct kmr_effect *effect)
 {
     struct sim_virt *virt = &sim->node[n].virt;
-    struct kmr_life_event event = {
-        .type = KMR_LIFE_ORDER,
-        .guest = effect->order == KMR_ORDER_CREATE_PRIMARY,
+    struct kmr_process_event event = {
+        .type = KMR_PROCESS_EVENT_START,
+        .guest = effect->order == KMR_COMMAND_CREATE_PRIMARY,
         .durable = effect->durable,
         .id = effect->id,
     };
@@ -215,8 +215,8 @@ void sim_start_qemu(struct sim *sim, unsigned n,
 /* A QEMU of the kemarid before. */
 void sim_adopt(struct sim *sim, unsigned n, struct kmr_event *event)
 {
-    struct kmr_life_event found = {
-        .type = KMR_LIFE_ADOPT,
+    struct kmr_process_event found = {
+        .type = KMR_PROCESS_EVENT_ADOPT,
         .now_ms = sim->now_ms,
         .process = sim->node[n].qemu >= 0 &&
                    sim->node[n].qemu == sim_inst_index(sim, event->id),
@@ -224,7 +224,7 @@ void sim_adopt(struct sim *sim, unsigned n, struct kmr_event *event)
     };
     const char *reason;
 
-    kmr_life_step(&sim->node[n].life, &found, &reason);
+    kmr_process_step(&sim->node[n].life, &found, &reason);
     sim_step(sim, n, event);
 }
 
@@ -232,18 +232,18 @@ void sim_virt_due(struct sim *sim, unsigned n)
 {
     struct sim_node *node = &sim->node[n];
     struct sim_virt *virt = &node->virt;
-    struct kmr_life_event event = { .type = KMR_LIFE_ANSWERED };
-    bool resumes = node->life.stage == KMR_LIFE_PAUSED;
+    struct kmr_process_event event = { .type = KMR_PROCESS_EVENT_REPLY };
+    bool resumes = node->life.stage == KMR_PROCESS_PAUSED;
 
     virt->at_ms = 0;
-    event.answer = virt->outcome == SIM_WELL    ? KMR_LIFE_WELL
-                   : virt->outcome == SIM_FAILS ? KMR_LIFE_REFUSED
-                                                : KMR_LIFE_MAYBE;
+    event.answer = virt->outcome == SIM_WELL    ? KMR_PROCESS_RESULT_OK
+                   : virt->outcome == SIM_FAILS ? KMR_PROCESS_RESULT_FAILED
+                                                : KMR_PROCESS_RESULT_UNKNOWN;
     if (virt->outcome == SIM_WELL || virt->outcome == SIM_ANSWER_LOST) {
         if (resumes) {
             sim_run_guest(sim, virt->inst);
         } else if (node->qemu >= 0) {
-            event.answer = KMR_LIFE_OCCUPIED;
+            event.answer = KMR_PROCESS_RESULT_BUSY;
             sim_end_late(sim, n);
         } else {
             sim_create_qemu(sim, n, virt->inst, virt->order, virt->peer);
@@ -261,17 +261,17 @@ void sim_end_late(struct sim *sim, unsigned n)
 
     sim_inst_id(sim, node->qemu, id);
     if (node->qemu < 0 || node->kill_ms != 0 ||
-        kmr_text_same(id, node->life.id)) {
+        kmr_text_equal(id, node->life.id)) {
         return;
     }
-    for (unsigned i = 0; i < KMR_LATE_MAX; i++) {
-        known |= kmr_text_same(node->life.late[i], id);
+    for (unsigned i = 0; i < KMR_ABANDONED_MAX; i++) {
+        known |= kmr_text_equal(node->life.late[i], id);
     }
     sim_say(sim, "%s i%u came too late", node->name, sim->insts[node->qemu].id);
     if (!known && !sim->faults.files && !node->unwritten) {
         sim_fail(sim, "rule 12: %s does not know i%u", node->name,
                  sim->insts[node->qemu].id);
     }
-    kmr_life_late_ended(&node->life, id);
+    kmr_process_forget_abandoned(&node->life, id);
     kill_process(sim, n);
 }

@@ -69,7 +69,7 @@ static void print_node(const struct sim *sim, const struct sim_node *node)
            sim_uuid_number(record->owner.id), record->owner.dead ? " dead" : "",
            sim_uuid_number(record->standby.id),
            record->standby.dead ? " dead" : "", kmr_claim_text(pair->claim),
-           agreed->proposer, kmr_order_text(pair->order),
+           agreed->proposer, kmr_command_text(pair->order),
            sim_uuid_number(agreed->id), agreed->lost ? " lost" : "",
            node->full ? " full" : "");
     for (unsigned i = 0; i < kmr_record_voters(record); i++) {
@@ -89,8 +89,9 @@ static void print_node(const struct sim *sim, const struct sim_node *node)
         printf("; QEMU i%u role %d state %d generation %u", inst->id,
                inst->role, inst->state, (unsigned)inst->generation);
     }
-    printf("; score %d, Pacemaker: %d; %s\n", (int)kmr_answer_score(pair),
-           sim->op.role[node - sim->node], pair->reason);
+    printf("; score %d, Pacemaker: %d; %s\n",
+           (int)kmr_ocf_promotion_score(pair), sim->op.role[node - sim->node],
+           pair->reason);
 }
 
 void sim_print_world(const struct sim *sim)
@@ -222,7 +223,7 @@ static void of_node(struct sim *sim, struct next *next, unsigned n)
     if (node->news_count > 0 && !node->mute) {
         earliest(next, node->news[0].at_ms, NEWS, n, 0);
     }
-    if (node->command.order != KMR_ORDER_NONE) {
+    if (node->command.order != KMR_COMMAND_NONE) {
         earliest(next, node->command.at_ms, COMMAND, n, 0);
     }
     earliest(next, node->virt.at_ms, VIRT, n, 0);
@@ -288,10 +289,10 @@ static void later_due(struct sim *sim, unsigned n, int index)
         break;
     case SIM_LATER_ENDED:
         if (sim->node[n].kemarid &&
-            (sim->node[n].life.stage == KMR_LIFE_PAUSED ||
-             sim->node[n].life.stage == KMR_LIFE_THERE) &&
+            (sim->node[n].life.stage == KMR_PROCESS_PAUSED ||
+             sim->node[n].life.stage == KMR_PROCESS_ACTIVE) &&
             sim_inst_index(sim, sim->node[n].pair.instance) == it.a) {
-            sim_live(sim, n, KMR_LIFE_ENDED);
+            sim_live(sim, n, KMR_PROCESS_EVENT_EXITED);
         }
         break;
     case SIM_LATER_RUN:
@@ -335,7 +336,7 @@ static void happen(struct sim *sim, const struct next *next)
         sim_virt_due(sim, next->n);
         break;
     case LIFE:
-        sim_live(sim, next->n, KMR_LIFE_DUE);
+        sim_live(sim, next->n, KMR_PROCESS_EVENT_TIMER);
         break;
     case STORE:
         sim_store_due(sim, next->n);

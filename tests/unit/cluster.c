@@ -10,7 +10,7 @@
 
 #include <cmocka.h>
 
-#include "core/answer.h"
+#include "core/ocf.h"
 #include "core/message.h"
 #include "core/text.h"
 
@@ -113,27 +113,27 @@ static void order(struct sim *sim, unsigned index, const struct kmr_effect *eff)
         return;
     }
     switch (eff->order) {
-    case KMR_ORDER_CREATE_PRIMARY:
+    case KMR_COMMAND_CREATE_PRIMARY:
         if (node->create_fails) {
             qemu->exists = true; /* to be reaped */
             done(sim, index, eff, false, "no BIOS");
             return;
         } /* fall through */
-    case KMR_ORDER_CREATE_STANDBY:
+    case KMR_COMMAND_CREATE_STANDBY:
         assert_false(qemu->exists);
         memset(qemu, 0, sizeof(*qemu));
         qemu->exists = true;
-        qemu->running = eff->order == KMR_ORDER_CREATE_PRIMARY;
+        qemu->running = eff->order == KMR_COMMAND_CREATE_PRIMARY;
         snprintf(qemu->id, sizeof(qemu->id), "%s", eff->id);
         note_running(sim);
         break;
-    case KMR_ORDER_PREPARE:
+    case KMR_COMMAND_PREPARE:
         assert_true(eff->generation > qemu->generation);
         qemu->generation = eff->generation;
         qemu->role = KMR_ENGINE_ROLE_STANDBY;
         snprintf(qemu->peer, sizeof(qemu->peer), "%s", eff->peer);
         break;
-    case KMR_ORDER_SYNC:
+    case KMR_COMMAND_SYNC:
         assert_true(eff->generation > qemu->generation);
         peer = by_instance(sim, eff->peer);
         if (node->sync_fails || !peer) {
@@ -150,20 +150,20 @@ static void order(struct sim *sim, unsigned index, const struct kmr_effect *eff)
         }
         sim_engine(sim, index_of(sim, peer), KMR_ENGINE_SYNCING, "");
         if (!peer->loads_slowly) {
-            sim_engine(sim, index_of(sim, peer), KMR_ENGINE_SYNCHRONISED, "");
+            sim_engine(sim, index_of(sim, peer), KMR_ENGINE_SYNCHRONIZED, "");
         }
         if (!node->copies) {
-            sim_engine(sim, index, KMR_ENGINE_IN_STEP, "");
+            sim_engine(sim, index, KMR_ENGINE_IN_SYNC, "");
         }
         return;
-    case KMR_ORDER_CONFIRM:
+    case KMR_COMMAND_CONFIRM:
         assert_true(eff->generation > qemu->generation);
-        assert_int_equal(qemu->state, KMR_ENGINE_IN_STEP);
+        assert_int_equal(qemu->state, KMR_ENGINE_IN_SYNC);
         qemu->generation = eff->generation;
         done(sim, index, eff, true, "");
         sim_engine(sim, index, KMR_ENGINE_PROTECTED, "");
         return;
-    case KMR_ORDER_RELEASE:
+    case KMR_COMMAND_RELEASE:
         assert_true(eff->generation > qemu->generation);
         assert_int_equal(qemu->role, KMR_ENGINE_ROLE_PRIMARY);
         qemu->generation = eff->generation;
@@ -172,10 +172,10 @@ static void order(struct sim *sim, unsigned index, const struct kmr_effect *eff)
         qemu->running = true;
         note_running(sim);
         break;
-    case KMR_ORDER_TAKEOVER:
+    case KMR_COMMAND_TAKEOVER:
         assert_true(eff->generation > qemu->generation);
         assert_int_equal(qemu->role, KMR_ENGINE_ROLE_STANDBY);
-        assert_true(qemu->state == KMR_ENGINE_SYNCHRONISED ||
+        assert_true(qemu->state == KMR_ENGINE_SYNCHRONIZED ||
                     qemu->state == KMR_ENGINE_PRIMARY_LOST);
         qemu->generation = eff->generation;
         done(sim, index, eff, true, "");
@@ -184,7 +184,7 @@ static void order(struct sim *sim, unsigned index, const struct kmr_effect *eff)
         note_running(sim);
         sim_engine(sim, index, KMR_ENGINE_RUNNING, "");
         return;
-    case KMR_ORDER_HANDOVER:
+    case KMR_COMMAND_HANDOVER:
         assert_true(eff->generation > qemu->generation);
         qemu->generation = eff->generation;
         qemu->frozen = true;
@@ -192,25 +192,25 @@ static void order(struct sim *sim, unsigned index, const struct kmr_effect *eff)
         done(sim, index, eff, true, "");
         sim_engine(sim, index, KMR_ENGINE_HANDED_OVER, "");
         return;
-    case KMR_ORDER_RETRY:
-    case KMR_ORDER_REPORT:
-    case KMR_ORDER_RESTART:
+    case KMR_COMMAND_RETRY_IO:
+    case KMR_COMMAND_REPORT_IO:
+    case KMR_COMMAND_RESTART:
         assert_true(eff->generation > qemu->generation);
         assert_false(qemu->frozen);
         qemu->generation = eff->generation;
-        if (eff->order != KMR_ORDER_RESTART) {
-            qemu->reports = eff->order == KMR_ORDER_REPORT;
+        if (eff->order != KMR_COMMAND_RESTART) {
+            qemu->reports = eff->order == KMR_COMMAND_REPORT_IO;
         }
         done(sim, index, eff, true, "");
-        if (eff->order != KMR_ORDER_RETRY || !node->bad_disk) {
+        if (eff->order != KMR_COMMAND_RETRY_IO || !node->bad_disk) {
             sim_guest(sim, index, KMR_RUN_RUNNING, "");
         }
         return;
-    case KMR_ORDER_DUMP:
-    case KMR_ORDER_RESERVE:
-    case KMR_ORDER_CUT_OFF:
+    case KMR_COMMAND_DUMP:
+    case KMR_COMMAND_RESERVE:
+    case KMR_COMMAND_PREEMPT:
         break;
-    case KMR_ORDER_SHUTDOWN:
+    case KMR_COMMAND_SHUTDOWN:
         done(sim, index, eff, true, "");
         if (node->deaf > 0) {
             node->deaf--;
@@ -218,10 +218,10 @@ static void order(struct sim *sim, unsigned index, const struct kmr_effect *eff)
             sim_event(sim, index, KMR_EVENT_POWEROFF, false);
         }
         return;
-    case KMR_ORDER_QUERY:
+    case KMR_COMMAND_QUERY:
         sim_engine(sim, index, qemu->state, "");
         break;
-    case KMR_ORDER_NONE:
+    case KMR_COMMAND_NONE:
         break;
     }
     done(sim, index, eff, true, "");
@@ -252,7 +252,7 @@ static void effect(struct sim *sim, unsigned index,
     struct kmr_msg msg;
 
     switch (eff->type) {
-    case KMR_EFFECT_ORDER:
+    case KMR_EFFECT_COMMAND:
         order(sim, index, eff);
         return;
     case KMR_EFFECT_KILL:
@@ -260,7 +260,7 @@ static void effect(struct sim *sim, unsigned index,
             sim_kill_qemu(sim, index);
         }
         return;
-    case KMR_EFFECT_SEND:
+    case KMR_EFFECT_PAXOS:
     case KMR_EFFECT_INVITE:
     case KMR_EFFECT_DEATH:
     case KMR_EFFECT_FROZEN:
@@ -269,15 +269,15 @@ static void effect(struct sim *sim, unsigned index,
     case KMR_EFFECT_DROP:
     case KMR_EFFECT_HANDOVER:
     case KMR_EFFECT_TAKEOVER:
-        kmr_message_of(&node->pair, eff, &msg);
+        kmr_message_from_effect(&node->pair, eff, &msg);
         send_msg(sim, index, &msg);
         return;
-    case KMR_EFFECT_MOVED:
+    case KMR_EFFECT_TRANSITION:
         snprintf(sim->trace + used, sizeof(sim->trace) - used,
                  "%s %s -> %s (%s)\n", node->name, kmr_phase_text(eff->from),
                  kmr_phase_text(eff->to), eff->reason);
         return;
-    case KMR_EFFECT_NOTE:
+    case KMR_EFFECT_LOG:
         snprintf(sim->trace + used, sizeof(sim->trace) - used, "%s %s\n",
                  node->name, eff->reason);
         return;
@@ -323,7 +323,7 @@ static void deliver(struct sim *sim, unsigned index, const struct kmr_msg *msg)
 {
     struct kmr_event event;
 
-    if (kmr_message_event(msg, sim->nodes[index].name, &event)) {
+    if (kmr_message_to_event(msg, sim->nodes[index].name, &event)) {
         sim_step(sim, index, &event);
     }
 }
@@ -436,12 +436,12 @@ void sim_kill_qemu(struct sim *sim, unsigned index)
     }
     memset(&node->qemu, 0, sizeof(node->qemu));
     if (peer && role == KMR_ENGINE_ROLE_PRIMARY &&
-        peer->qemu.state == KMR_ENGINE_SYNCHRONISED) {
+        peer->qemu.state == KMR_ENGINE_SYNCHRONIZED) {
         sim_engine(sim, index_of(sim, peer), KMR_ENGINE_PRIMARY_LOST,
                    "connection reset");
     } else if (peer && role == KMR_ENGINE_ROLE_STANDBY &&
                (peer->qemu.state == KMR_ENGINE_PROTECTED ||
-                peer->qemu.state == KMR_ENGINE_IN_STEP)) {
+                peer->qemu.state == KMR_ENGINE_IN_SYNC)) {
         sim_engine(sim, index_of(sim, peer), KMR_ENGINE_HOLDING,
                    "connection reset");
     }

@@ -51,7 +51,7 @@ struct sim_node {
     unsigned deaf;     /* so often its guest does not hear the power button */
     struct kmr_pair pair;
     struct sim_qemu qemu;
-    enum kmr_order waiting; /* of a mute node */
+    enum kmr_command waiting; /* of a mute node */
 };
 
 struct sim_msg {
@@ -95,15 +95,15 @@ static inline void sim_protect(struct sim *sim)
     sim_event(sim, 0, KMR_EVENT_PROMOTE, false);
     sim_run(sim, 1000);
     assert_int_equal(sim->nodes[0].pair.phase, KMR_PHASE_PROTECTED);
-    assert_int_equal(sim->nodes[1].pair.phase, KMR_PHASE_SYNCHRONISED);
+    assert_int_equal(sim->nodes[1].pair.phase, KMR_PHASE_SYNCHRONIZED);
     assert_int_equal(sim->nodes[2].pair.agreed.record.mode,
                      sim->nodes[2].name[0] ? KMR_MODE_PAIRED : KMR_MODE_NONE);
     sim->trace[0] = '\0';
 }
 
 /* What QEMU says of its guest. */
-static inline void sim_guest(struct sim *sim, unsigned node, enum kmr_run run,
-                             const char *disk)
+static inline void sim_guest(struct sim *sim, unsigned node,
+                             enum kmr_run_state run, const char *disk)
 {
     struct kmr_event event = { .type = KMR_EVENT_GUEST, .run = run };
 

@@ -9,7 +9,7 @@
 #include <cmocka.h>
 
 #include "cluster.h"
-#include "core/answer.h"
+#include "core/ocf.h"
 
 static struct sim sim;
 static char reason[KMR_REASON_MAX];
@@ -21,12 +21,12 @@ static const struct kmr_pair *pair(unsigned node)
 
 static int monitor(unsigned node)
 {
-    return kmr_answer_monitor(pair(node), false, reason);
+    return kmr_ocf_monitor(pair(node), false, reason);
 }
 
 static void migrate(const char *to)
 {
-    struct kmr_event event = { .type = KMR_EVENT_MIGRATE };
+    struct kmr_event event = { .type = KMR_EVENT_MIGRATE_TO };
 
     snprintf(event.node, sizeof(event.node), "%s", to);
     sim_step(&sim, 0, &event);
@@ -41,15 +41,15 @@ static void begin(void)
     sim_expect(&sim, "node1 STOPPED -> IDLE (started by Pacemaker)\n"
                      "node1 IDLE -> BOOTING (started by Pacemaker)\n"
                      "node1 BOOTING -> SOLO (the guest boots)\n");
-    assert_int_equal(kmr_answer_start(pair(0), reason), KMR_OCF_SUCCESS);
+    assert_int_equal(kmr_ocf_start(pair(0), reason), KMR_OCF_SUCCESS);
     assert_int_equal(monitor(0), KMR_OCF_SUCCESS);
     assert_int_equal(monitor(1), KMR_OCF_NOT_RUNNING);
-    assert_true(kmr_answer_score(pair(0)) == KMR_SCORE_NONE);
+    assert_true(kmr_ocf_promotion_score(pair(0)) == KMR_SCORE_NONE);
 }
 
 static int migrated(const char *instance, const char *to)
 {
-    return kmr_answer_migrate(pair(0), instance, to, reason);
+    return kmr_ocf_migrate_to(pair(0), instance, to, reason);
 }
 
 /* Stop lets the guest power off, and the next start boots anywhere. */
@@ -101,7 +101,7 @@ static void test_node_dies(void **state)
                "node2 STOPPED -> IDLE (started by Pacemaker)\n"
                "node2 waits to boot: node1 ran it and is not confirmed dead; "
                "if that node is off: pcs stonith confirm node1\n");
-    assert_int_equal(kmr_answer_start(pair(1), reason), KMR_OCF_PENDING);
+    assert_int_equal(kmr_ocf_start(pair(1), reason), KMR_OCF_PENDING);
     sim_fenced(&sim, 0);
     sim_run(&sim, 1000);
     sim_expect(&sim, "node2 IDLE -> BOOTING (started by Pacemaker)\n"
@@ -116,9 +116,9 @@ static void test_runs_elsewhere(void **state)
     begin();
     sim_event(&sim, 1, KMR_EVENT_START, true);
     sim_run(&sim, KMR_ELSEWHERE_MS - 500);
-    assert_int_equal(kmr_answer_start(pair(1), reason), KMR_OCF_PENDING);
+    assert_int_equal(kmr_ocf_start(pair(1), reason), KMR_OCF_PENDING);
     sim_run(&sim, 1000);
-    assert_int_equal(kmr_answer_start(pair(1), reason), KMR_OCF_ERR_GENERIC);
+    assert_int_equal(kmr_ocf_start(pair(1), reason), KMR_OCF_ERR_GENERIC);
     assert_string_equal(reason, "it runs on node1");
     assert_int_equal(sim.max_running, 1);
 }
@@ -178,14 +178,14 @@ static void test_migrate(void **state)
         "node1 HANDED_OVER -> KILLING (handed over)\n"
         "node1 KILLING -> IDLE (QEMU is dead)\n");
     assert_int_equal(migrated(instance, "node2"), KMR_OCF_SUCCESS);
-    sim_event(&sim, 1, KMR_EVENT_ARRIVE, false);
-    assert_int_equal(kmr_answer_arrive(pair(1), reason), KMR_OCF_SUCCESS);
+    sim_event(&sim, 1, KMR_EVENT_MIGRATE_FROM, false);
+    assert_int_equal(kmr_ocf_migrate_from(pair(1), reason), KMR_OCF_SUCCESS);
     assert_int_equal(monitor(0), KMR_OCF_NOT_RUNNING);
     assert_int_equal(monitor(1), KMR_OCF_SUCCESS);
     sim_event(&sim, 0, KMR_EVENT_STOP, false);
     sim_run(&sim, 5000);
     sim_expect(&sim, "node1 IDLE -> STOPPED (stopped by Pacemaker)\n");
-    assert_int_equal(pair(1)->agreed.record.mode, KMR_MODE_SOLO);
+    assert_int_equal(pair(1)->agreed.record.mode, KMR_MODE_DEGRADED);
     assert_int_equal(sim.max_running, 1);
 }
 

@@ -50,7 +50,7 @@ static void defaults(void **state)
 #define X(name, least, preset, most)                   \
     assert_int_equal(config.limits.name##_ms, preset); \
     assert_true((least) <= (preset) && (preset) <= (most));
-    KMR_LIMITS(X)
+    KMR_TIMEOUTS(X)
 #undef X
     assert_int_equal(config.settle_ms, 0);
     assert_int_equal(config.port_first, 49300);
@@ -130,19 +130,19 @@ static void remedies(void **state)
 {
     (void)state;
     assert_int_equal(read_text(""), 0);
-    assert_int_equal(config.policy.io_error, KMR_REMEDY_HOLD);
-    assert_int_equal(config.policy.panic, KMR_REMEDY_RESTART);
-    assert_int_equal(config.policy.internal_error, KMR_REMEDY_TAKEOVER);
+    assert_int_equal(config.policy.io_error, KMR_RECOVERY_HOLD);
+    assert_int_equal(config.policy.panic, KMR_RECOVERY_RESTART);
+    assert_int_equal(config.policy.internal_error, KMR_RECOVERY_TAKEOVER);
     assert_false(config.policy.dump);
     assert_int_equal(read_text("[io_error]\npolicy = report\n[guest]\n"
                                "panic = stop\nwatchdog=hold\n"
                                "internal_error = restart\n"
                                "dump_dir = /var/crash\n"),
                      0);
-    assert_int_equal(config.policy.io_error, KMR_REMEDY_REPORT);
-    assert_int_equal(config.policy.panic, KMR_REMEDY_STOP);
-    assert_int_equal(config.policy.watchdog, KMR_REMEDY_HOLD);
-    assert_int_equal(config.policy.internal_error, KMR_REMEDY_RESTART);
+    assert_int_equal(config.policy.io_error, KMR_RECOVERY_REPORT);
+    assert_int_equal(config.policy.panic, KMR_RECOVERY_STOP);
+    assert_int_equal(config.policy.watchdog, KMR_RECOVERY_HOLD);
+    assert_int_equal(config.policy.internal_error, KMR_RECOVERY_RESTART);
     assert_true(config.policy.dump);
     assert_string_equal(config.dump_dir, "/var/crash");
     refused("[io_error]\npolicy = restart\n",
@@ -170,13 +170,13 @@ static void limits(void **state)
     snprintf(text, sizeof(text), "[limits]\n%s_ms = %u\n", #name,              \
              (most) + 1u);                                                     \
     refused(text, ":2: bad value for '" #name "_ms'");
-    KMR_LIMITS(X)
+    KMR_TIMEOUTS(X)
 #undef X
 }
 
 static void one_leaves_the_others(void **state)
 {
-    struct kmr_limits want = kmr_limits_default();
+    struct kmr_timeouts want = kmr_timeouts_default();
 
     (void)state;
     want.sync_ms = 12345;
@@ -264,7 +264,7 @@ static void health(void **state)
 static void example(void **state)
 {
     FILE *file = fopen(EXAMPLE, "re");
-    struct kmr_limits want = kmr_limits_default();
+    struct kmr_timeouts want = kmr_timeouts_default();
     struct kmr_health_limits want_health;
     char text[16384] = "", line[1024];
     unsigned found = 0, found_health = 0;

@@ -20,8 +20,8 @@
 
 struct heard {
     unsigned messages;
-    enum kmr_beats beats[4]; /* by node */
-    unsigned said;           /* of them */
+    enum kmr_reachability beats[4]; /* by node */
+    unsigned said;                  /* of them */
     uint32_t nodeid;
     char text[32];
 };
@@ -36,7 +36,7 @@ static void on_message(uint32_t nodeid, const uint8_t *buf, size_t len,
     snprintf(it->text, sizeof(it->text), "%.*s", (int)len, (const char *)buf);
 }
 
-static void on_beats(uint32_t nodeid, enum kmr_beats beats, void *user)
+static void on_beats(uint32_t nodeid, enum kmr_reachability beats, void *user)
 {
     struct heard *it = user;
 
@@ -173,32 +173,32 @@ static void test_who_is_silent_is_missed(void **state)
     assert_int_equal(it.said, 0); /* whoever that was */
 
     live(&it, port, &seal, false, LIMIT_MS);
-    assert_int_equal(it.beats[3], KMR_BEATS_HEARD);
+    assert_int_equal(it.beats[3], KMR_REACH_DIRECT);
     live(&it, port, &seal, false, 2 * SILENT_MS);
-    assert_int_equal(it.beats[2], KMR_BEATS_NONE); /* it was never there */
+    assert_int_equal(it.beats[2], KMR_REACH_UNKNOWN); /* it was never there */
 
-    while (it.beats[2] != KMR_BEATS_HEARD) {
+    while (it.beats[2] != KMR_REACH_DIRECT) {
         live(&it, port, &seal, true, LIMIT_MS);
     }
     it.said = 0;
     run_for(3 * SILENT_MS); /* nobody is heard: it may be this node */
     assert_int_equal(it.said, 0);
-    while (it.beats[2] == KMR_BEATS_HEARD) {
+    while (it.beats[2] == KMR_REACH_DIRECT) {
         live(&it, port, &seal, false, LIMIT_MS);
     }
-    assert_int_equal(it.beats[2], KMR_BEATS_MISSED);
+    assert_int_equal(it.beats[2], KMR_REACH_LOST);
     beat(port, &seal, 2, 5); /* an old one: somebody sends it again */
     live(&it, port, &seal, false, SILENT_MS);
-    assert_int_equal(it.beats[2], KMR_BEATS_MISSED);
+    assert_int_equal(it.beats[2], KMR_REACH_LOST);
     live(&it, port, &seal, true, LIMIT_MS);
-    assert_int_equal(it.beats[2], KMR_BEATS_HEARD);
+    assert_int_equal(it.beats[2], KMR_REACH_DIRECT);
     kmr_direct_stop(direct);
 }
 
 /* Our last heartbeat is of time 0. A third node gets them until `death_ms`. */
 static unsigned missed_at_ms(unsigned death_ms)
 {
-    struct kmr_detector detector = { .state = KMR_BEATS_NONE };
+    struct kmr_detector detector = { .state = KMR_REACH_UNKNOWN };
 
     kmr_heartbeat_received(&detector, (struct kmr_heartbeat){ 1, 0 });
     for (unsigned ms = 0;; ms += BEAT_MS) {
@@ -207,11 +207,11 @@ static unsigned missed_at_ms(unsigned death_ms)
         if (kmr_heartbeat_tick(&detector, BEAT_MS, SILENT_MS)) {
             kmr_heartbeat_relayed(&detector, last, SILENT_MS);
         }
-        if (detector.state == KMR_BEATS_MISSED) {
+        if (detector.state == KMR_REACH_LOST) {
             return ms;
         }
-        assert_int_equal(detector.state,
-                         ms > SILENT_MS ? KMR_BEATS_RELAYED : KMR_BEATS_HEARD);
+        assert_int_equal(detector.state, ms > SILENT_MS ? KMR_REACH_INDIRECT
+                                                        : KMR_REACH_DIRECT);
     }
 }
 

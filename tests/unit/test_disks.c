@@ -9,7 +9,7 @@
 #include <cmocka.h>
 
 #include "cluster.h"
-#include "core/answer.h"
+#include "core/ocf.h"
 
 static struct sim sim;
 
@@ -45,7 +45,7 @@ static int paired(void **state)
 }
 
 /* What the standby hears of the owner's node, and of its stream. */
-static void owner_is(enum kmr_beats beats, uint32_t silent_ms)
+static void owner_is(enum kmr_reachability beats, uint32_t silent_ms)
 {
     struct kmr_event peer = { .type = KMR_EVENT_PEER,
                               .node = "node1",
@@ -57,7 +57,7 @@ static void owner_is(enum kmr_beats beats, uint32_t silent_ms)
                               .looked = true };
     struct kmr_event engine = { .type = KMR_EVENT_ENGINE,
                                 .role = KMR_ENGINE_ROLE_STANDBY,
-                                .engine = KMR_ENGINE_SYNCHRONISED,
+                                .engine = KMR_ENGINE_SYNCHRONIZED,
                                 .silent_ms = silent_ms };
 
     sim_step(&sim, 1, &peer);
@@ -68,7 +68,7 @@ static void owner_is(enum kmr_beats beats, uint32_t silent_ms)
 static void test_only_the_origin_boots(void **state)
 {
     (void)state;
-    assert_int_equal(kmr_pair_may_boot(pair(0)), KMR_GATE_OK);
+    assert_int_equal(kmr_pair_may_boot(pair(0)), KMR_BLOCKER_NONE);
     sim_event(&sim, 1, KMR_EVENT_PROMOTE, false);
     sim_run(&sim, 1000);
     assert_false(sim.nodes[1].qemu.exists);
@@ -82,7 +82,7 @@ static void test_bad_disks_claim_nothing(void **state)
     sim_event(&sim, 0, KMR_EVENT_PROMOTE, true);
     sim_run(&sim, 1000);
     assert_int_equal(pair(0)->agreed.record.generation, 0);
-    assert_int_equal(kmr_answer_score(pair(0)), KMR_SCORE_NEVER);
+    assert_int_equal(kmr_ocf_promotion_score(pair(0)), KMR_SCORE_NEVER);
 }
 
 /* Else its promote would fail, and Pacemaker would move the guest again. */
@@ -100,11 +100,11 @@ static void test_standby_forgets_a_failed_boot(void **state)
 static void test_both_must_be_silent(void **state)
 {
     (void)state;
-    owner_is(KMR_BEATS_HEARD, 500);
-    owner_is(KMR_BEATS_RELAYED, 500);
-    owner_is(KMR_BEATS_MISSED, 59);
-    assert_int_equal(pair(1)->phase, KMR_PHASE_SYNCHRONISED);
-    owner_is(KMR_BEATS_MISSED, 60);
+    owner_is(KMR_REACH_DIRECT, 500);
+    owner_is(KMR_REACH_INDIRECT, 500);
+    owner_is(KMR_REACH_LOST, 59);
+    assert_int_equal(pair(1)->phase, KMR_PHASE_SYNCHRONIZED);
+    owner_is(KMR_REACH_LOST, 60);
     assert_string_equal(pair(2)->agreed.record.owner.node, "node2");
 }
 
@@ -112,7 +112,7 @@ static void test_both_must_be_silent(void **state)
 static void test_relayed_owner_that_hangs(void **state)
 {
     (void)state;
-    owner_is(KMR_BEATS_RELAYED, 500);
+    owner_is(KMR_REACH_INDIRECT, 500);
     sim_engine(&sim, 1, KMR_ENGINE_PRIMARY_LOST, "the peer is silent");
     sim_run(&sim, pair(1)->limits.takeover_ms + KMR_OWNER_FIRST_MS);
     assert_string_equal(pair(2)->agreed.record.owner.node, "node2");
@@ -121,14 +121,14 @@ static void test_relayed_owner_that_hangs(void **state)
 static void test_third_node_later(void **state)
 {
     (void)state;
-    assert_int_equal(kmr_pair_may_boot(pair(2)), KMR_GATE_STALE);
+    assert_int_equal(kmr_pair_may_boot(pair(2)), KMR_BLOCKER_STALE);
     sim_power_cut(&sim, 1);
     sim_engine(&sim, 0, KMR_ENGINE_HOLDING, "the peer is silent");
     sim_run(&sim, pair(0)->limits.rebuild_ms - 1000);
     assert_false(kmr_record_is_current(&pair(0)->agreed.record, "node2"));
     assert_non_null(strstr(pair(0)->reason, "waits for node2"));
     sim_run(&sim, 5000);
-    assert_int_equal(pair(2)->phase, KMR_PHASE_SYNCHRONISED);
+    assert_int_equal(pair(2)->phase, KMR_PHASE_SYNCHRONIZED);
 }
 
 static void test_third_node_after_a_bad_disk(void **state)
@@ -137,7 +137,7 @@ static void test_third_node_after_a_bad_disk(void **state)
     sim_engine(&sim, 0, KMR_ENGINE_HOLDING,
                "the standby refused: its disk 'vda' is too slow");
     sim_run(&sim, 5000);
-    assert_int_equal(pair(2)->phase, KMR_PHASE_SYNCHRONISED);
+    assert_int_equal(pair(2)->phase, KMR_PHASE_SYNCHRONIZED);
 }
 
 /* The guest runs on without its kemarid: force-boot would run it twice. */

@@ -54,20 +54,20 @@ static void see(unsigned n, struct kmr_health_pair *seen)
 
 static unsigned rank(unsigned n)
 {
-    return kmr_colour_rank(node[n].colour);
+    return kmr_color_rank(node[n].colour);
 }
 
 static void follow(unsigned n, const struct kmr_health_decision *d)
 {
     unsigned v = (unsigned)(d->vm[2] - '0');
 
-    if (d->act != KMR_HEALTH_ACT_HANDOVER &&
-        d->act != KMR_HEALTH_ACT_TAKEOVER) {
+    if (d->act != KMR_HEALTH_ACTION_HANDOVER &&
+        d->act != KMR_HEALTH_ACTION_TAKEOVER) {
         return;
     }
     assert_int_equal(runs_on[v], n);
     assert_true(in_step[v]);
-    if (d->act == KMR_HEALTH_ACT_HANDOVER) {
+    if (d->act == KMR_HEALTH_ACTION_HANDOVER) {
         /* never to a worse node, and never past a more important guest that
          * could go as well */
         assert_true(rank(standby_on[v]) < rank(n) ||
@@ -76,7 +76,7 @@ static void follow(unsigned n, const struct kmr_health_decision *d)
         for (unsigned w = 0; w < v; w++) {
             assert_false(runs_on[w] == n && in_step[w] && arrives_ms[w] == 0 &&
                          node[n].vms[w].order == KMR_VERDICT_NOTE &&
-                         node[n].vms[w].stay == KMR_STAY_TURN);
+                         node[n].vms[w].stay == KMR_STAY_QUEUED);
         }
         handed_over = 0;
         for (unsigned w = 0; w < GUESTS; w++) {
@@ -115,9 +115,8 @@ static void arrive(unsigned v)
 
 static void something_happens(void)
 {
-    static const enum kmr_colour colours[] = { KMR_COLOUR_GREEN,
-                                               KMR_COLOUR_YELLOW,
-                                               KMR_COLOUR_RED };
+    static const enum kmr_color colours[] = { KMR_COLOR_GREEN, KMR_COLOR_YELLOW,
+                                              KMR_COLOR_RED };
     unsigned n = chance(NODES), v = chance(GUESTS);
     const char *vm = names[v];
     struct kmr_health_report given = {
@@ -132,7 +131,7 @@ static void something_happens(void)
     given.vm_count = given.node ? 0 : 1;
     switch (chance(4)) {
     case 0:
-        kmr_health_gone(&node[n]);
+        kmr_health_disconnected(&node[n]);
         /* another run is seldom: the first ten minutes it is not believed */
         kmr_health_hello(&node[n], given.colour, "", chance(100) == 0, now_ms);
         ids[n] = node[n].last_id;
@@ -187,8 +186,8 @@ static void random_streams(void **state)
 
                 do {
                     see(n, seen);
-                    more =
-                        kmr_health_look(&node[n], seen, GUESTS, now_ms, &out);
+                    more = kmr_health_evaluate(&node[n], seen, GUESTS, now_ms,
+                                               &out);
                     for (unsigned i = 0; i < out.count; i++) {
                         follow(n, &out.list[i]);
                     }

@@ -14,21 +14,21 @@
 #define BOOT 100u
 
 static struct kmr_group group;
-static struct kmr_news news;
+static struct kmr_changes news;
 static uint64_t now_ms;
 
 static void quorum(unsigned count)
 {
     static const uint32_t ids[] = { NODE1, NODE2 };
 
-    kmr_group_quorum(&group, count > 0, ids, count, 2, now_ms, &news);
+    kmr_group_set_quorum(&group, count > 0, ids, count, 2, now_ms, &news);
 }
 
 static void members(unsigned count)
 {
     static const uint32_t ids[] = { NODE1, NODE2 };
 
-    kmr_group_members(&group, ids, count, now_ms, now_ms * 1000, &news);
+    kmr_group_set_members(&group, ids, count, now_ms, now_ms * 1000, &news);
 }
 
 static struct kmr_member *node2(void)
@@ -46,8 +46,8 @@ static void says(uint32_t nodeid, uint64_t boot)
                                nodeid == NODE1 ? KMR_WIRE_VERSION : latest };
 
     strcpy(msg.node, nodeid == NODE1 ? "node1" : "node2");
-    kmr_group_heard(member, &msg, now_ms);
-    kmr_group_told(&group, member, &news);
+    kmr_group_status_begin(member, &msg, now_ms);
+    kmr_group_status_end(&group, member, &news);
 }
 
 /* Two nodes that have known each other for an hour. */
@@ -65,7 +65,7 @@ static int begin(void **state)
     return 0;
 }
 
-static bool has(enum kmr_news_type type)
+static bool has(enum kmr_change_type type)
 {
     for (unsigned i = 0; i < news.count; i++) {
         if (news.list[i].type == type) {
@@ -93,9 +93,9 @@ static void test_synced(void **state)
 {
     (void)state;
     assert_true(group.synced);
-    assert_int_equal(kmr_group_there(&group), 2);
+    assert_int_equal(kmr_group_online(&group), 2);
     members(1);
-    assert_true(has(KMR_NEWS_LEFT));
+    assert_true(has(KMR_CHANGE_LEFT));
     assert_true(group.synced);
     members(2);
     assert_false(group.synced); /* it has told nothing yet */
@@ -109,22 +109,22 @@ static void test_synced(void **state)
 static void test_versions(void **state)
 {
     (void)state;
-    assert_int_equal(kmr_group_speaks(&group, KMR_WIRE_VERSION),
+    assert_int_equal(kmr_group_wire_version(&group, KMR_WIRE_VERSION),
                      KMR_WIRE_VERSION);
     members(1);
     latest = KMR_WIRE_VERSION - 1; /* a version that is no more */
     members(2);
-    assert_int_equal(kmr_group_speaks(&group, KMR_WIRE_VERSION),
+    assert_int_equal(kmr_group_wire_version(&group, KMR_WIRE_VERSION),
                      KMR_WIRE_OLDEST);
     says(NODE2, BOOT);
-    assert_int_equal(kmr_group_speaks(&group, KMR_WIRE_VERSION), latest);
+    assert_int_equal(kmr_group_wire_version(&group, KMR_WIRE_VERSION), latest);
     members(1);
-    assert_int_equal(kmr_group_speaks(&group, KMR_WIRE_VERSION),
+    assert_int_equal(kmr_group_wire_version(&group, KMR_WIRE_VERSION),
                      KMR_WIRE_VERSION);
     latest = KMR_WIRE_VERSION + 1;
     members(2);
     says(NODE2, BOOT);
-    assert_int_equal(kmr_group_speaks(&group, KMR_WIRE_VERSION),
+    assert_int_equal(kmr_group_wire_version(&group, KMR_WIRE_VERSION),
                      KMR_WIRE_VERSION);
     latest = KMR_WIRE_VERSION;
 }
@@ -136,12 +136,12 @@ static void test_mute(void **state)
     (void)state;
     members(1);
     members(2);
-    assert_null(kmr_group_find_mute(&group, now_ms, &news));
-    now_ms += KMR_MUTE_MS;
-    found = kmr_group_find_mute(&group, now_ms, &news);
+    assert_null(kmr_group_find_unresponsive(&group, now_ms, &news));
+    now_ms += KMR_UNRESPONSIVE_MS;
+    found = kmr_group_find_unresponsive(&group, now_ms, &news);
     assert_ptr_equal(found, node2());
     assert_true(group.synced); /* not waited for */
-    assert_null(kmr_group_find_mute(&group, now_ms, &news));
+    assert_null(kmr_group_find_unresponsive(&group, now_ms, &news));
 }
 
 static enum kmr_fencing fenced(void)
@@ -153,36 +153,37 @@ static void test_fenced_after_it_left(void **state)
 {
     (void)state;
     lose_node2();
-    assert_false(has(KMR_NEWS_FENCED));
+    assert_false(has(KMR_CHANGE_FENCED));
     kmr_group_fencing_begins(&group, "node2", false, now_ms);
-    assert_int_equal(fenced(), KMR_FENCING_COUNTS);
-    assert_int_equal(fenced(), KMR_FENCING_COUNTS); /* told twice */
+    assert_int_equal(fenced(), KMR_FENCING_EFFECTIVE);
+    assert_int_equal(fenced(), KMR_FENCING_EFFECTIVE); /* told twice */
     assert_int_equal(kmr_group_fenced(&group, "node7", now_ms),
-                     KMR_FENCING_COUNTS); /* never heard */
+                     KMR_FENCING_EFFECTIVE); /* never heard */
 }
 
 static void test_fenced_before_it_left(void **state)
 {
     (void)state;
     kmr_group_fencing_begins(&group, "node2", false, now_ms);
-    assert_int_equal(fenced(), KMR_FENCING_WAITS);
+    assert_int_equal(fenced(), KMR_FENCING_DEFERRED);
     now_ms += 3000;
     members(1);
-    assert_false(has(KMR_NEWS_FENCED)); /* its kemarid ended, the node didn't */
+    assert_false(
+        has(KMR_CHANGE_FENCED)); /* its kemarid ended, the node didn't */
     quorum(1);
-    assert_true(has(KMR_NEWS_FENCED));
+    assert_true(has(KMR_CHANGE_FENCED));
 }
 
 /* Whoever speaks after its fencing was confirmed has not been fenced. */
 static void test_fenced_and_alive(void **state)
 {
     (void)state;
-    assert_int_equal(fenced(), KMR_FENCING_WAITS);
-    now_ms += KMR_FENCE_LIVES_MS + 1000;
+    assert_int_equal(fenced(), KMR_FENCING_DEFERRED);
+    now_ms += KMR_FENCING_GRACE_MS + 1000;
     says(NODE2, BOOT);
     now_ms += 1000;
     lose_node2();
-    assert_false(has(KMR_NEWS_FENCED));
+    assert_false(has(KMR_CHANGE_FENCED));
 }
 
 /* SBD, say: the node has booted again when its fencing is confirmed. */
@@ -195,10 +196,10 @@ static void test_confirmed_late(void **state)
     back(BOOT + 1);
     now_ms += 30000;
     lose_node2();
-    assert_int_equal(fenced(), KMR_FENCING_OLD);
-    assert_int_equal(fenced(), KMR_FENCING_OLD); /* told twice */
+    assert_int_equal(fenced(), KMR_FENCING_STALE);
+    assert_int_equal(fenced(), KMR_FENCING_STALE); /* told twice */
     kmr_group_fencing_begins(&group, "node2", false, now_ms);
-    assert_int_equal(fenced(), KMR_FENCING_COUNTS);
+    assert_int_equal(fenced(), KMR_FENCING_EFFECTIVE);
 }
 
 /* The same, and this kemarid was started after it had begun. */
@@ -212,7 +213,7 @@ static void test_began_before_us(void **state)
     members(2);
     says(NODE2, BOOT);
     lose_node2();
-    assert_int_equal(fenced(), KMR_FENCING_OLD);
+    assert_int_equal(fenced(), KMR_FENCING_STALE);
 }
 
 /* It has booted again, and its kemarid was not started. */
@@ -222,7 +223,7 @@ static void test_up_without_kemarid(void **state)
     lose_node2();
     kmr_group_fencing_begins(&group, "node2", false, now_ms);
     quorum(2);
-    assert_int_equal(fenced(), KMR_FENCING_COUNTS);
+    assert_int_equal(fenced(), KMR_FENCING_EFFECTIVE);
 }
 
 /* Nobody told us how one ended: the next one counts all the same. */
@@ -232,10 +233,10 @@ static void test_end_was_missed(void **state)
     kmr_group_fencing_begins(&group, "node2", false, now_ms);
     lose_node2();
     back(BOOT + 1);
-    now_ms += KMR_FENCE_LONG_MS;
+    now_ms += KMR_FENCING_MAX_MS;
     lose_node2();
     kmr_group_fencing_begins(&group, "node2", false, now_ms);
-    assert_int_equal(fenced(), KMR_FENCING_COUNTS);
+    assert_int_equal(fenced(), KMR_FENCING_EFFECTIVE);
 }
 
 /* Who was there for hours is the one that is meant, whenever we heard of it. */
@@ -244,7 +245,7 @@ static void test_heard_too_late(void **state)
     (void)state;
     lose_node2();
     kmr_group_fencing_begins(&group, "node2", true, now_ms);
-    assert_int_equal(fenced(), KMR_FENCING_COUNTS);
+    assert_int_equal(fenced(), KMR_FENCING_EFFECTIVE);
 }
 
 static void test_history(void **state)
@@ -253,23 +254,26 @@ static void test_history(void **state)
     const struct kmr_member *member = node2();
 
     (void)state;
-    assert_true(kmr_group_is_old_fencing(NULL, left_us, now_ms));
-    assert_true(kmr_group_is_old_fencing(member, left_us, now_ms)); /* there */
+    assert_true(kmr_group_fencing_may_be_stale(NULL, left_us, now_ms));
+    assert_true(
+        kmr_group_fencing_may_be_stale(member, left_us, now_ms)); /* there */
     lose_node2();
-    assert_true(kmr_group_is_old_fencing(member, left_us - 2000000, now_ms));
-    assert_false(kmr_group_is_old_fencing(member, left_us + 1, now_ms));
+    assert_true(
+        kmr_group_fencing_may_be_stale(member, left_us - 2000000, now_ms));
+    assert_false(kmr_group_fencing_may_be_stale(member, left_us + 1, now_ms));
     back(BOOT + 1);
     now_ms += 60000; /* the fencing may have begun before that */
     lose_node2();
-    assert_true(kmr_group_is_old_fencing(member, now_ms * 1000 + 1, now_ms));
+    assert_true(
+        kmr_group_fencing_may_be_stale(member, now_ms * 1000 + 1, now_ms));
 }
 
 static void test_events(void **state)
 {
     struct kmr_pair_status view = { .want = KMR_WANT_PROMOTED,
-                                    .phase = KMR_PHASE_SOLO,
+                                    .phase = KMR_PHASE_DEGRADED,
                                     .instance = "i" };
-    struct kmr_news_item item = { .type = KMR_NEWS_PEER };
+    struct kmr_change item = { .type = KMR_CHANGE_PEER };
     static struct kmr_pair pair;
     struct kmr_event event;
 
@@ -284,7 +288,7 @@ static void test_events(void **state)
     assert_false(event.looked || event.started);
     item.member = (unsigned)(kmr_group_by_id(&group, NODE1) - group.members);
     assert_false(kmr_group_event(&group, &item, &pair, &view, &event));
-    item.type = KMR_NEWS_CLUSTER;
+    item.type = KMR_CHANGE_CLUSTER;
     assert_true(kmr_group_event(&group, &item, &pair, NULL, &event));
     assert_true(event.quorate && event.synced);
     pair.quorate = pair.synced = true;
@@ -313,7 +317,7 @@ static void test_named_later(void **state)
     kmr_pair_step(&pair, &event, &effects);
     event.type = KMR_EVENT_RECORD;
     event.record.generation = 1;
-    event.record.mode = KMR_MODE_SOLO;
+    event.record.mode = KMR_MODE_DEGRADED;
     strcpy(event.node, "node3");
     strcpy(owner->node, "node2");
     strcpy(owner->id, "11111111-2222-4333-8444-555555555555");
@@ -330,32 +334,32 @@ static void test_named_later(void **state)
 static void test_direct_messages(void **state)
 {
     (void)state;
-    assert_true(kmr_group_knows(node2(), BOOT));
-    assert_false(kmr_group_knows(node2(), BOOT - 1));
+    assert_true(kmr_group_accepts_datagram(node2(), BOOT));
+    assert_false(kmr_group_accepts_datagram(node2(), BOOT - 1));
     lose_node2();
-    assert_false(kmr_group_knows(node2(), BOOT));
-    assert_false(kmr_group_knows(NULL, BOOT));
+    assert_false(kmr_group_accepts_datagram(node2(), BOOT));
+    assert_false(kmr_group_accepts_datagram(NULL, BOOT));
     quorum(2);
     members(2);
-    assert_false(kmr_group_knows(node2(), BOOT)); /* not heard yet */
+    assert_false(kmr_group_accepts_datagram(node2(), BOOT)); /* not heard yet */
     says(NODE2, BOOT + 1);
-    assert_false(kmr_group_knows(node2(), BOOT)); /* it was late */
-    assert_true(kmr_group_knows(node2(), BOOT + 1));
+    assert_false(kmr_group_accepts_datagram(node2(), BOOT)); /* it was late */
+    assert_true(kmr_group_accepts_datagram(node2(), BOOT + 1));
 }
 
 static void test_beats(void **state)
 {
     (void)state;
-    kmr_group_beats(&group, NODE2, KMR_BEATS_HEARD, &news);
-    assert_true(has(KMR_NEWS_PEER));
-    assert_int_equal(node2()->beats, KMR_BEATS_HEARD);
-    kmr_group_beats(&group, NODE2, KMR_BEATS_MISSED, &news);
-    assert_int_equal(node2()->beats, KMR_BEATS_MISSED);
+    kmr_group_set_reachability(&group, NODE2, KMR_REACH_DIRECT, &news);
+    assert_true(has(KMR_CHANGE_PEER));
+    assert_int_equal(node2()->beats, KMR_REACH_DIRECT);
+    kmr_group_set_reachability(&group, NODE2, KMR_REACH_LOST, &news);
+    assert_int_equal(node2()->beats, KMR_REACH_LOST);
     lose_node2();
-    assert_int_equal(node2()->beats, KMR_BEATS_NONE);
-    kmr_group_beats(&group, NODE2, KMR_BEATS_HEARD,
-                    &news); /* on its way since before */
-    assert_int_equal(node2()->beats, KMR_BEATS_NONE);
+    assert_int_equal(node2()->beats, KMR_REACH_UNKNOWN);
+    kmr_group_set_reachability(&group, NODE2, KMR_REACH_DIRECT,
+                               &news); /* on its way since before */
+    assert_int_equal(node2()->beats, KMR_REACH_UNKNOWN);
     assert_int_equal(news.count, 0);
 }
 

@@ -34,15 +34,15 @@ static void begin(void)
             .vm = names[i],
             .owner = "node1",
             .standby = "node2",
-            .standby_colour = KMR_COLOUR_GREEN,
+            .standby_colour = KMR_COLOR_GREEN,
             .owns = true,
             .ready = true,
         };
     }
-    kmr_health_hello(&health, KMR_COLOUR_GREEN, "", true, now_ms);
+    kmr_health_hello(&health, KMR_COLOR_GREEN, "", true, now_ms);
 }
 
-static bool report(enum kmr_verdict verdict, enum kmr_colour colour,
+static bool report(enum kmr_verdict verdict, enum kmr_color colour,
                    const char *vm)
 {
     struct kmr_health_report given = {
@@ -65,15 +65,15 @@ static void expect(const char *expected)
     bool more;
 
     do {
-        more = kmr_health_look(&health, pairs, 4, now_ms, &out);
+        more = kmr_health_evaluate(&health, pairs, 4, now_ms, &out);
         for (unsigned i = 0; i < out.count; i++) {
             const struct kmr_health_decision *d = &out.list[i];
 
             kmr_text_add(text, sizeof(text), text[0] ? " " : "");
             kmr_text_add(text, sizeof(text), d->vm);
             kmr_text_add(text, sizeof(text), ":");
-            kmr_text_add(text, sizeof(text), kmr_health_act_text(d->act));
-            if (d->act == KMR_HEALTH_ACT_STAY) {
+            kmr_text_add(text, sizeof(text), kmr_health_action_text(d->act));
+            if (d->act == KMR_HEALTH_ACTION_STAY) {
                 kmr_text_add(text, sizeof(text), "(");
                 kmr_text_add(text, sizeof(text), d->reason);
                 kmr_text_add(text, sizeof(text), ")");
@@ -101,9 +101,9 @@ static void red_moves_all(void **state)
     (void)state;
     begin();
     expect("");
-    report(KMR_VERDICT_DEGRADE, KMR_COLOUR_YELLOW, NULL);
+    report(KMR_VERDICT_DEGRADE, KMR_COLOR_YELLOW, NULL);
     expect(""); /* yellow alone moves nothing */
-    report(KMR_VERDICT_MOVE_NODE, KMR_COLOUR_RED, NULL);
+    report(KMR_VERDICT_MOVE_NODE, KMR_COLOR_RED, NULL);
     /* one after another, the most important first */
     expect("vm0:handover vm1:stays(others go first) "
            "vm2:stays(others go first) vm3:stays(others go first)");
@@ -132,7 +132,7 @@ static void several_at_a_time(void **state)
     (void)state;
     begin();
     health.limits.parallel_moves = 2;
-    report(KMR_VERDICT_MOVE_NODE, KMR_COLOUR_RED, NULL);
+    report(KMR_VERDICT_MOVE_NODE, KMR_COLOR_RED, NULL);
     expect("vm0:handover vm1:handover vm2:stays(others go first) "
            "vm3:stays(others go first)");
     has_moved(1);
@@ -149,7 +149,7 @@ static void red_stays_red(void **state)
         pairs[i].owner = "";
     }
     kmr_health_init(&health, "node1");
-    kmr_health_hello(&health, KMR_COLOUR_RED, "", true, now_ms);
+    kmr_health_hello(&health, KMR_COLOR_RED, "", true, now_ms);
     expect("");
     is_back(2);
     expect("vm2:handover");
@@ -159,10 +159,10 @@ static void one_pair(void **state)
 {
     (void)state;
     begin();
-    report(KMR_VERDICT_MOVE_PAIR, KMR_COLOUR_GREEN, "vm2");
-    pairs[2].standby_colour = KMR_COLOUR_YELLOW;
+    report(KMR_VERDICT_MOVE_PAIR, KMR_COLOR_GREEN, "vm2");
+    pairs[2].standby_colour = KMR_COLOR_YELLOW;
     expect("vm2:stays(its standby's node is no better (node2 is yellow))");
-    pairs[2].standby_colour = KMR_COLOUR_NONE; /* may be bad, and may not */
+    pairs[2].standby_colour = KMR_COLOR_NONE; /* may be bad, and may not */
     expect("vm2:handover");
     has_moved(2);
     expect("vm2:moved");
@@ -175,10 +175,10 @@ static void nowhere_better(void **state)
     (void)state;
     begin();
     for (unsigned i = 0; i < 4; i++) {
-        pairs[i].standby_colour = KMR_COLOUR_RED;
+        pairs[i].standby_colour = KMR_COLOR_RED;
     }
     pairs[3].alone = true;
-    report(KMR_VERDICT_MOVE_NODE, KMR_COLOUR_RED, NULL);
+    report(KMR_VERDICT_MOVE_NODE, KMR_COLOR_RED, NULL);
     expect("vm0:stays(its standby's node is no better (node2 is red)) "
            "vm1:stays(its standby's node is no better (node2 is red)) "
            "vm2:stays(its standby's node is no better (node2 is red)) "
@@ -187,7 +187,7 @@ static void nowhere_better(void **state)
     expect("");
     /* the standby is somewhere better now */
     pairs[1].standby = "node3";
-    pairs[1].standby_colour = KMR_COLOUR_YELLOW;
+    pairs[1].standby_colour = KMR_COLOR_YELLOW;
     expect("vm1:handover");
 }
 
@@ -196,13 +196,13 @@ static void takeover(void **state)
     (void)state;
     begin();
     pairs[1].ready = false;
-    report(KMR_VERDICT_TAKEOVER, KMR_COLOUR_RED, "vm1");
+    report(KMR_VERDICT_TAKEOVER, KMR_COLOR_RED, "vm1");
     /* too late to take it over: it goes when it can, as it is then */
     expect("vm1:stays(it has no synchronised standby now) vm0:handover "
            "vm2:stays(others go first) vm3:stays(others go first)");
     /* what is damaged goes before what is in danger, also to a red node */
-    pairs[3].standby_colour = KMR_COLOUR_RED;
-    report(KMR_VERDICT_TAKEOVER, KMR_COLOUR_RED, "vm3");
+    pairs[3].standby_colour = KMR_COLOR_RED;
+    report(KMR_VERDICT_TAKEOVER, KMR_COLOR_RED, "vm3");
     expect("vm3:takeover");
     now_ms += KMR_HEALTH_TAKEOVER_MS - 1;
     has_moved(0);
@@ -222,7 +222,7 @@ static void while_adopting(void **state)
     begin();
     pairs[1].ready = false;
     pairs[1].standby = "";
-    report(KMR_VERDICT_MOVE_PAIR, KMR_COLOUR_YELLOW, "vm1");
+    report(KMR_VERDICT_MOVE_PAIR, KMR_COLOR_YELLOW, "vm1");
     expect("vm1:stays(it has no synchronised standby now)");
     now_ms += 3 * KMR_HEALTH_MOVING_MS;
     expect("");
@@ -236,13 +236,13 @@ static void well_again(void **state)
     (void)state;
     begin();
     pairs[0].ready = false;
-    report(KMR_VERDICT_MOVE_PAIR, KMR_COLOUR_YELLOW, "vm0");
+    report(KMR_VERDICT_MOVE_PAIR, KMR_COLOR_YELLOW, "vm0");
     expect("vm0:stays(it has no synchronised standby now)");
-    report(KMR_VERDICT_NOTE, KMR_COLOUR_GREEN, NULL);
+    report(KMR_VERDICT_NOTE, KMR_COLOR_GREEN, NULL);
     pairs[0].ready = true;
     expect("");
-    report(KMR_VERDICT_MOVE_NODE, KMR_COLOUR_YELLOW, NULL);
-    report(KMR_VERDICT_NOTE, KMR_COLOUR_GREEN, NULL);
+    report(KMR_VERDICT_MOVE_NODE, KMR_COLOR_YELLOW, NULL);
+    report(KMR_VERDICT_NOTE, KMR_COLOR_GREEN, NULL);
     expect("");
 }
 
@@ -252,7 +252,7 @@ static void fails(void **state)
 
     (void)state;
     begin();
-    report(KMR_VERDICT_MOVE_PAIR, KMR_COLOUR_YELLOW, "vm0");
+    report(KMR_VERDICT_MOVE_PAIR, KMR_COLOR_YELLOW, "vm0");
     expect("vm0:handover");
     for (unsigned i = 0; i < 10; i++) {
         assert_int_equal(kmr_health_deadline(&health),
@@ -279,14 +279,14 @@ static void rate(void **state)
     begin();
     first_ms = now_ms;
     for (unsigned i = 0; i < KMR_MOVES_PER_HOUR; i++) {
-        report(KMR_VERDICT_MOVE_PAIR, KMR_COLOUR_YELLOW, "vm0");
+        report(KMR_VERDICT_MOVE_PAIR, KMR_COLOR_YELLOW, "vm0");
         expect("vm0:handover");
         has_moved(0);
         expect("vm0:moved");
         is_back(0);
         now_ms += 60000;
     }
-    report(KMR_VERDICT_MOVE_PAIR, KMR_COLOUR_YELLOW, "vm0");
+    report(KMR_VERDICT_MOVE_PAIR, KMR_COLOR_YELLOW, "vm0");
     expect("vm0:stays(it was moved too often in the last hour)");
     assert_int_equal(kmr_health_deadline(&health),
                      first_ms + KMR_HEALTH_WINDOW_MS);
@@ -306,8 +306,8 @@ static void not_back(void **state)
     expect("");
     is_back(0);
     expect("");
-    pairs[0].standby_colour = KMR_COLOUR_YELLOW;
-    report(KMR_VERDICT_MOVE_PAIR, KMR_COLOUR_RED, "vm0");
+    pairs[0].standby_colour = KMR_COLOR_YELLOW;
+    report(KMR_VERDICT_MOVE_PAIR, KMR_COLOR_RED, "vm0");
     expect("vm0:stays(it came from its standby's node, which is not green "
            "(node2 is yellow)) vm1:handover vm2:stays(others go first) "
            "vm3:stays(others go first)");
@@ -315,7 +315,7 @@ static void not_back(void **state)
     has_moved(2);
     has_moved(3);
     expect("vm1:moved");
-    pairs[0].standby_colour = KMR_COLOUR_GREEN;
+    pairs[0].standby_colour = KMR_COLOR_GREEN;
     expect("vm0:handover");
     has_moved(0);
     expect("vm0:moved");
@@ -344,9 +344,9 @@ static void back_after_an_hour(void **state)
     is_back(0);
     expect("");
     came_ms = now_ms;
-    pairs[0].standby_colour = KMR_COLOUR_YELLOW;
+    pairs[0].standby_colour = KMR_COLOR_YELLOW;
     now_ms += KMR_HEALTH_WINDOW_MS / 2;
-    report(KMR_VERDICT_MOVE_NODE, KMR_COLOUR_RED, NULL);
+    report(KMR_VERDICT_MOVE_NODE, KMR_COLOR_RED, NULL);
     expect("vm0:stays(it came from its standby's node, which is not green "
            "(node2 is yellow))");
     assert_int_equal(kmr_health_deadline(&health),
@@ -362,7 +362,7 @@ static void reasons(void **state)
 {
     struct kmr_health_report given = {
         .verdict = KMR_VERDICT_MOVE_NODE,
-        .colour = KMR_COLOUR_RED,
+        .colour = KMR_COLOR_RED,
         .reason = "a DIMM",
         .node = true,
     };
@@ -379,7 +379,7 @@ static void reasons(void **state)
     kmr_health_report(&health, &given);
     assert_string_equal(health.reason, "memory");
     given.verdict = KMR_VERDICT_NOTE;
-    given.colour = KMR_COLOUR_YELLOW;
+    given.colour = KMR_COLOR_YELLOW;
     given.reason = "quieter";
     kmr_health_report(&health, &given);
     assert_string_equal(health.reason, "quieter");
@@ -389,20 +389,20 @@ static void duplicates(void **state)
 {
     (void)state;
     begin();
-    assert_true(report(KMR_VERDICT_DEGRADE, KMR_COLOUR_YELLOW, NULL));
+    assert_true(report(KMR_VERDICT_DEGRADE, KMR_COLOR_YELLOW, NULL));
     next_id = 1;
-    assert_false(report(KMR_VERDICT_MOVE_NODE, KMR_COLOUR_RED, NULL));
-    assert_int_equal(health.colour, KMR_COLOUR_YELLOW);
+    assert_false(report(KMR_VERDICT_MOVE_NODE, KMR_COLOR_RED, NULL));
+    assert_int_equal(health.colour, KMR_COLOR_YELLOW);
     expect("");
     /* it has lost its connection, and found it again */
-    kmr_health_gone(&health);
-    kmr_health_hello(&health, KMR_COLOUR_YELLOW, "", false, now_ms);
+    kmr_health_disconnected(&health);
+    kmr_health_hello(&health, KMR_COLOR_YELLOW, "", false, now_ms);
     next_id = 1;
-    assert_false(report(KMR_VERDICT_MOVE_NODE, KMR_COLOUR_RED, NULL));
+    assert_false(report(KMR_VERDICT_MOVE_NODE, KMR_COLOR_RED, NULL));
     /* it counts anew */
-    kmr_health_hello(&health, KMR_COLOUR_YELLOW, "", true, now_ms);
+    kmr_health_hello(&health, KMR_COLOR_YELLOW, "", true, now_ms);
     next_id = 1;
-    assert_true(report(KMR_VERDICT_MOVE_NODE, KMR_COLOUR_RED, NULL));
+    assert_true(report(KMR_VERDICT_MOVE_NODE, KMR_COLOR_RED, NULL));
 }
 
 /* A green that nobody can know is none. */
@@ -410,61 +410,61 @@ static void never_a_silent_green(void **state)
 {
     (void)state;
     kmr_health_init(&health, "node1");
-    assert_int_equal(health.colour, KMR_COLOUR_NONE);
-    kmr_health_hello(&health, KMR_COLOUR_NONE, "", true, 1000);
-    assert_int_equal(health.colour, KMR_COLOUR_NONE);
-    kmr_health_hello(&health, KMR_COLOUR_GREEN, "", true, 1000);
-    assert_int_equal(health.colour, KMR_COLOUR_GREEN);
+    assert_int_equal(health.colour, KMR_COLOR_NONE);
+    kmr_health_hello(&health, KMR_COLOR_NONE, "", true, 1000);
+    assert_int_equal(health.colour, KMR_COLOR_NONE);
+    kmr_health_hello(&health, KMR_COLOR_GREEN, "", true, 1000);
+    assert_int_equal(health.colour, KMR_COLOR_GREEN);
     /* one that sees the links only knows when they are bad */
     kmr_health_init(&health, "node1");
-    kmr_health_hello(&health, KMR_COLOUR_NONE, "", true, 1000);
+    kmr_health_hello(&health, KMR_COLOR_NONE, "", true, 1000);
     next_id = 1;
-    report(KMR_VERDICT_MOVE_PAIR, KMR_COLOUR_YELLOW, "vm0");
-    assert_int_equal(health.colour, KMR_COLOUR_YELLOW);
-    report(KMR_VERDICT_NOTE, KMR_COLOUR_GREEN, NULL);
-    assert_int_equal(health.colour, KMR_COLOUR_NONE);
+    report(KMR_VERDICT_MOVE_PAIR, KMR_COLOR_YELLOW, "vm0");
+    assert_int_equal(health.colour, KMR_COLOR_YELLOW);
+    report(KMR_VERDICT_NOTE, KMR_COLOR_GREEN, NULL);
+    assert_int_equal(health.colour, KMR_COLOR_NONE);
     expect("");
     /* a later run has no source any more, or loses the last one */
     begin();
-    kmr_health_gone(&health);
-    kmr_health_hello(&health, KMR_COLOUR_NONE, "", true, now_ms);
-    assert_int_equal(health.colour, KMR_COLOUR_NONE);
+    kmr_health_disconnected(&health);
+    kmr_health_hello(&health, KMR_COLOR_NONE, "", true, now_ms);
+    assert_int_equal(health.colour, KMR_COLOR_NONE);
     assert_string_equal(health.reason, "kemari-mced has no sources");
-    kmr_health_hello(&health, KMR_COLOUR_GREEN, "", false, now_ms);
-    assert_int_equal(health.colour, KMR_COLOUR_GREEN);
-    report(KMR_VERDICT_DEGRADE, KMR_COLOUR_YELLOW, NULL);
-    kmr_health_hello(&health, KMR_COLOUR_NONE, "", false, now_ms);
-    assert_int_equal(health.colour, KMR_COLOUR_YELLOW);
+    kmr_health_hello(&health, KMR_COLOR_GREEN, "", false, now_ms);
+    assert_int_equal(health.colour, KMR_COLOR_GREEN);
+    report(KMR_VERDICT_DEGRADE, KMR_COLOR_YELLOW, NULL);
+    kmr_health_hello(&health, KMR_COLOR_NONE, "", false, now_ms);
+    assert_int_equal(health.colour, KMR_COLOR_YELLOW);
     begin();
-    report(KMR_VERDICT_DEGRADE, KMR_COLOUR_RED, NULL);
-    kmr_health_gone(&health);
-    assert_int_equal(health.colour, KMR_COLOUR_RED);
+    report(KMR_VERDICT_DEGRADE, KMR_COLOR_RED, NULL);
+    kmr_health_disconnected(&health);
+    assert_int_equal(health.colour, KMR_COLOR_RED);
     /* the next run has not seen what this one saw */
-    kmr_health_hello(&health, KMR_COLOUR_GREEN, "", true, now_ms);
-    assert_int_equal(health.colour, KMR_COLOUR_RED);
+    kmr_health_hello(&health, KMR_COLOR_GREEN, "", true, now_ms);
+    assert_int_equal(health.colour, KMR_COLOR_RED);
     for (unsigned i = 0; i < 4; i++) {
         has_moved(i);
     }
-    now_ms += KMR_HEALTH_QUIET_MS - 1;
-    kmr_health_hello(&health, KMR_COLOUR_GREEN, "", false, now_ms);
+    now_ms += KMR_HEALTH_HOLD_DOWN_MS - 1;
+    kmr_health_hello(&health, KMR_COLOR_GREEN, "", false, now_ms);
     expect("");
-    assert_int_equal(health.colour, KMR_COLOUR_RED);
+    assert_int_equal(health.colour, KMR_COLOR_RED);
     assert_int_equal(kmr_health_deadline(&health), now_ms + 1);
     now_ms++;
     expect("");
-    assert_int_equal(health.colour, KMR_COLOUR_GREEN);
+    assert_int_equal(health.colour, KMR_COLOR_GREEN);
     /* of the same run its word counts at once, and a worse one always */
-    kmr_health_hello(&health, KMR_COLOUR_YELLOW, "", true, now_ms);
-    assert_int_equal(health.colour, KMR_COLOUR_YELLOW);
-    kmr_health_hello(&health, KMR_COLOUR_GREEN, "", false, now_ms);
-    assert_int_equal(health.colour, KMR_COLOUR_GREEN);
+    kmr_health_hello(&health, KMR_COLOR_YELLOW, "", true, now_ms);
+    assert_int_equal(health.colour, KMR_COLOR_YELLOW);
+    kmr_health_hello(&health, KMR_COLOR_GREEN, "", false, now_ms);
+    assert_int_equal(health.colour, KMR_COLOR_GREEN);
     /* it ended before it was believed */
-    report(KMR_VERDICT_DEGRADE, KMR_COLOUR_YELLOW, NULL);
-    kmr_health_hello(&health, KMR_COLOUR_GREEN, "", true, now_ms);
-    kmr_health_gone(&health);
-    now_ms += KMR_HEALTH_QUIET_MS;
+    report(KMR_VERDICT_DEGRADE, KMR_COLOR_YELLOW, NULL);
+    kmr_health_hello(&health, KMR_COLOR_GREEN, "", true, now_ms);
+    kmr_health_disconnected(&health);
+    now_ms += KMR_HEALTH_HOLD_DOWN_MS;
     expect("");
-    assert_int_equal(health.colour, KMR_COLOUR_YELLOW);
+    assert_int_equal(health.colour, KMR_COLOR_YELLOW);
 }
 
 /* What is better counts after a while only, where a run came after another one
@@ -473,71 +473,76 @@ static void another_run(void **state)
 {
     (void)state;
     begin();
-    report(KMR_VERDICT_MOVE_NODE, KMR_COLOUR_RED, NULL);
-    report(KMR_VERDICT_NOTE, KMR_COLOUR_GREEN, NULL);
-    assert_int_equal(health.colour, KMR_COLOUR_GREEN); /* the first one */
-    report(KMR_VERDICT_MOVE_NODE, KMR_COLOUR_RED, NULL);
-    kmr_health_gone(&health);
-    kmr_health_hello(&health, KMR_COLOUR_GREEN, "", true, now_ms);
+    report(KMR_VERDICT_MOVE_NODE, KMR_COLOR_RED, NULL);
+    report(KMR_VERDICT_NOTE, KMR_COLOR_GREEN, NULL);
+    assert_int_equal(health.colour, KMR_COLOR_GREEN); /* the first one */
+    report(KMR_VERDICT_MOVE_NODE, KMR_COLOR_RED, NULL);
+    kmr_health_disconnected(&health);
+    kmr_health_hello(&health, KMR_COLOR_GREEN, "", true, now_ms);
     next_id = 1;
     /* the DIMM that was full, of which this run has seen one error */
-    assert_true(report(KMR_VERDICT_NOTE, KMR_COLOUR_GREEN, NULL));
-    assert_int_equal(health.colour, KMR_COLOUR_RED);
+    assert_true(report(KMR_VERDICT_NOTE, KMR_COLOR_GREEN, NULL));
+    assert_int_equal(health.colour, KMR_COLOR_RED);
     assert_true(health.leave);
     assert_string_equal(health.reason, "because");
-    now_ms += KMR_HEALTH_QUIET_MS / 2;
-    kmr_health_gone(&health);
-    kmr_health_hello(&health, KMR_COLOUR_GREEN, "", false, now_ms);
-    assert_int_equal(health.colour, KMR_COLOUR_RED);
+    now_ms += KMR_HEALTH_HOLD_DOWN_MS / 2;
+    kmr_health_disconnected(&health);
+    kmr_health_hello(&health, KMR_COLOR_GREEN, "", false, now_ms);
+    assert_int_equal(health.colour, KMR_COLOR_RED);
     /* it takes back that it is better; then it is so after all */
-    assert_true(report(KMR_VERDICT_DEGRADE, KMR_COLOUR_RED, NULL));
-    assert_true(report(KMR_VERDICT_DEGRADE, KMR_COLOUR_YELLOW, NULL));
-    assert_int_equal(health.colour, KMR_COLOUR_RED);
+    assert_true(report(KMR_VERDICT_DEGRADE, KMR_COLOR_RED, NULL));
+    assert_true(report(KMR_VERDICT_DEGRADE, KMR_COLOR_YELLOW, NULL));
+    assert_int_equal(health.colour, KMR_COLOR_RED);
     for (unsigned i = 0; i < 4; i++) {
         has_moved(i);
     }
-    now_ms += KMR_HEALTH_QUIET_MS / 2 - 1;
+    now_ms += KMR_HEALTH_HOLD_DOWN_MS / 2 - 1;
     expect("");
-    assert_int_equal(health.colour, KMR_COLOUR_RED);
+    assert_int_equal(health.colour, KMR_COLOR_RED);
     assert_int_equal(kmr_health_deadline(&health), now_ms + 1);
     now_ms++;
     expect("");
-    assert_int_equal(health.colour, KMR_COLOUR_YELLOW);
+    assert_int_equal(health.colour, KMR_COLOR_YELLOW);
     /* it has been there for long enough: at once */
-    report(KMR_VERDICT_NOTE, KMR_COLOUR_GREEN, NULL);
-    assert_int_equal(health.colour, KMR_COLOUR_GREEN);
+    report(KMR_VERDICT_NOTE, KMR_COLOR_GREEN, NULL);
+    assert_int_equal(health.colour, KMR_COLOR_GREEN);
     assert_false(health.leave);
     /* the next one finds a node that is well: what is ill is by its own word */
-    kmr_health_gone(&health);
-    kmr_health_hello(&health, KMR_COLOUR_GREEN, "", true, now_ms);
+    kmr_health_disconnected(&health);
+    kmr_health_hello(&health, KMR_COLOR_GREEN, "", true, now_ms);
     next_id = 1;
-    report(KMR_VERDICT_DEGRADE, KMR_COLOUR_RED, NULL);
-    report(KMR_VERDICT_NOTE, KMR_COLOUR_GREEN, NULL);
-    assert_int_equal(health.colour, KMR_COLOUR_GREEN);
+    report(KMR_VERDICT_DEGRADE, KMR_COLOR_RED, NULL);
+    report(KMR_VERDICT_NOTE, KMR_COLOR_GREEN, NULL);
+    assert_int_equal(health.colour, KMR_COLOR_GREEN);
     /* one that ends red, though it was green for a moment */
-    report(KMR_VERDICT_DEGRADE, KMR_COLOUR_RED, NULL);
-    kmr_health_hello(&health, KMR_COLOUR_GREEN, "", true, now_ms);
-    kmr_health_hello(&health, KMR_COLOUR_RED, "", false, now_ms);
-    now_ms += KMR_HEALTH_QUIET_MS;
+    report(KMR_VERDICT_DEGRADE, KMR_COLOR_RED, NULL);
+    kmr_health_hello(&health, KMR_COLOR_GREEN, "", true, now_ms);
+    kmr_health_hello(&health, KMR_COLOR_RED, "", false, now_ms);
+    now_ms += KMR_HEALTH_HOLD_DOWN_MS;
     expect("");
-    assert_int_equal(health.colour, KMR_COLOUR_RED);
+    assert_int_equal(health.colour, KMR_COLOR_RED);
     assert_int_equal(kmr_health_deadline(&health), 0);
 }
 
 static void memory_failure(void **state)
 {
     (void)state;
-    assert_int_equal(kmr_health_memory(true, "inject"), KMR_VERDICT_TAKEOVER);
-    assert_int_equal(kmr_health_memory(true, "reset"), KMR_VERDICT_TAKEOVER);
-    assert_int_equal(kmr_health_memory(true, "fatal"), KMR_VERDICT_TAKEOVER);
-    assert_int_equal(kmr_health_memory(true, "ignore"), KMR_VERDICT_NOTE);
-    assert_int_equal(kmr_health_memory(false, "ignore"), KMR_VERDICT_MOVE_PAIR);
+    assert_int_equal(kmr_health_memory_verdict(true, "inject"),
+                     KMR_VERDICT_TAKEOVER);
+    assert_int_equal(kmr_health_memory_verdict(true, "reset"),
+                     KMR_VERDICT_TAKEOVER);
+    assert_int_equal(kmr_health_memory_verdict(true, "fatal"),
+                     KMR_VERDICT_TAKEOVER);
+    assert_int_equal(kmr_health_memory_verdict(true, "ignore"),
+                     KMR_VERDICT_NOTE);
+    assert_int_equal(kmr_health_memory_verdict(false, "ignore"),
+                     KMR_VERDICT_MOVE_PAIR);
     begin();
-    kmr_health_want(&health, "vm1", KMR_VERDICT_TAKEOVER, "memory");
+    kmr_health_request_move(&health, "vm1", KMR_VERDICT_TAKEOVER, "memory");
     expect("vm1:takeover");
     has_moved(1);
     expect("vm1:moved");
-    kmr_health_want(&health, "vm2", KMR_VERDICT_NOTE, "memory");
+    kmr_health_request_move(&health, "vm2", KMR_VERDICT_NOTE, "memory");
     expect("");
 }
 
@@ -557,15 +562,15 @@ static void many(void **state)
         all[i].vm = called[i];
     }
     health.limits.parallel_moves = 16;
-    report(KMR_VERDICT_MOVE_NODE, KMR_COLOUR_RED, NULL);
+    report(KMR_VERDICT_MOVE_NODE, KMR_COLOR_RED, NULL);
     do {
-        more =
-            kmr_health_look(&health, all, KMR_HEALTH_VMS_MAX + 8, now_ms, &out);
+        more = kmr_health_evaluate(&health, all, KMR_HEALTH_VMS_MAX + 8, now_ms,
+                                   &out);
         for (unsigned i = 0; i < out.count; i++, said++) {
             assert_string_equal(out.list[i].vm, called[said]);
             assert_int_equal(out.list[i].act, said < 16
-                                                  ? KMR_HEALTH_ACT_HANDOVER
-                                                  : KMR_HEALTH_ACT_STAY);
+                                                  ? KMR_HEALTH_ACTION_HANDOVER
+                                                  : KMR_HEALTH_ACTION_STAY);
         }
     } while (more);
     assert_int_equal(said, KMR_HEALTH_VMS_MAX);

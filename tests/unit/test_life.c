@@ -7,33 +7,33 @@
 
 #include <cmocka.h>
 
-#include "core/life.h"
+#include "core/process.h"
 
 #define START_MS 30000u
 
-static struct kmr_life life;
+static struct kmr_process life;
 static uint64_t now_ms;
 static bool process; /* it is there */
 
-static enum kmr_life_act step(struct kmr_life_event event)
+static enum kmr_process_action step(struct kmr_process_event event)
 {
     const char *reason = "";
 
     event.now_ms = now_ms;
     event.start_ms = START_MS;
     event.process = process;
-    return kmr_life_step(&life, &event, &reason);
+    return kmr_process_step(&life, &event, &reason);
 }
 
-static enum kmr_life_act happens(enum kmr_life_event_type type)
+static enum kmr_process_action happens(enum kmr_process_event_type type)
 {
-    return step((struct kmr_life_event){ .type = type });
+    return step((struct kmr_process_event){ .type = type });
 }
 
-static enum kmr_life_act answers(enum kmr_life_answer answer)
+static enum kmr_process_action answers(enum kmr_process_result answer)
 {
-    return step(
-        (struct kmr_life_event){ .type = KMR_LIFE_ANSWERED, .answer = answer });
+    return step((struct kmr_process_event){ .type = KMR_PROCESS_EVENT_REPLY,
+                                            .answer = answer });
 }
 
 #define FIRST "00000000-0000-4000-8000-000000000001"
@@ -42,8 +42,10 @@ static const char *id;
 
 static void order(bool guest, bool durable)
 {
-    step((struct kmr_life_event){
-        .type = KMR_LIFE_ORDER, .guest = guest, .durable = durable, .id = id });
+    step((struct kmr_process_event){ .type = KMR_PROCESS_EVENT_START,
+                                     .guest = guest,
+                                     .durable = durable,
+                                     .id = id });
 }
 
 /* Until libvirtd has it. */
@@ -51,9 +53,9 @@ static void begin(bool guest)
 {
     order(guest, false);
     assert_int_equal(life.due_ms, now_ms);
-    assert_int_equal(happens(KMR_LIFE_DUE), KMR_LIFE_START);
-    happens(KMR_LIFE_GIVEN);
-    assert_true(kmr_life_begins(&life));
+    assert_int_equal(happens(KMR_PROCESS_EVENT_TIMER), KMR_PROCESS_DO_START);
+    happens(KMR_PROCESS_EVENT_SUBMITTED);
+    assert_true(kmr_process_is_starting(&life));
 }
 
 static int setup(void **state)
@@ -71,13 +73,14 @@ static void test_guest(void **state)
     (void)state;
     begin(true);
     process = true;
-    assert_int_equal(answers(KMR_LIFE_WELL), KMR_LIFE_RESUME);
-    assert_false(kmr_life_goes_on(&life));
-    assert_int_equal(answers(KMR_LIFE_WELL), KMR_LIFE_STARTED);
-    assert_true(kmr_life_goes_on(&life));
-    assert_int_equal(happens(KMR_LIFE_KILL), KMR_LIFE_DO_KILL);
-    assert_int_equal(happens(KMR_LIFE_ENDED), KMR_LIFE_DEAD);
-    assert_int_equal(life.stage, KMR_LIFE_NONE);
+    assert_int_equal(answers(KMR_PROCESS_RESULT_OK), KMR_PROCESS_DO_RESUME);
+    assert_false(kmr_process_is_active(&life));
+    assert_int_equal(answers(KMR_PROCESS_RESULT_OK), KMR_PROCESS_REPORT_RESULT);
+    assert_true(kmr_process_is_active(&life));
+    assert_int_equal(happens(KMR_PROCESS_EVENT_KILL), KMR_PROCESS_DO_KILL);
+    assert_int_equal(happens(KMR_PROCESS_EVENT_EXITED),
+                     KMR_PROCESS_REPORT_DEATH);
+    assert_int_equal(life.stage, KMR_PROCESS_NONE);
 }
 
 /* A standby's guest is not to run. */
@@ -86,21 +89,21 @@ static void test_standby(void **state)
     (void)state;
     begin(false);
     process = true;
-    assert_int_equal(answers(KMR_LIFE_WELL), KMR_LIFE_STARTED);
+    assert_int_equal(answers(KMR_PROCESS_RESULT_OK), KMR_PROCESS_REPORT_RESULT);
 }
 
 static void test_named_first(void **state)
 {
     (void)state;
     order(true, true);
-    kmr_life_written(&life, 7, now_ms); /* of before the order */
-    assert_int_equal(life.stage, KMR_LIFE_UNNAMED);
-    kmr_life_handed(&life, 8);
-    kmr_life_handed(&life, 9);
-    kmr_life_written(&life, 7, now_ms);
-    assert_int_equal(life.stage, KMR_LIFE_UNNAMED);
-    kmr_life_written(&life, 8, now_ms);
-    assert_int_equal(happens(KMR_LIFE_DUE), KMR_LIFE_START);
+    kmr_process_write_done(&life, 7, now_ms); /* of before the order */
+    assert_int_equal(life.stage, KMR_PROCESS_PERSISTING);
+    kmr_process_write_submitted(&life, 8);
+    kmr_process_write_submitted(&life, 9);
+    kmr_process_write_done(&life, 7, now_ms);
+    assert_int_equal(life.stage, KMR_PROCESS_PERSISTING);
+    kmr_process_write_done(&life, 8, now_ms);
+    assert_int_equal(happens(KMR_PROCESS_EVENT_TIMER), KMR_PROCESS_DO_START);
 }
 
 static void test_never_named(void **state)
@@ -109,9 +112,11 @@ static void test_never_named(void **state)
     order(true, true);
     assert_int_equal(life.due_ms, now_ms + START_MS);
     now_ms = life.due_ms;
-    assert_int_equal(happens(KMR_LIFE_DUE), KMR_LIFE_FAILED);
-    assert_int_equal(happens(KMR_LIFE_KILL), KMR_LIFE_NOTHING);
-    assert_int_equal(happens(KMR_LIFE_DUE), KMR_LIFE_DEAD);
+    assert_int_equal(happens(KMR_PROCESS_EVENT_TIMER),
+                     KMR_PROCESS_REPORT_FAILURE);
+    assert_int_equal(happens(KMR_PROCESS_EVENT_KILL), KMR_PROCESS_DO_NOTHING);
+    assert_int_equal(happens(KMR_PROCESS_EVENT_TIMER),
+                     KMR_PROCESS_REPORT_DEATH);
 }
 
 /* The one before is still there: tried again, for half of the time. */
@@ -119,13 +124,14 @@ static void test_occupied(void **state)
 {
     (void)state;
     begin(false);
-    assert_int_equal(answers(KMR_LIFE_OCCUPIED), KMR_LIFE_NOTHING);
-    assert_int_equal(life.due_ms, now_ms + KMR_EXIST_MS);
+    assert_int_equal(answers(KMR_PROCESS_RESULT_BUSY), KMR_PROCESS_DO_NOTHING);
+    assert_int_equal(life.due_ms, now_ms + KMR_PROCESS_BUSY_RETRY_MS);
     now_ms = life.due_ms;
-    assert_int_equal(happens(KMR_LIFE_DUE), KMR_LIFE_START);
-    happens(KMR_LIFE_GIVEN);
+    assert_int_equal(happens(KMR_PROCESS_EVENT_TIMER), KMR_PROCESS_DO_START);
+    happens(KMR_PROCESS_EVENT_SUBMITTED);
     now_ms += START_MS / 2;
-    assert_int_equal(answers(KMR_LIFE_OCCUPIED), KMR_LIFE_STARTED);
+    assert_int_equal(answers(KMR_PROCESS_RESULT_BUSY),
+                     KMR_PROCESS_REPORT_RESULT);
 }
 
 /* What libvirtd is at can't be killed. It is, as soon as it is there. */
@@ -133,11 +139,12 @@ static void test_killed_early(void **state)
 {
     (void)state;
     begin(true);
-    assert_int_equal(happens(KMR_LIFE_KILL), KMR_LIFE_NOTHING);
+    assert_int_equal(happens(KMR_PROCESS_EVENT_KILL), KMR_PROCESS_DO_NOTHING);
     assert_int_equal(life.due_ms, 0);
     process = true;
-    assert_int_equal(answers(KMR_LIFE_WELL), KMR_LIFE_DO_KILL);
-    assert_int_equal(happens(KMR_LIFE_ENDED), KMR_LIFE_DEAD);
+    assert_int_equal(answers(KMR_PROCESS_RESULT_OK), KMR_PROCESS_DO_KILL);
+    assert_int_equal(happens(KMR_PROCESS_EVENT_EXITED),
+                     KMR_PROCESS_REPORT_DEATH);
 }
 
 /* It is said to be dead, and it may come: that is not forgotten, also when
@@ -146,41 +153,48 @@ static void test_late(void **state)
 {
     (void)state;
     begin(true);
-    assert_int_equal(answers(KMR_LIFE_MAYBE), KMR_LIFE_STARTED);
-    assert_int_equal(happens(KMR_LIFE_KILL), KMR_LIFE_NOTHING);
+    assert_int_equal(answers(KMR_PROCESS_RESULT_UNKNOWN),
+                     KMR_PROCESS_REPORT_RESULT);
+    assert_int_equal(happens(KMR_PROCESS_EVENT_KILL), KMR_PROCESS_DO_NOTHING);
     now_ms = life.due_ms;
-    assert_int_equal(happens(KMR_LIFE_DUE), KMR_LIFE_DEAD);
+    assert_int_equal(happens(KMR_PROCESS_EVENT_TIMER),
+                     KMR_PROCESS_REPORT_DEATH);
     assert_string_equal(life.late[0], FIRST);
     id = SECOND;
     begin(true);
     process = true;
-    assert_int_equal(answers(KMR_LIFE_WELL), KMR_LIFE_RESUME);
-    assert_int_equal(happens(KMR_LIFE_ENDED), KMR_LIFE_DEAD);
+    assert_int_equal(answers(KMR_PROCESS_RESULT_OK), KMR_PROCESS_DO_RESUME);
+    assert_int_equal(happens(KMR_PROCESS_EVENT_EXITED),
+                     KMR_PROCESS_REPORT_DEATH);
     assert_string_equal(life.late[0], FIRST);
     assert_string_equal(life.late[1], "");
-    kmr_life_late_ended(&life, FIRST);
+    kmr_process_forget_abandoned(&life, FIRST);
     assert_string_equal(life.late[0], "");
 }
 
 /* kemarid was restarted while libvirtd was at it. */
 static void test_sought(void **state)
 {
-    struct kmr_life_event adopt = { .type = KMR_LIFE_ADOPT, .id = FIRST };
+    struct kmr_process_event adopt = { .type = KMR_PROCESS_EVENT_ADOPT,
+                                       .id = FIRST };
 
     (void)state;
     step(adopt);
     assert_string_equal(life.late[0], FIRST);
-    assert_int_equal(happens(KMR_LIFE_LOOKED), KMR_LIFE_NOTHING);
-    assert_int_equal(happens(KMR_LIFE_KILL), KMR_LIFE_NOTHING);
+    assert_int_equal(happens(KMR_PROCESS_EVENT_SEARCHED),
+                     KMR_PROCESS_DO_NOTHING);
+    assert_int_equal(happens(KMR_PROCESS_EVENT_KILL), KMR_PROCESS_DO_NOTHING);
     assert_int_equal(life.due_ms, 0); /* not dead yet */
     now_ms += START_MS + 1;
-    assert_int_equal(happens(KMR_LIFE_LOOKED), KMR_LIFE_DEAD);
+    assert_int_equal(happens(KMR_PROCESS_EVENT_SEARCHED),
+                     KMR_PROCESS_REPORT_DEATH);
     assert_string_equal(life.late[0], FIRST);
     now_ms = 1000;
     step(adopt);
     process = true;
-    assert_int_equal(happens(KMR_LIFE_LOOKED), KMR_LIFE_NOTHING);
-    assert_true(kmr_life_goes_on(&life));
+    assert_int_equal(happens(KMR_PROCESS_EVENT_SEARCHED),
+                     KMR_PROCESS_DO_NOTHING);
+    assert_true(kmr_process_is_active(&life));
     assert_string_equal(life.late[0], "");
 }
 
@@ -189,12 +203,12 @@ static void test_recall(void **state)
     const struct kmr_unsaved unsaved = { .writes = 7, .late = { FIRST } };
 
     (void)state;
-    kmr_life_recall(&life, &unsaved, 7, SECOND);
+    kmr_process_restore(&life, &unsaved, 7, SECOND);
     assert_false(life.unsaved);
     assert_string_equal(life.late[0], "");
-    kmr_life_recall(&life, &unsaved, 6, SECOND);
+    kmr_process_restore(&life, &unsaved, 6, SECOND);
     assert_true(life.unsaved);
-    kmr_life_recall(&life, &unsaved, 7, FIRST);
+    kmr_process_restore(&life, &unsaved, 7, FIRST);
     assert_true(life.unsaved);
     assert_string_equal(life.late[0], FIRST);
     order(true, true);

@@ -13,7 +13,7 @@
 static struct sim sim;
 
 /* What cluster/direct.c hears of a node, for the owner on the first one. */
-static void beats(unsigned node, enum kmr_beats heard)
+static void beats(unsigned node, enum kmr_reachability heard)
 {
     struct kmr_event event = { .type = KMR_EVENT_PEER,
                                .beats = heard,
@@ -45,8 +45,8 @@ static int begin(void **state)
     (void)state;
     sim_init(&sim, 3);
     sim_protect(&sim);
-    beats(1, KMR_BEATS_HEARD);
-    beats(2, KMR_BEATS_HEARD);
+    beats(1, KMR_REACH_DIRECT);
+    beats(2, KMR_REACH_DIRECT);
     sim.nodes[0].mute = true; /* the answers are those of the tests */
     return 0;
 }
@@ -59,8 +59,8 @@ static bool holds(void)
 static void test_output_waits(void **state)
 {
     (void)state;
-    beats(1, KMR_BEATS_MISSED);
-    assert_int_equal(sim.nodes[0].pair.order, KMR_ORDER_QUERY);
+    beats(1, KMR_REACH_LOST);
+    assert_int_equal(sim.nodes[0].pair.order, KMR_COMMAND_QUERY);
     engine(1, true, 7);
     engine(59, true, 7);
     assert_false(holds());
@@ -82,7 +82,7 @@ static void test_engine_has_waited(void **state)
     (void)state;
     sim_step(&sim, 0, &event);
     assert_false(holds());
-    beats(1, KMR_BEATS_MISSED);
+    beats(1, KMR_REACH_LOST);
     sim_step(&sim, 0, &event);
     assert_true(holds());
 }
@@ -91,7 +91,7 @@ static void test_engine_has_waited(void **state)
 static void test_nothing_waits(void **state)
 {
     (void)state;
-    beats(1, KMR_BEATS_MISSED);
+    beats(1, KMR_REACH_LOST);
     engine(1, false, 7);
     engine(500, false, 7);
     assert_false(holds());
@@ -102,7 +102,7 @@ static void test_nothing_waits(void **state)
 static void test_its_kemarid_hangs(void **state)
 {
     (void)state;
-    beats(1, KMR_BEATS_MISSED);
+    beats(1, KMR_REACH_LOST);
     for (uint64_t i = 0; i < 20; i++) {
         engine(50, true, 7 + i); /* the standby itself answers */
     }
@@ -113,12 +113,12 @@ static void test_its_kemarid_hangs(void **state)
 static void test_heard_again(void **state)
 {
     (void)state;
-    beats(1, KMR_BEATS_MISSED);
+    beats(1, KMR_REACH_LOST);
     engine(1, true, 7);
-    beats(1, KMR_BEATS_NONE);
+    beats(1, KMR_REACH_UNKNOWN);
     engine(100, true, 7);
     assert_false(holds());
-    beats(1, KMR_BEATS_MISSED);
+    beats(1, KMR_REACH_LOST);
     engine(1, true, 7);
     assert_false(holds());
 }

@@ -13,7 +13,7 @@
 
 #include <cmocka.h>
 
-#include "core/moves.h"
+#include "core/move_history.h"
 #include "core/text.h"
 
 #define BOOT 0xfedcba9876543210u
@@ -21,22 +21,23 @@
 static struct kmr_health health;
 static struct kmr_health_pair pair;
 static struct kmr_health_out out;
-static char text[KMR_MOVES_TEXT_MAX];
+static char text[KMR_MOVE_HISTORY_TEXT_MAX];
 static uint64_t now_ms;
 
-static enum kmr_health_act look(void)
+static enum kmr_health_action look(void)
 {
-    kmr_health_look(&health, &pair, 1, now_ms, &out);
-    return out.count == 0 ? KMR_HEALTH_ACT_MOVED : out.list[0].act;
+    kmr_health_evaluate(&health, &pair, 1, now_ms, &out);
+    return out.count == 0 ? KMR_HEALTH_ACTION_MOVED : out.list[0].act;
 }
 
 /* A kemarid that has just been started, with what the one before wrote. */
 static void restart(void)
 {
-    kmr_moves_write(kmr_health_vm(&health, "vm0"), BOOT, text, sizeof(text));
+    kmr_move_history_format(kmr_health_vm(&health, "vm0"), BOOT, text,
+                            sizeof(text));
     kmr_health_init(&health, "node1");
-    assert_null(kmr_moves_read(&health, "vm0", BOOT, text, now_ms));
-    kmr_health_hello(&health, KMR_COLOUR_RED, "worn out", true, now_ms);
+    assert_null(kmr_move_history_parse(&health, "vm0", BOOT, text, now_ms));
+    kmr_health_hello(&health, KMR_COLOR_RED, "worn out", true, now_ms);
 }
 
 static void comes(void)
@@ -44,7 +45,7 @@ static void comes(void)
     pair = (struct kmr_health_pair){ .vm = "vm0",
                                      .owner = "node1",
                                      .standby = "node2",
-                                     .standby_colour = KMR_COLOUR_GREEN,
+                                     .standby_colour = KMR_COLOR_GREEN,
                                      .owns = true,
                                      .ready = true };
 }
@@ -59,7 +60,7 @@ static void begin(void)
 {
     now_ms = 500000000;
     kmr_health_init(&health, "node1");
-    kmr_health_hello(&health, KMR_COLOUR_RED, "worn out", true, now_ms);
+    kmr_health_hello(&health, KMR_COLOR_RED, "worn out", true, now_ms);
 }
 
 /* It dies after each order, and each time the guest comes back. */
@@ -69,7 +70,7 @@ static void a_loop_of_crashes(void **state)
     begin();
     for (unsigned i = 0; i < KMR_MOVES_PER_HOUR; i++) {
         comes();
-        assert_int_equal(look(), KMR_HEALTH_ACT_HANDOVER);
+        assert_int_equal(look(), KMR_HEALTH_ACTION_HANDOVER);
         assert_true(kmr_health_vm(&health, "vm0")->changed);
         restart();
         goes(); /* seen by the next kemarid only */
@@ -79,12 +80,12 @@ static void a_loop_of_crashes(void **state)
         now_ms += 60000;
     }
     comes();
-    assert_int_equal(look(), KMR_HEALTH_ACT_STAY);
-    assert_int_equal(out.list[0].stay, KMR_STAY_RATE);
+    assert_int_equal(look(), KMR_HEALTH_ACTION_STAY);
+    assert_int_equal(out.list[0].stay, KMR_STAY_RATE_LIMIT);
     /* an hour after the first it may go again */
     now_ms += KMR_HEALTH_WINDOW_MS - KMR_MOVES_PER_HOUR * 60000u;
     restart();
-    assert_int_equal(look(), KMR_HEALTH_ACT_HANDOVER);
+    assert_int_equal(look(), KMR_HEALTH_ACTION_HANDOVER);
 }
 
 /* Not back, as long as the node it came from is not green. */
@@ -94,13 +95,13 @@ static void where_it_came_from(void **state)
     begin();
     kmr_health_moving(&health, "vm0", "node2", now_ms);
     comes();
-    kmr_health_hello(&health, KMR_COLOUR_RED, "", false, now_ms);
-    pair.standby_colour = KMR_COLOUR_YELLOW;
+    kmr_health_hello(&health, KMR_COLOR_RED, "", false, now_ms);
+    pair.standby_colour = KMR_COLOR_YELLOW;
     pair.owns = pair.ready = false;
     look();
     restart();
     pair.owns = pair.ready = true;
-    assert_int_equal(look(), KMR_HEALTH_ACT_STAY);
+    assert_int_equal(look(), KMR_HEALTH_ACTION_STAY);
     assert_int_equal(out.list[0].stay, KMR_STAY_CAME_FROM);
 }
 
@@ -108,7 +109,8 @@ static void nothing_to_know(void **state)
 {
     (void)state;
     begin();
-    kmr_moves_write(kmr_health_vm(&health, "vm0"), BOOT, text, sizeof(text));
+    kmr_move_history_format(kmr_health_vm(&health, "vm0"), BOOT, text,
+                            sizeof(text));
     assert_string_equal(text, "");
 }
 
@@ -141,7 +143,7 @@ static void refused(const char *given)
     static const struct kmr_health none;
 
     kmr_health_init(&health, "node1");
-    assert_non_null(kmr_moves_read(&health, "vm0", 7, given, 100000));
+    assert_non_null(kmr_move_history_parse(&health, "vm0", 7, given, 100000));
     assert_memory_equal(health.vms, none.vms, sizeof(none.vms));
 }
 
@@ -154,7 +156,7 @@ static void not_believed(void **state)
 
     (void)state;
     kmr_health_init(&health, "node1");
-    assert_null(kmr_moves_read(&health, "vm0", 7, good, 100000));
+    assert_null(kmr_move_history_parse(&health, "vm0", 7, good, 100000));
     assert_int_equal(kmr_health_vm(&health, "vm0")->moved, 2);
     for (size_t len = 0; len + 1 < sizeof(good); len++) {
         char cut[sizeof(good)] = "";
@@ -181,7 +183,7 @@ static void not_believed(void **state)
     strcat(many, "end=\n");
     refused(many);
     kmr_health_init(&health, "node1");
-    assert_non_null(kmr_moves_read(&health, "../vm0", 7, good, 100000));
+    assert_non_null(kmr_move_history_parse(&health, "../vm0", 7, good, 100000));
 }
 
 int main(void)

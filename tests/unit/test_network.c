@@ -49,8 +49,8 @@ static void expect(enum kmr_net_state state, enum kmr_net_move move)
 
     kmr_net_count_lost(&ends[PRIMARY], &ends[STANDBY].report);
     kmr_net_count_lost(&ends[STANDBY], &ends[PRIMARY].report);
-    kmr_net_judge(&ends[PRIMARY].report, "node1", &ends[STANDBY].report,
-                  "node2", &verdict);
+    kmr_net_evaluate(&ends[PRIMARY].report, "node1", &ends[STANDBY].report,
+                     "node2", &verdict);
     assert_string_equal(kmr_net_state_text(verdict.state),
                         kmr_net_state_text(state));
     assert_int_equal(verdict.move, move);
@@ -213,7 +213,7 @@ static void test_stop_does_not_end_the_guest(void **state)
     (void)state;
     sim_event(&sim, 0, KMR_EVENT_STOP, true);
     expect_owner(0);
-    sim_event(&sim, 0, KMR_EVENT_CLOSE, false);
+    sim_event(&sim, 0, KMR_EVENT_HANDOVER_TIMEOUT, false);
     expect_owner(1);
 }
 
@@ -231,7 +231,7 @@ static void test_health_moves_only_damaged_memory(void **state)
     struct kmr_health_pair pair = { .vm = "vm0",
                                     .owner = "node1",
                                     .standby = "node2",
-                                    .standby_colour = KMR_COLOUR_GREEN,
+                                    .standby_colour = KMR_COLOR_GREEN,
                                     .owns = true,
                                     .ready = true,
                                     .no_network = true };
@@ -239,12 +239,12 @@ static void test_health_moves_only_damaged_memory(void **state)
 
     (void)state;
     kmr_health_init(&health, "node1");
-    kmr_health_want(&health, "vm0", KMR_VERDICT_MOVE_PAIR, "");
-    kmr_health_look(&health, &pair, 1, 1, &out);
+    kmr_health_request_move(&health, "vm0", KMR_VERDICT_MOVE_PAIR, "");
+    kmr_health_evaluate(&health, &pair, 1, 1, &out);
     assert_int_equal(out.list[0].stay, KMR_STAY_NETWORK);
-    kmr_health_want(&health, "vm0", KMR_VERDICT_TAKEOVER, "");
-    kmr_health_look(&health, &pair, 1, 2, &out);
-    assert_int_equal(out.list[0].act, KMR_HEALTH_ACT_TAKEOVER);
+    kmr_health_request_move(&health, "vm0", KMR_VERDICT_TAKEOVER, "");
+    kmr_health_evaluate(&health, &pair, 1, 2, &out);
+    assert_int_equal(out.list[0].act, KMR_HEALTH_ACTION_TAKEOVER);
 }
 
 /* ---- bridges that the lab does not have, in a folder like sysfs ---- */

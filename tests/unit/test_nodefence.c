@@ -23,7 +23,7 @@ static void start(uint32_t settle_ms)
 {
     kmr_fencer_start(&fencer, ID_A, BOOT, CONFIRM_MS, LEAVE_MS, settle_ms,
                      1000);
-    assert_int_equal(fencer.phase, KMR_FENCER_ASKED);
+    assert_int_equal(fencer.phase, KMR_FENCER_REQUESTED);
 }
 
 static bool says(uint64_t now_ms, enum kmr_fence_step step, const char *id,
@@ -66,11 +66,11 @@ static void test_success(void **state)
     (void)state;
     confirmed(0, 0);
     assert_int_equal(happens(1200, E(QUIT), 0, false), KMR_FENCER_CONFIRMED);
-    assert_int_equal(happens(3000, E(LEFT), 0, false), KMR_FENCER_GONE);
-    assert_true(kmr_fencer_is_over(&fencer));
+    assert_int_equal(happens(3000, E(LEFT), 0, false), KMR_FENCER_VERIFIED);
+    assert_true(kmr_fencer_is_finished(&fencer));
     /* nothing changes it any more */
-    assert_int_equal(happens(3001, E(LOST), 0, false), KMR_FENCER_GONE);
-    assert_int_equal(happens(3002, E(HEARD), BOOT, true), KMR_FENCER_GONE);
+    assert_int_equal(happens(3001, E(LOST), 0, false), KMR_FENCER_VERIFIED);
+    assert_int_equal(happens(3002, E(HEARD), BOOT, true), KMR_FENCER_VERIFIED);
 }
 
 /* The longer one of both nodes' watchdogs counts. */
@@ -82,7 +82,7 @@ static void test_settle(void **state)
         assert_int_equal(happens(3000, E(LEFT), 0, false), KMR_FENCER_SETTLING);
         assert_int_equal(fencer.deadline_ms, 7000);
         assert_int_equal(happens(6999, E(TICK), 0, false), KMR_FENCER_SETTLING);
-        assert_int_equal(happens(7000, E(TICK), 0, false), KMR_FENCER_GONE);
+        assert_int_equal(happens(7000, E(TICK), 0, false), KMR_FENCER_VERIFIED);
     }
 }
 
@@ -92,11 +92,13 @@ static void test_reboot(void **state)
     (void)state;
     confirmed(4000, 0);
     assert_int_equal(happens(1500, E(HEARD), BOOT, true), KMR_FENCER_CONFIRMED);
-    assert_int_equal(happens(1600, E(HEARD), BOOT + 1, true), KMR_FENCER_GONE);
+    assert_int_equal(happens(1600, E(HEARD), BOOT + 1, true),
+                     KMR_FENCER_VERIFIED);
     confirmed(4000, 0);
     happens(2000, E(LEFT), 0, false);
     happens(2500, E(BACK), 0, true);
-    assert_int_equal(happens(2600, E(HEARD), BOOT + 1, true), KMR_FENCER_GONE);
+    assert_int_equal(happens(2600, E(HEARD), BOOT + 1, true),
+                     KMR_FENCER_VERIFIED);
 }
 
 /* Left and back within one change of the membership, without a word. */
@@ -105,7 +107,8 @@ static void test_back(void **state)
     (void)state;
     confirmed(0, 0);
     assert_int_equal(happens(2000, E(LEFT), 0, true), KMR_FENCER_RETURNED);
-    assert_int_equal(happens(2100, E(HEARD), BOOT + 1, true), KMR_FENCER_GONE);
+    assert_int_equal(happens(2100, E(HEARD), BOOT + 1, true),
+                     KMR_FENCER_VERIFIED);
     confirmed(0, 0);
     happens(2000, E(LEFT), 0, true);
     assert_int_equal(happens(2100, E(HEARD), BOOT, true), KMR_FENCER_FAILED);
@@ -155,7 +158,7 @@ static void test_not_confirmed(void **state)
     assert_false(says(1100, KMR_FENCE_DONE, ID_A, BOOT + 1, 0));
     assert_false(says(1100, KMR_FENCE_REQUEST, ID_A, BOOT, 0));
     assert_false(says(1100, KMR_FENCE_GO, ID_A, BOOT, 0));
-    assert_int_equal(fencer.phase, KMR_FENCER_ASKED);
+    assert_int_equal(fencer.phase, KMR_FENCER_REQUESTED);
 }
 
 static void test_stays(void **state)
@@ -198,7 +201,7 @@ static void ending(void)
 {
     kmr_fenced_init(&fenced, BOOT);
     assert_int_equal(meets(1000, F(REQUEST), ID_A, BOOT, false),
-                     KMR_FENCED_DO_BAR);
+                     KMR_FENCED_DO_INHIBIT);
     assert_int_equal(meets(1000, F(BARRED), NULL, 0, true), KMR_FENCED_DO_KILL);
     assert_int_equal(fenced.action, KMR_FENCE_ACTION_OFF);
 }
@@ -230,9 +233,11 @@ static void test_alone(void **state)
     assert_int_equal(meets(1250 + KMR_FENCE_GO_MS, F(TICK), NULL, 0, false),
                      KMR_FENCED_DO_DOWN);
     ending();
-    assert_int_equal(meets(1000 + KMR_FENCE_END_MS, F(TICK), NULL, 0, false),
+    assert_int_equal(meets(1000 + KMR_FENCE_KILL_TIMEOUT_MS, F(TICK), NULL, 0,
+                           false),
                      KMR_FENCED_DO_DOWN);
-    assert_int_equal(meets(2000 + KMR_FENCE_END_MS, F(EMPTY), NULL, 0, false),
+    assert_int_equal(meets(2000 + KMR_FENCE_KILL_TIMEOUT_MS, F(EMPTY), NULL, 0,
+                           false),
                      0);
 }
 
@@ -242,14 +247,14 @@ static void test_refused(void **state)
     kmr_fenced_init(&fenced, BOOT);
     assert_int_equal(meets(1000, F(REQUEST), ID_A, BOOT - 1, false),
                      KMR_FENCED_DO_REFUSE);
-    assert_int_equal(fenced.phase, KMR_FENCED_FREE);
+    assert_int_equal(fenced.phase, KMR_FENCED_IDLE);
     assert_string_equal(fenced.refused, ID_A);
     assert_int_equal(meets(1000, F(REQUEST), ID_B, BOOT, false),
-                     KMR_FENCED_DO_BAR);
+                     KMR_FENCED_DO_INHIBIT);
     assert_int_equal(meets(1000, F(BARRED), NULL, 0, false),
                      KMR_FENCED_DO_REFUSE);
     assert_string_equal(fenced.refused, ID_B);
-    assert_int_equal(fenced.phase, KMR_FENCED_FREE);
+    assert_int_equal(fenced.phase, KMR_FENCED_IDLE);
     assert_int_equal(meets(1000, F(EMPTY), NULL, 0, false), 0);
     assert_int_equal(meets(1000, F(GO), ID_B, 0, false), 0);
 }
@@ -289,12 +294,12 @@ static void test_texts(void **state)
     enum kmr_fence_action action = KMR_FENCE_ACTION_REBOOT;
 
     (void)state;
-    assert_true(kmr_fence_action_read("off", &action));
+    assert_true(kmr_fence_action_parse("off", &action));
     assert_int_equal(action, KMR_FENCE_ACTION_OFF);
-    assert_false(kmr_fence_action_read("on", &action));
-    assert_false(kmr_fence_action_read("", &action));
+    assert_false(kmr_fence_action_parse("on", &action));
+    assert_false(kmr_fence_action_parse("", &action));
     assert_string_equal(kmr_fence_step_text(KMR_FENCE_DONE), "done");
-    assert_string_equal(kmr_fencer_phase_text(KMR_FENCER_GONE), "gone");
+    assert_string_equal(kmr_fencer_phase_text(KMR_FENCER_VERIFIED), "gone");
     assert_string_equal(kmr_fenced_phase_text(KMR_FENCED_PHASE_COUNT), "?");
 }
 

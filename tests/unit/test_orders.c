@@ -5,7 +5,7 @@
  */
 #include "cluster.h"
 
-#include "core/answer.h"
+#include "core/ocf.h"
 #include "core/text.h"
 
 static struct sim sim;
@@ -143,7 +143,7 @@ static void progress(unsigned percent, bool disks)
  * given up. */
 static void test_long_copy(void **state)
 {
-    uint32_t limit_ms = kmr_limits_default().sync_ms;
+    uint32_t limit_ms = kmr_timeouts_default().sync_ms;
 
     (void)state;
     sim_init(&sim, 2);
@@ -169,7 +169,7 @@ static void test_long_copy(void **state)
 /* Until all memory has come, only the owner's reports say that it is sent. */
 static void test_much_memory(void **state)
 {
-    uint32_t limit_ms = kmr_limits_default().ready_ms;
+    uint32_t limit_ms = kmr_timeouts_default().ready_ms;
 
     (void)state;
     sim_init(&sim, 2);
@@ -220,18 +220,18 @@ static void test_stranger(void **state)
             sim_event(&sim, i, KMR_EVENT_START, false);
         }
         sim_run(&sim, 100);
-        assert_int_equal(kmr_answer_score(pair(0)), KMR_SCORE_MEMBER);
-        sim_event(&sim, where, KMR_EVENT_STRANGER, true);
+        assert_int_equal(kmr_ocf_promotion_score(pair(0)), KMR_SCORE_MEMBER);
+        sim_event(&sim, where, KMR_EVENT_UNMANAGED, true);
         sim_run(&sim, 100);
         for (unsigned i = 0; i < 3; i++) {
-            assert_int_equal(kmr_answer_score(pair(i)), KMR_SCORE_NEVER);
+            assert_int_equal(kmr_ocf_promotion_score(pair(i)), KMR_SCORE_NEVER);
         }
         sim_event(&sim, 0, KMR_EVENT_PROMOTE, false);
         sim_run(&sim, 60000);
         assert_int_equal(sim.max_running, 0);
-        assert_int_equal(kmr_answer_promote(pair(0), reason), KMR_OCF_PENDING);
+        assert_int_equal(kmr_ocf_promote(pair(0), reason), KMR_OCF_PENDING);
         assert_non_null(strstr(reason, sim.nodes[where].name));
-        sim_event(&sim, where, KMR_EVENT_STRANGER, false);
+        sim_event(&sim, where, KMR_EVENT_UNMANAGED, false);
         sim_run(&sim, 1000);
         assert_true(kmr_pair_owns(pair(0)));
     }
@@ -250,11 +250,11 @@ static void test_roles_for_hours(void **state)
     sim_kill_qemu(&sim, 0);
     sim_run(&sim, 3600000);
     assert_true(kmr_pair_owns(pair(1)));
-    assert_int_equal(kmr_answer_monitor(pair(0), false, reason),
+    assert_int_equal(kmr_ocf_monitor(pair(0), false, reason),
                      KMR_OCF_DEGRADED_PROMOTED);
-    assert_int_equal(kmr_answer_monitor(pair(1), false, reason),
-                     KMR_OCF_SUCCESS);
-    assert_true(kmr_answer_score(pair(1)) > kmr_answer_score(pair(0)));
+    assert_int_equal(kmr_ocf_monitor(pair(1), false, reason), KMR_OCF_SUCCESS);
+    assert_true(kmr_ocf_promotion_score(pair(1)) >
+                kmr_ocf_promotion_score(pair(0)));
 }
 
 /* kemarid is restarted, and QEMU answers late: a score that fell meanwhile
@@ -267,12 +267,12 @@ static void test_scores_of_the_adopted(void **state)
 
         sim_init(&sim, 3);
         sim_protect(&sim);
-        score = kmr_answer_score(pair(i));
+        score = kmr_ocf_promotion_score(pair(i));
         sim.nodes[i].mute = true;
         sim_kemarid_dies(&sim, i);
         sim_kemarid_back(&sim, i);
         assert_int_equal(pair(i)->phase, KMR_PHASE_ADOPTING);
-        assert_int_equal(kmr_answer_score(pair(i)), score);
+        assert_int_equal(kmr_ocf_promotion_score(pair(i)), score);
     }
 }
 
@@ -287,14 +287,14 @@ static void test_owner_leaves_corosync(void **state)
     sim.nodes[0].powered = false; /* as the others see it */
     sim_run(&sim, 10000);
     sim_expect(&sim, "");
-    assert_int_equal(pair(1)->phase, KMR_PHASE_SYNCHRONISED);
+    assert_int_equal(pair(1)->phase, KMR_PHASE_SYNCHRONIZED);
 }
 
 static int promote_answer(unsigned node)
 {
     char reason[KMR_REASON_MAX];
 
-    return kmr_answer_promote(pair(node), reason);
+    return kmr_ocf_promote(pair(node), reason);
 }
 
 /* Pacemaker promotes the node that it has just demoted. */

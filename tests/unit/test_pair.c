@@ -475,7 +475,7 @@ static void test_slow_load(void **state)
     sim_kill_qemu(&sim, 0);
     sim_run(&sim, 1000);
     sim_expect(&sim, "node1 PROTECTED -> IDLE (QEMU is dead)\n");
-    sim_engine(&sim, 1, KMR_ENGINE_SYNCHRONISED, "");
+    sim_engine(&sim, 1, KMR_ENGINE_SYNCHRONIZED, "");
     sim_run(&sim, 100);
     sim_expect(
         &sim,

@@ -9,7 +9,7 @@
 #include <cmocka.h>
 
 #include "cluster.h"
-#include "core/answer.h"
+#include "core/ocf.h"
 
 static struct sim sim;
 
@@ -28,7 +28,7 @@ static void test_leave(void **state)
     assert_int_equal(voters(0), 3);
     sim_event(&sim, 2, KMR_EVENT_LEAVE, false);
     sim_run(&sim, 100);
-    assert_true(kmr_pair_left(&sim.nodes[2].pair));
+    assert_true(kmr_pair_has_left(&sim.nodes[2].pair));
     assert_int_equal(voters(0), 2);
     assert_int_equal(voters(1), 2);
     sim_kemarid_dies(&sim, 2);
@@ -59,7 +59,7 @@ static void test_files_lost_while_down(void **state)
         sim_event(&sim, i, KMR_EVENT_START, false);
         sim_run(&sim, 5000);
         assert_int_equal(voters(0), 3);
-        assert_true(kmr_consensus_votes(&sim.nodes[i].pair.agreed));
+        assert_true(kmr_consensus_is_voter(&sim.nodes[i].pair.agreed));
     }
     sim_event(&sim, 1, KMR_EVENT_PROMOTE, false);
     sim_run(&sim, 1000);
@@ -105,7 +105,7 @@ static void test_back(void **state)
     sim_kemarid_back(&sim, 2);
     sim_run(&sim, 5000);
     assert_int_equal(voters(0), 3);
-    assert_true(kmr_consensus_votes(&sim.nodes[2].pair.agreed));
+    assert_true(kmr_consensus_is_voter(&sim.nodes[2].pair.agreed));
 }
 
 /* A node that died and is taken out of corosync's list loses its vote: with
@@ -143,7 +143,7 @@ static void test_no_leave(void **state)
     sim_event(&sim, 0, KMR_EVENT_LEAVE, false);
     sim_event(&sim, 1, KMR_EVENT_LEAVE, false);
     sim_run(&sim, 100);
-    assert_true(kmr_pair_left(&sim.nodes[0].pair));
+    assert_true(kmr_pair_has_left(&sim.nodes[0].pair));
     assert_int_equal(voters(2), 3);
     sim_expect(&sim, "");
 }
@@ -164,7 +164,7 @@ static void test_force(void **state)
     assert_false(kmr_phase_has_qemu(sim.nodes[2].pair.phase));
     generation = sim.nodes[2].pair.agreed.record.generation;
     sim.trace[0] = '\0';
-    sim_event(&sim, 2, KMR_EVENT_FORCE, false);
+    sim_event(&sim, 2, KMR_EVENT_FORCE_BOOT, false);
     sim_event(&sim, 2, KMR_EVENT_PROMOTE, false);
     sim_run(&sim, 1000);
     sim_expect(&sim, "node3 FORCED: down, an operator says; may lose data\n"
@@ -191,7 +191,7 @@ static void test_no_force(void **state)
     sim_protect(&sim);
     generation = sim.nodes[2].pair.agreed.record.generation;
     for (unsigned i = 0; i < 3; i++) {
-        sim_event(&sim, i, KMR_EVENT_FORCE, false);
+        sim_event(&sim, i, KMR_EVENT_FORCE_BOOT, false);
         assert_true(sim.nodes[i].pair.agreed.record.generation == generation);
     }
     sim_expect(&sim, "node1 not forced: a QEMU of it is here\n"
@@ -212,7 +212,7 @@ static void test_demote_without_standby(void **state)
     sim.nodes[0].sync_fails = true;
     sim_kill_qemu(&sim, 1);
     sim_run(&sim, 100);
-    assert_int_equal(sim.nodes[0].pair.phase, KMR_PHASE_SOLO);
+    assert_int_equal(sim.nodes[0].pair.phase, KMR_PHASE_DEGRADED);
     sim.nodes[0].sync_fails = false;
     sim_event(&sim, 0, KMR_EVENT_DEMOTE, true);
     sim_event(&sim, 1, KMR_EVENT_PROMOTE, false);
@@ -238,25 +238,25 @@ static void test_demote_where_nobody_is(void **state)
     sim_kemarid_dies(&sim, 1);
     sim_kemarid_dies(&sim, 2);
     sim_run(&sim, 100);
-    assert_int_equal(sim.nodes[0].pair.phase, KMR_PHASE_SOLO);
+    assert_int_equal(sim.nodes[0].pair.phase, KMR_PHASE_DEGRADED);
     sim_event(&sim, 0, KMR_EVENT_DEMOTE, true);
     sim_run(&sim, 5000);
-    assert_int_equal(sim.nodes[0].pair.phase, KMR_PHASE_SOLO);
-    assert_true(kmr_pair_handover_waits(&sim.nodes[0].pair));
+    assert_int_equal(sim.nodes[0].pair.phase, KMR_PHASE_DEGRADED);
+    assert_true(kmr_pair_handover_pending(&sim.nodes[0].pair));
     sim.nodes[0].sync_fails = false;
     sim_kemarid_back(&sim, 1);
     sim_run(&sim, 20000);
     assert_true(strstr(sim.trace, "node1 PROTECTED -> HANDING_OVER"));
     assert_true(kmr_pair_owns(&sim.nodes[1].pair));
     assert_null(strstr(sim.trace, "SHUTTING_DOWN"));
-    assert_false(kmr_pair_handover_waits(&sim.nodes[0].pair));
+    assert_false(kmr_pair_handover_pending(&sim.nodes[0].pair));
 }
 
 /* A handover that fails is ordered again, as long as the demote waits. */
 static void test_demote_again(void **state)
 {
     struct kmr_event event = { .type = KMR_EVENT_DONE,
-                               .order = KMR_ORDER_HANDOVER };
+                               .order = KMR_COMMAND_HANDOVER };
 
     (void)state;
     sim_init(&sim, 3);
@@ -264,13 +264,13 @@ static void test_demote_again(void **state)
     sim.nodes[0].mute = true;
     sim_event(&sim, 0, KMR_EVENT_DEMOTE, true);
     assert_int_equal(sim.nodes[0].pair.phase, KMR_PHASE_HANDING_OVER);
-    assert_false(kmr_pair_handover_waits(&sim.nodes[0].pair));
+    assert_false(kmr_pair_handover_pending(&sim.nodes[0].pair));
     sim.nodes[0].mute = false;
-    sim.nodes[0].waiting = KMR_ORDER_NONE;
+    sim.nodes[0].waiting = KMR_COMMAND_NONE;
     event.tag = sim.nodes[0].pair.tag;
     sim_step(&sim, 0, &event);
     assert_int_equal(sim.nodes[0].pair.phase, KMR_PHASE_PROTECTED);
-    assert_true(kmr_pair_handover_waits(&sim.nodes[0].pair));
+    assert_true(kmr_pair_handover_pending(&sim.nodes[0].pair));
     sim_run(&sim, 5000);
     assert_true(kmr_pair_owns(&sim.nodes[1].pair));
     assert_null(strstr(sim.trace, "SHUTTING_DOWN"));
@@ -288,14 +288,14 @@ static void test_goes_on(void **state)
     sim_protect(&sim);
     strcpy(old, sim.nodes[0].pair.instance);
     strcpy(new, sim.nodes[1].pair.instance);
-    assert_true(kmr_record_goes_on(record, old));
-    assert_false(kmr_record_goes_on(record, new));
+    assert_true(kmr_record_has_successor(record, old));
+    assert_false(kmr_record_has_successor(record, new));
     sim_event(&sim, 0, KMR_EVENT_DEMOTE, true);
     sim_run(&sim, 100);
     assert_true(kmr_inst_is(&record->owner, new));
-    assert_true(kmr_record_goes_on(record, old));
-    assert_false(kmr_record_goes_on(record, new));
-    assert_false(kmr_record_goes_on(record, ""));
+    assert_true(kmr_record_has_successor(record, old));
+    assert_false(kmr_record_has_successor(record, new));
+    assert_false(kmr_record_has_successor(record, ""));
 }
 
 /* The owner hangs, and its kemarid is restarted meanwhile: the new one finds
@@ -310,15 +310,15 @@ static void test_adopts_a_hanging_owner(void **state)
     sim_kemarid_back(&sim, 0);
     assert_int_equal(sim.nodes[0].pair.phase, KMR_PHASE_ADOPTING);
     /* a report about its disk is about a guest of this node */
-    assert_true(kmr_pair_guest_here(&sim.nodes[0].pair));
+    assert_true(kmr_pair_hosts_guest(&sim.nodes[0].pair));
     assert_false(kmr_pair_owns(&sim.nodes[0].pair));
-    assert_false(kmr_pair_guest_here(&sim.nodes[1].pair));
+    assert_false(kmr_pair_hosts_guest(&sim.nodes[1].pair));
     sim_engine(&sim, 1, KMR_ENGINE_PRIMARY_LOST, "silent");
     sim_run(&sim, 500);
     assert_int_equal(sim.nodes[0].pair.phase, KMR_PHASE_KILLING);
     sim_kill_qemu(&sim, 0);
     sim_run(&sim, 500);
-    assert_int_equal(sim.nodes[1].pair.phase, KMR_PHASE_SOLO);
+    assert_int_equal(sim.nodes[1].pair.phase, KMR_PHASE_DEGRADED);
     assert_int_equal(sim.max_running, 1);
 }
 
@@ -334,7 +334,7 @@ static void test_adopts_a_hanging_standby(void **state)
     sim_kemarid_back(&sim, 1);
     sim_run(&sim, 2 * KMR_ADOPT_MS);
     assert_int_equal(sim.nodes[1].pair.phase, KMR_PHASE_ADOPTING);
-    assert_false(kmr_pair_guest_here(&sim.nodes[1].pair));
+    assert_false(kmr_pair_hosts_guest(&sim.nodes[1].pair));
     sim_engine(&sim, 0, KMR_ENGINE_HOLDING, "silent");
     sim_run(&sim, 500);
     assert_true(kmr_pair_owns(&sim.nodes[0].pair));
@@ -375,14 +375,14 @@ static void drop_standby_in(enum kmr_phase phase)
     sim_event(&sim, 0, KMR_EVENT_PROMOTE, false);
     sim_run(&sim, 100);
     assert_int_equal(pair->phase, phase);
-    assert_true(kmr_pair_copy_here(pair));
-    assert_false(kmr_pair_copy_here(&sim.nodes[0].pair));
-    assert_false(kmr_pair_copy_here(&sim.nodes[2].pair));
+    assert_true(kmr_pair_hosts_standby(pair));
+    assert_false(kmr_pair_hosts_standby(&sim.nodes[0].pair));
+    assert_false(kmr_pair_hosts_standby(&sim.nodes[2].pair));
     memcpy(instance, pair->instance, sizeof(instance));
     memcpy(drop.id, instance, sizeof(instance));
     strcpy(drop.reason, "memory failure");
     sim_step(&sim, 1, &drop);
-    assert_false(kmr_pair_copy_here(pair));
+    assert_false(kmr_pair_hosts_standby(pair));
     sim.nodes[1].loads_slowly = false;
     sim_run(&sim, 60000);
     assert_int_equal(sim.nodes[0].pair.phase, KMR_PHASE_PROTECTED);
@@ -394,7 +394,7 @@ static void test_standby_memory_lost(void **state)
 {
     (void)state;
     drop_standby_in(KMR_PHASE_STANDBY_SYNCING);
-    drop_standby_in(KMR_PHASE_SYNCHRONISED);
+    drop_standby_in(KMR_PHASE_SYNCHRONIZED);
 }
 
 /* The standby is lost as well, as it happens: the guest copes by itself. */
@@ -407,7 +407,7 @@ static void test_memory_lost_alone(void **state)
     sim_engine(&sim, 0, KMR_ENGINE_MEMORY_LOST, "a page is lost");
     sim_run(&sim, 60000);
     assert_true(kmr_pair_owns(&sim.nodes[0].pair));
-    assert_int_equal(sim.nodes[0].pair.phase, KMR_PHASE_SOLO);
+    assert_int_equal(sim.nodes[0].pair.phase, KMR_PHASE_DEGRADED);
     assert_int_equal(sim.max_running, 1);
 }
 
@@ -428,15 +428,15 @@ static void test_overload(void **state)
     sim_step(&sim, 0, &event); /* nothing is asked */
     event.overloaded = true;
     sim_step(&sim, 0, &event); /* the synchronisation's */
-    sim_run(&sim, KMR_OVERLOAD_CALM_MS);
+    sim_run(&sim, KMR_OVERLOAD_GRACE_MS);
     sim_expect(&sim, "");
     sim_step(&sim, 0, &event);
     sim_run(&sim, 1000);
     assert_string_equal(sim.nodes[0].pair.agreed.record.owner.node, "node1");
-    assert_int_equal(sim.nodes[0].pair.agreed.record.mode, KMR_MODE_SOLO);
-    assert_int_equal(sim.nodes[0].pair.phase, KMR_PHASE_SOLO);
+    assert_int_equal(sim.nodes[0].pair.agreed.record.mode, KMR_MODE_DEGRADED);
+    assert_int_equal(sim.nodes[0].pair.phase, KMR_PHASE_DEGRADED);
     sim_run(&sim, KMR_OVERLOAD_MS - 3000);
-    assert_int_equal(sim.nodes[0].pair.phase, KMR_PHASE_SOLO);
+    assert_int_equal(sim.nodes[0].pair.phase, KMR_PHASE_DEGRADED);
     sim_run(&sim, 10000);
     assert_int_equal(sim.nodes[0].pair.phase, KMR_PHASE_PROTECTED);
     assert_int_equal(sim.max_running, 1);
@@ -523,17 +523,18 @@ static void test_advice(void **state)
     (void)state;
     sim_init(&sim, 3);
     sim_protect(&sim);
-    kmr_answer_no_standby("vm0", KMR_PHASE_SYNCING, "node1", "is ready", text,
-                          sizeof(text));
+    kmr_state_explain_no_standby("vm0", KMR_PHASE_SYNCING, "node1", "is ready",
+                                 text, sizeof(text));
     assert_string_equal(text, "vm0 runs on node1, its standby is not in step "
                               "yet: is ready");
-    kmr_answer_no_standby("vm0", KMR_PHASE_IDLE, "", "x", text, sizeof(text));
+    kmr_state_explain_no_standby("vm0", KMR_PHASE_IDLE, "", "x", text,
+                                 sizeof(text));
     assert_string_equal(text, "vm0 does not run: x");
     sim_power_cut(&sim, 0);
     sim_run(&sim, 5000);
-    assert_int_equal(pair->agreed.record.mode, KMR_MODE_SOLO);
-    kmr_answer_no_standby("vm0", pair->phase, "node2", kmr_pair_reason(pair),
-                          text, sizeof(text));
+    assert_int_equal(pair->agreed.record.mode, KMR_MODE_DEGRADED);
+    kmr_state_explain_no_standby("vm0", pair->phase, "node2",
+                                 kmr_pair_reason(pair), text, sizeof(text));
     assert_string_equal(text,
                         "vm0 waits to take over: node1 ran it and is not "
                         "confirmed dead; if that node is off: pcs stonith "

@@ -14,7 +14,7 @@
 static struct sim sim;
 
 /* Every kemarid hears of the health of node `of`. */
-static void colour(unsigned of, enum kmr_colour colour)
+static void colour(unsigned of, enum kmr_color colour)
 {
     for (unsigned i = 0; i < SIM_NODES; i++) {
         struct kmr_event event = { .type = KMR_EVENT_HEALTH };
@@ -74,29 +74,29 @@ static void test_standby_replaced(void **state)
     sim_protect(&sim);
     sim_event(&sim, 2, KMR_EVENT_START, false);
     sim_run(&sim, 1000);
-    colour(2, KMR_COLOUR_YELLOW);
-    colour(1, KMR_COLOUR_YELLOW); /* as bad as the other: stays */
+    colour(2, KMR_COLOR_YELLOW);
+    colour(1, KMR_COLOR_YELLOW); /* as bad as the other: stays */
     sim_run(&sim, 1000);
     sim_expect(&sim, "node3 STOPPED -> IDLE (started by Pacemaker)\n");
-    colour(1, KMR_COLOUR_RED);
+    colour(1, KMR_COLOR_RED);
     sim_run(&sim, 1000);
     replaced("node2", "node3");
     assert_int_equal(sim.max_running, 1);
     /* not again within a minute, whatever is said */
-    colour(2, KMR_COLOUR_RED);
-    colour(1, KMR_COLOUR_GREEN);
+    colour(2, KMR_COLOR_RED);
+    colour(1, KMR_COLOR_GREEN);
     sim_run(&sim, KMR_REPLACE_MIN_MS - 5000);
     sim_expect(&sim, "");
     sim_run(&sim, 10000);
     replaced("node3", "node2");
     /* and then not for two */
-    colour(1, KMR_COLOUR_RED);
-    colour(2, KMR_COLOUR_GREEN);
+    colour(1, KMR_COLOR_RED);
+    colour(2, KMR_COLOR_GREEN);
     sim_run(&sim, 2 * KMR_REPLACE_MIN_MS - 20000);
     sim_expect(&sim, "");
     /* the guest is better off on the standby's node: that is not replaced */
-    colour(1, KMR_COLOUR_YELLOW);
-    colour(0, KMR_COLOUR_RED);
+    colour(1, KMR_COLOR_YELLOW);
+    colour(0, KMR_COLOR_RED);
     sim_run(&sim, 60000);
     sim_expect(&sim, "");
     assert_int_equal(sim.max_running, 1);
@@ -107,8 +107,8 @@ static void test_best_place(void **state)
 {
     (void)state;
     sim_init(&sim, 3);
-    colour(1, KMR_COLOUR_RED);
-    colour(2, KMR_COLOUR_YELLOW);
+    colour(1, KMR_COLOR_RED);
+    colour(2, KMR_COLOR_YELLOW);
     for (unsigned i = 0; i < SIM_NODES; i++) {
         sim_event(&sim, i, KMR_EVENT_START, false);
     }
@@ -116,13 +116,13 @@ static void test_best_place(void **state)
     sim_event(&sim, 0, KMR_EVENT_PROMOTE, false);
     sim_run(&sim, 1000);
     assert_int_equal(sim.nodes[0].pair.phase, KMR_PHASE_PROTECTED);
-    assert_int_equal(sim.nodes[2].pair.phase, KMR_PHASE_SYNCHRONISED);
+    assert_int_equal(sim.nodes[2].pair.phase, KMR_PHASE_SYNCHRONIZED);
     /* rather there than nowhere */
     sim_kill_qemu(&sim, 2);
     sim_event(&sim, 2, KMR_EVENT_STOP, false);
     sim_run(&sim, 5000);
     assert_int_equal(sim.nodes[0].pair.phase, KMR_PHASE_PROTECTED);
-    assert_int_equal(sim.nodes[1].pair.phase, KMR_PHASE_SYNCHRONISED);
+    assert_int_equal(sim.nodes[1].pair.phase, KMR_PHASE_SYNCHRONIZED);
 }
 
 /* The owner's new kemarid invites another node. The first one must not wait. */
@@ -141,7 +141,7 @@ static void test_forgotten_standby_goes(void **state)
     sim_kemarid_dies(&sim, 0);
     sim_kemarid_back(&sim, 0);
     sim_run(&sim, 3000);
-    assert_int_equal(sim.nodes[2].pair.phase, KMR_PHASE_SYNCHRONISED);
+    assert_int_equal(sim.nodes[2].pair.phase, KMR_PHASE_SYNCHRONIZED);
     assert_int_equal(sim.nodes[1].pair.phase, KMR_PHASE_KILLING);
 }
 

@@ -87,7 +87,7 @@ static void test_query(void **state)
             &st),
         0);
     assert_int_equal(st.role, KMR_ENGINE_ROLE_STANDBY);
-    assert_int_equal(st.state, KMR_ENGINE_SYNCHRONISED);
+    assert_int_equal(st.state, KMR_ENGINE_SYNCHRONIZED);
     assert_string_equal(st.peer, UUID_B);
     assert_int_equal(st.freeze_us.p99, 3);
     assert_int_equal(st.ack_us.max, 8);
@@ -255,32 +255,32 @@ static void test_commands(void **state)
     kmr_qmp_prepare(UUID_A, UUID_B, 7, &settings, text, sizeof(text));
     assert_non_null(strstr(text, "\"max-in-flight\":4"));
     assert_non_null(strstr(text, "\"interval-ms\":5000"));
-    assert_int_equal(kmr_qmp_order(KMR_ORDER_CONFIRM, UUID_A, 8, text,
+    assert_int_equal(kmr_qmp_order(KMR_COMMAND_CONFIRM, UUID_A, 8, text,
                                    sizeof(text)),
                      0);
     assert_string_equal(
         text, "{\"execute\":\"x-kemari-confirm\",\"arguments\":{\"instance\":"
               "\"" UUID_A "\",\"generation\":8}}");
-    assert_int_equal(kmr_qmp_order(KMR_ORDER_TAKEOVER, UUID_A, 8, text,
+    assert_int_equal(kmr_qmp_order(KMR_COMMAND_TAKEOVER, UUID_A, 8, text,
                                    sizeof(text)),
                      0);
     assert_string_equal(
         text, "{\"execute\":\"x-kemari-takeover\",\"arguments\":{\"instance\":"
               "\"" UUID_A "\",\"generation\":8}}");
-    assert_int_equal(kmr_qmp_order(KMR_ORDER_RELEASE, UUID_A, 9, text,
+    assert_int_equal(kmr_qmp_order(KMR_COMMAND_RELEASE, UUID_A, 9, text,
                                    sizeof(text)),
                      0);
     assert_non_null(strstr(text, "x-kemari-release"));
-    assert_int_equal(kmr_qmp_order(KMR_ORDER_HANDOVER, UUID_A, 9, text,
+    assert_int_equal(kmr_qmp_order(KMR_COMMAND_HANDOVER, UUID_A, 9, text,
                                    sizeof(text)),
                      0);
     assert_non_null(strstr(text, "x-kemari-handover"));
-    assert_int_equal(kmr_qmp_order(KMR_ORDER_REPORT, UUID_A, 9, text,
+    assert_int_equal(kmr_qmp_order(KMR_COMMAND_REPORT_IO, UUID_A, 9, text,
                                    sizeof(text)),
                      0);
     assert_non_null(strstr(text, "x-kemari-retry"));
     assert_non_null(strstr(text, "\"report\":true"));
-    assert_int_equal(kmr_qmp_order(KMR_ORDER_RESTART, UUID_A, 9, text,
+    assert_int_equal(kmr_qmp_order(KMR_COMMAND_RESTART, UUID_A, 9, text,
                                    sizeof(text)),
                      0);
     assert_non_null(strstr(text, "x-kemari-restart"));

@@ -148,7 +148,7 @@ static void accepted_record_is_stored(void **state)
     vm.pair.agreed.accepted = (struct kmr_ballot){ .round = 2, .id = ID };
     vm.pair.agreed.value = (struct kmr_record){
         .generation = 7,
-        .mode = KMR_MODE_SOLO,
+        .mode = KMR_MODE_DEGRADED,
         .owner = { .node = "node2", .id = ID },
     };
     vote(3);

@@ -26,7 +26,7 @@ static void protect(struct kmr_guest_policy policy)
 }
 
 /* The answer to an order that a mute node was given. */
-static void answer(enum kmr_order order, bool good)
+static void answer(enum kmr_command order, bool good)
 {
     struct kmr_event event = { .type = KMR_EVENT_DONE, .order = order };
 
@@ -96,7 +96,7 @@ static void test_both_bad(void **state)
     sim_guest(&sim, 1, KMR_RUN_IO_ERROR, "virtio-disk0");
     assert_string_equal(kmr_pair_reason(&sim.nodes[1].pair),
                         "I/O error on virtio-disk0");
-    while (sim.nodes[0].pair.phase != KMR_PHASE_SOLO) {
+    while (sim.nodes[0].pair.phase != KMR_PHASE_DEGRADED) {
         sim_run(&sim, 10);
         assert_in_range(sim.now_ms, 0, 60000);
     }
@@ -129,7 +129,7 @@ static void test_moves_again(void **state)
     sim_event(&sim, 1, KMR_EVENT_HANDOVER, false);
     sim_run(&sim, 1000);
     await_protected(0);
-    sim_run(&sim, KMR_IO_AGAIN_MS);
+    sim_run(&sim, KMR_IO_HANDOVER_INTERVAL_MS);
     sim.trace[0] = '\0';
     sim_guest(&sim, 0, KMR_RUN_IO_ERROR, "virtio-disk0");
     sim_run(&sim, 100);
@@ -149,7 +149,7 @@ static void test_refused(void **state)
                      "node1 PROTECTED -> HANDING_OVER (I/O error on "
                      "virtio-disk0)\n");
     sim.nodes[0].mute = false;
-    answer(KMR_ORDER_HANDOVER, false);
+    answer(KMR_COMMAND_HANDOVER, false);
     sim_run(&sim, 900);
     sim_expect(&sim, "node1 HANDING_OVER -> PROTECTED (no)\n"
                      "node1 I/O error on virtio-disk0: the request is tried "
@@ -165,7 +165,7 @@ static void boot_alone(struct kmr_guest_policy policy)
     sim_event(&sim, 0, KMR_EVENT_START, false);
     sim_event(&sim, 0, KMR_EVENT_PROMOTE, false);
     sim_run(&sim, 1000);
-    assert_int_equal(sim.nodes[0].pair.phase, KMR_PHASE_SOLO);
+    assert_int_equal(sim.nodes[0].pair.phase, KMR_PHASE_DEGRADED);
 }
 
 static void test_report(void **state)
@@ -173,9 +173,9 @@ static void test_report(void **state)
     struct kmr_guest_policy policy = kmr_guest_policy_default();
 
     (void)state;
-    policy.io_error = KMR_REMEDY_REPORT;
+    policy.io_error = KMR_RECOVERY_REPORT;
     boot_alone(policy);
-    assert_int_equal(sim.nodes[0].pair.phase, KMR_PHASE_SOLO);
+    assert_int_equal(sim.nodes[0].pair.phase, KMR_PHASE_DEGRADED);
     sim.trace[0] = '\0';
     sim_guest(&sim, 0, KMR_RUN_IO_ERROR, "virtio-disk0");
     sim_run(&sim, 10);
@@ -196,13 +196,13 @@ static void test_reserved_never_reports(void **state)
     struct kmr_guest_policy policy = kmr_guest_policy_default();
 
     (void)state;
-    policy.io_error = KMR_REMEDY_REPORT;
+    policy.io_error = KMR_RECOVERY_REPORT;
     protect(policy);
     sim.nodes[0].pair.agreed.record.reserved = true;
     sim.nodes[0].pair.io_moved_ms = sim.now_ms; /* so it does not hand over */
     sim.nodes[0].bad_disk = true;
     sim_guest(&sim, 0, KMR_RUN_IO_ERROR, "virtio-disk0");
-    sim_run(&sim, 2 * KMR_REMEDY_WAIT_MS);
+    sim_run(&sim, 2 * KMR_RECOVERY_WAIT_MS);
     assert_int_not_equal(count("tried again"), 0);
     assert_int_equal(count("the guest is told"), 0);
 }
@@ -213,7 +213,7 @@ static void test_report_restarted(void **state)
     struct kmr_guest_policy policy = kmr_guest_policy_default();
 
     (void)state;
-    policy.io_error = KMR_REMEDY_REPORT;
+    policy.io_error = KMR_RECOVERY_REPORT;
     boot_alone(policy);
     sim_guest(&sim, 0, KMR_RUN_IO_ERROR, "virtio-disk0");
     sim_run(&sim, 10);
@@ -222,7 +222,7 @@ static void test_report_restarted(void **state)
     sim_run(&sim, 1000);
     sim_kemarid_back(&sim, 0);
     sim_run(&sim, KMR_REPORT_MS - 100);
-    assert_int_equal(sim.nodes[0].pair.phase, KMR_PHASE_SOLO);
+    assert_int_equal(sim.nodes[0].pair.phase, KMR_PHASE_DEGRADED);
     assert_true(sim.nodes[0].qemu.reports);
     sim_run(&sim, 2000);
     assert_false(sim.nodes[0].qemu.reports);
@@ -246,8 +246,8 @@ static void test_report_restarted(void **state)
     sim.trace[0] = '\0';
     for (unsigned i = 0; i < 300; i++) {
         sim_run(&sim, 1000);
-        if (sim.nodes[0].pair.order == KMR_ORDER_RETRY) {
-            answer(KMR_ORDER_RETRY, false);
+        if (sim.nodes[0].pair.order == KMR_COMMAND_RETRY_IO) {
+            answer(KMR_COMMAND_RETRY_IO, false);
         }
     }
     assert_in_range(count("no\n"), 8, 12);
@@ -258,7 +258,7 @@ static void test_stop(void **state)
     struct kmr_guest_policy policy = kmr_guest_policy_default();
 
     (void)state;
-    policy.io_error = KMR_REMEDY_STOP;
+    policy.io_error = KMR_RECOVERY_STOP;
     boot_alone(policy);
     sim.trace[0] = '\0';
     sim_guest(&sim, 0, KMR_RUN_IO_ERROR, "");
@@ -290,7 +290,7 @@ static void test_panic(void **state)
                      "node1 the guest runs again\n");
     assert_int_equal(sim.nodes[0].pair.phase, KMR_PHASE_PROTECTED);
     /* once it ran for a while, all is forgotten */
-    sim_run(&sim, KMR_CALM_MS);
+    sim_run(&sim, KMR_FAULT_RESET_MS);
     sim_guest(&sim, 0, KMR_RUN_PANICKED, "");
     sim_run(&sim, 10);
     assert_int_equal(count("it is restarted"), 1);
@@ -301,7 +301,7 @@ static void test_panic_held(void **state)
     struct kmr_guest_policy policy = kmr_guest_policy_default();
 
     (void)state;
-    policy.panic = KMR_REMEDY_HOLD;
+    policy.panic = KMR_RECOVERY_HOLD;
     protect(policy);
     sim_guest(&sim, 0, KMR_RUN_PANICKED, "");
     sim_run(&sim, 200000);
@@ -325,7 +325,7 @@ static void test_dump_first(void **state)
                      "dumped\n");
     /* also when that fails */
     sim.nodes[0].mute = false;
-    answer(KMR_ORDER_DUMP, false);
+    answer(KMR_COMMAND_DUMP, false);
     sim_run(&sim, 10);
     sim_expect(&sim, "node1 no\n"
                      "node1 the guest hangs, says its watchdog: it is "
@@ -339,7 +339,7 @@ static void test_dump_first(void **state)
     sim_guest(&sim, 0, KMR_RUN_PANICKED, "");
     sim_run(&sim, 5000);
     assert_int_equal(count("dumped"), 1);
-    sim_run(&sim, KMR_CALM_MS);
+    sim_run(&sim, KMR_FAULT_RESET_MS);
     sim_guest(&sim, 0, KMR_RUN_PANICKED, "");
     sim_run(&sim, 5000);
     assert_int_equal(count("dumped"), 2);
@@ -359,7 +359,7 @@ static void test_internal_error(void **state)
     assert_int_equal(count("node2 TAKING_OVER -> SOLO"), 1);
     assert_int_equal(sim.max_running, 1);
     /* and where nobody has one it is restarted */
-    assert_int_equal(sim.nodes[1].pair.phase, KMR_PHASE_SOLO);
+    assert_int_equal(sim.nodes[1].pair.phase, KMR_PHASE_DEGRADED);
     sim_guest(&sim, 1, KMR_RUN_INTERNAL_ERROR, "");
     sim_run(&sim, 10);
     assert_int_equal(count("node2 QEMU stopped with an internal error: it is "

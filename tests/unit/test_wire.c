@@ -104,16 +104,16 @@ static void fill(struct kmr_msg *msg, enum kmr_msg_type type)
     msg->count = 2;
     msg->health = &health;
     memset(&health, 0, sizeof(health));
-    health.mced = KMR_MCED_ENDED;
-    health.colour = KMR_COLOUR_RED;
+    health.mced = KMR_MCED_EXITED;
+    health.colour = KMR_COLOR_RED;
     strcpy(health.reason, "10 corrected errors of DIMM A1 in 24 h");
     health.lost = 3;
     memset(health.sources, ' ', sizeof(health.sources) - 1);
-    health.count = KMR_SAID_MAX;
-    health.said[KMR_SAID_MAX - 1].time_us = 1795240873925488;
-    health.said[KMR_SAID_MAX - 1].verdict = KMR_VERDICT_TAKEOVER;
-    health.said[KMR_SAID_MAX - 1].colour = KMR_COLOUR_YELLOW;
-    strcpy(health.said[KMR_SAID_MAX - 1].scope, "block:8:16");
+    health.count = KMR_HEALTH_LOG_MAX;
+    health.said[KMR_HEALTH_LOG_MAX - 1].time_us = 1795240873925488;
+    health.said[KMR_HEALTH_LOG_MAX - 1].verdict = KMR_VERDICT_TAKEOVER;
+    health.said[KMR_HEALTH_LOG_MAX - 1].colour = KMR_COLOR_YELLOW;
+    strcpy(health.said[KMR_HEALTH_LOG_MAX - 1].scope, "block:8:16");
     msg->pairs = pairs;
     memset(pairs, 0, sizeof(pairs));
     for (int i = 0; i < 2; i++) {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#ifndef KMR_CORE_OUTBOX_H
-#define KMR_CORE_OUTBOX_H
+#ifndef KMR_CORE_VOTE_QUEUE_H
+#define KMR_CORE_VOTE_QUEUE_H
 
 /*
  * R3: what a node promises or accepts may only be said when it is on its disk.
@@ -12,24 +12,24 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define KMR_OUTBOX_MAX \
+#define KMR_VOTE_QUEUE_MAX \
     256 /* messages; what does not fit is as if it were lost */
 
-struct kmr_outbox {
+struct kmr_vote_queue {
     unsigned count;
     struct {
         uint64_t ticket; /* 0: its state was not handed over yet */
         uintptr_t message;
-    } list[KMR_OUTBOX_MAX];
+    } list[KMR_VOTE_QUEUE_MAX];
 };
 
 /* False: it is full. */
-bool kmr_outbox_add(struct kmr_outbox *box, uintptr_t message);
+bool kmr_vote_queue_push(struct kmr_vote_queue *box, uintptr_t message);
 /* The state as it is now goes to the disk under this ticket, or did. */
-void kmr_outbox_handed(struct kmr_outbox *box, uint64_t ticket);
+void kmr_vote_queue_set_ticket(struct kmr_vote_queue *box, uint64_t ticket);
 /* Takes out the oldest message if its ticket is at most `ticket`. False: there
  * is none. */
-bool kmr_outbox_take(struct kmr_outbox *box, uint64_t ticket,
-                     uintptr_t *ret_message);
+bool kmr_vote_queue_pop(struct kmr_vote_queue *box, uint64_t ticket,
+                        uintptr_t *ret_message);
 
 #endif

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#ifndef KMR_CORE_VERDICT_H
-#define KMR_CORE_VERDICT_H
+#ifndef KMR_CORE_HEALTH_VERDICT_H
+#define KMR_CORE_HEALTH_VERDICT_H
 
 #include "core/text.h"
 

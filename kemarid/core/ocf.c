@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Derives OCF codes, the state and the promotion score from a pair. */
-#include "core/answer.h"
+#include "core/ocf.h"
 
 #include "core/text.h"
 
@@ -30,10 +30,10 @@ static bool runs(const struct kmr_pair *pair)
            pair->phase != KMR_PHASE_TAKING_OVER;
 }
 
-int kmr_answer_start(const struct kmr_pair *pair, char *ret_reason)
+int kmr_ocf_start(const struct kmr_pair *pair, char *ret_reason)
 {
     if (pair->alone && pair->want != KMR_WANT_STOPPED) {
-        return kmr_answer_promote(pair, ret_reason);
+        return kmr_ocf_promote(pair, ret_reason);
     }
     if (pair->want == KMR_WANT_STOPPED) {
         say(ret_reason, "not started: ", pair->reason);
@@ -42,13 +42,14 @@ int kmr_answer_start(const struct kmr_pair *pair, char *ret_reason)
     /* Pacemaker chooses whom to promote when all have started. */
     if (pair->disks.own &&
         pair->disks.replica.images == KMR_IMAGES_UNINSPECTED) {
-        say(ret_reason, "not started: ", kmr_gate_text(KMR_GATE_UNINSPECTED));
+        say(ret_reason,
+            "not started: ", kmr_blocker_text(KMR_BLOCKER_UNINSPECTED));
         return KMR_OCF_PENDING;
     }
     return KMR_OCF_SUCCESS;
 }
 
-int kmr_answer_stop(const struct kmr_pair *pair, char *ret_reason)
+int kmr_ocf_stop(const struct kmr_pair *pair, char *ret_reason)
 {
     if (kmr_phase_has_qemu(pair->phase)) {
         say(ret_reason, "QEMU is not dead yet: ", pair->reason);
@@ -57,7 +58,7 @@ int kmr_answer_stop(const struct kmr_pair *pair, char *ret_reason)
     return KMR_OCF_SUCCESS;
 }
 
-int kmr_answer_promote(const struct kmr_pair *pair, char *ret_reason)
+int kmr_ocf_promote(const struct kmr_pair *pair, char *ret_reason)
 {
     if (runs(pair)) {
         return KMR_OCF_SUCCESS;
@@ -81,7 +82,7 @@ int kmr_answer_promote(const struct kmr_pair *pair, char *ret_reason)
  * would end it. The monitor calls it promoted, too. A QEMU that has never said
  * that it takes over hangs, and is better ended.
  */
-int kmr_answer_late_promote(const struct kmr_pair *pair)
+int kmr_ocf_promote_timed_out(const struct kmr_pair *pair)
 {
     bool waits = pair->phase == KMR_PHASE_PRIMARY_LOST ||
                  pair->phase == KMR_PHASE_CLAIMED ||
@@ -91,7 +92,7 @@ int kmr_answer_late_promote(const struct kmr_pair *pair)
     return waits && !pair->alone ? KMR_OCF_SUCCESS : KMR_OCF_ERR_GENERIC;
 }
 
-int kmr_answer_migrate(const struct kmr_pair *pair, const char *instance,
+int kmr_ocf_migrate_to(const struct kmr_pair *pair, const char *instance,
                        const char *target, char *ret_reason)
 {
     const struct kmr_record *record = &pair->agreed.record;
@@ -102,8 +103,8 @@ int kmr_answer_migrate(const struct kmr_pair *pair, const char *instance,
         return KMR_OCF_PENDING;
     }
     if (!kmr_inst_is(&record->owner, instance)) {
-        if (record->mode == KMR_MODE_SOLO &&
-            kmr_text_same(record->owner.node, target)) {
+        if (record->mode == KMR_MODE_DEGRADED &&
+            kmr_text_equal(record->owner.node, target)) {
             return KMR_OCF_SUCCESS;
         }
         say(ret_reason, "not migrated: it was stopped, or runs on ",
@@ -118,7 +119,7 @@ int kmr_answer_migrate(const struct kmr_pair *pair, const char *instance,
     return KMR_OCF_PENDING;
 }
 
-int kmr_answer_arrive(const struct kmr_pair *pair, char *ret_reason)
+int kmr_ocf_migrate_from(const struct kmr_pair *pair, char *ret_reason)
 {
     if (runs(pair)) {
         return KMR_OCF_SUCCESS;
@@ -130,7 +131,7 @@ int kmr_answer_arrive(const struct kmr_pair *pair, char *ret_reason)
                : KMR_OCF_ERR_GENERIC;
 }
 
-int kmr_answer_demote(const struct kmr_pair *pair, char *ret_reason)
+int kmr_ocf_demote(const struct kmr_pair *pair, char *ret_reason)
 {
     if (!kmr_phase_is_owner(pair->phase) &&
         (pair->phase != KMR_PHASE_KILLING ||
@@ -164,7 +165,7 @@ static int as_owner(const struct kmr_pair *pair, char *ret_reason)
 static int as_unpromoted(const struct kmr_pair *pair, char *ret_reason)
 {
     say(ret_reason,
-        pair->phase == KMR_PHASE_SYNCHRONISED ? "" : "not in step: ",
+        pair->phase == KMR_PHASE_SYNCHRONIZED ? "" : "not in step: ",
         pair->reason);
     return KMR_OCF_SUCCESS;
 }
@@ -192,13 +193,13 @@ static int monitor_alone(const struct kmr_pair *pair, char *ret_reason)
  * and restarts the guest. Learning may take an hour if the resource is
  * unmanaged, or a fencing fails.
  */
-int kmr_answer_monitor(const struct kmr_pair *pair, bool probe,
-                       char *ret_reason)
+int kmr_ocf_monitor(const struct kmr_pair *pair, bool probe, char *ret_reason)
 {
     bool owns = kmr_pair_owns(pair);
     const struct kmr_record *record = &pair->agreed.record;
     bool runs_elsewhere =
-        (record->mode == KMR_MODE_SOLO || record->mode == KMR_MODE_PAIRED) &&
+        (record->mode == KMR_MODE_DEGRADED ||
+         record->mode == KMR_MODE_PAIRED) &&
         (!record->owner.dead ||
          (record->mode == KMR_MODE_PAIRED && !record->standby.dead));
 
@@ -252,16 +253,16 @@ enum kmr_state kmr_state_of_owner(enum kmr_phase phase, bool standbys)
         return KMR_STATE_PROTECTED;
     case KMR_PHASE_INVITING:
     case KMR_PHASE_SYNCING:
-    case KMR_PHASE_IN_STEP:
+    case KMR_PHASE_IN_SYNC:
         return KMR_STATE_SYNCING;
     case KMR_PHASE_HOLDING:
     case KMR_PHASE_CLAIMED:
     case KMR_PHASE_TAKING_OVER: /* the guest does not run yet */
     case KMR_PHASE_HANDED_OVER:
         return KMR_STATE_HOLDING;
-    case KMR_PHASE_SOLO:
+    case KMR_PHASE_DEGRADED:
     case KMR_PHASE_SHUTTING_DOWN:
-        return standbys ? KMR_STATE_SOLO : KMR_STATE_UNPROTECTED;
+        return standbys ? KMR_STATE_DEGRADED : KMR_STATE_UNPROTECTED;
     case KMR_PHASE_BOOTING:
     case KMR_PHASE_ADOPTING:
         return KMR_STATE_UNPROTECTED;
@@ -272,7 +273,7 @@ enum kmr_state kmr_state_of_owner(enum kmr_phase phase, bool standbys)
     case KMR_PHASE_STANDBY_PREPARING:
     case KMR_PHASE_STANDBY_READY:
     case KMR_PHASE_STANDBY_SYNCING:
-    case KMR_PHASE_SYNCHRONISED:
+    case KMR_PHASE_SYNCHRONIZED:
     case KMR_PHASE_PRIMARY_LOST:
     case KMR_PHASE_COUNT:
         break;
@@ -288,7 +289,7 @@ enum kmr_state kmr_state_of_standby(enum kmr_phase phase)
     case KMR_PHASE_STANDBY_READY:
     case KMR_PHASE_STANDBY_SYNCING:
         return KMR_STATE_SYNCING;
-    case KMR_PHASE_SYNCHRONISED:
+    case KMR_PHASE_SYNCHRONIZED:
         return KMR_STATE_PROTECTED;
     case KMR_PHASE_PRIMARY_LOST:
         return KMR_STATE_HOLDING;
@@ -296,10 +297,10 @@ enum kmr_state kmr_state_of_standby(enum kmr_phase phase)
     case KMR_PHASE_IDLE:
     case KMR_PHASE_ADOPTING:
     case KMR_PHASE_BOOTING:
-    case KMR_PHASE_SOLO:
+    case KMR_PHASE_DEGRADED:
     case KMR_PHASE_INVITING:
     case KMR_PHASE_SYNCING:
-    case KMR_PHASE_IN_STEP:
+    case KMR_PHASE_IN_SYNC:
     case KMR_PHASE_PROTECTED:
     case KMR_PHASE_HOLDING:
     case KMR_PHASE_HANDING_OVER:
@@ -314,7 +315,7 @@ enum kmr_state kmr_state_of_standby(enum kmr_phase phase)
     return KMR_STATE_FAILED;
 }
 
-enum kmr_state kmr_answer_state(const struct kmr_pair *pair)
+enum kmr_state kmr_state_of_pair(const struct kmr_pair *pair)
 {
     enum kmr_state state = kmr_state_of_standby(pair->phase);
     bool standbys = false;
@@ -336,12 +337,12 @@ enum kmr_state kmr_answer_state(const struct kmr_pair *pair)
                                           : KMR_STATE_UNPROTECTED;
 }
 
-void kmr_answer_no_standby(const char *vm, enum kmr_phase phase,
-                           const char *node, const char *reason, char *ret_text,
-                           size_t size)
+void kmr_state_explain_no_standby(const char *vm, enum kmr_phase phase,
+                                  const char *node, const char *reason,
+                                  char *ret_text, size_t size)
 {
     kmr_text_set(ret_text, size, vm);
-    if (kmr_text_begins(reason, "waits to ")) {
+    if (kmr_text_has_prefix(reason, "waits to ")) {
         kmr_text_add(ret_text, size, " ");
     } else if (node[0] == '\0') {
         kmr_text_add(ret_text, size, " does not run: ");
@@ -356,7 +357,7 @@ void kmr_answer_no_standby(const char *vm, enum kmr_phase phase,
     kmr_text_add(ret_text, size, reason);
 }
 
-int32_t kmr_answer_score(const struct kmr_pair *pair)
+int32_t kmr_ocf_promotion_score(const struct kmr_pair *pair)
 {
     bool adopting = pair->phase == KMR_PHASE_ADOPTING;
 
@@ -365,21 +366,22 @@ int32_t kmr_answer_score(const struct kmr_pair *pair)
     }
     /* Until an adopted QEMU answers, the record tells its role. Even a short
      * drop of the score would move the guest. */
-    if (kmr_pair_owns(pair) || (adopting && kmr_pair_guest_here(pair))) {
+    if (kmr_pair_owns(pair) || (adopting && kmr_pair_hosts_guest(pair))) {
         return KMR_SCORE_OWNER;
     }
-    if ((adopting || pair->phase == KMR_PHASE_SYNCHRONISED ||
+    if ((adopting || pair->phase == KMR_PHASE_SYNCHRONIZED ||
          pair->phase == KMR_PHASE_PRIMARY_LOST) &&
         pair->agreed.record.mode == KMR_MODE_PAIRED &&
         kmr_inst_is(&pair->agreed.record.standby, pair->instance)) {
-        return KMR_SCORE_SYNCHRONISED;
+        return KMR_SCORE_SYNCHRONIZED;
     }
     if (pair->failure[0] != '\0') {
         return KMR_SCORE_NEVER; /* or Pacemaker tries for ever, at once */
     }
     if (pair->phase == KMR_PHASE_IDLE && pair->synced &&
-        !kmr_pair_stranger(pair) && kmr_pair_may_boot(pair) == KMR_GATE_OK) {
-        return kmr_text_same(pair->agreed.record.owner.node, pair->node)
+        !kmr_pair_unmanaged_node(pair) &&
+        kmr_pair_may_boot(pair) == KMR_BLOCKER_NONE) {
+        return kmr_text_equal(pair->agreed.record.owner.node, pair->node)
                    ? KMR_SCORE_LAST_OWNER
                    : KMR_SCORE_MEMBER;
     }

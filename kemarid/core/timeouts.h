@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#ifndef KMR_CORE_LIMITS_H
-#define KMR_CORE_LIMITS_H
+#ifndef KMR_CORE_TIMEOUTS_H
+#define KMR_CORE_TIMEOUTS_H
 
 /* Deadlines that an operator may set: [limits] of kemari.conf. None of them
  * decides anything: they say when to try, or when to say something. */
@@ -8,7 +8,7 @@
 #include <stdint.h>
 
 /* key without its _ms, least, default, most: milliseconds */
-#define KMR_LIMITS(X)                                                         \
+#define KMR_TIMEOUTS(X)                                                       \
     /* The stream broke, the owner's node is there: its kemarid may reap    \
      * it, or go solo, which saves a synchronisation. */ \
     X(takeover, 20, 40, 10000)                                                \
@@ -32,17 +32,17 @@
     /* for the guest to power off by its button, if Pacemaker gives more */   \
     X(shutdown, 1000, 3600000, 3600000)
 
-struct kmr_limits {
+struct kmr_timeouts {
 #define X(name, least, preset, most) uint32_t name##_ms;
-    KMR_LIMITS(X)
+    KMR_TIMEOUTS(X)
 #undef X
 };
 
-static inline struct kmr_limits kmr_limits_default(void)
+static inline struct kmr_timeouts kmr_timeouts_default(void)
 {
-    return (struct kmr_limits){
+    return (struct kmr_timeouts){
 #define X(name, least, preset, most) .name##_ms = (preset),
-        KMR_LIMITS(X)
+        KMR_TIMEOUTS(X)
 #undef X
     };
 }

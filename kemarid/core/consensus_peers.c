@@ -1,22 +1,22 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "core/consensus_priv.h"
+#include "core/consensus_peers.h"
 
 #include "core/text.h"
 
 /* What a node remembers of the other voters. */
 
-bool kmr_consensus_is_us(const struct kmr_consensus *us, const char *node)
+bool kmr_consensus_is_local(const struct kmr_consensus *us, const char *node)
 {
-    return kmr_text_same(us->node, node);
+    return kmr_text_equal(us->node, node);
 }
 
-struct kmr_acquaintance *kmr_consensus_other(struct kmr_consensus *us,
-                                             const char *node)
+struct kmr_consensus_peer *kmr_consensus_peers_get(struct kmr_consensus *us,
+                                                   const char *node)
 {
-    struct kmr_acquaintance *spare = NULL;
+    struct kmr_consensus_peer *spare = NULL;
 
     for (unsigned i = 0; i < KMR_TALLY_MAX; i++) {
-        if (kmr_text_same(us->others[i].node, node)) {
+        if (kmr_text_equal(us->others[i].node, node)) {
             return &us->others[i];
         }
         if (!spare && us->others[i].node[0] == '\0') {
@@ -30,30 +30,30 @@ struct kmr_acquaintance *kmr_consensus_other(struct kmr_consensus *us,
     return NULL;
 }
 
-const struct kmr_acquaintance *kmr_consensus_known(
+const struct kmr_consensus_peer *kmr_consensus_peers_find(
     const struct kmr_consensus *us, const char *node)
 {
     for (unsigned i = 0; i < KMR_TALLY_MAX; i++) {
-        if (kmr_text_same(us->others[i].node, node)) {
+        if (kmr_text_equal(us->others[i].node, node)) {
             return &us->others[i];
         }
     }
     return NULL;
 }
 
-void kmr_consensus_heard(struct kmr_consensus *us, const char *node,
-                         const char *id, uint64_t writes)
+void kmr_consensus_peers_update(struct kmr_consensus *us, const char *node,
+                                const char *id, uint64_t writes)
 {
-    struct kmr_acquaintance *other = kmr_consensus_other(us, node);
+    struct kmr_consensus_peer *other = kmr_consensus_peers_get(us, node);
 
-    if (!other || kmr_consensus_is_us(us, node)) {
+    if (!other || kmr_consensus_is_local(us, node)) {
         return;
     }
     other->fenced = false;
     if (id[0] == '\0') {
         return;
     }
-    if (!kmr_text_same(other->id, id)) {
+    if (!kmr_text_equal(other->id, id)) {
         kmr_text_set(other->id, sizeof(other->id), id);
         other->writes = 0;
     }
@@ -64,9 +64,9 @@ void kmr_consensus_heard(struct kmr_consensus *us, const char *node,
 
 void kmr_consensus_fenced(struct kmr_consensus *us, const char *node)
 {
-    struct kmr_acquaintance *other = kmr_consensus_other(us, node);
+    struct kmr_consensus_peer *other = kmr_consensus_peers_get(us, node);
 
-    if (other && !kmr_consensus_is_us(us, node)) {
+    if (other && !kmr_consensus_is_local(us, node)) {
         other->fenced = true;
     }
 }
@@ -74,9 +74,9 @@ void kmr_consensus_fenced(struct kmr_consensus *us, const char *node)
 const char *kmr_consensus_id_of(const struct kmr_consensus *us,
                                 const char *node)
 {
-    const struct kmr_acquaintance *other = kmr_consensus_known(us, node);
+    const struct kmr_consensus_peer *other = kmr_consensus_peers_find(us, node);
 
-    if (kmr_consensus_is_us(us, node)) {
+    if (kmr_consensus_is_local(us, node)) {
         return us->id;
     }
     return other ? other->id : "";
@@ -87,30 +87,30 @@ const char *kmr_consensus_id_of(const struct kmr_consensus *us,
  * accepted is known here. As it heard us, it decides nothing without us until
  * we are fenced.
  */
-void kmr_consensus_exchanged(struct kmr_consensus *us, const char *node,
-                             const char *id)
+void kmr_consensus_peers_set_exchanged(struct kmr_consensus *us,
+                                       const char *node, const char *id)
 {
     const struct kmr_voter *voter = kmr_record_voter(&us->record, node);
-    struct kmr_acquaintance *other = kmr_consensus_other(us, node);
+    struct kmr_consensus_peer *other = kmr_consensus_peers_get(us, node);
 
-    if (other && voter && kmr_text_same(voter->id, id)) {
+    if (other && voter && kmr_text_equal(voter->id, id)) {
         other->exchanged = true;
     }
 }
 
-void kmr_consensus_forget_gone(struct kmr_consensus *us,
+void kmr_consensus_peers_prune(struct kmr_consensus *us,
                                const struct kmr_record *before)
 {
     for (unsigned i = 0; i < kmr_record_voters(before); i++) {
         const struct kmr_voter *voter = &before->voters[i];
-        struct kmr_acquaintance *other;
+        struct kmr_consensus_peer *other;
 
-        if (kmr_consensus_is_us(us, voter->node) ||
+        if (kmr_consensus_is_local(us, voter->node) ||
             kmr_record_voter(&us->record, voter->node)) {
             continue;
         }
-        other = kmr_consensus_other(us, voter->node);
-        if (other && kmr_text_same(other->id, voter->id)) {
+        other = kmr_consensus_peers_get(us, voter->node);
+        if (other && kmr_text_equal(other->id, voter->id)) {
             other->id[0] = '\0';
         }
     }

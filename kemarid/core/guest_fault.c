@@ -12,10 +12,10 @@
  */
 
 #define X(name, text) text,
-KMR_TEXT_OF(kmr_run_text, kmr_run, KMR_RUNS(X))
+KMR_TEXT_OF(kmr_run_state_text, kmr_run_state, KMR_RUN_STATES(X))
 #undef X
 
-static bool is_trouble(enum kmr_run run)
+static bool is_trouble(enum kmr_run_state run)
 {
     return run >= KMR_RUN_IO_ERROR;
 }
@@ -24,7 +24,8 @@ static bool is_trouble(enum kmr_run run)
  * down needs its disks until the end. */
 static bool acts(const struct kmr_pair *pair)
 {
-    return pair->phase == KMR_PHASE_SOLO || pair->phase == KMR_PHASE_SYNCING ||
+    return pair->phase == KMR_PHASE_DEGRADED ||
+           pair->phase == KMR_PHASE_SYNCING ||
            pair->phase == KMR_PHASE_PROTECTED ||
            (pair->phase == KMR_PHASE_SHUTTING_DOWN &&
             pair->trouble.run == KMR_RUN_IO_ERROR);
@@ -38,7 +39,7 @@ static bool may_report(const struct kmr_pair *pair)
            pair->agreed.record.mode != KMR_MODE_PAIRED;
 }
 
-static enum kmr_remedy remedy(const struct kmr_pair *pair)
+static enum kmr_recovery remedy(const struct kmr_pair *pair)
 {
     switch (pair->trouble.run) {
     case KMR_RUN_PANICKED:
@@ -54,8 +55,8 @@ static enum kmr_remedy remedy(const struct kmr_pair *pair)
     case KMR_RUN_COUNT:
         break;
     }
-    return pair->policy.io_error == KMR_REMEDY_REPORT && !may_report(pair)
-               ? KMR_REMEDY_HOLD
+    return pair->policy.io_error == KMR_RECOVERY_REPORT && !may_report(pair)
+               ? KMR_RECOVERY_HOLD
                : pair->policy.io_error;
 }
 
@@ -79,9 +80,10 @@ static uint64_t wait_ms(const struct kmr_pair *pair)
         if (!disk) {
             return 0;
         }
-        if (remedy(pair) != KMR_REMEDY_HOLD) {
+        if (remedy(pair) != KMR_RECOVERY_HOLD) {
             /* a standby may have a better path */
-            return pair->phase == KMR_PHASE_PROTECTED ? KMR_REMEDY_WAIT_MS : 0;
+            return pair->phase == KMR_PHASE_PROTECTED ? KMR_RECOVERY_WAIT_MS
+                                                      : 0;
         }
     }
     return doubled(KMR_BACKOFF_MIN_MS, tries > 1 ? tries - 1 : 0, most);
@@ -89,16 +91,16 @@ static uint64_t wait_ms(const struct kmr_pair *pair)
 
 /* An earlier kemarid may have told QEMU to report I/O errors to the guest. QEMU
  * does so until we end it. */
-void kmr_trouble_adopted(struct kmr_step *step)
+void kmr_guest_fault_adopted(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
-    bool report = pair->policy.io_error == KMR_REMEDY_REPORT;
+    bool report = pair->policy.io_error == KMR_RECOVERY_REPORT;
 
     pair->trouble.report_ms =
         step->event->now_ms + (report ? KMR_REPORT_MS : 0);
 }
 
-void kmr_trouble_reset(struct kmr_pair *pair)
+void kmr_guest_fault_reset(struct kmr_pair *pair)
 {
     memset(&pair->trouble, 0, sizeof(pair->trouble));
     pair->trouble_text[0] = '\0';
@@ -122,12 +124,12 @@ static void describe(struct kmr_pair *pair, const char *reason)
 }
 
 /* GUEST: what QEMU says when it is asked. */
-void kmr_trouble_heard(struct kmr_step *step)
+void kmr_guest_fault_on_run_state(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
-    struct kmr_trouble *trouble = &pair->trouble;
+    struct kmr_guest_fault *trouble = &pair->trouble;
     const struct kmr_event *event = step->event;
-    enum kmr_run before = trouble->run;
+    enum kmr_run_state before = trouble->run;
 
     if (!kmr_phase_has_qemu(pair->phase) || pair->phase == KMR_PHASE_KILLING ||
         event->run == before) {
@@ -136,7 +138,7 @@ void kmr_trouble_heard(struct kmr_step *step)
     trouble->run = event->run;
     if (is_trouble(event->run)) {
         if (trouble->ran_ms != 0 &&
-            event->now_ms >= trouble->ran_ms + KMR_CALM_MS) {
+            event->now_ms >= trouble->ran_ms + KMR_FAULT_RESET_MS) {
             trouble->tries = 0;
         }
         trouble->ran_ms = 0;
@@ -145,22 +147,22 @@ void kmr_trouble_heard(struct kmr_step *step)
         }
         trouble->act_ms = event->now_ms + wait_ms(pair);
         describe(pair, event->reason);
-        kmr_step_note(step, pair->trouble_text);
+        kmr_step_log(step, pair->trouble_text);
     } else {
         trouble->act_ms = 0;
         trouble->ran_ms = event->run == KMR_RUN_RUNNING ? event->now_ms : 0;
         pair->trouble_text[0] = '\0';
         if (is_trouble(before)) {
-            kmr_step_note(step, event->run == KMR_RUN_RUNNING
-                                    ? "the guest runs again"
-                                    : "the guest is paused");
+            kmr_step_log(step, event->run == KMR_RUN_RUNNING
+                                   ? "the guest runs again"
+                                   : "the guest is paused");
         }
     }
 }
 
-static void order(struct kmr_step *step, enum kmr_order order)
+static void order(struct kmr_step *step, enum kmr_command order)
 {
-    kmr_step_order(step, order, kmr_step_order_generation(step));
+    kmr_step_command(step, order, kmr_step_next_generation(step));
 }
 
 static void note(struct kmr_step *step, const char *what)
@@ -170,22 +172,22 @@ static void note(struct kmr_step *step, const char *what)
 
     kmr_text_set(text, sizeof(text), pair->trouble_text);
     kmr_text_add(text, sizeof(text), what);
-    kmr_step_note(step, text);
+    kmr_step_log(step, text);
 }
 
 /* RETRY, REPORT, RESTART, DUMP were answered. */
-void kmr_trouble_done(struct kmr_step *step)
+void kmr_guest_fault_on_done(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
-    struct kmr_trouble *trouble = &pair->trouble;
+    struct kmr_guest_fault *trouble = &pair->trouble;
     const struct kmr_event *event = step->event;
-    bool ends = event->order == KMR_ORDER_RETRY && trouble->report_ms != 0 &&
-                !is_trouble(trouble->run);
+    bool ends = event->order == KMR_COMMAND_RETRY_IO &&
+                trouble->report_ms != 0 && !is_trouble(trouble->run);
 
     if (!event->flag) {
-        kmr_step_note(step, event->reason);
+        kmr_step_log(step, event->reason);
     }
-    if (event->order == KMR_ORDER_DUMP) {
+    if (event->order == KMR_COMMAND_DUMP) {
         trouble->act_ms = event->now_ms;
         return;
     }
@@ -197,10 +199,10 @@ void kmr_trouble_done(struct kmr_step *step)
                                                            KMR_BACKOFF_MAX_MS);
         return;
     }
-    if (event->order == KMR_ORDER_REPORT && event->flag) {
+    if (event->order == KMR_COMMAND_REPORT_IO && event->flag) {
         trouble->report_ms = event->now_ms + KMR_REPORT_MS;
         trouble->refused = 0;
-    } else if (event->order == KMR_ORDER_RETRY && event->flag) {
+    } else if (event->order == KMR_COMMAND_RETRY_IO && event->flag) {
         trouble->report_ms = 0;
     }
     /* Whether it runs now, or has stopped again, QEMU will say. */
@@ -219,7 +221,8 @@ static bool hands_over(struct kmr_step *step)
     if (pair->phase != KMR_PHASE_PROTECTED || pair->alone ||
         pair->claim != KMR_CLAIM_NONE || step->event->now_ms < pair->retry_ms ||
         (pair->io_moved_ms != 0 &&
-         step->event->now_ms < pair->io_moved_ms + KMR_IO_AGAIN_MS)) {
+         step->event->now_ms <
+             pair->io_moved_ms + KMR_IO_HANDOVER_INTERVAL_MS)) {
         return false;
     }
     kmr_owner_hand_over(step, pair->trouble_text);
@@ -232,18 +235,18 @@ static void ask_for_takeover(struct kmr_step *step)
     struct kmr_effect *effect = kmr_step_effect(step, KMR_EFFECT_TAKEOVER);
 
     kmr_text_set(effect->reason, sizeof(effect->reason), pair->trouble_text);
-    pair->trouble.act_ms = step->event->now_ms + KMR_STUCK_MS;
+    pair->trouble.act_ms = step->event->now_ms + KMR_TAKEOVER_RETRY_MS;
 }
 
 static void act(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
-    struct kmr_trouble *trouble = &pair->trouble;
-    enum kmr_remedy what = remedy(pair);
+    struct kmr_guest_fault *trouble = &pair->trouble;
+    enum kmr_recovery what = remedy(pair);
 
     /* Try again then, in case the answer to this order is lost. */
-    trouble->act_ms = step->event->now_ms + 2 * KMR_ORDER_MS;
-    if (what == KMR_REMEDY_TAKEOVER && pair->phase == KMR_PHASE_PROTECTED) {
+    trouble->act_ms = step->event->now_ms + 2 * KMR_COMMAND_TIMEOUT_MS;
+    if (what == KMR_RECOVERY_TAKEOVER && pair->phase == KMR_PHASE_PROTECTED) {
         ask_for_takeover(step);
         return;
     }
@@ -252,37 +255,37 @@ static void act(struct kmr_step *step)
          trouble->run == KMR_RUN_WATCHDOG)) {
         trouble->dumped = trouble->run;
         note(step, ": its memory is dumped");
-        kmr_step_order(step, KMR_ORDER_DUMP, 0);
+        kmr_step_command(step, KMR_COMMAND_DUMP, 0);
         return;
     }
     switch (what) {
-    case KMR_REMEDY_HOLD:
+    case KMR_RECOVERY_HOLD:
         if (trouble->run == KMR_RUN_IO_ERROR) {
             note(step, ": the request is tried again");
-            order(step, KMR_ORDER_RETRY);
+            order(step, KMR_COMMAND_RETRY_IO);
         } else {
             trouble->act_ms = 0;
         }
         break;
-    case KMR_REMEDY_REPORT:
+    case KMR_RECOVERY_REPORT:
         note(step, ": the guest is told");
-        order(step, KMR_ORDER_REPORT);
+        order(step, KMR_COMMAND_REPORT_IO);
         break;
-    case KMR_REMEDY_STOP:
-        kmr_owner_down(step, pair->trouble_text);
+    case KMR_RECOVERY_STOP:
+        kmr_owner_stop_vm(step, pair->trouble_text);
         break;
-    case KMR_REMEDY_RESTART:
-    case KMR_REMEDY_TAKEOVER: /* no standby can take over */
+    case KMR_RECOVERY_RESTART:
+    case KMR_RECOVERY_TAKEOVER: /* no standby can take over */
         note(step, ": it is restarted");
-        order(step, KMR_ORDER_RESTART);
+        order(step, KMR_COMMAND_RESTART);
         break;
     }
 }
 
-void kmr_trouble_consider(struct kmr_step *step)
+void kmr_guest_fault_reconcile(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
-    struct kmr_trouble *trouble = &pair->trouble;
+    struct kmr_guest_fault *trouble = &pair->trouble;
     uint64_t now_ms = step->event->now_ms;
 
     if (pair->phase == KMR_PHASE_HANDED_OVER &&
@@ -290,14 +293,14 @@ void kmr_trouble_consider(struct kmr_step *step)
         pair->io_moved_ms = now_ms;
         trouble->run = KMR_RUN_PAUSED;
     }
-    if (!acts(pair) || pair->order != KMR_ORDER_NONE) {
+    if (!acts(pair) || pair->order != KMR_COMMAND_NONE) {
         return;
     }
     if (!is_trouble(trouble->run)) {
         if (trouble->report_ms != 0 &&
             (now_ms >= trouble->report_ms ||
              (!may_report(pair) && trouble->refused == 0))) {
-            order(step, KMR_ORDER_RETRY);
+            order(step, KMR_COMMAND_RETRY_IO);
         }
         return;
     }
@@ -309,9 +312,9 @@ void kmr_trouble_consider(struct kmr_step *step)
     }
 }
 
-uint64_t kmr_trouble_deadline(const struct kmr_pair *pair)
+uint64_t kmr_guest_fault_deadline(const struct kmr_pair *pair)
 {
-    if (!acts(pair) || pair->order != KMR_ORDER_NONE) {
+    if (!acts(pair) || pair->order != KMR_COMMAND_NONE) {
         return 0;
     }
     return is_trouble(pair->trouble.run) ? pair->trouble.act_ms

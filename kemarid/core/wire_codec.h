@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#ifndef KMR_CORE_WIRE_WALK_H
-#define KMR_CORE_WIRE_WALK_H
+#ifndef KMR_CORE_WIRE_CODEC_H
+#define KMR_CORE_WIRE_CODEC_H
 
 /* The field types of the messages in wire.h. Only wire.c includes this. */
 

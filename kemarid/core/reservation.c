@@ -7,23 +7,23 @@
 
 #include "core/text.h"
 
-bool kmr_reserve_consider(struct kmr_step *step, bool earlier_may_write)
+bool kmr_reservation_acquire(struct kmr_step *step, bool earlier_may_write)
 {
     struct kmr_pair *pair = step->pair;
 
-    if (!pair->disks.has_reservation && pair->order == KMR_ORDER_NONE &&
+    if (!pair->disks.has_reservation && pair->order == KMR_COMMAND_NONE &&
         (pair->deadline_ms == 0 || kmr_step_expired(step))) {
         pair->deadline_ms = 0;
-        kmr_step_order(step,
-                       earlier_may_write ? KMR_ORDER_CUT_OFF
-                                         : KMR_ORDER_RESERVE,
-                       0);
+        kmr_step_command(step,
+                         earlier_may_write ? KMR_COMMAND_PREEMPT
+                                           : KMR_COMMAND_RESERVE,
+                         0);
     }
     return pair->disks.has_reservation;
 }
 
 /* This QEMU has the only copy of the guest's memory, so we never give up. */
-void kmr_reserve_done(struct kmr_step *step)
+void kmr_reservation_on_done(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
@@ -34,6 +34,6 @@ void kmr_reserve_done(struct kmr_step *step)
     if (!step->event->flag) {
         kmr_text_set(pair->reason, sizeof(pair->reason), "waits to ");
         kmr_text_add(pair->reason, sizeof(pair->reason), step->event->reason);
-        kmr_step_within(step, KMR_BACKOFF_MIN_MS);
+        kmr_step_set_timeout(step, KMR_BACKOFF_MIN_MS);
     }
 }

@@ -12,8 +12,8 @@ static void consider_voters(struct kmr_step *step)
 
     if (pair->claim == KMR_CLAIM_NONE && pair->synced &&
         kmr_claim_voters_wanted(pair) &&
-        kmr_claim_gate(pair, KMR_CLAIM_VOTERS) == KMR_GATE_OK) {
-        kmr_claim_make(step, KMR_CLAIM_VOTERS);
+        kmr_claim_blocker(pair, KMR_CLAIM_VOTERS) == KMR_BLOCKER_NONE) {
+        kmr_claim_propose(step, KMR_CLAIM_VOTERS);
     }
 }
 
@@ -35,21 +35,21 @@ static void consider_solo(struct kmr_step *step)
     }
     consider_voters(step);
     if (pair->alone) {
-        kmr_alone_consider_solo(step);
+        kmr_nonpromotable_invite_target(step);
         return;
     }
     if (pair->retry_ms != 0 || !pair->quorate || !pair->synced ||
-        pair->claim != KMR_CLAIM_NONE || pair->order != KMR_ORDER_NONE) {
+        pair->claim != KMR_CLAIM_NONE || pair->order != KMR_COMMAND_NONE) {
         return;
     }
-    best = kmr_place_best(pair, now_ms, KMR_COLOUR_COUNT);
-    if (kmr_disks_wait_for_last(step, &best)) {
+    best = kmr_placement_best(pair, now_ms, KMR_COLOR_COUNT);
+    if (kmr_disks_wait_for_last_peer(step, &best)) {
         return;
     }
     if (best) {
         kmr_owner_invite(step, best);
     } else {
-        kmr_advice_standby(pair);
+        kmr_wait_reason_no_standby(pair);
     }
 }
 
@@ -58,7 +58,7 @@ static void consider_candidate(struct kmr_step *step)
     struct kmr_pair *pair = step->pair;
     const struct kmr_peer *peer = kmr_pair_peer(pair, pair->peer_node);
 
-    if (kmr_alone_consider_standby(step)) {
+    if (kmr_nonpromotable_reconcile_standby(step)) {
         return;
     }
     if (pair->peer_node[0] != '\0' && (!peer || !peer->present)) {
@@ -74,7 +74,7 @@ static void consider_candidate(struct kmr_step *step)
 static void consider_in_step(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
-    enum kmr_gate gate;
+    enum kmr_blocker gate;
 
     if (pair->retry_ms != 0 && step->event->now_ms >= pair->retry_ms) {
         pair->retry_ms = 0;
@@ -82,11 +82,11 @@ static void consider_in_step(struct kmr_step *step)
     if (kmr_inst_is(&pair->agreed.record.standby, pair->peer)) {
         if (pair->engine == KMR_ENGINE_PROTECTED) {
             pair->retry_ms = 0;
-            kmr_step_move(step, KMR_PHASE_PROTECTED,
-                          "the record says paired: output is released");
-        } else if (pair->order == KMR_ORDER_NONE && pair->retry_ms == 0) {
-            kmr_step_order(step, KMR_ORDER_CONFIRM,
-                           kmr_step_order_generation(step));
+            kmr_step_transition(step, KMR_PHASE_PROTECTED,
+                                "the record says paired: output is released");
+        } else if (pair->order == KMR_COMMAND_NONE && pair->retry_ms == 0) {
+            kmr_step_command(step, KMR_COMMAND_CONFIRM,
+                             kmr_step_next_generation(step));
         }
         return;
     }
@@ -96,16 +96,16 @@ static void consider_in_step(struct kmr_step *step)
     if (pair->peer_node[0] == '\0') {
         /* Adopted: a record that names no node could never be superseded. */
         pair->retry_ms = 0;
-        kmr_step_move(step, KMR_PHASE_HOLDING,
-                      "it is not known where its standby is");
+        kmr_step_transition(step, KMR_PHASE_HOLDING,
+                            "it is not known where its standby is");
         return;
     }
-    gate = kmr_claim_gate(pair, KMR_CLAIM_PAIR);
-    if (gate != KMR_GATE_OK) {
-        kmr_claim_held(step, KMR_CLAIM_PAIR, gate);
+    gate = kmr_claim_blocker(pair, KMR_CLAIM_PAIR);
+    if (gate != KMR_BLOCKER_NONE) {
+        kmr_claim_report_blocker(step, KMR_CLAIM_PAIR, gate);
         return;
     }
-    kmr_claim_make(step, KMR_CLAIM_PAIR);
+    kmr_claim_propose(step, KMR_CLAIM_PAIR);
 }
 
 static void consider_protected(struct kmr_step *step)
@@ -117,23 +117,25 @@ static void consider_protected(struct kmr_step *step)
     }
     if (pair->agreed.record.standby.dead) {
         pair->retry_ms = 0;
-        kmr_step_move(step, KMR_PHASE_HOLDING, "the standby died");
+        kmr_step_transition(step, KMR_PHASE_HOLDING, "the standby died");
     } else if (pair->agreed.record.mode != KMR_MODE_PAIRED) {
         /* A claim of ours, from before a restart, was decided after it. */
         pair->retry_ms = 0;
-        kmr_step_move(step, KMR_PHASE_HOLDING, "the record names no standby");
-    } else if (kmr_alone_consider_standby(step)) {
+        kmr_step_transition(step, KMR_PHASE_HOLDING,
+                            "the record names no standby");
+    } else if (kmr_nonpromotable_reconcile_standby(step)) {
         return;
-    } else if (kmr_owner_misses_standby(pair)) {
-        if (pair->retry_ms == 0 && pair->order == KMR_ORDER_NONE) {
-            pair->retry_ms = step->event->now_ms + KMR_MISSED_MS;
-            kmr_step_order(step, KMR_ORDER_QUERY, 0);
+    } else if (kmr_owner_standby_unreachable(pair)) {
+        if (pair->retry_ms == 0 && pair->order == KMR_COMMAND_NONE) {
+            pair->retry_ms = step->event->now_ms + KMR_UNREACHABLE_POLL_MS;
+            kmr_step_command(step, KMR_COMMAND_QUERY, 0);
         }
-        kmr_place_replace(step); /* has deadlines of its own */
+        kmr_placement_replace_standby(step); /* has deadlines of its own */
     } else if ((pair->handover_wanted || pair->demoted ||
                 pair->network.move == KMR_NET_MOVE_WANTED) &&
-               !kmr_network_holds_back(pair) && pair->retry_ms == 0 &&
-               pair->claim == KMR_CLAIM_NONE && pair->order == KMR_ORDER_NONE) {
+               !kmr_owner_network_blocks_handover(pair) &&
+               pair->retry_ms == 0 && pair->claim == KMR_CLAIM_NONE &&
+               pair->order == KMR_COMMAND_NONE) {
         char why[KMR_REASON_MAX] = "demoted by Pacemaker";
 
         if (pair->replacing) { /* this standby is wanted now, if it is left */
@@ -146,7 +148,7 @@ static void consider_protected(struct kmr_step *step)
             kmr_text_set(why, sizeof(why), pair->network.reason);
         }
         kmr_owner_hand_over(step, why);
-    } else if (!kmr_place_replace(step)) {
+    } else if (!kmr_placement_replace_standby(step)) {
         consider_voters(step);
     }
 }
@@ -154,25 +156,25 @@ static void consider_protected(struct kmr_step *step)
 static void consider_holding(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
-    enum kmr_gate gate;
+    enum kmr_blocker gate;
 
     if (pair->retry_ms != 0 && step->event->now_ms >= pair->retry_ms) {
         pair->retry_ms = 0;
     }
-    if (pair->order != KMR_ORDER_NONE || pair->retry_ms != 0) {
+    if (pair->order != KMR_COMMAND_NONE || pair->retry_ms != 0) {
         return;
     }
-    if (pair->agreed.record.mode == KMR_MODE_SOLO && !pair->proposed) {
+    if (pair->agreed.record.mode == KMR_MODE_DEGRADED && !pair->proposed) {
         /* Nobody may take over under such a record: R1 (b). */
-        kmr_step_order(step, KMR_ORDER_RELEASE,
-                       kmr_step_order_generation(step));
+        kmr_step_command(step, KMR_COMMAND_RELEASE,
+                         kmr_step_next_generation(step));
         return;
     }
-    gate = kmr_claim_gate(pair, KMR_CLAIM_SOLO);
-    if (gate != KMR_GATE_OK) {
-        kmr_claim_held(step, KMR_CLAIM_SOLO, gate);
-    } else if (pair->claim != KMR_CLAIM_SOLO) {
-        kmr_claim_make(step, KMR_CLAIM_SOLO);
+    gate = kmr_claim_blocker(pair, KMR_CLAIM_DEGRADED);
+    if (gate != KMR_BLOCKER_NONE) {
+        kmr_claim_report_blocker(step, KMR_CLAIM_DEGRADED, gate);
+    } else if (pair->claim != KMR_CLAIM_DEGRADED) {
+        kmr_claim_propose(step, KMR_CLAIM_DEGRADED);
     }
 }
 
@@ -181,26 +183,27 @@ static void consider_claimed(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     const struct kmr_record *record = &pair->agreed.record;
-    enum kmr_gate gate = kmr_record_may_resume(record, pair->instance);
+    enum kmr_blocker gate = kmr_record_may_resume(record, pair->instance);
     const char *why = "no earlier owner can write any more";
 
-    if (record->reserved && gate != KMR_GATE_NOT_OWNER) {
-        if (!kmr_reserve_consider(step, gate == KMR_GATE_EARLIER_ALIVE)) {
+    if (record->reserved && gate != KMR_BLOCKER_NOT_OWNER) {
+        if (!kmr_reservation_acquire(step, gate == KMR_BLOCKER_EARLIER_ALIVE)) {
             return;
         }
         why = "the storage has reserved the disks for it";
-    } else if (gate != KMR_GATE_OK) {
-        kmr_claim_held(step, KMR_CLAIM_TAKEOVER, gate);
+    } else if (gate != KMR_BLOCKER_NONE) {
+        kmr_claim_report_blocker(step, KMR_CLAIM_TAKEOVER, gate);
         return;
     } else if (record->own_disks) {
-        if (pair->order != KMR_ORDER_NONE) {
+        if (pair->order != KMR_COMMAND_NONE) {
             return; /* a question whether the primary is silent */
         }
         why = "it has disks of its own";
     }
-    kmr_step_move(step, KMR_PHASE_TAKING_OVER, why);
-    kmr_step_within(step, KMR_ORDER_MS);
-    kmr_step_order(step, KMR_ORDER_TAKEOVER, kmr_step_order_generation(step));
+    kmr_step_transition(step, KMR_PHASE_TAKING_OVER, why);
+    kmr_step_set_timeout(step, KMR_COMMAND_TIMEOUT_MS);
+    kmr_step_command(step, KMR_COMMAND_TAKEOVER,
+                     kmr_step_next_generation(step));
 }
 
 static void consider_handover(struct kmr_step *step)
@@ -220,11 +223,11 @@ static void consider_handover(struct kmr_step *step)
     if (reason) {
         pair->retry_ms = 0;
         kmr_owner_migration_failed(step, reason);
-        kmr_step_move(step, KMR_PHASE_HOLDING, reason);
+        kmr_step_transition(step, KMR_PHASE_HOLDING, reason);
     }
 }
 
-void kmr_owner_consider(struct kmr_step *step)
+void kmr_owner_reconcile(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
@@ -250,19 +253,19 @@ void kmr_owner_consider(struct kmr_step *step)
         kmr_step_kill(step, "this instance was declared dead");
         return;
     }
-    if (kmr_closing_consider(step)) {
+    if (kmr_guest_shutdown_reconcile(step)) {
         return;
     }
-    kmr_trouble_consider(step);
+    kmr_guest_fault_reconcile(step);
     switch (pair->phase) {
-    case KMR_PHASE_SOLO:
+    case KMR_PHASE_DEGRADED:
         consider_solo(step);
         break;
     case KMR_PHASE_INVITING:
     case KMR_PHASE_SYNCING:
         consider_candidate(step);
         break;
-    case KMR_PHASE_IN_STEP:
+    case KMR_PHASE_IN_SYNC:
         consider_in_step(step);
         break;
     case KMR_PHASE_PROTECTED:
@@ -280,9 +283,9 @@ void kmr_owner_consider(struct kmr_step *step)
         break;
     case KMR_PHASE_BOOTING:
     case KMR_PHASE_TAKING_OVER:
-        if (kmr_step_expired(step) && pair->order == KMR_ORDER_NONE) {
+        if (kmr_step_expired(step) && pair->order == KMR_COMMAND_NONE) {
             /* `expired` stays, so that the answer is taken for one. */
-            kmr_step_order(step, KMR_ORDER_QUERY, 0);
+            kmr_step_command(step, KMR_COMMAND_QUERY, 0);
         }
         break;
     case KMR_PHASE_SHUTTING_DOWN: /* closing.c */
@@ -293,7 +296,7 @@ void kmr_owner_consider(struct kmr_step *step)
     case KMR_PHASE_STANDBY_PREPARING:
     case KMR_PHASE_STANDBY_READY:
     case KMR_PHASE_STANDBY_SYNCING:
-    case KMR_PHASE_SYNCHRONISED:
+    case KMR_PHASE_SYNCHRONIZED:
     case KMR_PHASE_PRIMARY_LOST:
     case KMR_PHASE_KILLING:
     case KMR_PHASE_COUNT:

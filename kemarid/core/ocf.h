@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#ifndef KMR_CORE_ANSWER_H
-#define KMR_CORE_ANSWER_H
+#ifndef KMR_CORE_OCF_H
+#define KMR_CORE_OCF_H
 
 /*
  * What Pacemaker and people are told of a pair: the agent's OCF codes, the
@@ -28,20 +28,19 @@ enum kmr_ocf {
 };
 
 /* `reason` (KMR_REASON_MAX) is always set when the code isn't 0. */
-int kmr_answer_start(const struct kmr_pair *pair, char *ret_reason);
-int kmr_answer_stop(const struct kmr_pair *pair, char *ret_reason);
-int kmr_answer_promote(const struct kmr_pair *pair, char *ret_reason);
+int kmr_ocf_start(const struct kmr_pair *pair, char *ret_reason);
+int kmr_ocf_stop(const struct kmr_pair *pair, char *ret_reason);
+int kmr_ocf_promote(const struct kmr_pair *pair, char *ret_reason);
 /* The answer to a promote that did not finish in Pacemaker's time. */
-int kmr_answer_late_promote(const struct kmr_pair *pair);
-int kmr_answer_demote(const struct kmr_pair *pair, char *ret_reason);
+int kmr_ocf_promote_timed_out(const struct kmr_pair *pair);
+int kmr_ocf_demote(const struct kmr_pair *pair, char *ret_reason);
 /* For a VM alone. `instance` is the QEMU that ran when Pacemaker asked for the
  * migration. */
-int kmr_answer_migrate(const struct kmr_pair *pair, const char *instance,
+int kmr_ocf_migrate_to(const struct kmr_pair *pair, const char *instance,
                        const char *target, char *ret_reason);
-int kmr_answer_arrive(const struct kmr_pair *pair, char *ret_reason);
+int kmr_ocf_migrate_from(const struct kmr_pair *pair, char *ret_reason);
 /* `probe`: tell what is, not what Pacemaker asked for */
-int kmr_answer_monitor(const struct kmr_pair *pair, bool probe,
-                       char *ret_reason);
+int kmr_ocf_monitor(const struct kmr_pair *pair, bool probe, char *ret_reason);
 
 #define KMR_STATES(X)                                                        \
     X(PROTECTED, "protected")                                                \
@@ -63,23 +62,23 @@ const char *kmr_state_text(enum kmr_state state);
 enum kmr_state kmr_state_of_owner(enum kmr_phase phase, bool standbys);
 /* The same by the standby's side; FAILED: it is no standby. */
 enum kmr_state kmr_state_of_standby(enum kmr_phase phase);
-enum kmr_state kmr_answer_state(const struct kmr_pair *pair);
+enum kmr_state kmr_state_of_pair(const struct kmr_pair *pair);
 
 /*
  * A sentence for people: why nobody can take the VM over, and what helps. Its
  * owner, on `node`, is in `phase` for `reason`; "": nobody runs it.
  */
-void kmr_answer_no_standby(const char *vm, enum kmr_phase phase,
-                           const char *node, const char *reason, char *ret_text,
-                           size_t size);
+void kmr_state_explain_no_standby(const char *vm, enum kmr_phase phase,
+                                  const char *node, const char *reason,
+                                  char *ret_text, size_t size);
 
 /* Promotion scores, a ladder: the higher, the better this node's copy. */
 #define KMR_SCORE_NONE INT32_MIN    /* not started here, or alone */
 #define KMR_SCORE_OWNER 10000       /* runs the VM, also after a takeover */
-#define KMR_SCORE_SYNCHRONISED 1000 /* in step with the owner */
+#define KMR_SCORE_SYNCHRONIZED 1000 /* in step with the owner */
 #define KMR_SCORE_LAST_OWNER 100    /* nobody runs it; ran here last */
 #define KMR_SCORE_MEMBER 50         /* nobody runs it; may boot here */
 #define KMR_SCORE_NEVER (-1000000)  /* -INFINITY: by no constraint */
-int32_t kmr_answer_score(const struct kmr_pair *pair);
+int32_t kmr_ocf_promotion_score(const struct kmr_pair *pair);
 
 #endif

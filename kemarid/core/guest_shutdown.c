@@ -32,7 +32,7 @@ static bool somebody_could(const struct kmr_pair *pair)
     return false;
 }
 
-void kmr_owner_shut_down(struct kmr_step *step, const char *reason)
+void kmr_guest_shutdown_begin(struct kmr_step *step, const char *reason)
 {
     struct kmr_pair *pair = step->pair;
     uint32_t limit_ms = step->event->limit_ms;
@@ -50,47 +50,48 @@ void kmr_owner_shut_down(struct kmr_step *step, const char *reason)
 
 static void press(struct kmr_step *step)
 {
-    kmr_step_within(step, KMR_PRESS_MS);
-    kmr_step_order(step, KMR_ORDER_SHUTDOWN, 0);
+    kmr_step_set_timeout(step, KMR_POWER_BUTTON_RETRY_MS);
+    kmr_step_command(step, KMR_COMMAND_SHUTDOWN, 0);
 }
 
-bool kmr_closing_consider(struct kmr_step *step)
+bool kmr_guest_shutdown_reconcile(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
     if (pair->demoted && pair->want == KMR_WANT_STOPPED && !pair->stop_waits &&
         !somebody_could(pair)) {
-        kmr_owner_shut_down(step, "stopped by Pacemaker, on all nodes");
+        kmr_guest_shutdown_begin(step, "stopped by Pacemaker, on all nodes");
     }
     if (!pair->closing) {
         return false;
     }
     if (step->event->now_ms >= pair->close_ms) {
-        kmr_owner_down(step, "the guest did not power off in time");
+        kmr_owner_stop_vm(step, "the guest did not power off in time");
         return true;
     }
     if (is_deaf(pair)) {
-        kmr_owner_down(step, pair->trouble_text);
+        kmr_owner_stop_vm(step, pair->trouble_text);
         return true;
     }
     switch (pair->phase) {
     case KMR_PHASE_BOOTING:
-        kmr_owner_down(step, pair->closing_why); /* it has not begun */
+        kmr_owner_stop_vm(step, pair->closing_why); /* it has not begun */
         return true;
     case KMR_PHASE_HOLDING:
     case KMR_PHASE_PROTECTED:
         if (!pair->quorate && pair->agreed.record.mode == KMR_MODE_PAIRED) {
             /* The standby may resume as soon as our QEMU is dead. */
-            kmr_owner_down(step, pair->closing_why);
+            kmr_owner_stop_vm(step, pair->closing_why);
             return true;
         }
         if (pair->phase == KMR_PHASE_HOLDING) {
             return false; /* it can't write before it is solo */
         }
         /* fall through */
-    case KMR_PHASE_SOLO:
-        if (pair->order == KMR_ORDER_NONE) {
-            kmr_step_move(step, KMR_PHASE_SHUTTING_DOWN, pair->closing_why);
+    case KMR_PHASE_DEGRADED:
+        if (pair->order == KMR_COMMAND_NONE) {
+            kmr_step_transition(step, KMR_PHASE_SHUTTING_DOWN,
+                                pair->closing_why);
             press(step);
         }
         return true;
@@ -100,11 +101,11 @@ bool kmr_closing_consider(struct kmr_step *step)
         return true;
     case KMR_PHASE_SHUTTING_DOWN:
         /* A guest that is still booting misses the button. */
-        if (pair->order == KMR_ORDER_NONE && kmr_step_expired(step)) {
+        if (pair->order == KMR_COMMAND_NONE && kmr_step_expired(step)) {
             press(step);
         }
         break; /* its disks may need attention */
-    case KMR_PHASE_IN_STEP:
+    case KMR_PHASE_IN_SYNC:
     case KMR_PHASE_HANDING_OVER:
     case KMR_PHASE_HANDED_OVER:
     case KMR_PHASE_CLAIMED:
@@ -116,7 +117,7 @@ bool kmr_closing_consider(struct kmr_step *step)
     case KMR_PHASE_STANDBY_PREPARING:
     case KMR_PHASE_STANDBY_READY:
     case KMR_PHASE_STANDBY_SYNCING:
-    case KMR_PHASE_SYNCHRONISED:
+    case KMR_PHASE_SYNCHRONIZED:
     case KMR_PHASE_PRIMARY_LOST:
     case KMR_PHASE_KILLING:
     case KMR_PHASE_COUNT:

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Holds messages back until the state file is on disk (R3). */
-#include "core/outbox.h"
+#include "core/vote_queue.h"
 
 #include <string.h>
 
-bool kmr_outbox_add(struct kmr_outbox *box, uintptr_t message)
+bool kmr_vote_queue_push(struct kmr_vote_queue *box, uintptr_t message)
 {
-    if (box->count == KMR_OUTBOX_MAX) {
+    if (box->count == KMR_VOTE_QUEUE_MAX) {
         return false;
     }
     box->list[box->count].ticket = 0;
@@ -14,7 +14,7 @@ bool kmr_outbox_add(struct kmr_outbox *box, uintptr_t message)
     return true;
 }
 
-void kmr_outbox_handed(struct kmr_outbox *box, uint64_t ticket)
+void kmr_vote_queue_set_ticket(struct kmr_vote_queue *box, uint64_t ticket)
 {
     for (unsigned i = 0; i < box->count; i++) {
         if (box->list[i].ticket == 0) {
@@ -23,8 +23,8 @@ void kmr_outbox_handed(struct kmr_outbox *box, uint64_t ticket)
     }
 }
 
-bool kmr_outbox_take(struct kmr_outbox *box, uint64_t ticket,
-                     uintptr_t *ret_message)
+bool kmr_vote_queue_pop(struct kmr_vote_queue *box, uint64_t ticket,
+                        uintptr_t *ret_message)
 {
     /* they are in the order of their tickets; those without come last */
     if (box->count == 0 || box->list[0].ticket == 0 ||

@@ -78,14 +78,14 @@ static void fail_start(struct kmr_step *step, const char *reason)
     if (step->pair->phase == KMR_PHASE_BOOTING) {
         kmr_owner_boot_failed(step, reason);
     } else {
-        kmr_standby_give_up(step, reason);
+        kmr_standby_abort(step, reason);
     }
 }
 
 static void open_to_boot(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
-    const struct kmr_data *data = &pair->agreed.record.data;
+    const struct kmr_data_version *data = &pair->agreed.record.data;
     const struct kmr_replica *ours = &pair->disks.replica;
     struct kmr_metadata meta = pair->disks.boot.forks
                                    ? kmr_replica_fork(ours, data->timeline)
@@ -111,7 +111,7 @@ static bool keeps_copy(const struct kmr_metadata *source,
            !(ours->meta.crashed && ours->empty) &&
            kmr_history_compare(source, &ours->meta) == KMR_RELATION_EARLIER &&
            source->instance != 0 &&
-           !kmr_replica_went_back(&ours->meta, source) &&
+           !kmr_replica_was_rolled_back(&ours->meta, source) &&
            (ours->meta.source == 0 || ours->meta.source == source->instance);
 }
 
@@ -170,7 +170,7 @@ static void choose(struct kmr_step *step)
     request(step, KMR_STORE_ACCEPT, &meta);
 }
 
-const char *kmr_pair_choice_refusal(const struct kmr_pair *pair)
+const char *kmr_pair_discard_refusal(const struct kmr_pair *pair)
 {
     const struct kmr_replica *ours = &pair->disks.replica;
 
@@ -186,7 +186,7 @@ const char *kmr_pair_choice_refusal(const struct kmr_pair *pair)
 
 const char *kmr_pair_force_refusal(const struct kmr_pair *pair)
 {
-    const char *refusal = kmr_pair_choice_refusal(pair);
+    const char *refusal = kmr_pair_discard_refusal(pair);
 
     for (unsigned i = 0; !refusal && i < KMR_PEERS_MAX; i++) {
         const struct kmr_replica *theirs = &pair->peers[i].replica;
@@ -206,7 +206,7 @@ static void force(struct kmr_step *step)
         return;
     }
     if (!step->pair->disks.own) {
-        kmr_claim_force(step, &(struct kmr_data){ 0 });
+        kmr_claim_force(step, &(struct kmr_data_version){ 0 });
     } else if (!kmr_pair_force_refusal(step->pair)) {
         choose(step); /* The record follows when this is on disk. */
     }
@@ -217,7 +217,7 @@ static void discard(struct kmr_step *step)
     const struct kmr_replica *ours = &step->pair->disks.replica;
     struct kmr_metadata meta = ours->meta;
 
-    if (!kmr_pair_choice_refusal(step->pair)) {
+    if (!kmr_pair_discard_refusal(step->pair)) {
         meta.discarded = kmr_replica_fingerprint(ours);
         request(step, KMR_STORE_UPDATE, &meta);
     }
@@ -254,8 +254,8 @@ static void stored(struct kmr_step *step)
     } else if (op == KMR_STORE_ACCEPT && !meta->open &&
                kmr_claim_may_force(step)) {
         kmr_claim_force(step,
-                        &(struct kmr_data){ .vm = meta->vm,
-                                            .timeline = meta->history[0].id });
+                        &(struct kmr_data_version){
+                            .vm = meta->vm, .timeline = meta->history[0].id });
     }
 }
 
@@ -278,12 +278,12 @@ void kmr_replica_forget(struct kmr_pair *pair)
     }
 }
 
-void kmr_replica_event(struct kmr_step *step)
+void kmr_replica_on_event(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     enum kmr_event_type type = step->event->type;
 
-    if (type == KMR_EVENT_FORCE) {
+    if (type == KMR_EVENT_FORCE_BOOT) {
         force(step);
     } else if (type == KMR_EVENT_DISCARD) {
         discard(step);
@@ -338,11 +338,11 @@ static void consider_damage(struct kmr_step *step)
                 pair->phase == KMR_PHASE_SYNCING)) {
         kmr_owner_lost_candidate(step, disks->problem);
     } else if ((pair->phase == KMR_PHASE_STANDBY_PREPARING ||
-                kmr_pair_copy_here(pair)) &&
+                kmr_pair_hosts_standby(pair)) &&
                kmr_inst_is(owner, pair->peer) && !owner->dead &&
                pair->claim == KMR_CLAIM_NONE) {
         /* A standby that is about to take over has the guest's only memory. */
-        kmr_standby_give_up(step, disks->problem);
+        kmr_standby_abort(step, disks->problem);
     }
 }
 
@@ -364,7 +364,7 @@ static const struct kmr_metadata *find_partner(const struct kmr_pair *pair)
 static bool update(const struct kmr_pair *pair, struct kmr_metadata *meta)
 {
     const struct kmr_record *record = &pair->agreed.record;
-    const struct kmr_data *data = &record->data;
+    const struct kmr_data_version *data = &record->data;
     const struct kmr_metadata *partner = find_partner(pair);
     bool changed = false;
 
@@ -443,7 +443,7 @@ static bool is_replicated(const struct kmr_pair *pair)
     return replicated;
 }
 
-void kmr_replica_consider(struct kmr_step *step)
+void kmr_replica_reconcile(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     struct kmr_disks *disks = &pair->disks;
@@ -469,9 +469,9 @@ void kmr_replica_consider(struct kmr_step *step)
         return;
     }
     if (disks->replica.meta.open) {
-        disks->due_ms = now_ms + KMR_ALIVE_MS;
+        disks->due_ms = now_ms + KMR_METADATA_REFRESH_MS;
     } else if (pair->phase == KMR_PHASE_IDLE &&
-               kmr_disks_obstacle(pair) != KMR_GATE_OK) {
+               kmr_disks_boot_blocker(pair) != KMR_BLOCKER_NONE) {
         disks->due_ms = now_ms + KMR_INSPECT_MS; /* The XML is not watched. */
     }
 }

@@ -16,14 +16,14 @@ static void add(char *text, const char *a, const char *b)
 }
 
 static const char *instance_node(const struct kmr_pair *pair,
-                                 enum kmr_gate gate)
+                                 enum kmr_blocker gate)
 {
     const struct kmr_record *record = &pair->agreed.record;
 
-    if (gate == KMR_GATE_OWNER_ALIVE) {
+    if (gate == KMR_BLOCKER_OWNER_ALIVE) {
         return record->owner.node;
     }
-    if (gate == KMR_GATE_STANDBY_ALIVE) {
+    if (gate == KMR_BLOCKER_STANDBY_ALIVE) {
         return record->standby.node;
     }
     for (unsigned i = 0; i < KMR_EARLIER_MAX; i++) {
@@ -35,14 +35,14 @@ static const char *instance_node(const struct kmr_pair *pair,
 }
 
 /* A QEMU of it is not known to be dead. */
-static void add_alive(const struct kmr_pair *pair, enum kmr_gate gate,
+static void add_alive(const struct kmr_pair *pair, enum kmr_blocker gate,
                       char *text)
 {
     const char *node = instance_node(pair, gate);
     const struct kmr_peer *peer = kmr_pair_peer(pair, node);
-    bool standby = gate == KMR_GATE_STANDBY_ALIVE;
+    bool standby = gate == KMR_BLOCKER_STANDBY_ALIVE;
 
-    if (kmr_text_same(node, pair->node) || (peer && peer->present)) {
+    if (kmr_text_equal(node, pair->node) || (peer && peer->present)) {
         add(text, standby ? "its standby on " : "its QEMU on ", node);
         add(text, " is not dead yet", "");
         return;
@@ -68,7 +68,7 @@ static void add_majority(const struct kmr_pair *pair, char *text)
         const char *node = record->voters[i].node;
 
         peer = kmr_pair_peer(pair, node);
-        if (kmr_text_same(node, pair->node) || (peer && peer->present)) {
+        if (kmr_text_equal(node, pair->node) || (peer && peer->present)) {
             there++;
         } else if (!missing) {
             missing = node;
@@ -83,7 +83,7 @@ static void add_majority(const struct kmr_pair *pair, char *text)
     if (peer && peer->up) {
         add(text, "'s kemarid; there: systemctl start kemarid", "");
     } else if (voters == 2 && peer && peer->dead_boot != 0 &&
-               kmr_consensus_stranger(&pair->agreed)) {
+               kmr_consensus_unprobed_peer(&pair->agreed)) {
         add(text,
             ", which may know better, and is off; if nothing of it runs: "
             "kemarictl force-boot ",
@@ -110,7 +110,7 @@ static void add_unheard(const struct kmr_pair *pair, char *text)
             return;
         }
     }
-    add(text, kmr_gate_text(KMR_GATE_NOT_SYNCED), "");
+    add(text, kmr_blocker_text(KMR_BLOCKER_NOT_SYNCED), "");
 }
 
 static bool is_up(const struct kmr_pair *pair, const char *node)
@@ -126,7 +126,7 @@ static void add_stale(const struct kmr_pair *pair, char *text)
     bool there = is_up(pair, record->owner.node);
 
     if (!record->owner.dead) { /* the guest may be running */
-        add_alive(pair, KMR_GATE_OWNER_ALIVE, text);
+        add_alive(pair, KMR_BLOCKER_OWNER_ALIVE, text);
         return;
     }
     add(text, "its newest disks are on ", record->owner.node);
@@ -142,67 +142,67 @@ static void add_stale(const struct kmr_pair *pair, char *text)
     }
 }
 
-void kmr_advice(const struct kmr_pair *pair, enum kmr_claim claim,
-                enum kmr_gate gate, char *ret_text)
+void kmr_wait_reason_format(const struct kmr_pair *pair, enum kmr_claim claim,
+                            enum kmr_blocker gate, char *ret_text)
 {
-    const char *stranger = kmr_pair_stranger(pair);
+    const char *stranger = kmr_pair_unmanaged_node(pair);
 
     kmr_text_set(ret_text, KMR_REASON_MAX, "waits to ");
     add(ret_text, kmr_claim_text(claim), ": ");
     switch (gate) {
-    case KMR_GATE_OWNER_ALIVE:
-    case KMR_GATE_EARLIER_ALIVE:
-    case KMR_GATE_STANDBY_ALIVE:
-    case KMR_GATE_TOO_MANY:
+    case KMR_BLOCKER_OWNER_ALIVE:
+    case KMR_BLOCKER_EARLIER_ALIVE:
+    case KMR_BLOCKER_STANDBY_ALIVE:
+    case KMR_BLOCKER_TOO_MANY_OWNERS:
         add_alive(pair, gate, ret_text);
         break;
-    case KMR_GATE_NO_MAJORITY:
+    case KMR_BLOCKER_NO_MAJORITY:
         add_majority(pair, ret_text);
         break;
-    case KMR_GATE_NOT_SYNCED:
+    case KMR_BLOCKER_NOT_SYNCED:
         add_unheard(pair, ret_text);
         break;
-    case KMR_GATE_STRANGER:
-        add(ret_text, kmr_gate_text(gate), " on ");
+    case KMR_BLOCKER_UNMANAGED:
+        add(ret_text, kmr_blocker_text(gate), " on ");
         add(ret_text, stranger ? stranger : "another node",
             "; there: virsh shutdown ");
         add(ret_text, pair->vm, "");
         break;
-    case KMR_GATE_STALE:
+    case KMR_BLOCKER_STALE:
         add_stale(pair, ret_text);
         break;
-    case KMR_GATE_NOT_ORIGIN:
+    case KMR_BLOCKER_NOT_ORIGIN:
         add(ret_text, "the first boot has to be on its origin, ",
             pair->disks.origin);
         break;
-    case KMR_GATE_NOT_SHARED:
-        add(ret_text, kmr_gate_text(gate),
+    case KMR_BLOCKER_NOT_SHARED:
+        add(ret_text, kmr_blocker_text(gate),
             ": set disks=own; if the nodes share them now: ");
         add(ret_text, "kemarictl force-boot ", pair->vm);
         break;
-    case KMR_GATE_UNUSABLE:
+    case KMR_BLOCKER_UNUSABLE:
         add(ret_text, pair->disks.problem, "");
         break;
-    case KMR_GATE_CHANGED:
-    case KMR_GATE_EMPTY:
-    case KMR_GATE_OUTDATED:
-    case KMR_GATE_OTHER_VM:
-    case KMR_GATE_RIVAL:
-    case KMR_GATE_NODE_AWAY:
-        add(ret_text, kmr_gate_text(gate),
+    case KMR_BLOCKER_CHANGED:
+    case KMR_BLOCKER_EMPTY:
+    case KMR_BLOCKER_OUTDATED:
+    case KMR_BLOCKER_OTHER_VM:
+    case KMR_BLOCKER_CONFLICT:
+    case KMR_BLOCKER_NODE_OFFLINE:
+        add(ret_text, kmr_blocker_text(gate),
             "; on the node with the right data: ");
         add(ret_text, "kemarictl force-boot ", pair->vm);
         break;
-    case KMR_GATE_OK:
-    case KMR_GATE_UNINSPECTED:
-    case KMR_GATE_NOT_OWNER:
-    case KMR_GATE_NOT_STANDBY:
-        add(ret_text, kmr_gate_text(gate), "");
+    case KMR_BLOCKER_NONE:
+    case KMR_BLOCKER_UNINSPECTED:
+    case KMR_BLOCKER_NOT_OWNER:
+    case KMR_BLOCKER_NOT_STANDBY:
+        add(ret_text, kmr_blocker_text(gate), "");
         break;
     }
 }
 
-void kmr_advice_standby(struct kmr_pair *pair)
+void kmr_wait_reason_no_standby(struct kmr_pair *pair)
 {
     const struct kmr_peer *away = NULL, *present = NULL;
     char *text = pair->reason;
@@ -225,7 +225,7 @@ void kmr_advice_standby(struct kmr_pair *pair)
     kmr_text_set(text, KMR_REASON_MAX, "no node for a standby: ");
     /* With own disks, the one that is present may only vote. */
     if (present &&
-        !(away && kmr_text_same(away->node, pair->disks.last_node))) {
+        !(away && kmr_text_equal(away->node, pair->disks.last_node))) {
         add(text, "Pacemaker has not started it on another one; see pcs status",
             "");
     } else if (away->up) {

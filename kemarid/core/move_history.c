@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Writes and parses the text that lists a VM's moves for health. */
-#include "core/moves.h"
+#include "core/move_history.h"
 
 #include <string.h>
 
@@ -22,8 +22,8 @@ static void add_number(char *text, size_t size, const char *key, uint64_t value)
     add(text, size, key, digits);
 }
 
-void kmr_moves_write(const struct kmr_health_vm *entry, uint64_t boot,
-                     char *text, size_t size)
+void kmr_move_history_format(const struct kmr_health_vm *entry, uint64_t boot,
+                             char *text, size_t size)
 {
     text[0] = '\0';
     if (entry->moving_from[0] == '\0' && entry->moved == 0) {
@@ -122,8 +122,9 @@ static bool take(struct kmr_health_vm *found, const char *line, uint64_t now_ms)
     return true;
 }
 
-const char *kmr_moves_read(struct kmr_health *health, const char *vm,
-                           uint64_t boot, const char *text, uint64_t now_ms)
+const char *kmr_move_history_parse(struct kmr_health *health, const char *vm,
+                                   uint64_t boot, const char *text,
+                                   uint64_t now_ms)
 {
     struct kmr_health_vm found = { .moved = 0 };
     struct kmr_health_vm *entry;
@@ -147,7 +148,7 @@ const char *kmr_moves_read(struct kmr_health *health, const char *vm,
         if (!text) {
             return "damaged";
         }
-        if (kmr_text_same(line, "end=")) {
+        if (kmr_text_equal(line, "end=")) {
             break;
         }
         if (!take(&found, line, now_ms)) {

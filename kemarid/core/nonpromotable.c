@@ -8,7 +8,7 @@
  * migrates. A migration is a handover to a standby that exists for that long.
  */
 
-void kmr_alone_start(struct kmr_step *step)
+void kmr_nonpromotable_start(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
@@ -17,18 +17,18 @@ void kmr_alone_start(struct kmr_step *step)
     /* Pacemaker counts the failures, and says where to try again. */
     pair->failure[0] = '\0';
     pair->failure_ms = 0;
-    pair->held = KMR_GATE_OK;
+    pair->held = KMR_BLOCKER_NONE;
     kmr_step_effect(step, KMR_EFFECT_PERSIST);
     if (pair->phase == KMR_PHASE_STOPPED) {
-        kmr_step_move(step, KMR_PHASE_IDLE, "started by Pacemaker");
+        kmr_step_transition(step, KMR_PHASE_IDLE, "started by Pacemaker");
     }
     if (pair->phase == KMR_PHASE_IDLE) {
-        kmr_step_within(step, KMR_ELSEWHERE_MS);
+        kmr_step_set_timeout(step, KMR_ELSEWHERE_MS);
     }
 }
 
 /* The start fails if the VM already runs elsewhere. */
-void kmr_alone_consider_start(struct kmr_step *step, enum kmr_gate gate)
+void kmr_nonpromotable_check_start(struct kmr_step *step, enum kmr_blocker gate)
 {
     struct kmr_pair *pair = step->pair;
     const struct kmr_inst *owner = &pair->agreed.record.owner;
@@ -36,20 +36,21 @@ void kmr_alone_consider_start(struct kmr_step *step, enum kmr_gate gate)
 
     if (pair->deadline_ms == 0) {
         /* Asked for while the last QEMU was on its way out. */
-        kmr_step_within(step, KMR_ELSEWHERE_MS);
+        kmr_step_set_timeout(step, KMR_ELSEWHERE_MS);
         return;
     }
     if (!kmr_step_expired(step)) {
         return;
     }
-    if (gate != KMR_GATE_STRANGER && (gate != KMR_GATE_OWNER_ALIVE || !peer ||
-                                      !peer->present || !peer->has_qemu)) {
-        kmr_step_within(step, KMR_ELSEWHERE_MS);
+    if (gate != KMR_BLOCKER_UNMANAGED &&
+        (gate != KMR_BLOCKER_OWNER_ALIVE || !peer || !peer->present ||
+         !peer->has_qemu)) {
+        kmr_step_set_timeout(step, KMR_ELSEWHERE_MS);
         return;
     }
     pair->deadline_ms = 0;
     pair->promote = false;
-    if (gate == KMR_GATE_STRANGER) {
+    if (gate == KMR_BLOCKER_UNMANAGED) {
         kmr_text_set(pair->failure, sizeof(pair->failure), pair->reason);
     } else {
         kmr_text_set(pair->failure, sizeof(pair->failure), "it runs on ");
@@ -60,7 +61,7 @@ void kmr_alone_consider_start(struct kmr_step *step, enum kmr_gate gate)
 
 /* ---- the owner migrates ---- */
 
-void kmr_alone_migrate(struct kmr_step *step)
+void kmr_nonpromotable_migrate_to(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     const struct kmr_event *event = step->event;
@@ -75,7 +76,7 @@ void kmr_alone_migrate(struct kmr_step *step)
         }
         return;
     }
-    if (kmr_text_same(pair->moving_to, event->node)) {
+    if (kmr_text_equal(pair->moving_to, event->node)) {
         return; /* asked twice */
     }
     if (!pair->alone) {
@@ -96,7 +97,7 @@ void kmr_alone_migrate(struct kmr_step *step)
     pair->migration[0] = '\0';
 }
 
-void kmr_alone_consider_solo(struct kmr_step *step)
+void kmr_nonpromotable_invite_target(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     const struct kmr_peer *peer = kmr_pair_peer(pair, pair->moving_to);
@@ -107,12 +108,12 @@ void kmr_alone_consider_solo(struct kmr_step *step)
     if (!peer || !peer->present) {
         kmr_owner_migration_failed(step, "the target left the group");
     } else if (pair->quorate && pair->synced && pair->claim == KMR_CLAIM_NONE &&
-               pair->order == KMR_ORDER_NONE) {
+               pair->order == KMR_COMMAND_NONE) {
         kmr_owner_invite(step, peer);
     }
 }
 
-bool kmr_alone_consider_standby(struct kmr_step *step)
+bool kmr_nonpromotable_reconcile_standby(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
@@ -127,7 +128,7 @@ bool kmr_alone_consider_standby(struct kmr_step *step)
         return false;
     }
     if (pair->moving_to[0] != '\0') {
-        if (pair->claim == KMR_CLAIM_NONE && pair->order == KMR_ORDER_NONE) {
+        if (pair->claim == KMR_CLAIM_NONE && pair->order == KMR_COMMAND_NONE) {
             kmr_owner_hand_over(step, "migrated by Pacemaker");
             if (pair->phase == KMR_PHASE_PROTECTED) {
                 kmr_owner_migration_failed(step, "it can't be handed over");
@@ -141,12 +142,12 @@ bool kmr_alone_consider_standby(struct kmr_step *step)
 
 /* ---- the target ---- */
 
-void kmr_alone_arrive(struct kmr_step *step)
+void kmr_nonpromotable_migrate_from(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
     if (!kmr_phase_has_qemu(pair->phase)) {
-        return; /* kmr_answer_arrive() reports the failure */
+        return; /* kmr_ocf_migrate_from() reports the failure */
     }
     pair->alone = true;
     pair->want = KMR_WANT_PROMOTED;

@@ -28,10 +28,10 @@ static void announce(struct kmr_step *step, const char *id, const char *reason)
 static bool alive_on(const struct kmr_inst *inst, const char *node)
 {
     return inst->id[0] != '\0' && !inst->dead &&
-           kmr_text_same(inst->node, node);
+           kmr_text_equal(inst->node, node);
 }
 
-void kmr_fact_fenced(struct kmr_step *step)
+void kmr_liveness_on_fenced(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     const struct kmr_event *event = step->event;
@@ -39,7 +39,7 @@ void kmr_fact_fenced(struct kmr_step *step)
     const struct kmr_inst *inst;
 
     /* group.c reports a fencing only after the node has left the group. */
-    if ((peer && peer->present) || kmr_text_same(event->node, pair->node)) {
+    if ((peer && peer->present) || kmr_text_equal(event->node, pair->node)) {
         return;
     }
     if (peer) {
@@ -55,8 +55,8 @@ void kmr_fact_fenced(struct kmr_step *step)
     }
     if (pair->claim != KMR_CLAIM_NONE) {
         /* The claim may not need that voter any more. */
-        kmr_claim_make(step, pair->claim);
-        kmr_consensus_hurry(&pair->agreed, event->now_ms);
+        kmr_claim_propose(step, pair->claim);
+        kmr_consensus_retry_now(&pair->agreed, event->now_ms);
     }
 }
 
@@ -76,7 +76,7 @@ static void check_boots(struct kmr_step *step)
     }
 }
 
-void kmr_fact_peer(struct kmr_step *step)
+void kmr_liveness_on_peer(struct kmr_step *step)
 {
     const struct kmr_event *event = step->event;
     struct kmr_peer *peer = kmr_step_peer(step, event->node);
@@ -108,47 +108,47 @@ void kmr_fact_peer(struct kmr_step *step)
 
         kmr_text_add(text, sizeof(text), event->node);
         kmr_text_add(text, sizeof(text), ", and Kemari did not start it");
-        kmr_step_note(step, text);
+        kmr_step_log(step, text);
     }
     peer->stranger = event->stranger;
     check_boots(step);
 }
 
-void kmr_fact_health(struct kmr_step *step)
+void kmr_liveness_on_health(struct kmr_step *step)
 {
     const struct kmr_event *event = step->event;
     struct kmr_peer *peer = kmr_step_peer(step, event->node);
 
     if (peer) {
         peer->colour = event->colour;
-    } else if (kmr_text_same(event->node, step->pair->node)) {
+    } else if (kmr_text_equal(event->node, step->pair->node)) {
         step->pair->colour = event->colour;
     }
 }
 
-void kmr_fact_dead(struct kmr_step *step)
+void kmr_liveness_on_dead(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     const char *id = step->event->id;
 
-    if (kmr_text_same(pair->announced, id)) {
+    if (kmr_text_equal(pair->announced, id)) {
         pair->announced[0] = '\0';
         pair->announce_ms = 0;
     }
-    if (kmr_record_dead(&pair->agreed.record, id)) {
+    if (kmr_record_set_dead(&pair->agreed.record, id)) {
         kmr_step_effect(step, KMR_EFFECT_PERSIST);
     }
-    if (pair->peer[0] != '\0' && kmr_text_same(pair->peer, id) &&
+    if (pair->peer[0] != '\0' && kmr_text_equal(pair->peer, id) &&
         (pair->phase == KMR_PHASE_INVITING ||
          pair->phase == KMR_PHASE_SYNCING)) {
         kmr_owner_lost_candidate(step, "the new standby died");
     }
 }
 
-void kmr_fact_frozen(struct kmr_step *step)
+void kmr_liveness_on_frozen(struct kmr_step *step)
 {
-    if (kmr_record_frozen(&step->pair->agreed.record, step->event->id,
-                          step->event->generation)) {
+    if (kmr_record_set_frozen(&step->pair->agreed.record, step->event->id,
+                              step->event->generation)) {
         kmr_step_effect(step, KMR_EFFECT_PERSIST);
     }
 }
@@ -162,9 +162,9 @@ static const char *is_gone(const struct kmr_pair *pair,
     if (inst->id[0] == '\0' || inst->dead) {
         return NULL;
     }
-    if (kmr_text_same(inst->node, pair->node)) {
-        return kmr_text_same(inst->id, pair->instance) ||
-                       kmr_text_same(inst->id, pair->down_id)
+    if (kmr_text_equal(inst->node, pair->node)) {
+        return kmr_text_equal(inst->id, pair->instance) ||
+                       kmr_text_equal(inst->id, pair->down_id)
                    ? NULL
                    : "no such process on its node";
     }
@@ -179,7 +179,7 @@ static void announce_gone(struct kmr_step *step, const struct kmr_inst *inst)
     struct kmr_pair *pair = step->pair;
     const char *reason = is_gone(pair, inst);
 
-    if (!reason || (kmr_text_same(pair->announced, inst->id) &&
+    if (!reason || (kmr_text_equal(pair->announced, inst->id) &&
                     step->event->now_ms < pair->announce_ms)) {
         return;
     }
@@ -188,7 +188,7 @@ static void announce_gone(struct kmr_step *step, const struct kmr_inst *inst)
     announce(step, inst->id, reason);
 }
 
-void kmr_fact_announce(struct kmr_step *step)
+void kmr_liveness_announce_deaths(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     const struct kmr_inst *inst;

@@ -5,25 +5,25 @@
 
 /* Where the standby should be, by the health of the nodes. */
 
-bool kmr_place_is_free(const struct kmr_peer *peer, uint64_t now_ms)
+bool kmr_placement_is_available(const struct kmr_peer *peer, uint64_t now_ms)
 {
     return peer->node[0] != '\0' && peer->present && peer->started &&
-           peer->idle && peer->beats != KMR_BEATS_MISSED &&
-           peer->beats != KMR_BEATS_RELAYED && now_ms >= peer->avoid_until_ms;
+           peer->idle && peer->beats != KMR_REACH_LOST &&
+           peer->beats != KMR_REACH_INDIRECT && now_ms >= peer->avoid_until_ms;
 }
 
-const struct kmr_peer *kmr_place_best(const struct kmr_pair *pair,
-                                      uint64_t now_ms, unsigned than)
+const struct kmr_peer *kmr_placement_best(const struct kmr_pair *pair,
+                                          uint64_t now_ms, unsigned than)
 {
     const struct kmr_peer *best = NULL;
 
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
         const struct kmr_peer *peer = &pair->peers[i];
 
-        if (kmr_place_is_free(peer, now_ms) &&
-            kmr_colour_rank(peer->colour) < than) {
+        if (kmr_placement_is_available(peer, now_ms) &&
+            kmr_color_rank(peer->colour) < than) {
             best = peer;
-            than = kmr_colour_rank(peer->colour);
+            than = kmr_color_rank(peer->colour);
         }
     }
     return best;
@@ -37,21 +37,21 @@ static const struct kmr_peer *better_place(const struct kmr_pair *pair,
     unsigned rank;
 
     if (!standby || pair->peer_node[0] == '\0' ||
-        (standby->colour != KMR_COLOUR_YELLOW &&
-         standby->colour != KMR_COLOUR_RED) ||
+        (standby->colour != KMR_COLOR_YELLOW &&
+         standby->colour != KMR_COLOR_RED) ||
         !pair->quorate || !pair->synced || pair->promote || pair->demoted ||
         pair->handover_wanted || pair->claim != KMR_CLAIM_NONE ||
         pair->retry_ms != 0 || pair->replace_ms != 0) {
         return NULL;
     }
-    rank = kmr_colour_rank(standby->colour);
-    if (kmr_colour_rank(pair->colour) > rank) {
+    rank = kmr_color_rank(standby->colour);
+    if (kmr_color_rank(pair->colour) > rank) {
         return NULL; /* the guest is better off there, and is to go there */
     }
-    return kmr_place_best(pair, now_ms, rank);
+    return kmr_placement_best(pair, now_ms, rank);
 }
 
-bool kmr_place_replace(struct kmr_step *step)
+bool kmr_placement_replace_standby(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     uint64_t now_ms = step->event->now_ms;
@@ -66,7 +66,7 @@ bool kmr_place_replace(struct kmr_step *step)
     }
     if (pair->replace_ms != 0 && now_ms >= pair->replace_ms) {
         pair->replace_ms = 0;
-        if (standby && standby->colour == KMR_COLOUR_GREEN) {
+        if (standby && standby->colour == KMR_COLOR_GREEN) {
             pair->replaced = 0;
         }
     }
@@ -76,10 +76,10 @@ bool kmr_place_replace(struct kmr_step *step)
     }
     kmr_text_add(text, sizeof(text), pair->peer_node);
     kmr_text_add(text, sizeof(text), ", which is ");
-    kmr_text_add(text, sizeof(text), kmr_colour_text(standby->colour));
+    kmr_text_add(text, sizeof(text), kmr_color_text(standby->colour));
     kmr_text_add(text, sizeof(text), ", makes way for one on ");
     kmr_text_add(text, sizeof(text), better->node);
-    kmr_step_note(step, text);
+    kmr_step_log(step, text);
     for (unsigned i = 0; i < pair->replaced && ms < KMR_REPLACE_MAX_MS; i++) {
         ms *= 2;
     }
