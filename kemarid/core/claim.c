@@ -40,7 +40,7 @@ static bool can_do_without_us(const struct kmr_pair *pair,
 
         if (!kmr_text_equal(voter->node, pair->node) &&
             (!peer || !peer->present ||
-             !kmr_text_equal(kmr_consensus_id_of(&pair->agreed, voter->node),
+             !kmr_text_equal(kmr_consensus_id_of(&pair->consensus, voter->node),
                              voter->id))) {
             return false;
         }
@@ -58,7 +58,7 @@ static bool remove_left_over(const struct kmr_pair *pair,
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
         there += pair->peers[i].node[0] != '\0' && pair->peers[i].present;
     }
-    if (pair->agreed.nodes == 0 || there < pair->agreed.nodes) {
+    if (pair->consensus.nodes == 0 || there < pair->consensus.nodes) {
         return false;
     }
     for (unsigned i = 0; i < kmr_record_voters(next); i++) {
@@ -76,7 +76,7 @@ static bool remove_left_over(const struct kmr_pair *pair,
 /* Adds a voter, changes its id, or removes it. False: no change. */
 static bool change_voters(const struct kmr_pair *pair, struct kmr_record *next)
 {
-    const struct kmr_consensus *agreed = &pair->agreed;
+    const struct kmr_consensus *agreed = &pair->consensus;
     bool votes = kmr_consensus_is_voter(agreed);
 
     if (pair->leaving) {
@@ -108,8 +108,8 @@ static bool change_voters(const struct kmr_pair *pair, struct kmr_record *next)
 static bool make_record(const struct kmr_pair *pair, enum kmr_claim claim,
                         struct kmr_record *ret_next)
 {
-    const struct kmr_record *record = &pair->agreed.record;
-    const struct kmr_voter *gone = kmr_consensus_fenced_peer(&pair->agreed);
+    const struct kmr_record *record = &pair->consensus.record;
+    const struct kmr_voter *gone = kmr_consensus_fenced_peer(&pair->consensus);
     bool same = claim == KMR_CLAIM_DOWN || claim == KMR_CLAIM_VOTERS;
 
     kmr_record_next(record, same ? record->owner.id : pair->instance, ret_next);
@@ -118,7 +118,7 @@ static bool make_record(const struct kmr_pair *pair, enum kmr_claim claim,
     case KMR_CLAIM_NONE:
         return false;
     case KMR_CLAIM_BOOT:
-        ret_next->own_disks = pair->disks.own;
+        ret_next->replicated = pair->disks.replicated;
         ret_next->reserved = pair->disks.reserved;
         set_self(pair, &ret_next->owner);
         break;
@@ -153,20 +153,20 @@ bool kmr_claim_voters_wanted(const struct kmr_pair *pair)
 {
     struct kmr_record next;
 
-    return pair->agreed.record.generation != 0 &&
+    return pair->consensus.record.generation != 0 &&
            make_record(pair, KMR_CLAIM_VOTERS, &next);
 }
 
 /* R8, with the resource's parameters */
 enum kmr_blocker kmr_pair_may_boot(const struct kmr_pair *pair)
 {
-    const struct kmr_record *record = &pair->agreed.record;
+    const struct kmr_record *record = &pair->consensus.record;
 
-    if (pair->disks.own) {
+    if (pair->disks.replicated) {
         return kmr_replica_may_boot(pair);
     }
     /* The next record would call every node's copy current. */
-    if (record->own_disks && !kmr_record_is_forced(record)) {
+    if (record->replicated && !kmr_record_is_forced(record)) {
         return KMR_BLOCKER_NOT_SHARED;
     }
     return kmr_record_may_boot(record, pair->node);
@@ -188,7 +188,7 @@ void kmr_claim_propose(struct kmr_step *step, enum kmr_claim claim)
     }
     pair->claim = claim;
     pair->proposed |= claim == KMR_CLAIM_PAIR;
-    kmr_consensus_claim(&pair->agreed, &next, step->event->now_ms,
+    kmr_consensus_claim(&pair->consensus, &next, step->event->now_ms,
                         step->event->fresh, &out);
     kmr_claim_apply_output(step, &out);
 }
@@ -222,9 +222,11 @@ void kmr_claim_force(struct kmr_step *step, const struct kmr_data_version *data)
 
     pair->claim = KMR_CLAIM_NONE;
     pair->instance[0] = '\0';
-    kmr_consensus_force(&pair->agreed,
-                        pair->disks.own || pair->agreed.record.own_disks ? data
-                                                                         : NULL,
+    kmr_consensus_force(&pair->consensus,
+                        pair->disks.replicated ||
+                                pair->consensus.record.replicated
+                            ? data
+                            : NULL,
                         step->event->fresh, &out);
     kmr_claim_apply_output(step, &out);
     kmr_step_log(step, "FORCED: down, an operator says; may lose data");
@@ -234,7 +236,7 @@ void kmr_claim_force(struct kmr_step *step, const struct kmr_data_version *data)
  * would adopt that claim, and lose a voter just when it needs one. */
 static bool leave_is_pending(const struct kmr_step *step)
 {
-    const struct kmr_consensus *agreed = &step->pair->agreed;
+    const struct kmr_consensus *agreed = &step->pair->consensus;
     const struct kmr_event *event = step->event;
 
     return event->type == KMR_EVENT_RECORD && event->id[0] != '\0' &&
@@ -247,13 +249,14 @@ static bool leave_is_pending(const struct kmr_step *step)
 void kmr_claim_probe(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
-    const struct kmr_voter *other = kmr_consensus_unprobed_peer(&pair->agreed);
+    const struct kmr_voter *other =
+        kmr_consensus_unprobed_peer(&pair->consensus);
     const struct kmr_peer *peer =
         other ? kmr_pair_peer(pair, other->node) : NULL;
     struct kmr_consensus_out out = { .count = 0 };
 
     if (((peer && peer->present) || leave_is_pending(step)) && pair->synced) {
-        kmr_consensus_probe(&pair->agreed, step->event->now_ms,
+        kmr_consensus_probe(&pair->consensus, step->event->now_ms,
                             step->event->fresh, &out);
         kmr_claim_apply_output(step, &out);
     }
@@ -262,12 +265,12 @@ void kmr_claim_probe(struct kmr_step *step)
 /* R5: a claim waits until enough voters are present to decide it. */
 static bool majority_is_there(const struct kmr_pair *pair)
 {
-    const struct kmr_consensus *agreed = &pair->agreed;
+    const struct kmr_consensus *agreed = &pair->consensus;
     unsigned voters = kmr_record_voters(&agreed->record);
     unsigned there = 0;
 
     if (agreed->record.generation == 0) {
-        return agreed->nodes != 0 && agreed->there > agreed->nodes / 2;
+        return agreed->nodes != 0 && agreed->online > agreed->nodes / 2;
     }
     for (unsigned i = 0; i < voters; i++) {
         const struct kmr_voter *voter = &agreed->record.voters[i];
@@ -287,7 +290,7 @@ static bool all_have_looked(const struct kmr_pair *pair)
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
         const struct kmr_peer *peer = &pair->peers[i];
 
-        if (peer->node[0] != '\0' && peer->present && !peer->looked) {
+        if (peer->node[0] != '\0' && peer->present && !peer->reported) {
             return false;
         }
     }
@@ -298,7 +301,7 @@ static bool all_have_looked(const struct kmr_pair *pair)
 enum kmr_blocker kmr_claim_blocker(const struct kmr_pair *pair,
                                    enum kmr_claim claim)
 {
-    const struct kmr_record *record = &pair->agreed.record;
+    const struct kmr_record *record = &pair->consensus.record;
     enum kmr_blocker gate = KMR_BLOCKER_NONE;
 
     switch (claim) {
@@ -312,7 +315,7 @@ enum kmr_blocker kmr_claim_blocker(const struct kmr_pair *pair,
             (!pair->synced || !all_have_looked(pair))) {
             gate = KMR_BLOCKER_NOT_SYNCED; /* somebody may know better */
         }
-        if (gate == KMR_BLOCKER_NONE && pair->disks.own &&
+        if (gate == KMR_BLOCKER_NONE && pair->disks.replicated &&
             (pair->disks.request.op != KMR_STORE_NONE || pair->disks.failed)) {
             gate = KMR_BLOCKER_UNINSPECTED;
         }
@@ -348,17 +351,17 @@ void kmr_claim_report_blocker(struct kmr_step *step, enum kmr_claim claim,
     }
     /* A node that is away now, or back, changes what helps. */
     kmr_wait_reason_format(pair, claim, gate, text);
-    if (pair->held == gate && kmr_text_equal(pair->reason, text)) {
+    if (pair->logged_blocker == gate && kmr_text_equal(pair->reason, text)) {
         return;
     }
-    pair->held = gate;
+    pair->logged_blocker = gate;
     kmr_text_set(pair->reason, sizeof(pair->reason), text);
     kmr_step_log(step, text);
 }
 
 static bool came_true(const struct kmr_pair *pair, enum kmr_claim claim)
 {
-    const struct kmr_record *record = &pair->agreed.record;
+    const struct kmr_record *record = &pair->consensus.record;
     bool ours = kmr_inst_is(&record->owner, pair->instance);
 
     switch (claim) {
@@ -385,7 +388,7 @@ static void decided(struct kmr_step *step)
 
     pair->claim = KMR_CLAIM_NONE;
     pair->proposed = false;
-    pair->held = KMR_BLOCKER_NONE;
+    pair->logged_blocker = KMR_BLOCKER_NONE;
     if (came_true(pair, claim)) {
         return;
     }
@@ -417,7 +420,7 @@ void kmr_claim_apply_output(struct kmr_step *step,
 static void superseded(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
-    const struct kmr_record *record = &pair->agreed.record;
+    const struct kmr_record *record = &pair->consensus.record;
 
     if (record->mode == KMR_MODE_DOWN ||
         kmr_inst_is(&record->standby, pair->instance) ||
@@ -434,14 +437,14 @@ void kmr_claim_on_message(struct kmr_step *step)
     struct kmr_pair *pair = step->pair;
     const struct kmr_event *event = step->event;
     bool was_standby =
-        kmr_inst_is(&pair->agreed.record.standby, pair->instance);
+        kmr_inst_is(&pair->consensus.record.standby, pair->instance);
     struct kmr_consensus_out out = { .count = 0 };
 
     if (event->type == KMR_EVENT_PAXOS) {
-        kmr_consensus_receive(&pair->agreed, event->node, &event->paxos,
+        kmr_consensus_receive(&pair->consensus, event->node, &event->paxos,
                               event->now_ms, event->fresh, &out);
     } else {
-        kmr_consensus_learn(&pair->agreed, event->node, &event->record,
+        kmr_consensus_learn(&pair->consensus, event->node, &event->record,
                             event->id, event->fresh, &out);
     }
     kmr_claim_apply_output(step, &out);
@@ -454,7 +457,7 @@ void kmr_claim_tick(struct kmr_step *step)
 {
     struct kmr_consensus_out out = { .count = 0 };
 
-    kmr_consensus_tick(&step->pair->agreed, step->event->now_ms,
+    kmr_consensus_tick(&step->pair->consensus, step->event->now_ms,
                        step->event->fresh, &out);
     kmr_claim_apply_output(step, &out);
 }

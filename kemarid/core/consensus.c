@@ -14,7 +14,7 @@ void kmr_consensus_init(struct kmr_consensus *us, const char *node)
 {
     memset(us, 0, sizeof(*us));
     kmr_text_set(us->node, sizeof(us->node), node);
-    us->there = 1;
+    us->online = 1;
 }
 
 /* < 0, 0, > 0 as strcmp(). */
@@ -230,8 +230,8 @@ static void begin(struct kmr_consensus *us, uint64_t now_ms, const char *fresh,
     us->highest_round++;
     us->ballot.round = us->highest_round;
     kmr_text_set(us->ballot.id, sizeof(us->ballot.id), fresh);
-    memset(&us->best, 0, sizeof(us->best));
-    us->driven = us->mine;
+    memset(&us->highest_accepted, 0, sizeof(us->highest_accepted));
+    us->proposal = us->desired;
     us->tally_count = 0;
     us->attempts++;
     us->proposer = KMR_PROPOSER_PREPARING;
@@ -273,7 +273,7 @@ void kmr_consensus_claim(struct kmr_consensus *us,
                          const struct kmr_record *wanted, uint64_t now_ms,
                          const char *fresh, struct kmr_consensus_out *out)
 {
-    us->mine = *wanted;
+    us->desired = *wanted;
     if (us->proposer == KMR_PROPOSER_IDLE || us->probing) {
         us->probing = false;
         begin(us, now_ms, fresh, out);
@@ -292,7 +292,7 @@ void kmr_consensus_force(struct kmr_consensus *us,
     record.generation = us->record.generation + KMR_FORCED_GENERATIONS;
     if (data) {
         /* Only this node's copy is current then. */
-        record.own_disks = record.owner.dead = true;
+        record.replicated = record.owner.dead = true;
         record.data = *data;
         kmr_text_set(record.owner.node, KMR_NODE_MAX, us->node);
         kmr_text_set(record.owner.id, KMR_UUID_MAX, fresh);
@@ -380,7 +380,8 @@ static bool alone_is_enough(const struct kmr_consensus *us)
 
     return peer && us->tally_count == 1 &&
            kmr_text_equal(us->tally[0].node, us->node) &&
-           (us->best.round != 0 || !kmr_record_voter(&us->driven, peer->node));
+           (us->highest_accepted.round != 0 ||
+            !kmr_record_voter(&us->proposal, peer->node));
 }
 
 /* R5: without a majority nobody decides. The exception is above. */
@@ -397,18 +398,18 @@ static void propose(struct kmr_consensus *us, uint64_t now_ms,
 {
     struct kmr_paxos *msg;
 
-    if (us->probing && us->best.round == 0) {
+    if (us->probing && us->highest_accepted.round == 0) {
         forget_claim(us); /* there is nothing to be decided */
         return;
     }
-    if (us->record.generation == 0 && us->best.round == 0) {
+    if (us->record.generation == 0 && us->highest_accepted.round == 0) {
         /* The first record: whoever promised is a voter from now on. */
-        memset(us->driven.voters, 0, sizeof(us->driven.voters));
+        memset(us->proposal.voters, 0, sizeof(us->proposal.voters));
         if (us->id[0] != '\0') { /* else our own promise is still to come */
-            kmr_record_add_voter(&us->driven, us->node, us->id);
+            kmr_record_add_voter(&us->proposal, us->node, us->id);
         }
         for (unsigned i = 0; i < us->tally_count; i++) {
-            kmr_record_add_voter(&us->driven, us->tally[i].node,
+            kmr_record_add_voter(&us->proposal, us->tally[i].node,
                                  us->tally[i].id);
         }
     }
@@ -417,7 +418,7 @@ static void propose(struct kmr_consensus *us, uint64_t now_ms,
     us->deadline_ms = now_ms + KMR_ROUND_MS;
     msg = add(us, out, KMR_PAXOS_ACCEPT, false);
     msg->ballot = us->ballot;
-    msg->value = us->driven;
+    msg->value = us->proposal;
 }
 
 static void on_promise(struct kmr_consensus *us, const char *node,
@@ -434,14 +435,14 @@ static void on_promise(struct kmr_consensus *us, const char *node,
         return;
     }
     count(us, node, msg->id);
-    if (compare(&msg->other, &us->best) > 0) {
-        us->best = msg->other;
-        us->driven = msg->value;
+    if (compare(&msg->other, &us->highest_accepted) > 0) {
+        us->highest_accepted = msg->other;
+        us->proposal = msg->value;
     }
     if (!have_majority(us)) {
         return;
     }
-    if (us->record.generation == 0 && us->tally_count < us->there &&
+    if (us->record.generation == 0 && us->tally_count < us->online &&
         now_ms < us->began_ms + KMR_GATHER_MS) {
         us->deadline_ms = us->began_ms + KMR_GATHER_MS;
         return;
@@ -453,7 +454,7 @@ static void on_accepted(struct kmr_consensus *us, const char *node,
                         const struct kmr_paxos *msg, const char *fresh,
                         struct kmr_consensus_out *out)
 {
-    struct kmr_record driven = us->driven;
+    struct kmr_record driven = us->proposal;
 
     if (us->proposer != KMR_PROPOSER_ACCEPTING ||
         compare(&msg->ballot, &us->ballot) != 0) {
@@ -487,7 +488,7 @@ static void on_reject(struct kmr_consensus *us, const struct kmr_paxos *msg,
 static bool was_taken(const struct kmr_consensus *us, uint64_t sum)
 {
     for (unsigned i = 0; sum != 0 && i < KMR_RECENT_MAX; i++) {
-        if (us->taken[i] == sum) {
+        if (us->recent[i] == sum) {
             return true;
         }
     }
@@ -498,7 +499,7 @@ void kmr_consensus_receive(struct kmr_consensus *us, const char *node,
                            const struct kmr_paxos *msg, uint64_t now_ms,
                            const char *fresh, struct kmr_consensus_out *out)
 {
-    if (was_taken(us, msg->sum)) {
+    if (was_taken(us, msg->checksum)) {
         return;
     }
     switch (msg->kind) {
@@ -531,7 +532,7 @@ void kmr_consensus_receive(struct kmr_consensus *us, const char *node,
     }
     kmr_consensus_peers_update(us, node, msg->id, msg->writes);
     if (msg->generation <= next_generation(us)) { /* else it was too early */
-        us->taken[us->taken_at++ % KMR_RECENT_MAX] = msg->sum;
+        us->recent[us->recent_next++ % KMR_RECENT_MAX] = msg->checksum;
     }
 }
 

@@ -56,7 +56,8 @@ struct kmr_paxos {
     struct kmr_record base, value;
     /* last `writes` heard from each voter of `base` */
     uint64_t seen[KMR_VOTERS_MAX];
-    uint64_t sum; /* checksum of the received message; 0: unknown. Not sent */
+    uint64_t
+        checksum; /* checksum of the received message; 0: unknown. Not sent */
 };
 
 /* What this node remembers of another voter; lost in a restart on purpose. */
@@ -88,10 +89,10 @@ struct kmr_consensus {
 
     /* the claim that this node drives, if any */
     enum kmr_proposer proposer;
-    bool probing;             /* it wants nothing but promises */
-    struct kmr_record mine;   /* what we want */
-    struct kmr_record driven; /* what the ballot proposes */
-    struct kmr_ballot ballot, best;
+    bool probing;               /* it wants nothing but promises */
+    struct kmr_record desired;  /* what we want */
+    struct kmr_record proposal; /* what the ballot proposes */
+    struct kmr_ballot ballot, highest_accepted;
     struct kmr_voter tally[KMR_TALLY_MAX];
     unsigned tally_count;
     unsigned attempts;
@@ -100,13 +101,13 @@ struct kmr_consensus {
 
     /* Messages that have been dealt with, by their sums: each may come twice,
      * once by the group and once directly. */
-    uint64_t taken[KMR_RECENT_MAX];
-    unsigned taken_at;
+    uint64_t recent[KMR_RECENT_MAX];
+    unsigned recent_next;
 
     /* the group */
-    unsigned nodes; /* in corosync's node list; 0: unknown */
-    unsigned there; /* kemarids in the group, ours included */
-    struct kmr_consensus_peer others[KMR_TALLY_MAX];
+    unsigned nodes;  /* in corosync's node list; 0: unknown */
+    unsigned online; /* kemarids in the group, ours included */
+    struct kmr_consensus_peer peers[KMR_TALLY_MAX];
 };
 
 #define KMR_CONSENSUS_OUT_MAX 3

@@ -16,11 +16,11 @@ struct kmr_consensus_peer *kmr_consensus_peers_get(struct kmr_consensus *us,
     struct kmr_consensus_peer *spare = NULL;
 
     for (unsigned i = 0; i < KMR_TALLY_MAX; i++) {
-        if (kmr_text_equal(us->others[i].node, node)) {
-            return &us->others[i];
+        if (kmr_text_equal(us->peers[i].node, node)) {
+            return &us->peers[i];
         }
-        if (!spare && us->others[i].node[0] == '\0') {
-            spare = &us->others[i];
+        if (!spare && us->peers[i].node[0] == '\0') {
+            spare = &us->peers[i];
         }
     }
     if (spare && node[0] != '\0') {
@@ -34,8 +34,8 @@ const struct kmr_consensus_peer *kmr_consensus_peers_find(
     const struct kmr_consensus *us, const char *node)
 {
     for (unsigned i = 0; i < KMR_TALLY_MAX; i++) {
-        if (kmr_text_equal(us->others[i].node, node)) {
-            return &us->others[i];
+        if (kmr_text_equal(us->peers[i].node, node)) {
+            return &us->peers[i];
         }
     }
     return NULL;

@@ -18,7 +18,7 @@ KMR_TEXT_OF(kmr_disk_state_text, kmr_disk_state, KMR_DISK_STATES(X))
 bool kmr_disks_is_blocker(const struct kmr_pair *pair, enum kmr_blocker gate)
 {
     if (gate == KMR_BLOCKER_OWNER_ALIVE || gate == KMR_BLOCKER_STANDBY_ALIVE) {
-        return pair->agreed.record.own_disks;
+        return pair->consensus.record.replicated;
     }
     return kmr_blocker_is_data_error(gate);
 }
@@ -43,14 +43,14 @@ enum kmr_blocker kmr_disks_boot_blocker(const struct kmr_pair *pair)
 
 void kmr_disks_reconcile(struct kmr_pair *pair)
 {
-    const struct kmr_record *record = &pair->agreed.record;
+    const struct kmr_record *record = &pair->consensus.record;
     struct kmr_disks *disks = &pair->disks;
     bool owner = kmr_inst_is(&record->owner, pair->instance);
 
     if (kmr_record_is_current(record, pair->node)) {
-        disks->torn = false;
+        disks->inconsistent = false;
     }
-    if (!record->own_disks || !kmr_phase_has_qemu(pair->phase)) {
+    if (!record->replicated || !kmr_phase_has_qemu(pair->phase)) {
         disks->last_node[0] = '\0';
     } else if (record->mode == KMR_MODE_PAIRED) {
         kmr_text_set(disks->last_node, sizeof(disks->last_node),
@@ -91,10 +91,10 @@ bool kmr_disks_wait_for_last_peer(struct kmr_step *step,
         return false;
     }
     if (disks->rebuild_ms == 0) {
-        disks->rebuild_ms = now_ms + pair->limits.rebuild_ms;
+        disks->rebuild_ms = now_ms + pair->timeouts.rebuild_ms;
     }
     if (!*best || pair->failures >= KMR_LAST_PEER_TRIES ||
-        (last && is_ill(last->colour))) {
+        (last && is_ill(last->color))) {
         return false;
     }
     if (last && kmr_placement_is_available(last, now_ms)) {
@@ -102,7 +102,7 @@ bool kmr_disks_wait_for_last_peer(struct kmr_step *step,
         return false;
     }
     /* A guest that has to leave this node can't wait. */
-    if (pair->demoted || is_ill(pair->colour) ||
+    if (pair->demoted || is_ill(pair->color) ||
         disks->damage != KMR_DAMAGE_NONE || now_ms >= disks->rebuild_ms) {
         return false;
     }
@@ -122,10 +122,10 @@ bool kmr_disks_wait_for_last_peer(struct kmr_step *step,
 
 static enum kmr_reachability owner_beats(const struct kmr_pair *pair)
 {
-    const struct kmr_record *record = &pair->agreed.record;
+    const struct kmr_record *record = &pair->consensus.record;
     const struct kmr_peer *owner = kmr_pair_peer(pair, record->owner.node);
 
-    return kmr_record_needs_no_fencing(record) && owner ? owner->beats
+    return kmr_record_needs_no_fencing(record) && owner ? owner->reachability
                                                         : KMR_REACH_UNKNOWN;
 }
 
@@ -137,20 +137,20 @@ bool kmr_disks_owner_unreachable(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
-    if (!kmr_record_needs_no_fencing(&pair->agreed.record)) {
+    if (!kmr_record_needs_no_fencing(&pair->consensus.record)) {
         return false;
     }
     if (owner_beats(pair) != KMR_REACH_LOST) {
-        pair->disks.silent = false;
+        pair->disks.stream_silent = false;
         pair->deadline_ms = 0;
         return false;
     }
-    if (pair->disks.silent || pair->phase == KMR_PHASE_PRIMARY_LOST) {
+    if (pair->disks.stream_silent || pair->phase == KMR_PHASE_PRIMARY_LOST) {
         return true;
     }
     if (pair->deadline_ms == 0 || kmr_step_expired(step)) {
         kmr_step_set_timeout(step, KMR_UNREACHABLE_POLL_MS);
-        if (pair->order == KMR_COMMAND_NONE) {
+        if (pair->command == KMR_COMMAND_NONE) {
             kmr_step_command(step, KMR_COMMAND_QUERY, 0);
         }
     }
@@ -162,5 +162,5 @@ uint32_t kmr_disks_takeover_ms(const struct kmr_pair *pair)
     bool alive = owner_beats(pair) == KMR_REACH_DIRECT ||
                  owner_beats(pair) == KMR_REACH_INDIRECT;
 
-    return pair->limits.takeover_ms + (alive ? KMR_OWNER_FIRST_MS : 0);
+    return pair->timeouts.takeover_ms + (alive ? KMR_OWNER_FIRST_MS : 0);
 }

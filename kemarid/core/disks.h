@@ -40,7 +40,7 @@ struct kmr_boot {
 
 struct kmr_disks {
     /* The resource's parameters. The record gets these two at each boot. */
-    bool own, reserved;
+    bool replicated, reserved;
     char origin[KMR_NODE_MAX]; /* whose copy the first boot uses */
 
     struct kmr_replica replica;       /* As the store reported it last. */
@@ -55,8 +55,8 @@ struct kmr_disks {
     /* The last epoch that our QEMU lived to see; the state file keeps both. */
     uint64_t seen_instance, seen_epoch;
 
-    bool torn;            /* a copy to this node began, and did not end */
-    bool silent;          /* standby: nothing comes from the primary */
+    bool inconsistent;    /* a copy to this node began, and did not end */
+    bool stream_silent;   /* standby: nothing comes from the primary */
     bool has_reservation; /* our QEMU, which takes over */
 
     /* The last peer: our QEMU knows where its copy differs. The owner waits
@@ -86,7 +86,7 @@ struct kmr_disk_status {
     uint8_t state;
     /* Bytes. The copy has to compare `total`, has `done`, and sent `copied`. */
     uint64_t total, done, copied;
-    uint64_t marked;     /* bytes that may differ if the standby is lost */
+    uint64_t dirty;      /* bytes that may differ if the standby is lost */
     uint64_t left_ms;    /* of the copy; 0: not known */
     uint64_t unreadable; /* bytes that the last copy had to leave out */
 };

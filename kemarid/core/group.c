@@ -58,10 +58,10 @@ uint16_t kmr_group_wire_version(const struct kmr_group *group, uint16_t latest)
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
         const struct kmr_member *member = &group->members[i];
 
-        if (member->nodeid == 0 || !member->present || member->mute) {
+        if (member->nodeid == 0 || !member->present || member->unresponsive) {
             continue;
         }
-        if (!member->heard) {
+        if (!member->reported) {
             return KMR_WIRE_OLDEST; /* every kemarid knows this version */
         }
         latest = member->latest < latest ? member->latest : latest;
@@ -75,8 +75,8 @@ static struct kmr_fencing_op *find_begun(struct kmr_group *group,
                                          const char *node)
 {
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
-        if (kmr_text_equal(group->begun[i].node, node)) {
-            return &group->begun[i];
+        if (kmr_text_equal(group->fencings[i].node, node)) {
+            return &group->fencings[i];
         }
     }
     return NULL;
@@ -98,8 +98,8 @@ static void check_synced(struct kmr_group *group, struct kmr_changes *news)
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
         const struct kmr_member *member = &group->members[i];
 
-        if (member->nodeid != 0 && member->present && !member->mute &&
-            !(member->heard && member->up)) {
+        if (member->nodeid != 0 && member->present && !member->unresponsive &&
+            !(member->reported && member->up)) {
             group->synced = false;
         }
     }
@@ -160,8 +160,8 @@ static void left(struct kmr_group *group, struct kmr_member *member,
 {
     unsigned i = index_of(group, member);
 
-    member->present = member->heard = false;
-    member->beats = KMR_REACH_UNKNOWN;
+    member->present = member->reported = false;
+    member->reachability = KMR_REACH_UNKNOWN;
     member->left_wall_us = wall_us;
     tell(news, KMR_CHANGE_LEFT, i);
     tell(news, KMR_CHANGE_PEER, i);
@@ -182,7 +182,7 @@ static void joined(struct kmr_group *group, uint32_t nodeid, uint64_t now_ms)
     if (member && !member->present) {
         member->present = true;
         member->up = has(group->up, group->up_count, nodeid);
-        member->heard = member->mute = false;
+        member->reported = member->unresponsive = false;
         member->joined_ms = now_ms;
         member->left_wall_us = 0;
     }
@@ -228,11 +228,11 @@ void kmr_group_status_end(struct kmr_group *group, struct kmr_member *member,
                           struct kmr_changes *ret_news)
 {
     ret_news->count = 0;
-    if (member->heard) {
+    if (member->reported) {
         return;
     }
-    member->heard = true;
-    member->mute = false;
+    member->reported = true;
+    member->unresponsive = false;
     tell(ret_news, KMR_CHANGE_PEER, index_of(group, member));
     check_synced(group, ret_news);
 }
@@ -245,10 +245,10 @@ struct kmr_member *kmr_group_find_unresponsive(struct kmr_group *group,
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
         struct kmr_member *member = &group->members[i];
 
-        if (member->nodeid != 0 && member->present && !member->heard &&
-            !member->mute &&
+        if (member->nodeid != 0 && member->present && !member->reported &&
+            !member->unresponsive &&
             now_ms >= member->joined_ms + KMR_UNRESPONSIVE_MS) {
-            member->mute = true;
+            member->unresponsive = true;
             check_synced(group, ret_news);
             return member;
         }
@@ -260,7 +260,8 @@ struct kmr_member *kmr_group_find_unresponsive(struct kmr_group *group,
 
 bool kmr_group_accepts_datagram(const struct kmr_member *member, uint64_t boot)
 {
-    return member && member->present && member->heard && member->boot == boot;
+    return member && member->present && member->reported &&
+           member->boot == boot;
 }
 
 void kmr_group_set_reachability(struct kmr_group *group, uint32_t nodeid,
@@ -271,7 +272,7 @@ void kmr_group_set_reachability(struct kmr_group *group, uint32_t nodeid,
 
     ret_news->count = 0;
     if (member && member->present) {
-        member->beats = beats;
+        member->reachability = beats;
         tell(ret_news, KMR_CHANGE_PEER, index_of(group, member));
     }
 }
@@ -294,9 +295,9 @@ void kmr_group_fencing_begins(struct kmr_group *group, const char *node,
         return; /* the fencer merges the two fencings */
     }
     for (unsigned i = 0; !begun && i < KMR_GROUP_MAX; i++) {
-        if (group->begun[i].node[0] == '\0' ||
-            !is_open(&group->begun[i], now_ms)) {
-            begun = &group->begun[i];
+        if (group->fencings[i].node[0] == '\0' ||
+            !is_open(&group->fencings[i], now_ms)) {
+            begun = &group->fencings[i];
         }
     }
     if (!begun) {
@@ -369,8 +370,8 @@ static bool cluster_event(const struct kmr_group *group,
     event->nodes = group->listed;
     event->there = kmr_group_online(group);
     return pair->quorate != event->quorate || pair->synced != event->synced ||
-           pair->agreed.nodes != event->nodes ||
-           pair->agreed.there != event->there;
+           pair->consensus.nodes != event->nodes ||
+           pair->consensus.online != event->there;
 }
 
 static bool peer_event(const struct kmr_group *group,
@@ -384,15 +385,15 @@ static bool peer_event(const struct kmr_group *group,
     event->type = KMR_EVENT_PEER;
     kmr_text_set(event->node, sizeof(event->node), member->name);
     event->boot = member->boot;
-    event->present = member->present && member->heard;
+    event->present = member->present && member->reported;
     event->up = member->up;
-    event->beats = member->beats;
+    event->beats = member->reachability;
     if (event->present && view) {
         event->looked = true;
         event->started = view->want != KMR_WANT_STOPPED;
         event->idle = event->started && view->phase == KMR_PHASE_IDLE;
         event->has_qemu = view->instance[0] != '\0';
-        event->stranger = view->stranger;
+        event->stranger = view->unmanaged;
         event->replica = view->replica;
     }
     return true;

@@ -30,12 +30,12 @@ struct kmr_member {
     uint32_t nodeid;         /* 0: free */
     char name[KMR_NODE_MAX]; /* "": not heard yet */
     uint64_t boot;
-    uint16_t latest; /* version of the messages that it knows */
-    bool present;    /* its kemarid is in the group ... */
-    bool heard;      /* ... and has told all that it knows */
-    bool mute;       /* ... or says nothing for long: not waited for */
-    bool up;         /* it is in corosync's membership */
-    enum kmr_reachability beats;
+    uint16_t latest;   /* version of the messages that it knows */
+    bool present;      /* its kemarid is in the group ... */
+    bool reported;     /* ... and has told all that it knows */
+    bool unresponsive; /* ... or says nothing for long: not waited for */
+    bool up;           /* it is in corosync's membership */
+    enum kmr_reachability reachability;
     uint64_t joined_ms;
     uint64_t left_wall_us; /* when it left; 0: we did not see it leave */
     uint64_t fenced_ms;    /* confirmed while it was still there; 0: not */
@@ -60,7 +60,7 @@ struct kmr_group {
     uint32_t up[KMR_GROUP_MAX]; /* corosync's membership */
     unsigned up_count;
     struct kmr_member members[KMR_GROUP_MAX];
-    struct kmr_fencing_op begun[KMR_GROUP_MAX];
+    struct kmr_fencing_op fencings[KMR_GROUP_MAX];
 };
 
 enum kmr_change_type {

@@ -28,20 +28,20 @@ static bool acts(const struct kmr_pair *pair)
            pair->phase == KMR_PHASE_SYNCING ||
            pair->phase == KMR_PHASE_PROTECTED ||
            (pair->phase == KMR_PHASE_SHUTTING_DOWN &&
-            pair->trouble.run == KMR_RUN_IO_ERROR);
+            pair->fault.run == KMR_RUN_IO_ERROR);
 }
 
 /* An I/O error may mean that the standby has reserved the disks. It would go on
  * with a guest that has seen the error. */
 static bool may_report(const struct kmr_pair *pair)
 {
-    return !pair->agreed.record.reserved ||
-           pair->agreed.record.mode != KMR_MODE_PAIRED;
+    return !pair->consensus.record.reserved ||
+           pair->consensus.record.mode != KMR_MODE_PAIRED;
 }
 
 static enum kmr_recovery remedy(const struct kmr_pair *pair)
 {
-    switch (pair->trouble.run) {
+    switch (pair->fault.run) {
     case KMR_RUN_PANICKED:
         return pair->policy.panic;
     case KMR_RUN_WATCHDOG:
@@ -72,9 +72,9 @@ static uint64_t doubled(uint64_t ms, unsigned times, uint64_t most)
  * error: a disk needs time to recover. */
 static uint64_t wait_ms(const struct kmr_pair *pair)
 {
-    bool disk = pair->trouble.run == KMR_RUN_IO_ERROR;
+    bool disk = pair->fault.run == KMR_RUN_IO_ERROR;
     uint64_t most = disk ? KMR_IO_RETRY_MAX_MS : KMR_BACKOFF_MAX_MS;
-    unsigned tries = pair->trouble.tries;
+    unsigned tries = pair->fault.tries;
 
     if (tries == 0) {
         if (!disk) {
@@ -96,14 +96,13 @@ void kmr_guest_fault_adopted(struct kmr_step *step)
     struct kmr_pair *pair = step->pair;
     bool report = pair->policy.io_error == KMR_RECOVERY_REPORT;
 
-    pair->trouble.report_ms =
-        step->event->now_ms + (report ? KMR_REPORT_MS : 0);
+    pair->fault.report_ms = step->event->now_ms + (report ? KMR_REPORT_MS : 0);
 }
 
 void kmr_guest_fault_reset(struct kmr_pair *pair)
 {
-    memset(&pair->trouble, 0, sizeof(pair->trouble));
-    pair->trouble_text[0] = '\0';
+    memset(&pair->fault, 0, sizeof(pair->fault));
+    pair->fault_text[0] = '\0';
 }
 
 static void describe(struct kmr_pair *pair, const char *reason)
@@ -115,11 +114,11 @@ static void describe(struct kmr_pair *pair, const char *reason)
         [KMR_RUN_INTERNAL_ERROR] = "QEMU stopped with an internal error",
     };
 
-    kmr_text_set(pair->trouble_text, sizeof(pair->trouble_text),
-                 what[pair->trouble.run]);
+    kmr_text_set(pair->fault_text, sizeof(pair->fault_text),
+                 what[pair->fault.run]);
     if (reason[0] != '\0') {
-        kmr_text_add(pair->trouble_text, sizeof(pair->trouble_text), " on ");
-        kmr_text_add(pair->trouble_text, sizeof(pair->trouble_text), reason);
+        kmr_text_add(pair->fault_text, sizeof(pair->fault_text), " on ");
+        kmr_text_add(pair->fault_text, sizeof(pair->fault_text), reason);
     }
 }
 
@@ -127,7 +126,7 @@ static void describe(struct kmr_pair *pair, const char *reason)
 void kmr_guest_fault_on_run_state(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
-    struct kmr_guest_fault *trouble = &pair->trouble;
+    struct kmr_guest_fault *trouble = &pair->fault;
     const struct kmr_event *event = step->event;
     enum kmr_run_state before = trouble->run;
 
@@ -147,11 +146,11 @@ void kmr_guest_fault_on_run_state(struct kmr_step *step)
         }
         trouble->act_ms = event->now_ms + wait_ms(pair);
         describe(pair, event->reason);
-        kmr_step_log(step, pair->trouble_text);
+        kmr_step_log(step, pair->fault_text);
     } else {
         trouble->act_ms = 0;
         trouble->ran_ms = event->run == KMR_RUN_RUNNING ? event->now_ms : 0;
-        pair->trouble_text[0] = '\0';
+        pair->fault_text[0] = '\0';
         if (is_trouble(before)) {
             kmr_step_log(step, event->run == KMR_RUN_RUNNING
                                    ? "the guest runs again"
@@ -170,7 +169,7 @@ static void note(struct kmr_step *step, const char *what)
     struct kmr_pair *pair = step->pair;
     char text[KMR_REASON_MAX];
 
-    kmr_text_set(text, sizeof(text), pair->trouble_text);
+    kmr_text_set(text, sizeof(text), pair->fault_text);
     kmr_text_add(text, sizeof(text), what);
     kmr_step_log(step, text);
 }
@@ -179,7 +178,7 @@ static void note(struct kmr_step *step, const char *what)
 void kmr_guest_fault_on_done(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
-    struct kmr_guest_fault *trouble = &pair->trouble;
+    struct kmr_guest_fault *trouble = &pair->fault;
     const struct kmr_event *event = step->event;
     bool ends = event->order == KMR_COMMAND_RETRY_IO &&
                 trouble->report_ms != 0 && !is_trouble(trouble->run);
@@ -218,14 +217,14 @@ static bool hands_over(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
-    if (pair->phase != KMR_PHASE_PROTECTED || pair->alone ||
+    if (pair->phase != KMR_PHASE_PROTECTED || pair->nonpromotable ||
         pair->claim != KMR_CLAIM_NONE || step->event->now_ms < pair->retry_ms ||
         (pair->io_moved_ms != 0 &&
          step->event->now_ms <
              pair->io_moved_ms + KMR_IO_HANDOVER_INTERVAL_MS)) {
         return false;
     }
-    kmr_owner_hand_over(step, pair->trouble_text);
+    kmr_owner_hand_over(step, pair->fault_text);
     return pair->phase == KMR_PHASE_HANDING_OVER;
 }
 
@@ -234,14 +233,14 @@ static void ask_for_takeover(struct kmr_step *step)
     struct kmr_pair *pair = step->pair;
     struct kmr_effect *effect = kmr_step_effect(step, KMR_EFFECT_TAKEOVER);
 
-    kmr_text_set(effect->reason, sizeof(effect->reason), pair->trouble_text);
-    pair->trouble.act_ms = step->event->now_ms + KMR_TAKEOVER_RETRY_MS;
+    kmr_text_set(effect->reason, sizeof(effect->reason), pair->fault_text);
+    pair->fault.act_ms = step->event->now_ms + KMR_TAKEOVER_RETRY_MS;
 }
 
 static void act(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
-    struct kmr_guest_fault *trouble = &pair->trouble;
+    struct kmr_guest_fault *trouble = &pair->fault;
     enum kmr_recovery what = remedy(pair);
 
     /* Try again then, in case the answer to this order is lost. */
@@ -272,7 +271,7 @@ static void act(struct kmr_step *step)
         order(step, KMR_COMMAND_REPORT_IO);
         break;
     case KMR_RECOVERY_STOP:
-        kmr_owner_stop_vm(step, pair->trouble_text);
+        kmr_owner_stop_vm(step, pair->fault_text);
         break;
     case KMR_RECOVERY_RESTART:
     case KMR_RECOVERY_TAKEOVER: /* no standby can take over */
@@ -285,7 +284,7 @@ static void act(struct kmr_step *step)
 void kmr_guest_fault_reconcile(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
-    struct kmr_guest_fault *trouble = &pair->trouble;
+    struct kmr_guest_fault *trouble = &pair->fault;
     uint64_t now_ms = step->event->now_ms;
 
     if (pair->phase == KMR_PHASE_HANDED_OVER &&
@@ -293,7 +292,7 @@ void kmr_guest_fault_reconcile(struct kmr_step *step)
         pair->io_moved_ms = now_ms;
         trouble->run = KMR_RUN_PAUSED;
     }
-    if (!acts(pair) || pair->order != KMR_COMMAND_NONE) {
+    if (!acts(pair) || pair->command != KMR_COMMAND_NONE) {
         return;
     }
     if (!is_trouble(trouble->run)) {
@@ -314,9 +313,9 @@ void kmr_guest_fault_reconcile(struct kmr_step *step)
 
 uint64_t kmr_guest_fault_deadline(const struct kmr_pair *pair)
 {
-    if (!acts(pair) || pair->order != KMR_COMMAND_NONE) {
+    if (!acts(pair) || pair->command != KMR_COMMAND_NONE) {
         return 0;
     }
-    return is_trouble(pair->trouble.run) ? pair->trouble.act_ms
-                                         : pair->trouble.report_ms;
+    return is_trouble(pair->fault.run) ? pair->fault.act_ms
+                                       : pair->fault.report_ms;
 }

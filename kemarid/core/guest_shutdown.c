@@ -13,8 +13,8 @@
 /* The guest can't react to its power button. */
 static bool is_deaf(const struct kmr_pair *pair)
 {
-    return pair->trouble.run == KMR_RUN_PANICKED ||
-           pair->trouble.run == KMR_RUN_INTERNAL_ERROR;
+    return pair->fault.run == KMR_RUN_PANICKED ||
+           pair->fault.run == KMR_RUN_INTERNAL_ERROR;
 }
 
 /* Another node could take the guest, once the pair is protected. A node that
@@ -36,16 +36,17 @@ void kmr_guest_shutdown_begin(struct kmr_step *step, const char *reason)
 {
     struct kmr_pair *pair = step->pair;
     uint32_t limit_ms = step->event->limit_ms;
-    uint32_t most_ms = pair->limits.shutdown_ms;
+    uint32_t most_ms = pair->timeouts.shutdown_ms;
 
     pair->demoted = false;
-    if (pair->closing) {
+    if (pair->shutting_down) {
         return;
     }
-    pair->closing = true;
-    pair->close_ms = step->event->now_ms +
-                     (limit_ms != 0 && limit_ms < most_ms ? limit_ms : most_ms);
-    kmr_text_set(pair->closing_why, sizeof(pair->closing_why), reason);
+    pair->shutting_down = true;
+    pair->shutdown_deadline_ms =
+        step->event->now_ms +
+        (limit_ms != 0 && limit_ms < most_ms ? limit_ms : most_ms);
+    kmr_text_set(pair->shutdown_reason, sizeof(pair->shutdown_reason), reason);
 }
 
 static void press(struct kmr_step *step)
@@ -62,26 +63,26 @@ bool kmr_guest_shutdown_reconcile(struct kmr_step *step)
         !somebody_could(pair)) {
         kmr_guest_shutdown_begin(step, "stopped by Pacemaker, on all nodes");
     }
-    if (!pair->closing) {
+    if (!pair->shutting_down) {
         return false;
     }
-    if (step->event->now_ms >= pair->close_ms) {
+    if (step->event->now_ms >= pair->shutdown_deadline_ms) {
         kmr_owner_stop_vm(step, "the guest did not power off in time");
         return true;
     }
     if (is_deaf(pair)) {
-        kmr_owner_stop_vm(step, pair->trouble_text);
+        kmr_owner_stop_vm(step, pair->fault_text);
         return true;
     }
     switch (pair->phase) {
     case KMR_PHASE_BOOTING:
-        kmr_owner_stop_vm(step, pair->closing_why); /* it has not begun */
+        kmr_owner_stop_vm(step, pair->shutdown_reason); /* it has not begun */
         return true;
     case KMR_PHASE_HOLDING:
     case KMR_PHASE_PROTECTED:
-        if (!pair->quorate && pair->agreed.record.mode == KMR_MODE_PAIRED) {
+        if (!pair->quorate && pair->consensus.record.mode == KMR_MODE_PAIRED) {
             /* The standby may resume as soon as our QEMU is dead. */
-            kmr_owner_stop_vm(step, pair->closing_why);
+            kmr_owner_stop_vm(step, pair->shutdown_reason);
             return true;
         }
         if (pair->phase == KMR_PHASE_HOLDING) {
@@ -89,9 +90,9 @@ bool kmr_guest_shutdown_reconcile(struct kmr_step *step)
         }
         /* fall through */
     case KMR_PHASE_DEGRADED:
-        if (pair->order == KMR_COMMAND_NONE) {
+        if (pair->command == KMR_COMMAND_NONE) {
             kmr_step_transition(step, KMR_PHASE_SHUTTING_DOWN,
-                                pair->closing_why);
+                                pair->shutdown_reason);
             press(step);
         }
         return true;
@@ -101,7 +102,7 @@ bool kmr_guest_shutdown_reconcile(struct kmr_step *step)
         return true;
     case KMR_PHASE_SHUTTING_DOWN:
         /* A guest that is still booting misses the button. */
-        if (pair->order == KMR_COMMAND_NONE && kmr_step_expired(step)) {
+        if (pair->command == KMR_COMMAND_NONE && kmr_step_expired(step)) {
             press(step);
         }
         break; /* its disks may need attention */

@@ -46,21 +46,21 @@ struct kmr_health_vm *kmr_health_vm(struct kmr_health *health, const char *vm)
 static void set_colour(struct kmr_health *health, enum kmr_color colour,
                        enum kmr_verdict verdict, const char *reason)
 {
-    health->better = KMR_COLOR_NONE;
+    health->pending_color = KMR_COLOR_NONE;
     /* Keep the reason of the worst verdict, not of the latest. */
-    if (colour != health->colour || verdict >= health->verdict) {
+    if (colour != health->color || verdict >= health->verdict) {
         kmr_text_set(health->reason, sizeof(health->reason), reason);
         health->verdict = verdict;
     }
-    health->colour = colour;
+    health->color = colour;
     if (colour == KMR_COLOR_GREEN) {
-        health->leave = false;
+        health->evacuate = false;
         for (unsigned i = 0; i < KMR_HEALTH_VMS_MAX; i++) {
             health->vms[i].move = health->vms[i].takeover = false;
         }
-        if (health->blind) {
+        if (health->no_sources) {
             /* no sources: green is not proven */
-            health->colour = KMR_COLOR_NONE;
+            health->color = KMR_COLOR_NONE;
         }
     }
 }
@@ -68,12 +68,12 @@ static void set_colour(struct kmr_health *health, enum kmr_color colour,
 /* False: kemari-mced was restarted too recently to report a better colour. */
 static bool believed(struct kmr_health *health, enum kmr_color colour)
 {
-    health->better = KMR_COLOR_NONE;
-    if (health->unsure_ms != 0 &&
-        kmr_color_rank(colour) < kmr_color_rank(health->colour)) {
-        health->better = colour;
+    health->pending_color = KMR_COLOR_NONE;
+    if (health->hold_down_ms != 0 &&
+        kmr_color_rank(colour) < kmr_color_rank(health->color)) {
+        health->pending_color = colour;
     }
-    return health->better == KMR_COLOR_NONE;
+    return health->pending_color == KMR_COLOR_NONE;
 }
 
 void kmr_health_hello(struct kmr_health *health, enum kmr_color colour,
@@ -82,33 +82,34 @@ void kmr_health_hello(struct kmr_health *health, enum kmr_color colour,
     if (new_run) {
         health->last_id = 0;
     }
-    if (new_run && health->heard && health->colour != KMR_COLOR_GREEN &&
-        health->colour != KMR_COLOR_NONE) {
-        health->unsure_ms = now_ms + KMR_HEALTH_HOLD_DOWN_MS;
+    if (new_run && health->seen && health->color != KMR_COLOR_GREEN &&
+        health->color != KMR_COLOR_NONE) {
+        health->hold_down_ms = now_ms + KMR_HEALTH_HOLD_DOWN_MS;
     }
-    health->there = true;
-    health->blind = colour == KMR_COLOR_NONE;
+    health->connected = true;
+    health->no_sources = colour == KMR_COLOR_NONE;
     if (colour == KMR_COLOR_NONE) {
         /* it has no source that could tell: not a green */
-        health->better = KMR_COLOR_NONE;
-        if (!health->heard || health->colour == KMR_COLOR_GREEN) {
+        health->pending_color = KMR_COLOR_NONE;
+        if (!health->seen || health->color == KMR_COLOR_GREEN) {
             set_colour(health, colour, KMR_VERDICT_NOTE,
                        "kemari-mced has no sources");
         }
-    } else if (!health->heard || health->colour == KMR_COLOR_NONE) {
+    } else if (!health->seen || health->color == KMR_COLOR_NONE) {
         set_colour(health, colour, KMR_VERDICT_NOTE,
                    why[0] ? why : "as kemari-mced found it");
-    } else if (believed(health, colour) && colour != health->colour) {
+    } else if (believed(health, colour) && colour != health->color) {
         set_colour(health, colour, KMR_VERDICT_NOTE,
                    why[0] ? why : "kemari-mced said so");
     }
-    health->heard = true;
+    health->seen = true;
 }
 
 void kmr_health_disconnected(struct kmr_health *health)
 {
-    health->there = false;
-    health->better = KMR_COLOR_NONE; /* not unsure_ms: it may come again */
+    health->connected = false;
+    health->pending_color =
+        KMR_COLOR_NONE; /* not unsure_ms: it may come again */
 }
 
 void kmr_health_request_move(struct kmr_health *health, const char *vm,
@@ -125,7 +126,7 @@ void kmr_health_request_move(struct kmr_health *health, const char *vm,
     entry->failures = 0;
     entry->retry_ms = 0;
     entry->stay = KMR_STAY_NONE; /* report again why the guest stays */
-    kmr_text_set(entry->why, sizeof(entry->why), reason);
+    kmr_text_set(entry->reason, sizeof(entry->reason), reason);
 }
 
 bool kmr_health_report(struct kmr_health *health,
@@ -139,13 +140,13 @@ bool kmr_health_report(struct kmr_health *health,
     if (report->id != 0) {
         health->last_id = report->id;
     }
-    health->heard = true;
-    if (believed(health, report->colour)) {
-        set_colour(health, report->colour, verdict, report->reason);
+    health->seen = true;
+    if (believed(health, report->color)) {
+        set_colour(health, report->color, verdict, report->reason);
     }
     if (verdict == KMR_VERDICT_MOVE_NODE ||
         (verdict == KMR_VERDICT_MOVE_PAIR && report->node)) {
-        health->leave = true;
+        health->evacuate = true;
     } else {
         for (unsigned i = 0; i < report->vm_count; i++) {
             kmr_health_request_move(health, report->vms[i], verdict,
@@ -222,7 +223,7 @@ static struct kmr_health_decision *decide(struct kmr_health_out *out,
     struct kmr_health_decision *decision = &out->list[out->count++];
 
     memset(decision, 0, sizeof(*decision));
-    decision->act = act;
+    decision->action = act;
     kmr_text_set(decision->vm, sizeof(decision->vm), vm);
     kmr_text_set(decision->reason, sizeof(decision->reason), reason);
     return decision;
@@ -246,7 +247,7 @@ static void stays(struct kmr_health_vm *entry,
         kmr_text_add(decision->reason, sizeof(decision->reason), pair->standby);
         kmr_text_add(decision->reason, sizeof(decision->reason), " is ");
         kmr_text_add(decision->reason, sizeof(decision->reason),
-                     kmr_color_text(pair->standby_colour));
+                     kmr_color_text(pair->standby_color));
         kmr_text_add(decision->reason, sizeof(decision->reason), ")");
     }
 }
@@ -257,13 +258,13 @@ static void settle(struct kmr_health_vm *entry,
                    struct kmr_health_out *out)
 {
     uint64_t ms = KMR_HEALTH_RETRY_MIN_MS;
-    bool takeover = entry->order == KMR_VERDICT_TAKEOVER;
+    bool takeover = entry->command == KMR_VERDICT_TAKEOVER;
 
-    if (entry->order == KMR_VERDICT_NOTE) {
+    if (entry->command == KMR_VERDICT_NOTE) {
         return;
     }
     if (!pair->owns) {
-        entry->order = KMR_VERDICT_NOTE;
+        entry->command = KMR_VERDICT_NOTE;
         entry->failures = 0;
         if (pair->owner[0] != '\0') {
             decide(out, KMR_HEALTH_ACTION_MOVED, entry->vm, pair->owner);
@@ -271,14 +272,14 @@ static void settle(struct kmr_health_vm *entry,
         return;
     }
     if (pair->busy) {
-        entry->ordered_ms = now_ms; /* the timeout begins after the handover */
+        entry->issued_ms = now_ms; /* the timeout begins after the handover */
         return;
     }
-    if (now_ms < entry->ordered_ms + (takeover ? KMR_HEALTH_TAKEOVER_MS
-                                               : KMR_HEALTH_HANDOVER_MS)) {
+    if (now_ms < entry->issued_ms + (takeover ? KMR_HEALTH_TAKEOVER_MS
+                                              : KMR_HEALTH_HANDOVER_MS)) {
         return;
     }
-    entry->order = KMR_VERDICT_NOTE;
+    entry->command = KMR_VERDICT_NOTE;
     entry->takeover = false; /* by now the last commit has the damage, too */
     for (unsigned i = 0; i < entry->failures && ms < KMR_HEALTH_RETRY_MAX_MS;
          i++) {
@@ -295,13 +296,13 @@ static void settle(struct kmr_health_vm *entry,
 static unsigned rank_here(const struct kmr_health *health,
                           const struct kmr_health_vm *entry)
 {
-    unsigned rank = kmr_color_rank(health->colour);
+    unsigned rank = kmr_color_rank(health->color);
     unsigned least = kmr_color_rank(KMR_COLOR_YELLOW);
 
     if (entry->takeover) {
         return RANK_DAMAGED;
     }
-    if (!entry->move && !health->leave && health->colour != KMR_COLOR_RED) {
+    if (!entry->move && !health->evacuate && health->color != KMR_COLOR_RED) {
         return 0;
     }
     return rank > least ? rank : least;
@@ -317,7 +318,7 @@ static enum kmr_stay why_stay(const struct kmr_health *health,
     if (rank == 0) {
         return KMR_STAY_NONE;
     }
-    if (pair->alone) {
+    if (pair->nonpromotable) {
         return KMR_STAY_NONPROMOTABLE;
     }
     if (!pair->ready || pair->standby[0] == '\0') {
@@ -326,10 +327,10 @@ static enum kmr_stay why_stay(const struct kmr_health *health,
     if (pair->no_network && !entry->takeover) {
         return KMR_STAY_NETWORK;
     }
-    if (kmr_color_rank(pair->standby_colour) >= rank) {
+    if (kmr_color_rank(pair->standby_color) >= rank) {
         return KMR_STAY_NOT_BETTER;
     }
-    if (!entry->takeover && pair->standby_colour != KMR_COLOR_GREEN &&
+    if (!entry->takeover && pair->standby_color != KMR_COLOR_GREEN &&
         moves(entry, now_ms) != 0 && /* it came within the last hour */
         kmr_text_equal(entry->came_from, pair->standby)) {
         return KMR_STAY_CAME_FROM;
@@ -351,15 +352,15 @@ static void order(struct kmr_health *health, struct kmr_health_vm *entry,
 {
     bool asked = entry->move || entry->takeover;
 
-    entry->order =
+    entry->command =
         entry->takeover ? KMR_VERDICT_TAKEOVER : KMR_VERDICT_MOVE_PAIR;
-    entry->ordered_ms = now_ms;
+    entry->issued_ms = now_ms;
     entry->stay = KMR_STAY_NONE;
     kmr_health_moving(health, entry->vm, health->node, now_ms);
     decide(out,
            entry->takeover ? KMR_HEALTH_ACTION_TAKEOVER
                            : KMR_HEALTH_ACTION_HANDOVER,
-           entry->vm, asked ? entry->why : health->reason);
+           entry->vm, asked ? entry->reason : health->reason);
 }
 
 static unsigned handovers(const struct kmr_health *health)
@@ -367,7 +368,7 @@ static unsigned handovers(const struct kmr_health *health)
     unsigned count = 0;
 
     for (unsigned i = 0; i < KMR_HEALTH_VMS_MAX; i++) {
-        count += health->vms[i].order == KMR_VERDICT_MOVE_PAIR;
+        count += health->vms[i].command == KMR_VERDICT_MOVE_PAIR;
     }
     return count;
 }
@@ -379,7 +380,7 @@ static void consider(struct kmr_health *health, struct kmr_health_vm *entry,
 {
     enum kmr_stay stay;
 
-    if (!pair->owns || pair->busy || entry->order != KMR_VERDICT_NOTE ||
+    if (!pair->owns || pair->busy || entry->command != KMR_VERDICT_NOTE ||
         entry->takeover != takeovers) {
         return;
     }
@@ -403,10 +404,10 @@ bool kmr_health_evaluate(struct kmr_health *health,
                          uint64_t now_ms, struct kmr_health_out *out)
 {
     out->count = 0;
-    if (health->unsure_ms != 0 && now_ms >= health->unsure_ms) {
-        health->unsure_ms = 0;
-        if (health->better != KMR_COLOR_NONE) {
-            set_colour(health, health->better, KMR_VERDICT_NOTE,
+    if (health->hold_down_ms != 0 && now_ms >= health->hold_down_ms) {
+        health->hold_down_ms = 0;
+        if (health->pending_color != KMR_COLOR_NONE) {
+            set_colour(health, health->pending_color, KMR_VERDICT_NOTE,
                        "quiet since kemari-mced was restarted");
         }
     }
@@ -446,16 +447,16 @@ static void earliest(uint64_t *ret_when, uint64_t when)
 
 uint64_t kmr_health_deadline(const struct kmr_health *health)
 {
-    uint64_t when = health->unsure_ms;
+    uint64_t when = health->hold_down_ms;
 
     for (unsigned i = 0; i < KMR_HEALTH_VMS_MAX; i++) {
         const struct kmr_health_vm *entry = &health->vms[i];
 
-        if (entry->order != KMR_VERDICT_NOTE) {
+        if (entry->command != KMR_VERDICT_NOTE) {
             earliest(&when,
-                     entry->ordered_ms + (entry->order == KMR_VERDICT_TAKEOVER
-                                              ? KMR_HEALTH_TAKEOVER_MS
-                                              : KMR_HEALTH_HANDOVER_MS));
+                     entry->issued_ms + (entry->command == KMR_VERDICT_TAKEOVER
+                                             ? KMR_HEALTH_TAKEOVER_MS
+                                             : KMR_HEALTH_HANDOVER_MS));
         } else if (entry->stay == KMR_STAY_FAILED) {
             earliest(&when, entry->retry_ms);
         } else if (entry->stay == KMR_STAY_RATE_LIMIT ||

@@ -32,16 +32,16 @@
 #define KMR_HEALTH_HOLD_DOWN_MS 600000u
 
 /* Why a guest that should go doesn't. */
-#define KMR_STAY_REASONS(X)                                             \
-    X(NONE, "nothing is wrong")                                         \
-    X(ALONE, "it has no standby: where it goes is Pacemaker's to say")  \
-    X(UNPROTECTED, "it has no synchronised standby now")                \
-    X(NETWORK, "it would lose its network on its standby's node")       \
-    X(NOT_BETTER, "its standby's node is no better")                    \
-    X(CAME_FROM, "it came from its standby's node, which is not green") \
-    X(RATE, "it was moved too often in the last hour")                  \
-    X(FAILED, "it could not be moved")                                  \
-    X(TURN, "others go first")
+#define KMR_STAY_REASONS(X)                                                    \
+    X(NONE, "nothing is wrong")                                                \
+    X(NONPROMOTABLE, "it has no standby: where it goes is Pacemaker's to say") \
+    X(UNPROTECTED, "it has no synchronised standby now")                       \
+    X(NETWORK, "it would lose its network on its standby's node")              \
+    X(NOT_BETTER, "its standby's node is no better")                           \
+    X(CAME_FROM, "it came from its standby's node, which is not green")        \
+    X(RATE_LIMIT, "it was moved too often in the last hour")                   \
+    X(FAILED, "it could not be moved")                                         \
+    X(QUEUED, "others go first")
 
 enum kmr_stay {
 #define X(name, text) KMR_STAY_##name,
@@ -69,10 +69,10 @@ struct kmr_health_vm {
     char vm[KMR_VM_MAX]; /* "": free */
     /* what reports want of it, beside the node's colour */
     bool move, takeover;
-    char why[KMR_REASON_MAX];
+    char reason[KMR_REASON_MAX];
     /* an order that is under way */
-    enum kmr_verdict order; /* MOVE_PAIR: handover, TAKEOVER; NOTE: none */
-    uint64_t ordered_ms;
+    enum kmr_verdict command; /* MOVE_PAIR: handover, TAKEOVER; NOTE: none */
+    uint64_t issued_ms;
     unsigned failures; /* in a row */
     uint64_t retry_ms;
     enum kmr_stay stay; /* as said last */
@@ -88,23 +88,24 @@ struct kmr_health_vm {
 struct kmr_health {
     char node[KMR_NODE_MAX];
     struct kmr_move_limits limits;
-    enum kmr_color colour;
+    enum kmr_color color;
     char reason[KMR_REASON_MAX]; /* of the colour */
     enum kmr_verdict verdict;    /* the verdict that came with `reason` */
-    bool leave;                  /* every guest has to go, a report said */
-    bool heard, there;           /* a kemari-mced was heard; is connected now */
-    bool blind;                  /* kemari-mced has no sources: never green */
+    bool evacuate;               /* every guest has to go, a report said */
+    bool seen, connected;        /* a kemari-mced was heard; is connected now */
+    bool no_sources;             /* kemari-mced has no sources: never green */
     uint64_t last_id;            /* id of kemari-mced's last report */
     /* kemari-mced was restarted while the node was yellow or red. We believe no
      * better colour before this time; 0: no wait. */
-    uint64_t unsure_ms;
-    enum kmr_color better; /* what is believed then; NONE: nothing waits */
+    uint64_t hold_down_ms;
+    enum kmr_color
+        pending_color; /* what is believed then; NONE: nothing waits */
     struct kmr_health_vm vms[KMR_HEALTH_VMS_MAX];
 };
 
 struct kmr_health_report {
     enum kmr_verdict verdict;
-    enum kmr_color colour;
+    enum kmr_color color;
     uint64_t id; /* 0: none, never a duplicate */
     const char *reason;
     bool node; /* it is about the node, not about what `vms` use */
@@ -117,12 +118,12 @@ struct kmr_health_pair {
     const char *vm;
     const char *owner;   /* node, by the record; "": it runs nowhere */
     const char *standby; /* node; "": none */
-    enum kmr_color standby_colour;
-    bool owns;       /* its guest runs here */
-    bool alone;      /* has no standby by its nature */
-    bool ready;      /* protected */
-    bool busy;       /* is being handed over */
-    bool no_network; /* the standby's node lacks the guest's network */
+    enum kmr_color standby_color;
+    bool owns;          /* its guest runs here */
+    bool nonpromotable; /* has no standby by its nature */
+    bool ready;         /* protected */
+    bool busy;          /* is being handed over */
+    bool no_network;    /* the standby's node lacks the guest's network */
 };
 
 #define KMR_HEALTH_ACTIONS(X)                                    \
@@ -139,7 +140,7 @@ enum kmr_health_action {
 const char *kmr_health_action_text(enum kmr_health_action act);
 
 struct kmr_health_decision {
-    enum kmr_health_action act;
+    enum kmr_health_action action;
     enum kmr_stay stay;
     char vm[KMR_VM_MAX];
     char reason[KMR_REASON_MAX];

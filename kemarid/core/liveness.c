@@ -43,10 +43,10 @@ void kmr_liveness_on_fenced(struct kmr_step *step)
         return;
     }
     if (peer) {
-        peer->dead_boot = peer->boot;
+        peer->fenced_boot = peer->boot;
     }
-    kmr_consensus_fenced(&pair->agreed, event->node);
-    for (unsigned i = 0; (inst = named(&pair->agreed.record, i)); i++) {
+    kmr_consensus_fenced(&pair->consensus, event->node);
+    for (unsigned i = 0; (inst = named(&pair->consensus.record, i)); i++) {
         /* The fencing counts only for the boot that we heard last. */
         if (alive_on(inst, event->node) &&
             (!peer || peer->boot == 0 || inst->boot == peer->boot)) {
@@ -56,7 +56,7 @@ void kmr_liveness_on_fenced(struct kmr_step *step)
     if (pair->claim != KMR_CLAIM_NONE) {
         /* The claim may not need that voter any more. */
         kmr_claim_propose(step, pair->claim);
-        kmr_consensus_retry_now(&pair->agreed, event->now_ms);
+        kmr_consensus_retry_now(&pair->consensus, event->now_ms);
     }
 }
 
@@ -69,7 +69,8 @@ static void check_boots(struct kmr_step *step)
     if (!event->present || event->boot == 0) {
         return;
     }
-    for (unsigned i = 0; (inst = named(&step->pair->agreed.record, i)); i++) {
+    for (unsigned i = 0; (inst = named(&step->pair->consensus.record, i));
+         i++) {
         if (alive_on(inst, event->node) && inst->boot != event->boot) {
             announce(step, inst->id, "its node has booted again");
         }
@@ -101,16 +102,16 @@ void kmr_liveness_on_peer(struct kmr_step *step)
     peer->was_started = event->present ? event->started : peer->was_started;
     peer->idle = event->idle;
     peer->has_qemu = event->has_qemu;
-    peer->looked = event->looked;
-    peer->beats = event->beats;
-    if (event->stranger && !peer->stranger) {
+    peer->reported = event->looked;
+    peer->reachability = event->beats;
+    if (event->stranger && !peer->unmanaged) {
         char text[KMR_REASON_MAX] = "a domain of this name runs on ";
 
         kmr_text_add(text, sizeof(text), event->node);
         kmr_text_add(text, sizeof(text), ", and Kemari did not start it");
         kmr_step_log(step, text);
     }
-    peer->stranger = event->stranger;
+    peer->unmanaged = event->stranger;
     check_boots(step);
 }
 
@@ -120,9 +121,9 @@ void kmr_liveness_on_health(struct kmr_step *step)
     struct kmr_peer *peer = kmr_step_peer(step, event->node);
 
     if (peer) {
-        peer->colour = event->colour;
+        peer->color = event->colour;
     } else if (kmr_text_equal(event->node, step->pair->node)) {
-        step->pair->colour = event->colour;
+        step->pair->color = event->colour;
     }
 }
 
@@ -135,7 +136,7 @@ void kmr_liveness_on_dead(struct kmr_step *step)
         pair->announced[0] = '\0';
         pair->announce_ms = 0;
     }
-    if (kmr_record_set_dead(&pair->agreed.record, id)) {
+    if (kmr_record_set_dead(&pair->consensus.record, id)) {
         kmr_step_effect(step, KMR_EFFECT_PERSIST);
     }
     if (pair->peer[0] != '\0' && kmr_text_equal(pair->peer, id) &&
@@ -147,7 +148,7 @@ void kmr_liveness_on_dead(struct kmr_step *step)
 
 void kmr_liveness_on_frozen(struct kmr_step *step)
 {
-    if (kmr_record_set_frozen(&step->pair->agreed.record, step->event->id,
+    if (kmr_record_set_frozen(&step->pair->consensus.record, step->event->id,
                               step->event->generation)) {
         kmr_step_effect(step, KMR_EFFECT_PERSIST);
     }
@@ -169,7 +170,7 @@ static const char *is_gone(const struct kmr_pair *pair,
                    : "no such process on its node";
     }
     /* The record may have named the instance only after the fencing. */
-    return peer && peer->dead_boot != 0 && inst->boot == peer->dead_boot
+    return peer && peer->fenced_boot != 0 && inst->boot == peer->fenced_boot
                ? "its node was fenced"
                : NULL;
 }
@@ -194,7 +195,7 @@ void kmr_liveness_announce_deaths(struct kmr_step *step)
     const struct kmr_inst *inst;
     bool recorded = false;
 
-    for (unsigned i = 0; (inst = named(&pair->agreed.record, i)); i++) {
+    for (unsigned i = 0; (inst = named(&pair->consensus.record, i)); i++) {
         announce_gone(step, inst);
         recorded |= kmr_inst_is(inst, pair->announced) && !inst->dead;
     }

@@ -62,11 +62,11 @@ void kmr_message_status(const struct kmr_pair *pair, const char *voter,
     }
     kmr_text_set(ret_status->reason, sizeof(ret_status->reason),
                  kmr_pair_reason(pair));
-    ret_status->record = pair->agreed.record;
+    ret_status->record = pair->consensus.record;
     if (!pair->leaving) {
         kmr_text_set(ret_status->voter, sizeof(ret_status->voter), voter);
     }
-    ret_status->stranger = pair->stranger;
+    ret_status->unmanaged = pair->unmanaged;
     ret_status->replica = pair->disks.replica;
 }
 

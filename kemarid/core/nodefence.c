@@ -275,7 +275,7 @@ static unsigned on_barred(struct kmr_fenced *fenced,
     if (fenced->phase != KMR_FENCED_INHIBITING) {
         return 0;
     }
-    if (event->flag) {
+    if (event->ok) {
         return end_all(fenced, event->now_ms);
     }
     /* Nothing is killed, and Pacemaker tries its next level. */

@@ -61,11 +61,11 @@ bool kmr_fence_action_parse(const char *text,
 /* ---- the asker's end: one per request ---- */
 
 #define KMR_FENCER_PHASES(X)                                             \
-    X(ASKED, "asked")         /* waits for DONE */                       \
+    X(REQUESTED, "asked")     /* waits for DONE */                       \
     X(CONFIRMED, "confirmed") /* waits until it leaves the membership */ \
     X(SETTLING, "settling")   /* left; waits for the watchdog's limit */ \
     X(RETURNED, "returned")   /* a member again: is it another boot? */  \
-    X(GONE, "gone")           /* verified */                             \
+    X(VERIFIED, "gone")       /* verified */                             \
     X(FAILED, "failed")       /* `reason` */
 enum kmr_fencer_phase {
 #define X(name, text) KMR_FENCER_##name,
@@ -77,10 +77,10 @@ const char *kmr_fencer_phase_text(enum kmr_fencer_phase phase);
 
 #define KMR_FENCER_EVENTS(X)                                               \
     X(MESSAGE, "message") /* from the node: `step`, `id`, ... */           \
-    X(HEARD, "heard")     /* anything from the node's kemarid: `boot` */   \
+    X(SEEN, "heard")      /* anything from the node's kemarid: `boot` */   \
     X(QUIT, "quit")       /* its kemarid left the group */                 \
     X(LEFT, "left")       /* it left the membership; `present`: is back */ \
-    X(BACK, "back")       /* it joined the membership */                   \
+    X(REJOINED, "back")   /* it joined the membership */                   \
     X(LOST, "lost")       /* we lost corosync */                           \
     X(TICK, "tick")
 enum kmr_fencer_event_type {
@@ -123,9 +123,9 @@ bool kmr_fencer_is_finished(const struct kmr_fencer *fencer);
 /* ---- the end of the node that is fenced: one per kemarid ---- */
 
 #define KMR_FENCED_PHASES(X)                                      \
-    X(FREE, "free")                                               \
-    X(BARRING, "barring")     /* the bar is being written down */ \
-    X(ENDING, "ending")       /* QEMUs are being killed */        \
+    X(IDLE, "free")                                               \
+    X(INHIBITING, "barring")  /* the bar is being written down */ \
+    X(KILLING, "ending")      /* QEMUs are being killed */        \
     X(CONFIRMED, "confirmed") /* none is left, DONE was said */   \
     X(DOWN, "down")           /* on its way down */
 enum kmr_fenced_phase {
@@ -136,12 +136,12 @@ enum kmr_fenced_phase {
 };
 const char *kmr_fenced_phase_text(enum kmr_fenced_phase phase);
 
-#define KMR_FENCED_EVENTS(X)                                      \
-    X(REQUEST, "request") /* `id`, `action`, `boot` */            \
-    X(BARRED, "barred")   /* answer to BAR; `flag`: well */       \
-    X(EMPTY, "empty")     /* no QEMU is left */                   \
-    X(GO, "go")           /* `id` */                              \
-    X(RESUME, "resume")   /* a restarted kemarid found the bar */ \
+#define KMR_FENCED_EVENTS(X)                                       \
+    X(REQUEST, "request")  /* `id`, `action`, `boot` */            \
+    X(INHIBITED, "barred") /* answer to BAR; `flag`: well */       \
+    X(ALL_DEAD, "empty")   /* no QEMU is left */                   \
+    X(GO, "go")            /* `id` */                              \
+    X(RESUME, "resume")    /* a restarted kemarid found the bar */ \
     X(TICK, "tick")
 enum kmr_fenced_event_type {
 #define X(name, text) KMR_FENCED_EVENT_##name,
@@ -156,7 +156,7 @@ struct kmr_fenced_event {
     const char *id;
     uint64_t boot;
     enum kmr_fence_action action;
-    bool flag;
+    bool ok;
 };
 
 /* What is to be done, in this order. */

@@ -17,7 +17,7 @@ void kmr_nonpromotable_start(struct kmr_step *step)
     /* Pacemaker counts the failures, and says where to try again. */
     pair->failure[0] = '\0';
     pair->failure_ms = 0;
-    pair->held = KMR_BLOCKER_NONE;
+    pair->logged_blocker = KMR_BLOCKER_NONE;
     kmr_step_effect(step, KMR_EFFECT_PERSIST);
     if (pair->phase == KMR_PHASE_STOPPED) {
         kmr_step_transition(step, KMR_PHASE_IDLE, "started by Pacemaker");
@@ -31,7 +31,7 @@ void kmr_nonpromotable_start(struct kmr_step *step)
 void kmr_nonpromotable_check_start(struct kmr_step *step, enum kmr_blocker gate)
 {
     struct kmr_pair *pair = step->pair;
-    const struct kmr_inst *owner = &pair->agreed.record.owner;
+    const struct kmr_inst *owner = &pair->consensus.record.owner;
     const struct kmr_peer *peer = kmr_pair_peer(pair, owner->node);
 
     if (pair->deadline_ms == 0) {
@@ -79,7 +79,7 @@ void kmr_nonpromotable_migrate_to(struct kmr_step *step)
     if (kmr_text_equal(pair->moving_to, event->node)) {
         return; /* asked twice */
     }
-    if (!pair->alone) {
+    if (!pair->nonpromotable) {
         reason = "it has a standby: use a handover";
     } else if (!kmr_pair_owns(pair) || pair->phase == KMR_PHASE_SHUTTING_DOWN) {
         reason = "it does not run here";
@@ -90,11 +90,12 @@ void kmr_nonpromotable_migrate_to(struct kmr_step *step)
     }
     if (reason) {
         /* Another one that is under way goes on. */
-        kmr_text_set(pair->migration, sizeof(pair->migration), reason);
+        kmr_text_set(pair->migration_error, sizeof(pair->migration_error),
+                     reason);
         return;
     }
     kmr_text_set(pair->moving_to, sizeof(pair->moving_to), event->node);
-    pair->migration[0] = '\0';
+    pair->migration_error[0] = '\0';
 }
 
 void kmr_nonpromotable_invite_target(struct kmr_step *step)
@@ -108,7 +109,7 @@ void kmr_nonpromotable_invite_target(struct kmr_step *step)
     if (!peer || !peer->present) {
         kmr_owner_migration_failed(step, "the target left the group");
     } else if (pair->quorate && pair->synced && pair->claim == KMR_CLAIM_NONE &&
-               pair->order == KMR_COMMAND_NONE) {
+               pair->command == KMR_COMMAND_NONE) {
         kmr_owner_invite(step, peer);
     }
 }
@@ -117,7 +118,7 @@ bool kmr_nonpromotable_reconcile_standby(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
-    if (!pair->alone) {
+    if (!pair->nonpromotable) {
         return false;
     }
     if (pair->phase != KMR_PHASE_PROTECTED) {
@@ -128,7 +129,8 @@ bool kmr_nonpromotable_reconcile_standby(struct kmr_step *step)
         return false;
     }
     if (pair->moving_to[0] != '\0') {
-        if (pair->claim == KMR_CLAIM_NONE && pair->order == KMR_COMMAND_NONE) {
+        if (pair->claim == KMR_CLAIM_NONE &&
+            pair->command == KMR_COMMAND_NONE) {
             kmr_owner_hand_over(step, "migrated by Pacemaker");
             if (pair->phase == KMR_PHASE_PROTECTED) {
                 kmr_owner_migration_failed(step, "it can't be handed over");
@@ -149,7 +151,7 @@ void kmr_nonpromotable_migrate_from(struct kmr_step *step)
     if (!kmr_phase_has_qemu(pair->phase)) {
         return; /* kmr_ocf_migrate_from() reports the failure */
     }
-    pair->alone = true;
+    pair->nonpromotable = true;
     pair->want = KMR_WANT_PROMOTED;
     kmr_step_effect(step, KMR_EFFECT_PERSIST);
 }

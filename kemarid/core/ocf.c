@@ -32,7 +32,7 @@ static bool runs(const struct kmr_pair *pair)
 
 int kmr_ocf_start(const struct kmr_pair *pair, char *ret_reason)
 {
-    if (pair->alone && pair->want != KMR_WANT_STOPPED) {
+    if (pair->nonpromotable && pair->want != KMR_WANT_STOPPED) {
         return kmr_ocf_promote(pair, ret_reason);
     }
     if (pair->want == KMR_WANT_STOPPED) {
@@ -40,7 +40,7 @@ int kmr_ocf_start(const struct kmr_pair *pair, char *ret_reason)
         return KMR_OCF_PENDING;
     }
     /* Pacemaker chooses whom to promote when all have started. */
-    if (pair->disks.own &&
+    if (pair->disks.replicated &&
         pair->disks.replica.images == KMR_IMAGES_UNINSPECTED) {
         say(ret_reason,
             "not started: ", kmr_blocker_text(KMR_BLOCKER_UNINSPECTED));
@@ -72,7 +72,8 @@ int kmr_ocf_promote(const struct kmr_pair *pair, char *ret_reason)
         return KMR_OCF_ERR_GENERIC;
     }
     say(ret_reason,
-        pair->alone ? "not started yet: " : "not promoted yet: ", pair->reason);
+        pair->nonpromotable ? "not started yet: " : "not promoted yet: ",
+        pair->reason);
     return KMR_OCF_PENDING;
 }
 
@@ -89,13 +90,14 @@ int kmr_ocf_promote_timed_out(const struct kmr_pair *pair)
                  (pair->phase == KMR_PHASE_TAKING_OVER &&
                   pair->engine == KMR_ENGINE_TAKING_OVER);
 
-    return waits && !pair->alone ? KMR_OCF_SUCCESS : KMR_OCF_ERR_GENERIC;
+    return waits && !pair->nonpromotable ? KMR_OCF_SUCCESS
+                                         : KMR_OCF_ERR_GENERIC;
 }
 
 int kmr_ocf_migrate_to(const struct kmr_pair *pair, const char *instance,
                        const char *target, char *ret_reason)
 {
-    const struct kmr_record *record = &pair->agreed.record;
+    const struct kmr_record *record = &pair->consensus.record;
 
     if (pair->phase == KMR_PHASE_ADOPTING) {
         /* The record that a kemarid starts with may be an old one. */
@@ -112,7 +114,7 @@ int kmr_ocf_migrate_to(const struct kmr_pair *pair, const char *instance,
         return KMR_OCF_ERR_GENERIC;
     }
     if (pair->moving_to[0] == '\0') {
-        say(ret_reason, "not migrated: ", pair->migration);
+        say(ret_reason, "not migrated: ", pair->migration_error);
         return KMR_OCF_ERR_GENERIC;
     }
     say(ret_reason, "not migrated yet: ", pair->reason);
@@ -135,7 +137,7 @@ int kmr_ocf_demote(const struct kmr_pair *pair, char *ret_reason)
 {
     if (!kmr_phase_is_owner(pair->phase) &&
         (pair->phase != KMR_PHASE_KILLING ||
-         !kmr_inst_is(&pair->agreed.record.owner, pair->instance)) &&
+         !kmr_inst_is(&pair->consensus.record.owner, pair->instance)) &&
         pair->phase != KMR_PHASE_ADOPTING) {
         return KMR_OCF_SUCCESS;
     }
@@ -177,8 +179,8 @@ static int as_unpromoted(const struct kmr_pair *pair, char *ret_reason)
 static int monitor_alone(const struct kmr_pair *pair, char *ret_reason)
 {
     bool owner = kmr_phase_is_owner(pair->phase) &&
-                 kmr_inst_is(&pair->agreed.record.owner, pair->instance) &&
-                 !pair->agreed.record.owner.dead;
+                 kmr_inst_is(&pair->consensus.record.owner, pair->instance) &&
+                 !pair->consensus.record.owner.dead;
 
     say(ret_reason, "", pair->reason);
     return owner || (pair->phase == KMR_PHASE_ADOPTING &&
@@ -196,7 +198,7 @@ static int monitor_alone(const struct kmr_pair *pair, char *ret_reason)
 int kmr_ocf_monitor(const struct kmr_pair *pair, bool probe, char *ret_reason)
 {
     bool owns = kmr_pair_owns(pair);
-    const struct kmr_record *record = &pair->agreed.record;
+    const struct kmr_record *record = &pair->consensus.record;
     bool runs_elsewhere =
         (record->mode == KMR_MODE_DEGRADED ||
          record->mode == KMR_MODE_PAIRED) &&
@@ -207,7 +209,7 @@ int kmr_ocf_monitor(const struct kmr_pair *pair, bool probe, char *ret_reason)
         say(ret_reason, "not started", "");
         return KMR_OCF_NOT_RUNNING;
     }
-    if (pair->alone) {
+    if (pair->nonpromotable) {
         return monitor_alone(pair, ret_reason);
     }
     if (pair->phase == KMR_PHASE_ADOPTING) {
@@ -320,7 +322,7 @@ enum kmr_state kmr_state_of_pair(const struct kmr_pair *pair)
     enum kmr_state state = kmr_state_of_standby(pair->phase);
     bool standbys = false;
 
-    for (unsigned i = 0; i < KMR_PEERS_MAX && !pair->alone; i++) {
+    for (unsigned i = 0; i < KMR_PEERS_MAX && !pair->nonpromotable; i++) {
         standbys |= pair->peers[i].present && pair->peers[i].started;
     }
     if (kmr_phase_is_owner(pair->phase)) {
@@ -329,12 +331,12 @@ enum kmr_state kmr_state_of_pair(const struct kmr_pair *pair)
     if (state != KMR_STATE_FAILED) {
         return state;
     }
-    if (pair->agreed.record.mode == KMR_MODE_NONE ||
-        pair->agreed.record.mode == KMR_MODE_DOWN) {
+    if (pair->consensus.record.mode == KMR_MODE_NONE ||
+        pair->consensus.record.mode == KMR_MODE_DOWN) {
         return KMR_STATE_STOPPED;
     }
-    return pair->agreed.record.owner.dead ? KMR_STATE_FAILED
-                                          : KMR_STATE_UNPROTECTED;
+    return pair->consensus.record.owner.dead ? KMR_STATE_FAILED
+                                             : KMR_STATE_UNPROTECTED;
 }
 
 void kmr_state_explain_no_standby(const char *vm, enum kmr_phase phase,
@@ -361,7 +363,7 @@ int32_t kmr_ocf_promotion_score(const struct kmr_pair *pair)
 {
     bool adopting = pair->phase == KMR_PHASE_ADOPTING;
 
-    if (pair->want == KMR_WANT_STOPPED || pair->alone) {
+    if (pair->want == KMR_WANT_STOPPED || pair->nonpromotable) {
         return KMR_SCORE_NONE;
     }
     /* Until an adopted QEMU answers, the record tells its role. Even a short
@@ -371,8 +373,8 @@ int32_t kmr_ocf_promotion_score(const struct kmr_pair *pair)
     }
     if ((adopting || pair->phase == KMR_PHASE_SYNCHRONIZED ||
          pair->phase == KMR_PHASE_PRIMARY_LOST) &&
-        pair->agreed.record.mode == KMR_MODE_PAIRED &&
-        kmr_inst_is(&pair->agreed.record.standby, pair->instance)) {
+        pair->consensus.record.mode == KMR_MODE_PAIRED &&
+        kmr_inst_is(&pair->consensus.record.standby, pair->instance)) {
         return KMR_SCORE_SYNCHRONIZED;
     }
     if (pair->failure[0] != '\0') {
@@ -381,7 +383,7 @@ int32_t kmr_ocf_promotion_score(const struct kmr_pair *pair)
     if (pair->phase == KMR_PHASE_IDLE && pair->synced &&
         !kmr_pair_unmanaged_node(pair) &&
         kmr_pair_may_boot(pair) == KMR_BLOCKER_NONE) {
-        return kmr_text_equal(pair->agreed.record.owner.node, pair->node)
+        return kmr_text_equal(pair->consensus.record.owner.node, pair->node)
                    ? KMR_SCORE_LAST_OWNER
                    : KMR_SCORE_MEMBER;
     }

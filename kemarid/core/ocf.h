@@ -45,7 +45,7 @@ int kmr_ocf_monitor(const struct kmr_pair *pair, bool probe, char *ret_reason);
 #define KMR_STATES(X)                                                        \
     X(PROTECTED, "protected")                                                \
     X(SYNCING, "syncing")                                                    \
-    X(SOLO, "solo")               /* lost its standby, or looks for one */   \
+    X(DEGRADED, "degraded")       /* lost its standby, or looks for one */   \
     X(HOLDING, "holding")         /* waits for a decision; output is held */ \
     X(UNPROTECTED, "unprotected") /* a standby is not even started */        \
     X(STOPPED, "stopped")                                                    \

@@ -36,7 +36,7 @@ void kmr_owner_migration_failed(struct kmr_step *step, const char *reason)
     if (pair->moving_to[0] == '\0') {
         return;
     }
-    kmr_text_set(pair->migration, sizeof(pair->migration), reason);
+    kmr_text_set(pair->migration_error, sizeof(pair->migration_error), reason);
     pair->moving_to[0] = '\0';
 }
 
@@ -65,7 +65,7 @@ void kmr_owner_lost_candidate(struct kmr_step *step, const char *reason)
         kmr_text_add(text, sizeof(text), "; there: qemu-img resize");
     }
     kmr_owner_forget_candidate(pair);
-    pair->order = KMR_COMMAND_NONE;
+    pair->command = KMR_COMMAND_NONE;
     pair->engine = KMR_ENGINE_NONE;
     kmr_owner_migration_failed(step, text);
     kmr_step_transition(step, KMR_PHASE_DEGRADED, text);
@@ -116,8 +116,8 @@ bool kmr_owner_standby_unreachable(const struct kmr_pair *pair)
 {
     const struct kmr_peer *standby = kmr_pair_peer(pair, pair->peer_node);
 
-    return standby && (standby->beats == KMR_REACH_LOST ||
-                       standby->beats == KMR_REACH_INDIRECT);
+    return standby && (standby->reachability == KMR_REACH_LOST ||
+                       standby->reachability == KMR_REACH_INDIRECT);
 }
 
 void kmr_owner_hand_over(struct kmr_step *step, const char *reason)
@@ -130,24 +130,25 @@ void kmr_owner_hand_over(struct kmr_step *step, const char *reason)
         return; /* kmr_pair_reason() says why */
     }
     if (held_back || pair->claim != KMR_CLAIM_NONE ||
-        pair->order != KMR_COMMAND_NONE) {
+        pair->command != KMR_COMMAND_NONE) {
         /* FROZEN names a generation: let the claim or order end first. */
         pair->handover_wanted = true;
-        kmr_text_set(pair->handover_why, sizeof(pair->handover_why), reason);
+        kmr_text_set(pair->handover_reason, sizeof(pair->handover_reason),
+                     reason);
         return;
     }
     pair->handover_wanted = false;
-    if (pair->agreed.record.mode != KMR_MODE_PAIRED ||
-        pair->agreed.record.standby.dead) {
+    if (pair->consensus.record.mode != KMR_MODE_PAIRED ||
+        pair->consensus.record.standby.dead) {
         gate = KMR_BLOCKER_NOT_STANDBY;
     }
     if (gate != KMR_BLOCKER_NONE) {
         char text[KMR_REASON_MAX] = "no handover: ";
 
-        if (pair->held == gate) {
+        if (pair->logged_blocker == gate) {
             return; /* said already */
         }
-        pair->held = gate;
+        pair->logged_blocker = gate;
         kmr_text_add(text, sizeof(text),
                      gate == KMR_BLOCKER_NOT_STANDBY ? "no standby is in step"
                                                      : kmr_blocker_text(gate));
@@ -155,7 +156,7 @@ void kmr_owner_hand_over(struct kmr_step *step, const char *reason)
         return;
     }
     kmr_step_transition(step, KMR_PHASE_HANDING_OVER, reason);
-    kmr_step_set_timeout(step, pair->limits.handover_ms);
+    kmr_step_set_timeout(step, pair->timeouts.handover_ms);
     kmr_step_command(step, KMR_COMMAND_HANDOVER,
                      kmr_step_next_generation(step));
 }
@@ -170,9 +171,9 @@ void kmr_owner_invite(struct kmr_step *step, const struct kmr_peer *peer)
     kmr_text_set(pair->peer_node, sizeof(pair->peer_node), peer->node);
     kmr_text_add(text, sizeof(text), peer->node);
     kmr_step_transition(step, KMR_PHASE_INVITING, text);
-    kmr_step_set_timeout(step, pair->limits.ready_ms);
+    kmr_step_set_timeout(step, pair->timeouts.ready_ms);
     effect = kmr_step_effect(step, KMR_EFFECT_INVITE);
-    effect->moving = pair->alone;
+    effect->moving = pair->nonpromotable;
     kmr_text_set(effect->node, sizeof(effect->node), peer->node);
     kmr_text_set(effect->id, sizeof(effect->id), pair->peer);
     kmr_text_set(effect->peer, sizeof(effect->peer), pair->instance);

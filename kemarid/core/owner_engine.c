@@ -206,8 +206,8 @@ static bool is_silent(struct kmr_pair *pair, const struct kmr_event *event)
         pair->stuck_ms = event->now_ms;
     }
     /* The engine counts only while it reads. It may be stuck in sending. */
-    return event->silent_ms >= pair->limits.silent_ms ||
-           event->now_ms >= pair->stuck_ms + pair->limits.silent_ms;
+    return event->silent_ms >= pair->timeouts.silent_ms ||
+           event->now_ms >= pair->stuck_ms + pair->timeouts.silent_ms;
 }
 
 void kmr_owner_on_engine(struct kmr_step *step)
@@ -222,7 +222,7 @@ void kmr_owner_on_engine(struct kmr_step *step)
     switch (event->engine) {
     case KMR_ENGINE_NONE:
         if (pair->phase == KMR_PHASE_SYNCING &&
-            pair->order != KMR_COMMAND_SYNC) {
+            pair->command != KMR_COMMAND_SYNC) {
             kmr_owner_lost_candidate(step, event->reason);
         } else if (pair->phase == KMR_PHASE_TAKING_OVER &&
                    event->role == KMR_ENGINE_ROLE_NONE) {
@@ -293,10 +293,10 @@ void kmr_owner_on_engine(struct kmr_step *step)
         if (pair->phase == KMR_PHASE_HANDING_OVER) {
             kmr_step_transition(step, KMR_PHASE_HANDED_OVER,
                                 "frozen, the standby has all of it");
-            kmr_step_set_timeout(step, pair->limits.handover_ms);
+            kmr_step_set_timeout(step, pair->timeouts.handover_ms);
             effect = kmr_step_effect(step, KMR_EFFECT_FROZEN);
             kmr_text_set(effect->id, sizeof(effect->id), pair->instance);
-            effect->generation = pair->agreed.record.generation;
+            effect->generation = pair->consensus.record.generation;
         }
         break;
     case KMR_ENGINE_RUNNING:
@@ -316,7 +316,7 @@ void kmr_owner_on_engine(struct kmr_step *step)
     case KMR_ENGINE_SYNCHRONIZED:
     case KMR_ENGINE_PRIMARY_LOST:
         if (pair->phase == KMR_PHASE_TAKING_OVER &&
-            pair->order == KMR_COMMAND_NONE && kmr_step_expired(step)) {
+            pair->command == KMR_COMMAND_NONE && kmr_step_expired(step)) {
             kmr_step_command(step, KMR_COMMAND_TAKEOVER,
                              kmr_step_next_generation(step));
         }

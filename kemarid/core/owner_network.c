@@ -22,8 +22,8 @@ bool kmr_owner_network_blocks_handover(const struct kmr_pair *pair)
     /* Pacemaker restarts a guest whose migration fails, and a guest that has
      * stopped for an I/O error serves nobody here either. One that reads an
      * overwritten image would spoil the good replica. */
-    if (pair->alone || pair->disks.damage == KMR_DAMAGE_WRITTEN ||
-        pair->trouble.run == KMR_RUN_IO_ERROR ||
+    if (pair->nonpromotable || pair->disks.damage == KMR_DAMAGE_WRITTEN ||
+        pair->fault.run == KMR_RUN_IO_ERROR ||
         (pair->demoted && pair->network.overruled)) {
         return false;
     }

@@ -34,12 +34,12 @@ static void consider_solo(struct kmr_step *step)
         }
     }
     consider_voters(step);
-    if (pair->alone) {
+    if (pair->nonpromotable) {
         kmr_nonpromotable_invite_target(step);
         return;
     }
     if (pair->retry_ms != 0 || !pair->quorate || !pair->synced ||
-        pair->claim != KMR_CLAIM_NONE || pair->order != KMR_COMMAND_NONE) {
+        pair->claim != KMR_CLAIM_NONE || pair->command != KMR_COMMAND_NONE) {
         return;
     }
     best = kmr_placement_best(pair, now_ms, KMR_COLOR_COUNT);
@@ -79,12 +79,12 @@ static void consider_in_step(struct kmr_step *step)
     if (pair->retry_ms != 0 && step->event->now_ms >= pair->retry_ms) {
         pair->retry_ms = 0;
     }
-    if (kmr_inst_is(&pair->agreed.record.standby, pair->peer)) {
+    if (kmr_inst_is(&pair->consensus.record.standby, pair->peer)) {
         if (pair->engine == KMR_ENGINE_PROTECTED) {
             pair->retry_ms = 0;
             kmr_step_transition(step, KMR_PHASE_PROTECTED,
                                 "the record says paired: output is released");
-        } else if (pair->order == KMR_COMMAND_NONE && pair->retry_ms == 0) {
+        } else if (pair->command == KMR_COMMAND_NONE && pair->retry_ms == 0) {
             kmr_step_command(step, KMR_COMMAND_CONFIRM,
                              kmr_step_next_generation(step));
         }
@@ -115,10 +115,10 @@ static void consider_protected(struct kmr_step *step)
     if (pair->retry_ms != 0 && step->event->now_ms >= pair->retry_ms) {
         pair->retry_ms = 0;
     }
-    if (pair->agreed.record.standby.dead) {
+    if (pair->consensus.record.standby.dead) {
         pair->retry_ms = 0;
         kmr_step_transition(step, KMR_PHASE_HOLDING, "the standby died");
-    } else if (pair->agreed.record.mode != KMR_MODE_PAIRED) {
+    } else if (pair->consensus.record.mode != KMR_MODE_PAIRED) {
         /* A claim of ours, from before a restart, was decided after it. */
         pair->retry_ms = 0;
         kmr_step_transition(step, KMR_PHASE_HOLDING,
@@ -126,7 +126,7 @@ static void consider_protected(struct kmr_step *step)
     } else if (kmr_nonpromotable_reconcile_standby(step)) {
         return;
     } else if (kmr_owner_standby_unreachable(pair)) {
-        if (pair->retry_ms == 0 && pair->order == KMR_COMMAND_NONE) {
+        if (pair->retry_ms == 0 && pair->command == KMR_COMMAND_NONE) {
             pair->retry_ms = step->event->now_ms + KMR_UNREACHABLE_POLL_MS;
             kmr_step_command(step, KMR_COMMAND_QUERY, 0);
         }
@@ -135,7 +135,7 @@ static void consider_protected(struct kmr_step *step)
                 pair->network.move == KMR_NET_MOVE_WANTED) &&
                !kmr_owner_network_blocks_handover(pair) &&
                pair->retry_ms == 0 && pair->claim == KMR_CLAIM_NONE &&
-               pair->order == KMR_COMMAND_NONE) {
+               pair->command == KMR_COMMAND_NONE) {
         char why[KMR_REASON_MAX] = "demoted by Pacemaker";
 
         if (pair->replacing) { /* this standby is wanted now, if it is left */
@@ -143,7 +143,7 @@ static void consider_protected(struct kmr_step *step)
             pair->deadline_ms = 0;
         }
         if (pair->handover_wanted) {
-            kmr_text_set(why, sizeof(why), pair->handover_why);
+            kmr_text_set(why, sizeof(why), pair->handover_reason);
         } else if (!pair->demoted) {
             kmr_text_set(why, sizeof(why), pair->network.reason);
         }
@@ -161,10 +161,10 @@ static void consider_holding(struct kmr_step *step)
     if (pair->retry_ms != 0 && step->event->now_ms >= pair->retry_ms) {
         pair->retry_ms = 0;
     }
-    if (pair->order != KMR_COMMAND_NONE || pair->retry_ms != 0) {
+    if (pair->command != KMR_COMMAND_NONE || pair->retry_ms != 0) {
         return;
     }
-    if (pair->agreed.record.mode == KMR_MODE_DEGRADED && !pair->proposed) {
+    if (pair->consensus.record.mode == KMR_MODE_DEGRADED && !pair->proposed) {
         /* Nobody may take over under such a record: R1 (b). */
         kmr_step_command(step, KMR_COMMAND_RELEASE,
                          kmr_step_next_generation(step));
@@ -182,7 +182,7 @@ static void consider_holding(struct kmr_step *step)
 static void consider_claimed(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
-    const struct kmr_record *record = &pair->agreed.record;
+    const struct kmr_record *record = &pair->consensus.record;
     enum kmr_blocker gate = kmr_record_may_resume(record, pair->instance);
     const char *why = "no earlier owner can write any more";
 
@@ -194,8 +194,8 @@ static void consider_claimed(struct kmr_step *step)
     } else if (gate != KMR_BLOCKER_NONE) {
         kmr_claim_report_blocker(step, KMR_CLAIM_TAKEOVER, gate);
         return;
-    } else if (record->own_disks) {
-        if (pair->order != KMR_COMMAND_NONE) {
+    } else if (record->replicated) {
+        if (pair->command != KMR_COMMAND_NONE) {
             return; /* a question whether the primary is silent */
         }
         why = "it has disks of its own";
@@ -210,10 +210,10 @@ static void consider_handover(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     const struct kmr_peer *peer =
-        kmr_pair_peer(pair, pair->agreed.record.standby.node);
+        kmr_pair_peer(pair, pair->consensus.record.standby.node);
     const char *reason = NULL;
 
-    if (pair->agreed.record.standby.dead) {
+    if (pair->consensus.record.standby.dead) {
         reason = "the standby died in the handover";
     } else if (!peer || !peer->up) {
         reason = "the standby's node died in the handover";
@@ -231,10 +231,10 @@ void kmr_owner_reconcile(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
-    if (!kmr_inst_is(&pair->agreed.record.owner, pair->instance) ||
-        pair->agreed.record.mode == KMR_MODE_DOWN) {
+    if (!kmr_inst_is(&pair->consensus.record.owner, pair->instance) ||
+        pair->consensus.record.mode == KMR_MODE_DOWN) {
         if (pair->phase == KMR_PHASE_HANDED_OVER &&
-            kmr_record_needs_no_fencing(&pair->agreed.record) &&
+            kmr_record_needs_no_fencing(&pair->consensus.record) &&
             step->event->now_ms < pair->since_ms + KMR_SETTLE_MS) {
             /*
              * Our QEMU is frozen. A kill now would cost the new owner CPU. Not
@@ -248,7 +248,7 @@ void kmr_owner_reconcile(struct kmr_step *step)
                                 : "another instance is the owner");
         return;
     }
-    if (pair->agreed.record.owner.dead) {
+    if (pair->consensus.record.owner.dead) {
         /* Whoever said so, others have acted on it. */
         kmr_step_kill(step, "this instance was declared dead");
         return;
@@ -283,7 +283,7 @@ void kmr_owner_reconcile(struct kmr_step *step)
         break;
     case KMR_PHASE_BOOTING:
     case KMR_PHASE_TAKING_OVER:
-        if (kmr_step_expired(step) && pair->order == KMR_COMMAND_NONE) {
+        if (kmr_step_expired(step) && pair->command == KMR_COMMAND_NONE) {
             /* `expired` stays, so that the answer is taken for one. */
             kmr_step_command(step, KMR_COMMAND_QUERY, 0);
         }

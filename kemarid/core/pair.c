@@ -14,22 +14,22 @@ void kmr_pair_init(struct kmr_pair *pair, const char *vm, const char *node,
     kmr_text_set(pair->vm, sizeof(pair->vm), vm);
     kmr_text_set(pair->node, sizeof(pair->node), node);
     pair->boot = boot;
-    pair->limits = kmr_timeouts_default();
+    pair->timeouts = kmr_timeouts_default();
     pair->policy = kmr_guest_policy_default();
-    kmr_consensus_init(&pair->agreed, node);
+    kmr_consensus_init(&pair->consensus, node);
 }
 
 bool kmr_pair_owns(const struct kmr_pair *pair)
 {
     return kmr_phase_is_owner(pair->phase) &&
            pair->phase != KMR_PHASE_HANDED_OVER &&
-           kmr_inst_is(&pair->agreed.record.owner, pair->instance) &&
-           !pair->agreed.record.owner.dead;
+           kmr_inst_is(&pair->consensus.record.owner, pair->instance) &&
+           !pair->consensus.record.owner.dead;
 }
 
 bool kmr_pair_hosts_guest(const struct kmr_pair *pair)
 {
-    const struct kmr_inst *owner = &pair->agreed.record.owner;
+    const struct kmr_inst *owner = &pair->consensus.record.owner;
 
     return (kmr_phase_is_owner(pair->phase) ||
             pair->phase == KMR_PHASE_ADOPTING) &&
@@ -48,11 +48,11 @@ const char *kmr_pair_reason(const struct kmr_pair *pair)
     bool good = pair->phase == KMR_PHASE_PROTECTED ||
                 pair->phase == KMR_PHASE_SYNCHRONIZED;
 
-    if (pair->copy_text[0] != '\0') {
-        return pair->copy_text;
+    if (pair->duplicate_warning[0] != '\0') {
+        return pair->duplicate_warning;
     }
-    if (pair->trouble_text[0] != '\0') {
-        return pair->trouble_text;
+    if (pair->fault_text[0] != '\0') {
+        return pair->fault_text;
     }
     if (pair->disks.damage != KMR_DAMAGE_NONE && kmr_pair_owns(pair)) {
         return pair->disks.problem;
@@ -82,11 +82,11 @@ bool kmr_pair_handover_pending(const struct kmr_pair *pair)
 const char *kmr_pair_unmanaged_node(const struct kmr_pair *pair)
 {
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
-        if (pair->peers[i].present && pair->peers[i].stranger) {
+        if (pair->peers[i].present && pair->peers[i].unmanaged) {
             return pair->peers[i].node;
         }
     }
-    return pair->stranger ? pair->node : NULL;
+    return pair->unmanaged ? pair->node : NULL;
 }
 
 const struct kmr_peer *kmr_pair_peer(const struct kmr_pair *pair,
@@ -112,12 +112,12 @@ bool kmr_pair_is_dormant(const struct kmr_pair *pair)
     return pair->phase == KMR_PHASE_STOPPED && pair->claim == KMR_CLAIM_NONE &&
            pair->disks.request.op == KMR_STORE_NONE &&
            !pair->disks.replica.meta.open &&
-           kmr_record_all_dead(&pair->agreed.record);
+           kmr_record_all_dead(&pair->consensus.record);
 }
 
 bool kmr_pair_has_left(const struct kmr_pair *pair)
 {
-    return !pair->leaving || pair->agreed.record.mode == KMR_MODE_DOWN ||
-           !kmr_record_voter(&pair->agreed.record, pair->node) ||
-           kmr_record_voters(&pair->agreed.record) == 1;
+    return !pair->leaving || pair->consensus.record.mode == KMR_MODE_DOWN ||
+           !kmr_record_voter(&pair->consensus.record, pair->node) ||
+           kmr_record_voters(&pair->consensus.record) == 1;
 }

@@ -57,10 +57,10 @@
     X(IDLE, "IDLE", 0, 0)                           \
     X(ADOPTING, "ADOPTING", 1, 0)                   \
     X(BOOTING, "BOOTING", 1, 1)                     \
-    X(SOLO, "SOLO", 1, 1)                           \
+    X(DEGRADED, "DEGRADED", 1, 1)                   \
     X(INVITING, "INVITING", 1, 1)                   \
     X(SYNCING, "SYNCING", 1, 1)                     \
-    X(IN_STEP, "IN_STEP", 1, 1)                     \
+    X(IN_SYNC, "IN_SYNC", 1, 1)                     \
     X(PROTECTED, "PROTECTED", 1, 1)                 \
     X(HOLDING, "HOLDING", 1, 1)                     \
     X(HANDING_OVER, "HANDING_OVER", 1, 1)           \
@@ -70,7 +70,7 @@
     X(STANDBY_PREPARING, "STANDBY_PREPARING", 1, 0) \
     X(STANDBY_READY, "STANDBY_READY", 1, 0)         \
     X(STANDBY_SYNCING, "STANDBY_SYNCING", 1, 0)     \
-    X(SYNCHRONISED, "SYNCHRONISED", 1, 0)           \
+    X(SYNCHRONIZED, "SYNCHRONIZED", 1, 0)           \
     X(PRIMARY_LOST, "PRIMARY_LOST", 1, 0)           \
     X(CLAIMED, "CLAIMED", 1, 1)                     \
     X(TAKING_OVER, "TAKING_OVER", 1, 1)             \
@@ -108,7 +108,7 @@ const char *kmr_want_text(enum kmr_want want);
     X(NONE, "none")          \
     X(BOOT, "boot")          \
     X(PAIR, "pair")          \
-    X(SOLO, "go solo")       \
+    X(DEGRADED, "go solo")   \
     X(TAKEOVER, "take over") \
     X(DOWN, "down")          \
     X(VOTERS, "change the voters")
@@ -124,13 +124,13 @@ const char *kmr_claim_text(enum kmr_claim claim);
     X(NONE, "none")                 \
     X(PREPARING, "preparing")       \
     X(SYNCING, "syncing")           \
-    X(IN_STEP, "in-step")           \
+    X(IN_SYNC, "in-step")           \
     X(PROTECTED, "protected")       \
     X(HOLDING, "holding")           \
     X(MEMORY_LOST, "memory-lost")   \
     X(HANDING_OVER, "handing-over") \
     X(HANDED_OVER, "handed-over")   \
-    X(SYNCHRONISED, "synchronised") \
+    X(SYNCHRONIZED, "synchronised") \
     X(PRIMARY_LOST, "primary-lost") \
     X(TAKING_OVER, "taking-over")   \
     X(RUNNING, "running")           \
@@ -162,24 +162,24 @@ enum kmr_reachability {
 };
 
 /* Orders to libvirt, the engine and the storage; one under way per pair. */
-#define KMR_COMMANDS(X)                             \
-    X(NONE, "none")                                 \
-    X(CREATE_PRIMARY, "start the domain")           \
-    X(CREATE_STANDBY, "start the standby's domain") \
-    X(PREPARE, "prepare the standby")               \
-    X(SYNC, "start the synchronisation")            \
-    X(CONFIRM, "confirm")                           \
-    X(RELEASE, "release")                           \
-    X(TAKEOVER, "take over")                        \
-    X(HANDOVER, "hand over")                        \
-    X(SHUTDOWN, "shut the guest down")              \
-    X(RETRY, "try the failed requests again")       \
-    X(REPORT, "let the guest have its I/O errors")  \
-    X(RESTART, "restart the guest")                 \
-    X(DUMP, "dump the guest's memory")              \
-    X(QUERY, "ask the engine")                      \
-    X(RESERVE, "reserve the disks")                 \
-    X(CUT_OFF, "cut the old owner off")
+#define KMR_COMMANDS(X)                               \
+    X(NONE, "none")                                   \
+    X(CREATE_PRIMARY, "start the domain")             \
+    X(CREATE_STANDBY, "start the standby's domain")   \
+    X(PREPARE, "prepare the standby")                 \
+    X(SYNC, "start the synchronisation")              \
+    X(CONFIRM, "confirm")                             \
+    X(RELEASE, "release")                             \
+    X(TAKEOVER, "take over")                          \
+    X(HANDOVER, "hand over")                          \
+    X(SHUTDOWN, "shut the guest down")                \
+    X(RETRY_IO, "try the failed requests again")      \
+    X(REPORT_IO, "let the guest have its I/O errors") \
+    X(RESTART, "restart the guest")                   \
+    X(DUMP, "dump the guest's memory")                \
+    X(QUERY, "ask the engine")                        \
+    X(RESERVE, "reserve the disks")                   \
+    X(PREEMPT, "cut the old owner off")
 enum kmr_command {
 #define X(name, text) KMR_COMMAND_##name,
     KMR_COMMANDS(X)
@@ -187,48 +187,49 @@ enum kmr_command {
 };
 const char *kmr_command_text(enum kmr_command order);
 
-#define KMR_EVENTS(X)                                                        \
-    X(TICK, "tick")         /* the deadline has come, or may have */         \
-    X(CLUSTER, "cluster")   /* quorate, synced, nodes, there */              \
-    X(PEER, "peer")         /* a node came, went, or its part changed */     \
-    X(STRANGER, "stranger") /* `flag`: here is a domain of this name that  \
+#define KMR_EVENTS(X)                                                         \
+    X(TICK, "tick")          /* the deadline has come, or may have */         \
+    X(CLUSTER, "cluster")    /* quorate, synced, nodes, there */              \
+    X(PEER, "peer")          /* a node came, went, or its part changed */     \
+    X(UNMANAGED, "stranger") /* `flag`: here is a domain of this name that  \
                              * is not ours */ \
-    X(HEALTH, "health")     /* of `node`, ours included: `colour` */         \
-    X(NETWORK, "network")   /* of the guest: `move`, `reason` */             \
-    X(FENCED, "fenced")     /* power fencing of `node` is confirmed */       \
-    X(START, "start")       /* the agent's; `flag`: a VM alone */            \
-    X(PROMOTE, "promote")   /* `flag`: the disks can't boot; `reason` */     \
-    X(DEMOTE, "demote")     /* `flag`: another node is to be promoted */     \
-    X(STOP, "stop")         /* `flag`: instances on other nodes stay */      \
-    X(CLOSE, "close") /* no more time for a handover: it is to power off */  \
-    X(MIGRATE, "migrate")   /* alone: to `node`; "": not any more */         \
-    X(ARRIVE, "arrive")     /* alone: it was migrated to us */               \
-    X(HANDOVER, "handover") /* an operator's, or another node's wish */      \
-    X(TAKEOVER, "takeover") /* the standby is to take over, by force */      \
-    X(RESYNC, "resync")                                                      \
-    X(LEAVE, "leave")       /* this kemarid ends: give up the vote */        \
-    X(FORCE, "force")       /* the VM is down, an operator says */           \
-    X(DISCARD, "discard")   /* our replica may be overwritten */             \
-    X(INSPECT, "inspect")   /* our closed images may have changed */         \
-    X(REPLICA, "replica")   /* the store's `replica`; `flag`: done */        \
-    X(DAMAGE, "damage")     /* of our images: `damage`, `reason` */          \
-    X(RESUMING, "resuming") /* the booted guest may run from now on */       \
-    X(IN_SYNC, "in sync")   /* the guest ends with equal replicas */         \
-    X(ADOPT, "adopt")       /* `id`: an instance of ours was found */        \
-    X(PAXOS, "paxos")       /* a message of `node`, ours included */         \
-    X(RECORD, "record")     /* the copy of `node`; `id`: its state file */   \
-    X(DEAD, "dead")         /* instance `id` is dead, CPG says */            \
-    X(FROZEN, "frozen")     /* instance `id` handed over, CPG says */        \
+    X(HEALTH, "health")      /* of `node`, ours included: `colour` */         \
+    X(NETWORK, "network")    /* of the guest: `move`, `reason` */             \
+    X(FENCED, "fenced")      /* power fencing of `node` is confirmed */       \
+    X(START, "start")        /* the agent's; `flag`: a VM alone */            \
+    X(PROMOTE, "promote")    /* `flag`: the disks can't boot; `reason` */     \
+    X(DEMOTE, "demote")      /* `flag`: another node is to be promoted */     \
+    X(STOP, "stop")          /* `flag`: instances on other nodes stay */      \
+    X(HANDOVER_TIMEOUT,                                                       \
+      "close") /* no more time for a handover: it is to power off */          \
+    X(MIGRATE_TO, "migrate")  /* alone: to `node`; "": not any more */        \
+    X(MIGRATE_FROM, "arrive") /* alone: it was migrated to us */              \
+    X(HANDOVER, "handover")   /* an operator's, or another node's wish */     \
+    X(TAKEOVER, "takeover")   /* the standby is to take over, by force */     \
+    X(RESYNC, "resync")                                                       \
+    X(LEAVE, "leave")       /* this kemarid ends: give up the vote */         \
+    X(FORCE_BOOT, "force")  /* the VM is down, an operator says */            \
+    X(DISCARD, "discard")   /* our replica may be overwritten */              \
+    X(INSPECT, "inspect")   /* our closed images may have changed */          \
+    X(REPLICA, "replica")   /* the store's `replica`; `flag`: done */         \
+    X(DAMAGE, "damage")     /* of our images: `damage`, `reason` */           \
+    X(RESUMING, "resuming") /* the booted guest may run from now on */        \
+    X(IN_SYNC, "in sync")   /* the guest ends with equal replicas */          \
+    X(ADOPT, "adopt")       /* `id`: an instance of ours was found */         \
+    X(PAXOS, "paxos")       /* a message of `node`, ours included */          \
+    X(RECORD, "record")     /* the copy of `node`; `id`: its state file */    \
+    X(DEAD, "dead")         /* instance `id` is dead, CPG says */             \
+    X(FROZEN, "frozen")     /* instance `id` handed over, CPG says */         \
     X(INVITE, "invite")     /* owner `peer` on `node` wants us, as `id`;   \
-                             * `flag`: to move there */ \
-    X(READY, "ready")       /* standby `id` listens */                       \
-    X(REFUSED, "refused")   /* standby `id` can't */                         \
-    X(DROP, "drop")         /* the owner gives standby `id` up */            \
-    X(DONE, "done")         /* order `order`/`tag` ended; `flag`: well */    \
-    X(PROGRESS, "progress") /* of the first copy: `percent` */               \
-    X(ENGINE, "engine")     /* the engine's state, by event or query */      \
-    X(POWEROFF, "poweroff") /* the guest powered itself off */               \
-    X(GUEST, "guest")       /* whether the guest runs: `run`, `reason` */    \
+                             * `flag`: to move there */  \
+    X(READY, "ready")       /* standby `id` listens */                        \
+    X(REFUSED, "refused")   /* standby `id` can't */                          \
+    X(DROP, "drop")         /* the owner gives standby `id` up */             \
+    X(DONE, "done")         /* order `order`/`tag` ended; `flag`: well */     \
+    X(PROGRESS, "progress") /* of the first copy: `percent` */                \
+    X(ENGINE, "engine")     /* the engine's state, by event or query */       \
+    X(POWEROFF, "poweroff") /* the guest powered itself off */                \
+    X(GUEST, "guest")       /* whether the guest runs: `run`, `reason` */     \
     X(REAPED, "reaped")     /* our QEMU is dead */
 
 enum kmr_event_type {
@@ -289,9 +290,9 @@ struct kmr_event {
 };
 
 #define KMR_EFFECTS(X)                                                       \
-    X(ORDER, "order")       /* `order`, `tag`; for our instance */           \
+    X(COMMAND, "order")     /* `order`, `tag`; for our instance */           \
     X(KILL, "kill")         /* our QEMU, by its process */                   \
-    X(SEND, "send")         /* broadcast `paxos`; `durable`: see there */    \
+    X(PAXOS, "send")        /* broadcast `paxos`; `durable`: see there */    \
     X(DEATH, "death")       /* broadcast: `id` is dead */                    \
     X(FROZEN, "frozen")     /* broadcast: `id` is frozen (`generation`) */   \
     X(INVITE, "invite")     /* to `node`, as `id`; with our XML; `moving` */ \
@@ -300,8 +301,8 @@ struct kmr_event {
     X(DROP, "drop")         /* standby `id` is given up */                   \
     X(HANDOVER, "handover") /* ask the owner's node for one */               \
     X(TAKEOVER, "takeover") /* ask the standby's node for one: `reason` */   \
-    X(MOVED, "moved")       /* transition `from` -> `to`: `reason` */        \
-    X(NOTE, "note")         /* worth a line in the log: `reason` */          \
+    X(TRANSITION, "moved")  /* transition `from` -> `to`: `reason` */        \
+    X(LOG, "note")          /* worth a line in the log: `reason` */          \
     X(PERSIST, "persist")   /* write the state file */                       \
     X(STORE, "store")       /* carry out `disks.request` of the pair */      \
     X(BUG, "bug")           /* a move that was not declared: `reason` */
@@ -315,7 +316,7 @@ const char *kmr_effect_text(enum kmr_effect_type type);
 
 struct kmr_effect {
     enum kmr_effect_type type;
-    enum kmr_command order;
+    enum kmr_command command;
     uint32_t tag;
     uint64_t generation;
     char node[KMR_NODE_MAX];
@@ -337,11 +338,11 @@ struct kmr_effects {
 struct kmr_peer {
     char node[KMR_NODE_MAX]; /* "": free */
     uint64_t boot;
-    uint64_t dead_boot; /* the boot that was fenced; 0: none */
-    bool present, up, started, idle, has_qemu, looked, stranger;
+    uint64_t fenced_boot; /* the boot that was fenced; 0: none */
+    bool present, up, started, idle, has_qemu, reported, unmanaged;
     bool was_started; /* `started`, when it was last present */
-    enum kmr_reachability beats;
-    enum kmr_color colour;
+    enum kmr_reachability reachability;
+    enum kmr_color color;
     uint64_t avoid_until_ms;    /* it failed as a standby */
     struct kmr_replica replica; /* All is 0 unless it is present. */
 };
@@ -355,14 +356,14 @@ struct kmr_pair {
     uint64_t since_ms;
     char reason[KMR_REASON_MAX];
     enum kmr_want want;
-    struct kmr_consensus agreed;
+    struct kmr_consensus consensus;
     bool quorate, synced;
 
     /* Pacemaker runs one instance and no standby; here, a standby is only on
      * its way to be the owner. */
-    bool alone;
-    char moving_to[KMR_NODE_MAX];   /* target of our migration; "": none */
-    char migration[KMR_REASON_MAX]; /* why the last one failed */
+    bool nonpromotable;
+    char moving_to[KMR_NODE_MAX]; /* target of our migration; "": none */
+    char migration_error[KMR_REASON_MAX]; /* why the last one failed */
 
     /* our QEMU */
     char instance[KMR_UUID_MAX];
@@ -378,7 +379,7 @@ struct kmr_pair {
     char peer_node[KMR_NODE_MAX];
 
     /* the order and the claim under way */
-    enum kmr_command order;
+    enum kmr_command command;
     uint32_t tag;
     enum kmr_claim claim;
     /* We proposed a standby and know of no decision since. So the solo record
@@ -391,34 +392,35 @@ struct kmr_pair {
 
     bool loading;         /* standby: the owner is dead, we load */
     bool handover_wanted; /* hand over after the claim or order ends */
-    char handover_why[KMR_REASON_MAX];
+    char handover_reason[KMR_REASON_MAX];
     /* Another node must get the guest: we retry the handover until it works. */
     bool demoted;
-    bool stop_waits;   /* `waits` of the last STOP */
-    unsigned percent;  /* highest progress of the first copy */
-    bool closing;      /* the guest is to power off ... */
-    uint64_t close_ms; /* ... until then */
-    char closing_why[KMR_REASON_MAX];
-    bool stranger; /* a domain of this name runs here that is not ours */
-    char copy_text[KMR_REASON_MAX]; /* warns that the VM was started twice */
-    bool takeover_asked;            /* this standby was asked to take over */
-    bool leaving;                   /* this node gives up its vote */
-    char down_id[KMR_UUID_MAX];     /* must be recorded as down, then dead */
-    char announced[KMR_UUID_MAX];   /* DEATH was sent for it ... */
-    uint64_t announce_ms;           /* ... and is sent again then */
-    uint64_t deadline_ms;           /* of the phase; 0: none */
+    bool stop_waits;               /* `waits` of the last STOP */
+    unsigned percent;              /* highest progress of the first copy */
+    bool shutting_down;            /* the guest is to power off ... */
+    uint64_t shutdown_deadline_ms; /* ... until then */
+    char shutdown_reason[KMR_REASON_MAX];
+    bool unmanaged; /* a domain of this name runs here that is not ours */
+    char duplicate_warning
+        [KMR_REASON_MAX];         /* warns that the VM was started twice */
+    bool takeover_requested;      /* this standby was asked to take over */
+    bool leaving;                 /* this node gives up its vote */
+    char down_id[KMR_UUID_MAX];   /* must be recorded as down, then dead */
+    char announced[KMR_UUID_MAX]; /* DEATH was sent for it ... */
+    uint64_t announce_ms;         /* ... and is sent again then */
+    uint64_t deadline_ms;         /* of the phase; 0: none */
     uint64_t retry_ms; /* earliest next try for a standby or an order */
     bool overloaded;   /* an overload makes us give up the standby */
     unsigned failures; /* in a row */
     char failure[KMR_REASON_MAX]; /* why a boot failed; "" */
-    uint64_t failure_ms;   /* when `failure` expires; no promotion before */
-    enum kmr_blocker held; /* the gate that was noted last */
+    uint64_t failure_ms; /* when `failure` expires; no promotion before */
+    enum kmr_blocker logged_blocker; /* the gate that was noted last */
 
     /* health */
-    enum kmr_color colour; /* of this node */
-    bool replacing;        /* the standby was told to go, for a better one */
-    unsigned replaced;     /* standbys replaced in a row */
-    uint64_t replace_ms;   /* earliest next replacement; 0: at once */
+    enum kmr_color color; /* of this node */
+    bool replacing;       /* the standby was told to go, for a better one */
+    unsigned replaced;    /* standbys replaced in a row */
+    uint64_t replace_ms;  /* earliest next replacement; 0: at once */
 
     /* the owner's verdict on the guest's network */
     struct {
@@ -429,11 +431,11 @@ struct kmr_pair {
 
     struct kmr_disks disks;
 
-    struct kmr_guest_fault trouble; /* with the guest of our QEMU */
-    char trouble_text[KMR_REASON_MAX];
+    struct kmr_guest_fault fault; /* with the guest of our QEMU */
+    char fault_text[KMR_REASON_MAX];
     uint64_t io_moved_ms; /* last handover for an I/O error; 0: never */
 
-    struct kmr_timeouts limits;
+    struct kmr_timeouts timeouts;
     struct kmr_guest_policy policy;
     struct kmr_peer peers[KMR_PEERS_MAX];
 };

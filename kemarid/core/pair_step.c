@@ -17,9 +17,9 @@ static void earliest(uint64_t *ret_when, uint64_t when)
 static bool waits(const struct kmr_pair *pair)
 {
     if (pair->phase == KMR_PHASE_ADOPTING) {
-        return !pair->synced || pair->order != KMR_COMMAND_NONE;
+        return !pair->synced || pair->command != KMR_COMMAND_NONE;
     }
-    return pair->order != KMR_COMMAND_NONE &&
+    return pair->command != KMR_COMMAND_NONE &&
            (pair->phase == KMR_PHASE_BOOTING ||
             pair->phase == KMR_PHASE_TAKING_OVER ||
             pair->phase == KMR_PHASE_SHUTTING_DOWN ||
@@ -30,21 +30,21 @@ static bool waits(const struct kmr_pair *pair)
 uint64_t kmr_pair_deadline(const struct kmr_pair *pair)
 {
     /* No other standby is looked for, and this one is not looked after. */
-    bool ends = pair->closing && (pair->phase == KMR_PHASE_DEGRADED ||
-                                  pair->phase == KMR_PHASE_PROTECTED);
+    bool ends = pair->shutting_down && (pair->phase == KMR_PHASE_DEGRADED ||
+                                        pair->phase == KMR_PHASE_PROTECTED);
     uint64_t when = 0;
 
     if (!waits(pair) && !ends) {
         earliest(&when, pair->deadline_ms);
     }
-    if (pair->closing) {
-        earliest(&when, pair->close_ms);
+    if (pair->shutting_down) {
+        earliest(&when, pair->shutdown_deadline_ms);
     }
     earliest(&when, pair->announce_ms);
     earliest(&when, pair->failure_ms);
     earliest(&when, pair->disks.due_ms);
     earliest(&when, pair->promote_next_ms);
-    earliest(&when, kmr_consensus_deadline(&pair->agreed));
+    earliest(&when, kmr_consensus_deadline(&pair->consensus));
     earliest(&when, kmr_guest_fault_deadline(pair));
     if (ends) {
         return when;
@@ -90,12 +90,12 @@ static void reaped(struct kmr_step *step)
     pair->engine = KMR_ENGINE_NONE;
     pair->handover_wanted = false;
     pair->demoted = false;
-    pair->closing = false;
-    pair->takeover_asked = false;
+    pair->shutting_down = false;
+    pair->takeover_requested = false;
     kmr_owner_migration_failed(step, reason);
     kmr_guest_fault_reset(pair);
     pair->disks.inspect = true;
-    pair->order = KMR_COMMAND_NONE;
+    pair->command = KMR_COMMAND_NONE;
     if (pair->claim != KMR_CLAIM_DOWN) {
         pair->claim = KMR_CLAIM_NONE;
     }
@@ -113,8 +113,8 @@ static void action_stop(struct kmr_step *step)
     pair->want = KMR_WANT_STOPPED;
     pair->stop_waits = step->event->waits;
     pair->promote = false;
-    pair->demoted = step->event->flag && !pair->alone && !pair->closing &&
-                    kmr_pair_hosts_guest(pair);
+    pair->demoted = step->event->flag && !pair->nonpromotable &&
+                    !pair->shutting_down && kmr_pair_hosts_guest(pair);
     kmr_step_effect(step, KMR_EFFECT_PERSIST);
     if (pair->phase == KMR_PHASE_IDLE) {
         pair->instance[0] = '\0';
@@ -140,7 +140,7 @@ static void action_demote(struct kmr_step *step)
     pair->want = KMR_WANT_UNPROMOTED;
     pair->promote = false;
     pair->demoted = step->event->flag && !step->event->mistaken &&
-                    !pair->closing &&
+                    !pair->shutting_down &&
                     (kmr_pair_owns(pair) || pair->phase == KMR_PHASE_ADOPTING);
     kmr_step_effect(step, KMR_EFFECT_PERSIST);
     if (!kmr_pair_owns(pair)) {
@@ -169,8 +169,8 @@ static void leave(struct kmr_step *step)
     struct kmr_pair *pair = step->pair;
 
     pair->leaving = !kmr_phase_has_qemu(pair->phase) &&
-                    (pair->agreed.record.mode == KMR_MODE_DEGRADED ||
-                     pair->agreed.record.mode == KMR_MODE_PAIRED);
+                    (pair->consensus.record.mode == KMR_MODE_DEGRADED ||
+                     pair->consensus.record.mode == KMR_MODE_PAIRED);
     pair->promote = false;
 }
 
@@ -189,10 +189,10 @@ static void done(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
-    if (step->event->tag != pair->tag || pair->order == KMR_COMMAND_NONE) {
+    if (step->event->tag != pair->tag || pair->command == KMR_COMMAND_NONE) {
         return; /* we no longer wait for this order */
     }
-    pair->order = KMR_COMMAND_NONE;
+    pair->command = KMR_COMMAND_NONE;
     if (kmr_phase_is_owner(pair->phase)) {
         kmr_owner_on_done(step);
     } else if (pair->phase == KMR_PHASE_ADOPTING) {
@@ -232,14 +232,14 @@ static void progress(struct kmr_step *step)
 
     if (pair->phase == KMR_PHASE_STANDBY_READY) {
         /* Our engine says nothing until it has all of the memory. */
-        kmr_step_set_timeout(step, pair->limits.ready_ms + KMR_PROGRESS_MS);
+        kmr_step_set_timeout(step, pair->timeouts.ready_ms + KMR_PROGRESS_MS);
     } else if (pair->phase == KMR_PHASE_STANDBY_SYNCING) {
         /* The owner decides whether it is too slow. */
-        kmr_step_set_timeout(step, pair->limits.sync_ms);
+        kmr_step_set_timeout(step, pair->timeouts.sync_ms);
     } else if (pair->phase == KMR_PHASE_SYNCING &&
                (event->flag || event->percent > pair->percent)) {
         pair->percent = event->percent;
-        kmr_step_set_timeout(step, pair->limits.sync_ms);
+        kmr_step_set_timeout(step, pair->timeouts.sync_ms);
     }
 }
 
@@ -254,17 +254,17 @@ static void act(struct kmr_step *step)
     case KMR_EVENT_CLUSTER:
         pair->quorate = event->quorate;
         pair->synced = event->synced;
-        if (event->there > pair->agreed.there) {
-            kmr_consensus_retry_now(&pair->agreed, event->now_ms);
+        if (event->there > pair->consensus.online) {
+            kmr_consensus_retry_now(&pair->consensus, event->now_ms);
         }
-        pair->agreed.nodes = event->nodes;
-        pair->agreed.there = event->there;
+        pair->consensus.nodes = event->nodes;
+        pair->consensus.online = event->there;
         break;
     case KMR_EVENT_PEER:
         kmr_liveness_on_peer(step);
         break;
     case KMR_EVENT_UNMANAGED:
-        pair->stranger = event->flag;
+        pair->unmanaged = event->flag;
         break;
     case KMR_EVENT_HEALTH:
         kmr_liveness_on_health(step);
@@ -277,10 +277,11 @@ static void act(struct kmr_step *step)
         break;
     case KMR_EVENT_START:
         if (event->flag) {
-            pair->alone = true;
+            pair->nonpromotable = true;
             kmr_nonpromotable_start(step);
-        } else if (pair->want == KMR_WANT_STOPPED || pair->alone) {
-            pair->alone = false; /* it may run, and gets a standby now */
+        } else if (pair->want == KMR_WANT_STOPPED || pair->nonpromotable) {
+            pair->nonpromotable =
+                false; /* it may run, and gets a standby now */
             pair->want = KMR_WANT_UNPROMOTED;
             kmr_step_effect(step, KMR_EFFECT_PERSIST);
         }
@@ -316,7 +317,7 @@ static void act(struct kmr_step *step)
         }
         break;
     case KMR_EVENT_TAKEOVER:
-        pair->takeover_asked = true;
+        pair->takeover_requested = true;
         break;
     case KMR_EVENT_RESYNC:
         pair->disks.rebuild_ms = event->now_ms;
@@ -397,14 +398,16 @@ static void look_for_copies(struct kmr_pair *pair)
     const char *node =
         kmr_phase_has_qemu(pair->phase) ? kmr_pair_unmanaged_node(pair) : NULL;
 
-    pair->copy_text[0] = '\0';
+    pair->duplicate_warning[0] = '\0';
     if (node) {
-        kmr_text_set(pair->copy_text, sizeof(pair->copy_text),
+        kmr_text_set(pair->duplicate_warning, sizeof(pair->duplicate_warning),
                      "DANGER: somebody started it a second time; at once, on ");
-        kmr_text_add(pair->copy_text, sizeof(pair->copy_text), node);
-        kmr_text_add(pair->copy_text, sizeof(pair->copy_text),
+        kmr_text_add(pair->duplicate_warning, sizeof(pair->duplicate_warning),
+                     node);
+        kmr_text_add(pair->duplicate_warning, sizeof(pair->duplicate_warning),
                      ": virsh destroy ");
-        kmr_text_add(pair->copy_text, sizeof(pair->copy_text), pair->vm);
+        kmr_text_add(pair->duplicate_warning, sizeof(pair->duplicate_warning),
+                     pair->vm);
     }
 }
 
@@ -415,7 +418,7 @@ static void look_for_copies(struct kmr_pair *pair)
  */
 static bool keeps_voters(const struct kmr_pair *pair)
 {
-    const struct kmr_record *record = &pair->agreed.record;
+    const struct kmr_record *record = &pair->consensus.record;
 
     if (record->mode != KMR_MODE_DOWN || kmr_phase_has_qemu(pair->phase) ||
         pair->promote || !pair->synced) {
@@ -427,7 +430,7 @@ static bool keeps_voters(const struct kmr_pair *pair)
         bool ours = kmr_text_equal(voter->node, pair->node);
 
         if ((ours || (peer && peer->present)) &&
-            kmr_text_equal(kmr_consensus_id_of(&pair->agreed, voter->node),
+            kmr_text_equal(kmr_consensus_id_of(&pair->consensus, voter->node),
                            voter->id)) {
             return ours;
         }
@@ -443,8 +446,8 @@ static void consider_always(struct kmr_step *step)
     kmr_disks_reconcile(pair);
     kmr_replica_reconcile(step);
     if (pair->down_id[0] != '\0') {
-        if (!kmr_inst_is(&pair->agreed.record.owner, pair->down_id) ||
-            pair->agreed.record.mode == KMR_MODE_DOWN) {
+        if (!kmr_inst_is(&pair->consensus.record.owner, pair->down_id) ||
+            pair->consensus.record.mode == KMR_MODE_DOWN) {
             pair->down_id[0] = '\0';
             kmr_step_effect(step, KMR_EFFECT_PERSIST);
         } else if (pair->claim != KMR_CLAIM_DOWN &&
@@ -471,12 +474,12 @@ static void consider_idle(struct kmr_step *step)
     struct kmr_pair *pair = step->pair;
     enum kmr_blocker gate;
 
-    if (kmr_inst_is(&pair->agreed.record.owner, pair->instance) &&
-        !pair->agreed.record.owner.dead) {
+    if (kmr_inst_is(&pair->consensus.record.owner, pair->instance) &&
+        !pair->consensus.record.owner.dead) {
         kmr_step_transition(step, KMR_PHASE_BOOTING,
-                            pair->alone ? "started by Pacemaker"
-                                        : "promoted by Pacemaker");
-        kmr_step_set_timeout(step, pair->limits.start_ms);
+                            pair->nonpromotable ? "started by Pacemaker"
+                                                : "promoted by Pacemaker");
+        kmr_step_set_timeout(step, pair->timeouts.start_ms);
         kmr_step_command(step, KMR_COMMAND_CREATE_PRIMARY, 0);
         return;
     }
@@ -486,9 +489,9 @@ static void consider_idle(struct kmr_step *step)
                                              : kmr_disks_boot_blocker(pair);
         if (gate != KMR_BLOCKER_NONE) {
             kmr_claim_report_blocker(step, KMR_CLAIM_BOOT, gate);
-        } else if (pair->held == KMR_BLOCKER_UNMANAGED ||
-                   kmr_disks_is_blocker(pair, pair->held)) {
-            pair->held = KMR_BLOCKER_NONE;
+        } else if (pair->logged_blocker == KMR_BLOCKER_UNMANAGED ||
+                   kmr_disks_is_blocker(pair, pair->logged_blocker)) {
+            pair->logged_blocker = KMR_BLOCKER_NONE;
             kmr_text_set(pair->reason, sizeof(pair->reason),
                          "started by Pacemaker");
         }
@@ -504,7 +507,7 @@ static void consider_idle(struct kmr_step *step)
     gate = kmr_claim_blocker(pair, KMR_CLAIM_BOOT);
     if (gate != KMR_BLOCKER_NONE) {
         kmr_claim_report_blocker(step, KMR_CLAIM_BOOT, gate);
-        if (pair->alone) {
+        if (pair->nonpromotable) {
             kmr_nonpromotable_check_start(step, gate);
         }
         return;
@@ -519,15 +522,16 @@ static void consider_idle(struct kmr_step *step)
 static void consider_adopting(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
-    const struct kmr_record *record = &pair->agreed.record;
+    const struct kmr_record *record = &pair->consensus.record;
 
-    if (pair->closing && step->event->now_ms >= pair->close_ms) {
+    if (pair->shutting_down &&
+        step->event->now_ms >= pair->shutdown_deadline_ms) {
         kmr_owner_stop_vm(step, "it was to power off, and does not answer");
         return;
     }
     /* The others may know a newer record than our disk; or the only one, if
      * our file is lost: then nobody but they can say whose guest this is. */
-    if (!pair->synced || (pair->agreed.lost && record->generation == 0)) {
+    if (!pair->synced || (pair->consensus.lost && record->generation == 0)) {
         return;
     }
     if (kmr_record_was_owner(record, pair->instance)) {
@@ -538,7 +542,7 @@ static void consider_adopting(struct kmr_step *step)
                !kmr_inst_is(&record->standby, pair->instance) &&
                step->event->now_ms >= pair->since_ms + KMR_ADOPT_MS) {
         kmr_step_kill(step, "no record names it, and it does not answer");
-    } else if (pair->order == KMR_COMMAND_NONE &&
+    } else if (pair->command == KMR_COMMAND_NONE &&
                (pair->deadline_ms == 0 || kmr_step_expired(step))) {
         kmr_step_command(step, KMR_COMMAND_QUERY, 0);
         pair->deadline_ms = 0;

@@ -31,20 +31,20 @@ static const struct {
 #define KMR_PHASE_TO_IDLE                                                     \
     B(STOPPED) | B(ADOPTING) | B(BOOTING) | B(STANDBY_STARTING)
 #define KMR_PHASE_TO_ADOPTING                                                 \
-    DIES | B(SOLO) | B(SYNCING) | B(PROTECTED) | B(HOLDING) |                 \
-        B(IN_STEP) | B(CLAIMED) |                                             \
+    DIES | B(DEGRADED) | B(SYNCING) | B(PROTECTED) | B(HOLDING) |                 \
+        B(IN_SYNC) | B(CLAIMED) |                                             \
         B(HANDING_OVER) | B(HANDED_OVER) | B(STANDBY_READY) |                 \
-        B(STANDBY_SYNCING) | B(SYNCHRONISED) | B(PRIMARY_LOST) |              \
+        B(STANDBY_SYNCING) | B(SYNCHRONIZED) | B(PRIMARY_LOST) |              \
         B(TAKING_OVER)
-#define KMR_PHASE_TO_BOOTING DIES | B(SOLO)
+#define KMR_PHASE_TO_BOOTING DIES | B(DEGRADED)
 #define KMR_PHASE_TO_DEGRADED                                                     \
     DIES | B(INVITING) | B(HOLDING) | B(SHUTTING_DOWN)
-#define KMR_PHASE_TO_INVITING DIES | B(SOLO) | B(SYNCING)
-#define KMR_PHASE_TO_SYNCING DIES | B(SOLO) | B(IN_STEP) | B(HOLDING)
+#define KMR_PHASE_TO_INVITING DIES | B(DEGRADED) | B(SYNCING)
+#define KMR_PHASE_TO_SYNCING DIES | B(DEGRADED) | B(IN_SYNC) | B(HOLDING)
 #define KMR_PHASE_TO_IN_SYNC DIES | B(PROTECTED) | B(HOLDING)
 #define KMR_PHASE_TO_PROTECTED                                                \
     DIES | B(HOLDING) | B(HANDING_OVER) | B(SHUTTING_DOWN)
-#define KMR_PHASE_TO_HOLDING DIES | B(SOLO)
+#define KMR_PHASE_TO_HOLDING DIES | B(DEGRADED)
 #define KMR_PHASE_TO_HANDING_OVER                                             \
     DIES | B(HANDED_OVER) | B(HOLDING) | B(PROTECTED)
 #define KMR_PHASE_TO_HANDED_OVER DIES | B(HOLDING)
@@ -52,13 +52,13 @@ static const struct {
 #define KMR_PHASE_TO_STANDBY_STARTING DIES | B(STANDBY_PREPARING)
 #define KMR_PHASE_TO_STANDBY_PREPARING DIES | B(STANDBY_READY)
 #define KMR_PHASE_TO_STANDBY_READY                                            \
-    DIES | B(STANDBY_SYNCING) | B(SYNCHRONISED) | B(PRIMARY_LOST)
+    DIES | B(STANDBY_SYNCING) | B(SYNCHRONIZED) | B(PRIMARY_LOST)
 #define KMR_PHASE_TO_STANDBY_SYNCING                                          \
-    DIES | B(SYNCHRONISED) | B(PRIMARY_LOST)
+    DIES | B(SYNCHRONIZED) | B(PRIMARY_LOST)
 #define KMR_PHASE_TO_SYNCHRONIZED DIES | B(PRIMARY_LOST) | B(CLAIMED)
 #define KMR_PHASE_TO_PRIMARY_LOST DIES | B(CLAIMED)
 #define KMR_PHASE_TO_CLAIMED DIES | B(TAKING_OVER)
-#define KMR_PHASE_TO_TAKING_OVER DIES | B(SOLO)
+#define KMR_PHASE_TO_TAKING_OVER DIES | B(DEGRADED)
 #define KMR_PHASE_TO_KILLING B(IDLE) | B(STOPPED)
     /* clang-format on */
     KMR_PHASES(X)
@@ -89,7 +89,7 @@ bool kmr_phase_allows_transition(enum kmr_phase from, enum kmr_phase to)
 
 static bool is_owner(const struct kmr_pair *pair)
 {
-    return kmr_inst_is(&pair->agreed.record.owner, pair->instance);
+    return kmr_inst_is(&pair->consensus.record.owner, pair->instance);
 }
 
 /* It runs the guest, and nobody follows it. */
@@ -111,7 +111,7 @@ static const char *with_candidate(const struct kmr_pair *pair)
 /* Output is released on acknowledgement: R1 (a). */
 static const char *protected(const struct kmr_pair *pair)
 {
-    const struct kmr_record *record = &pair->agreed.record;
+    const struct kmr_record *record = &pair->consensus.record;
 
     return record->mode != KMR_MODE_PAIRED ? "the record names no standby"
            : !kmr_inst_is(&record->standby, pair->peer)

@@ -8,8 +8,9 @@
 bool kmr_placement_is_available(const struct kmr_peer *peer, uint64_t now_ms)
 {
     return peer->node[0] != '\0' && peer->present && peer->started &&
-           peer->idle && peer->beats != KMR_REACH_LOST &&
-           peer->beats != KMR_REACH_INDIRECT && now_ms >= peer->avoid_until_ms;
+           peer->idle && peer->reachability != KMR_REACH_LOST &&
+           peer->reachability != KMR_REACH_INDIRECT &&
+           now_ms >= peer->avoid_until_ms;
 }
 
 const struct kmr_peer *kmr_placement_best(const struct kmr_pair *pair,
@@ -21,9 +22,9 @@ const struct kmr_peer *kmr_placement_best(const struct kmr_pair *pair,
         const struct kmr_peer *peer = &pair->peers[i];
 
         if (kmr_placement_is_available(peer, now_ms) &&
-            kmr_color_rank(peer->colour) < than) {
+            kmr_color_rank(peer->color) < than) {
             best = peer;
-            than = kmr_color_rank(peer->colour);
+            than = kmr_color_rank(peer->color);
         }
     }
     return best;
@@ -37,15 +38,15 @@ static const struct kmr_peer *better_place(const struct kmr_pair *pair,
     unsigned rank;
 
     if (!standby || pair->peer_node[0] == '\0' ||
-        (standby->colour != KMR_COLOR_YELLOW &&
-         standby->colour != KMR_COLOR_RED) ||
+        (standby->color != KMR_COLOR_YELLOW &&
+         standby->color != KMR_COLOR_RED) ||
         !pair->quorate || !pair->synced || pair->promote || pair->demoted ||
         pair->handover_wanted || pair->claim != KMR_CLAIM_NONE ||
         pair->retry_ms != 0 || pair->replace_ms != 0) {
         return NULL;
     }
-    rank = kmr_color_rank(standby->colour);
-    if (kmr_color_rank(pair->colour) > rank) {
+    rank = kmr_color_rank(standby->color);
+    if (kmr_color_rank(pair->color) > rank) {
         return NULL; /* the guest is better off there, and is to go there */
     }
     return kmr_placement_best(pair, now_ms, rank);
@@ -66,7 +67,7 @@ bool kmr_placement_replace_standby(struct kmr_step *step)
     }
     if (pair->replace_ms != 0 && now_ms >= pair->replace_ms) {
         pair->replace_ms = 0;
-        if (standby && standby->colour == KMR_COLOR_GREEN) {
+        if (standby && standby->color == KMR_COLOR_GREEN) {
             pair->replaced = 0;
         }
     }
@@ -76,7 +77,7 @@ bool kmr_placement_replace_standby(struct kmr_step *step)
     }
     kmr_text_add(text, sizeof(text), pair->peer_node);
     kmr_text_add(text, sizeof(text), ", which is ");
-    kmr_text_add(text, sizeof(text), kmr_color_text(standby->colour));
+    kmr_text_add(text, sizeof(text), kmr_color_text(standby->color));
     kmr_text_add(text, sizeof(text), ", makes way for one on ");
     kmr_text_add(text, sizeof(text), better->node);
     kmr_step_log(step, text);

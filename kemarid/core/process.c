@@ -10,9 +10,9 @@
 static void add_late(struct kmr_process *life)
 {
     kmr_process_forget_abandoned(life, life->id);
-    memmove(life->late[1], life->late[0],
-            sizeof(life->late) - sizeof(life->late[0]));
-    kmr_text_set(life->late[0], sizeof(life->late[0]), life->id);
+    memmove(life->abandoned[1], life->abandoned[0],
+            sizeof(life->abandoned) - sizeof(life->abandoned[0]));
+    kmr_text_set(life->abandoned[0], sizeof(life->abandoned[0]), life->id);
 }
 
 /* Forgets the QEMU before, but not what libvirtd may still do. */
@@ -22,7 +22,7 @@ static void begin(struct kmr_process *life,
     struct kmr_process anew = { .unsaved = life->unsaved,
                                 .since_ms = event->now_ms };
 
-    memcpy(anew.late, life->late, sizeof(anew.late));
+    memcpy(anew.abandoned, life->abandoned, sizeof(anew.abandoned));
     if (event->id) {
         kmr_text_set(anew.id, sizeof(anew.id), event->id);
     }
@@ -47,7 +47,7 @@ static bool is_in_time(const struct kmr_process *life,
 static enum kmr_process_action kill_it(struct kmr_process *life,
                                        const struct kmr_process_event *event)
 {
-    if (event->process) {
+    if (event->exists) {
         return KMR_PROCESS_DO_KILL;
     }
     life->due_ms = event->now_ms + 1;
@@ -71,7 +71,7 @@ static enum kmr_process_action on_due(struct kmr_process *life,
 {
     life->due_ms = 0;
     if (life->killed) {
-        return event->process ? KMR_PROCESS_DO_KILL : die(life, event);
+        return event->exists ? KMR_PROCESS_DO_KILL : die(life, event);
     }
     if (life->stage == KMR_PROCESS_SCHEDULED) {
         life->stage = KMR_PROCESS_PREPARING;
@@ -89,7 +89,7 @@ static enum kmr_process_action on_answer(struct kmr_process *life,
                                          const struct kmr_process_event *event,
                                          const char **ret_reason)
 {
-    bool well = event->answer == KMR_PROCESS_RESULT_OK;
+    bool well = event->result == KMR_PROCESS_RESULT_OK;
 
     if (life->stage == KMR_PROCESS_PAUSED) {
         life->stage = KMR_PROCESS_ACTIVE;
@@ -100,20 +100,20 @@ static enum kmr_process_action on_answer(struct kmr_process *life,
         life->stage != KMR_PROCESS_CREATING) {
         return KMR_PROCESS_DO_NOTHING;
     }
-    if (event->answer == KMR_PROCESS_RESULT_BUSY && !life->killed &&
+    if (event->result == KMR_PROCESS_RESULT_BUSY && !life->killed &&
         event->now_ms < life->since_ms + event->start_ms / 2) {
         life->stage = KMR_PROCESS_SCHEDULED;
         life->due_ms = event->now_ms + KMR_PROCESS_BUSY_RETRY_MS;
         return KMR_PROCESS_DO_NOTHING;
     }
     life->stage = KMR_PROCESS_ACTIVE;
-    if (event->answer == KMR_PROCESS_RESULT_UNKNOWN && !event->process) {
+    if (event->result == KMR_PROCESS_RESULT_UNKNOWN && !event->exists) {
         add_late(life);
     }
     if (life->killed) {
         return kill_it(life, event);
     }
-    if (well && !event->process) {
+    if (well && !event->exists) {
         *ret_reason = "no process of the domain found";
         return KMR_PROCESS_REPORT_FAILURE;
     }
@@ -128,10 +128,10 @@ static enum kmr_process_action on_kill(struct kmr_process *life,
                                        const struct kmr_process_event *event)
 {
     life->killed = true;
-    if (life->stage == KMR_PROCESS_CREATING && !event->process) {
+    if (life->stage == KMR_PROCESS_CREATING && !event->exists) {
         return KMR_PROCESS_DO_NOTHING; /* QEMU is killed when it appears */
     }
-    if (life->stage == KMR_PROCESS_SEARCHING && !event->process &&
+    if (life->stage == KMR_PROCESS_SEARCHING && !event->exists &&
         is_in_time(life, event)) {
         return KMR_PROCESS_DO_NOTHING; /* the pair kills again */
     }
@@ -167,13 +167,13 @@ enum kmr_process_action kmr_process_step(struct kmr_process *life,
     case KMR_PROCESS_EVENT_ADOPT:
         begin(life, event);
         life->stage =
-            event->process ? KMR_PROCESS_ACTIVE : KMR_PROCESS_SEARCHING;
-        if (!event->process) {
+            event->exists ? KMR_PROCESS_ACTIVE : KMR_PROCESS_SEARCHING;
+        if (!event->exists) {
             add_late(life); /* libvirtd may still be starting it */
         }
         return KMR_PROCESS_DO_NOTHING;
     case KMR_PROCESS_EVENT_SEARCHED:
-        if (event->process) {
+        if (event->exists) {
             life->stage = KMR_PROCESS_ACTIVE;
             kmr_process_forget_abandoned(life, life->id); /* it is ours */
         } else if (!is_in_time(life, event)) {
@@ -206,12 +206,13 @@ void kmr_process_forget_abandoned(struct kmr_process *life, const char *id)
     unsigned kept = 0;
 
     for (unsigned i = 0; i < KMR_ABANDONED_MAX; i++) {
-        if (!kmr_text_equal(life->late[i], id)) {
-            memmove(life->late[kept++], life->late[i], sizeof(life->late[0]));
+        if (!kmr_text_equal(life->abandoned[i], id)) {
+            memmove(life->abandoned[kept++], life->abandoned[i],
+                    sizeof(life->abandoned[0]));
         }
     }
     for (; kept < KMR_ABANDONED_MAX; kept++) {
-        life->late[kept][0] = '\0';
+        life->abandoned[kept][0] = '\0';
     }
 }
 
@@ -220,11 +221,12 @@ void kmr_process_restore(struct kmr_process *life,
                          const char *named)
 {
     life->unsaved = unsaved->writes > writes;
-    for (unsigned i = 0; i < KMR_ABANDONED_MAX && unsaved->late[i][0]; i++) {
-        life->unsaved |= kmr_text_equal(unsaved->late[i], named);
+    for (unsigned i = 0; i < KMR_ABANDONED_MAX && unsaved->abandoned[i][0];
+         i++) {
+        life->unsaved |= kmr_text_equal(unsaved->abandoned[i], named);
     }
     if (life->unsaved) {
-        memcpy(life->late, unsaved->late, sizeof(life->late));
+        memcpy(life->abandoned, unsaved->abandoned, sizeof(life->abandoned));
     }
 }
 

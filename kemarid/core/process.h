@@ -40,7 +40,7 @@ struct kmr_process {
     char id[KMR_UUID_MAX];
     /* QEMUs whose start we gave up, the newest first; "" ends the list.
      * libvirtd may still start them. */
-    char late[KMR_ABANDONED_MAX][KMR_UUID_MAX];
+    char abandoned[KMR_ABANDONED_MAX][KMR_UUID_MAX];
     /* The state file is old, because a write has failed. Until a write
      * succeeds, /run has to keep a struct kmr_unsaved. */
     bool unsaved;
@@ -52,7 +52,7 @@ struct kmr_process {
 /* What kemarid keeps in /run while it can't write its state file. */
 struct kmr_unsaved {
     uint64_t writes; /* of struct kmr_consensus */
-    char late[KMR_ABANDONED_MAX][KMR_UUID_MAX];
+    char abandoned[KMR_ABANDONED_MAX][KMR_UUID_MAX];
 };
 
 /* How libvirtd took an order. */
@@ -80,9 +80,9 @@ struct kmr_process_event {
     uint64_t now_ms;
     uint32_t start_ms; /* how long a start may take */
     bool guest, durable;
-    bool process;   /* QEMU's process exists */
+    bool exists;    /* QEMU's process exists */
     const char *id; /* ORDER, ADOPT */
-    enum kmr_process_result answer;
+    enum kmr_process_result result;
 };
 
 enum kmr_process_action {

@@ -34,7 +34,7 @@ void kmr_promote_begin(struct kmr_step *step)
     pair->handover_wanted = false;
     pair->demoted = false;
     pair->network.overruled = false;
-    pair->held = KMR_BLOCKER_NONE;
+    pair->logged_blocker = KMR_BLOCKER_NONE;
     kmr_step_effect(step, KMR_EFFECT_PERSIST);
 }
 
@@ -46,7 +46,7 @@ static bool has_qemu(const struct kmr_peer *peer)
 /* True if this idle node will neither boot the guest nor be its standby. */
 static bool is_left_out(const struct kmr_pair *pair, char *ret_why)
 {
-    const struct kmr_inst *owner = &pair->agreed.record.owner;
+    const struct kmr_inst *owner = &pair->consensus.record.owner;
     const struct kmr_peer *owners = kmr_pair_peer(pair, owner->node);
     enum kmr_blocker gate = kmr_disks_boot_blocker(pair);
 
@@ -58,8 +58,8 @@ static bool is_left_out(const struct kmr_pair *pair, char *ret_why)
         return false;
     }
     /* Our replica may be refused, and a copy may outlast any promote. */
-    if (pair->agreed.record.own_disks &&
-        pair->agreed.record.mode == KMR_MODE_DEGRADED) {
+    if (pair->consensus.record.replicated &&
+        pair->consensus.record.mode == KMR_MODE_DEGRADED) {
         kmr_text_set(ret_why, KMR_REASON_MAX, "it runs without a standby on ");
         kmr_text_add(ret_why, KMR_REASON_MAX, owner->node);
         return true;
@@ -80,7 +80,7 @@ static bool is_left_out(const struct kmr_pair *pair, char *ret_why)
 static void ask_for_handover(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
-    const struct kmr_inst *owner = &pair->agreed.record.owner;
+    const struct kmr_inst *owner = &pair->consensus.record.owner;
     struct kmr_effect *effect;
 
     if (step->event->now_ms < pair->promote_next_ms) {
@@ -116,7 +116,7 @@ void kmr_promote_reconcile(struct kmr_step *step)
     char why[KMR_REASON_MAX];
     bool waits;
 
-    if (pair->alone) {
+    if (pair->nonpromotable) {
         pair->promote_next_ms = 0;
         return; /* alone.c */
     }
@@ -126,7 +126,7 @@ void kmr_promote_reconcile(struct kmr_step *step)
     }
     waits = pair->promote && pair->claim == KMR_CLAIM_NONE;
     if (waits && pair->phase == KMR_PHASE_SYNCHRONIZED &&
-        kmr_inst_is(&pair->agreed.record.standby, pair->instance)) {
+        kmr_inst_is(&pair->consensus.record.standby, pair->instance)) {
         ask_for_handover(step);
     } else if (waits && pair->phase == KMR_PHASE_IDLE &&
                is_left_out(pair, why)) {

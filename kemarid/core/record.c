@@ -101,7 +101,7 @@ static bool is_gone(const struct kmr_inst *inst)
 static bool earlier_gone(const struct kmr_record *record, bool frozen_is_gone)
 {
     /* They write to their own disks, and show nothing without a standby. */
-    if (record->own_disks) {
+    if (record->replicated) {
         return true;
     }
     for (unsigned i = 0; i < KMR_EARLIER_MAX; i++) {
@@ -116,12 +116,12 @@ static bool earlier_gone(const struct kmr_record *record, bool frozen_is_gone)
 
 bool kmr_record_needs_no_fencing(const struct kmr_record *record)
 {
-    return record->own_disks || record->reserved;
+    return record->replicated || record->reserved;
 }
 
 bool kmr_record_is_current(const struct kmr_record *record, const char *node)
 {
-    return !record->own_disks || kmr_text_equal(record->owner.node, node) ||
+    return !record->replicated || kmr_text_equal(record->owner.node, node) ||
            kmr_text_equal(record->standby.node, node);
 }
 
@@ -258,7 +258,7 @@ void kmr_record_next(const struct kmr_record *record, const char *id,
 {
     memset(ret_next, 0, sizeof(*ret_next));
     ret_next->generation = record->generation + 1;
-    ret_next->own_disks = record->own_disks;
+    ret_next->replicated = record->replicated;
     ret_next->reserved = record->reserved;
     memcpy(ret_next->voters, record->voters, sizeof(ret_next->voters));
     for (unsigned i = 0; i < KMR_EARLIER_MAX; i++) {

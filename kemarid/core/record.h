@@ -24,7 +24,7 @@
 #define KMR_MODES(X)                                            \
     X(NONE, "none")     /* never ran, as far as anyone knows */ \
     X(DOWN, "down")     /* stopped on purpose */                \
-    X(SOLO, "solo")     /* an owner, nobody may take over */    \
+    X(DEGRADED, "solo") /* an owner, nobody may take over */    \
     X(PAIRED, "paired") /* an owner and its synchronised standby */
 
 enum kmr_mode {
@@ -55,16 +55,16 @@ struct kmr_voter {
  * disks, and in a record that a kemarid of wire version 11 booted. */
 struct kmr_data_version {
     uint64_t vm, timeline;
-    uint64_t epoch; /* Each boot and each change of roles adds one. */
-    uint64_t floor; /* A current replica has at least this epoch. */
-    bool in_sync;   /* The guest powered off with two equal replicas. */
+    uint64_t epoch;     /* Each boot and each change of roles adds one. */
+    uint64_t min_epoch; /* A current replica has at least this epoch. */
+    bool in_sync;       /* The guest powered off with two equal replicas. */
 };
 
 struct kmr_record {
     uint64_t generation;
     enum kmr_mode mode;
-    bool own_disks; /* each node has its own copy; else they share them */
-    bool reserved;  /* they share them, and the storage lets one write */
+    bool replicated; /* each node has its own copy; else they share them */
+    bool reserved;   /* they share them, and the storage lets one write */
     struct kmr_data_version data;
     struct kmr_inst owner;
     struct kmr_inst standby; /* If DOWN, it had the second current replica. */
@@ -74,10 +74,10 @@ struct kmr_record {
 
 /* Why a claim is not made; OK means that it may be. */
 #define KMR_BLOCKERS(X)                                                   \
-    X(OK, "allowed")                                                      \
+    X(NONE, "allowed")                                                    \
     X(NO_MAJORITY, "no majority of the voters is in the group")           \
     X(NOT_SYNCED, "not every kemarid of the cluster has reported yet")    \
-    X(STRANGER, "a domain of this name that is not Kemari's runs")        \
+    X(UNMANAGED, "a domain of this name that is not Kemari's runs")       \
     X(OWNER_ALIVE, "the owner is not confirmed dead")                     \
     X(EARLIER_ALIVE, "an earlier owner is not confirmed dead")            \
     X(STANDBY_ALIVE, "the standby is not confirmed dead")                 \
@@ -89,12 +89,12 @@ struct kmr_record {
     X(EMPTY, "this node's images are empty")                              \
     X(OUTDATED, "this node's replica is older than the VM's last state")  \
     X(OTHER_VM, "the XML's <uuid> is not that of the VM in the replicas") \
-    X(RIVAL, "another node may have the better replica")                  \
-    X(NODE_AWAY, "a node that is away may have the better replica")       \
+    X(CONFLICT, "another node may have the better replica")               \
+    X(NODE_OFFLINE, "a node that is away may have the better replica")    \
     X(UNINSPECTED, "the replicas are being inspected")                    \
     X(NOT_OWNER, "this instance is not the owner")                        \
     X(NOT_STANDBY, "this instance is not the synchronised standby")       \
-    X(TOO_MANY, "too many earlier owners are not confirmed dead")
+    X(TOO_MANY_OWNERS, "too many earlier owners are not confirmed dead")
 
 enum kmr_blocker {
 #define X(name, text) KMR_BLOCKER_##name,

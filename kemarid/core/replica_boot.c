@@ -14,22 +14,22 @@ bool kmr_replica_is_named(const struct kmr_record *record, uint64_t instance)
 
 bool kmr_replica_lags(const struct kmr_pair *pair)
 {
-    const struct kmr_record *record = &pair->agreed.record;
+    const struct kmr_record *record = &pair->consensus.record;
     const struct kmr_disks *disks = &pair->disks;
     const struct kmr_metadata *meta = &disks->replica.meta;
 
     /* A snapshot of a running host looks like a crash, but its state file has
      * not seen the later epochs. */
-    return meta->history[0].epoch < record->data.floor &&
+    return meta->history[0].epoch < record->data.min_epoch &&
            kmr_replica_is_named(record, meta->instance) &&
            (!meta->crashed || (disks->seen_instance == meta->instance &&
-                               disks->seen_epoch >= record->data.floor));
+                               disks->seen_epoch >= record->data.min_epoch));
 }
 
 /* The record is of a deleted VM that had the same name. */
 static bool is_new_vm(const struct kmr_pair *pair)
 {
-    uint64_t vm = pair->agreed.record.data.vm;
+    uint64_t vm = pair->consensus.record.data.vm;
 
     return vm != 0 && vm != pair->disks.replica.defined_vm;
 }
@@ -37,10 +37,10 @@ static bool is_new_vm(const struct kmr_pair *pair)
 /* The record knows nothing about the data that this node would boot. */
 static bool begins_timeline(const struct kmr_pair *pair)
 {
-    const struct kmr_data_version *data = &pair->agreed.record.data;
+    const struct kmr_data_version *data = &pair->consensus.record.data;
 
     return data->vm == 0 || is_new_vm(pair) ||
-           (data->floor == 0 &&
+           (data->min_epoch == 0 &&
             pair->disks.replica.meta.history[0].id != data->timeline);
 }
 
@@ -84,10 +84,10 @@ static bool is_outdated(const struct kmr_pair *pair)
 /* Without a record, the replicas of all nodes decide among themselves. */
 static enum kmr_blocker first_gate(const struct kmr_pair *pair)
 {
-    const struct kmr_record *record = &pair->agreed.record;
+    const struct kmr_record *record = &pair->consensus.record;
     const struct kmr_replica *ours = &pair->disks.replica;
     bool known = may_have_data(ours, ours->defined_vm);
-    bool current = record->own_disks && !is_new_vm(pair);
+    bool current = record->replicated && !is_new_vm(pair);
 
     if (known && !kmr_replica_is_intact(ours)) {
         return KMR_BLOCKER_CHANGED;
@@ -121,7 +121,8 @@ static enum kmr_blocker first_gate(const struct kmr_pair *pair)
             return KMR_BLOCKER_CONFLICT;
         }
     }
-    if ((known || is_new_vm(pair)) && pair->agreed.there < pair->agreed.nodes) {
+    if ((known || is_new_vm(pair)) &&
+        pair->consensus.online < pair->consensus.nodes) {
         return KMR_BLOCKER_NODE_OFFLINE;
     }
     return KMR_BLOCKER_NONE;
@@ -129,7 +130,7 @@ static enum kmr_blocker first_gate(const struct kmr_pair *pair)
 
 const struct kmr_inst *kmr_replica_other(const struct kmr_pair *pair)
 {
-    const struct kmr_record *record = &pair->agreed.record;
+    const struct kmr_record *record = &pair->consensus.record;
     const struct kmr_inst *other =
         kmr_text_equal(record->owner.node, pair->node) ? &record->standby
                                                        : &record->owner;
@@ -166,7 +167,7 @@ static enum kmr_blocker empty_gate(const struct kmr_pair *pair)
 
 enum kmr_blocker kmr_replica_may_boot(const struct kmr_pair *pair)
 {
-    const struct kmr_record *record = &pair->agreed.record;
+    const struct kmr_record *record = &pair->consensus.record;
     const struct kmr_replica *ours = &pair->disks.replica;
     bool new_vm = ours->defined_vm != 0 && is_new_vm(pair);
     /* It does not matter to a new VM where the old one's data is. */
@@ -191,7 +192,8 @@ enum kmr_blocker kmr_replica_may_boot(const struct kmr_pair *pair)
         return ours->empty ? KMR_BLOCKER_EMPTY : KMR_BLOCKER_CHANGED;
     }
     if (ours->meta.history[0].id != record->data.timeline ||
-        ours->meta.history[0].epoch < record->data.floor || is_outdated(pair)) {
+        ours->meta.history[0].epoch < record->data.min_epoch ||
+        is_outdated(pair)) {
         return KMR_BLOCKER_OUTDATED;
     }
     return empty_gate(pair);
@@ -219,7 +221,7 @@ void kmr_replica_plan_boot(struct kmr_pair *pair)
 
 static void record_down(const struct kmr_pair *pair, struct kmr_record *next)
 {
-    const struct kmr_record *record = &pair->agreed.record;
+    const struct kmr_record *record = &pair->consensus.record;
     uint64_t owner = kmr_replica_id(record->owner.id);
 
     if (pair->disks.boot.unstarted == owner) {
@@ -229,7 +231,7 @@ static void record_down(const struct kmr_pair *pair, struct kmr_record *next)
     if (pair->disks.replica.meta.instance != owner) {
         return; /* Our metadata may not be able to reach a new floor. */
     }
-    next->data.floor = ++next->data.epoch;
+    next->data.min_epoch = ++next->data.epoch;
     /* Otherwise the guest's last flush may have been in no checkpoint. */
     if (record->mode == KMR_MODE_PAIRED && pair->disks.in_sync == owner) {
         next->standby = record->standby;
@@ -242,14 +244,14 @@ void kmr_replica_fill_record(const struct kmr_pair *pair, enum kmr_claim claim,
 {
     struct kmr_data_version *data = &next->data;
 
-    if (!next->own_disks) {
+    if (!next->replicated) {
         return;
     }
     if (claim == KMR_CLAIM_BOOT && pair->disks.boot.forks) {
         data->vm = pair->disks.replica.defined_vm;
         data->timeline = kmr_replica_id(pair->instance);
     } else {
-        *data = pair->agreed.record.data;
+        *data = pair->consensus.record.data;
     }
     if (data->vm == 0) {
         return;
@@ -260,6 +262,6 @@ void kmr_replica_fill_record(const struct kmr_pair *pair, enum kmr_claim claim,
     } else if (claim == KMR_CLAIM_BOOT) {
         data->epoch++; /* The floor stays, because the boot may fail. */
     } else {
-        data->floor = ++data->epoch;
+        data->min_epoch = ++data->epoch;
     }
 }

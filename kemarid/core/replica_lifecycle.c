@@ -16,7 +16,7 @@ bool kmr_pair_replica_is_open(const struct kmr_pair *pair)
 
 struct kmr_metadata kmr_pair_source(const struct kmr_pair *pair)
 {
-    const struct kmr_record *record = &pair->agreed.record;
+    const struct kmr_record *record = &pair->consensus.record;
     const struct kmr_peer *peer = kmr_pair_peer(pair, record->owner.node);
     struct kmr_metadata meta =
         peer ? peer->replica.meta : pair->disks.replica.meta;
@@ -39,11 +39,11 @@ static void note_epoch(struct kmr_pair *pair, const struct kmr_record *record)
     uint64_t instance = kmr_replica_id(
         kmr_phase_has_qemu(pair->phase) ? pair->instance : pair->down_id);
 
-    if (record->own_disks && kmr_replica_is_named(record, instance) &&
+    if (record->replicated && kmr_replica_is_named(record, instance) &&
         (disks->seen_instance != instance ||
-         disks->seen_epoch < record->data.floor)) {
+         disks->seen_epoch < record->data.min_epoch)) {
         disks->seen_instance = instance;
-        disks->seen_epoch = record->data.floor;
+        disks->seen_epoch = record->data.min_epoch;
     }
 }
 
@@ -68,7 +68,7 @@ static void request(struct kmr_step *step, enum kmr_store_op op,
 
 static bool is_starting(const struct kmr_pair *pair)
 {
-    return pair->agreed.record.own_disks &&
+    return pair->consensus.record.replicated &&
            (pair->phase == KMR_PHASE_BOOTING ||
             pair->phase == KMR_PHASE_STANDBY_STARTING);
 }
@@ -85,7 +85,7 @@ static void fail_start(struct kmr_step *step, const char *reason)
 static void open_to_boot(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
-    const struct kmr_data_version *data = &pair->agreed.record.data;
+    const struct kmr_data_version *data = &pair->consensus.record.data;
     const struct kmr_replica *ours = &pair->disks.replica;
     struct kmr_metadata meta = pair->disks.boot.forks
                                    ? kmr_replica_fork(ours, data->timeline)
@@ -205,7 +205,7 @@ static void force(struct kmr_step *step)
     if (!kmr_claim_may_force(step)) {
         return;
     }
-    if (!step->pair->disks.own) {
+    if (!step->pair->disks.replicated) {
         kmr_claim_force(step, &(struct kmr_data_version){ 0 });
     } else if (!kmr_pair_force_refusal(step->pair)) {
         choose(step); /* The record follows when this is on disk. */
@@ -307,7 +307,7 @@ void kmr_replica_on_event(struct kmr_step *step)
 static void consider_damage(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
-    const struct kmr_inst *owner = &pair->agreed.record.owner;
+    const struct kmr_inst *owner = &pair->consensus.record.owner;
     struct kmr_disks *disks = &pair->disks;
     const struct kmr_metadata *meta = &disks->replica.meta;
     /* A QEMU may outlive its metadata. */
@@ -331,7 +331,7 @@ static void consider_damage(struct kmr_step *step)
         fail_start(step, disks->problem);
     } else if (pair->phase == KMR_PHASE_PROTECTED) {
         pair->handover_wanted = true;
-        kmr_text_set(pair->handover_why, sizeof(pair->handover_why),
+        kmr_text_set(pair->handover_reason, sizeof(pair->handover_reason),
                      disks->problem);
     } else if (disks->damage == KMR_DAMAGE_WRITTEN &&
                (pair->phase == KMR_PHASE_INVITING ||
@@ -354,7 +354,7 @@ static const struct kmr_metadata *find_partner(const struct kmr_pair *pair)
         other ? kmr_pair_peer(pair, other->node) : NULL;
 
     return peer && peer->replica.meta.instance == kmr_replica_id(other->id) &&
-                   kmr_replica_is_named(&pair->agreed.record,
+                   kmr_replica_is_named(&pair->consensus.record,
                                         pair->disks.replica.meta.instance)
                ? &peer->replica.meta
                : NULL;
@@ -363,7 +363,7 @@ static const struct kmr_metadata *find_partner(const struct kmr_pair *pair)
 /* Brings `meta` up to date. Returns false if it was so already. */
 static bool update(const struct kmr_pair *pair, struct kmr_metadata *meta)
 {
-    const struct kmr_record *record = &pair->agreed.record;
+    const struct kmr_record *record = &pair->consensus.record;
     const struct kmr_data_version *data = &record->data;
     const struct kmr_metadata *partner = find_partner(pair);
     bool changed = false;
@@ -375,18 +375,18 @@ static bool update(const struct kmr_pair *pair, struct kmr_metadata *meta)
         changed = true;
     }
     if (kmr_replica_lags(pair)) {
-        meta->history[0].epoch = data->floor;
+        meta->history[0].epoch = data->min_epoch;
         meta->outdated = false;
         meta->source = 0;
         meta->in_sync = data->in_sync && partner && !meta->crashed;
         changed = true;
     } else if (!meta->open && (!meta->outdated || meta->crashed) &&
                meta->history[0].id == data->timeline &&
-               meta->history[0].epoch < data->floor &&
-               data->floor == data->epoch && pair->synced && pair->quorate &&
-               !kmr_record_is_current(record, pair->node)) {
+               meta->history[0].epoch < data->min_epoch &&
+               data->min_epoch == data->epoch && pair->synced &&
+               pair->quorate && !kmr_record_is_current(record, pair->node)) {
         /* The replica still knows that it is stale if all records are lost. */
-        meta->history[0].epoch = data->floor;
+        meta->history[0].epoch = data->min_epoch;
         meta->outdated = true;
         meta->crashed = false;
         changed = true;
@@ -434,7 +434,8 @@ static void consider_store(struct kmr_step *step, bool due)
 /* A node that only votes has to say, too, that it has no replica. */
 static bool is_replicated(const struct kmr_pair *pair)
 {
-    bool replicated = pair->disks.own || pair->agreed.record.own_disks ||
+    bool replicated = pair->disks.replicated ||
+                      pair->consensus.record.replicated ||
                       pair->disks.replica.images != KMR_IMAGES_UNINSPECTED;
 
     for (unsigned i = 0; !replicated && i < KMR_PEERS_MAX; i++) {
@@ -454,12 +455,12 @@ void kmr_replica_reconcile(struct kmr_step *step)
         disks->due_ms = 0;
         return;
     }
-    note_epoch(pair, &pair->agreed.record);
-    if (pair->agreed.accepted.round != 0) {
-        note_epoch(pair, &pair->agreed.value);
+    note_epoch(pair, &pair->consensus.record);
+    if (pair->consensus.accepted.round != 0) {
+        note_epoch(pair, &pair->consensus.value);
     }
     if (pair->claim != KMR_CLAIM_NONE) {
-        note_epoch(pair, &pair->agreed.mine);
+        note_epoch(pair, &pair->consensus.desired);
     }
     consider_damage(step);
     if (disks->request.op == KMR_STORE_NONE && (due || !disks->failed)) {

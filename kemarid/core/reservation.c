@@ -11,7 +11,7 @@ bool kmr_reservation_acquire(struct kmr_step *step, bool earlier_may_write)
 {
     struct kmr_pair *pair = step->pair;
 
-    if (!pair->disks.has_reservation && pair->order == KMR_COMMAND_NONE &&
+    if (!pair->disks.has_reservation && pair->command == KMR_COMMAND_NONE &&
         (pair->deadline_ms == 0 || kmr_step_expired(step))) {
         pair->deadline_ms = 0;
         kmr_step_command(step,

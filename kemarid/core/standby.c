@@ -36,27 +36,28 @@ void kmr_standby_on_invite(struct kmr_step *step)
         refuse(step, event->id, "a claim is under way there");
         return;
     }
-    if (!kmr_inst_is(&pair->agreed.record.owner, event->peer) ||
-        pair->agreed.record.mode != KMR_MODE_DEGRADED ||
-        pair->agreed.record.owner.dead) {
+    if (!kmr_inst_is(&pair->consensus.record.owner, event->peer) ||
+        pair->consensus.record.mode != KMR_MODE_DEGRADED ||
+        pair->consensus.record.owner.dead) {
         refuse(step, event->id, "the inviter is not the owner there");
         return;
     }
-    if (pair->disks.own && !pair->agreed.record.own_disks && !event->flag) {
+    if (pair->disks.replicated && !pair->consensus.record.replicated &&
+        !event->flag) {
         refuse(step, event->id,
                "the guest was booted without disks=own: restart it");
         return;
     }
-    pair->alone = event->flag;
+    pair->nonpromotable = event->flag;
     pair->disks.inspect = true;
-    pair->promote = pair->promote && !pair->alone;
+    pair->promote = pair->promote && !pair->nonpromotable;
     kmr_text_set(pair->instance, sizeof(pair->instance), event->id);
     kmr_text_set(pair->peer, sizeof(pair->peer), event->peer);
     kmr_text_set(pair->peer_node, sizeof(pair->peer_node), event->node);
     kmr_step_effect(step, KMR_EFFECT_PERSIST);
     kmr_text_add(text, sizeof(text), event->node);
     kmr_step_transition(step, KMR_PHASE_STANDBY_STARTING, text);
-    kmr_step_set_timeout(step, pair->limits.start_ms);
+    kmr_step_set_timeout(step, pair->timeouts.start_ms);
     kmr_step_command(step, KMR_COMMAND_CREATE_STANDBY, 0);
 }
 
@@ -89,8 +90,8 @@ void kmr_standby_on_done(struct kmr_step *step)
             return;
         }
         kmr_step_transition(step, KMR_PHASE_STANDBY_READY, "listens");
-        pair->disks.torn = pair->agreed.record.own_disks;
-        kmr_step_set_timeout(step, pair->limits.ready_ms);
+        pair->disks.inconsistent = pair->consensus.record.replicated;
+        kmr_step_set_timeout(step, pair->timeouts.ready_ms);
         effect = kmr_step_effect(step, KMR_EFFECT_READY);
         kmr_text_set(effect->id, sizeof(effect->id), pair->instance);
     }
@@ -110,7 +111,8 @@ void kmr_standby_on_engine(struct kmr_step *step)
         }
         break;
     case KMR_ENGINE_SYNCHRONIZED:
-        pair->disks.silent = event->silent_ms >= pair->limits.silent_ms;
+        pair->disks.stream_silent =
+            event->silent_ms >= pair->timeouts.silent_ms;
         if (pair->phase == KMR_PHASE_STANDBY_READY ||
             pair->phase == KMR_PHASE_STANDBY_SYNCING) {
             kmr_step_transition(step, KMR_PHASE_SYNCHRONIZED,
@@ -167,7 +169,7 @@ static void claimed(struct kmr_step *step)
 static const char *why_claim(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
-    const struct kmr_inst *owner = &pair->agreed.record.owner;
+    const struct kmr_inst *owner = &pair->consensus.record.owner;
     const struct kmr_peer *peer = kmr_pair_peer(pair, owner->node);
     uint64_t due_ms = pair->since_ms + kmr_disks_takeover_ms(pair);
 
@@ -177,7 +179,7 @@ static const char *why_claim(struct kmr_step *step)
     if (owner->frozen) {
         return "the owner has handed over";
     }
-    if (pair->takeover_asked) {
+    if (pair->takeover_requested) {
         return "it was asked to";
     }
     if (kmr_disks_owner_unreachable(step)) {
@@ -222,7 +224,7 @@ static void consider_unpaired(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
-    if (pair->agreed.record.owner.dead || kmr_step_expired(step)) {
+    if (pair->consensus.record.owner.dead || kmr_step_expired(step)) {
         kmr_standby_abort(step, "its copy was never recorded as in step");
     } else if (pair->phase == KMR_PHASE_PRIMARY_LOST &&
                pair->deadline_ms == 0) {
@@ -234,32 +236,32 @@ void kmr_standby_reconcile(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
-    if (kmr_inst_is(&pair->agreed.record.owner, pair->instance)) {
-        if (in_step(pair) && !pair->agreed.record.owner.dead) {
+    if (kmr_inst_is(&pair->consensus.record.owner, pair->instance)) {
+        if (in_step(pair) && !pair->consensus.record.owner.dead) {
             claimed(step);
         } else {
             kmr_step_kill(step, "owner by record, but not in step");
         }
         return;
     }
-    if (pair->agreed.record.mode == KMR_MODE_DOWN) {
+    if (pair->consensus.record.mode == KMR_MODE_DOWN) {
         kmr_step_kill(step, "the VM was shut down");
         return;
     }
-    if (!kmr_inst_is(&pair->agreed.record.owner, pair->peer)) {
+    if (!kmr_inst_is(&pair->consensus.record.owner, pair->peer)) {
         kmr_step_kill(step, "its owner is the owner no more");
         return;
     }
     if (in_step(pair)) {
-        if (kmr_inst_is(&pair->agreed.record.standby, pair->instance)) {
+        if (kmr_inst_is(&pair->consensus.record.standby, pair->instance)) {
             consider_paired(step);
-        } else if (pair->agreed.record.mode == KMR_MODE_DEGRADED) {
+        } else if (pair->consensus.record.mode == KMR_MODE_DEGRADED) {
             consider_unpaired(step);
         } else {
             kmr_step_kill(step, "another standby is recorded");
         }
-    } else if (pair->agreed.record.owner.dead &&
-               kmr_inst_is(&pair->agreed.record.standby, pair->instance)) {
+    } else if (pair->consensus.record.owner.dead &&
+               kmr_inst_is(&pair->consensus.record.standby, pair->instance)) {
         /* The engine acknowledges a checkpoint before it says `synchronised`.
          * Give it time to load the checkpoint. */
         if (!pair->loading) {
@@ -268,13 +270,13 @@ void kmr_standby_reconcile(struct kmr_step *step)
         } else if (kmr_step_expired(step)) {
             kmr_standby_abort(step, "never became synchronised");
         }
-    } else if (pair->agreed.record.owner.dead) {
+    } else if (pair->consensus.record.owner.dead) {
         kmr_step_kill(step, "the primary died before the first checkpoint");
-    } else if (pair->agreed.record.mode == KMR_MODE_PAIRED &&
-               !kmr_inst_is(&pair->agreed.record.standby, pair->instance)) {
+    } else if (pair->consensus.record.mode == KMR_MODE_PAIRED &&
+               !kmr_inst_is(&pair->consensus.record.standby, pair->instance)) {
         /* A kemarid that was restarted does not know whom it had invited. */
         kmr_standby_abort(step, "another standby is recorded");
-    } else if (kmr_step_expired(step) && pair->order == KMR_COMMAND_NONE) {
+    } else if (kmr_step_expired(step) && pair->command == KMR_COMMAND_NONE) {
         kmr_standby_abort(step, "no stream in time");
     }
 }
@@ -305,9 +307,9 @@ static void adopted_owner(struct kmr_step *step)
         return;
     }
     kmr_text_set(pair->peer, sizeof(pair->peer), event->peer);
-    if (kmr_inst_is(&pair->agreed.record.standby, pair->peer)) {
+    if (kmr_inst_is(&pair->consensus.record.standby, pair->peer)) {
         kmr_text_set(pair->peer_node, sizeof(pair->peer_node),
-                     pair->agreed.record.standby.node);
+                     pair->consensus.record.standby.node);
     }
     /* What was proposed before the restart is not known any more. */
     pair->proposed = true;
@@ -321,7 +323,7 @@ static void adopted_owner(struct kmr_step *step)
     case KMR_ENGINE_MEMORY_LOST:
         /* paired: kmr_owner_on_engine() asks for a takeover next time */
         kmr_step_transition(step,
-                            pair->agreed.record.mode == KMR_MODE_PAIRED
+                            pair->consensus.record.mode == KMR_MODE_PAIRED
                                 ? KMR_PHASE_PROTECTED
                                 : KMR_PHASE_HOLDING,
                             "adopted");
@@ -334,10 +336,10 @@ static void adopted_owner(struct kmr_step *step)
         break;
     case KMR_ENGINE_HANDED_OVER:
         kmr_step_transition(step, KMR_PHASE_HANDED_OVER, "adopted");
-        kmr_step_set_timeout(step, pair->limits.handover_ms);
+        kmr_step_set_timeout(step, pair->timeouts.handover_ms);
         effect = kmr_step_effect(step, KMR_EFFECT_FROZEN);
         kmr_text_set(effect->id, sizeof(effect->id), pair->instance);
-        effect->generation = pair->agreed.record.generation;
+        effect->generation = pair->consensus.record.generation;
         break;
     case KMR_ENGINE_SYNCING:
         kmr_step_transition(step, KMR_PHASE_SYNCING, "adopted");
@@ -365,7 +367,7 @@ void kmr_adopt_on_engine(struct kmr_step *step)
         kmr_step_kill(step, "another instance than the recorded one");
         return;
     }
-    if (kmr_inst_is(&pair->agreed.record.owner, pair->instance)) {
+    if (kmr_inst_is(&pair->consensus.record.owner, pair->instance)) {
         adopted_owner(step);
         kmr_guest_fault_adopted(step);
         return;
@@ -376,7 +378,7 @@ void kmr_adopt_on_engine(struct kmr_step *step)
     }
     kmr_text_set(pair->peer, sizeof(pair->peer), event->peer);
     kmr_text_set(pair->peer_node, sizeof(pair->peer_node),
-                 pair->agreed.record.owner.node);
+                 pair->consensus.record.owner.node);
     if (event->engine == KMR_ENGINE_SYNCHRONIZED) {
         kmr_step_transition(step, KMR_PHASE_SYNCHRONIZED, "adopted");
     } else if (event->engine == KMR_ENGINE_PRIMARY_LOST) {

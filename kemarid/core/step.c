@@ -37,20 +37,20 @@ void kmr_step_transition(struct kmr_step *step, enum kmr_phase to,
 
     effect->from = pair->phase;
     effect->to = to;
-    effect->generation = pair->agreed.record.generation;
+    effect->generation = pair->consensus.record.generation;
     kmr_text_set(effect->reason, sizeof(effect->reason), reason);
     kmr_text_set(pair->reason, sizeof(pair->reason), reason);
     pair->phase = to;
     pair->since_ms = step->event->now_ms;
     pair->deadline_ms = 0;
     pair->loading = false;
-    pair->takeover_asked = false;
+    pair->takeover_requested = false;
     pair->handover_wanted = false; /* it was meant for the old standby */
     pair->replacing = false;
     if (!kmr_phase_has_qemu(to)) {
         memset(&pair->network, 0, sizeof(pair->network));
     }
-    pair->held = KMR_BLOCKER_NONE;
+    pair->logged_blocker = KMR_BLOCKER_NONE;
 }
 
 void kmr_step_log(struct kmr_step *step, const char *reason)
@@ -68,7 +68,7 @@ void kmr_step_set_timeout(struct kmr_step *step, uint32_t ms)
 void kmr_step_begin_sync(struct kmr_step *step)
 {
     step->pair->percent = 0;
-    kmr_step_set_timeout(step, step->pair->limits.sync_ms);
+    kmr_step_set_timeout(step, step->pair->timeouts.sync_ms);
 }
 
 bool kmr_step_expired(const struct kmr_step *step)
@@ -91,12 +91,12 @@ void kmr_step_command(struct kmr_step *step, enum kmr_command order,
     struct kmr_pair *pair = step->pair;
     struct kmr_effect *effect = kmr_step_effect(step, KMR_EFFECT_COMMAND);
 
-    pair->order = order;
+    pair->command = order;
     pair->tag++;
     if (generation > pair->engine_generation) {
         pair->engine_generation = generation;
     }
-    effect->order = order;
+    effect->command = order;
     effect->tag = pair->tag;
     effect->generation = generation;
     /* Save the state first, so that a restarted kemarid knows this QEMU. */
@@ -113,8 +113,8 @@ void kmr_step_kill(struct kmr_step *step, const char *reason)
 
     kmr_step_transition(step, KMR_PHASE_KILLING, reason);
     kmr_step_set_timeout(step, KMR_KILL_MS);
-    pair->order = KMR_COMMAND_NONE;
-    pair->closing = false;
+    pair->command = KMR_COMMAND_NONE;
+    pair->shutting_down = false;
     if (pair->claim != KMR_CLAIM_DOWN) {
         pair->claim = KMR_CLAIM_NONE;
     }

@@ -18,7 +18,7 @@ static void add(char *text, const char *a, const char *b)
 static const char *instance_node(const struct kmr_pair *pair,
                                  enum kmr_blocker gate)
 {
-    const struct kmr_record *record = &pair->agreed.record;
+    const struct kmr_record *record = &pair->consensus.record;
 
     if (gate == KMR_BLOCKER_OWNER_ALIVE) {
         return record->owner.node;
@@ -59,7 +59,7 @@ static void add_alive(const struct kmr_pair *pair, enum kmr_blocker gate,
 
 static void add_majority(const struct kmr_pair *pair, char *text)
 {
-    const struct kmr_record *record = &pair->agreed.record;
+    const struct kmr_record *record = &pair->consensus.record;
     unsigned voters = kmr_record_voters(record), there = 0;
     const char *missing = NULL;
     const struct kmr_peer *peer;
@@ -82,8 +82,8 @@ static void add_majority(const struct kmr_pair *pair, char *text)
     add(text, "no majority without ", missing);
     if (peer && peer->up) {
         add(text, "'s kemarid; there: systemctl start kemarid", "");
-    } else if (voters == 2 && peer && peer->dead_boot != 0 &&
-               kmr_consensus_unprobed_peer(&pair->agreed)) {
+    } else if (voters == 2 && peer && peer->fenced_boot != 0 &&
+               kmr_consensus_unprobed_peer(&pair->consensus)) {
         add(text,
             ", which may know better, and is off; if nothing of it runs: "
             "kemarictl force-boot ",
@@ -98,14 +98,14 @@ static void add_majority(const struct kmr_pair *pair, char *text)
 
 static void add_unheard(const struct kmr_pair *pair, char *text)
 {
-    if (pair->agreed.there == 0) {
+    if (pair->consensus.online == 0) {
         add(text, "this node is not in the cluster: pcs cluster start", "");
         return;
     }
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
         const struct kmr_peer *peer = &pair->peers[i];
 
-        if (peer->node[0] != '\0' && peer->up && !peer->looked) {
+        if (peer->node[0] != '\0' && peer->up && !peer->reported) {
             add(text, peer->node, "'s kemarid has not reported yet");
             return;
         }
@@ -122,7 +122,7 @@ static bool is_up(const struct kmr_pair *pair, const char *node)
 
 static void add_stale(const struct kmr_pair *pair, char *text)
 {
-    const struct kmr_record *record = &pair->agreed.record;
+    const struct kmr_record *record = &pair->consensus.record;
     bool there = is_up(pair, record->owner.node);
 
     if (!record->owner.dead) { /* the guest may be running */

@@ -73,7 +73,7 @@ static void walk_data(struct walk *walk, struct kmr_data_version *data)
     walk_u64(walk, &data->vm);
     walk_u64(walk, &data->timeline);
     walk_u64(walk, &data->epoch);
-    walk_u64(walk, &data->floor);
+    walk_u64(walk, &data->min_epoch);
     walk_bool(walk, &data->in_sync);
     walk->bad |= data->vm == 0;
 }
@@ -82,19 +82,19 @@ static void walk_record(struct walk *walk, struct kmr_record *record)
 {
     size_t part = begin_part(walk);
     uint8_t mode =
-        (uint8_t)(record->mode | (record->own_disks ? OWN_DISKS : 0) |
+        (uint8_t)(record->mode | (record->replicated ? OWN_DISKS : 0) |
                   (record->reserved ? RESERVED : 0) |
                   (record->data.vm != 0 ? HAS_DATA : 0));
 
     walk_u64(walk, &record->generation);
     walk_u8(walk, &mode);
-    record->own_disks = mode & OWN_DISKS;
+    record->replicated = mode & OWN_DISKS;
     record->reserved = mode & RESERVED;
     if (mode & HAS_DATA) {
         walk_data(walk, &record->data);
     }
     mode &= (uint8_t) ~(OWN_DISKS | RESERVED | HAS_DATA);
-    if (mode >= KMR_MODE_COUNT || (record->own_disks && record->reserved)) {
+    if (mode >= KMR_MODE_COUNT || (record->replicated && record->reserved)) {
         walk->bad = true;
         return;
     }
@@ -182,7 +182,7 @@ static void walk_disks(struct walk *walk, struct kmr_disk_list *disks)
         walk_u64(walk, &disk->total);
         walk_u64(walk, &disk->done);
         walk_u64(walk, &disk->copied);
-        walk_u64(walk, &disk->marked);
+        walk_u64(walk, &disk->dirty);
         walk_u64(walk, &disk->left_ms);
         if (walk->version >= 12) {
             walk_u64(walk, &disk->unreadable);
@@ -265,7 +265,7 @@ static void walk_pair(struct walk *walk, struct kmr_pair_status *pair)
     walk_text(walk, pair->reason, sizeof(pair->reason));
     walk_record(walk, &pair->record);
     walk_uuid(walk, pair->voter, true);
-    walk_bool(walk, &pair->stranger);
+    walk_bool(walk, &pair->unmanaged);
     walk_u32(walk, &pair->progress);
     walk_u32(walk, &pair->throttle);
     walk_u64(walk, &pair->since_us);
@@ -306,8 +306,8 @@ static void walk_said(struct walk *walk, struct kmr_health_log_entry *said)
 
     walk_u64(walk, &said->time_us);
     walk_u8(walk, &said->verdict);
-    walk_u8(walk, &said->colour);
-    if (said->verdict >= KMR_VERDICT_COUNT || said->colour >= KMR_COLOR_COUNT) {
+    walk_u8(walk, &said->color);
+    if (said->verdict >= KMR_VERDICT_COUNT || said->color >= KMR_COLOR_COUNT) {
         walk->bad = true;
     }
     walk_text(walk, said->scope, sizeof(said->scope));
@@ -321,8 +321,8 @@ static void walk_health(struct walk *walk, struct kmr_node_health *health)
         memset(health, 0, sizeof(*health));
     }
     walk_u8(walk, &health->mced);
-    walk_u8(walk, &health->colour);
-    if (health->mced >= KMR_MCED_COUNT || health->colour >= KMR_COLOR_COUNT) {
+    walk_u8(walk, &health->color);
+    if (health->mced >= KMR_MCED_COUNT || health->color >= KMR_COLOR_COUNT) {
         walk->bad = true;
     }
     walk_text(walk, health->reason, sizeof(health->reason));
@@ -336,7 +336,7 @@ static void walk_health(struct walk *walk, struct kmr_node_health *health)
         walk->bad = true;
     }
     for (unsigned i = 0; !walk->bad && i < health->count; i++) {
-        walk_said(walk, &health->said[i]);
+        walk_said(walk, &health->log[i]);
     }
     if (walk->version >= 12) {
         walk_text(walk, health->replication_address,
@@ -519,7 +519,7 @@ bool kmr_wire_decode(const uint8_t *buf, size_t len, struct kmr_msg *msg)
     }
     walk_body(&walk, msg);
     if (msg->type == KMR_MSG_PAXOS) {
-        msg->paxos.sum = kmr_fnv1a(KMR_FNV1A_INIT, buf, len);
+        msg->paxos.checksum = kmr_fnv1a(KMR_FNV1A_INIT, buf, len);
     }
     return !walk.bad && (walk.at == len || walk.version > KMR_WIRE_VERSION);
 }

@@ -55,12 +55,12 @@
                        * health, if `vm` is empty */ \
     X(FENCE, "fence") /* a step of a node's fencing, see nodefence.h */        \
     X(INPUT, "input") /* frames for a guest whose QEMU is no more */           \
-    X(HEALTH, "health")   /* of the sender's node */                           \
-    X(MOVING, "moving")   /* the sender is about to give up a guest for its \
-                         * node's health: health.h */  \
-    X(EXAMINE, "examine") /* each is to look at its node */                    \
-    X(FOUND, "found")     /* the answer to EXAMINE */                          \
-    X(VERIFY, "verify")   /* for the primary `id`; since version 12 */
+    X(HEALTH, "health") /* of the sender's node */                             \
+    X(MOVING, "moving") /* the sender is about to give up a guest for its \
+                         * node's health: health.h */    \
+    X(DOCTOR_REQUEST, "examine") /* each is to look at its node */             \
+    X(DOCTOR_REPLY, "found")     /* the answer to EXAMINE */                   \
+    X(VERIFY, "verify")          /* for the primary `id`; since version 12 */
 
 enum kmr_msg_type {
 #define X(name, text) KMR_MSG_##name,
@@ -75,11 +75,11 @@ struct kmr_quantiles {
 };
 
 /* Is the node's hardware watched? */
-#define KMR_MCED_STATES(X)    \
-    X(NONE, "no kemari-mced") \
-    X(THERE, "watched")       \
-    X(BLIND, "no sources")    \
-    X(ENDED, "kemari-mced has ended")
+#define KMR_MCED_STATES(X)      \
+    X(NONE, "no kemari-mced")   \
+    X(CONNECTED, "watched")     \
+    X(NO_SOURCES, "no sources") \
+    X(EXITED, "kemari-mced has ended")
 enum kmr_mced {
 #define X(name, text) KMR_MCED_##name,
     KMR_MCED_STATES(X)
@@ -95,22 +95,22 @@ const char *kmr_mced_text(enum kmr_mced mced);
 /* One report of a kemari-mced, or what was decided then: scope pair:VM. */
 struct kmr_health_log_entry {
     uint64_t time_us; /* since 1970 */
-    uint8_t verdict, colour;
+    uint8_t verdict, color;
     char scope[KMR_SCOPE_MAX];
     char reason[KMR_REASON_MAX];
 };
 
 /* What one node says of its hardware. */
 struct kmr_node_health {
-    uint8_t mced, colour;
+    uint8_t mced, color;
     char reason[KMR_REASON_MAX];
     uint64_t lost;                 /* records that the kernel dropped */
     uint64_t reports, moves;       /* since its kemarid was started */
     uint64_t memory_failures;      /* of QEMUs, as libvirt says */
     char sources[KMR_SOURCES_MAX]; /* JSON, {"NAME": "ok" or why not} */
     uint8_t count;
-    struct kmr_health_log_entry said[KMR_HEALTH_LOG_MAX]; /* the newest last */
-    char replication_address[KMR_NODE_MAX];               /* since version 12 */
+    struct kmr_health_log_entry log[KMR_HEALTH_LOG_MAX]; /* the newest last */
+    char replication_address[KMR_NODE_MAX];              /* since version 12 */
 };
 
 /* What one node says of one pair. */
@@ -121,7 +121,7 @@ struct kmr_pair_status {
     char reason[KMR_REASON_MAX];
     struct kmr_record record;
     char voter[KMR_UUID_MAX]; /* the id of its state file, or "" */
-    bool stranger;            /* a domain of this name is there, not ours */
+    bool unmanaged;           /* a domain of this name is there, not ours */
     uint32_t progress;        /* percent */
     uint32_t throttle;        /* percent of time the guest is held */
     /* when the owner entered this state (wall clock), or 0 */

@@ -182,7 +182,7 @@ static void publish(void *data)
     }
     kmr_vm_look_at(vm, &view);
     publish_state(vm, &view);
-    publish_disks(vm, pair->agreed.record.own_disks ? &view : NULL);
+    publish_disks(vm, pair->consensus.record.replicated ? &view : NULL);
     set_attr(vm, "peer", pair->peer_node[0] ? pair->peer_node : NULL);
     if (pair->phase == KMR_PHASE_PROTECTED) {
         /* A pair that rests does not lag, and each change is a write. */

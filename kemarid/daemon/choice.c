@@ -34,7 +34,7 @@ static bool entry_at(const struct kmr_pair *pair, unsigned index,
 
 static bool runs(const struct kmr_record *record)
 {
-    return record->own_disks && record->mode != KMR_MODE_DOWN &&
+    return record->replicated && record->mode != KMR_MODE_DOWN &&
            !record->owner.dead;
 }
 
@@ -49,7 +49,7 @@ static enum kmr_relation relation_of(const struct kmr_pair *pair,
 /* It has data that Kemari does not overwrite until the operator has chosen. */
 static bool is_kept(const struct kmr_pair *pair, const struct entry *entry)
 {
-    const struct kmr_record *record = &pair->agreed.record;
+    const struct kmr_record *record = &pair->consensus.record;
     enum kmr_relation relation = relation_of(pair, entry->replica);
 
     return runs(record) && !entry->replica->meta.open &&
@@ -61,7 +61,7 @@ static bool is_kept(const struct kmr_pair *pair, const struct entry *entry)
 static const char *state_text(const struct kmr_pair *pair,
                               const struct entry *entry)
 {
-    const struct kmr_record *record = &pair->agreed.record;
+    const struct kmr_record *record = &pair->consensus.record;
     const struct kmr_replica *replica = entry->replica;
     enum kmr_relation relation = relation_of(pair, replica);
 
@@ -77,7 +77,7 @@ static const char *state_text(const struct kmr_pair *pair,
         }
     } else if (relation == KMR_RELATION_EARLIER &&
                kmr_record_is_current(record, entry->node) &&
-               replica->meta.history[0].epoch >= record->data.floor &&
+               replica->meta.history[0].epoch >= record->data.min_epoch &&
                replica->images != KMR_IMAGES_EMPTIED) {
         return "is current";
     }
@@ -117,14 +117,14 @@ static bool needs_choice(const struct kmr_pair *pair)
 {
     struct entry entry;
 
-    if (pair->held != KMR_BLOCKER_STALE) {
-        return kmr_blocker_is_data_error(pair->held) &&
-               pair->held != KMR_BLOCKER_NOT_ORIGIN &&
-               pair->held != KMR_BLOCKER_UNUSABLE;
+    if (pair->logged_blocker != KMR_BLOCKER_STALE) {
+        return kmr_blocker_is_data_error(pair->logged_blocker) &&
+               pair->logged_blocker != KMR_BLOCKER_NOT_ORIGIN &&
+               pair->logged_blocker != KMR_BLOCKER_UNUSABLE;
     }
     for (unsigned i = 0; i <= KMR_PEERS_MAX; i++) {
         if (entry_at(pair, i, &entry) && kmr_replica_is_intact(entry.replica) &&
-            kmr_record_is_current(&pair->agreed.record, entry.node)) {
+            kmr_record_is_current(&pair->consensus.record, entry.node)) {
             return false;
         }
     }
@@ -153,7 +153,7 @@ static void add_choices(const struct kmr_vm *vm, const struct entry *entry,
             json_sprintf("it is not copied; disable the resource, and on the "
                          "node with the right data: kemarictl force-boot %s",
                          pair->vm));
-    } else if (!runs(&pair->agreed.record) && replica->stamp != 0 &&
+    } else if (!runs(&pair->consensus.record) && replica->stamp != 0 &&
                !replica->empty &&
                (needs_choice(pair) || !kmr_replica_is_intact(replica))) {
         json_array_append_new(
@@ -230,11 +230,11 @@ static void after(struct kmr_vm *vm, enum kmr_event_type type,
 static void show_force(struct kmr_vm *vm, void *client)
 {
     const struct kmr_pair *pair = &vm->pair;
-    const struct kmr_record *record = &pair->agreed.record;
+    const struct kmr_record *record = &pair->consensus.record;
     g_autofree char *all = describe_all(pair);
     g_autoptr(GString) text = g_string_new("");
 
-    if (record->own_disks || pair->disks.own) {
+    if (record->replicated || pair->disks.replicated) {
         g_string_printf(
             text,
             "%s would boot from the replica on %s. Any other in this list "
@@ -246,9 +246,10 @@ static void show_force(struct kmr_vm *vm, void *client)
             text,
             "This node's replica is STALE: the newest disks are on %s.%s\n",
             record->owner.node,
-            pair->disks.torn ? " A copy to it was interrupted, so it may "
-                               "mix old and new blocks."
-                             : "");
+            pair->disks.inconsistent
+                ? " A copy to it was interrupted, so it may "
+                  "mix old and new blocks."
+                : "");
     }
     reply(client, NOT_ACCEPTED,
           "%s%s last ran on %s (generation %" PRIu64 ", %s): if no "
@@ -272,10 +273,11 @@ static void forced(struct kmr_vm *vm, void *client)
 {
     const struct kmr_pair *pair = &vm->pair;
 
-    if (pair->disks.own && pair->disks.failed) {
+    if (pair->disks.replicated && pair->disks.failed) {
         reply(client, FAILED, "failed: %s", pair->disks.problem);
-    } else if (pair->disks.own && pair->agreed.record.data.timeline !=
-                                      pair->disks.replica.meta.history[0].id) {
+    } else if (pair->disks.replicated &&
+               pair->consensus.record.data.timeline !=
+                   pair->disks.replica.meta.history[0].id) {
         reply(client, FAILED, "failed: another node has booted it meanwhile");
     } else {
         kmr_ipc_reply(client, 0, "", "");
@@ -286,7 +288,7 @@ static void force(struct kmr_vm *vm, void *client)
 {
     const char *node = node_with_qemu(&vm->pair);
     const char *refusal =
-        vm->pair.disks.own ? kmr_pair_force_refusal(&vm->pair) : NULL;
+        vm->pair.disks.replicated ? kmr_pair_force_refusal(&vm->pair) : NULL;
     int err;
 
     if (!vm->shell->group.synced) {
@@ -313,7 +315,7 @@ void kmr_choice_force(struct kmr_vm *vm, struct kmr_ipc_client *client,
 static bool may_discard(const struct kmr_pair *pair,
                         struct kmr_ipc_client *client)
 {
-    const struct kmr_record *record = &pair->agreed.record;
+    const struct kmr_record *record = &pair->consensus.record;
     const char *refusal = kmr_pair_discard_refusal(pair);
 
     if (!runs(record)) {
@@ -343,7 +345,7 @@ static void show_discard(struct kmr_vm *vm, void *client)
         reply(client, NOT_ACCEPTED,
               "The replica on %s would be overwritten from %s:\n%s"
               "If nobody needs what is on %s, add --accept-data-loss",
-              pair->node, pair->agreed.record.owner.node, all, pair->node);
+              pair->node, pair->consensus.record.owner.node, all, pair->node);
     }
 }
 

@@ -151,7 +151,7 @@ static void stay_no_longer(void *data)
 /* How long agreement took, fsyncs included. */
 static void time_claim(struct kmr_vm *vm, uint64_t begun_us)
 {
-    const struct kmr_record *record = &vm->pair.agreed.record;
+    const struct kmr_record *record = &vm->pair.consensus.record;
     enum kmr_claim now = vm->pair.claim;
 
     if (now == OWN(vm).claim) {
@@ -190,9 +190,9 @@ static void turn(struct kmr_vm *vm, struct kmr_event *event)
     static bool turning;
     enum kmr_phase phase = vm->pair.phase;
     enum kmr_want want = vm->pair.want;
-    enum kmr_run_state run = vm->pair.trouble.run;
-    bool stranger = vm->pair.stranger;
-    uint64_t generation = vm->pair.agreed.record.generation;
+    enum kmr_run_state run = vm->pair.fault.run;
+    bool stranger = vm->pair.unmanaged;
+    uint64_t generation = vm->pair.consensus.record.generation;
     uint64_t begun_us = kmr_now_us();
 
     assert(!turning && !kmr_loop_is_at_edge());
@@ -220,7 +220,7 @@ static void turn(struct kmr_vm *vm, struct kmr_event *event)
     kmr_vm_poll_on(vm);
     check_phase(vm);
     if (vm->pair.phase != phase || vm->pair.want != want ||
-        vm->pair.trouble.run != run || vm->pair.stranger != stranger) {
+        vm->pair.fault.run != run || vm->pair.unmanaged != stranger) {
         kmr_shell_status_soon(vm->shell);
     }
     if (event->type == KMR_EVENT_REPLICA || event->type == KMR_EVENT_DAMAGE) {
@@ -228,7 +228,7 @@ static void turn(struct kmr_vm *vm, struct kmr_event *event)
     }
     kmr_shell_publish(vm, vm->pair.phase != phase);
     if (vm->pair.phase != phase ||
-        vm->pair.agreed.record.generation != generation) {
+        vm->pair.consensus.record.generation != generation) {
         kmr_shell_health_soon(vm->shell);
     }
     kmr_shell_answer(vm);
@@ -273,7 +273,7 @@ static void met(struct kmr_vm *vm)
 static bool forget(struct kmr_vm *vm)
 {
     /* libvirt may still carry out a start that was given up. */
-    if (vm->life.late[0][0] != '\0' || !kmr_state_forget(vm)) {
+    if (vm->life.abandoned[0][0] != '\0' || !kmr_state_forget(vm)) {
         return false;
     }
     qb_log(LOG_INFO, "pair %s: forgotten, to make room", vm->pair.vm);

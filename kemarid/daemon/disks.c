@@ -42,7 +42,7 @@ static char *describe(const struct kmr_disk_status *disk)
 {
     g_autofree char *total = size_text(disk->total);
     g_autofree char *copied = size_text(disk->copied);
-    g_autofree char *marked = size_text(disk->marked);
+    g_autofree char *marked = size_text(disk->dirty);
     char left[48] = "";
 
     if (disk->state == KMR_DISK_STALE) {
@@ -77,13 +77,13 @@ json_t *kmr_disks_json(const struct kmr_vm *vm,
     const struct kmr_record *record = &status->record;
     json_t *current, *list, *all;
 
-    if (!record->own_disks && !vm->pair.disks.own) {
+    if (!record->replicated && !vm->pair.disks.replicated) {
         return json_null();
     }
-    current = record->own_disks
+    current = record->replicated
                   ? json_pack("[o]", kmr_json_text(record->owner.node))
                   : json_array();
-    if (record->own_disks && record->standby.node[0]) {
+    if (record->replicated && record->standby.node[0]) {
         json_array_append_new(current, kmr_json_text(record->standby.node));
     }
     list = json_array();
@@ -98,7 +98,7 @@ json_t *kmr_disks_json(const struct kmr_vm *vm,
                       kmr_disk_state_text(disk->state), "total",
                       (json_int_t)disk->total, "done", (json_int_t)disk->done,
                       "copied", (json_int_t)disk->copied, "marked",
-                      (json_int_t)disk->marked, "left_ms",
+                      (json_int_t)disk->dirty, "left_ms",
                       (json_int_t)disk->left_ms, "unreadable",
                       (json_int_t)disk->unreadable, "text",
                       kmr_json_text(text)));
@@ -125,7 +125,7 @@ void kmr_disks_attribute(const struct kmr_vm *vm,
                          size_t size)
 {
     const struct kmr_pair *pair = &vm->pair;
-    const struct kmr_record *record = &pair->agreed.record;
+    const struct kmr_record *record = &pair->consensus.record;
     const struct kmr_disk_list *disks = &view->best->disks;
     g_autoptr(GString) text = NULL;
     uint64_t left_ms = 0;
@@ -143,7 +143,7 @@ void kmr_disks_attribute(const struct kmr_vm *vm,
     }
     if (!kmr_pair_hosts_standby(pair)) {
         kmr_text_set(ret_text, size,
-                     pair->disks.torn ? "stale, half copied" : "stale");
+                     pair->disks.inconsistent ? "stale, half copied" : "stale");
         return;
     }
     text = g_string_new("copying");

@@ -96,7 +96,7 @@ static bool all_answered(const struct kmr_shell *shell, const json_t *found)
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
         const struct kmr_member *node = &shell->group.members[i];
 
-        if (node->nodeid != 0 && node->present && node->heard &&
+        if (node->nodeid != 0 && node->present && node->reported &&
             !json_is_object(json_object_get(found, node->name))) {
             return false;
         }
@@ -121,7 +121,7 @@ void kmr_doctor_ask(struct kmr_shell *shell, struct kmr_ipc_client *client)
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
         const struct kmr_member *node = &shell->group.members[i];
 
-        if (node->nodeid != 0 && node->present && node->heard) {
+        if (node->nodeid != 0 && node->present && node->reported) {
             json_object_set_new(doctor.found, node->name, json_null());
         }
     }

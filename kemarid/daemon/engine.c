@@ -196,8 +196,8 @@ static void prepare(struct kmr_vm *vm, const struct kmr_effect *effect,
     /* With a name that nobody knows, all of the disks is compared. */
     const char *copy = vm->copy[0] ? vm->copy : effect->id;
     const struct kmr_qmp_settings settings = {
-        .copy = vm->pair.agreed.record.own_disks ? copy : NULL,
-        .beat_ms = kmr_record_needs_no_fencing(&vm->pair.agreed.record)
+        .copy = vm->pair.consensus.record.replicated ? copy : NULL,
+        .beat_ms = kmr_record_needs_no_fencing(&vm->pair.consensus.record)
                        ? config->limits.silent_ms / BEATS_IN_SILENCE
                        : 0,
         .lost_ms = config->limits.lost_ms,
@@ -310,12 +310,12 @@ void kmr_vm_order(struct kmr_vm *vm, const struct kmr_effect *effect)
     struct kmr_sequence *sequence = &OWN(vm).sequence;
     int err = 0;
 
-    sequence->order = effect->order;
+    sequence->order = effect->command;
     sequence->tag = effect->tag;
     sequence->at = 0;
     sequence->count = 1;
     sequence->may_fail = 0;
-    switch (effect->order) {
+    switch (effect->command) {
     case KMR_COMMAND_CREATE_PRIMARY:
     case KMR_COMMAND_CREATE_STANDBY:
         kmr_vm_start(vm, effect);
@@ -334,10 +334,10 @@ void kmr_vm_order(struct kmr_vm *vm, const struct kmr_effect *effect)
     case KMR_COMMAND_RETRY_IO:
     case KMR_COMMAND_REPORT_IO:
     case KMR_COMMAND_RESTART:
-        if (effect->order == KMR_COMMAND_TAKEOVER) {
+        if (effect->command == KMR_COMMAND_TAKEOVER) {
             kmr_input_expect(vm);
         }
-        err = kmr_qmp_order(effect->order, effect->id, effect->generation,
+        err = kmr_qmp_order(effect->command, effect->id, effect->generation,
                             sequence->text[0], KMR_QMP_COMMAND_MAX);
         break;
     case KMR_COMMAND_DUMP:
@@ -359,8 +359,8 @@ void kmr_vm_order(struct kmr_vm *vm, const struct kmr_effect *effect)
     case KMR_COMMAND_PREEMPT:
         kmr_input_expect(vm);
         err = kmr_reserve_run(vm,
-                              effect->order == KMR_COMMAND_PREEMPT ? "preempt"
-                                                                   : "take",
+                              effect->command == KMR_COMMAND_PREEMPT ? "preempt"
+                                                                     : "take",
                               on_reserved);
         if (!err) {
             return;
@@ -371,8 +371,8 @@ void kmr_vm_order(struct kmr_vm *vm, const struct kmr_effect *effect)
     }
     if (err) {
         qb_log(LOG_ERR, "pair %s: %s: %s", vm->pair.vm,
-               kmr_command_text(effect->order), strerror(-err));
-        kmr_vm_done(vm, effect->order, effect->tag, false, false,
+               kmr_command_text(effect->command), strerror(-err));
+        kmr_vm_done(vm, effect->command, effect->tag, false, false,
                     strerror(-err));
         return;
     }
@@ -411,7 +411,7 @@ static void on_poll(const struct kmr_monitor_reply *reply, void *user)
      * This is news only if an event was lost, and old if it was given an order
      * since. By our own count: the engine may never have got that order.
      */
-    if (vm->pair.order == KMR_COMMAND_NONE &&
+    if (vm->pair.command == KMR_COMMAND_NONE &&
         vm->pair.phase != KMR_PHASE_ADOPTING &&
         vm->pair.engine_generation == OWN(vm).polled_generation) {
         kmr_vm_engine_said(vm, &status, true);
@@ -431,7 +431,7 @@ static void poll_engine(void *data)
     }
     kmr_timer_in(&OWN(vm).poll, often ? KMR_POLL_SYNC_MS : KMR_POLL_MS,
                  poll_engine, vm);
-    if (vm->pair.order != KMR_COMMAND_NONE ||
+    if (vm->pair.command != KMR_COMMAND_NONE ||
         !kmr_process_is_active(&vm->life)) {
         return;
     }
@@ -453,7 +453,7 @@ void kmr_vm_poll_on(struct kmr_vm *vm)
 
 void kmr_engine_moved(struct kmr_vm *vm)
 {
-    if (vm->pair.agreed.record.own_disks && OWN(vm).poll.due_ms) {
+    if (vm->pair.consensus.record.replicated && OWN(vm).poll.due_ms) {
         kmr_timer_in(&OWN(vm).poll, KMR_POLL_MOVED_MS, poll_engine, vm);
     }
 }

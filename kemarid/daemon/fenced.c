@@ -40,7 +40,7 @@ static void bar(struct kmr_shell *shell)
                strerror(-err));
     }
     shell->barred = err == 0;
-    event.flag = err == 0;
+    event.ok = err == 0;
     fenced_step(shell, &event);
 }
 

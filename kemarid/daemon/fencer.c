@@ -182,7 +182,7 @@ static const char *obstacle(struct kmr_shell *shell,
     if (!node || !node->name[0]) {
         return "no kemarid of such a node was ever heard";
     }
-    if (!node->present || !node->heard) {
+    if (!node->present || !node->reported) {
         return "its kemarid is not in the group";
     }
     if (!node->up) {

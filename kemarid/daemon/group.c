@@ -114,7 +114,7 @@ static void look_after(void *data)
     }
     listen_to_members(shell);
     for (unsigned i = 0; i < shell->vm_count; i++) {
-        if (shell->vms[i]->pair.stranger) {
+        if (shell->vms[i]->pair.unmanaged) {
             kmr_vm_look_around(shell->vms[i]); /* it may have ended */
         }
     }
@@ -220,10 +220,10 @@ static void got_status(struct kmr_shell *shell, struct kmr_member *member,
             kmr_network_status_received(vm);
         }
     }
-    if (msg->last && !member->heard) {
+    if (msg->last && !member->reported) {
         kmr_group_status_end(&shell->group, member, &news);
         tell_all(shell, &news);
-    } else if (member->heard) {
+    } else if (member->reported) {
         for (unsigned i = 0; i < msg->count; i++) {
             struct kmr_vm *vm = kmr_shell_vm(shell, msg->pairs[i].vm, false);
 

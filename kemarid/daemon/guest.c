@@ -69,7 +69,7 @@ static void on_guest(const struct kmr_monitor_reply *reply, void *user)
     }
     event.run = run_of(status);
     if (strcmp(status, "prelaunch") == 0 &&
-        vm->pair.trouble.run == KMR_RUN_UNKNOWN) {
+        vm->pair.fault.run == KMR_RUN_UNKNOWN) {
         /* The last kemarid created this QEMU, and died before it ran the
          * guest. If we don't know yet that we own it, the next poll will. */
         if (kmr_phase_is_owner(vm->pair.phase)) {
@@ -86,7 +86,7 @@ static void on_guest(const struct kmr_monitor_reply *reply, void *user)
         kmr_vm_give(vm, KMR_VIRT_OP_RESUME, NULL, KMR_COMMAND_TIMEOUT_MS,
                     on_resumed);
     }
-    if (event.run != vm->pair.trouble.run) {
+    if (event.run != vm->pair.fault.run) {
         kmr_shell_step(vm, &event);
     }
 }

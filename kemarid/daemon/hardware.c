@@ -182,7 +182,7 @@ static const char *got_report(struct kmr_shell *shell,
     if (argc < 1 || !is_verdict(argv[0], &report.verdict)) {
         return "no such verdict";
     }
-    if (!is_colour(kmr_ipc_value(argc, argv, "health"), &report.colour)) {
+    if (!is_colour(kmr_ipc_value(argc, argv, "health"), &report.color)) {
         return "health: green, yellow or red";
     }
     if (!is_scope(scope)) {
@@ -201,7 +201,7 @@ static const char *got_report(struct kmr_shell *shell,
              kmr_verdict_text(report.verdict), scope, report.reason);
     health->own.reports++;
     kmr_shell_health_remember(shell, report.verdict, scope, report.reason);
-    if (health->core.colour == health->told &&
+    if (health->core.color == health->told &&
         report.verdict >= KMR_VERDICT_MOVE_PAIR) {
         kmr_shell_say_event(shell, "", kmr_color_text(health->told),
                             kmr_color_text(health->told), why);
@@ -211,7 +211,7 @@ static const char *got_report(struct kmr_shell *shell,
            : report.verdict == KMR_VERDICT_DEGRADE ? LOG_NOTICE
                                                    : LOG_INFO,
            "hardware: report %" PRIu64 ": %s (%s)", report.id, why,
-           kmr_color_text(report.colour));
+           kmr_color_text(report.color));
     if (!report.node) {
         qb_log(LOG_NOTICE, "hardware: %s: %u guests of this node use it", scope,
                report.vm_count);
@@ -254,6 +254,6 @@ void kmr_shell_health_closed(const void *connection, void *user)
     health->own.mced = KMR_MCED_EXITED;
     kmr_health_disconnected(&health->core);
     qb_log(LOG_WARNING, "kemari-mced has ended: the health stays %s",
-           kmr_color_text(health->core.colour));
+           kmr_color_text(health->core.color));
     kmr_shell_health_publish(shell);
 }

@@ -70,11 +70,11 @@ void kmr_shell_health_tell(struct kmr_vm *vm)
 {
     struct kmr_shell *shell = vm->shell;
 
-    tell(vm, shell->config.node_name, shell->health->core.colour);
+    tell(vm, shell->config.node_name, shell->health->core.color);
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
         if (nodes[i] && shell->group.members[i].name[0]) {
             tell(vm, shell->group.members[i].name,
-                 (enum kmr_color)nodes[i]->colour);
+                 (enum kmr_color)nodes[i]->color);
         }
     }
 }
@@ -83,10 +83,10 @@ void kmr_shell_health_publish(struct kmr_shell *shell)
 {
     struct kmr_shell_health *health = shell->health;
     const char *why = health->core.reason;
-    enum kmr_color colour = health->core.colour;
+    enum kmr_color colour = health->core.color;
     struct kmr_node_health *own = &health->own;
 
-    own->colour = (uint8_t)colour;
+    own->color = (uint8_t)colour;
     kmr_text_set(own->reason, sizeof(own->reason), why);
     if (!send_timer.due_ms) {
         kmr_timer_in(&send_timer, SOON_MS, send_now, shell);
@@ -141,7 +141,7 @@ static int by_priority(const void *a, const void *b)
 static void view(const struct kmr_vm *vm, struct kmr_health_pair *ret_pair)
 {
     const struct kmr_pair *pair = &vm->pair;
-    const struct kmr_record *record = &pair->agreed.record;
+    const struct kmr_record *record = &pair->consensus.record;
     const struct kmr_peer *peer = kmr_pair_peer(pair, record->standby.node);
     bool runs =
         record->mode == KMR_MODE_DEGRADED || record->mode == KMR_MODE_PAIRED;
@@ -151,9 +151,9 @@ static void view(const struct kmr_vm *vm, struct kmr_health_pair *ret_pair)
         .vm = pair->vm,
         .owner = runs && !record->owner.dead ? record->owner.node : "",
         .standby = paired && peer ? record->standby.node : "",
-        .standby_colour = paired && peer ? peer->colour : KMR_COLOR_NONE,
+        .standby_color = paired && peer ? peer->color : KMR_COLOR_NONE,
         .owns = kmr_pair_hosts_guest(pair),
-        .alone = pair->alone,
+        .nonpromotable = pair->nonpromotable,
         .no_network = pair->network.move == KMR_NET_MOVE_REFUSED,
         .ready = pair->phase == KMR_PHASE_PROTECTED && !pair->replacing &&
                  pair->claim == KMR_CLAIM_NONE,
@@ -170,18 +170,18 @@ void kmr_shell_health_remember(struct kmr_shell *shell,
     struct kmr_health_log_entry *said;
 
     if (verdict == KMR_VERDICT_NOTE && own->count != 0 &&
-        own->said[own->count - 1].verdict == KMR_VERDICT_NOTE) {
+        own->log[own->count - 1].verdict == KMR_VERDICT_NOTE) {
         own->count--; /* many of these push out nothing of weight */
     } else if (own->count == KMR_HEALTH_LOG_MAX) {
-        memmove(&own->said[0], &own->said[1],
-                (KMR_HEALTH_LOG_MAX - 1) * sizeof(own->said[0]));
+        memmove(&own->log[0], &own->log[1],
+                (KMR_HEALTH_LOG_MAX - 1) * sizeof(own->log[0]));
         own->count--;
     }
-    said = &own->said[own->count++];
+    said = &own->log[own->count++];
     memset(said, 0, sizeof(*said));
     said->time_us = kmr_wall_us();
     said->verdict = (uint8_t)verdict;
-    said->colour = (uint8_t)shell->health->core.colour;
+    said->color = (uint8_t)shell->health->core.color;
     kmr_text_set(said->scope, sizeof(said->scope), scope);
     kmr_text_set(said->reason, sizeof(said->reason), reason);
 }
@@ -207,7 +207,7 @@ static void order(struct kmr_vm *vm, const struct kmr_health_decision *decision)
     kmr_shell_send(shell, &msg); /* before the claim that it leads to */
     kmr_text_set(step.reason, sizeof(step.reason), "health: ");
     kmr_text_add(step.reason, sizeof(step.reason), decision->reason);
-    if (decision->act == KMR_HEALTH_ACTION_HANDOVER) {
+    if (decision->action == KMR_HEALTH_ACTION_HANDOVER) {
         kmr_shell_step(vm, &step);
         return;
     }
@@ -220,18 +220,18 @@ static void act(struct kmr_shell *shell,
                 const struct kmr_health_decision *decision)
 {
     struct kmr_vm *vm = kmr_shell_vm(shell, decision->vm, false);
-    const char *what = kmr_health_action_text(decision->act);
+    const char *what = kmr_health_action_text(decision->action);
     char text[KMR_REASON_MAX + 32], scope[KMR_SCOPE_MAX];
 
     if (!vm) {
         return;
     }
-    qb_log(decision->act == KMR_HEALTH_ACTION_STAY &&
+    qb_log(decision->action == KMR_HEALTH_ACTION_STAY &&
                    decision->stay == KMR_STAY_QUEUED
                ? LOG_INFO
                : LOG_WARNING,
            "pair %s: health: %s (%s)", vm->pair.vm, what, decision->reason);
-    if (decision->act == KMR_HEALTH_ACTION_MOVED) {
+    if (decision->action == KMR_HEALTH_ACTION_MOVED) {
         return; /* the transitions say so */
     }
     kmr_shell_say_event(shell, vm->pair.vm, kmr_phase_text(vm->pair.phase),
@@ -240,11 +240,11 @@ static void act(struct kmr_shell *shell,
     set_said(vm, text);
     snprintf(scope, sizeof(scope), "pair:%.50s", vm->pair.vm);
     kmr_shell_health_remember(shell,
-                              decision->act == KMR_HEALTH_ACTION_TAKEOVER
+                              decision->action == KMR_HEALTH_ACTION_TAKEOVER
                                   ? KMR_VERDICT_TAKEOVER
                                   : KMR_VERDICT_MOVE_PAIR,
                               scope, text);
-    if (decision->act != KMR_HEALTH_ACTION_STAY) {
+    if (decision->action != KMR_HEALTH_ACTION_STAY) {
         order(vm, decision);
     }
 }
@@ -312,10 +312,9 @@ static bool nothing_to_say(const struct kmr_vm *vm)
         return true;
     }
     return vm->pair.phase == KMR_PHASE_PROTECTED &&
-           (core->colour == KMR_COLOR_GREEN ||
-            core->colour == KMR_COLOR_NONE) &&
-           (!entry ||
-            (entry->stay == KMR_STAY_NONE && entry->order == KMR_VERDICT_NOTE));
+           (core->color == KMR_COLOR_GREEN || core->color == KMR_COLOR_NONE) &&
+           (!entry || (entry->stay == KMR_STAY_NONE &&
+                       entry->command == KMR_VERDICT_NOTE));
 }
 
 void kmr_shell_health_look(struct kmr_shell *shell)
@@ -419,7 +418,7 @@ void kmr_shell_health_message(struct kmr_shell *shell, struct kmr_member *node,
         kmr_shell_health_soon(shell);
         return;
     }
-    changed = !*slot || (*slot)->colour != msg->health->colour;
+    changed = !*slot || (*slot)->color != msg->health->color;
     if (!*slot) {
         *slot = malloc(sizeof(**slot));
     }
@@ -428,9 +427,9 @@ void kmr_shell_health_message(struct kmr_shell *shell, struct kmr_member *node,
     }
     if (changed) {
         qb_log(LOG_NOTICE, "health of %s: %s (%s)", msg->node,
-               kmr_color_text((enum kmr_color)msg->health->colour),
+               kmr_color_text((enum kmr_color)msg->health->color),
                msg->health->reason);
-        tell_all(shell, msg->node, (enum kmr_color)msg->health->colour);
+        tell_all(shell, msg->node, (enum kmr_color)msg->health->color);
     }
 }
 

@@ -112,7 +112,8 @@ void kmr_input_dead(struct kmr_vm *vm)
     }
     /* Not of a standby: what was flooded to it since it began was the
      * owner's, which has had it long ago. */
-    if (!kmr_record_has_successor(&vm->pair.agreed.record, vm->pair.instance)) {
+    if (!kmr_record_has_successor(&vm->pair.consensus.record,
+                                  vm->pair.instance)) {
         kmr_taps_close(taps);
         return;
     }
@@ -130,7 +131,7 @@ void kmr_input_got(struct kmr_vm *vm, const struct kmr_msg *msg)
         return;
     }
     if (vm->pair.phase == KMR_PHASE_SYNCHRONIZED &&
-        strcmp(msg->node, vm->pair.agreed.record.owner.node) != 0) {
+        strcmp(msg->node, vm->pair.consensus.record.owner.node) != 0) {
         return; /* from an earlier owner, for our primary */
     }
     if (vm->pair.phase == KMR_PHASE_SYNCHRONIZED ||

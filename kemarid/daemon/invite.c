@@ -39,7 +39,7 @@ static void on_xml(const struct kmr_virt_reply *reply, void *user)
         return; /* the deadline of the invitation tries again */
     }
     err = kmr_domxml_name_disks(reply->text, kmr_shareddisk_find,
-                                vm->pair.agreed.record.own_disks, &text);
+                                vm->pair.consensus.record.replicated, &text);
     if (err) {
         qb_log(LOG_ERR, "pair %s: libvirt's XML: %s", vm->pair.vm,
                strerror(-err));

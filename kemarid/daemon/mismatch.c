@@ -135,7 +135,7 @@ int kmr_mismatch_restore(struct kmr_vm *vm)
     g_autofree char *text = NULL;
     json_t *replica, *list;
 
-    if (!vm->pair.agreed.record.own_disks) {
+    if (!vm->pair.consensus.record.replicated) {
         return 0;
     }
     while (json_unpack(stored(vm), "{s:o, s:o}", "replica", &replica,
@@ -157,7 +157,7 @@ void kmr_mismatch_status(const struct kmr_vm *vm, struct kmr_verify_status *ret)
     size_t i;
 
     *ret = (struct kmr_verify_status){ .run = vm->verify };
-    if (!vm->pair.agreed.record.own_disks) {
+    if (!vm->pair.consensus.record.replicated) {
         return;
     }
     ret->verified_s =

@@ -179,7 +179,7 @@ static void on_announced(const struct kmr_monitor_reply *reply, void *user)
 static void announce(struct kmr_vm *vm)
 {
     const struct kmr_pair *pair = &vm->pair;
-    bool contested = kmr_net_is_contested(&pair->agreed.record);
+    bool contested = kmr_net_is_contested(&pair->consensus.record);
     bool runs = pair->phase == KMR_PHASE_DEGRADED ||
                 pair->phase == KMR_PHASE_INVITING ||
                 pair->phase == KMR_PHASE_SYNCING ||

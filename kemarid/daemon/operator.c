@@ -99,7 +99,7 @@ static void lacks_nodes(const struct kmr_shell *shell, char *text)
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
         const struct kmr_member *node = &shell->group.members[i];
 
-        if (node->nodeid == 0 || !node->present || node->heard) {
+        if (node->nodeid == 0 || !node->present || node->reported) {
             continue;
         }
         if (node->name[0] != '\0') {
@@ -126,7 +126,7 @@ static json_t *node_health(const char *name,
         health = &unheard;
     }
     for (unsigned i = 0; i < health->count; i++) {
-        const struct kmr_health_log_entry *said = &health->said[i];
+        const struct kmr_health_log_entry *said = &health->log[i];
         char when[64];
 
         kmr_eventlog_stamp(said->time_us, when, sizeof(when));
@@ -134,7 +134,7 @@ static json_t *node_health(const char *name,
             last,
             json_pack("{s:s, s:s, s:s, s:o, s:o}", "time", when, "verdict",
                       kmr_verdict_text((enum kmr_verdict)said->verdict),
-                      "health", kmr_color_text((enum kmr_color)said->colour),
+                      "health", kmr_color_text((enum kmr_color)said->color),
                       "scope", kmr_json_text(said->scope), "reason",
                       kmr_json_text(said->reason)));
     }
@@ -146,7 +146,7 @@ static json_t *node_health(const char *name,
     json_decref(states);
     return json_pack("{s:o, s:s, s:o, s:s, s:o, s:I, s:I, s:I, s:I, s:o, s:o}",
                      "node", kmr_json_text(name), "health",
-                     kmr_color_text((enum kmr_color)health->colour), "reason",
+                     kmr_color_text((enum kmr_color)health->color), "reason",
                      kmr_json_text(health->reason), "watched",
                      health == &unheard
                          ? "not heard"

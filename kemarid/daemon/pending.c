@@ -73,8 +73,8 @@ static int ask(const struct kmr_request *request, char *ret_reason)
     case ACTION_MIGRATE_FROM:
         return kmr_ocf_migrate_from(pair, ret_reason);
     case ACTION_HANDOVER:
-        if (pair->agreed.record.mode != KMR_MODE_NONE &&
-            !kmr_inst_is(&pair->agreed.record.owner, request->owner)) {
+        if (pair->consensus.record.mode != KMR_MODE_NONE &&
+            !kmr_inst_is(&pair->consensus.record.owner, request->owner)) {
             return KMR_OCF_SUCCESS;
         }
         return why_not_moved(request->vm, ret_reason);

@@ -186,12 +186,12 @@ void kmr_vm_start(struct kmr_vm *vm, const struct kmr_effect *effect)
 {
     struct kmr_process_event event = {
         .type = KMR_PROCESS_EVENT_START,
-        .guest = effect->order == KMR_COMMAND_CREATE_PRIMARY,
+        .guest = effect->command == KMR_COMMAND_CREATE_PRIMARY,
         .durable = effect->durable,
         .id = effect->id,
     };
 
-    OWN(vm).order = effect->order;
+    OWN(vm).order = effect->command;
     OWN(vm).tag = effect->tag;
     OWN(vm).death[0] = '\0';
     live(vm, &event, NULL);
@@ -223,7 +223,7 @@ void kmr_vm_adopt(struct kmr_vm *vm, struct kmr_event *event)
     struct kmr_process_event found = {
         .type = KMR_PROCESS_EVENT_ADOPT,
         .now_ms = kmr_now_ms(),
-        .process = vm->proc.pid != 0,
+        .exists = vm->proc.pid != 0,
         .id = event->id,
     };
     const char *reason;
@@ -251,10 +251,11 @@ static const char *find_late(struct kmr_vm *vm, struct kmr_proc *ret_proc)
 {
     char path[KMR_MONITOR_PATH_MAX];
 
-    for (unsigned i = 0; i < KMR_ABANDONED_MAX && vm->life.late[i][0]; i++) {
-        kmr_monitor_path(vm->life.late[i], path);
+    for (unsigned i = 0; i < KMR_ABANDONED_MAX && vm->life.abandoned[i][0];
+         i++) {
+        kmr_monitor_path(vm->life.abandoned[i], path);
         if (kmr_proc_of_domain(NULL, vm->pair.vm, path, ret_proc) == 0) {
-            return vm->life.late[i];
+            return vm->life.abandoned[i];
         }
     }
     return NULL;
@@ -292,11 +293,11 @@ static void on_answered(const struct kmr_virt_reply *reply, void *user)
 {
     struct kmr_process_event event = {
         .type = KMR_PROCESS_EVENT_REPLY,
-        .answer = answer_of(reply),
+        .result = answer_of(reply),
     };
     struct kmr_vm *vm = user;
 
-    if (event.answer == KMR_PROCESS_RESULT_BUSY) {
+    if (event.result == KMR_PROCESS_RESULT_BUSY) {
         end_late(vm);
     } else {
         find_process(vm);
@@ -332,7 +333,7 @@ static void give_domain(struct kmr_vm *vm, const char *error)
 
     if (!error) {
         int err = kmr_vm_give(vm, KMR_VIRT_OP_CREATE, text,
-                              vm->pair.limits.start_ms, on_created);
+                              vm->pair.timeouts.start_ms, on_created);
 
         error = err ? strerror(-err) : NULL;
     }
@@ -347,7 +348,7 @@ static void give_domain(struct kmr_vm *vm, const char *error)
 static void on_files_checked(const struct kmr_child_result *result, void *user)
 {
     struct kmr_vm *vm = user;
-    bool reserved = vm->pair.agreed.record.reserved;
+    bool reserved = vm->pair.consensus.record.reserved;
     char error[KMR_REASON_MAX];
     int err = 0;
 
@@ -383,7 +384,7 @@ static void create(struct kmr_vm *vm, const struct kmr_child_result *config)
     struct kmr_child_spec spec = {
         .argv = argv,
         .timeout_ms =
-            QB_MIN(vm->pair.limits.start_ms / 2, KMR_CHILD_DEADLINE_MAX_MS),
+            QB_MIN(vm->pair.timeouts.start_ms / 2, KMR_CHILD_DEADLINE_MAX_MS),
         .out_max = KMR_CHILD_OUTPUT_MAX,
     };
     g_autofree char *domain = NULL;
@@ -410,7 +411,7 @@ static void on_config(const struct kmr_child_result *config, void *user)
 
 static void start(struct kmr_vm *vm)
 {
-    bool own_disks = vm->pair.agreed.record.own_disks;
+    bool own_disks = vm->pair.consensus.record.replicated;
     int err;
 
     if (vm->shell->barred) {
@@ -429,8 +430,8 @@ static void start(struct kmr_vm *vm)
     } else if (!vm->life.guest) {
         create(vm, NULL);
     } else {
-        err = kmr_xml_read(vm->config, vm->pair.limits.start_ms / 2, on_config,
-                           vm, &OWN(vm).reading);
+        err = kmr_xml_read(vm->config, vm->pair.timeouts.start_ms / 2,
+                           on_config, vm, &OWN(vm).reading);
         if (err) {
             refused(vm, strerror(-err));
         }
@@ -469,7 +470,7 @@ static void resume(struct kmr_vm *vm)
                  copy);
     }
     /* The engine has to know about the replicas before the guest writes. */
-    if (!vm->pair.agreed.record.own_disks ||
+    if (!vm->pair.consensus.record.replicated ||
         kmr_vm_tell(vm, command, run_guest) != 0) {
         run_guest(NULL, vm);
     }
@@ -483,8 +484,8 @@ static void live(struct kmr_vm *vm, struct kmr_process_event *event,
     enum kmr_process_action act;
 
     event->now_ms = kmr_now_ms();
-    event->start_ms = vm->pair.limits.start_ms;
-    event->process = vm->proc.pid != 0;
+    event->start_ms = vm->pair.timeouts.start_ms;
+    event->exists = vm->proc.pid != 0;
     act = kmr_process_step(&vm->life, event, &reason);
     set_due(vm);
     if (OWN(vm).reading && vm->life.stage != KMR_PROCESS_PREPARING) {
@@ -539,7 +540,7 @@ void kmr_vm_look_around(struct kmr_vm *vm)
     event.flag = kmr_proc_of_domain(NULL, vm->pair.vm, NULL, &proc) == 0 &&
                  (!expected || kmr_proc_of_domain(NULL, vm->pair.vm,
                                                   KMR_MONITOR_DIR, &proc) != 0);
-    if (event.flag != vm->pair.stranger) {
+    if (event.flag != vm->pair.unmanaged) {
         kmr_shell_step(vm, &event);
     }
 }

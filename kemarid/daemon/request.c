@@ -80,7 +80,7 @@ static void set_parameters(struct kmr_vm *vm, int argc, const char *const *argv)
 
     kmr_text_set(vm->config, sizeof(vm->config),
                  kmr_ipc_value(argc, argv, "config"));
-    disks->own = strcmp(kmr_ipc_value(argc, argv, "disks"), "own") == 0;
+    disks->replicated = strcmp(kmr_ipc_value(argc, argv, "disks"), "own") == 0;
     disks->reserved =
         strcmp(kmr_ipc_value(argc, argv, "disks"), "reserved") == 0;
     kmr_text_set(disks->origin, sizeof(disks->origin),
@@ -190,7 +190,7 @@ static void check_first(struct kmr_vm *vm, struct kmr_ipc_client *client,
         .shell = vm->shell, .client = client, .action = action, .argc = argc
     };
     kmr_text_set(waiting->name, sizeof(waiting->name), vm->pair.vm);
-    waiting->disks = action == ACTION_PROMOTE && vm->pair.disks.own;
+    waiting->disks = action == ACTION_PROMOTE && vm->pair.disks.replicated;
     for (int i = 0; i < argc; i++) {
         waiting->argv[i] = g_strdup(argv[i]);
     }
@@ -259,7 +259,7 @@ static void resource(struct kmr_shell *shell, struct kmr_ipc_client *client,
         kmr_vm_look_around(vm); /* it may have ended without a libvirtd */
         set_resource(vm, kmr_ipc_value(argc, argv, "resource"));
     }
-    if (vm->pair.alone && vm->pair.want != KMR_WANT_STOPPED &&
+    if (vm->pair.nonpromotable && vm->pair.want != KMR_WANT_STOPPED &&
         (action == ACTION_MONITOR || action == ACTION_NOTIFY) &&
         strcmp(kmr_ipc_value(argc, argv, "promotable"), "1") == 0) {
         /* made promotable while it runs: Pacemaker starts nothing for that */
@@ -320,7 +320,7 @@ static void move_vm(struct kmr_shell *shell, struct kmr_ipc_client *client,
                     struct kmr_vm *vm, enum kmr_msg_type type)
 {
     struct kmr_msg msg = { .type = type };
-    const struct kmr_record *record = &vm->pair.agreed.record;
+    const struct kmr_record *record = &vm->pair.consensus.record;
     char text[KMR_REASON_MAX + KMR_VM_MAX + KMR_NODE_MAX + 64];
     struct kmr_net_verdict network;
     struct kmr_vm_view view;

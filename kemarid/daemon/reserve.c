@@ -65,7 +65,7 @@ int kmr_reserve_run(struct kmr_vm *vm, const char *action, kmr_reserve_cb cb)
     }
     disks = g_strsplit(g_strchomp(list), "\n", -1);
     snprintf(generation, sizeof(generation), "%" PRIu64,
-             vm->pair.agreed.record.generation);
+             vm->pair.consensus.record.generation);
     g_ptr_array_add(words, (char *)"kemari-reserve");
     g_ptr_array_add(words, (char *)action);
     if (strcmp(action, "show") != 0) {

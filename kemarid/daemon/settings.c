@@ -162,7 +162,7 @@ static void on_read(const struct kmr_child_result *result, void *user)
     kmr_text_set(shell->emulator, sizeof(shell->emulator),
                  kmr_config_emulator(&now));
     for (unsigned i = 0; i < shell->vm_count; i++) {
-        shell->vms[i]->pair.limits = now.limits;
+        shell->vms[i]->pair.timeouts = now.limits;
         shell->vms[i]->pair.policy = now.policy;
     }
     shell->health->core.limits = now.moves;

@@ -40,8 +40,9 @@ static struct state {
 
 static void add_late(char *text, const struct kmr_vm *vm)
 {
-    for (unsigned i = 0; i < KMR_ABANDONED_MAX && vm->life.late[i][0]; i++) {
-        kmr_statetext_add(text, "late%u=%s\n", i, vm->life.late[i]);
+    for (unsigned i = 0; i < KMR_ABANDONED_MAX && vm->life.abandoned[i][0];
+         i++) {
+        kmr_statetext_add(text, "late%u=%s\n", i, vm->life.abandoned[i]);
     }
 }
 
@@ -58,18 +59,18 @@ static void write_pid(struct kmr_vm *vm)
                           "\ninstance=%s\nwant=%s\nalone=%d\n"
                           "since=%" PRIu64 " %d\n",
                           (int)vm->proc.pid, vm->proc.start, pair->instance,
-                          want, pair->alone, OWN(vm).since_us,
+                          want, pair->nonpromotable, OWN(vm).since_us,
                           (int)OWN(vm).since_state);
     } else if (kmr_phase_has_qemu(pair->phase)) {
         kmr_statetext_add(text, "instance=%s\nwant=%s\nalone=%d\n",
-                          pair->instance, want, pair->alone);
+                          pair->instance, want, pair->nonpromotable);
     } else if (vm->life.unsaved ||
-               (pair->want == KMR_WANT_UNPROMOTED && !pair->alone)) {
+               (pair->want == KMR_WANT_UNPROMOTED && !pair->nonpromotable)) {
         /* for a monitor without a kemarid (kmr_ctl_resource) */
         kmr_statetext_add(text, "want=%s\n", want);
     }
     if (vm->life.unsaved) { /* for kmr_process_restore() */
-        kmr_statetext_add(text, "writes=%" PRIu64 "\n", pair->agreed.writes);
+        kmr_statetext_add(text, "writes=%" PRIu64 "\n", pair->consensus.writes);
         add_late(text, vm);
     }
     if (OWN(vm).pid_written && strcmp(text, OWN(vm).pid_text) == 0) {
@@ -107,7 +108,7 @@ void kmr_state_send_later(struct kmr_vm *vm, const struct kmr_msg *msg)
 void kmr_state_write(struct kmr_vm *vm)
 {
     const struct kmr_pair *pair = &vm->pair;
-    const struct kmr_consensus *agreed = &pair->agreed;
+    const struct kmr_consensus *agreed = &pair->consensus;
     char text[KMR_STATEFILE_MAX] = "";
     char name[KMR_VM_MAX + 8];
 
@@ -116,7 +117,8 @@ void kmr_state_write(struct kmr_vm *vm)
     }
     kmr_statetext_begin(text, pair->vm, agreed);
     kmr_statetext_add(text, "boot=%016" PRIx64 "\nwant=%s\nalone=%d\n",
-                      pair->boot, kmr_want_text(pair->want), pair->alone);
+                      pair->boot, kmr_want_text(pair->want),
+                      pair->nonpromotable);
     kmr_statetext_add(text, "config=%s\nresource=%s\n", vm->config,
                       vm->resource);
     if (kmr_phase_has_qemu(pair->phase)) {
@@ -132,9 +134,9 @@ void kmr_state_write(struct kmr_vm *vm)
     if (pair->disks.reserved) {
         kmr_statetext_add(text, "reserved=1\n");
     }
-    if (pair->disks.own) {
+    if (pair->disks.replicated) {
         kmr_statetext_add(text, "origin=%s\ncopy=%s\n%s", pair->disks.origin,
-                          vm->copy, pair->disks.torn ? "torn=1\n" : "");
+                          vm->copy, pair->disks.inconsistent ? "torn=1\n" : "");
     }
     if (pair->disks.seen_instance) {
         kmr_statetext_add(text,
@@ -257,8 +259,9 @@ static void read_local(struct kmr_vm *vm, const char *text)
                      : strcmp(value, "unpromoted") == 0 ? KMR_WANT_UNPROMOTED
                                                         : KMR_WANT_STOPPED;
     }
-    pair->alone = kmr_statefile_get(text, "alone", value, sizeof(value)) &&
-                  strcmp(value, "1") == 0;
+    pair->nonpromotable =
+        kmr_statefile_get(text, "alone", value, sizeof(value)) &&
+        strcmp(value, "1") == 0;
     pair->phase =
         pair->want == KMR_WANT_STOPPED ? KMR_PHASE_STOPPED : KMR_PHASE_IDLE;
     if (!kmr_statefile_get(text, "instance", event.id, sizeof(event.id)) ||
@@ -314,8 +317,8 @@ static bool adopt(struct kmr_vm *vm, const char *named)
     OWN(vm).read = true;
     if (kmr_statefile_read(KMR_RUN_DIR, name, &text) == 0) {
         if (kmr_statetext_number(text, "", "writes", &unsaved.writes)) {
-            read_late(unsaved.late, text);
-            kmr_process_restore(&vm->life, &unsaved, vm->pair.agreed.writes,
+            read_late(unsaved.abandoned, text);
+            kmr_process_restore(&vm->life, &unsaved, vm->pair.consensus.writes,
                                 named);
         }
         read_local(vm, text);
@@ -326,7 +329,7 @@ static bool adopt(struct kmr_vm *vm, const char *named)
 
 int kmr_state_forced(const struct kmr_vm *vm)
 {
-    const struct kmr_record *record = &vm->pair.agreed.record;
+    const struct kmr_record *record = &vm->pair.consensus.record;
     FILE *file = fopen(KMR_STATE_DIR "/forced.log", "ae");
     int err;
 
@@ -357,7 +360,7 @@ static void put_aside(struct kmr_vm *vm, const char *file, const char *reason)
            "%s can't be used: %s. It is kept as %s; this node does not vote "
            "for %s until the others admit it",
            from, reason, to, vm->pair.vm);
-    vm->pair.agreed.lost = true;
+    vm->pair.consensus.lost = true;
 }
 
 static void load_file(struct kmr_shell *shell, const char *file)
@@ -386,9 +389,9 @@ static void load_file(struct kmr_shell *shell, const char *file)
         kmr_consensus_init(&agreed, vm->pair.node);
         reason = kmr_statetext_read(text, &agreed, name);
         if (!reason) {
-            agreed.nodes = vm->pair.agreed.nodes;
-            agreed.there = MAX(agreed.there, vm->pair.agreed.there);
-            vm->pair.agreed = agreed;
+            agreed.nodes = vm->pair.consensus.nodes;
+            agreed.online = MAX(agreed.online, vm->pair.consensus.online);
+            vm->pair.consensus = agreed;
             kmr_text_set(OWN(vm).id, sizeof(OWN(vm).id), agreed.id);
         }
     }
@@ -402,21 +405,22 @@ static void load_file(struct kmr_shell *shell, const char *file)
     kmr_statefile_get(text, "config", vm->config, sizeof(vm->config));
     kmr_statefile_get(text, "resource", vm->resource, sizeof(vm->resource));
     kmr_statefile_get(text, "copy", vm->copy, sizeof(vm->copy));
-    vm->pair.disks.own =
+    vm->pair.disks.replicated =
         kmr_statefile_get(text, "origin", vm->pair.disks.origin, KMR_NODE_MAX);
     kmr_statetext_number(text, "", "seen_instance",
                          &vm->pair.disks.seen_instance);
     kmr_statetext_number(text, "", "seen_epoch", &vm->pair.disks.seen_epoch);
     vm->pair.disks.reserved =
         kmr_statefile_get(text, "reserved", value, sizeof(value));
-    vm->pair.disks.torn = kmr_statefile_get(text, "torn", value, sizeof(value));
+    vm->pair.disks.inconsistent =
+        kmr_statefile_get(text, "torn", value, sizeof(value));
     if (kmr_statefile_get(text, "boot", value, sizeof(value)) &&
         strtoull(value, NULL, 16) == shell->boot) {
         kmr_statefile_get(text, "down", vm->pair.down_id,
                           sizeof(vm->pair.down_id));
         kmr_statefile_get(text, "last_peer", vm->pair.disks.last_node,
                           sizeof(vm->pair.disks.last_node));
-        read_late(vm->life.late, text);
+        read_late(vm->life.abandoned, text);
         kmr_statefile_get(text, "instance", named, sizeof(named));
         if (!adopt(vm, named)) {
             read_local(vm, text);

@@ -241,7 +241,7 @@ static json_t *verify_json(struct kmr_vm *vm)
     struct kmr_vm_view view;
 
     kmr_vm_look_at(vm, &view);
-    if (!view.best->record.own_disks) {
+    if (!view.best->record.replicated) {
         return json_null();
     }
     for (int i = -1; i < KMR_GROUP_MAX; i++) {
@@ -372,7 +372,8 @@ static void send_pairs(struct kmr_shell *shell, bool newer)
         while (done < shell->vm_count && msg.count < KMR_WIRE_PAIRS_MAX) {
             struct kmr_vm *vm = shell->vms[done++];
 
-            if (kmr_record_needs_no_fencing(&vm->pair.agreed.record) == newer) {
+            if (kmr_record_needs_no_fencing(&vm->pair.consensus.record) ==
+                newer) {
                 fill_status(vm, &msg.pairs[msg.count++]);
             }
         }

@@ -112,7 +112,7 @@ static void on_info(const struct kmr_monitor_reply *reply, void *user)
 
 void kmr_verify_query(struct kmr_vm *vm)
 {
-    if (!vm->pair.agreed.record.own_disks ||
+    if (!vm->pair.consensus.record.replicated ||
         !kmr_phase_has_qemu(vm->pair.phase) || vm->life.killed) {
         return;
     }
@@ -180,7 +180,7 @@ static void carry_out(struct kmr_vm *vm, struct kmr_verify_request request)
 
 static bool is_primary(const struct kmr_vm *vm)
 {
-    return vm->pair.agreed.record.own_disks && kmr_pair_owns(&vm->pair) &&
+    return vm->pair.consensus.record.replicated && kmr_pair_owns(&vm->pair) &&
            kmr_process_is_active(&vm->life);
 }
 

@@ -72,12 +72,12 @@ struct kmr_vm *kmr_shell_vm(struct kmr_shell *shell, const char *name,
     vm->shell = shell;
     vm->active_ms = kmr_now_ms();
     kmr_pair_init(&vm->pair, name, shell->config.node_name, shell->boot);
-    vm->pair.limits = shell->config.limits;
+    vm->pair.timeouts = shell->config.limits;
     vm->pair.policy = shell->config.policy;
     vm->pair.quorate = shell->group.quorate;
     vm->pair.synced = shell->group.synced;
-    vm->pair.agreed.nodes = shell->group.listed;
-    vm->pair.agreed.there = kmr_group_online(&shell->group);
+    vm->pair.consensus.nodes = shell->group.listed;
+    vm->pair.consensus.online = kmr_group_online(&shell->group);
     if (shell->loaded) {
         shell->hooks->met(vm);
     }

@@ -82,7 +82,7 @@ static bool is_reconfigured(const struct kmr_vm *vm, int argc,
     return has_word(kmr_ipc_value(argc, argv, "start-nodes"),
                     vm->shell->config.node_name) &&
            (strcmp(kmr_ipc_value(argc, argv, "config"), vm->config) != 0 ||
-            (strcmp(disks, "own") == 0) != vm->pair.disks.own ||
+            (strcmp(disks, "own") == 0) != vm->pair.disks.replicated ||
             (strcmp(disks, "reserved") == 0) != vm->pair.disks.reserved);
 }
 

@@ -127,9 +127,9 @@ int kmr_xml_derive(struct kmr_vm *vm, const struct kmr_child_result *config,
     const struct kmr_pair *pair = &vm->pair;
     struct kmr_domxml_pair want = {
         .role = vm->life.guest ? KMR_DOMXML_PRIMARY : KMR_DOMXML_STANDBY,
-        .generation = pair->agreed.record.generation,
-        .own_disks = pair->agreed.record.own_disks,
-        .reserved = pair->agreed.record.reserved,
+        .generation = pair->consensus.record.generation,
+        .own_disks = pair->consensus.record.replicated,
+        .reserved = pair->consensus.record.reserved,
     };
     struct kmr_domxml *ours = NULL, *theirs = NULL;
     int err = config ? parse(config, vm->config, &ours, ret_error) : 0;

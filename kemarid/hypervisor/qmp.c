@@ -184,7 +184,7 @@ static int get_disks(const json_t *list, struct kmr_disk_list *ret)
         if (!name || state < 0 || get_u64(obj, "total", &disk->total) ||
             get_u64(obj, "done", &disk->done) ||
             get_u64(obj, "copied", &disk->copied) ||
-            get_u64(obj, "marked", &disk->marked)) {
+            get_u64(obj, "marked", &disk->dirty)) {
             return -EBADMSG;
         }
         get_u64(obj, "left-ms", &disk->left_ms); /* may be absent */

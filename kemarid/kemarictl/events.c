@@ -62,6 +62,12 @@ static bool is(const char *a, const char *b)
     return a && strcmp(a, b) == 0;
 }
 
+/* Old event logs and older nodes have `old_name` for the phase `name`. */
+static bool is_phase(const char *phase, const char *name, const char *old_name)
+{
+    return is(phase, name) || is(phase, old_name);
+}
+
 double kmr_ctl_seconds(const char *stamp)
 {
     struct tm tm = { 0 };
@@ -221,7 +227,7 @@ static void protected_again(struct telling *t, struct guest *guest,
         guest->handing = NULL; /* it failed */
         return;
     }
-    if (!is(e->from, "IN_STEP")) {
+    if (!is_phase(e->from, "IN_SYNC", "IN_STEP")) {
         return;
     }
     if (!story || story->ended) {
@@ -240,7 +246,7 @@ static void tell(struct telling *t, struct guest *guest, const struct event *e)
         if (!guest->owner && is(e->to, "PROTECTED")) {
             guest->owner = e->node;
         }
-    } else if (is(e->to, "SYNCHRONISED")) {
+    } else if (is_phase(e->to, "SYNCHRONIZED", "SYNCHRONISED")) {
         guest->standby = e->node;
     } else if (is(e->to, "PRIMARY_LOST")) {
         guest->lost = e->when;
@@ -258,7 +264,7 @@ static void tell(struct telling *t, struct guest *guest, const struct event *e)
         story->failed = e->reason;
         story->ended = true;
     } else if (is(e->from, "BOOTING") || is(e->from, "TAKING_OVER")) {
-        if (is(e->to, "SOLO") && story) {
+        if (is_phase(e->to, "DEGRADED", "SOLO") && story) {
             story->runs = e->when;
             guest->owner = e->node;
         }
@@ -279,7 +285,7 @@ static void tell(struct telling *t, struct guest *guest, const struct event *e)
         guest->owner = e->node;
         protected_again(t, guest, e);
     } else if ((is(e->from, "INVITING") || is(e->from, "SYNCING")) &&
-               is(e->to, "SOLO")) {
+               is_phase(e->to, "DEGRADED", "SOLO")) {
         if (story && !story->ended) {
             story->failed = e->reason;
         }

@@ -11,7 +11,7 @@
  * maximum or minimum over the nodes (cluster-configs/prometheus-rules.yml).
  */
 
-static const char *const states[] = { "protected", "syncing",     "solo",
+static const char *const states[] = { "protected", "syncing",     "degraded",
                                       "holding",   "unprotected", "stopped",
                                       "failed" };
 static const char *const quantiles[] = { "p50", "p95", "p99" };

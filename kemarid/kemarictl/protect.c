@@ -145,7 +145,7 @@ int kmr_ctl_protect(const char *vm)
             return is_protected ? KMR_CTL_DONE : KMR_CTL_FAILED;
         }
         tell(pair, last, sizeof(last));
-        if (!asked && strcmp(kmr_ctl_text(pair, "state"), "solo") == 0) {
+        if (!asked && strcmp(kmr_ctl_text(pair, "state"), "degraded") == 0) {
             json_decref(ask("resync", vm, &error));
             asked = true;
         }

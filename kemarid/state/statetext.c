@@ -48,7 +48,7 @@ static void add_record(char *text, const char *prefix,
 
     kmr_statetext_add(text, "%sgeneration=%" PRIu64 "\n%smode=%s%s\n", prefix,
                       record->generation, prefix,
-                      record->own_disks  ? OWN_DISKS
+                      record->replicated ? OWN_DISKS
                       : record->reserved ? RESERVED
                                          : "",
                       kmr_mode_text(record->mode));
@@ -57,7 +57,7 @@ static void add_record(char *text, const char *prefix,
                           "%sdata=%" PRIx64 " %" PRIx64 " %" PRIu64 " %" PRIu64
                           " %d\n",
                           prefix, record->data.vm, record->data.timeline,
-                          record->data.epoch, record->data.floor,
+                          record->data.epoch, record->data.min_epoch,
                           record->data.in_sync);
     }
     add_inst(text, prefix, "owner", &record->owner);
@@ -141,7 +141,7 @@ static bool read_data(const char *text, const char *prefix,
         return true;
     }
     if (sscanf(value, "%" SCNx64 " %" SCNx64 " %" SCNu64 " %" SCNu64 " %d",
-               &data->vm, &data->timeline, &data->epoch, &data->floor,
+               &data->vm, &data->timeline, &data->epoch, &data->min_epoch,
                &in_sync) != 5) {
         return false;
     }
@@ -187,7 +187,7 @@ static bool read_record(const char *text, const char *prefix,
     const char *name = value;
 
     if (good && kmr_text_has_prefix(value, OWN_DISKS)) {
-        record->own_disks = true;
+        record->replicated = true;
         name += strlen(OWN_DISKS);
     } else if (good && kmr_text_has_prefix(value, RESERVED)) {
         record->reserved = true;

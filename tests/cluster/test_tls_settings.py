@@ -169,11 +169,11 @@ def test_standby_is_refused_until_certificate_is_fixed(
     killed_us = kill_qemu(vm.standby)
     wait_for(f"an event with {reason!r}", lambda: any(
         reason in event["reason"]
-        for event in pair.transitions(killed_us, "SOLO")), 60, 0.5)
+        for event in pair.transitions(killed_us, "DEGRADED")), 60, 0.5)
     wait_for(f"a status with {reason!r}",
              lambda: reason in (pair.status() or {}).get("reason", ""), 30, 0.2)
     vm.client.wait_for_answers(timeout=30)
-    assert not pair.transitions(killed_us, "IN_STEP", "PROTECTED",
+    assert not pair.transitions(killed_us, "IN_SYNC", "PROTECTED",
                                 "TAKING_OVER")
 
     fixed_us = now_us()

@@ -106,9 +106,9 @@ def test_empty_records_are_refused(history):
 
 
 @pytest.mark.parametrize("events, expected", [
-    pytest.param(["node2 ADOPTING SOLO", "node1 TAKING_OVER SOLO"],
+    pytest.param(["node2 ADOPTING DEGRADED", "node1 TAKING_OVER DEGRADED"],
                  ["node1", "node2", "node1"], id="kemarid-killed-in-takeover"),
-    pytest.param(["node1 ADOPTING SOLO", "node2 ADOPTING SYNCHRONISED"],
+    pytest.param(["node1 ADOPTING DEGRADED", "node2 ADOPTING SYNCHRONIZED"],
                  ["node1"], id="kemarid-restarted"),
 ])
 def test_owners_follow_from_events(events, expected):

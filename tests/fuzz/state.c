@@ -105,7 +105,7 @@ static bool load(const char *text)
     if (kmr_statetext_read(text, &agreed, "vm0")) {
         return false;
     }
-    vm.pair.agreed = agreed;
+    vm.pair.consensus = agreed;
     kmr_statefile_get(text, "config", vm.config, sizeof(vm.config));
     kmr_statefile_get(text, "resource", vm.resource, sizeof(vm.resource));
     kmr_statefile_get(text, "down", vm.pair.down_id, sizeof(vm.pair.down_id));
@@ -192,7 +192,7 @@ static void write_seed(const char *folder, const char *name)
 
 static void write_seeds(const char *folder)
 {
-    struct kmr_consensus *agreed = &vm.pair.agreed;
+    struct kmr_consensus *agreed = &vm.pair.consensus;
     struct kmr_record *record = &agreed->record;
 
     OWN(&vm) = (struct state){ .read = true };

@@ -58,14 +58,14 @@ static void check_health(void)
     CHECK_TEXT(health.reason);
     CHECK_TEXT(health.sources);
     check(health.mced < KMR_MCED_COUNT, "mced");
-    check(health.colour < KMR_COLOR_COUNT, "colour");
+    check(health.color < KMR_COLOR_COUNT, "colour");
     check(health.count <= KMR_HEALTH_LOG_MAX, "reports");
     for (unsigned i = 0; i < KMR_HEALTH_LOG_MAX; i++) {
-        CHECK_TEXT(health.said[i].scope);
-        CHECK_TEXT(health.said[i].reason);
-        check(health.said[i].verdict < KMR_VERDICT_COUNT, "verdict");
-        check(health.said[i].colour < KMR_COLOR_COUNT, "its colour");
-        check(i < health.count || health.said[i].time_us == 0,
+        CHECK_TEXT(health.log[i].scope);
+        CHECK_TEXT(health.log[i].reason);
+        check(health.log[i].verdict < KMR_VERDICT_COUNT, "verdict");
+        check(health.log[i].color < KMR_COLOR_COUNT, "its colour");
+        check(i < health.count || health.log[i].time_us == 0,
               "something of the message before");
     }
 }
@@ -177,7 +177,7 @@ static void fill(struct kmr_msg *msg, enum kmr_msg_type type,
     strcpy(msg->target, "node2");
     strcpy(msg->reason, "because");
     strcpy(msg->address, "tcp:10.77.2.12:49300");
-    strcpy(msg->from, "SOLO");
+    strcpy(msg->from, "DEGRADED");
     strcpy(msg->to, "SYNCING");
     msg->blob = xml;
     msg->blob_len = sizeof(xml) - 1;
@@ -191,10 +191,10 @@ static void fill(struct kmr_msg *msg, enum kmr_msg_type type,
     fill_record(&msg->paxos.value);
     msg->health = &health;
     memset(&health, 0, sizeof(health));
-    health.colour = KMR_COLOR_RED;
+    health.color = KMR_COLOR_RED;
     strcpy(health.sources, "{\"mce:mce_record\":\"ok\"}");
     health.count = 2;
-    strcpy(health.said[1].scope, "block:8:16");
+    strcpy(health.log[1].scope, "block:8:16");
     msg->pairs = pairs;
     msg->count = 2;
     for (int i = 0; i < 2; i++) {

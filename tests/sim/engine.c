@@ -174,13 +174,13 @@ void sim_poll(struct sim *sim, unsigned n)
 
     node->poll_ms =
         sim->now_ms + (node->pair.phase == KMR_PHASE_SYNCING ? 500 : 5000);
-    if (!node->mute && node->pair.order == KMR_COMMAND_NONE &&
+    if (!node->mute && node->pair.command == KMR_COMMAND_NONE &&
         node->pair.phase != KMR_PHASE_ADOPTING &&
         kmr_process_is_active(&node->life) &&
         inst->generation == node->pair.engine_generation) {
         hear_now(sim, n, node->qemu);
     }
-    if (!node->mute && node->pair.order == KMR_COMMAND_NONE &&
+    if (!node->mute && node->pair.command == KMR_COMMAND_NONE &&
         kmr_process_is_active(&node->life)) {
         hear_guest(sim, n, node->qemu);
     }
@@ -304,25 +304,25 @@ void sim_order(struct sim *sim, unsigned n, const struct kmr_effect *effect)
     struct sim_command *command = &node->command;
 
     sim_say(sim, "%s order: %s i%u (%u)", node->name,
-            kmr_command_text(effect->order), sim_uuid_number(effect->id),
+            kmr_command_text(effect->command), sim_uuid_number(effect->id),
             (unsigned)effect->generation);
-    if (effect->order == KMR_COMMAND_CREATE_PRIMARY ||
-        effect->order == KMR_COMMAND_CREATE_STANDBY) {
+    if (effect->command == KMR_COMMAND_CREATE_PRIMARY ||
+        effect->command == KMR_COMMAND_CREATE_STANDBY) {
         sim_start_qemu(sim, n, effect);
         return;
     }
     memset(command, 0, sizeof(*command));
-    command->order = effect->order;
+    command->order = effect->command;
     command->tag = effect->tag;
     command->generation = effect->generation;
-    if (is_for_storage(effect->order)) {
-        command->generation = node->pair.agreed.record.generation;
+    if (is_for_storage(effect->command)) {
+        command->generation = node->pair.consensus.record.generation;
     }
     command->inst = sim_inst_index(sim, effect->id);
     command->peer = sim_inst_index(sim, effect->peer);
     command->outcome = (uint8_t)sim_luck(sim, n);
     command->at_ms = sim->now_ms + sim_delay(sim, 1, 8);
-    if (sim->faults.handover_fails && effect->order == KMR_COMMAND_HANDOVER) {
+    if (sim->faults.handover_fails && effect->command == KMR_COMMAND_HANDOVER) {
         sim->faults.handover_fails = false;
         command->outcome = SIM_FAILS;
     }

@@ -16,7 +16,7 @@ static bool may_be_leaving(const struct sim_node *node, unsigned nodes)
 bool sim_may_lose_state_file(const struct sim *sim, unsigned n)
 {
     for (unsigned m = 0; m < sim->nodes; m++) {
-        const struct kmr_consensus *agreed = &sim->node[m].pair.agreed;
+        const struct kmr_consensus *agreed = &sim->node[m].pair.consensus;
 
         if (may_be_leaving(&sim->node[m], sim->nodes)) {
             return false;
@@ -235,7 +235,7 @@ bool sim_is_well(const struct sim *sim, bool protected)
             running += !protected || sim->world == SIM_ALONE ||
                        (node->pair.phase == KMR_PHASE_PROTECTED &&
                         node->pair.disks.damage == KMR_DAMAGE_NONE &&
-                        node->pair.agreed.record.mode == KMR_MODE_PAIRED);
+                        node->pair.consensus.record.mode == KMR_MODE_PAIRED);
         }
     }
     return running == 1 && (sim->world != SIM_ALONE || is_known(sim));

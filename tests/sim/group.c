@@ -127,8 +127,8 @@ void sim_send(struct sim *sim, unsigned n, int msg)
 void sim_send_status(struct sim *sim, unsigned n)
 {
     struct sim_node *node = &sim->node[n];
-    bool written =
-        node->has_file && kmr_text_equal(node->disk.id, node->pair.agreed.id);
+    bool written = node->has_file &&
+                   kmr_text_equal(node->disk.id, node->pair.consensus.id);
     static struct kmr_pair_status status; /* large */
     struct kmr_msg msg = {
         .type = KMR_MSG_STATUS,
@@ -393,7 +393,7 @@ static void got_status(struct sim *sim, unsigned n, struct kmr_member *member,
         kmr_message_to_record_event(&msg->pairs[0], msg->node, &event);
         sim_step(sim, n, &event);
     }
-    if (member->heard) {
+    if (member->reported) {
         tell_pair(sim, n, &peer);
     } else {
         kmr_group_status_end(&node->group, member, &news);
@@ -471,8 +471,8 @@ void sim_beats(struct sim *sim, unsigned n, unsigned who, bool heard)
     for (unsigned m = 0; m < sim->nodes; m++) {
         any |= m != n && m != who && reaches(sim, n, m) && sim->node[m].kemarid;
     }
-    if (any && member && member->present && member->beats != beats &&
-        (heard || member->beats == KMR_REACH_DIRECT)) {
+    if (any && member && member->present && member->reachability != beats &&
+        (heard || member->reachability == KMR_REACH_DIRECT)) {
         sim_say(sim, "%s %s %s", sim->node[n].name, heard ? "hears" : "misses",
                 sim->node[who].name);
         kmr_group_set_reachability(group, NODEID(who), beats, &news);

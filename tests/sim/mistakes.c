@@ -221,13 +221,15 @@ static bool is_certain(const struct sim_node *node)
     return !image->foreign && !image->doubtful &&
            !(meta->crashed &&
              (image->empty ||
-              (meta->history[0].epoch < node->pair.agreed.record.data.floor &&
-               node->disk.seen_epoch < node->pair.agreed.record.data.floor)));
+              (meta->history[0].epoch <
+                   node->pair.consensus.record.data.min_epoch &&
+               node->disk.seen_epoch <
+                   node->pair.consensus.record.data.min_epoch)));
 }
 
 static void answer_boot(struct sim *sim)
 {
-    const struct kmr_record *record = &sim->node[0].pair.agreed.record;
+    const struct kmr_record *record = &sim->node[0].pair.consensus.record;
     unsigned best = 0;
     bool all = true, current = false;
 
@@ -240,7 +242,7 @@ static void answer_boot(struct sim *sim)
             return;
         }
         all &= is_certain(node);
-        current |= is_certain(node) && record->data.floor != 0 &&
+        current |= is_certain(node) && record->data.min_epoch != 0 &&
                    kmr_record_is_current(record, node->name);
         if (sim->faults.mistakes
                 ? !image->empty && (chosen->empty || sim_chance(sim, 50))

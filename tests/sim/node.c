@@ -16,7 +16,7 @@
 
 static void snapshot(const struct sim_node *node, struct sim_disk *ret)
 {
-    const struct kmr_consensus *agreed = &node->pair.agreed;
+    const struct kmr_consensus *agreed = &node->pair.consensus;
 
     memset(ret, 0, sizeof(*ret));
     ret->record = agreed->record;
@@ -30,7 +30,7 @@ static void snapshot(const struct sim_node *node, struct sim_disk *ret)
     }
     ret->boot = node->boot;
     ret->want = node->pair.want;
-    ret->alone = node->pair.alone;
+    ret->alone = node->pair.nonpromotable;
     if (kmr_phase_has_qemu(node->pair.phase)) {
         memcpy(ret->instance, node->pair.instance, sizeof(ret->instance));
     }
@@ -38,7 +38,7 @@ static void snapshot(const struct sim_node *node, struct sim_disk *ret)
     ret->seen_instance = node->pair.disks.seen_instance;
     ret->seen_epoch = node->pair.disks.seen_epoch;
     strcpy(ret->last_peer, node->pair.disks.last_node);
-    memcpy(ret->late, node->life.late, sizeof(ret->late));
+    memcpy(ret->late, node->life.abandoned, sizeof(ret->late));
     ret->pid = node->qemu >= 0 && (node->life.stage == KMR_PROCESS_PAUSED ||
                                    node->life.stage == KMR_PROCESS_ACTIVE);
 }
@@ -104,7 +104,7 @@ static void state_write(struct sim *sim, unsigned n)
 
     if (kmr_phase_has_qemu(node->pair.phase)) {
         node->pid_want = node->pair.want;
-        node->pid_alone = node->pair.alone;
+        node->pid_alone = node->pair.nonpromotable;
     }
     snapshot(node, &now);
     if (node->changed || memcmp(&now, &node->handed, sizeof(now)) != 0) {
@@ -204,7 +204,7 @@ void sim_step(struct sim *sim, unsigned n, struct kmr_event *event)
     struct sim_node *node = &sim->node[n];
     enum kmr_phase phase = node->pair.phase;
     enum kmr_want want = node->pair.want;
-    enum kmr_run_state run = node->pair.trouble.run;
+    enum kmr_run_state run = node->pair.fault.run;
 
     event->now_ms = sim->now_ms;
     sim_uuid(sim, event->fresh);
@@ -215,7 +215,7 @@ void sim_step(struct sim *sim, unsigned n, struct kmr_event *event)
     state_write(sim, n);
     node->tick_ms = sim->now_ms + 5;
     if ((node->pair.phase != phase || node->pair.want != want ||
-         node->pair.trouble.run != run || event->type == KMR_EVENT_REPLICA) &&
+         node->pair.fault.run != run || event->type == KMR_EVENT_REPLICA) &&
         (node->status_ms == 0 ||
          node->status_ms > sim->now_ms + STATUS_SOON_MS)) {
         node->status_ms = sim->now_ms + STATUS_SOON_MS;
@@ -279,10 +279,11 @@ void sim_kemarid_stop(struct sim *sim, unsigned n)
     node->run_pid = node->qemu >= 0 && node->qemu == node->run_inst - 1;
     node->has_unsaved = node->life.unsaved;
     if (node->has_unsaved) {
-        node->unsaved.writes = node->pair.agreed.writes;
-        memcpy(node->unsaved.late, node->life.late, sizeof(node->life.late));
+        node->unsaved.writes = node->pair.consensus.writes;
+        memcpy(node->unsaved.abandoned, node->life.abandoned,
+               sizeof(node->life.abandoned));
         node->pid_want = node->pair.want;
-        node->pid_alone = node->pair.alone;
+        node->pid_alone = node->pair.nonpromotable;
     }
     /* What was being written may have made it. */
     if (node->writing && !node->full && sim_chance(sim, 50)) {
@@ -337,7 +338,7 @@ void sim_kemarid_stop(struct sim *sim, unsigned n)
 static void load(struct sim *sim, unsigned n)
 {
     struct sim_node *node = &sim->node[n];
-    struct kmr_consensus *agreed = &node->pair.agreed;
+    struct kmr_consensus *agreed = &node->pair.consensus;
     const struct sim_disk *disk = &node->disk;
     struct kmr_event event = { .type = KMR_EVENT_ADOPT };
     bool pid = false;
@@ -358,8 +359,8 @@ static void load(struct sim *sim, unsigned n)
         memcpy(node->pair.down_id, disk->down_id, sizeof(disk->down_id));
         strcpy(node->pair.disks.last_node, disk->last_peer);
         node->pair.want = disk->want;
-        node->pair.alone = disk->alone;
-        memcpy(node->life.late, disk->late, sizeof(disk->late));
+        node->pair.nonpromotable = disk->alone;
+        memcpy(node->life.abandoned, disk->late, sizeof(disk->late));
         node->pair.phase =
             disk->want == KMR_WANT_STOPPED ? KMR_PHASE_STOPPED : KMR_PHASE_IDLE;
         inst = sim_inst_index(sim, disk->instance);
@@ -370,7 +371,7 @@ static void load(struct sim *sim, unsigned n)
         }
         if (node->life.unsaved) {
             node->pair.want = node->pid_want;
-            node->pair.alone = node->pid_alone;
+            node->pair.nonpromotable = node->pid_alone;
             node->pair.phase = node->pid_want == KMR_WANT_STOPPED
                                    ? KMR_PHASE_STOPPED
                                    : KMR_PHASE_IDLE;
@@ -381,7 +382,7 @@ static void load(struct sim *sim, unsigned n)
         inst = node->qemu; /* /run/kemari and its process tell */
         if (sim->world != SIM_PAIR) {
             node->pair.want = node->pid_want;
-            node->pair.alone = node->pid_alone;
+            node->pair.nonpromotable = node->pid_alone;
             node->pair.phase = node->pid_want == KMR_WANT_STOPPED
                                    ? KMR_PHASE_STOPPED
                                    : KMR_PHASE_IDLE;
@@ -403,7 +404,7 @@ void sim_set_disks(struct sim *sim, unsigned n)
 {
     struct kmr_disks *disks = &sim->node[n].pair.disks;
 
-    disks->own = sim->own;
+    disks->replicated = sim->own;
     disks->reserved = sim->reserved;
     kmr_text_set(disks->origin, sizeof(disks->origin), sim->node[0].name);
 }

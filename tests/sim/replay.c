@@ -33,7 +33,7 @@ static void show(const struct kmr_pair *before, const struct kmr_event *event,
 
         printf("              %s", kmr_effect_text(effect->type));
         if (effect->type == KMR_EFFECT_COMMAND) {
-            printf(" %s", kmr_command_text(effect->order));
+            printf(" %s", kmr_command_text(effect->command));
         } else if (effect->type == KMR_EFFECT_PAXOS) {
             printf(" %s", kmr_paxos_text(effect->paxos.kind));
         } else if (effect->type == KMR_EFFECT_TRANSITION ||

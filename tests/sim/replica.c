@@ -166,7 +166,7 @@ void sim_data_boots(struct sim *sim, int index)
         return;
     }
     /* A first boot takes what the origin has. */
-    if (!pair->disks.boot.forks && pair->agreed.record.data.floor != 0) {
+    if (!pair->disks.boot.forks && pair->consensus.record.data.min_epoch != 0) {
         if (image->foreign) {
             sim_fail(sim, "rule 16: i%u boots on foreign data", inst->id);
         }

@@ -33,7 +33,7 @@ static uint64_t sum_record(const struct kmr_record *record)
     uint64_t so_far = 14695981039346656037u;
 
     so_far = sum(so_far, &record->mode, sizeof(record->mode));
-    so_far = sum(so_far, &record->own_disks, sizeof(record->own_disks));
+    so_far = sum(so_far, &record->replicated, sizeof(record->replicated));
     so_far = sum(so_far, &record->reserved, sizeof(record->reserved));
     so_far =
         sum(so_far, &record->data, offsetof(struct kmr_data_version, in_sync));
@@ -73,7 +73,7 @@ uint64_t sim_generation_index(uint64_t generation)
 /* Rule 4: one value per generation. */
 static void check_decided(struct sim *sim, unsigned n)
 {
-    const struct kmr_record *record = &sim->node[n].pair.agreed.record;
+    const struct kmr_record *record = &sim->node[n].pair.consensus.record;
     struct sim_decided *decided;
     uint64_t value = sum_record(record);
     uint64_t index = sim_generation_index(record->generation);
@@ -145,7 +145,7 @@ static void check_end(struct sim *sim, unsigned n,
                       const struct kmr_effect *moved)
 {
     const struct kmr_pair *pair = &sim->node[n].pair;
-    const struct kmr_record *record = &pair->agreed.record;
+    const struct kmr_record *record = &pair->consensus.record;
 
     if (moved->to == KMR_PHASE_KILLING) {
         if (!kmr_phase_is_owner(moved->from) ||
@@ -186,7 +186,7 @@ void sim_check_answer(struct sim *sim, enum sim_action action, unsigned n)
 {
     const struct sim_operator *op = &sim->op;
     const struct sim_node *node = &sim->node[n];
-    int owner = sim_inst_index(sim, node->pair.agreed.record.owner.id);
+    int owner = sim_inst_index(sim, node->pair.consensus.record.owner.id);
 
     if (action == SIM_STOP && node->qemu >= 0 &&
         !is_blank(&sim->insts[node->qemu])) {
@@ -198,7 +198,7 @@ void sim_check_answer(struct sim *sim, enum sim_action action, unsigned n)
                (owner == op->moved ||
                 !sim_goes_on_with(sim, owner, op->moved))) {
         sim_fail(sim, "rule 10: migrated, and i%u is not what i%u was",
-                 sim_uuid_number(node->pair.agreed.record.owner.id),
+                 sim_uuid_number(node->pair.consensus.record.owner.id),
                  sim->insts[op->moved].id);
     }
 }
@@ -207,7 +207,7 @@ void sim_check_step(struct sim *sim, unsigned n, const struct kmr_event *event,
                     const struct kmr_effects *did)
 {
     struct sim_node *node = &sim->node[n];
-    const struct kmr_record *record = &node->pair.agreed.record;
+    const struct kmr_record *record = &node->pair.consensus.record;
 
     if (did->count > KMR_EFFECTS_MAX) {
         sim_fail(sim, "rule 6: %s: %u effects", node->name, did->count);
@@ -226,11 +226,12 @@ void sim_check_step(struct sim *sim, unsigned n, const struct kmr_event *event,
         node->checked = record->generation;
         check_decided(sim, n);
     }
-    if (node->pair.closing && !node->closing && !may_end(&node->pair, event)) {
+    if (node->pair.shutting_down && !node->closing &&
+        !may_end(&node->pair, event)) {
         sim_fail(sim, "rule 9: %s shuts its guest down (%s)", node->name,
                  kmr_event_text(event->type));
     }
-    node->closing = node->pair.closing;
+    node->closing = node->pair.shutting_down;
     check_dead(sim, n, &record->owner);
     check_dead(sim, n, &record->standby);
     for (unsigned i = 0; i < KMR_EARLIER_MAX; i++) {

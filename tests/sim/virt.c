@@ -143,9 +143,9 @@ static void live(struct sim *sim, unsigned n, struct kmr_process_event *event)
                   node->life.stage == KMR_PROCESS_CREATING;
 
     event->now_ms = sim->now_ms;
-    event->start_ms = node->pair.limits.start_ms;
-    event->process = node->qemu >= 0 && !hidden &&
-                     node->qemu == sim_inst_index(sim, node->pair.instance);
+    event->start_ms = node->pair.timeouts.start_ms;
+    event->exists = node->qemu >= 0 && !hidden &&
+                    node->qemu == sim_inst_index(sim, node->pair.instance);
     switch (kmr_process_step(&node->life, event, &reason)) {
     case KMR_PROCESS_DO_NOTHING:
         break;
@@ -156,9 +156,9 @@ static void live(struct sim *sim, unsigned n, struct kmr_process_event *event)
         } else {
             if (sim->reserved && node->life.guest) {
                 sim_reserve(sim, node->virt.inst,
-                            node->pair.agreed.record.generation);
+                            node->pair.consensus.record.generation);
             }
-            give(sim, n, 400, node->pair.limits.start_ms);
+            give(sim, n, 400, node->pair.timeouts.start_ms);
         }
         live(sim, n, &given);
         break;
@@ -173,8 +173,8 @@ static void live(struct sim *sim, unsigned n, struct kmr_process_event *event)
         kill_process(sim, n);
         break;
     case KMR_PROCESS_REPORT_RESULT:
-        done(sim, n, event->answer == KMR_PROCESS_RESULT_OK,
-             event->answer == KMR_PROCESS_RESULT_UNKNOWN, reason);
+        done(sim, n, event->result == KMR_PROCESS_RESULT_OK,
+             event->result == KMR_PROCESS_RESULT_UNKNOWN, reason);
         break;
     case KMR_PROCESS_REPORT_FAILURE:
         done(sim, n, false, false, reason);
@@ -199,13 +199,13 @@ void sim_start_qemu(struct sim *sim, unsigned n,
     struct sim_virt *virt = &sim->node[n].virt;
     struct kmr_process_event event = {
         .type = KMR_PROCESS_EVENT_START,
-        .guest = effect->order == KMR_COMMAND_CREATE_PRIMARY,
+        .guest = effect->command == KMR_COMMAND_CREATE_PRIMARY,
         .durable = effect->durable,
         .id = effect->id,
     };
 
     memset(virt, 0, sizeof(*virt));
-    virt->order = effect->order;
+    virt->order = effect->command;
     virt->tag = effect->tag;
     virt->inst = make_inst(sim, n, effect->id);
     virt->peer = sim_inst_index(sim, effect->peer);
@@ -218,8 +218,8 @@ void sim_adopt(struct sim *sim, unsigned n, struct kmr_event *event)
     struct kmr_process_event found = {
         .type = KMR_PROCESS_EVENT_ADOPT,
         .now_ms = sim->now_ms,
-        .process = sim->node[n].qemu >= 0 &&
-                   sim->node[n].qemu == sim_inst_index(sim, event->id),
+        .exists = sim->node[n].qemu >= 0 &&
+                  sim->node[n].qemu == sim_inst_index(sim, event->id),
         .id = event->id,
     };
     const char *reason;
@@ -236,14 +236,14 @@ void sim_virt_due(struct sim *sim, unsigned n)
     bool resumes = node->life.stage == KMR_PROCESS_PAUSED;
 
     virt->at_ms = 0;
-    event.answer = virt->outcome == SIM_WELL    ? KMR_PROCESS_RESULT_OK
+    event.result = virt->outcome == SIM_WELL    ? KMR_PROCESS_RESULT_OK
                    : virt->outcome == SIM_FAILS ? KMR_PROCESS_RESULT_FAILED
                                                 : KMR_PROCESS_RESULT_UNKNOWN;
     if (virt->outcome == SIM_WELL || virt->outcome == SIM_ANSWER_LOST) {
         if (resumes) {
             sim_run_guest(sim, virt->inst);
         } else if (node->qemu >= 0) {
-            event.answer = KMR_PROCESS_RESULT_BUSY;
+            event.result = KMR_PROCESS_RESULT_BUSY;
             sim_end_late(sim, n);
         } else {
             sim_create_qemu(sim, n, virt->inst, virt->order, virt->peer);
@@ -265,7 +265,7 @@ void sim_end_late(struct sim *sim, unsigned n)
         return;
     }
     for (unsigned i = 0; i < KMR_ABANDONED_MAX; i++) {
-        known |= kmr_text_equal(node->life.late[i], id);
+        known |= kmr_text_equal(node->life.abandoned[i], id);
     }
     sim_say(sim, "%s i%u came too late", node->name, sim->insts[node->qemu].id);
     if (!known && !sim->faults.files && !node->unwritten) {

@@ -58,7 +58,7 @@ void sim_say(struct sim *sim, const char *format, ...)
 static void print_node(const struct sim *sim, const struct sim_node *node)
 {
     const struct kmr_pair *pair = &node->pair;
-    const struct kmr_consensus *agreed = &pair->agreed;
+    const struct kmr_consensus *agreed = &pair->consensus;
     const struct kmr_record *record = &agreed->record;
 
     printf("%s: %s%s%s, %u: %s i%u%s i%u%s, claim: %s (%d), order: %s, "
@@ -69,7 +69,7 @@ static void print_node(const struct sim *sim, const struct sim_node *node)
            sim_uuid_number(record->owner.id), record->owner.dead ? " dead" : "",
            sim_uuid_number(record->standby.id),
            record->standby.dead ? " dead" : "", kmr_claim_text(pair->claim),
-           agreed->proposer, kmr_command_text(pair->order),
+           agreed->proposer, kmr_command_text(pair->command),
            sim_uuid_number(agreed->id), agreed->lost ? " lost" : "",
            node->full ? " full" : "");
     for (unsigned i = 0; i < kmr_record_voters(record); i++) {

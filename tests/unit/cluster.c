@@ -60,14 +60,14 @@ static void tell_peers(struct sim *sim, unsigned about)
         event.idle = node->pair.phase == KMR_PHASE_IDLE;
         event.has_qemu = kmr_phase_has_qemu(node->pair.phase);
         event.looked = node->present;
-        event.stranger = node->pair.stranger;
+        event.stranger = node->pair.unmanaged;
         event.replica = node->pair.disks.replica;
         sim_step(sim, i, &event);
         if (node->present) {
             event.type = KMR_EVENT_RECORD;
             kmr_text_set(event.id, sizeof(event.id),
-                         node->pair.leaving ? "" : node->pair.agreed.id);
-            event.record = node->pair.agreed.record;
+                         node->pair.leaving ? "" : node->pair.consensus.id);
+            event.record = node->pair.consensus.record;
             sim_step(sim, i, &event);
         }
     }
@@ -94,7 +94,7 @@ static void done(struct sim *sim, unsigned index, const struct kmr_effect *eff,
 {
     struct kmr_event event = { .type = KMR_EVENT_DONE };
 
-    event.order = eff->order;
+    event.order = eff->command;
     event.tag = eff->tag;
     event.flag = ok;
     snprintf(event.reason, sizeof(event.reason), "%s", reason);
@@ -109,10 +109,10 @@ static void order(struct sim *sim, unsigned index, const struct kmr_effect *eff)
     struct sim_node *peer;
 
     if (node->mute) {
-        node->waiting = eff->order;
+        node->waiting = eff->command;
         return;
     }
-    switch (eff->order) {
+    switch (eff->command) {
     case KMR_COMMAND_CREATE_PRIMARY:
         if (node->create_fails) {
             qemu->exists = true; /* to be reaped */
@@ -123,7 +123,7 @@ static void order(struct sim *sim, unsigned index, const struct kmr_effect *eff)
         assert_false(qemu->exists);
         memset(qemu, 0, sizeof(*qemu));
         qemu->exists = true;
-        qemu->running = eff->order == KMR_COMMAND_CREATE_PRIMARY;
+        qemu->running = eff->command == KMR_COMMAND_CREATE_PRIMARY;
         snprintf(qemu->id, sizeof(qemu->id), "%s", eff->id);
         note_running(sim);
         break;
@@ -198,11 +198,11 @@ static void order(struct sim *sim, unsigned index, const struct kmr_effect *eff)
         assert_true(eff->generation > qemu->generation);
         assert_false(qemu->frozen);
         qemu->generation = eff->generation;
-        if (eff->order != KMR_COMMAND_RESTART) {
-            qemu->reports = eff->order == KMR_COMMAND_REPORT_IO;
+        if (eff->command != KMR_COMMAND_RESTART) {
+            qemu->reports = eff->command == KMR_COMMAND_REPORT_IO;
         }
         done(sim, index, eff, true, "");
-        if (eff->order != KMR_COMMAND_RETRY_IO || !node->bad_disk) {
+        if (eff->command != KMR_COMMAND_RETRY_IO || !node->bad_disk) {
             sim_guest(sim, index, KMR_RUN_RUNNING, "");
         }
         return;
@@ -297,7 +297,7 @@ void sim_step(struct sim *sim, unsigned index, struct kmr_event *event)
     struct kmr_effects *effects = malloc(sizeof(*effects));
     enum kmr_phase phase = node->pair.phase;
     enum kmr_want want = node->pair.want;
-    bool stranger = node->pair.stranger;
+    bool stranger = node->pair.unmanaged;
 
     assert_non_null(effects);
     event->now_ms = sim->now_ms;
@@ -312,7 +312,7 @@ void sim_step(struct sim *sim, unsigned index, struct kmr_event *event)
     }
     free(effects);
     if (node->pair.phase != phase || node->pair.want != want ||
-        node->pair.stranger != stranger || event->type == KMR_EVENT_REPLICA) {
+        node->pair.unmanaged != stranger || event->type == KMR_EVENT_REPLICA) {
         struct kmr_msg msg = { .type = KMR_MSG_STATUS };
 
         send_msg(sim, index, &msg);
@@ -505,18 +505,18 @@ static void join(struct sim *sim, unsigned index)
 /* What is on disk; the rest is forgotten. */
 static void from_file(struct kmr_pair *pair, const struct kmr_consensus *old)
 {
-    pair->agreed.record = old->record;
-    pair->agreed.writes = old->writes;
-    pair->agreed.promised = old->promised;
-    pair->agreed.accepted = old->accepted;
-    pair->agreed.value = old->value;
-    memcpy(pair->agreed.id, old->id, sizeof(old->id));
+    pair->consensus.record = old->record;
+    pair->consensus.writes = old->writes;
+    pair->consensus.promised = old->promised;
+    pair->consensus.accepted = old->accepted;
+    pair->consensus.value = old->value;
+    memcpy(pair->consensus.id, old->id, sizeof(old->id));
 }
 
 void sim_boot(struct sim *sim, unsigned index)
 {
     struct sim_node *node = &sim->nodes[index];
-    struct kmr_consensus old = node->pair.agreed;
+    struct kmr_consensus old = node->pair.consensus;
 
     node->boot++;
     kmr_pair_init(&node->pair, "vm0", node->name, node->boot);
@@ -530,9 +530,9 @@ void sim_kemarid_back(struct sim *sim, unsigned index)
     struct kmr_pair old = node->pair;
 
     kmr_pair_init(&node->pair, "vm0", node->name, node->boot);
-    from_file(&node->pair, &old.agreed);
+    from_file(&node->pair, &old.consensus);
     node->pair.want = old.want;
-    node->pair.alone = old.alone;
+    node->pair.nonpromotable = old.nonpromotable;
     node->pair.policy = old.policy;
     node->pair.phase =
         old.want == KMR_WANT_STOPPED ? KMR_PHASE_STOPPED : KMR_PHASE_IDLE;

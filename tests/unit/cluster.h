@@ -96,7 +96,7 @@ static inline void sim_protect(struct sim *sim)
     sim_run(sim, 1000);
     assert_int_equal(sim->nodes[0].pair.phase, KMR_PHASE_PROTECTED);
     assert_int_equal(sim->nodes[1].pair.phase, KMR_PHASE_SYNCHRONIZED);
-    assert_int_equal(sim->nodes[2].pair.agreed.record.mode,
+    assert_int_equal(sim->nodes[2].pair.consensus.record.mode,
                      sim->nodes[2].name[0] ? KMR_MODE_PAIRED : KMR_MODE_NONE);
     sim->trace[0] = '\0';
 }

@@ -28,7 +28,7 @@ static const char health[] =
     "\"watched\":\"no kemari-mced\"}]}";
 static const char events[] =
     "[{\"time\":\"2026-11-21T06:00:00.000001Z\",\"node\":\"node1\","
-    "\"vm\":\"vm0\",\"from\":\"SOLO\",\"to\":\"SYNCING\",\"reason\":\"x\"}]";
+    "\"vm\":\"vm0\",\"from\":\"DEGRADED\",\"to\":\"SYNCING\",\"reason\":\"x\"}]";
 
 static const char nodes[] =
     "{\"nodes\":{"

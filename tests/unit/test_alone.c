@@ -40,7 +40,7 @@ static void begin(void)
     sim_run(&sim, 5000);
     sim_expect(&sim, "node1 STOPPED -> IDLE (started by Pacemaker)\n"
                      "node1 IDLE -> BOOTING (started by Pacemaker)\n"
-                     "node1 BOOTING -> SOLO (the guest boots)\n");
+                     "node1 BOOTING -> DEGRADED (the guest boots)\n");
     assert_int_equal(kmr_ocf_start(pair(0), reason), KMR_OCF_SUCCESS);
     assert_int_equal(monitor(0), KMR_OCF_SUCCESS);
     assert_int_equal(monitor(1), KMR_OCF_NOT_RUNNING);
@@ -59,15 +59,15 @@ static void test_stop(void **state)
     begin();
     sim_event(&sim, 0, KMR_EVENT_STOP, false);
     sim_run(&sim, 1000);
-    sim_expect(&sim, "node1 SOLO -> SHUTTING_DOWN (stopped by Pacemaker)\n"
+    sim_expect(&sim, "node1 DEGRADED -> SHUTTING_DOWN (stopped by Pacemaker)\n"
                      "node1 SHUTTING_DOWN -> KILLING (the guest powered off)\n"
                      "node1 KILLING -> STOPPED (QEMU is dead)\n");
-    assert_int_equal(pair(1)->agreed.record.mode, KMR_MODE_DOWN);
+    assert_int_equal(pair(1)->consensus.record.mode, KMR_MODE_DOWN);
     sim_event(&sim, 1, KMR_EVENT_START, true);
     sim_run(&sim, 1000);
     sim_expect(&sim, "node2 STOPPED -> IDLE (started by Pacemaker)\n"
                      "node2 IDLE -> BOOTING (started by Pacemaker)\n"
-                     "node2 BOOTING -> SOLO (the guest boots)\n");
+                     "node2 BOOTING -> DEGRADED (the guest boots)\n");
     assert_int_equal(sim.max_running, 1);
 }
 
@@ -78,7 +78,7 @@ static void test_qemu_dies(void **state)
     begin();
     sim_kill_qemu(&sim, 0);
     sim_run(&sim, 1000);
-    sim_expect(&sim, "node1 SOLO -> IDLE (QEMU is dead)\n");
+    sim_expect(&sim, "node1 DEGRADED -> IDLE (QEMU is dead)\n");
     assert_int_equal(monitor(0), KMR_OCF_NOT_RUNNING);
     sim_event(&sim, 0, KMR_EVENT_STOP, false);
     sim_event(&sim, 0, KMR_EVENT_START, true);
@@ -86,7 +86,7 @@ static void test_qemu_dies(void **state)
     sim_expect(&sim, "node1 IDLE -> STOPPED (stopped by Pacemaker)\n"
                      "node1 STOPPED -> IDLE (started by Pacemaker)\n"
                      "node1 IDLE -> BOOTING (started by Pacemaker)\n"
-                     "node1 BOOTING -> SOLO (the guest boots)\n");
+                     "node1 BOOTING -> DEGRADED (the guest boots)\n");
 }
 
 /* R4: its node dies; started elsewhere it boots when the fencing is known. */
@@ -105,7 +105,7 @@ static void test_node_dies(void **state)
     sim_fenced(&sim, 0);
     sim_run(&sim, 1000);
     sim_expect(&sim, "node2 IDLE -> BOOTING (started by Pacemaker)\n"
-                     "node2 BOOTING -> SOLO (the guest boots)\n");
+                     "node2 BOOTING -> DEGRADED (the guest boots)\n");
     assert_int_equal(sim.max_running, 1);
 }
 
@@ -143,11 +143,11 @@ static void test_start_takes_long(void **state)
     }
 }
 
-#define UP_TO_SYNCING                                            \
-    "node1 SOLO -> INVITING (a standby is started on node2)\n"   \
-    "node2 STOPPED -> STANDBY_STARTING (invited by node1)\n"     \
-    "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n" \
-    "node2 STANDBY_PREPARING -> STANDBY_READY (listens)\n"       \
+#define UP_TO_SYNCING                                              \
+    "node1 DEGRADED -> INVITING (a standby is started on node2)\n" \
+    "node2 STOPPED -> STANDBY_STARTING (invited by node1)\n"       \
+    "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n"   \
+    "node2 STANDBY_PREPARING -> STANDBY_READY (listens)\n"         \
     "node1 INVITING -> SYNCING (the standby on node2 is ready)\n"
 
 /* migrate_to, migrate_from, stop: the source records nothing. */
@@ -164,17 +164,17 @@ static void test_migrate(void **state)
     sim_expect(
         &sim, UP_TO_SYNCING
         "node2 STANDBY_READY -> STANDBY_SYNCING (receives RAM)\n"
-        "node2 STANDBY_SYNCING -> SYNCHRONISED (holds a committed checkpoint)\n"
-        "node1 SYNCING -> IN_STEP (standby on node2 acknowledged checkpoint "
+        "node2 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n"
+        "node1 SYNCING -> IN_SYNC (standby on node2 acknowledged checkpoint "
         "1)\n"
-        "node1 IN_STEP -> PROTECTED (the record says paired: output is "
+        "node1 IN_SYNC -> PROTECTED (the record says paired: output is "
         "released)\n"
         "node1 PROTECTED -> HANDING_OVER (migrated by Pacemaker)\n"
         "node1 HANDING_OVER -> HANDED_OVER (frozen, the standby has all of "
         "it)\n"
-        "node2 SYNCHRONISED -> CLAIMED (the record names it the owner)\n"
+        "node2 SYNCHRONIZED -> CLAIMED (the record names it the owner)\n"
         "node2 CLAIMED -> TAKING_OVER (no earlier owner can write any more)\n"
-        "node2 TAKING_OVER -> SOLO (took over, the guest runs)\n"
+        "node2 TAKING_OVER -> DEGRADED (took over, the guest runs)\n"
         "node1 HANDED_OVER -> KILLING (handed over)\n"
         "node1 KILLING -> IDLE (QEMU is dead)\n");
     assert_int_equal(migrated(instance, "node2"), KMR_OCF_SUCCESS);
@@ -185,7 +185,7 @@ static void test_migrate(void **state)
     sim_event(&sim, 0, KMR_EVENT_STOP, false);
     sim_run(&sim, 5000);
     sim_expect(&sim, "node1 IDLE -> STOPPED (stopped by Pacemaker)\n");
-    assert_int_equal(pair(1)->agreed.record.mode, KMR_MODE_DEGRADED);
+    assert_int_equal(pair(1)->consensus.record.mode, KMR_MODE_DEGRADED);
     assert_int_equal(sim.max_running, 1);
 }
 
@@ -201,7 +201,7 @@ static void test_migration_fails(void **state)
     migrate("node2");
     sim_run(&sim, 10000);
     sim_expect(&sim, UP_TO_SYNCING
-               "node1 SYNCING -> SOLO (standby on node2: no connection)\n"
+               "node1 SYNCING -> DEGRADED (standby on node2: no connection)\n"
                "node2 STANDBY_READY -> KILLING (given up by the owner)\n"
                "node2 KILLING -> STOPPED (QEMU is dead)\n");
     assert_int_equal(migrated(instance, "node2"), KMR_OCF_ERR_GENERIC);
@@ -224,11 +224,12 @@ static void test_migration_given_up(void **state)
     sim.nodes[0].mute = false;
     migrate("");
     sim_run(&sim, 5000);
-    sim_expect(&sim, UP_TO_SYNCING
-               "node1 SYNCING -> SOLO (standby on node2: no migration wants "
-               "it)\n"
-               "node2 STANDBY_READY -> KILLING (given up by the owner)\n"
-               "node2 KILLING -> STOPPED (QEMU is dead)\n");
+    sim_expect(
+        &sim, UP_TO_SYNCING
+        "node1 SYNCING -> DEGRADED (standby on node2: no migration wants "
+        "it)\n"
+        "node2 STANDBY_READY -> KILLING (given up by the owner)\n"
+        "node2 KILLING -> STOPPED (QEMU is dead)\n");
     assert_int_equal(monitor(0), KMR_OCF_SUCCESS);
 }
 
@@ -238,17 +239,17 @@ static void test_kemarid_restarts(void **state)
     (void)state;
     sim_init(&sim, 3);
     sim_protect(&sim);
-    sim.nodes[0].pair.alone = sim.nodes[1].pair.alone = true;
+    sim.nodes[0].pair.nonpromotable = sim.nodes[1].pair.nonpromotable = true;
     sim.nodes[1].pair.want = KMR_WANT_STOPPED;
     sim_kemarid_dies(&sim, 0);
     sim_kemarid_back(&sim, 0);
     sim_run(&sim, 5000);
     sim_expect(&sim, "node1 IDLE -> ADOPTING (found running)\n"
                      "node1 ADOPTING -> PROTECTED (adopted)\n"
-                     "node2 SYNCHRONISED -> KILLING (no migration wants it)\n"
+                     "node2 SYNCHRONIZED -> KILLING (no migration wants it)\n"
                      "node1 PROTECTED -> HOLDING (connection reset)\n"
                      "node2 KILLING -> STOPPED (QEMU is dead)\n"
-                     "node1 HOLDING -> SOLO (runs on without a standby)\n");
+                     "node1 HOLDING -> DEGRADED (runs on without a standby)\n");
     assert_int_equal(monitor(0), KMR_OCF_SUCCESS);
     assert_int_equal(monitor(1), KMR_OCF_NOT_RUNNING);
     assert_int_equal(sim.max_running, 1);

@@ -20,7 +20,7 @@ static struct kmr_pair *pair(unsigned node)
 
 static void start(unsigned node)
 {
-    pair(node)->disks.own = true;
+    pair(node)->disks.replicated = true;
     strcpy(pair(node)->disks.origin, "node1");
     sim_event(&sim, node, KMR_EVENT_START, false);
 }
@@ -81,7 +81,7 @@ static void test_bad_disks_claim_nothing(void **state)
     (void)state;
     sim_event(&sim, 0, KMR_EVENT_PROMOTE, true);
     sim_run(&sim, 1000);
-    assert_int_equal(pair(0)->agreed.record.generation, 0);
+    assert_int_equal(pair(0)->consensus.record.generation, 0);
     assert_int_equal(kmr_ocf_promotion_score(pair(0)), KMR_SCORE_NEVER);
 }
 
@@ -105,7 +105,7 @@ static void test_both_must_be_silent(void **state)
     owner_is(KMR_REACH_LOST, 59);
     assert_int_equal(pair(1)->phase, KMR_PHASE_SYNCHRONIZED);
     owner_is(KMR_REACH_LOST, 60);
-    assert_string_equal(pair(2)->agreed.record.owner.node, "node2");
+    assert_string_equal(pair(2)->consensus.record.owner.node, "node2");
 }
 
 /* The third node can delay a takeover, but never prevent it. */
@@ -114,8 +114,8 @@ static void test_relayed_owner_that_hangs(void **state)
     (void)state;
     owner_is(KMR_REACH_INDIRECT, 500);
     sim_engine(&sim, 1, KMR_ENGINE_PRIMARY_LOST, "the peer is silent");
-    sim_run(&sim, pair(1)->limits.takeover_ms + KMR_OWNER_FIRST_MS);
-    assert_string_equal(pair(2)->agreed.record.owner.node, "node2");
+    sim_run(&sim, pair(1)->timeouts.takeover_ms + KMR_OWNER_FIRST_MS);
+    assert_string_equal(pair(2)->consensus.record.owner.node, "node2");
 }
 
 static void test_third_node_later(void **state)
@@ -124,8 +124,8 @@ static void test_third_node_later(void **state)
     assert_int_equal(kmr_pair_may_boot(pair(2)), KMR_BLOCKER_STALE);
     sim_power_cut(&sim, 1);
     sim_engine(&sim, 0, KMR_ENGINE_HOLDING, "the peer is silent");
-    sim_run(&sim, pair(0)->limits.rebuild_ms - 1000);
-    assert_false(kmr_record_is_current(&pair(0)->agreed.record, "node2"));
+    sim_run(&sim, pair(0)->timeouts.rebuild_ms - 1000);
+    assert_false(kmr_record_is_current(&pair(0)->consensus.record, "node2"));
     assert_non_null(strstr(pair(0)->reason, "waits for node2"));
     sim_run(&sim, 5000);
     assert_int_equal(pair(2)->phase, KMR_PHASE_SYNCHRONIZED);

@@ -22,7 +22,7 @@ static void add(struct kmr_eventlog *log, unsigned i)
 
     strcpy(t.node, "node1");
     strcpy(t.vm, "vm0");
-    strcpy(t.from, "SOLO");
+    strcpy(t.from, "DEGRADED");
     strcpy(t.to, "INVITING");
     memset(t.reason, '"', sizeof(t.reason) - 1); /* the longest line */
     kmr_eventlog_add(log, &t);

@@ -65,38 +65,38 @@ static void expect(const char *trace, const char *expected)
     "1 node1 STOPPED -> IDLE (started by Pacemaker)\n"               \
     "1 node2 STOPPED -> IDLE (started by Pacemaker)\n"               \
     "1 node1 IDLE -> BOOTING (promoted by Pacemaker)\n"              \
-    "1.5 node1 BOOTING -> SOLO (the guest boots)\n"                  \
-    "2 node1 SOLO -> INVITING (a standby is started on node2)\n"     \
+    "1.5 node1 BOOTING -> DEGRADED (the guest boots)\n"              \
+    "2 node1 DEGRADED -> INVITING (a standby is started on node2)\n" \
     "2 node2 IDLE -> STANDBY_STARTING (invited by node1)\n"          \
     "2 node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n"   \
     "2 node2 STANDBY_PREPARING -> STANDBY_READY (listens)\n"         \
     "3 node1 INVITING -> SYNCING (the standby on node2 is ready)\n"  \
     "3 node2 STANDBY_READY -> STANDBY_SYNCING (receives RAM)\n"      \
-    "9 node2 STANDBY_SYNCING -> SYNCHRONISED (holds a checkpoint)\n" \
-    "9 node1 SYNCING -> IN_STEP (node2 acknowledged checkpoint 1)\n" \
-    "10 node1 IN_STEP -> PROTECTED (the record says paired)\n"
+    "9 node2 STANDBY_SYNCING -> SYNCHRONIZED (holds a checkpoint)\n" \
+    "9 node1 SYNCING -> IN_SYNC (node2 acknowledged checkpoint 1)\n" \
+    "10 node1 IN_SYNC -> PROTECTED (the record says paired)\n"
 #define BOOTED \
     "2026-02-03 12:00:01 vm0: booted on node1, protected by node2 after 9.0 s\n"
-#define TAKES_OVER                                                  \
-    "20.1 node2 CLAIMED -> TAKING_OVER (no earlier owner writes)\n" \
-    "20.2 node2 TAKING_OVER -> SOLO (took over, the guest runs)\n"  \
-    "21 node2 SOLO -> INVITING (a standby is started on node3)\n"   \
-    "27 node3 STANDBY_SYNCING -> SYNCHRONISED (a checkpoint)\n"     \
-    "27 node2 SYNCING -> IN_STEP (node3 acknowledged)\n"            \
-    "27 node2 IN_STEP -> PROTECTED (the record says paired)\n"
+#define TAKES_OVER                                                     \
+    "20.1 node2 CLAIMED -> TAKING_OVER (no earlier owner writes)\n"    \
+    "20.2 node2 TAKING_OVER -> DEGRADED (took over, the guest runs)\n" \
+    "21 node2 DEGRADED -> INVITING (a standby is started on node3)\n"  \
+    "27 node3 STANDBY_SYNCING -> SYNCHRONIZED (a checkpoint)\n"        \
+    "27 node2 SYNCING -> IN_SYNC (node3 acknowledged)\n"               \
+    "27 node2 IN_SYNC -> PROTECTED (the record says paired)\n"
 
 static void test_failover(void **state)
 {
     (void)state;
     expect(BOOT
-           "20 node2 SYNCHRONISED -> PRIMARY_LOST (connection reset)\n"
+           "20 node2 SYNCHRONIZED -> PRIMARY_LOST (connection reset)\n"
            "20 node1 PROTECTED -> IDLE (QEMU (pid 7) died)\n"
            "20 node2 PRIMARY_LOST -> CLAIMED (the record says so)\n" TAKES_OVER,
            BOOTED
            "2026-02-03 12:00:20 vm0: QEMU (pid 7) died on node1; taken over by "
            "node2 after 0.2 s, protected again by node3 after 7.0 s\n");
     /* the node with it, and nobody has fenced it */
-    expect(BOOT "20 node2 SYNCHRONISED -> PRIMARY_LOST (silent)\n"
+    expect(BOOT "20 node2 SYNCHRONIZED -> PRIMARY_LOST (silent)\n"
                 "20 node2 PRIMARY_LOST -> CLAIMED (the record says so)\n",
            BOOTED "2026-02-03 12:00:20 vm0: node1 was lost (silent); node2 "
                   "waits to take over\n");
@@ -108,15 +108,15 @@ static void test_standby_lost(void **state)
 {
     (void)state;
     expect(BOOT "20 node1 PROTECTED -> HOLDING (connection reset)\n"
-                "20 node2 SYNCHRONISED -> IDLE (QEMU (pid 8) died)\n"
-                "20 node1 HOLDING -> SOLO (runs on without a standby)\n"
-                "25 node1 INVITING -> SOLO (standby on node3: no memory)\n",
+                "20 node2 SYNCHRONIZED -> IDLE (QEMU (pid 8) died)\n"
+                "20 node1 HOLDING -> DEGRADED (runs on without a standby)\n"
+                "25 node1 INVITING -> DEGRADED (standby on node3: no memory)\n",
            BOOTED "2026-02-03 12:00:20 vm0: its standby on node2 was lost "
                   "(QEMU (pid 8) died), not protected yet (standby on node3: "
                   "no memory)\n");
     /* it was the primary that was cut off */
     expect(BOOT "20 node1 PROTECTED -> HOLDING (connection reset)\n"
-                "20 node2 SYNCHRONISED -> PRIMARY_LOST (silent)\n"
+                "20 node2 SYNCHRONIZED -> PRIMARY_LOST (silent)\n"
                 "20 node2 PRIMARY_LOST -> CLAIMED (the record says so)\n"
                 "20 node1 HOLDING -> KILLING (another instance is the owner)\n"
                 "20 node1 KILLING -> IDLE (killed)\n" TAKES_OVER,
@@ -132,12 +132,12 @@ static void test_move_and_end(void **state)
     expect(BOOT
            "19 node1 PROTECTED -> HANDING_OVER (asked by node3)\n"
            "19.5 node1 HANDING_OVER -> HANDED_OVER (frozen)\n"
-           "20 node2 SYNCHRONISED -> CLAIMED (the record says so)\n" TAKES_OVER
+           "20 node2 SYNCHRONIZED -> CLAIMED (the record says so)\n" TAKES_OVER
            "28 node1 HANDED_OVER -> KILLING (handed over)\n"
            "28 node1 KILLING -> IDLE (killed)\n"
            "30 node2 PROTECTED -> SHUTTING_DOWN (stopped by Pacemaker)\n"
            "33 node2 SHUTTING_DOWN -> KILLING (the guest powered off)\n"
-           "33 node3 SYNCHRONISED -> KILLING (the VM was shut down)\n"
+           "33 node3 SYNCHRONIZED -> KILLING (the VM was shut down)\n"
            "33 node2 KILLING -> STOPPED (killed)\n",
            BOOTED
            "2026-02-03 12:00:19 vm0: moved from node1 to node2 (asked by "

@@ -44,7 +44,7 @@ static void see(unsigned n, struct kmr_health_pair *seen)
             .vm = names[v],
             .owner = hosts[runs_on[v]],
             .standby = in_step[v] ? hosts[standby_on[v]] : "",
-            .standby_colour = node[standby_on[v]].colour,
+            .standby_color = node[standby_on[v]].color,
             .owns = runs_on[v] == n,
             .ready = in_step[v] && arrives_ms[v] == 0,
             .busy = arrives_ms[v] != 0,
@@ -54,33 +54,33 @@ static void see(unsigned n, struct kmr_health_pair *seen)
 
 static unsigned rank(unsigned n)
 {
-    return kmr_color_rank(node[n].colour);
+    return kmr_color_rank(node[n].color);
 }
 
 static void follow(unsigned n, const struct kmr_health_decision *d)
 {
     unsigned v = (unsigned)(d->vm[2] - '0');
 
-    if (d->act != KMR_HEALTH_ACTION_HANDOVER &&
-        d->act != KMR_HEALTH_ACTION_TAKEOVER) {
+    if (d->action != KMR_HEALTH_ACTION_HANDOVER &&
+        d->action != KMR_HEALTH_ACTION_TAKEOVER) {
         return;
     }
     assert_int_equal(runs_on[v], n);
     assert_true(in_step[v]);
-    if (d->act == KMR_HEALTH_ACTION_HANDOVER) {
+    if (d->action == KMR_HEALTH_ACTION_HANDOVER) {
         /* never to a worse node, and never past a more important guest that
          * could go as well */
         assert_true(rank(standby_on[v]) < rank(n) ||
-                    ((node[n].vms[v].move || node[n].leave) &&
+                    ((node[n].vms[v].move || node[n].evacuate) &&
                      rank(standby_on[v]) < 2));
         for (unsigned w = 0; w < v; w++) {
             assert_false(runs_on[w] == n && in_step[w] && arrives_ms[w] == 0 &&
-                         node[n].vms[w].order == KMR_VERDICT_NOTE &&
+                         node[n].vms[w].command == KMR_VERDICT_NOTE &&
                          node[n].vms[w].stay == KMR_STAY_QUEUED);
         }
         handed_over = 0;
         for (unsigned w = 0; w < GUESTS; w++) {
-            handed_over += node[n].vms[w].order == KMR_VERDICT_MOVE_PAIR;
+            handed_over += node[n].vms[w].command == KMR_VERDICT_MOVE_PAIR;
         }
         assert_true(handed_over <= node[n].limits.parallel_moves);
     }
@@ -121,7 +121,7 @@ static void something_happens(void)
     const char *vm = names[v];
     struct kmr_health_report given = {
         .verdict = (enum kmr_verdict)chance(KMR_VERDICT_COUNT),
-        .colour = colours[chance(3)],
+        .color = colours[chance(3)],
         .id = ++ids[n],
         .reason = "flaps",
         .node = chance(2) == 0,
@@ -133,7 +133,7 @@ static void something_happens(void)
     case 0:
         kmr_health_disconnected(&node[n]);
         /* another run is seldom: the first ten minutes it is not believed */
-        kmr_health_hello(&node[n], given.colour, "", chance(100) == 0, now_ms);
+        kmr_health_hello(&node[n], given.color, "", chance(100) == 0, now_ms);
         ids[n] = node[n].last_id;
         break;
     case 1:

@@ -292,7 +292,7 @@ static void test_events(void **state)
     assert_true(kmr_group_event(&group, &item, &pair, NULL, &event));
     assert_true(event.quorate && event.synced);
     pair.quorate = pair.synced = true;
-    pair.agreed.nodes = pair.agreed.there = 2;
+    pair.consensus.nodes = pair.consensus.online = 2;
     assert_false(kmr_group_event(&group, &item, &pair, NULL, &event));
 }
 
@@ -352,14 +352,14 @@ static void test_beats(void **state)
     (void)state;
     kmr_group_set_reachability(&group, NODE2, KMR_REACH_DIRECT, &news);
     assert_true(has(KMR_CHANGE_PEER));
-    assert_int_equal(node2()->beats, KMR_REACH_DIRECT);
+    assert_int_equal(node2()->reachability, KMR_REACH_DIRECT);
     kmr_group_set_reachability(&group, NODE2, KMR_REACH_LOST, &news);
-    assert_int_equal(node2()->beats, KMR_REACH_LOST);
+    assert_int_equal(node2()->reachability, KMR_REACH_LOST);
     lose_node2();
-    assert_int_equal(node2()->beats, KMR_REACH_UNKNOWN);
+    assert_int_equal(node2()->reachability, KMR_REACH_UNKNOWN);
     kmr_group_set_reachability(&group, NODE2, KMR_REACH_DIRECT,
                                &news); /* on its way since before */
-    assert_int_equal(node2()->beats, KMR_REACH_UNKNOWN);
+    assert_int_equal(node2()->reachability, KMR_REACH_UNKNOWN);
     assert_int_equal(news.count, 0);
 }
 

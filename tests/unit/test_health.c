@@ -34,7 +34,7 @@ static void begin(void)
             .vm = names[i],
             .owner = "node1",
             .standby = "node2",
-            .standby_colour = KMR_COLOR_GREEN,
+            .standby_color = KMR_COLOR_GREEN,
             .owns = true,
             .ready = true,
         };
@@ -47,7 +47,7 @@ static bool report(enum kmr_verdict verdict, enum kmr_color colour,
 {
     struct kmr_health_report given = {
         .verdict = verdict,
-        .colour = colour,
+        .color = colour,
         .id = next_id++,
         .reason = "because",
         .node = !vm,
@@ -72,8 +72,8 @@ static void expect(const char *expected)
             kmr_text_add(text, sizeof(text), text[0] ? " " : "");
             kmr_text_add(text, sizeof(text), d->vm);
             kmr_text_add(text, sizeof(text), ":");
-            kmr_text_add(text, sizeof(text), kmr_health_action_text(d->act));
-            if (d->act == KMR_HEALTH_ACTION_STAY) {
+            kmr_text_add(text, sizeof(text), kmr_health_action_text(d->action));
+            if (d->action == KMR_HEALTH_ACTION_STAY) {
                 kmr_text_add(text, sizeof(text), "(");
                 kmr_text_add(text, sizeof(text), d->reason);
                 kmr_text_add(text, sizeof(text), ")");
@@ -160,9 +160,9 @@ static void one_pair(void **state)
     (void)state;
     begin();
     report(KMR_VERDICT_MOVE_PAIR, KMR_COLOR_GREEN, "vm2");
-    pairs[2].standby_colour = KMR_COLOR_YELLOW;
+    pairs[2].standby_color = KMR_COLOR_YELLOW;
     expect("vm2:stays(its standby's node is no better (node2 is yellow))");
-    pairs[2].standby_colour = KMR_COLOR_NONE; /* may be bad, and may not */
+    pairs[2].standby_color = KMR_COLOR_NONE; /* may be bad, and may not */
     expect("vm2:handover");
     has_moved(2);
     expect("vm2:moved");
@@ -175,9 +175,9 @@ static void nowhere_better(void **state)
     (void)state;
     begin();
     for (unsigned i = 0; i < 4; i++) {
-        pairs[i].standby_colour = KMR_COLOR_RED;
+        pairs[i].standby_color = KMR_COLOR_RED;
     }
-    pairs[3].alone = true;
+    pairs[3].nonpromotable = true;
     report(KMR_VERDICT_MOVE_NODE, KMR_COLOR_RED, NULL);
     expect("vm0:stays(its standby's node is no better (node2 is red)) "
            "vm1:stays(its standby's node is no better (node2 is red)) "
@@ -187,7 +187,7 @@ static void nowhere_better(void **state)
     expect("");
     /* the standby is somewhere better now */
     pairs[1].standby = "node3";
-    pairs[1].standby_colour = KMR_COLOR_YELLOW;
+    pairs[1].standby_color = KMR_COLOR_YELLOW;
     expect("vm1:handover");
 }
 
@@ -201,7 +201,7 @@ static void takeover(void **state)
     expect("vm1:stays(it has no synchronised standby now) vm0:handover "
            "vm2:stays(others go first) vm3:stays(others go first)");
     /* what is damaged goes before what is in danger, also to a red node */
-    pairs[3].standby_colour = KMR_COLOR_RED;
+    pairs[3].standby_color = KMR_COLOR_RED;
     report(KMR_VERDICT_TAKEOVER, KMR_COLOR_RED, "vm3");
     expect("vm3:takeover");
     now_ms += KMR_HEALTH_TAKEOVER_MS - 1;
@@ -306,7 +306,7 @@ static void not_back(void **state)
     expect("");
     is_back(0);
     expect("");
-    pairs[0].standby_colour = KMR_COLOR_YELLOW;
+    pairs[0].standby_color = KMR_COLOR_YELLOW;
     report(KMR_VERDICT_MOVE_PAIR, KMR_COLOR_RED, "vm0");
     expect("vm0:stays(it came from its standby's node, which is not green "
            "(node2 is yellow)) vm1:handover vm2:stays(others go first) "
@@ -315,7 +315,7 @@ static void not_back(void **state)
     has_moved(2);
     has_moved(3);
     expect("vm1:moved");
-    pairs[0].standby_colour = KMR_COLOR_GREEN;
+    pairs[0].standby_color = KMR_COLOR_GREEN;
     expect("vm0:handover");
     has_moved(0);
     expect("vm0:moved");
@@ -344,7 +344,7 @@ static void back_after_an_hour(void **state)
     is_back(0);
     expect("");
     came_ms = now_ms;
-    pairs[0].standby_colour = KMR_COLOR_YELLOW;
+    pairs[0].standby_color = KMR_COLOR_YELLOW;
     now_ms += KMR_HEALTH_WINDOW_MS / 2;
     report(KMR_VERDICT_MOVE_NODE, KMR_COLOR_RED, NULL);
     expect("vm0:stays(it came from its standby's node, which is not green "
@@ -362,7 +362,7 @@ static void reasons(void **state)
 {
     struct kmr_health_report given = {
         .verdict = KMR_VERDICT_MOVE_NODE,
-        .colour = KMR_COLOR_RED,
+        .color = KMR_COLOR_RED,
         .reason = "a DIMM",
         .node = true,
     };
@@ -379,7 +379,7 @@ static void reasons(void **state)
     kmr_health_report(&health, &given);
     assert_string_equal(health.reason, "memory");
     given.verdict = KMR_VERDICT_NOTE;
-    given.colour = KMR_COLOR_YELLOW;
+    given.color = KMR_COLOR_YELLOW;
     given.reason = "quieter";
     kmr_health_report(&health, &given);
     assert_string_equal(health.reason, "quieter");
@@ -392,7 +392,7 @@ static void duplicates(void **state)
     assert_true(report(KMR_VERDICT_DEGRADE, KMR_COLOR_YELLOW, NULL));
     next_id = 1;
     assert_false(report(KMR_VERDICT_MOVE_NODE, KMR_COLOR_RED, NULL));
-    assert_int_equal(health.colour, KMR_COLOR_YELLOW);
+    assert_int_equal(health.color, KMR_COLOR_YELLOW);
     expect("");
     /* it has lost its connection, and found it again */
     kmr_health_disconnected(&health);
@@ -410,61 +410,61 @@ static void never_a_silent_green(void **state)
 {
     (void)state;
     kmr_health_init(&health, "node1");
-    assert_int_equal(health.colour, KMR_COLOR_NONE);
+    assert_int_equal(health.color, KMR_COLOR_NONE);
     kmr_health_hello(&health, KMR_COLOR_NONE, "", true, 1000);
-    assert_int_equal(health.colour, KMR_COLOR_NONE);
+    assert_int_equal(health.color, KMR_COLOR_NONE);
     kmr_health_hello(&health, KMR_COLOR_GREEN, "", true, 1000);
-    assert_int_equal(health.colour, KMR_COLOR_GREEN);
+    assert_int_equal(health.color, KMR_COLOR_GREEN);
     /* one that sees the links only knows when they are bad */
     kmr_health_init(&health, "node1");
     kmr_health_hello(&health, KMR_COLOR_NONE, "", true, 1000);
     next_id = 1;
     report(KMR_VERDICT_MOVE_PAIR, KMR_COLOR_YELLOW, "vm0");
-    assert_int_equal(health.colour, KMR_COLOR_YELLOW);
+    assert_int_equal(health.color, KMR_COLOR_YELLOW);
     report(KMR_VERDICT_NOTE, KMR_COLOR_GREEN, NULL);
-    assert_int_equal(health.colour, KMR_COLOR_NONE);
+    assert_int_equal(health.color, KMR_COLOR_NONE);
     expect("");
     /* a later run has no source any more, or loses the last one */
     begin();
     kmr_health_disconnected(&health);
     kmr_health_hello(&health, KMR_COLOR_NONE, "", true, now_ms);
-    assert_int_equal(health.colour, KMR_COLOR_NONE);
+    assert_int_equal(health.color, KMR_COLOR_NONE);
     assert_string_equal(health.reason, "kemari-mced has no sources");
     kmr_health_hello(&health, KMR_COLOR_GREEN, "", false, now_ms);
-    assert_int_equal(health.colour, KMR_COLOR_GREEN);
+    assert_int_equal(health.color, KMR_COLOR_GREEN);
     report(KMR_VERDICT_DEGRADE, KMR_COLOR_YELLOW, NULL);
     kmr_health_hello(&health, KMR_COLOR_NONE, "", false, now_ms);
-    assert_int_equal(health.colour, KMR_COLOR_YELLOW);
+    assert_int_equal(health.color, KMR_COLOR_YELLOW);
     begin();
     report(KMR_VERDICT_DEGRADE, KMR_COLOR_RED, NULL);
     kmr_health_disconnected(&health);
-    assert_int_equal(health.colour, KMR_COLOR_RED);
+    assert_int_equal(health.color, KMR_COLOR_RED);
     /* the next run has not seen what this one saw */
     kmr_health_hello(&health, KMR_COLOR_GREEN, "", true, now_ms);
-    assert_int_equal(health.colour, KMR_COLOR_RED);
+    assert_int_equal(health.color, KMR_COLOR_RED);
     for (unsigned i = 0; i < 4; i++) {
         has_moved(i);
     }
     now_ms += KMR_HEALTH_HOLD_DOWN_MS - 1;
     kmr_health_hello(&health, KMR_COLOR_GREEN, "", false, now_ms);
     expect("");
-    assert_int_equal(health.colour, KMR_COLOR_RED);
+    assert_int_equal(health.color, KMR_COLOR_RED);
     assert_int_equal(kmr_health_deadline(&health), now_ms + 1);
     now_ms++;
     expect("");
-    assert_int_equal(health.colour, KMR_COLOR_GREEN);
+    assert_int_equal(health.color, KMR_COLOR_GREEN);
     /* of the same run its word counts at once, and a worse one always */
     kmr_health_hello(&health, KMR_COLOR_YELLOW, "", true, now_ms);
-    assert_int_equal(health.colour, KMR_COLOR_YELLOW);
+    assert_int_equal(health.color, KMR_COLOR_YELLOW);
     kmr_health_hello(&health, KMR_COLOR_GREEN, "", false, now_ms);
-    assert_int_equal(health.colour, KMR_COLOR_GREEN);
+    assert_int_equal(health.color, KMR_COLOR_GREEN);
     /* it ended before it was believed */
     report(KMR_VERDICT_DEGRADE, KMR_COLOR_YELLOW, NULL);
     kmr_health_hello(&health, KMR_COLOR_GREEN, "", true, now_ms);
     kmr_health_disconnected(&health);
     now_ms += KMR_HEALTH_HOLD_DOWN_MS;
     expect("");
-    assert_int_equal(health.colour, KMR_COLOR_YELLOW);
+    assert_int_equal(health.color, KMR_COLOR_YELLOW);
 }
 
 /* What is better counts after a while only, where a run came after another one
@@ -475,52 +475,52 @@ static void another_run(void **state)
     begin();
     report(KMR_VERDICT_MOVE_NODE, KMR_COLOR_RED, NULL);
     report(KMR_VERDICT_NOTE, KMR_COLOR_GREEN, NULL);
-    assert_int_equal(health.colour, KMR_COLOR_GREEN); /* the first one */
+    assert_int_equal(health.color, KMR_COLOR_GREEN); /* the first one */
     report(KMR_VERDICT_MOVE_NODE, KMR_COLOR_RED, NULL);
     kmr_health_disconnected(&health);
     kmr_health_hello(&health, KMR_COLOR_GREEN, "", true, now_ms);
     next_id = 1;
     /* the DIMM that was full, of which this run has seen one error */
     assert_true(report(KMR_VERDICT_NOTE, KMR_COLOR_GREEN, NULL));
-    assert_int_equal(health.colour, KMR_COLOR_RED);
-    assert_true(health.leave);
+    assert_int_equal(health.color, KMR_COLOR_RED);
+    assert_true(health.evacuate);
     assert_string_equal(health.reason, "because");
     now_ms += KMR_HEALTH_HOLD_DOWN_MS / 2;
     kmr_health_disconnected(&health);
     kmr_health_hello(&health, KMR_COLOR_GREEN, "", false, now_ms);
-    assert_int_equal(health.colour, KMR_COLOR_RED);
+    assert_int_equal(health.color, KMR_COLOR_RED);
     /* it takes back that it is better; then it is so after all */
     assert_true(report(KMR_VERDICT_DEGRADE, KMR_COLOR_RED, NULL));
     assert_true(report(KMR_VERDICT_DEGRADE, KMR_COLOR_YELLOW, NULL));
-    assert_int_equal(health.colour, KMR_COLOR_RED);
+    assert_int_equal(health.color, KMR_COLOR_RED);
     for (unsigned i = 0; i < 4; i++) {
         has_moved(i);
     }
     now_ms += KMR_HEALTH_HOLD_DOWN_MS / 2 - 1;
     expect("");
-    assert_int_equal(health.colour, KMR_COLOR_RED);
+    assert_int_equal(health.color, KMR_COLOR_RED);
     assert_int_equal(kmr_health_deadline(&health), now_ms + 1);
     now_ms++;
     expect("");
-    assert_int_equal(health.colour, KMR_COLOR_YELLOW);
+    assert_int_equal(health.color, KMR_COLOR_YELLOW);
     /* it has been there for long enough: at once */
     report(KMR_VERDICT_NOTE, KMR_COLOR_GREEN, NULL);
-    assert_int_equal(health.colour, KMR_COLOR_GREEN);
-    assert_false(health.leave);
+    assert_int_equal(health.color, KMR_COLOR_GREEN);
+    assert_false(health.evacuate);
     /* the next one finds a node that is well: what is ill is by its own word */
     kmr_health_disconnected(&health);
     kmr_health_hello(&health, KMR_COLOR_GREEN, "", true, now_ms);
     next_id = 1;
     report(KMR_VERDICT_DEGRADE, KMR_COLOR_RED, NULL);
     report(KMR_VERDICT_NOTE, KMR_COLOR_GREEN, NULL);
-    assert_int_equal(health.colour, KMR_COLOR_GREEN);
+    assert_int_equal(health.color, KMR_COLOR_GREEN);
     /* one that ends red, though it was green for a moment */
     report(KMR_VERDICT_DEGRADE, KMR_COLOR_RED, NULL);
     kmr_health_hello(&health, KMR_COLOR_GREEN, "", true, now_ms);
     kmr_health_hello(&health, KMR_COLOR_RED, "", false, now_ms);
     now_ms += KMR_HEALTH_HOLD_DOWN_MS;
     expect("");
-    assert_int_equal(health.colour, KMR_COLOR_RED);
+    assert_int_equal(health.color, KMR_COLOR_RED);
     assert_int_equal(kmr_health_deadline(&health), 0);
 }
 
@@ -568,9 +568,9 @@ static void many(void **state)
                                    &out);
         for (unsigned i = 0; i < out.count; i++, said++) {
             assert_string_equal(out.list[i].vm, called[said]);
-            assert_int_equal(out.list[i].act, said < 16
-                                                  ? KMR_HEALTH_ACTION_HANDOVER
-                                                  : KMR_HEALTH_ACTION_STAY);
+            assert_int_equal(out.list[i].action,
+                             said < 16 ? KMR_HEALTH_ACTION_HANDOVER
+                                       : KMR_HEALTH_ACTION_STAY);
         }
     } while (more);
     assert_int_equal(said, KMR_HEALTH_VMS_MAX);

@@ -21,7 +21,7 @@ static enum kmr_process_action step(struct kmr_process_event event)
 
     event.now_ms = now_ms;
     event.start_ms = START_MS;
-    event.process = process;
+    event.exists = process;
     return kmr_process_step(&life, &event, &reason);
 }
 
@@ -33,7 +33,7 @@ static enum kmr_process_action happens(enum kmr_process_event_type type)
 static enum kmr_process_action answers(enum kmr_process_result answer)
 {
     return step((struct kmr_process_event){ .type = KMR_PROCESS_EVENT_REPLY,
-                                            .answer = answer });
+                                            .result = answer });
 }
 
 #define FIRST "00000000-0000-4000-8000-000000000001"
@@ -159,17 +159,17 @@ static void test_late(void **state)
     now_ms = life.due_ms;
     assert_int_equal(happens(KMR_PROCESS_EVENT_TIMER),
                      KMR_PROCESS_REPORT_DEATH);
-    assert_string_equal(life.late[0], FIRST);
+    assert_string_equal(life.abandoned[0], FIRST);
     id = SECOND;
     begin(true);
     process = true;
     assert_int_equal(answers(KMR_PROCESS_RESULT_OK), KMR_PROCESS_DO_RESUME);
     assert_int_equal(happens(KMR_PROCESS_EVENT_EXITED),
                      KMR_PROCESS_REPORT_DEATH);
-    assert_string_equal(life.late[0], FIRST);
-    assert_string_equal(life.late[1], "");
+    assert_string_equal(life.abandoned[0], FIRST);
+    assert_string_equal(life.abandoned[1], "");
     kmr_process_forget_abandoned(&life, FIRST);
-    assert_string_equal(life.late[0], "");
+    assert_string_equal(life.abandoned[0], "");
 }
 
 /* kemarid was restarted while libvirtd was at it. */
@@ -180,7 +180,7 @@ static void test_sought(void **state)
 
     (void)state;
     step(adopt);
-    assert_string_equal(life.late[0], FIRST);
+    assert_string_equal(life.abandoned[0], FIRST);
     assert_int_equal(happens(KMR_PROCESS_EVENT_SEARCHED),
                      KMR_PROCESS_DO_NOTHING);
     assert_int_equal(happens(KMR_PROCESS_EVENT_KILL), KMR_PROCESS_DO_NOTHING);
@@ -188,29 +188,29 @@ static void test_sought(void **state)
     now_ms += START_MS + 1;
     assert_int_equal(happens(KMR_PROCESS_EVENT_SEARCHED),
                      KMR_PROCESS_REPORT_DEATH);
-    assert_string_equal(life.late[0], FIRST);
+    assert_string_equal(life.abandoned[0], FIRST);
     now_ms = 1000;
     step(adopt);
     process = true;
     assert_int_equal(happens(KMR_PROCESS_EVENT_SEARCHED),
                      KMR_PROCESS_DO_NOTHING);
     assert_true(kmr_process_is_active(&life));
-    assert_string_equal(life.late[0], "");
+    assert_string_equal(life.abandoned[0], "");
 }
 
 static void test_recall(void **state)
 {
-    const struct kmr_unsaved unsaved = { .writes = 7, .late = { FIRST } };
+    const struct kmr_unsaved unsaved = { .writes = 7, .abandoned = { FIRST } };
 
     (void)state;
     kmr_process_restore(&life, &unsaved, 7, SECOND);
     assert_false(life.unsaved);
-    assert_string_equal(life.late[0], "");
+    assert_string_equal(life.abandoned[0], "");
     kmr_process_restore(&life, &unsaved, 6, SECOND);
     assert_true(life.unsaved);
     kmr_process_restore(&life, &unsaved, 7, FIRST);
     assert_true(life.unsaved);
-    assert_string_equal(life.late[0], FIRST);
+    assert_string_equal(life.abandoned[0], FIRST);
     order(true, true);
     assert_true(life.unsaved); /* only a write that succeeds ends it */
 }

@@ -60,7 +60,7 @@ static void test_output_waits(void **state)
 {
     (void)state;
     beats(1, KMR_REACH_LOST);
-    assert_int_equal(sim.nodes[0].pair.order, KMR_COMMAND_QUERY);
+    assert_int_equal(sim.nodes[0].pair.command, KMR_COMMAND_QUERY);
     engine(1, true, 7);
     engine(59, true, 7);
     assert_false(holds());

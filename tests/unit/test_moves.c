@@ -27,7 +27,7 @@ static uint64_t now_ms;
 static enum kmr_health_action look(void)
 {
     kmr_health_evaluate(&health, &pair, 1, now_ms, &out);
-    return out.count == 0 ? KMR_HEALTH_ACTION_MOVED : out.list[0].act;
+    return out.count == 0 ? KMR_HEALTH_ACTION_MOVED : out.list[0].action;
 }
 
 /* A kemarid that has just been started, with what the one before wrote. */
@@ -45,7 +45,7 @@ static void comes(void)
     pair = (struct kmr_health_pair){ .vm = "vm0",
                                      .owner = "node1",
                                      .standby = "node2",
-                                     .standby_colour = KMR_COLOR_GREEN,
+                                     .standby_color = KMR_COLOR_GREEN,
                                      .owns = true,
                                      .ready = true };
 }
@@ -96,7 +96,7 @@ static void where_it_came_from(void **state)
     kmr_health_moving(&health, "vm0", "node2", now_ms);
     comes();
     kmr_health_hello(&health, KMR_COLOR_RED, "", false, now_ms);
-    pair.standby_colour = KMR_COLOR_YELLOW;
+    pair.standby_color = KMR_COLOR_YELLOW;
     pair.owns = pair.ready = false;
     look();
     restart();

@@ -231,7 +231,7 @@ static void test_health_moves_only_damaged_memory(void **state)
     struct kmr_health_pair pair = { .vm = "vm0",
                                     .owner = "node1",
                                     .standby = "node2",
-                                    .standby_colour = KMR_COLOR_GREEN,
+                                    .standby_color = KMR_COLOR_GREEN,
                                     .owns = true,
                                     .ready = true,
                                     .no_network = true };
@@ -244,7 +244,7 @@ static void test_health_moves_only_damaged_memory(void **state)
     assert_int_equal(out.list[0].stay, KMR_STAY_NETWORK);
     kmr_health_request_move(&health, "vm0", KMR_VERDICT_TAKEOVER, "");
     kmr_health_evaluate(&health, &pair, 1, 2, &out);
-    assert_int_equal(out.list[0].act, KMR_HEALTH_ACTION_TAKEOVER);
+    assert_int_equal(out.list[0].action, KMR_HEALTH_ACTION_TAKEOVER);
 }
 
 /* ---- bridges that the lab does not have, in a folder like sysfs ---- */

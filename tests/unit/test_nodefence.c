@@ -190,7 +190,7 @@ static unsigned meets(uint64_t now_ms, enum kmr_fenced_event_type type,
                                       .id = id,
                                       .boot = boot,
                                       .action = KMR_FENCE_ACTION_OFF,
-                                      .flag = flag };
+                                      .ok = flag };
 
     return kmr_fenced_step(&fenced, &event);
 }

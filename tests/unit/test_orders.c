@@ -64,7 +64,7 @@ static void test_cluster_stops(void **state)
     sim_run(&sim, 5000);
     assert_non_null(
         strstr(sim.trace, "node2 SHUTTING_DOWN -> KILLING (the guest powered"));
-    assert_int_equal(pair(1)->agreed.record.mode, KMR_MODE_DOWN);
+    assert_int_equal(pair(1)->consensus.record.mode, KMR_MODE_DOWN);
 }
 
 /* A guest that boots does not hear its button at first. */
@@ -124,7 +124,7 @@ static void test_shut_down_while_syncing(void **state)
     sim.nodes[0].mute = false;
     sim_event(&sim, 0, KMR_EVENT_DEMOTE, false);
     sim_run(&sim, 1000);
-    assert_non_null(strstr(sim.trace, "node1 SYNCING -> SOLO"));
+    assert_non_null(strstr(sim.trace, "node1 SYNCING -> DEGRADED"));
     assert_non_null(strstr(sim.trace, "(the guest powered off)"));
 }
 
@@ -354,7 +354,7 @@ static void test_promote_expires(void **state)
     assert_int_equal(pair(0)->phase, KMR_PHASE_PROTECTED);
     sim_event(&sim, 0, KMR_EVENT_POWEROFF, false);
     sim_run(&sim, 10000);
-    assert_int_equal(pair(1)->agreed.record.mode, KMR_MODE_DOWN);
+    assert_int_equal(pair(1)->consensus.record.mode, KMR_MODE_DOWN);
 }
 
 int main(void)

@@ -31,38 +31,38 @@ static void test_boot_and_protect(void **state)
         "node1 STOPPED -> IDLE (started by Pacemaker)\n"
         "node2 STOPPED -> IDLE (started by Pacemaker)\n"
         "node1 IDLE -> BOOTING (promoted by Pacemaker)\n"
-        "node1 BOOTING -> SOLO (the guest boots)\n"
-        "node1 SOLO -> INVITING (a standby is started on node2)\n"
+        "node1 BOOTING -> DEGRADED (the guest boots)\n"
+        "node1 DEGRADED -> INVITING (a standby is started on node2)\n"
         "node2 IDLE -> STANDBY_STARTING (invited by node1)\n"
         "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n"
         "node2 STANDBY_PREPARING -> STANDBY_READY (listens)\n"
         "node1 INVITING -> SYNCING (the standby on node2 is ready)\n"
         "node2 STANDBY_READY -> STANDBY_SYNCING (receives RAM)\n"
-        "node2 STANDBY_SYNCING -> SYNCHRONISED (holds a committed checkpoint)\n"
-        "node1 SYNCING -> IN_STEP (standby on node2 acknowledged checkpoint "
+        "node2 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n"
+        "node1 SYNCING -> IN_SYNC (standby on node2 acknowledged checkpoint "
         "1)\n"
-        "node1 IN_STEP -> PROTECTED (the record says paired: output is "
+        "node1 IN_SYNC -> PROTECTED (the record says paired: output is "
         "released)\n");
     /* R4 b: the owner is reaped, so its standby may go on */
     sim_kill_qemu(&sim, 0);
     sim_run(&sim, 5000);
     sim_expect(
         &sim,
-        "node2 SYNCHRONISED -> PRIMARY_LOST (connection reset)\n"
+        "node2 SYNCHRONIZED -> PRIMARY_LOST (connection reset)\n"
         "node1 PROTECTED -> IDLE (QEMU is dead)\n"
         "node2 PRIMARY_LOST -> CLAIMED (the record names it the owner)\n"
         "node2 CLAIMED -> TAKING_OVER (no earlier owner can write any more)\n"
-        "node2 TAKING_OVER -> SOLO (took over, the guest runs)\n"
-        "node2 SOLO -> INVITING (a standby is started on node1)\n"
+        "node2 TAKING_OVER -> DEGRADED (took over, the guest runs)\n"
+        "node2 DEGRADED -> INVITING (a standby is started on node1)\n"
         "node1 IDLE -> STANDBY_STARTING (invited by node2)\n"
         "node1 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n"
         "node1 STANDBY_PREPARING -> STANDBY_READY (listens)\n"
         "node2 INVITING -> SYNCING (the standby on node1 is ready)\n"
         "node1 STANDBY_READY -> STANDBY_SYNCING (receives RAM)\n"
-        "node1 STANDBY_SYNCING -> SYNCHRONISED (holds a committed checkpoint)\n"
-        "node2 SYNCING -> IN_STEP (standby on node1 acknowledged checkpoint "
+        "node1 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n"
+        "node2 SYNCING -> IN_SYNC (standby on node1 acknowledged checkpoint "
         "1)\n"
-        "node2 IN_STEP -> PROTECTED (the record says paired: output is "
+        "node2 IN_SYNC -> PROTECTED (the record says paired: output is "
         "released)\n");
     assert_int_equal(sim.max_running, 1);
 }
@@ -78,18 +78,18 @@ static void test_standby_dies(void **state)
     sim_expect(
         &sim,
         "node1 PROTECTED -> HOLDING (connection reset)\n"
-        "node2 SYNCHRONISED -> IDLE (QEMU is dead)\n"
-        "node1 HOLDING -> SOLO (runs on without a standby)\n"
-        "node1 SOLO -> INVITING (a standby is started on node2)\n"
+        "node2 SYNCHRONIZED -> IDLE (QEMU is dead)\n"
+        "node1 HOLDING -> DEGRADED (runs on without a standby)\n"
+        "node1 DEGRADED -> INVITING (a standby is started on node2)\n"
         "node2 IDLE -> STANDBY_STARTING (invited by node1)\n"
         "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n"
         "node2 STANDBY_PREPARING -> STANDBY_READY (listens)\n"
         "node1 INVITING -> SYNCING (the standby on node2 is ready)\n"
         "node2 STANDBY_READY -> STANDBY_SYNCING (receives RAM)\n"
-        "node2 STANDBY_SYNCING -> SYNCHRONISED (holds a committed checkpoint)\n"
-        "node1 SYNCING -> IN_STEP (standby on node2 acknowledged checkpoint "
+        "node2 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n"
+        "node1 SYNCING -> IN_SYNC (standby on node2 acknowledged checkpoint "
         "1)\n"
-        "node1 IN_STEP -> PROTECTED (the record says paired: output is "
+        "node1 IN_SYNC -> PROTECTED (the record says paired: output is "
         "released)\n");
     assert_int_equal(sim.max_running, 1);
 }
@@ -104,7 +104,7 @@ static void test_primary_node_dies(void **state)
     sim_run(&sim, 5000);
     sim_expect(
         &sim,
-        "node2 SYNCHRONISED -> PRIMARY_LOST (connection reset)\n"
+        "node2 SYNCHRONIZED -> PRIMARY_LOST (connection reset)\n"
         "node2 PRIMARY_LOST -> CLAIMED (the record names it the owner)\n"
         "node2 waits to take over: node1 ran it and is not confirmed dead; "
         "if that node is off: pcs stonith confirm node1\n");
@@ -113,23 +113,23 @@ static void test_primary_node_dies(void **state)
     sim_expect(
         &sim,
         "node2 CLAIMED -> TAKING_OVER (no earlier owner can write any more)\n"
-        "node2 TAKING_OVER -> SOLO (took over, the guest runs)\n");
+        "node2 TAKING_OVER -> DEGRADED (took over, the guest runs)\n");
     sim_boot(&sim, 0);
     sim_event(&sim, 0, KMR_EVENT_START, false);
     sim_run(&sim, 5000);
     sim_expect(
         &sim,
         "node1 STOPPED -> IDLE (started by Pacemaker)\n"
-        "node2 SOLO -> INVITING (a standby is started on node1)\n"
+        "node2 DEGRADED -> INVITING (a standby is started on node1)\n"
         "node1 IDLE -> STANDBY_STARTING (invited by node2)\n"
         "node1 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n"
         "node1 STANDBY_PREPARING -> STANDBY_READY (listens)\n"
         "node2 INVITING -> SYNCING (the standby on node1 is ready)\n"
         "node1 STANDBY_READY -> STANDBY_SYNCING (receives RAM)\n"
-        "node1 STANDBY_SYNCING -> SYNCHRONISED (holds a committed checkpoint)\n"
-        "node2 SYNCING -> IN_STEP (standby on node1 acknowledged checkpoint "
+        "node1 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n"
+        "node2 SYNCING -> IN_SYNC (standby on node1 acknowledged checkpoint "
         "1)\n"
-        "node2 IN_STEP -> PROTECTED (the record says paired: output is "
+        "node2 IN_SYNC -> PROTECTED (the record says paired: output is "
         "released)\n");
     assert_int_equal(sim.max_running, 1);
 }
@@ -143,7 +143,7 @@ static void test_standby_node_dies(void **state)
     sim_power_cut(&sim, 1);
     sim_run(&sim, 5000);
     sim_expect(&sim, "node1 PROTECTED -> HOLDING (connection reset)\n"
-                     "node1 HOLDING -> SOLO (runs on without a standby)\n");
+                     "node1 HOLDING -> DEGRADED (runs on without a standby)\n");
     assert_int_equal(sim.max_running, 1);
 }
 
@@ -162,7 +162,7 @@ static void test_two_voters(void **state)
         "off: pcs stonith confirm node2\n");
     sim_fenced(&sim, 1);
     sim_run(&sim, 100);
-    sim_expect(&sim, "node1 HOLDING -> SOLO (runs on without a standby)\n");
+    sim_expect(&sim, "node1 HOLDING -> DEGRADED (runs on without a standby)\n");
     /* its vote comes back with it */
     sim_boot(&sim, 1);
     sim_event(&sim, 1, KMR_EVENT_START, false);
@@ -170,39 +170,39 @@ static void test_two_voters(void **state)
     sim_expect(
         &sim,
         "node2 STOPPED -> IDLE (started by Pacemaker)\n"
-        "node1 SOLO -> INVITING (a standby is started on node2)\n"
+        "node1 DEGRADED -> INVITING (a standby is started on node2)\n"
         "node2 IDLE -> STANDBY_STARTING (invited by node1)\n"
         "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n"
         "node2 STANDBY_PREPARING -> STANDBY_READY (listens)\n"
         "node1 INVITING -> SYNCING (the standby on node2 is ready)\n"
         "node2 STANDBY_READY -> STANDBY_SYNCING (receives RAM)\n"
-        "node2 STANDBY_SYNCING -> SYNCHRONISED (holds a committed checkpoint)\n"
-        "node1 SYNCING -> IN_STEP (standby on node2 acknowledged checkpoint "
+        "node2 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n"
+        "node1 SYNCING -> IN_SYNC (standby on node2 acknowledged checkpoint "
         "1)\n"
-        "node1 IN_STEP -> PROTECTED (the record says paired: output is "
+        "node1 IN_SYNC -> PROTECTED (the record says paired: output is "
         "released)\n");
-    assert_int_equal(kmr_record_voters(&sim.nodes[0].pair.agreed.record), 2);
+    assert_int_equal(kmr_record_voters(&sim.nodes[0].pair.consensus.record), 2);
 }
 
 /* A handover, and node1 is the standby then. */
 #define HANDOVER                                                             \
     "node1 HANDING_OVER -> HANDED_OVER (frozen, the standby has all of "     \
     "it)\n"                                                                  \
-    "node2 SYNCHRONISED -> CLAIMED (the record names it the owner)\n"        \
+    "node2 SYNCHRONIZED -> CLAIMED (the record names it the owner)\n"        \
     "node2 CLAIMED -> TAKING_OVER (no earlier owner can write any more)\n"   \
-    "node2 TAKING_OVER -> SOLO (took over, the guest runs)\n"                \
+    "node2 TAKING_OVER -> DEGRADED (took over, the guest runs)\n"            \
     "node1 HANDED_OVER -> KILLING (handed over)\n"                           \
     "node1 KILLING -> IDLE (QEMU is dead)\n"                                 \
-    "node2 SOLO -> INVITING (a standby is started on node1)\n"               \
+    "node2 DEGRADED -> INVITING (a standby is started on node1)\n"           \
     "node1 IDLE -> STANDBY_STARTING (invited by node2)\n"                    \
     "node1 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n"             \
     "node1 STANDBY_PREPARING -> STANDBY_READY (listens)\n"                   \
     "node2 INVITING -> SYNCING (the standby on node1 is ready)\n"            \
     "node1 STANDBY_READY -> STANDBY_SYNCING (receives RAM)\n"                \
-    "node1 STANDBY_SYNCING -> SYNCHRONISED (holds a committed checkpoint)\n" \
-    "node2 SYNCING -> IN_STEP (standby on node1 acknowledged checkpoint "    \
+    "node1 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n" \
+    "node2 SYNCING -> IN_SYNC (standby on node1 acknowledged checkpoint "    \
     "1)\n"                                                                   \
-    "node2 IN_STEP -> PROTECTED (the record says paired: output is "         \
+    "node2 IN_SYNC -> PROTECTED (the record says paired: output is "         \
     "released)\n"
 
 /* Demote, with a node to promote; the promote that follows finds it done. */
@@ -244,7 +244,7 @@ static void test_poweroff(void **state)
     sim_event(&sim, 0, KMR_EVENT_POWEROFF, false);
     sim_run(&sim, 5000);
     sim_expect(&sim, "node1 PROTECTED -> KILLING (the guest powered off)\n"
-                     "node2 SYNCHRONISED -> PRIMARY_LOST (connection reset)\n"
+                     "node2 SYNCHRONIZED -> PRIMARY_LOST (connection reset)\n"
                      "node1 KILLING -> IDLE (QEMU is dead)\n"
                      "node2 PRIMARY_LOST -> KILLING (the guest powered off)\n"
                      "node2 KILLING -> IDLE (QEMU is dead)\n");
@@ -263,7 +263,7 @@ static void test_disable(void **state)
                "node1 PROTECTED -> SHUTTING_DOWN (demoted by Pacemaker, nobody "
                "promoted)\n"
                "node1 SHUTTING_DOWN -> KILLING (the guest powered off)\n"
-               "node2 SYNCHRONISED -> PRIMARY_LOST (connection reset)\n"
+               "node2 SYNCHRONIZED -> PRIMARY_LOST (connection reset)\n"
                "node1 KILLING -> IDLE (QEMU is dead)\n"
                "node2 PRIMARY_LOST -> KILLING (the guest powered off)\n"
                "node2 KILLING -> IDLE (QEMU is dead)\n");
@@ -285,7 +285,7 @@ static void test_stop_of_the_owner(void **state)
     sim_run(&sim, 5000);
     sim_expect(&sim, "node1 PROTECTED -> SHUTTING_DOWN (stopped by Pacemaker)\n"
                      "node1 SHUTTING_DOWN -> KILLING (the guest powered off)\n"
-                     "node2 SYNCHRONISED -> PRIMARY_LOST (connection reset)\n"
+                     "node2 SYNCHRONIZED -> PRIMARY_LOST (connection reset)\n"
                      "node1 KILLING -> STOPPED (QEMU is dead)\n"
                      "node2 PRIMARY_LOST -> KILLING (the guest powered off)\n"
                      "node2 KILLING -> IDLE (QEMU is dead)\n");
@@ -311,20 +311,20 @@ static void test_kemarid_restarts(void **state)
     sim_kemarid_back(&sim, 1);
     sim_run(&sim, 100);
     sim_expect(&sim, "node2 IDLE -> ADOPTING (found running)\n"
-                     "node2 ADOPTING -> SYNCHRONISED (adopted)\n");
+                     "node2 ADOPTING -> SYNCHRONIZED (adopted)\n");
     /* a node that was not heard yet has not left the cluster */
     sim_kemarid_dies(&sim, 0);
     sim_kemarid_dies(&sim, 1);
     sim_kemarid_back(&sim, 1);
     sim_run(&sim, 1000);
     sim_expect(&sim, "node2 IDLE -> ADOPTING (found running)\n"
-                     "node2 ADOPTING -> SYNCHRONISED (adopted)\n");
+                     "node2 ADOPTING -> SYNCHRONIZED (adopted)\n");
     /* nobody can confirm a death while its kemarid is away */
     sim_kill_qemu(&sim, 0);
     sim_run(&sim, 5000);
     sim_expect(
         &sim,
-        "node2 SYNCHRONISED -> PRIMARY_LOST (connection reset)\n"
+        "node2 SYNCHRONIZED -> PRIMARY_LOST (connection reset)\n"
         "node2 PRIMARY_LOST -> CLAIMED (the record names it the owner)\n"
         "node2 waits to take over: node1 ran it and is not confirmed dead; "
         "if that node is off: pcs stonith confirm node1\n");
@@ -334,17 +334,17 @@ static void test_kemarid_restarts(void **state)
         &sim,
         "node2 waits to take over: its QEMU on node1 is not dead yet\n"
         "node2 CLAIMED -> TAKING_OVER (no earlier owner can write any more)\n"
-        "node2 TAKING_OVER -> SOLO (took over, the guest runs)\n"
-        "node2 SOLO -> INVITING (a standby is started on node1)\n"
+        "node2 TAKING_OVER -> DEGRADED (took over, the guest runs)\n"
+        "node2 DEGRADED -> INVITING (a standby is started on node1)\n"
         "node1 IDLE -> STANDBY_STARTING (invited by node2)\n"
         "node1 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n"
         "node1 STANDBY_PREPARING -> STANDBY_READY (listens)\n"
         "node2 INVITING -> SYNCING (the standby on node1 is ready)\n"
         "node1 STANDBY_READY -> STANDBY_SYNCING (receives RAM)\n"
-        "node1 STANDBY_SYNCING -> SYNCHRONISED (holds a committed checkpoint)\n"
-        "node2 SYNCING -> IN_STEP (standby on node1 acknowledged checkpoint "
+        "node1 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n"
+        "node2 SYNCING -> IN_SYNC (standby on node1 acknowledged checkpoint "
         "1)\n"
-        "node2 IN_STEP -> PROTECTED (the record says paired: output is "
+        "node2 IN_SYNC -> PROTECTED (the record says paired: output is "
         "released)\n");
     assert_int_equal(sim.max_running, 1);
 }
@@ -360,7 +360,7 @@ static void test_no_majority(void **state)
     sim_kill_qemu(&sim, 0);
     sim_run(&sim, 5000);
     sim_expect(&sim,
-               "node2 SYNCHRONISED -> PRIMARY_LOST (connection reset)\n"
+               "node2 SYNCHRONIZED -> PRIMARY_LOST (connection reset)\n"
                "node2 waits to take over: no majority without node1's kemarid; "
                "there: systemctl start kemarid\n");
     sim_kemarid_back(&sim, 2);
@@ -375,7 +375,7 @@ static void test_no_majority(void **state)
         &sim,
         "node2 waits to take over: its QEMU on node1 is not dead yet\n"
         "node2 CLAIMED -> TAKING_OVER (no earlier owner can write any more)\n"
-        "node2 TAKING_OVER -> SOLO (took over, the guest runs)\n");
+        "node2 TAKING_OVER -> DEGRADED (took over, the guest runs)\n");
     assert_int_equal(sim.max_running, 1);
 }
 
@@ -391,20 +391,20 @@ static void test_replication_link(void **state)
     sim_expect(
         &sim,
         "node1 PROTECTED -> HOLDING (reset)\n"
-        "node2 SYNCHRONISED -> PRIMARY_LOST (reset)\n"
-        "node1 HOLDING -> SOLO (runs on without a standby)\n"
+        "node2 SYNCHRONIZED -> PRIMARY_LOST (reset)\n"
+        "node1 HOLDING -> DEGRADED (runs on without a standby)\n"
         "node2 PRIMARY_LOST -> KILLING (the owner goes on without it)\n"
         "node2 KILLING -> IDLE (QEMU is dead)\n"
-        "node1 SOLO -> INVITING (a standby is started on node2)\n"
+        "node1 DEGRADED -> INVITING (a standby is started on node2)\n"
         "node2 IDLE -> STANDBY_STARTING (invited by node1)\n"
         "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n"
         "node2 STANDBY_PREPARING -> STANDBY_READY (listens)\n"
         "node1 INVITING -> SYNCING (the standby on node2 is ready)\n"
         "node2 STANDBY_READY -> STANDBY_SYNCING (receives RAM)\n"
-        "node2 STANDBY_SYNCING -> SYNCHRONISED (holds a committed checkpoint)\n"
-        "node1 SYNCING -> IN_STEP (standby on node2 acknowledged checkpoint "
+        "node2 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n"
+        "node1 SYNCING -> IN_SYNC (standby on node2 acknowledged checkpoint "
         "1)\n"
-        "node1 IN_STEP -> PROTECTED (the record says paired: output is "
+        "node1 IN_SYNC -> PROTECTED (the record says paired: output is "
         "released)\n");
     assert_int_equal(sim.max_running, 1);
 }
@@ -424,37 +424,37 @@ static void test_sync_fails(void **state)
                "node1 STOPPED -> IDLE (started by Pacemaker)\n"
                "node2 STOPPED -> IDLE (started by Pacemaker)\n"
                "node1 IDLE -> BOOTING (promoted by Pacemaker)\n"
-               "node1 BOOTING -> SOLO (the guest boots)\n"
-               "node1 SOLO -> INVITING (a standby is started on node2)\n"
+               "node1 BOOTING -> DEGRADED (the guest boots)\n"
+               "node1 DEGRADED -> INVITING (a standby is started on node2)\n"
                "node2 IDLE -> STANDBY_STARTING (invited by node1)\n"
                "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n"
                "node2 STANDBY_PREPARING -> STANDBY_READY (listens)\n"
                "node1 INVITING -> SYNCING (the standby on node2 is ready)\n"
-               "node1 SYNCING -> SOLO (standby on node2: no connection)\n"
+               "node1 SYNCING -> DEGRADED (standby on node2: no connection)\n"
                "node2 STANDBY_READY -> KILLING (given up by the owner)\n"
                "node2 KILLING -> IDLE (QEMU is dead)\n"
-               "node1 SOLO -> INVITING (a standby is started on node2)\n"
+               "node1 DEGRADED -> INVITING (a standby is started on node2)\n"
                "node2 IDLE -> STANDBY_STARTING (invited by node1)\n"
                "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n"
                "node2 STANDBY_PREPARING -> STANDBY_READY (listens)\n"
                "node1 INVITING -> SYNCING (the standby on node2 is ready)\n"
-               "node1 SYNCING -> SOLO (standby on node2: no connection)\n"
+               "node1 SYNCING -> DEGRADED (standby on node2: no connection)\n"
                "node2 STANDBY_READY -> KILLING (given up by the owner)\n"
                "node2 KILLING -> IDLE (QEMU is dead)\n"
-               "node1 SOLO -> INVITING (a standby is started on node2)\n"
+               "node1 DEGRADED -> INVITING (a standby is started on node2)\n"
                "node2 IDLE -> STANDBY_STARTING (invited by node1)\n"
                "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n"
                "node2 STANDBY_PREPARING -> STANDBY_READY (listens)\n"
                "node1 INVITING -> SYNCING (the standby on node2 is ready)\n"
-               "node1 SYNCING -> SOLO (standby on node2: no connection)\n"
+               "node1 SYNCING -> DEGRADED (standby on node2: no connection)\n"
                "node2 STANDBY_READY -> KILLING (given up by the owner)\n"
                "node2 KILLING -> IDLE (QEMU is dead)\n"
-               "node1 SOLO -> INVITING (a standby is started on node2)\n"
+               "node1 DEGRADED -> INVITING (a standby is started on node2)\n"
                "node2 IDLE -> STANDBY_STARTING (invited by node1)\n"
                "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n"
                "node2 STANDBY_PREPARING -> STANDBY_READY (listens)\n"
                "node1 INVITING -> SYNCING (the standby on node2 is ready)\n"
-               "node1 SYNCING -> SOLO (standby on node2: no connection)\n"
+               "node1 SYNCING -> DEGRADED (standby on node2: no connection)\n"
                "node2 STANDBY_READY -> KILLING (given up by the owner)\n"
                "node2 KILLING -> IDLE (QEMU is dead)\n");
     assert_int_equal(sim.max_running, 1);
@@ -479,10 +479,10 @@ static void test_slow_load(void **state)
     sim_run(&sim, 100);
     sim_expect(
         &sim,
-        "node2 STANDBY_SYNCING -> SYNCHRONISED (holds a committed checkpoint)\n"
-        "node2 SYNCHRONISED -> CLAIMED (the record names it the owner)\n"
+        "node2 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n"
+        "node2 SYNCHRONIZED -> CLAIMED (the record names it the owner)\n"
         "node2 CLAIMED -> TAKING_OVER (no earlier owner can write any more)\n"
-        "node2 TAKING_OVER -> SOLO (took over, the guest runs)\n");
+        "node2 TAKING_OVER -> DEGRADED (took over, the guest runs)\n");
     assert_int_equal(sim.max_running, 1);
 }
 
@@ -520,7 +520,7 @@ static void test_solo_dies(void **state)
     sim.trace[0] = '\0';
     sim_kill_qemu(&sim, 0);
     sim_run(&sim, 1000);
-    sim_expect(&sim, "node1 SOLO -> IDLE (QEMU is dead)\n");
+    sim_expect(&sim, "node1 DEGRADED -> IDLE (QEMU is dead)\n");
     assert_int_equal(sim.max_running, 1);
 }
 
@@ -539,19 +539,19 @@ static void test_failed_boot(void **state)
                      "node1 IDLE -> BOOTING (promoted by Pacemaker)\n"
                      "node1 BOOTING -> KILLING (no BIOS)\n"
                      "node1 KILLING -> IDLE (QEMU is dead)\n");
-    generation = sim.nodes[0].pair.agreed.record.generation;
+    generation = sim.nodes[0].pair.consensus.record.generation;
     for (int i = 0; i < 10; i++) {
         sim_event(&sim, 0, KMR_EVENT_PROMOTE, false);
         sim_run(&sim, 100);
     }
     sim_expect(&sim, "");
-    assert_true(generation == sim.nodes[0].pair.agreed.record.generation);
+    assert_true(generation == sim.nodes[0].pair.consensus.record.generation);
     sim.nodes[0].create_fails = false;
     sim_run(&sim, 30000);
     sim_event(&sim, 0, KMR_EVENT_PROMOTE, false);
     sim_run(&sim, 1000);
     sim_expect(&sim, "node1 IDLE -> BOOTING (promoted by Pacemaker)\n"
-                     "node1 BOOTING -> SOLO (the guest boots)\n");
+                     "node1 BOOTING -> DEGRADED (the guest boots)\n");
 }
 
 int main(void)

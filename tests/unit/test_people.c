@@ -15,7 +15,7 @@ static struct sim sim;
 
 static unsigned voters(unsigned node)
 {
-    return kmr_record_voters(&sim.nodes[node].pair.agreed.record);
+    return kmr_record_voters(&sim.nodes[node].pair.consensus.record);
 }
 
 /* The third node's kemarid is stopped: two voters are left, and one of them
@@ -49,7 +49,7 @@ static void test_files_lost_while_down(void **state)
     sim_protect(&sim);
     sim_event(&sim, 0, KMR_EVENT_DEMOTE, false);
     sim_run(&sim, 5000);
-    assert_int_equal(sim.nodes[0].pair.agreed.record.mode, KMR_MODE_DOWN);
+    assert_int_equal(sim.nodes[0].pair.consensus.record.mode, KMR_MODE_DOWN);
     for (unsigned i = 2; i > 0; i--) {
         sim_kemarid_dies(&sim, i);
         sim_run(&sim, 1000);
@@ -59,7 +59,7 @@ static void test_files_lost_while_down(void **state)
         sim_event(&sim, i, KMR_EVENT_START, false);
         sim_run(&sim, 5000);
         assert_int_equal(voters(0), 3);
-        assert_true(kmr_consensus_is_voter(&sim.nodes[i].pair.agreed));
+        assert_true(kmr_consensus_is_voter(&sim.nodes[i].pair.consensus));
     }
     sim_event(&sim, 1, KMR_EVENT_PROMOTE, false);
     sim_run(&sim, 1000);
@@ -105,7 +105,7 @@ static void test_back(void **state)
     sim_kemarid_back(&sim, 2);
     sim_run(&sim, 5000);
     assert_int_equal(voters(0), 3);
-    assert_true(kmr_consensus_is_voter(&sim.nodes[2].pair.agreed));
+    assert_true(kmr_consensus_is_voter(&sim.nodes[2].pair.consensus));
 }
 
 /* A node that died and is taken out of corosync's list loses its vote: with
@@ -162,23 +162,23 @@ static void test_force(void **state)
     sim_event(&sim, 2, KMR_EVENT_PROMOTE, false);
     sim_run(&sim, 60000);
     assert_false(kmr_phase_has_qemu(sim.nodes[2].pair.phase));
-    generation = sim.nodes[2].pair.agreed.record.generation;
+    generation = sim.nodes[2].pair.consensus.record.generation;
     sim.trace[0] = '\0';
     sim_event(&sim, 2, KMR_EVENT_FORCE_BOOT, false);
     sim_event(&sim, 2, KMR_EVENT_PROMOTE, false);
     sim_run(&sim, 1000);
     sim_expect(&sim, "node3 FORCED: down, an operator says; may lose data\n"
                      "node3 IDLE -> BOOTING (promoted by Pacemaker)\n"
-                     "node3 BOOTING -> SOLO (the guest boots)\n");
-    assert_true(sim.nodes[2].pair.agreed.record.generation >
+                     "node3 BOOTING -> DEGRADED (the guest boots)\n");
+    assert_true(sim.nodes[2].pair.consensus.record.generation >
                 generation + KMR_FORCED_GENERATIONS);
     /* One that comes back has nothing to say about it. */
     sim_boot(&sim, 0);
     sim_event(&sim, 0, KMR_EVENT_START, false);
     sim_run(&sim, 10000);
     assert_true(kmr_pair_owns(&sim.nodes[2].pair));
-    assert_true(sim.nodes[0].pair.agreed.record.generation ==
-                sim.nodes[2].pair.agreed.record.generation);
+    assert_true(sim.nodes[0].pair.consensus.record.generation ==
+                sim.nodes[2].pair.consensus.record.generation);
 }
 
 /* Not while a QEMU of it is known to be somewhere. */
@@ -189,10 +189,11 @@ static void test_no_force(void **state)
     (void)state;
     sim_init(&sim, 3);
     sim_protect(&sim);
-    generation = sim.nodes[2].pair.agreed.record.generation;
+    generation = sim.nodes[2].pair.consensus.record.generation;
     for (unsigned i = 0; i < 3; i++) {
         sim_event(&sim, i, KMR_EVENT_FORCE_BOOT, false);
-        assert_true(sim.nodes[i].pair.agreed.record.generation == generation);
+        assert_true(sim.nodes[i].pair.consensus.record.generation ==
+                    generation);
     }
     sim_expect(&sim, "node1 not forced: a QEMU of it is here\n"
                      "node2 not forced: a QEMU of it is here\n"
@@ -280,7 +281,7 @@ static void test_demote_again(void **state)
  * that may go on; not that of a standby, nor of the only one. */
 static void test_goes_on(void **state)
 {
-    const struct kmr_record *record = &sim.nodes[0].pair.agreed.record;
+    const struct kmr_record *record = &sim.nodes[0].pair.consensus.record;
     char old[KMR_UUID_MAX], new[KMR_UUID_MAX];
 
     (void)state;
@@ -351,12 +352,12 @@ static void test_memory_lost(void **state)
     sim_run(&sim, 100);
     sim_expect(
         &sim,
-        "node2 SYNCHRONISED -> CLAIMED (the record names it the owner)\n"
+        "node2 SYNCHRONIZED -> CLAIMED (the record names it the owner)\n"
         "node2 waits to take over: its QEMU on node1 is not dead yet\n"
         "node1 PROTECTED -> KILLING (another instance is the owner)\n"
         "node1 KILLING -> IDLE (QEMU is dead)\n"
         "node2 CLAIMED -> TAKING_OVER (no earlier owner can write any more)\n"
-        "node2 TAKING_OVER -> SOLO (took over, the guest runs)\n");
+        "node2 TAKING_OVER -> DEGRADED (took over, the guest runs)\n");
     assert_int_equal(sim.max_running, 1);
 }
 
@@ -432,8 +433,9 @@ static void test_overload(void **state)
     sim_expect(&sim, "");
     sim_step(&sim, 0, &event);
     sim_run(&sim, 1000);
-    assert_string_equal(sim.nodes[0].pair.agreed.record.owner.node, "node1");
-    assert_int_equal(sim.nodes[0].pair.agreed.record.mode, KMR_MODE_DEGRADED);
+    assert_string_equal(sim.nodes[0].pair.consensus.record.owner.node, "node1");
+    assert_int_equal(sim.nodes[0].pair.consensus.record.mode,
+                     KMR_MODE_DEGRADED);
     assert_int_equal(sim.nodes[0].pair.phase, KMR_PHASE_DEGRADED);
     sim_run(&sim, KMR_OVERLOAD_MS - 3000);
     assert_int_equal(sim.nodes[0].pair.phase, KMR_PHASE_DEGRADED);
@@ -468,11 +470,11 @@ static void test_handover_waits(void **state)
                "node1 PROTECTED -> HANDING_OVER (asked)\n"
                "node1 HANDING_OVER -> HANDED_OVER (frozen, the standby has all "
                "of it)\n"
-               "node2 SYNCHRONISED -> CLAIMED (the record names it the "
+               "node2 SYNCHRONIZED -> CLAIMED (the record names it the "
                "owner)\n"
                "node2 CLAIMED -> TAKING_OVER (no earlier owner can write any "
                "more)\n"
-               "node2 TAKING_OVER -> SOLO (took over, the guest runs)\n"
+               "node2 TAKING_OVER -> DEGRADED (took over, the guest runs)\n"
                /* at once: it may have locks on shared image files */
                "node1 HANDED_OVER -> KILLING (handed over)\n"
                "node1 KILLING -> IDLE (QEMU is dead)\n");
@@ -509,7 +511,7 @@ static void test_no_connection(void **state)
     strcpy(event.reason, "connect to node2:49300: no answer in 5 s");
     sim_step(&sim, 0, &event);
     assert_non_null(strstr(sim.trace,
-                           "SYNCING -> SOLO (standby on node2: connect to "
+                           "SYNCING -> DEGRADED (standby on node2: connect to "
                            "node2:49300: no answer in 5 s; does a firewall "
                            "shut that port?)"));
 }
@@ -532,7 +534,7 @@ static void test_advice(void **state)
     assert_string_equal(text, "vm0 does not run: x");
     sim_power_cut(&sim, 0);
     sim_run(&sim, 5000);
-    assert_int_equal(pair->agreed.record.mode, KMR_MODE_DEGRADED);
+    assert_int_equal(pair->consensus.record.mode, KMR_MODE_DEGRADED);
     kmr_state_explain_no_standby("vm0", pair->phase, "node2",
                                  kmr_pair_reason(pair), text, sizeof(text));
     assert_string_equal(text,
@@ -551,7 +553,7 @@ static void test_advice(void **state)
     sim_run(&sim, 5000);
     memset(name, 'n', sizeof(name) - 1);
     name[sizeof(name) - 1] = '\0';
-    strcpy(pair->agreed.record.earlier[0].node, name);
+    strcpy(pair->consensus.record.earlier[0].node, name);
     sim_run(&sim, 5000);
     sim_event(&sim, 1, KMR_EVENT_TICK, false);
     snprintf(text, sizeof(text), "pcs stonith confirm %s", name);

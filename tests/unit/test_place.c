@@ -30,20 +30,20 @@ static void replaced(const char *from, const char *to)
 {
     static const char *const lines[] = {
         "node1 the standby on F, which is red, makes way for one on T",
-        "F SYNCHRONISED -> KILLING (the standby on F, which is red, makes "
+        "F SYNCHRONIZED -> KILLING (the standby on F, which is red, makes "
         "way for one on T)",
         "node1 PROTECTED -> HOLDING (connection reset)",
         "F KILLING -> IDLE (QEMU is dead)",
-        "node1 HOLDING -> SOLO (runs on without a standby)",
-        "node1 SOLO -> INVITING (a standby is started on T)",
+        "node1 HOLDING -> DEGRADED (runs on without a standby)",
+        "node1 DEGRADED -> INVITING (a standby is started on T)",
         "T IDLE -> STANDBY_STARTING (invited by node1)",
         "T STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)",
         "T STANDBY_PREPARING -> STANDBY_READY (listens)",
         "node1 INVITING -> SYNCING (the standby on T is ready)",
         "T STANDBY_READY -> STANDBY_SYNCING (receives RAM)",
-        "T STANDBY_SYNCING -> SYNCHRONISED (holds a committed checkpoint)",
-        "node1 SYNCING -> IN_STEP (standby on T acknowledged checkpoint 1)",
-        "node1 IN_STEP -> PROTECTED (the record says paired: output is "
+        "T STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)",
+        "node1 SYNCING -> IN_SYNC (standby on T acknowledged checkpoint 1)",
+        "node1 IN_SYNC -> PROTECTED (the record says paired: output is "
         "released)",
     };
     char text[2048] = "";

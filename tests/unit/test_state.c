@@ -70,8 +70,8 @@ static int setup(void **state)
     writes_finished = votes_sent = failing_type = 0;
     vm = (struct kmr_vm){ .shell = &shell, .pair.vm = "vm0" };
     OWN(&vm) = (struct state){ .read = true };
-    kmr_consensus_init(&vm.pair.agreed, "node1");
-    strcpy(vm.pair.agreed.id, ID);
+    kmr_consensus_init(&vm.pair.consensus, "node1");
+    strcpy(vm.pair.consensus.id, ID);
     directory = g_dir_make_tmp("kemari-state.XXXXXX", NULL);
     return !directory ||
            kmr_statefile_new(directory, on_written, &shell, &shell.states) ||
@@ -102,7 +102,8 @@ static void vote(uint32_t round)
 {
     static const struct kmr_msg msg;
 
-    vm.pair.agreed.promised = (struct kmr_ballot){ .round = round, .id = ID };
+    vm.pair.consensus.promised =
+        (struct kmr_ballot){ .round = round, .id = ID };
     kmr_state_send_later(&vm, &msg);
     kmr_state_write(&vm);
 }
@@ -145,8 +146,8 @@ static void vote_is_not_sent_before_it_is_stored(void **state)
 static void accepted_record_is_stored(void **state)
 {
     (void)state;
-    vm.pair.agreed.accepted = (struct kmr_ballot){ .round = 2, .id = ID };
-    vm.pair.agreed.value = (struct kmr_record){
+    vm.pair.consensus.accepted = (struct kmr_ballot){ .round = 2, .id = ID };
+    vm.pair.consensus.value = (struct kmr_record){
         .generation = 7,
         .mode = KMR_MODE_DEGRADED,
         .owner = { .node = "node2", .id = ID },

@@ -14,9 +14,9 @@ static struct sim sim;
 static const char moves[] =
     "node1 PROTECTED -> HANDING_OVER (I/O error on virtio-disk0)\n"
     "node1 HANDING_OVER -> HANDED_OVER (frozen, the standby has all of it)\n"
-    "node2 SYNCHRONISED -> CLAIMED (the record names it the owner)\n"
+    "node2 SYNCHRONIZED -> CLAIMED (the record names it the owner)\n"
     "node2 CLAIMED -> TAKING_OVER (no earlier owner can write any more)\n"
-    "node2 TAKING_OVER -> SOLO (took over, the guest runs)\n";
+    "node2 TAKING_OVER -> DEGRADED (took over, the guest runs)\n";
 
 static void protect(struct kmr_guest_policy policy)
 {
@@ -184,9 +184,9 @@ static void test_report(void **state)
                 "node1 the guest runs again\n");
     /* From then on errors stop it again: another node may come. */
     sim_run(&sim, KMR_REPORT_MS - 100);
-    assert_true(sim.nodes[0].pair.trouble.report_ms != 0);
+    assert_true(sim.nodes[0].pair.fault.report_ms != 0);
     sim_run(&sim, 200);
-    assert_true(sim.nodes[0].pair.trouble.report_ms == 0);
+    assert_true(sim.nodes[0].pair.fault.report_ms == 0);
     assert_int_equal(count("tried again"), 0);
 }
 
@@ -198,7 +198,7 @@ static void test_reserved_never_reports(void **state)
     (void)state;
     policy.io_error = KMR_RECOVERY_REPORT;
     protect(policy);
-    sim.nodes[0].pair.agreed.record.reserved = true;
+    sim.nodes[0].pair.consensus.record.reserved = true;
     sim.nodes[0].pair.io_moved_ms = sim.now_ms; /* so it does not hand over */
     sim.nodes[0].bad_disk = true;
     sim_guest(&sim, 0, KMR_RUN_IO_ERROR, "virtio-disk0");
@@ -246,7 +246,7 @@ static void test_report_restarted(void **state)
     sim.trace[0] = '\0';
     for (unsigned i = 0; i < 300; i++) {
         sim_run(&sim, 1000);
-        if (sim.nodes[0].pair.order == KMR_COMMAND_RETRY_IO) {
+        if (sim.nodes[0].pair.command == KMR_COMMAND_RETRY_IO) {
             answer(KMR_COMMAND_RETRY_IO, false);
         }
     }
@@ -264,9 +264,9 @@ static void test_stop(void **state)
     sim_guest(&sim, 0, KMR_RUN_IO_ERROR, "");
     sim_run(&sim, 100);
     sim_expect(&sim, "node1 I/O error\n"
-                     "node1 SOLO -> KILLING (I/O error)\n"
+                     "node1 DEGRADED -> KILLING (I/O error)\n"
                      "node1 KILLING -> IDLE (QEMU is dead)\n");
-    assert_int_equal(sim.nodes[0].pair.agreed.record.mode, KMR_MODE_DOWN);
+    assert_int_equal(sim.nodes[0].pair.consensus.record.mode, KMR_MODE_DOWN);
 }
 
 /* ---- a guest that fails ---- */
@@ -353,10 +353,10 @@ static void test_internal_error(void **state)
     sim_guest(&sim, 0, KMR_RUN_INTERNAL_ERROR, "");
     sim_run(&sim, 100);
     expect_next("node1 QEMU stopped with an internal error\n"
-                "node2 SYNCHRONISED -> CLAIMED (the record names it the "
+                "node2 SYNCHRONIZED -> CLAIMED (the record names it the "
                 "owner)\n");
     sim_run(&sim, 500);
-    assert_int_equal(count("node2 TAKING_OVER -> SOLO"), 1);
+    assert_int_equal(count("node2 TAKING_OVER -> DEGRADED"), 1);
     assert_int_equal(sim.max_running, 1);
     /* and where nobody has one it is restarted */
     assert_int_equal(sim.nodes[1].pair.phase, KMR_PHASE_DEGRADED);
@@ -378,8 +378,8 @@ static void test_forgotten(void **state)
     sim_guest(&sim, 0, KMR_RUN_IO_ERROR, "virtio-disk0");
     sim_kill_qemu(&sim, 0);
     sim_run(&sim, 100);
-    assert_int_equal(sim.nodes[0].pair.trouble.run, KMR_RUN_UNKNOWN);
-    assert_string_equal(sim.nodes[0].pair.trouble_text, "");
+    assert_int_equal(sim.nodes[0].pair.fault.run, KMR_RUN_UNKNOWN);
+    assert_string_equal(sim.nodes[0].pair.fault_text, "");
 }
 
 int main(void)

@@ -92,7 +92,7 @@ static void fill(struct kmr_msg *msg, enum kmr_msg_type type)
     msg->verify = (struct kmr_verify_request){ KMR_VERIFY_REPAIR, 50 };
     msg->blob = xml;
     msg->blob_len = sizeof(xml) - 1;
-    strcpy(msg->from, "SOLO");
+    strcpy(msg->from, "DEGRADED");
     strcpy(msg->to, "SYNCING");
     msg->time_us = 1795240873925488;
     msg->mono_us = 7;
@@ -105,15 +105,15 @@ static void fill(struct kmr_msg *msg, enum kmr_msg_type type)
     msg->health = &health;
     memset(&health, 0, sizeof(health));
     health.mced = KMR_MCED_EXITED;
-    health.colour = KMR_COLOR_RED;
+    health.color = KMR_COLOR_RED;
     strcpy(health.reason, "10 corrected errors of DIMM A1 in 24 h");
     health.lost = 3;
     memset(health.sources, ' ', sizeof(health.sources) - 1);
     health.count = KMR_HEALTH_LOG_MAX;
-    health.said[KMR_HEALTH_LOG_MAX - 1].time_us = 1795240873925488;
-    health.said[KMR_HEALTH_LOG_MAX - 1].verdict = KMR_VERDICT_TAKEOVER;
-    health.said[KMR_HEALTH_LOG_MAX - 1].colour = KMR_COLOR_YELLOW;
-    strcpy(health.said[KMR_HEALTH_LOG_MAX - 1].scope, "block:8:16");
+    health.log[KMR_HEALTH_LOG_MAX - 1].time_us = 1795240873925488;
+    health.log[KMR_HEALTH_LOG_MAX - 1].verdict = KMR_VERDICT_TAKEOVER;
+    health.log[KMR_HEALTH_LOG_MAX - 1].color = KMR_COLOR_YELLOW;
+    strcpy(health.log[KMR_HEALTH_LOG_MAX - 1].scope, "block:8:16");
     msg->pairs = pairs;
     memset(pairs, 0, sizeof(pairs));
     for (int i = 0; i < 2; i++) {
@@ -171,8 +171,8 @@ static void test_there_and_back(void **state)
             assert_memory_equal(got.blob, msg.blob, msg.blob_len);
         }
         if (type == KMR_MSG_PAXOS) {
-            assert_true(got.paxos.sum != 0);
-            got.paxos.sum = 0;
+            assert_true(got.paxos.checksum != 0);
+            got.paxos.checksum = 0;
             assert_memory_equal(&got.paxos, &msg.paxos, sizeof(msg.paxos));
         }
         if (type == KMR_MSG_VERIFY) {
@@ -209,7 +209,7 @@ static void test_paxos(void **state)
         len = kmr_wire_encode(&msg, buf, sizeof(buf));
         assert_true(len > KMR_WIRE_HEADER);
         assert_true(kmr_wire_decode(buf, len, &got));
-        got.paxos.sum = 0;
+        got.paxos.checksum = 0;
         assert_memory_equal(&got.paxos, &msg.paxos, sizeof(msg.paxos));
         for (size_t cut = 0; cut < len; cut++) {
             assert_false(decodes(buf, cut));

@@ -200,7 +200,7 @@ def test_snapshot_is_refused_without_standby(guest):
     guest.deploy()
     pacemaker.ban(guest.resource, "node2")
     guest.wait_only_on("node1")
-    guest.wait("to be degraded", lambda: guest.status()["state"] == "solo")
+    guest.wait("to be degraded", lambda: guest.status()["state"] == "degraded")
     assert "pinned to their images" in pair.output(
         "node1",
         f"virsh snapshot-create-as {guest.name} s --disk-only --no-metadata")

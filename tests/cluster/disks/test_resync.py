@@ -72,7 +72,7 @@ def test_full_standby_disk_ends_the_pair(vm):
     fill_node1(vm)
     wait_for("an event about the full disk",
              lambda: count_events("No space left") > earlier, 90, 0.3)
-    pair.wait_for_output(VOTER, "crm_mon -1A | grep vm0-state", "solo")
+    pair.wait_for_output(VOTER, "crm_mon -1A | grep vm0-state", "degraded")
     vm.verify()
     pair.on("node1", "rm", FILLER)
     resync_node1()

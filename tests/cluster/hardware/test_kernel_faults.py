@@ -74,7 +74,7 @@ def wait_degraded(before):
     """Waits until the same primary QEMU runs without its standby."""
     def degraded():
         status = pair.status(nodes=[before["primary"]["node"]])
-        return (status and status["state"] in ("solo", "unprotected")
+        return (status and status["state"] in ("degraded", "unprotected")
                 and status["generation"] > before["generation"] and status)
 
     status = wait_for("the primary to drop its standby", degraded, 60, 0.3)

@@ -80,7 +80,7 @@ def assert_moves(vm, record_property):
         kemarid.wait_primary(target)
         vm.client.wait_for_answers()
         decided = pair.transitions(record_us, "handover", "takeover")
-        resumed = [event for event in pair.transitions(record_us, "SOLO")
+        resumed = [event for event in pair.transitions(record_us, "DEGRADED")
                    if event["from"] == "TAKING_OVER"]
         assert decided and resumed, "the events do not show the move"
         decided_us = decided[0]["mono_us"]

@@ -180,7 +180,7 @@ def add_owners(owners, history, since_us):
     next kemarid, which adopts the guest.
     """
     for event in history:
-        if event["mono_us"] >= since_us and event["to"] == "SOLO" and \
+        if event["mono_us"] >= since_us and event["to"] == "DEGRADED" and \
                 event["from"] in ("TAKING_OVER", "ADOPTING") and \
                 event["node"] != owners[-1]:
             owners.append(event["node"])

@@ -9,7 +9,7 @@ import time
 from kmrtest.lab import admin, base, faults, pair
 from kmrtest.wait import now_us, wait_for
 
-RUNNING = ("SOLO", "SYNCING", "PROTECTED", "HOLDING", "SHUTTING_DOWN")
+RUNNING = ("DEGRADED", "SYNCING", "PROTECTED", "HOLDING", "SHUTTING_DOWN")
 
 
 def assert_powered_off(since_us, vm="vm0"):
