@@ -7,23 +7,23 @@ kemarid_libkmrio_a_SOURCES = \
 	kemarid/cluster/attrwatch.c kemarid/cluster/attrwatch.h \
 	kemarid/cluster/cmap.c kemarid/cluster/cmap.h \
 	kemarid/cluster/cpg.c kemarid/cluster/cpg.h \
-	kemarid/cluster/direct.c kemarid/cluster/direct.h \
-	kemarid/cluster/fencer_names.h \
+	kemarid/cluster/udp_channel.c kemarid/cluster/udp_channel.h \
+	kemarid/cluster/fencer_compat.h \
 	kemarid/cluster/fencewatch.c kemarid/cluster/fencewatch.h \
 	kemarid/cluster/mtu.c kemarid/cluster/mtu.h \
 	kemarid/cluster/quorum.c kemarid/cluster/quorum.h \
-	kemarid/cluster/seal.c kemarid/cluster/seal.h \
+	kemarid/cluster/hmac.c kemarid/cluster/hmac.h \
 	kemarid/common/child.c kemarid/common/child.h \
 	kemarid/common/clock.h \
 	kemarid/common/config.c kemarid/common/config.h \
 	kemarid/common/file.c kemarid/common/file.h \
 	kemarid/common/health_limits.c kemarid/common/health_limits.h \
 	kemarid/common/ipc.c kemarid/common/ipc.h \
-	kemarid/common/ipc_priv.h \
-	kemarid/common/ipc_stay.c kemarid/common/ipc_stay.h \
+	kemarid/common/ipc_wire.h \
+	kemarid/common/ipc_async.c kemarid/common/ipc_async.h \
 	kemarid/common/log.c kemarid/common/log.h \
 	kemarid/common/loop.c kemarid/common/loop.h \
-	kemarid/common/pidwatch.c kemarid/common/pidwatch.h \
+	kemarid/common/proc.c kemarid/common/proc.h \
 	kemarid/common/safepath.c kemarid/common/safepath.h \
 	kemarid/hypervisor/bridge.c kemarid/hypervisor/bridge.h \
 	kemarid/hypervisor/devices.c kemarid/hypervisor/devices.h \
@@ -31,12 +31,12 @@ kemarid_libkmrio_a_SOURCES = \
 	kemarid/hypervisor/domxml.c kemarid/hypervisor/domxml.h \
 	kemarid/hypervisor/domxml_derive.c \
 	kemarid/hypervisor/domxml_disks.c kemarid/hypervisor/domxml_disks.h \
-	kemarid/hypervisor/monitor.c kemarid/hypervisor/monitor.h \
+	kemarid/hypervisor/qmp_client.c kemarid/hypervisor/qmp_client.h \
 	kemarid/hypervisor/qmp.c kemarid/hypervisor/qmp.h \
 	kemarid/hypervisor/qomwalk.c kemarid/hypervisor/qomwalk.h \
 	kemarid/hypervisor/streamkey.c kemarid/hypervisor/streamkey.h \
 	kemarid/hypervisor/taps.c kemarid/hypervisor/taps.h \
-	kemarid/hypervisor/uses.c kemarid/hypervisor/uses.h \
+	kemarid/hypervisor/hw_usage.c kemarid/hypervisor/hw_usage.h \
 	kemarid/hypervisor/virt.c kemarid/hypervisor/virt.h \
 	kemarid/hypervisor/virt_loop.c kemarid/hypervisor/virt_loop.h \
 	kemarid/hypervisor/virt_priv.h \
@@ -46,7 +46,7 @@ kemarid_libkmrio_a_SOURCES = \
 	kemarid/state/recorder.c kemarid/state/recorder.h \
 	kemarid/state/replicajson.c kemarid/state/replicajson.h \
 	kemarid/state/statefile.c kemarid/state/statefile.h \
-	kemarid/state/statetext.c kemarid/state/statetext.h \
+	kemarid/state/stateformat.c kemarid/state/stateformat.h \
 	kemarid/storage/image.c kemarid/storage/image.h \
 	kemarid/storage/imagewatch.c kemarid/storage/imagewatch.h \
 	kemarid/storage/qcow2.c kemarid/storage/qcow2.h \

@@ -96,7 +96,7 @@ static void arm(struct mced *mced)
     uint64_t at_ms = (kmr_policy_deadline(&mced->monitor.policy) + 999) / 1000;
 
     if (at_ms != 0 && (!mced->timer.due_ms || at_ms < mced->timer.due_ms)) {
-        kmr_timer_at(&mced->timer, at_ms, 0, on_timer, mced);
+        kmr_timer_start_at(&mced->timer, at_ms, 0, on_timer, mced);
     }
 }
 
@@ -143,7 +143,7 @@ static void on_record(const struct kmr_hw_record *record, void *user)
     arm(mced);
     if (mced->report && !mced->hello.due_ms &&
         mced->lost_said != mced->monitor.lost) {
-        kmr_timer_in(&mced->hello, HELLO_MS, on_hello, mced);
+        kmr_timer_start(&mced->hello, HELLO_MS, on_hello, mced);
     }
 }
 
@@ -341,7 +341,7 @@ int kmr_mced_run(const struct kmr_config *config,
     kmr_loop_on_signal(SIGHUP, on_reload, mced);
     kmr_loop_on_signal(SIGUSR1, on_play, mced);
     /* after the first answer of rtnetlink */
-    kmr_timer_in(&mced->first, 10, on_first, mced);
+    kmr_timer_start(&mced->first, 10, on_first, mced);
     qb_log(LOG_NOTICE, "ready");
     kmr_loop_run();
     kmr_report_stop(mced->report);

@@ -9,7 +9,7 @@
 #include <glib.h>
 #include <qb/qblog.h>
 
-#include "common/ipc_stay.h"
+#include "common/ipc_async.h"
 
 struct one {
     bool sent;
@@ -18,7 +18,7 @@ struct one {
 };
 
 struct kmr_report {
-    struct kmr_ipc_stay *stay;
+    struct kmr_ipc_async *stay;
     kmr_report_sources_cb sources;
     kmr_report_again_cb again;
     void *user;
@@ -27,7 +27,7 @@ struct kmr_report {
     uint64_t last_id, dropped;
     bool hello; /* to be said, before all else */
     /* What was sent and not answered, in its order: ids, 0 is a hello. */
-    uint64_t ahead[KMR_IPC_STAY_AHEAD];
+    uint64_t ahead[KMR_IPC_ASYNC_PENDING_MAX];
     unsigned ahead_count;
     bool refused, alone; /* logged once */
 };
@@ -39,7 +39,7 @@ static int send_hello(struct kmr_report *report)
 
     report->sources(sources + strlen(sources),
                     sizeof(sources) - strlen(sources), report->user);
-    return kmr_ipc_stay_send(report->stay, 3, words);
+    return kmr_ipc_async_send(report->stay, 3, words);
 }
 
 static int send_one(struct kmr_report *report, const struct one *one)
@@ -60,8 +60,8 @@ static int send_one(struct kmr_report *report, const struct one *one)
              (unsigned long long)verdict->record_us);
     snprintf(id, sizeof(id), "id=%llu", (unsigned long long)one->id);
     snprintf(reason, sizeof(reason), "reason=%s", verdict->reason);
-    return kmr_ipc_stay_send(report->stay,
-                             (int)(sizeof(words) / sizeof(words[0])), words);
+    return kmr_ipc_async_send(report->stay,
+                              (int)(sizeof(words) / sizeof(words[0])), words);
 }
 
 static void flush(struct kmr_report *report)
@@ -142,20 +142,20 @@ static void on_answer(int code, const char *error, void *user)
 struct kmr_report *kmr_report_start(kmr_report_sources_cb sources,
                                     kmr_report_again_cb again, void *user)
 {
-    static const struct kmr_ipc_stay_ops ops = { on_up, on_down, on_answer };
+    static const struct kmr_ipc_async_ops ops = { on_up, on_down, on_answer };
     struct kmr_report *report = g_new0(struct kmr_report, 1);
 
     report->sources = sources;
     report->again = again;
     report->user = user;
-    report->stay = kmr_ipc_stay_start(&ops, report);
+    report->stay = kmr_ipc_async_start(&ops, report);
     return report;
 }
 
 void kmr_report_stop(struct kmr_report *report)
 {
     if (report) {
-        kmr_ipc_stay_stop(report->stay);
+        kmr_ipc_async_stop(report->stay);
         g_free(report);
     }
 }

@@ -123,7 +123,7 @@ static void on_timer(void *data)
     struct kmr_edac *edac = data;
 
     kmr_edac_look(edac);
-    kmr_timer_in(&edac->timer, KMR_EDAC_EVERY_MS, on_timer, edac);
+    kmr_timer_start(&edac->timer, KMR_EDAC_EVERY_MS, on_timer, edac);
 }
 
 int kmr_edac_start(const char *root,

@@ -57,7 +57,7 @@ static void write_now(void *data)
 static void wait_for(struct entry *e, unsigned ms)
 {
     e->phase = WAITING;
-    kmr_timer_in(&e->timer, ms, write_now, e);
+    kmr_timer_start(&e->timer, ms, write_now, e);
 }
 
 /* Not an error: kemarid starts before Pacemaker. */
@@ -297,13 +297,13 @@ int kmr_attr_set_score(struct kmr_attr *attr, const char *resource,
     g_free(e->lower);
     e->lower = g_steal_pointer(&value);
     if (!e->settle.due_ms) {
-        kmr_timer_in(&e->settle, KMR_ATTR_SETTLE_MS, settled, e);
+        kmr_timer_start(&e->settle, KMR_ATTR_SETTLE_MS, settled, e);
     }
     return 0;
 }
 
-bool kmr_attr_score_is_due(struct kmr_attr *attr, const char *resource,
-                           int32_t score)
+bool kmr_attr_score_is_pending(struct kmr_attr *attr, const char *resource,
+                               int32_t score)
 {
     g_autofree char *name = score_name(resource);
     g_autofree char *value = score_value(score);

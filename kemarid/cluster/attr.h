@@ -66,8 +66,8 @@ int kmr_attr_set_score(struct kmr_attr *attr, const char *resource,
 
 /* The attribute manager does not have this score yet, and no write of the score
  * has failed. */
-bool kmr_attr_score_is_due(struct kmr_attr *attr, const char *resource,
-                           int32_t score);
+bool kmr_attr_score_is_pending(struct kmr_attr *attr, const char *resource,
+                               int32_t score);
 
 /* Nothing waits, runs or is to be retried. */
 bool kmr_attr_is_idle(const struct kmr_attr *attr);

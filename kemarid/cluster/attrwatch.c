@@ -9,7 +9,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "common/pidwatch.h"
+#include "common/proc.h"
 #include "common/file.h"
 #include "common/loop.h"
 
@@ -17,7 +17,7 @@ struct kmr_attrwatch {
     char name[16];
     void (*restarted)(void *user);
     void *user;
-    struct kmr_pidwatch *process;
+    struct kmr_proc_watch *process;
     bool seen;     /* there was one before */
     bool again;    /* `restarted` is told a second time */
     unsigned soon; /* looks that are left at short intervals */
@@ -44,8 +44,8 @@ static void died(const struct kmr_proc *proc, void *user)
 
     (void)proc;
     watch->process = NULL;
-    watch->soon = KMR_ATTRWATCH_SOON_MAX;
-    kmr_timer_in(&watch->timer, KMR_ATTRWATCH_SOON_MS, look, watch);
+    watch->soon = KMR_ATTRWATCH_FAST_POLLS;
+    kmr_timer_start(&watch->timer, KMR_ATTRWATCH_FAST_POLL_MS, look, watch);
 }
 
 static void settled(void *data)
@@ -54,7 +54,7 @@ static void settled(void *data)
 
     if (!watch->again) {
         watch->again = true;
-        kmr_timer_in(&watch->timer, KMR_ATTRWATCH_AGAIN_MS, settled, watch);
+        kmr_timer_start(&watch->timer, KMR_ATTRWATCH_REPEAT_MS, settled, watch);
     }
     watch->restarted(watch->user);
 }
@@ -69,17 +69,18 @@ static void look(void *data)
 
         if (isdigit((unsigned char)**pid) && is_it(*pid, watch->name) &&
             kmr_proc_read((pid_t)atoi(*pid), &proc) == 0) {
-            kmr_pidwatch_start(&proc, died, watch, &watch->process);
+            kmr_proc_watch_start(&proc, died, watch, &watch->process);
         }
     }
     if (!watch->process) {
         watch->soon -= watch->soon != 0;
-        kmr_timer_in(&watch->timer,
-                     watch->soon ? KMR_ATTRWATCH_SOON_MS : KMR_ATTRWATCH_MS,
-                     look, watch);
+        kmr_timer_start(&watch->timer,
+                        watch->soon ? KMR_ATTRWATCH_FAST_POLL_MS
+                                    : KMR_ATTRWATCH_POLL_MS,
+                        look, watch);
     } else if (watch->seen) {
         watch->again = false;
-        kmr_timer_in(&watch->timer, KMR_ATTRWATCH_SETTLE_MS, settled, watch);
+        kmr_timer_start(&watch->timer, KMR_ATTRWATCH_SETTLE_MS, settled, watch);
     }
     watch->seen |= watch->process != NULL;
 }
@@ -102,7 +103,7 @@ void kmr_attrwatch_stop(struct kmr_attrwatch *watch)
 {
     if (watch) {
         kmr_timer_stop(&watch->timer);
-        kmr_pidwatch_stop(watch->process);
+        kmr_proc_watch_stop(watch->process);
         g_free(watch);
     }
 }

@@ -9,14 +9,15 @@
  */
 
 #define KMR_ATTRWATCH_NAME "pacemaker-attrd" /* comm: 15 characters */
-#define KMR_ATTRWATCH_MS 2000u /* between looks for one that is not there */
+#define KMR_ATTRWATCH_POLL_MS \
+    2000u /* between looks for one that is not there */
 /* The same, just after one has ended: without a promotion score, Pacemaker may
  * well demote a primary. */
-#define KMR_ATTRWATCH_SOON_MS 100u
-#define KMR_ATTRWATCH_SOON_MAX 100u
+#define KMR_ATTRWATCH_FAST_POLL_MS 100u
+#define KMR_ATTRWATCH_FAST_POLLS 100u
 /* Until the new one takes values, and has those of its peers. */
 #define KMR_ATTRWATCH_SETTLE_MS 200u
-#define KMR_ATTRWATCH_AGAIN_MS 3000u
+#define KMR_ATTRWATCH_REPEAT_MS 3000u
 
 struct kmr_attrwatch;
 

@@ -11,7 +11,7 @@
 #include <qb/qblog.h>
 
 #include "cluster/cmap.h"
-#include "cluster/seal.h"
+#include "cluster/hmac.h"
 #include "common/clock.h"
 #include "common/loop.h"
 
@@ -35,8 +35,8 @@ struct kmr_cpg {
     cpg_handle_t handle;
     struct kmr_watch socket; /* on: connected */
     uint32_t nodeid;
-    struct kmr_seal seal;
-    struct kmr_seal next; /* a new key that is not in use yet */
+    struct kmr_hmac_keys seal;
+    struct kmr_hmac_keys next; /* a new key that is not in use yet */
     struct members members;
     bool has_next[KMR_CPG_NODES_MAX]; /* for each of `members` */
     uint64_t old_key_until_ms;
@@ -54,7 +54,7 @@ static struct kmr_cpg *context(cpg_handle_t handle)
     return cpg_context_get(handle, &cpg) == CS_OK ? cpg : NULL;
 }
 
-static void accept_too(struct kmr_cpg *cpg, const struct kmr_seal *second)
+static void accept_too(struct kmr_cpg *cpg, const struct kmr_hmac_keys *second)
 {
     cpg->seal.has_second = second->there;
     memcpy(cpg->seal.second, second->key, sizeof(second->key));
@@ -63,11 +63,11 @@ static void accept_too(struct kmr_cpg *cpg, const struct kmr_seal *second)
 /* A file that is missing or can't be read changes nothing. */
 static void read_next_key(struct kmr_cpg *cpg)
 {
-    struct kmr_seal found;
+    struct kmr_hmac_keys found;
     char path[512];
 
     kmr_cmap_key_file(path, sizeof(path));
-    if (kmr_seal_init(&found, path) != 0 || !found.there) {
+    if (kmr_hmac_load_keys(&found, path) != 0 || !found.there) {
         return;
     }
     if (memcmp(found.key, cpg->seal.key, sizeof(found.key)) == 0) {
@@ -83,7 +83,7 @@ static void read_next_key(struct kmr_cpg *cpg)
 
 static void use_next_key(struct kmr_cpg *cpg)
 {
-    struct kmr_seal old = cpg->seal;
+    struct kmr_hmac_keys old = cpg->seal;
 
     qb_log(LOG_NOTICE, "the cluster has a new key");
     cpg->seal = cpg->next;
@@ -104,13 +104,13 @@ static bool count_next_key(struct kmr_cpg *cpg, uint32_t nodeid)
     return all;
 }
 
-static bool fits(const struct kmr_seal *seal, const struct message *it)
+static bool fits(const struct kmr_hmac_keys *seal, const struct message *it)
 {
-    size_t len = it->len - KMR_SEAL_BYTES;
+    size_t len = it->len - KMR_HMAC_BYTES;
 
-    return it->len >= KMR_SEAL_BYTES &&
-           kmr_seal_fits(seal, it->nodeid, it->pid, it->data, len,
-                         it->data + len);
+    return it->len >= KMR_HMAC_BYTES &&
+           kmr_hmac_verify(seal, it->nodeid, it->pid, it->data, len,
+                           it->data + len);
 }
 
 /* The sender may have found a new key before we did. */
@@ -143,7 +143,7 @@ static void take_message(void *owner, void *letter)
 {
     struct kmr_cpg *cpg = owner;
     struct message *it = letter;
-    bool announcement = it->len == KMR_SEAL_BYTES;
+    bool announcement = it->len == KMR_HMAC_BYTES;
 
     if (!is_sealed(cpg, it)) {
         cpg->ops.unsealed(it->nodeid, it->pid, cpg->user);
@@ -154,7 +154,7 @@ static void take_message(void *owner, void *letter)
         use_next_key(cpg);
     }
     if (!announcement) {
-        cpg->ops.message(it->nodeid, it->data, it->len - KMR_SEAL_BYTES,
+        cpg->ops.message(it->nodeid, it->data, it->len - KMR_HMAC_BYTES,
                          cpg->user);
     }
 }
@@ -163,7 +163,7 @@ static void deliver(cpg_handle_t handle, const struct cpg_name *group,
                     uint32_t nodeid, uint32_t pid, void *msg, size_t len)
 {
     (void)group;
-    kmr_inbox_put(context(handle), take_message,
+    kmr_loop_post(context(handle), take_message,
                   new_message(nodeid, pid, msg, len));
 }
 
@@ -192,7 +192,7 @@ static void confchg(cpg_handle_t handle, const struct cpg_name *group,
     for (size_t i = 0; i < MIN(count, KMR_CPG_NODES_MAX); i++) {
         members->nodeids[members->count++] = list[i].nodeid;
     }
-    kmr_inbox_put(context(handle), take_members, members);
+    kmr_loop_post(context(handle), take_members, members);
 }
 
 static void disconnect(struct kmr_cpg *cpg)
@@ -208,7 +208,7 @@ static void lost(void *data)
 {
     struct kmr_cpg *cpg = data;
 
-    kmr_timer_in(&cpg->retry, KMR_CPG_RETRY_MS, try_connect, cpg);
+    kmr_timer_start(&cpg->retry, KMR_CPG_RETRY_MS, try_connect, cpg);
     cpg->ops.connected(false, 0, cpg->user);
 }
 
@@ -222,7 +222,7 @@ static void dispatch(void *data)
     }
     if (err != CS_OK && err != CS_ERR_TRY_AGAIN) {
         disconnect(cpg);
-        kmr_timer_in(&cpg->retry, 0, lost, cpg);
+        kmr_timer_start(&cpg->retry, 0, lost, cpg);
     }
 }
 
@@ -233,7 +233,7 @@ static void read_key(struct kmr_cpg *cpg)
 
     kmr_cmap_key_file(path, sizeof(path));
     cpg->next.there = false;
-    err = kmr_seal_init(&cpg->seal, path);
+    err = kmr_hmac_load_keys(&cpg->seal, path);
     if (err) {
         qb_log(LOG_ERR, "%s: %s", path, strerror(-err));
     } else if (!cpg->seal.there) {
@@ -254,7 +254,7 @@ static void try_connect(void *data)
     };
     int fd;
 
-    kmr_timer_in(&cpg->retry, KMR_CPG_RETRY_MS, try_connect, cpg);
+    kmr_timer_start(&cpg->retry, KMR_CPG_RETRY_MS, try_connect, cpg);
     if (cpg_model_initialize(&cpg->handle, CPG_MODEL_V1,
                              (cpg_model_data_t *)&model, cpg) != CS_OK) {
         return;
@@ -289,20 +289,20 @@ void kmr_cpg_stop(struct kmr_cpg *cpg)
     if (cpg) {
         kmr_timer_stop(&cpg->retry);
         kmr_timer_stop(&cpg->flush);
-        kmr_inbox_forget(cpg);
+        kmr_loop_cancel(cpg);
         disconnect(cpg);
         g_free(cpg);
     }
 }
 
-static cs_error_t mcast(struct kmr_cpg *cpg, const struct kmr_seal *seal,
+static cs_error_t mcast(struct kmr_cpg *cpg, const struct kmr_hmac_keys *seal,
                         const uint8_t *buf, size_t len)
 {
-    uint8_t sum[KMR_SEAL_BYTES];
+    uint8_t sum[KMR_HMAC_BYTES];
     struct iovec iov[] = { { (void *)(uintptr_t)buf, len },
                            { sum, sizeof(sum) } };
 
-    kmr_seal_make(seal, cpg->nodeid, (uint32_t)getpid(), buf, len, sum);
+    kmr_hmac_sign(seal, cpg->nodeid, (uint32_t)getpid(), buf, len, sum);
     return cpg_mcast_joined(cpg->handle, CPG_TYPE_AGREED, iov, 2);
 }
 
@@ -313,7 +313,7 @@ static void flush(void *data)
 
     while ((next = g_queue_peek_head(&cpg->unsent))) {
         if (mcast(cpg, &cpg->seal, next->data, next->len) == CS_ERR_TRY_AGAIN) {
-            kmr_timer_in(&cpg->flush, KMR_CPG_FLUSH_MS, flush, cpg);
+            kmr_timer_start(&cpg->flush, KMR_CPG_FLUSH_MS, flush, cpg);
             return;
         }
         g_free(g_queue_pop_head(&cpg->unsent));
@@ -331,7 +331,7 @@ int kmr_cpg_send(struct kmr_cpg *cpg, const uint8_t *buf, size_t len)
         if (err != CS_ERR_TRY_AGAIN) {
             return err == CS_OK ? 0 : -ENOTCONN;
         }
-        kmr_timer_in(&cpg->flush, KMR_CPG_FLUSH_MS, flush, cpg);
+        kmr_timer_start(&cpg->flush, KMR_CPG_FLUSH_MS, flush, cpg);
     }
     if (cpg->unsent.length >= KMR_CPG_QUEUE_MAX) {
         return -ENOBUFS;
@@ -357,7 +357,7 @@ void kmr_cpg_check_key(struct kmr_cpg *cpg, uint64_t now_ms)
     }
 }
 
-const struct kmr_seal *kmr_cpg_seal(const struct kmr_cpg *cpg)
+const struct kmr_hmac_keys *kmr_cpg_keys(const struct kmr_cpg *cpg)
 {
     return &cpg->seal;
 }
@@ -365,5 +365,5 @@ const struct kmr_seal *kmr_cpg_seal(const struct kmr_cpg *cpg)
 bool kmr_cpg_stream_key(const struct kmr_cpg *cpg, const char *instance,
                         uint8_t *ret_key)
 {
-    return kmr_seal_stream_key(&cpg->seal, instance, ret_key);
+    return kmr_hmac_stream_key(&cpg->seal, instance, ret_key);
 }

@@ -15,7 +15,7 @@
 #define KMR_CPG_OLD_KEY_MS 30000 /* a replaced key stays valid for so long */
 
 struct kmr_cpg;
-struct kmr_seal;
+struct kmr_hmac_keys;
 
 struct kmr_cpg_ops {
     /* We joined (`up`), or lost corosync. */
@@ -48,9 +48,9 @@ int kmr_cpg_send(struct kmr_cpg *cpg, const uint8_t *buf, size_t len);
 void kmr_cpg_check_key(struct kmr_cpg *cpg, uint64_t now_ms);
 
 /* The keys that are valid now. */
-const struct kmr_seal *kmr_cpg_seal(const struct kmr_cpg *cpg);
+const struct kmr_hmac_keys *kmr_cpg_keys(const struct kmr_cpg *cpg);
 
-/* kmr_seal_stream_key() with the key that is in use now. */
+/* kmr_hmac_stream_key() with the key that is in use now. */
 bool kmr_cpg_stream_key(const struct kmr_cpg *cpg, const char *instance,
                         uint8_t *ret_key);
 

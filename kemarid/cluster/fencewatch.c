@@ -8,7 +8,7 @@
 
 #include <glib.h>
 
-#include "cluster/fencer_names.h"
+#include "cluster/fencer_compat.h"
 #include "common/clock.h"
 #include "common/loop.h"
 
@@ -131,7 +131,7 @@ static void report(struct kmr_fencewatch *watch, stonith_t *st,
     g_strlcpy(event->target, target, sizeof(event->target));
     g_strlcpy(event->action, action, sizeof(event->action));
     event->power = event->ok && only_power(watch, st, target);
-    kmr_inbox_put(watch, take_fenced, g_memdup2(event, sizeof(*event)));
+    kmr_loop_post(watch, take_fenced, g_memdup2(event, sizeof(*event)));
 }
 
 /* Tells of each fencing that is under way, once. */
@@ -145,7 +145,7 @@ static void tell_pending(struct kmr_fencewatch *watch,
             (h->state == st_query || h->state == st_exec) &&
             g_hash_table_add(watch->pending, g_strdup(h->target))) {
             g_strlcpy(it.target, h->target, sizeof(it.target));
-            kmr_inbox_put(watch, take_beginning, g_memdup2(&it, sizeof(it)));
+            kmr_loop_post(watch, take_beginning, g_memdup2(&it, sizeof(it)));
         }
     }
 }
@@ -307,9 +307,9 @@ static int open_and_serve(struct kmr_fencewatch *watch, stonith_t *st)
         rc = read_history(watch, st);
     }
     if (rc >= 0) {
-        kmr_inbox_put(watch, take_state, g_strdup(""));
+        kmr_loop_post(watch, take_state, g_strdup(""));
         serve(watch, st);
-        kmr_inbox_put(watch, take_state,
+        kmr_loop_post(watch, take_state,
                       g_strdup("the fencer closed the connection"));
         rc = 1;
     }
@@ -333,13 +333,13 @@ static void *run(void *data)
         if (rc > 0) {
             ms = BACKOFF_MIN_MS;
         } else {
-            kmr_inbox_put(watch, take_state,
+            kmr_loop_post(watch, take_state,
                           g_strdup_printf("can't reach the fencer: %s",
                                           strerror(-rc)));
         }
         g_usleep(ms * 1000ul);
     }
-    kmr_inbox_put(watch, take_end, NULL);
+    kmr_loop_post(watch, take_end, NULL);
     return NULL;
 }
 

@@ -53,7 +53,7 @@ static void put(const struct news *head, const uint32_t *up,
     for (unsigned i = 0; i < all; i++) {
         news->nodeids[i] = i < head->count ? up[i] : left[i - head->count];
     }
-    kmr_inbox_put(&quorum, take, news);
+    kmr_loop_post(&quorum, take, news);
 }
 
 static void on_quorum(quorum_handle_t handle, uint32_t quorate,
@@ -94,7 +94,7 @@ static void disconnect(void)
 static void lost(void *user)
 {
     qb_log(LOG_WARNING, "lost corosync's quorum service");
-    kmr_timer_in(&quorum.retry, KMR_QUORUM_RETRY_MS, try_connect, user);
+    kmr_timer_start(&quorum.retry, KMR_QUORUM_RETRY_MS, try_connect, user);
     quorum.ops->members(NULL, 0, NULL, 0, user);
     quorum.ops->quorum(false, NULL, 0, 0, user);
 }
@@ -104,7 +104,7 @@ static void dispatch(void *user)
     if (quorum.socket.broken ||
         quorum_dispatch(quorum.handle, CS_DISPATCH_ALL) != CS_OK) {
         disconnect();
-        kmr_timer_in(&quorum.retry, 0, lost, user);
+        kmr_timer_start(&quorum.retry, 0, lost, user);
     }
 }
 
@@ -115,7 +115,7 @@ static void try_connect(void *user)
     uint32_t type;
     int fd;
 
-    kmr_timer_in(&quorum.retry, KMR_QUORUM_RETRY_MS, try_connect, user);
+    kmr_timer_start(&quorum.retry, KMR_QUORUM_RETRY_MS, try_connect, user);
     if (quorum_model_initialize(&quorum.handle, QUORUM_MODEL_V1,
                                 (quorum_model_data_t *)&model, &type,
                                 NULL) != CS_OK) {
@@ -142,6 +142,6 @@ void kmr_quorum_start(const struct kmr_quorum_ops *ops, void *user)
 void kmr_quorum_stop(void)
 {
     kmr_timer_stop(&quorum.retry);
-    kmr_inbox_forget(&quorum);
+    kmr_loop_cancel(&quorum);
     disconnect();
 }

@@ -252,7 +252,7 @@ int kmr_child_start(const struct kmr_child_spec *spec, kmr_child_cb cb,
         return pidfd;
     }
     kmr_watch_once(&child->end, pidfd, ended, child);
-    kmr_timer_in(&child->deadline, spec->timeout_ms, expired, child);
+    kmr_timer_start(&child->deadline, spec->timeout_ms, expired, child);
     alive++;
     if (ret_child) {
         *ret_child = child;

@@ -36,13 +36,13 @@ void kmr_config_init(struct kmr_config *config)
     memset(config, 0, sizeof(*config));
     config->port_first = PORT_FIRST;
     config->port_last = PORT_LAST;
-    config->direct_port = DIRECT_PORT;
+    config->heartbeat_port = DIRECT_PORT;
     config->beat_ms = BEAT_MS;
     config->log_level = LOG_INFO;
     config->overload = "throttle";
     config->staging_mib = STAGING_MIB;
-    config->sync_mib_s = SYNC_MAX_MIB_S;
-    config->verify_mib_s = VERIFY_MIB_S;
+    config->sync_rate_mib_s = SYNC_MAX_MIB_S;
+    config->verify_rate_mib_s = VERIFY_MIB_S;
     config->interval_ms = INTERVAL_MS;
     config->max_in_flight = 1;
     config->limits = kmr_timeouts_default();
@@ -77,7 +77,7 @@ static const char *const remedy_names[] = {
 };
 
 enum kind {
-    TEXT,   /* char[KMR_CONFIG_TEXT] */
+    TEXT,   /* char[KMR_CONFIG_TEXT_MAX] */
     PATH,   /* the same, absolute */
     VMS,    /* char[KMR_CONFIG_LINE_MAX]: their names */
     NUMBER, /* uint32_t, `least` to `most` */
@@ -100,14 +100,14 @@ static const struct setting {
     { "node.name", TEXT, AT(node_name), 0, 0, NULL },
     { "node.replication_address", TEXT, AT(replication_address), 0, 0, NULL },
     { "node.replication_ports", PORTS, AT(port_first), 1024, 65535, NULL },
-    { "cluster.direct_port", NUMBER, AT(direct_port), 0, 65535, NULL },
+    { "cluster.heartbeat_port", NUMBER, AT(heartbeat_port), 0, 65535, NULL },
     { "cluster.beat_ms", MS, AT(beat_ms), BEAT_MS, BEAT_MAX_MS, NULL },
     { "replication.tls", CHOICE, AT(tls), 0, UINT32_MAX, tls_names },
     { "replication.tls_dir", PATH, AT(tls_dir), 0, 0, NULL },
-    { "replication.sync_mib_s", NUMBER, AT(sync_mib_s), 1, SYNC_MAX_MIB_S,
-      NULL },
-    { "replication.verify_mib_s", NUMBER, AT(verify_mib_s), 1, SYNC_MAX_MIB_S,
-      NULL },
+    { "replication.sync_rate_mib_s", NUMBER, AT(sync_rate_mib_s), 1,
+      SYNC_MAX_MIB_S, NULL },
+    { "replication.verify_rate_mib_s", NUMBER, AT(verify_rate_mib_s), 1,
+      SYNC_MAX_MIB_S, NULL },
     { "replication.max_in_flight", NUMBER, AT(max_in_flight), 1, IN_FLIGHT_MAX,
       NULL },
     { "replication.interval_ms", MS, AT(interval_ms), 1, INTERVAL_MAX_MS,
@@ -128,7 +128,7 @@ static const struct setting {
     { "libvirt.uri", TEXT, AT(libvirt_uri), 0, 0, NULL },
     { "pacemaker.degraded_monitor", YES_NO, AT(degraded_monitor), 0, 0, NULL },
     { "fencing.fabric_devices", TEXT, AT(fabric), 0, 0, NULL },
-    { "fencing.down_command", TEXT, AT(down_command), 0, 0, NULL },
+    { "fencing.self_fence_command", TEXT, AT(self_fence_command), 0, 0, NULL },
     { "fencing.settle_ms", MS, AT(settle_ms), 0, SETTLE_MAX_MS, NULL },
     { "health.parallel_moves", NUMBER, AT(moves.parallel_moves), 1,
       KMR_MOVES_PARALLEL_MAX, NULL },
@@ -223,16 +223,16 @@ static int set(struct kmr_config *config, const struct setting *setting,
 
     switch (setting->kind) {
     case TEXT:
-        return set_text(target, value, KMR_CONFIG_TEXT);
+        return set_text(target, value, KMR_CONFIG_TEXT_MAX);
     case PATH:
-        return value[0] == '/' ? set_text(target, value, KMR_CONFIG_TEXT)
+        return value[0] == '/' ? set_text(target, value, KMR_CONFIG_TEXT_MAX)
                                : -EINVAL;
     case VMS:
         return are_vms(value) ? set_text(target, value, KMR_CONFIG_LINE_MAX)
                               : -EINVAL;
     case NUMBER:
     case MS:
-        return kmr_limits_number(target, setting->least, setting->most, value);
+        return kmr_parse_u32(target, setting->least, setting->most, value);
     case YES_NO:
         *(bool *)target = strcmp(value, "yes") == 0;
         return *(bool *)target || strcmp(value, "no") == 0 ? 0 : -EINVAL;
@@ -261,7 +261,8 @@ static void allowed(const struct setting *setting, char *ret_text, size_t size)
 
     switch (setting->kind) {
     case TEXT:
-        snprintf(ret_text, size, "at most %d characters", KMR_CONFIG_TEXT - 1);
+        snprintf(ret_text, size, "at most %d characters",
+                 KMR_CONFIG_TEXT_MAX - 1);
         break;
     case PATH:
         snprintf(ret_text, size, "an absolute path");

@@ -15,7 +15,7 @@
 #include "common/health_limits.h"
 #include "core/guest_fault.h"
 
-#define KMR_CONFIG_TEXT 256
+#define KMR_CONFIG_TEXT_MAX 256
 #define KMR_CONFIG_LINE_MAX 1024
 
 /* How the streams between QEMUs are kept from others. */
@@ -28,26 +28,27 @@ enum kmr_tls {
 const char *kmr_tls_text(enum kmr_tls tls);
 
 struct kmr_config {
-    char node_name[KMR_CONFIG_TEXT]; /* [node] name; "": the cluster's */
-    char replication_address[KMR_CONFIG_TEXT]; /* [node] */
+    char node_name[KMR_CONFIG_TEXT_MAX]; /* [node] name; "": the cluster's */
+    char replication_address[KMR_CONFIG_TEXT_MAX]; /* [node] */
     unsigned port_first, port_last;     /* [node] replication_ports = A-B */
-    uint32_t direct_port;               /* [cluster] direct_port; 0: none */
+    uint32_t heartbeat_port;            /* [cluster] heartbeat_port; 0: none */
     uint32_t beat_ms;                   /* [cluster] beat_ms */
     enum kmr_tls tls;                   /* [replication] tls */
-    char tls_dir[KMR_CONFIG_TEXT];      /* [replication] tls_dir */
-    uint32_t sync_mib_s;                /* [replication] 1 .. 100000 */
-    uint32_t verify_mib_s;              /* [replication] 1 .. 100000 */
+    char tls_dir[KMR_CONFIG_TEXT_MAX];  /* [replication] tls_dir */
+    uint32_t sync_rate_mib_s;           /* [replication] 1 .. 100000 */
+    uint32_t verify_rate_mib_s;         /* [replication] 1 .. 100000 */
     uint32_t interval_ms;               /* [replication] 1 .. 10000 */
     uint32_t max_in_flight;             /* [replication] 1 .. 8 */
-    char emulator[KMR_CONFIG_TEXT];     /* [engine] */
+    char emulator[KMR_CONFIG_TEXT_MAX]; /* [engine] */
     const char *overload;               /* [overload] policy */
     uint32_t staging_mib;               /* [overload] 64 .. 65536 */
-    char libvirt_uri[KMR_CONFIG_TEXT];  /* [libvirt] uri */
-    char fabric[KMR_CONFIG_TEXT];       /* [fencing] fabric_devices */
-    bool degraded_monitor;              /* [pacemaker]; default no */
-    char down_command[KMR_CONFIG_TEXT]; /* [fencing]; "": the kernel's reboot */
+    char libvirt_uri[KMR_CONFIG_TEXT_MAX]; /* [libvirt] uri */
+    char fabric[KMR_CONFIG_TEXT_MAX];      /* [fencing] fabric_devices */
+    bool degraded_monitor;                 /* [pacemaker]; default no */
+    char self_fence_command
+        [KMR_CONFIG_TEXT_MAX];          /* [fencing]; "": the kernel's reboot */
     unsigned settle_ms;                 /* [fencing] 0 .. 120000 */
-    char log_file[KMR_CONFIG_TEXT];     /* [log] file */
+    char log_file[KMR_CONFIG_TEXT_MAX]; /* [log] file */
     int log_level;                      /* [log] level */
     struct kmr_timeouts limits;         /* [limits] NAME_ms */
     struct kmr_health_limits health;    /* [health] */
@@ -55,7 +56,7 @@ struct kmr_config {
     char priority[KMR_CONFIG_LINE_MAX]; /* [health] priority = VM VM ... */
     bool network_probes;                /* [health]; default yes */
     struct kmr_guest_policy policy;     /* [io_error] policy, [guest] */
-    char dump_dir[KMR_CONFIG_TEXT];     /* [guest] dump_dir */
+    char dump_dir[KMR_CONFIG_TEXT_MAX]; /* [guest] dump_dir */
 };
 
 /* Defaults that need no file. */

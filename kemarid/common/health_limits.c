@@ -88,8 +88,8 @@ static int set_rate(struct kmr_rate *ret_rate, uint32_t most, const char *value)
     return -EINVAL;
 }
 
-int kmr_limits_number(uint32_t *ret_number, uint32_t least, uint32_t most,
-                      const char *value)
+int kmr_parse_u32(uint32_t *ret_number, uint32_t least, uint32_t most,
+                  const char *value)
 {
     uint64_t got;
 
@@ -109,15 +109,15 @@ int kmr_health_limits_set(struct kmr_health_limits *limits, const char *key,
     }
     KMR_HEALTH_RATES(X)
 #undef X
-#define X(name, least, preset, most)                                          \
-    if (strcmp(key, #name "_ms") == 0) {                                      \
-        return kmr_limits_number(&limits->name##_ms, (least), (most), value); \
+#define X(name, least, preset, most)                                      \
+    if (strcmp(key, #name "_ms") == 0) {                                  \
+        return kmr_parse_u32(&limits->name##_ms, (least), (most), value); \
     }
     KMR_HEALTH_TIMES(X)
 #undef X
-#define X(name, least, preset, most)                                     \
-    if (strcmp(key, #name) == 0) {                                       \
-        return kmr_limits_number(&limits->name, (least), (most), value); \
+#define X(name, least, preset, most)                                 \
+    if (strcmp(key, #name) == 0) {                                   \
+        return kmr_parse_u32(&limits->name, (least), (most), value); \
     }
     KMR_HEALTH_NUMBERS(X)
 #undef X

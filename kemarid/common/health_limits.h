@@ -91,7 +91,7 @@ void kmr_health_limits_allowed(const char *key, char *ret_text, size_t size);
 void kmr_rate_text(const struct kmr_rate *rate, char *ret_text, size_t size);
 
 /* Reads a decimal number, `least` to `most`. 0 or -EINVAL. */
-int kmr_limits_number(uint32_t *ret_number, uint32_t least, uint32_t most,
-                      const char *value);
+int kmr_parse_u32(uint32_t *ret_number, uint32_t least, uint32_t most,
+                  const char *value);
 
 #endif

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Requests from kemarictl to kemarid: the server and a blocking client. */
-#include "common/ipc_priv.h"
+#include "common/ipc_wire.h"
 
 #include <errno.h>
 #include <grp.h>
@@ -114,7 +114,7 @@ static int32_t on_closed(qb_ipcs_connection_t *connection)
 
     the_ipc->clients--;
     if (the_ipc->closed) {
-        kmr_inbox_put(the_ipc, take_closed, g_memdup2(&letter, sizeof(letter)));
+        kmr_loop_post(the_ipc, take_closed, g_memdup2(&letter, sizeof(letter)));
     }
     return 0;
 }
@@ -126,13 +126,13 @@ static int split(const struct kmr_ipc_request *request, size_t len,
     int count = 0;
 
     if (request->version != KMR_IPC_VERSION ||
-        request->words > KMR_IPC_WORDS_MAX) {
+        request->words > KMR_IPC_ARGS_MAX) {
         return -EPROTO;
     }
     while (at < len) {
         size_t word = strnlen(request->text + at, len - at);
 
-        if (word == len - at || count == KMR_IPC_WORDS_MAX) {
+        if (word == len - at || count == KMR_IPC_ARGS_MAX) {
             return -EPROTO; /* not ended by a NUL, or too many */
         }
         ret_words[count++] = request->text + at;
@@ -147,7 +147,7 @@ static void take_request(void *owner, void *data)
     struct letter *letter = data;
     struct kmr_ipc_request *request = (void *)letter->request;
     struct kmr_ipc_client *client = g_new(struct kmr_ipc_client, 1);
-    const char *words[KMR_IPC_WORDS_MAX];
+    const char *words[KMR_IPC_ARGS_MAX];
     int count = -EPROTO;
 
     if (letter->size >= sizeof(*request) &&
@@ -172,7 +172,7 @@ static int32_t on_message(qb_ipcs_connection_t *connection, void *data,
     *letter = head;
     memcpy(letter->request, data, head.size);
     qb_ipcs_connection_ref(connection);
-    kmr_inbox_put(the_ipc, take_request, letter);
+    kmr_loop_post(the_ipc, take_request, letter);
     return 0;
 }
 
@@ -217,7 +217,7 @@ const char *kmr_ipc_value(int argc, const char *const *argv, const char *name)
 void kmr_ipc_reply(struct kmr_ipc_client *client, int code, const char *out,
                    const char *err)
 {
-    g_autofree struct kmr_ipc_answer *answer = NULL;
+    g_autofree struct kmr_ipc_response *answer = NULL;
     size_t err_len = strnlen(err, 4096);
     size_t out_len = strnlen(out, KMR_IPC_MAX - sizeof(*answer) - err_len - 64);
     size_t size = sizeof(*answer) + out_len + err_len + 2;
@@ -303,7 +303,7 @@ void kmr_ipc_stop(struct kmr_ipc *ipc)
 {
     if (ipc) {
         qb_ipcs_destroy(ipc->service);
-        kmr_inbox_forget(ipc);
+        kmr_loop_cancel(ipc);
         the_ipc = NULL;
         g_free(ipc);
     }
@@ -311,7 +311,7 @@ void kmr_ipc_stop(struct kmr_ipc *ipc)
 
 /* libqb looks only when its time is up whether the other end still lives. */
 static ssize_t receive(qb_ipcc_connection_t *connection,
-                       struct kmr_ipc_answer *answer, int timeout_ms)
+                       struct kmr_ipc_response *answer, int timeout_ms)
 {
     ssize_t got;
 
@@ -348,14 +348,14 @@ static qb_ipcc_connection_t *connect_within(int timeout_ms)
     return connection;
 }
 
-struct kmr_ipc_door {
+struct kmr_ipc_session {
     qb_ipcc_connection_t *connection;
-    struct kmr_ipc_answer *answer; /* KMR_IPC_MAX + 1 */
+    struct kmr_ipc_response *answer; /* KMR_IPC_MAX + 1 */
 };
 
-int kmr_ipc_open(int timeout_ms, struct kmr_ipc_door **ret_door)
+int kmr_ipc_open(int timeout_ms, struct kmr_ipc_session **ret_door)
 {
-    struct kmr_ipc_door door = { .connection = connect_within(timeout_ms) };
+    struct kmr_ipc_session door = { .connection = connect_within(timeout_ms) };
 
     if (!door.connection) {
         return errno == EACCES || errno == ETIMEDOUT ? -errno
@@ -367,11 +367,12 @@ int kmr_ipc_open(int timeout_ms, struct kmr_ipc_door **ret_door)
     return 0;
 }
 
-int kmr_ipc_ask(struct kmr_ipc_door *door, int argc, const char *const *argv,
-                int timeout_ms, char **ret_out, char **ret_err)
+int kmr_ipc_session_call(struct kmr_ipc_session *door, int argc,
+                         const char *const *argv, int timeout_ms,
+                         char **ret_out, char **ret_err)
 {
     struct kmr_ipc_request *request = kmr_ipc_pack(argc, argv);
-    const struct kmr_ipc_answer *answer = door->answer;
+    const struct kmr_ipc_response *answer = door->answer;
     ssize_t got;
 
     if (!request) {
@@ -385,7 +386,7 @@ int kmr_ipc_ask(struct kmr_ipc_door *door, int argc, const char *const *argv,
     if (got < 0) {
         return got == -EAGAIN ? -ETIMEDOUT : (int)got;
     }
-    if (!kmr_ipc_is_answer(answer, got)) {
+    if (!kmr_ipc_response_is_valid(answer, got)) {
         return -EPROTO;
     }
     *ret_out = strndup(answer->text, answer->out_len);
@@ -393,7 +394,7 @@ int kmr_ipc_ask(struct kmr_ipc_door *door, int argc, const char *const *argv,
     return answer->code;
 }
 
-void kmr_ipc_close(struct kmr_ipc_door *door)
+void kmr_ipc_close(struct kmr_ipc_session *door)
 {
     if (door) {
         qb_ipcc_disconnect(door->connection);
@@ -405,11 +406,12 @@ void kmr_ipc_close(struct kmr_ipc_door *door)
 int kmr_ipc_call(int argc, const char *const *argv, int timeout_ms,
                  char **ret_out, char **ret_err)
 {
-    struct kmr_ipc_door *door;
+    struct kmr_ipc_session *door;
     int code = kmr_ipc_open(timeout_ms, &door);
 
     if (code == 0) {
-        code = kmr_ipc_ask(door, argc, argv, timeout_ms, ret_out, ret_err);
+        code = kmr_ipc_session_call(door, argc, argv, timeout_ms, ret_out,
+                                    ret_err);
         kmr_ipc_close(door);
     }
     return code;

@@ -13,7 +13,7 @@
 #define KMR_IPC_NAME "kemarid"
 #define KMR_IPC_VERSION 1
 #define KMR_IPC_MAX (512 * 1024) /* bytes of a request or an answer */
-#define KMR_IPC_WORDS_MAX 64
+#define KMR_IPC_ARGS_MAX 64
 #define KMR_IPC_CLIENTS_MAX 64
 #define KMR_IPC_GROUP "haclient"
 
@@ -46,12 +46,13 @@ void kmr_ipc_reply(struct kmr_ipc_client *client, int code, const char *out,
  * The other end, blocking. One connection for several questions: 0, or
  * -ENOTCONN (no kemarid), -ETIMEDOUT, -EACCES.
  */
-struct kmr_ipc_door;
-int kmr_ipc_open(int timeout_ms, struct kmr_ipc_door **ret_door);
+struct kmr_ipc_session;
+int kmr_ipc_open(int timeout_ms, struct kmr_ipc_session **ret_door);
 /* code (>= 0) or -errno. Free the texts. */
-int kmr_ipc_ask(struct kmr_ipc_door *door, int argc, const char *const *argv,
-                int timeout_ms, char **ret_out, char **ret_err);
-void kmr_ipc_close(struct kmr_ipc_door *door); /* NULL is allowed */
+int kmr_ipc_session_call(struct kmr_ipc_session *door, int argc,
+                         const char *const *argv, int timeout_ms,
+                         char **ret_out, char **ret_err);
+void kmr_ipc_close(struct kmr_ipc_session *door); /* NULL is allowed */
 
 /* Opens a connection, asks one question, and closes it. */
 int kmr_ipc_call(int argc, const char *const *argv, int timeout_ms,

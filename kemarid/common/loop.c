@@ -85,12 +85,12 @@ void kmr_loop_stop(void)
     qb_loop_stop(kmr_loop());
 }
 
-bool kmr_loop_is_at_edge(void)
+bool kmr_loop_in_source_callback(void)
 {
     return running && !taking;
 }
 
-void kmr_inbox_put(void *owner, void (*take)(void *owner, void *letter),
+void kmr_loop_post(void *owner, void (*take)(void *owner, void *letter),
                    void *letter)
 {
     struct envelope envelope = { owner, letter, take };
@@ -102,7 +102,7 @@ void kmr_inbox_put(void *owner, void (*take)(void *owner, void *letter),
     eventfd_write(bell, 1);
 }
 
-void kmr_inbox_forget(const void *owner)
+void kmr_loop_cancel(const void *owner)
 {
     g_mutex_lock(&lock);
     for (GList *at = inbox.head, *next; at; at = next) {
@@ -138,7 +138,7 @@ static void on_timer(void *data)
     struct kmr_timer *timer = data;
 
     timer->handle = 0;
-    kmr_inbox_put(&timer->fn, take_timer, NULL);
+    kmr_loop_post(&timer->fn, take_timer, NULL);
 }
 
 void kmr_timer_stop(struct kmr_timer *timer)
@@ -146,13 +146,13 @@ void kmr_timer_stop(struct kmr_timer *timer)
     if (timer->handle) {
         qb_loop_timer_del(kmr_loop(), timer->handle);
     } else if (timer->due_ms) {
-        kmr_inbox_forget(&timer->fn);
+        kmr_loop_cancel(&timer->fn);
     }
     timer->handle = timer->due_ms = 0;
 }
 
-void kmr_timer_in(struct kmr_timer *timer, uint64_t ms, void (*fn)(void *),
-                  void *data)
+void kmr_timer_start(struct kmr_timer *timer, uint64_t ms, void (*fn)(void *),
+                     void *data)
 {
     kmr_timer_stop(timer);
     *timer = (struct kmr_timer){ kmr_now_ms() + ms, 0, fn, data };
@@ -165,15 +165,16 @@ void kmr_timer_in(struct kmr_timer *timer, uint64_t ms, void (*fn)(void *),
          "a timer");
 }
 
-void kmr_timer_at(struct kmr_timer *timer, uint64_t due_ms, uint64_t least_ms,
-                  void (*fn)(void *), void *data)
+void kmr_timer_start_at(struct kmr_timer *timer, uint64_t due_ms,
+                        uint64_t least_ms, void (*fn)(void *), void *data)
 {
     uint64_t now_ms = kmr_now_ms();
 
     if (due_ms == 0) {
         kmr_timer_stop(timer);
     } else if (due_ms != timer->due_ms) {
-        kmr_timer_in(timer, MAX(due_ms, now_ms + least_ms) - now_ms, fn, data);
+        kmr_timer_start(timer, MAX(due_ms, now_ms + least_ms) - now_ms, fn,
+                        data);
         timer->due_ms = due_ms;
     }
 }
@@ -196,7 +197,7 @@ static int32_t on_ready(int32_t fd, int32_t events, void *data)
     watch->broken = events & (POLLERR | POLLHUP | POLLNVAL);
     if (watch->once) {
         kmr_watch_stop(watch);
-        kmr_inbox_put(&watch->fn, take_watch, NULL);
+        kmr_loop_post(&watch->fn, take_watch, NULL);
     } else {
         watch->fn(watch->data);
     }
@@ -208,7 +209,7 @@ void kmr_watch_stop(struct kmr_watch *watch)
     if (watch->on) {
         qb_loop_poll_del(kmr_loop(), watch->fd);
     }
-    kmr_inbox_forget(&watch->fn);
+    kmr_loop_cancel(&watch->fn);
     watch->on = false;
 }
 
@@ -242,7 +243,7 @@ static void take_signal(void *data, void *letter)
 
 static int32_t on_signal(int32_t number, void *data)
 {
-    kmr_inbox_put(data, take_signal, g_memdup2(&number, sizeof(number)));
+    kmr_loop_post(data, take_signal, g_memdup2(&number, sizeof(number)));
     return 0;
 }
 

@@ -19,12 +19,13 @@
 qb_loop_t *kmr_loop(void); /* made at the first call */
 void kmr_loop_run(void);   /* until kmr_loop_stop() */
 void kmr_loop_stop(void);
-bool kmr_loop_is_at_edge(void); /* it runs, and is not taking a letter */
+bool kmr_loop_in_source_callback(
+    void); /* it runs, and is not taking a letter */
 
 /* The loop will call `take`, and then g_free(letter). For any thread. */
-void kmr_inbox_put(void *owner, void (*take)(void *owner, void *letter),
+void kmr_loop_post(void *owner, void (*take)(void *owner, void *letter),
                    void *letter);
-void kmr_inbox_forget(const void *owner); /* drops its letters */
+void kmr_loop_cancel(const void *owner); /* drops its letters */
 
 /* A timer or a watch is all zero at first. It must not move while it runs.
  * After a stop its `fn` is not called, even if it was due. */
@@ -37,12 +38,12 @@ struct kmr_timer {
 
 /* Calls `fn` once, in `ms`; 0: after the letters that wait now. A timer that
  * runs begins anew. */
-void kmr_timer_in(struct kmr_timer *timer, uint64_t ms, void (*fn)(void *),
-                  void *data);
+void kmr_timer_start(struct kmr_timer *timer, uint64_t ms, void (*fn)(void *),
+                     void *data);
 /* The same for a deadline (0: none), but not sooner than in `least_ms`: a
  * deadline in the past must not make a busy loop. */
-void kmr_timer_at(struct kmr_timer *timer, uint64_t due_ms, uint64_t least_ms,
-                  void (*fn)(void *), void *data);
+void kmr_timer_start_at(struct kmr_timer *timer, uint64_t due_ms,
+                        uint64_t least_ms, void (*fn)(void *), void *data);
 void kmr_timer_stop(struct kmr_timer *timer);
 
 struct kmr_watch {

@@ -113,7 +113,7 @@ struct kmr_member *kmr_group_find_unresponsive(struct kmr_group *group,
                                                uint64_t now_ms,
                                                struct kmr_changes *ret_news);
 
-/* ---- what does not wait for corosync: cluster/direct.h ---- */
+/* ---- what does not wait for corosync: cluster/udp_channel.h ---- */
 
 /*
  * A message that came directly counts if its sender is in the group, in that

@@ -3,7 +3,7 @@
 #define KMR_CORE_HEARTBEAT_H
 
 /*
- * The failure detector for one other node. cluster/direct.c feeds it.
+ * The failure detector for one other node. cluster/udp_channel.c feeds it.
  *
  * When half of the timeout has passed, the other nodes are asked for a newer
  * heartbeat, much like the indirect probes of SWIM (Das, Gupta and Motivala,

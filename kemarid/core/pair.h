@@ -153,7 +153,7 @@ enum kmr_engine_role {
 #undef X
 };
 
-/* What is heard of a node beside corosync: cluster/direct.h */
+/* What is heard of a node beside corosync: cluster/udp_channel.h */
 enum kmr_reachability {
     KMR_REACH_UNKNOWN, /* nothing, for long or ever: a firewall may be the cause */
     KMR_REACH_DIRECT,

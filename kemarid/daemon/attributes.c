@@ -85,7 +85,7 @@ static bool is_over(const struct kmr_vm *vm)
 static void sweep(void *data)
 {
     struct kmr_shell *shell = data;
-    char xpath[KMR_CONFIG_TEXT + 128];
+    char xpath[KMR_CONFIG_TEXT_MAX + 128];
     const char *argv[] = { "cibadmin", "--delete-all", "--force",
                            "--xpath",  xpath,          NULL };
     struct kmr_child_spec spec = { .argv = argv,
@@ -151,7 +151,8 @@ static int32_t score_of(const struct kmr_vm *vm)
 bool kmr_shell_score_is_due(const struct kmr_vm *vm)
 {
     return vm->shell->attr && vm->shell->group.joined && vm->resource[0] &&
-           kmr_attr_score_is_due(vm->shell->attr, vm->resource, score_of(vm));
+           kmr_attr_score_is_pending(vm->shell->attr, vm->resource,
+                                     score_of(vm));
 }
 
 static void publish(void *data)
@@ -175,7 +176,7 @@ static void publish(void *data)
         set_attr(vm, "lag", NULL);
         set_attr(vm, "reason", NULL);
         if (OWN(vm).state_said && !sweep_timer.due_ms) {
-            kmr_timer_in(&sweep_timer, KMR_SWEEP_MS, sweep, vm->shell);
+            kmr_timer_start(&sweep_timer, KMR_SWEEP_MS, sweep, vm->shell);
         }
         OWN(vm).state_said = false;
         return;
@@ -212,5 +213,5 @@ void kmr_shell_publish(struct kmr_vm *vm, bool anew)
                             OWN(vm).since_ms + KMR_PUBLISH_MAX_MS) {
         return;
     }
-    kmr_timer_in(&OWN(vm).timer, KMR_PUBLISH_MS, publish, vm);
+    kmr_timer_start(&OWN(vm).timer, KMR_PUBLISH_MS, publish, vm);
 }

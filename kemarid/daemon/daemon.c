@@ -195,7 +195,7 @@ static void turn(struct kmr_vm *vm, struct kmr_event *event)
     uint64_t generation = vm->pair.consensus.record.generation;
     uint64_t begun_us = kmr_now_us();
 
-    assert(!turning && !kmr_loop_is_at_edge());
+    assert(!turning && !kmr_loop_in_source_callback());
     turning = true;
     if (event->type == KMR_EVENT_REAPED) {
         kmr_engine_forget(vm);
@@ -215,8 +215,8 @@ static void turn(struct kmr_vm *vm, struct kmr_event *event)
         act(vm, &effects.list[i]);
     }
     kmr_state_write(vm);
-    kmr_timer_at(&OWN(vm).tick, kmr_pair_deadline(&vm->pair), TICK_LEAST_MS,
-                 on_tick, vm);
+    kmr_timer_start_at(&OWN(vm).tick, kmr_pair_deadline(&vm->pair),
+                       TICK_LEAST_MS, on_tick, vm);
     kmr_vm_poll_on(vm);
     check_phase(vm);
     if (vm->pair.phase != phase || vm->pair.want != want ||
@@ -248,7 +248,7 @@ void kmr_shell_leave(struct kmr_shell *shell)
         kmr_loop_stop();
         return;
     }
-    kmr_timer_in(&timer, KMR_LEAVE_MS, stay_no_longer, NULL);
+    kmr_timer_start(&timer, KMR_LEAVE_MS, stay_no_longer, NULL);
     kmr_shell_step_all(shell, &event);
     shell->ending = true;
     kmr_shell_status_soon(shell); /* it votes no more */

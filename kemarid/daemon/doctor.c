@@ -125,7 +125,7 @@ void kmr_doctor_ask(struct kmr_shell *shell, struct kmr_ipc_client *client)
             json_object_set_new(doctor.found, node->name, json_null());
         }
     }
-    kmr_timer_in(&doctor.timer, WAIT_MS, finish, NULL);
+    kmr_timer_start(&doctor.timer, WAIT_MS, finish, NULL);
     kmr_shell_send(shell, &msg);
 }
 

@@ -97,7 +97,7 @@ void kmr_vm_engine_said(struct kmr_vm *vm, const struct kmr_qmp_status *now,
     }
 }
 
-static void on_queried(const struct kmr_monitor_reply *reply, void *user)
+static void on_queried(const struct kmr_qmp_client_reply *reply, void *user)
 {
     struct kmr_vm *vm = user;
     struct kmr_sequence *sequence = &OWN(vm).sequence;
@@ -122,7 +122,7 @@ static void on_queried(const struct kmr_monitor_reply *reply, void *user)
     }
 }
 
-static void on_sequence(const struct kmr_monitor_reply *reply, void *user)
+static void on_sequence(const struct kmr_qmp_client_reply *reply, void *user)
 {
     struct kmr_vm *vm = user;
     struct kmr_sequence *sequence = &OWN(vm).sequence;
@@ -237,7 +237,7 @@ static int find_keys(struct kmr_vm *vm, const char *instance,
         return 0; /* said when it was looked for */
     }
     *ret_kind = kmr_tls_text(KMR_TLS_PSK);
-    err = kmr_streamkey_put(NULL, vm->pair.vm, key, ret_dir, size);
+    err = kmr_streamkey_write(NULL, vm->pair.vm, key, ret_dir, size);
     explicit_bzero(key, sizeof(key));
     if (err) {
         qb_log(LOG_ERR,
@@ -255,7 +255,7 @@ static int make_stream(struct kmr_vm *vm, const struct kmr_effect *effect,
 {
     const struct kmr_config *config = &vm->shell->config;
     struct kmr_sequence *sequence = &OWN(vm).sequence;
-    char dir[KMR_CONFIG_TEXT];
+    char dir[KMR_CONFIG_TEXT_MAX];
     const char *kind;
     unsigned n = 0;
     int err = find_keys(vm, standby ? effect->id : effect->peer, &kind, dir,
@@ -268,11 +268,12 @@ static int make_stream(struct kmr_vm *vm, const struct kmr_effect *effect,
     kmr_qmp_set_capability(sequence->text[n++], KMR_QMP_COMMAND_MAX);
     if (kind) {
         sequence->may_fail = 1u << n;
-        kmr_qmp_remove_keys(standby, sequence->text[n++], KMR_QMP_COMMAND_MAX);
-        err = kmr_qmp_add_keys(kind, dir, standby, sequence->text[n++],
-                               KMR_QMP_COMMAND_MAX);
+        kmr_qmp_remove_tls_creds(standby, sequence->text[n++],
+                                 KMR_QMP_COMMAND_MAX);
+        err = kmr_qmp_add_tls_creds(kind, dir, standby, sequence->text[n++],
+                                    KMR_QMP_COMMAND_MAX);
     }
-    kmr_qmp_set_parameters(kind, standby, config->sync_mib_s,
+    kmr_qmp_set_parameters(kind, standby, config->sync_rate_mib_s,
                            sequence->text[n++], KMR_QMP_COMMAND_MAX);
     if (err == 0) {
         err = kmr_qmp_migrate(OWN(vm).address, standby, sequence->text[n++],
@@ -325,7 +326,7 @@ void kmr_vm_order(struct kmr_vm *vm, const struct kmr_effect *effect)
         break;
     case KMR_COMMAND_SYNC:
         err = make_stream(vm, effect, false);
-        kmr_timer_in(&OWN(vm).poll, KMR_POLL_SYNC_MS, poll_engine, vm);
+        kmr_timer_start(&OWN(vm).poll, KMR_POLL_SYNC_MS, poll_engine, vm);
         break;
     case KMR_COMMAND_CONFIRM:
     case KMR_COMMAND_RELEASE:
@@ -337,8 +338,9 @@ void kmr_vm_order(struct kmr_vm *vm, const struct kmr_effect *effect)
         if (effect->command == KMR_COMMAND_TAKEOVER) {
             kmr_input_expect(vm);
         }
-        err = kmr_qmp_order(effect->command, effect->id, effect->generation,
-                            sequence->text[0], KMR_QMP_COMMAND_MAX);
+        err = kmr_qmp_engine_command(effect->command, effect->id,
+                                     effect->generation, sequence->text[0],
+                                     KMR_QMP_COMMAND_MAX);
         break;
     case KMR_COMMAND_DUMP:
         err = kmr_guest_dump(vm, effect->tag);
@@ -381,7 +383,7 @@ void kmr_vm_order(struct kmr_vm *vm, const struct kmr_effect *effect)
 
 /* ---- the engine is asked now and then ---- */
 
-static void on_progress(const struct kmr_monitor_reply *reply, void *user)
+static void on_progress(const struct kmr_qmp_client_reply *reply, void *user)
 {
     struct kmr_vm *vm = user;
     unsigned percent;
@@ -397,7 +399,7 @@ static void on_progress(const struct kmr_monitor_reply *reply, void *user)
     }
 }
 
-static void on_poll(const struct kmr_monitor_reply *reply, void *user)
+static void on_poll(const struct kmr_qmp_client_reply *reply, void *user)
 {
     struct kmr_vm *vm = user;
     struct kmr_qmp_status status;
@@ -429,8 +431,8 @@ static void poll_engine(void *data)
     if (!kmr_phase_has_qemu(vm->pair.phase)) {
         return;
     }
-    kmr_timer_in(&OWN(vm).poll, often ? KMR_POLL_SYNC_MS : KMR_POLL_MS,
-                 poll_engine, vm);
+    kmr_timer_start(&OWN(vm).poll, often ? KMR_POLL_SYNC_MS : KMR_POLL_MS,
+                    poll_engine, vm);
     if (vm->pair.command != KMR_COMMAND_NONE ||
         !kmr_process_is_active(&vm->life)) {
         return;
@@ -447,14 +449,14 @@ void kmr_vm_poll_on(struct kmr_vm *vm)
 {
     if (!OWN(vm).poll.due_ms && vm->proc.pid != 0 &&
         kmr_phase_has_qemu(vm->pair.phase)) {
-        kmr_timer_in(&OWN(vm).poll, KMR_POLL_SYNC_MS, poll_engine, vm);
+        kmr_timer_start(&OWN(vm).poll, KMR_POLL_SYNC_MS, poll_engine, vm);
     }
 }
 
 void kmr_engine_moved(struct kmr_vm *vm)
 {
     if (vm->pair.consensus.record.replicated && OWN(vm).poll.due_ms) {
-        kmr_timer_in(&OWN(vm).poll, KMR_POLL_MOVED_MS, poll_engine, vm);
+        kmr_timer_start(&OWN(vm).poll, KMR_POLL_MOVED_MS, poll_engine, vm);
     }
 }
 

@@ -113,11 +113,11 @@ static void on_command(const struct kmr_child_result *result, void *user)
 {
     (void)user;
     if (result->end == KMR_CHILD_EXITED && result->code == 0) {
-        qb_log(LOG_CRIT, "fence: down_command has ended well; this node "
+        qb_log(LOG_CRIT, "fence: self_fence_command has ended well; this node "
                          "should go down now");
         return;
     }
-    qb_log(LOG_CRIT, "fence: down_command failed (%d): %s", result->code,
+    qb_log(LOG_CRIT, "fence: self_fence_command failed (%d): %s", result->code,
            result->err);
     kernel_down();
 }
@@ -125,7 +125,7 @@ static void on_command(const struct kmr_child_result *result, void *user)
 static void go_down(void *data)
 {
     struct kmr_shell *shell = data;
-    const char *argv[] = { "sh", "-c", shell->config.down_command, NULL };
+    const char *argv[] = { "sh", "-c", shell->config.self_fence_command, NULL };
     const char *env[] = { "KEMARI_FENCE_ACTION",
                           kmr_fence_action_text(fenced.action), NULL };
     struct kmr_child_spec spec = {
@@ -138,13 +138,14 @@ static void go_down(void *data)
     shell->cpg = NULL;
     shell->group.nodeid = 0;
     shell->hooks->left(shell);
-    if (!shell->config.down_command[0]) {
+    if (!shell->config.self_fence_command[0]) {
         kernel_down();
         return;
     }
     err = kmr_child_start(&spec, on_command, NULL, NULL);
     if (err) {
-        qb_log(LOG_CRIT, "fence: can't run down_command: %s", strerror(-err));
+        qb_log(LOG_CRIT, "fence: can't run self_fence_command: %s",
+               strerror(-err));
         kernel_down();
     }
 }
@@ -189,10 +190,10 @@ static void fenced_step(struct kmr_shell *shell, struct kmr_fenced_event *event)
     }
     if ((todo & KMR_FENCED_DO_DOWN) && !down_timer.due_ms) {
         /* Not from within the step of a pair. */
-        kmr_timer_in(&down_timer, 1, go_down, shell);
+        kmr_timer_start(&down_timer, 1, go_down, shell);
     }
-    kmr_timer_at(&timer, kmr_fenced_deadline(&fenced), 1, on_fenced_timer,
-                 shell);
+    kmr_timer_start_at(&timer, kmr_fenced_deadline(&fenced), 1, on_fenced_timer,
+                       shell);
     if (todo & KMR_FENCED_DO_INHIBIT) {
         bar(shell);
     }

@@ -73,11 +73,11 @@ static void ask_step(struct kmr_ask *ask, struct kmr_fencer_event *event)
         finish(ask);
         return;
     }
-    kmr_timer_in(&ask->timer,
-                 fencer->deadline_ms > event->now_ms
-                     ? fencer->deadline_ms - event->now_ms
-                     : 1,
-                 on_ask_timer, ask);
+    kmr_timer_start(&ask->timer,
+                    fencer->deadline_ms > event->now_ms
+                        ? fencer->deadline_ms - event->now_ms
+                        : 1,
+                    on_ask_timer, ask);
 }
 
 /* Every request that waits; nodeid 0: of any node. */
@@ -264,7 +264,7 @@ static void start_ask(struct kmr_shell *shell, struct kmr_ipc_client *client,
            ask->node, kmr_fence_action_text(action));
     kmr_fence_send(shell, KMR_FENCE_REQUEST, ask->node, node->boot, id, action,
                    "");
-    kmr_timer_in(&ask->timer, confirm_ms, on_ask_timer, ask);
+    kmr_timer_start(&ask->timer, confirm_ms, on_ask_timer, ask);
 }
 
 void kmr_shell_fence_ask(struct kmr_shell *shell, struct kmr_ipc_client *client,

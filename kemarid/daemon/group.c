@@ -96,9 +96,9 @@ static void listen_to_members(struct kmr_shell *shell)
         }
     }
     if (shell->cpg) {
-        kmr_direct_members(shell->direct, kmr_cpg_seal(shell->cpg),
-                           shell->group.nodeid, nodeids, count,
-                           kmr_cmap_member_addresses);
+        kmr_udp_channel_set_members(shell->direct, kmr_cpg_keys(shell->cpg),
+                                    shell->group.nodeid, nodeids, count,
+                                    kmr_cmap_member_addresses);
     }
 }
 
@@ -107,7 +107,7 @@ static void look_after(void *data)
 {
     struct kmr_shell *shell = data;
 
-    kmr_timer_in(&timer, KMR_STATUS_MS, look_after, shell);
+    kmr_timer_start(&timer, KMR_STATUS_MS, look_after, shell);
     find_mute(shell);
     if (shell->cpg) {
         kmr_cpg_check_key(shell->cpg, kmr_now_ms());
@@ -334,7 +334,7 @@ void kmr_shell_beats(uint32_t nodeid, enum kmr_reachability beats, void *user)
         qb_log(LOG_WARNING,
                "nothing is heard of %s, and corosync keeps it: does a firewall "
                "shut UDP port %u?",
-               node->name, shell->config.direct_port);
+               node->name, shell->config.heartbeat_port);
     }
     kmr_group_set_reachability(&shell->group, nodeid, beats, &news);
     tell_all(shell, &news);

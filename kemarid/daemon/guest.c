@@ -48,7 +48,7 @@ static void on_resumed(const struct kmr_virt_reply *reply, void *user)
     (void)user;
 }
 
-static void on_guest(const struct kmr_monitor_reply *reply, void *user)
+static void on_guest(const struct kmr_qmp_client_reply *reply, void *user)
 {
     struct kmr_vm *vm = user;
     struct kmr_event event = { .type = KMR_EVENT_GUEST };
@@ -60,7 +60,7 @@ static void on_guest(const struct kmr_monitor_reply *reply, void *user)
         kmr_vm_ask_guest(vm);
     }
     if (reply->err != 0 ||
-        kmr_qmp_parse_run(reply->text, status, sizeof(status)) != 0) {
+        kmr_qmp_parse_run_state(reply->text, status, sizeof(status)) != 0) {
         return; /* the next poll asks again */
     }
     if (strcmp(status, "shutdown") == 0) {

@@ -10,7 +10,7 @@
 #include <qb/qblog.h>
 
 #include "core/text.h"
-#include "hypervisor/uses.h"
+#include "hypervisor/hw_usage.h"
 #include "daemon/health.h"
 
 /* What kemari-mced says of this node: docs/develop/internal-interfaces.md. */
@@ -127,10 +127,10 @@ static bool uses(const struct kmr_vm *vm, const char *scope)
         return false;
     }
     if (sscanf(scope, "block:%u:%u%c", &major, &minor, &rest) == 2) {
-        return kmr_uses_block(vm->proc.pid, major, minor, NULL);
+        return kmr_hw_usage_has_block(vm->proc.pid, major, minor, NULL);
     }
     return strncmp(scope, "link:", 5) == 0 &&
-           kmr_uses_link(vm->proc.pid, scope + 5, NULL);
+           kmr_hw_usage_has_link(vm->proc.pid, scope + 5, NULL);
 }
 
 static bool is_scope(const char *scope)

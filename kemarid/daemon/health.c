@@ -89,7 +89,7 @@ void kmr_shell_health_publish(struct kmr_shell *shell)
     own->color = (uint8_t)colour;
     kmr_text_set(own->reason, sizeof(own->reason), why);
     if (!send_timer.due_ms) {
-        kmr_timer_in(&send_timer, SOON_MS, send_now, shell);
+        kmr_timer_start(&send_timer, SOON_MS, send_now, shell);
     }
     if (colour == health->told) {
         /* each write is a write to the cluster's database: not what a green
@@ -350,8 +350,8 @@ void kmr_shell_health_look(struct kmr_shell *shell)
     }
     looking = false;
     kmr_shell_health_publish(shell);
-    kmr_timer_at(&look_timer, kmr_health_deadline(&health->core), LEAST_MS,
-                 on_timer, shell);
+    kmr_timer_start_at(&look_timer, kmr_health_deadline(&health->core),
+                       LEAST_MS, on_timer, shell);
 }
 
 void kmr_shell_health_soon(struct kmr_shell *shell)
@@ -359,7 +359,7 @@ void kmr_shell_health_soon(struct kmr_shell *shell)
     static struct kmr_timer timer;
 
     if (shell->health && !timer.due_ms) {
-        kmr_timer_in(&timer, 0, on_timer, shell);
+        kmr_timer_start(&timer, 0, on_timer, shell);
     }
 }
 

@@ -49,7 +49,7 @@ static void on_overload(struct kmr_vm *vm, const char *data)
 static void on_shutdown(struct kmr_vm *vm, const char *data)
 {
     /* QEMU pauses then (-no-shutdown): it is ended by libvirtd, or by us. */
-    if (kmr_qmp_is_by_guest(data)) {
+    if (kmr_qmp_is_guest_shutdown(data)) {
         kmr_vm_powered_off(vm);
     }
 }
@@ -127,7 +127,7 @@ static void on_event(const char *name, const char *data, void *user)
     }
 }
 
-const struct kmr_monitor_ops kmr_heard_ops = {
+const struct kmr_qmp_client_ops kmr_heard_ops = {
     .connected = kmr_engine_connected,
     .event = on_event,
 };

@@ -60,14 +60,14 @@ void kmr_input_expect(struct kmr_vm *vm)
 {
     if (OWN(vm).taps && !OWN(vm).expects) {
         OWN(vm).expects = true;
-        kmr_taps_expect(OWN(vm).taps);
+        kmr_taps_prepare_takeover(OWN(vm).taps);
     }
 }
 
 void kmr_input_engine(struct kmr_vm *vm, enum kmr_engine engine)
 {
     if (OWN(vm).taps) {
-        kmr_taps_stay(OWN(vm).taps);
+        kmr_taps_reattach(OWN(vm).taps);
     }
     if (!OWN(vm).taps || engine == OWN(vm).engine) {
         return; /* it is told again and again */
@@ -76,9 +76,9 @@ void kmr_input_engine(struct kmr_vm *vm, enum kmr_engine engine)
     if (engine == KMR_ENGINE_PRIMARY_LOST) {
         kmr_input_expect(vm);
     } else if (engine == KMR_ENGINE_HANDED_OVER) {
-        kmr_taps_pass_on(OWN(vm).taps, send_on, vm);
+        kmr_taps_start_forwarding(OWN(vm).taps, send_on, vm);
     } else {
-        kmr_taps_keep(OWN(vm).taps);
+        kmr_taps_stop_forwarding(OWN(vm).taps);
     }
 }
 
@@ -93,7 +93,7 @@ static void let_go(void *data)
 
 bool kmr_input_make_room(struct kmr_vm *vm)
 {
-    if (OWN(vm).dead_taps && kmr_taps_are_named(OWN(vm).dead_taps)) {
+    if (OWN(vm).dead_taps && kmr_taps_have_fixed_name(OWN(vm).dead_taps)) {
         let_go(vm);
         return false;
     }
@@ -119,8 +119,8 @@ void kmr_input_dead(struct kmr_vm *vm)
     }
     let_go(vm);
     OWN(vm).dead_taps = taps;
-    kmr_taps_pass_on(taps, send_on, vm);
-    kmr_timer_in(&OWN(vm).timer, KMR_INPUT_MS, let_go, vm);
+    kmr_taps_start_forwarding(taps, send_on, vm);
+    kmr_timer_start(&OWN(vm).timer, KMR_INPUT_MS, let_go, vm);
 }
 
 void kmr_input_got(struct kmr_vm *vm, const struct kmr_msg *msg)
@@ -138,8 +138,8 @@ void kmr_input_got(struct kmr_vm *vm, const struct kmr_msg *msg)
         vm->pair.phase == KMR_PHASE_CLAIMED) {
         kmr_input_expect(vm); /* the frames may come before the engine knows */
     }
-    count =
-        kmr_taps_put(OWN(vm).taps, (const uint8_t *)msg->blob, msg->blob_len);
+    count = kmr_taps_inject(OWN(vm).taps, (const uint8_t *)msg->blob,
+                            msg->blob_len);
     if (count != 0) {
         qb_log(LOG_NOTICE, "pair %s: %u frames that %s had not read",
                vm->pair.vm, count, msg->node);

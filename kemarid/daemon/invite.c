@@ -38,8 +38,9 @@ static void on_xml(const struct kmr_virt_reply *reply, void *user)
                reply->error);
         return; /* the deadline of the invitation tries again */
     }
-    err = kmr_domxml_name_disks(reply->text, kmr_shareddisk_find,
-                                vm->pair.consensus.record.replicated, &text);
+    err =
+        kmr_domxml_annotate_disks(reply->text, kmr_shareddisk_find,
+                                  vm->pair.consensus.record.replicated, &text);
     if (err) {
         qb_log(LOG_ERR, "pair %s: libvirt's XML: %s", vm->pair.vm,
                strerror(-err));
@@ -81,7 +82,7 @@ static void ended(struct kmr_vm *vm, const char *why)
     kmr_shell_step(vm, &event);
 }
 
-static void on_looked(const struct kmr_monitor_reply *reply, void *user)
+static void on_looked(const struct kmr_qmp_client_reply *reply, void *user)
 {
     struct kmr_vm *vm = user;
     char text[KMR_REASON_MAX];
@@ -91,7 +92,7 @@ static void on_looked(const struct kmr_monitor_reply *reply, void *user)
         snprintf(text, sizeof(text), "can't look at its devices: %.200s",
                  reply->error);
     } else {
-        err = kmr_qomwalk_take(OWN(vm).walk, reply->text);
+        err = kmr_qomwalk_handle_reply(OWN(vm).walk, reply->text);
         snprintf(text, sizeof(text), "can't look at its devices: %s",
                  strerror(-err));
     }

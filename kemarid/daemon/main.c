@@ -97,24 +97,24 @@ static void join(struct kmr_shell *shell)
         .message = kmr_shell_cpg_message,
         .unsealed = kmr_shell_cpg_unsealed,
     };
-    static const struct kmr_direct_ops direct_ops = {
+    static const struct kmr_udp_channel_ops direct_ops = {
         .message = kmr_shell_direct_message,
         .beats = kmr_shell_beats,
     };
     const struct kmr_config *config = &shell->config;
     int err;
 
-    err = config->direct_port == 0
+    err = config->heartbeat_port == 0
               ? 0
-              : kmr_direct_start(config->direct_port, shell->boot,
-                                 config->beat_ms, config->limits.silent_ms,
-                                 &direct_ops, shell, &shell->direct);
+              : kmr_udp_channel_start(config->heartbeat_port, shell->boot,
+                                      config->beat_ms, config->limits.silent_ms,
+                                      &direct_ops, shell, &shell->direct);
     if (err) {
         qb_log(LOG_ERR,
                "UDP port %u: %s: a guest whose standby's node dies is mute "
-               "until corosync has given that up; [cluster] direct_port of "
+               "until corosync has given that up; [cluster] heartbeat_port of "
                "kemari.conf names another one, for all nodes",
-               config->direct_port, strerror(-err));
+               config->heartbeat_port, strerror(-err));
     }
     kmr_cpg_start(GROUP, &cpg_ops, shell, &shell->cpg);
 }
@@ -179,7 +179,7 @@ static void stop(struct kmr_shell *shell)
     kmr_fencewatch_stop(shell->fencewatch);
     kmr_quorum_stop();
     kmr_cpg_stop(shell->cpg);
-    kmr_direct_stop(shell->direct);
+    kmr_udp_channel_stop(shell->direct);
     for (unsigned i = 0; i < shell->vm_count; i++) {
         kmr_vm_let_go(shell->vms[i]);
         kmr_vm_look_end(shell->vms[i]);
@@ -205,7 +205,7 @@ static void say_alive(void *unused)
 
     if (sd_watchdog_enabled(0, &us) > 0) {
         sd_notify(0, "WATCHDOG=1");
-        kmr_timer_in(&timer, us / 1000 / 3, say_alive, unused);
+        kmr_timer_start(&timer, us / 1000 / 3, say_alive, unused);
     }
 }
 
@@ -296,9 +296,9 @@ int main(int argc, char **argv)
         qb_log(LOG_INFO, "can't raise the priority: %s", strerror(errno));
     }
     shell->boot = boot_of_node();
-    err = kmr_monitor_make_dir();
+    err = kmr_qmp_client_make_dir();
     if (err) {
-        qb_log(LOG_CRIT, "%s: %s", KMR_MONITOR_DIR, strerror(-err));
+        qb_log(LOG_CRIT, "%s: %s", KMR_QMP_CLIENT_DIR, strerror(-err));
         return 1;
     }
     kmr_loop_on_signal(SIGTERM, on_signal, shell);

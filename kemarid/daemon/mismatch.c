@@ -79,7 +79,7 @@ void kmr_mismatch_written(const char *name, uint64_t ticket, int err,
         if (OWN(vm).ticket == ticket) {
             qb_log(LOG_ERR, KMR_STATE_DIR "/%s can't be written: %s", name,
                    strerror(-err));
-            kmr_timer_in(&OWN(vm).retry, RETRY_MS, write_file, vm);
+            kmr_timer_start(&OWN(vm).retry, RETRY_MS, write_file, vm);
         }
     }
 }
@@ -114,7 +114,7 @@ void kmr_mismatch_verified(struct kmr_vm *vm)
     store(vm, "verified", json_integer((json_int_t)(kmr_wall_us() / 1000000)));
 }
 
-static void on_restored(const struct kmr_monitor_reply *reply, void *user)
+static void on_restored(const struct kmr_qmp_client_reply *reply, void *user)
 {
     struct kmr_vm *vm = user;
 

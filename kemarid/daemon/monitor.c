@@ -8,24 +8,25 @@ static struct kmr_monitor *per_vm[KMR_VMS_MAX];
 void kmr_monitor_open(struct kmr_vm *vm)
 {
     if (!OWN(vm)) {
-        OWN(vm) = kmr_monitor_new(vm->pair.instance, vm->proc.pid,
-                                  vm->shell->hooks->monitor, vm);
+        OWN(vm) = kmr_qmp_client_new(vm->pair.instance, vm->proc.pid,
+                                     vm->shell->hooks->monitor, vm);
     }
 }
 
-int kmr_vm_tell(struct kmr_vm *vm, const char *command, kmr_monitor_cb cb)
+int kmr_vm_tell(struct kmr_vm *vm, const char *command, kmr_qmp_client_cb cb)
 {
     kmr_monitor_open(vm);
-    return kmr_monitor_send(OWN(vm), command, KMR_COMMAND_TIMEOUT_MS, cb, vm);
+    return kmr_qmp_client_send(OWN(vm), command, KMR_COMMAND_TIMEOUT_MS, cb,
+                               vm);
 }
 
 void kmr_monitor_hear_rest(struct kmr_vm *vm)
 {
-    kmr_monitor_drain(OWN(vm));
+    kmr_qmp_client_drain(OWN(vm));
 }
 
 void kmr_monitor_close(struct kmr_vm *vm)
 {
-    kmr_monitor_free(OWN(vm));
+    kmr_qmp_client_free(OWN(vm));
     OWN(vm) = NULL;
 }

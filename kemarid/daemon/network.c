@@ -159,7 +159,7 @@ static void check_links(struct kmr_vm *vm, struct kmr_bridge_scan *scan)
     }
 }
 
-static void on_announced(const struct kmr_monitor_reply *reply, void *user)
+static void on_announced(const struct kmr_qmp_client_reply *reply, void *user)
 {
     struct kmr_vm *vm = user;
 
@@ -201,7 +201,7 @@ static void on_timer(void *data)
     struct kmr_shell *shell = data;
     struct kmr_bridge_scan *scan = kmr_bridge_scan_new(KMR_SYS_NET);
 
-    kmr_timer_in(&timer, KMR_NET_INTERVAL_MS, on_timer, shell);
+    kmr_timer_start(&timer, KMR_NET_INTERVAL_MS, on_timer, shell);
     for (unsigned i = 0; i < shell->vm_count; i++) {
         struct kmr_vm *vm = shell->vms[i];
 
@@ -223,7 +223,7 @@ void kmr_network_start(struct kmr_shell *shell)
                "the guests' networks are not probed: no packet socket: %s",
                strerror(-probe_fd));
     }
-    kmr_timer_in(&timer, KMR_NET_INTERVAL_MS, on_timer, shell);
+    kmr_timer_start(&timer, KMR_NET_INTERVAL_MS, on_timer, shell);
 }
 
 void kmr_network_moved(struct kmr_vm *vm, enum kmr_phase phase)

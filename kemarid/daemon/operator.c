@@ -129,7 +129,7 @@ static json_t *node_health(const char *name,
         const struct kmr_health_log_entry *said = &health->log[i];
         char when[64];
 
-        kmr_eventlog_stamp(said->time_us, when, sizeof(when));
+        kmr_eventlog_format_time(said->time_us, when, sizeof(when));
         json_array_append_new(
             last,
             json_pack("{s:s, s:s, s:s, s:o, s:o}", "time", when, "verdict",

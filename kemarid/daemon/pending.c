@@ -93,8 +93,8 @@ static void answer_after_score(void *data)
 
     if (kmr_now_ms() + SCORE_LOOK_MS < request->answer_ms &&
         kmr_shell_score_is_due(request->vm)) {
-        kmr_timer_in(&request->timer, SCORE_LOOK_MS, answer_after_score,
-                     request);
+        kmr_timer_start(&request->timer, SCORE_LOOK_MS, answer_after_score,
+                        request);
     } else {
         finish(request, KMR_OCF_SUCCESS, "");
     }
@@ -150,13 +150,13 @@ static void on_timeout(void *data)
         uint64_t look_ms = MIN(request->left_ms, STUCK_LOOK_MS);
 
         request->left_ms -= look_ms;
-        kmr_timer_in(&request->timer, look_ms, on_timeout, request);
+        kmr_timer_start(&request->timer, look_ms, on_timeout, request);
         return;
     }
     if (request->left_ms != 0) {
         event.limit_ms = kmr_power_off_ms(request->left_ms);
         /* No handover in half of the time: the guest has to go down. */
-        kmr_timer_in(&request->timer, request->left_ms, on_timeout, request);
+        kmr_timer_start(&request->timer, request->left_ms, on_timeout, request);
         request->left_ms = 0;
         kmr_shell_step(request->vm, &event);
         return;
@@ -206,6 +206,6 @@ bool kmr_pending_add(struct kmr_ipc_client *client, struct kmr_vm *vm,
     }
     request->next = requests;
     requests = request;
-    kmr_timer_in(&request->timer, timeout_ms, on_timeout, request);
+    kmr_timer_start(&request->timer, timeout_ms, on_timeout, request);
     return true;
 }

@@ -17,7 +17,7 @@
 
 static struct qemu {
     struct kmr_virt_worker *worker;
-    struct kmr_pidwatch *watch;
+    struct kmr_proc_watch *watch;
     struct kmr_child *reading; /* reads or checks the XML for a start */
     char *domain;              /* for that start, while the storage is asked */
     enum kmr_command order;    /* that start */
@@ -48,7 +48,7 @@ void kmr_vm_done(struct kmr_vm *vm, enum kmr_command order, uint32_t tag,
 int kmr_vm_give(struct kmr_vm *vm, enum kmr_virt_op op, const char *text,
                 uint32_t timeout_ms, kmr_virt_cb cb)
 {
-    struct kmr_virt_order order = {
+    struct kmr_virt_request order = {
         .op = op,
         .text = text,
         .timeout_ms = timeout_ms,
@@ -57,7 +57,7 @@ int kmr_vm_give(struct kmr_vm *vm, enum kmr_virt_op op, const char *text,
     if (!OWN(vm).worker) {
         OWN(vm).worker = kmr_virt_worker_new(vm->pair.vm);
     }
-    return kmr_virt_order(OWN(vm).worker, &order, cb, vm);
+    return kmr_virt_request(OWN(vm).worker, &order, cb, vm);
 }
 
 /* ---- its life, as core/process.c decides it ---- */
@@ -67,7 +67,7 @@ static void live(struct kmr_vm *vm, struct kmr_process_event *event,
 
 void kmr_vm_let_go(struct kmr_vm *vm)
 {
-    kmr_pidwatch_stop(OWN(vm).watch);
+    kmr_proc_watch_stop(OWN(vm).watch);
     OWN(vm).watch = NULL;
     kmr_virt_worker_free(OWN(vm).worker);
     OWN(vm).worker = NULL;
@@ -76,7 +76,7 @@ void kmr_vm_let_go(struct kmr_vm *vm)
 
 static void forget(struct kmr_vm *vm)
 {
-    char path[KMR_MONITOR_PATH_MAX];
+    char path[KMR_QMP_CLIENT_PATH_MAX];
 
     kmr_input_dead(vm);
     kmr_reserve_cancel(vm);
@@ -85,7 +85,7 @@ static void forget(struct kmr_vm *vm)
     OWN(vm).death[0] = '\0';
     kmr_timer_stop(&OWN(vm).gone);
     kmr_vm_let_go(vm);
-    kmr_monitor_path(vm->pair.instance, path);
+    kmr_qmp_client_path(vm->pair.instance, path);
     unlink(path); /* a QEMU that is killed leaves it */
 }
 
@@ -111,7 +111,7 @@ static void gone(struct kmr_vm *vm)
 {
     if (!OWN(vm).gone.due_ms) {
         kmr_monitor_hear_rest(vm); /* it may have been a power-off */
-        kmr_timer_in(&OWN(vm).gone, 0, ended, vm);
+        kmr_timer_start(&OWN(vm).gone, 0, ended, vm);
     }
 }
 
@@ -129,7 +129,7 @@ static void on_dead(const struct kmr_proc *proc, void *user)
 
 static void watch(struct kmr_vm *vm)
 {
-    int err = kmr_pidwatch_start(&vm->proc, on_dead, vm, &OWN(vm).watch);
+    int err = kmr_proc_watch_start(&vm->proc, on_dead, vm, &OWN(vm).watch);
 
     if (err == -ESRCH) {
         gone(vm);
@@ -145,9 +145,9 @@ static void watch(struct kmr_vm *vm)
 /* By the path of its monitor: another domain may have the same name. */
 static void find_process(struct kmr_vm *vm)
 {
-    char path[KMR_MONITOR_PATH_MAX];
+    char path[KMR_QMP_CLIENT_PATH_MAX];
 
-    kmr_monitor_path(vm->pair.instance, path);
+    kmr_qmp_client_path(vm->pair.instance, path);
     if (vm->proc.pid == 0 &&
         kmr_proc_of_domain(NULL, vm->pair.vm, path, &vm->proc) != 0) {
         memset(&vm->proc, 0, sizeof(vm->proc));
@@ -179,7 +179,7 @@ static void on_due(void *data)
 
 static void set_due(struct kmr_vm *vm)
 {
-    kmr_timer_at(&OWN(vm).due, vm->life.due_ms, 0, on_due, vm);
+    kmr_timer_start_at(&OWN(vm).due, vm->life.due_ms, 0, on_due, vm);
 }
 
 void kmr_vm_start(struct kmr_vm *vm, const struct kmr_effect *effect)
@@ -249,11 +249,11 @@ bool kmr_vm_search(struct kmr_vm *vm)
 /* Finds a QEMU that libvirtd started after we gave up. Its id, or NULL. */
 static const char *find_late(struct kmr_vm *vm, struct kmr_proc *ret_proc)
 {
-    char path[KMR_MONITOR_PATH_MAX];
+    char path[KMR_QMP_CLIENT_PATH_MAX];
 
     for (unsigned i = 0; i < KMR_ABANDONED_MAX && vm->life.abandoned[i][0];
          i++) {
-        kmr_monitor_path(vm->life.abandoned[i], path);
+        kmr_qmp_client_path(vm->life.abandoned[i], path);
         if (kmr_proc_of_domain(NULL, vm->pair.vm, path, ret_proc) == 0) {
             return vm->life.abandoned[i];
         }
@@ -439,7 +439,7 @@ static void start(struct kmr_vm *vm)
 }
 
 /* If the engine has refused, the first copy only compares more. */
-static void run_guest(const struct kmr_monitor_reply *reply, void *user)
+static void run_guest(const struct kmr_qmp_client_reply *reply, void *user)
 {
     struct kmr_vm *vm = user;
     int err = -ECANCELED;
@@ -537,9 +537,10 @@ void kmr_vm_look_around(struct kmr_vm *vm)
     bool expected =
         kmr_phase_has_qemu(vm->pair.phase) || find_late(vm, &proc) != NULL;
 
-    event.flag = kmr_proc_of_domain(NULL, vm->pair.vm, NULL, &proc) == 0 &&
-                 (!expected || kmr_proc_of_domain(NULL, vm->pair.vm,
-                                                  KMR_MONITOR_DIR, &proc) != 0);
+    event.flag =
+        kmr_proc_of_domain(NULL, vm->pair.vm, NULL, &proc) == 0 &&
+        (!expected ||
+         kmr_proc_of_domain(NULL, vm->pair.vm, KMR_QMP_CLIENT_DIR, &proc) != 0);
     if (event.flag != vm->pair.unmanaged) {
         kmr_shell_step(vm, &event);
     }

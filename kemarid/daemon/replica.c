@@ -152,7 +152,7 @@ static void on_watch(void *data)
 {
     struct kmr_vm *vm = data;
 
-    kmr_timer_in(&OWN(vm).watch, WATCH_MS, on_watch, vm);
+    kmr_timer_start(&OWN(vm).watch, WATCH_MS, on_watch, vm);
     kmr_replica_check(vm);
 }
 
@@ -187,7 +187,7 @@ static void watch(struct kmr_vm *vm, json_t *list, uint64_t instance)
             .base = strcmp(kmr_json_string(item, "kind"), "base") == 0,
         };
         watch_writers(vm, image);
-        kmr_timer_in(&OWN(vm).watch, WATCH_MS, on_watch, vm);
+        kmr_timer_start(&OWN(vm).watch, WATCH_MS, on_watch, vm);
     }
 }
 
@@ -293,7 +293,7 @@ static void start_store(void *data)
     int err;
 
     if (children >= KMR_CHILD_MAX / 4) {
-        kmr_timer_in(&OWN(vm).start, CROWDED_MS, start_store, vm);
+        kmr_timer_start(&OWN(vm).start, CROWDED_MS, start_store, vm);
         return;
     }
     room = kmr_xml_room(vm);
@@ -318,8 +318,8 @@ void kmr_replica_store(struct kmr_vm *vm)
     bool later = vm->pair.phase == KMR_PHASE_CLAIMED ||
                  vm->pair.phase == KMR_PHASE_TAKING_OVER;
 
-    kmr_timer_in(&OWN(vm).start, later ? KMR_SETTLE_MS / 2 : 0, start_store,
-                 vm);
+    kmr_timer_start(&OWN(vm).start, later ? KMR_SETTLE_MS / 2 : 0, start_store,
+                    vm);
 }
 
 void kmr_replica_free(struct kmr_vm *vm)

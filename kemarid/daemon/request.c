@@ -136,7 +136,7 @@ struct waiting {
     bool disks; /* a claim to boot would make all other copies stale */
     char name[KMR_VM_MAX];
     int argc;
-    char *argv[KMR_IPC_WORDS_MAX];
+    char *argv[KMR_IPC_ARGS_MAX];
 };
 
 static void waiting_free(struct waiting *waiting)

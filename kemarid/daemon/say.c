@@ -29,7 +29,7 @@ void kmr_shell_send(struct kmr_shell *shell, struct kmr_msg *msg)
         return;
     }
     if (msg->type == KMR_MSG_PAXOS) {
-        kmr_direct_send(shell->direct, buf, len); /* and as always */
+        kmr_udp_channel_send(shell->direct, buf, len); /* and as always */
     }
     err = kmr_cpg_send(shell->cpg, buf, len);
     if (err && err != -ENOTCONN) {

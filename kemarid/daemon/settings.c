@@ -150,11 +150,11 @@ static void on_read(const struct kmr_child_result *result, void *user)
         strcmp(now.fabric, shell->config.fabric) != 0 ||
         strcmp(now.log_file, shell->config.log_file) != 0 ||
         now.log_level != shell->config.log_level ||
-        now.direct_port != shell->config.direct_port ||
+        now.heartbeat_port != shell->config.heartbeat_port ||
         now.beat_ms != shell->config.beat_ms ||
         now.limits.silent_ms != shell->config.limits.silent_ms) {
         qb_log(LOG_WARNING,
-               "[node] name, [libvirt], [log], fabric_devices, direct_port, "
+               "[node] name, [libvirt], [log], fabric_devices, heartbeat_port, "
                "beat_ms and silent_ms count from kemarid's next start on");
     }
     kmr_text_set(now.node_name, sizeof(now.node_name), shell->config.node_name);
@@ -195,7 +195,7 @@ void kmr_shell_reload(struct kmr_shell *shell)
 
 void kmr_shell_check_name(struct kmr_shell *shell)
 {
-    char name[KMR_CONFIG_TEXT];
+    char name[KMR_CONFIG_TEXT_MAX];
 
     if (kmr_cmap_node_name(name, sizeof(name)) == 0 && name[0] &&
         strcmp(name, shell->config.node_name) != 0) {

@@ -57,13 +57,13 @@
 #include "common/clock.h"
 #include "common/config.h"
 #include "cluster/cpg.h"
-#include "cluster/direct.h"
+#include "cluster/udp_channel.h"
 #include "state/eventlog.h"
 #include "cluster/fencewatch.h"
 #include "common/ipc.h"
 #include "common/loop.h"
-#include "hypervisor/monitor.h"
-#include "common/pidwatch.h"
+#include "hypervisor/qmp_client.h"
+#include "common/proc.h"
 #include "hypervisor/qmp.h"
 #include "cluster/quorum.h"
 #include "state/recorder.h"
@@ -107,7 +107,7 @@ struct kmr_hooks {
     /* Its slot is wanted. False: it has to stay. */
     bool (*forget)(struct kmr_vm *vm);
     void (*left)(struct kmr_shell *shell); /* we left the group ourselves */
-    const struct kmr_monitor_ops *monitor;
+    const struct kmr_qmp_client_ops *monitor;
 };
 
 /* The connections, the settings and the VMs. main.c makes them. */
@@ -115,12 +115,12 @@ struct kmr_shell {
     const struct kmr_hooks *hooks;
     struct kmr_config config;
     const char *config_path;
-    bool config_given;              /* by an option: it has to be there */
-    bool failed;                    /* kemarid ends with an error */
-    char emulator[KMR_CONFIG_TEXT]; /* "": the XML's own */
+    bool config_given;                  /* by an option: it has to be there */
+    bool failed;                        /* kemarid ends with an error */
+    char emulator[KMR_CONFIG_TEXT_MAX]; /* "": the XML's own */
     uint64_t boot;
     struct kmr_cpg *cpg;
-    struct kmr_direct *direct; /* NULL: everything waits for corosync */
+    struct kmr_udp_channel *direct; /* NULL: everything waits for corosync */
     struct kmr_attr *attr;
     struct kmr_fencewatch *fencewatch;
     struct kmr_ipc *ipc;
@@ -170,7 +170,7 @@ struct json_t;
 struct json_t *kmr_json_text(const char *value);
 
 /* ---- heard.c ---- */
-extern const struct kmr_monitor_ops kmr_heard_ops;
+extern const struct kmr_qmp_client_ops kmr_heard_ops;
 
 /* ---- attributes.c ---- */
 /* The node attributes, soon. `anew`: the pair is not calm. */
@@ -274,8 +274,8 @@ void kmr_guest_forget(struct kmr_vm *vm);
 /* ---- monitor.c ---- */
 /* Makes the connection, if there is none. */
 void kmr_monitor_open(struct kmr_vm *vm);
-/* A QMP command to our QEMU; as kmr_monitor_send(). */
-int kmr_vm_tell(struct kmr_vm *vm, const char *command, kmr_monitor_cb cb);
+/* A QMP command to our QEMU; as kmr_qmp_client_send(). */
+int kmr_vm_tell(struct kmr_vm *vm, const char *command, kmr_qmp_client_cb cb);
 /* Puts the last events of a dead QEMU into the inbox. */
 void kmr_monitor_hear_rest(struct kmr_vm *vm);
 void kmr_monitor_close(struct kmr_vm *vm);
@@ -297,7 +297,7 @@ int kmr_xml_check(const char *vm, const char *path,
                   const struct kmr_child_result *result, char *ret_reason);
 /* Keeps the XML of an INVITE, for the standby. */
 void kmr_xml_keep(struct kmr_vm *vm, const struct kmr_msg *msg);
-/* Returns kmr_domxml_room() of the primary that invites us, or NULL. */
+/* Returns kmr_domxml_allocations() of the primary that invites us, or NULL. */
 char *kmr_xml_room(const struct kmr_vm *vm);
 /* What libvirt is to start. `config`: what was read for the start; a standby
  * with shared disks has NULL. 0 or -errno; free() the text. */

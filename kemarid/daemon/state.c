@@ -13,7 +13,7 @@
 
 #include "core/text.h"
 #include "core/vote_queue.h"
-#include "state/statetext.h"
+#include "state/stateformat.h"
 
 /*
  * /var/lib/kemari/VM.state: what is agreed and what this node promised, and
@@ -42,7 +42,7 @@ static void add_late(char *text, const struct kmr_vm *vm)
 {
     for (unsigned i = 0; i < KMR_ABANDONED_MAX && vm->life.abandoned[i][0];
          i++) {
-        kmr_statetext_add(text, "late%u=%s\n", i, vm->life.abandoned[i]);
+        kmr_stateformat_add(text, "late%u=%s\n", i, vm->life.abandoned[i]);
     }
 }
 
@@ -54,23 +54,24 @@ static void write_pid(struct kmr_vm *vm)
     char name[KMR_VM_MAX + 8];
 
     if (vm->proc.pid) {
-        kmr_statetext_add(text,
-                          "pid=%d\nstart=%" PRIu64
-                          "\ninstance=%s\nwant=%s\nalone=%d\n"
-                          "since=%" PRIu64 " %d\n",
-                          (int)vm->proc.pid, vm->proc.start, pair->instance,
-                          want, pair->nonpromotable, OWN(vm).since_us,
-                          (int)OWN(vm).since_state);
+        kmr_stateformat_add(text,
+                            "pid=%d\nstart=%" PRIu64
+                            "\ninstance=%s\nwant=%s\nalone=%d\n"
+                            "since=%" PRIu64 " %d\n",
+                            (int)vm->proc.pid, vm->proc.start, pair->instance,
+                            want, pair->nonpromotable, OWN(vm).since_us,
+                            (int)OWN(vm).since_state);
     } else if (kmr_phase_has_qemu(pair->phase)) {
-        kmr_statetext_add(text, "instance=%s\nwant=%s\nalone=%d\n",
-                          pair->instance, want, pair->nonpromotable);
+        kmr_stateformat_add(text, "instance=%s\nwant=%s\nalone=%d\n",
+                            pair->instance, want, pair->nonpromotable);
     } else if (vm->life.unsaved ||
                (pair->want == KMR_WANT_UNPROMOTED && !pair->nonpromotable)) {
         /* for a monitor without a kemarid (kmr_ctl_resource) */
-        kmr_statetext_add(text, "want=%s\n", want);
+        kmr_stateformat_add(text, "want=%s\n", want);
     }
     if (vm->life.unsaved) { /* for kmr_process_restore() */
-        kmr_statetext_add(text, "writes=%" PRIu64 "\n", pair->consensus.writes);
+        kmr_stateformat_add(text, "writes=%" PRIu64 "\n",
+                            pair->consensus.writes);
         add_late(text, vm);
     }
     if (OWN(vm).pid_written && strcmp(text, OWN(vm).pid_text) == 0) {
@@ -115,39 +116,41 @@ void kmr_state_write(struct kmr_vm *vm)
     if (!OWN(vm).read) {
         return; /* what the kemarid before knew would be overwritten */
     }
-    kmr_statetext_begin(text, pair->vm, agreed);
-    kmr_statetext_add(text, "boot=%016" PRIx64 "\nwant=%s\nalone=%d\n",
-                      pair->boot, kmr_want_text(pair->want),
-                      pair->nonpromotable);
-    kmr_statetext_add(text, "config=%s\nresource=%s\n", vm->config,
-                      vm->resource);
+    kmr_stateformat_begin(text, pair->vm, agreed);
+    kmr_stateformat_add(text, "boot=%016" PRIx64 "\nwant=%s\nalone=%d\n",
+                        pair->boot, kmr_want_text(pair->want),
+                        pair->nonpromotable);
+    kmr_stateformat_add(text, "config=%s\nresource=%s\n", vm->config,
+                        vm->resource);
     if (kmr_phase_has_qemu(pair->phase)) {
-        kmr_statetext_add(text, "instance=%s\n", pair->instance);
+        kmr_stateformat_add(text, "instance=%s\n", pair->instance);
     }
     if (vm->proc.pid) {
-        kmr_statetext_add(text, "pid=%d\nstart=%" PRIu64 "\n",
-                          (int)vm->proc.pid, vm->proc.start);
+        kmr_stateformat_add(text, "pid=%d\nstart=%" PRIu64 "\n",
+                            (int)vm->proc.pid, vm->proc.start);
     }
     if (pair->down_id[0]) {
-        kmr_statetext_add(text, "down=%s\n", pair->down_id);
+        kmr_stateformat_add(text, "down=%s\n", pair->down_id);
     }
     if (pair->disks.reserved) {
-        kmr_statetext_add(text, "reserved=1\n");
+        kmr_stateformat_add(text, "reserved=1\n");
     }
     if (pair->disks.replicated) {
-        kmr_statetext_add(text, "origin=%s\ncopy=%s\n%s", pair->disks.origin,
-                          vm->copy, pair->disks.inconsistent ? "torn=1\n" : "");
+        kmr_stateformat_add(text, "origin=%s\ncopy=%s\n%s", pair->disks.origin,
+                            vm->copy,
+                            pair->disks.inconsistent ? "torn=1\n" : "");
     }
     if (pair->disks.seen_instance) {
-        kmr_statetext_add(text,
-                          "seen_instance=%" PRIu64 "\nseen_epoch=%" PRIu64 "\n",
-                          pair->disks.seen_instance, pair->disks.seen_epoch);
+        kmr_stateformat_add(text,
+                            "seen_instance=%" PRIu64 "\nseen_epoch=%" PRIu64
+                            "\n",
+                            pair->disks.seen_instance, pair->disks.seen_epoch);
     }
     if (pair->disks.last_node[0]) {
-        kmr_statetext_add(text, "last_peer=%s\n", pair->disks.last_node);
+        kmr_stateformat_add(text, "last_peer=%s\n", pair->disks.last_node);
     }
     add_late(text, vm);
-    kmr_statetext_end(text);
+    kmr_stateformat_end(text);
     if (strcmp(text, OWN(vm).text) != 0) {
         strcpy(OWN(vm).text, text);
         snprintf(name, sizeof(name), "%s.state", pair->vm);
@@ -250,7 +253,7 @@ static void read_local(struct kmr_vm *vm, const char *text)
 {
     struct kmr_pair *pair = &vm->pair;
     struct kmr_event event = { .type = KMR_EVENT_ADOPT };
-    char value[64], path[KMR_MONITOR_PATH_MAX];
+    char value[64], path[KMR_QMP_CLIENT_PATH_MAX];
     uint64_t pid = 0;
     int state;
 
@@ -272,10 +275,10 @@ static void read_local(struct kmr_vm *vm, const char *text)
         sscanf(value, "%" SCNu64 " %d", &OWN(vm).since_us, &state) == 2) {
         OWN(vm).since_state = (enum kmr_state)state; /* is compared, no more */
     }
-    kmr_monitor_path(event.id, path);
-    if (kmr_statetext_number(text, "", "pid", &pid)) {
+    kmr_qmp_client_path(event.id, path);
+    if (kmr_stateformat_number(text, "", "pid", &pid)) {
         vm->proc.pid = (pid_t)pid;
-        kmr_statetext_number(text, "", "start", &vm->proc.start);
+        kmr_stateformat_number(text, "", "start", &vm->proc.start);
     } else if (kmr_proc_of_domain(NULL, pair->vm, path, &vm->proc) != 0) {
         memset(&vm->proc, 0, sizeof(vm->proc));
     }
@@ -316,7 +319,7 @@ static bool adopt(struct kmr_vm *vm, const char *named)
     snprintf(name, sizeof(name), "%s.pid", vm->pair.vm);
     OWN(vm).read = true;
     if (kmr_statefile_read(KMR_RUN_DIR, name, &text) == 0) {
-        if (kmr_statetext_number(text, "", "writes", &unsaved.writes)) {
+        if (kmr_stateformat_number(text, "", "writes", &unsaved.writes)) {
             read_late(unsaved.abandoned, text);
             kmr_process_restore(&vm->life, &unsaved, vm->pair.consensus.writes,
                                 named);
@@ -387,7 +390,7 @@ static void load_file(struct kmr_shell *shell, const char *file)
         struct kmr_consensus agreed;
 
         kmr_consensus_init(&agreed, vm->pair.node);
-        reason = kmr_statetext_read(text, &agreed, name);
+        reason = kmr_stateformat_read(text, &agreed, name);
         if (!reason) {
             agreed.nodes = vm->pair.consensus.nodes;
             agreed.online = MAX(agreed.online, vm->pair.consensus.online);
@@ -407,9 +410,9 @@ static void load_file(struct kmr_shell *shell, const char *file)
     kmr_statefile_get(text, "copy", vm->copy, sizeof(vm->copy));
     vm->pair.disks.replicated =
         kmr_statefile_get(text, "origin", vm->pair.disks.origin, KMR_NODE_MAX);
-    kmr_statetext_number(text, "", "seen_instance",
-                         &vm->pair.disks.seen_instance);
-    kmr_statetext_number(text, "", "seen_epoch", &vm->pair.disks.seen_epoch);
+    kmr_stateformat_number(text, "", "seen_instance",
+                           &vm->pair.disks.seen_instance);
+    kmr_stateformat_number(text, "", "seen_epoch", &vm->pair.disks.seen_epoch);
     vm->pair.disks.reserved =
         kmr_statefile_get(text, "reserved", value, sizeof(value));
     vm->pair.disks.inconsistent =

@@ -213,7 +213,7 @@ static json_t *pair_json(struct kmr_vm *vm)
     best = view.best;
     standby = view.standby;
     if (view.node[0] && best->since_us != 0) {
-        kmr_eventlog_stamp(best->since_us, since, sizeof(since));
+        kmr_eventlog_format_time(best->since_us, since, sizeof(since));
     }
     return json_pack(
         "{s:o, s:o, s:s, s:o, s:i, s:o, s:I,"
@@ -311,7 +311,7 @@ static char *events_from(struct kmr_shell *shell, const char *vm,
         if (vm && strcmp(vm, slot->vm) != 0) {
             continue;
         }
-        kmr_eventlog_stamp(slot->time_us, when, sizeof(when));
+        kmr_eventlog_format_time(slot->time_us, when, sizeof(when));
         json_array_append_new(
             list, json_pack("{s:s, s:I, s:o, s:o, s:s, s:s, s:o}", "time", when,
                             "mono_us", (json_int_t)slot->mono_us, "node",
@@ -350,7 +350,7 @@ static void status_in(struct kmr_shell *shell, uint64_t ms)
     static struct kmr_timer timer;
 
     if (timer.due_ms == 0 || timer.due_ms > kmr_now_ms() + ms) {
-        kmr_timer_in(&timer, ms, on_status_timer, shell);
+        kmr_timer_start(&timer, ms, on_status_timer, shell);
     }
 }
 

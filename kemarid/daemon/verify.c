@@ -93,7 +93,7 @@ static void on_timer(void *vm)
     kmr_verify_query(vm);
 }
 
-static void on_info(const struct kmr_monitor_reply *reply, void *user)
+static void on_info(const struct kmr_qmp_client_reply *reply, void *user)
 {
     struct kmr_vm *vm = user;
     json_auto_t *root = json_loads(reply->text, 0, NULL);
@@ -106,7 +106,7 @@ static void on_info(const struct kmr_monitor_reply *reply, void *user)
     if (OWN(vm).ask_again) {
         kmr_verify_query(vm);
     } else if (lost || vm->verify.state == KMR_VERIFY_RUNNING) {
-        kmr_timer_in(&OWN(vm).timer, PROGRESS_MS, on_timer, vm);
+        kmr_timer_start(&OWN(vm).timer, PROGRESS_MS, on_timer, vm);
     }
 }
 
@@ -123,7 +123,7 @@ void kmr_verify_query(struct kmr_vm *vm)
     if (kmr_vm_tell(vm, KMR_QMP("query-kemari-verify"), on_info) == 0) {
         OWN(vm).asking = true;
     } else {
-        kmr_timer_in(&OWN(vm).timer, PROGRESS_MS, on_timer, vm);
+        kmr_timer_start(&OWN(vm).timer, PROGRESS_MS, on_timer, vm);
     }
 }
 
@@ -148,12 +148,12 @@ static void answered(struct kmr_vm *vm, const char *error)
     kmr_verify_query(vm);
 }
 
-static void on_cancelled(const struct kmr_monitor_reply *reply, void *vm)
+static void on_cancelled(const struct kmr_qmp_client_reply *reply, void *vm)
 {
     answered(vm, reply->error);
 }
 
-static void on_started(const struct kmr_monitor_reply *reply, void *user)
+static void on_started(const struct kmr_qmp_client_reply *reply, void *user)
 {
     struct kmr_vm *vm = user;
 
@@ -164,7 +164,7 @@ static void on_started(const struct kmr_monitor_reply *reply, void *user)
 static void carry_out(struct kmr_vm *vm, struct kmr_verify_request request)
 {
     long long mib_s =
-        request.mib_s ? request.mib_s : vm->shell->config.verify_mib_s;
+        request.mib_s ? request.mib_s : vm->shell->config.verify_rate_mib_s;
     g_autofree char *command =
         g_strdup_printf("{\"execute\":\"x-kemari-verify\","
                         "\"arguments\":{\"action\":\"%s\",\"bandwidth\":%lld}}",

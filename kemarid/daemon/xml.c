@@ -43,7 +43,7 @@ char *kmr_xml_room(const struct kmr_vm *vm)
 
     if (vm->pair.phase == KMR_PHASE_STANDBY_STARTING && OWN(vm) &&
         kmr_domxml_read_text(OWN(vm), strlen(OWN(vm)), "", &dom, NULL) == 0) {
-        room = kmr_domxml_room(dom);
+        room = kmr_domxml_allocations(dom);
         kmr_domxml_free(dom);
     }
     return room;
@@ -115,10 +115,10 @@ static int parse_standby(const struct kmr_vm *vm, const struct kmr_domxml *ours,
         kmr_text_set(ret_error, KMR_REASON_MAX, error.text);
         return err;
     }
-    return ours
-               ? kmr_domxml_own_disks(*ret_dom, ours, ret_error, KMR_REASON_MAX)
-               : kmr_domxml_same_disks(*ret_dom, kmr_shareddisk_find, ret_error,
-                                       KMR_REASON_MAX);
+    return ours ? kmr_domxml_use_local_disks(*ret_dom, ours, ret_error,
+                                             KMR_REASON_MAX)
+                : kmr_domxml_compare_disks(*ret_dom, kmr_shareddisk_find,
+                                           ret_error, KMR_REASON_MAX);
 }
 
 int kmr_xml_derive(struct kmr_vm *vm, const struct kmr_child_result *config,

@@ -10,7 +10,7 @@
 #include <libxml/tree.h>
 
 #include "hypervisor/domxml_disks.h"
-#include "hypervisor/monitor.h"
+#include "hypervisor/qmp_client.h"
 #include "hypervisor/xmltree.h"
 
 #define QEMU_NS "http://libvirt.org/schemas/domain/qemu/1.0"
@@ -204,7 +204,7 @@ static xmlNode *add_commandline(xmlNode *root)
 
 static void derive_arguments(xmlNode *root, const struct kmr_domxml_pair *pair)
 {
-    char path[KMR_MONITOR_PATH_MAX], text[KMR_MONITOR_PATH_MAX + 64];
+    char path[KMR_QMP_CLIENT_PATH_MAX], text[KMR_QMP_CLIENT_PATH_MAX + 64];
     xmlNode *cmd = NULL, *next, *node;
 
     for (node = root->children; node; node = node->next) {
@@ -231,7 +231,7 @@ static void derive_arguments(xmlNode *root, const struct kmr_domxml_pair *pair)
     if (!cmd) {
         cmd = add_commandline(root);
     }
-    kmr_monitor_path(pair->instance, path);
+    kmr_qmp_client_path(pair->instance, path);
     snprintf(text, sizeof(text),
              "socket,id=" MONITOR_ID ",path=%s,server=on,wait=off", path);
     add_arg(cmd, "-chardev");

@@ -70,7 +70,7 @@ static void add_room(const xmlNode *disk, const char *target, xmlNode *list)
     xmlSetProp(item, BAD_CAST "bytes", BAD_CAST bytes);
 }
 
-char *kmr_domxml_room(const struct kmr_domxml *dom)
+char *kmr_domxml_allocations(const struct kmr_domxml *dom)
 {
     const xmlNode *list = find_list(dom);
     GString *text = g_string_new("");
@@ -86,8 +86,8 @@ char *kmr_domxml_room(const struct kmr_domxml *dom)
     return g_string_free(text, false);
 }
 
-int kmr_domxml_name_disks(const char *xml, kmr_disk_find_fn find,
-                          bool own_disks, char **ret_text)
+int kmr_domxml_annotate_disks(const char *xml, kmr_disk_find_fn find,
+                              bool own_disks, char **ret_text)
 {
     struct kmr_domxml *dom;
     xmlNode *root, *meta, *devices, *list;
@@ -164,8 +164,8 @@ static bool is_same(const xmlNode *there, kmr_disk_find_fn find, char *ret_why,
     return true;
 }
 
-int kmr_domxml_same_disks(const struct kmr_domxml *dom, kmr_disk_find_fn find,
-                          char *ret_why, size_t size)
+int kmr_domxml_compare_disks(const struct kmr_domxml *dom,
+                             kmr_disk_find_fn find, char *ret_why, size_t size)
 {
     const xmlNode *list = find_list(dom);
 
@@ -185,7 +185,8 @@ bool kmr_domxml_is_writable(const xmlNode *disk)
            !kmr_xml_prop_is(disk, "device", "floppy");
 }
 
-xmlNode *kmr_domxml_writable(const struct kmr_domxml *dom, const xmlNode *after)
+xmlNode *kmr_domxml_next_writable(const struct kmr_domxml *dom,
+                                  const xmlNode *after)
 {
     xmlNode *devices =
         kmr_xml_child(xmlDocGetRootElement(kmr_domxml_doc(dom)), "devices");
@@ -246,19 +247,20 @@ static void take_nvram(xmlNode *os, const xmlNode *ours)
     }
 }
 
-int kmr_domxml_own_disks(struct kmr_domxml *dom, const struct kmr_domxml *ours,
-                         char *ret_why, size_t size)
+int kmr_domxml_use_local_disks(struct kmr_domxml *dom,
+                               const struct kmr_domxml *ours, char *ret_why,
+                               size_t size)
 {
-    for (xmlNode *disk = kmr_domxml_writable(dom, NULL); disk;
-         disk = kmr_domxml_writable(dom, disk)) {
-        const xmlNode *own = kmr_domxml_writable(ours, NULL);
+    for (xmlNode *disk = kmr_domxml_next_writable(dom, NULL); disk;
+         disk = kmr_domxml_next_writable(dom, disk)) {
+        const xmlNode *own = kmr_domxml_next_writable(ours, NULL);
         char target[64];
 
         kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", target,
                      sizeof(target));
         while (own &&
                !kmr_xml_prop_is(kmr_xml_child(own, "target"), "dev", target)) {
-            own = kmr_domxml_writable(ours, own);
+            own = kmr_domxml_next_writable(ours, own);
         }
         if (!own) {
             snprintf(ret_why, size,
@@ -316,9 +318,9 @@ int kmr_domxml_reservable(const char *xml, char **ret_list, char *ret_why,
         snprintf(ret_why, size, "can't read the domain: %s", strerror(-err));
         return err;
     }
-    disk = kmr_domxml_writable(dom, NULL);
+    disk = kmr_domxml_next_writable(dom, NULL);
     while (disk && add_reservable(list, disk)) {
-        disk = kmr_domxml_writable(dom, disk);
+        disk = kmr_domxml_next_writable(dom, disk);
     }
     if (disk) {
         kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", target,

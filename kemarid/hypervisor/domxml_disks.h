@@ -20,27 +20,28 @@ typedef int (*kmr_disk_find_fn)(const char *path, const char *sys,
 
 /* XML as libvirt gives it, with the identifiers of this node's disks, and the
  * room that own disks take. 0 or -errno; free() *ret_text. */
-int kmr_domxml_name_disks(const char *xml, kmr_disk_find_fn find,
-                          bool own_disks, char **ret_text);
+int kmr_domxml_annotate_disks(const char *xml, kmr_disk_find_fn find,
+                              bool own_disks, char **ret_text);
 
 /* That room, as ",vda=BYTES,vdb=BYTES". For g_free(). */
-char *kmr_domxml_room(const struct kmr_domxml *dom);
+char *kmr_domxml_allocations(const struct kmr_domxml *dom);
 
 /* 0, or -ESTALE: `ret_why` says in a line which disk is another one here. */
-int kmr_domxml_same_disks(const struct kmr_domxml *dom, kmr_disk_find_fn find,
-                          char *ret_why, size_t size);
+int kmr_domxml_compare_disks(const struct kmr_domxml *dom,
+                             kmr_disk_find_fn find, char *ret_why, size_t size);
 
 struct _xmlNode;
 bool kmr_domxml_is_writable(const struct _xmlNode *disk);
 /* The next <disk> that the guest can write to; `after` NULL: the first one. */
-struct _xmlNode *kmr_domxml_writable(const struct kmr_domxml *dom,
-                                     const struct _xmlNode *after);
+struct _xmlNode *kmr_domxml_next_writable(const struct kmr_domxml *dom,
+                                          const struct _xmlNode *after);
 
 /* Own disks: `dom` gets the path and format of each writable disk, and its
  * <nvram>, from `ours`.
  * 0, or -ENOENT: `ret_why` names a disk that `ours` lacks. */
-int kmr_domxml_own_disks(struct kmr_domxml *dom, const struct kmr_domxml *ours,
-                         char *ret_why, size_t size);
+int kmr_domxml_use_local_disks(struct kmr_domxml *dom,
+                               const struct kmr_domxml *ours, char *ret_why,
+                               size_t size);
 
 /* Reserved disks: the writable ones of a derived XML as kemari-reserve(8) names
  * them, a line each. 0, or -errno and `ret_why`. g_free() *ret_list. */

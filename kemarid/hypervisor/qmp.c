@@ -267,7 +267,7 @@ int kmr_qmp_parse_migrate(const char *json, unsigned *ret_percent)
     return 0;
 }
 
-int kmr_qmp_parse_run(const char *json, char *ret_status, size_t size)
+int kmr_qmp_parse_run_state(const char *json, char *ret_status, size_t size)
 {
     json_auto_t *root = load(json);
     const char *text = json_string_value(
@@ -282,7 +282,7 @@ int kmr_qmp_parse_run(const char *json, char *ret_status, size_t size)
 
 /* ---- QEMU's own events ---- */
 
-bool kmr_qmp_is_by_guest(const char *json)
+bool kmr_qmp_is_guest_shutdown(const char *json)
 {
     json_auto_t *root = load(json);
 
@@ -413,14 +413,14 @@ static const char *keys_id(bool server)
     return server ? "kemari-standby-keys" : "kemari-primary-keys";
 }
 
-int kmr_qmp_remove_keys(bool server, char *ret_text, size_t size)
+int kmr_qmp_remove_tls_creds(bool server, char *ret_text, size_t size)
 {
     return command("object-del", json_pack("{s:s}", "id", keys_id(server)),
                    ret_text, size);
 }
 
-int kmr_qmp_add_keys(const char *kind, const char *dir, bool server,
-                     char *ret_text, size_t size)
+int kmr_qmp_add_tls_creds(const char *kind, const char *dir, bool server,
+                          char *ret_text, size_t size)
 {
     bool psk = strcmp(kind, "psk") == 0;
     json_t *args = json_pack("{s:s,s:s,s:s}", "id", keys_id(server), "endpoint",
@@ -439,13 +439,14 @@ int kmr_qmp_add_keys(const char *kind, const char *dir, bool server,
     return command("object-add", args, ret_text, size);
 }
 
-int kmr_qmp_set_parameters(const char *kind, bool server, uint32_t sync_mib_s,
-                           char *ret_text, size_t size)
+int kmr_qmp_set_parameters(const char *kind, bool server,
+                           uint32_t sync_rate_mib_s, char *ret_text,
+                           size_t size)
 {
     return command("migrate-set-parameters",
                    json_pack("{s:s,s:I}", "tls-creds",
                              kind ? keys_id(server) : "", "max-bandwidth",
-                             (json_int_t)sync_mib_s << 20),
+                             (json_int_t)sync_rate_mib_s << 20),
                    ret_text, size);
 }
 
@@ -455,8 +456,8 @@ int kmr_qmp_migrate(const char *uri, bool incoming, char *ret_text, size_t size)
                    json_pack("{s:s}", "uri", uri), ret_text, size);
 }
 
-int kmr_qmp_order(enum kmr_command order, const char *instance,
-                  uint64_t generation, char *ret_text, size_t size)
+int kmr_qmp_engine_command(enum kmr_command order, const char *instance,
+                           uint64_t generation, char *ret_text, size_t size)
 {
     static const char *const names[] = {
         [KMR_COMMAND_CONFIRM] = "x-kemari-confirm",

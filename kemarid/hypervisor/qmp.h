@@ -54,12 +54,12 @@ int kmr_qmp_parse_query(const char *json, struct kmr_qmp_status *ret_status);
 int kmr_qmp_parse_migrate(const char *json, unsigned *ret_percent);
 
 /* The run state in the whole reply to query-status. 0 or -EBADMSG. */
-int kmr_qmp_parse_run(const char *json, char *ret_status, size_t size);
+int kmr_qmp_parse_run_state(const char *json, char *ret_status, size_t size);
 
 /* ---- data of QEMU's own events; 0 or -EBADMSG ---- */
 
 /* SHUTDOWN: did the guest power itself off? */
-bool kmr_qmp_is_by_guest(const char *json);
+bool kmr_qmp_is_guest_shutdown(const char *json);
 /* BLOCK_IO_ERROR: the disk as libvirt calls it; was the guest paused by it? */
 int kmr_qmp_parse_io_error(const char *json, char *ret_disk, size_t size,
                            bool *ret_stopped);
@@ -90,17 +90,18 @@ int kmr_qmp_set_capability(char *ret_text, size_t size); /* x-kemari: true */
 /* The keys of a stream over TLS: the object is made anew (what is in `dir` may
  * be newer; removing may fail, it may be the first time), then used; `kind` is
  * "psk" or "x509". Or, with NULL, no TLS. `server`: the standby's side.
- * `sync_mib_s`: MiB a second, of the copy that a new standby gets. */
-int kmr_qmp_remove_keys(bool server, char *ret_text, size_t size);
-int kmr_qmp_add_keys(const char *kind, const char *dir, bool server,
-                     char *ret_text, size_t size);
-int kmr_qmp_set_parameters(const char *kind, bool server, uint32_t sync_mib_s,
-                           char *ret_text, size_t size);
+ * `sync_rate_mib_s`: MiB a second, of the copy that a new standby gets. */
+int kmr_qmp_remove_tls_creds(bool server, char *ret_text, size_t size);
+int kmr_qmp_add_tls_creds(const char *kind, const char *dir, bool server,
+                          char *ret_text, size_t size);
+int kmr_qmp_set_parameters(const char *kind, bool server,
+                           uint32_t sync_rate_mib_s, char *ret_text,
+                           size_t size);
 int kmr_qmp_migrate(const char *uri, bool incoming, char *ret_text,
                     size_t size); /* `migrate` or `migrate-incoming` */
 /* CONFIRM, RELEASE, TAKEOVER, HANDOVER, RETRY, REPORT or RESTART. */
-int kmr_qmp_order(enum kmr_command order, const char *instance,
-                  uint64_t generation, char *ret_text, size_t size);
+int kmr_qmp_engine_command(enum kmr_command order, const char *instance,
+                           uint64_t generation, char *ret_text, size_t size);
 
 /* A command without arguments. */
 #define KMR_QMP(name) "{\"execute\":\"" name "\"}"

@@ -168,7 +168,7 @@ static int take_types(struct kmr_qomwalk *walk, const json_t *list)
     return 0;
 }
 
-int kmr_qomwalk_take(struct kmr_qomwalk *walk, const char *json)
+int kmr_qomwalk_handle_reply(struct kmr_qomwalk *walk, const char *json)
 {
     json_t *root = json_loads(json, JSON_REJECT_DUPLICATES, NULL);
     const json_t *list = json_object_get(root, "return");

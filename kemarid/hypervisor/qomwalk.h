@@ -10,7 +10,7 @@
  *
  *   while (kmr_qomwalk_next(walk, command, sizeof(command))) {
  *       ... reply ...
- *       if (kmr_qomwalk_take(walk, reply)) { unreadable }
+ *       if (kmr_qomwalk_handle_reply(walk, reply)) { unreadable }
  *   }
  *   kmr_qomwalk_refused(walk) is "", or why the machine can't be protected
  */
@@ -34,7 +34,7 @@ bool kmr_qomwalk_next(struct kmr_qomwalk *walk, char *ret_command, size_t size);
 
 /* The whole reply to the last command. 0, or -errno: -EBADMSG not what was
  * asked for, -E2BIG more than the limits above. It is over then. */
-int kmr_qomwalk_take(struct kmr_qomwalk *walk, const char *json);
+int kmr_qomwalk_handle_reply(struct kmr_qomwalk *walk, const char *json);
 
 const char *kmr_qomwalk_refused(const struct kmr_qomwalk *walk);
 

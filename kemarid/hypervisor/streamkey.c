@@ -77,8 +77,8 @@ static int write_file(int dir, const uint8_t *key)
     return err;
 }
 
-int kmr_streamkey_put(const char *rundir, const char *domain,
-                      const uint8_t *key, char *ret_dir, size_t size)
+int kmr_streamkey_write(const char *rundir, const char *domain,
+                        const uint8_t *key, char *ret_dir, size_t size)
 {
     int err = find_folder(rundir, domain, ret_dir, size);
     int dir;

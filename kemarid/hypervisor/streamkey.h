@@ -20,7 +20,7 @@
  * 0, -ENOENT (no such domain), -EBADMSG (a record without the folder), or
  * another -errno.
  */
-int kmr_streamkey_put(const char *rundir, const char *domain,
-                      const uint8_t *key, char *ret_dir, size_t size);
+int kmr_streamkey_write(const char *rundir, const char *domain,
+                        const uint8_t *key, char *ret_dir, size_t size);
 
 #endif

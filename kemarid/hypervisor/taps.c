@@ -155,13 +155,13 @@ static void *close_all(void *data)
 void kmr_taps_close(struct kmr_taps *taps)
 {
     if (taps) {
-        kmr_taps_keep(taps);
-        kmr_inbox_forget(taps);
+        kmr_taps_stop_forwarding(taps);
+        kmr_loop_cancel(taps);
         aside(close_all, taps);
     }
 }
 
-bool kmr_taps_are_named(const struct kmr_taps *taps)
+bool kmr_taps_have_fixed_name(const struct kmr_taps *taps)
 {
     for (unsigned i = 0; i < taps->count; i++) {
         if (strncmp(taps->tap[i].name, "vnet", 4) != 0) {
@@ -218,7 +218,7 @@ static int take(struct tap *tap, int vnet, uint8_t *out)
 
 struct blob {
     size_t len;
-    uint8_t data[KMR_TAPS_BLOB];
+    uint8_t data[KMR_TAPS_BATCH_MAX];
 };
 
 static void take_blob(void *owner, void *letter)
@@ -249,14 +249,15 @@ static void readable(void *data)
         }
     }
     if (blob->len != 0) {
-        kmr_inbox_put(taps, take_blob, g_steal_pointer(&blob));
+        kmr_loop_post(taps, take_blob, g_steal_pointer(&blob));
     }
     if (tap->watch.broken || taps->passed >= KMR_TAPS_BYTES_MAX) {
         kmr_watch_stop(&tap->watch);
     }
 }
 
-void kmr_taps_pass_on(struct kmr_taps *taps, kmr_taps_cb cb, void *user)
+void kmr_taps_start_forwarding(struct kmr_taps *taps, kmr_taps_cb cb,
+                               void *user)
 {
     taps->cb = cb;
     taps->user = user;
@@ -265,7 +266,7 @@ void kmr_taps_pass_on(struct kmr_taps *taps, kmr_taps_cb cb, void *user)
     }
 }
 
-void kmr_taps_keep(struct kmr_taps *taps)
+void kmr_taps_stop_forwarding(struct kmr_taps *taps)
 {
     for (unsigned i = 0; i < taps->count; i++) {
         kmr_watch_stop(&taps->tap[i].watch);
@@ -289,7 +290,7 @@ static void *flush_bridge(void *data)
     return NULL;
 }
 
-void kmr_taps_expect(struct kmr_taps *taps)
+void kmr_taps_prepare_takeover(struct kmr_taps *taps)
 {
     uint8_t stale[TAKEN_MAX];
 
@@ -356,7 +357,7 @@ static bool find_bridge(struct tap *tap)
     return true;
 }
 
-void kmr_taps_stay(struct kmr_taps *taps)
+void kmr_taps_reattach(struct kmr_taps *taps)
 {
     for (unsigned i = 0; i < taps->count; i++) {
         struct tap *tap = &taps->tap[i];
@@ -423,7 +424,7 @@ static bool open_out(struct kmr_taps *taps)
     return false;
 }
 
-unsigned kmr_taps_put(struct kmr_taps *taps, const uint8_t *blob, size_t len)
+unsigned kmr_taps_inject(struct kmr_taps *taps, const uint8_t *blob, size_t len)
 {
     unsigned done = 0;
 

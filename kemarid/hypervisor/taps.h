@@ -17,17 +17,17 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "common/pidwatch.h"
+#include "common/proc.h"
 
-#define KMR_TAPS_MAX 64           /* queues of one QEMU; more are left out */
-#define KMR_TAPS_BLOB (16 * 1024) /* bytes that are passed on at a time */
+#define KMR_TAPS_MAX 64 /* queues of one QEMU; more are left out */
+#define KMR_TAPS_BATCH_MAX (16 * 1024) /* bytes that are passed on at a time */
 /* Passed on in all: a guest under heavy load is not worth the cluster's
  * network. */
 #define KMR_TAPS_BYTES_MAX (256 * 1024)
 
 struct kmr_taps;
 
-/* Frames that were read, as kmr_taps_put() takes them. In the loop. */
+/* Frames that were read, as kmr_taps_inject() takes them. In the loop. */
 typedef void (*kmr_taps_cb)(const uint8_t *blob, size_t len, void *user);
 
 /* The taps that `proc` has open; there may be none. 0 or -errno. */
@@ -42,33 +42,35 @@ unsigned kmr_taps_names(const struct kmr_taps *taps, const char **ret_names,
 
 /* One of them has a name of the operator's (<target dev=>), which the next
  * QEMU of the domain can't have before this one is closed. */
-bool kmr_taps_are_named(const struct kmr_taps *taps);
+bool kmr_taps_have_fixed_name(const struct kmr_taps *taps);
 
 /*
  * Frames for the guest itself (no broadcasts: those reach every node) are
  * taken out and passed on as they come, until kmr_taps_close() or
- * kmr_taps_keep(), at most KMR_TAPS_BYTES_MAX. Only for a QEMU that will not
+ * kmr_taps_stop_forwarding(), at most KMR_TAPS_BYTES_MAX. Only for a QEMU that will not
  * read them.
  */
-void kmr_taps_pass_on(struct kmr_taps *taps, kmr_taps_cb cb, void *user);
-void kmr_taps_keep(struct kmr_taps *taps);
+void kmr_taps_start_forwarding(struct kmr_taps *taps, kmr_taps_cb cb,
+                               void *user);
+void kmr_taps_stop_forwarding(struct kmr_taps *taps);
 
 /*
  * For a standby that may have to resume. Drops the old frames in its taps. Its
  * bridges forget where they saw the guest, so they flood new frames to these
  * taps, too.
  */
-void kmr_taps_expect(struct kmr_taps *taps);
+void kmr_taps_prepare_takeover(struct kmr_taps *taps);
 
 /*
  * To be called now and then. A bridge that was made anew under a running guest
  * (`systemctl restart networking`) has lost its tap, and nobody else puts it
  * back: that is done here. A tap that somebody took off its bridge stays off.
  */
-void kmr_taps_stay(struct kmr_taps *taps);
+void kmr_taps_reattach(struct kmr_taps *taps);
 
 /* Gives frames to the guest's cards, by MAC address. Drops frames that are
  * malformed or fit no card. Returns how many it delivered. */
-unsigned kmr_taps_put(struct kmr_taps *taps, const uint8_t *blob, size_t len);
+unsigned kmr_taps_inject(struct kmr_taps *taps, const uint8_t *blob,
+                         size_t len);
 
 #endif

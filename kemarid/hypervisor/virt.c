@@ -102,7 +102,7 @@ static int on_lifecycle(virConnectPtr conn, virDomainPtr dom, int event,
     (void)detail;
     if (event == VIR_DOMAIN_EVENT_STARTED ||
         event == VIR_DOMAIN_EVENT_STOPPED) {
-        kmr_inbox_put(user, take_domain, g_strdup(virDomainGetName(dom)));
+        kmr_loop_post(user, take_domain, g_strdup(virDomainGetName(dom)));
     }
     return 0;
 }
@@ -134,10 +134,10 @@ static bool serve(virConnectPtr conn, GAsyncQueue *lost, void *user)
     }
     if (id < 0) {
         kmr_virt_last_error(error, sizeof(error));
-        kmr_inbox_put(user, take_state, g_strdup(error));
+        kmr_loop_post(user, take_state, g_strdup(error));
     } else {
-        kmr_inbox_put(user, take_state, g_strdup(""));
-        kmr_inbox_put(user, take_state, g_async_queue_pop(lost));
+        kmr_loop_post(user, take_state, g_strdup(""));
+        kmr_loop_post(user, take_state, g_async_queue_pop(lost));
         virConnectDomainEventDeregisterAny(conn, id);
     }
     virConnectUnregisterCloseCallback(conn, on_close);
@@ -155,7 +155,7 @@ static void *run(void *user)
 
         g_free(g_async_queue_try_pop(lost)); /* of the connection before */
         if (!conn) {
-            kmr_inbox_put(user, take_state, g_strdup(error));
+            kmr_loop_post(user, take_state, g_strdup(error));
         } else if (serve(conn, lost, user)) {
             ms = BACKOFF_MIN_MS;
         }

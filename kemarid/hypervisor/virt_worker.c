@@ -146,7 +146,7 @@ static void *run(void *data)
     struct order *order = data;
 
     order->reply.err = execute(order->worker, order);
-    kmr_inbox_put(order, take_answer, NULL);
+    kmr_loop_post(order, take_answer, NULL);
     return NULL;
 }
 
@@ -186,7 +186,7 @@ static void go_on(struct kmr_virt_worker *worker)
         if (kmr_loop_thread(run, next) != 0) {
             next->reply.err = -EIO;
             strcpy(next->error, "kemarid can't start a thread");
-            kmr_inbox_put(next, take_answer, NULL);
+            kmr_loop_post(next, take_answer, NULL);
         }
     }
 }
@@ -222,9 +222,9 @@ static void expired(void *data)
     }
 }
 
-int kmr_virt_order(struct kmr_virt_worker *worker,
-                   const struct kmr_virt_order *spec, kmr_virt_cb cb,
-                   void *user)
+int kmr_virt_request(struct kmr_virt_worker *worker,
+                     const struct kmr_virt_request *spec, kmr_virt_cb cb,
+                     void *user)
 {
     bool wants_text =
         spec->op == KMR_VIRT_OP_CREATE || spec->op == KMR_VIRT_OP_DUMP;
@@ -246,7 +246,7 @@ int kmr_virt_order(struct kmr_virt_worker *worker,
     order->text = g_strdup(spec->text);
     order->cb = cb;
     order->user = user;
-    kmr_timer_in(&order->deadline, spec->timeout_ms, expired, order);
+    kmr_timer_start(&order->deadline, spec->timeout_ms, expired, order);
     g_queue_push_tail(&worker->waiting, order);
     go_on(worker);
     return 0;

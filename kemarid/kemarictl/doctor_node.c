@@ -235,10 +235,10 @@ static void look_at_corosync(json_t *findings)
 
 /* libvirtd's profile lets it run what is in /usr/bin, else what it names. */
 static void look_at_emulator(json_t *findings, const char *config_path,
-                             char ret_path[KMR_CONFIG_TEXT])
+                             char ret_path[KMR_CONFIG_TEXT_MAX])
 {
     struct kmr_config config;
-    char folder[KMR_CONFIG_TEXT], error[512];
+    char folder[KMR_CONFIG_TEXT_MAX], error[512];
     const char *path;
     int err;
 
@@ -256,7 +256,7 @@ static void look_at_emulator(json_t *findings, const char *config_path,
             KMR_EMULATOR);
         return;
     }
-    snprintf(ret_path, KMR_CONFIG_TEXT, "%s", path);
+    snprintf(ret_path, KMR_CONFIG_TEXT_MAX, "%s", path);
     snprintf(folder, sizeof(folder), "%.*s/", (int)(strrchr(path, '/') - path),
              path);
     if (file_has("/sys/kernel/security/apparmor/profiles",
@@ -414,7 +414,7 @@ static json_t *look_at_cpu(void)
 /* The first line of what `PATH --version` says. */
 static json_t *look_at_version(const char *path)
 {
-    char command[KMR_CONFIG_TEXT + 32], text[512];
+    char command[KMR_CONFIG_TEXT_MAX + 32], text[512];
 
     if (!*path || strspn(path, SAFE_IN_SHELL) != strlen(path)) {
         return json_null();
@@ -432,7 +432,7 @@ json_t *kmr_ctl_examine(const char *health, const char *lacks,
 {
     json_t *root = health ? json_loads(health, 0, NULL) : NULL;
     json_t *findings = json_array(), *facts;
-    char emulator[KMR_CONFIG_TEXT] = "";
+    char emulator[KMR_CONFIG_TEXT_MAX] = "";
     uint64_t begun_ms = kmr_now_ms();
 
     look_at_kemarid(findings, health, lacks ? lacks : "");

@@ -123,8 +123,8 @@ static void add_nvram(json_t *list, const struct kmr_domxml *dom)
 bool kmr_images_of(const struct kmr_domxml *dom, json_t *list,
                    char ret_why[KMR_IMAGE_WHY_MAX])
 {
-    for (const xmlNode *disk = kmr_domxml_writable(dom, NULL); disk;
-         disk = kmr_domxml_writable(dom, disk)) {
+    for (const xmlNode *disk = kmr_domxml_next_writable(dom, NULL); disk;
+         disk = kmr_domxml_next_writable(dom, disk)) {
         if (!add_disk(list, disk, ret_why)) {
             return false;
         }

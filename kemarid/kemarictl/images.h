@@ -52,7 +52,7 @@ bool kmr_images_inspect(json_t *found, json_t *recorded, bool exclusive,
  * disk, it would replace the data that another node still has. */
 void kmr_images_keep_dropped(json_t *found, json_t *recorded);
 
-/* Can the images take the primary's disks, a list from kmr_domxml_room()? */
+/* Can the images take the primary's disks, a list from kmr_domxml_allocations()? */
 bool kmr_images_fit(json_t *found, const char *room,
                     char ret_why[KMR_IMAGE_WHY_MAX]);
 

@@ -20,7 +20,7 @@
 #include "common/clock.h"
 #include "common/file.h"
 #include "storage/imagewatch.h"
-#include "common/pidwatch.h"
+#include "common/proc.h"
 #include "state/replicajson.h"
 #include "hypervisor/xmltree.h"
 

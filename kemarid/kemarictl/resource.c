@@ -11,8 +11,8 @@
 
 #include "core/ocf.h"
 #include "core/text.h"
-#include "hypervisor/monitor.h"
-#include "common/pidwatch.h"
+#include "hypervisor/qmp_client.h"
+#include "common/proc.h"
 #include "hypervisor/qmp.h"
 #include "state/statefile.h"
 #include "common/loop.h"
@@ -31,7 +31,7 @@ struct found {
  * first two cases `ret_found` has what Pacemaker wants. */
 static int find_qemu(const char *vm, struct found *ret_found)
 {
-    char name[KMR_VM_MAX + 8], value[64], path[KMR_MONITOR_PATH_MAX], *text;
+    char name[KMR_VM_MAX + 8], value[64], path[KMR_QMP_CLIENT_PATH_MAX], *text;
     struct found found = { 0 };
     int err;
 
@@ -59,7 +59,7 @@ static int find_qemu(const char *vm, struct found *ret_found)
     if (found.proc.pid <= 1 || kmr_proc_alive(&found.proc) != 1) {
         /* being started when kemarid ended; a colleague's is not ours, nor one
          * that `virsh migrate` brought, with the arguments of ours */
-        kmr_monitor_path(found.instance, path);
+        kmr_qmp_client_path(found.instance, path);
         err = found.instance[0] != '\0'
                   ? kmr_proc_of_domain(NULL, vm, path, &found.proc)
                   : -ENOENT;
@@ -107,14 +107,14 @@ static void press(void *data)
 {
     struct ending *ending = data;
 
-    kmr_monitor_send(ending->monitor, KMR_QMP("system_powerdown"), PRESS_MS,
-                     NULL, NULL);
-    kmr_timer_in(&ending->press, PRESS_MS, press, ending);
+    kmr_qmp_client_send(ending->monitor, KMR_QMP("system_powerdown"), PRESS_MS,
+                        NULL, NULL);
+    kmr_timer_start(&ending->press, PRESS_MS, press, ending);
 }
 
 /* Who has a standby is continued there, with nothing lost; a power-off would
  * end it on both. */
-static void on_status(const struct kmr_monitor_reply *reply, void *user)
+static void on_status(const struct kmr_qmp_client_reply *reply, void *user)
 {
     struct ending *ending = user;
     struct kmr_qmp_status status;
@@ -134,18 +134,20 @@ static void on_status(const struct kmr_monitor_reply *reply, void *user)
 /* Within the time-out, of which the guest gets three quarters. */
 static void end(struct ending *ending, const char *instance, int timeout_ms)
 {
-    struct kmr_pidwatch *watch;
+    struct kmr_proc_watch *watch;
 
-    if (kmr_pidwatch_start(ending->proc, on_dead, ending, &watch) != 0) {
+    if (kmr_proc_watch_start(ending->proc, on_dead, ending, &watch) != 0) {
         return;
     }
-    ending->monitor = kmr_monitor_new(instance, ending->proc->pid, NULL, NULL);
-    kmr_monitor_send(ending->monitor, KMR_QMP("query-kemari"), ASK_MS,
-                     on_status, ending);
-    kmr_timer_in(&ending->kill, (uint64_t)timeout_ms / 4 * 3, kill_it, ending);
-    kmr_timer_in(&ending->give_up, (uint64_t)timeout_ms, give_up, NULL);
+    ending->monitor =
+        kmr_qmp_client_new(instance, ending->proc->pid, NULL, NULL);
+    kmr_qmp_client_send(ending->monitor, KMR_QMP("query-kemari"), ASK_MS,
+                        on_status, ending);
+    kmr_timer_start(&ending->kill, (uint64_t)timeout_ms / 4 * 3, kill_it,
+                    ending);
+    kmr_timer_start(&ending->give_up, (uint64_t)timeout_ms, give_up, NULL);
     kmr_loop_run();
-    kmr_monitor_free(ending->monitor);
+    kmr_qmp_client_free(ending->monitor);
 }
 
 /* Pacemaker wants nothing here any more, and a monitor is to know. */

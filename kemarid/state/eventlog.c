@@ -172,7 +172,7 @@ const struct kmr_transition *kmr_eventlog_at(const struct kmr_eventlog *log,
     return &log->ring[(log->head + i) % KMR_EVENTLOG_MAX];
 }
 
-void kmr_eventlog_stamp(uint64_t time_us, char *ret_when, size_t size)
+void kmr_eventlog_format_time(uint64_t time_us, char *ret_when, size_t size)
 {
     time_t seconds = (time_t)(time_us / 1000000u);
     char text[32] = "";

@@ -39,6 +39,6 @@ const struct kmr_transition *kmr_eventlog_at(const struct kmr_eventlog *log,
                                              unsigned i);
 
 /* RFC 3339 with microseconds, UTC; `ret_when`: 64 bytes are enough. */
-void kmr_eventlog_stamp(uint64_t time_us, char *ret_when, size_t size);
+void kmr_eventlog_format_time(uint64_t time_us, char *ret_when, size_t size);
 
 #endif

@@ -69,7 +69,7 @@ static void write_item(void *data, void *user)
     }
     item->took_ms = kmr_now_ms() - since_ms;
     g_free(item->text);
-    kmr_inbox_put(files, take_written, item);
+    kmr_loop_post(files, take_written, item);
 }
 
 int kmr_statefile_new(const char *folder, kmr_statefile_cb cb, void *user,
@@ -93,7 +93,7 @@ int kmr_statefile_new(const char *folder, kmr_statefile_cb cb, void *user,
 void kmr_statefile_free(struct kmr_statefile *files)
 {
     g_thread_pool_free(files->writer, FALSE, TRUE);
-    kmr_inbox_forget(files);
+    kmr_loop_cancel(files);
     g_hash_table_unref(files->waiting);
     g_free(files->folder);
     g_free(files);

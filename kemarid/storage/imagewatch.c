@@ -66,8 +66,8 @@ struct kmr_imagestat kmr_imagewatch_stat(const char *path)
     if (S_ISBLK(status.stx_mode)) {
         const char *name;
 
-        kmr_shareddisk_of(status.stx_rdev_major, status.stx_rdev_minor, NULL,
-                          &disk);
+        kmr_shareddisk_find_by_number(status.stx_rdev_major,
+                                      status.stx_rdev_minor, NULL, &disk);
         name = disk.id[0] ? disk.id : path;
         image.device = true;
         image.id = kmr_fnv1a(KMR_FNV1A_INIT, name, strlen(name));

@@ -149,8 +149,9 @@ static int look(const char *name, unsigned depth,
     return 0;
 }
 
-int kmr_shareddisk_of(unsigned major, unsigned minor, const char *sys,
-                      struct kmr_shareddisk *ret_disk)
+int kmr_shareddisk_find_by_number(unsigned major, unsigned minor,
+                                  const char *sys,
+                                  struct kmr_shareddisk *ret_disk)
 {
     char name[PATH_MAX];
 
@@ -170,6 +171,6 @@ int kmr_shareddisk_find(const char *path, const char *sys,
     if (!S_ISBLK(status.stx_mode)) {
         return -ENOTBLK;
     }
-    return kmr_shareddisk_of(status.stx_rdev_major, status.stx_rdev_minor, sys,
-                             ret_disk);
+    return kmr_shareddisk_find_by_number(status.stx_rdev_major,
+                                         status.stx_rdev_minor, sys, ret_disk);
 }

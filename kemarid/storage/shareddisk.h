@@ -28,7 +28,8 @@ struct kmr_shareddisk {
 int kmr_shareddisk_find(const char *path, const char *sys,
                         struct kmr_shareddisk *ret_disk);
 /* The same by its number. */
-int kmr_shareddisk_of(unsigned major, unsigned minor, const char *sys,
-                      struct kmr_shareddisk *ret_disk);
+int kmr_shareddisk_find_by_number(unsigned major, unsigned minor,
+                                  const char *sys,
+                                  struct kmr_shareddisk *ret_disk);
 
 #endif

@@ -15,7 +15,7 @@ SETTINGS = f"""
 policy = unprotected
 staging_mib = {STAGING_MIB}
 [replication]
-sync_mib_s = 100
+sync_rate_mib_s = 100
 max_in_flight = 4
 interval_ms = 5000
 [limits]

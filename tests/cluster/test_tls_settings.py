@@ -126,7 +126,7 @@ def install_certificates(vm, workdir):
     for node in base.nodes():
         install(node)
     set_replication("tls = x509", f"tls_dir = {TLS_DIR}",
-                    f"sync_mib_s = {SYNC_MIB_S}", "max_in_flight = 4",
+                    f"sync_rate_mib_s = {SYNC_MIB_S}", "max_in_flight = 4",
                     "interval_ms = 5000")
     return install
 

@@ -69,7 +69,7 @@ void kmr_vm_adopt(struct kmr_vm *of, struct kmr_event *event)
     kmr_shell_step(of, event);
 }
 
-void kmr_monitor_path(const char *instance, char *ret_path)
+void kmr_qmp_client_path(const char *instance, char *ret_path)
 {
     check(kmr_text_is_uuid(instance), "an instance without an id");
     ret_path[0] = '\0';
@@ -102,7 +102,7 @@ static bool load(const char *text)
     strcpy(vm.pair.vm, "vm0");
     strcpy(vm.pair.node, "node1");
     kmr_consensus_init(&agreed, vm.pair.node);
-    if (kmr_statetext_read(text, &agreed, "vm0")) {
+    if (kmr_stateformat_read(text, &agreed, "vm0")) {
         return false;
     }
     vm.pair.consensus = agreed;

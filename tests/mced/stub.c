@@ -32,7 +32,7 @@ static char *time_of(char *word)
 
 int main(void)
 {
-    struct kmr_ipc_door *conn;
+    struct kmr_ipc_session *conn;
     char line[8192];
     int err = kmr_ipc_open(TIMEOUT_MS, &conn);
 
@@ -50,7 +50,8 @@ int main(void)
              word && count < WORDS_MAX; word = strtok_r(NULL, "\t", &rest)) {
             words[count++] = time_of(word);
         }
-        code = kmr_ipc_ask(conn, count, words, TIMEOUT_MS, &out, &text);
+        code =
+            kmr_ipc_session_call(conn, count, words, TIMEOUT_MS, &out, &text);
         printf("%d %s\n", code, text ? text : "");
         fflush(stdout);
         free(out);

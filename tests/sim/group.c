@@ -458,7 +458,7 @@ void sim_deliver_direct(struct sim *sim, unsigned n, int index)
     got_msg(sim, n, &sim->pool[index], true);
 }
 
-/* What the thread of cluster/direct.c says: only changes, of nobody who was not
+/* What the thread of cluster/udp_channel.c says: only changes, of nobody who was not
  * heard before, and nothing while nobody is heard. */
 void sim_beats(struct sim *sim, unsigned n, unsigned who, bool heard)
 {

@@ -352,8 +352,9 @@ struct sim_faults {
     bool memory;   /* pages of a primary's memory are lost */
     bool trouble;  /* guests panic, disks have errors, QEMU doesn't go on */
     bool health;   /* nodes become yellow, red, and green again */
-    bool direct;   /* no fault: datagrams beside corosync, cluster/direct.h */
-    bool sbd;      /* a fencing is confirmed late: the node has booted again */
+    bool
+        direct; /* no fault: datagrams beside corosync, cluster/udp_channel.h */
+    bool sbd;   /* a fencing is confirmed late: the node has booted again */
 };
 
 struct sim_decided {

@@ -40,7 +40,7 @@ static inline void help_tick(void *data)
         kmr_loop_stop();
         return;
     }
-    kmr_timer_in(&u->timer, 1, help_tick, u);
+    kmr_timer_start(&u->timer, 1, help_tick, u);
 }
 
 /* True when `cond` came true within `ms`. */
@@ -48,7 +48,7 @@ static inline bool run_until(bool (*cond)(void *), void *arg, unsigned ms)
 {
     struct until u = { .cond = cond, .arg = arg, .end_ms = help_now_ms() + ms };
 
-    kmr_timer_in(&u.timer, 0, help_tick, &u);
+    kmr_timer_start(&u.timer, 0, help_tick, &u);
     kmr_loop_run();
     return u.ok;
 }

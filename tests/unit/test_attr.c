@@ -203,7 +203,7 @@ static void test_score_settles(void **state)
 
 static bool has_failed(void *attr)
 {
-    return !kmr_attr_score_is_due(attr, "vm0", 1000);
+    return !kmr_attr_score_is_pending(attr, "vm0", 1000);
 }
 
 static void test_score_is_due(void **state)
@@ -211,15 +211,15 @@ static void test_score_is_due(void **state)
     struct kmr_attr *attr = fresh("");
 
     (void)state;
-    assert_true(kmr_attr_score_is_due(attr, "vm0", 10000));
+    assert_true(kmr_attr_score_is_pending(attr, "vm0", 10000));
     assert_int_equal(kmr_attr_set_score(attr, "vm0", 10000), 0);
-    assert_true(kmr_attr_score_is_due(attr, "vm0", 10000));
+    assert_true(kmr_attr_score_is_pending(attr, "vm0", 10000));
     assert_true(run_until(idle, attr, PATIENCE_MS));
-    assert_false(kmr_attr_score_is_due(attr, "vm0", 10000));
+    assert_false(kmr_attr_score_is_pending(attr, "vm0", 10000));
     assert_int_equal(kmr_attr_set_score(attr, "vm0", 100), 0);
-    assert_true(kmr_attr_score_is_due(attr, "vm0", 100));
+    assert_true(kmr_attr_score_is_pending(attr, "vm0", 100));
     assert_true(run_until(idle, attr, PATIENCE_MS));
-    assert_false(kmr_attr_score_is_due(attr, "vm0", 100));
+    assert_false(kmr_attr_score_is_pending(attr, "vm0", 100));
     kmr_attr_free(attr);
 
     attr = fresh("exit 1");
@@ -259,7 +259,7 @@ static void test_starved(void **state)
 
 static bool score_is_written(void *attr)
 {
-    return !kmr_attr_score_is_due(attr, "vm0", 50);
+    return !kmr_attr_score_is_pending(attr, "vm0", 50);
 }
 
 /* The score gets the only child that ends, although it was set last. */

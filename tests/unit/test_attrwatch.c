@@ -96,8 +96,8 @@ static void the_first(void **state)
     told = 0;
     watch = kmr_attrwatch_start(name, restarted, NULL);
     pid = begin();
-    run_for(KMR_ATTRWATCH_MS);
-    run_for(KMR_ATTRWATCH_AGAIN_MS);
+    run_for(KMR_ATTRWATCH_POLL_MS);
+    run_for(KMR_ATTRWATCH_REPEAT_MS);
     assert_int_equal(told, 0);
     end(pid);
     pid = begin();

@@ -11,7 +11,7 @@
 #include <unistd.h>
 
 #include "common/child.h"
-#include "common/pidwatch.h"
+#include "common/proc.h"
 
 struct got {
     unsigned count;
@@ -176,7 +176,7 @@ static bool has_died(void *arg)
 
 static void test_pidwatch(void **state)
 {
-    struct kmr_pidwatch *watch;
+    struct kmr_proc_watch *watch;
     struct kmr_proc proc, other;
     pid_t pid = fork();
 
@@ -191,14 +191,14 @@ static void test_pidwatch(void **state)
     other = proc;
     other.start--;
     assert_int_equal(kmr_proc_alive(&other), 0);
-    assert_int_equal(kmr_pidwatch_start(&other, on_death, NULL, &watch),
+    assert_int_equal(kmr_proc_watch_start(&other, on_death, NULL, &watch),
                      -ESRCH);
     assert_int_equal(kmr_proc_kill(&other), -ESRCH); /* a stranger lives */
     run_for(20);
     assert_int_equal(kmr_proc_alive(&proc), 1);
-    assert_int_equal(kmr_pidwatch_start(&proc, on_death, NULL, &watch), 0);
-    kmr_pidwatch_stop(watch); /* no callback from this one */
-    assert_int_equal(kmr_pidwatch_start(&proc, on_death, NULL, &watch), 0);
+    assert_int_equal(kmr_proc_watch_start(&proc, on_death, NULL, &watch), 0);
+    kmr_proc_watch_stop(watch); /* no callback from this one */
+    assert_int_equal(kmr_proc_watch_start(&proc, on_death, NULL, &watch), 0);
     run_for(20);
     assert_int_equal(deaths, 0);
     assert_int_equal(kmr_proc_kill(&proc), 0);

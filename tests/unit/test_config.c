@@ -56,7 +56,7 @@ static void defaults(void **state)
     assert_int_equal(config.port_first, 49300);
     assert_string_equal(config.overload, "throttle");
     assert_int_equal(config.staging_mib, 128);
-    assert_int_equal(config.sync_mib_s, 100000);
+    assert_int_equal(config.sync_rate_mib_s, 100000);
 }
 
 static void beats(void **state)
@@ -74,11 +74,11 @@ static void bandwidth(void **state)
 {
     (void)state;
     assert_int_equal(read_text("[replication]\nsync_mib_s = 128\n"), 0);
-    assert_int_equal(config.sync_mib_s, 128);
+    assert_int_equal(config.sync_rate_mib_s, 128);
     assert_int_equal(read_text("[replication]\nverify_mib_s = 7\n"), 0);
-    assert_int_equal(config.verify_mib_s, 7);
+    assert_int_equal(config.verify_rate_mib_s, 7);
     refused("[replication]\nsync_mib_s = 0\n",
-            ":2: bad value for 'sync_mib_s' in [replication]");
+            ":2: bad value for 'sync_rate_mib_s' in [replication]");
     assert_int_equal(read_text("[replication]\nmax_in_flight = 8\n"), 0);
     assert_int_equal(config.max_in_flight, 8);
     refused("[replication]\nmax_in_flight = 9\n", ":2: bad value");

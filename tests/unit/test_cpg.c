@@ -18,7 +18,7 @@
 #include "common/clock.h"
 #include "cluster/cpg.h"
 #include "cluster/quorum.h"
-#include "cluster/seal.h"
+#include "cluster/hmac.h"
 #include "cluster/cmap.h"
 
 #define BIG (400u * 1024)
@@ -173,39 +173,39 @@ static void test_seal(void **state)
 {
     static const uint8_t text[] = "takeover vm0";
     char path[] = "/tmp/kemari-key-XXXXXX";
-    struct kmr_seal seal, none, other;
-    uint8_t sum[KMR_SEAL_BYTES], key[2][32];
+    struct kmr_hmac_keys seal, none, other;
+    uint8_t sum[KMR_HMAC_BYTES], key[2][32];
     int fd = mkstemp(path);
 
     (void)state;
     assert_true(fd >= 0);
-    assert_int_equal(kmr_seal_init(&none, "/nonexistent"), 0);
+    assert_int_equal(kmr_hmac_load_keys(&none, "/nonexistent"), 0);
     assert_false(none.there);
-    assert_int_equal(kmr_seal_init(&seal, path), -EIO); /* empty */
+    assert_int_equal(kmr_hmac_load_keys(&seal, path), -EIO); /* empty */
     assert_int_equal(write(fd, "0123456789abcdef", 16), 16);
-    assert_int_equal(kmr_seal_init(&seal, path), 0);
+    assert_int_equal(kmr_hmac_load_keys(&seal, path), 0);
     assert_true(seal.there);
     assert_int_equal(write(fd, "+", 1), 1);
     close(fd);
-    assert_int_equal(kmr_seal_init(&other, path), 0);
+    assert_int_equal(kmr_hmac_load_keys(&other, path), 0);
     unlink(path);
 
-    kmr_seal_make(&seal, 1, 4711, text, sizeof(text), sum);
-    assert_true(kmr_seal_fits(&seal, 1, 4711, text, sizeof(text), sum));
-    assert_false(kmr_seal_fits(&seal, 2, 4711, text, sizeof(text), sum));
-    assert_false(kmr_seal_fits(&seal, 1, 4712, text, sizeof(text), sum));
-    assert_false(kmr_seal_fits(&seal, 1, 4711, text, sizeof(text) - 1, sum));
-    assert_false(kmr_seal_fits(&other, 1, 4711, text, sizeof(text), sum));
-    assert_false(kmr_seal_fits(&none, 1, 4711, text, sizeof(text), sum));
+    kmr_hmac_sign(&seal, 1, 4711, text, sizeof(text), sum);
+    assert_true(kmr_hmac_verify(&seal, 1, 4711, text, sizeof(text), sum));
+    assert_false(kmr_hmac_verify(&seal, 2, 4711, text, sizeof(text), sum));
+    assert_false(kmr_hmac_verify(&seal, 1, 4712, text, sizeof(text), sum));
+    assert_false(kmr_hmac_verify(&seal, 1, 4711, text, sizeof(text) - 1, sum));
+    assert_false(kmr_hmac_verify(&other, 1, 4711, text, sizeof(text), sum));
+    assert_false(kmr_hmac_verify(&none, 1, 4711, text, sizeof(text), sum));
 
-    assert_true(kmr_seal_stream_key(&seal, "one standby", key[0]));
-    assert_true(kmr_seal_stream_key(&seal, "one standby", key[1]));
+    assert_true(kmr_hmac_stream_key(&seal, "one standby", key[0]));
+    assert_true(kmr_hmac_stream_key(&seal, "one standby", key[1]));
     assert_memory_equal(key[0], key[1], sizeof(key[0]));
-    assert_true(kmr_seal_stream_key(&seal, "another", key[1]));
+    assert_true(kmr_hmac_stream_key(&seal, "another", key[1]));
     assert_memory_not_equal(key[0], key[1], sizeof(key[0]));
-    assert_true(kmr_seal_stream_key(&other, "one standby", key[1]));
+    assert_true(kmr_hmac_stream_key(&other, "one standby", key[1]));
     assert_memory_not_equal(key[0], key[1], sizeof(key[0]));
-    assert_false(kmr_seal_stream_key(&none, "one standby", key[1]));
+    assert_false(kmr_hmac_stream_key(&none, "one standby", key[1]));
 }
 
 static void test_node_name(void **state)
@@ -258,29 +258,29 @@ static void test_unsealed(void **state)
     assert_int_equal(status, 0);
 }
 
-static bool accepts(const struct kmr_seal *seal)
+static bool accepts(const struct kmr_hmac_keys *seal)
 {
-    uint8_t data = 0, sum[KMR_SEAL_BYTES];
+    uint8_t data = 0, sum[KMR_HMAC_BYTES];
 
-    kmr_seal_make(seal, 1, 0, &data, 1, sum);
-    return kmr_seal_fits(kmr_cpg_seal(cpg), 1, 0, &data, 1, sum);
+    kmr_hmac_sign(seal, 1, 0, &data, 1, sum);
+    return kmr_hmac_verify(kmr_cpg_keys(cpg), 1, 0, &data, 1, sum);
 }
 
 static bool signs_with(void *arg)
 {
-    const struct kmr_seal *seal = arg;
+    const struct kmr_hmac_keys *seal = arg;
 
-    return memcmp(kmr_cpg_seal(cpg)->key, seal->key, sizeof(seal->key)) == 0;
+    return memcmp(kmr_cpg_keys(cpg)->key, seal->key, sizeof(seal->key)) == 0;
 }
 
 static void test_replaced_key_expires(void **state)
 {
-    struct kmr_seal old = *kmr_cpg_seal(cpg), new;
+    struct kmr_hmac_keys old = *kmr_cpg_keys(cpg), new;
     unsigned before = received;
 
     (void)state;
     assert_int_equal(system("echo new >/etc/corosync/authkey"), 0);
-    assert_int_equal(kmr_seal_init(&new, "/etc/corosync/authkey"), 0);
+    assert_int_equal(kmr_hmac_load_keys(&new, "/etc/corosync/authkey"), 0);
     assert_false(accepts(&new));
     kmr_cpg_check_key(cpg, kmr_now_ms());
     assert_true(accepts(&new) && signs_with(&old));

@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "core/heartbeat.h"
-#include "cluster/direct.h"
+#include "cluster/udp_channel.h"
 
 /* This node is 1; nodes 2 and 3 are a socket of the test. */
 
@@ -44,7 +44,7 @@ static void on_beats(uint32_t nodeid, enum kmr_reachability beats, void *user)
     it->said++;
 }
 
-static const struct kmr_direct_ops ops = { on_message, on_beats };
+static const struct kmr_udp_channel_ops ops = { on_message, on_beats };
 
 /* The kernel would choose none of these as a source address. */
 static unsigned loopback(uint32_t nodeid, char (*ret)[64], unsigned most)
@@ -54,7 +54,7 @@ static unsigned loopback(uint32_t nodeid, char (*ret)[64], unsigned most)
     return 1;
 }
 
-static void get_seal(struct kmr_seal *seal, const char *key)
+static void get_seal(struct kmr_hmac_keys *seal, const char *key)
 {
     char path[] = "/tmp/kemari-direct-XXXXXX";
     int fd = mkstemp(path);
@@ -62,20 +62,20 @@ static void get_seal(struct kmr_seal *seal, const char *key)
     assert_true(fd >= 0);
     assert_int_equal(write(fd, key, strlen(key)), strlen(key));
     close(fd);
-    assert_int_equal(kmr_seal_init(seal, path), 0);
+    assert_int_equal(kmr_hmac_load_keys(seal, path), 0);
     unlink(path);
 }
 
 static uint32_t network = 0x7f000100; /* Heartbeats are sent from here. */
 
 /* A beat, as direct.c says it looks. */
-static void beat(unsigned port, const struct kmr_seal *seal, uint8_t node,
+static void beat(unsigned port, const struct kmr_hmac_keys *seal, uint8_t node,
                  uint8_t count)
 {
     struct sockaddr_in to = { .sin_family = AF_INET,
                               .sin_port = htons((uint16_t)port),
                               .sin_addr = { htonl(INADDR_LOOPBACK) } };
-    uint8_t buf[4 + 20 + KMR_SEAL_BYTES] = {
+    uint8_t buf[4 + 20 + KMR_HMAC_BYTES] = {
         0, 0, 0, node, 'K', 'M', 'R', 'B'
     };
     struct sockaddr_in from = { .sin_family = AF_INET,
@@ -85,7 +85,7 @@ static void beat(unsigned port, const struct kmr_seal *seal, uint8_t node,
     assert_int_equal(bind(fd, (const struct sockaddr *)&from, sizeof(from)), 0);
     buf[15] = 1; /* its boot */
     buf[23] = count;
-    kmr_seal_make(seal, node, 0, buf + 4, 20, buf + 24);
+    kmr_hmac_sign(seal, node, 0, buf + 4, 20, buf + 24);
     assert_int_equal(sendto(fd, buf, sizeof(buf), 0,
                             (const struct sockaddr *)&to, sizeof(to)),
                      sizeof(buf));
@@ -93,11 +93,11 @@ static void beat(unsigned port, const struct kmr_seal *seal, uint8_t node,
 }
 
 /* A free port */
-static unsigned start(struct heard *it, struct kmr_direct **ret_direct)
+static unsigned start(struct heard *it, struct kmr_udp_channel **ret_direct)
 {
     for (unsigned port = 40000; port < 40100; port++) {
-        if (kmr_direct_start(port, 9, BEAT_MS, SILENT_MS, &ops, it,
-                             ret_direct) == 0) {
+        if (kmr_udp_channel_start(port, 9, BEAT_MS, SILENT_MS, &ops, it,
+                                  ret_direct) == 0) {
             return port;
         }
     }
@@ -119,25 +119,25 @@ static void test_own_messages_come_back(void **state)
 {
     const uint32_t nodes[] = { 1, 2 };
     struct heard it = { 0 };
-    struct kmr_direct *direct;
-    struct kmr_seal seal;
+    struct kmr_udp_channel *direct;
+    struct kmr_hmac_keys seal;
 
     (void)state;
     get_seal(&seal, "a key");
     start(&it, &direct);
-    kmr_direct_members(direct, &seal, 1, nodes, 2, loopback);
+    kmr_udp_channel_set_members(direct, &seal, 1, nodes, 2, loopback);
     run_for(50); /* its thread has a look at the members now and then */
-    kmr_direct_send(direct, (const uint8_t *)"a vote", 6);
+    kmr_udp_channel_send(direct, (const uint8_t *)"a vote", 6);
     assert_true(run_until(has_message, &it, LIMIT_MS));
     assert_int_equal(it.nodeid, 1);
     assert_string_equal(it.text, "a vote");
-    kmr_direct_stop(direct);
+    kmr_udp_channel_stop(direct);
 }
 
 /* Beats of node 3, and of node 2 if `both`, for so long or until there is news.
  */
-static void live(struct heard *it, unsigned port, const struct kmr_seal *seal,
-                 bool both, unsigned ms)
+static void live(struct heard *it, unsigned port,
+                 const struct kmr_hmac_keys *seal, bool both, unsigned ms)
 {
     static uint8_t count = 10;
     uint64_t end_ms = help_now_ms() + ms;
@@ -157,15 +157,15 @@ static void test_who_is_silent_is_missed(void **state)
 {
     const uint32_t nodes[] = { 1, 2, 3 };
     struct heard it = { 0 };
-    struct kmr_direct *direct;
-    struct kmr_seal seal, other;
+    struct kmr_udp_channel *direct;
+    struct kmr_hmac_keys seal, other;
     unsigned port;
 
     (void)state;
     get_seal(&seal, "a key");
     get_seal(&other, "another key");
     port = start(&it, &direct);
-    kmr_direct_members(direct, &seal, 1, nodes, 3, loopback);
+    kmr_udp_channel_set_members(direct, &seal, 1, nodes, 3, loopback);
     network += 0x100; /* A host that is no member has the right key. */
     beat(port, &seal, 3, 1);
     network -= 0x100;
@@ -192,7 +192,7 @@ static void test_who_is_silent_is_missed(void **state)
     assert_int_equal(it.beats[2], KMR_REACH_LOST);
     live(&it, port, &seal, true, LIMIT_MS);
     assert_int_equal(it.beats[2], KMR_REACH_DIRECT);
-    kmr_direct_stop(direct);
+    kmr_udp_channel_stop(direct);
 }
 
 /* Our last heartbeat is of time 0. A third node gets them until `death_ms`. */

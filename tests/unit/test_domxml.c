@@ -307,7 +307,7 @@ static void compare(const char *xml, const char *wanted)
 {
     struct kmr_domxml *dom = parse(xml);
     char why[512] = "";
-    int err = kmr_domxml_same_disks(dom, find_second, why, sizeof(why));
+    int err = kmr_domxml_compare_disks(dom, find_second, why, sizeof(why));
 
     assert_int_equal(err, wanted ? -ESTALE : 0);
     if (wanted && !strstr(why, wanted)) {
@@ -327,7 +327,8 @@ static void test_disks(void **state)
     char *named, *again;
 
     (void)state;
-    assert_int_equal(kmr_domxml_name_disks(xml, find_first, false, &named), 0);
+    assert_int_equal(kmr_domxml_annotate_disks(xml, find_first, false, &named),
+                     0);
     find_first("/dev/sdc", NULL, &elsewhere);
     compare(named, NULL);
     elsewhere.sectors++;
@@ -338,7 +339,8 @@ static void test_disks(void **state)
     compare(named, "disk vdb: there is no block device /dev/sdc here");
     compare(xml, NULL); /* nobody has named them */
     /* a standby that is now the primary names its own */
-    assert_int_equal(kmr_domxml_name_disks(named, find_first, false, &again),
+    assert_int_equal(kmr_domxml_annotate_disks(named, find_first, false,
+                                               &again),
                      0);
     assert_string_equal(named, again);
     free(named);
@@ -357,7 +359,8 @@ static void take_nvram(const char *own, const char *wanted)
     char why[512];
     int len;
 
-    assert_int_equal(kmr_domxml_own_disks(dom, ours, why, sizeof(why)), 0);
+    assert_int_equal(kmr_domxml_use_local_disks(dom, ours, why, sizeof(why)),
+                     0);
     xmlDocDumpMemory(kmr_domxml_doc(dom), &text, &len);
     if (!strstr((char *)text, wanted) || strstr((char *)text, "/theirs")) {
         fail_msg("%s", text);

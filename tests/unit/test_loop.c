@@ -23,7 +23,7 @@ static char a[] = "a", b[] = "b", c[] = "c";
 
 static void hear(void *word)
 {
-    assert_false(kmr_loop_is_at_edge());
+    assert_false(kmr_loop_in_source_callback());
     g_strlcat(heard, word, sizeof(heard));
 }
 
@@ -48,10 +48,10 @@ static int forget_words(void **state)
 static void in_order(void **state)
 {
     (void)state;
-    kmr_inbox_put(&sender, take, g_strdup(a));
-    kmr_timer_in(&sender.timer, 0, hear, c);
-    kmr_timer_in(&sender.timer, 0, hear, b); /* drops its own letter only */
-    kmr_inbox_put(NULL, take, g_strdup(c));
+    kmr_loop_post(&sender, take, g_strdup(a));
+    kmr_timer_start(&sender.timer, 0, hear, c);
+    kmr_timer_start(&sender.timer, 0, hear, b); /* drops its own letter only */
+    kmr_loop_post(NULL, take, g_strdup(c));
     assert_string_equal(heard, "");
     assert_true(run_until(has_heard, c, PATIENCE_MS));
     assert_string_equal(heard, "abc");
@@ -61,18 +61,18 @@ static void close_sender(void *owner, void *word)
 {
     take(owner, word);
     kmr_timer_stop(&sender.timer);
-    kmr_inbox_forget(&sender);
+    kmr_loop_cancel(&sender);
 }
 
 static void at_edge(void *unused)
 {
     (void)unused;
-    assert_true(kmr_loop_is_at_edge());
+    assert_true(kmr_loop_in_source_callback());
     kmr_watch_stop(&sender.watch);
-    kmr_inbox_put(&sender, close_sender, g_strdup(a));
-    kmr_inbox_put(&sender, take, g_strdup(b));
-    kmr_timer_in(&sender.timer, 0, hear, b);
-    kmr_inbox_put(NULL, take, g_strdup(c));
+    kmr_loop_post(&sender, close_sender, g_strdup(a));
+    kmr_loop_post(&sender, take, g_strdup(b));
+    kmr_timer_start(&sender.timer, 0, hear, b);
+    kmr_loop_post(NULL, take, g_strdup(c));
 }
 
 static void a_letter_closes_its_sender(void **state)
@@ -101,8 +101,8 @@ static void stop(void *owner, void *word)
 static void nothing_after_a_stop(void **state)
 {
     (void)state;
-    kmr_inbox_put(NULL, stop, g_strdup(a));
-    kmr_inbox_put(NULL, stop, g_strdup(b));
+    kmr_loop_post(NULL, stop, g_strdup(a));
+    kmr_loop_post(NULL, stop, g_strdup(b));
     kmr_loop_run();
     assert_string_equal(heard, "a");
     kmr_loop_run();
@@ -111,7 +111,7 @@ static void nothing_after_a_stop(void **state)
 
 static void again(void *unused)
 {
-    kmr_timer_in(&sender.timer, 0, again, unused);
+    kmr_timer_start(&sender.timer, 0, again, unused);
 }
 
 static void on_signal(int number, void *word)
@@ -138,7 +138,7 @@ static void count(void *counter, void *number)
 static void *send_many(void *counter)
 {
     for (int i = 0; i < MANY; i++) {
-        kmr_inbox_put(counter, count, g_memdup2(&i, sizeof(i)));
+        kmr_loop_post(counter, count, g_memdup2(&i, sizeof(i)));
     }
     return NULL;
 }

@@ -12,7 +12,7 @@
 
 static struct sim sim;
 
-/* What cluster/direct.c hears of a node, for the owner on the first one. */
+/* What cluster/udp_channel.c hears of a node, for the owner on the first one. */
 static void beats(unsigned node, enum kmr_reachability heard)
 {
     struct kmr_event event = { .type = KMR_EVENT_PEER,

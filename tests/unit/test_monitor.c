@@ -11,7 +11,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#include "hypervisor/monitor.h"
+#include "hypervisor/qmp_client.h"
 
 static char error[64];
 
@@ -22,12 +22,12 @@ static int connect_to(const char *instance, pid_t pid,
     struct sockaddr_un address = { .sun_family = AF_UNIX };
     int listener = socket(AF_UNIX, SOCK_STREAM, 0), fd;
 
-    kmr_monitor_path(instance, address.sun_path);
+    kmr_qmp_client_path(instance, address.sun_path);
     assert_int_equal(bind(listener, (struct sockaddr *)&address,
                           sizeof(address)),
                      0);
     assert_int_equal(listen(listener, 1), 0);
-    *ret_monitor = kmr_monitor_new(instance, pid, NULL, NULL);
+    *ret_monitor = kmr_qmp_client_new(instance, pid, NULL, NULL);
     fd = accept(listener, NULL, NULL);
     close(listener);
     return fd;
@@ -41,11 +41,11 @@ static void another_process_is_disconnected(void **state)
 
     (void)state;
     assert_int_equal(recv(fd, &byte, 1, MSG_DONTWAIT), 0);
-    kmr_monitor_free(monitor);
+    kmr_qmp_client_free(monitor);
     close(fd);
 }
 
-static void on_reply(const struct kmr_monitor_reply *reply, void *user)
+static void on_reply(const struct kmr_qmp_client_reply *reply, void *user)
 {
     (void)user;
     snprintf(error, sizeof(error), "%s", reply->error);
@@ -63,12 +63,12 @@ static void control_characters_become_blanks(void **state)
     int fd = connect_to("b", getpid(), &monitor);
 
     (void)state;
-    kmr_monitor_send(monitor, "{\"execute\": \"x\"}", 10000, on_reply, NULL);
+    kmr_qmp_client_send(monitor, "{\"execute\": \"x\"}", 10000, on_reply, NULL);
     dprintf(fd, "{\"QMP\": {}}\n{\"id\": 1, \"error\": "
                 "{\"desc\": \"a\\nb\\u001B[2J\\\\n\"}}\n");
     assert_true(run_until(has_reply, NULL, 10000));
     assert_string_equal(error, "error: a  b [2J\\n");
-    kmr_monitor_free(monitor);
+    kmr_qmp_client_free(monitor);
     close(fd);
 }
 
@@ -85,7 +85,7 @@ int main(void)
         puts("not root, or no namespaces");
         return 77;
     }
-    if (mkdir("/run/kemari", 0755) < 0 || kmr_monitor_make_dir() < 0) {
+    if (mkdir("/run/kemari", 0755) < 0 || kmr_qmp_client_make_dir() < 0) {
         return 1;
     }
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -171,17 +171,18 @@ static void test_run(void **state)
     char text[16];
 
     (void)state;
-    assert_int_equal(kmr_qmp_parse_run("{\"return\": {\"running\": false, "
-                                       "\"status\": \"io-error\"}}",
-                                       text, sizeof(text)),
-                     0);
+    assert_int_equal(
+        kmr_qmp_parse_run_state("{\"return\": {\"running\": false, "
+                                "\"status\": \"io-error\"}}",
+                                text, sizeof(text)),
+        0);
     assert_string_equal(text, "io-error");
-    assert_int_equal(kmr_qmp_parse_run("{\"return\": {\"status\": 1}}", text,
-                                       sizeof(text)),
+    assert_int_equal(kmr_qmp_parse_run_state("{\"return\": {\"status\": 1}}",
+                                             text, sizeof(text)),
                      -EBADMSG);
-    assert_int_equal(kmr_qmp_parse_run("{\"return\": {\"status\": "
-                                       "\"guest-panicked-and-more\"}}",
-                                       text, sizeof(text)),
+    assert_int_equal(kmr_qmp_parse_run_state("{\"return\": {\"status\": "
+                                             "\"guest-panicked-and-more\"}}",
+                                             text, sizeof(text)),
                      -EBADMSG);
 }
 
@@ -191,11 +192,11 @@ static void test_qemu_events(void **state)
     bool flag;
 
     (void)state;
-    assert_true(kmr_qmp_is_by_guest(
+    assert_true(kmr_qmp_is_guest_shutdown(
         "{\"guest\": true, \"reason\": \"guest-shutdown\"}"));
-    assert_false(
-        kmr_qmp_is_by_guest("{\"guest\": false, \"reason\": \"host-signal\"}"));
-    assert_false(kmr_qmp_is_by_guest("junk"));
+    assert_false(kmr_qmp_is_guest_shutdown(
+        "{\"guest\": false, \"reason\": \"host-signal\"}"));
+    assert_false(kmr_qmp_is_guest_shutdown("junk"));
     assert_int_equal(
         kmr_qmp_parse_io_error(
             "{\"qom-path\":"
@@ -255,33 +256,33 @@ static void test_commands(void **state)
     kmr_qmp_prepare(UUID_A, UUID_B, 7, &settings, text, sizeof(text));
     assert_non_null(strstr(text, "\"max-in-flight\":4"));
     assert_non_null(strstr(text, "\"interval-ms\":5000"));
-    assert_int_equal(kmr_qmp_order(KMR_COMMAND_CONFIRM, UUID_A, 8, text,
-                                   sizeof(text)),
+    assert_int_equal(kmr_qmp_engine_command(KMR_COMMAND_CONFIRM, UUID_A, 8,
+                                            text, sizeof(text)),
                      0);
     assert_string_equal(
         text, "{\"execute\":\"x-kemari-confirm\",\"arguments\":{\"instance\":"
               "\"" UUID_A "\",\"generation\":8}}");
-    assert_int_equal(kmr_qmp_order(KMR_COMMAND_TAKEOVER, UUID_A, 8, text,
-                                   sizeof(text)),
+    assert_int_equal(kmr_qmp_engine_command(KMR_COMMAND_TAKEOVER, UUID_A, 8,
+                                            text, sizeof(text)),
                      0);
     assert_string_equal(
         text, "{\"execute\":\"x-kemari-takeover\",\"arguments\":{\"instance\":"
               "\"" UUID_A "\",\"generation\":8}}");
-    assert_int_equal(kmr_qmp_order(KMR_COMMAND_RELEASE, UUID_A, 9, text,
-                                   sizeof(text)),
+    assert_int_equal(kmr_qmp_engine_command(KMR_COMMAND_RELEASE, UUID_A, 9,
+                                            text, sizeof(text)),
                      0);
     assert_non_null(strstr(text, "x-kemari-release"));
-    assert_int_equal(kmr_qmp_order(KMR_COMMAND_HANDOVER, UUID_A, 9, text,
-                                   sizeof(text)),
+    assert_int_equal(kmr_qmp_engine_command(KMR_COMMAND_HANDOVER, UUID_A, 9,
+                                            text, sizeof(text)),
                      0);
     assert_non_null(strstr(text, "x-kemari-handover"));
-    assert_int_equal(kmr_qmp_order(KMR_COMMAND_REPORT_IO, UUID_A, 9, text,
-                                   sizeof(text)),
+    assert_int_equal(kmr_qmp_engine_command(KMR_COMMAND_REPORT_IO, UUID_A, 9,
+                                            text, sizeof(text)),
                      0);
     assert_non_null(strstr(text, "x-kemari-retry"));
     assert_non_null(strstr(text, "\"report\":true"));
-    assert_int_equal(kmr_qmp_order(KMR_COMMAND_RESTART, UUID_A, 9, text,
-                                   sizeof(text)),
+    assert_int_equal(kmr_qmp_engine_command(KMR_COMMAND_RESTART, UUID_A, 9,
+                                            text, sizeof(text)),
                      0);
     assert_non_null(strstr(text, "x-kemari-restart"));
     assert_non_null(strstr(text, UUID_A));
@@ -299,18 +300,18 @@ static void test_commands(void **state)
     assert_int_equal(kmr_qmp_migrate("a\"b\\", false, text, sizeof(text)), 0);
     assert_string_equal(text, "{\"execute\":\"migrate\",\"arguments\":"
                               "{\"uri\":\"a\\\"b\\\\\"}}");
-    assert_int_equal(kmr_qmp_remove_keys(true, text, sizeof(text)), 0);
+    assert_int_equal(kmr_qmp_remove_tls_creds(true, text, sizeof(text)), 0);
     assert_string_equal(text, "{\"execute\":\"object-del\",\"arguments\":"
                               "{\"id\":\"kemari-standby-keys\"}}");
-    assert_int_equal(kmr_qmp_add_keys("x509", "/etc/k", true, text,
-                                      sizeof(text)),
+    assert_int_equal(kmr_qmp_add_tls_creds("x509", "/etc/k", true, text,
+                                           sizeof(text)),
                      0);
     assert_string_equal(text, "{\"execute\":\"object-add\",\"arguments\":"
                               "{\"id\":\"kemari-standby-keys\",\"endpoint\":"
                               "\"server\",\"dir\":\"/etc/k\",\"qom-type\":"
                               "\"tls-creds-x509\"}}");
-    assert_int_equal(kmr_qmp_add_keys("psk", "/etc/k", false, text,
-                                      sizeof(text)),
+    assert_int_equal(kmr_qmp_add_tls_creds("psk", "/etc/k", false, text,
+                                           sizeof(text)),
                      0);
     assert_string_equal(text, "{\"execute\":\"object-add\",\"arguments\":"
                               "{\"id\":\"kemari-primary-keys\",\"endpoint\":"

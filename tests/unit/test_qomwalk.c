@@ -63,7 +63,7 @@ static const char *walk_tree(const struct object *tree, const char *types)
     last_err = 0;
     while (!last_err && kmr_qomwalk_next(walk, command, sizeof(command))) {
         asked++;
-        last_err = kmr_qomwalk_take(walk, answer(tree, command, types));
+        last_err = kmr_qomwalk_handle_reply(walk, answer(tree, command, types));
     }
     assert_false(kmr_qomwalk_next(walk, command, sizeof(command)));
     snprintf(text, sizeof(text), "%s", kmr_qomwalk_refused(walk));
@@ -164,7 +164,7 @@ static void bad_replies(void **state)
         struct kmr_qomwalk *walk = kmr_qomwalk_new();
 
         assert_true(kmr_qomwalk_next(walk, command, sizeof(command)));
-        assert_int_equal(kmr_qomwalk_take(walk, bad[i]), -EBADMSG);
+        assert_int_equal(kmr_qomwalk_handle_reply(walk, bad[i]), -EBADMSG);
         assert_false(kmr_qomwalk_next(walk, command, sizeof(command)));
         kmr_qomwalk_free(walk);
     }
@@ -181,7 +181,8 @@ static void limits(void **state)
     (void)state;
     while (!err) {
         assert_true(kmr_qomwalk_next(walk, command, sizeof(command)));
-        err = kmr_qomwalk_take(walk, "{\"return\":[" CHILD("a", "VGA") END);
+        err = kmr_qomwalk_handle_reply(walk,
+                                       "{\"return\":[" CHILD("a", "VGA") END);
     }
     assert_int_equal(err, -E2BIG); /* the path */
     kmr_qomwalk_free(walk);
@@ -193,7 +194,7 @@ static void limits(void **state)
         }
         snprintf(reply, sizeof(reply), "{\"return\":[" CHILD("a%u", "t%u") END,
                  n, n);
-        err = kmr_qomwalk_take(walk, reply);
+        err = kmr_qomwalk_handle_reply(walk, reply);
     }
     assert_int_equal(err, -E2BIG); /* types that nobody knows */
     assert_int_equal(n, KMR_QOMWALK_UNKNOWN_MAX + 1);
@@ -201,13 +202,15 @@ static void limits(void **state)
 
     walk = kmr_qomwalk_new();
     assert_true(kmr_qomwalk_next(walk, command, sizeof(command)));
-    assert_int_equal(kmr_qomwalk_take(walk, "{\"return\":[" CHILD("a\\\"b",
-                                                                  "VGA") END),
+    assert_int_equal(kmr_qomwalk_handle_reply(walk,
+                                              "{\"return\":[" CHILD("a\\\"b",
+                                                                    "VGA") END),
                      0);
     assert_true(kmr_qomwalk_next(walk, command, sizeof(command)));
     assert_non_null(strstr(command, "/machine/a\\\"b\""));
-    assert_int_equal(kmr_qomwalk_take(walk,
-                                      "{\"return\":[" CHILD("c", "VGA") END),
+    assert_int_equal(kmr_qomwalk_handle_reply(walk,
+                                              "{\"return\":[" CHILD("c", "VGA")
+                                                  END),
                      0);
     assert_false(kmr_qomwalk_next(walk, command, 20)); /* no room to ask */
     assert_true(kmr_qomwalk_refused(walk)[0] != '\0');

@@ -95,7 +95,8 @@ static void disk(const char *number, enum kmr_shared shared, const char *what,
     unsigned major, minor;
 
     assert_int_equal(sscanf(number, "%u:%u", &major, &minor), 2);
-    assert_int_equal(kmr_shareddisk_of(major, minor, top, &found), 0);
+    assert_int_equal(kmr_shareddisk_find_by_number(major, minor, top, &found),
+                     0);
     if (found.shared != shared || strcmp(found.what, what) != 0 ||
         strcmp(found.id, id) != 0) {
         fail_msg("%s: %d '%s' '%s'", number, (int)found.shared, found.what,
@@ -142,7 +143,7 @@ static void disks(void **state)
     disk("252:0", KMR_SHARED_YES, "iSCSI", "LVM-vg0db1");
     disk("252:1", KMR_SHARED_NO, "SATA", "LVM-vg1"); /* one part is enough */
     disk("252:2", KMR_SHARED_UNKNOWN, "", "");
-    assert_int_equal(kmr_shareddisk_of(9, 9, top, &found), -ENOENT);
+    assert_int_equal(kmr_shareddisk_find_by_number(9, 9, top, &found), -ENOENT);
     assert_int_equal(kmr_shareddisk_find("/dev/null", top, &found), -ENOTBLK);
     assert_int_equal(kmr_shareddisk_find("/dev/nothing", top, &found), -ENOENT);
 }

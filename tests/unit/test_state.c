@@ -127,7 +127,7 @@ static struct kmr_consensus stored(void)
 
     kmr_consensus_init(&agreed, "node1");
     assert_int_equal(kmr_statefile_read(directory, "vm0.state", &text), 0);
-    assert_null(kmr_statetext_read(text, &agreed, "vm0"));
+    assert_null(kmr_stateformat_read(text, &agreed, "vm0"));
     return agreed;
 }
 

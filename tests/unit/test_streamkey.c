@@ -56,7 +56,7 @@ static void written(void **state)
              "<libDir path='%s'/></domstatus>",
              top);
     write_record(record);
-    assert_int_equal(kmr_streamkey_put(top, "vm0", key, dir, sizeof(dir)), 0);
+    assert_int_equal(kmr_streamkey_write(top, "vm0", key, dir, sizeof(dir)), 0);
     assert_string_equal(dir, top);
     snprintf(path, sizeof(path), "%s/keys.psk", top);
     assert_key(path);
@@ -68,7 +68,7 @@ static void written(void **state)
     fclose(file);
     assert_int_equal(unlink(path), 0);
     assert_int_equal(symlink(victim, path), 0);
-    assert_int_equal(kmr_streamkey_put(top, "vm0", key, dir, sizeof(dir)), 0);
+    assert_int_equal(kmr_streamkey_write(top, "vm0", key, dir, sizeof(dir)), 0);
     assert_key(path);
     file = fopen(victim, "r");
     assert_non_null(file);
@@ -92,11 +92,11 @@ static void refused(void **state)
     char dir[128];
 
     (void)state;
-    assert_int_equal(kmr_streamkey_put(top, "vm1", key, dir, sizeof(dir)),
+    assert_int_equal(kmr_streamkey_write(top, "vm1", key, dir, sizeof(dir)),
                      -ENOENT);
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         write_record(cases[i].record);
-        assert_int_equal(kmr_streamkey_put(top, "vm0", key, dir, sizeof(dir)),
+        assert_int_equal(kmr_streamkey_write(top, "vm0", key, dir, sizeof(dir)),
                          cases[i].err);
     }
 }

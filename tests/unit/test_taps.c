@@ -32,7 +32,7 @@
 #define FRAME_LEN 60
 
 static char old_tap[] = "old0", new_tap[] = "new0";
-static uint8_t blob[KMR_TAPS_BLOB];
+static uint8_t blob[KMR_TAPS_BATCH_MAX];
 static size_t blob_len;
 static unsigned blobs;
 
@@ -199,40 +199,40 @@ static void test_passed_on(void **state)
     transmit("old0", OTHER, CLIENT, 'c');
     /* It outlives its QEMU, and what comes later is passed on, too. */
     end(old_pid);
-    kmr_taps_pass_on(old, passed, NULL);
+    kmr_taps_start_forwarding(old, passed, NULL);
     assert_true(run_until(is_passed, &wanted, 5000));
     assert_int_equal(mark_of(), 'a');
     transmit("old0", GUEST, CLIENT, 'd');
     wanted++;
     assert_true(run_until(is_passed, &wanted, 5000));
     assert_int_equal(mark_of(), 'd');
-    kmr_taps_keep(old);
+    kmr_taps_stop_forwarding(old);
     transmit("old0", GUEST, CLIENT, 'e');
     run_for(20);
     assert_int_equal(blobs, wanted);
 
     /* A card that the guest has not, and whatever is malformed. */
     blob[0] ^= 1;
-    assert_int_equal(kmr_taps_put(taps, blob, blob_len), 0);
+    assert_int_equal(kmr_taps_inject(taps, blob, blob_len), 0);
     blob[0] ^= 1;
     for (size_t len = 0; len < blob_len; len++) {
-        assert_int_equal(kmr_taps_put(taps, blob, len), 0);
+        assert_int_equal(kmr_taps_inject(taps, blob, len), 0);
     }
     blob[6]--; /* the length */
-    assert_int_equal(kmr_taps_put(taps, blob, blob_len), 1);
+    assert_int_equal(kmr_taps_inject(taps, blob, blob_len), 1);
     blob[6]++;
-    assert_int_equal(kmr_taps_put(taps, blob, blob_len), 1);
+    assert_int_equal(kmr_taps_inject(taps, blob, blob_len), 1);
     blob[5] = blob[6] = 0;
-    assert_int_equal(kmr_taps_put(taps, blob, blob_len), 0);
+    assert_int_equal(kmr_taps_inject(taps, blob, blob_len), 0);
     /* Seen by the new one's QEMU: the shorter frame, and the whole one. */
     blob_len = 0;
-    kmr_taps_pass_on(taps, passed, NULL);
+    kmr_taps_start_forwarding(taps, passed, NULL);
     wanted++;
     assert_true(run_until(is_passed, &wanted, 5000));
     assert_int_equal(blob_len, 2 * (7 + 10 + FRAME_LEN) - 1);
     assert_int_equal(blob[7 + 10 + 14], 'd');
 
-    assert_true(kmr_taps_are_named(old));
+    assert_true(kmr_taps_have_fixed_name(old));
     kmr_taps_close(old);
     assert_true(run_until(is_gone, old_tap, 5000));
     kmr_taps_close(taps);
@@ -251,22 +251,22 @@ static void test_limit(void **state)
     (void)state;
     blobs = 0;
     negotiate(talk);
-    kmr_taps_pass_on(taps, passed, NULL);
+    kmr_taps_start_forwarding(taps, passed, NULL);
     for (unsigned i = 0; i < 2 * KMR_TAPS_BYTES_MAX / FRAME_LEN; i += 100) {
         for (unsigned j = 0; j < 100; j++) {
             transmit("old0", GUEST, CLIENT, 'a');
         }
         run_for(2);
     }
-    assert_in_range(blobs, KMR_TAPS_BYTES_MAX / KMR_TAPS_BLOB,
+    assert_in_range(blobs, KMR_TAPS_BYTES_MAX / KMR_TAPS_BATCH_MAX,
                     KMR_TAPS_BYTES_MAX / FRAME_LEN);
     /* What lies there now is nobody's: the loop goes round as ever. */
     transmit("old0", GUEST, CLIENT, 'a');
     assert_true(run_until(is_round, &rounds, 2000));
     /* Kept and begun again: the limit is that of one time. */
-    kmr_taps_keep(taps);
+    kmr_taps_stop_forwarding(taps);
     blobs = 0;
-    kmr_taps_pass_on(taps, passed, NULL);
+    kmr_taps_start_forwarding(taps, passed, NULL);
     run_for(20);
     assert_true(blobs > 0);
     kmr_taps_close(taps);
@@ -288,7 +288,7 @@ static void test_expect(void **state)
           "ip link set new0 master br0");
     transmit("v1", EVERYBODY, GUEST, 'a');
     transmit("v1", GUEST, CLIENT, 'b');
-    kmr_taps_expect(taps);
+    kmr_taps_prepare_takeover(taps);
     assert_int_equal(receive(fd), 0);
     for (unsigned i = 0; mark == 0 && i < 5000; i++) {
         transmit("v1", GUEST, CLIENT, 'c');
@@ -302,7 +302,7 @@ static void test_expect(void **state)
 
 static bool is_on_bridge(void *taps)
 {
-    kmr_taps_stay(taps);
+    kmr_taps_reattach(taps);
     return access("/sys/class/net/new0/master/bridge", F_OK) == 0;
 }
 
@@ -321,7 +321,7 @@ static void test_new_bridge(void **state)
     struct kmr_taps *taps = share(getpid());
 
     (void)state;
-    kmr_taps_stay(taps); /* on none */
+    kmr_taps_reattach(taps); /* on none */
     shell("ip link add br1 type bridge && ip link set new0 master br1");
     assert_true(is_on_bridge(taps));
     shell("ip link del br1");
@@ -349,8 +349,8 @@ static void test_none(void **state)
     (void)state;
     assert_int_equal(kmr_proc_read(getpid(), &proc), 0);
     assert_int_equal(kmr_taps_open(&proc, &taps), 0);
-    kmr_taps_expect(taps);
-    kmr_taps_pass_on(taps, passed, NULL);
+    kmr_taps_prepare_takeover(taps);
+    kmr_taps_start_forwarding(taps, passed, NULL);
     kmr_taps_close(taps);
     proc.start++;
     assert_int_equal(kmr_taps_open(&proc, &taps), -ESRCH);

@@ -23,7 +23,7 @@
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
-#include "hypervisor/uses.h"
+#include "hypervisor/hw_usage.h"
 
 static char sys[] = "/tmp/kemari-test-uses.XXXXXX";
 
@@ -77,19 +77,19 @@ static void disks(void **state)
              "echo 8:0 >devices/sda/dev",
              dev_major, dev_minor, dev_major, dev_minor);
     make(script);
-    assert_true(kmr_uses_block(getpid(), dev_major, dev_minor, sys));
-    assert_true(kmr_uses_block(getpid(), 253, 1, sys));
-    assert_true(kmr_uses_block(getpid(), 8, 16, sys));
-    assert_true(kmr_uses_block(getpid(), 8, 1, sys));
-    assert_true(kmr_uses_block(getpid(), 8, 0, sys));
-    assert_false(kmr_uses_block(getpid(), 8, 32, sys));
+    assert_true(kmr_hw_usage_has_block(getpid(), dev_major, dev_minor, sys));
+    assert_true(kmr_hw_usage_has_block(getpid(), 253, 1, sys));
+    assert_true(kmr_hw_usage_has_block(getpid(), 8, 16, sys));
+    assert_true(kmr_hw_usage_has_block(getpid(), 8, 1, sys));
+    assert_true(kmr_hw_usage_has_block(getpid(), 8, 0, sys));
+    assert_false(kmr_hw_usage_has_block(getpid(), 8, 32, sys));
     /* one that is made of itself has an end */
     make("mkdir -p dev/block/8:16/slaves/sdb && "
          "echo 8:16 >dev/block/8:16/slaves/sdb/dev");
-    assert_false(kmr_uses_block(getpid(), 8, 32, sys));
+    assert_false(kmr_hw_usage_has_block(getpid(), 8, 32, sys));
     close(fd);
     assert_int_equal(unlink(path), 0);
-    assert_false(kmr_uses_block(1 << 30, 8, 0, sys));
+    assert_false(kmr_hw_usage_has_block(1 << 30, 8, 0, sys));
 }
 
 /* A tap on a bridge whose port is a VLAN on a bond of two NICs. */
@@ -108,14 +108,14 @@ static void links(void **state)
          "class/net/br0/lower_bond0.5 class/net/bond0.5/lower_bond0 "
          "class/net/bond0/lower_eth0 class/net/bond0/lower_eth1 "
          "class/net/eth2 && ln -s ../br0 class/net/tap7/master");
-    assert_true(kmr_uses_link(getpid(), "tap7", sys));
-    assert_true(kmr_uses_link(getpid(), "br0", sys));
-    assert_true(kmr_uses_link(getpid(), "bond0.5", sys));
-    assert_true(kmr_uses_link(getpid(), "bond0", sys));
-    assert_true(kmr_uses_link(getpid(), "eth1", sys));
-    assert_false(kmr_uses_link(getpid(), "eth2", sys));
+    assert_true(kmr_hw_usage_has_link(getpid(), "tap7", sys));
+    assert_true(kmr_hw_usage_has_link(getpid(), "br0", sys));
+    assert_true(kmr_hw_usage_has_link(getpid(), "bond0.5", sys));
+    assert_true(kmr_hw_usage_has_link(getpid(), "bond0", sys));
+    assert_true(kmr_hw_usage_has_link(getpid(), "eth1", sys));
+    assert_false(kmr_hw_usage_has_link(getpid(), "eth2", sys));
     close(fd);
-    assert_false(kmr_uses_link(getpid(), "eth1", sys));
+    assert_false(kmr_hw_usage_has_link(getpid(), "eth1", sys));
 }
 
 int main(int argc, char **argv)

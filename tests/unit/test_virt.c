@@ -17,8 +17,8 @@
 #include "kemarictl/check/emulator.h"
 #include "common/child.h"
 #include "hypervisor/domxml.h"
-#include "hypervisor/monitor.h"
-#include "common/pidwatch.h"
+#include "hypervisor/qmp_client.h"
+#include "common/proc.h"
 #include "hypervisor/qmp.h"
 #include "hypervisor/virt.h"
 
@@ -61,7 +61,7 @@ static void on_event(const char *name, const char *data, void *user)
     (void)user;
     print_message("event %s %s\n", name, data);
     if (strcmp(name, "SHUTDOWN") == 0) {
-        powered_off += kmr_qmp_is_by_guest(data);
+        powered_off += kmr_qmp_is_guest_shutdown(data);
     } else if (strcmp(name, "KEMARI_STATE") == 0) {
         snprintf(engine_text, sizeof(engine_text), "%s", data);
     }
@@ -110,21 +110,21 @@ static bool some(void *arg)
 static struct answer answer;
 
 /* One order, to its end; its error. */
-static int order(struct kmr_virt_order spec)
+static int order(struct kmr_virt_request spec)
 {
     if (spec.timeout_ms == 0) {
         spec.timeout_ms = 20000;
     }
     memset(&answer, 0, sizeof(answer));
-    assert_int_equal(kmr_virt_order(worker, &spec, on_reply, &answer), 0);
+    assert_int_equal(kmr_virt_request(worker, &spec, on_reply, &answer), 0);
     assert_true(run_until(is_answered, &answer, spec.timeout_ms + 2000));
     assert_int_equal(answer.count, 1);
     return answer.err;
 }
 
-#define ORDER(...) order((struct kmr_virt_order){ __VA_ARGS__ })
+#define ORDER(...) order((struct kmr_virt_request){ __VA_ARGS__ })
 
-static void on_told(const struct kmr_monitor_reply *reply, void *user)
+static void on_told(const struct kmr_qmp_client_reply *reply, void *user)
 {
     struct answer *a = user;
 
@@ -139,8 +139,8 @@ static void on_told(const struct kmr_monitor_reply *reply, void *user)
 static int tell(const char *command, uint32_t timeout_ms)
 {
     memset(&answer, 0, sizeof(answer));
-    assert_int_equal(kmr_monitor_send(monitor, command, timeout_ms, on_told,
-                                      &answer),
+    assert_int_equal(kmr_qmp_client_send(monitor, command, timeout_ms, on_told,
+                                         &answer),
                      0);
     assert_true(run_until(is_answered, &answer, timeout_ms + 2000));
     assert_int_equal(answer.count, 1);
@@ -149,11 +149,11 @@ static int tell(const char *command, uint32_t timeout_ms)
 
 static void open_monitor(void)
 {
-    static const struct kmr_monitor_ops ops = { on_monitor, on_event };
+    static const struct kmr_qmp_client_ops ops = { on_monitor, on_event };
 
-    kmr_monitor_free(monitor);
+    kmr_qmp_client_free(monitor);
     monitors = 0;
-    monitor = kmr_monitor_new(INSTANCE, 0, &ops, NULL);
+    monitor = kmr_qmp_client_new(INSTANCE, 0, &ops, NULL);
 }
 
 static char *domain_xml(enum kmr_domxml_role role)
@@ -220,13 +220,13 @@ static void on_death(const struct kmr_proc *proc, void *user)
 /* Kills what runs, and waits until libvirt knows, or tells. */
 static void end(bool told)
 {
-    struct kmr_pidwatch *watch;
+    struct kmr_proc_watch *watch;
     struct kmr_proc proc;
     uint64_t t0;
 
     died = false;
     assert_int_equal(kmr_proc_of_domain(NULL, "t0", INSTANCE, &proc), 0);
-    assert_int_equal(kmr_pidwatch_start(&proc, on_death, &proc, &watch), 0);
+    assert_int_equal(kmr_proc_watch_start(&proc, on_death, &proc, &watch), 0);
     domains = 0;
     t0 = help_now_ms();
     assert_int_equal(kmr_proc_kill(&proc), 0);
@@ -302,8 +302,9 @@ static void test_monitor(void **state)
     assert_int_equal(kill(proc.pid, SIGSTOP), 0);
     assert_int_equal(tell("{\"execute\":\"query-status\"}", 300), -ETIMEDOUT);
     assert_true(answer.maybe);
-    assert_int_equal(kmr_monitor_send(monitor, "{\"execute\":\"query-status\"}",
-                                      20000, on_told, &waits),
+    assert_int_equal(kmr_qmp_client_send(monitor,
+                                         "{\"execute\":\"query-status\"}",
+                                         20000, on_told, &waits),
                      0);
     end(true);
     assert_true(run_until(is_answered, &waits, 1000));
@@ -342,7 +343,7 @@ static void set_boot_sector(bool bootable)
 /* A guest that powers itself off: told before its QEMU is ended. */
 static void test_poweroff(void **state)
 {
-    struct kmr_pidwatch *watch;
+    struct kmr_proc_watch *watch;
     struct kmr_proc proc;
 
     (void)state;
@@ -350,9 +351,9 @@ static void test_poweroff(void **state)
     died = false;
     start(KMR_DOMXML_PRIMARY);
     assert_int_equal(kmr_proc_of_domain(NULL, "t0", NULL, &proc), 0);
-    assert_int_equal(kmr_pidwatch_start(&proc, on_death, &proc, &watch), 0);
+    assert_int_equal(kmr_proc_watch_start(&proc, on_death, &proc, &watch), 0);
     assert_true(run_until(flag, &died, 30000));
-    kmr_monitor_drain(monitor);
+    kmr_qmp_client_drain(monitor);
     run_for(0);
     assert_int_equal(powered_off, 1);
     set_boot_sector(false);
@@ -446,10 +447,10 @@ static void test_hang(void **state)
     assert_false(answer.maybe);
     /* a worker that is freed while its thread hangs: no callback, no wait */
     t0 = help_now_ms();
-    struct kmr_virt_order spec = { .op = KMR_VIRT_OP_GET_XML,
-                                   .timeout_ms = 200 };
+    struct kmr_virt_request spec = { .op = KMR_VIRT_OP_GET_XML,
+                                     .timeout_ms = 200 };
     struct answer none = { 0 };
-    assert_int_equal(kmr_virt_order(worker, &spec, on_reply, &none), 0);
+    assert_int_equal(kmr_virt_request(worker, &spec, on_reply, &none), 0);
     kmr_virt_worker_free(worker);
     assert_in_range(help_now_ms() - t0, 0, 50);
     worker = kmr_virt_worker_new("t0");
@@ -495,15 +496,15 @@ static void test_restart(void **state)
 
 static void test_queue_full(void **state)
 {
-    struct kmr_virt_order spec = { .op = KMR_VIRT_OP_GET_XML,
-                                   .timeout_ms = 5000 };
+    struct kmr_virt_request spec = { .op = KMR_VIRT_OP_GET_XML,
+                                     .timeout_ms = 5000 };
     static struct answer a[64];
     unsigned taken = 0, answered = 0;
     int err = 0;
 
     (void)state;
     while (taken < 64 && err == 0) {
-        err = kmr_virt_order(worker, &spec, on_reply, &a[taken]);
+        err = kmr_virt_request(worker, &spec, on_reply, &a[taken]);
         taken += err == 0;
     }
     assert_int_equal(err, -ENOBUFS);
@@ -521,7 +522,7 @@ static int setup(void **state)
 
     (void)state;
     mkdir("/run/kemari", 0755);
-    assert_int_equal(kmr_monitor_make_dir(), 0);
+    assert_int_equal(kmr_qmp_client_make_dir(), 0);
     assert_int_equal(kmr_virt_start("", &ops, NULL), 0);
     worker = kmr_virt_worker_new("t0");
     assert_true(run_until(flag, &is_up, 15000));
@@ -531,7 +532,7 @@ static int setup(void **state)
 static int teardown(void **state)
 {
     (void)state;
-    kmr_monitor_free(monitor);
+    kmr_qmp_client_free(monitor);
     kmr_virt_worker_free(worker);
     run_for(500);
     return 0;

@@ -94,7 +94,7 @@ def test_full_primary_disk_moves_the_guest(vm):
 def test_slow_copy_shows_progress_and_interruption(vm):
     vm.verify()
     image = disks.image("node1")
-    configure.kemarid("node2", "[replication]", "sync_mib_s = 4")
+    configure.kemarid("node2", "[replication]", "sync_rate_mib_s = 4")
     # Copying the memory takes longer, and the standby has to wait for it.
     configure.kemarid("node1", "[limits]", "ready_ms = 5000")
     pair.on("node1", "rm", image)

@@ -138,12 +138,12 @@ def test_level_2_fences_a_node_whose_kemarid_hangs(vm):
 
 def test_node_that_confirms_but_stays_up_is_not_fenced(vm):
     node = vm.primary
-    set_fencing(node, "down_command = true")
+    set_fencing(node, "self_fence_command = true")
     qemu = str(pair.qemu_pid(node))
     logs = kemarid.Logs()
     done = agent(f"-o reboot -n {node} --leave-timeout=4", vm.third)
     assert done.returncode == 1 and "still in the membership" in done.stderr
-    assert "down_command has ended well" in logs.of(node)
+    assert "self_fence_command has ended well" in logs.of(node)
     assert base.pid_of(node)
     assert cluster.in_node(node, "kill", "-0", qemu).returncode != 0
     assert_taken_over(vm)
@@ -167,7 +167,7 @@ def test_reboot_is_proof_without_the_settle_time(vm):
             f"{vm.standby} reboot confirmed")
 
     set_fencing(vm.standby, "settle_ms = 60000\n"
-                f"down_command = fence_lab -o reboot -n {vm.standby}")
+                f"self_fence_command = fence_lab -o reboot -n {vm.standby}")
     logs, before = kemarid.Logs(), reboots()
     assert fence(vm.standby, by="fence-kemari") < 60
     assert reboots() == before + 1

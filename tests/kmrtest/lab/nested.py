@@ -14,7 +14,7 @@ TIMEOUT_S = 600
 # Heartbeats on the direct port would take a third of a VM node's time.
 SETTINGS = """
 [cluster]
-direct_port = 0
+heartbeat_port = 0
 [replication]
 tls = no
 [limits]

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Sends and receives datagrams between kemarids, without corosync. */
-#include "cluster/direct.h"
+#include "cluster/udp_channel.h"
 
 #include <arpa/inet.h>
 #include <errno.h>
@@ -38,7 +38,7 @@
 #define RELAY "KMRR"
 #define INDIRECT_BYTES (BEAT_BYTES + 4u)
 #define HEAD_BYTES 4u
-#define ROOM (HEAD_BYTES + KMR_DIRECT_MAX + KMR_SEAL_BYTES)
+#define ROOM (HEAD_BYTES + KMR_UDP_CHANNEL_MESSAGE_MAX + KMR_HMAC_BYTES)
 #define MEMBERS 32u
 #define LINKS 2u      /* of corosync's that are used */
 #define AT_ONCE 1000u /* datagrams, before a beat is due again */
@@ -52,14 +52,14 @@ struct member {
 };
 
 struct group {
-    struct kmr_seal seal;
+    struct kmr_hmac_keys seal;
     uint32_t own;
     unsigned count;
     struct member list[MEMBERS];
 };
 
-struct kmr_direct {
-    struct kmr_direct_ops ops;
+struct kmr_udp_channel {
+    struct kmr_udp_channel_ops ops;
     void *user;
     uint64_t boot;
     uint32_t beat_ms, silent_ms;
@@ -103,7 +103,7 @@ static uint64_t get_be(const uint8_t *at, unsigned bytes)
 
 static void take_letter(void *owner, void *data)
 {
-    struct kmr_direct *direct = owner;
+    struct kmr_udp_channel *direct = owner;
     struct letter *letter = data;
 
     if (letter->len > 0) {
@@ -114,7 +114,7 @@ static void take_letter(void *owner, void *data)
     }
 }
 
-static void tell(struct kmr_direct *direct, const struct member *member,
+static void tell(struct kmr_udp_channel *direct, const struct member *member,
                  const uint8_t *data, size_t len)
 {
     struct letter *letter = g_malloc(sizeof(*letter) + len);
@@ -123,7 +123,7 @@ static void tell(struct kmr_direct *direct, const struct member *member,
     if (len > 0) {
         memcpy(letter->data, data, len);
     }
-    kmr_inbox_put(direct, take_letter, letter);
+    kmr_loop_post(direct, take_letter, letter);
 }
 
 /* ---- datagrams ---- */
@@ -193,20 +193,21 @@ static void send_from(int fd, const struct sockaddr_storage *from,
     sendmsg(fd, &message, MSG_DONTWAIT);
 }
 
-static void send_to(struct kmr_direct *direct, const struct group *group,
+static void send_to(struct kmr_udp_channel *direct, const struct group *group,
                     bool ourselves, const uint8_t *data, size_t len)
 {
     unsigned own = find_member(group, group->own);
     uint8_t buf[ROOM];
-    struct iovec datagram = { buf, HEAD_BYTES + len + KMR_SEAL_BYTES };
+    struct iovec datagram = { buf, HEAD_BYTES + len + KMR_HMAC_BYTES };
 
-    if (!group->seal.there || len > KMR_DIRECT_MAX || own == group->count) {
+    if (!group->seal.there || len > KMR_UDP_CHANNEL_MESSAGE_MAX ||
+        own == group->count) {
         return;
     }
     put_be(buf, group->own, HEAD_BYTES);
     memcpy(buf + HEAD_BYTES, data, len);
     /* pid 0: no message of the group has that seal */
-    kmr_seal_make(&group->seal, group->own, 0, data, len,
+    kmr_hmac_sign(&group->seal, group->own, 0, data, len,
                   buf + HEAD_BYTES + len);
     for (unsigned i = 0; i < group->count; i++) {
         const struct member *member = &group->list[i];
@@ -221,7 +222,8 @@ static void send_to(struct kmr_direct *direct, const struct group *group,
     }
 }
 
-void kmr_direct_send(struct kmr_direct *direct, const uint8_t *buf, size_t len)
+void kmr_udp_channel_send(struct kmr_udp_channel *direct, const uint8_t *buf,
+                          size_t len)
 {
     struct group group;
 
@@ -234,9 +236,9 @@ void kmr_direct_send(struct kmr_direct *direct, const uint8_t *buf, size_t len)
 }
 
 /* `about` is the node whose heartbeat it is, or 0 for our own. */
-static void send_heartbeat(struct kmr_direct *direct, const struct group *group,
-                           const char *kind, struct kmr_heartbeat heartbeat,
-                           uint32_t about)
+static void send_heartbeat(struct kmr_udp_channel *direct,
+                           const struct group *group, const char *kind,
+                           struct kmr_heartbeat heartbeat, uint32_t about)
 {
     uint8_t data[INDIRECT_BYTES];
 
@@ -253,7 +255,7 @@ static struct kmr_heartbeat get_heartbeat(const uint8_t *data)
     return (struct kmr_heartbeat){ get_be(data, 8), get_be(data + 8, 8) };
 }
 
-static void take_indirect(struct kmr_direct *direct, struct group *group,
+static void take_indirect(struct kmr_udp_channel *direct, struct group *group,
                           const uint8_t *data)
 {
     uint32_t about = (uint32_t)get_be(data + BEAT_BYTES, 4);
@@ -271,7 +273,7 @@ static void take_indirect(struct kmr_direct *direct, struct group *group,
     }
 }
 
-static void take(struct kmr_direct *direct, struct group *group,
+static void take(struct kmr_udp_channel *direct, struct group *group,
                  const struct sockaddr_storage *from, const uint8_t *buf,
                  size_t len)
 {
@@ -280,11 +282,11 @@ static void take(struct kmr_direct *direct, struct group *group,
     unsigned sender = find_member(group, nodeid);
     struct member *member = group->list + sender;
 
-    len -= HEAD_BYTES + KMR_SEAL_BYTES;
+    len -= HEAD_BYTES + KMR_HMAC_BYTES;
     /* The address comes first: an HMAC costs time at real-time priority. */
     if (sender == group->count || !has_address(member, from) ||
         !group->seal.there ||
-        !kmr_seal_fits(&group->seal, nodeid, 0, data, len, data + len)) {
+        !kmr_hmac_verify(&group->seal, nodeid, 0, data, len, data + len)) {
         return;
     }
     if (len == INDIRECT_BYTES && (memcmp(data, QUERY, strlen(QUERY)) == 0 ||
@@ -297,7 +299,7 @@ static void take(struct kmr_direct *direct, struct group *group,
     }
 }
 
-static void take_all(struct kmr_direct *direct, struct group *group)
+static void take_all(struct kmr_udp_channel *direct, struct group *group)
 {
     static uint8_t buf[ROOM]; /* one thread */
     ssize_t len = 0;
@@ -308,7 +310,7 @@ static void take_all(struct kmr_direct *direct, struct group *group)
 
         len = recvfrom(direct->fd, buf, sizeof(buf), MSG_DONTWAIT,
                        (struct sockaddr *)&from, &size);
-        if (len > (ssize_t)(HEAD_BYTES + KMR_SEAL_BYTES)) {
+        if (len > (ssize_t)(HEAD_BYTES + KMR_HMAC_BYTES)) {
             take(direct, group, &from, buf, (size_t)len);
         }
     }
@@ -318,7 +320,7 @@ static void take_all(struct kmr_direct *direct, struct group *group)
  * At each beat. While nobody is heard it may be this node that is
  * cut off; and while this thread slept nothing was counted.
  */
-static void count(struct kmr_direct *direct, struct group *group)
+static void count(struct kmr_udp_channel *direct, struct group *group)
 {
     bool any = false;
 
@@ -342,7 +344,7 @@ static void count(struct kmr_direct *direct, struct group *group)
 }
 
 /* What was heard of those that stay is kept. */
-static void refresh(struct kmr_direct *direct, struct group *group,
+static void refresh(struct kmr_udp_channel *direct, struct group *group,
                     unsigned *changes)
 {
     struct group old = *group;
@@ -369,7 +371,7 @@ static void refresh(struct kmr_direct *direct, struct group *group,
 
 static void *work(void *data)
 {
-    struct kmr_direct *direct = data;
+    struct kmr_udp_channel *direct = data;
     struct pollfd polled[] = { { .fd = direct->fd, .events = POLLIN },
                                { .fd = direct->end[0], .events = POLLIN } };
     static struct group group; /* one thread */
@@ -414,7 +416,7 @@ static int open_socket(sa_family_t *ret_family)
     return fd;
 }
 
-static bool parse(const struct kmr_direct *direct, const char *text,
+static bool parse(const struct kmr_udp_channel *direct, const char *text,
                   struct sockaddr_storage *ret)
 {
     struct sockaddr_in6 *v6 = (void *)ret;
@@ -433,7 +435,7 @@ static bool parse(const struct kmr_direct *direct, const char *text,
     return inet_pton(AF_INET6, mapped, &v6->sin6_addr) == 1;
 }
 
-static void close_all(struct kmr_direct *direct)
+static void close_all(struct kmr_udp_channel *direct)
 {
     for (unsigned i = 0; i < LINKS; i++) {
         if (direct->out[i] >= 0) {
@@ -448,7 +450,7 @@ static void close_all(struct kmr_direct *direct)
     }
 }
 
-static int open_all(struct kmr_direct *direct)
+static int open_all(struct kmr_udp_channel *direct)
 {
     struct sockaddr_storage any;
 
@@ -473,7 +475,7 @@ static int open_all(struct kmr_direct *direct)
     return pipe2(direct->end, O_CLOEXEC) == 0 ? 0 : -errno;
 }
 
-static int start_thread(struct kmr_direct *direct)
+static int start_thread(struct kmr_udp_channel *direct)
 {
     struct sched_param first = { .sched_priority = 1 };
     pthread_attr_t attr;
@@ -493,11 +495,12 @@ static int start_thread(struct kmr_direct *direct)
     return -err;
 }
 
-int kmr_direct_start(unsigned port, uint64_t boot, uint32_t beat_ms,
-                     uint32_t silent_ms, const struct kmr_direct_ops *ops,
-                     void *user, struct kmr_direct **ret_direct)
+int kmr_udp_channel_start(unsigned port, uint64_t boot, uint32_t beat_ms,
+                          uint32_t silent_ms,
+                          const struct kmr_udp_channel_ops *ops, void *user,
+                          struct kmr_udp_channel **ret_direct)
 {
-    struct kmr_direct *direct = g_new0(struct kmr_direct, 1);
+    struct kmr_udp_channel *direct = g_new0(struct kmr_udp_channel, 1);
     int err;
 
     direct->ops = *ops;
@@ -524,20 +527,20 @@ int kmr_direct_start(unsigned port, uint64_t boot, uint32_t beat_ms,
     return 0;
 }
 
-void kmr_direct_stop(struct kmr_direct *direct)
+void kmr_udp_channel_stop(struct kmr_udp_channel *direct)
 {
     if (!direct) {
         return;
     }
     close(direct->end[1]); /* the thread sees that the other end hangs up */
     pthread_join(direct->thread, NULL);
-    kmr_inbox_forget(direct);
+    kmr_loop_cancel(direct);
     close_all(direct);
     g_free(direct);
 }
 
 /* Who was there before, or NULL. */
-static const struct member *known(const struct kmr_direct *direct,
+static const struct member *known(const struct kmr_udp_channel *direct,
                                   uint32_t nodeid)
 {
     unsigned i = find_member(&direct->group, nodeid);
@@ -545,9 +548,10 @@ static const struct member *known(const struct kmr_direct *direct,
     return i < direct->group.count ? &direct->group.list[i] : NULL;
 }
 
-void kmr_direct_members(struct kmr_direct *direct, const struct kmr_seal *seal,
-                        uint32_t own, const uint32_t *nodeids, unsigned count,
-                        kmr_direct_address address)
+void kmr_udp_channel_set_members(struct kmr_udp_channel *direct,
+                                 const struct kmr_hmac_keys *seal, uint32_t own,
+                                 const uint32_t *nodeids, unsigned count,
+                                 kmr_udp_channel_address_fn address)
 {
     struct group group = { .seal = *seal, .own = own };
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Writes and parses the text of a VM's state file. */
-#include "state/statetext.h"
+#include "state/stateformat.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -21,7 +21,7 @@
 #define OWN_DISKS "own disks, "
 #define RESERVED "reserved disks, "
 
-void kmr_statetext_add(char *text, const char *format, ...)
+void kmr_stateformat_add(char *text, const char *format, ...)
 {
     size_t used = strlen(text);
     va_list args;
@@ -35,9 +35,10 @@ static void add_inst(char *text, const char *prefix, const char *what,
                      const struct kmr_inst *inst)
 {
     if (inst->id[0]) {
-        kmr_statetext_add(text, "%s%s=%s %016" PRIx64 " %s %" PRIu64 " %d %d\n",
-                          prefix, what, inst->node, inst->boot, inst->id,
-                          inst->until, inst->dead, inst->frozen);
+        kmr_stateformat_add(text,
+                            "%s%s=%s %016" PRIx64 " %s %" PRIu64 " %d %d\n",
+                            prefix, what, inst->node, inst->boot, inst->id,
+                            inst->until, inst->dead, inst->frozen);
     }
 }
 
@@ -46,19 +47,19 @@ static void add_record(char *text, const char *prefix,
 {
     char what[16];
 
-    kmr_statetext_add(text, "%sgeneration=%" PRIu64 "\n%smode=%s%s\n", prefix,
-                      record->generation, prefix,
-                      record->replicated ? OWN_DISKS
-                      : record->reserved ? RESERVED
-                                         : "",
-                      kmr_mode_text(record->mode));
+    kmr_stateformat_add(text, "%sgeneration=%" PRIu64 "\n%smode=%s%s\n", prefix,
+                        record->generation, prefix,
+                        record->replicated ? OWN_DISKS
+                        : record->reserved ? RESERVED
+                                           : "",
+                        kmr_mode_text(record->mode));
     if (record->data.vm != 0) {
-        kmr_statetext_add(text,
-                          "%sdata=%" PRIx64 " %" PRIx64 " %" PRIu64 " %" PRIu64
-                          " %d\n",
-                          prefix, record->data.vm, record->data.timeline,
-                          record->data.epoch, record->data.min_epoch,
-                          record->data.in_sync);
+        kmr_stateformat_add(text,
+                            "%sdata=%" PRIx64 " %" PRIx64 " %" PRIu64
+                            " %" PRIu64 " %d\n",
+                            prefix, record->data.vm, record->data.timeline,
+                            record->data.epoch, record->data.min_epoch,
+                            record->data.in_sync);
     }
     add_inst(text, prefix, "owner", &record->owner);
     add_inst(text, prefix, "standby", &record->standby);
@@ -67,8 +68,8 @@ static void add_record(char *text, const char *prefix,
         add_inst(text, prefix, what, &record->earlier[i]);
     }
     for (unsigned i = 0; i < kmr_record_voters(record); i++) {
-        kmr_statetext_add(text, "%svoter%u=%s %s\n", prefix, i,
-                          record->voters[i].node, record->voters[i].id);
+        kmr_stateformat_add(text, "%svoter%u=%s %s\n", prefix, i,
+                            record->voters[i].node, record->voters[i].id);
     }
 }
 
@@ -76,17 +77,18 @@ static void add_ballot(char *text, const char *what,
                        const struct kmr_ballot *ballot)
 {
     if (ballot->round != 0) {
-        kmr_statetext_add(text, "%s=%" PRIu32 " %s\n", what, ballot->round,
-                          ballot->id);
+        kmr_stateformat_add(text, "%s=%" PRIu32 " %s\n", what, ballot->round,
+                            ballot->id);
     }
 }
 
-void kmr_statetext_begin(char *text, const char *vm,
-                         const struct kmr_consensus *agreed)
+void kmr_stateformat_begin(char *text, const char *vm,
+                           const struct kmr_consensus *agreed)
 {
-    kmr_statetext_add(text,
-                      "version=%d\nvm=%s\nid=%s\nwrites=%" PRIu64 "\nlost=%d\n",
-                      FORMAT, vm, agreed->id, agreed->writes, agreed->lost);
+    kmr_stateformat_add(text,
+                        "version=%d\nvm=%s\nid=%s\nwrites=%" PRIu64
+                        "\nlost=%d\n",
+                        FORMAT, vm, agreed->id, agreed->writes, agreed->lost);
     add_record(text, "", &agreed->record);
     add_ballot(text, "promised", &agreed->promised);
     add_ballot(text, "accepted", &agreed->accepted);
@@ -95,10 +97,10 @@ void kmr_statetext_begin(char *text, const char *vm,
     }
 }
 
-void kmr_statetext_end(char *text)
+void kmr_stateformat_end(char *text)
 {
-    kmr_statetext_add(text, "sum=%016" PRIx64 "\n",
-                      kmr_fnv1a(KMR_FNV1A_INIT, text, strlen(text)));
+    kmr_stateformat_add(text, "sum=%016" PRIx64 "\n",
+                        kmr_fnv1a(KMR_FNV1A_INIT, text, strlen(text)));
 }
 
 /* Each reader is false for a line that can't be right. */
@@ -162,8 +164,8 @@ static bool read_voter(const char *text, const char *prefix, unsigned i,
            kmr_text_is_name(voter->node) && kmr_text_is_uuid(voter->id);
 }
 
-bool kmr_statetext_number(const char *text, const char *prefix,
-                          const char *what, uint64_t *ret_number)
+bool kmr_stateformat_number(const char *text, const char *prefix,
+                            const char *what, uint64_t *ret_number)
 {
     char value[64];
     char *end;
@@ -180,9 +182,9 @@ static bool read_record(const char *text, const char *prefix,
                         struct kmr_record *record)
 {
     char value[64], what[16];
-    bool good =
-        kmr_statetext_number(text, prefix, "generation", &record->generation) &&
-        get(text, prefix, "mode", value, sizeof(value));
+    bool good = kmr_stateformat_number(text, prefix, "generation",
+                                       &record->generation) &&
+                get(text, prefix, "mode", value, sizeof(value));
     bool mode = false;
     const char *name = value;
 
@@ -224,8 +226,8 @@ static bool read_ballot(const char *text, const char *what,
            kmr_text_is_uuid(ballot->id);
 }
 
-const char *kmr_statetext_read(const char *text, struct kmr_consensus *agreed,
-                               const char *vm)
+const char *kmr_stateformat_read(const char *text, struct kmr_consensus *agreed,
+                                 const char *vm)
 {
     const char *end = strstr(text, "\nsum=");
     char value[KMR_VM_MAX];
@@ -235,7 +237,7 @@ const char *kmr_statetext_read(const char *text, struct kmr_consensus *agreed,
                     kmr_fnv1a(KMR_FNV1A_INIT, text, (size_t)(end + 1 - text))) {
         return "it is damaged";
     }
-    if (!kmr_statetext_number(text, "", "version", &number) ||
+    if (!kmr_stateformat_number(text, "", "version", &number) ||
         number != FORMAT) {
         return "it is of another version";
     }
@@ -243,8 +245,8 @@ const char *kmr_statetext_read(const char *text, struct kmr_consensus *agreed,
         return "it is another VM's";
     }
     if (!read_record(text, "", &agreed->record) ||
-        !kmr_statetext_number(text, "", "writes", &agreed->writes) ||
-        !kmr_statetext_number(text, "", "lost", &number) ||
+        !kmr_stateformat_number(text, "", "writes", &agreed->writes) ||
+        !kmr_stateformat_number(text, "", "lost", &number) ||
         !get(text, "", "id", agreed->id, sizeof(agreed->id)) ||
         (agreed->id[0] && !kmr_text_is_uuid(agreed->id)) ||
         !read_ballot(text, "promised", &agreed->promised) ||

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* The connection to one QEMU's monitor (QMP): commands and events. */
-#include "hypervisor/monitor.h"
+#include "hypervisor/qmp_client.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -25,7 +25,7 @@ struct command {
     json_int_t id;
     char *text;             /* NULL: sent */
     struct kmr_timer timer; /* its deadline; at once when it is `over` */
-    kmr_monitor_cb cb;
+    kmr_qmp_client_cb cb;
     void *user;
     bool over;
     char *answer;          /* NULL: there was none */
@@ -33,7 +33,7 @@ struct command {
 };
 
 struct kmr_monitor {
-    struct kmr_monitor_ops ops;
+    struct kmr_qmp_client_ops ops;
     void *user;
     struct sockaddr_un address;
     pid_t pid;               /* of the QEMU; 0: not known */
@@ -48,17 +48,17 @@ struct kmr_monitor {
 
 static void try_now(void *data);
 
-int kmr_monitor_make_dir(void)
+int kmr_qmp_client_make_dir(void)
 {
-    if (mkdir(KMR_MONITOR_DIR, 0700) != 0 && errno != EEXIST) {
+    if (mkdir(KMR_QMP_CLIENT_DIR, 0700) != 0 && errno != EEXIST) {
         return -errno;
     }
-    return chmod(KMR_MONITOR_DIR, 01733) == 0 ? 0 : -errno;
+    return chmod(KMR_QMP_CLIENT_DIR, 01733) == 0 ? 0 : -errno;
 }
 
-void kmr_monitor_path(const char *instance, char *ret_path)
+void kmr_qmp_client_path(const char *instance, char *ret_path)
 {
-    snprintf(ret_path, KMR_MONITOR_PATH_MAX, "%s/%s", KMR_MONITOR_DIR,
+    snprintf(ret_path, KMR_QMP_CLIENT_PATH_MAX, "%s/%s", KMR_QMP_CLIENT_DIR,
              instance);
 }
 
@@ -77,9 +77,9 @@ static void command_free(void *data)
 static void take_reply(void *data)
 {
     struct command *command = data;
-    struct kmr_monitor_reply reply = { .maybe =
-                                           !command->text && !command->answer,
-                                       .text = "" };
+    struct kmr_qmp_client_reply reply = {
+        .maybe = !command->text && !command->answer, .text = ""
+    };
 
     if (command->answer) {
         reply.err = command->error[0] ? -EREMOTEIO : 0;
@@ -137,7 +137,7 @@ static void got_answer(struct kmr_monitor *monitor, const json_t *message,
         }
         command->answer = g_strdup(text);
         command->over = true;
-        kmr_timer_in(&command->timer, 0, take_reply, command);
+        kmr_timer_start(&command->timer, 0, take_reply, command);
     }
 }
 
@@ -175,7 +175,7 @@ static bool got_line(struct kmr_monitor *monitor, const char *text)
         g_autofree char *data =
             json_dumps(json_object_get(message, "data"), JSON_COMPACT);
 
-        kmr_inbox_put(monitor, take_event,
+        kmr_loop_post(monitor, take_event,
                       g_strdup_printf("%s\n%s", event, data ? data : "{}"));
     } else if (monitor->greeted) {
         got_answer(monitor, message, text);
@@ -184,7 +184,7 @@ static bool got_line(struct kmr_monitor *monitor, const char *text)
                send_waiting(monitor)) {
         monitor->greeted = true;
         monitor->retry_ms = RETRY_MIN_MS;
-        kmr_inbox_put(monitor, take_event, NULL);
+        kmr_loop_post(monitor, take_event, NULL);
     } else {
         return false;
     }
@@ -215,10 +215,10 @@ static bool read_in(struct kmr_monitor *monitor)
     GString *in = monitor->in;
     char buf[READ_BYTES], *end;
 
-    for (unsigned i = 0; i < KMR_MONITOR_TEXT_MAX / READ_BYTES; i++) {
+    for (unsigned i = 0; i < KMR_QMP_CLIENT_TEXT_MAX / READ_BYTES; i++) {
         ssize_t got = recv(monitor->socket.fd, buf, sizeof(buf), 0);
 
-        if (got <= 0 || in->len >= KMR_MONITOR_TEXT_MAX) {
+        if (got <= 0 || in->len >= KMR_QMP_CLIENT_TEXT_MAX) {
             return got < 0 && errno == EAGAIN;
         }
         g_string_append_len(in, buf, got);
@@ -246,7 +246,7 @@ static void hang_up(struct kmr_monitor *monitor)
 
 static void try_later(struct kmr_monitor *monitor)
 {
-    kmr_timer_in(&monitor->retry, monitor->retry_ms, try_now, monitor);
+    kmr_timer_start(&monitor->retry, monitor->retry_ms, try_now, monitor);
     monitor->retry_ms = MIN(monitor->retry_ms * 2, RETRY_MAX_MS);
 }
 
@@ -263,13 +263,13 @@ static void on_input(void *data)
 
         if (!command->text && !command->over) {
             command->over = true;
-            kmr_timer_in(&command->timer, 0, take_reply, command);
+            kmr_timer_start(&command->timer, 0, take_reply, command);
         }
     }
     try_later(monitor);
 }
 
-void kmr_monitor_drain(struct kmr_monitor *monitor)
+void kmr_qmp_client_drain(struct kmr_monitor *monitor)
 {
     if (monitor && monitor->socket.on) {
         on_input(monitor);
@@ -306,37 +306,37 @@ static void try_now(void *data)
     try_later(monitor);
 }
 
-struct kmr_monitor *kmr_monitor_new(const char *instance, pid_t pid,
-                                    const struct kmr_monitor_ops *ops,
-                                    void *user)
+struct kmr_monitor *kmr_qmp_client_new(const char *instance, pid_t pid,
+                                       const struct kmr_qmp_client_ops *ops,
+                                       void *user)
 {
     struct kmr_monitor *monitor = g_new0(struct kmr_monitor, 1);
 
-    monitor->ops = ops ? *ops : (struct kmr_monitor_ops){ 0 };
+    monitor->ops = ops ? *ops : (struct kmr_qmp_client_ops){ 0 };
     monitor->user = user;
     monitor->pid = pid;
     monitor->address.sun_family = AF_UNIX;
-    kmr_monitor_path(instance, monitor->address.sun_path);
+    kmr_qmp_client_path(instance, monitor->address.sun_path);
     monitor->retry_ms = RETRY_MIN_MS;
     monitor->in = g_string_new("");
     try_now(monitor);
     return monitor;
 }
 
-void kmr_monitor_free(struct kmr_monitor *monitor)
+void kmr_qmp_client_free(struct kmr_monitor *monitor)
 {
     if (monitor) {
         hang_up(monitor);
         kmr_timer_stop(&monitor->retry);
-        kmr_inbox_forget(monitor);
+        kmr_loop_cancel(monitor);
         g_queue_clear_full(&monitor->commands, command_free);
         g_string_free(monitor->in, TRUE);
         g_free(monitor);
     }
 }
 
-int kmr_monitor_send(struct kmr_monitor *monitor, const char *text,
-                     uint32_t timeout_ms, kmr_monitor_cb cb, void *user)
+int kmr_qmp_client_send(struct kmr_monitor *monitor, const char *text,
+                        uint32_t timeout_ms, kmr_qmp_client_cb cb, void *user)
 {
     const char *body = strchr(text, '{');
     struct command *command;
@@ -344,7 +344,7 @@ int kmr_monitor_send(struct kmr_monitor *monitor, const char *text,
     if (!body) {
         return -EINVAL;
     }
-    if (monitor->commands.length >= KMR_MONITOR_QUEUE_MAX) {
+    if (monitor->commands.length >= KMR_QMP_CLIENT_QUEUE_MAX) {
         return -ENOBUFS;
     }
     command = g_new0(struct command, 1);
@@ -354,7 +354,7 @@ int kmr_monitor_send(struct kmr_monitor *monitor, const char *text,
     command->user = user;
     command->text = g_strdup_printf("{\"id\": %" JSON_INTEGER_FORMAT ", %s\n",
                                     command->id, body + 1);
-    kmr_timer_in(&command->timer, timeout_ms, take_reply, command);
+    kmr_timer_start(&command->timer, timeout_ms, take_reply, command);
     g_queue_push_tail(&monitor->commands, command);
     if (monitor->greeted) {
         send_waiting(monitor); /* what fails is an end that the reader sees */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#ifndef KMR_COMMON_PIDWATCH_H
-#define KMR_COMMON_PIDWATCH_H
+#ifndef KMR_COMMON_PROC_H
+#define KMR_COMMON_PROC_H
 
 /*
  * Processes that are not ours: the QEMUs. A process is named by its pid and
@@ -65,24 +65,24 @@ int kmr_proc_open(const struct kmr_proc *proc);
  * held the process: never hits a stranger. Never blocks, needs no libvirtd.
  * Returns 0 (sent), -ESRCH (gone already, or another process by now: for the
  * caller both mean "it is dead") or another -errno. Sent is not dead: wait
- * for kmr_pidwatch.
+ * for kmr_proc_watch.
  */
 int kmr_proc_kill(const struct kmr_proc *proc);
 
-struct kmr_pidwatch;
+struct kmr_proc_watch;
 
 /* Called once, in the loop, when the process is dead (see above). */
-typedef void (*kmr_pidwatch_cb)(const struct kmr_proc *proc, void *user);
+typedef void (*kmr_proc_watch_cb)(const struct kmr_proc *proc, void *user);
 
 /*
  * Watches a process. The callback never comes from inside this call. Returns
  * 0, -ESRCH when it is dead already (then there is no callback), or -errno.
  * After the callback the watch is freed; `*ret_watch` is then invalid.
  */
-int kmr_pidwatch_start(const struct kmr_proc *proc, kmr_pidwatch_cb cb,
-                       void *user, struct kmr_pidwatch **ret_watch);
+int kmr_proc_watch_start(const struct kmr_proc *proc, kmr_proc_watch_cb cb,
+                         void *user, struct kmr_proc_watch **ret_watch);
 
 /* Ends the watch without a callback. NULL is allowed. */
-void kmr_pidwatch_stop(struct kmr_pidwatch *watch);
+void kmr_proc_watch_stop(struct kmr_proc_watch *watch);
 
 #endif

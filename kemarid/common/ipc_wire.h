@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#ifndef KMR_COMMON_IPC_PRIV_H
-#define KMR_COMMON_IPC_PRIV_H
+#ifndef KMR_COMMON_IPC_WIRE_H
+#define KMR_COMMON_IPC_WIRE_H
 
 /* What goes over the wire: shared by ipc.c and ipc_stay.c. */
 
@@ -20,7 +20,7 @@ struct kmr_ipc_request {
     char text[];
 };
 
-struct kmr_ipc_answer {
+struct kmr_ipc_response {
     struct qb_ipc_response_header header;
     uint32_t version;
     int32_t code;
@@ -39,7 +39,7 @@ static inline struct kmr_ipc_request *kmr_ipc_pack(int argc,
     for (int i = 0; i < argc; i++) {
         size += strlen(argv[i]) + 1;
     }
-    if (argc > KMR_IPC_WORDS_MAX || size > KMR_IPC_MAX / 2) {
+    if (argc > KMR_IPC_ARGS_MAX || size > KMR_IPC_MAX / 2) {
         return NULL;
     }
     request = g_malloc0(size);
@@ -56,8 +56,8 @@ static inline struct kmr_ipc_request *kmr_ipc_pack(int argc,
 }
 
 /* Are these `got` bytes a whole answer of our version? */
-static inline bool kmr_ipc_is_answer(const struct kmr_ipc_answer *answer,
-                                     ssize_t got)
+static inline bool kmr_ipc_response_is_valid(
+    const struct kmr_ipc_response *answer, ssize_t got)
 {
     return got >= (ssize_t)sizeof(*answer) &&
            answer->version == KMR_IPC_VERSION &&

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#ifndef KMR_CLUSTER_FENCER_NAMES_H
-#define KMR_CLUSTER_FENCER_NAMES_H
+#ifndef KMR_CLUSTER_FENCER_COMPAT_H
+#define KMR_CLUSTER_FENCER_COMPAT_H
 
 /*
  * Pacemaker 3 has the fencer's notifications still, and no longer their

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Finds, watches and kills processes that are not our children. */
-#include "common/pidwatch.h"
+#include "common/proc.h"
 
 #include <errno.h>
 #include <poll.h>
@@ -19,10 +19,10 @@
 #define CMDLINE_MAX 65536
 #define NAME_MAX_LEN 255
 
-struct kmr_pidwatch {
+struct kmr_proc_watch {
     struct kmr_proc proc;
     struct kmr_watch end; /* its pidfd */
-    kmr_pidwatch_cb cb;
+    kmr_proc_watch_cb cb;
     void *user;
 };
 
@@ -207,16 +207,16 @@ int kmr_proc_kill(const struct kmr_proc *proc)
 
 static void dead(void *data)
 {
-    struct kmr_pidwatch watch = *(struct kmr_pidwatch *)data;
+    struct kmr_proc_watch watch = *(struct kmr_proc_watch *)data;
 
-    kmr_pidwatch_stop(data);
+    kmr_proc_watch_stop(data);
     watch.cb(&watch.proc, watch.user);
 }
 
-int kmr_pidwatch_start(const struct kmr_proc *proc, kmr_pidwatch_cb cb,
-                       void *user, struct kmr_pidwatch **ret_watch)
+int kmr_proc_watch_start(const struct kmr_proc *proc, kmr_proc_watch_cb cb,
+                         void *user, struct kmr_proc_watch **ret_watch)
 {
-    struct kmr_pidwatch watch = { .proc = *proc, .cb = cb, .user = user };
+    struct kmr_proc_watch watch = { .proc = *proc, .cb = cb, .user = user };
     int fd = kmr_proc_open(proc);
 
     if (fd < 0) {
@@ -227,7 +227,7 @@ int kmr_pidwatch_start(const struct kmr_proc *proc, kmr_pidwatch_cb cb,
     return 0;
 }
 
-void kmr_pidwatch_stop(struct kmr_pidwatch *watch)
+void kmr_proc_watch_stop(struct kmr_proc_watch *watch)
 {
     if (watch) {
         kmr_watch_stop(&watch->end);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Finds out whether a QEMU uses a block device or a network interface. */
-#include "hypervisor/uses.h"
+#include "hypervisor/hw_usage.h"
 
 #include <fcntl.h>
 #include <stdio.h>
@@ -40,7 +40,8 @@ static bool rests_on(const char *device, const char *wanted, const char *sys,
     return false;
 }
 
-bool kmr_uses_block(pid_t pid, unsigned major, unsigned minor, const char *sys)
+bool kmr_hw_usage_has_block(pid_t pid, unsigned major, unsigned minor,
+                            const char *sys)
 {
     g_autofree char *wanted = g_strdup_printf("%u:%u", major, minor);
     g_auto(GStrv) fds = kmr_file_list("/proc/%d/fd", (int)pid);
@@ -93,7 +94,7 @@ static bool tap_uses(const char *tap, const char *name, const char *sys)
            (master && reaches(basename(master), name, sys, 0));
 }
 
-bool kmr_uses_link(pid_t pid, const char *name, const char *sys)
+bool kmr_hw_usage_has_link(pid_t pid, const char *name, const char *sys)
 {
     g_auto(GStrv) fds = kmr_file_list("/proc/%d/fdinfo", (int)pid);
     char text[1024], tap[64];

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#ifndef KMR_CLUSTER_SEAL_H
-#define KMR_CLUSTER_SEAL_H
+#ifndef KMR_CLUSTER_HMAC_H
+#define KMR_CLUSTER_HMAC_H
 
 /*
  * Only root may speak in the group of the kemarids. corosync lets in the whole
@@ -14,9 +14,9 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define KMR_SEAL_BYTES 16u
+#define KMR_HMAC_BYTES 16u
 
-struct kmr_seal {
+struct kmr_hmac_keys {
     bool there; /* the cluster has a key */
     uint8_t key[32], streams[32];
     /* While the key is changed, the next or the previous one is valid, too. */
@@ -26,20 +26,22 @@ struct kmr_seal {
 
 /* Derives the keys from `key_file`. Without that file, messages are not sealed.
  * 0 or -errno. */
-int kmr_seal_init(struct kmr_seal *seal, const char *key_file);
+int kmr_hmac_load_keys(struct kmr_hmac_keys *seal, const char *key_file);
 
 /* The sum of what that process sends, or has sent. */
-void kmr_seal_make(const struct kmr_seal *seal, uint32_t nodeid, uint32_t pid,
-                   const uint8_t *data, size_t len, uint8_t *ret_sum);
-bool kmr_seal_fits(const struct kmr_seal *seal, uint32_t nodeid, uint32_t pid,
-                   const uint8_t *data, size_t len, const uint8_t *sum);
+void kmr_hmac_sign(const struct kmr_hmac_keys *seal, uint32_t nodeid,
+                   uint32_t pid, const uint8_t *data, size_t len,
+                   uint8_t *ret_sum);
+bool kmr_hmac_verify(const struct kmr_hmac_keys *seal, uint32_t nodeid,
+                     uint32_t pid, const uint8_t *data, size_t len,
+                     const uint8_t *sum);
 
 /*
  * The key (32 bytes) of the stream to the standby `instance`, a UUID that is
  * never used again: every kemarid can make it, and nobody needs to send it.
  * False: the cluster has no key.
  */
-bool kmr_seal_stream_key(const struct kmr_seal *seal, const char *instance,
+bool kmr_hmac_stream_key(const struct kmr_hmac_keys *seal, const char *instance,
                          uint8_t *ret_key);
 
 #endif

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Seals messages and derives stream keys with the cluster's key. */
-#include "cluster/seal.h"
+#include "cluster/hmac.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -25,7 +25,7 @@ static void sum_of(const uint8_t *key, size_t key_len, const void *first,
     g_hmac_unref(hmac);
 }
 
-int kmr_seal_init(struct kmr_seal *seal, const char *key_file)
+int kmr_hmac_load_keys(struct kmr_hmac_keys *seal, const char *key_file)
 {
     FILE *file = fopen(key_file, "re");
     uint8_t key[4096]; /* corosync's largest */
@@ -47,44 +47,47 @@ int kmr_seal_init(struct kmr_seal *seal, const char *key_file)
     return 0;
 }
 
-void kmr_seal_make(const struct kmr_seal *seal, uint32_t nodeid, uint32_t pid,
-                   const uint8_t *data, size_t len, uint8_t *ret_sum)
+void kmr_hmac_sign(const struct kmr_hmac_keys *seal, uint32_t nodeid,
+                   uint32_t pid, const uint8_t *data, size_t len,
+                   uint8_t *ret_sum)
 {
     uint32_t sender[2] = { nodeid, pid }; /* one cluster, one byte order */
     uint8_t sum[32];
 
-    memset(ret_sum, 0, KMR_SEAL_BYTES);
+    memset(ret_sum, 0, KMR_HMAC_BYTES);
     if (seal->there) {
         sum_of(seal->key, sizeof(seal->key), sender, sizeof(sender), data, len,
                sum);
-        memcpy(ret_sum, sum, KMR_SEAL_BYTES);
+        memcpy(ret_sum, sum, KMR_HMAC_BYTES);
     }
 }
 
-static bool fits_key(const struct kmr_seal *seal, uint32_t nodeid, uint32_t pid,
-                     const uint8_t *data, size_t len, const uint8_t *sum)
+static bool fits_key(const struct kmr_hmac_keys *seal, uint32_t nodeid,
+                     uint32_t pid, const uint8_t *data, size_t len,
+                     const uint8_t *sum)
 {
-    uint8_t right[KMR_SEAL_BYTES];
+    uint8_t right[KMR_HMAC_BYTES];
     uint8_t differs = 0;
 
-    kmr_seal_make(seal, nodeid, pid, data, len, right);
+    kmr_hmac_sign(seal, nodeid, pid, data, len, right);
     for (size_t i = 0; i < sizeof(right); i++) {
         differs |= right[i] ^ sum[i]; /* always all of it */
     }
     return differs == 0;
 }
 
-bool kmr_seal_fits(const struct kmr_seal *seal, uint32_t nodeid, uint32_t pid,
-                   const uint8_t *data, size_t len, const uint8_t *sum)
+bool kmr_hmac_verify(const struct kmr_hmac_keys *seal, uint32_t nodeid,
+                     uint32_t pid, const uint8_t *data, size_t len,
+                     const uint8_t *sum)
 {
-    struct kmr_seal second = { .there = true };
+    struct kmr_hmac_keys second = { .there = true };
 
     memcpy(second.key, seal->second, sizeof(second.key));
     return fits_key(seal, nodeid, pid, data, len, sum) ||
            (seal->has_second && fits_key(&second, nodeid, pid, data, len, sum));
 }
 
-bool kmr_seal_stream_key(const struct kmr_seal *seal, const char *instance,
+bool kmr_hmac_stream_key(const struct kmr_hmac_keys *seal, const char *instance,
                          uint8_t *ret_key)
 {
     if (!seal->there) {
