@@ -49,43 +49,43 @@ kemarid_libkmrcore_a_CFLAGS = $(AM_CFLAGS)
 sbin_PROGRAMS += kemarid/kemarid
 kemarid_kemarid_SOURCES = \
 	kemarid/daemon/main.c \
-	kemarid/daemon/daemon.c kemarid/daemon/daemon.h \
-	kemarid/daemon/attributes.c \
-	kemarid/daemon/choice.c \
-	kemarid/daemon/disks.c \
-	kemarid/daemon/doctor.c \
-	kemarid/daemon/engine.c \
-	kemarid/daemon/fenced.c \
-	kemarid/daemon/fencer.c \
-	kemarid/daemon/group.c \
-	kemarid/daemon/guest.c \
-	kemarid/daemon/hardware.c \
-	kemarid/daemon/health.c \
-	kemarid/daemon/health.h \
-	kemarid/daemon/heard.c \
-	kemarid/daemon/input.c \
-	kemarid/daemon/invite.c \
-	kemarid/daemon/message.c \
+	kemarid/daemon/dispatch.c kemarid/daemon/dispatch.h \
+	kemarid/daemon/node_attrs.c \
+	kemarid/daemon/replica_admin.c \
+	kemarid/daemon/disk_report.c \
+	kemarid/daemon/cluster_doctor.c \
+	kemarid/daemon/engine_driver.c \
+	kemarid/daemon/self_fence.c \
+	kemarid/daemon/peer_fence.c \
+	kemarid/daemon/membership.c \
+	kemarid/daemon/guest_watch.c \
+	kemarid/daemon/hardware_report.c \
+	kemarid/daemon/host_health.c \
+	kemarid/daemon/host_health.h \
+	kemarid/daemon/qemu_events.c \
+	kemarid/daemon/frame_relay.c \
+	kemarid/daemon/standby_invite.c \
+	kemarid/daemon/receive.c \
 	kemarid/daemon/mismatch.c \
-	kemarid/daemon/monitor.c \
-	kemarid/daemon/network.c \
-	kemarid/daemon/operator.c \
-	kemarid/daemon/pending.c \
-	kemarid/daemon/pending.h \
+	kemarid/daemon/qemu_monitor.c \
+	kemarid/daemon/network_watch.c \
+	kemarid/daemon/health_query.c \
+	kemarid/daemon/pending_request.c \
+	kemarid/daemon/pending_request.h \
 	kemarid/daemon/qemu.c \
-	kemarid/daemon/replica.c \
-	kemarid/daemon/replica.h \
-	kemarid/daemon/request.c \
-	kemarid/daemon/reserve.c \
-	kemarid/daemon/say.c \
+	kemarid/daemon/local_replica.c \
+	kemarid/daemon/local_replica.h \
+	kemarid/daemon/resource_action.c \
+	kemarid/daemon/storage_fence.c \
+	kemarid/daemon/broadcast.c \
 	kemarid/daemon/settings.c \
-	kemarid/daemon/shell.h \
-	kemarid/daemon/state.c \
+	kemarid/daemon/context.h \
+	kemarid/daemon/persist.c \
 	kemarid/daemon/status.c \
-	kemarid/daemon/verify.c \
+	kemarid/daemon/online_verify.c \
 	kemarid/daemon/vm.c \
-	kemarid/daemon/wish.c \
-	kemarid/daemon/xml.c
+	kemarid/daemon/action_intent.c \
+	kemarid/daemon/domain_config.c
 kemarid_kemarid_CFLAGS = $(AM_CFLAGS) $(ALL_LIB_CFLAGS)
 kemarid_kemarid_LDADD = $(kemari_libs) $(CPG_LIBS) $(QUORUM_LIBS) $(CMAP_LIBS) \
 	$(LIBVIRT_LIBS) $(XML_LIBS) $(JANSSON_LIBS) $(UUID_LIBS) \

@@ -18,7 +18,7 @@
 #include "common/log.h"
 #include "common/file.h"
 #include "core/text.h"
-#include "daemon/daemon.h"
+#include "daemon/dispatch.h"
 
 /* kemarid starts and stops its parts, in order. */
 
@@ -29,16 +29,16 @@
 
 static void on_signal(int signal_number, void *data)
 {
-    struct kmr_shell *shell = data;
+    struct kmr_daemon *shell = data;
 
     qb_log(LOG_NOTICE, "signal %d: ends; the pairs go on", signal_number);
-    kmr_shell_leave(shell);
+    kmr_dispatch_shutdown(shell);
 }
 
 static void on_hangup(int signal_number, void *data)
 {
     (void)signal_number;
-    kmr_shell_reload(data);
+    kmr_settings_reload(data);
 }
 
 static struct kmr_recorder *recorder;
@@ -89,17 +89,17 @@ static uint64_t boot_of_node(void)
 }
 
 /* The group of the kemarids; and beside it, if the port is free. */
-static void join(struct kmr_shell *shell)
+static void join(struct kmr_daemon *shell)
 {
     static const struct kmr_cpg_ops cpg_ops = {
-        .connected = kmr_shell_cpg_connected,
-        .members = kmr_shell_cpg_members,
-        .message = kmr_shell_cpg_message,
-        .unsealed = kmr_shell_cpg_unsealed,
+        .connected = kmr_membership_on_cpg_connected,
+        .members = kmr_membership_on_cpg_members,
+        .message = kmr_receive_cpg,
+        .unsealed = kmr_receive_unauthenticated,
     };
     static const struct kmr_udp_channel_ops direct_ops = {
-        .message = kmr_shell_direct_message,
-        .beats = kmr_shell_beats,
+        .message = kmr_receive_udp,
+        .beats = kmr_membership_on_reachability,
     };
     const struct kmr_config *config = &shell->config;
     int err;
@@ -119,20 +119,20 @@ static void join(struct kmr_shell *shell)
     kmr_cpg_start(GROUP, &cpg_ops, shell, &shell->cpg);
 }
 
-static int start(struct kmr_shell *shell)
+static int start(struct kmr_daemon *shell)
 {
     static const struct kmr_virt_ops virt_ops = {
-        .connected = kmr_shell_virt_connected,
-        .domain = kmr_shell_virt_domain,
+        .connected = kmr_qemu_on_libvirt_connected,
+        .domain = kmr_qemu_on_domain_event,
     };
     static const struct kmr_fencewatch_ops fence_ops = {
-        .connected = kmr_shell_fence_connected,
-        .fenced = kmr_shell_fencing_ends,
-        .begins = kmr_shell_fencing_begins,
+        .connected = kmr_membership_on_fencer_connected,
+        .fenced = kmr_membership_on_fencing_result,
+        .begins = kmr_membership_on_fencing_started,
     };
     static const struct kmr_quorum_ops quorum_ops = {
-        .quorum = kmr_shell_quorum,
-        .members = kmr_shell_fence_members,
+        .quorum = kmr_membership_on_quorum,
+        .members = kmr_peer_fence_on_members,
     };
     int err;
 
@@ -140,19 +140,20 @@ static int start(struct kmr_shell *shell)
     shell->events = kmr_eventlog_new(KMR_RUN_DIR "/events");
     shell->recorder = recorder = kmr_recorder_new();
     handle_crashes(on_crash);
-    if ((err = kmr_statefile_new(KMR_STATE_DIR, kmr_daemon_written, shell,
-                                 &shell->states)) ||
-        (err = kmr_statefile_new(KMR_STATE_DIR, kmr_mismatch_written, shell,
+    if ((err = kmr_statefile_new(KMR_STATE_DIR, kmr_dispatch_on_state_written,
+                                 shell, &shell->states)) ||
+        (err = kmr_statefile_new(KMR_STATE_DIR, kmr_mismatch_on_written, shell,
                                  &shell->mismatches)) ||
         (err = kmr_statefile_new(KMR_RUN_DIR, NULL, NULL, &shell->pids))) {
         return err;
     }
     shell->attr = kmr_attr_new("attrd_updater");
-    kmr_shell_health_start(shell);
-    kmr_network_start(shell);
+    kmr_host_health_start(shell);
+    kmr_network_watch_start(shell);
     /* 2. libvirt, before what runs is adopted */
     if ((err = kmr_virt_start(shell->config.libvirt_uri, &virt_ops, shell)) ||
-        (err = kmr_daemon_load(shell)) || (err = kmr_fence_resume(shell))) {
+        (err = kmr_dispatch_load(shell)) ||
+        (err = kmr_self_fence_resume(shell))) {
         return err;
     }
     /* 3. the cluster; not after a fencing, until the node has rebooted */
@@ -166,14 +167,14 @@ static int start(struct kmr_shell *shell)
         return err;
     }
     /* 4. the door, last */
-    err = kmr_ipc_start(kmr_shell_request, shell, &shell->ipc);
+    err = kmr_ipc_start(kmr_client_request_handle, shell, &shell->ipc);
     if (err == 0) {
-        kmr_ipc_on_closed(shell->ipc, kmr_shell_health_closed);
+        kmr_ipc_on_closed(shell->ipc, kmr_hardware_report_on_closed);
     }
     return err;
 }
 
-static void stop(struct kmr_shell *shell)
+static void stop(struct kmr_daemon *shell)
 {
     kmr_ipc_stop(shell->ipc);
     kmr_fencewatch_stop(shell->fencewatch);
@@ -181,13 +182,13 @@ static void stop(struct kmr_shell *shell)
     kmr_cpg_stop(shell->cpg);
     kmr_udp_channel_stop(shell->direct);
     for (unsigned i = 0; i < shell->vm_count; i++) {
-        kmr_vm_let_go(shell->vms[i]);
-        kmr_vm_look_end(shell->vms[i]);
-        kmr_input_free(shell->vms[i]);
-        kmr_state_free(shell->vms[i]);
+        kmr_qemu_disconnect(shell->vms[i]);
+        kmr_standby_invite_cancel(shell->vms[i]);
+        kmr_frame_relay_close(shell->vms[i]);
+        kmr_persist_drop_votes(shell->vms[i]);
     }
-    kmr_shell_health_stop(shell);
-    kmr_doctor_stop();
+    kmr_host_health_stop(shell);
+    kmr_cluster_doctor_stop();
     kmr_attr_free(shell->attr);
     kmr_statefile_free(shell->states);
     kmr_statefile_free(shell->mismatches);
@@ -222,7 +223,7 @@ static void usage(FILE *file)
 
 int main(int argc, char **argv)
 {
-    struct kmr_shell *shell = calloc(1, sizeof(*shell));
+    struct kmr_daemon *shell = calloc(1, sizeof(*shell));
     const char *path = CONFIG;
     bool to_stderr = false, debug = false, given = false, test = false;
     char error[512];
@@ -260,11 +261,11 @@ int main(int argc, char **argv)
         return 1;
     }
     kmr_log_init("kemarid");
-    shell->hooks = &kmr_daemon_hooks;
+    shell->hooks = &kmr_dispatch_hooks;
     /* 1. configuration */
     shell->config_path = path;
     shell->config_given = given;
-    if (kmr_shell_configure(shell, error, sizeof(error))) {
+    if (kmr_settings_load(shell, error, sizeof(error))) {
         fprintf(stderr, "kemarid: %s\n", error);
         return 1;
     }

@@ -4,7 +4,7 @@
  * JSON: "replica" names this node's replica in the lists of the other nodes,
  * "mismatches" is the list, and "verified" is the end of the last comparison.
  */
-#include "daemon/shell.h"
+#include "daemon/context.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -68,10 +68,10 @@ static void write_file(void *data)
     }
 }
 
-void kmr_mismatch_written(const char *name, uint64_t ticket, int err,
-                          void *user)
+void kmr_mismatch_on_written(const char *name, uint64_t ticket, int err,
+                             void *user)
 {
-    struct kmr_shell *shell = user;
+    struct kmr_daemon *shell = user;
 
     for (unsigned i = 0; err && i < shell->vm_count; i++) {
         struct kmr_vm *vm = shell->vms[i];
@@ -109,7 +109,7 @@ void kmr_mismatch_store(struct kmr_vm *vm, json_t *list)
     }
 }
 
-void kmr_mismatch_verified(struct kmr_vm *vm)
+void kmr_mismatch_set_verified(struct kmr_vm *vm)
 {
     store(vm, "verified", json_integer((json_int_t)(kmr_wall_us() / 1000000)));
 }
@@ -125,7 +125,7 @@ static void on_restored(const struct kmr_qmp_client_reply *reply, void *user)
                         reply->error, NULL);
 
         qb_log(LOG_ERR, "pair %s: %s", vm->pair.vm, text);
-        kmr_shell_say_event(vm->shell, vm->pair.vm, "disk", "mismatch", text);
+        kmr_broadcast_event(vm->shell, vm->pair.vm, "disk", "mismatch", text);
     }
 }
 
@@ -146,7 +146,7 @@ int kmr_mismatch_restore(struct kmr_vm *vm)
         json_pack("{s:s, s:{s:O, s:O}}", "execute", "x-kemari-load-mismatches",
                   "arguments", "replica", replica, "mismatches", list);
     text = json_dumps(command, JSON_COMPACT);
-    return text ? kmr_vm_tell(vm, text, on_restored) : -ENOMEM;
+    return text ? kmr_qemu_monitor_send(vm, text, on_restored) : -ENOMEM;
 }
 
 void kmr_mismatch_status(const struct kmr_vm *vm, struct kmr_verify_status *ret)

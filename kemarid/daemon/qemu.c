@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "daemon/shell.h"
+#include "daemon/context.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -10,7 +10,7 @@
 #include <qb/qbdefs.h>
 #include <qb/qblog.h>
 
-#include "daemon/replica.h"
+#include "daemon/local_replica.h"
 #include "core/text.h"
 
 /* This node's QEMU of a VM: it is started by libvirt, watched and killed. */
@@ -28,8 +28,9 @@ static struct qemu {
     char death[KMR_REASON_MAX]; /* why it ends */
 } per_vm[KMR_VMS_MAX];
 
-void kmr_vm_done(struct kmr_vm *vm, enum kmr_command order, uint32_t tag,
-                 bool ok, bool maybe, const char *reason)
+void kmr_qemu_command_done(struct kmr_vm *vm, enum kmr_command order,
+                           uint32_t tag, bool ok, bool maybe,
+                           const char *reason)
 {
     struct kmr_event event = { .type = KMR_EVENT_DONE };
 
@@ -42,11 +43,11 @@ void kmr_vm_done(struct kmr_vm *vm, enum kmr_command order, uint32_t tag,
                  kmr_command_text(order), reason);
         qb_log(LOG_WARNING, "pair %s: %s", vm->pair.vm, event.reason);
     }
-    kmr_shell_step(vm, &event);
+    kmr_vm_step(vm, &event);
 }
 
-int kmr_vm_give(struct kmr_vm *vm, enum kmr_virt_op op, const char *text,
-                uint32_t timeout_ms, kmr_virt_cb cb)
+int kmr_qemu_call_libvirt(struct kmr_vm *vm, enum kmr_virt_op op,
+                          const char *text, uint32_t timeout_ms, kmr_virt_cb cb)
 {
     struct kmr_virt_request order = {
         .op = op,
@@ -65,26 +66,26 @@ int kmr_vm_give(struct kmr_vm *vm, enum kmr_virt_op op, const char *text,
 static void live(struct kmr_vm *vm, struct kmr_process_event *event,
                  const struct kmr_virt_reply *reply);
 
-void kmr_vm_let_go(struct kmr_vm *vm)
+void kmr_qemu_disconnect(struct kmr_vm *vm)
 {
     kmr_proc_watch_stop(OWN(vm).watch);
     OWN(vm).watch = NULL;
     kmr_virt_worker_free(OWN(vm).worker);
     OWN(vm).worker = NULL;
-    kmr_monitor_close(vm);
+    kmr_qemu_monitor_close(vm);
 }
 
 static void forget(struct kmr_vm *vm)
 {
     char path[KMR_QMP_CLIENT_PATH_MAX];
 
-    kmr_input_dead(vm);
-    kmr_reserve_cancel(vm);
+    kmr_frame_relay_on_qemu_exit(vm);
+    kmr_storage_fence_cancel(vm);
     memset(&vm->proc, 0, sizeof(vm->proc));
     OWN(vm).powered_off = false;
     OWN(vm).death[0] = '\0';
     kmr_timer_stop(&OWN(vm).gone);
-    kmr_vm_let_go(vm);
+    kmr_qemu_disconnect(vm);
     kmr_qmp_client_path(vm->pair.instance, path);
     unlink(path); /* a QEMU that is killed leaves it */
 }
@@ -96,7 +97,7 @@ static void reaped(struct kmr_vm *vm)
     snprintf(event.reason, sizeof(event.reason), "%s",
              OWN(vm).death[0] ? OWN(vm).death : "QEMU died");
     forget(vm);
-    kmr_shell_step(vm, &event);
+    kmr_vm_step(vm, &event);
 }
 
 static void ended(void *vm)
@@ -110,7 +111,7 @@ static void ended(void *vm)
 static void gone(struct kmr_vm *vm)
 {
     if (!OWN(vm).gone.due_ms) {
-        kmr_monitor_hear_rest(vm); /* it may have been a power-off */
+        kmr_qemu_monitor_drain(vm); /* it may have been a power-off */
         kmr_timer_start(&OWN(vm).gone, 0, ended, vm);
     }
 }
@@ -137,9 +138,9 @@ static void watch(struct kmr_vm *vm)
         qb_log(LOG_ERR, "pair %s: can't watch pid %d: %s", vm->pair.vm,
                (int)vm->proc.pid, strerror(-err));
     }
-    kmr_input_watch(vm);
-    kmr_replica_note_qemu(vm);
-    kmr_monitor_open(vm); /* for its events */
+    kmr_frame_relay_open(vm);
+    kmr_local_replica_set_writer(vm);
+    kmr_qemu_monitor_open(vm); /* for its events */
 }
 
 /* By the path of its monitor: another domain may have the same name. */
@@ -182,7 +183,7 @@ static void set_due(struct kmr_vm *vm)
     kmr_timer_start_at(&OWN(vm).due, vm->life.due_ms, 0, on_due, vm);
 }
 
-void kmr_vm_start(struct kmr_vm *vm, const struct kmr_effect *effect)
+void kmr_qemu_start(struct kmr_vm *vm, const struct kmr_effect *effect)
 {
     struct kmr_process_event event = {
         .type = KMR_PROCESS_EVENT_START,
@@ -197,13 +198,13 @@ void kmr_vm_start(struct kmr_vm *vm, const struct kmr_effect *effect)
     live(vm, &event, NULL);
 }
 
-void kmr_vm_written(struct kmr_vm *vm, uint64_t ticket)
+void kmr_qemu_on_state_saved(struct kmr_vm *vm, uint64_t ticket)
 {
     kmr_process_write_done(&vm->life, ticket, kmr_now_ms());
     set_due(vm);
 }
 
-void kmr_vm_kill(struct kmr_vm *vm, const struct kmr_effect *effect)
+void kmr_qemu_kill(struct kmr_vm *vm, const struct kmr_effect *effect)
 {
     struct kmr_process_event event = { .type = KMR_PROCESS_EVENT_KILL };
 
@@ -218,7 +219,7 @@ void kmr_vm_kill(struct kmr_vm *vm, const struct kmr_effect *effect)
     live(vm, &event, NULL);
 }
 
-void kmr_vm_adopt(struct kmr_vm *vm, struct kmr_event *event)
+void kmr_qemu_adopt(struct kmr_vm *vm, struct kmr_event *event)
 {
     struct kmr_process_event found = {
         .type = KMR_PROCESS_EVENT_ADOPT,
@@ -229,13 +230,13 @@ void kmr_vm_adopt(struct kmr_vm *vm, struct kmr_event *event)
     const char *reason;
 
     kmr_process_step(&vm->life, &found, &reason);
-    kmr_shell_step(vm, event);
+    kmr_vm_step(vm, event);
     if (vm->proc.pid != 0 && !OWN(vm).watch) {
         watch(vm); /* the pair knows its name now */
     }
 }
 
-bool kmr_vm_search(struct kmr_vm *vm)
+bool kmr_qemu_search(struct kmr_vm *vm)
 {
     struct kmr_process_event event = { .type = KMR_PROCESS_EVENT_SEARCHED };
 
@@ -320,7 +321,7 @@ static void on_created(const struct kmr_virt_reply *reply, void *user)
 
     if (reply->err == 0) {
         find_process(vm);
-        kmr_replica_check(vm);
+        kmr_local_replica_check(vm);
     }
     on_answered(reply, vm);
 }
@@ -332,8 +333,8 @@ static void give_domain(struct kmr_vm *vm, const char *error)
     char *text = g_steal_pointer(&OWN(vm).domain);
 
     if (!error) {
-        int err = kmr_vm_give(vm, KMR_VIRT_OP_CREATE, text,
-                              vm->pair.timeouts.start_ms, on_created);
+        int err = kmr_qemu_call_libvirt(vm, KMR_VIRT_OP_CREATE, text,
+                                        vm->pair.timeouts.start_ms, on_created);
 
         error = err ? strerror(-err) : NULL;
     }
@@ -363,12 +364,12 @@ static void on_files_checked(const struct kmr_child_result *result, void *user)
     }
     OWN(vm).domain = g_strdup(result->out);
     if (reserved) {
-        err = kmr_reserve_remember(vm, OWN(vm).domain, error);
+        err = kmr_storage_fence_save_disks(vm, OWN(vm).domain, error);
     }
     if (!err && reserved) {
         /* A standby only asks: a takeover is a bad time to find a fault. */
-        err =
-            kmr_reserve_run(vm, vm->life.guest ? "take" : "show", give_domain);
+        err = kmr_storage_fence_run(vm, vm->life.guest ? "take" : "show",
+                                    give_domain);
         if (!err) {
             return;
         }
@@ -389,7 +390,7 @@ static void create(struct kmr_vm *vm, const struct kmr_child_result *config)
     };
     g_autofree char *domain = NULL;
     char error[KMR_REASON_MAX];
-    int err = kmr_xml_derive(vm, config, &domain, error);
+    int err = kmr_domain_config_derive(vm, config, &domain, error);
 
     if (!err) {
         spec.input = domain;
@@ -416,13 +417,13 @@ static void start(struct kmr_vm *vm)
 
     if (vm->shell->barred) {
         refused(vm, "this node was fenced, nothing starts until it reboots");
-    } else if (!kmr_input_make_room(vm) ||
+    } else if (!kmr_frame_relay_release_names(vm) ||
                (own_disks && !kmr_pair_replica_is_open(&vm->pair))) {
         struct kmr_process_event event = { .type = KMR_PROCESS_EVENT_BUSY };
 
         live(vm, &event, NULL);
     } else if (own_disks) {
-        const char *xml = kmr_replica_xml(vm);
+        const char *xml = kmr_local_replica_xml(vm);
 
         create(vm, &(struct kmr_child_result){ .end = KMR_CHILD_EXITED,
                                                .out = xml,
@@ -430,8 +431,8 @@ static void start(struct kmr_vm *vm)
     } else if (!vm->life.guest) {
         create(vm, NULL);
     } else {
-        err = kmr_xml_read(vm->config, vm->pair.timeouts.start_ms / 2,
-                           on_config, vm, &OWN(vm).reading);
+        err = kmr_domain_config_read(vm->config, vm->pair.timeouts.start_ms / 2,
+                                     on_config, vm, &OWN(vm).reading);
         if (err) {
             refused(vm, strerror(-err));
         }
@@ -446,9 +447,9 @@ static void run_guest(const struct kmr_qmp_client_reply *reply, void *user)
 
     (void)reply;
     if (!vm->life.killed) {
-        kmr_shell_step(vm, &(struct kmr_event){ .type = KMR_EVENT_RESUMING });
-        err = kmr_vm_give(vm, KMR_VIRT_OP_RESUME, NULL, KMR_COMMAND_TIMEOUT_MS,
-                          on_answered);
+        kmr_vm_step(vm, &(struct kmr_event){ .type = KMR_EVENT_RESUMING });
+        err = kmr_qemu_call_libvirt(vm, KMR_VIRT_OP_RESUME, NULL,
+                                    KMR_COMMAND_TIMEOUT_MS, on_answered);
     }
     if (err) {
         refused(vm, strerror(-err));
@@ -463,7 +464,7 @@ static void resume(struct kmr_vm *vm)
     kmr_mismatch_restore(vm); /* If it fails, the first stream repeats it. */
     vm->assumed_in_sync = vm->pair.disks.boot.equal_copy != 0;
     if (vm->assumed_in_sync) {
-        kmr_replica_uuid(vm->pair.disks.boot.equal_copy, copy);
+        kmr_local_replica_uuid(vm->pair.disks.boot.equal_copy, copy);
         snprintf(command, sizeof(command),
                  "{\"execute\":\"x-kemari-assume-in-sync\","
                  "\"arguments\":{\"copy\":\"%s\"}}",
@@ -471,7 +472,7 @@ static void resume(struct kmr_vm *vm)
     }
     /* The engine has to know about the replicas before the guest writes. */
     if (!vm->pair.consensus.record.replicated ||
-        kmr_vm_tell(vm, command, run_guest) != 0) {
+        kmr_qemu_monitor_send(vm, command, run_guest) != 0) {
         run_guest(NULL, vm);
     }
 }
@@ -493,7 +494,7 @@ static void live(struct kmr_vm *vm, struct kmr_process_event *event,
         OWN(vm).reading = NULL;
     }
     if (OWN(vm).domain && vm->life.stage != KMR_PROCESS_PREPARING) {
-        kmr_reserve_cancel(vm);
+        kmr_storage_fence_cancel(vm);
         free(g_steal_pointer(&OWN(vm).domain));
     }
     if (act == KMR_PROCESS_DO_KILL) {
@@ -514,11 +515,12 @@ static void live(struct kmr_vm *vm, struct kmr_process_event *event,
         resume(vm);
         break;
     case KMR_PROCESS_REPORT_RESULT:
-        kmr_vm_done(vm, OWN(vm).order, OWN(vm).tag, reply->err == 0,
-                    reply->maybe, reply->error ? reply->error : "");
+        kmr_qemu_command_done(vm, OWN(vm).order, OWN(vm).tag, reply->err == 0,
+                              reply->maybe, reply->error ? reply->error : "");
         break;
     case KMR_PROCESS_REPORT_FAILURE:
-        kmr_vm_done(vm, OWN(vm).order, OWN(vm).tag, false, false, reason);
+        kmr_qemu_command_done(vm, OWN(vm).order, OWN(vm).tag, false, false,
+                              reason);
         break;
     case KMR_PROCESS_REPORT_DEATH:
         reaped(vm);
@@ -528,7 +530,7 @@ static void live(struct kmr_vm *vm, struct kmr_process_event *event,
 
 /* ---- libvirt's events ---- */
 
-void kmr_vm_look_around(struct kmr_vm *vm)
+void kmr_qemu_check_unmanaged(struct kmr_vm *vm)
 {
     struct kmr_event event = { .type = KMR_EVENT_UNMANAGED };
     struct kmr_proc proc;
@@ -542,13 +544,13 @@ void kmr_vm_look_around(struct kmr_vm *vm)
         (!expected ||
          kmr_proc_of_domain(NULL, vm->pair.vm, KMR_QMP_CLIENT_DIR, &proc) != 0);
     if (event.flag != vm->pair.unmanaged) {
-        kmr_shell_step(vm, &event);
+        kmr_vm_step(vm, &event);
     }
 }
 
-void kmr_shell_virt_connected(bool up, const char *reason, void *user)
+void kmr_qemu_on_libvirt_connected(bool up, const char *reason, void *user)
 {
-    struct kmr_shell *shell = user;
+    struct kmr_daemon *shell = user;
 
     qb_log(up ? LOG_NOTICE : LOG_WARNING, "libvirt: %s%s",
            up ? "connected" : "not connected: ", up ? "" : reason);
@@ -556,21 +558,21 @@ void kmr_shell_virt_connected(bool up, const char *reason, void *user)
         struct kmr_vm *vm = shell->vms[i];
 
         end_late(vm);
-        kmr_vm_look_around(vm);
+        kmr_qemu_check_unmanaged(vm);
     }
 }
 
-void kmr_shell_virt_domain(const char *name, void *user)
+void kmr_qemu_on_domain_event(const char *name, void *user)
 {
-    struct kmr_vm *vm = kmr_shell_vm(user, name, false);
+    struct kmr_vm *vm = kmr_vm_lookup(user, name, false);
 
     if (vm) {
         end_late(vm);
-        kmr_vm_look_around(vm);
+        kmr_qemu_check_unmanaged(vm);
     }
 }
 
-void kmr_vm_powered_off(struct kmr_vm *vm)
+void kmr_qemu_on_power_off(struct kmr_vm *vm)
 {
     struct kmr_event event = { .type = KMR_EVENT_POWEROFF };
 
@@ -579,5 +581,5 @@ void kmr_vm_powered_off(struct kmr_vm *vm)
     }
     OWN(vm).powered_off = true;
     kmr_text_set(OWN(vm).death, sizeof(OWN(vm).death), "the guest powered off");
-    kmr_shell_step(vm, &event);
+    kmr_vm_step(vm, &event);
 }

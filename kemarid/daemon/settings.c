@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "daemon/health.h"
+#include "daemon/host_health.h"
 
 #include <errno.h>
 #include <netdb.h>
@@ -75,7 +75,7 @@ static int name_address(struct kmr_config *config, bool runs, char *ret_error,
     return 0;
 }
 
-static int complete(const struct kmr_shell *shell, struct kmr_config *config,
+static int complete(const struct kmr_daemon *shell, struct kmr_config *config,
                     char *ret_error, size_t size)
 {
     name_node(config);
@@ -93,7 +93,7 @@ static int complete(const struct kmr_shell *shell, struct kmr_config *config,
     return name_address(config, shell->loaded, ret_error, size);
 }
 
-int kmr_shell_configure(struct kmr_shell *shell, char *ret_error, size_t size)
+int kmr_settings_load(struct kmr_daemon *shell, char *ret_error, size_t size)
 {
     int err;
 
@@ -107,7 +107,7 @@ int kmr_shell_configure(struct kmr_shell *shell, char *ret_error, size_t size)
     return complete(shell, &shell->config, ret_error, size);
 }
 
-static int parse(const struct kmr_shell *shell,
+static int parse(const struct kmr_daemon *shell,
                  const struct kmr_child_result *result,
                  struct kmr_config *config, char *ret_error, size_t size)
 {
@@ -135,7 +135,7 @@ static struct kmr_child *reading;
 
 static void on_read(const struct kmr_child_result *result, void *user)
 {
-    struct kmr_shell *shell = user;
+    struct kmr_daemon *shell = user;
     struct kmr_config now;
     char error[512];
     int err = parse(shell, result, &now, error, sizeof(error));
@@ -166,12 +166,12 @@ static void on_read(const struct kmr_child_result *result, void *user)
         shell->vms[i]->pair.policy = now.policy;
     }
     shell->health->core.limits = now.moves;
-    kmr_shell_health_send(shell); /* it has the replication address */
+    kmr_host_health_send(shell); /* it has the replication address */
     qb_log(LOG_NOTICE, "read %s again", shell->config_path);
 }
 
 /* A child reads the file: /etc/kemari may lie on a server that is away. */
-void kmr_shell_reload(struct kmr_shell *shell)
+void kmr_settings_reload(struct kmr_daemon *shell)
 {
     /* the usual file may be missing: then all has its default */
     const char *script = shell->config_given
@@ -179,7 +179,7 @@ void kmr_shell_reload(struct kmr_shell *shell)
                              : "! test -e \"$0\" || exec cat \"$0\"";
     const char *argv[] = { "sh", "-c", script, shell->config_path, NULL };
     struct kmr_child_spec spec = { .argv = argv,
-                                   .timeout_ms = KMR_READ_MS,
+                                   .timeout_ms = KMR_FILE_READ_TIMEOUT_MS,
                                    .out_max = KMR_CHILD_OUTPUT_MAX };
     int err;
 
@@ -193,7 +193,7 @@ void kmr_shell_reload(struct kmr_shell *shell)
     }
 }
 
-void kmr_shell_check_name(struct kmr_shell *shell)
+void kmr_settings_check_node_name(struct kmr_daemon *shell)
 {
     char name[KMR_CONFIG_TEXT_MAX];
 

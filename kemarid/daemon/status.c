@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "daemon/shell.h"
+#include "daemon/context.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -22,28 +22,30 @@ static struct status {
     struct kmr_pair_status *views[KMR_GROUP_MAX];
 } per_vm[KMR_VMS_MAX];
 
-void kmr_status_engine(struct kmr_vm *vm, const struct kmr_qmp_status *status)
+void kmr_status_set_engine(struct kmr_vm *vm,
+                           const struct kmr_qmp_status *status)
 {
     if (kmr_pair_owns(&vm->pair) &&
-        kmr_disks_tell(vm, &OWN(vm).engine.disks, &status->disks)) {
-        kmr_shell_status_soon(vm->shell);
+        kmr_disk_report_changes(vm, &OWN(vm).engine.disks, &status->disks)) {
+        kmr_status_schedule(vm->shell);
     }
     OWN(vm).engine = *status;
 }
 
-void kmr_status_network(struct kmr_vm *vm, const struct kmr_net_report *report)
+void kmr_status_set_network(struct kmr_vm *vm,
+                            const struct kmr_net_report *report)
 {
     OWN(vm).network = *report;
 }
 
-unsigned kmr_status_progress(struct kmr_vm *vm, unsigned percent)
+unsigned kmr_status_set_progress(struct kmr_vm *vm, unsigned percent)
 {
-    OWN(vm).progress = kmr_disks_progress(&OWN(vm).engine.disks, percent);
+    OWN(vm).progress = kmr_disk_report_progress(&OWN(vm).engine.disks, percent);
     return OWN(vm).progress;
 }
 
 /* One per cent of a large disk may take longer than sync_ms. */
-bool kmr_status_disks_got_further(struct kmr_vm *vm)
+bool kmr_status_resync_advanced(struct kmr_vm *vm)
 {
     const struct kmr_disk_list *disks = &OWN(vm).engine.disks;
     uint64_t before = OWN(vm).compared;
@@ -55,8 +57,8 @@ bool kmr_status_disks_got_further(struct kmr_vm *vm)
     return OWN(vm).compared != before;
 }
 
-void kmr_status_heard(struct kmr_vm *vm, unsigned member,
-                      const struct kmr_pair_status *status)
+void kmr_status_set_member(struct kmr_vm *vm, unsigned member,
+                           const struct kmr_pair_status *status)
 {
     struct kmr_pair_status **view = &OWN(vm).views[member];
 
@@ -68,7 +70,7 @@ void kmr_status_heard(struct kmr_vm *vm, unsigned member,
     }
 }
 
-void kmr_status_forget(struct kmr_vm *vm)
+void kmr_status_detach(struct kmr_vm *vm)
 {
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
         free(OWN(vm).views[i]);
@@ -76,8 +78,8 @@ void kmr_status_forget(struct kmr_vm *vm)
     memset(&OWN(vm), 0, sizeof(OWN(vm)));
 }
 
-const struct kmr_pair_status *kmr_status_of(const struct kmr_vm *vm,
-                                            unsigned member)
+const struct kmr_pair_status *kmr_status_of_member(const struct kmr_vm *vm,
+                                                   unsigned member)
 {
     return OWN(vm).views[member];
 }
@@ -95,8 +97,8 @@ static void fill_status(struct kmr_vm *vm, struct kmr_pair_status *ret)
 {
     const struct kmr_pair *pair = &vm->pair;
 
-    kmr_message_status(pair, kmr_state_id(vm), ret);
-    ret->since_us = kmr_state_since_us(vm);
+    kmr_message_status(pair, kmr_persist_voter_id(vm), ret);
+    ret->since_us = kmr_persist_since_us(vm);
     ret->progress = OWN(vm).progress;
     ret->network = OWN(vm).network;
     kmr_mismatch_status(vm, &ret->verify);
@@ -126,9 +128,9 @@ static json_t *side(const char *node, const char *instance)
                      kmr_json_text(instance));
 }
 
-void kmr_vm_look_at(struct kmr_vm *vm, struct kmr_vm_view *ret)
+void kmr_status_get_view(struct kmr_vm *vm, struct kmr_status_view *ret)
 {
-    const struct kmr_shell *shell = vm->shell;
+    const struct kmr_daemon *shell = vm->shell;
     bool standbys = false;
 
     memset(ret, 0, sizeof(*ret));
@@ -175,8 +177,8 @@ void kmr_vm_look_at(struct kmr_vm *vm, struct kmr_vm_view *ret)
     }
 }
 
-void kmr_vm_judge_network(const struct kmr_vm_view *view,
-                          struct kmr_net_verdict *ret_verdict)
+void kmr_status_evaluate_network(const struct kmr_status_view *view,
+                                 struct kmr_net_verdict *ret_verdict)
 {
     static const struct kmr_net_report none;
 
@@ -185,7 +187,7 @@ void kmr_vm_judge_network(const struct kmr_vm_view *view,
                      view->standby_node, ret_verdict);
 }
 
-static json_t *network_json(const struct kmr_vm_view *view)
+static json_t *network_json(const struct kmr_status_view *view)
 {
     const struct kmr_net_report *report = &view->best->network;
     json_t *bridges = json_array();
@@ -197,7 +199,7 @@ static json_t *network_json(const struct kmr_vm_view *view)
                                   kmr_json_text(report->nics[i].bridge));
         }
     }
-    kmr_vm_judge_network(view, &verdict);
+    kmr_status_evaluate_network(view, &verdict);
     return json_pack("{s:s, s:o, s:o}", "state",
                      kmr_net_state_text(verdict.state), "reason",
                      kmr_json_text(verdict.reason), "bridges", bridges);
@@ -206,10 +208,10 @@ static json_t *network_json(const struct kmr_vm_view *view)
 static json_t *pair_json(struct kmr_vm *vm)
 {
     const struct kmr_pair_status *best, *standby;
-    struct kmr_vm_view view;
+    struct kmr_status_view view;
     char since[64] = "";
 
-    kmr_vm_look_at(vm, &view);
+    kmr_status_get_view(vm, &view);
     best = view.best;
     standby = view.standby;
     if (view.node[0] && best->since_us != 0) {
@@ -229,7 +231,7 @@ static json_t *pair_json(struct kmr_vm *vm)
         "checkpoints", (json_int_t)best->checkpoints, "freeze_us",
         quantiles(&best->freeze_us), "ack_us", quantiles(&best->ack_us),
         "lag_ms", (json_int_t)best->lag_ms, "throttle", (int)best->throttle,
-        "own_disks", kmr_disks_json(vm, best), "reserved",
+        "own_disks", kmr_disk_report_json(vm, best), "reserved",
         best->record.reserved, "network", network_json(&view));
 }
 
@@ -238,9 +240,9 @@ static json_t *verify_json(struct kmr_vm *vm)
 {
     struct kmr_verify_status status = { 0 };
     uint64_t verified_s = 0;
-    struct kmr_vm_view view;
+    struct kmr_status_view view;
 
-    kmr_vm_look_at(vm, &view);
+    kmr_status_get_view(vm, &view);
     if (!view.best->record.replicated) {
         return json_null();
     }
@@ -266,7 +268,7 @@ static json_t *verify_json(struct kmr_vm *vm)
     return kmr_mismatch_json(vm->pair.vm, &status);
 }
 
-char *kmr_shell_status_json(struct kmr_shell *shell, const char *vm)
+char *kmr_status_json_pairs(struct kmr_daemon *shell, const char *vm)
 {
     json_t *pairs = json_array();
     json_t *nodes = json_array();
@@ -298,7 +300,7 @@ char *kmr_shell_status_json(struct kmr_shell *shell, const char *vm)
 }
 
 /* From the `first` one on. */
-static char *events_from(struct kmr_shell *shell, const char *vm,
+static char *events_from(struct kmr_daemon *shell, const char *vm,
                          unsigned first)
 {
     json_t *list = json_array();
@@ -324,7 +326,7 @@ static char *events_from(struct kmr_shell *shell, const char *vm,
     return result;
 }
 
-char *kmr_shell_events_json(struct kmr_shell *shell, const char *vm)
+char *kmr_status_json_events(struct kmr_daemon *shell, const char *vm)
 {
     unsigned count = kmr_eventlog_count(shell->events), first = 0;
     char *result = events_from(shell, vm, first);
@@ -342,10 +344,10 @@ char *kmr_shell_events_json(struct kmr_shell *shell, const char *vm)
 
 static void on_status_timer(void *shell)
 {
-    kmr_shell_send_status(shell);
+    kmr_status_send(shell);
 }
 
-static void status_in(struct kmr_shell *shell, uint64_t ms)
+static void status_in(struct kmr_daemon *shell, uint64_t ms)
 {
     static struct kmr_timer timer;
 
@@ -354,13 +356,13 @@ static void status_in(struct kmr_shell *shell, uint64_t ms)
     }
 }
 
-void kmr_shell_status_soon(struct kmr_shell *shell)
+void kmr_status_schedule(struct kmr_daemon *shell)
 {
     status_in(shell, KMR_STATUS_SOON_MS);
 }
 
 /* A kemarid of version 10 drops each message with own or reserved disks. */
-static void send_pairs(struct kmr_shell *shell, bool newer)
+static void send_pairs(struct kmr_daemon *shell, bool newer)
 {
     static struct kmr_pair_status pairs[KMR_WIRE_PAIRS_MAX];
     unsigned done = 0;
@@ -379,12 +381,12 @@ static void send_pairs(struct kmr_shell *shell, bool newer)
         }
         msg.last = !newer && done == shell->vm_count;
         if (msg.count > 0 || msg.last) {
-            kmr_shell_send(shell, &msg);
+            kmr_broadcast_message(shell, &msg);
         }
     } while (done < shell->vm_count);
 }
 
-void kmr_shell_send_status(struct kmr_shell *shell)
+void kmr_status_send(struct kmr_daemon *shell)
 {
     send_pairs(shell, true);
     send_pairs(shell, false);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "daemon/shell.h"
+#include "daemon/context.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -27,7 +27,7 @@ static int by_activity(const void *a, const void *b)
 }
 
 /* Returns a free slot, or that of the VM that is dormant longest, or NULL. */
-static struct kmr_vm *take_slot(struct kmr_shell *shell)
+static struct kmr_vm *take_slot(struct kmr_daemon *shell)
 {
     struct kmr_vm *vms[KMR_VMS_MAX], *vm;
 
@@ -52,8 +52,8 @@ static struct kmr_vm *take_slot(struct kmr_shell *shell)
     return NULL;
 }
 
-struct kmr_vm *kmr_shell_vm(struct kmr_shell *shell, const char *name,
-                            bool create)
+struct kmr_vm *kmr_vm_lookup(struct kmr_daemon *shell, const char *name,
+                             bool create)
 {
     struct kmr_vm *vm;
 
@@ -91,7 +91,7 @@ struct waiting {
     struct kmr_event event;
 };
 
-void kmr_shell_step(struct kmr_vm *vm, struct kmr_event *event)
+void kmr_vm_step(struct kmr_vm *vm, struct kmr_event *event)
 {
     static GQueue waiting;
     static bool stepping;
@@ -112,11 +112,11 @@ void kmr_shell_step(struct kmr_vm *vm, struct kmr_event *event)
     stepping = false;
 }
 
-void kmr_shell_step_all(struct kmr_shell *shell, const struct kmr_event *ev)
+void kmr_vm_step_all(struct kmr_daemon *shell, const struct kmr_event *ev)
 {
     for (unsigned i = 0; i < shell->vm_count; i++) {
         struct kmr_event event = *ev;
 
-        kmr_shell_step(shell->vms[i], &event);
+        kmr_vm_step(shell->vms[i], &event);
     }
 }

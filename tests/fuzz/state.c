@@ -3,7 +3,7 @@
  * Target: a state file, as kemarid finds it when it starts. What was read is
  * written and read again: the text must be the same from then on.
  */
-#include "../../kemarid/daemon/state.c"
+#include "../../kemarid/daemon/persist.c"
 
 size_t LLVMFuzzerMutate(uint8_t *data, size_t size, size_t max_size);
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -11,7 +11,7 @@ size_t LLVMFuzzerCustomMutator(uint8_t *data, size_t size, size_t max_size,
                                unsigned seed);
 int LLVMFuzzerInitialize(int *argc, char ***argv);
 
-static struct kmr_shell shell;
+static struct kmr_daemon shell;
 static struct kmr_vm vm;
 static char first[KMR_STATEFILE_MAX];
 static uint64_t accepted, refused;
@@ -24,7 +24,7 @@ static void check(bool right, const char *what)
     }
 }
 
-/* ---- what daemon/state.c calls ---- */
+/* ---- what daemon/persist.c calls ---- */
 
 /* kemarid's own is in the same file as the reader's. */
 uint64_t fuzz_statefile_write(struct kmr_statefile *files, const char *name,
@@ -36,14 +36,15 @@ uint64_t fuzz_statefile_write(struct kmr_statefile *files, const char *name,
     return 1;
 }
 
-void kmr_shell_send(struct kmr_shell *to, struct kmr_msg *msg)
+void kmr_broadcast_message(struct kmr_daemon *to, struct kmr_msg *msg)
 {
     (void)to;
     (void)msg;
     abort();
 }
 
-struct kmr_vm *kmr_shell_vm(struct kmr_shell *of, const char *name, bool create)
+struct kmr_vm *kmr_vm_lookup(struct kmr_daemon *of, const char *name,
+                             bool create)
 {
     (void)of;
     (void)name;
@@ -51,22 +52,22 @@ struct kmr_vm *kmr_shell_vm(struct kmr_shell *of, const char *name, bool create)
     return &vm;
 }
 
-void kmr_shell_step(struct kmr_vm *of, struct kmr_event *event)
+void kmr_vm_step(struct kmr_vm *of, struct kmr_event *event)
 {
     check(kmr_text_is_uuid(event->id), "an instance without an id");
     of->pair.phase = KMR_PHASE_DEGRADED;
     kmr_text_set(of->pair.instance, sizeof(of->pair.instance), event->id);
 }
 
-void kmr_vm_written(struct kmr_vm *of, uint64_t ticket)
+void kmr_qemu_on_state_saved(struct kmr_vm *of, uint64_t ticket)
 {
     (void)of;
     (void)ticket;
 }
 
-void kmr_vm_adopt(struct kmr_vm *of, struct kmr_event *event)
+void kmr_qemu_adopt(struct kmr_vm *of, struct kmr_event *event)
 {
-    kmr_shell_step(of, event);
+    kmr_vm_step(of, event);
 }
 
 void kmr_qmp_client_path(const char *instance, char *ret_path)
@@ -136,14 +137,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         return 0;
     }
     accepted++;
-    kmr_state_write(&vm);
+    kmr_persist_save(&vm);
     strcpy(first, OWN(&vm).text);
     check(parse_number(first, "generation") == parse_number(text, "generation"),
           "another generation");
     check(parse_number(first, "writes") == parse_number(text, "writes"),
           "another count of writes");
     check(load(first), "what was written can't be read");
-    kmr_state_write(&vm);
+    kmr_persist_save(&vm);
     check(strcmp(first, OWN(&vm).text) == 0, "what was read is not the same");
     free(text);
     return 0;
@@ -184,7 +185,7 @@ static void write_seed(const char *folder, const char *name)
     FILE *file;
 
     snprintf(path, sizeof(path), "%s/%s", folder, name);
-    kmr_state_write(&vm);
+    kmr_persist_save(&vm);
     file = fopen(path, "w");
     check(file && fputs(OWN(&vm).text, file) >= 0 && fclose(file) == 0,
           "can't write a seed");

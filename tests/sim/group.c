@@ -288,7 +288,7 @@ void sim_reform(struct sim *sim)
     }
 }
 
-/* ---- what a kemarid makes of it; daemon/group.c ---- */
+/* ---- what a kemarid makes of it; daemon/membership.c ---- */
 
 #define NODEID(n) ((n) + 1)
 

@@ -5,7 +5,7 @@
 #include <string.h>
 
 /*
- * What daemon/daemon.c and daemon/state.c do with a step: effects, the state
+ * What daemon/dispatch.c and daemon/persist.c do with a step: effects, the state
  * file, deadlines. Keep it as they are.
  */
 

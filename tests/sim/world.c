@@ -183,7 +183,7 @@ static void earliest(struct next *next, uint64_t at_ms, enum what what,
     }
 }
 
-/* As kemarid/daemon/daemon.c: never sooner than in 5 ms. */
+/* As kemarid/daemon/dispatch.c: never sooner than in 5 ms. */
 static uint64_t tick_ms(const struct sim_node *node)
 {
     uint64_t when = kmr_pair_deadline(&node->pair);

@@ -3,7 +3,7 @@
  * R3: a vote is sent only when it is on disk. The simulator has a model of this
  * code, so the daemon's own is tested here, with the real writer and files.
  */
-#include "daemon/state.c"
+#include "daemon/persist.c"
 
 #include <sys/stat.h>
 
@@ -12,7 +12,7 @@
 #define ID "11111111-2222-4333-8444-555555555555"
 #define TIMEOUT_MS 60000
 
-static struct kmr_shell shell;
+static struct kmr_daemon shell;
 static struct kmr_vm vm;
 static char *directory;
 static unsigned writes_finished, votes_sent;
@@ -34,33 +34,33 @@ int __wrap_fsync(int fd)
 
 /* These functions stand in for the rest of the daemon. */
 
-void kmr_shell_send(struct kmr_shell *from G_GNUC_UNUSED,
-                    struct kmr_msg *msg G_GNUC_UNUSED)
+void kmr_broadcast_message(struct kmr_daemon *from G_GNUC_UNUSED,
+                           struct kmr_msg *msg G_GNUC_UNUSED)
 {
     votes_sent++;
 }
 
-struct kmr_vm *kmr_shell_vm(struct kmr_shell *of G_GNUC_UNUSED,
-                            const char *name G_GNUC_UNUSED,
-                            bool create G_GNUC_UNUSED)
+struct kmr_vm *kmr_vm_lookup(struct kmr_daemon *of G_GNUC_UNUSED,
+                             const char *name G_GNUC_UNUSED,
+                             bool create G_GNUC_UNUSED)
 {
     return &vm;
 }
 
-void kmr_vm_written(struct kmr_vm *of G_GNUC_UNUSED,
-                    uint64_t ticket G_GNUC_UNUSED)
+void kmr_qemu_on_state_saved(struct kmr_vm *of G_GNUC_UNUSED,
+                             uint64_t ticket G_GNUC_UNUSED)
 {
 }
 
-void kmr_vm_adopt(struct kmr_vm *of G_GNUC_UNUSED,
-                  struct kmr_event *event G_GNUC_UNUSED)
+void kmr_qemu_adopt(struct kmr_vm *of G_GNUC_UNUSED,
+                    struct kmr_event *event G_GNUC_UNUSED)
 {
     fail();
 }
 
 static void on_written(const char *name, uint64_t ticket, int err, void *user)
 {
-    kmr_state_written(user, name, ticket, err);
+    kmr_persist_on_written(user, name, ticket, err);
     writes_finished++;
 }
 
@@ -87,7 +87,7 @@ static int teardown(void **state)
     (void)state;
     kmr_statefile_free(shell.states);
     kmr_statefile_free(shell.pids);
-    kmr_state_free(&vm);
+    kmr_persist_drop_votes(&vm);
     files = g_dir_open(path, 0, NULL);
     while ((name = g_dir_read_name(files))) {
         g_autofree char *file = g_build_filename(path, name, NULL);
@@ -104,8 +104,8 @@ static void vote(uint32_t round)
 
     vm.pair.consensus.promised =
         (struct kmr_ballot){ .round = round, .id = ID };
-    kmr_state_send_later(&vm, &msg);
-    kmr_state_write(&vm);
+    kmr_persist_send_when_saved(&vm, &msg);
+    kmr_persist_save(&vm);
 }
 
 static bool has_finished(void *count)
@@ -179,10 +179,10 @@ static void vote_is_dropped_if_a_flush_fails(void **state)
 static void voter_is_not_announced_before_it_is_stored(void **state)
 {
     (void)state;
-    kmr_state_write(&vm);
-    assert_string_equal(kmr_state_id(&vm), "");
+    kmr_persist_save(&vm);
+    assert_string_equal(kmr_persist_voter_id(&vm), "");
     finish_write();
-    assert_string_equal(kmr_state_id(&vm), ID);
+    assert_string_equal(kmr_persist_voter_id(&vm), ID);
 }
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)

@@ -1,0 +1,186 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Own disks, in words and figures: for status, crm_mon and the events. */
+#include "daemon/context.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include <jansson.h>
+
+#include "daemon/local_replica.h"
+#include "core/text.h"
+
+static unsigned percent_of(uint64_t done, uint64_t total)
+{
+    return done >= total ? 100
+                         : (unsigned)(100.0 * (double)done / (double)total);
+}
+
+/* Disks are larger than memory, so they count for most of it. */
+unsigned kmr_disk_report_progress(const struct kmr_disk_list *disks,
+                                  unsigned memory_percent)
+{
+    uint64_t done = 0, total = 0;
+
+    for (unsigned i = 0; i < disks->count; i++) {
+        done += disks->list[i].done;
+        total += disks->list[i].total;
+    }
+    return total ? (memory_percent + 9 * percent_of(done, total)) / 10
+                 : memory_percent;
+}
+
+static char *size_text(uint64_t bytes)
+{
+    return bytes < 10ull << 30
+               ? g_strdup_printf("%.1f MiB", (double)bytes / (1 << 20))
+               : g_strdup_printf("%.1f GiB", (double)bytes / (1 << 30));
+}
+
+/* For g_free() */
+static char *describe(const struct kmr_disk_status *disk)
+{
+    g_autofree char *total = size_text(disk->total);
+    g_autofree char *copied = size_text(disk->copied);
+    g_autofree char *marked = size_text(disk->dirty);
+    char left[48] = "";
+
+    if (disk->state == KMR_DISK_STALE) {
+        return g_strdup_printf(
+            "%s has no second replica in sync; up to %s differ", disk->name,
+            marked);
+    }
+    if (disk->state == KMR_DISK_EQUAL && disk->unreadable) {
+        return g_strdup_printf("%s was copied without %" PRIu64
+                               " bytes that are UNREADABLE on the primary; "
+                               "its QEMU's log has the offsets",
+                               disk->name, disk->unreadable);
+    }
+    if (disk->state == KMR_DISK_EQUAL) {
+        return g_strdup_printf("%s is equal on both nodes (%s compared, %s "
+                               "copied)",
+                               disk->name, total, copied);
+    }
+    if (disk->left_ms) {
+        snprintf(left, sizeof(left), ", about %.0f s left",
+                 (double)disk->left_ms / 1000 + 0.5);
+    }
+    return g_strdup_printf("%s is being copied: %u %% of %s compared, %s "
+                           "sent%s",
+                           disk->name, percent_of(disk->done, disk->total),
+                           total, copied, left);
+}
+
+json_t *kmr_disk_report_json(const struct kmr_vm *vm,
+                             const struct kmr_pair_status *status)
+{
+    const struct kmr_record *record = &status->record;
+    json_t *current, *list, *all;
+
+    if (!record->replicated && !vm->pair.disks.replicated) {
+        return json_null();
+    }
+    current = record->replicated
+                  ? json_pack("[o]", kmr_json_text(record->owner.node))
+                  : json_array();
+    if (record->replicated && record->standby.node[0]) {
+        json_array_append_new(current, kmr_json_text(record->standby.node));
+    }
+    list = json_array();
+    for (unsigned i = 0; i < status->disks.count; i++) {
+        const struct kmr_disk_status *disk = &status->disks.list[i];
+        g_autofree char *text = describe(disk);
+
+        json_array_append_new(
+            list,
+            json_pack("{s:o, s:s, s:I, s:I, s:I, s:I, s:I, s:I, s:o}", "name",
+                      kmr_json_text(disk->name), "state",
+                      kmr_disk_state_text(disk->state), "total",
+                      (json_int_t)disk->total, "done", (json_int_t)disk->done,
+                      "copied", (json_int_t)disk->copied, "marked",
+                      (json_int_t)disk->dirty, "left_ms",
+                      (json_int_t)disk->left_ms, "unreadable",
+                      (json_int_t)disk->unreadable, "text",
+                      kmr_json_text(text)));
+    }
+    all = json_pack("{s:o, s:o}", "current", current, "disks", list);
+    kmr_replica_admin_json(vm, all);
+    return all;
+}
+
+/* Rounded up to one digit: 1 to 9, 10, 20, ... */
+static uint64_t rough_minutes(uint64_t ms)
+{
+    uint64_t minutes = ms / 60000 + 1, unit = 1;
+
+    while (minutes > 10 * unit) {
+        unit *= 10;
+    }
+    return (minutes + unit - 1) / unit * unit;
+}
+
+/* The figures are rough: each change is a write to the cluster's database. */
+void kmr_disk_report_attribute(const struct kmr_vm *vm,
+                               const struct kmr_status_view *view,
+                               char *ret_text, size_t size)
+{
+    const struct kmr_pair *pair = &vm->pair;
+    const struct kmr_record *record = &pair->consensus.record;
+    const struct kmr_disk_list *disks = &view->best->disks;
+    g_autoptr(GString) text = NULL;
+    uint64_t left_ms = 0;
+
+    if (pair->disks.replica.images == KMR_IMAGES_CHANGED ||
+        pair->disks.replica.meta.tainted) {
+        kmr_text_set(ret_text, size, kmr_images_text(KMR_IMAGES_CHANGED));
+        return;
+    }
+    if (kmr_record_is_current(record, pair->node) &&
+        pair->disks.replica.images < KMR_IMAGES_EMPTIED) {
+        kmr_text_set(ret_text, size,
+                     record->standby.node[0] ? "equal" : "newest");
+        return;
+    }
+    if (!kmr_pair_hosts_standby(pair)) {
+        kmr_text_set(ret_text, size,
+                     pair->disks.inconsistent ? "stale, half copied" : "stale");
+        return;
+    }
+    text = g_string_new("copying");
+    for (unsigned i = 0; i < disks->count; i++) {
+        const struct kmr_disk_status *disk = &disks->list[i];
+        g_autofree char *total = size_text(disk->total);
+
+        g_string_append_printf(text, "%s %s %u%% of %s", i ? "," : "",
+                               disk->name,
+                               percent_of(disk->done, disk->total) / 10 * 10,
+                               total);
+        left_ms = MAX(left_ms, disk->left_ms);
+    }
+    if (left_ms) {
+        g_string_append_printf(text, ", about %" PRIu64 " min left",
+                               rough_minutes(left_ms));
+    }
+    kmr_text_set(ret_text, size, text->str);
+}
+
+bool kmr_disk_report_changes(struct kmr_vm *vm,
+                             const struct kmr_disk_list *before,
+                             const struct kmr_disk_list *now)
+{
+    bool news = false;
+
+    for (unsigned i = 0; i < now->count; i++) {
+        const struct kmr_disk_status *disk = &now->list[i];
+
+        if (i >= before->count || before->list[i].state != disk->state) {
+            g_autofree char *text = describe(disk);
+
+            kmr_broadcast_event(vm->shell, vm->pair.vm, "disk",
+                                kmr_disk_state_text(disk->state), text);
+            news = true;
+        }
+        news |= disk->state == KMR_DISK_COPYING;
+    }
+    return news;
+}

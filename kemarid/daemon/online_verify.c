@@ -1,0 +1,257 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * The engine compares the replicas, and guards their mismatches. This file
+ * passes an operator's requests to it, and reports what it finds.
+ */
+#include "daemon/context.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include <jansson.h>
+#include <qb/qblog.h>
+
+#include "core/text.h"
+
+#define PROGRESS_MS 1000u /* The engine is asked so often while it verifies. */
+
+static struct verify {
+    struct kmr_timer timer;
+    bool asking;    /* A query is under way. */
+    bool ask_again; /* Its answer will be out of date. */
+    bool answered;  /* The engine has answered a request since the last one. */
+    bool started;   /* A run may have ended before any query saw it. */
+} per_vm[KMR_VMS_MAX];
+
+static void report(struct kmr_vm *vm, uint8_t priority, const char *what,
+                   const char *text)
+{
+    if (kmr_pair_owns(&vm->pair)) {
+        qb_log(priority, "pair %s: %s", vm->pair.vm, text);
+        kmr_broadcast_event(vm->shell, vm->pair.vm, "disk", what, text);
+    }
+}
+
+/* ---- what the engine knows ---- */
+
+static uint64_t number(const json_t *info, const char *key)
+{
+    return (uint64_t)json_integer_value(json_object_get(info, key));
+}
+
+/* Returns true if a run has ended since the last answer. */
+static bool take_run(struct kmr_vm *vm, const json_t *info)
+{
+    const char *state = json_string_value(json_object_get(info, "state"));
+    struct kmr_verify_run *run = &vm->verify;
+    bool was_running = run->state == KMR_VERIFY_RUNNING || OWN(vm).started;
+
+    for (uint8_t i = 0; i < KMR_VERIFY_STATE_COUNT; i++) {
+        if (g_strcmp0(state, kmr_verify_state_text(i)) == 0) {
+            run->state = i;
+        }
+    }
+    run->repair = json_is_true(json_object_get(info, "repair"));
+    run->total = number(info, "total");
+    run->done = number(info, "done");
+    run->skipped = number(info, "skipped");
+    run->requests += OWN(vm).answered;
+    OWN(vm).answered = OWN(vm).started = false;
+    return was_running && run->state != KMR_VERIFY_RUNNING;
+}
+
+static void take_info(struct kmr_vm *vm, const json_t *info)
+{
+    struct kmr_verify_status before, now;
+    bool ended = take_run(vm, info);
+    bool done = ended && vm->verify.state == KMR_VERIFY_DONE;
+
+    kmr_mismatch_status(vm, &before);
+    kmr_mismatch_store(vm, json_object_get(info, "mismatches"));
+    kmr_mismatch_status(vm, &now);
+    if (done && !now.run.repair) {
+        kmr_mismatch_set_verified(vm);
+        vm->assumed_in_sync = false;
+    }
+    if (ended && !done) {
+        report(vm, LOG_NOTICE, "aborted", "the verification was aborted");
+    }
+    if (now.mismatch_bytes && (done || !before.mismatch_bytes)) {
+        g_autofree char *text = kmr_mismatch_text(vm->pair.vm, &now);
+
+        report(vm, LOG_ERR, "mismatch", text);
+    } else if (!now.mismatch_bytes && before.mismatch_bytes) {
+        report(vm, LOG_NOTICE, "resolved", "no mismatch is left");
+    } else if (done && !now.run.repair) {
+        report(vm, LOG_NOTICE, "verified", "the replicas were verified");
+    }
+    kmr_status_schedule(vm->shell);
+}
+
+static void on_timer(void *vm)
+{
+    kmr_online_verify_query(vm);
+}
+
+static void on_info(const struct kmr_qmp_client_reply *reply, void *user)
+{
+    struct kmr_vm *vm = user;
+    json_auto_t *root = json_loads(reply->text, 0, NULL);
+    bool lost = reply->err != 0 && reply->err != -EREMOTEIO;
+
+    OWN(vm).asking = false;
+    if (!lost) {
+        take_info(vm, json_object_get(root, "return"));
+    }
+    if (OWN(vm).ask_again) {
+        kmr_online_verify_query(vm);
+    } else if (lost || vm->verify.state == KMR_VERIFY_RUNNING) {
+        kmr_timer_start(&OWN(vm).timer, PROGRESS_MS, on_timer, vm);
+    }
+}
+
+void kmr_online_verify_query(struct kmr_vm *vm)
+{
+    if (!vm->pair.consensus.record.replicated ||
+        !kmr_phase_has_qemu(vm->pair.phase) || vm->life.killed) {
+        return;
+    }
+    OWN(vm).ask_again = OWN(vm).asking;
+    if (OWN(vm).asking) {
+        return;
+    }
+    if (kmr_qemu_monitor_send(vm, KMR_QMP("query-kemari-verify"), on_info) ==
+        0) {
+        OWN(vm).asking = true;
+    } else {
+        kmr_timer_start(&OWN(vm).timer, PROGRESS_MS, on_timer, vm);
+    }
+}
+
+void kmr_online_verify_reset(struct kmr_vm *vm)
+{
+    kmr_timer_stop(&OWN(vm).timer);
+    OWN(vm) = (struct verify){ 0 };
+    vm->verify = (struct kmr_verify_run){ 0 };
+    vm->assumed_in_sync = false;
+}
+
+/* ---- requests ---- */
+
+/* `error` is "" if the engine has accepted the request. */
+static void answered(struct kmr_vm *vm, const char *error)
+{
+    if (error[0]) {
+        qb_log(LOG_WARNING, "pair %s: can't verify: %s", vm->pair.vm, error);
+    }
+    kmr_text_set(vm->verify.error, sizeof(vm->verify.error), error);
+    OWN(vm).answered = true;
+    kmr_online_verify_query(vm);
+}
+
+static void on_cancelled(const struct kmr_qmp_client_reply *reply, void *vm)
+{
+    answered(vm, reply->error);
+}
+
+static void on_started(const struct kmr_qmp_client_reply *reply, void *user)
+{
+    struct kmr_vm *vm = user;
+
+    OWN(vm).started |= reply->err == 0;
+    answered(vm, reply->error);
+}
+
+static void carry_out(struct kmr_vm *vm, struct kmr_verify_request request)
+{
+    long long mib_s =
+        request.mib_s ? request.mib_s : vm->shell->config.verify_rate_mib_s;
+    g_autofree char *command =
+        g_strdup_printf("{\"execute\":\"x-kemari-verify\","
+                        "\"arguments\":{\"action\":\"%s\",\"bandwidth\":%lld}}",
+                        kmr_verify_action_text(request.action), mib_s << 20);
+    int err =
+        kmr_qemu_monitor_send(vm, command,
+                              request.action == KMR_VERIFY_CANCEL ? on_cancelled
+                                                                  : on_started);
+
+    if (err) {
+        answered(vm, strerror(-err));
+    }
+}
+
+static bool is_primary(const struct kmr_vm *vm)
+{
+    return vm->pair.consensus.record.replicated && kmr_pair_owns(&vm->pair) &&
+           kmr_process_is_active(&vm->life);
+}
+
+/* A block device has no mtime, so it may have changed while nobody watched. */
+void kmr_online_verify_on_transition(struct kmr_vm *vm)
+{
+    const struct kmr_pair *pair = &vm->pair;
+    const struct kmr_peer *peer = kmr_pair_peer(pair, pair->peer_node);
+    bool rebooted;
+
+    if (!peer || (pair->phase != KMR_PHASE_PROTECTED &&
+                  pair->phase != KMR_PHASE_SYNCHRONIZED)) {
+        return;
+    }
+    rebooted = vm->peer_boot != 0 && vm->peer_boot != peer->boot;
+    vm->peer_boot = peer->boot;
+    if (!is_primary(vm)) {
+        return;
+    }
+    if ((vm->assumed_in_sync && pair->disks.replica.has_device) ||
+        ((vm->assumed_in_sync || rebooted) && peer->replica.has_device)) {
+        carry_out(vm, (struct kmr_verify_request){ KMR_VERIFY_COMPARE, 0 });
+    }
+}
+
+void kmr_online_verify_on_message(struct kmr_vm *vm, const struct kmr_msg *msg)
+{
+    if (!is_primary(vm) || strcmp(msg->id, vm->pair.instance) != 0) {
+        return;
+    }
+    if (msg->verify.action == KMR_VERIFY_REPAIR) {
+        g_autofree char *text = g_strdup_printf(
+            "an operator on %s keeps the blocks of %s where the replicas "
+            "differ",
+            msg->node, vm->pair.node);
+
+        report(vm, LOG_WARNING, "repair", text);
+    }
+    carry_out(vm, msg->verify);
+}
+
+void kmr_online_verify_request(struct kmr_ipc_client *client, struct kmr_vm *vm,
+                               int argc, const char *const *argv)
+{
+    struct kmr_msg msg = { .type = KMR_MSG_VERIFY };
+    struct kmr_daemon *shell = vm->shell;
+    uint8_t action = 0;
+    guint64 mib_s;
+
+    while (argc > 0 && action < KMR_VERIFY_ACTION_COUNT &&
+           strcmp(argv[0], kmr_verify_action_text(action)) != 0) {
+        action++;
+    }
+    if (argc != 3 || action == KMR_VERIFY_ACTION_COUNT ||
+        !kmr_text_is_uuid(argv[1]) ||
+        !g_ascii_string_to_unsigned(argv[2], 10, 0, KMR_VERIFY_MAX_MIB_S,
+                                    &mib_s, NULL)) {
+        kmr_ipc_reply(client, 2, "", "usage: verify VM ACTION INSTANCE MIB_S");
+    } else if (!shell->group.joined) {
+        kmr_ipc_reply(client, 1, "", KMR_TEXT_NO_CLUSTER);
+    } else if (kmr_group_wire_version(&shell->group, KMR_WIRE_VERSION) <
+               KMR_VERIFY_WIRE_VERSION) {
+        kmr_ipc_reply(client, 1, "",
+                      "a node has an older kemarid: update all nodes first");
+    } else {
+        msg.verify = (struct kmr_verify_request){ action, (uint32_t)mib_s };
+        kmr_text_set(msg.vm, sizeof(msg.vm), vm->pair.vm);
+        kmr_text_set(msg.id, sizeof(msg.id), argv[1]);
+        kmr_broadcast_message(shell, &msg);
+        kmr_ipc_reply(client, 0, "", "");
+    }
+}

@@ -1,0 +1,212 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#include "daemon/pending_request.h"
+
+#include <stdlib.h>
+
+#include "core/text.h"
+
+#define REQUESTS_MAX 64
+#define STUCK_LOOK_MS 500u
+#define SCORE_LOOK_MS 50u
+#define SCORE_MAX_MS 10000u
+
+struct kmr_request {
+    struct kmr_request *next;
+    struct kmr_ipc_client *client;
+    struct kmr_vm *vm;
+    enum action action;
+    struct kmr_timer timer;
+    uint64_t left_ms;         /* after the first half */
+    uint64_t answer_ms;       /* not 0: it succeeded, and is answered by then */
+    char owner[KMR_UUID_MAX]; /* HANDOVER, MIGRATE_TO: the one that is to */
+    char target[KMR_NODE_MAX]; /* MIGRATE_TO */
+    enum kmr_if_stuck if_stuck;
+};
+
+static struct kmr_request *requests; /* not answered yet */
+
+static void finish(struct kmr_request *request, int code, const char *reason)
+{
+    struct kmr_request **at = &requests;
+
+    while (*at != request) {
+        at = &(*at)->next;
+    }
+    *at = request->next;
+    kmr_timer_stop(&request->timer);
+    kmr_ipc_reply(request->client, code, "", reason);
+    free(request);
+}
+
+/* Of an operator's wish: who would take over may wait, on any node. */
+static int why_not_moved(struct kmr_vm *vm, char *ret_reason)
+{
+    struct kmr_status_view view;
+    const char *reason;
+
+    kmr_status_get_view(vm, &view);
+    reason =
+        view.standby && kmr_text_has_prefix(view.standby->reason, "waits to ")
+            ? view.standby->reason
+            : view.best->reason;
+    kmr_text_set(ret_reason, KMR_REASON_MAX, "not moved in time: ");
+    kmr_text_add(ret_reason, KMR_REASON_MAX, reason);
+    return KMR_OCF_PENDING;
+}
+
+static int ask(const struct kmr_request *request, char *ret_reason)
+{
+    const struct kmr_pair *pair = &request->vm->pair;
+
+    switch (request->action) {
+    case ACTION_START:
+        return kmr_ocf_start(pair, ret_reason);
+    case ACTION_STOP:
+        return kmr_ocf_stop(pair, ret_reason);
+    case ACTION_PROMOTE:
+        return kmr_ocf_promote(pair, ret_reason);
+    case ACTION_DEMOTE:
+        return kmr_ocf_demote(pair, ret_reason);
+    case ACTION_MIGRATE_TO:
+        return kmr_ocf_migrate_to(pair, request->owner, request->target,
+                                  ret_reason);
+    case ACTION_MIGRATE_FROM:
+        return kmr_ocf_migrate_from(pair, ret_reason);
+    case ACTION_HANDOVER:
+        if (pair->consensus.record.mode != KMR_MODE_NONE &&
+            !kmr_inst_is(&pair->consensus.record.owner, request->owner)) {
+            return KMR_OCF_SUCCESS;
+        }
+        return why_not_moved(request->vm, ret_reason);
+    default:
+        return KMR_OCF_SUCCESS;
+    }
+}
+
+/*
+ * Pacemaker decides anew as soon as a promote or a demote ends. With the scores
+ * from before a handover it would move the guest back, and so on for ever.
+ */
+static void answer_after_score(void *data)
+{
+    struct kmr_request *request = data;
+
+    if (kmr_now_ms() + SCORE_LOOK_MS < request->answer_ms &&
+        kmr_node_attrs_score_is_pending(request->vm)) {
+        kmr_timer_start(&request->timer, SCORE_LOOK_MS, answer_after_score,
+                        request);
+    } else {
+        finish(request, KMR_OCF_SUCCESS, "");
+    }
+}
+
+void kmr_pending_request_check(struct kmr_vm *vm)
+{
+    struct kmr_request *request = requests;
+
+    while (request) {
+        struct kmr_request *next = request->next;
+        char reason[KMR_REASON_MAX] = "";
+        int code;
+
+        if (request->vm == vm && request->answer_ms == 0) {
+            code = ask(request, reason);
+            if (code == KMR_OCF_SUCCESS && (request->action == ACTION_PROMOTE ||
+                                            request->action == ACTION_DEMOTE)) {
+                request->answer_ms =
+                    MIN(kmr_now_ms() + SCORE_MAX_MS, request->timer.due_ms);
+                answer_after_score(request);
+            } else if (code != KMR_OCF_PENDING) {
+                finish(request, code, reason);
+            }
+        }
+        request = next;
+    }
+}
+
+static void on_timeout(void *data)
+{
+    struct kmr_request *request = data;
+    struct kmr_event event = { .type = KMR_EVENT_HANDOVER_TIMEOUT };
+    char reason[KMR_REASON_MAX] = "";
+    struct kmr_vm *vm;
+    bool migrates;
+    int code;
+
+    if (request->if_stuck == KMR_STUCK_REPORT &&
+        kmr_pair_handover_pending(&request->vm->pair)) {
+        const struct kmr_pair *pair = &request->vm->pair;
+
+        kmr_text_set(reason, sizeof(reason),
+                     "the guest runs on until it can be handed over: ");
+        kmr_text_add(reason, sizeof(reason),
+                     kmr_pair_reason(pair)[0] ? kmr_pair_reason(pair)
+                                              : pair->reason);
+        finish(request, KMR_OCF_STILL_HERE, reason);
+        return;
+    }
+    if (request->if_stuck == KMR_STUCK_REPORT && request->left_ms != 0) {
+        /* A handover that has begun can still fail. */
+        uint64_t look_ms = MIN(request->left_ms, STUCK_LOOK_MS);
+
+        request->left_ms -= look_ms;
+        kmr_timer_start(&request->timer, look_ms, on_timeout, request);
+        return;
+    }
+    if (request->left_ms != 0) {
+        event.limit_ms = kmr_pending_request_shutdown_ms(request->left_ms);
+        /* No handover in half of the time: the guest has to go down. */
+        kmr_timer_start(&request->timer, request->left_ms, on_timeout, request);
+        request->left_ms = 0;
+        kmr_vm_step(request->vm, &event);
+        return;
+    }
+    code = ask(request, reason);
+    if (code == KMR_OCF_PENDING) {
+        code = request->action == ACTION_PROMOTE
+                   ? kmr_ocf_promote_timed_out(&request->vm->pair)
+                   : KMR_OCF_ERR_GENERIC;
+    }
+    vm = request->vm;
+    migrates = request->action == ACTION_MIGRATE_TO;
+    finish(request, code, reason);
+    if (migrates && code != KMR_OCF_SUCCESS) {
+        event.type = KMR_EVENT_MIGRATE_TO; /* to nowhere: given up */
+        kmr_vm_step(vm, &event);
+    }
+}
+
+bool kmr_pending_request_add(struct kmr_ipc_client *client, struct kmr_vm *vm,
+                             enum action action, uint64_t timeout_ms,
+                             const char *owner, const char *target,
+                             enum kmr_if_stuck if_stuck)
+{
+    struct kmr_request *request;
+    unsigned count = 0;
+
+    for (request = requests; request; request = request->next) {
+        count++;
+    }
+    request = count < REQUESTS_MAX ? calloc(1, sizeof(*request)) : NULL;
+    if (!request) {
+        kmr_ipc_reply(client, KMR_OCF_ERR_GENERIC, "",
+                      "too many requests wait");
+        return false;
+    }
+    request->client = client;
+    request->vm = vm;
+    request->action = action;
+    kmr_text_set(request->owner, sizeof(request->owner), owner);
+    kmr_text_set(request->target, sizeof(request->target), target);
+    if (action == ACTION_DEMOTE || action == ACTION_STOP) {
+        request->if_stuck = if_stuck;
+        request->left_ms = if_stuck == KMR_STUCK_END_NOW
+                               ? timeout_ms
+                               : timeout_ms - timeout_ms / 2;
+        timeout_ms -= request->left_ms;
+    }
+    request->next = requests;
+    requests = request;
+    kmr_timer_start(&request->timer, timeout_ms, on_timeout, request);
+    return true;
+}

@@ -1,0 +1,133 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#include "daemon/context.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include <qb/qblog.h>
+
+#include "daemon/local_replica.h"
+#include "core/text.h"
+
+/* The events that our QEMU sends. */
+
+static void on_state(struct kmr_vm *vm, const char *data)
+{
+    struct kmr_qmp_status status;
+
+    if (kmr_qmp_parse_event(data, &status) != 0) {
+        qb_log(LOG_ERR, "pair %s: bad event of the engine: %s", vm->pair.vm,
+               data);
+    } else if (kmr_engine_driver_is_local(vm, status.instance)) {
+        qb_log(LOG_INFO, "pair %s: engine: %s (%s)", vm->pair.vm,
+               kmr_engine_text(status.state), status.reason);
+        if (status.state == KMR_ENGINE_IN_SYNC) {
+            kmr_local_replica_check(vm); /* The copy may have spread damage. */
+        }
+        kmr_engine_driver_on_status(vm, &status, false);
+    }
+}
+
+static void on_overload(struct kmr_vm *vm, const char *data)
+{
+    struct kmr_qmp_status status;
+
+    if (kmr_qmp_parse_overload(data, &status) != 0) {
+        qb_log(LOG_ERR, "pair %s: bad event of the engine: %s", vm->pair.vm,
+               data);
+    } else if (kmr_engine_driver_is_local(vm, status.instance)) {
+        qb_log(LOG_WARNING,
+               status.overload
+                   ? "pair %s: overload: the guest dirties memory faster than "
+                     "the link carries it, held for %u %% of the time"
+                   : "pair %s: no overload any more (%u %%)",
+               vm->pair.vm, (unsigned)status.throttle);
+        kmr_engine_driver_on_overload(vm, status.unprotected);
+    }
+}
+
+static void on_shutdown(struct kmr_vm *vm, const char *data)
+{
+    /* QEMU pauses then (-no-shutdown): it is ended by libvirtd, or by us. */
+    if (kmr_qmp_is_guest_shutdown(data)) {
+        kmr_qemu_on_power_off(vm);
+    }
+}
+
+static void on_in_sync(struct kmr_vm *vm, const char *data)
+{
+    (void)data;
+    kmr_vm_step(vm, &(struct kmr_event){ .type = KMR_EVENT_IN_SYNC });
+}
+
+static void on_io_error(struct kmr_vm *vm, const char *data)
+{
+    char disk[KMR_DISK_MAX];
+    bool stopped;
+
+    if (kmr_qmp_parse_io_error(data, disk, sizeof(disk), &stopped) == 0) {
+        kmr_guest_watch_on_io_error(vm, disk, stopped);
+    }
+}
+
+static void on_memory_failure(struct kmr_vm *vm, const char *data)
+{
+    char text[96], action[16];
+    bool guest;
+
+    if (kmr_qmp_parse_memory_failure(data, &guest, action, sizeof(action), text,
+                                     sizeof(text)) == 0) {
+        kmr_host_health_on_memory_failure(vm, guest, action, text);
+    }
+}
+
+static void on_verify(struct kmr_vm *vm, const char *data)
+{
+    (void)data;
+    kmr_online_verify_query(vm);
+}
+
+static void on_panicked(struct kmr_vm *vm, const char *data)
+{
+    (void)data;
+    kmr_guest_watch_on_panic(vm);
+}
+
+static void on_run_state(struct kmr_vm *vm, const char *data)
+{
+    (void)data;
+    kmr_guest_watch_query(vm);
+}
+
+static void on_event(const char *name, const char *data, void *user)
+{
+    static const struct {
+        const char *name;
+        void (*take)(struct kmr_vm *vm, const char *data);
+    } events[] = {
+        { "KEMARI_STATE", on_state },
+        { "KEMARI_VERIFY", on_verify },
+        { "KEMARI_OVERLOAD", on_overload },
+        { "KEMARI_DISKS_IN_SYNC", on_in_sync },
+        { "SHUTDOWN", on_shutdown },
+        { "BLOCK_IO_ERROR", on_io_error },
+        { "MEMORY_FAILURE", on_memory_failure },
+        { "GUEST_PANICKED", on_panicked },
+        { "STOP", on_run_state },
+        { "RESUME", on_run_state },
+    };
+    struct kmr_vm *vm = user;
+
+    for (size_t i = 0; i < sizeof(events) / sizeof(events[0]); i++) {
+        if (strcmp(events[i].name, name) == 0 &&
+            kmr_phase_has_qemu(vm->pair.phase)) {
+            events[i].take(vm, data);
+            return;
+        }
+    }
+}
+
+const struct kmr_qmp_client_ops kmr_qemu_events_ops = {
+    .connected = kmr_engine_driver_on_connected,
+    .event = on_event,
+};

@@ -1,0 +1,379 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Shows the replicas to the operator, and takes his choice between them. */
+#include "daemon/context.h"
+
+#include <inttypes.h>
+#include <stdarg.h>
+#include <string.h>
+
+#include <jansson.h>
+
+#include "daemon/local_replica.h"
+
+#define FAILED 1
+#define NOT_ACCEPTED 2 /* kemarictl's exit code for a missing word */
+
+/* One node's replica. */
+struct entry {
+    const char *node;
+    const struct kmr_replica *replica;
+};
+
+/* `index` 0 is this node. Returns false for a node that never had a replica,
+ * or that is away. */
+static bool entry_at(const struct kmr_pair *pair, unsigned index,
+                     struct entry *ret_entry)
+{
+    const struct kmr_peer *peer = index ? &pair->peers[index - 1] : NULL;
+    const struct kmr_replica *replica =
+        peer ? &peer->replica : &pair->disks.replica;
+
+    *ret_entry = (struct entry){ peer ? peer->node : pair->node, replica };
+    return replica->stamp != 0 || replica->meta.instance != 0;
+}
+
+static bool runs(const struct kmr_record *record)
+{
+    return record->replicated && record->mode != KMR_MODE_DOWN &&
+           !record->owner.dead;
+}
+
+static enum kmr_relation relation_of(const struct kmr_pair *pair,
+                                     const struct kmr_replica *replica)
+{
+    struct kmr_metadata source = kmr_pair_source(pair);
+
+    return kmr_replica_compare(&source, replica);
+}
+
+/* It has data that Kemari does not overwrite until the operator has chosen. */
+static bool is_kept(const struct kmr_pair *pair, const struct entry *entry)
+{
+    const struct kmr_record *record = &pair->consensus.record;
+    enum kmr_relation relation = relation_of(pair, entry->replica);
+
+    return runs(record) && !entry->replica->meta.open &&
+           !kmr_record_is_current(record, entry->node) &&
+           relation != KMR_RELATION_UNUSABLE &&
+           !kmr_relation_allows_copy(relation);
+}
+
+static const char *state_text(const struct kmr_pair *pair,
+                              const struct entry *entry)
+{
+    const struct kmr_record *record = &pair->consensus.record;
+    const struct kmr_replica *replica = entry->replica;
+    enum kmr_relation relation = relation_of(pair, replica);
+
+    if (replica->meta.open) {
+        return replica->meta.tainted
+                   ? "is in use, and another process wrote to it"
+                   : "is in use";
+    }
+    if (record->data.vm == 0) { /* There is nothing to compare it with. */
+        relation = kmr_replica_compare(&replica->meta, replica);
+        if (relation == KMR_RELATION_EARLIER && !replica->meta.outdated) {
+            return "is as the VM left it";
+        }
+    } else if (relation == KMR_RELATION_EARLIER &&
+               kmr_record_is_current(record, entry->node) &&
+               replica->meta.history[0].epoch >= record->data.min_epoch &&
+               replica->images != KMR_IMAGES_EMPTIED) {
+        return "is current";
+    }
+    if (relation == KMR_RELATION_EARLIER &&
+        replica->images == KMR_IMAGES_EMPTIED) {
+        return "has an image that was emptied or deleted";
+    }
+    return kmr_relation_text(relation);
+}
+
+/* Returns a line for g_free(). */
+static char *describe(const struct kmr_pair *pair, const struct entry *entry)
+{
+    const struct kmr_replica *replica = entry->replica;
+    g_autoptr(GDateTime) time = g_date_time_new_from_unix_local(
+        (gint64)MIN(replica->written_s, UINT32_MAX));
+    g_autofree char *when = g_date_time_format(time, "%F %T");
+    GString *text = g_string_new("");
+
+    g_string_printf(text, "the replica on %s %s", entry->node,
+                    state_text(pair, entry));
+    if (replica == &pair->disks.replica &&
+        replica->images >= KMR_IMAGES_EXTENDED) {
+        g_string_append_printf(text, " (%s)", pair->disks.problem);
+    }
+    if (replica->meta.open) {
+        g_string_append(text, "; it is being written now");
+    } else if (replica->written_s != 0) {
+        g_string_append_printf(text, "; last written %s", when);
+    }
+    return g_string_free(text, false);
+}
+
+/* Is the VM down for want of a choice? A node that merely lacks the data must
+ * not advise force-boot while another one can boot. */
+static bool needs_choice(const struct kmr_pair *pair)
+{
+    struct entry entry;
+
+    if (pair->logged_blocker != KMR_BLOCKER_STALE) {
+        return kmr_blocker_is_data_error(pair->logged_blocker) &&
+               pair->logged_blocker != KMR_BLOCKER_NOT_ORIGIN &&
+               pair->logged_blocker != KMR_BLOCKER_UNUSABLE;
+    }
+    for (unsigned i = 0; i <= KMR_PEERS_MAX; i++) {
+        if (entry_at(pair, i, &entry) && kmr_replica_is_intact(entry.replica) &&
+            kmr_record_is_current(&pair->consensus.record, entry.node)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static void add_choices(const struct kmr_vm *vm, const struct entry *entry,
+                        json_t *choices)
+{
+    const struct kmr_pair *pair = &vm->pair;
+    const struct kmr_replica *replica = entry->replica;
+    const char *node = entry->node;
+
+    if (is_kept(pair, entry)) {
+        json_array_append_new(
+            choices,
+            json_sprintf("to overwrite it, on %s: kemarictl discard %s", node,
+                         pair->vm));
+        json_array_append_new(
+            choices, json_sprintf("to boot it instead, disable the resource; "
+                                  "then on %s: kemarictl force-boot %s",
+                                  node, pair->vm));
+    } else if (replica->meta.open && replica->meta.tainted) {
+        json_array_append_new(
+            choices,
+            json_sprintf("it is not copied; disable the resource, and on the "
+                         "node with the right data: kemarictl force-boot %s",
+                         pair->vm));
+    } else if (!runs(&pair->consensus.record) && replica->stamp != 0 &&
+               !replica->empty &&
+               (needs_choice(pair) || !kmr_replica_is_intact(replica))) {
+        json_array_append_new(
+            choices, json_sprintf("to boot it, on %s: kemarictl force-boot %s",
+                                  node, pair->vm));
+    }
+}
+
+void kmr_replica_admin_json(const struct kmr_vm *vm, json_t *own_disks)
+{
+    json_t *list = json_array();
+    struct entry entry;
+    int kept = 0;
+
+    for (unsigned i = 0; i <= KMR_PEERS_MAX; i++) {
+        if (entry_at(&vm->pair, i, &entry)) {
+            g_autofree char *text = describe(&vm->pair, &entry);
+            json_t *choices = json_array();
+
+            add_choices(vm, &entry, choices);
+            kept += is_kept(&vm->pair, &entry);
+            json_array_append_new(
+                list, json_pack("{s:s, s:b, s:I, s:o, s:o}", "node", entry.node,
+                                "kept", is_kept(&vm->pair, &entry), "written",
+                                (json_int_t)entry.replica->written_s, "text",
+                                kmr_json_text(text), "choices", choices));
+        }
+    }
+    json_object_set_new(own_disks, "replicas", list);
+    json_object_set_new(own_disks, "kept", json_integer(kept));
+}
+
+/* ---- the commands ---- */
+
+G_GNUC_PRINTF(3, 4)
+static void reply(struct kmr_ipc_client *client, int code, const char *format,
+                  ...)
+{
+    g_autofree char *text = NULL;
+    va_list args;
+
+    va_start(args, format);
+    text = g_strdup_vprintf(format, args);
+    va_end(args);
+    kmr_ipc_reply(client, code, "", text);
+}
+
+/* Returns a line for each replica, for g_free(). */
+static char *describe_all(const struct kmr_pair *pair)
+{
+    GString *all = g_string_new("");
+    struct entry entry;
+
+    for (unsigned i = 0; i <= KMR_PEERS_MAX; i++) {
+        if (entry_at(pair, i, &entry)) {
+            g_autofree char *text = describe(pair, &entry);
+
+            g_string_append_printf(all, "  %s\n", text);
+        }
+    }
+    return g_string_free(all, false);
+}
+
+/* Steps the pair, and calls `cb` when the store has done what follows. */
+static void after(struct kmr_vm *vm, enum kmr_event_type type,
+                  kmr_local_replica_cb cb, struct kmr_ipc_client *client)
+{
+    kmr_vm_step(vm, &(struct kmr_event){ .type = type });
+    if (!kmr_local_replica_when_idle(vm, cb, client)) {
+        reply(client, FAILED, "another command is at this replica; try again");
+    }
+}
+
+static void show_force(struct kmr_vm *vm, void *client)
+{
+    const struct kmr_pair *pair = &vm->pair;
+    const struct kmr_record *record = &pair->consensus.record;
+    g_autofree char *all = describe_all(pair);
+    g_autoptr(GString) text = g_string_new("");
+
+    if (record->replicated || pair->disks.replicated) {
+        g_string_printf(
+            text,
+            "%s would boot from the replica on %s. Any other in this list "
+            "would be overwritten:\n%s",
+            pair->vm, pair->node, all);
+    }
+    if (!kmr_record_is_current(record, pair->node)) {
+        g_string_append_printf(
+            text,
+            "This node's replica is STALE: the newest disks are on %s.%s\n",
+            record->owner.node,
+            pair->disks.inconsistent
+                ? " A copy to it was interrupted, so it may "
+                  "mix old and new blocks."
+                : "");
+    }
+    reply(client, NOT_ACCEPTED,
+          "%s%s last ran on %s (generation %" PRIu64 ", %s): if no "
+          "QEMU of it runs anywhere, add --accept-data-loss",
+          text->str, pair->vm,
+          record->owner.node[0] ? record->owner.node : "no known node",
+          record->generation, kmr_mode_text(record->mode));
+}
+
+static const char *node_with_qemu(const struct kmr_pair *pair)
+{
+    for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
+        if (pair->peers[i].present && pair->peers[i].has_qemu) {
+            return pair->peers[i].node;
+        }
+    }
+    return kmr_phase_has_qemu(pair->phase) ? pair->node : NULL;
+}
+
+static void forced(struct kmr_vm *vm, void *client)
+{
+    const struct kmr_pair *pair = &vm->pair;
+
+    if (pair->disks.replicated && pair->disks.failed) {
+        reply(client, FAILED, "failed: %s", pair->disks.problem);
+    } else if (pair->disks.replicated &&
+               pair->consensus.record.data.timeline !=
+                   pair->disks.replica.meta.history[0].id) {
+        reply(client, FAILED, "failed: another node has booted it meanwhile");
+    } else {
+        kmr_ipc_reply(client, 0, "", "");
+    }
+}
+
+static void force(struct kmr_vm *vm, void *client)
+{
+    const char *node = node_with_qemu(&vm->pair);
+    const char *refusal =
+        vm->pair.disks.replicated ? kmr_pair_force_refusal(&vm->pair) : NULL;
+    int err;
+
+    if (!vm->shell->group.synced) {
+        reply(client, FAILED,
+              "not all kemarids have reported yet: kemarictl health");
+    } else if (node) {
+        reply(client, FAILED, "refused: %s has a QEMU of it", node);
+    } else if (refusal) {
+        reply(client, FAILED, "refused: %s", refusal);
+    } else if ((err = kmr_persist_log_force_boot(vm))) {
+        reply(client, FAILED, "can't be logged: %s", strerror(-err));
+    } else {
+        after(vm, KMR_EVENT_FORCE_BOOT, forced, client);
+    }
+}
+
+void kmr_replica_admin_force_boot(struct kmr_vm *vm,
+                                  struct kmr_ipc_client *client, bool accepted)
+{
+    after(vm, KMR_EVENT_INSPECT, accepted ? force : show_force, client);
+}
+
+/* Consent needs a source, or the operator can't know what he gets. */
+static bool may_discard(const struct kmr_pair *pair,
+                        struct kmr_ipc_client *client)
+{
+    const struct kmr_record *record = &pair->consensus.record;
+    const char *refusal = kmr_pair_discard_refusal(pair);
+
+    if (!runs(record)) {
+        reply(client, FAILED,
+              "%s does not run with disks=own; to choose the replica that "
+              "boots: kemarictl force-boot %s",
+              pair->vm, pair->vm);
+    } else if (kmr_record_is_current(record, pair->node)) {
+        reply(client, FAILED,
+              "refused: the replica on %s is current; for the right node: "
+              "kemarictl status %s",
+              pair->node, pair->vm);
+    } else if (refusal) {
+        reply(client, FAILED, "refused: %s", refusal);
+    } else {
+        return true;
+    }
+    return false;
+}
+
+static void show_discard(struct kmr_vm *vm, void *client)
+{
+    const struct kmr_pair *pair = &vm->pair;
+    g_autofree char *all = describe_all(pair);
+
+    if (may_discard(pair, client)) {
+        reply(client, NOT_ACCEPTED,
+              "The replica on %s would be overwritten from %s:\n%s"
+              "If nobody needs what is on %s, add --accept-data-loss",
+              pair->node, pair->consensus.record.owner.node, all, pair->node);
+    }
+}
+
+static void discarded(struct kmr_vm *vm, void *client)
+{
+    const struct kmr_pair *pair = &vm->pair;
+
+    if (pair->disks.failed) {
+        reply(client, FAILED, "failed: %s", pair->disks.problem);
+        return;
+    }
+    kmr_broadcast_event(vm->shell, pair->vm, "disk", "discarded",
+                        "an operator has discarded this node's replica");
+    reply(client, 0,
+          "The replica on %s may be overwritten now. To follow the copy: "
+          "kemarictl protect %s",
+          pair->node, pair->vm);
+}
+
+static void discard(struct kmr_vm *vm, void *client)
+{
+    if (may_discard(&vm->pair, client)) {
+        after(vm, KMR_EVENT_DISCARD, discarded, client);
+    }
+}
+
+void kmr_replica_admin_discard(struct kmr_vm *vm, struct kmr_ipc_client *client,
+                               bool accepted)
+{
+    after(vm, KMR_EVENT_INSPECT, accepted ? discard : show_discard, client);
+}
