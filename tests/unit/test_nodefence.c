@@ -70,7 +70,7 @@ static void test_success(void **state)
     assert_true(kmr_fencer_is_finished(&fencer));
     /* nothing changes it any more */
     assert_int_equal(happens(3001, E(LOST), 0, false), KMR_FENCER_VERIFIED);
-    assert_int_equal(happens(3002, E(HEARD), BOOT, true), KMR_FENCER_VERIFIED);
+    assert_int_equal(happens(3002, E(SEEN), BOOT, true), KMR_FENCER_VERIFIED);
 }
 
 /* The longer one of both nodes' watchdogs counts. */
@@ -91,13 +91,13 @@ static void test_reboot(void **state)
 {
     (void)state;
     confirmed(4000, 0);
-    assert_int_equal(happens(1500, E(HEARD), BOOT, true), KMR_FENCER_CONFIRMED);
-    assert_int_equal(happens(1600, E(HEARD), BOOT + 1, true),
+    assert_int_equal(happens(1500, E(SEEN), BOOT, true), KMR_FENCER_CONFIRMED);
+    assert_int_equal(happens(1600, E(SEEN), BOOT + 1, true),
                      KMR_FENCER_VERIFIED);
     confirmed(4000, 0);
     happens(2000, E(LEFT), 0, false);
-    happens(2500, E(BACK), 0, true);
-    assert_int_equal(happens(2600, E(HEARD), BOOT + 1, true),
+    happens(2500, E(REJOINED), 0, true);
+    assert_int_equal(happens(2600, E(SEEN), BOOT + 1, true),
                      KMR_FENCER_VERIFIED);
 }
 
@@ -107,11 +107,11 @@ static void test_back(void **state)
     (void)state;
     confirmed(0, 0);
     assert_int_equal(happens(2000, E(LEFT), 0, true), KMR_FENCER_RETURNED);
-    assert_int_equal(happens(2100, E(HEARD), BOOT + 1, true),
+    assert_int_equal(happens(2100, E(SEEN), BOOT + 1, true),
                      KMR_FENCER_VERIFIED);
     confirmed(0, 0);
     happens(2000, E(LEFT), 0, true);
-    assert_int_equal(happens(2100, E(HEARD), BOOT, true), KMR_FENCER_FAILED);
+    assert_int_equal(happens(2100, E(SEEN), BOOT, true), KMR_FENCER_FAILED);
     assert_string_equal(fencer.reason, "it is back without having rebooted");
     confirmed(0, 0);
     happens(2000, E(LEFT), 0, true);
@@ -119,7 +119,7 @@ static void test_back(void **state)
                      KMR_FENCER_FAILED);
     confirmed(4000, 0);
     happens(2000, E(LEFT), 0, false);
-    happens(2500, E(BACK), 0, true);
+    happens(2500, E(REJOINED), 0, true);
     assert_int_equal(happens(6000, E(TICK), 0, true), KMR_FENCER_RETURNED);
 }
 
@@ -133,7 +133,7 @@ static void test_not_confirmed(void **state)
         { E(LEFT), 1100, 0 },
         { E(QUIT), 1100, 0 },
         { E(LOST), 1100, 0 },
-        { E(HEARD), 1100, BOOT + 1 },
+        { E(SEEN), 1100, BOOT + 1 },
         { E(TICK), 1000 + CONFIRM_MS, 0 },
     };
 
@@ -177,7 +177,7 @@ static void test_stays(void **state)
     assert_int_equal(happens(1300, E(LOST), 0, false), KMR_FENCER_FAILED);
     confirmed(5000, 0);
     happens(1200, E(LEFT), 0, false);
-    assert_int_equal(happens(1300, E(HEARD), BOOT, true), KMR_FENCER_FAILED);
+    assert_int_equal(happens(1300, E(SEEN), BOOT, true), KMR_FENCER_FAILED);
 }
 
 /* ---- the node that is fenced ---- */
@@ -202,7 +202,8 @@ static void ending(void)
     kmr_fenced_init(&fenced, BOOT);
     assert_int_equal(meets(1000, F(REQUEST), ID_A, BOOT, false),
                      KMR_FENCED_DO_INHIBIT);
-    assert_int_equal(meets(1000, F(BARRED), NULL, 0, true), KMR_FENCED_DO_KILL);
+    assert_int_equal(meets(1000, F(INHIBITED), NULL, 0, true),
+                     KMR_FENCED_DO_KILL);
     assert_int_equal(fenced.action, KMR_FENCE_ACTION_OFF);
 }
 
@@ -213,8 +214,9 @@ static void test_fenced(void **state)
     assert_int_equal(meets(1010, F(GO), ID_A, 0, false), 0); /* not yet */
     assert_int_equal(meets(1199, F(TICK), NULL, 0, false), 0);
     assert_int_equal(meets(1200, F(TICK), NULL, 0, false), KMR_FENCED_DO_KILL);
-    assert_int_equal(meets(1250, F(EMPTY), NULL, 0, false), KMR_FENCED_DO_DONE);
-    assert_int_equal(meets(1251, F(EMPTY), NULL, 0, false), 0);
+    assert_int_equal(meets(1250, F(ALL_DEAD), NULL, 0, false),
+                     KMR_FENCED_DO_DONE);
+    assert_int_equal(meets(1251, F(ALL_DEAD), NULL, 0, false), 0);
     assert_int_equal(kmr_fenced_deadline(&fenced), 1250 + KMR_FENCE_GO_MS);
     assert_int_equal(meets(1260, F(GO), ID_B, 0, false), 0);
     assert_int_equal(meets(1260, F(GO), ID_A, 0, false), KMR_FENCED_DO_DOWN);
@@ -228,7 +230,7 @@ static void test_alone(void **state)
 {
     (void)state;
     ending();
-    meets(1250, F(EMPTY), NULL, 0, false);
+    meets(1250, F(ALL_DEAD), NULL, 0, false);
     assert_int_equal(meets(1249 + KMR_FENCE_GO_MS, F(TICK), NULL, 0, false), 0);
     assert_int_equal(meets(1250 + KMR_FENCE_GO_MS, F(TICK), NULL, 0, false),
                      KMR_FENCED_DO_DOWN);
@@ -236,8 +238,8 @@ static void test_alone(void **state)
     assert_int_equal(meets(1000 + KMR_FENCE_KILL_TIMEOUT_MS, F(TICK), NULL, 0,
                            false),
                      KMR_FENCED_DO_DOWN);
-    assert_int_equal(meets(2000 + KMR_FENCE_KILL_TIMEOUT_MS, F(EMPTY), NULL, 0,
-                           false),
+    assert_int_equal(meets(2000 + KMR_FENCE_KILL_TIMEOUT_MS, F(ALL_DEAD), NULL,
+                           0, false),
                      0);
 }
 
@@ -251,11 +253,11 @@ static void test_refused(void **state)
     assert_string_equal(fenced.refused, ID_A);
     assert_int_equal(meets(1000, F(REQUEST), ID_B, BOOT, false),
                      KMR_FENCED_DO_INHIBIT);
-    assert_int_equal(meets(1000, F(BARRED), NULL, 0, false),
+    assert_int_equal(meets(1000, F(INHIBITED), NULL, 0, false),
                      KMR_FENCED_DO_REFUSE);
     assert_string_equal(fenced.refused, ID_B);
     assert_int_equal(fenced.phase, KMR_FENCED_IDLE);
-    assert_int_equal(meets(1000, F(EMPTY), NULL, 0, false), 0);
+    assert_int_equal(meets(1000, F(ALL_DEAD), NULL, 0, false), 0);
     assert_int_equal(meets(1000, F(GO), ID_B, 0, false), 0);
 }
 
@@ -266,7 +268,8 @@ static void test_several(void **state)
     assert_int_equal(meets(1000, F(REQUEST), ID_A, BOOT, false), 0);
     assert_int_equal(meets(1000, F(REQUEST), ID_B, BOOT, false), 0);
     assert_int_equal(fenced.count, 2);
-    assert_int_equal(meets(1100, F(EMPTY), NULL, 0, false), KMR_FENCED_DO_DONE);
+    assert_int_equal(meets(1100, F(ALL_DEAD), NULL, 0, false),
+                     KMR_FENCED_DO_DONE);
     assert_int_equal(meets(1110, F(REQUEST),
                            "99999999-2222-4333-8444-555555555555", BOOT, false),
                      KMR_FENCED_DO_DONE);
@@ -286,7 +289,8 @@ static void test_resumed(void **state)
     kmr_fenced_init(&fenced, BOOT);
     assert_int_equal(meets(1000, F(RESUME), NULL, 0, false),
                      KMR_FENCED_DO_KILL);
-    assert_int_equal(meets(1001, F(EMPTY), NULL, 0, false), KMR_FENCED_DO_DOWN);
+    assert_int_equal(meets(1001, F(ALL_DEAD), NULL, 0, false),
+                     KMR_FENCED_DO_DOWN);
 }
 
 static void test_texts(void **state)
