@@ -40,7 +40,21 @@ EXTRA_DIST += tests/README.md tests/conftest.py tests/expected-skips \
 #   kemarid_LDADD = $(QB_LIBS) $(CPG_LIBS)
 # with the names that PKG_CHECK_MODULES in configure.ac gives.
 
-include kemarid/io.mk
+# These are the layers below kemarid/, from the highest to the lowest.
+kemari_libs = \
+	kemarid/state/libkmrstate.a \
+	kemarid/hypervisor/libkmrhypervisor.a \
+	kemarid/cluster/libkmrcluster.a \
+	kemarid/storage/libkmrstorage.a \
+	kemarid/common/libkmrcommon.a \
+	kemarid/libkmrcore.a \
+	$(QB_LIBS) $(GLIB_LIBS) -lpthread
+
+include kemarid/common/local.mk
+include kemarid/storage/local.mk
+include kemarid/cluster/local.mk
+include kemarid/hypervisor/local.mk
+include kemarid/state/local.mk
 include kemarid/hypervisor/devices.mk
 include kemarid/local.mk
 include kemarid/kemarictl/local.mk

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-# kemarid and kemarictl; included by Makefile.am after kemarid/io.mk.
+# kemarid and kemarictl; included by Makefile.am.
 kemari_core_sources = \
 	kemarid/core/ocf.c kemarid/core/ocf.h \
 	kemarid/core/wait_reason.c \

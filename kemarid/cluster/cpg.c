@@ -146,7 +146,7 @@ static void take_message(void *owner, void *letter)
     bool announcement = it->len == KMR_HMAC_BYTES;
 
     if (!is_sealed(cpg, it)) {
-        cpg->ops.unsealed(it->nodeid, it->pid, cpg->user);
+        cpg->ops.unauthenticated(it->nodeid, it->pid, cpg->user);
         return;
     }
     if (cpg->next.there && fits(&cpg->next, it) &&

@@ -26,7 +26,7 @@ struct kmr_cpg_ops {
                     void *user);
     /* A message has no valid seal (seal.h): its sender is no kemarid, or has
      * another key. */
-    void (*unsealed)(uint32_t nodeid, uint32_t pid, void *user);
+    void (*unauthenticated)(uint32_t nodeid, uint32_t pid, void *user);
 };
 
 /* `connected` may be called at once, after `ret_cpg` is set. */

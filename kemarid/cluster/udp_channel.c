@@ -110,7 +110,7 @@ static void take_letter(void *owner, void *data)
         direct->ops.message(letter->nodeid, letter->data, letter->len,
                             direct->user);
     } else {
-        direct->ops.beats(letter->nodeid, letter->beats, direct->user);
+        direct->ops.reachability(letter->nodeid, letter->beats, direct->user);
     }
 }
 

@@ -28,7 +28,8 @@ struct kmr_udp_channel_ops {
                     void *user);
     /* A member is heard, or missed. NONE: it was missed for so long that the
      * cause may be another. Not called before a member's first beat. */
-    void (*beats)(uint32_t nodeid, enum kmr_reachability beats, void *user);
+    void (*reachability)(uint32_t nodeid, enum kmr_reachability beats,
+                         void *user);
 };
 
 /* `port` and `beat_ms` are the same on all nodes. `boot`: of this node.

@@ -2,8 +2,11 @@
 #ifndef KMR_COMMON_CONFIG_H
 #define KMR_COMMON_CONFIG_H
 
-/* kemari.conf: `key = value` under `[section]`, # or ; for comments. An
- * unknown section or key is an error: a typo must not be a default. */
+/*
+ * The configuration of kemarid and kemari-mced. kemari.conf(5) explains each
+ * setting, and setting.c maps the keys to the members below. An unknown key is
+ * an error, so that a typo does not silently select a default.
+ */
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -17,59 +20,86 @@
 
 #define KMR_CONFIG_TEXT_MAX 256
 #define KMR_CONFIG_LINE_MAX 1024
+#define KMR_CONFIG_RATE_MAX_MIB_S 100000 /* faster than any link */
 
-/* How the streams between QEMUs are kept from others. */
+/* The encryption of the replication streams. */
 enum kmr_tls {
-    KMR_TLS_AUTO, /* each with a key of its own, if the cluster has one */
+    KMR_TLS_AUTO, /* a key per stream, if corosync has a key to derive from */
     KMR_TLS_NO,
     KMR_TLS_PSK,
     KMR_TLS_X509
 };
+
+/* Returns the keyword that kemari.conf uses for `tls`. */
 const char *kmr_tls_text(enum kmr_tls tls);
 
+/* A string that the file does not set is empty. */
 struct kmr_config {
-    char node_name[KMR_CONFIG_TEXT_MAX]; /* [node] name; "": the cluster's */
-    char replication_address[KMR_CONFIG_TEXT_MAX]; /* [node] */
-    unsigned port_first, port_last;     /* [node] replication_ports = A-B */
-    uint32_t heartbeat_port;            /* [cluster] heartbeat_port; 0: none */
-    uint32_t beat_ms;                   /* [cluster] beat_ms */
-    enum kmr_tls tls;                   /* [replication] tls */
-    char tls_dir[KMR_CONFIG_TEXT_MAX];  /* [replication] tls_dir */
-    uint32_t sync_rate_mib_s;           /* [replication] 1 .. 100000 */
-    uint32_t verify_rate_mib_s;         /* [replication] 1 .. 100000 */
-    uint32_t interval_ms;               /* [replication] 1 .. 10000 */
-    uint32_t max_in_flight;             /* [replication] 1 .. 8 */
-    char emulator[KMR_CONFIG_TEXT_MAX]; /* [engine] */
-    const char *overload;               /* [overload] policy */
-    uint32_t staging_mib;               /* [overload] 64 .. 65536 */
-    char libvirt_uri[KMR_CONFIG_TEXT_MAX]; /* [libvirt] uri */
-    char fabric[KMR_CONFIG_TEXT_MAX];      /* [fencing] fabric_devices */
-    bool degraded_monitor;                 /* [pacemaker]; default no */
-    char self_fence_command
-        [KMR_CONFIG_TEXT_MAX];          /* [fencing]; "": the kernel's reboot */
-    unsigned settle_ms;                 /* [fencing] 0 .. 120000 */
-    char log_file[KMR_CONFIG_TEXT_MAX]; /* [log] file */
-    int log_level;                      /* [log] level */
-    struct kmr_timeouts limits;         /* [limits] NAME_ms */
-    struct kmr_health_limits health;    /* [health] */
-    struct kmr_move_limits moves;       /* [health] parallel_moves, ... */
-    char priority[KMR_CONFIG_LINE_MAX]; /* [health] priority = VM VM ... */
-    bool network_probes;                /* [health]; default yes */
-    struct kmr_guest_policy policy;     /* [io_error] policy, [guest] */
-    char dump_dir[KMR_CONFIG_TEXT_MAX]; /* [guest] dump_dir */
+    /* [node] */
+    char node_name[KMR_CONFIG_TEXT_MAX];
+    char replication_address[KMR_CONFIG_TEXT_MAX];
+    unsigned port_first, port_last; /* replication_ports */
+
+    /* [cluster] */
+    uint32_t heartbeat_port; /* 0 disables the UDP channel. */
+    uint32_t heartbeat_interval_ms;
+
+    /* [replication] */
+    enum kmr_tls tls;
+    char tls_dir[KMR_CONFIG_TEXT_MAX];
+    uint32_t sync_rate_mib_s;
+    uint32_t verify_rate_mib_s;
+    uint32_t checkpoint_interval_ms;
+    uint32_t max_in_flight;
+
+    /* [engine], [libvirt] and [pacemaker] */
+    char emulator[KMR_CONFIG_TEXT_MAX];
+    char libvirt_uri[KMR_CONFIG_TEXT_MAX];
+    bool degraded_monitor;
+
+    /* [overload] */
+    const char *overload; /* policy; a static string */
+    uint32_t staging_mib;
+
+    /* [io_error] and [guest] */
+    struct kmr_guest_policy policy;
+    char dump_dir[KMR_CONFIG_TEXT_MAX];
+
+    /* [fencing] */
+    char fabric[KMR_CONFIG_TEXT_MAX]; /* fabric_devices */
+    char self_fence_command[KMR_CONFIG_TEXT_MAX];
+    uint32_t watchdog_timeout_ms;
+
+    /* [timeouts] */
+    struct kmr_timeouts timeouts;
+
+    /* [health] */
+    struct kmr_health_limits health;
+    struct kmr_move_limits moves;
+    char priority[KMR_CONFIG_LINE_MAX]; /* move_priority */
+    bool network_probes;
+
+    /* [log] */
+    char log_file[KMR_CONFIG_TEXT_MAX];
+    int log_level; /* a syslog priority */
 };
 
-/* Defaults that need no file. */
+/* Sets all members to their defaults. */
 void kmr_config_init(struct kmr_config *config);
 
-/* The configured one, or ours if it is installed; "": that of the domain. */
+/* Returns the configured emulator, or else Kemari's QEMU if it is installed.
+ * Returns "" if the domain's <emulator> is to be used. */
 const char *kmr_config_emulator(const struct kmr_config *config);
 
-/* 0, -ENOENT, another -errno, or -EBADMSG; `ret_error` names file and line.
+/*
+ * Applies the file `path` to an initialized `config`. Returns 0, -EBADMSG for
+ * invalid content, or an error of open(2). On failure `ret_error` names the
+ * file and the line, and `config` may be partly changed.
  */
 int kmr_config_read(const char *path, struct kmr_config *config,
                     char *ret_error, size_t size);
-/* The same, of a file that is open. */
+
+/* Does the same for an open file. `path` is used only in messages. */
 int kmr_config_parse(struct kmr_config *config, FILE *file, const char *path,
                      char *ret_error, size_t size);
 

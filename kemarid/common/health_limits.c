@@ -8,26 +8,34 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define S_US UINT64_C(1000000)
+#define SECOND_US UINT64_C(1000000)
+#define HOUR_US (3600 * SECOND_US)
+#define DAY_US (24 * HOUR_US)
 
 void kmr_health_limits_init(struct kmr_health_limits *limits)
 {
     memset(limits, 0, sizeof(*limits));
-#define X(name, most, count_, period_s) \
-    limits->name = (struct kmr_rate){ (count_), (period_s)*S_US };
-    KMR_HEALTH_RATES(X)
-#undef X
-#define X(name, least, preset, most) limits->name##_ms = (preset);
-    KMR_HEALTH_TIMES(X)
-#undef X
-#define X(name, least, preset, most) limits->name = (preset);
-    KMR_HEALTH_NUMBERS(X)
-#undef X
+    limits->dimm = (struct kmr_rate){ 10, DAY_US };
+    limits->page = (struct kmr_rate){ 50, DAY_US };
+    limits->channel = (struct kmr_rate){ 100, DAY_US };
+    limits->bank = (struct kmr_rate){ 18, DAY_US };
+    limits->deferred = (struct kmr_rate){ 1, DAY_US };
+    limits->pci = (struct kmr_rate){ 1000, HOUR_US };
+    limits->pci_nonfatal = (struct kmr_rate){ 3, DAY_US };
+    limits->disk = (struct kmr_rate){ 3, HOUR_US };
+    limits->flaps = (struct kmr_rate){ 5, 600 * SECOND_US };
+    limits->unknown = (struct kmr_rate){ 100, HOUR_US };
+    limits->moves = (struct kmr_rate){ 2, HOUR_US };
+    limits->debounce_ms = 100;
+    limits->link_down_ms = 1000;
+    limits->recover_ms = 3600000;
+    limits->degrade_percent = 50;
+    limits->ring_kib = 256;
 }
 
-/* A number, and where it ends. */
-static int number(const char **at, uint64_t least, uint64_t most,
-                  uint64_t *ret_number)
+/* Parses a decimal number and advances `*at` past it. Returns 0 or -EINVAL. */
+static int parse_number(const char **at, uint64_t min, uint64_t max,
+                        uint64_t *ret_number)
 {
     unsigned long long value;
     char *end;
@@ -37,7 +45,7 @@ static int number(const char **at, uint64_t least, uint64_t most,
     }
     errno = 0;
     value = strtoull(*at, &end, 10);
-    if (errno || value < least || value > most) {
+    if (errno || value < min || value > max) {
         return -EINVAL;
     }
     *at = end;
@@ -45,7 +53,7 @@ static int number(const char **at, uint64_t least, uint64_t most,
     return 0;
 }
 
-static void spaces(const char **at)
+static void skip_spaces(const char **at)
 {
     while (isspace((unsigned char)**at)) {
         (*at)++;
@@ -59,19 +67,20 @@ static const struct {
     { "d", 86400 }, { "h", 3600 }, { "min", 60 }, { "s", 1 }, { "", 1 },
 };
 
-static int set_rate(struct kmr_rate *ret_rate, uint32_t most, const char *value)
+int kmr_rate_parse(const char *value, uint32_t max_count,
+                   struct kmr_rate *ret_rate)
 {
     uint64_t count, period;
 
-    if (number(&value, 1, most, &count)) {
+    if (parse_number(&value, 1, max_count, &count)) {
         return -EINVAL;
     }
-    spaces(&value);
+    skip_spaces(&value);
     if (*value++ != '/') {
         return -EINVAL;
     }
-    spaces(&value);
-    if (number(&value, 1, KMR_HEALTH_PERIOD_MAX_S, &period)) {
+    skip_spaces(&value);
+    if (parse_number(&value, 1, KMR_HEALTH_PERIOD_MAX_S, &period)) {
         return -EINVAL;
     }
     for (size_t i = 0; i < sizeof(units) / sizeof(units[0]); i++) {
@@ -81,87 +90,19 @@ static int set_rate(struct kmr_rate *ret_rate, uint32_t most, const char *value)
                 return -EINVAL;
             }
             ret_rate->count = (uint32_t)count;
-            ret_rate->period_us = period * S_US;
+            ret_rate->period_us = period * SECOND_US;
             return 0;
         }
     }
     return -EINVAL;
 }
 
-int kmr_parse_u32(uint32_t *ret_number, uint32_t least, uint32_t most,
-                  const char *value)
-{
-    uint64_t got;
-
-    if (number(&value, least, most, &got) || *value) {
-        return -EINVAL;
-    }
-    *ret_number = (uint32_t)got;
-    return 0;
-}
-
-int kmr_health_limits_set(struct kmr_health_limits *limits, const char *key,
-                          const char *value)
-{
-#define X(name, most, count, period_s)                   \
-    if (strcmp(key, #name) == 0) {                       \
-        return set_rate(&limits->name, (most), (value)); \
-    }
-    KMR_HEALTH_RATES(X)
-#undef X
-#define X(name, least, preset, most)                                      \
-    if (strcmp(key, #name "_ms") == 0) {                                  \
-        return kmr_parse_u32(&limits->name##_ms, (least), (most), value); \
-    }
-    KMR_HEALTH_TIMES(X)
-#undef X
-#define X(name, least, preset, most)                                 \
-    if (strcmp(key, #name) == 0) {                                   \
-        return kmr_parse_u32(&limits->name, (least), (most), value); \
-    }
-    KMR_HEALTH_NUMBERS(X)
-#undef X
-    if (strcmp(key, "interfaces") == 0) {
-        if (strlen(value) >= sizeof(limits->interfaces)) {
-            return -EINVAL;
-        }
-        strcpy(limits->interfaces, value);
-        return 0;
-    }
-    return -ENOENT;
-}
-
-void kmr_health_limits_allowed(const char *key, char *ret_text, size_t size)
-{
-    snprintf(ret_text, size, "at most %d characters",
-             KMR_HEALTH_INTERFACES - 1);
-#define X(name, most, count, period_s)                          \
-    if (strcmp(key, #name) == 0) {                              \
-        snprintf(ret_text, size, "1 to %d / 1s to %dd", (most), \
-                 KMR_HEALTH_PERIOD_MAX_S / 86400);              \
-    }
-    KMR_HEALTH_RATES(X)
-#undef X
-#define X(name, least, preset, most)                                          \
-    if (strcmp(key, #name "_ms") == 0) {                                      \
-        snprintf(ret_text, size, "%d to %d (milliseconds)", (least), (most)); \
-    }
-    KMR_HEALTH_TIMES(X)
-#undef X
-#define X(name, least, preset, most)                           \
-    if (strcmp(key, #name) == 0) {                             \
-        snprintf(ret_text, size, "%d to %d", (least), (most)); \
-    }
-    KMR_HEALTH_NUMBERS(X)
-#undef X
-}
-
 void kmr_rate_text(const struct kmr_rate *rate, char *ret_text, size_t size)
 {
-    uint64_t seconds = rate->period_us / S_US;
+    uint64_t seconds = rate->period_us / SECOND_US;
 
     for (size_t i = 0; i < sizeof(units) / sizeof(units[0]); i++) {
-        /* 24h, not 1d: as the references have it */
+        /* One day is written as 24h, as in mcelog's configuration. */
         if (seconds % units[i].seconds == 0 &&
             seconds / units[i].seconds > (i == 0 ? 1 : 0)) {
             snprintf(ret_text, size, "%u / %llu%s", rate->count,

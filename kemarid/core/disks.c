@@ -91,7 +91,7 @@ bool kmr_disks_wait_for_last_peer(struct kmr_step *step,
         return false;
     }
     if (disks->rebuild_ms == 0) {
-        disks->rebuild_ms = now_ms + pair->timeouts.rebuild_ms;
+        disks->rebuild_ms = now_ms + pair->timeouts.rebuild_delay_ms;
     }
     if (!*best || pair->failures >= KMR_LAST_PEER_TRIES ||
         (last && is_ill(last->color))) {
@@ -162,5 +162,5 @@ uint32_t kmr_disks_takeover_ms(const struct kmr_pair *pair)
     bool alive = owner_beats(pair) == KMR_REACH_DIRECT ||
                  owner_beats(pair) == KMR_REACH_INDIRECT;
 
-    return pair->timeouts.takeover_ms + (alive ? KMR_OWNER_FIRST_MS : 0);
+    return pair->timeouts.takeover_delay_ms + (alive ? KMR_OWNER_FIRST_MS : 0);
 }

@@ -171,7 +171,7 @@ void kmr_owner_invite(struct kmr_step *step, const struct kmr_peer *peer)
     kmr_text_set(pair->peer_node, sizeof(pair->peer_node), peer->node);
     kmr_text_add(text, sizeof(text), peer->node);
     kmr_step_transition(step, KMR_PHASE_INVITING, text);
-    kmr_step_set_timeout(step, pair->timeouts.ready_ms);
+    kmr_step_set_timeout(step, pair->timeouts.standby_ready_ms);
     effect = kmr_step_effect(step, KMR_EFFECT_INVITE);
     effect->moving = pair->nonpromotable;
     kmr_text_set(effect->node, sizeof(effect->node), peer->node);

@@ -206,8 +206,8 @@ static bool is_silent(struct kmr_pair *pair, const struct kmr_event *event)
         pair->stuck_ms = event->now_ms;
     }
     /* The engine counts only while it reads. It may be stuck in sending. */
-    return event->silent_ms >= pair->timeouts.silent_ms ||
-           event->now_ms >= pair->stuck_ms + pair->timeouts.silent_ms;
+    return event->silent_ms >= pair->timeouts.heartbeat_ms ||
+           event->now_ms >= pair->stuck_ms + pair->timeouts.heartbeat_ms;
 }
 
 void kmr_owner_on_engine(struct kmr_step *step)

@@ -232,14 +232,15 @@ static void progress(struct kmr_step *step)
 
     if (pair->phase == KMR_PHASE_STANDBY_READY) {
         /* Our engine says nothing until it has all of the memory. */
-        kmr_step_set_timeout(step, pair->timeouts.ready_ms + KMR_PROGRESS_MS);
+        kmr_step_set_timeout(step,
+                             pair->timeouts.standby_ready_ms + KMR_PROGRESS_MS);
     } else if (pair->phase == KMR_PHASE_STANDBY_SYNCING) {
         /* The owner decides whether it is too slow. */
-        kmr_step_set_timeout(step, pair->timeouts.sync_ms);
+        kmr_step_set_timeout(step, pair->timeouts.sync_stall_ms);
     } else if (pair->phase == KMR_PHASE_SYNCING &&
                (event->flag || event->percent > pair->percent)) {
         pair->percent = event->percent;
-        kmr_step_set_timeout(step, pair->timeouts.sync_ms);
+        kmr_step_set_timeout(step, pair->timeouts.sync_stall_ms);
     }
 }
 
@@ -479,7 +480,7 @@ static void consider_idle(struct kmr_step *step)
         kmr_step_transition(step, KMR_PHASE_BOOTING,
                             pair->nonpromotable ? "started by Pacemaker"
                                                 : "promoted by Pacemaker");
-        kmr_step_set_timeout(step, pair->timeouts.start_ms);
+        kmr_step_set_timeout(step, pair->timeouts.qemu_start_ms);
         kmr_step_command(step, KMR_COMMAND_CREATE_PRIMARY, 0);
         return;
     }

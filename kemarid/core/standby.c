@@ -57,7 +57,7 @@ void kmr_standby_on_invite(struct kmr_step *step)
     kmr_step_effect(step, KMR_EFFECT_PERSIST);
     kmr_text_add(text, sizeof(text), event->node);
     kmr_step_transition(step, KMR_PHASE_STANDBY_STARTING, text);
-    kmr_step_set_timeout(step, pair->timeouts.start_ms);
+    kmr_step_set_timeout(step, pair->timeouts.qemu_start_ms);
     kmr_step_command(step, KMR_COMMAND_CREATE_STANDBY, 0);
 }
 
@@ -91,7 +91,7 @@ void kmr_standby_on_done(struct kmr_step *step)
         }
         kmr_step_transition(step, KMR_PHASE_STANDBY_READY, "listens");
         pair->disks.inconsistent = pair->consensus.record.replicated;
-        kmr_step_set_timeout(step, pair->timeouts.ready_ms);
+        kmr_step_set_timeout(step, pair->timeouts.standby_ready_ms);
         effect = kmr_step_effect(step, KMR_EFFECT_READY);
         kmr_text_set(effect->id, sizeof(effect->id), pair->instance);
     }
@@ -112,7 +112,7 @@ void kmr_standby_on_engine(struct kmr_step *step)
         break;
     case KMR_ENGINE_SYNCHRONIZED:
         pair->disks.stream_silent =
-            event->silent_ms >= pair->timeouts.silent_ms;
+            event->silent_ms >= pair->timeouts.heartbeat_ms;
         if (pair->phase == KMR_PHASE_STANDBY_READY ||
             pair->phase == KMR_PHASE_STANDBY_SYNCING) {
             kmr_step_transition(step, KMR_PHASE_SYNCHRONIZED,

@@ -68,7 +68,7 @@ void kmr_step_set_timeout(struct kmr_step *step, uint32_t ms)
 void kmr_step_begin_sync(struct kmr_step *step)
 {
     step->pair->percent = 0;
-    kmr_step_set_timeout(step, step->pair->timeouts.sync_ms);
+    kmr_step_set_timeout(step, step->pair->timeouts.sync_stall_ms);
 }
 
 bool kmr_step_expired(const struct kmr_step *step)

@@ -61,7 +61,7 @@ void kmr_broadcast_fence(struct kmr_daemon *shell, enum kmr_fence_step step,
     msg.step = step;
     msg.action = action;
     msg.target_boot = boot;
-    msg.settle_ms = shell->config.settle_ms;
+    msg.settle_ms = shell->config.watchdog_timeout_ms;
     kmr_text_set(msg.target, sizeof(msg.target), target);
     kmr_text_set(msg.id, sizeof(msg.id), id);
     kmr_text_set(msg.reason, sizeof(msg.reason), reason);

@@ -131,7 +131,7 @@ int kmr_domain_config_derive(struct kmr_vm *vm,
     struct kmr_domxml_pair want = {
         .role = vm->life.guest ? KMR_DOMXML_PRIMARY : KMR_DOMXML_STANDBY,
         .generation = pair->consensus.record.generation,
-        .own_disks = pair->consensus.record.replicated,
+        .replicated = pair->consensus.record.replicated,
         .reserved = pair->consensus.record.reserved,
     };
     struct kmr_domxml *ours = NULL, *theirs = NULL;

@@ -198,11 +198,12 @@ static void prepare(struct kmr_vm *vm, const struct kmr_effect *effect,
     const char *copy = vm->copy[0] ? vm->copy : effect->id;
     const struct kmr_qmp_settings settings = {
         .copy = vm->pair.consensus.record.replicated ? copy : NULL,
-        .beat_ms = kmr_record_needs_no_fencing(&vm->pair.consensus.record)
-                       ? config->limits.silent_ms / BEATS_IN_SILENCE
-                       : 0,
-        .lost_ms = config->limits.lost_ms,
-        .interval_ms = config->interval_ms,
+        .heartbeat_interval_ms =
+            kmr_record_needs_no_fencing(&vm->pair.consensus.record)
+                ? config->timeouts.heartbeat_ms / BEATS_IN_SILENCE
+                : 0,
+        .timeout_ms = config->timeouts.stream_ms,
+        .interval_ms = config->checkpoint_interval_ms,
         .max_in_flight = config->max_in_flight,
         /* A copy that gives up would keep a busy guest here for ever. */
         .overload =

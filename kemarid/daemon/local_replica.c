@@ -287,7 +287,8 @@ static void start_store(void *data)
     const struct kmr_store_request *request = &vm->pair.disks.request;
     const char *argv[] = { "kemarictl", "replica", vm->pair.vm, NULL };
     struct kmr_child_spec spec = { .argv = argv,
-                                   .timeout_ms = vm->pair.timeouts.start_ms,
+                                   .timeout_ms =
+                                       vm->pair.timeouts.qemu_start_ms,
                                    .out_max = KMR_CHILD_OUTPUT_MAX };
     g_autofree char *room = NULL, *text = NULL;
     json_auto_t *json = NULL;

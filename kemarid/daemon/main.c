@@ -95,11 +95,11 @@ static void join(struct kmr_daemon *shell)
         .connected = kmr_membership_on_cpg_connected,
         .members = kmr_membership_on_cpg_members,
         .message = kmr_receive_cpg,
-        .unsealed = kmr_receive_unauthenticated,
+        .unauthenticated = kmr_receive_unauthenticated,
     };
     static const struct kmr_udp_channel_ops direct_ops = {
         .message = kmr_receive_udp,
-        .beats = kmr_membership_on_reachability,
+        .reachability = kmr_membership_on_reachability,
     };
     const struct kmr_config *config = &shell->config;
     int err;
@@ -107,7 +107,8 @@ static void join(struct kmr_daemon *shell)
     err = config->heartbeat_port == 0
               ? 0
               : kmr_udp_channel_start(config->heartbeat_port, shell->boot,
-                                      config->beat_ms, config->limits.silent_ms,
+                                      config->heartbeat_interval_ms,
+                                      config->timeouts.heartbeat_ms,
                                       &direct_ops, shell, &shell->direct);
     if (err) {
         qb_log(LOG_ERR,

@@ -327,7 +327,7 @@ void kmr_membership_on_reachability(uint32_t nodeid,
 
     if (node && beats == KMR_REACH_LOST) {
         qb_log(LOG_WARNING, "nothing is heard of %s for %u ms", node->name,
-               shell->config.limits.silent_ms);
+               shell->config.timeouts.heartbeat_ms);
     } else if (node && beats == KMR_REACH_INDIRECT) {
         qb_log(LOG_WARNING,
                "the heartbeats of %s reach another node, but not this one",

@@ -187,7 +187,8 @@ static void publish(void *data)
     set_attr(vm, "peer", pair->peer_node[0] ? pair->peer_node : NULL);
     if (pair->phase == KMR_PHASE_PROTECTED) {
         /* A pair that rests does not lag, and each change is a write. */
-        uint64_t rest_ms = MIN(view.own.lag_ms, vm->shell->config.interval_ms);
+        uint64_t rest_ms =
+            MIN(view.own.lag_ms, vm->shell->config.checkpoint_interval_ms);
 
         snprintf(lag, sizeof(lag), "%" PRIu64 "s",
                  (view.own.lag_ms - rest_ms) / 1000);

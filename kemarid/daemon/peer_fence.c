@@ -258,7 +258,7 @@ static void start_ask(struct kmr_daemon *shell, struct kmr_ipc_client *client,
     kmr_text_set(ask->node, sizeof(ask->node), node->name);
     kmr_new_uuid(id);
     kmr_fencer_start(&ask->fencer, id, node->boot, confirm_ms, leave_ms,
-                     shell->config.settle_ms, kmr_now_ms());
+                     shell->config.watchdog_timeout_ms, kmr_now_ms());
     qb_log(LOG_NOTICE,
            "fence %s: its kemarid is asked to end its QEMUs and "
            "to go down (%s)",

@@ -275,7 +275,7 @@ static void read_local(struct kmr_vm *vm, const char *text)
         sscanf(value, "%" SCNu64 " %d", &OWN(vm).since_us, &state) == 2) {
         OWN(vm).since_state = (enum kmr_state)state; /* is compared, no more */
     }
-    kmr_qmp_client_path(event.id, path);
+    kmr_qmp_client_path(event.id, path, sizeof(path));
     if (kmr_stateformat_number(text, "", "pid", &pid)) {
         vm->proc.pid = (pid_t)pid;
         kmr_stateformat_number(text, "", "start", &vm->proc.start);

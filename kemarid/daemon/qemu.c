@@ -58,7 +58,7 @@ int kmr_qemu_call_libvirt(struct kmr_vm *vm, enum kmr_virt_op op,
     if (!OWN(vm).worker) {
         OWN(vm).worker = kmr_virt_worker_new(vm->pair.vm);
     }
-    return kmr_virt_request(OWN(vm).worker, &order, cb, vm);
+    return kmr_virt_submit(OWN(vm).worker, &order, cb, vm);
 }
 
 /* ---- its life, as core/process.c decides it ---- */
@@ -86,7 +86,7 @@ static void forget(struct kmr_vm *vm)
     OWN(vm).death[0] = '\0';
     kmr_timer_stop(&OWN(vm).gone);
     kmr_qemu_disconnect(vm);
-    kmr_qmp_client_path(vm->pair.instance, path);
+    kmr_qmp_client_path(vm->pair.instance, path, sizeof(path));
     unlink(path); /* a QEMU that is killed leaves it */
 }
 
@@ -148,7 +148,7 @@ static void find_process(struct kmr_vm *vm)
 {
     char path[KMR_QMP_CLIENT_PATH_MAX];
 
-    kmr_qmp_client_path(vm->pair.instance, path);
+    kmr_qmp_client_path(vm->pair.instance, path, sizeof(path));
     if (vm->proc.pid == 0 &&
         kmr_proc_of_domain(NULL, vm->pair.vm, path, &vm->proc) != 0) {
         memset(&vm->proc, 0, sizeof(vm->proc));
@@ -254,7 +254,7 @@ static const char *find_late(struct kmr_vm *vm, struct kmr_proc *ret_proc)
 
     for (unsigned i = 0; i < KMR_ABANDONED_MAX && vm->life.abandoned[i][0];
          i++) {
-        kmr_qmp_client_path(vm->life.abandoned[i], path);
+        kmr_qmp_client_path(vm->life.abandoned[i], path, sizeof(path));
         if (kmr_proc_of_domain(NULL, vm->pair.vm, path, ret_proc) == 0) {
             return vm->life.abandoned[i];
         }
@@ -333,8 +333,9 @@ static void give_domain(struct kmr_vm *vm, const char *error)
     char *text = g_steal_pointer(&OWN(vm).domain);
 
     if (!error) {
-        int err = kmr_qemu_call_libvirt(vm, KMR_VIRT_OP_CREATE, text,
-                                        vm->pair.timeouts.start_ms, on_created);
+        int err =
+            kmr_qemu_call_libvirt(vm, KMR_VIRT_OP_CREATE, text,
+                                  vm->pair.timeouts.qemu_start_ms, on_created);
 
         error = err ? strerror(-err) : NULL;
     }
@@ -384,8 +385,8 @@ static void create(struct kmr_vm *vm, const struct kmr_child_result *config)
     const char *argv[] = { "kemarictl", "check-files", "/dev/stdin", NULL };
     struct kmr_child_spec spec = {
         .argv = argv,
-        .timeout_ms =
-            QB_MIN(vm->pair.timeouts.start_ms / 2, KMR_CHILD_DEADLINE_MAX_MS),
+        .timeout_ms = QB_MIN(vm->pair.timeouts.qemu_start_ms / 2,
+                             KMR_CHILD_DEADLINE_MAX_MS),
         .out_max = KMR_CHILD_OUTPUT_MAX,
     };
     g_autofree char *domain = NULL;
@@ -431,7 +432,8 @@ static void start(struct kmr_vm *vm)
     } else if (!vm->life.guest) {
         create(vm, NULL);
     } else {
-        err = kmr_domain_config_read(vm->config, vm->pair.timeouts.start_ms / 2,
+        err = kmr_domain_config_read(vm->config,
+                                     vm->pair.timeouts.qemu_start_ms / 2,
                                      on_config, vm, &OWN(vm).reading);
         if (err) {
             refused(vm, strerror(-err));
@@ -485,7 +487,7 @@ static void live(struct kmr_vm *vm, struct kmr_process_event *event,
     enum kmr_process_action act;
 
     event->now_ms = kmr_now_ms();
-    event->start_ms = vm->pair.timeouts.start_ms;
+    event->start_ms = vm->pair.timeouts.qemu_start_ms;
     event->exists = vm->proc.pid != 0;
     act = kmr_process_step(&vm->life, event, &reason);
     set_due(vm);

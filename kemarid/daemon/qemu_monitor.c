@@ -3,7 +3,7 @@
 
 /* The monitor of our QEMU, and what it is told. heard.c: what it says. */
 
-static struct kmr_monitor *per_vm[KMR_VMS_MAX];
+static struct kmr_qmp_client *per_vm[KMR_VMS_MAX];
 
 void kmr_qemu_monitor_open(struct kmr_vm *vm)
 {

@@ -151,18 +151,19 @@ static void on_read(const struct kmr_child_result *result, void *user)
         strcmp(now.log_file, shell->config.log_file) != 0 ||
         now.log_level != shell->config.log_level ||
         now.heartbeat_port != shell->config.heartbeat_port ||
-        now.beat_ms != shell->config.beat_ms ||
-        now.limits.silent_ms != shell->config.limits.silent_ms) {
+        now.heartbeat_interval_ms != shell->config.heartbeat_interval_ms ||
+        now.timeouts.heartbeat_ms != shell->config.timeouts.heartbeat_ms) {
         qb_log(LOG_WARNING,
                "[node] name, [libvirt], [log], fabric_devices, heartbeat_port, "
-               "beat_ms and silent_ms count from kemarid's next start on");
+               "heartbeat_interval_ms and heartbeat_ms "
+               "count from kemarid's next start on");
     }
     kmr_text_set(now.node_name, sizeof(now.node_name), shell->config.node_name);
     shell->config = now;
     kmr_text_set(shell->emulator, sizeof(shell->emulator),
                  kmr_config_emulator(&now));
     for (unsigned i = 0; i < shell->vm_count; i++) {
-        shell->vms[i]->pair.timeouts = now.limits;
+        shell->vms[i]->pair.timeouts = now.timeouts;
         shell->vms[i]->pair.policy = now.policy;
     }
     shell->health->core.limits = now.moves;

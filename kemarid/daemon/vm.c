@@ -72,7 +72,7 @@ struct kmr_vm *kmr_vm_lookup(struct kmr_daemon *shell, const char *name,
     vm->shell = shell;
     vm->active_ms = kmr_now_ms();
     kmr_pair_init(&vm->pair, name, shell->config.node_name, shell->boot);
-    vm->pair.timeouts = shell->config.limits;
+    vm->pair.timeouts = shell->config.timeouts;
     vm->pair.policy = shell->config.policy;
     vm->pair.quorate = shell->group.quorate;
     vm->pair.synced = shell->group.synced;

@@ -76,7 +76,7 @@ struct kmr_domxml_pair {
     char instance[37];
     char peer[37]; /* "" when there is none (yet) */
     uint64_t generation;
-    bool own_disks, reserved;
+    bool replicated, reserved;
 };
 
 /* `emulator` may be NULL: keep. Free *ret_text with free(). 0 or -errno. */

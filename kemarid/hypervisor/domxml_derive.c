@@ -51,7 +51,7 @@ static void name_writer(xmlNode *source, const char *instance)
 
 static void derive_disk(xmlNode *disk, const struct kmr_domxml_pair *pair)
 {
-    bool own = pair->own_disks;
+    bool own = pair->replicated;
     xmlNode *driver;
 
     if (!kmr_domxml_is_writable(disk)) {
@@ -231,7 +231,7 @@ static void derive_arguments(xmlNode *root, const struct kmr_domxml_pair *pair)
     if (!cmd) {
         cmd = add_commandline(root);
     }
-    kmr_qmp_client_path(pair->instance, path);
+    kmr_qmp_client_path(pair->instance, path, sizeof(path));
     snprintf(text, sizeof(text),
              "socket,id=" MONITOR_ID ",path=%s,server=on,wait=off", path);
     add_arg(cmd, "-chardev");

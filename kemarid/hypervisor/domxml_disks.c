@@ -87,7 +87,7 @@ char *kmr_domxml_allocations(const struct kmr_domxml *dom)
 }
 
 int kmr_domxml_annotate_disks(const char *xml, kmr_disk_find_fn find,
-                              bool own_disks, char **ret_text)
+                              bool replicated, char **ret_text)
 {
     struct kmr_domxml *dom;
     xmlNode *root, *meta, *devices, *list;
@@ -116,7 +116,7 @@ int kmr_domxml_annotate_disks(const char *xml, kmr_disk_find_fn find,
             kmr_xml_prop(kmr_xml_child(n, "target"), "dev", target,
                          sizeof(target));
             add_below(n, target, list, find);
-            if (own_disks && kmr_domxml_is_writable(n)) {
+            if (replicated && kmr_domxml_is_writable(n)) {
                 add_room(n, target, list);
             }
         }

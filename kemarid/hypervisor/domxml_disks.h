@@ -21,7 +21,7 @@ typedef int (*kmr_disk_find_fn)(const char *path, const char *sys,
 /* XML as libvirt gives it, with the identifiers of this node's disks, and the
  * room that own disks take. 0 or -errno; free() *ret_text. */
 int kmr_domxml_annotate_disks(const char *xml, kmr_disk_find_fn find,
-                              bool own_disks, char **ret_text);
+                              bool replicated, char **ret_text);
 
 /* That room, as ",vda=BYTES,vdb=BYTES". For g_free(). */
 char *kmr_domxml_allocations(const struct kmr_domxml *dom);

@@ -377,15 +377,16 @@ int kmr_qmp_prepare(const char *instance, const char *peer, uint64_t generation,
     if (peer) {
         json_object_set_new(args, "peer", json_string(peer));
     }
-    json_object_set_new(args, "timeout-ms", json_integer(settings->lost_ms));
+    json_object_set_new(args, "timeout-ms", json_integer(settings->timeout_ms));
     json_object_set_new(args, "overload", json_string(settings->overload));
     json_object_set_new(args, "staging",
                         json_integer((json_int_t)settings->staging_mib << 20));
     if (settings->copy) {
         json_object_set_new(args, "copy", json_string(settings->copy));
     }
-    if (settings->beat_ms) {
-        json_object_set_new(args, "beat-ms", json_integer(settings->beat_ms));
+    if (settings->heartbeat_interval_ms) {
+        json_object_set_new(args, "beat-ms",
+                            json_integer(settings->heartbeat_interval_ms));
     }
     if (settings->interval_ms) {
         json_object_set_new(args, "interval-ms",

@@ -75,11 +75,12 @@ int kmr_qmp_parse_memory_failure(const char *json, bool *ret_guest,
  */
 #define KMR_QMP_COMMAND_MAX 1024
 struct kmr_qmp_settings {
-    uint32_t lost_ms; /* a peer that is silent for so long is lost */
+    uint32_t timeout_ms; /* a peer that is silent for so long is lost */
     const char *overload;
     uint32_t staging_mib;
-    const char *copy;       /* of own disks; NULL: they are shared */
-    uint32_t beat_ms;       /* between two signs of life; 0: the default */
+    const char *copy; /* of own disks; NULL: they are shared */
+    uint32_t
+        heartbeat_interval_ms; /* between two signs of life; 0: the default */
     uint32_t interval_ms;   /* between two idle checkpoints; 0: the default */
     uint32_t max_in_flight; /* checkpoints */
 };

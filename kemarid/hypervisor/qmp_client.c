@@ -21,7 +21,7 @@
 #define ERROR_MAX 512
 
 struct command {
-    struct kmr_monitor *monitor;
+    struct kmr_qmp_client *monitor;
     json_int_t id;
     char *text;             /* NULL: sent */
     struct kmr_timer timer; /* its deadline; at once when it is `over` */
@@ -32,7 +32,7 @@ struct command {
     char error[ERROR_MAX]; /* in the answer */
 };
 
-struct kmr_monitor {
+struct kmr_qmp_client {
     struct kmr_qmp_client_ops ops;
     void *user;
     struct sockaddr_un address;
@@ -56,10 +56,9 @@ int kmr_qmp_client_make_dir(void)
     return chmod(KMR_QMP_CLIENT_DIR, 01733) == 0 ? 0 : -errno;
 }
 
-void kmr_qmp_client_path(const char *instance, char *ret_path)
+void kmr_qmp_client_path(const char *instance, char *ret_path, size_t size)
 {
-    snprintf(ret_path, KMR_QMP_CLIENT_PATH_MAX, "%s/%s", KMR_QMP_CLIENT_DIR,
-             instance);
+    snprintf(ret_path, size, "%s/%s", KMR_QMP_CLIENT_DIR, instance);
 }
 
 /* ---- letters ---- */
@@ -103,7 +102,7 @@ static void take_reply(void *data)
 /* The letter has an event's name, a newline, and its data. NULL: a greeting. */
 static void take_event(void *owner, void *letter)
 {
-    struct kmr_monitor *monitor = owner;
+    struct kmr_qmp_client *monitor = owner;
     char *data = letter;
     const char *name = strsep(&data, "\n");
 
@@ -117,7 +116,7 @@ static void take_event(void *owner, void *letter)
 /* ---- the connection ---- */
 
 /* An answer without a command: that was given up, or is qmp_capabilities. */
-static void got_answer(struct kmr_monitor *monitor, const json_t *message,
+static void got_answer(struct kmr_qmp_client *monitor, const json_t *message,
                        const char *text)
 {
     json_int_t id = json_integer_value(json_object_get(message, "id"));
@@ -145,14 +144,14 @@ static void got_answer(struct kmr_monitor *monitor, const json_t *message,
  * All that may wait is far less than what a socket takes: what does not go at
  * once never will.
  */
-static bool write_all(struct kmr_monitor *monitor, const char *text)
+static bool write_all(struct kmr_qmp_client *monitor, const char *text)
 {
     size_t len = strlen(text);
 
     return send(monitor->socket.fd, text, len, MSG_NOSIGNAL) == (ssize_t)len;
 }
 
-static bool send_waiting(struct kmr_monitor *monitor)
+static bool send_waiting(struct kmr_qmp_client *monitor)
 {
     for (GList *at = monitor->commands.head; at; at = at->next) {
         struct command *command = at->data;
@@ -166,7 +165,7 @@ static bool send_waiting(struct kmr_monitor *monitor)
 }
 
 /* False: this is no monitor, or it does not take what it is told. */
-static bool got_line(struct kmr_monitor *monitor, const char *text)
+static bool got_line(struct kmr_qmp_client *monitor, const char *text)
 {
     json_auto_t *message = json_loads(text, 0, NULL);
     const char *event = json_string_value(json_object_get(message, "event"));
@@ -210,7 +209,7 @@ static void blank_controls(char *json)
 
 /* Reads what is there. The limit keeps a QEMU that never stops from filling the
  * inbox; a socket holds less. False: the connection ended. */
-static bool read_in(struct kmr_monitor *monitor)
+static bool read_in(struct kmr_qmp_client *monitor)
 {
     GString *in = monitor->in;
     char buf[READ_BYTES], *end;
@@ -234,7 +233,7 @@ static bool read_in(struct kmr_monitor *monitor)
     return true;
 }
 
-static void hang_up(struct kmr_monitor *monitor)
+static void hang_up(struct kmr_qmp_client *monitor)
 {
     if (monitor->socket.on) {
         kmr_watch_stop(&monitor->socket);
@@ -244,7 +243,7 @@ static void hang_up(struct kmr_monitor *monitor)
     g_string_truncate(monitor->in, 0);
 }
 
-static void try_later(struct kmr_monitor *monitor)
+static void try_later(struct kmr_qmp_client *monitor)
 {
     kmr_timer_start(&monitor->retry, monitor->retry_ms, try_now, monitor);
     monitor->retry_ms = MIN(monitor->retry_ms * 2, RETRY_MAX_MS);
@@ -252,7 +251,7 @@ static void try_later(struct kmr_monitor *monitor)
 
 static void on_input(void *data)
 {
-    struct kmr_monitor *monitor = data;
+    struct kmr_qmp_client *monitor = data;
 
     if (read_in(monitor)) {
         return;
@@ -269,7 +268,7 @@ static void on_input(void *data)
     try_later(monitor);
 }
 
-void kmr_qmp_client_drain(struct kmr_monitor *monitor)
+void kmr_qmp_client_drain(struct kmr_qmp_client *monitor)
 {
     if (monitor && monitor->socket.on) {
         on_input(monitor);
@@ -277,7 +276,7 @@ void kmr_qmp_client_drain(struct kmr_monitor *monitor)
 }
 
 /* All QEMUs share a user, so any of them can replace the socket. */
-static bool is_our_qemu(const struct kmr_monitor *monitor, int fd)
+static bool is_our_qemu(const struct kmr_qmp_client *monitor, int fd)
 {
     struct ucred peer;
     socklen_t size = sizeof(peer);
@@ -289,7 +288,7 @@ static bool is_our_qemu(const struct kmr_monitor *monitor, int fd)
 
 static void try_now(void *data)
 {
-    struct kmr_monitor *monitor = data;
+    struct kmr_qmp_client *monitor = data;
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
 
     /* A socket's queue that is full is another client: as if nobody listened */
@@ -306,24 +305,25 @@ static void try_now(void *data)
     try_later(monitor);
 }
 
-struct kmr_monitor *kmr_qmp_client_new(const char *instance, pid_t pid,
-                                       const struct kmr_qmp_client_ops *ops,
-                                       void *user)
+struct kmr_qmp_client *kmr_qmp_client_new(const char *instance, pid_t pid,
+                                          const struct kmr_qmp_client_ops *ops,
+                                          void *user)
 {
-    struct kmr_monitor *monitor = g_new0(struct kmr_monitor, 1);
+    struct kmr_qmp_client *monitor = g_new0(struct kmr_qmp_client, 1);
 
     monitor->ops = ops ? *ops : (struct kmr_qmp_client_ops){ 0 };
     monitor->user = user;
     monitor->pid = pid;
     monitor->address.sun_family = AF_UNIX;
-    kmr_qmp_client_path(instance, monitor->address.sun_path);
+    kmr_qmp_client_path(instance, monitor->address.sun_path,
+                        sizeof(monitor->address.sun_path));
     monitor->retry_ms = RETRY_MIN_MS;
     monitor->in = g_string_new("");
     try_now(monitor);
     return monitor;
 }
 
-void kmr_qmp_client_free(struct kmr_monitor *monitor)
+void kmr_qmp_client_free(struct kmr_qmp_client *monitor)
 {
     if (monitor) {
         hang_up(monitor);
@@ -335,7 +335,7 @@ void kmr_qmp_client_free(struct kmr_monitor *monitor)
     }
 }
 
-int kmr_qmp_client_send(struct kmr_monitor *monitor, const char *text,
+int kmr_qmp_client_send(struct kmr_qmp_client *monitor, const char *text,
                         uint32_t timeout_ms, kmr_qmp_client_cb cb, void *user)
 {
     const char *body = strchr(text, '{');

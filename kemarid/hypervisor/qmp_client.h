@@ -24,13 +24,13 @@
 #define KMR_QMP_CLIENT_QUEUE_MAX 32        /* commands without an answer */
 #define KMR_QMP_CLIENT_TEXT_MAX (1u << 20) /* largest message of QEMU */
 
-struct kmr_monitor;
+struct kmr_qmp_client;
 
 /* Makes the folder, if it is not there. 0 or -errno. */
 int kmr_qmp_client_make_dir(void);
 
 /* The socket of that instance, in `ret_path` (KMR_QMP_CLIENT_PATH_MAX). */
-void kmr_qmp_client_path(const char *instance, char *ret_path);
+void kmr_qmp_client_path(const char *instance, char *ret_path, size_t size);
 
 struct kmr_qmp_client_ops {
     /* After each connection: events may have been lost before. */
@@ -58,23 +58,23 @@ typedef void (*kmr_qmp_client_cb)(const struct kmr_qmp_client_reply *reply,
 
 /* For the QEMU of that instance. Only the process `pid` is accepted at the
  * other end, unless that is 0. `ops` is copied; NULL: no events. */
-struct kmr_monitor *kmr_qmp_client_new(const char *instance, pid_t pid,
-                                       const struct kmr_qmp_client_ops *ops,
-                                       void *user);
+struct kmr_qmp_client *kmr_qmp_client_new(const char *instance, pid_t pid,
+                                          const struct kmr_qmp_client_ops *ops,
+                                          void *user);
 
 /*
  * Sends a command (JSON, one line), as soon as there is a connection. The
  * callback (may be NULL) comes exactly once, later. Returns 0, or -errno
  * (-ENOBUFS: too many wait); then there is no callback.
  */
-int kmr_qmp_client_send(struct kmr_monitor *monitor, const char *command,
+int kmr_qmp_client_send(struct kmr_qmp_client *monitor, const char *command,
                         uint32_t timeout_ms, kmr_qmp_client_cb cb, void *user);
 
 /* Puts the unread events of a QEMU that has died into the inbox. */
-void kmr_qmp_client_drain(struct kmr_monitor *monitor);
+void kmr_qmp_client_drain(struct kmr_qmp_client *monitor);
 
 /* Commands without an answer get no callback. May be called from a callback;
  * NULL is allowed. */
-void kmr_qmp_client_free(struct kmr_monitor *monitor);
+void kmr_qmp_client_free(struct kmr_qmp_client *monitor);
 
 #endif

@@ -80,9 +80,9 @@ struct kmr_virt_worker *kmr_virt_worker_new(const char *domain);
  * comes exactly once, later, from the loop. Returns 0, -ENOBUFS (queue full),
  * -EINVAL or -E2BIG; then there is no callback.
  */
-int kmr_virt_request(struct kmr_virt_worker *worker,
-                     const struct kmr_virt_request *order, kmr_virt_cb cb,
-                     void *user);
+int kmr_virt_submit(struct kmr_virt_worker *worker,
+                    const struct kmr_virt_request *order, kmr_virt_cb cb,
+                    void *user);
 
 /* Ends it: orders not answered yet get no callback. Never waits: a thread
  * stuck in libvirt cleans up after itself. NULL is allowed. */

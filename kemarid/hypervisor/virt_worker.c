@@ -222,9 +222,9 @@ static void expired(void *data)
     }
 }
 
-int kmr_virt_request(struct kmr_virt_worker *worker,
-                     const struct kmr_virt_request *spec, kmr_virt_cb cb,
-                     void *user)
+int kmr_virt_submit(struct kmr_virt_worker *worker,
+                    const struct kmr_virt_request *spec, kmr_virt_cb cb,
+                    void *user)
 {
     bool wants_text =
         spec->op == KMR_VIRT_OP_CREATE || spec->op == KMR_VIRT_OP_DUMP;

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-# kemarictl; included by Makefile.am after io.mk.
+# kemarictl; included by Makefile.am.
 bin_PROGRAMS += kemarictl
 kemarictl_SOURCES = kemarid/kemarictl/main.c kemarid/kemarictl/ctl.h \
 	kemarid/kemarictl/check.c kemarid/kemarictl/devices.c kemarid/kemarictl/resource.c \

@@ -59,7 +59,7 @@ static int find_qemu(const char *vm, struct found *ret_found)
     if (found.proc.pid <= 1 || kmr_proc_alive(&found.proc) != 1) {
         /* being started when kemarid ended; a colleague's is not ours, nor one
          * that `virsh migrate` brought, with the arguments of ours */
-        kmr_qmp_client_path(found.instance, path);
+        kmr_qmp_client_path(found.instance, path, sizeof(path));
         err = found.instance[0] != '\0'
                   ? kmr_proc_of_domain(NULL, vm, path, &found.proc)
                   : -ENOENT;
@@ -73,7 +73,7 @@ static int find_qemu(const char *vm, struct found *ret_found)
 
 /* A guest that is ended without a kemarid. */
 struct ending {
-    struct kmr_monitor *monitor;
+    struct kmr_qmp_client *monitor;
     const struct kmr_proc *proc;
     struct kmr_timer press, kill, give_up;
     bool pressed, killed, dead;

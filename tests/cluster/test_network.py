@@ -20,8 +20,8 @@ pytestmark = [
         why="kemarid must notice these faults without kemari-mced, and long "
             "timeouts let this file run beside others",
         mced=False, token_ms=10000,
-        settings="[limits]\nsilent_ms = 2000\nlost_ms = 6000\n"
-                 "takeover_ms = 5000\n")]
+        settings="[timeouts]\nheartbeat_ms = 2000\nstream_ms = 6000\n"
+                 "takeover_delay_ms = 5000\n")]
 
 VOTER = "node3"
 TIMEOUT_S = 120

@@ -17,9 +17,9 @@ staging_mib = {STAGING_MIB}
 [replication]
 sync_rate_mib_s = 100
 max_in_flight = 4
-interval_ms = 5000
-[limits]
-lost_ms = 5000
+checkpoint_interval_ms = 5000
+[timeouts]
+stream_ms = 5000
 """
 SETTLE_US = 3_000_000  # An earlier overload may come from the synchronization.
 PAUSE_US = 60_000_000  # This is KMR_OVERLOAD_MS.

@@ -127,7 +127,7 @@ def install_certificates(vm, workdir):
         install(node)
     set_replication("tls = x509", f"tls_dir = {TLS_DIR}",
                     f"sync_rate_mib_s = {SYNC_MIB_S}", "max_in_flight = 4",
-                    "interval_ms = 5000")
+                    "checkpoint_interval_ms = 5000")
     return install
 
 

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/setting.h"
 #include "mce-monitor/pages.h"
 #include "mce-monitor/policy.h"
 
@@ -78,15 +79,16 @@ static void on_record(const struct kmr_hw_record *record, void *user)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    struct kmr_health_limits some;
+    const struct kmr_setting *setting;
+    struct kmr_config config;
     struct kmr_hw_record record;
     char line[512], text[1024], *value;
 
     if (size < 2) {
         return 0;
     }
-    kmr_health_limits_init(&some);
-    kmr_policy_init(&policy, &some);
+    kmr_health_limits_init(&config.health);
+    kmr_policy_init(&policy, &config.health);
     if (data[0] < 2) {
         kmr_pages_read(layouts[data[0]], data + 1, size - 1, on_record, NULL);
         check_policy();
@@ -108,12 +110,16 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     value = strchr(line, '=');
     if (value) {
         *value++ = '\0';
-        if (kmr_health_limits_set(&some, line, value) == 0) {
-            check(some.moves.count >= 1 &&
-                      some.moves.count <= KMR_HEALTH_MOVES_MAX,
+        setting = kmr_setting_find("health", line);
+        if (setting && kmr_setting_parse(setting, value, &config) == 0) {
+            check(config.health.moves.count >= 1 &&
+                      config.health.moves.count <= KMR_HEALTH_MOVES_MAX,
                   "moves");
-            check(some.dimm.count >= 1 && some.dimm.period_us > 0, "dimm");
-            check(some.degrade_percent >= 1 && some.degrade_percent <= 100,
+            check(config.health.dimm.count >= 1 &&
+                      config.health.dimm.period_us > 0,
+                  "dimm");
+            check(config.health.degrade_percent >= 1 &&
+                      config.health.degrade_percent <= 100,
                   "percent");
             limits++;
         }
@@ -148,7 +154,7 @@ static void write_seeds(const char *folder)
         "\2"
         "3 link:carrier up=0 name=eth1",
         "\3"
-        "dimm=10 / 24h",
+        "dimm_errors=10 / 24h",
         "\3"
         "recover_ms=1000",
     };

@@ -70,10 +70,10 @@ void kmr_qemu_adopt(struct kmr_vm *of, struct kmr_event *event)
     kmr_vm_step(of, event);
 }
 
-void kmr_qmp_client_path(const char *instance, char *ret_path)
+void kmr_qmp_client_path(const char *instance, char *ret_path, size_t size)
 {
     check(kmr_text_is_uuid(instance), "an instance without an id");
-    ret_path[0] = '\0';
+    memset(ret_path, 0, size);
 }
 
 int kmr_proc_of_domain(const char *folder, const char *domain, const char *word,

@@ -79,7 +79,7 @@ def mced(isolated, spawn, workdir):
 @pytest.fixture
 def tracing(mced):
     run("mount", "-t", "tracefs", "tracefs", TRACEFS)
-    mced.start("ring_kib = 64")
+    mced.start("ring_buffer_kib = 64")
 
 
 @pytest.fixture
@@ -142,9 +142,9 @@ def test_unused_links_are_ignored(mced):
 
 def test_reload_refuses_bad_value(mced):
     mced.start()
-    mced.configure("dimm = 0 / 24h")
-    mced.wait_log(r"mced.conf:5: bad value for 'dimm' in \[health\]: "
-                  "1 to 1000000 / 1s")
+    mced.configure("dimm_errors = 0 / 24h")
+    mced.wait_log(r"mced.conf:5: bad value for 'dimm_errors' in \[health\]: "
+                  "expected 1 to 1000000 / 1s")
     mced.wait_log("the configuration stays as it was")
 
 

@@ -8,9 +8,11 @@
 
 #include <cmocka.h>
 
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
+#include "common/setting.h"
 #include "mce-monitor/policy.h"
 
 #define S_US UINT64_C(1000000)
@@ -21,6 +23,17 @@ static struct kmr_health_limits limits;
 static char trace[16384]; /* "TIME word scope health;" of all verdicts */
 static char reasons[16384];
 static unsigned moves;
+
+/* Applies one setting of [health] to `limits`. Returns 0 or -errno. */
+static int configure(const char *key, const char *value)
+{
+    const struct kmr_setting *setting = kmr_setting_find("health", key);
+    struct kmr_config config = { .health = limits };
+    int err = setting ? kmr_setting_parse(setting, value, &config) : -ENOENT;
+
+    limits = config.health;
+    return err;
+}
 
 static void add(unsigned count, const struct kmr_hw_verdict *verdicts,
                 uint64_t now_us)
@@ -305,7 +318,7 @@ static void pairs_apart(void **state)
 static void nodes_apart(void **state)
 {
     (void)state;
-    assert_int_equal(kmr_health_limits_set(&limits, "moves", "1 / 30d"), 0);
+    assert_int_equal(configure("node_moves", "1 / 30d"), 0);
     kmr_policy_set_limits(&policy, &limits);
     feed_at(1, AO);
     until(24 * HOUR_US);
@@ -383,7 +396,7 @@ static void other_limits(void **state)
         feed_at(i, CE);
     }
     expect_trace("1 note node green;5 degrade node yellow;");
-    assert_int_equal(kmr_health_limits_set(&limits, "dimm", "6/1h"), 0);
+    assert_int_equal(configure("dimm_errors", "6/1h"), 0);
     kmr_policy_set_limits(&policy, &limits);
     feed_at(6, CE);
     expect_trace("6 move-node node red;");
@@ -407,28 +420,28 @@ static void limit_texts(void **state)
         const char *key, *value;
         int err;
     } table[] = {
-        { "dimm", "10 / 24h", 0 },
-        { "dimm", "10/1d", 0 },
-        { "dimm", "1 / 30d", 0 },
-        { "dimm", "1000000 / 1s", 0 },
-        { "dimm", "5/90", 0 },
-        { "moves", "16 / 10min", 0 },
-        { "dimm", "0 / 24h", -22 },
-        { "dimm", "10", -22 },
-        { "dimm", "10 /", -22 },
-        { "dimm", "10 / 0s", -22 },
-        { "dimm", "10 / 31d", -22 },
-        { "dimm", "10 / 24 hours", -22 },
-        { "dimm", "-1 / 24h", -22 },
-        { "dimm", "1000001 / 1h", -22 },
-        { "dimm", "10 / 24h x", -22 },
-        { "moves", "17 / 1h", -22 },
+        { "dimm_errors", "10 / 24h", 0 },
+        { "dimm_errors", "10/1d", 0 },
+        { "dimm_errors", "1 / 30d", 0 },
+        { "dimm_errors", "1000000 / 1s", 0 },
+        { "dimm_errors", "5/90", 0 },
+        { "node_moves", "16 / 10min", 0 },
+        { "dimm_errors", "0 / 24h", -22 },
+        { "dimm_errors", "10", -22 },
+        { "dimm_errors", "10 /", -22 },
+        { "dimm_errors", "10 / 0s", -22 },
+        { "dimm_errors", "10 / 31d", -22 },
+        { "dimm_errors", "10 / 24 hours", -22 },
+        { "dimm_errors", "-1 / 24h", -22 },
+        { "dimm_errors", "1000001 / 1h", -22 },
+        { "dimm_errors", "10 / 24h x", -22 },
+        { "node_moves", "17 / 1h", -22 },
         { "recover_ms", "999", -22 },
         { "recover_ms", "1000", 0 },
         { "recover_ms", "1000ms", -22 },
         { "degrade_percent", "101", -22 },
         { "degrade_percent", "0", -22 },
-        { "ring_kib", "16", 0 },
+        { "ring_buffer_kib", "16", 0 },
         { "dimms", "1", -2 },
         { "", "", -2 },
     };
@@ -436,8 +449,7 @@ static void limit_texts(void **state)
 
     (void)state;
     for (size_t i = 0; i < sizeof(table) / sizeof(table[0]); i++) {
-        if (kmr_health_limits_set(&limits, table[i].key, table[i].value) !=
-            table[i].err) {
+        if (configure(table[i].key, table[i].value) != table[i].err) {
             fail_msg("%s = %s", table[i].key, table[i].value);
         }
     }

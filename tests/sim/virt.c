@@ -143,7 +143,7 @@ static void live(struct sim *sim, unsigned n, struct kmr_process_event *event)
                   node->life.stage == KMR_PROCESS_CREATING;
 
     event->now_ms = sim->now_ms;
-    event->start_ms = node->pair.timeouts.start_ms;
+    event->start_ms = node->pair.timeouts.qemu_start_ms;
     event->exists = node->qemu >= 0 && !hidden &&
                     node->qemu == sim_inst_index(sim, node->pair.instance);
     switch (kmr_process_step(&node->life, event, &reason)) {
@@ -158,7 +158,7 @@ static void live(struct sim *sim, unsigned n, struct kmr_process_event *event)
                 sim_reserve(sim, node->virt.inst,
                             node->pair.consensus.record.generation);
             }
-            give(sim, n, 400, node->pair.timeouts.start_ms);
+            give(sim, n, 400, node->pair.timeouts.qemu_start_ms);
         }
         live(sim, n, &given);
         break;

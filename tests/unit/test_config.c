@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* kemari.conf: what is read, what is refused, and what is said then. */
+/* Tests the parser of kemari.conf: values, aliases and error messages. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -35,7 +35,7 @@ static int read_text(const char *text)
     return err;
 }
 
-static void refused(const char *text, const char *part)
+static void assert_rejected(const char *text, const char *part)
 {
     assert_int_equal(read_text(text), -EBADMSG);
     if (!strstr(error, part)) {
@@ -47,45 +47,52 @@ static void defaults(void **state)
 {
     (void)state;
     assert_int_equal(read_text("# nothing\n\n; here\n"), 0);
-#define X(name, least, preset, most)                   \
-    assert_int_equal(config.limits.name##_ms, preset); \
-    assert_true((least) <= (preset) && (preset) <= (most));
+#define X(name, min, preset, max)                        \
+    assert_int_equal(config.timeouts.name##_ms, preset); \
+    assert_true((min) <= (preset) && (preset) <= (max));
     KMR_TIMEOUTS(X)
 #undef X
-    assert_int_equal(config.settle_ms, 0);
+    assert_int_equal(config.watchdog_timeout_ms, 0);
     assert_int_equal(config.port_first, 49300);
     assert_string_equal(config.overload, "throttle");
     assert_int_equal(config.staging_mib, 128);
     assert_int_equal(config.sync_rate_mib_s, 100000);
 }
 
-static void beats(void **state)
+static void heartbeat_interval(void **state)
 {
     (void)state;
-    assert_int_equal(read_text("[limits]\nsilent_ms = 30\n"), 0);
-    assert_int_equal(config.beat_ms, 10);
-    refused("[cluster]\nbeat_ms = 500\n", "needs [limits] silent_ms = 1500");
+    assert_int_equal(read_text("[timeouts]\nheartbeat_ms = 30\n"), 0);
+    assert_int_equal(config.heartbeat_interval_ms, 10);
+    assert_rejected("[cluster]\nheartbeat_interval_ms = 500\n",
+                    "needs [timeouts] heartbeat_ms = 1500");
     assert_int_equal(
-        read_text("[cluster]\nbeat_ms = 500\n[limits]\nsilent_ms = 1500\n"), 0);
-    assert_int_equal(config.beat_ms, 500);
+        read_text(
+            "[cluster]\nheartbeat_interval_ms = 500\n[timeouts]\nheartbeat_ms = 1500\n"),
+        0);
+    assert_int_equal(config.heartbeat_interval_ms, 500);
 }
 
 static void bandwidth(void **state)
 {
     (void)state;
-    assert_int_equal(read_text("[replication]\nsync_mib_s = 128\n"), 0);
+    assert_int_equal(read_text("[replication]\nsync_rate_mib_s = 128\n"), 0);
     assert_int_equal(config.sync_rate_mib_s, 128);
-    assert_int_equal(read_text("[replication]\nverify_mib_s = 7\n"), 0);
+    assert_int_equal(read_text("[replication]\nverify_rate_mib_s = 7\n"), 0);
     assert_int_equal(config.verify_rate_mib_s, 7);
-    refused("[replication]\nsync_mib_s = 0\n",
-            ":2: bad value for 'sync_rate_mib_s' in [replication]");
+    assert_rejected("[replication]\nsync_rate_mib_s = 0\n",
+                    ":2: bad value for 'sync_rate_mib_s' in [replication]");
     assert_int_equal(read_text("[replication]\nmax_in_flight = 8\n"), 0);
     assert_int_equal(config.max_in_flight, 8);
-    refused("[replication]\nmax_in_flight = 9\n", ":2: bad value");
-    assert_int_equal(read_text("[replication]\ninterval_ms = 10000\n"), 0);
-    assert_int_equal(config.interval_ms, 10000);
-    refused("[replication]\ninterval_ms = 10001\n", ":2: bad value");
-    refused("[replication]\nsync_mib_s = 100001\n", ":2: bad value");
+    assert_rejected("[replication]\nmax_in_flight = 9\n", ":2: bad value");
+    assert_int_equal(read_text(
+                         "[replication]\ncheckpoint_interval_ms = 10000\n"),
+                     0);
+    assert_int_equal(config.checkpoint_interval_ms, 10000);
+    assert_rejected("[replication]\ncheckpoint_interval_ms = 10001\n",
+                    ":2: bad value");
+    assert_rejected("[replication]\nsync_rate_mib_s = 100001\n",
+                    ":2: bad value");
 }
 
 static void overload(void **state)
@@ -98,10 +105,11 @@ static void overload(void **state)
     assert_int_equal(config.staging_mib, 65536);
     assert_int_equal(read_text("[overload]\npolicy=unprotected\n"), 0);
     assert_string_equal(config.overload, "unprotected");
-    refused("[overload]\npolicy = pause\n", ":2: bad value for 'policy'");
-    refused("[overload]\nstaging_mib = 63\n",
-            ":2: bad value for 'staging_mib' in [overload]");
-    refused("[overload]\nstaging_mib = 65537\n", ":2: bad value");
+    assert_rejected("[overload]\npolicy = pause\n",
+                    ":2: bad value for 'policy'");
+    assert_rejected("[overload]\nstaging_mib = 63\n",
+                    ":2: bad value for 'staging_mib' in [overload]");
+    assert_rejected("[overload]\nstaging_mib = 65537\n", ":2: bad value");
 }
 
 static void moves(void **state)
@@ -118,15 +126,17 @@ static void moves(void **state)
     assert_int_equal(config.moves.parallel_moves, 1);
     assert_int_equal(config.moves.moves_per_hour, 2);
     assert_string_equal(config.priority, "");
-    refused("[health]\nparallel_moves = 0\n",
-            ":2: bad value for 'parallel_moves' in [health]: 1 to 16");
-    refused("[health]\nparallel_moves = 17\n", "1 to 16");
-    refused("[health]\nvm_moves_per_hour = 0\n", "1 to 60");
-    refused("[health]\nvm_moves_per_hour = 61\n", "1 to 60");
-    refused("[health]\npriority = vm0 -x\n", "names of virtual machines");
+    assert_rejected(
+        "[health]\nparallel_moves = 0\n",
+        ":2: bad value for 'parallel_moves' in [health]: expected 1 to 16");
+    assert_rejected("[health]\nparallel_moves = 17\n", "1 to 16");
+    assert_rejected("[health]\nvm_moves_per_hour = 0\n", "1 to 60");
+    assert_rejected("[health]\nvm_moves_per_hour = 61\n", "1 to 60");
+    assert_rejected("[health]\nmove_priority = vm0 -x\n",
+                    "names of virtual machines");
 }
 
-static void remedies(void **state)
+static void recovery_actions(void **state)
 {
     (void)state;
     assert_int_equal(read_text(""), 0);
@@ -145,46 +155,50 @@ static void remedies(void **state)
     assert_int_equal(config.policy.internal_error, KMR_RECOVERY_RESTART);
     assert_true(config.policy.dump);
     assert_string_equal(config.dump_dir, "/var/crash");
-    refused("[io_error]\npolicy = restart\n",
-            ":2: bad value for 'policy' in [io_error]: hold report stop");
-    refused("[guest]\npanic = takeover\n",
-            ":2: bad value for 'panic' in [guest]: hold stop restart");
-    refused("[guest]\ndump_dir = crash\n", ":2: bad value for 'dump_dir'");
+    assert_rejected("[io_error]\npolicy = restart\n",
+                    ":2: bad value for 'policy' in [io_error]: expected "
+                    "one of hold, report, stop");
+    assert_rejected("[guest]\npanic = takeover\n",
+                    ":2: bad value for 'panic' in [guest]: expected "
+                    "one of hold, stop, restart");
+    assert_rejected("[guest]\ndump_dir = crash\n",
+                    ":2: bad value for 'dump_dir'");
 }
 
-static void limits(void **state)
+static void timeout_ranges(void **state)
 {
     char text[128];
 
     (void)state;
-#define X(name, least, preset, most)                                           \
-    snprintf(text, sizeof(text), "[limits]\n%s_ms = %u\n", #name, least);      \
+#define X(name, min, preset, max)                                              \
+    snprintf(text, sizeof(text), "[timeouts]\n%s_ms = %u\n", #name, min);      \
     assert_int_equal(read_text(text), 0);                                      \
-    assert_int_equal(config.limits.name##_ms, least);                          \
-    snprintf(text, sizeof(text), "[limits]\n%s_ms = %u\n", #name, most);       \
+    assert_int_equal(config.timeouts.name##_ms, min);                          \
+    snprintf(text, sizeof(text), "[timeouts]\n%s_ms = %u\n", #name, max);      \
     assert_int_equal(read_text(text), 0);                                      \
-    assert_int_equal(config.limits.name##_ms, most);                           \
-    snprintf(text, sizeof(text), "[limits]\n%s_ms = %u\n", #name, (least)-1u); \
-    refused(text, ":2: bad value for '" #name "_ms' in [limits]: " #least      \
-                  " to " #most " (milliseconds)");                             \
-    snprintf(text, sizeof(text), "[limits]\n%s_ms = %u\n", #name,              \
-             (most) + 1u);                                                     \
-    refused(text, ":2: bad value for '" #name "_ms'");
+    assert_int_equal(config.timeouts.name##_ms, max);                          \
+    snprintf(text, sizeof(text), "[timeouts]\n%s_ms = %u\n", #name, (min)-1u); \
+    assert_rejected(text, ":2: bad value for '" #name                          \
+                          "_ms' in [timeouts]: expected " #min " to " #max     \
+                          " (milliseconds)");                                  \
+    snprintf(text, sizeof(text), "[timeouts]\n%s_ms = %u\n", #name,            \
+             (max) + 1u);                                                      \
+    assert_rejected(text, ":2: bad value for '" #name "_ms'");
     KMR_TIMEOUTS(X)
 #undef X
 }
 
-static void one_leaves_the_others(void **state)
+static void other_timeouts_keep_defaults(void **state)
 {
     struct kmr_timeouts want = kmr_timeouts_default();
 
     (void)state;
-    want.sync_ms = 12345;
-    assert_int_equal(read_text("[limits]\n  sync_ms=12345 \n"), 0);
-    assert_memory_equal(&config.limits, &want, sizeof(want));
+    want.sync_stall_ms = 12345;
+    assert_int_equal(read_text("[timeouts]\n  sync_stall_ms=12345 \n"), 0);
+    assert_memory_equal(&config.timeouts, &want, sizeof(want));
 }
 
-static void no_numbers(void **state)
+static void malformed_numbers(void **state)
 {
     static const char *const values[] = {
         "",       "ten",        "-5000",
@@ -195,10 +209,13 @@ static void no_numbers(void **state)
 
     (void)state;
     for (size_t i = 0; i < sizeof(values) / sizeof(values[0]); i++) {
-        snprintf(text, sizeof(text), "[limits]\nready_ms = %s\n", values[i]);
-        refused(text, "5000 to 600000");
-        snprintf(text, sizeof(text), "[fencing]\nsettle_ms = %s\n", values[i]);
-        refused(text, ":2: bad value for 'settle_ms' in [fencing]");
+        snprintf(text, sizeof(text), "[timeouts]\nstandby_ready_ms = %s\n",
+                 values[i]);
+        assert_rejected(text, "5000 to 600000");
+        snprintf(text, sizeof(text), "[fencing]\nwatchdog_timeout_ms = %s\n",
+                 values[i]);
+        assert_rejected(text,
+                        ":2: bad value for 'watchdog_timeout_ms' in [fencing]");
     }
 }
 
@@ -214,20 +231,25 @@ static void tls(void **state)
     assert_int_equal(config.tls, KMR_TLS_X509);
     assert_int_equal(read_text("[replication]\ntls = no\n"), 0);
     assert_int_equal(config.tls, KMR_TLS_NO);
-    refused("[replication]\ntls = yes\n", ":2: bad value for 'tls'");
-    refused("[replication]\ntls = PSK\n", ":2: bad value for 'tls'");
-    refused("[replication]\ntls_dir = keys\n", ":2: bad value for 'tls_dir'");
-    refused("[node]\ntls = psk\n", ":2: unknown key 'tls' in [node]");
+    assert_rejected("[replication]\ntls = yes\n", ":2: bad value for 'tls'");
+    assert_rejected("[replication]\ntls = PSK\n", ":2: bad value for 'tls'");
+    assert_rejected("[replication]\ntls_dir = keys\n",
+                    ":2: bad value for 'tls_dir'");
+    assert_rejected("[node]\ntls = psk\n", ":2: unknown key 'tls' in [node]");
 }
 
 static void unknown(void **state)
 {
     (void)state;
-    refused("[limits]\ntakeover = 100\n", ":2: unknown key 'takeover'");
-    refused("[log]\ntakeover_ms = 100\n", "'takeover_ms' in [log]");
-    refused("takeover_ms = 100\n", ":1: unknown key");
-    refused("[limit]\n\nsync_ms = 20000\n", ":3: unknown key 'sync_ms'");
-    refused("[limits]\nsync_ms 20000\n", ":2: neither");
+    assert_rejected("[timeouts]\ntakeover = 100\n",
+                    ":2: unknown key 'takeover'");
+    assert_rejected("[log]\ntakeover_delay_ms = 100\n",
+                    "'takeover_delay_ms' in [log]");
+    assert_rejected("takeover_delay_ms = 100\n", ":1: unknown key");
+    assert_rejected("[limit]\n\nsync_stall_ms = 20000\n",
+                    ":3: unknown key 'sync_stall_ms'");
+    assert_rejected("[timeouts]\nsync_stall_ms 20000\n",
+                    ":2: expected '[section]'");
     assert_int_equal(kmr_config_read("/nonexistent", &config, error,
                                      sizeof(error)),
                      -ENOENT);
@@ -244,77 +266,93 @@ static void health(void **state)
     want.dimm = (struct kmr_rate){ 7, UINT64_C(3600000000) };
     strcpy(want.interfaces, "eth0 eth1");
     want.debounce_ms = 0;
-    assert_int_equal(read_text("[health]\ndimm = 7 / 1h\n"
+    assert_int_equal(read_text("[health]\ndimm_errors = 7 / 1h\n"
                                "interfaces = eth0 eth1\ndebounce_ms = 0\n"),
                      0);
     assert_memory_equal(&config.health, &want, sizeof(want));
-    refused("[health]\n\ndimm = 0 / 24h\n",
-            ":3: bad value for 'dimm' in [health]: 1 to 1000000 / 1s to 30d");
-    refused("[health]\nmoves = 17 / 1h\n", "1 to 16 / 1s to 30d");
-    refused("[health]\nrecover_ms = 1h\n",
-            ":2: bad value for 'recover_ms' in [health]: 1000 to 604800000 "
-            "(milliseconds)");
-    refused("[health]\ndegrade_percent = 0\n", "[health]: 1 to 100");
-    refused("[health]\ndimms = 1 / 24h\n", ":2: unknown key 'dimms'");
-    refused("[limits]\ndimm = 1 / 24h\n", ":2: unknown key 'dimm'");
+    assert_rejected("[health]\n\ndimm_errors = 0 / 24h\n",
+                    ":3: bad value for 'dimm_errors' in [health]: "
+                    "expected 1 to 1000000 / 1s to 30d");
+    assert_rejected("[health]\nnode_moves = 17 / 1h\n", "1 to 16 / 1s to 30d");
+    assert_rejected("[health]\nrecover_ms = 1h\n",
+                    ":2: bad value for 'recover_ms' in [health]: "
+                    "expected 1000 to 604800000 (milliseconds)");
+    assert_rejected("[health]\ndegrade_percent = 0\n",
+                    "[health]: expected 1 to 100");
+    assert_rejected("[health]\ndimms = 1 / 24h\n", ":2: unknown key 'dimms'");
+    assert_rejected("[timeouts]\ndimm_errors = 1 / 24h\n",
+                    ":2: unknown key 'dimm_errors'");
 }
 
-/* The example has every key with its default: taken out of its comments, it
- * must be read, and change no limit. */
-static void example(void **state)
+/* A file with a former name gives the same result as one with the new name. */
+static void former_names(void **state)
 {
-    FILE *file = fopen(EXAMPLE, "re");
-    struct kmr_timeouts want = kmr_timeouts_default();
-    struct kmr_health_limits want_health;
-    char text[16384] = "", line[1024];
-    unsigned found = 0, found_health = 0;
-    bool in_health = false;
+    static const struct {
+        const char *section, *former, *key, *value;
+    } cases[] = {
+        { "cluster", "beat_ms", "heartbeat_interval_ms", "20" },
+        { "replication", "interval_ms", "checkpoint_interval_ms", "20" },
+        { "fencing", "settle_ms", "watchdog_timeout_ms", "777" },
+        { "limits", "takeover_ms", "takeover_delay_ms", "777" },
+        { "limits", "lost_ms", "stream_ms", "777" },
+        { "limits", "silent_ms", "heartbeat_ms", "777" },
+        { "limits", "rebuild_ms", "rebuild_delay_ms", "777" },
+        { "limits", "sync_ms", "sync_stall_ms", "10001" },
+        { "limits", "start_ms", "qemu_start_ms", "10001" },
+        { "limits", "ready_ms", "standby_ready_ms", "10001" },
+        { "health", "dimm", "dimm_errors", "7 / 1h" },
+        { "health", "page", "page_errors", "7 / 1h" },
+        { "health", "channel", "channel_errors", "7 / 1h" },
+        { "health", "bank", "bank_errors", "7 / 1h" },
+        { "health", "deferred", "deferred_errors", "7 / 1h" },
+        { "health", "pci", "pci_errors", "7 / 1h" },
+        { "health", "pci_nonfatal", "pci_nonfatal_errors", "7 / 1h" },
+        { "health", "disk", "disk_errors", "7 / 1h" },
+        { "health", "flaps", "link_flaps", "7 / 1h" },
+        { "health", "unknown", "unknown_records", "7 / 1h" },
+        { "health", "moves", "node_moves", "7 / 1h" },
+        { "health", "ring_kib", "ring_buffer_kib", "777" },
+        { "health", "priority", "move_priority", "vm7" },
+        { "limits", "handover_ms", "handover_ms", "7777" },
+        { "limits", "shutdown_ms", "shutdown_ms", "7777" },
+    };
+    struct kmr_config initial, expected;
+    char text[128];
 
     (void)state;
-    kmr_health_limits_init(&want_health);
-    assert_non_null(file);
-    while (fgets(line, sizeof(line), file)) {
-        const char *at = line;
+    kmr_config_init(&initial);
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        const char *section = cases[i].section;
 
-        if (line[0] == '[') {
-            in_health = strcmp(line, "[health]\n") == 0;
-        }
-        if (line[0] == '#' && strstr(line, " = ") && in_health &&
-            !strstr(line, "interfaces") && !strstr(line, "priority")) {
-            found_health++;
-            at++;
-        } else if (line[0] == '#' && strstr(line, "_ms = ")) {
-            found++;
-            at++;
-        }
-        assert_true(strlen(text) + strlen(at) < sizeof(text));
-        strcat(text, at);
+        snprintf(text, sizeof(text), "[%s]\n%s = %s\n",
+                 strcmp(section, "limits") == 0 ? "timeouts" : section,
+                 cases[i].key, cases[i].value);
+        assert_int_equal(read_text(text), 0);
+        assert_memory_not_equal(&config, &initial, sizeof(config));
+        memcpy(&expected, &config, sizeof(config));
+
+        snprintf(text, sizeof(text), "[%s]\n%s = %s\n", section,
+                 cases[i].former, cases[i].value);
+        assert_int_equal(read_text(text), 0);
+        assert_memory_equal(&config, &expected, sizeof(config));
     }
-    fclose(file);
-    if (read_text(text) != 0) {
-        fail_msg("%s", error);
-    }
-    /* the limits, settle_ms, beat_ms and interval_ms */
-    assert_int_equal(found, sizeof(want) / sizeof(uint32_t) + 3);
-    assert_memory_equal(&config.limits, &want, sizeof(want));
-#define X(...) +1
-    assert_true(found_health >= 0 KMR_HEALTH_RATES(X) KMR_HEALTH_TIMES(X)
-                                    KMR_HEALTH_NUMBERS(X));
-#undef X
-    assert_memory_equal(&config.health, &want_health, sizeof(want_health));
-    assert_int_equal(config.moves.parallel_moves, KMR_MOVES_PARALLEL);
-    assert_int_equal(config.moves.moves_per_hour, KMR_MOVES_PER_HOUR);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(defaults),   cmocka_unit_test(limits),
-        cmocka_unit_test(no_numbers), cmocka_unit_test(one_leaves_the_others),
-        cmocka_unit_test(tls),        cmocka_unit_test(unknown),
-        cmocka_unit_test(moves),      cmocka_unit_test(example),
-        cmocka_unit_test(beats),      cmocka_unit_test(bandwidth),
-        cmocka_unit_test(overload),   cmocka_unit_test(remedies),
+        cmocka_unit_test(defaults),
+        cmocka_unit_test(timeout_ranges),
+        cmocka_unit_test(malformed_numbers),
+        cmocka_unit_test(other_timeouts_keep_defaults),
+        cmocka_unit_test(tls),
+        cmocka_unit_test(unknown),
+        cmocka_unit_test(moves),
+        cmocka_unit_test(former_names),
+        cmocka_unit_test(heartbeat_interval),
+        cmocka_unit_test(bandwidth),
+        cmocka_unit_test(overload),
+        cmocka_unit_test(recovery_actions),
         cmocka_unit_test(health),
     };
 

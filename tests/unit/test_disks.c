@@ -114,7 +114,7 @@ static void test_relayed_owner_that_hangs(void **state)
     (void)state;
     owner_is(KMR_REACH_INDIRECT, 500);
     sim_engine(&sim, 1, KMR_ENGINE_PRIMARY_LOST, "the peer is silent");
-    sim_run(&sim, pair(1)->timeouts.takeover_ms + KMR_OWNER_FIRST_MS);
+    sim_run(&sim, pair(1)->timeouts.takeover_delay_ms + KMR_OWNER_FIRST_MS);
     assert_string_equal(pair(2)->consensus.record.owner.node, "node2");
 }
 
@@ -124,7 +124,7 @@ static void test_third_node_later(void **state)
     assert_int_equal(kmr_pair_may_boot(pair(2)), KMR_BLOCKER_STALE);
     sim_power_cut(&sim, 1);
     sim_engine(&sim, 0, KMR_ENGINE_HOLDING, "the peer is silent");
-    sim_run(&sim, pair(0)->timeouts.rebuild_ms - 1000);
+    sim_run(&sim, pair(0)->timeouts.rebuild_delay_ms - 1000);
     assert_false(kmr_record_is_current(&pair(0)->consensus.record, "node2"));
     assert_non_null(strstr(pair(0)->reason, "waits for node2"));
     sim_run(&sim, 5000);

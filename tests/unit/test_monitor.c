@@ -17,12 +17,12 @@ static char error[64];
 
 /* Returns QEMU's end of a new monitor's connection. */
 static int connect_to(const char *instance, pid_t pid,
-                      struct kmr_monitor **ret_monitor)
+                      struct kmr_qmp_client **ret_monitor)
 {
     struct sockaddr_un address = { .sun_family = AF_UNIX };
     int listener = socket(AF_UNIX, SOCK_STREAM, 0), fd;
 
-    kmr_qmp_client_path(instance, address.sun_path);
+    kmr_qmp_client_path(instance, address.sun_path, sizeof(address.sun_path));
     assert_int_equal(bind(listener, (struct sockaddr *)&address,
                           sizeof(address)),
                      0);
@@ -35,7 +35,7 @@ static int connect_to(const char *instance, pid_t pid,
 
 static void another_process_is_disconnected(void **state)
 {
-    struct kmr_monitor *monitor;
+    struct kmr_qmp_client *monitor;
     int fd = connect_to("a", getpid() + 1, &monitor);
     char byte;
 
@@ -59,7 +59,7 @@ static bool has_reply(void *arg)
 
 static void control_characters_become_blanks(void **state)
 {
-    struct kmr_monitor *monitor;
+    struct kmr_qmp_client *monitor;
     int fd = connect_to("b", getpid(), &monitor);
 
     (void)state;

@@ -143,7 +143,7 @@ static void progress(unsigned percent, bool disks)
  * given up. */
 static void test_long_copy(void **state)
 {
-    uint32_t limit_ms = kmr_timeouts_default().sync_ms;
+    uint32_t limit_ms = kmr_timeouts_default().sync_stall_ms;
 
     (void)state;
     sim_init(&sim, 2);
@@ -169,7 +169,7 @@ static void test_long_copy(void **state)
 /* Until all memory has come, only the owner's reports say that it is sent. */
 static void test_much_memory(void **state)
 {
-    uint32_t limit_ms = kmr_timeouts_default().ready_ms;
+    uint32_t limit_ms = kmr_timeouts_default().standby_ready_ms;
 
     (void)state;
     sim_init(&sim, 2);

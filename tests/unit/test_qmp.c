@@ -236,7 +236,7 @@ static void test_commands(void **state)
 {
     char text[KMR_QMP_COMMAND_MAX];
     struct kmr_qmp_settings settings = {
-        .lost_ms = 1000,
+        .timeout_ms = 1000,
         .max_in_flight = 1,
         .overload = "wait",
         .staging_mib = 4096,

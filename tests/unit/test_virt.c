@@ -30,7 +30,7 @@ static struct kmr_virt_worker *worker;
 static bool is_up;
 static unsigned changes;
 static unsigned domains; /* started or ended */
-static struct kmr_monitor *monitor;
+static struct kmr_qmp_client *monitor;
 static unsigned monitors; /* connections to it */
 static char engine_text[1024];
 static unsigned powered_off;
@@ -116,7 +116,7 @@ static int order(struct kmr_virt_request spec)
         spec.timeout_ms = 20000;
     }
     memset(&answer, 0, sizeof(answer));
-    assert_int_equal(kmr_virt_request(worker, &spec, on_reply, &answer), 0);
+    assert_int_equal(kmr_virt_submit(worker, &spec, on_reply, &answer), 0);
     assert_true(run_until(is_answered, &answer, spec.timeout_ms + 2000));
     assert_int_equal(answer.count, 1);
     return answer.err;
@@ -379,7 +379,7 @@ static void on_checked(enum kmr_emulator_kind what, const char *text,
 static void test_engine_event(void **state)
 {
     static const struct kmr_qmp_settings settings = {
-        .lost_ms = 1000,
+        .timeout_ms = 1000,
         .overload = "throttle",
         .staging_mib = 64,
     };
@@ -450,7 +450,7 @@ static void test_hang(void **state)
     struct kmr_virt_request spec = { .op = KMR_VIRT_OP_GET_XML,
                                      .timeout_ms = 200 };
     struct answer none = { 0 };
-    assert_int_equal(kmr_virt_request(worker, &spec, on_reply, &none), 0);
+    assert_int_equal(kmr_virt_submit(worker, &spec, on_reply, &none), 0);
     kmr_virt_worker_free(worker);
     assert_in_range(help_now_ms() - t0, 0, 50);
     worker = kmr_virt_worker_new("t0");
@@ -504,7 +504,7 @@ static void test_queue_full(void **state)
 
     (void)state;
     while (taken < 64 && err == 0) {
-        err = kmr_virt_request(worker, &spec, on_reply, &a[taken]);
+        err = kmr_virt_submit(worker, &spec, on_reply, &a[taken]);
         taken += err == 0;
     }
     assert_int_equal(err, -ENOBUFS);

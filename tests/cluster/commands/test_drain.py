@@ -19,7 +19,7 @@ pytestmark = [
     pytest.mark.lab(
         why="nothing here is about timing, so load must not cause a takeover",
         token_ms=10000,
-        settings="[limits]\nlost_ms = 20000\nsilent_ms = 20000\n"
+        settings="[timeouts]\nstream_ms = 20000\nheartbeat_ms = 20000\n"
                  "shutdown_ms = 5000\n[overload]\npolicy = unprotected\n"),
 ]
 
@@ -66,7 +66,7 @@ def sides(lab, final_check):
 def syncing_node(sides):
     """The primary's node, during an initial sync that takes minutes."""
     primary, standby = sides
-    configure.kemarid(primary, "[replication]\nsync_mib_s = 1")
+    configure.kemarid(primary, "[replication]\nsync_rate_mib_s = 1")
     restart_sync(standby)
     return primary
 

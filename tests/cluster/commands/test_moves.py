@@ -40,7 +40,7 @@ def test_kemarictl(vm, command):
 def test_move_during_initial_sync(vm, command, undo):
     """A rolling upgrade drains a node before the new standby is in sync."""
     for node in base.nodes():
-        configure.kemarid(node, "[replication]\nsync_mib_s = 8")
+        configure.kemarid(node, "[replication]\nsync_rate_mib_s = 8")
     faults.signal_qemu(vm.standby)
     wait_for("a new standby", lambda: pair.status().get("progress"), 30)
     admin.pcs(command.format(vm.primary), vm.third)

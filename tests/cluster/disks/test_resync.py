@@ -96,7 +96,7 @@ def test_slow_copy_shows_progress_and_interruption(vm):
     image = disks.image("node1")
     configure.kemarid("node2", "[replication]", "sync_rate_mib_s = 4")
     # Copying the memory takes longer, and the standby has to wait for it.
-    configure.kemarid("node1", "[limits]", "ready_ms = 5000")
+    configure.kemarid("node1", "[timeouts]", "standby_ready_ms = 5000")
     pair.on("node1", "rm", image)
     wait_for("the end of the pair", lambda: not pair.roles(), 90, 0.3)
     earlier = count_events("is being copied")

@@ -62,7 +62,7 @@ def test_libvirtd_stopped_before_the_cluster(vm):
 def test_libvirtd_starts_an_abandoned_standby(vm, lab):
     """The start has timed out, and the kemarid that wanted it has exited."""
     lab.discard()
-    configure.kemarid(vm.standby, "[limits]\nstart_ms = 5000")
+    configure.kemarid(vm.standby, "[timeouts]\nqemu_start_ms = 5000")
     faults.systemctl(vm.standby, "restart", "kemarid")
     vm.assert_recovers(on=vm.primary)
     # libvirtd must stop after the request, and before there is a QEMU.

@@ -166,7 +166,7 @@ def test_reboot_is_proof_without_the_settle_time(vm):
         return Path(base.RECORDS, "power.log").read_text().count(
             f"{vm.standby} reboot confirmed")
 
-    set_fencing(vm.standby, "settle_ms = 60000\n"
+    set_fencing(vm.standby, "watchdog_timeout_ms = 60000\n"
                 f"self_fence_command = fence_lab -o reboot -n {vm.standby}")
     logs, before = kemarid.Logs(), reboots()
     assert fence(vm.standby, by="fence-kemari") < 60
@@ -177,7 +177,7 @@ def test_reboot_is_proof_without_the_settle_time(vm):
 
 
 def test_level_1_waits_for_the_settle_time(vm):
-    set_fencing(vm.standby, "settle_ms = 6000")
+    set_fencing(vm.standby, "watchdog_timeout_ms = 6000")
     logs = kemarid.Logs()
     # The node leaves the membership no earlier than the token timeout.
     assert fence(vm.standby, by="fence-kemari") > \

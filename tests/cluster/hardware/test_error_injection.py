@@ -20,14 +20,14 @@ HEALTHY, FAILING = nested.HOSTS
 FAST_RECOVERY = """
 [health]
 recover_ms = 2000
-dimm = 10 / 10s
-page = 10 / 10s
-bank = 10 / 10s
-channel = 10 / 10s
-deferred = 1 / 10s
-pci_nonfatal = 2 / 10s
-disk = 2 / 10s
-moves = 16 / 1min
+dimm_errors = 10 / 10s
+page_errors = 10 / 10s
+bank_errors = 10 / 10s
+channel_errors = 10 / 10s
+deferred_errors = 1 / 10s
+pci_nonfatal_errors = 2 / 10s
+disk_errors = 2 / 10s
+node_moves = 16 / 1min
 vm_moves_per_hour = 60
 """
 TRACEPOINTS = ("mce:mce_record", "ras:mc_event", "ras:memory_failure_event",

@@ -29,7 +29,8 @@ pytestmark = [
     pytest.mark.reuse_lab,
     pytest.mark.lab(
         why="the standby must outwait gdb, and the tests need dumps",
-        token_ms=3000, settings="[limits]\nsilent_ms = 2000\nlost_ms = 120000\n"
+        token_ms=3000,
+        settings="[timeouts]\nheartbeat_ms = 2000\nstream_ms = 120000\n"
         f"[guest]\ndump_dir = {DUMPS}\n"),
 ]
 
@@ -161,7 +162,7 @@ def test_io_error_on_all_paths_holds_the_guest(vm):
 
 
 def test_internal_error_causes_a_takeover(vm):
-    """gdb stops the guest as KVM would. kemarid acts long before lost_ms."""
+    """gdb stops the guest as KVM would. kemarid acts long before stream_ms."""
     logs = kemarid.Logs()
     done = cluster.in_node(
         vm.primary, "gdb", "-q", "-batch", "-p", str(pair.qemu_pid(vm.primary)),

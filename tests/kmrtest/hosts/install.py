@@ -26,15 +26,15 @@ REPLICA_XML = f"""<disk type='file' device='disk'>
 # They are in the hosts' time: see slow-clock.c.
 KEMARI_CONF = """
 [cluster]
-beat_ms = 500
+heartbeat_interval_ms = 500
 [replication]
-interval_ms = 1000
-[limits]
-silent_ms = 5000
-lost_ms = 15000
+checkpoint_interval_ms = 1000
+[timeouts]
+heartbeat_ms = 5000
+stream_ms = 15000
 handover_ms = 120000
-start_ms = 300000
-ready_ms = 400000
+qemu_start_ms = 300000
+standby_ready_ms = 400000
 """
 # pcs lists all unit files again and again, and enabling a SysV script reloads
 # systemd twice more. Both take minutes in all.

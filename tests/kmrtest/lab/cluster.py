@@ -50,7 +50,7 @@ class Options:
 RELAXED_TIMEOUTS = {
     "why": "long timeouts let this file run beside others",
     "token_ms": 3000,
-    "settings": "[limits]\nsilent_ms = 2000\nlost_ms = 5000\n",
+    "settings": "[timeouts]\nheartbeat_ms = 2000\nstream_ms = 5000\n",
 }
 
 

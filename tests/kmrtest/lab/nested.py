@@ -17,12 +17,12 @@ SETTINGS = """
 heartbeat_port = 0
 [replication]
 tls = no
-[limits]
-lost_ms = 20000
-silent_ms = 3000
+[timeouts]
+stream_ms = 20000
+heartbeat_ms = 3000
 handover_ms = 60000
-start_ms = 120000
-ready_ms = 180000
+qemu_start_ms = 120000
+standby_ready_ms = 180000
 """
 # These are options of the `lab` marker. Without KVM, a guest in a VM node does
 # not get through its boot.

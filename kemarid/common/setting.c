@@ -1,0 +1,352 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* The table of kemari.conf's settings, and a parser for each type of value. */
+#include "common/setting.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+#include <syslog.h>
+
+#include <glib.h>
+
+#include "core/text.h"
+
+static const char *const tls_names[] = {
+    [KMR_TLS_AUTO] = "auto",
+    [KMR_TLS_NO] = "no",
+    [KMR_TLS_PSK] = "psk",
+    [KMR_TLS_X509] = "x509",
+    NULL,
+};
+static const char *const overload_names[] = { "throttle", "wait", "unprotected",
+                                              NULL };
+static const char *const level_names[] = {
+    [LOG_EMERG] = "",    [LOG_ALERT] = "",          [LOG_CRIT] = "",
+    [LOG_ERR] = "err",   [LOG_WARNING] = "warning", [LOG_NOTICE] = "notice",
+    [LOG_INFO] = "info", [LOG_DEBUG] = "debug",     NULL,
+};
+static const char *const recovery_names[] = {
+#define X(name, text) text,
+    KMR_RECOVERY_ACTIONS(X)
+#undef X
+        NULL,
+};
+
+#define FIELD(kind, member) \
+    .type = KMR_SETTING_##kind, .offset = offsetof(struct kmr_config, member)
+#define STRING(kind, member) \
+    FIELD(kind, member), .max = G_SIZEOF_MEMBER(struct kmr_config, member) - 1
+#define NUMBER(member, low, high) \
+    FIELD(NUMBER, member), .min = (low), .max = (high)
+#define MS(member, low, high) NUMBER(member, low, high), .unit = "milliseconds"
+#define RATE(member) FIELD(RATE, health.member), .max = KMR_HEALTH_COUNT_MAX
+#define CHOICE(kind, member, list) \
+    FIELD(kind, member), .names = (list), .allowed = UINT32_MAX
+#define ACTION(name) (1u << KMR_RECOVERY_##name)
+#define RECOVERY(member, actions) \
+    FIELD(ENUM, policy.member), .names = recovery_names, .allowed = (actions)
+
+/* The ranges of max_in_flight, checkpoint_interval_ms and staging_mib are those
+ * that the engine accepts (qapi/kemari.json). */
+const struct kmr_setting kmr_setting_table[] = {
+    { "node", "name", STRING(TEXT, node_name) },
+    { "node", "replication_address", STRING(TEXT, replication_address) },
+    { "node", "replication_ports", FIELD(PORTS, port_first), .min = 1024,
+      .max = 65535 },
+
+    { "cluster", "heartbeat_port", NUMBER(heartbeat_port, 0, 65535) },
+    { "cluster", "heartbeat_interval_ms", MS(heartbeat_interval_ms, 10, 1000) },
+
+    { "replication", "tls", CHOICE(ENUM, tls, tls_names) },
+    { "replication", "tls_dir", STRING(PATH, tls_dir) },
+    { "replication", "sync_rate_mib_s",
+      NUMBER(sync_rate_mib_s, 1, KMR_CONFIG_RATE_MAX_MIB_S), .unit = "MiB/s" },
+    { "replication", "verify_rate_mib_s",
+      NUMBER(verify_rate_mib_s, 1, KMR_CONFIG_RATE_MAX_MIB_S),
+      .unit = "MiB/s" },
+    { "replication", "max_in_flight", NUMBER(max_in_flight, 1, 8) },
+    { "replication", "checkpoint_interval_ms",
+      MS(checkpoint_interval_ms, 1, 10000) },
+
+    { "engine", "emulator", STRING(TEXT, emulator) },
+
+    { "overload", "policy", CHOICE(KEYWORD, overload, overload_names) },
+    { "overload", "staging_mib", NUMBER(staging_mib, 64, 65536),
+      .unit = "MiB" },
+
+    { "io_error", "policy",
+      RECOVERY(io_error, ACTION(HOLD) | ACTION(REPORT) | ACTION(STOP)) },
+
+    { "guest", "panic",
+      RECOVERY(panic, ACTION(RESTART) | ACTION(STOP) | ACTION(HOLD)) },
+    { "guest", "watchdog",
+      RECOVERY(watchdog, ACTION(RESTART) | ACTION(STOP) | ACTION(HOLD)) },
+    { "guest", "internal_error",
+      RECOVERY(internal_error, ACTION(TAKEOVER) | ACTION(RESTART) |
+                                   ACTION(STOP) | ACTION(HOLD)) },
+    { "guest", "dump_dir", STRING(PATH, dump_dir) },
+
+    { "libvirt", "uri", STRING(TEXT, libvirt_uri) },
+
+    { "pacemaker", "degraded_monitor", FIELD(BOOLEAN, degraded_monitor) },
+
+    { "fencing", "fabric_devices", STRING(TEXT, fabric) },
+    { "fencing", "self_fence_command", STRING(TEXT, self_fence_command) },
+    /* Other nodes reject a value above KMR_FENCE_SETTLE_MAX_MS. */
+    { "fencing", "watchdog_timeout_ms", MS(watchdog_timeout_ms, 0, 120000) },
+
+    { "health", "dimm_errors", RATE(dimm) },
+    { "health", "page_errors", RATE(page) },
+    { "health", "channel_errors", RATE(channel) },
+    { "health", "bank_errors", RATE(bank) },
+    { "health", "deferred_errors", RATE(deferred) },
+    { "health", "pci_errors", RATE(pci) },
+    { "health", "pci_nonfatal_errors", RATE(pci_nonfatal) },
+    { "health", "disk_errors", RATE(disk) },
+    { "health", "link_flaps", RATE(flaps) },
+    { "health", "unknown_records", RATE(unknown) },
+    { "health", "node_moves", FIELD(RATE, health.moves),
+      .max = KMR_HEALTH_MOVES_MAX },
+    { "health", "degrade_percent", NUMBER(health.degrade_percent, 1, 100),
+      .unit = "percent" },
+    { "health", "debounce_ms", MS(health.debounce_ms, 0, 60000) },
+    { "health", "link_down_ms", MS(health.link_down_ms, 0, 600000) },
+    { "health", "recover_ms", MS(health.recover_ms, 1000, 604800000) },
+    { "health", "interfaces", STRING(TEXT, health.interfaces) },
+    { "health", "ring_buffer_kib", NUMBER(health.ring_kib, 16, 65536),
+      .unit = "KiB" },
+    { "health", "parallel_moves",
+      NUMBER(moves.parallel_moves, 1, KMR_MOVES_PARALLEL_MAX) },
+    { "health", "move_priority", STRING(VM_LIST, priority) },
+    { "health", "vm_moves_per_hour",
+      NUMBER(moves.moves_per_hour, 1, KMR_MOVES_KEPT) },
+    { "health", "network_probes", FIELD(BOOLEAN, network_probes) },
+
+    { "log", "file", STRING(TEXT, log_file) },
+    { "log", "level", CHOICE(ENUM, log_level, level_names) },
+
+#define X(name, low, preset, high) \
+    { "timeouts", #name "_ms", MS(timeouts.name##_ms, low, high) },
+    KMR_TIMEOUTS(X)
+#undef X
+        { .key = NULL },
+};
+
+/* Existing files may still use these former keys, and [limits] for the section
+ * [timeouts]. */
+static const struct {
+    const char *former, *key;
+} aliases[] = {
+    { "direct_"
+      "port",
+      "heartbeat_port" },
+    { "beat_ms", "heartbeat_interval_ms" },
+    { "sync_"
+      "mib_s",
+      "sync_rate_mib_s" },
+    { "verify_"
+      "mib_s",
+      "verify_rate_mib_s" },
+    { "interval_ms", "checkpoint_interval_ms" },
+    { "down_"
+      "command",
+      "self_fence_command" },
+    { "settle_ms", "watchdog_timeout_ms" },
+    { "takeover_ms", "takeover_delay_ms" },
+    { "lost_ms", "stream_ms" },
+    { "silent_ms", "heartbeat_ms" },
+    { "rebuild_ms", "rebuild_delay_ms" },
+    { "sync_ms", "sync_stall_ms" },
+    { "start_ms", "qemu_start_ms" },
+    { "ready_ms", "standby_ready_ms" },
+    { "dimm", "dimm_errors" },
+    { "page", "page_errors" },
+    { "channel", "channel_errors" },
+    { "bank", "bank_errors" },
+    { "deferred", "deferred_errors" },
+    { "pci", "pci_errors" },
+    { "pci_nonfatal", "pci_nonfatal_errors" },
+    { "disk", "disk_errors" },
+    { "flaps", "link_flaps" },
+    { "unknown", "unknown_records" },
+    { "moves", "node_moves" },
+    { "ring_kib", "ring_buffer_kib" },
+    { "priority", "move_priority" },
+};
+
+const char *kmr_tls_text(enum kmr_tls tls)
+{
+    return tls_names[tls];
+}
+
+const char *kmr_setting_alias(const struct kmr_setting *setting)
+{
+    for (size_t i = 0; i < G_N_ELEMENTS(aliases); i++) {
+        if (strcmp(setting->key, aliases[i].key) == 0) {
+            return aliases[i].former;
+        }
+    }
+    return NULL;
+}
+
+const struct kmr_setting *kmr_setting_find(const char *section, const char *key)
+{
+    const struct kmr_setting *setting;
+
+    if (strcmp(section, "limits") == 0) {
+        section = "timeouts";
+    }
+    for (setting = kmr_setting_table; setting->key; setting++) {
+        if (strcmp(section, setting->section) == 0 &&
+            (strcmp(key, setting->key) == 0 ||
+             g_strcmp0(key, kmr_setting_alias(setting)) == 0)) {
+            return setting;
+        }
+    }
+    return NULL;
+}
+
+static int parse_text(const struct kmr_setting *setting, const char *value,
+                      char *target)
+{
+    if (strlen(value) > setting->max) {
+        return -EINVAL;
+    }
+    strcpy(target, value);
+    return 0;
+}
+
+static bool is_vm_list(const char *value)
+{
+    g_auto(GStrv) names = g_strsplit_set(value, " ,", -1);
+
+    for (char **name = names; *name; name++) {
+        if (**name &&
+            (!kmr_text_is_name(*name) || strlen(*name) >= KMR_VM_MAX)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static int parse_number(const struct kmr_setting *setting, const char *value,
+                        uint32_t *target)
+{
+    guint64 number;
+
+    if (!g_ascii_string_to_unsigned(value, 10, setting->min, setting->max,
+                                    &number, NULL)) {
+        return -EINVAL;
+    }
+    *target = (uint32_t)number;
+    return 0;
+}
+
+static int parse_ports(const struct kmr_setting *setting, const char *value,
+                       struct kmr_config *config)
+{
+    unsigned first, last;
+    char rest;
+
+    if (sscanf(value, "%u-%u%c", &first, &last, &rest) != 2 ||
+        first < setting->min || last < first || last > setting->max) {
+        return -EINVAL;
+    }
+    config->port_first = first;
+    config->port_last = last;
+    return 0;
+}
+
+static bool is_allowed(const struct kmr_setting *setting, int index)
+{
+    return setting->names[index][0] && (setting->allowed >> index & 1);
+}
+
+static int parse_choice(const struct kmr_setting *setting, const char *value,
+                        void *target)
+{
+    for (int i = 0; setting->names[i]; i++) {
+        if (!is_allowed(setting, i) || strcmp(value, setting->names[i]) != 0) {
+            continue;
+        }
+        if (setting->type == KMR_SETTING_KEYWORD) {
+            *(const char **)target = setting->names[i];
+        } else {
+            *(int *)target = i;
+        }
+        return 0;
+    }
+    return -EINVAL;
+}
+
+int kmr_setting_parse(const struct kmr_setting *setting, const char *value,
+                      struct kmr_config *config)
+{
+    void *target = (char *)config + setting->offset;
+
+    switch (setting->type) {
+    case KMR_SETTING_TEXT:
+        return parse_text(setting, value, target);
+    case KMR_SETTING_PATH:
+        return value[0] == '/' ? parse_text(setting, value, target) : -EINVAL;
+    case KMR_SETTING_VM_LIST:
+        return is_vm_list(value) ? parse_text(setting, value, target) : -EINVAL;
+    case KMR_SETTING_NUMBER:
+        return parse_number(setting, value, target);
+    case KMR_SETTING_RATE:
+        return kmr_rate_parse(value, setting->max, target);
+    case KMR_SETTING_BOOLEAN:
+        *(bool *)target = strcmp(value, "yes") == 0;
+        return *(bool *)target || strcmp(value, "no") == 0 ? 0 : -EINVAL;
+    case KMR_SETTING_KEYWORD:
+    case KMR_SETTING_ENUM:
+        return parse_choice(setting, value, target);
+    case KMR_SETTING_PORTS:
+        return parse_ports(setting, value, config);
+    }
+    return -EINVAL;
+}
+
+char *kmr_setting_describe(const struct kmr_setting *setting)
+{
+    GString *text = g_string_new("");
+
+    switch (setting->type) {
+    case KMR_SETTING_TEXT:
+        g_string_printf(text, "at most %u characters", setting->max);
+        break;
+    case KMR_SETTING_PATH:
+        g_string_assign(text, "an absolute path");
+        break;
+    case KMR_SETTING_VM_LIST:
+        g_string_assign(text, "names of virtual machines");
+        break;
+    case KMR_SETTING_NUMBER:
+        g_string_printf(text, "%u to %u", setting->min, setting->max);
+        break;
+    case KMR_SETTING_RATE:
+        g_string_printf(text, "1 to %u / 1s to %dd (count / period)",
+                        setting->max, KMR_HEALTH_PERIOD_MAX_S / 86400);
+        break;
+    case KMR_SETTING_BOOLEAN:
+        g_string_assign(text, "yes or no");
+        break;
+    case KMR_SETTING_KEYWORD:
+    case KMR_SETTING_ENUM:
+        for (int i = 0; setting->names[i]; i++) {
+            if (is_allowed(setting, i)) {
+                g_string_append(text, text->len ? ", " : "one of ");
+                g_string_append(text, setting->names[i]);
+            }
+        }
+        break;
+    case KMR_SETTING_PORTS:
+        g_string_printf(text, "FIRST-LAST, each %u to %u", setting->min,
+                        setting->max);
+        break;
+    }
+    if (setting->unit) {
+        g_string_append_printf(text, " (%s)", setting->unit);
+    }
+    return g_string_free(text, FALSE);
+}

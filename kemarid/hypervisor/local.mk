@@ -1,0 +1,22 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+# The adapters for libvirt, QMP, domain XML, TAP devices and bridges.
+noinst_LIBRARIES += kemarid/hypervisor/libkmrhypervisor.a
+kemarid_hypervisor_libkmrhypervisor_a_CFLAGS = $(AM_CFLAGS)
+kemarid_hypervisor_libkmrhypervisor_a_SOURCES = \
+	kemarid/hypervisor/bridge.c kemarid/hypervisor/bridge.h \
+	kemarid/hypervisor/devices.c kemarid/hypervisor/devices.h \
+	kemarid/hypervisor/domfiles.c kemarid/hypervisor/domfiles.h \
+	kemarid/hypervisor/domxml.c kemarid/hypervisor/domxml.h \
+	kemarid/hypervisor/domxml_derive.c \
+	kemarid/hypervisor/domxml_disks.c kemarid/hypervisor/domxml_disks.h \
+	kemarid/hypervisor/hw_usage.c kemarid/hypervisor/hw_usage.h \
+	kemarid/hypervisor/qmp.c kemarid/hypervisor/qmp.h \
+	kemarid/hypervisor/qmp_client.c kemarid/hypervisor/qmp_client.h \
+	kemarid/hypervisor/qomwalk.c kemarid/hypervisor/qomwalk.h \
+	kemarid/hypervisor/streamkey.c kemarid/hypervisor/streamkey.h \
+	kemarid/hypervisor/taps.c kemarid/hypervisor/taps.h \
+	kemarid/hypervisor/virt.c kemarid/hypervisor/virt.h \
+	kemarid/hypervisor/virt_loop.c kemarid/hypervisor/virt_loop.h \
+	kemarid/hypervisor/virt_priv.h \
+	kemarid/hypervisor/virt_worker.c \
+	kemarid/hypervisor/xmltree.c kemarid/hypervisor/xmltree.h

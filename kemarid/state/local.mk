@@ -1,0 +1,10 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+# The state files, the event log and the flight recorder.
+noinst_LIBRARIES += kemarid/state/libkmrstate.a
+kemarid_state_libkmrstate_a_CFLAGS = $(AM_CFLAGS)
+kemarid_state_libkmrstate_a_SOURCES = \
+	kemarid/state/eventlog.c kemarid/state/eventlog.h \
+	kemarid/state/recorder.c kemarid/state/recorder.h \
+	kemarid/state/replicajson.c kemarid/state/replicajson.h \
+	kemarid/state/statefile.c kemarid/state/statefile.h \
+	kemarid/state/stateformat.c kemarid/state/stateformat.h

@@ -1,0 +1,10 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+# The inspection of disk images, block devices and file systems.
+noinst_LIBRARIES += kemarid/storage/libkmrstorage.a
+kemarid_storage_libkmrstorage_a_CFLAGS = $(AM_CFLAGS)
+kemarid_storage_libkmrstorage_a_SOURCES = \
+	kemarid/storage/image.c kemarid/storage/image.h \
+	kemarid/storage/imagewatch.c kemarid/storage/imagewatch.h \
+	kemarid/storage/qcow2.c kemarid/storage/qcow2.h \
+	kemarid/storage/shareddisk.c kemarid/storage/shareddisk.h \
+	kemarid/storage/sharedfs.c kemarid/storage/sharedfs.h
