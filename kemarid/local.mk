@@ -25,6 +25,7 @@ kemari_core_sources = \
 	kemarid/core/owner_reconcile.c \
 	kemarid/core/owner_engine.c \
 	kemarid/core/owner_network.c \
+	kemarid/core/command.h kemarid/core/engine.h kemarid/core/event.h \
 	kemarid/core/pair.c kemarid/core/pair.h kemarid/core/pair_priv.h \
 	kemarid/core/pair_step.c \
 	kemarid/core/phase.c \

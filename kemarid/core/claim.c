@@ -239,10 +239,10 @@ static bool leave_is_pending(const struct kmr_step *step)
     const struct kmr_consensus *agreed = &step->pair->consensus;
     const struct kmr_event *event = step->event;
 
-    return event->type == KMR_EVENT_RECORD && event->id[0] != '\0' &&
+    return event->type == KMR_EVENT_RECORD && event->record.voter[0] != '\0' &&
            agreed->accepted.round != 0 &&
-           kmr_record_voter(&agreed->record, event->node) &&
-           !kmr_record_voter(&agreed->value, event->node);
+           kmr_record_voter(&agreed->record, event->record.node) &&
+           !kmr_record_voter(&agreed->value, event->record.node);
 }
 
 /* R3, two voters: what may the other one have decided while we were away? */
@@ -441,11 +441,13 @@ void kmr_claim_on_message(struct kmr_step *step)
     struct kmr_consensus_out out = { .count = 0 };
 
     if (event->type == KMR_EVENT_PAXOS) {
-        kmr_consensus_receive(&pair->consensus, event->node, &event->paxos,
-                              event->now_ms, event->fresh, &out);
+        kmr_consensus_receive(&pair->consensus, event->paxos.node,
+                              &event->paxos.message, event->now_ms,
+                              event->fresh, &out);
     } else {
-        kmr_consensus_learn(&pair->consensus, event->node, &event->record,
-                            event->id, event->fresh, &out);
+        kmr_consensus_learn(&pair->consensus, event->record.node,
+                            &event->record.value, event->record.voter,
+                            event->fresh, &out);
     }
     kmr_claim_apply_output(step, &out);
     if (out.decided && was_standby) {

@@ -365,13 +365,14 @@ static bool cluster_event(const struct kmr_group *group,
                           const struct kmr_pair *pair, struct kmr_event *event)
 {
     event->type = KMR_EVENT_CLUSTER;
-    event->quorate = group->quorate;
-    event->synced = group->synced;
-    event->nodes = group->listed;
-    event->there = kmr_group_online(group);
-    return pair->quorate != event->quorate || pair->synced != event->synced ||
-           pair->consensus.nodes != event->nodes ||
-           pair->consensus.online != event->there;
+    event->cluster.quorate = group->quorate;
+    event->cluster.synced = group->synced;
+    event->cluster.nodes = group->listed;
+    event->cluster.online = kmr_group_online(group);
+    return pair->quorate != event->cluster.quorate ||
+           pair->synced != event->cluster.synced ||
+           pair->consensus.nodes != event->cluster.nodes ||
+           pair->consensus.online != event->cluster.online;
 }
 
 static bool peer_event(const struct kmr_group *group,
@@ -383,18 +384,18 @@ static bool peer_event(const struct kmr_group *group,
         return false;
     }
     event->type = KMR_EVENT_PEER;
-    kmr_text_set(event->node, sizeof(event->node), member->name);
-    event->boot = member->boot;
-    event->present = member->present && member->reported;
-    event->up = member->up;
-    event->beats = member->reachability;
-    if (event->present && view) {
-        event->looked = true;
-        event->started = view->want != KMR_WANT_STOPPED;
-        event->idle = event->started && view->phase == KMR_PHASE_IDLE;
-        event->has_qemu = view->instance[0] != '\0';
-        event->stranger = view->unmanaged;
-        event->replica = view->replica;
+    kmr_text_set(event->peer.node, sizeof(event->peer.node), member->name);
+    event->peer.boot = member->boot;
+    event->peer.present = member->present && member->reported;
+    event->peer.up = member->up;
+    event->peer.reachability = member->reachability;
+    if (event->peer.present && view) {
+        event->peer.reported = true;
+        event->peer.started = view->want != KMR_WANT_STOPPED;
+        event->peer.idle = event->peer.started && view->phase == KMR_PHASE_IDLE;
+        event->peer.has_qemu = view->instance[0] != '\0';
+        event->peer.unmanaged = view->unmanaged;
+        event->peer.replica = view->replica;
     }
     return true;
 }
@@ -416,7 +417,8 @@ bool kmr_group_event(const struct kmr_group *group,
         return peer_event(group, member, view, ret_event);
     case KMR_CHANGE_FENCED:
         ret_event->type = KMR_EVENT_FENCED;
-        kmr_text_set(ret_event->node, sizeof(ret_event->node), member->name);
+        kmr_text_set(ret_event->fenced.node, sizeof(ret_event->fenced.node),
+                     member->name);
         return true;
     }
     return false;

@@ -131,11 +131,11 @@ void kmr_guest_fault_on_run_state(struct kmr_step *step)
     enum kmr_run_state before = trouble->run;
 
     if (!kmr_phase_has_qemu(pair->phase) || pair->phase == KMR_PHASE_KILLING ||
-        event->run == before) {
+        event->guest.state == before) {
         return;
     }
-    trouble->run = event->run;
-    if (is_trouble(event->run)) {
+    trouble->run = event->guest.state;
+    if (is_trouble(event->guest.state)) {
         if (trouble->ran_ms != 0 &&
             event->now_ms >= trouble->ran_ms + KMR_FAULT_RESET_MS) {
             trouble->tries = 0;
@@ -149,10 +149,11 @@ void kmr_guest_fault_on_run_state(struct kmr_step *step)
         kmr_step_log(step, pair->fault_text);
     } else {
         trouble->act_ms = 0;
-        trouble->ran_ms = event->run == KMR_RUN_RUNNING ? event->now_ms : 0;
+        trouble->ran_ms =
+            event->guest.state == KMR_RUN_RUNNING ? event->now_ms : 0;
         pair->fault_text[0] = '\0';
         if (is_trouble(before)) {
-            kmr_step_log(step, event->run == KMR_RUN_RUNNING
+            kmr_step_log(step, event->guest.state == KMR_RUN_RUNNING
                                    ? "the guest runs again"
                                    : "the guest is paused");
         }
@@ -180,28 +181,28 @@ void kmr_guest_fault_on_done(struct kmr_step *step)
     struct kmr_pair *pair = step->pair;
     struct kmr_guest_fault *trouble = &pair->fault;
     const struct kmr_event *event = step->event;
-    bool ends = event->order == KMR_COMMAND_RETRY_IO &&
+    bool ends = event->done.command == KMR_COMMAND_RETRY_IO &&
                 trouble->report_ms != 0 && !is_trouble(trouble->run);
 
-    if (!event->flag) {
+    if (!event->done.ok) {
         kmr_step_log(step, event->reason);
     }
-    if (event->order == KMR_COMMAND_DUMP) {
+    if (event->done.command == KMR_COMMAND_DUMP) {
         trouble->act_ms = event->now_ms;
         return;
     }
     if (ends) {
-        trouble->report_ms = event->flag
+        trouble->report_ms = event->done.ok
                                  ? 0
                                  : event->now_ms + doubled(KMR_BACKOFF_MIN_MS,
                                                            trouble->refused++,
                                                            KMR_BACKOFF_MAX_MS);
         return;
     }
-    if (event->order == KMR_COMMAND_REPORT_IO && event->flag) {
+    if (event->done.command == KMR_COMMAND_REPORT_IO && event->done.ok) {
         trouble->report_ms = event->now_ms + KMR_REPORT_MS;
         trouble->refused = 0;
-    } else if (event->order == KMR_COMMAND_RETRY_IO && event->flag) {
+    } else if (event->done.command == KMR_COMMAND_RETRY_IO && event->done.ok) {
         trouble->report_ms = 0;
     }
     /* Whether it runs now, or has stopped again, QEMU will say. */

@@ -32,10 +32,25 @@ static bool somebody_could(const struct kmr_pair *pair)
     return false;
 }
 
+/* Returns the time that `event` allows for a shutdown, or 0 if it sets none. */
+static uint32_t allowed_ms(const struct kmr_event *event)
+{
+    if (event->type == KMR_EVENT_STOP) {
+        return event->stop.shutdown_ms;
+    }
+    if (event->type == KMR_EVENT_DEMOTE) {
+        return event->demote.shutdown_ms;
+    }
+    if (event->type == KMR_EVENT_HANDOVER_TIMEOUT) {
+        return event->handover_timeout.shutdown_ms;
+    }
+    return 0;
+}
+
 void kmr_guest_shutdown_begin(struct kmr_step *step, const char *reason)
 {
     struct kmr_pair *pair = step->pair;
-    uint32_t limit_ms = step->event->limit_ms;
+    uint32_t limit_ms = allowed_ms(step->event);
     uint32_t most_ms = pair->timeouts.shutdown_ms;
 
     pair->demoted = false;

@@ -35,20 +35,21 @@ void kmr_liveness_on_fenced(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     const struct kmr_event *event = step->event;
-    struct kmr_peer *peer = kmr_step_peer(step, event->node);
+    struct kmr_peer *peer = kmr_step_peer(step, event->fenced.node);
     const struct kmr_inst *inst;
 
     /* group.c reports a fencing only after the node has left the group. */
-    if ((peer && peer->present) || kmr_text_equal(event->node, pair->node)) {
+    if ((peer && peer->present) ||
+        kmr_text_equal(event->fenced.node, pair->node)) {
         return;
     }
     if (peer) {
         peer->fenced_boot = peer->boot;
     }
-    kmr_consensus_fenced(&pair->consensus, event->node);
+    kmr_consensus_fenced(&pair->consensus, event->fenced.node);
     for (unsigned i = 0; (inst = named(&pair->consensus.record, i)); i++) {
         /* The fencing counts only for the boot that we heard last. */
-        if (alive_on(inst, event->node) &&
+        if (alive_on(inst, event->fenced.node) &&
             (!peer || peer->boot == 0 || inst->boot == peer->boot)) {
             announce(step, inst->id, "its node was fenced");
         }
@@ -66,12 +67,13 @@ static void check_boots(struct kmr_step *step)
     const struct kmr_event *event = step->event;
     const struct kmr_inst *inst;
 
-    if (!event->present || event->boot == 0) {
+    if (!event->peer.present || event->peer.boot == 0) {
         return;
     }
     for (unsigned i = 0; (inst = named(&step->pair->consensus.record, i));
          i++) {
-        if (alive_on(inst, event->node) && inst->boot != event->boot) {
+        if (alive_on(inst, event->peer.node) &&
+            inst->boot != event->peer.boot) {
             announce(step, inst->id, "its node has booted again");
         }
     }
@@ -80,57 +82,58 @@ static void check_boots(struct kmr_step *step)
 void kmr_liveness_on_peer(struct kmr_step *step)
 {
     const struct kmr_event *event = step->event;
-    struct kmr_peer *peer = kmr_step_peer(step, event->node);
+    struct kmr_peer *peer = kmr_step_peer(step, event->peer.node);
 
     if (!peer) {
         return;
     }
-    if (peer->boot != event->boot && event->boot != 0) {
-        peer->boot = event->boot;
+    if (peer->boot != event->peer.boot && event->peer.boot != 0) {
+        peer->boot = event->peer.boot;
         peer->avoid_until_ms = 0;
     }
-    if (!peer->replica.meta.open && !event->replica.meta.open &&
-        peer->replica.meta.instance == event->replica.meta.instance &&
-        (peer->replica.stamp != event->replica.stamp ||
-         peer->replica.meta.discarded != event->replica.meta.discarded)) {
+    if (!peer->replica.meta.open && !event->peer.replica.meta.open &&
+        peer->replica.meta.instance == event->peer.replica.meta.instance &&
+        (peer->replica.stamp != event->peer.replica.stamp ||
+         peer->replica.meta.discarded != event->peer.replica.meta.discarded)) {
         peer->avoid_until_ms = 0; /* An operator has seen to its images. */
     }
-    peer->replica = event->replica;
-    peer->present = event->present;
-    peer->up = event->up;
-    peer->started = event->started;
-    peer->was_started = event->present ? event->started : peer->was_started;
-    peer->idle = event->idle;
-    peer->has_qemu = event->has_qemu;
-    peer->reported = event->looked;
-    peer->reachability = event->beats;
-    if (event->stranger && !peer->unmanaged) {
+    peer->replica = event->peer.replica;
+    peer->present = event->peer.present;
+    peer->up = event->peer.up;
+    peer->started = event->peer.started;
+    peer->was_started =
+        event->peer.present ? event->peer.started : peer->was_started;
+    peer->idle = event->peer.idle;
+    peer->has_qemu = event->peer.has_qemu;
+    peer->reported = event->peer.reported;
+    peer->reachability = event->peer.reachability;
+    if (event->peer.unmanaged && !peer->unmanaged) {
         char text[KMR_REASON_MAX] = "a domain of this name runs on ";
 
-        kmr_text_add(text, sizeof(text), event->node);
+        kmr_text_add(text, sizeof(text), event->peer.node);
         kmr_text_add(text, sizeof(text), ", and Kemari did not start it");
         kmr_step_log(step, text);
     }
-    peer->unmanaged = event->stranger;
+    peer->unmanaged = event->peer.unmanaged;
     check_boots(step);
 }
 
 void kmr_liveness_on_health(struct kmr_step *step)
 {
     const struct kmr_event *event = step->event;
-    struct kmr_peer *peer = kmr_step_peer(step, event->node);
+    struct kmr_peer *peer = kmr_step_peer(step, event->health.node);
 
     if (peer) {
-        peer->color = event->colour;
-    } else if (kmr_text_equal(event->node, step->pair->node)) {
-        step->pair->color = event->colour;
+        peer->color = event->health.color;
+    } else if (kmr_text_equal(event->health.node, step->pair->node)) {
+        step->pair->color = event->health.color;
     }
 }
 
 void kmr_liveness_on_dead(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
-    const char *id = step->event->id;
+    const char *id = step->event->dead.id;
 
     if (kmr_text_equal(pair->announced, id)) {
         pair->announced[0] = '\0';
@@ -148,8 +151,9 @@ void kmr_liveness_on_dead(struct kmr_step *step)
 
 void kmr_liveness_on_frozen(struct kmr_step *step)
 {
-    if (kmr_record_set_frozen(&step->pair->consensus.record, step->event->id,
-                              step->event->generation)) {
+    if (kmr_record_set_frozen(&step->pair->consensus.record,
+                              step->event->frozen.id,
+                              step->event->frozen.generation)) {
         kmr_step_effect(step, KMR_EFFECT_PERSIST);
     }
 }

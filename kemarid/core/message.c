@@ -70,6 +70,33 @@ void kmr_message_status(const struct kmr_pair *pair, const char *voter,
     ret_status->replica = pair->disks.replica;
 }
 
+/* Copies the members of `msg` that an event of its type carries. */
+static void copy_payload(const struct kmr_msg *msg, struct kmr_event *event)
+{
+    if (event->type == KMR_EVENT_PAXOS) {
+        kmr_text_set(event->paxos.node, sizeof(event->paxos.node), msg->node);
+        event->paxos.message = msg->paxos;
+    } else if (event->type == KMR_EVENT_DEAD) {
+        kmr_text_set(event->dead.id, sizeof(event->dead.id), msg->id);
+    } else if (event->type == KMR_EVENT_FROZEN) {
+        kmr_text_set(event->frozen.id, sizeof(event->frozen.id), msg->id);
+        event->frozen.generation = msg->generation;
+    } else if (event->type == KMR_EVENT_INVITE) {
+        kmr_text_set(event->invite.node, sizeof(event->invite.node), msg->node);
+        kmr_text_set(event->invite.owner, sizeof(event->invite.owner),
+                     msg->peer);
+        kmr_text_set(event->invite.standby, sizeof(event->invite.standby),
+                     msg->id);
+        event->invite.migration = msg->moving;
+    } else if (event->type == KMR_EVENT_READY ||
+               event->type == KMR_EVENT_REFUSED) {
+        kmr_text_set(event->invite_reply.id, sizeof(event->invite_reply.id),
+                     msg->id);
+    } else if (event->type == KMR_EVENT_DROP) {
+        kmr_text_set(event->drop.id, sizeof(event->drop.id), msg->id);
+    }
+}
+
 bool kmr_message_to_event(const struct kmr_msg *msg, const char *node,
                           struct kmr_event *ret_event)
 {
@@ -84,9 +111,7 @@ bool kmr_message_to_event(const struct kmr_msg *msg, const char *node,
     }
     memset(ret_event, 0, sizeof(*ret_event));
     ret_event->type = messages[i].event;
-    kmr_text_set(ret_event->node, sizeof(ret_event->node), msg->node);
-    kmr_text_set(ret_event->id, sizeof(ret_event->id), msg->id);
-    kmr_text_set(ret_event->peer, sizeof(ret_event->peer), msg->peer);
+    copy_payload(msg, ret_event);
     if (msg->type == KMR_MSG_HANDOVER) {
         kmr_text_set(ret_event->reason, sizeof(ret_event->reason), "asked by ");
         /* a standby that Pacemaker promotes gives no reason */
@@ -96,9 +121,6 @@ bool kmr_message_to_event(const struct kmr_msg *msg, const char *node,
     } else {
         kmr_text_set(ret_event->reason, sizeof(ret_event->reason), msg->reason);
     }
-    ret_event->generation = msg->generation;
-    ret_event->flag = msg->moving;
-    ret_event->paxos = msg->paxos;
     return true;
 }
 
@@ -107,7 +129,8 @@ void kmr_message_to_record_event(const struct kmr_pair_status *status,
 {
     memset(ret_event, 0, sizeof(*ret_event));
     ret_event->type = KMR_EVENT_RECORD;
-    ret_event->record = status->record;
-    kmr_text_set(ret_event->node, sizeof(ret_event->node), from);
-    kmr_text_set(ret_event->id, sizeof(ret_event->id), status->voter);
+    ret_event->record.value = status->record;
+    kmr_text_set(ret_event->record.node, sizeof(ret_event->record.node), from);
+    kmr_text_set(ret_event->record.voter, sizeof(ret_event->record.voter),
+                 status->voter);
 }

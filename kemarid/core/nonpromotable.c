@@ -65,10 +65,10 @@ void kmr_nonpromotable_migrate_to(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     const struct kmr_event *event = step->event;
-    const struct kmr_peer *peer = kmr_pair_peer(pair, event->node);
+    const struct kmr_peer *peer = kmr_pair_peer(pair, event->migrate_to.node);
     const char *reason = NULL;
 
-    if (event->node[0] == '\0') {
+    if (event->migrate_to.node[0] == '\0') {
         /* Once the handover has begun, it can't be cancelled. */
         if (pair->phase != KMR_PHASE_HANDING_OVER &&
             pair->phase != KMR_PHASE_HANDED_OVER) {
@@ -76,7 +76,7 @@ void kmr_nonpromotable_migrate_to(struct kmr_step *step)
         }
         return;
     }
-    if (kmr_text_equal(pair->moving_to, event->node)) {
+    if (kmr_text_equal(pair->moving_to, event->migrate_to.node)) {
         return; /* asked twice */
     }
     if (!pair->nonpromotable) {
@@ -94,7 +94,8 @@ void kmr_nonpromotable_migrate_to(struct kmr_step *step)
                      reason);
         return;
     }
-    kmr_text_set(pair->moving_to, sizeof(pair->moving_to), event->node);
+    kmr_text_set(pair->moving_to, sizeof(pair->moving_to),
+                 event->migrate_to.node);
     pair->migration_error[0] = '\0';
 }
 

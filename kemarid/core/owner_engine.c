@@ -10,7 +10,8 @@ void kmr_owner_on_invite_reply(struct kmr_step *step)
     struct kmr_pair *pair = step->pair;
     char text[KMR_REASON_MAX] = "the standby on ";
 
-    if (!kmr_text_equal(pair->peer, step->event->id) || pair->peer[0] == '\0' ||
+    if (!kmr_text_equal(pair->peer, step->event->invite_reply.id) ||
+        pair->peer[0] == '\0' ||
         (pair->phase != KMR_PHASE_INVITING &&
          pair->phase != KMR_PHASE_SYNCING)) {
         return;
@@ -51,12 +52,12 @@ void kmr_owner_on_done(struct kmr_step *step)
     struct kmr_pair *pair = step->pair;
     const struct kmr_event *event = step->event;
 
-    switch (event->order) {
+    switch (event->done.command) {
     case KMR_COMMAND_CREATE_PRIMARY:
         if (pair->phase != KMR_PHASE_BOOTING) {
             break;
         }
-        if (event->flag) {
+        if (event->done.ok) {
             kmr_step_effect(step, KMR_EFFECT_PERSIST);
             kmr_step_transition(step, KMR_PHASE_DEGRADED, "the guest boots");
         } else {
@@ -64,7 +65,7 @@ void kmr_owner_on_done(struct kmr_step *step)
         }
         break;
     case KMR_COMMAND_SYNC:
-        if (pair->phase == KMR_PHASE_SYNCING && !event->flag) {
+        if (pair->phase == KMR_PHASE_SYNCING && !event->done.ok) {
             kmr_owner_lost_candidate(step, event->reason);
             kmr_step_command(step, KMR_COMMAND_QUERY, 0);
         }
@@ -73,7 +74,7 @@ void kmr_owner_on_done(struct kmr_step *step)
         if (pair->phase == KMR_PHASE_IN_SYNC) {
             /* The engine will say that it is protected; or not. */
             pair->retry_ms = event->now_ms + KMR_BACKOFF_MIN_MS;
-            if (!event->flag) {
+            if (!event->done.ok) {
                 kmr_step_log(step, event->reason);
                 kmr_step_command(step, KMR_COMMAND_QUERY, 0);
             }
@@ -83,7 +84,7 @@ void kmr_owner_on_done(struct kmr_step *step)
         if (pair->phase != KMR_PHASE_HOLDING) {
             break;
         }
-        if (event->flag) {
+        if (event->done.ok) {
             released(step);
         } else {
             /* It may have been released all the same. */
@@ -96,9 +97,9 @@ void kmr_owner_on_done(struct kmr_step *step)
         if (pair->phase != KMR_PHASE_TAKING_OVER) {
             break;
         }
-        if (event->flag) {
+        if (event->done.ok) {
             kmr_step_set_timeout(step, KMR_COMMAND_TIMEOUT_MS);
-        } else if (event->maybe) {
+        } else if (event->done.uncertain) {
             /* The last copy: ask what became of it. */
             kmr_step_set_timeout(step, KMR_BACKOFF_MIN_MS);
         } else {
@@ -106,7 +107,7 @@ void kmr_owner_on_done(struct kmr_step *step)
         }
         break;
     case KMR_COMMAND_HANDOVER:
-        if (pair->phase == KMR_PHASE_HANDING_OVER && !event->flag) {
+        if (pair->phase == KMR_PHASE_HANDING_OVER && !event->done.ok) {
             kmr_owner_migration_failed(step, event->reason);
             pair->retry_ms = event->now_ms + KMR_BACKOFF_MIN_MS;
             kmr_step_transition(step, KMR_PHASE_PROTECTED, event->reason);
@@ -118,8 +119,8 @@ void kmr_owner_on_done(struct kmr_step *step)
             break;
         }
         kmr_step_set_timeout(step, KMR_BACKOFF_MIN_MS);
-        if (event->flag && (pair->engine == KMR_ENGINE_SYNCHRONIZED ||
-                            pair->engine == KMR_ENGINE_PRIMARY_LOST)) {
+        if (event->done.ok && (pair->engine == KMR_ENGINE_SYNCHRONIZED ||
+                               pair->engine == KMR_ENGINE_PRIMARY_LOST)) {
             /* The engine has not got the order. */
             kmr_step_command(step, KMR_COMMAND_TAKEOVER,
                              kmr_step_next_generation(step));
@@ -150,8 +151,8 @@ void kmr_owner_on_done(struct kmr_step *step)
  */
 bool kmr_owner_only_prepared(const struct kmr_event *event)
 {
-    return event->role == KMR_ENGINE_ROLE_PRIMARY &&
-           event->engine == KMR_ENGINE_PREPARING;
+    return event->engine.role == KMR_ENGINE_ROLE_PRIMARY &&
+           event->engine.state == KMR_ENGINE_PREPARING;
 }
 
 /*
@@ -162,7 +163,7 @@ static bool follows_nobody(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
-    if (step->event->role != KMR_ENGINE_ROLE_PRIMARY ||
+    if (step->event->engine.role != KMR_ENGINE_ROLE_PRIMARY ||
         kmr_owner_only_prepared(step->event) ||
         (pair->phase != KMR_PHASE_DEGRADED &&
          pair->phase != KMR_PHASE_INVITING)) {
@@ -197,16 +198,17 @@ static void hold(struct kmr_step *step, const char *reason)
  */
 static bool is_silent(struct kmr_pair *pair, const struct kmr_event *event)
 {
-    if (!kmr_owner_standby_unreachable(pair) || !event->held) {
+    if (!kmr_owner_standby_unreachable(pair) || !event->engine.output_held) {
         pair->stuck_ms = 0;
         return false;
     }
-    if (pair->stuck_ms == 0 || pair->stuck_checkpoint != event->checkpoint) {
-        pair->stuck_checkpoint = event->checkpoint;
+    if (pair->stuck_ms == 0 ||
+        pair->stuck_checkpoint != event->engine.checkpoint) {
+        pair->stuck_checkpoint = event->engine.checkpoint;
         pair->stuck_ms = event->now_ms;
     }
     /* The engine counts only while it reads. It may be stuck in sending. */
-    return event->silent_ms >= pair->timeouts.heartbeat_ms ||
+    return event->engine.silent_ms >= pair->timeouts.heartbeat_ms ||
            event->now_ms >= pair->stuck_ms + pair->timeouts.heartbeat_ms;
 }
 
@@ -219,19 +221,19 @@ void kmr_owner_on_engine(struct kmr_step *step)
     if (follows_nobody(step)) {
         return;
     }
-    switch (event->engine) {
+    switch (event->engine.state) {
     case KMR_ENGINE_NONE:
         if (pair->phase == KMR_PHASE_SYNCING &&
             pair->command != KMR_COMMAND_SYNC) {
             kmr_owner_lost_candidate(step, event->reason);
         } else if (pair->phase == KMR_PHASE_TAKING_OVER &&
-                   event->role == KMR_ENGINE_ROLE_NONE) {
+                   event->engine.role == KMR_ENGINE_ROLE_NONE) {
             kmr_owner_forget_candidate(pair);
             pair->retry_ms = event->now_ms + KMR_SETTLE_MS;
             kmr_step_transition(step, KMR_PHASE_DEGRADED,
                                 "took over, the guest runs");
         } else if (pair->phase == KMR_PHASE_HOLDING &&
-                   event->role == KMR_ENGINE_ROLE_NONE) {
+                   event->engine.role == KMR_ENGINE_ROLE_NONE) {
             /* An order of ours whose answer was lost. */
             released(step);
         }
@@ -244,10 +246,11 @@ void kmr_owner_on_engine(struct kmr_step *step)
             pair->failures = 0;
             kmr_text_add(text, sizeof(text), pair->peer_node);
             kmr_text_add(text, sizeof(text), " acknowledged checkpoint ");
-            kmr_text_add_u64(text, sizeof(text), event->checkpoint);
+            kmr_text_add_u64(text, sizeof(text), event->engine.checkpoint);
             pair->retry_ms = 0;
             kmr_step_transition(step, KMR_PHASE_IN_SYNC, text);
-        } else if (pair->phase == KMR_PHASE_PROTECTED && event->overloaded &&
+        } else if (pair->phase == KMR_PHASE_PROTECTED &&
+                   event->engine.overloaded &&
                    event->now_ms >= pair->since_ms + KMR_OVERLOAD_GRACE_MS) {
             /* The engine goes on until it is released: until then, the
              * standby may take over. */

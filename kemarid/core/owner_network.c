@@ -8,7 +8,7 @@ void kmr_owner_network_update(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
-    pair->network.move = step->event->move;
+    pair->network.move = step->event->network.move;
     kmr_text_set(pair->network.reason, sizeof(pair->network.reason),
                  step->event->reason);
     if (pair->network.move == KMR_NET_MOVE_REFUSED) {

@@ -128,7 +128,7 @@ void kmr_promote_begin(struct kmr_step *step); /* PROMOTE */
 void kmr_promote_reconcile(struct kmr_step *step);
 
 /* ---- alone.c: the VM without `promotable` ---- */
-void kmr_nonpromotable_start(struct kmr_step *step);        /* START, `flag` */
+void kmr_nonpromotable_start(struct kmr_step *step);        /* START */
 void kmr_nonpromotable_migrate_to(struct kmr_step *step);   /* MIGRATE */
 void kmr_nonpromotable_migrate_from(struct kmr_step *step); /* ARRIVE */
 /* Forgets the migration, and says why; nothing where there is none. */

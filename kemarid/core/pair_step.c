@@ -111,9 +111,9 @@ static void action_stop(struct kmr_step *step)
     struct kmr_pair *pair = step->pair;
 
     pair->want = KMR_WANT_STOPPED;
-    pair->stop_waits = step->event->waits;
+    pair->stop_waits = step->event->stop.waits;
     pair->promote = false;
-    pair->demoted = step->event->flag && !pair->nonpromotable &&
+    pair->demoted = step->event->stop.hand_over && !pair->nonpromotable &&
                     !pair->shutting_down && kmr_pair_hosts_guest(pair);
     kmr_step_effect(step, KMR_EFFECT_PERSIST);
     if (pair->phase == KMR_PHASE_IDLE) {
@@ -139,8 +139,8 @@ static void action_demote(struct kmr_step *step)
 
     pair->want = KMR_WANT_UNPROMOTED;
     pair->promote = false;
-    pair->demoted = step->event->flag && !step->event->mistaken &&
-                    !pair->shutting_down &&
+    pair->demoted = step->event->demote.hand_over &&
+                    !step->event->demote.mistaken && !pair->shutting_down &&
                     (kmr_pair_owns(pair) || pair->phase == KMR_PHASE_ADOPTING);
     kmr_step_effect(step, KMR_EFFECT_PERSIST);
     if (!kmr_pair_owns(pair)) {
@@ -149,7 +149,7 @@ static void action_demote(struct kmr_step *step)
         }
         return;
     }
-    if (!step->event->flag && !step->event->mistaken) {
+    if (!step->event->demote.hand_over && !step->event->demote.mistaken) {
         kmr_guest_shutdown_begin(step, "demoted by Pacemaker, nobody promoted");
     }
     /*
@@ -181,7 +181,7 @@ static void adopt(struct kmr_step *step)
     if (kmr_phase_has_qemu(pair->phase)) {
         return;
     }
-    kmr_text_set(pair->instance, sizeof(pair->instance), step->event->id);
+    kmr_text_set(pair->instance, sizeof(pair->instance), step->event->adopt.id);
     kmr_step_transition(step, KMR_PHASE_ADOPTING, "found running");
 }
 
@@ -189,7 +189,8 @@ static void done(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
-    if (step->event->tag != pair->tag || pair->command == KMR_COMMAND_NONE) {
+    if (step->event->done.tag != pair->tag ||
+        pair->command == KMR_COMMAND_NONE) {
         return; /* we no longer wait for this order */
     }
     pair->command = KMR_COMMAND_NONE;
@@ -209,12 +210,12 @@ static void engine(struct kmr_step *step)
     if (!kmr_phase_has_qemu(pair->phase) || pair->phase == KMR_PHASE_KILLING) {
         return;
     }
-    if (pair->phase == KMR_PHASE_ADOPTING && step->event->flag) {
+    if (pair->phase == KMR_PHASE_ADOPTING && step->event->engine.unsolicited) {
         return; /* it does not name the peer; the answer to our query will */
     }
-    pair->engine = step->event->engine;
-    if (step->event->generation > pair->engine_generation) {
-        pair->engine_generation = step->event->generation;
+    pair->engine = step->event->engine.state;
+    if (step->event->engine.generation > pair->engine_generation) {
+        pair->engine_generation = step->event->engine.generation;
     }
     if (pair->phase == KMR_PHASE_ADOPTING) {
         kmr_adopt_on_engine(step);
@@ -238,8 +239,9 @@ static void progress(struct kmr_step *step)
         /* The owner decides whether it is too slow. */
         kmr_step_set_timeout(step, pair->timeouts.sync_stall_ms);
     } else if (pair->phase == KMR_PHASE_SYNCING &&
-               (event->flag || event->percent > pair->percent)) {
-        pair->percent = event->percent;
+               (event->progress.disks_advanced ||
+                event->progress.percent > pair->percent)) {
+        pair->percent = event->progress.percent;
         kmr_step_set_timeout(step, pair->timeouts.sync_stall_ms);
     }
 }
@@ -253,19 +255,19 @@ static void act(struct kmr_step *step)
     case KMR_EVENT_TICK:
         break;
     case KMR_EVENT_CLUSTER:
-        pair->quorate = event->quorate;
-        pair->synced = event->synced;
-        if (event->there > pair->consensus.online) {
+        pair->quorate = event->cluster.quorate;
+        pair->synced = event->cluster.synced;
+        if (event->cluster.online > pair->consensus.online) {
             kmr_consensus_retry_now(&pair->consensus, event->now_ms);
         }
-        pair->consensus.nodes = event->nodes;
-        pair->consensus.online = event->there;
+        pair->consensus.nodes = event->cluster.nodes;
+        pair->consensus.online = event->cluster.online;
         break;
     case KMR_EVENT_PEER:
         kmr_liveness_on_peer(step);
         break;
     case KMR_EVENT_UNMANAGED:
-        pair->unmanaged = event->flag;
+        pair->unmanaged = event->unmanaged.exists;
         break;
     case KMR_EVENT_HEALTH:
         kmr_liveness_on_health(step);
@@ -277,7 +279,7 @@ static void act(struct kmr_step *step)
         kmr_liveness_on_fenced(step);
         break;
     case KMR_EVENT_START:
-        if (event->flag) {
+        if (event->start.nonpromotable) {
             pair->nonpromotable = true;
             kmr_nonpromotable_start(step);
         } else if (pair->want == KMR_WANT_STOPPED || pair->nonpromotable) {
@@ -362,7 +364,7 @@ static void act(struct kmr_step *step)
         break;
     case KMR_EVENT_DROP:
         /* A takeover under way is settled by its claim, not by this. */
-        if (kmr_text_equal(pair->instance, event->id) &&
+        if (kmr_text_equal(pair->instance, event->drop.id) &&
             kmr_phase_has_qemu(pair->phase) &&
             !kmr_phase_is_owner(pair->phase) &&
             pair->phase != KMR_PHASE_KILLING &&

@@ -19,7 +19,7 @@ void kmr_promote_begin(struct kmr_step *step)
 
     pair->want = KMR_WANT_PROMOTED;
     pair->disks.inspect = true;
-    if (event->flag) { /* this node's disks are no good */
+    if (event->promote.disks_unusable) { /* this node's disks are no good */
         kmr_text_set(pair->failure, sizeof(pair->failure), event->reason);
         pair->failure_ms = event->now_ms + KMR_FAILURE_MS;
     }
@@ -28,8 +28,9 @@ void kmr_promote_begin(struct kmr_step *step)
     pair->promote =
         (!kmr_pair_owns(pair) || takes_over) && pair->failure_ms == 0;
     /* A handover that begins later could end after Pacemaker has given up. */
-    pair->promote_end_ms =
-        event->limit_ms != 0 ? event->now_ms + event->limit_ms / 2 : UINT64_MAX;
+    pair->promote_end_ms = event->promote.timeout_ms != 0
+                               ? event->now_ms + event->promote.timeout_ms / 2
+                               : UINT64_MAX;
     pair->promote_next_ms = 0;
     pair->handover_wanted = false;
     pair->demoted = false;

@@ -230,13 +230,13 @@ static void stored(struct kmr_step *step)
     struct kmr_pair *pair = step->pair;
     struct kmr_disks *disks = &pair->disks;
     const struct kmr_event *event = step->event;
-    const struct kmr_metadata *meta = &event->replica.meta;
+    const struct kmr_metadata *meta = &event->replica.state.meta;
     enum kmr_store_op op = disks->request.op;
 
     disks->request.op = KMR_STORE_NONE;
-    disks->failed = !event->flag;
-    if (event->replica.images != KMR_IMAGES_UNINSPECTED) {
-        disks->replica = event->replica;
+    disks->failed = !event->replica.ok;
+    if (event->replica.state.images != KMR_IMAGES_UNINSPECTED) {
+        disks->replica = event->replica.state;
     } else if (!disks->replica.meta.open) { /* The store did not answer. */
         disks->replica.images = KMR_IMAGES_UNUSABLE;
         disks->replica.empty = false;
@@ -264,7 +264,7 @@ static void damaged(struct kmr_step *step)
     struct kmr_disks *disks = &step->pair->disks;
 
     if (disks->damage != KMR_DAMAGE_WRITTEN) {
-        disks->damage = step->event->damage;
+        disks->damage = step->event->damage.kind;
         kmr_text_set(disks->problem, sizeof(disks->problem),
                      step->event->reason);
     }

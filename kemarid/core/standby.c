@@ -21,41 +21,43 @@ void kmr_standby_on_invite(struct kmr_step *step)
     char text[KMR_REASON_MAX] = "invited by ";
 
     if (pair->leaving) {
-        refuse(step, event->id, "its kemarid ends");
+        refuse(step, event->invite.standby, "its kemarid ends");
         return;
     }
-    if (pair->want == KMR_WANT_STOPPED && !event->flag) {
-        refuse(step, event->id, "the resource is not started there");
+    if (pair->want == KMR_WANT_STOPPED && !event->invite.migration) {
+        refuse(step, event->invite.standby,
+               "the resource is not started there");
         return;
     }
     if (kmr_phase_has_qemu(pair->phase)) {
-        refuse(step, event->id, "another QEMU is still there");
+        refuse(step, event->invite.standby, "another QEMU is still there");
         return;
     }
     if (pair->claim != KMR_CLAIM_NONE) {
-        refuse(step, event->id, "a claim is under way there");
+        refuse(step, event->invite.standby, "a claim is under way there");
         return;
     }
-    if (!kmr_inst_is(&pair->consensus.record.owner, event->peer) ||
+    if (!kmr_inst_is(&pair->consensus.record.owner, event->invite.owner) ||
         pair->consensus.record.mode != KMR_MODE_DEGRADED ||
         pair->consensus.record.owner.dead) {
-        refuse(step, event->id, "the inviter is not the owner there");
+        refuse(step, event->invite.standby,
+               "the inviter is not the owner there");
         return;
     }
     if (pair->disks.replicated && !pair->consensus.record.replicated &&
-        !event->flag) {
-        refuse(step, event->id,
+        !event->invite.migration) {
+        refuse(step, event->invite.standby,
                "the guest was booted without disks=own: restart it");
         return;
     }
-    pair->nonpromotable = event->flag;
+    pair->nonpromotable = event->invite.migration;
     pair->disks.inspect = true;
     pair->promote = pair->promote && !pair->nonpromotable;
-    kmr_text_set(pair->instance, sizeof(pair->instance), event->id);
-    kmr_text_set(pair->peer, sizeof(pair->peer), event->peer);
-    kmr_text_set(pair->peer_node, sizeof(pair->peer_node), event->node);
+    kmr_text_set(pair->instance, sizeof(pair->instance), event->invite.standby);
+    kmr_text_set(pair->peer, sizeof(pair->peer), event->invite.owner);
+    kmr_text_set(pair->peer_node, sizeof(pair->peer_node), event->invite.node);
     kmr_step_effect(step, KMR_EFFECT_PERSIST);
-    kmr_text_add(text, sizeof(text), event->node);
+    kmr_text_add(text, sizeof(text), event->invite.node);
     kmr_step_transition(step, KMR_PHASE_STANDBY_STARTING, text);
     kmr_step_set_timeout(step, pair->timeouts.qemu_start_ms);
     kmr_step_command(step, KMR_COMMAND_CREATE_STANDBY, 0);
@@ -74,8 +76,8 @@ void kmr_standby_on_done(struct kmr_step *step)
     struct kmr_effect *effect;
 
     if (pair->phase == KMR_PHASE_STANDBY_STARTING &&
-        event->order == KMR_COMMAND_CREATE_STANDBY) {
-        if (!event->flag) {
+        event->done.command == KMR_COMMAND_CREATE_STANDBY) {
+        if (!event->done.ok) {
             kmr_standby_abort(step, event->reason);
             return;
         }
@@ -84,8 +86,8 @@ void kmr_standby_on_done(struct kmr_step *step)
         kmr_step_command(step, KMR_COMMAND_PREPARE,
                          kmr_step_next_generation(step));
     } else if (pair->phase == KMR_PHASE_STANDBY_PREPARING &&
-               event->order == KMR_COMMAND_PREPARE) {
-        if (!event->flag) {
+               event->done.command == KMR_COMMAND_PREPARE) {
+        if (!event->done.ok) {
             kmr_standby_abort(step, event->reason);
             return;
         }
@@ -102,7 +104,7 @@ void kmr_standby_on_engine(struct kmr_step *step)
     struct kmr_pair *pair = step->pair;
     const struct kmr_event *event = step->event;
 
-    switch (event->engine) {
+    switch (event->engine.state) {
     case KMR_ENGINE_SYNCING:
         if (pair->phase == KMR_PHASE_STANDBY_READY) {
             kmr_step_transition(step, KMR_PHASE_STANDBY_SYNCING,
@@ -112,7 +114,7 @@ void kmr_standby_on_engine(struct kmr_step *step)
         break;
     case KMR_ENGINE_SYNCHRONIZED:
         pair->disks.stream_silent =
-            event->silent_ms >= pair->timeouts.heartbeat_ms;
+            event->engine.silent_ms >= pair->timeouts.heartbeat_ms;
         if (pair->phase == KMR_PHASE_STANDBY_READY ||
             pair->phase == KMR_PHASE_STANDBY_SYNCING) {
             kmr_step_transition(step, KMR_PHASE_SYNCHRONIZED,
@@ -289,16 +291,17 @@ static void adopted_owner(struct kmr_step *step)
     const struct kmr_event *event = step->event;
     struct kmr_effect *effect;
 
-    if (event->role == KMR_ENGINE_ROLE_NONE || kmr_owner_only_prepared(event)) {
+    if (event->engine.role == KMR_ENGINE_ROLE_NONE ||
+        kmr_owner_only_prepared(event)) {
         kmr_step_transition(step, KMR_PHASE_DEGRADED, "adopted");
         return;
     }
-    if (event->role == KMR_ENGINE_ROLE_STANDBY) {
-        if (event->engine == KMR_ENGINE_SYNCHRONIZED ||
-            event->engine == KMR_ENGINE_PRIMARY_LOST) {
+    if (event->engine.role == KMR_ENGINE_ROLE_STANDBY) {
+        if (event->engine.state == KMR_ENGINE_SYNCHRONIZED ||
+            event->engine.state == KMR_ENGINE_PRIMARY_LOST) {
             claimed(step);
-        } else if (event->engine == KMR_ENGINE_TAKING_OVER ||
-                   event->engine == KMR_ENGINE_RUNNING) {
+        } else if (event->engine.state == KMR_ENGINE_TAKING_OVER ||
+                   event->engine.state == KMR_ENGINE_RUNNING) {
             kmr_step_transition(step, KMR_PHASE_TAKING_OVER, "adopted");
             kmr_step_set_timeout(step, KMR_BACKOFF_MIN_MS);
         } else {
@@ -306,14 +309,14 @@ static void adopted_owner(struct kmr_step *step)
         }
         return;
     }
-    kmr_text_set(pair->peer, sizeof(pair->peer), event->peer);
+    kmr_text_set(pair->peer, sizeof(pair->peer), event->engine.peer);
     if (kmr_inst_is(&pair->consensus.record.standby, pair->peer)) {
         kmr_text_set(pair->peer_node, sizeof(pair->peer_node),
                      pair->consensus.record.standby.node);
     }
     /* What was proposed before the restart is not known any more. */
     pair->proposed = true;
-    switch (event->engine) {
+    switch (event->engine.state) {
     case KMR_ENGINE_IN_SYNC:
         kmr_step_transition(step, KMR_PHASE_IN_SYNC, "adopted");
         break;
@@ -363,7 +366,8 @@ void kmr_adopt_on_engine(struct kmr_step *step)
     struct kmr_pair *pair = step->pair;
     const struct kmr_event *event = step->event;
 
-    if (event->id[0] != '\0' && !kmr_text_equal(event->id, pair->instance)) {
+    if (event->engine.id[0] != '\0' &&
+        !kmr_text_equal(event->engine.id, pair->instance)) {
         kmr_step_kill(step, "another instance than the recorded one");
         return;
     }
@@ -372,18 +376,18 @@ void kmr_adopt_on_engine(struct kmr_step *step)
         kmr_guest_fault_adopted(step);
         return;
     }
-    if (event->role != KMR_ENGINE_ROLE_STANDBY) {
+    if (event->engine.role != KMR_ENGINE_ROLE_STANDBY) {
         kmr_step_kill(step, "runs without being the owner");
         return;
     }
-    kmr_text_set(pair->peer, sizeof(pair->peer), event->peer);
+    kmr_text_set(pair->peer, sizeof(pair->peer), event->engine.peer);
     kmr_text_set(pair->peer_node, sizeof(pair->peer_node),
                  pair->consensus.record.owner.node);
-    if (event->engine == KMR_ENGINE_SYNCHRONIZED) {
+    if (event->engine.state == KMR_ENGINE_SYNCHRONIZED) {
         kmr_step_transition(step, KMR_PHASE_SYNCHRONIZED, "adopted");
-    } else if (event->engine == KMR_ENGINE_PRIMARY_LOST) {
+    } else if (event->engine.state == KMR_ENGINE_PRIMARY_LOST) {
         kmr_step_transition(step, KMR_PHASE_PRIMARY_LOST, "adopted");
-    } else if (event->engine == KMR_ENGINE_SYNCING) {
+    } else if (event->engine.state == KMR_ENGINE_SYNCING) {
         kmr_step_transition(step, KMR_PHASE_STANDBY_SYNCING, "adopted");
         kmr_step_begin_sync(step);
     } else {

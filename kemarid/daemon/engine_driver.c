@@ -78,21 +78,22 @@ bool kmr_engine_driver_is_local(const struct kmr_vm *vm, const char *instance)
 void kmr_engine_driver_on_status(struct kmr_vm *vm,
                                  const struct kmr_qmp_status *now, bool asked)
 {
-    struct kmr_event event = { .type = KMR_EVENT_ENGINE, .flag = !asked };
+    struct kmr_event event = { .type = KMR_EVENT_ENGINE,
+                               .engine.unsolicited = !asked };
 
-    event.engine = now->state;
-    event.role = now->role;
-    event.overloaded = now->unprotected;
-    event.held = now->held_requests + now->held_packets > 0;
-    event.silent_ms = (uint32_t)MIN(now->silent_ms, UINT32_MAX);
-    event.generation = now->generation;
-    event.checkpoint = now->checkpoint;
-    kmr_text_set(event.id, sizeof(event.id), now->instance);
-    kmr_text_set(event.peer, sizeof(event.peer), now->peer);
+    event.engine.state = now->state;
+    event.engine.role = now->role;
+    event.engine.overloaded = now->unprotected;
+    event.engine.output_held = now->held_requests + now->held_packets > 0;
+    event.engine.silent_ms = (uint32_t)MIN(now->silent_ms, UINT32_MAX);
+    event.engine.generation = now->generation;
+    event.engine.checkpoint = now->checkpoint;
+    kmr_text_set(event.engine.id, sizeof(event.engine.id), now->instance);
+    kmr_text_set(event.engine.peer, sizeof(event.engine.peer), now->peer);
     kmr_text_set(event.reason, sizeof(event.reason), now->reason);
     kmr_vm_step(vm, &event);
-    kmr_frame_relay_on_engine_state(vm, event.engine);
-    if (event.engine == KMR_ENGINE_RUNNING) {
+    kmr_frame_relay_on_engine_state(vm, event.engine.state);
+    if (event.engine.state == KMR_ENGINE_RUNNING) {
         kmr_guest_watch_query(
             vm); /* what was taken over may have been stopped */
     }
@@ -395,8 +396,9 @@ static void on_progress(const struct kmr_qmp_client_reply *reply, void *user)
 
     if (reply->err == 0 && kmr_qmp_parse_migrate(reply->text, &percent) == 0) {
         struct kmr_event event = { .type = KMR_EVENT_PROGRESS,
-                                   .flag = kmr_status_resync_advanced(vm),
-                                   .percent =
+                                   .progress.disks_advanced =
+                                       kmr_status_resync_advanced(vm),
+                                   .progress.percent =
                                        kmr_status_set_progress(vm, percent) };
 
         kmr_vm_step(vm, &event);

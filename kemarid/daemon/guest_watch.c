@@ -67,7 +67,7 @@ static void on_guest(const struct kmr_qmp_client_reply *reply, void *user)
         kmr_qemu_on_power_off(vm);
         return;
     }
-    event.run = run_of(status);
+    event.guest.state = run_of(status);
     if (strcmp(status, "prelaunch") == 0 &&
         vm->pair.fault.run == KMR_RUN_UNKNOWN) {
         /* The last kemarid created this QEMU, and died before it ran the
@@ -78,15 +78,15 @@ static void on_guest(const struct kmr_qmp_client_reply *reply, void *user)
         }
         return;
     }
-    if (event.run == KMR_RUN_IO_ERROR) {
+    if (event.guest.state == KMR_RUN_IO_ERROR) {
         kmr_text_set(event.reason, sizeof(event.reason), OWN(vm).disk);
-    } else if (event.run == KMR_RUN_RUNNING && OWN(vm).crashed) {
+    } else if (event.guest.state == KMR_RUN_RUNNING && OWN(vm).crashed) {
         /* libvirt calls it crashed for ever, unless it may resume it */
         OWN(vm).crashed = false;
         kmr_qemu_call_libvirt(vm, KMR_VIRT_OP_RESUME, NULL,
                               KMR_COMMAND_TIMEOUT_MS, on_resumed);
     }
-    if (event.run != vm->pair.fault.run) {
+    if (event.guest.state != vm->pair.fault.run) {
         kmr_vm_step(vm, &event);
     }
 }

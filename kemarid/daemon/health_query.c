@@ -54,7 +54,8 @@ void kmr_operator_evacuate(struct kmr_daemon *shell,
 
     for (unsigned i = 0; i < shell->vm_count; i++) {
         struct kmr_vm *vm = shell->vms[i];
-        struct kmr_event event = { .type = KMR_EVENT_STOP, .flag = true };
+        struct kmr_event event = { .type = KMR_EVENT_STOP,
+                                   .stop.hand_over = true };
 
         if (!kmr_phase_has_qemu(vm->pair.phase)) {
             continue;

@@ -51,9 +51,10 @@ static void send_now(void *shell)
 
 static void tell(struct kmr_vm *vm, const char *node, enum kmr_color colour)
 {
-    struct kmr_event event = { .type = KMR_EVENT_HEALTH, .colour = colour };
+    struct kmr_event event = { .type = KMR_EVENT_HEALTH,
+                               .health.color = colour };
 
-    kmr_text_set(event.node, sizeof(event.node), node);
+    kmr_text_set(event.health.node, sizeof(event.health.node), node);
     kmr_vm_step(vm, &event);
 }
 
@@ -391,7 +392,7 @@ void kmr_host_health_on_memory_failure(struct kmr_vm *vm, bool guest,
         /* a copy with a hole in it: another one is made */
         struct kmr_event drop = { .type = KMR_EVENT_DROP };
 
-        kmr_text_set(drop.id, sizeof(drop.id), vm->pair.instance);
+        kmr_text_set(drop.drop.id, sizeof(drop.drop.id), vm->pair.instance);
         kmr_text_set(drop.reason, sizeof(drop.reason), text);
         kmr_vm_step(vm, &drop);
     }

@@ -54,7 +54,8 @@ const char *kmr_local_replica_xml(const struct kmr_vm *vm)
 
 static void report(struct kmr_vm *vm, enum kmr_damage damage, const char *path)
 {
-    struct kmr_event event = { .type = KMR_EVENT_DAMAGE, .damage = damage };
+    struct kmr_event event = { .type = KMR_EVENT_DAMAGE,
+                               .damage.kind = damage };
 
     if (damage == vm->pair.disks.damage ||
         vm->pair.disks.damage == KMR_DAMAGE_WRITTEN) {
@@ -229,30 +230,31 @@ static void finish(struct kmr_vm *vm, json_t *reply, const char *why)
 {
     struct kmr_event event = {
         .type = KMR_EVENT_REPLICA,
-        .flag = json_is_true(json_object_get(reply, "done")),
-        .replica = kmr_replica_from_json(json_object_get(reply, "replica")),
+        .replica.ok = json_is_true(json_object_get(reply, "done")),
+        .replica.state =
+            kmr_replica_from_json(json_object_get(reply, "replica")),
     };
-    const struct kmr_metadata *meta = &event.replica.meta;
+    const struct kmr_metadata *meta = &event.replica.state.meta;
     enum kmr_store_op op = vm->pair.disks.request.op;
-    bool opened = op == KMR_STORE_ACCEPT && event.flag && meta->open;
+    bool opened = op == KMR_STORE_ACCEPT && event.replica.ok && meta->open;
     /* A QEMU whose metadata was deleted still has its images open. */
     uint64_t instance = meta->open          ? meta->instance
                         : vm->proc.pid != 0 ? kmr_replica_id(vm->pair.instance)
                                             : 0;
 
     kmr_text_set(event.reason, sizeof(event.reason), why);
-    if (!event.flag && !vm->pair.disks.failed) {
+    if (!event.replica.ok && !vm->pair.disks.failed) {
         qb_log(LOG_WARNING, "pair %s: can't %s its replica: %s", vm->pair.vm,
                kmr_store_op_text(op), why);
     }
     /* The new stamps would hide a write that came after QEMU's end. */
     check_writers(vm);
-    if (event.replica.images != KMR_IMAGES_UNINSPECTED &&
+    if (event.replica.state.images != KMR_IMAGES_UNINSPECTED &&
         (instance == 0 || instance != OWN(vm).instance)) {
         watch(vm, json_object_get(reply, "watch"), instance);
     }
-    event.replica.has_device = OWN(vm).has_device;
-    if (op == KMR_STORE_ACCEPT && event.flag &&
+    event.replica.state.has_device = OWN(vm).has_device;
+    if (op == KMR_STORE_ACCEPT && event.replica.ok &&
         starts_over(&vm->pair.disks.replica, meta)) {
         kmr_mismatch_reset(vm);
     }

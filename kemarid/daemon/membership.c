@@ -385,7 +385,8 @@ void kmr_membership_on_fencing_result(const struct kmr_fence_event *event,
     }
     switch (kmr_group_fenced(&shell->group, event->target, kmr_now_ms())) {
     case KMR_FENCING_EFFECTIVE:
-        kmr_text_set(fenced.node, sizeof(fenced.node), event->target);
+        kmr_text_set(fenced.fenced.node, sizeof(fenced.fenced.node),
+                     event->target);
         kmr_vm_step_all(shell, &fenced);
         break;
     case KMR_FENCING_DEFERRED:

@@ -103,9 +103,9 @@ static void tell_pair(struct kmr_vm *vm, const struct kmr_net_report *peer)
     kmr_net_evaluate(&OWN(vm).session.report, pair->node, peer, pair->peer_node,
                      &verdict);
     report_change(vm, &verdict);
-    event.move =
+    event.network.move =
         kmr_net_debounce(&OWN(vm).session, verdict.move, hold_ms, kmr_now_ms());
-    if (event.move != pair->network.move ||
+    if (event.network.move != pair->network.move ||
         strcmp(verdict.reason, pair->network.reason) != 0) {
         kmr_text_set(event.reason, sizeof(event.reason), verdict.reason);
         kmr_vm_step(vm, &event);

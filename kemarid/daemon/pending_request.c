@@ -154,7 +154,8 @@ static void on_timeout(void *data)
         return;
     }
     if (request->left_ms != 0) {
-        event.limit_ms = kmr_pending_request_shutdown_ms(request->left_ms);
+        event.handover_timeout.shutdown_ms =
+            kmr_pending_request_shutdown_ms(request->left_ms);
         /* No handover in half of the time: the guest has to go down. */
         kmr_timer_start(&request->timer, request->left_ms, on_timeout, request);
         request->left_ms = 0;
@@ -171,7 +172,8 @@ static void on_timeout(void *data)
     migrates = request->action == ACTION_MIGRATE_TO;
     finish(request, code, reason);
     if (migrates && code != KMR_OCF_SUCCESS) {
-        event.type = KMR_EVENT_MIGRATE_TO; /* to nowhere: given up */
+        /* An empty target cancels the migration. */
+        event = (struct kmr_event){ .type = KMR_EVENT_MIGRATE_TO };
         kmr_vm_step(vm, &event);
     }
 }

@@ -267,15 +267,16 @@ static void read_local(struct kmr_vm *vm, const char *text)
         strcmp(value, "1") == 0;
     pair->phase =
         pair->want == KMR_WANT_STOPPED ? KMR_PHASE_STOPPED : KMR_PHASE_IDLE;
-    if (!kmr_statefile_get(text, "instance", event.id, sizeof(event.id)) ||
-        !kmr_text_is_uuid(event.id)) {
+    if (!kmr_statefile_get(text, "instance", event.adopt.id,
+                           sizeof(event.adopt.id)) ||
+        !kmr_text_is_uuid(event.adopt.id)) {
         return;
     }
     if (kmr_statefile_get(text, "since", value, sizeof(value)) &&
         sscanf(value, "%" SCNu64 " %d", &OWN(vm).since_us, &state) == 2) {
         OWN(vm).since_state = (enum kmr_state)state; /* is compared, no more */
     }
-    kmr_qmp_client_path(event.id, path, sizeof(path));
+    kmr_qmp_client_path(event.adopt.id, path, sizeof(path));
     if (kmr_stateformat_number(text, "", "pid", &pid)) {
         vm->proc.pid = (pid_t)pid;
         kmr_stateformat_number(text, "", "start", &vm->proc.start);

@@ -34,10 +34,10 @@ void kmr_qemu_command_done(struct kmr_vm *vm, enum kmr_command order,
 {
     struct kmr_event event = { .type = KMR_EVENT_DONE };
 
-    event.order = order;
-    event.tag = tag;
-    event.flag = ok;
-    event.maybe = maybe;
+    event.done.command = order;
+    event.done.tag = tag;
+    event.done.ok = ok;
+    event.done.uncertain = maybe;
     if (!ok) {
         snprintf(event.reason, sizeof(event.reason), "%s: %s",
                  kmr_command_text(order), reason);
@@ -225,7 +225,7 @@ void kmr_qemu_adopt(struct kmr_vm *vm, struct kmr_event *event)
         .type = KMR_PROCESS_EVENT_ADOPT,
         .now_ms = kmr_now_ms(),
         .exists = vm->proc.pid != 0,
-        .id = event->id,
+        .id = event->adopt.id,
     };
     const char *reason;
 
@@ -541,11 +541,11 @@ void kmr_qemu_check_unmanaged(struct kmr_vm *vm)
     bool expected =
         kmr_phase_has_qemu(vm->pair.phase) || find_late(vm, &proc) != NULL;
 
-    event.flag =
+    event.unmanaged.exists =
         kmr_proc_of_domain(NULL, vm->pair.vm, NULL, &proc) == 0 &&
         (!expected ||
          kmr_proc_of_domain(NULL, vm->pair.vm, KMR_QMP_CLIENT_DIR, &proc) != 0);
-    if (event.flag != vm->pair.unmanaged) {
+    if (event.unmanaged.exists != vm->pair.unmanaged) {
         kmr_vm_step(vm, &event);
     }
 }

@@ -164,7 +164,8 @@ static void on_xml(const struct kmr_child_result *result, void *user)
 
     if (code && waiting->disks && vm && vm->pair.want != KMR_WANT_STOPPED &&
         !kmr_phase_has_qemu(vm->pair.phase)) {
-        struct kmr_event event = { .type = KMR_EVENT_PROMOTE, .flag = true };
+        struct kmr_event event = { .type = KMR_EVENT_PROMOTE,
+                                   .promote.disks_unusable = true };
 
         kmr_text_set(event.reason, sizeof(event.reason), reason);
         kmr_vm_step(vm, &event);
@@ -291,23 +292,26 @@ static void resource(struct kmr_daemon *shell, struct kmr_ipc_client *client,
     }
     OWN(vm).first_monitor = true;
     event.type = events[action];
-    if (action == ACTION_DEMOTE || action == ACTION_STOP) {
-        event.limit_ms = kmr_pending_request_shutdown_ms(timeout_ms);
-    } else if (action == ACTION_PROMOTE) {
-        event.limit_ms = (uint32_t)timeout_ms;
-    }
     if (action == ACTION_START) {
-        event.flag = strcmp(kmr_ipc_value(argc, argv, "promotable"), "0") == 0;
+        event.start.nonpromotable =
+            strcmp(kmr_ipc_value(argc, argv, "promotable"), "0") == 0;
+    } else if (action == ACTION_PROMOTE) {
+        event.promote.timeout_ms = (uint32_t)timeout_ms;
     } else if (action == ACTION_DEMOTE) {
-        event.flag = kmr_action_intent_is_handover(vm, argc, argv);
-        event.mistaken = kmr_ipc_value(argc, argv, "mistaken")[0] != '\0' &&
-                         kmr_pair_hosts_guest(&vm->pair);
+        event.demote.shutdown_ms = kmr_pending_request_shutdown_ms(timeout_ms);
+        event.demote.hand_over = kmr_action_intent_is_handover(vm, argc, argv);
+        event.demote.mistaken =
+            kmr_ipc_value(argc, argv, "mistaken")[0] != '\0' &&
+            kmr_pair_hosts_guest(&vm->pair);
     } else if (action == ACTION_STOP) {
-        event.flag = kmr_action_intent_others_stay(shell, argc, argv);
-        event.waits = kmr_ipc_value(argc, argv, "waits")[0] != '\0';
+        event.stop.shutdown_ms = kmr_pending_request_shutdown_ms(timeout_ms);
+        event.stop.hand_over = kmr_action_intent_others_stay(shell, argc, argv);
+        event.stop.waits = kmr_ipc_value(argc, argv, "waits")[0] != '\0';
+    } else if (action == ACTION_MIGRATE_TO) {
+        kmr_text_set(event.migrate_to.node, sizeof(event.migrate_to.node),
+                     target);
     }
-    kmr_text_set(event.node, sizeof(event.node), target);
-    if (event.mistaken) {
+    if (action == ACTION_DEMOTE && event.demote.mistaken) {
         kmr_vm_step(vm, &event);
         reply(client, KMR_OCF_SUCCESS, "");
     } else if (kmr_pending_request_add(client, vm, action, timeout_ms,

@@ -77,7 +77,8 @@ static void ended(struct kmr_vm *vm, const char *why)
         return;
     }
     qb_log(LOG_ERR, "pair %s: not protected: %s", vm->pair.vm, why);
-    kmr_text_set(event.id, sizeof(event.id), OWN(vm).invitation.id);
+    kmr_text_set(event.invite_reply.id, sizeof(event.invite_reply.id),
+                 OWN(vm).invitation.id);
     kmr_text_set(event.reason, sizeof(event.reason), why);
     kmr_vm_step(vm, &event);
 }

@@ -16,7 +16,7 @@
 
 #define KMR_RECORDER_MAX (1u << 20) /* bytes that are kept: some 1000 steps */
 #define KMR_RECORDER_STEP_MAX (1u << 17) /* bytes of one, packed */
-#define KMR_RECORDER_MAGIC "kemari-recording 1 " PACKAGE_VERSION "\n"
+#define KMR_RECORDER_MAGIC "kemari-recording 2 " PACKAGE_VERSION "\n"
 
 struct kmr_recorder;
 

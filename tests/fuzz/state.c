@@ -54,9 +54,9 @@ struct kmr_vm *kmr_vm_lookup(struct kmr_daemon *of, const char *name,
 
 void kmr_vm_step(struct kmr_vm *of, struct kmr_event *event)
 {
-    check(kmr_text_is_uuid(event->id), "an instance without an id");
+    check(kmr_text_is_uuid(event->adopt.id), "an instance without an id");
     of->pair.phase = KMR_PHASE_DEGRADED;
-    kmr_text_set(of->pair.instance, sizeof(of->pair.instance), event->id);
+    kmr_text_set(of->pair.instance, sizeof(of->pair.instance), event->adopt.id);
 }
 
 void kmr_qemu_on_state_saved(struct kmr_vm *of, uint64_t ticket)

@@ -48,6 +48,7 @@ static bool ask(struct sim *sim, unsigned n, int *ret_code)
     struct sim_run *run = &sim->op.run[n];
     struct kmr_event event = { .type = events[run->action] };
     uint64_t patience_ms = run->end_ms - run->since_ms;
+    uint32_t shutdown_ms = (uint32_t)(patience_ms - patience_ms / 4);
 
     run->life = node->lives;
     run->asked_ms = sim->now_ms;
@@ -58,18 +59,19 @@ static bool ask(struct sim *sim, unsigned n, int *ret_code)
             return false;
         }
     }
-    event.limit_ms = (uint32_t)(patience_ms - patience_ms / 4);
     run->half_ms = sim->now_ms + patience_ms / 2;
     if (run->action == SIM_START) {
-        event.flag = sim->world == SIM_ALONE;
+        event.start.nonpromotable = sim->world == SIM_ALONE;
     } else if (run->action == SIM_PROMOTE) {
-        event.limit_ms = (uint32_t)patience_ms;
+        event.promote.timeout_ms = (uint32_t)patience_ms;
     } else if (run->action == SIM_DEMOTE) {
-        event.flag = run->other;
+        event.demote.shutdown_ms = shutdown_ms;
+        event.demote.hand_over = run->other;
     } else if (run->action == SIM_STOP) {
-        event.flag = others_stay(sim, n);
+        event.stop.shutdown_ms = shutdown_ms;
+        event.stop.hand_over = others_stay(sim, n);
     } else if (run->action == SIM_MIGRATE) {
-        kmr_text_set(event.node, sizeof(event.node),
+        kmr_text_set(event.migrate_to.node, sizeof(event.migrate_to.node),
                      sim->node[sim->op.target].name);
         memcpy(run->owner, node->pair.instance, sizeof(run->owner));
     }
@@ -152,7 +154,7 @@ static void half_time(struct sim *sim, unsigned n)
         return;
     }
     run->half_ms = 0;
-    event.limit_ms = (uint32_t)(left_ms - left_ms / 4);
+    event.handover_timeout.shutdown_ms = (uint32_t)(left_ms - left_ms / 4);
     if (kmr_pair_handover_pending(&sim->node[n].pair)) {
         sim_say(sim, "%s half of its time is over", sim->node[n].name);
         sim_step(sim, n, &event);

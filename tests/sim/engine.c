@@ -86,8 +86,9 @@ static void hear_guest(struct sim *sim, unsigned n, int index)
     if (!sim->faults.trouble) {
         return;
     }
-    event.run = !inst->guest && inst->run == KMR_RUN_RUNNING ? KMR_RUN_PAUSED
-                                                             : inst->run;
+    event.guest.state = !inst->guest && inst->run == KMR_RUN_RUNNING
+                            ? KMR_RUN_PAUSED
+                            : inst->run;
     sim_step(sim, n, &event);
 }
 
@@ -109,22 +110,22 @@ static void hear(struct sim *sim, unsigned n, const struct sim_news *it,
     }
     if (it->poweroff) {
         if (it->in_sync) {
-            sim_event(sim, n, KMR_EVENT_IN_SYNC, false);
+            sim_event(sim, n, KMR_EVENT_IN_SYNC);
         }
-        sim_event(sim, n, KMR_EVENT_POWEROFF, false);
+        sim_event(sim, n, KMR_EVENT_POWEROFF);
         return;
     }
-    event.engine = it->state;
-    event.role = it->role;
-    event.generation = it->generation;
-    event.checkpoint = it->checkpoint;
-    event.overloaded = it->overloaded;
-    event.held = it->held;
-    event.silent_ms = it->silent ? UINT32_MAX : 0;
-    sim_inst_id(sim, it->inst, event.id);
-    event.flag = !asked;
+    event.engine.state = it->state;
+    event.engine.role = it->role;
+    event.engine.generation = it->generation;
+    event.engine.checkpoint = it->checkpoint;
+    event.engine.overloaded = it->overloaded;
+    event.engine.output_held = it->held;
+    event.engine.silent_ms = it->silent ? UINT32_MAX : 0;
+    sim_inst_id(sim, it->inst, event.engine.id);
+    event.engine.unsolicited = !asked;
     if (asked) {
-        sim_inst_id(sim, it->peer, event.peer);
+        sim_inst_id(sim, it->peer, event.engine.peer);
     }
     sim_step(sim, n, &event);
 }
@@ -540,13 +541,13 @@ void sim_command_due(struct sim *sim, unsigned n)
         command.order == KMR_COMMAND_QUERY) {
         hear_now(sim, n, command.inst);
     }
-    event.order = command.order;
-    event.tag = command.tag;
-    event.flag = good && command.outcome == SIM_WELL;
-    event.maybe =
+    event.done.command = command.order;
+    event.done.tag = command.tag;
+    event.done.ok = good && command.outcome == SIM_WELL;
+    event.done.uncertain =
         command.outcome == SIM_HANGS || command.outcome == SIM_ANSWER_LOST;
     kmr_text_set(event.reason, sizeof(event.reason),
-                 event.flag ? "" : "QEMU says no");
+                 event.done.ok ? "" : "QEMU says no");
     sim_step(sim, n, &event);
     if (command.order == KMR_COMMAND_RETRY_IO ||
         command.order == KMR_COMMAND_REPORT_IO ||

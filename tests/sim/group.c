@@ -312,8 +312,9 @@ void sim_tell_health(struct sim *sim, unsigned n, unsigned m)
 
     if (node->kemarid &&
         (n == m || kmr_group_by_name(&node->group, sim->node[m].name))) {
-        kmr_text_set(event.node, sizeof(event.node), sim->node[m].name);
-        event.colour = sim->node[m].colour;
+        kmr_text_set(event.health.node, sizeof(event.health.node),
+                     sim->node[m].name);
+        event.health.color = sim->node[m].colour;
         sim_step(sim, n, &event);
     }
 }
@@ -541,7 +542,8 @@ void sim_fenced(struct sim *sim, unsigned n, unsigned who)
             : fencing == KMR_FENCING_DEFERRED ? ", and still sees it"
                                               : ": its boot before this one");
     if (fencing == KMR_FENCING_EFFECTIVE) {
-        kmr_text_set(event.node, sizeof(event.node), sim->node[who].name);
+        kmr_text_set(event.fenced.node, sizeof(event.fenced.node),
+                     sim->node[who].name);
         sim_step(sim, n, &event);
     }
 }

@@ -25,7 +25,7 @@ static bool runs_nowhere(const struct sim *sim)
 static void notice(struct sim *sim, unsigned n)
 {
     if (sim->node[n].kemarid) {
-        sim_event(sim, n, KMR_EVENT_INSPECT, false);
+        sim_event(sim, n, KMR_EVENT_INSPECT);
     }
 }
 
@@ -50,7 +50,7 @@ static const char *under_qemu(struct sim *sim, unsigned n)
 {
     struct sim_node *node = &sim->node[n];
     struct kmr_event event = { .type = KMR_EVENT_DAMAGE,
-                               .damage = KMR_DAMAGE_WRITTEN,
+                               .damage.kind = KMR_DAMAGE_WRITTEN,
                                .reason = "its image is damaged" };
 
     if (!node->kemarid || node->life.stage != KMR_PROCESS_ACTIVE ||
@@ -58,14 +58,14 @@ static const char *under_qemu(struct sim *sim, unsigned n)
         return NULL;
     }
     if (sim_chance(sim, 50)) {
-        event.damage = KMR_DAMAGE_DETACHED;
+        event.damage.kind = KMR_DAMAGE_DETACHED;
         node->replica.image = (struct sim_image){ .empty = true };
     }
     node->replica.image.witness = node->lives;
     node->replica.image.doubtful = true;
     sim_step(sim, n, &event);
-    return event.damage == KMR_DAMAGE_WRITTEN ? "writes to an open image"
-                                              : "deletes an open image";
+    return event.damage.kind == KMR_DAMAGE_WRITTEN ? "writes to an open image"
+                                                   : "deletes an open image";
 }
 
 static const char *reinstall(struct sim *sim, unsigned n)
@@ -208,7 +208,7 @@ static void answer_discard(struct sim *sim, unsigned n, uint16_t source)
     sim_say(sim, "%s: the operator discards the replica", node->name);
     sim->data.questions++;
     consent(&node->replica);
-    sim_event(sim, n, KMR_EVENT_DISCARD, false);
+    sim_event(sim, n, KMR_EVENT_DISCARD);
 }
 
 /* A host that crashes before it has stored its last epoch anywhere can't be
@@ -258,7 +258,7 @@ static void answer_boot(struct sim *sim)
     for (unsigned n = 0; n < sim->nodes; n++) {
         consent(&sim->node[n].replica);
     }
-    sim_event(sim, best, KMR_EVENT_FORCE_BOOT, false);
+    sim_event(sim, best, KMR_EVENT_FORCE_BOOT);
 }
 
 static bool stores_are_idle(const struct sim *sim)

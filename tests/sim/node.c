@@ -227,9 +227,9 @@ void sim_step(struct sim *sim, unsigned n, struct kmr_event *event)
     sim_check_step(sim, n, event, &effects);
 }
 
-void sim_event(struct sim *sim, unsigned n, enum kmr_event_type type, bool flag)
+void sim_event(struct sim *sim, unsigned n, enum kmr_event_type type)
 {
-    struct kmr_event event = { .type = type, .flag = flag };
+    struct kmr_event event = { .type = type };
 
     kmr_text_set(event.reason, sizeof(event.reason), "asked");
     sim_step(sim, n, &event);
@@ -247,7 +247,7 @@ void sim_tick(struct sim *sim, unsigned n)
         sim_fail(sim, "%s: its deadlines spin in %s", node->name,
                  kmr_phase_text(node->pair.phase));
     }
-    sim_event(sim, n, KMR_EVENT_TICK, false);
+    sim_event(sim, n, KMR_EVENT_TICK);
 }
 
 /* ---- the process ---- */
@@ -395,7 +395,7 @@ static void load(struct sim *sim, unsigned n)
     if (inst < 0 || (!sim->insts[inst].exists && pid)) {
         return;
     }
-    sim_inst_id(sim, inst, event.id);
+    sim_inst_id(sim, inst, event.adopt.id);
     node->poll_ms = sim->now_ms + 500;
     sim_adopt(sim, n, &event);
 }
@@ -445,7 +445,7 @@ void sim_kemarid_leave(struct sim *sim, unsigned n)
 
     sim_say(sim, "%s kemarid is to end", node->name);
     node->leave_ms = sim->now_ms + 2000;
-    sim_event(sim, n, KMR_EVENT_LEAVE, false);
+    sim_event(sim, n, KMR_EVENT_LEAVE);
     node->status_ms = sim->now_ms;
 }
 

@@ -292,13 +292,13 @@ static void people(struct sim *sim, uint8_t part)
         op->standby[n] = true;
         break;
     case 2:
-        sim_event(sim, n, KMR_EVENT_TAKEOVER, false);
+        sim_event(sim, n, KMR_EVENT_TAKEOVER);
         break;
     case 3:
-        sim_event(sim, n, KMR_EVENT_HANDOVER, false);
+        sim_event(sim, n, KMR_EVENT_HANDOVER);
         break;
     case 4:
-        sim_event(sim, n, KMR_EVENT_RESYNC, false);
+        sim_event(sim, n, KMR_EVENT_RESYNC);
         break;
     case 5:
     case 6:
@@ -369,7 +369,7 @@ void sim_operate(struct sim *sim)
             sim->node[n].pair.want != KMR_WANT_STOPPED) {
             sim_say(sim, "Pacemaker stops %s, which has no quorum",
                     sim->node[n].name);
-            sim_event(sim, n, KMR_EVENT_STOP, false);
+            sim_event(sim, n, KMR_EVENT_STOP);
         }
     }
     if (fencing(sim, part) || part == 0) {

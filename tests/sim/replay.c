@@ -12,20 +12,43 @@
 
 #include <config.h>
 
+/* Returns the node that an event comes from or is about, or "". */
+static const char *event_node(const struct kmr_event *event)
+{
+    switch (event->type) {
+    case KMR_EVENT_PAXOS:
+        return event->paxos.node;
+    case KMR_EVENT_PEER:
+        return event->peer.node;
+    case KMR_EVENT_HEALTH:
+        return event->health.node;
+    case KMR_EVENT_FENCED:
+        return event->fenced.node;
+    case KMR_EVENT_MIGRATE_TO:
+        return event->migrate_to.node;
+    case KMR_EVENT_RECORD:
+        return event->record.node;
+    case KMR_EVENT_INVITE:
+        return event->invite.node;
+    default:
+        return "";
+    }
+}
+
 static void show(const struct kmr_pair *before, const struct kmr_event *event,
                  const struct kmr_effects *effects)
 {
     printf("%10" PRIu64 " ms %s, %s: %s", event->now_ms, before->vm,
            kmr_phase_text(before->phase), kmr_event_text(event->type));
-    if (event->node[0]) {
-        printf(" of %s", event->node);
+    if (event_node(event)[0]) {
+        printf(" of %s", event_node(event));
     }
     if (event->type == KMR_EVENT_ENGINE) {
-        printf(" %s", kmr_engine_text(event->engine));
+        printf(" %s", kmr_engine_text(event->engine.state));
     }
     if (event->type == KMR_EVENT_DONE) {
-        printf(" (%s)%s", kmr_command_text(event->order),
-               event->flag ? "" : ", not well");
+        printf(" (%s)%s", kmr_command_text(event->done.command),
+               event->done.ok ? "" : ", not well");
     }
     printf("%s%s\n", event->reason[0] ? ": " : "", event->reason);
     for (unsigned i = 0; i < effects->count; i++) {

@@ -116,12 +116,12 @@ void sim_store_due(struct sim *sim, unsigned n)
         sim_store_interrupted(sim, n);
     } else {
         node->replica.due_ms = 0;
-        event.flag = carry_out(sim, n);
-        event.replica = inspect(sim, &node->replica);
+        event.replica.ok = carry_out(sim, n);
+        event.replica.state = inspect(sim, &node->replica);
     }
     sim_say(sim, "%s %s: %s, timeline %x epoch %u%s%s%s", node->name,
             kmr_store_op_text(node->pair.disks.request.op),
-            kmr_images_text(event.replica.images),
+            kmr_images_text(event.replica.state.images),
             (unsigned)(meta->history[0].id & 0xffff),
             (unsigned)meta->history[0].epoch, meta->open ? " open" : "",
             meta->crashed ? " crashed" : "", meta->outdated ? " outdated" : "");
@@ -130,7 +130,7 @@ void sim_store_due(struct sim *sim, unsigned n)
     if (meta->open && node->replica.store.inode != node->replica.image.inode) {
         sim_step(sim, n,
                  &(struct kmr_event){ .type = KMR_EVENT_DAMAGE,
-                                      .damage = KMR_DAMAGE_DETACHED });
+                                      .damage.kind = KMR_DAMAGE_DETACHED });
     }
 }
 

@@ -137,7 +137,7 @@ static bool may_end(const struct kmr_pair *pair, const struct kmr_event *event)
 {
     return pair->want == KMR_WANT_STOPPED ||
            event->type == KMR_EVENT_HANDOVER_TIMEOUT ||
-           (event->type == KMR_EVENT_DEMOTE && !event->flag);
+           (event->type == KMR_EVENT_DEMOTE && !event->demote.hand_over);
 }
 
 static void check_end(struct sim *sim, unsigned n,

@@ -420,8 +420,7 @@ unsigned sim_uuid_number(const char *text);
 
 /* ---- node.c ---- */
 void sim_step(struct sim *sim, unsigned n, struct kmr_event *event);
-void sim_event(struct sim *sim, unsigned n, enum kmr_event_type type,
-               bool flag);
+void sim_event(struct sim *sim, unsigned n, enum kmr_event_type type);
 void sim_kemarid_start(struct sim *sim, unsigned n);
 /* The resource's parameters, as request.c and the state file give them. */
 void sim_set_disks(struct sim *sim, unsigned n);

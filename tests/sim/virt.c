@@ -110,10 +110,10 @@ static void done(struct sim *sim, unsigned n, bool good, bool maybe,
     const struct sim_virt *virt = &sim->node[n].virt;
     struct kmr_event event = { .type = KMR_EVENT_DONE };
 
-    event.order = virt->order;
-    event.tag = virt->tag;
-    event.flag = good;
-    event.maybe = maybe;
+    event.done.command = virt->order;
+    event.done.tag = virt->tag;
+    event.done.ok = good;
+    event.done.uncertain = maybe;
     kmr_text_set(event.reason, sizeof(event.reason), reason);
     sim_step(sim, n, &event);
 }
@@ -165,7 +165,7 @@ static void live(struct sim *sim, unsigned n, struct kmr_process_event *event)
     case KMR_PROCESS_DO_RESUME:
         if (sim->own) {
             sim_data_boots(sim, node->qemu);
-            sim_event(sim, n, KMR_EVENT_RESUMING, false);
+            sim_event(sim, n, KMR_EVENT_RESUMING);
         }
         give(sim, n, 8, KMR_COMMAND_TIMEOUT_MS);
         break;
@@ -181,7 +181,7 @@ static void live(struct sim *sim, unsigned n, struct kmr_process_event *event)
         break;
     case KMR_PROCESS_REPORT_DEATH:
         memset(&node->virt, 0, sizeof(node->virt));
-        sim_event(sim, n, KMR_EVENT_REAPED, false);
+        sim_event(sim, n, KMR_EVENT_REAPED);
         break;
     }
 }
@@ -219,8 +219,8 @@ void sim_adopt(struct sim *sim, unsigned n, struct kmr_event *event)
         .type = KMR_PROCESS_EVENT_ADOPT,
         .now_ms = sim->now_ms,
         .exists = sim->node[n].qemu >= 0 &&
-                  sim->node[n].qemu == sim_inst_index(sim, event->id),
-        .id = event->id,
+                  sim->node[n].qemu == sim_inst_index(sim, event->adopt.id),
+        .id = event->adopt.id,
     };
     const char *reason;
 

@@ -52,22 +52,23 @@ static void tell_peers(struct sim *sim, unsigned about)
              !kmr_pair_peer(&sim->nodes[i].pair, node->name))) {
             continue; /* or not heard since its kemarid began */
         }
-        snprintf(event.node, sizeof(event.node), "%s", node->name);
-        event.boot = node->boot;
-        event.present = node->present;
-        event.up = node->present || node->powered;
-        event.started = node->pair.want != KMR_WANT_STOPPED;
-        event.idle = node->pair.phase == KMR_PHASE_IDLE;
-        event.has_qemu = kmr_phase_has_qemu(node->pair.phase);
-        event.looked = node->present;
-        event.stranger = node->pair.unmanaged;
-        event.replica = node->pair.disks.replica;
+        snprintf(event.peer.node, sizeof(event.peer.node), "%s", node->name);
+        event.peer.boot = node->boot;
+        event.peer.present = node->present;
+        event.peer.up = node->present || node->powered;
+        event.peer.started = node->pair.want != KMR_WANT_STOPPED;
+        event.peer.idle = node->pair.phase == KMR_PHASE_IDLE;
+        event.peer.has_qemu = kmr_phase_has_qemu(node->pair.phase);
+        event.peer.reported = node->present;
+        event.peer.unmanaged = node->pair.unmanaged;
+        event.peer.replica = node->pair.disks.replica;
         sim_step(sim, i, &event);
         if (node->present) {
-            event.type = KMR_EVENT_RECORD;
-            kmr_text_set(event.id, sizeof(event.id),
+            event = (struct kmr_event){ .type = KMR_EVENT_RECORD };
+            strcpy(event.record.node, node->name);
+            kmr_text_set(event.record.voter, sizeof(event.record.voter),
                          node->pair.leaving ? "" : node->pair.consensus.id);
-            event.record = node->pair.consensus.record;
+            event.record.value = node->pair.consensus.record;
             sim_step(sim, i, &event);
         }
     }
@@ -94,9 +95,9 @@ static void done(struct sim *sim, unsigned index, const struct kmr_effect *eff,
 {
     struct kmr_event event = { .type = KMR_EVENT_DONE };
 
-    event.order = eff->command;
-    event.tag = eff->tag;
-    event.flag = ok;
+    event.done.command = eff->command;
+    event.done.tag = eff->tag;
+    event.done.ok = ok;
     snprintf(event.reason, sizeof(event.reason), "%s", reason);
     sim_step(sim, index, &event);
 }
@@ -234,11 +235,11 @@ static void store(struct sim *sim, unsigned index)
         &sim->nodes[index].pair.disks.request.meta;
     struct kmr_event event = {
         .type = KMR_EVENT_REPLICA,
-        .flag = true,
-        .replica = { .meta = *meta,
-                     .images = KMR_IMAGES_INTACT,
-                     .empty = meta->instance == 0,
-                     .defined_vm = 1 },
+        .replica.ok = true,
+        .replica.state = { .meta = *meta,
+                           .images = KMR_IMAGES_INTACT,
+                           .empty = meta->instance == 0,
+                           .defined_vm = 1 },
     };
 
     sim_step(sim, index, &event);
@@ -387,7 +388,19 @@ void sim_run(struct sim *sim, uint64_t ms)
 void sim_event(struct sim *sim, unsigned node, enum kmr_event_type type,
                bool flag)
 {
-    struct kmr_event event = { .type = type, .flag = flag };
+    struct kmr_event event = { .type = type };
+
+    if (type == KMR_EVENT_START) {
+        event.start.nonpromotable = flag;
+    } else if (type == KMR_EVENT_PROMOTE) {
+        event.promote.disks_unusable = flag;
+    } else if (type == KMR_EVENT_DEMOTE) {
+        event.demote.hand_over = flag;
+    } else if (type == KMR_EVENT_STOP) {
+        event.stop.hand_over = flag;
+    } else if (type == KMR_EVENT_UNMANAGED) {
+        event.unmanaged.exists = flag;
+    }
 
     snprintf(event.reason, sizeof(event.reason), "asked");
     sim_step(sim, node, &event);
@@ -400,12 +413,12 @@ void sim_engine(struct sim *sim, unsigned node, enum kmr_engine state,
     struct kmr_event event = { .type = KMR_EVENT_ENGINE };
 
     qemu->state = state == KMR_ENGINE_RUNNING ? KMR_ENGINE_NONE : state;
-    event.engine = state;
-    event.role = qemu->role;
-    event.generation = qemu->generation;
-    event.checkpoint = 1;
-    memcpy(event.id, qemu->id, sizeof(event.id));
-    memcpy(event.peer, qemu->peer, sizeof(event.peer));
+    event.engine.state = state;
+    event.engine.role = qemu->role;
+    event.engine.generation = qemu->generation;
+    event.engine.checkpoint = 1;
+    memcpy(event.engine.id, qemu->id, sizeof(event.engine.id));
+    memcpy(event.engine.peer, qemu->peer, sizeof(event.engine.peer));
     snprintf(event.reason, sizeof(event.reason), "%s", reason);
     sim_step(sim, node, &event);
 }
@@ -418,7 +431,8 @@ void sim_fenced(struct sim *sim, unsigned node)
         if (i == node || !sim->nodes[i].present) {
             continue;
         }
-        snprintf(event.node, sizeof(event.node), "%s", sim->nodes[node].name);
+        snprintf(event.fenced.node, sizeof(event.fenced.node), "%s",
+                 sim->nodes[node].name);
         sim_step(sim, i, &event);
     }
     drain(sim);
@@ -462,10 +476,10 @@ static void tell_cluster(struct sim *sim)
     for (unsigned i = 0; i < SIM_NODES; i++) {
         struct kmr_event event = { .type = KMR_EVENT_CLUSTER };
 
-        event.quorate = sim->nodes[i].quorate;
-        event.synced = true;
-        event.nodes = named;
-        event.there = there;
+        event.cluster.quorate = sim->nodes[i].quorate;
+        event.cluster.synced = true;
+        event.cluster.nodes = named;
+        event.cluster.online = there;
         if (sim->nodes[i].present) {
             sim_step(sim, i, &event);
         }
@@ -539,7 +553,7 @@ void sim_kemarid_back(struct sim *sim, unsigned index)
     if (node->qemu.exists) {
         struct kmr_event event = { .type = KMR_EVENT_ADOPT };
 
-        memcpy(event.id, node->qemu.id, sizeof(event.id));
+        memcpy(event.adopt.id, node->qemu.id, sizeof(event.adopt.id));
         sim_step(sim, index, &event);
     }
     join(sim, index);

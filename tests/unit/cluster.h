@@ -105,7 +105,7 @@ static inline void sim_protect(struct sim *sim)
 static inline void sim_guest(struct sim *sim, unsigned node,
                              enum kmr_run_state run, const char *disk)
 {
-    struct kmr_event event = { .type = KMR_EVENT_GUEST, .run = run };
+    struct kmr_event event = { .type = KMR_EVENT_GUEST, .guest.state = run };
 
     snprintf(event.reason, sizeof(event.reason), "%s", disk);
     sim_step(sim, node, &event);

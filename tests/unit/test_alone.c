@@ -28,7 +28,7 @@ static void migrate(const char *to)
 {
     struct kmr_event event = { .type = KMR_EVENT_MIGRATE_TO };
 
-    snprintf(event.node, sizeof(event.node), "%s", to);
+    snprintf(event.migrate_to.node, sizeof(event.migrate_to.node), "%s", to);
     sim_step(&sim, 0, &event);
 }
 
@@ -127,7 +127,8 @@ static void test_runs_elsewhere(void **state)
  * off, and does not wake kemarid every 5 ms. */
 static void test_start_takes_long(void **state)
 {
-    struct kmr_event event = { .type = KMR_EVENT_START, .flag = true };
+    struct kmr_event event = { .type = KMR_EVENT_START,
+                               .start.nonpromotable = true };
     uint64_t when;
 
     (void)state;

@@ -48,17 +48,17 @@ static int paired(void **state)
 static void owner_is(enum kmr_reachability beats, uint32_t silent_ms)
 {
     struct kmr_event peer = { .type = KMR_EVENT_PEER,
-                              .node = "node1",
-                              .beats = beats,
-                              .boot = sim.nodes[0].boot,
-                              .present = true,
-                              .up = true,
-                              .started = true,
-                              .looked = true };
+                              .peer.node = "node1",
+                              .peer.reachability = beats,
+                              .peer.boot = sim.nodes[0].boot,
+                              .peer.present = true,
+                              .peer.up = true,
+                              .peer.started = true,
+                              .peer.reported = true };
     struct kmr_event engine = { .type = KMR_EVENT_ENGINE,
-                                .role = KMR_ENGINE_ROLE_STANDBY,
-                                .engine = KMR_ENGINE_SYNCHRONIZED,
-                                .silent_ms = silent_ms };
+                                .engine.role = KMR_ENGINE_ROLE_STANDBY,
+                                .engine.state = KMR_ENGINE_SYNCHRONIZED,
+                                .engine.silent_ms = silent_ms };
 
     sim_step(&sim, 1, &peer);
     sim_step(&sim, 1, &engine);

@@ -281,16 +281,16 @@ static void test_events(void **state)
     item.member = (unsigned)(node2() - group.members);
     assert_true(kmr_group_event(&group, &item, &pair, &view, &event));
     assert_int_equal(event.type, KMR_EVENT_PEER);
-    assert_string_equal(event.node, "node2");
-    assert_true(event.present && event.up && event.looked && event.started &&
-                event.has_qemu);
+    assert_string_equal(event.peer.node, "node2");
+    assert_true(event.peer.present && event.peer.up && event.peer.reported &&
+                event.peer.started && event.peer.has_qemu);
     assert_true(kmr_group_event(&group, &item, &pair, NULL, &event));
-    assert_false(event.looked || event.started);
+    assert_false(event.peer.reported || event.peer.started);
     item.member = (unsigned)(kmr_group_by_id(&group, NODE1) - group.members);
     assert_false(kmr_group_event(&group, &item, &pair, &view, &event));
     item.type = KMR_CHANGE_CLUSTER;
     assert_true(kmr_group_event(&group, &item, &pair, NULL, &event));
-    assert_true(event.quorate && event.synced);
+    assert_true(event.cluster.quorate && event.cluster.synced);
     pair.quorate = pair.synced = true;
     pair.consensus.nodes = pair.consensus.online = 2;
     assert_false(kmr_group_event(&group, &item, &pair, NULL, &event));
@@ -301,24 +301,27 @@ static void test_named_later(void **state)
 {
     static struct kmr_effects effects;
     static struct kmr_pair pair;
-    struct kmr_event event = {
-        .type = KMR_EVENT_PEER, .now_ms = 1, .boot = BOOT, .present = true
-    };
-    struct kmr_inst *owner = &event.record.owner;
+    struct kmr_event event = { .type = KMR_EVENT_PEER,
+                               .now_ms = 1,
+                               .peer.boot = BOOT,
+                               .peer.present = true };
+    struct kmr_inst *owner = &event.record.value.owner;
     bool told = false;
 
     (void)state;
     kmr_pair_init(&pair, "vm0", "node1", BOOT);
-    strcpy(event.node, "node2");
+    strcpy(event.peer.node, "node2");
     kmr_pair_step(&pair, &event, &effects);
-    event.present = false;
+    event.peer.present = false;
     kmr_pair_step(&pair, &event, &effects);
-    event.type = KMR_EVENT_FENCED;
+    event = (struct kmr_event){ .type = KMR_EVENT_FENCED,
+                                .now_ms = 1,
+                                .fenced.node = "node2" };
     kmr_pair_step(&pair, &event, &effects);
-    event.type = KMR_EVENT_RECORD;
-    event.record.generation = 1;
-    event.record.mode = KMR_MODE_DEGRADED;
-    strcpy(event.node, "node3");
+    event = (struct kmr_event){ .type = KMR_EVENT_RECORD, .now_ms = 1 };
+    event.record.value.generation = 1;
+    event.record.value.mode = KMR_MODE_DEGRADED;
+    strcpy(event.record.node, "node3");
     strcpy(owner->node, "node2");
     strcpy(owner->id, "11111111-2222-4333-8444-555555555555");
     owner->boot = BOOT;

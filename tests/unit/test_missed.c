@@ -16,14 +16,15 @@ static struct sim sim;
 static void beats(unsigned node, enum kmr_reachability heard)
 {
     struct kmr_event event = { .type = KMR_EVENT_PEER,
-                               .beats = heard,
-                               .boot = sim.nodes[node].boot,
-                               .present = true,
-                               .up = true,
-                               .started = true,
-                               .looked = true };
+                               .peer.reachability = heard,
+                               .peer.boot = sim.nodes[node].boot,
+                               .peer.present = true,
+                               .peer.up = true,
+                               .peer.started = true,
+                               .peer.reported = true };
 
-    snprintf(event.node, sizeof(event.node), "%s", sim.nodes[node].name);
+    snprintf(event.peer.node, sizeof(event.peer.node), "%s",
+             sim.nodes[node].name);
     sim_step(&sim, 0, &event);
 }
 
@@ -31,10 +32,10 @@ static void beats(unsigned node, enum kmr_reachability heard)
 static void engine(uint64_t after_ms, bool held, uint64_t checkpoint)
 {
     struct kmr_event event = { .type = KMR_EVENT_ENGINE,
-                               .role = KMR_ENGINE_ROLE_PRIMARY,
-                               .engine = KMR_ENGINE_PROTECTED,
-                               .held = held,
-                               .checkpoint = checkpoint };
+                               .engine.role = KMR_ENGINE_ROLE_PRIMARY,
+                               .engine.state = KMR_ENGINE_PROTECTED,
+                               .engine.output_held = held,
+                               .engine.checkpoint = checkpoint };
 
     sim.now_ms += after_ms;
     sim_step(&sim, 0, &event);
@@ -74,10 +75,10 @@ static void test_output_waits(void **state)
 static void test_engine_has_waited(void **state)
 {
     struct kmr_event event = { .type = KMR_EVENT_ENGINE,
-                               .role = KMR_ENGINE_ROLE_PRIMARY,
-                               .engine = KMR_ENGINE_PROTECTED,
-                               .held = true,
-                               .silent_ms = 60 };
+                               .engine.role = KMR_ENGINE_ROLE_PRIMARY,
+                               .engine.state = KMR_ENGINE_PROTECTED,
+                               .engine.output_held = true,
+                               .engine.silent_ms = 60 };
 
     (void)state;
     sim_step(&sim, 0, &event);

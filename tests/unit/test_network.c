@@ -165,7 +165,8 @@ static struct sim sim;
 
 static void network_is(enum kmr_net_move move)
 {
-    struct kmr_event event = { .type = KMR_EVENT_NETWORK, .move = move };
+    struct kmr_event event = { .type = KMR_EVENT_NETWORK,
+                               .network.move = move };
 
     sim_step(&sim, 0, &event);
 }

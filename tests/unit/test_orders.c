@@ -70,7 +70,8 @@ static void test_cluster_stops(void **state)
 /* A guest that boots does not hear its button at first. */
 static void test_button_again(void **state)
 {
-    struct kmr_event stop = { .type = KMR_EVENT_STOP, .limit_ms = 90000 };
+    struct kmr_event stop = { .type = KMR_EVENT_STOP,
+                              .stop.shutdown_ms = 90000 };
 
     (void)state;
     sim_init(&sim, 3);
@@ -132,8 +133,8 @@ static void progress(unsigned percent, bool disks)
 {
     for (unsigned i = 0; i < 2; i++) {
         struct kmr_event event = { .type = KMR_EVENT_PROGRESS,
-                                   .flag = disks,
-                                   .percent = percent };
+                                   .progress.disks_advanced = disks,
+                                   .progress.percent = percent };
 
         sim_step(&sim, i, &event);
     }
@@ -191,9 +192,9 @@ static void test_much_memory(void **state)
 static void test_event_while_adopting(void **state)
 {
     struct kmr_event event = { .type = KMR_EVENT_ENGINE,
-                               .flag = true,
-                               .role = KMR_ENGINE_ROLE_STANDBY,
-                               .engine = KMR_ENGINE_PRIMARY_LOST };
+                               .engine.unsolicited = true,
+                               .engine.role = KMR_ENGINE_ROLE_STANDBY,
+                               .engine.state = KMR_ENGINE_PRIMARY_LOST };
 
     (void)state;
     sim_init(&sim, 3);
@@ -328,7 +329,7 @@ static void test_promote_of_a_third_node(void **state)
 static void promote_unheard(uint32_t limit_ms)
 {
     struct kmr_event event = { .type = KMR_EVENT_PROMOTE,
-                               .limit_ms = limit_ms };
+                               .promote.timeout_ms = limit_ms };
 
     sim_init(&sim, 3);
     sim_protect(&sim);

@@ -70,23 +70,23 @@ static void test_files_lost_while_down(void **state)
 static void test_started_twice(void **state)
 {
     struct kmr_event event = { .type = KMR_EVENT_PEER,
-                               .boot = 1,
-                               .present = true,
-                               .up = true,
-                               .looked = true,
-                               .stranger = true };
+                               .peer.boot = 1,
+                               .peer.present = true,
+                               .peer.up = true,
+                               .peer.reported = true,
+                               .peer.unmanaged = true };
 
     (void)state;
     sim_init(&sim, 3);
     sim_protect(&sim);
     assert_string_equal(kmr_pair_reason(&sim.nodes[0].pair), "");
-    strcpy(event.node, sim.nodes[2].name);
-    event.boot = sim.nodes[2].boot;
+    strcpy(event.peer.node, sim.nodes[2].name);
+    event.peer.boot = sim.nodes[2].boot;
     sim_step(&sim, 0, &event);
     assert_string_equal(kmr_pair_reason(&sim.nodes[0].pair),
                         "DANGER: somebody started it a second time; at once, "
                         "on node3: virsh destroy vm0");
-    event.stranger = false;
+    event.peer.unmanaged = false;
     sim_step(&sim, 0, &event);
     assert_string_equal(kmr_pair_reason(&sim.nodes[0].pair), "");
 }
@@ -113,10 +113,10 @@ static void test_back(void **state)
 static void test_taken_out(void **state)
 {
     struct kmr_event list = { .type = KMR_EVENT_CLUSTER,
-                              .quorate = true,
-                              .synced = true,
-                              .nodes = 2,
-                              .there = 2 };
+                              .cluster.quorate = true,
+                              .cluster.synced = true,
+                              .cluster.nodes = 2,
+                              .cluster.online = 2 };
 
     (void)state;
     sim_init(&sim, 3);
@@ -257,7 +257,7 @@ static void test_demote_where_nobody_is(void **state)
 static void test_demote_again(void **state)
 {
     struct kmr_event event = { .type = KMR_EVENT_DONE,
-                               .order = KMR_COMMAND_HANDOVER };
+                               .done.command = KMR_COMMAND_HANDOVER };
 
     (void)state;
     sim_init(&sim, 3);
@@ -268,7 +268,7 @@ static void test_demote_again(void **state)
     assert_false(kmr_pair_handover_pending(&sim.nodes[0].pair));
     sim.nodes[0].mute = false;
     sim.nodes[0].waiting = KMR_COMMAND_NONE;
-    event.tag = sim.nodes[0].pair.tag;
+    event.done.tag = sim.nodes[0].pair.tag;
     sim_step(&sim, 0, &event);
     assert_int_equal(sim.nodes[0].pair.phase, KMR_PHASE_PROTECTED);
     assert_true(kmr_pair_handover_pending(&sim.nodes[0].pair));
@@ -380,7 +380,7 @@ static void drop_standby_in(enum kmr_phase phase)
     assert_false(kmr_pair_hosts_standby(&sim.nodes[0].pair));
     assert_false(kmr_pair_hosts_standby(&sim.nodes[2].pair));
     memcpy(instance, pair->instance, sizeof(instance));
-    memcpy(drop.id, instance, sizeof(instance));
+    memcpy(drop.drop.id, instance, sizeof(instance));
     strcpy(drop.reason, "memory failure");
     sim_step(&sim, 1, &drop);
     assert_false(kmr_pair_hosts_standby(pair));
@@ -416,18 +416,19 @@ static void test_memory_lost_alone(void **state)
 static void test_overload(void **state)
 {
     struct kmr_event event = { .type = KMR_EVENT_ENGINE,
-                               .engine = KMR_ENGINE_PROTECTED,
-                               .role = KMR_ENGINE_ROLE_PRIMARY,
-                               .checkpoint = 2 };
+                               .engine.state = KMR_ENGINE_PROTECTED,
+                               .engine.role = KMR_ENGINE_ROLE_PRIMARY,
+                               .engine.checkpoint = 2 };
 
     (void)state;
     sim_init(&sim, 3);
     sim_protect(&sim);
-    event.generation = sim.nodes[0].qemu.generation;
-    memcpy(event.id, sim.nodes[0].qemu.id, sizeof(event.id));
-    memcpy(event.peer, sim.nodes[0].qemu.peer, sizeof(event.peer));
+    event.engine.generation = sim.nodes[0].qemu.generation;
+    memcpy(event.engine.id, sim.nodes[0].qemu.id, sizeof(event.engine.id));
+    memcpy(event.engine.peer, sim.nodes[0].qemu.peer,
+           sizeof(event.engine.peer));
     sim_step(&sim, 0, &event); /* nothing is asked */
-    event.overloaded = true;
+    event.engine.overloaded = true;
     sim_step(&sim, 0, &event); /* the synchronisation's */
     sim_run(&sim, KMR_OVERLOAD_GRACE_MS);
     sim_expect(&sim, "");
@@ -449,8 +450,9 @@ static void ask_too_early(void)
 {
     /* its file is new: it votes under another id */
     struct kmr_event votes = { .type = KMR_EVENT_RECORD,
-                               .node = "node3",
-                               .id = "00000000-0000-4000-8000-999999999999" };
+                               .record.node = "node3",
+                               .record.voter =
+                                   "00000000-0000-4000-8000-999999999999" };
 
     sim_init(&sim, 3);
     sim_protect(&sim);
@@ -495,8 +497,8 @@ static void test_handover_forgotten(void **state)
 static void test_no_connection(void **state)
 {
     struct kmr_event event = { .type = KMR_EVENT_ENGINE,
-                               .engine = KMR_ENGINE_NONE,
-                               .role = KMR_ENGINE_ROLE_PRIMARY };
+                               .engine.state = KMR_ENGINE_NONE,
+                               .engine.role = KMR_ENGINE_ROLE_PRIMARY };
 
     (void)state;
     sim_init(&sim, 3);

@@ -19,8 +19,9 @@ static void colour(unsigned of, enum kmr_color colour)
     for (unsigned i = 0; i < SIM_NODES; i++) {
         struct kmr_event event = { .type = KMR_EVENT_HEALTH };
 
-        event.colour = colour;
-        snprintf(event.node, sizeof(event.node), "node%u", of + 1);
+        event.health.color = colour;
+        snprintf(event.health.node, sizeof(event.health.node), "node%u",
+                 of + 1);
         sim_step(&sim, i, &event);
     }
 }

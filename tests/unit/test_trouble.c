@@ -28,10 +28,10 @@ static void protect(struct kmr_guest_policy policy)
 /* The answer to an order that a mute node was given. */
 static void answer(enum kmr_command order, bool good)
 {
-    struct kmr_event event = { .type = KMR_EVENT_DONE, .order = order };
+    struct kmr_event event = { .type = KMR_EVENT_DONE, .done.command = order };
 
-    event.tag = sim.nodes[0].pair.tag;
-    event.flag = good;
+    event.done.tag = sim.nodes[0].pair.tag;
+    event.done.ok = good;
     strcpy(event.reason, good ? "" : "no");
     sim_step(&sim, 0, &event);
 }

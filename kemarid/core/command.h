@@ -1,0 +1,38 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_CORE_COMMAND_H
+#define KMR_CORE_COMMAND_H
+
+/*
+ * The commands that a VM's state machine sends to libvirt, the engine and the
+ * storage, with their texts for the log. A pair waits for one command at a
+ * time: KMR_EFFECT_COMMAND starts it, and KMR_EVENT_DONE reports its result.
+ */
+
+#define KMR_COMMANDS(X)                               \
+    X(NONE, "none")                                   \
+    X(CREATE_PRIMARY, "start the domain")             \
+    X(CREATE_STANDBY, "start the standby's domain")   \
+    X(PREPARE, "prepare the standby")                 \
+    X(SYNC, "start the synchronisation")              \
+    X(CONFIRM, "confirm")                             \
+    X(RELEASE, "release")                             \
+    X(TAKEOVER, "take over")                          \
+    X(HANDOVER, "hand over")                          \
+    X(SHUTDOWN, "shut the guest down")                \
+    X(RETRY_IO, "try the failed requests again")      \
+    X(REPORT_IO, "let the guest have its I/O errors") \
+    X(RESTART, "restart the guest")                   \
+    X(DUMP, "dump the guest's memory")                \
+    X(QUERY, "ask the engine")                        \
+    X(RESERVE, "reserve the disks")                   \
+    X(PREEMPT, "cut the old owner off")
+enum kmr_command {
+#define X(name, text) KMR_COMMAND_##name,
+    KMR_COMMANDS(X)
+#undef X
+};
+
+/* Returns the text from the table above, as a static string. */
+const char *kmr_command_text(enum kmr_command command);
+
+#endif

@@ -1,0 +1,45 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_CORE_ENGINE_H
+#define KMR_CORE_ENGINE_H
+
+/*
+ * The states and roles of the engine, which is the checkpointing code in QEMU.
+ * The texts are the values in QMP; docs/reference/qmp.md explains each.
+ */
+
+#define KMR_ENGINE_STATES(X)        \
+    X(NONE, "none")                 \
+    X(PREPARING, "preparing")       \
+    X(SYNCING, "syncing")           \
+    X(IN_SYNC, "in-step")           \
+    X(PROTECTED, "protected")       \
+    X(HOLDING, "holding")           \
+    X(MEMORY_LOST, "memory-lost")   \
+    X(HANDING_OVER, "handing-over") \
+    X(HANDED_OVER, "handed-over")   \
+    X(SYNCHRONIZED, "synchronised") \
+    X(PRIMARY_LOST, "primary-lost") \
+    X(TAKING_OVER, "taking-over")   \
+    X(RUNNING, "running")           \
+    X(FAILED, "failed")
+enum kmr_engine {
+#define X(name, text) KMR_ENGINE_##name,
+    KMR_ENGINE_STATES(X)
+#undef X
+        KMR_ENGINE_COUNT
+};
+
+/* Returns the text from the table above, as a static string. */
+const char *kmr_engine_text(enum kmr_engine state);
+
+#define KMR_ENGINE_ROLES(X) \
+    X(NONE, "none")         \
+    X(PRIMARY, "primary")   \
+    X(STANDBY, "standby")
+enum kmr_engine_role {
+#define X(name, text) KMR_ENGINE_ROLE_##name,
+    KMR_ENGINE_ROLES(X)
+#undef X
+};
+
+#endif

@@ -1,0 +1,327 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_CORE_EVENT_H
+#define KMR_CORE_EVENT_H
+
+/*
+ * The input of a VM's state machine, kmr_pair_step().
+ *
+ * An event is a tagged union. It holds no pointers, so it can be copied, queued
+ * and recorded as it is. An "instance" is one QEMU process, named by a UUID.
+ */
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "core/command.h"
+#include "core/consensus.h"
+#include "core/disks.h"
+#include "core/engine.h"
+#include "core/guest_fault.h"
+#include "core/health_color.h"
+#include "core/network.h"
+#include "core/record.h"
+
+/* The event types that have a payload are described at their structs. */
+/* clang-format off */
+#define KMR_EVENTS(X)                                                      \
+    /* The time of kmr_pair_deadline() may have come. */                   \
+    X(TICK, "tick")                                                        \
+    X(CLUSTER, "cluster")                                                  \
+    X(PEER, "peer")                                                        \
+    X(UNMANAGED, "unmanaged domain")                                       \
+    X(HEALTH, "health")                                                    \
+    X(NETWORK, "network")                                                  \
+    X(FENCED, "fenced")                                                    \
+    X(START, "start")                                                      \
+    X(PROMOTE, "promote")                                                  \
+    X(DEMOTE, "demote")                                                    \
+    X(STOP, "stop")                                                        \
+    X(HANDOVER_TIMEOUT, "handover timeout")                                \
+    X(MIGRATE_TO, "migrate_to")                                            \
+    /* Pacemaker completes a migration on its target, this node. */        \
+    X(MIGRATE_FROM, "migrate_from")                                        \
+    /* The owner is asked to hand the guest over to its standby. */        \
+    X(HANDOVER, "handover")                                                \
+    /* The standby is asked to take over without the owner's help. */      \
+    X(TAKEOVER, "takeover")                                                \
+    /* The operator asks for a new standby without further backoff. */     \
+    X(RESYNC, "resync")                                                    \
+    /* This kemarid is shutting down, and should give up its vote. */      \
+    X(LEAVE, "leave")                                                      \
+    /* The operator declares the VM stopped on all nodes. */               \
+    X(FORCE_BOOT, "force-boot")                                            \
+    /* The operator allows the local replica to be overwritten. */         \
+    X(DISCARD, "discard")                                                  \
+    /* The local images may have changed while they were closed. */        \
+    X(INSPECT, "inspect")                                                  \
+    X(REPLICA, "replica")                                                  \
+    X(DAMAGE, "damage")                                                    \
+    /* The guest of a newly booted QEMU is about to run. */                \
+    X(RESUMING, "resuming")                                                \
+    /* The guest is powering off, and both replicas are equal. */          \
+    X(IN_SYNC, "in sync")                                                  \
+    X(ADOPT, "adopt")                                                      \
+    X(PAXOS, "paxos")                                                      \
+    X(RECORD, "record")                                                    \
+    X(DEAD, "dead")                                                        \
+    X(FROZEN, "frozen")                                                    \
+    X(INVITE, "invite")                                                    \
+    X(READY, "ready")                                                      \
+    X(REFUSED, "refused")                                                  \
+    X(DROP, "drop")                                                        \
+    X(DONE, "done")                                                        \
+    X(PROGRESS, "progress")                                                \
+    X(ENGINE, "engine")                                                    \
+    /* The guest has powered itself off. */                                \
+    X(POWEROFF, "poweroff")                                                \
+    X(GUEST, "guest")                                                      \
+    /* The local QEMU process has exited. */                               \
+    X(REAPED, "reaped")
+/* clang-format on */
+
+enum kmr_event_type {
+#define X(name, text) KMR_EVENT_##name,
+    KMR_EVENTS(X)
+#undef X
+};
+
+/* Returns the name of an event type, as a static string. */
+const char *kmr_event_text(enum kmr_event_type type);
+
+/* ---- Cluster membership ---- */
+
+/* The quorum or the number of nodes has changed. */
+struct kmr_event_cluster {
+    bool quorate;
+    bool synced;     /* Every kemarid in the group has sent its status. */
+    unsigned nodes;  /* the number of nodes in corosync's node list */
+    unsigned online; /* as in struct kmr_consensus */
+};
+
+/* Whether a node's heartbeats arrive. They bypass corosync. */
+enum kmr_reachability {
+    /* None has arrived for long, or ever. A firewall may be the cause. */
+    KMR_REACH_UNKNOWN,
+    /* Heartbeats arrive. */
+    KMR_REACH_DIRECT,
+    /* The heartbeat timeout has expired, while other nodes are reachable. */
+    KMR_REACH_LOST,
+    /* The timeout has expired, but a third node still receives them. */
+    KMR_REACH_INDIRECT
+};
+
+/* Another node has joined or left, or its status of this VM has changed. */
+struct kmr_event_peer {
+    char node[KMR_NODE_MAX];
+    uint64_t boot; /* the node's boot ID, or 0 if unknown */
+    bool up;       /* The node is a member of corosync. */
+    bool present;  /* Its kemarid is in the process group. */
+    enum kmr_reachability reachability;
+    bool reported;  /* It has sent a status, which the members below show. */
+    bool started;   /* Pacemaker has started the resource there. */
+    bool idle;      /* The resource is started, and has no QEMU. */
+    bool has_qemu;  /* An instance of the VM exists there. */
+    bool unmanaged; /* An unmanaged domain with the VM's name runs there. */
+    struct kmr_replica replica;
+};
+
+/* The hardware health of a node, possibly this one, has changed. */
+struct kmr_event_health {
+    char node[KMR_NODE_MAX];
+    enum kmr_color color;
+};
+
+/* Pacemaker has confirmed the power fencing of a node. */
+struct kmr_event_fenced {
+    char node[KMR_NODE_MAX];
+};
+
+/*
+ * ---- Actions of the resource agent ----
+ *
+ * `shutdown_ms` is how long the guest may take to power off, if it has to. The
+ * setting of that name is the upper bound, and applies if the value is 0.
+ */
+
+struct kmr_event_start {
+    bool nonpromotable; /* The resource is a primitive: boot the guest now. */
+};
+
+struct kmr_event_promote {
+    uint32_t timeout_ms; /* Pacemaker's timeout, or 0 for none */
+    bool disks_unusable; /* The local disks cannot boot; see `reason`. */
+};
+
+struct kmr_event_demote {
+    uint32_t shutdown_ms;
+    bool hand_over; /* Pacemaker will promote another node. */
+    bool mistaken;  /* Pacemaker will promote this node again; see the agent. */
+};
+
+struct kmr_event_stop {
+    uint32_t shutdown_ms;
+    bool hand_over; /* The resource stays started on other nodes. */
+    bool waits;     /* The guest runs on even if no node could take it now. */
+};
+
+/* A stop or demote can wait no longer for its handover. */
+struct kmr_event_handover_timeout {
+    uint32_t shutdown_ms;
+};
+
+/* Pacemaker migrates a non-promotable VM away from this node. */
+struct kmr_event_migrate_to {
+    char node[KMR_NODE_MAX]; /* the target, or "" to cancel the migration */
+};
+
+/* ---- Messages from a kemarid, possibly this one ---- */
+
+/* A message of the consensus protocol has arrived. */
+struct kmr_event_paxos {
+    char node[KMR_NODE_MAX]; /* the sender */
+    struct kmr_paxos message;
+};
+
+/* Another node has sent its copy of the ownership record. */
+struct kmr_event_record {
+    char node[KMR_NODE_MAX];
+    char voter[KMR_UUID_MAX]; /* the ID of its state file, or "" for no vote */
+    struct kmr_record value;
+};
+
+/* An instance is certainly dead. */
+struct kmr_event_dead {
+    char id[KMR_UUID_MAX];
+};
+
+/* An instance has stopped its guest and sent a handover's last checkpoint. */
+struct kmr_event_frozen {
+    char id[KMR_UUID_MAX];
+    uint64_t generation; /* the generation of the record at that time */
+};
+
+/* The owner asks this node to start a standby. */
+struct kmr_event_invite {
+    char node[KMR_NODE_MAX];    /* the owner's node */
+    char owner[KMR_UUID_MAX];   /* the owner's instance */
+    char standby[KMR_UUID_MAX]; /* the UUID for the new instance */
+    bool migration; /* The standby is the target of a non-promotable VM. */
+};
+
+/* An invited standby listens for the stream (READY), or failed (REFUSED). */
+struct kmr_event_invite_reply {
+    char id[KMR_UUID_MAX];
+};
+
+/* A standby is no longer wanted, and its node should kill it. */
+struct kmr_event_drop {
+    char id[KMR_UUID_MAX];
+};
+
+/* ---- The local QEMU, its disks and its network ---- */
+
+/* A restarted kemarid has found an instance that its predecessor started. */
+struct kmr_event_adopt {
+    char id[KMR_UUID_MAX];
+};
+
+/* A domain with the VM's name that kemarid did not start has come or gone. */
+struct kmr_event_unmanaged {
+    bool exists;
+};
+
+/* A KMR_EFFECT_COMMAND has completed. */
+struct kmr_event_done {
+    enum kmr_command command;
+    uint32_t tag; /* the tag of the effect */
+    bool ok;
+    bool uncertain; /* The command failed, but may still take effect. */
+};
+
+/* The initial synchronization is still running. */
+struct kmr_event_progress {
+    unsigned percent;    /* 0 to 100 */
+    bool disks_advanced; /* The disks' resync advanced, if by less than 1 %. */
+};
+
+/* The engine has reported its state, in a QMP event or in a query's reply. */
+struct kmr_event_engine {
+    enum kmr_engine state;
+    enum kmr_engine_role role;
+    bool unsolicited;        /* This is a QMP event, which lacks `peer`. */
+    char id[KMR_UUID_MAX];   /* the local instance, or "" */
+    char peer[KMR_UUID_MAX]; /* the instance at the stream's other end */
+    uint64_t generation;     /* the generation of the last command (R7) */
+    uint64_t checkpoint;     /* the number of the last checkpoint */
+    uint32_t silent_ms;      /* how long the engine has waited for its peer */
+    bool output_held;        /* Output waits for an acknowledgment. */
+    bool overloaded;         /* The owner must go on without its standby. */
+};
+
+/* The guest's run state has changed. `reason` may name a failed disk. */
+struct kmr_event_guest {
+    enum kmr_run_state state;
+};
+
+/* A KMR_EFFECT_STORE has completed. */
+struct kmr_event_replica {
+    bool ok;
+    struct kmr_replica state; /* the local replica after the request */
+};
+
+/* An image that QEMU has open was tampered with, or is back in its place. */
+struct kmr_event_damage {
+    enum kmr_damage kind;
+};
+
+/* The comparison of the guest's network on both nodes has a new result. */
+struct kmr_event_network {
+    enum kmr_net_move move;
+};
+
+struct kmr_event {
+    enum kmr_event_type type;
+    uint64_t now_ms; /* the monotonic time */
+    /* An unused UUID, in case the step needs one: the core has no entropy. */
+    char fresh[KMR_UUID_MAX];
+    char reason[KMR_REASON_MAX]; /* the cause, for logs and status, or "" */
+
+    /* Only the member that is named after `type` is valid. */
+    union {
+        struct kmr_event_paxos paxos;
+        struct kmr_event_cluster cluster;
+        struct kmr_event_peer peer;
+        struct kmr_event_health health;
+        struct kmr_event_fenced fenced;
+        struct kmr_event_start start;
+        struct kmr_event_promote promote;
+        struct kmr_event_demote demote;
+        struct kmr_event_stop stop;
+        struct kmr_event_handover_timeout handover_timeout;
+        struct kmr_event_migrate_to migrate_to;
+        struct kmr_event_record record;
+        struct kmr_event_dead dead;
+        struct kmr_event_frozen frozen;
+        struct kmr_event_invite invite;
+        struct kmr_event_invite_reply invite_reply; /* READY and REFUSED */
+        struct kmr_event_drop drop;
+        struct kmr_event_adopt adopt;
+        struct kmr_event_unmanaged unmanaged;
+        struct kmr_event_done done;
+        struct kmr_event_progress progress;
+        struct kmr_event_engine engine;
+        struct kmr_event_guest guest;
+        struct kmr_event_replica replica;
+        struct kmr_event_damage damage;
+        struct kmr_event_network network;
+    };
+};
+
+/* An initializer that names no member of the union zeroes only the first. */
+_Static_assert(offsetof(struct kmr_event, paxos) +
+                       sizeof(struct kmr_event_paxos) ==
+                   sizeof(struct kmr_event),
+               "the first member of the union must be the largest");
+
+#endif
