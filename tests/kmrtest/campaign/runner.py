@@ -31,7 +31,7 @@ def create_vms(kind):
     for vm, (first, second) in zip(VMS, ring):
         options = "promotable clone-max=2"
         if kind == "replicated":
-            options = f"disks=own origin={first} promotable"
+            options = f"disks=replicated origin={first} promotable"
             for node in plan.NODES:
                 disks.add_replica(node, vm,
                                   "raw" if node == second else "qcow2")

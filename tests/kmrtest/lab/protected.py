@@ -7,7 +7,7 @@ from kmrtest.lab import admin, base, detector, disks, faults, pair
 from kmrtest.lab.client import Client, mac
 from kmrtest.wait import now_us, wait_for
 
-DISK_PARAMETERS = {"shared": "", "replicated": "disks=own origin=node1",
+DISK_PARAMETERS = {"shared": "", "replicated": "disks=replicated origin=node1",
                    "reserved": "disks=reserved"}
 
 
