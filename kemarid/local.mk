@@ -31,6 +31,7 @@ kemari_core_sources = \
 	kemarid/core/phase.c \
 	kemarid/core/placement.c \
 	kemarid/core/promote.c \
+	kemarid/core/reason.h \
 	kemarid/core/record.c kemarid/core/record.h \
 	kemarid/core/replica.c kemarid/core/replica.h \
 	kemarid/core/replica_boot.c \

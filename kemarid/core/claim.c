@@ -355,7 +355,7 @@ void kmr_claim_report_blocker(struct kmr_step *step, enum kmr_claim claim,
         return;
     }
     pair->logged_blocker = gate;
-    kmr_text_set(pair->reason, sizeof(pair->reason), text);
+    kmr_step_set_reason(pair, KMR_REASON_BLOCKED, text);
     kmr_step_log(step, text);
 }
 

@@ -106,7 +106,7 @@ bool kmr_disks_wait_for_last_peer(struct kmr_step *step,
         disks->damage != KMR_DAMAGE_NONE || now_ms >= disks->rebuild_ms) {
         return false;
     }
-    kmr_text_set(pair->reason, sizeof(pair->reason), "waits for ");
+    kmr_step_set_reason(pair, KMR_REASON_OTHER, "waits for ");
     kmr_text_add(pair->reason, sizeof(pair->reason), disks->last_node);
     kmr_text_add(pair->reason, sizeof(pair->reason),
                  ", whose disks are nearly equal; for a full copy to another "

@@ -62,6 +62,7 @@ void kmr_message_status(const struct kmr_pair *pair, const char *voter,
     }
     kmr_text_set(ret_status->reason, sizeof(ret_status->reason),
                  kmr_pair_reason(pair));
+    ret_status->reason_code = (uint8_t)kmr_pair_reason_code(pair);
     ret_status->record = pair->consensus.record;
     if (!pair->leaving) {
         kmr_text_set(ret_status->voter, sizeof(ret_status->voter), voter);

@@ -51,9 +51,9 @@ void kmr_nonpromotable_check_start(struct kmr_step *step, enum kmr_blocker gate)
     pair->deadline_ms = 0;
     pair->promote = false;
     if (gate == KMR_BLOCKER_UNMANAGED) {
-        kmr_text_set(pair->failure, sizeof(pair->failure), pair->reason);
+        kmr_step_set_failure(pair, pair->reason_code, pair->reason);
     } else {
-        kmr_text_set(pair->failure, sizeof(pair->failure), "it runs on ");
+        kmr_step_set_failure(pair, KMR_REASON_OTHER, "it runs on ");
         kmr_text_add(pair->failure, sizeof(pair->failure), owner->node);
     }
     pair->failure_ms = step->event->now_ms + KMR_FAILURE_MS;

@@ -340,11 +340,12 @@ enum kmr_state kmr_state_of_pair(const struct kmr_pair *pair)
 }
 
 void kmr_state_explain_no_standby(const char *vm, enum kmr_phase phase,
-                                  const char *node, const char *reason,
-                                  char *ret_text, size_t size)
+                                  const char *node, enum kmr_reason_code code,
+                                  const char *reason, char *ret_text,
+                                  size_t size)
 {
     kmr_text_set(ret_text, size, vm);
-    if (kmr_text_has_prefix(reason, "waits to ")) {
+    if (code == KMR_REASON_BLOCKED) {
         kmr_text_add(ret_text, size, " ");
     } else if (node[0] == '\0') {
         kmr_text_add(ret_text, size, " does not run: ");

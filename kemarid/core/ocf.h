@@ -69,8 +69,9 @@ enum kmr_state kmr_state_of_pair(const struct kmr_pair *pair);
  * owner, on `node`, is in `phase` for `reason`; "": nobody runs it.
  */
 void kmr_state_explain_no_standby(const char *vm, enum kmr_phase phase,
-                                  const char *node, const char *reason,
-                                  char *ret_text, size_t size);
+                                  const char *node, enum kmr_reason_code code,
+                                  const char *reason, char *ret_text,
+                                  size_t size);
 
 /* Promotion scores, a ladder: the higher, the better this node's copy. */
 #define KMR_SCORE_NONE INT32_MIN    /* not started here, or alone */

@@ -93,7 +93,7 @@ void kmr_owner_boot_failed(struct kmr_step *step, const char *reason)
     struct kmr_pair *pair = step->pair;
 
     pair->promote = false;
-    kmr_text_set(pair->failure, sizeof(pair->failure), reason);
+    kmr_step_set_failure(pair, KMR_REASON_OTHER, reason);
     pair->failure_ms = step->event->now_ms + KMR_FAILURE_MS;
     kmr_owner_stop_vm(step, reason);
 }

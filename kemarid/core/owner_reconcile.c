@@ -243,9 +243,12 @@ void kmr_owner_reconcile(struct kmr_step *step)
             pair->deadline_ms = pair->since_ms + KMR_SETTLE_MS;
             return;
         }
-        kmr_step_kill(step, pair->phase == KMR_PHASE_HANDED_OVER
-                                ? "handed over"
-                                : "another instance is the owner");
+        if (pair->phase == KMR_PHASE_HANDED_OVER) {
+            kmr_step_kill(step, "handed over");
+        } else {
+            kmr_step_kill(step, "another instance is the owner");
+            kmr_step_tag_transition(step, KMR_REASON_SUPERSEDED);
+        }
         return;
     }
     if (pair->consensus.record.owner.dead) {

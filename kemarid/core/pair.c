@@ -63,9 +63,17 @@ const char *kmr_pair_reason(const struct kmr_pair *pair)
     if (pair->network.reason[0] != '\0' && pair->phase == KMR_PHASE_PROTECTED) {
         return pair->network.reason;
     }
-    return good && !kmr_text_has_prefix(pair->reason, "waits to ")
-               ? ""
-               : pair->reason;
+    return good && pair->reason_code != KMR_REASON_BLOCKED ? "" : pair->reason;
+}
+
+enum kmr_reason_code kmr_pair_reason_code(const struct kmr_pair *pair)
+{
+    const char *shown = kmr_pair_reason(pair);
+
+    if (shown == pair->reason) {
+        return pair->reason_code;
+    }
+    return shown == pair->failure ? pair->failure_code : KMR_REASON_OTHER;
 }
 
 bool kmr_pair_must_move(const struct kmr_pair *pair)

@@ -17,6 +17,7 @@
 #include "core/event.h"
 #include "core/timeouts.h"
 #include "core/network.h"
+#include "core/reason.h"
 #include "core/record.h"
 #include "core/guest_fault.h"
 
@@ -154,6 +155,7 @@ struct kmr_effect {
     char id[KMR_UUID_MAX];   /* the instance that it is about */
     char peer[KMR_UUID_MAX]; /* its other half, or "" */
     enum kmr_phase from, to;
+    enum kmr_reason_code reason_code;
     char reason[KMR_REASON_MAX];
     struct kmr_paxos paxos; /* SEND */
     /* SEND, ORDER: not before the state as it is after the step is on disk */
@@ -186,6 +188,7 @@ struct kmr_pair {
     enum kmr_phase phase;
     uint64_t since_ms;
     char reason[KMR_REASON_MAX];
+    enum kmr_reason_code reason_code;
     enum kmr_want want;
     struct kmr_consensus consensus;
     bool quorate, synced;
@@ -244,6 +247,7 @@ struct kmr_pair {
     bool overloaded;   /* an overload makes us give up the standby */
     unsigned failures; /* in a row */
     char failure[KMR_REASON_MAX]; /* why a boot failed; "" */
+    enum kmr_reason_code failure_code;
     uint64_t failure_ms; /* when `failure` expires; no promotion before */
     enum kmr_blocker logged_blocker; /* the gate that was noted last */
 
@@ -302,6 +306,7 @@ const char *kmr_pair_force_refusal(const struct kmr_pair *pair);
 /* The reason to show: a second copy runs, the guest has stopped, a boot has
  * failed, or why the phase changed last. "": all is well. */
 const char *kmr_pair_reason(const struct kmr_pair *pair);
+enum kmr_reason_code kmr_pair_reason_code(const struct kmr_pair *pair);
 
 /* Pacemaker waits for the guest to get to another node. */
 bool kmr_pair_must_move(const struct kmr_pair *pair);

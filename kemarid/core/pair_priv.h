@@ -17,6 +17,11 @@ struct kmr_effect *kmr_step_effect(struct kmr_step *step,
                                    enum kmr_effect_type type);
 void kmr_step_transition(struct kmr_step *step, enum kmr_phase to,
                          const char *reason);
+void kmr_step_set_reason(struct kmr_pair *pair, enum kmr_reason_code code,
+                         const char *reason);
+void kmr_step_set_failure(struct kmr_pair *pair, enum kmr_reason_code code,
+                          const char *reason);
+void kmr_step_tag_transition(struct kmr_step *step, enum kmr_reason_code code);
 void kmr_step_log(struct kmr_step *step, const char *reason);
 /* Deadline of the phase, from now; 0: none. */
 void kmr_step_set_timeout(struct kmr_step *step, uint32_t ms);

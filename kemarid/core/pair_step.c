@@ -482,6 +482,9 @@ static void consider_idle(struct kmr_step *step)
         kmr_step_transition(step, KMR_PHASE_BOOTING,
                             pair->nonpromotable ? "started by Pacemaker"
                                                 : "promoted by Pacemaker");
+        if (pair->nonpromotable) {
+            kmr_step_tag_transition(step, KMR_REASON_NONPROMOTABLE_START);
+        }
         kmr_step_set_timeout(step, pair->timeouts.qemu_start_ms);
         kmr_step_command(step, KMR_COMMAND_CREATE_PRIMARY, 0);
         return;
@@ -495,8 +498,7 @@ static void consider_idle(struct kmr_step *step)
         } else if (pair->logged_blocker == KMR_BLOCKER_UNMANAGED ||
                    kmr_disks_is_blocker(pair, pair->logged_blocker)) {
             pair->logged_blocker = KMR_BLOCKER_NONE;
-            kmr_text_set(pair->reason, sizeof(pair->reason),
-                         "started by Pacemaker");
+            kmr_step_set_reason(pair, KMR_REASON_OTHER, "started by Pacemaker");
         }
         return;
     }
@@ -539,6 +541,7 @@ static void consider_adopting(struct kmr_step *step)
     }
     if (kmr_record_was_owner(record, pair->instance)) {
         kmr_step_kill(step, "another instance is the owner");
+        kmr_step_tag_transition(step, KMR_REASON_SUPERSEDED);
     } else if (pair->quorate && record->generation != 0 &&
                !record->owner.dead &&
                !kmr_inst_is(&record->owner, pair->instance) &&

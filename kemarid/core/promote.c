@@ -19,8 +19,8 @@ void kmr_promote_begin(struct kmr_step *step)
 
     pair->want = KMR_WANT_PROMOTED;
     pair->disks.inspect = true;
-    if (event->promote.disks_unusable) { /* this node's disks are no good */
-        kmr_text_set(pair->failure, sizeof(pair->failure), event->reason);
+    if (event->promote.disks_unusable) {
+        kmr_step_set_failure(pair, KMR_REASON_OTHER, event->reason);
         pair->failure_ms = event->now_ms + KMR_FAILURE_MS;
     }
     /* After a failed boot we only report the failure for a while. Pacemaker
@@ -45,13 +45,15 @@ static bool has_qemu(const struct kmr_peer *peer)
 }
 
 /* True if this idle node will neither boot the guest nor be its standby. */
-static bool is_left_out(const struct kmr_pair *pair, char *ret_why)
+static bool is_left_out(const struct kmr_pair *pair,
+                        enum kmr_reason_code *ret_code, char *ret_why)
 {
     const struct kmr_inst *owner = &pair->consensus.record.owner;
     const struct kmr_peer *owners = kmr_pair_peer(pair, owner->node);
     enum kmr_blocker gate = kmr_disks_boot_blocker(pair);
 
     if (kmr_blocker_is_data_error(gate)) {
+        *ret_code = pair->reason_code;
         kmr_text_set(ret_why, KMR_REASON_MAX, pair->reason);
         return true;
     }
@@ -93,7 +95,8 @@ static void ask_for_handover(struct kmr_step *step)
     kmr_text_set(effect->id, sizeof(effect->id), owner->id);
 }
 
-static void fail_soon(struct kmr_step *step, const char *why)
+static void fail_soon(struct kmr_step *step, enum kmr_reason_code code,
+                      const char *why)
 {
     struct kmr_pair *pair = step->pair;
     uint64_t now_ms = step->event->now_ms;
@@ -106,7 +109,7 @@ static void fail_soon(struct kmr_step *step, const char *why)
     }
     pair->promote = false;
     pair->promote_next_ms = 0;
-    kmr_text_set(pair->failure, sizeof(pair->failure), why);
+    kmr_step_set_failure(pair, code, why);
     /* Only for a moment: this node may have to boot the guest next. */
     pair->failure_ms = now_ms + KMR_ELSEWHERE_MS;
 }
@@ -114,6 +117,7 @@ static void fail_soon(struct kmr_step *step, const char *why)
 void kmr_promote_reconcile(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
+    enum kmr_reason_code code = KMR_REASON_OTHER;
     char why[KMR_REASON_MAX];
     bool waits;
 
@@ -130,10 +134,10 @@ void kmr_promote_reconcile(struct kmr_step *step)
         kmr_inst_is(&pair->consensus.record.standby, pair->instance)) {
         ask_for_handover(step);
     } else if (waits && pair->phase == KMR_PHASE_IDLE &&
-               is_left_out(pair, why)) {
-        fail_soon(step, why);
+               is_left_out(pair, &code, why)) {
+        fail_soon(step, code, why);
     } else if (waits && pair->phase == KMR_PHASE_STOPPED) {
-        fail_soon(step, "the resource is not started on this node");
+        fail_soon(step, code, "the resource is not started on this node");
     } else {
         pair->promote_next_ms = 0;
     }

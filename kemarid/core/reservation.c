@@ -32,7 +32,7 @@ void kmr_reservation_on_done(struct kmr_step *step)
     }
     pair->disks.has_reservation = step->event->done.ok;
     if (!step->event->done.ok) {
-        kmr_text_set(pair->reason, sizeof(pair->reason), "waits to ");
+        kmr_step_set_reason(pair, KMR_REASON_BLOCKED, "waits to ");
         kmr_text_add(pair->reason, sizeof(pair->reason), step->event->reason);
         kmr_step_set_timeout(step, KMR_BACKOFF_MIN_MS);
     }

@@ -216,7 +216,7 @@ static void consider_paired(struct kmr_step *step)
     if (gate != KMR_BLOCKER_NONE) {
         kmr_claim_report_blocker(step, KMR_CLAIM_TAKEOVER, gate);
     } else if (pair->claim != KMR_CLAIM_TAKEOVER) {
-        kmr_text_set(pair->reason, sizeof(pair->reason), reason);
+        kmr_step_set_reason(pair, KMR_REASON_OTHER, reason);
         kmr_claim_propose(step, KMR_CLAIM_TAKEOVER);
     }
 }

@@ -39,7 +39,7 @@ void kmr_step_transition(struct kmr_step *step, enum kmr_phase to,
     effect->to = to;
     effect->generation = pair->consensus.record.generation;
     kmr_text_set(effect->reason, sizeof(effect->reason), reason);
-    kmr_text_set(pair->reason, sizeof(pair->reason), reason);
+    kmr_step_set_reason(pair, KMR_REASON_OTHER, reason);
     pair->phase = to;
     pair->since_ms = step->event->now_ms;
     pair->deadline_ms = 0;
@@ -51,6 +51,31 @@ void kmr_step_transition(struct kmr_step *step, enum kmr_phase to,
         memset(&pair->network, 0, sizeof(pair->network));
     }
     pair->logged_blocker = KMR_BLOCKER_NONE;
+}
+
+void kmr_step_tag_transition(struct kmr_step *step, enum kmr_reason_code code)
+{
+    step->pair->reason_code = code;
+    for (unsigned i = step->effects->count; i-- > 0;) {
+        if (step->effects->list[i].type == KMR_EFFECT_TRANSITION) {
+            step->effects->list[i].reason_code = code;
+            return;
+        }
+    }
+}
+
+void kmr_step_set_reason(struct kmr_pair *pair, enum kmr_reason_code code,
+                         const char *reason)
+{
+    pair->reason_code = code;
+    kmr_text_set(pair->reason, sizeof(pair->reason), reason);
+}
+
+void kmr_step_set_failure(struct kmr_pair *pair, enum kmr_reason_code code,
+                          const char *reason)
+{
+    pair->failure_code = code;
+    kmr_text_set(pair->failure, sizeof(pair->failure), reason);
 }
 
 void kmr_step_log(struct kmr_step *step, const char *reason)

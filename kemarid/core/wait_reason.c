@@ -222,7 +222,7 @@ void kmr_wait_reason_no_standby(struct kmr_pair *pair)
     if (pair->failures != 0 || (!present && !away)) {
         return; /* why the last one failed is what counts */
     }
-    kmr_text_set(text, KMR_REASON_MAX, "no node for a standby: ");
+    kmr_step_set_reason(pair, KMR_REASON_OTHER, "no node for a standby: ");
     /* With own disks, the one that is present may only vote. */
     if (present &&
         !(away && kmr_text_equal(away->node, pair->disks.last_node))) {

@@ -281,6 +281,9 @@ static void walk_pair(struct walk *walk, struct kmr_pair_status *pair)
         walk_replica(walk, &pair->replica);
         walk_verify(walk, &pair->verify);
     }
+    if (walk->version >= 13) {
+        walk_u8(walk, &pair->reason_code);
+    }
     end_part(walk, part);
 }
 
@@ -442,6 +445,9 @@ static void walk_body(struct walk *walk, struct kmr_msg *msg)
         walk_text(walk, msg->reason, sizeof(msg->reason));
         walk_u64(walk, &msg->time_us);
         walk_u64(walk, &msg->mono_us);
+        if (walk->version >= 13) {
+            walk_u8(walk, &msg->reason_code);
+        }
         break;
     }
 }

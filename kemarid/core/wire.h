@@ -30,7 +30,7 @@
 
 #define KMR_WIRE_MAGIC 0x4b4d5244u
 #define KMR_WIRE_OLDEST 10 /* every later kemarid must understand it */
-#define KMR_WIRE_VERSION 12
+#define KMR_WIRE_VERSION 13
 #define KMR_WIRE_MAX (512u * 1024)       /* bytes of a message */
 #define KMR_WIRE_XML_MAX (384u * 1024)   /* bytes of an XML */
 #define KMR_WIRE_INPUT_MAX (64u * 1024)  /* bytes of frames */
@@ -119,6 +119,7 @@ struct kmr_pair_status {
     uint8_t phase, want;
     char instance[KMR_UUID_MAX];
     char reason[KMR_REASON_MAX];
+    uint8_t reason_code; /* enum kmr_reason_code; since version 13 */
     struct kmr_record record;
     char voter[KMR_UUID_MAX]; /* the id of its state file, or "" */
     bool unmanaged;           /* a domain of this name is there, not ours */
@@ -156,6 +157,7 @@ struct kmr_msg {
     bool moving;           /* INVITE: for a migration */
     char from[32], to[32]; /* EVENT */
     uint64_t time_us, mono_us;
+    uint8_t reason_code; /* enum kmr_reason_code; since version 13 */
     /* FENCE; with target, id, reason */
     enum kmr_fence_step step;
     enum kmr_fence_action action;

@@ -42,7 +42,8 @@ void kmr_broadcast_store_event(struct kmr_daemon *shell,
                                const struct kmr_msg *msg)
 {
     struct kmr_transition t = { .time_us = msg->time_us,
-                                .mono_us = msg->mono_us };
+                                .mono_us = msg->mono_us,
+                                .reason_code = msg->reason_code };
 
     kmr_text_set(t.node, sizeof(t.node), msg->node);
     kmr_text_set(t.vm, sizeof(t.vm), msg->vm);
@@ -68,10 +69,11 @@ void kmr_broadcast_fence(struct kmr_daemon *shell, enum kmr_fence_step step,
     kmr_broadcast_message(shell, &msg);
 }
 
-void kmr_broadcast_event(struct kmr_daemon *shell, const char *vm,
-                         const char *from, const char *to, const char *reason)
+static void broadcast_event(struct kmr_daemon *shell, const char *vm,
+                            const char *from, const char *to,
+                            enum kmr_reason_code code, const char *reason)
 {
-    struct kmr_msg msg = { .type = KMR_MSG_EVENT };
+    struct kmr_msg msg = { .type = KMR_MSG_EVENT, .reason_code = code };
 
     kmr_text_set(msg.vm, sizeof(msg.vm), vm);
     kmr_text_set(msg.from, sizeof(msg.from), from);
@@ -85,6 +87,20 @@ void kmr_broadcast_event(struct kmr_daemon *shell, const char *vm,
         kmr_text_set(msg.node, sizeof(msg.node), shell->config.node_name);
         kmr_broadcast_store_event(shell, &msg);
     }
+}
+
+void kmr_broadcast_event(struct kmr_daemon *shell, const char *vm,
+                         const char *from, const char *to, const char *reason)
+{
+    broadcast_event(shell, vm, from, to, KMR_REASON_OTHER, reason);
+}
+
+void kmr_broadcast_transition(struct kmr_daemon *shell, const char *vm,
+                              const struct kmr_effect *effect)
+{
+    broadcast_event(shell, vm, kmr_phase_text(effect->from),
+                    kmr_phase_text(effect->to), effect->reason_code,
+                    effect->reason);
 }
 
 json_t *kmr_json_text(const char *value)

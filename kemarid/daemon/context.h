@@ -160,6 +160,9 @@ void kmr_broadcast_store_event(struct kmr_daemon *shell,
 /* An entry of `kemarictl events`; `vm` "": of the node. */
 void kmr_broadcast_event(struct kmr_daemon *shell, const char *vm,
                          const char *from, const char *to, const char *reason);
+/* Adds the transition `effect` to the event log of every node. */
+void kmr_broadcast_transition(struct kmr_daemon *shell, const char *vm,
+                              const struct kmr_effect *effect);
 /* `target` is the node that is fenced, also in what it says itself. */
 void kmr_broadcast_fence(struct kmr_daemon *shell, enum kmr_fence_step step,
                          const char *target, uint64_t boot, const char *id,

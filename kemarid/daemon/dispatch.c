@@ -54,8 +54,7 @@ static void moved(struct kmr_vm *vm, const struct kmr_effect *effect)
     kmr_engine_driver_on_transition(vm);
     kmr_online_verify_on_transition(vm);
     kmr_network_watch_on_transition(vm, effect->to);
-    kmr_broadcast_event(vm->shell, vm->pair.vm, kmr_phase_text(effect->from),
-                        kmr_phase_text(effect->to), effect->reason);
+    kmr_broadcast_transition(vm->shell, vm->pair.vm, effect);
 }
 
 /* An effect that is a message to the group. */

@@ -45,10 +45,9 @@ static int why_not_moved(struct kmr_vm *vm, char *ret_reason)
     const char *reason;
 
     kmr_status_get_view(vm, &view);
-    reason =
-        view.standby && kmr_text_has_prefix(view.standby->reason, "waits to ")
-            ? view.standby->reason
-            : view.best->reason;
+    reason = view.standby && view.standby->reason_code == KMR_REASON_BLOCKED
+                 ? view.standby->reason
+                 : view.best->reason;
     kmr_text_set(ret_reason, KMR_REASON_MAX, "not moved in time: ");
     kmr_text_add(ret_reason, KMR_REASON_MAX, reason);
     return KMR_OCF_PENDING;

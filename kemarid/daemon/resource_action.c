@@ -340,8 +340,8 @@ static void move_vm(struct kmr_daemon *shell, struct kmr_ipc_client *client,
     } else if (record->mode != KMR_MODE_PAIRED) {
         kmr_state_explain_no_standby(vm->pair.vm,
                                      (enum kmr_phase)view.best->phase,
-                                     view.node, view.best->reason, text,
-                                     sizeof(text));
+                                     view.node, view.best->reason_code,
+                                     view.best->reason, text, sizeof(text));
         reply(client, 1, text);
     } else if (type == KMR_MSG_HANDOVER &&
                network.move == KMR_NET_MOVE_REFUSED) {

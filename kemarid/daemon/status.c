@@ -219,7 +219,7 @@ static json_t *pair_json(struct kmr_vm *vm)
     }
     return json_pack(
         "{s:o, s:o, s:s, s:o, s:i, s:o, s:I,"
-        " s:o, s:o, s:I, s:o, s:o, s:I, s:i, s:o, s:b, s:o}",
+        " s:o, s:o, s:I, s:o, s:o, s:I, s:i, s:o, s:b, s:o, s:s}",
         "name", kmr_json_text(vm->pair.vm), "resource",
         kmr_json_text(vm->resource), "state", kmr_state_text(view.state),
         "since", since[0] ? json_string(since) : json_null(), "progress",
@@ -232,7 +232,8 @@ static json_t *pair_json(struct kmr_vm *vm)
         quantiles(&best->freeze_us), "ack_us", quantiles(&best->ack_us),
         "lag_ms", (json_int_t)best->lag_ms, "throttle", (int)best->throttle,
         "own_disks", kmr_disk_report_json(vm, best), "reserved",
-        best->record.reserved, "network", network_json(&view));
+        best->record.reserved, "network", network_json(&view), "reason_code",
+        kmr_reason_code_text(best->reason_code));
 }
 
 /* Without a primary, the nodes with a current replica know the mismatches. */
@@ -315,11 +316,13 @@ static char *events_from(struct kmr_daemon *shell, const char *vm,
         }
         kmr_eventlog_format_time(slot->time_us, when, sizeof(when));
         json_array_append_new(
-            list, json_pack("{s:s, s:I, s:o, s:o, s:s, s:s, s:o}", "time", when,
-                            "mono_us", (json_int_t)slot->mono_us, "node",
-                            kmr_json_text(slot->node), "vm",
-                            kmr_json_text(slot->vm), "from", slot->from, "to",
-                            slot->to, "reason", kmr_json_text(slot->reason)));
+            list,
+            json_pack("{s:s, s:I, s:o, s:o, s:s, s:s, s:o, s:s}", "time", when,
+                      "mono_us", (json_int_t)slot->mono_us, "node",
+                      kmr_json_text(slot->node), "vm", kmr_json_text(slot->vm),
+                      "from", slot->from, "to", slot->to, "reason",
+                      kmr_json_text(slot->reason), "reason_code",
+                      kmr_reason_code_text(slot->reason_code)));
     }
     result = json_dumps(list, JSON_COMPACT);
     json_decref(list);

@@ -13,6 +13,8 @@
  * list may begin in the middle of a story, and end there.
  */
 
+#include "core/reason.h"
+
 #define STORIES_MAX 1024 /* more than there are transitions */
 #define VMS_MAX 256
 
@@ -53,7 +55,7 @@ struct telling {
 
 /* One transition. */
 struct event {
-    const char *vm, *node, *from, *to, *reason;
+    const char *vm, *node, *from, *to, *reason, *reason_code;
     double when;
 };
 
@@ -181,7 +183,7 @@ static void ended(struct telling *t, struct guest *guest, const struct event *e)
     struct story *story = guest->story;
 
     if (is(e->from, "KILLING") || is(e->from, "HANDED_OVER") ||
-        is(e->reason, "another instance is the owner")) {
+        is(e->reason_code, kmr_reason_code_text(KMR_REASON_SUPERSEDED))) {
         return; /* told already */
     }
     if (is(e->from, "STOPPED") || is(e->from, "IDLE")) {
@@ -258,7 +260,8 @@ static void tell(struct telling *t, struct guest *guest, const struct event *e)
         guest->owner = e->node;
         /* Without `promotable` there is no standby to wait for. */
         begin(t, guest, BOOTED, e)->ended =
-            is(e->reason, "started by Pacemaker");
+            is(e->reason_code,
+               kmr_reason_code_text(KMR_REASON_NONPROMOTABLE_START));
     } else if (is(e->from, "BOOTING") && is(e->to, "KILLING")) {
         story = story ? story : begin(t, guest, BOOTED, e);
         story->failed = e->reason;
@@ -407,6 +410,7 @@ void kmr_ctl_tell_events(const json_t *root)
                            kmr_ctl_text(item, "from"),
                            kmr_ctl_text(item, "to"),
                            kmr_ctl_text(item, "reason"),
+                           kmr_ctl_text(item, "reason_code"),
                            kmr_ctl_seconds(kmr_ctl_text(item, "time")) };
         struct guest *guest;
 

@@ -19,7 +19,7 @@ static json_t *ask(const char *command, const char *vm, char **ret_error)
 {
     const char *words[] = { command, vm };
     g_autofree char *out = NULL, *err = NULL;
-    int code = kmr_ipc_call(2, words, ANSWER_MS, &out, &err);
+    int code = kmr_ipc_call(vm ? 2 : 1, words, ANSWER_MS, &out, &err);
     json_t *root = code == 0 && out ? json_loads(out, 0, NULL) : NULL;
 
     g_free(*ret_error);
@@ -91,6 +91,15 @@ static void tell(const json_t *pair, char *last, size_t size)
     }
 }
 
+/* Returns true if kemarid answers, and does not know `vm`. */
+static bool is_unknown(const char *vm)
+{
+    g_autofree char *error = NULL;
+    json_auto_t *root = ask("status", NULL, &error);
+
+    return root && !kmr_ctl_pair(root, vm);
+}
+
 /* Its status. A resource that was just made is unknown to kemarid until
  * Pacemaker starts it. */
 static json_t *ask_status(const char *vm, char **ret_error)
@@ -98,7 +107,7 @@ static json_t *ask_status(const char *vm, char **ret_error)
     json_t *root = ask("status", vm, ret_error);
     json_t *unknown;
 
-    if (root || !*ret_error || strncmp(*ret_error, "no such VM", 10) != 0) {
+    if (root || !is_unknown(vm)) {
         return root;
     }
     unknown = json_pack("{s:s,s:s,s:s}", "name", vm, "state", "stopped",

@@ -40,11 +40,12 @@ static bool write_line(int fd, const struct kmr_transition *transition)
 {
     char line[LINE_MAX_BYTES];
     json_t *json =
-        json_pack("{s:I, s:I, s:s, s:s, s:s, s:s, s:s}", "time_us",
+        json_pack("{s:I, s:I, s:s, s:s, s:s, s:s, s:s, s:i}", "time_us",
                   (json_int_t)transition->time_us, "mono_us",
                   (json_int_t)transition->mono_us, "node", transition->node,
                   "vm", transition->vm, "from", transition->from, "to",
-                  transition->to, "reason", transition->reason);
+                  transition->to, "reason", transition->reason, "reason_code",
+                  (int)transition->reason_code);
     size_t len =
         json ? json_dumpb(json, line, sizeof(line) - 1, JSON_COMPACT) : 0;
     bool good = true;
@@ -97,6 +98,8 @@ static void read_line(struct kmr_eventlog *log, const char *line)
 
     t.time_us = (uint64_t)json_integer_value(json_object_get(json, "time_us"));
     t.mono_us = (uint64_t)json_integer_value(json_object_get(json, "mono_us"));
+    t.reason_code =
+        (uint8_t)json_integer_value(json_object_get(json, "reason_code"));
     if (get_text(json, "node", t.node, sizeof(t.node)) &&
         get_text(json, "vm", t.vm, sizeof(t.vm)) &&
         get_text(json, "from", t.from, sizeof(t.from)) &&

@@ -23,6 +23,7 @@ struct kmr_transition {
     char vm[KMR_VM_MAX]; /* "": of the node's health */
     char from[32], to[32];
     char reason[KMR_REASON_MAX];
+    uint8_t reason_code; /* enum kmr_reason_code */
 };
 
 struct kmr_eventlog;

@@ -76,7 +76,8 @@ def test_smaller_staging_memory_of_standby_counts(vm):
 def test_overloaded_guest_runs_unprotected_for_a_minute(vm, record_property):
     def degraded():
         status = pair.status()
-        return (status and status["state"] == "degraded" and not status["standby"]
+        return (status and status["state"] == "degraded"
+                and not status["standby"]
                 and status["generation"] > generation
                 and "overload" in status["reason"])
 
@@ -85,7 +86,8 @@ def test_overloaded_guest_runs_unprotected_for_a_minute(vm, record_property):
     since_us = now_us()
     pair.shell(vm.primary, "tc qdisc add dev repl root tbf rate 100mbit "
                "burst 256kb latency 20ms")
-    wait_for("the end of the pair", lambda: pair.transitions(since_us, "DEGRADED"),
+    wait_for("the end of the pair",
+             lambda: pair.transitions(since_us, "DEGRADED"),
              60, 0.3)
     pair.shell(vm.primary, "tc qdisc del dev repl root")
     held = pair.transitions(since_us, "HOLDING")[0]

@@ -191,7 +191,8 @@ def test_metric_values():
 
 
 def test_event_list():
-    assert "node1 vm0: DEGRADED -> SYNCING (x)" in kemarictl("events", "--verbose")
+    assert ("node1 vm0: DEGRADED -> SYNCING (x)"
+            in kemarictl("events", "--verbose"))
     assert "nothing yet" in kemarictl("events", "vm0")
     assert '"to": "SYNCING"' in kemarictl("events", "--output-as=json")
 

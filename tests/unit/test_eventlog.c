@@ -18,7 +18,9 @@ static char path[sizeof(folder) + 8];
 
 static void add(struct kmr_eventlog *log, unsigned i)
 {
-    struct kmr_transition t = { .time_us = i, .mono_us = i + 1 };
+    struct kmr_transition t = { .time_us = i,
+                                .mono_us = i + 1,
+                                .reason_code = i % 3 };
 
     strcpy(t.node, "node1");
     strcpy(t.vm, "vm0");

@@ -16,13 +16,14 @@
 
 #include "kemarictl/ctl.h"
 
-/* "SECOND NODE FROM -> TO (REASON)", in 2026, when it was 12 o'clock. */
+/* "SECOND NODE FROM -> TO (REASON)", in 2026, when it was 12 o'clock. REASON may
+ * begin with "[CODE]". */
 static json_t *events_of(const char *trace)
 {
     json_t *list = json_array();
 
     while (*trace) {
-        char node[16], from[32], to[32], reason[128], when[64];
+        char node[16], from[32], to[32], reason[128], code[32], when[64];
         double second;
         int used = 0;
 
@@ -35,6 +36,10 @@ static json_t *events_of(const char *trace)
                                               "time", when, "node", node, "vm",
                                               "vm0", "from", from, "to", to,
                                               "reason", reason));
+        if (sscanf(reason, "[%31[^]]", code) == 1) {
+            json_object_set_new(json_array_get(list, json_array_size(list) - 1),
+                                "reason_code", json_string(code));
+        }
         trace += used + 1;
     }
     return list;
@@ -118,7 +123,7 @@ static void test_standby_lost(void **state)
     expect(BOOT "20 node1 PROTECTED -> HOLDING (connection reset)\n"
                 "20 node2 SYNCHRONIZED -> PRIMARY_LOST (silent)\n"
                 "20 node2 PRIMARY_LOST -> CLAIMED (the record says so)\n"
-                "20 node1 HOLDING -> KILLING (another instance is the owner)\n"
+                "20 node1 HOLDING -> KILLING ([superseded] any text)\n"
                 "20 node1 KILLING -> IDLE (killed)\n" TAKES_OVER,
            BOOTED
            "2026-02-03 12:00:20 vm0: node1 was lost (silent); taken over "
@@ -153,12 +158,21 @@ static void test_move_and_end(void **state)
            "better)\n");
 }
 
+static void test_non_promotable_boot_expects_no_standby(void **state)
+{
+    (void)state;
+    expect("1 node1 IDLE -> BOOTING ([non-promotable-start] any text)\n"
+           "2 node1 BOOTING -> DEGRADED (any text)\n",
+           "2026-02-03 12:00:01 vm0: booted on node1\n");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_failover),
         cmocka_unit_test(test_standby_lost),
         cmocka_unit_test(test_move_and_end),
+        cmocka_unit_test(test_non_promotable_boot_expects_no_standby),
     };
 
     setenv("TZ", "UTC", 1);

@@ -527,17 +527,19 @@ static void test_advice(void **state)
     (void)state;
     sim_init(&sim, 3);
     sim_protect(&sim);
-    kmr_state_explain_no_standby("vm0", KMR_PHASE_SYNCING, "node1", "is ready",
-                                 text, sizeof(text));
+    kmr_state_explain_no_standby("vm0", KMR_PHASE_SYNCING, "node1",
+                                 KMR_REASON_OTHER, "is ready", text,
+                                 sizeof(text));
     assert_string_equal(text, "vm0 runs on node1, its standby is not in step "
                               "yet: is ready");
-    kmr_state_explain_no_standby("vm0", KMR_PHASE_IDLE, "", "x", text,
-                                 sizeof(text));
+    kmr_state_explain_no_standby("vm0", KMR_PHASE_IDLE, "", KMR_REASON_OTHER,
+                                 "x", text, sizeof(text));
     assert_string_equal(text, "vm0 does not run: x");
     sim_power_cut(&sim, 0);
     sim_run(&sim, 5000);
     assert_int_equal(pair->consensus.record.mode, KMR_MODE_DEGRADED);
     kmr_state_explain_no_standby("vm0", pair->phase, "node2",
+                                 kmr_pair_reason_code(pair),
                                  kmr_pair_reason(pair), text, sizeof(text));
     assert_string_equal(text,
                         "vm0 waits to take over: node1 ran it and is not "

@@ -421,6 +421,27 @@ static void test_used_pairs(void **state)
     assert_int_equal(got.pairs[0].record.earlier[0].id[0], 0);
 }
 
+static void test_reason_codes_need_version_13(void **state)
+{
+    (void)state;
+    for (uint16_t version = 12; version <= 13; version++) {
+        struct kmr_msg msg, got = { .pairs = decoded_pairs };
+        int expected = version == 13 ? KMR_REASON_BLOCKED : KMR_REASON_OTHER;
+        size_t len;
+
+        fill(&msg, KMR_MSG_STATUS);
+        msg.version = version;
+        msg.reason_code = pairs[1].reason_code = KMR_REASON_BLOCKED;
+        len = kmr_wire_encode(&msg, buf, sizeof(buf));
+        assert_true(kmr_wire_decode(buf, len, &got));
+        assert_int_equal(got.pairs[1].reason_code, expected);
+        msg.type = KMR_MSG_EVENT;
+        len = kmr_wire_encode(&msg, buf, sizeof(buf));
+        assert_true(kmr_wire_decode(buf, len, &got));
+        assert_int_equal(got.reason_code, expected);
+    }
+}
+
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
@@ -433,6 +454,7 @@ int main(void)
         cmocka_unit_test(test_empty_earlier),
         cmocka_unit_test(test_later_version),
         cmocka_unit_test(test_used_pairs),
+        cmocka_unit_test(test_reason_codes_need_version_13),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,0 +1,35 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_CORE_REASON_H
+#define KMR_CORE_REASON_H
+
+/*
+ * Reason codes. A pair's status and each of its transitions have a reason,
+ * which is a sentence for people and may be reworded. The code beside it is for
+ * programs: "reason_code" in the JSON of `kemarictl status` and `events`.
+ */
+
+#include "core/text.h"
+
+/* The position of a code is its number on the wire, so only append. */
+#define KMR_REASON_CODES(X)                                                 \
+    /* No specific code applies, or the sender predates wire version 13. */ \
+    X(OTHER, "other")                                                       \
+    /* A boot, a takeover or another change of roles has to wait. */        \
+    X(BLOCKED, "blocked")                                                   \
+    /* QEMU is killed because another instance has become the owner. */     \
+    X(SUPERSEDED, "superseded")                                             \
+    /* The guest boots as a non-promotable resource: no standby follows. */ \
+    X(NONPROMOTABLE_START, "non-promotable-start")
+
+enum kmr_reason_code {
+#define X(name, text) KMR_REASON_##name,
+    KMR_REASON_CODES(X)
+#undef X
+};
+
+#define X(name, text) text,
+static inline KMR_TEXT_OF(kmr_reason_code_text, kmr_reason_code,
+                          KMR_REASON_CODES(X))
+#undef X
+
+#endif
