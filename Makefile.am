@@ -4,6 +4,7 @@
 # its own fragment (*.mk); what they share is set here, once.
 
 ACLOCAL_AMFLAGS =
+ARFLAGS = cr
 AM_CPPFLAGS = -D_GNU_SOURCE -I$(top_srcdir)/kemarid -I$(top_srcdir) \
 	$(GLIB_CFLAGS) $(ALL_LIB_CFLAGS) $(CMOCKA_CFLAGS) \
 	-DKMR_SYSCONFDIR='"$(sysconfdir)"' \

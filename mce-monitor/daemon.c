@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* The loop of kemari-mced: reads all sources, sends verdicts to kemarid. */
+/* Connects the sources, the pipeline and kemarid; see daemon.h. */
 #include "mce-monitor/daemon.h"
 
 #include <errno.h>
@@ -26,33 +26,34 @@
 #include "common/loop.h"
 
 #define EDAC "/sys/devices/system/edac/mc"
+/* The count of lost records is sent to kemarid at most this often. */
 #define HELLO_MS 1000u
 
 struct mced {
     const struct kmr_mced_options *options;
     struct kmr_config config;
-    struct kmr_monitor monitor;
+    struct kmr_pipeline pipeline;
     struct kmr_trace *trace;
     struct kmr_link *link;
     struct kmr_edac *edac;
-    const char *edac_lacks;
+    const char *edac_error;
     int link_err;
     struct kmr_report *report;
-    struct kmr_timer timer, hello, first;
-    uint64_t lost_said;
-    struct kmr_disks disks;
+    struct kmr_timer timer, hello, started;
+    uint64_t lost_reported;
+    struct kmr_blockdev_cache disks;
 };
 
-/* ---- what is said ---- */
+/* ---- output ---- */
 
 void kmr_mced_print(const struct kmr_hw_verdict *verdict, uint64_t at_us)
 {
     printf("%" PRIu64 ".%06" PRIu64 " %s %s %s %s\n", at_us / 1000000,
-           at_us % 1000000, kmr_verdict_text(verdict->word), verdict->scope,
+           at_us % 1000000, kmr_verdict_text(verdict->action), verdict->scope,
            kmr_color_text(verdict->health), verdict->reason);
 }
 
-static void on_said(const struct kmr_hw_verdict *verdict, void *user)
+static void on_verdict(const struct kmr_hw_verdict *verdict, void *user)
 {
     struct mced *mced = user;
     static const int levels[] = {
@@ -68,8 +69,8 @@ static void on_said(const struct kmr_hw_verdict *verdict, void *user)
         kmr_mced_print(verdict, now);
         fflush(stdout);
     }
-    qb_log(levels[verdict->word], "%s %s, %s: %s (%" PRIu64 " us)",
-           kmr_verdict_text(verdict->word), verdict->scope,
+    qb_log(levels[verdict->action], "%s %s, %s: %s (%" PRIu64 " us)",
+           kmr_verdict_text(verdict->action), verdict->scope,
            kmr_color_text(verdict->health), verdict->reason,
            verdict->record_us && verdict->record_us <= now
                ? now - verdict->record_us
@@ -82,7 +83,7 @@ void kmr_mced_show(const struct kmr_hw_record *record,
     char line[2048];
 
     (void)unused;
-    kmr_monitor_json(record, finding, line, sizeof(line));
+    kmr_pipeline_json(record, finding, line, sizeof(line));
     puts(line);
     fflush(stdout);
 }
@@ -91,9 +92,10 @@ void kmr_mced_show(const struct kmr_hw_record *record,
 
 static void on_timer(void *data);
 
-static void arm(struct mced *mced)
+/* Starts the timer for the policy's next deadline, unless it fires earlier. */
+static void arm_timer(struct mced *mced)
 {
-    uint64_t at_ms = (kmr_policy_deadline(&mced->monitor.policy) + 999) / 1000;
+    uint64_t at_ms = (kmr_policy_deadline(&mced->pipeline.policy) + 999) / 1000;
 
     if (at_ms != 0 && (!mced->timer.due_ms || at_ms < mced->timer.due_ms)) {
         kmr_timer_start_at(&mced->timer, at_ms, 0, on_timer, mced);
@@ -104,8 +106,8 @@ static void on_timer(void *data)
 {
     struct mced *mced = data;
 
-    kmr_monitor_time(&mced->monitor, kmr_now_us());
-    arm(mced);
+    kmr_pipeline_advance(&mced->pipeline, kmr_now_us());
+    arm_timer(mced);
 }
 
 /* ---- records ---- */
@@ -114,42 +116,44 @@ static void on_hello(void *data)
 {
     struct mced *mced = data;
 
-    mced->lost_said = mced->monitor.lost;
+    mced->lost_reported = mced->pipeline.lost;
     kmr_report_hello(mced->report);
 }
 
-static void on_again(void *user)
+/* Repeats the active verdicts, because kemarid may have restarted. */
+static void on_reconnect(void *user)
 {
     struct mced *mced = user;
     struct kmr_hw_verdict verdict;
     unsigned at = 0;
 
-    while (kmr_policy_standing(&mced->monitor.policy, &at, &verdict)) {
-        on_said(&verdict, mced);
+    while (kmr_policy_standing(&mced->pipeline.policy, &at, &verdict)) {
+        on_verdict(&verdict, mced);
     }
 }
 
 static void on_record(const struct kmr_hw_record *record, void *user)
 {
     struct mced *mced = user;
-    struct kmr_hw_record other;
+    struct kmr_hw_record completed;
 
     if (record->event == KMR_HW_RQ || record->event == KMR_HW_BIO) {
-        other = *record;
-        kmr_disks_complete(&mced->disks, "/sys", kmr_now_us(), &other);
-        record = &other;
+        completed = *record;
+        kmr_blockdev_complete(&mced->disks, "/sys", kmr_now_us(), &completed);
+        record = &completed;
     }
-    kmr_monitor_record(&mced->monitor, record, kmr_now_us());
-    arm(mced);
+    kmr_pipeline_record(&mced->pipeline, record, kmr_now_us());
+    arm_timer(mced);
     if (mced->report && !mced->hello.due_ms &&
-        mced->lost_said != mced->monitor.lost) {
+        mced->lost_reported != mced->pipeline.lost) {
         kmr_timer_start(&mced->hello, HELLO_MS, on_hello, mced);
     }
 }
 
 /* ---- sources ---- */
 
-static void on_sources(char *ret_json, size_t size, void *user)
+/* Formats the state of each source and the node's health as a JSON object. */
+static void format_sources(char *ret_json, size_t size, void *user)
 {
     struct mced *mced = user;
     char quoted[512], why[300];
@@ -157,34 +161,34 @@ static void on_sources(char *ret_json, size_t size, void *user)
 
     snprintf(ret_json, size, "{");
     for (int event = 0; event < KMR_HW_TRACEPOINTS; event++) {
-        const char *lacks =
+        const char *error =
             mced->trace ? kmr_trace_lacks(mced->trace, (enum kmr_hw_event)event)
                         : "recorded";
 
         used = strlen(ret_json);
-        kmr_monitor_quote(lacks ? lacks : "ok", quoted, sizeof(quoted));
+        kmr_pipeline_quote(error ? error : "ok", quoted, sizeof(quoted));
         snprintf(ret_json + used, size - used, "\"%s\": %s, ",
                  kmr_hw_event_full((enum kmr_hw_event)event), quoted);
     }
     used = strlen(ret_json);
-    kmr_monitor_quote(mced->edac ? "ok" : mced->edac_lacks, quoted,
-                      sizeof(quoted));
+    kmr_pipeline_quote(mced->edac ? "ok" : mced->edac_error, quoted,
+                       sizeof(quoted));
     snprintf(ret_json + used, size - used, "\"edac\": %s, ", quoted);
     snprintf(why, sizeof(why), "%s",
              !mced->link                       ? strerror(mced->link_err)
              : kmr_link_count(mced->link) == 0 ? "no interface to watch"
                                                : "ok");
     used = strlen(ret_json);
-    kmr_monitor_quote(why, quoted, sizeof(quoted));
+    kmr_pipeline_quote(why, quoted, sizeof(quoted));
     snprintf(ret_json + used, size - used, "\"link\": %s, ", quoted);
-    kmr_policy_why(&mced->monitor.policy, why, sizeof(why));
-    kmr_monitor_quote(why, quoted, sizeof(quoted));
+    kmr_policy_why(&mced->pipeline.policy, why, sizeof(why));
+    kmr_pipeline_quote(why, quoted, sizeof(quoted));
     used = strlen(ret_json);
     snprintf(ret_json + used, size - used,
              "\"lost\": %" PRIu64 ", \"records\": %" PRIu64
              ", \"health\": \"%s\", \"why\": %s}",
-             mced->monitor.lost, mced->monitor.records,
-             kmr_color_text(kmr_policy_health(&mced->monitor.policy)), quoted);
+             mced->pipeline.lost, mced->pipeline.records,
+             kmr_color_text(kmr_policy_health(&mced->pipeline.policy)), quoted);
 }
 
 static void start_links(struct mced *mced)
@@ -197,48 +201,49 @@ static void start_links(struct mced *mced)
 
     mced->link_err = -err;
     if (err) {
-        qb_log(LOG_WARNING, "no interfaces: %s", strerror(-err));
+        qb_log(LOG_WARNING, "cannot monitor network interfaces: %s",
+               strerror(-err));
     }
 }
 
 static void start_sources(struct mced *mced)
 {
     const char *no_mc;
-    unsigned have = 0;
+    unsigned available = 0;
 
     if (mced->options->source) {
-        mced->edac_lacks = "recorded";
+        mced->edac_error = "recorded";
     } else {
         mced->trace =
             kmr_trace_start(mced->options->instance,
                             mced->config.health.ring_kib, on_record, mced);
         for (int event = 0; event < KMR_HW_TRACEPOINTS; event++) {
-            const char *lacks =
+            const char *error =
                 kmr_trace_lacks(mced->trace, (enum kmr_hw_event)event);
 
-            have += !lacks;
-            if (lacks) {
+            available += !error;
+            if (error) {
                 qb_log(LOG_NOTICE, "source %s: %s",
-                       kmr_hw_event_full((enum kmr_hw_event)event), lacks);
+                       kmr_hw_event_full((enum kmr_hw_event)event), error);
             }
         }
-        /* They are what mc_event says, too: not twice. */
+        /* The EDAC counters would count each ras:mc_event a second time. */
         no_mc = kmr_trace_lacks(mced->trace, KMR_HW_MC);
-        mced->edac_lacks = "not needed: ras:mc_event";
+        mced->edac_error = "not needed: ras:mc_event";
         if (no_mc) {
-            mced->edac_lacks = "no memory controller";
+            mced->edac_error = "no memory controller";
             if (kmr_edac_start(EDAC, on_record, mced, &mced->edac) != 0) {
                 mced->edac = NULL;
             }
         }
     }
     start_links(mced);
-    if (!mced->options->source && have == 0 && !mced->edac) {
-        qb_log(LOG_ERR, "health: no sources of the kernel's hardware errors");
+    if (!mced->options->source && available == 0 && !mced->edac) {
+        qb_log(LOG_ERR, "this kernel has no sources of hardware error reports");
     }
 }
 
-/* As of now: what it was then has no meaning to this machine's clock. */
+/* Gives a replayed record the current time, and processes it. */
 static void on_recorded(const struct kmr_hw_record *record, void *user)
 {
     struct kmr_hw_record now = *record;
@@ -247,7 +252,7 @@ static void on_recorded(const struct kmr_hw_record *record, void *user)
     on_record(&now, user);
 }
 
-static void on_play(int signal_number, void *data)
+static void on_replay(int signal_number, void *data)
 {
     struct mced *mced = data;
     struct kmr_pages_stats stats;
@@ -267,12 +272,13 @@ static void on_play(int signal_number, void *data)
 
 /* ---- signals ---- */
 
-static void on_end(int signal_number, void *data)
+static void on_terminate(int signal_number, void *data)
 {
     struct mced *mced = data;
 
-    qb_log(LOG_NOTICE, "signal %d: ends; %" PRIu64 " records, %" PRIu64 " lost",
-           signal_number, mced->monitor.records, mced->monitor.lost);
+    qb_log(LOG_NOTICE,
+           "exiting on signal %d; %" PRIu64 " records, %" PRIu64 " lost",
+           signal_number, mced->pipeline.records, mced->pipeline.lost);
     kmr_loop_stop();
 }
 
@@ -287,34 +293,34 @@ static void on_reload(int signal_number, void *data)
     kmr_config_init(&config);
     err = kmr_config_read(mced->options->config, &config, error, sizeof(error));
     if (err && err != -ENOENT) {
-        qb_log(LOG_ERR, "%s; the configuration stays as it was", error);
+        qb_log(LOG_ERR, "%s; keeping the previous configuration", error);
         return;
     }
-    kmr_policy_set_limits(&mced->monitor.policy, &config.health);
+    kmr_policy_set_limits(&mced->pipeline.policy, &config.health);
     if (strcmp(config.health.interfaces, mced->config.health.interfaces) != 0 ||
         strcmp(config.replication_address, mced->config.replication_address)) {
         mced->config = config;
         start_links(mced);
     }
     mced->config = config;
-    qb_log(LOG_NOTICE, "configuration read again");
-    arm(mced);
+    qb_log(LOG_NOTICE, "configuration reloaded");
+    arm_timer(mced);
     if (mced->report) {
         kmr_report_hello(mced->report);
     }
 }
 
-static void on_first(void *data)
+static void on_started(void *data)
 {
     struct mced *mced = data;
     char sources[KMR_REPORT_SOURCES_MAX];
 
     if (mced->options->once) {
-        on_sources(sources, sizeof(sources), mced);
+        format_sources(sources, sizeof(sources), mced);
         puts(sources);
         kmr_loop_stop();
     } else if (mced->options->source) {
-        on_play(0, mced);
+        on_replay(0, mced);
     }
 }
 
@@ -323,25 +329,25 @@ int kmr_mced_run(const struct kmr_config *config,
 {
     struct mced *mced = g_new0(struct mced, 1);
 
-    /* 1. what decides */
+    /* 1. Set up the policy. */
     mced->options = options;
     mced->config = *config;
-    kmr_monitor_init(&mced->monitor, &config->health);
-    mced->monitor.said = on_said;
-    mced->monitor.saw = options->dump ? kmr_mced_show : NULL;
-    mced->monitor.user = mced;
-    /* 2. sources: they may take a second */
+    kmr_pipeline_init(&mced->pipeline, &config->health);
+    mced->pipeline.on_verdict = on_verdict;
+    mced->pipeline.on_record = options->dump ? kmr_mced_show : NULL;
+    mced->pipeline.user = mced;
+    /* 2. Open the sources, which can block for a second. */
     start_sources(mced);
-    /* 3. who is told */
+    /* 3. Connect to kemarid. */
     if (options->report && !options->once) {
-        mced->report = kmr_report_start(on_sources, on_again, mced);
+        mced->report = kmr_report_start(format_sources, on_reconnect, mced);
     }
-    kmr_loop_on_signal(SIGTERM, on_end, mced);
-    kmr_loop_on_signal(SIGINT, on_end, mced);
+    kmr_loop_on_signal(SIGTERM, on_terminate, mced);
+    kmr_loop_on_signal(SIGINT, on_terminate, mced);
     kmr_loop_on_signal(SIGHUP, on_reload, mced);
-    kmr_loop_on_signal(SIGUSR1, on_play, mced);
-    /* after the first answer of rtnetlink */
-    kmr_timer_start(&mced->first, 10, on_first, mced);
+    kmr_loop_on_signal(SIGUSR1, on_replay, mced);
+    /* The delay lets rtnetlink deliver the list of interfaces first. */
+    kmr_timer_start(&mced->started, 10, on_started, mced);
     qb_log(LOG_NOTICE, "ready");
     kmr_loop_run();
     kmr_report_stop(mced->report);

@@ -2,32 +2,36 @@
 #ifndef KMR_MCE_DAEMON_H
 #define KMR_MCE_DAEMON_H
 
-/* kemari-mced as it runs: all sources in one loop, verdicts to kemarid. */
+/*
+ * The main loop of kemari-mced. It reads hardware error records from all
+ * sources, and reports the resulting verdicts to kemarid.
+ */
 
 #include <stdbool.h>
 
 #include "common/config.h"
 
 struct kmr_mced_options {
-    const char *config;   /* path; read again at SIGHUP */
-    const char *instance; /* of tracefs */
-    const char *source;   /* NULL, or a recording in place of the kernel */
-    bool dump;            /* records to stdout */
-    bool report;          /* verdicts to kemarid, not to stdout */
-    bool once;            /* say which sources there are, and end */
+    const char *config;   /* configuration file; reloaded on SIGHUP */
+    const char *instance; /* name of the tracefs instance */
+    const char *source;   /* recording that replaces the kernel, or NULL */
+    bool dump;            /* Print each record on stdout. */
+    bool report;          /* Send verdicts to kemarid, not to stdout. */
+    bool once;            /* Print the available sources, and exit. */
 };
 
-/* Until a signal ends it. Returns the exit code. */
+/* Runs until SIGTERM or SIGINT. Returns the process's exit status. */
 int kmr_mced_run(const struct kmr_config *config,
                  const struct kmr_mced_options *options);
 
-/* "TIME WORD SCOPE HEALTH REASON" */
+struct kmr_hw_finding;
+struct kmr_hw_record;
 struct kmr_hw_verdict;
+
+/* Prints "TIME VERDICT SCOPE HEALTH REASON" on stdout. */
 void kmr_mced_print(const struct kmr_hw_verdict *verdict, uint64_t now_us);
 
-/* A line of JSON; kmr_monitor's `saw`. Flushed, for who follows it. */
-struct kmr_hw_record;
-struct kmr_hw_finding;
+/* Prints a record and its decoding as one line of JSON, and flushes stdout. */
 void kmr_mced_show(const struct kmr_hw_record *record,
                    const struct kmr_hw_finding *finding, void *unused);
 

@@ -11,8 +11,8 @@
 
 #define MINOR_BITS 20
 
-/* Does the device `holder`, made of several, bear the loss of one? */
-static bool bears_loss(const char *holder)
+/* Returns true if the stacked device `holder` survives the loss of a member. */
+static bool tolerates_loss(const char *holder)
 {
     static const char *const levels[] = { "raid1", "raid4",  "raid5",
                                           "raid6", "raid10", NULL };
@@ -25,9 +25,12 @@ static bool bears_loss(const char *holder)
     return g_strv_contains(levels, line);
 }
 
-/* What is made of this disk or partition: how many, and how many of them bear
- * its loss. */
-static void count_holders(const char *device, unsigned *count, unsigned *bear)
+/*
+ * Adds the number of devices stacked on `device` to `count`, and the number of
+ * those that would survive its loss to `tolerant`.
+ */
+static void count_holders(const char *device, unsigned *count,
+                          unsigned *tolerant)
 {
     g_auto(GStrv) holders = kmr_file_list("%s/holders", device);
 
@@ -35,25 +38,26 @@ static void count_holders(const char *device, unsigned *count, unsigned *bear)
         g_autofree char *holder = g_strconcat(device, "/holders/", *name, NULL);
 
         (*count)++;
-        *bear += bears_loss(holder);
+        *tolerant += tolerates_loss(holder);
     }
 }
 
-static bool has_others(const char *disk)
+/* Returns true if the disk has holders, and all of them survive its loss. */
+static bool is_redundant(const char *disk)
 {
     g_auto(GStrv) names = kmr_file_list("%s", disk);
-    unsigned count = 0, bear = 0;
+    unsigned count = 0, tolerant = 0;
     char line[16];
 
-    count_holders(disk, &count, &bear);
+    count_holders(disk, &count, &tolerant);
     for (char **name = names; *name; name++) {
         g_autofree char *part = g_build_filename(disk, *name, NULL);
 
         if (kmr_file_line(line, sizeof(line), "%s/partition", part)) {
-            count_holders(part, &count, &bear);
+            count_holders(part, &count, &tolerant);
         }
     }
-    return count > 0 && bear == count;
+    return count > 0 && tolerant == count;
 }
 
 /* Older kernels call a SATA disk in an external port removable, too. */
@@ -65,7 +69,7 @@ static bool is_removable(const char *disk)
            line[0] == '1' && !strstr(disk, "/ata");
 }
 
-static void look_up(struct kmr_disk *disk, const char *sys)
+static void look_up(struct kmr_blockdev *disk, const char *sys)
 {
     char path[PATH_MAX], real[PATH_MAX], line[64];
     unsigned major, minor;
@@ -74,7 +78,7 @@ static void look_up(struct kmr_disk *disk, const char *sys)
              (unsigned)(disk->dev >> MINOR_BITS),
              (unsigned)(disk->dev & ((1u << MINOR_BITS) - 1)));
     if (!realpath(path, real)) {
-        return; /* gone: what was known of it holds */
+        return; /* The device has vanished, so the cached facts stay. */
     }
     if (kmr_file_line(line, sizeof(line), "%s/partition", real)) {
         *strrchr(real, '/') = '\0';
@@ -85,35 +89,37 @@ static void look_up(struct kmr_disk *disk, const char *sys)
     }
     disk->found = true;
     disk->removable = is_removable(real);
-    disk->others = has_others(real);
+    disk->redundant = is_redundant(real);
 }
 
-static const struct kmr_disk *disk_of(struct kmr_disks *disks, const char *sys,
-                                      uint64_t now_us, uint64_t dev)
+static const struct kmr_blockdev *get_cached(struct kmr_blockdev_cache *disks,
+                                             const char *sys, uint64_t now_us,
+                                             uint64_t dev)
 {
-    struct kmr_disk *disk = NULL;
+    struct kmr_blockdev *disk = NULL;
 
     for (unsigned i = 0; i < disks->count && !disk; i++) {
         if (disks->disks[i].dev == dev) {
             disk = &disks->disks[i];
         }
     }
-    if (disk && now_us < disk->at_us + KMR_DISKS_KNOWN_US) {
+    if (disk && now_us < disk->at_us + KMR_BLOCKDEV_EXPIRY_US) {
         return disk;
     }
     if (!disk) {
-        if (disks->count == KMR_DISKS) {
-            disks->count = 0; /* looked up anew */
+        if (disks->count == KMR_BLOCKDEV_CACHE_MAX) {
+            disks->count = 0; /* A full cache starts over. */
         }
         disk = &disks->disks[disks->count++];
-        *disk = (struct kmr_disk){ .dev = dev, .whole = dev };
+        *disk = (struct kmr_blockdev){ .dev = dev, .whole = dev };
     }
     disk->at_us = now_us;
     look_up(disk, sys);
     return disk;
 }
 
-static void add(struct kmr_hw_record *record, unsigned field, uint64_t number)
+static void set_default(struct kmr_hw_record *record, unsigned field,
+                        uint64_t number)
 {
     if (!(record->have & UINT32_C(1) << field)) {
         record->have |= UINT32_C(1) << field;
@@ -121,15 +127,15 @@ static void add(struct kmr_hw_record *record, unsigned field, uint64_t number)
     }
 }
 
-void kmr_disks_complete(struct kmr_disks *disks, const char *sys,
-                        uint64_t now_us, struct kmr_hw_record *record)
+void kmr_blockdev_complete(struct kmr_blockdev_cache *disks, const char *sys,
+                           uint64_t now_us, struct kmr_hw_record *record)
 {
-    const struct kmr_disk *disk =
-        disk_of(disks, sys, now_us, record->number[KMR_HW_DEV_AT]);
+    const struct kmr_blockdev *disk =
+        get_cached(disks, sys, now_us, record->number[KMR_HW_DEV_AT]);
 
     record->number[KMR_HW_DEV_AT] = disk->whole;
     if (disk->found) {
-        add(record, KMR_HW_REMOVABLE_AT, disk->removable);
-        add(record, KMR_HW_OTHERS_AT, disk->others);
+        set_default(record, KMR_HW_REMOVABLE_AT, disk->removable);
+        set_default(record, KMR_HW_OTHERS_AT, disk->redundant);
     }
 }

@@ -3,10 +3,9 @@
 #define KMR_MCE_DISKS_H
 
 /*
- * What sysfs knows of a disk, for the records of its failed requests: which
- * disk a partition belongs to, whether its medium can be taken out, and whether
- * all that is made of it has others to turn to: paths of a multipath device,
- * copies of a RAID.
+ * Adds facts from sysfs to the record of a failed block request: the disk that
+ * a partition belongs to, whether the medium is removable, and whether the disk
+ * is redundant, as a multipath path or a RAID member is.
  */
 
 #include <stdbool.h>
@@ -14,23 +13,29 @@
 
 #include "mce-monitor/hwrecord.h"
 
-#define KMR_DISKS 64
-#define KMR_DISKS_KNOWN_US UINT64_C(10000000) /* then it is looked up anew */
+#define KMR_BLOCKDEV_CACHE_MAX 64
+/* A cache entry expires after this time. */
+#define KMR_BLOCKDEV_EXPIRY_US UINT64_C(10000000)
 
-struct kmr_disk {
-    uint64_t dev, whole; /* the kernel's dev_t */
-    uint64_t at_us;
-    bool found, removable, others;
+struct kmr_blockdev {
+    uint64_t dev;   /* kernel dev_t of the disk or partition */
+    uint64_t whole; /* kernel dev_t of the whole disk */
+    uint64_t at_us; /* time of the last lookup */
+    bool found, removable, redundant;
 };
 
-struct kmr_disks {
-    struct kmr_disk disks[KMR_DISKS];
+/* This cache spares sysfs lookups in an error storm. Zero it before use. */
+struct kmr_blockdev_cache {
+    struct kmr_blockdev disks[KMR_BLOCKDEV_CACHE_MAX];
     unsigned count;
 };
 
-/* Adds it to the record of a failed request, where that does not say it
- * itself. `sys` is /sys, but for tests. */
-void kmr_disks_complete(struct kmr_disks *disks, const char *sys,
-                        uint64_t now_us, struct kmr_hw_record *record);
+/*
+ * Completes a block_rq_error or block_bio_complete record. A partition's device
+ * number becomes that of its disk, and missing fields are filled in. `sys` is
+ * the mount point of sysfs.
+ */
+void kmr_blockdev_complete(struct kmr_blockdev_cache *disks, const char *sys,
+                           uint64_t now_us, struct kmr_hw_record *record);
 
 #endif

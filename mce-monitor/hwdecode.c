@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Decodes a raw record: which hardware has failed, and how badly. */
+/* Decodes EDAC, AER, extlog, memory failure and block errors. */
 #include "mce-monitor/hwdecode.h"
 
 #include <stdio.h>
@@ -8,7 +8,9 @@
 #include "core/text.h"
 
 #define PAGE_SHIFT 12
-/* The kernel's numbers of devices (Documentation/admin-guide/devices.txt). */
+/*
+ * These major numbers are from Linux's Documentation/admin-guide/devices.txt.
+ */
 #define MAJOR_FLOPPY 2
 #define MAJOR_CD 11
 
@@ -39,7 +41,7 @@ static uint64_t hash(uint64_t sum, const char *text)
     return kmr_fnv1a(sum, text, strlen(text));
 }
 
-static void unknown(struct kmr_hw_finding *finding, const char *why)
+static void set_unknown(struct kmr_hw_finding *finding, const char *why)
 {
     finding->class = KMR_HW_UNKNOWN;
     finding->kind = KMR_HW_K_UNKNOWN;
@@ -47,9 +49,12 @@ static void unknown(struct kmr_hw_finding *finding, const char *why)
     finding->why = why;
 }
 
-/* enum hw_event_mc_err_type of the kernel. Its drivers for Intel call each
- * uncorrected error fatal that no machine check came of, as a patrol scrub
- * finds them (RIPV is 0 there): what really is leaves no kernel to say so. */
+/*
+ * Decodes an EDAC event. `classes` is indexed by the kernel's enum
+ * hw_event_mc_err_type. "Fatal" maps to action optional, because Intel's EDAC
+ * drivers use it for every uncorrected error without RIPV, such as one found by
+ * the patrol scrubber. The kernel would not survive a truly fatal error.
+ */
 static void decode_mc(const struct kmr_hw_record *record,
                       struct kmr_hw_finding *f)
 {
@@ -61,7 +66,7 @@ static void decode_mc(const struct kmr_hw_record *record,
     uint64_t type = number[KMR_HW_ERROR_TYPE_AT];
 
     if (type >= sizeof(classes) / sizeof(classes[0])) {
-        unknown(f, "no such type of memory error");
+        set_unknown(f, "unknown memory error type");
         return;
     }
     f->class = classes[type];
@@ -79,37 +84,45 @@ static void decode_mc(const struct kmr_hw_record *record,
     f->page = number[KMR_HW_ADDRESS_AT] >> PAGE_SHIFT;
 }
 
-/* The types of pages are numbered anew from kernel to kernel; the results
- * are not: ignored, failed, delayed, recovered. */
+/*
+ * Decodes the result of the kernel's memory_failure(): ignored, failed, delayed
+ * or recovered. The page type is not used, because its numbering differs
+ * between kernel releases.
+ */
 static void decode_memory_failure(const struct kmr_hw_record *record,
                                   struct kmr_hw_finding *f)
 {
     uint64_t result = record->number[KMR_HW_RESULT_AT];
 
     if (result > 3) {
-        unknown(f, "no such result of a memory failure");
+        set_unknown(f, "unknown memory failure result");
         return;
     }
     if (record->number[KMR_HW_PFN_AT] == 0) {
-        /* Nobody uses page 0: the kernel followed a record without sense. */
-        unknown(f, "no address");
+        /* Page 0 is never in use, so the kernel acted on an invalid record. */
+        set_unknown(f, "no address");
         return;
     }
-    /* A page that is still in use waits for the next to touch it. */
+    /* If recovery failed, the page is still mapped, and may be consumed. */
     f->class = result <= 1 ? KMR_HW_OPTIONAL : KMR_HW_DEFERRED;
     f->kind = KMR_HW_K_MEMORY;
     f->key = 0;
 }
 
-/* Bits of AER's uncorrected errors by which a port or a device refuses what
- * software has asked for, or set up: Unsupported Request, ACS Violation,
- * Multicast, AtomicOp, TLP Prefix, Deferrable Write, Translation blocked. */
+/*
+ * These bits of the PCIe Uncorrectable Error Status register indicate a
+ * software error: Unsupported Request, ACS Violation, and a blocked multicast,
+ * AtomicOp, TLP prefix, deferrable write or translation.
+ */
 #define AER_REFUSED                                              \
     (UINT64_C(1) << 20 | UINT64_C(1) << 21 | UINT64_C(1) << 23 | \
      UINT64_C(1) << 24 | UINT64_C(1) << 25 | UINT64_C(1) << 27 | \
      UINT64_C(1) << 31)
 
-/* AER_NONFATAL, AER_FATAL, AER_CORRECTABLE */
+/*
+ * Decodes a PCIe AER event. The kernel's severities are AER_NONFATAL (0),
+ * AER_FATAL (1) and AER_CORRECTABLE (2).
+ */
 static void decode_aer(const struct kmr_hw_record *record,
                        struct kmr_hw_finding *f)
 {
@@ -122,7 +135,7 @@ static void decode_aer(const struct kmr_hw_record *record,
     uint64_t errors = record->number[KMR_HW_ERRORS_AT] & UINT32_MAX;
 
     if (severity >= sizeof(classes) / sizeof(classes[0])) {
-        unknown(f, "no such severity of a PCI error");
+        set_unknown(f, "unknown AER severity");
         return;
     }
     f->class = classes[severity];
@@ -131,12 +144,15 @@ static void decode_aer(const struct kmr_hw_record *record,
         f->class = KMR_HW_REFUSED;
     }
     f->kind = KMR_HW_K_PCI;
-    /* What is corrected has a limit of its own. */
+    /* Correctable errors are counted separately. */
     f->key = hash(severity == 2, record->text);
 }
 
-/* CPER's severities: recoverable, fatal (but see decode_mc()), corrected,
- * informational */
+/*
+ * Decodes a firmware-first memory error. The CPER severities (UEFI
+ * specification, appendix N) are recoverable, fatal, corrected and
+ * informational. "Fatal" is treated as in decode_mc().
+ */
 static void decode_extlog(const struct kmr_hw_record *record,
                           struct kmr_hw_finding *f)
 {
@@ -150,35 +166,36 @@ static void decode_extlog(const struct kmr_hw_record *record,
     uint64_t address = record->number[KMR_HW_PA_AT];
 
     if (sev >= sizeof(classes) / sizeof(classes[0])) {
-        unknown(f, "no such severity in the firmware's log");
+        set_unknown(f, "unknown CPER severity");
         return;
     }
     f->class = classes[sev];
     f->kind = KMR_HW_K_DIMM;
     f->key = hash(UINT64_C(1) << 40, record->text);
     f->has_page = address != 0 && address != UINT64_MAX;
-    /* Not the page of mc_event's: the same error may come both ways. */
+    /* Bit 60 avoids counting an error twice if mc_event reports it, too. */
     f->page = address >> PAGE_SHIFT ^ UINT64_C(1) << 60;
 }
 
-/* Errors that say nothing about the disk: what it can't do, what another
- * host has reserved, what is full, what can't be done without waiting. The
- * kernel's names for them are in blk_errors (blk-core.c). */
-static bool harmless(int64_t error)
+/*
+ * Returns true if a block error does not indicate a failing disk. The values
+ * are those of blk_errors in Linux's block/blk-core.c.
+ */
+static bool is_harmless(int64_t error)
 {
     switch (error) {
     case -11:  /* EAGAIN */
-    case -12:  /* ENOMEM: the kernel's own */
+    case -12:  /* ENOMEM */
     case -16:  /* EBUSY */
-    case -22:  /* EINVAL: no such request */
+    case -22:  /* EINVAL */
     case -28:  /* ENOSPC */
     case -52:  /* EBADE: a reservation conflict */
-    case -62:  /* ETIME: past the limit that the request itself had */
+    case -62:  /* ETIME: command duration limit exceeded */
     case -75:  /* EOVERFLOW: too many active zones */
-    case -78:  /* EREMCHG: the device mapper tries it again */
+    case -78:  /* EREMCHG: requeued by the device mapper */
     case -95:  /* EOPNOTSUPP */
     case -109: /* ETOOMANYREFS: too many open zones */
-    case -121: /* EREMOTEIO: the target refuses such a request */
+    case -121: /* EREMOTEIO: rejected by the target */
     case -125: /* ECANCELED */
         return true;
     default:
@@ -186,7 +203,7 @@ static bool harmless(int64_t error)
     }
 }
 
-/* A medium can be taken out, or was never there: a CD, a floppy disk. */
+/* Errors of removable media are normal: the drive may simply be empty. */
 static bool is_removable(const struct kmr_hw_record *record)
 {
     uint64_t major = record->number[KMR_HW_DEV_AT] >> 20;
@@ -195,10 +212,12 @@ static bool is_removable(const struct kmr_hw_record *record)
            record->number[KMR_HW_REMOVABLE_AT] != 0;
 }
 
-/* Another path, or another copy, does what this one could not: the error that
- * counts is that of the device above. Who doesn't know what is above takes
- * an error of the transport, ENOLINK, for one of a path. */
-static bool has_others(const struct kmr_hw_record *record)
+/*
+ * Returns true if another path or RAID member can serve the request. Only an
+ * error of the stacked device counts then. If the topology is unknown, a
+ * transport error (ENOLINK, -67) is assumed to be a path failure.
+ */
+static bool is_redundant(const struct kmr_hw_record *record)
 {
     return record->have & UINT32_C(1) << KMR_HW_OTHERS_AT
                ? record->number[KMR_HW_OTHERS_AT] != 0
@@ -211,17 +230,17 @@ static void decode_block(const struct kmr_hw_record *record,
     int64_t error = (int64_t)record->number[KMR_HW_ERROR_AT];
 
     if (error >= 0 || error < -4095) {
-        unknown(f, "no such error of a disk");
+        set_unknown(f, "invalid block error code");
         return;
     }
-    /* Of a read ahead of its time nobody waits for the data. */
+    /* 'A' marks a readahead, whose data no process is waiting for. */
     f->class =
-        harmless(error) || strchr(record->text, 'A') || is_removable(record)
+        is_harmless(error) || strchr(record->text, 'A') || is_removable(record)
             ? KMR_HW_INFO
-        : has_others(record) ? KMR_HW_CORRECTED
-                             : KMR_HW_OPTIONAL;
+        : is_redundant(record) ? KMR_HW_CORRECTED
+                               : KMR_HW_OPTIONAL;
     if (f->class == KMR_HW_CORRECTED) {
-        f->why = "left to another path or copy";
+        f->why = "covered by another path or RAID member";
     }
     f->kind = KMR_HW_K_DISK;
     f->key = record->number[KMR_HW_DEV_AT];
@@ -236,7 +255,7 @@ void kmr_hw_decode(const struct kmr_hw_record *record,
     f->count = 1;
     f->why = "";
     if (record->broken) {
-        unknown(f, "cut off");
+        set_unknown(f, "truncated");
         return;
     }
     switch (record->event) {
@@ -272,7 +291,7 @@ void kmr_hw_decode(const struct kmr_hw_record *record,
     case KMR_HW_EVENT_COUNT:
         break;
     }
-    unknown(f, "no such event");
+    set_unknown(f, "unknown event");
 }
 
 void kmr_hw_name(const struct kmr_hw_record *record,
@@ -292,7 +311,7 @@ void kmr_hw_name(const struct kmr_hw_record *record,
                      (int)number[KMR_HW_MIDDLE_LAYER_AT],
                      (int)number[KMR_HW_LOWER_LAYER_AT]);
         } else {
-            snprintf(ret_name, size, "without a name");
+            snprintf(ret_name, size, "(unlabeled)");
         }
         return;
     case KMR_HW_K_CHANNEL:
@@ -309,7 +328,7 @@ void kmr_hw_name(const struct kmr_hw_record *record,
     case KMR_HW_K_DISK: {
         uint64_t dev = number[KMR_HW_DEV_AT];
 
-        /* the kernel's own dev_t, not the C library's */
+        /* The kernel's dev_t has 20 minor bits, unlike the C library's. */
         snprintf(ret_name, size, "%u:%u", (unsigned)(dev >> 20),
                  (unsigned)(dev & 0xfffff));
         return;
@@ -370,7 +389,7 @@ static void aer_detail(const struct kmr_hw_record *record, char *ret_text,
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
         if (names[i].corrected == corrected && (status >> names[i].bit) & 1) {
             snprintf(ret_text, size, "%s", names[i].name);
-            return; /* the lowest is enough for a line of the log */
+            return; /* One error name is enough for a log message. */
         }
     }
 }

@@ -3,8 +3,8 @@
 #define KMR_MCE_HWDECODE_H
 
 /*
- * What a raw record means. Pure: no clock, no memory, no call; the record is
- * not changed, so that what was decoded wrongly can be decoded again.
+ * Decodes a raw hardware error record into a finding: the affected component
+ * and the severity. Decoding has no side effects.
  */
 
 #include <stdbool.h>
@@ -13,19 +13,19 @@
 
 #include "mce-monitor/hwrecord.h"
 
-/* id, text: in the order of their weight */
-#define KMR_HW_CLASSES(X)                                     \
-    X(INFO, "information")                                    \
-    X(UNKNOWN, "unknown")                                     \
-    /* software asked for what it must not: nothing failed */ \
-    X(REFUSED, "refused")                                     \
-    X(CORRECTED, "corrected")                                 \
-    /* not corrected, and consumed by nobody so far */        \
-    X(DEFERRED, "deferred")                                   \
-    /* the same, and software should do something about it */ \
-    X(OPTIONAL, "action optional")                            \
-    /* somebody was about to consume it */                    \
-    X(REQUIRED, "action required")                            \
+/* The severity classes, as X(id, text), from the least severe up. */
+#define KMR_HW_CLASSES(X)                                            \
+    X(INFO, "information")                                           \
+    X(UNKNOWN, "unknown")                                            \
+    /* Healthy hardware rejected an invalid request. */              \
+    X(REFUSED, "refused")                                            \
+    X(CORRECTED, "corrected")                                        \
+    /* Corrupt data was found, but not consumed (Intel: UCNA). */    \
+    X(DEFERRED, "deferred")                                          \
+    /* Software should isolate the corrupt data (Intel: SRAO). */    \
+    X(OPTIONAL, "action optional")                                   \
+    /* A CPU was about to consume the corrupt data (Intel: SRAR). */ \
+    X(REQUIRED, "action required")                                   \
     X(FATAL, "fatal")
 
 enum kmr_hw_class {
@@ -35,7 +35,7 @@ enum kmr_hw_class {
         KMR_HW_CLASS_COUNT
 };
 
-/* What has failed. id, text */
+/* The kinds of component that can fail, as X(id, text). */
 #define KMR_HW_KINDS(X)            \
     X(K_DIMM, "DIMM")              \
     X(K_PAGE, "page")              \
@@ -46,7 +46,7 @@ enum kmr_hw_class {
     X(K_DISK, "disk")              \
     X(K_LINK, "interface")         \
     X(K_LOST, "ring buffer")       \
-    X(K_UNKNOWN, "records without sense")
+    X(K_UNKNOWN, "invalid records")
 
 enum kmr_hw_kind {
 #define X(id, text) KMR_HW_##id,
@@ -60,32 +60,43 @@ enum kmr_hw_kind {
 struct kmr_hw_finding {
     enum kmr_hw_class class;
     enum kmr_hw_kind kind;
-    uint64_t key;   /* of one source among those of its kind */
-    uint32_t count; /* of errors: at least 1 */
+    uint64_t key;   /* identifies the component within its kind */
+    uint32_t count; /* number of errors, at least 1 */
     bool has_page;
-    uint64_t page;   /* key of the page, where has_page */
-    bool warned;     /* the hardware itself says that it had too many */
-    bool overflow;   /* there were more errors than records */
-    bool down;       /* K_LINK: no carrier */
-    const char *why; /* why it is unknown, or of no weight; "" */
+    uint64_t page;   /* identifies the page, if has_page is set */
+    bool warned;     /* The CPU's own threshold was exceeded. */
+    bool overflow;   /* More errors occurred than were recorded. */
+    bool down;       /* The interface has no carrier. */
+    const char *why; /* static reason to discount the error, or "" */
 };
 
+/* These functions return static strings. */
 const char *kmr_hw_class_text(enum kmr_hw_class class);
 const char *kmr_hw_kind_text(enum kmr_hw_kind kind);
 
+/*
+ * Decodes a record. An invalid or implausible record gets the class
+ * KMR_HW_UNKNOWN, and the reason in `why`.
+ */
 void kmr_hw_decode(const struct kmr_hw_record *record,
                    struct kmr_hw_finding *ret_finding);
 
-/* "DIMM_A1", "socket 0 bank 7 channel 1", "8:16", ... */
+/*
+ * Writes the component's name, such as "DIMM_A1", "socket 0 bank 7 channel 1"
+ * or "8:16". The text is truncated to `size` bytes, and may be empty.
+ */
 void kmr_hw_name(const struct kmr_hw_record *record,
                  const struct kmr_hw_finding *finding, char *ret_name,
                  size_t size);
 
-/* What it was, in a few words: "L2 cache, data read", "Malformed TLP". */
+/*
+ * Writes a short description of the error, such as "Malformed TLP". The text is
+ * truncated to `size` bytes.
+ */
 void kmr_hw_detail(const struct kmr_hw_record *record, char *ret_text,
                    size_t size);
 
-/* ---- hwdecode_mce.c ---- */
+/* ---- machine checks ---- */
 
 /* Bits of MCi_STATUS: Intel's SDM, volume 3B, 16.3.2.2 and AMD's APM, volume
  * 2, 9.3.3.3. */
@@ -96,10 +107,12 @@ void kmr_hw_detail(const struct kmr_hw_record *record, char *ret_text,
 #define KMR_MCI_MISCV (UINT64_C(1) << 59)
 #define KMR_MCI_ADDRV (UINT64_C(1) << 58)
 #define KMR_MCI_PCC (UINT64_C(1) << 57)
-/* Intel, with software error recovery (MCG_CAP 24) */
+
+/* Intel defines these bits if MCG_CAP has SER_P (software error recovery). */
 #define KMR_MCI_S (UINT64_C(1) << 56)
 #define KMR_MCI_AR (UINT64_C(1) << 55)
-/* AMD */
+
+/* Only AMD defines these bits. */
 #define KMR_MCI_TCC (UINT64_C(1) << 55)
 #define KMR_MCI_SYNDV (UINT64_C(1) << 53)
 #define KMR_MCI_CECC (UINT64_C(1) << 46)
@@ -108,25 +121,26 @@ void kmr_hw_detail(const struct kmr_hw_record *record, char *ret_text,
 #define KMR_MCI_POISON (UINT64_C(1) << 43)
 #define KMR_MCI_SCRUB (UINT64_C(1) << 40)
 
-/* MCG_STATUS: in the machine check's handler */
+/* This bit of MCG_STATUS is set while a machine check exception is handled. */
 #define KMR_MCG_MCIP (UINT64_C(1) << 2)
-/* MCG_CAP */
+
+/* These are bits of MCG_CAP. */
 #define KMR_MCG_CMCI (UINT64_C(1) << 10)
 #define KMR_MCG_TES (UINT64_C(1) << 11)
 #define KMR_MCG_SER (UINT64_C(1) << 24)
 
-/* As the kernel numbers them: field cpuvendor. */
+/* These are the kernel's X86_VENDOR_* values, for the field "cpuvendor". */
 enum kmr_hw_vendor {
     KMR_HW_INTEL = 0,
     KMR_HW_AMD = 2,
     KMR_HW_HYGON = 9,
 };
 
+/* These functions implement the three above for mce:mce_record. */
 void kmr_hw_decode_mce(const struct kmr_hw_record *record,
                        struct kmr_hw_finding *ret_finding);
 void kmr_hw_detail_mce(const struct kmr_hw_record *record, char *ret_text,
                        size_t size);
-/* "socket 0 bank 7 channel 1" */
 void kmr_hw_name_channel(const struct kmr_hw_record *record, char *ret_name,
                          size_t size);
 

@@ -1,28 +1,34 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Machine checks of Intel and AMD (and Hygon, whose are AMD's). */
+/*
+ * Decodes the machine checks of Intel, AMD and Hygon processors. The sources
+ * are the "Machine-Check Architecture" chapters of Intel's SDM, volume 3B, and
+ * of AMD's APM, volume 2.
+ */
 #include "mce-monitor/hwdecode.h"
 
 #include <stdio.h>
 #include <string.h>
 
-/* The firmware's reports come as a machine check of this bank (apei.c). */
+/* The kernel's mce/apei.c reports firmware-first errors with this bank. */
 #define BANK_FIRMWARE 255
 #define PAGE_SHIFT 12
 
-/* Of AMD's Zen 3 with graphics (family 19h, model 50h, stepping 0). */
+/* This is AMD's Zen 3 APU: family 19h, model 50h, stepping 0. */
 #define CPUID_CEZANNE_A0 0xa50f00
-#define FAMILY_SMCA 0x17 /* from here on banks have MCA_IPID */
+#define FAMILY_SMCA 0x17 /* first AMD family with Scalable MCA */
 
-/* Made up by the kernel out of what the firmware told it, in Intel's form on
- * any processor. */
-static bool by_firmware(const struct kmr_hw_record *record)
+/*
+ * Returns true if the kernel synthesized the record from a firmware report.
+ * Such a record has Intel's format on every processor.
+ */
+static bool is_firmware_first(const struct kmr_hw_record *record)
 {
     return record->number[KMR_MCE_BANK] == BANK_FIRMWARE;
 }
 
 static bool is_amd(const struct kmr_hw_record *record)
 {
-    return !by_firmware(record) &&
+    return !is_firmware_first(record) &&
            (record->number[KMR_MCE_CPUVENDOR] == KMR_HW_AMD ||
             record->number[KMR_MCE_CPUVENDOR] == KMR_HW_HYGON);
 }
@@ -56,7 +62,7 @@ static enum code intel_code(uint64_t status)
     return CODE_OTHER;
 }
 
-/* Type of a scalable bank: bits 32 to 43 and 48 to 63 of MCA_IPID. */
+/* A Scalable MCA bank type has bits 32 to 43 and 48 to 63 of MCA_IPID. */
 #define SMCA(hwid, type) ((uint32_t)(hwid) << 16 | (type))
 
 static uint32_t smca_type(const struct kmr_hw_record *record)
@@ -118,7 +124,8 @@ static enum code amd_code(const struct kmr_hw_record *record)
         }
     } else if (record->number[KMR_MCE_BANK] == 4 &&
                (status & (KMR_MCI_CECC | KMR_MCI_UECC))) {
-        return CODE_MEMORY; /* the northbridge of before */
+        /* Before Scalable MCA, bank 4 is the northbridge. */
+        return CODE_MEMORY;
     }
     if ((code & 0xfff0) == 0x0010) {
         return CODE_TLB; /* 0000 0000 0001 TTLL */
@@ -138,7 +145,7 @@ static enum code code_of(const struct kmr_hw_record *record)
                           : intel_code(record->number[KMR_MCE_STATUS]);
 }
 
-/* The channel of a memory controller's error, or -1. */
+/* Returns the channel of a memory controller error, or -1 if it is unknown. */
 static int channel_of(const struct kmr_hw_record *record)
 {
     unsigned channel = record->number[KMR_MCE_STATUS] & 0xf;
@@ -147,7 +154,9 @@ static int channel_of(const struct kmr_hw_record *record)
         return -1;
     }
     if (is_amd(record)) {
-        /* InstanceId of MCA_IPID: the same bank is another one on each die */
+        /*
+         * Bank numbers repeat on each die, but MCA_IPID's InstanceId does not.
+         */
         uint64_t ipid = record->number[KMR_MCE_IPID];
 
         return ipid ? (int)((ipid & UINT32_MAX) >> 20) : -1;
@@ -157,7 +166,7 @@ static int channel_of(const struct kmr_hw_record *record)
 
 /* ---- classes ---- */
 
-/* As the severities of a CPER, which they were made of (apei.c). */
+/* Reverses the mapping from CPER severities in the kernel's mce/apei.c. */
 static enum kmr_hw_class firmware_class(uint64_t status)
 {
     return !(status & KMR_MCI_UC) ? KMR_HW_CORRECTED
@@ -165,7 +174,7 @@ static enum kmr_hw_class firmware_class(uint64_t status)
                                   : KMR_HW_OPTIONAL;
 }
 
-/* 16.6.3 of the SDM: what UC, EN, PCC, S and AR mean together. */
+/* Classifies by UC, EN, PCC, S and AR, as in section 16.6.3 of the SDM. */
 static enum kmr_hw_class intel_class(uint64_t cap, uint64_t status,
                                      const char **ret_why)
 {
@@ -173,17 +182,17 @@ static enum kmr_hw_class intel_class(uint64_t cap, uint64_t status,
 
     if (!(status & KMR_MCI_UC)) {
         if (status & KMR_MCI_PCC) {
-            *ret_why = "corrected, and the processor's context corrupt";
+            *ret_why = "corrected, but PCC is set";
             return KMR_HW_UNKNOWN;
         }
-        return KMR_HW_CORRECTED; /* S and AR have other meanings here */
+        return KMR_HW_CORRECTED; /* S and AR are valid only with UC. */
     }
     if (status & KMR_MCI_PCC) {
         return KMR_HW_FATAL;
     }
-    /* An injected record has no MCG_CAP; a real one has never 0. */
+    /* Only an injected record has an MCG_CAP of 0. */
     if (cap != 0 && !(cap & KMR_MCG_SER)) {
-        return KMR_HW_FATAL; /* no way to recover from any */
+        return KMR_HW_FATAL; /* This CPU has no error recovery. */
     }
     if (ar && !s) {
         *ret_why = "action required, but not signalled";
@@ -200,7 +209,7 @@ static enum kmr_hw_class amd_class(uint64_t status, const char **ret_why)
 {
     if (!(status & KMR_MCI_UC)) {
         if (status & KMR_MCI_PCC) {
-            *ret_why = "corrected, and the processor's context corrupt";
+            *ret_why = "corrected, but PCC is set";
             return KMR_HW_UNKNOWN;
         }
         if (status & KMR_MCI_DEFERRED) {
@@ -222,8 +231,10 @@ static enum kmr_hw_class amd_class(uint64_t status, const char **ret_why)
     return KMR_HW_REQUIRED;
 }
 
-/* How many corrected errors: bits 38 to 52, and what they did to the bank's
- * own limit: bits 53 and 54. Intel's only. */
+/*
+ * Reads Intel's corrected error count (status bits 38 to 52) and the
+ * threshold-based error status (bits 53 and 54).
+ */
 static void intel_counts(const struct kmr_hw_record *record,
                          struct kmr_hw_finding *finding)
 {
@@ -247,35 +258,39 @@ static bool has_page(const struct kmr_hw_record *record)
     if (!(status & KMR_MCI_ADDRV) || !(record->have & 1u << KMR_MCE_ADDR)) {
         return false;
     }
-    /* Intel: bits 6 to 8 of MISC say what kind of address it is, 2 being a
-     * physical one. */
+    /* On Intel, bits 6 to 8 of MCi_MISC are the address mode; 2 is physical. */
     return is_amd(record) || !(status & KMR_MCI_MISCV) ||
            ((record->number[KMR_MCE_MISC] >> 6) & 7) == 2;
 }
 
-static bool has(const struct kmr_hw_record *record, unsigned field)
+static bool has_field(const struct kmr_hw_record *record, unsigned field)
 {
     return record->have & UINT32_C(1) << field;
 }
 
-/* A processor with MCA_IPID has many more numbers of banks than banks. Those
- * that are none have an MCA_IPID of 0, and some read as whatever was on the
- * bus. A virtual AMD has no MCA_IPID at all, but MCG_CAP's SER_P, which a
- * real one has not. */
+/*
+ * Returns false for an unpopulated Scalable MCA bank. Such a bank has an
+ * MCA_IPID of 0, and its status can be garbage. A virtual AMD CPU has no
+ * MCA_IPID either, but it sets SER_P in MCG_CAP, which a real one does not.
+ */
 static bool is_populated(const struct kmr_hw_record *record)
 {
     uint64_t id = record->number[KMR_MCE_CPUID];
     unsigned family = (id >> 8 & 0xf) + (unsigned)(id >> 20 & 0xff);
 
     return !is_amd(record) || family < FAMILY_SMCA ||
-           !has(record, KMR_MCE_IPID) || record->number[KMR_MCE_IPID] != 0 ||
+           !has_field(record, KMR_MCE_IPID) ||
+           record->number[KMR_MCE_IPID] != 0 ||
            (record->number[KMR_MCE_MCGCAP] & KMR_MCG_SER);
 }
 
-/* Why an uncorrected error is none of now, or NULL. The machine check's own
- * handler has seen those that are (MCIP). The others are what the kernel found
- * when it looked: left by the firmware, or from before a reset. */
-static const char *is_over(const struct kmr_hw_record *record)
+/*
+ * Returns the reason why an uncorrected error is stale, or NULL if it is
+ * current. An error from the exception handler (MCIP) is always current. The
+ * kernel finds the others by polling, and they may be left over from the
+ * firmware or from before a reset.
+ */
+static const char *stale_reason(const struct kmr_hw_record *record)
 {
     uint64_t status = record->number[KMR_MCE_STATUS];
     bool recovers =
@@ -289,21 +304,25 @@ static const char *is_over(const struct kmr_hw_record *record)
     if (!(status & KMR_MCI_EN) && (status & KMR_MCI_PCC || !recovers)) {
         return "uncorrected, but not enabled";
     }
-    /* The kernel does not outlive a fatal one; what it finds by looking has no
-     * time. */
-    if (has(record, KMR_MCE_MCGSTATUS) &&
-        (status & KMR_MCI_PCC ||
-         ((!recovers || status & KMR_MCI_AR) && has(record, KMR_MCE_TSC) &&
-          record->number[KMR_MCE_TSC] == 0))) {
-        return "uncorrected, but no machine check of now";
+    /*
+     * The kernel would not have survived a current fatal error. A polled record
+     * has a TSC of 0.
+     */
+    if (has_field(record, KMR_MCE_MCGSTATUS) &&
+        (status & KMR_MCI_PCC || ((!recovers || status & KMR_MCI_AR) &&
+                                  has_field(record, KMR_MCE_TSC) &&
+                                  record->number[KMR_MCE_TSC] == 0))) {
+        return "uncorrected, but stale";
     }
-    /* The SDM's "no error"; what an emulator's broadcast leaves. */
-    return !is_amd(record) && (status & UINT32_MAX) == 0 ? "no error is named"
+    /* Error code 0 means "no error". An emulator's MCE broadcast leaves it. */
+    return !is_amd(record) && (status & UINT32_MAX) == 0 ? "no error code"
                                                          : NULL;
 }
 
-/* Why it means nothing, or NULL. */
-static const char *nonsense(const struct kmr_hw_record *record)
+/*
+ * Returns the reason why a record must be disregarded, or NULL if it is valid.
+ */
+static const char *invalid_reason(const struct kmr_hw_record *record)
 {
     uint64_t banks = record->number[KMR_MCE_MCGCAP] & 0xff;
     uint64_t status = record->number[KMR_MCE_STATUS];
@@ -311,7 +330,7 @@ static const char *nonsense(const struct kmr_hw_record *record)
     if (!(status & KMR_MCI_VAL)) {
         return "status not valid";
     }
-    if (by_firmware(record)) {
+    if (is_firmware_first(record)) {
         return NULL;
     }
     if (!is_amd(record) && record->number[KMR_MCE_CPUVENDOR] != KMR_HW_INTEL) {
@@ -325,7 +344,7 @@ static const char *nonsense(const struct kmr_hw_record *record)
         !(status & KMR_MCI_EN)) {
         return "not enabled: an erratum of this processor";
     }
-    return is_over(record);
+    return stale_reason(record);
 }
 
 void kmr_hw_decode_mce(const struct kmr_hw_record *record,
@@ -335,12 +354,12 @@ void kmr_hw_decode_mce(const struct kmr_hw_record *record,
     uint64_t status = number[KMR_MCE_STATUS];
     struct kmr_hw_finding *f = ret_finding;
 
-    f->why = nonsense(record);
+    f->why = invalid_reason(record);
     if (f->why) {
         f->class = KMR_HW_UNKNOWN;
     } else {
         f->why = "";
-        f->class = by_firmware(record) ? firmware_class(status)
+        f->class = is_firmware_first(record) ? firmware_class(status)
                    : is_amd(record)
                        ? amd_class(status, &f->why)
                        : intel_class(number[KMR_MCE_MCGCAP], status, &f->why);
@@ -359,11 +378,12 @@ void kmr_hw_decode_mce(const struct kmr_hw_record *record,
         f->kind = KMR_HW_K_CHANNEL;
         f->key = number[KMR_MCE_SOCKETID] << 32 | number[KMR_MCE_BANK] << 16 |
                  (uint64_t)(channel < 0 ? 0xffff : channel);
-        if (by_firmware(record)) {
-            f->key = BANK_FIRMWARE << 16; /* any CPU may have been told */
+        if (is_firmware_first(record)) {
+            /* The reporting CPU is arbitrary. */
+            f->key = BANK_FIRMWARE << 16;
         }
         f->has_page = has_page(record);
-        /* AMD's address is the memory controller's own */
+        /* AMD's addresses are relative to the memory controller. */
         f->page =
             number[KMR_MCE_ADDR] >> PAGE_SHIFT ^ f->key << 48 ^ f->key << 20;
     } else {
@@ -372,7 +392,7 @@ void kmr_hw_decode_mce(const struct kmr_hw_record *record,
     }
 }
 
-/* ---- words ---- */
+/* ---- descriptions ---- */
 
 void kmr_hw_name_channel(const struct kmr_hw_record *record, char *ret_name,
                          size_t size)
@@ -380,8 +400,8 @@ void kmr_hw_name_channel(const struct kmr_hw_record *record, char *ret_name,
     int channel = channel_of(record);
     size_t used;
 
-    if (by_firmware(record)) {
-        snprintf(ret_name, size, "that the firmware does not name");
+    if (is_firmware_first(record)) {
+        snprintf(ret_name, size, "(unidentified)");
         return;
     }
     snprintf(ret_name, size, "socket %u bank %u",

@@ -74,7 +74,7 @@ const char *kmr_hw_event_text(enum kmr_hw_event event)
     return NULL;
 }
 
-/* "12.5" seconds; 0 where it is none. */
+/* Parses seconds such as "12.5". Returns the rest of the text, or NULL. */
 static const char *parse_time(const char *at, uint64_t *ret_us)
 {
     uint64_t scale = S_US / 10;

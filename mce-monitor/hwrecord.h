@@ -3,16 +3,16 @@
 #define KMR_MCE_HWRECORD_H
 
 /*
- * What a source said, raw: the fields of a tracepoint under their own names
- * (or of one of our own making, in the same form), nothing interpreted. All
- * that reads, writes, prints or replays records goes by the tables here.
+ * A raw hardware error record holds the fields of one kernel tracepoint event,
+ * without interpretation. Link events and lost records use the same form. The
+ * tables in this file drive all parsing and printing of records.
  */
 
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
-/* id, system, event. The last two are of our own making. */
+/* The events, as X(id, system, event). kemari-mced generates the last two. */
 #define KMR_HW_EVENTS(X)                      \
     X(MCE, "mce", "mce_record")               \
     X(MC, "ras", "mc_event")                  \
@@ -30,9 +30,9 @@ enum kmr_hw_event {
 #undef X
         KMR_HW_EVENT_COUNT
 };
-#define KMR_HW_TRACEPOINTS KMR_HW_LINK /* those before it are the kernel's */
+#define KMR_HW_TRACEPOINTS KMR_HW_LINK /* number of kernel events */
 
-/* id, name, whether a layout without it is of no use. Numbers. */
+/* The numeric fields of each event, as X(id, name, required). */
 #define KMR_HW_FIELDS_MCE(X)         \
     X(MCGCAP, "mcgcap", false)       \
     X(MCGSTATUS, "mcgstatus", false) \
@@ -77,8 +77,11 @@ enum kmr_hw_event {
     X(SEV, "sev", true)          \
     X(PA, "pa", false)           \
     X(PA_MASK_LSB, "pa_mask_lsb", false)
-/* The last two of these are of our own making: whether its medium can be taken
- * out, and whether it is one of several that do the same (a path, a copy). */
+
+/*
+ * The last two fields come from sysfs (blockdev.h). "others" is 1 if another
+ * path or RAID member can serve the request.
+ */
 #define KMR_HW_FIELDS_RQ(X)          \
     X(DEV, "dev", true)              \
     X(SECTOR, "sector", false)       \
@@ -98,7 +101,7 @@ enum kmr_hw_event {
     X(UP, "up", true)
 #define KMR_HW_FIELDS_LOST(X) X(RECORDS, "records", true)
 
-/* The number's place in a record: KMR_MCE_STATUS is number[2], ... */
+/* These enums index kmr_hw_record.number[]. */
 #define KMR_HW_ENUM_MCE(id, name, needed) KMR_MCE_##id,
 #define KMR_HW_ENUM(id, name, needed) KMR_HW_##id##_AT,
 enum { KMR_HW_FIELDS_MCE(KMR_HW_ENUM_MCE) KMR_HW_NUMBERS_MAX };
@@ -111,16 +114,19 @@ enum { KMR_HW_FIELDS_BIO(KMR_HW_ENUM) };
 enum { KMR_HW_FIELDS_LINK(KMR_HW_ENUM) };
 enum { KMR_HW_FIELDS_LOST(KMR_HW_ENUM) };
 
-/* At most one text of a record is used: a label, a device, an interface. */
+/*
+ * A record has at most one text field, such as a DIMM label or a device name.
+ */
 #define KMR_HW_TEXT_MAX 64
 
 struct kmr_hw_record {
     enum kmr_hw_event event;
-    uint64_t time_us; /* CLOCK_MONOTONIC; 0: the source gives none */
-    uint32_t have;    /* bit i: number[i] was there */
-    bool broken;      /* cut off, or without what it needs to have */
-    uint64_t number[KMR_HW_NUMBERS_MAX]; /* signed ones sign-extended */
-    char text[KMR_HW_TEXT_MAX];          /* "" if there is none */
+    uint64_t time_us; /* CLOCK_MONOTONIC, or 0 if unknown */
+    uint32_t have;    /* Bit i is set if number[i] is valid. */
+    bool broken;      /* The record is truncated. */
+    /* Signed fields are sign-extended. */
+    uint64_t number[KMR_HW_NUMBERS_MAX];
+    char text[KMR_HW_TEXT_MAX]; /* "" if there is none */
 };
 
 struct kmr_hw_field {
@@ -128,19 +134,28 @@ struct kmr_hw_field {
     bool needed;
 };
 
+/*
+ * These functions return static strings: "mce", "mce_record" and
+ * "mce:mce_record", for example.
+ */
 const char *kmr_hw_event_system(enum kmr_hw_event event);
 const char *kmr_hw_event_name(enum kmr_hw_event event);
-/* "mce:mce_record" */
 const char *kmr_hw_event_full(enum kmr_hw_event event);
-/* The numbers of an event, in the order of number[]. */
+
+/* Returns the static table of an event's fields, in the order of number[]. */
 const struct kmr_hw_field *kmr_hw_event_fields(enum kmr_hw_event event,
                                                unsigned *ret_count);
-/* The field that goes to text[], or NULL. */
+
+/* Returns the name of the field that is stored in text[], or NULL. */
 const char *kmr_hw_event_text(enum kmr_hw_event event);
 
-/* "SECONDS.MICROSECONDS SYSTEM:EVENT NAME=VALUE ...": what people can write
- * and a record says of itself. Returns false where it isn't one. */
+/*
+ * Parses a line of the form "SECONDS.MICROSECONDS SYSTEM:EVENT NAME=VALUE ...".
+ * Returns false if the line is malformed.
+ */
 bool kmr_hw_record_parse(const char *line, struct kmr_hw_record *ret_record);
+
+/* Formats a record in the same form. The text is truncated to `size` bytes. */
 void kmr_hw_record_print(const struct kmr_hw_record *record, char *ret_text,
                          size_t size);
 

@@ -11,7 +11,7 @@ mce_monitor_libkmrmced_a_SOURCES = \
 	mce-monitor/pages.c mce-monitor/pages.h \
 	mce-monitor/policy.c mce-monitor/policy.h \
 	mce-monitor/policy_priv.h \
-	mce-monitor/policy_sources.c \
+	mce-monitor/policy_sources.c mce-monitor/policy_verdicts.c \
 	mce-monitor/replay.c mce-monitor/replay.h \
 	mce-monitor/report.c mce-monitor/report.h \
 	mce-monitor/ringpage.c mce-monitor/ringpage.h \

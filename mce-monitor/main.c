@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* kemari-mced: options, and what it does without a loop. */
+/*
+ * Parses kemari-mced's command line, and implements its offline --replay mode.
+ */
 #include <errno.h>
 #include <getopt.h>
 #include <inttypes.h>
@@ -25,31 +27,33 @@
 
 #define RUN_DIR "/run/kemari"
 #define CONFIG KMR_SYSCONFDIR "/kemari/kemari.conf"
-#define NICE (-15) /* as kemarid: before guests */
+/* Like kemarid, this daemon must get the CPU before the guests do. */
+#define NICE (-15)
 #define INSTANCE "kemari"
 
-/* ---- a recording, without anybody to tell ---- */
+/* ---- offline replay ---- */
 
 struct offline {
-    struct kmr_monitor monitor;
-    uint64_t first_us, start_us; /* of the recording, of ours */
+    struct kmr_pipeline pipeline;
+    uint64_t first_us; /* timestamp of the first record */
+    uint64_t start_us; /* time at which a paced replay began */
 };
 
-static void on_said(const struct kmr_hw_verdict *verdict, void *user)
+static void on_verdict(const struct kmr_hw_verdict *verdict, void *user)
 {
     struct offline *offline = user;
 
-    kmr_mced_print(verdict, offline->monitor.policy.now_us);
+    kmr_mced_print(verdict, offline->pipeline.policy.now_us);
 }
 
 static void on_record(const struct kmr_hw_record *record, void *user)
 {
     struct offline *offline = user;
 
-    kmr_monitor_record(&offline->monitor, record, record->time_us);
+    kmr_pipeline_record(&offline->pipeline, record, record->time_us);
 }
 
-/* As long after our start as it was after the recording's. */
+/* Implements --pace: sleeps until the record with this timestamp is due. */
 static void on_due(uint64_t time_us, void *user)
 {
     struct offline *offline = user;
@@ -85,11 +89,11 @@ static int replay(const struct kmr_config *config, const char *path, bool dump,
     char error[512];
     int err;
 
-    kmr_monitor_init(&offline->monitor, &config->health);
-    offline->monitor.said = on_said;
-    offline->monitor.saw = dump ? kmr_mced_show : NULL;
-    offline->monitor.user = offline;
-    offline->monitor.quiet = true;
+    kmr_pipeline_init(&offline->pipeline, &config->health);
+    offline->pipeline.on_verdict = on_verdict;
+    offline->pipeline.on_record = dump ? kmr_mced_show : NULL;
+    offline->pipeline.user = offline;
+    offline->pipeline.quiet = true;
     getrusage(RUSAGE_SELF, &before);
     err = kmr_replay(path, pace ? on_due : NULL, on_record, offline, &stats,
                      error, sizeof(error));
@@ -98,7 +102,7 @@ static int replay(const struct kmr_config *config, const char *path, bool dump,
         fprintf(stderr, "kemari-mced: %s\n", error);
         return 1;
     }
-    kmr_monitor_time(&offline->monitor, until_us);
+    kmr_pipeline_advance(&offline->pipeline, until_us);
     fflush(stdout);
     fprintf(stderr,
             "{\"records\": %" PRIu64 ", \"pages\": %" PRIu64
@@ -107,11 +111,11 @@ static int replay(const struct kmr_config *config, const char *path, bool dump,
             ", \"cpu-us\": %" PRIu64 ", \"elapsed-us\": %" PRIu64
             ", \"peak-rss-kib\": %ld, \"health\": \"%s\"}\n",
             stats.records, stats.pages, stats.lost, stats.broken, stats.foreign,
-            offline->monitor.policy.seen[KMR_HW_UNKNOWN],
+            offline->pipeline.policy.seen[KMR_HW_UNKNOWN],
             cpu_us(&after) - cpu_us(&before),
             offline->start_us ? kmr_now_us() - offline->start_us : 0,
             after.ru_maxrss,
-            kmr_color_text(kmr_policy_health(&offline->monitor.policy)));
+            kmr_color_text(kmr_policy_health(&offline->pipeline.policy)));
     return 0;
 }
 
@@ -124,16 +128,17 @@ static void usage(FILE *file)
         "       kemari-mced [-c FILE] [-i INSTANCE] --dump | --sources\n"
         "       kemari-mced [-c FILE] --replay PATH [--dump] [--pace]"
         " [--until SECONDS]\n"
-        "  -f             log to stderr, too\n"
-        "  -d             debug messages\n"
-        "  -c FILE        configuration (default: " CONFIG ")\n"
-        "  -i INSTANCE    of tracefs (default: " INSTANCE ")\n"
-        "  --source PATH  a recording, not the kernel; again at SIGUSR1\n"
-        "  --dump         records as JSON, a line each; nobody is told\n"
-        "  --sources      say which sources there are, as JSON, and end\n"
-        "  --replay PATH  what would be said about a recording, and end\n"
-        "  --pace         as fast as it was\n"
-        "  --until SECONDS  let time go on to this point after it\n"
+        "\nMonitor hardware errors, and report the node's health to kemarid.\n\n"
+        "  -f               also log to stderr\n"
+        "  -d               log debug messages\n"
+        "  -c FILE          configuration file (default: " CONFIG ")\n"
+        "  -i INSTANCE      tracefs instance (default: " INSTANCE ")\n"
+        "  --source PATH    read a recording instead of the tracepoints\n"
+        "  --dump           print records as JSON; do not contact kemarid\n"
+        "  --sources        print the available sources as JSON, and exit\n"
+        "  --replay PATH    print the verdicts for a recording, and exit\n"
+        "  --pace           replay at the recorded speed\n"
+        "  --until SECONDS  advance the clock to this time after the replay\n\n"
         "kemari-mced stays in the foreground; see kemari-mced(8).\n",
         file);
 }
@@ -154,8 +159,8 @@ struct arguments {
     bool to_stderr, debug, pace, config_given;
 };
 
-/* -1: go on; else the exit code. */
-static int parse(int argc, char **argv, struct arguments *a)
+/* Parses the command line. Returns an exit status, or -1 to continue. */
+static int parse_arguments(int argc, char **argv, struct arguments *args)
 {
     static const struct option longs[] = {
         { "source", required_argument, NULL, OPTION_SOURCE },
@@ -174,38 +179,38 @@ static int parse(int argc, char **argv, struct arguments *a)
     while ((option = getopt_long(argc, argv, "fdc:i:hV", longs, NULL)) != -1) {
         switch (option) {
         case 'f':
-            a->to_stderr = true;
+            args->to_stderr = true;
             break;
         case 'd':
-            a->debug = true;
+            args->debug = true;
             break;
         case 'c':
-            a->options.config = optarg;
-            a->config_given = true;
+            args->options.config = optarg;
+            args->config_given = true;
             break;
         case 'i':
-            a->options.instance = optarg;
+            args->options.instance = optarg;
             break;
         case OPTION_SOURCE:
-            a->options.source = optarg;
+            args->options.source = optarg;
             break;
         case OPTION_DUMP:
-            a->options.dump = true;
-            a->options.report = false;
+            args->options.dump = true;
+            args->options.report = false;
             break;
         case OPTION_SOURCES:
-            a->options.once = true;
+            args->options.once = true;
             break;
         case OPTION_REPLAY:
-            a->replay = optarg;
+            args->replay = optarg;
             break;
         case OPTION_PACE:
-            a->pace = true;
+            args->pace = true;
             break;
         case OPTION_UNTIL:
             errno = 0;
-            a->until_us = strtoull(optarg, &end, 10) * 1000000;
-            if (errno || *end || a->until_us > UINT64_C(1) << 60) {
+            args->until_us = strtoull(optarg, &end, 10) * 1000000;
+            if (errno || *end || args->until_us > UINT64_C(1) << 60) {
                 usage(stderr);
                 return 2;
             }
@@ -221,9 +226,9 @@ static int parse(int argc, char **argv, struct arguments *a)
             return 2;
         }
     }
-    if (optind < argc || strchr(a->options.instance, '/') ||
-        a->options.instance[0] == '.' || !a->options.instance[0] ||
-        strlen(a->options.instance) > 64) {
+    if (optind < argc || strchr(args->options.instance, '/') ||
+        args->options.instance[0] == '.' || !args->options.instance[0] ||
+        strlen(args->options.instance) > 64) {
         usage(stderr);
         return 2;
     }
@@ -232,51 +237,52 @@ static int parse(int argc, char **argv, struct arguments *a)
 
 int main(int argc, char **argv)
 {
-    struct arguments a = {
+    struct arguments args = {
         .options = { .config = CONFIG, .instance = INSTANCE, .report = true }
     };
     struct kmr_config config;
     char error[512], lock[80];
-    int code = parse(argc, argv, &a), err;
+    int code = parse_arguments(argc, argv, &args), err;
 
     if (code >= 0) {
         return code;
     }
-    /* 1. configuration */
+    /* 1. Read the configuration. */
     kmr_config_init(&config);
-    err = kmr_config_read(a.options.config, &config, error, sizeof(error));
-    if (err && (err != -ENOENT || a.config_given)) {
+    err = kmr_config_read(args.options.config, &config, error, sizeof(error));
+    if (err && (err != -ENOENT || args.config_given)) {
         fprintf(stderr, "kemari-mced: %s\n", error);
         return 1;
     }
-    if (a.replay) {
-        return replay(&config, a.replay, a.options.dump, a.pace, a.until_us);
+    if (args.replay) {
+        return replay(&config, args.replay, args.options.dump, args.pace,
+                      args.until_us);
     }
-    /* 2. the lock */
-    snprintf(lock, sizeof(lock), "mced-%s", a.options.instance);
+    /* 2. Lock the tracefs instance. --sources can fall back to another one. */
+    snprintf(lock, sizeof(lock), "mced-%s", args.options.instance);
     err = kmr_file_lock(RUN_DIR, lock);
-    if (err && !a.options.once) {
+    if (err && !args.options.once) {
         fprintf(stderr, "kemari-mced: %s: %s\n", RUN_DIR,
                 err == -EAGAIN || err == -EACCES
                     ? "another kemari-mced has this instance"
                     : strerror(-err));
         return 1;
     } else if (err) {
-        a.options.instance = INSTANCE "-look";
+        args.options.instance = INSTANCE "-probe";
     }
-    /* 3. log */
+    /* 3. Start logging. */
     kmr_log_init("kemari-mced");
-    if (kmr_log_start(a.debug ? LOG_DEBUG : config.log_level, a.to_stderr,
+    if (kmr_log_start(args.debug ? LOG_DEBUG : config.log_level, args.to_stderr,
                       NULL)) {
-        fprintf(stderr, "kemari-mced: can't log\n");
+        fprintf(stderr, "kemari-mced: cannot start logging\n");
         return 1;
     }
     signal(SIGPIPE, SIG_IGN);
-    if (a.options.report && setpriority(PRIO_PROCESS, 0, NICE) != 0) {
-        qb_log(LOG_INFO, "can't raise the priority: %s", strerror(errno));
+    if (args.options.report && setpriority(PRIO_PROCESS, 0, NICE) != 0) {
+        qb_log(LOG_INFO, "cannot raise the priority: %s", strerror(errno));
     }
-    /* 4. everything else */
-    code = kmr_mced_run(&config, &a.options);
+    /* 4. Run the main loop. */
+    code = kmr_mced_run(&config, &args.options);
     kmr_log_fini();
     return code;
 }

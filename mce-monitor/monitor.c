@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Decodes, judges, logs and counts each hardware record. */
+/* Decodes, evaluates, logs and counts each hardware error record. */
 #include "mce-monitor/monitor.h"
 
 #include <ctype.h>
@@ -11,42 +11,42 @@
 
 #define S_US UINT64_C(1000000)
 
-void kmr_monitor_init(struct kmr_monitor *monitor,
-                      const struct kmr_health_limits *limits)
+void kmr_pipeline_init(struct kmr_pipeline *pipeline,
+                       const struct kmr_health_limits *limits)
 {
-    memset(monitor, 0, sizeof(*monitor));
-    kmr_policy_init(&monitor->policy, limits);
+    memset(pipeline, 0, sizeof(*pipeline));
+    kmr_policy_init(&pipeline->policy, limits);
 }
 
-static void say(struct kmr_monitor *monitor, unsigned count,
-                const struct kmr_hw_verdict *verdicts)
+static void deliver(struct kmr_pipeline *pipeline, unsigned count,
+                    const struct kmr_hw_verdict *verdicts)
 {
     for (unsigned i = 0; i < count; i++) {
-        monitor->said(&verdicts[i], monitor->user);
+        pipeline->on_verdict(&verdicts[i], pipeline->user);
     }
 }
 
-/* Raw, so that what was decoded wrongly is not lost. */
-static void log_record(struct kmr_monitor *monitor,
+/* Logs the raw fields, so that a wrong decoding can be corrected later. */
+static void log_record(struct kmr_pipeline *pipeline,
                        const struct kmr_hw_record *record,
                        const struct kmr_hw_finding *finding, uint64_t now_us)
 {
     char line[1024];
 
-    if (now_us >= monitor->log_us + S_US) {
-        if (monitor->unlogged > 0) {
+    if (now_us >= pipeline->log_us + S_US) {
+        if (pipeline->unlogged > 0) {
             qb_log(LOG_NOTICE, "%llu more records were not logged",
-                   (unsigned long long)monitor->unlogged);
+                   (unsigned long long)pipeline->unlogged);
         }
-        monitor->log_us = now_us;
-        monitor->logged = 0;
-        monitor->unlogged = 0;
+        pipeline->log_us = now_us;
+        pipeline->logged = 0;
+        pipeline->unlogged = 0;
     }
-    if (monitor->logged >= KMR_MONITOR_LOG_RATE) {
-        monitor->unlogged++;
+    if (pipeline->logged >= KMR_PIPELINE_LOG_RATE) {
+        pipeline->unlogged++;
         return;
     }
-    monitor->logged++;
+    pipeline->logged++;
     kmr_hw_record_print(record, line, sizeof(line));
     qb_log(finding->class > KMR_HW_CORRECTED ? LOG_WARNING : LOG_NOTICE,
            "%s%s%s: %s (%llu us ago)", kmr_hw_class_text(finding->class),
@@ -56,46 +56,48 @@ static void log_record(struct kmr_monitor *monitor,
                                     : 0));
 }
 
-void kmr_monitor_record(struct kmr_monitor *monitor,
-                        const struct kmr_hw_record *record, uint64_t now_us)
+void kmr_pipeline_record(struct kmr_pipeline *pipeline,
+                         const struct kmr_hw_record *record, uint64_t now_us)
 {
     struct kmr_hw_verdict verdicts[KMR_POLICY_VERDICTS];
     struct kmr_hw_finding finding;
 
-    kmr_monitor_time(monitor, now_us);
-    monitor->records++;
+    kmr_pipeline_advance(pipeline, now_us);
+    pipeline->records++;
     if (record->event == KMR_HW_LOST) {
-        monitor->lost += record->number[KMR_HW_RECORDS_AT];
+        pipeline->lost += record->number[KMR_HW_RECORDS_AT];
     }
     kmr_hw_decode(record, &finding);
-    if (monitor->saw) {
-        monitor->saw(record, &finding, monitor->user);
+    if (pipeline->on_record) {
+        pipeline->on_record(record, &finding, pipeline->user);
     }
-    say(monitor,
-        kmr_policy_step(&monitor->policy, record, &finding, now_us, verdicts),
-        verdicts);
-    if (!monitor->quiet) { /* a log may take its time */
-        log_record(monitor, record, &finding, now_us);
+    deliver(pipeline,
+            kmr_policy_step(&pipeline->policy, record, &finding, now_us,
+                            verdicts),
+            verdicts);
+    /* Logging can be slow, so it comes after the verdicts. */
+    if (!pipeline->quiet) {
+        log_record(pipeline, record, &finding, now_us);
     }
 }
 
-void kmr_monitor_time(struct kmr_monitor *monitor, uint64_t now_us)
+void kmr_pipeline_advance(struct kmr_pipeline *pipeline, uint64_t now_us)
 {
     struct kmr_hw_verdict verdicts[KMR_POLICY_VERDICTS];
     uint64_t at_us;
 
-    while ((at_us = kmr_policy_deadline(&monitor->policy)) != 0 &&
+    while ((at_us = kmr_policy_deadline(&pipeline->policy)) != 0 &&
            at_us <= now_us) {
-        if (at_us < monitor->policy.now_us) {
-            at_us = monitor->policy.now_us;
+        if (at_us < pipeline->policy.now_us) {
+            at_us = pipeline->policy.now_us;
         }
-        say(monitor,
-            kmr_policy_step(&monitor->policy, NULL, NULL, at_us, verdicts),
-            verdicts);
+        deliver(pipeline,
+                kmr_policy_step(&pipeline->policy, NULL, NULL, at_us, verdicts),
+                verdicts);
     }
 }
 
-void kmr_monitor_quote(const char *text, char *ret_text, size_t size)
+void kmr_pipeline_quote(const char *text, char *ret_text, size_t size)
 {
     size_t at = 0;
 
@@ -116,20 +118,20 @@ void kmr_monitor_quote(const char *text, char *ret_text, size_t size)
     ret_text[at] = '\0';
 }
 
-/* `name`: `text`, quoted. */
+/* Appends a string member to an unfinished JSON object. */
 static void add_text(char *ret_text, size_t size, const char *name,
                      const char *text)
 {
     char quoted[KMR_POLICY_REASON * 2];
     size_t used = strlen(ret_text);
 
-    kmr_monitor_quote(text, quoted, sizeof(quoted));
+    kmr_pipeline_quote(text, quoted, sizeof(quoted));
     snprintf(ret_text + used, size - used, ", \"%s\": %s", name, quoted);
 }
 
-void kmr_monitor_json(const struct kmr_hw_record *record,
-                      const struct kmr_hw_finding *finding, char *ret_text,
-                      size_t size)
+void kmr_pipeline_json(const struct kmr_hw_record *record,
+                       const struct kmr_hw_finding *finding, char *ret_text,
+                       size_t size)
 {
     unsigned count;
     const struct kmr_hw_field *fields =
@@ -141,11 +143,11 @@ void kmr_monitor_json(const struct kmr_hw_record *record,
              "{\"time-us\": %llu, \"event\": \"%s\", \"raw\": {",
              (unsigned long long)record->time_us,
              kmr_hw_event_full(record->event));
-    for (unsigned i = 0, said = 0; i < count; i++) {
+    for (unsigned i = 0, printed = 0; i < count; i++) {
         used = strlen(ret_text);
         if (record->have & UINT32_C(1) << i) {
             snprintf(ret_text + used, size - used, "%s\"%s\": \"0x%llx\"",
-                     said++ ? ", " : "", fields[i].name,
+                     printed++ ? ", " : "", fields[i].name,
                      (unsigned long long)record->number[i]);
         }
     }

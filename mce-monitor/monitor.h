@@ -2,41 +2,51 @@
 #ifndef KMR_MCE_MONITOR_H
 #define KMR_MCE_MONITOR_H
 
-/* What is done with each record, wherever it comes from: decoded, judged,
- * logged, counted. */
+/*
+ * Every record passes through this pipeline, whether it is live or replayed.
+ * The pipeline decodes the record, applies the policy, and logs the record.
+ */
 
 #include <stdbool.h>
 #include <stdint.h>
 
 #include "mce-monitor/policy.h"
 
-#define KMR_MONITOR_LOG_RATE 10 /* records logged in a second */
+#define KMR_PIPELINE_LOG_RATE 10 /* most records logged per second */
 
-struct kmr_monitor {
+struct kmr_pipeline {
     struct kmr_policy policy;
-    void (*said)(const struct kmr_hw_verdict *verdict, void *user);
-    /* NULL, or told of every record before it is judged. */
-    void (*saw)(const struct kmr_hw_record *record,
-                const struct kmr_hw_finding *finding, void *user);
+    void (*on_verdict)(const struct kmr_hw_verdict *verdict, void *user);
+    /* If set, this callback gets each record before the policy does. */
+    void (*on_record)(const struct kmr_hw_record *record,
+                      const struct kmr_hw_finding *finding, void *user);
     void *user;
-    bool quiet; /* records are not logged */
+    bool quiet; /* Do not log records. */
     uint64_t records, lost, unlogged;
-    uint64_t log_us;
-    unsigned logged;
+    uint64_t log_us; /* start of the current second of the rate limit */
+    unsigned logged; /* records logged since log_us */
 };
 
-void kmr_monitor_init(struct kmr_monitor *monitor,
-                      const struct kmr_health_limits *limits);
-void kmr_monitor_record(struct kmr_monitor *monitor,
-                        const struct kmr_hw_record *record, uint64_t now_us);
-/* All that was due until then, each at its time. */
-void kmr_monitor_time(struct kmr_monitor *monitor, uint64_t now_us);
+/* Initializes a pipeline. The caller must then set `on_verdict`. */
+void kmr_pipeline_init(struct kmr_pipeline *pipeline,
+                       const struct kmr_health_limits *limits);
 
-/* A record and what was made of it, as a line of JSON. */
-void kmr_monitor_json(const struct kmr_hw_record *record,
-                      const struct kmr_hw_finding *finding, char *ret_text,
-                      size_t size);
-/* Text as a JSON string, with its quotes; cut off to what fits. */
-void kmr_monitor_quote(const char *text, char *ret_text, size_t size);
+/* Processes one record, and calls `on_verdict` for each resulting verdict. */
+void kmr_pipeline_record(struct kmr_pipeline *pipeline,
+                         const struct kmr_hw_record *record, uint64_t now_us);
+
+/* Runs the policy for each of its deadlines up to `now_us`, in order. */
+void kmr_pipeline_advance(struct kmr_pipeline *pipeline, uint64_t now_us);
+
+/* Formats a record and its finding as JSON, truncated to `size` bytes. */
+void kmr_pipeline_json(const struct kmr_hw_record *record,
+                       const struct kmr_hw_finding *finding, char *ret_text,
+                       size_t size);
+
+/*
+ * Writes `text` as a quoted JSON string, shortened to fit. `size` must be at
+ * least 3.
+ */
+void kmr_pipeline_quote(const char *text, char *ret_text, size_t size);
 
 #endif

@@ -15,22 +15,21 @@
 
 #define NS_US 1000
 
-/* How a number or a text is found in a record: what the format file says,
- * looked up once. */
-struct place {
-    bool there;
+/* The location of one field within a record, from the event's format file. */
+struct location {
+    bool present;
     bool is_signed;
-    bool dynamic; /* 4 bytes that say where it is, and how long */
+    bool dynamic; /* a __data_loc field: 16-bit offset and length */
     uint32_t at, size;
 };
 
 struct layout {
     bool usable;
-    const char *lacks;
+    const char *error;
     uint16_t id;
-    uint32_t size; /* of the fixed part */
-    struct place numbers[KMR_HW_NUMBERS_MAX];
-    struct place text;
+    uint32_t size; /* size of the record's fixed part */
+    struct location numbers[KMR_HW_NUMBERS_MAX];
+    struct location text;
 };
 
 struct kmr_pages {
@@ -41,8 +40,8 @@ struct kmr_pages {
     struct kmr_hw_record record;
 };
 
-/* A small file as a whole. */
-static int slurp(const char *path, char **ret_text, size_t *ret_size)
+/* Reads a format file. Returns 0 or -errno. The caller frees the text. */
+static int read_format_file(const char *path, char **ret_text, size_t *ret_size)
 {
     g_autofree char *text = g_malloc(KMR_PAGES_FORMAT_MAX + 1);
     ssize_t size = kmr_file_read(text, KMR_PAGES_FORMAT_MAX + 1, "%s", path);
@@ -55,39 +54,41 @@ static int slurp(const char *path, char **ret_text, size_t *ret_size)
     return 0;
 }
 
-static bool place_of(const struct tep_format_field *field, struct place *place)
+static bool locate(const struct tep_format_field *field,
+                   struct location *location)
 {
     if (!field || field->offset < 0 || field->size <= 0 ||
         field->offset > UINT16_MAX || field->size > UINT16_MAX) {
         return false;
     }
-    place->is_signed = field->flags & TEP_FIELD_IS_SIGNED;
-    place->dynamic = field->flags & TEP_FIELD_IS_DYNAMIC;
-    place->at = (uint32_t)field->offset;
-    place->size = (uint32_t)field->size;
+    location->is_signed = field->flags & TEP_FIELD_IS_SIGNED;
+    location->dynamic = field->flags & TEP_FIELD_IS_DYNAMIC;
+    location->at = (uint32_t)field->offset;
+    location->size = (uint32_t)field->size;
     return true;
 }
 
-static bool place_number(const struct tep_format_field *field,
-                         struct place *place)
+static bool locate_number(const struct tep_format_field *field,
+                          struct location *location)
 {
-    place->there = place_of(field, place) && !place->dynamic &&
-                   (place->size == 1 || place->size == 2 || place->size == 4 ||
-                    place->size == 8);
-    return place->there;
+    location->present = locate(field, location) && !location->dynamic &&
+                        (location->size == 1 || location->size == 2 ||
+                         location->size == 4 || location->size == 8);
+    return location->present;
 }
 
-/* Text: of a fixed length (rwbs), or somewhere behind (__data_loc). */
-static void place_text(const struct tep_format_field *field,
-                       struct place *place)
+/* A text field is either a fixed array, like rwbs, or a __data_loc string. */
+static void locate_text(const struct tep_format_field *field,
+                        struct location *location)
 {
-    place->there = place_of(field, place) &&
-                   (!place->dynamic || place->size == sizeof(uint32_t)) &&
-                   !(field->flags & TEP_FIELD_IS_RELATIVE);
+    location->present =
+        locate(field, location) &&
+        (!location->dynamic || location->size == sizeof(uint32_t)) &&
+        !(field->flags & TEP_FIELD_IS_RELATIVE);
 }
 
-static void lay_out(struct layout *layout, enum kmr_hw_event event,
-                    struct tep_event *format)
+static void build_layout(struct layout *layout, enum kmr_hw_event event,
+                         struct tep_event *format)
 {
     const char *text = kmr_hw_event_text(event);
     unsigned count;
@@ -95,7 +96,7 @@ static void lay_out(struct layout *layout, enum kmr_hw_event event,
     struct tep_format_field *type =
         tep_find_common_field(format, "common_type");
 
-    layout->lacks = "a format that is not understood";
+    layout->error = "unsupported event format";
     if (!type || type->offset != 0 || type->size != 2 || format->id <= 0 ||
         format->id > UINT16_MAX) {
         return;
@@ -108,21 +109,21 @@ static void lay_out(struct layout *layout, enum kmr_hw_event event,
         }
     }
     for (unsigned i = 0; i < count; i++) {
-        if (!place_number(tep_find_field(format, fields[i].name),
-                          &layout->numbers[i]) &&
+        if (!locate_number(tep_find_field(format, fields[i].name),
+                           &layout->numbers[i]) &&
             fields[i].needed) {
-            layout->lacks = "a format without a field that is needed";
+            layout->error = "the event format lacks a required field";
             return;
         }
     }
     if (text) {
-        place_text(tep_find_field(format, text), &layout->text);
+        locate_text(tep_find_field(format, text), &layout->text);
     }
     layout->usable = true;
-    layout->lacks = NULL;
+    layout->error = NULL;
 }
 
-static int load_header(struct kmr_pages *pages, const char *events)
+static int load_header(struct kmr_pages *parser, const char *events)
 {
     char path[4096], *text = NULL;
     unsigned at, size, found = 0;
@@ -130,10 +131,10 @@ static int load_header(struct kmr_pages *pages, const char *events)
     int err;
 
     snprintf(path, sizeof(path), "%s/header_page", events);
-    err = slurp(path, &text, &len);
+    err = read_format_file(path, &text, &len);
     if (err == -ENOENT) {
         snprintf(path, sizeof(path), "%s/../header_page", events);
-        err = slurp(path, &text, &len);
+        err = read_format_file(path, &text, &len);
     }
     if (err) {
         return err;
@@ -141,121 +142,121 @@ static int load_header(struct kmr_pages *pages, const char *events)
     for (char *line = strtok(text, "\n"); line; line = strtok(NULL, "\n")) {
         if (sscanf(line, " field: local_t commit; offset:%u; size:%u;", &at,
                    &size) == 2) {
-            pages->ring.commit_at = at;
-            pages->ring.commit_size = size;
+            parser->ring.commit_at = at;
+            parser->ring.commit_size = size;
             found |= 1;
         } else if (sscanf(line, " field: char data; offset:%u; size:%u;", &at,
                           &size) == 2) {
-            pages->ring.data_at = at;
-            pages->ring.size = (size_t)at + size;
+            parser->ring.data_at = at;
+            parser->ring.size = (size_t)at + size;
             found |= 2;
         }
     }
     g_free(text);
-    return found == 3 && pages->ring.size <= KMR_PAGES_SIZE_MAX ? 0 : -EINVAL;
+    return found == 3 && parser->ring.size <= KMR_PAGES_SIZE_MAX ? 0 : -EINVAL;
 }
 
-static void load_event(struct kmr_pages *pages, const char *events,
+static void load_event(struct kmr_pages *parser, const char *events,
                        enum kmr_hw_event event)
 {
-    struct layout *layout = &pages->layouts[event];
+    struct layout *layout = &parser->layouts[event];
     const char *system = kmr_hw_event_system(event);
     struct tep_event *format = NULL;
     char path[4096], *text = NULL;
     size_t size = 0;
     int err;
 
-    layout->lacks = "not in this kernel";
+    layout->error = "not in this kernel";
     snprintf(path, sizeof(path), "%s/%s/%s/format", events, system,
              kmr_hw_event_name(event));
-    err = slurp(path, &text, &size);
+    err = read_format_file(path, &text, &size);
     if (err) {
         if (err == -EACCES || err == -EPERM) {
-            layout->lacks = "no permission";
+            layout->error = "no permission";
         } else if (err != -ENOENT) {
-            layout->lacks = "its format can't be read";
+            layout->error = "cannot read the event format";
         }
         return;
     }
-    layout->lacks = "a format that is not understood";
-    if (tep_parse_format(pages->tep, &format, text, size, system) == 0 &&
+    layout->error = "unsupported event format";
+    if (tep_parse_format(parser->tep, &format, text, size, system) == 0 &&
         format) {
-        lay_out(layout, event, format);
+        build_layout(layout, event, format);
     }
     g_free(text);
 }
 
-int kmr_pages_new(const char *events, struct kmr_pages **ret_pages)
+int kmr_pages_new(const char *events, struct kmr_pages **ret_parser)
 {
-    struct kmr_pages *pages = g_new0(struct kmr_pages, 1);
+    struct kmr_pages *parser = g_new0(struct kmr_pages, 1);
     int err;
 
     tep_set_loglevel(TEP_LOG_NONE);
-    pages->tep = tep_alloc();
-    if (!pages->tep) {
-        g_free(pages);
+    parser->tep = tep_alloc();
+    if (!parser->tep) {
+        g_free(parser);
         return -ENOMEM;
     }
-    err = load_header(pages, events);
+    err = load_header(parser, events);
     if (err) {
-        kmr_pages_free(pages);
+        kmr_pages_free(parser);
         return err;
     }
     for (int event = 0; event < KMR_HW_TRACEPOINTS; event++) {
-        load_event(pages, events, (enum kmr_hw_event)event);
+        load_event(parser, events, (enum kmr_hw_event)event);
     }
-    /* What was looked up is kept; the rest is large. */
-    tep_free(pages->tep);
-    pages->tep = NULL;
-    *ret_pages = pages;
+    /* The layouts are complete, and the libtraceevent handle is large. */
+    tep_free(parser->tep);
+    parser->tep = NULL;
+    *ret_parser = parser;
     return 0;
 }
 
-void kmr_pages_free(struct kmr_pages *pages)
+void kmr_pages_free(struct kmr_pages *parser)
 {
-    if (pages) {
-        if (pages->tep) {
-            tep_free(pages->tep);
+    if (parser) {
+        if (parser->tep) {
+            tep_free(parser->tep);
         }
-        g_free(pages);
+        g_free(parser);
     }
 }
 
-const char *kmr_pages_lacks(const struct kmr_pages *pages,
+const char *kmr_pages_lacks(const struct kmr_pages *parser,
                             enum kmr_hw_event event)
 {
-    return pages->layouts[event].lacks;
+    return parser->layouts[event].error;
 }
 
-size_t kmr_pages_size(const struct kmr_pages *pages)
+size_t kmr_pages_size(const struct kmr_pages *parser)
 {
-    return pages->ring.size;
+    return parser->ring.size;
 }
 
-const struct kmr_pages_stats *kmr_pages_stats(const struct kmr_pages *pages)
+const struct kmr_pages_stats *kmr_pages_stats(const struct kmr_pages *parser)
 {
-    return &pages->stats;
+    return &parser->stats;
 }
 
-static bool number_at(const struct place *place, const uint8_t *data,
+static bool number_at(const struct location *location, const uint8_t *data,
                       size_t size, uint64_t *ret_number)
 {
     uint64_t number = 0;
 
-    if (place->at + place->size > size) {
+    if (location->at + location->size > size) {
         return false;
     }
-    memcpy(&number, data + place->at, place->size); /* little endian */
-    if (place->is_signed && place->size < sizeof(number) &&
-        number >> (8 * place->size - 1)) {
-        number |= UINT64_MAX << (8 * place->size);
+    memcpy(&number, data + location->at, location->size); /* little endian */
+    if (location->is_signed && location->size < sizeof(number) &&
+        number >> (8 * location->size - 1)) {
+        number |= UINT64_MAX << (8 * location->size);
     }
     *ret_number = number;
     return true;
 }
 
-/* Kernel and firmware write what they like; these are words from here on. */
-static void take_text(char *to, const uint8_t *from, size_t size)
+/* Copies untrusted text, and replaces spaces and unprintable bytes by '_'. */
+static void copy_sanitized(char *to, const uint8_t *from, size_t size)
 {
     size_t i;
 
@@ -265,37 +266,37 @@ static void take_text(char *to, const uint8_t *from, size_t size)
     to[i] = '\0';
 }
 
-static bool text_at(const struct place *place, const uint8_t *data, size_t size,
-                    char *ret_text)
+static bool text_at(const struct location *location, const uint8_t *data,
+                    size_t size, char *ret_text)
 {
     uint32_t where, at, len;
 
     ret_text[0] = '\0';
-    if (!place->there) {
+    if (!location->present) {
         return true;
     }
-    if (place->at + place->size > size) {
+    if (location->at + location->size > size) {
         return false;
     }
-    if (!place->dynamic) {
-        take_text(ret_text, data + place->at, place->size);
+    if (!location->dynamic) {
+        copy_sanitized(ret_text, data + location->at, location->size);
         return true;
     }
-    memcpy(&where, data + place->at, sizeof(where));
+    memcpy(&where, data + location->at, sizeof(where));
     at = where & 0xffff;
     len = where >> 16;
     if (at + len > size) {
         return false;
     }
-    take_text(ret_text, data + at, len);
+    copy_sanitized(ret_text, data + at, len);
     return true;
 }
 
-static void read_record(struct kmr_pages *pages, const struct layout *layout,
+static void read_record(struct kmr_pages *parser, const struct layout *layout,
                         enum kmr_hw_event event, const uint8_t *data,
                         size_t size)
 {
-    struct kmr_hw_record *record = &pages->record;
+    struct kmr_hw_record *record = &parser->record;
     unsigned count;
     const struct kmr_hw_field *fields = kmr_hw_event_fields(event, &count);
 
@@ -303,13 +304,13 @@ static void read_record(struct kmr_pages *pages, const struct layout *layout,
     record->have = 0;
     record->broken = false;
     for (unsigned i = 0; i < count; i++) {
-        const struct place *place = &layout->numbers[i];
+        const struct location *location = &layout->numbers[i];
 
         record->number[i] = 0;
-        if (!place->there) {
+        if (!location->present) {
             continue;
         }
-        if (number_at(place, data, size, &record->number[i])) {
+        if (number_at(location, data, size, &record->number[i])) {
             record->have |= UINT32_C(1) << i;
         } else if (fields[i].needed) {
             record->broken = true;
@@ -320,20 +321,20 @@ static void read_record(struct kmr_pages *pages, const struct layout *layout,
     }
 }
 
-/* What the kernel dropped, as a record of its own. */
-static void read_lost(struct kmr_pages *pages, uint64_t lost, uint64_t time_us,
+/* Emits a KMR_HW_LOST record for the records that the kernel dropped. */
+static void emit_lost(struct kmr_pages *parser, uint64_t lost, uint64_t time_us,
                       kmr_pages_cb cb, void *user)
 {
-    pages->stats.lost += lost;
-    memset(&pages->record, 0, sizeof(pages->record));
-    pages->record.event = KMR_HW_LOST;
-    pages->record.time_us = time_us;
-    pages->record.have = 1u << KMR_HW_RECORDS_AT;
-    pages->record.number[KMR_HW_RECORDS_AT] = lost;
-    cb(&pages->record, user);
+    parser->stats.lost += lost;
+    memset(&parser->record, 0, sizeof(parser->record));
+    parser->record.event = KMR_HW_LOST;
+    parser->record.time_us = time_us;
+    parser->record.have = 1u << KMR_HW_RECORDS_AT;
+    parser->record.number[KMR_HW_RECORDS_AT] = lost;
+    cb(&parser->record, user);
 }
 
-void kmr_pages_read(struct kmr_pages *pages, const void *bytes, size_t size,
+void kmr_pages_read(struct kmr_pages *parser, const void *bytes, size_t size,
                     kmr_pages_cb cb, void *user)
 {
     struct kmr_ringpage page;
@@ -341,13 +342,13 @@ void kmr_pages_read(struct kmr_pages *pages, const void *bytes, size_t size,
     uint64_t time_ns;
     size_t len;
 
-    pages->stats.pages++;
-    if (!kmr_ringpage_open(&page, &pages->ring, bytes, size)) {
-        pages->stats.broken++;
+    parser->stats.pages++;
+    if (!kmr_ringpage_open(&page, &parser->ring, bytes, size)) {
+        parser->stats.broken++;
         return;
     }
     if (page.lost > 0) {
-        read_lost(pages, page.lost, page.time / NS_US, cb, user);
+        emit_lost(parser, page.lost, page.time / NS_US, cb, user);
     }
     while (kmr_ringpage_next(&page, &data, &len, &time_ns)) {
         int event = 0;
@@ -356,32 +357,32 @@ void kmr_pages_read(struct kmr_pages *pages, const void *bytes, size_t size,
         if (len >= sizeof(id)) {
             memcpy(&id, data, sizeof(id));
         }
-        while (
-            event < KMR_HW_TRACEPOINTS &&
-            !(pages->layouts[event].usable && pages->layouts[event].id == id)) {
+        while (event < KMR_HW_TRACEPOINTS &&
+               !(parser->layouts[event].usable &&
+                 parser->layouts[event].id == id)) {
             event++;
         }
         if (event == KMR_HW_TRACEPOINTS) {
-            pages->stats.foreign++;
+            parser->stats.foreign++;
             continue;
         }
-        read_record(pages, &pages->layouts[event], (enum kmr_hw_event)event,
+        read_record(parser, &parser->layouts[event], (enum kmr_hw_event)event,
                     data, len);
-        pages->record.time_us = time_ns / NS_US;
-        pages->stats.records++;
-        pages->stats.broken += pages->record.broken;
-        cb(&pages->record, user);
+        parser->record.time_us = time_ns / NS_US;
+        parser->stats.records++;
+        parser->stats.broken += parser->record.broken;
+        cb(&parser->record, user);
     }
-    pages->stats.broken += page.broken;
+    parser->stats.broken += page.broken;
 }
 
-bool kmr_pages_where(const struct kmr_pages *pages, enum kmr_hw_event event,
+bool kmr_pages_where(const struct kmr_pages *parser, enum kmr_hw_event event,
                      const char *name, unsigned *ret_at, unsigned *ret_size,
                      bool *ret_dynamic)
 {
-    const struct layout *layout = &pages->layouts[event];
+    const struct layout *layout = &parser->layouts[event];
     const char *text = kmr_hw_event_text(event);
-    const struct place *place = NULL;
+    const struct location *location = NULL;
     unsigned count;
     const struct kmr_hw_field *fields = kmr_hw_event_fields(event, &count);
 
@@ -392,17 +393,17 @@ bool kmr_pages_where(const struct kmr_pages *pages, enum kmr_hw_event event,
     }
     for (unsigned i = 0; i < count; i++) {
         if (strcmp(fields[i].name, name) == 0) {
-            place = &layout->numbers[i];
+            location = &layout->numbers[i];
         }
     }
     if (text && strcmp(text, name) == 0) {
-        place = &layout->text;
+        location = &layout->text;
     }
-    if (!place || !place->there) {
+    if (!location || !location->present) {
         return false;
     }
-    *ret_at = place->at;
-    *ret_size = place->size;
-    *ret_dynamic = place->dynamic;
+    *ret_at = location->at;
+    *ret_size = location->size;
+    *ret_dynamic = location->dynamic;
     return true;
 }

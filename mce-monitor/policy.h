@@ -3,17 +3,18 @@
 #define KMR_MCE_POLICY_H
 
 /*
- * From what was found to a verdict about this node. Pure: time comes in with
- * each step, one deadline goes out, nothing is allocated; all tables are
- * bounded, and what is evicted from them is said.
+ * The policy turns decoded hardware errors into verdicts about this node's
+ * health. It has no side effects: each step gets the time, and yields verdicts
+ * and one deadline.
  *
- * Each source (a DIMM, a CPU's bank, a PCI device, a disk, an interface) has
- * a leaky bucket: an error adds 1, and as much as the limit allows leaks away
- * in the limit's period. A source is green, yellow from degrade_percent of
- * its limit on. At its limit it is red, if all of the node's guests suffer from
- * it; a disk, an interface, and what a PCI link corrected stay yellow. It only
- * gets worse, until it was silent for `recover` and its bucket is half as full
- * as for yellow: then it is green at once.
+ * Each error source (a DIMM, an MCA bank, a PCI device, a disk, a NIC) has a
+ * leaky bucket, as in mcelog. An error adds 1, and a full bucket drains within
+ * the period of its threshold. [health] in kemari.conf(5) has the thresholds.
+ *
+ * A source turns yellow at degrade_percent of its threshold. At the threshold
+ * it turns red if it endangers all guests. Disks, NICs and corrected PCIe
+ * errors stay yellow. A source returns to green when it has had no error for
+ * recover_ms, and its bucket has drained to half of the yellow level.
  */
 
 #include <stdbool.h>
@@ -25,17 +26,17 @@
 #include "mce-monitor/hwdecode.h"
 #include "common/health_limits.h"
 
-#define KMR_POLICY_SOURCES 192 /* all but pages */
-#define KMR_POLICY_PAGES 192   /* pages with corrected errors */
-#define KMR_POLICY_VERDICTS 8  /* of one step */
+#define KMR_POLICY_SOURCES 192 /* tracked sources, except pages */
+#define KMR_POLICY_PAGES 192   /* tracked memory pages */
+#define KMR_POLICY_VERDICTS 8  /* most verdicts of one step */
 #define KMR_POLICY_REASON 256
 #define KMR_POLICY_SCOPE (KMR_HW_NAME_MAX + 8)
-#define KMR_POLICY_NOTES 20 /* of errors, in a minute */
+#define KMR_POLICY_NOTES 20 /* most error notes per minute */
 
 struct kmr_hw_verdict {
-    enum kmr_verdict word;
-    enum kmr_color health;        /* the node's, from now on */
-    uint64_t record_us;           /* of the record that led to it; 0: none */
+    enum kmr_verdict action;
+    enum kmr_color health;        /* the node's new health */
+    uint64_t record_us;           /* time of the triggering record, or 0 */
     char scope[KMR_POLICY_SCOPE]; /* "node", "block:8:16", "link:eth1" */
     char reason[KMR_POLICY_REASON];
 };
@@ -43,24 +44,24 @@ struct kmr_hw_verdict {
 struct kmr_policy_source {
     bool used;
     enum kmr_hw_kind kind;
-    bool uncorrected; /* another bucket than for corrected errors */
+    bool uncorrected; /* Uncorrected errors have a separate bucket. */
     uint64_t key;
     enum kmr_color health;
-    enum kmr_verdict issued; /* the gravest since it was green */
-    enum kmr_verdict wanted; /* NOTE: none is held back */
-    bool down;               /* K_LINK: no carrier since down_us */
+    enum kmr_verdict issued;    /* worst verdict since it was green */
+    enum kmr_verdict postponed; /* rate-limited verdict, or NOTE */
+    bool down;                  /* The NIC has had no carrier since down_us. */
     uint64_t down_us;
     double fill; /* errors in the bucket, at fill_us */
     uint64_t fill_us;
-    uint64_t last_us; /* its last error */
-    uint64_t rq_us;   /* K_DISK: its last block_rq_error */
-    uint64_t errors;  /* all of them */
+    uint64_t last_us; /* time of the last error */
+    uint64_t rq_us;   /* time of a disk's last block_rq_error */
+    uint64_t errors;  /* total number of errors */
     char name[KMR_HW_NAME_MAX];
 };
 
-/* The last ones that were said. */
+/* This ring has the times of the last move verdicts, for their rate limit. */
 struct kmr_policy_moves {
-    uint64_t at_us[KMR_HEALTH_MOVES_MAX]; /* 0: never */
+    uint64_t at_us[KMR_HEALTH_MOVES_MAX]; /* 0 for an unused slot */
     unsigned next;
 };
 
@@ -68,42 +69,57 @@ struct kmr_policy {
     struct kmr_health_limits limits;
     struct kmr_policy_source sources[KMR_POLICY_SOURCES];
     struct kmr_policy_source pages[KMR_POLICY_PAGES];
+    /* This hash table caches the index at which a source was last found. */
     uint8_t hints[256];
-    unsigned reds, yellows; /* of all sources and pages */
-    uint64_t now_us;        /* never goes back */
-    uint64_t deadline_us;   /* 0: none */
+    unsigned reds, yellows; /* number of sources with these colors */
+    uint64_t now_us;        /* latest time seen */
+    uint64_t deadline_us;   /* 0 if there is no deadline */
     struct kmr_policy_moves pair_moves, node_moves;
-    uint64_t grave_us;       /* the last memory or CPU error that was */
-    enum kmr_hw_class grave; /* not corrected */
-    uint64_t notes_us;       /* since then, */
-    unsigned notes;          /* so many */
+    /* These describe the last uncorrected memory or CPU error. */
+    uint64_t last_uncorrected_us;
+    enum kmr_hw_class last_uncorrected;
+    uint64_t notes_us; /* start of the current minute of the note limit */
+    unsigned notes;    /* notes since notes_us */
     uint64_t seen[KMR_HW_CLASS_COUNT];
-    uint64_t echoes, evicted, unsaid, withheld;
+    uint64_t duplicates, evicted, suppressed_notes, postponed_moves;
 };
 
+/* Initializes a policy for a green node. `limits` is copied. */
 void kmr_policy_init(struct kmr_policy *policy,
                      const struct kmr_health_limits *limits);
-/* Buckets keep what is in them. */
+
+/* Replaces the thresholds. The buckets keep their levels. */
 void kmr_policy_set_limits(struct kmr_policy *policy,
                            const struct kmr_health_limits *limits);
 
-/* What is to be said because of this finding, and because it is `now_us`.
- * `record` and `finding` NULL: time has passed. Returns how many. */
+/*
+ * Advances the policy to the monotonic time `now_us`, and applies a finding.
+ * `record` and `finding` are NULL if only time has passed. `ret_verdicts` must
+ * have room for KMR_POLICY_VERDICTS entries. Returns the number of verdicts.
+ */
 unsigned kmr_policy_step(struct kmr_policy *policy,
                          const struct kmr_hw_record *record,
                          const struct kmr_hw_finding *finding, uint64_t now_us,
                          struct kmr_hw_verdict *ret_verdicts);
 
-/* Step again at this time at the latest; 0: not before the next record. */
+/* Returns the time in microseconds at which the next step is due, or 0. */
 uint64_t kmr_policy_deadline(const struct kmr_policy *policy);
 
+/* Returns the node's health, which is the color of its worst source. */
 enum kmr_color kmr_policy_health(const struct kmr_policy *policy);
-/* What guests that use it are kept away from as long as it lasts, one source
- * after the other, for a kemarid that was restarted. `*at`: 0, then as it was
- * left. False: there are no more. */
+
+/*
+ * Iterates over the move-pair verdicts that are still in force, so that they
+ * can be sent to a restarted kemarid. The cursor `*at` starts at 0. Returns
+ * false after the last verdict.
+ */
 bool kmr_policy_standing(struct kmr_policy *policy, unsigned *at,
                          struct kmr_hw_verdict *ret_verdict);
-/* Why it isn't green: the worst sources, "" if it is. */
+
+/*
+ * Writes the names and colors of the three worst sources, or "" if all are
+ * green.
+ */
 void kmr_policy_why(const struct kmr_policy *policy, char *ret_text,
                     size_t size);
 

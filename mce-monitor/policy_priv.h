@@ -2,27 +2,71 @@
 #ifndef KMR_MCE_POLICY_PRIV_H
 #define KMR_MCE_POLICY_PRIV_H
 
-/* Shared by policy.c and policy_sources.c. */
+/* The policy*.c files share these functions. */
 
 #include "mce-monitor/policy.h"
 
-/* The limit of the source's bucket. */
+#define MS_US UINT64_C(1000)
+
+/* The context of one call of kmr_policy_step(). */
+struct kmr_policy_context {
+    struct kmr_policy *policy;
+    const struct kmr_hw_record *record; /* NULL if only time has passed */
+    struct kmr_hw_verdict *verdicts;
+    unsigned count;
+};
+
+/* ---- policy_verdicts.c ---- */
+
+/* Moves the policy's deadline forward to `at_us`, unless it is earlier. */
+void kmr_policy_schedule(struct kmr_policy *policy, uint64_t at_us);
+
+/* Appends a verdict to the step. `format` gives its reason. */
+__attribute__((format(printf, 4, 5))) void kmr_policy_emit(
+    struct kmr_policy_context *step, enum kmr_verdict action,
+    const struct kmr_policy_source *source, const char *format, ...);
+
+/* Returns the time at which the rate limit allows such a move, or 0 for now. */
+uint64_t kmr_policy_next_move(struct kmr_policy *policy,
+                              enum kmr_verdict action);
+
+/*
+ * Issues a verdict for a source, and updates the source's color. A verdict is
+ * not repeated, and a move beyond the rate limit is postponed.
+ */
+void kmr_policy_escalate(struct kmr_policy_context *step,
+                         struct kmr_policy_source *source,
+                         enum kmr_verdict action, const char *why);
+
+/* Issues an informational verdict, up to KMR_POLICY_NOTES per minute. */
+void kmr_policy_note(struct kmr_policy_context *step,
+                     const struct kmr_policy_source *source, const char *why);
+
+/* ---- policy_sources.c ---- */
+
+/* Returns the threshold that applies to a source. */
 const struct kmr_rate *kmr_policy_rate(const struct kmr_policy *policy,
                                        const struct kmr_policy_source *source);
-/* What has not leaked out of it by `now_us`. */
+
+/* Returns the level to which a source's bucket has drained at `now_us`. */
 double kmr_policy_fill_at(const struct kmr_policy_source *source,
                           const struct kmr_rate *rate, uint64_t now_us);
+
+/* Adds errors to a source's bucket, up to its threshold. */
 void kmr_policy_fill(const struct kmr_policy *policy,
                      struct kmr_policy_source *source, uint32_t errors);
 
-/* The source; where there is none yet, NULL. */
+/* Returns the source with this identity, or NULL. */
 struct kmr_policy_source *kmr_policy_find(struct kmr_policy *policy,
                                           enum kmr_hw_kind kind,
                                           bool uncorrected, uint64_t key);
-/* In place of another one where the table is full. */
+
+/* Adds a source. If the table is full, the healthiest source is evicted. */
 struct kmr_policy_source *kmr_policy_add(struct kmr_policy *policy,
                                          enum kmr_hw_kind kind,
                                          bool uncorrected, uint64_t key);
+
+/* Sets a source's color, and updates the node's counts. */
 void kmr_policy_set_health(struct kmr_policy *policy,
                            struct kmr_policy_source *source,
                            enum kmr_color health);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* The tables of sources, and their buckets. */
+/* Maintains the policy's tables of error sources, and their leaky buckets. */
 #include "mce-monitor/policy_priv.h"
 
 #include <stdio.h>
@@ -63,7 +63,8 @@ void kmr_policy_fill(const struct kmr_policy *policy,
 
     source->fill = kmr_policy_fill_at(source, rate, policy->now_us) + errors;
     if (source->fill > rate->count) {
-        source->fill = rate->count; /* a storm may be over some day, too */
+        /* The cap lets a source recover after an error storm. */
+        source->fill = rate->count;
     }
     source->fill_us = policy->now_us;
     source->last_us = policy->now_us;
@@ -82,14 +83,18 @@ static struct kmr_policy_source *table_of(struct kmr_policy *policy,
     return policy->sources;
 }
 
-static bool is(const struct kmr_policy_source *source, enum kmr_hw_kind kind,
-               bool uncorrected, uint64_t key)
+static bool matches(const struct kmr_policy_source *source,
+                    enum kmr_hw_kind kind, bool uncorrected, uint64_t key)
 {
     return source->used && source->key == key && source->kind == kind &&
            source->uncorrected == uncorrected;
 }
 
-/* Where it was found last time: a storm is of few sources. */
+/*
+ * Returns a source's slot in the index cache, by Fibonacci hashing (Knuth,
+ * TAOCP volume 3, section 6.4). An error storm comes from few sources, so the
+ * cache nearly always hits.
+ */
 static uint8_t *hint_of(struct kmr_policy *policy, enum kmr_hw_kind kind,
                         uint64_t key)
 {
@@ -107,11 +112,11 @@ struct kmr_policy_source *kmr_policy_find(struct kmr_policy *policy,
     struct kmr_policy_source *table = table_of(policy, kind, &count);
     uint8_t *hint = hint_of(policy, kind, key);
 
-    if (is(&table[*hint], kind, uncorrected, key)) {
+    if (matches(&table[*hint], kind, uncorrected, key)) {
         return &table[*hint];
     }
     for (unsigned i = 0; i < count && table[i].used; i++) {
-        if (is(&table[i], kind, uncorrected, key)) {
+        if (matches(&table[i], kind, uncorrected, key)) {
             *hint = (uint8_t)i;
             return &table[i];
         }
@@ -119,12 +124,15 @@ struct kmr_policy_source *kmr_policy_find(struct kmr_policy *policy,
     return NULL;
 }
 
-/* Who is forgotten: the healthiest, the emptiest, the longest silent. */
-static struct kmr_policy_source *victim(struct kmr_policy *policy,
-                                        struct kmr_policy_source *table,
-                                        unsigned count)
+/*
+ * Returns a free slot, or else the source to evict. That is the one with the
+ * best color, then the emptiest bucket, then the oldest error.
+ */
+static struct kmr_policy_source *choose_slot(struct kmr_policy *policy,
+                                             struct kmr_policy_source *table,
+                                             unsigned count)
 {
-    struct kmr_policy_source *worst = NULL;
+    struct kmr_policy_source *best = NULL;
     double least = 0;
 
     for (unsigned i = 0; i < count; i++) {
@@ -135,20 +143,21 @@ static struct kmr_policy_source *victim(struct kmr_policy *policy,
             return source;
         }
         if (source->down) {
-            continue; /* that it is, is all that is known of it */
+            /* No further record would report that this link is down. */
+            continue;
         }
         fill = kmr_policy_fill_at(source, kmr_policy_rate(policy, source),
                                   policy->now_us);
-        if (!worst || source->health < worst->health ||
-            (source->health == worst->health &&
+        if (!best || source->health < best->health ||
+            (source->health == best->health &&
              (fill < least ||
-              (fill == least && source->last_us < worst->last_us)))) {
-            worst = source;
+              (fill == least && source->last_us < best->last_us)))) {
+            best = source;
             least = fill;
         }
     }
     policy->evicted++;
-    return worst ? worst : &table[0];
+    return best ? best : &table[0];
 }
 
 struct kmr_policy_source *kmr_policy_add(struct kmr_policy *policy,
@@ -157,8 +166,8 @@ struct kmr_policy_source *kmr_policy_add(struct kmr_policy *policy,
 {
     unsigned count;
     struct kmr_policy_source *table = table_of(policy, kind, &count);
-    struct kmr_policy_source *source = victim(policy, table, count);
-    /* Where all are ill, the node's health must not get better by that. */
+    struct kmr_policy_source *source = choose_slot(policy, table, count);
+    /* The new source inherits the color, so an eviction never hides a fault. */
     enum kmr_color health = source->used ? source->health : KMR_COLOR_GREEN;
 
     memset(source, 0, sizeof(*source));
@@ -175,7 +184,7 @@ struct kmr_policy_source *kmr_policy_add(struct kmr_policy *policy,
 void kmr_policy_why(const struct kmr_policy *policy, char *ret_text,
                     size_t size)
 {
-    unsigned said = 0;
+    unsigned listed = 0;
 
     ret_text[0] = '\0';
     for (int health = KMR_COLOR_RED; health > KMR_COLOR_GREEN; health--) {
@@ -185,7 +194,8 @@ void kmr_policy_why(const struct kmr_policy *policy, char *ret_text,
                                        : &policy->pages[i - KMR_POLICY_SOURCES];
             size_t used = strlen(ret_text);
 
-            if (!source->used || (int)source->health != health || ++said > 3) {
+            if (!source->used || (int)source->health != health ||
+                ++listed > 3) {
                 continue;
             }
             snprintf(ret_text + used, size - used, "%s%s%s%s %s",

@@ -18,26 +18,26 @@
 struct cpu {
     int fd;
     uint8_t *page;
-    ssize_t got; /* of the page: <= 0 at its end */
+    ssize_t length; /* bytes in `page`; 0 at the end of the file */
 };
 
 static void next_page(struct cpu *cpu, size_t size)
 {
-    size_t got = 0;
+    size_t length = 0;
     ssize_t more = 1;
 
-    while (got < size &&
-           (more = read(cpu->fd, cpu->page + got, size - got)) > 0) {
-        got += (size_t)more;
+    while (length < size &&
+           (more = read(cpu->fd, cpu->page + length, size - length)) > 0) {
+        length += (size_t)more;
     }
-    cpu->got = (ssize_t)got;
+    cpu->length = (ssize_t)length;
 }
 
 static uint64_t time_of(const struct cpu *cpu)
 {
     uint64_t time_ns = 0;
 
-    if (cpu->got >= (ssize_t)sizeof(time_ns)) {
+    if (cpu->length >= (ssize_t)sizeof(time_ns)) {
         memcpy(&time_ns, cpu->page, sizeof(time_ns));
     }
     return time_ns;
@@ -73,7 +73,7 @@ static int replay_pages(const char *path,
                         size_t size)
 {
     struct cpu *cpus = calloc(KMR_REPLAY_CPUS_MAX, sizeof(*cpus));
-    struct kmr_pages *pages = NULL;
+    struct kmr_pages *parser = NULL;
     unsigned count = 0;
     char events[4096];
     int err = cpus ? 0 : -ENOMEM;
@@ -82,20 +82,21 @@ static int replay_pages(const char *path,
     if (access(events, F_OK) != 0) {
         snprintf(events, sizeof(events), "%s/../events", path);
     }
-    if (!err && (err = kmr_pages_new(events, &pages))) {
-        snprintf(ret_error, size, "%s: no events or header_page: %s", path,
-                 strerror(-err));
+    if (!err && (err = kmr_pages_new(events, &parser))) {
+        snprintf(ret_error, size, "%s: cannot read events or header_page: %s",
+                 path, strerror(-err));
         goto out;
     }
-    if (!err && (err = open_cpus(path, kmr_pages_size(pages), cpus, &count))) {
-        snprintf(ret_error, size, "%s: no cpuN.raw: %s", path, strerror(-err));
+    if (!err && (err = open_cpus(path, kmr_pages_size(parser), cpus, &count))) {
+        snprintf(ret_error, size, "%s: cannot open any cpuN.raw: %s", path,
+                 strerror(-err));
         goto out;
     }
     while (!err) {
         struct cpu *first = NULL;
 
         for (unsigned i = 0; i < count; i++) {
-            if (cpus[i].got > 0 &&
+            if (cpus[i].length > 0 &&
                 (!first || time_of(&cpus[i]) < time_of(first))) {
                 first = &cpus[i];
             }
@@ -106,36 +107,36 @@ static int replay_pages(const char *path,
         if (due) {
             due(time_of(first) / NS_US, user);
         }
-        kmr_pages_read(pages, first->page, (size_t)first->got, cb, user);
-        next_page(first, kmr_pages_size(pages));
+        kmr_pages_read(parser, first->page, (size_t)first->length, cb, user);
+        next_page(first, kmr_pages_size(parser));
     }
     if (ret_stats) {
-        *ret_stats = *kmr_pages_stats(pages);
+        *ret_stats = *kmr_pages_stats(parser);
     }
 out:
     for (unsigned i = 0; i < count; i++) {
         close(cpus[i].fd);
         free(cpus[i].page);
     }
-    kmr_pages_free(pages);
+    kmr_pages_free(parser);
     free(cpus);
     return err;
 }
 
 /* ---- text ---- */
 
-/* A line, and each time that it stands for. */
-struct when {
+/* One occurrence of a record. A line with xCOUNT has several of them. */
+struct occurrence {
     uint64_t time_us;
-    uint32_t order; /* stable, and to its record */
+    uint32_t order; /* makes the sort stable */
     uint32_t record;
 };
 
 struct text {
     struct kmr_hw_record *records;
-    struct when *whens;
-    size_t records_size, whens_size;
-    uint32_t record_count, when_count;
+    struct occurrence *occurrences;
+    size_t records_size, occurrences_size;
+    uint32_t record_count, occurrence_count;
 };
 
 static int grow(void **array, size_t *size, size_t count, size_t element)
@@ -151,7 +152,7 @@ static int grow(void **array, size_t *size, size_t count, size_t element)
     return *array ? 0 : -ENOMEM;
 }
 
-static int take_line(struct text *text, const char *line)
+static int parse_line(struct text *text, const char *line)
 {
     unsigned hours = 0, minutes = 0, count = 1;
     double seconds, step = 0;
@@ -179,18 +180,18 @@ static int take_line(struct text *text, const char *line)
         return -EBADMSG;
     }
     for (unsigned i = 0; i < count; i++) {
-        err = grow((void **)&text->whens, &text->whens_size, text->when_count,
-                   sizeof(*text->whens));
+        err = grow((void **)&text->occurrences, &text->occurrences_size,
+                   text->occurrence_count, sizeof(*text->occurrences));
         if (err) {
             return err;
         }
-        text->whens[text->when_count] = (struct when){
+        text->occurrences[text->occurrence_count] = (struct occurrence){
             (uint64_t)((hours * 3600.0 + minutes * 60.0 + seconds + i * step) *
                            S_US +
                        0.5),
-            text->when_count, text->record_count
+            text->occurrence_count, text->record_count
         };
-        text->when_count++;
+        text->occurrence_count++;
     }
     text->record_count++;
     return 0;
@@ -198,7 +199,7 @@ static int take_line(struct text *text, const char *line)
 
 static int by_time(const void *a, const void *b)
 {
-    const struct when *left = a, *right = b;
+    const struct occurrence *left = a, *right = b;
 
     if (left->time_us != right->time_us) {
         return left->time_us < right->time_us ? -1 : 1;
@@ -222,19 +223,21 @@ static int replay_text(const char *path, FILE *file,
 
         number++;
         if (*at != '#' && *at != '\n' && *at != '\0') {
-            err = take_line(&text, at);
+            err = parse_line(&text, at);
         }
     }
     if (err) {
         snprintf(ret_error, size, "%s:%u: %s", path, number,
                  err == -EBADMSG ? "not a record" : strerror(-err));
-    } else if (text.when_count > 0) {
-        qsort(text.whens, text.when_count, sizeof(*text.whens), by_time);
+    } else if (text.occurrence_count > 0) {
+        qsort(text.occurrences, text.occurrence_count,
+              sizeof(*text.occurrences), by_time);
     }
-    for (uint32_t i = 0; !err && i < text.when_count; i++) {
-        struct kmr_hw_record *record = &text.records[text.whens[i].record];
+    for (uint32_t i = 0; !err && i < text.occurrence_count; i++) {
+        struct kmr_hw_record *record =
+            &text.records[text.occurrences[i].record];
 
-        record->time_us = text.whens[i].time_us;
+        record->time_us = text.occurrences[i].time_us;
         if (due) {
             due(record->time_us, user);
         }
@@ -242,10 +245,10 @@ static int replay_text(const char *path, FILE *file,
     }
     if (ret_stats) {
         memset(ret_stats, 0, sizeof(*ret_stats));
-        ret_stats->records = text.when_count;
+        ret_stats->records = text.occurrence_count;
     }
     free(text.records);
-    free(text.whens);
+    free(text.occurrences);
     return err;
 }
 

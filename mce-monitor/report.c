@@ -11,44 +11,45 @@
 
 #include "common/ipc_async.h"
 
-struct one {
+struct entry {
     bool sent;
     uint64_t id;
     struct kmr_hw_verdict verdict;
 };
 
 struct kmr_report {
-    struct kmr_ipc_async *stay;
+    struct kmr_ipc_async *ipc;
     kmr_report_sources_cb sources;
-    kmr_report_again_cb again;
+    kmr_report_again_cb reconnected;
     void *user;
-    struct one queue[KMR_REPORT_QUEUE];
+    struct entry queue[KMR_REPORT_QUEUE];
     unsigned count;
     uint64_t last_id, dropped;
-    bool hello; /* to be said, before all else */
-    /* What was sent and not answered, in its order: ids, 0 is a hello. */
-    uint64_t ahead[KMR_IPC_ASYNC_PENDING_MAX];
-    unsigned ahead_count;
-    bool refused, alone; /* logged once */
+    bool hello; /* A hello is due before the next verdict. */
+    /* These are the IDs of the requests in flight, in order. A hello has 0. */
+    uint64_t in_flight[KMR_IPC_ASYNC_PENDING_MAX];
+    unsigned in_flight_count;
+    bool logged_refusal,
+        logged_unreachable; /* These keep a message from being logged twice. */
 };
 
 static int send_hello(struct kmr_report *report)
 {
     char sources[KMR_REPORT_SOURCES_MAX] = "sources=";
-    const char *words[] = { "hardware", "hello", sources };
+    const char *args[] = { "hardware", "hello", sources };
 
     report->sources(sources + strlen(sources),
                     sizeof(sources) - strlen(sources), report->user);
-    return kmr_ipc_async_send(report->stay, 3, words);
+    return kmr_ipc_async_send(report->ipc, 3, args);
 }
 
-static int send_one(struct kmr_report *report, const struct one *one)
+static int send_entry(struct kmr_report *report, const struct entry *entry)
 {
-    const struct kmr_hw_verdict *verdict = &one->verdict;
+    const struct kmr_hw_verdict *verdict = &entry->verdict;
     char scope[KMR_POLICY_SCOPE + 8], health[32], record[48], id[32];
     char reason[KMR_POLICY_REASON + 8];
-    const char *words[] = {
-        "hardware", "report", kmr_verdict_text(verdict->word),
+    const char *args[] = {
+        "hardware", "report", kmr_verdict_text(verdict->action),
         scope,      health,   record,
         id,         reason
     };
@@ -58,10 +59,10 @@ static int send_one(struct kmr_report *report, const struct one *one)
              kmr_color_text(verdict->health));
     snprintf(record, sizeof(record), "record-us=%llu",
              (unsigned long long)verdict->record_us);
-    snprintf(id, sizeof(id), "id=%llu", (unsigned long long)one->id);
+    snprintf(id, sizeof(id), "id=%llu", (unsigned long long)entry->id);
     snprintf(reason, sizeof(reason), "reason=%s", verdict->reason);
-    return kmr_ipc_async_send(report->stay,
-                              (int)(sizeof(words) / sizeof(words[0])), words);
+    return kmr_ipc_async_send(report->ipc,
+                              (int)(sizeof(args) / sizeof(args[0])), args);
 }
 
 static void flush(struct kmr_report *report)
@@ -71,15 +72,15 @@ static void flush(struct kmr_report *report)
             return;
         }
         report->hello = false;
-        report->ahead[report->ahead_count++] = 0;
+        report->in_flight[report->in_flight_count++] = 0;
     }
     for (unsigned i = 0; i < report->count; i++) {
         if (!report->queue[i].sent) {
-            if (send_one(report, &report->queue[i]) != 0) {
+            if (send_entry(report, &report->queue[i]) != 0) {
                 return;
             }
             report->queue[i].sent = true;
-            report->ahead[report->ahead_count++] = report->queue[i].id;
+            report->in_flight[report->in_flight_count++] = report->queue[i].id;
         }
     }
 }
@@ -95,41 +96,41 @@ static void on_up(void *user)
 {
     struct kmr_report *report = user;
 
-    qb_log(LOG_NOTICE, "kemarid is there");
+    qb_log(LOG_NOTICE, "connected to kemarid");
     report->hello = true;
-    report->ahead_count = 0;
-    report->refused = report->alone = false;
+    report->in_flight_count = 0;
+    report->logged_refusal = report->logged_unreachable = false;
     flush(report);
-    report->again(report->user);
+    report->reconnected(report->user);
 }
 
 static void on_down(void *user)
 {
     struct kmr_report *report = user;
 
-    qb_log(LOG_WARNING, "kemarid is gone: verdicts wait for it");
+    qb_log(LOG_WARNING, "lost the connection to kemarid; queueing verdicts");
     for (unsigned i = 0; i < report->count; i++) {
         report->queue[i].sent = false;
     }
-    report->ahead_count = 0;
+    report->in_flight_count = 0;
 }
 
-static void on_answer(int code, const char *error, void *user)
+static void on_reply(int code, const char *error, void *user)
 {
     struct kmr_report *report = user;
     uint64_t id;
 
-    if (code != 0 && !report->refused) {
-        qb_log(LOG_WARNING, "kemarid refused: %s", error);
-        report->refused = true;
+    if (code != 0 && !report->logged_refusal) {
+        qb_log(LOG_WARNING, "kemarid refused a report: %s", error);
+        report->logged_refusal = true;
     }
-    if (report->ahead_count == 0) {
+    if (report->in_flight_count == 0) {
         return;
     }
-    id = report->ahead[0];
-    report->ahead_count--;
-    memmove(&report->ahead[0], &report->ahead[1],
-            report->ahead_count * sizeof(report->ahead[0]));
+    id = report->in_flight[0];
+    report->in_flight_count--;
+    memmove(&report->in_flight[0], &report->in_flight[1],
+            report->in_flight_count * sizeof(report->in_flight[0]));
     for (unsigned i = 0; id != 0 && i < report->count; i++) {
         if (report->queue[i].id == id) {
             drop(report, i);
@@ -140,22 +141,22 @@ static void on_answer(int code, const char *error, void *user)
 }
 
 struct kmr_report *kmr_report_start(kmr_report_sources_cb sources,
-                                    kmr_report_again_cb again, void *user)
+                                    kmr_report_again_cb reconnected, void *user)
 {
-    static const struct kmr_ipc_async_ops ops = { on_up, on_down, on_answer };
+    static const struct kmr_ipc_async_ops ops = { on_up, on_down, on_reply };
     struct kmr_report *report = g_new0(struct kmr_report, 1);
 
     report->sources = sources;
-    report->again = again;
+    report->reconnected = reconnected;
     report->user = user;
-    report->stay = kmr_ipc_async_start(&ops, report);
+    report->ipc = kmr_ipc_async_start(&ops, report);
     return report;
 }
 
 void kmr_report_stop(struct kmr_report *report)
 {
     if (report) {
-        kmr_ipc_async_stop(report->stay);
+        kmr_ipc_async_stop(report->ipc);
         g_free(report);
     }
 }
@@ -163,13 +164,13 @@ void kmr_report_stop(struct kmr_report *report)
 void kmr_report_say(struct kmr_report *report,
                     const struct kmr_hw_verdict *verdict)
 {
-    struct one *one;
+    struct entry *entry;
 
     if (report->count == KMR_REPORT_QUEUE) {
         unsigned victim = 0;
 
         for (unsigned i = 0; i < report->count; i++) {
-            if (report->queue[i].verdict.word == KMR_VERDICT_NOTE) {
+            if (report->queue[i].verdict.action == KMR_VERDICT_NOTE) {
                 victim = i;
                 break;
             }
@@ -177,14 +178,14 @@ void kmr_report_say(struct kmr_report *report,
         drop(report, victim);
         report->dropped++;
     }
-    one = &report->queue[report->count++];
-    one->sent = false;
-    one->id = ++report->last_id;
-    one->verdict = *verdict;
+    entry = &report->queue[report->count++];
+    entry->sent = false;
+    entry->id = ++report->last_id;
+    entry->verdict = *verdict;
     flush(report);
-    if (!one->sent && !report->alone && report->count == 1) {
-        qb_log(LOG_NOTICE, "no kemarid to tell: it waits");
-        report->alone = true;
+    if (!entry->sent && !report->logged_unreachable && report->count == 1) {
+        qb_log(LOG_NOTICE, "kemarid is not reachable; queueing verdicts");
+        report->logged_unreachable = true;
     }
 }
 

@@ -3,9 +3,8 @@
 #define KMR_MCE_REPORT_H
 
 /*
- * Verdicts to kemarid (docs/develop/internal-interfaces.md). Where there is no kemarid they
- * wait for it; of more than there is room for, the oldest notes go first. One
- * is kept until it was answered.
+ * Sends verdicts to kemarid (docs/develop/internal-interfaces.md). A verdict
+ * stays queued until kemarid has replied, so it survives a restart of kemarid.
  */
 
 #include <stddef.h>
@@ -17,22 +16,30 @@
 
 struct kmr_report;
 
-/* What `hello` says: JSON. */
+/* Writes the JSON for a "hello" message, which describes the sources. */
 typedef void (*kmr_report_sources_cb)(char *ret_json, size_t size, void *user);
 
-/* There is a kemarid, which may be another one than before: what holds as long
- * as it lasts is to be said again. */
+/* Runs after each connect, so that the verdicts in force can be sent again. */
 typedef void (*kmr_report_again_cb)(void *user);
 
+/* Starts connecting to kemarid from the event loop. This cannot fail. */
 struct kmr_report *kmr_report_start(kmr_report_sources_cb sources,
                                     kmr_report_again_cb again, void *user);
-void kmr_report_stop(struct kmr_report *report); /* NULL is allowed */
 
+/* Disconnects, and frees the queued verdicts. NULL is allowed. */
+void kmr_report_stop(struct kmr_report *report);
+
+/*
+ * Queues a copy of a verdict. If the queue is full, the oldest note is dropped,
+ * or else the oldest verdict.
+ */
 void kmr_report_say(struct kmr_report *report,
                     const struct kmr_hw_verdict *verdict);
-/* The sources are not what they were. */
+
+/* Sends a new "hello" message. Call this when the sources have changed. */
 void kmr_report_hello(struct kmr_report *report);
-/* Said, and not answered yet. */
+
+/* Returns the number of verdicts that kemarid has not acknowledged yet. */
 unsigned kmr_report_waiting(const struct kmr_report *report);
 
 #endif

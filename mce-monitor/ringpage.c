@@ -4,17 +4,19 @@
 
 #include <string.h>
 
-/* The kernel's include/linux/ring_buffer.h and kernel/trace/ring_buffer.c */
-#define ENTRY 4 /* bytes: 5 bits of type, 27 of time */
+/* Linux defines the format in include/linux/ring_buffer.h. */
+/* An entry header has a 5-bit type and a 27-bit time delta. */
+#define HEADER_SIZE 4
 #define TYPE_PADDING 29
 #define TYPE_TIME_EXTEND 30
 #define TYPE_TIME_STAMP 31
 #define TIME_SHIFT 27
-/* An absolute time has 59 bits; the others are the page's. */
+/* An absolute timestamp has 59 bits. The page's timestamp supplies the rest. */
 #define STAMP_MASK ((UINT64_C(1) << 59) - 1)
 
 #define COMMIT_MASK ((UINT64_C(1) << 27) - 1)
-#define LOST_STORED (UINT64_C(1) << 30) /* their number follows the data */
+/* The lost count follows the data. */
+#define LOST_STORED (UINT64_C(1) << 30)
 #define LOST_SOME (UINT64_C(1) << 31)
 
 static uint32_t u32_at(const uint8_t *bytes)
@@ -70,9 +72,9 @@ bool kmr_ringpage_open(struct kmr_ringpage *page,
 bool kmr_ringpage_next(struct kmr_ringpage *page, const uint8_t **ret_record,
                        size_t *ret_size, uint64_t *ret_time_ns)
 {
-    while (page->used - page->at >= ENTRY) {
+    while (page->used - page->at >= HEADER_SIZE) {
         const uint8_t *entry = page->data + page->at;
-        size_t left = page->used - page->at - ENTRY;
+        size_t left = page->used - page->at - HEADER_SIZE;
         uint32_t head = u32_at(entry);
         unsigned type = head & 31;
         uint64_t delta = head >> 5;
@@ -80,7 +82,7 @@ bool kmr_ringpage_next(struct kmr_ringpage *page, const uint8_t **ret_record,
 
         if (type >= TYPE_PADDING || type == 0) {
             if (type == TYPE_PADDING && delta == 0) {
-                return false; /* up to the end */
+                return false; /* The rest of the page is padding. */
             }
             if (left < sizeof(uint32_t)) {
                 page->broken = true;
@@ -90,25 +92,26 @@ bool kmr_ringpage_next(struct kmr_ringpage *page, const uint8_t **ret_record,
         switch (type) {
         case TYPE_TIME_EXTEND:
             page->time +=
-                delta + ((uint64_t)u32_at(entry + ENTRY) << TIME_SHIFT);
-            page->at += ENTRY + sizeof(uint32_t);
+                delta + ((uint64_t)u32_at(entry + HEADER_SIZE) << TIME_SHIFT);
+            page->at += HEADER_SIZE + sizeof(uint32_t);
             continue;
         case TYPE_TIME_STAMP:
-            page->time =
-                (page->time & ~STAMP_MASK) |
-                ((delta + ((uint64_t)u32_at(entry + ENTRY) << TIME_SHIFT)) &
-                 STAMP_MASK);
-            page->at += ENTRY + sizeof(uint32_t);
+            page->time = (page->time & ~STAMP_MASK) |
+                         ((delta + ((uint64_t)u32_at(entry + HEADER_SIZE)
+                                    << TIME_SHIFT)) &
+                          STAMP_MASK);
+            page->at += HEADER_SIZE + sizeof(uint32_t);
             continue;
-        case TYPE_PADDING: /* a record that its filter has thrown away */
+        case TYPE_PADDING: /* A filter has discarded this record. */
         case 0:
-            size = u32_at(entry + ENTRY); /* itself included */
+            /* The length includes its own field. */
+            size = u32_at(entry + HEADER_SIZE);
             if (size < sizeof(uint32_t) || size > left) {
                 page->broken = true;
                 return false;
             }
-            page->at += ENTRY + ((size + 3) & ~(size_t)3);
-            entry += ENTRY + sizeof(uint32_t);
+            page->at += HEADER_SIZE + ((size + 3) & ~(size_t)3);
+            entry += HEADER_SIZE + sizeof(uint32_t);
             size -= sizeof(uint32_t);
             break;
         default:
@@ -117,12 +120,12 @@ bool kmr_ringpage_next(struct kmr_ringpage *page, const uint8_t **ret_record,
                 page->broken = true;
                 return false;
             }
-            page->at += ENTRY + size;
-            entry += ENTRY;
+            page->at += HEADER_SIZE + size;
+            entry += HEADER_SIZE;
             break;
         }
         if (page->at > page->used) {
-            page->at = page->used; /* rounded up past the end */
+            page->at = page->used; /* Alignment went past the end. */
         }
         page->time += delta;
         if (type == TYPE_PADDING) {

@@ -16,7 +16,7 @@ struct dimm {
     unsigned mc;
     char name[32]; /* "dimm3" */
     char label[KMR_HW_TEXT_MAX];
-    uint64_t counts[2]; /* corrected, uncorrected: mc_event's types */
+    uint64_t counts[2]; /* corrected and uncorrected errors */
 };
 
 struct kmr_edac {
@@ -28,8 +28,8 @@ struct kmr_edac {
     struct kmr_timer timer;
 };
 
-static void tell(struct kmr_edac *edac, const struct dimm *dimm, unsigned type,
-                 uint64_t errors)
+static void emit_record(struct kmr_edac *edac, const struct dimm *dimm,
+                        unsigned type, uint64_t errors)
 {
     struct kmr_hw_record record;
 
@@ -47,7 +47,7 @@ static void tell(struct kmr_edac *edac, const struct dimm *dimm, unsigned type,
     edac->cb(&record, edac->user);
 }
 
-static void look_dimm(struct kmr_edac *edac, unsigned mc, const char *folder,
+static void poll_dimm(struct kmr_edac *edac, unsigned mc, const char *dir,
                       const char *name)
 {
     static const char *const files[] = { "dimm_ce_count", "dimm_ue_count" };
@@ -70,7 +70,7 @@ static void look_dimm(struct kmr_edac *edac, unsigned mc, const char *folder,
         snprintf(dimm->name, sizeof(dimm->name), "%.31s", name);
         is_new = true;
     }
-    if (kmr_file_line(line, sizeof(line), "%s/dimm_label", folder)) {
+    if (kmr_file_line(line, sizeof(line), "%s/dimm_label", dir)) {
         snprintf(dimm->label, sizeof(dimm->label), "%.63s", line);
         for (char *at = dimm->label; *at; at++) {
             *at = isgraph((unsigned char)*at) ? *at : '_';
@@ -79,20 +79,23 @@ static void look_dimm(struct kmr_edac *edac, unsigned mc, const char *folder,
     for (unsigned type = 0; type < 2; type++) {
         uint64_t count, before = dimm->counts[type];
 
-        if (!kmr_file_line(line, sizeof(line), "%s/%s", folder, files[type])) {
+        if (!kmr_file_line(line, sizeof(line), "%s/%s", dir, files[type])) {
             continue;
         }
         count = strtoull(line, NULL, 10);
         dimm->counts[type] = count;
-        /* What there was before us is old; a smaller one was set to 0, and
-         * has counted since. */
+        /*
+         * Errors from before the first poll are ignored. A counter that has
+         * decreased was reset, so all of its errors are new.
+         */
         if (!is_new && count != before && count > 0) {
-            tell(edac, dimm, type, count > before ? count - before : count);
+            emit_record(edac, dimm, type,
+                        count > before ? count - before : count);
         }
     }
 }
 
-static void look_mc(struct kmr_edac *edac, const char *mc)
+static void poll_controller(struct kmr_edac *edac, const char *mc)
 {
     g_auto(GStrv) names = kmr_file_list("%s/%s", edac->root, mc);
 
@@ -101,7 +104,7 @@ static void look_mc(struct kmr_edac *edac, const char *mc)
 
         if (g_str_has_prefix(*name, "dimm") ||
             g_str_has_prefix(*name, "rank")) {
-            look_dimm(edac, (unsigned)atoi(mc + 2), path, *name);
+            poll_dimm(edac, (unsigned)atoi(mc + 2), path, *name);
         }
     }
 }
@@ -112,7 +115,7 @@ unsigned kmr_edac_look(struct kmr_edac *edac)
 
     for (char **name = names; *name; name++) {
         if (g_str_has_prefix(*name, "mc") && g_ascii_isdigit((*name)[2])) {
-            look_mc(edac, *name);
+            poll_controller(edac, *name);
         }
     }
     return edac->count;

@@ -2,8 +2,10 @@
 #ifndef KMR_MCE_SOURCE_EDAC_H
 #define KMR_MCE_SOURCE_EDAC_H
 
-/* EDAC's counters of DIMMs in sysfs, where the kernel has no ras:mc_event:
- * what they grow by comes as such a record. */
+/*
+ * Polls the EDAC error counters of the DIMMs in sysfs, for kernels without the
+ * ras:mc_event tracepoint. Each increase is reported as such an event.
+ */
 
 #include "mce-monitor/hwrecord.h"
 
@@ -12,12 +14,18 @@
 
 struct kmr_edac;
 
-/* `root`: "/sys/devices/system/edac/mc". 0, or -ENOENT: no controller. */
+/*
+ * Starts polling below `root`, normally /sys/devices/system/edac/mc. Returns 0,
+ * or -ENOENT if there is no DIMM.
+ */
 int kmr_edac_start(const char *root,
                    void (*cb)(const struct kmr_hw_record *record, void *user),
                    void *user, struct kmr_edac **ret_edac);
-void kmr_edac_stop(struct kmr_edac *edac); /* NULL is allowed */
-/* Looks now. Returns the number of DIMMs. */
+
+/* Stops polling, and frees `edac`. NULL is allowed. */
+void kmr_edac_stop(struct kmr_edac *edac);
+
+/* Polls the counters immediately. Returns the number of DIMMs. */
 unsigned kmr_edac_look(struct kmr_edac *edac);
 
 #endif

@@ -27,26 +27,26 @@
 #include "common/loop.h"
 
 #define BUFFER 32768
-#define TURNS 32 /* datagrams in one turn of the loop */
+#define READS_MAX 32 /* most datagrams per event loop iteration */
 
-/* What one message says of an interface. */
-struct seen {
+/* The parsed content of an RTM_NEWLINK or RTM_DELLINK message. */
+struct update {
     int index;
     unsigned flags;
-    bool gone;
+    bool removed;
     bool has_carrier, carrier;
     char name[IF_NAMESIZE];
     char kind[16], slave[16];
 };
 
-struct one {
-    int index; /* 0: it is gone, and was told to be down */
+struct iface {
+    int index; /* ifindex; 0 if the interface has disappeared */
     bool watched;
-    bool again;    /* by another list, or come back: is it still wanted? */
-    bool hardware; /* its end is a loss; so it is of those in the list */
-    bool up;       /* administratively */
+    bool recheck;  /* `watched` must be evaluated again. */
+    bool physical; /* This is a physical NIC. */
+    bool up;       /* The interface is administratively up. */
     bool carrier;
-    bool down; /* this was told last */
+    bool down; /* The last record reported "no carrier". */
     char name[IF_NAMESIZE];
 };
 
@@ -54,24 +54,25 @@ struct kmr_link {
     void (*cb)(const struct kmr_hw_record *record, void *user);
     void *user;
     int fd;
-    char names[512];       /* " eth0 eth1 " */
-    char own[IF_NAMESIZE]; /* of the replication address */
-    struct one ones[KMR_LINKS_MAX];
+    char names[512];                   /* " eth0 eth1 " */
+    char replication_nic[IF_NAMESIZE]; /* has the replication address */
+    struct iface ifaces[KMR_LINKS_MAX];
     unsigned count;
 };
 
-static void tell(struct kmr_link *link, struct one *one, bool carrier)
+static void report_carrier(struct kmr_link *link, struct iface *iface,
+                           bool carrier)
 {
     struct kmr_hw_record record;
 
-    one->down = !carrier;
+    iface->down = !carrier;
     memset(&record, 0, sizeof(record));
     record.event = KMR_HW_LINK;
     record.time_us = kmr_now_us();
     record.have = 1u << KMR_HW_IFINDEX_AT | 1u << KMR_HW_UP_AT;
-    record.number[KMR_HW_IFINDEX_AT] = (uint64_t)one->index;
+    record.number[KMR_HW_IFINDEX_AT] = (uint64_t)iface->index;
     record.number[KMR_HW_UP_AT] = carrier;
-    snprintf(record.text, sizeof(record.text), "%s", one->name);
+    snprintf(record.text, sizeof(record.text), "%s", iface->name);
     link->cb(&record, link->user);
 }
 
@@ -83,7 +84,7 @@ static bool listed(const struct kmr_link *link, const char *name)
     return strstr(link->names, word) != NULL;
 }
 
-static bool of_hardware(const char *name)
+static bool is_physical(const char *name)
 {
     char path[64];
 
@@ -91,130 +92,147 @@ static bool of_hardware(const char *name)
     return access(path, F_OK) == 0;
 }
 
-static bool wanted(const struct kmr_link *link, const struct seen *seen)
+static bool should_watch(const struct kmr_link *link,
+                         const struct update *update)
 {
     if (link->names[0]) {
-        return listed(link, seen->name);
+        return listed(link, update->name);
     }
-    if ((seen->flags & IFF_LOOPBACK) || strcmp(seen->kind, "tun") == 0) {
+    if ((update->flags & IFF_LOOPBACK) || strcmp(update->kind, "tun") == 0) {
         return false;
     }
-    return strcmp(seen->slave, "bridge") == 0 ||
-           strcmp(seen->name, link->own) == 0 || of_hardware(seen->name);
+    return strcmp(update->slave, "bridge") == 0 ||
+           strcmp(update->name, link->replication_nic) == 0 ||
+           is_physical(update->name);
 }
 
-/* Before it goes the kernel takes it down: no carrier was lost by that. */
-static void drop(struct kmr_link *link, struct one *one)
+/*
+ * Handles the removal of an interface. That is a failure only for a physical or
+ * listed one, whose entry then stays until it returns.
+ */
+static void handle_removal(struct kmr_link *link, struct iface *iface)
 {
-    bool a_loss = one->hardware || listed(link, one->name);
+    bool is_failure = iface->physical || listed(link, iface->name);
 
-    if (one->watched && a_loss && one->carrier) {
-        tell(link, one, false);
-    } else if (one->down && !a_loss) {
-        tell(link, one, true); /* nobody has it any more */
+    if (iface->watched && is_failure && iface->carrier) {
+        report_carrier(link, iface, false);
+    } else if (iface->down && !is_failure) {
+        report_carrier(link, iface, true); /* This clears the fault. */
     }
-    if (one->down) {
-        one->index = 0;
-        one->up = one->carrier = false;
+    if (iface->down) {
+        iface->index = 0;
+        iface->up = iface->carrier = false;
     } else {
-        *one = link->ones[--link->count];
+        *iface = link->ifaces[--link->count];
     }
 }
 
-/* Known by its number; or gone, and back by its name, which it may have got
- * after its number (udev). */
-static struct one *find(struct kmr_link *link, const struct seen *seen)
+/*
+ * Returns the entry for a message by its ifindex, or NULL. A removed interface
+ * that returns is matched by its name. udev may assign that name after the
+ * ifindex is already known; the two entries are merged then.
+ */
+static struct iface *find(struct kmr_link *link, const struct update *update)
 {
-    struct one *one = NULL, *back = NULL;
+    struct iface *iface = NULL, *returned = NULL;
 
     for (unsigned i = 0; i < link->count; i++) {
-        struct one *at = &link->ones[i];
+        struct iface *at = &link->ifaces[i];
 
-        if (at->index == seen->index) {
-            one = at;
-        } else if (at->index == 0 && strcmp(at->name, seen->name) == 0) {
-            back = at;
+        if (at->index == update->index) {
+            iface = at;
+        } else if (at->index == 0 && strcmp(at->name, update->name) == 0) {
+            returned = at;
         }
     }
-    if (!back || seen->gone) {
-        return one;
+    if (!returned || update->removed) {
+        return iface;
     }
-    back->index = seen->index;
-    back->again = true;
-    if (!one) {
-        return back;
+    returned->index = update->index;
+    returned->recheck = true;
+    if (!iface) {
+        return returned;
     }
-    if (one->down) {
-        tell(link, one, true); /* nothing has that name any more */
+    if (iface->down) {
+        report_carrier(link, iface,
+                       true); /* This clears the fault of the old name. */
     }
-    *one = *back;
-    *back = link->ones[--link->count];
-    return one == &link->ones[link->count] ? back : one;
+    *iface = *returned;
+    *returned = link->ifaces[--link->count];
+    return iface == &link->ifaces[link->count] ? returned : iface;
 }
 
-static void take(struct kmr_link *link, const struct seen *seen)
+/* Updates an interface's entry, and reports a change of its carrier. */
+static void apply_update(struct kmr_link *link, const struct update *update)
 {
-    struct one *one = find(link, seen);
-    bool is_new = false, again = false, up = seen->flags & IFF_UP;
-    bool carrier =
-        seen->has_carrier ? seen->carrier : (seen->flags & IFF_RUNNING) != 0;
+    struct iface *iface = find(link, update);
+    bool is_new = false, recheck = false, up = update->flags & IFF_UP;
+    bool carrier = update->has_carrier ? update->carrier
+                                       : (update->flags & IFF_RUNNING) != 0;
 
-    if (seen->gone) {
-        if (one) {
-            drop(link, one);
+    if (update->removed) {
+        if (iface) {
+            handle_removal(link, iface);
         }
         return;
     }
-    if (!one) {
+    if (!iface) {
         if (link->count == KMR_LINKS_MAX) {
             return;
         }
-        one = &link->ones[link->count++];
-        memset(one, 0, sizeof(*one));
-        one->index = seen->index;
+        iface = &link->ifaces[link->count++];
+        memset(iface, 0, sizeof(*iface));
+        iface->index = update->index;
         is_new = true;
     }
-    snprintf(one->name, sizeof(one->name), "%s", seen->name);
-    if (one->again) {
-        one->again = false;
-        again = one->watched;
-        one->watched = one->watched && wanted(link, seen);
-        if (one->down && !one->watched) {
-            tell(link, one, true); /* nobody looks at it any more */
+    snprintf(iface->name, sizeof(iface->name), "%s", update->name);
+    if (iface->recheck) {
+        iface->recheck = false;
+        recheck = iface->watched;
+        iface->watched = iface->watched && should_watch(link, update);
+        if (iface->down && !iface->watched) {
+            report_carrier(link, iface, true); /* This clears the fault. */
         }
     }
-    if (!one->watched && wanted(link, seen)) {
-        one->watched = true;
-        one->hardware = of_hardware(one->name);
+    if (!iface->watched && should_watch(link, update)) {
+        iface->watched = true;
+        iface->physical = is_physical(iface->name);
         is_new = true;
     }
-    if (!one->watched) {
+    if (!iface->watched) {
         return;
     }
     if (!up) {
-        /* Taken down by somebody: neither healthy nor ill. */
-        if (!is_new && one->up && !one->carrier) {
-            tell(link, one, true);
+        /* An administratively down interface has no fault. */
+        if (!is_new && iface->up && !iface->carrier) {
+            report_carrier(link, iface, true);
         }
-    } else if (is_new || !one->up) {
-        /* Seen first, or taken up: it had no carrier to lose. */
-        if (!carrier && is_new && listed(link, one->name)) {
-            tell(link, one, false);
-        } else if (carrier && one->down) {
-            tell(link, one, true); /* it was gone, and is back */
+    } else if (is_new || !iface->up) {
+        /*
+         * The interface is new or was just enabled, so it has lost no carrier.
+         */
+        if (!carrier && is_new && listed(link, iface->name)) {
+            report_carrier(link, iface, false);
+        } else if (carrier && iface->down) {
+            report_carrier(link, iface,
+                           true); /* A removed interface has returned. */
         }
-    } else if (carrier != one->carrier ||
-               (again && !carrier && !one->down && listed(link, one->name))) {
-        tell(link, one, carrier);
+    } else if (carrier != iface->carrier ||
+               (recheck && !carrier && !iface->down &&
+                listed(link, iface->name))) {
+        report_carrier(link, iface, carrier);
     }
-    /* What it had when it was taken down, should it go next. */
+    /*
+     * The kernel takes an interface down before it removes it, so the last
+     * carrier state from before that is kept.
+     */
     if (up || is_new) {
-        one->carrier = carrier;
+        iface->carrier = carrier;
     }
-    one->up = up;
+    iface->up = up;
 }
 
-static void take_text(char *to, size_t size, const struct rtattr *attr)
+static void copy_attribute(char *to, size_t size, const struct rtattr *attr)
 {
     size_t len = RTA_PAYLOAD(attr);
 
@@ -225,53 +243,53 @@ static void take_text(char *to, size_t size, const struct rtattr *attr)
     to[len] = '\0';
 }
 
-static void take_info(struct seen *seen, struct rtattr *info)
+static void parse_link_info(struct update *update, struct rtattr *info)
 {
     struct rtattr *attr = RTA_DATA(info);
     int len = (int)RTA_PAYLOAD(info);
 
     for (; RTA_OK(attr, len); attr = RTA_NEXT(attr, len)) {
         if (attr->rta_type == IFLA_INFO_KIND) {
-            take_text(seen->kind, sizeof(seen->kind), attr);
+            copy_attribute(update->kind, sizeof(update->kind), attr);
         } else if (attr->rta_type == IFLA_INFO_SLAVE_KIND) {
-            take_text(seen->slave, sizeof(seen->slave), attr);
+            copy_attribute(update->slave, sizeof(update->slave), attr);
         }
     }
 }
 
-static void take_message(struct kmr_link *link, const struct nlmsghdr *header)
+static void parse_message(struct kmr_link *link, const struct nlmsghdr *header)
 {
     const struct ifinfomsg *info = NLMSG_DATA(header);
-    struct seen seen = { .gone = header->nlmsg_type == RTM_DELLINK };
+    struct update update = { .removed = header->nlmsg_type == RTM_DELLINK };
     struct rtattr *attr;
     int len;
 
-    if ((header->nlmsg_type != RTM_NEWLINK && !seen.gone) ||
+    if ((header->nlmsg_type != RTM_NEWLINK && !update.removed) ||
         header->nlmsg_len < NLMSG_LENGTH(sizeof(*info)) ||
         info->ifi_family == AF_BRIDGE) {
-        return; /* a bridge's own view of its ports, too: that is no link */
+        return; /* AF_BRIDGE messages describe bridge ports, not links. */
     }
-    seen.index = info->ifi_index;
-    seen.flags = info->ifi_flags;
+    update.index = info->ifi_index;
+    update.flags = info->ifi_flags;
     attr = IFLA_RTA(info);
     len = (int)(header->nlmsg_len - NLMSG_LENGTH(sizeof(*info)));
     for (; RTA_OK(attr, len); attr = RTA_NEXT(attr, len)) {
         if (attr->rta_type == IFLA_IFNAME) {
-            take_text(seen.name, sizeof(seen.name), attr);
+            copy_attribute(update.name, sizeof(update.name), attr);
         } else if (attr->rta_type == IFLA_CARRIER && RTA_PAYLOAD(attr) >= 1) {
-            seen.has_carrier = true;
-            seen.carrier = *(const unsigned char *)RTA_DATA(attr) != 0;
+            update.has_carrier = true;
+            update.carrier = *(const unsigned char *)RTA_DATA(attr) != 0;
         } else if ((attr->rta_type & NLA_TYPE_MASK) == IFLA_LINKINFO) {
-            take_info(&seen, attr);
+            parse_link_info(&update, attr);
         }
     }
-    if (seen.index > 0 && seen.name[0]) {
-        take(link, &seen);
+    if (update.index > 0 && update.name[0]) {
+        apply_update(link, &update);
     }
 }
 
-/* All interfaces: at the start, and when messages were lost. */
-static int ask(const struct kmr_link *link)
+/* Requests a dump of all interfaces. Returns 0 or -errno. */
+static int request_dump(const struct kmr_link *link)
 {
     struct {
         struct nlmsghdr header;
@@ -291,7 +309,7 @@ static int32_t on_readable(int32_t fd, int32_t events, void *data)
     struct kmr_link *link = data;
 
     (void)events;
-    for (int turn = 0; turn < TURNS; turn++) {
+    for (int turn = 0; turn < READS_MAX; turn++) {
         struct sockaddr_nl from = { 0 };
         socklen_t from_len = sizeof(from);
         ssize_t got = recvfrom(fd, buf, sizeof(buf), MSG_DONTWAIT,
@@ -299,25 +317,25 @@ static int32_t on_readable(int32_t fd, int32_t events, void *data)
         unsigned len = got > 0 ? (unsigned)got : 0;
 
         if (got < 0 && errno == ENOBUFS) {
-            ask(link); /* what was missed is in the answer */
+            request_dump(link); /* The dump makes up for lost messages. */
             continue;
         }
         if (got <= 0) {
             return 0;
         }
         if (from.nl_pid != 0) {
-            continue; /* not the kernel */
+            continue; /* Only the kernel is trusted. */
         }
         for (struct nlmsghdr *header = (void *)buf; NLMSG_OK(header, len);
              header = NLMSG_NEXT(header, len)) {
-            take_message(link, header);
+            parse_message(link, header);
         }
     }
     return 0;
 }
 
-/* The interface that has this address. */
-static void find_own(struct kmr_link *link, const char *address)
+/* Finds the interface that has the replication address. */
+static void find_replication_nic(struct kmr_link *link, const char *address)
 {
     struct ifaddrs *all;
 
@@ -339,59 +357,61 @@ static void find_own(struct kmr_link *link, const char *address)
                       text, sizeof(text));
         }
         if (strcmp(text, address) == 0) {
-            snprintf(link->own, sizeof(link->own), "%s", at->ifa_name);
+            snprintf(link->replication_nic, sizeof(link->replication_nic), "%s",
+                     at->ifa_name);
         }
     }
     freeifaddrs(all);
 }
 
-static void set(struct kmr_link *link, const char *names, const char *address)
+static void set_selection(struct kmr_link *link, const char *names,
+                          const char *address)
 {
-    link->names[0] = link->own[0] = '\0';
+    link->names[0] = link->replication_nic[0] = '\0';
     if (names[strspn(names, " ,")]) {
         snprintf(link->names, sizeof(link->names), " %s ", names);
         for (char *at = link->names; *at; at++) {
             *at = *at == ',' || *at == '\t' ? ' ' : *at;
         }
     }
-    find_own(link, address);
+    find_replication_nic(link, address);
 }
 
 int kmr_link_set(struct kmr_link *link, const char *names, const char *address)
 {
-    on_readable(link->fd, 0, link); /* an answer that is under way, too */
-    set(link, names, address);
+    on_readable(link->fd, 0, link); /* A pending dump must be read first. */
+    set_selection(link, names, address);
     for (unsigned i = link->count; i-- > 0;) {
-        struct one *one = &link->ones[i];
+        struct iface *iface = &link->ifaces[i];
 
-        one->again = true;
-        if (one->index == 0 && !listed(link, one->name) &&
-            (link->names[0] || !one->hardware)) {
-            tell(link, one, true);
-            *one = link->ones[--link->count];
+        iface->recheck = true;
+        if (iface->index == 0 && !listed(link, iface->name) &&
+            (link->names[0] || !iface->physical)) {
+            report_carrier(link, iface, true);
+            *iface = link->ifaces[--link->count];
         }
     }
-    return ask(link);
+    return request_dump(link);
 }
 
 int kmr_link_start(const char *names, const char *address,
                    void (*cb)(const struct kmr_hw_record *record, void *user),
                    void *user, struct kmr_link **ret_link)
 {
-    struct sockaddr_nl own = { .nl_family = AF_NETLINK,
-                               .nl_groups = RTMGRP_LINK };
+    struct sockaddr_nl local = { .nl_family = AF_NETLINK,
+                                 .nl_groups = RTMGRP_LINK };
     struct kmr_link *link = g_new0(struct kmr_link, 1);
     int err = 0;
 
     link->cb = cb;
     link->user = user;
-    set(link, names, address);
+    set_selection(link, names, address);
     link->fd = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC | SOCK_NONBLOCK,
                       NETLINK_ROUTE);
     if (link->fd < 0 ||
-        bind(link->fd, (struct sockaddr *)&own, sizeof(own)) != 0) {
+        bind(link->fd, (struct sockaddr *)&local, sizeof(local)) != 0) {
         err = -errno;
-    } else if ((err = ask(link)) == 0) {
+    } else if ((err = request_dump(link)) == 0) {
         err = qb_loop_poll_add(kmr_loop(), QB_LOOP_HIGH, link->fd, POLLIN, link,
                                on_readable);
     }
@@ -420,7 +440,7 @@ unsigned kmr_link_count(const struct kmr_link *link)
     unsigned count = 0;
 
     for (unsigned i = 0; i < link->count; i++) {
-        count += link->ones[i].watched && link->ones[i].index != 0;
+        count += link->ifaces[i].watched && link->ifaces[i].index != 0;
     }
     return count;
 }

@@ -3,12 +3,15 @@
 #define KMR_MCE_SOURCE_LINK_H
 
 /*
- * The carrier of network interfaces, over rtnetlink. Without a list: those of
- * hardware, those in a bridge that are not a guest's (tun), and the one that
- * has the replication address. An interface that is administratively down is
- * not looked at; one that has no carrier when it is seen first only counts if
- * it is in the list. One of the list, or of hardware, that goes altogether is
- * down, until one of its name has a carrier, or it is not wanted any more.
+ * Monitors the carrier of network interfaces through rtnetlink, and reports
+ * each change as a link:carrier record.
+ *
+ * By default it watches physical NICs, bridge ports other than TAP devices, and
+ * the interface with the replication address. An explicit list replaces that
+ * selection. An administratively down interface is ignored. An interface that
+ * has no carrier when it first appears is reported only if it is listed. A
+ * physical or listed interface that disappears counts as down, until an
+ * interface of that name has a carrier.
  */
 
 #include "mce-monitor/hwrecord.h"
@@ -17,15 +20,26 @@
 
 struct kmr_link;
 
-/* `names` and `address`: "" for none. 0 or -errno. */
+/*
+ * Starts monitoring. `names` is the explicit list, separated by spaces or
+ * commas, and `address` is the replication address. Both may be "". Returns 0,
+ * or the -errno of the netlink socket.
+ */
 int kmr_link_start(const char *names, const char *address,
                    void (*cb)(const struct kmr_hw_record *record, void *user),
                    void *user, struct kmr_link **ret_link);
-void kmr_link_stop(struct kmr_link *link); /* NULL is allowed */
-/* Another list, or another address. What is told to be down, and is not wanted
- * by these, is told to be up: nobody looks at it any more. 0 or -errno. */
+
+/* Stops monitoring, and frees `link`. NULL is allowed. */
+void kmr_link_stop(struct kmr_link *link);
+
+/*
+ * Changes the list and the address. A down interface that is no longer selected
+ * is reported as up, which clears its fault. Returns 0, or the -errno of the
+ * netlink socket.
+ */
 int kmr_link_set(struct kmr_link *link, const char *names, const char *address);
-/* How many interfaces are watched. */
+
+/* Returns the number of watched interfaces. */
 unsigned kmr_link_count(const struct kmr_link *link);
 
 #endif

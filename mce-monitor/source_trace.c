@@ -28,23 +28,24 @@ struct kmr_trace {
     struct tracefs_instance *instance;
     struct kmr_pages *pages;
     uint8_t *buf;
-    const char *lacks[KMR_HW_TRACEPOINTS];
+    const char *error[KMR_HW_TRACEPOINTS];
     unsigned cpus;
     int *fds;
-    bool storm; /* the descriptors are out of the loop, */
-    int tick;   /* this one is in it: libqb's timers spin in their last ms */
+    bool storm; /* `fds` are polled by the timer, not by the event loop. */
+    /* This timerfd is used because libqb's timers spin for their last ms. */
+    int tick;
     uint64_t window_ms;
     unsigned wakes;
 };
 
-static void all_lack(struct kmr_trace *trace, const char *why)
+static void fail_all_events(struct kmr_trace *trace, const char *why)
 {
     for (unsigned event = 0; event < KMR_HW_TRACEPOINTS; event++) {
-        trace->lacks[event] = why;
+        trace->error[event] = why;
     }
 }
 
-/* Up to KMR_TRACE_TURN_PAGES of one CPU. Returns how many. */
+/* Reads up to KMR_TRACE_TURN_PAGES pages of one CPU. Returns their number. */
 static unsigned drain(struct kmr_trace *trace, int fd)
 {
     unsigned pages = 0;
@@ -123,13 +124,14 @@ static int32_t on_readable(int32_t fd, int32_t events, void *data)
     return 0;
 }
 
-/* A setting of the instance; what can't be set is said. */
-static int set(struct kmr_trace *trace, const char *file, const char *value)
+/* Writes a control file of the instance. Returns 0, or a logged -errno. */
+static int write_control(struct kmr_trace *trace, const char *file,
+                         const char *value)
 {
     if (tracefs_instance_file_write(trace->instance, file, value) < 0) {
         int err = errno ? -errno : -EIO;
 
-        qb_log(LOG_WARNING, "trace: can't write %s to %s: %s", value, file,
+        qb_log(LOG_WARNING, "trace: cannot write %s to %s: %s", value, file,
                strerror(-err));
         return err;
     }
@@ -141,17 +143,17 @@ static void enable(struct kmr_trace *trace, enum kmr_hw_event event)
     const char *system = kmr_hw_event_system(event);
     const char *name = kmr_hw_event_name(event);
 
-    trace->lacks[event] = kmr_pages_lacks(trace->pages, event);
-    if (trace->lacks[event]) {
+    trace->error[event] = kmr_pages_lacks(trace->pages, event);
+    if (trace->error[event]) {
         return;
     }
-    /* Without its filter this one would be each request of every disk. */
+    /* Without a filter, this event would fire for every request. */
     if (event == KMR_HW_BIO &&
         tracefs_event_file_write(trace->instance, system, name, "filter",
                                  "error != 0") < 0) {
-        trace->lacks[event] = "its filter can't be set";
+        trace->error[event] = "cannot set the event filter";
     } else if (tracefs_event_enable(trace->instance, system, name) < 0) {
-        trace->lacks[event] = "can't be enabled";
+        trace->error[event] = "cannot enable the event";
     }
 }
 
@@ -175,7 +177,7 @@ static void open_cpus(struct kmr_trace *trace)
     }
     if (!trace->fds || opened == 0) {
         trace->cpus = trace->fds ? trace->cpus : 0;
-        all_lack(trace, "trace_pipe_raw can't be opened");
+        fail_all_events(trace, "cannot open trace_pipe_raw");
     }
 }
 
@@ -184,45 +186,48 @@ static void set_up(struct kmr_trace *trace, const char *name, uint32_t ring_kib)
     const char *dir = NULL;
     char path[4096], number[32];
 
-    /* not mounted by us: where it isn't, somebody has a reason */
+    /* tracefs is not mounted here, because its absence may be deliberate. */
     if (tracefs_tracing_dir_is_mounted(false, &dir) <= 0 || !dir) {
-        all_lack(trace, "no tracefs");
+        fail_all_events(trace, "no tracefs");
         return;
     }
     snprintf(path, sizeof(path), "%s/events", dir);
     if (access(path, R_OK | X_OK) != 0) {
-        all_lack(trace, errno == EACCES || errno == EPERM ? "no permission"
-                                                          : "no tracefs");
+        fail_all_events(trace, errno == EACCES || errno == EPERM
+                                   ? "no permission"
+                                   : "no tracefs");
         return;
     }
     if (kmr_pages_new(path, &trace->pages) != 0) {
-        all_lack(trace, "header_page is not understood");
+        fail_all_events(trace, "cannot parse header_page");
         return;
     }
     trace->buf = malloc(kmr_pages_size(trace->pages));
     trace->instance = trace->buf ? tracefs_instance_create(name) : NULL;
     if (!trace->instance) {
-        all_lack(trace, errno == EACCES || errno == EPERM ? "no permission"
-                                                          : "no instance");
+        fail_all_events(trace, errno == EACCES || errno == EPERM
+                                   ? "no permission"
+                                   : "cannot create the instance");
         return;
     }
     if (!tracefs_instance_is_new(trace->instance)) {
-        qb_log(LOG_NOTICE, "trace: instance %s was left over, is used again",
-               name);
+        qb_log(LOG_NOTICE, "trace: reusing the leftover instance %s", name);
     }
     snprintf(number, sizeof(number), "%u", ring_kib);
-    /* The default of 50 % would wake nobody up for a single record; before
-     * the first poll, or it is too late. */
-    set(trace, "tracing_on", "0");
-    set(trace, "buffer_percent", "0");
-    set(trace, "buffer_size_kb", number);
-    set(trace, "trace_clock", "mono");
-    set(trace, "trace", "");
+    /*
+     * With the default buffer_percent of 50, a single record would cause no
+     * wakeup. The value must be set before the first poll.
+     */
+    write_control(trace, "tracing_on", "0");
+    write_control(trace, "buffer_percent", "0");
+    write_control(trace, "buffer_size_kb", number);
+    write_control(trace, "trace_clock", "mono");
+    write_control(trace, "trace", "");
     for (int event = 0; event < KMR_HW_TRACEPOINTS; event++) {
         enable(trace, (enum kmr_hw_event)event);
     }
     open_cpus(trace);
-    set(trace, "tracing_on", "1");
+    write_control(trace, "tracing_on", "1");
     watch(trace, true);
 }
 
@@ -263,7 +268,7 @@ void kmr_trace_stop(struct kmr_trace *trace)
     }
     if (trace->instance) {
         if (tracefs_instance_destroy(trace->instance) < 0) {
-            qb_log(LOG_WARNING, "trace: the instance can't be removed: %s",
+            qb_log(LOG_WARNING, "trace: cannot remove the instance: %s",
                    strerror(errno));
         }
         tracefs_instance_free(trace->instance);
@@ -277,5 +282,5 @@ void kmr_trace_stop(struct kmr_trace *trace)
 const char *kmr_trace_lacks(const struct kmr_trace *trace,
                             enum kmr_hw_event event)
 {
-    return trace->lacks[event];
+    return trace->error[event];
 }

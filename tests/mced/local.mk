@@ -9,18 +9,18 @@ tests_mced_mkpages_LDADD = $(mced_libs)
 tests_mced_stub_LDADD = $(kemari_libs)
 
 if HAVE_CMOCKA
-mced_tests = tests/mced/test_disks tests/mced/test_hwdecode \
-	tests/mced/test_pages tests/mced/test_policy
+mced_tests = tests/mced/test_blockdev tests/mced/test_decode \
+	tests/mced/test_trace_parser tests/mced/test_policy
 check_PROGRAMS += $(mced_tests)
 TESTS += $(mced_tests)
 
 # tests/unit/test_adapters.py runs this program as root.
 noinst_PROGRAMS += tests/mced/test_sources
 
-tests_mced_test_disks_LDADD = $(mced_libs) $(CMOCKA_LIBS)
-tests_mced_test_hwdecode_LDADD = $(mced_libs) $(CMOCKA_LIBS)
-tests_mced_test_pages_LDADD = $(mced_libs) $(CMOCKA_LIBS)
+tests_mced_test_blockdev_LDADD = $(mced_libs) $(CMOCKA_LIBS)
+tests_mced_test_decode_LDADD = $(mced_libs) $(CMOCKA_LIBS)
+tests_mced_test_trace_parser_LDADD = $(mced_libs) $(CMOCKA_LIBS)
 tests_mced_test_policy_LDADD = $(mced_libs) $(CMOCKA_LIBS)
 tests_mced_test_sources_LDADD = $(mced_libs) $(CMOCKA_LIBS)
-tests_mced_test_pages_CFLAGS = $(AM_CFLAGS) -DTESTS='"$(abs_top_srcdir)/tests"'
+tests_mced_test_trace_parser_CFLAGS = $(AM_CFLAGS) -DTESTS='"$(abs_top_srcdir)/tests"'
 endif

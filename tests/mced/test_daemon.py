@@ -105,7 +105,7 @@ def test_missing_tracefs_is_reported(mced):
     sources = run(*mced.command, "--sources", status=None)
     assert '"mce:mce_record": "no tracefs"' in sources
     assert '"link": "ok"' in sources
-    mced.wait_log("no sources of the kernel's hardware errors")
+    mced.wait_log("no sources of hardware error reports")
 
 
 def test_second_daemon_is_refused(mced, spawn):
@@ -152,7 +152,7 @@ def test_reload_adds_nic_without_carrier(mced):
     mced.start()
     ip("link set other0-cable down")
     mced.configure("interfaces = other0")
-    mced.wait_log("configuration read again")
+    mced.wait_log("configuration reloaded")
     mced.wait_log("link:other0")
     ip("link set other0-cable up")
     mced.wait_log("interface other0: has its carrier again")
@@ -193,7 +193,7 @@ def test_reload_does_not_repeat_fault_of_watched_nic(mced):
     mced.start("interfaces = port0")
     mced.wait_log("up=0x0 name=port0")
     mced.configure("interfaces = port0 repl0")
-    mced.wait_log("configuration read again")
+    mced.wait_log("configuration reloaded")
     ip("link set port0-cable up")
     mced.wait_log("up=0x1 name=port0")
     assert mced.process.output().count("up=0x0 name=port0") == 1

@@ -43,12 +43,12 @@ static void add(unsigned count, const struct kmr_hw_verdict *verdicts,
         size_t used = strlen(trace);
 
         snprintf(trace + used, sizeof(trace) - used, "%.0f %s %s %s;",
-                 (double)now_us / S_US, kmr_verdict_text(verdicts[i].word),
+                 (double)now_us / S_US, kmr_verdict_text(verdicts[i].action),
                  verdicts[i].scope, kmr_color_text(verdicts[i].health));
         used = strlen(reasons);
         snprintf(reasons + used, sizeof(reasons) - used, "%s;",
                  verdicts[i].reason);
-        moves += verdicts[i].word >= KMR_VERDICT_MOVE_PAIR;
+        moves += verdicts[i].action >= KMR_VERDICT_MOVE_PAIR;
         assert_true(verdicts[i].reason[0] != '\0');
     }
 }
@@ -165,11 +165,11 @@ static void broadcast(void **state)
     feed_at(100.000010, AO_NO_ADDRESS);
     feed_at(100.000400, "ras:memory_failure_event pfn=1 type=10 result=3");
     expect_trace("100 move-node node red;");
-    assert_int_equal(policy.echoes, 2);
+    assert_int_equal(policy.duplicates, 2);
     /* what follows is graver: not the same */
     feed_at(100.05, AR);
     expect_trace("100 takeover node red;");
-    /* and a second later it is another one, but the node is left already */
+    /* A second later it is a new error, on a node that is being evacuated. */
     feed_at(102, "ras:memory_failure_event pfn=2 type=10 result=3");
     expect_trace("102 note node red;");
 }
@@ -189,7 +189,8 @@ static void page_and_channel(void **state)
     feed_at(50, "mce:mce_record cpu=0 bank=7 cpuvendor=0 mcgcap=0x1000c14 "
                 "status=0x9c00000000000091 misc=0x8c addr=0x5fff");
     assert_int_equal(moves, 1);
-    assert_non_null(strstr(reasons, "page: 50.0 corrected errors of 50 / 24h"));
+    assert_non_null(
+        strstr(reasons, "page: 50.0 corrected errors, threshold 50 / 24h"));
     /* others: each page once, the channel is what is too bad */
     fresh(NULL);
     for (int i = 0; i < 99; i++) {
@@ -238,7 +239,7 @@ static void disks(void **state)
     assert_string_equal(verdict.scope, "block:8:0");
     assert_true(kmr_policy_standing(&policy, &at, &verdict));
     assert_string_equal(verdict.scope, "block:253:0");
-    assert_int_equal(verdict.word, KMR_VERDICT_MOVE_PAIR);
+    assert_int_equal(verdict.action, KMR_VERDICT_MOVE_PAIR);
     assert_false(kmr_policy_standing(&policy, &at, &verdict));
     until(2 * HOUR_US);
     trace[0] = '\0';
@@ -285,7 +286,7 @@ static void held_back(void **state)
     trace[0] = '\0';
     until(HOUR_US + 10 * S_US);
     expect_trace("3602 move-pair link:eth3 yellow;");
-    assert_int_equal(policy.withheld, 2);
+    assert_int_equal(policy.postponed_moves, 2);
     /* A takeover is not put off. */
     feed_at(3700, AO);
     feed_at(3800, AR);
@@ -294,7 +295,8 @@ static void held_back(void **state)
     feed_at(3900, "link:carrier name=eth9 up=0");
     trace[0] = '\0';
     until(3902 * S_US);
-    expect_trace("3901 note link:eth9 red;"); /* the node is left already */
+    expect_trace(
+        "3901 note link:eth9 red;"); /* the node is already being evacuated */
 }
 
 /* Disks that fail, and links that are lost, whoever uses them: the node is
@@ -308,7 +310,7 @@ static void pairs_apart(void **state)
         feed_at(1, "block:block_rq_error dev=0x900000 error=-5 rwbs=R");
     }
     assert_int_equal(moves, 2);
-    assert_int_equal(policy.withheld, 1);
+    assert_int_equal(policy.postponed_moves, 1);
     trace[0] = '\0';
     feed_at(100, AO);
     expect_trace("100 move-node node red;");
@@ -329,7 +331,7 @@ static void nodes_apart(void **state)
         "90000 note link:eth1 green;90001 move-pair link:eth1 yellow;");
     feed_at(90020, AO);
     expect_trace("90020 degrade node yellow;");
-    assert_int_equal(policy.sources[0].wanted, KMR_VERDICT_MOVE_NODE);
+    assert_int_equal(policy.sources[0].postponed, KMR_VERDICT_MOVE_NODE);
     feed_at(90030, AR);
     expect_trace("90030 takeover node red;");
 }
@@ -373,7 +375,7 @@ static void many(void **state)
         feed_at(2 + i * 0.001, line);
     }
     assert_true(policy.evicted > 9000);
-    assert_true(policy.unsaid > 4900);
+    assert_true(policy.suppressed_notes > 4900);
     assert_int_equal(kmr_policy_health(&policy), KMR_COLOR_RED);
     trace[0] = '\0';
     feed_at(8, CE);

@@ -147,7 +147,7 @@ static bool got_reports(void *arg)
 
 static void say(enum kmr_verdict word, const char *reason)
 {
-    struct kmr_hw_verdict verdict = { .word = word,
+    struct kmr_hw_verdict verdict = { .action = word,
                                       .health = KMR_COLOR_RED,
                                       .record_us = 12345,
                                       .scope = "block:8:16" };

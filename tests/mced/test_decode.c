@@ -270,7 +270,7 @@ static void firmware(void **state)
         key = finding.key;
         page = finding.page;
         kmr_hw_name(&record, &finding, name, sizeof(name));
-        assert_string_equal(name, "that the firmware does not name");
+        assert_string_equal(name, "(unidentified)");
         kmr_hw_detail(&record, detail, sizeof(detail));
         assert_string_equal(detail, "memory, read");
     }
@@ -415,11 +415,11 @@ static void others(void **state)
         { "1.0 ras:extlog_mem_event sev=0 pa=0x1000 fru_text=P1-DIMM2",
           KMR_HW_OPTIONAL, KMR_HW_K_DIMM, "P1-DIMM2" },
         { "1.0 ras:extlog_mem_event sev=1", KMR_HW_OPTIONAL, KMR_HW_K_DIMM,
-          "without a name" },
+          "(unlabeled)" },
         { "1.0 ras:extlog_mem_event sev=2", KMR_HW_CORRECTED, KMR_HW_K_DIMM,
-          "without a name" },
+          "(unlabeled)" },
         { "1.0 ras:extlog_mem_event sev=3", KMR_HW_INFO, KMR_HW_K_DIMM,
-          "without a name" },
+          "(unlabeled)" },
         { "1.0 ras:extlog_mem_event sev=200", KMR_HW_UNKNOWN, KMR_HW_K_UNKNOWN,
           "" },
         { "1.0 block:block_rq_error dev=0x800010 error=-5 rwbs=WS",

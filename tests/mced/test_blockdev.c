@@ -41,7 +41,7 @@ static const char tree[] =
     "echo 0 >scsi/sda/removable";
 
 static char root[] = "/tmp/kemari-test-disks.XXXXXX";
-static struct kmr_disks disks;
+static struct kmr_blockdev_cache disks;
 static uint64_t now_us = 1;
 
 static void run(const char *script)
@@ -60,7 +60,7 @@ static const char *told(unsigned major, unsigned minor)
     uint64_t dev;
 
     record.number[KMR_HW_DEV_AT] = (uint64_t)major << 20 | minor;
-    kmr_disks_complete(&disks, root, now_us, &record);
+    kmr_blockdev_complete(&disks, root, now_us, &record);
     dev = record.number[KMR_HW_DEV_AT];
     snprintf(text, sizeof(text), "%u:%u %c %c", (unsigned)(dev >> 20),
              (unsigned)(dev & 0xfffff),
@@ -97,17 +97,17 @@ static void later(void **state)
     /* a path that is gone was one; what is made of a disk may change */
     run("rm \"$0/dev/block/8:96\" \"$0/scsi/sda/sda2/holders/md0\"");
     assert_string_equal(told(8, 0), "8:0 0 1");
-    now_us += KMR_DISKS_KNOWN_US;
+    now_us += KMR_BLOCKDEV_EXPIRY_US;
     assert_string_equal(told(8, 96), "8:96 0 1");
     assert_string_equal(told(8, 0), "8:0 0 0");
     /* what a recording says itself stays */
     record.number[KMR_HW_BIO_DEV_AT] = 8 << 20;
     record.number[KMR_HW_BIO_OTHERS_AT] = 1;
     record.have = 1u << KMR_HW_BIO_OTHERS_AT;
-    kmr_disks_complete(&disks, root, now_us, &record);
+    kmr_blockdev_complete(&disks, root, now_us, &record);
     assert_int_equal(record.number[KMR_HW_BIO_OTHERS_AT], 1);
     /* more than there is room for */
-    for (unsigned minor = 0; minor < 3 * KMR_DISKS; minor++) {
+    for (unsigned minor = 0; minor < 3 * KMR_BLOCKDEV_CACHE_MAX; minor++) {
         told(65, minor);
     }
     assert_string_equal(told(8, 112), "8:112 0 1");
