@@ -15,8 +15,8 @@
 #include <qb/qbdefs.h>
 #include <qb/qblog.h>
 
-#include "mce-monitor/disks.h"
-#include "mce-monitor/monitor.h"
+#include "mce-monitor/blockdev.h"
+#include "mce-monitor/pipeline.h"
 #include "mce-monitor/replay.h"
 #include "mce-monitor/report.h"
 #include "mce-monitor/source_edac.h"
@@ -46,7 +46,8 @@ struct mced {
 
 /* ---- output ---- */
 
-void kmr_mced_print(const struct kmr_hw_verdict *verdict, uint64_t at_us)
+void kmr_mced_print_verdict(const struct kmr_hw_verdict *verdict,
+                            uint64_t at_us)
 {
     printf("%" PRIu64 ".%06" PRIu64 " %s %s %s %s\n", at_us / 1000000,
            at_us % 1000000, kmr_verdict_text(verdict->action), verdict->scope,
@@ -64,9 +65,9 @@ static void on_verdict(const struct kmr_hw_verdict *verdict, void *user)
     uint64_t now = kmr_now_us();
 
     if (mced->report) {
-        kmr_report_say(mced->report, verdict);
+        kmr_report_send(mced->report, verdict);
     } else if (!mced->options->dump) {
-        kmr_mced_print(verdict, now);
+        kmr_mced_print_verdict(verdict, now);
         fflush(stdout);
     }
     qb_log(levels[verdict->action], "%s %s, %s: %s (%" PRIu64 " us)",
@@ -77,8 +78,8 @@ static void on_verdict(const struct kmr_hw_verdict *verdict, void *user)
                : 0);
 }
 
-void kmr_mced_show(const struct kmr_hw_record *record,
-                   const struct kmr_hw_finding *finding, void *unused)
+void kmr_mced_dump_record(const struct kmr_hw_record *record,
+                          const struct kmr_hw_finding *finding, void *unused)
 {
     char line[2048];
 
@@ -127,7 +128,7 @@ static void on_reconnect(void *user)
     struct kmr_hw_verdict verdict;
     unsigned at = 0;
 
-    while (kmr_policy_standing(&mced->pipeline.policy, &at, &verdict)) {
+    while (kmr_policy_next_active(&mced->pipeline.policy, &at, &verdict)) {
         on_verdict(&verdict, mced);
     }
 }
@@ -162,7 +163,7 @@ static void format_sources(char *ret_json, size_t size, void *user)
     snprintf(ret_json, size, "{");
     for (int event = 0; event < KMR_HW_TRACEPOINTS; event++) {
         const char *error =
-            mced->trace ? kmr_trace_lacks(mced->trace, (enum kmr_hw_event)event)
+            mced->trace ? kmr_trace_error(mced->trace, (enum kmr_hw_event)event)
                         : "recorded";
 
         used = strlen(ret_json);
@@ -181,7 +182,7 @@ static void format_sources(char *ret_json, size_t size, void *user)
     used = strlen(ret_json);
     kmr_pipeline_quote(why, quoted, sizeof(quoted));
     snprintf(ret_json + used, size - used, "\"link\": %s, ", quoted);
-    kmr_policy_why(&mced->pipeline.policy, why, sizeof(why));
+    kmr_policy_describe(&mced->pipeline.policy, why, sizeof(why));
     kmr_pipeline_quote(why, quoted, sizeof(quoted));
     used = strlen(ret_json);
     snprintf(ret_json + used, size - used,
@@ -219,7 +220,7 @@ static void start_sources(struct mced *mced)
                             mced->config.health.ring_kib, on_record, mced);
         for (int event = 0; event < KMR_HW_TRACEPOINTS; event++) {
             const char *error =
-                kmr_trace_lacks(mced->trace, (enum kmr_hw_event)event);
+                kmr_trace_error(mced->trace, (enum kmr_hw_event)event);
 
             available += !error;
             if (error) {
@@ -228,7 +229,7 @@ static void start_sources(struct mced *mced)
             }
         }
         /* The EDAC counters would count each ras:mc_event a second time. */
-        no_mc = kmr_trace_lacks(mced->trace, KMR_HW_MC);
+        no_mc = kmr_trace_error(mced->trace, KMR_HW_MC);
         mced->edac_error = "not needed: ras:mc_event";
         if (no_mc) {
             mced->edac_error = "no memory controller";
@@ -255,7 +256,7 @@ static void on_recorded(const struct kmr_hw_record *record, void *user)
 static void on_replay(int signal_number, void *data)
 {
     struct mced *mced = data;
-    struct kmr_pages_stats stats;
+    struct kmr_trace_parser_stats stats;
     char error[512];
 
     (void)signal_number;
@@ -334,7 +335,7 @@ int kmr_mced_run(const struct kmr_config *config,
     mced->config = *config;
     kmr_pipeline_init(&mced->pipeline, &config->health);
     mced->pipeline.on_verdict = on_verdict;
-    mced->pipeline.on_record = options->dump ? kmr_mced_show : NULL;
+    mced->pipeline.on_record = options->dump ? kmr_mced_dump_record : NULL;
     mced->pipeline.user = mced;
     /* 2. Open the sources, which can block for a second. */
     start_sources(mced);

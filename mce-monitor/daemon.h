@@ -29,10 +29,11 @@ struct kmr_hw_record;
 struct kmr_hw_verdict;
 
 /* Prints "TIME VERDICT SCOPE HEALTH REASON" on stdout. */
-void kmr_mced_print(const struct kmr_hw_verdict *verdict, uint64_t now_us);
+void kmr_mced_print_verdict(const struct kmr_hw_verdict *verdict,
+                            uint64_t now_us);
 
 /* Prints a record and its decoding as one line of JSON, and flushes stdout. */
-void kmr_mced_show(const struct kmr_hw_record *record,
-                   const struct kmr_hw_finding *finding, void *unused);
+void kmr_mced_dump_record(const struct kmr_hw_record *record,
+                          const struct kmr_hw_finding *finding, void *unused);
 
 #endif

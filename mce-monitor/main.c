@@ -20,7 +20,7 @@
 
 #include "common/log.h"
 #include "mce-monitor/daemon.h"
-#include "mce-monitor/monitor.h"
+#include "mce-monitor/pipeline.h"
 #include "mce-monitor/replay.h"
 #include "common/clock.h"
 #include "common/file.h"
@@ -43,7 +43,7 @@ static void on_verdict(const struct kmr_hw_verdict *verdict, void *user)
 {
     struct offline *offline = user;
 
-    kmr_mced_print(verdict, offline->pipeline.policy.now_us);
+    kmr_mced_print_verdict(verdict, offline->pipeline.policy.now_us);
 }
 
 static void on_record(const struct kmr_hw_record *record, void *user)
@@ -84,14 +84,14 @@ static int replay(const struct kmr_config *config, const char *path, bool dump,
                   bool pace, uint64_t until_us)
 {
     g_autofree struct offline *offline = g_new0(struct offline, 1);
-    struct kmr_pages_stats stats;
+    struct kmr_trace_parser_stats stats;
     struct rusage before, after;
     char error[512];
     int err;
 
     kmr_pipeline_init(&offline->pipeline, &config->health);
     offline->pipeline.on_verdict = on_verdict;
-    offline->pipeline.on_record = dump ? kmr_mced_show : NULL;
+    offline->pipeline.on_record = dump ? kmr_mced_dump_record : NULL;
     offline->pipeline.user = offline;
     offline->pipeline.quiet = true;
     getrusage(RUSAGE_SELF, &before);

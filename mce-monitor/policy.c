@@ -430,8 +430,8 @@ unsigned kmr_policy_step(struct kmr_policy *policy,
     return step.count;
 }
 
-bool kmr_policy_standing(struct kmr_policy *policy, unsigned *at,
-                         struct kmr_hw_verdict *ret_verdict)
+bool kmr_policy_next_active(struct kmr_policy *policy, unsigned *at,
+                            struct kmr_hw_verdict *ret_verdict)
 {
     struct kmr_policy_context step = { .policy = policy,
                                        .verdicts = ret_verdict };

@@ -23,7 +23,7 @@
 
 #include "core/health_color.h"
 #include "core/health_verdict.h"
-#include "mce-monitor/hwdecode.h"
+#include "mce-monitor/decode.h"
 #include "common/health_limits.h"
 
 #define KMR_POLICY_SOURCES 192 /* tracked sources, except pages */
@@ -113,14 +113,14 @@ enum kmr_color kmr_policy_health(const struct kmr_policy *policy);
  * can be sent to a restarted kemarid. The cursor `*at` starts at 0. Returns
  * false after the last verdict.
  */
-bool kmr_policy_standing(struct kmr_policy *policy, unsigned *at,
-                         struct kmr_hw_verdict *ret_verdict);
+bool kmr_policy_next_active(struct kmr_policy *policy, unsigned *at,
+                            struct kmr_hw_verdict *ret_verdict);
 
 /*
  * Writes the names and colors of the three worst sources, or "" if all are
  * green.
  */
-void kmr_policy_why(const struct kmr_policy *policy, char *ret_text,
-                    size_t size);
+void kmr_policy_describe(const struct kmr_policy *policy, char *ret_text,
+                         size_t size);
 
 #endif

@@ -181,8 +181,8 @@ struct kmr_policy_source *kmr_policy_add(struct kmr_policy *policy,
     return source;
 }
 
-void kmr_policy_why(const struct kmr_policy *policy, char *ret_text,
-                    size_t size)
+void kmr_policy_describe(const struct kmr_policy *policy, char *ret_text,
+                         size_t size)
 {
     unsigned listed = 0;
 

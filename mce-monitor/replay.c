@@ -68,12 +68,12 @@ static int open_cpus(const char *path, size_t size, struct cpu *cpus,
 
 static int replay_pages(const char *path,
                         void (*due)(uint64_t time_us, void *user),
-                        kmr_pages_cb cb, void *user,
-                        struct kmr_pages_stats *ret_stats, char *ret_error,
-                        size_t size)
+                        kmr_trace_parser_cb cb, void *user,
+                        struct kmr_trace_parser_stats *ret_stats,
+                        char *ret_error, size_t size)
 {
     struct cpu *cpus = calloc(KMR_REPLAY_CPUS_MAX, sizeof(*cpus));
-    struct kmr_pages *parser = NULL;
+    struct kmr_trace_parser *parser = NULL;
     unsigned count = 0;
     char events[4096];
     int err = cpus ? 0 : -ENOMEM;
@@ -82,12 +82,13 @@ static int replay_pages(const char *path,
     if (access(events, F_OK) != 0) {
         snprintf(events, sizeof(events), "%s/../events", path);
     }
-    if (!err && (err = kmr_pages_new(events, &parser))) {
+    if (!err && (err = kmr_trace_parser_new(events, &parser))) {
         snprintf(ret_error, size, "%s: cannot read events or header_page: %s",
                  path, strerror(-err));
         goto out;
     }
-    if (!err && (err = open_cpus(path, kmr_pages_size(parser), cpus, &count))) {
+    if (!err && (err = open_cpus(path, kmr_trace_parser_page_size(parser), cpus,
+                                 &count))) {
         snprintf(ret_error, size, "%s: cannot open any cpuN.raw: %s", path,
                  strerror(-err));
         goto out;
@@ -107,18 +108,19 @@ static int replay_pages(const char *path,
         if (due) {
             due(time_of(first) / NS_US, user);
         }
-        kmr_pages_read(parser, first->page, (size_t)first->length, cb, user);
-        next_page(first, kmr_pages_size(parser));
+        kmr_trace_parser_read(parser, first->page, (size_t)first->length, cb,
+                              user);
+        next_page(first, kmr_trace_parser_page_size(parser));
     }
     if (ret_stats) {
-        *ret_stats = *kmr_pages_stats(parser);
+        *ret_stats = *kmr_trace_parser_stats(parser);
     }
 out:
     for (unsigned i = 0; i < count; i++) {
         close(cpus[i].fd);
         free(cpus[i].page);
     }
-    kmr_pages_free(parser);
+    kmr_trace_parser_free(parser);
     free(cpus);
     return err;
 }
@@ -209,9 +211,9 @@ static int by_time(const void *a, const void *b)
 
 static int replay_text(const char *path, FILE *file,
                        void (*due)(uint64_t time_us, void *user),
-                       kmr_pages_cb cb, void *user,
-                       struct kmr_pages_stats *ret_stats, char *ret_error,
-                       size_t size)
+                       kmr_trace_parser_cb cb, void *user,
+                       struct kmr_trace_parser_stats *ret_stats,
+                       char *ret_error, size_t size)
 {
     struct text text = { NULL, NULL, 0, 0, 0, 0 };
     char line[KMR_REPLAY_LINE_MAX];
@@ -253,8 +255,9 @@ static int replay_text(const char *path, FILE *file,
 }
 
 int kmr_replay(const char *path, void (*due)(uint64_t time_us, void *user),
-               kmr_pages_cb cb, void *user, struct kmr_pages_stats *ret_stats,
-               char *ret_error, size_t size)
+               kmr_trace_parser_cb cb, void *user,
+               struct kmr_trace_parser_stats *ret_stats, char *ret_error,
+               size_t size)
 {
     struct stat status;
     FILE *file;

@@ -11,7 +11,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "mce-monitor/pages.h"
+#include "mce-monitor/trace_parser.h"
 
 #define KMR_REPLAY_RECORDS_MAX 4000000
 #define KMR_REPLAY_CPUS_MAX 1024
@@ -24,7 +24,8 @@
  * or -errno with a message in `ret_error`.
  */
 int kmr_replay(const char *path, void (*due)(uint64_t time_us, void *user),
-               kmr_pages_cb cb, void *user, struct kmr_pages_stats *ret_stats,
-               char *ret_error, size_t size);
+               kmr_trace_parser_cb cb, void *user,
+               struct kmr_trace_parser_stats *ret_stats, char *ret_error,
+               size_t size);
 
 #endif

@@ -20,7 +20,7 @@ struct entry {
 struct kmr_report {
     struct kmr_ipc_async *ipc;
     kmr_report_sources_cb sources;
-    kmr_report_again_cb reconnected;
+    kmr_report_connected_cb reconnected;
     void *user;
     struct entry queue[KMR_REPORT_QUEUE];
     unsigned count;
@@ -141,7 +141,8 @@ static void on_reply(int code, const char *error, void *user)
 }
 
 struct kmr_report *kmr_report_start(kmr_report_sources_cb sources,
-                                    kmr_report_again_cb reconnected, void *user)
+                                    kmr_report_connected_cb reconnected,
+                                    void *user)
 {
     static const struct kmr_ipc_async_ops ops = { on_up, on_down, on_reply };
     struct kmr_report *report = g_new0(struct kmr_report, 1);
@@ -161,8 +162,8 @@ void kmr_report_stop(struct kmr_report *report)
     }
 }
 
-void kmr_report_say(struct kmr_report *report,
-                    const struct kmr_hw_verdict *verdict)
+void kmr_report_send(struct kmr_report *report,
+                     const struct kmr_hw_verdict *verdict)
 {
     struct entry *entry;
 

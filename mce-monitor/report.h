@@ -20,11 +20,11 @@ struct kmr_report;
 typedef void (*kmr_report_sources_cb)(char *ret_json, size_t size, void *user);
 
 /* Runs after each connect, so that the verdicts in force can be sent again. */
-typedef void (*kmr_report_again_cb)(void *user);
+typedef void (*kmr_report_connected_cb)(void *user);
 
 /* Starts connecting to kemarid from the event loop. This cannot fail. */
 struct kmr_report *kmr_report_start(kmr_report_sources_cb sources,
-                                    kmr_report_again_cb again, void *user);
+                                    kmr_report_connected_cb again, void *user);
 
 /* Disconnects, and frees the queued verdicts. NULL is allowed. */
 void kmr_report_stop(struct kmr_report *report);
@@ -33,8 +33,8 @@ void kmr_report_stop(struct kmr_report *report);
  * Queues a copy of a verdict. If the queue is full, the oldest note is dropped,
  * or else the oldest verdict.
  */
-void kmr_report_say(struct kmr_report *report,
-                    const struct kmr_hw_verdict *verdict);
+void kmr_report_send(struct kmr_report *report,
+                     const struct kmr_hw_verdict *verdict);
 
 /* Sends a new "hello" message. Call this when the sources have changed. */
 void kmr_report_hello(struct kmr_report *report);

@@ -109,7 +109,7 @@ static void poll_controller(struct kmr_edac *edac, const char *mc)
     }
 }
 
-unsigned kmr_edac_look(struct kmr_edac *edac)
+unsigned kmr_edac_poll(struct kmr_edac *edac)
 {
     g_auto(GStrv) names = kmr_file_list("%s", edac->root);
 
@@ -125,8 +125,8 @@ static void on_timer(void *data)
 {
     struct kmr_edac *edac = data;
 
-    kmr_edac_look(edac);
-    kmr_timer_start(&edac->timer, KMR_EDAC_EVERY_MS, on_timer, edac);
+    kmr_edac_poll(edac);
+    kmr_timer_start(&edac->timer, KMR_EDAC_POLL_MS, on_timer, edac);
 }
 
 int kmr_edac_start(const char *root,
@@ -138,7 +138,7 @@ int kmr_edac_start(const char *root,
     edac->cb = cb;
     edac->user = user;
     snprintf(edac->root, sizeof(edac->root), "%s", root);
-    if (kmr_edac_look(edac) == 0) {
+    if (kmr_edac_poll(edac) == 0) {
         g_free(edac);
         return -ENOENT;
     }

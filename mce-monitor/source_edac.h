@@ -7,10 +7,10 @@
  * ras:mc_event tracepoint. Each increase is reported as such an event.
  */
 
-#include "mce-monitor/hwrecord.h"
+#include "mce-monitor/record.h"
 
 #define KMR_EDAC_DIMMS_MAX 256
-#define KMR_EDAC_EVERY_MS 5000u
+#define KMR_EDAC_POLL_MS 5000u
 
 struct kmr_edac;
 
@@ -26,6 +26,6 @@ int kmr_edac_start(const char *root,
 void kmr_edac_stop(struct kmr_edac *edac);
 
 /* Polls the counters immediately. Returns the number of DIMMs. */
-unsigned kmr_edac_look(struct kmr_edac *edac);
+unsigned kmr_edac_poll(struct kmr_edac *edac);
 
 #endif

@@ -14,7 +14,7 @@
  * interface of that name has a carrier.
  */
 
-#include "mce-monitor/hwrecord.h"
+#include "mce-monitor/record.h"
 
 #define KMR_LINKS_MAX 256
 

@@ -23,10 +23,10 @@
 #define WINDOW_MS 100
 
 struct kmr_trace {
-    kmr_pages_cb cb;
+    kmr_trace_parser_cb cb;
     void *user;
     struct tracefs_instance *instance;
-    struct kmr_pages *pages;
+    struct kmr_trace_parser *pages;
     uint8_t *buf;
     const char *error[KMR_HW_TRACEPOINTS];
     unsigned cpus;
@@ -52,9 +52,10 @@ static unsigned drain(struct kmr_trace *trace, int fd)
     ssize_t got;
 
     while (pages < KMR_TRACE_TURN_PAGES &&
-           (got = read(fd, trace->buf, kmr_pages_size(trace->pages))) > 0) {
-        kmr_pages_read(trace->pages, trace->buf, (size_t)got, trace->cb,
-                       trace->user);
+           (got = read(fd, trace->buf,
+                       kmr_trace_parser_page_size(trace->pages))) > 0) {
+        kmr_trace_parser_read(trace->pages, trace->buf, (size_t)got, trace->cb,
+                              trace->user);
         pages++;
     }
     return pages;
@@ -143,7 +144,7 @@ static void enable(struct kmr_trace *trace, enum kmr_hw_event event)
     const char *system = kmr_hw_event_system(event);
     const char *name = kmr_hw_event_name(event);
 
-    trace->error[event] = kmr_pages_lacks(trace->pages, event);
+    trace->error[event] = kmr_trace_parser_error(trace->pages, event);
     if (trace->error[event]) {
         return;
     }
@@ -198,11 +199,11 @@ static void set_up(struct kmr_trace *trace, const char *name, uint32_t ring_kib)
                                    : "no tracefs");
         return;
     }
-    if (kmr_pages_new(path, &trace->pages) != 0) {
+    if (kmr_trace_parser_new(path, &trace->pages) != 0) {
         fail_all_events(trace, "cannot parse header_page");
         return;
     }
-    trace->buf = malloc(kmr_pages_size(trace->pages));
+    trace->buf = malloc(kmr_trace_parser_page_size(trace->pages));
     trace->instance = trace->buf ? tracefs_instance_create(name) : NULL;
     if (!trace->instance) {
         fail_all_events(trace, errno == EACCES || errno == EPERM
@@ -232,7 +233,7 @@ static void set_up(struct kmr_trace *trace, const char *name, uint32_t ring_kib)
 }
 
 struct kmr_trace *kmr_trace_start(const char *instance, uint32_t ring_kib,
-                                  kmr_pages_cb cb, void *user)
+                                  kmr_trace_parser_cb cb, void *user)
 {
     struct kmr_trace *trace = g_new0(struct kmr_trace, 1);
 
@@ -273,13 +274,13 @@ void kmr_trace_stop(struct kmr_trace *trace)
         }
         tracefs_instance_free(trace->instance);
     }
-    kmr_pages_free(trace->pages);
+    kmr_trace_parser_free(trace->pages);
     free(trace->fds);
     free(trace->buf);
     g_free(trace);
 }
 
-const char *kmr_trace_lacks(const struct kmr_trace *trace,
+const char *kmr_trace_error(const struct kmr_trace *trace,
                             enum kmr_hw_event event)
 {
     return trace->error[event];

@@ -9,7 +9,7 @@
 
 #include <stdint.h>
 
-#include "mce-monitor/pages.h"
+#include "mce-monitor/trace_parser.h"
 
 #define KMR_TRACE_CPUS_MAX 4096
 /* One event loop iteration reads at most this many pages per CPU. */
@@ -27,16 +27,16 @@ struct kmr_trace;
 /*
  * Creates the instance with a ring buffer of `ring_kib` KiB per CPU, and calls
  * `cb` from the event loop for each record. The call blocks while the kernel
- * sets the instance up. It never fails; see kmr_trace_lacks().
+ * sets the instance up. It never fails; see kmr_trace_error().
  */
 struct kmr_trace *kmr_trace_start(const char *instance, uint32_t ring_kib,
-                                  kmr_pages_cb cb, void *user);
+                                  kmr_trace_parser_cb cb, void *user);
 
 /* Removes the instance, and frees `trace`. NULL is allowed. */
 void kmr_trace_stop(struct kmr_trace *trace);
 
 /* Returns a static text on why a tracepoint is unavailable, or NULL. */
-const char *kmr_trace_lacks(const struct kmr_trace *trace,
+const char *kmr_trace_error(const struct kmr_trace *trace,
                             enum kmr_hw_event event);
 
 #endif

@@ -11,7 +11,7 @@
 #include <string.h>
 
 #include "common/setting.h"
-#include "mce-monitor/pages.h"
+#include "mce-monitor/trace_parser.h"
 #include "mce-monitor/policy.h"
 
 #ifndef FORMATS
@@ -21,7 +21,7 @@
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 int LLVMFuzzerInitialize(int *argc, char ***argv);
 
-static struct kmr_pages *layouts[2];
+static struct kmr_trace_parser *layouts[2];
 static struct kmr_policy policy;
 static uint64_t pages, records, broken, verdicts, lines, limits;
 
@@ -90,7 +90,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     kmr_health_limits_init(&config.health);
     kmr_policy_init(&policy, &config.health);
     if (data[0] < 2) {
-        kmr_pages_read(layouts[data[0]], data + 1, size - 1, on_record, NULL);
+        kmr_trace_parser_read(layouts[data[0]], data + 1, size - 1, on_record,
+                              NULL);
         check_policy();
         pages++;
         return 0;
@@ -194,9 +195,11 @@ static void report(void)
 
 int LLVMFuzzerInitialize(int *argc, char ***argv)
 {
-    check(kmr_pages_new(FORMATS "/mced/recorded/6.1/events", &layouts[0]) == 0,
+    check(kmr_trace_parser_new(FORMATS "/mced/recorded/6.1/events",
+                               &layouts[0]) == 0,
           "formats of 6.1");
-    check(kmr_pages_new(FORMATS "/mced/formats/6.12/events", &layouts[1]) == 0,
+    check(kmr_trace_parser_new(FORMATS "/mced/formats/6.12/events",
+                               &layouts[1]) == 0,
           "formats of 6.12");
     if (*argc == 3 && strcmp((*argv)[1], "--seeds") == 0) {
         write_seeds((*argv)[2]);

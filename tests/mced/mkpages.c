@@ -34,7 +34,7 @@ struct out {
 static struct out outs[CPUS_MAX];
 static unsigned cpus = 1;
 static uint64_t lost;
-static struct kmr_pages *pages;
+static struct kmr_trace_parser *pages;
 
 static void die(const char *what)
 {
@@ -119,7 +119,8 @@ static void on_record(const struct kmr_hw_record *record, void *user)
 
     (void)user;
     if (record->event >= KMR_HW_TRACEPOINTS ||
-        !kmr_pages_where(pages, record->event, NULL, &fixed, &id, NULL)) {
+        !kmr_trace_parser_locate(pages, record->event, NULL, &fixed, &id,
+                                 NULL)) {
         fprintf(stderr, "mkpages: %s: no such event in this kernel\n",
                 kmr_hw_event_full(record->event));
         exit(1);
@@ -127,13 +128,13 @@ static void on_record(const struct kmr_hw_record *record, void *user)
     put(bytes, id, 2);
     put(bytes + 4, 1234, 4); /* common_pid */
     for (unsigned i = 0; i < count; i++) {
-        if (kmr_pages_where(pages, record->event, fields[i].name, &at, &size,
-                            &dynamic)) {
+        if (kmr_trace_parser_locate(pages, record->event, fields[i].name, &at,
+                                    &size, &dynamic)) {
             put(bytes + at, record->number[i], size);
         }
     }
-    if (text &&
-        kmr_pages_where(pages, record->event, text, &at, &size, &dynamic)) {
+    if (text && kmr_trace_parser_locate(pages, record->event, text, &at, &size,
+                                        &dynamic)) {
         size_t len = strlen(record->text) + 1;
 
         if (dynamic) {
@@ -173,7 +174,7 @@ int main(int argc, char **argv)
         return 2;
     }
     snprintf(path, sizeof(path), "%s/events", argv[optind]);
-    if (kmr_pages_new(path, &pages) != 0) {
+    if (kmr_trace_parser_new(path, &pages) != 0) {
         die("no formats");
     }
     for (unsigned i = 0; i < cpus; i++) {
@@ -193,6 +194,6 @@ int main(int argc, char **argv)
             die("can't write");
         }
     }
-    kmr_pages_free(pages);
+    kmr_trace_parser_free(pages);
     return 0;
 }

@@ -12,7 +12,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "mce-monitor/disks.h"
+#include "mce-monitor/blockdev.h"
 
 /* As the kernel has it: devices in a tree, links to them by their number. */
 static const char tree[] =

@@ -12,7 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "mce-monitor/hwdecode.h"
+#include "mce-monitor/decode.h"
 
 static struct kmr_hw_record record;
 static struct kmr_hw_finding finding;

@@ -235,16 +235,16 @@ static void disks(void **state)
     }
     expect_trace("");
     /* for a kemarid that was restarted, until it is over */
-    assert_true(kmr_policy_standing(&policy, &at, &verdict));
+    assert_true(kmr_policy_next_active(&policy, &at, &verdict));
     assert_string_equal(verdict.scope, "block:8:0");
-    assert_true(kmr_policy_standing(&policy, &at, &verdict));
+    assert_true(kmr_policy_next_active(&policy, &at, &verdict));
     assert_string_equal(verdict.scope, "block:253:0");
     assert_int_equal(verdict.action, KMR_VERDICT_MOVE_PAIR);
-    assert_false(kmr_policy_standing(&policy, &at, &verdict));
+    assert_false(kmr_policy_next_active(&policy, &at, &verdict));
     until(2 * HOUR_US);
     trace[0] = '\0';
     at = 0;
-    assert_false(kmr_policy_standing(&policy, &at, &verdict));
+    assert_false(kmr_policy_next_active(&policy, &at, &verdict));
 }
 
 static void links(void **state)

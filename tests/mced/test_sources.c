@@ -60,10 +60,10 @@ static void counters(void **state)
     put(root, "mc1/dimm3/dimm_ce_count", "100\n");
     put(root, "mc1/dimm3/dimm_ue_count", "0\n");
     assert_int_equal(kmr_edac_start(root, on_edac, NULL, &source), 0);
-    assert_int_equal(kmr_edac_look(source), 1);
+    assert_int_equal(kmr_edac_poll(source), 1);
     assert_int_equal(edac_count, 0); /* what was before us */
     put(root, "mc1/dimm3/dimm_ce_count", "107\n");
-    kmr_edac_look(source);
+    kmr_edac_poll(source);
     assert_int_equal(edac_count, 1);
     assert_string_equal(edac[0].text, "CPU_1_DIMM_B");
     assert_int_equal(edac[0].number[KMR_HW_ERROR_COUNT_AT], 7);
@@ -72,23 +72,23 @@ static void counters(void **state)
     assert_int_equal(edac[0].number[KMR_HW_TOP_LAYER_AT], 3);
     put(root, "mc1/dimm3/dimm_ue_count", "1\n");
     put(root, "mc1/dimm3/dimm_ce_count", "2\n"); /* reset by somebody */
-    kmr_edac_look(source);
+    kmr_edac_poll(source);
     assert_int_equal(edac_count, 3);
     assert_int_equal(edac[1].number[KMR_HW_ERROR_COUNT_AT], 2);
     assert_int_equal(edac[2].number[KMR_HW_ERROR_TYPE_AT], 1);
     /* and set to 0: no error of either kind */
     put(root, "mc1/dimm3/dimm_ce_count", "0\n");
     put(root, "mc1/dimm3/dimm_ue_count", "0\n");
-    kmr_edac_look(source);
+    kmr_edac_poll(source);
     assert_int_equal(edac_count, 3);
     put(root, "mc1/dimm3/dimm_ce_count", "1\n");
     put(root, "mc1/dimm3/dimm_ue_count", "2\n");
-    kmr_edac_look(source);
+    kmr_edac_poll(source);
     assert_int_equal(edac_count, 5);
     assert_int_equal(edac[3].number[KMR_HW_ERROR_COUNT_AT], 1);
     assert_int_equal(edac[4].number[KMR_HW_ERROR_COUNT_AT], 2);
     put(root, "mc1/dimm3/dimm_ce_count", "");
-    kmr_edac_look(source);
+    kmr_edac_poll(source);
     assert_int_equal(edac_count, 5);
     kmr_edac_stop(source);
     snprintf(path, sizeof(path), "rm -r %s", root);
@@ -153,7 +153,7 @@ static void say(enum kmr_verdict word, const char *reason)
                                       .scope = "block:8:16" };
 
     snprintf(verdict.reason, sizeof(verdict.reason), "%s", reason);
-    kmr_report_say(report, &verdict);
+    kmr_report_send(report, &verdict);
 }
 
 static void start_server(void)

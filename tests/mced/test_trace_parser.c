@@ -17,16 +17,16 @@
 
 #include <kbuffer.h>
 
-#include "mce-monitor/hwdecode.h"
-#include "mce-monitor/pages.h"
+#include "mce-monitor/decode.h"
+#include "mce-monitor/trace_parser.h"
 #include "mce-monitor/replay.h"
-#include "mce-monitor/ringpage.h"
+#include "mce-monitor/ring_page.h"
 
 #define PAGE 4096
 #define RECORDED TESTS "/mced/recorded/6.1"
 #define NEWER TESTS "/mced/formats/6.12"
 
-static const struct kmr_ringpage_layout layout = { 8, 8, 16, PAGE };
+static const struct kmr_ring_page_layout layout = { 8, 8, 16, PAGE };
 static const char *const recordings[] = {
     RECORDED "/a/cpu0.raw",
     RECORDED "/a/cpu1.raw",
@@ -59,7 +59,7 @@ static unsigned compare(void)
     struct kbuffer *kbuf =
         kbuffer_alloc(KBUFFER_LSIZE_8, KBUFFER_ENDIAN_LITTLE);
     unsigned long long time;
-    struct kmr_ringpage ours;
+    struct kmr_ring_page ours;
     const uint8_t *record;
     unsigned count = 0;
     uint64_t time_ns;
@@ -68,16 +68,16 @@ static unsigned compare(void)
 
     assert_non_null(kbuf);
     assert_int_equal(kbuffer_load_subbuffer(kbuf, page), 0);
-    assert_true(kmr_ringpage_open(&ours, &layout, page, PAGE));
+    assert_true(kmr_ring_page_open(&ours, &layout, page, PAGE));
     for (theirs = kbuffer_read_event(kbuf, &time); theirs;
          theirs = kbuffer_next_event(kbuf, &time)) {
-        assert_true(kmr_ringpage_next(&ours, &record, &size, &time_ns));
+        assert_true(kmr_ring_page_next(&ours, &record, &size, &time_ns));
         assert_ptr_equal(record, theirs);
         assert_int_equal(size, kbuffer_event_size(kbuf));
         assert_int_equal(time_ns, time);
         count++;
     }
-    assert_false(kmr_ringpage_next(&ours, &record, &size, &time_ns));
+    assert_false(kmr_ring_page_next(&ours, &record, &size, &time_ns));
     assert_false(ours.broken);
     kbuffer_free(kbuf);
     return count;
@@ -98,7 +98,7 @@ static void as_kbuffer(void **state)
 /* Entries that no recording has: discarded records, time stamps. */
 static void made_up(void **state)
 {
-    struct kmr_ringpage ours;
+    struct kmr_ring_page ours;
     const uint8_t *record;
     unsigned count = 0;
     uint64_t time_ns;
@@ -130,8 +130,8 @@ static void made_up(void **state)
     /* Nothing up to the end: kbuffer finds records in that. */
     put(at, 29, 4);
     put(8, at - 16 + 40, 8);
-    assert_true(kmr_ringpage_open(&ours, &layout, page, PAGE));
-    while (kmr_ringpage_next(&ours, &record, &size, &time_ns)) {
+    assert_true(kmr_ring_page_open(&ours, &layout, page, PAGE));
+    while (kmr_ring_page_next(&ours, &record, &size, &time_ns)) {
         count++;
     }
     assert_int_equal(count, 4);
@@ -151,13 +151,13 @@ static void on_line(const struct kmr_hw_record *record, void *user)
     strcat(lines, "\n");
 }
 
-static struct kmr_pages *open_pages(const char *folder)
+static struct kmr_trace_parser *open_pages(const char *folder)
 {
-    struct kmr_pages *pages;
+    struct kmr_trace_parser *pages;
     char events[512];
 
     snprintf(events, sizeof(events), "%s/events", folder);
-    assert_int_equal(kmr_pages_new(events, &pages), 0);
+    assert_int_equal(kmr_trace_parser_new(events, &pages), 0);
     lines[0] = '\0';
     return pages;
 }
@@ -172,13 +172,13 @@ static void has_line(const char *line)
 /* Fields as they are in the bytes of a real kernel 6.1. */
 static void fields(void **state)
 {
-    struct kmr_pages *pages = open_pages(RECORDED);
+    struct kmr_trace_parser *pages = open_pages(RECORDED);
 
     (void)state;
-    assert_null(kmr_pages_lacks(pages, KMR_HW_MCE));
+    assert_null(kmr_trace_parser_error(pages, KMR_HW_MCE));
     for (size_t i = 0; i < 2; i++) {
         load(recordings[i]);
-        kmr_pages_read(pages, page, PAGE, on_line, NULL);
+        kmr_trace_parser_read(pages, page, PAGE, on_line, NULL);
     }
     has_line("44.714338 ras:mc_event error_type=0x0 error_count=0x3 "
              "mc_index=0x0 top_layer=0x0 middle_layer=0x1 "
@@ -194,23 +194,24 @@ static void fields(void **state)
              "tlp_header_valid=0x1 dev_name=0000:03:00.0\n");
     has_line("58.199235 mce:mce_record mcgcap=0x100010a mcgstatus=0x5 "
              "status=0xbd00000000000174 addr=0x3f000000 misc=0x8c ");
-    assert_int_equal(kmr_pages_stats(pages)->records, 10);
-    assert_int_equal(kmr_pages_stats(pages)->broken, 0);
-    kmr_pages_free(pages);
+    assert_int_equal(kmr_trace_parser_stats(pages)->records, 10);
+    assert_int_equal(kmr_trace_parser_stats(pages)->broken, 0);
+    kmr_trace_parser_free(pages);
 }
 
 /* The layouts of 6.12: fields have moved, ids are others, ppin is new. */
 static void newer(void **state)
 {
-    struct kmr_pages *pages = open_pages(NEWER);
+    struct kmr_trace_parser *pages = open_pages(NEWER);
     unsigned at, size;
     bool dynamic;
 
     (void)state;
-    assert_non_null(kmr_pages_lacks(pages, KMR_HW_BIO)); /* no format file */
-    assert_null(kmr_pages_lacks(pages, KMR_HW_RQ));
-    assert_true(
-        kmr_pages_where(pages, KMR_HW_MCE, "cpu", &at, &size, &dynamic));
+    assert_non_null(
+        kmr_trace_parser_error(pages, KMR_HW_BIO)); /* no format file */
+    assert_null(kmr_trace_parser_error(pages, KMR_HW_RQ));
+    assert_true(kmr_trace_parser_locate(pages, KMR_HW_MCE, "cpu", &at, &size,
+                                        &dynamic));
     assert_int_equal(at, 96);
     memset(page, 0, sizeof(page));
     put(0, UINT64_C(7000000000), 8);
@@ -223,14 +224,14 @@ static void newer(void **state)
     put(24 + 113, 7, 1);                 /* bank */
     put(24 + 116, 0xabcd, 4);            /* microcode */
     put(8, 8 + 120, 8);
-    kmr_pages_read(pages, page, PAGE, on_line, NULL);
+    kmr_trace_parser_read(pages, page, PAGE, on_line, NULL);
     has_line("7.000000 mce:mce_record ");
     has_line("status=0xbd000000000000c0");
     has_line("ppin=0x1122334455667788");
     has_line(" cpu=0x5 ");
     has_line(" bank=0x7 ");
     has_line("microcode=0xabcd");
-    kmr_pages_free(pages);
+    kmr_trace_parser_free(pages);
 }
 
 static void on_decode(const struct kmr_hw_record *record, void *user)
@@ -247,7 +248,7 @@ static void on_decode(const struct kmr_hw_record *record, void *user)
 
 static void cut_off(void **state)
 {
-    struct kmr_pages *pages = open_pages(RECORDED);
+    struct kmr_trace_parser *pages = open_pages(RECORDED);
     uint64_t unknown = 0;
 
     (void)state;
@@ -257,10 +258,10 @@ static void cut_off(void **state)
     put(16, 15, 4);
     put(20, 113, 2);
     put(8, 64, 8);
-    kmr_pages_read(pages, page, PAGE, on_line, NULL);
+    kmr_trace_parser_read(pages, page, PAGE, on_line, NULL);
     assert_int_equal(strncmp(lines, "broken ", 7), 0);
-    assert_int_equal(kmr_pages_stats(pages)->broken, 1);
-    kmr_pages_read(pages, page, PAGE, on_decode, &unknown);
+    assert_int_equal(kmr_trace_parser_stats(pages)->broken, 1);
+    kmr_trace_parser_read(pages, page, PAGE, on_decode, &unknown);
     assert_int_equal(unknown, 1);
     /* a text that points out of its record */
     lines[0] = '\0';
@@ -269,7 +270,7 @@ static void cut_off(void **state)
     put(20, 1227, 2); /* mc_event */
     put(20 + 16, 0xffffffff, 4);
     put(8, 64, 8);
-    kmr_pages_read(pages, page, PAGE, on_line, NULL);
+    kmr_trace_parser_read(pages, page, PAGE, on_line, NULL);
     assert_int_equal(strncmp(lines, "broken ", 7), 0);
     /* a page cut off at each byte */
     for (size_t size = 0; size < PAGE; size++) {
@@ -277,16 +278,16 @@ static void cut_off(void **state)
 
         load(recordings[0]);
         memcpy(copy, page, size);
-        kmr_pages_read(pages, copy, size, on_decode, &unknown);
+        kmr_trace_parser_read(pages, copy, size, on_decode, &unknown);
         free(copy);
     }
-    kmr_pages_free(pages);
+    kmr_trace_parser_free(pages);
 }
 
 /* Bits turned over, thousands of times. */
 static void damaged(void **state)
 {
-    struct kmr_pages *pages = open_pages(RECORDED);
+    struct kmr_trace_parser *pages = open_pages(RECORDED);
     uint64_t x = 88172645463325252u, unknown = 0;
 
     (void)state;
@@ -303,32 +304,32 @@ static void damaged(void **state)
             x ^= x << 17;
             copy[x % 600] ^= (uint8_t)(1u << (x >> 32) % 8);
         }
-        kmr_pages_read(pages, copy, PAGE, on_decode, &unknown);
+        kmr_trace_parser_read(pages, copy, PAGE, on_decode, &unknown);
         free(copy);
     }
     assert_true(unknown > 0);
-    assert_true(kmr_pages_stats(pages)->broken > 0);
-    assert_true(kmr_pages_stats(pages)->foreign > 0);
-    kmr_pages_free(pages);
+    assert_true(kmr_trace_parser_stats(pages)->broken > 0);
+    assert_true(kmr_trace_parser_stats(pages)->foreign > 0);
+    kmr_trace_parser_free(pages);
 }
 
 static void lost(void **state)
 {
-    struct kmr_pages *pages = open_pages(RECORDED);
+    struct kmr_trace_parser *pages = open_pages(RECORDED);
 
     (void)state;
     load(recordings[0]);
     page[8 + 3] |= 0x80; /* missed, and nobody says how many */
-    kmr_pages_read(pages, page, PAGE, on_line, NULL);
+    kmr_trace_parser_read(pages, page, PAGE, on_line, NULL);
     has_line("trace:lost records=0x1\n");
     lines[0] = '\0';
     load(recordings[0]);
     page[8 + 3] |= 0xc0; /* their number is behind the data */
     put(16 + 0xd8, 1234, 8);
-    kmr_pages_read(pages, page, PAGE, on_line, NULL);
+    kmr_trace_parser_read(pages, page, PAGE, on_line, NULL);
     has_line("trace:lost records=0x4d2\n");
-    assert_int_equal(kmr_pages_stats(pages)->lost, 1235);
-    kmr_pages_free(pages);
+    assert_int_equal(kmr_trace_parser_stats(pages)->lost, 1235);
+    kmr_trace_parser_free(pages);
 }
 
 static void write_file(const char *path, const char *text)
@@ -355,33 +356,34 @@ static void formats(void **state)
         "\xff\xfe garbage { ; } field:",
     };
     char folder[] = "/tmp/kemari-test-formats.XXXXXX", path[256], work[256];
-    struct kmr_pages *pages;
+    struct kmr_trace_parser *pages;
 
     (void)state;
     assert_non_null(mkdtemp(folder));
     snprintf(work, sizeof(work), "mkdir -p %s/mce/mce_record", folder);
     assert_int_equal(system(work), 0);
-    assert_int_not_equal(kmr_pages_new(folder, &pages), 0); /* no header */
+    assert_int_not_equal(kmr_trace_parser_new(folder, &pages),
+                         0); /* no header */
     snprintf(path, sizeof(path), "%s/header_page", folder);
     write_file(path, "\tfield: u64 timestamp;\toffset:0;\tsize:8;\n");
-    assert_int_not_equal(kmr_pages_new(folder, &pages), 0);
+    assert_int_not_equal(kmr_trace_parser_new(folder, &pages), 0);
     write_file(path, "\tfield: local_t commit;\toffset:8;\tsize:8;\n"
                      "\tfield: char data;\toffset:16;\tsize:99999999;\n");
-    assert_int_not_equal(kmr_pages_new(folder, &pages), 0);
+    assert_int_not_equal(kmr_trace_parser_new(folder, &pages), 0);
     write_file(path, "\tfield: local_t commit;\toffset:8;\tsize:8;\n"
                      "\tfield: char data;\toffset:16;\tsize:4080;\n");
-    assert_int_equal(kmr_pages_new(folder, &pages), 0);
-    assert_string_equal(kmr_pages_lacks(pages, KMR_HW_MCE),
+    assert_int_equal(kmr_trace_parser_new(folder, &pages), 0);
+    assert_string_equal(kmr_trace_parser_error(pages, KMR_HW_MCE),
                         "not in this kernel");
-    kmr_pages_free(pages);
+    kmr_trace_parser_free(pages);
     snprintf(path, sizeof(path), "%s/mce/mce_record/format", folder);
     for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
         write_file(path, texts[i]);
-        assert_int_equal(kmr_pages_new(folder, &pages), 0);
-        assert_non_null(kmr_pages_lacks(pages, KMR_HW_MCE));
+        assert_int_equal(kmr_trace_parser_new(folder, &pages), 0);
+        assert_non_null(kmr_trace_parser_error(pages, KMR_HW_MCE));
         load(recordings[0]);
-        kmr_pages_read(pages, page, PAGE, on_line, NULL);
-        kmr_pages_free(pages);
+        kmr_trace_parser_read(pages, page, PAGE, on_line, NULL);
+        kmr_trace_parser_free(pages);
     }
     snprintf(work, sizeof(work), "rm -r %s", folder);
     assert_int_equal(system(work), 0);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#ifndef KMR_MCE_MONITOR_H
-#define KMR_MCE_MONITOR_H
+#ifndef KMR_MCE_MONITOR_PIPELINE_H
+#define KMR_MCE_MONITOR_PIPELINE_H
 
 /*
  * Every record passes through this pipeline, whether it is live or replayed.

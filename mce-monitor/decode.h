@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#ifndef KMR_MCE_HWDECODE_H
-#define KMR_MCE_HWDECODE_H
+#ifndef KMR_MCE_MONITOR_DECODE_H
+#define KMR_MCE_MONITOR_DECODE_H
 
 /*
  * Decodes a raw hardware error record into a finding: the affected component
@@ -11,7 +11,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "mce-monitor/hwrecord.h"
+#include "mce-monitor/record.h"
 
 /* The severity classes, as X(id, text), from the least severe up. */
 #define KMR_HW_CLASSES(X)                                            \

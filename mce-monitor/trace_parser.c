@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Turns pages of the kernel's ring buffer into hardware records. */
-#include "mce-monitor/pages.h"
+#include "mce-monitor/trace_parser.h"
 
 #include <ctype.h>
 #include <errno.h>
@@ -10,7 +10,7 @@
 
 #include <event-parse.h>
 
-#include "mce-monitor/ringpage.h"
+#include "mce-monitor/ring_page.h"
 #include "common/file.h"
 
 #define NS_US 1000
@@ -32,21 +32,22 @@ struct layout {
     struct location text;
 };
 
-struct kmr_pages {
+struct kmr_trace_parser {
     struct tep_handle *tep;
-    struct kmr_ringpage_layout ring;
+    struct kmr_ring_page_layout ring;
     struct layout layouts[KMR_HW_TRACEPOINTS];
-    struct kmr_pages_stats stats;
+    struct kmr_trace_parser_stats stats;
     struct kmr_hw_record record;
 };
 
 /* Reads a format file. Returns 0 or -errno. The caller frees the text. */
 static int read_format_file(const char *path, char **ret_text, size_t *ret_size)
 {
-    g_autofree char *text = g_malloc(KMR_PAGES_FORMAT_MAX + 1);
-    ssize_t size = kmr_file_read(text, KMR_PAGES_FORMAT_MAX + 1, "%s", path);
+    g_autofree char *text = g_malloc(KMR_TRACE_PARSER_FORMAT_MAX + 1);
+    ssize_t size =
+        kmr_file_read(text, KMR_TRACE_PARSER_FORMAT_MAX + 1, "%s", path);
 
-    if (size <= 0 || size == KMR_PAGES_FORMAT_MAX) {
+    if (size <= 0 || size == KMR_TRACE_PARSER_FORMAT_MAX) {
         return size < 0 ? (int)size : -EINVAL;
     }
     *ret_text = g_steal_pointer(&text);
@@ -123,7 +124,7 @@ static void build_layout(struct layout *layout, enum kmr_hw_event event,
     layout->error = NULL;
 }
 
-static int load_header(struct kmr_pages *parser, const char *events)
+static int load_header(struct kmr_trace_parser *parser, const char *events)
 {
     char path[4096], *text = NULL;
     unsigned at, size, found = 0;
@@ -153,10 +154,12 @@ static int load_header(struct kmr_pages *parser, const char *events)
         }
     }
     g_free(text);
-    return found == 3 && parser->ring.size <= KMR_PAGES_SIZE_MAX ? 0 : -EINVAL;
+    return found == 3 && parser->ring.size <= KMR_TRACE_PARSER_SIZE_MAX
+               ? 0
+               : -EINVAL;
 }
 
-static void load_event(struct kmr_pages *parser, const char *events,
+static void load_event(struct kmr_trace_parser *parser, const char *events,
                        enum kmr_hw_event event)
 {
     struct layout *layout = &parser->layouts[event];
@@ -186,9 +189,10 @@ static void load_event(struct kmr_pages *parser, const char *events,
     g_free(text);
 }
 
-int kmr_pages_new(const char *events, struct kmr_pages **ret_parser)
+int kmr_trace_parser_new(const char *events,
+                         struct kmr_trace_parser **ret_parser)
 {
-    struct kmr_pages *parser = g_new0(struct kmr_pages, 1);
+    struct kmr_trace_parser *parser = g_new0(struct kmr_trace_parser, 1);
     int err;
 
     tep_set_loglevel(TEP_LOG_NONE);
@@ -199,7 +203,7 @@ int kmr_pages_new(const char *events, struct kmr_pages **ret_parser)
     }
     err = load_header(parser, events);
     if (err) {
-        kmr_pages_free(parser);
+        kmr_trace_parser_free(parser);
         return err;
     }
     for (int event = 0; event < KMR_HW_TRACEPOINTS; event++) {
@@ -212,7 +216,7 @@ int kmr_pages_new(const char *events, struct kmr_pages **ret_parser)
     return 0;
 }
 
-void kmr_pages_free(struct kmr_pages *parser)
+void kmr_trace_parser_free(struct kmr_trace_parser *parser)
 {
     if (parser) {
         if (parser->tep) {
@@ -222,18 +226,19 @@ void kmr_pages_free(struct kmr_pages *parser)
     }
 }
 
-const char *kmr_pages_lacks(const struct kmr_pages *parser,
-                            enum kmr_hw_event event)
+const char *kmr_trace_parser_error(const struct kmr_trace_parser *parser,
+                                   enum kmr_hw_event event)
 {
     return parser->layouts[event].error;
 }
 
-size_t kmr_pages_size(const struct kmr_pages *parser)
+size_t kmr_trace_parser_page_size(const struct kmr_trace_parser *parser)
 {
     return parser->ring.size;
 }
 
-const struct kmr_pages_stats *kmr_pages_stats(const struct kmr_pages *parser)
+const struct kmr_trace_parser_stats *kmr_trace_parser_stats(
+    const struct kmr_trace_parser *parser)
 {
     return &parser->stats;
 }
@@ -292,9 +297,9 @@ static bool text_at(const struct location *location, const uint8_t *data,
     return true;
 }
 
-static void read_record(struct kmr_pages *parser, const struct layout *layout,
-                        enum kmr_hw_event event, const uint8_t *data,
-                        size_t size)
+static void read_record(struct kmr_trace_parser *parser,
+                        const struct layout *layout, enum kmr_hw_event event,
+                        const uint8_t *data, size_t size)
 {
     struct kmr_hw_record *record = &parser->record;
     unsigned count;
@@ -322,8 +327,8 @@ static void read_record(struct kmr_pages *parser, const struct layout *layout,
 }
 
 /* Emits a KMR_HW_LOST record for the records that the kernel dropped. */
-static void emit_lost(struct kmr_pages *parser, uint64_t lost, uint64_t time_us,
-                      kmr_pages_cb cb, void *user)
+static void emit_lost(struct kmr_trace_parser *parser, uint64_t lost,
+                      uint64_t time_us, kmr_trace_parser_cb cb, void *user)
 {
     parser->stats.lost += lost;
     memset(&parser->record, 0, sizeof(parser->record));
@@ -334,23 +339,23 @@ static void emit_lost(struct kmr_pages *parser, uint64_t lost, uint64_t time_us,
     cb(&parser->record, user);
 }
 
-void kmr_pages_read(struct kmr_pages *parser, const void *bytes, size_t size,
-                    kmr_pages_cb cb, void *user)
+void kmr_trace_parser_read(struct kmr_trace_parser *parser, const void *bytes,
+                           size_t size, kmr_trace_parser_cb cb, void *user)
 {
-    struct kmr_ringpage page;
+    struct kmr_ring_page page;
     const uint8_t *data;
     uint64_t time_ns;
     size_t len;
 
     parser->stats.pages++;
-    if (!kmr_ringpage_open(&page, &parser->ring, bytes, size)) {
+    if (!kmr_ring_page_open(&page, &parser->ring, bytes, size)) {
         parser->stats.broken++;
         return;
     }
     if (page.lost > 0) {
         emit_lost(parser, page.lost, page.time / NS_US, cb, user);
     }
-    while (kmr_ringpage_next(&page, &data, &len, &time_ns)) {
+    while (kmr_ring_page_next(&page, &data, &len, &time_ns)) {
         int event = 0;
         uint16_t id = 0;
 
@@ -376,9 +381,10 @@ void kmr_pages_read(struct kmr_pages *parser, const void *bytes, size_t size,
     parser->stats.broken += page.broken;
 }
 
-bool kmr_pages_where(const struct kmr_pages *parser, enum kmr_hw_event event,
-                     const char *name, unsigned *ret_at, unsigned *ret_size,
-                     bool *ret_dynamic)
+bool kmr_trace_parser_locate(const struct kmr_trace_parser *parser,
+                             enum kmr_hw_event event, const char *name,
+                             unsigned *ret_at, unsigned *ret_size,
+                             bool *ret_dynamic)
 {
     const struct layout *layout = &parser->layouts[event];
     const char *text = kmr_hw_event_text(event);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Decodes EDAC, AER, extlog, memory failure and block errors. */
-#include "mce-monitor/hwdecode.h"
+#include "mce-monitor/decode.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Parses one page of the kernel's ring buffer, and checks each length. */
-#include "mce-monitor/ringpage.h"
+#include "mce-monitor/ring_page.h"
 
 #include <string.h>
 
@@ -35,9 +35,9 @@ static uint64_t u64_at(const uint8_t *bytes)
     return number;
 }
 
-bool kmr_ringpage_open(struct kmr_ringpage *page,
-                       const struct kmr_ringpage_layout *layout,
-                       const void *bytes, size_t size)
+bool kmr_ring_page_open(struct kmr_ring_page *page,
+                        const struct kmr_ring_page_layout *layout,
+                        const void *bytes, size_t size)
 {
     const uint8_t *from = bytes;
     uint64_t commit;
@@ -69,8 +69,8 @@ bool kmr_ringpage_open(struct kmr_ringpage *page,
     return true;
 }
 
-bool kmr_ringpage_next(struct kmr_ringpage *page, const uint8_t **ret_record,
-                       size_t *ret_size, uint64_t *ret_time_ns)
+bool kmr_ring_page_next(struct kmr_ring_page *page, const uint8_t **ret_record,
+                        size_t *ret_size, uint64_t *ret_time_ns)
 {
     while (page->used - page->at >= HEADER_SIZE) {
         const uint8_t *entry = page->data + page->at;

@@ -4,7 +4,7 @@
  * are the "Machine-Check Architecture" chapters of Intel's SDM, volume 3B, and
  * of AMD's APM, volume 2.
  */
-#include "mce-monitor/hwdecode.h"
+#include "mce-monitor/decode.h"
 
 #include <stdio.h>
 #include <string.h>

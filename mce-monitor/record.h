@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#ifndef KMR_MCE_HWRECORD_H
-#define KMR_MCE_HWRECORD_H
+#ifndef KMR_MCE_MONITOR_RECORD_H
+#define KMR_MCE_MONITOR_RECORD_H
 
 /*
  * A raw hardware error record holds the fields of one kernel tracepoint event,

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Decodes, evaluates, logs and counts each hardware error record. */
-#include "mce-monitor/monitor.h"
+#include "mce-monitor/pipeline.h"
 
 #include <ctype.h>
 #include <stdio.h>

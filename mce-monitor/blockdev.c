@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Reads from sysfs the facts about a disk whose request has failed. */
-#include "mce-monitor/disks.h"
+#include "mce-monitor/blockdev.h"
 
 #include <limits.h>
 #include <stdio.h>

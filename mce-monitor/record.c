@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Defines the fields of raw hardware records, and their text form. */
-#include "mce-monitor/hwrecord.h"
+#include "mce-monitor/record.h"
 
 #include <ctype.h>
 #include <errno.h>

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#ifndef KMR_MCE_DISKS_H
-#define KMR_MCE_DISKS_H
+#ifndef KMR_MCE_MONITOR_BLOCKDEV_H
+#define KMR_MCE_MONITOR_BLOCKDEV_H
 
 /*
  * Adds facts from sysfs to the record of a failed block request: the disk that
@@ -11,7 +11,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "mce-monitor/hwrecord.h"
+#include "mce-monitor/record.h"
 
 #define KMR_BLOCKDEV_CACHE_MAX 64
 /* A cache entry expires after this time. */
