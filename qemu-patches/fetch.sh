@@ -4,8 +4,8 @@
 #
 # Downloads QEMU's source package and meson. The script "build" sources this.
 
-# apt with lists of its own: the machine's sources stay as they are. The
-# mirror is the one that the machine's configuration names for its release.
+# Runs apt-get with private sources and package lists in $tmp, so that the
+# host's configuration stays unchanged.
 private_apt()
 {
     apt-get -q -o "Dir::Etc::SourceList=$tmp/sources.list" \
@@ -15,6 +15,7 @@ private_apt()
         -o APT::Get::List-Cleanup=false "$@"
 }
 
+# Reads the package lists from the mirror that the host's apt uses.
 prepare_apt()
 {
     local codename mirror keyring release=${releases[$qemu]}
@@ -37,34 +38,35 @@ prepare_apt()
 deb-src [signed-by=$keyring] $mirror $release main
 deb [signed-by=$keyring] $mirror $tools_release main
 END
-    say "reading the package lists of $release and $tools_release from $mirror"
+    progress "reading the package lists of $release and $tools_release" \
+        "from $mirror"
     private_apt update >"$log" 2>&1 ||
-        die "can't read the package lists, see $log"
+        die "cannot read the package lists, see $log"
 }
 
+# Downloads the newest source package of QEMU $qemu, and meson, into the cache.
 fetch()
 {
     local dsc version
     prepare_apt
-    # a release may have more than one
-    # shellcheck disable=SC2016  # apt reads that
+    # A Debian release may list several versions. Take the newest.
+    # shellcheck disable=SC2016  # apt expands $(FILENAME)
     version=$(private_apt indextargets --format '$(FILENAME)' \
         'Created-By: Sources' | xargs -r /usr/lib/apt/apt-helper cat-file |
         awk -v wanted="$qemu." '/^Package: / { name = $2 }
             /^Version: / && name == "qemu" && index($2, wanted) { print $2 }' |
         sort -V | tail -n 1)
     [ -n "$version" ] ||
-        die "${releases[$qemu]} has no QEMU $qemu any more; the patches are" \
-            "for $qemu.*"
-    say "downloading the source package"
+        die "Debian ${releases[$qemu]} no longer has QEMU $qemu"
+    progress "downloading the source package"
     mkdir -p "$tmp/get" "$root/source"
     (cd "$tmp/get" && private_apt source --download-only --only-source \
         "qemu=$version" \
         && private_apt download meson) >>"$log" 2>&1 ||
         die "the download failed, see $log"
     dsc=$(find "$tmp/get" -name 'qemu_*.dsc')
-    # the .dsc last: whoever finds it finds all
+    # The .dsc moves last, because its presence marks the download as complete.
     find "$tmp/get" -type f ! -name '*.dsc' -exec mv -t "$root/source" {} +
     mv "$dsc" "$root/source/"
-    say "have QEMU $version"
+    progress "downloaded QEMU $version"
 }

@@ -110,14 +110,11 @@ def test_each_line_has_a_reason():
 
 
 def engine_types():
-    """Returns the types that kemari-devices.c accepts, from the patches."""
-    entry = re.compile(r'^([-+]) +\{ "([^"]+)", (?:REPLICATED|TAPPED|LOOSE),',
-                       re.MULTILINE)
-    types = set()
-    for patch in sorted(build.TOP.glob("qemu-patches/*.patch")):
-        for sign, name in entry.findall(patch.read_text(errors="replace")):
-            (types.add if sign == "+" else types.discard)(name)
-    assert len(types) >= 20, "the engine's list is not in qemu-patches"
+    """Returns the device types that the engine accepts, from its source."""
+    [source] = build.TOP.glob("qemu-patches/src/migration/**/*devices.c")
+    types = set(re.findall(r'^ +\{ "([^"]+)", (?:REPLICATED|TAPPED|LOOSE),',
+                           source.read_text(), re.MULTILINE))
+    assert len(types) >= 20, f"the engine's list is not in {source}"
     return types
 
 

@@ -19,9 +19,10 @@ sources()
         ! -name 'stamp-h1' -print | sed 's|^\./||' | sort
 }
 
+# QEMU's style and compiler flags apply to qemu-patches/src/, so it is left out.
 c_sources()
 {
-    sources | grep '\.[ch]$'
+    sources | grep '\.[ch]$' | grep -v '^qemu-patches/src/'
 }
 
 # scripts SUFFIX INTERPRETER: prints the files whose name or "#!" line matches.

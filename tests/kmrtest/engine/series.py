@@ -22,7 +22,9 @@ _ISOLATE = ("unshare", "--pid", "--kill-child", "--mount-proc", "sh", "-ec",
 
 
 def patches(directory=DIRECTORY):
-    return sorted(directory.glob("[0-9]*.patch"))
+    """Returns the paths of the patches, in the order of the series."""
+    names = re.findall(r"^[^#\s]+", (directory / "series").read_text(), re.M)
+    return [directory / name for name in names]
 
 
 def run_build(*options):

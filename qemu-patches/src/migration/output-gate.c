@@ -1,0 +1,68 @@
+/*
+ * Output commit for devices that can keep their output by themselves
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#include "qemu/osdep.h"
+#include "migration/output-gate.h"
+#include "qemu/main-loop.h"
+
+/* All protected by BQL */
+static QTAILQ_HEAD(, OutputGate) waiting = QTAILQ_HEAD_INITIALIZER(waiting);
+static void (*held_cb)(void);
+static uint64_t current_epoch;
+
+bool output_gate_wait(OutputGate *gate)
+{
+    g_assert(bql_locked());
+
+    if (!held_cb || gate->passed) {
+        gate->passed = false;
+        return false;
+    }
+    if (!gate->waiting) {
+        QTAILQ_INSERT_TAIL(&waiting, gate, next);
+        gate->waiting = true;
+    }
+    /* asked again without a yes, it may be about newer output */
+    gate->epoch = current_epoch;
+    held_cb();
+    return true;
+}
+
+void output_gate_forget(OutputGate *gate)
+{
+    if (gate->waiting) {
+        QTAILQ_REMOVE(&waiting, gate, next);
+    }
+    gate->waiting = false;
+    gate->passed = false;
+}
+
+void output_gates_hold(void (*held)(void))
+{
+    held_cb = held;
+    if (!held) {
+        output_gates_release(UINT64_MAX);
+    }
+}
+
+void output_gates_begin_epoch(uint64_t epoch)
+{
+    current_epoch = epoch;
+}
+
+void output_gates_release(uint64_t epoch)
+{
+    OutputGate *gate, *tmp;
+
+    QTAILQ_FOREACH_SAFE(gate, &waiting, next, tmp) {
+        if (gate->epoch <= epoch) {
+            QTAILQ_REMOVE(&waiting, gate, next);
+            gate->waiting = false;
+            gate->passed = true;
+            gate->committed(gate->opaque);
+        }
+    }
+}

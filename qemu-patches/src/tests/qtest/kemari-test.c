@@ -1,0 +1,639 @@
+/*
+ * Tests of a protected VM and its standby (x-kemari)
+ *
+ * The guest is the test: it writes memory and gives a virtio-blk disk
+ * requests.  Nothing here depends on time.
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#include "qemu/osdep.h"
+#include "libqtest.h"
+#include "libqos/malloc-pc.h"
+#include "libqos/pci-pc.h"
+#include "libqos/virtio-pci.h"
+#include "qobject/qdict.h"
+#include "qobject/qlist.h"
+#include "standard-headers/linux/virtio_blk.h"
+#include "standard-headers/linux/virtio_ring.h"
+
+#define PRIMARY "11111111-0000-0000-0000-000000000001"
+#define STANDBY "22222222-0000-0000-0000-000000000002"
+
+#define DISK_SIZE (1024 * 1024)
+#define DISK_SLOT 4
+#define SECTOR 512
+#define PATTERN 0x4b
+#define TIMEOUT_US (30 * 1000 * 1000)
+
+typedef struct Side {
+    QTestState *qts;
+    const char *uuid;
+    const char *peer;
+} Side;
+
+typedef struct Pair {
+    char *folder;
+    char *disk;
+    Side primary;
+    Side standby;
+    uint64_t generation;
+
+    /* the guest's driver, in the primary */
+    QGuestAllocator alloc;
+    QPCIBus *bus;
+    QVirtioPCIDevice *dev;
+    QVirtQueue *vq;
+    uint64_t data, status;      /* of its request */
+} Pair;
+
+static QTestState *start(Pair *p, const char *more)
+{
+    return qtest_initf(
+        "-machine pc -nodefaults -m 32 "
+        "-blockdev driver=file,node-name=file0,filename=%s,cache.direct=on "
+        "-blockdev driver=raw,node-name=disk0,file=file0,cache.direct=on "
+        "-device virtio-blk-pci,drive=disk0,addr=%d %s",
+        p->disk, DISK_SLOT, more);
+}
+
+static void pair_init(Pair *p)
+{
+    int fd;
+
+    memset(p, 0, sizeof(*p));
+    p->folder = g_dir_make_tmp("kemari-test-XXXXXX", NULL);
+    g_assert_nonnull(p->folder);
+    p->disk = g_strdup_printf("%s/disk", p->folder);
+    fd = open(p->disk, O_CREAT | O_RDWR, 0600);
+    g_assert_cmpint(fd, >=, 0);
+    g_assert_cmpint(ftruncate(fd, DISK_SIZE), ==, 0);
+    close(fd);
+    p->primary.qts = start(p, "");
+    p->primary.uuid = p->standby.peer = PRIMARY;
+    p->standby.qts = start(p, "-incoming defer");
+    p->standby.uuid = p->primary.peer = STANDBY;
+}
+
+static void pair_free(Pair *p)
+{
+    g_autofree char *stream = NULL;
+
+    if (p->vq) {
+        qvirtqueue_cleanup(p->dev->vdev.bus, p->vq, &p->alloc);
+        g_free(p->dev->pdev);
+        g_free(p->dev);
+        qpci_free_pc(p->bus);
+        alloc_destroy(&p->alloc);
+    }
+    if (p->primary.qts) {
+        qtest_quit(p->primary.qts);
+    }
+    if (p->standby.qts) {
+        qtest_quit(p->standby.qts);
+    }
+    unlink(p->disk);
+    stream = g_strdup_printf("%s/stream", p->folder);
+    unlink(stream);
+    g_assert_cmpint(rmdir(p->folder), ==, 0);
+    g_free(p->disk);
+    g_free(p->folder);
+}
+
+static void end_side(Side *side)
+{
+    qtest_quit(side->qts);
+    side->qts = NULL;
+}
+
+/* The state is waited for, not looked at again and again. */
+static void await_state(Side *side, const char *state)
+{
+    for (;;) {
+        QDict *event = qtest_qmp_eventwait_ref(side->qts, "KEMARI_STATE");
+        QDict *data = qdict_get_qdict(event, "data");
+        bool reached = g_str_equal(qdict_get_str(data, "state"), state);
+
+        if (!reached && g_str_equal(qdict_get_str(data, "state"), "failed")) {
+            g_error("%s", qdict_get_str(data, "reason"));
+        }
+        qobject_unref(event);
+        if (reached) {
+            return;
+        }
+    }
+}
+
+static uint64_t query(Side *side, const char *member)
+{
+    QDict *info = qtest_qmp_assert_success_ref(
+        side->qts, "{ 'execute': 'query-kemari' }");
+    uint64_t value = qdict_get_int(info, member);
+
+    qobject_unref(info);
+    return value;
+}
+
+/* What was written before is in a checkpoint that was acknowledged. */
+static void await_checkpoint(Pair *p)
+{
+    /* one may have been under way already */
+    uint64_t wanted = query(&p->primary, "checkpoint") + 2;
+
+    while (query(&p->primary, "checkpoint") < wanted) {
+        g_usleep(1000);
+    }
+}
+
+static void order(Pair *p, Side *side, const char *command)
+{
+    qtest_qmp_assert_success(
+        side->qts, "{ 'execute': %s, 'arguments': {"
+        " 'instance': %s, 'generation': %" PRIu64 " } }",
+        command, side->uuid, ++p->generation);
+}
+
+static void prepare(Side *side, uint64_t generation)
+{
+    qtest_qmp_assert_success(
+        side->qts, "{ 'execute': 'x-kemari-prepare', 'arguments': {"
+        " 'instance': %s, 'peer': %s, 'generation': %" PRIu64 ","
+        " 'timeout-ms': 60000, 'confirm': true } }",
+        side->uuid, side->peer, generation);
+    qtest_qmp_assert_success(
+        side->qts, "{ 'execute': 'migrate-set-capabilities', 'arguments': {"
+        " 'capabilities': [ {"
+        " 'capability': 'x-kemari', 'state': true } ] } }");
+}
+
+/* Up to the first checkpoint; nothing is released yet. */
+static void synchronise(Pair *p)
+{
+    g_autofree char *uri = g_strdup_printf("unix:%s/stream", p->folder);
+
+    p->generation++;
+    prepare(&p->standby, p->generation);
+    prepare(&p->primary, p->generation);
+    qtest_qmp_assert_success(
+        p->standby.qts, "{ 'execute': 'migrate-incoming', 'arguments': {"
+        " 'uri': %s } }", uri);
+    qtest_qmp_assert_success(
+        p->primary.qts, "{ 'execute': 'migrate', 'arguments': {"
+        " 'uri': %s } }", uri);
+    await_state(&p->primary, "in-step");
+    await_state(&p->standby, "synchronised");
+}
+
+static void protect(Pair *p)
+{
+    synchronise(p);
+    order(p, &p->primary, "x-kemari-confirm");
+    await_state(&p->primary, "protected");
+}
+
+static void takeover(Pair *p)
+{
+    order(p, &p->standby, "x-kemari-takeover");
+    await_state(&p->standby, "running");
+}
+
+/* ---- the guest ---- */
+
+static void start_driver(Pair *p)
+{
+    QPCIAddress addr = { .devfn = QPCI_DEVFN(DISK_SLOT, 0) };
+    QVirtioDevice *vdev;
+    uint64_t features;
+
+    pc_alloc_init(&p->alloc, p->primary.qts, 0);
+    p->bus = qpci_new_pc(p->primary.qts, &p->alloc);
+    p->dev = virtio_pci_new(p->bus, &addr);
+    g_assert_nonnull(p->dev);
+    vdev = &p->dev->vdev;
+    qvirtio_pci_device_enable(p->dev);
+    qvirtio_start_device(vdev);
+    features = qvirtio_get_features(vdev);
+    qvirtio_set_features(vdev, features & ~(QVIRTIO_F_BAD_FEATURE |
+                                            1u << VIRTIO_RING_F_INDIRECT_DESC |
+                                            1u << VIRTIO_RING_F_EVENT_IDX));
+    p->vq = qvirtqueue_setup(vdev, &p->alloc, 0);
+    qvirtio_set_driver_ok(vdev);
+}
+
+/* The device is not told. */
+static void queue_write(Pair *p)
+{
+    QTestState *qts = p->primary.qts;
+    struct virtio_blk_outhdr head = { .type = VIRTIO_BLK_T_OUT };
+    uint64_t addr = guest_alloc(&p->alloc, sizeof(head) + SECTOR + 1);
+    uint16_t idx = qtest_readw(qts, p->vq->avail + 2);
+    uint32_t free_head;
+
+    p->data = addr + sizeof(head);
+    p->status = p->data + SECTOR;
+    qtest_memwrite(qts, addr, &head, sizeof(head));
+    qtest_memset(qts, p->data, PATTERN, SECTOR);
+    qtest_writeb(qts, p->status, 0xff);
+    free_head = qvirtqueue_add(qts, p->vq, addr, sizeof(head), false, true);
+    qvirtqueue_add(qts, p->vq, p->data, SECTOR, false, true);
+    qvirtqueue_add(qts, p->vq, p->status, 1, true, false);
+    qtest_writew(qts, p->vq->avail + 4 + 2 * (idx % p->vq->size), free_head);
+    qtest_writew(qts, p->vq->avail + 2, idx + 1);
+}
+
+static void submit_write(Pair *p)
+{
+    queue_write(p);
+    p->dev->vdev.bus->virtqueue_kick(&p->dev->vdev, p->vq);
+}
+
+static void await_status(Pair *p, Side *side)
+{
+    gint64 end = g_get_monotonic_time() + TIMEOUT_US;
+    uint8_t status;
+
+    while ((status = qtest_readb(side->qts, p->status)) == 0xff) {
+        g_assert_cmpint(g_get_monotonic_time(), <, end);
+        g_usleep(1000);
+    }
+    g_assert_cmpuint(status, ==, VIRTIO_BLK_S_OK);
+}
+
+static bool disk_has_pattern(Pair *p)
+{
+    uint8_t sector[SECTOR];
+    int fd = open(p->disk, O_RDONLY);
+    unsigned found = 0;
+
+    g_assert_cmpint(fd, >=, 0);
+    g_assert_cmpint(read(fd, sector, SECTOR), ==, SECTOR);
+    close(fd);
+    for (unsigned i = 0; i < SECTOR; i++) {
+        found += sector[i] == PATTERN;
+    }
+    g_assert(found == 0 || found == SECTOR);
+    return found;
+}
+
+/* ---- tests ---- */
+
+static void test_takeover(void)
+{
+    const uint64_t addr = 4 * 1024 * 1024;
+    Pair p;
+
+    pair_init(&p);
+    qtest_writeq(p.primary.qts, addr, 1);
+    protect(&p);
+    for (uint64_t n = 2; n < 20; n++) {
+        qtest_writeq(p.primary.qts, addr, n);
+        qtest_writeq(p.primary.qts, addr + n * 4096, n);
+        await_checkpoint(&p);
+    }
+    end_side(&p.primary);
+    await_state(&p.standby, "primary-lost");
+    takeover(&p);
+    g_assert_cmpuint(qtest_readq(p.standby.qts, addr), ==, 19);
+    for (uint64_t n = 2; n < 20; n++) {
+        g_assert_cmpuint(qtest_readq(p.standby.qts, addr + n * 4096), ==, n);
+    }
+    pair_free(&p);
+}
+
+/* No output escapes before its commit, and before it may be released. */
+static void test_held(void)
+{
+    Pair p;
+
+    pair_init(&p);
+    start_driver(&p);
+    synchronise(&p);
+    submit_write(&p);
+    for (int i = 0; i < 3; i++) {
+        await_checkpoint(&p);
+        g_assert_cmpuint(query(&p.primary, "held-requests"), ==, 1);
+        g_assert_cmphex(qtest_readb(p.primary.qts, p.status), ==, 0xff);
+        g_assert_false(disk_has_pattern(&p));
+    }
+    order(&p, &p.primary, "x-kemari-confirm");
+    await_status(&p, &p.primary);
+    g_assert_true(disk_has_pattern(&p));
+    pair_free(&p);
+}
+
+/* A request that was in flight is submitted again by whoever goes on. */
+static void test_resubmitted(void)
+{
+    Pair p;
+
+    pair_init(&p);
+    start_driver(&p);
+    synchronise(&p);
+    submit_write(&p);
+    await_checkpoint(&p);
+    end_side(&p.primary);
+    g_assert_false(disk_has_pattern(&p));
+    await_state(&p.standby, "primary-lost");
+    takeover(&p);
+    await_status(&p, &p.standby);
+    g_assert_true(disk_has_pattern(&p));
+    pair_free(&p);
+}
+
+static bool has_write_cache(Side *side)
+{
+    QDict *answer = qtest_qmp(side->qts, "{ 'execute': 'query-block' }");
+    QDict *disk = qobject_to(QDict, qlist_peek(qdict_get_qlist(answer,
+                                                               "return")));
+    bool has = qdict_get_bool(qdict_get_qdict(qdict_get_qdict(disk, "inserted"),
+                                              "cache"), "writeback");
+
+    qobject_unref(answer);
+    return has;
+}
+
+/* What a guest relies on: that each write is on the disk when it completes. */
+static void test_write_cache(void)
+{
+    Pair p;
+
+    pair_init(&p);
+    start_driver(&p);
+    protect(&p);
+    g_assert_true(has_write_cache(&p.standby));
+    qpci_io_writeb(p.dev->pdev, p.dev->bar, p.dev->device_cfg_offset +
+                   offsetof(struct virtio_blk_config, wce), 0);
+    g_assert_false(has_write_cache(&p.primary));
+    await_checkpoint(&p);
+    end_side(&p.primary);
+    await_state(&p.standby, "primary-lost");
+    takeover(&p);
+    g_assert_false(has_write_cache(&p.standby));
+    pair_free(&p);
+}
+
+/* Without its standby a primary holds, until it is told to go on alone. */
+static void test_release(void)
+{
+    Pair p;
+
+    pair_init(&p);
+    start_driver(&p);
+    protect(&p);
+    end_side(&p.standby);
+    await_state(&p.primary, "holding");
+    submit_write(&p);
+    g_assert_cmpuint(query(&p.primary, "held-requests"), ==, 1);
+    g_assert_false(disk_has_pattern(&p));
+    order(&p, &p.primary, "x-kemari-release");
+    await_status(&p, &p.primary);
+    g_assert_true(disk_has_pattern(&p));
+    pair_free(&p);
+}
+
+/* A primary that holds ends when it is told to: qtest_quit() waits for it. */
+static void test_quit_holding(void)
+{
+    Pair p;
+
+    pair_init(&p);
+    start_driver(&p);
+    protect(&p);
+    end_side(&p.standby);
+    await_state(&p.primary, "holding");
+    submit_write(&p);
+    end_side(&p.primary);
+    g_assert_false(disk_has_pattern(&p));
+    pair_free(&p);
+}
+
+static void test_handover(void)
+{
+    const uint64_t addr = 4 * 1024 * 1024;
+    Pair p;
+
+    pair_init(&p);
+    protect(&p);
+    qtest_writeq(p.primary.qts, addr, 4711);
+    order(&p, &p.primary, "x-kemari-handover");
+    await_state(&p.primary, "handed-over");
+    qtest_qmp_assert_failure_ref(p.primary.qts, "{ 'execute': 'cont' }");
+    /* it has the image until it ends */
+    end_side(&p.primary);
+    takeover(&p);
+    g_assert_cmpuint(qtest_readq(p.standby.qts, addr), ==, 4711);
+    pair_free(&p);
+}
+
+/* ---- a guest that has suspended itself (ACPI S3) ---- */
+
+#define PM_SLOT 1
+#define PM_FUNCTION 3
+#define PM_BASE 0x40            /* where its registers are: configuration */
+#define PM_IO_ENABLE 0x80
+#define PM_PORT 0x600
+#define PM1_CONTROL 4
+#define SLEEP_SUSPENDED (1 << 13 | 1 << 10)
+
+static void suspend(Pair *p)
+{
+    QPCIBus *bus = qpci_new_pc(p->primary.qts, NULL);
+    QPCIDevice *pm = qpci_device_find(bus,
+                                      QPCI_DEVFN(PM_SLOT, PM_FUNCTION));
+
+    g_assert_nonnull(pm);
+    qpci_config_writel(pm, PM_BASE, PM_PORT | 1);
+    qpci_config_writeb(pm, PM_IO_ENABLE, 1);
+    qtest_outw(p->primary.qts, PM_PORT + PM1_CONTROL, SLEEP_SUSPENDED);
+    qtest_qmp_eventwait(p->primary.qts, "SUSPEND");
+    g_free(pm);
+    qpci_free_pc(bus);
+}
+
+static void assert_status(Side *side, const char *wanted)
+{
+    QDict *status = qtest_qmp_assert_success_ref(
+        side->qts, "{ 'execute': 'query-status' }");
+
+    g_assert_cmpstr(qdict_get_str(status, "status"), ==, wanted);
+    qobject_unref(status);
+}
+
+static void wake(Side *side)
+{
+    assert_status(side, "suspended");
+    qtest_qmp_assert_success(side->qts, "{ 'execute': 'system_wakeup' }");
+    qtest_qmp_eventwait(side->qts, "WAKEUP");
+    assert_status(side, "running");
+}
+
+/* It is suspended where it is taken over, and is woken there. */
+static void test_suspended(void)
+{
+    Pair p;
+
+    pair_init(&p);
+    protect(&p);
+    suspend(&p);
+    await_checkpoint(&p);
+    end_side(&p.primary);
+    await_state(&p.standby, "primary-lost");
+    takeover(&p);
+    wake(&p.standby);
+    pair_free(&p);
+}
+
+static void test_suspended_handover(void)
+{
+    Pair p;
+
+    pair_init(&p);
+    protect(&p);
+    suspend(&p);
+    order(&p, &p.primary, "x-kemari-handover");
+    await_state(&p.primary, "handed-over");
+    end_side(&p.primary);
+    takeover(&p);
+    wake(&p.standby);
+    pair_free(&p);
+}
+
+/* ...and where the handover is taken back. */
+static void test_suspended_release(void)
+{
+    Pair p;
+
+    pair_init(&p);
+    protect(&p);
+    suspend(&p);
+    order(&p, &p.primary, "x-kemari-handover");
+    await_state(&p.primary, "handed-over");
+    end_side(&p.standby);
+    order(&p, &p.primary, "x-kemari-release");
+    wake(&p.primary);
+    pair_free(&p);
+}
+
+/* A guest that is paused has its disks wait where it is taken over, too. */
+static void test_paused(void)
+{
+    Pair p;
+
+    pair_init(&p);
+    start_driver(&p);
+    protect(&p);
+    qtest_qmp_assert_success(p.primary.qts, "{ 'execute': 'stop' }");
+    queue_write(&p);
+    await_checkpoint(&p);
+    end_side(&p.primary);
+    await_state(&p.standby, "primary-lost");
+    takeover(&p);
+    assert_status(&p.standby, "paused");
+    /* waits for all that is in flight */
+    qtest_qmp_assert_success(p.standby.qts, "{ 'execute': 'stop' }");
+    g_assert_cmphex(qtest_readb(p.standby.qts, p.status), ==, 0xff);
+    g_assert_false(disk_has_pattern(&p));
+    qtest_qmp_assert_success(p.standby.qts, "{ 'execute': 'cont' }");
+    await_status(&p, &p.standby);
+    g_assert_true(disk_has_pattern(&p));
+    pair_free(&p);
+}
+
+static void assert_refused(QDict *error, const char *why)
+{
+    const char *desc = qdict_get_str(error, "desc");
+
+    if (!strstr(desc, why)) {
+        g_error("\"%s\" does not say \"%s\"", desc, why);
+    }
+    qobject_unref(error);
+}
+
+/* Orders that are over, or for somebody else. */
+static void test_orders(void)
+{
+    Pair p;
+
+    pair_init(&p);
+    assert_refused(qtest_qmp_assert_failure_ref(
+        p.primary.qts, "{ 'execute': 'x-kemari-release', 'arguments': {"
+        " 'instance': %s, 'generation': 1 } }", PRIMARY), "x-kemari-prepare");
+    protect(&p);
+    assert_refused(qtest_qmp_assert_failure_ref(
+        p.standby.qts, "{ 'execute': 'x-kemari-takeover', 'arguments': {"
+        " 'instance': %s, 'generation': 1 } }", STANDBY),
+        "generation 1 is over");
+    assert_refused(qtest_qmp_assert_failure_ref(
+        p.standby.qts, "{ 'execute': 'x-kemari-takeover', 'arguments': {"
+        " 'instance': %s, 'generation': 9 } }", PRIMARY), "not " PRIMARY);
+    assert_refused(qtest_qmp_assert_failure_ref(
+        p.standby.qts, "{ 'execute': 'system_reset' }"),
+        "this is the standby");
+    assert_refused(qtest_qmp_assert_failure_ref(
+        p.primary.qts, "{ 'execute': 'block_resize', 'arguments': {"
+        " 'node-name': 'disk0', 'size': 4096 } }"), "the VM is protected");
+    await_checkpoint(&p);
+    pair_free(&p);
+}
+
+/* A device that nobody has looked at */
+/* The registers of ACPI's PCI hotplug: by them a guest ejects by itself */
+#define EJECT_SLOTS 0xae08
+#define EJECT_BUS 0xae10
+
+static bool eject_disk(Side *side)
+{
+    qtest_outl(side->qts, EJECT_BUS, 0);
+    qtest_outl(side->qts, EJECT_SLOTS, 1 << DISK_SLOT);
+    qtest_outl(side->qts, 0xcf8, 0x80000000 | DISK_SLOT << 11);
+    return qtest_inl(side->qts, 0xcfc) == UINT32_MAX;
+}
+
+/* What a standby has, too, stays; held writes and packets belong to it. */
+static void test_eject(void)
+{
+    Pair p;
+
+    pair_init(&p);
+    protect(&p);
+    g_assert_false(eject_disk(&p.primary));
+    order(&p, &p.primary, "x-kemari-release");
+    g_assert_true(eject_disk(&p.primary));
+    pair_free(&p);
+}
+
+static void test_device(void)
+{
+    QTestState *qts = qtest_init("-machine pc -nodefaults -m 32 "
+                                 "-device pci-testdev,id=strange");
+
+    assert_refused(qtest_qmp_assert_failure_ref(
+        qts, "{ 'execute': 'x-kemari-prepare', 'arguments': {"
+        " 'instance': %s, 'peer': %s, 'generation': 1 } }", PRIMARY, STANDBY),
+        "strange");
+    qtest_quit(qts);
+}
+
+int main(int argc, char **argv)
+{
+    g_test_init(&argc, &argv, NULL);
+
+    qtest_add_func("/kemari/takeover", test_takeover);
+    qtest_add_func("/kemari/held", test_held);
+    qtest_add_func("/kemari/resubmitted", test_resubmitted);
+    qtest_add_func("/kemari/write-cache", test_write_cache);
+    qtest_add_func("/kemari/release", test_release);
+    qtest_add_func("/kemari/quit-holding", test_quit_holding);
+    qtest_add_func("/kemari/handover", test_handover);
+    qtest_add_func("/kemari/suspended", test_suspended);
+    qtest_add_func("/kemari/suspended-handover", test_suspended_handover);
+    qtest_add_func("/kemari/suspended-release", test_suspended_release);
+    qtest_add_func("/kemari/paused", test_paused);
+    qtest_add_func("/kemari/orders", test_orders);
+    qtest_add_func("/kemari/eject", test_eject);
+    if (qtest_has_device("pci-testdev")) {
+        qtest_add_func("/kemari/device", test_device);
+    }
+
+    return g_test_run();
+}
