@@ -1,5 +1,5 @@
 /*
- * Output commit for devices that can keep their output by themselves
+ * Output commit for devices that buffer their own output
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
@@ -10,9 +10,11 @@
 #include "qemu/queue.h"
 
 /*
- * What a device of a protected VM is about to show may have to wait until the
- * checkpoint that covers it is known to be safe elsewhere.  For devices whose
- * state has what they have not shown yet.  All under the BQL.
+ * A protected VM may emit output only after the standby has acknowledged the
+ * checkpoint that covers it.  A gate tells a device when that has happened.
+ * The device must keep the pending output in its migration state.
+ *
+ * All functions are called with the BQL held.
  */
 typedef struct OutputGate {
     void (*committed)(void *opaque);
@@ -26,20 +28,27 @@ typedef struct OutputGate {
 } OutputGate;
 
 /*
- * True: keep it, and ask again after committed() was called.  One yes is for
- * one piece of output.
+ * Returns true if the device must hold its output, and call again after
+ * @gate->committed().  Returns false if it may emit one piece of output.
  */
 bool output_gate_wait(OutputGate *gate);
 
-/* Forget what was kept: it was discarded, or the device goes away. */
+/*
+ * Stop waiting, because the output was discarded or the device is being
+ * removed.
+ */
 void output_gate_forget(OutputGate *gate);
 
 /*
- * For who takes the checkpoints, as in system/block-backend.h: @held is called
- * whenever output begins to wait; NULL lets all of it go.
+ * Close all gates, and call @held whenever output starts to wait.  NULL opens
+ * the gates and releases all output.
  */
 void output_gates_hold(void (*held)(void));
+
+/* Assign all later output to @epoch. */
 void output_gates_begin_epoch(uint64_t epoch);
+
+/* Release the output of all epochs up to and including @epoch. */
 void output_gates_release(uint64_t epoch);
 
 #endif

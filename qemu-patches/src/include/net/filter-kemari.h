@@ -1,5 +1,7 @@
 /*
- * Network tap of a VM that is protected by Kemari
+ * Output buffer for the network packets of a VM that Kemari protects
+ *
+ * All functions except filter_kemari_check() are called with the BQL held.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
@@ -10,44 +12,48 @@
 typedef void FilterKemariHeldFunc(void);
 
 /*
- * Put a tap on the backend of every NIC of the machine; @held is called
- * whenever a packet begins to wait.  Fails, with nothing changed, by the name
- * of the first backend that can't have one.  BQL.
+ * Install a filter on the backend of each NIC.  @held is called whenever a
+ * packet is buffered.  On failure no filter is left, and the error names the
+ * backend.
  */
 bool filter_kemari_install(FilterKemariHeldFunc *held, Error **errp);
 
-/* Packets from now on belong to @epoch.  BQL. */
+/* Assign all later packets to @epoch. */
 void filter_kemari_begin_epoch(uint64_t epoch);
 
-/* Let the packets of @epoch and before go.  BQL. */
+/* Send the packets of all epochs up to and including @epoch. */
 void filter_kemari_release(uint64_t epoch);
 
 /*
- * Whether the backends read what comes in.  A VM that does not run would
- * swallow a packet of each.  Unread, it stays for whoever runs next.  BQL.
+ * Enable or disable reception on all backends.  A stopped VM would consume one
+ * packet per backend; an unread packet remains for the QEMU that runs the VM
+ * next.
  */
 void filter_kemari_listen(bool listen);
 
-/* Let all packets go and remove the taps.  BQL. */
+/* Send all buffered packets and remove the filters. */
 void filter_kemari_remove(void);
 
 /*
- * Append the packets that wait to @to, for the standby that shall send them
- * should this VM go on there: as many as fit into @max bytes.  BQL.
+ * Append the buffered packets to @to, so that the standby can send them after
+ * a takeover.  Stops before @to would exceed @max bytes.
  */
 void filter_kemari_save(GByteArray *to, size_t max);
 
-/* Whether @data is what filter_kemari_save() makes. */
+/* Returns true if @data has the format of filter_kemari_save(). */
 bool filter_kemari_check(const uint8_t *data, size_t len);
 
 /*
- * Send what filter_kemari_save() has saved.  A packet that the other side had
- * sent already comes twice, as it may in any network.  The VM runs.  BQL.
+ * Send packets that filter_kemari_save() has saved.  The VM must be running.
+ * Some packets may be duplicates of what the old primary sent, which network
+ * protocols tolerate.
  */
 void filter_kemari_resend(const uint8_t *data, size_t len);
 
-/* Packets that wait now, and those that found the queue full so far. */
+/* Returns the number of buffered packets. */
 unsigned filter_kemari_held(void);
+
+/* Returns the number of packets dropped so far because a buffer was full. */
 uint64_t filter_kemari_dropped(void);
 
 #endif

@@ -1,5 +1,7 @@
 /*
- * Divert the requests that change a disk
+ * Interception of the requests that modify a disk
+ *
+ * Kemari uses this hook to journal the guest's writes to replicated disks.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
@@ -12,11 +14,12 @@
 
 typedef enum BlkOpKind {
     BLK_OP_READ,                /* never diverted */
-    BLK_OP_WRITE,               /* also of zeroes: BDRV_REQ_ZERO_WRITE */
+    BLK_OP_WRITE, /* with BDRV_REQ_ZERO_WRITE, a write of zeroes */
     BLK_OP_DISCARD,
     BLK_OP_FLUSH,
 } BlkOpKind;
 
+/* A block request.  Offsets and lengths are in bytes. */
 typedef struct BlkOp {
     BlkOpKind kind;
     int64_t offset;
@@ -27,24 +30,34 @@ typedef struct BlkOp {
 } BlkOp;
 
 /*
- * From now on @fn gets each write, discard and flush of @blk, and carries it
- * out.  The request is in flight then, within the disk, and throttled.  It has
- * BDRV_REQ_FUA if the disk has no write cache.  It does not wait for an output
- * commit unless @fn calls blk_co_hold().
+ * Executes @op for @blk, and returns 0 or -errno.
  *
- * Under the BQL.  Returns when all earlier requests have completed.
+ * The request counts as in flight, and has passed the bounds check and I/O
+ * throttling.  It has BDRV_REQ_FUA if the disk has no write cache.  It waits
+ * for an output commit only if this function calls blk_co_hold().
  */
 typedef int coroutine_fn BlkDivertFunc(void *opaque, BlockBackend *blk,
                                        const BlkOp *op);
+
+/*
+ * Pass each later write, discard and flush of @blk to @fn.  Returns when all
+ * earlier requests have completed.  Called with the BQL held.
+ */
 void blk_divert(BlockBackend *blk, BlkDivertFunc *fn, void *opaque);
 
-/* For @fn: do @op to the image.  0 or -errno. */
+/* Submit the diverted request @op to the image.  Returns 0 or -errno. */
 int coroutine_fn blk_co_carry_out(BlockBackend *blk, const BlkOp *op);
 
-/* For @fn: wait for the next output commit.  0 or -ECANCELED. */
+/*
+ * Make a diverted request wait for the next output commit.  Returns 0 or
+ * -ECANCELED.
+ */
 int coroutine_fn blk_co_hold(BlockBackend *blk);
 
-/* A request of its own, which is neither diverted nor throttled. */
+/*
+ * Submit @op as a new request that is neither diverted nor throttled.  Returns
+ * 0 or -errno.
+ */
 int coroutine_fn blk_co_bypass(BlockBackend *blk, const BlkOp *op);
 
 #endif
