@@ -145,7 +145,7 @@ def test_reload_refuses_bad_value(mced):
     mced.configure("dimm_errors = 0 / 24h")
     mced.wait_log(r"mced.conf:5: bad value for 'dimm_errors' in \[health\]: "
                   "expected 1 to 1000000 / 1s")
-    mced.wait_log("the configuration stays as it was")
+    mced.wait_log("keeping the previous configuration")
 
 
 def test_reload_adds_nic_without_carrier(mced):
@@ -224,7 +224,7 @@ def test_failing_disk_moves_pair(mced, failing_disk):
     device = failing_disk.stat().st_rdev
     number = f"{os.major(device)}:{os.minor(device)}"
     mced.wait_log(f"move-pair block:{number}, yellow: disk {number}: "
-                  r"3\.0 failed requests of 3")
+                  r"3\.0 failed requests, threshold 3")
     assert mced.process.output().count("block:block_rq_error") == 3
 
 
@@ -234,4 +234,4 @@ def test_ring_buffer_overflow_is_reported(mced, failing_disk):
     mced.process.send_signal(signal.SIGCONT)
     mced.wait_log(r"degrade node, yellow: ring buffer: \d+ records lost")
     mced.stop()
-    mced.wait_log(r"ends; \d+ records, [1-9]\d* lost")
+    mced.wait_log(r"exiting on signal 15; \d+ records, [1-9]\d* lost")
