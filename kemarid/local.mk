@@ -50,44 +50,45 @@ kemarid_libkmrcore_a_CFLAGS = $(AM_CFLAGS)
 
 sbin_PROGRAMS += kemarid/kemarid
 kemarid_kemarid_SOURCES = \
-	kemarid/daemon/main.c \
-	kemarid/daemon/dispatch.c kemarid/daemon/dispatch.h \
-	kemarid/daemon/node_attrs.c \
-	kemarid/daemon/replica_admin.c \
-	kemarid/daemon/disk_report.c \
-	kemarid/daemon/cluster_doctor.c \
-	kemarid/daemon/engine_driver.c \
-	kemarid/daemon/self_fence.c \
-	kemarid/daemon/peer_fence.c \
-	kemarid/daemon/membership.c \
-	kemarid/daemon/guest_watch.c \
-	kemarid/daemon/hardware_report.c \
-	kemarid/daemon/host_health.c \
-	kemarid/daemon/host_health.h \
-	kemarid/daemon/qemu_events.c \
-	kemarid/daemon/frame_relay.c \
-	kemarid/daemon/standby_invite.c \
-	kemarid/daemon/receive.c \
-	kemarid/daemon/mismatch.c \
-	kemarid/daemon/qemu_monitor.c \
-	kemarid/daemon/network_watch.c \
-	kemarid/daemon/health_query.c \
-	kemarid/daemon/pending_request.c \
-	kemarid/daemon/pending_request.h \
-	kemarid/daemon/qemu.c \
-	kemarid/daemon/local_replica.c \
-	kemarid/daemon/local_replica.h \
-	kemarid/daemon/resource_action.c \
-	kemarid/daemon/storage_fence.c \
-	kemarid/daemon/broadcast.c \
-	kemarid/daemon/settings.c \
+	kemarid/daemon/action_intent.c kemarid/daemon/action_intent.h \
+	kemarid/daemon/broadcast.c kemarid/daemon/broadcast.h \
+	kemarid/daemon/client_request.c kemarid/daemon/client_request.h \
+	kemarid/daemon/cluster_doctor.c kemarid/daemon/cluster_doctor.h \
 	kemarid/daemon/context.h \
-	kemarid/daemon/persist.c \
-	kemarid/daemon/status.c \
-	kemarid/daemon/online_verify.c \
-	kemarid/daemon/vm.c \
-	kemarid/daemon/action_intent.c \
-	kemarid/daemon/domain_config.c
+	kemarid/daemon/disk_report.c kemarid/daemon/disk_report.h \
+	kemarid/daemon/dispatch.c kemarid/daemon/dispatch.h \
+	kemarid/daemon/domain_config.c kemarid/daemon/domain_config.h \
+	kemarid/daemon/domain_prepare.c kemarid/daemon/domain_prepare.h \
+	kemarid/daemon/engine_driver.c kemarid/daemon/engine_driver.h \
+	kemarid/daemon/frame_relay.c kemarid/daemon/frame_relay.h \
+	kemarid/daemon/guest_watch.c kemarid/daemon/guest_watch.h \
+	kemarid/daemon/hardware_report.c kemarid/daemon/hardware_report.h \
+	kemarid/daemon/health_query.c kemarid/daemon/health_query.h \
+	kemarid/daemon/host_health.c kemarid/daemon/host_health.h \
+	kemarid/daemon/local_replica.c kemarid/daemon/local_replica.h \
+	kemarid/daemon/main.c \
+	kemarid/daemon/membership.c kemarid/daemon/membership.h \
+	kemarid/daemon/mismatch.c kemarid/daemon/mismatch.h \
+	kemarid/daemon/network_watch.c kemarid/daemon/network_watch.h \
+	kemarid/daemon/node_attrs.c kemarid/daemon/node_attrs.h \
+	kemarid/daemon/online_verify.c kemarid/daemon/online_verify.h \
+	kemarid/daemon/peer_fence.c kemarid/daemon/peer_fence.h \
+	kemarid/daemon/pending_request.c kemarid/daemon/pending_request.h \
+	kemarid/daemon/persist.c kemarid/daemon/persist.h \
+	kemarid/daemon/qemu.c kemarid/daemon/qemu.h \
+	kemarid/daemon/qemu_events.c kemarid/daemon/qemu_events.h \
+	kemarid/daemon/qemu_monitor.c kemarid/daemon/qemu_monitor.h \
+	kemarid/daemon/receive.c kemarid/daemon/receive.h \
+	kemarid/daemon/replica_admin.c kemarid/daemon/replica_admin.h \
+	kemarid/daemon/resource_action.c kemarid/daemon/resource_action.h \
+	kemarid/daemon/self_fence.c kemarid/daemon/self_fence.h \
+	kemarid/daemon/settings.c kemarid/daemon/settings.h \
+	kemarid/daemon/standby_invite.c kemarid/daemon/standby_invite.h \
+	kemarid/daemon/status.c kemarid/daemon/status.h \
+	kemarid/daemon/status_json.c kemarid/daemon/status_json.h \
+	kemarid/daemon/storage_fence.c kemarid/daemon/storage_fence.h \
+	kemarid/daemon/util.c kemarid/daemon/util.h \
+	kemarid/daemon/vm.c kemarid/daemon/vm.h
 kemarid_kemarid_CFLAGS = $(AM_CFLAGS) $(ALL_LIB_CFLAGS)
 kemarid_kemarid_LDADD = $(kemari_libs) $(CPG_LIBS) $(QUORUM_LIBS) $(CMAP_LIBS) \
 	$(LIBVIRT_LIBS) $(XML_LIBS) $(JANSSON_LIBS) $(UUID_LIBS) \

@@ -1,59 +1,68 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "daemon/context.h"
+/*
+ * This file encodes messages (core/wire.h) and multicasts them to the kemarids
+ * through corosync's closed process group (CPG).
+ */
+#include "daemon/broadcast.h"
 
+#include <errno.h>
 #include <string.h>
 
-#include <jansson.h>
 #include <qb/qblog.h>
 
+#include "cluster/cpg.h"
+#include "cluster/udp_channel.h"
+#include "common/clock.h"
+#include "core/group.h"
+#include "core/reason.h"
 #include "core/text.h"
+#include "state/eventlog.h"
 
-/* What is said to the group of the kemarids. */
-
-void kmr_broadcast_message(struct kmr_daemon *shell, struct kmr_msg *msg)
+void kmr_broadcast_message(struct kmr_daemon *daemon, struct kmr_msg *msg)
 {
     static uint8_t buf[KMR_WIRE_MAX];
     size_t len;
     int err;
 
-    if (!shell->cpg) {
-        return; /* fenced: this node has left for good */
+    if (!daemon->cpg) {
+        return; /* This node was fenced and has left the group. */
     }
-    kmr_text_set(msg->node, sizeof(msg->node), shell->config.node_name);
-    msg->boot = shell->boot;
-    msg->version = kmr_group_wire_version(&shell->group, KMR_WIRE_VERSION);
+    kmr_text_set(msg->node, sizeof(msg->node), daemon->config.node_name);
+    msg->boot = daemon->boot;
+    msg->version = kmr_group_wire_version(&daemon->group, KMR_WIRE_VERSION);
     len = kmr_wire_encode(msg, buf, KMR_WIRE_MAX);
     if (len == 0) {
-        qb_log(LOG_ERR, "pair %s: a %s message is too large", msg->vm,
+        qb_log(LOG_ERR, "pair %s: cannot send %s message: too large", msg->vm,
                kmr_msg_text(msg->type));
         return;
     }
     if (msg->type == KMR_MSG_PAXOS) {
-        kmr_udp_channel_send(shell->direct, buf, len); /* and as always */
+        /* Corosync blocks while a node is failing, so votes also go by UDP. */
+        kmr_udp_channel_send(daemon->udp, buf, len);
     }
-    err = kmr_cpg_send(shell->cpg, buf, len);
+    err = kmr_cpg_send(daemon->cpg, buf, len);
     if (err && err != -ENOTCONN) {
-        qb_log(LOG_ERR, "can't send a %s message: %s", kmr_msg_text(msg->type),
-               strerror(-err));
+        qb_log(LOG_ERR, "cannot send %s message to the cluster: %s",
+               kmr_msg_text(msg->type), strerror(-err));
     }
 }
 
-void kmr_broadcast_store_event(struct kmr_daemon *shell,
+void kmr_broadcast_store_event(struct kmr_daemon *daemon,
                                const struct kmr_msg *msg)
 {
-    struct kmr_transition t = { .time_us = msg->time_us,
-                                .mono_us = msg->mono_us,
-                                .reason_code = msg->reason_code };
+    struct kmr_transition entry = { .time_us = msg->time_us,
+                                    .mono_us = msg->mono_us,
+                                    .reason_code = msg->reason_code };
 
-    kmr_text_set(t.node, sizeof(t.node), msg->node);
-    kmr_text_set(t.vm, sizeof(t.vm), msg->vm);
-    kmr_text_set(t.from, sizeof(t.from), msg->from);
-    kmr_text_set(t.to, sizeof(t.to), msg->to);
-    kmr_text_set(t.reason, sizeof(t.reason), msg->reason);
-    kmr_eventlog_add(shell->events, &t);
+    kmr_text_set(entry.node, sizeof(entry.node), msg->node);
+    kmr_text_set(entry.vm, sizeof(entry.vm), msg->vm);
+    kmr_text_set(entry.from, sizeof(entry.from), msg->from);
+    kmr_text_set(entry.to, sizeof(entry.to), msg->to);
+    kmr_text_set(entry.reason, sizeof(entry.reason), msg->reason);
+    kmr_eventlog_add(daemon->events, &entry);
 }
 
-void kmr_broadcast_fence(struct kmr_daemon *shell, enum kmr_fence_step step,
+void kmr_broadcast_fence(struct kmr_daemon *daemon, enum kmr_fence_step step,
                          const char *target, uint64_t boot, const char *id,
                          enum kmr_fence_action action, const char *reason)
 {
@@ -62,14 +71,14 @@ void kmr_broadcast_fence(struct kmr_daemon *shell, enum kmr_fence_step step,
     msg.step = step;
     msg.action = action;
     msg.target_boot = boot;
-    msg.settle_ms = shell->config.watchdog_timeout_ms;
+    msg.settle_ms = daemon->config.watchdog_timeout_ms;
     kmr_text_set(msg.target, sizeof(msg.target), target);
     kmr_text_set(msg.id, sizeof(msg.id), id);
     kmr_text_set(msg.reason, sizeof(msg.reason), reason);
-    kmr_broadcast_message(shell, &msg);
+    kmr_broadcast_message(daemon, &msg);
 }
 
-static void broadcast_event(struct kmr_daemon *shell, const char *vm,
+static void broadcast_event(struct kmr_daemon *daemon, const char *vm,
                             const char *from, const char *to,
                             enum kmr_reason_code code, const char *reason)
 {
@@ -81,31 +90,24 @@ static void broadcast_event(struct kmr_daemon *shell, const char *vm,
     kmr_text_set(msg.reason, sizeof(msg.reason), reason);
     msg.time_us = kmr_wall_us();
     msg.mono_us = kmr_now_us();
-    if (shell->group.joined) {
-        kmr_broadcast_message(shell, &msg);
+    if (daemon->group.joined) {
+        kmr_broadcast_message(daemon, &msg);
     } else {
-        kmr_text_set(msg.node, sizeof(msg.node), shell->config.node_name);
-        kmr_broadcast_store_event(shell, &msg);
+        kmr_text_set(msg.node, sizeof(msg.node), daemon->config.node_name);
+        kmr_broadcast_store_event(daemon, &msg);
     }
 }
 
-void kmr_broadcast_event(struct kmr_daemon *shell, const char *vm,
+void kmr_broadcast_event(struct kmr_daemon *daemon, const char *vm,
                          const char *from, const char *to, const char *reason)
 {
-    broadcast_event(shell, vm, from, to, KMR_REASON_OTHER, reason);
+    broadcast_event(daemon, vm, from, to, KMR_REASON_OTHER, reason);
 }
 
-void kmr_broadcast_transition(struct kmr_daemon *shell, const char *vm,
+void kmr_broadcast_transition(struct kmr_daemon *daemon, const char *vm,
                               const struct kmr_effect *effect)
 {
-    broadcast_event(shell, vm, kmr_phase_text(effect->from),
+    broadcast_event(daemon, vm, kmr_phase_text(effect->from),
                     kmr_phase_text(effect->to), effect->reason_code,
                     effect->reason);
-}
-
-json_t *kmr_json_text(const char *value)
-{
-    json_t *string = json_string(value);
-
-    return string ? string : json_string("(not UTF-8)");
 }

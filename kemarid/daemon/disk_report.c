@@ -1,14 +1,22 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Own disks, in words and figures: for status, crm_mon and the events. */
-#include "daemon/context.h"
+/*
+ * This file turns the engine's resync counters for replicated disks into text
+ * and JSON: for `kemarictl status`, for the event log, and for the node
+ * attribute kemari-VM-disks.
+ */
+#include "daemon/disk_report.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 
+#include <glib.h>
 #include <jansson.h>
 
-#include "daemon/local_replica.h"
+#include "core/replica.h"
 #include "core/text.h"
+#include "daemon/broadcast.h"
+#include "daemon/replica_admin.h"
+#include "daemon/util.h"
 
 static unsigned percent_of(uint64_t done, uint64_t total)
 {
@@ -16,7 +24,7 @@ static unsigned percent_of(uint64_t done, uint64_t total)
                          : (unsigned)(100.0 * (double)done / (double)total);
 }
 
-/* Disks are larger than memory, so they count for most of it. */
+/* Disks are usually much larger than memory, so they count for 90 %. */
 unsigned kmr_disk_report_progress(const struct kmr_disk_list *disks,
                                   unsigned memory_percent)
 {
@@ -37,36 +45,36 @@ static char *size_text(uint64_t bytes)
                : g_strdup_printf("%.1f GiB", (double)bytes / (1 << 30));
 }
 
-/* For g_free() */
+/* Returns a sentence about the disk. Free it with g_free(). */
 static char *describe(const struct kmr_disk_status *disk)
 {
     g_autofree char *total = size_text(disk->total);
     g_autofree char *copied = size_text(disk->copied);
-    g_autofree char *marked = size_text(disk->dirty);
+    g_autofree char *dirty = size_text(disk->dirty);
     char left[48] = "";
 
     if (disk->state == KMR_DISK_STALE) {
         return g_strdup_printf(
             "%s has no second replica in sync; up to %s differ", disk->name,
-            marked);
+            dirty);
     }
     if (disk->state == KMR_DISK_EQUAL && disk->unreadable) {
-        return g_strdup_printf("%s was copied without %" PRIu64
-                               " bytes that are UNREADABLE on the primary; "
-                               "its QEMU's log has the offsets",
-                               disk->name, disk->unreadable);
+        return g_strdup_printf(
+            "%s was resynchronized except for %" PRIu64 " bytes that "
+            "are UNREADABLE on the primary; see its QEMU log for the "
+            "offsets",
+            disk->name, disk->unreadable);
     }
     if (disk->state == KMR_DISK_EQUAL) {
-        return g_strdup_printf("%s is equal on both nodes (%s compared, %s "
-                               "copied)",
+        return g_strdup_printf("%s is in sync (%s compared, %s copied)",
                                disk->name, total, copied);
     }
     if (disk->left_ms) {
         snprintf(left, sizeof(left), ", about %.0f s left",
                  (double)disk->left_ms / 1000 + 0.5);
     }
-    return g_strdup_printf("%s is being copied: %u %% of %s compared, %s "
-                           "sent%s",
+    return g_strdup_printf("%s is resynchronizing: %u %% of %s compared, "
+                           "%s sent%s",
                            disk->name, percent_of(disk->done, disk->total),
                            total, copied, left);
 }
@@ -97,7 +105,7 @@ json_t *kmr_disk_report_json(const struct kmr_vm *vm,
                       kmr_json_text(disk->name), "state",
                       kmr_disk_state_text(disk->state), "total",
                       (json_int_t)disk->total, "done", (json_int_t)disk->done,
-                      "copied", (json_int_t)disk->copied, "marked",
+                      "copied", (json_int_t)disk->copied, "dirty",
                       (json_int_t)disk->dirty, "left_ms",
                       (json_int_t)disk->left_ms, "unreadable",
                       (json_int_t)disk->unreadable, "text",
@@ -108,7 +116,7 @@ json_t *kmr_disk_report_json(const struct kmr_vm *vm,
     return all;
 }
 
-/* Rounded up to one digit: 1 to 9, 10, 20, ... */
+/* Rounds up to minutes, with one significant digit: 1 to 9, 10, 20, ... */
 static uint64_t rough_minutes(uint64_t ms)
 {
     uint64_t minutes = ms / 60000 + 1, unit = 1;
@@ -119,7 +127,7 @@ static uint64_t rough_minutes(uint64_t ms)
     return (minutes + unit - 1) / unit * unit;
 }
 
-/* The figures are rough: each change is a write to the cluster's database. */
+/* The numbers are rounded, because each change is a write to the CIB. */
 void kmr_disk_report_attribute(const struct kmr_vm *vm,
                                const struct kmr_status_view *view,
                                char *ret_text, size_t size)
@@ -138,15 +146,16 @@ void kmr_disk_report_attribute(const struct kmr_vm *vm,
     if (kmr_record_is_current(record, pair->node) &&
         pair->disks.replica.images < KMR_IMAGES_EMPTIED) {
         kmr_text_set(ret_text, size,
-                     record->standby.node[0] ? "equal" : "newest");
+                     record->standby.node[0] ? "in-sync" : "newest");
         return;
     }
     if (!kmr_pair_hosts_standby(pair)) {
         kmr_text_set(ret_text, size,
-                     pair->disks.inconsistent ? "stale, half copied" : "stale");
+                     pair->disks.inconsistent ? "stale, inconsistent"
+                                              : "stale");
         return;
     }
-    text = g_string_new("copying");
+    text = g_string_new("resyncing");
     for (unsigned i = 0; i < disks->count; i++) {
         const struct kmr_disk_status *disk = &disks->list[i];
         g_autofree char *total = size_text(disk->total);
@@ -168,7 +177,7 @@ bool kmr_disk_report_changes(struct kmr_vm *vm,
                              const struct kmr_disk_list *before,
                              const struct kmr_disk_list *now)
 {
-    bool news = false;
+    bool changed = false;
 
     for (unsigned i = 0; i < now->count; i++) {
         const struct kmr_disk_status *disk = &now->list[i];
@@ -176,11 +185,11 @@ bool kmr_disk_report_changes(struct kmr_vm *vm,
         if (i >= before->count || before->list[i].state != disk->state) {
             g_autofree char *text = describe(disk);
 
-            kmr_broadcast_event(vm->shell, vm->pair.vm, "disk",
+            kmr_broadcast_event(vm->daemon, vm->pair.vm, "disk",
                                 kmr_disk_state_text(disk->state), text);
-            news = true;
+            changed = true;
         }
-        news |= disk->state == KMR_DISK_COPYING;
+        changed |= disk->state == KMR_DISK_COPYING;
     }
-    return news;
+    return changed;
 }

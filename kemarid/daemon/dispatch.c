@@ -1,35 +1,60 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * This file is the center of kemarid. step() gives one event to a VM's state
+ * machine (core/pair.h), executes the effects, saves the state, and lets the
+ * other modules react to the change. The file also adds and evicts VMs, and
+ * shuts the daemon down.
+ */
 #include "daemon/dispatch.h"
 
 #include <assert.h>
 #include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 
-#include <qb/qbdefs.h>
+#include <glib.h>
 #include <qb/qblog.h>
 
-#include "daemon/local_replica.h"
+#include "common/clock.h"
+#include "common/loop.h"
+#include "core/guest_fault.h"
 #include "core/message.h"
-#include "core/text.h"
+#include "core/wire.h"
+#include "daemon/broadcast.h"
+#include "daemon/domain_config.h"
+#include "daemon/domain_prepare.h"
+#include "daemon/engine_driver.h"
+#include "daemon/frame_relay.h"
+#include "daemon/guest_watch.h"
+#include "daemon/host_health.h"
+#include "daemon/local_replica.h"
+#include "daemon/membership.h"
+#include "daemon/mismatch.h"
+#include "daemon/network_watch.h"
+#include "daemon/node_attrs.h"
+#include "daemon/online_verify.h"
+#include "daemon/pending_request.h"
+#include "daemon/persist.h"
+#include "daemon/qemu.h"
+#include "daemon/qemu_events.h"
+#include "daemon/self_fence.h"
+#include "daemon/standby_invite.h"
+#include "daemon/status.h"
+#include "daemon/storage_fence.h"
+#include "daemon/util.h"
+#include "daemon/vm.h"
+#include "state/recorder.h"
 
-/*
- * Takes one event at a time, lets core/ decide, and carries out the effects.
- * The other files of daemon/ call this one only through `hooks`.
- */
+#define SHUTDOWN_TIMEOUT_MS 2000u /* time for giving up the votes */
+#define TICK_MIN_MS 5u /* A past deadline must not cause a busy loop. */
 
-#define KMR_LEAVE_MS 2000u /* for the votes to be given up */
-#define TICK_LEAST_MS 5u
+struct kmr_dispatch {
+    struct kmr_timer tick; /* expires at the state machine's deadline */
+    enum kmr_claim claim;  /* the claim in progress */
+    uint64_t claim_us;     /* when that claim began */
+    bool violation_logged; /* The broken invariant has been logged. */
+};
 
-static struct turns {
-    struct kmr_timer tick;
-    enum kmr_claim claim; /* under way since claim_us */
-    uint64_t claim_us;
-    bool wrong; /* kmr_phase_check_invariant() has been logged */
-} per_vm[KMR_VMS_MAX];
-
-static int level_of(const struct kmr_effect *effect)
+static int transition_log_level(const struct kmr_effect *effect)
 {
     switch (effect->to) {
     case KMR_PHASE_HOLDING:
@@ -45,20 +70,20 @@ static int level_of(const struct kmr_effect *effect)
     }
 }
 
-static void moved(struct kmr_vm *vm, const struct kmr_effect *effect)
+static void on_transition(struct kmr_vm *vm, const struct kmr_effect *effect)
 {
-    qb_log(level_of(effect), "pair %s: %s -> %s (%s)", vm->pair.vm,
+    qb_log(transition_log_level(effect), "pair %s: %s -> %s (%s)", vm->pair.vm,
            kmr_phase_text(effect->from), kmr_phase_text(effect->to),
            effect->reason);
     kmr_persist_on_transition(vm, effect->to);
     kmr_engine_driver_on_transition(vm);
     kmr_online_verify_on_transition(vm);
     kmr_network_watch_on_transition(vm, effect->to);
-    kmr_broadcast_transition(vm->shell, vm->pair.vm, effect);
+    kmr_broadcast_transition(vm->daemon, vm->pair.vm, effect);
 }
 
-/* An effect that is a message to the group. */
-static void say(struct kmr_vm *vm, const struct kmr_effect *effect)
+/* Executes an effect that is a message to the other nodes. */
+static void send_effect(struct kmr_vm *vm, const struct kmr_effect *effect)
 {
     struct kmr_msg msg;
 
@@ -72,14 +97,14 @@ static void say(struct kmr_vm *vm, const struct kmr_effect *effect)
                effect->id, effect->reason);
     }
     if (effect->durable) {
-        /* R3: an answer leaves when what it says is on disk. */
+        /* R3: a vote is sent only after it is on disk. */
         kmr_persist_send_when_saved(vm, &msg);
     } else {
-        kmr_broadcast_message(vm->shell, &msg);
+        kmr_broadcast_message(vm->daemon, &msg);
     }
 }
 
-static void act(struct kmr_vm *vm, const struct kmr_effect *effect)
+static void execute_effect(struct kmr_vm *vm, const struct kmr_effect *effect)
 {
     switch (effect->type) {
     case KMR_EFFECT_COMMAND:
@@ -102,17 +127,17 @@ static void act(struct kmr_vm *vm, const struct kmr_effect *effect)
     case KMR_EFFECT_DROP:
     case KMR_EFFECT_HANDOVER:
     case KMR_EFFECT_TAKEOVER:
-        say(vm, effect);
+        send_effect(vm, effect);
         break;
     case KMR_EFFECT_TRANSITION:
-        moved(vm, effect);
+        on_transition(vm, effect);
         break;
     case KMR_EFFECT_LOG:
         qb_log(LOG_WARNING, "pair %s: %s: %s", vm->pair.vm,
                kmr_phase_text(vm->pair.phase), effect->reason);
         break;
     case KMR_EFFECT_PERSIST:
-        break; /* after the step, with the pair as it is then */
+        break; /* step() saves the final state after all effects. */
     case KMR_EFFECT_BUG:
         qb_log(LOG_CRIT, "pair %s: BUG: %s -> %s: %s", vm->pair.vm,
                kmr_phase_text(effect->from), kmr_phase_text(effect->to),
@@ -129,73 +154,76 @@ static void on_tick(void *data)
     kmr_vm_step(vm, &event);
 }
 
-static void end_if_left(struct kmr_daemon *shell)
+/* Stops the loop once no VM depends on this node's vote. */
+static void stop_if_votes_removed(struct kmr_daemon *daemon)
 {
-    for (unsigned i = 0; i < shell->vm_count; i++) {
-        if (!kmr_pair_has_left(&shell->vms[i]->pair)) {
+    for (unsigned i = 0; i < daemon->vm_count; i++) {
+        if (!kmr_pair_has_left(&daemon->vms[i]->pair)) {
             return;
         }
     }
     kmr_loop_stop();
 }
 
-static void stay_no_longer(void *data)
+static void on_shutdown_timeout(void *data)
 {
     (void)data;
-    qb_log(LOG_WARNING, "ends, but keeps its votes: the others did not agree "
-                        "in time to remove them");
+    qb_log(LOG_WARNING,
+           "exiting while still a voter: the other nodes did not remove "
+           "this node's votes in time");
     kmr_loop_stop();
 }
 
-/* How long agreement took, fsyncs included. */
-static void time_claim(struct kmr_vm *vm, uint64_t begun_us)
+/* Logs how long the consensus on a claim took, including the fsync calls. */
+static void log_claim_duration(struct kmr_vm *vm, uint64_t start_us)
 {
     const struct kmr_record *record = &vm->pair.consensus.record;
     enum kmr_claim now = vm->pair.claim;
 
-    if (now == OWN(vm).claim) {
+    if (now == vm->dispatch->claim) {
         return;
     }
-    if (OWN(vm).claim != KMR_CLAIM_NONE) {
+    if (vm->dispatch->claim != KMR_CLAIM_NONE) {
         qb_log(LOG_INFO,
                "pair %s: claim to %s settled in %" PRIu64
                " us: generation %" PRIu64 ", %s, %u voters",
-               vm->pair.vm, kmr_claim_text(OWN(vm).claim),
-               kmr_now_us() - OWN(vm).claim_us, record->generation,
+               vm->pair.vm, kmr_claim_text(vm->dispatch->claim),
+               kmr_now_us() - vm->dispatch->claim_us, record->generation,
                kmr_mode_text(record->mode), kmr_record_voters(record));
     }
-    OWN(vm).claim = now;
-    OWN(vm).claim_us = begun_us;
+    vm->dispatch->claim = now;
+    vm->dispatch->claim_us = start_us;
 }
 
-/* The simulator has never seen one: whoever gets this has found a fault. */
+/* Logs a broken phase invariant, which always means a bug in kemarid. */
 static void check_phase(struct kmr_vm *vm)
 {
-    const char *wrong = kmr_phase_check_invariant(&vm->pair);
+    const char *violation = kmr_phase_check_invariant(&vm->pair);
 
-    if (wrong && !OWN(vm).wrong) {
-        kmr_recorder_write(vm->shell->recorder, KMR_RECORDING);
+    if (violation && !vm->dispatch->violation_logged) {
+        kmr_recorder_write(vm->daemon->recorder, KMR_RECORDING);
         qb_log(LOG_ERR,
-               "pair %s: a fault of kemarid: it is %s, and %s. Please report "
-               "it, with " KMR_RECORDING,
-               vm->pair.vm, kmr_phase_text(vm->pair.phase), wrong);
+               "pair %s: internal error: invariant of phase %s violated: "
+               "%s. Please report this bug and attach " KMR_RECORDING,
+               vm->pair.vm, kmr_phase_text(vm->pair.phase), violation);
     }
-    OWN(vm).wrong = wrong != NULL;
+    vm->dispatch->violation_logged = violation != NULL;
 }
 
-static void turn(struct kmr_vm *vm, struct kmr_event *event)
+/* Handles one event. kmr_vm_step() ensures that calls never nest. */
+static void step(struct kmr_vm *vm, struct kmr_event *event)
 {
     static struct kmr_effects effects; /* too large for the stack */
-    static bool turning;
+    static bool in_step;
     enum kmr_phase phase = vm->pair.phase;
     enum kmr_want want = vm->pair.want;
     enum kmr_run_state run = vm->pair.fault.run;
-    bool stranger = vm->pair.unmanaged;
+    bool unmanaged = vm->pair.unmanaged;
     uint64_t generation = vm->pair.consensus.record.generation;
-    uint64_t begun_us = kmr_now_us();
+    uint64_t start_us = kmr_now_us();
 
-    assert(!turning && !kmr_loop_in_source_callback());
-    turning = true;
+    assert(!in_step && !kmr_loop_in_source_callback());
+    in_step = true;
     if (event->type == KMR_EVENT_REAPED) {
         kmr_engine_driver_reset(vm);
         kmr_guest_watch_reset(vm);
@@ -203,118 +231,161 @@ static void turn(struct kmr_vm *vm, struct kmr_event *event)
     }
     event->now_ms = kmr_now_ms();
     kmr_new_uuid(event->fresh);
-    kmr_recorder_begin(vm->shell->recorder, &vm->pair, event);
+    kmr_recorder_begin(vm->daemon->recorder, &vm->pair, event);
     kmr_pair_step(&vm->pair, event, &effects);
-    kmr_recorder_end(vm->shell->recorder, &vm->pair, effects.count > 0);
-    time_claim(vm, begun_us);
+    kmr_recorder_end(vm->daemon->recorder, &vm->pair, effects.count > 0);
+    log_claim_duration(vm, start_us);
     if (!kmr_pair_is_dormant(&vm->pair)) {
         vm->active_ms = event->now_ms;
     }
     for (unsigned i = 0; i < effects.count; i++) {
-        act(vm, &effects.list[i]);
+        execute_effect(vm, &effects.list[i]);
     }
     kmr_persist_save(vm);
-    kmr_timer_start_at(&OWN(vm).tick, kmr_pair_deadline(&vm->pair),
-                       TICK_LEAST_MS, on_tick, vm);
+    kmr_timer_start_at(&vm->dispatch->tick, kmr_pair_deadline(&vm->pair),
+                       TICK_MIN_MS, on_tick, vm);
     kmr_engine_driver_ensure_polling(vm);
     check_phase(vm);
     if (vm->pair.phase != phase || vm->pair.want != want ||
-        vm->pair.fault.run != run || vm->pair.unmanaged != stranger) {
-        kmr_status_schedule(vm->shell);
+        vm->pair.fault.run != run || vm->pair.unmanaged != unmanaged) {
+        kmr_status_schedule(vm->daemon);
     }
     if (event->type == KMR_EVENT_REPLICA || event->type == KMR_EVENT_DAMAGE) {
-        kmr_status_schedule(vm->shell);
+        kmr_status_schedule(vm->daemon);
     }
     kmr_node_attrs_schedule(vm, vm->pair.phase != phase);
     if (vm->pair.phase != phase ||
         vm->pair.consensus.record.generation != generation) {
-        kmr_host_health_schedule(vm->shell);
+        kmr_host_health_schedule(vm->daemon);
     }
     kmr_pending_request_check(vm);
-    kmr_self_fence_check(vm->shell);
-    if (vm->shell->ending) {
-        end_if_left(vm->shell);
+    kmr_self_fence_check(vm->daemon);
+    if (vm->daemon->shutting_down) {
+        stop_if_votes_removed(vm->daemon);
     }
-    turning = false;
+    in_step = false;
 }
 
-void kmr_dispatch_shutdown(struct kmr_daemon *shell)
+void kmr_dispatch_shutdown(struct kmr_daemon *daemon)
 {
     struct kmr_event event = { .type = KMR_EVENT_LEAVE };
-    static struct kmr_timer timer;
 
-    if (shell->ending || !shell->group.joined || !shell->group.quorate) {
+    if (daemon->shutting_down || !daemon->group.joined ||
+        !daemon->group.quorate) {
         kmr_loop_stop();
         return;
     }
-    kmr_timer_start(&timer, KMR_LEAVE_MS, stay_no_longer, NULL);
-    kmr_vm_step_all(shell, &event);
-    shell->ending = true;
-    kmr_status_schedule(shell); /* it votes no more */
-    end_if_left(shell);
+    kmr_timer_start(&daemon->shutdown_timer, SHUTDOWN_TIMEOUT_MS,
+                    on_shutdown_timeout, NULL);
+    kmr_vm_step_all(daemon, &event);
+    daemon->shutting_down = true;
+    /* The other nodes must learn that this node no longer votes. */
+    kmr_status_schedule(daemon);
+    stop_if_votes_removed(daemon);
 }
 
-/* ---- what is below calls up ---- */
+/* ---- adding and evicting VMs ---- */
 
-/* Somebody spoke of a VM that was not known here. */
-static void met(struct kmr_vm *vm)
+static void attach_modules(struct kmr_vm *vm)
+{
+    vm->dispatch = g_new0(struct kmr_dispatch, 1);
+    kmr_domain_prepare_attach(vm);
+    kmr_engine_driver_attach(vm);
+    kmr_frame_relay_attach(vm);
+    kmr_guest_watch_attach(vm);
+    kmr_local_replica_attach(vm);
+    kmr_mismatch_attach(vm);
+    kmr_network_watch_attach(vm);
+    kmr_node_attrs_attach(vm);
+    kmr_online_verify_attach(vm);
+    kmr_persist_attach(vm);
+    kmr_qemu_attach(vm);
+    kmr_standby_invite_attach(vm);
+    kmr_status_attach(vm);
+    kmr_storage_fence_attach(vm);
+}
+
+static void detach_modules(struct kmr_vm *vm)
+{
+    /* This goes first: it cancels all modules' QMP and libvirt callbacks. */
+    kmr_qemu_detach(vm);
+    kmr_domain_config_detach(vm);
+    kmr_domain_prepare_detach(vm); /* uses vm->storage_fence */
+    kmr_engine_driver_detach(vm);
+    kmr_frame_relay_detach(vm);
+    kmr_guest_watch_detach(vm);
+    kmr_local_replica_detach(vm);
+    kmr_mismatch_detach(vm);
+    kmr_network_watch_detach(vm);
+    kmr_node_attrs_detach(vm);
+    kmr_online_verify_detach(vm);
+    kmr_persist_detach(vm);
+    kmr_standby_invite_detach(vm);
+    kmr_status_detach(vm);
+    kmr_storage_fence_detach(vm);
+    kmr_timer_stop(&vm->dispatch->tick);
+    g_clear_pointer(&vm->dispatch, g_free);
+}
+
+static void on_discovered(struct kmr_vm *vm)
 {
     kmr_persist_load(vm);
     kmr_membership_replay(vm);
     kmr_qemu_check_unmanaged(vm);
-    kmr_status_schedule(vm->shell); /* others wait for us to have looked */
+    /* The other nodes wait for this node's report on the VM. */
+    kmr_status_schedule(vm->daemon);
 }
 
 /*
- * The VM's files stay, and met() reads them if its name returns. So for the
- * consensus this is a restart of kemarid: no promise is lost (R3).
+ * Evicts a dormant VM from memory. Its files stay, and on_discovered() reads
+ * them if the name is used again. For the consensus this equals a restart of
+ * kemarid, so no promise is lost (R3).
  */
-static bool forget(struct kmr_vm *vm)
+static bool evict(struct kmr_vm *vm)
 {
     /* libvirt may still carry out a start that was given up. */
-    if (vm->life.abandoned[0][0] != '\0' || !kmr_persist_is_clean(vm)) {
+    if (vm->lifecycle.abandoned[0][0] != '\0' || !kmr_persist_is_clean(vm)) {
         return false;
     }
-    qb_log(LOG_INFO, "pair %s: forgotten, to make room", vm->pair.vm);
-    kmr_qemu_disconnect(vm);
-    kmr_frame_relay_close(vm);
-    kmr_local_replica_detach(vm);
-    kmr_status_detach(vm);
-    kmr_timer_stop(&OWN(vm).tick);
-    memset(&OWN(vm), 0, sizeof(OWN(vm)));
+    qb_log(LOG_INFO,
+           "pair %s: stopped VM evicted from memory to make room for "
+           "another",
+           vm->pair.vm);
+    detach_modules(vm);
     return true;
 }
 
-static void left(struct kmr_daemon *shell)
+static void on_left_group(struct kmr_daemon *daemon)
 {
-    kmr_membership_on_cpg_members(NULL, 0, shell);
+    kmr_membership_on_cpg_members(NULL, 0, daemon);
 }
 
 const struct kmr_hooks kmr_dispatch_hooks = {
-    .turn = turn,
-    .met = met,
-    .forget = forget,
-    .left = left,
+    .step = step,
+    .attach = attach_modules,
+    .discovered = on_discovered,
+    .evict = evict,
+    .left_group = on_left_group,
     .monitor = &kmr_qemu_events_ops,
 };
 
 void kmr_dispatch_on_state_written(const char *name, uint64_t ticket, int err,
                                    void *user)
 {
-    struct kmr_daemon *shell = user;
+    struct kmr_daemon *daemon = user;
 
-    if (kmr_persist_on_written(shell, name, ticket, err)) {
-        kmr_status_schedule(shell); /* now it may have a vote */
+    if (kmr_persist_on_written(daemon, name, ticket, err)) {
+        kmr_status_schedule(daemon); /* The node can now become a voter. */
     }
 }
 
-int kmr_dispatch_load(struct kmr_daemon *shell)
+int kmr_dispatch_load(struct kmr_daemon *daemon)
 {
-    int err = kmr_persist_load_all(shell);
+    int err = kmr_persist_load_all(daemon);
 
-    for (unsigned i = 0; !err && i < shell->vm_count; i++) {
-        kmr_membership_replay(shell->vms[i]);
-        kmr_qemu_check_unmanaged(shell->vms[i]);
+    for (unsigned i = 0; !err && i < daemon->vm_count; i++) {
+        kmr_membership_replay(daemon->vms[i]);
+        kmr_qemu_check_unmanaged(daemon->vms[i]);
     }
     return err;
 }

@@ -1,23 +1,25 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "daemon/context.h"
+/*
+ * This file provides the domain XML for a VM's local QEMU. A primary starts
+ * from the operator's file. A standby starts from the live XML in the primary's
+ * invitation, so that both have the same devices. The operator's file may be on
+ * an unresponsive NFS server, so a child process reads it.
+ */
+#include "daemon/domain_config.h"
 
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include <glib.h>
 #include <qb/qbdefs.h>
 
+#include "core/ocf.h"
 #include "core/text.h"
 #include "hypervisor/domxml.h"
 #include "hypervisor/domxml_disks.h"
-
-/*
- * The operator's domain XML. It may lie on a server that is away, and then
- * whoever opens it stands still: a child does that.
- */
-
-static char *per_vm[KMR_VMS_MAX]; /* the XML of the primary that invites us */
+#include "storage/shareddisk.h"
 
 int kmr_domain_config_read(const char *path, uint32_t timeout_ms,
                            kmr_child_cb cb, void *user,
@@ -31,7 +33,7 @@ int kmr_domain_config_read(const char *path, uint32_t timeout_ms,
     };
 
     if (path[0] != '/' ||
-        strlen(path) >= sizeof(((struct kmr_vm *)0)->config)) {
+        strlen(path) >= sizeof(((struct kmr_vm *)0)->xml_path)) {
         return -EINVAL;
     }
     return kmr_child_start(&spec, cb, user, ret_child);
@@ -39,18 +41,19 @@ int kmr_domain_config_read(const char *path, uint32_t timeout_ms,
 
 char *kmr_domain_config_allocations(const struct kmr_vm *vm)
 {
-    char *room = NULL;
+    char *allocations = NULL;
     struct kmr_domxml *dom;
 
-    if (vm->pair.phase == KMR_PHASE_STANDBY_STARTING && OWN(vm) &&
-        kmr_domxml_read_text(OWN(vm), strlen(OWN(vm)), "", &dom, NULL) == 0) {
-        room = kmr_domxml_allocations(dom);
+    if (vm->pair.phase == KMR_PHASE_STANDBY_STARTING && vm->primary_xml &&
+        kmr_domxml_read_text(vm->primary_xml, strlen(vm->primary_xml), "", &dom,
+                             NULL) == 0) {
+        allocations = kmr_domxml_allocations(dom);
         kmr_domxml_free(dom);
     }
-    return room;
+    return allocations;
 }
 
-/* 0 or -errno; `ret_error`: a line */
+/* Parses the reader's output. Returns 0, or -errno and a message. */
 static int parse(const struct kmr_child_result *result, const char *path,
                  struct kmr_domxml **ret_dom, char *ret_error)
 {
@@ -59,13 +62,15 @@ static int parse(const struct kmr_child_result *result, const char *path,
 
     if (result->end == KMR_CHILD_TIMEOUT) {
         snprintf(ret_error, KMR_REASON_MAX,
-                 "%.150s: not read within %u s: does its storage answer?", path,
-                 result->took_ms / 1000);
+                 "cannot read %.150s: timed out after %u s; check that its "
+                 "storage responds",
+                 path, result->took_ms / 1000);
         return -ETIMEDOUT;
     }
     if (result->end != KMR_CHILD_EXITED || result->code != 0) {
         snprintf(ret_error, KMR_REASON_MAX, "%.200s",
-                 result->err[0] ? result->err : "the reader was killed");
+                 result->err[0] ? result->err
+                                : "the XML reader process was killed");
         return -EIO;
     }
     err = kmr_domxml_read_text(result->out, result->out_len, path, ret_dom,
@@ -99,16 +104,22 @@ int kmr_domain_config_check(const char *vm, const char *path,
 void kmr_domain_config_on_invite(struct kmr_vm *vm, const struct kmr_msg *msg)
 {
     if (!kmr_phase_has_qemu(vm->pair.phase)) {
-        free(OWN(vm));
-        OWN(vm) = msg->blob_len ? strndup(msg->blob, msg->blob_len) : NULL;
+        free(vm->primary_xml);
+        vm->primary_xml =
+            msg->blob_len ? strndup(msg->blob, msg->blob_len) : NULL;
     }
 }
 
-/* The primary's domain. `ours` has this node's own disks; NULL: shared ones. */
-static int parse_standby(const struct kmr_vm *vm, const struct kmr_domxml *ours,
+/*
+ * Parses the primary's XML for use by a standby. With replicated disks, the
+ * disk sources are taken from `local`. With shared disks `local` is NULL, and
+ * this node must see the same disks as the primary.
+ */
+static int parse_standby(const struct kmr_vm *vm,
+                         const struct kmr_domxml *local,
                          struct kmr_domxml **ret_dom, char *ret_error)
 {
-    const char *text = OWN(vm) ? OWN(vm) : "";
+    const char *text = vm->primary_xml ? vm->primary_xml : "";
     struct kmr_domxml_error error = { 0 };
     int err = kmr_domxml_read_text(text, strlen(text), "the primary's XML",
                                    ret_dom, &error);
@@ -117,10 +128,10 @@ static int parse_standby(const struct kmr_vm *vm, const struct kmr_domxml *ours,
         kmr_text_set(ret_error, KMR_REASON_MAX, error.text);
         return err;
     }
-    return ours ? kmr_domxml_use_local_disks(*ret_dom, ours, ret_error,
-                                             KMR_REASON_MAX)
-                : kmr_domxml_compare_disks(*ret_dom, kmr_shareddisk_find,
-                                           ret_error, KMR_REASON_MAX);
+    return local ? kmr_domxml_use_local_disks(*ret_dom, local, ret_error,
+                                              KMR_REASON_MAX)
+                 : kmr_domxml_compare_disks(*ret_dom, kmr_shareddisk_find,
+                                            ret_error, KMR_REASON_MAX);
 }
 
 int kmr_domain_config_derive(struct kmr_vm *vm,
@@ -128,29 +139,34 @@ int kmr_domain_config_derive(struct kmr_vm *vm,
                              char **ret_text, char *ret_error)
 {
     const struct kmr_pair *pair = &vm->pair;
-    struct kmr_domxml_pair want = {
-        .role = vm->life.guest ? KMR_DOMXML_PRIMARY : KMR_DOMXML_STANDBY,
+    struct kmr_domxml_pair options = {
+        .role = vm->lifecycle.guest ? KMR_DOMXML_PRIMARY : KMR_DOMXML_STANDBY,
         .generation = pair->consensus.record.generation,
         .replicated = pair->consensus.record.replicated,
         .reserved = pair->consensus.record.reserved,
     };
-    struct kmr_domxml *ours = NULL, *theirs = NULL;
-    int err = config ? parse(config, vm->config, &ours, ret_error) : 0;
+    struct kmr_domxml *local = NULL, *primary = NULL;
+    int err = config ? parse(config, vm->xml_path, &local, ret_error) : 0;
 
-    kmr_text_set(want.instance, sizeof(want.instance), pair->instance);
-    kmr_text_set(want.peer, sizeof(want.peer), pair->peer);
-    if (!err && !vm->life.guest) {
-        err = parse_standby(vm, ours, &theirs, ret_error);
+    kmr_text_set(options.instance, sizeof(options.instance), pair->instance);
+    kmr_text_set(options.peer, sizeof(options.peer), pair->peer);
+    if (!err && !vm->lifecycle.guest) {
+        err = parse_standby(vm, local, &primary, ret_error);
     }
     if (!err) {
-        err = kmr_domxml_derive(theirs ? theirs : ours,
-                                vm->shell->emulator[0] ? vm->shell->emulator
-                                                       : NULL,
-                                &want, ret_text);
-        snprintf(ret_error, KMR_REASON_MAX, "can't derive the domain: %s",
-                 strerror(-err));
+        err = kmr_domxml_derive(primary ? primary : local,
+                                vm->daemon->emulator[0] ? vm->daemon->emulator
+                                                        : NULL,
+                                &options, ret_text);
+        snprintf(ret_error, KMR_REASON_MAX,
+                 "cannot generate the domain XML: %s", strerror(-err));
     }
-    kmr_domxml_free(ours);
-    kmr_domxml_free(theirs);
+    kmr_domxml_free(local);
+    kmr_domxml_free(primary);
     return err;
+}
+
+void kmr_domain_config_detach(struct kmr_vm *vm)
+{
+    g_clear_pointer(&vm->primary_xml, free);
 }

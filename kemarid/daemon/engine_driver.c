@@ -1,73 +1,94 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "daemon/context.h"
+/*
+ * This file translates each command of a VM's state machine into one or more
+ * QMP commands for the checkpoint engine (docs/reference/qmp.md), and the
+ * replies into events. It also polls the engine for statistics, and for state
+ * changes whose QMP event was lost.
+ */
+#include "daemon/engine_driver.h"
 
 #include <arpa/inet.h>
 #include <errno.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include <glib.h>
+#include <qb/qbdefs.h>
 #include <qb/qblog.h>
 
+#include "cluster/cpg.h"
+#include "common/config.h"
+#include "common/loop.h"
+#include "core/command.h"
+#include "core/process.h"
 #include "core/text.h"
-#include "hypervisor/domxml_disks.h"
+#include "daemon/frame_relay.h"
+#include "daemon/guest_watch.h"
+#include "daemon/mismatch.h"
+#include "daemon/node_attrs.h"
+#include "daemon/online_verify.h"
+#include "daemon/qemu.h"
+#include "daemon/qemu_monitor.h"
+#include "daemon/status.h"
+#include "daemon/storage_fence.h"
+#include "hypervisor/qmp_client.h"
 #include "hypervisor/streamkey.h"
 
-/* The core's orders become QMP commands, and the engine's answers events. */
+#define POLL_MS 5000u           /* the normal poll interval */
+#define POLL_FAST_MS 500u       /* the interval during a sync or an overload */
+#define POLL_TRANSITION_MS 100u /* the delay after a phase change */
+#define SEQUENCE_MAX 6
+/* With several per timeout, one late heartbeat causes no takeover. */
+#define HEARTBEATS_PER_TIMEOUT 4u
 
-#define KMR_POLL_MS 5000u     /* between two questions to the engine */
-#define KMR_POLL_SYNC_MS 500u /* ... while it synchronises, or is overloaded */
-#define KMR_SEQUENCE_MAX 6
-#define KMR_POLL_MOVED_MS 100u /* a new phase may change own disks' state */
-#define BEATS_IN_SILENCE 4u    /* so one late beat moves no guest */
-
-/* Commands to the engine, one after another, as one order. */
-struct kmr_sequence {
-    char text[KMR_SEQUENCE_MAX][KMR_QMP_COMMAND_MAX];
-    unsigned count, at;
-    unsigned may_fail; /* bit n: the engine may refuse number n */
-    enum kmr_command order;
-    uint32_t tag;
+/* A sequence holds the QMP commands for one command of the state machine. */
+struct sequence {
+    char text[SEQUENCE_MAX][KMR_QMP_COMMAND_MAX];
+    unsigned count, current;
+    unsigned may_fail; /* Bit n is set if QEMU may reject text[n]. */
+    enum kmr_command command;
+    uint32_t tag; /* identifies the command in KMR_EVENT_DONE */
 };
 
-static struct engine {
-    struct kmr_sequence sequence;
-    char address[KMR_NODE_MAX]; /* where the standby listens; it may be ours */
-    uint32_t staging_mib;       /* of that standby */
+struct kmr_engine_driver {
+    struct sequence sequence;
+    char address[KMR_NODE_MAX]; /* the standby's migration URI */
+    uint32_t staging_mib;       /* the size of the standby's staging buffer */
     struct kmr_timer poll;
-    uint64_t polled_generation; /* the pair's, when the engine was asked */
-    bool overloaded;            /* the engine asks to go on unprotected */
-} per_vm[KMR_VMS_MAX];
+    uint64_t polled_generation; /* pair.engine_generation at the last poll */
+    bool overloaded;            /* The engine asks to continue unprotected. */
+};
 
 static void run_sequence(struct kmr_vm *vm);
 static void poll_engine(void *data);
 
-static void keep_status(struct kmr_vm *vm, const struct kmr_qmp_status *status)
+static void store_status(struct kmr_vm *vm, const struct kmr_qmp_status *status)
 {
-    OWN(vm).overloaded = status->unprotected;
+    vm->engine->overloaded = status->unprotected;
     kmr_status_set_engine(vm, status);
 }
 
 void kmr_engine_driver_reset(struct kmr_vm *vm)
 {
-    keep_status(vm, &(struct kmr_qmp_status){ 0 });
+    store_status(vm, &(struct kmr_qmp_status){ 0 });
     kmr_status_set_progress(vm, 0);
-    kmr_timer_stop(&OWN(vm).poll);
+    kmr_timer_stop(&vm->engine->poll);
     kmr_online_verify_reset(vm);
 }
 
 void kmr_engine_driver_fill_ready(const struct kmr_vm *vm, struct kmr_msg *msg)
 {
-    kmr_text_set(msg->address, sizeof(msg->address), OWN(vm).address);
-    msg->staging_mib = OWN(vm).staging_mib;
+    kmr_text_set(msg->address, sizeof(msg->address), vm->engine->address);
+    msg->staging_mib = vm->engine->staging_mib;
 }
 
 void kmr_engine_driver_on_ready(struct kmr_vm *vm, const struct kmr_msg *msg)
 {
-    kmr_text_set(OWN(vm).address, sizeof(OWN(vm).address), msg->address);
-    OWN(vm).staging_mib = msg->staging_mib;
+    kmr_text_set(vm->engine->address, sizeof(vm->engine->address),
+                 msg->address);
+    vm->engine->staging_mib = msg->staging_mib;
 }
 
 bool kmr_engine_driver_is_local(const struct kmr_vm *vm, const char *instance)
@@ -76,102 +97,109 @@ bool kmr_engine_driver_is_local(const struct kmr_vm *vm, const char *instance)
 }
 
 void kmr_engine_driver_on_status(struct kmr_vm *vm,
-                                 const struct kmr_qmp_status *now, bool asked)
+                                 const struct kmr_qmp_status *status,
+                                 bool polled)
 {
     struct kmr_event event = { .type = KMR_EVENT_ENGINE,
-                               .engine.unsolicited = !asked };
+                               .engine.unsolicited = !polled };
 
-    event.engine.state = now->state;
-    event.engine.role = now->role;
-    event.engine.overloaded = now->unprotected;
-    event.engine.output_held = now->held_requests + now->held_packets > 0;
-    event.engine.silent_ms = (uint32_t)MIN(now->silent_ms, UINT32_MAX);
-    event.engine.generation = now->generation;
-    event.engine.checkpoint = now->checkpoint;
-    kmr_text_set(event.engine.id, sizeof(event.engine.id), now->instance);
-    kmr_text_set(event.engine.peer, sizeof(event.engine.peer), now->peer);
-    kmr_text_set(event.reason, sizeof(event.reason), now->reason);
+    event.engine.state = status->state;
+    event.engine.role = status->role;
+    event.engine.overloaded = status->unprotected;
+    event.engine.output_held = status->held_requests + status->held_packets > 0;
+    event.engine.silent_ms = (uint32_t)MIN(status->silent_ms, UINT32_MAX);
+    event.engine.generation = status->generation;
+    event.engine.checkpoint = status->checkpoint;
+    kmr_text_set(event.engine.id, sizeof(event.engine.id), status->instance);
+    kmr_text_set(event.engine.peer, sizeof(event.engine.peer), status->peer);
+    kmr_text_set(event.reason, sizeof(event.reason), status->reason);
     kmr_vm_step(vm, &event);
     kmr_frame_relay_on_engine_state(vm, event.engine.state);
     if (event.engine.state == KMR_ENGINE_RUNNING) {
         kmr_guest_watch_query(
-            vm); /* what was taken over may have been stopped */
+            vm); /* The guest may have been paused before the takeover. */
     }
 }
 
+/* Completes KMR_COMMAND_QUERY, which inspects an adopted QEMU. */
 static void on_queried(const struct kmr_qmp_client_reply *reply, void *user)
 {
     struct kmr_vm *vm = user;
-    struct kmr_sequence *sequence = &OWN(vm).sequence;
+    struct sequence *sequence = &vm->engine->sequence;
     struct kmr_qmp_status status;
     uint32_t tag = sequence->tag;
-    enum kmr_command order = sequence->order;
+    enum kmr_command command = sequence->command;
 
     if (vm->proc.pid == 0 && !kmr_qemu_search(vm)) {
-        return; /* it was never there */
+        return; /* The previous kemarid's start never took place. */
     }
     if (reply->err == 0 && kmr_qmp_parse_query(reply->text, &status) == 0) {
-        keep_status(vm, &status);
+        store_status(vm, &status);
         kmr_engine_driver_on_status(vm, &status, true);
-        kmr_qemu_command_done(vm, order, tag, true, false, "");
+        kmr_qemu_command_done(vm, command, tag, true, false, "");
     } else if (reply->err == -EREMOTEIO) {
-        /* Unpatched: it runs all the same. */
+        /* An unpatched QEMU has no engine, but it does run the guest. */
         memset(&status, 0, sizeof(status));
         kmr_engine_driver_on_status(vm, &status, true);
-        kmr_qemu_command_done(vm, order, tag, true, false, "");
+        kmr_qemu_command_done(vm, command, tag, true, false, "");
     } else {
-        kmr_qemu_command_done(vm, order, tag, false, true, reply->error);
+        kmr_qemu_command_done(vm, command, tag, false, true, reply->error);
     }
 }
 
-static void on_sequence(const struct kmr_qmp_client_reply *reply, void *user)
+static void on_sequence_reply(const struct kmr_qmp_client_reply *reply,
+                              void *user)
 {
     struct kmr_vm *vm = user;
-    struct kmr_sequence *sequence = &OWN(vm).sequence;
+    struct sequence *sequence = &vm->engine->sequence;
     char text[KMR_REASON_MAX];
 
-    bool passed = reply->err == 0 || (reply->err == -EREMOTEIO &&
-                                      sequence->may_fail >> sequence->at & 1);
+    bool passed =
+        reply->err == 0 || (reply->err == -EREMOTEIO &&
+                            sequence->may_fail >> sequence->current & 1);
 
-    if (passed && ++sequence->at < sequence->count) {
+    if (passed && ++sequence->current < sequence->count) {
         run_sequence(vm);
         return;
     }
-    kmr_guest_watch_on_command_done(vm, sequence->order);
+    kmr_guest_watch_on_command_done(vm, sequence->command);
     if (reply->err == -EREMOTEIO && strstr(reply->error, "CommandNotFound")) {
         snprintf(text, sizeof(text), "%.200s is not the patched emulator",
-                 vm->shell->emulator[0] ? vm->shell->emulator
-                                        : "the domain's <emulator>");
+                 vm->daemon->emulator[0] ? vm->daemon->emulator
+                                         : "the domain's <emulator>");
     } else {
         kmr_text_set(text, sizeof(text), reply->error);
     }
-    kmr_qemu_command_done(vm, sequence->order, sequence->tag, reply->err == 0,
+    kmr_qemu_command_done(vm, sequence->command, sequence->tag, reply->err == 0,
                           reply->err != 0 && reply->err != -EREMOTEIO, text);
 }
 
 static void run_sequence(struct kmr_vm *vm)
 {
-    struct kmr_sequence *sequence = &OWN(vm).sequence;
+    struct sequence *sequence = &vm->engine->sequence;
     int err;
 
-    err = kmr_qemu_monitor_send(vm, sequence->text[sequence->at], on_sequence);
+    err = kmr_qemu_monitor_send(vm, sequence->text[sequence->current],
+                                on_sequence_reply);
     if (err) {
-        kmr_qemu_command_done(vm, sequence->order, sequence->tag, false, false,
-                              strerror(-err));
+        kmr_qemu_command_done(vm, sequence->command, sequence->tag, false,
+                              false, strerror(-err));
     }
 }
 
-/* A port of ours that nobody listens on. The engine binds it soon; so the next
- * search begins behind it. */
-static int free_port(struct kmr_daemon *shell)
+/*
+ * Returns an unused port of the replication range, or -errno. QEMU binds the
+ * port only later, so the next search starts after it.
+ */
+static int find_free_port(struct kmr_daemon *daemon)
 {
-    static unsigned last;
-    const struct kmr_config *config = &shell->config;
+    const struct kmr_config *config = &daemon->config;
     unsigned count = config->port_last - config->port_first + 1;
 
     for (unsigned i = 0; i < count; i++) {
         struct sockaddr_in address = { .sin_family = AF_INET };
-        unsigned port = config->port_first + (last + 1 + i) % count;
+        unsigned port =
+            config->port_first + (daemon->last_port_offset + 1 + i) % count;
         int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
         int one = 1;
         int err;
@@ -184,46 +212,53 @@ static int free_port(struct kmr_daemon *shell)
         err = bind(fd, (struct sockaddr *)&address, sizeof(address));
         close(fd);
         if (err == 0) {
-            last = port - config->port_first;
+            daemon->last_port_offset = port - config->port_first;
             return (int)port;
         }
     }
     return -EADDRINUSE;
 }
 
-static void prepare(struct kmr_vm *vm, const struct kmr_effect *effect,
-                    char *ret_text)
+/* Writes the QMP command that gives the engine its identity and settings. */
+static void format_prepare(struct kmr_vm *vm, const struct kmr_effect *effect,
+                           char *ret_text)
 {
-    const struct kmr_config *config = &vm->shell->config;
-    /* With a name that nobody knows, all of the disks is compared. */
-    const char *copy = vm->copy[0] ? vm->copy : effect->id;
+    const struct kmr_config *config = &vm->daemon->config;
+    /* An ID that the peer does not know forces a full comparison. */
+    const char *replica_uuid =
+        vm->replica_uuid[0] ? vm->replica_uuid : effect->id;
     const struct kmr_qmp_settings settings = {
-        .copy = vm->pair.consensus.record.replicated ? copy : NULL,
+        .copy = vm->pair.consensus.record.replicated ? replica_uuid : NULL,
         .heartbeat_interval_ms =
             kmr_record_needs_no_fencing(&vm->pair.consensus.record)
-                ? config->timeouts.heartbeat_ms / BEATS_IN_SILENCE
+                ? config->timeouts.heartbeat_ms / HEARTBEATS_PER_TIMEOUT
                 : 0,
         .timeout_ms = config->timeouts.stream_ms,
         .interval_ms = config->checkpoint_interval_ms,
         .max_in_flight = config->max_in_flight,
-        /* A copy that gives up would keep a busy guest here for ever. */
+        /* Without throttling, a busy guest could never leave this node. */
         .overload =
             kmr_pair_must_move(&vm->pair) ? "throttle" : config->overload,
-        /* The engines agree on the smaller one, but only after the first copy;
-         * and that ends when what is left fits. */
-        .staging_mib = QB_MIN(config->staging_mib, OWN(vm).staging_mib),
+        /*
+         * The engines negotiate the smaller size only after the initial sync.
+         * But that sync already needs it: it ends when the remainder fits.
+         */
+        .staging_mib = QB_MIN(config->staging_mib, vm->engine->staging_mib),
     };
 
     kmr_qmp_prepare(effect->id, effect->peer, effect->generation, &settings,
                     ret_text, KMR_QMP_COMMAND_MAX);
 }
 
-/* How the stream to the standby `instance` is kept from others: "psk", "x509"
- * or NULL, and the folder with the keys. */
-static int find_keys(struct kmr_vm *vm, const char *instance,
-                     const char **ret_kind, char *ret_dir, size_t size)
+/*
+ * Selects the TLS credentials for the stream to the standby `instance`. Sets
+ * `ret_kind` to "psk", "x509", or NULL for no TLS, and `ret_dir` to the
+ * directory with the keys. Returns 0 or -errno.
+ */
+static int find_tls_creds(struct kmr_vm *vm, const char *instance,
+                          const char **ret_kind, char *ret_dir, size_t size)
 {
-    const struct kmr_config *config = &vm->shell->config;
+    const struct kmr_config *config = &vm->daemon->config;
     uint8_t key[KMR_STREAMKEY_BYTES];
     int err;
 
@@ -236,38 +271,42 @@ static int find_keys(struct kmr_vm *vm, const char *instance,
         kmr_text_set(ret_dir, size, config->tls_dir);
         return 0;
     }
-    if (!kmr_cpg_stream_key(vm->shell->cpg, instance, key)) {
-        return 0; /* said when it was looked for */
+    if (!kmr_cpg_stream_key(vm->daemon->cpg, instance, key)) {
+        return 0; /* Corosync has no key, which was logged earlier. */
     }
     *ret_kind = kmr_tls_text(KMR_TLS_PSK);
     err = kmr_streamkey_write(NULL, vm->pair.vm, key, ret_dir, size);
     explicit_bzero(key, sizeof(key));
     if (err) {
         qb_log(LOG_ERR,
-               "pair %s: no place for the key of its stream in libvirt's "
-               "folder of the domain: %s; [replication] tls = no does without",
+               "pair %s: cannot write the TLS key to libvirt's domain "
+               "directory: %s; to replicate unencrypted, set "
+               "[replication] tls = no",
                vm->pair.vm, strerror(-err));
     }
     return err;
 }
 
-/* All commands that start the stream; the last one is `migrate` (primary) or
- * `migrate-incoming` (standby). */
-static int make_stream(struct kmr_vm *vm, const struct kmr_effect *effect,
-                       bool standby)
+/*
+ * Builds the commands that start the replication stream. The last one is
+ * `migrate` on the primary, and `migrate-incoming` on the standby. Returns 0 or
+ * -errno.
+ */
+static int build_stream_sequence(struct kmr_vm *vm,
+                                 const struct kmr_effect *effect, bool standby)
 {
-    const struct kmr_config *config = &vm->shell->config;
-    struct kmr_sequence *sequence = &OWN(vm).sequence;
+    const struct kmr_config *config = &vm->daemon->config;
+    struct sequence *sequence = &vm->engine->sequence;
     char dir[KMR_CONFIG_TEXT_MAX];
     const char *kind;
     unsigned n = 0;
-    int err = find_keys(vm, standby ? effect->id : effect->peer, &kind, dir,
-                        sizeof(dir));
+    int err = find_tls_creds(vm, standby ? effect->id : effect->peer, &kind,
+                             dir, sizeof(dir));
 
     if (err || (err = kmr_mismatch_restore(vm))) {
         return err;
     }
-    prepare(vm, effect, sequence->text[n++]);
+    format_prepare(vm, effect, sequence->text[n++]);
     kmr_qmp_set_capability(sequence->text[n++], KMR_QMP_COMMAND_MAX);
     if (kind) {
         sequence->may_fail = 1u << n;
@@ -279,46 +318,48 @@ static int make_stream(struct kmr_vm *vm, const struct kmr_effect *effect,
     kmr_qmp_set_parameters(kind, standby, config->sync_rate_mib_s,
                            sequence->text[n++], KMR_QMP_COMMAND_MAX);
     if (err == 0) {
-        err = kmr_qmp_migrate(OWN(vm).address, standby, sequence->text[n++],
+        err = kmr_qmp_migrate(vm->engine->address, standby, sequence->text[n++],
                               KMR_QMP_COMMAND_MAX);
     }
     sequence->count = n;
     return err;
 }
 
-static int order_prepare(struct kmr_vm *vm, const struct kmr_effect *effect)
+/* Chooses the standby's address, and builds the commands to listen on it. */
+static int build_standby_sequence(struct kmr_vm *vm,
+                                  const struct kmr_effect *effect)
 {
-    const char *host = vm->shell->config.replication_address;
-    int port = free_port(vm->shell);
+    const char *host = vm->daemon->config.replication_address;
+    int port = find_free_port(vm->daemon);
 
     if (port < 0) {
         return port;
     }
-    if (snprintf(OWN(vm).address, sizeof(OWN(vm).address), "tcp:%s:%d", host,
-                 port) >= (int)sizeof(OWN(vm).address)) {
+    if (snprintf(vm->engine->address, sizeof(vm->engine->address), "tcp:%s:%d",
+                 host, port) >= (int)sizeof(vm->engine->address)) {
         return -ENAMETOOLONG;
     }
-    OWN(vm).staging_mib = vm->shell->config.staging_mib;
-    return make_stream(vm, effect, true);
+    vm->engine->staging_mib = vm->daemon->config.staging_mib;
+    return build_stream_sequence(vm, effect, true);
 }
 
 static void on_reserved(struct kmr_vm *vm, const char *error)
 {
-    const struct kmr_sequence *sequence = &OWN(vm).sequence;
+    const struct sequence *sequence = &vm->engine->sequence;
 
-    kmr_qemu_command_done(vm, sequence->order, sequence->tag, !error, false,
+    kmr_qemu_command_done(vm, sequence->command, sequence->tag, !error, false,
                           error);
 }
 
 void kmr_engine_driver_execute(struct kmr_vm *vm,
                                const struct kmr_effect *effect)
 {
-    struct kmr_sequence *sequence = &OWN(vm).sequence;
+    struct sequence *sequence = &vm->engine->sequence;
     int err = 0;
 
-    sequence->order = effect->command;
+    sequence->command = effect->command;
     sequence->tag = effect->tag;
-    sequence->at = 0;
+    sequence->current = 0;
     sequence->count = 1;
     sequence->may_fail = 0;
     switch (effect->command) {
@@ -327,11 +368,11 @@ void kmr_engine_driver_execute(struct kmr_vm *vm,
         kmr_qemu_start(vm, effect);
         return;
     case KMR_COMMAND_PREPARE:
-        err = order_prepare(vm, effect);
+        err = build_standby_sequence(vm, effect);
         break;
     case KMR_COMMAND_SYNC:
-        err = make_stream(vm, effect, false);
-        kmr_timer_start(&OWN(vm).poll, KMR_POLL_SYNC_MS, poll_engine, vm);
+        err = build_stream_sequence(vm, effect, false);
+        kmr_timer_start(&vm->engine->poll, POLL_FAST_MS, poll_engine, vm);
         break;
     case KMR_COMMAND_CONFIRM:
     case KMR_COMMAND_RELEASE:
@@ -378,7 +419,7 @@ void kmr_engine_driver_execute(struct kmr_vm *vm,
         return;
     }
     if (err) {
-        qb_log(LOG_ERR, "pair %s: %s: %s", vm->pair.vm,
+        qb_log(LOG_ERR, "pair %s: cannot execute command '%s': %s", vm->pair.vm,
                kmr_command_text(effect->command), strerror(-err));
         kmr_qemu_command_done(vm, effect->command, effect->tag, false, false,
                               strerror(-err));
@@ -387,7 +428,7 @@ void kmr_engine_driver_execute(struct kmr_vm *vm,
     run_sequence(vm);
 }
 
-/* ---- the engine is asked now and then ---- */
+/* ---- polling ---- */
 
 static void on_progress(const struct kmr_qmp_client_reply *reply, void *user)
 {
@@ -415,14 +456,15 @@ static void on_poll(const struct kmr_qmp_client_reply *reply, void *user)
         !kmr_engine_driver_is_local(vm, status.instance)) {
         return;
     }
-    keep_status(vm, &status);
+    store_status(vm, &status);
     /*
-     * This is news only if an event was lost, and old if it was given an order
-     * since. By our own count: the engine may never have got that order.
+     * The reply replaces a lost event, but it is stale if a command was issued
+     * after the poll. kemarid's own generation decides that, because the engine
+     * may never have received the command.
      */
     if (vm->pair.command == KMR_COMMAND_NONE &&
         vm->pair.phase != KMR_PHASE_ADOPTING &&
-        vm->pair.engine_generation == OWN(vm).polled_generation) {
+        vm->pair.engine_generation == vm->engine->polled_generation) {
         kmr_engine_driver_on_status(vm, &status, true);
     }
     kmr_node_attrs_schedule(vm, false);
@@ -432,19 +474,19 @@ static void poll_engine(void *data)
 {
     struct kmr_vm *vm = data;
     bool syncing = vm->pair.phase == KMR_PHASE_SYNCING;
-    /* the guest waits for what is decided about it */
-    bool often = syncing || OWN(vm).overloaded;
+    /* An overloaded guest is slowed down until kemarid has decided. */
+    bool fast = syncing || vm->engine->overloaded;
 
     if (!kmr_phase_has_qemu(vm->pair.phase)) {
         return;
     }
-    kmr_timer_start(&OWN(vm).poll, often ? KMR_POLL_SYNC_MS : KMR_POLL_MS,
+    kmr_timer_start(&vm->engine->poll, fast ? POLL_FAST_MS : POLL_MS,
                     poll_engine, vm);
     if (vm->pair.command != KMR_COMMAND_NONE ||
-        !kmr_process_is_active(&vm->life)) {
+        !kmr_process_is_active(&vm->lifecycle)) {
         return;
     }
-    OWN(vm).polled_generation = vm->pair.engine_generation;
+    vm->engine->polled_generation = vm->pair.engine_generation;
     kmr_qemu_monitor_send(vm, KMR_QMP("query-kemari"), on_poll);
     kmr_guest_watch_query(vm);
     if (syncing) {
@@ -454,16 +496,16 @@ static void poll_engine(void *data)
 
 void kmr_engine_driver_ensure_polling(struct kmr_vm *vm)
 {
-    if (!OWN(vm).poll.due_ms && vm->proc.pid != 0 &&
+    if (!vm->engine->poll.due_ms && vm->proc.pid != 0 &&
         kmr_phase_has_qemu(vm->pair.phase)) {
-        kmr_timer_start(&OWN(vm).poll, KMR_POLL_SYNC_MS, poll_engine, vm);
+        kmr_timer_start(&vm->engine->poll, POLL_FAST_MS, poll_engine, vm);
     }
 }
 
 void kmr_engine_driver_on_transition(struct kmr_vm *vm)
 {
-    if (vm->pair.consensus.record.replicated && OWN(vm).poll.due_ms) {
-        kmr_timer_start(&OWN(vm).poll, KMR_POLL_MOVED_MS, poll_engine, vm);
+    if (vm->pair.consensus.record.replicated && vm->engine->poll.due_ms) {
+        kmr_timer_start(&vm->engine->poll, POLL_TRANSITION_MS, poll_engine, vm);
     }
 }
 
@@ -471,14 +513,25 @@ void kmr_engine_driver_on_connected(void *user)
 {
     struct kmr_vm *vm = user;
 
-    if (OWN(vm).poll.due_ms) {
-        poll_engine(vm); /* events may have been lost */
+    if (vm->engine->poll.due_ms) {
+        poll_engine(vm); /* Events may have been lost while disconnected. */
     }
     kmr_online_verify_query(vm);
 }
 
 void kmr_engine_driver_on_overload(struct kmr_vm *vm, bool unprotected)
 {
-    OWN(vm).overloaded = unprotected;
-    poll_engine(vm); /* the answer says what is to be done */
+    vm->engine->overloaded = unprotected;
+    poll_engine(vm); /* The state machine acts on the reply. */
+}
+
+void kmr_engine_driver_attach(struct kmr_vm *vm)
+{
+    vm->engine = g_new0(struct kmr_engine_driver, 1);
+}
+
+void kmr_engine_driver_detach(struct kmr_vm *vm)
+{
+    kmr_timer_stop(&vm->engine->poll);
+    g_clear_pointer(&vm->engine, g_free);
 }

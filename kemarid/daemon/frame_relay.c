@@ -1,50 +1,57 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "daemon/context.h"
+/*
+ * During a handover or after a crash of QEMU, the network still delivers the
+ * guest's frames to the old node, where no QEMU reads them. kemarid holds
+ * duplicates of QEMU's TAP descriptors (hypervisor/taps.h), and this file
+ * relays those frames through corosync to the new primary. Clients then need
+ * not wait for a retransmission. No safety rule depends on this.
+ */
+#include "daemon/frame_relay.h"
 
 #include <errno.h>
 #include <string.h>
 
+#include <glib.h>
 #include <qb/qblog.h>
 
+#include "common/loop.h"
 #include "core/text.h"
+#include "daemon/broadcast.h"
 #include "hypervisor/taps.h"
 
-/*
- * What comes in for a guest while no QEMU runs it: see taps.h. No rule
- * rests on any of it.
- */
+#define LINGER_MS 1000u /* time for the switches to learn the new port */
 
-#define KMR_INPUT_MS 1000u /* until the network knows a guest's new place */
-
-static struct input {
-    struct kmr_taps *taps;      /* of our QEMU; NULL: not shared */
-    struct kmr_taps *dead_taps; /* of the one before, until `timer` */
-    struct kmr_timer timer;
-    enum kmr_engine engine; /* as the taps were told last */
-    bool expects;           /* its taps have no old frames any more */
-} per_vm[KMR_VMS_MAX];
+struct kmr_frame_relay {
+    struct kmr_taps *taps;      /* the local QEMU's TAP devices, or NULL */
+    struct kmr_taps *dead_taps; /* the previous QEMU's TAP devices, or NULL */
+    struct kmr_timer timer;     /* closes `dead_taps` */
+    enum kmr_engine engine;     /* the engine state last applied to `taps` */
+    bool prepared;              /* Stale frames were flushed from `taps`. */
+};
 
 void kmr_frame_relay_open(struct kmr_vm *vm)
 {
     int err;
 
-    if (OWN(vm).taps) {
+    if (vm->relay->taps) {
         return;
     }
-    err = kmr_taps_open(&vm->proc, &OWN(vm).taps);
-    if (err && err != -ESRCH) { /* it has just died: the watch says so */
-        qb_log(LOG_WARNING, "pair %s: can't share the taps of pid %d: %s",
+    err = kmr_taps_open(&vm->proc, &vm->relay->taps);
+    if (err && err != -ESRCH) { /* qemu.c reports a dead process. */
+        qb_log(LOG_WARNING,
+               "pair %s: cannot access the TAP devices of QEMU (pid %d): %s",
                vm->pair.vm, (int)vm->proc.pid, strerror(-err));
     }
 }
 
 unsigned kmr_frame_relay_tap_names(const struct kmr_vm *vm,
-                                   const char **ret_names, unsigned most)
+                                   const char **ret_names, unsigned max)
 {
-    return OWN(vm).taps ? kmr_taps_names(OWN(vm).taps, ret_names, most) : 0;
+    return vm->relay->taps ? kmr_taps_names(vm->relay->taps, ret_names, max)
+                           : 0;
 }
 
-static void send_on(const uint8_t *blob, size_t len, void *user)
+static void forward_frames(const uint8_t *blob, size_t len, void *user)
 {
     struct kmr_vm *vm = user;
     struct kmr_msg msg = { .type = KMR_MSG_INPUT };
@@ -52,49 +59,50 @@ static void send_on(const uint8_t *blob, size_t len, void *user)
     kmr_text_set(msg.vm, sizeof(msg.vm), vm->pair.vm);
     msg.blob = (const char *)blob;
     msg.blob_len = (uint32_t)len;
-    kmr_broadcast_message(vm->shell, &msg);
+    kmr_broadcast_message(vm->daemon, &msg);
 }
 
-/* Only once: a second time would drop the frames that the old owner sent on. */
+/* A second flush would drop the frames that the old owner has forwarded. */
 void kmr_frame_relay_prepare_takeover(struct kmr_vm *vm)
 {
-    if (OWN(vm).taps && !OWN(vm).expects) {
-        OWN(vm).expects = true;
-        kmr_taps_prepare_takeover(OWN(vm).taps);
+    if (vm->relay->taps && !vm->relay->prepared) {
+        vm->relay->prepared = true;
+        kmr_taps_prepare_takeover(vm->relay->taps);
     }
 }
 
 void kmr_frame_relay_on_engine_state(struct kmr_vm *vm, enum kmr_engine engine)
 {
-    if (OWN(vm).taps) {
-        kmr_taps_reattach(OWN(vm).taps);
+    if (vm->relay->taps) {
+        kmr_taps_reattach(vm->relay->taps);
     }
-    if (!OWN(vm).taps || engine == OWN(vm).engine) {
-        return; /* it is told again and again */
+    if (!vm->relay->taps || engine == vm->relay->engine) {
+        return; /* Each poll repeats the state. */
     }
-    OWN(vm).engine = engine;
+    vm->relay->engine = engine;
     if (engine == KMR_ENGINE_PRIMARY_LOST) {
         kmr_frame_relay_prepare_takeover(vm);
     } else if (engine == KMR_ENGINE_HANDED_OVER) {
-        kmr_taps_start_forwarding(OWN(vm).taps, send_on, vm);
+        kmr_taps_start_forwarding(vm->relay->taps, forward_frames, vm);
     } else {
-        kmr_taps_stop_forwarding(OWN(vm).taps);
+        kmr_taps_stop_forwarding(vm->relay->taps);
     }
 }
 
-static void let_go(void *data)
+static void close_dead_taps(void *data)
 {
     struct kmr_vm *vm = data;
 
-    kmr_timer_stop(&OWN(vm).timer);
-    kmr_taps_close(OWN(vm).dead_taps);
-    OWN(vm).dead_taps = NULL;
+    kmr_timer_stop(&vm->relay->timer);
+    kmr_taps_close(vm->relay->dead_taps);
+    vm->relay->dead_taps = NULL;
 }
 
 bool kmr_frame_relay_release_names(struct kmr_vm *vm)
 {
-    if (OWN(vm).dead_taps && kmr_taps_have_fixed_name(OWN(vm).dead_taps)) {
-        let_go(vm);
+    if (vm->relay->dead_taps &&
+        kmr_taps_have_fixed_name(vm->relay->dead_taps)) {
+        close_dead_taps(vm);
         return false;
     }
     return true;
@@ -102,54 +110,68 @@ bool kmr_frame_relay_release_names(struct kmr_vm *vm)
 
 void kmr_frame_relay_on_qemu_exit(struct kmr_vm *vm)
 {
-    struct kmr_taps *taps = OWN(vm).taps;
+    struct kmr_taps *taps = vm->relay->taps;
 
-    OWN(vm).taps = NULL;
-    OWN(vm).engine = KMR_ENGINE_NONE;
-    OWN(vm).expects = false;
+    vm->relay->taps = NULL;
+    vm->relay->engine = KMR_ENGINE_NONE;
+    vm->relay->prepared = false;
     if (!taps) {
         return;
     }
-    /* Not of a standby: what was flooded to it since it began was the
-     * owner's, which has had it long ago. */
+    /*
+     * A standby's frames are not forwarded. They are copies that the bridge
+     * flooded, and the owner received them long ago.
+     */
     if (!kmr_record_has_successor(&vm->pair.consensus.record,
                                   vm->pair.instance)) {
         kmr_taps_close(taps);
         return;
     }
-    let_go(vm);
-    OWN(vm).dead_taps = taps;
-    kmr_taps_start_forwarding(taps, send_on, vm);
-    kmr_timer_start(&OWN(vm).timer, KMR_INPUT_MS, let_go, vm);
+    close_dead_taps(vm);
+    vm->relay->dead_taps = taps;
+    kmr_taps_start_forwarding(taps, forward_frames, vm);
+    kmr_timer_start(&vm->relay->timer, LINGER_MS, close_dead_taps, vm);
 }
 
 void kmr_frame_relay_on_message(struct kmr_vm *vm, const struct kmr_msg *msg)
 {
     unsigned count;
 
-    if (!OWN(vm).taps || strcmp(msg->node, vm->shell->config.node_name) == 0) {
+    if (!vm->relay->taps ||
+        strcmp(msg->node, vm->daemon->config.node_name) == 0) {
         return;
     }
     if (vm->pair.phase == KMR_PHASE_SYNCHRONIZED &&
         strcmp(msg->node, vm->pair.consensus.record.owner.node) != 0) {
-        return; /* from an earlier owner, for our primary */
+        return; /* An earlier owner sent these for the current primary. */
     }
     if (vm->pair.phase == KMR_PHASE_SYNCHRONIZED ||
         vm->pair.phase == KMR_PHASE_CLAIMED) {
         kmr_frame_relay_prepare_takeover(
-            vm); /* the frames may come before the engine knows */
+            vm); /* The frames may arrive before the engine reports the loss. */
     }
-    count = kmr_taps_inject(OWN(vm).taps, (const uint8_t *)msg->blob,
+    count = kmr_taps_inject(vm->relay->taps, (const uint8_t *)msg->blob,
                             msg->blob_len);
     if (count != 0) {
-        qb_log(LOG_NOTICE, "pair %s: %u frames that %s had not read",
+        qb_log(LOG_NOTICE, "pair %s: injected %u unread frames from %s",
                vm->pair.vm, count, msg->node);
     }
 }
 
 void kmr_frame_relay_close(struct kmr_vm *vm)
 {
-    let_go(vm);
-    kmr_taps_close(OWN(vm).taps);
-    OWN(vm).taps = NULL;
+    close_dead_taps(vm);
+    kmr_taps_close(vm->relay->taps);
+    vm->relay->taps = NULL;
+}
+
+void kmr_frame_relay_attach(struct kmr_vm *vm)
+{
+    vm->relay = g_new0(struct kmr_frame_relay, 1);
+}
+
+void kmr_frame_relay_detach(struct kmr_vm *vm)
+{
+    kmr_frame_relay_close(vm);
+    g_clear_pointer(&vm->relay, g_free);
 }

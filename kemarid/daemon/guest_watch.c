@@ -1,32 +1,42 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "daemon/context.h"
+/*
+ * This file finds out whether the guest runs, or was stopped by an I/O error or
+ * a panic. QEMU rate-limits some events, so an event only triggers a
+ * query-status, and the reply counts. The file also writes crash dumps.
+ */
+#include "daemon/guest_watch.h"
 
-#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
+#include <glib.h>
 #include <qb/qblog.h>
 
+#include "common/child.h"
+#include "common/clock.h"
+#include "core/guest_fault.h"
+#include "core/process.h"
 #include "core/text.h"
+#include "daemon/qemu.h"
+#include "daemon/qemu_monitor.h"
+#include "hypervisor/qmp.h"
+#include "hypervisor/qmp_client.h"
+#include "hypervisor/virt.h"
 
-/*
- * The guest of a QEMU that lives: does it run? QEMU limits its events of I/O
- * errors: an event is only a reason to ask.
- */
+#define DUMPS_MAX 5u /* dump files per VM */
 
-#define KMR_DUMPS_MAX 5u /* files of one VM */
+struct kmr_guest_watch {
+    bool querying;    /* A query-status is in flight. */
+    bool query_again; /* Its reply will be out of date. */
+    bool crashed;     /* libvirt shows the domain as crashed. */
+    char disk[KMR_GUEST_WATCH_DISK_MAX]; /* the disk with the last I/O error */
 
-static struct guest {
-    bool asking;               /* a query-status is under way */
-    bool ask_again;            /* its answer will be old */
-    bool crashed;              /* libvirt thinks so */
-    char disk[KMR_DISK_MAX];   /* had the last I/O error */
-    uint32_t tag;              /* of the order to dump its memory */
-    struct kmr_child *listing; /* counts its older dumps */
-    char dump[512];            /* the new file */
-} per_vm[KMR_VMS_MAX];
+    uint32_t dump_tag;         /* the tag of the running KMR_COMMAND_DUMP */
+    struct kmr_child *listing; /* lists the VM's earlier dumps */
+    char dump_path[512];
+};
 
-static enum kmr_run_state run_of(const char *status)
+static enum kmr_run_state parse_run_state(const char *status)
 {
     static const char *const names[] = {
 #define X(name, text) text,
@@ -39,39 +49,43 @@ static enum kmr_run_state run_of(const char *status)
             return (enum kmr_run_state)i;
         }
     }
-    return KMR_RUN_PAUSED; /* a handover, a standby, an operator's doing */
+    return KMR_RUN_PAUSED; /* for example a standby, or a handover */
 }
 
 static void on_resumed(const struct kmr_virt_reply *reply, void *user)
 {
-    (void)reply; /* libvirt may have known better */
+    (void)reply; /* libvirt may refuse if the domain already runs. */
     (void)user;
 }
 
-static void on_guest(const struct kmr_qmp_client_reply *reply, void *user)
+static void on_status_reply(const struct kmr_qmp_client_reply *reply,
+                            void *user)
 {
     struct kmr_vm *vm = user;
     struct kmr_event event = { .type = KMR_EVENT_GUEST };
     char status[32];
 
-    OWN(vm).asking = false;
-    if (OWN(vm).ask_again) {
-        OWN(vm).ask_again = false;
+    vm->guest->querying = false;
+    if (vm->guest->query_again) {
+        vm->guest->query_again = false;
         kmr_guest_watch_query(vm);
     }
     if (reply->err != 0 ||
         kmr_qmp_parse_run_state(reply->text, status, sizeof(status)) != 0) {
-        return; /* the next poll asks again */
+        return; /* The next poll tries again. */
     }
     if (strcmp(status, "shutdown") == 0) {
         kmr_qemu_on_power_off(vm);
         return;
     }
-    event.guest.state = run_of(status);
+    event.guest.state = parse_run_state(status);
     if (strcmp(status, "prelaunch") == 0 &&
         vm->pair.fault.run == KMR_RUN_UNKNOWN) {
-        /* The last kemarid created this QEMU, and died before it ran the
-         * guest. If we don't know yet that we own it, the next poll will. */
+        /*
+         * The previous kemarid created this QEMU, but died before it resumed
+         * the guest. If ownership is not confirmed yet, a later poll resumes
+         * it.
+         */
         if (kmr_phase_is_owner(vm->pair.phase)) {
             kmr_qemu_call_libvirt(vm, KMR_VIRT_OP_RESUME, NULL,
                                   KMR_COMMAND_TIMEOUT_MS, on_resumed);
@@ -79,10 +93,10 @@ static void on_guest(const struct kmr_qmp_client_reply *reply, void *user)
         return;
     }
     if (event.guest.state == KMR_RUN_IO_ERROR) {
-        kmr_text_set(event.reason, sizeof(event.reason), OWN(vm).disk);
-    } else if (event.guest.state == KMR_RUN_RUNNING && OWN(vm).crashed) {
-        /* libvirt calls it crashed for ever, unless it may resume it */
-        OWN(vm).crashed = false;
+        kmr_text_set(event.reason, sizeof(event.reason), vm->guest->disk);
+    } else if (event.guest.state == KMR_RUN_RUNNING && vm->guest->crashed) {
+        /* libvirt shows "crashed" until it has resumed the domain itself. */
+        vm->guest->crashed = false;
         kmr_qemu_call_libvirt(vm, KMR_VIRT_OP_RESUME, NULL,
                               KMR_COMMAND_TIMEOUT_MS, on_resumed);
     }
@@ -94,40 +108,41 @@ static void on_guest(const struct kmr_qmp_client_reply *reply, void *user)
 void kmr_guest_watch_query(struct kmr_vm *vm)
 {
     if (!kmr_phase_has_qemu(vm->pair.phase) ||
-        !kmr_process_is_active(&vm->life)) {
+        !kmr_process_is_active(&vm->lifecycle)) {
         return;
     }
-    if (OWN(vm).asking) {
-        OWN(vm).ask_again = true;
+    if (vm->guest->querying) {
+        vm->guest->query_again = true;
         return;
     }
-    OWN(vm).asking =
-        kmr_qemu_monitor_send(vm, KMR_QMP("query-status"), on_guest) == 0;
+    vm->guest->querying = kmr_qemu_monitor_send(vm, KMR_QMP("query-status"),
+                                                on_status_reply) == 0;
 }
 
 void kmr_guest_watch_on_io_error(struct kmr_vm *vm, const char *disk,
                                  bool stopped)
 {
-    if (strcmp(OWN(vm).disk, disk) != 0 || !stopped) {
+    if (strcmp(vm->guest->disk, disk) != 0 || !stopped) {
         qb_log(LOG_ERR, "pair %s: I/O error on %s%s", vm->pair.vm, disk,
-               stopped ? "" : ", the guest is told");
+               stopped ? "" : ", reported to the guest");
     }
-    kmr_text_set(OWN(vm).disk, sizeof(OWN(vm).disk), disk);
+    kmr_text_set(vm->guest->disk, sizeof(vm->guest->disk), disk);
     kmr_guest_watch_query(vm);
 }
 
 void kmr_guest_watch_on_panic(struct kmr_vm *vm)
 {
-    OWN(vm).crashed = true;
+    vm->guest->crashed = true;
     kmr_guest_watch_query(vm);
 }
 
-/* ---- orders ---- */
+/* ---- recovery commands ---- */
 
-void kmr_guest_watch_on_command_done(struct kmr_vm *vm, enum kmr_command order)
+void kmr_guest_watch_on_command_done(struct kmr_vm *vm,
+                                     enum kmr_command command)
 {
-    if (order == KMR_COMMAND_RETRY_IO || order == KMR_COMMAND_REPORT_IO ||
-        order == KMR_COMMAND_RESTART) {
+    if (command == KMR_COMMAND_RETRY_IO || command == KMR_COMMAND_REPORT_IO ||
+        command == KMR_COMMAND_RESTART) {
         kmr_guest_watch_query(vm);
     }
 }
@@ -137,14 +152,14 @@ static void on_dumped(const struct kmr_virt_reply *reply, void *user)
     struct kmr_vm *vm = user;
 
     qb_log(reply->err ? LOG_ERR : LOG_NOTICE, "pair %s: %s %s", vm->pair.vm,
-           reply->err ? "its memory could not be written to"
-                      : "its memory is in",
-           OWN(vm).dump);
-    kmr_qemu_command_done(vm, KMR_COMMAND_DUMP, OWN(vm).tag, reply->err == 0,
-                          reply->maybe, reply->error);
+           reply->err ? "cannot dump the guest's memory to"
+                      : "dumped the guest's memory to",
+           vm->guest->dump_path);
+    kmr_qemu_command_done(vm, KMR_COMMAND_DUMP, vm->guest->dump_tag,
+                          reply->err == 0, reply->maybe, reply->error);
 }
 
-static unsigned lines(const struct kmr_child_result *result)
+static unsigned count_lines(const struct kmr_child_result *result)
 {
     unsigned count = 0;
 
@@ -155,62 +170,74 @@ static unsigned lines(const struct kmr_child_result *result)
 }
 
 /*
- * By libvirt's function, not the monitor's command: at the event of its end
- * libvirtd 9.0 dies if it did not begin it.
+ * Starts the dump, unless the VM has too many. It must go through libvirt:
+ * libvirtd 9.0 crashes at the completion event of a dump started over QMP.
  */
 static void on_listed(const struct kmr_child_result *result, void *user)
 {
     struct kmr_vm *vm = user;
-    char why[KMR_REASON_MAX] = "";
+    char reason[KMR_REASON_MAX] = "";
     int err;
 
-    OWN(vm).listing = NULL;
-    if (vm->life.killed) {
+    vm->guest->listing = NULL;
+    if (vm->lifecycle.killed) {
         return;
     }
     if (result->end != KMR_CHILD_EXITED || result->code != 0) {
-        snprintf(why, sizeof(why), "%.100s can't be read: %.100s",
-                 vm->shell->config.dump_dir,
-                 result->end == KMR_CHILD_TIMEOUT ? "no answer" : result->err);
-    } else if (lines(result) >= KMR_DUMPS_MAX) {
-        /* a guest that panics whenever it has booted must not fill the disk */
-        snprintf(why, sizeof(why),
-                 "%.100s has %u dumps of it, and gets no more",
-                 vm->shell->config.dump_dir, KMR_DUMPS_MAX);
+        snprintf(reason, sizeof(reason), "cannot read %.100s: %.100s",
+                 vm->daemon->config.dump_dir,
+                 result->end == KMR_CHILD_TIMEOUT ? "timed out" : result->err);
+    } else if (count_lines(result) >= DUMPS_MAX) {
+        /* A guest that panics on every boot must not fill the disk. */
+        snprintf(reason, sizeof(reason),
+                 "%.100s already has %u dumps of this VM; delete one to "
+                 "allow another",
+                 vm->daemon->config.dump_dir, DUMPS_MAX);
     } else {
-        /* libvirtd would follow a link that was planted under a known name. */
-        snprintf(OWN(vm).dump, sizeof(OWN(vm).dump), "%s/%s-%llu-%08x.kdump",
-                 vm->shell->config.dump_dir, vm->pair.vm,
-                 (unsigned long long)(kmr_wall_us() / 1000000u),
+        /* The name is random, since libvirtd would follow a planted symlink. */
+        snprintf(vm->guest->dump_path, sizeof(vm->guest->dump_path),
+                 "%s/%s-%llu-%08x.kdump", vm->daemon->config.dump_dir,
+                 vm->pair.vm, (unsigned long long)(kmr_wall_us() / 1000000u),
                  g_random_int());
-        err = kmr_qemu_call_libvirt(vm, KMR_VIRT_OP_DUMP, OWN(vm).dump,
+        err = kmr_qemu_call_libvirt(vm, KMR_VIRT_OP_DUMP, vm->guest->dump_path,
                                     KMR_VIRT_DEADLINE_MAX_MS, on_dumped);
-        kmr_text_set(why, sizeof(why), err ? strerror(-err) : "");
+        kmr_text_set(reason, sizeof(reason), err ? strerror(-err) : "");
     }
-    if (why[0]) {
-        kmr_qemu_command_done(vm, KMR_COMMAND_DUMP, OWN(vm).tag, false, false,
-                              why);
+    if (reason[0]) {
+        kmr_qemu_command_done(vm, KMR_COMMAND_DUMP, vm->guest->dump_tag, false,
+                              false, reason);
     }
 }
 
 int kmr_guest_watch_dump(struct kmr_vm *vm, uint32_t tag)
 {
     char pattern[KMR_VM_MAX + 16];
-    /* by a child: the folder may lie on a server that is away */
-    const char *argv[] = { "find",      "-H", vm->shell->config.dump_dir,
+    /* A child lists the directory, which may be on an unresponsive server. */
+    const char *argv[] = { "find",      "-H", vm->daemon->config.dump_dir,
                            "-maxdepth", "1",  "-name",
                            pattern,     NULL };
     struct kmr_child_spec spec = { .argv = argv,
                                    .timeout_ms = KMR_FILE_READ_TIMEOUT_MS,
                                    .out_max = 65536 };
 
-    OWN(vm).tag = tag;
+    vm->guest->dump_tag = tag;
     snprintf(pattern, sizeof(pattern), "%s-[0-9]*.kdump", vm->pair.vm);
-    return kmr_child_start(&spec, on_listed, vm, &OWN(vm).listing);
+    return kmr_child_start(&spec, on_listed, vm, &vm->guest->listing);
 }
 
 void kmr_guest_watch_reset(struct kmr_vm *vm)
 {
-    kmr_child_cancel(OWN(vm).listing);
-    OWN(vm) = (struct guest){ 0 };
+    kmr_child_cancel(vm->guest->listing);
+    *vm->guest = (struct kmr_guest_watch){ 0 };
+}
+
+void kmr_guest_watch_attach(struct kmr_vm *vm)
+{
+    vm->guest = g_new0(struct kmr_guest_watch, 1);
+}
+
+void kmr_guest_watch_detach(struct kmr_vm *vm)
+{
+    kmr_guest_watch_reset(vm);
+    g_clear_pointer(&vm->guest, g_free);
 }

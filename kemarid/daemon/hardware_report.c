@@ -1,5 +1,12 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "daemon/context.h"
+/*
+ * kemari-mced monitors the node's hardware, and stays connected to kemarid. It
+ * sends "hello" with the state of its error sources, and then a "report" for
+ * each verdict. This file validates both, finds the affected guests, and
+ * updates the node's health (host_health.h). The protocol is in
+ * docs/develop/internal-interfaces.md.
+ */
+#include "daemon/hardware_report.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -9,29 +16,29 @@
 #include <jansson.h>
 #include <qb/qblog.h>
 
+#include "common/clock.h"
+#include "core/health.h"
+#include "core/health_color.h"
+#include "core/health_verdict.h"
 #include "core/text.h"
-#include "hypervisor/hw_usage.h"
+#include "core/wire.h"
+#include "daemon/broadcast.h"
 #include "daemon/host_health.h"
+#include "daemon/vm.h"
+#include "hypervisor/hw_usage.h"
 
-/* What kemari-mced says of this node: docs/develop/internal-interfaces.md. */
-
-static struct {
-    const void *connection; /* NULL: none */
-    int pid;                /* of the last kemari-mced that said hello */
-} mced;
-
-static bool is_colour(const char *text, enum kmr_color *ret_colour)
+static bool parse_color(const char *text, enum kmr_color *ret_color)
 {
     for (unsigned i = KMR_COLOR_GREEN; i < KMR_COLOR_COUNT; i++) {
         if (strcmp(text, kmr_color_text((enum kmr_color)i)) == 0) {
-            *ret_colour = (enum kmr_color)i;
+            *ret_color = (enum kmr_color)i;
             return true;
         }
     }
     return false;
 }
 
-static bool is_verdict(const char *text, enum kmr_verdict *ret_verdict)
+static bool parse_verdict(const char *text, enum kmr_verdict *ret_verdict)
 {
     for (unsigned i = 0; i < KMR_VERDICT_COUNT; i++) {
         if (strcmp(text, kmr_verdict_text((enum kmr_verdict)i)) == 0) {
@@ -42,14 +49,19 @@ static bool is_verdict(const char *text, enum kmr_verdict *ret_verdict)
     return false;
 }
 
-/* Names and states of its sources, and the few other things among them. */
-static const char *read_sources(struct kmr_node_health *own, const char *text,
-                                enum kmr_color *ret_colour, char *ret_why)
+/*
+ * Parses the JSON object of a hello. It maps each error source to its state,
+ * and also has the special keys "lost", "health" and "why". Returns NULL, or an
+ * error message.
+ */
+static const char *parse_sources(struct kmr_node_health *local,
+                                 const char *text, enum kmr_color *ret_color,
+                                 char *ret_reason)
 {
     json_t *json = json_loads(text, 0, NULL);
     json_t *sources = json_object();
     const char *name;
-    unsigned good = 0;
+    unsigned working = 0;
     json_t *value;
     char *packed;
 
@@ -58,19 +70,19 @@ static const char *read_sources(struct kmr_node_health *own, const char *text,
         json_decref(sources);
         return "sources: not a JSON object";
     }
-    *ret_colour = KMR_COLOR_NONE;
+    *ret_color = KMR_COLOR_NONE;
     json_object_foreach(json, name, value) {
         const char *state = json_string_value(value);
 
         if (strcmp(name, "lost") == 0) {
-            own->lost = (uint64_t)json_integer_value(value);
+            local->lost = (uint64_t)json_integer_value(value);
         } else if (strcmp(name, "health") == 0) {
-            is_colour(state ? state : "", ret_colour);
+            parse_color(state ? state : "", ret_color);
         } else if (strcmp(name, "why") == 0) {
-            kmr_text_set(ret_why, KMR_REASON_MAX, state ? state : "");
+            kmr_text_set(ret_reason, KMR_REASON_MAX, state ? state : "");
         } else if (state) {
-            /* a cable says nothing about the machine */
-            good +=
+            /* The link monitor alone says nothing about the host. */
+            working +=
                 strcmp(name, "link") != 0 &&
                 (strcmp(state, "ok") == 0 || strcmp(state, "recorded") == 0);
             json_object_set(sources, name, value);
@@ -79,47 +91,54 @@ static const char *read_sources(struct kmr_node_health *own, const char *text,
     json_decref(json);
     packed = json_dumps(sources, JSON_COMPACT);
     json_decref(sources);
-    if (!packed || strlen(packed) >= sizeof(own->sources)) {
+    if (!packed || strlen(packed) >= sizeof(local->sources)) {
         free(packed);
-        return "sources: too many";
+        return "sources: the list is too long";
     }
-    strcpy(own->sources, packed);
+    strcpy(local->sources, packed);
     free(packed);
-    own->mced = good != 0 ? KMR_MCED_CONNECTED : KMR_MCED_NO_SOURCES;
-    if (good == 0) {
-        *ret_colour = KMR_COLOR_NONE; /* it can't know */
+    local->mced = working != 0 ? KMR_MCED_CONNECTED : KMR_MCED_NO_SOURCES;
+    if (working == 0) {
+        /* Without a working source, the health is unknown. */
+        *ret_color = KMR_COLOR_NONE;
     }
     return NULL;
 }
 
-static const char *hello(struct kmr_daemon *shell,
-                         struct kmr_ipc_client *client, int argc,
-                         const char *const *argv)
+/* Registers the client as kemari-mced. Returns NULL, or an error message. */
+static const char *handle_hello(struct kmr_daemon *daemon,
+                                struct kmr_ipc_client *client, int argc,
+                                const char *const *argv)
 {
-    struct kmr_host_health *health = shell->health;
+    struct kmr_host_health *health = daemon->health;
     const void *connection = kmr_ipc_connection(client);
     int pid = kmr_ipc_pid(client);
-    enum kmr_color colour;
-    char why[KMR_REASON_MAX] = "";
-    const char *wrong =
-        read_sources(&health->own, kmr_ipc_value(argc, argv, "sources"),
-                     &colour, why);
+    enum kmr_color color;
+    char reason[KMR_REASON_MAX] = "";
+    const char *error =
+        parse_sources(&health->local, kmr_ipc_value(argc, argv, "sources"),
+                      &color, reason);
 
-    if (wrong) {
-        return wrong;
+    if (error) {
+        return error;
     }
-    qb_log(LOG_NOTICE, "kemari-mced (pid %d): %s, %" PRIu64 " lost: %s", pid,
-           kmr_color_text(colour), health->own.lost, health->own.sources);
-    kmr_health_hello(&health->core, colour, why,
-                     connection != mced.connection && pid != mced.pid,
+    qb_log(LOG_NOTICE,
+           "kemari-mced (pid %d): health %s, %" PRIu64 " records lost, "
+           "sources %s",
+           pid, kmr_color_text(color), health->local.lost,
+           health->local.sources);
+    kmr_health_hello(&health->core, color, reason,
+                     connection != health->mced_connection &&
+                         pid != health->mced_pid,
                      kmr_now_ms());
-    mced.connection = connection;
-    mced.pid = pid;
-    kmr_host_health_evaluate(shell);
+    health->mced_connection = connection;
+    health->mced_pid = pid;
+    kmr_host_health_evaluate(daemon);
     return NULL;
 }
 
-static bool uses(const struct kmr_vm *vm, const char *scope)
+/* Returns true if the VM's QEMU uses the block device or link in `scope`. */
+static bool uses_device(const struct kmr_vm *vm, const char *scope)
 {
     unsigned major, minor;
     char rest;
@@ -134,7 +153,7 @@ static bool uses(const struct kmr_vm *vm, const char *scope)
            kmr_hw_usage_has_link(vm->proc.pid, scope + 5, NULL);
 }
 
-static bool is_scope(const char *scope)
+static bool is_valid_scope(const char *scope)
 {
     unsigned major, minor;
     char rest;
@@ -145,77 +164,82 @@ static bool is_scope(const char *scope)
             strlen(scope) < KMR_SCOPE_MAX);
 }
 
-/* Guests of this node that it is about; a takeover of the node: all. */
-static unsigned affected(struct kmr_daemon *shell,
-                         const struct kmr_health_report *report,
-                         const char *scope, const char **ret_vms)
+/*
+ * Stores the names of the local guests that the report affects, and returns
+ * their number. A takeover verdict for the whole node affects all of them.
+ */
+static unsigned find_affected(struct kmr_daemon *daemon,
+                              const struct kmr_health_report *report,
+                              const char *scope, const char **ret_vms)
 {
     unsigned count = 0;
 
-    for (unsigned i = 0; i < shell->vm_count; i++) {
-        const struct kmr_vm *vm = shell->vms[i];
+    for (unsigned i = 0; i < daemon->vm_count; i++) {
+        const struct kmr_vm *vm = daemon->vms[i];
 
         if (kmr_pair_hosts_guest(&vm->pair) &&
             report->verdict >= KMR_VERDICT_MOVE_PAIR &&
             (report->node ? report->verdict == KMR_VERDICT_TAKEOVER
-                          : uses(vm, scope))) {
+                          : uses_device(vm, scope))) {
             ret_vms[count++] = vm->pair.vm;
         }
     }
     return count;
 }
 
-static const char *got_report(struct kmr_daemon *shell,
-                              struct kmr_ipc_client *client, int argc,
-                              const char *const *argv)
+/* Applies one verdict. Returns NULL, or an error message. */
+static const char *handle_report(struct kmr_daemon *daemon,
+                                 struct kmr_ipc_client *client, int argc,
+                                 const char *const *argv)
 {
-    struct kmr_host_health *health = shell->health;
+    struct kmr_host_health *health = daemon->health;
     const char *scope = kmr_ipc_value(argc, argv, "scope");
     uint64_t record_us =
         strtoull(kmr_ipc_value(argc, argv, "record-us"), NULL, 10);
     struct kmr_health_report report = { .verdict = KMR_VERDICT_NOTE };
     const char *vms[KMR_VMS_MAX];
-    char why[KMR_REASON_MAX * 2];
+    char reason[KMR_REASON_MAX * 2];
 
-    if (kmr_ipc_connection(client) != mced.connection) {
-        return "say hello first";
+    if (kmr_ipc_connection(client) != health->mced_connection) {
+        return "report received before hello";
     }
-    if (argc < 1 || !is_verdict(argv[0], &report.verdict)) {
-        return "no such verdict";
+    if (argc < 1 || !parse_verdict(argv[0], &report.verdict)) {
+        return "unknown verdict";
     }
-    if (!is_colour(kmr_ipc_value(argc, argv, "health"), &report.color)) {
-        return "health: green, yellow or red";
+    if (!parse_color(kmr_ipc_value(argc, argv, "health"), &report.color)) {
+        return "health must be green, yellow or red";
     }
-    if (!is_scope(scope)) {
-        return "scope: node, block:MAJ:MIN or link:NAME";
+    if (!is_valid_scope(scope)) {
+        return "scope must be node, block:MAJ:MIN or link:NAME";
     }
     report.id = strtoull(kmr_ipc_value(argc, argv, "id"), NULL, 10);
     report.reason = kmr_ipc_value(argc, argv, "reason");
     report.node = strcmp(scope, "node") == 0;
     report.vms = vms;
-    report.vm_count = affected(shell, &report, scope, vms);
+    report.vm_count = find_affected(daemon, &report, scope, vms);
     if (!kmr_health_report(&health->core, &report)) {
-        qb_log(LOG_INFO, "hardware: report %" PRIu64 " again", report.id);
+        qb_log(LOG_INFO, "hardware: ignoring duplicate report %" PRIu64,
+               report.id);
         return NULL;
     }
-    snprintf(why, sizeof(why), "%s, %.60s: %s",
+    snprintf(reason, sizeof(reason), "%s, %.60s: %s",
              kmr_verdict_text(report.verdict), scope, report.reason);
-    health->own.reports++;
-    kmr_host_health_log(shell, report.verdict, scope, report.reason);
-    if (health->core.color == health->told &&
+    health->local.reports++;
+    kmr_host_health_log(daemon, report.verdict, scope, report.reason);
+    if (health->core.color == health->published &&
         report.verdict >= KMR_VERDICT_MOVE_PAIR) {
-        kmr_broadcast_event(shell, "", kmr_color_text(health->told),
-                            kmr_color_text(health->told), why);
+        kmr_broadcast_event(daemon, "", kmr_color_text(health->published),
+                            kmr_color_text(health->published), reason);
     }
-    kmr_host_health_evaluate(shell);
+    kmr_host_health_evaluate(daemon);
     qb_log(report.verdict >= KMR_VERDICT_MOVE_PAIR ? LOG_WARNING
            : report.verdict == KMR_VERDICT_DEGRADE ? LOG_NOTICE
                                                    : LOG_INFO,
-           "hardware: report %" PRIu64 ": %s (%s)", report.id, why,
+           "hardware: report %" PRIu64 ": %s (%s)", report.id, reason,
            kmr_color_text(report.color));
     if (!report.node) {
-        qb_log(LOG_NOTICE, "hardware: %s: %u guests of this node use it", scope,
-               report.vm_count);
+        qb_log(LOG_NOTICE, "hardware: %s is used by %u guests on this node",
+               scope, report.vm_count);
     }
     if (record_us != 0 && record_us <= health->decided_us) {
         qb_log(LOG_INFO,
@@ -226,35 +250,36 @@ static const char *got_report(struct kmr_daemon *shell,
     return NULL;
 }
 
-void kmr_hardware_report_request(struct kmr_daemon *shell,
+void kmr_hardware_report_request(struct kmr_daemon *daemon,
                                  struct kmr_ipc_client *client, int argc,
                                  const char *const *argv)
 {
-    const char *wrong = "hardware: hello or report";
+    const char *error = "unknown request: expected hello or report";
 
     if (argc > 0 && strcmp(argv[0], "hello") == 0) {
-        wrong = hello(shell, client, argc - 1, argv + 1);
+        error = handle_hello(daemon, client, argc - 1, argv + 1);
     } else if (argc > 0 && strcmp(argv[0], "report") == 0) {
-        wrong = got_report(shell, client, argc - 1, argv + 1);
+        error = handle_report(daemon, client, argc - 1, argv + 1);
     }
-    if (wrong) {
-        qb_log(LOG_ERR, "hardware: refused: %s", wrong);
+    if (error) {
+        qb_log(LOG_ERR, "hardware: refused: %s", error);
     }
-    kmr_ipc_reply(client, wrong ? 1 : 0, "", wrong ? wrong : "");
+    kmr_ipc_reply(client, error ? 1 : 0, "", error ? error : "");
 }
 
 void kmr_hardware_report_on_closed(const void *connection, void *user)
 {
-    struct kmr_daemon *shell = user;
-    struct kmr_host_health *health = shell->health;
+    struct kmr_daemon *daemon = user;
+    struct kmr_host_health *health = daemon->health;
 
-    if (connection != mced.connection) {
+    if (connection != health->mced_connection) {
         return;
     }
-    mced.connection = NULL;
-    health->own.mced = KMR_MCED_EXITED;
+    health->mced_connection = NULL;
+    health->local.mced = KMR_MCED_EXITED;
     kmr_health_disconnected(&health->core);
-    qb_log(LOG_WARNING, "kemari-mced has ended: the health stays %s",
+    qb_log(LOG_WARNING,
+           "kemari-mced has disconnected; the node's health stays %s",
            kmr_color_text(health->core.color));
-    kmr_host_health_publish(shell);
+    kmr_host_health_publish(daemon);
 }

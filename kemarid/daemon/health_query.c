@@ -1,145 +1,92 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "daemon/context.h"
+/*
+ * This file builds the reply to `kemarictl health`. The reply has the hardware
+ * health of every node as JSON, and a line for each service that this kemarid
+ * needs but cannot reach.
+ */
+#include "daemon/health_query.h"
 
-#include <errno.h>
-#include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/text.h"
+#include <jansson.h>
 
-/* What only an operator asks for; moving a VM waits, and is in request.c. */
+#include "core/group.h"
+#include "core/health_color.h"
+#include "core/health_verdict.h"
+#include "core/wire.h"
+#include "daemon/host_health.h"
+#include "daemon/util.h"
+#include "hypervisor/virt.h"
+#include "state/eventlog.h"
 
-#define LACKS_MAX 2048
+#define PROBLEMS_MAX 2048
 
-/* What ends a guest or a node, starts a domain from a file, or overrules what
- * the kemarids have agreed. */
-bool kmr_operator_needs_root(int argc, const char *const *argv)
-{
-    static const char *const words[] = { "resource",   "hardware", "takeover",
-                                         "force-boot", "discard",  "recording",
-                                         "evacuate" };
-    const char *what = argc > 0 ? argv[0] : "";
-
-    for (size_t i = 0; i < sizeof(words) / sizeof(words[0]); i++) {
-        if (strcmp(what, words[i]) == 0) {
-            return true;
-        }
-    }
-    if (strcmp(what, "verify") == 0) {
-        return argc > 2 && strcmp(argv[2], "repair") == 0;
-    }
-    if (strcmp(what, "fence") != 0) {
-        return false;
-    }
-    for (int i = 1; i < argc; i++) {
-        if (strcmp(argv[i], "--list") == 0 ||
-            strcmp(argv[i], "--status") == 0) {
-            return false; /* nobody is fenced then */
-        }
-    }
-    return true;
-}
-
-/*
- * What Pacemaker asks for when a node goes down. In maintenance mode it does
- * not, and libvirt would end the guests.
- */
-void kmr_operator_evacuate(struct kmr_daemon *shell,
-                           struct kmr_ipc_client *client)
-{
-    char text[KMR_REASON_MAX] = "";
-
-    for (unsigned i = 0; i < shell->vm_count; i++) {
-        struct kmr_vm *vm = shell->vms[i];
-        struct kmr_event event = { .type = KMR_EVENT_STOP,
-                                   .stop.hand_over = true };
-
-        if (!kmr_phase_has_qemu(vm->pair.phase)) {
-            continue;
-        }
-        if (vm->pair.want != KMR_WANT_STOPPED) {
-            kmr_vm_step(vm, &event);
-        }
-        kmr_text_add(text, sizeof(text), text[0] ? " " : "still here: ");
-        kmr_text_add(text, sizeof(text), vm->pair.vm);
-    }
-    kmr_ipc_reply(client, text[0] ? 1 : 0, "", text);
-}
-
-void kmr_operator_recording(struct kmr_daemon *shell,
-                            struct kmr_ipc_client *client)
-{
-    int err = kmr_recorder_write(shell->recorder, KMR_RECORDING);
-
-    kmr_ipc_reply(client, err ? 1 : 0, err ? "" : KMR_RECORDING "\n",
-                  err ? strerror(-err) : "");
-}
-
-static void lacks(char *text, const char *format, ...)
+static void add_problem(char *text, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
-/* One line more: what is missing, and the command that helps. */
-static void lacks(char *text, const char *format, ...)
+/* Appends a line to `text`, which has PROBLEMS_MAX bytes. */
+static void add_problem(char *text, const char *format, ...)
 {
     size_t used = strlen(text);
     va_list args;
 
-    if (used > 0 && used + 1 < LACKS_MAX) {
+    if (used > 0 && used + 1 < PROBLEMS_MAX) {
         text[used++] = '\n';
     }
     va_start(args, format);
-    vsnprintf(text + used, LACKS_MAX - used, format, args);
+    vsnprintf(text + used, PROBLEMS_MAX - used, format, args);
     va_end(args);
 }
 
-static void lacks_nodes(const struct kmr_daemon *shell, char *text)
+static void add_unreported_nodes(const struct kmr_daemon *daemon, char *text)
 {
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
-        const struct kmr_member *node = &shell->group.members[i];
+        const struct kmr_member *node = &daemon->group.members[i];
 
         if (node->nodeid == 0 || !node->present || node->reported) {
             continue;
         }
         if (node->name[0] != '\0') {
-            lacks(text, "the kemarid on %s has not reported yet", node->name);
+            add_problem(text, "the kemarid on %s has not reported yet",
+                        node->name);
         } else {
-            lacks(text,
-                  "the kemarid on node %u has not reported yet; if that lasts, "
-                  "it is of another version: kemarid -V there",
-                  node->nodeid);
+            add_problem(text,
+                        "the kemarid on node %u has not reported yet; if this "
+                        "persists, check its version with `kemarid -V`",
+                        node->nodeid);
         }
     }
 }
 
-/* NULL: its kemarid has said nothing of it yet. */
-static json_t *node_health(const char *name,
-                           const struct kmr_node_health *health)
+/* Describes one node. `health` is NULL if the node has not reported yet. */
+static json_t *node_json(const char *name, const struct kmr_node_health *health)
 {
-    static const struct kmr_node_health unheard = { .sources = "{}" };
+    static const struct kmr_node_health unreported = { .sources = "{}" };
     json_t *last = json_array(), *sources = json_array();
     json_t *states, *state;
     const char *source;
 
     if (!health) {
-        health = &unheard;
+        health = &unreported;
     }
     for (unsigned i = 0; i < health->count; i++) {
-        const struct kmr_health_log_entry *said = &health->log[i];
+        const struct kmr_health_log_entry *entry = &health->log[i];
         char when[64];
 
-        kmr_eventlog_format_time(said->time_us, when, sizeof(when));
+        kmr_eventlog_format_time(entry->time_us, when, sizeof(when));
         json_array_append_new(
             last,
             json_pack("{s:s, s:s, s:s, s:o, s:o}", "time", when, "verdict",
-                      kmr_verdict_text((enum kmr_verdict)said->verdict),
-                      "health", kmr_color_text((enum kmr_color)said->color),
-                      "scope", kmr_json_text(said->scope), "reason",
-                      kmr_json_text(said->reason)));
+                      kmr_verdict_text((enum kmr_verdict)entry->verdict),
+                      "health", kmr_color_text((enum kmr_color)entry->color),
+                      "scope", kmr_json_text(entry->scope), "reason",
+                      kmr_json_text(entry->reason)));
     }
-    states = json_loads(health->sources, 0, NULL); /* a peer's text */
+    /* The text comes from a peer. If it is invalid, the list stays empty. */
+    states = json_loads(health->sources, 0, NULL);
     json_object_foreach(states, source, state) {
         json_array_append_new(sources, json_pack("{s:s, s:O}", "name", source,
                                                  "state", state));
@@ -149,8 +96,8 @@ static json_t *node_health(const char *name,
                      "node", kmr_json_text(name), "health",
                      kmr_color_text((enum kmr_color)health->color), "reason",
                      kmr_json_text(health->reason), "watched",
-                     health == &unheard
-                         ? "not heard"
+                     health == &unreported
+                         ? "no report"
                          : kmr_mced_text((enum kmr_mced)health->mced),
                      "sources", sources, "lost", (json_int_t)health->lost,
                      "reports", (json_int_t)health->reports, "moves",
@@ -160,64 +107,68 @@ static json_t *node_health(const char *name,
                      kmr_json_text(health->replication_address));
 }
 
-static char *health_json(struct kmr_daemon *shell)
+static char *health_json(struct kmr_daemon *daemon)
 {
     json_t *nodes = json_array();
-    json_t *top;
+    json_t *root;
     char *result;
 
-    json_array_append_new(nodes, node_health(shell->config.node_name,
-                                             kmr_host_health_get(shell, -1)));
+    json_array_append_new(nodes, node_json(daemon->config.node_name,
+                                           kmr_host_health_get(daemon, -1)));
     for (int i = 0; i < KMR_GROUP_MAX; i++) {
-        const struct kmr_member *node = &shell->group.members[i];
+        const struct kmr_member *node = &daemon->group.members[i];
 
         if (node->nodeid && node->present &&
-            node->nodeid != shell->group.nodeid) {
+            node->nodeid != daemon->group.nodeid) {
             json_array_append_new(nodes,
-                                  node_health(node->name,
-                                              kmr_host_health_get(shell, i)));
+                                  node_json(node->name,
+                                            kmr_host_health_get(daemon, i)));
         }
     }
-    top =
-        json_pack("{s:o, s:o, s:b, s:b, s:b, s:b, s:b, s:o}", "node",
-                  kmr_json_text(shell->config.node_name), "replication_address",
-                  kmr_json_text(shell->config.replication_address), "corosync",
-                  shell->group.joined, "quorate", shell->group.quorate,
-                  "all_heard", shell->group.synced, "libvirt",
-                  kmr_virt_is_connected(), "fencer", shell->fence_up, "nodes",
-                  nodes);
-    result = json_dumps(top, JSON_COMPACT);
-    json_decref(top);
+    root = json_pack("{s:o, s:o, s:b, s:b, s:b, s:b, s:b, s:o}", "node",
+                     kmr_json_text(daemon->config.node_name),
+                     "replication_address",
+                     kmr_json_text(daemon->config.replication_address),
+                     "corosync", daemon->group.joined, "quorate",
+                     daemon->group.quorate, "all_reported",
+                     daemon->group.synced, "libvirt", kmr_virt_is_connected(),
+                     "fencer", daemon->fencer_connected, "nodes", nodes);
+    result = json_dumps(root, JSON_COMPACT);
+    json_decref(root);
     return result;
 }
 
-void kmr_health_query_reply(struct kmr_daemon *shell,
+void kmr_health_query_reply(struct kmr_daemon *daemon,
                             struct kmr_ipc_client *client)
 {
-    char *json = health_json(shell);
-    char text[LACKS_MAX] = "";
+    char *json = health_json(daemon);
+    char text[PROBLEMS_MAX] = "";
     bool virt = kmr_virt_is_connected();
-    bool good = shell->group.joined && shell->group.quorate &&
-                shell->group.synced && virt && shell->fence_up;
+    bool ready = daemon->group.joined && daemon->group.quorate &&
+                 daemon->group.synced && virt && daemon->fencer_connected;
 
-    if (shell->barred) {
-        lacks(text, "this node was fenced: nothing starts here until it boots "
+    if (daemon->starts_inhibited) {
+        add_problem(text,
+                    "this node was fenced; reboot it before it can run VMs "
                     "again");
-    } else if (!shell->group.joined) {
-        lacks(text, KMR_TEXT_NO_CLUSTER);
-    } else if (!shell->group.quorate) {
-        lacks(text, KMR_TEXT_NO_QUORUM);
+    } else if (!daemon->group.joined) {
+        add_problem(text, KMR_TEXT_NO_CLUSTER);
+    } else if (!daemon->group.quorate) {
+        add_problem(text, KMR_TEXT_NO_QUORUM);
     }
-    lacks_nodes(shell, text);
+    add_unreported_nodes(daemon, text);
     if (!virt) {
-        lacks(text, "libvirtd does not answer: systemctl restart libvirtd");
+        add_problem(text, "libvirtd does not respond; run: systemctl restart "
+                          "libvirtd");
     }
-    if (!shell->fence_up && shell->group.joined) {
-        lacks(text, "Pacemaker's fencer does not answer: pcs cluster start");
+    if (!daemon->fencer_connected && daemon->group.joined) {
+        add_problem(text,
+                    "cannot connect to Pacemaker's fencer; run: pcs cluster "
+                    "start");
     }
-    if (!shell->group.synced && text[0] == '\0') {
-        lacks(text, "the kemarids are still getting to know each other");
+    if (!daemon->group.synced && text[0] == '\0') {
+        add_problem(text, "waiting for the first status from the other nodes");
     }
-    kmr_ipc_reply(client, good ? 0 : 1, json ? json : "", text);
+    kmr_ipc_reply(client, ready ? 0 : 1, json ? json : "", text);
     free(json);
 }

@@ -1,126 +1,126 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "daemon/context.h"
+/*
+ * Each node has a health color, as in Pacemaker's node health: green, yellow or
+ * red. This file publishes the local color, and collects those of the other
+ * nodes. It asks core/health.c which guests should leave this node, and starts
+ * their handovers or takeovers.
+ */
+#include "daemon/host_health.h"
 
-#include <errno.h>
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <qb/qbdefs.h>
+#include <glib.h>
 #include <qb/qblog.h>
 
-#include "core/move_history.h"
-#include "core/text.h"
-#include "daemon/host_health.h"
+#include "cluster/attr.h"
 #include "cluster/attrwatch.h"
+#include "common/clock.h"
+#include "common/config.h"
 #include "common/file.h"
+#include "core/move_history.h"
+#include "core/network.h"
+#include "core/text.h"
+#include "daemon/broadcast.h"
+#include "daemon/node_attrs.h"
+#include "state/statefile.h"
 
-/* Guests leave a node that is about to fail. core/health.c decides which. */
+#define COALESCE_MS 5u /* Changes within this time share a message. */
+#define DEADLINE_MIN_MS 50u
 
-#define SOON_MS 5u /* what there is to tell others is collected so long */
-#define LEAST_MS 50u
+/* ---- publishing ---- */
 
-static struct health {
-    bool cleared; /* we have removed its attribute of health */
-} per_vm[KMR_VMS_MAX];
-static struct kmr_node_health *nodes[KMR_GROUP_MAX]; /* as group.members */
-static struct kmr_attrwatch *attrd;
-static bool looking; /* a look is under way */
-static struct kmr_timer look_timer, send_timer;
-
-/* ---- what everybody is told ---- */
-
-void kmr_host_health_send(struct kmr_daemon *shell)
+void kmr_host_health_send(struct kmr_daemon *daemon)
 {
     struct kmr_msg msg = { .type = KMR_MSG_HEALTH };
 
-    msg.health = &shell->health->own;
+    msg.health = &daemon->health->local;
     kmr_text_set(msg.health->replication_address,
                  sizeof(msg.health->replication_address),
-                 shell->config.replication_address);
-    if (shell->group.joined) {
-        kmr_broadcast_message(shell, &msg);
+                 daemon->config.replication_address);
+    if (daemon->group.joined) {
+        kmr_broadcast_message(daemon, &msg);
     }
 }
 
-static void send_now(void *shell)
+static void send_now(void *daemon)
 {
-    kmr_host_health_send(shell);
+    kmr_host_health_send(daemon);
 }
 
-static void tell(struct kmr_vm *vm, const char *node, enum kmr_color colour)
+static void notify_vm(struct kmr_vm *vm, const char *node, enum kmr_color color)
 {
     struct kmr_event event = { .type = KMR_EVENT_HEALTH,
-                               .health.color = colour };
+                               .health.color = color };
 
     kmr_text_set(event.health.node, sizeof(event.health.node), node);
     kmr_vm_step(vm, &event);
 }
 
-static void tell_all(struct kmr_daemon *shell, const char *node,
-                     enum kmr_color colour)
+static void notify_all_vms(struct kmr_daemon *daemon, const char *node,
+                           enum kmr_color color)
 {
-    for (unsigned i = 0; i < shell->vm_count; i++) {
-        tell(shell->vms[i], node, colour);
+    for (unsigned i = 0; i < daemon->vm_count; i++) {
+        notify_vm(daemon->vms[i], node, color);
     }
-    kmr_host_health_schedule(shell);
+    kmr_host_health_schedule(daemon);
 }
 
 void kmr_host_health_replay(struct kmr_vm *vm)
 {
-    struct kmr_daemon *shell = vm->shell;
+    struct kmr_daemon *daemon = vm->daemon;
 
-    tell(vm, shell->config.node_name, shell->health->core.color);
+    notify_vm(vm, daemon->config.node_name, daemon->health->core.color);
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
-        if (nodes[i] && shell->group.members[i].name[0]) {
-            tell(vm, shell->group.members[i].name,
-                 (enum kmr_color)nodes[i]->color);
+        if (daemon->health->members[i] && daemon->group.members[i].name[0]) {
+            notify_vm(vm, daemon->group.members[i].name,
+                      (enum kmr_color)daemon->health->members[i]->color);
         }
     }
 }
 
-void kmr_host_health_publish(struct kmr_daemon *shell)
+void kmr_host_health_publish(struct kmr_daemon *daemon)
 {
-    struct kmr_host_health *health = shell->health;
-    const char *why = health->core.reason;
-    enum kmr_color colour = health->core.color;
-    struct kmr_node_health *own = &health->own;
+    struct kmr_host_health *health = daemon->health;
+    const char *reason = health->core.reason;
+    enum kmr_color color = health->core.color;
+    struct kmr_node_health *local = &health->local;
 
-    own->color = (uint8_t)colour;
-    kmr_text_set(own->reason, sizeof(own->reason), why);
-    if (!send_timer.due_ms) {
-        kmr_timer_start(&send_timer, SOON_MS, send_now, shell);
+    local->color = (uint8_t)color;
+    kmr_text_set(local->reason, sizeof(local->reason), reason);
+    if (!health->send_timer.due_ms) {
+        kmr_timer_start(&health->send_timer, COALESCE_MS, send_now, daemon);
     }
-    if (colour == health->told) {
-        /* each write is a write to the cluster's database: not what a green
-         * node notes */
-        if (kmr_color_rank(colour) >= kmr_color_rank(KMR_COLOR_YELLOW)) {
-            kmr_node_attrs_set_later(shell, "kemari-health", own->reason);
+    if (color == health->published) {
+        /* A green node's new reason is not worth a write to the CIB. */
+        if (kmr_color_rank(color) >= kmr_color_rank(KMR_COLOR_YELLOW)) {
+            kmr_node_attrs_set_later(daemon, "kemari-health", local->reason);
         }
         return;
     }
-    qb_log(colour == KMR_COLOR_GREEN ? LOG_NOTICE : LOG_WARNING,
-           "health: %s -> %s (%s)", kmr_color_text(health->told),
-           kmr_color_text(colour), why);
-    kmr_broadcast_event(shell, "", kmr_color_text(health->told),
-                        kmr_color_text(colour), why);
-    health->told = colour;
-    kmr_node_attrs_set_later(shell, "#health-kemari",
-                             colour == KMR_COLOR_NONE ? NULL
-                                                      : kmr_color_text(colour));
-    kmr_node_attrs_set_later(shell, "kemari-health", own->reason);
-    tell_all(shell, shell->config.node_name, colour);
+    qb_log(color == KMR_COLOR_GREEN ? LOG_NOTICE : LOG_WARNING,
+           "health: %s -> %s (%s)", kmr_color_text(health->published),
+           kmr_color_text(color), reason);
+    kmr_broadcast_event(daemon, "", kmr_color_text(health->published),
+                        kmr_color_text(color), reason);
+    health->published = color;
+    kmr_node_attrs_set_later(daemon, "#health-kemari",
+                             color == KMR_COLOR_NONE ? NULL
+                                                     : kmr_color_text(color));
+    kmr_node_attrs_set_later(daemon, "kemari-health", local->reason);
+    notify_all_vms(daemon, daemon->config.node_name, color);
 }
 
 /* ---- decisions ---- */
 
-static unsigned rank_of(const struct kmr_daemon *shell, const char *vm)
+/* Returns the VM's position in the priority setting. Unlisted VMs come last. */
+static unsigned rank_of(const struct kmr_daemon *daemon, const char *vm)
 {
     char list[KMR_CONFIG_LINE_MAX], *rest = NULL;
     unsigned rank = 0;
 
-    kmr_text_set(list, sizeof(list), shell->config.priority);
+    kmr_text_set(list, sizeof(list), daemon->config.priority);
     for (char *name = strtok_r(list, " ,", &rest); name;
          name = strtok_r(NULL, " ,", &rest), rank++) {
         if (strcmp(name, vm) == 0) {
@@ -133,13 +133,15 @@ static unsigned rank_of(const struct kmr_daemon *shell, const char *vm)
 static int by_priority(const void *a, const void *b)
 {
     const struct kmr_vm *const *left = a, *const *right = b;
-    unsigned l = rank_of((*left)->shell, (*left)->pair.vm);
-    unsigned r = rank_of((*right)->shell, (*right)->pair.vm);
+    unsigned l = rank_of((*left)->daemon, (*left)->pair.vm);
+    unsigned r = rank_of((*right)->daemon, (*right)->pair.vm);
 
     return l < r ? -1 : l > r ? 1 : strcmp((*left)->pair.vm, (*right)->pair.vm);
 }
 
-static void view(const struct kmr_vm *vm, struct kmr_health_pair *ret_pair)
+/* Extracts what the health policy needs to know about a pair. */
+static void summarize_pair(const struct kmr_vm *vm,
+                           struct kmr_health_pair *ret_pair)
 {
     const struct kmr_pair *pair = &vm->pair;
     const struct kmr_record *record = &pair->consensus.record;
@@ -163,48 +165,53 @@ static void view(const struct kmr_vm *vm, struct kmr_health_pair *ret_pair)
     };
 }
 
-void kmr_host_health_log(struct kmr_daemon *shell, enum kmr_verdict verdict,
+void kmr_host_health_log(struct kmr_daemon *daemon, enum kmr_verdict verdict,
                          const char *scope, const char *reason)
 {
-    struct kmr_node_health *own = &shell->health->own;
-    struct kmr_health_log_entry *said;
+    struct kmr_node_health *local = &daemon->health->local;
+    struct kmr_health_log_entry *entry;
 
-    if (verdict == KMR_VERDICT_NOTE && own->count != 0 &&
-        own->log[own->count - 1].verdict == KMR_VERDICT_NOTE) {
-        own->count--; /* many of these push out nothing of weight */
-    } else if (own->count == KMR_HEALTH_LOG_MAX) {
-        memmove(&own->log[0], &own->log[1],
-                (KMR_HEALTH_LOG_MAX - 1) * sizeof(own->log[0]));
-        own->count--;
+    if (verdict == KMR_VERDICT_NOTE && local->count != 0 &&
+        local->log[local->count - 1].verdict == KMR_VERDICT_NOTE) {
+        /* A run of notes must not push out the important entries. */
+        local->count--;
+    } else if (local->count == KMR_HEALTH_LOG_MAX) {
+        memmove(&local->log[0], &local->log[1],
+                (KMR_HEALTH_LOG_MAX - 1) * sizeof(local->log[0]));
+        local->count--;
     }
-    said = &own->log[own->count++];
-    memset(said, 0, sizeof(*said));
-    said->time_us = kmr_wall_us();
-    said->verdict = (uint8_t)verdict;
-    said->color = (uint8_t)shell->health->core.color;
-    kmr_text_set(said->scope, sizeof(said->scope), scope);
-    kmr_text_set(said->reason, sizeof(said->reason), reason);
+    entry = &local->log[local->count++];
+    memset(entry, 0, sizeof(*entry));
+    entry->time_us = kmr_wall_us();
+    entry->verdict = (uint8_t)verdict;
+    entry->color = (uint8_t)daemon->health->core.color;
+    kmr_text_set(entry->scope, sizeof(entry->scope), scope);
+    kmr_text_set(entry->reason, sizeof(entry->reason), reason);
 }
 
-static void set_said(struct kmr_vm *vm, const char *text)
+/* Sets the node attribute kemari-VM-health. NULL deletes it. */
+static void set_vm_attr(struct kmr_vm *vm, const char *text)
 {
     char name[KMR_ATTR_NAME_MAX];
 
-    OWN(vm).cleared = text == NULL;
+    vm->health_attr_cleared = text == NULL;
     snprintf(name, sizeof(name), "kemari-%s-health", vm->pair.vm);
-    kmr_node_attrs_set_later(vm->shell, name, text);
+    kmr_node_attrs_set_later(vm->daemon, name, text);
 }
 
-static void order(struct kmr_vm *vm, const struct kmr_health_decision *decision)
+/* Starts a handover, or asks the standby to take over. */
+static void start_move(struct kmr_vm *vm,
+                       const struct kmr_health_decision *decision)
 {
-    struct kmr_daemon *shell = vm->shell;
+    struct kmr_daemon *daemon = vm->daemon;
     struct kmr_msg msg = { .type = KMR_MSG_MOVING };
     struct kmr_event step = { .type = KMR_EVENT_HANDOVER };
 
-    shell->health->own.moves++;
+    daemon->health->local.moves++;
     kmr_text_set(msg.vm, sizeof(msg.vm), vm->pair.vm);
     kmr_text_set(msg.reason, sizeof(msg.reason), decision->reason);
-    kmr_broadcast_message(shell, &msg); /* before the claim that it leads to */
+    /* The other nodes must learn the cause before they see the claim. */
+    kmr_broadcast_message(daemon, &msg);
     kmr_text_set(step.reason, sizeof(step.reason), "health: ");
     kmr_text_add(step.reason, sizeof(step.reason), decision->reason);
     if (decision->action == KMR_HEALTH_ACTION_HANDOVER) {
@@ -213,14 +220,15 @@ static void order(struct kmr_vm *vm, const struct kmr_health_decision *decision)
     }
     msg.type = KMR_MSG_TAKEOVER;
     kmr_text_set(msg.reason, sizeof(msg.reason), step.reason);
-    kmr_broadcast_message(shell, &msg);
+    kmr_broadcast_message(daemon, &msg);
 }
 
-static void act(struct kmr_daemon *shell,
-                const struct kmr_health_decision *decision)
+/* Logs and publishes a decision, and starts the move that it calls for. */
+static void execute_decision(struct kmr_daemon *daemon,
+                             const struct kmr_health_decision *decision)
 {
-    struct kmr_vm *vm = kmr_vm_lookup(shell, decision->vm, false);
-    const char *what = kmr_health_action_text(decision->action);
+    struct kmr_vm *vm = kmr_vm_lookup(daemon, decision->vm, false);
+    const char *action = kmr_health_action_text(decision->action);
     char text[KMR_REASON_MAX + 32], scope[KMR_SCOPE_MAX];
 
     if (!vm) {
@@ -230,53 +238,53 @@ static void act(struct kmr_daemon *shell,
                    decision->stay == KMR_STAY_QUEUED
                ? LOG_INFO
                : LOG_WARNING,
-           "pair %s: health: %s (%s)", vm->pair.vm, what, decision->reason);
+           "pair %s: health: %s (%s)", vm->pair.vm, action, decision->reason);
     if (decision->action == KMR_HEALTH_ACTION_MOVED) {
-        return; /* the transitions say so */
+        return; /* The event log already has the pair's transitions. */
     }
-    kmr_broadcast_event(shell, vm->pair.vm, kmr_phase_text(vm->pair.phase),
-                        what, decision->reason);
-    snprintf(text, sizeof(text), "%s: %s", what, decision->reason);
-    set_said(vm, text);
+    kmr_broadcast_event(daemon, vm->pair.vm, kmr_phase_text(vm->pair.phase),
+                        action, decision->reason);
+    snprintf(text, sizeof(text), "%s: %s", action, decision->reason);
+    set_vm_attr(vm, text);
     snprintf(scope, sizeof(scope), "pair:%.50s", vm->pair.vm);
-    kmr_host_health_log(shell,
+    kmr_host_health_log(daemon,
                         decision->action == KMR_HEALTH_ACTION_TAKEOVER
                             ? KMR_VERDICT_TAKEOVER
                             : KMR_VERDICT_MOVE_PAIR,
                         scope, text);
     if (decision->action != KMR_HEALTH_ACTION_STAY) {
-        order(vm, decision);
+        start_move(vm, decision);
     }
 }
 
-/* ---- what a restart must not forget: /run/kemari/VM.moves ---- */
+/* ---- move history: /run/kemari/VM.moves survives a restart ---- */
 
 #define SUFFIX ".moves"
 
-static void keep_moves(struct kmr_daemon *shell)
+static void save_move_history(struct kmr_daemon *daemon)
 {
     for (unsigned i = 0; i < KMR_HEALTH_VMS_MAX; i++) {
-        struct kmr_health_vm *entry = &shell->health->core.vms[i];
+        struct kmr_health_vm *entry = &daemon->health->core.vms[i];
         char name[KMR_VM_MAX + sizeof(SUFFIX)], text[KMR_MOVE_HISTORY_TEXT_MAX];
 
         if (!entry->changed) {
             continue;
         }
-        kmr_move_history_format(entry, shell->boot, text, sizeof(text));
+        kmr_move_history_format(entry, daemon->boot, text, sizeof(text));
         snprintf(name, sizeof(name), "%s" SUFFIX, entry->vm);
-        kmr_statefile_write(shell->pids, name, text[0] ? text : NULL);
+        kmr_statefile_write(daemon->run_writer, name, text[0] ? text : NULL);
         entry->changed = false;
     }
 }
 
-static void read_moves(struct kmr_daemon *shell)
+static void load_move_history(struct kmr_daemon *daemon)
 {
     g_auto(GStrv) files = kmr_file_list(KMR_RUN_DIR);
 
     for (char **file = files; *file; file++) {
         size_t len = strlen(*file), end = strlen(SUFFIX);
         char vm[KMR_VM_MAX], *text = NULL;
-        const char *why = "can't be read";
+        const char *reason = "cannot read the file";
 
         if (len <= end || len - end >= KMR_VM_MAX ||
             strcmp(*file + len - end, SUFFIX) != 0) {
@@ -284,28 +292,29 @@ static void read_moves(struct kmr_daemon *shell)
         }
         snprintf(vm, sizeof(vm), "%.*s", (int)(len - end), *file);
         if (kmr_statefile_read(KMR_RUN_DIR, *file, &text) == 0) {
-            why = kmr_move_history_parse(&shell->health->core, vm, shell->boot,
-                                         text, kmr_now_ms());
+            reason = kmr_move_history_parse(&daemon->health->core, vm,
+                                            daemon->boot, text, kmr_now_ms());
         }
         free(text);
-        if (why) {
-            qb_log(LOG_WARNING, KMR_RUN_DIR "/%s: %s: moves are not counted",
-                   *file, why);
+        if (reason) {
+            qb_log(LOG_WARNING,
+                   KMR_RUN_DIR "/%s: %s; ignoring the move history", *file,
+                   reason);
         }
     }
 }
 
-/* ---- looking ---- */
+/* ---- evaluation ---- */
 
-static void on_timer(void *shell)
+static void on_timer(void *daemon)
 {
-    kmr_host_health_evaluate(shell);
+    kmr_host_health_evaluate(daemon);
 }
 
-/* Of its attribute, whoever wrote it. */
-static bool nothing_to_say(const struct kmr_vm *vm)
+/* Returns true if kemari-VM-health should be deleted, whoever has set it. */
+static bool vm_attr_is_obsolete(const struct kmr_vm *vm)
 {
-    struct kmr_health *core = &vm->shell->health->core;
+    struct kmr_health *core = &vm->daemon->health->core;
     const struct kmr_health_vm *entry = kmr_health_vm(core, vm->pair.vm);
 
     if (!kmr_pair_hosts_guest(&vm->pair)) {
@@ -317,79 +326,79 @@ static bool nothing_to_say(const struct kmr_vm *vm)
                        entry->command == KMR_VERDICT_NOTE));
 }
 
-void kmr_host_health_evaluate(struct kmr_daemon *shell)
+void kmr_host_health_evaluate(struct kmr_daemon *daemon)
 {
-    struct kmr_host_health *health = shell->health;
+    struct kmr_host_health *health = daemon->health;
     static struct kmr_health_pair pairs[KMR_VMS_MAX];
     static struct kmr_health_out out;
     struct kmr_vm *vms[KMR_VMS_MAX];
     bool more;
 
-    if (looking) {
-        return; /* a step that a decision has led to: it is looked again */
+    if (health->evaluating) {
+        return; /* A decision caused this call. Another evaluation follows. */
     }
-    looking = true;
-    memcpy(vms, shell->vms, shell->vm_count * sizeof(vms[0]));
-    qsort(vms, shell->vm_count, sizeof(vms[0]), by_priority);
+    health->evaluating = true;
+    memcpy(vms, daemon->vms, daemon->vm_count * sizeof(vms[0]));
+    qsort(vms, daemon->vm_count, sizeof(vms[0]), by_priority);
     do {
-        for (unsigned i = 0; i < shell->vm_count; i++) {
-            view(vms[i], &pairs[i]);
+        for (unsigned i = 0; i < daemon->vm_count; i++) {
+            summarize_pair(vms[i], &pairs[i]);
         }
-        more = kmr_health_evaluate(&health->core, pairs, shell->vm_count,
+        more = kmr_health_evaluate(&health->core, pairs, daemon->vm_count,
                                    kmr_now_ms(), &out);
         health->decided_us = kmr_now_us();
-        keep_moves(shell); /* before what was decided is begun */
+        save_move_history(daemon); /* A move is recorded before it starts. */
         for (unsigned i = 0; i < out.count; i++) {
-            act(shell, &out.list[i]);
+            execute_decision(daemon, &out.list[i]);
         }
     } while (more);
-    for (unsigned i = 0; i < shell->vm_count; i++) {
-        if (!OWN(vms[i]).cleared && nothing_to_say(vms[i])) {
-            set_said(vms[i], NULL);
+    for (unsigned i = 0; i < daemon->vm_count; i++) {
+        if (!vms[i]->health_attr_cleared && vm_attr_is_obsolete(vms[i])) {
+            set_vm_attr(vms[i], NULL);
         }
     }
-    looking = false;
-    kmr_host_health_publish(shell);
-    kmr_timer_start_at(&look_timer, kmr_health_deadline(&health->core),
-                       LEAST_MS, on_timer, shell);
+    health->evaluating = false;
+    kmr_host_health_publish(daemon);
+    kmr_timer_start_at(&health->deadline_timer,
+                       kmr_health_deadline(&health->core), DEADLINE_MIN_MS,
+                       on_timer, daemon);
 }
 
-void kmr_host_health_schedule(struct kmr_daemon *shell)
+void kmr_host_health_schedule(struct kmr_daemon *daemon)
 {
-    static struct kmr_timer timer;
-
-    if (shell->health && !timer.due_ms) {
-        kmr_timer_start(&timer, 0, on_timer, shell);
+    if (daemon->health && !daemon->health->evaluate_timer.due_ms) {
+        kmr_timer_start(&daemon->health->evaluate_timer, 0, on_timer, daemon);
     }
 }
 
 /* ---- QEMU's events ---- */
 
 /*
- * The engine says by itself that a page of the guest's is lost, where it knows
- * (KVM): then this asks for the same once more. What it does not know of is
- * QEMU's own memory, and what was injected.
+ * Under KVM the engine itself reports a lost guest page, and this function only
+ * repeats its request. But the engine does not see failures in QEMU's own
+ * memory, or injected ones.
  */
 void kmr_host_health_on_memory_failure(struct kmr_vm *vm, bool guest,
-                                       const char *action, const char *what)
+                                       const char *action,
+                                       const char *description)
 {
-    struct kmr_daemon *shell = vm->shell;
+    struct kmr_daemon *daemon = vm->daemon;
     char text[KMR_REASON_MAX] = "memory failure: ";
     enum kmr_verdict verdict = kmr_health_memory_verdict(guest, action);
 
-    kmr_text_add(text, sizeof(text), what);
-    shell->health->own.memory_failures++;
+    kmr_text_add(text, sizeof(text), description);
+    daemon->health->local.memory_failures++;
     qb_log(LOG_ERR, "pair %s: %s", vm->pair.vm, text);
-    kmr_broadcast_event(shell, vm->pair.vm, kmr_phase_text(vm->pair.phase),
+    kmr_broadcast_event(daemon, vm->pair.vm, kmr_phase_text(vm->pair.phase),
                         kmr_verdict_text(verdict), text);
-    kmr_host_health_publish(shell);
+    kmr_host_health_publish(daemon);
     if (kmr_pair_hosts_guest(&vm->pair)) {
-        kmr_health_request_move(&shell->health->core, vm->pair.vm, verdict,
+        kmr_health_request_move(&daemon->health->core, vm->pair.vm, verdict,
                                 text);
-        kmr_host_health_evaluate(shell);
+        kmr_host_health_evaluate(daemon);
     } else if (kmr_pair_hosts_standby(&vm->pair) &&
                verdict != KMR_VERDICT_NOTE) {
-        /* a copy with a hole in it: another one is made */
+        /* The standby has lost a page, so it must be replaced. */
         struct kmr_event drop = { .type = KMR_EVENT_DROP };
 
         kmr_text_set(drop.drop.id, sizeof(drop.drop.id), vm->pair.instance);
@@ -400,23 +409,23 @@ void kmr_host_health_on_memory_failure(struct kmr_vm *vm, bool guest,
 
 /* ---- other nodes ---- */
 
-void kmr_host_health_on_message(struct kmr_daemon *shell,
+void kmr_host_health_on_message(struct kmr_daemon *daemon,
                                 struct kmr_member *node,
                                 const struct kmr_msg *msg)
 {
-    unsigned index = (unsigned)(node - shell->group.members);
-    struct kmr_node_health **slot = &nodes[index];
+    unsigned index = (unsigned)(node - daemon->group.members);
+    struct kmr_node_health **slot = &daemon->health->members[index];
     bool changed;
 
-    if (node->nodeid == shell->group.nodeid) {
-        return; /* ours */
+    if (node->nodeid == daemon->group.nodeid) {
+        return;
     }
     if (msg->type == KMR_MSG_MOVING) {
-        qb_log(LOG_NOTICE, "pair %s: %s moves it away (health: %s)", msg->vm,
-               msg->node, msg->reason);
-        kmr_health_moving(&shell->health->core, msg->vm, msg->node,
+        qb_log(LOG_NOTICE, "pair %s: %s is moving the guest away (health: %s)",
+               msg->vm, msg->node, msg->reason);
+        kmr_health_moving(&daemon->health->core, msg->vm, msg->node,
                           kmr_now_ms());
-        kmr_host_health_schedule(shell);
+        kmr_host_health_schedule(daemon);
         return;
     }
     changed = !*slot || (*slot)->color != msg->health->color;
@@ -430,58 +439,62 @@ void kmr_host_health_on_message(struct kmr_daemon *shell,
         qb_log(LOG_NOTICE, "health of %s: %s (%s)", msg->node,
                kmr_color_text((enum kmr_color)msg->health->color),
                msg->health->reason);
-        tell_all(shell, msg->node, (enum kmr_color)msg->health->color);
+        notify_all_vms(daemon, msg->node, (enum kmr_color)msg->health->color);
     }
 }
 
-void kmr_host_health_on_member_left(struct kmr_daemon *shell,
+void kmr_host_health_on_member_left(struct kmr_daemon *daemon,
                                     struct kmr_member *node)
 {
-    unsigned index = (unsigned)(node - shell->group.members);
+    unsigned index = (unsigned)(node - daemon->group.members);
 
-    if (nodes[index]) {
-        free(nodes[index]);
-        nodes[index] = NULL;
-        tell_all(shell, node->name, KMR_COLOR_NONE);
+    if (daemon->health->members[index]) {
+        free(daemon->health->members[index]);
+        daemon->health->members[index] = NULL;
+        notify_all_vms(daemon, node->name, KMR_COLOR_NONE);
     }
 }
 
 const struct kmr_node_health *kmr_host_health_get(
-    const struct kmr_daemon *shell, int index)
+    const struct kmr_daemon *daemon, int index)
 {
-    return index < 0 ? &shell->health->own : nodes[index];
+    return index < 0 ? &daemon->health->local : daemon->health->members[index];
 }
 
-/* ---- start ---- */
+/* ---- startup and shutdown ---- */
 
 static void attrd_restarted(void *user)
 {
-    struct kmr_daemon *shell = user;
+    struct kmr_daemon *daemon = user;
 
-    qb_log(LOG_NOTICE, "the attribute manager was restarted: all again");
-    kmr_attr_rewrite(shell->attr);
+    qb_log(LOG_NOTICE,
+           "pacemaker-attrd has restarted; rewriting all node attributes");
+    kmr_attr_rewrite(daemon->attr);
 }
 
-void kmr_host_health_start(struct kmr_daemon *shell)
+void kmr_host_health_start(struct kmr_daemon *daemon)
 {
     struct kmr_host_health *health = g_new0(struct kmr_host_health, 1);
 
-    kmr_health_init(&health->core, shell->config.node_name);
-    health->core.limits = shell->config.moves;
-    strcpy(health->own.sources, "{}");
-    shell->health = health;
-    read_moves(shell);
-    attrd = kmr_attrwatch_start(NULL, attrd_restarted, shell);
+    kmr_health_init(&health->core, daemon->config.node_name);
+    health->core.limits = daemon->config.moves;
+    strcpy(health->local.sources, "{}");
+    daemon->health = health;
+    load_move_history(daemon);
+    health->attrd = kmr_attrwatch_start(NULL, attrd_restarted, daemon);
 }
 
-void kmr_host_health_stop(struct kmr_daemon *shell)
+void kmr_host_health_stop(struct kmr_daemon *daemon)
 {
-    struct kmr_host_health *health = shell->health;
+    struct kmr_host_health *health = daemon->health;
 
-    kmr_attrwatch_stop(attrd);
+    kmr_timer_stop(&health->deadline_timer);
+    kmr_timer_stop(&health->evaluate_timer);
+    kmr_timer_stop(&health->send_timer);
+    kmr_attrwatch_stop(health->attrd);
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
-        free(nodes[i]);
+        free(daemon->health->members[i]);
     }
     g_free(health);
-    shell->health = NULL;
+    daemon->health = NULL;
 }

@@ -1,43 +1,54 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Runs the replica store for the core, and watches this node's images. */
-#include "daemon/context.h"
+/*
+ * This file has two jobs for a VM with replicated disks. It watches the local
+ * images, to notice when another process writes, replaces or deletes one. And
+ * it executes the state machine's requests to the replica store, which reads
+ * and updates the replica's metadata. The store does blocking I/O, so it runs
+ * as a child process (`kemarictl replica`).
+ */
+#include "daemon/local_replica.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
+#include <glib.h>
+#include <jansson.h>
 #include <qb/qblog.h>
 
-#include "daemon/local_replica.h"
+#include "common/child.h"
+#include "common/loop.h"
+#include "core/disks.h"
+#include "core/replica.h"
 #include "core/text.h"
-#include "storage/imagewatch.h"
+#include "daemon/domain_config.h"
+#include "daemon/mismatch.h"
+#include "daemon/util.h"
 #include "state/replicajson.h"
+#include "storage/imagewatch.h"
 
-#define WATCH_MS 1000u
-#define CROWDED_MS 100u /* All children are taken: the store waits so long. */
+#define WATCH_INTERVAL_MS 1000u
+#define STORE_RETRY_MS 100u /* the delay if too many stores are running */
 
 struct image {
     char *path;
-    uint64_t id, stamp; /* As in struct kmr_imagestat. */
-    bool base;          /* QEMU only reads it. */
-    bool tried;         /* `writers` was asked for. */
+    uint64_t id, stamp; /* see struct kmr_imagestat */
+    bool base;          /* This is a read-only backing file. */
+    bool tried;         /* Creating `writers` has been attempted. */
     struct kmr_imagewatch *writers;
 };
 
-static struct replica {
-    struct kmr_child *child;
-    struct kmr_timer start, watch;
+struct kmr_local_replica {
+    struct kmr_child *child; /* the running store, or NULL */
+    struct kmr_timer store_timer, watch_timer;
     struct image *images;
     size_t count;
-    uint64_t instance; /* It has `images` open; 0: they are closed. */
-    pid_t qemu;        /* Its process, also after its end; 0: not known. */
-    bool has_device;
-    char *xml;
-    kmr_local_replica_cb idle;
+    uint64_t instance; /* the QEMU that has the images open, or 0 */
+    pid_t qemu_pid;    /* its pid, kept after its exit; 0 if unknown */
+    bool has_device;   /* At least one image is a block device. */
+    char *xml;         /* see kmr_local_replica_xml() */
+    kmr_local_replica_cb idle_cb;
     void *idle_user;
-} per_vm[KMR_VMS_MAX];
-
-static unsigned children;
+};
 
 void kmr_local_replica_uuid(uint64_t id, char ret_uuid[KMR_UUID_MAX])
 {
@@ -47,12 +58,14 @@ void kmr_local_replica_uuid(uint64_t id, char ret_uuid[KMR_UUID_MAX])
 
 const char *kmr_local_replica_xml(const struct kmr_vm *vm)
 {
-    return OWN(vm).xml ? OWN(vm).xml : "";
+    return vm->replica->xml ? vm->replica->xml : "";
 }
 
-/* ---- watching ---- */
+/* ---- watching the images ---- */
 
-static void report(struct kmr_vm *vm, enum kmr_damage damage, const char *path)
+/* Tells the pair if the damage has changed. A foreign write is never undone. */
+static void report_damage(struct kmr_vm *vm, enum kmr_damage damage,
+                          const char *path)
 {
     struct kmr_event event = { .type = KMR_EVENT_DAMAGE,
                                .damage.kind = damage };
@@ -71,25 +84,29 @@ static void report(struct kmr_vm *vm, enum kmr_damage damage, const char *path)
     kmr_vm_step(vm, &event);
 }
 
-/* A closed file needs no such watch, because it has an mtime. */
+/*
+ * Starts an fanotify watch on an image that QEMU has open, or on a block
+ * device. A closed regular file needs none, because its mtime shows any write.
+ */
 static void watch_writers(struct kmr_vm *vm, struct image *image)
 {
     struct kmr_imagestat status = kmr_imagewatch_stat(image->path);
     int err;
 
     if (image->tried || image->base || status.id == 0 ||
-        !(OWN(vm).instance || status.device)) {
+        !(vm->replica->instance || status.device)) {
         return;
     }
     image->tried = true;
-    OWN(vm).has_device |= status.device;
+    vm->replica->has_device |= status.device;
     if (image->id == 0) {
         image->id = status.id; /* libvirt has created the nvram file. */
     }
     err = kmr_imagewatch_new(image->path, &image->writers);
     if (err) {
         qb_log(LOG_WARNING,
-               "pair %s: other writers of %s go unnoticed: fanotify: %s",
+               "pair %s: cannot detect other processes writing to %s: "
+               "fanotify: %s",
                vm->pair.vm, image->path, strerror(-err));
     }
 }
@@ -99,12 +116,12 @@ static void check_writers(struct kmr_vm *vm)
     pid_t owner;
 
     kmr_local_replica_set_writer(vm);
-    owner = OWN(vm).instance ? OWN(vm).qemu : -1;
-    for (size_t i = 0; owner != 0 && i < OWN(vm).count; i++) {
-        struct image *image = &OWN(vm).images[i];
+    owner = vm->replica->instance ? vm->replica->qemu_pid : -1;
+    for (size_t i = 0; owner != 0 && i < vm->replica->count; i++) {
+        struct image *image = &vm->replica->images[i];
 
         if (image->writers && kmr_imagewatch_written(image->writers, owner)) {
-            report(vm, KMR_DAMAGE_WRITTEN, image->path);
+            report_damage(vm, KMR_DAMAGE_WRITTEN, image->path);
         }
     }
 }
@@ -112,32 +129,37 @@ static void check_writers(struct kmr_vm *vm)
 void kmr_local_replica_set_writer(struct kmr_vm *vm)
 {
     if (vm->proc.pid != 0) {
-        OWN(vm).qemu = vm->proc.pid;
+        vm->replica->qemu_pid = vm->proc.pid;
     }
 }
 
-/* `unstarted`: QEMU has not yet had the chance to change a stamp. */
+/*
+ * Compares each path's identity and timestamp with the recorded ones.
+ * `unstarted` means that QEMU cannot have written yet, so any change is
+ * foreign.
+ */
 static void check_paths(struct kmr_vm *vm, bool unstarted)
 {
     const char *detached = NULL;
     bool changed = false;
 
-    for (size_t i = 0; i < OWN(vm).count; i++) {
-        struct image *image = &OWN(vm).images[i];
+    for (size_t i = 0; i < vm->replica->count; i++) {
+        struct image *image = &vm->replica->images[i];
         struct kmr_imagestat status;
 
         watch_writers(vm, image);
         status = kmr_imagewatch_stat(image->path);
-        if (!OWN(vm).instance) {
+        if (!vm->replica->instance) {
             changed |= status.stamp != image->stamp;
             image->stamp = status.stamp;
         } else if (image->id != 0 && status.id != image->id) {
             detached = image->path;
         } else if ((unstarted || image->base) && status.stamp != image->stamp) {
-            report(vm, KMR_DAMAGE_WRITTEN, image->path);
+            report_damage(vm, KMR_DAMAGE_WRITTEN, image->path);
         }
     }
-    report(vm, detached ? KMR_DAMAGE_DETACHED : KMR_DAMAGE_NONE, detached);
+    report_damage(vm, detached ? KMR_DAMAGE_DETACHED : KMR_DAMAGE_NONE,
+                  detached);
     if (changed) {
         kmr_vm_step(vm, &(struct kmr_event){ .type = KMR_EVENT_INSPECT });
     }
@@ -153,33 +175,34 @@ static void on_watch(void *data)
 {
     struct kmr_vm *vm = data;
 
-    kmr_timer_start(&OWN(vm).watch, WATCH_MS, on_watch, vm);
+    kmr_timer_start(&vm->replica->watch_timer, WATCH_INTERVAL_MS, on_watch, vm);
     kmr_local_replica_check(vm);
 }
 
-static void unwatch(struct kmr_vm *vm)
+static void unwatch_images(struct kmr_vm *vm)
 {
-    for (size_t i = 0; i < OWN(vm).count; i++) {
-        kmr_imagewatch_free(OWN(vm).images[i].writers);
-        g_free(OWN(vm).images[i].path);
+    for (size_t i = 0; i < vm->replica->count; i++) {
+        kmr_imagewatch_free(vm->replica->images[i].writers);
+        g_free(vm->replica->images[i].path);
     }
-    g_free(g_steal_pointer(&OWN(vm).images));
-    OWN(vm).count = 0;
-    OWN(vm).has_device = false;
-    kmr_timer_stop(&OWN(vm).watch);
+    g_free(g_steal_pointer(&vm->replica->images));
+    vm->replica->count = 0;
+    vm->replica->has_device = false;
+    kmr_timer_stop(&vm->replica->watch_timer);
 }
 
-static void watch(struct kmr_vm *vm, json_t *list, uint64_t instance)
+/* Replaces the watched images with the `list` from the store's reply. */
+static void watch_images(struct kmr_vm *vm, json_t *list, uint64_t instance)
 {
     const char *name;
     json_t *item;
 
-    unwatch(vm);
-    OWN(vm).instance = instance;
-    OWN(vm).qemu = vm->proc.pid;
-    OWN(vm).images = g_new(struct image, json_object_size(list));
+    unwatch_images(vm);
+    vm->replica->instance = instance;
+    vm->replica->qemu_pid = vm->proc.pid;
+    vm->replica->images = g_new(struct image, json_object_size(list));
     json_object_foreach(list, name, item) {
-        struct image *image = &OWN(vm).images[OWN(vm).count++];
+        struct image *image = &vm->replica->images[vm->replica->count++];
 
         *image = (struct image){
             .path = g_strdup(kmr_json_string(item, "path")),
@@ -188,7 +211,8 @@ static void watch(struct kmr_vm *vm, json_t *list, uint64_t instance)
             .base = strcmp(kmr_json_string(item, "kind"), "base") == 0,
         };
         watch_writers(vm, image);
-        kmr_timer_start(&OWN(vm).watch, WATCH_MS, on_watch, vm);
+        kmr_timer_start(&vm->replica->watch_timer, WATCH_INTERVAL_MS, on_watch,
+                        vm);
     }
 }
 
@@ -196,27 +220,29 @@ static void watch(struct kmr_vm *vm, json_t *list, uint64_t instance)
 
 static void call_if_idle(struct kmr_vm *vm)
 {
-    kmr_local_replica_cb idle = OWN(vm).idle;
+    kmr_local_replica_cb idle = vm->replica->idle_cb;
 
     if (idle && vm->pair.disks.request.op == KMR_STORE_NONE) {
-        OWN(vm).idle = NULL;
-        idle(vm, OWN(vm).idle_user);
+        vm->replica->idle_cb = NULL;
+        idle(vm, vm->replica->idle_user);
     }
 }
 
 bool kmr_local_replica_when_idle(struct kmr_vm *vm, kmr_local_replica_cb cb,
                                  void *user)
 {
-    if (OWN(vm).idle) {
+    if (vm->replica->idle_cb) {
         return false;
     }
-    OWN(vm).idle = cb;
-    OWN(vm).idle_user = user;
+    vm->replica->idle_cb = cb;
+    vm->replica->idle_user = user;
     call_if_idle(vm);
     return true;
 }
 
-/* Does accepting `meta` give up the data of `old`, or force its boot? */
+/*
+ * Returns true if accepting `meta` discards or force-boots the data of `old`.
+ */
 static bool starts_over(const struct kmr_replica *old,
                         const struct kmr_metadata *meta)
 {
@@ -225,8 +251,8 @@ static bool starts_over(const struct kmr_replica *old,
             kmr_history_compare(meta, &old->meta) != KMR_RELATION_EARLIER);
 }
 
-/* `reply` is NULL if the store gave none. */
-static void finish(struct kmr_vm *vm, json_t *reply, const char *why)
+/* Passes the store's result to the pair. `reply` is NULL if there was none. */
+static void finish_request(struct kmr_vm *vm, json_t *reply, const char *reason)
 {
     struct kmr_event event = {
         .type = KMR_EVENT_REPLICA,
@@ -242,26 +268,26 @@ static void finish(struct kmr_vm *vm, json_t *reply, const char *why)
                         : vm->proc.pid != 0 ? kmr_replica_id(vm->pair.instance)
                                             : 0;
 
-    kmr_text_set(event.reason, sizeof(event.reason), why);
+    kmr_text_set(event.reason, sizeof(event.reason), reason);
     if (!event.replica.ok && !vm->pair.disks.failed) {
-        qb_log(LOG_WARNING, "pair %s: can't %s its replica: %s", vm->pair.vm,
-               kmr_store_op_text(op), why);
+        qb_log(LOG_WARNING, "pair %s: cannot %s the local replica: %s",
+               vm->pair.vm, kmr_store_op_text(op), reason);
     }
-    /* The new stamps would hide a write that came after QEMU's end. */
+    /* The new timestamps would hide a write made after QEMU's exit. */
     check_writers(vm);
     if (event.replica.state.images != KMR_IMAGES_UNINSPECTED &&
-        (instance == 0 || instance != OWN(vm).instance)) {
-        watch(vm, json_object_get(reply, "watch"), instance);
+        (instance == 0 || instance != vm->replica->instance)) {
+        watch_images(vm, json_object_get(reply, "watch"), instance);
     }
-    event.replica.state.has_device = OWN(vm).has_device;
+    event.replica.state.has_device = vm->replica->has_device;
     if (op == KMR_STORE_ACCEPT && event.replica.ok &&
         starts_over(&vm->pair.disks.replica, meta)) {
         kmr_mismatch_reset(vm);
     }
     if (opened) {
-        g_free(OWN(vm).xml);
-        OWN(vm).xml = g_strdup(kmr_json_string(reply, "xml"));
-        kmr_local_replica_uuid(meta->copy, vm->copy);
+        g_free(vm->replica->xml);
+        vm->replica->xml = g_strdup(kmr_json_string(reply, "xml"));
+        kmr_local_replica_uuid(meta->copy, vm->replica_uuid);
     }
     kmr_vm_step(vm, &event);
     if (opened) {
@@ -275,12 +301,13 @@ static void on_stored(const struct kmr_child_result *result, void *user)
     struct kmr_vm *vm = user;
     json_auto_t *reply = json_loads(result->out, 0, NULL);
 
-    OWN(vm).child = NULL;
-    children--;
-    finish(vm, reply,
-           reply            ? kmr_json_string(reply, "why")
-           : result->err[0] ? result->err
-                            : "its images or its XML can't be read in time");
+    vm->replica->child = NULL;
+    vm->daemon->store_children--;
+    finish_request(vm, reply,
+                   reply ? kmr_json_string(reply, "why")
+                   : result->err[0]
+                       ? result->err
+                       : "timed out reading the images or the XML");
 }
 
 static void start_store(void *data)
@@ -292,27 +319,28 @@ static void start_store(void *data)
                                    .timeout_ms =
                                        vm->pair.timeouts.qemu_start_ms,
                                    .out_max = KMR_CHILD_OUTPUT_MAX };
-    g_autofree char *room = NULL, *text = NULL;
+    g_autofree char *allocations = NULL, *text = NULL;
     json_auto_t *json = NULL;
     int err;
 
-    if (children >= KMR_CHILD_MAX / 4) {
-        kmr_timer_start(&OWN(vm).start, CROWDED_MS, start_store, vm);
+    if (vm->daemon->store_children >= KMR_CHILD_MAX / 4) {
+        kmr_timer_start(&vm->replica->store_timer, STORE_RETRY_MS, start_store,
+                        vm);
         return;
     }
-    room = kmr_domain_config_allocations(vm);
+    allocations = kmr_domain_config_allocations(vm);
     json =
         json_pack("{s:s, s:o, s:o, s:s?}", "op", kmr_store_op_text(request->op),
                   "meta", kmr_metadata_to_json(&request->meta), "config",
-                  kmr_json_text(vm->config), "room", room);
+                  kmr_json_text(vm->xml_path), "room", allocations);
     kmr_json_set_u64(json, "instance", request->instance);
     kmr_json_set_u64(json, "fingerprint", request->fingerprint);
     spec.input = text = json_dumps(json, JSON_COMPACT);
-    err = kmr_child_start(&spec, on_stored, vm, &OWN(vm).child);
+    err = kmr_child_start(&spec, on_stored, vm, &vm->replica->child);
     if (err) {
-        finish(vm, NULL, strerror(-err));
+        finish_request(vm, NULL, strerror(-err));
     } else {
-        children++;
+        vm->daemon->store_children++;
     }
 }
 
@@ -322,16 +350,21 @@ void kmr_local_replica_submit(struct kmr_vm *vm)
     bool later = vm->pair.phase == KMR_PHASE_CLAIMED ||
                  vm->pair.phase == KMR_PHASE_TAKING_OVER;
 
-    kmr_timer_start(&OWN(vm).start, later ? KMR_SETTLE_MS / 2 : 0, start_store,
-                    vm);
+    kmr_timer_start(&vm->replica->store_timer, later ? KMR_SETTLE_MS / 2 : 0,
+                    start_store, vm);
+}
+
+void kmr_local_replica_attach(struct kmr_vm *vm)
+{
+    vm->replica = g_new0(struct kmr_local_replica, 1);
 }
 
 void kmr_local_replica_detach(struct kmr_vm *vm)
 {
-    unwatch(vm);
-    kmr_timer_stop(&OWN(vm).start);
-    children -= OWN(vm).child != NULL;
-    kmr_child_cancel(OWN(vm).child);
-    g_free(OWN(vm).xml);
-    memset(&OWN(vm), 0, sizeof(OWN(vm)));
+    unwatch_images(vm);
+    kmr_timer_stop(&vm->replica->store_timer);
+    vm->daemon->store_children -= vm->replica->child != NULL;
+    kmr_child_cancel(vm->replica->child);
+    g_free(vm->replica->xml);
+    g_clear_pointer(&vm->replica, g_free);
 }

@@ -1,4 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * kemarid is Kemari's cluster daemon; see kemarid(8). This file parses the
+ * command line, starts the modules in the order of their dependencies, runs the
+ * event loop, and stops the modules again.
+ */
 #include <errno.h>
 #include <getopt.h>
 #include <signal.h>
@@ -9,30 +14,60 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include <qb/qbdefs.h>
 #include <qb/qblog.h>
 #include <systemd/sd-daemon.h>
 
 #include "config.h"
 
-#include "common/log.h"
+#include "cluster/attr.h"
+#include "cluster/cpg.h"
+#include "cluster/fencewatch.h"
+#include "cluster/quorum.h"
+#include "cluster/udp_channel.h"
+#include "common/config.h"
 #include "common/file.h"
+#include "common/ipc.h"
+#include "common/log.h"
+#include "common/loop.h"
+#include "common/proc.h"
 #include "core/text.h"
+#include "core/wire.h"
+#include "daemon/client_request.h"
+#include "daemon/cluster_doctor.h"
 #include "daemon/dispatch.h"
+#include "daemon/frame_relay.h"
+#include "daemon/hardware_report.h"
+#include "daemon/host_health.h"
+#include "daemon/membership.h"
+#include "daemon/mismatch.h"
+#include "daemon/network_watch.h"
+#include "daemon/peer_fence.h"
+#include "daemon/persist.h"
+#include "daemon/qemu.h"
+#include "daemon/receive.h"
+#include "daemon/self_fence.h"
+#include "daemon/settings.h"
+#include "daemon/standby_invite.h"
+#include "daemon/vm.h"
+#include "hypervisor/qmp_client.h"
+#include "hypervisor/virt.h"
+#include "state/eventlog.h"
+#include "state/recorder.h"
+#include "state/statefile.h"
 
-/* kemarid starts and stops its parts, in order. */
-
-#define GROUP "kemarid"
-/* Before guests: a takeover must not wait for the CPU they use. */
-#define KMR_NICE (-15)
-#define CONFIG KMR_SYSCONFDIR "/kemari/kemari.conf"
+#define CPG_GROUP "kemarid"
+/* A takeover must not wait for CPU time that the guests are using. */
+#define NICE_LEVEL (-15)
+#define DEFAULT_CONFIG KMR_SYSCONFDIR "/kemari/kemari.conf"
 
 static void on_signal(int signal_number, void *data)
 {
-    struct kmr_daemon *shell = data;
+    struct kmr_daemon *daemon = data;
 
-    qb_log(LOG_NOTICE, "signal %d: ends; the pairs go on", signal_number);
-    kmr_dispatch_shutdown(shell);
+    qb_log(LOG_NOTICE,
+           "received signal %d: shutting down; the VMs keep running",
+           signal_number);
+    kmr_dispatch_shutdown(daemon);
 }
 
 static void on_hangup(int signal_number, void *data)
@@ -41,18 +76,21 @@ static void on_hangup(int signal_number, void *data)
     kmr_settings_reload(data);
 }
 
-static struct kmr_recorder *recorder;
+/* A signal handler has no argument through which to reach the context. */
+static struct kmr_recorder *crash_recorder;
 
-/* A file of its own: `kemarictl recording` must not replace it. */
+/* Saves the recording in a file that `kemarictl recording` won't replace. */
 static void on_crash(int signal_number)
 {
-    kmr_recorder_write(recorder, KMR_RECORDING ".crash");
+    kmr_recorder_write(crash_recorder, KMR_RECORDING ".crash");
     raise(signal_number);
 }
 
-/* SIGABRT is also how systemd's watchdog ends a kemarid that hangs. SIGTRAP is
- * how GLib ends one that has no memory. */
-static void handle_crashes(void (*handler)(int))
+/*
+ * Installs `handler` for the fatal signals. systemd's watchdog sends SIGABRT to
+ * a hung kemarid, and GLib raises SIGTRAP when it runs out of memory.
+ */
+static void set_crash_handler(void (*handler)(int))
 {
     static const int signals[] = { SIGABRT, SIGBUS,  SIGFPE,
                                    SIGILL,  SIGSEGV, SIGTRAP };
@@ -65,31 +103,32 @@ static void handle_crashes(void (*handler)(int))
 }
 
 /*
- * This incarnation of the node. The kernel's boot_id alone would not do for
- * a node that is a container: pid 1's start and its pid namespace tell.
+ * Returns a nonzero ID for this boot of the node. The kernel's boot_id does not
+ * change when a container restarts, so the start time of pid 1 and the pid
+ * namespace are hashed in as well.
  */
-static uint64_t boot_of_node(void)
+static uint64_t read_boot_id(void)
 {
-    uint64_t sum = KMR_FNV1A_INIT;
+    uint64_t hash = KMR_FNV1A_INIT;
     char text[256] = "";
     struct kmr_proc init = { 0, 0 };
     struct stat status;
 
     kmr_file_read(text, sizeof(text), "/proc/sys/kernel/random/boot_id");
-    sum = kmr_fnv1a(sum, text, strlen(text));
+    hash = kmr_fnv1a(hash, text, strlen(text));
     if (kmr_proc_read(1, &init) == 0) {
         snprintf(text, sizeof(text), "%llu", (unsigned long long)init.start);
-        sum = kmr_fnv1a(sum, text, strlen(text));
+        hash = kmr_fnv1a(hash, text, strlen(text));
     }
     if (stat("/proc/self/ns/pid", &status) == 0) {
         snprintf(text, sizeof(text), "%llu", (unsigned long long)status.st_ino);
-        sum = kmr_fnv1a(sum, text, strlen(text));
+        hash = kmr_fnv1a(hash, text, strlen(text));
     }
-    return sum != 0 ? sum : 1;
+    return hash != 0 ? hash : 1;
 }
 
-/* The group of the kemarids; and beside it, if the port is free. */
-static void join(struct kmr_daemon *shell)
+/* Opens the UDP heartbeat channel, if possible, and joins the CPG group. */
+static void join_cluster(struct kmr_daemon *daemon)
 {
     static const struct kmr_cpg_ops cpg_ops = {
         .connected = kmr_membership_on_cpg_connected,
@@ -97,30 +136,31 @@ static void join(struct kmr_daemon *shell)
         .message = kmr_receive_cpg,
         .unauthenticated = kmr_receive_unauthenticated,
     };
-    static const struct kmr_udp_channel_ops direct_ops = {
+    static const struct kmr_udp_channel_ops udp_ops = {
         .message = kmr_receive_udp,
         .reachability = kmr_membership_on_reachability,
     };
-    const struct kmr_config *config = &shell->config;
+    const struct kmr_config *config = &daemon->config;
     int err;
 
     err = config->heartbeat_port == 0
               ? 0
-              : kmr_udp_channel_start(config->heartbeat_port, shell->boot,
+              : kmr_udp_channel_start(config->heartbeat_port, daemon->boot,
                                       config->heartbeat_interval_ms,
-                                      config->timeouts.heartbeat_ms,
-                                      &direct_ops, shell, &shell->direct);
+                                      config->timeouts.heartbeat_ms, &udp_ops,
+                                      daemon, &daemon->udp);
     if (err) {
         qb_log(LOG_ERR,
-               "UDP port %u: %s: a guest whose standby's node dies is mute "
-               "until corosync has given that up; [cluster] heartbeat_port of "
-               "kemari.conf names another one, for all nodes",
+               "cannot open heartbeat port %u/udp: %s. If a standby's "
+               "node fails, the guest's output will stall until corosync "
+               "notices. Set another [cluster] heartbeat_port in "
+               "kemari.conf on all nodes",
                config->heartbeat_port, strerror(-err));
     }
-    kmr_cpg_start(GROUP, &cpg_ops, shell, &shell->cpg);
+    kmr_cpg_start(CPG_GROUP, &cpg_ops, daemon, &daemon->cpg);
 }
 
-static int start(struct kmr_daemon *shell)
+static int start(struct kmr_daemon *daemon)
 {
     static const struct kmr_virt_ops virt_ops = {
         .connected = kmr_qemu_on_libvirt_connected,
@@ -137,100 +177,120 @@ static int start(struct kmr_daemon *shell)
     };
     int err;
 
-    /* 1. what remembers */
-    shell->events = kmr_eventlog_new(KMR_RUN_DIR "/events");
-    shell->recorder = recorder = kmr_recorder_new();
-    handle_crashes(on_crash);
+    /* 1. Set up the local logs, file writers and module state. */
+    daemon->events = kmr_eventlog_new(KMR_RUN_DIR "/events");
+    daemon->recorder = crash_recorder = kmr_recorder_new();
+    set_crash_handler(on_crash);
     if ((err = kmr_statefile_new(KMR_STATE_DIR, kmr_dispatch_on_state_written,
-                                 shell, &shell->states)) ||
-        (err = kmr_statefile_new(KMR_STATE_DIR, kmr_mismatch_on_written, shell,
-                                 &shell->mismatches)) ||
-        (err = kmr_statefile_new(KMR_RUN_DIR, NULL, NULL, &shell->pids))) {
+                                 daemon, &daemon->state_writer)) ||
+        (err = kmr_statefile_new(KMR_STATE_DIR, kmr_mismatch_on_written, daemon,
+                                 &daemon->mismatch_writer)) ||
+        (err =
+             kmr_statefile_new(KMR_RUN_DIR, NULL, NULL, &daemon->run_writer))) {
         return err;
     }
-    shell->attr = kmr_attr_new("attrd_updater");
-    kmr_host_health_start(shell);
-    kmr_network_watch_start(shell);
-    /* 2. libvirt, before what runs is adopted */
-    if ((err = kmr_virt_start(shell->config.libvirt_uri, &virt_ops, shell)) ||
-        (err = kmr_dispatch_load(shell)) ||
-        (err = kmr_self_fence_resume(shell))) {
+    daemon->attr = kmr_attr_new("attrd_updater");
+    kmr_cluster_doctor_start(daemon);
+    kmr_peer_fence_start(daemon);
+    kmr_self_fence_start(daemon);
+    kmr_host_health_start(daemon);
+    kmr_network_watch_start(daemon);
+    /* 2. Connect to libvirt, then adopt the running QEMUs. */
+    if ((err = kmr_virt_start(daemon->config.libvirt_uri, &virt_ops, daemon)) ||
+        (err = kmr_dispatch_load(daemon)) ||
+        (err = kmr_self_fence_resume(daemon))) {
         return err;
     }
-    /* 3. the cluster; not after a fencing, until the node has rebooted */
-    if (!shell->barred) {
-        join(shell);
+    /* 3. Join the cluster, unless this boot of the node was fenced. */
+    if (!daemon->starts_inhibited) {
+        join_cluster(daemon);
     }
-    kmr_quorum_start(&quorum_ops, shell);
-    err = kmr_fencewatch_start(shell->config.fabric, &fence_ops, shell,
-                               &shell->fencewatch);
+    kmr_quorum_start(&quorum_ops, daemon);
+    err = kmr_fencewatch_start(daemon->config.fabric, &fence_ops, daemon,
+                               &daemon->fencewatch);
     if (err) {
         return err;
     }
-    /* 4. the door, last */
-    err = kmr_ipc_start(kmr_client_request_handle, shell, &shell->ipc);
+    /* 4. Accept clients, now that their requests can be served. */
+    err = kmr_ipc_start(kmr_client_request_handle, daemon, &daemon->ipc);
     if (err == 0) {
-        kmr_ipc_on_closed(shell->ipc, kmr_hardware_report_on_closed);
+        kmr_ipc_on_closed(daemon->ipc, kmr_hardware_report_on_closed);
     }
     return err;
 }
 
-static void stop(struct kmr_daemon *shell)
+/* Closes the connections. The QEMUs keep running for the next kemarid. */
+static void stop(struct kmr_daemon *daemon)
 {
-    kmr_ipc_stop(shell->ipc);
-    kmr_fencewatch_stop(shell->fencewatch);
+    kmr_ipc_stop(daemon->ipc);
+    kmr_fencewatch_stop(daemon->fencewatch);
     kmr_quorum_stop();
-    kmr_cpg_stop(shell->cpg);
-    kmr_udp_channel_stop(shell->direct);
-    for (unsigned i = 0; i < shell->vm_count; i++) {
-        kmr_qemu_disconnect(shell->vms[i]);
-        kmr_standby_invite_cancel(shell->vms[i]);
-        kmr_frame_relay_close(shell->vms[i]);
-        kmr_persist_drop_votes(shell->vms[i]);
+    kmr_cpg_stop(daemon->cpg);
+    kmr_udp_channel_stop(daemon->udp);
+    for (unsigned i = 0; i < daemon->vm_count; i++) {
+        kmr_qemu_disconnect(daemon->vms[i]);
+        kmr_standby_invite_cancel(daemon->vms[i]);
+        kmr_frame_relay_close(daemon->vms[i]);
+        kmr_persist_drop_votes(daemon->vms[i]);
     }
-    kmr_host_health_stop(shell);
-    kmr_cluster_doctor_stop();
-    kmr_attr_free(shell->attr);
-    kmr_statefile_free(shell->states);
-    kmr_statefile_free(shell->mismatches);
-    kmr_statefile_free(shell->pids);
-    kmr_eventlog_free(shell->events);
-    handle_crashes(SIG_DFL);
-    kmr_recorder_free(shell->recorder);
+    kmr_host_health_stop(daemon);
+    kmr_cluster_doctor_stop(daemon);
+    kmr_peer_fence_stop(daemon);
+    kmr_self_fence_stop(daemon);
+    kmr_attr_free(daemon->attr);
+    kmr_statefile_free(daemon->state_writer);
+    kmr_statefile_free(daemon->mismatch_writer);
+    kmr_statefile_free(daemon->run_writer);
+    kmr_eventlog_free(daemon->events);
+    set_crash_handler(SIG_DFL);
+    kmr_recorder_free(daemon->recorder);
 }
 
-/* If systemd hears nothing for WatchdogSec, it ends us and starts us anew. */
-static void say_alive(void *unused)
+/* Notifies systemd's watchdog three times per WatchdogSec. */
+static void ping_watchdog(void *data)
 {
-    static struct kmr_timer timer;
+    struct kmr_daemon *daemon = data;
     uint64_t us;
 
     if (sd_watchdog_enabled(0, &us) > 0) {
         sd_notify(0, "WATCHDOG=1");
-        kmr_timer_start(&timer, us / 1000 / 3, say_alive, unused);
+        kmr_timer_start(&daemon->watchdog_timer, us / 1000 / 3, ping_watchdog,
+                        daemon);
     }
 }
 
 static void usage(FILE *file)
 {
     fputs("usage: kemarid [-f] [-d] [-t] [-c FILE]\n"
-          "  -f       log to stderr, too\n"
-          "  -d       debug messages\n"
-          "  -t       only test the configuration\n"
-          "  -c FILE  configuration (default: " CONFIG ")\n"
-          "kemarid stays in the foreground; see kemarid(8).\n",
+          "\n"
+          "Run the daemon for Kemari's fault-tolerant VMs in the foreground.\n"
+          "\n"
+          "  -c FILE        read the configuration from FILE\n"
+          "                 (default: " DEFAULT_CONFIG ")\n"
+          "  -d             log debug messages\n"
+          "  -f             also log to standard error\n"
+          "  -t             check the configuration and exit\n"
+          "  -h, --help     print this help and exit\n"
+          "  -V, --version  print the program and protocol versions and exit\n"
+          "\n"
+          "See kemarid(8) and kemari.conf(5).\n",
           file);
 }
 
 int main(int argc, char **argv)
 {
-    struct kmr_daemon *shell = calloc(1, sizeof(*shell));
-    const char *path = CONFIG;
+    static const struct option options[] = {
+        { "help", no_argument, NULL, 'h' },
+        { "version", no_argument, NULL, 'V' },
+        { NULL, 0, NULL, 0 },
+    };
+    struct kmr_daemon *daemon = calloc(1, sizeof(*daemon));
+    const char *path = DEFAULT_CONFIG;
     bool to_stderr = false, debug = false, given = false, test = false;
     char error[512];
     int option, err;
 
-    while ((option = getopt(argc, argv, "fdtc:hV")) != -1) {
+    while ((option = getopt_long(argc, argv, "fdtc:hV", options, NULL)) != -1) {
         switch (option) {
         case 'f':
             to_stderr = true;
@@ -249,7 +309,7 @@ int main(int argc, char **argv)
             usage(stdout);
             return 0;
         case 'V':
-            printf("kemarid " PACKAGE_VERSION ", messages %d\n",
+            printf("kemarid " PACKAGE_VERSION ", protocol version %d\n",
                    KMR_WIRE_VERSION);
             return 0;
         default:
@@ -257,68 +317,72 @@ int main(int argc, char **argv)
             return 2;
         }
     }
-    if (!shell || geteuid() != 0) {
-        fputs("kemarid: must be root\n", stderr);
+    if (!daemon || geteuid() != 0) {
+        fputs("kemarid: must be run as root\n", stderr);
         return 1;
     }
     kmr_log_init("kemarid");
-    shell->hooks = &kmr_dispatch_hooks;
-    /* 1. configuration */
-    shell->config_path = path;
-    shell->config_given = given;
-    if (kmr_settings_load(shell, error, sizeof(error))) {
+    daemon->hooks = &kmr_dispatch_hooks;
+    /* 1. Read the configuration. */
+    daemon->config_path = path;
+    daemon->config_given = given;
+    if (kmr_settings_load(daemon, error, sizeof(error))) {
         fprintf(stderr, "kemarid: %s\n", error);
         return 1;
     }
     if (test) {
         return 0;
     }
-    /* 2. folders and the lock */
+    /* 2. Create the directories, and lock out a second kemarid. */
     if (mkdir(KMR_STATE_DIR, 0755) != 0 && errno != EEXIST) {
-        fprintf(stderr, "kemarid: %s: %s\n", KMR_STATE_DIR, strerror(errno));
+        fprintf(stderr, "kemarid: cannot create %s: %s\n", KMR_STATE_DIR,
+                strerror(errno));
         return 1;
     }
     err = kmr_file_lock(KMR_RUN_DIR, "kemarid");
     if (err) {
-        fprintf(stderr, "kemarid: %s: %s\n", KMR_RUN_DIR,
+        fprintf(stderr, "kemarid: cannot lock %s: %s\n", KMR_RUN_DIR,
                 err == -EAGAIN || err == -EACCES
-                    ? "another kemarid runs on this node"
+                    ? "another kemarid is already running"
                     : strerror(-err));
         return 1;
     }
-    /* 3. log, loop, memory */
-    if (kmr_log_start(debug ? LOG_DEBUG : shell->config.log_level, to_stderr,
-                      shell->config.log_file[0] ? shell->config.log_file
-                                                : NULL)) {
-        fprintf(stderr, "kemarid: can't write %s\n", shell->config.log_file);
+    /* 3. Set up logging, the priority and the signals. */
+    if (kmr_log_start(debug ? LOG_DEBUG : daemon->config.log_level, to_stderr,
+                      daemon->config.log_file[0] ? daemon->config.log_file
+                                                 : NULL)) {
+        fprintf(stderr, "kemarid: cannot open log file %s\n",
+                daemon->config.log_file);
         return 1;
     }
     signal(SIGPIPE, SIG_IGN);
-    if (setpriority(PRIO_PROCESS, 0, KMR_NICE) != 0) {
-        qb_log(LOG_INFO, "can't raise the priority: %s", strerror(errno));
+    if (setpriority(PRIO_PROCESS, 0, NICE_LEVEL) != 0) {
+        qb_log(LOG_INFO, "cannot raise the scheduling priority: %s",
+               strerror(errno));
     }
-    shell->boot = boot_of_node();
+    daemon->boot = read_boot_id();
     err = kmr_qmp_client_make_dir();
     if (err) {
-        qb_log(LOG_CRIT, "%s: %s", KMR_QMP_CLIENT_DIR, strerror(-err));
+        qb_log(LOG_CRIT, "cannot create %s: %s", KMR_QMP_CLIENT_DIR,
+               strerror(-err));
         return 1;
     }
-    kmr_loop_on_signal(SIGTERM, on_signal, shell);
-    kmr_loop_on_signal(SIGINT, on_signal, shell);
-    kmr_loop_on_signal(SIGHUP, on_hangup, shell);
-    /* 4. everything else */
-    err = start(shell);
+    kmr_loop_on_signal(SIGTERM, on_signal, daemon);
+    kmr_loop_on_signal(SIGINT, on_signal, daemon);
+    kmr_loop_on_signal(SIGHUP, on_hangup, daemon);
+    /* 4. Start the modules, and run until shutdown. */
+    err = start(daemon);
     if (err) {
-        qb_log(LOG_CRIT, "can't start: %s", strerror(-err));
+        qb_log(LOG_CRIT, "cannot start kemarid: %s", strerror(-err));
         return 1;
     }
-    qb_log(LOG_NOTICE, "kemarid " PACKAGE_VERSION " on %s, emulator %s",
-           shell->config.node_name,
-           shell->emulator[0] ? shell->emulator : "of the domain");
+    qb_log(LOG_NOTICE, "kemarid " PACKAGE_VERSION " started on %s, emulator %s",
+           daemon->config.node_name,
+           daemon->emulator[0] ? daemon->emulator : "as in the domain XML");
     sd_notify(0, "READY=1");
-    say_alive(NULL);
+    ping_watchdog(daemon);
     kmr_loop_run();
-    stop(shell);
+    stop(daemon);
     kmr_log_fini();
-    return shell->failed ? 1 : 0;
+    return daemon->failed ? 1 : 0;
 }

@@ -1,57 +1,68 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * VM.mismatches keeps the engine's list of mismatches while no QEMU runs. It is
- * JSON: "replica" names this node's replica in the lists of the other nodes,
- * "mismatches" is the list, and "verified" is the end of the last comparison.
+ * An online verify may find blocks in which the replicas differ. This file
+ * keeps the engine's list of them across restarts of QEMU, in the JSON file
+ * /var/lib/kemari/VM.mismatches:
+ *
+ *   "replica"     the ID of the local replica in the other nodes' lists
+ *   "mismatches"  the list, as the engine reports it
+ *   "verified"    the end of the last verify, in seconds since the epoch
  */
-#include "daemon/context.h"
+#include "daemon/mismatch.h"
 
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
+#include <glib.h>
 #include <jansson.h>
 #include <qb/qblog.h>
 
-#include "core/text.h"
+#include "common/clock.h"
 #include "common/file.h"
+#include "common/loop.h"
+#include "core/text.h"
+#include "daemon/broadcast.h"
+#include "daemon/qemu_monitor.h"
+#include "daemon/util.h"
+#include "hypervisor/qmp_client.h"
+#include "state/statefile.h"
 
-#define FILE_MAX (128u * 1024) /* The engine's longest list takes a third. */
-#define RETRY_MS 10000u        /* A write that failed is repeated after this. */
+#define FILE_MAX (128u * 1024) /* three times the engine's longest list */
+#define RETRY_MS 10000u        /* the delay after a failed write */
 
-static struct mismatches {
-    char vm[KMR_VM_MAX]; /* The slot may have gone to another VM. */
-    json_t *stored;
-    uint64_t ticket; /* Of the last write. */
+struct kmr_mismatch {
+    json_t *stored;  /* the file's contents; NULL until first used */
+    uint64_t ticket; /* identifies the last write */
     struct kmr_timer retry;
-} per_vm[KMR_VMS_MAX];
+};
 
+/* Returns the file's contents, which are read at first use. Never NULL. */
 static json_t *stored(const struct kmr_vm *vm)
 {
     g_autofree char *text = NULL;
     ssize_t len;
 
-    if (strcmp(OWN(vm).vm, vm->pair.vm) == 0) {
-        return OWN(vm).stored;
+    if (vm->mismatch->stored) {
+        return vm->mismatch->stored;
     }
     text = g_malloc(FILE_MAX);
     len = kmr_file_read(text, FILE_MAX, KMR_STATE_DIR "/%s.mismatches",
                         vm->pair.vm);
-    kmr_text_set(OWN(vm).vm, sizeof(OWN(vm).vm), vm->pair.vm);
-    json_decref(OWN(vm).stored);
-    OWN(vm).stored = json_loads(text, 0, NULL);
-    if (!json_is_object(OWN(vm).stored)) {
+    vm->mismatch->stored = json_loads(text, 0, NULL);
+    if (!json_is_object(vm->mismatch->stored)) {
         if (len != -ENOENT) {
             qb_log(LOG_ERR,
-                   "pair %s: " KMR_STATE_DIR "/%s.mismatches can't be read: "
-                   "a copy may overwrite the blocks that it listed",
+                   "pair %s: " KMR_STATE_DIR
+                   "/%s.mismatches is unreadable; a resync may overwrite "
+                   "the blocks that it listed",
                    vm->pair.vm, vm->pair.vm);
         }
-        json_decref(OWN(vm).stored);
-        OWN(vm).stored = json_object();
+        json_decref(vm->mismatch->stored);
+        vm->mismatch->stored = json_object();
     }
-    return OWN(vm).stored;
+    return vm->mismatch->stored;
 }
 
 static void write_file(void *data)
@@ -61,9 +72,10 @@ static void write_file(void *data)
     g_autofree char *text = json_dumps(stored(vm), JSON_COMPACT);
 
     if (text && strlen(text) < FILE_MAX) {
-        OWN(vm).ticket = kmr_statefile_write(vm->shell->mismatches, name, text);
+        vm->mismatch->ticket =
+            kmr_statefile_write(vm->daemon->mismatch_writer, name, text);
     } else {
-        qb_log(LOG_ERR, "pair %s: its mismatches can't be stored: too many",
+        qb_log(LOG_ERR, "pair %s: cannot save the list of mismatches: too long",
                vm->pair.vm);
     }
 }
@@ -71,20 +83,20 @@ static void write_file(void *data)
 void kmr_mismatch_on_written(const char *name, uint64_t ticket, int err,
                              void *user)
 {
-    struct kmr_daemon *shell = user;
+    struct kmr_daemon *daemon = user;
 
-    for (unsigned i = 0; err && i < shell->vm_count; i++) {
-        struct kmr_vm *vm = shell->vms[i];
+    for (unsigned i = 0; err && i < daemon->vm_count; i++) {
+        struct kmr_vm *vm = daemon->vms[i];
 
-        if (OWN(vm).ticket == ticket) {
-            qb_log(LOG_ERR, KMR_STATE_DIR "/%s can't be written: %s", name,
+        if (vm->mismatch->ticket == ticket) {
+            qb_log(LOG_ERR, "cannot write %s/%s: %s", KMR_STATE_DIR, name,
                    strerror(-err));
-            kmr_timer_start(&OWN(vm).retry, RETRY_MS, write_file, vm);
+            kmr_timer_start(&vm->mismatch->retry, RETRY_MS, write_file, vm);
         }
     }
 }
 
-/* Takes ownership of `value`. */
+/* Sets `key`, and writes the file. Takes ownership of `value`. */
 static void store(struct kmr_vm *vm, const char *key, json_t *value)
 {
     json_object_set_new(stored(vm), key, value);
@@ -121,11 +133,11 @@ static void on_restored(const struct kmr_qmp_client_reply *reply, void *user)
     if (reply->err == -EREMOTEIO &&
         json_array_size(json_object_get(stored(vm), "mismatches")) > 0) {
         g_autofree char *text =
-            g_strconcat("a copy may overwrite the known mismatches: ",
+            g_strconcat("a resync may overwrite the known mismatches: ",
                         reply->error, NULL);
 
         qb_log(LOG_ERR, "pair %s: %s", vm->pair.vm, text);
-        kmr_broadcast_event(vm->shell, vm->pair.vm, "disk", "mismatch", text);
+        kmr_broadcast_event(vm->daemon, vm->pair.vm, "disk", "mismatch", text);
     }
 }
 
@@ -203,4 +215,16 @@ json_t *kmr_mismatch_json(const char *vm,
                      (json_int_t)status->verified_s, "mismatch_bytes",
                      (json_int_t)status->mismatch_bytes, "mismatch",
                      kmr_json_text(text));
+}
+
+void kmr_mismatch_attach(struct kmr_vm *vm)
+{
+    vm->mismatch = g_new0(struct kmr_mismatch, 1);
+}
+
+void kmr_mismatch_detach(struct kmr_vm *vm)
+{
+    kmr_timer_stop(&vm->mismatch->retry);
+    json_decref(vm->mismatch->stored);
+    g_clear_pointer(&vm->mismatch, g_free);
 }

@@ -1,30 +1,46 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Watches the guests' networks. core/network.c judges what is found. */
-#include "daemon/context.h"
+/*
+ * A takeover is useless if the standby's node is not on the guest's network. So
+ * this file periodically checks the bridge of each guest NIC, and exchanges
+ * probe frames with the peer's bridge. core/network.c evaluates the results.
+ * The file also re-announces the guest's MAC addresses after a takeover.
+ */
+#include "daemon/network_watch.h"
 
 #include <errno.h>
 #include <string.h>
 
+#include <glib.h>
 #include <qb/qblog.h>
 
+#include "common/clock.h"
+#include "common/loop.h"
+#include "core/group.h"
+#include "core/network.h"
+#include "core/process.h"
 #include "core/text.h"
+#include "core/wire.h"
+#include "daemon/broadcast.h"
+#include "daemon/frame_relay.h"
+#include "daemon/host_health.h"
+#include "daemon/qemu_monitor.h"
+#include "daemon/status.h"
 #include "hypervisor/bridge.h"
+#include "hypervisor/qmp_client.h"
 
-#define FRAMES_MAX 8192u /* read in one go: anybody can send us more */
+#define FRAMES_MAX 8192u /* bounds the work per check during a flood */
 #define ANNOUNCE_MS 1000u
 /* The id keeps QEMU from cancelling other announcements for this one. */
 #define ANNOUNCE                                                       \
     "{\"execute\":\"announce-self\",\"arguments\":{\"id\":\"kemari\"," \
     "\"initial\":50,\"max\":50,\"step\":50,\"rounds\":1}}"
 
-static struct network {
+struct kmr_network_watch {
     struct kmr_net_session session;
-    enum kmr_net_state reported; /* the fault in the last event, or OK */
-    uint64_t announce_ms;        /* when the next one is due; 0: none is */
-    bool announcing;             /* QEMU has not answered the last one */
-} per_vm[KMR_VMS_MAX];
-static struct kmr_timer timer;
-static int probe_fd = -1;
+    enum kmr_net_state reported; /* the state that was logged last */
+    uint64_t announce_ms;        /* time of the next announce-self, or 0 */
+    bool announcing;             /* An announce-self is in flight. */
+};
 
 /* Returns the report about the other QEMU of the pair, or NULL. */
 static const struct kmr_net_report *peer_report(const struct kmr_vm *vm)
@@ -41,35 +57,36 @@ static const struct kmr_net_report *peer_report(const struct kmr_vm *vm)
 
 static void send_probes(struct kmr_vm *vm, const struct kmr_net_report *peer)
 {
-    const struct kmr_net_report *own = &OWN(vm).session.report;
+    const struct kmr_net_report *local = &vm->network->session.report;
 
-    for (unsigned i = 0; i < own->count; i++) {
-        const struct kmr_nic *nic = &own->nics[i];
+    for (unsigned i = 0; i < local->count; i++) {
+        const struct kmr_nic *nic = &local->nics[i];
         const struct kmr_nic *target = kmr_net_probe_target(nic, peer);
-        struct kmr_net_probe probe = { .from_token = own->token,
-                                       .to_token = own->peer_token,
-                                       .sequence = own->sent };
+        struct kmr_net_probe probe = { .from_token = local->token,
+                                       .to_token = local->peer_token,
+                                       .sequence = local->sent };
 
         if (target) {
             memcpy(probe.nic, nic->id, sizeof(probe.nic));
             kmr_text_set(probe.bridge, sizeof(probe.bridge), nic->bridge);
-            kmr_bridge_probe_send(probe_fd, target->bridge_mac, &probe);
+            kmr_bridge_probe_send(vm->daemon->probe_fd, target->bridge_mac,
+                                  &probe);
         }
     }
 }
 
 /* The loop does not watch the socket, so a flood can't keep it busy. */
-static void receive_probes(const struct kmr_daemon *shell)
+static void receive_probes(const struct kmr_daemon *daemon)
 {
     for (unsigned n = 0; n < FRAMES_MAX; n++) {
         struct kmr_net_probe probe;
-        int err = kmr_bridge_probe_receive(probe_fd, &probe);
+        int err = kmr_bridge_probe_receive(daemon->probe_fd, &probe);
 
         if (err && err != -EBADMSG) {
             return;
         }
-        for (unsigned i = 0; !err && i < shell->vm_count; i++) {
-            kmr_net_receive(&OWN(shell->vms[i]).session, &probe);
+        for (unsigned i = 0; !err && i < daemon->vm_count; i++) {
+            kmr_net_receive(&daemon->vms[i]->network->session, &probe);
         }
     }
 }
@@ -78,45 +95,50 @@ static void report_change(struct kmr_vm *vm,
                           const struct kmr_net_verdict *verdict)
 {
     bool fault = verdict->reason[0] != '\0';
-    const char *text = fault ? verdict->reason : "both nodes have its network";
+    const char *text =
+        fault ? verdict->reason : "both nodes reach the guest's network";
 
     if (verdict->state == KMR_NET_UNCHECKED) {
-        OWN(vm).reported = KMR_NET_OK;
+        vm->network->reported = KMR_NET_OK;
     } else if (verdict->state != KMR_NET_PROBING &&
-               verdict->state != OWN(vm).reported) {
-        OWN(vm).reported = verdict->state;
+               verdict->state != vm->network->reported) {
+        vm->network->reported = verdict->state;
         qb_log(fault ? LOG_WARNING : LOG_NOTICE, "pair %s: %s", vm->pair.vm,
                text);
-        kmr_broadcast_event(vm->shell, vm->pair.vm, "network",
+        kmr_broadcast_event(vm->daemon, vm->pair.vm, "network",
                             kmr_net_state_text(verdict->state), text);
     }
 }
 
-static void tell_pair(struct kmr_vm *vm, const struct kmr_net_report *peer)
+/* On the owner: evaluates both nodes' reports, and passes on any change. */
+static void notify_pair(struct kmr_vm *vm, const struct kmr_net_report *peer)
 {
     const struct kmr_pair *pair = &vm->pair;
     uint32_t hold_ms =
-        MAX(KMR_NET_HOLD_MS, vm->shell->config.health.link_down_ms);
+        MAX(KMR_NET_HOLD_MS, vm->daemon->config.health.link_down_ms);
     struct kmr_event event = { .type = KMR_EVENT_NETWORK };
     struct kmr_net_verdict verdict;
 
-    kmr_net_evaluate(&OWN(vm).session.report, pair->node, peer, pair->peer_node,
-                     &verdict);
+    kmr_net_evaluate(&vm->network->session.report, pair->node, peer,
+                     pair->peer_node, &verdict);
     report_change(vm, &verdict);
-    event.network.move =
-        kmr_net_debounce(&OWN(vm).session, verdict.move, hold_ms, kmr_now_ms());
+    event.network.move = kmr_net_debounce(&vm->network->session, verdict.move,
+                                          hold_ms, kmr_now_ms());
     if (event.network.move != pair->network.move ||
         strcmp(verdict.reason, pair->network.reason) != 0) {
         kmr_text_set(event.reason, sizeof(event.reason), verdict.reason);
         kmr_vm_step(vm, &event);
-        kmr_host_health_schedule(vm->shell);
+        kmr_host_health_schedule(vm->daemon);
     }
 }
 
-/* A new session gets its first probes at once, so that no handover waits. */
+/*
+ * Exchanges probes with the peer, and publishes the result. A new peer is
+ * probed at once, so that a handover does not have to wait for the timer.
+ */
 static void update(struct kmr_vm *vm, bool probes_due)
 {
-    struct kmr_net_session *session = &OWN(vm).session;
+    struct kmr_net_session *session = &vm->network->session;
     const struct kmr_net_report *peer = peer_report(vm);
     bool changed = kmr_net_set_peer(session, peer);
 
@@ -124,20 +146,21 @@ static void update(struct kmr_vm *vm, bool probes_due)
         changed |= kmr_net_count_sent(session);
         send_probes(vm, peer);
     }
-    receive_probes(vm->shell);
+    receive_probes(vm->daemon);
     changed |= kmr_net_count_lost(session, peer);
     kmr_status_set_network(vm, &session->report);
     if (changed) {
-        kmr_status_schedule(vm->shell);
+        kmr_status_schedule(vm->daemon);
     }
     if (kmr_pair_owns(&vm->pair)) {
-        tell_pair(vm, peer);
+        notify_pair(vm, peer);
     }
 }
 
+/* Reads the state of each NIC's bridge. A zero bridge MAC disables probes. */
 static void check_links(struct kmr_vm *vm, struct kmr_bridge_scan *scan)
 {
-    struct kmr_net_session *session = &OWN(vm).session;
+    struct kmr_net_session *session = &vm->network->session;
     const char *taps[KMR_NICS_MAX];
     struct kmr_nic nics[KMR_NICS_MAX];
     unsigned found = kmr_frame_relay_tap_names(vm, taps, KMR_NICS_MAX),
@@ -147,7 +170,7 @@ static void check_links(struct kmr_vm *vm, struct kmr_bridge_scan *scan)
         if (kmr_bridge_inspect(scan, taps[i], &nics[count]) != 0) {
             continue;
         }
-        if (probe_fd < 0 || !vm->shell->config.network_probes) {
+        if (vm->daemon->probe_fd < 0 || !vm->daemon->config.network_probes) {
             memset(nics[count].bridge_mac, 0, KMR_MAC_BYTES);
         }
         count++;
@@ -156,7 +179,7 @@ static void check_links(struct kmr_vm *vm, struct kmr_bridge_scan *scan)
         session->report.token = (uint64_t)g_random_int() << 32;
     }
     if (kmr_net_set_links(session, nics, count)) {
-        kmr_status_schedule(vm->shell);
+        kmr_status_schedule(vm->daemon);
     }
 }
 
@@ -164,9 +187,9 @@ static void on_announced(const struct kmr_qmp_client_reply *reply, void *user)
 {
     struct kmr_vm *vm = user;
 
-    OWN(vm).announcing = false;
+    vm->network->announcing = false;
     if (reply->err) {
-        qb_log(LOG_INFO, "pair %s: announce-self: %s", vm->pair.vm,
+        qb_log(LOG_INFO, "pair %s: announce-self failed: %s", vm->pair.vm,
                reply->error);
     }
 }
@@ -187,27 +210,28 @@ static void announce(struct kmr_vm *vm)
                 pair->phase == KMR_PHASE_PROTECTED;
     uint64_t now_ms = kmr_now_ms();
 
-    if (!runs || OWN(vm).announcing || now_ms < OWN(vm).announce_ms ||
-        (!contested && OWN(vm).announce_ms == 0)) {
+    if (!runs || vm->network->announcing || now_ms < vm->network->announce_ms ||
+        (!contested && vm->network->announce_ms == 0)) {
         return;
     }
     if (kmr_qemu_monitor_send(vm, ANNOUNCE, on_announced) == 0) {
-        OWN(vm).announcing = true;
-        OWN(vm).announce_ms = contested ? now_ms + ANNOUNCE_MS : 0;
+        vm->network->announcing = true;
+        vm->network->announce_ms = contested ? now_ms + ANNOUNCE_MS : 0;
     }
 }
 
 static void on_timer(void *data)
 {
-    struct kmr_daemon *shell = data;
+    struct kmr_daemon *daemon = data;
     struct kmr_bridge_scan *scan = kmr_bridge_scan_new(KMR_SYS_NET);
 
-    kmr_timer_start(&timer, KMR_NET_INTERVAL_MS, on_timer, shell);
-    for (unsigned i = 0; i < shell->vm_count; i++) {
-        struct kmr_vm *vm = shell->vms[i];
+    kmr_timer_start(&daemon->network_timer, KMR_NET_INTERVAL_MS, on_timer,
+                    daemon);
+    for (unsigned i = 0; i < daemon->vm_count; i++) {
+        struct kmr_vm *vm = daemon->vms[i];
 
         if (kmr_phase_has_qemu(vm->pair.phase) &&
-            kmr_process_is_active(&vm->life)) {
+            kmr_process_is_active(&vm->lifecycle)) {
             check_links(vm, scan);
             update(vm, true);
             announce(vm);
@@ -216,15 +240,17 @@ static void on_timer(void *data)
     kmr_bridge_scan_free(scan);
 }
 
-void kmr_network_watch_start(struct kmr_daemon *shell)
+void kmr_network_watch_start(struct kmr_daemon *daemon)
 {
-    probe_fd = kmr_bridge_probe_open();
-    if (probe_fd < 0) {
+    daemon->probe_fd = kmr_bridge_probe_open();
+    if (daemon->probe_fd < 0) {
         qb_log(LOG_WARNING,
-               "the guests' networks are not probed: no packet socket: %s",
-               strerror(-probe_fd));
+               "guest network probes are disabled: cannot open a packet "
+               "socket: %s",
+               strerror(-daemon->probe_fd));
     }
-    kmr_timer_start(&timer, KMR_NET_INTERVAL_MS, on_timer, shell);
+    kmr_timer_start(&daemon->network_timer, KMR_NET_INTERVAL_MS, on_timer,
+                    daemon);
 }
 
 void kmr_network_watch_on_transition(struct kmr_vm *vm, enum kmr_phase phase)
@@ -237,14 +263,24 @@ void kmr_network_watch_on_transition(struct kmr_vm *vm, enum kmr_phase phase)
         kmr_bridge_scan_free(scan);
         update(vm, false);
     } else if (!kmr_phase_has_qemu(phase)) {
-        memset(&OWN(vm), 0, sizeof(OWN(vm)));
-        kmr_status_set_network(vm, &OWN(vm).session.report);
+        memset(vm->network, 0, sizeof(*vm->network));
+        kmr_status_set_network(vm, &vm->network->session.report);
     }
 }
 
 void kmr_network_watch_on_peer_status(struct kmr_vm *vm)
 {
-    if (OWN(vm).session.report.count > 0) {
+    if (vm->network->session.report.count > 0) {
         update(vm, false);
     }
+}
+
+void kmr_network_watch_attach(struct kmr_vm *vm)
+{
+    vm->network = g_new0(struct kmr_network_watch, 1);
+}
+
+void kmr_network_watch_detach(struct kmr_vm *vm)
+{
+    g_clear_pointer(&vm->network, g_free);
 }

@@ -1,33 +1,46 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "daemon/context.h"
+/*
+ * This file publishes each VM's promotion score and status as Pacemaker node
+ * attributes. Every change is a write to the CIB, so updates are delayed and
+ * numbers are rounded.
+ */
+#include "daemon/node_attrs.h"
 
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
-#include <qb/qbdefs.h>
+#include <glib.h>
 #include <qb/qblog.h>
 
-#include "core/text.h"
+#include "cluster/attr.h"
+#include "common/child.h"
+#include "common/clock.h"
+#include "common/config.h"
+#include "common/loop.h"
+#include "core/ocf.h"
+#include "daemon/disk_report.h"
+#include "daemon/status.h"
 
-/* What Pacemaker and `crm_mon -A` are told of each VM. */
+/*
+ * Writing attributes takes CPU time that a takeover needs. So an update waits
+ * until the phase has been stable for DELAY_MS, but at most DELAY_MAX_MS.
+ */
+#define DELAY_MS 250u
+#define DELAY_MAX_MS 1500u
+#define PURGE_DELAY_MS 60000u /* from a VM's stop to purge_empty_attrs() */
 
-/* Writing the attributes takes CPU that a takeover needs. So we wait until the
- * pair has been calm for the shorter time, but at most the longer one. */
-#define KMR_PUBLISH_MS 250u
-#define KMR_PUBLISH_MAX_MS 1500u
-#define KMR_SWEEP_MS 60000u /* from a VM's end to that of its attributes */
+struct kmr_node_attrs {
+    struct kmr_timer timer; /* delays the next update */
+    uint64_t since_ms;      /* when that update was first scheduled */
+    bool has_state;         /* kemari-VM-state is set. */
+    bool has_disks;         /* kemari-VM-disks is set. */
+};
 
-static struct attributes {
-    struct kmr_timer timer;
-    uint64_t since_ms; /* when the timer was first set */
-    bool state_said;   /* the attribute of its state is set */
-    bool disks_said;
-} per_vm[KMR_VMS_MAX];
-static struct kmr_timer sweep_timer;
-
-static void write_attr(struct kmr_daemon *shell, const char *name,
+/*
+ * Truncates `value`, reduces it to printable ASCII, and passes it to `write`.
+ */
+static void write_attr(struct kmr_daemon *daemon, const char *name,
                        const char *value,
                        int (*write)(struct kmr_attr *, const char *,
                                     const char *))
@@ -35,7 +48,7 @@ static void write_attr(struct kmr_daemon *shell, const char *name,
     char text[KMR_ATTR_VALUE_MAX];
     size_t len = 0;
 
-    if (!shell->attr) {
+    if (!daemon->attr) {
         return;
     }
     for (; value && value[len] && len + 1 < sizeof(text); len++) {
@@ -44,90 +57,92 @@ static void write_attr(struct kmr_daemon *shell, const char *name,
         text[len] = c < ' ' || c > '~' ? '?' : (char)c;
     }
     text[len] = '\0';
-    write(shell->attr, name, value ? text : NULL);
+    write(daemon->attr, name, value ? text : NULL);
 }
 
-void kmr_node_attrs_set_later(struct kmr_daemon *shell, const char *name,
+void kmr_node_attrs_set_later(struct kmr_daemon *daemon, const char *name,
                               const char *value)
 {
-    write_attr(shell, name, value, kmr_attr_set_later);
+    write_attr(daemon, name, value, kmr_attr_set_later);
 }
 
-static void set_attr(struct kmr_vm *vm, const char *what, const char *value)
+static void set_attr(struct kmr_vm *vm, const char *suffix, const char *value)
 {
     char name[KMR_ATTR_NAME_MAX];
 
-    if (snprintf(name, sizeof(name), "kemari-%s-%s", vm->pair.vm, what) <
+    if (snprintf(name, sizeof(name), "kemari-%s-%s", vm->pair.vm, suffix) <
         (int)sizeof(name)) {
-        write_attr(vm->shell, name, value, kmr_attr_set);
+        write_attr(vm->daemon, name, value, kmr_attr_set);
     }
 }
 
-static void swept(const struct kmr_child_result *result, void *user)
+static void on_purged(const struct kmr_child_result *result, void *user)
 {
     (void)user;
     if (result->end != KMR_CHILD_EXITED || result->code != 0) {
-        qb_log(LOG_INFO, "cibadmin: %s", result->err);
+        qb_log(LOG_INFO, "cannot purge empty node attributes: cibadmin: %s",
+               result->err);
     }
 }
 
-static bool is_over(const struct kmr_vm *vm)
+static bool is_stopped(const struct kmr_vm *vm)
 {
     return vm->pair.want == KMR_WANT_STOPPED &&
            !kmr_phase_has_qemu(vm->pair.phase);
 }
 
 /*
- * Pacemaker 2.1.5 keeps the names of attributes that were removed, without a
- * value, and crm_mon shows them: of a VM that was deleted, too. Not while it
- * starts a VM again: this is a write to where it notes what it does.
+ * Pacemaker 2.1.5 keeps deleted attributes with an empty value, and crm_mon
+ * shows them even for a deleted VM. This function removes them. It writes to
+ * the CIB's status section, so it must not run while Pacemaker restarts a VM.
  */
-static void sweep(void *data)
+static void purge_empty_attrs(void *data)
 {
-    struct kmr_daemon *shell = data;
+    struct kmr_daemon *daemon = data;
     char xpath[KMR_CONFIG_TEXT_MAX + 128];
     const char *argv[] = { "cibadmin", "--delete-all", "--force",
                            "--xpath",  xpath,          NULL };
     struct kmr_child_spec spec = { .argv = argv,
                                    .timeout_ms = KMR_ATTR_TIMEOUT_MS,
                                    .out_max = 256 };
-    bool any = false;
+    bool any_stopped = false;
     int err;
 
-    for (unsigned i = 0; i < shell->vm_count; i++) {
-        any |= is_over(shell->vms[i]);
+    for (unsigned i = 0; i < daemon->vm_count; i++) {
+        any_stopped |= is_stopped(daemon->vms[i]);
     }
-    if (!any) {
+    if (!any_stopped) {
         return;
     }
     snprintf(xpath, sizeof(xpath),
              "//node_state[@uname='%s']//nvpair[@value='' and "
              "starts-with(@name,'kemari-')]",
-             shell->config.node_name);
-    err = kmr_child_start(&spec, swept, shell, NULL);
+             daemon->config.node_name);
+    err = kmr_child_start(&spec, on_purged, daemon, NULL);
     if (err) {
-        qb_log(LOG_INFO, "cibadmin: %s", strerror(-err));
+        qb_log(LOG_INFO, "cannot purge empty node attributes: cibadmin: %s",
+               strerror(-err));
     }
 }
 
-/* The same on each node: in `crm_mon -A` they are side by side. */
+/* Publishes the VM's cluster-wide state, so that all nodes show the same. */
 static void publish_state(struct kmr_vm *vm, const struct kmr_status_view *view)
 {
     const struct kmr_pair *pair = &vm->pair;
     char state[64];
 
     if (pair->phase == KMR_PHASE_SYNCING) {
-        /* In tens: each change is a write to the cluster's database. */
+        /* Steps of 10 % limit the number of CIB writes. */
         snprintf(state, sizeof(state), "syncing %u%%",
-                 view->own.progress / 10 * 10);
+                 view->local.progress / 10 * 10);
     } else {
         snprintf(state, sizeof(state), "%s", kmr_state_text(view->state));
     }
     set_attr(vm, "state", state);
-    OWN(vm).state_said = true;
+    vm->attrs->has_state = true;
 }
 
-/* `view` NULL: there is nothing to say. */
+/* Publishes the state of the local replica. A NULL `view` deletes it. */
 static void publish_disks(struct kmr_vm *vm, const struct kmr_status_view *view)
 {
     char text[KMR_REASON_MAX];
@@ -135,10 +150,10 @@ static void publish_disks(struct kmr_vm *vm, const struct kmr_status_view *view)
     if (view) {
         kmr_disk_report_attribute(vm, view, text, sizeof(text));
         set_attr(vm, "disks", text);
-    } else if (OWN(vm).disks_said) {
+    } else if (vm->attrs->has_disks) {
         set_attr(vm, "disks", NULL);
     }
-    OWN(vm).disks_said = view != NULL;
+    vm->attrs->has_disks = view != NULL;
 }
 
 static int32_t score_of(const struct kmr_vm *vm)
@@ -150,8 +165,8 @@ static int32_t score_of(const struct kmr_vm *vm)
 
 bool kmr_node_attrs_score_is_pending(const struct kmr_vm *vm)
 {
-    return vm->shell->attr && vm->shell->group.joined && vm->resource[0] &&
-           kmr_attr_score_is_pending(vm->shell->attr, vm->resource,
+    return vm->daemon->attr && vm->daemon->group.joined && vm->resource[0] &&
+           kmr_attr_score_is_pending(vm->daemon->attr, vm->resource,
                                      score_of(vm));
 }
 
@@ -163,22 +178,23 @@ static void publish(void *data)
     struct kmr_status_view view;
     char lag[64];
 
-    if (!vm->shell->attr || !vm->shell->group.joined) {
+    if (!vm->daemon->attr || !vm->daemon->group.joined) {
         return;
     }
     if (vm->resource[0]) {
-        kmr_attr_set_score(vm->shell->attr, vm->resource, score_of(vm));
+        kmr_attr_set_score(vm->daemon->attr, vm->resource, score_of(vm));
     }
-    if (is_over(vm)) {
+    if (is_stopped(vm)) {
         set_attr(vm, "state", NULL);
         set_attr(vm, "peer", NULL);
         publish_disks(vm, NULL);
         set_attr(vm, "lag", NULL);
         set_attr(vm, "reason", NULL);
-        if (OWN(vm).state_said && !sweep_timer.due_ms) {
-            kmr_timer_start(&sweep_timer, KMR_SWEEP_MS, sweep, vm->shell);
+        if (vm->attrs->has_state && !vm->daemon->purge_timer.due_ms) {
+            kmr_timer_start(&vm->daemon->purge_timer, PURGE_DELAY_MS,
+                            purge_empty_attrs, vm->daemon);
         }
-        OWN(vm).state_said = false;
+        vm->attrs->has_state = false;
         return;
     }
     kmr_status_get_view(vm, &view);
@@ -186,33 +202,44 @@ static void publish(void *data)
     publish_disks(vm, pair->consensus.record.replicated ? &view : NULL);
     set_attr(vm, "peer", pair->peer_node[0] ? pair->peer_node : NULL);
     if (pair->phase == KMR_PHASE_PROTECTED) {
-        /* A pair that rests does not lag, and each change is a write. */
-        uint64_t rest_ms =
-            MIN(view.own.lag_ms, vm->shell->config.checkpoint_interval_ms);
+        /* The idle time between two checkpoints does not count as lag. */
+        uint64_t idle_ms =
+            MIN(view.local.lag_ms, vm->daemon->config.checkpoint_interval_ms);
 
         snprintf(lag, sizeof(lag), "%" PRIu64 "s",
-                 (view.own.lag_ms - rest_ms) / 1000);
+                 (view.local.lag_ms - idle_ms) / 1000);
         set_attr(vm, "lag", lag);
     } else {
         set_attr(vm, "lag", NULL);
     }
-    if (pair->phase == KMR_PHASE_PROTECTED && view.own.throttle > 0) {
-        /* no figure: each change is a write */
-        reason = "overload: the guest is held back, it dirties memory faster "
-                 "than the link carries it";
+    if (pair->phase == KMR_PHASE_PROTECTED && view.local.throttle > 0) {
+        /* The percentage is left out, because it changes too often. */
+        reason = "overload: the guest is throttled because it dirties "
+                 "memory faster than it can be replicated";
     }
     set_attr(vm, "reason", reason[0] ? reason : NULL);
 }
 
-void kmr_node_attrs_schedule(struct kmr_vm *vm, bool anew)
+void kmr_node_attrs_schedule(struct kmr_vm *vm, bool postpone)
 {
     uint64_t now_ms = kmr_now_ms();
 
-    if (!OWN(vm).timer.due_ms) {
-        OWN(vm).since_ms = now_ms;
-    } else if (!anew || now_ms + KMR_PUBLISH_MS >
-                            OWN(vm).since_ms + KMR_PUBLISH_MAX_MS) {
+    if (!vm->attrs->timer.due_ms) {
+        vm->attrs->since_ms = now_ms;
+    } else if (!postpone ||
+               now_ms + DELAY_MS > vm->attrs->since_ms + DELAY_MAX_MS) {
         return;
     }
-    kmr_timer_start(&OWN(vm).timer, KMR_PUBLISH_MS, publish, vm);
+    kmr_timer_start(&vm->attrs->timer, DELAY_MS, publish, vm);
+}
+
+void kmr_node_attrs_attach(struct kmr_vm *vm)
+{
+    vm->attrs = g_new0(struct kmr_node_attrs, 1);
+}
+
+void kmr_node_attrs_detach(struct kmr_vm *vm)
+{
+    kmr_timer_stop(&vm->attrs->timer);
+    g_clear_pointer(&vm->attrs, g_free);
 }

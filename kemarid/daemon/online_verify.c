@@ -1,50 +1,67 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * The engine compares the replicas, and guards their mismatches. This file
- * passes an operator's requests to it, and reports what it finds.
+ * This file controls the online verify, in which the primary's engine compares
+ * or repairs the replicas of a running VM. Any node accepts the operator's
+ * request and broadcasts it. The primary's node passes it to the engine, polls
+ * the progress, and logs the result. mismatch.c stores the differences.
  */
-#include "daemon/context.h"
+#include "daemon/online_verify.h"
 
 #include <errno.h>
 #include <string.h>
 
+#include <glib.h>
 #include <jansson.h>
 #include <qb/qblog.h>
 
+#include "common/loop.h"
+#include "core/group.h"
+#include "core/process.h"
 #include "core/text.h"
+#include "core/verify.h"
+#include "daemon/broadcast.h"
+#include "daemon/mismatch.h"
+#include "daemon/qemu_monitor.h"
+#include "daemon/status.h"
+#include "hypervisor/qmp.h"
+#include "hypervisor/qmp_client.h"
 
-#define PROGRESS_MS 1000u /* The engine is asked so often while it verifies. */
+#define POLL_MS 1000u /* the poll interval during a verify */
 
-static struct verify {
+struct kmr_online_verify {
     struct kmr_timer timer;
-    bool asking;    /* A query is under way. */
-    bool ask_again; /* Its answer will be out of date. */
-    bool answered;  /* The engine has answered a request since the last one. */
-    bool started;   /* A run may have ended before any query saw it. */
-} per_vm[KMR_VMS_MAX];
+    bool querying;    /* A query is in flight. */
+    bool query_again; /* Its reply will be out of date. */
+    bool answered;    /* The engine answered a request since the last query. */
+    bool started;     /* A run has started that no query has seen yet. */
+};
 
-static void report(struct kmr_vm *vm, uint8_t priority, const char *what,
+/* Logs `text` as an event. Only the owner does so, to avoid duplicates. */
+static void report(struct kmr_vm *vm, uint8_t priority, const char *event,
                    const char *text)
 {
     if (kmr_pair_owns(&vm->pair)) {
         qb_log(priority, "pair %s: %s", vm->pair.vm, text);
-        kmr_broadcast_event(vm->shell, vm->pair.vm, "disk", what, text);
+        kmr_broadcast_event(vm->daemon, vm->pair.vm, "disk", event, text);
     }
 }
 
-/* ---- what the engine knows ---- */
+/* ---- progress and results ---- */
 
-static uint64_t number(const json_t *info, const char *key)
+static uint64_t get_number(const json_t *info, const char *key)
 {
     return (uint64_t)json_integer_value(json_object_get(info, key));
 }
 
-/* Returns true if a run has ended since the last answer. */
-static bool take_run(struct kmr_vm *vm, const json_t *info)
+/*
+ * Updates `vm->verify`. Returns true if a run has ended since the last query.
+ */
+static bool update_run(struct kmr_vm *vm, const json_t *info)
 {
     const char *state = json_string_value(json_object_get(info, "state"));
     struct kmr_verify_run *run = &vm->verify;
-    bool was_running = run->state == KMR_VERIFY_RUNNING || OWN(vm).started;
+    bool was_running =
+        run->state == KMR_VERIFY_RUNNING || vm->verifier->started;
 
     for (uint8_t i = 0; i < KMR_VERIFY_STATE_COUNT; i++) {
         if (g_strcmp0(state, kmr_verify_state_text(i)) == 0) {
@@ -52,18 +69,19 @@ static bool take_run(struct kmr_vm *vm, const json_t *info)
         }
     }
     run->repair = json_is_true(json_object_get(info, "repair"));
-    run->total = number(info, "total");
-    run->done = number(info, "done");
-    run->skipped = number(info, "skipped");
-    run->requests += OWN(vm).answered;
-    OWN(vm).answered = OWN(vm).started = false;
+    run->total = get_number(info, "total");
+    run->done = get_number(info, "done");
+    run->skipped = get_number(info, "skipped");
+    run->requests += vm->verifier->answered;
+    vm->verifier->answered = vm->verifier->started = false;
     return was_running && run->state != KMR_VERIFY_RUNNING;
 }
 
-static void take_info(struct kmr_vm *vm, const json_t *info)
+/* Stores the reply to query-kemari-verify, and logs what has changed. */
+static void handle_info(struct kmr_vm *vm, const json_t *info)
 {
     struct kmr_verify_status before, now;
-    bool ended = take_run(vm, info);
+    bool ended = update_run(vm, info);
     bool done = ended && vm->verify.state == KMR_VERIFY_DONE;
 
     kmr_mismatch_status(vm, &before);
@@ -81,11 +99,11 @@ static void take_info(struct kmr_vm *vm, const json_t *info)
 
         report(vm, LOG_ERR, "mismatch", text);
     } else if (!now.mismatch_bytes && before.mismatch_bytes) {
-        report(vm, LOG_NOTICE, "resolved", "no mismatch is left");
+        report(vm, LOG_NOTICE, "resolved", "all mismatches are resolved");
     } else if (done && !now.run.repair) {
         report(vm, LOG_NOTICE, "verified", "the replicas were verified");
     }
-    kmr_status_schedule(vm->shell);
+    kmr_status_schedule(vm->daemon);
 }
 
 static void on_timer(void *vm)
@@ -99,73 +117,75 @@ static void on_info(const struct kmr_qmp_client_reply *reply, void *user)
     json_auto_t *root = json_loads(reply->text, 0, NULL);
     bool lost = reply->err != 0 && reply->err != -EREMOTEIO;
 
-    OWN(vm).asking = false;
+    vm->verifier->querying = false;
     if (!lost) {
-        take_info(vm, json_object_get(root, "return"));
+        handle_info(vm, json_object_get(root, "return"));
     }
-    if (OWN(vm).ask_again) {
+    if (vm->verifier->query_again) {
         kmr_online_verify_query(vm);
     } else if (lost || vm->verify.state == KMR_VERIFY_RUNNING) {
-        kmr_timer_start(&OWN(vm).timer, PROGRESS_MS, on_timer, vm);
+        kmr_timer_start(&vm->verifier->timer, POLL_MS, on_timer, vm);
     }
 }
 
 void kmr_online_verify_query(struct kmr_vm *vm)
 {
     if (!vm->pair.consensus.record.replicated ||
-        !kmr_phase_has_qemu(vm->pair.phase) || vm->life.killed) {
+        !kmr_phase_has_qemu(vm->pair.phase) || vm->lifecycle.killed) {
         return;
     }
-    OWN(vm).ask_again = OWN(vm).asking;
-    if (OWN(vm).asking) {
+    vm->verifier->query_again = vm->verifier->querying;
+    if (vm->verifier->querying) {
         return;
     }
     if (kmr_qemu_monitor_send(vm, KMR_QMP("query-kemari-verify"), on_info) ==
         0) {
-        OWN(vm).asking = true;
+        vm->verifier->querying = true;
     } else {
-        kmr_timer_start(&OWN(vm).timer, PROGRESS_MS, on_timer, vm);
+        kmr_timer_start(&vm->verifier->timer, POLL_MS, on_timer, vm);
     }
 }
 
 void kmr_online_verify_reset(struct kmr_vm *vm)
 {
-    kmr_timer_stop(&OWN(vm).timer);
-    OWN(vm) = (struct verify){ 0 };
+    kmr_timer_stop(&vm->verifier->timer);
+    *vm->verifier = (struct kmr_online_verify){ 0 };
     vm->verify = (struct kmr_verify_run){ 0 };
     vm->assumed_in_sync = false;
 }
 
 /* ---- requests ---- */
 
-/* `error` is "" if the engine has accepted the request. */
-static void answered(struct kmr_vm *vm, const char *error)
+/* Records the result of a request. `error` is "" if the engine accepted it. */
+static void finish_request(struct kmr_vm *vm, const char *error)
 {
     if (error[0]) {
-        qb_log(LOG_WARNING, "pair %s: can't verify: %s", vm->pair.vm, error);
+        qb_log(LOG_WARNING, "pair %s: cannot verify the replicas: %s",
+               vm->pair.vm, error);
     }
     kmr_text_set(vm->verify.error, sizeof(vm->verify.error), error);
-    OWN(vm).answered = true;
+    vm->verifier->answered = true;
     kmr_online_verify_query(vm);
 }
 
 static void on_cancelled(const struct kmr_qmp_client_reply *reply, void *vm)
 {
-    answered(vm, reply->error);
+    finish_request(vm, reply->error);
 }
 
 static void on_started(const struct kmr_qmp_client_reply *reply, void *user)
 {
     struct kmr_vm *vm = user;
 
-    OWN(vm).started |= reply->err == 0;
-    answered(vm, reply->error);
+    vm->verifier->started |= reply->err == 0;
+    finish_request(vm, reply->error);
 }
 
-static void carry_out(struct kmr_vm *vm, struct kmr_verify_request request)
+static void execute_request(struct kmr_vm *vm,
+                            struct kmr_verify_request request)
 {
     long long mib_s =
-        request.mib_s ? request.mib_s : vm->shell->config.verify_rate_mib_s;
+        request.mib_s ? request.mib_s : vm->daemon->config.verify_rate_mib_s;
     g_autofree char *command =
         g_strdup_printf("{\"execute\":\"x-kemari-verify\","
                         "\"arguments\":{\"action\":\"%s\",\"bandwidth\":%lld}}",
@@ -176,14 +196,14 @@ static void carry_out(struct kmr_vm *vm, struct kmr_verify_request request)
                                                                   : on_started);
 
     if (err) {
-        answered(vm, strerror(-err));
+        finish_request(vm, strerror(-err));
     }
 }
 
 static bool is_primary(const struct kmr_vm *vm)
 {
     return vm->pair.consensus.record.replicated && kmr_pair_owns(&vm->pair) &&
-           kmr_process_is_active(&vm->life);
+           kmr_process_is_active(&vm->lifecycle);
 }
 
 /* A block device has no mtime, so it may have changed while nobody watched. */
@@ -204,7 +224,8 @@ void kmr_online_verify_on_transition(struct kmr_vm *vm)
     }
     if ((vm->assumed_in_sync && pair->disks.replica.has_device) ||
         ((vm->assumed_in_sync || rebooted) && peer->replica.has_device)) {
-        carry_out(vm, (struct kmr_verify_request){ KMR_VERIFY_COMPARE, 0 });
+        execute_request(vm,
+                        (struct kmr_verify_request){ KMR_VERIFY_COMPARE, 0 });
     }
 }
 
@@ -215,20 +236,20 @@ void kmr_online_verify_on_message(struct kmr_vm *vm, const struct kmr_msg *msg)
     }
     if (msg->verify.action == KMR_VERIFY_REPAIR) {
         g_autofree char *text = g_strdup_printf(
-            "an operator on %s keeps the blocks of %s where the replicas "
-            "differ",
+            "repair requested on %s: the blocks of %s overwrite those "
+            "that differ",
             msg->node, vm->pair.node);
 
         report(vm, LOG_WARNING, "repair", text);
     }
-    carry_out(vm, msg->verify);
+    execute_request(vm, msg->verify);
 }
 
 void kmr_online_verify_request(struct kmr_ipc_client *client, struct kmr_vm *vm,
                                int argc, const char *const *argv)
 {
     struct kmr_msg msg = { .type = KMR_MSG_VERIFY };
-    struct kmr_daemon *shell = vm->shell;
+    struct kmr_daemon *daemon = vm->daemon;
     uint8_t action = 0;
     guint64 mib_s;
 
@@ -240,10 +261,11 @@ void kmr_online_verify_request(struct kmr_ipc_client *client, struct kmr_vm *vm,
         !kmr_text_is_uuid(argv[1]) ||
         !g_ascii_string_to_unsigned(argv[2], 10, 0, KMR_VERIFY_MAX_MIB_S,
                                     &mib_s, NULL)) {
-        kmr_ipc_reply(client, 2, "", "usage: verify VM ACTION INSTANCE MIB_S");
-    } else if (!shell->group.joined) {
+        kmr_ipc_reply(client, 2, "",
+                      "usage: verify VM KMR_ACTION INSTANCE MIB_S");
+    } else if (!daemon->group.joined) {
         kmr_ipc_reply(client, 1, "", KMR_TEXT_NO_CLUSTER);
-    } else if (kmr_group_wire_version(&shell->group, KMR_WIRE_VERSION) <
+    } else if (kmr_group_wire_version(&daemon->group, KMR_WIRE_VERSION) <
                KMR_VERIFY_WIRE_VERSION) {
         kmr_ipc_reply(client, 1, "",
                       "a node has an older kemarid: update all nodes first");
@@ -251,7 +273,18 @@ void kmr_online_verify_request(struct kmr_ipc_client *client, struct kmr_vm *vm,
         msg.verify = (struct kmr_verify_request){ action, (uint32_t)mib_s };
         kmr_text_set(msg.vm, sizeof(msg.vm), vm->pair.vm);
         kmr_text_set(msg.id, sizeof(msg.id), argv[1]);
-        kmr_broadcast_message(shell, &msg);
+        kmr_broadcast_message(daemon, &msg);
         kmr_ipc_reply(client, 0, "", "");
     }
+}
+
+void kmr_online_verify_attach(struct kmr_vm *vm)
+{
+    vm->verifier = g_new0(struct kmr_online_verify, 1);
+}
+
+void kmr_online_verify_detach(struct kmr_vm *vm)
+{
+    kmr_online_verify_reset(vm);
+    g_clear_pointer(&vm->verifier, g_free);
 }

@@ -1,44 +1,60 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Pacemaker actions and handovers take many steps of a VM's state machine. This
+ * file keeps their clients waiting, asks core/ocf.c for the result after each
+ * step, and enforces the timeouts. A demote or stop has two halves: the first
+ * is for a handover, and the second for shutting the guest down.
+ */
 #include "daemon/pending_request.h"
 
 #include <stdlib.h>
 
+#include <glib.h>
+
+#include "common/clock.h"
+#include "common/loop.h"
+#include "core/ocf.h"
 #include "core/text.h"
+#include "daemon/node_attrs.h"
+#include "daemon/status.h"
 
 #define REQUESTS_MAX 64
-#define STUCK_LOOK_MS 500u
-#define SCORE_LOOK_MS 50u
-#define SCORE_MAX_MS 10000u
+#define STUCK_POLL_MS 500u
+#define SCORE_POLL_MS 50u
+#define SCORE_TIMEOUT_MS 10000u
 
-struct kmr_request {
-    struct kmr_request *next;
+struct kmr_pending_request {
+    struct kmr_pending_request *next;
     struct kmr_ipc_client *client;
     struct kmr_vm *vm;
-    enum action action;
+    enum kmr_action action;
     struct kmr_timer timer;
-    uint64_t left_ms;         /* after the first half */
-    uint64_t answer_ms;       /* not 0: it succeeded, and is answered by then */
-    char owner[KMR_UUID_MAX]; /* HANDOVER, MIGRATE_TO: the one that is to */
-    char target[KMR_NODE_MAX]; /* MIGRATE_TO */
+    uint64_t left_ms;          /* the rest of the timeout after `timer` */
+    uint64_t answer_ms;        /* after a success: the reply's deadline */
+    char owner[KMR_UUID_MAX];  /* the instance that gives up the guest */
+    char target[KMR_NODE_MAX]; /* the destination of migrate_to */
     enum kmr_if_stuck if_stuck;
 };
 
-static struct kmr_request *requests; /* not answered yet */
-
-static void finish(struct kmr_request *request, int code, const char *reason)
+/* Sends the reply, and frees the request. */
+static void finish(struct kmr_pending_request *request, int code,
+                   const char *reason)
 {
-    struct kmr_request **at = &requests;
+    struct kmr_pending_request **link = &request->vm->daemon->pending;
 
-    while (*at != request) {
-        at = &(*at)->next;
+    while (*link != request) {
+        link = &(*link)->next;
     }
-    *at = request->next;
+    *link = request->next;
     kmr_timer_stop(&request->timer);
     kmr_ipc_reply(request->client, code, "", reason);
     free(request);
 }
 
-/* Of an operator's wish: who would take over may wait, on any node. */
+/*
+ * Explains why an operator's move has not completed. If the standby is waiting
+ * to take over, its reason is more useful than the owner's.
+ */
 static int why_not_moved(struct kmr_vm *vm, char *ret_reason)
 {
     struct kmr_status_view view;
@@ -53,25 +69,27 @@ static int why_not_moved(struct kmr_vm *vm, char *ret_reason)
     return KMR_OCF_PENDING;
 }
 
-static int ask(const struct kmr_request *request, char *ret_reason)
+/* Returns the request's OCF exit code, or KMR_OCF_PENDING. */
+static int get_result(const struct kmr_pending_request *request,
+                      char *ret_reason)
 {
     const struct kmr_pair *pair = &request->vm->pair;
 
     switch (request->action) {
-    case ACTION_START:
+    case KMR_ACTION_START:
         return kmr_ocf_start(pair, ret_reason);
-    case ACTION_STOP:
+    case KMR_ACTION_STOP:
         return kmr_ocf_stop(pair, ret_reason);
-    case ACTION_PROMOTE:
+    case KMR_ACTION_PROMOTE:
         return kmr_ocf_promote(pair, ret_reason);
-    case ACTION_DEMOTE:
+    case KMR_ACTION_DEMOTE:
         return kmr_ocf_demote(pair, ret_reason);
-    case ACTION_MIGRATE_TO:
+    case KMR_ACTION_MIGRATE_TO:
         return kmr_ocf_migrate_to(pair, request->owner, request->target,
                                   ret_reason);
-    case ACTION_MIGRATE_FROM:
+    case KMR_ACTION_MIGRATE_FROM:
         return kmr_ocf_migrate_from(pair, ret_reason);
-    case ACTION_HANDOVER:
+    case KMR_ACTION_HANDOVER:
         if (pair->consensus.record.mode != KMR_MODE_NONE &&
             !kmr_inst_is(&pair->consensus.record.owner, request->owner)) {
             return KMR_OCF_SUCCESS;
@@ -83,16 +101,17 @@ static int ask(const struct kmr_request *request, char *ret_reason)
 }
 
 /*
- * Pacemaker decides anew as soon as a promote or a demote ends. With the scores
- * from before a handover it would move the guest back, and so on for ever.
+ * Delays a successful reply until Pacemaker has the new promotion score. The
+ * scheduler runs as soon as a promote or demote ends. With the scores from
+ * before a handover, it would move the guest back, again and again.
  */
 static void answer_after_score(void *data)
 {
-    struct kmr_request *request = data;
+    struct kmr_pending_request *request = data;
 
-    if (kmr_now_ms() + SCORE_LOOK_MS < request->answer_ms &&
+    if (kmr_now_ms() + SCORE_POLL_MS < request->answer_ms &&
         kmr_node_attrs_score_is_pending(request->vm)) {
-        kmr_timer_start(&request->timer, SCORE_LOOK_MS, answer_after_score,
+        kmr_timer_start(&request->timer, SCORE_POLL_MS, answer_after_score,
                         request);
     } else {
         finish(request, KMR_OCF_SUCCESS, "");
@@ -101,19 +120,20 @@ static void answer_after_score(void *data)
 
 void kmr_pending_request_check(struct kmr_vm *vm)
 {
-    struct kmr_request *request = requests;
+    struct kmr_pending_request *request = vm->daemon->pending;
 
     while (request) {
-        struct kmr_request *next = request->next;
+        struct kmr_pending_request *next = request->next;
         char reason[KMR_REASON_MAX] = "";
         int code;
 
         if (request->vm == vm && request->answer_ms == 0) {
-            code = ask(request, reason);
-            if (code == KMR_OCF_SUCCESS && (request->action == ACTION_PROMOTE ||
-                                            request->action == ACTION_DEMOTE)) {
+            code = get_result(request, reason);
+            if (code == KMR_OCF_SUCCESS &&
+                (request->action == KMR_ACTION_PROMOTE ||
+                 request->action == KMR_ACTION_DEMOTE)) {
                 request->answer_ms =
-                    MIN(kmr_now_ms() + SCORE_MAX_MS, request->timer.due_ms);
+                    MIN(kmr_now_ms() + SCORE_TIMEOUT_MS, request->timer.due_ms);
                 answer_after_score(request);
             } else if (code != KMR_OCF_PENDING) {
                 finish(request, code, reason);
@@ -125,7 +145,7 @@ void kmr_pending_request_check(struct kmr_vm *vm)
 
 static void on_timeout(void *data)
 {
-    struct kmr_request *request = data;
+    struct kmr_pending_request *request = data;
     struct kmr_event event = { .type = KMR_EVENT_HANDOVER_TIMEOUT };
     char reason[KMR_REASON_MAX] = "";
     struct kmr_vm *vm;
@@ -137,7 +157,7 @@ static void on_timeout(void *data)
         const struct kmr_pair *pair = &request->vm->pair;
 
         kmr_text_set(reason, sizeof(reason),
-                     "the guest runs on until it can be handed over: ");
+                     "the guest keeps running until it can be handed over: ");
         kmr_text_add(reason, sizeof(reason),
                      kmr_pair_reason(pair)[0] ? kmr_pair_reason(pair)
                                               : pair->reason);
@@ -146,29 +166,29 @@ static void on_timeout(void *data)
     }
     if (request->if_stuck == KMR_STUCK_REPORT && request->left_ms != 0) {
         /* A handover that has begun can still fail. */
-        uint64_t look_ms = MIN(request->left_ms, STUCK_LOOK_MS);
+        uint64_t poll_ms = MIN(request->left_ms, STUCK_POLL_MS);
 
-        request->left_ms -= look_ms;
-        kmr_timer_start(&request->timer, look_ms, on_timeout, request);
+        request->left_ms -= poll_ms;
+        kmr_timer_start(&request->timer, poll_ms, on_timeout, request);
         return;
     }
     if (request->left_ms != 0) {
         event.handover_timeout.shutdown_ms =
             kmr_pending_request_shutdown_ms(request->left_ms);
-        /* No handover in half of the time: the guest has to go down. */
+        /* The time for a handover is over, so the guest must shut down. */
         kmr_timer_start(&request->timer, request->left_ms, on_timeout, request);
         request->left_ms = 0;
         kmr_vm_step(request->vm, &event);
         return;
     }
-    code = ask(request, reason);
+    code = get_result(request, reason);
     if (code == KMR_OCF_PENDING) {
-        code = request->action == ACTION_PROMOTE
+        code = request->action == KMR_ACTION_PROMOTE
                    ? kmr_ocf_promote_timed_out(&request->vm->pair)
                    : KMR_OCF_ERR_GENERIC;
     }
     vm = request->vm;
-    migrates = request->action == ACTION_MIGRATE_TO;
+    migrates = request->action == KMR_ACTION_MIGRATE_TO;
     finish(request, code, reason);
     if (migrates && code != KMR_OCF_SUCCESS) {
         /* An empty target cancels the migration. */
@@ -178,20 +198,20 @@ static void on_timeout(void *data)
 }
 
 bool kmr_pending_request_add(struct kmr_ipc_client *client, struct kmr_vm *vm,
-                             enum action action, uint64_t timeout_ms,
+                             enum kmr_action action, uint64_t timeout_ms,
                              const char *owner, const char *target,
                              enum kmr_if_stuck if_stuck)
 {
-    struct kmr_request *request;
+    struct kmr_pending_request *request;
     unsigned count = 0;
 
-    for (request = requests; request; request = request->next) {
+    for (request = vm->daemon->pending; request; request = request->next) {
         count++;
     }
     request = count < REQUESTS_MAX ? calloc(1, sizeof(*request)) : NULL;
     if (!request) {
         kmr_ipc_reply(client, KMR_OCF_ERR_GENERIC, "",
-                      "too many requests wait");
+                      "too many pending requests; try again later");
         return false;
     }
     request->client = client;
@@ -199,15 +219,20 @@ bool kmr_pending_request_add(struct kmr_ipc_client *client, struct kmr_vm *vm,
     request->action = action;
     kmr_text_set(request->owner, sizeof(request->owner), owner);
     kmr_text_set(request->target, sizeof(request->target), target);
-    if (action == ACTION_DEMOTE || action == ACTION_STOP) {
+    if (action == KMR_ACTION_DEMOTE || action == KMR_ACTION_STOP) {
         request->if_stuck = if_stuck;
-        request->left_ms = if_stuck == KMR_STUCK_END_NOW
+        request->left_ms = if_stuck == KMR_STUCK_SHUTDOWN_NOW
                                ? timeout_ms
                                : timeout_ms - timeout_ms / 2;
         timeout_ms -= request->left_ms;
     }
-    request->next = requests;
-    requests = request;
+    request->next = vm->daemon->pending;
+    vm->daemon->pending = request;
     kmr_timer_start(&request->timer, timeout_ms, on_timeout, request);
     return true;
+}
+
+uint32_t kmr_pending_request_shutdown_ms(uint64_t timeout_ms)
+{
+    return (uint32_t)(timeout_ms - timeout_ms / 4);
 }

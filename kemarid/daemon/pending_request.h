@@ -2,49 +2,55 @@
 #ifndef KMR_DAEMON_PENDING_REQUEST_H
 #define KMR_DAEMON_PENDING_REQUEST_H
 
-/* Requests that wait until a pair has done what they ask for. */
+/*
+ * A pending request is a client request whose reply waits until a VM has
+ * reached the requested state, or until a timeout.
+ */
 
-#include "daemon/context.h"
+#include <stdbool.h>
+#include <stdint.h>
 
-#define ACTIONS(X)              \
-    X(START, "start")           \
-    X(STOP, "stop")             \
-    X(PROMOTE, "promote")       \
-    X(DEMOTE, "demote")         \
-    X(MONITOR, "monitor")       \
-    X(NOTIFY, "notify")         \
-    X(MIGRATE_TO, "migrate_to") \
-    X(MIGRATE_FROM, "migrate_from")
+#include "common/ipc.h"
+#include "daemon/vm.h"
 
-enum action {
-#define X(name, text) ACTION_##name,
-    ACTIONS(X)
+/* These are the OCF actions that the resource agent forwards. */
+#define KMR_ACTIONS(X)                                              \
+    X(START, "start")                                               \
+    X(STOP, "stop")                                                 \
+    X(PROMOTE, "promote") X(DEMOTE, "demote") X(MONITOR, "monitor") \
+        X(NOTIFY, "notify") X(MIGRATE_TO, "migrate_to")             \
+            X(MIGRATE_FROM, "migrate_from")
+
+enum kmr_action {
+#define X(name, text) KMR_ACTION_##name,
+    KMR_ACTIONS(X)
 #undef X
-        ACTION_COUNT,
-    ACTION_HANDOVER /* an operator's */
+        KMR_ACTION_COUNT,
+    KMR_ACTION_HANDOVER /* an operator's handover or takeover */
 };
 
-/* What a demote or a stop does if the guest can't be handed over. */
+/* A demote or stop does this if the guest cannot be handed over. */
 enum kmr_if_stuck {
-    KMR_STUCK_END,     /* shut it down after half of the timeout */
-    KMR_STUCK_END_NOW, /* shut it down at once */
-    KMR_STUCK_REPORT,  /* answer KMR_OCF_STILL_HERE after half of the timeout */
+    KMR_STUCK_SHUTDOWN,     /* Shut the guest down after half the timeout. */
+    KMR_STUCK_SHUTDOWN_NOW, /* Shut the guest down at once. */
+    KMR_STUCK_REPORT,       /* Reply KMR_OCF_STILL_HERE instead. */
 };
-
-/* What the guest may take of the time that Pacemaker waits. */
-static inline uint32_t kmr_pending_request_shutdown_ms(uint64_t timeout_ms)
-{
-    return (uint32_t)(timeout_ms - timeout_ms / 4);
-}
 
 /*
- * kmr_pending_request_check() answers it, or its time-out does. A move is done when the
- * instance `owner` has given the guest away. `target`: the node of a migration.
- * False: too many requests wait, and the client has been told.
+ * Makes `client` wait up to `timeout_ms` for `action` to complete. A move is
+ * complete when the instance `owner` no longer owns the VM. `target` is the
+ * destination node of migrate_to. Both strings are copied. Returns false if too
+ * many requests are pending; then the client has received an error.
  */
 bool kmr_pending_request_add(struct kmr_ipc_client *client, struct kmr_vm *vm,
-                             enum action action, uint64_t timeout_ms,
+                             enum kmr_action action, uint64_t timeout_ms,
                              const char *owner, const char *target,
                              enum kmr_if_stuck if_stuck);
+
+/* Replies to the VM's requests that have completed. Call it after each step. */
+void kmr_pending_request_check(struct kmr_vm *vm);
+
+/* Returns the guest's shutdown timeout: 75 % of the action's `timeout_ms`. */
+uint32_t kmr_pending_request_shutdown_ms(uint64_t timeout_ms);
 
 #endif

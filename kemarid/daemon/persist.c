@@ -1,5 +1,19 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "daemon/context.h"
+/*
+ * This file maintains two files per VM, in the format of state/stateformat.h.
+ *
+ * /var/lib/kemari/VM.state holds the ownership record, this node's Paxos
+ * promises, and the identity of the local QEMU. An unusable file is renamed.
+ * The node then has no vote until a committed record admits it again (R3).
+ *
+ * /run/kemari/VM.pid describes the local QEMU. It remains writable when the
+ * disk is full or has failed, and kemarictl reads it when kemarid is down.
+ *
+ * Writes are asynchronous. Each has a ticket, which is a growing sequence
+ * number. Some stored keys have historical names: "alone" means non-promotable,
+ * "torn" an inconsistent replica, and "lateN" an abandoned start of a QEMU.
+ */
+#include "daemon/persist.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -9,44 +23,50 @@
 #include <string.h>
 #include <unistd.h>
 
+#include <glib.h>
 #include <qb/qblog.h>
 
+#include "common/clock.h"
+#include "common/proc.h"
+#include "core/consensus.h"
+#include "core/ocf.h"
+#include "core/process.h"
 #include "core/text.h"
 #include "core/vote_queue.h"
+#include "daemon/broadcast.h"
+#include "daemon/qemu.h"
+#include "hypervisor/qmp_client.h"
+#include "state/statefile.h"
 #include "state/stateformat.h"
 
-/*
- * /var/lib/kemari/VM.state: what is agreed and what this node promised, and
- * what it knows of its QEMU. A file that can't be used is put aside. Then the
- * node has no vote until a decided record admits its new file (R3).
- */
+struct kmr_persist {
+    bool loaded; /* Nothing is written before the old files were read. */
 
-static struct state {
-    bool read;                    /* until then nothing may be written */
-    char text[KMR_STATEFILE_MAX]; /* as handed to the writer last */
-    uint64_t ticket;              /* of that text */
+    char text[KMR_STATEFILE_MAX]; /* the last text submitted for VM.state */
+    uint64_t ticket;              /* the ticket of that text */
     uint64_t written;             /* the last ticket that is on disk */
-    char id[KMR_UUID_MAX];        /* the voter's, in that text */
-    uint64_t id_ticket;           /* the first one with that id */
-    struct kmr_vote_queue outbox; /* messages that wait for a ticket */
-    bool abstains;                /* a write has failed, and that was logged */
-    bool pid_written;             /* VM.pid is ours, and has `pid_text` */
-    char pid_text[KMR_STATEFILE_MAX];
-    enum kmr_state since_state;
+    char id[KMR_UUID_MAX];        /* this node's voter ID in that text */
+    uint64_t id_ticket;           /* the first ticket with that ID */
+    struct kmr_vote_queue votes;  /* messages that wait for a write */
+    bool abstains;                /* A failed write has been logged. */
+
+    bool pid_written;                 /* `pid_text` is valid. */
+    char pid_text[KMR_STATEFILE_MAX]; /* the last text submitted for VM.pid */
+    enum kmr_state since_state;       /* the owner's state since `since_us` */
     uint64_t since_us;
-} per_vm[KMR_VMS_MAX];
+};
 
 /* ---- writing ---- */
 
-static void add_late(char *text, const struct kmr_vm *vm)
+static void add_abandoned(char *text, const struct kmr_vm *vm)
 {
-    for (unsigned i = 0; i < KMR_ABANDONED_MAX && vm->life.abandoned[i][0];
+    for (unsigned i = 0; i < KMR_ABANDONED_MAX && vm->lifecycle.abandoned[i][0];
          i++) {
-        kmr_stateformat_add(text, "late%u=%s\n", i, vm->life.abandoned[i]);
+        kmr_stateformat_add(text, "late%u=%s\n", i, vm->lifecycle.abandoned[i]);
     }
 }
 
-static void write_pid(struct kmr_vm *vm)
+static void write_pid_file(struct kmr_vm *vm)
 {
     const struct kmr_pair *pair = &vm->pair;
     const char *want = kmr_want_text(pair->want);
@@ -59,39 +79,41 @@ static void write_pid(struct kmr_vm *vm)
                             "\ninstance=%s\nwant=%s\nalone=%d\n"
                             "since=%" PRIu64 " %d\n",
                             (int)vm->proc.pid, vm->proc.start, pair->instance,
-                            want, pair->nonpromotable, OWN(vm).since_us,
-                            (int)OWN(vm).since_state);
+                            want, pair->nonpromotable, vm->persist->since_us,
+                            (int)vm->persist->since_state);
     } else if (kmr_phase_has_qemu(pair->phase)) {
         kmr_stateformat_add(text, "instance=%s\nwant=%s\nalone=%d\n",
                             pair->instance, want, pair->nonpromotable);
-    } else if (vm->life.unsaved ||
+    } else if (vm->lifecycle.unsaved ||
                (pair->want == KMR_WANT_UNPROMOTED && !pair->nonpromotable)) {
-        /* for a monitor without a kemarid (kmr_ctl_resource) */
+        /* kemarictl needs this for a monitor action while kemarid is down. */
         kmr_stateformat_add(text, "want=%s\n", want);
     }
-    if (vm->life.unsaved) { /* for kmr_process_restore() */
+    if (vm->lifecycle.unsaved) { /* See kmr_process_restore(). */
         kmr_stateformat_add(text, "writes=%" PRIu64 "\n",
                             pair->consensus.writes);
-        add_late(text, vm);
+        add_abandoned(text, vm);
     }
-    if (OWN(vm).pid_written && strcmp(text, OWN(vm).pid_text) == 0) {
+    if (vm->persist->pid_written && strcmp(text, vm->persist->pid_text) == 0) {
         return;
     }
-    OWN(vm).pid_written = true;
-    strcpy(OWN(vm).pid_text, text);
+    vm->persist->pid_written = true;
+    strcpy(vm->persist->pid_text, text);
     snprintf(name, sizeof(name), "%s.pid", pair->vm);
-    kmr_statefile_write(vm->shell->pids, name, text[0] ? text : NULL);
+    kmr_statefile_write(vm->daemon->run_writer, name, text[0] ? text : NULL);
 }
 
-/* Sends what waits for that ticket; or drops it: what was not written must
- * never be said. */
-static void empty_outbox(struct kmr_vm *vm, uint64_t ticket, bool good)
+/*
+ * Sends the messages that wait for writes up to `ticket`. If the write failed,
+ * they are dropped, because an unsaved vote must never be sent (R3).
+ */
+static void flush_votes(struct kmr_vm *vm, uint64_t ticket, bool saved)
 {
     uintptr_t item;
 
-    while (kmr_vote_queue_pop(&OWN(vm).outbox, ticket, &item)) {
-        if (good) {
-            kmr_broadcast_message(vm->shell, (struct kmr_msg *)item);
+    while (kmr_vote_queue_pop(&vm->persist->votes, ticket, &item)) {
+        if (saved) {
+            kmr_broadcast_message(vm->daemon, (struct kmr_msg *)item);
         }
         g_free((void *)item);
     }
@@ -101,26 +123,26 @@ void kmr_persist_send_when_saved(struct kmr_vm *vm, const struct kmr_msg *msg)
 {
     struct kmr_msg *copy = g_memdup2(msg, sizeof(*msg));
 
-    if (!kmr_vote_queue_push(&OWN(vm).outbox, (uintptr_t)copy)) {
-        g_free(copy); /* as if it were lost on the way */
+    if (!kmr_vote_queue_push(&vm->persist->votes, (uintptr_t)copy)) {
+        g_free(copy); /* Paxos tolerates a lost message. */
     }
 }
 
 void kmr_persist_save(struct kmr_vm *vm)
 {
     const struct kmr_pair *pair = &vm->pair;
-    const struct kmr_consensus *agreed = &pair->consensus;
+    const struct kmr_consensus *consensus = &pair->consensus;
     char text[KMR_STATEFILE_MAX] = "";
     char name[KMR_VM_MAX + 8];
 
-    if (!OWN(vm).read) {
-        return; /* what the kemarid before knew would be overwritten */
+    if (!vm->persist->loaded) {
+        return; /* The previous kemarid's state would be overwritten. */
     }
-    kmr_stateformat_begin(text, pair->vm, agreed);
+    kmr_stateformat_begin(text, pair->vm, consensus);
     kmr_stateformat_add(text, "boot=%016" PRIx64 "\nwant=%s\nalone=%d\n",
                         pair->boot, kmr_want_text(pair->want),
                         pair->nonpromotable);
-    kmr_stateformat_add(text, "config=%s\nresource=%s\n", vm->config,
+    kmr_stateformat_add(text, "config=%s\nresource=%s\n", vm->xml_path,
                         vm->resource);
     if (kmr_phase_has_qemu(pair->phase)) {
         kmr_stateformat_add(text, "instance=%s\n", pair->instance);
@@ -137,7 +159,7 @@ void kmr_persist_save(struct kmr_vm *vm)
     }
     if (pair->disks.replicated) {
         kmr_stateformat_add(text, "origin=%s\ncopy=%s\n%s", pair->disks.origin,
-                            vm->copy,
+                            vm->replica_uuid,
                             pair->disks.inconsistent ? "torn=1\n" : "");
     }
     if (pair->disks.seen_instance) {
@@ -149,66 +171,70 @@ void kmr_persist_save(struct kmr_vm *vm)
     if (pair->disks.last_node[0]) {
         kmr_stateformat_add(text, "last_peer=%s\n", pair->disks.last_node);
     }
-    add_late(text, vm);
+    add_abandoned(text, vm);
     kmr_stateformat_end(text);
-    if (strcmp(text, OWN(vm).text) != 0) {
-        strcpy(OWN(vm).text, text);
+    if (strcmp(text, vm->persist->text) != 0) {
+        strcpy(vm->persist->text, text);
         snprintf(name, sizeof(name), "%s.state", pair->vm);
-        OWN(vm).ticket = kmr_statefile_write(vm->shell->states, name, text);
-        if (strcmp(OWN(vm).id, agreed->id) != 0) {
-            strcpy(OWN(vm).id, agreed->id);
-            OWN(vm).id_ticket = OWN(vm).ticket;
+        vm->persist->ticket =
+            kmr_statefile_write(vm->daemon->state_writer, name, text);
+        if (strcmp(vm->persist->id, consensus->id) != 0) {
+            strcpy(vm->persist->id, consensus->id);
+            vm->persist->id_ticket = vm->persist->ticket;
         }
     }
-    write_pid(vm);
-    kmr_vote_queue_set_ticket(&OWN(vm).outbox, OWN(vm).ticket);
-    kmr_process_write_submitted(&vm->life, OWN(vm).ticket);
-    empty_outbox(vm, OWN(vm).written, true);
-    kmr_qemu_on_state_saved(vm, OWN(vm).written);
+    write_pid_file(vm);
+    kmr_vote_queue_set_ticket(&vm->persist->votes, vm->persist->ticket);
+    kmr_process_write_submitted(&vm->lifecycle, vm->persist->ticket);
+    flush_votes(vm, vm->persist->written, true);
+    kmr_qemu_on_state_saved(vm, vm->persist->written);
 }
 
-/* The others make a voter of this id. If a crash took the file, that voter
- * would never vote: so nobody is told before it is on disk. */
+/*
+ * The other nodes admit this ID as a voter. If a crash lost the file, that
+ * voter could never vote. So the ID is announced only once it is on disk.
+ */
 const char *kmr_persist_voter_id(const struct kmr_vm *vm)
 {
-    return OWN(vm).written >= OWN(vm).id_ticket ? OWN(vm).id : "";
+    return vm->persist->written >= vm->persist->id_ticket ? vm->persist->id
+                                                          : "";
 }
 
-bool kmr_persist_on_written(struct kmr_daemon *shell, const char *name,
+bool kmr_persist_on_written(struct kmr_daemon *daemon, const char *name,
                             uint64_t ticket, int err)
 {
     char vm_name[KMR_VM_MAX];
     struct kmr_vm *vm;
-    bool votes;
+    bool new_voter;
 
     snprintf(vm_name, sizeof(vm_name), "%.*s",
              (int)(strlen(name) - strlen(".state")), name);
-    vm = kmr_vm_lookup(shell, vm_name, false);
+    vm = kmr_vm_lookup(daemon, vm_name, false);
     if (!vm) {
         return false;
     }
-    vm->life.unsaved = err != 0;
-    write_pid(vm);
+    vm->lifecycle.unsaved = err != 0;
+    write_pid_file(vm);
     if (!err) {
-        votes =
-            OWN(vm).written < OWN(vm).id_ticket && ticket >= OWN(vm).id_ticket;
-        OWN(vm).written = ticket;
-        if (OWN(vm).abstains) {
-            OWN(vm).abstains = false;
-            qb_log(LOG_NOTICE, "pair %s: its state file is written again",
+        new_voter = vm->persist->written < vm->persist->id_ticket &&
+                    ticket >= vm->persist->id_ticket;
+        vm->persist->written = ticket;
+        if (vm->persist->abstains) {
+            vm->persist->abstains = false;
+            qb_log(LOG_NOTICE, "pair %s: the state file is writable again",
                    vm_name);
         }
-        empty_outbox(vm, OWN(vm).written, true);
-        kmr_qemu_on_state_saved(vm, OWN(vm).written);
-        return votes;
+        flush_votes(vm, vm->persist->written, true);
+        kmr_qemu_on_state_saved(vm, vm->persist->written);
+        return new_voter;
     }
-    empty_outbox(vm, ticket, false);
-    OWN(vm).text[0] = '\0';
-    if (!OWN(vm).abstains) {
-        OWN(vm).abstains = true;
+    flush_votes(vm, ticket, false);
+    vm->persist->text[0] = '\0';
+    if (!vm->persist->abstains) {
+        vm->persist->abstains = true;
         qb_log(LOG_ERR,
-               "pair %s: this node does not vote: its state can't be "
-               "written: %s",
+               "pair %s: cannot write the state file, so this node does "
+               "not vote: %s",
                vm_name, strerror(-err));
     }
     return false;
@@ -219,37 +245,36 @@ void kmr_persist_on_transition(struct kmr_vm *vm, enum kmr_phase phase)
     enum kmr_state state = kmr_state_of_owner(phase, true);
 
     if (phase != KMR_PHASE_ADOPTING &&
-        (state != OWN(vm).since_state || OWN(vm).since_us == 0)) {
-        OWN(vm).since_state = state;
-        OWN(vm).since_us = kmr_wall_us();
+        (state != vm->persist->since_state || vm->persist->since_us == 0)) {
+        vm->persist->since_state = state;
+        vm->persist->since_us = kmr_wall_us();
     }
 }
 
 uint64_t kmr_persist_since_us(const struct kmr_vm *vm)
 {
-    return OWN(vm).since_us;
+    return vm->persist->since_us;
 }
 
 void kmr_persist_drop_votes(struct kmr_vm *vm)
 {
-    kmr_vote_queue_set_ticket(&OWN(vm).outbox, 1);
-    empty_outbox(vm, UINT64_MAX, false);
+    kmr_vote_queue_set_ticket(&vm->persist->votes, 1);
+    flush_votes(vm, UINT64_MAX, false);
 }
 
 bool kmr_persist_is_clean(struct kmr_vm *vm)
 {
-    if (OWN(vm).written < OWN(vm).ticket || vm->life.unsaved) {
-        return false;
-    }
-    kmr_persist_drop_votes(vm);
-    memset(&OWN(vm), 0, sizeof(OWN(vm)));
-    return true;
+    return vm->persist->written >= vm->persist->ticket &&
+           !vm->lifecycle.unsaved;
 }
 
 /* ---- reading ---- */
 
-/* What this boot of the node knew of its QEMU. */
-static void read_local(struct kmr_vm *vm, const char *text)
+/*
+ * Restores the requested role, and adopts the QEMU that `text` names. The text
+ * must have been written during this boot of the node.
+ */
+static void adopt_from_text(struct kmr_vm *vm, const char *text)
 {
     struct kmr_pair *pair = &vm->pair;
     struct kmr_event event = { .type = KMR_EVENT_ADOPT };
@@ -273,8 +298,9 @@ static void read_local(struct kmr_vm *vm, const char *text)
         return;
     }
     if (kmr_statefile_get(text, "since", value, sizeof(value)) &&
-        sscanf(value, "%" SCNu64 " %d", &OWN(vm).since_us, &state) == 2) {
-        OWN(vm).since_state = (enum kmr_state)state; /* is compared, no more */
+        sscanf(value, "%" SCNu64 " %d", &vm->persist->since_us, &state) == 2) {
+        /* The value is only compared, so it needs no range check. */
+        vm->persist->since_state = (enum kmr_state)state;
     }
     kmr_qmp_client_path(event.adopt.id, path, sizeof(path));
     if (kmr_stateformat_number(text, "", "pid", &pid)) {
@@ -285,50 +311,51 @@ static void read_local(struct kmr_vm *vm, const char *text)
     }
     if (vm->proc.pid != 0 && kmr_proc_alive(&vm->proc) == 0) {
         memset(&vm->proc, 0, sizeof(vm->proc));
-        return; /* the core will say that it is dead */
+        return; /* The state machine will announce the QEMU's death. */
     }
     kmr_qemu_adopt(vm, &event);
 }
 
-static void read_late(char late[KMR_ABANDONED_MAX][KMR_UUID_MAX],
-                      const char *text)
+static void read_abandoned(char abandoned[KMR_ABANDONED_MAX][KMR_UUID_MAX],
+                           const char *text)
 {
-    char what[16], id[KMR_UUID_MAX];
+    char key[16], id[KMR_UUID_MAX];
     unsigned count = 0;
 
-    memset(late, 0, KMR_ABANDONED_MAX * sizeof(late[0]));
+    memset(abandoned, 0, KMR_ABANDONED_MAX * sizeof(abandoned[0]));
     for (unsigned i = 0; i < KMR_ABANDONED_MAX; i++) {
-        snprintf(what, sizeof(what), "late%u", i);
-        if (kmr_statefile_get(text, what, id, sizeof(id)) &&
+        snprintf(key, sizeof(key), "late%u", i);
+        if (kmr_statefile_get(text, key, id, sizeof(id)) &&
             kmr_text_is_uuid(id)) {
-            kmr_text_set(late[count++], KMR_UUID_MAX, id);
+            kmr_text_set(abandoned[count++], KMR_UUID_MAX, id);
         }
     }
 }
 
 /*
- * /run/kemari/VM.pid is gone after a reboot, so its QEMU is of this boot. It
- * counts even if the state file is lost or old: a QEMU that runs must not be
- * taken for dead. False: the state file may know more of it.
+ * Adopts the QEMU in /run/kemari/VM.pid. A reboot clears /run, so the file is
+ * from this boot. It counts even if the state file is lost or stale, because a
+ * running QEMU must not be declared dead. Returns false if the caller should
+ * try the QEMU in the state file, which is `saved_instance`.
  */
-static bool adopt(struct kmr_vm *vm, const char *named)
+static bool adopt_from_pid_file(struct kmr_vm *vm, const char *saved_instance)
 {
     char name[KMR_VM_MAX + 8];
     struct kmr_unsaved unsaved;
     char *text;
 
     snprintf(name, sizeof(name), "%s.pid", vm->pair.vm);
-    OWN(vm).read = true;
+    vm->persist->loaded = true;
     if (kmr_statefile_read(KMR_RUN_DIR, name, &text) == 0) {
         if (kmr_stateformat_number(text, "", "writes", &unsaved.writes)) {
-            read_late(unsaved.abandoned, text);
-            kmr_process_restore(&vm->life, &unsaved, vm->pair.consensus.writes,
-                                named);
+            read_abandoned(unsaved.abandoned, text);
+            kmr_process_restore(&vm->lifecycle, &unsaved,
+                                vm->pair.consensus.writes, saved_instance);
         }
-        read_local(vm, text);
+        adopt_from_text(vm, text);
         free(text);
     }
-    return vm->life.unsaved || kmr_phase_has_qemu(vm->pair.phase);
+    return vm->lifecycle.unsaved || kmr_phase_has_qemu(vm->pair.phase);
 }
 
 int kmr_persist_log_force_boot(const struct kmr_vm *vm)
@@ -351,64 +378,41 @@ int kmr_persist_log_force_boot(const struct kmr_vm *vm)
     return err;
 }
 
-static void put_aside(struct kmr_vm *vm, const char *file, const char *reason)
+/* Renames an unusable state file, and marks this node's votes as lost. */
+static void quarantine(struct kmr_vm *vm, const char *file, const char *reason)
 {
     char from[512], to[520];
 
     snprintf(from, sizeof(from), KMR_STATE_DIR "/%s", file);
     snprintf(to, sizeof(to), "%s.bad", from);
     if (rename(from, to) != 0) {
-        qb_log(LOG_ERR, "%s: %s", from, strerror(errno));
+        qb_log(LOG_ERR, "cannot rename %s: %s", from, strerror(errno));
     }
     qb_log(LOG_ERR,
-           "%s can't be used: %s. It is kept as %s; this node does not vote "
-           "for %s until the others admit it",
+           "cannot use %s: %s. The file is kept as %s; this node does "
+           "not vote for %s until the other nodes admit it again",
            from, reason, to, vm->pair.vm);
     vm->pair.consensus.lost = true;
 }
 
-static void load_file(struct kmr_daemon *shell, const char *file)
+const char *kmr_persist_restore(struct kmr_vm *vm, const char *text)
 {
-    char name[KMR_VM_MAX], named[KMR_UUID_MAX] = "";
-    const char *reason;
-    struct kmr_vm *vm;
-    char *text = NULL;
-    char value[32];
-    int err;
+    char saved_instance[KMR_UUID_MAX] = "", value[32];
+    struct kmr_consensus consensus;
+    const char *error;
 
-    snprintf(name, sizeof(name), "%.*s", (int)(strlen(file) - strlen(".state")),
-             file);
-    vm = kmr_vm_lookup(shell, name, true);
-    if (!vm) {
-        qb_log(LOG_ERR, KMR_STATE_DIR "/%s: not a VM's name, or too many VMs",
-               file);
-        return;
+    kmr_consensus_init(&consensus, vm->pair.node);
+    error = kmr_stateformat_read(text, &consensus, vm->pair.vm);
+    if (error) {
+        return error;
     }
-    err = kmr_statefile_read(KMR_STATE_DIR, file, &text);
-    if (err) {
-        reason = strerror(-err);
-    } else {
-        struct kmr_consensus agreed;
-
-        kmr_consensus_init(&agreed, vm->pair.node);
-        reason = kmr_stateformat_read(text, &agreed, name);
-        if (!reason) {
-            agreed.nodes = vm->pair.consensus.nodes;
-            agreed.online = MAX(agreed.online, vm->pair.consensus.online);
-            vm->pair.consensus = agreed;
-            kmr_text_set(OWN(vm).id, sizeof(OWN(vm).id), agreed.id);
-        }
-    }
-    if (reason) {
-        put_aside(vm, file, reason);
-        adopt(vm, "");
-        kmr_persist_save(vm);
-        free(text);
-        return;
-    }
-    kmr_statefile_get(text, "config", vm->config, sizeof(vm->config));
+    consensus.nodes = vm->pair.consensus.nodes;
+    consensus.online = MAX(consensus.online, vm->pair.consensus.online);
+    vm->pair.consensus = consensus;
+    kmr_text_set(vm->persist->id, sizeof(vm->persist->id), consensus.id);
+    kmr_statefile_get(text, "config", vm->xml_path, sizeof(vm->xml_path));
     kmr_statefile_get(text, "resource", vm->resource, sizeof(vm->resource));
-    kmr_statefile_get(text, "copy", vm->copy, sizeof(vm->copy));
+    kmr_statefile_get(text, "copy", vm->replica_uuid, sizeof(vm->replica_uuid));
     vm->pair.disks.replicated =
         kmr_statefile_get(text, "origin", vm->pair.disks.origin, KMR_NODE_MAX);
     kmr_stateformat_number(text, "", "seen_instance",
@@ -419,18 +423,45 @@ static void load_file(struct kmr_daemon *shell, const char *file)
     vm->pair.disks.inconsistent =
         kmr_statefile_get(text, "torn", value, sizeof(value));
     if (kmr_statefile_get(text, "boot", value, sizeof(value)) &&
-        strtoull(value, NULL, 16) == shell->boot) {
+        strtoull(value, NULL, 16) == vm->daemon->boot) {
         kmr_statefile_get(text, "down", vm->pair.down_id,
                           sizeof(vm->pair.down_id));
         kmr_statefile_get(text, "last_peer", vm->pair.disks.last_node,
                           sizeof(vm->pair.disks.last_node));
-        read_late(vm->life.abandoned, text);
-        kmr_statefile_get(text, "instance", named, sizeof(named));
-        if (!adopt(vm, named)) {
-            read_local(vm, text);
+        read_abandoned(vm->lifecycle.abandoned, text);
+        kmr_statefile_get(text, "instance", saved_instance,
+                          sizeof(saved_instance));
+        if (!adopt_from_pid_file(vm, saved_instance)) {
+            adopt_from_text(vm, text);
         }
     }
-    OWN(vm).read = true;
+    vm->persist->loaded = true;
+    return NULL;
+}
+
+static void load_file(struct kmr_daemon *daemon, const char *file)
+{
+    char name[KMR_VM_MAX];
+    const char *error;
+    struct kmr_vm *vm;
+    char *text = NULL;
+    int err;
+
+    snprintf(name, sizeof(name), "%.*s", (int)(strlen(file) - strlen(".state")),
+             file);
+    vm = kmr_vm_lookup(daemon, name, true);
+    if (!vm) {
+        qb_log(LOG_ERR, "ignoring %s/%s: invalid VM name, or too many VMs",
+               KMR_STATE_DIR, file);
+        return;
+    }
+    err = kmr_statefile_read(KMR_STATE_DIR, file, &text);
+    error = err ? strerror(-err) : kmr_persist_restore(vm, text);
+    if (error) {
+        quarantine(vm, file, error);
+        adopt_from_pid_file(vm, "");
+        kmr_persist_save(vm);
+    }
     free(text);
 }
 
@@ -440,30 +471,42 @@ void kmr_persist_load(struct kmr_vm *vm)
     g_autofree char *path = g_build_filename(KMR_STATE_DIR, file, NULL);
 
     if (access(path, F_OK) != 0 && errno == ENOENT) {
-        adopt(vm, ""); /* its state file is lost, or there was none */
+        /* The VM is new, or its state file was lost. */
+        adopt_from_pid_file(vm, "");
     } else {
-        load_file(vm->shell, file);
+        load_file(vm->daemon, file);
     }
 }
 
-int kmr_persist_load_all(struct kmr_daemon *shell)
+int kmr_persist_load_all(struct kmr_daemon *daemon)
 {
-    DIR *folder = opendir(KMR_STATE_DIR);
+    DIR *directory = opendir(KMR_STATE_DIR);
     struct dirent *entry;
 
-    if (!folder) {
+    if (!directory) {
         return -errno;
     }
-    while ((entry = readdir(folder))) {
+    while ((entry = readdir(directory))) {
         size_t len = strlen(entry->d_name);
         size_t end = strlen(".state");
 
         if (entry->d_name[0] != '.' && len > end && len - end < KMR_VM_MAX &&
             strcmp(entry->d_name + len - end, ".state") == 0) {
-            load_file(shell, entry->d_name);
+            load_file(daemon, entry->d_name);
         }
     }
-    closedir(folder);
-    shell->loaded = true;
+    closedir(directory);
+    daemon->loaded = true;
     return 0;
+}
+
+void kmr_persist_attach(struct kmr_vm *vm)
+{
+    vm->persist = g_new0(struct kmr_persist, 1);
+}
+
+void kmr_persist_detach(struct kmr_vm *vm)
+{
+    kmr_persist_drop_votes(vm);
+    g_clear_pointer(&vm->persist, g_free);
 }

@@ -1,28 +1,38 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "daemon/context.h"
+/*
+ * This file routes the asynchronous QMP events of a VM's local QEMU to the
+ * modules that act on them. The KEMARI_* events come from the checkpoint engine
+ * (docs/reference/qmp.md), and the others from stock QEMU.
+ */
+#include "daemon/qemu_events.h"
 
-#include <stdio.h>
 #include <string.h>
 
 #include <qb/qblog.h>
 
+#include "core/engine.h"
+#include "daemon/engine_driver.h"
+#include "daemon/guest_watch.h"
+#include "daemon/host_health.h"
 #include "daemon/local_replica.h"
-#include "core/text.h"
-
-/* The events that our QEMU sends. */
+#include "daemon/online_verify.h"
+#include "daemon/qemu.h"
+#include "daemon/vm.h"
+#include "hypervisor/qmp.h"
 
 static void on_state(struct kmr_vm *vm, const char *data)
 {
     struct kmr_qmp_status status;
 
     if (kmr_qmp_parse_event(data, &status) != 0) {
-        qb_log(LOG_ERR, "pair %s: bad event of the engine: %s", vm->pair.vm,
-               data);
+        qb_log(LOG_ERR, "pair %s: cannot parse event from QEMU: %s",
+               vm->pair.vm, data);
     } else if (kmr_engine_driver_is_local(vm, status.instance)) {
         qb_log(LOG_INFO, "pair %s: engine: %s (%s)", vm->pair.vm,
                kmr_engine_text(status.state), status.reason);
         if (status.state == KMR_ENGINE_IN_SYNC) {
-            kmr_local_replica_check(vm); /* The copy may have spread damage. */
+            /* The resync may have copied damaged data. */
+            kmr_local_replica_check(vm);
         }
         kmr_engine_driver_on_status(vm, &status, false);
     }
@@ -33,14 +43,14 @@ static void on_overload(struct kmr_vm *vm, const char *data)
     struct kmr_qmp_status status;
 
     if (kmr_qmp_parse_overload(data, &status) != 0) {
-        qb_log(LOG_ERR, "pair %s: bad event of the engine: %s", vm->pair.vm,
-               data);
+        qb_log(LOG_ERR, "pair %s: cannot parse event from QEMU: %s",
+               vm->pair.vm, data);
     } else if (kmr_engine_driver_is_local(vm, status.instance)) {
         qb_log(LOG_WARNING,
                status.overload
                    ? "pair %s: overload: the guest dirties memory faster than "
-                     "the link carries it, held for %u %% of the time"
-                   : "pair %s: no overload any more (%u %%)",
+                     "it can be replicated, and is throttled by %u %%"
+                   : "pair %s: overload has ended (throttle %u %%)",
                vm->pair.vm, (unsigned)status.throttle);
         kmr_engine_driver_on_overload(vm, status.unprotected);
     }
@@ -48,7 +58,7 @@ static void on_overload(struct kmr_vm *vm, const char *data)
 
 static void on_shutdown(struct kmr_vm *vm, const char *data)
 {
-    /* QEMU pauses then (-no-shutdown): it is ended by libvirtd, or by us. */
+    /* With -no-shutdown QEMU only pauses. libvirtd or kemarid kills it. */
     if (kmr_qmp_is_guest_shutdown(data)) {
         kmr_qemu_on_power_off(vm);
     }
@@ -62,7 +72,7 @@ static void on_in_sync(struct kmr_vm *vm, const char *data)
 
 static void on_io_error(struct kmr_vm *vm, const char *data)
 {
-    char disk[KMR_DISK_MAX];
+    char disk[KMR_GUEST_WATCH_DISK_MAX];
     bool stopped;
 
     if (kmr_qmp_parse_io_error(data, disk, sizeof(disk), &stopped) == 0) {
@@ -103,7 +113,7 @@ static void on_event(const char *name, const char *data, void *user)
 {
     static const struct {
         const char *name;
-        void (*take)(struct kmr_vm *vm, const char *data);
+        void (*handle)(struct kmr_vm *vm, const char *data);
     } events[] = {
         { "KEMARI_STATE", on_state },
         { "KEMARI_VERIFY", on_verify },
@@ -121,7 +131,7 @@ static void on_event(const char *name, const char *data, void *user)
     for (size_t i = 0; i < sizeof(events) / sizeof(events[0]); i++) {
         if (strcmp(events[i].name, name) == 0 &&
             kmr_phase_has_qemu(vm->pair.phase)) {
-            events[i].take(vm, data);
+            events[i].handle(vm, data);
             return;
         }
     }

@@ -1,15 +1,15 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "daemon/context.h"
-
-/* The monitor of our QEMU, and what it is told. heard.c: what it says. */
-
-static struct kmr_qmp_client *per_vm[KMR_VMS_MAX];
+/*
+ * This file binds a QMP client (hypervisor/qmp_client.h) to a VM's local QEMU.
+ * The events of that connection go to qemu_events.c.
+ */
+#include "daemon/qemu_monitor.h"
 
 void kmr_qemu_monitor_open(struct kmr_vm *vm)
 {
-    if (!OWN(vm)) {
-        OWN(vm) = kmr_qmp_client_new(vm->pair.instance, vm->proc.pid,
-                                     vm->shell->hooks->monitor, vm);
+    if (!vm->monitor) {
+        vm->monitor = kmr_qmp_client_new(vm->pair.instance, vm->proc.pid,
+                                         vm->daemon->hooks->monitor, vm);
     }
 }
 
@@ -17,17 +17,17 @@ int kmr_qemu_monitor_send(struct kmr_vm *vm, const char *command,
                           kmr_qmp_client_cb cb)
 {
     kmr_qemu_monitor_open(vm);
-    return kmr_qmp_client_send(OWN(vm), command, KMR_COMMAND_TIMEOUT_MS, cb,
+    return kmr_qmp_client_send(vm->monitor, command, KMR_COMMAND_TIMEOUT_MS, cb,
                                vm);
 }
 
 void kmr_qemu_monitor_drain(struct kmr_vm *vm)
 {
-    kmr_qmp_client_drain(OWN(vm));
+    kmr_qmp_client_drain(vm->monitor);
 }
 
 void kmr_qemu_monitor_close(struct kmr_vm *vm)
 {
-    kmr_qmp_client_free(OWN(vm));
-    OWN(vm) = NULL;
+    kmr_qmp_client_free(vm->monitor);
+    vm->monitor = NULL;
 }

@@ -1,20 +1,45 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "daemon/context.h"
+/*
+ * This file decodes the messages that arrive from corosync or by UDP, and
+ * routes each one to a module or to a VM's state machine.
+ */
+#include "daemon/receive.h"
 
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
-#include "daemon/local_replica.h"
+#include <qb/qblog.h>
+
+#include "common/clock.h"
+#include "core/group.h"
 #include "core/message.h"
+#include "core/wire.h"
+#include "daemon/broadcast.h"
+#include "daemon/cluster_doctor.h"
+#include "daemon/domain_config.h"
+#include "daemon/engine_driver.h"
+#include "daemon/frame_relay.h"
+#include "daemon/host_health.h"
+#include "daemon/local_replica.h"
+#include "daemon/membership.h"
+#include "daemon/online_verify.h"
+#include "daemon/peer_fence.h"
+#include "daemon/vm.h"
 
-/* Messages about a pair, and what becomes of them here. */
+#define IGNORED_LOG_INTERVAL_MS 60000u
 
-void kmr_shell_message(struct kmr_daemon *shell, const struct kmr_msg *msg)
+/* Handles a message about one VM, and adds the VM if it is unknown. */
+static void route_vm_message(struct kmr_daemon *daemon,
+                             const struct kmr_msg *msg)
 {
-    struct kmr_vm *vm = kmr_vm_lookup(shell, msg->vm, true);
+    struct kmr_vm *vm = kmr_vm_lookup(daemon, msg->vm, true);
     struct kmr_event event;
 
     if (msg->type == KMR_MSG_EVENT) {
-        kmr_broadcast_store_event(shell, msg); /* of a node, if of no VM */
+        /* An event about a node has no VM. */
+        kmr_broadcast_store_event(daemon, msg);
         return;
     }
     if (!vm) {
@@ -28,10 +53,13 @@ void kmr_shell_message(struct kmr_daemon *shell, const struct kmr_msg *msg)
         kmr_online_verify_on_message(vm, msg);
         return;
     }
-    if (!kmr_message_to_event(msg, shell->config.node_name, &event)) {
+    if (!kmr_message_to_event(msg, daemon->config.node_name, &event)) {
         return;
     }
-    /* No guest moves to a deleted image, and no damaged one is copied. */
+    /*
+     * A guest must not move to a deleted image, and a damaged image must not be
+     * the source of a resync.
+     */
     if (msg->type == KMR_MSG_FROZEN || msg->type == KMR_MSG_READY) {
         kmr_local_replica_check(vm);
     }
@@ -43,4 +71,83 @@ void kmr_shell_message(struct kmr_daemon *shell, const struct kmr_msg *msg)
         kmr_engine_driver_on_ready(vm, msg);
     }
     kmr_vm_step(vm, &event);
+}
+
+/* Logs a dropped message. The rate is limited, since a flood is possible. */
+static void log_ignored(struct kmr_daemon *daemon, uint32_t nodeid,
+                        const char *reason, size_t len)
+{
+    uint64_t now_ms = kmr_now_ms();
+
+    daemon->ignored_count++;
+    if (now_ms < daemon->ignored_log_ms) {
+        return;
+    }
+    daemon->ignored_log_ms = now_ms + IGNORED_LOG_INTERVAL_MS;
+    qb_log(LOG_ERR,
+           "ignored %" PRIu64 " messages so far, the last one from node %u: %s "
+           "(%zu bytes)",
+           daemon->ignored_count, nodeid, reason, len);
+}
+
+void kmr_receive_unauthenticated(uint32_t nodeid, uint32_t pid, void *user)
+{
+    char text[128];
+
+    snprintf(text, sizeof(text),
+             "process %u does not have the cluster's key "
+             "(/etc/corosync/authkey)",
+             pid);
+    log_ignored(user, nodeid, text, 0);
+}
+
+void kmr_receive_cpg(uint32_t nodeid, const uint8_t *buf, size_t len,
+                     void *user)
+{
+    struct kmr_daemon *daemon = user;
+    struct kmr_member *node = kmr_group_by_id(&daemon->group, nodeid);
+    static struct kmr_node_health health; /* too large for the stack */
+    struct kmr_pair_status *pairs;
+    struct kmr_msg msg;
+
+    pairs = calloc(KMR_WIRE_PAIRS_MAX, sizeof(*pairs));
+    if (!pairs) {
+        return;
+    }
+    msg.pairs = pairs;
+    msg.health = &health;
+    if (!kmr_wire_decode(buf, len, &msg)) {
+        log_ignored(daemon, nodeid,
+                    "malformed, or unsupported protocol version", len);
+    } else if (!node || !node->present) {
+        log_ignored(daemon, nodeid, "the sender is not a group member", len);
+    } else {
+        kmr_peer_fence_on_node_seen(daemon, node, msg.boot);
+        if (msg.type == KMR_MSG_FENCE) {
+            kmr_peer_fence_on_message(daemon, node, &msg);
+        } else if (msg.type == KMR_MSG_STATUS) {
+            kmr_membership_on_status(daemon, node, &msg);
+        } else if (msg.type == KMR_MSG_HEALTH || msg.type == KMR_MSG_MOVING) {
+            kmr_host_health_on_message(daemon, node, &msg);
+        } else if (msg.type == KMR_MSG_DOCTOR_REQUEST ||
+                   msg.type == KMR_MSG_DOCTOR_REPLY) {
+            kmr_cluster_doctor_on_message(daemon, node, &msg);
+        } else {
+            route_vm_message(daemon, &msg);
+        }
+    }
+    free(pairs);
+}
+
+void kmr_receive_udp(uint32_t nodeid, const uint8_t *buf, size_t len,
+                     void *user)
+{
+    struct kmr_daemon *daemon = user;
+    struct kmr_member *node = kmr_group_by_id(&daemon->group, nodeid);
+    struct kmr_msg msg = { .pairs = NULL };
+
+    if (kmr_wire_decode(buf, len, &msg) && msg.type == KMR_MSG_PAXOS &&
+        kmr_group_accepts_datagram(node, msg.boot)) {
+        route_vm_message(daemon, &msg);
+    }
 }

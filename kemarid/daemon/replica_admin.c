@@ -1,26 +1,39 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Shows the replicas to the operator, and takes his choice between them. */
-#include "daemon/context.h"
+/*
+ * Kemari never overwrites a replica that may hold the only copy of some data.
+ * It keeps the replica until the operator decides, as DRBD does after a split
+ * brain. This file describes the replicas and the possible choices, and
+ * implements `kemarictl force-boot` and `kemarictl discard`. See
+ * docs/design/replicas.md.
+ */
+#include "daemon/replica_admin.h"
 
 #include <inttypes.h>
 #include <stdarg.h>
 #include <string.h>
 
+#include <glib.h>
 #include <jansson.h>
 
+#include "core/replica.h"
+#include "daemon/broadcast.h"
 #include "daemon/local_replica.h"
+#include "daemon/persist.h"
+#include "daemon/util.h"
 
 #define FAILED 1
-#define NOT_ACCEPTED 2 /* kemarictl's exit code for a missing word */
+#define NOT_ACCEPTED 2 /* exit status without --accept-data-loss */
 
-/* One node's replica. */
+/* An entry pairs a replica with the name of its node. */
 struct entry {
     const char *node;
     const struct kmr_replica *replica;
 };
 
-/* `index` 0 is this node. Returns false for a node that never had a replica,
- * or that is away. */
+/*
+ * Gets the replica of this node (`index` 0) or of a peer. Returns false if the
+ * node is offline or has never had a replica.
+ */
 static bool entry_at(const struct kmr_pair *pair, unsigned index,
                      struct entry *ret_entry)
 {
@@ -32,7 +45,7 @@ static bool entry_at(const struct kmr_pair *pair, unsigned index,
     return replica->stamp != 0 || replica->meta.instance != 0;
 }
 
-static bool runs(const struct kmr_record *record)
+static bool is_running(const struct kmr_record *record)
 {
     return record->replicated && record->mode != KMR_MODE_DOWN &&
            !record->owner.dead;
@@ -46,13 +59,13 @@ static enum kmr_relation relation_of(const struct kmr_pair *pair,
     return kmr_replica_compare(&source, replica);
 }
 
-/* It has data that Kemari does not overwrite until the operator has chosen. */
+/* Returns true if only the operator can allow overwriting the replica. */
 static bool is_kept(const struct kmr_pair *pair, const struct entry *entry)
 {
     const struct kmr_record *record = &pair->consensus.record;
     enum kmr_relation relation = relation_of(pair, entry->replica);
 
-    return runs(record) && !entry->replica->meta.open &&
+    return is_running(record) && !entry->replica->meta.open &&
            !kmr_record_is_current(record, entry->node) &&
            relation != KMR_RELATION_UNUSABLE &&
            !kmr_relation_allows_copy(relation);
@@ -70,10 +83,10 @@ static const char *state_text(const struct kmr_pair *pair,
                    ? "is in use, and another process wrote to it"
                    : "is in use";
     }
-    if (record->data.vm == 0) { /* There is nothing to compare it with. */
+    if (record->data.vm == 0) { /* No committed version exists yet. */
         relation = kmr_replica_compare(&replica->meta, replica);
         if (relation == KMR_RELATION_EARLIER && !replica->meta.outdated) {
-            return "is as the VM left it";
+            return "is unchanged since the VM stopped";
         }
     } else if (relation == KMR_RELATION_EARLIER &&
                kmr_record_is_current(record, entry->node) &&
@@ -88,7 +101,7 @@ static const char *state_text(const struct kmr_pair *pair,
     return kmr_relation_text(relation);
 }
 
-/* Returns a line for g_free(). */
+/* Returns one line about the replica. Free it with g_free(). */
 static char *describe(const struct kmr_pair *pair, const struct entry *entry)
 {
     const struct kmr_replica *replica = entry->replica;
@@ -111,8 +124,11 @@ static char *describe(const struct kmr_pair *pair, const struct entry *entry)
     return g_string_free(text, false);
 }
 
-/* Is the VM down for want of a choice? A node that merely lacks the data must
- * not advise force-boot while another one can boot. */
+/*
+ * Returns true if the VM cannot boot until the operator chooses a replica. A
+ * node that merely lacks the data must not advise force-boot while another node
+ * can boot.
+ */
 static bool needs_choice(const struct kmr_pair *pair)
 {
     struct entry entry;
@@ -131,6 +147,7 @@ static bool needs_choice(const struct kmr_pair *pair)
     return true;
 }
 
+/* Appends the commands that the operator could use on this replica. */
 static void add_choices(const struct kmr_vm *vm, const struct entry *entry,
                         json_t *choices)
 {
@@ -150,10 +167,11 @@ static void add_choices(const struct kmr_vm *vm, const struct entry *entry,
     } else if (replica->meta.open && replica->meta.tainted) {
         json_array_append_new(
             choices,
-            json_sprintf("it is not copied; disable the resource, and on the "
-                         "node with the right data: kemarictl force-boot %s",
+            json_sprintf("it cannot be a resync source; disable the resource, "
+                         "then on the node with the right data: "
+                         "kemarictl force-boot %s",
                          pair->vm));
-    } else if (!runs(&pair->consensus.record) && replica->stamp != 0 &&
+    } else if (!is_running(&pair->consensus.record) && replica->stamp != 0 &&
                !replica->empty &&
                (needs_choice(pair) || !kmr_replica_is_intact(replica))) {
         json_array_append_new(
@@ -162,7 +180,7 @@ static void add_choices(const struct kmr_vm *vm, const struct entry *entry,
     }
 }
 
-void kmr_replica_admin_json(const struct kmr_vm *vm, json_t *own_disks)
+void kmr_replica_admin_json(const struct kmr_vm *vm, json_t *disks)
 {
     json_t *list = json_array();
     struct entry entry;
@@ -182,8 +200,8 @@ void kmr_replica_admin_json(const struct kmr_vm *vm, json_t *own_disks)
                                 kmr_json_text(text), "choices", choices));
         }
     }
-    json_object_set_new(own_disks, "replicas", list);
-    json_object_set_new(own_disks, "kept", json_integer(kept));
+    json_object_set_new(disks, "replicas", list);
+    json_object_set_new(disks, "kept", json_integer(kept));
 }
 
 /* ---- the commands ---- */
@@ -201,7 +219,7 @@ static void reply(struct kmr_ipc_client *client, int code, const char *format,
     kmr_ipc_reply(client, code, "", text);
 }
 
-/* Returns a line for each replica, for g_free(). */
+/* Returns one line for each replica. Free the text with g_free(). */
 static char *describe_all(const struct kmr_pair *pair)
 {
     GString *all = g_string_new("");
@@ -217,17 +235,18 @@ static char *describe_all(const struct kmr_pair *pair)
     return g_string_free(all, false);
 }
 
-/* Steps the pair, and calls `cb` when the store has done what follows. */
-static void after(struct kmr_vm *vm, enum kmr_event_type type,
-                  kmr_local_replica_cb cb, struct kmr_ipc_client *client)
+/* Sends an event to the pair, and calls `cb` once the replica store is idle. */
+static void step_then(struct kmr_vm *vm, enum kmr_event_type type,
+                      kmr_local_replica_cb cb, struct kmr_ipc_client *client)
 {
     kmr_vm_step(vm, &(struct kmr_event){ .type = type });
     if (!kmr_local_replica_when_idle(vm, cb, client)) {
-        reply(client, FAILED, "another command is at this replica; try again");
+        reply(client, FAILED,
+              "another command is using this replica; try again");
     }
 }
 
-static void show_force(struct kmr_vm *vm, void *client)
+static void preview_force_boot(struct kmr_vm *vm, void *client)
 {
     const struct kmr_pair *pair = &vm->pair;
     const struct kmr_record *record = &pair->consensus.record;
@@ -247,15 +266,15 @@ static void show_force(struct kmr_vm *vm, void *client)
             "This node's replica is STALE: the newest disks are on %s.%s\n",
             record->owner.node,
             pair->disks.inconsistent
-                ? " A copy to it was interrupted, so it may "
-                  "mix old and new blocks."
+                ? " Its resync was interrupted, so it may mix old and new "
+                  "blocks."
                 : "");
     }
     reply(client, NOT_ACCEPTED,
-          "%s%s last ran on %s (generation %" PRIu64 ", %s): if no "
-          "QEMU of it runs anywhere, add --accept-data-loss",
+          "%s%s last ran on %s (generation %" PRIu64 ", %s). If you are "
+          "sure that it runs nowhere, add --accept-data-loss",
           text->str, pair->vm,
-          record->owner.node[0] ? record->owner.node : "no known node",
+          record->owner.node[0] ? record->owner.node : "an unknown node",
           record->generation, kmr_mode_text(record->mode));
 }
 
@@ -269,7 +288,7 @@ static const char *node_with_qemu(const struct kmr_pair *pair)
     return kmr_phase_has_qemu(pair->phase) ? pair->node : NULL;
 }
 
-static void forced(struct kmr_vm *vm, void *client)
+static void on_force_boot_done(struct kmr_vm *vm, void *client)
 {
     const struct kmr_pair *pair = &vm->pair;
 
@@ -278,55 +297,63 @@ static void forced(struct kmr_vm *vm, void *client)
     } else if (pair->disks.replicated &&
                pair->consensus.record.data.timeline !=
                    pair->disks.replica.meta.history[0].id) {
-        reply(client, FAILED, "failed: another node has booted it meanwhile");
+        reply(client, FAILED,
+              "failed: another node has booted the VM meanwhile");
     } else {
         kmr_ipc_reply(client, 0, "", "");
     }
 }
 
-static void force(struct kmr_vm *vm, void *client)
+static void force_boot(struct kmr_vm *vm, void *client)
 {
     const char *node = node_with_qemu(&vm->pair);
     const char *refusal =
         vm->pair.disks.replicated ? kmr_pair_force_refusal(&vm->pair) : NULL;
     int err;
 
-    if (!vm->shell->group.synced) {
+    if (!vm->daemon->group.synced) {
         reply(client, FAILED,
-              "not all kemarids have reported yet: kemarictl health");
+              "not all nodes have reported yet; see: kemarictl health");
     } else if (node) {
-        reply(client, FAILED, "refused: %s has a QEMU of it", node);
+        reply(client, FAILED, "refused: the VM still has a QEMU process on %s",
+              node);
     } else if (refusal) {
         reply(client, FAILED, "refused: %s", refusal);
     } else if ((err = kmr_persist_log_force_boot(vm))) {
-        reply(client, FAILED, "can't be logged: %s", strerror(-err));
+        reply(client, FAILED, "cannot write the audit log forced.log: %s",
+              strerror(-err));
     } else {
-        after(vm, KMR_EVENT_FORCE_BOOT, forced, client);
+        step_then(vm, KMR_EVENT_FORCE_BOOT, on_force_boot_done, client);
     }
 }
 
 void kmr_replica_admin_force_boot(struct kmr_vm *vm,
                                   struct kmr_ipc_client *client, bool accepted)
 {
-    after(vm, KMR_EVENT_INSPECT, accepted ? force : show_force, client);
+    step_then(vm, KMR_EVENT_INSPECT, accepted ? force_boot : preview_force_boot,
+              client);
 }
 
-/* Consent needs a source, or the operator can't know what he gets. */
+/*
+ * Returns true if the local replica may be discarded, and otherwise replies
+ * with an error. The VM must be running, so that the operator knows which data
+ * will replace the replica.
+ */
 static bool may_discard(const struct kmr_pair *pair,
                         struct kmr_ipc_client *client)
 {
     const struct kmr_record *record = &pair->consensus.record;
     const char *refusal = kmr_pair_discard_refusal(pair);
 
-    if (!runs(record)) {
+    if (!is_running(record)) {
         reply(client, FAILED,
-              "%s does not run with disks=own; to choose the replica that "
-              "boots: kemarictl force-boot %s",
+              "%s is not running with disks=replicated; to choose the "
+              "replica to boot from, run: kemarictl force-boot %s",
               pair->vm, pair->vm);
     } else if (kmr_record_is_current(record, pair->node)) {
         reply(client, FAILED,
-              "refused: the replica on %s is current; for the right node: "
-              "kemarictl status %s",
+              "refused: the replica on %s is current; to find the node "
+              "with the kept replica, run: kemarictl status %s",
               pair->node, pair->vm);
     } else if (refusal) {
         reply(client, FAILED, "refused: %s", refusal);
@@ -336,7 +363,7 @@ static bool may_discard(const struct kmr_pair *pair,
     return false;
 }
 
-static void show_discard(struct kmr_vm *vm, void *client)
+static void preview_discard(struct kmr_vm *vm, void *client)
 {
     const struct kmr_pair *pair = &vm->pair;
     g_autofree char *all = describe_all(pair);
@@ -344,12 +371,12 @@ static void show_discard(struct kmr_vm *vm, void *client)
     if (may_discard(pair, client)) {
         reply(client, NOT_ACCEPTED,
               "The replica on %s would be overwritten from %s:\n%s"
-              "If nobody needs what is on %s, add --accept-data-loss",
+              "If the data on %s is not needed, add --accept-data-loss",
               pair->node, pair->consensus.record.owner.node, all, pair->node);
     }
 }
 
-static void discarded(struct kmr_vm *vm, void *client)
+static void on_discard_done(struct kmr_vm *vm, void *client)
 {
     const struct kmr_pair *pair = &vm->pair;
 
@@ -357,10 +384,10 @@ static void discarded(struct kmr_vm *vm, void *client)
         reply(client, FAILED, "failed: %s", pair->disks.problem);
         return;
     }
-    kmr_broadcast_event(vm->shell, pair->vm, "disk", "discarded",
+    kmr_broadcast_event(vm->daemon, pair->vm, "disk", "discarded",
                         "an operator has discarded this node's replica");
     reply(client, 0,
-          "The replica on %s may be overwritten now. To follow the copy: "
+          "The replica on %s may be overwritten now. To follow the resync: "
           "kemarictl protect %s",
           pair->node, pair->vm);
 }
@@ -368,12 +395,13 @@ static void discarded(struct kmr_vm *vm, void *client)
 static void discard(struct kmr_vm *vm, void *client)
 {
     if (may_discard(&vm->pair, client)) {
-        after(vm, KMR_EVENT_DISCARD, discarded, client);
+        step_then(vm, KMR_EVENT_DISCARD, on_discard_done, client);
     }
 }
 
 void kmr_replica_admin_discard(struct kmr_vm *vm, struct kmr_ipc_client *client,
                                bool accepted)
 {
-    after(vm, KMR_EVENT_INSPECT, accepted ? discard : show_discard, client);
+    step_then(vm, KMR_EVENT_INSPECT, accepted ? discard : preview_discard,
+              client);
 }

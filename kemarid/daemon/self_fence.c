@@ -1,210 +1,247 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "daemon/context.h"
+/*
+ * This file fences the local node when another kemarid requests it. It inhibits
+ * all further starts, kills every QEMU, confirms that to the requester, and
+ * then reboots or powers off the node. The protocol and its state machine are
+ * in core/nodefence.h.
+ */
+#include "daemon/self_fence.h"
 
 #include <errno.h>
 #include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/reboot.h>
 #include <unistd.h>
 
+#include <glib.h>
 #include <qb/qblog.h>
 
-#include "core/text.h"
+#include "cluster/cpg.h"
 #include "common/child.h"
+#include "common/clock.h"
 #include "common/file.h"
+#include "common/loop.h"
+#include "common/proc.h"
+#include "core/nodefence.h"
+#include "core/process.h"
+#include "core/text.h"
+#include "daemon/broadcast.h"
+#include "daemon/qemu.h"
+#include "daemon/vm.h"
+#include "state/statefile.h"
 
-/* Another node fences this one: we end all QEMUs, say so, and go down.
- * core/nodefence.c decides. */
+#define MARKER_FILE "fenced" /* in KMR_RUN_DIR, which a reboot clears */
+#define COMMAND_TIMEOUT_MS 60000u
 
-#define BAR "fenced" /* in KMR_RUN_DIR: a reboot clears it */
-#define COMMAND_MS 60000u
+struct kmr_self_fence {
+    struct kmr_fenced state;
+    struct kmr_timer timer; /* expires at the state machine's deadline */
+    struct kmr_timer shutdown_timer; /* defers shut_down_node() */
+};
 
-static struct kmr_fenced fenced;
-static struct kmr_timer timer, down_timer;
+static void step(struct kmr_daemon *daemon, struct kmr_fenced_event *event);
 
-static void fenced_step(struct kmr_daemon *shell,
-                        struct kmr_fenced_event *event);
-
-static void bar(struct kmr_daemon *shell)
+/* Forbids starting any QEMU. The marker file outlasts a restart of kemarid. */
+static void inhibit_starts(struct kmr_daemon *daemon)
 {
     struct kmr_fenced_event event = { .type = KMR_FENCED_EVENT_INHIBITED };
     g_autofree char *text =
-        g_strdup_printf("boot=%016" PRIx64 "\naction=%s\n", shell->boot,
-                        kmr_fence_action_text(fenced.action));
-    int err = kmr_file_replace(KMR_RUN_DIR, BAR, text);
+        g_strdup_printf("boot=%016" PRIx64 "\naction=%s\n", daemon->boot,
+                        kmr_fence_action_text(
+                            daemon->self_fence->state.action));
+    int err = kmr_file_replace(KMR_RUN_DIR, MARKER_FILE, text);
 
     if (err) {
-        qb_log(LOG_ERR, "fence: can't write %s/%s: %s", KMR_RUN_DIR, BAR,
-               strerror(-err));
+        qb_log(LOG_ERR, "fence: cannot write %s/%s: %s", KMR_RUN_DIR,
+               MARKER_FILE, strerror(-err));
     }
-    shell->barred = err == 0;
+    daemon->starts_inhibited = err == 0;
     event.ok = err == 0;
-    fenced_step(shell, &event);
+    step(daemon, &event);
 }
 
-/* Also one that we don't know of, but libvirt does. */
-static bool lives(const struct kmr_vm *vm, struct kmr_proc *ret_stray)
+/*
+ * Returns true if a QEMU of the VM exists or is starting on this node. If
+ * kemarid did not start that QEMU, `ret_unmanaged` gets its process.
+ */
+static bool has_qemu(const struct kmr_vm *vm, struct kmr_proc *ret_unmanaged)
 {
-    memset(ret_stray, 0, sizeof(*ret_stray));
-    if (vm->proc.pid != 0 || kmr_process_is_starting(&vm->life) ||
+    memset(ret_unmanaged, 0, sizeof(*ret_unmanaged));
+    if (vm->proc.pid != 0 || kmr_process_is_starting(&vm->lifecycle) ||
         kmr_phase_has_qemu(vm->pair.phase)) {
         return true;
     }
-    if (kmr_proc_of_domain(NULL, vm->pair.vm, NULL, ret_stray) == 0 &&
-        kmr_proc_alive(ret_stray) != 0) {
+    if (kmr_proc_of_domain(NULL, vm->pair.vm, NULL, ret_unmanaged) == 0 &&
+        kmr_proc_alive(ret_unmanaged) != 0) {
         return true;
     }
     return false;
 }
 
-static void kill_all(struct kmr_daemon *shell)
+static void kill_all(struct kmr_daemon *daemon)
 {
     struct kmr_effect effect = { .type = KMR_EFFECT_KILL };
 
-    kmr_text_set(effect.reason, sizeof(effect.reason), "its node is fenced");
-    for (unsigned i = 0; i < shell->vm_count; i++) {
-        struct kmr_vm *vm = shell->vms[i];
-        struct kmr_proc stray;
+    kmr_text_set(effect.reason, sizeof(effect.reason),
+                 "the node is being fenced");
+    for (unsigned i = 0; i < daemon->vm_count; i++) {
+        struct kmr_vm *vm = daemon->vms[i];
+        struct kmr_proc unmanaged;
 
-        if (!lives(vm, &stray)) {
+        if (!has_qemu(vm, &unmanaged)) {
             continue;
         }
-        qb_log(LOG_NOTICE, "fence: kills the QEMU of %s", vm->pair.vm);
-        if (stray.pid != 0) {
-            kmr_proc_kill(&stray);
+        qb_log(LOG_NOTICE, "fence: killing the QEMU of %s", vm->pair.vm);
+        if (unmanaged.pid != 0) {
+            kmr_proc_kill(&unmanaged);
         } else {
             kmr_qemu_kill(vm, &effect);
         }
     }
 }
 
-void kmr_self_fence_check(struct kmr_daemon *shell)
+void kmr_self_fence_check(struct kmr_daemon *daemon)
 {
     struct kmr_fenced_event event = { .type = KMR_FENCED_EVENT_ALL_DEAD };
-    struct kmr_proc stray;
+    struct kmr_proc unmanaged;
 
-    if (fenced.phase != KMR_FENCED_KILLING) {
+    if (daemon->self_fence->state.phase != KMR_FENCED_KILLING) {
         return;
     }
-    for (unsigned i = 0; i < shell->vm_count; i++) {
-        if (lives(shell->vms[i], &stray)) {
+    for (unsigned i = 0; i < daemon->vm_count; i++) {
+        if (has_qemu(daemon->vms[i], &unmanaged)) {
             return;
         }
     }
-    fenced_step(shell, &event);
+    step(daemon, &event);
 }
 
-/* At once: nothing is synchronised or asked, as in a power cut. */
-static void kernel_down(void)
+/* Reboots or powers off at once, without a sync, as a power switch would. */
+static void reset_node(const struct kmr_daemon *daemon)
 {
-    enum kmr_fence_action action = fenced.action;
+    enum kmr_fence_action action = daemon->self_fence->state.action;
 
-    qb_log(LOG_CRIT, "fence: this node goes down (%s)",
+    qb_log(LOG_CRIT, "fence: self-fencing this node now (%s)",
            kmr_fence_action_text(action));
     if (reboot(action == KMR_FENCE_ACTION_OFF ? RB_POWER_OFF : RB_AUTOBOOT) !=
         0) {
-        qb_log(LOG_CRIT, "fence: the kernel refuses: %s", strerror(errno));
+        qb_log(LOG_CRIT, "fence: reboot(2) failed: %s", strerror(errno));
     }
 }
 
-static void on_command(const struct kmr_child_result *result, void *user)
+static void on_command_done(const struct kmr_child_result *result, void *user)
 {
-    (void)user;
+    struct kmr_daemon *daemon = user;
+
     if (result->end == KMR_CHILD_EXITED && result->code == 0) {
-        qb_log(LOG_CRIT, "fence: self_fence_command has ended well; this node "
-                         "should go down now");
+        qb_log(LOG_CRIT,
+               "fence: self_fence_command succeeded; this node should go "
+               "down now");
         return;
     }
     qb_log(LOG_CRIT, "fence: self_fence_command failed (%d): %s", result->code,
            result->err);
-    kernel_down();
+    reset_node(daemon);
 }
 
-static void go_down(void *data)
+/* Leaves the group, and runs self_fence_command or resets the node. */
+static void shut_down_node(void *data)
 {
-    struct kmr_daemon *shell = data;
-    const char *argv[] = { "sh", "-c", shell->config.self_fence_command, NULL };
-    const char *env[] = { "KEMARI_FENCE_ACTION",
-                          kmr_fence_action_text(fenced.action), NULL };
-    struct kmr_child_spec spec = {
-        .argv = argv, .env = env, .timeout_ms = COMMAND_MS, .out_max = 512
+    struct kmr_daemon *daemon = data;
+    const char *argv[] = { "sh", "-c", daemon->config.self_fence_command,
+                           NULL };
+    const char *env[] = {
+        "KEMARI_FENCE_ACTION",
+        kmr_fence_action_text(daemon->self_fence->state.action), NULL
     };
+    struct kmr_child_spec spec = { .argv = argv,
+                                   .env = env,
+                                   .timeout_ms = COMMAND_TIMEOUT_MS,
+                                   .out_max = 512 };
     int err;
 
-    /* What it says or votes from now on would be a dead node's word. */
-    kmr_cpg_stop(shell->cpg);
-    shell->cpg = NULL;
-    shell->group.nodeid = 0;
-    shell->hooks->left(shell);
-    if (!shell->config.self_fence_command[0]) {
-        kernel_down();
+    /* The other nodes consider this one dead, so it must not send or vote. */
+    kmr_cpg_stop(daemon->cpg);
+    daemon->cpg = NULL;
+    daemon->group.nodeid = 0;
+    daemon->hooks->left_group(daemon);
+    if (!daemon->config.self_fence_command[0]) {
+        reset_node(daemon);
         return;
     }
-    err = kmr_child_start(&spec, on_command, NULL, NULL);
+    err = kmr_child_start(&spec, on_command_done, daemon, NULL);
     if (err) {
-        qb_log(LOG_CRIT, "fence: can't run self_fence_command: %s",
+        qb_log(LOG_CRIT, "fence: cannot run self_fence_command: %s",
                strerror(-err));
-        kernel_down();
+        reset_node(daemon);
     }
 }
 
-static void on_fenced_timer(void *data)
+static void on_timer(void *data)
 {
-    struct kmr_daemon *shell = data;
+    struct kmr_daemon *daemon = data;
     struct kmr_fenced_event event = { .type = KMR_FENCED_EVENT_TICK };
 
-    fenced_step(shell, &event);
-    kmr_self_fence_check(shell);
+    step(daemon, &event);
+    kmr_self_fence_check(daemon);
 }
 
-static void tell_done(struct kmr_daemon *shell)
+/* Tells every requester that all QEMUs on this node are dead. */
+static void confirm_kills(struct kmr_daemon *daemon)
 {
-    for (unsigned i = 0; i < fenced.count; i++) {
-        kmr_broadcast_fence(shell, KMR_FENCE_DONE, shell->config.node_name,
-                            fenced.boot, fenced.ids[i], fenced.action, "");
+    for (unsigned i = 0; i < daemon->self_fence->state.count; i++) {
+        kmr_broadcast_fence(daemon, KMR_FENCE_DONE, daemon->config.node_name,
+                            daemon->self_fence->state.boot,
+                            daemon->self_fence->state.ids[i],
+                            daemon->self_fence->state.action, "");
     }
 }
 
-static void fenced_step(struct kmr_daemon *shell,
-                        struct kmr_fenced_event *event)
+/* Runs the self-fence state machine on `event`, and executes its actions. */
+static void step(struct kmr_daemon *daemon, struct kmr_fenced_event *event)
 {
-    enum kmr_fenced_phase before = fenced.phase;
-    unsigned todo;
+    enum kmr_fenced_phase before = daemon->self_fence->state.phase;
+    unsigned actions;
 
     event->now_ms = kmr_now_ms();
-    todo = kmr_fenced_step(&fenced, event);
-    if (fenced.phase != before) {
+    actions = kmr_fenced_step(&daemon->self_fence->state, event);
+    if (daemon->self_fence->state.phase != before) {
         qb_log(LOG_CRIT, "fence: this node: %s -> %s",
                kmr_fenced_phase_text(before),
-               kmr_fenced_phase_text(fenced.phase));
+               kmr_fenced_phase_text(daemon->self_fence->state.phase));
     }
-    if (todo & KMR_FENCED_DO_REFUSE) {
-        qb_log(LOG_ERR, "fence: refused: %s", fenced.refusal);
-        kmr_broadcast_fence(shell, KMR_FENCE_REFUSE, shell->config.node_name,
-                            fenced.boot, fenced.refused, fenced.action,
-                            fenced.refusal);
+    if (actions & KMR_FENCED_DO_REFUSE) {
+        qb_log(LOG_ERR, "fence: refused: %s",
+               daemon->self_fence->state.refusal);
+        kmr_broadcast_fence(daemon, KMR_FENCE_REFUSE, daemon->config.node_name,
+                            daemon->self_fence->state.boot,
+                            daemon->self_fence->state.refused,
+                            daemon->self_fence->state.action,
+                            daemon->self_fence->state.refusal);
     }
-    if (todo & KMR_FENCED_DO_DONE) {
-        tell_done(shell);
+    if (actions & KMR_FENCED_DO_DONE) {
+        confirm_kills(daemon);
     }
-    if ((todo & KMR_FENCED_DO_DOWN) && !down_timer.due_ms) {
-        /* Not from within the step of a pair. */
-        kmr_timer_start(&down_timer, 1, go_down, shell);
+    if ((actions & KMR_FENCED_DO_DOWN) &&
+        !daemon->self_fence->shutdown_timer.due_ms) {
+        /* The group must not be left during a step of a pair. */
+        kmr_timer_start(&daemon->self_fence->shutdown_timer, 1, shut_down_node,
+                        daemon);
     }
-    kmr_timer_start_at(&timer, kmr_fenced_deadline(&fenced), 1, on_fenced_timer,
-                       shell);
-    if (todo & KMR_FENCED_DO_INHIBIT) {
-        bar(shell);
+    kmr_timer_start_at(&daemon->self_fence->timer,
+                       kmr_fenced_deadline(&daemon->self_fence->state), 1,
+                       on_timer, daemon);
+    if (actions & KMR_FENCED_DO_INHIBIT) {
+        inhibit_starts(daemon);
     }
-    if (todo & KMR_FENCED_DO_KILL) {
-        kill_all(shell);
-        kmr_self_fence_check(shell);
+    if (actions & KMR_FENCED_DO_KILL) {
+        kill_all(daemon);
+        kmr_self_fence_check(daemon);
     }
 }
 
-void kmr_self_fence_on_message(struct kmr_daemon *shell,
+void kmr_self_fence_on_message(struct kmr_daemon *daemon,
                                const struct kmr_msg *msg)
 {
     struct kmr_fenced_event event = { .id = msg->id,
@@ -213,39 +250,51 @@ void kmr_self_fence_on_message(struct kmr_daemon *shell,
 
     event.type = msg->step == KMR_FENCE_REQUEST ? KMR_FENCED_EVENT_REQUEST
                                                 : KMR_FENCED_EVENT_GO;
-    qb_log(LOG_CRIT, "fence: %s (%s) for this node by %s",
+    qb_log(LOG_CRIT, "fence: received %s (%s) for this node from %s",
            kmr_fence_step_text(msg->step), kmr_fence_action_text(msg->action),
            msg->node);
-    fenced_step(shell, &event);
+    step(daemon, &event);
 }
 
-/* ---- start and end ---- */
+/* ---- startup and shutdown ---- */
 
-int kmr_self_fence_resume(struct kmr_daemon *shell)
+int kmr_self_fence_resume(struct kmr_daemon *daemon)
 {
     struct kmr_fenced_event event = { .type = KMR_FENCED_EVENT_RESUME };
     char *text = NULL;
     char value[64];
     int err;
 
-    kmr_fenced_init(&fenced, shell->boot);
-    err = kmr_statefile_read(KMR_RUN_DIR, BAR, &text);
+    kmr_fenced_init(&daemon->self_fence->state, daemon->boot);
+    err = kmr_statefile_read(KMR_RUN_DIR, MARKER_FILE, &text);
     if (err == -ENOENT) {
         return 0;
     }
     if (err) {
-        return err; /* not knowing is no reason to start anything */
+        return err; /* The node may have been fenced, so nothing may start. */
     }
     if (kmr_statefile_get(text, "boot", value, sizeof(value)) &&
-        strtoull(value, NULL, 16) == shell->boot) {
-        shell->barred = true;
+        strtoull(value, NULL, 16) == daemon->boot) {
+        daemon->starts_inhibited = true;
         if (kmr_statefile_get(text, "action", value, sizeof(value))) {
             kmr_fence_action_parse(value, &event.action);
         }
-        qb_log(LOG_CRIT, "fence: this boot of the node was fenced: nothing "
-                         "starts, it goes down");
-        fenced_step(shell, &event);
+        qb_log(LOG_CRIT, "fence: this node was fenced and has not rebooted; "
+                         "resuming the self-fence");
+        step(daemon, &event);
     }
     free(text);
     return 0;
+}
+
+void kmr_self_fence_start(struct kmr_daemon *daemon)
+{
+    daemon->self_fence = g_new0(struct kmr_self_fence, 1);
+}
+
+void kmr_self_fence_stop(struct kmr_daemon *daemon)
+{
+    kmr_timer_stop(&daemon->self_fence->timer);
+    kmr_timer_stop(&daemon->self_fence->shutdown_timer);
+    g_clear_pointer(&daemon->self_fence, g_free);
 }

@@ -1,5 +1,10 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "daemon/host_health.h"
+/*
+ * This file loads kemari.conf at startup and on SIGHUP. If the file sets no
+ * node name or replication address, they are taken from corosync. The parser is
+ * in common/config.c.
+ */
+#include "daemon/settings.h"
 
 #include <errno.h>
 #include <netdb.h>
@@ -10,14 +15,20 @@
 
 #include <qb/qblog.h>
 
-#include "core/text.h"
 #include "cluster/cmap.h"
+#include "common/child.h"
+#include "common/config.h"
 #include "common/log.h"
+#include "common/loop.h"
+#include "core/text.h"
+#include "daemon/host_health.h"
+#include "daemon/vm.h"
 
-/* kemari.conf, and what it leaves to the cluster's own configuration. */
-
-/* As Pacemaker calls it: by another name no fencing is ever confirmed. */
-static void name_node(struct kmr_config *config)
+/*
+ * Derives the node name as Pacemaker does. Fencing results carry Pacemaker's
+ * name, and would never match a different one.
+ */
+static void default_node_name(struct kmr_config *config)
 {
     struct utsname host;
 
@@ -41,10 +52,14 @@ static bool is_loopback(const struct sockaddr *address)
                      IN6_IS_ADDR_LOOPBACK(&v6->sin6_addr);
 }
 
-/* The cluster's first link, unless another one is given. While kemarid
- * `runs`, no name server is asked: `systemctl reload` runs `kemarid -t`. */
-static int name_address(struct kmr_config *config, bool runs, char *ret_error,
-                        size_t size)
+/*
+ * Defaults the replication address to that of corosync's first link, and
+ * rejects a loopback address. A reload must not block on DNS, so it checks only
+ * numeric addresses. `systemctl reload` runs `kemarid -t` for the rest.
+ */
+static int default_replication_address(struct kmr_config *config,
+                                       bool reloading, char *ret_error,
+                                       size_t size)
 {
     const struct addrinfo hints = { .ai_flags = AI_NUMERICHOST };
     struct addrinfo *found = NULL;
@@ -58,15 +73,15 @@ static int name_address(struct kmr_config *config, bool runs, char *ret_error,
         kmr_text_set(config->replication_address,
                      sizeof(config->replication_address), config->node_name);
     }
-    if (getaddrinfo(config->replication_address, NULL, runs ? &hints : NULL,
-                    &found) != 0) {
-        return 0; /* it may be known later */
+    if (getaddrinfo(config->replication_address, NULL,
+                    reloading ? &hints : NULL, &found) != 0) {
+        return 0; /* The name may become resolvable later. */
     }
     loopback = is_loopback(found->ai_addr);
     freeaddrinfo(found);
     if (loopback) {
         snprintf(ret_error, size,
-                 "%s is an address of this node alone (/etc/hosts): set "
+                 "%s resolves to a loopback address (see /etc/hosts); set "
                  "replication_address in [node] of %s",
                  config->replication_address,
                  KMR_SYSCONFDIR "/kemari/kemari.conf");
@@ -75,39 +90,42 @@ static int name_address(struct kmr_config *config, bool runs, char *ret_error,
     return 0;
 }
 
-static int complete(const struct kmr_daemon *shell, struct kmr_config *config,
+/* Fills in the derived defaults, and checks settings against each other. */
+static int complete(const struct kmr_daemon *daemon, struct kmr_config *config,
                     char *ret_error, size_t size)
 {
-    name_node(config);
+    default_node_name(config);
     if (!kmr_text_is_name(config->node_name) ||
         strlen(config->node_name) >= KMR_NODE_MAX) {
-        snprintf(ret_error, size, "not a node name: %s", config->node_name);
+        snprintf(ret_error, size, "invalid node name: %s", config->node_name);
         return -EINVAL;
     }
     if ((config->tls == KMR_TLS_PSK || config->tls == KMR_TLS_X509) &&
         !config->tls_dir[0]) {
-        snprintf(ret_error, size, "%s: tls without tls_dir in [replication]",
-                 shell->config_path);
+        snprintf(ret_error, size,
+                 "%s: [replication] tls = psk or x509 requires tls_dir",
+                 daemon->config_path);
         return -EINVAL;
     }
-    return name_address(config, shell->loaded, ret_error, size);
+    return default_replication_address(config, daemon->loaded, ret_error, size);
 }
 
-int kmr_settings_load(struct kmr_daemon *shell, char *ret_error, size_t size)
+int kmr_settings_load(struct kmr_daemon *daemon, char *ret_error, size_t size)
 {
     int err;
 
-    kmr_config_init(&shell->config);
-    err = kmr_config_read(shell->config_path, &shell->config, ret_error, size);
-    if (err && (err != -ENOENT || shell->config_given)) {
+    kmr_config_init(&daemon->config);
+    err =
+        kmr_config_read(daemon->config_path, &daemon->config, ret_error, size);
+    if (err && (err != -ENOENT || daemon->config_given)) {
         return err;
     }
-    kmr_text_set(shell->emulator, sizeof(shell->emulator),
-                 kmr_config_emulator(&shell->config));
-    return complete(shell, &shell->config, ret_error, size);
+    kmr_text_set(daemon->emulator, sizeof(daemon->emulator),
+                 kmr_config_emulator(&daemon->config));
+    return complete(daemon, &daemon->config, ret_error, size);
 }
 
-static int parse(const struct kmr_daemon *shell,
+static int parse(const struct kmr_daemon *daemon,
                  const struct kmr_child_result *result,
                  struct kmr_config *config, char *ret_error, size_t size)
 {
@@ -119,95 +137,97 @@ static int parse(const struct kmr_daemon *shell,
         file = fmemopen((void *)(uintptr_t)result->out, result->out_len, "r");
     }
     if (!file) {
-        snprintf(ret_error, size, "%s can't be read: %s", shell->config_path,
+        snprintf(ret_error, size, "cannot read %s: %s", daemon->config_path,
                  result->end == KMR_CHILD_TIMEOUT
-                     ? "its storage does not answer"
+                     ? "the storage does not respond"
                      : result->err);
         return -EIO;
     }
     kmr_config_init(config);
-    err = kmr_config_parse(config, file, shell->config_path, ret_error, size);
+    err = kmr_config_parse(config, file, daemon->config_path, ret_error, size);
     fclose(file);
-    return err ? err : complete(shell, config, ret_error, size);
+    return err ? err : complete(daemon, config, ret_error, size);
 }
-
-static struct kmr_child *reading;
 
 static void on_read(const struct kmr_child_result *result, void *user)
 {
-    struct kmr_daemon *shell = user;
-    struct kmr_config now;
+    struct kmr_daemon *daemon = user;
+    struct kmr_config config;
     char error[512];
-    int err = parse(shell, result, &now, error, sizeof(error));
+    int err = parse(daemon, result, &config, error, sizeof(error));
 
-    reading = NULL;
+    daemon->config_reader = NULL;
     if (err) {
-        qb_log(LOG_ERR, "the configuration stays as it was: %s", error);
+        qb_log(LOG_ERR, "reload failed, keeping the old configuration: %s",
+               error);
         return;
     }
-    if (strcmp(now.node_name, shell->config.node_name) != 0 ||
-        strcmp(now.libvirt_uri, shell->config.libvirt_uri) != 0 ||
-        strcmp(now.fabric, shell->config.fabric) != 0 ||
-        strcmp(now.log_file, shell->config.log_file) != 0 ||
-        now.log_level != shell->config.log_level ||
-        now.heartbeat_port != shell->config.heartbeat_port ||
-        now.heartbeat_interval_ms != shell->config.heartbeat_interval_ms ||
-        now.timeouts.heartbeat_ms != shell->config.timeouts.heartbeat_ms) {
+    if (strcmp(config.node_name, daemon->config.node_name) != 0 ||
+        strcmp(config.libvirt_uri, daemon->config.libvirt_uri) != 0 ||
+        strcmp(config.fabric, daemon->config.fabric) != 0 ||
+        strcmp(config.log_file, daemon->config.log_file) != 0 ||
+        config.log_level != daemon->config.log_level ||
+        config.heartbeat_port != daemon->config.heartbeat_port ||
+        config.heartbeat_interval_ms != daemon->config.heartbeat_interval_ms ||
+        config.timeouts.heartbeat_ms != daemon->config.timeouts.heartbeat_ms) {
         qb_log(LOG_WARNING,
-               "[node] name, [libvirt], [log], fabric_devices, heartbeat_port, "
-               "heartbeat_interval_ms and heartbeat_ms "
-               "count from kemarid's next start on");
+               "changes to [node] name, [libvirt], [log], "
+               "fabric_devices, heartbeat_port, heartbeat_interval_ms "
+               "and heartbeat_ms take effect when kemarid restarts");
     }
-    kmr_text_set(now.node_name, sizeof(now.node_name), shell->config.node_name);
-    shell->config = now;
-    kmr_text_set(shell->emulator, sizeof(shell->emulator),
-                 kmr_config_emulator(&now));
-    for (unsigned i = 0; i < shell->vm_count; i++) {
-        shell->vms[i]->pair.timeouts = now.timeouts;
-        shell->vms[i]->pair.policy = now.policy;
+    kmr_text_set(config.node_name, sizeof(config.node_name),
+                 daemon->config.node_name);
+    daemon->config = config;
+    kmr_text_set(daemon->emulator, sizeof(daemon->emulator),
+                 kmr_config_emulator(&config));
+    for (unsigned i = 0; i < daemon->vm_count; i++) {
+        daemon->vms[i]->pair.timeouts = config.timeouts;
+        daemon->vms[i]->pair.policy = config.policy;
     }
-    shell->health->core.limits = now.moves;
-    kmr_host_health_send(shell); /* it has the replication address */
-    qb_log(LOG_NOTICE, "read %s again", shell->config_path);
+    daemon->health->core.limits = config.moves;
+    /* The health message also carries the replication address. */
+    kmr_host_health_send(daemon);
+    qb_log(LOG_NOTICE, "reloaded %s", daemon->config_path);
 }
 
-/* A child reads the file: /etc/kemari may lie on a server that is away. */
-void kmr_settings_reload(struct kmr_daemon *shell)
+/* A child reads the file, because it may be on an unresponsive NFS server. */
+void kmr_settings_reload(struct kmr_daemon *daemon)
 {
-    /* the usual file may be missing: then all has its default */
-    const char *script = shell->config_given
+    /* The default file may be missing, which counts as an empty file. */
+    const char *script = daemon->config_given
                              ? "exec cat -- \"$0\""
                              : "! test -e \"$0\" || exec cat \"$0\"";
-    const char *argv[] = { "sh", "-c", script, shell->config_path, NULL };
+    const char *argv[] = { "sh", "-c", script, daemon->config_path, NULL };
     struct kmr_child_spec spec = { .argv = argv,
                                    .timeout_ms = KMR_FILE_READ_TIMEOUT_MS,
                                    .out_max = KMR_CHILD_OUTPUT_MAX };
     int err;
 
     kmr_log_reopen();
-    kmr_child_cancel(reading);
-    reading = NULL;
-    err = kmr_child_start(&spec, on_read, shell, &reading);
+    kmr_child_cancel(daemon->config_reader);
+    daemon->config_reader = NULL;
+    err = kmr_child_start(&spec, on_read, daemon, &daemon->config_reader);
     if (err) {
-        qb_log(LOG_ERR, "the configuration stays as it was: sh: %s",
+        qb_log(LOG_ERR,
+               "reload failed, keeping the old configuration: cannot run "
+               "sh: %s",
                strerror(-err));
     }
 }
 
-void kmr_settings_check_node_name(struct kmr_daemon *shell)
+void kmr_settings_check_node_name(struct kmr_daemon *daemon)
 {
     char name[KMR_CONFIG_TEXT_MAX];
 
     if (kmr_cmap_node_name(name, sizeof(name)) == 0 && name[0] &&
-        strcmp(name, shell->config.node_name) != 0) {
-        qb_log(
-            LOG_CRIT,
-            "this node is %s for the cluster, and not %s: its fencing would "
-            "never be confirmed, so its guests would never be taken over. "
-            "kemarid ends: remove `name` in [node] of kemari.conf, and start "
-            "it again",
-            name, shell->config.node_name);
-        shell->failed = true;
+        strcmp(name, daemon->config.node_name) != 0) {
+        qb_log(LOG_CRIT,
+               "exiting: the cluster calls this node %s, but kemarid "
+               "calls it %s, so its fencing could never be confirmed. "
+               "Remove `name` from [node] in kemari.conf, and start "
+               "kemarid again",
+               name, daemon->config.node_name);
+        daemon->failed = true;
         kmr_loop_stop();
     }
 }

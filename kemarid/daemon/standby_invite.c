@@ -1,144 +1,172 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "daemon/context.h"
+/*
+ * This file sends the invitation with which a primary asks another node to
+ * start a standby. The invitation carries the domain's live XML.
+ *
+ * First, the QOM tree of the running QEMU is checked for devices that cannot be
+ * replicated. A check of the XML would not be enough: libvirt adds devices, and
+ * <qemu:commandline> can add anything.
+ */
+#include "daemon/standby_invite.h"
 
-#include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
+#include <glib.h>
 #include <qb/qblog.h>
 
 #include "core/message.h"
 #include "core/text.h"
+#include "core/wire.h"
+#include "daemon/broadcast.h"
+#include "daemon/qemu.h"
+#include "daemon/qemu_monitor.h"
 #include "hypervisor/domxml_disks.h"
+#include "hypervisor/qmp.h"
+#include "hypervisor/qmp_client.h"
 #include "hypervisor/qomwalk.h"
+#include "hypervisor/virt.h"
+#include "storage/shareddisk.h"
 
-/*
- * Before a standby is invited, the devices of the QEMU that runs are looked at:
- * what the XML leads to is libvirt's to decide, and <qemu:commandline> says
- * what nobody checked.
- */
-
-static struct invite {
-    struct kmr_qomwalk *walk;  /* looks at the devices */
-    struct kmr_msg invitation; /* without its XML */
-} per_vm[KMR_VMS_MAX];
+struct kmr_standby_invite_state {
+    struct kmr_qomwalk *walk;  /* the running device check, or NULL */
+    struct kmr_msg invitation; /* the message, still without the XML */
+};
 
 static void on_xml(const struct kmr_virt_reply *reply, void *user)
 {
     struct kmr_vm *vm = user;
-    struct kmr_msg *msg = &OWN(vm).invitation;
+    struct kmr_msg *msg = &vm->invite->invitation;
     char *text;
     int err;
 
     if (strcmp(vm->pair.peer, msg->id) != 0) {
-        return; /* given up meanwhile */
+        return; /* The invitation was withdrawn in the meantime. */
     }
     if (reply->err) {
-        qb_log(LOG_ERR, "pair %s: no XML from libvirt: %s", vm->pair.vm,
-               reply->error);
-        return; /* the deadline of the invitation tries again */
+        qb_log(LOG_ERR, "pair %s: cannot get the domain XML from libvirt: %s",
+               vm->pair.vm, reply->error);
+        return; /* The pair retries when the invitation times out. */
     }
     err =
         kmr_domxml_annotate_disks(reply->text, kmr_shareddisk_find,
                                   vm->pair.consensus.record.replicated, &text);
     if (err) {
-        qb_log(LOG_ERR, "pair %s: libvirt's XML: %s", vm->pair.vm,
-               strerror(-err));
+        qb_log(LOG_ERR,
+               "pair %s: cannot add disk details to the domain XML: %s",
+               vm->pair.vm, strerror(-err));
         return;
     }
     msg->blob = text;
     msg->blob_len = (uint32_t)strlen(text);
-    kmr_broadcast_message(vm->shell, msg);
+    kmr_broadcast_message(vm->daemon, msg);
     msg->blob = NULL;
     free(text);
 }
 
-static void invite_now(struct kmr_vm *vm)
+static void request_xml(struct kmr_vm *vm)
 {
     int err = kmr_qemu_call_libvirt(vm, KMR_VIRT_OP_GET_XML, NULL,
                                     KMR_COMMAND_TIMEOUT_MS, on_xml);
     if (err) {
-        qb_log(LOG_ERR, "pair %s: can't ask libvirt: %s", vm->pair.vm,
-               strerror(-err));
+        qb_log(LOG_ERR,
+               "pair %s: cannot request the domain XML from libvirt: %s",
+               vm->pair.vm, strerror(-err));
     }
 }
 
-static void look_on(struct kmr_vm *vm);
+static void continue_device_check(struct kmr_vm *vm);
 
-/* `why` is "" when all is accepted. The candidate may be another one by now:
- * the machine is the same. */
-static void ended(struct kmr_vm *vm, const char *why)
+/*
+ * Ends the device check. `reason` is "" if all devices are supported. The
+ * result holds even if another node is being invited by now.
+ */
+static void finish_device_check(struct kmr_vm *vm, const char *reason)
 {
     struct kmr_event event = { .type = KMR_EVENT_REFUSED };
 
     kmr_standby_invite_cancel(vm);
-    if (!why[0]) {
-        invite_now(vm);
+    if (!reason[0]) {
+        request_xml(vm);
         return;
     }
-    qb_log(LOG_ERR, "pair %s: not protected: %s", vm->pair.vm, why);
+    qb_log(LOG_ERR, "pair %s: not protected: %s", vm->pair.vm, reason);
     kmr_text_set(event.invite_reply.id, sizeof(event.invite_reply.id),
-                 OWN(vm).invitation.id);
-    kmr_text_set(event.reason, sizeof(event.reason), why);
+                 vm->invite->invitation.id);
+    kmr_text_set(event.reason, sizeof(event.reason), reason);
     kmr_vm_step(vm, &event);
 }
 
-static void on_looked(const struct kmr_qmp_client_reply *reply, void *user)
+static void on_qom_reply(const struct kmr_qmp_client_reply *reply, void *user)
 {
     struct kmr_vm *vm = user;
     char text[KMR_REASON_MAX];
     int err = reply->err;
 
     if (err) {
-        snprintf(text, sizeof(text), "can't look at its devices: %.200s",
+        snprintf(text, sizeof(text), "cannot inspect the VM's devices: %.200s",
                  reply->error);
     } else {
-        err = kmr_qomwalk_handle_reply(OWN(vm).walk, reply->text);
-        snprintf(text, sizeof(text), "can't look at its devices: %s",
+        err = kmr_qomwalk_handle_reply(vm->invite->walk, reply->text);
+        snprintf(text, sizeof(text), "cannot inspect the VM's devices: %s",
                  strerror(-err));
     }
     if (err) {
-        ended(vm, text);
+        finish_device_check(vm, text);
     } else {
-        look_on(vm);
+        continue_device_check(vm);
     }
 }
 
-static void look_on(struct kmr_vm *vm)
+/* Sends the next QMP query of the check, or finishes the check. */
+static void continue_device_check(struct kmr_vm *vm)
 {
-    char text[KMR_QMP_COMMAND_MAX], why[KMR_REASON_MAX];
+    char text[KMR_QMP_COMMAND_MAX], reason[KMR_REASON_MAX];
     int err;
 
-    if (!kmr_qomwalk_next(OWN(vm).walk, text, sizeof(text))) {
-        snprintf(why, sizeof(why), "%s", kmr_qomwalk_refused(OWN(vm).walk));
-        ended(vm, why);
+    if (!kmr_qomwalk_next(vm->invite->walk, text, sizeof(text))) {
+        snprintf(reason, sizeof(reason), "%s",
+                 kmr_qomwalk_refused(vm->invite->walk));
+        finish_device_check(vm, reason);
         return;
     }
-    err = kmr_qemu_monitor_send(vm, text, on_looked);
+    err = kmr_qemu_monitor_send(vm, text, on_qom_reply);
     if (err) {
-        snprintf(why, sizeof(why), "can't look at its devices: %s",
+        snprintf(reason, sizeof(reason), "cannot inspect the VM's devices: %s",
                  strerror(-err));
-        ended(vm, why);
+        finish_device_check(vm, reason);
     }
 }
 
-static void look(struct kmr_vm *vm)
+static void start_device_check(struct kmr_vm *vm)
 {
-    if (OWN(vm).walk) {
-        return; /* under way for the candidate before */
+    if (vm->invite->walk) {
+        return; /* The check for the previous invitation serves this one. */
     }
-    OWN(vm).walk = kmr_qomwalk_new();
-    look_on(vm);
+    vm->invite->walk = kmr_qomwalk_new();
+    continue_device_check(vm);
 }
 
 void kmr_standby_invite_cancel(struct kmr_vm *vm)
 {
-    kmr_qomwalk_free(OWN(vm).walk);
-    OWN(vm).walk = NULL;
+    kmr_qomwalk_free(vm->invite->walk);
+    vm->invite->walk = NULL;
 }
 
 void kmr_standby_invite_send(struct kmr_vm *vm, const struct kmr_effect *effect)
 {
-    kmr_message_from_effect(&vm->pair, effect, &OWN(vm).invitation);
-    look(vm);
+    kmr_message_from_effect(&vm->pair, effect, &vm->invite->invitation);
+    start_device_check(vm);
+}
+
+void kmr_standby_invite_attach(struct kmr_vm *vm)
+{
+    vm->invite = g_new0(struct kmr_standby_invite_state, 1);
+}
+
+void kmr_standby_invite_detach(struct kmr_vm *vm)
+{
+    kmr_standby_invite_cancel(vm);
+    g_clear_pointer(&vm->invite, g_free);
 }

@@ -1,26 +1,36 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* disks=reserved: kemari-reserve(8) gives the storage our orders. */
-#include "daemon/context.h"
+/*
+ * With disks=reserved, the shared storage accepts writes only from the VM's
+ * owner, so a takeover need not wait for node fencing. This file runs
+ * kemari-reserve(8), which takes, preempts or shows the reservations.
+ */
+#include "daemon/storage_fence.h"
 
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
+#include <glib.h>
+
+#include "common/child.h"
 #include "core/text.h"
 #include "hypervisor/domxml_disks.h"
 
 #define DISKS_FILE KMR_RUN_DIR "/%s.disks"
-/* A cut-off that we end leaves a SCSI disk's reservation unfinished, and only
- * fencing helps then. sg_persist itself gives a command 60 s. */
-#define SCSI_MS 120000u
+/*
+ * An interrupted preempt leaves a SCSI reservation half done, and then only
+ * node fencing helps. So this is twice the 60 s that sg_persist allows a
+ * command.
+ */
+#define SCSI_TIMEOUT_MS 120000u
 
-static struct reserve {
-    struct kmr_child *child;
+struct kmr_storage_fence {
+    struct kmr_child *child; /* the running kemari-reserve, or NULL */
     kmr_storage_fence_cb cb;
-} per_vm[KMR_VMS_MAX];
+};
 
-/* In a file, since the operator's XML may change and kemarid may restart. */
+/* The list goes to a file, since the XML may change and kemarid may restart. */
 int kmr_storage_fence_save_disks(const struct kmr_vm *vm, const char *xml,
                                  char *ret_error)
 {
@@ -41,20 +51,20 @@ static void on_result(const struct kmr_child_result *result, void *user)
     struct kmr_vm *vm = user;
     const char *error = NULL;
 
-    OWN(vm).child = NULL;
+    vm->storage_fence->child = NULL;
     if (result->end == KMR_CHILD_TIMEOUT) {
-        error = "the storage does not answer";
+        error = "the storage does not respond";
     } else if (result->end != KMR_CHILD_EXITED || result->code != 0) {
         error = result->err[0] ? result->err : "kemari-reserve failed";
     }
-    OWN(vm).cb(vm, error);
+    vm->storage_fence->cb(vm, error);
 }
 
 int kmr_storage_fence_run(struct kmr_vm *vm, const char *action,
                           kmr_storage_fence_cb cb)
 {
     g_autofree char *path = g_strdup_printf(DISKS_FILE, vm->pair.vm);
-    g_autoptr(GPtrArray) words = g_ptr_array_new();
+    g_autoptr(GPtrArray) args = g_ptr_array_new();
     g_autofree char *list = NULL;
     g_auto(GStrv) disks = NULL;
     struct kmr_child_spec spec = { .timeout_ms = KMR_COMMAND_TIMEOUT_MS,
@@ -67,26 +77,37 @@ int kmr_storage_fence_run(struct kmr_vm *vm, const char *action,
     disks = g_strsplit(g_strchomp(list), "\n", -1);
     snprintf(generation, sizeof(generation), "%" PRIu64,
              vm->pair.consensus.record.generation);
-    g_ptr_array_add(words, (char *)"kemari-reserve");
-    g_ptr_array_add(words, (char *)action);
+    g_ptr_array_add(args, (char *)"kemari-reserve");
+    g_ptr_array_add(args, (char *)action);
     if (strcmp(action, "show") != 0) {
-        g_ptr_array_add(words, generation);
+        g_ptr_array_add(args, generation);
     }
     for (char **disk = disks; *disk; disk++) {
-        g_ptr_array_add(words, *disk);
+        g_ptr_array_add(args, *disk);
         if (g_str_has_prefix(*disk, "/dev/") && strcmp(action, "show") != 0) {
-            spec.timeout_ms = SCSI_MS;
+            spec.timeout_ms = SCSI_TIMEOUT_MS;
         }
     }
-    g_ptr_array_add(words, NULL);
-    spec.argv = (const char *const *)words->pdata;
+    g_ptr_array_add(args, NULL);
+    spec.argv = (const char *const *)args->pdata;
     kmr_storage_fence_cancel(vm);
-    OWN(vm).cb = cb;
-    return kmr_child_start(&spec, on_result, vm, &OWN(vm).child);
+    vm->storage_fence->cb = cb;
+    return kmr_child_start(&spec, on_result, vm, &vm->storage_fence->child);
 }
 
 void kmr_storage_fence_cancel(struct kmr_vm *vm)
 {
-    kmr_child_cancel(OWN(vm).child);
-    OWN(vm).child = NULL;
+    kmr_child_cancel(vm->storage_fence->child);
+    vm->storage_fence->child = NULL;
+}
+
+void kmr_storage_fence_attach(struct kmr_vm *vm)
+{
+    vm->storage_fence = g_new0(struct kmr_storage_fence, 1);
+}
+
+void kmr_storage_fence_detach(struct kmr_vm *vm)
+{
+    kmr_storage_fence_cancel(vm);
+    g_clear_pointer(&vm->storage_fence, g_free);
 }

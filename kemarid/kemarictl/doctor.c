@@ -224,10 +224,10 @@ static void compare_clocks(json_t *all, const json_t *nodes)
     const char *name;
 
     json_object_foreach((json_t *)nodes, name, facts) {
-        long long apart =
-            kmr_ctl_number(facts, "time_s") - kmr_ctl_number(facts, "heard_s");
+        long long apart = kmr_ctl_number(facts, "time_s") -
+                          kmr_ctl_number(facts, "received_s");
 
-        if (json_object_get(facts, "heard_s") && llabs(apart) > CLOCK_S) {
+        if (json_object_get(facts, "received_s") && llabs(apart) > CLOCK_S) {
             say(all, "warning", "clock",
                 "of %s is %lld s %s ours, and events can't be put in order: "
                 "there, apt install chrony",

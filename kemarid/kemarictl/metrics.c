@@ -142,7 +142,7 @@ static void show_pairs(const json_t *pairs)
            "replicas that are not overwritten until an operator has chosen");
     json_array_foreach(pairs, i, pair) {
         sample("kemari_vm_kept_replicas", pair, NULL, NULL,
-               (double)kmr_ctl_number(json_object_get(pair, "own_disks"),
+               (double)kmr_ctl_number(json_object_get(pair, "replicated_disks"),
                                       "kept"));
     }
     family("kemari_vm_unreadable_bytes", "gauge",

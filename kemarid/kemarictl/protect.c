@@ -31,7 +31,7 @@ static json_t *ask(const char *command, const char *vm, char **ret_error)
 static void advise_resource(const char *vm, const json_t *pair)
 {
     const json_t *current =
-        json_object_get(json_object_get(pair, "own_disks"), "current");
+        json_object_get(json_object_get(pair, "replicated_disks"), "current");
     const char *origin = json_string_value(json_array_get(current, 0));
     const char *disks = origin ? " disks=own origin="
                         : json_is_true(json_object_get(pair, "reserved"))

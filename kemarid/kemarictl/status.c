@@ -90,7 +90,7 @@ int kmr_ctl_verify_percent(const json_t *pair)
 
 long long kmr_ctl_unreadable_bytes(const json_t *pair)
 {
-    const json_t *own_disks = json_object_get(pair, "own_disks");
+    const json_t *own_disks = json_object_get(pair, "replicated_disks");
     const json_t *disk;
     unsigned long long bytes = 0;
     size_t i;
@@ -103,7 +103,8 @@ long long kmr_ctl_unreadable_bytes(const json_t *pair)
 
 static bool has_kept_replica(const json_t *pair)
 {
-    return kmr_ctl_number(json_object_get(pair, "own_disks"), "kept") > 0;
+    return kmr_ctl_number(json_object_get(pair, "replicated_disks"), "kept") >
+           0;
 }
 
 /* kmr_ctl_judge() leaves these out, because they have their own metrics. */
@@ -233,7 +234,7 @@ static void show_pair(const json_t *pair)
     show_side(pair, "primary");
     show_side(pair, "standby");
     show_network(pair);
-    show_disks(json_object_get(pair, "own_disks"));
+    show_disks(json_object_get(pair, "replicated_disks"));
     if (json_is_true(json_object_get(pair, "reserved"))) {
         printf("  %-9s reserved: only the primary can write\n", "disks");
     }

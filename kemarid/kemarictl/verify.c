@@ -208,7 +208,7 @@ static int keep(const char *vm, json_t **pair, const char *node,
 
 static bool is_replicated(const json_t *pair)
 {
-    return json_is_object(json_object_get(pair, "own_disks"));
+    return json_is_object(json_object_get(pair, "replicated_disks"));
 }
 
 static int verify_one(const char *vm, const struct kmr_ctl_verify *options)

@@ -120,7 +120,8 @@ def test_late_start_is_ended_while_vm_runs_elsewhere(node, lab):
     pair.shell(node, f"pcs constraint location vm0 prefers {node}")
     pacemaker.enable("vm0")
     elsewhere = wait_running(not_on=node)
-    pair.wait_for_output(node, "cat /var/log/kemarid.out", "came too late", 30)
+    pair.wait_for_output(node, "cat /var/log/kemarid.out",
+                         "of an abandoned start", 30)
     assert location() == elsewhere
 
 

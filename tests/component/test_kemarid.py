@@ -70,18 +70,18 @@ def test_start_fails_if_domain_xml_hangs(kemarid, spawn):
         kemarictl("events")
         assert start.poll() is None, "kemarid answered only after the start"
         assert start.wait(TIMEOUT) == 1
-    assert "vm0.xml: not read within" in start.output()
+    assert "vm0.xml: timed out after" in start.output()
 
 
 def test_sighup_reloads_configuration(kemarid):
     kemarid.send_signal(signal.SIGHUP)
-    kemarid.wait_output(f"read {CONFIG} again")
+    kemarid.wait_output(f"reloaded {CONFIG}")
 
 
 def test_reload_names_bad_line(kemarid):
     CONFIG.write_text(CONFIG.read_text() + "nonsense\n")
     kemarid.send_signal(signal.SIGHUP)
-    kemarid.wait_output(f"stays as it was: {CONFIG}:3:")
+    kemarid.wait_output(f"old configuration: {CONFIG}:3:")
 
 
 def test_reload_gives_up_on_hung_file(kemarid):
@@ -89,7 +89,7 @@ def test_reload_gives_up_on_hung_file(kemarid):
         CONFIG.unlink()
         CONFIG.symlink_to(hung / "kemari.conf")
         kemarid.send_signal(signal.SIGHUP)
-        kemarid.wait_output("stays as it was: .*does not answer")
+        kemarid.wait_output("old configuration: .*does not respond")
 
 
 def test_state_is_read_before_anything_is_written(orphan, start_kemarid):
@@ -106,7 +106,7 @@ def test_state_is_read_before_anything_is_written(orphan, start_kemarid):
         wait_for("kemarid to open its state file", is_reading, TIMEOUT)
         assert_stays("kemarid reads, and replaces no file", lambda: (
             is_reading() and STATE_FILE.is_fifo() and PID_FILE.read_text()), 1)
-    daemon.wait_output("can't be used")
+    daemon.wait_output("cannot use")
     daemon.wait_output("vm0: .*found running")
     assert PID_FILE.read_text().partition("want=")[0] == identity
 

@@ -1,9 +1,20 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Target: a state file, as kemarid finds it when it starts. What was read is
- * written and read again: the text must be the same from then on.
+ * This target fuzzes the state file that kemarid reads at startup. An accepted
+ * file is saved and read again, and its text must not change from then on.
  */
-#include "../../kemarid/daemon/persist.c"
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "core/text.h"
+#include "daemon/broadcast.h"
+#include "daemon/persist.h"
+#include "daemon/qemu.h"
+#include "state/statefile.h"
+#include "state/stateformat.h"
 
 size_t LLVMFuzzerMutate(uint8_t *data, size_t size, size_t max_size);
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -11,28 +22,40 @@ size_t LLVMFuzzerCustomMutator(uint8_t *data, size_t size, size_t max_size,
                                unsigned seed);
 int LLVMFuzzerInitialize(int *argc, char ***argv);
 
-static struct kmr_daemon shell;
+static struct kmr_daemon context;
 static struct kmr_vm vm;
+static char saved[KMR_STATEFILE_MAX]; /* the last text of vm0.state */
 static char first[KMR_STATEFILE_MAX];
 static uint64_t accepted, refused;
 
 static void check(bool right, const char *what)
 {
     if (!right) {
-        fprintf(stderr, "wrong: %s\n%s---\n%s", what, first, OWN(&vm).text);
+        fprintf(stderr, "wrong: %s\n%s---\n%s", what, first, saved);
         abort();
     }
 }
 
-/* ---- what daemon/persist.c calls ---- */
+/* ---- stubs for the functions that daemon/persist.c calls ---- */
 
-/* kemarid's own is in the same file as the reader's. */
+/* The build script redirects the file I/O of persist.c to these two. */
+int fuzz_statefile_read(const char *directory, const char *name,
+                        char **ret_text)
+{
+    (void)directory;
+    (void)name;
+    (void)ret_text;
+    return -ENOENT;
+}
+
 uint64_t fuzz_statefile_write(struct kmr_statefile *files, const char *name,
                               const char *text)
 {
     (void)files;
-    (void)name;
     check(!text || strlen(text) <= KMR_STATEFILE_MAX, "too long to be read");
+    if (strcmp(name, "vm0.state") == 0) {
+        kmr_text_set(saved, sizeof(saved), text);
+    }
     return 1;
 }
 
@@ -76,10 +99,10 @@ void kmr_qmp_client_path(const char *instance, char *ret_path, size_t size)
     memset(ret_path, 0, size);
 }
 
-int kmr_proc_of_domain(const char *folder, const char *domain, const char *word,
-                       struct kmr_proc *ret_proc)
+int kmr_proc_of_domain(const char *directory, const char *domain,
+                       const char *word, struct kmr_proc *ret_proc)
 {
-    (void)folder;
+    (void)directory;
     (void)domain;
     (void)word;
     (void)ret_proc;
@@ -93,25 +116,28 @@ int kmr_proc_alive(const struct kmr_proc *proc)
 
 /* ---- the target ---- */
 
-static bool load(const char *text)
+static void reset_vm(void)
 {
-    struct kmr_consensus agreed;
-
+    if (vm.persist) {
+        kmr_persist_detach(&vm);
+    }
     memset(&vm, 0, sizeof(vm));
-    OWN(&vm) = (struct state){ .read = true };
-    vm.shell = &shell;
+    saved[0] = '\0';
+    vm.daemon = &context;
     strcpy(vm.pair.vm, "vm0");
     strcpy(vm.pair.node, "node1");
-    kmr_consensus_init(&agreed, vm.pair.node);
-    if (kmr_stateformat_read(text, &agreed, "vm0")) {
-        return false;
-    }
-    vm.pair.consensus = agreed;
-    kmr_statefile_get(text, "config", vm.config, sizeof(vm.config));
-    kmr_statefile_get(text, "resource", vm.resource, sizeof(vm.resource));
-    kmr_statefile_get(text, "down", vm.pair.down_id, sizeof(vm.pair.down_id));
-    read_local(&vm, text);
-    return true;
+    kmr_persist_attach(&vm);
+}
+
+static bool load(const char *text)
+{
+    char boot[32] = "";
+
+    reset_vm();
+    /* The QEMU in the file is adopted only if the boot IDs match. */
+    kmr_statefile_get(text, "boot", boot, sizeof(boot));
+    context.boot = vm.pair.boot = strtoull(boot, NULL, 16);
+    return kmr_persist_restore(&vm, text) == NULL;
 }
 
 static uint64_t parse_number(const char *text, const char *key)
@@ -138,19 +164,19 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     }
     accepted++;
     kmr_persist_save(&vm);
-    strcpy(first, OWN(&vm).text);
+    strcpy(first, saved);
     check(parse_number(first, "generation") == parse_number(text, "generation"),
           "another generation");
     check(parse_number(first, "writes") == parse_number(text, "writes"),
           "another count of writes");
     check(load(first), "what was written can't be read");
     kmr_persist_save(&vm);
-    check(strcmp(first, OWN(&vm).text) == 0, "what was read is not the same");
+    check(strcmp(first, saved) == 0, "what was read is not the same");
     free(text);
     return 0;
 }
 
-/* A right sum can't be guessed. */
+/* Repairs the checksum of most inputs, since a fuzzer cannot guess it. */
 size_t LLVMFuzzerCustomMutator(uint8_t *data, size_t size, size_t max_size,
                                unsigned seed)
 {
@@ -179,30 +205,31 @@ size_t LLVMFuzzerCustomMutator(uint8_t *data, size_t size, size_t max_size,
 
 #define UUID "11111111-2222-4333-8444-555555555555"
 
-static void write_seed(const char *folder, const char *name)
+static void write_seed(const char *directory, const char *name)
 {
     char path[4096];
     FILE *file;
 
-    snprintf(path, sizeof(path), "%s/%s", folder, name);
+    snprintf(path, sizeof(path), "%s/%s", directory, name);
     kmr_persist_save(&vm);
     file = fopen(path, "w");
-    check(file && fputs(OWN(&vm).text, file) >= 0 && fclose(file) == 0,
+    check(file && fputs(saved, file) >= 0 && fclose(file) == 0,
           "can't write a seed");
 }
 
-static void write_seeds(const char *folder)
+static void write_seeds(const char *directory)
 {
-    struct kmr_consensus *agreed = &vm.pair.consensus;
-    struct kmr_record *record = &agreed->record;
+    struct kmr_consensus *consensus = &vm.pair.consensus;
+    struct kmr_record *record = &consensus->record;
+    char text[KMR_STATEFILE_MAX] = "";
 
-    OWN(&vm) = (struct state){ .read = true };
-    vm.shell = &shell;
-    strcpy(vm.pair.vm, "vm0");
-    kmr_consensus_init(agreed, "node1");
-    strcpy(agreed->id, UUID);
-    write_seed(folder, "new");
-    agreed->writes = 12;
+    kmr_consensus_init(consensus, "node1");
+    strcpy(consensus->id, UUID);
+    kmr_stateformat_begin(text, "vm0", consensus);
+    kmr_stateformat_end(text);
+    check(load(text), "cannot load an initial state");
+    write_seed(directory, "new");
+    consensus->writes = 12;
     record->generation = 41;
     record->mode = KMR_MODE_PAIRED;
     strcpy(record->owner.node, "node1");
@@ -212,20 +239,20 @@ static void write_seeds(const char *folder)
         snprintf(record->voters[i].node, KMR_NODE_MAX, "node%d", i);
         strcpy(record->voters[i].id, UUID);
     }
-    strcpy(vm.config, "/etc/kemari/vm0.xml");
+    strcpy(vm.xml_path, "/etc/kemari/vm0.xml");
     strcpy(vm.resource, "vm0");
-    write_seed(folder, "paired");
-    agreed->promised.round = agreed->accepted.round = 3;
-    strcpy(agreed->promised.id, UUID);
-    strcpy(agreed->accepted.id, UUID);
-    agreed->value = *record;
+    write_seed(directory, "paired");
+    consensus->promised.round = consensus->accepted.round = 3;
+    strcpy(consensus->promised.id, UUID);
+    strcpy(consensus->accepted.id, UUID);
+    consensus->value = *record;
     vm.pair.phase = KMR_PHASE_DEGRADED;
     vm.pair.want = KMR_WANT_PROMOTED;
     strcpy(vm.pair.instance, UUID);
     strcpy(vm.pair.down_id, UUID);
     vm.proc.pid = 4711;
     vm.proc.start = 12;
-    write_seed(folder, "claims");
+    write_seed(directory, "claims");
 }
 
 static void report(void)

@@ -22,7 +22,7 @@ static const char status[] =
     "{\"name\":\"old\",\"resource\":\"vm2\",\"state\":\"stopped\"}]}";
 static const char unreadable[] =
     "{\"quorate\":true,\"pairs\":[{\"name\":\"worn\",\"state\":\"protected\","
-    "\"own_disks\":{\"disks\":[{\"unreadable\":512},{\"unreadable\":0}]}}]}";
+    "\"replicated_disks\":{\"disks\":[{\"unreadable\":512},{\"unreadable\":0}]}}]}";
 static const char health[] =
     "{\"nodes\":[{\"node\":\"node1\",\"health\":\"green\","
     "\"watched\":\"no kemari-mced\"}]}";
@@ -34,13 +34,13 @@ static const char nodes[] =
     "{\"nodes\":{"
     "\"node1\":{\"kemari\":\"1.0\",\"emulator\":\"QEMU 10.0.7\","
     "\"cpu\":\"<cpu>a</cpu>\",\"memory_kib\":8388608,"
-    "\"free_kib\":1048576,\"time_s\":1000,\"heard_s\":1000,\"findings\":["
+    "\"free_kib\":1048576,\"time_s\":1000,\"received_s\":1000,\"findings\":["
     "{\"severity\":\"ok\",\"what\":\"clock\",\"text\":\"synchronised\"},"
     "{\"severity\":\"ok\",\"what\":\"updates\",\"text\":\"restart "
     "nothing\"}]},"
     "\"node2\":{\"kemari\":\"1.0\",\"emulator\":\"QEMU 10.0.8\","
     "\"cpu\":\"<cpu>b</cpu>\",\"memory_kib\":4194304,"
-    "\"free_kib\":1048576,\"time_s\":940,\"heard_s\":1000,\"findings\":["
+    "\"free_kib\":1048576,\"time_s\":940,\"received_s\":1000,\"findings\":["
     "{\"severity\":\"error\",\"what\":\"clock\",\"text\":\"stands\"},"
     "{\"severity\":\"ok\",\"what\":\"updates\",\"text\":\"restart "
     "nothing\"}]},"

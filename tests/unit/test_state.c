@@ -3,16 +3,23 @@
  * R3: a vote is sent only when it is on disk. The simulator has a model of this
  * code, so the daemon's own is tested here, with the real writer and files.
  */
-#include "daemon/persist.c"
-
+#include <errno.h>
+#include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
+#include "daemon/broadcast.h"
+#include "daemon/persist.h"
+#include "daemon/qemu.h"
+#include "state/statefile.h"
+#include "state/stateformat.h"
 #include "loop_help.h"
 
 #define ID "11111111-2222-4333-8444-555555555555"
+#define OLD_ID "11111111-2222-4333-8444-000000000000"
 #define TIMEOUT_MS 60000
 
-static struct kmr_daemon shell;
+static struct kmr_daemon context;
 static struct kmr_vm vm;
 static char *directory;
 static unsigned writes_finished, votes_sent;
@@ -64,18 +71,32 @@ static void on_written(const char *name, uint64_t ticket, int err, void *user)
     writes_finished++;
 }
 
+/* Nothing is saved for a VM until its previous state has been loaded. */
+static void load_previous_state(void)
+{
+    char text[KMR_STATEFILE_MAX] = "";
+
+    kmr_consensus_init(&vm.pair.consensus, vm.pair.node);
+    strcpy(vm.pair.consensus.id, OLD_ID);
+    kmr_stateformat_begin(text, vm.pair.vm, &vm.pair.consensus);
+    kmr_stateformat_end(text);
+    assert_null(kmr_persist_restore(&vm, text));
+}
+
 static int setup(void **state)
 {
     (void)state;
     writes_finished = votes_sent = failing_type = 0;
-    vm = (struct kmr_vm){ .shell = &shell, .pair.vm = "vm0" };
-    OWN(&vm) = (struct state){ .read = true };
-    kmr_consensus_init(&vm.pair.consensus, "node1");
+    vm = (struct kmr_vm){ .daemon = &context, .pair.vm = "vm0" };
+    strcpy(vm.pair.node, "node1");
+    kmr_persist_attach(&vm);
+    load_previous_state();
     strcpy(vm.pair.consensus.id, ID);
     directory = g_dir_make_tmp("kemari-state.XXXXXX", NULL);
     return !directory ||
-           kmr_statefile_new(directory, on_written, &shell, &shell.states) ||
-           kmr_statefile_new(directory, NULL, NULL, &shell.pids);
+           kmr_statefile_new(directory, on_written, &context,
+                             &context.state_writer) ||
+           kmr_statefile_new(directory, NULL, NULL, &context.run_writer);
 }
 
 static int teardown(void **state)
@@ -85,9 +106,9 @@ static int teardown(void **state)
     const char *name;
 
     (void)state;
-    kmr_statefile_free(shell.states);
-    kmr_statefile_free(shell.pids);
-    kmr_persist_drop_votes(&vm);
+    kmr_statefile_free(context.state_writer);
+    kmr_statefile_free(context.run_writer);
+    kmr_persist_detach(&vm);
     files = g_dir_open(path, 0, NULL);
     while ((name = g_dir_read_name(files))) {
         g_autofree char *file = g_build_filename(path, name, NULL);
@@ -123,12 +144,12 @@ static void finish_write(void)
 static struct kmr_consensus stored(void)
 {
     g_autofree char *text = NULL;
-    struct kmr_consensus agreed;
+    struct kmr_consensus consensus;
 
-    kmr_consensus_init(&agreed, "node1");
+    kmr_consensus_init(&consensus, "node1");
     assert_int_equal(kmr_statefile_read(directory, "vm0.state", &text), 0);
-    assert_null(kmr_stateformat_read(text, &agreed, "vm0"));
-    return agreed;
+    assert_null(kmr_stateformat_read(text, &consensus, "vm0"));
+    return consensus;
 }
 
 static void vote_is_not_sent_before_it_is_stored(void **state)

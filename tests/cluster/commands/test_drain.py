@@ -91,7 +91,7 @@ def assert_blocks(node, command):
     def blocked():
         assert pair.primary() == node, f"the guest has left {node}"
         status = output(node, "crm_mon -1")
-        return "blocked" in status and "the guest runs on" in status
+        return "blocked" in status and "the guest keeps running until" in status
 
     began = now_us()
     admin.run(command, node)

@@ -31,7 +31,7 @@ def assert_kept(guest, node, digest):
 def compared_mib(guest):
     """Returns how much both nodes together have read for the last resync."""
     def in_sync():
-        found = guest.status()["own_disks"]["disks"]
+        found = guest.status()["replicated_disks"]["disks"]
         return found and found[0]["state"] == "equal" and found[0]
 
     return 2 * guest.wait("to be in sync", in_sync)["total"] / MIB

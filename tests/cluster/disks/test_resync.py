@@ -62,8 +62,8 @@ def test_qcow2_and_raw_replicas_are_in_sync(vm):
     vm.assert_in_sync()
     disks.qemu_io("node1", disks.image("node1"), f"read {two_hosts.DATA}",
                   "-rU")
-    pair.wait_for_output(VOTER, STATUS, "is equal on both nodes")
-    pair.wait_for_output(VOTER, ATTRIBUTES, "equal")
+    pair.wait_for_output(VOTER, STATUS, "is in sync (")
+    pair.wait_for_output(VOTER, ATTRIBUTES, "in-sync")
 
 
 @pytest.mark.ci
@@ -99,17 +99,17 @@ def test_slow_copy_shows_progress_and_interruption(vm):
     configure.kemarid("node1", "[timeouts]", "standby_ready_ms = 5000")
     pair.on("node1", "rm", image)
     wait_for("the end of the pair", lambda: not pair.roles(), 90, 0.3)
-    earlier = count_events("is being copied")
+    earlier = count_events("is resynchronizing")
     vm.add_replica("node1")
     pair.on("node2", "kemarictl", "resync", "vm0")
     pair.wait_for_output(VOTER, ATTRIBUTES, "of 64.0 MiB, about 1 min left")
     pair.wait_for_output(VOTER, STATUS, "s left")
     wait_for("an event about the copy",
-             lambda: count_events("is being copied") > earlier, 90, 0.3)
+             lambda: count_events("is resynchronizing") > earlier, 90, 0.3)
     pair.wait_for_output(VOTER, ATTRIBUTES, "newest")
 
     pair.on("node1", "mv", image, image + ".away")
-    pair.wait_for_output(VOTER, ATTRIBUTES, "half copied")
+    pair.wait_for_output(VOTER, ATTRIBUTES, "stale, inconsistent")
 
     for node in two_hosts.HOSTS:
         configure.kemarid(node)

@@ -143,7 +143,7 @@ def test_node_that_confirms_but_stays_up_is_not_fenced(vm):
     logs = kemarid.Logs()
     done = agent(f"-o reboot -n {node} --leave-timeout=4", vm.third)
     assert done.returncode == 1 and "still in the membership" in done.stderr
-    assert "self_fence_command has ended well" in logs.of(node)
+    assert "self_fence_command succeeded" in logs.of(node)
     assert base.pid_of(node)
     assert cluster.in_node(node, "kill", "-0", qemu).returncode != 0
     assert_taken_over(vm)
@@ -198,10 +198,12 @@ def test_agent_answers_queries():
 
 @pytest.mark.ci
 @pytest.mark.parametrize("arguments, message", [
-    pytest.param("-o reboot -n node9", "ever heard", id="reboot_unknown_node"),
-    pytest.param("-o off -n node9", "ever heard", id="off_unknown_node"),
-    pytest.param("-o status -n node9", "ever heard", id="status_unknown_node"),
-    pytest.param("-o reboot -n node1", "own end", id="own_node"),
+    pytest.param("-o reboot -n node9", "unknown node",
+                 id="reboot_unknown_node"),
+    pytest.param("-o off -n node9", "unknown node", id="off_unknown_node"),
+    pytest.param("-o status -n node9", "unknown node",
+                 id="status_unknown_node"),
+    pytest.param("-o reboot -n node1", "own fencing", id="own_node"),
     pytest.param("--nonsense", "not recognized", id="unknown_option"),
 ])
 def test_agent_refuses(arguments, message):

@@ -287,7 +287,7 @@ def test_dumps_are_limited_to_five(vm):
     wait_boot(boots_before)
     pair.wait_protected()
     assert dumps(vm.primary) == dumps_before
-    assert "gets no more" in logs.of(vm.primary)
+    assert "dumps of this VM" in logs.of(vm.primary)
     pair.shell(vm.primary, f"rm {DUMPS}/*")
 
 
@@ -298,7 +298,7 @@ def test_panic_policy_hold(vm):
     boots_before, logs = boots(), kemarid.Logs()
     panic(vm.primary)
     admin.wait_for_reason("panicked")
-    logs.wait(vm.primary, "its memory is in", 120)
+    logs.wait(vm.primary, "dumped the guest's memory to", 120)
     assert_stays("the guest is held", lambda: "panicked" in reason(), 3)
     assert pair.sides() == (vm.primary, vm.standby)
     assert boots() == boots_before

@@ -164,7 +164,7 @@ class LedgerVM:
         return answer["pairs"][0] if answer else {}
 
     def replicas(self):
-        return (self.status().get("own_disks") or {}).get("replicas", [])
+        return (self.status().get("replicated_disks") or {}).get("replicas", [])
 
     def kept(self):
         """Returns the nodes whose replica Kemari refuses to overwrite."""

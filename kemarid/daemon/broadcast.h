@@ -1,0 +1,49 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_DAEMON_BROADCAST_H
+#define KMR_DAEMON_BROADCAST_H
+
+/*
+ * These functions send messages to all kemarids of the cluster. Corosync also
+ * delivers each message to its sender (receive.h).
+ */
+
+#include <stdint.h>
+
+#include "core/nodefence.h"
+#include "core/pair.h"
+#include "core/wire.h"
+#include "daemon/context.h"
+
+/*
+ * Fills in the sender and protocol version of `msg`, and sends it. The caller
+ * keeps `msg`. Errors are logged. Without a connection to corosync the message
+ * is silently dropped.
+ */
+void kmr_broadcast_message(struct kmr_daemon *daemon, struct kmr_msg *msg);
+
+/*
+ * Adds an entry to the event log of every node (`kemarictl events`), or only to
+ * the local log if this node is not in the cluster. `vm` is "" for an event
+ * about the node itself.
+ */
+void kmr_broadcast_event(struct kmr_daemon *daemon, const char *vm,
+                         const char *from, const char *to, const char *reason);
+
+/* Does the same for the phase change in a KMR_EFFECT_TRANSITION. */
+void kmr_broadcast_transition(struct kmr_daemon *daemon, const char *vm,
+                              const struct kmr_effect *effect);
+
+/* Appends a KMR_MSG_EVENT to the local event log. */
+void kmr_broadcast_store_event(struct kmr_daemon *daemon,
+                               const struct kmr_msg *msg);
+
+/*
+ * Sends one step of the fencing protocol (core/nodefence.h) for the request
+ * `id`. `target` and `boot` identify the node that is being fenced, also in
+ * that node's own replies.
+ */
+void kmr_broadcast_fence(struct kmr_daemon *daemon, enum kmr_fence_step step,
+                         const char *target, uint64_t boot, const char *id,
+                         enum kmr_fence_action action, const char *reason);
+
+#endif

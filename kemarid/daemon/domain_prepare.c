@@ -1,0 +1,147 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * This file prepares a domain before libvirt creates it. Any access to storage
+ * may hang, so it is left to child processes. The steps are:
+ *
+ * 1. Get the operator's XML, unless this is a standby with shared disks.
+ * 2. Derive the XML for this QEMU instance (domain_config.h).
+ * 3. Check the files that the XML names (`kemarictl check-files`).
+ * 4. With disks=reserved, take or test the reservation (storage_fence.h).
+ */
+#include "daemon/domain_prepare.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include <glib.h>
+#include <qb/qbdefs.h>
+
+#include "common/child.h"
+#include "daemon/domain_config.h"
+#include "daemon/local_replica.h"
+#include "daemon/storage_fence.h"
+
+struct kmr_domain_prepare {
+    struct kmr_child *child; /* reads the XML, or checks its files */
+    char *xml;               /* the result, kept during step 4 */
+    kmr_domain_prepare_cb cb;
+};
+
+/* Calls the callback. `error` is NULL on success. */
+static void finish(struct kmr_vm *vm, const char *error)
+{
+    g_autofree char *xml = g_steal_pointer(&vm->prepare->xml);
+
+    vm->prepare->cb(vm, xml, error);
+}
+
+static void on_files_checked(const struct kmr_child_result *result, void *user)
+{
+    struct kmr_vm *vm = user;
+    bool reserved = vm->pair.consensus.record.reserved;
+    char error[KMR_REASON_MAX];
+    int err = 0;
+
+    vm->prepare->child = NULL;
+    if (result->end != KMR_CHILD_EXITED || result->code != 0) {
+        snprintf(error, sizeof(error), "%.*s", (int)strcspn(result->err, "\n"),
+                 result->err);
+        finish(vm, error[0] ? error
+                            : "timed out checking the domain's files; "
+                              "check that their storage responds");
+        return;
+    }
+    vm->prepare->xml = g_strdup(result->out);
+    if (reserved) {
+        err = kmr_storage_fence_save_disks(vm, vm->prepare->xml, error);
+    }
+    if (!err && reserved) {
+        /* A standby only queries, to find any fault before a takeover. */
+        err = kmr_storage_fence_run(vm, vm->lifecycle.guest ? "take" : "show",
+                                    finish);
+        if (!err) {
+            return;
+        }
+        snprintf(error, sizeof(error), "cannot run kemari-reserve: %s",
+                 strerror(-err));
+    }
+    finish(vm, err ? error : NULL);
+}
+
+/* Runs steps 2 and 3. `config` is the result of step 1, or NULL. */
+static void derive_and_check(struct kmr_vm *vm,
+                             const struct kmr_child_result *config)
+{
+    const char *argv[] = { "kemarictl", "check-files", "/dev/stdin", NULL };
+    struct kmr_child_spec spec = {
+        .argv = argv,
+        .timeout_ms = QB_MIN(vm->pair.timeouts.qemu_start_ms / 2,
+                             KMR_CHILD_DEADLINE_MAX_MS),
+        .out_max = KMR_CHILD_OUTPUT_MAX,
+    };
+    g_autofree char *domain = NULL;
+    char error[KMR_REASON_MAX];
+    int err = kmr_domain_config_derive(vm, config, &domain, error);
+
+    if (!err) {
+        spec.input = domain;
+        err = kmr_child_start(&spec, on_files_checked, vm, &vm->prepare->child);
+        snprintf(error, sizeof(error), "cannot run kemarictl: %s",
+                 strerror(-err));
+    }
+    if (err) {
+        finish(vm, error);
+    }
+}
+
+static void on_config_read(const struct kmr_child_result *config, void *user)
+{
+    struct kmr_vm *vm = user;
+
+    vm->prepare->child = NULL;
+    derive_and_check(vm, config);
+}
+
+void kmr_domain_prepare_start(struct kmr_vm *vm, kmr_domain_prepare_cb cb)
+{
+    vm->prepare->cb = cb;
+    if (vm->pair.consensus.record.replicated) {
+        const char *xml = kmr_local_replica_xml(vm);
+        const struct kmr_child_result config = { .end = KMR_CHILD_EXITED,
+                                                 .out = xml,
+                                                 .out_len = strlen(xml) };
+
+        derive_and_check(vm, &config);
+    } else if (!vm->lifecycle.guest) {
+        derive_and_check(vm, NULL);
+    } else {
+        int err =
+            kmr_domain_config_read(vm->xml_path,
+                                   vm->pair.timeouts.qemu_start_ms / 2,
+                                   on_config_read, vm, &vm->prepare->child);
+
+        if (err) {
+            finish(vm, strerror(-err));
+        }
+    }
+}
+
+void kmr_domain_prepare_cancel(struct kmr_vm *vm)
+{
+    g_clear_pointer(&vm->prepare->child, kmr_child_cancel);
+    if (vm->prepare->xml) {
+        kmr_storage_fence_cancel(vm);
+        g_clear_pointer(&vm->prepare->xml, g_free);
+    }
+}
+
+void kmr_domain_prepare_attach(struct kmr_vm *vm)
+{
+    vm->prepare = g_new0(struct kmr_domain_prepare, 1);
+}
+
+void kmr_domain_prepare_detach(struct kmr_vm *vm)
+{
+    kmr_domain_prepare_cancel(vm);
+    g_clear_pointer(&vm->prepare, g_free);
+}

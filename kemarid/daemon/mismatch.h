@@ -1,0 +1,55 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_DAEMON_MISMATCH_H
+#define KMR_DAEMON_MISMATCH_H
+
+/*
+ * A mismatch is a range of blocks in which two replicas differ although they
+ * should be in sync. This module stores the engine's list of mismatches, so
+ * that no resync overwrites them before the operator has chosen a side.
+ */
+
+#include <stdint.h>
+
+#include <jansson.h>
+
+#include "core/verify.h"
+#include "daemon/vm.h"
+
+/* These create and destroy `vm->mismatch`; see struct kmr_vm. */
+void kmr_mismatch_attach(struct kmr_vm *vm);
+void kmr_mismatch_detach(struct kmr_vm *vm);
+
+/* Clears the list and renews the replica's ID, because its data is replaced. */
+void kmr_mismatch_reset(struct kmr_vm *vm);
+
+/* Saves the engine's `list`, and adds a reference. A non-array is ignored. */
+void kmr_mismatch_store(struct kmr_vm *vm, json_t *list);
+
+/* Saves the current time as the end of the last complete verify. */
+void kmr_mismatch_set_verified(struct kmr_vm *vm);
+
+/* This kmr_statefile_cb retries a failed write. `user` is the daemon. */
+void kmr_mismatch_on_written(const char *name, uint64_t ticket, int err,
+                             void *user);
+
+/*
+ * Loads the saved list into the local QEMU, ahead of any later QMP command. The
+ * call may be repeated. Returns 0 or -errno.
+ */
+int kmr_mismatch_restore(struct kmr_vm *vm);
+
+/* Summarizes the saved list and the current verify in `ret`. */
+void kmr_mismatch_status(const struct kmr_vm *vm,
+                         struct kmr_verify_status *ret);
+
+/*
+ * Returns a message that says what differs in the VM named `vm` and what to do,
+ * or "" if nothing differs. Free it with g_free().
+ */
+char *kmr_mismatch_text(const char *vm, const struct kmr_verify_status *status);
+
+/* Returns `status` as a new JSON object, for `kemarictl status`. */
+json_t *kmr_mismatch_json(const char *vm,
+                          const struct kmr_verify_status *status);
+
+#endif

@@ -1,0 +1,28 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_DAEMON_NETWORK_WATCH_H
+#define KMR_DAEMON_NETWORK_WATCH_H
+
+/*
+ * This module checks that both nodes of a pair can reach the guest's networks.
+ * See docs/design/network.md.
+ */
+
+#include "daemon/vm.h"
+
+/* These create and destroy `vm->network`; see struct kmr_vm. */
+void kmr_network_watch_attach(struct kmr_vm *vm);
+void kmr_network_watch_detach(struct kmr_vm *vm);
+
+/*
+ * Starts the periodic checks. If no packet socket can be opened, a warning is
+ * logged and only the link states are checked.
+ */
+void kmr_network_watch_start(struct kmr_daemon *daemon);
+
+/* Checks at once when a pair forms, and clears the state when QEMU is gone. */
+void kmr_network_watch_on_transition(struct kmr_vm *vm, enum kmr_phase phase);
+
+/* Evaluates the network again after another node has reported on the VM. */
+void kmr_network_watch_on_peer_status(struct kmr_vm *vm);
+
+#endif

@@ -1,0 +1,35 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_DAEMON_REPLICA_ADMIN_H
+#define KMR_DAEMON_REPLICA_ADMIN_H
+
+/*
+ * This module lets the operator inspect a VM's replicas, and choose between
+ * them when Kemari cannot (`kemarictl force-boot` and `kemarictl discard`).
+ */
+
+#include <stdbool.h>
+
+#include <jansson.h>
+
+#include "common/ipc.h"
+#include "daemon/vm.h"
+
+/* Adds the keys "replicas" and "kept" to the JSON object `disks`. */
+void kmr_replica_admin_json(const struct kmr_vm *vm, json_t *disks);
+
+/*
+ * Declares the VM stopped on all nodes, so that it can boot from this node's
+ * disks. Without `accepted`, it only describes what would be lost. The reply
+ * may come later.
+ */
+void kmr_replica_admin_force_boot(struct kmr_vm *vm,
+                                  struct kmr_ipc_client *client, bool accepted);
+
+/*
+ * Allows a resync to overwrite the local replica. Without `accepted`, it only
+ * describes what would be lost. The reply may come later.
+ */
+void kmr_replica_admin_discard(struct kmr_vm *vm, struct kmr_ipc_client *client,
+                               bool accepted);
+
+#endif

@@ -1,0 +1,25 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_DAEMON_STANDBY_INVITE_H
+#define KMR_DAEMON_STANDBY_INVITE_H
+
+/*
+ * On the primary's node, this module invites another node to start a standby.
+ */
+
+#include "daemon/vm.h"
+
+/* These create and destroy `vm->invite`; see struct kmr_vm. */
+void kmr_standby_invite_attach(struct kmr_vm *vm);
+void kmr_standby_invite_detach(struct kmr_vm *vm);
+
+/*
+ * Executes a KMR_EFFECT_INVITE in the background. If the device check fails,
+ * the pair gets KMR_EVENT_REFUSED, as if the invited node had refused.
+ */
+void kmr_standby_invite_send(struct kmr_vm *vm,
+                             const struct kmr_effect *effect);
+
+/* Frees the state of the device check. No QMP reply may be pending for it. */
+void kmr_standby_invite_cancel(struct kmr_vm *vm);
+
+#endif

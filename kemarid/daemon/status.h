@@ -1,0 +1,78 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_DAEMON_STATUS_H
+#define KMR_DAEMON_STATUS_H
+
+/*
+ * This module collects each VM's status on this node, broadcasts it, and keeps
+ * the latest status from every other node. Any node can therefore describe the
+ * whole pair.
+ */
+
+#include <stdbool.h>
+
+#include "core/network.h"
+#include "core/ocf.h"
+#include "core/wire.h"
+#include "daemon/vm.h"
+#include "hypervisor/qmp.h"
+
+/* The status is broadcast at this interval if nothing changes. */
+#define KMR_STATUS_INTERVAL_MS KMR_PROGRESS_MS
+
+/*
+ * A view merges all nodes' reports on a VM. It points into itself and into the
+ * VM, so it must not be copied, or kept beyond the current work item.
+ */
+struct kmr_status_view {
+    enum kmr_state state;
+    /* This is the owner's report, else the standby's, else this node's. */
+    const struct kmr_pair_status *best;
+    const char *node;                      /* the owner's node, or "" */
+    const struct kmr_pair_status *standby; /* NULL if there is no standby */
+    const char *standby_node;              /* "" if there is no standby */
+    struct kmr_pair_status local;          /* this node's report */
+};
+
+/* These create and destroy `vm->status`; see struct kmr_vm. */
+void kmr_status_attach(struct kmr_vm *vm);
+void kmr_status_detach(struct kmr_vm *vm);
+
+/* Stores the engine's status. The owner logs an event for changed disks. */
+void kmr_status_set_engine(struct kmr_vm *vm,
+                           const struct kmr_qmp_status *status);
+
+/* Stores the state of the guest's network on this node. */
+void kmr_status_set_network(struct kmr_vm *vm,
+                            const struct kmr_net_report *report);
+
+/*
+ * Stores that `percent` (0 to 100) of the memory is synchronized. Returns the
+ * combined percentage for memory and disks.
+ */
+unsigned kmr_status_set_progress(struct kmr_vm *vm, unsigned percent);
+
+/* Returns true if the disk resync has made progress since the last call. */
+bool kmr_status_resync_advanced(struct kmr_vm *vm);
+
+/* Stores a copy of the report of group.members[member]. NULL deletes it. */
+void kmr_status_set_member(struct kmr_vm *vm, unsigned member,
+                           const struct kmr_pair_status *status);
+
+/* Returns the last report of group.members[member] on the VM, or NULL. */
+const struct kmr_pair_status *kmr_status_of_member(const struct kmr_vm *vm,
+                                                   unsigned member);
+
+/* Merges the reports of all nodes that are online into `ret`. */
+void kmr_status_get_view(struct kmr_vm *vm, struct kmr_status_view *ret);
+
+/* Compares the guest's network on the owner's and the standby's node. */
+void kmr_status_evaluate_network(const struct kmr_status_view *view,
+                                 struct kmr_net_verdict *ret_verdict);
+
+/* Broadcasts the status of all VMs now, and periodically from then on. */
+void kmr_status_send(struct kmr_daemon *daemon);
+
+/* Broadcasts the status within 5 ms, so that close changes share a message. */
+void kmr_status_schedule(struct kmr_daemon *daemon);
+
+#endif

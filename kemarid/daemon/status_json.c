@@ -1,0 +1,205 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * This file formats the status of the VMs and the event log as JSON, for
+ * kemarictl. The keys are a public interface (docs/reference/json.md).
+ */
+#include "daemon/status_json.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include <glib.h>
+#include <jansson.h>
+
+#include "common/ipc.h"
+#include "core/group.h"
+#include "core/network.h"
+#include "core/ocf.h"
+#include "core/verify.h"
+#include "core/wire.h"
+#include "daemon/disk_report.h"
+#include "daemon/mismatch.h"
+#include "daemon/status.h"
+#include "daemon/util.h"
+#include "daemon/vm.h"
+#include "hypervisor/virt.h"
+#include "state/eventlog.h"
+
+static json_t *quantiles_json(const struct kmr_quantiles *values)
+{
+    return json_pack("{s:I, s:I, s:I, s:I}", "p50", (json_int_t)values->p50,
+                     "p95", (json_int_t)values->p95, "p99",
+                     (json_int_t)values->p99, "max", (json_int_t)values->max);
+}
+
+static json_t *instance_json(const char *node, const char *instance)
+{
+    if (instance[0] == '\0') {
+        return json_null();
+    }
+    return json_pack("{s:o, s:o}", "node", kmr_json_text(node), "instance",
+                     kmr_json_text(instance));
+}
+
+static json_t *network_json(const struct kmr_status_view *view)
+{
+    const struct kmr_net_report *report = &view->best->network;
+    json_t *bridges = json_array();
+    struct kmr_net_verdict verdict;
+
+    for (unsigned i = 0; i < report->count; i++) {
+        if (report->nics[i].bridge[0] != '\0') {
+            json_array_append_new(bridges,
+                                  kmr_json_text(report->nics[i].bridge));
+        }
+    }
+    kmr_status_evaluate_network(view, &verdict);
+    return json_pack("{s:s, s:o, s:o}", "state",
+                     kmr_net_state_text(verdict.state), "reason",
+                     kmr_json_text(verdict.reason), "bridges", bridges);
+}
+
+static json_t *pair_json(struct kmr_vm *vm)
+{
+    const struct kmr_pair_status *best, *standby;
+    struct kmr_status_view view;
+    char since[64] = "";
+
+    kmr_status_get_view(vm, &view);
+    best = view.best;
+    standby = view.standby;
+    if (view.node[0] && best->since_us != 0) {
+        kmr_eventlog_format_time(best->since_us, since, sizeof(since));
+    }
+    return json_pack(
+        "{s:o, s:o, s:s, s:o, s:i, s:o, s:I,"
+        " s:o, s:o, s:I, s:o, s:o, s:I, s:i, s:o, s:b, s:o, s:s}",
+        "name", kmr_json_text(vm->pair.vm), "resource",
+        kmr_json_text(vm->resource), "state", kmr_state_text(view.state),
+        "since", since[0] ? json_string(since) : json_null(), "progress",
+        view.state == KMR_STATE_PROTECTED ? 100 : (int)best->progress, "reason",
+        kmr_json_text(best->reason), "generation",
+        (json_int_t)best->record.generation, "primary",
+        view.node[0] ? instance_json(view.node, best->instance) : json_null(),
+        "standby",
+        standby ? instance_json(view.standby_node, standby->instance)
+                : json_null(),
+        "checkpoints", (json_int_t)best->checkpoints, "freeze_us",
+        quantiles_json(&best->freeze_us), "ack_us",
+        quantiles_json(&best->ack_us), "lag_ms", (json_int_t)best->lag_ms,
+        "throttle", (int)best->throttle, "replicated_disks",
+        kmr_disk_report_json(vm, best), "reserved", best->record.reserved,
+        "network", network_json(&view), "reason_code",
+        kmr_reason_code_text(best->reason_code));
+}
+
+/*
+ * Returns the state of the online verify. The primary's report counts. Without
+ * a primary, the nodes with a current replica know the mismatches.
+ */
+static json_t *verify_json(struct kmr_vm *vm)
+{
+    struct kmr_verify_status status = { 0 };
+    uint64_t verified_s = 0;
+    struct kmr_status_view view;
+
+    kmr_status_get_view(vm, &view);
+    if (!view.best->record.replicated) {
+        return json_null();
+    }
+    for (int i = -1; i < KMR_GROUP_MAX; i++) {
+        const struct kmr_pair_status *report =
+            i < 0 ? &view.local : kmr_status_of_member(vm, (unsigned)i);
+        const char *node =
+            i < 0 ? vm->pair.node : vm->daemon->group.members[i].name;
+
+        if (!report) {
+            continue;
+        }
+        verified_s = MAX(verified_s, report->verify.verified_s);
+        if (kmr_record_is_current(&view.best->record, node) &&
+            report->verify.mismatch_bytes > status.mismatch_bytes) {
+            status = report->verify;
+        }
+    }
+    if (view.node[0]) {
+        status = view.best->verify;
+    }
+    status.verified_s = verified_s;
+    return kmr_mismatch_json(vm->pair.vm, &status);
+}
+
+char *kmr_status_json_pairs(struct kmr_daemon *daemon, const char *vm)
+{
+    json_t *pairs = json_array();
+    json_t *nodes = json_array();
+    json_t *root;
+    char *result;
+
+    for (unsigned i = 0; i < daemon->vm_count; i++) {
+        if (!vm || strcmp(vm, daemon->vms[i]->pair.vm) == 0) {
+            json_t *pair = pair_json(daemon->vms[i]);
+
+            json_object_set_new(pair, "verify", verify_json(daemon->vms[i]));
+            json_array_append_new(pairs, pair);
+        }
+    }
+    for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
+        if (daemon->group.members[i].nodeid &&
+            daemon->group.members[i].present) {
+            json_array_append_new(nodes,
+                                  kmr_json_text(daemon->group.members[i].name));
+        }
+    }
+    root = json_pack("{s:o, s:b, s:b, s:b, s:b, s:o, s:o}", "node",
+                     kmr_json_text(daemon->config.node_name), "quorate",
+                     daemon->group.quorate, "corosync", daemon->group.joined,
+                     "libvirt", kmr_virt_is_connected(), "fencer",
+                     daemon->fencer_connected, "nodes", nodes, "pairs", pairs);
+    result = json_dumps(root, JSON_COMPACT);
+    json_decref(root);
+    return result;
+}
+
+/* Formats the entries of the event log from index `first` on. */
+static char *events_from(struct kmr_daemon *daemon, const char *vm,
+                         unsigned first)
+{
+    json_t *list = json_array();
+    char *result;
+
+    for (unsigned i = first; i < kmr_eventlog_count(daemon->events); i++) {
+        const struct kmr_transition *entry = kmr_eventlog_at(daemon->events, i);
+        char when[64];
+
+        if (vm && strcmp(vm, entry->vm) != 0) {
+            continue;
+        }
+        kmr_eventlog_format_time(entry->time_us, when, sizeof(when));
+        json_array_append_new(
+            list,
+            json_pack("{s:s, s:I, s:o, s:o, s:s, s:s, s:o, s:s}", "time", when,
+                      "mono_us", (json_int_t)entry->mono_us, "node",
+                      kmr_json_text(entry->node), "vm",
+                      kmr_json_text(entry->vm), "from", entry->from, "to",
+                      entry->to, "reason", kmr_json_text(entry->reason),
+                      "reason_code", kmr_reason_code_text(entry->reason_code)));
+    }
+    result = json_dumps(list, JSON_COMPACT);
+    json_decref(list);
+    return result;
+}
+
+char *kmr_status_json_events(struct kmr_daemon *daemon, const char *vm)
+{
+    unsigned count = kmr_eventlog_count(daemon->events), first = 0;
+    char *result = events_from(daemon, vm, first);
+
+    /* Drop the older half until the text fits into one reply. */
+    while (result && strlen(result) > KMR_IPC_MAX - KMR_IPC_MAX / 8) {
+        free(result);
+        first = count - (count - first) / 2;
+        result = events_from(daemon, vm, first);
+    }
+    return result;
+}

@@ -1,0 +1,88 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_DAEMON_VM_H
+#define KMR_DAEMON_VM_H
+
+/*
+ * The VM table has an entry for each VM of the cluster, including the VMs for
+ * which this node only votes. All events reach a VM's state machine
+ * (core/pair.h) through kmr_vm_step().
+ */
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "common/proc.h"
+#include "core/event.h"
+#include "core/pair.h"
+#include "core/process.h"
+#include "core/record.h"
+#include "core/verify.h"
+#include "daemon/context.h"
+
+/*
+ * A struct kmr_vm is never freed or moved, but it is reused for another VM
+ * after an eviction.
+ */
+struct kmr_vm {
+    struct kmr_daemon *daemon;
+    uint64_t active_ms;   /* when the VM was created, or last not dormant */
+    struct kmr_pair pair; /* the state machine; pair.vm is the VM's name */
+    struct kmr_process lifecycle; /* start and exit of the local QEMU */
+    struct kmr_proc proc;         /* the local QEMU; pid 0 if unknown */
+
+    /* Each of these strings is empty while its value is unknown. */
+    char xml_path[256];              /* the resource's `config` parameter */
+    char resource[128];              /* the Pacemaker resource's ID */
+    char replica_uuid[KMR_UUID_MAX]; /* the local replica's ID in the engine */
+
+    struct kmr_verify_run verify; /* the current or last online verify */
+    bool assumed_in_sync; /* The boot skipped the comparison of the replicas. */
+    uint64_t peer_boot;   /* boot ID of the last peer node, or 0 */
+
+    /* Each of these members is managed by the module named. */
+    struct kmr_qmp_client *monitor; /* qemu_monitor.c */
+    char *primary_xml;              /* domain_config.c */
+    bool health_attr_cleared;       /* host_health.c */
+    bool first_monitor;             /* resource_action.c */
+
+    /*
+     * These parts are private to their modules. A module's attach function
+     * allocates its part. Its detach function runs at eviction: it cancels all
+     * timers and callbacks that refer to the part, and frees the part.
+     */
+    struct kmr_dispatch *dispatch;
+    struct kmr_domain_prepare *prepare;
+    struct kmr_engine_driver *engine;
+    struct kmr_frame_relay *relay;
+    struct kmr_guest_watch *guest;
+    struct kmr_local_replica *replica;
+    struct kmr_mismatch *mismatch;
+    struct kmr_network_watch *network;
+    struct kmr_node_attrs *attrs;
+    struct kmr_online_verify *verifier;
+    struct kmr_persist *persist;
+    struct kmr_qemu *qemu;
+    struct kmr_standby_invite_state *invite;
+    struct kmr_status *status;
+    struct kmr_storage_fence *storage_fence;
+};
+
+/*
+ * Returns the VM called `name`. With `create`, an unknown VM is added, which
+ * may evict a dormant one. Returns NULL if the VM is unknown and `create` is
+ * false, if the name is invalid, or if KMR_VMS_MAX VMs are in use.
+ */
+struct kmr_vm *kmr_vm_lookup(struct kmr_daemon *daemon, const char *name,
+                             bool create);
+
+/*
+ * Runs the VM's state machine on `event`, and executes the effects. The event's
+ * time and fresh UUID are filled in. If a step is already running, the event is
+ * copied and handled right after that step.
+ */
+void kmr_vm_step(struct kmr_vm *vm, struct kmr_event *event);
+
+/* Calls kmr_vm_step() for every VM, each with its own copy of `event`. */
+void kmr_vm_step_all(struct kmr_daemon *daemon, const struct kmr_event *event);
+
+#endif
