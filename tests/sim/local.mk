@@ -1,15 +1,34 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-# The simulator over kemarid/core; see tests/sim/README.md.
-sim_sources = tests/sim/sim.h tests/sim/world.c tests/sim/node.c \
-	tests/sim/group.c tests/sim/virt.c tests/sim/engine.c tests/sim/stream.c \
-	tests/sim/operator.c tests/sim/action.c tests/sim/alone.c \
-	tests/sim/replica.c tests/sim/mistakes.c \
-	tests/sim/faults.c tests/sim/rules.c
+# The cluster simulator; see tests/sim/README.md.
+noinst_LIBRARIES += tests/sim/libsim.a
+tests_sim_libsim_a_SOURCES = \
+	tests/sim/agent.c tests/sim/agent.h \
+	tests/sim/bounds.h \
+	tests/sim/command.c tests/sim/command.h \
+	tests/sim/corosync.c tests/sim/corosync.h \
+	tests/sim/daemon.c tests/sim/daemon.h \
+	tests/sim/faults.c tests/sim/faults.h \
+	tests/sim/heartbeat.c tests/sim/heartbeat.h \
+	tests/sim/invariants.c tests/sim/invariants.h \
+	tests/sim/libvirt.c tests/sim/libvirt.h \
+	tests/sim/mistakes.c tests/sim/mistakes.h \
+	tests/sim/node.c tests/sim/node.h \
+	tests/sim/nonpromotable.c tests/sim/nonpromotable.h \
+	tests/sim/pacemaker.c tests/sim/pacemaker.h \
+	tests/sim/qemu.c tests/sim/qemu.h \
+	tests/sim/qmp.c tests/sim/qmp.h \
+	tests/sim/receive.c tests/sim/receive.h \
+	tests/sim/replica.c tests/sim/replica.h \
+	tests/sim/rng.c tests/sim/rng.h \
+	tests/sim/scheduler.c tests/sim/scheduler.h \
+	tests/sim/stream.c tests/sim/stream.h \
+	tests/sim/trace.c tests/sim/trace.h \
+	tests/sim/world.c tests/sim/world.h
+sim_libs = tests/sim/libsim.a kemarid/libkmrcore.a
+
 noinst_PROGRAMS += tests/sim/random tests/sim/explore tests/sim/replay
-tests_sim_random_SOURCES = tests/sim/random.c $(sim_sources)
-tests_sim_random_LDADD = kemarid/libkmrcore.a
-tests_sim_explore_SOURCES = tests/sim/explore.c $(sim_sources)
-tests_sim_explore_LDADD = kemarid/libkmrcore.a
+tests_sim_random_LDADD = $(sim_libs)
+tests_sim_explore_LDADD = $(sim_libs)
 tests_sim_replay_LDADD = $(kemari_libs)
 TESTS += tests/sim/check
 EXTRA_DIST += tests/sim/README.md tests/sim/check tests/sim/seeds \

@@ -1,8 +1,20 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* A tired operator: what he does to images, and how he answers Kemari. */
-#include "sim.h"
+/*
+ * The model of an operator who damages images and answers Kemari's questions.
+ */
+#include "mistakes.h"
 
 #include <string.h>
+
+#include "daemon.h"
+#include "faults.h"
+#include "node.h"
+#include "replica.h"
+#include "rng.h"
+#include "scheduler.h"
+#include "trace.h"
+#include "world.h"
+
 
 static bool is_closed(const struct sim_node *node)
 {
@@ -21,16 +33,20 @@ static bool runs_nowhere(const struct sim *sim)
     return true;
 }
 
-/* kemarid's timer notices the change. */
-static void notice(struct sim *sim, unsigned n)
+/* Models the timer with which kemarid detects a changed image. */
+static void notify_daemon(struct sim *sim, unsigned n)
 {
     if (sim->node[n].kemarid) {
-        sim_event(sim, n, KMR_EVENT_INSPECT);
+        sim_daemon_event(sim, n, KMR_EVENT_INSPECT);
     }
 }
 
-/* As cp(1) and qemu-img do, this keeps the inode. `content` NULL: zeroes. */
-static void put(struct sim *sim, unsigned n, const struct sim_image *content)
+/*
+ * Replaces the image's content, with zeroes if `content` is NULL. Like cp(1)
+ * and qemu-img, this keeps the inode.
+ */
+static void overwrite_image(struct sim *sim, unsigned n,
+                            const struct sim_image *content)
 {
     struct sim_image *image = &sim->node[n].replica.image;
     bool data = content && content->inode != 0 && !content->empty;
@@ -43,27 +59,31 @@ static void put(struct sim *sim, unsigned n, const struct sim_image *content)
                                  .foreign = data,
                                  .state = data ? content->state : 0,
                                  .doubtful = true };
-    notice(sim, n);
+    notify_daemon(sim, n);
 }
 
-static const char *under_qemu(struct sim *sim, unsigned n)
+/*
+ * This and the following mistakes return their description for the trace, or
+ * NULL if they did nothing.
+ */
+static const char *damage_open_image(struct sim *sim, unsigned n)
 {
     struct sim_node *node = &sim->node[n];
     struct kmr_event event = { .type = KMR_EVENT_DAMAGE,
                                .damage.kind = KMR_DAMAGE_WRITTEN,
                                .reason = "its image is damaged" };
 
-    if (!node->kemarid || node->life.stage != KMR_PROCESS_ACTIVE ||
+    if (!node->kemarid || node->process.stage != KMR_PROCESS_ACTIVE ||
         !kmr_pair_replica_is_open(&node->pair)) {
         return NULL;
     }
-    if (sim_chance(sim, 50)) {
+    if (sim_rng_chance(sim, 50)) {
         event.damage.kind = KMR_DAMAGE_DETACHED;
         node->replica.image = (struct sim_image){ .empty = true };
     }
-    node->replica.image.witness = node->lives;
+    node->replica.image.write_seen_by = node->incarnation;
     node->replica.image.doubtful = true;
-    sim_step(sim, n, &event);
+    sim_daemon_step(sim, n, &event);
     return event.damage.kind == KMR_DAMAGE_WRITTEN ? "writes to an open image"
                                                    : "deletes an open image";
 }
@@ -72,14 +92,14 @@ static const char *reinstall(struct sim *sim, unsigned n)
 {
     struct sim_node *node = &sim->node[n];
 
-    if (!sim_may_lose_state_file(sim, n)) {
+    if (!sim_faults_may_lose_state_file(sim, n)) {
         return NULL;
     }
-    sim_power_off(sim, n);
+    sim_node_power_off(sim, n);
     node->has_file = false;
     memset(&node->replica.store, 0, sizeof(node->replica.store));
     node->replica.image.inode = 0;
-    put(sim, n, NULL);
+    overwrite_image(sim, n, NULL);
     return "reinstalls the node";
 }
 
@@ -91,7 +111,7 @@ static const char *roll_back(struct sim *sim, unsigned n)
     if (replica->backup.inode == 0) {
         return NULL;
     }
-    sim_power_off(sim, n);
+    sim_node_power_off(sim, n);
     sim->node[n].disk.seen_instance = 0;
     replica->store = replica->backup_store;
     replica->image = replica->backup;
@@ -107,12 +127,12 @@ static const char *reuse_name(struct sim *sim)
         return NULL;
     }
     sim->data.vm++;
-    fresh.state = sim_new_state(sim, 0);
+    fresh.state = sim_replica_new_state(sim, 0);
     for (unsigned n = 0; n < sim->nodes; n++) {
         sim->node[n].replica.image.doubtful = true;
-        notice(sim, n);
+        notify_daemon(sim, n);
     }
-    put(sim, 0, &fresh);
+    overwrite_image(sim, 0, &fresh);
     return "gives the name to a new VM";
 }
 
@@ -121,7 +141,7 @@ static const char *new_cluster(struct sim *sim)
     for (unsigned n = 0; n < sim->nodes; n++) {
         struct sim_replica *replica = &sim->node[n].replica;
 
-        sim_power_off(sim, n);
+        sim_node_power_off(sim, n);
         sim->node[n].has_file = false;
         replica->image.doubtful |=
             replica->store.meta.open || replica->store.meta.crashed;
@@ -131,29 +151,29 @@ static const char *new_cluster(struct sim *sim)
     return "sets the cluster up again";
 }
 
-static const char *on_closed(struct sim *sim, unsigned n)
+static const char *damage_closed_image(struct sim *sim, unsigned n)
 {
     struct sim_replica *replica = &sim->node[n].replica;
     unsigned m = (n + 1) % sim->nodes;
     struct sim_image before = replica->image;
 
-    switch (sim_random(sim, 6)) {
+    switch (sim_rng_below(sim, 6)) {
     case 0:
-        put(sim, n, &replica->backup);
+        overwrite_image(sim, n, &replica->backup);
         return "restores the image";
     case 1:
-        put(sim, n, NULL);
+        overwrite_image(sim, n, NULL);
         return "empties the image";
     case 2:
         replica->image = (struct sim_image){ .empty = true, .doubtful = true };
-        notice(sim, n);
+        notify_daemon(sim, n);
         return "deletes the image";
     case 3:
         if (!is_closed(&sim->node[m])) {
             return NULL;
         }
-        put(sim, n, &sim->node[m].replica.image);
-        put(sim, m, &before);
+        overwrite_image(sim, n, &sim->node[m].replica.image);
+        overwrite_image(sim, m, &before);
         return "swaps the image with the next node's";
     default:
         replica->backup = replica->image;
@@ -162,24 +182,24 @@ static const char *on_closed(struct sim *sim, unsigned n)
     }
 }
 
-void sim_mistake(struct sim *sim, unsigned n)
+void sim_mistakes_make(struct sim *sim, unsigned n)
 {
-    uint32_t luck = sim_random(sim, 100);
-    const char *what = luck < 2                   ? new_cluster(sim)
-                       : luck < 8                 ? reuse_name(sim)
-                       : luck < 20                ? reinstall(sim, n)
-                       : luck < 32                ? roll_back(sim, n)
-                       : is_closed(&sim->node[n]) ? on_closed(sim, n)
-                                                  : under_qemu(sim, n);
+    uint32_t roll = sim_rng_below(sim, 100);
+    const char *what = roll < 2                   ? new_cluster(sim)
+                       : roll < 8                 ? reuse_name(sim)
+                       : roll < 20                ? reinstall(sim, n)
+                       : roll < 32                ? roll_back(sim, n)
+                       : is_closed(&sim->node[n]) ? damage_closed_image(sim, n)
+                                                  : damage_open_image(sim, n);
 
     sim->data.tip = 0;
     if (what) {
         sim->data.mistakes++;
-        sim_say(sim, "%s: the operator %s", sim->node[n].name, what);
+        sim_trace_log(sim, "%s: the operator %s", sim->node[n].name, what);
     }
 }
 
-/* ---- rule 17: Kemari asks no question whose answer is certain ---- */
+/* ---- Invariant 17: Kemari asks only if the answer is uncertain ---- */
 
 /* Consent is for a content, so it covers a backup of just that content. */
 static void consent(struct sim_replica *replica)
@@ -189,6 +209,7 @@ static void consent(struct sim_replica *replica)
                                replica->backup.mtime == replica->image.mtime;
 }
 
+/* Discards the replica of node `n` if Kemari refuses to overwrite it. */
 static void answer_discard(struct sim *sim, unsigned n, uint16_t source)
 {
     struct sim_node *node = &sim->node[n];
@@ -202,13 +223,14 @@ static void answer_discard(struct sim *sim, unsigned n, uint16_t source)
     }
     if (image->empty ||
         (!image->foreign && !image->doubtful && image->state != 0 &&
-         sim_state_holds(sim, source, image->state))) {
-        sim_fail(sim, "rule 17: %s keeps an earlier replica", node->name);
+         sim_replica_contains(sim, source, image->state))) {
+        sim_world_fail(sim, "invariant 17: %s keeps an earlier replica",
+                       node->name);
     }
-    sim_say(sim, "%s: the operator discards the replica", node->name);
+    sim_trace_log(sim, "%s: the operator discards the replica", node->name);
     sim->data.questions++;
     consent(&node->replica);
-    sim_event(sim, n, KMR_EVENT_DISCARD);
+    sim_daemon_event(sim, n, KMR_EVENT_DISCARD);
 }
 
 /* A host that crashes before it has stored its last epoch anywhere can't be
@@ -227,6 +249,7 @@ static bool is_certain(const struct sim_node *node)
                    node->pair.consensus.record.data.min_epoch)));
 }
 
+/* Forces a boot if the replicas block it on every node. */
 static void answer_boot(struct sim *sim)
 {
     const struct kmr_record *record = &sim->node[0].pair.consensus.record;
@@ -245,20 +268,21 @@ static void answer_boot(struct sim *sim)
         current |= is_certain(node) && record->data.min_epoch != 0 &&
                    kmr_record_is_current(record, node->name);
         if (sim->faults.mistakes
-                ? !image->empty && (chosen->empty || sim_chance(sim, 50))
+                ? !image->empty && (chosen->empty || sim_rng_chance(sim, 50))
                 : kmr_record_is_current(record, node->name)) {
             best = n;
         }
     }
     if (all || current) {
-        sim_fail(sim, "rule 17: a current replica does not boot");
+        sim_world_fail(sim, "invariant 17: a current replica does not boot");
     }
-    sim_say(sim, "%s: the operator forces the boot", sim->node[best].name);
+    sim_trace_log(sim, "%s: the operator forces the boot",
+                  sim->node[best].name);
     sim->data.questions++;
     for (unsigned n = 0; n < sim->nodes; n++) {
         consent(&sim->node[n].replica);
     }
-    sim_event(sim, best, KMR_EVENT_FORCE_BOOT);
+    sim_daemon_event(sim, best, KMR_EVENT_FORCE_BOOT);
 }
 
 static bool stores_are_idle(const struct sim *sim)
@@ -271,16 +295,16 @@ static bool stores_are_idle(const struct sim *sim)
     return true;
 }
 
-void sim_answer_questions(struct sim *sim)
+void sim_mistakes_resolve(struct sim *sim)
 {
     for (unsigned n = 0; n < sim->nodes; n++) {
         if (sim->node[n].replica.image.inode == 0) {
-            put(sim, n, NULL);
+            overwrite_image(sim, n, NULL);
         }
     }
-    sim_run(sim, 2000);
+    sim_scheduler_run(sim, 2000);
     for (unsigned i = 0; i < 100 && !stores_are_idle(sim); i++) {
-        sim_run(sim, 100);
+        sim_scheduler_run(sim, 100);
     }
     if (runs_nowhere(sim)) {
         answer_boot(sim);

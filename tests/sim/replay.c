@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * replay FILE: what `kemarictl recording` wrote, done again: each event, and
- * what the core makes of it. Exit 1 when a step is one that must not be.
+ * Replays a file from `kemarictl recording`, and prints each event with the
+ * effects that the core produces. Exits with 1 if a step reports a bug, and
+ * with 2 if the file cannot be read.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -35,8 +36,9 @@ static const char *event_node(const struct kmr_event *event)
     }
 }
 
-static void show(const struct kmr_pair *before, const struct kmr_event *event,
-                 const struct kmr_effects *effects)
+static void print_step(const struct kmr_pair *before,
+                       const struct kmr_event *event,
+                       const struct kmr_effects *effects)
 {
     printf("%10" PRIu64 " ms %s, %s: %s", event->now_ms, before->vm,
            kmr_phase_text(before->phase), kmr_event_text(event->type));
@@ -48,7 +50,7 @@ static void show(const struct kmr_pair *before, const struct kmr_event *event,
     }
     if (event->type == KMR_EVENT_DONE) {
         printf(" (%s)%s", kmr_command_text(event->done.command),
-               event->done.ok ? "" : ", not well");
+               event->done.ok ? "" : ", failed");
     }
     printf("%s%s\n", event->reason[0] ? ": " : "", event->reason);
     for (unsigned i = 0; i < effects->count; i++) {
@@ -68,20 +70,20 @@ static void show(const struct kmr_pair *before, const struct kmr_event *event,
     }
 }
 
-/* One step; false: it must not be. */
-static bool again(struct kmr_pair *pair, struct kmr_event *event)
+/* Runs and prints one step. Returns false if it has a KMR_EFFECT_BUG. */
+static bool replay_step(struct kmr_pair *pair, struct kmr_event *event)
 {
     static struct kmr_effects effects;
     static struct kmr_pair before;
-    bool good = true;
+    bool ok = true;
 
     before = *pair;
     kmr_pair_step(pair, event, &effects);
-    show(&before, event, &effects);
+    print_step(&before, event, &effects);
     for (unsigned i = 0; i < effects.count; i++) {
-        good = good && effects.list[i].type != KMR_EFFECT_BUG;
+        ok = ok && effects.list[i].type != KMR_EFFECT_BUG;
     }
-    return good;
+    return ok;
 }
 
 int main(int argc, char **argv)
@@ -92,7 +94,7 @@ int main(int argc, char **argv)
     static struct kmr_pair pair;
     char first[sizeof(magic)] = "";
     FILE *file = argc == 2 ? fopen(argv[1], "re") : NULL;
-    bool good = true;
+    bool ok = true;
     uint32_t len;
 
     if (!file) {
@@ -101,7 +103,8 @@ int main(int argc, char **argv)
     }
     if (fread(first, 1, sizeof(magic) - 1, file) != sizeof(magic) - 1 ||
         strcmp(first, magic) != 0) {
-        fprintf(stderr, "%s is no recording of kemarid " PACKAGE_VERSION "\n",
+        fprintf(stderr,
+                "%s is not a recording of kemarid " PACKAGE_VERSION "\n",
                 argv[1]);
         return 2;
     }
@@ -109,17 +112,17 @@ int main(int argc, char **argv)
         size_t used;
 
         if (len > sizeof(packed) || fread(packed, 1, len, file) != len) {
-            fprintf(stderr, "%s ends too early\n", argv[1]);
+            fprintf(stderr, "%s is truncated\n", argv[1]);
             return 2;
         }
         used = kmr_recorder_unpack(packed, len, &pair, sizeof(pair));
         if (used == 0 || kmr_recorder_unpack(packed + used, len - used, &event,
                                              sizeof(event)) == 0) {
-            fprintf(stderr, "%s is damaged, or of another build\n", argv[1]);
+            fprintf(stderr, "%s is damaged, or from another build\n", argv[1]);
             return 2;
         }
-        good = again(&pair, &event) && good;
+        ok = replay_step(&pair, &event) && ok;
     }
     fclose(file);
-    return good ? 0 : 1;
+    return ok ? 0 : 1;
 }

@@ -1,21 +1,29 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * The replica store, as `kemarictl replica` keeps it, and what is really in the
- * images. Rules 15 and 16 judge by the second, which the core never sees.
+ * The model of the replica store, and of the true content of the images. See
+ * replica.h.
  */
-#include "sim.h"
+#include "replica.h"
 
-uint16_t sim_new_state(struct sim *sim, uint16_t parent)
+
+#include "daemon.h"
+#include "qemu.h"
+#include "rng.h"
+#include "trace.h"
+#include "world.h"
+
+
+uint16_t sim_replica_new_state(struct sim *sim, uint16_t parent)
 {
     if (sim->data.states + 1 == SIM_STATES) {
-        sim_fail(sim, "too many states of the data");
+        sim_world_fail(sim, "too many states of the data");
         return parent;
     }
     sim->data.parent[++sim->data.states] = parent;
     return sim->data.states;
 }
 
-bool sim_state_holds(const struct sim *sim, uint16_t state, uint16_t part)
+bool sim_replica_contains(const struct sim *sim, uint16_t state, uint16_t part)
 {
     while (state > part) {
         state = sim->data.parent[state];
@@ -23,19 +31,19 @@ bool sim_state_holds(const struct sim *sim, uint16_t state, uint16_t part)
     return state == part;
 }
 
-void sim_replicas_init(struct sim *sim)
+void sim_replica_init(struct sim *sim)
 {
     sim->data.vm = 1;
     for (unsigned n = 0; n < sim->nodes; n++) {
         sim->node[n].replica.image = (struct sim_image){
             .inode = ++sim->data.clock,
             .empty = n != 0,
-            .state = n == 0 ? sim_new_state(sim, 0) : 0,
+            .state = n == 0 ? sim_replica_new_state(sim, 0) : 0,
         };
     }
 }
 
-/* ---- the store ---- */
+/* ---- The store ---- */
 
 /* QEMU's own writes leave `mtime` alone here, so closing needs no new stamp. */
 static struct kmr_replica inspect(const struct sim *sim,
@@ -65,7 +73,8 @@ static struct kmr_replica inspect(const struct sim *sim,
     return found;
 }
 
-static bool carry_out(struct sim *sim, unsigned n)
+/* Executes the pair's store request. Returns false if it fails. */
+static bool execute_request(struct sim *sim, unsigned n)
 {
     const struct kmr_store_request *request = &sim->node[n].pair.disks.request;
     struct sim_replica *replica = &sim->node[n].replica;
@@ -82,11 +91,12 @@ static bool carry_out(struct sim *sim, unsigned n)
     }
     if (request->op != KMR_STORE_ACCEPT) {
         *meta = expected ? request->meta : *meta;
-        /* A kemarid that ends right after such a write may forget it. */
-        replica->image.foreign |= request->op == KMR_STORE_CLOSE &&
-                                  !replica->image.empty &&
-                                  replica->image.witness == sim->node[n].lives;
-        replica->image.witness = meta->open ? replica->image.witness : 0;
+        /* A kemarid that exits right after a foreign write may forget it. */
+        replica->image.foreign |=
+            request->op == KMR_STORE_CLOSE && !replica->image.empty &&
+            replica->image.write_seen_by == sim->node[n].incarnation;
+        replica->image.write_seen_by =
+            meta->open ? replica->image.write_seen_by : 0;
         return expected;
     }
     found = inspect(sim, replica);
@@ -99,51 +109,52 @@ static bool carry_out(struct sim *sim, unsigned n)
     return true;
 }
 
-void sim_store_ask(struct sim *sim, unsigned n)
+void sim_replica_submit(struct sim *sim, unsigned n)
 {
     sim->node[n].replica.due_ms =
-        sim->now_ms + sim_delay(sim, 10, sim->faults.slow_disk ? 500 : 60);
+        sim->now_ms + sim_rng_delay(sim, 10, sim->faults.slow_disk ? 500 : 60);
 }
 
-void sim_store_due(struct sim *sim, unsigned n)
+void sim_replica_complete(struct sim *sim, unsigned n)
 {
     struct sim_node *node = &sim->node[n];
     struct kmr_event event = { .type = KMR_EVENT_REPLICA,
                                .reason = "no image, or no answer" };
     const struct kmr_metadata *meta = &node->replica.store.meta;
 
-    if (!sim->faults.quiet && sim_chance(sim, 1)) {
-        sim_store_interrupted(sim, n);
+    if (!sim->faults.quiet && sim_rng_chance(sim, 1)) {
+        sim_replica_interrupt(sim, n);
     } else {
         node->replica.due_ms = 0;
-        event.replica.ok = carry_out(sim, n);
+        event.replica.ok = execute_request(sim, n);
         event.replica.state = inspect(sim, &node->replica);
     }
-    sim_say(sim, "%s %s: %s, timeline %x epoch %u%s%s%s", node->name,
-            kmr_store_op_text(node->pair.disks.request.op),
-            kmr_images_text(event.replica.state.images),
-            (unsigned)(meta->history[0].id & 0xffff),
-            (unsigned)meta->history[0].epoch, meta->open ? " open" : "",
-            meta->crashed ? " crashed" : "", meta->outdated ? " outdated" : "");
-    sim_step(sim, n, &event);
+    sim_trace_log(sim, "%s %s: %s, timeline %x epoch %u%s%s%s", node->name,
+                  kmr_store_op_text(node->pair.disks.request.op),
+                  kmr_images_text(event.replica.state.images),
+                  (unsigned)(meta->history[0].id & 0xffff),
+                  (unsigned)meta->history[0].epoch, meta->open ? " open" : "",
+                  meta->crashed ? " crashed" : "",
+                  meta->outdated ? " outdated" : "");
+    sim_daemon_step(sim, n, &event);
     /* A kemarid that was restarted finds a deleted image, too. */
     if (meta->open && node->replica.store.inode != node->replica.image.inode) {
-        sim_step(sim, n,
-                 &(struct kmr_event){ .type = KMR_EVENT_DAMAGE,
-                                      .damage.kind = KMR_DAMAGE_DETACHED });
+        sim_daemon_step(sim, n,
+                        &(struct kmr_event){ .type = KMR_EVENT_DAMAGE,
+                                             .damage.kind =
+                                                 KMR_DAMAGE_DETACHED });
     }
 }
 
-/* The request may have reached the disk all the same. */
-void sim_store_interrupted(struct sim *sim, unsigned n)
+void sim_replica_interrupt(struct sim *sim, unsigned n)
 {
-    if (sim->node[n].replica.due_ms != 0 && sim_chance(sim, 50)) {
-        carry_out(sim, n);
+    if (sim->node[n].replica.due_ms != 0 && sim_rng_chance(sim, 50)) {
+        execute_request(sim, n);
     }
     sim->node[n].replica.due_ms = 0;
 }
 
-/* ---- the truth ---- */
+/* ---- The true content of the images ---- */
 
 /* Returns NULL if the image that this QEMU has open has left its path. */
 static struct sim_image *image_of(struct sim *sim, int index)
@@ -151,12 +162,10 @@ static struct sim_image *image_of(struct sim *sim, int index)
     const struct sim_inst *inst = &sim->insts[index];
     struct sim_image *image = &sim->node[inst->node].replica.image;
 
-    return sim->own && image->inode == inst->inode ? image : NULL;
+    return sim->replicated && image->inode == inst->inode ? image : NULL;
 }
 
-/* Rule 16: no guest boots on foreign data, or while a node that is up has more
- * of its data, unless the operator has chosen that. */
-void sim_data_boots(struct sim *sim, int index)
+void sim_replica_on_boot(struct sim *sim, int index)
 {
     const struct sim_inst *inst = &sim->insts[index];
     const struct kmr_pair *pair = &sim->node[inst->node].pair;
@@ -168,24 +177,25 @@ void sim_data_boots(struct sim *sim, int index)
     /* A first boot takes what the origin has. */
     if (!pair->disks.boot.forks && pair->consensus.record.data.min_epoch != 0) {
         if (image->foreign) {
-            sim_fail(sim, "rule 16: i%u boots on foreign data", inst->id);
+            sim_world_fail(sim, "invariant 16: i%u boots on foreign data",
+                           inst->id);
         }
         for (unsigned n = 0; n < sim->nodes; n++) {
             const struct sim_image *other = &sim->node[n].replica.image;
 
             if (!other->foreign && !other->consent && !other->doubtful &&
                 image->state != 0 && other->state != image->state &&
-                sim_state_holds(sim, other->state, image->state)) {
-                sim_fail(sim, "rule 16: i%u boots, and %s has newer data",
-                         inst->id, sim->node[n].name);
+                sim_replica_contains(sim, other->state, image->state)) {
+                sim_world_fail(sim,
+                               "invariant 16: i%u boots, and %s has newer data",
+                               inst->id, sim->node[n].name);
             }
         }
     }
     image->foreign = image->consent = image->doubtful = false;
 }
 
-/* Rule 15: a copy destroys no data without the operator's consent. */
-void sim_data_overwritten(struct sim *sim, int source, int target)
+void sim_replica_on_resync_begin(struct sim *sim, int source, int target)
 {
     struct sim_image *image = image_of(sim, target);
 
@@ -193,12 +203,12 @@ void sim_data_overwritten(struct sim *sim, int source, int target)
         return;
     }
     if (image->foreign ||
-        !sim_state_holds(sim, sim->insts[source].data, image->state)) {
+        !sim_replica_contains(sim, sim->insts[source].data, image->state)) {
         if (!image->consent) {
-            sim_fail(sim, "rule 15: i%u overwrites %s data on %s",
-                     sim->insts[source].id,
-                     image->foreign ? "foreign" : "acknowledged",
-                     sim->node[sim->insts[target].node].name);
+            sim_world_fail(sim, "invariant 15: i%u overwrites %s data on %s",
+                           sim->insts[source].id,
+                           image->foreign ? "foreign" : "acknowledged",
+                           sim->node[sim->insts[target].node].name);
         }
         image->state = 0;
     }
@@ -206,7 +216,7 @@ void sim_data_overwritten(struct sim *sim, int source, int target)
     image->foreign = image->consent = image->doubtful = false;
 }
 
-void sim_data_copied(struct sim *sim, int source, int target)
+void sim_replica_on_resync_end(struct sim *sim, int source, int target)
 {
     struct sim_image *image = image_of(sim, target);
 
@@ -218,7 +228,7 @@ void sim_data_copied(struct sim *sim, int source, int target)
     }
 }
 
-void sim_data_paired(struct sim *sim, int standby)
+void sim_replica_on_paired(struct sim *sim, int standby)
 {
     struct sim_image *image = image_of(sim, standby);
 
@@ -227,10 +237,10 @@ void sim_data_paired(struct sim *sim, int standby)
     }
 }
 
-void sim_data_released(struct sim *sim, int index, uint32_t number)
+void sim_replica_on_release(struct sim *sim, int index, uint32_t number)
 {
     struct sim_inst *inst = &sim->insts[index];
-    struct sim_inst *peer = sim_inst(sim, inst->peer);
+    struct sim_inst *peer = sim_qemu_get(sim, inst->peer);
     const struct sim_node *node = peer ? &sim->node[peer->node] : NULL;
     bool both = node && peer->named && node->copy_of == index &&
                 node->copy_has >= number;
@@ -238,11 +248,11 @@ void sim_data_released(struct sim *sim, int index, uint32_t number)
         (uint8_t)(1u << inst->node | (both ? 1u << peer->node : 0));
     uint16_t before = inst->data;
 
-    if (!sim->own || (before != 0 && before == sim->data.tip &&
-                      holders == sim->data.holders)) {
+    if (!sim->replicated || (before != 0 && before == sim->data.tip &&
+                             holders == sim->data.holders)) {
         return;
     }
-    sim->data.tip = sim_new_state(sim, before);
+    sim->data.tip = sim_replica_new_state(sim, before);
     sim->data.holders = holders;
     for (int i = 0; i <= both; i++) {
         int holder = i ? inst->peer : index;

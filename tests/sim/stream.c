@@ -1,17 +1,24 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "sim.h"
+/* The model of a running guest, and of the checkpoint stream to its standby. */
+#include "stream.h"
 
-/*
- * A guest that counts, and the stream to its standby. Each number is an output
- * that is released when the engine may, and a write to the shared disk.
- */
 
-#define UNACKED_MAX 5 /* a guest waits when so much is held */
+#include "invariants.h"
+#include "libvirt.h"
+#include "qemu.h"
+#include "qmp.h"
+#include "replica.h"
+#include "rng.h"
+#include "trace.h"
+#include "world.h"
 
-uint64_t sim_inst_next(const struct sim *sim, const struct sim_inst *inst)
+
+#define UNACKED_MAX 5 /* The guest blocks when so many outputs are held. */
+
+uint64_t sim_stream_next_ms(const struct sim *sim, const struct sim_inst *inst)
 {
     const uint64_t at[] = { inst->run_ms, inst->work_ms, inst->broken_ms,
-                            inst->carry_ms, inst->ack_ms };
+                            inst->arrival_ms, inst->ack_ms };
     uint64_t next = 0;
 
     (void)sim;
@@ -23,18 +30,18 @@ uint64_t sim_inst_next(const struct sim *sim, const struct sim_inst *inst)
     return next;
 }
 
-static void broken(struct sim *sim, int index)
+static void on_stream_broken(struct sim *sim, int index)
 {
     struct sim_inst *inst = &sim->insts[index];
     enum kmr_engine before = inst->state;
 
-    sim_close_stream(sim, index);
+    sim_stream_close(sim, index);
     switch (inst->state) {
     case KMR_ENGINE_SYNCING:
         if (inst->role == KMR_ENGINE_ROLE_PRIMARY) {
             inst->state = KMR_ENGINE_NONE;
             inst->role = KMR_ENGINE_ROLE_NONE;
-            inst->hold = false;
+            inst->buffering = false;
         } else {
             inst->state = KMR_ENGINE_FAILED;
         }
@@ -51,65 +58,68 @@ static void broken(struct sim *sim, int index)
         break;
     }
     if (inst->state != before) {
-        sim_say(sim, "%s i%u notices that the stream broke",
-                sim->node[inst->node].name, inst->id);
-        sim_news(sim, index, inst->state, false);
+        sim_trace_log(sim, "%s i%u notices that the stream broke",
+                      sim->node[inst->node].name, inst->id);
+        sim_qmp_emit(sim, index, inst->state, false);
     }
 }
 
-static void carried(struct sim *sim, int index)
+static void on_checkpoint_received(struct sim *sim, int index)
 {
     struct sim_inst *inst = &sim->insts[index];
     struct sim_inst *other = &sim->insts[inst->link];
 
-    if (!sim_repl_is_up(sim, inst->node, other->node)) {
-        inst->carry_ms = sim->now_ms + 50;
+    if (!sim_stream_connected(sim, inst->node, other->node)) {
+        inst->arrival_ms = sim->now_ms + 50;
         return;
     }
-    inst->carry_ms = 0;
-    if (!other->exists || other->link != index || other->shut) {
+    inst->arrival_ms = 0;
+    if (!other->exists || other->link != index || other->acks_stopped) {
         return;
     }
-    other->have = inst->carried;
+    other->committed = inst->sent;
     sim->node[other->node].copy_of = index;
-    sim->node[other->node].copy_has = inst->carried;
-    other->have_run = inst->carried_run;
+    sim->node[other->node].copy_has = inst->sent;
+    other->committed_run = inst->sent_run;
     if (other->state == KMR_ENGINE_SYNCING) {
         other->state = KMR_ENGINE_SYNCHRONIZED;
         sim->node[other->node].stale = false;
-        sim_data_copied(sim, index, inst->link);
-        sim_news(sim, inst->link, KMR_ENGINE_SYNCHRONIZED, false);
+        sim_replica_on_resync_end(sim, index, inst->link);
+        sim_qmp_emit(sim, inst->link, KMR_ENGINE_SYNCHRONIZED, false);
     }
-    inst->ack_ms = sim->now_ms + sim_delay(sim, 1, 4);
+    inst->ack_ms = sim->now_ms + sim_rng_delay(sim, 1, 4);
 }
 
-static void acknowledged(struct sim *sim, int index)
+static void on_ack_received(struct sim *sim, int index)
 {
     struct sim_inst *inst = &sim->insts[index];
 
-    if (!sim_repl_is_up(sim, inst->node, sim->insts[inst->link].node)) {
+    if (!sim_stream_connected(sim, inst->node, sim->insts[inst->link].node)) {
         inst->ack_ms = sim->now_ms + 50;
         return;
     }
     inst->ack_ms = 0;
     inst->acks++;
-    inst->acked = inst->carried;
+    inst->acked = inst->sent;
     if (inst->state == KMR_ENGINE_SYNCING) {
         inst->state = KMR_ENGINE_IN_SYNC;
-        sim_news(sim, index, KMR_ENGINE_IN_SYNC, false);
+        sim_qmp_emit(sim, index, KMR_ENGINE_IN_SYNC, false);
     } else if (inst->state == KMR_ENGINE_PROTECTED) {
-        sim_release_up_to(sim, index, inst->acked);
+        sim_stream_release(sim, index, inst->acked);
     } else if (inst->state == KMR_ENGINE_HANDING_OVER) {
         if (inst->last) {
             inst->state = KMR_ENGINE_HANDED_OVER;
-            sim_news(sim, index, KMR_ENGINE_HANDED_OVER, false);
+            sim_qmp_emit(sim, index, KMR_ENGINE_HANDED_OVER, false);
         } else {
-            sim_release_up_to(sim, index, inst->acked);
+            sim_stream_release(sim, index, inst->acked);
         }
     }
 }
 
-/* It takes no more checkpoints, and its standby misses them after a second. */
+/*
+ * May inject a memory failure. The primary then takes no more checkpoints, and
+ * its standby times out after a second.
+ */
 static bool loses_memory(struct sim *sim, int index)
 {
     struct sim_inst *inst = &sim->insts[index];
@@ -118,31 +128,19 @@ static bool loses_memory(struct sim *sim, int index)
         (inst->state != KMR_ENGINE_IN_SYNC &&
          inst->state != KMR_ENGINE_PROTECTED &&
          inst->state != KMR_ENGINE_HANDING_OVER) ||
-        !sim_chance(sim, 3)) {
+        !sim_rng_chance(sim, 3)) {
         return false;
     }
     inst->state = KMR_ENGINE_MEMORY_LOST;
     sim->insts[inst->link].broken_ms = sim->now_ms + 1000;
-    sim_say(sim, "%s i%u has lost memory", sim->node[inst->node].name,
-            inst->id);
-    sim_news(sim, index, KMR_ENGINE_MEMORY_LOST, false);
+    sim_trace_log(sim, "%s i%u has lost memory", sim->node[inst->node].name,
+                  inst->id);
+    sim_qmp_emit(sim, index, KMR_ENGINE_MEMORY_LOST, false);
     return true;
 }
 
-void sim_ask_guest(struct sim *sim, unsigned n)
-{
-    struct sim_node *node = &sim->node[n];
-    unsigned before = node->news_count;
 
-    if (sim->faults.trouble && node->qemu >= 0) {
-        sim_news(sim, node->qemu, sim->insts[node->qemu].state, false);
-        if (node->news_count > before) {
-            node->news[before].guest = true;
-        }
-    }
-}
-
-bool sim_resume(struct sim *sim, int index)
+bool sim_stream_resume_guest(struct sim *sim, int index)
 {
     struct sim_inst *inst = &sim->insts[index];
 
@@ -150,27 +148,31 @@ bool sim_resume(struct sim *sim, int index)
         inst->frozen) {
         return false;
     }
-    if (inst->waits) {
-        sim_data_boots(sim, index);
+    if (inst->prelaunch) {
+        sim_replica_on_boot(sim, index);
     }
-    inst->guest = true;
+    inst->running = true;
     inst->run = KMR_RUN_RUNNING;
-    sim_check_alone(sim, index);
+    sim_invariants_check_single_guest(sim, index);
     return true;
 }
 
-static void stops(struct sim *sim, int index, enum kmr_run_state run)
+static void stop_guest(struct sim *sim, int index, enum kmr_run_state run)
 {
     struct sim_inst *inst = &sim->insts[index];
 
-    inst->guest = false;
+    inst->running = false;
     inst->run = run;
-    sim_say(sim, "%s i%u: its guest stops: %s", sim->node[inst->node].name,
-            inst->id, kmr_run_state_text(run));
-    sim_ask_guest(sim, inst->node);
+    sim_trace_log(sim, "%s i%u: its guest stops: %s",
+                  sim->node[inst->node].name, inst->id,
+                  kmr_run_state_text(run));
+    sim_qmp_emit_run_state(sim, inst->node);
 }
 
-/* Nothing of it lands before the guest runs again, here or elsewhere. */
+/*
+ * Returns true if a disk write fails, which stops the guest. The write is
+ * retried when the guest runs again, here or elsewhere.
+ */
 static bool write_fails(struct sim *sim, int index)
 {
     struct sim_inst *inst = &sim->insts[index];
@@ -178,29 +180,33 @@ static bool write_fails(struct sim *sim, int index)
     if (inst->run == KMR_RUN_IO_ERROR) {
         return true;
     }
-    if (!inst->ran || (!sim->node[inst->node].bad_path &&
+    if (!inst->ran || (!sim->node[inst->node].path_failed &&
                        (!sim->reserved || sim->writer == index))) {
         return false;
     }
-    if (inst->guest) {
-        stops(sim, index, KMR_RUN_IO_ERROR);
+    if (inst->running) {
+        stop_guest(sim, index, KMR_RUN_IO_ERROR);
     }
     return true;
 }
 
-static void guest_fails(struct sim *sim, int index)
+static void maybe_crash_guest(struct sim *sim, int index)
 {
     struct sim_inst *inst = &sim->insts[index];
 
-    if (!sim->faults.trouble || sim->faults.quiet || !inst->guest ||
-        !sim_chance(sim, 1)) {
+    if (!sim->faults.guest_faults || sim->faults.quiet || !inst->running ||
+        !sim_rng_chance(sim, 1)) {
         return;
     }
-    stops(sim, index,
-          sim_chance(sim, 50) ? KMR_RUN_PANICKED : KMR_RUN_INTERNAL_ERROR);
+    stop_guest(sim, index,
+               sim_rng_chance(sim, 50) ? KMR_RUN_PANICKED
+                                       : KMR_RUN_INTERNAL_ERROR);
 }
 
-/* It takes no checkpoints until it is reset, and its standby misses them. */
+/*
+ * After an internal error, QEMU takes no checkpoints until it is reset. Its
+ * standby times out after a second.
+ */
 static bool is_stuck(struct sim *sim, int index)
 {
     struct sim_inst *inst = &sim->insts[index];
@@ -216,11 +222,12 @@ static bool is_stuck(struct sim *sim, int index)
     return true;
 }
 
-static void transact(struct sim *sim, int index)
+/* Sends a checkpoint, unless one is in flight or none can be taken. */
+static void take_checkpoint(struct sim *sim, int index)
 {
     struct sim_inst *inst = &sim->insts[index];
 
-    if (inst->link < 0 || inst->carry_ms != 0 || inst->ack_ms != 0 ||
+    if (inst->link < 0 || inst->arrival_ms != 0 || inst->ack_ms != 0 ||
         inst->role != KMR_ENGINE_ROLE_PRIMARY ||
         inst->state == KMR_ENGINE_HANDED_OVER ||
         inst->state == KMR_ENGINE_MEMORY_LOST || loses_memory(sim, index) ||
@@ -228,46 +235,51 @@ static void transact(struct sim *sim, int index)
         return;
     }
     if (inst->state == KMR_ENGINE_HANDING_OVER) {
-        /* those that failed are in flight in the last checkpoint */
-        if (inst->landed != inst->released && inst->run != KMR_RUN_IO_ERROR) {
+        /*
+         * Wait for released writes. Failed ones go into the last checkpoint as
+         * requests in flight.
+         */
+        if (inst->written != inst->released && inst->run != KMR_RUN_IO_ERROR) {
             return;
         }
         inst->last = true;
     }
-    inst->hold = true;
-    inst->carried = inst->made;
-    inst->carried_run = inst->run;
-    inst->carry_ms = sim->now_ms + sim_delay(sim, 1, 4);
+    inst->buffering = true;
+    inst->sent = inst->produced;
+    inst->sent_run = inst->run;
+    inst->arrival_ms = sim->now_ms + sim_rng_delay(sim, 1, 4);
 }
 
-static void work(struct sim *sim, int index)
+/* Runs the guest for one checkpoint interval. */
+static void run_interval(struct sim *sim, int index)
 {
     struct sim_inst *inst = &sim->insts[index];
 
-    inst->work_ms = sim->now_ms + sim_delay(sim, 40, 300);
-    if (inst->landed < inst->released && !write_fails(sim, index) &&
-        !sim_chance(sim, 40)) {
-        if (!sim->own) {
-            sim_check_release(sim, index, "writes late");
+    inst->work_ms = sim->now_ms + sim_rng_delay(sim, 40, 300);
+    if (inst->written < inst->released && !write_fails(sim, index) &&
+        !sim_rng_chance(sim, 40)) {
+        if (!sim->replicated) {
+            sim_invariants_check_release(sim, index, "writes late");
         }
-        inst->landed = inst->released;
+        inst->written = inst->released;
     }
-    guest_fails(sim, index);
-    if (inst->guest && inst->made - inst->acked < UNACKED_MAX) {
-        inst->made++;
+    maybe_crash_guest(sim, index);
+    if (inst->running && inst->produced - inst->acked < UNACKED_MAX) {
+        inst->produced++;
     }
-    if (inst->guest && !inst->hold) {
-        inst->acked = inst->made;
-        sim_release_up_to(sim, index, inst->made);
+    if (inst->running && !inst->buffering) {
+        inst->acked = inst->produced;
+        sim_stream_release(sim, index, inst->produced);
     }
-    transact(sim, index);
-    if (inst->guest && inst->powers_off) {
-        sim_news(sim, index, inst->state, true);
-        sim_kill(sim, inst->node, 6);
+    take_checkpoint(sim, index);
+    if (inst->running && inst->powers_off) {
+        sim_qmp_emit(sim, index, inst->state, true);
+        sim_libvirt_kill(sim, inst->node, 6);
     }
 }
 
-static void runs(struct sim *sim, int index)
+/* Resumes a standby from its committed checkpoint. */
+static void finish_takeover(struct sim *sim, int index)
 {
     struct sim_inst *inst = &sim->insts[index];
 
@@ -275,35 +287,104 @@ static void runs(struct sim *sim, int index)
     inst->role = KMR_ENGINE_ROLE_NONE;
     inst->state = KMR_ENGINE_NONE;
     inst->ran = true;
-    inst->guest = inst->have_run != KMR_RUN_PANICKED &&
-                  inst->have_run != KMR_RUN_INTERNAL_ERROR;
-    inst->run = inst->guest ? KMR_RUN_RUNNING : inst->have_run;
-    inst->hold = false;
-    inst->start = inst->made = inst->acked = inst->released = inst->landed =
-        inst->have;
+    inst->running = inst->committed_run != KMR_RUN_PANICKED &&
+                    inst->committed_run != KMR_RUN_INTERNAL_ERROR;
+    inst->run = inst->running ? KMR_RUN_RUNNING : inst->committed_run;
+    inst->buffering = false;
+    inst->start = inst->produced = inst->acked = inst->released =
+        inst->written = inst->committed;
     inst->parent = inst->peer;
-    inst->work_ms = sim->now_ms + sim_delay(sim, 5, 100);
-    sim_check_alone(sim, index);
-    sim_say(sim, "%s QEMU i%u goes on from output %u",
-            sim->node[inst->node].name, inst->id, inst->have);
-    sim_news(sim, index, KMR_ENGINE_RUNNING, false);
-    sim_ask_guest(sim, inst->node);
+    inst->work_ms = sim->now_ms + sim_rng_delay(sim, 5, 100);
+    sim_invariants_check_single_guest(sim, index);
+    sim_trace_log(sim, "%s QEMU i%u resumes from output %u",
+                  sim->node[inst->node].name, inst->id, inst->committed);
+    sim_qmp_emit(sim, index, KMR_ENGINE_RUNNING, false);
+    sim_qmp_emit_run_state(sim, inst->node);
 }
 
-void sim_inst_due(struct sim *sim, int index)
+void sim_stream_step(struct sim *sim, int index)
 {
     struct sim_inst *inst = &sim->insts[index];
-    uint64_t now_ms = sim_inst_next(sim, inst);
+    uint64_t now_ms = sim_stream_next_ms(sim, inst);
 
     if (inst->broken_ms == now_ms) {
-        broken(sim, index);
-    } else if (inst->carry_ms == now_ms) {
-        carried(sim, index);
+        on_stream_broken(sim, index);
+    } else if (inst->arrival_ms == now_ms) {
+        on_checkpoint_received(sim, index);
     } else if (inst->ack_ms == now_ms) {
-        acknowledged(sim, index);
+        on_ack_received(sim, index);
     } else if (inst->run_ms == now_ms) {
-        runs(sim, index);
+        finish_takeover(sim, index);
     } else {
-        work(sim, index);
+        run_interval(sim, index);
+    }
+}
+
+/* Makes an instance detect the broken stream after `after_ms`. */
+static void detect_break_after(struct sim *sim, int index, uint64_t after_ms)
+{
+    struct sim_inst *inst = &sim->insts[index];
+
+    if (inst->exists && inst->link >= 0 && inst->broken_ms == 0) {
+        inst->broken_ms = sim->now_ms + after_ms;
+    }
+}
+
+bool sim_stream_connected(const struct sim *sim, unsigned a, unsigned b)
+{
+    return sim->node[a].power && sim->node[b].power &&
+           sim->repl[a] == sim->repl[b];
+}
+
+void sim_stream_close(struct sim *sim, int index)
+{
+    struct sim_inst *inst = &sim->insts[index];
+    struct sim_inst *other = sim_qemu_get(sim, inst->link);
+
+    if (other && other->link == index) {
+        detect_break_after(sim, inst->link,
+                           sim_stream_connected(sim, inst->node, other->node)
+                               ? sim_rng_delay(sim, 1, 5)
+                               : sim_rng_delay(sim, 900, 1300));
+    }
+    inst->link = -1;
+    inst->arrival_ms = inst->ack_ms = inst->broken_ms = 0;
+}
+
+void sim_stream_break(struct sim *sim, int index)
+{
+    struct sim_inst *inst = &sim->insts[index];
+    int other = inst->link;
+
+    if (other >= 0) {
+        detect_break_after(sim, index, sim_rng_delay(sim, 1, 1200));
+        detect_break_after(sim, other, sim_rng_delay(sim, 1, 1200));
+    }
+}
+
+void sim_stream_links_changed(struct sim *sim)
+{
+    for (unsigned n = 0; n < sim->nodes; n++) {
+        struct sim_inst *inst = sim_qemu_get(sim, sim->node[n].qemu);
+
+        if (inst && inst->link >= 0 &&
+            !sim_stream_connected(sim, n, sim->insts[inst->link].node)) {
+            detect_break_after(sim, sim->node[n].qemu,
+                               sim_rng_delay(sim, 1000, 1500));
+        }
+    }
+}
+
+void sim_stream_release(struct sim *sim, int index, uint32_t number)
+{
+    struct sim_inst *inst = &sim->insts[index];
+
+    if (number > inst->released &&
+        sim_invariants_track_output(sim, index, number)) {
+        sim_invariants_check_release(sim, index, "releases");
+        inst->released = number;
+        if (number > sim->seen) {
+            sim->seen = number;
+        }
     }
 }

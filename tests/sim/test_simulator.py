@@ -12,7 +12,7 @@ pytestmark = [pytest.mark.parallel, pytest.mark.timeout(1800)]
 
 each_cluster = cases(
     "options", shared_disks=[], two_nodes=["--nodes", 2],
-    replicated_disks=["--own"], reserved_disks=["--reserved"],
+    replicated_disks=["--replicated"], reserved_disks=["--reserved"],
     operator_mistakes=["--mistakes"])
 
 
@@ -36,7 +36,7 @@ def test_many_random_faults(options, seed, runs, record_property):
 
 @pytest.mark.parametrize("depth", [pytest.param(3, marks=pytest.mark.ci), 4])
 @cases("options", three_nodes=[], two_nodes=["--nodes", 2],
-       non_promotable=["--kind", "alone"])
+       non_promotable=["--kind", "nonpromotable"])
 def test_all_event_sequences(options, depth, record_property):
     summary = run(program("tests/sim/explore"), "--depth", depth, *options)
     record_property("summary", summary.strip())
