@@ -18,60 +18,61 @@
 #define SCORE_PREFIX "master-"
 
 enum phase {
-    CLEAN,   /* written */
-    DIRTY,   /* waits for a child */
-    WRITING, /* a child is at it */
-    WAITING, /* it failed, or is in no hurry: the timer makes it dirty */
+    CLEAN,   /* The value is written. */
+    DIRTY,   /* The value waits for a free child slot. */
+    WRITING, /* A child is writing the value. */
+    WAITING, /* The write is delayed or backing off. */
 };
 
 struct entry {
     struct kmr_attr *attr;
     char *name;
-    char *value;  /* NULL: to be removed */
-    bool changed; /* a newer value came while WRITING */
+    char *value;  /* NULL deletes the attribute. */
+    bool changed; /* A newer value arrived during WRITING. */
     enum phase phase;
-    unsigned retry_ms; /* 0: this value has not failed */
+    unsigned retry_ms; /* 0 until a write of this value fails */
     struct kmr_timer timer;
     struct kmr_child *child;
-    char *lower; /* a score that waits for `settle`: see attr.h */
+    char *lower_score; /* a lower score, delayed by KMR_ATTR_SETTLE_MS */
     struct kmr_timer settle;
 };
 
 struct kmr_attr {
     const char *updater;
-    GQueue entries; /* in order of appearance: fair */
+    GQueue entries; /* oldest first */
     unsigned running;
     unsigned timeout_ms; /* of the next child */
 };
 
-static void pump(struct kmr_attr *attr);
+static void start_writes(struct kmr_attr *attr);
 
 static void write_now(void *data)
 {
-    struct entry *e = data;
+    struct entry *entry = data;
 
-    e->phase = DIRTY;
-    pump(e->attr);
+    entry->phase = DIRTY;
+    start_writes(entry->attr);
 }
 
-static void wait_for(struct entry *e, unsigned ms)
+static void delay_write(struct entry *entry, unsigned ms)
 {
-    e->phase = WAITING;
-    kmr_timer_start(&e->timer, ms, write_now, e);
+    entry->phase = WAITING;
+    kmr_timer_start(&entry->timer, ms, write_now, entry);
 }
 
-/* Not an error: kemarid starts before Pacemaker. */
-static void back_off(struct entry *e, const char *why)
+/* Schedules a retry. Failures are normal: kemarid starts before Pacemaker. */
+static void back_off(struct entry *entry, const char *why)
 {
-    if (e->retry_ms == 0) {
-        qb_log(LOG_INFO, "attribute %s is not written yet: %.*s", e->name,
-               (int)strcspn(why, "\n"), why);
+    if (entry->retry_ms == 0) {
+        qb_log(LOG_INFO, "cannot write node attribute %s, will retry: %.*s",
+               entry->name, (int)strcspn(why, "\n"), why);
     }
-    e->retry_ms = CLAMP(2 * e->retry_ms, RETRY_MIN_MS, RETRY_MAX_MS);
-    wait_for(e, e->retry_ms);
+    entry->retry_ms = CLAMP(2 * entry->retry_ms, RETRY_MIN_MS, RETRY_MAX_MS);
+    delay_write(entry, entry->retry_ms);
 }
 
-/* A child that is killed on a starved node has only added to the load. */
+/* Adapts the timeout to the node's speed. On a starved node, killing and
+ * restarting children would only add to the load. */
 static void adapt_timeout(struct kmr_attr *attr,
                           const struct kmr_child_result *res)
 {
@@ -80,59 +81,59 @@ static void adapt_timeout(struct kmr_attr *attr,
               KMR_ATTR_TIMEOUT_MS, KMR_ATTR_TIMEOUT_MAX_MS);
 }
 
-static void written(const struct kmr_child_result *res, void *user)
+static void on_written(const struct kmr_child_result *res, void *user)
 {
-    struct entry *e = user;
+    struct entry *entry = user;
 
-    e->child = NULL;
-    e->attr->running--;
-    adapt_timeout(e->attr, res);
-    if (e->changed) {
-        e->changed = false;
-        e->phase = DIRTY; /* what was written is old news */
+    entry->child = NULL;
+    entry->attr->running--;
+    adapt_timeout(entry->attr, res);
+    if (entry->changed) {
+        entry->changed = false;
+        entry->phase = DIRTY; /* The written value is already stale. */
     } else if (res->end != KMR_CHILD_EXITED || res->code != 0) {
-        back_off(e, res->end == KMR_CHILD_TIMEOUT ? "no answer" : res->err);
+        back_off(entry, res->end == KMR_CHILD_TIMEOUT ? "timed out" : res->err);
     } else {
-        e->phase = CLEAN;
-        e->retry_ms = 0;
+        entry->phase = CLEAN;
+        entry->retry_ms = 0;
     }
-    pump(e->attr);
+    start_writes(entry->attr);
 }
 
-static void start(struct entry *e)
+static void start_write(struct entry *entry)
 {
-    /* one word each: a value may begin with a dash */
-    g_autofree char *name = g_strconcat("--name=", e->name, NULL);
-    g_autofree char *value = g_strconcat("--update=", e->value, NULL);
-    const char *argv[] = { e->attr->updater, name,
-                           e->value ? value : "--delete", NULL };
+    /* The form --option=value allows a value that begins with a dash. */
+    g_autofree char *name = g_strconcat("--name=", entry->name, NULL);
+    g_autofree char *value = g_strconcat("--update=", entry->value, NULL);
+    const char *argv[] = { entry->attr->updater, name,
+                           entry->value ? value : "--delete", NULL };
     struct kmr_child_spec spec = { .argv = argv,
-                                   .timeout_ms = e->attr->timeout_ms,
+                                   .timeout_ms = entry->attr->timeout_ms,
                                    .out_max = OUTPUT_MAX };
-    int err = kmr_child_start(&spec, written, e, &e->child);
+    int err = kmr_child_start(&spec, on_written, entry, &entry->child);
 
     if (err) {
-        back_off(e, strerror(-err));
+        back_off(entry, strerror(-err));
     } else {
-        e->phase = WRITING;
-        e->attr->running++;
+        entry->phase = WRITING;
+        entry->attr->running++;
     }
 }
 
 static void start_dirty(struct kmr_attr *attr, const char *prefix)
 {
     for (GList *at = attr->entries.head; at; at = at->next) {
-        struct entry *e = at->data;
+        struct entry *entry = at->data;
 
-        if (e->phase == DIRTY && attr->running < KMR_ATTR_CHILDREN &&
-            g_str_has_prefix(e->name, prefix)) {
-            start(e);
+        if (entry->phase == DIRTY && attr->running < KMR_ATTR_CHILDREN &&
+            g_str_has_prefix(entry->name, prefix)) {
+            start_write(entry);
         }
     }
 }
 
-/* Scores come first, because no VM boots without one. */
-static void pump(struct kmr_attr *attr)
+/* Starts pending writes. Scores come first, because no VM boots without one. */
+static void start_writes(struct kmr_attr *attr)
 {
     start_dirty(attr, SCORE_PREFIX);
     start_dirty(attr, "");
@@ -148,15 +149,15 @@ struct kmr_attr *kmr_attr_new(const char *updater)
 
 static void free_entry(void *data)
 {
-    struct entry *e = data;
+    struct entry *entry = data;
 
-    kmr_child_cancel(e->child);
-    kmr_timer_stop(&e->timer);
-    kmr_timer_stop(&e->settle);
-    g_free(e->name);
-    g_free(e->value);
-    g_free(e->lower);
-    g_free(e);
+    kmr_child_cancel(entry->child);
+    kmr_timer_stop(&entry->timer);
+    kmr_timer_stop(&entry->settle);
+    g_free(entry->name);
+    g_free(entry->value);
+    g_free(entry->lower_score);
+    g_free(entry);
 }
 
 void kmr_attr_free(struct kmr_attr *attr)
@@ -165,23 +166,25 @@ void kmr_attr_free(struct kmr_attr *attr)
     g_free(attr);
 }
 
-/* Forgets the oldest attribute that has been removed. False: there is none. */
-static bool make_room(struct kmr_attr *attr)
+/*
+ * Frees the oldest entry of a deleted attribute. Returns false if none exists.
+ */
+static bool evict_deleted(struct kmr_attr *attr)
 {
     for (GList *at = attr->entries.head; at; at = at->next) {
-        struct entry *e = at->data;
+        struct entry *entry = at->data;
 
-        if (e->phase == CLEAN && !e->value) {
+        if (entry->phase == CLEAN && !entry->value) {
             g_queue_delete_link(&attr->entries, at);
-            free_entry(e);
+            free_entry(entry);
             return true;
         }
     }
     return false;
 }
 
-/* As an XML id is. */
-static bool name_ok(const char *name)
+/* Attribute names are limited to the characters of the CIB's ids. */
+static bool is_valid_name(const char *name)
 {
     size_t len = strlen(name);
 
@@ -189,7 +192,7 @@ static bool name_ok(const char *name)
            strspn(name, G_CSET_A_2_Z G_CSET_a_2_z G_CSET_DIGITS "._-#:") == len;
 }
 
-static bool value_ok(const char *value)
+static bool is_valid_value(const char *value)
 {
     for (const char *at = value; *at; at++) {
         if (g_ascii_iscntrl(*at)) {
@@ -209,50 +212,53 @@ static struct entry *find(struct kmr_attr *attr, const char *name)
     return NULL;
 }
 
-static void make_dirty(struct entry *e)
+static void make_dirty(struct entry *entry)
 {
-    kmr_timer_stop(&e->timer);
-    e->retry_ms = 0;
-    if (e->phase == WRITING) {
-        e->changed = true;
+    kmr_timer_stop(&entry->timer);
+    entry->retry_ms = 0;
+    if (entry->phase == WRITING) {
+        entry->changed = true;
     } else {
-        e->phase = DIRTY;
+        entry->phase = DIRTY;
     }
 }
 
 static int set(struct kmr_attr *attr, const char *name, const char *value,
                unsigned wait_ms)
 {
-    struct entry *e = find(attr, name);
-    bool waits;
+    struct entry *entry = find(attr, name);
+    bool delayed;
 
-    if (!name_ok(name) || (value && !value_ok(value))) {
+    if (!is_valid_name(name) || (value && !is_valid_value(value))) {
         return -EINVAL;
     }
-    if (e) {
-        kmr_timer_stop(&e->settle); /* overtaken */
-        if (g_strcmp0(e->value, value) == 0) {
-            return 0; /* it is that, or is about to be */
+    if (entry) {
+        /* This value replaces a delayed lower score. */
+        kmr_timer_stop(&entry->settle);
+        if (g_strcmp0(entry->value, value) == 0) {
+            return 0; /* The value is already written or queued. */
         }
-    } else if (attr->entries.length < KMR_ATTR_NAMES_MAX || make_room(attr)) {
-        e = g_new0(struct entry, 1);
-        e->attr = attr;
-        e->name = g_strdup(name);
-        g_queue_push_tail(&attr->entries, e);
+    } else if (attr->entries.length < KMR_ATTR_NAMES_MAX ||
+               evict_deleted(attr)) {
+        entry = g_new0(struct entry, 1);
+        entry->attr = attr;
+        entry->name = g_strdup(name);
+        g_queue_push_tail(&attr->entries, entry);
     } else {
         return -ENOBUFS;
     }
-    g_free(e->value);
-    e->value = g_strdup(value);
-    if (wait_ms != 0 && e->phase == WAITING && e->retry_ms == 0) {
-        return 0; /* since the first change: this one goes with it */
+    g_free(entry->value);
+    entry->value = g_strdup(value);
+    if (wait_ms != 0 && entry->phase == WAITING && entry->retry_ms == 0) {
+        return 0; /* The delay counts from the first change. */
     }
-    waits = wait_ms != 0 && (e->phase == CLEAN || e->phase == WAITING);
-    make_dirty(e);
-    if (waits) {
-        wait_for(e, wait_ms);
+    delayed =
+        wait_ms != 0 && (entry->phase == CLEAN || entry->phase == WAITING);
+    make_dirty(entry);
+    if (delayed) {
+        delay_write(entry, wait_ms);
     }
-    pump(attr);
+    start_writes(attr);
     return 0;
 }
 
@@ -267,11 +273,11 @@ int kmr_attr_set_later(struct kmr_attr *attr, const char *name,
     return set(attr, name, value, KMR_ATTR_LATER_MS);
 }
 
-static void settled(void *data)
+static void on_score_settled(void *data)
 {
-    struct entry *e = data;
+    struct entry *entry = data;
 
-    kmr_attr_set(e->attr, e->name, e->lower);
+    kmr_attr_set(entry->attr, entry->name, entry->lower_score);
 }
 
 static char *score_name(const char *resource)
@@ -289,15 +295,16 @@ int kmr_attr_set_score(struct kmr_attr *attr, const char *resource,
 {
     g_autofree char *name = score_name(resource);
     g_autofree char *value = score_value(score);
-    struct entry *e = find(attr, name);
+    struct entry *entry = find(attr, name);
 
-    if (!e || !e->value || (value && score >= atoi(e->value))) {
+    if (!entry || !entry->value || (value && score >= atoi(entry->value))) {
         return kmr_attr_set(attr, name, value);
     }
-    g_free(e->lower);
-    e->lower = g_steal_pointer(&value);
-    if (!e->settle.due_ms) {
-        kmr_timer_start(&e->settle, KMR_ATTR_SETTLE_MS, settled, e);
+    g_free(entry->lower_score);
+    entry->lower_score = g_steal_pointer(&value);
+    if (!entry->settle.due_ms) {
+        kmr_timer_start(&entry->settle, KMR_ATTR_SETTLE_MS, on_score_settled,
+                        entry);
     }
     return 0;
 }
@@ -307,18 +314,19 @@ bool kmr_attr_score_is_pending(struct kmr_attr *attr, const char *resource,
 {
     g_autofree char *name = score_name(resource);
     g_autofree char *value = score_value(score);
-    const struct entry *e = find(attr, name);
+    const struct entry *entry = find(attr, name);
 
-    return !e || (e->retry_ms == 0 &&
-                  (e->phase != CLEAN || g_strcmp0(e->value, value) != 0));
+    return !entry ||
+           (entry->retry_ms == 0 &&
+            (entry->phase != CLEAN || g_strcmp0(entry->value, value) != 0));
 }
 
 bool kmr_attr_is_idle(const struct kmr_attr *attr)
 {
     for (GList *at = attr->entries.head; at; at = at->next) {
-        const struct entry *e = at->data;
+        const struct entry *entry = at->data;
 
-        if (e->phase != CLEAN || e->settle.due_ms) {
+        if (entry->phase != CLEAN || entry->settle.due_ms) {
             return false;
         }
     }
@@ -330,5 +338,5 @@ void kmr_attr_rewrite(struct kmr_attr *attr)
     for (GList *at = attr->entries.head; at; at = at->next) {
         make_dirty(at->data);
     }
-    pump(attr);
+    start_writes(attr);
 }

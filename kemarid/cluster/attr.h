@@ -3,16 +3,14 @@
 #define KMR_CLUSTER_ATTR_H
 
 /*
- * Node attributes and promotion scores, through Pacemaker's attribute
- * manager (transient: they end with the node's membership). Each write is a
- * child (attrd_updater) with a deadline; at most KMR_ATTR_CHILDREN at a time.
- * Only the newest value of a name is ever written (coalescing); a failed
- * write is retried with back-off until it succeeds or a newer value replaces
- * it. Setting what is already written does nothing. Scores are written first.
+ * Writes transient node attributes and promotion scores to Pacemaker's
+ * attribute manager. Each write runs attrd_updater with a timeout, at most
+ * KMR_ATTR_CHILDREN at a time, and scores first. Only the newest value of an
+ * attribute is written. A failed write is retried with back-off until it
+ * succeeds or a newer value replaces it.
  *
- * A promotion score is the node attribute `master-RSC` of Pacemaker 2.1
- * (what crm_attribute --promotion writes, with lifetime reboot, after asking
- * the cluster for more than is needed here: 470 ms against 7, measured).
+ * A promotion score is the attribute `master-RESOURCE`. It is written directly,
+ * which took 7 ms where `crm_attribute --promotion` took 470 ms.
  */
 
 #include <stdbool.h>
@@ -28,10 +26,11 @@
 
 struct kmr_attr;
 
-/* `updater`: the program, "attrd_updater" except in tests; not copied. */
+/* Creates a writer. `updater` is "attrd_updater" except in tests, and must
+ * outlive the writer. */
 struct kmr_attr *kmr_attr_new(const char *updater);
 
-/* Kills children; what was not written is lost. */
+/* Frees the writer and kills its children. Unwritten values are lost. */
 void kmr_attr_free(struct kmr_attr *attr);
 
 /* Sets an attribute of this node; value NULL removes it. Returns 0, -ENOBUFS,
@@ -59,21 +58,21 @@ int kmr_attr_set_later(struct kmr_attr *attr, const char *name,
  */
 #define KMR_ATTR_SETTLE_MS 700u
 
-/* Promotion score of a resource (its id as OCF_RESOURCE_INSTANCE has it). */
-#define KMR_ATTR_SCORE_NONE INT32_MIN /* remove: this copy has no score */
+/* Sets the promotion score of `resource`, an id as in OCF_RESOURCE_INSTANCE.
+ * Returns the same as kmr_attr_set(). */
+#define KMR_ATTR_SCORE_NONE INT32_MIN /* This value deletes the score. */
 int kmr_attr_set_score(struct kmr_attr *attr, const char *resource,
                        int32_t score);
 
-/* The attribute manager does not have this score yet, and no write of the score
- * has failed. */
+/* Returns true if this score is not written yet, and no attempt has failed. */
 bool kmr_attr_score_is_pending(struct kmr_attr *attr, const char *resource,
                                int32_t score);
 
-/* Nothing waits, runs or is to be retried. */
+/* Returns true if no write is queued, running or waiting for a retry. */
 bool kmr_attr_is_idle(const struct kmr_attr *attr);
 
-/* Writes everything once more: after the attribute manager or the cluster on
- * this node was restarted (it forgets). */
+/* Writes all attributes again. Call this after a restart of the attribute
+ * manager, which loses them. */
 void kmr_attr_rewrite(struct kmr_attr *attr);
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Notices when Pacemaker's attribute manager is restarted. */
+/* Detects restarts of Pacemaker's attribute manager by watching its process. */
 #include "cluster/attrwatch.h"
 
 #include <ctype.h>
@@ -18,48 +18,52 @@ struct kmr_attrwatch {
     void (*restarted)(void *user);
     void *user;
     struct kmr_proc_watch *process;
-    bool seen;     /* there was one before */
-    bool again;    /* `restarted` is told a second time */
-    unsigned soon; /* looks that are left at short intervals */
+    bool seen;           /* The process has been found at least once. */
+    bool repeated;       /* The second callback is scheduled or done. */
+    unsigned fast_polls; /* remaining scans at the short interval */
     struct kmr_timer timer;
 };
 
-static void look(void *data);
+static void scan_processes(void *data);
 
-/* The same name, and not in a container's name space. */
-static bool is_it(const char *pid, const char *name)
+/* Returns true if the process has this name and is not in a container. */
+static bool process_matches(const char *pid, const char *name)
 {
     char path[64], comm[32];
-    struct stat ours, its;
+    struct stat ours, theirs;
 
     kmr_file_line(comm, sizeof(comm), "/proc/%s/comm", pid);
     snprintf(path, sizeof(path), "/proc/%s/ns/pid", pid);
-    return strcmp(comm, name) == 0 && stat(path, &its) == 0 &&
-           stat("/proc/self/ns/pid", &ours) == 0 && ours.st_ino == its.st_ino;
+    return strcmp(comm, name) == 0 && stat(path, &theirs) == 0 &&
+           stat("/proc/self/ns/pid", &ours) == 0 &&
+           ours.st_ino == theirs.st_ino;
 }
 
-static void died(const struct kmr_proc *proc, void *user)
+static void on_process_exit(const struct kmr_proc *proc, void *user)
 {
     struct kmr_attrwatch *watch = user;
 
     (void)proc;
     watch->process = NULL;
-    watch->soon = KMR_ATTRWATCH_FAST_POLLS;
-    kmr_timer_start(&watch->timer, KMR_ATTRWATCH_FAST_POLL_MS, look, watch);
+    watch->fast_polls = KMR_ATTRWATCH_FAST_POLLS;
+    kmr_timer_start(&watch->timer, KMR_ATTRWATCH_FAST_POLL_MS, scan_processes,
+                    watch);
 }
 
-static void settled(void *data)
+static void notify_restart(void *data)
 {
     struct kmr_attrwatch *watch = data;
 
-    if (!watch->again) {
-        watch->again = true;
-        kmr_timer_start(&watch->timer, KMR_ATTRWATCH_REPEAT_MS, settled, watch);
+    if (!watch->repeated) {
+        watch->repeated = true;
+        kmr_timer_start(&watch->timer, KMR_ATTRWATCH_REPEAT_MS, notify_restart,
+                        watch);
     }
     watch->restarted(watch->user);
 }
 
-static void look(void *data)
+/* Watches the process if it is running, or else schedules another scan. */
+static void scan_processes(void *data)
 {
     struct kmr_attrwatch *watch = data;
     g_auto(GStrv) pids = kmr_file_list("/proc");
@@ -67,20 +71,23 @@ static void look(void *data)
     for (char **pid = pids; *pid && !watch->process; pid++) {
         struct kmr_proc proc;
 
-        if (isdigit((unsigned char)**pid) && is_it(*pid, watch->name) &&
+        if (isdigit((unsigned char)**pid) &&
+            process_matches(*pid, watch->name) &&
             kmr_proc_read((pid_t)atoi(*pid), &proc) == 0) {
-            kmr_proc_watch_start(&proc, died, watch, &watch->process);
+            kmr_proc_watch_start(&proc, on_process_exit, watch,
+                                 &watch->process);
         }
     }
     if (!watch->process) {
-        watch->soon -= watch->soon != 0;
+        watch->fast_polls -= watch->fast_polls != 0;
         kmr_timer_start(&watch->timer,
-                        watch->soon ? KMR_ATTRWATCH_FAST_POLL_MS
-                                    : KMR_ATTRWATCH_POLL_MS,
-                        look, watch);
+                        watch->fast_polls ? KMR_ATTRWATCH_FAST_POLL_MS
+                                          : KMR_ATTRWATCH_POLL_MS,
+                        scan_processes, watch);
     } else if (watch->seen) {
-        watch->again = false;
-        kmr_timer_start(&watch->timer, KMR_ATTRWATCH_SETTLE_MS, settled, watch);
+        watch->repeated = false;
+        kmr_timer_start(&watch->timer, KMR_ATTRWATCH_SETTLE_MS, notify_restart,
+                        watch);
     }
     watch->seen |= watch->process != NULL;
 }
@@ -95,7 +102,7 @@ struct kmr_attrwatch *kmr_attrwatch_start(const char *name,
              name ? name : KMR_ATTRWATCH_NAME);
     watch->restarted = restarted;
     watch->user = user;
-    look(watch);
+    scan_processes(watch);
     return watch;
 }
 

@@ -12,7 +12,7 @@
 #include <corosync/cmap.h>
 #include <corosync/corotypes.h>
 
-#define LINKS_MAX 8                      /* corosync's */
+#define LINKS_MAX 8                      /* corosync's limit */
 #define KEY_FILE "/etc/corosync/authkey" /* corosync's own default */
 
 unsigned kmr_cmap_count_nodes(void)
@@ -58,32 +58,32 @@ static bool is_address(const char *text)
            inet_pton(AF_INET6, text, buf) == 1;
 }
 
-/* This node's place in the node list, or -1. */
-static int own_index(cmap_handle_t cmap)
+/* Returns this node's index in the node list, or -1. */
+static int local_index(cmap_handle_t cmap)
 {
     char key[CMAP_KEYNAME_MAXLEN + 1];
-    uint32_t own = 0, nodeid;
+    uint32_t local_nodeid = 0, nodeid;
 
-    cmap_get_uint32(cmap, "runtime.votequorum.this_node_id", &own);
-    for (int i = 0; own != 0; i++) {
+    cmap_get_uint32(cmap, "runtime.votequorum.this_node_id", &local_nodeid);
+    for (int i = 0; local_nodeid != 0; i++) {
         snprintf(key, sizeof(key), "nodelist.node.%d.nodeid", i);
         if (cmap_get_uint32(cmap, key, &nodeid) != CS_OK) {
             break;
         }
-        if (nodeid == own) {
+        if (nodeid == local_nodeid) {
             return i;
         }
     }
     return -1;
 }
 
-static bool get_own(cmap_handle_t cmap, const char *what, char *ret_text,
-                    size_t size)
+static bool get_local_option(cmap_handle_t cmap, const char *option,
+                             char *ret_text, size_t size)
 {
     char key[CMAP_KEYNAME_MAXLEN + 1];
-    int index = own_index(cmap);
+    int index = local_index(cmap);
 
-    snprintf(key, sizeof(key), "nodelist.node.%d.%s", index, what);
+    snprintf(key, sizeof(key), "nodelist.node.%d.%s", index, option);
     return index >= 0 && get_text(cmap, key, ret_text, size);
 }
 
@@ -95,8 +95,9 @@ int kmr_cmap_node_name(char *ret_name, size_t size)
     if (cmap_initialize(&cmap) != CS_OK) {
         return -ENOTCONN;
     }
-    if (!get_own(cmap, "name", ret_name, size) &&
-        get_own(cmap, "ring0_addr", ret_name, size) && is_address(ret_name)) {
+    if (!get_local_option(cmap, "name", ret_name, size) &&
+        get_local_option(cmap, "ring0_addr", ret_name, size) &&
+        is_address(ret_name)) {
         ret_name[0] = '\0';
     }
     cmap_finalize(cmap);
@@ -106,38 +107,38 @@ int kmr_cmap_node_name(char *ret_name, size_t size)
 int kmr_cmap_node_address(char *ret_address, size_t size)
 {
     cmap_handle_t cmap;
-    bool there = false;
+    bool found = false;
 
     if (cmap_initialize(&cmap) != CS_OK) {
         return -ENOTCONN;
     }
-    for (int link = 0; !there && link < LINKS_MAX; link++) {
+    for (int link = 0; !found && link < LINKS_MAX; link++) {
         char key[16];
 
         snprintf(key, sizeof(key), "ring%d_addr", link);
-        there = get_own(cmap, key, ret_address, size);
+        found = get_local_option(cmap, key, ret_address, size);
     }
     cmap_finalize(cmap);
-    return there ? 0 : -ENOENT;
+    return found ? 0 : -ENOENT;
 }
 
-/* "r(0) ip(10.0.0.1) r(1) ip(10.0.1.1)" */
+/* corosync's value has the form "r(0) ip(10.0.0.1) r(1) ip(10.0.1.1)". */
 unsigned kmr_cmap_member_addresses(uint32_t nodeid, char (*ret_addresses)[64],
-                                   unsigned most)
+                                   unsigned max)
 {
     char key[64], text[512];
     const char *at = text;
     cmap_handle_t cmap;
     unsigned count = 0;
-    bool there;
+    bool found;
 
     if (cmap_initialize(&cmap) != CS_OK) {
         return 0;
     }
     snprintf(key, sizeof(key), "runtime.members.%u.ip", nodeid);
-    there = get_text(cmap, key, text, sizeof(text));
+    found = get_text(cmap, key, text, sizeof(text));
     cmap_finalize(cmap);
-    while (there && count < most && (at = strstr(at, "ip("))) {
+    while (found && count < max && (at = strstr(at, "ip("))) {
         at += strlen("ip(");
         count += sscanf(at, "%63[0-9a-fA-F.:]", ret_addresses[count]) == 1;
     }

@@ -2,31 +2,32 @@
 #ifndef KMR_CLUSTER_CMAP_H
 #define KMR_CLUSTER_CMAP_H
 
-/* What corosync's configuration says. Each call connects anew and is quick:
- * corosync answers from its memory. */
+/* Queries corosync's configuration database (cmap). Each call opens its own
+ * connection, and is fast because corosync answers from memory. */
 
 #include <stddef.h>
 #include <stdint.h>
 
-/* Entries of the node list; 0: it has none, or corosync can't be asked. */
+/* Returns the length of the node list, or 0 if corosync is unreachable. */
 unsigned kmr_cmap_count_nodes(void);
 
 /*
- * This node, as Pacemaker calls it: `name` in the node list, else its first
- * address if that is a name; "" where neither is given (Pacemaker takes the
- * host's name then). 0, or -ENOTCONN: corosync can't be asked.
+ * Gets this node's name as Pacemaker derives it: `name` in the node list, or
+ * else ring0_addr if that is a host name. Otherwise the result is "", and
+ * Pacemaker uses the host's name. Returns 0 or -ENOTCONN.
  */
 int kmr_cmap_node_name(char *ret_name, size_t size);
 
-/* Its address on the first link that it has; as above, but -ENOENT: none. */
+/* Gets this node's address on its first corosync link. Returns 0, -ENOENT if it
+ * has none, or -ENOTCONN. */
 int kmr_cmap_node_address(char *ret_address, size_t size);
 
-/* Gets up to `most` numeric addresses of a member, one per link. Returns how
- * many. */
+/* Gets up to `max` numeric addresses of a member, one per link. Returns their
+ * number, which is 0 on any error. */
 unsigned kmr_cmap_member_addresses(uint32_t nodeid, char (*ret_addresses)[64],
-                                   unsigned most);
+                                   unsigned max);
 
-/* The file with the cluster's key; it need not exist. */
+/* Gets the path of corosync's authentication key. The file may not exist. */
 void kmr_cmap_key_file(char *ret_path, size_t size);
 
 #endif

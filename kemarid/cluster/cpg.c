@@ -15,10 +15,10 @@
 #include "common/clock.h"
 #include "common/loop.h"
 
-#define AT_ONCE 256 /* messages that go into the inbox in one turn */
+#define DISPATCH_MAX 256 /* messages dispatched per loop iteration */
 
 struct message {
-    uint32_t nodeid, pid; /* its sender */
+    uint32_t nodeid, pid; /* the sender */
     size_t len;
     uint8_t data[];
 };
@@ -33,14 +33,14 @@ struct kmr_cpg {
     void *user;
     struct cpg_name group;
     cpg_handle_t handle;
-    struct kmr_watch socket; /* on: connected */
+    struct kmr_watch socket; /* active while connected */
     uint32_t nodeid;
-    struct kmr_hmac_keys seal;
+    struct kmr_hmac_keys keys;
     struct kmr_hmac_keys next; /* a new key that is not in use yet */
     struct members members;
-    bool has_next[KMR_CPG_NODES_MAX]; /* for each of `members` */
+    bool has_next[KMR_CPG_NODES_MAX]; /* which members announced `next` */
     uint64_t old_key_until_ms;
-    uint64_t key_read_s; /* monotonic */
+    uint64_t key_read_s; /* time of the last read for an invalid HMAC */
     struct kmr_timer retry, flush;
     GQueue unsent; /* of struct message */
 };
@@ -54,41 +54,44 @@ static struct kmr_cpg *context(cpg_handle_t handle)
     return cpg_context_get(handle, &cpg) == CS_OK ? cpg : NULL;
 }
 
-static void accept_too(struct kmr_cpg *cpg, const struct kmr_hmac_keys *second)
+static void set_second_key(struct kmr_cpg *cpg,
+                           const struct kmr_hmac_keys *second)
 {
-    cpg->seal.has_second = second->there;
-    memcpy(cpg->seal.second, second->key, sizeof(second->key));
+    cpg->keys.has_second = second->present;
+    memcpy(cpg->keys.second, second->key, sizeof(second->key));
 }
 
-/* A file that is missing or can't be read changes nothing. */
+/* Checks the key file for a new key. An unreadable file changes nothing. */
 static void read_next_key(struct kmr_cpg *cpg)
 {
     struct kmr_hmac_keys found;
     char path[512];
 
     kmr_cmap_key_file(path, sizeof(path));
-    if (kmr_hmac_load_keys(&found, path) != 0 || !found.there) {
+    if (kmr_hmac_load_keys(&found, path) != 0 || !found.present) {
         return;
     }
-    if (memcmp(found.key, cpg->seal.key, sizeof(found.key)) == 0) {
-        cpg->next.there = false;
+    if (memcmp(found.key, cpg->keys.key, sizeof(found.key)) == 0) {
+        cpg->next.present = false;
     } else if (memcmp(&found, &cpg->next, sizeof(found)) != 0) {
-        qb_log(LOG_NOTICE, "%s has changed: waiting until all nodes have it",
+        qb_log(LOG_NOTICE,
+               "the cluster key %s has changed: waiting until all nodes "
+               "have it",
                path);
         cpg->next = found;
         memset(cpg->has_next, 0, sizeof(cpg->has_next));
-        accept_too(cpg, &found);
+        set_second_key(cpg, &found);
     }
 }
 
 static void use_next_key(struct kmr_cpg *cpg)
 {
-    struct kmr_hmac_keys old = cpg->seal;
+    struct kmr_hmac_keys old = cpg->keys;
 
     qb_log(LOG_NOTICE, "the cluster has a new key");
-    cpg->seal = cpg->next;
-    cpg->next.there = false;
-    accept_too(cpg, &old);
+    cpg->keys = cpg->next;
+    cpg->next.present = false;
+    set_second_key(cpg, &old);
     cpg->old_key_until_ms = kmr_now_ms() + KMR_CPG_OLD_KEY_MS;
 }
 
@@ -104,21 +107,23 @@ static bool count_next_key(struct kmr_cpg *cpg, uint32_t nodeid)
     return all;
 }
 
-static bool fits(const struct kmr_hmac_keys *seal, const struct message *it)
+static bool has_valid_hmac(const struct kmr_hmac_keys *keys,
+                           const struct message *message)
 {
-    size_t len = it->len - KMR_HMAC_BYTES;
+    size_t len = message->len - KMR_HMAC_BYTES;
 
-    return it->len >= KMR_HMAC_BYTES &&
-           kmr_hmac_verify(seal, it->nodeid, it->pid, it->data, len,
-                           it->data + len);
+    return message->len >= KMR_HMAC_BYTES &&
+           kmr_hmac_verify(keys, message->nodeid, message->pid, message->data,
+                           len, message->data + len);
 }
 
-/* The sender may have found a new key before we did. */
-static bool is_sealed(struct kmr_cpg *cpg, const struct message *it)
+/* Verifies a message. The sender may have seen a new key first, so a failure
+ * rereads the key file, at most once per second. */
+static bool authenticate(struct kmr_cpg *cpg, const struct message *message)
 {
     uint64_t now_s = kmr_now_ms() / 1000;
 
-    if (fits(&cpg->seal, it)) {
+    if (has_valid_hmac(&cpg->keys, message)) {
         return true;
     }
     if (now_s == cpg->key_read_s) {
@@ -126,7 +131,7 @@ static bool is_sealed(struct kmr_cpg *cpg, const struct message *it)
     }
     cpg->key_read_s = now_s;
     read_next_key(cpg);
-    return fits(&cpg->seal, it);
+    return has_valid_hmac(&cpg->keys, message);
 }
 
 static struct message *new_message(uint32_t nodeid, uint32_t pid,
@@ -139,48 +144,49 @@ static struct message *new_message(uint32_t nodeid, uint32_t pid,
     return message;
 }
 
-static void take_message(void *owner, void *letter)
+/* Delivers a message. An empty one only announces the key that signed it. */
+static void handle_message(void *owner, void *payload)
 {
     struct kmr_cpg *cpg = owner;
-    struct message *it = letter;
-    bool announcement = it->len == KMR_HMAC_BYTES;
+    struct message *message = payload;
+    bool announcement = message->len == KMR_HMAC_BYTES;
 
-    if (!is_sealed(cpg, it)) {
-        cpg->ops.unauthenticated(it->nodeid, it->pid, cpg->user);
+    if (!authenticate(cpg, message)) {
+        cpg->ops.unauthenticated(message->nodeid, message->pid, cpg->user);
         return;
     }
-    if (cpg->next.there && fits(&cpg->next, it) &&
-        (!announcement || count_next_key(cpg, it->nodeid))) {
+    if (cpg->next.present && has_valid_hmac(&cpg->next, message) &&
+        (!announcement || count_next_key(cpg, message->nodeid))) {
         use_next_key(cpg);
     }
     if (!announcement) {
-        cpg->ops.message(it->nodeid, it->data, it->len - KMR_HMAC_BYTES,
-                         cpg->user);
+        cpg->ops.message(message->nodeid, message->data,
+                         message->len - KMR_HMAC_BYTES, cpg->user);
     }
 }
 
-static void deliver(cpg_handle_t handle, const struct cpg_name *group,
-                    uint32_t nodeid, uint32_t pid, void *msg, size_t len)
+static void on_deliver(cpg_handle_t handle, const struct cpg_name *group,
+                       uint32_t nodeid, uint32_t pid, void *msg, size_t len)
 {
     (void)group;
-    kmr_loop_post(context(handle), take_message,
+    kmr_loop_post(context(handle), handle_message,
                   new_message(nodeid, pid, msg, len));
 }
 
-static void take_members(void *owner, void *letter)
+static void handle_members(void *owner, void *payload)
 {
     struct kmr_cpg *cpg = owner;
-    struct members *members = letter;
+    struct members *members = payload;
 
     cpg->members = *members;
     memset(cpg->has_next, 0, sizeof(cpg->has_next));
     cpg->ops.members(members->nodeids, members->count, cpg->user);
 }
 
-static void confchg(cpg_handle_t handle, const struct cpg_name *group,
-                    const struct cpg_address *list, size_t count,
-                    const struct cpg_address *left, size_t left_count,
-                    const struct cpg_address *joined, size_t joined_count)
+static void on_confchg(cpg_handle_t handle, const struct cpg_name *group,
+                       const struct cpg_address *list, size_t count,
+                       const struct cpg_address *left, size_t left_count,
+                       const struct cpg_address *joined, size_t joined_count)
 {
     struct members *members = g_new0(struct members, 1);
 
@@ -192,7 +198,7 @@ static void confchg(cpg_handle_t handle, const struct cpg_name *group,
     for (size_t i = 0; i < MIN(count, KMR_CPG_NODES_MAX); i++) {
         members->nodeids[members->count++] = list[i].nodeid;
     }
-    kmr_loop_post(context(handle), take_members, members);
+    kmr_loop_post(context(handle), handle_members, members);
 }
 
 static void disconnect(struct kmr_cpg *cpg)
@@ -204,7 +210,7 @@ static void disconnect(struct kmr_cpg *cpg)
     g_queue_clear_full(&cpg->unsent, g_free);
 }
 
-static void lost(void *data)
+static void on_disconnected(void *data)
 {
     struct kmr_cpg *cpg = data;
 
@@ -217,12 +223,12 @@ static void dispatch(void *data)
     struct kmr_cpg *cpg = data;
     cs_error_t err = cpg->socket.broken ? CS_ERR_LIBRARY : CS_OK;
 
-    for (int i = 0; i < AT_ONCE && err == CS_OK; i++) {
+    for (int i = 0; i < DISPATCH_MAX && err == CS_OK; i++) {
         err = cpg_dispatch(cpg->handle, CS_DISPATCH_ONE_NONBLOCKING);
     }
     if (err != CS_OK && err != CS_ERR_TRY_AGAIN) {
         disconnect(cpg);
-        kmr_timer_start(&cpg->retry, 0, lost, cpg);
+        kmr_timer_start(&cpg->retry, 0, on_disconnected, cpg);
     }
 }
 
@@ -232,15 +238,17 @@ static void read_key(struct kmr_cpg *cpg)
     int err;
 
     kmr_cmap_key_file(path, sizeof(path));
-    cpg->next.there = false;
-    err = kmr_hmac_load_keys(&cpg->seal, path);
+    cpg->next.present = false;
+    err = kmr_hmac_load_keys(&cpg->keys, path);
     if (err) {
-        qb_log(LOG_ERR, "%s: %s", path, strerror(-err));
-    } else if (!cpg->seal.there) {
+        qb_log(LOG_ERR, "cannot read the cluster key %s: %s", path,
+               strerror(-err));
+    } else if (!cpg->keys.present) {
         qb_log(LOG_WARNING,
-               "the cluster has no key (%s): every member of the group "
-               "haclient may speak for kemarid, and the streams between QEMUs "
-               "are not encrypted; corosync-keygen makes one, for all nodes",
+               "the cluster has no key (%s): any member of the group "
+               "haclient can forge kemarid's messages, and replication "
+               "streams are not encrypted; run corosync-keygen and copy the "
+               "key to all nodes",
                path);
     }
 }
@@ -249,8 +257,8 @@ static void try_connect(void *data)
 {
     struct kmr_cpg *cpg = data;
     cpg_model_v1_data_t model = {
-        .cpg_deliver_fn = deliver,
-        .cpg_confchg_fn = confchg,
+        .cpg_deliver_fn = on_deliver,
+        .cpg_confchg_fn = on_confchg,
     };
     int fd;
 
@@ -295,14 +303,14 @@ void kmr_cpg_stop(struct kmr_cpg *cpg)
     }
 }
 
-static cs_error_t mcast(struct kmr_cpg *cpg, const struct kmr_hmac_keys *seal,
+static cs_error_t mcast(struct kmr_cpg *cpg, const struct kmr_hmac_keys *keys,
                         const uint8_t *buf, size_t len)
 {
-    uint8_t sum[KMR_HMAC_BYTES];
+    uint8_t mac[KMR_HMAC_BYTES];
     struct iovec iov[] = { { (void *)(uintptr_t)buf, len },
-                           { sum, sizeof(sum) } };
+                           { mac, sizeof(mac) } };
 
-    kmr_hmac_sign(seal, cpg->nodeid, (uint32_t)getpid(), buf, len, sum);
+    kmr_hmac_sign(keys, cpg->nodeid, (uint32_t)getpid(), buf, len, mac);
     return cpg_mcast_joined(cpg->handle, CPG_TYPE_AGREED, iov, 2);
 }
 
@@ -312,7 +320,7 @@ static void flush(void *data)
     struct message *next;
 
     while ((next = g_queue_peek_head(&cpg->unsent))) {
-        if (mcast(cpg, &cpg->seal, next->data, next->len) == CS_ERR_TRY_AGAIN) {
+        if (mcast(cpg, &cpg->keys, next->data, next->len) == CS_ERR_TRY_AGAIN) {
             kmr_timer_start(&cpg->flush, KMR_CPG_FLUSH_MS, flush, cpg);
             return;
         }
@@ -326,7 +334,7 @@ int kmr_cpg_send(struct kmr_cpg *cpg, const uint8_t *buf, size_t len)
         return -ENOTCONN;
     }
     if (cpg->unsent.length == 0) {
-        cs_error_t err = mcast(cpg, &cpg->seal, buf, len);
+        cs_error_t err = mcast(cpg, &cpg->keys, buf, len);
 
         if (err != CS_ERR_TRY_AGAIN) {
             return err == CS_OK ? 0 : -ENOTCONN;
@@ -347,23 +355,23 @@ void kmr_cpg_check_key(struct kmr_cpg *cpg, uint64_t now_ms)
     }
     read_next_key(cpg);
     /* An announcement that can't be sent is repeated by the next call. */
-    if (cpg->next.there) {
+    if (cpg->next.present) {
         mcast(cpg, &cpg->next, (const uint8_t *)"", 0);
-    } else if (cpg->seal.has_second && now_ms < cpg->old_key_until_ms) {
-        mcast(cpg, &cpg->seal, (const uint8_t *)"", 0);
-    } else if (cpg->seal.has_second) {
+    } else if (cpg->keys.has_second && now_ms < cpg->old_key_until_ms) {
+        mcast(cpg, &cpg->keys, (const uint8_t *)"", 0);
+    } else if (cpg->keys.has_second) {
         qb_log(LOG_NOTICE, "the replaced cluster key is no longer accepted");
-        cpg->seal.has_second = false;
+        cpg->keys.has_second = false;
     }
 }
 
 const struct kmr_hmac_keys *kmr_cpg_keys(const struct kmr_cpg *cpg)
 {
-    return &cpg->seal;
+    return &cpg->keys;
 }
 
 bool kmr_cpg_stream_key(const struct kmr_cpg *cpg, const char *instance,
-                        uint8_t *ret_key)
+                        uint8_t ret_key[KMR_HMAC_KEY_BYTES])
 {
-    return kmr_hmac_stream_key(&cpg->seal, instance, ret_key);
+    return kmr_hmac_stream_key(&cpg->keys, instance, ret_key);
 }

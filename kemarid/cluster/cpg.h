@@ -2,39 +2,46 @@
 #ifndef KMR_CLUSTER_CPG_H
 #define KMR_CLUSTER_CPG_H
 
-/* The group of the kemarids: ordered messages and membership. */
+/* The corosync process group (CPG) that all kemarids join. It provides
+ * membership and totally ordered messages, each authenticated by an HMAC. */
 
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
+#include "cluster/hmac.h"
+
 #define KMR_CPG_RETRY_MS 1000 /* between attempts to connect */
-#define KMR_CPG_FLUSH_MS 5    /* corosync's queue was full */
-#define KMR_CPG_QUEUE_MAX 256 /* messages that wait */
+#define KMR_CPG_FLUSH_MS 5    /* retry delay when corosync is busy */
+#define KMR_CPG_QUEUE_MAX 256 /* messages waiting to be sent */
 #define KMR_CPG_NODES_MAX 32
-#define KMR_CPG_OLD_KEY_MS 30000 /* a replaced key stays valid for so long */
+#define KMR_CPG_OLD_KEY_MS 30000 /* grace period of a replaced key */
 
 struct kmr_cpg;
-struct kmr_hmac_keys;
 
 struct kmr_cpg_ops {
-    /* We joined (`up`), or lost corosync. */
+    /* This node has joined the group (`up`), or has lost corosync. */
     void (*connected)(bool up, uint32_t nodeid, void *user);
-    /* The whole list, after every change; ours included. */
+    /* The membership has changed. The list is complete, with this node. */
     void (*members)(const uint32_t *nodeids, unsigned count, void *user);
+    /* A message has arrived. `buf` is valid during the callback. */
     void (*message)(uint32_t nodeid, const uint8_t *buf, size_t len,
                     void *user);
-    /* A message has no valid seal (seal.h): its sender is no kemarid, or has
-     * another key. */
+    /* A message had an invalid HMAC and was dropped. Its sender is not a
+     * kemarid, or uses a different key. */
     void (*unauthenticated)(uint32_t nodeid, uint32_t pid, void *user);
 };
 
-/* `connected` may be called at once, after `ret_cpg` is set. */
+/* Joins `group`, and rejoins whenever corosync restarts. `ops` is copied.
+ * `connected` may run before this call returns, but after `*ret_cpg` is set. */
 void kmr_cpg_start(const char *group, const struct kmr_cpg_ops *ops, void *user,
                    struct kmr_cpg **ret_cpg);
-void kmr_cpg_stop(struct kmr_cpg *cpg); /* NULL is allowed */
 
-/* Sent in order. 0, -ENOTCONN, -ENOBUFS. Never blocks. */
+/* Leaves the group and discards unsent messages. NULL is allowed. */
+void kmr_cpg_stop(struct kmr_cpg *cpg);
+
+/* Sends a message to all members, including this node, without blocking.
+ * Returns 0, -ENOTCONN, or -ENOBUFS if the send queue is full. */
 int kmr_cpg_send(struct kmr_cpg *cpg, const uint8_t *buf, size_t len);
 
 /*
@@ -47,11 +54,11 @@ int kmr_cpg_send(struct kmr_cpg *cpg, const uint8_t *buf, size_t len);
  */
 void kmr_cpg_check_key(struct kmr_cpg *cpg, uint64_t now_ms);
 
-/* The keys that are valid now. */
+/* Returns the currently valid keys, which belong to `cpg`. */
 const struct kmr_hmac_keys *kmr_cpg_keys(const struct kmr_cpg *cpg);
 
-/* kmr_hmac_stream_key() with the key that is in use now. */
+/* Calls kmr_hmac_stream_key() with the current key. */
 bool kmr_cpg_stream_key(const struct kmr_cpg *cpg, const char *instance,
-                        uint8_t *ret_key);
+                        uint8_t ret_key[KMR_HMAC_KEY_BYTES]);
 
 #endif

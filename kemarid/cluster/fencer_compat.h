@@ -3,10 +3,12 @@
 #define KMR_CLUSTER_FENCER_COMPAT_H
 
 /*
- * Pacemaker 3 has the fencer's notifications still, and no longer their
- * names: these are the old ones. A name that the fencer does not know gets no
- * error and no notification, so configure refuses a Pacemaker that was not
- * tried. Why this interface, and what comes after it: docs/design/node-fencing.md.
+ * Defines the names of the fencer's notifications. Pacemaker 3 still sends the
+ * notifications, but its public headers no longer name them.
+ *
+ * Subscribing to an unknown name fails silently, so configure refuses untested
+ * versions of Pacemaker. docs/design/node-fencing.md explains why kemarid uses
+ * this interface.
  */
 #include <crm/stonith-ng.h>
 

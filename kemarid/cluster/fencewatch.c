@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Hears from Pacemaker's fencer when a fencing begins and ends. */
+/* Subscribes to Pacemaker's fencer in a thread, and posts the start and the
+ * result of each fencing operation to the event loop. */
 #include "cluster/fencewatch.h"
 
 #include <errno.h>
@@ -22,29 +23,28 @@ struct kmr_fencewatch {
     struct kmr_fencewatch_ops ops;
     void *user;
     _Atomic bool stop;
-    char *reason; /* the loop's: as told last; "": connected */
+    char *reason; /* last reported error, or ""; used by the loop only */
 
-    /* the thread's */
-    GStrv fabric;        /* NULL: none */
+    /* Only the fencer thread uses the remaining members. */
+    GStrv fabric;        /* fabric fencing devices, or NULL */
     GQueue seen;         /* keys of reported completions, the newest first */
-    GHashTable *pending; /* targets whose fencing was told to begin */
+    GHashTable *pending; /* targets whose fencing start was reported */
     bool lost, reread;
-    bool unsure;                 /* when what is new in the history began */
-    struct kmr_fence_event told; /* by a notification, since the last history */
+    bool start_unknown; /* New history entries may have begun long ago. */
+    struct kmr_fence_event notified; /* the last notified success */
 };
 
-struct beginning {
+struct fencing_start {
     char target[TEXT_MAX];
     bool earlier;
 };
 
-/* libstonithd's notification callback has no pointer for the user, and this
- * thread handles one watch: the one that it belongs to. */
-static __thread struct kmr_fencewatch *mine;
+/* libstonithd's callbacks have no user data, so they find the watch here. */
+static __thread struct kmr_fencewatch *thread_watch;
 
-/* ---- letters ---- */
+/* ---- Handlers that run in the event loop ---- */
 
-static void take_state(void *owner, void *reason)
+static void handle_connection(void *owner, void *reason)
 {
     struct kmr_fencewatch *watch = owner;
 
@@ -55,17 +55,17 @@ static void take_state(void *owner, void *reason)
     }
 }
 
-static void take_beginning(void *owner, void *letter)
+static void handle_start(void *owner, void *payload)
 {
     struct kmr_fencewatch *watch = owner;
-    struct beginning *it = letter;
+    struct fencing_start *start = payload;
 
     if (!watch->stop && watch->ops.begins) {
-        watch->ops.begins(it->target, it->earlier, watch->user);
+        watch->ops.begins(start->target, start->earlier, watch->user);
     }
 }
 
-static void take_fenced(void *owner, void *event)
+static void handle_fenced(void *owner, void *event)
 {
     struct kmr_fencewatch *watch = owner;
 
@@ -74,12 +74,12 @@ static void take_fenced(void *owner, void *event)
     }
 }
 
-/* The thread's last letter. */
-static void take_end(void *owner, void *letter)
+/* Frees the watch. The thread posts this as its last work item. */
+static void free_watch(void *owner, void *payload)
 {
     struct kmr_fencewatch *watch = owner;
 
-    (void)letter;
+    (void)payload;
     g_queue_clear_full(&watch->seen, g_free);
     g_hash_table_unref(watch->pending);
     g_strfreev(watch->fabric);
@@ -87,7 +87,7 @@ static void take_end(void *owner, void *letter)
     g_free(watch);
 }
 
-/* ---- what the fencer says ---- */
+/* ---- The fencing history ---- */
 
 static bool is_power_action(const char *action)
 {
@@ -95,13 +95,10 @@ static bool is_power_action(const char *action)
            (strcmp(action, "reboot") == 0 || strcmp(action, "off") == 0);
 }
 
-/*
- * The fencer names no device in its notifications. So: without fabric devices
- * in the configuration all cut power, as the operator says; with some, none
- * of those may be able to fence this target (else it is not certain who did).
- */
-static bool only_power(struct kmr_fencewatch *watch, stonith_t *st,
-                       const char *target)
+/* Returns true if no fabric device can fence `target`. A notification does not
+ * name the device that was used, so only this proves that power was cut. */
+static bool has_only_power_devices(struct kmr_fencewatch *watch, stonith_t *st,
+                                   const char *target)
 {
     stonith_key_value_t *devices = NULL;
     bool ret = true;
@@ -123,34 +120,35 @@ static bool only_power(struct kmr_fencewatch *watch, stonith_t *st,
     return ret;
 }
 
-/* Fills in the rest of `event`. */
+/* Completes `event` and posts a copy to the event loop. */
 static void report(struct kmr_fencewatch *watch, stonith_t *st,
                    const char *target, const char *action,
                    struct kmr_fence_event *event)
 {
     g_strlcpy(event->target, target, sizeof(event->target));
     g_strlcpy(event->action, action, sizeof(event->action));
-    event->power = event->ok && only_power(watch, st, target);
-    kmr_loop_post(watch, take_fenced, g_memdup2(event, sizeof(*event)));
+    event->power = event->ok && has_only_power_devices(watch, st, target);
+    kmr_loop_post(watch, handle_fenced, g_memdup2(event, sizeof(*event)));
 }
 
-/* Tells of each fencing that is under way, once. */
-static void tell_pending(struct kmr_fencewatch *watch,
-                         const stonith_history_t *list)
+/* Reports each fencing operation in progress, once. */
+static void report_pending(struct kmr_fencewatch *watch,
+                           const stonith_history_t *list)
 {
-    struct beginning it = { .earlier = watch->unsure };
+    struct fencing_start start = { .earlier = watch->start_unknown };
 
     for (const stonith_history_t *h = list; h; h = h->next) {
         if (h->target && is_power_action(h->action) &&
             (h->state == st_query || h->state == st_exec) &&
             g_hash_table_add(watch->pending, g_strdup(h->target))) {
-            g_strlcpy(it.target, h->target, sizeof(it.target));
-            kmr_loop_post(watch, take_beginning, g_memdup2(&it, sizeof(it)));
+            g_strlcpy(start.target, h->target, sizeof(start.target));
+            kmr_loop_post(watch, handle_start,
+                          g_memdup2(&start, sizeof(start)));
         }
     }
 }
 
-/* False: that completion was known already. */
+/* Records a completion. Returns false if it was already known. */
 static bool remember(struct kmr_fencewatch *watch, const stonith_history_t *h)
 {
     g_autofree char *key =
@@ -165,11 +163,8 @@ static bool remember(struct kmr_fencewatch *watch, const stonith_history_t *h)
     return true;
 }
 
-/*
- * Reports what the history has and was not reported yet. The newest success
- * that fits the notification just delivered is that very one, and is only
- * remembered.
- */
+/* Reports the new entries of the history. The newest success that matches the
+ * last notification has been reported already, and is only recorded. */
 static int read_history(struct kmr_fencewatch *watch, stonith_t *st)
 {
     stonith_history_t *list = NULL, *newest = NULL;
@@ -180,12 +175,12 @@ static int read_history(struct kmr_fencewatch *watch, stonith_t *st)
     if (rc < 0) {
         return rc;
     }
-    tell_pending(watch, list);
-    watch->unsure = false;
+    report_pending(watch, list);
+    watch->start_unknown = false;
     for (stonith_history_t *h = list; h; h = h->next) {
         if (h->state == st_done && h->target && h->action &&
-            strcmp(h->target, watch->told.target) == 0 &&
-            strcmp(h->action, watch->told.action) == 0 &&
+            strcmp(h->target, watch->notified.target) == 0 &&
+            strcmp(h->action, watch->notified.action) == 0 &&
             (!newest || h->completed > newest->completed ||
              (h->completed == newest->completed &&
               h->completed_nsec > newest->completed_nsec))) {
@@ -207,16 +202,16 @@ static int read_history(struct kmr_fencewatch *watch, stonith_t *st)
             report(watch, st, h->target, h->action, &event);
         }
     }
-    watch->told.target[0] = watch->told.action[0] = '\0';
+    watch->notified.target[0] = watch->notified.action[0] = '\0';
     stonith_history_free(list);
     return 0;
 }
 
-/* ---- notifications, from stonith_dispatch() in the thread ---- */
+/* ---- libstonithd's notifications, in the fencer thread ---- */
 
 static void on_fence(stonith_t *st, stonith_event_t *e)
 {
-    struct kmr_fencewatch *watch = mine;
+    struct kmr_fencewatch *watch = thread_watch;
     struct kmr_fence_event event = { .completed_us = kmr_wall_us() };
 
     if (!watch || !e || !e->target || !is_power_action(e->action)) {
@@ -226,7 +221,7 @@ static void on_fence(stonith_t *st, stonith_event_t *e)
     event.ok = e->result == 0;
     report(watch, st, e->target, e->action, &event);
     if (event.ok) {
-        watch->told = event;
+        watch->notified = event;
         watch->reread = true;
     }
 }
@@ -235,17 +230,17 @@ static void on_history(stonith_t *st, stonith_event_t *e)
 {
     (void)st;
     (void)e;
-    if (mine) {
-        mine->reread = true;
+    if (thread_watch) {
+        thread_watch->reread = true;
     }
 }
 
-/* A node that joined knew more than we. */
+/* The history was merged with that of a joining node. */
 static void on_synced(stonith_t *st, stonith_event_t *e)
 {
     on_history(st, e);
-    if (mine) {
-        mine->unsure = true;
+    if (thread_watch) {
+        thread_watch->start_unknown = true;
     }
 }
 
@@ -253,18 +248,17 @@ static void on_disconnect(stonith_t *st, stonith_event_t *e)
 {
     (void)st;
     (void)e;
-    if (mine) {
-        mine->lost = true;
+    if (thread_watch) {
+        thread_watch->lost = true;
     }
 }
 
-/* ---- the thread ---- */
+/* ---- The fencer thread ---- */
 
 /*
- * libstonithd without GLib's main loop (a descriptor and stonith_dispatch())
- * spins for ever once the fencer has died: its inner loop polls a connection
- * that is hung up (2.1.5). So: GLib's default context, which nobody else in
- * the process uses.
+ * Dispatches notifications through GLib's default context, which nothing else
+ * in the process uses. Polling with stonith_dispatch() is not an option: in
+ * Pacemaker 2.1.5 it spins forever once the fencer has died.
  */
 static void serve(struct kmr_fencewatch *watch, stonith_t *st)
 {
@@ -279,8 +273,11 @@ static void serve(struct kmr_fencewatch *watch, stonith_t *st)
     }
 }
 
-/* Connected, subscribed, history read, in this order: what is confirmed
- * between the last two comes twice at most, and is told apart by its time. */
+/*
+ * Serves one connection. Subscribing before reading the history ensures that no
+ * completion is missed; duplicates are recognized by their time. Returns 1 if
+ * an established connection ended, or a negative error code.
+ */
 static int open_and_serve(struct kmr_fencewatch *watch, stonith_t *st)
 {
     int rc = st->cmds->connect(st, CLIENT_NAME, NULL);
@@ -289,7 +286,7 @@ static int open_and_serve(struct kmr_fencewatch *watch, stonith_t *st)
         return rc;
     }
     watch->lost = watch->reread = false;
-    watch->unsure = true;
+    watch->start_unknown = true;
     g_hash_table_remove_all(watch->pending);
     st->cmds->register_notification(st, T_STONITH_NOTIFY_DISCONNECT,
                                     on_disconnect);
@@ -307,9 +304,9 @@ static int open_and_serve(struct kmr_fencewatch *watch, stonith_t *st)
         rc = read_history(watch, st);
     }
     if (rc >= 0) {
-        kmr_loop_post(watch, take_state, g_strdup(""));
+        kmr_loop_post(watch, handle_connection, g_strdup(""));
         serve(watch, st);
-        kmr_loop_post(watch, take_state,
+        kmr_loop_post(watch, handle_connection,
                       g_strdup("the fencer closed the connection"));
         rc = 1;
     }
@@ -318,9 +315,9 @@ static int open_and_serve(struct kmr_fencewatch *watch, stonith_t *st)
     return rc;
 }
 
-static void *run(void *data)
+static void *fencer_thread(void *data)
 {
-    struct kmr_fencewatch *watch = mine = data;
+    struct kmr_fencewatch *watch = thread_watch = data;
 
     for (unsigned ms = BACKOFF_MIN_MS; !watch->stop;
          ms = MIN(2 * ms, BACKOFF_MAX_MS)) {
@@ -333,13 +330,13 @@ static void *run(void *data)
         if (rc > 0) {
             ms = BACKOFF_MIN_MS;
         } else {
-            kmr_loop_post(watch, take_state,
-                          g_strdup_printf("can't reach the fencer: %s",
+            kmr_loop_post(watch, handle_connection,
+                          g_strdup_printf("cannot connect to the fencer: %s",
                                           strerror(-rc)));
         }
         g_usleep(ms * 1000ul);
     }
-    kmr_loop_post(watch, take_end, NULL);
+    kmr_loop_post(watch, free_watch, NULL);
     return NULL;
 }
 
@@ -356,9 +353,9 @@ int kmr_fencewatch_start(const char *fabric,
         fabric[strspn(fabric, " ,")] ? g_strsplit_set(fabric, " ,", 0) : NULL;
     watch->pending =
         g_hash_table_new_full(g_str_hash, g_str_equal, g_free, NULL);
-    err = kmr_loop_thread(run, watch);
+    err = kmr_loop_thread(fencer_thread, watch);
     if (err) {
-        take_end(watch, NULL);
+        free_watch(watch, NULL);
         return err;
     }
     *ret_watch = watch;

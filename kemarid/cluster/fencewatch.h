@@ -3,35 +3,28 @@
 #define KMR_CLUSTER_FENCEWATCH_H
 
 /*
- * Fencing confirmations from Pacemaker's fencer, by subscription.
+ * Reports when Pacemaker's fencer starts and completes fencing a node. Only the
+ * actions `reboot` and `off` are reported.
  *
- * A thread of its own talks to the fencer (libstonithd blocks), and posts
- * into the loop. When the fencer goes away it connects again with back-off;
- * after each (re)connection the fencer's history is read, so that what was
- * confirmed meanwhile is not lost. The same completion is reported once only,
- * with whatever it came first (key: target, action, completion time).
+ * A dedicated thread talks to the fencer, because libstonithd blocks. The
+ * thread reconnects with back-off and then reads the fencing history, so that
+ * no completion is missed. Each completion is reported once. A notification was
+ * measured to arrive 5 to 7 ms after the completion.
  *
- * What counts: an action `reboot` or `off` that ended well. `on`, `unfence`,
- * `monitor` and failures don't count. It is Pacemaker's word that the whole
- * topology level succeeded; the fencer names no device, so whether power or
- * only a fabric was cut is the operator's knowledge: `power` is false when a
- * device that kemari.conf lists as fabric (`fabric_devices`) *could* have
- * fenced this target. A level of fence_kemari counts as power: it succeeds only
- * when the QEMUs' end was confirmed by their own kemarid, nothing can start
- * there any more, and the node is gone (docs/design/node-fencing.md).
+ * The fencer does not say which device it used. A success counts as power
+ * fencing unless a device in `fabric_devices` could have fenced the target.
+ * fence_kemari counts as power fencing: it succeeds only after the target's
+ * QEMUs are dead and the node is gone (docs/design/node-fencing.md).
  *
- * Which boot of the node was it (R3, R4: the node's *incarnation* was fenced)?
- * The fencer knows node names and wall-clock times only. So core/group.c notes
- * which boot was there when a fencing began (`begins`), and counts the
- * confirmation for that one. Where the beginning was not heard:
- *   (a) it was over within milliseconds: of the boot that is there; or
- *   (b) it was under way when we connected (`earlier`): of a boot before all
- *       that was heard; or
- *   (c) all of it happened while we were not connected, and it is read from
- *       history (`history` true): it counts only when `completed_us` is later
- *       than the time at which this node saw that boot leave, and no other
- *       fencing can have begun before it.
- * A notification arrives 5 to 7 ms after the completion (measured).
+ * Rules R3 and R4 need to know which boot of a node was fenced, but the fencer
+ * knows only names and wall-clock times. So core/group.c records the node's
+ * boot ID at the `begins` callback. If the start was not observed:
+ *
+ *   - Fencing that took only milliseconds applies to the current boot.
+ *   - Fencing in progress at connection time (`earlier`) applies to a boot
+ *     older than any that this node has seen.
+ *   - Fencing known only from the history counts if it completed after this
+ *     node saw that boot leave, and no other fencing can have begun before.
  */
 
 #include <stdbool.h>
@@ -42,34 +35,35 @@
 struct kmr_fencewatch;
 
 struct kmr_fence_event {
-    char target[256];      /* node name */
-    char action[16];       /* "reboot", "off" */
-    bool ok;               /* false: it failed (for the log) */
-    bool power;            /* ok, and no fabric-only device took part */
-    bool history;          /* read after a (re)connection, may be old */
-    uint64_t completed_us; /* wall clock, us since 1970, of its end; for a
-                            * notification: of its arrival */
+    char target[256]; /* node name */
+    char action[16];  /* "reboot", "off" */
+    bool ok;          /* Failures are reported only for the log. */
+    bool power;       /* ok, and no fabric-only device took part */
+    bool history;     /* found in the history; may be old */
+    /* The wall-clock time of the completion, or of the notification. */
+    uint64_t completed_us;
 };
 
 struct kmr_fencewatch_ops {
     void (*connected)(bool up, const char *reason, void *user);
     void (*fenced)(const struct kmr_fence_event *event, void *user);
-    /* Fencing (`reboot` or `off`) of this node begins; `earlier`: or it began
-     * before we could hear of it. Not told if it is over within milliseconds.
-     * May be NULL. */
+    /* Fencing of `target` has started; with `earlier`, at an unknown time in
+     * the past. Very short operations are missed. May be NULL. */
     void (*begins)(const char *target, bool earlier, void *user);
 };
 
 /*
- * One watch at a time in a process (it runs GLib's default context).
- * `fabric`: the devices that don't cut power, with spaces or commas between
- * them. Returns at once: 0 or -errno.
+ * Starts the watch without blocking. A process can have only one, because the
+ * thread runs GLib's default context. `fabric` lists the fabric fencing
+ * devices, separated by spaces or commas. `ops` is copied, and its callbacks
+ * run in the event loop. Returns 0 or -errno.
  */
 int kmr_fencewatch_start(const char *fabric,
                          const struct kmr_fencewatch_ops *ops, void *user,
                          struct kmr_fencewatch **ret_watch);
 
-/* Ends it without a callback; never waits for a hung fencer. NULL allowed. */
+/* Suppresses further callbacks, and frees the watch once its thread has exited.
+ * The call does not wait for a hung fencer. NULL is allowed. */
 void kmr_fencewatch_stop(struct kmr_fencewatch *watch);
 
 #endif

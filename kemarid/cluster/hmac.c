@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Seals messages and derives stream keys with the cluster's key. */
+/* Signs and verifies messages, and derives keys from corosync's authkey. */
 #include "cluster/hmac.h"
 
 #include <errno.h>
@@ -8,30 +8,32 @@
 
 #include <glib.h>
 
-/* no other use of the key is like ours */
-#define MESSAGES "kemarid's messages"
-#define STREAMS "the streams between QEMUs"
+/* These labels separate the derived keys from each other and from corosync's
+ * own. They are part of the protocol and must not change. */
+#define MESSAGE_KEY_LABEL "kemarid's messages"
+#define STREAM_KEY_LABEL "the streams between QEMUs"
 
-static void sum_of(const uint8_t *key, size_t key_len, const void *first,
-                   size_t first_len, const void *second, size_t second_len,
-                   uint8_t *ret_sum)
+/* Computes the 32-byte HMAC of the concatenation of two buffers. */
+static void hmac_sha256(const uint8_t *key, size_t key_len, const void *first,
+                        size_t first_len, const void *second, size_t second_len,
+                        uint8_t *ret_mac)
 {
     GHmac *hmac = g_hmac_new(G_CHECKSUM_SHA256, key, key_len);
     gsize len = 32;
 
     g_hmac_update(hmac, first, (gssize)first_len);
     g_hmac_update(hmac, second, (gssize)second_len);
-    g_hmac_get_digest(hmac, ret_sum, &len);
+    g_hmac_get_digest(hmac, ret_mac, &len);
     g_hmac_unref(hmac);
 }
 
-int kmr_hmac_load_keys(struct kmr_hmac_keys *seal, const char *key_file)
+int kmr_hmac_load_keys(struct kmr_hmac_keys *keys, const char *key_file)
 {
     FILE *file = fopen(key_file, "re");
-    uint8_t key[4096]; /* corosync's largest */
+    uint8_t key[4096]; /* corosync's maximum key length */
     size_t len;
 
-    memset(seal, 0, sizeof(*seal));
+    memset(keys, 0, sizeof(*keys));
     if (!file) {
         return errno == ENOENT ? 0 : -errno;
     }
@@ -40,60 +42,65 @@ int kmr_hmac_load_keys(struct kmr_hmac_keys *seal, const char *key_file)
     if (len == 0) {
         return -EIO;
     }
-    sum_of(key, len, MESSAGES, sizeof(MESSAGES), "", 0, seal->key);
-    sum_of(key, len, STREAMS, sizeof(STREAMS), "", 0, seal->streams);
+    hmac_sha256(key, len, MESSAGE_KEY_LABEL, sizeof(MESSAGE_KEY_LABEL), "", 0,
+                keys->key);
+    hmac_sha256(key, len, STREAM_KEY_LABEL, sizeof(STREAM_KEY_LABEL), "", 0,
+                keys->streams);
     memset(key, 0, sizeof(key));
-    seal->there = true;
+    keys->present = true;
     return 0;
 }
 
-void kmr_hmac_sign(const struct kmr_hmac_keys *seal, uint32_t nodeid,
+void kmr_hmac_sign(const struct kmr_hmac_keys *keys, uint32_t nodeid,
                    uint32_t pid, const uint8_t *data, size_t len,
-                   uint8_t *ret_sum)
+                   uint8_t ret_mac[KMR_HMAC_BYTES])
 {
-    uint32_t sender[2] = { nodeid, pid }; /* one cluster, one byte order */
-    uint8_t sum[32];
+    /* All nodes of a cluster have the same byte order. */
+    uint32_t sender[2] = { nodeid, pid };
+    uint8_t mac[32];
 
-    memset(ret_sum, 0, KMR_HMAC_BYTES);
-    if (seal->there) {
-        sum_of(seal->key, sizeof(seal->key), sender, sizeof(sender), data, len,
-               sum);
-        memcpy(ret_sum, sum, KMR_HMAC_BYTES);
+    memset(ret_mac, 0, KMR_HMAC_BYTES);
+    if (keys->present) {
+        hmac_sha256(keys->key, sizeof(keys->key), sender, sizeof(sender), data,
+                    len, mac);
+        memcpy(ret_mac, mac, KMR_HMAC_BYTES);
     }
 }
 
-static bool fits_key(const struct kmr_hmac_keys *seal, uint32_t nodeid,
-                     uint32_t pid, const uint8_t *data, size_t len,
-                     const uint8_t *sum)
+static bool verify_with_key(const struct kmr_hmac_keys *keys, uint32_t nodeid,
+                            uint32_t pid, const uint8_t *data, size_t len,
+                            const uint8_t mac[KMR_HMAC_BYTES])
 {
-    uint8_t right[KMR_HMAC_BYTES];
+    uint8_t expected[KMR_HMAC_BYTES];
     uint8_t differs = 0;
 
-    kmr_hmac_sign(seal, nodeid, pid, data, len, right);
-    for (size_t i = 0; i < sizeof(right); i++) {
-        differs |= right[i] ^ sum[i]; /* always all of it */
+    kmr_hmac_sign(keys, nodeid, pid, data, len, expected);
+    for (size_t i = 0; i < sizeof(expected); i++) {
+        differs |=
+            expected[i] ^ mac[i]; /* The comparison takes constant time. */
     }
     return differs == 0;
 }
 
-bool kmr_hmac_verify(const struct kmr_hmac_keys *seal, uint32_t nodeid,
+bool kmr_hmac_verify(const struct kmr_hmac_keys *keys, uint32_t nodeid,
                      uint32_t pid, const uint8_t *data, size_t len,
-                     const uint8_t *sum)
+                     const uint8_t mac[KMR_HMAC_BYTES])
 {
-    struct kmr_hmac_keys second = { .there = true };
+    struct kmr_hmac_keys second = { .present = true };
 
-    memcpy(second.key, seal->second, sizeof(second.key));
-    return fits_key(seal, nodeid, pid, data, len, sum) ||
-           (seal->has_second && fits_key(&second, nodeid, pid, data, len, sum));
+    memcpy(second.key, keys->second, sizeof(second.key));
+    return verify_with_key(keys, nodeid, pid, data, len, mac) ||
+           (keys->has_second &&
+            verify_with_key(&second, nodeid, pid, data, len, mac));
 }
 
-bool kmr_hmac_stream_key(const struct kmr_hmac_keys *seal, const char *instance,
-                         uint8_t *ret_key)
+bool kmr_hmac_stream_key(const struct kmr_hmac_keys *keys, const char *instance,
+                         uint8_t ret_key[KMR_HMAC_KEY_BYTES])
 {
-    if (!seal->there) {
+    if (!keys->present) {
         return false;
     }
-    sum_of(seal->streams, sizeof(seal->streams), instance, strlen(instance), "",
-           0, ret_key);
+    hmac_sha256(keys->streams, sizeof(keys->streams), instance,
+                strlen(instance), "", 0, ret_key);
     return true;
 }

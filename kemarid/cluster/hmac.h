@@ -3,45 +3,51 @@
 #define KMR_CLUSTER_HMAC_H
 
 /*
- * Only root may speak in the group of the kemarids. corosync lets in the whole
- * group haclient (Pacemaker asks it to), and a message can have a node start a
- * domain as root. So each message carries a sum that only who can read the
- * cluster's key can make, over the sender's node and pid, too: what corosync
- * says of them can't be chosen, so that no message can be sent again.
+ * Authenticates messages between kemarids with HMAC-SHA-256 (RFC 2104).
+ *
+ * Pacemaker has corosync admit the whole group haclient to CPG, but a message
+ * can make a node start a domain as root. So the HMAC's key is derived from
+ * corosync's authkey, which only root can read. The HMAC also covers the
+ * sender's node ID and pid. corosync supplies both, so another process cannot
+ * replay a message.
  */
 
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
-#define KMR_HMAC_BYTES 16u
+#define KMR_HMAC_BYTES 16u /* The digest is truncated to 128 bits. */
+#define KMR_HMAC_KEY_BYTES 32u
 
 struct kmr_hmac_keys {
-    bool there; /* the cluster has a key */
-    uint8_t key[32], streams[32];
-    /* While the key is changed, the next or the previous one is valid, too. */
+    bool present;                        /* The cluster has a key. */
+    uint8_t key[KMR_HMAC_KEY_BYTES];     /* for messages */
+    uint8_t streams[KMR_HMAC_KEY_BYTES]; /* for deriving stream keys */
+    /* During a key rotation, the next or the previous key is also accepted. */
     bool has_second;
-    uint8_t second[32];
+    uint8_t second[KMR_HMAC_KEY_BYTES];
 };
 
-/* Derives the keys from `key_file`. Without that file, messages are not sealed.
- * 0 or -errno. */
-int kmr_hmac_load_keys(struct kmr_hmac_keys *seal, const char *key_file);
+/* Derives the keys from `key_file`. Returns 0 or -errno. A missing file is not
+ * an error: `present` is then false, and every HMAC is all zeroes. */
+int kmr_hmac_load_keys(struct kmr_hmac_keys *keys, const char *key_file);
 
-/* The sum of what that process sends, or has sent. */
-void kmr_hmac_sign(const struct kmr_hmac_keys *seal, uint32_t nodeid,
+/* Computes the HMAC of a message from the process `pid` on node `nodeid`. */
+void kmr_hmac_sign(const struct kmr_hmac_keys *keys, uint32_t nodeid,
                    uint32_t pid, const uint8_t *data, size_t len,
-                   uint8_t *ret_sum);
-bool kmr_hmac_verify(const struct kmr_hmac_keys *seal, uint32_t nodeid,
+                   uint8_t ret_mac[KMR_HMAC_BYTES]);
+
+/* Returns true if `mac` is valid under the current or the second key. */
+bool kmr_hmac_verify(const struct kmr_hmac_keys *keys, uint32_t nodeid,
                      uint32_t pid, const uint8_t *data, size_t len,
-                     const uint8_t *sum);
+                     const uint8_t mac[KMR_HMAC_BYTES]);
 
 /*
- * The key (32 bytes) of the stream to the standby `instance`, a UUID that is
- * never used again: every kemarid can make it, and nobody needs to send it.
- * False: the cluster has no key.
+ * Derives the TLS pre-shared key for the stream to the standby `instance`, a
+ * UUID that is never reused. Both nodes derive the key, so it is never sent.
+ * Returns false if the cluster has no key.
  */
-bool kmr_hmac_stream_key(const struct kmr_hmac_keys *seal, const char *instance,
-                         uint8_t *ret_key);
+bool kmr_hmac_stream_key(const struct kmr_hmac_keys *keys, const char *instance,
+                         uint8_t ret_key[KMR_HMAC_KEY_BYTES]);
 
 #endif

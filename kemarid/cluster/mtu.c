@@ -62,7 +62,8 @@ static void receive_echo(struct path *path)
     }
 }
 
-/* The small packet goes last: its echo shows that the other had time enough. */
+/* Sends a full-sized request and then a small one. A reply to the small request
+ * shows that the full-sized one had enough time. */
 static void try_once(struct path *path, unsigned mtu)
 {
     struct pollfd polled = { .fd = path->fd, .events = POLLIN };

@@ -14,57 +14,60 @@ static struct {
     const struct kmr_quorum_ops *ops;
     void *user;
     quorum_handle_t handle;
-    struct kmr_watch socket; /* on: connected */
+    struct kmr_watch socket; /* active while connected */
     struct kmr_timer retry;
 } quorum;
 
-struct news {
-    bool of_members; /* else of the quorum */
+struct notification {
+    bool is_membership; /* false for a quorum notification */
     bool quorate;
     unsigned count, left_count;
-    uint32_t nodeids[]; /* those that are up, then those that left */
+    uint32_t nodeids[]; /* online nodes, then departed nodes */
 };
 
 static void try_connect(void *user);
 
-static void take(void *owner, void *letter)
+static void handle_notification(void *owner, void *payload)
 {
-    struct news *news = letter;
+    struct notification *notification = payload;
 
     (void)owner;
-    if (news->of_members) {
-        quorum.ops->members(news->nodeids, news->count,
-                            news->nodeids + news->count, news->left_count,
-                            quorum.user);
+    if (notification->is_membership) {
+        quorum.ops->members(notification->nodeids, notification->count,
+                            notification->nodeids + notification->count,
+                            notification->left_count, quorum.user);
     } else {
-        quorum.ops->quorum(news->quorate, news->nodeids,
-                           MIN(news->count, KMR_QUORUM_NODES_MAX),
+        quorum.ops->quorum(notification->quorate, notification->nodeids,
+                           MIN(notification->count, KMR_QUORUM_NODES_MAX),
                            kmr_cmap_count_nodes(), quorum.user);
     }
 }
 
-static void put(const struct news *head, const uint32_t *up,
-                const uint32_t *left)
+static void post_notification(const struct notification *head,
+                              const uint32_t *online, const uint32_t *left)
 {
-    unsigned all = head->count + head->left_count;
-    struct news *news = g_malloc(sizeof(*news) + all * sizeof(*up));
+    unsigned total = head->count + head->left_count;
+    struct notification *notification =
+        g_malloc(sizeof(*notification) + total * sizeof(*online));
 
-    *news = *head;
-    for (unsigned i = 0; i < all; i++) {
-        news->nodeids[i] = i < head->count ? up[i] : left[i - head->count];
+    *notification = *head;
+    for (unsigned i = 0; i < total; i++) {
+        notification->nodeids[i] =
+            i < head->count ? online[i] : left[i - head->count];
     }
-    kmr_loop_post(&quorum, take, news);
+    kmr_loop_post(&quorum, handle_notification, notification);
 }
 
 static void on_quorum(quorum_handle_t handle, uint32_t quorate,
                       struct quorum_ring_id ring_id, uint32_t count,
                       const uint32_t *list)
 {
-    struct news news = { .quorate = quorate != 0, .count = count };
+    struct notification notification = { .quorate = quorate != 0,
+                                         .count = count };
 
     (void)handle;
     (void)ring_id;
-    put(&news, list, NULL);
+    post_notification(&notification, list, NULL);
 }
 
 static void on_nodelist(quorum_handle_t handle, struct quorum_ring_id ring_id,
@@ -72,15 +75,15 @@ static void on_nodelist(quorum_handle_t handle, struct quorum_ring_id ring_id,
                         uint32_t joined_count, const uint32_t *joined,
                         uint32_t left_count, const uint32_t *left)
 {
-    struct news news = { .of_members = true,
-                         .count = count,
-                         .left_count = left_count };
+    struct notification notification = { .is_membership = true,
+                                         .count = count,
+                                         .left_count = left_count };
 
     (void)handle;
     (void)ring_id;
     (void)joined_count;
     (void)joined;
-    put(&news, list, left);
+    post_notification(&notification, list, left);
 }
 
 static void disconnect(void)
@@ -91,9 +94,10 @@ static void disconnect(void)
     }
 }
 
-static void lost(void *user)
+static void on_disconnected(void *user)
 {
-    qb_log(LOG_WARNING, "lost corosync's quorum service");
+    qb_log(LOG_WARNING, "lost the connection to corosync's quorum service; "
+                        "reconnecting");
     kmr_timer_start(&quorum.retry, KMR_QUORUM_RETRY_MS, try_connect, user);
     quorum.ops->members(NULL, 0, NULL, 0, user);
     quorum.ops->quorum(false, NULL, 0, 0, user);
@@ -104,7 +108,7 @@ static void dispatch(void *user)
     if (quorum.socket.broken ||
         quorum_dispatch(quorum.handle, CS_DISPATCH_ALL) != CS_OK) {
         disconnect();
-        kmr_timer_start(&quorum.retry, 0, lost, user);
+        kmr_timer_start(&quorum.retry, 0, on_disconnected, user);
     }
 }
 

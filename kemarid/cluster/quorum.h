@@ -2,7 +2,7 @@
 #ifndef KMR_CLUSTER_QUORUM_H
 #define KMR_CLUSTER_QUORUM_H
 
-/* Corosync's quorum, its membership and its node list. */
+/* Tracks quorum and cluster membership through corosync's libquorum. */
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -12,18 +12,24 @@
 #define KMR_QUORUM_NODES_MAX 32
 
 struct kmr_quorum_ops {
-    /* After every change: the nodes that are up, and how many corosync's node
-     * list has (0: unknown). Without a connection nobody is up. */
+    /*
+     * Reports the online nodes after each change. `listed` is the length of
+     * corosync's node list, or 0 if unknown. When the connection to corosync is
+     * lost, no node is online.
+     */
     void (*quorum)(bool quorate, const uint32_t *nodeids, unsigned count,
                    unsigned listed, void *user);
-    /* Before that, if the membership has changed. A node that left and is back
-     * is in both lists. Without a connection both are empty. */
+    /* Precedes `quorum` if the membership has changed. A node that left and
+     * rejoined is in both lists. Without a connection, both lists are empty. */
     void (*members)(const uint32_t *members, unsigned count,
                     const uint32_t *left, unsigned left_count, void *user);
 };
 
-/* Tracks, and connects again when corosync goes away. One in a process. */
+/* Starts the process's only tracker, which reconnects when corosync restarts.
+ * `ops` must stay valid until kmr_quorum_stop(). */
 void kmr_quorum_start(const struct kmr_quorum_ops *ops, void *user);
+
+/* Disconnects and discards pending notifications. */
 void kmr_quorum_stop(void);
 
 #endif

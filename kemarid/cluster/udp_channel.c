@@ -1,5 +1,10 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Sends and receives datagrams between kemarids, without corosync. */
+/*
+ * Exchanges heartbeats and urgent messages between kemarids over UDP.
+ *
+ * A real-time thread sends and receives the heartbeats, because a late one
+ * would cost a guest its standby. core/heartbeat.c is the failure detector.
+ */
 #include "cluster/udp_channel.h"
 
 #include <arpa/inet.h>
@@ -22,38 +27,38 @@
 #include "common/clock.h"
 
 /*
- *   u32 node, a message or a beat (BEAT, u64 boot, u64 count), the seal
+ * A datagram consists of the sender's node ID (u32), a payload and an HMAC.
+ * Numbers are big-endian. The payload is a message of core/wire.h, or one of:
  *
- * QUERY and RELAY have the form of a heartbeat, followed by a u32 node. QUERY
- * asks for a later heartbeat of that node, and RELAY has one. An older kemarid
- * takes them for malformed messages, and ignores them.
+ *   HEARTBEAT  tag, boot ID (u64), sender's time in ms (u64)
+ *   QUERY      the same and a node ID (u32): asks for a later heartbeat
+ *   RELAY      the same and a node ID (u32): forwards that node's heartbeat
  *
- * A thread of its own sends and hears the beats, before all that the node's
- * other processes want: one that came late would cost a guest its standby.
+ * An older kemarid ignores QUERY and RELAY as malformed messages.
  */
 
-#define BEAT "KMRB"
-#define BEAT_BYTES 20u
+#define HEARTBEAT "KMRB"
+#define HEARTBEAT_BYTES 20u
 #define QUERY "KMRQ"
 #define RELAY "KMRR"
-#define INDIRECT_BYTES (BEAT_BYTES + 4u)
+#define INDIRECT_BYTES (HEARTBEAT_BYTES + 4u)
 #define HEAD_BYTES 4u
-#define ROOM (HEAD_BYTES + KMR_UDP_CHANNEL_MESSAGE_MAX + KMR_HMAC_BYTES)
+#define DATAGRAM_MAX (HEAD_BYTES + KMR_UDP_CHANNEL_MESSAGE_MAX + KMR_HMAC_BYTES)
 #define MEMBERS 32u
-#define LINKS 2u      /* of corosync's that are used */
-#define AT_ONCE 1000u /* datagrams, before a beat is due again */
+#define LINKS 2u          /* Only corosync's first two links are used. */
+#define RECEIVE_MAX 1000u /* A flood must not delay heartbeats. */
 
 struct member {
     uint32_t nodeid;
-    unsigned join; /* counts: it may leave and come back between two beats */
-    bool there[LINKS];
-    struct sockaddr_storage at[LINKS];
-    struct kmr_detector detector; /* the thread's */
+    unsigned join; /* changes when the node leaves and rejoins */
+    bool has_link[LINKS];
+    struct sockaddr_storage address[LINKS];
+    struct kmr_detector detector; /* valid in the thread's copy only */
 };
 
 struct group {
-    struct kmr_hmac_keys seal;
-    uint32_t own;
+    struct kmr_hmac_keys keys;
+    uint32_t self;
     unsigned count;
     struct member list[MEMBERS];
 };
@@ -62,22 +67,23 @@ struct kmr_udp_channel {
     struct kmr_udp_channel_ops ops;
     void *user;
     uint64_t boot;
-    uint32_t beat_ms, silent_ms;
+    uint32_t interval_ms, timeout_ms;
     uint16_t port;
     sa_family_t family;
-    int fd;         /* hears all */
-    int out[LINKS]; /* one for each: a link that is dead fills its own queue */
-    int end[2];
+    int fd; /* the receiving socket */
+    /* Each link has its own socket, so a dead link fills only its own queue. */
+    int out[LINKS];
+    int stop_pipe[2];
     pthread_t thread;
-    GMutex lock; /* for what follows */
+    GMutex lock; /* protects the members below */
     struct group group;
     unsigned changes, joins;
 };
 
-struct letter {
+struct event {
     uint32_t nodeid;
-    enum kmr_reachability beats;
-    size_t len; /* 0: about beats */
+    enum kmr_reachability state;
+    size_t len; /* 0 for a change of reachability */
     uint8_t data[];
 };
 
@@ -99,36 +105,35 @@ static uint64_t get_be(const uint8_t *at, unsigned bytes)
     return value;
 }
 
-/* ---- to the loop ---- */
 
-static void take_letter(void *owner, void *data)
+static void handle_event(void *owner, void *data)
 {
-    struct kmr_udp_channel *direct = owner;
-    struct letter *letter = data;
+    struct kmr_udp_channel *channel = owner;
+    struct event *event = data;
 
-    if (letter->len > 0) {
-        direct->ops.message(letter->nodeid, letter->data, letter->len,
-                            direct->user);
+    if (event->len > 0) {
+        channel->ops.message(event->nodeid, event->data, event->len,
+                             channel->user);
     } else {
-        direct->ops.reachability(letter->nodeid, letter->beats, direct->user);
+        channel->ops.reachability(event->nodeid, event->state, channel->user);
     }
 }
 
-static void tell(struct kmr_udp_channel *direct, const struct member *member,
-                 const uint8_t *data, size_t len)
+static void post_event(struct kmr_udp_channel *channel,
+                       const struct member *member, const uint8_t *data,
+                       size_t len)
 {
-    struct letter *letter = g_malloc(sizeof(*letter) + len);
+    struct event *event = g_malloc(sizeof(*event) + len);
 
-    *letter = (struct letter){ member->nodeid, member->detector.state, len };
+    *event = (struct event){ member->nodeid, member->detector.state, len };
     if (len > 0) {
-        memcpy(letter->data, data, len);
+        memcpy(event->data, data, len);
     }
-    kmr_loop_post(direct, take_letter, letter);
+    kmr_loop_post(channel, handle_event, event);
 }
 
-/* ---- datagrams ---- */
 
-/* Returns the node's place in the list, or `group->count`. */
+/* Returns the node's index in the list, or `group->count`. */
 static unsigned find_member(const struct group *group, uint32_t nodeid)
 {
     unsigned i = 0;
@@ -159,9 +164,9 @@ static bool has_address(const struct member *member,
     struct in6_addr host = host_of(address);
 
     for (unsigned i = 0; i < LINKS; i++) {
-        struct in6_addr link = host_of(&member->at[i]);
+        struct in6_addr link = host_of(&member->address[i]);
 
-        if (member->there[i] && memcmp(&host, &link, sizeof(host)) == 0) {
+        if (member->has_link[i] && memcmp(&host, &link, sizeof(host)) == 0) {
             return true;
         }
     }
@@ -193,72 +198,74 @@ static void send_from(int fd, const struct sockaddr_storage *from,
     sendmsg(fd, &message, MSG_DONTWAIT);
 }
 
-static void send_to(struct kmr_udp_channel *direct, const struct group *group,
-                    bool ourselves, const uint8_t *data, size_t len)
+static void send_to_all(struct kmr_udp_channel *channel,
+                        const struct group *group, bool include_self,
+                        const uint8_t *data, size_t len)
 {
-    unsigned own = find_member(group, group->own);
-    uint8_t buf[ROOM];
+    unsigned self = find_member(group, group->self);
+    uint8_t buf[DATAGRAM_MAX];
     struct iovec datagram = { buf, HEAD_BYTES + len + KMR_HMAC_BYTES };
 
-    if (!group->seal.there || len > KMR_UDP_CHANNEL_MESSAGE_MAX ||
-        own == group->count) {
+    if (!group->keys.present || len > KMR_UDP_CHANNEL_MESSAGE_MAX ||
+        self == group->count) {
         return;
     }
-    put_be(buf, group->own, HEAD_BYTES);
+    put_be(buf, group->self, HEAD_BYTES);
     memcpy(buf + HEAD_BYTES, data, len);
-    /* pid 0: no message of the group has that seal */
-    kmr_hmac_sign(&group->seal, group->own, 0, data, len,
+    /* No CPG sender has pid 0, so the datagram cannot be replayed there. */
+    kmr_hmac_sign(&group->keys, group->self, 0, data, len,
                   buf + HEAD_BYTES + len);
     for (unsigned i = 0; i < group->count; i++) {
         const struct member *member = &group->list[i];
 
         for (unsigned j = 0; j < LINKS; j++) {
-            if (member->there[j] && group->list[own].there[j] &&
-                (ourselves || member->nodeid != group->own)) {
-                send_from(direct->out[j], &group->list[own].at[j],
-                          member->at[j], datagram);
+            if (member->has_link[j] && group->list[self].has_link[j] &&
+                (include_self || member->nodeid != group->self)) {
+                send_from(channel->out[j], &group->list[self].address[j],
+                          member->address[j], datagram);
             }
         }
     }
 }
 
-void kmr_udp_channel_send(struct kmr_udp_channel *direct, const uint8_t *buf,
+void kmr_udp_channel_send(struct kmr_udp_channel *channel, const uint8_t *buf,
                           size_t len)
 {
     struct group group;
 
-    if (direct) {
-        g_mutex_lock(&direct->lock);
-        group = direct->group;
-        g_mutex_unlock(&direct->lock);
-        send_to(direct, &group, true, buf, len);
+    if (channel) {
+        g_mutex_lock(&channel->lock);
+        group = channel->group;
+        g_mutex_unlock(&channel->lock);
+        send_to_all(channel, &group, true, buf, len);
     }
 }
 
 /* `about` is the node whose heartbeat it is, or 0 for our own. */
-static void send_heartbeat(struct kmr_udp_channel *direct,
+static void send_heartbeat(struct kmr_udp_channel *channel,
                            const struct group *group, const char *kind,
                            struct kmr_heartbeat heartbeat, uint32_t about)
 {
     uint8_t data[INDIRECT_BYTES];
 
-    memcpy(data, kind, strlen(BEAT));
-    put_be(data + strlen(BEAT), heartbeat.boot, 8);
-    put_be(data + strlen(BEAT) + 8, heartbeat.time_ms, 8);
-    put_be(data + BEAT_BYTES, about, 4);
-    send_to(direct, group, false, data, about ? INDIRECT_BYTES : BEAT_BYTES);
+    memcpy(data, kind, strlen(HEARTBEAT));
+    put_be(data + strlen(HEARTBEAT), heartbeat.boot, 8);
+    put_be(data + strlen(HEARTBEAT) + 8, heartbeat.time_ms, 8);
+    put_be(data + HEARTBEAT_BYTES, about, 4);
+    send_to_all(channel, group, false, data,
+                about ? INDIRECT_BYTES : HEARTBEAT_BYTES);
 }
 
 static struct kmr_heartbeat get_heartbeat(const uint8_t *data)
 {
-    data += strlen(BEAT);
+    data += strlen(HEARTBEAT);
     return (struct kmr_heartbeat){ get_be(data, 8), get_be(data + 8, 8) };
 }
 
-static void take_indirect(struct kmr_udp_channel *direct, struct group *group,
-                          const uint8_t *data)
+static void handle_indirect(struct kmr_udp_channel *channel,
+                            struct group *group, const uint8_t *data)
 {
-    uint32_t about = (uint32_t)get_be(data + BEAT_BYTES, 4);
+    uint32_t about = (uint32_t)get_be(data + HEARTBEAT_BYTES, 4);
     unsigned index = find_member(group, about);
     struct kmr_detector *detector;
 
@@ -267,15 +274,17 @@ static void take_indirect(struct kmr_udp_channel *direct, struct group *group,
     }
     detector = &group->list[index].detector;
     if (memcmp(data, RELAY, strlen(RELAY)) == 0) {
-        kmr_heartbeat_relayed(detector, get_heartbeat(data), direct->silent_ms);
+        kmr_heartbeat_relayed(detector, get_heartbeat(data),
+                              channel->timeout_ms);
     } else if (kmr_heartbeat_is_after(detector->last, get_heartbeat(data))) {
-        send_heartbeat(direct, group, RELAY, detector->last, about);
+        send_heartbeat(channel, group, RELAY, detector->last, about);
     }
 }
 
-static void take(struct kmr_udp_channel *direct, struct group *group,
-                 const struct sockaddr_storage *from, const uint8_t *buf,
-                 size_t len)
+static void handle_datagram(struct kmr_udp_channel *channel,
+                            struct group *group,
+                            const struct sockaddr_storage *from,
+                            const uint8_t *buf, size_t len)
 {
     uint32_t nodeid = (uint32_t)get_be(buf, HEAD_BYTES);
     const uint8_t *data = buf + HEAD_BYTES;
@@ -285,42 +294,44 @@ static void take(struct kmr_udp_channel *direct, struct group *group,
     len -= HEAD_BYTES + KMR_HMAC_BYTES;
     /* The address comes first: an HMAC costs time at real-time priority. */
     if (sender == group->count || !has_address(member, from) ||
-        !group->seal.there ||
-        !kmr_hmac_verify(&group->seal, nodeid, 0, data, len, data + len)) {
+        !group->keys.present ||
+        !kmr_hmac_verify(&group->keys, nodeid, 0, data, len, data + len)) {
         return;
     }
     if (len == INDIRECT_BYTES && (memcmp(data, QUERY, strlen(QUERY)) == 0 ||
                                   memcmp(data, RELAY, strlen(RELAY)) == 0)) {
-        take_indirect(direct, group, data);
-    } else if (len != BEAT_BYTES || memcmp(data, BEAT, strlen(BEAT)) != 0) {
-        tell(direct, member, data, len);
-    } else if (nodeid != group->own) {
+        handle_indirect(channel, group, data);
+    } else if (len != HEARTBEAT_BYTES ||
+               memcmp(data, HEARTBEAT, strlen(HEARTBEAT)) != 0) {
+        post_event(channel, member, data, len);
+    } else if (nodeid != group->self) {
         kmr_heartbeat_received(&member->detector, get_heartbeat(data));
     }
 }
 
-static void take_all(struct kmr_udp_channel *direct, struct group *group)
+static void receive_all(struct kmr_udp_channel *channel, struct group *group)
 {
-    static uint8_t buf[ROOM]; /* one thread */
+    static uint8_t buf[DATAGRAM_MAX]; /* There is only one thread. */
     ssize_t len = 0;
 
-    for (unsigned i = 0; i < AT_ONCE && len >= 0; i++) {
+    for (unsigned i = 0; i < RECEIVE_MAX && len >= 0; i++) {
         struct sockaddr_storage from = { 0 };
         socklen_t size = sizeof(from);
 
-        len = recvfrom(direct->fd, buf, sizeof(buf), MSG_DONTWAIT,
+        len = recvfrom(channel->fd, buf, sizeof(buf), MSG_DONTWAIT,
                        (struct sockaddr *)&from, &size);
         if (len > (ssize_t)(HEAD_BYTES + KMR_HMAC_BYTES)) {
-            take(direct, group, &from, buf, (size_t)len);
+            handle_datagram(channel, group, &from, buf, (size_t)len);
         }
     }
 }
 
 /*
- * At each beat. While nobody is heard it may be this node that is
- * cut off; and while this thread slept nothing was counted.
+ * Advances the failure detectors by one interval. They pause while no heartbeat
+ * arrives from any node, because this node may be the isolated one. Counting
+ * ticks also excludes the time that this thread did not run.
  */
-static void count(struct kmr_udp_channel *direct, struct group *group)
+static void tick_detectors(struct kmr_udp_channel *channel, struct group *group)
 {
     bool any = false;
 
@@ -332,31 +343,35 @@ static void count(struct kmr_udp_channel *direct, struct group *group)
         struct kmr_detector *detector = &member->detector;
         enum kmr_reachability before = detector->state;
 
-        if (kmr_heartbeat_tick(detector, direct->beat_ms, direct->silent_ms)) {
-            send_heartbeat(direct, group, QUERY,
-                           kmr_heartbeat_threshold(detector, direct->silent_ms),
+        if (kmr_heartbeat_tick(detector, channel->interval_ms,
+                               channel->timeout_ms)) {
+            send_heartbeat(channel, group, QUERY,
+                           kmr_heartbeat_threshold(detector,
+                                                   channel->timeout_ms),
                            member->nodeid);
         }
         if (detector->state != before) {
-            tell(direct, member, NULL, 0);
+            post_event(channel, member, NULL, 0);
         }
     }
 }
 
-/* What was heard of those that stay is kept. */
-static void refresh(struct kmr_udp_channel *direct, struct group *group,
-                    unsigned *changes)
+/*
+ * Updates the thread's copy of the group. Remaining members keep their state.
+ */
+static void refresh_group(struct kmr_udp_channel *channel, struct group *group,
+                          unsigned *changes)
 {
     struct group old = *group;
 
-    g_mutex_lock(&direct->lock);
-    if (*changes == direct->changes) {
-        g_mutex_unlock(&direct->lock);
+    g_mutex_lock(&channel->lock);
+    if (*changes == channel->changes) {
+        g_mutex_unlock(&channel->lock);
         return;
     }
-    *changes = direct->changes;
-    *group = direct->group;
-    g_mutex_unlock(&direct->lock);
+    *changes = channel->changes;
+    *group = channel->group;
+    g_mutex_unlock(&channel->lock);
     for (unsigned i = 0; i < group->count; i++) {
         struct member *member = &group->list[i];
 
@@ -369,12 +384,13 @@ static void refresh(struct kmr_udp_channel *direct, struct group *group,
     }
 }
 
-static void *work(void *data)
+static void *heartbeat_thread(void *data)
 {
-    struct kmr_udp_channel *direct = data;
-    struct pollfd polled[] = { { .fd = direct->fd, .events = POLLIN },
-                               { .fd = direct->end[0], .events = POLLIN } };
-    static struct group group; /* one thread */
+    struct kmr_udp_channel *channel = data;
+    struct pollfd polled[] = { { .fd = channel->fd, .events = POLLIN },
+                               { .fd = channel->stop_pipe[0],
+                                 .events = POLLIN } };
+    static struct group group; /* There is only one thread. */
     uint64_t next = kmr_now_ms();
     unsigned changes = 0;
 
@@ -383,31 +399,31 @@ static void *work(void *data)
         uint64_t now = kmr_now_ms();
 
         if (now >= next) {
-            refresh(direct, &group, &changes);
-            send_heartbeat(direct, &group, BEAT,
-                           (struct kmr_heartbeat){ direct->boot, now }, 0);
-            take_all(direct, &group); /* what has come meanwhile counts */
-            count(direct, &group);
-            next = now + direct->beat_ms;
+            refresh_group(channel, &group, &changes);
+            send_heartbeat(channel, &group, HEARTBEAT,
+                           (struct kmr_heartbeat){ channel->boot, now }, 0);
+            receive_all(channel, &group); /* Count late arrivals, too. */
+            tick_detectors(channel, &group);
+            next = now + channel->interval_ms;
         }
         poll(polled, 2, next > now ? (int)(next - now) : 0);
         if (polled[0].revents) {
-            take_all(direct, &group);
+            receive_all(channel, &group);
         }
     }
     return NULL;
 }
 
-/* ---- for the loop's thread ---- */
+/* The remaining functions run in the event loop's thread. */
 
-/* One that hears both families, where there are both. */
+/* Opens a dual-stack socket, or an IPv4 socket if IPv6 is disabled. */
 static int open_socket(sa_family_t *ret_family)
 {
     int fd = socket(AF_INET6, SOCK_DGRAM | SOCK_CLOEXEC, 0);
     int no = 0;
 
     *ret_family = AF_INET6;
-    if (fd < 0) { /* ipv6.disable=1 */
+    if (fd < 0) {
         *ret_family = AF_INET;
         fd = socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0);
     } else {
@@ -416,151 +432,153 @@ static int open_socket(sa_family_t *ret_family)
     return fd;
 }
 
-static bool parse(const struct kmr_udp_channel *direct, const char *text,
-                  struct sockaddr_storage *ret)
+static bool parse_address(const struct kmr_udp_channel *channel,
+                          const char *text, struct sockaddr_storage *ret)
 {
     struct sockaddr_in6 *v6 = (void *)ret;
     struct sockaddr_in *v4 = (void *)ret;
     char mapped[80];
 
     memset(ret, 0, sizeof(*ret));
-    ret->ss_family = direct->family;
-    if (direct->family == AF_INET) {
-        v4->sin_port = htons(direct->port);
+    ret->ss_family = channel->family;
+    if (channel->family == AF_INET) {
+        v4->sin_port = htons(channel->port);
         return inet_pton(AF_INET, text, &v4->sin_addr) == 1;
     }
     snprintf(mapped, sizeof(mapped), "%s%s",
              strchr(text, ':') ? "" : "::ffff:", text);
-    v6->sin6_port = htons(direct->port);
+    v6->sin6_port = htons(channel->port);
     return inet_pton(AF_INET6, mapped, &v6->sin6_addr) == 1;
 }
 
-static void close_all(struct kmr_udp_channel *direct)
+static void close_all(struct kmr_udp_channel *channel)
 {
     for (unsigned i = 0; i < LINKS; i++) {
-        if (direct->out[i] >= 0) {
-            close(direct->out[i]);
+        if (channel->out[i] >= 0) {
+            close(channel->out[i]);
         }
     }
-    if (direct->fd >= 0) {
-        close(direct->fd);
+    if (channel->fd >= 0) {
+        close(channel->fd);
     }
-    if (direct->end[0] >= 0) {
-        close(direct->end[0]);
+    if (channel->stop_pipe[0] >= 0) {
+        close(channel->stop_pipe[0]);
     }
 }
 
-static int open_all(struct kmr_udp_channel *direct)
+static int open_all(struct kmr_udp_channel *channel)
 {
     struct sockaddr_storage any;
 
-    direct->fd = open_socket(&direct->family);
-    if (direct->fd < 0) {
+    channel->fd = open_socket(&channel->family);
+    if (channel->fd < 0) {
         return -errno;
     }
-    parse(direct, direct->family == AF_INET ? "0.0.0.0" : "::", &any);
-    if (bind(direct->fd, (const struct sockaddr *)&any,
-             direct->family == AF_INET ? sizeof(struct sockaddr_in)
-                                       : sizeof(struct sockaddr_in6)) != 0) {
+    parse_address(channel, channel->family == AF_INET ? "0.0.0.0" : "::", &any);
+    if (bind(channel->fd, (const struct sockaddr *)&any,
+             channel->family == AF_INET ? sizeof(struct sockaddr_in)
+                                        : sizeof(struct sockaddr_in6)) != 0) {
         return -errno;
     }
     for (unsigned i = 0; i < LINKS; i++) {
-        sa_family_t same;
+        sa_family_t family;
 
-        direct->out[i] = open_socket(&same);
-        if (direct->out[i] < 0) {
+        channel->out[i] = open_socket(&family);
+        if (channel->out[i] < 0) {
             return -errno;
         }
     }
-    return pipe2(direct->end, O_CLOEXEC) == 0 ? 0 : -errno;
+    return pipe2(channel->stop_pipe, O_CLOEXEC) == 0 ? 0 : -errno;
 }
 
-static int start_thread(struct kmr_udp_channel *direct)
+static int start_thread(struct kmr_udp_channel *channel)
 {
-    struct sched_param first = { .sched_priority = 1 };
+    struct sched_param priority = { .sched_priority = 1 };
     pthread_attr_t attr;
     int err;
 
     pthread_attr_init(&attr);
     pthread_attr_setinheritsched(&attr, PTHREAD_EXPLICIT_SCHED);
     pthread_attr_setschedpolicy(&attr, SCHED_RR);
-    pthread_attr_setschedparam(&attr, &first);
-    err = pthread_create(&direct->thread, &attr, work, direct);
+    pthread_attr_setschedparam(&attr, &priority);
+    err = pthread_create(&channel->thread, &attr, heartbeat_thread, channel);
     pthread_attr_destroy(&attr);
     if (err == EPERM) {
-        qb_log(LOG_WARNING, "no real-time priority for the beats: a busy node "
-                            "may be taken for a dead one");
-        err = pthread_create(&direct->thread, NULL, work, direct);
+        qb_log(LOG_WARNING,
+               "cannot give the heartbeat thread real-time priority: "
+               "under load, this node may be declared unreachable");
+        err = pthread_create(&channel->thread, NULL, heartbeat_thread, channel);
     }
     return -err;
 }
 
-int kmr_udp_channel_start(unsigned port, uint64_t boot, uint32_t beat_ms,
-                          uint32_t silent_ms,
+int kmr_udp_channel_start(unsigned port, uint64_t boot, uint32_t interval_ms,
+                          uint32_t timeout_ms,
                           const struct kmr_udp_channel_ops *ops, void *user,
-                          struct kmr_udp_channel **ret_direct)
+                          struct kmr_udp_channel **ret_channel)
 {
-    struct kmr_udp_channel *direct = g_new0(struct kmr_udp_channel, 1);
+    struct kmr_udp_channel *channel = g_new0(struct kmr_udp_channel, 1);
     int err;
 
-    direct->ops = *ops;
-    direct->user = user;
-    direct->port = (uint16_t)port;
-    direct->boot = boot;
-    direct->beat_ms = beat_ms;
-    direct->silent_ms = silent_ms;
-    direct->fd = direct->end[0] = direct->end[1] = -1;
-    memset(direct->out, -1, sizeof(direct->out));
-    err = open_all(direct);
+    channel->ops = *ops;
+    channel->user = user;
+    channel->port = (uint16_t)port;
+    channel->boot = boot;
+    channel->interval_ms = interval_ms;
+    channel->timeout_ms = timeout_ms;
+    channel->fd = channel->stop_pipe[0] = channel->stop_pipe[1] = -1;
+    memset(channel->out, -1, sizeof(channel->out));
+    err = open_all(channel);
     if (err == 0) {
-        err = start_thread(direct);
+        err = start_thread(channel);
     }
     if (err) {
-        if (direct->end[1] >= 0) {
-            close(direct->end[1]);
+        if (channel->stop_pipe[1] >= 0) {
+            close(channel->stop_pipe[1]);
         }
-        close_all(direct);
-        g_free(direct);
+        close_all(channel);
+        g_free(channel);
         return err;
     }
-    *ret_direct = direct;
+    *ret_channel = channel;
     return 0;
 }
 
-void kmr_udp_channel_stop(struct kmr_udp_channel *direct)
+void kmr_udp_channel_stop(struct kmr_udp_channel *channel)
 {
-    if (!direct) {
+    if (!channel) {
         return;
     }
-    close(direct->end[1]); /* the thread sees that the other end hangs up */
-    pthread_join(direct->thread, NULL);
-    kmr_loop_cancel(direct);
-    close_all(direct);
-    g_free(direct);
+    close(channel->stop_pipe[1]); /* The hang-up stops the thread. */
+    pthread_join(channel->thread, NULL);
+    kmr_loop_cancel(channel);
+    close_all(channel);
+    g_free(channel);
 }
 
-/* Who was there before, or NULL. */
-static const struct member *known(const struct kmr_udp_channel *direct,
-                                  uint32_t nodeid)
+/* Returns the node's current entry, or NULL. */
+static const struct member *current_member(
+    const struct kmr_udp_channel *channel, uint32_t nodeid)
 {
-    unsigned i = find_member(&direct->group, nodeid);
+    unsigned i = find_member(&channel->group, nodeid);
 
-    return i < direct->group.count ? &direct->group.list[i] : NULL;
+    return i < channel->group.count ? &channel->group.list[i] : NULL;
 }
 
-void kmr_udp_channel_set_members(struct kmr_udp_channel *direct,
-                                 const struct kmr_hmac_keys *seal, uint32_t own,
-                                 const uint32_t *nodeids, unsigned count,
+void kmr_udp_channel_set_members(struct kmr_udp_channel *channel,
+                                 const struct kmr_hmac_keys *keys,
+                                 uint32_t self, const uint32_t *nodeids,
+                                 unsigned count,
                                  kmr_udp_channel_address_fn address)
 {
-    struct group group = { .seal = *seal, .own = own };
+    struct group group = { .keys = *keys, .self = self };
 
-    if (!direct) {
+    if (!channel) {
         return;
     }
     for (unsigned i = 0; i < count && group.count < MEMBERS; i++) {
         struct member *member = &group.list[group.count++];
-        const struct member *before = known(direct, nodeids[i]);
+        const struct member *before = current_member(channel, nodeids[i]);
         char text[LINKS][64];
         unsigned links = address(nodeids[i], text, LINKS);
 
@@ -568,15 +586,16 @@ void kmr_udp_channel_set_members(struct kmr_udp_channel *direct,
             *member = *before;
         } else {
             member->nodeid = nodeids[i];
-            member->join = ++direct->joins;
+            member->join = ++channel->joins;
         }
         for (unsigned j = 0; links > 0 && j < LINKS; j++) {
-            member->there[j] =
-                j < links && parse(direct, text[j], &member->at[j]);
+            member->has_link[j] =
+                j < links &&
+                parse_address(channel, text[j], &member->address[j]);
         }
     }
-    g_mutex_lock(&direct->lock);
-    direct->group = group;
-    direct->changes++;
-    g_mutex_unlock(&direct->lock);
+    g_mutex_lock(&channel->lock);
+    channel->group = group;
+    channel->changes++;
+    g_mutex_unlock(&channel->lock);
 }

@@ -3,14 +3,15 @@
 #define KMR_CLUSTER_UDP_CHANNEL_H
 
 /*
- * From kemarid to kemarid by datagrams. When a node dies the messages of the
- * group stand still until corosync has given it up, which takes seconds. What
- * can't wait for that goes this way, too: votes; and beats, by which a node is
- * missed within ms.
+ * A UDP channel between the kemarids that bypasses corosync.
  *
- * Nothing may rest on a datagram: it can be lost, late, or doubled. Each is
- * sealed with the cluster's key; where there is none, nothing is sent. It is
- * accepted only from one of corosync's addresses of its sender.
+ * When a node dies, CPG delivery stalls for seconds, until corosync has formed
+ * a new membership. This channel carries what cannot wait: heartbeats, which
+ * detect the failure within milliseconds, and copies of the consensus votes.
+ *
+ * Safety must not depend on a datagram, which can be lost, delayed or
+ * duplicated. Each one has an HMAC, and is accepted only from a corosync
+ * address of its sender. Without a cluster key, nothing is sent.
  */
 
 #include <stddef.h>
@@ -26,31 +27,44 @@ struct kmr_udp_channel;
 struct kmr_udp_channel_ops {
     void (*message)(uint32_t nodeid, const uint8_t *buf, size_t len,
                     void *user);
-    /* A member is heard, or missed. NONE: it was missed for so long that the
-     * cause may be another. Not called before a member's first beat. */
-    void (*reachability)(uint32_t nodeid, enum kmr_reachability beats,
+    /* A member's reachability has changed (see core/heartbeat.h). This is not
+     * called before the member's first heartbeat. */
+    void (*reachability)(uint32_t nodeid, enum kmr_reachability state,
                          void *user);
 };
 
-/* `port` and `beat_ms` are the same on all nodes. `boot`: of this node.
- * Returns 0 or -errno. */
-int kmr_udp_channel_start(unsigned port, uint64_t boot, uint32_t beat_ms,
-                          uint32_t silent_ms,
+/*
+ * Binds `port` and starts the heartbeat thread, of which a process can have
+ * only one. `port` and `interval_ms` must be equal on all nodes. `boot` is this
+ * node's boot ID. `ops` is copied, and its callbacks run in the event loop.
+ * Returns 0 or -errno.
+ */
+int kmr_udp_channel_start(unsigned port, uint64_t boot, uint32_t interval_ms,
+                          uint32_t timeout_ms,
                           const struct kmr_udp_channel_ops *ops, void *user,
-                          struct kmr_udp_channel **ret_direct);
-void kmr_udp_channel_stop(struct kmr_udp_channel *direct); /* NULL is allowed */
+                          struct kmr_udp_channel **ret_channel);
 
-/* Who is in the group, after each change and now and then; `own`: this node.
- * `address` gives the numeric addresses of a node: how many of `most`. */
+/* Stops the thread and frees the channel. NULL is allowed. */
+void kmr_udp_channel_stop(struct kmr_udp_channel *channel);
+
+/* Gets up to `max` numeric addresses of a node, and returns their number. */
 typedef unsigned (*kmr_udp_channel_address_fn)(uint32_t nodeid, char (*ret)[64],
-                                               unsigned most);
-void kmr_udp_channel_set_members(struct kmr_udp_channel *direct,
-                                 const struct kmr_hmac_keys *seal, uint32_t own,
-                                 const uint32_t *nodeids, unsigned count,
+                                               unsigned max);
+
+/*
+ * Copies the current keys and members into the channel, which may be NULL. Call
+ * this after each membership change, and periodically to pick up new keys and
+ * addresses.
+ */
+void kmr_udp_channel_set_members(struct kmr_udp_channel *channel,
+                                 const struct kmr_hmac_keys *keys,
+                                 uint32_t self, const uint32_t *nodeids,
+                                 unsigned count,
                                  kmr_udp_channel_address_fn address);
 
-/* To every member, and to ourselves, as the group does it. Never blocks. */
-void kmr_udp_channel_send(struct kmr_udp_channel *direct, const uint8_t *buf,
+/* Sends a message to all members, including this node, without blocking. Errors
+ * are ignored. `channel` may be NULL. */
+void kmr_udp_channel_send(struct kmr_udp_channel *channel, const uint8_t *buf,
                           size_t len);
 
 #endif

@@ -18,6 +18,7 @@
 #include "common/clock.h"
 #include "common/loop.h"
 
+/* The captured stdout or stderr of a child. */
 struct sink {
     struct kmr_watch pipe;
     GString *text;
@@ -27,21 +28,21 @@ struct sink {
 
 struct kmr_child {
     pid_t pid;
-    struct kmr_watch end; /* its pidfd */
+    struct kmr_watch pidfd; /* the child's pidfd */
     struct sink out, err;
     bool timed_out;
-    bool awaited; /* by kmr_child_run() */
+    bool awaited; /* kmr_child_run() waits for this child. */
     uint64_t started_ms;
     struct kmr_timer deadline;
-    kmr_child_cb cb; /* NULL: cancelled */
+    kmr_child_cb cb; /* NULL after kmr_child_cancel() */
     void *user;
 };
 
-static unsigned alive;
+static unsigned child_count;
 
 unsigned kmr_child_count(void)
 {
-    return alive;
+    return child_count;
 }
 
 static void sink_close(struct sink *sink)
@@ -52,8 +53,8 @@ static void sink_close(struct sink *sink)
     }
 }
 
-/* Reads once, as much as a pipe holds. A grandchild that writes on and on must
- * not keep us here. */
+/* Reads only once, up to a pipe's capacity, so that a grandchild that keeps
+ * writing cannot stall the loop. */
 static void sink_read(void *data)
 {
     static char buf[KMR_CHILD_OUTPUT_MAX];
@@ -94,13 +95,13 @@ static void child_free(struct kmr_child *child)
     g_free(child);
 }
 
-/* Not yet waited for, so the group id can't have been used again. */
+/* The child is not reaped yet, so its process group ID cannot be reused. */
 static void kill_group(struct kmr_child *child)
 {
     kill(-child->pid, SIGKILL);
 }
 
-static void expired(void *data)
+static void on_timeout(void *data)
 {
     struct kmr_child *child = data;
 
@@ -108,7 +109,7 @@ static void expired(void *data)
     kill_group(child);
 }
 
-static void finish(struct kmr_child *child, const siginfo_t *info)
+static void report_result(struct kmr_child *child, const siginfo_t *info)
 {
     struct kmr_child_result res = { .end = KMR_CHILD_TIMEOUT };
 
@@ -127,22 +128,23 @@ static void finish(struct kmr_child *child, const siginfo_t *info)
     child->cb(&res, child->user);
 }
 
-static void ended(void *data)
+static void on_child_exit(void *data)
 {
     struct kmr_child *child = data;
     siginfo_t info = { 0 };
 
-    kill_group(child); /* nothing that it started outlives it */
+    kill_group(child); /* No grandchild may outlive the child. */
     if (waitid(P_PID, (id_t)child->pid, &info, WEXITED | WNOHANG) < 0) {
-        info.si_code = CLD_KILLED; /* someone else reaped it */
+        info.si_code = CLD_KILLED; /* Other code has reaped the child. */
     } else if (info.si_pid == 0) {
-        kmr_watch_once(&child->end, child->end.fd, ended, child); /* not yet */
+        /* The child cannot be reaped yet. */
+        kmr_watch_once(&child->pidfd, child->pidfd.fd, on_child_exit, child);
         return;
     }
-    alive--;
-    close(child->end.fd);
+    child_count--;
+    close(child->pidfd.fd);
     if (child->cb) {
-        finish(child, &info);
+        report_result(child, &info);
     }
     if (child->awaited) {
         kmr_loop_stop();
@@ -153,8 +155,8 @@ static void ended(void *data)
 static int spawn(const struct kmr_child_spec *spec, const int fds[3],
                  pid_t *ret_pid)
 {
-    posix_spawn_file_actions_t fa;
-    posix_spawnattr_t at;
+    posix_spawn_file_actions_t actions;
+    posix_spawnattr_t attr;
     sigset_t none, all;
     g_auto(GStrv) env = g_get_environ();
     int rc;
@@ -164,30 +166,31 @@ static int spawn(const struct kmr_child_spec *spec, const int fds[3],
     }
     sigemptyset(&none);
     sigfillset(&all);
-    posix_spawn_file_actions_init(&fa);
-    posix_spawnattr_init(&at);
-    posix_spawn_file_actions_adddup2(&fa, fds[0], 0);
-    posix_spawn_file_actions_adddup2(&fa, fds[1], 1);
-    posix_spawn_file_actions_adddup2(&fa, fds[2], 2);
-    posix_spawn_file_actions_addclosefrom_np(&fa, 3);
-    posix_spawnattr_setflags(&at, POSIX_SPAWN_SETPGROUP |
-                                      POSIX_SPAWN_SETSIGMASK |
-                                      POSIX_SPAWN_SETSIGDEF);
-    posix_spawnattr_setpgroup(&at, 0);
-    posix_spawnattr_setsigmask(&at, &none);
-    posix_spawnattr_setsigdefault(&at, &all);
-    rc = posix_spawnp(ret_pid, spec->argv[0], &fa, &at,
+    posix_spawn_file_actions_init(&actions);
+    posix_spawnattr_init(&attr);
+    posix_spawn_file_actions_adddup2(&actions, fds[0], 0);
+    posix_spawn_file_actions_adddup2(&actions, fds[1], 1);
+    posix_spawn_file_actions_adddup2(&actions, fds[2], 2);
+    posix_spawn_file_actions_addclosefrom_np(&actions, 3);
+    posix_spawnattr_setflags(&attr, POSIX_SPAWN_SETPGROUP |
+                                        POSIX_SPAWN_SETSIGMASK |
+                                        POSIX_SPAWN_SETSIGDEF);
+    posix_spawnattr_setpgroup(&attr, 0);
+    posix_spawnattr_setsigmask(&attr, &none);
+    posix_spawnattr_setsigdefault(&attr, &all);
+    rc = posix_spawnp(ret_pid, spec->argv[0], &actions, &attr,
                       (char *const *)spec->argv, env);
-    posix_spawn_file_actions_destroy(&fa);
-    posix_spawnattr_destroy(&at);
+    posix_spawn_file_actions_destroy(&actions);
+    posix_spawnattr_destroy(&attr);
     if (rc == 0) {
-        /* The daemon's own priority is for decisions. */
+        /* Children must not compete with the daemon for the CPU. */
         setpriority(PRIO_PROCESS, (id_t)*ret_pid, KMR_CHILD_NICE);
     }
     return -rc;
 }
 
-/* A file, because a pipe that nobody reads yet may be too small. Or -errno. */
+/* Returns a descriptor that yields `input`, or -errno. A memfd is used because
+ * the input may exceed a pipe's capacity. */
 static int make_stdin(const char *input)
 {
     int fd = memfd_create("stdin", MFD_CLOEXEC);
@@ -203,7 +206,7 @@ static int make_stdin(const char *input)
     return fd;
 }
 
-/* Returns the child's pidfd, or -errno. */
+/* Starts the child. Returns its pidfd, or -errno. */
 static int launch(struct kmr_child *child, const struct kmr_child_spec *spec)
 {
     int fds[] = { make_stdin(spec->input),
@@ -224,7 +227,7 @@ static int launch(struct kmr_child *child, const struct kmr_child_spec *spec)
     if (pidfd < 0) {
         pidfd = -errno;
         kill_group(child);
-        waitpid(child->pid, NULL, 0); /* SIGKILLed: at once */
+        waitpid(child->pid, NULL, 0); /* This is quick after SIGKILL. */
     }
     return pidfd;
 }
@@ -239,7 +242,7 @@ int kmr_child_start(const struct kmr_child_spec *spec, kmr_child_cb cb,
         spec->timeout_ms > KMR_CHILD_DEADLINE_MAX_MS) {
         return -EINVAL;
     }
-    if (alive >= KMR_CHILD_MAX) {
+    if (child_count >= KMR_CHILD_MAX) {
         return -EAGAIN;
     }
     child = g_new0(struct kmr_child, 1);
@@ -251,9 +254,9 @@ int kmr_child_start(const struct kmr_child_spec *spec, kmr_child_cb cb,
         child_free(child);
         return pidfd;
     }
-    kmr_watch_once(&child->end, pidfd, ended, child);
-    kmr_timer_start(&child->deadline, spec->timeout_ms, expired, child);
-    alive++;
+    kmr_watch_once(&child->pidfd, pidfd, on_child_exit, child);
+    kmr_timer_start(&child->deadline, spec->timeout_ms, on_timeout, child);
+    child_count++;
     if (ret_child) {
         *ret_child = child;
     }

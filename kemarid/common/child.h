@@ -3,11 +3,11 @@
 #define KMR_COMMON_CHILD_H
 
 /*
- * Children that can be killed, for whatever may hang: crm tools, an emulator
- * that is asked for its commands. Each has a deadline, its own process group
- * (killed as a whole) and a bounded output. Everything runs in the loop.
+ * Runs programs that may hang, such as Pacemaker's tools, from the event loop.
+ * Each child has a timeout, a process group of its own (killed as a whole), and
+ * a limit on its output.
  *
- * The process must not ignore SIGCHLD, and nothing in it may wait() for
+ * The process must not ignore SIGCHLD, and no other code may wait() for
  * children that it did not start.
  */
 
@@ -15,8 +15,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define KMR_CHILD_MAX 64                /* at a time, in the process */
-#define KMR_CHILD_NICE 5                /* what children run at */
+#define KMR_CHILD_MAX 64                /* concurrent children */
+#define KMR_CHILD_NICE 5                /* nice value of each child */
 #define KMR_CHILD_OUTPUT_MAX (1u << 20) /* largest out_max */
 #define KMR_CHILD_DEADLINE_MAX_MS 600000u
 
@@ -24,8 +24,8 @@ struct kmr_child;
 
 struct kmr_child_spec {
     const char *const *argv; /* NULL-terminated; argv[0] is looked up in PATH */
-    const char *const *env;  /* name, value, ..., NULL: added; may be NULL */
-    const char *input;       /* its stdin; may be NULL */
+    const char *const *env;  /* extra name, value, ..., NULL; may be NULL */
+    const char *input;       /* text for stdin; may be NULL */
     uint32_t timeout_ms;     /* 1 .. KMR_CHILD_DEADLINE_MAX_MS */
     size_t out_max;          /* bytes kept of stdout and of stderr, each;
                               * the rest is read and dropped */
@@ -42,7 +42,7 @@ struct kmr_child_result {
     int code;
     const char *out; /* stdout, NUL-terminated, valid during the callback */
     size_t out_len;
-    const char *err; /* stderr, likewise; trailing blanks are cut off */
+    const char *err; /* stderr, likewise, without trailing whitespace */
     bool truncated;  /* some output was dropped */
     uint32_t took_ms;
 };
@@ -58,17 +58,16 @@ typedef void (*kmr_child_cb)(const struct kmr_child_result *result, void *user);
 int kmr_child_start(const struct kmr_child_spec *spec, kmr_child_cb cb,
                     void *user, struct kmr_child **ret_child);
 
-/* The same for a program that runs no loop: returns after the callback. */
+/* Like kmr_child_start(), but returns after the callback. This is for programs
+ * that run no event loop of their own. */
 int kmr_child_run(const struct kmr_child_spec *spec, kmr_child_cb cb,
                   void *user);
 
-/*
- * Kills the child's group and forgets it: no callback. Its end is still
- * waited for in the loop, so no zombie stays. NULL is allowed.
- */
+/* Kills the child's process group and suppresses the callback. The loop still
+ * reaps the child. NULL is allowed. */
 void kmr_child_cancel(struct kmr_child *child);
 
-/* Children that have not been reaped. */
+/* Returns the number of children that have not been reaped. */
 unsigned kmr_child_count(void);
 
 #endif

@@ -2,11 +2,12 @@
 #ifndef KMR_COMMON_CLOCK_H
 #define KMR_COMMON_CLOCK_H
 
-/* The time. Deadlines and the kernel's records use the monotonic clock. */
+/* Reads the clocks. Deadlines and kernel trace records use monotonic time. */
 
 #include <stdint.h>
 #include <time.h>
 
+/* Returns the time of `clock` in microseconds. */
 static inline uint64_t kmr_clock_us(clockid_t clock)
 {
     struct timespec now;

@@ -13,7 +13,7 @@ static ssize_t read_file(char *text, size_t size, const char *format,
                          va_list args)
 {
     g_autofree char *path = g_strdup_vprintf(format, args);
-    /* A pipe without a writer is empty. One with a writer is waited for. */
+    /* O_NONBLOCK keeps open() from hanging on a FIFO without a writer. */
     int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
     ssize_t len = 0, got = fd < 0 || fcntl(fd, F_SETFL, 0) < 0 ? -1 : 1;
 
@@ -56,15 +56,15 @@ GStrv kmr_file_list(const char *format, ...)
 {
     g_autoptr(GStrvBuilder) names = g_strv_builder_new();
     g_autofree char *path = NULL;
-    g_autoptr(GDir) folder = NULL;
+    g_autoptr(GDir) directory = NULL;
     const char *name;
     va_list args;
 
     va_start(args, format);
     path = g_strdup_vprintf(format, args);
     va_end(args);
-    folder = g_dir_open(path, 0, NULL);
-    while (folder && (name = g_dir_read_name(folder))) {
+    directory = g_dir_open(path, 0, NULL);
+    while (directory && (name = g_dir_read_name(directory))) {
         if (name[0] != '.') {
             g_strv_builder_add(names, name);
         }
@@ -72,18 +72,18 @@ GStrv kmr_file_list(const char *format, ...)
     return g_strv_builder_end(names);
 }
 
-/* Not g_file_set_contents_full(): it hides an error of the folder's fsync. */
-int kmr_file_replace(const char *folder, const char *name, const char *text)
+/* g_file_set_contents_full() would ignore a failed fsync of the directory. */
+int kmr_file_replace(const char *directory, const char *name, const char *text)
 {
-    g_autofree char *draft = g_strdup_printf(".%s.new", name);
-    int dir = open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC), fd, err = 0;
+    g_autofree char *temp_name = g_strdup_printf(".%s.new", name);
+    int dir = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC), fd, err = 0;
 
     if (dir < 0) {
         return -errno;
     }
-    fd = openat(dir, draft, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644);
+    fd = openat(dir, temp_name, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644);
     if (fd < 0 || dprintf(fd, "%s", text) < 0 || fsync(fd) != 0 ||
-        renameat(dir, draft, dir, name) != 0 || fsync(dir) != 0) {
+        renameat(dir, temp_name, dir, name) != 0 || fsync(dir) != 0) {
         err = -errno;
     }
     if (fd >= 0) {
@@ -93,11 +93,11 @@ int kmr_file_replace(const char *folder, const char *name, const char *text)
     return err;
 }
 
-int kmr_file_lock(const char *folder, const char *name)
+int kmr_file_lock(const char *directory, const char *name)
 {
-    g_autofree char *path = g_strdup_printf("%s/%s.lock", folder, name);
+    g_autofree char *path = g_strdup_printf("%s/%s.lock", directory, name);
     struct flock lock = { .l_type = F_WRLCK, .l_whence = SEEK_SET };
-    int fd = g_mkdir_with_parents(folder, 0755) == 0
+    int fd = g_mkdir_with_parents(directory, 0755) == 0
                  ? open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0644)
                  : -1;
 

@@ -2,31 +2,33 @@
 #ifndef KMR_COMMON_FILE_H
 #define KMR_COMMON_FILE_H
 
-/* Small files and folders, as in /proc and /sys. `format` makes the path. */
+/* Helpers for small files and directories, such as those in /proc and /sys.
+ * `format` is a printf(3) format that yields the path. All calls may block. */
 
 #include <stdbool.h>
 #include <sys/types.h>
 
 #include <glib.h>
 
-/* Reads up to `size` - 1 bytes, and adds a NUL. Returns how many it read; or
- * -errno, and the text is "". */
+/* Reads up to `size` - 1 bytes and appends a NUL. Returns the number of bytes
+ * read, or -errno with an empty `ret_text`. */
 ssize_t kmr_file_read(char *ret_text, size_t size, const char *format, ...)
     G_GNUC_PRINTF(3, 4);
 
-/* The same for the first line, without its newline. False: there is none. */
+/* Reads the first line, without its newline. Returns false if the file is empty
+ * or unreadable. */
 bool kmr_file_line(char *ret_text, size_t size, const char *format, ...)
     G_GNUC_PRINTF(3, 4);
 
-/* A folder's names, except those that begin with a dot; none if it can't be
- * read. For g_strfreev(). */
+/* Lists a directory, except for names that begin with a dot. An unreadable
+ * directory gives an empty list. Free the result with g_strfreev(). */
 GStrv kmr_file_list(const char *format, ...) G_GNUC_PRINTF(1, 2);
 
-/* Replaces a file as a whole, and waits until that is on disk. 0 or -errno. */
-int kmr_file_replace(const char *folder, const char *name, const char *text);
+/* Replaces a file atomically and syncs it to disk. Returns 0 or -errno. */
+int kmr_file_replace(const char *directory, const char *name, const char *text);
 
-/* Locks FOLDER/NAME.lock until the process ends. Makes both. 0 or -errno;
- * -EAGAIN or -EACCES: another process has the lock. */
-int kmr_file_lock(const char *folder, const char *name);
+/* Creates DIRECTORY/NAME.lock and locks it until the process exits. Returns 0,
+ * -EAGAIN or -EACCES if another process holds the lock, or another -errno. */
+int kmr_file_lock(const char *directory, const char *name);
 
 #endif

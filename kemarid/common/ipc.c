@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Requests from kemarictl to kemarid: the server and a blocking client. */
+/* The server and the blocking client of kemarid's control interface. */
 #include "common/ipc_wire.h"
 
 #include <errno.h>
@@ -26,21 +26,21 @@ struct kmr_ipc {
     void (*closed)(const void *connection, void *user);
     void *user;
     unsigned clients;
-    gid_t gid; /* of KMR_IPC_GROUP; -1: there is none */
+    gid_t gid; /* of KMR_IPC_GROUP, or -1 if that does not exist */
 };
 
 struct kmr_ipc_client {
     qb_ipcs_connection_t *connection;
 };
 
-struct letter {
+struct work_item {
     qb_ipcs_connection_t *connection;
     size_t size;
     char request[];
 };
 
-/* libqb's handlers carry no context of ours. */
-static struct kmr_ipc *the_ipc;
+/* libqb's handlers have no user data, so they find the server here. */
+static struct kmr_ipc *server;
 
 static int pid_of(qb_ipcs_connection_t *connection)
 {
@@ -51,18 +51,21 @@ static int pid_of(qb_ipcs_connection_t *connection)
                : 0;
 }
 
-/* The kernel is asked, because a directory server may not answer. The uid is
- * compared, because the pid may be another process's by now. */
+/*
+ * Returns true if KMR_IPC_GROUP is a supplementary group of the process. /proc
+ * is used because an NSS lookup may block. Comparing the uid guards against pid
+ * reuse.
+ */
 static bool in_group(int pid, uid_t uid)
 {
-    char path[32], word[16], *line = NULL;
+    char path[32], gid_text[16], *line = NULL;
     unsigned effective = 0;
     bool found = false;
     size_t size = 0;
     FILE *file;
 
     snprintf(path, sizeof(path), "/proc/%d/status", pid);
-    snprintf(word, sizeof(word), " %u ", (unsigned)the_ipc->gid);
+    snprintf(gid_text, sizeof(gid_text), " %u ", (unsigned)server->gid);
     file = fopen(path, "re");
     if (!file) {
         return false;
@@ -71,7 +74,7 @@ static bool in_group(int pid, uid_t uid)
         sscanf(line, "Uid: %*u %u", &effective);
         if (strncmp(line, "Groups:\t", 8) == 0) {
             line[7] = line[strlen(line) - 1] = ' ';
-            found = strstr(line, word) != NULL;
+            found = strstr(line, gid_text) != NULL;
         }
     }
     free(line);
@@ -81,15 +84,15 @@ static bool in_group(int pid, uid_t uid)
 
 static int32_t on_accept(qb_ipcs_connection_t *connection, uid_t uid, gid_t gid)
 {
-    if (uid != 0 && gid != the_ipc->gid && !in_group(pid_of(connection), uid)) {
+    if (uid != 0 && gid != server->gid && !in_group(pid_of(connection), uid)) {
         return -EACCES;
     }
-    if (the_ipc->clients >= KMR_IPC_CLIENTS_MAX) {
+    if (server->clients >= KMR_IPC_CLIENTS_MAX) {
         return -EAGAIN;
     }
-    /* any pointer says root */
-    qb_ipcs_context_set(connection, uid == 0 ? the_ipc : NULL);
-    /* Not for the group: a member could write orders into root's connection. */
+    /* A non-NULL context marks a connection of root. */
+    qb_ipcs_context_set(connection, uid == 0 ? server : NULL);
+    /* With group access, a member could inject requests as root. */
     qb_ipcs_connection_auth_set(connection, uid, gid, 0600);
     return 0;
 }
@@ -97,82 +100,86 @@ static int32_t on_accept(qb_ipcs_connection_t *connection, uid_t uid, gid_t gid)
 static void on_created(qb_ipcs_connection_t *connection)
 {
     (void)connection;
-    the_ipc->clients++;
+    server->clients++;
 }
 
-static void take_closed(void *owner, void *data)
+static void handle_closed(void *owner, void *data)
 {
     struct kmr_ipc *ipc = owner;
-    struct letter *letter = data;
+    struct work_item *item = data;
 
-    ipc->closed(letter->connection, ipc->user);
+    ipc->closed(item->connection, ipc->user);
 }
 
 static int32_t on_closed(qb_ipcs_connection_t *connection)
 {
-    struct letter letter = { .connection = connection };
+    struct work_item item = { .connection = connection };
 
-    the_ipc->clients--;
-    if (the_ipc->closed) {
-        kmr_loop_post(the_ipc, take_closed, g_memdup2(&letter, sizeof(letter)));
+    server->clients--;
+    if (server->closed) {
+        kmr_loop_post(server, handle_closed, g_memdup2(&item, sizeof(item)));
     }
     return 0;
 }
 
-static int split(const struct kmr_ipc_request *request, size_t len,
-                 const char **ret_words)
+/* Points `ret_argv` at the arguments. Returns their number, or -EPROTO. */
+static int unpack_args(const struct kmr_ipc_request *request, size_t len,
+                       const char **ret_argv)
 {
     size_t at = 0;
     int count = 0;
 
     if (request->version != KMR_IPC_VERSION ||
-        request->words > KMR_IPC_ARGS_MAX) {
+        request->argc > KMR_IPC_ARGS_MAX) {
         return -EPROTO;
     }
     while (at < len) {
-        size_t word = strnlen(request->text + at, len - at);
+        size_t arg_len = strnlen(request->text + at, len - at);
 
-        if (word == len - at || count == KMR_IPC_ARGS_MAX) {
-            return -EPROTO; /* not ended by a NUL, or too many */
+        if (arg_len == len - at || count == KMR_IPC_ARGS_MAX) {
+            return -EPROTO; /* unterminated, or too many arguments */
         }
-        ret_words[count++] = request->text + at;
-        at += word + 1;
+        ret_argv[count++] = request->text + at;
+        at += arg_len + 1;
     }
-    return (uint32_t)count == request->words ? count : -EPROTO;
+    return (uint32_t)count == request->argc ? count : -EPROTO;
 }
 
-static void take_request(void *owner, void *data)
+static void handle_request(void *owner, void *data)
 {
     struct kmr_ipc *ipc = owner;
-    struct letter *letter = data;
-    struct kmr_ipc_request *request = (void *)letter->request;
+    struct work_item *item = data;
+    struct kmr_ipc_request *request = (void *)item->request;
     struct kmr_ipc_client *client = g_new(struct kmr_ipc_client, 1);
-    const char *words[KMR_IPC_ARGS_MAX];
+    const char *argv[KMR_IPC_ARGS_MAX];
     int count = -EPROTO;
 
-    if (letter->size >= sizeof(*request) &&
-        (size_t)request->header.size == letter->size) {
-        count = split(request, letter->size - sizeof(*request), words);
+    if (item->size >= sizeof(*request) &&
+        (size_t)request->header.size == item->size) {
+        count = unpack_args(request, item->size - sizeof(*request), argv);
     }
-    client->connection = letter->connection;
+    client->connection = item->connection;
     if (count < 0) {
-        kmr_ipc_reply(client, 2, "", "request of another version, or broken");
+        kmr_ipc_reply(
+            client, 2, "",
+            "malformed request; check that kemarictl and kemarid have "
+            "the same version");
     } else {
-        ipc->cb(client, count, words, ipc->user);
+        ipc->cb(client, count, argv, ipc->user);
     }
 }
 
-/* libqb takes `size` from the request's header, so it is the client's word. */
+/* libqb takes `size` from the request's header, so it is untrusted. */
 static int32_t on_message(qb_ipcs_connection_t *connection, void *data,
                           size_t size)
 {
-    struct letter head = { connection, size <= KMR_IPC_MAX / 2 ? size : 0 };
-    struct letter *letter = g_malloc(sizeof(head) + head.size);
+    struct work_item head = { connection, size <= KMR_IPC_MAX / 2 ? size : 0 };
+    struct work_item *item = g_malloc(sizeof(head) + head.size);
 
-    *letter = head;
-    memcpy(letter->request, data, head.size);
+    *item = head;
+    memcpy(item->request, data, head.size);
     qb_ipcs_connection_ref(connection);
-    kmr_loop_post(the_ipc, take_request, letter);
+    kmr_loop_post(server, handle_request, item);
     return 0;
 }
 
@@ -202,13 +209,13 @@ const char *kmr_ipc_value(int argc, const char *const *argv, const char *name)
     size_t len = strlen(name);
 
     for (int i = 0; i < argc; i++) {
-        const char *word = argv[i];
+        const char *arg = argv[i];
 
-        if (strncmp(word, "--", 2) == 0) {
-            word += 2;
+        if (strncmp(arg, "--", 2) == 0) {
+            arg += 2;
         }
-        if (strncmp(word, name, len) == 0 && word[len] == '=') {
-            return word + len + 1;
+        if (strncmp(arg, name, len) == 0 && arg[len] == '=') {
+            return arg + len + 1;
         }
     }
     return "";
@@ -217,21 +224,23 @@ const char *kmr_ipc_value(int argc, const char *const *argv, const char *name)
 void kmr_ipc_reply(struct kmr_ipc_client *client, int code, const char *out,
                    const char *err)
 {
-    g_autofree struct kmr_ipc_response *answer = NULL;
+    g_autofree struct kmr_ipc_response *response = NULL;
     size_t err_len = strnlen(err, 4096);
-    size_t out_len = strnlen(out, KMR_IPC_MAX - sizeof(*answer) - err_len - 64);
-    size_t size = sizeof(*answer) + out_len + err_len + 2;
+    size_t out_len =
+        strnlen(out, KMR_IPC_MAX - sizeof(*response) - err_len - 64);
+    size_t size = sizeof(*response) + out_len + err_len + 2;
 
-    answer = g_malloc0(size);
-    answer->header.size = (int32_t)size;
-    answer->version = KMR_IPC_VERSION;
-    answer->code = code;
-    answer->out_len = (uint32_t)out_len;
-    answer->err_len = (uint32_t)err_len;
-    memcpy(answer->text, out, out_len);
-    memcpy(answer->text + out_len + 1, err, err_len);
-    if (qb_ipcs_response_send(client->connection, answer, size) < 0) {
-        qb_log(LOG_DEBUG, "a client did not wait for its answer");
+    response = g_malloc0(size);
+    response->header.size = (int32_t)size;
+    response->version = KMR_IPC_VERSION;
+    response->code = code;
+    response->out_len = (uint32_t)out_len;
+    response->err_len = (uint32_t)err_len;
+    memcpy(response->text, out, out_len);
+    memcpy(response->text + out_len + 1, err, err_len);
+    if (qb_ipcs_response_send(client->connection, response, size) < 0) {
+        qb_log(LOG_DEBUG,
+               "cannot send a response: the client has disconnected");
     }
     qb_ipcs_connection_unref(client->connection);
     g_free(client);
@@ -286,12 +295,12 @@ int kmr_ipc_start(kmr_ipc_cb cb, void *user, struct kmr_ipc **ret_ipc)
         g_free(ipc);
         return -ENOMEM;
     }
-    the_ipc = ipc;
+    server = ipc;
     qb_ipcs_enforce_buffer_size(ipc->service, KMR_IPC_MAX);
     qb_ipcs_poll_handlers_set(ipc->service, &poll);
     err = qb_ipcs_run(ipc->service);
     if (err < 0) {
-        the_ipc = NULL;
+        server = NULL;
         g_free(ipc);
         return err;
     }
@@ -304,43 +313,45 @@ void kmr_ipc_stop(struct kmr_ipc *ipc)
     if (ipc) {
         qb_ipcs_destroy(ipc->service);
         kmr_loop_cancel(ipc);
-        the_ipc = NULL;
+        server = NULL;
         g_free(ipc);
     }
 }
 
-/* libqb looks only when its time is up whether the other end still lives. */
+/* Waits in slices, because libqb notices a dead server only at a timeout. */
 static ssize_t receive(qb_ipcc_connection_t *connection,
-                       struct kmr_ipc_response *answer, int timeout_ms)
+                       struct kmr_ipc_response *response, int timeout_ms)
 {
     ssize_t got;
 
     do {
         int slice_ms = timeout_ms < SLICE_MS ? timeout_ms : SLICE_MS;
 
-        got = qb_ipcc_recv(connection, answer, KMR_IPC_MAX, slice_ms);
+        got = qb_ipcc_recv(connection, response, KMR_IPC_MAX, slice_ms);
         timeout_ms -= slice_ms;
     } while ((got == -EAGAIN || got == -ETIMEDOUT) && timeout_ms > 0);
     return got;
 }
 
-/* A kemarid that is stopped has a socket all the same. */
+/* Connects with a timeout, because a hung kemarid still has a listening socket.
+ * Returns NULL and sets errno on failure. */
 static qb_ipcc_connection_t *connect_within(int timeout_ms)
 {
-    struct pollfd door = { .events = POLLIN };
+    struct pollfd polled = { .events = POLLIN };
     qb_ipcc_connection_t *connection =
-        qb_ipcc_connect_async(KMR_IPC_NAME, KMR_IPC_MAX, &door.fd);
+        qb_ipcc_connect_async(KMR_IPC_NAME, KMR_IPC_MAX, &polled.fd);
     int err;
 
     if (!connection) {
         return NULL;
     }
-    if (poll(&door, 1, timeout_ms) <= 0) {
+    if (poll(&polled, 1, timeout_ms) <= 0) {
         qb_ipcc_disconnect(connection);
         errno = ETIMEDOUT;
         return NULL;
     }
-    err = qb_ipcc_connect_continue(connection); /* frees it if it fails */
+    /* libqb frees the connection if this fails. */
+    err = qb_ipcc_connect_continue(connection);
     if (err) {
         errno = -err;
         return NULL;
@@ -350,69 +361,72 @@ static qb_ipcc_connection_t *connect_within(int timeout_ms)
 
 struct kmr_ipc_session {
     qb_ipcc_connection_t *connection;
-    struct kmr_ipc_response *answer; /* KMR_IPC_MAX + 1 */
+    struct kmr_ipc_response *response; /* KMR_IPC_MAX + 1 bytes */
 };
 
-int kmr_ipc_open(int timeout_ms, struct kmr_ipc_session **ret_door)
+int kmr_ipc_open(int timeout_ms, struct kmr_ipc_session **ret_session)
 {
-    struct kmr_ipc_session door = { .connection = connect_within(timeout_ms) };
+    struct kmr_ipc_session session = { .connection =
+                                           connect_within(timeout_ms) };
 
-    if (!door.connection) {
+    if (!session.connection) {
         return errno == EACCES || errno == ETIMEDOUT ? -errno
                : errno == EAGAIN                     ? -EBUSY
                                                      : -ENOTCONN;
     }
-    door.answer = g_malloc0(KMR_IPC_MAX + 1);
-    *ret_door = g_memdup2(&door, sizeof(door));
+    session.response = g_malloc0(KMR_IPC_MAX + 1);
+    *ret_session = g_memdup2(&session, sizeof(session));
     return 0;
 }
 
-int kmr_ipc_session_call(struct kmr_ipc_session *door, int argc,
+int kmr_ipc_session_call(struct kmr_ipc_session *session, int argc,
                          const char *const *argv, int timeout_ms,
                          char **ret_out, char **ret_err)
 {
     struct kmr_ipc_request *request = kmr_ipc_pack(argc, argv);
-    const struct kmr_ipc_response *answer = door->answer;
+    const struct kmr_ipc_response *response = session->response;
     ssize_t got;
 
     if (!request) {
         return -E2BIG;
     }
-    got = qb_ipcc_send(door->connection, request, (size_t)request->header.size);
+    got = qb_ipcc_send(session->connection, request,
+                       (size_t)request->header.size);
     g_free(request);
     if (got >= 0) {
-        got = receive(door->connection, door->answer, timeout_ms);
+        got = receive(session->connection, session->response, timeout_ms);
     }
     if (got < 0) {
         return got == -EAGAIN ? -ETIMEDOUT : (int)got;
     }
-    if (!kmr_ipc_response_is_valid(answer, got)) {
+    if (!kmr_ipc_response_is_valid(response, got)) {
         return -EPROTO;
     }
-    *ret_out = strndup(answer->text, answer->out_len);
-    *ret_err = strndup(answer->text + answer->out_len + 1, answer->err_len);
-    return answer->code;
+    *ret_out = strndup(response->text, response->out_len);
+    *ret_err =
+        strndup(response->text + response->out_len + 1, response->err_len);
+    return response->code;
 }
 
-void kmr_ipc_close(struct kmr_ipc_session *door)
+void kmr_ipc_close(struct kmr_ipc_session *session)
 {
-    if (door) {
-        qb_ipcc_disconnect(door->connection);
-        g_free(door->answer);
-        g_free(door);
+    if (session) {
+        qb_ipcc_disconnect(session->connection);
+        g_free(session->response);
+        g_free(session);
     }
 }
 
 int kmr_ipc_call(int argc, const char *const *argv, int timeout_ms,
                  char **ret_out, char **ret_err)
 {
-    struct kmr_ipc_session *door;
-    int code = kmr_ipc_open(timeout_ms, &door);
+    struct kmr_ipc_session *session;
+    int code = kmr_ipc_open(timeout_ms, &session);
 
     if (code == 0) {
-        code = kmr_ipc_session_call(door, argc, argv, timeout_ms, ret_out,
+        code = kmr_ipc_session_call(session, argc, argv, timeout_ms, ret_out,
                                     ret_err);
-        kmr_ipc_close(door);
+        kmr_ipc_close(session);
     }
     return code;
 }

@@ -3,8 +3,9 @@
 #define KMR_COMMON_IPC_H
 
 /*
- * kemarictl's way to kemarid: a list of words there, a code and two texts
- * back. Only root and the group haclient are let in.
+ * kemarid's local control interface, built on libqb's IPC. A request is a list
+ * of arguments. A response is an exit code and the texts for stdout and stderr.
+ * Only root and members of the group haclient may connect.
  */
 
 #include <stdbool.h>
@@ -12,7 +13,7 @@
 
 #define KMR_IPC_NAME "kemarid"
 #define KMR_IPC_VERSION 1
-#define KMR_IPC_MAX (512 * 1024) /* bytes of a request or an answer */
+#define KMR_IPC_MAX (512 * 1024) /* bytes of a request or a response */
 #define KMR_IPC_ARGS_MAX 64
 #define KMR_IPC_CLIENTS_MAX 64
 #define KMR_IPC_GROUP "haclient"
@@ -20,41 +21,58 @@
 struct kmr_ipc;
 struct kmr_ipc_client;
 
-/* `client` is valid until kmr_ipc_reply(), which has to come once. */
+/* Handles a request. The handler must call kmr_ipc_reply() exactly once, now or
+ * later. `argv` is valid only during the callback. */
 typedef void (*kmr_ipc_cb)(struct kmr_ipc_client *client, int argc,
                            const char *const *argv, void *user);
 
-/* The value of the word `name=value`, or "". */
+/* Returns the value of the argument `name=value` or `--name=value`, or "". */
 const char *kmr_ipc_value(int argc, const char *const *argv, const char *name);
 
+/* Starts the process's only server in the event loop. Returns 0 or -errno. */
 int kmr_ipc_start(kmr_ipc_cb cb, void *user, struct kmr_ipc **ret_ipc);
-void kmr_ipc_stop(struct kmr_ipc *ipc); /* NULL is allowed */
 
-/* Who asks: the same for all requests of one connection. */
+/* Closes all connections and frees the server. NULL is allowed. */
+void kmr_ipc_stop(struct kmr_ipc *ipc);
+
+/* Returns an opaque token that is equal for all requests of one connection. */
 const void *kmr_ipc_connection(const struct kmr_ipc_client *client);
-int kmr_ipc_pid(const struct kmr_ipc_client *client); /* 0: unknown */
+
+/* Returns the client's pid, or 0 if it is unknown. */
+int kmr_ipc_pid(const struct kmr_ipc_client *client);
+
+/* Returns true if the client connected with uid 0. */
 bool kmr_ipc_is_root(const struct kmr_ipc_client *client);
-/* Told when a connection ends. */
+
+/* Registers a callback that receives the token of each closed connection. */
 void kmr_ipc_on_closed(struct kmr_ipc *ipc,
                        void (*closed)(const void *connection, void *user));
 
-/* Call it even if the client has gone. Texts that don't fit are cut off. */
+/* Sends the response and frees `client`, even if the peer has disconnected.
+ * Texts that exceed the message size are truncated. */
 void kmr_ipc_reply(struct kmr_ipc_client *client, int code, const char *out,
                    const char *err);
 
-/*
- * The other end, blocking. One connection for several questions: 0, or
- * -ENOTCONN (no kemarid), -ETIMEDOUT, -EACCES.
- */
+/* A blocking client connection. ipc_async.h has a non-blocking client. */
 struct kmr_ipc_session;
-int kmr_ipc_open(int timeout_ms, struct kmr_ipc_session **ret_door);
-/* code (>= 0) or -errno. Free the texts. */
-int kmr_ipc_session_call(struct kmr_ipc_session *door, int argc,
+
+/* Connects to kemarid. Returns 0, -ENOTCONN if kemarid is not running, -EBUSY
+ * if it has too many clients, -ETIMEDOUT or -EACCES. */
+int kmr_ipc_open(int timeout_ms, struct kmr_ipc_session **ret_session);
+
+/*
+ * Sends a request and waits for the response. Returns the exit code (0 or
+ * more), and two texts that the caller must free(). On failure it returns
+ * -E2BIG, -ETIMEDOUT, -EPROTO or another -errno.
+ */
+int kmr_ipc_session_call(struct kmr_ipc_session *session, int argc,
                          const char *const *argv, int timeout_ms,
                          char **ret_out, char **ret_err);
-void kmr_ipc_close(struct kmr_ipc_session *door); /* NULL is allowed */
 
-/* Opens a connection, asks one question, and closes it. */
+/* Disconnects and frees the session. NULL is allowed. */
+void kmr_ipc_close(struct kmr_ipc_session *session);
+
+/* Like kmr_ipc_session_call(), on a connection of its own. */
 int kmr_ipc_call(int argc, const char *const *argv, int timeout_ms,
                  char **ret_out, char **ret_err);
 

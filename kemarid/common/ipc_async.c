@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* A client of kemarid that runs in a loop and reconnects by itself. */
+/* A non-blocking client of kemarid that reconnects automatically. */
 #include "common/ipc_async.h"
 
 #include <errno.h>
@@ -11,9 +11,9 @@
 #include "common/ipc_wire.h"
 #include "common/loop.h"
 
-/* libqb has no descriptor for an answer: it is looked for. */
-#define LOOK_FIRST_MS 1u
-#define LOOK_MAX_MS 50u
+/* libqb has no descriptor that signals a response, so the client polls. */
+#define POLL_FIRST_MS 1u
+#define POLL_MAX_MS 50u
 
 struct kmr_ipc_async {
     const struct kmr_ipc_async_ops *ops;
@@ -22,140 +22,141 @@ struct kmr_ipc_async {
     struct kmr_watch socket;
     bool up;
     unsigned backoff_ms;
-    struct kmr_timer retry, look;
-    unsigned ahead;
-    unsigned look_ms, waited_ms;
-    struct kmr_ipc_response *answer;
+    struct kmr_timer retry, poll;
+    unsigned pending;
+    unsigned poll_ms, waited_ms;
+    struct kmr_ipc_response *response;
 };
 
 static void try_connect(void *data);
 
-static void disconnect(struct kmr_ipc_async *stay)
+static void disconnect(struct kmr_ipc_async *client)
 {
-    kmr_watch_stop(&stay->socket);
-    kmr_timer_stop(&stay->look);
-    g_clear_pointer(&stay->connection, qb_ipcc_disconnect);
+    kmr_watch_stop(&client->socket);
+    kmr_timer_stop(&client->poll);
+    g_clear_pointer(&client->connection, qb_ipcc_disconnect);
 }
 
-static void broke(void *data)
+static void on_failure(void *data)
 {
-    struct kmr_ipc_async *stay = data;
+    struct kmr_ipc_async *client = data;
 
-    disconnect(stay);
-    kmr_timer_start(&stay->retry, stay->backoff_ms, try_connect, stay);
-    stay->backoff_ms = MIN(2 * stay->backoff_ms, KMR_IPC_ASYNC_BACKOFF_MAX_MS);
-    stay->ahead = 0;
-    if (stay->up) {
-        stay->up = false;
-        stay->ops->down(stay->user);
+    disconnect(client);
+    kmr_timer_start(&client->retry, client->backoff_ms, try_connect, client);
+    client->backoff_ms =
+        MIN(2 * client->backoff_ms, KMR_IPC_ASYNC_BACKOFF_MAX_MS);
+    client->pending = 0;
+    if (client->up) {
+        client->up = false;
+        client->ops->down(client->user);
     }
 }
 
-/* One answer, if there is one. */
-static bool look_once(struct kmr_ipc_async *stay)
+/* Delivers one response. Returns false if there is none. */
+static bool receive_response(struct kmr_ipc_async *client)
 {
-    struct kmr_ipc_response *answer = stay->answer;
-    ssize_t got = qb_ipcc_recv(stay->connection, answer, KMR_IPC_MAX, 0);
+    struct kmr_ipc_response *response = client->response;
+    ssize_t got = qb_ipcc_recv(client->connection, response, KMR_IPC_MAX, 0);
 
     if (got == -EAGAIN || got == -ETIMEDOUT) {
         return false;
     }
-    if (!kmr_ipc_response_is_valid(answer, got)) {
-        broke(stay);
+    if (!kmr_ipc_response_is_valid(response, got)) {
+        on_failure(client);
         return false;
     }
-    stay->ahead--;
-    stay->waited_ms = 0;
-    answer->text[answer->out_len + 1 + answer->err_len] = '\0';
-    stay->ops->answer(answer->code, answer->text + answer->out_len + 1,
-                      stay->user);
+    client->pending--;
+    client->waited_ms = 0;
+    response->text[response->out_len + 1 + response->err_len] = '\0';
+    client->ops->answer(response->code, response->text + response->out_len + 1,
+                        client->user);
     return true;
 }
 
-static void on_look(void *data)
+static void on_poll(void *data)
 {
-    struct kmr_ipc_async *stay = data;
+    struct kmr_ipc_async *client = data;
 
-    stay->waited_ms += stay->look_ms;
-    while (stay->up && stay->ahead > 0 && look_once(stay)) {
+    client->waited_ms += client->poll_ms;
+    while (client->up && client->pending > 0 && receive_response(client)) {
     }
-    if (!stay->up || stay->ahead == 0 || stay->look.due_ms) {
+    if (!client->up || client->pending == 0 || client->poll.due_ms) {
         return;
     }
-    if (stay->waited_ms >= KMR_IPC_ASYNC_TIMEOUT_MS) {
-        qb_log(LOG_WARNING, "kemarid does not answer");
-        broke(stay);
+    if (client->waited_ms >= KMR_IPC_ASYNC_TIMEOUT_MS) {
+        qb_log(LOG_WARNING, "kemarid does not answer; reconnecting");
+        on_failure(client);
         return;
     }
-    stay->look_ms = MIN(2 * stay->look_ms, LOOK_MAX_MS);
-    kmr_timer_start(&stay->look, stay->look_ms, on_look, stay);
+    client->poll_ms = MIN(2 * client->poll_ms, POLL_MAX_MS);
+    kmr_timer_start(&client->poll, client->poll_ms, on_poll, client);
 }
 
-static void on_door(void *data)
+static void on_connected(void *data)
 {
-    struct kmr_ipc_async *stay = data;
+    struct kmr_ipc_async *client = data;
     int fd;
 
-    if (qb_ipcc_connect_continue(stay->connection) != 0) {
-        stay->connection = NULL; /* libqb has freed it */
+    if (qb_ipcc_connect_continue(client->connection) != 0) {
+        client->connection = NULL; /* libqb has freed the connection. */
     }
-    if (!stay->connection || qb_ipcc_fd_get(stay->connection, &fd) != 0) {
-        broke(stay);
+    if (!client->connection || qb_ipcc_fd_get(client->connection, &fd) != 0) {
+        on_failure(client);
         return;
     }
-    /* Nothing is ever sent to us unasked: what comes is the end of kemarid. */
-    kmr_watch_once(&stay->socket, fd, broke, stay);
-    stay->up = true;
-    stay->backoff_ms = KMR_IPC_ASYNC_BACKOFF_MIN_MS;
-    stay->ops->up(stay->user);
+    /* kemarid sends no events, so a readable socket means a disconnect. */
+    kmr_watch_once(&client->socket, fd, on_failure, client);
+    client->up = true;
+    client->backoff_ms = KMR_IPC_ASYNC_BACKOFF_MIN_MS;
+    client->ops->up(client->user);
 }
 
 static void try_connect(void *data)
 {
-    struct kmr_ipc_async *stay = data;
+    struct kmr_ipc_async *client = data;
     int fd;
 
-    stay->connection = qb_ipcc_connect_async(KMR_IPC_NAME, KMR_IPC_MAX, &fd);
-    if (stay->connection) {
-        kmr_watch_once(&stay->socket, fd, on_door, stay);
+    client->connection = qb_ipcc_connect_async(KMR_IPC_NAME, KMR_IPC_MAX, &fd);
+    if (client->connection) {
+        kmr_watch_once(&client->socket, fd, on_connected, client);
     } else {
-        broke(stay);
+        on_failure(client);
     }
 }
 
 struct kmr_ipc_async *kmr_ipc_async_start(const struct kmr_ipc_async_ops *ops,
                                           void *user)
 {
-    struct kmr_ipc_async *stay = g_new0(struct kmr_ipc_async, 1);
+    struct kmr_ipc_async *client = g_new0(struct kmr_ipc_async, 1);
 
-    stay->answer = g_malloc(KMR_IPC_MAX + 1);
-    stay->ops = ops;
-    stay->user = user;
-    stay->backoff_ms = KMR_IPC_ASYNC_BACKOFF_MIN_MS;
-    try_connect(stay);
-    return stay;
+    client->response = g_malloc(KMR_IPC_MAX + 1);
+    client->ops = ops;
+    client->user = user;
+    client->backoff_ms = KMR_IPC_ASYNC_BACKOFF_MIN_MS;
+    try_connect(client);
+    return client;
 }
 
-void kmr_ipc_async_stop(struct kmr_ipc_async *stay)
+void kmr_ipc_async_stop(struct kmr_ipc_async *client)
 {
-    if (stay) {
-        disconnect(stay);
-        kmr_timer_stop(&stay->retry);
-        g_free(stay->answer);
-        g_free(stay);
+    if (client) {
+        disconnect(client);
+        kmr_timer_stop(&client->retry);
+        g_free(client->response);
+        g_free(client);
     }
 }
 
-int kmr_ipc_async_send(struct kmr_ipc_async *stay, int argc,
+int kmr_ipc_async_send(struct kmr_ipc_async *client, int argc,
                        const char *const *argv)
 {
     struct kmr_ipc_request *request;
     ssize_t sent;
 
-    if (!stay->up) {
+    if (!client->up) {
         return -ENOTCONN;
     }
-    if (stay->ahead >= KMR_IPC_ASYNC_PENDING_MAX) {
+    if (client->pending >= KMR_IPC_ASYNC_PENDING_MAX) {
         return -EAGAIN;
     }
     request = kmr_ipc_pack(argc, argv);
@@ -163,16 +164,17 @@ int kmr_ipc_async_send(struct kmr_ipc_async *stay, int argc,
         return -E2BIG;
     }
     sent =
-        qb_ipcc_send(stay->connection, request, (size_t)request->header.size);
+        qb_ipcc_send(client->connection, request, (size_t)request->header.size);
     g_free(request);
     if (sent < 0) {
-        return (int)sent; /* the ring is full, or its end will be seen */
+        /* The ring is full, or the socket watch will report a disconnect. */
+        return (int)sent;
     }
-    stay->ahead++;
-    if (!stay->look.due_ms) {
-        stay->look_ms = LOOK_FIRST_MS;
-        stay->waited_ms = 0;
-        kmr_timer_start(&stay->look, LOOK_FIRST_MS, on_look, stay);
+    client->pending++;
+    if (!client->poll.due_ms) {
+        client->poll_ms = POLL_FIRST_MS;
+        client->waited_ms = 0;
+        kmr_timer_start(&client->poll, POLL_FIRST_MS, on_poll, client);
     }
     return 0;
 }

@@ -2,7 +2,7 @@
 #ifndef KMR_COMMON_IPC_WIRE_H
 #define KMR_COMMON_IPC_WIRE_H
 
-/* What goes over the wire: shared by ipc.c and ipc_stay.c. */
+/* The message format of the control interface, for ipc.c and ipc_async.c. */
 
 #include <stdint.h>
 #include <string.h>
@@ -12,11 +12,12 @@
 
 #include "common/ipc.h"
 
-/* Both ends are on one machine: native numbers, but versioned. */
+/* Numbers use the host's byte order. `text` holds `argc` NUL-terminated
+ * arguments. */
 struct kmr_ipc_request {
     struct qb_ipc_request_header header;
     uint32_t version;
-    uint32_t words;
+    uint32_t argc;
     char text[];
 };
 
@@ -24,11 +25,12 @@ struct kmr_ipc_response {
     struct qb_ipc_response_header header;
     uint32_t version;
     int32_t code;
-    uint32_t out_len, err_len; /* each followed by a NUL */
+    uint32_t out_len, err_len; /* In `text`, a NUL follows each part. */
     char text[];
 };
 
-/* The words as a request, for g_free(); NULL: too many. */
+/* Builds a request, which the caller must g_free(). Returns NULL if the
+ * arguments are too many or too long. */
 static inline struct kmr_ipc_request *kmr_ipc_pack(int argc,
                                                    const char *const *argv)
 {
@@ -45,7 +47,7 @@ static inline struct kmr_ipc_request *kmr_ipc_pack(int argc,
     request = g_malloc0(size);
     request->header.size = (int32_t)size;
     request->version = KMR_IPC_VERSION;
-    request->words = (uint32_t)argc;
+    request->argc = (uint32_t)argc;
     for (int i = 0; i < argc; i++) {
         size_t len = strlen(argv[i]) + 1;
 
@@ -55,14 +57,14 @@ static inline struct kmr_ipc_request *kmr_ipc_pack(int argc,
     return request;
 }
 
-/* Are these `got` bytes a whole answer of our version? */
+/* Returns true if the `got` bytes are a complete response of this version. */
 static inline bool kmr_ipc_response_is_valid(
-    const struct kmr_ipc_response *answer, ssize_t got)
+    const struct kmr_ipc_response *response, ssize_t got)
 {
-    return got >= (ssize_t)sizeof(*answer) &&
-           answer->version == KMR_IPC_VERSION &&
-           (uint64_t)answer->out_len + answer->err_len + 2 <=
-               (size_t)got - sizeof(*answer);
+    return got >= (ssize_t)sizeof(*response) &&
+           response->version == KMR_IPC_VERSION &&
+           (uint64_t)response->out_len + response->err_len + 2 <=
+               (size_t)got - sizeof(*response);
 }
 
 #endif

@@ -28,7 +28,7 @@ int kmr_log_start(int level, bool to_stderr, const char *file)
                       QB_LOG_FILTER_FILE, "*", LOG_TRACE);
     qb_log_format_set(QB_LOG_SYSLOG, "%b");
     enable(QB_LOG_SYSLOG, level < LOG_NOTICE ? level : LOG_NOTICE);
-    /* no syslog: rather there than nowhere */
+    /* Without a syslog socket, fall back to stderr. */
     if (to_stderr || access("/dev/log", F_OK) != 0) {
         qb_log_format_set(QB_LOG_STDERR, "%T %7p %b");
         enable(QB_LOG_STDERR, level);

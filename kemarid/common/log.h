@@ -2,16 +2,28 @@
 #ifndef KMR_COMMON_LOG_H
 #define KMR_COMMON_LOG_H
 
+/* Configures the targets of libqb's qb_log(). */
+
 #include <stdbool.h>
 
-/* Before anything else of libqb is used, corosync's libraries included: what
- * comes first is the only one whose log is heard. */
+/*
+ * Initializes logging under the program name `name`. Call this before any other
+ * use of libqb, including corosync's libraries: only the first initialization
+ * in a process takes effect.
+ */
 void kmr_log_init(const char *name);
 
-/* To syslog and, when asked for, stderr and a file (NULL: none). `level`: a
- * syslog priority; syslog itself gets LOG_NOTICE and graver. 0 or -errno. */
+/*
+ * Starts logging to syslog, and optionally to stderr and `file` (may be NULL).
+ * `level` is a syslog priority; syslog itself gets nothing less severe than
+ * LOG_NOTICE. Returns 0, or -errno if the file cannot be opened.
+ */
 int kmr_log_start(int level, bool to_stderr, const char *file);
-void kmr_log_reopen(void); /* the file: it was moved away */
+
+/* Reopens the log file after a log rotation. */
+void kmr_log_reopen(void);
+
+/* Closes all log targets. */
 void kmr_log_fini(void);
 
 #endif

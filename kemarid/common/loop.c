@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* The event loop over libqb's: the inbox, timers, descriptors and signals. */
+/* Adds an event queue, timers, watches and signals to libqb's main loop. */
 #include "common/loop.h"
 
 #include <poll.h>
@@ -12,49 +12,50 @@
 
 #include "common/clock.h"
 
-struct envelope {
-    void *owner, *letter;
-    void (*take)(void *owner, void *letter);
+struct work_item {
+    void *owner, *payload;
+    void (*handler)(void *owner, void *payload);
 };
 
 static qb_loop_t *loop;
-static bool running, taking;
-static GMutex lock; /* for `inbox` */
-static GQueue inbox;
-static int bell; /* an eventfd: it counts the new letters */
+static bool running, dispatching;
+static GMutex lock; /* protects `queue` */
+static GQueue queue;
+static int wakeup_fd; /* an eventfd that counts new work items */
 
-/* Without an event or a deadline a pair would wait for ever. So we end, as
- * without memory, and the next kemarid adopts the pair. */
-static void need(bool done, const char *what)
+/* Aborts unless `ok`. A lost event or timer would stall a VM forever, whereas a
+ * restarted kemarid adopts the running VMs. */
+static void require(bool ok, const char *what)
 {
-    if (!done) {
-        g_error("no memory or descriptor left for %s", what);
+    if (!ok) {
+        g_error("cannot create %s: out of memory or file descriptors", what);
     }
 }
 
-/* Letters that come meanwhile wait until the descriptors had their turn. */
-static int32_t take_letters(int32_t fd, int32_t events, void *unused)
+/* Runs the queued work items. Items posted meanwhile wait for the next
+ * iteration, so that descriptors are not starved. */
+static int32_t dispatch_queue(int32_t fd, int32_t events, void *unused)
 {
     eventfd_t count = 0;
 
     (void)events;
     (void)unused;
     eventfd_read(fd, &count);
-    taking = true;
+    dispatching = true;
     for (; count > 0 && running; count--) {
-        g_autofree struct envelope *next = NULL;
+        g_autofree struct work_item *next = NULL;
 
         g_mutex_lock(&lock);
-        next = g_queue_pop_head(&inbox);
+        next = g_queue_pop_head(&queue);
         g_mutex_unlock(&lock);
         if (next) {
-            next->take(next->owner, next->letter);
-            g_free(next->letter);
+            next->handler(next->owner, next->payload);
+            g_free(next->payload);
         }
     }
-    taking = false;
+    dispatching = false;
     if (count > 0) {
-        eventfd_write(fd, count); /* stopped: they wait for the next run */
+        eventfd_write(fd, count); /* Keep the rest for the next run. */
     }
     return 0;
 }
@@ -62,13 +63,13 @@ static int32_t take_letters(int32_t fd, int32_t events, void *unused)
 qb_loop_t *kmr_loop(void)
 {
     if (g_once_init_enter(&loop)) {
-        qb_loop_t *made = qb_loop_create();
+        qb_loop_t *created = qb_loop_create();
 
-        bell = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
-        need(made && qb_loop_poll_add(made, QB_LOOP_HIGH, bell, POLLIN, NULL,
-                                      take_letters) == 0,
-             "the loop");
-        g_once_init_leave(&loop, made);
+        wakeup_fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
+        require(created && qb_loop_poll_add(created, QB_LOOP_HIGH, wakeup_fd,
+                                            POLLIN, NULL, dispatch_queue) == 0,
+                "the event loop");
+        g_once_init_leave(&loop, created);
     }
     return loop;
 }
@@ -87,48 +88,52 @@ void kmr_loop_stop(void)
 
 bool kmr_loop_in_source_callback(void)
 {
-    return running && !taking;
+    return running && !dispatching;
 }
 
-void kmr_loop_post(void *owner, void (*take)(void *owner, void *letter),
-                   void *letter)
+void kmr_loop_post(void *owner, void (*handler)(void *owner, void *payload),
+                   void *payload)
 {
-    struct envelope envelope = { owner, letter, take };
+    struct work_item item = { owner, payload, handler };
 
-    kmr_loop(); /* it makes the bell */
+    kmr_loop(); /* This creates wakeup_fd. */
     g_mutex_lock(&lock);
-    g_queue_push_tail(&inbox, g_memdup2(&envelope, sizeof(envelope)));
+    g_queue_push_tail(&queue, g_memdup2(&item, sizeof(item)));
     g_mutex_unlock(&lock);
-    eventfd_write(bell, 1);
+    eventfd_write(wakeup_fd, 1);
 }
 
 void kmr_loop_cancel(const void *owner)
 {
     g_mutex_lock(&lock);
-    for (GList *at = inbox.head, *next; at; at = next) {
-        struct envelope *envelope = at->data;
+    for (GList *at = queue.head, *next; at; at = next) {
+        struct work_item *item = at->data;
 
         next = at->next;
-        if (envelope->owner == owner) {
-            g_free(envelope->letter);
-            g_free(envelope);
-            g_queue_delete_link(&inbox, at);
+        if (item->owner == owner) {
+            g_free(item->payload);
+            g_free(item);
+            g_queue_delete_link(&queue, at);
         }
     }
     g_mutex_unlock(&lock);
 }
 
-/* ---- timers and watches ---- */
+/* ---- Timers and watches ---- */
 
-/* Their letters belong to their member `fn`. A struct that begins with a timer
- * has the timer's address, and may have letters of its own. */
-#define OF_FN(type, owner) ((type *)((char *)(owner)-offsetof(type, fn)))
+/*
+ * A timer or watch posts work items with the address of its `fn` as the owner.
+ * Its own address may equal that of an enclosing struct, which may own other
+ * work items.
+ */
+#define CONTAINER_OF_FN(type, owner) \
+    ((type *)((char *)(owner)-offsetof(type, fn)))
 
-static void take_timer(void *owner, void *letter)
+static void handle_timer(void *owner, void *payload)
 {
-    struct kmr_timer *timer = OF_FN(struct kmr_timer, owner);
+    struct kmr_timer *timer = CONTAINER_OF_FN(struct kmr_timer, owner);
 
-    (void)letter;
+    (void)payload;
     timer->due_ms = 0;
     timer->fn(timer->data);
 }
@@ -138,7 +143,7 @@ static void on_timer(void *data)
     struct kmr_timer *timer = data;
 
     timer->handle = 0;
-    kmr_loop_post(&timer->fn, take_timer, NULL);
+    kmr_loop_post(&timer->fn, handle_timer, NULL);
 }
 
 void kmr_timer_stop(struct kmr_timer *timer)
@@ -160,35 +165,35 @@ void kmr_timer_start(struct kmr_timer *timer, uint64_t ms, void (*fn)(void *),
         on_timer(timer);
         return;
     }
-    need(qb_loop_timer_add(kmr_loop(), QB_LOOP_HIGH, ms * QB_TIME_NS_IN_MSEC,
-                           timer, on_timer, &timer->handle) == 0,
-         "a timer");
+    require(qb_loop_timer_add(kmr_loop(), QB_LOOP_HIGH, ms * QB_TIME_NS_IN_MSEC,
+                              timer, on_timer, &timer->handle) == 0,
+            "a timer");
 }
 
 void kmr_timer_start_at(struct kmr_timer *timer, uint64_t due_ms,
-                        uint64_t least_ms, void (*fn)(void *), void *data)
+                        uint64_t min_delay_ms, void (*fn)(void *), void *data)
 {
     uint64_t now_ms = kmr_now_ms();
 
     if (due_ms == 0) {
         kmr_timer_stop(timer);
     } else if (due_ms != timer->due_ms) {
-        kmr_timer_start(timer, MAX(due_ms, now_ms + least_ms) - now_ms, fn,
+        kmr_timer_start(timer, MAX(due_ms, now_ms + min_delay_ms) - now_ms, fn,
                         data);
         timer->due_ms = due_ms;
     }
 }
 
-static void take_watch(void *owner, void *letter)
+static void handle_watch(void *owner, void *payload)
 {
-    struct kmr_watch *watch = OF_FN(struct kmr_watch, owner);
+    struct kmr_watch *watch = CONTAINER_OF_FN(struct kmr_watch, owner);
 
-    (void)letter;
+    (void)payload;
     watch->fn(watch->data);
 }
 
-/* Never returns -1: libqb would leave the descriptor in its epoll set, and
- * sleep 100 ms each time it hears of it. */
+/* This must not return -1: libqb would leave the descriptor in its epoll set,
+ * and sleep for 100 ms on each of its events. */
 static int32_t on_ready(int32_t fd, int32_t events, void *data)
 {
     struct kmr_watch *watch = data;
@@ -197,7 +202,7 @@ static int32_t on_ready(int32_t fd, int32_t events, void *data)
     watch->broken = events & (POLLERR | POLLHUP | POLLNVAL);
     if (watch->once) {
         kmr_watch_stop(watch);
-        kmr_loop_post(&watch->fn, take_watch, NULL);
+        kmr_loop_post(&watch->fn, handle_watch, NULL);
     } else {
         watch->fn(watch->data);
     }
@@ -218,9 +223,9 @@ void kmr_watch_start(struct kmr_watch *watch, int fd, void (*fn)(void *),
 {
     kmr_watch_stop(watch);
     *watch = (struct kmr_watch){ .fd = fd, .on = true, .fn = fn, .data = data };
-    need(qb_loop_poll_add(kmr_loop(), QB_LOOP_HIGH, fd, POLLIN, watch,
-                          on_ready) == 0,
-         "a watch");
+    require(qb_loop_poll_add(kmr_loop(), QB_LOOP_HIGH, fd, POLLIN, watch,
+                             on_ready) == 0,
+            "a descriptor watch");
 }
 
 void kmr_watch_once(struct kmr_watch *watch, int fd, void (*fn)(void *),
@@ -230,27 +235,27 @@ void kmr_watch_once(struct kmr_watch *watch, int fd, void (*fn)(void *),
     watch->once = true;
 }
 
-/* ---- signals and threads ---- */
+/* ---- Signals and threads ---- */
 
-static void (*handlers[NSIG])(int number, void *data);
+static void (*signal_handlers[NSIG])(int number, void *data);
 
-static void take_signal(void *data, void *letter)
+static void handle_signal(void *data, void *payload)
 {
-    int32_t number = *(int32_t *)letter;
+    int32_t number = *(int32_t *)payload;
 
-    handlers[number](number, data);
+    signal_handlers[number](number, data);
 }
 
 static int32_t on_signal(int32_t number, void *data)
 {
-    kmr_loop_post(data, take_signal, g_memdup2(&number, sizeof(number)));
+    kmr_loop_post(data, handle_signal, g_memdup2(&number, sizeof(number)));
     return 0;
 }
 
 void kmr_loop_on_signal(int number, void (*fn)(int number, void *data),
                         void *data)
 {
-    handlers[number] = fn;
+    signal_handlers[number] = fn;
     qb_loop_signal_add(kmr_loop(), QB_LOOP_HIGH, number, data, on_signal, NULL);
 }
 

@@ -3,12 +3,16 @@
 #define KMR_COMMON_LOOP_H
 
 /*
- * The process's event loop, and its inbox.
+ * The process's event loop: libqb's main loop plus an event queue.
  *
- * The "edge" is whatever hears of something first: a library's callback, a
- * descriptor's reader, a thread. It only leaves a letter in the inbox. The loop
- * takes the letters one at a time, in their order. So what a letter does may
- * close or free its sender. Timers and signals come by the inbox, too.
+ * A source callback is code that first learns of an event, such as a library's
+ * callback or the reader of a descriptor. Source callbacks and other threads
+ * only post a work item to the queue. The loop runs the items one at a time, in
+ * order. A handler may therefore close or free the source of its own event.
+ * Timers and signals also go through the queue.
+ *
+ * Unless noted otherwise, only the loop's thread may call these functions. They
+ * abort the process if memory or descriptors run out.
  */
 
 #include <stdbool.h>
@@ -16,36 +20,50 @@
 
 #include <qb/qbloop.h>
 
-qb_loop_t *kmr_loop(void); /* made at the first call */
-void kmr_loop_run(void);   /* until kmr_loop_stop() */
+/* Returns libqb's loop, and creates it on the first call. */
+qb_loop_t *kmr_loop(void);
+
+/* Runs the loop until kmr_loop_stop() is called. */
+void kmr_loop_run(void);
+
+/* Makes kmr_loop_run() return. Queued work items wait for the next run. */
 void kmr_loop_stop(void);
 bool kmr_loop_in_source_callback(
-    void); /* it runs, and is not taking a letter */
+    /*
+     * Returns true if the loop is running, but no work item is being handled.
+     */
+    void);
 
-/* The loop will call `take`, and then g_free(letter). For any thread. */
-void kmr_loop_post(void *owner, void (*take)(void *owner, void *letter),
-                   void *letter);
-void kmr_loop_cancel(const void *owner); /* drops its letters */
+/* Queues a call of `handler`. The loop takes ownership of `payload` (may be
+ * NULL) and frees it with g_free() afterwards. Any thread may call this. */
+void kmr_loop_post(void *owner, void (*handler)(void *owner, void *payload),
+                   void *payload);
 
-/* A timer or a watch is all zero at first. It must not move while it runs.
- * After a stop its `fn` is not called, even if it was due. */
+/* Discards all queued work items of `owner`. */
+void kmr_loop_cancel(const void *owner);
+
+/* A one-shot timer. It must start out zeroed, and must not move while armed. */
 struct kmr_timer {
-    uint64_t due_ms; /* 0: it does not run */
+    uint64_t due_ms; /* 0 while the timer is not armed */
     qb_loop_timer_handle handle;
     void (*fn)(void *data);
     void *data;
 };
 
-/* Calls `fn` once, in `ms`; 0: after the letters that wait now. A timer that
- * runs begins anew. */
+/* Arms or re-arms the timer to call `fn` after `ms`. With 0, the call follows
+ * the work items that are already queued. */
 void kmr_timer_start(struct kmr_timer *timer, uint64_t ms, void (*fn)(void *),
                      void *data);
-/* The same for a deadline (0: none), but not sooner than in `least_ms`: a
- * deadline in the past must not make a busy loop. */
+
+/* Arms the timer for the time `due_ms` of kmr_now_ms(), or stops it if `due_ms`
+ * is 0. `min_delay_ms` keeps a past deadline from causing a busy loop. */
 void kmr_timer_start_at(struct kmr_timer *timer, uint64_t due_ms,
-                        uint64_t least_ms, void (*fn)(void *), void *data);
+                        uint64_t min_delay_ms, void (*fn)(void *), void *data);
+
+/* Disarms the timer. `fn` is not called, even if the timer has expired. */
 void kmr_timer_stop(struct kmr_timer *timer);
 
+/* A descriptor watch. It must start out zeroed, and must not move while on. */
 struct kmr_watch {
     int fd;
     bool on, once;
@@ -54,19 +72,22 @@ struct kmr_watch {
     void *data;
 };
 
-/* Calls `fn` at the edge, whenever `fd` is readable or broken. */
+/* Calls `fn` as a source callback whenever `fd` is readable or broken. */
 void kmr_watch_start(struct kmr_watch *watch, int fd, void (*fn)(void *),
                      void *data);
-/* The same, but only once, and by the inbox. */
+
+/* Calls `fn` once, from the event queue, when `fd` is readable or broken. */
 void kmr_watch_once(struct kmr_watch *watch, int fd, void (*fn)(void *),
                     void *data);
-void kmr_watch_stop(struct kmr_watch *watch); /* before `fd` is closed */
 
-/* From now on this signal calls `fn`. */
+/* Stops the watch and cancels a queued call. Call this before closing `fd`. */
+void kmr_watch_stop(struct kmr_watch *watch);
+
+/* Calls `fn` from the event queue whenever the signal `number` arrives. */
 void kmr_loop_on_signal(int number, void (*fn)(int number, void *data),
                         void *data);
 
-/* Starts a thread that gets no signals, and that nobody joins. 0 or -errno. */
+/* Starts a detached thread with all signals blocked. Returns 0 or -errno. */
 int kmr_loop_thread(void *(*run)(void *), void *data);
 
 #endif

@@ -21,7 +21,7 @@
 
 struct kmr_proc_watch {
     struct kmr_proc proc;
-    struct kmr_watch end; /* its pidfd */
+    struct kmr_watch pidfd;
     kmr_proc_watch_cb cb;
     void *user;
 };
@@ -33,7 +33,8 @@ static int sys_pidfd_open(pid_t pid)
     return fd < 0 ? -errno : fd;
 }
 
-/* State letter and start time; -ESRCH when there is no such process. */
+/* Reads the state and the start time from /proc/PID/stat. Returns 0, -ESRCH or
+ * another -errno. */
 static int read_stat(pid_t pid, char *ret_state, uint64_t *ret_start)
 {
     char buf[1024], state;
@@ -48,7 +49,7 @@ static int read_stat(pid_t pid, char *ret_state, uint64_t *ret_start)
     if (n < 0) {
         return n == -ENOENT ? -ESRCH : (int)n;
     }
-    p = strrchr(buf, ')'); /* the name before it may hold anything */
+    p = strrchr(buf, ')'); /* The command name may contain any character. */
     if (!p || sscanf(p + 1,
                      " %c %*d %*d %*d %*d %*d %*u %*u %*u %*u %*u %*u %*u"
                      " %*d %*d %*d %*d %*d %*d %llu",
@@ -92,7 +93,7 @@ int kmr_proc_alive(const struct kmr_proc *proc)
     if (state != 'Z' && state != 'X') {
         return 1;
     }
-    /* a zombie leader can still have threads that run: ask the pidfd */
+    /* A zombie leader can still have running threads, so ask the pidfd. */
     int fd = sys_pidfd_open(proc->pid);
 
     if (fd < 0) {
@@ -105,11 +106,11 @@ int kmr_proc_alive(const struct kmr_proc *proc)
     return n == 0;
 }
 
-/* Does an argument after `-name` say guest=NAME, and has one `word` inside? */
+/* Checks for `-name guest=NAME`, and for an argument that contains `marker`. */
 static bool cmdline_matches(const char *args, size_t len, const char *name,
-                            const char *word)
+                            const char *marker)
 {
-    bool name_ok = false, word_ok = !word;
+    bool name_ok = false, marker_ok = !marker;
     const char *prev = "";
     char want[NAME_MAX_LEN + 8];
     size_t want_len;
@@ -120,13 +121,13 @@ static bool cmdline_matches(const char *args, size_t len, const char *name,
             (p[want_len] == '\0' || p[want_len] == ',')) {
             name_ok = true;
         }
-        word_ok = word_ok || strstr(p, word);
+        marker_ok = marker_ok || strstr(p, marker);
         prev = p;
     }
-    return name_ok && word_ok;
+    return name_ok && marker_ok;
 }
 
-int kmr_proc_of_domain(const char *rundir, const char *name, const char *word,
+int kmr_proc_of_domain(const char *rundir, const char *name, const char *marker,
                        struct kmr_proc *ret_proc)
 {
     char buf[CMDLINE_MAX], *end;
@@ -149,8 +150,8 @@ int kmr_proc_of_domain(const char *rundir, const char *name, const char *word,
         pid > INT32_MAX) {
         return -EBADMSG;
     }
-    /* start time first: if the pid changes hands after it, the start time
-     * no longer fits and every later use fails safely */
+    /* Read the start time first. If the pid is reused afterwards, the start
+     * time no longer matches, and every later use fails safely. */
     err = kmr_proc_read((pid_t)pid, &proc);
     if (err < 0) {
         return err;
@@ -159,7 +160,7 @@ int kmr_proc_of_domain(const char *rundir, const char *name, const char *word,
     if (n < 0 && n != -ENOENT) {
         return (int)n;
     }
-    if (n < 0 || !cmdline_matches(buf, (size_t)n, name, word)) {
+    if (n < 0 || !cmdline_matches(buf, (size_t)n, name, marker)) {
         return -ESRCH;
     }
     *ret_proc = proc;
@@ -174,7 +175,7 @@ int kmr_proc_open(const struct kmr_proc *proc)
     if (proc->pid <= 1 || proc->start == 0) {
         return -EINVAL;
     }
-    /* Opened first, compared then. */
+    /* Comparing the start time after the open rules out pid reuse. */
     fd = sys_pidfd_open(proc->pid);
     if (fd < 0) {
         return fd == -EINVAL ? -ESRCH : fd;
@@ -205,7 +206,7 @@ int kmr_proc_kill(const struct kmr_proc *proc)
     return err;
 }
 
-static void dead(void *data)
+static void on_process_exit(void *data)
 {
     struct kmr_proc_watch watch = *(struct kmr_proc_watch *)data;
 
@@ -223,15 +224,15 @@ int kmr_proc_watch_start(const struct kmr_proc *proc, kmr_proc_watch_cb cb,
         return fd;
     }
     *ret_watch = g_memdup2(&watch, sizeof(watch));
-    kmr_watch_once(&(*ret_watch)->end, fd, dead, *ret_watch);
+    kmr_watch_once(&(*ret_watch)->pidfd, fd, on_process_exit, *ret_watch);
     return 0;
 }
 
 void kmr_proc_watch_stop(struct kmr_proc_watch *watch)
 {
     if (watch) {
-        kmr_watch_stop(&watch->end);
-        close(watch->end.fd);
+        kmr_watch_stop(&watch->pidfd);
+        close(watch->pidfd.fd);
         g_free(watch);
     }
 }

@@ -3,69 +3,64 @@
 #define KMR_COMMON_PROC_H
 
 /*
- * Processes that are not ours: the QEMUs. A process is named by its pid and
- * its start time (field 22 of /proc/PID/stat, clock ticks since boot), so
- * that a pid which was used again is never taken for the old one.
+ * Finds, watches and kills processes that are not kemarid's children, mainly
+ * the QEMUs that libvirtd starts. A process is identified by its pid and its
+ * start time (field 22 of /proc/PID/stat), so that pid reuse is harmless.
  *
- * What "dead" means here (R4: "reaped by its own kemarid"). libvirtd starts
- * QEMU as a daemon, so QEMU is init's child, not ours: we can't wait() for it
- * and need not. A pidfd becomes readable when the thread-group leader is a
- * zombie and every other thread is gone (exit_notify() in the kernel, called
- * from do_exit() after exit_mm, exit_files, exit_fs; other threads passed the
- * same do_exit() before). So, once readable:
- *   - no instruction of the process will run again, in user mode or in a
- *     system call;
- *   - its descriptor table was released by the last thread. Sockets, taps
- *     and image files were closed, unless another process shares them (QEMU
- *     forks no child that keeps them; kemarid shares the taps, to read from
- *     them: taps.h). The final fput() runs as task work in do_exit()
- *     (exit_task_work, after exit_files), i.e. before exit_notify();
- *   - requests that the kernel works on for it are another matter. A linux-aio
- *     context is waited for when the last user of the address space goes
- *     (exit_aio), which another process that just reads /proc/PID can delay;
- *     io_uring's rings are torn down by a kernel worker after the last
- *     reference. Bytes in a socket's send buffer (NBD) still travel: the
- *     server sees them before the end of the connection.
- * So "dead" is: it will issue nothing more. What it had issued to shared
- * storage is settled by the image lock (retry of the activation), by the
- * server's end of the connection, or by the check in check_disk.c, which
- * refuses io=io_uring.
+ * Rule R4 needs proof that a QEMU is dead. kemarid cannot wait() for QEMU, so
+ * it polls a pidfd. The pidfd becomes readable when the thread-group leader is
+ * a zombie and all other threads have exited. In the kernel's do_exit(), that
+ * notification follows exit_mm(), exit_files() and exit_task_work(). So:
+ *
+ *   - The process will never run again, in user mode or in a system call.
+ *   - Its sockets and image files are closed, because QEMU forks no child that
+ *     keeps them. Only its TAP devices stay open in kemarid (taps.h).
+ *   - I/O that it has already submitted may still complete. The kernel waits
+ *     for Linux AIO when the last user of the address space is gone, which a
+ *     reader of /proc/PID can delay. It tears down io_uring asynchronously.
+ *     Data in an NBD socket's send buffer still reaches the server.
+ *
+ * "Dead" therefore means that the process submits nothing new. Earlier writes
+ * to shared storage are covered by the image lock (activation is retried), by
+ * the server's end of the connection, and by `kemarictl check`, which refuses
+ * io=io_uring.
  */
 
 #include <stdint.h>
 #include <sys/types.h>
 
 struct kmr_proc {
-    pid_t pid;      /* 0: none */
+    pid_t pid;      /* 0 for no process */
     uint64_t start; /* clock ticks since boot; never 0 for a real process */
 };
 
-/* Start time of `pid`, or -ESRCH; a zombie counts as there. */
+/* Identifies the process `pid`, which may be a zombie. Returns 0, -ESRCH or
+ * another -errno. */
 int kmr_proc_read(pid_t pid, struct kmr_proc *ret_proc);
 
 /*
- * The running QEMU of a libvirt domain, without libvirt: from
- * RUNDIR/NAME.pid (`rundir` NULL: /run/libvirt/qemu), verified by its command
- * line (`-name guest=NAME`) and, when `word` is not NULL, an argument that has
- * it inside: the path of its monitor (monitor.h) tells ours from others.
- * Returns 0, -ENOENT (no pid file), -ESRCH (no such process, or the pid now
- * belongs to something else), or another -errno.
+ * Finds the QEMU of the domain `name` from RUNDIR/NAME.pid, without calling
+ * libvirt. A NULL `rundir` means /run/libvirt/qemu. The command line must have
+ * `-name guest=NAME` and, unless `marker` is NULL, an argument that contains
+ * `marker`. Callers pass kmr_qmp_client_path() to match one instance.
+ *
+ * Returns 0, -ENOENT without a pid file, -ESRCH if the process is gone or does
+ * not match, or another -errno.
  */
-int kmr_proc_of_domain(const char *rundir, const char *name, const char *word,
+int kmr_proc_of_domain(const char *rundir, const char *name, const char *marker,
                        struct kmr_proc *ret_proc);
 
-/* 1 alive (and the same process), 0 gone or a zombie, or -errno. */
+/* Returns 1 if the process is alive, 0 if it is dead, or -errno. */
 int kmr_proc_alive(const struct kmr_proc *proc);
 
-/* A pidfd that certainly is of this process, or -ESRCH or another -errno. */
+/* Returns a pidfd for exactly this process, -ESRCH or another -errno. The
+ * caller closes the descriptor. */
 int kmr_proc_open(const struct kmr_proc *proc);
 
 /*
- * SIGKILL through a pidfd, after the start time was compared while the pidfd
- * held the process: never hits a stranger. Never blocks, needs no libvirtd.
- * Returns 0 (sent), -ESRCH (gone already, or another process by now: for the
- * caller both mean "it is dead") or another -errno. Sent is not dead: wait
- * for kmr_proc_watch.
+ * Sends SIGKILL through a pidfd, so that a reused pid is never hit. The call
+ * does not block. Returns 0, -ESRCH if the process is already dead, or another
+ * -errno. After 0, only kmr_proc_watch_start() proves that the process is dead.
  */
 int kmr_proc_kill(const struct kmr_proc *proc);
 
@@ -82,7 +77,7 @@ typedef void (*kmr_proc_watch_cb)(const struct kmr_proc *proc, void *user);
 int kmr_proc_watch_start(const struct kmr_proc *proc, kmr_proc_watch_cb cb,
                          void *user, struct kmr_proc_watch **ret_watch);
 
-/* Ends the watch without a callback. NULL is allowed. */
+/* Frees the watch without a callback. NULL is allowed. */
 void kmr_proc_watch_stop(struct kmr_proc_watch *watch);
 
 #endif

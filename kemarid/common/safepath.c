@@ -22,8 +22,9 @@ static int open_at(int dir, const char *name, int flags)
     return fd < 0 ? -errno : fd;
 }
 
-/* The link is examined and read by descriptor, so it can't be swapped. */
-static int step(int dir, const char *name, unsigned *links)
+/* Opens one path component. A link is checked and read through the same
+ * descriptor, so that it cannot be swapped in between. */
+static int open_component(int dir, const char *name, unsigned *links)
 {
     /* Without O_DIRECTORY, O_PATH would not trigger an automount. */
     int fd = open_at(dir, name, O_PATH | O_NOFOLLOW | O_DIRECTORY), result;
@@ -60,7 +61,7 @@ static int resolve(int from, const char *path, unsigned *links)
 
     for (char **name = names; *name && fd >= 0; name++) {
         if (**name) {
-            int next = step(fd, *name, links);
+            int next = open_component(fd, *name, links);
 
             close(fd);
             fd = next;
@@ -73,13 +74,13 @@ int kmr_safepath_open(const char *path, int flags)
 {
     unsigned links = 0;
     int found = resolve(AT_FDCWD, path, &links), fd;
-    char again[32];
+    char fd_path[32];
 
     if (found < 0 || flags == O_PATH) {
         return found;
     }
-    snprintf(again, sizeof(again), "/proc/self/fd/%d", found);
-    fd = open_at(AT_FDCWD, again, flags);
+    snprintf(fd_path, sizeof(fd_path), "/proc/self/fd/%d", found);
+    fd = open_at(AT_FDCWD, fd_path, flags);
     close(found);
     return fd;
 }

@@ -8,7 +8,7 @@
  * the caller owns it, so /dev/disk/by-id works and a planted link does not.
  */
 
-/* What to print after a path that was refused with -ELOOP. */
+/* Messages print this text after a path that was refused with -ELOOP. */
 #define KMR_SAFEPATH_REFUSED                                             \
     "leads through a symbolic link that root does not own; if you made " \
     "the link, use its target or `chown -h root` it"

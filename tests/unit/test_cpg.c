@@ -180,11 +180,11 @@ static void test_seal(void **state)
     (void)state;
     assert_true(fd >= 0);
     assert_int_equal(kmr_hmac_load_keys(&none, "/nonexistent"), 0);
-    assert_false(none.there);
+    assert_false(none.present);
     assert_int_equal(kmr_hmac_load_keys(&seal, path), -EIO); /* empty */
     assert_int_equal(write(fd, "0123456789abcdef", 16), 16);
     assert_int_equal(kmr_hmac_load_keys(&seal, path), 0);
-    assert_true(seal.there);
+    assert_true(seal.present);
     assert_int_equal(write(fd, "+", 1), 1);
     close(fd);
     assert_int_equal(kmr_hmac_load_keys(&other, path), 0);
