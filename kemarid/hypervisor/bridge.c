@@ -20,41 +20,42 @@
 #define TICKS_PER_S 100 /* the unit of forward_delay */
 
 struct kmr_bridge_scan {
-    const char *folder;
+    const char *net_dir;
     GHashTable *bridges; /* name -> struct kmr_nic without its id */
 };
 
 /* Returns -1 if the device has no such attribute. */
-static long read_number(const char *folder, const char *device,
+static long read_number(const char *net_dir, const char *device,
                         const char *attribute)
 {
     char text[32];
 
-    return kmr_file_line(text, sizeof(text), "%s/%s/%s", folder, device,
+    return kmr_file_line(text, sizeof(text), "%s/%s/%s", net_dir, device,
                          attribute)
                ? strtol(text, NULL, 0)
                : -1;
 }
 
-static bool read_mac(const char *folder, const char *device, uint8_t *ret_mac)
+static bool read_mac(const char *net_dir, const char *device, uint8_t *ret_mac)
 {
     char text[32];
 
-    return kmr_file_line(text, sizeof(text), "%s/%s/address", folder, device) &&
+    return kmr_file_line(text, sizeof(text), "%s/%s/address", net_dir,
+                         device) &&
            sscanf(text, "%hhx:%hhx:%hhx:%hhx:%hhx:%hhx", &ret_mac[0],
                   &ret_mac[1], &ret_mac[2], &ret_mac[3], &ret_mac[4],
                   &ret_mac[5]) == KMR_MAC_BYTES;
 }
 
-/* Is the device a physical NIC, or stacked on one? */
-static bool is_physical(const char *folder, const char *device, unsigned depth)
+/* Returns true if the device is a physical NIC, or is stacked on one. */
+static bool is_physical(const char *net_dir, const char *device, unsigned depth)
 {
-    g_auto(GStrv) files = kmr_file_list("%s/%s", folder, device);
+    g_auto(GStrv) files = kmr_file_list("%s/%s", net_dir, device);
 
     for (char **file = files; *file; file++) {
         if (strcmp(*file, "device") == 0 ||
             (depth < DEPTH_MAX && g_str_has_prefix(*file, "lower_") &&
-             is_physical(folder, *file + strlen("lower_"), depth + 1))) {
+             is_physical(net_dir, *file + strlen("lower_"), depth + 1))) {
             return true;
         }
     }
@@ -62,9 +63,9 @@ static bool is_physical(const char *folder, const char *device, unsigned depth)
 }
 
 /* The kernel disables a port if it has no carrier or its bridge is down. */
-static enum kmr_link port_link(const char *folder, const char *port)
+static enum kmr_link port_link(const char *net_dir, const char *port)
 {
-    long state = read_number(folder, port, "brport/state");
+    long state = read_number(net_dir, port, "brport/state");
 
     if (state == BR_STATE_FORWARDING) {
         return KMR_LINK_UP;
@@ -72,23 +73,24 @@ static enum kmr_link port_link(const char *folder, const char *port)
     return state > BR_STATE_DISABLED ? KMR_LINK_BLOCKED : KMR_LINK_DOWN;
 }
 
-/* Beside a physical port, the virtual ones probably lead to containers. */
-static enum kmr_link best_uplink(const char *folder, const char *bridge)
+/* Returns the best state among the bridge's uplinks. If it has a physical port,
+ * virtual ports are ignored: they probably lead to containers. */
+static enum kmr_link best_uplink(const char *net_dir, const char *bridge)
 {
-    g_auto(GStrv) ports = kmr_file_list("%s/%s/brif", folder, bridge);
+    g_auto(GStrv) ports = kmr_file_list("%s/%s/brif", net_dir, bridge);
     enum kmr_link physical = KMR_LINK_NO_UPLINK, any = KMR_LINK_NO_UPLINK;
 
     for (char **port = ports; *port; port++) {
         enum kmr_link link;
 
         /* The second test skips a TAP device that has just been removed. */
-        if (read_number(folder, *port, "tun_flags") >= 0 ||
-            read_number(folder, *port, "brport/state") < 0) {
+        if (read_number(net_dir, *port, "tun_flags") >= 0 ||
+            read_number(net_dir, *port, "brport/state") < 0) {
             continue;
         }
-        link = port_link(folder, *port);
+        link = port_link(net_dir, *port);
         any = MAX(any, link);
-        if (is_physical(folder, *port, 0)) {
+        if (is_physical(net_dir, *port, 0)) {
             physical = MAX(physical, link);
         }
     }
@@ -105,20 +107,20 @@ static const struct kmr_nic *find_bridge(struct kmr_bridge_scan *scan,
     }
     nic = g_new0(struct kmr_nic, 1);
     g_strlcpy(nic->bridge, name, sizeof(nic->bridge));
-    nic->link = (uint8_t)best_uplink(scan->folder, name);
+    nic->link = (uint8_t)best_uplink(scan->net_dir, name);
     /* With VLAN filtering, a probe would not travel in the guest's VLAN. */
-    if (read_number(scan->folder, name, "bridge/vlan_filtering") <= 0) {
-        read_mac(scan->folder, name, nic->bridge_mac);
+    if (read_number(scan->net_dir, name, "bridge/vlan_filtering") <= 0) {
+        read_mac(scan->net_dir, name, nic->bridge_mac);
     }
     g_hash_table_replace(scan->bridges, nic->bridge, nic);
     return nic;
 }
 
-struct kmr_bridge_scan *kmr_bridge_scan_new(const char *folder)
+struct kmr_bridge_scan *kmr_bridge_scan_new(const char *net_dir)
 {
     struct kmr_bridge_scan *scan = g_new(struct kmr_bridge_scan, 1);
 
-    scan->folder = folder;
+    scan->net_dir = net_dir;
     scan->bridges =
         g_hash_table_new_full(g_str_hash, g_str_equal, NULL, g_free);
     return scan;
@@ -134,7 +136,7 @@ int kmr_bridge_inspect(struct kmr_bridge_scan *scan, const char *tap,
                        struct kmr_nic *ret_nic)
 {
     g_autofree char *path =
-        g_strdup_printf("%s/%s/brport/bridge", scan->folder, tap);
+        g_strdup_printf("%s/%s/brport/bridge", scan->net_dir, tap);
     g_autofree char *bridge = g_file_read_link(path, NULL);
     struct kmr_nic nic = { .link = KMR_LINK_NO_BRIDGE };
 
@@ -142,10 +144,10 @@ int kmr_bridge_inspect(struct kmr_bridge_scan *scan, const char *tap,
         nic = *find_bridge(scan, basename(bridge));
     }
     if (nic.link == KMR_LINK_UP &&
-        port_link(scan->folder, tap) != KMR_LINK_UP) {
+        port_link(scan->net_dir, tap) != KMR_LINK_UP) {
         nic.link = KMR_LINK_BLOCKED;
     }
-    if (!read_mac(scan->folder, tap, nic.id)) {
+    if (!read_mac(scan->net_dir, tap, nic.id)) {
         return -ENODEV;
     }
     *ret_nic = nic;

@@ -12,11 +12,14 @@
 
 #define KMR_SYS_NET "/sys/class/net"
 
-/* Remembers each bridge, so that many guests cost one walk over its ports. */
+/*
+ * Caches each bridge's state, so that many guests cost one walk of its ports.
+ */
 struct kmr_bridge_scan;
 
-/* `folder` is KMR_SYS_NET, except in tests. It must outlive the scan. */
-struct kmr_bridge_scan *kmr_bridge_scan_new(const char *folder);
+/* Starts a scan. `net_dir` is KMR_SYS_NET except in tests, and must outlive the
+ * scan. Free the result with kmr_bridge_scan_free(). */
+struct kmr_bridge_scan *kmr_bridge_scan_new(const char *net_dir);
 void kmr_bridge_scan_free(struct kmr_bridge_scan *scan);
 
 /* Describes the path from the TAP device `tap` to the wire. Returns 0, or

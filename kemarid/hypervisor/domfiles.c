@@ -40,7 +40,8 @@ static void refuse(struct walk *walk, const xmlNode *node, const char *format,
     walk->report(node, text, walk->user);
 }
 
-/* Other errors are left to libvirt, which creates some of these files. */
+/* Refuses a path with an untrusted symbolic link. Other errors are left to
+ * libvirt, which creates some of these files. */
 static void check_path(struct walk *walk, const xmlNode *node, const char *path)
 {
     int fd = path && path[0] == '/' ? kmr_safepath_open(path, O_PATH) : -ENOENT;
@@ -52,7 +53,8 @@ static void check_path(struct walk *walk, const xmlNode *node, const char *path)
     }
 }
 
-/* Paths are recognized by their form, which covers future elements, too. */
+/* Checks every attribute and text below `node` that looks like an absolute
+ * path. This also covers elements that libvirt may add in the future. */
 static void check_paths(struct walk *walk, const xmlNode *node)
 {
     bool leaf = true;
@@ -79,7 +81,7 @@ static void check_paths(struct walk *walk, const xmlNode *node)
     }
 }
 
-/* `layer` is a <disk>, or a <backingStore> of it. */
+/* Compares an image's header with its <disk> or <backingStore> element. */
 static void check_layer(struct walk *walk, xmlNode *layer)
 {
     const xmlNode *source = kmr_xml_child(layer, "source");
@@ -104,7 +106,7 @@ static void check_layer(struct walk *walk, xmlNode *layer)
     } else if (!kmr_xml_prop(source, "volume", path, sizeof(path))) {
         return; /* The drive is empty, or only QEMU opens it, as with NBD. */
     } else if (!walk->starting) {
-        return; /* check_source.c refuses every volume. */
+        return; /* `kemarictl check` refuses all volumes itself. */
     }
     if (err == -ENOENT && !walk->starting) {
         return;
@@ -114,14 +116,14 @@ static void check_layer(struct walk *walk, xmlNode *layer)
                err == -EBADMSG ? "not in qcow2 format" : strerror(-err));
     } else if (err && !below) {
         refuse(walk, layer,
-               "can't tell whether %s has a backing image (%s): name "
-               "its whole chain in the XML, and end it with "
-               "<backingStore/>",
+               "cannot tell whether %s has a backing image (%s): list its "
+               "whole chain in the XML, and end it with <backingStore/>",
                path, strerror(-err));
     } else if (header.data_file) {
         refuse(walk, layer,
-               "%s names an external data file: restore the image, "
-               "unless you made it so",
+               "%s names an external data file, which is not supported: if "
+               "you did not create the image that way, restore it from a "
+               "backup",
                path);
     } else if (header.has_backing && !kmr_xml_child(below, "source")) {
         refuse(walk, layer,
@@ -134,7 +136,8 @@ static void check_layer(struct walk *walk, xmlNode *layer)
     }
 }
 
-/* For `kemarictl check`, check_source.c says this. */
+/* Refuses a start with storage behind a Unix socket. `kemarictl check` has its
+ * own message for this case. */
 static void check_transport(struct walk *walk, const xmlNode *disk)
 {
     const xmlNode *host = kmr_xml_child(kmr_xml_child(disk, "source"), "host");

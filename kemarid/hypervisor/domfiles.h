@@ -15,7 +15,7 @@
 
 #include <libxml/tree.h>
 
-/* `text` is one line about the element `node`. */
+/* Receives a one-line error message about the element `node`. */
 typedef void (*kmr_domfiles_cb)(const xmlNode *node, const char *text,
                                 void *user);
 
@@ -27,9 +27,9 @@ unsigned kmr_domfiles_check(const xmlNode *root, kmr_domfiles_cb report,
                             void *user);
 
 /*
- * The same just before a start, when a missing image is an error. It also ends
- * each chain that it has verified with <backingStore/>, so that neither libvirt
- * nor QEMU looks for a backing image.
+ * Like kmr_domfiles_check(), but just before a start, so a missing image is an
+ * error. It also terminates each verified chain with <backingStore/>, so that
+ * neither libvirt nor QEMU probes for a backing image.
  */
 unsigned kmr_domfiles_prepare(xmlNode *root, kmr_domfiles_cb report,
                               void *user);

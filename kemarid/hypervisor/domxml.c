@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Reads a domain's XML, and gives its name, UUID, emulator and vCPUs. */
+/* Parses and validates a domain's XML. */
 #include "hypervisor/domxml.h"
 
 #include <ctype.h>
@@ -17,7 +17,7 @@
 #include "hypervisor/xmltree.h"
 #include "common/file.h"
 
-/* Namespace of the UUIDs that are made from names; never to be changed. */
+/* This namespace must never change, or VMs without a <uuid> get a new one. */
 #define NAME_UUID_NS "6b656d61-7269-5d00-8000-6e616d657300"
 
 struct kmr_domxml {
@@ -33,26 +33,26 @@ __attribute__((format(printf, 4, 5))) static int fail(
     struct kmr_domxml_error *error, const char *source, int line,
     const char *fmt, ...)
 {
-    char what[256];
+    char message[256];
     va_list ap;
 
     if (error) {
         va_start(ap, fmt);
-        vsnprintf(what, sizeof(what), fmt, ap);
+        vsnprintf(message, sizeof(message), fmt, ap);
         va_end(ap);
         error->line = line;
         if (line > 0) {
             snprintf(error->text, sizeof(error->text), "%.240s:%d: %s", source,
-                     line, what);
+                     line, message);
         } else {
             snprintf(error->text, sizeof(error->text), "%.240s: %s", source,
-                     what);
+                     message);
         }
     }
     return -EBADMSG;
 }
 
-static bool name_ok(const char *name)
+static bool is_valid_name(const char *name)
 {
     size_t len = strlen(name);
 
@@ -62,8 +62,8 @@ static bool name_ok(const char *name)
                         "0123456789._-") == len;
 }
 
-/* As libvirt reads units, in any case: b, bytes; k, KiB (1024), KB (1000), up
- * to E. 0: none of them. */
+/* Returns the size of one of libvirt's units, or 0 for an unknown unit. Case is
+ * ignored: b or bytes is 1, k or KiB is 1024, KB is 1000, and so on up to E. */
 static uint64_t unit_bytes(const char *unit)
 {
     static const char prefixes[] = "kmgtpe";
@@ -91,26 +91,26 @@ static uint64_t unit_bytes(const char *unit)
     return bytes;
 }
 
-static bool is_size(const xmlNode *node)
+static bool is_valid_size(const xmlNode *node)
 {
     xmlChar *unit = xmlGetNoNsProp(node, BAD_CAST "unit");
     char *text = kmr_xml_text(node), *end = NULL;
     uint64_t scale = unit_bytes(unit ? (char *)unit : "KiB"), value = 0;
-    bool good = false;
+    bool valid = false;
 
     if (text && scale) {
         errno = 0;
         value = strtoull(text, &end, 10);
-        good = !errno && end != text && !*end && text[0] != '-' && value > 0 &&
-               value <= (UINT64_MAX - 1023) / scale;
+        valid = !errno && end != text && !*end && text[0] != '-' && value > 0 &&
+                value <= (UINT64_MAX - 1023) / scale;
     }
     xmlFree(unit);
     free(text);
-    return good;
+    return valid;
 }
 
-/* Takes what is asked for often out of the tree, and checks it. */
-static int inspect(struct kmr_domxml *dom, struct kmr_domxml_error *error)
+/* Validates the tree, and caches the values that the getters return. */
+static int validate(struct kmr_domxml *dom, struct kmr_domxml_error *error)
 {
     xmlNode *root = xmlDocGetRootElement(dom->doc);
     xmlNode *node;
@@ -134,7 +134,7 @@ static int inspect(struct kmr_domxml *dom, struct kmr_domxml_error *error)
     }
     node = kmr_xml_child(root, "name");
     dom->name = kmr_xml_text(node);
-    if (!dom->name || !name_ok(dom->name)) {
+    if (!dom->name || !is_valid_name(dom->name)) {
         return fail(error, dom->source, kmr_xml_line(node ? node : root),
                     "<domain> needs a <name> of at most %d letters, digits, "
                     "'.', '_' and '-'",
@@ -156,7 +156,7 @@ static int inspect(struct kmr_domxml *dom, struct kmr_domxml_error *error)
     uuid_unparse_lower(uuid, dom->uuid);
 
     node = kmr_xml_child(root, "memory");
-    if (!node || !is_size(node)) {
+    if (!node || !is_valid_size(node)) {
         return fail(error, dom->source, kmr_xml_line(node ? node : root),
                     "<domain> needs a <memory> with a size, as <memory "
                     "unit='MiB'>1024</memory>");
@@ -173,7 +173,7 @@ static int inspect(struct kmr_domxml *dom, struct kmr_domxml_error *error)
         free(text);
         if (!ok) {
             return fail(error, dom->source, kmr_xml_line(node),
-                        "<vcpu> is not a number");
+                        "<vcpu> is not a number from 1 to 4096");
         }
         dom->vcpus = (unsigned)n;
     }
@@ -182,7 +182,7 @@ static int inspect(struct kmr_domxml *dom, struct kmr_domxml_error *error)
     return 0;
 }
 
-/* The first thing that the parser found wrong; the last is a consequence. */
+/* Only the parser's first error is reported; later ones are consequences. */
 struct first_error {
     int line;
     char text[200];
@@ -204,7 +204,7 @@ static void on_parse_error(void *user, xmlError *error)
     }
 }
 
-int kmr_domxml_read_text(const char *text, size_t len, const char *what,
+int kmr_domxml_read_text(const char *text, size_t len, const char *source,
                          struct kmr_domxml **ret_dom,
                          struct kmr_domxml_error *ret_error)
 {
@@ -214,7 +214,8 @@ int kmr_domxml_read_text(const char *text, size_t len, const char *what,
     int err;
 
     if (len > KMR_DOMXML_TEXT_MAX) {
-        fail(ret_error, what, 0, "larger than %u bytes", KMR_DOMXML_TEXT_MAX);
+        fail(ret_error, source, 0, "the XML is larger than %u bytes",
+             KMR_DOMXML_TEXT_MAX);
         return -E2BIG;
     }
     ctxt = xmlNewParserCtxt();
@@ -222,8 +223,8 @@ int kmr_domxml_read_text(const char *text, size_t len, const char *what,
         return -ENOMEM;
     }
     dom = g_new0(struct kmr_domxml, 1);
-    dom->source = g_strdup(what);
-    /* nothing is fetched, nothing is printed; entity limits are libxml2's */
+    dom->source = g_strdup(source);
+    /* The parser fetches and prints nothing, and keeps its entity limits. */
     ctxt->_private = &first;
     ctxt->sax->serror = on_parse_error;
     dom->doc = xmlCtxtReadMemory(ctxt, text, (int)len, NULL, NULL,
@@ -231,11 +232,11 @@ int kmr_domxml_read_text(const char *text, size_t len, const char *what,
                                      XML_PARSE_BIG_LINES | XML_PARSE_NOERROR |
                                      XML_PARSE_NOWARNING);
     if (!dom->doc) {
-        err = fail(ret_error, what, len ? first.line : 0, "%s",
-                   len ? first.text : "empty");
+        err = fail(ret_error, source, len ? first.line : 0, "%s",
+                   len ? first.text : "the XML is empty");
         goto out;
     }
-    err = inspect(dom, ret_error);
+    err = validate(dom, ret_error);
     if (err == 0) {
         *ret_dom = dom;
         dom = NULL;

@@ -3,32 +3,9 @@
 #define KMR_HYPERVISOR_DOMXML_H
 
 /*
- * A domain's XML: read the operator's, derive what is started from it. Always
- * through the tree (libxml2), never by editing text; the operator's file is
- * never written. No network, no external entities.
- *
- * What kmr_domxml_derive() changes (for devices also domxml_disks.c):
- *   emulator        replaced, when one is configured
- *   uuid            set when absent: a UUID of version 5 from the name, the
- *                   same on every node
- *   on_poweroff     destroy (libvirt pauses QEMU first: see virt.h)
- *   on_reboot       restart (QEMU resets itself, the pair stays)
- *   on_crash        preserve: what is done then is kemarid's (core/guest_fault.c)
- *   disks           writable ones: error_policy='stop' rerror_policy='stop',
- *                   cache='none' when no cache is given, io='native' when no
- *                   io is, and in files instead of 'threads'
- *                   reserved ones on NBD: the export is NAME@INSTANCE
- *   memballoon      model='none' when there is none: libvirt would add one
- *   metadata        <kemari:pair xmlns:kemari=KMR_DOMXML_NS instance= peer=
- *                   generation= role=/>, replacing an older one
- *   qemu:commandline  a pair's: -chardev and -mon of kemarid's own monitor
- *                   (monitor.h) and -global migration.x-kemari-pin-disks=on;
- *                   a standby's: -incoming defer; those of an
- *                   earlier QEMU are removed. Other arguments stay
- *   from a live XML (a primary's, GET_XML): run-time ids of libvirt
- *                   (domain/@id) and the dynamic <seclabel> are removed
- * It is idempotent, and what is derived from a derived text is as if derived
- * from the original.
+ * Parses the administrator's libvirt domain XML, and derives the XML that
+ * Kemari actually starts. The original file is never written. The parser uses
+ * no network and loads no external entities.
  */
 
 #include <stdbool.h>
@@ -42,48 +19,76 @@
 struct kmr_domxml;
 
 struct kmr_domxml_error {
-    int line;       /* 0: no line */
+    int line;       /* 0 if unknown */
     char text[512]; /* "FILE:LINE: what is wrong" */
 };
 
 /*
- * Reads and checks that it is a <domain type='kvm|qemu'> with a <name> of
- * [A-Za-z0-9._-], at most KMR_DOMXML_NAME_MAX. Returns 0, -EBADMSG (see
- * `ret_error`), -E2BIG, or the -errno of open and read (`ret_error` filled as
- * well). `ret_error` may be NULL. Free with kmr_domxml_free().
+ * Reads and validates a domain. It must have type 'kvm' or 'qemu', and a <name>
+ * of at most KMR_DOMXML_NAME_MAX characters from [A-Za-z0-9._-]. Returns 0,
+ * -EBADMSG, -E2BIG, or an error of open(2) or read(2). On failure `ret_error`
+ * (may be NULL) has a message.
  */
 int kmr_domxml_read_file(const char *path, struct kmr_domxml **ret_dom,
                          struct kmr_domxml_error *ret_error);
-/* `what` stands for the file name in errors */
-int kmr_domxml_read_text(const char *text, size_t len, const char *what,
+
+/* Does the same for XML in memory. `source` names the text in messages. */
+int kmr_domxml_read_text(const char *text, size_t len, const char *source,
                          struct kmr_domxml **ret_dom,
                          struct kmr_domxml_error *ret_error);
+
+/* Frees a domain and the strings that its getters returned. NULL is allowed. */
 void kmr_domxml_free(struct kmr_domxml *dom);
 
+/* Returns the domain's <name>. */
 const char *kmr_domxml_name(const struct kmr_domxml *dom);
-const char *kmr_domxml_uuid(const struct kmr_domxml *dom); /* given/derived */
-const char *kmr_domxml_emulator(const struct kmr_domxml *dom); /* NULL: none */
+
+/* Returns the <uuid>, or else a version 5 UUID (RFC 4122) of the name, which is
+ * the same on every node. */
+const char *kmr_domxml_uuid(const struct kmr_domxml *dom);
+
+/* Returns the <emulator>, or NULL if the domain has none. */
+const char *kmr_domxml_emulator(const struct kmr_domxml *dom);
+
+/* Returns the number of vCPUs, 1 to 4096. */
 unsigned kmr_domxml_vcpus(const struct kmr_domxml *dom);
 
 enum kmr_domxml_role {
-    KMR_DOMXML_PLAIN,   /* not a pair: no metadata, no -incoming */
-    KMR_DOMXML_PRIMARY, /* boots; may get a standby later */
-    KMR_DOMXML_STANDBY, /* -incoming defer */
+    KMR_DOMXML_PLAIN,   /* no metadata or QEMU arguments of Kemari */
+    KMR_DOMXML_PRIMARY, /* boots the guest */
+    KMR_DOMXML_STANDBY, /* waits for an incoming migration */
 };
 
 struct kmr_domxml_pair {
     enum kmr_domxml_role role;
-    char instance[37];
-    char peer[37]; /* "" when there is none (yet) */
-    uint64_t generation;
-    bool replicated, reserved;
+    char instance[37];         /* UUID of this QEMU */
+    char peer[37];             /* UUID of the other QEMU, or "" */
+    uint64_t generation;       /* of the ownership record */
+    bool replicated, reserved; /* the disk mode; neither means shared */
 };
 
-/* `emulator` may be NULL: keep. Free *ret_text with free(). 0 or -errno. */
+/*
+ * Derives the XML to start. Returns 0, -E2BIG or -ENOMEM. The caller must
+ * free() `*ret_text`. Deriving from an already derived XML gives the same
+ * result as deriving from the original. The changes are:
+ *
+ *   - `emulator` replaces <emulator>, unless it is NULL.
+ *   - <uuid> is set to kmr_domxml_uuid().
+ *   - on_poweroff is destroy, on_reboot is restart, and on_crash is preserve. A
+ *     watchdog pauses the guest. kemarid chooses the recovery action.
+ *   - Writable disks stop the guest on an I/O error, and default to direct,
+ *     native I/O. A reserved NBD export is named NAME@INSTANCE.
+ *   - A missing <memballoon> becomes model='none', or libvirt would add one.
+ *   - An emulated TPM keeps its state when the domain stops.
+ *   - A <kemari:pair> element in <metadata> records `pair`.
+ *   - <qemu:commandline> gains kemarid's QMP socket (qmp_client.h),
+ *     x-kemari-pin-disks, and for a standby `-incoming defer`.
+ *   - The domain ID and the dynamic <seclabel> of a live XML are removed.
+ */
 int kmr_domxml_derive(const struct kmr_domxml *dom, const char *emulator,
                       const struct kmr_domxml_pair *pair, char **ret_text);
 
-/* The tree, for check.c; not to be changed. (libxml2's xmlDoc.) */
+/* Returns the parsed tree (libxml2's xmlDoc), which belongs to `dom`. */
 struct _xmlDoc;
 struct _xmlDoc *kmr_domxml_doc(const struct kmr_domxml *dom);
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Derives the XML that libvirt starts from a domain's XML. */
+/* Derives the XML that libvirt starts. domxml.h lists the changes. */
 #include "hypervisor/domxml.h"
 
 #include <errno.h>
@@ -23,21 +23,22 @@ static void set_text(xmlNode *parent, const char *name, const char *text)
 
     if (node) {
         xmlNodeSetContent(node, NULL);
-        xmlNodeAddContent(node, BAD_CAST text); /* escapes */
+        xmlNodeAddContent(node, BAD_CAST text); /* This escapes the text. */
     } else {
         xmlNewTextChild(parent, NULL, BAD_CAST name, BAD_CAST text);
     }
 }
 
-static xmlNode *ensure(xmlNode *parent, const char *name)
+static xmlNode *ensure_child(xmlNode *parent, const char *name)
 {
     xmlNode *node = kmr_xml_child(parent, name);
 
     return node ? node : xmlNewChild(parent, NULL, BAD_CAST name, NULL);
 }
 
-/* The server tells the writers by their names: fence/nbdkit-kemari-plugin.c */
-static void name_writer(xmlNode *source, const char *instance)
+/* Appends "@INSTANCE" to an NBD export's name. The server identifies writers by
+ * this suffix, for storage fencing (fence/nbdkit-kemari-plugin.c). */
+static void tag_nbd_export(xmlNode *source, const char *instance)
 {
     char old[256], name[sizeof(old) + 40];
 
@@ -51,14 +52,14 @@ static void name_writer(xmlNode *source, const char *instance)
 
 static void derive_disk(xmlNode *disk, const struct kmr_domxml_pair *pair)
 {
-    bool own = pair->replicated;
+    bool replicated = pair->replicated;
     xmlNode *driver;
 
     if (!kmr_domxml_is_writable(disk)) {
         return;
     }
     if (pair->reserved) {
-        name_writer(kmr_xml_child(disk, "source"), pair->instance);
+        tag_nbd_export(kmr_xml_child(disk, "source"), pair->instance);
     }
     driver = kmr_xml_child(disk, "driver");
     if (!driver) {
@@ -69,9 +70,11 @@ static void derive_disk(xmlNode *disk, const struct kmr_domxml_pair *pair)
     xmlSetProp(driver, BAD_CAST "error_policy", BAD_CAST "stop");
     xmlSetProp(driver, BAD_CAST "rerror_policy", BAD_CAST "stop");
     if (!xmlHasProp(driver, BAD_CAST "cache")) {
-        /* a shared disk must have what is completed (check_disk.c) */
+        /* A completed write must have reached a shared disk, including qcow2's
+         * metadata. */
         xmlSetProp(driver, BAD_CAST "cache",
-                   BAD_CAST(!own && kmr_xml_prop_is(driver, "type", "qcow2")
+                   BAD_CAST(!replicated &&
+                                    kmr_xml_prop_is(driver, "type", "qcow2")
                                 ? "directsync"
                                 : "none"));
     }
@@ -81,15 +84,17 @@ static void derive_disk(xmlNode *disk, const struct kmr_domxml_pair *pair)
         !kmr_xml_prop_is(disk, "type", "network") &&
         (kmr_xml_prop_is(driver, "cache", "none") ||
          kmr_xml_prop_is(driver, "cache", "directsync"))) {
-        /* A thread that is killed leaves its write to NFS to the kernel, which
-         * may send it after those of who took over; this is waited for. Whether
-         * a file is on NFS is not known here. */
+        /*
+         * With io='threads', the kernel may send a killed QEMU's NFS write
+         * after the new primary's writes. With native AIO, the process's exit
+         * waits for that write. Any file may be on NFS.
+         */
         xmlSetProp(driver, BAD_CAST "io", BAD_CAST "native");
     }
 }
 
-/* A watchdog's own actions, but those that only tell the guest: kemari.conf
- * says what is to be done about one that hangs. */
+/* Makes the watchdog pause the guest, so that kemarid can apply the action from
+ * kemari.conf. Actions that leave the guest running are kept. */
 static void derive_watchdog(xmlNode *watchdog)
 {
     if (!kmr_xml_prop_is(watchdog, "action", "none") &&
@@ -128,7 +133,7 @@ static void derive_metadata(xmlNode *root, const struct kmr_domxml_pair *pair)
         }
         return;
     }
-    meta = ensure(root, "metadata");
+    meta = ensure_child(root, "metadata");
     node = xmlNewChild(meta, NULL, BAD_CAST "pair", NULL);
     ns = xmlNewNs(node, BAD_CAST KMR_DOMXML_NS, BAD_CAST "kemari");
     xmlSetNs(node, ns);
@@ -142,13 +147,13 @@ static void derive_metadata(xmlNode *root, const struct kmr_domxml_pair *pair)
     xmlSetProp(node, BAD_CAST "generation", BAD_CAST generation);
 }
 
-/* Options that are ours, by the begin of their value; what an earlier QEMU of
- * the pair had is replaced. */
+/* These QEMU arguments are Kemari's, matched by a prefix of their value. Those
+ * inherited from the VM's previous QEMU are replaced. */
 #define MONITOR_ID "kemari"
 #define PIN_DISKS "migration.x-kemari-pin-disks="
 static const struct {
     const char *name, *value;
-} our_args[] = {
+} kemari_args[] = {
     { "-incoming", "defer" },
     { "-chardev", "socket,id=" MONITOR_ID "," },
     { "-mon", "chardev=" MONITOR_ID "," },
@@ -163,7 +168,7 @@ static xmlNode *next_element(xmlNode *node)
     return node;
 }
 
-static bool is_ours(const xmlNode *name, const xmlNode *value)
+static bool is_kemari_arg(const xmlNode *name, const xmlNode *value)
 {
     char text[2][256];
 
@@ -173,10 +178,10 @@ static bool is_ours(const xmlNode *name, const xmlNode *value)
         !kmr_xml_prop(value, "value", text[1], sizeof(text[1]))) {
         return false;
     }
-    for (size_t i = 0; i < sizeof(our_args) / sizeof(our_args[0]); i++) {
-        if (strcmp(text[0], our_args[i].name) == 0 &&
-            strncmp(text[1], our_args[i].value, strlen(our_args[i].value)) ==
-                0) {
+    for (size_t i = 0; i < sizeof(kemari_args) / sizeof(kemari_args[0]); i++) {
+        if (strcmp(text[0], kemari_args[i].name) == 0 &&
+            strncmp(text[1], kemari_args[i].value,
+                    strlen(kemari_args[i].value)) == 0) {
             return true;
         }
     }
@@ -216,7 +221,7 @@ static void derive_arguments(xmlNode *root, const struct kmr_domxml_pair *pair)
         xmlNode *value = next_element(node);
 
         next = node->next;
-        if (is_ours(node, value)) {
+        if (is_kemari_arg(node, value)) {
             next = value->next;
             kmr_xml_drop(value);
             kmr_xml_drop(node);
@@ -238,7 +243,7 @@ static void derive_arguments(xmlNode *root, const struct kmr_domxml_pair *pair)
     add_arg(cmd, text);
     add_arg(cmd, "-mon");
     add_arg(cmd, "chardev=" MONITOR_ID ",mode=control");
-    /* The next boot uses the images that the operator's XML names. */
+    /* Forbid switching images: the next boot uses those in the original XML. */
     add_arg(cmd, "-global");
     add_arg(cmd, PIN_DISKS "on");
     if (pair->role == KMR_DOMXML_STANDBY) {
@@ -277,9 +282,9 @@ int kmr_domxml_derive(const struct kmr_domxml *dom, const char *emulator,
     set_text(root, "uuid", kmr_domxml_uuid(dom));
     set_text(root, "on_poweroff", "destroy");
     set_text(root, "on_reboot", "restart");
-    /* the guest stays as it is, and kemari.conf says what is to be done */
+    /* kemarid applies the action from kemari.conf to a crashed guest. */
     set_text(root, "on_crash", "preserve");
-    devices = ensure(root, "devices");
+    devices = ensure_child(root, "devices");
     if (emulator) {
         set_text(devices, "emulator", emulator);
     }
@@ -289,7 +294,7 @@ int kmr_domxml_derive(const struct kmr_domxml *dom, const char *emulator,
             derive_disk(n, pair);
         } else if (kmr_xml_is(n, "watchdog") &&
                    kmr_xml_prop_is(n, "model", "itco")) {
-            /* q35 has it anyway; libvirt 9.0 does not know the word */
+            /* This watchdog is built into q35, and libvirt 9.0 rejects it. */
             kmr_xml_drop(n);
         } else if (kmr_xml_is(n, "watchdog")) {
             derive_watchdog(n);
@@ -298,7 +303,7 @@ int kmr_domxml_derive(const struct kmr_domxml *dom, const char *emulator,
         }
     }
     if (!kmr_xml_child(devices, "memballoon")) {
-        xmlNode *balloon = ensure(devices, "memballoon");
+        xmlNode *balloon = ensure_child(devices, "memballoon");
 
         xmlSetProp(balloon, BAD_CAST "model", BAD_CAST "none");
     }

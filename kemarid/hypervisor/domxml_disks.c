@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* A domain's disks on two nodes: the same ones, or each node's own. */
+/* Matches a domain's disks between the primary's and the standby's node. */
 #include "hypervisor/domxml_disks.h"
 
 #include <errno.h>
@@ -16,7 +16,7 @@
 
 #define PATH_MAX_XML 512
 
-static xmlNode *find_list(const struct kmr_domxml *dom)
+static xmlNode *find_annotations(const struct kmr_domxml *dom)
 {
     xmlNode *meta =
         kmr_xml_child(xmlDocGetRootElement(kmr_domxml_doc(dom)), "metadata");
@@ -29,9 +29,9 @@ static xmlNode *find_list(const struct kmr_domxml *dom)
     return NULL;
 }
 
-/* The disk's own device and those that its image builds upon. */
-static void add_below(const xmlNode *node, const char *target, xmlNode *list,
-                      kmr_disk_find_fn find)
+/* Adds all block devices below `node` to `list`, including backing images. */
+static void annotate_block_devices(const xmlNode *node, const char *target,
+                                   xmlNode *list, kmr_disk_find_fn find)
 {
     struct kmr_shareddisk disk;
     char path[PATH_MAX_XML], sectors[32];
@@ -48,11 +48,15 @@ static void add_below(const xmlNode *node, const char *target, xmlNode *list,
             xmlSetProp(item, BAD_CAST "id", BAD_CAST disk.id);
             xmlSetProp(item, BAD_CAST "sectors", BAD_CAST sectors);
         }
-        add_below(n, target, list, find);
+        annotate_block_devices(n, target, list, find);
     }
 }
 
-static void add_room(const xmlNode *disk, const char *target, xmlNode *list)
+/*
+ * Adds an image's allocated size. The element's name is part of the protocol.
+ */
+static void annotate_allocation(const xmlNode *disk, const char *target,
+                                xmlNode *list)
 {
     char path[PATH_MAX_XML], bytes[32];
     struct statx status = { 0 };
@@ -72,7 +76,7 @@ static void add_room(const xmlNode *disk, const char *target, xmlNode *list)
 
 char *kmr_domxml_allocations(const struct kmr_domxml *dom)
 {
-    const xmlNode *list = find_list(dom);
+    const xmlNode *list = find_annotations(dom);
     GString *text = g_string_new("");
     char target[64], bytes[32];
 
@@ -100,8 +104,8 @@ int kmr_domxml_annotate_disks(const char *xml, kmr_disk_find_fn find,
         return err;
     }
     root = xmlDocGetRootElement(kmr_domxml_doc(dom));
-    list = find_list(dom);
-    if (list) { /* those that this QEMU was started with, elsewhere */
+    list = find_annotations(dom);
+    if (list) { /* Drop the list that the previous primary's node wrote. */
         kmr_xml_drop(list);
     }
     meta = kmr_xml_child(root, "metadata");
@@ -115,9 +119,9 @@ int kmr_domxml_annotate_disks(const char *xml, kmr_disk_find_fn find,
         if (kmr_xml_is(n, "disk")) {
             kmr_xml_prop(kmr_xml_child(n, "target"), "dev", target,
                          sizeof(target));
-            add_below(n, target, list, find);
+            annotate_block_devices(n, target, list, find);
             if (replicated && kmr_domxml_is_writable(n)) {
-                add_room(n, target, list);
+                annotate_allocation(n, target, list);
             }
         }
     }
@@ -128,36 +132,37 @@ int kmr_domxml_annotate_disks(const char *xml, kmr_disk_find_fn find,
     return *ret_text ? 0 : -ENOMEM;
 }
 
-static bool is_same(const xmlNode *there, kmr_disk_find_fn find, char *ret_why,
-                    size_t size)
+static bool is_same_device(const xmlNode *remote, kmr_disk_find_fn find,
+                           char *ret_why, size_t size)
 {
     struct kmr_shareddisk here;
     char target[64], path[PATH_MAX_XML], id[KMR_SHAREDDISK_ID], sectors[32];
     int err;
 
-    kmr_xml_prop(there, "target", target, sizeof(target));
-    kmr_xml_prop(there, "path", path, sizeof(path));
-    kmr_xml_prop(there, "id", id, sizeof(id));
-    kmr_xml_prop(there, "sectors", sectors, sizeof(sectors));
+    kmr_xml_prop(remote, "target", target, sizeof(target));
+    kmr_xml_prop(remote, "path", path, sizeof(path));
+    kmr_xml_prop(remote, "id", id, sizeof(id));
+    kmr_xml_prop(remote, "sectors", sectors, sizeof(sectors));
     err = find(path, NULL, &here);
     if (err) {
-        snprintf(ret_why, size, "disk %s: there is no block device %s here: %s",
+        snprintf(ret_why, size,
+                 "disk %s: cannot find block device %s on this node: %s",
                  target, path, strerror(-err));
         return false;
     }
     if (strcmp(id, here.id) != 0) {
         snprintf(ret_why, size,
-                 "disk %s: %s is another disk here: its identifier is '%s', "
-                 "and '%s' on the primary's node; give it a name that means "
-                 "the same disk on all nodes (/dev/disk/by-id)",
+                 "disk %s: %s is a different disk on this node: its "
+                 "identifier is '%s', but '%s' on the primary's node; use a "
+                 "path under /dev/disk/by-id",
                  target, path, here.id, id);
         return false;
     }
     if (strtoull(sectors, NULL, 10) != here.sectors) {
         snprintf(ret_why, size,
                  "disk %s: %s has %" PRIu64 " sectors here, and %s on the "
-                 "primary's node: it is another disk, or one that has grown "
-                 "and has to be scanned again",
+                 "primary's node: check that it is the same disk, "
+                 "and rescan it if it was resized",
                  target, path, here.sectors, sectors);
         return false;
     }
@@ -167,11 +172,11 @@ static bool is_same(const xmlNode *there, kmr_disk_find_fn find, char *ret_why,
 int kmr_domxml_compare_disks(const struct kmr_domxml *dom,
                              kmr_disk_find_fn find, char *ret_why, size_t size)
 {
-    const xmlNode *list = find_list(dom);
+    const xmlNode *list = find_annotations(dom);
 
     for (const xmlNode *n = list ? list->children : NULL; n; n = n->next) {
         if (kmr_xml_is_ns(n, KMR_DOMXML_NS, "disk") &&
-            !is_same(n, find, ret_why, size)) {
+            !is_same_device(n, find, ret_why, size)) {
             return -ESTALE;
         }
     }
@@ -198,17 +203,17 @@ xmlNode *kmr_domxml_next_writable(const struct kmr_domxml *dom,
     return node;
 }
 
-static void take_type(xmlNode *to, const xmlNode *from, const char *otherwise)
+static void copy_type(xmlNode *to, const xmlNode *from, const char *fallback)
 {
     char type[16];
 
     xmlSetProp(to, BAD_CAST "type",
                BAD_CAST(kmr_xml_prop(from, "type", type, sizeof(type))
                             ? type
-                            : otherwise));
+                            : fallback));
 }
 
-static void take_child(xmlNode *to, const xmlNode *from, const char *name)
+static void copy_child(xmlNode *to, const xmlNode *from, const char *name)
 {
     xmlNode *old = kmr_xml_child(to, name), *new = kmr_xml_child(from, name);
 
@@ -225,9 +230,9 @@ static xmlNode *find_os(const struct kmr_domxml *dom)
     return kmr_xml_child(xmlDocGetRootElement(kmr_domxml_doc(dom)), "os");
 }
 
-/* The standby has to write the file from which this node would boot. If `ours`
- * names none, libvirt chooses the same path for both. */
-static void take_nvram(xmlNode *os, const xmlNode *ours)
+/* Makes the standby write the UEFI variables to the file that this node would
+ * boot from. If `local` names none, libvirt uses its default in both cases. */
+static void copy_nvram(xmlNode *os, const xmlNode *local)
 {
     xmlNode *nvram = kmr_xml_child(os, "nvram");
     char template[PATH_MAX_XML];
@@ -237,7 +242,7 @@ static void take_nvram(xmlNode *os, const xmlNode *ours)
         return;
     }
     has_template = kmr_xml_prop(nvram, "template", template, sizeof(template));
-    take_child(os, ours, "nvram");
+    copy_child(os, local, "nvram");
     nvram = kmr_xml_child(os, "nvram");
     /* With firmware='efi', only the primary's XML names the template. */
     if (has_template && !xmlHasProp(nvram, BAD_CAST "template")) {
@@ -248,33 +253,34 @@ static void take_nvram(xmlNode *os, const xmlNode *ours)
 }
 
 int kmr_domxml_use_local_disks(struct kmr_domxml *dom,
-                               const struct kmr_domxml *ours, char *ret_why,
+                               const struct kmr_domxml *local, char *ret_why,
                                size_t size)
 {
     for (xmlNode *disk = kmr_domxml_next_writable(dom, NULL); disk;
          disk = kmr_domxml_next_writable(dom, disk)) {
-        const xmlNode *own = kmr_domxml_next_writable(ours, NULL);
+        const xmlNode *local_disk = kmr_domxml_next_writable(local, NULL);
         char target[64];
 
         kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", target,
                      sizeof(target));
-        while (own &&
-               !kmr_xml_prop_is(kmr_xml_child(own, "target"), "dev", target)) {
-            own = kmr_domxml_next_writable(ours, own);
+        while (local_disk &&
+               !kmr_xml_prop_is(kmr_xml_child(local_disk, "target"), "dev",
+                                target)) {
+            local_disk = kmr_domxml_next_writable(local, local_disk);
         }
-        if (!own) {
+        if (!local_disk) {
             snprintf(ret_why, size,
                      "disk %s is missing in this node's XML of the domain",
                      target);
             return -ENOENT;
         }
-        take_type(disk, own, "file");
-        take_type(kmr_xml_child(disk, "driver"), kmr_xml_child(own, "driver"),
-                  "raw");
-        take_child(disk, own, "source");
-        take_child(disk, own, "backingStore");
+        copy_type(disk, local_disk, "file");
+        copy_type(kmr_xml_child(disk, "driver"),
+                  kmr_xml_child(local_disk, "driver"), "raw");
+        copy_child(disk, local_disk, "source");
+        copy_child(disk, local_disk, "backingStore");
     }
-    take_nvram(find_os(dom), find_os(ours));
+    copy_nvram(find_os(dom), find_os(local));
     return 0;
 }
 
@@ -315,7 +321,8 @@ int kmr_domxml_reservable(const char *xml, char **ret_list, char *ret_why,
     int err = kmr_domxml_read_text(xml, strlen(xml), "XML", &dom, NULL);
 
     if (err) {
-        snprintf(ret_why, size, "can't read the domain: %s", strerror(-err));
+        snprintf(ret_why, size, "cannot parse the domain XML: %s",
+                 strerror(-err));
         return err;
     }
     disk = kmr_domxml_next_writable(dom, NULL);
@@ -327,11 +334,12 @@ int kmr_domxml_reservable(const char *xml, char **ret_list, char *ret_why,
                      sizeof(target));
         snprintf(ret_why, size,
                  "disk %s: disks=reserved needs a SCSI disk or a named NBD "
-                 "export of this VM alone",
+                 "export that no other VM uses",
                  target);
         err = -ENOTSUP;
     } else if (list->len == 0) {
-        snprintf(ret_why, size, "there is no disk to reserve: say disks=own");
+        snprintf(ret_why, size,
+                 "there is no disk to reserve: set disks=replicated");
         err = -ENOENT;
     } else {
         *ret_list = g_strdup(list->str);

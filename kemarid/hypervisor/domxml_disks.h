@@ -3,10 +3,12 @@
 #define KMR_HYPERVISOR_DOMXML_DISKS_H
 
 /*
- * Is a block device the same disk on two nodes? A name like /dev/sdb says
- * nothing about that, and a guest that goes on with another disk destroys it.
- * The primary's node adds to the domain's XML what its disks are, and the
- * standby's compares. Files are compared by the engine, by a lock.
+ * Matches a domain's disks between the primary's and the standby's node.
+ *
+ * A path such as /dev/sdb may name different disks on two nodes, and a takeover
+ * would destroy the wrong one. So the primary's node adds the identifiers of
+ * its block devices to the XML that it sends, and the standby's node compares
+ * them. The engine checks image files itself, with a lock.
  */
 
 #include <stddef.h>
@@ -14,37 +16,51 @@
 #include "hypervisor/domxml.h"
 #include "storage/shareddisk.h"
 
-/* kmr_shareddisk_find(), or a test's own. */
+/* This is kmr_shareddisk_find(), except in tests. */
 typedef int (*kmr_disk_find_fn)(const char *path, const char *sys,
                                 struct kmr_shareddisk *ret_disk);
 
-/* XML as libvirt gives it, with the identifiers of this node's disks, and the
- * room that own disks take. 0 or -errno; free() *ret_text. */
+/*
+ * Adds the identifier and size of each block device to the metadata of a live
+ * XML. With `replicated` it also adds each writable image's allocated size.
+ * Returns 0 or -errno. The caller must free() `*ret_text`.
+ */
 int kmr_domxml_annotate_disks(const char *xml, kmr_disk_find_fn find,
                               bool replicated, char **ret_text);
 
-/* That room, as ",vda=BYTES,vdb=BYTES". For g_free(). */
+/* Returns those allocated sizes as ",vda=BYTES,vdb=BYTES". Free the result with
+ * g_free(). */
 char *kmr_domxml_allocations(const struct kmr_domxml *dom);
 
-/* 0, or -ESTALE: `ret_why` says in a line which disk is another one here. */
+/* Compares the annotated block devices with this node's. Returns 0, or -ESTALE
+ * and a message about the first difference in `ret_why`. */
 int kmr_domxml_compare_disks(const struct kmr_domxml *dom,
                              kmr_disk_find_fn find, char *ret_why, size_t size);
 
 struct _xmlNode;
+
+/* Returns true for a <disk> that is not read-only, a CD-ROM or a floppy. */
 bool kmr_domxml_is_writable(const struct _xmlNode *disk);
-/* The next <disk> that the guest can write to; `after` NULL: the first one. */
+
+/* Returns the writable <disk> that follows `after`, or the first one if `after`
+ * is NULL. Returns NULL at the end. */
 struct _xmlNode *kmr_domxml_next_writable(const struct kmr_domxml *dom,
                                           const struct _xmlNode *after);
 
-/* Own disks: `dom` gets the path and format of each writable disk, and its
- * <nvram>, from `ours`.
- * 0, or -ENOENT: `ret_why` names a disk that `ours` lacks. */
+/*
+ * Points the primary's XML `dom` at this node's replicas. The source and format
+ * of each writable disk, and the <nvram>, are copied from `local`. Returns 0,
+ * or -ENOENT and a message in `ret_why` if `local` lacks a disk.
+ */
 int kmr_domxml_use_local_disks(struct kmr_domxml *dom,
-                               const struct kmr_domxml *ours, char *ret_why,
+                               const struct kmr_domxml *local, char *ret_why,
                                size_t size);
 
-/* Reserved disks: the writable ones of a derived XML as kemari-reserve(8) names
- * them, a line each. 0, or -errno and `ret_why`. g_free() *ret_list. */
+/*
+ * Lists the writable disks of a derived XML for kemari-reserve(8), one per
+ * line. Returns 0 and a list that the caller must g_free(), or -errno and a
+ * message in `ret_why`.
+ */
 int kmr_domxml_reservable(const char *xml, char **ret_list, char *ret_why,
                           size_t size);
 

@@ -9,14 +9,15 @@
 
 #include "common/file.h"
 
-#define DEPTH_MAX 8 /* devices made of devices */
+#define DEPTH_MAX 8 /* levels of stacked devices */
 
-/* Is `device` that one, or made of it? Both are "MAJOR:MINOR". */
-static bool rests_on(const char *device, const char *wanted, const char *sys,
-                     unsigned depth)
+/* Returns true if `device` is `wanted`, or is stacked on it. Both have the form
+ * "MAJOR:MINOR". */
+static bool block_depends_on(const char *device, const char *wanted,
+                             const char *sys, unsigned depth)
 {
-    g_autofree char *folder = g_strconcat(sys, "/dev/block/", device, NULL);
-    g_auto(GStrv) parts = kmr_file_list("%s/slaves", folder);
+    g_autofree char *directory = g_strconcat(sys, "/dev/block/", device, NULL);
+    g_auto(GStrv) parts = kmr_file_list("%s/slaves", directory);
     char below[32];
 
     if (strcmp(device, wanted) == 0) {
@@ -25,15 +26,15 @@ static bool rests_on(const char *device, const char *wanted, const char *sys,
     if (depth == DEPTH_MAX) {
         return false;
     }
-    /* a partition is a folder of its disk */
-    if (kmr_file_read(below, sizeof(below), "%s/partition", folder) >= 0) {
-        return kmr_file_line(below, sizeof(below), "%s/../dev", folder) &&
-               rests_on(below, wanted, sys, depth + 1);
+    /* In sysfs, a partition is a subdirectory of its disk. */
+    if (kmr_file_read(below, sizeof(below), "%s/partition", directory) >= 0) {
+        return kmr_file_line(below, sizeof(below), "%s/../dev", directory) &&
+               block_depends_on(below, wanted, sys, depth + 1);
     }
     for (char **part = parts; *part; part++) {
-        if (kmr_file_line(below, sizeof(below), "%s/slaves/%s/dev", folder,
+        if (kmr_file_line(below, sizeof(below), "%s/slaves/%s/dev", directory,
                           *part) &&
-            rests_on(below, wanted, sys, depth + 1)) {
+            block_depends_on(below, wanted, sys, depth + 1)) {
             return true;
         }
     }
@@ -49,36 +50,36 @@ bool kmr_hw_usage_has_block(pid_t pid, unsigned major, unsigned minor,
     for (char **fd = fds; *fd; fd++) {
         g_autofree char *path = g_strdup_printf("/proc/%d/fd/%s", pid, *fd);
         g_autofree char *device = NULL;
-        struct statx it;
+        struct statx status;
 
-        /* what is known already: a server that is away is not asked */
-        if (statx(AT_FDCWD, path, AT_STATX_DONT_SYNC, STATX_TYPE, &it)) {
+        /* Use cached attributes, because a file server may be unreachable. */
+        if (statx(AT_FDCWD, path, AT_STATX_DONT_SYNC, STATX_TYPE, &status)) {
             continue;
         }
-        if (S_ISBLK(it.stx_mode)) {
-            device =
-                g_strdup_printf("%u:%u", it.stx_rdev_major, it.stx_rdev_minor);
-        } else if (S_ISREG(it.stx_mode)) {
-            device =
-                g_strdup_printf("%u:%u", it.stx_dev_major, it.stx_dev_minor);
+        if (S_ISBLK(status.stx_mode)) {
+            device = g_strdup_printf("%u:%u", status.stx_rdev_major,
+                                     status.stx_rdev_minor);
+        } else if (S_ISREG(status.stx_mode)) {
+            device = g_strdup_printf("%u:%u", status.stx_dev_major,
+                                     status.stx_dev_minor);
         }
-        if (device && rests_on(device, wanted, sys ? sys : "/sys", 0)) {
+        if (device && block_depends_on(device, wanted, sys ? sys : "/sys", 0)) {
             return true;
         }
     }
     return false;
 }
 
-/* Is `name` that interface, or below it: a port of a bridge or bond, what a
- * VLAN is on? */
-static bool reaches(const char *upper, const char *name, const char *sys,
-                    unsigned depth)
+/* Returns true if the interface `upper` is `name`, or is a bridge, bond or VLAN
+ * on top of it. */
+static bool link_depends_on(const char *upper, const char *name,
+                            const char *sys, unsigned depth)
 {
     g_auto(GStrv) files = kmr_file_list("%s/class/net/%s", sys, upper);
 
     for (char **file = files; *file && depth < DEPTH_MAX; file++) {
         if (g_str_has_prefix(*file, "lower_") &&
-            reaches(*file + strlen("lower_"), name, sys, depth + 1)) {
+            link_depends_on(*file + strlen("lower_"), name, sys, depth + 1)) {
             return true;
         }
     }
@@ -91,7 +92,7 @@ static bool tap_uses(const char *tap, const char *name, const char *sys)
     g_autofree char *master = g_file_read_link(path, NULL);
 
     return strcmp(tap, name) == 0 ||
-           (master && reaches(basename(master), name, sys, 0));
+           (master && link_depends_on(basename(master), name, sys, 0));
 }
 
 bool kmr_hw_usage_has_link(pid_t pid, const char *name, const char *sys)

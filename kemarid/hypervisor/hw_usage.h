@@ -3,24 +3,23 @@
 #define KMR_HYPERVISOR_HW_USAGE_H
 
 /*
- * Which hardware a QEMU uses, by its open files: nobody else knows what its
- * images, its taps and the storage below them have become since it was started.
- * Nothing here waits for a server or a disk.
+ * Finds out whether a QEMU depends on a failing disk or network interface.
+ *
+ * The answer comes from QEMU's open descriptors and sysfs, because the device
+ * stack may have changed since the domain started. No call waits for storage.
+ * `sys` is the mount point of sysfs, or NULL for /sys.
  */
 
 #include <stdbool.h>
 #include <sys/types.h>
 
-/*
- * Does the process have that block device open, a file on it, or either on
- * something that is made of it (partitions, LVM, multipath, RAID)? `sys`: where
- * sysfs is, NULL: /sys.
- */
+/* Returns true if the process has opened the block device or a file on it,
+ * directly or through partitions, LVM, multipath or RAID. */
 bool kmr_hw_usage_has_block(pid_t pid, unsigned major, unsigned minor,
                             const char *sys);
 
-/* Is one of its taps that interface, or on a bridge that the interface, a bond
- * or a VLAN of it, connects to the world? */
+/* Returns true if the interface `name` is a TAP device of the process, or a
+ * port of that device's bridge, directly or through a bond or VLAN. */
 bool kmr_hw_usage_has_link(pid_t pid, const char *name, const char *sys);
 
 #endif

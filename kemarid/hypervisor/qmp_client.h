@@ -3,13 +3,12 @@
 #define KMR_HYPERVISOR_QMP_CLIENT_H
 
 /*
- * The monitor (QMP) of one QEMU, by a socket of kemarid's own beside that of
- * libvirt: orders to an engine and its events need no libvirtd.
+ * A non-blocking QMP client for one QEMU. qmp.h builds and parses its messages.
  *
- * QEMU listens at a path that has the instance in it (domxml_derive.c adds the
- * arguments), and takes one client at a time. The connection is made when there
- * is somebody who listens, and made again when it was lost. Nothing here
- * blocks; every callback comes by the inbox (loop.h).
+ * Each QEMU has a second monitor socket for kemarid, so that a takeover does
+ * not depend on libvirtd (domxml_derive.c adds the arguments). That socket
+ * serves one client at a time. This client connects as soon as QEMU listens,
+ * and reconnects automatically. All callbacks run from the event queue.
  */
 
 #include <stdbool.h>
@@ -17,64 +16,65 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-/* QEMU runs as a user of its own: everybody may make a socket here, and only
- * root can see which there are. */
+/* QEMU runs unprivileged, so any user may create a socket in this directory.
+ * Only root can list it. */
 #define KMR_QMP_CLIENT_DIR "/run/kemari/monitor"
 #define KMR_QMP_CLIENT_PATH_MAX 96
-#define KMR_QMP_CLIENT_QUEUE_MAX 32        /* commands without an answer */
-#define KMR_QMP_CLIENT_TEXT_MAX (1u << 20) /* largest message of QEMU */
+#define KMR_QMP_CLIENT_QUEUE_MAX 32        /* commands awaiting a reply */
+#define KMR_QMP_CLIENT_TEXT_MAX (1u << 20) /* bytes of one message */
 
 struct kmr_qmp_client;
 
-/* Makes the folder, if it is not there. 0 or -errno. */
+/* Creates KMR_QMP_CLIENT_DIR if it is missing. Returns 0 or -errno. */
 int kmr_qmp_client_make_dir(void);
 
-/* The socket of that instance, in `ret_path` (KMR_QMP_CLIENT_PATH_MAX). */
+/* Gets the socket path of the QEMU with the UUID `instance`. A buffer of
+ * KMR_QMP_CLIENT_PATH_MAX bytes is large enough. */
 void kmr_qmp_client_path(const char *instance, char *ret_path, size_t size);
 
 struct kmr_qmp_client_ops {
-    /* After each connection: events may have been lost before. */
+    /* The client has connected or reconnected. Events may have been lost. */
     void (*connected)(void *user);
-    /* `data`: JSON, "{}" where QEMU gives none; valid during the callback */
+    /* QEMU has sent an event. `data` is a JSON object, possibly empty, and is
+     * valid during the callback. */
     void (*event)(const char *name, const char *data, void *user);
 };
 
 /*
- * `err`: 0 done, or
- *   -EREMOTEIO  QEMU answered with an error (`error`: its class and text)
- *   -ETIMEDOUT  no answer in time; `maybe`: QEMU has the command, and may
- *               still carry it out (R7)
- *   -ENOTCONN   the connection ended before the answer; `maybe` as above
+ * The result of a command, valid during the callback. `err` is 0, or:
+ *   -EREMOTEIO  QEMU returned an error; `error` has its class and text.
+ *   -ETIMEDOUT  No reply arrived in time.
+ *   -ENOTCONN   The connection closed before the reply.
  */
 struct kmr_qmp_client_reply {
     int err;
-    bool maybe;
+    bool maybe;        /* QEMU may still execute the failed command (R7). */
     const char *error; /* one line; "" when err is 0 */
-    const char *text;  /* the whole answer, JSON, or ""; during the callback */
+    const char *text;  /* the complete JSON reply, or "" */
 };
 
 typedef void (*kmr_qmp_client_cb)(const struct kmr_qmp_client_reply *reply,
                                   void *user);
 
-/* For the QEMU of that instance. Only the process `pid` is accepted at the
- * other end, unless that is 0. `ops` is copied; NULL: no events. */
+/* Creates a client for the QEMU `instance`. Unless `pid` is 0, only that
+ * process is accepted as the peer. `ops` is copied, and may be NULL. */
 struct kmr_qmp_client *kmr_qmp_client_new(const char *instance, pid_t pid,
                                           const struct kmr_qmp_client_ops *ops,
                                           void *user);
 
 /*
- * Sends a command (JSON, one line), as soon as there is a connection. The
- * callback (may be NULL) comes exactly once, later. Returns 0, or -errno
- * (-ENOBUFS: too many wait); then there is no callback.
+ * Queues a command, which is one line of JSON. Returns 0, and then calls `cb`
+ * (may be NULL) exactly once, later. Returns -ENOBUFS if the queue is full, or
+ * another -errno; then there is no callback.
  */
-int kmr_qmp_client_send(struct kmr_qmp_client *monitor, const char *command,
+int kmr_qmp_client_send(struct kmr_qmp_client *client, const char *command,
                         uint32_t timeout_ms, kmr_qmp_client_cb cb, void *user);
 
-/* Puts the unread events of a QEMU that has died into the inbox. */
-void kmr_qmp_client_drain(struct kmr_qmp_client *monitor);
+/* Queues the events that a dead QEMU has left unread in the socket. */
+void kmr_qmp_client_drain(struct kmr_qmp_client *client);
 
-/* Commands without an answer get no callback. May be called from a callback;
- * NULL is allowed. */
-void kmr_qmp_client_free(struct kmr_qmp_client *monitor);
+/* Frees the client. Pending commands get no callback. A callback may call this
+ * function, and NULL is allowed. */
+void kmr_qmp_client_free(struct kmr_qmp_client *client);
 
 #endif

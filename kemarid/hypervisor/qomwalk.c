@@ -12,14 +12,14 @@
 #include "hypervisor/devices.h"
 
 #define ROOT "/machine"
-#define NAMED ROOT "/peripheral/" /* devices that got their id from us */
+#define PERIPHERAL ROOT "/peripheral/" /* parent of devices with an id */
 
 struct kmr_qomwalk {
-    GQueue paths; /* still to be looked at */
+    GQueue paths; /* objects that are not listed yet */
     unsigned seen;
-    char *path;          /* of the last command; NULL: it was about types */
-    GHashTable *unknown; /* types that the table has no line for */
-    bool types_asked, over;
+    char *path;          /* object being listed; NULL for qom-list-types */
+    GHashTable *unknown; /* types that are not in the device table */
+    bool types_asked, done;
     char refused[KMR_DEVICE_TEXT_MAX];
 };
 
@@ -43,7 +43,8 @@ void kmr_qomwalk_free(struct kmr_qomwalk *walk)
     }
 }
 
-static int push(struct kmr_qomwalk *walk, const char *parent, const char *name)
+static int queue_object(struct kmr_qomwalk *walk, const char *parent,
+                        const char *name)
 {
     char path[KMR_QOMWALK_PATH_MAX];
     int n = snprintf(path, sizeof(path), "%s/%s", parent, name);
@@ -62,7 +63,7 @@ bool kmr_qomwalk_next(struct kmr_qomwalk *walk, char *ret_command, size_t size)
     size_t n;
 
     g_clear_pointer(&walk->path, g_free);
-    if (walk->over || walk->refused[0]) {
+    if (walk->done || walk->refused[0]) {
         return false;
     }
     if (walk->paths.length > 0) {
@@ -74,24 +75,26 @@ bool kmr_qomwalk_next(struct kmr_qomwalk *walk, char *ret_command, size_t size)
         root = json_pack("{s:s,s:{s:s,s:b}}", "execute", "qom-list-types",
                          "arguments", "implements", "device", "abstract", 0);
     } else {
-        walk->over = true;
+        walk->done = true;
         return false;
     }
     n = root ? json_dumpb(root, ret_command, size, JSON_COMPACT) : 0;
     json_decref(root);
     if (n == 0 || n >= size) {
-        /* a path that is none: not looked at, so not accepted */
+        /* An object that cannot be inspected is not accepted. */
         snprintf(walk->refused, sizeof(walk->refused),
-                 "an object of the machine has no name that can be asked for");
+                 "cannot inspect the VM's devices: a QOM path is invalid or "
+                 "too long");
         return false;
     }
     ret_command[n] = '\0';
     return true;
 }
 
-/* An object "name" with "child<TYPE>" was found below walk->path. */
-static int take_child(struct kmr_qomwalk *walk, const char *name,
-                      const char *child)
+/* Checks and queues the child `name` of walk->path. `child` is the rest of its
+ * property type after "child<". */
+static int check_child(struct kmr_qomwalk *walk, const char *name,
+                       const char *child)
 {
     char type[KMR_QOMWALK_TYPE_MAX], text[KMR_DEVICE_TEXT_MAX];
     char path[KMR_QOMWALK_PATH_MAX + 1];
@@ -103,7 +106,7 @@ static int take_child(struct kmr_qomwalk *walk, const char *name,
     memcpy(type, child, len - 1);
     type[len - 1] = '\0';
     if (strcmp(type, "irq") == 0 || strcmp(type, "memory-region") == 0) {
-        return 0; /* most of the objects, and nothing is below them */
+        return 0; /* These leaves make up most of the tree. */
     }
     if (!kmr_device_find(type)) {
         g_hash_table_add(walk->unknown, g_strdup(type));
@@ -113,17 +116,17 @@ static int take_child(struct kmr_qomwalk *walk, const char *name,
     } else if (!walk->refused[0] &&
                !kmr_device_accepted(type, text, sizeof(text))) {
         snprintf(path, sizeof(path), "%s/", walk->path);
-        if (strcmp(path, NAMED) == 0) {
+        if (strcmp(path, PERIPHERAL) == 0) {
             snprintf(walk->refused, sizeof(walk->refused),
                      "device %.40s is %.200s", name, text);
         } else {
             snprintf(walk->refused, sizeof(walk->refused), "%.240s", text);
         }
     }
-    return push(walk, walk->path, name);
+    return queue_object(walk, walk->path, name);
 }
 
-static int take_list(struct kmr_qomwalk *walk, const json_t *list)
+static int handle_properties(struct kmr_qomwalk *walk, const json_t *list)
 {
     static const char start[] = "child<";
     const json_t *item;
@@ -136,8 +139,8 @@ static int take_list(struct kmr_qomwalk *walk, const json_t *list)
 
         if (name && type) {
             err = strncmp(type, start, sizeof(start) - 1) != 0
-                      ? 0 /* a property, a link: seen elsewhere */
-                      : take_child(walk, name, type + sizeof(start) - 1);
+                      ? 0 /* a plain property or a link */
+                      : check_child(walk, name, type + sizeof(start) - 1);
         }
         if (err) {
             return err;
@@ -146,14 +149,14 @@ static int take_list(struct kmr_qomwalk *walk, const json_t *list)
     return 0;
 }
 
-/* Is something that the table has no line for a device? */
-static int take_types(struct kmr_qomwalk *walk, const json_t *list)
+/* Refuses the VM if QEMU lists one of the unknown types as a device. */
+static int handle_types(struct kmr_qomwalk *walk, const json_t *list)
 {
     const json_t *item;
     size_t i;
 
     if (json_array_size(list) == 0) {
-        return -EBADMSG; /* every QEMU has devices */
+        return -EBADMSG; /* Every QEMU has device types. */
     }
     json_array_foreach(list, i, item) {
         const char *name = json_string_value(json_object_get(item, "name"));
@@ -174,11 +177,12 @@ int kmr_qomwalk_handle_reply(struct kmr_qomwalk *walk, const char *json)
     const json_t *list = json_object_get(root, "return");
     int err = -EBADMSG;
 
-    if (json_is_array(list) && !walk->over) {
-        err = walk->path ? take_list(walk, list) : take_types(walk, list);
+    if (json_is_array(list) && !walk->done) {
+        err = walk->path ? handle_properties(walk, list)
+                         : handle_types(walk, list);
     }
     json_decref(root);
-    walk->over = walk->over || err;
+    walk->done = walk->done || err;
     return err;
 }
 

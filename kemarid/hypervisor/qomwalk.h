@@ -3,39 +3,40 @@
 #define KMR_HYPERVISOR_QOMWALK_H
 
 /*
- * Which devices are in the machine that runs? Walks QEMU's tree of objects,
- * one QMP command after another, and asks the device table about each type.
- * Fail closed: a type that no line is for is refused when QEMU says that it is
- * a device. No I/O here: the caller gives the commands and brings the replies.
+ * Checks that each device of a running QEMU can be protected. The walk lists
+ * QEMU's object tree (QOM) and looks each type up in the device table
+ * (devices.h). A device type that the table lacks is refused.
  *
- *   while (kmr_qomwalk_next(walk, command, sizeof(command))) {
- *       ... reply ...
- *       if (kmr_qomwalk_handle_reply(walk, reply)) { unreadable }
- *   }
- *   kmr_qomwalk_refused(walk) is "", or why the machine can't be protected
+ * The module does no I/O. The caller alternates between kmr_qomwalk_next() and
+ * kmr_qomwalk_handle_reply(), and finally calls kmr_qomwalk_refused().
  */
 
 #include <stdbool.h>
 #include <stddef.h>
 
-#define KMR_QOMWALK_OBJECTS_MAX 4096 /* looked at; a small machine has 60 */
+#define KMR_QOMWALK_OBJECTS_MAX 4096 /* A small machine has about 60. */
 #define KMR_QOMWALK_PATH_MAX 512
 #define KMR_QOMWALK_TYPE_MAX 64
-#define KMR_QOMWALK_UNKNOWN_MAX 64 /* types that the table has not */
+#define KMR_QOMWALK_UNKNOWN_MAX 64 /* types not in the device table */
 
 struct kmr_qomwalk;
 
-/* Never NULL. */
+/* Starts a walk at /machine. Never returns NULL. */
 struct kmr_qomwalk *kmr_qomwalk_new(void);
-void kmr_qomwalk_free(struct kmr_qomwalk *walk); /* NULL is allowed */
 
-/* The next command; false: there is none, it is over. */
+/* Frees the walk. NULL is allowed. */
+void kmr_qomwalk_free(struct kmr_qomwalk *walk);
+
+/* Gets the next QMP command. Returns false when the walk is complete. */
 bool kmr_qomwalk_next(struct kmr_qomwalk *walk, char *ret_command, size_t size);
 
-/* The whole reply to the last command. 0, or -errno: -EBADMSG not what was
- * asked for, -E2BIG more than the limits above. It is over then. */
+/*
+ * Processes the complete reply to the last command. Returns 0, -EBADMSG for an
+ * unexpected reply, or -E2BIG beyond the limits above. An error ends the walk.
+ */
 int kmr_qomwalk_handle_reply(struct kmr_qomwalk *walk, const char *json);
 
+/* Returns why the VM cannot be protected, or "". The walk owns the text. */
 const char *kmr_qomwalk_refused(const struct kmr_qomwalk *walk);
 
 #endif

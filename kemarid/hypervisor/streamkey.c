@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Writes a stream's TLS key into the folder where QEMU reads it. */
+/* Writes a stream's TLS key into the directory where QEMU reads it. */
 #include "hypervisor/streamkey.h"
 
 #include <errno.h>
@@ -15,12 +15,12 @@
 
 #define FILE_NAME "keys.psk"
 
-static int find_folder(const char *rundir, const char *domain, char *ret_dir,
-                       size_t size)
+static int find_domain_dir(const char *rundir, const char *domain,
+                           char *ret_dir, size_t size)
 {
     char path[512];
     xmlDoc *doc;
-    const xmlNode *folder;
+    const xmlNode *lib_dir;
     int err = 0;
 
     if (snprintf(path, sizeof(path), "%s/%s.xml",
@@ -37,17 +37,17 @@ static int find_folder(const char *rundir, const char *domain, char *ret_dir,
     if (!doc) {
         return -EBADMSG;
     }
-    folder = kmr_xml_child(xmlDocGetRootElement(doc), "libDir");
-    if (!kmr_xml_prop(folder, "path", ret_dir, size) || ret_dir[0] != '/') {
+    lib_dir = kmr_xml_child(xmlDocGetRootElement(doc), "libDir");
+    if (!kmr_xml_prop(lib_dir, "path", ret_dir, size) || ret_dir[0] != '/') {
         err = -EBADMSG;
     }
     xmlFreeDoc(doc);
     return err;
 }
 
-/* The folder's owner is QEMU's user, who may put there what he likes: an old
- * file is not written to, and a link not followed. */
-static int write_file(int dir, const uint8_t *key)
+/* QEMU's user owns the directory and could plant a file or link there. So the
+ * key always goes into a newly created file. */
+static int write_file(int dir, const uint8_t key[KMR_STREAMKEY_BYTES])
 {
     char line[sizeof("kemari:\n") + 2 * KMR_STREAMKEY_BYTES] = "kemari:";
     size_t len = strlen(line);
@@ -78,9 +78,10 @@ static int write_file(int dir, const uint8_t *key)
 }
 
 int kmr_streamkey_write(const char *rundir, const char *domain,
-                        const uint8_t *key, char *ret_dir, size_t size)
+                        const uint8_t key[KMR_STREAMKEY_BYTES], char *ret_dir,
+                        size_t size)
 {
-    int err = find_folder(rundir, domain, ret_dir, size);
+    int err = find_domain_dir(rundir, domain, ret_dir, size);
     int dir;
 
     if (err) {

@@ -3,10 +3,11 @@
 #define KMR_HYPERVISOR_STREAMKEY_H
 
 /*
- * The key of one stream between two QEMUs, where QEMU reads it (tls-creds-psk):
- * a file keys.psk in the folder that libvirt made for this domain alone. Its
- * QEMU may read it, also by its AppArmor profile; no other one may. libvirt
- * removes the folder with the domain.
+ * Passes a replication stream's TLS pre-shared key to QEMU (tls-creds-psk).
+ *
+ * The key is written to keys.psk in libvirt's private directory for the domain.
+ * AppArmor lets this QEMU read that directory, and no other QEMU. libvirt
+ * removes the directory when the domain stops.
  */
 
 #include <stddef.h>
@@ -15,12 +16,13 @@
 #define KMR_STREAMKEY_BYTES 32u
 
 /*
- * Writes the key, and in `ret_dir` the folder. libvirt's own record of a
- * running domain, RUNDIR/NAME.xml, names it (`rundir` NULL: /run/libvirt/qemu).
- * 0, -ENOENT (no such domain), -EBADMSG (a record without the folder), or
- * another -errno.
+ * Writes the key, and returns its directory in `ret_dir`. The directory is
+ * found in libvirt's status file RUNDIR/NAME.xml; a NULL `rundir` means
+ * /run/libvirt/qemu. Returns 0, -ENOENT if the domain is not running, -EBADMSG
+ * if the status file names no directory, or another -errno.
  */
 int kmr_streamkey_write(const char *rundir, const char *domain,
-                        const uint8_t *key, char *ret_dir, size_t size);
+                        const uint8_t key[KMR_STREAMKEY_BYTES], char *ret_dir,
+                        size_t size);
 
 #endif

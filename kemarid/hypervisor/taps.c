@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Passes unread frames from a QEMU's taps on to the guest's next QEMU. */
+/* Forwards unread frames from a QEMU's TAP devices to the guest's next QEMU.
+ * taps.h explains why. */
 #include "hypervisor/taps.h"
 
 #include <errno.h>
@@ -23,42 +24,43 @@
 #include "common/file.h"
 #include "common/loop.h"
 
-#define FRAME_MAX 9216 /* a jumbo frame's; larger ones are the host's own */
-#define VNET_MAX 64    /* of a header; today's have 10 to 20 */
-#define STALE_MAX 4096 /* frames: a tap's queue holds 500 to 1000 */
-#define ROUND_MAX 256  /* frames looked at before others have their turn */
+#define FRAME_MAX 9216 /* a jumbo frame; larger ones are dropped */
+#define VNET_MAX 64    /* Current virtio-net headers have 10 to 20 bytes. */
+#define STALE_MAX 4096 /* A TAP queue holds 500 to 1000 frames. */
+#define ROUND_MAX 256  /* frames read per loop iteration */
 
 /*
- * A frame in a blob: the card, u16 length of what follows (big-endian), the
- * virtio header of the kernel (checksums to be made), the frame. libvirt
- * gives a tap its guest's MAC address, but for the first byte.
+ * Each entry of a batch has a NIC ID, the length of the rest (u16, big-endian),
+ * a virtio-net header for checksum offload, and the frame. The NIC ID is the
+ * last five bytes of the MAC address: libvirt gives a TAP device the guest's
+ * address with a different first byte.
  */
-#define CARD_LEN (ETH_ALEN - 1)
+#define NIC_ID_LEN (ETH_ALEN - 1)
 #define VNET_LEN sizeof(struct virtio_net_hdr)
-#define HEAD_LEN (CARD_LEN + 2)
-#define TAKEN_MAX (HEAD_LEN + VNET_LEN + FRAME_MAX)
+#define HEAD_LEN (NIC_ID_LEN + 2)
+#define ENTRY_MAX (HEAD_LEN + VNET_LEN + FRAME_MAX)
 
 struct tap {
     struct kmr_taps *taps;
     int fd;
     char name[IFNAMSIZ];
-    bool has_vnet; /* a header before each frame */
-    uint8_t card[CARD_LEN];
+    bool has_vnet; /* A virtio-net header precedes each frame. */
+    uint8_t nic_id[NIC_ID_LEN];
     struct kmr_watch watch;
-    char bridge[IFNAMSIZ]; /* the last one that it was on, or "" */
+    char bridge[IFNAMSIZ]; /* the bridge to reattach to, or "" */
     unsigned bridge_index;
 };
 
 struct kmr_taps {
     kmr_taps_cb cb;
     void *user;
-    size_t passed; /* bytes */
-    int out;       /* into the guest; -1: not needed so far */
+    size_t forwarded; /* bytes */
+    int inject_fd;    /* packet socket, or -1 until first used */
     unsigned count;
     struct tap tap[KMR_TAPS_MAX];
 };
 
-/* ---- sharing them ---- */
+/* ---- Sharing QEMU's descriptors ---- */
 
 static bool is_tap(pid_t pid, const char *fd)
 {
@@ -68,13 +70,13 @@ static bool is_tap(pid_t pid, const char *fd)
     return g_strcmp0(target, "/dev/net/tun") == 0;
 }
 
-static bool describe(struct tap *tap)
+static bool query_tap(struct tap *tap)
 {
     struct ifreq request;
     int flags = fcntl(tap->fd, F_GETFL);
 
     memset(&request, 0, sizeof(request));
-    /* A read that blocks would be ours, in the loop. */
+    /* A blocking descriptor would stall the event loop. */
     if (flags < 0 || !(flags & O_NONBLOCK) ||
         ioctl(tap->fd, TUNGETIFF, &request) < 0 ||
         !(request.ifr_flags & IFF_TAP)) {
@@ -83,15 +85,15 @@ static bool describe(struct tap *tap)
     memcpy(tap->name, request.ifr_name, IFNAMSIZ);
     tap->name[IFNAMSIZ - 1] = '\0';
     tap->has_vnet = (request.ifr_flags & IFF_VNET_HDR) != 0;
-    /* Of a tap this ioctl reads the interface. */
+    /* On a TAP descriptor, this ioctl returns the device's MAC address. */
     if (ioctl(tap->fd, SIOCGIFHWADDR, &request) < 0) {
         return false;
     }
-    memcpy(tap->card, (uint8_t *)request.ifr_hwaddr.sa_data + 1, CARD_LEN);
+    memcpy(tap->nic_id, (uint8_t *)request.ifr_hwaddr.sa_data + 1, NIC_ID_LEN);
     return true;
 }
 
-static void share(struct kmr_taps *taps, int pidfd, int number)
+static void duplicate_tap(struct kmr_taps *taps, int pidfd, int number)
 {
     struct tap *tap = &taps->tap[taps->count];
 
@@ -99,9 +101,9 @@ static void share(struct kmr_taps *taps, int pidfd, int number)
     tap->taps = taps;
     tap->fd = (int)syscall(SYS_pidfd_getfd, pidfd, number, 0u);
     if (tap->fd < 0) {
-        return; /* closed meanwhile */
+        return; /* QEMU has closed the descriptor meanwhile. */
     }
-    if (describe(tap)) {
+    if (query_tap(tap)) {
         taps->count++;
     } else {
         close(tap->fd);
@@ -118,10 +120,10 @@ int kmr_taps_open(const struct kmr_proc *proc, struct kmr_taps **ret_taps)
         return pidfd;
     }
     taps = g_new0(struct kmr_taps, 1);
-    taps->out = -1;
+    taps->inject_fd = -1;
     for (char **fd = fds; *fd && taps->count < KMR_TAPS_MAX; fd++) {
         if (is_tap(proc->pid, *fd)) {
-            share(taps, pidfd, atoi(*fd));
+            duplicate_tap(taps, pidfd, atoi(*fd));
         }
     }
     close(pidfd);
@@ -129,15 +131,15 @@ int kmr_taps_open(const struct kmr_proc *proc, struct kmr_taps **ret_taps)
     return 0;
 }
 
-/* Not in the loop: the kernel's lock of the network can be held for long. */
-static void aside(void *(*run)(void *), void *data)
+/* Runs a call that needs the kernel's RTNL lock, which can be held for long. */
+static void run_in_thread(void *(*run)(void *), void *data)
 {
     if (kmr_loop_thread(run, data) != 0) {
         run(data);
     }
 }
 
-/* The last one to close a tap has the kernel remove the interface. */
+/* Closing the last descriptor makes the kernel remove the device. */
 static void *close_all(void *data)
 {
     struct kmr_taps *taps = data;
@@ -145,8 +147,8 @@ static void *close_all(void *data)
     for (unsigned i = 0; i < taps->count; i++) {
         close(taps->tap[i].fd);
     }
-    if (taps->out >= 0) {
-        close(taps->out);
+    if (taps->inject_fd >= 0) {
+        close(taps->inject_fd);
     }
     g_free(taps);
     return NULL;
@@ -157,7 +159,7 @@ void kmr_taps_close(struct kmr_taps *taps)
     if (taps) {
         kmr_taps_stop_forwarding(taps);
         kmr_loop_cancel(taps);
-        aside(close_all, taps);
+        run_in_thread(close_all, taps);
     }
 }
 
@@ -171,9 +173,10 @@ bool kmr_taps_have_fixed_name(const struct kmr_taps *taps)
     return false;
 }
 
-/* ---- out of the old one ---- */
+/* ---- Reading frames on the old primary ---- */
 
-/* Of the header; the guest's driver has a say in it, at any time. */
+/* Returns the virtio-net header's size, or -1. The guest's driver can change
+ * the size at any time. */
 static int vnet_len(const struct tap *tap)
 {
     int len = 0;
@@ -184,8 +187,9 @@ static int vnet_len(const struct tap *tap)
     return len;
 }
 
-/* One frame as it goes into a blob; 0: nothing more, -1: not to be kept. */
-static int take(struct tap *tap, int vnet, uint8_t *out)
+/* Reads one frame into `out` (ENTRY_MAX bytes) as a batch entry. Returns the
+ * entry's length, 0 if no frame is left, or -1 if the frame was dropped. */
+static int read_frame(struct tap *tap, int vnet, uint8_t *out)
 {
     uint8_t buf[VNET_MAX + FRAME_MAX + 1];
     ssize_t len = read(tap->fd, buf, sizeof(buf));
@@ -199,15 +203,15 @@ static int take(struct tap *tap, int vnet, uint8_t *out)
         len > vnet + FRAME_MAX) {
         return -1;
     }
-    /* The guest's own address: its first byte is not the tap's. */
+    /* Keep only unicast frames for the guest. */
     frame = buf + vnet;
-    if ((frame[0] & 1) || memcmp(frame + 1, tap->card, CARD_LEN) != 0) {
+    if ((frame[0] & 1) || memcmp(frame + 1, tap->nic_id, NIC_ID_LEN) != 0) {
         return -1;
     }
     size = (size_t)(len - vnet);
-    memcpy(out, tap->card, CARD_LEN);
-    out[CARD_LEN] = (uint8_t)((VNET_LEN + size) >> 8);
-    out[CARD_LEN + 1] = (uint8_t)(VNET_LEN + size);
+    memcpy(out, tap->nic_id, NIC_ID_LEN);
+    out[NIC_ID_LEN] = (uint8_t)((VNET_LEN + size) >> 8);
+    out[NIC_ID_LEN + 1] = (uint8_t)(VNET_LEN + size);
     memset(out + HEAD_LEN, 0, VNET_LEN);
     if (vnet >= (int)VNET_LEN) {
         memcpy(out + HEAD_LEN, buf, VNET_LEN);
@@ -216,42 +220,42 @@ static int take(struct tap *tap, int vnet, uint8_t *out)
     return (int)(HEAD_LEN + VNET_LEN + size);
 }
 
-struct blob {
+struct batch {
     size_t len;
     uint8_t data[KMR_TAPS_BATCH_MAX];
 };
 
-static void take_blob(void *owner, void *letter)
+static void handle_batch(void *owner, void *payload)
 {
     struct kmr_taps *taps = owner;
-    struct blob *blob = letter;
+    struct batch *batch = payload;
 
-    taps->cb(blob->data, blob->len, taps->user);
+    taps->cb(batch->data, batch->len, taps->user);
 }
 
-static void readable(void *data)
+static void on_readable(void *data)
 {
-    g_autofree struct blob *blob = g_new0(struct blob, 1);
+    g_autofree struct batch *batch = g_new0(struct batch, 1);
     struct tap *tap = data;
     struct kmr_taps *taps = tap->taps;
     int vnet = vnet_len(tap);
     int got = 1;
 
-    /* What is not kept, as broadcasts, may come for as long as we read. */
+    /* ROUND_MAX ends the loop even in a flood of dropped frames. */
     for (unsigned n = 0;
-         n < ROUND_MAX && got != 0 && taps->passed < KMR_TAPS_BYTES_MAX &&
-         blob->len + TAKEN_MAX <= sizeof(blob->data);
+         n < ROUND_MAX && got != 0 && taps->forwarded < KMR_TAPS_BYTES_MAX &&
+         batch->len + ENTRY_MAX <= sizeof(batch->data);
          n++) {
-        got = take(tap, vnet, blob->data + blob->len);
+        got = read_frame(tap, vnet, batch->data + batch->len);
         if (got > 0) {
-            blob->len += (size_t)got;
-            taps->passed += (size_t)got;
+            batch->len += (size_t)got;
+            taps->forwarded += (size_t)got;
         }
     }
-    if (blob->len != 0) {
-        kmr_loop_post(taps, take_blob, g_steal_pointer(&blob));
+    if (batch->len != 0) {
+        kmr_loop_post(taps, handle_batch, g_steal_pointer(&batch));
     }
-    if (tap->watch.broken || taps->passed >= KMR_TAPS_BYTES_MAX) {
+    if (tap->watch.broken || taps->forwarded >= KMR_TAPS_BYTES_MAX) {
         kmr_watch_stop(&tap->watch);
     }
 }
@@ -262,7 +266,7 @@ void kmr_taps_start_forwarding(struct kmr_taps *taps, kmr_taps_cb cb,
     taps->cb = cb;
     taps->user = user;
     for (struct tap *tap = taps->tap; tap < taps->tap + taps->count; tap++) {
-        kmr_watch_start(&tap->watch, tap->fd, readable, tap);
+        kmr_watch_start(&tap->watch, tap->fd, on_readable, tap);
     }
 }
 
@@ -271,17 +275,17 @@ void kmr_taps_stop_forwarding(struct kmr_taps *taps)
     for (unsigned i = 0; i < taps->count; i++) {
         kmr_watch_stop(&taps->tap[i].watch);
     }
-    taps->passed = 0;
+    taps->forwarded = 0;
 }
 
-/* ---- into the new one ---- */
+/* ---- Preparing the standby ---- */
 
 static void *flush_bridge(void *data)
 {
     char *path = data;
     int fd = open(path, O_WRONLY | O_CLOEXEC);
 
-    /* No bridge of the kernel's, no matter: the client asks again. */
+    /* Without a Linux bridge this fails, and clients simply retransmit. */
     if (fd >= 0) {
         (void)!write(fd, "1", 1);
         close(fd);
@@ -292,22 +296,22 @@ static void *flush_bridge(void *data)
 
 void kmr_taps_prepare_takeover(struct kmr_taps *taps)
 {
-    uint8_t stale[TAKEN_MAX];
+    uint8_t stale[ENTRY_MAX];
 
     for (unsigned i = 0; i < taps->count; i++) {
         for (unsigned n = 0; n < STALE_MAX; n++) {
-            /* dropped, so how long its header is does not matter */
-            if (take(&taps->tap[i], 0, stale) == 0) {
+            /* The frame is dropped, so the header's size does not matter. */
+            if (read_frame(&taps->tap[i], 0, stale) == 0) {
                 break;
             }
         }
-        aside(flush_bridge,
-              g_strdup_printf("/sys/class/net/%s/master/bridge/flush",
-                              taps->tap[i].name));
+        run_in_thread(flush_bridge,
+                      g_strdup_printf("/sys/class/net/%s/master/bridge/flush",
+                                      taps->tap[i].name));
     }
 }
 
-/* ---- on its bridge ---- */
+/* ---- Reattaching to a recreated bridge ---- */
 
 struct join {
     char bridge[IFNAMSIZ];
@@ -322,15 +326,15 @@ static void *join_bridge(void *data)
 
     memcpy(request.ifr_name, join->bridge, IFNAMSIZ);
     if (fd >= 0) {
-        (void)!ioctl(fd, SIOCBRADDIF, &request); /* else the next time */
+        (void)!ioctl(fd, SIOCBRADDIF, &request); /* The next check retries. */
         close(fd);
     }
     g_free(join);
     return NULL;
 }
 
-/* A number in /sys/class/net/NAME/FILE; 0 without one. */
-static unsigned number_of(const char *name, const char *file)
+/* Returns the number in /sys/class/net/NAME/FILE, or 0. */
+static unsigned read_sysfs_number(const char *name, const char *file)
 {
     char text[16];
 
@@ -338,19 +342,22 @@ static unsigned number_of(const char *name, const char *file)
     return (unsigned)strtoul(text, NULL, 10);
 }
 
-/* Is it on something? A bridge whose ports have no settings of their own is
- * remembered: it can be put on that again. */
+/*
+ * Returns true if the device has a master. A Linux bridge is remembered for
+ * reattaching, unless the port has VLAN or isolation settings that would be
+ * lost.
+ */
 static bool find_bridge(struct tap *tap)
 {
-    unsigned index = number_of(tap->name, "master/ifindex");
+    unsigned index = read_sysfs_number(tap->name, "master/ifindex");
 
     if (index == 0) {
         return false;
     }
     tap->bridge_index = index;
-    if (number_of(tap->name, "master/bridge/hello_time") == 0 ||
-        number_of(tap->name, "master/bridge/vlan_filtering") != 0 ||
-        number_of(tap->name, "brport/isolated") != 0 ||
+    if (read_sysfs_number(tap->name, "master/bridge/hello_time") == 0 ||
+        read_sysfs_number(tap->name, "master/bridge/vlan_filtering") != 0 ||
+        read_sysfs_number(tap->name, "brport/isolated") != 0 ||
         !if_indextoname(index, tap->bridge)) {
         tap->bridge[0] = '\0';
     }
@@ -366,24 +373,26 @@ void kmr_taps_reattach(struct kmr_taps *taps)
         if (find_bridge(tap) || tap->bridge[0] == '\0') {
             continue;
         }
-        index = number_of(tap->bridge, "ifindex");
+        index = read_sysfs_number(tap->bridge, "ifindex");
         if (index != 0 && index != tap->bridge_index) {
             struct join *join = g_new0(struct join, 1);
 
-            qb_log(LOG_WARNING, "%s was made anew: %s is put on it again",
+            qb_log(LOG_WARNING, "bridge %s was recreated: reattaching %s",
                    tap->bridge, tap->name);
             memcpy(join->bridge, tap->bridge, IFNAMSIZ);
-            join->tap = (int)number_of(tap->name, "ifindex");
-            aside(join_bridge, join);
+            join->tap = (int)read_sysfs_number(tap->name, "ifindex");
+            run_in_thread(join_bridge, join);
         }
     }
 }
 
-static const struct tap *card_of(const struct kmr_taps *taps,
-                                 const uint8_t *card)
+/* ---- Injecting frames on the new primary ---- */
+
+static const struct tap *find_tap(const struct kmr_taps *taps,
+                                  const uint8_t *nic_id)
 {
     for (unsigned i = 0; i < taps->count; i++) {
-        if (memcmp(taps->tap[i].card, card, CARD_LEN) == 0) {
+        if (memcmp(taps->tap[i].nic_id, nic_id, NIC_ID_LEN) == 0) {
             return &taps->tap[i];
         }
     }
@@ -391,49 +400,56 @@ static const struct tap *card_of(const struct kmr_taps *taps,
 }
 
 unsigned kmr_taps_names(const struct kmr_taps *taps, const char **ret_names,
-                        unsigned most)
+                        unsigned max)
 {
     unsigned count = 0;
 
-    for (unsigned i = 0; i < taps->count && count < most; i++) {
-        if (card_of(taps, taps->tap[i].card) == &taps->tap[i]) {
+    for (unsigned i = 0; i < taps->count && count < max; i++) {
+        if (find_tap(taps, taps->tap[i].nic_id) == &taps->tap[i]) {
             ret_names[count++] = taps->tap[i].name;
         }
     }
     return count;
 }
 
-/* Kept: closing one takes the kernel milliseconds. */
-static bool open_out(struct kmr_taps *taps)
+/*
+ * Opens the socket for injection once, because closing it takes milliseconds.
+ */
+static bool open_inject_socket(struct kmr_taps *taps)
 {
     int on = 1;
 
-    if (taps->out >= 0) {
+    if (taps->inject_fd >= 0) {
         return true;
     }
-    taps->out = socket(AF_PACKET, SOCK_RAW | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-    if (taps->out >= 0 && setsockopt(taps->out, SOL_PACKET, PACKET_VNET_HDR,
-                                     &on, sizeof(on)) == 0) {
+    taps->inject_fd =
+        socket(AF_PACKET, SOCK_RAW | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    if (taps->inject_fd >= 0 &&
+        setsockopt(taps->inject_fd, SOL_PACKET, PACKET_VNET_HDR, &on,
+                   sizeof(on)) == 0) {
         return true;
     }
-    qb_log(LOG_WARNING, "can't put frames into a guest: %s", strerror(errno));
-    if (taps->out >= 0) {
-        close(taps->out);
-        taps->out = -1;
+    qb_log(LOG_WARNING,
+           "cannot open a packet socket to inject frames into a guest: %s",
+           strerror(errno));
+    if (taps->inject_fd >= 0) {
+        close(taps->inject_fd);
+        taps->inject_fd = -1;
     }
     return false;
 }
 
-unsigned kmr_taps_inject(struct kmr_taps *taps, const uint8_t *blob, size_t len)
+unsigned kmr_taps_inject(struct kmr_taps *taps, const uint8_t *batch,
+                         size_t len)
 {
     unsigned done = 0;
 
-    if (!open_out(taps)) {
+    if (!open_inject_socket(taps)) {
         return 0;
     }
     while (len >= HEAD_LEN) {
-        const struct tap *tap = card_of(taps, blob);
-        size_t size = (size_t)blob[CARD_LEN] << 8 | blob[CARD_LEN + 1];
+        const struct tap *tap = find_tap(taps, batch);
+        size_t size = (size_t)batch[NIC_ID_LEN] << 8 | batch[NIC_ID_LEN + 1];
         struct sockaddr_ll to = { .sll_family = AF_PACKET,
                                   .sll_halen = ETH_ALEN };
 
@@ -442,10 +458,10 @@ unsigned kmr_taps_inject(struct kmr_taps *taps, const uint8_t *blob, size_t len)
         }
         if (tap) {
             to.sll_ifindex = (int)if_nametoindex(tap->name);
-            done += sendto(taps->out, blob + HEAD_LEN, size, 0,
+            done += sendto(taps->inject_fd, batch + HEAD_LEN, size, 0,
                            (struct sockaddr *)&to, sizeof(to)) > 0;
         }
-        blob += HEAD_LEN + size;
+        batch += HEAD_LEN + size;
         len -= HEAD_LEN + size;
     }
     return done;

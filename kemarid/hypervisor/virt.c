@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Keeps a connection to libvirt, and reports domains that start or end. */
+/* Keeps a connection to libvirt, and reports domains that start or stop. */
 #include "hypervisor/virt.h"
 
 #include <stdio.h>
@@ -21,7 +21,7 @@
 static struct {
     char *uri;
     struct kmr_virt_ops ops;
-    bool up; /* the loop's, as is the next one */
+    bool up; /* Only the event loop's thread uses `up` and `last_reason`. */
     char last_reason[REASON_MAX];
 } virt;
 
@@ -30,12 +30,13 @@ bool kmr_virt_is_connected(void)
     return virt.up;
 }
 
-/* ---- shared with virt_worker.c ---- */
+/* ---- Helpers shared with virt_worker.c ---- */
 
-static void quiet(void *user, virErrorPtr error)
+/* Keeps libvirt from printing errors. The callers report them. */
+static void ignore_error(void *user, virErrorPtr error)
 {
     (void)user;
-    (void)error; /* it is returned; nothing is printed behind our back */
+    (void)error;
 }
 
 int kmr_virt_last_error(char *ret_error, size_t size)
@@ -68,12 +69,12 @@ virConnectPtr kmr_virt_open(char *ret_error, size_t size)
     return conn;
 }
 
-/* ---- letters ---- */
+/* ---- Handlers that run in the event loop ---- */
 
-/* `reason`: why there is no connection; "" when there is one. */
-static void take_state(void *user, void *letter)
+/* The payload is the connection's error message, or "" once connected. */
+static void handle_connection(void *user, void *payload)
 {
-    const char *reason = letter;
+    const char *reason = payload;
 
     if (virt.up != !*reason || strcmp(reason, virt.last_reason) != 0) {
         virt.up = !*reason;
@@ -82,14 +83,14 @@ static void take_state(void *user, void *letter)
     }
 }
 
-static void take_domain(void *user, void *name)
+static void handle_lifecycle(void *user, void *name)
 {
     virt.ops.domain(name, user);
 }
 
-/* ---- libvirt's callbacks, in a thread of their own ---- */
+/* ---- libvirt's callbacks, which have their own thread ---- */
 
-static void *run_callbacks(void *context)
+static void *callback_thread(void *context)
 {
     g_main_loop_run(g_main_loop_new(context, FALSE));
     return NULL;
@@ -102,30 +103,33 @@ static int on_lifecycle(virConnectPtr conn, virDomainPtr dom, int event,
     (void)detail;
     if (event == VIR_DOMAIN_EVENT_STARTED ||
         event == VIR_DOMAIN_EVENT_STOPPED) {
-        kmr_loop_post(user, take_domain, g_strdup(virDomainGetName(dom)));
+        kmr_loop_post(user, handle_lifecycle, g_strdup(virDomainGetName(dom)));
     }
     return 0;
 }
 
-static void on_close(virConnectPtr conn, int reason, void *lost)
+static void on_close(virConnectPtr conn, int reason, void *close_reasons)
 {
     static const char *const reasons[] = { "connection error",
                                            "libvirtd closed the connection",
-                                           "keep-alive timeout", "closed" };
+                                           "keep-alive timeout",
+                                           "connection closed by kemarid" };
 
     (void)conn;
-    g_async_queue_push(lost,
+    g_async_queue_push(close_reasons,
                        g_strdup(reason >= 0 && reason < 4 ? reasons[reason]
-                                                          : "lost"));
+                                                          : "connection lost"));
 }
 
-/* ---- the thread that owns the connection ---- */
+/* ---- The thread that owns the connection ---- */
 
-/* Returns when the connection is lost. False: it was never of use. */
-static bool serve(virConnectPtr conn, GAsyncQueue *lost, void *user)
+/* Subscribes to lifecycle events, and waits until the connection closes.
+ * Returns false if the subscription failed. */
+static bool serve(virConnectPtr conn, GAsyncQueue *close_reasons, void *user)
 {
     char error[REASON_MAX];
-    int id = virConnectRegisterCloseCallback(conn, on_close, lost, NULL);
+    int id =
+        virConnectRegisterCloseCallback(conn, on_close, close_reasons, NULL);
 
     if (id == 0) {
         id = virConnectDomainEventRegisterAny(
@@ -134,10 +138,11 @@ static bool serve(virConnectPtr conn, GAsyncQueue *lost, void *user)
     }
     if (id < 0) {
         kmr_virt_last_error(error, sizeof(error));
-        kmr_loop_post(user, take_state, g_strdup(error));
+        kmr_loop_post(user, handle_connection, g_strdup(error));
     } else {
-        kmr_loop_post(user, take_state, g_strdup(""));
-        kmr_loop_post(user, take_state, g_async_queue_pop(lost));
+        kmr_loop_post(user, handle_connection, g_strdup(""));
+        kmr_loop_post(user, handle_connection,
+                      g_async_queue_pop(close_reasons));
         virConnectDomainEventDeregisterAny(conn, id);
     }
     virConnectUnregisterCloseCallback(conn, on_close);
@@ -145,18 +150,19 @@ static bool serve(virConnectPtr conn, GAsyncQueue *lost, void *user)
     return id >= 0;
 }
 
-static void *run(void *user)
+static void *connection_thread(void *user)
 {
-    GAsyncQueue *lost = g_async_queue_new(); /* on_close() says why */
+    GAsyncQueue *close_reasons = g_async_queue_new();
     char error[REASON_MAX];
 
     for (unsigned ms = BACKOFF_MIN_MS;; ms = MIN(2 * ms, BACKOFF_MAX_MS)) {
         virConnectPtr conn = kmr_virt_open(error, sizeof(error));
 
-        g_free(g_async_queue_try_pop(lost)); /* of the connection before */
+        /* Discard a late notification about the previous connection. */
+        g_free(g_async_queue_try_pop(close_reasons));
         if (!conn) {
-            kmr_loop_post(user, take_state, g_strdup(error));
-        } else if (serve(conn, lost, user)) {
+            kmr_loop_post(user, handle_connection, g_strdup(error));
+        } else if (serve(conn, close_reasons, user)) {
             ms = BACKOFF_MIN_MS;
         }
         g_usleep(ms * 1000ul);
@@ -166,10 +172,10 @@ static void *run(void *user)
 
 int kmr_virt_start(const char *uri, const struct kmr_virt_ops *ops, void *user)
 {
-    int err = kmr_loop_thread(run_callbacks, kmr_virt_loop_new());
+    int err = kmr_loop_thread(callback_thread, kmr_virt_loop_new());
 
-    virSetErrorFunc(NULL, quiet);
+    virSetErrorFunc(NULL, ignore_error);
     virt.uri = g_strdup(*uri ? uri : KMR_VIRT_URI_DEFAULT);
     virt.ops = *ops;
-    return err ? err : kmr_loop_thread(run, user);
+    return err ? err : kmr_loop_thread(connection_thread, user);
 }

@@ -3,91 +3,91 @@
 #define KMR_HYPERVISOR_VIRT_H
 
 /*
- * libvirt: it starts domains and knows their XML. What a QEMU does, and what it
- * is told, goes by its own monitor (monitor.h), which needs no libvirtd.
+ * Asynchronous access to libvirt. kemarid uses libvirt only to start, resume
+ * and dump domains, and to read their XML. It controls the engine through
+ * qmp_client.h and kills QEMU through proc.h, neither of which needs libvirtd.
  *
- * One connection hears of domains that start and end; it is opened by a thread
- * of its own, kept alive, and opened again with back-off when libvirtd goes
- * away. Every pair has a worker, with its own connection and a bounded queue.
- * Each order runs in a thread, so a hung libvirtd or a stuck order stalls
- * nothing else. Every callback comes by the inbox (loop.h).
+ * One connection receives lifecycle events; its thread reconnects with
+ * back-off. In addition, each VM has a worker with its own connection and a
+ * bounded queue. Each request runs in a thread, so a hung libvirtd blocks
+ * nothing else. All callbacks run from the event queue.
  */
 
 #include <stdbool.h>
 #include <stdint.h>
 
-#define KMR_VIRT_QUEUE_MAX 16        /* orders waiting, per worker */
-#define KMR_VIRT_TEXT_MAX (1u << 20) /* largest XML */
+#define KMR_VIRT_QUEUE_MAX 16        /* queued requests per worker */
+#define KMR_VIRT_TEXT_MAX (1u << 20) /* bytes of a request's text */
 #define KMR_VIRT_DEADLINE_MAX_MS 600000u
 #define KMR_VIRT_URI_DEFAULT "qemu:///system"
 
 struct kmr_virt_worker;
 
 struct kmr_virt_ops {
-    /* `reason`: why it went, or "" when `up`. Every attempt that fails is
-     * reported once per change of its reason, so logging all is fine. */
+    /* The connection state has changed. `reason` is "" when `up`. Repeated
+     * failures with the same reason are reported once. */
     void (*connected)(bool up, const char *reason, void *user);
-    /* One of that name was started, or has ended. Between a connected(false)
-     * and the next connected(true) nothing is told. */
+    /* The domain has started or stopped. Events are lost while disconnected. */
     void (*domain)(const char *name, void *user);
 };
 
-/* Starts connecting to `uri` ("": the default), once in a process. Returns at
- * once, with 0 or -errno. `ops` is copied. */
+/* Starts connecting to `uri`, or to the default if that is "". Call this once
+ * per process. `ops` is copied. Returns 0 or -errno without blocking. */
 int kmr_virt_start(const char *uri, const struct kmr_virt_ops *ops, void *user);
 
+/* Returns true while the connection for lifecycle events is up. */
 bool kmr_virt_is_connected(void);
 
-/* ---- orders ---- */
 
 enum kmr_virt_op {
-    KMR_VIRT_OP_CREATE,  /* a transient domain from `text` (XML), paused: a
-                         * start that comes late must not run a guest */
-    KMR_VIRT_OP_GET_XML, /* what runs, migratable and with secrets */
+    /* Starts a transient domain from the XML in `text`. The domain is paused,
+     * so that a delayed start cannot run a guest. */
+    KMR_VIRT_OP_CREATE,
+    KMR_VIRT_OP_GET_XML, /* Gets the live, migratable XML with secrets. */
     KMR_VIRT_OP_RESUME,
-    KMR_VIRT_OP_DUMP, /* its memory, into the file `text`; libvirtd takes no
-                       * other order for it meanwhile */
+    /* Dumps the guest's memory to the file `text`. Meanwhile libvirtd accepts
+     * no other request for the domain. */
+    KMR_VIRT_OP_DUMP,
 };
 
 struct kmr_virt_request {
     enum kmr_virt_op op;
-    const char *text;    /* CREATE, DUMP: copied */
-    uint32_t timeout_ms; /* from now, waiting in the queue included */
+    const char *text;    /* only for CREATE and DUMP; copied */
+    uint32_t timeout_ms; /* includes the time in the queue */
 };
 
 /*
- * `err`: 0 done, or
- *   -ENOENT     no such domain                -EEXIST  CREATE: it runs already
- *   -ENOTCONN   libvirtd can't be reached, or went away meanwhile
- *   -ETIMEDOUT  deadline
- *   -EIO        anything else that libvirt says
+ * The result of a request, valid during the callback. `err` is 0, or:
+ *   -ENOENT     The domain is not running.
+ *   -EEXIST     The domain to create is already running.
+ *   -ENOTCONN   libvirtd is unreachable, or the connection was lost.
+ *   -ETIMEDOUT  The timeout has expired.
+ *   -EIO        libvirt reported another error.
  */
 struct kmr_virt_reply {
     int err;
-    bool maybe;        /* libvirtd has got it: it may still take effect later */
+    bool maybe;        /* The failed request may still take effect. */
     const char *error; /* one line; "" when err is 0 */
-    const char *text;  /* GET_XML: XML; else ""; valid during the callback */
+    const char *text;  /* the result of GET_XML, or "" */
 };
 
 typedef void (*kmr_virt_cb)(const struct kmr_virt_reply *reply, void *user);
 
-/* A worker for the domain of this name. No connection is made until the first
- * order, and a lost one is made again at the next order. */
+/* Creates a worker for the named domain. The worker connects on demand. */
 struct kmr_virt_worker *kmr_virt_worker_new(const char *domain);
 
 /*
- * Queues an order; orders of one worker run one after another. The callback
- * comes exactly once, later, from the loop. Returns 0, -ENOBUFS (queue full),
- * -EINVAL or -E2BIG; then there is no callback.
+ * Queues a request. A worker executes its requests one at a time. Returns 0,
+ * and then calls `cb` exactly once, later. Returns -ENOBUFS if the queue is
+ * full, -EINVAL or -E2BIG; then there is no callback.
  */
 int kmr_virt_submit(struct kmr_virt_worker *worker,
-                    const struct kmr_virt_request *order, kmr_virt_cb cb,
+                    const struct kmr_virt_request *request, kmr_virt_cb cb,
                     void *user);
 
-/* Ends it: orders not answered yet get no callback. Never waits: a thread
- * stuck in libvirt cleans up after itself. NULL is allowed. */
+/* Frees the worker without waiting for a call that hangs in libvirt. Pending
+ * requests get no callback. NULL is allowed. */
 void kmr_virt_worker_free(struct kmr_virt_worker *worker);
 
-/* Killing a QEMU is not an order: kmr_proc_kill() in pidwatch.h, at once. */
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* libvirt's handles and timeouts, as sources of GLib. */
+/* Implements libvirt's event handles and timeouts as GLib sources. */
 #include "hypervisor/virt_loop.h"
 
 #include <stdbool.h>
@@ -9,8 +9,8 @@
 struct entry {
     GSource source;
     int id, fd;
-    void *tag;    /* of a handle's descriptor, while that is polled */
-    int every_ms; /* of a timeout; -1: off */
+    void *tag;       /* GLib's tag of `fd`, or NULL while not polled */
+    int interval_ms; /* -1 disables the timeout. */
     virEventHandleCallback handle_cb;
     virEventTimeoutCallback timeout_cb;
     virFreeCallback free_cb;
@@ -18,25 +18,25 @@ struct entry {
 };
 
 static GMainContext *context;
-static GMutex lock; /* for the entries: libvirt calls from any thread */
+static GMutex lock; /* protects all entries; libvirt uses many threads */
 
-/* `value`: a handle's events, or a timeout's ms. */
-static void set(struct entry *e, int value)
+/* Sets a handle's event mask, or a timeout's interval in milliseconds. */
+static void configure(struct entry *entry, int value)
 {
-    if (e->timeout_cb) {
+    if (entry->timeout_cb) {
         gint64 due_us = g_get_monotonic_time() + (gint64)value * 1000;
 
-        e->every_ms = value;
-        g_source_set_ready_time(&e->source, value < 0 ? -1 : due_us);
+        entry->interval_ms = value;
+        g_source_set_ready_time(&entry->source, value < 0 ? -1 : due_us);
         return;
     }
     /* A descriptor reports a hang-up even if no events are asked for. */
-    if (e->tag) {
-        g_source_remove_unix_fd(&e->source, g_steal_pointer(&e->tag));
+    if (entry->tag) {
+        g_source_remove_unix_fd(&entry->source, g_steal_pointer(&entry->tag));
     }
     if (value) {
-        e->tag = g_source_add_unix_fd(
-            &e->source, e->fd,
+        entry->tag = g_source_add_unix_fd(
+            &entry->source, entry->fd,
             (value & VIR_EVENT_HANDLE_READABLE ? G_IO_IN : 0) |
                 (value & VIR_EVENT_HANDLE_WRITABLE ? G_IO_OUT : 0));
     }
@@ -52,112 +52,114 @@ static int to_libvirt(GIOCondition got)
 
 static gboolean dispatch(GSource *source, GSourceFunc unused, void *user)
 {
-    struct entry *e = (struct entry *)source;
+    struct entry *entry = (struct entry *)source;
     int events;
     bool due;
 
     (void)unused;
     (void)user;
     g_mutex_lock(&lock);
-    events = e->tag ? to_libvirt(g_source_query_unix_fd(source, e->tag)) : 0;
-    due = e->timeout_cb && e->every_ms >= 0;
+    events =
+        entry->tag ? to_libvirt(g_source_query_unix_fd(source, entry->tag)) : 0;
+    due = entry->timeout_cb && entry->interval_ms >= 0;
     if (due) {
-        set(e, e->every_ms);
+        configure(entry, entry->interval_ms);
     }
     g_mutex_unlock(&lock);
     if (due) {
-        e->timeout_cb(e->id, e->opaque);
+        entry->timeout_cb(entry->id, entry->opaque);
     } else if (events) {
-        e->handle_cb(e->id, e->fd, events, e->opaque);
+        entry->handle_cb(entry->id, entry->fd, events, entry->opaque);
     }
     return G_SOURCE_CONTINUE;
 }
 
-static int add(struct entry with, int value)
+static int add_entry(struct entry initial, int value)
 {
     static GSourceFuncs functions = { .dispatch = dispatch };
-    struct entry *e = (struct entry *)g_source_new(&functions, sizeof(*e));
+    struct entry *entry =
+        (struct entry *)g_source_new(&functions, sizeof(*entry));
 
-    with.source = e->source;
-    *e = with;
+    initial.source = entry->source;
+    *entry = initial;
     g_mutex_lock(&lock);
-    set(e, value);
-    e->id = with.id = (int)g_source_attach(&e->source, context);
+    configure(entry, value);
+    entry->id = initial.id = (int)g_source_attach(&entry->source, context);
     g_mutex_unlock(&lock);
-    return with.id;
+    return initial.id;
 }
 
 static int add_handle(int fd, int events, virEventHandleCallback cb,
                       void *opaque, virFreeCallback free_cb)
 {
-    struct entry with = {
+    struct entry initial = {
         .fd = fd, .handle_cb = cb, .free_cb = free_cb, .opaque = opaque
     };
 
-    return add(with, events);
+    return add_entry(initial, events);
 }
 
-static int add_timeout(int every_ms, virEventTimeoutCallback cb, void *opaque,
-                       virFreeCallback free_cb)
+static int add_timeout(int interval_ms, virEventTimeoutCallback cb,
+                       void *opaque, virFreeCallback free_cb)
 {
-    struct entry with = { .timeout_cb = cb,
-                          .free_cb = free_cb,
-                          .opaque = opaque };
+    struct entry initial = { .timeout_cb = cb,
+                             .free_cb = free_cb,
+                             .opaque = opaque };
 
-    return add(with, every_ms);
+    return add_entry(initial, interval_ms);
 }
 
-static void *find(int id)
+static void *find_entry(int id)
 {
     return id > 0 ? g_main_context_find_source_by_id(context, (guint)id) : NULL;
 }
 
-static void update(int id, int value)
+static void update_entry(int id, int value)
 {
-    struct entry *e;
+    struct entry *entry;
 
     g_mutex_lock(&lock);
-    e = find(id);
-    if (e) {
-        set(e, value);
+    entry = find_entry(id);
+    if (entry) {
+        configure(entry, value);
     }
     g_mutex_unlock(&lock);
 }
 
 static gboolean free_entry(void *data)
 {
-    struct entry *e = data;
+    struct entry *entry = data;
 
-    if (e->free_cb) {
-        e->free_cb(e->opaque);
+    if (entry->free_cb) {
+        entry->free_cb(entry->opaque);
     }
-    g_source_unref(&e->source);
+    g_source_unref(&entry->source);
     return G_SOURCE_REMOVE;
 }
 
-/* libvirt may hold locks that `free_cb` needs. So that is called later. */
+/* `free_cb` is deferred, because the caller may hold locks that it needs. */
 static int remove_entry(int id)
 {
-    struct entry *e;
+    struct entry *entry;
 
     g_mutex_lock(&lock);
-    e = find(id);
-    if (e) {
+    entry = find_entry(id);
+    if (entry) {
         g_autoptr(GSource) later = g_timeout_source_new(0);
 
-        set(e, e->timeout_cb ? -1 : 0);
-        g_source_destroy(&e->source);
-        g_source_set_callback(later, free_entry, e, NULL);
+        configure(entry, entry->timeout_cb ? -1 : 0);
+        g_source_destroy(&entry->source);
+        g_source_set_callback(later, free_entry, entry, NULL);
         g_source_attach(later, context);
     }
     g_mutex_unlock(&lock);
-    return e ? 0 : -1;
+    return entry ? 0 : -1;
 }
 
 GMainContext *kmr_virt_loop_new(void)
 {
     context = g_main_context_new();
-    virEventRegisterImpl(add_handle, update, remove_entry, add_timeout, update,
-                         remove_entry);
+    virEventRegisterImpl(add_handle, update_entry, remove_entry, add_timeout,
+                         update_entry, remove_entry);
     return context;
 }

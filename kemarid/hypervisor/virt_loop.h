@@ -3,15 +3,15 @@
 #define KMR_HYPERVISOR_VIRT_LOOP_H
 
 /*
- * Gives libvirt its event loop: a GLib context, which the caller runs.
- * libvirt's own loop would use GLib's default context. The fencer's library
- * needs that one (fencewatch.h), and neither may wait for the other.
- *
- * Call it once, before the first connection.
+ * An event loop implementation for libvirt, on a private GLib context.
+ * libvirt's default implementation would use GLib's default context, which
+ * libstonithd needs (fencewatch.h). Neither library may block the other.
  */
 
 #include <glib.h>
 
+/* Registers the implementation, and returns the context that the caller must
+ * run. Call this once, before the first connection to libvirt. */
 GMainContext *kmr_virt_loop_new(void);
 
 #endif

@@ -2,16 +2,18 @@
 #ifndef KMR_HYPERVISOR_VIRT_PRIV_H
 #define KMR_HYPERVISOR_VIRT_PRIV_H
 
-/* What virt.c (events) and virt_worker.c (orders) share. */
+/* Helpers shared by virt.c and virt_worker.c. */
 
 #include <libvirt/libvirt.h>
 
 #include "hypervisor/virt.h"
 
-/* A connection with keep-alive; NULL: `ret_error` says why. Blocks. */
+/* Opens a connection with keep-alive, and may block. Returns NULL and a message
+ * in `ret_error` on failure. */
 virConnectPtr kmr_virt_open(char *ret_error, size_t size);
 
-/* The thread's last libvirt error in one line; its code, or 0. */
+/* Gets this thread's last libvirt error as one line. Returns its
+ * virErrorNumber, or 0 if there is none. */
 int kmr_virt_last_error(char *ret_error, size_t size);
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Gives one domain's orders to libvirt, in a thread of its own. */
+/* Executes one domain's libvirt requests in order, each in a thread. */
 #include "hypervisor/virt.h"
 
 #include <errno.h>
@@ -12,61 +12,62 @@
 #include "common/loop.h"
 #include "hypervisor/virt_priv.h"
 
-struct order {
+struct request {
     struct kmr_virt_worker *worker;
     enum kmr_virt_op op;
     char *text;
     kmr_virt_cb cb;
     void *user;
     struct kmr_timer deadline;
-    _Atomic bool abandoned; /* nobody waits for it any more */
-    /* The thread's, until it has left its letter: */
+    _Atomic bool abandoned; /* The request has timed out or was canceled. */
+    /* The thread owns the remaining members until it posts the result. */
     struct kmr_virt_reply reply;
     char *xml;
     char error[512];
 };
 
-/* The loop starts a thread for one order at a time. So nothing needs a lock. */
+/* Only one request of a worker runs at a time, so no lock is needed. */
 struct kmr_virt_worker {
     char *name;
     GQueue waiting;
-    struct order *running;
-    bool freed;         /* by its owner; it ends when nothing runs */
-    virConnectPtr conn; /* the thread's */
+    struct request *running;
+    bool freed;         /* Freeing waits for the running request. */
+    virConnectPtr conn; /* used only by the request's thread */
 };
 
-static void take_answer(void *owner, void *letter);
+static void handle_result(void *owner, void *payload);
 
-/* ---- the thread: what an order does ---- */
+/* ---- Code that runs in the request's thread ---- */
 
-/* -errno of the last libvirt error; its text goes into the order. */
-static int lv_error(struct order *order)
+/* Stores libvirt's last error message in the request, and returns -errno. */
+static int translate_error(struct request *request)
 {
-    int code = kmr_virt_last_error(order->error, sizeof(order->error));
+    int code = kmr_virt_last_error(request->error, sizeof(request->error));
 
     if (code == VIR_ERR_NO_DOMAIN) {
         return -ENOENT;
     }
-    if (code == VIR_ERR_OPERATION_INVALID && order->op == KMR_VIRT_OP_CREATE) {
-        return -EEXIST; /* "already active", even if only just */
+    if (code == VIR_ERR_OPERATION_INVALID &&
+        request->op == KMR_VIRT_OP_CREATE) {
+        return -EEXIST; /* libvirt says "already active". */
     }
-    /* asking resets the error: last */
-    if (virConnectIsAlive(order->worker->conn) == 1) {
+    /* This call resets libvirt's last error, so it must come last. */
+    if (virConnectIsAlive(request->worker->conn) == 1) {
         return -EIO;
     }
-    order->reply.maybe = true; /* libvirtd had got it */
+    request->reply.maybe = true; /* libvirtd may have received the request. */
     return -ENOTCONN;
 }
 
-static int do_create(struct kmr_virt_worker *worker, struct order *order)
+static int do_create(struct kmr_virt_worker *worker, struct request *request)
 {
     virDomainPtr dom;
     int err;
 
-    dom =
-        virDomainCreateXML(worker->conn, order->text, VIR_DOMAIN_START_PAUSED);
+    dom = virDomainCreateXML(worker->conn, request->text,
+                             VIR_DOMAIN_START_PAUSED);
     if (!dom) {
-        err = lv_error(order);
+        err = translate_error(request);
         if (err == -EIO) {
             dom = virDomainLookupByName(worker->conn, worker->name);
             if (dom) {
@@ -77,9 +78,9 @@ static int do_create(struct kmr_virt_worker *worker, struct order *order)
         return err;
     }
     if (strcmp(virDomainGetName(dom), worker->name) != 0) {
-        snprintf(order->error, sizeof(order->error),
-                 "the XML is of domain %.64s, not %.64s", virDomainGetName(dom),
-                 worker->name);
+        snprintf(request->error, sizeof(request->error),
+                 "the XML defines domain %.64s, not %.64s",
+                 virDomainGetName(dom), worker->name);
         virDomainDestroy(dom);
         virDomainFree(dom);
         return -EIO;
@@ -88,65 +89,65 @@ static int do_create(struct kmr_virt_worker *worker, struct order *order)
     return 0;
 }
 
-static int do_domain(virDomainPtr dom, struct order *order)
+static int do_domain(virDomainPtr dom, struct request *request)
 {
     int err = -1;
 
-    switch (order->op) {
+    switch (request->op) {
     case KMR_VIRT_OP_GET_XML:
-        order->xml = virDomainGetXMLDesc(dom, VIR_DOMAIN_XML_SECURE |
-                                                  VIR_DOMAIN_XML_MIGRATABLE);
-        err = order->xml ? 0 : -1;
+        request->xml = virDomainGetXMLDesc(dom, VIR_DOMAIN_XML_SECURE |
+                                                    VIR_DOMAIN_XML_MIGRATABLE);
+        err = request->xml ? 0 : -1;
         break;
     case KMR_VIRT_OP_RESUME:
         err = virDomainResume(dom);
         break;
     case KMR_VIRT_OP_DUMP:
         err =
-            virDomainCoreDumpWithFormat(dom, order->text,
+            virDomainCoreDumpWithFormat(dom, request->text,
                                         VIR_DOMAIN_CORE_DUMP_FORMAT_KDUMP_ZLIB,
                                         VIR_DUMP_MEMORY_ONLY);
         break;
     case KMR_VIRT_OP_CREATE:
         break;
     }
-    err = err < 0 ? lv_error(order) : 0;
-    /* defined, but not running: no domain to us */
+    err = err < 0 ? translate_error(request) : 0;
+    /* A domain that is defined but inactive counts as missing. */
     return err == -EIO && virDomainIsActive(dom) == 0 ? -ENOENT : err;
 }
 
-/* A libvirtd that hangs makes each call take long. So `abandoned` is read just
- * before the call that changes something. */
-static int execute(struct kmr_virt_worker *worker, struct order *order)
+/* Each call to a hung libvirtd can take long, so `abandoned` is checked just
+ * before the call that has an effect. */
+static int execute(struct kmr_virt_worker *worker, struct request *request)
 {
     virDomainPtr dom;
     int err;
 
     if (!worker->conn || virConnectIsAlive(worker->conn) != 1) {
         g_clear_pointer(&worker->conn, virConnectClose);
-        worker->conn = kmr_virt_open(order->error, sizeof(order->error));
+        worker->conn = kmr_virt_open(request->error, sizeof(request->error));
     }
     if (!worker->conn) {
         return -ENOTCONN;
     }
-    if (order->op == KMR_VIRT_OP_CREATE) {
-        return order->abandoned ? -ECANCELED : do_create(worker, order);
+    if (request->op == KMR_VIRT_OP_CREATE) {
+        return request->abandoned ? -ECANCELED : do_create(worker, request);
     }
     dom = virDomainLookupByName(worker->conn, worker->name);
     if (!dom) {
-        return lv_error(order);
+        return translate_error(request);
     }
-    err = order->abandoned ? -ECANCELED : do_domain(dom, order);
+    err = request->abandoned ? -ECANCELED : do_domain(dom, request);
     virDomainFree(dom);
     return err;
 }
 
-static void *run(void *data)
+static void *request_thread(void *data)
 {
-    struct order *order = data;
+    struct request *request = data;
 
-    order->reply.err = execute(order->worker, order);
-    kmr_loop_post(order, take_answer, NULL);
+    request->reply.err = execute(request->worker, request);
+    kmr_loop_post(request, handle_result, NULL);
     return NULL;
 }
 
@@ -160,21 +161,21 @@ static void *close_and_free(void *data)
     return NULL;
 }
 
-/* ---- the loop ---- */
+/* ---- Code that runs in the event loop ---- */
 
-static void order_free(void *data)
+static void request_free(void *data)
 {
-    struct order *order = data;
+    struct request *request = data;
 
-    kmr_timer_stop(&order->deadline);
-    g_free(order->text);
-    g_free(order->xml);
-    g_free(order);
+    kmr_timer_stop(&request->deadline);
+    g_free(request->text);
+    g_free(request->xml);
+    g_free(request);
 }
 
-static void go_on(struct kmr_virt_worker *worker)
+static void start_next(struct kmr_virt_worker *worker)
 {
-    struct order *next = g_queue_peek_head(&worker->waiting);
+    struct request *next = g_queue_peek_head(&worker->waiting);
 
     if (worker->running) {
         return;
@@ -183,42 +184,42 @@ static void go_on(struct kmr_virt_worker *worker)
         kmr_loop_thread(close_and_free, worker);
     } else if (next) {
         worker->running = g_queue_pop_head(&worker->waiting);
-        if (kmr_loop_thread(run, next) != 0) {
+        if (kmr_loop_thread(request_thread, next) != 0) {
             next->reply.err = -EIO;
-            strcpy(next->error, "kemarid can't start a thread");
-            kmr_loop_post(next, take_answer, NULL);
+            strcpy(next->error, "cannot start a thread to call libvirt");
+            kmr_loop_post(next, handle_result, NULL);
         }
     }
 }
 
-static void take_answer(void *owner, void *letter)
+static void handle_result(void *owner, void *payload)
 {
-    struct order *order = owner;
-    struct kmr_virt_worker *worker = order->worker;
+    struct request *request = owner;
+    struct kmr_virt_worker *worker = request->worker;
 
-    (void)letter;
-    order->reply.error = order->reply.err ? order->error : "";
-    order->reply.text = order->xml ? order->xml : "";
-    if (!order->abandoned) {
-        order->cb(&order->reply, order->user);
+    (void)payload;
+    request->reply.error = request->reply.err ? request->error : "";
+    request->reply.text = request->xml ? request->xml : "";
+    if (!request->abandoned) {
+        request->cb(&request->reply, request->user);
     }
-    order_free(g_steal_pointer(&worker->running));
-    go_on(worker);
+    request_free(g_steal_pointer(&worker->running));
+    start_next(worker);
 }
 
-static void expired(void *data)
+static void on_timeout(void *data)
 {
-    struct order *order = data;
+    struct request *request = data;
     struct kmr_virt_reply reply = { .err = -ETIMEDOUT, .text = "" };
 
-    order->abandoned = true;
-    reply.maybe = !g_queue_remove(&order->worker->waiting, order);
+    request->abandoned = true;
+    reply.maybe = !g_queue_remove(&request->worker->waiting, request);
     reply.error = reply.maybe ? "libvirt did not answer in time"
-                              : "deadline passed before it could start "
-                                "(libvirt is busy with an earlier order)";
-    order->cb(&reply, order->user);
+                              : "timed out while libvirt was busy "
+                                "with an earlier request";
+    request->cb(&reply, request->user);
     if (!reply.maybe) {
-        order_free(order);
+        request_free(request);
     }
 }
 
@@ -228,7 +229,7 @@ int kmr_virt_submit(struct kmr_virt_worker *worker,
 {
     bool wants_text =
         spec->op == KMR_VIRT_OP_CREATE || spec->op == KMR_VIRT_OP_DUMP;
-    struct order *order;
+    struct request *request;
 
     if (spec->timeout_ms == 0 || spec->timeout_ms > KMR_VIRT_DEADLINE_MAX_MS ||
         wants_text != (spec->text != NULL)) {
@@ -240,15 +241,15 @@ int kmr_virt_submit(struct kmr_virt_worker *worker,
     if (worker->waiting.length >= KMR_VIRT_QUEUE_MAX) {
         return -ENOBUFS;
     }
-    order = g_new0(struct order, 1);
-    order->worker = worker;
-    order->op = spec->op;
-    order->text = g_strdup(spec->text);
-    order->cb = cb;
-    order->user = user;
-    kmr_timer_start(&order->deadline, spec->timeout_ms, expired, order);
-    g_queue_push_tail(&worker->waiting, order);
-    go_on(worker);
+    request = g_new0(struct request, 1);
+    request->worker = worker;
+    request->op = spec->op;
+    request->text = g_strdup(spec->text);
+    request->cb = cb;
+    request->user = user;
+    kmr_timer_start(&request->deadline, spec->timeout_ms, on_timeout, request);
+    g_queue_push_tail(&worker->waiting, request);
+    start_next(worker);
     return 0;
 }
 
@@ -264,11 +265,11 @@ void kmr_virt_worker_free(struct kmr_virt_worker *worker)
     if (!worker) {
         return;
     }
-    g_queue_clear_full(&worker->waiting, order_free);
+    g_queue_clear_full(&worker->waiting, request_free);
     if (worker->running) {
         worker->running->abandoned = true;
         kmr_timer_stop(&worker->running->deadline);
     }
     worker->freed = true;
-    go_on(worker);
+    start_next(worker);
 }

@@ -2,37 +2,46 @@
 #ifndef KMR_HYPERVISOR_XMLTREE_H
 #define KMR_HYPERVISOR_XMLTREE_H
 
-/* A few steps in a libxml2 tree that domxml and check share. NULL nodes are
- * allowed: what isn't there has no children, text or attributes. */
+/* Helpers for libxml2 trees. They treat a NULL node as an element without
+ * children, text or attributes, so that calls can be nested. */
 
 #include <stdbool.h>
 #include <stddef.h>
 
 #include <libxml/tree.h>
 
-/* An element of this name without, or with, a namespace. */
+/* Returns true if `node` is an element of this name without a namespace. */
 bool kmr_xml_is(const xmlNode *node, const char *name);
+
+/* Returns true if `node` is an element of this name in the namespace `ns`. */
 bool kmr_xml_is_ns(const xmlNode *node, const char *ns, const char *name);
 
-/* The first child element of this name, or NULL. */
+/* Returns the first child element of this name, or NULL. */
 xmlNode *kmr_xml_child(const xmlNode *parent, const char *name);
 
-/* Text without the blanks round it; NULL when there is none. free() it. */
+/* Returns the text without surrounding whitespace, or NULL if it is empty. The
+ * caller must free() it. */
 char *kmr_xml_text(const xmlNode *node);
 
-/* Does attribute `attr` exist, and is it `value`? */
+/* Returns true if the attribute `attr` exists and equals `value`. */
 bool kmr_xml_prop_is(const xmlNode *node, const char *attr, const char *value);
 
-/* Copies an attribute; false (and "") when absent or too long. */
+/* Copies an attribute. Returns false and "" if it is missing or too long. */
 bool kmr_xml_prop(const xmlNode *node, const char *attr, char *ret_value,
                   size_t size);
 
+/* Returns the node's line number in its source, or 0 for NULL. */
 int kmr_xml_line(const xmlNode *node);
 
-void kmr_xml_drop(xmlNode *node); /* unlinks and frees it */
-/* Fetches nothing and prints nothing. NULL: not XML. */
+/* Unlinks and frees `node`. */
+void kmr_xml_drop(xmlNode *node);
+
+/* Parses XML without network access or error output. Returns a document for
+ * xmlFreeDoc(), or NULL if the text is not well-formed. */
 xmlDoc *kmr_xml_parse(const char *text, size_t len);
-/* Indented, for free(); NULL: no memory. `encoding` NULL: the document's. */
+
+/* Serializes `doc` with indentation. A NULL `encoding` keeps the document's
+ * own. Returns a text that the caller must free(), or NULL without memory. */
 char *kmr_xml_dump(xmlDoc *doc, const char *encoding);
 
 #endif

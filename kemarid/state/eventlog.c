@@ -12,18 +12,18 @@
 
 #include "core/text.h"
 
-#define LINE_MAX_BYTES 2048 /* a reason may be escaped */
+#define LINE_MAX_BYTES 2048 /* allows for JSON escapes in the reason */
 
 struct kmr_eventlog {
     char path[256];
-    int fd;         /* -1: not written */
-    unsigned lines; /* in the file */
+    int fd;         /* -1 if the file could not be created */
+    unsigned lines; /* lines in the file */
     unsigned head, count;
     struct kmr_transition ring[KMR_EVENTLOG_MAX];
 };
 
-static void keep(struct kmr_eventlog *log,
-                 const struct kmr_transition *transition)
+static void ring_append(struct kmr_eventlog *log,
+                        const struct kmr_transition *transition)
 {
     log->ring[(log->head + log->count) % KMR_EVENTLOG_MAX] = *transition;
     if (log->count < KMR_EVENTLOG_MAX) {
@@ -33,9 +33,8 @@ static void keep(struct kmr_eventlog *log,
     }
 }
 
-/* ---- the file ---- */
 
-/* False: what a full /run has cut off. */
+/* Appends an entry to the file. Returns false if the write was incomplete. */
 static bool write_line(int fd, const struct kmr_transition *transition)
 {
     char line[LINE_MAX_BYTES];
@@ -48,30 +47,32 @@ static bool write_line(int fd, const struct kmr_transition *transition)
                   (int)transition->reason_code);
     size_t len =
         json ? json_dumpb(json, line, sizeof(line) - 1, JSON_COMPACT) : 0;
-    bool good = true;
+    bool ok = true;
 
     json_decref(json);
-    if (len > 0 && len < sizeof(line)) { /* else not UTF-8, or too long */
+    /* An entry that is too long or not valid UTF-8 is skipped. */
+    if (len > 0 && len < sizeof(line)) {
         line[len] = '\n';
-        good = write(fd, line, len + 1) == (ssize_t)(len + 1);
+        ok = write(fd, line, len + 1) == (ssize_t)(len + 1);
     }
-    return good;
+    return ok;
 }
 
-/* Only what is still remembered; the old file stays if that fails. */
-static void write_anew(struct kmr_eventlog *log)
+/* Replaces the file by the ring's entries. On failure the old file remains. */
+static void compact_file(struct kmr_eventlog *log)
 {
     char path[sizeof(log->path) + 4];
-    bool good = true;
+    bool ok = true;
     int fd;
 
     snprintf(path, sizeof(path), "%s.new", log->path);
     fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_APPEND | O_CLOEXEC, 0640);
-    for (unsigned i = 0; fd >= 0 && good && i < log->count; i++) {
-        good = write_line(fd, kmr_eventlog_at(log, i));
+    for (unsigned i = 0; fd >= 0 && ok && i < log->count; i++) {
+        ok = write_line(fd, kmr_eventlog_at(log, i));
     }
-    log->lines = log->count; /* or as many until the next try */
-    if (fd >= 0 && good && rename(path, log->path) == 0) {
+    /* After a failure, this delays the next attempt. */
+    log->lines = log->count;
+    if (fd >= 0 && ok && rename(path, log->path) == 0) {
         if (log->fd >= 0) {
             close(log->fd);
         }
@@ -105,7 +106,7 @@ static void read_line(struct kmr_eventlog *log, const char *line)
         get_text(json, "from", t.from, sizeof(t.from)) &&
         get_text(json, "to", t.to, sizeof(t.to)) &&
         get_text(json, "reason", t.reason, sizeof(t.reason))) {
-        keep(log, &t);
+        ring_append(log, &t);
     }
     json_decref(json);
 }
@@ -122,7 +123,7 @@ static void read_file(struct kmr_eventlog *log)
         }
         return;
     }
-    /* A longer file is not ours. */
+    /* The bound protects against a huge file that kemarid did not write. */
     for (unsigned i = 0; i < 4 * KMR_EVENTLOG_MAX; i++) {
         if (!fgets(line, sizeof(line), file)) {
             break;
@@ -132,7 +133,6 @@ static void read_file(struct kmr_eventlog *log)
     fclose(file);
 }
 
-/* ---- */
 
 struct kmr_eventlog *kmr_eventlog_new(const char *path)
 {
@@ -141,7 +141,7 @@ struct kmr_eventlog *kmr_eventlog_new(const char *path)
     kmr_text_set(log->path, sizeof(log->path), path);
     log->fd = -1;
     read_file(log);
-    write_anew(log); /* without what made no sense */
+    compact_file(log); /* This drops malformed lines. */
     return log;
 }
 
@@ -156,9 +156,9 @@ void kmr_eventlog_free(struct kmr_eventlog *log)
 void kmr_eventlog_add(struct kmr_eventlog *log,
                       const struct kmr_transition *transition)
 {
-    keep(log, transition);
+    ring_append(log, transition);
     if (++log->lines > 2 * KMR_EVENTLOG_MAX) {
-        write_anew(log);
+        compact_file(log);
     } else if (log->fd >= 0) {
         write_line(log->fd, transition);
     }

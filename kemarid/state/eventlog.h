@@ -3,10 +3,11 @@
 #define KMR_STATE_EVENTLOG_H
 
 /*
- * The last transitions of all pairs, for `kemarictl events`. Kept in memory and
- * as lines of JSON in a file, which the next kemarid reads: also after a
- * SIGKILL. The file is to be on a tmpfs (/run): it is written in the loop.
- * Nothing depends on it; what can't be written or read is left out.
+ * The recent state transitions of all VMs, for `kemarictl events`.
+ *
+ * A ring buffer in memory is mirrored to a file of JSON lines, so that it
+ * survives a crash of kemarid. The event loop writes that file, so it must be
+ * on a tmpfs. No decision depends on the log, and I/O errors are ignored.
  */
 
 #include <stdint.h>
@@ -15,12 +16,12 @@
 
 #include "core/record.h"
 
-#define KMR_EVENTLOG_MAX 512 /* transitions; the file has at most twice that */
+#define KMR_EVENTLOG_MAX 512 /* The file holds up to twice as many. */
 
 struct kmr_transition {
-    uint64_t time_us, mono_us; /* since 1970; CLOCK_MONOTONIC of its node */
+    uint64_t time_us, mono_us; /* the node's wall and monotonic clocks */
     char node[KMR_NODE_MAX];
-    char vm[KMR_VM_MAX]; /* "": of the node's health */
+    char vm[KMR_VM_MAX]; /* "" for a change of the node's health */
     char from[32], to[32];
     char reason[KMR_REASON_MAX];
     uint8_t reason_code; /* enum kmr_reason_code */
@@ -28,18 +29,25 @@ struct kmr_transition {
 
 struct kmr_eventlog;
 
-/* Reads what is in `path`. */
+/* Opens the log at `path`, and loads its entries. Never returns NULL. */
 struct kmr_eventlog *kmr_eventlog_new(const char *path);
-void kmr_eventlog_free(struct kmr_eventlog *log); /* NULL is allowed */
 
+/* Frees the log, and keeps its file. NULL is allowed. */
+void kmr_eventlog_free(struct kmr_eventlog *log);
+
+/* Appends a copy of `transition`. A full log drops its oldest entry. */
 void kmr_eventlog_add(struct kmr_eventlog *log,
                       const struct kmr_transition *transition);
+
+/* Returns the number of entries, at most KMR_EVENTLOG_MAX. */
 unsigned kmr_eventlog_count(const struct kmr_eventlog *log);
-/* The oldest is number 0; `i` is less than the count. */
+
+/* Returns entry `i`, valid until the next addition. Entry 0 is the oldest, and
+ * `i` must be less than the count. */
 const struct kmr_transition *kmr_eventlog_at(const struct kmr_eventlog *log,
                                              unsigned i);
 
-/* RFC 3339 with microseconds, UTC; `ret_when`: 64 bytes are enough. */
+/* Formats a time as RFC 3339, in UTC with microseconds. 64 bytes suffice. */
 void kmr_eventlog_format_time(uint64_t time_us, char *ret_when, size_t size);
 
 #endif

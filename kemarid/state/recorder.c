@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Records the last steps of all pairs for tests/sim/replay. */
+/*
+ * The flight recorder: keeps recent state machine steps for tests/sim/replay.
+ */
 #include "state/recorder.h"
 
 #include <config.h>
@@ -19,8 +21,8 @@ struct entry {
 struct kmr_recorder {
     struct entry *first, **last;
     size_t bytes;
-    const struct kmr_event *event; /* of the step under way; NULL: none */
-    struct kmr_pair before;        /* that step */
+    const struct kmr_event *event; /* the current step's event, or NULL */
+    struct kmr_pair before;        /* the state before the current step */
     uint8_t packed[KMR_RECORDER_STEP_MAX];
 };
 
@@ -54,9 +56,10 @@ void kmr_recorder_free(struct kmr_recorder *recorder)
     free(recorder);
 }
 
-/* ---- packing: u16 zeros, u16 others, the others; until all is there ---- */
+/* Packed data is a sequence of blocks. Each has a count of zero bytes (u16), a
+ * count of literal bytes (u16), and those literal bytes. */
 
-static size_t run(const uint8_t *at, size_t left, bool zeros)
+static size_t run_length(const uint8_t *at, size_t left, bool zeros)
 {
     size_t len = 0;
 
@@ -72,16 +75,16 @@ size_t kmr_recorder_pack(const void *data, size_t len, uint8_t *ret_packed)
     size_t used = 0;
 
     while (at < end) {
-        uint16_t zeros = (uint16_t)run(at, (size_t)(end - at), true);
-        uint16_t others;
+        uint16_t zeros = (uint16_t)run_length(at, (size_t)(end - at), true);
+        uint16_t literals;
 
         at += zeros;
-        others = (uint16_t)run(at, (size_t)(end - at), false);
+        literals = (uint16_t)run_length(at, (size_t)(end - at), false);
         memcpy(ret_packed + used, &zeros, 2);
-        memcpy(ret_packed + used + 2, &others, 2);
-        memcpy(ret_packed + used + 4, at, others);
-        used += 4u + others;
-        at += others;
+        memcpy(ret_packed + used + 2, &literals, 2);
+        memcpy(ret_packed + used + 4, at, literals);
+        used += 4u + literals;
+        at += literals;
     }
     return used;
 }
@@ -93,32 +96,33 @@ size_t kmr_recorder_unpack(const uint8_t *packed, size_t size, void *ret_data,
     size_t at = 0, done = 0;
 
     while (done < len) {
-        uint16_t zeros, others;
+        uint16_t zeros, literals;
 
         if (size - at < 4) {
             return 0;
         }
         memcpy(&zeros, packed + at, 2);
-        memcpy(&others, packed + at + 2, 2);
+        memcpy(&literals, packed + at + 2, 2);
         at += 4;
-        if (others > size - at || (size_t)zeros + others > len - done ||
-            zeros + others == 0) {
+        if (literals > size - at || (size_t)zeros + literals > len - done ||
+            zeros + literals == 0) {
             return 0;
         }
         memset(to + done, 0, zeros);
-        memcpy(to + done + zeros, packed + at, others);
-        done += (size_t)zeros + others;
-        at += others;
+        memcpy(to + done + zeros, packed + at, literals);
+        done += (size_t)zeros + literals;
+        at += literals;
     }
     return at;
 }
 
-/* ---- what is kept ---- */
 
-/* At worst zeros and others take turns: five bytes for two. */
+/*
+ * In the worst case zeroes and literals alternate, and two bytes become five.
+ */
 _Static_assert((sizeof(struct kmr_pair) + sizeof(struct kmr_event)) * 5 / 2 <
                    KMR_RECORDER_STEP_MAX,
-               "a step may not fit");
+               "KMR_RECORDER_STEP_MAX is too small");
 
 void kmr_recorder_begin(struct kmr_recorder *recorder,
                         const struct kmr_pair *pair,
@@ -140,7 +144,7 @@ static uint32_t pack_step(struct kmr_recorder *recorder)
     return (uint32_t)len;
 }
 
-static void keep_step(struct kmr_recorder *recorder)
+static void append_step(struct kmr_recorder *recorder)
 {
     uint32_t len = pack_step(recorder);
     struct entry *entry = malloc(sizeof(*entry) + len);
@@ -166,23 +170,23 @@ void kmr_recorder_end(struct kmr_recorder *recorder,
         return;
     }
     if (has_effects || memcmp(&recorder->before, pair, sizeof(*pair)) != 0) {
-        keep_step(recorder);
+        append_step(recorder);
     }
     recorder->event = NULL;
 }
 
-static int put(int fd, const void *data, size_t len)
+static int write_bytes(int fd, const void *data, size_t len)
 {
     ssize_t done = write(fd, data, len);
 
     return done < 0 ? -errno : (size_t)done < len ? -ENOSPC : 0;
 }
 
-static int put_step(int fd, const uint8_t *data, uint32_t len)
+static int write_step(int fd, const uint8_t *data, uint32_t len)
 {
-    int err = put(fd, &len, sizeof(len));
+    int err = write_bytes(fd, &len, sizeof(len));
 
-    return err ? err : put(fd, data, len);
+    return err ? err : write_bytes(fd, data, len);
 }
 
 int kmr_recorder_write(struct kmr_recorder *recorder, const char *path)
@@ -197,12 +201,13 @@ int kmr_recorder_write(struct kmr_recorder *recorder, const char *path)
     if (fd < 0) {
         return -errno;
     }
-    err = put(fd, KMR_RECORDER_MAGIC, strlen(KMR_RECORDER_MAGIC));
-    for (const struct entry *it = recorder->first; it && !err; it = it->next) {
-        err = put_step(fd, it->data, it->len);
+    err = write_bytes(fd, KMR_RECORDER_MAGIC, strlen(KMR_RECORDER_MAGIC));
+    for (const struct entry *entry = recorder->first; entry && !err;
+         entry = entry->next) {
+        err = write_step(fd, entry->data, entry->len);
     }
     if (!err && recorder->event) {
-        err = put_step(fd, recorder->packed, pack_step(recorder));
+        err = write_step(fd, recorder->packed, pack_step(recorder));
     }
     close(fd);
     return err;

@@ -12,16 +12,18 @@
 
 #include "core/replica.h"
 
+/* These write and read a 64-bit member as a hexadecimal string. */
 void kmr_json_set_u64(json_t *object, const char *key, uint64_t value);
 uint64_t kmr_json_u64(const json_t *object, const char *key);
-/* Returns "" unless the member is a string. */
+
+/* Returns a string member, or "" if it is missing or of another type. */
 const char *kmr_json_string(const json_t *object, const char *key);
 
-/* The caller owns the reference that these return. */
+/* These serialize a structure. The caller owns the returned reference. */
 json_t *kmr_metadata_to_json(const struct kmr_metadata *meta);
 json_t *kmr_replica_to_json(const struct kmr_replica *replica);
 
-/* `json` may be NULL. */
+/* These deserialize a structure. A NULL `json` gives all zeroes. */
 struct kmr_metadata kmr_metadata_from_json(const json_t *json);
 struct kmr_replica kmr_replica_from_json(const json_t *json);
 

@@ -13,39 +13,40 @@
 #include "common/file.h"
 #include "common/loop.h"
 
-#define SLOW_MS 100u /* a claim takes some 15, with two writes one by one */
+/* A claim of ownership normally takes about 15 ms, including two writes. */
+#define SLOW_MS 100u
 
 struct item {
-    char *text; /* NULL: remove */
+    char *text; /* NULL deletes the file. */
     uint64_t ticket, took_ms;
     int err;
     char name[];
 };
 
 struct kmr_statefile {
-    char *folder;
-    GThreadPool *writer; /* one thread, so the order is kept */
-    GMutex lock;         /* for `waiting` and its items */
-    GHashTable *waiting; /* by name: the items that the writer has not begun */
+    char *directory;
+    GThreadPool *writer; /* A single thread preserves the order. */
+    GMutex lock;         /* protects `waiting` and its items */
+    GHashTable *waiting; /* queued items, by file name */
     uint64_t tickets;
     kmr_statefile_cb cb;
     void *user;
 };
 
-static void take_written(void *owner, void *letter)
+static void handle_written(void *owner, void *payload)
 {
     struct kmr_statefile *files = owner;
-    struct item *item = letter;
+    struct item *item = payload;
 
     if (item->err) {
-        qb_log(LOG_ERR, "%s/%s: %s", files->folder, item->name,
-               strerror(-item->err));
+        qb_log(LOG_ERR, "cannot write state file %s/%s: %s", files->directory,
+               item->name, strerror(-item->err));
     }
     if (item->took_ms >= SLOW_MS) {
         qb_log(LOG_WARNING,
-               "%s/%s: written in %" PRIu64 " ms: a slow disk, "
-               "for which takeovers wait",
-               files->folder, item->name, item->took_ms);
+               "writing state file %s/%s took %" PRIu64 " ms: this slow "
+               "disk delays takeovers",
+               files->directory, item->name, item->took_ms);
     }
     if (files->cb) {
         files->cb(item->name, item->ticket, item->err, files->user);
@@ -56,28 +57,29 @@ static void write_item(void *data, void *user)
 {
     struct kmr_statefile *files = user;
     struct item *item = data;
-    g_autofree char *path = g_build_filename(files->folder, item->name, NULL);
+    g_autofree char *path =
+        g_build_filename(files->directory, item->name, NULL);
     uint64_t since_ms = kmr_now_ms();
 
     g_mutex_lock(&files->lock);
     g_hash_table_remove(files->waiting, item->name);
     g_mutex_unlock(&files->lock);
     if (item->text) {
-        item->err = kmr_file_replace(files->folder, item->name, item->text);
+        item->err = kmr_file_replace(files->directory, item->name, item->text);
     } else if (unlink(path) != 0 && errno != ENOENT) {
         item->err = -errno;
     }
     item->took_ms = kmr_now_ms() - since_ms;
     g_free(item->text);
-    kmr_loop_post(files, take_written, item);
+    kmr_loop_post(files, handle_written, item);
 }
 
-int kmr_statefile_new(const char *folder, kmr_statefile_cb cb, void *user,
+int kmr_statefile_new(const char *directory, kmr_statefile_cb cb, void *user,
                       struct kmr_statefile **ret_files)
 {
     struct kmr_statefile *files = g_new0(struct kmr_statefile, 1);
 
-    files->folder = g_strdup(folder);
+    files->directory = g_strdup(directory);
     files->writer = g_thread_pool_new(write_item, files, 1, TRUE, NULL);
     files->waiting = g_hash_table_new(g_str_hash, g_str_equal);
     files->cb = cb;
@@ -95,7 +97,7 @@ void kmr_statefile_free(struct kmr_statefile *files)
     g_thread_pool_free(files->writer, FALSE, TRUE);
     kmr_loop_cancel(files);
     g_hash_table_unref(files->waiting);
-    g_free(files->folder);
+    g_free(files->directory);
     g_free(files);
 }
 
@@ -118,10 +120,10 @@ uint64_t kmr_statefile_write(struct kmr_statefile *files, const char *name,
     return files->tickets;
 }
 
-int kmr_statefile_read(const char *folder, const char *name, char **ret_text)
+int kmr_statefile_read(const char *directory, const char *name, char **ret_text)
 {
     char text[KMR_STATEFILE_MAX + 2];
-    ssize_t len = kmr_file_read(text, sizeof(text), "%s/%s", folder, name);
+    ssize_t len = kmr_file_read(text, sizeof(text), "%s/%s", directory, name);
 
     if (len < 0) {
         return (int)len;

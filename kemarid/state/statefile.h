@@ -3,9 +3,9 @@
 #define KMR_STATE_STATEFILE_H
 
 /*
- * Small texts that survive: FOLDER/NAME, replaced as a whole (write, fsync,
- * rename, fsync of the folder). The writing is a thread's, because fsync can
- * take seconds; of several texts for one name only the newest is written.
+ * Durable storage for small text files. Each is replaced atomically: write,
+ * fsync, rename, fsync of the directory. A thread does this, because fsync can
+ * take seconds. Queued writes of one file are coalesced to the newest.
  */
 
 #include <stdbool.h>
@@ -17,27 +17,33 @@
 struct kmr_statefile;
 
 /*
- * Called in the loop's thread. The text of `ticket` is on disk, and so was or
- * is that of each smaller ticket of this name; or, `err` < 0, it is not.
+ * Reports a finished write, in the event loop. If `err` is 0, the text of
+ * `ticket` is on disk, and supersedes all smaller tickets of this file.
+ * Otherwise `err` is -errno.
  */
 typedef void (*kmr_statefile_cb)(const char *name, uint64_t ticket, int err,
                                  void *user);
 
-/* `cb` may be NULL. 0 or -errno. */
-int kmr_statefile_new(const char *folder, kmr_statefile_cb cb, void *user,
+/* Starts a writer for `directory`. `cb` may be NULL. Returns 0, or -EAGAIN if
+ * the thread cannot start. */
+int kmr_statefile_new(const char *directory, kmr_statefile_cb cb, void *user,
                       struct kmr_statefile **ret_files);
-/* Waits for what is still to be written. */
+
+/* Waits for the queued writes, without callbacks, and frees the writer. */
 void kmr_statefile_free(struct kmr_statefile *files);
 
-/* NULL removes the file. kmr_statefile_read() refuses a `text` of more than
- * KMR_STATEFILE_MAX bytes. Returns its ticket. Tickets grow. */
+/* Queues a write of a copy of `text`, or a deletion if `text` is NULL. Returns
+ * a ticket that is larger than all earlier ones. */
 uint64_t kmr_statefile_write(struct kmr_statefile *files, const char *name,
                              const char *text);
 
-/* Reads at once. Free the text. 0 or -errno. */
-int kmr_statefile_read(const char *folder, const char *name, char **ret_text);
+/* Reads a file synchronously. Returns 0 and a text for g_free(), -EBADMSG if
+ * the file exceeds KMR_STATEFILE_MAX or contains a NUL, or another -errno. */
+int kmr_statefile_read(const char *directory, const char *name,
+                       char **ret_text);
 
-/* The value of a `key=value` line, or false. */
+/* Copies the value of the line `key=value`. Returns false if the key is missing
+ * or the value does not fit. */
 bool kmr_statefile_get(const char *text, const char *key, char *ret_value,
                        size_t size);
 

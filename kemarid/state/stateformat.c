@@ -13,15 +13,19 @@
 #include "core/text.h"
 #include "state/statefile.h"
 
-/* Of the format; a file of any other is refused. A line that older kemarids may
- * skip is no new version. */
-#define FORMAT 2
+/* A file of any other version is refused. Adding a line that older kemarids can
+ * safely ignore does not need a new version. */
+#define FORMAT_VERSION 2
 
-/* Before the mode. An older kemarid must refuse such a record, not skip it. */
-#define OWN_DISKS "own disks, "
-#define RESERVED "reserved disks, "
+/*
+ * The disk mode is stored as a prefix of the record's mode. A kemarid that
+ * lacks the feature then refuses the record, whereas it would ignore an extra
+ * line. These texts are part of the format.
+ */
+#define REPLICATED_PREFIX "own disks, "
+#define RESERVED_PREFIX "reserved disks, "
 
-void kmr_stateformat_add(char *text, const char *format, ...)
+void kmr_stateformat_add(char text[KMR_STATEFILE_MAX], const char *format, ...)
 {
     size_t used = strlen(text);
     va_list args;
@@ -31,13 +35,13 @@ void kmr_stateformat_add(char *text, const char *format, ...)
     va_end(args);
 }
 
-static void add_inst(char *text, const char *prefix, const char *what,
-                     const struct kmr_inst *inst)
+static void add_instance(char *text, const char *prefix, const char *name,
+                         const struct kmr_inst *inst)
 {
     if (inst->id[0]) {
         kmr_stateformat_add(text,
                             "%s%s=%s %016" PRIx64 " %s %" PRIu64 " %d %d\n",
-                            prefix, what, inst->node, inst->boot, inst->id,
+                            prefix, name, inst->node, inst->boot, inst->id,
                             inst->until, inst->dead, inst->frozen);
     }
 }
@@ -45,12 +49,12 @@ static void add_inst(char *text, const char *prefix, const char *what,
 static void add_record(char *text, const char *prefix,
                        const struct kmr_record *record)
 {
-    char what[16];
+    char name[16];
 
     kmr_stateformat_add(text, "%sgeneration=%" PRIu64 "\n%smode=%s%s\n", prefix,
                         record->generation, prefix,
-                        record->replicated ? OWN_DISKS
-                        : record->reserved ? RESERVED
+                        record->replicated ? REPLICATED_PREFIX
+                        : record->reserved ? RESERVED_PREFIX
                                            : "",
                         kmr_mode_text(record->mode));
     if (record->data.vm != 0) {
@@ -61,11 +65,11 @@ static void add_record(char *text, const char *prefix,
                             record->data.epoch, record->data.min_epoch,
                             record->data.in_sync);
     }
-    add_inst(text, prefix, "owner", &record->owner);
-    add_inst(text, prefix, "standby", &record->standby);
+    add_instance(text, prefix, "owner", &record->owner);
+    add_instance(text, prefix, "standby", &record->standby);
     for (unsigned i = 0; i < KMR_EARLIER_MAX; i++) {
-        snprintf(what, sizeof(what), "earlier%u", i);
-        add_inst(text, prefix, what, &record->earlier[i]);
+        snprintf(name, sizeof(name), "earlier%u", i);
+        add_instance(text, prefix, name, &record->earlier[i]);
     }
     for (unsigned i = 0; i < kmr_record_voters(record); i++) {
         kmr_stateformat_add(text, "%svoter%u=%s %s\n", prefix, i,
@@ -73,54 +77,56 @@ static void add_record(char *text, const char *prefix,
     }
 }
 
-static void add_ballot(char *text, const char *what,
+static void add_ballot(char *text, const char *name,
                        const struct kmr_ballot *ballot)
 {
     if (ballot->round != 0) {
-        kmr_stateformat_add(text, "%s=%" PRIu32 " %s\n", what, ballot->round,
+        kmr_stateformat_add(text, "%s=%" PRIu32 " %s\n", name, ballot->round,
                             ballot->id);
     }
 }
 
-void kmr_stateformat_begin(char *text, const char *vm,
-                           const struct kmr_consensus *agreed)
+void kmr_stateformat_begin(char text[KMR_STATEFILE_MAX], const char *vm,
+                           const struct kmr_consensus *consensus)
 {
     kmr_stateformat_add(text,
                         "version=%d\nvm=%s\nid=%s\nwrites=%" PRIu64
                         "\nlost=%d\n",
-                        FORMAT, vm, agreed->id, agreed->writes, agreed->lost);
-    add_record(text, "", &agreed->record);
-    add_ballot(text, "promised", &agreed->promised);
-    add_ballot(text, "accepted", &agreed->accepted);
-    if (agreed->accepted.round != 0) {
-        add_record(text, "value.", &agreed->value);
+                        FORMAT_VERSION, vm, consensus->id, consensus->writes,
+                        consensus->lost);
+    add_record(text, "", &consensus->record);
+    add_ballot(text, "promised", &consensus->promised);
+    add_ballot(text, "accepted", &consensus->accepted);
+    if (consensus->accepted.round != 0) {
+        add_record(text, "value.", &consensus->value);
     }
 }
 
-void kmr_stateformat_end(char *text)
+void kmr_stateformat_end(char text[KMR_STATEFILE_MAX])
 {
     kmr_stateformat_add(text, "sum=%016" PRIx64 "\n",
                         kmr_fnv1a(KMR_FNV1A_INIT, text, strlen(text)));
 }
 
-/* Each reader is false for a line that can't be right. */
+/* The readers below return false for a malformed line, and true if an optional
+ * line is missing. */
 
-static bool get(const char *text, const char *prefix, const char *what,
-                char *ret_value, size_t size)
+static bool get_value(const char *text, const char *prefix, const char *name,
+                      char *ret_value, size_t size)
 {
     char key[48];
 
-    snprintf(key, sizeof(key), "%s%s", prefix, what);
+    snprintf(key, sizeof(key), "%s%s", prefix, name);
     return kmr_statefile_get(text, key, ret_value, size);
 }
 
-static bool read_inst(const char *text, const char *prefix, const char *what,
-                      struct kmr_inst *inst)
+static bool read_instance(const char *text, const char *prefix,
+                          const char *name, struct kmr_inst *inst)
 {
     char value[256];
     int dead, frozen;
 
-    if (!get(text, prefix, what, value, sizeof(value))) {
+    if (!get_value(text, prefix, name, value, sizeof(value))) {
         return true;
     }
     if (sscanf(value, "%63s %" SCNx64 " %36s %" SCNu64 " %d %d", inst->node,
@@ -139,7 +145,7 @@ static bool read_data(const char *text, const char *prefix,
     char value[128];
     int in_sync;
 
-    if (!get(text, prefix, "data", value, sizeof(value))) {
+    if (!get_value(text, prefix, "data", value, sizeof(value))) {
         return true;
     }
     if (sscanf(value, "%" SCNx64 " %" SCNx64 " %" SCNu64 " %" SCNu64 " %d",
@@ -154,10 +160,10 @@ static bool read_data(const char *text, const char *prefix,
 static bool read_voter(const char *text, const char *prefix, unsigned i,
                        struct kmr_voter *voter)
 {
-    char what[16], value[256];
+    char name[16], value[256];
 
-    snprintf(what, sizeof(what), "voter%u", i);
-    if (!get(text, prefix, what, value, sizeof(value))) {
+    snprintf(name, sizeof(name), "voter%u", i);
+    if (!get_value(text, prefix, name, value, sizeof(value))) {
         return true;
     }
     return sscanf(value, "%63s %36s", voter->node, voter->id) == 2 &&
@@ -165,12 +171,12 @@ static bool read_voter(const char *text, const char *prefix, unsigned i,
 }
 
 bool kmr_stateformat_number(const char *text, const char *prefix,
-                            const char *what, uint64_t *ret_number)
+                            const char *name, uint64_t *ret_number)
 {
     char value[64];
     char *end;
 
-    if (!get(text, prefix, what, value, sizeof(value)) || !value[0]) {
+    if (!get_value(text, prefix, name, value, sizeof(value)) || !value[0]) {
         return false;
     }
     errno = 0;
@@ -181,52 +187,54 @@ bool kmr_stateformat_number(const char *text, const char *prefix,
 static bool read_record(const char *text, const char *prefix,
                         struct kmr_record *record)
 {
-    char value[64], what[16];
-    bool good = kmr_stateformat_number(text, prefix, "generation",
-                                       &record->generation) &&
-                get(text, prefix, "mode", value, sizeof(value));
+    char value[64], name[16];
+    bool valid = kmr_stateformat_number(text, prefix, "generation",
+                                        &record->generation) &&
+                 get_value(text, prefix, "mode", value, sizeof(value));
     bool mode = false;
-    const char *name = value;
+    const char *mode_text = value;
 
-    if (good && kmr_text_has_prefix(value, OWN_DISKS)) {
+    if (valid && kmr_text_has_prefix(value, REPLICATED_PREFIX)) {
         record->replicated = true;
-        name += strlen(OWN_DISKS);
-    } else if (good && kmr_text_has_prefix(value, RESERVED)) {
+        mode_text += strlen(REPLICATED_PREFIX);
+    } else if (valid && kmr_text_has_prefix(value, RESERVED_PREFIX)) {
         record->reserved = true;
-        name += strlen(RESERVED);
+        mode_text += strlen(RESERVED_PREFIX);
     }
-    for (int i = 0; good && i < KMR_MODE_COUNT; i++) {
-        if (strcmp(name, kmr_mode_text((enum kmr_mode)i)) == 0) {
+    for (int i = 0; valid && i < KMR_MODE_COUNT; i++) {
+        if (strcmp(mode_text, kmr_mode_text((enum kmr_mode)i)) == 0) {
             record->mode = (enum kmr_mode)i;
             mode = true;
         }
     }
-    good = good && mode && read_data(text, prefix, &record->data) &&
-           read_inst(text, prefix, "owner", &record->owner) &&
-           read_inst(text, prefix, "standby", &record->standby);
-    for (unsigned i = 0; good && i < KMR_EARLIER_MAX; i++) {
-        snprintf(what, sizeof(what), "earlier%u", i);
-        good = read_inst(text, prefix, what, &record->earlier[i]);
+    valid = valid && mode && read_data(text, prefix, &record->data) &&
+            read_instance(text, prefix, "owner", &record->owner) &&
+            read_instance(text, prefix, "standby", &record->standby);
+    for (unsigned i = 0; valid && i < KMR_EARLIER_MAX; i++) {
+        snprintf(name, sizeof(name), "earlier%u", i);
+        valid = read_instance(text, prefix, name, &record->earlier[i]);
     }
-    for (unsigned i = 0; good && i < KMR_VOTERS_MAX; i++) {
-        good = read_voter(text, prefix, i, &record->voters[i]);
+    for (unsigned i = 0; valid && i < KMR_VOTERS_MAX; i++) {
+        valid = read_voter(text, prefix, i, &record->voters[i]);
     }
-    return good && (record->generation == 0) == (record->mode == KMR_MODE_NONE);
+    return valid &&
+           (record->generation == 0) == (record->mode == KMR_MODE_NONE);
 }
 
-static bool read_ballot(const char *text, const char *what,
+static bool read_ballot(const char *text, const char *name,
                         struct kmr_ballot *ballot)
 {
     char value[64];
 
-    if (!get(text, "", what, value, sizeof(value))) {
+    if (!get_value(text, "", name, value, sizeof(value))) {
         return true;
     }
     return sscanf(value, "%" SCNu32 " %36s", &ballot->round, ballot->id) == 2 &&
            kmr_text_is_uuid(ballot->id);
 }
 
-const char *kmr_stateformat_read(const char *text, struct kmr_consensus *agreed,
+const char *kmr_stateformat_read(const char *text,
+                                 struct kmr_consensus *consensus,
                                  const char *vm)
 {
     const char *end = strstr(text, "\nsum=");
@@ -235,26 +243,27 @@ const char *kmr_stateformat_read(const char *text, struct kmr_consensus *agreed,
 
     if (!end || strtoull(end + 5, NULL, 16) !=
                     kmr_fnv1a(KMR_FNV1A_INIT, text, (size_t)(end + 1 - text))) {
-        return "it is damaged";
+        return "the file is damaged (wrong checksum)";
     }
     if (!kmr_stateformat_number(text, "", "version", &number) ||
-        number != FORMAT) {
-        return "it is of another version";
+        number != FORMAT_VERSION) {
+        return "the file has an unsupported format version";
     }
-    if (!get(text, "", "vm", value, sizeof(value)) || strcmp(value, vm) != 0) {
-        return "it is another VM's";
+    if (!get_value(text, "", "vm", value, sizeof(value)) ||
+        strcmp(value, vm) != 0) {
+        return "the file belongs to another VM";
     }
-    if (!read_record(text, "", &agreed->record) ||
-        !kmr_stateformat_number(text, "", "writes", &agreed->writes) ||
+    if (!read_record(text, "", &consensus->record) ||
+        !kmr_stateformat_number(text, "", "writes", &consensus->writes) ||
         !kmr_stateformat_number(text, "", "lost", &number) ||
-        !get(text, "", "id", agreed->id, sizeof(agreed->id)) ||
-        (agreed->id[0] && !kmr_text_is_uuid(agreed->id)) ||
-        !read_ballot(text, "promised", &agreed->promised) ||
-        !read_ballot(text, "accepted", &agreed->accepted) ||
-        (agreed->accepted.round != 0 &&
-         !read_record(text, "value.", &agreed->value))) {
-        return "it makes no sense";
+        !get_value(text, "", "id", consensus->id, sizeof(consensus->id)) ||
+        (consensus->id[0] && !kmr_text_is_uuid(consensus->id)) ||
+        !read_ballot(text, "promised", &consensus->promised) ||
+        !read_ballot(text, "accepted", &consensus->accepted) ||
+        (consensus->accepted.round != 0 &&
+         !read_record(text, "value.", &consensus->value))) {
+        return "the file has a missing or malformed entry";
     }
-    agreed->lost = number != 0;
+    consensus->lost = number != 0;
     return NULL;
 }

@@ -3,24 +3,37 @@
 #define KMR_STATE_STATEFORMAT_H
 
 /*
- * The text of a state file: lines of key=value. First comes what is agreed and
- * what this node has promised. The last line is a sum of those before it.
- * A `text` to write to has KMR_STATEFILE_MAX bytes, and begins as "".
+ * The format of a VM's state file: lines of key=value. The consensus state
+ * comes first: the committed ownership record, and this node's promised and
+ * accepted ballots. The caller's own lines follow, and then an FNV-1a checksum.
  */
 
 #include "core/consensus.h"
+#include "state/statefile.h"
 
-void kmr_stateformat_begin(char *text, const char *vm,
-                           const struct kmr_consensus *agreed);
-void kmr_stateformat_add(char *text, const char *format, ...)
+/* Writes the consensus state to `text`, which must be an empty string. */
+void kmr_stateformat_begin(char text[KMR_STATEFILE_MAX], const char *vm,
+                           const struct kmr_consensus *consensus);
+
+/* Appends formatted lines. Output beyond the buffer is truncated. */
+void kmr_stateformat_add(char text[KMR_STATEFILE_MAX], const char *format, ...)
     __attribute__((format(printf, 2, 3)));
-void kmr_stateformat_end(char *text);
 
-/* Returns why the text can't be used; NULL: it can. */
-const char *kmr_stateformat_read(const char *text, struct kmr_consensus *agreed,
+/* Appends the checksum. */
+void kmr_stateformat_end(char text[KMR_STATEFILE_MAX]);
+
+/*
+ * Verifies `text` and reads the consensus state of `vm`. Returns NULL, or a
+ * static message that says why the file is unusable. `consensus` may then be
+ * partly overwritten.
+ */
+const char *kmr_stateformat_read(const char *text,
+                                 struct kmr_consensus *consensus,
                                  const char *vm);
-/* The key is `prefix` and `what`. False: no such line, or no number. */
+
+/* Reads the decimal value whose key is `prefix` followed by `name`. Returns
+ * false if the key is missing or its value is not a number. */
 bool kmr_stateformat_number(const char *text, const char *prefix,
-                            const char *what, uint64_t *ret_number);
+                            const char *name, uint64_t *ret_number);
 
 #endif

@@ -31,9 +31,10 @@ struct report {
     struct kmr_qcow2 header;
 };
 
-/* ---- the child ---- */
+/* ---- The unprivileged child ---- */
 
-static int search(int fd, uint64_t offset, uint64_t bytes)
+/* Returns 1 if the range has a nonzero byte, 0 if it has none, or -errno. */
+static int find_nonzero(int fd, uint64_t offset, uint64_t bytes)
 {
     static uint8_t block[256 * 1024];
     uint64_t end = offset + bytes;
@@ -98,15 +99,16 @@ static void run_child(bool qcow2, bool scan)
     if (!send_report(&report) || report.err || !scan) {
         return;
     }
-    found = qcow2 ? kmr_qcow2_has_data(STDIN_FILENO, &report.header, search)
-                  : search(STDIN_FILENO, 0, INT64_MAX);
+    found = qcow2
+                ? kmr_qcow2_has_data(STDIN_FILENO, &report.header, find_nonzero)
+                : find_nonzero(STDIN_FILENO, 0, INT64_MAX);
     report.err = MIN(found, 0);
     report.searched = true;
     report.has_data = found > 0;
     send_report(&report);
 }
 
-/* ---- the parent ---- */
+/* ---- The parent ---- */
 
 static int receive_report(int fd, uint32_t timeout_ms, struct report *ret)
 {
@@ -118,7 +120,10 @@ static int receive_report(int fd, uint32_t timeout_ms, struct report *ret)
     return read(fd, ret, sizeof(*ret)) == sizeof(*ret) ? ret->err : -EIO;
 }
 
-static int ask_child(int fd, bool qcow2, uint32_t scan_ms, struct report *ret)
+/* Forks the child and collects its reports. A search that times out is not an
+ * error: `searched` stays false. */
+static int inspect_in_child(int fd, bool qcow2, uint32_t scan_ms,
+                            struct report *ret)
 {
     int ends[2], err;
     pid_t pid;
@@ -149,8 +154,8 @@ static int ask_child(int fd, bool qcow2, uint32_t scan_ms, struct report *ret)
     return err;
 }
 
-/* Takes from the kernel what needs no look at the content. */
-static int measure(int fd, struct kmr_image *image)
+/* Gets the sizes and the lock state, without reading the image's content. */
+static int stat_image(int fd, struct kmr_image *image)
 {
     struct flock lock = { .l_type = F_WRLCK,
                           .l_start = QEMU_WRITE_LOCK,
@@ -172,17 +177,17 @@ static int measure(int fd, struct kmr_image *image)
     return 0;
 }
 
-static int examine(const char *path, bool qcow2, uint32_t scan_ms,
-                   struct kmr_image *image, struct report *report)
+static int open_and_inspect(const char *path, bool qcow2, uint32_t scan_ms,
+                            struct kmr_image *image, struct report *report)
 {
-    /* Without O_NONBLOCK, a FIFO in the image's place would block for ever. */
+    /* Without O_NONBLOCK, a FIFO in the image's place would block forever. */
     int fd = kmr_safepath_open(path, O_RDONLY | O_NONBLOCK | O_NOCTTY), err;
 
     if (fd < 0) {
         return fd;
     }
-    err = measure(fd, image);
-    err = err ? err : ask_child(fd, qcow2, scan_ms, report);
+    err = stat_image(fd, image);
+    err = err ? err : inspect_in_child(fd, qcow2, scan_ms, report);
     close(fd);
     return err;
 }
@@ -208,7 +213,7 @@ int kmr_image_inspect(const char *path, const char *format, uint32_t scan_ms,
             "only raw and qcow2 can be protected; use qemu-img convert",
             ret_why);
     }
-    err = examine(path, qcow2, scan_ms, &image, &report);
+    err = open_and_inspect(path, qcow2, scan_ms, &image, &report);
     if (report.header.data_file) {
         return refuse(-ENOTSUP, path,
                       "an image with an external data file can't be protected",
@@ -242,7 +247,7 @@ int kmr_image_qcow2_header(const char *path, struct kmr_qcow2 *ret_header)
 {
     struct kmr_image image;
     struct report report = { 0 };
-    int err = examine(path, true, 0, &image, &report);
+    int err = open_and_inspect(path, true, 0, &image, &report);
 
     if (!err) {
         *ret_header = report.header;

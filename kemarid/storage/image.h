@@ -19,7 +19,7 @@
 
 #define KMR_IMAGE_WHY_MAX 512
 
-/* What the image itself holds. Its backing images do not count. */
+/* The content of the image itself, without its backing images. */
 enum kmr_image_data {
     KMR_IMAGE_UNKNOWN, /* No data was found before the time ran out. */
     KMR_IMAGE_EMPTY,   /* Only zeroes, or an overlay that was never written. */
@@ -50,8 +50,8 @@ int kmr_image_inspect(const char *path, const char *format, uint32_t scan_ms,
                       struct kmr_image *ret_image,
                       char ret_why[KMR_IMAGE_WHY_MAX]);
 
-/* Reads only the header, and refuses no feature. Returns 0, -EBADMSG if this is
- * no qcow2 image, or another -errno as above. */
+/* Reads only the header, and refuses no feature. Returns 0, -EBADMSG if the
+ * image is not qcow2, or another -errno as above. */
 int kmr_image_qcow2_header(const char *path, struct kmr_qcow2 *ret_header);
 
 #endif

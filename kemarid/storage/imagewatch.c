@@ -22,16 +22,16 @@
 #define AT_HANDLE_FID 0x200 /* since Linux 6.5 */
 #endif
 
-/* How a group's events name their file. Only a group of file handles hears of
- * a truncation, but not each file system has handles. */
+/* A fanotify group identifies files by handle or by descriptor. Only the first
+ * kind reports truncations, but not every file system has handles. */
 enum naming { BY_HANDLE, BY_DESCRIPTOR, NAMINGS };
 
 struct kmr_imagewatch {
     char *path;
     enum naming naming;
-    uint64_t key;     /* A sum of the name that the events give the file. */
-    unsigned writers; /* 0, 1, or 2 for more than one. */
-    pid_t writer;     /* The first one. */
+    uint64_t key;     /* a hash of the file's handle or inode */
+    unsigned writers; /* 0, 1, or 2 for more than one */
+    pid_t writer;     /* the first writer */
 };
 
 /* All watches share these groups, because a user may have only 128. */
@@ -43,9 +43,9 @@ static uint64_t nanoseconds(struct statx_timestamp time)
     return (uint64_t)time.tv_sec * 1000000000 + time.tv_nsec;
 }
 
-static uint64_t add(uint64_t sum, uint64_t value)
+static uint64_t hash_u64(uint64_t hash, uint64_t value)
 {
-    return kmr_fnv1a(sum, &value, sizeof(value));
+    return kmr_fnv1a(hash, &value, sizeof(value));
 }
 
 static int stat_cached(int fd, const char *path, struct statx *ret_status)
@@ -71,14 +71,14 @@ struct kmr_imagestat kmr_imagewatch_stat(const char *path)
         name = disk.id[0] ? disk.id : path;
         image.device = true;
         image.id = kmr_fnv1a(KMR_FNV1A_INIT, name, strlen(name));
-        image.stamp = add(image.id, disk.sectors);
+        image.stamp = hash_u64(image.id, disk.sectors);
         return image;
     }
     image.mtime_ns = nanoseconds(status.stx_mtime);
     image.ctime_ns = nanoseconds(status.stx_ctime);
-    image.id =
-        add(add(KMR_FNV1A_INIT, status.stx_ino), nanoseconds(status.stx_btime));
-    image.stamp = add(add(image.id, status.stx_size), image.mtime_ns);
+    image.id = hash_u64(hash_u64(KMR_FNV1A_INIT, status.stx_ino),
+                        nanoseconds(status.stx_btime));
+    image.stamp = hash_u64(hash_u64(image.id, status.stx_size), image.mtime_ns);
     return image;
 }
 
@@ -87,8 +87,8 @@ static uint64_t inode_key(int fd, const char *path)
     struct statx status = { 0 };
 
     stat_cached(fd, path, &status);
-    return add(add(KMR_FNV1A_INIT, status.stx_ino),
-               makedev(status.stx_dev_major, status.stx_dev_minor));
+    return hash_u64(hash_u64(KMR_FNV1A_INIT, status.stx_ino),
+                    makedev(status.stx_dev_major, status.stx_dev_minor));
 }
 
 static uint64_t handle_key(const void *fsid, const struct file_handle *handle)
@@ -97,7 +97,7 @@ static uint64_t handle_key(const void *fsid, const struct file_handle *handle)
                      handle->f_handle, handle->handle_bytes);
 }
 
-/* Returns 0 if the file has no such name. */
+/* Returns the key that events for `path` will have, or 0 without a handle. */
 static uint64_t path_key(enum naming naming, const char *path)
 {
     g_autofree struct file_handle *handle =
@@ -119,8 +119,9 @@ static uint64_t path_key(enum naming naming, const char *path)
     return handle_key(&fs.f_fsid, handle);
 }
 
-/* Returns the length of the event at `at`, which has only 4-byte alignment. */
-static size_t take(const char *at)
+/* Records the writer of the event at `at`, and returns the event's length.
+ * Events have only 4-byte alignment. */
+static size_t handle_event(const char *at)
 {
     struct fanotify_event_metadata event;
     uint64_t key = 0;
@@ -157,16 +158,17 @@ static void drain(enum naming naming)
          reads++) {
         len = read(groups[naming], events, sizeof(events));
         for (ssize_t at = 0; at < len;) {
-            at += (ssize_t)take(events + at);
+            at += (ssize_t)handle_event(events + at);
         }
     }
 }
 
-static int mark(enum naming naming, const char *path)
+static int add_fanotify_mark(enum naming naming, const char *path)
 {
     if (groups[naming] < 0) {
         groups[naming] = fanotify_init(
-            /* FAN_UNLIMITED_MARKS fails where the events would lack a pid. */
+            /* FAN_UNLIMITED_MARKS makes this fail for an unprivileged caller,
+             * whose events would lack the pid. */
             FAN_CLASS_NOTIF | FAN_CLOEXEC | FAN_NONBLOCK | FAN_UNLIMITED_MARKS |
                 (naming == BY_HANDLE ? FAN_REPORT_FID : 0),
             O_RDONLY | O_NONBLOCK | O_CLOEXEC);
@@ -174,7 +176,7 @@ static int mark(enum naming naming, const char *path)
     if (groups[naming] < 0) {
         return -errno;
     }
-    drain(naming); /* Earlier writes are not this watch's. */
+    drain(naming); /* Earlier writes must not count for the new watch. */
     return fanotify_mark(groups[naming], FAN_MARK_ADD, FAN_MODIFY, AT_FDCWD,
                          path) == 0
                ? 0
@@ -186,8 +188,8 @@ int kmr_imagewatch_new(const char *path, struct kmr_imagewatch **ret_watch)
     struct kmr_imagewatch watch = { .naming = BY_HANDLE,
                                     .key = path_key(BY_HANDLE, path) };
 
-    if (watch.key == 0 || mark(BY_HANDLE, path) != 0) {
-        int err = mark(BY_DESCRIPTOR, path);
+    if (watch.key == 0 || add_fanotify_mark(BY_HANDLE, path) != 0) {
+        int err = add_fanotify_mark(BY_DESCRIPTOR, path);
 
         if (err) {
             return err;
@@ -214,7 +216,7 @@ bool kmr_imagewatch_written(struct kmr_imagewatch *watch, pid_t owner)
 
 void kmr_imagewatch_free(struct kmr_imagewatch *watch)
 {
-    bool wanted = false;
+    bool still_watched = false;
     uint64_t key;
 
     if (!watch) {
@@ -223,14 +225,17 @@ void kmr_imagewatch_free(struct kmr_imagewatch *watch)
     watches = g_list_remove(watches, watch);
     key = path_key(watch->naming, watch->path);
     for (GList *item = watches; item; item = item->next) {
-        wanted |= ((const struct kmr_imagewatch *)item->data)->key == key;
+        still_watched |=
+            ((const struct kmr_imagewatch *)item->data)->key == key;
     }
-    /* The mark of an image that has left its path ends with its inode. */
-    if (!wanted) {
+    /*
+     * If the image was moved, its fanotify mark stays until its inode is freed.
+     */
+    if (!still_watched) {
         fanotify_mark(groups[watch->naming], FAN_MARK_REMOVE, FAN_MODIFY,
                       AT_FDCWD, watch->path);
     }
-    drain(watch->naming); /* An event may keep its file system busy. */
+    drain(watch->naming); /* An unread event keeps its file system busy. */
     g_free(watch->path);
     g_free(watch);
 }

@@ -9,8 +9,8 @@
 
 #include <glib.h>
 
-/* Offsets and bits of docs/interop/qcow2.txt in QEMU's sources; numbers are
- * big-endian. Version 2 has no features. */
+/* These offsets and bits are from docs/interop/qcow2.txt in QEMU's sources.
+ * Numbers are big-endian. Version 2 has no feature bits. */
 #define VERSION 4
 #define BACKING_OFFSET 8
 #define CLUSTER_BITS 20
@@ -40,7 +40,7 @@
 
 static const uint8_t magic[] = { 'Q', 'F', 'I', 0xfb };
 
-static uint32_t number32(const uint8_t *at)
+static uint32_t load_be32(const uint8_t *at)
 {
     uint32_t number;
 
@@ -48,7 +48,7 @@ static uint32_t number32(const uint8_t *at)
     return be32toh(number);
 }
 
-static uint64_t number64(const uint8_t *at)
+static uint64_t load_be64(const uint8_t *at)
 {
     uint64_t number;
 
@@ -68,27 +68,27 @@ int kmr_qcow2_read(int fd, struct kmr_qcow2 *ret_image)
     if (memcmp(header, magic, sizeof(magic)) != 0) {
         return -EBADMSG;
     }
-    version = number32(header + VERSION);
+    version = load_be32(header + VERSION);
     if (version < 3) {
         memset(header + INCOMPATIBLE, 0, sizeof(header) - INCOMPATIBLE);
     }
-    incompatible = number64(header + INCOMPATIBLE);
+    incompatible = load_be64(header + INCOMPATIBLE);
     *ret_image = (struct kmr_qcow2){
-        .encrypted = number32(header + CRYPT_METHOD) != 0,
+        .encrypted = load_be32(header + CRYPT_METHOD) != 0,
         .data_file = incompatible & INCOMPATIBLE_DATA_FILE,
         .lazy_refcounts =
-            number64(header + COMPATIBLE) & COMPATIBLE_LAZY_REFCOUNTS,
-        .bitmaps = number64(header + AUTOCLEAR) & AUTOCLEAR_BITMAPS,
-        .has_backing = number64(header + BACKING_OFFSET) != 0,
-        .has_snapshots = number32(header + SNAPSHOTS) != 0,
+            load_be64(header + COMPATIBLE) & COMPATIBLE_LAZY_REFCOUNTS,
+        .bitmaps = load_be64(header + AUTOCLEAR) & AUTOCLEAR_BITMAPS,
+        .has_backing = load_be64(header + BACKING_OFFSET) != 0,
+        .has_snapshots = load_be32(header + SNAPSHOTS) != 0,
         .extended_l2 = incompatible & INCOMPATIBLE_EXTENDED_L2,
         .unreadable =
             version < 2 || version > 3 ||
             (incompatible & (INCOMPATIBLE_CORRUPT | ~INCOMPATIBLE_KNOWN)),
-        .cluster_bits = number32(header + CLUSTER_BITS),
-        .l1_entries = number32(header + L1_SIZE),
-        .l1_offset = number64(header + L1_OFFSET),
-        .virtual_bytes = number64(header + SIZE),
+        .cluster_bits = load_be32(header + CLUSTER_BITS),
+        .l1_entries = load_be32(header + L1_SIZE),
+        .l1_offset = load_be64(header + L1_OFFSET),
+        .virtual_bytes = load_be64(header + SIZE),
     };
     return 0;
 }
@@ -139,12 +139,12 @@ static int search_l2(int fd, const struct kmr_qcow2 *image,
 
     for (size_t at = 0; at < cluster_bytes(image) && !found;
          at += l2_entry_bytes(image)) {
-        uint64_t entry = number64(table + at), offset = entry & ENTRY_OFFSET;
+        uint64_t entry = load_be64(table + at), offset = entry & ENTRY_OFFSET;
         bool zero = entry & ENTRY_ZERO, mapped = offset != 0 && !zero;
 
         if (image->extended_l2) {
-            zero = number32(table + at + 8) != 0;
-            mapped = number32(table + at + 12) != 0;
+            zero = load_be32(table + at + 8) != 0;
+            mapped = load_be32(table + at + 12) != 0;
         }
         if ((entry & ENTRY_COMPRESSED) ||
             (image->has_backing && (zero || mapped))) {
@@ -180,7 +180,7 @@ int kmr_qcow2_has_data(int fd, const struct kmr_qcow2 *image,
     l2 = g_malloc(cluster_bytes(image));
     found = read_table(fd, image, image->l1_offset, l1_bytes, l1);
     for (size_t at = 0; at < l1_bytes && !found; at += sizeof(uint64_t)) {
-        uint64_t offset = number64(l1 + at) & ENTRY_OFFSET;
+        uint64_t offset = load_be64(l1 + at) & ENTRY_OFFSET;
 
         if (offset != 0) {
             found = read_table(fd, image, offset, cluster_bytes(image), l2);

@@ -12,9 +12,9 @@
 
 struct kmr_qcow2 {
     bool encrypted;
-    bool data_file;      /* the guest's data is in another file */
-    bool lazy_refcounts; /* checked as a whole when its QEMU was killed */
-    bool bitmaps;        /* stored when it is closed, so maybe too late */
+    bool data_file;      /* The guest's data is in an external file. */
+    bool lazy_refcounts; /* A killed QEMU causes a full image check. */
+    bool bitmaps;        /* Bitmaps are written on close, maybe too late. */
     bool has_backing;
     bool has_snapshots;
     bool extended_l2;
@@ -25,7 +25,7 @@ struct kmr_qcow2 {
     uint64_t virtual_bytes;
 };
 
-/* Returns 0, -EBADMSG if this is no qcow2 image, or another -errno. */
+/* Reads the header. Returns 0, -EBADMSG if it is not qcow2, or -errno. */
 int kmr_qcow2_read(int fd, struct kmr_qcow2 *ret_image);
 
 /* Returns 1 if a byte in that range of the file is not zero, 0, or -errno. */

@@ -13,14 +13,14 @@
 
 #include "common/file.h"
 
-#define DEPTH_MAX 8 /* devices made of devices */
+#define DEPTH_MAX 8 /* levels of stacked devices */
 
-/* A part of the folder's name in sysfs, which says how the disk is reached. The
- * first that fits counts: an iSCSI disk is on a host, too. */
+/* A substring of the device's sysfs path reveals its transport. The first match
+ * wins, because a path can contain several of them. */
 static const struct {
     const char *part, *what;
     enum kmr_shared shared;
-} ways[] = {
+} transports[] = {
     { "/session", "iSCSI", KMR_SHARED_YES },
     { "/rport-", "Fibre Channel", KMR_SHARED_YES },
     { "/block/drbd", "DRBD", KMR_SHARED_YES },
@@ -32,68 +32,70 @@ static const struct {
     { "/ata", "SATA", KMR_SHARED_NO },
     { "/usb", "USB", KMR_SHARED_NO },
     { "/mmc", "a memory card", KMR_SHARED_NO },
-    /* a shelf may be on two nodes, a drive in one of them is not */
+    /* These may be internal drives, or enclosures that two nodes share. */
     { "/end_device-", "SAS", KMR_SHARED_UNKNOWN },
     { "/nvme", "NVMe", KMR_SHARED_UNKNOWN },
     { "/virtio", "virtio", KMR_SHARED_UNKNOWN },
 };
 
-/* NVMe: by a network, or in this machine's own slots? */
-static void find_transport(const char *folder, struct kmr_shareddisk *disk)
+/* Recognizes NVMe over Fabrics, which is shared, unlike a PCIe drive. */
+static void detect_nvme_fabrics(const char *directory,
+                                struct kmr_shareddisk *disk)
 {
     char text[32];
 
-    kmr_file_line(text, sizeof(text), "%s/device/transport", folder);
+    kmr_file_line(text, sizeof(text), "%s/device/transport", directory);
     if (strcmp(text, "tcp") == 0 || strcmp(text, "rdma") == 0 ||
         strcmp(text, "fc") == 0) {
         disk->shared = KMR_SHARED_YES;
-        snprintf(disk->what, sizeof(disk->what), "NVMe by %s", text);
+        snprintf(disk->what, sizeof(disk->what), "NVMe over %s", text);
     }
 }
 
-static void find_way(const char *folder, struct kmr_shareddisk *disk)
+static void classify_transport(const char *directory,
+                               struct kmr_shareddisk *disk)
 {
     disk->shared = KMR_SHARED_UNKNOWN;
-    for (size_t i = 0; i < sizeof(ways) / sizeof(ways[0]); i++) {
-        if (strstr(folder, ways[i].part)) {
-            disk->shared = ways[i].shared;
-            snprintf(disk->what, sizeof(disk->what), "%s", ways[i].what);
+    for (size_t i = 0; i < sizeof(transports) / sizeof(transports[0]); i++) {
+        if (strstr(directory, transports[i].part)) {
+            disk->shared = transports[i].shared;
+            snprintf(disk->what, sizeof(disk->what), "%s", transports[i].what);
             break;
         }
     }
-    find_transport(folder, disk);
+    detect_nvme_fabrics(directory, disk);
 }
 
-static void find_id(const char *folder, struct kmr_shareddisk *disk)
+static void find_id(const char *directory, struct kmr_shareddisk *disk)
 {
-    /* device-mapper's, SCSI's, NVMe's, virtio's */
+    /* These attributes belong to device-mapper, SCSI, NVMe and virtio. */
     static const char *const names[] = { "dm/uuid", "device/wwid", "wwid",
                                          "serial" };
 
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
         if (!disk->id[0]) {
-            kmr_file_line(disk->id, sizeof(disk->id), "%s/%s", folder,
+            kmr_file_line(disk->id, sizeof(disk->id), "%s/%s", directory,
                           names[i]);
         }
     }
 }
 
-static int look(const char *name, unsigned depth,
-                struct kmr_shareddisk *ret_disk);
+static int inspect_device(const char *name, unsigned depth,
+                          struct kmr_shareddisk *ret_disk);
 
-/* What it is made of has the word: one part that is this node's own is enough,
- * and it is shared when all parts are. */
-static void look_below(const char *folder, unsigned depth,
-                       struct kmr_shareddisk *disk)
+/* Classifies a stacked device by its underlying devices. It is local if any of
+ * them is local, and shared if all of them are shared. */
+static void inspect_lower_devices(const char *directory, unsigned depth,
+                                  struct kmr_shareddisk *disk)
 {
     struct kmr_shareddisk part;
-    g_auto(GStrv) names = kmr_file_list("%s/slaves", folder);
+    g_auto(GStrv) names = kmr_file_list("%s/slaves", directory);
     unsigned parts = 0;
 
     for (char **name = names; *name; name++) {
-        g_autofree char *path = g_strconcat(folder, "/slaves/", *name, NULL);
+        g_autofree char *path = g_strconcat(directory, "/slaves/", *name, NULL);
 
-        if (look(path, depth + 1, &part) < 0) {
+        if (inspect_device(path, depth + 1, &part) < 0) {
             continue;
         }
         if (parts++ == 0 || part.shared == KMR_SHARED_NO ||
@@ -105,28 +107,29 @@ static void look_below(const char *folder, unsigned depth,
     }
 }
 
-static int look(const char *name, unsigned depth,
-                struct kmr_shareddisk *ret_disk)
+/* Describes the device with the sysfs path `name`. Returns 0 or -errno. */
+static int inspect_device(const char *name, unsigned depth,
+                          struct kmr_shareddisk *ret_disk)
 {
     struct kmr_shareddisk disk = { 0 };
-    char folder[PATH_MAX], number[24];
+    char directory[PATH_MAX], number[24];
     uint64_t sectors;
     size_t len;
 
     if (depth > DEPTH_MAX) {
         return -ELOOP;
     }
-    if (!realpath(name, folder)) {
+    if (!realpath(name, directory)) {
         return -errno;
     }
-    kmr_file_line(number, sizeof(number), "%s/size", folder);
+    kmr_file_line(number, sizeof(number), "%s/size", directory);
     sectors = strtoull(number, NULL, 10);
-    kmr_file_line(number, sizeof(number), "%s/partition", folder);
-    if (number[0]) { /* a folder of its disk */
+    kmr_file_line(number, sizeof(number), "%s/partition", directory);
+    if (number[0]) { /* In sysfs, a partition is a subdirectory of its disk. */
         int err;
 
-        *strrchr(folder, '/') = '\0';
-        err = look(folder, depth + 1, &disk);
+        *strrchr(directory, '/') = '\0';
+        err = inspect_device(directory, depth + 1, &disk);
         if (err < 0) {
             return err;
         }
@@ -139,12 +142,12 @@ static int look(const char *name, unsigned depth,
         return 0;
     }
     disk.sectors = sectors;
-    find_way(folder, &disk);
-    /* DRBD lies on disks of its own, and is the same on both nodes */
+    classify_transport(directory, &disk);
+    /* A DRBD device is shared although its backing disks are local. */
     if (disk.shared != KMR_SHARED_YES) {
-        look_below(folder, depth, &disk);
+        inspect_lower_devices(directory, depth, &disk);
     }
-    find_id(folder, &disk);
+    find_id(directory, &disk);
     *ret_disk = disk;
     return 0;
 }
@@ -157,7 +160,7 @@ int kmr_shareddisk_find_by_number(unsigned major, unsigned minor,
 
     snprintf(name, sizeof(name), "%s/dev/block/%u:%u", sys ? sys : "/sys",
              major, minor);
-    return look(name, 0, ret_disk);
+    return inspect_device(name, 0, ret_disk);
 }
 
 int kmr_shareddisk_find(const char *path, const char *sys,

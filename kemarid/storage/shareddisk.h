@@ -2,10 +2,8 @@
 #ifndef KMR_STORAGE_SHAREDDISK_H
 #define KMR_STORAGE_SHAREDDISK_H
 
-/*
- * Can another node have the same block device, and what is it called there?
- * Told by what sysfs says that it is made of; no disk is read.
- */
+/* Determines whether other nodes can share a block device, and its cluster-wide
+ * identifier. Only sysfs is consulted; the device is never read. */
 
 #include <stdint.h>
 
@@ -15,19 +13,21 @@
 #define KMR_SHAREDDISK_ID 256
 
 struct kmr_shareddisk {
-    enum kmr_shared shared;         /* NO: a part of it is this node's own */
-    char what[KMR_SHAREDDISK_TEXT]; /* of that part: "SATA", "iSCSI"; or "" */
-    /* The same on every node that has this disk, and no other's: a LUN's WWID,
-     * the UUID of a logical volume; with the number of a partition. "": none */
+    enum kmr_shared shared; /* NO if any underlying device is local */
+    /* The transport that decided `shared`, such as "SATA" or "iSCSI", or "". */
+    char what[KMR_SHAREDDISK_TEXT];
+    /* The identifier is equal on all nodes: a LUN's WWID or a logical volume's
+     * UUID, plus any partition number. It is "" if the device has none. */
     char id[KMR_SHAREDDISK_ID];
     uint64_t sectors; /* of 512 bytes */
 };
 
-/* `sys`: where sysfs is, NULL: /sys. 0 or -errno: -ENOTBLK it is something
- * else, -ENOENT there is no such device. */
+/* Describes the device at `path`. `sys` is the mount point of sysfs, or NULL
+ * for /sys. Returns 0, -ENOENT, -ENOTBLK or another -errno. */
 int kmr_shareddisk_find(const char *path, const char *sys,
                         struct kmr_shareddisk *ret_disk);
-/* The same by its number. */
+
+/* Does the same for a device number. */
 int kmr_shareddisk_find_by_number(unsigned major, unsigned minor,
                                   const char *sys,
                                   struct kmr_shareddisk *ret_disk);

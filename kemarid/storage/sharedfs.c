@@ -10,13 +10,13 @@
 #include <string.h>
 #include <sys/stat.h>
 
-/* What is not here may be either: virtiofs, 9p, an unknown FUSE. */
+/* Unlisted types, such as virtiofs or 9p, may be either local or shared. */
 static const struct {
     const char *type;
     enum kmr_shared shared;
     bool late_writes;
 } types[] = {
-    /* one kernel at a time may have them mounted */
+    /* Local file systems */
     { "bcachefs", KMR_SHARED_NO, false },
     { "btrfs", KMR_SHARED_NO, false },
     { "ext2", KMR_SHARED_NO, false },
@@ -34,11 +34,11 @@ static const struct {
     { "vfat", KMR_SHARED_NO, false },
     { "xfs", KMR_SHARED_NO, false },
     { "zfs", KMR_SHARED_NO, false },
-    /* on a disk that several kernels have */
+    /* Cluster file systems on a shared disk */
     { "gfs2", KMR_SHARED_YES, false },
     { "gpfs", KMR_SHARED_YES, false },
     { "ocfs2", KMR_SHARED_YES, false },
-    /* from servers */
+    /* Network file systems */
     { "beegfs", KMR_SHARED_YES, true },
     { "ceph", KMR_SHARED_YES, true },
     { "cifs", KMR_SHARED_YES, true },
@@ -52,7 +52,7 @@ static const struct {
     { "fuse.mfs", KMR_SHARED_YES, true },
 };
 
-static void judge(struct kmr_sharedfs *fs)
+static void classify(struct kmr_sharedfs *fs)
 {
     for (size_t i = 0; i < sizeof(types) / sizeof(types[0]); i++) {
         if (strcmp(types[i].type, fs->type) == 0) {
@@ -62,7 +62,9 @@ static void judge(struct kmr_sharedfs *fs)
     }
 }
 
-/* A line of mountinfo: ID PARENT MAJOR:MINOR ROOT PLACE OPTIONS - TYPE ... */
+/*
+ * Gets the type from a line of mountinfo (proc(5)) if it describes mount `id`.
+ */
 static bool read_mount(const char *line, unsigned long long id,
                        char ret_type[KMR_SHAREDFS_TEXT])
 {
@@ -82,12 +84,12 @@ int kmr_sharedfs_find(const char *path, const char *proc,
     bool found = false;
     FILE *file;
 
-    /* what is known already: a server that is away is not asked again */
+    /* Use cached attributes, because a file server may be unreachable. */
     if (statx(AT_FDCWD, path, AT_STATX_DONT_SYNC, STATX_MNT_ID, &status) < 0) {
         return -errno;
     }
     if (!(status.stx_mask & STATX_MNT_ID)) {
-        return -ENOSYS; /* before Linux 5.8 */
+        return -ENOSYS; /* Mount IDs need Linux 5.8. */
     }
     snprintf(name, sizeof(name), "%s/self/mountinfo", proc ? proc : "/proc");
     file = fopen(name, "re");
@@ -100,9 +102,9 @@ int kmr_sharedfs_find(const char *path, const char *proc,
     free(line);
     fclose(file);
     if (!found) {
-        return -ESTALE; /* unmounted meanwhile */
+        return -ESTALE; /* The file system was unmounted meanwhile. */
     }
-    judge(&fs);
+    classify(&fs);
     *ret_fs = fs;
     return 0;
 }
