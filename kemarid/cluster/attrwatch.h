@@ -9,9 +9,8 @@
  */
 
 #define KMR_ATTRWATCH_NAME "pacemaker-attrd" /* as in /proc/PID/comm */
-#define KMR_ATTRWATCH_POLL_MS \
 /* /proc is scanned at this interval while the process is not running. */
-2000u
+#define KMR_ATTRWATCH_POLL_MS 2000u
 /* The first scans after an exit are faster, because Pacemaker may demote a
  * primary that has no promotion score. */
 #define KMR_ATTRWATCH_FAST_POLL_MS 100u
@@ -21,7 +20,7 @@
 #define KMR_ATTRWATCH_SETTLE_MS 200u
 #define KMR_ATTRWATCH_REPEAT_MS 3000u
 
-    struct kmr_attrwatch;
+struct kmr_attrwatch;
 
 /* Starts watching. `restarted` is called twice for each restart, because the
  * first call may be too early. `name` is NULL except in tests. */

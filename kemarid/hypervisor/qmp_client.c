@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* The connection to one QEMU's monitor (QMP): commands and events. */
+/* A non-blocking connection to one QEMU's QMP monitor: commands and events. */
 #include "hypervisor/qmp_client.h"
 
 #include <errno.h>
@@ -15,38 +15,38 @@
 
 #include "common/loop.h"
 
-#define RETRY_MIN_MS 5u /* a QEMU that was started just now listens soon */
+#define RETRY_MIN_MS 5u /* A newly started QEMU listens very soon. */
 #define RETRY_MAX_MS 1000u
 #define READ_BYTES 16384u
 #define ERROR_MAX 512
 
 struct command {
-    struct kmr_qmp_client *monitor;
+    struct kmr_qmp_client *client;
     json_int_t id;
-    char *text;             /* NULL: sent */
-    struct kmr_timer timer; /* its deadline; at once when it is `over` */
+    char *text;             /* NULL once the command is sent */
+    struct kmr_timer timer; /* fires at the timeout, or when `finished` */
     kmr_qmp_client_cb cb;
     void *user;
-    bool over;
-    char *answer;          /* NULL: there was none */
-    char error[ERROR_MAX]; /* in the answer */
+    bool finished;
+    char *response;        /* the JSON reply, or NULL */
+    char error[ERROR_MAX]; /* the reply's error, or "" */
 };
 
 struct kmr_qmp_client {
     struct kmr_qmp_client_ops ops;
     void *user;
     struct sockaddr_un address;
-    pid_t pid;               /* of the QEMU; 0: not known */
-    struct kmr_watch socket; /* on: there is a connection */
+    pid_t pid;               /* QEMU's pid, or 0 if unknown */
+    struct kmr_watch socket; /* active while connected */
     bool greeted;
     struct kmr_timer retry;
     unsigned retry_ms;
     json_int_t last_id;
     GQueue commands; /* the oldest first */
-    GString *in;     /* the beginning of a line */
+    GString *in;     /* received bytes of an incomplete line */
 };
 
-static void try_now(void *data);
+static void try_connect(void *data);
 
 int kmr_qmp_client_make_dir(void)
 {
@@ -61,7 +61,7 @@ void kmr_qmp_client_path(const char *instance, char *ret_path, size_t size)
     snprintf(ret_path, size, "%s/%s", KMR_QMP_CLIENT_DIR, instance);
 }
 
-/* ---- letters ---- */
+/* ---- Handlers that run from the event queue ---- */
 
 static void command_free(void *data)
 {
@@ -69,22 +69,22 @@ static void command_free(void *data)
 
     kmr_timer_stop(&command->timer);
     g_free(command->text);
-    g_free(command->answer);
+    g_free(command->response);
     g_free(command);
 }
 
-static void take_reply(void *data)
+static void complete_command(void *data)
 {
     struct command *command = data;
     struct kmr_qmp_client_reply reply = {
-        .maybe = !command->text && !command->answer, .text = ""
+        .maybe = !command->text && !command->response, .text = ""
     };
 
-    if (command->answer) {
+    if (command->response) {
         reply.err = command->error[0] ? -EREMOTEIO : 0;
         reply.error = command->error;
-        reply.text = command->answer;
-    } else if (command->over) {
+        reply.text = command->response;
+    } else if (command->finished) {
         reply.err = -ENOTCONN;
         reply.error = "QEMU closed its monitor";
     } else {
@@ -92,71 +92,70 @@ static void take_reply(void *data)
         reply.error = command->text ? "no connection to QEMU's monitor"
                                     : "QEMU does not answer";
     }
-    g_queue_remove(&command->monitor->commands, command);
+    g_queue_remove(&command->client->commands, command);
     if (command->cb) {
         command->cb(&reply, command->user);
     }
     command_free(command);
 }
 
-/* The letter has an event's name, a newline, and its data. NULL: a greeting. */
-static void take_event(void *owner, void *letter)
+/* The payload is "NAME\nDATA" for an event, or NULL for a new connection. */
+static void handle_event(void *owner, void *payload)
 {
-    struct kmr_qmp_client *monitor = owner;
-    char *data = letter;
+    struct kmr_qmp_client *client = owner;
+    char *data = payload;
     const char *name = strsep(&data, "\n");
 
-    if (name && monitor->ops.event) {
-        monitor->ops.event(name, data, monitor->user);
-    } else if (!name && monitor->ops.connected) {
-        monitor->ops.connected(monitor->user);
+    if (name && client->ops.event) {
+        client->ops.event(name, data, client->user);
+    } else if (!name && client->ops.connected) {
+        client->ops.connected(client->user);
     }
 }
 
-/* ---- the connection ---- */
+/* ---- The connection ---- */
 
-/* An answer without a command: that was given up, or is qmp_capabilities. */
-static void got_answer(struct kmr_qmp_client *monitor, const json_t *message,
-                       const char *text)
+/* Matches a reply to its command by id. Replies to qmp_capabilities and to
+ * commands that have timed out are dropped. */
+static void match_reply(struct kmr_qmp_client *client, const json_t *message,
+                        const char *text)
 {
     json_int_t id = json_integer_value(json_object_get(message, "id"));
     const json_t *error = json_object_get(message, "error");
     const char *class = json_string_value(json_object_get(error, "class"));
     const char *desc = json_string_value(json_object_get(error, "desc"));
 
-    for (GList *at = monitor->commands.head; at; at = at->next) {
+    for (GList *at = client->commands.head; at; at = at->next) {
         struct command *command = at->data;
 
-        if (command->id != id || command->text || command->over) {
+        if (command->id != id || command->text || command->finished) {
             continue;
         }
         if (error) {
             snprintf(command->error, sizeof(command->error), "%s: %s",
-                     class ? class : "error", desc ? desc : "no text");
+                     class ? class : "error", desc ? desc : "no description");
         }
-        command->answer = g_strdup(text);
-        command->over = true;
-        kmr_timer_start(&command->timer, 0, take_reply, command);
+        command->response = g_strdup(text);
+        command->finished = true;
+        kmr_timer_start(&command->timer, 0, complete_command, command);
     }
 }
 
-/*
- * All that may wait is far less than what a socket takes: what does not go at
- * once never will.
- */
-static bool write_all(struct kmr_qmp_client *monitor, const char *text)
+/* A short write counts as a failure, because all queued commands together are
+ * far smaller than the socket's buffer. */
+static bool write_all(struct kmr_qmp_client *client, const char *text)
 {
     size_t len = strlen(text);
 
-    return send(monitor->socket.fd, text, len, MSG_NOSIGNAL) == (ssize_t)len;
+    return send(client->socket.fd, text, len, MSG_NOSIGNAL) == (ssize_t)len;
 }
 
-static bool send_waiting(struct kmr_qmp_client *monitor)
+static bool send_queued(struct kmr_qmp_client *client)
 {
-    for (GList *at = monitor->commands.head; at; at = at->next) {
+    for (GList *at = client->commands.head; at; at = at->next) {
         struct command *command = at->data;
 
-        if (command->text && !write_all(monitor, command->text)) {
+        if (command->text && !write_all(client, command->text)) {
             return false;
         }
         g_clear_pointer(&command->text, g_free);
@@ -164,8 +163,8 @@ static bool send_waiting(struct kmr_qmp_client *monitor)
     return true;
 }
 
-/* False: this is no monitor, or it does not take what it is told. */
-static bool got_line(struct kmr_qmp_client *monitor, const char *text)
+/* Handles one QMP message. Returns false if the connection is unusable. */
+static bool handle_message(struct kmr_qmp_client *client, const char *text)
 {
     json_auto_t *message = json_loads(text, 0, NULL);
     const char *event = json_string_value(json_object_get(message, "event"));
@@ -174,16 +173,16 @@ static bool got_line(struct kmr_qmp_client *monitor, const char *text)
         g_autofree char *data =
             json_dumps(json_object_get(message, "data"), JSON_COMPACT);
 
-        kmr_loop_post(monitor, take_event,
+        kmr_loop_post(client, handle_event,
                       g_strdup_printf("%s\n%s", event, data ? data : "{}"));
-    } else if (monitor->greeted) {
-        got_answer(monitor, message, text);
+    } else if (client->greeted) {
+        match_reply(client, message, text);
     } else if (json_object_get(message, "QMP") &&
-               write_all(monitor, "{\"execute\": \"qmp_capabilities\"}\n") &&
-               send_waiting(monitor)) {
-        monitor->greeted = true;
-        monitor->retry_ms = RETRY_MIN_MS;
-        kmr_loop_post(monitor, take_event, NULL);
+               write_all(client, "{\"execute\": \"qmp_capabilities\"}\n") &&
+               send_queued(client)) {
+        client->greeted = true;
+        client->retry_ms = RETRY_MIN_MS;
+        kmr_loop_post(client, handle_event, NULL);
     } else {
         return false;
     }
@@ -207,15 +206,18 @@ static void blank_controls(char *json)
     }
 }
 
-/* Reads what is there. The limit keeps a QEMU that never stops from filling the
- * inbox; a socket holds less. False: the connection ended. */
-static bool read_in(struct kmr_qmp_client *monitor)
+/*
+ * Reads and handles the available input. Returns false if the connection is
+ * closed or unusable. The bound keeps QEMU from flooding the event queue; it
+ * exceeds the socket's buffer, so a dead QEMU's output is always read in full.
+ */
+static bool read_input(struct kmr_qmp_client *client)
 {
-    GString *in = monitor->in;
+    GString *in = client->in;
     char buf[READ_BYTES], *end;
 
     for (unsigned i = 0; i < KMR_QMP_CLIENT_TEXT_MAX / READ_BYTES; i++) {
-        ssize_t got = recv(monitor->socket.fd, buf, sizeof(buf), 0);
+        ssize_t got = recv(client->socket.fd, buf, sizeof(buf), 0);
 
         if (got <= 0 || in->len >= KMR_QMP_CLIENT_TEXT_MAX) {
             return got < 0 && errno == EAGAIN;
@@ -224,7 +226,7 @@ static bool read_in(struct kmr_qmp_client *monitor)
         while ((end = memchr(in->str, '\n', in->len))) {
             *end = '\0';
             blank_controls(in->str);
-            if (!got_line(monitor, in->str)) {
+            if (!handle_message(client, in->str)) {
                 return false;
             }
             g_string_erase(in, 0, end + 1 - in->str);
@@ -233,109 +235,111 @@ static bool read_in(struct kmr_qmp_client *monitor)
     return true;
 }
 
-static void hang_up(struct kmr_qmp_client *monitor)
+static void disconnect(struct kmr_qmp_client *client)
 {
-    if (monitor->socket.on) {
-        kmr_watch_stop(&monitor->socket);
-        close(monitor->socket.fd);
+    if (client->socket.on) {
+        kmr_watch_stop(&client->socket);
+        close(client->socket.fd);
     }
-    monitor->greeted = false;
-    g_string_truncate(monitor->in, 0);
+    client->greeted = false;
+    g_string_truncate(client->in, 0);
 }
 
-static void try_later(struct kmr_qmp_client *monitor)
+static void schedule_reconnect(struct kmr_qmp_client *client)
 {
-    kmr_timer_start(&monitor->retry, monitor->retry_ms, try_now, monitor);
-    monitor->retry_ms = MIN(monitor->retry_ms * 2, RETRY_MAX_MS);
+    kmr_timer_start(&client->retry, client->retry_ms, try_connect, client);
+    client->retry_ms = MIN(client->retry_ms * 2, RETRY_MAX_MS);
 }
 
 static void on_input(void *data)
 {
-    struct kmr_qmp_client *monitor = data;
+    struct kmr_qmp_client *client = data;
 
-    if (read_in(monitor)) {
+    if (read_input(client)) {
         return;
     }
-    hang_up(monitor);
-    for (GList *at = monitor->commands.head; at; at = at->next) {
+    disconnect(client);
+    for (GList *at = client->commands.head; at; at = at->next) {
         struct command *command = at->data;
 
-        if (!command->text && !command->over) {
-            command->over = true;
-            kmr_timer_start(&command->timer, 0, take_reply, command);
+        if (!command->text && !command->finished) {
+            command->finished = true;
+            kmr_timer_start(&command->timer, 0, complete_command, command);
         }
     }
-    try_later(monitor);
+    schedule_reconnect(client);
 }
 
-void kmr_qmp_client_drain(struct kmr_qmp_client *monitor)
+void kmr_qmp_client_drain(struct kmr_qmp_client *client)
 {
-    if (monitor && monitor->socket.on) {
-        on_input(monitor);
+    if (client && client->socket.on) {
+        on_input(client);
     }
 }
 
 /* All QEMUs share a user, so any of them can replace the socket. */
-static bool is_our_qemu(const struct kmr_qmp_client *monitor, int fd)
+static bool is_our_qemu(const struct kmr_qmp_client *client, int fd)
 {
     struct ucred peer;
     socklen_t size = sizeof(peer);
 
-    return monitor->pid == 0 ||
+    return client->pid == 0 ||
            (getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &peer, &size) == 0 &&
-            peer.pid == monitor->pid);
+            peer.pid == client->pid);
 }
 
-static void try_now(void *data)
+static void try_connect(void *data)
 {
-    struct kmr_qmp_client *monitor = data;
+    struct kmr_qmp_client *client = data;
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
 
-    /* A socket's queue that is full is another client: as if nobody listened */
+    /*
+     * A full backlog means that another client is connected. Retry then, too.
+     */
     if (fd >= 0 &&
-        connect(fd, (const struct sockaddr *)&monitor->address,
-                sizeof(monitor->address)) == 0 &&
-        is_our_qemu(monitor, fd)) {
-        kmr_watch_start(&monitor->socket, fd, on_input, monitor);
+        connect(fd, (const struct sockaddr *)&client->address,
+                sizeof(client->address)) == 0 &&
+        is_our_qemu(client, fd)) {
+        kmr_watch_start(&client->socket, fd, on_input, client);
         return;
     }
     if (fd >= 0) {
         close(fd);
     }
-    try_later(monitor);
+    schedule_reconnect(client);
 }
 
 struct kmr_qmp_client *kmr_qmp_client_new(const char *instance, pid_t pid,
                                           const struct kmr_qmp_client_ops *ops,
                                           void *user)
 {
-    struct kmr_qmp_client *monitor = g_new0(struct kmr_qmp_client, 1);
+    struct kmr_qmp_client *client = g_new0(struct kmr_qmp_client, 1);
 
-    monitor->ops = ops ? *ops : (struct kmr_qmp_client_ops){ 0 };
-    monitor->user = user;
-    monitor->pid = pid;
-    monitor->address.sun_family = AF_UNIX;
-    kmr_qmp_client_path(instance, monitor->address.sun_path,
-                        sizeof(monitor->address.sun_path));
-    monitor->retry_ms = RETRY_MIN_MS;
-    monitor->in = g_string_new("");
-    try_now(monitor);
-    return monitor;
+    client->ops = ops ? *ops : (struct kmr_qmp_client_ops){ 0 };
+    client->user = user;
+    client->pid = pid;
+    client->address.sun_family = AF_UNIX;
+    kmr_qmp_client_path(instance, client->address.sun_path,
+                        sizeof(client->address.sun_path));
+    client->retry_ms = RETRY_MIN_MS;
+    client->in = g_string_new("");
+    try_connect(client);
+    return client;
 }
 
-void kmr_qmp_client_free(struct kmr_qmp_client *monitor)
+void kmr_qmp_client_free(struct kmr_qmp_client *client)
 {
-    if (monitor) {
-        hang_up(monitor);
-        kmr_timer_stop(&monitor->retry);
-        kmr_loop_cancel(monitor);
-        g_queue_clear_full(&monitor->commands, command_free);
-        g_string_free(monitor->in, TRUE);
-        g_free(monitor);
+    if (client) {
+        disconnect(client);
+        kmr_timer_stop(&client->retry);
+        kmr_loop_cancel(client);
+        g_queue_clear_full(&client->commands, command_free);
+        g_string_free(client->in, TRUE);
+        g_free(client);
     }
 }
 
-int kmr_qmp_client_send(struct kmr_qmp_client *monitor, const char *text,
+int kmr_qmp_client_send(struct kmr_qmp_client *client, const char *text,
                         uint32_t timeout_ms, kmr_qmp_client_cb cb, void *user)
 {
     const char *body = strchr(text, '{');
@@ -344,20 +348,21 @@ int kmr_qmp_client_send(struct kmr_qmp_client *monitor, const char *text,
     if (!body) {
         return -EINVAL;
     }
-    if (monitor->commands.length >= KMR_QMP_CLIENT_QUEUE_MAX) {
+    if (client->commands.length >= KMR_QMP_CLIENT_QUEUE_MAX) {
         return -ENOBUFS;
     }
     command = g_new0(struct command, 1);
-    command->monitor = monitor;
-    command->id = ++monitor->last_id;
+    command->client = client;
+    command->id = ++client->last_id;
     command->cb = cb;
     command->user = user;
     command->text = g_strdup_printf("{\"id\": %" JSON_INTEGER_FORMAT ", %s\n",
                                     command->id, body + 1);
-    kmr_timer_start(&command->timer, timeout_ms, take_reply, command);
-    g_queue_push_tail(&monitor->commands, command);
-    if (monitor->greeted) {
-        send_waiting(monitor); /* what fails is an end that the reader sees */
+    kmr_timer_start(&command->timer, timeout_ms, complete_command, command);
+    g_queue_push_tail(&client->commands, command);
+    if (client->greeted) {
+        /* After a failure, on_input() will see the closed connection. */
+        send_queued(client);
     }
     return 0;
 }

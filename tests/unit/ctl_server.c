@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Stands in for kemarid in test_kemarictl.py: answers by what it is asked,
- * and says which words it got. */
+/* A fake kemarid for test_kemarictl.py. It returns canned responses, or echoes
+ * the arguments that it received. */
 #include <stdio.h>
 #include <string.h>
 
@@ -49,13 +49,13 @@ static const char nodes[] =
 static void on_request(struct kmr_ipc_client *client, int argc,
                        const char *const *argv, void *user)
 {
-    char words[1024] = "";
+    char echoed[1024] = "";
 
     (void)user;
     for (int i = 0; i < argc; i++) {
-        size_t used = strlen(words);
+        size_t used = strlen(echoed);
 
-        snprintf(words + used, sizeof(words) - used, "[%s]", argv[i]);
+        snprintf(echoed + used, sizeof(echoed) - used, "[%s]", argv[i]);
     }
     if (argc > 1 && strcmp(argv[1], "never") == 0) {
         puts("not answering");
@@ -75,9 +75,9 @@ static void on_request(struct kmr_ipc_client *client, int argc,
     } else if (argc > 0 && strcmp(argv[0], "events") == 0) {
         kmr_ipc_reply(client, 0, events, "");
     } else if (argc > 0 && strcmp(argv[0], "resource") == 0) {
-        kmr_ipc_reply(client, 8, "", words);
+        kmr_ipc_reply(client, 8, "", echoed);
     } else {
-        kmr_ipc_reply(client, 1, words, "it failed");
+        kmr_ipc_reply(client, 1, echoed, "it failed");
     }
 }
 

@@ -13,9 +13,10 @@
 
 #include <cmocka.h>
 
+#include "common/clock.h"
 #include "common/loop.h"
 
-struct until {
+struct loop_wait {
     bool (*cond)(void *arg);
     void *arg;
     uint64_t end_ms;
@@ -23,45 +24,40 @@ struct until {
     struct kmr_timer timer;
 };
 
-static inline uint64_t help_now_ms(void)
+static inline void poll_condition(void *data)
 {
-    struct timespec ts;
+    struct loop_wait *wait = data;
 
-    clock_gettime(CLOCK_MONOTONIC, &ts);
-    return (uint64_t)ts.tv_sec * 1000 + (uint64_t)ts.tv_nsec / 1000000;
-}
-
-static inline void help_tick(void *data)
-{
-    struct until *u = data;
-
-    u->ok = u->cond(u->arg);
-    if (u->ok || help_now_ms() >= u->end_ms) {
+    wait->ok = wait->cond(wait->arg);
+    if (wait->ok || kmr_now_ms() >= wait->end_ms) {
         kmr_loop_stop();
         return;
     }
-    kmr_timer_start(&u->timer, 1, help_tick, u);
+    kmr_timer_start(&wait->timer, 1, poll_condition, wait);
 }
 
-/* True when `cond` came true within `ms`. */
+/* Returns true if `cond` became true within `ms`. */
 static inline bool run_until(bool (*cond)(void *), void *arg, unsigned ms)
 {
-    struct until u = { .cond = cond, .arg = arg, .end_ms = help_now_ms() + ms };
+    struct loop_wait wait = { .cond = cond,
+                              .arg = arg,
+                              .end_ms = kmr_now_ms() + ms };
 
-    kmr_timer_start(&u.timer, 0, help_tick, &u);
+    kmr_timer_start(&wait.timer, 0, poll_condition, &wait);
     kmr_loop_run();
-    return u.ok;
+    return wait.ok;
 }
 
-static inline bool help_never(void *arg)
+static inline bool never_true(void *arg)
 {
     (void)arg;
     return false;
 }
 
+/* Runs the loop for `ms`. */
 static inline void run_for(unsigned ms)
 {
-    run_until(help_never, NULL, ms);
+    run_until(never_true, NULL, ms);
 }
 
 #endif

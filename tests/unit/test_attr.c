@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Node attributes: a script stands in for attrd_updater. */
+/* Tests the writer of node attributes. A script stands in for attrd_updater. */
 #include "loop_help.h"
 
 #include <errno.h>
@@ -13,12 +13,12 @@
 #include "cluster/attr.h"
 #include "common/child.h"
 
-#define PATIENCE_MS 30000
+#define WAIT_MS 30000
 
 static char dir[] = "/tmp/kmr-test-XXXXXX";
 static char program[64], log_path[64];
 
-static void script(const char *body)
+static void write_updater(const char *body)
 {
     FILE *f = fopen(program, "w");
 
@@ -40,7 +40,7 @@ static const char *read_log(void)
     return buf;
 }
 
-static unsigned writes(void)
+static unsigned count_writes(void)
 {
     unsigned count = 0;
 
@@ -55,33 +55,33 @@ static bool idle(void *arg)
     return kmr_attr_is_idle(arg);
 }
 
-static struct kmr_attr *fresh(const char *body)
+static struct kmr_attr *new_writer(const char *body)
 {
     unlink(log_path);
-    script(body);
+    write_updater(body);
     return kmr_attr_new(program);
 }
 
-static void test_words(void **state)
+static void test_arguments(void **state)
 {
-    struct kmr_attr *attr = fresh("");
+    struct kmr_attr *attr = new_writer("");
 
     (void)state;
     assert_int_equal(kmr_attr_set(attr, "kemari-vm0-state", "syncing 40%"), 0);
-    assert_true(run_until(idle, attr, PATIENCE_MS));
+    assert_true(run_until(idle, attr, WAIT_MS));
     assert_int_equal(kmr_attr_set(attr, "a", NULL), 0);
-    assert_true(run_until(idle, attr, PATIENCE_MS));
+    assert_true(run_until(idle, attr, WAIT_MS));
     assert_int_equal(kmr_attr_set_score(attr, "vm0", -10), 0);
-    assert_true(run_until(idle, attr, PATIENCE_MS));
+    assert_true(run_until(idle, attr, WAIT_MS));
     assert_int_equal(kmr_attr_set_score(attr, "vm0", KMR_ATTR_SCORE_NONE), 0);
-    assert_true(run_until(idle, attr, PATIENCE_MS));
+    assert_true(run_until(idle, attr, WAIT_MS));
     assert_string_equal(read_log(),
                         "--name=kemari-vm0-state --update=syncing 40%\n"
                         "--name=a --delete\n"
                         "--name=master-vm0 --update=-10\n"
                         "--name=master-vm0 --delete\n");
-    assert_int_equal(writes(), 4);
-    /* the same again does nothing */
+    assert_int_equal(count_writes(), 4);
+    /* Setting the same value again does nothing. */
     assert_int_equal(kmr_attr_set(attr, "a", NULL), 0);
     assert_true(kmr_attr_is_idle(attr));
     assert_int_equal(kmr_attr_set(attr, "-x", "1"), -EINVAL);
@@ -91,10 +91,10 @@ static void test_words(void **state)
     kmr_attr_free(attr);
 }
 
-/* Many values while a write is under way: only the newest is written. */
+/* Of many values that are set during a write, only the newest is written. */
 static void test_coalescing(void **state)
 {
-    struct kmr_attr *attr = fresh("sleep 0.2");
+    struct kmr_attr *attr = new_writer("sleep 0.2");
     char value[16];
 
     (void)state;
@@ -102,40 +102,40 @@ static void test_coalescing(void **state)
         snprintf(value, sizeof(value), "%d", i);
         assert_int_equal(kmr_attr_set(attr, "lag", value), 0);
     }
-    assert_true(run_until(idle, attr, PATIENCE_MS));
+    assert_true(run_until(idle, attr, WAIT_MS));
     assert_string_equal(read_log(), "--name=lag --update=0\n"
                                     "--name=lag --update=99\n");
     kmr_attr_free(attr);
 }
 
-/* What is in no hurry waits for what follows it; what is, takes it along. */
+/* Delayed values are coalesced, and an urgent value ends the delay. */
 static void test_later(void **state)
 {
-    struct kmr_attr *attr = fresh("");
+    struct kmr_attr *attr = new_writer("");
 
     (void)state;
     assert_int_equal(kmr_attr_set_later(attr, "state", "holding"), 0);
-    assert_int_equal(kmr_attr_set_later(attr, "state", "solo"), 0);
+    assert_int_equal(kmr_attr_set_later(attr, "state", "degraded"), 0);
     assert_int_equal(kmr_child_count(), 0);
     assert_false(kmr_attr_is_idle(attr));
     assert_int_equal(kmr_attr_set_score(attr, "vm0", 1), 0);
     assert_int_equal(kmr_child_count(), 1);
-    assert_true(run_until(idle, attr, PATIENCE_MS));
+    assert_true(run_until(idle, attr, WAIT_MS));
     assert_string_equal(read_log(), "--name=master-vm0 --update=1\n"
-                                    "--name=state --update=solo\n");
+                                    "--name=state --update=degraded\n");
     assert_int_equal(kmr_attr_set_later(attr, "state", "syncing"), 0);
     assert_int_equal(kmr_attr_set(attr, "state", "protected"), 0);
     assert_int_equal(kmr_child_count(), 1);
-    assert_true(run_until(idle, attr, PATIENCE_MS));
-    assert_int_equal(writes(), 3);
+    assert_true(run_until(idle, attr, WAIT_MS));
+    assert_int_equal(count_writes(), 3);
     assert_non_null(strstr(read_log(), "--update=protected\n"));
     kmr_attr_free(attr);
 }
 
-/* Bounded children, and each name gets its turn. */
+/* The number of children is bounded, and every attribute is written. */
 static void test_bounded(void **state)
 {
-    struct kmr_attr *attr = fresh("sleep 0.05");
+    struct kmr_attr *attr = new_writer("sleep 0.05");
     char name[16];
 
     (void)state;
@@ -144,8 +144,8 @@ static void test_bounded(void **state)
         assert_int_equal(kmr_attr_set(attr, name, "1"), 0);
         assert_true(kmr_child_count() <= KMR_ATTR_CHILDREN);
     }
-    assert_true(run_until(idle, attr, PATIENCE_MS));
-    assert_int_equal(writes(), 20);
+    assert_true(run_until(idle, attr, WAIT_MS));
+    assert_int_equal(count_writes(), 20);
     assert_non_null(strstr(read_log(), "n19"));
     kmr_attr_free(attr);
 }
@@ -156,30 +156,30 @@ static void test_retry(void **state)
     char body[256];
 
     (void)state;
-    /* fails twice, then works */
+    /* The updater fails twice and then succeeds. */
     snprintf(body, sizeof(body),
              "[ $(wc -l <%s) -ge 3 ] || { echo no attrd >&2; exit 107; }",
              log_path);
-    attr = fresh(body);
+    attr = new_writer(body);
     assert_int_equal(kmr_attr_set(attr, "a", "1"), 0);
-    assert_true(run_until(idle, attr, PATIENCE_MS));
+    assert_true(run_until(idle, attr, WAIT_MS));
     assert_string_equal(read_log(), "--name=a --update=1\n"
                                     "--name=a --update=1\n"
                                     "--name=a --update=1\n");
     kmr_attr_rewrite(attr);
-    assert_true(run_until(idle, attr, PATIENCE_MS));
-    assert_int_equal(writes(), 4);
+    assert_true(run_until(idle, attr, WAIT_MS));
+    assert_int_equal(count_writes(), 4);
     kmr_attr_free(attr);
 }
 
-/* A score that dips is not written; one that falls is, a little later. */
+/* A brief dip of a score is not written. A lasting drop is, after a delay. */
 static void test_score_settles(void **state)
 {
-    struct kmr_attr *attr = fresh("");
+    struct kmr_attr *attr = new_writer("");
 
     (void)state;
     assert_int_equal(kmr_attr_set_score(attr, "vm0", 10000), 0);
-    assert_true(run_until(idle, attr, PATIENCE_MS));
+    assert_true(run_until(idle, attr, WAIT_MS));
     assert_int_equal(kmr_attr_set_score(attr, "vm0", KMR_ATTR_SCORE_NONE), 0);
     run_for(100);
     assert_int_equal(kmr_attr_set_score(attr, "vm0", 100), 0);
@@ -191,12 +191,12 @@ static void test_score_settles(void **state)
     run_for(100);
     assert_int_equal(kmr_attr_set_score(attr, "vm0", 100), 0);
     assert_false(kmr_attr_is_idle(attr));
-    assert_true(run_until(idle, attr, PATIENCE_MS));
+    assert_true(run_until(idle, attr, WAIT_MS));
     assert_string_equal(read_log(), "--name=master-vm0 --update=10000\n"
                                     "--name=master-vm0 --update=100\n");
     assert_int_equal(kmr_attr_set_score(attr, "vm0", 1000), 0);
     assert_int_equal(kmr_child_count(), 1); /* A rise is written at once. */
-    assert_true(run_until(idle, attr, PATIENCE_MS));
+    assert_true(run_until(idle, attr, WAIT_MS));
     assert_non_null(strstr(read_log(), "--update=1000\n"));
     kmr_attr_free(attr);
 }
@@ -206,25 +206,25 @@ static bool has_failed(void *attr)
     return !kmr_attr_score_is_pending(attr, "vm0", 1000);
 }
 
-static void test_score_is_due(void **state)
+static void test_score_is_pending(void **state)
 {
-    struct kmr_attr *attr = fresh("");
+    struct kmr_attr *attr = new_writer("");
 
     (void)state;
     assert_true(kmr_attr_score_is_pending(attr, "vm0", 10000));
     assert_int_equal(kmr_attr_set_score(attr, "vm0", 10000), 0);
     assert_true(kmr_attr_score_is_pending(attr, "vm0", 10000));
-    assert_true(run_until(idle, attr, PATIENCE_MS));
+    assert_true(run_until(idle, attr, WAIT_MS));
     assert_false(kmr_attr_score_is_pending(attr, "vm0", 10000));
     assert_int_equal(kmr_attr_set_score(attr, "vm0", 100), 0);
     assert_true(kmr_attr_score_is_pending(attr, "vm0", 100));
-    assert_true(run_until(idle, attr, PATIENCE_MS));
+    assert_true(run_until(idle, attr, WAIT_MS));
     assert_false(kmr_attr_score_is_pending(attr, "vm0", 100));
     kmr_attr_free(attr);
 
-    attr = fresh("exit 1");
+    attr = new_writer("exit 1");
     assert_int_equal(kmr_attr_set_score(attr, "vm0", 1000), 0);
-    assert_true(run_until(has_failed, attr, PATIENCE_MS));
+    assert_true(run_until(has_failed, attr, WAIT_MS));
     kmr_attr_free(attr);
 }
 
@@ -236,7 +236,7 @@ static bool has_no_child(void *unused)
 
 static void test_free_while_writing(void **state)
 {
-    struct kmr_attr *attr = fresh("sleep 100");
+    struct kmr_attr *attr = new_writer("sleep 100");
 
     (void)state;
     assert_int_equal(kmr_attr_set(attr, "a", "1"), 0);
@@ -247,12 +247,12 @@ static void test_free_while_writing(void **state)
 /* Each write takes longer than the first timeout. */
 static void test_starved(void **state)
 {
-    struct kmr_attr *attr = fresh("sleep 1");
+    struct kmr_attr *attr = new_writer("sleep 1");
 
     (void)state;
     clock_speed = 10;
     assert_int_equal(kmr_attr_set_score(attr, "vm0", 50), 0);
-    assert_true(run_until(idle, attr, PATIENCE_MS * clock_speed));
+    assert_true(run_until(idle, attr, WAIT_MS * clock_speed));
     kmr_attr_free(attr);
     clock_speed = 1;
 }
@@ -262,10 +262,10 @@ static bool score_is_written(void *attr)
     return !kmr_attr_score_is_pending(attr, "vm0", 50);
 }
 
-/* The score gets the only child that ends, although it was set last. */
+/* The score gets the first free child slot, although it was set last. */
 static void test_score_first(void **state)
 {
-    struct kmr_attr *attr = fresh("case $1 in *slow*) sleep 60 ;; esac");
+    struct kmr_attr *attr = new_writer("case $1 in *slow*) sleep 60 ;; esac");
     char name[16];
 
     (void)state;
@@ -282,12 +282,12 @@ static void test_score_first(void **state)
 /* The attributes of deleted VMs do not fill the table. */
 static void test_removed_makes_room(void **state)
 {
-    struct kmr_attr *attr = fresh("");
+    struct kmr_attr *attr = new_writer("");
     char name[16];
 
     (void)state;
     assert_int_equal(kmr_attr_set(attr, "removed", NULL), 0);
-    assert_true(run_until(idle, attr, PATIENCE_MS));
+    assert_true(run_until(idle, attr, WAIT_MS));
     for (int i = 0; i < KMR_ATTR_NAMES_MAX; i++) {
         snprintf(name, sizeof(name), "a%d", i);
         assert_int_equal(kmr_attr_set(attr, name, "1"), 0);
@@ -299,13 +299,13 @@ static void test_removed_makes_room(void **state)
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_words),
+        cmocka_unit_test(test_arguments),
         cmocka_unit_test(test_coalescing),
         cmocka_unit_test(test_later),
         cmocka_unit_test(test_bounded),
         cmocka_unit_test(test_retry),
         cmocka_unit_test(test_score_settles),
-        cmocka_unit_test(test_score_is_due),
+        cmocka_unit_test(test_score_is_pending),
         cmocka_unit_test(test_free_while_writing),
         cmocka_unit_test(test_starved),
         cmocka_unit_test(test_score_first),

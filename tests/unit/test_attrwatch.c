@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* A process of that name ends, and another one comes: that is a restart. */
+/* Tests the detection of restarts. A named child stands in for attrd. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -21,25 +21,25 @@
 /* The name has our pid, because two builds may run this test at once. */
 static char name[16];
 
-static unsigned told;
+static unsigned callbacks;
 
 static void restarted(void *user)
 {
     (void)user;
-    told++;
+    callbacks++;
 }
 
-static bool enough(void *arg)
+static bool has_callbacks(void *arg)
 {
-    return told >= *(unsigned *)arg;
+    return callbacks >= *(unsigned *)arg;
 }
 
-static bool told_within(unsigned times, unsigned ms)
+static bool wait_for_callbacks(unsigned times, unsigned ms)
 {
-    return run_until(enough, &times, ms * clock_speed);
+    return run_until(has_callbacks, &times, ms * clock_speed);
 }
 
-static pid_t begin(void)
+static pid_t start_process(void)
 {
     int ends[2];
     char byte;
@@ -56,61 +56,63 @@ static pid_t begin(void)
         }
         _exit(0);
     }
-    assert_int_equal(read(ends[0], &byte, 1), 1); /* it has its name */
+    /* The child has set its name. */
+    assert_int_equal(read(ends[0], &byte, 1), 1);
     close(ends[0]);
     close(ends[1]);
     return pid;
 }
 
-static void end(pid_t pid)
+static void kill_process(pid_t pid)
 {
     kill(pid, SIGKILL);
     waitpid(pid, NULL, 0);
 }
 
-static void a_restart(void **state)
+static void restart_is_reported(void **state)
 {
     struct kmr_attrwatch *watch;
-    pid_t pid = begin();
+    pid_t pid = start_process();
 
     (void)state;
     watch = kmr_attrwatch_start(name, restarted, NULL);
-    end(pid);
-    pid = begin();
-    assert_true(told_within(2, 20000)); /* the first one may be too early */
-    end(pid);
-    pid = begin();
-    assert_true(told_within(4, 20000));
-    end(pid);
+    kill_process(pid);
+    pid = start_process();
+    assert_true(
+        wait_for_callbacks(2, 20000)); /* Each restart is reported twice. */
+    kill_process(pid);
+    pid = start_process();
+    assert_true(wait_for_callbacks(4, 20000));
+    kill_process(pid);
     kmr_attrwatch_stop(watch);
-    assert_int_equal(told, 4);
+    assert_int_equal(callbacks, 4);
 }
 
-/* The first one is no restart, whenever it comes. */
-static void the_first(void **state)
+/* The process's first start is not a restart, however late it happens. */
+static void first_start_is_ignored(void **state)
 {
     struct kmr_attrwatch *watch;
     pid_t pid;
 
     (void)state;
-    told = 0;
+    callbacks = 0;
     watch = kmr_attrwatch_start(name, restarted, NULL);
-    pid = begin();
+    pid = start_process();
     run_for(KMR_ATTRWATCH_POLL_MS);
     run_for(KMR_ATTRWATCH_REPEAT_MS);
-    assert_int_equal(told, 0);
-    end(pid);
-    pid = begin();
-    assert_true(told_within(1, 20000));
-    end(pid);
+    assert_int_equal(callbacks, 0);
+    kill_process(pid);
+    pid = start_process();
+    assert_true(wait_for_callbacks(1, 20000));
+    kill_process(pid);
     kmr_attrwatch_stop(watch);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_restart),
-        cmocka_unit_test(the_first),
+        cmocka_unit_test(restart_is_reported),
+        cmocka_unit_test(first_start_is_ignored),
     };
 
     clock_speed = 10;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Children with deadlines, and processes that are not ours. */
+/* Tests child processes (child.c), and the watching of others (proc.c). */
 #include "loop_help.h"
 
 #include <errno.h>
@@ -13,25 +13,25 @@
 #include "common/child.h"
 #include "common/proc.h"
 
-struct got {
+struct outcome {
     unsigned count;
     struct kmr_child_result res;
     char out[8192], err[8192];
 };
 
-static void on_end(const struct kmr_child_result *res, void *user)
+static void on_child_exit(const struct kmr_child_result *res, void *user)
 {
-    struct got *got = user;
+    struct outcome *outcome = user;
 
-    got->count++;
-    got->res = *res;
-    snprintf(got->out, sizeof(got->out), "%s", res->out);
-    snprintf(got->err, sizeof(got->err), "%s", res->err);
+    outcome->count++;
+    outcome->res = *res;
+    snprintf(outcome->out, sizeof(outcome->out), "%s", res->out);
+    snprintf(outcome->err, sizeof(outcome->err), "%s", res->err);
 }
 
 static bool has_ended(void *arg)
 {
-    return ((struct got *)arg)->count > 0;
+    return ((struct outcome *)arg)->count > 0;
 }
 
 static bool none_left(void *arg)
@@ -40,20 +40,20 @@ static bool none_left(void *arg)
     return kmr_child_count() == 0;
 }
 
-static struct got got;
+static struct outcome outcome;
 
 static void sh(const char *script, struct kmr_child_spec spec)
 {
     const char *const argv[] = { "sh", "-c", script, NULL };
 
-    memset(&got, 0, sizeof(got));
+    memset(&outcome, 0, sizeof(outcome));
     spec.argv = argv;
     spec.timeout_ms = spec.timeout_ms ? spec.timeout_ms : 5000;
     spec.out_max = spec.out_max ? spec.out_max : 4096;
-    assert_int_equal(kmr_child_start(&spec, on_end, &got, NULL), 0);
-    assert_int_equal(got.count, 0);
-    assert_true(run_until(has_ended, &got, 8000));
-    assert_int_equal(got.count, 1);
+    assert_int_equal(kmr_child_start(&spec, on_child_exit, &outcome, NULL), 0);
+    assert_int_equal(outcome.count, 0);
+    assert_true(run_until(has_ended, &outcome, 8000));
+    assert_int_equal(outcome.count, 1);
 }
 
 #define SH(script, ...) sh(script, (struct kmr_child_spec){ __VA_ARGS__ })
@@ -66,54 +66,54 @@ static void test_exit(void **state)
 
     (void)state;
     SH("echo out; echo err >&2; exit 3", .input = NULL);
-    assert_int_equal(got.res.end, KMR_CHILD_EXITED);
-    assert_int_equal(got.res.code, 3);
-    assert_string_equal(got.out, "out\n");
-    assert_string_equal(got.err, "err");
+    assert_int_equal(outcome.res.end, KMR_CHILD_EXITED);
+    assert_int_equal(outcome.res.code, 3);
+    assert_string_equal(outcome.out, "out\n");
+    assert_string_equal(outcome.err, "err");
     SH("echo $KMR_TEST; echo $HOME; echo ${PATH:+path}", .env = env);
-    assert_string_equal(got.out, "two words\n/nowhere\npath\n");
+    assert_string_equal(outcome.out, "two words\n/nowhere\npath\n");
     SH("kill -TERM $$", .input = NULL);
-    assert_int_equal(got.res.end, KMR_CHILD_SIGNALED);
-    assert_int_equal(got.res.code, SIGTERM);
+    assert_int_equal(outcome.res.end, KMR_CHILD_SIGNALED);
+    assert_int_equal(outcome.res.code, SIGTERM);
     SH("cat; echo end", .input = "hello\n");
-    assert_string_equal(got.out, "hello\nend\n");
-    /* more than a pipe takes; also for who opens it by its name */
+    assert_string_equal(outcome.out, "hello\nend\n");
+    /* The input exceeds a pipe's capacity, and /dev/stdin can be reopened. */
     memset(large, 'x', sizeof(large) - 1);
     SH("wc -c </dev/stdin; wc -c", .input = large);
-    assert_string_equal(got.out, "200000\n200000\n");
+    assert_string_equal(outcome.out, "200000\n200000\n");
     SH("ls /proc/self/fd | wc -l; cat", .input = NULL);
-    assert_string_equal(got.out, "4\n"); /* 0, 1, 2 and ls's own */
+    assert_string_equal(outcome.out, "4\n"); /* 0, 1, 2 and ls's own */
 }
 
 static void test_bounds(void **state)
 {
     (void)state;
     SH("head -c 300000 /dev/zero | tr '\\0' x; echo more >&2", .out_max = 100);
-    assert_int_equal(got.res.end, KMR_CHILD_EXITED);
-    assert_int_equal(got.res.code, 0);
-    assert_int_equal(got.res.out_len, 100);
-    assert_true(got.res.truncated);
-    assert_string_equal(got.err, "more");
+    assert_int_equal(outcome.res.end, KMR_CHILD_EXITED);
+    assert_int_equal(outcome.res.code, 0);
+    assert_int_equal(outcome.res.out_len, 100);
+    assert_true(outcome.res.truncated);
+    assert_string_equal(outcome.err, "more");
 }
 
-/* The deadline reaps the whole group, also what ignores SIGTERM. */
+/* The timeout kills the whole group, even processes that ignore SIGTERM. */
 static void test_deadline(void **state)
 {
     pid_t grandchild;
-    uint64_t t0 = help_now_ms();
+    uint64_t t0 = kmr_now_ms();
 
     (void)state;
     SH("trap '' TERM; sleep 100 & echo $!; wait", .timeout_ms = 200);
-    assert_int_equal(got.res.end, KMR_CHILD_TIMEOUT);
-    assert_in_range(help_now_ms() - t0, 190, 5000);
-    grandchild = (pid_t)atoi(got.out);
+    assert_int_equal(outcome.res.end, KMR_CHILD_TIMEOUT);
+    assert_in_range(kmr_now_ms() - t0, 190, 5000);
+    grandchild = (pid_t)atoi(outcome.out);
     assert_true(grandchild > 1);
     for (int i = 0; i < 100 && kill(grandchild, 0) == 0; i++) {
         struct kmr_proc proc;
 
         if (kmr_proc_read(grandchild, &proc) < 0 ||
             kmr_proc_alive(&proc) == 0) {
-            break; /* a zombie that init has not collected */
+            break; /* init has not reaped the zombie yet. */
         }
         usleep(10000);
         assert_int_not_equal(i, 99);
@@ -121,16 +121,16 @@ static void test_deadline(void **state)
     assert_int_equal(kmr_child_count(), 0);
 }
 
-/* A grandchild that keeps the pipe doesn't keep us. */
-static void test_left_behind(void **state)
+/* A grandchild that holds the pipe open does not delay the result. */
+static void test_lingering_grandchild(void **state)
 {
-    uint64_t t0 = help_now_ms();
+    uint64_t t0 = kmr_now_ms();
 
     (void)state;
     SH("sleep 5 & echo here", .timeout_ms = 4000);
-    assert_int_equal(got.res.end, KMR_CHILD_EXITED);
-    assert_string_equal(got.out, "here\n");
-    assert_in_range(help_now_ms() - t0, 0, 3999);
+    assert_int_equal(outcome.res.end, KMR_CHILD_EXITED);
+    assert_string_equal(outcome.out, "here\n");
+    assert_in_range(kmr_now_ms() - t0, 0, 3999);
 }
 
 static void test_cancel_and_limit(void **state)
@@ -141,23 +141,27 @@ static void test_cancel_and_limit(void **state)
     struct kmr_child *children[KMR_CHILD_MAX];
 
     (void)state;
-    memset(&got, 0, sizeof(got));
+    memset(&outcome, 0, sizeof(outcome));
     for (unsigned i = 0; i < KMR_CHILD_MAX; i++) {
-        assert_int_equal(kmr_child_start(&spec, on_end, &got, &children[i]), 0);
+        assert_int_equal(kmr_child_start(&spec, on_child_exit, &outcome,
+                                         &children[i]),
+                         0);
     }
-    assert_int_equal(kmr_child_start(&spec, on_end, &got, NULL), -EAGAIN);
+    assert_int_equal(kmr_child_start(&spec, on_child_exit, &outcome, NULL),
+                     -EAGAIN);
     for (unsigned i = 0; i < KMR_CHILD_MAX; i++) {
         kmr_child_cancel(children[i]);
     }
     assert_true(run_until(none_left, NULL, 5000));
-    assert_int_equal(got.count, 0);
-    assert_int_equal(waitpid(-1, NULL, WNOHANG), -1); /* no zombie left */
+    assert_int_equal(outcome.count, 0);
+    assert_int_equal(waitpid(-1, NULL, WNOHANG), -1); /* No zombie is left. */
     spec.argv = missing;
-    assert_int_equal(kmr_child_start(&spec, on_end, &got, NULL), -ENOENT);
+    assert_int_equal(kmr_child_start(&spec, on_child_exit, &outcome, NULL),
+                     -ENOENT);
     assert_int_equal(kmr_child_count(), 0);
 }
 
-/* ---- pidwatch ---- */
+/* ---- Processes identified by pid and start time ---- */
 
 static unsigned deaths;
 
@@ -174,7 +178,7 @@ static bool has_died(void *arg)
     return deaths > 0;
 }
 
-static void test_pidwatch(void **state)
+static void test_proc_watch(void **state)
 {
     struct kmr_proc_watch *watch;
     struct kmr_proc proc, other;
@@ -193,17 +197,18 @@ static void test_pidwatch(void **state)
     assert_int_equal(kmr_proc_alive(&other), 0);
     assert_int_equal(kmr_proc_watch_start(&other, on_death, NULL, &watch),
                      -ESRCH);
-    assert_int_equal(kmr_proc_kill(&other), -ESRCH); /* a stranger lives */
+    /* A different process with the same pid must survive. */
+    assert_int_equal(kmr_proc_kill(&other), -ESRCH);
     run_for(20);
     assert_int_equal(kmr_proc_alive(&proc), 1);
     assert_int_equal(kmr_proc_watch_start(&proc, on_death, NULL, &watch), 0);
-    kmr_proc_watch_stop(watch); /* no callback from this one */
+    kmr_proc_watch_stop(watch); /* This watch must not call back. */
     assert_int_equal(kmr_proc_watch_start(&proc, on_death, NULL, &watch), 0);
     run_for(20);
     assert_int_equal(deaths, 0);
     assert_int_equal(kmr_proc_kill(&proc), 0);
     assert_true(run_until(has_died, NULL, 8000));
-    /* dead though nobody has waited for it */
+    /* A zombie counts as dead. */
     assert_int_equal(kmr_proc_alive(&proc), 0);
     assert_int_equal(waitpid(pid, NULL, 0), pid);
     assert_int_equal(kmr_proc_kill(&proc), -ESRCH);
@@ -214,7 +219,7 @@ static void test_pidwatch(void **state)
     assert_int_equal(kmr_proc_kill(&other), -EINVAL);
 }
 
-/* Stands in for a QEMU's command line. */
+/* A shell imitates a QEMU's command line. */
 static void test_of_domain(void **state)
 {
     char dir[] = "/tmp/kmr-test-XXXXXX", path[64];
@@ -254,7 +259,7 @@ static void test_of_domain(void **state)
     assert_int_equal(kmr_proc_of_domain(dir, "vm", NULL, &found), -ENOENT);
     assert_int_equal(kmr_proc_of_domain(dir, "../vm0", NULL, &found), -EINVAL);
     f = fopen(path, "w");
-    fprintf(f, "%d", (int)getpid()); /* used again by another program */
+    fprintf(f, "%d", (int)getpid()); /* Another program reuses the pid. */
     fclose(f);
     assert_int_equal(kmr_proc_of_domain(dir, "vm0", NULL, &found), -ESRCH);
     f = fopen(path, "w");
@@ -273,9 +278,9 @@ int main(void)
         cmocka_unit_test(test_exit),
         cmocka_unit_test(test_bounds),
         cmocka_unit_test(test_deadline),
-        cmocka_unit_test(test_left_behind),
+        cmocka_unit_test(test_lingering_grandchild),
         cmocka_unit_test(test_cancel_and_limit),
-        cmocka_unit_test(test_pidwatch),
+        cmocka_unit_test(test_proc_watch),
         cmocka_unit_test(test_of_domain),
     };
     int failed;

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * The group and the quorum against a real corosync of one node. Run by
- * test_cpg.sh, which gives COROSYNC_START and COROSYNC_STOP.
+ * Tests CPG, quorum and message authentication against a real one-node
+ * corosync. test_cpg.sh runs this program, and sets COROSYNC_START and
+ * COROSYNC_STOP.
  */
 #include "loop_help.h"
 
@@ -60,15 +61,15 @@ static void on_members(const uint32_t *nodeids, unsigned count, void *user)
 
 static uint32_t up;
 static unsigned listed;
-static unsigned unsealed;
-static pid_t speaker;
+static unsigned rejected;
+static pid_t forger;
 
-static void on_unsealed(uint32_t from, uint32_t pid, void *user)
+static void on_unauthenticated(uint32_t from, uint32_t pid, void *user)
 {
     (void)user;
     assert_int_equal(from, nodeid);
-    assert_int_equal(pid, speaker);
-    unsealed++;
+    assert_int_equal(pid, forger);
+    rejected++;
 }
 
 static void on_connected(bool connected, uint32_t id, void *user)
@@ -138,7 +139,7 @@ static void test_order(void **state)
     for (unsigned i = 0; i < want; i++) {
         int err = send_number(i);
 
-        if (err == -ENOBUFS) { /* bounded: the rest when there is room */
+        if (err == -ENOBUFS) { /* Wait for the send queue to drain. */
             full++;
             run_for(5);
             err = send_number(i);
@@ -168,40 +169,41 @@ static void test_big(void **state)
     assert_int_equal(wrong, 0);
 }
 
-/* Who can't read the key can't speak, nor say again what was said. */
-static void test_seal(void **state)
+/* An HMAC depends on the key, the message, and its sender's node and pid. */
+static void test_hmac(void **state)
 {
     static const uint8_t text[] = "takeover vm0";
     char path[] = "/tmp/kemari-key-XXXXXX";
-    struct kmr_hmac_keys seal, none, other;
-    uint8_t sum[KMR_HMAC_BYTES], key[2][32];
+    struct kmr_hmac_keys keys, none, other;
+    uint8_t mac[KMR_HMAC_BYTES], key[2][32];
     int fd = mkstemp(path);
 
     (void)state;
     assert_true(fd >= 0);
     assert_int_equal(kmr_hmac_load_keys(&none, "/nonexistent"), 0);
     assert_false(none.present);
-    assert_int_equal(kmr_hmac_load_keys(&seal, path), -EIO); /* empty */
+    /* An empty key file is an error. */
+    assert_int_equal(kmr_hmac_load_keys(&keys, path), -EIO);
     assert_int_equal(write(fd, "0123456789abcdef", 16), 16);
-    assert_int_equal(kmr_hmac_load_keys(&seal, path), 0);
-    assert_true(seal.present);
+    assert_int_equal(kmr_hmac_load_keys(&keys, path), 0);
+    assert_true(keys.present);
     assert_int_equal(write(fd, "+", 1), 1);
     close(fd);
     assert_int_equal(kmr_hmac_load_keys(&other, path), 0);
     unlink(path);
 
-    kmr_hmac_sign(&seal, 1, 4711, text, sizeof(text), sum);
-    assert_true(kmr_hmac_verify(&seal, 1, 4711, text, sizeof(text), sum));
-    assert_false(kmr_hmac_verify(&seal, 2, 4711, text, sizeof(text), sum));
-    assert_false(kmr_hmac_verify(&seal, 1, 4712, text, sizeof(text), sum));
-    assert_false(kmr_hmac_verify(&seal, 1, 4711, text, sizeof(text) - 1, sum));
-    assert_false(kmr_hmac_verify(&other, 1, 4711, text, sizeof(text), sum));
-    assert_false(kmr_hmac_verify(&none, 1, 4711, text, sizeof(text), sum));
+    kmr_hmac_sign(&keys, 1, 4711, text, sizeof(text), mac);
+    assert_true(kmr_hmac_verify(&keys, 1, 4711, text, sizeof(text), mac));
+    assert_false(kmr_hmac_verify(&keys, 2, 4711, text, sizeof(text), mac));
+    assert_false(kmr_hmac_verify(&keys, 1, 4712, text, sizeof(text), mac));
+    assert_false(kmr_hmac_verify(&keys, 1, 4711, text, sizeof(text) - 1, mac));
+    assert_false(kmr_hmac_verify(&other, 1, 4711, text, sizeof(text), mac));
+    assert_false(kmr_hmac_verify(&none, 1, 4711, text, sizeof(text), mac));
 
-    assert_true(kmr_hmac_stream_key(&seal, "one standby", key[0]));
-    assert_true(kmr_hmac_stream_key(&seal, "one standby", key[1]));
+    assert_true(kmr_hmac_stream_key(&keys, "one standby", key[0]));
+    assert_true(kmr_hmac_stream_key(&keys, "one standby", key[1]));
     assert_memory_equal(key[0], key[1], sizeof(key[0]));
-    assert_true(kmr_hmac_stream_key(&seal, "another", key[1]));
+    assert_true(kmr_hmac_stream_key(&keys, "another", key[1]));
     assert_memory_not_equal(key[0], key[1], sizeof(key[0]));
     assert_true(kmr_hmac_stream_key(&other, "one standby", key[1]));
     assert_memory_not_equal(key[0], key[1], sizeof(key[0]));
@@ -214,19 +216,19 @@ static void test_node_name(void **state)
 
     (void)state;
     assert_int_equal(kmr_cmap_node_name(text, sizeof(text)), 0);
-    assert_string_equal(text, "node1"); /* the host has another name */
+    assert_string_equal(text, "node1"); /* This is not the host's name. */
     kmr_cmap_key_file(text, sizeof(text));
     assert_string_equal(text, "/etc/corosync/authkey");
 }
 
-/* A speaker without the key, beside ours in the group. */
-static bool is_unsealed(void *arg)
+static bool has_rejected(void *arg)
 {
     (void)arg;
-    return unsealed > 0;
+    return rejected > 0;
 }
 
-static void speak(void)
+/* Joins the group and sends a message without an HMAC, in a child process. */
+static void send_forged_message(void)
 {
     static const char text[] = "no kemarid has sent this message";
     struct iovec iov = { (void *)(uintptr_t)text, sizeof(text) };
@@ -242,35 +244,35 @@ static void speak(void)
               : 1);
 }
 
-static void test_unsealed(void **state)
+static void test_forged_message(void **state)
 {
     unsigned before = received;
     int status;
 
     (void)state;
-    speaker = fork();
-    if (speaker == 0) {
-        speak();
+    forger = fork();
+    if (forger == 0) {
+        send_forged_message();
     }
-    assert_true(run_until(is_unsealed, NULL, 5000));
+    assert_true(run_until(has_rejected, NULL, 5000));
     assert_int_equal(received, before);
-    assert_int_equal(waitpid(speaker, &status, 0), speaker);
+    assert_int_equal(waitpid(forger, &status, 0), forger);
     assert_int_equal(status, 0);
 }
 
-static bool accepts(const struct kmr_hmac_keys *seal)
+static bool accepts(const struct kmr_hmac_keys *keys)
 {
-    uint8_t data = 0, sum[KMR_HMAC_BYTES];
+    uint8_t data = 0, mac[KMR_HMAC_BYTES];
 
-    kmr_hmac_sign(seal, 1, 0, &data, 1, sum);
-    return kmr_hmac_verify(kmr_cpg_keys(cpg), 1, 0, &data, 1, sum);
+    kmr_hmac_sign(keys, 1, 0, &data, 1, mac);
+    return kmr_hmac_verify(kmr_cpg_keys(cpg), 1, 0, &data, 1, mac);
 }
 
 static bool signs_with(void *arg)
 {
-    const struct kmr_hmac_keys *seal = arg;
+    const struct kmr_hmac_keys *keys = arg;
 
-    return memcmp(kmr_cpg_keys(cpg)->key, seal->key, sizeof(seal->key)) == 0;
+    return memcmp(kmr_cpg_keys(cpg)->key, keys->key, sizeof(keys->key)) == 0;
 }
 
 static void test_replaced_key_expires(void **state)
@@ -316,18 +318,18 @@ int main(void)
     static const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_order),
         cmocka_unit_test(test_big),
-        cmocka_unit_test(test_seal),
+        cmocka_unit_test(test_hmac),
         cmocka_unit_test(test_node_name),
-        cmocka_unit_test(test_unsealed),
+        cmocka_unit_test(test_forged_message),
         cmocka_unit_test(test_replaced_key_expires),
         cmocka_unit_test(test_corosync_restart),
     };
     struct kmr_cpg_ops ops = { on_connected, on_members, on_message,
-                               on_unsealed };
+                               on_unauthenticated };
     int failed;
 
     if (!getenv("COROSYNC_STOP")) {
-        fprintf(stderr, "run me by test_cpg.sh\n");
+        fprintf(stderr, "run this program through test_cpg.sh\n");
         return 2;
     }
     kmr_cpg_start(group, &ops, NULL, &cpg);

@@ -1,7 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: GPL-2.0-or-later
 #
-# test_cpg beside a corosync of its own, of one node, in namespaces of its own.
+# Runs test_cpg with a one-node corosync, in private namespaces.
 
 set -eu
 

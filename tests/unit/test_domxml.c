@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Domain XML: reading and deriving. */
+/* Tests the parsing and derivation of domain XML, and the matching of disks. */
 #include "loop_help.h"
 
 #include <errno.h>
@@ -99,7 +99,7 @@ static void test_accessors(void **state)
     assert_int_equal(kmr_domxml_vcpus(dom), 4);
     kmr_domxml_free(dom);
 
-    /* no <uuid>: from the name, the same on every node and for ever */
+    /* The UUID that is derived from a name must never change. */
     dom = parse(HEAD "<devices/></domain>");
     assert_string_equal(kmr_domxml_uuid(dom),
                         "11b34898-238f-54e3-b7e8-5314a2d3fa06");
@@ -107,12 +107,12 @@ static void test_accessors(void **state)
     kmr_domxml_free(dom);
 }
 
-/* Units as libvirt reads them. */
+/* Memory units are parsed as libvirt parses them. */
 static void test_memory(void **state)
 {
     static const struct {
         const char *unit, *size;
-        uint64_t kib; /* 0: refused */
+        uint64_t kib; /* 0 if the size is invalid */
     } sizes[] = {
         { "mib", "64", 64 << 10 },
         { "g", "1", 1 << 20 },
@@ -219,12 +219,12 @@ static void test_derive(void **state)
                  "rerror_policy=\"stop\" io=\"native\"/>");
     has(primary, "type=\"qcow2\" error_policy=\"stop\" "
                  "rerror_policy=\"stop\" cache=\"directsync\" io=\"native\"/>");
-    /* a file may be on NFS, a block device is not */
+    /* A file may be on NFS, but a block device cannot. */
     has(primary, "type=\"raw\" io=\"native\" error_policy");
     has(primary, "type=\"raw\" io=\"threads\" error_policy");
     has(primary, "<watchdog model=\"i6300esb\" action=\"pause\"/>");
-    assert_null(strstr(primary, "itco"));    /* the machine's own */
-    has(primary, "<driver name=\"qemu\"/>"); /* the cdrom's */
+    assert_null(strstr(primary, "itco"));    /* built into q35 */
+    has(primary, "<driver name=\"qemu\"/>"); /* The CD-ROM is unchanged. */
     has(primary, "<memballoon model=\"none\"/>");
     has(primary, "kept &amp; safe");
     has(primary, "<!-- mine -->");
@@ -248,7 +248,7 @@ static void test_derive(void **state)
     assert_non_null(p);
     lacks(p + 1, "chardev=kemari,");
 
-    /* it is as if every one were derived from the operator's */
+    /* Deriving from a derived XML equals deriving from the original. */
     chain = derive(standby, KMR_DOMXML_PRIMARY, NULL);
     assert_string_equal(chain, primary);
     again = derive(chain, KMR_DOMXML_STANDBY, NULL);
@@ -279,11 +279,11 @@ static void test_derive_minimal(void **state)
     free(plain);
 }
 
-/* /dev/sdb and /dev/sdc of two nodes; `elsewhere` is what the second sees. */
-static struct kmr_shareddisk elsewhere;
+/* Both nodes have /dev/sdb and /dev/sdc. This is the standby's /dev/sdc. */
+static struct kmr_shareddisk standby_sdc;
 
-static int find_first(const char *path, const char *sys,
-                      struct kmr_shareddisk *ret_disk)
+static int find_on_primary(const char *path, const char *sys,
+                           struct kmr_shareddisk *ret_disk)
 {
     (void)sys;
     memset(ret_disk, 0, sizeof(*ret_disk));
@@ -292,25 +292,25 @@ static int find_first(const char *path, const char *sys,
     return 0;
 }
 
-static int find_second(const char *path, const char *sys,
-                       struct kmr_shareddisk *ret_disk)
+static int find_on_standby(const char *path, const char *sys,
+                           struct kmr_shareddisk *ret_disk)
 {
-    find_first(path, sys, ret_disk);
+    find_on_primary(path, sys, ret_disk);
     if (strcmp(path, "/dev/sdc") == 0) {
-        *ret_disk = elsewhere;
-        return elsewhere.sectors ? 0 : -ENOENT;
+        *ret_disk = standby_sdc;
+        return standby_sdc.sectors ? 0 : -ENOENT;
     }
     return 0;
 }
 
-static void compare(const char *xml, const char *wanted)
+static void compare(const char *xml, const char *expected)
 {
     struct kmr_domxml *dom = parse(xml);
     char why[512] = "";
-    int err = kmr_domxml_compare_disks(dom, find_second, why, sizeof(why));
+    int err = kmr_domxml_compare_disks(dom, find_on_standby, why, sizeof(why));
 
-    assert_int_equal(err, wanted ? -ESTALE : 0);
-    if (wanted && !strstr(why, wanted)) {
+    assert_int_equal(err, expected ? -ESTALE : 0);
+    if (expected && !strstr(why, expected)) {
         fail_msg("%s", why);
     }
     kmr_domxml_free(dom);
@@ -324,62 +324,64 @@ static void test_disks(void **state)
         "<disk type='file'><source file='/a'/><target dev='vdb'/>"
         "<backingStore type='block'><source dev='/dev/sdc'/></backingStore>"
         "</disk></devices></domain>";
-    char *named, *again;
+    char *annotated, *again;
 
     (void)state;
-    assert_int_equal(kmr_domxml_annotate_disks(xml, find_first, false, &named),
+    assert_int_equal(kmr_domxml_annotate_disks(xml, find_on_primary, false,
+                                               &annotated),
                      0);
-    find_first("/dev/sdc", NULL, &elsewhere);
-    compare(named, NULL);
-    elsewhere.sectors++;
-    compare(named, "disk vdb: /dev/sdc has 2049 sectors here, and 2048 on");
-    find_first("/dev/sdd", NULL, &elsewhere);
-    compare(named, "identifier is 'naa.d', and 'naa.c' on the primary's");
-    elsewhere.sectors = 0;
-    compare(named, "disk vdb: there is no block device /dev/sdc here");
-    compare(xml, NULL); /* nobody has named them */
-    /* a standby that is now the primary names its own */
-    assert_int_equal(kmr_domxml_annotate_disks(named, find_first, false,
-                                               &again),
+    find_on_primary("/dev/sdc", NULL, &standby_sdc);
+    compare(annotated, NULL);
+    standby_sdc.sectors++;
+    compare(annotated, "disk vdb: /dev/sdc has 2049 sectors here, and 2048 on");
+    find_on_primary("/dev/sdd", NULL, &standby_sdc);
+    compare(annotated, "identifier is 'naa.d', but 'naa.c' on the primary's");
+    standby_sdc.sectors = 0;
+    compare(annotated,
+            "disk vdb: cannot find block device /dev/sdc on this node");
+    compare(xml, NULL); /* Without annotations, nothing is compared. */
+    /* A promoted standby replaces the annotations with its own. */
+    assert_int_equal(kmr_domxml_annotate_disks(annotated, find_on_primary,
+                                               false, &again),
                      0);
-    assert_string_equal(named, again);
-    free(named);
+    assert_string_equal(annotated, again);
+    free(annotated);
     free(again);
 }
 
-/* The standby's <nvram> is `wanted` if this node's XML has `own`. */
-static void take_nvram(const char *own, const char *wanted)
+/* Checks the standby's <nvram> if this node's XML contains `local_nvram`. */
+static void check_nvram(const char *local_nvram, const char *expected)
 {
     g_autofree char *xml =
-        g_strconcat(HEAD "<os>", own, "</os></domain>", NULL);
-    struct kmr_domxml *ours = parse(xml);
+        g_strconcat(HEAD "<os>", local_nvram, "</os></domain>", NULL);
+    struct kmr_domxml *local = parse(xml);
     struct kmr_domxml *dom =
         parse(HEAD "<os><nvram template='/t'>/theirs</nvram></os></domain>");
     xmlChar *text;
     char why[512];
     int len;
 
-    assert_int_equal(kmr_domxml_use_local_disks(dom, ours, why, sizeof(why)),
+    assert_int_equal(kmr_domxml_use_local_disks(dom, local, why, sizeof(why)),
                      0);
     xmlDocDumpMemory(kmr_domxml_doc(dom), &text, &len);
-    if (!strstr((char *)text, wanted) || strstr((char *)text, "/theirs")) {
+    if (!strstr((char *)text, expected) || strstr((char *)text, "/theirs")) {
         fail_msg("%s", text);
     }
     xmlFree(text);
     kmr_domxml_free(dom);
-    kmr_domxml_free(ours);
+    kmr_domxml_free(local);
 }
 
 static void test_nvram(void **state)
 {
     (void)state;
-    take_nvram("<nvram template='/u'>/ours</nvram>", "template=\"/u\">/ours<");
-    take_nvram("<nvram>/ours</nvram>", "template=\"/t\">/ours<");
-    take_nvram("", "<nvram template=\"/t\"/>");
+    check_nvram("<nvram template='/u'>/ours</nvram>", "template=\"/u\">/ours<");
+    check_nvram("<nvram>/ours</nvram>", "template=\"/t\">/ours<");
+    check_nvram("", "<nvram template=\"/t\"/>");
 }
 
-/* `wanted`: the list for kemari-reserve, or the begin of why there is none. */
-static void reserve(const char *disks, const char *wanted)
+/* `expected` is the list for kemari-reserve, or a prefix of the error. */
+static void check_reservable(const char *disks, const char *expected)
 {
     g_autofree char *xml =
         g_strconcat(HEAD "<devices>", disks, "</devices></domain>", NULL);
@@ -392,8 +394,8 @@ static void reserve(const char *disks, const char *wanted)
 
     assert_int_equal(kmr_domxml_derive(dom, NULL, &pair, &derived), 0);
     if (kmr_domxml_reservable(derived, &list, why, sizeof(why)) == 0) {
-        assert_string_equal(list, wanted);
-    } else if (!g_str_has_prefix(why, wanted)) {
+        assert_string_equal(list, expected);
+    } else if (!g_str_has_prefix(why, expected)) {
         fail_msg("%s", why);
     }
     free(derived);
@@ -403,16 +405,19 @@ static void reserve(const char *disks, const char *wanted)
 static void test_reserved(void **state)
 {
     (void)state;
-    reserve("<disk type='block'><source dev='/dev/sdb'/></disk>"
-            "<disk device='cdrom'><source file='/cd'/></disk>"
-            "<disk type='network'><source protocol='nbd' name='a b@old'>"
-            "<host name='fd00::1'/></source></disk>",
-            "/dev/sdb\nnbd://[fd00::1]:10809/a%20b@new\n");
-    reserve("<disk><source file='/a'/><target dev='vdb'/></disk>", "disk vdb:");
-    reserve("<disk type='block'><source dev='/dev/sdb'/><target dev='vdc'/>"
-            "<shareable/></disk>",
-            "disk vdc:");
-    reserve("", "there is no disk");
+    check_reservable(
+        "<disk type='block'><source dev='/dev/sdb'/></disk>"
+        "<disk device='cdrom'><source file='/cd'/></disk>"
+        "<disk type='network'><source protocol='nbd' name='a b@old'>"
+        "<host name='fd00::1'/></source></disk>",
+        "/dev/sdb\nnbd://[fd00::1]:10809/a%20b@new\n");
+    check_reservable("<disk><source file='/a'/><target dev='vdb'/></disk>",
+                     "disk vdb:");
+    check_reservable(
+        "<disk type='block'><source dev='/dev/sdb'/><target dev='vdc'/>"
+        "<shareable/></disk>",
+        "disk vdc:");
+    check_reservable("", "there is no disk");
 }
 
 int main(void)

@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* What `kemarictl events` remembers over the end of a kemarid. */
+/*
+ * Tests that the event log survives a restart of kemarid, and a damaged file.
+ */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -13,8 +15,8 @@
 
 #include "state/eventlog.h"
 
-static char folder[] = "/tmp/kemari-events-XXXXXX";
-static char path[sizeof(folder) + 8];
+static char directory[] = "/tmp/kemari-events-XXXXXX";
+static char path[sizeof(directory) + 8];
 
 static void add(struct kmr_eventlog *log, unsigned i)
 {
@@ -26,11 +28,12 @@ static void add(struct kmr_eventlog *log, unsigned i)
     strcpy(t.vm, "vm0");
     strcpy(t.from, "DEGRADED");
     strcpy(t.to, "INVITING");
-    memset(t.reason, '"', sizeof(t.reason) - 1); /* the longest line */
+    /* Escaped quotes give the longest possible line. */
+    memset(t.reason, '"', sizeof(t.reason) - 1);
     kmr_eventlog_add(log, &t);
 }
 
-/* Without a word of good-bye, as after a SIGKILL. */
+/* The first log is not closed before the second opens, as after a SIGKILL. */
 static void test_survives(void **state)
 {
     struct kmr_eventlog *log = kmr_eventlog_new(path), *next;
@@ -78,7 +81,7 @@ static void test_broken_file(void **state)
     log = kmr_eventlog_new(path);
     assert_int_equal(kmr_eventlog_count(log), 2);
     kmr_eventlog_free(log);
-    /* no file, nor a place for one */
+    /* The log works in memory if its file cannot be created. */
     log = kmr_eventlog_new("/nonexistent/events");
     add(log, 1);
     assert_int_equal(kmr_eventlog_count(log), 1);
@@ -93,10 +96,10 @@ int main(void)
     };
     int failed;
 
-    assert_non_null(mkdtemp(folder));
-    snprintf(path, sizeof(path), "%s/events", folder);
+    assert_non_null(mkdtemp(directory));
+    snprintf(path, sizeof(path), "%s/events", directory);
     failed = cmocka_run_group_tests(tests, NULL, NULL);
     unlink(path);
-    rmdir(folder);
+    rmdir(directory);
     return failed;
 }

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Fencing confirmations against a real pacemaker-fenced. Run by
- * test_fencewatch.sh, which gives FENCER_START and FENCER_STOP, and a fence
- * agent that fails for the target "stubborn", and takes long for "slow".
+ * Tests fencing notifications against a real pacemaker-fenced.
+ * test_fencewatch.sh runs this program, and sets FENCER_START and FENCER_STOP.
+ * Its fence agent fails for the target "stubborn", and takes 6 s for "slow".
  */
 #include "loop_help.h"
 
@@ -55,7 +55,7 @@ static void on_begins(const char *target, bool earlier, void *user)
     (void)user;
     print_message("fencing of %s begins%s\n", target,
                   earlier ? ", or before" : "");
-    assert_int_equal(begun[0], '\0'); /* told once */
+    assert_int_equal(begun[0], '\0'); /* Each start is reported once. */
     snprintf(begun, sizeof(begun), "%s", target);
     begun_earlier = earlier;
 }
@@ -66,7 +66,7 @@ static bool has_begun(void *arg)
     return begun[0] != '\0';
 }
 
-static bool enough(void *arg)
+static bool has_events(void *arg)
 {
     (void)arg;
     return count >= wanted;
@@ -87,7 +87,7 @@ static bool down(void *arg)
 static unsigned ended;
 static int status;
 
-static void on_end(const struct kmr_child_result *res, void *user)
+static void on_child_exit(const struct kmr_child_result *res, void *user)
 {
     (void)user;
     status = res->end == KMR_CHILD_EXITED ? res->code : 1000;
@@ -103,7 +103,7 @@ static bool has_ended(void *arg)
     return ended > 0;
 }
 
-/* While the loop runs on. */
+/* Runs a script while the event loop continues. Returns its exit status. */
 static int sh(const char *script)
 {
     const char *const argv[] = { "sh", "-c", script, NULL };
@@ -112,7 +112,7 @@ static int sh(const char *script)
                                    .out_max = 4096 };
 
     ended = 0;
-    assert_int_equal(kmr_child_start(&spec, on_end, NULL, NULL), 0);
+    assert_int_equal(kmr_child_start(&spec, on_child_exit, NULL, NULL), 0);
     assert_true(run_until(has_ended, NULL, 32000));
     return status;
 }
@@ -124,7 +124,7 @@ static void test_notifications(void **state)
     assert_int_equal(count, 0);
     assert_int_equal(sh("stonith_admin --fence node8 -t 10"), 0);
     wanted = 1;
-    assert_true(run_until(enough, NULL, 3000));
+    assert_true(run_until(has_events, NULL, 3000));
     assert_string_equal(events[0].target, "node8");
     assert_string_equal(events[0].action, "off");
     assert_true(events[0].ok);
@@ -132,16 +132,16 @@ static void test_notifications(void **state)
     assert_false(events[0].history);
     assert_int_equal(sh("stonith_admin --reboot node9 -t 10"), 0);
     wanted = 2;
-    assert_true(run_until(enough, NULL, 3000));
+    assert_true(run_until(has_events, NULL, 3000));
     assert_string_equal(events[1].action, "reboot");
-    /* on is not fencing */
+    /* Unfencing is not reported. */
     sh("stonith_admin --unfence node9 -t 10");
     run_for(500);
     assert_int_equal(count, 2);
-    /* a failure is told, and doesn't count */
+    /* A failure is reported, but not as a confirmation. */
     assert_int_not_equal(sh("stonith_admin --fence stubborn -t 3"), 0);
     wanted = 3;
-    assert_true(run_until(enough, NULL, 5000));
+    assert_true(run_until(has_events, NULL, 5000));
     assert_string_equal(events[2].target, "stubborn");
     assert_false(events[2].ok);
     assert_false(events[2].power);
@@ -149,7 +149,7 @@ static void test_notifications(void **state)
     assert_int_equal(count, 3);
 }
 
-/* A watch that starts later reads what was: this is the history. */
+/* A new watch learns of earlier fencing from the history. */
 static void test_history(void **state)
 {
     struct kmr_fencewatch_ops ops = { on_connected, on_fenced, NULL };
@@ -161,12 +161,12 @@ static void test_history(void **state)
     assert_int_equal(kmr_fencewatch_start("", &ops, NULL, &watch), 0);
     assert_true(run_until(up, NULL, 10000));
     run_for(300);
-    assert_int_equal(count, 2); /* the failure is not among them */
+    assert_int_equal(count, 2); /* The failure is left out. */
     assert_true(events[0].history && events[1].history);
     assert_true(events[0].ok && events[0].power);
 }
 
-/* The fencer goes and comes; afterwards all is as before. */
+/* The watch reconnects after a restart of the fencer. */
 static void test_fencer_restart(void **state)
 {
     (void)state;
@@ -178,13 +178,13 @@ static void test_fencer_restart(void **state)
     assert_true(run_until(up, NULL, 15000));
     assert_int_equal(sh("stonith_admin --fence node8 -t 10"), 0);
     wanted = 1;
-    assert_true(run_until(enough, NULL, 3000));
+    assert_true(run_until(has_events, NULL, 3000));
     run_for(300);
     assert_int_equal(count, 1);
     assert_false(events[0].history);
 }
 
-/* What takes long is told when it begins, also to who comes later. */
+/* The start of a slow operation is reported, even to a later watch. */
 static void test_begins(void **state)
 {
     struct kmr_fencewatch_ops ops = { on_connected, on_fenced, on_begins };
@@ -198,7 +198,7 @@ static void test_begins(void **state)
     run_for(300);
     assert_int_equal(begun[0], '\0');
     count = 0;
-    /* the pause: what is still in the group of a child that ends is killed */
+    /* The sleep lets setsid leave the process group before that is killed. */
     assert_int_equal(sh("setsid -f stonith_admin --reboot slow -t 20 "
                         ">/dev/null 2>&1; sleep 1"),
                      0);
@@ -214,15 +214,15 @@ static void test_begins(void **state)
     assert_true(begun_earlier);
     count = 0;
     wanted = 1;
-    assert_true(run_until(enough, NULL, 15000));
-    while (events[count - 1].history) { /* of the tests before */
+    assert_true(run_until(has_events, NULL, 15000));
+    while (events[count - 1].history) { /* Skip the earlier tests' events. */
         wanted = count + 1;
-        assert_true(run_until(enough, NULL, 15000));
+        assert_true(run_until(has_events, NULL, 15000));
     }
     assert_string_equal(events[count - 1].target, "slow");
 }
 
-/* A device that is configured as fabric makes its target uncertain. */
+/* Fencing that a fabric device could have done is not power fencing. */
 static void test_fabric(void **state)
 {
     static const char fabric[] = "other, dev-test";
@@ -237,7 +237,7 @@ static void test_fabric(void **state)
     count = 0;
     assert_int_equal(sh("stonith_admin --fence node8 -t 10"), 0);
     wanted = 1;
-    assert_true(run_until(enough, NULL, 3000));
+    assert_true(run_until(has_events, NULL, 3000));
     assert_true(events[0].ok);
     assert_false(events[0].power);
 }
@@ -253,7 +253,7 @@ int main(void)
     int failed;
 
     if (!getenv("FENCER_START")) {
-        fprintf(stderr, "run me by test_fencewatch.sh\n");
+        fprintf(stderr, "run this program through test_fencewatch.sh\n");
         return 2;
     }
     if (kmr_fencewatch_start("", &ops, NULL, &watch) < 0) {

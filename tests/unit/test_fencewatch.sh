@@ -1,8 +1,8 @@
 #!/bin/bash
 # SPDX-License-Identifier: GPL-2.0-or-later
 #
-# test_fencewatch beside a pacemaker-fenced of its own (on a corosync of one
-# node, without the rest of Pacemaker), in namespaces of its own, with a fence agent that cuts nothing.
+# Runs test_fencewatch in private namespaces, with a one-node corosync, a
+# stand-alone pacemaker-fenced and a dummy fence agent.
 
 set -eu
 
@@ -32,7 +32,8 @@ done
 mkdir -p /run/crm "$KMR_TMP/upper" "$KMR_TMP/work" \
     /var/lib/pacemaker/{cib,blackbox,pengine,cores}
 chown -R hacluster:haclient /run/crm /var/lib/pacemaker
-mount -t overlay -o "lowerdir=/usr/sbin,upperdir=$KMR_TMP/upper,workdir=$KMR_TMP/work" \
+mount -t overlay \
+    -o "lowerdir=/usr/sbin,upperdir=$KMR_TMP/upper,workdir=$KMR_TMP/work" \
     kemari-test /usr/sbin
 cat >/usr/sbin/fence_kemari_test <<'EOF'
 #!/bin/sh
@@ -89,14 +90,16 @@ for ((i = 0; i < 100; i++)); do
 done
 corosync-quorumtool -s >/dev/null || { cat "$KMR_TMP/corosync.log"; exit 1; }
 
-# With corosync and without the CIB: what Pacemaker 2 calls -c is -s in 3.
-ALONE=-s
+# The fencer runs with corosync but without the CIB. That option is -c in
+# Pacemaker 2, and -s in Pacemaker 3.
+STANDALONE=-s
 ! /usr/lib/pacemaker/pacemaker-fenced --help 2>&1 |
-    grep -q stand-alone-w-cpg || ALONE=-c
-export ALONE
+    grep -q stand-alone-w-cpg || STANDALONE=-c
+export STANDALONE
 cat >"$KMR_TMP/start" <<'EOF'
 #!/bin/sh
-setsid /usr/lib/pacemaker/pacemaker-fenced "$ALONE" -l "$KMR_TMP/fenced.log" \
+setsid /usr/lib/pacemaker/pacemaker-fenced "$STANDALONE" \
+    -l "$KMR_TMP/fenced.log" \
     >"$KMR_TMP/fenced.out" 2>&1 </dev/null &
 echo $! >"$KMR_TMP/fenced.pid"
 i=0

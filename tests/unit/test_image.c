@@ -20,8 +20,8 @@
 static struct kmr_image image;
 static char why[KMR_IMAGE_WHY_MAX];
 
-/* The script has short commands for the image "i". */
-static void shell(const char *script)
+/* Runs a script that can use `new`, `put` and `poke` on the image "i". */
+static void run_script(const char *script)
 {
     g_autofree char *all = g_strconcat(
         "set -e; new() { qemu-img create -q -f qcow2 \"$@\" i 64M; };"
@@ -36,7 +36,7 @@ static void shell(const char *script)
 static int inspect(const char *format, const char *script)
 {
     unlink("i");
-    shell(script);
+    run_script(script);
     return kmr_image_inspect("i", format, SCAN_MS, &image, why);
 }
 
@@ -70,7 +70,7 @@ static void each_qcow2_layout_is_understood(void **state)
     };
 
     (void)state;
-    shell("yes | head -c 64k >base; truncate -s 64M base");
+    run_script("yes | head -c 64k >base; truncate -s 64M base");
     for (size_t i = 0; i < G_N_ELEMENTS(layouts); i++) {
         setenv("O", layouts[i], 1);
         expect("new -o $O", KMR_IMAGE_EMPTY);
@@ -101,12 +101,13 @@ static void a_backing_name_is_not_followed(void **state)
            "\"file\":{\"driver\":\"file\",\"filename\":\"mid\"},"
            "\"data-file\":{\"driver\":\"file\",\"filename\":\"victim\"}}}}'",
            KMR_IMAGE_EMPTY);
-    shell("grep -q original victim");
+    run_script("grep -q original victim");
 }
 
 static void bad_images_are_refused(void **state)
 {
-    /* Version, cluster size, disk size, L1 size and offset, features, L1. */
+    /* These are the offsets of the version, cluster size, disk size, L1 size,
+     * L1 offset, features and first L1 entry. */
     static const char *const fields[] = { "7",  "23", "24",    "36",
                                           "40", "72", "196610" };
 
@@ -130,7 +131,8 @@ static void an_endless_search_gives_no_answer(void **state)
     FILE *file;
 
     (void)state;
-    shell("rm -f i; new -o cluster_size=2M; truncate -s 18M i; poke 37 '\\2'");
+    run_script(
+        "rm -f i; new -o cluster_size=2M; truncate -s 18M i; poke 37 '\\2'");
     file = fopen("i", "r+");
     assert_non_null(file);
     fseek(file, 6 << 20, SEEK_SET);
@@ -181,7 +183,7 @@ int main(void)
         cmocka_unit_test(only_trusted_links_are_followed),
     };
     g_autofree char *tool = g_find_program_in_path("qemu-img");
-    char folder[] = "/tmp/kemari-image-XXXXXX";
+    char directory[] = "/tmp/kemari-image-XXXXXX";
     g_autofree char *remove = NULL;
     int failed;
 
@@ -189,10 +191,10 @@ int main(void)
         puts("no qemu-img");
         return 77;
     }
-    if (!mkdtemp(folder) || chdir(folder) < 0) {
+    if (!mkdtemp(directory) || chdir(directory) < 0) {
         return 1;
     }
     failed = cmocka_run_group_tests(tests, NULL, NULL);
-    remove = g_strconcat("rm -r ", folder, NULL);
+    remove = g_strconcat("rm -r ", directory, NULL);
     return system(remove) != 0 || failed;
 }

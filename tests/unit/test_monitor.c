@@ -15,9 +15,9 @@
 
 static char error[64];
 
-/* Returns QEMU's end of a new monitor's connection. */
+/* Creates a client, and returns QEMU's end of its connection. */
 static int connect_to(const char *instance, pid_t pid,
-                      struct kmr_qmp_client **ret_monitor)
+                      struct kmr_qmp_client **ret_client)
 {
     struct sockaddr_un address = { .sun_family = AF_UNIX };
     int listener = socket(AF_UNIX, SOCK_STREAM, 0), fd;
@@ -27,7 +27,7 @@ static int connect_to(const char *instance, pid_t pid,
                           sizeof(address)),
                      0);
     assert_int_equal(listen(listener, 1), 0);
-    *ret_monitor = kmr_qmp_client_new(instance, pid, NULL, NULL);
+    *ret_client = kmr_qmp_client_new(instance, pid, NULL, NULL);
     fd = accept(listener, NULL, NULL);
     close(listener);
     return fd;
@@ -35,13 +35,13 @@ static int connect_to(const char *instance, pid_t pid,
 
 static void another_process_is_disconnected(void **state)
 {
-    struct kmr_qmp_client *monitor;
-    int fd = connect_to("a", getpid() + 1, &monitor);
+    struct kmr_qmp_client *client;
+    int fd = connect_to("a", getpid() + 1, &client);
     char byte;
 
     (void)state;
     assert_int_equal(recv(fd, &byte, 1, MSG_DONTWAIT), 0);
-    kmr_qmp_client_free(monitor);
+    kmr_qmp_client_free(client);
     close(fd);
 }
 
@@ -59,16 +59,16 @@ static bool has_reply(void *arg)
 
 static void control_characters_become_blanks(void **state)
 {
-    struct kmr_qmp_client *monitor;
-    int fd = connect_to("b", getpid(), &monitor);
+    struct kmr_qmp_client *client;
+    int fd = connect_to("b", getpid(), &client);
 
     (void)state;
-    kmr_qmp_client_send(monitor, "{\"execute\": \"x\"}", 10000, on_reply, NULL);
+    kmr_qmp_client_send(client, "{\"execute\": \"x\"}", 10000, on_reply, NULL);
     dprintf(fd, "{\"QMP\": {}}\n{\"id\": 1, \"error\": "
                 "{\"desc\": \"a\\nb\\u001B[2J\\\\n\"}}\n");
     assert_true(run_until(has_reply, NULL, 10000));
     assert_string_equal(error, "error: a  b [2J\\n");
-    kmr_qmp_client_free(monitor);
+    kmr_qmp_client_free(client);
     close(fd);
 }
 

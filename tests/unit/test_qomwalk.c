@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* The walk over a machine's objects: what is asked, what is refused. */
+/* Tests the walk of QEMU's object tree against canned QMP replies. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -14,7 +14,7 @@
 
 #include "hypervisor/qomwalk.h"
 
-/* What QEMU would answer: by path, the rest of a list; NULL ends it. */
+/* The reply to qom-list for one path. A NULL path ends a tree. */
 struct object {
     const char *path, *list;
 };
@@ -50,7 +50,8 @@ static const char *answer(const struct object *tree, const char *command,
     return "{\"return\":[" END;
 }
 
-/* Walks the tree. "" accepted, else why not; NULL: last_err. */
+/* Returns the reason for a refusal, "" if the tree is accepted, or NULL after
+ * an error, which is stored in `last_err`. */
 static const char *walk_tree(const struct object *tree, const char *types)
 {
     static char text[512];
@@ -95,12 +96,12 @@ static void accepted(void **state)
 
     (void)state;
     assert_string_equal(walk_tree(good, TYPES("")), "");
-    /* all objects but leaves, and then the types */
+    /* The walk lists every object except the leaves, and then the types. */
     assert_int_equal(asked, 9);
     assert_true(asked_types);
     assert_string_equal(walk_tree(small, ""), "");
     assert_int_equal(asked, 2);
-    assert_false(asked_types); /* nothing was unknown */
+    assert_false(asked_types); /* Every type was in the table. */
 }
 
 static void refusals(void **state)
@@ -127,7 +128,7 @@ static void refusals(void **state)
                         "held: use virtio-blk-pci");
 }
 
-/* Fail closed: a device that no line is for; but not what is no device. */
+/* An unknown type is refused only if QEMU lists it as a device. */
 static void unknown_types(void **state)
 {
     (void)state;
@@ -170,7 +171,7 @@ static void bad_replies(void **state)
     }
 }
 
-/* A machine without end, a path that is too long, names that JSON quotes. */
+/* Covers an endless tree, many unknown types, and names that need escaping. */
 static void limits(void **state)
 {
     struct kmr_qomwalk *walk = kmr_qomwalk_new();
@@ -184,7 +185,7 @@ static void limits(void **state)
         err = kmr_qomwalk_handle_reply(walk,
                                        "{\"return\":[" CHILD("a", "VGA") END);
     }
-    assert_int_equal(err, -E2BIG); /* the path */
+    assert_int_equal(err, -E2BIG); /* The path is too long. */
     kmr_qomwalk_free(walk);
 
     walk = kmr_qomwalk_new();
@@ -196,7 +197,7 @@ static void limits(void **state)
                  n, n);
         err = kmr_qomwalk_handle_reply(walk, reply);
     }
-    assert_int_equal(err, -E2BIG); /* types that nobody knows */
+    assert_int_equal(err, -E2BIG); /* Too many types are unknown. */
     assert_int_equal(n, KMR_QOMWALK_UNKNOWN_MAX + 1);
     kmr_qomwalk_free(walk);
 
@@ -212,7 +213,8 @@ static void limits(void **state)
                                               "{\"return\":[" CHILD("c", "VGA")
                                                   END),
                      0);
-    assert_false(kmr_qomwalk_next(walk, command, 20)); /* no room to ask */
+    /* The command does not fit into the buffer. */
+    assert_false(kmr_qomwalk_next(walk, command, 20));
     assert_true(kmr_qomwalk_refused(walk)[0] != '\0');
     kmr_qomwalk_free(walk);
 }

@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/*
- * Which files and disks another node can have, too: on a made-up /proc and
- * /sys, since no test machine has an NFS server and a SAN.
- */
+/* Tests the classification of file systems and block devices as shared or
+ * local. A fake /proc and /sys stand in for an NFS server and a SAN. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -23,7 +21,7 @@
 
 static char top[] = "/tmp/kemari-test-shared.XXXXXX";
 
-static void make(const char *script)
+static void run_script(const char *script)
 {
     char command[4096];
 
@@ -46,7 +44,7 @@ static int teardown(void **state)
     return system(command);
 }
 
-/* As if the folder's file system were of this type. */
+/* Classifies the test directory as if its file system had this type. */
 static struct kmr_sharedfs file_on(const char *type)
 {
     struct kmr_sharedfs fs = { 0 };
@@ -59,7 +57,7 @@ static struct kmr_sharedfs file_on(const char *type)
              "%llu 1 0:9 / /a\\040b rw,x shared:5 - %s srv:/vm rw\\n' "
              ">self/mountinfo",
              (unsigned long long)status.stx_mnt_id, type);
-    make(script);
+    run_script(script);
     assert_int_equal(kmr_sharedfs_find(top, top, &fs), 0);
     assert_string_equal(fs.type, type);
     return fs;
@@ -81,15 +79,15 @@ static void files(void **state)
     fs = file_on("fuse.new");
     assert_int_equal(fs.shared, KMR_SHARED_UNKNOWN);
     assert_int_equal(kmr_sharedfs_find("/nonexistent", top, &fs), -ENOENT);
-    make("echo >self/mountinfo");
+    run_script("echo >self/mountinfo");
     assert_int_equal(kmr_sharedfs_find(top, top, &fs), -ESTALE);
-    /* the real one */
+    /* This call uses the real /proc. */
     assert_int_equal(kmr_sharedfs_find("/proc", NULL, &fs), 0);
     assert_string_equal(fs.type, "proc");
 }
 
-static void disk(const char *number, enum kmr_shared shared, const char *what,
-                 const char *id)
+static void check_disk(const char *number, enum kmr_shared shared,
+                       const char *what, const char *id)
 {
     struct kmr_shareddisk found = { 0 };
     unsigned major, minor;
@@ -109,40 +107,44 @@ static void disks(void **state)
     struct kmr_shareddisk found;
 
     (void)state;
-    make("add() { mkdir -p devices/$2; "
-         "ln -s ../../devices/$2 dev/block/$1; }; mkdir -p dev/block && "
-         "add 8:0 pci0/ata1/host0/target0:0:0/0:0:0:0/block/sda && "
-         "add 8:16 platform/host3/session1/target3:0:0/3:0:0:1/block/sdb && "
-         "add 8:32 pci0/host5/rport-5:0-0/target5:0:0/5:0:0:1/block/sdc && "
-         "add 8:48 pci0/host6/target6:2:0/6:2:0:0/block/sdd && "
-         "add 8:17 platform/host3/session1/target3:0:0/3:0:0:1/block/sdb/sdb1 "
-         "&& add 259:0 pci0/nvme/nvme0/nvme0n1 && "
-         "add 259:1 virtual/nvme-fabrics/ctl/nvme1/nvme1n1 && "
-         "add 147:0 virtual/block/drbd0 && add 7:0 virtual/block/loop0 && "
-         "add 252:0 virtual/block/dm-0 && add 252:1 virtual/block/dm-1 && "
-         "add 252:2 virtual/block/dm-2 && cd dev/block && "
-         "mkdir 8:16/device 252:0/dm 252:1/dm 259:0/device 259:1/device "
-         "147:0/slaves 252:0/slaves 252:1/slaves 252:2/slaves && "
-         "echo naa.6001405 >8:16/device/wwid && echo 1 >8:17/partition && "
-         "echo pcie >259:0/device/transport && echo eui.1 >259:0/wwid && "
-         "echo tcp >259:1/device/transport && echo uuid.2 >259:1/wwid && "
-         "echo LVM-vg0db1 >252:0/dm/uuid && echo LVM-vg1 >252:1/dm/uuid && "
-         "l() { ln -s $(readlink -f $2) $1/slaves/$3; } && "
-         "l 147:0 8:0 sda && l 252:0 8:17 sdb1 && "
-         "l 252:1 8:16 sdb && l 252:1 8:0 sda && l 252:2 8:32 sdc && "
-         "l 252:2 8:48 sdd");
-    disk("8:0", KMR_SHARED_NO, "SATA", "");
-    disk("8:16", KMR_SHARED_YES, "iSCSI", "naa.6001405");
-    disk("8:17", KMR_SHARED_YES, "iSCSI", "naa.6001405-part1");
-    disk("8:32", KMR_SHARED_YES, "Fibre Channel", "");
-    disk("8:48", KMR_SHARED_UNKNOWN, "", ""); /* a RAID controller, perhaps */
-    disk("259:0", KMR_SHARED_UNKNOWN, "NVMe", "eui.1");
-    disk("259:1", KMR_SHARED_YES, "NVMe by tcp", "uuid.2");
-    disk("147:0", KMR_SHARED_YES, "DRBD", ""); /* whatever is below */
-    disk("7:0", KMR_SHARED_NO, "a loop device", "");
-    disk("252:0", KMR_SHARED_YES, "iSCSI", "LVM-vg0db1");
-    disk("252:1", KMR_SHARED_NO, "SATA", "LVM-vg1"); /* one part is enough */
-    disk("252:2", KMR_SHARED_UNKNOWN, "", "");
+    run_script(
+        "add() { mkdir -p devices/$2; "
+        "ln -s ../../devices/$2 dev/block/$1; }; mkdir -p dev/block && "
+        "add 8:0 pci0/ata1/host0/target0:0:0/0:0:0:0/block/sda && "
+        "add 8:16 platform/host3/session1/target3:0:0/3:0:0:1/block/sdb && "
+        "add 8:32 pci0/host5/rport-5:0-0/target5:0:0/5:0:0:1/block/sdc && "
+        "add 8:48 pci0/host6/target6:2:0/6:2:0:0/block/sdd && "
+        "add 8:17 platform/host3/session1/target3:0:0/3:0:0:1/block/sdb/sdb1 "
+        "&& add 259:0 pci0/nvme/nvme0/nvme0n1 && "
+        "add 259:1 virtual/nvme-fabrics/ctl/nvme1/nvme1n1 && "
+        "add 147:0 virtual/block/drbd0 && add 7:0 virtual/block/loop0 && "
+        "add 252:0 virtual/block/dm-0 && add 252:1 virtual/block/dm-1 && "
+        "add 252:2 virtual/block/dm-2 && cd dev/block && "
+        "mkdir 8:16/device 252:0/dm 252:1/dm 259:0/device 259:1/device "
+        "147:0/slaves 252:0/slaves 252:1/slaves 252:2/slaves && "
+        "echo naa.6001405 >8:16/device/wwid && echo 1 >8:17/partition && "
+        "echo pcie >259:0/device/transport && echo eui.1 >259:0/wwid && "
+        "echo tcp >259:1/device/transport && echo uuid.2 >259:1/wwid && "
+        "echo LVM-vg0db1 >252:0/dm/uuid && echo LVM-vg1 >252:1/dm/uuid && "
+        "l() { ln -s $(readlink -f $2) $1/slaves/$3; } && "
+        "l 147:0 8:0 sda && l 252:0 8:17 sdb1 && "
+        "l 252:1 8:16 sdb && l 252:1 8:0 sda && l 252:2 8:32 sdc && "
+        "l 252:2 8:48 sdd");
+    check_disk("8:0", KMR_SHARED_NO, "SATA", "");
+    check_disk("8:16", KMR_SHARED_YES, "iSCSI", "naa.6001405");
+    check_disk("8:17", KMR_SHARED_YES, "iSCSI", "naa.6001405-part1");
+    check_disk("8:32", KMR_SHARED_YES, "Fibre Channel", "");
+    check_disk("8:48", KMR_SHARED_UNKNOWN, "",
+               ""); /* a RAID controller, perhaps */
+    check_disk("259:0", KMR_SHARED_UNKNOWN, "NVMe", "eui.1");
+    check_disk("259:1", KMR_SHARED_YES, "NVMe over tcp", "uuid.2");
+    /* The local backing disk of DRBD does not matter. */
+    check_disk("147:0", KMR_SHARED_YES, "DRBD", "");
+    check_disk("7:0", KMR_SHARED_NO, "a loop device", "");
+    check_disk("252:0", KMR_SHARED_YES, "iSCSI", "LVM-vg0db1");
+    /* One local physical volume makes the logical volume local. */
+    check_disk("252:1", KMR_SHARED_NO, "SATA", "LVM-vg1");
+    check_disk("252:2", KMR_SHARED_UNKNOWN, "", "");
     assert_int_equal(kmr_shareddisk_find_by_number(9, 9, top, &found), -ENOENT);
     assert_int_equal(kmr_shareddisk_find("/dev/null", top, &found), -ENOTBLK);
     assert_int_equal(kmr_shareddisk_find("/dev/nothing", top, &found), -ENOENT);

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Tests how a stream's TLS key is written to a domain's private directory. */
 #include <errno.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -19,7 +20,7 @@ static const uint8_t key[KMR_STREAMKEY_BYTES] = { 0x4b, 0xff };
 static const char line[] = "kemari:4bff000000000000000000000000000000000000"
                            "000000000000000000000000\n";
 
-static void write_record(const char *content)
+static void write_status_file(const char *content)
 {
     char path[128];
     FILE *file;
@@ -47,21 +48,21 @@ static void assert_key(const char *path)
 
 static void written(void **state)
 {
-    char record[256], dir[128], path[160], victim[160];
+    char status_xml[256], dir[128], path[160], victim[160];
     FILE *file;
 
     (void)state;
-    snprintf(record, sizeof(record),
+    snprintf(status_xml, sizeof(status_xml),
              "<domstatus state='paused' pid='7'><taint flag='x'/>"
              "<libDir path='%s'/></domstatus>",
              top);
-    write_record(record);
+    write_status_file(status_xml);
     assert_int_equal(kmr_streamkey_write(top, "vm0", key, dir, sizeof(dir)), 0);
     assert_string_equal(dir, top);
     snprintf(path, sizeof(path), "%s/keys.psk", top);
     assert_key(path);
 
-    /* The next stream's. What QEMU's user put there is not written through. */
+    /* The next key must not be written through a link that QEMU has planted. */
     snprintf(victim, sizeof(victim), "%s/victim", top);
     file = fopen(victim, "w");
     assert_non_null(file);
@@ -81,7 +82,7 @@ static void written(void **state)
 static void refused(void **state)
 {
     static const struct {
-        const char *record;
+        const char *status_xml;
         int err;
     } cases[] = {
         { "<domstatus", -EBADMSG },
@@ -95,7 +96,7 @@ static void refused(void **state)
     assert_int_equal(kmr_streamkey_write(top, "vm1", key, dir, sizeof(dir)),
                      -ENOENT);
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
-        write_record(cases[i].record);
+        write_status_file(cases[i].status_xml);
         assert_int_equal(kmr_streamkey_write(top, "vm0", key, dir, sizeof(dir)),
                          cases[i].err);
     }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Frames that no QEMU reads, with real taps and a real bridge in a network
- * namespace. Exit 77 without root. */
+/* Tests frame forwarding with real TAP devices and bridges, in a network
+ * namespace. Without root, the program exits with 77 (skipped). */
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/if_packet.h>
@@ -27,27 +27,28 @@
 #define VNET_LEN 12 /* as QEMU sets it */
 #define GUEST "\x52\x54\x00\x00\x00\x01"
 #define OTHER "\x52\x54\x00\x00\x00\x02"
-#define EVERYBODY "\xff\xff\xff\xff\xff\xff"
+#define BROADCAST "\xff\xff\xff\xff\xff\xff"
 #define CLIENT "\x02\x00\x00\x00\x00\x09"
 #define FRAME_LEN 60
 
 static char old_tap[] = "old0", new_tap[] = "new0";
-static uint8_t blob[KMR_TAPS_BATCH_MAX];
-static size_t blob_len;
-static unsigned blobs;
+static uint8_t batch[KMR_TAPS_BATCH_MAX];
+static size_t batch_len;
+static unsigned batches;
 
-static void shell(const char *command)
+static void run_command(const char *command)
 {
     assert_int_equal(system(command), 0);
 }
 
-/* Its last descriptor is closed, and the kernel has seen to it. */
+/* Returns true once the kernel has removed the device. */
 static bool is_gone(void *arg)
 {
     return if_nametoindex(arg) == 0;
 }
 
-/* A tap as libvirt makes it: the guest's address, but for the first byte. */
+/* Creates a TAP device as libvirt does: its MAC address differs from the
+ * guest's only in the first byte. */
 static int make_tap(const char *name)
 {
     int fd = open("/dev/net/tun", O_RDWR | O_NONBLOCK | O_CLOEXEC);
@@ -61,12 +62,12 @@ static int make_tap(const char *name)
     assert_int_equal(ioctl(fd, TUNSETIFF, &request), 0);
     snprintf(command, sizeof(command),
              "ip link set %s address fe:54:00:00:00:01 up", name);
-    shell(command);
+    run_command(command);
     return fd;
 }
 
 static void transmit(const char *interface, const char *to, const char *from,
-                     char mark)
+                     char tag)
 {
     struct sockaddr_ll address = { .sll_family = AF_PACKET, .sll_halen = 6 };
     uint8_t frame[FRAME_LEN] = { 0 };
@@ -78,15 +79,15 @@ static void transmit(const char *interface, const char *to, const char *from,
     memcpy(frame, to, 6);
     memcpy(frame + 6, from, 6);
     frame[12] = 0x88;
-    frame[13] = 0xb5; /* for experiments */
-    frame[14] = (uint8_t)mark;
+    frame[13] = 0xb5; /* IEEE's local experimental EtherType */
+    frame[14] = (uint8_t)tag;
     address.sll_ifindex = (int)if_nametoindex(interface);
     assert_int_equal(sendto(fd, frame, sizeof(frame), 0,
                             (struct sockaddr *)&address, sizeof(address)),
                      FRAME_LEN);
 }
 
-/* The mark of the next frame in a tap; 0: there is none. */
+/* Returns the tag of the next frame in a TAP device, or 0 if there is none. */
 static char receive(int fd)
 {
     uint8_t buf[VNET_LEN + FRAME_LEN + 1];
@@ -100,65 +101,69 @@ static char receive(int fd)
     return (char)buf[sizeof(struct virtio_net_hdr) + 14];
 }
 
-static void passed(const uint8_t *data, size_t len, void *user)
+static void on_batch(const uint8_t *data, size_t len, void *user)
 {
     (void)user;
-    assert_true(len <= sizeof(blob));
-    memcpy(blob, data, len);
-    blob_len = len;
-    blobs++;
+    assert_true(len <= sizeof(batch));
+    memcpy(batch, data, len);
+    batch_len = len;
+    batches++;
 }
 
-static bool is_passed(void *arg)
+static bool has_batches(void *arg)
 {
-    return blobs == *(unsigned *)arg;
+    return batches == *(unsigned *)arg;
 }
 
-/* libqb sleeps 100 ms in each round in which it hears of a descriptor that it
- * has forgotten. */
-static bool is_round(void *arg)
+/* Counts down loop iterations. A descriptor that was left in libqb's epoll set
+ * would make each iteration sleep for 100 ms. */
+static bool count_down(void *arg)
 {
     unsigned *rounds = arg;
 
     return --*rounds == 0;
 }
 
-/* A process with a tap, as a QEMU that hangs: `*ret_talk` makes it do what
- * QEMU does when the guest's driver has said what it can. */
-static pid_t hanging(const char *name, int *ret_talk)
+/*
+ * Starts a process that holds a TAP device without reading it, like a hung
+ * QEMU. negotiate() on `*ret_control` makes it change the header's size, as
+ * QEMU does after virtio feature negotiation.
+ */
+static pid_t start_hung_qemu(const char *name, int *ret_control)
 {
-    int talk[2], len = VNET_LEN;
+    int control[2], len = VNET_LEN;
     char byte = 'r';
     pid_t pid;
 
-    assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM, 0, talk), 0);
+    assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM, 0, control), 0);
     pid = fork();
     if (pid == 0) {
         int fd = make_tap(name);
 
-        prctl(PR_SET_PDEATHSIG, SIGKILL); /* a test that fails just ends */
-        close(talk[0]);
-        while (write(talk[1], &byte, 1) == 1 && read(talk[1], &byte, 1) == 1) {
+        prctl(PR_SET_PDEATHSIG, SIGKILL); /* A failed test does not clean up. */
+        close(control[0]);
+        while (write(control[1], &byte, 1) == 1 &&
+               read(control[1], &byte, 1) == 1) {
             assert_int_equal(ioctl(fd, TUNSETVNETHDRSZ, &len), 0);
         }
         pause();
     }
-    close(talk[1]);
-    assert_int_equal(read(talk[0], &byte, 1), 1);
-    *ret_talk = talk[0];
+    close(control[1]);
+    assert_int_equal(read(control[0], &byte, 1), 1);
+    *ret_control = control[0];
     return pid;
 }
 
-static void negotiate(int talk)
+static void negotiate(int control)
 {
     char byte = 'n';
 
-    assert_int_equal(write(talk, &byte, 1), 1);
-    assert_int_equal(read(talk, &byte, 1), 1);
-    close(talk);
+    assert_int_equal(write(control, &byte, 1), 1);
+    assert_int_equal(read(control, &byte, 1), 1);
+    close(control);
 }
 
-static struct kmr_taps *share(pid_t pid)
+static struct kmr_taps *open_taps(pid_t pid)
 {
     struct kmr_taps *taps;
     struct kmr_proc proc;
@@ -168,134 +173,135 @@ static struct kmr_taps *share(pid_t pid)
     return taps;
 }
 
-static void end(pid_t pid)
+static void kill_process(pid_t pid)
 {
     assert_int_equal(kill(pid, SIGKILL), 0);
     assert_int_equal(waitpid(pid, NULL, 0), pid);
 }
 
-/* Where the mark of the only frame is, in a blob. */
-static char mark_of(void)
+/* Returns the tag of the only frame in the batch. */
+static char batch_tag(void)
 {
-    assert_int_equal(blob_len, 7 + 10 + FRAME_LEN);
-    return (char)blob[7 + 10 + 14];
+    assert_int_equal(batch_len, 7 + 10 + FRAME_LEN);
+    return (char)batch[7 + 10 + 14];
 }
 
-static void test_passed_on(void **state)
+static void test_forwarding(void **state)
 {
-    int old_talk, new_talk;
-    pid_t old_pid = hanging("old0", &old_talk);
-    pid_t new_pid = hanging("new0", &new_talk);
-    struct kmr_taps *old = share(old_pid);
-    struct kmr_taps *taps = share(new_pid);
+    int old_control, new_control;
+    pid_t old_pid = start_hung_qemu("old0", &old_control);
+    pid_t new_pid = start_hung_qemu("new0", &new_control);
+    struct kmr_taps *old = open_taps(old_pid);
+    struct kmr_taps *taps = open_taps(new_pid);
     unsigned wanted = 1;
 
     (void)state;
-    blobs = 0;
-    negotiate(old_talk);
-    negotiate(new_talk);
+    batches = 0;
+    negotiate(old_control);
+    negotiate(new_control);
     transmit("old0", GUEST, CLIENT, 'a');
-    transmit("old0", EVERYBODY, CLIENT, 'b');
+    transmit("old0", BROADCAST, CLIENT, 'b');
     transmit("old0", OTHER, CLIENT, 'c');
-    /* It outlives its QEMU, and what comes later is passed on, too. */
-    end(old_pid);
-    kmr_taps_start_forwarding(old, passed, NULL);
-    assert_true(run_until(is_passed, &wanted, 5000));
-    assert_int_equal(mark_of(), 'a');
+    /* The device outlives its QEMU, and later frames are forwarded, too. */
+    kill_process(old_pid);
+    kmr_taps_start_forwarding(old, on_batch, NULL);
+    assert_true(run_until(has_batches, &wanted, 5000));
+    assert_int_equal(batch_tag(), 'a');
     transmit("old0", GUEST, CLIENT, 'd');
     wanted++;
-    assert_true(run_until(is_passed, &wanted, 5000));
-    assert_int_equal(mark_of(), 'd');
+    assert_true(run_until(has_batches, &wanted, 5000));
+    assert_int_equal(batch_tag(), 'd');
     kmr_taps_stop_forwarding(old);
     transmit("old0", GUEST, CLIENT, 'e');
     run_for(20);
-    assert_int_equal(blobs, wanted);
+    assert_int_equal(batches, wanted);
 
-    /* A card that the guest has not, and whatever is malformed. */
-    blob[0] ^= 1;
-    assert_int_equal(kmr_taps_inject(taps, blob, blob_len), 0);
-    blob[0] ^= 1;
-    for (size_t len = 0; len < blob_len; len++) {
-        assert_int_equal(kmr_taps_inject(taps, blob, len), 0);
+    /* Frames for an unknown NIC and malformed batches are dropped. */
+    batch[0] ^= 1;
+    assert_int_equal(kmr_taps_inject(taps, batch, batch_len), 0);
+    batch[0] ^= 1;
+    for (size_t len = 0; len < batch_len; len++) {
+        assert_int_equal(kmr_taps_inject(taps, batch, len), 0);
     }
-    blob[6]--; /* the length */
-    assert_int_equal(kmr_taps_inject(taps, blob, blob_len), 1);
-    blob[6]++;
-    assert_int_equal(kmr_taps_inject(taps, blob, blob_len), 1);
-    blob[5] = blob[6] = 0;
-    assert_int_equal(kmr_taps_inject(taps, blob, blob_len), 0);
-    /* Seen by the new one's QEMU: the shorter frame, and the whole one. */
-    blob_len = 0;
-    kmr_taps_start_forwarding(taps, passed, NULL);
+    batch[6]--; /* the length */
+    assert_int_equal(kmr_taps_inject(taps, batch, batch_len), 1);
+    batch[6]++;
+    assert_int_equal(kmr_taps_inject(taps, batch, batch_len), 1);
+    batch[5] = batch[6] = 0;
+    assert_int_equal(kmr_taps_inject(taps, batch, batch_len), 0);
+    /* The new QEMU's device has received the shortened and the whole frame. */
+    batch_len = 0;
+    kmr_taps_start_forwarding(taps, on_batch, NULL);
     wanted++;
-    assert_true(run_until(is_passed, &wanted, 5000));
-    assert_int_equal(blob_len, 2 * (7 + 10 + FRAME_LEN) - 1);
-    assert_int_equal(blob[7 + 10 + 14], 'd');
+    assert_true(run_until(has_batches, &wanted, 5000));
+    assert_int_equal(batch_len, 2 * (7 + 10 + FRAME_LEN) - 1);
+    assert_int_equal(batch[7 + 10 + 14], 'd');
 
     assert_true(kmr_taps_have_fixed_name(old));
     kmr_taps_close(old);
     assert_true(run_until(is_gone, old_tap, 5000));
     kmr_taps_close(taps);
-    end(new_pid);
+    kill_process(new_pid);
     assert_true(run_until(is_gone, new_tap, 5000));
 }
 
-/* A guest under load: no more than the limit is passed on. */
+/* Under load, forwarding stops at the limit. */
 static void test_limit(void **state)
 {
-    int talk;
-    pid_t pid = hanging("old0", &talk);
-    struct kmr_taps *taps = share(pid);
+    int control;
+    pid_t pid = start_hung_qemu("old0", &control);
+    struct kmr_taps *taps = open_taps(pid);
     unsigned rounds = 40;
 
     (void)state;
-    blobs = 0;
-    negotiate(talk);
-    kmr_taps_start_forwarding(taps, passed, NULL);
+    batches = 0;
+    negotiate(control);
+    kmr_taps_start_forwarding(taps, on_batch, NULL);
     for (unsigned i = 0; i < 2 * KMR_TAPS_BYTES_MAX / FRAME_LEN; i += 100) {
         for (unsigned j = 0; j < 100; j++) {
             transmit("old0", GUEST, CLIENT, 'a');
         }
         run_for(2);
     }
-    assert_in_range(blobs, KMR_TAPS_BYTES_MAX / KMR_TAPS_BATCH_MAX,
+    assert_in_range(batches, KMR_TAPS_BYTES_MAX / KMR_TAPS_BATCH_MAX,
                     KMR_TAPS_BYTES_MAX / FRAME_LEN);
-    /* What lies there now is nobody's: the loop goes round as ever. */
+    /* Unread frames must not slow the event loop. */
     transmit("old0", GUEST, CLIENT, 'a');
-    assert_true(run_until(is_round, &rounds, 2000));
-    /* Kept and begun again: the limit is that of one time. */
+    assert_true(run_until(count_down, &rounds, 2000));
+    /* Restarting the forwarding resets the limit. */
     kmr_taps_stop_forwarding(taps);
-    blobs = 0;
-    kmr_taps_start_forwarding(taps, passed, NULL);
+    batches = 0;
+    kmr_taps_start_forwarding(taps, on_batch, NULL);
     run_for(20);
-    assert_true(blobs > 0);
+    assert_true(batches > 0);
     kmr_taps_close(taps);
-    end(pid);
+    kill_process(pid);
     assert_true(run_until(is_gone, old_tap, 5000));
 }
 
 /* The bridge has learned that the guest is behind the other port. */
-static void test_expect(void **state)
+static void test_prepare_takeover(void **state)
 {
     int fd = make_tap("new0");
-    struct kmr_taps *taps = share(getpid());
-    char mark = 0;
+    struct kmr_taps *taps = open_taps(getpid());
+    char tag = 0;
 
     (void)state;
-    shell("ip link add br0 type bridge forward_delay 0 mcast_snooping 0 && "
-          "ip link set br0 up && ip link add v0 type veth peer name v1 && "
-          "ip link set v0 master br0 up && ip link set v1 up && "
-          "ip link set new0 master br0");
-    transmit("v1", EVERYBODY, GUEST, 'a');
+    run_command(
+        "ip link add br0 type bridge forward_delay 0 mcast_snooping 0 && "
+        "ip link set br0 up && ip link add v0 type veth peer name v1 && "
+        "ip link set v0 master br0 up && ip link set v1 up && "
+        "ip link set new0 master br0");
+    transmit("v1", BROADCAST, GUEST, 'a');
     transmit("v1", GUEST, CLIENT, 'b');
     kmr_taps_prepare_takeover(taps);
     assert_int_equal(receive(fd), 0);
-    for (unsigned i = 0; mark == 0 && i < 5000; i++) {
+    for (unsigned i = 0; tag == 0 && i < 5000; i++) {
         transmit("v1", GUEST, CLIENT, 'c');
         run_for(1);
-        mark = receive(fd);
+        tag = receive(fd);
     }
-    assert_int_equal(mark, 'c');
+    assert_int_equal(tag, 'c');
     kmr_taps_close(taps);
     close(fd);
 }
@@ -314,25 +320,26 @@ static bool has_one_thread(void *unused)
     return stat("/proc/self/task", &tasks) == 0 && tasks.st_nlink == 3;
 }
 
-/* As `systemctl restart networking` does it. */
+/* The bridge is deleted and recreated, as by `systemctl restart networking`. */
 static void test_new_bridge(void **state)
 {
     int fd = make_tap("new0");
-    struct kmr_taps *taps = share(getpid());
+    struct kmr_taps *taps = open_taps(getpid());
 
     (void)state;
-    kmr_taps_reattach(taps); /* on none */
-    shell("ip link add br1 type bridge && ip link set new0 master br1");
+    kmr_taps_reattach(taps); /* The device has no bridge yet. */
+    run_command("ip link add br1 type bridge && ip link set new0 master br1");
     assert_true(is_on_bridge(taps));
-    shell("ip link del br1");
+    run_command("ip link del br1");
     assert_false(is_on_bridge(taps));
-    shell("ip link add br1 type bridge");
+    run_command("ip link add br1 type bridge");
     assert_true(run_until(is_on_bridge, taps, 5000));
-    /* Each look has started a thread. A late one would put it on again. */
+    /* Each check has started a thread. A late one would reattach the device. */
     assert_true(run_until(has_one_thread, NULL, 5000));
-    /* The last look may have come just before the thread put it on. */
+    /* The last check may have run just before a thread attached the device. */
     assert_true(is_on_bridge(taps));
-    shell("ip link set new0 nomaster"); /* by somebody who wants that */
+    /* The administrator detaches the device on purpose. */
+    run_command("ip link set new0 nomaster");
     assert_false(is_on_bridge(taps));
     run_for(50);
     assert_false(is_on_bridge(taps));
@@ -341,7 +348,7 @@ static void test_new_bridge(void **state)
     assert_true(run_until(is_gone, new_tap, 5000));
 }
 
-static void test_none(void **state)
+static void test_without_devices(void **state)
 {
     struct kmr_taps *taps;
     struct kmr_proc proc;
@@ -350,7 +357,7 @@ static void test_none(void **state)
     assert_int_equal(kmr_proc_read(getpid(), &proc), 0);
     assert_int_equal(kmr_taps_open(&proc, &taps), 0);
     kmr_taps_prepare_takeover(taps);
-    kmr_taps_start_forwarding(taps, passed, NULL);
+    kmr_taps_start_forwarding(taps, on_batch, NULL);
     kmr_taps_close(taps);
     proc.start++;
     assert_int_equal(kmr_taps_open(&proc, &taps), -ESRCH);
@@ -360,9 +367,11 @@ static void test_none(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_none),      cmocka_unit_test(test_new_bridge),
-        cmocka_unit_test(test_passed_on), cmocka_unit_test(test_limit),
-        cmocka_unit_test(test_expect),
+        cmocka_unit_test(test_without_devices),
+        cmocka_unit_test(test_new_bridge),
+        cmocka_unit_test(test_forwarding),
+        cmocka_unit_test(test_limit),
+        cmocka_unit_test(test_prepare_takeover),
     };
 
     if (geteuid() != 0) {
@@ -376,7 +385,7 @@ int main(void)
         puts("no namespaces, or no taps");
         return 77;
     }
-    shell("sysctl -qw net.ipv6.conf.all.disable_ipv6=1 "
-          "net.ipv6.conf.default.disable_ipv6=1");
+    run_command("sysctl -qw net.ipv6.conf.all.disable_ipv6=1 "
+                "net.ipv6.conf.default.disable_ipv6=1");
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

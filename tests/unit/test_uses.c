@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Which hardware a process uses: this one's own files, on a made-up /sys (the
- * disks of the machine are none of a test's business); and a real tap on a real
- * bridge. The latter needs root, and runs only with the argument "links".
+ * Tests which disks and interfaces this process is found to use, with a fake
+ * /sys. The interface test needs root for a real TAP device, and runs only with
+ * the argument "links".
  */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -27,7 +27,7 @@
 
 static char sys[] = "/tmp/kemari-test-uses.XXXXXX";
 
-static void make(const char *script)
+static void run_script(const char *script)
 {
     char command[2048];
 
@@ -50,7 +50,7 @@ static int teardown(void **state)
     return system(command);
 }
 
-/* A file on a volume on a multipath device of two disks, one by a partition. */
+/* The file is on a volume on a multipath device over a disk and a partition. */
 static void disks(void **state)
 {
     char script[1024], path[128];
@@ -76,23 +76,25 @@ static void disks(void **state)
              "echo 1 >devices/sda/sda1/partition && "
              "echo 8:0 >devices/sda/dev",
              dev_major, dev_minor, dev_major, dev_minor);
-    make(script);
+    run_script(script);
     assert_true(kmr_hw_usage_has_block(getpid(), dev_major, dev_minor, sys));
     assert_true(kmr_hw_usage_has_block(getpid(), 253, 1, sys));
     assert_true(kmr_hw_usage_has_block(getpid(), 8, 16, sys));
     assert_true(kmr_hw_usage_has_block(getpid(), 8, 1, sys));
     assert_true(kmr_hw_usage_has_block(getpid(), 8, 0, sys));
     assert_false(kmr_hw_usage_has_block(getpid(), 8, 32, sys));
-    /* one that is made of itself has an end */
-    make("mkdir -p dev/block/8:16/slaves/sdb && "
-         "echo 8:16 >dev/block/8:16/slaves/sdb/dev");
+    /* A cycle in the device stack must not recurse forever. */
+    run_script("mkdir -p dev/block/8:16/slaves/sdb && "
+               "echo 8:16 >dev/block/8:16/slaves/sdb/dev");
     assert_false(kmr_hw_usage_has_block(getpid(), 8, 32, sys));
     close(fd);
     assert_int_equal(unlink(path), 0);
     assert_false(kmr_hw_usage_has_block(1 << 30, 8, 0, sys));
 }
 
-/* A tap on a bridge whose port is a VLAN on a bond of two NICs. */
+/*
+ * The TAP device is on a bridge whose uplink is a VLAN on a bond of two NICs.
+ */
 static void links(void **state)
 {
     struct ifreq wanted = { .ifr_flags = IFF_TAP | IFF_NO_PI };
@@ -104,10 +106,10 @@ static void links(void **state)
     assert_true(fd >= 0);
     strcpy(wanted.ifr_name, "tap7");
     assert_int_equal(ioctl(fd, TUNSETIFF, &wanted), 0);
-    make("mkdir -p class/net/tap7 class/net/br0/lower_tap7 "
-         "class/net/br0/lower_bond0.5 class/net/bond0.5/lower_bond0 "
-         "class/net/bond0/lower_eth0 class/net/bond0/lower_eth1 "
-         "class/net/eth2 && ln -s ../br0 class/net/tap7/master");
+    run_script("mkdir -p class/net/tap7 class/net/br0/lower_tap7 "
+               "class/net/br0/lower_bond0.5 class/net/bond0.5/lower_bond0 "
+               "class/net/bond0/lower_eth0 class/net/bond0/lower_eth1 "
+               "class/net/eth2 && ln -s ../br0 class/net/tap7/master");
     assert_true(kmr_hw_usage_has_link(getpid(), "tap7", sys));
     assert_true(kmr_hw_usage_has_link(getpid(), "br0", sys));
     assert_true(kmr_hw_usage_has_link(getpid(), "bond0.5", sys));

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * The libvirt adapters against a real libvirtd and a real QEMU. Run inside
- * libvirt-sandbox; argv[1] or KEMARI_QEMU is the emulator.
+ * Tests the libvirt adapter and the QMP client against a real libvirtd and
+ * QEMU. test_virt.sh runs this program; argv[1] or KEMARI_QEMU is the emulator.
  */
 #include "loop_help.h"
 
@@ -29,9 +29,9 @@ static struct kmr_virt_worker *worker;
 
 static bool is_up;
 static unsigned changes;
-static unsigned domains; /* started or ended */
+static unsigned lifecycle_events;
 static struct kmr_qmp_client *monitor;
-static unsigned monitors; /* connections to it */
+static unsigned qmp_connections;
 static char engine_text[1024];
 static unsigned powered_off;
 
@@ -47,13 +47,13 @@ static void on_domain(const char *name, void *user)
 {
     (void)user;
     assert_string_equal(name, "t0");
-    domains++;
+    lifecycle_events++;
 }
 
 static void on_monitor(void *user)
 {
     (void)user;
-    monitors++;
+    qmp_connections++;
 }
 
 static void on_event(const char *name, const char *data, void *user)
@@ -92,25 +92,25 @@ static bool is_answered(void *arg)
     return ((struct answer *)arg)->count > 0;
 }
 
-static bool flag(void *arg)
+static bool is_true(void *arg)
 {
     return *(bool *)arg;
 }
 
-static bool unflag(void *arg)
+static bool is_false(void *arg)
 {
     return !*(bool *)arg;
 }
 
-static bool some(void *arg)
+static bool is_nonzero(void *arg)
 {
     return *(unsigned *)arg > 0;
 }
 
 static struct answer answer;
 
-/* One order, to its end; its error. */
-static int order(struct kmr_virt_request spec)
+/* Submits a request to libvirt, waits for the reply, and returns its `err`. */
+static int submit(struct kmr_virt_request spec)
 {
     if (spec.timeout_ms == 0) {
         spec.timeout_ms = 20000;
@@ -122,9 +122,9 @@ static int order(struct kmr_virt_request spec)
     return answer.err;
 }
 
-#define ORDER(...) order((struct kmr_virt_request){ __VA_ARGS__ })
+#define SUBMIT(...) submit((struct kmr_virt_request){ __VA_ARGS__ })
 
-static void on_told(const struct kmr_qmp_client_reply *reply, void *user)
+static void on_qmp_reply(const struct kmr_qmp_client_reply *reply, void *user)
 {
     struct answer *a = user;
 
@@ -135,12 +135,12 @@ static void on_told(const struct kmr_qmp_client_reply *reply, void *user)
     snprintf(a->text, sizeof(a->text), "%s", reply->text);
 }
 
-/* One command to QEMU's monitor, to its answer; its error. */
-static int tell(const char *command, uint32_t timeout_ms)
+/* Sends a QMP command, waits for the reply, and returns its `err`. */
+static int execute_qmp(const char *command, uint32_t timeout_ms)
 {
     memset(&answer, 0, sizeof(answer));
-    assert_int_equal(kmr_qmp_client_send(monitor, command, timeout_ms, on_told,
-                                         &answer),
+    assert_int_equal(kmr_qmp_client_send(monitor, command, timeout_ms,
+                                         on_qmp_reply, &answer),
                      0);
     assert_true(run_until(is_answered, &answer, timeout_ms + 2000));
     assert_int_equal(answer.count, 1);
@@ -152,7 +152,7 @@ static void open_monitor(void)
     static const struct kmr_qmp_client_ops ops = { on_monitor, on_event };
 
     kmr_qmp_client_free(monitor);
-    monitors = 0;
+    qmp_connections = 0;
     monitor = kmr_qmp_client_new(INSTANCE, 0, &ops, NULL);
 }
 
@@ -193,18 +193,18 @@ static void start(enum kmr_domxml_role role)
 {
     char *xml = domain_xml(role);
 
-    domains = 0;
-    assert_int_equal(ORDER(.op = KMR_VIRT_OP_CREATE, .text = xml), 0);
+    lifecycle_events = 0;
+    assert_int_equal(SUBMIT(.op = KMR_VIRT_OP_CREATE, .text = xml), 0);
     free(xml);
     open_monitor();
-    assert_int_equal(tell("{\"execute\":\"query-status\"}", 5000), 0);
+    assert_int_equal(execute_qmp("{\"execute\":\"query-status\"}", 5000), 0);
     if (role == KMR_DOMXML_PRIMARY) {
         assert_non_null(strstr(answer.text, "\"prelaunch\""));
-        assert_int_equal(ORDER(.op = KMR_VIRT_OP_RESUME), 0);
+        assert_int_equal(SUBMIT(.op = KMR_VIRT_OP_RESUME), 0);
     } else {
         assert_non_null(strstr(answer.text, "\"inmigrate\""));
     }
-    assert_true(run_until(some, &domains, 2000));
+    assert_true(run_until(is_nonzero, &lifecycle_events, 2000));
 }
 
 static bool died;
@@ -214,11 +214,12 @@ static void on_death(const struct kmr_proc *proc, void *user)
 {
     assert_int_equal(proc->pid, ((struct kmr_proc *)user)->pid);
     died = true;
-    died_ms = help_now_ms();
+    died_ms = kmr_now_ms();
 }
 
-/* Kills what runs, and waits until libvirt knows, or tells. */
-static void end(bool told)
+/* Kills QEMU and waits until libvirt has noticed: for the lifecycle event if
+ * `expect_event`, or else by polling. */
+static void kill_domain(bool expect_event)
 {
     struct kmr_proc_watch *watch;
     struct kmr_proc proc;
@@ -227,45 +228,48 @@ static void end(bool told)
     died = false;
     assert_int_equal(kmr_proc_of_domain(NULL, "t0", INSTANCE, &proc), 0);
     assert_int_equal(kmr_proc_watch_start(&proc, on_death, &proc, &watch), 0);
-    domains = 0;
-    t0 = help_now_ms();
+    lifecycle_events = 0;
+    t0 = kmr_now_ms();
     assert_int_equal(kmr_proc_kill(&proc), 0);
-    assert_true(run_until(flag, &died, 5000));
+    assert_true(run_until(is_true, &died, 5000));
     print_message("death seen after %u ms\n", (unsigned)(died_ms - t0));
     assert_int_equal(kmr_proc_alive(&proc), 0);
-    for (int i = 0; !told && i < 50 && ORDER(.op = KMR_VIRT_OP_GET_XML) == 0;
+    for (int i = 0;
+         !expect_event && i < 50 && SUBMIT(.op = KMR_VIRT_OP_GET_XML) == 0;
          i++) {
         run_for(100);
     }
-    assert_true(!told || run_until(some, &domains, 5000));
-    assert_int_equal(ORDER(.op = KMR_VIRT_OP_GET_XML), -ENOENT);
+    assert_true(!expect_event ||
+                run_until(is_nonzero, &lifecycle_events, 5000));
+    assert_int_equal(SUBMIT(.op = KMR_VIRT_OP_GET_XML), -ENOENT);
 }
 
-static void test_life(void **state)
+static void test_lifecycle(void **state)
 {
     struct kmr_domxml *dom;
     char *xml;
 
     (void)state;
-    assert_int_equal(ORDER(.op = KMR_VIRT_OP_GET_XML), -ENOENT);
+    assert_int_equal(SUBMIT(.op = KMR_VIRT_OP_GET_XML), -ENOENT);
     start(KMR_DOMXML_PRIMARY);
     xml = domain_xml(KMR_DOMXML_PRIMARY);
-    assert_int_equal(ORDER(.op = KMR_VIRT_OP_CREATE, .text = xml), -EEXIST);
+    assert_int_equal(SUBMIT(.op = KMR_VIRT_OP_CREATE, .text = xml), -EEXIST);
     free(xml);
-    assert_int_equal(tell("{\"execute\":\"query-status\"}", 5000), 0);
+    assert_int_equal(execute_qmp("{\"execute\":\"query-status\"}", 5000), 0);
     assert_non_null(strstr(answer.text, "\"running\""));
-    assert_int_equal(tell("{\"execute\":\"no-such\"}", 5000), -EREMOTEIO);
+    assert_int_equal(execute_qmp("{\"execute\":\"no-such\"}", 5000),
+                     -EREMOTEIO);
     assert_non_null(strstr(answer.error, "CommandNotFound"));
 
-    /* what runs can be read, and a standby derived from it */
-    assert_int_equal(ORDER(.op = KMR_VIRT_OP_GET_XML), 0);
+    /* The live XML can be parsed, and has kept Kemari's metadata. */
+    assert_int_equal(SUBMIT(.op = KMR_VIRT_OP_GET_XML), 0);
     assert_int_equal(kmr_domxml_read_text(answer.text, strlen(answer.text),
                                           "live", &dom, NULL),
                      0);
     assert_non_null(strstr(answer.text, "generation=\"7\""));
     assert_non_null(strstr(answer.text, "role=\"primary\""));
     kmr_domxml_free(dom);
-    end(true);
+    kill_domain(true);
 }
 
 static void test_standby(void **state)
@@ -284,38 +288,41 @@ static void test_standby(void **state)
     bad.start++;
     assert_int_equal(kmr_proc_kill(&bad), -ESRCH);
     assert_int_equal(kmr_proc_alive(&proc), 1);
-    end(true);
+    kill_domain(true);
 }
 
-/* A QEMU that stands still, and one that ends with commands unanswered. */
+/* Commands fail if QEMU is stopped, or exits before it replies. */
 static void test_monitor(void **state)
 {
     struct kmr_proc proc;
-    struct answer waits = { 0 };
+    struct answer pending = { 0 };
 
     (void)state;
     start(KMR_DOMXML_PRIMARY);
-    assert_int_equal(monitors, 1);
-    open_monitor(); /* one client at a time: the one before has gone */
-    assert_int_equal(tell("{\"execute\":\"query-status\"}", 5000), 0);
+    assert_int_equal(qmp_connections, 1);
+    /* The socket accepts a new client once the first has left. */
+    open_monitor();
+    assert_int_equal(execute_qmp("{\"execute\":\"query-status\"}", 5000), 0);
     assert_int_equal(kmr_proc_of_domain(NULL, "t0", INSTANCE, &proc), 0);
     assert_int_equal(kill(proc.pid, SIGSTOP), 0);
-    assert_int_equal(tell("{\"execute\":\"query-status\"}", 300), -ETIMEDOUT);
+    assert_int_equal(execute_qmp("{\"execute\":\"query-status\"}", 300),
+                     -ETIMEDOUT);
     assert_true(answer.maybe);
     assert_int_equal(kmr_qmp_client_send(monitor,
                                          "{\"execute\":\"query-status\"}",
-                                         20000, on_told, &waits),
+                                         20000, on_qmp_reply, &pending),
                      0);
-    end(true);
-    assert_true(run_until(is_answered, &waits, 1000));
-    assert_int_equal(waits.err, -ENOTCONN);
-    assert_true(waits.maybe);
-    assert_int_equal(tell("{\"execute\":\"query-status\"}", 300), -ETIMEDOUT);
-    assert_false(answer.maybe); /* nobody there */
+    kill_domain(true);
+    assert_true(run_until(is_answered, &pending, 1000));
+    assert_int_equal(pending.err, -ENOTCONN);
+    assert_true(pending.maybe);
+    assert_int_equal(execute_qmp("{\"execute\":\"query-status\"}", 300),
+                     -ETIMEDOUT);
+    assert_false(answer.maybe); /* The command was never sent. */
 }
 
-/* A boot sector that powers the machine off through ACPI (PIIX4's PM1a
- * control register), or nothing bootable. */
+/* Writes a boot sector that powers the machine off through ACPI (PIIX4's PM1a
+ * control register), or an empty sector. */
 static void set_boot_sector(bool bootable)
 {
     static const unsigned char code[] = {
@@ -340,7 +347,7 @@ static void set_boot_sector(bool bootable)
     fclose(f);
 }
 
-/* A guest that powers itself off: told before its QEMU is ended. */
+/* A guest's power-off is reported even if QEMU has already exited. */
 static void test_poweroff(void **state)
 {
     struct kmr_proc_watch *watch;
@@ -352,12 +359,12 @@ static void test_poweroff(void **state)
     start(KMR_DOMXML_PRIMARY);
     assert_int_equal(kmr_proc_of_domain(NULL, "t0", NULL, &proc), 0);
     assert_int_equal(kmr_proc_watch_start(&proc, on_death, &proc, &watch), 0);
-    assert_true(run_until(flag, &died, 30000));
+    assert_true(run_until(is_true, &died, 30000));
     kmr_qmp_client_drain(monitor);
     run_for(0);
     assert_int_equal(powered_off, 1);
     set_boot_sector(false);
-    assert_true(run_until(some, &domains, 5000));
+    assert_true(run_until(is_nonzero, &lifecycle_events, 5000));
     run_for(500);
 }
 
@@ -374,8 +381,7 @@ static void on_checked(enum kmr_emulator_kind what, const char *text,
     print_message("emulator: %d %s\n", what, text);
 }
 
-/* Only a patched emulator has engine events; an unpatched one must be told
- * apart, and then there is nothing to see. */
+/* A patched emulator sends engine events. A stock one must be recognized. */
 static void test_engine_event(void **state)
 {
     static const struct kmr_qmp_settings settings = {
@@ -392,25 +398,26 @@ static void test_engine_event(void **state)
     start(KMR_DOMXML_PRIMARY);
     strcpy(cmd, KMR_QMP("query-kemari"));
     if (checked == KMR_EMULATOR_UNPATCHED) {
-        assert_int_equal(tell(cmd, 5000), -EREMOTEIO);
+        assert_int_equal(execute_qmp(cmd, 5000), -EREMOTEIO);
     } else {
         assert_int_equal(checked, KMR_EMULATOR_PATCHED);
-        assert_int_equal(tell(cmd, 5000), 0);
+        assert_int_equal(execute_qmp(cmd, 5000), 0);
         assert_int_equal(kmr_qmp_parse_query(answer.text, &st), 0);
         assert_int_equal(st.role, KMR_ENGINE_ROLE_NONE);
         kmr_qmp_prepare(INSTANCE, "66666666-2222-4333-8444-555555555555", 8,
                         &settings, cmd, sizeof(cmd));
-        assert_int_equal(tell(cmd, 5000), 0);
+        assert_int_equal(execute_qmp(cmd, 5000), 0);
         run_for(100);
         assert_int_equal(kmr_qmp_parse_event(engine_text, &st), 0);
         assert_int_equal(st.state, KMR_ENGINE_PREPARING);
         assert_int_equal(st.generation, 8);
     }
-    end(true);
+    kill_domain(true);
 }
 
-/* Who gave a start up may have said that there is nothing: so it stays. */
-static void test_late(void **state)
+/* A start that has timed out must not happen later: its caller may have
+ * reported the VM as stopped. */
+static void test_timed_out_start(void **state)
 {
     pid_t libvirtd = (pid_t)atoi(getenv("LIBVIRTD_PID"));
     char *xml = domain_xml(KMR_DOMXML_PRIMARY);
@@ -419,15 +426,15 @@ static void test_late(void **state)
     kmr_virt_worker_free(worker);
     worker = kmr_virt_worker_new("t0");
     assert_int_equal(kill(libvirtd, SIGSTOP), 0);
-    assert_int_equal(ORDER(.op = KMR_VIRT_OP_CREATE, .text = xml,
-                           .timeout_ms = 300),
+    assert_int_equal(SUBMIT(.op = KMR_VIRT_OP_CREATE, .text = xml,
+                            .timeout_ms = 300),
                      -ETIMEDOUT);
     free(xml);
     assert_int_equal(kill(libvirtd, SIGCONT), 0);
-    assert_int_equal(ORDER(.op = KMR_VIRT_OP_GET_XML), -ENOENT);
+    assert_int_equal(SUBMIT(.op = KMR_VIRT_OP_GET_XML), -ENOENT);
 }
 
-/* A libvirtd that hangs: the loop goes on, orders are answered in time. */
+/* While libvirtd hangs, the loop continues and requests time out. */
 static void test_hang(void **state)
 {
     pid_t libvirtd = (pid_t)atoi(getenv("LIBVIRTD_PID"));
@@ -436,33 +443,33 @@ static void test_hang(void **state)
     (void)state;
     start(KMR_DOMXML_PRIMARY);
     assert_int_equal(kill(libvirtd, SIGSTOP), 0);
-    assert_int_equal(tell("{\"execute\":\"query-status\"}", 5000), 0);
-    t0 = help_now_ms();
-    assert_int_equal(ORDER(.op = KMR_VIRT_OP_GET_XML, .timeout_ms = 300),
+    assert_int_equal(execute_qmp("{\"execute\":\"query-status\"}", 5000), 0);
+    t0 = kmr_now_ms();
+    assert_int_equal(SUBMIT(.op = KMR_VIRT_OP_GET_XML, .timeout_ms = 300),
                      -ETIMEDOUT);
     assert_true(answer.maybe);
-    assert_in_range(help_now_ms() - t0, 290, 600);
-    assert_int_equal(ORDER(.op = KMR_VIRT_OP_GET_XML, .timeout_ms = 300),
+    assert_in_range(kmr_now_ms() - t0, 290, 600);
+    assert_int_equal(SUBMIT(.op = KMR_VIRT_OP_GET_XML, .timeout_ms = 300),
                      -ETIMEDOUT);
     assert_false(answer.maybe);
-    /* a worker that is freed while its thread hangs: no callback, no wait */
-    t0 = help_now_ms();
+    /* Freeing a worker with a hung thread neither waits nor calls back. */
+    t0 = kmr_now_ms();
     struct kmr_virt_request spec = { .op = KMR_VIRT_OP_GET_XML,
                                      .timeout_ms = 200 };
     struct answer none = { 0 };
     assert_int_equal(kmr_virt_submit(worker, &spec, on_reply, &none), 0);
     kmr_virt_worker_free(worker);
-    assert_in_range(help_now_ms() - t0, 0, 50);
+    assert_in_range(kmr_now_ms() - t0, 0, 50);
     worker = kmr_virt_worker_new("t0");
-    assert_int_equal(ORDER(.op = KMR_VIRT_OP_GET_XML, .timeout_ms = 300),
+    assert_int_equal(SUBMIT(.op = KMR_VIRT_OP_GET_XML, .timeout_ms = 300),
                      -ETIMEDOUT);
     assert_int_equal(none.count, 0);
-    /* keep-alive notices */
-    assert_true(run_until(unflag, &is_up, 12000));
-    print_message("hang noticed after %u ms\n", (unsigned)(help_now_ms() - t0));
+    /* The keep-alive detects the hang. */
+    assert_true(run_until(is_false, &is_up, 12000));
+    print_message("hang noticed after %u ms\n", (unsigned)(kmr_now_ms() - t0));
     assert_int_equal(kill(libvirtd, SIGCONT), 0);
-    assert_true(run_until(flag, &is_up, 12000));
-    assert_int_equal(ORDER(.op = KMR_VIRT_OP_GET_XML), 0);
+    assert_true(run_until(is_true, &is_up, 12000));
+    assert_int_equal(SUBMIT(.op = KMR_VIRT_OP_GET_XML), 0);
 }
 
 static void child_gone(const struct kmr_child_result *res, void *user)
@@ -471,11 +478,11 @@ static void child_gone(const struct kmr_child_result *res, void *user)
     (void)user;
 }
 
-/* libvirtd dies and comes back; the domain of the test before lives on. */
+/* libvirtd restarts, and the previous test's domain keeps running. */
 static void test_restart(void **state)
 {
     pid_t libvirtd = (pid_t)atoi(getenv("LIBVIRTD_PID"));
-    const char *const argv[] = { "libvirtd-again", NULL };
+    const char *const argv[] = { "start-libvirtd", NULL };
     struct kmr_child_spec spec = { .argv = argv, .timeout_ms = 60000 };
     struct kmr_proc proc;
     struct kmr_child *child;
@@ -483,14 +490,14 @@ static void test_restart(void **state)
     (void)state;
     assert_int_equal(kmr_proc_of_domain(NULL, "t0", NULL, &proc), 0);
     assert_int_equal(kill(libvirtd, SIGKILL), 0);
-    assert_true(run_until(unflag, &is_up, 3000));
-    assert_int_equal(ORDER(.op = KMR_VIRT_OP_GET_XML), -ENOTCONN);
+    assert_true(run_until(is_false, &is_up, 3000));
+    assert_int_equal(SUBMIT(.op = KMR_VIRT_OP_GET_XML), -ENOTCONN);
     assert_int_equal(kmr_proc_alive(&proc), 1);
-    assert_int_equal(tell("{\"execute\":\"query-status\"}", 5000), 0);
+    assert_int_equal(execute_qmp("{\"execute\":\"query-status\"}", 5000), 0);
     assert_int_equal(kmr_child_start(&spec, child_gone, NULL, &child), 0);
-    assert_true(run_until(flag, &is_up, 15000));
-    assert_int_equal(ORDER(.op = KMR_VIRT_OP_GET_XML), 0);
-    end(false); /* a libvirtd that has just begun may not tell */
+    assert_true(run_until(is_true, &is_up, 15000));
+    assert_int_equal(SUBMIT(.op = KMR_VIRT_OP_GET_XML), 0);
+    kill_domain(false); /* A freshly started libvirtd may send no event. */
     kmr_child_cancel(child);
 }
 
@@ -499,21 +506,22 @@ static void test_queue_full(void **state)
     struct kmr_virt_request spec = { .op = KMR_VIRT_OP_GET_XML,
                                      .timeout_ms = 5000 };
     static struct answer a[64];
-    unsigned taken = 0, answered = 0;
+    unsigned accepted = 0, answered = 0;
     int err = 0;
 
     (void)state;
-    while (taken < 64 && err == 0) {
-        err = kmr_virt_submit(worker, &spec, on_reply, &a[taken]);
-        taken += err == 0;
+    while (accepted < 64 && err == 0) {
+        err = kmr_virt_submit(worker, &spec, on_reply, &a[accepted]);
+        accepted += err == 0;
     }
     assert_int_equal(err, -ENOBUFS);
-    assert_int_equal(taken, KMR_VIRT_QUEUE_MAX + 1); /* one runs */
+    /* One request is running, and the others are queued. */
+    assert_int_equal(accepted, KMR_VIRT_QUEUE_MAX + 1);
     run_for(2000);
-    for (unsigned i = 0; i < taken; i++) {
+    for (unsigned i = 0; i < accepted; i++) {
         answered += a[i].count;
     }
-    assert_int_equal(answered, taken);
+    assert_int_equal(answered, accepted);
 }
 
 static int setup(void **state)
@@ -525,7 +533,7 @@ static int setup(void **state)
     assert_int_equal(kmr_qmp_client_make_dir(), 0);
     assert_int_equal(kmr_virt_start("", &ops, NULL), 0);
     worker = kmr_virt_worker_new("t0");
-    assert_true(run_until(flag, &is_up, 15000));
+    assert_true(run_until(is_true, &is_up, 15000));
     return 0;
 }
 
@@ -541,16 +549,20 @@ static int teardown(void **state)
 int main(int argc, char **argv)
 {
     static const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_life),         cmocka_unit_test(test_standby),
-        cmocka_unit_test(test_monitor),      cmocka_unit_test(test_poweroff),
-        cmocka_unit_test(test_engine_event), cmocka_unit_test(test_queue_full),
-        cmocka_unit_test(test_late),         cmocka_unit_test(test_hang),
+        cmocka_unit_test(test_lifecycle),
+        cmocka_unit_test(test_standby),
+        cmocka_unit_test(test_monitor),
+        cmocka_unit_test(test_poweroff),
+        cmocka_unit_test(test_engine_event),
+        cmocka_unit_test(test_queue_full),
+        cmocka_unit_test(test_timed_out_start),
+        cmocka_unit_test(test_hang),
         cmocka_unit_test(test_restart),
     };
 
     emulator = argc > 1 ? argv[1] : getenv("KEMARI_QEMU");
     if (!emulator || !getenv("LIBVIRTD_PID") || !getenv("TEST_DISKS")) {
-        fprintf(stderr, "run me by test_virt.sh\n");
+        fprintf(stderr, "run this program through test_virt.sh\n");
         return 2;
     }
     return cmocka_run_group_tests(tests, setup, teardown);

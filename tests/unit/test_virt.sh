@@ -1,8 +1,8 @@
 #!/bin/bash
 # SPDX-License-Identifier: GPL-2.0-or-later
 #
-# test_virt in a sandbox. KEMARI_QEMU, or the first patched or distribution's
-# emulator that is there.
+# Runs test_virt in libvirt-sandbox. The emulator is KEMARI_QEMU if set, or else
+# the patched QEMU if it is built, or else the distribution's QEMU.
 
 set -eu
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* libvirt's event API over GLib, through libvirt's own entry points. */
+/* Tests the GLib-based event loop through libvirt's own virEvent functions. */
 #include "loop_help.h"
 
 #include <errno.h>
@@ -13,7 +13,7 @@
 
 static GMainContext *context;
 
-/* In this thread, so that no callback comes between two lines of a test. */
+/* Runs the context in this thread, so that callbacks happen only here. */
 static void iterate_for(unsigned ms)
 {
     for (unsigned i = 0; i < ms; i++) {
@@ -44,7 +44,7 @@ static void on_handle(int watch, int fd, int events, void *opaque)
     }
     if (w->remove_self) {
         assert_int_equal(virEventRemoveHandle(w->id), 0);
-        assert_int_equal(w->freed, 0); /* deferred */
+        assert_int_equal(w->freed, 0); /* Freeing is deferred. */
     }
     if (w->remove_other) {
         virEventRemoveHandle(w->other);
@@ -74,7 +74,7 @@ static void on_free(void *opaque)
     w->freed_in_cb = w->in_cb;
 }
 
-static void add(struct watch *w, int events)
+static void add_watch(struct watch *w, int events)
 {
     memset(w, 0, sizeof(*w));
     assert_int_equal(pipe(w->fds), 0);
@@ -82,7 +82,7 @@ static void add(struct watch *w, int events)
     assert_true(w->id > 0);
 }
 
-static void done(struct watch *w)
+static void remove_watch(struct watch *w)
 {
     virEventRemoveHandle(w->id);
     iterate_for(10);
@@ -93,7 +93,7 @@ static void done(struct watch *w)
     }
 }
 
-static void poke(struct watch *w)
+static void make_readable(struct watch *w)
 {
     assert_int_equal(write(w->fds[1], "x", 1), 1);
 }
@@ -103,31 +103,32 @@ static void test_handle(void **state)
     struct watch w;
 
     (void)state;
-    add(&w, VIR_EVENT_HANDLE_READABLE);
+    add_watch(&w, VIR_EVENT_HANDLE_READABLE);
     iterate_for(20);
     assert_int_equal(w.calls, 0);
-    poke(&w);
+    make_readable(&w);
     iterate_for(20);
     assert_int_equal(w.calls, 1);
     assert_int_equal(w.events, VIR_EVENT_HANDLE_READABLE);
     virEventUpdateHandle(w.id, 0);
-    poke(&w);
+    make_readable(&w);
     iterate_for(20);
-    assert_int_equal(w.calls, 1); /* off */
+    assert_int_equal(w.calls, 1); /* The handle is disabled. */
     virEventUpdateHandle(w.id, VIR_EVENT_HANDLE_READABLE);
     iterate_for(20);
     assert_int_equal(w.calls, 2);
-    done(&w);
-    assert_int_equal(virEventRemoveHandle(w.id), -1); /* known no more */
+    remove_watch(&w);
+    /* A removed handle is unknown. */
+    assert_int_equal(virEventRemoveHandle(w.id), -1);
 }
 
-/* A hang-up on a handle that is off must neither be told nor spin. */
+/* A hang-up on a disabled handle must cause no callback and no busy loop. */
 static void test_hangup_while_off(void **state)
 {
     struct watch w;
 
     (void)state;
-    add(&w, 0);
+    add_watch(&w, 0);
     close(w.fds[1]);
     w.fds[1] = -1;
     iterate_for(20);
@@ -146,16 +147,16 @@ static void test_remove_in_callback(void **state)
     struct watch a, b;
 
     (void)state;
-    add(&a, VIR_EVENT_HANDLE_READABLE);
-    add(&b, VIR_EVENT_HANDLE_READABLE);
+    add_watch(&a, VIR_EVENT_HANDLE_READABLE);
+    add_watch(&b, VIR_EVENT_HANDLE_READABLE);
     a.remove_self = b.remove_self = true;
     a.remove_other = b.remove_other = true;
     a.other = b.id;
     b.other = a.id;
-    poke(&a);
-    poke(&b);
+    make_readable(&a);
+    make_readable(&b);
     iterate_for(20);
-    /* whichever came first removed both: the other is never called */
+    /* The first callback removes both handles, so the second never runs. */
     assert_int_equal(a.calls + b.calls, 1);
     assert_int_equal(a.freed, 1);
     assert_int_equal(b.freed, 1);
@@ -166,23 +167,24 @@ static void test_remove_in_callback(void **state)
     close(b.fds[1]);
 }
 
-/* libvirt closes the descriptor first sometimes, and the number comes back. */
+/* libvirt may close a descriptor before it removes the handle, and the
+ * descriptor's number may be reused in between. */
 static void test_closed_before_removed(void **state)
 {
     struct watch a, b;
 
     (void)state;
-    add(&a, VIR_EVENT_HANDLE_READABLE);
+    add_watch(&a, VIR_EVENT_HANDLE_READABLE);
     close(a.fds[0]);
     close(a.fds[1]);
-    add(&b, VIR_EVENT_HANDLE_READABLE);
+    add_watch(&b, VIR_EVENT_HANDLE_READABLE);
     assert_int_equal(b.fds[0], a.fds[0]);
     assert_int_equal(virEventRemoveHandle(a.id), 0);
     virEventUpdateHandle(b.id,
                          VIR_EVENT_HANDLE_READABLE | VIR_EVENT_HANDLE_ERROR);
     iterate_for(10);
     assert_int_equal(a.freed, 1);
-    done(&b);
+    remove_watch(&b);
 }
 
 static void test_two_watches_of_one_fd(void **state)
@@ -190,7 +192,7 @@ static void test_two_watches_of_one_fd(void **state)
     struct watch a, b;
 
     (void)state;
-    add(&a, VIR_EVENT_HANDLE_READABLE);
+    add_watch(&a, VIR_EVENT_HANDLE_READABLE);
     memset(&b, 0, sizeof(b));
     b.id = virEventAddHandle(a.fds[1], VIR_EVENT_HANDLE_WRITABLE, on_handle, &b,
                              on_free);
@@ -203,7 +205,7 @@ static void test_two_watches_of_one_fd(void **state)
     virEventRemoveHandle(b.id);
     iterate_for(5);
     assert_int_equal(b.freed, 1);
-    done(&a);
+    remove_watch(&a);
 }
 
 static void test_timeout(void **state)
@@ -215,15 +217,15 @@ static void test_timeout(void **state)
     w.id = virEventAddTimeout(-1, on_timeout, &w, on_free);
     iterate_for(30);
     assert_int_equal(w.calls, 0);
-    began_ms = help_now_ms();
+    began_ms = kmr_now_ms();
     virEventUpdateTimeout(w.id, 20);
     iterate_for(130);
-    assert_in_range(w.calls, 3, (help_now_ms() - began_ms) / 20 + 1);
+    assert_in_range(w.calls, 3, (kmr_now_ms() - began_ms) / 20 + 1);
     virEventUpdateTimeout(w.id, -1);
     w.calls = 0;
     iterate_for(50);
     assert_int_equal(w.calls, 0);
-    virEventUpdateTimeout(w.id, 0); /* every round */
+    virEventUpdateTimeout(w.id, 0); /* This fires in every iteration. */
     iterate_for(10);
     assert_true(w.calls > 2);
     w.remove_self = true;
@@ -249,7 +251,7 @@ static void test_timeouts_remove_each_other(void **state)
     assert_int_equal(a.freed + b.freed, 2);
 }
 
-/* It may be called before the other thread has its id. */
+/* This callback may run before the adding thread knows the timer's id. */
 static void on_timeout_once(int timer, void *opaque)
 {
     struct watch *w = opaque;
@@ -258,7 +260,7 @@ static void on_timeout_once(int timer, void *opaque)
     assert_int_equal(virEventRemoveTimeout(timer), 0);
 }
 
-/* From another thread, while the loop sleeps: it has to wake. */
+/* Adding a timeout from another thread must wake the sleeping loop. */
 static void *from_thread(void *arg)
 {
     usleep(20000);
