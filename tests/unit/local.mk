@@ -20,7 +20,7 @@ unit_tests = \
 	tests/unit/test_child \
 	tests/unit/test_config \
 	tests/unit/test_devices \
-	tests/unit/test_direct \
+	tests/unit/test_udp_channel \
 	tests/unit/test_disks \
 	tests/unit/test_domxml \
 	tests/unit/test_eventlog \
@@ -42,22 +42,22 @@ unit_tests = \
 	tests/unit/test_qmp \
 	tests/unit/test_qomwalk \
 	tests/unit/test_replica \
-	tests/unit/test_shared \
+	tests/unit/test_shared_storage \
 	tests/unit/test_state \
 	tests/unit/test_streamkey \
 	tests/unit/test_trouble \
 	tests/unit/test_virt_loop \
 	tests/unit/test_wire
 check_PROGRAMS += $(unit_tests)
-TESTS += $(unit_tests) tests/unit/test_uses
+TESTS += $(unit_tests) tests/unit/test_hw_usage
 
 # test_adapters.py runs these programs as root.
 noinst_PROGRAMS += \
 	tests/unit/test_cpg \
 	tests/unit/test_fencewatch \
-	tests/unit/test_monitor \
+	tests/unit/test_qmp_client \
 	tests/unit/test_taps \
-	tests/unit/test_uses \
+	tests/unit/test_hw_usage \
 	tests/unit/test_virt
 
 check_LIBRARIES = tests/unit/libcluster.a
@@ -92,21 +92,21 @@ tests_unit_test_child_LDADD = $(io_test_libs)
 tests_unit_test_config_LDADD = $(io_test_libs)
 tests_unit_test_cpg_LDADD = $(io_test_libs)
 tests_unit_test_devices_LDADD = $(io_test_libs)
-tests_unit_test_direct_LDADD = $(io_test_libs)
+tests_unit_test_udp_channel_LDADD = $(io_test_libs)
 tests_unit_test_domxml_LDADD = $(io_test_libs)
 tests_unit_test_eventlog_LDADD = $(io_test_libs)
 tests_unit_test_events_LDADD = $(io_test_libs)
 tests_unit_test_fencewatch_LDADD = $(io_test_libs)
 tests_unit_test_image_LDADD = $(io_test_libs)
 tests_unit_test_loop_LDADD = $(io_test_libs)
-tests_unit_test_monitor_LDADD = $(io_test_libs)
+tests_unit_test_qmp_client_LDADD = $(io_test_libs)
 tests_unit_test_qmp_LDADD = $(io_test_libs)
 tests_unit_test_qomwalk_LDADD = $(io_test_libs)
-tests_unit_test_shared_LDADD = $(io_test_libs)
+tests_unit_test_shared_storage_LDADD = $(io_test_libs)
 tests_unit_test_state_LDADD = $(io_test_libs)
 tests_unit_test_streamkey_LDADD = $(io_test_libs)
 tests_unit_test_taps_LDADD = $(io_test_libs)
-tests_unit_test_uses_LDADD = $(io_test_libs)
+tests_unit_test_hw_usage_LDADD = $(io_test_libs)
 tests_unit_test_virt_LDADD = $(check_libs) $(io_test_libs)
 tests_unit_test_virt_loop_LDADD = $(io_test_libs)
 

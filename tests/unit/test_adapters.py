@@ -15,7 +15,7 @@ def run_beside_daemon(script):
 
 @pytest.mark.quick
 def test_qemu_monitor_socket():
-    run(program("tests/unit/test_monitor"))
+    run(program("tests/unit/test_qmp_client"))
 
 
 @pytest.mark.quick
@@ -25,7 +25,7 @@ def test_tap_devices():
 
 @pytest.mark.quick
 def test_links_used_by_a_process():
-    assert "OK ] links" in run(program("tests/unit/test_uses"), "links")
+    assert "OK ] links" in run(program("tests/unit/test_hw_usage"), "links")
 
 
 @pytest.mark.quick
