@@ -21,7 +21,7 @@ static const char *const state_text[] = {
 #undef X
 };
 
-static json_t *load(const char *json)
+static json_t *parse_object(const char *json)
 {
     json_t *root = json_loads(json, JSON_REJECT_DUPLICATES, NULL);
 
@@ -55,7 +55,7 @@ static int get_u64(const json_t *obj, const char *key, uint64_t *ret)
     return 0;
 }
 
-/* A UUID in its usual form; absent, null and "" are "none". */
+/* Reads a UUID. A missing or null member gives "". */
 static int get_uuid(const json_t *obj, const char *key, char ret[37])
 {
     const json_t *v = json_object_get(obj, key);
@@ -82,7 +82,7 @@ static int get_reason(const json_t *obj, char ret[KMR_QMP_REASON_MAX])
     snprintf(ret, KMR_QMP_REASON_MAX, "%s", json_string_value(v));
     for (char *p = ret; *p; p++) {
         if ((unsigned char)*p < ' ') {
-            *p = ' '; /* it goes into one line of a log */
+            *p = ' '; /* The reason must fit on one log line. */
         }
     }
     return 0;
@@ -94,7 +94,7 @@ static int get_quantiles(const json_t *obj, const char *key,
     const json_t *v = json_object_get(obj, key);
 
     if (!v || json_is_null(v)) {
-        return 0; /* no checkpoint yet */
+        return 0; /* There has been no checkpoint yet. */
     }
     if (!json_is_object(v) || get_u64(v, "p50", &ret->p50) ||
         get_u64(v, "p95", &ret->p95) || get_u64(v, "p99", &ret->p99) ||
@@ -128,7 +128,7 @@ static int get_common(const json_t *obj, struct kmr_qmp_status *st)
 int kmr_qmp_parse_event(const char *json, struct kmr_qmp_status *ret_status)
 {
     struct kmr_qmp_status st = { 0 };
-    json_auto_t *root = load(json);
+    json_auto_t *root = parse_object(json);
 
     if (get_common(root, &st)) {
         return -EBADMSG;
@@ -137,7 +137,7 @@ int kmr_qmp_parse_event(const char *json, struct kmr_qmp_status *ret_status)
     return 0;
 }
 
-/* `active` and `policy`, in the event and in the answer. */
+/* Reads the members that KEMARI_OVERLOAD and query-kemari have in common. */
 static int get_overload(const json_t *obj, struct kmr_qmp_status *st)
 {
     const json_t *active = json_object_get(obj, "active");
@@ -154,7 +154,7 @@ static int get_overload(const json_t *obj, struct kmr_qmp_status *st)
 int kmr_qmp_parse_overload(const char *json, struct kmr_qmp_status *ret_status)
 {
     struct kmr_qmp_status st = { 0 };
-    json_auto_t *root = load(json);
+    json_auto_t *root = parse_object(json);
 
     if (root && get_uuid(root, "instance", st.instance) == 0 &&
         get_u64(root, "generation", &st.generation) == 0 &&
@@ -187,7 +187,7 @@ static int get_disks(const json_t *list, struct kmr_disk_list *ret)
             get_u64(obj, "marked", &disk->dirty)) {
             return -EBADMSG;
         }
-        get_u64(obj, "left-ms", &disk->left_ms); /* may be absent */
+        get_u64(obj, "left-ms", &disk->left_ms); /* optional */
         get_u64(obj, "unreadable", &disk->unreadable);
         g_strlcpy(disk->name, name, sizeof(disk->name));
         disk->state = (uint8_t)state;
@@ -211,7 +211,7 @@ int kmr_qmp_parse_query(const char *json, struct kmr_qmp_status *ret_status)
         { "throttle", offsetof(struct kmr_qmp_status, throttle) },
     };
     struct kmr_qmp_status st = { 0 };
-    json_auto_t *root = load(json);
+    json_auto_t *root = parse_object(json);
     const json_t *obj = json_object_get(root, "return");
     const json_t *overload = json_object_get(obj, "overload");
 
@@ -238,7 +238,7 @@ int kmr_qmp_parse_query(const char *json, struct kmr_qmp_status *ret_status)
 
 int kmr_qmp_parse_migrate(const char *json, unsigned *ret_percent)
 {
-    json_auto_t *root = load(json);
+    json_auto_t *root = parse_object(json);
     const json_t *obj = json_object_get(root, "return");
     const json_t *status = json_object_get(obj, "status");
     const json_t *ram = json_object_get(obj, "ram");
@@ -269,7 +269,7 @@ int kmr_qmp_parse_migrate(const char *json, unsigned *ret_percent)
 
 int kmr_qmp_parse_run_state(const char *json, char *ret_status, size_t size)
 {
-    json_auto_t *root = load(json);
+    json_auto_t *root = parse_object(json);
     const char *text = json_string_value(
         json_object_get(json_object_get(root, "return"), "status"));
 
@@ -284,21 +284,22 @@ int kmr_qmp_parse_run_state(const char *json, char *ret_status, size_t size)
 
 bool kmr_qmp_is_guest_shutdown(const char *json)
 {
-    json_auto_t *root = load(json);
+    json_auto_t *root = parse_object(json);
 
     return json_is_true(json_object_get(root, "guest"));
 }
 
-/* "/machine/peripheral/virtio-disk0/virtio-backend": the device's id */
-static void name_disk(const json_t *data, char *ret_disk, size_t size)
+/* Gets the device's id from a QOM path such as
+ * /machine/peripheral/virtio-disk0/virtio-backend, or else the node name. */
+static void get_disk_name(const json_t *data, char *ret_disk, size_t size)
 {
-    static const char folder[] = "/peripheral/";
+    static const char parent[] = "/peripheral/";
     const char *path = json_string_value(json_object_get(data, "qom-path"));
-    const char *id = path ? strstr(path, folder) : NULL;
+    const char *id = path ? strstr(path, parent) : NULL;
     const char *node = json_string_value(json_object_get(data, "node-name"));
 
     if (id) {
-        id += sizeof(folder) - 1;
+        id += sizeof(parent) - 1;
         snprintf(ret_disk, size, "%.*s", (int)strcspn(id, "/"), id);
     } else {
         snprintf(ret_disk, size, "%s", node ? node : "a disk");
@@ -308,12 +309,12 @@ static void name_disk(const json_t *data, char *ret_disk, size_t size)
 int kmr_qmp_parse_io_error(const char *json, char *ret_disk, size_t size,
                            bool *ret_stopped)
 {
-    json_auto_t *root = load(json);
+    json_auto_t *root = parse_object(json);
     const char *action = json_string_value(json_object_get(root, "action"));
 
     if (action) {
         *ret_stopped = strcmp(action, "stop") == 0;
-        name_disk(root, ret_disk, size);
+        get_disk_name(root, ret_disk, size);
         return 0;
     }
     return -EBADMSG;
@@ -323,15 +324,16 @@ int kmr_qmp_parse_memory_failure(const char *json, bool *ret_guest,
                                  char *ret_action, size_t action_size,
                                  char *ret_text, size_t text_size)
 {
-    json_auto_t *root = load(json);
+    json_auto_t *root = parse_object(json);
     const json_t *flags = json_object_get(root, "flags");
-    const char *whose = json_string_value(json_object_get(root, "recipient"));
+    const char *recipient =
+        json_string_value(json_object_get(root, "recipient"));
     const char *action = json_string_value(json_object_get(root, "action"));
 
-    if (whose && action && strlen(action) < action_size) {
-        *ret_guest = strcmp(whose, "guest") == 0;
+    if (recipient && action && strlen(action) < action_size) {
+        *ret_guest = strcmp(recipient, "guest") == 0;
         strcpy(ret_action, action);
-        snprintf(ret_text, text_size, "%s %s%s%s", whose, action,
+        snprintf(ret_text, text_size, "%s %s%s%s", recipient, action,
                  json_is_true(json_object_get(flags, "action-required"))
                      ? " action-required"
                      : "",
@@ -343,10 +345,11 @@ int kmr_qmp_parse_memory_failure(const char *json, bool *ret_guest,
     return -EBADMSG;
 }
 
-/* ---- commands ---- */
+/* ---- Commands ---- */
 
-/* Takes ownership of `args`. */
-static int command(const char *name, json_t *args, char *ret_text, size_t size)
+/* Serializes a command, and takes ownership of `args`. */
+static int format_command(const char *name, json_t *args, char *ret_text,
+                          size_t size)
 {
     json_auto_t *root =
         json_pack("{s:s,s:o}", "execute", name, "arguments", args);
@@ -362,7 +365,8 @@ static int command(const char *name, json_t *args, char *ret_text, size_t size)
     return 0;
 }
 
-static json_t *order_args(const char *instance, uint64_t generation)
+/* The engine uses these arguments to reject stale commands (R7). */
+static json_t *instance_args(const char *instance, uint64_t generation)
 {
     return json_pack("{s:s,s:I}", "instance", instance, "generation",
                      (json_int_t)generation);
@@ -372,7 +376,7 @@ int kmr_qmp_prepare(const char *instance, const char *peer, uint64_t generation,
                     const struct kmr_qmp_settings *settings, char *ret_text,
                     size_t size)
 {
-    json_t *args = order_args(instance, generation);
+    json_t *args = instance_args(instance, generation);
 
     if (peer) {
         json_object_set_new(args, "peer", json_string(peer));
@@ -392,13 +396,14 @@ int kmr_qmp_prepare(const char *instance, const char *peer, uint64_t generation,
         json_object_set_new(args, "interval-ms",
                             json_integer(settings->interval_ms));
     }
-    if (settings->max_in_flight > 1) { /* an older engine refuses it */
+    /* Older engines reject this argument, so the default is not sent. */
+    if (settings->max_in_flight > 1) {
         json_object_set_new(args, "max-in-flight",
                             json_integer(settings->max_in_flight));
     }
-    /* Nothing is released before `confirm`: R1. */
+    /* The engine must hold all output until x-kemari-confirm (R1). */
     json_object_set_new(args, "confirm", json_true());
-    return command("x-kemari-prepare", args, ret_text, size);
+    return format_command("x-kemari-prepare", args, ret_text, size);
 }
 
 int kmr_qmp_set_capability(char *ret_text, size_t size)
@@ -406,58 +411,61 @@ int kmr_qmp_set_capability(char *ret_text, size_t size)
     json_t *args = json_pack("{s:[{s:s,s:b}]}", "capabilities", "capability",
                              "x-kemari", "state", 1);
 
-    return command("migrate-set-capabilities", args, ret_text, size);
+    return format_command("migrate-set-capabilities", args, ret_text, size);
 }
 
-static const char *keys_id(bool server)
+static const char *tls_creds_id(bool server)
 {
     return server ? "kemari-standby-keys" : "kemari-primary-keys";
 }
 
 int kmr_qmp_remove_tls_creds(bool server, char *ret_text, size_t size)
 {
-    return command("object-del", json_pack("{s:s}", "id", keys_id(server)),
-                   ret_text, size);
+    return format_command("object-del",
+                          json_pack("{s:s}", "id", tls_creds_id(server)),
+                          ret_text, size);
 }
 
 int kmr_qmp_add_tls_creds(const char *kind, const char *dir, bool server,
                           char *ret_text, size_t size)
 {
     bool psk = strcmp(kind, "psk") == 0;
-    json_t *args = json_pack("{s:s,s:s,s:s}", "id", keys_id(server), "endpoint",
-                             server ? "server" : "client", "dir", dir);
+    json_t *args =
+        json_pack("{s:s,s:s,s:s}", "id", tls_creds_id(server), "endpoint",
+                  server ? "server" : "client", "dir", dir);
 
     json_object_set_new(args, "qom-type",
                         json_string(psk ? "tls-creds-psk" : "tls-creds-x509"));
     if (psk) {
-        /* GnuTLS takes ChaCha20 first here; AES is ten times as fast. */
+        /* GnuTLS would prefer ChaCha20, but AES is ten times as fast. */
         json_object_set_new(args, "priority",
                             json_string("NORMAL:-CHACHA20-POLY1305"));
     }
     if (psk && !server) {
         json_object_set_new(args, "username", json_string("kemari"));
     }
-    return command("object-add", args, ret_text, size);
+    return format_command("object-add", args, ret_text, size);
 }
 
 int kmr_qmp_set_parameters(const char *kind, bool server,
                            uint32_t sync_rate_mib_s, char *ret_text,
                            size_t size)
 {
-    return command("migrate-set-parameters",
-                   json_pack("{s:s,s:I}", "tls-creds",
-                             kind ? keys_id(server) : "", "max-bandwidth",
-                             (json_int_t)sync_rate_mib_s << 20),
-                   ret_text, size);
+    return format_command("migrate-set-parameters",
+                          json_pack("{s:s,s:I}", "tls-creds",
+                                    kind ? tls_creds_id(server) : "",
+                                    "max-bandwidth",
+                                    (json_int_t)sync_rate_mib_s << 20),
+                          ret_text, size);
 }
 
 int kmr_qmp_migrate(const char *uri, bool incoming, char *ret_text, size_t size)
 {
-    return command(incoming ? "migrate-incoming" : "migrate",
-                   json_pack("{s:s}", "uri", uri), ret_text, size);
+    return format_command(incoming ? "migrate-incoming" : "migrate",
+                          json_pack("{s:s}", "uri", uri), ret_text, size);
 }
 
-int kmr_qmp_engine_command(enum kmr_command order, const char *instance,
+int kmr_qmp_engine_command(enum kmr_command command, const char *instance,
                            uint64_t generation, char *ret_text, size_t size)
 {
     static const char *const names[] = {
@@ -469,12 +477,12 @@ int kmr_qmp_engine_command(enum kmr_command order, const char *instance,
         [KMR_COMMAND_REPORT_IO] = "x-kemari-retry",
         [KMR_COMMAND_RESTART] = "x-kemari-restart",
     };
-    json_t *args = order_args(instance, generation);
+    json_t *args = instance_args(instance, generation);
 
-    g_assert(order < G_N_ELEMENTS(names) && names[order]);
-    if (order == KMR_COMMAND_RETRY_IO || order == KMR_COMMAND_REPORT_IO) {
+    g_assert(command < G_N_ELEMENTS(names) && names[command]);
+    if (command == KMR_COMMAND_RETRY_IO || command == KMR_COMMAND_REPORT_IO) {
         json_object_set_new(args, "report",
-                            json_boolean(order == KMR_COMMAND_REPORT_IO));
+                            json_boolean(command == KMR_COMMAND_REPORT_IO));
     }
-    return command(names[order], args, ret_text, size);
+    return format_command(names[command], args, ret_text, size);
 }

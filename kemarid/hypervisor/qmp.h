@@ -3,9 +3,14 @@
 #define KMR_HYPERVISOR_QMP_H
 
 /*
- * The engine's JSON (docs/develop/internal-interfaces.md), read strictly: a missing or
- * mistyped member that is not optional, an unknown state, a number out of
- * range or a duplicate key is -EBADMSG. No I/O here.
+ * Builds and parses the QMP messages of QEMU and its Kemari engine
+ * (docs/reference/qmp.md). qmp_client.h does the I/O.
+ *
+ * Parsers take an event's "data" object, or a command's complete reply. They
+ * return 0, or -EBADMSG for a missing or mistyped member, an unknown state, a
+ * number out of range, or a duplicate key.
+ *
+ * Builders write one line of JSON to `ret_text`, and return 0 or -ENOSPC.
  */
 
 #include <stdbool.h>
@@ -24,87 +29,106 @@ struct kmr_qmp_status {
     enum kmr_engine_role role;
     enum kmr_engine state;
     uint64_t generation;
-    char instance[37];               /* "" when not prepared */
-    char peer[37];                   /* "" when not prepared; not in events */
-    char reason[KMR_QMP_REASON_MAX]; /* cut off when longer; "" */
+    char instance[37];               /* "" before x-kemari-prepare */
+    char peer[37];                   /* likewise, and "" in events */
+    char reason[KMR_QMP_REASON_MAX]; /* for people; may be truncated */
     uint64_t checkpoint;
-    /* query-kemari only, else 0: */
+    /* Only query-kemari sets these members. */
     uint64_t checkpoints, pages, bytes, held_requests, held_packets, lag_ms;
     struct kmr_qmp_quantiles freeze_us, ack_us;
     uint64_t silent_ms;
     struct kmr_disk_list disks;
-    /* query-kemari and KEMARI_OVERLOAD */
+    /* query-kemari and KEMARI_OVERLOAD set these members. */
     uint64_t throttle; /* percent of the last second */
-    bool overload;     /* the guest dirties memory too fast */
-    bool unprotected;  /* ... and we are to go on without the standby */
+    bool overload;     /* The guest dirties memory too fast. */
+    bool unprotected;  /* The overload policy drops the standby. */
 };
 
-/* Data of a KEMARI_STATE event. 0 or -EBADMSG. */
+/* Parses a KEMARI_STATE event. */
 int kmr_qmp_parse_event(const char *json, struct kmr_qmp_status *ret_status);
 
-/* Data of a KEMARI_OVERLOAD event: instance, generation, throttle, overload and
- * unprotected. */
+/* Parses a KEMARI_OVERLOAD event, which sets only the instance, the generation
+ * and the overload members. */
 int kmr_qmp_parse_overload(const char *json, struct kmr_qmp_status *ret_status);
 
-/* Whole reply to query-kemari, `{"return": {...}}`. 0 or -EBADMSG. */
+/* Parses the reply to query-kemari. */
 int kmr_qmp_parse_query(const char *json, struct kmr_qmp_status *ret_status);
 
-/* From the whole reply to query-migrate: transferred share of RAM, 0..100
- * (100 when status is "kemari"). 0 or -EBADMSG. */
+/* Gets the percentage of RAM transferred from the reply to query-migrate. */
 int kmr_qmp_parse_migrate(const char *json, unsigned *ret_percent);
 
-/* The run state in the whole reply to query-status. 0 or -EBADMSG. */
+/* Gets the run state, such as "running", from the reply to query-status. */
 int kmr_qmp_parse_run_state(const char *json, char *ret_status, size_t size);
 
-/* ---- data of QEMU's own events; 0 or -EBADMSG ---- */
 
-/* SHUTDOWN: did the guest power itself off? */
+/* Returns true if a SHUTDOWN event says that the guest powered itself off. */
 bool kmr_qmp_is_guest_shutdown(const char *json);
-/* BLOCK_IO_ERROR: the disk as libvirt calls it; was the guest paused by it? */
+
+/* Parses a BLOCK_IO_ERROR event into libvirt's alias of the disk, and whether
+ * the error has paused the guest. */
 int kmr_qmp_parse_io_error(const char *json, char *ret_disk, size_t size,
                            bool *ret_stopped);
-/* MEMORY_FAILURE: whose memory, and QEMU's name of what becomes of it;
- * `ret_text`: all of it, for people */
+
+/*
+ * Parses a MEMORY_FAILURE event. `ret_guest` is false if QEMU's own memory
+ * failed. `ret_action` is QEMU's MemoryFailureAction, and `ret_text` is a
+ * summary for the log.
+ */
 int kmr_qmp_parse_memory_failure(const char *json, bool *ret_guest,
                                  char *ret_action, size_t action_size,
                                  char *ret_text, size_t text_size);
 
-/*
- * Commands as JSON text, quoted properly, into `ret_text`; 0 or -ENOSPC.
- * `peer`, `uri` may be NULL where the command has none.
- */
+/* A buffer of this size is large enough for the builders. */
 #define KMR_QMP_COMMAND_MAX 1024
+
 struct kmr_qmp_settings {
-    uint32_t timeout_ms; /* a peer that is silent for so long is lost */
+    uint32_t timeout_ms; /* silence until the stream counts as broken */
     const char *overload;
     uint32_t staging_mib;
-    const char *copy; /* of own disks; NULL: they are shared */
-    uint32_t
-        heartbeat_interval_ms; /* between two signs of life; 0: the default */
-    uint32_t interval_ms;   /* between two idle checkpoints; 0: the default */
-    uint32_t max_in_flight; /* checkpoints */
+    const char *copy; /* this node's replica ID; NULL with shared disks */
+    uint32_t heartbeat_interval_ms; /* 0 for the engine's default */
+    uint32_t interval_ms;   /* between idle checkpoints; 0 for the default */
+    uint32_t max_in_flight; /* unacknowledged checkpoints */
 };
+
+/* Builds x-kemari-prepare, which pairs the QEMU `instance` with `peer` (may be
+ * NULL) under a generation of the ownership record. */
 int kmr_qmp_prepare(const char *instance, const char *peer, uint64_t generation,
                     const struct kmr_qmp_settings *settings, char *ret_text,
                     size_t size);
-int kmr_qmp_set_capability(char *ret_text, size_t size); /* x-kemari: true */
-/* The keys of a stream over TLS: the object is made anew (what is in `dir` may
- * be newer; removing may fail, it may be the first time), then used; `kind` is
- * "psk" or "x509". Or, with NULL, no TLS. `server`: the standby's side.
- * `sync_rate_mib_s`: MiB a second, of the copy that a new standby gets. */
+
+/* Builds the command that enables the migration capability x-kemari. */
+int kmr_qmp_set_capability(char *ret_text, size_t size);
+
+/*
+ * Builds the object-del of the TLS credentials, which are recreated for each
+ * stream to pick up new keys. The command fails harmlessly the first time.
+ * `server` is true on the standby.
+ */
 int kmr_qmp_remove_tls_creds(bool server, char *ret_text, size_t size);
+
+/*
+ * Builds the object-add of the credentials in `dir`. `kind` is "psk" or "x509".
+ */
 int kmr_qmp_add_tls_creds(const char *kind, const char *dir, bool server,
                           char *ret_text, size_t size);
+
+/* Builds migrate-set-parameters with the credentials and the bandwidth limit of
+ * the initial synchronization. A NULL `kind` disables TLS. */
 int kmr_qmp_set_parameters(const char *kind, bool server,
                            uint32_t sync_rate_mib_s, char *ret_text,
                            size_t size);
+
+/* Builds migrate, or migrate-incoming if `incoming` is true. */
 int kmr_qmp_migrate(const char *uri, bool incoming, char *ret_text,
-                    size_t size); /* `migrate` or `migrate-incoming` */
-/* CONFIRM, RELEASE, TAKEOVER, HANDOVER, RETRY, REPORT or RESTART. */
-int kmr_qmp_engine_command(enum kmr_command order, const char *instance,
+                    size_t size);
+
+/* Builds an x-kemari-* command. `command` must be CONFIRM, RELEASE, TAKEOVER,
+ * HANDOVER, RETRY_IO, REPORT_IO or RESTART. */
+int kmr_qmp_engine_command(enum kmr_command command, const char *instance,
                            uint64_t generation, char *ret_text, size_t size);
 
-/* A command without arguments. */
+/* Expands to the JSON of a command without arguments. */
 #define KMR_QMP(name) "{\"execute\":\"" name "\"}"
 
 #endif

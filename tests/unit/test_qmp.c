@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* The engine's JSON: what is taken, what is refused, what is sent. */
+/* Tests the parsers of QMP replies and events, and the command builders. */
 #include "loop_help.h"
 
 #include <errno.h>
@@ -28,7 +28,7 @@ static void test_event(void **state)
     assert_int_equal(st.checkpoint, 41);
     assert_string_equal(st.instance, UUID_A);
     assert_string_equal(st.peer, "");
-    assert_string_equal(st.reason, "a b"); /* one line */
+    assert_string_equal(st.reason, "a b"); /* Newlines become spaces. */
 }
 
 static void test_refused(void **state)
@@ -62,7 +62,7 @@ static void test_refused(void **state)
             fail_msg("taken: %s", bad[i]);
         }
     }
-    assert_int_equal(st.generation, 77); /* untouched */
+    assert_int_equal(st.generation, 77); /* The output is untouched. */
 }
 
 static void test_query(void **state)
@@ -137,7 +137,7 @@ static void test_overload(void **state)
                                             &st),
                      0);
     assert_false(st.overload);
-    assert_false(st.unprotected); /* it is over: nothing is to be done */
+    assert_false(st.unprotected); /* The overload has ended. */
     for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++) {
         assert_int_equal(kmr_qmp_parse_overload(bad[i], &st), -EBADMSG);
     }
@@ -166,7 +166,7 @@ static void test_migrate(void **state)
                      -EBADMSG);
 }
 
-static void test_run(void **state)
+static void test_run_state(void **state)
 {
     char text[16];
 
@@ -341,7 +341,7 @@ int main(void)
     static const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_event),       cmocka_unit_test(test_refused),
         cmocka_unit_test(test_query),       cmocka_unit_test(test_migrate),
-        cmocka_unit_test(test_overload),    cmocka_unit_test(test_run),
+        cmocka_unit_test(test_overload),    cmocka_unit_test(test_run_state),
         cmocka_unit_test(test_qemu_events), cmocka_unit_test(test_commands),
     };
 
