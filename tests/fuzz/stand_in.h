@@ -151,6 +151,10 @@ typedef enum KemariRole {
     KEMARI_ROLE_PRIMARY,
     KEMARI_ROLE_STANDBY,
 } KemariRole;
+typedef enum KemariCause {
+    KEMARI_CAUSE_OTHER,
+    KEMARI_CAUSE_STANDBY_DISK,
+} KemariCause;
 typedef int KemariState;
 typedef int KemariReason;
 typedef struct BlockBackend BlockBackend;
@@ -164,6 +168,7 @@ typedef struct Stat64 {
 typedef int KemariOverloadPolicy;
 typedef uint64_t aligned_uint64_t;
 
+#define qatomic_read(at) (*(at))
 #define qatomic_set(at, value) (*(at) = (value))
 #define qatomic_set_u64 qatomic_set
 struct MigrationState;

@@ -252,7 +252,7 @@ static bool GRAPH_RDLOCK check_qcow2(BlockBackend *blk, BlockDriverState *bs,
                    "config-wce=off if the guest switches it on)", name);
         return false;
     }
-    if (!qcow2_survives_process(bs, &err)) {
+    if (!qcow2_check_crash_safe(bs, &err)) {
         error_propagate_prepend(errp, err, "the image of disk '%s' can't be "
                                 "protected: ", name);
         return false;
@@ -279,7 +279,7 @@ static bool GRAPH_RDLOCK check_image(BlockBackend *blk, BlockDriverState *bs,
     if (!strcmp(format, "nbd")) {
         Error *err = NULL;
 
-        if (nbd_client_end_with_process(bs, &err)) {
+        if (nbd_client_discard_on_exit(bs, &err)) {
             return true;
         }
         error_propagate_prepend(errp, err, "disk '%s' can't be protected: ",

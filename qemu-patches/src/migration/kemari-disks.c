@@ -179,7 +179,7 @@ void kemari_disks_describe(GHashTable *machine)
             continue;
         }
         key = object_get_canonical_path(OBJECT(blk_get_attached_dev(blk)));
-        g_hash_table_insert(machine, g_strdup_printf("size of disk %s", key),
+        g_hash_table_insert(machine, g_strconcat(KEMARI_DISK_SIZE, key, NULL),
             g_strdup_printf("%" PRId64 "%s%s",
                             bs->total_sectors << BDRV_SECTOR_BITS,
                             blk_supports_write_perm(blk) ? "" : ", read-only",
@@ -303,7 +303,7 @@ KemariDiskInfoList *kemari_disks_query(void)
 
         info->name = g_strdup(disk->name);
         info->state = kemari_disks_state();
-        info->marked = kemari_disk_marked(disk);
+        info->dirty = kemari_disk_marked(disk);
         info->total = stat64_get(&disk->total);
         info->done = MIN(stat64_get(&disk->done), info->total);
         info->copied = stat64_get(&disk->copied);

@@ -163,9 +163,11 @@ bool kemari_compare_machine(GHashTable *theirs, Error **errp)
         if (strstart(name, KEMARI_FEATURE, &name)) {
             error_setg(errp, "the CPU has no feature '%s' here", name);
         } else {
-            error_setg(errp, "'%s' is '%s' in the primary, and %s%s%s here",
+            error_setg(errp, "'%s' is '%s' in the primary, and %s%s%s here%s",
                        name, value, other ? "'" : "", other ?: "missing",
-                       other ? "'" : "");
+                       other ? "'" : "",
+                       g_str_has_prefix(name, KEMARI_DISK_SIZE) ?
+                       "; use qemu-img resize" : "");
         }
         return false;
     }

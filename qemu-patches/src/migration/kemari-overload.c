@@ -112,7 +112,7 @@ static void kemari_note_end(int64_t now)
 static void kemari_let_go(int64_t now)
 {
     kemari_note_end(now);
-    let_all_vcpus_go();
+    release_all_vcpus();
 }
 
 static void kemari_set_overloaded(bool overloaded)
@@ -324,7 +324,7 @@ static void kemari_watch(void *opaque)
     if (!watch.on) {
         /* one that was about to stop by itself */
         if (vcpus_dirty_budget_spent()) {
-            let_all_vcpus_go();
+            release_all_vcpus();
         }
         if (now < watch.off_us + WINDOW_US) {
             timer_mod_ns(watch.timer, qemu_clock_get_ns(QEMU_CLOCK_REALTIME) +
@@ -395,7 +395,7 @@ void kemari_overload_state(void)
 {
     bool on = kemari.role == KEMARI_ROLE_PRIMARY &&
               (kemari.state == KEMARI_STATE_SYNCING ||
-               kemari.state == KEMARI_STATE_IN_STEP ||
+               kemari.state == KEMARI_STATE_IN_SYNC ||
                kemari.state == KEMARI_STATE_PROTECTED ||
                kemari.state == KEMARI_STATE_HANDING_OVER);
 

@@ -324,7 +324,7 @@ static void kemari_untap(void)
 static void kemari_guest_changed(void *opaque)
 {
     if ((kemari.state == KEMARI_STATE_SYNCING && primary.tapped) ||
-        kemari.state == KEMARI_STATE_IN_STEP ||
+        kemari.state == KEMARI_STATE_IN_SYNC ||
         kemari.state == KEMARI_STATE_PROTECTED) {
         kemari_kick(KEMARI_REASON_RUN_STATE);
     }
@@ -626,7 +626,7 @@ static bool kemari_memory_lost(Error **errp)
         return false;
     }
     error_setg(errp, "a page of the memory has an uncorrected error");
-    if (kemari.state == KEMARI_STATE_IN_STEP ||
+    if (kemari.state == KEMARI_STATE_IN_SYNC ||
         kemari.state == KEMARI_STATE_PROTECTED ||
         kemari.state == KEMARI_STATE_HANDING_OVER) {
         kemari_set_state(KEMARI_ROLE_PRIMARY, KEMARI_STATE_MEMORY_LOST,
@@ -647,7 +647,7 @@ static bool kemari_wait_while_stuck(void)
     bool stuck = false;
 
     while (runstate_check(RUN_STATE_INTERNAL_ERROR) && kemari.ioc &&
-           (kemari.state == KEMARI_STATE_IN_STEP ||
+           (kemari.state == KEMARI_STATE_IN_SYNC ||
             kemari.state == KEMARI_STATE_PROTECTED)) {
         stuck = true;
         kemari_alive_silence(true);
@@ -922,7 +922,7 @@ static bool kemari_commit(MigrationState *s, const KemariSent *sent)
     }
     switch (kemari.state) {
     case KEMARI_STATE_SYNCING:
-    case KEMARI_STATE_IN_STEP:
+    case KEMARI_STATE_IN_SYNC:
     case KEMARI_STATE_PROTECTED:
     case KEMARI_STATE_HANDING_OVER:
         break;
@@ -962,7 +962,7 @@ static bool kemari_commit(MigrationState *s, const KemariSent *sent)
     if (kemari.state == KEMARI_STATE_SYNCING && primary.tapped) {
         kemari_disks_joined();
         kemari_set_state(KEMARI_ROLE_PRIMARY,
-                         kemari.confirm ? KEMARI_STATE_IN_STEP :
+                         kemari.confirm ? KEMARI_STATE_IN_SYNC :
                                           KEMARI_STATE_PROTECTED,
                          "checkpoint %" PRIu64 " acknowledged", c->seq);
     }
@@ -996,7 +996,7 @@ static void kemari_stream_lost(MigrationState *s, Error *err)
         kemari_set_state(KEMARI_ROLE_NONE, KEMARI_STATE_NONE,
                          "synchronisation failed: %s", error_get_pretty(err));
         break;
-    case KEMARI_STATE_IN_STEP:
+    case KEMARI_STATE_IN_SYNC:
     case KEMARI_STATE_PROTECTED:
     case KEMARI_STATE_HANDING_OVER:
         kemari_set_state(KEMARI_ROLE_PRIMARY, KEMARI_STATE_HOLDING,

@@ -356,6 +356,7 @@ bool kemari_replay_wait(KemariReplay *r, QIOChannel *ioc, uint32_t limit_ms,
             say_slow(r, limit_ms, &slow);
         }
         if (slow) {
+            qatomic_set(&kemari.cause, KEMARI_CAUSE_STANDBY_DISK);
             kemari_send_refusal(ioc, error_get_pretty(slow));
             qemu_sem_wait(&r->done);
             break;
@@ -364,6 +365,7 @@ bool kemari_replay_wait(KemariReplay *r, QIOChannel *ioc, uint32_t limit_ms,
     }
     if (r->err) {
         error_free(slow);
+        qatomic_set(&kemari.cause, KEMARI_CAUSE_STANDBY_DISK);
         kemari_send_refusal(ioc, error_get_pretty(r->err));
         error_propagate(errp, g_steal_pointer(&r->err));
         return false;

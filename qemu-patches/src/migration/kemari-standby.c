@@ -136,7 +136,7 @@ static bool kemari_commit_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
             kemari_add_committed(c);
             if (joins) {
                 kemari_set_state(KEMARI_ROLE_STANDBY,
-                                 KEMARI_STATE_SYNCHRONISED,
+                                 KEMARI_STATE_SYNCHRONIZED,
                                  "checkpoint %" PRIu64 " committed", c->seq);
             }
             if (!later) {
@@ -423,7 +423,7 @@ static void *kemari_standby_thread(void *opaque)
 
     bql_lock();
     kemari_close_stream();
-    if (kemari.state == KEMARI_STATE_SYNCHRONISED && !standby.takeover &&
+    if (kemari.state == KEMARI_STATE_SYNCHRONIZED && !standby.takeover &&
         standby.loads && !standby.disk_error) {
         kemari_set_state(KEMARI_ROLE_STANDBY, KEMARI_STATE_PRIMARY_LOST,
                          "%s", error_get_pretty(err));

@@ -26,18 +26,10 @@
  * (migration_in_checkpoint()).  Raise KEMARI_OLDEST_VERSION with it, unless
  * the new code still sends and reads the old form when its peer is older.
  */
-#define KEMARI_VERSION 17
+#define KEMARI_VERSION 18
 #define KEMARI_OLDEST_VERSION 8
 #define KEMARI_DIFF_VERSION 11 /* the first one with kemari-diff.c */
 #define KEMARI_DATA_DIFF_VERSION 13 /* ... for the data of lines, too */
-
-/*
- * A sum of the patches that define the stream; the build gives it.  It tells
- * two builds apart if somebody has changed them and kept the version.
- */
-#ifndef KEMARI_PATCH_SET
-#define KEMARI_PATCH_SET 0
-#endif
 
 /*
  * What devices save changes with QEMU: a machine type bridges that for those
@@ -66,7 +58,8 @@ typedef struct QEMU_PACKED {
 /* Instead of ready or an acknowledgement; the same in every version, too. */
 typedef struct QEMU_PACKED {
     KemariWireBegin begin;
-    char why[256];
+    char why[255];
+    uint8_t disk_failed;        /* boolean; always 0 before version 18 */
 } KemariWireRefusal;
 
 typedef struct QEMU_PACKED {
@@ -77,7 +70,7 @@ typedef struct QEMU_PACKED {
     uint32_t page_size;
     uint32_t n_blocks;          /* that many KemariWireBlock follow a hello */
     uint64_t staging;           /* of the sender; the smaller one counts */
-    uint64_t patch_set;
+    uint64_t reserved;          /* 0 since version 18 */
     uint32_t oldest_version;
     uint32_t more_len;          /* bytes that later versions have added here */
 } KemariWireHello;
@@ -207,7 +200,6 @@ static KemariWireHello own_hello(uint32_t magic)
         .qemu = cpu_to_be32(KEMARI_QEMU_VERSION),
         .page_size = cpu_to_be32(qemu_target_page_size()),
         .staging = cpu_to_be64(kemari.staging),
-        .patch_set = cpu_to_be64(KEMARI_PATCH_SET),
         .oldest_version = cpu_to_be32(KEMARI_OLDEST_VERSION),
     };
 
@@ -258,7 +250,6 @@ static bool check_version(KemariWireHello *hello, Error **errp)
     uint32_t version = be32_to_cpu(hello->begin.version);
     uint32_t oldest = be32_to_cpu(hello->oldest_version);
     uint32_t more_max = version > KEMARI_VERSION ? KEMARI_HELLO_MORE_MAX : 0;
-    uint64_t patch_set = be64_to_cpu(hello->patch_set);
 
     if (oldest > KEMARI_VERSION) {
         error_setg(errp, "the peer speaks versions %" PRIu32 " to %" PRIu32
@@ -266,9 +257,9 @@ static bool check_version(KemariWireHello *hello, Error **errp)
         return false;
     }
     if (version == KEMARI_VERSION &&
-        (patch_set != KEMARI_PATCH_SET || oldest != KEMARI_OLDEST_VERSION)) {
-        error_setg(errp, "the peer was built from patch set %016" PRIx64
-                   ", not %016" PRIx64, patch_set, (uint64_t)KEMARI_PATCH_SET);
+        (hello->reserved || oldest != KEMARI_OLDEST_VERSION)) {
+        error_setg(errp, "the peer's hello is not valid for version %d",
+                   KEMARI_VERSION);
         return false;
     }
     if (be32_to_cpu(hello->more_len) > more_max) {
@@ -399,6 +390,7 @@ void kemari_send_refusal(QIOChannel *ioc, const char *why)
     KemariWireRefusal refusal = {
         .begin.magic = cpu_to_be32(MAGIC_REFUSED),
         .begin.version = cpu_to_be32(KEMARI_VERSION),
+        .disk_failed = qatomic_read(&kemari.cause) == KEMARI_CAUSE_STANDBY_DISK,
     };
 
     pstrcpy(refusal.why, sizeof(refusal.why), why);
@@ -412,6 +404,9 @@ static void recv_refusal(QIOChannel *ioc, KemariWireRefusal *refusal,
     if (!kemari_recv(ioc, (uint8_t *)refusal + size, sizeof(*refusal) - size,
                      errp)) {
         return;
+    }
+    if (refusal->disk_failed) {
+        qatomic_set(&kemari.cause, KEMARI_CAUSE_STANDBY_DISK);
     }
     refusal->why[sizeof(refusal->why) - 1] = 0;
     for (char *c = refusal->why; *c; c++) {

@@ -57,7 +57,7 @@ void kemari_set_state(KemariRole role, KemariState state,
     kemari_overload_state();
     kemari_poweroff_end();
     qapi_event_send_kemari_state(role, state, instance, kemari.generation,
-                                 kemari.reason,
+                                 kemari.reason, qatomic_read(&kemari.cause),
                                  stat64_get(&kemari.checkpoint));
 }
 
@@ -171,6 +171,7 @@ KemariInfo *qmp_query_kemari(Error **errp)
         info->peer = qemu_uuid_unparse_strdup(&kemari.peer);
     }
     info->reason = g_strdup(kemari.reason ?: "");
+    info->cause = qatomic_read(&kemari.cause);
     info->checkpoint = stat64_get(&kemari.checkpoint);
     info->checkpoints = stat64_get(&kemari.checkpoints);
     for (int i = KEMARI_REASON__MAX - 1; i >= 0; i--) {
@@ -231,7 +232,7 @@ bool migration_check_unprotected(Error **errp)
     return true;
 }
 
-bool migration_protects_stopped(void)
+bool migration_is_stopped_primary(void)
 {
     return kemari.role == KEMARI_ROLE_PRIMARY &&
            kemari.state == KEMARI_STATE_PROTECTED && !runstate_is_running();
@@ -363,7 +364,8 @@ void qmp_x_kemari_prepare(const char *instance, const char *peer,
         return;
     }
     if (has_beat_ms && beat_ms < KEMARI_BEAT_MIN_MS) {
-        error_setg(errp, "beat-ms must be at least %d", KEMARI_BEAT_MIN_MS);
+        error_setg(errp, "heartbeat-ms must be at least %d",
+                   KEMARI_BEAT_MIN_MS);
         return;
     }
     if (has_clean_ms && clean_ms == 0) {
@@ -371,7 +373,7 @@ void qmp_x_kemari_prepare(const char *instance, const char *peer,
         return;
     }
     if (copy && qemu_uuid_parse(copy, &copy_uuid) < 0) {
-        error_setg(errp, "copy '%s' is not a UUID", copy);
+        error_setg(errp, "data-id '%s' is not a UUID", copy);
         return;
     }
     if (!copy && kemari.own_disks) {
@@ -421,6 +423,7 @@ void qmp_x_kemari_prepare(const char *instance, const char *peer,
                                      KEMARI_OVERLOAD_POLICY_THROTTLE;
     kemari.staging = staging;
     kemari.prepared = true;
+    qatomic_set(&kemari.cause, KEMARI_CAUSE_OTHER);
     kemari_reset_statistics();
     if (standby) {
         kemari_bind_nodes();
@@ -433,7 +436,7 @@ void qmp_x_kemari_confirm(const char *instance, uint64_t generation,
                           Error **errp)
 {
     if (!kemari_check_order(instance, generation, errp) ||
-        !kemari_check_state(KEMARI_STATE_IN_STEP, KEMARI_STATE_IN_STEP,
+        !kemari_check_state(KEMARI_STATE_IN_SYNC, KEMARI_STATE_IN_SYNC,
                             "confirming", errp)) {
         return;
     }
@@ -456,7 +459,7 @@ void qmp_x_kemari_release(const char *instance, uint64_t generation,
     if (kemari.state != KEMARI_STATE_MEMORY_LOST &&
         kemari.state != KEMARI_STATE_HANDED_OVER &&
         kemari.state != KEMARI_STATE_HANDING_OVER &&
-        kemari.state != KEMARI_STATE_IN_STEP &&
+        kemari.state != KEMARI_STATE_IN_SYNC &&
         !kemari_check_state(KEMARI_STATE_PROTECTED, KEMARI_STATE_HOLDING,
                             "release", errp)) {
         return;
@@ -470,7 +473,7 @@ void qmp_x_kemari_takeover(const char *instance, uint64_t generation,
 {
     if (!kemari_check_order(instance, generation, errp) ||
         (!kemari_standby_takes_over() &&
-         !kemari_check_state(KEMARI_STATE_SYNCHRONISED,
+         !kemari_check_state(KEMARI_STATE_SYNCHRONIZED,
                              KEMARI_STATE_PRIMARY_LOST, "takeover", errp))) {
         return;
     }

@@ -103,6 +103,7 @@ typedef struct KemariVM {
     bool prepared;
     uint64_t generation;
     char *reason;
+    KemariCause cause;          /* accessed atomically, without the BQL */
 
     /*
      * x-kemari-prepare sets these, and is refused while there is a stream.  So
@@ -181,6 +182,7 @@ void kemari_set_write_through(bool on);
  * The features that the CPU has are among them.
  */
 #define KEMARI_FEATURE "cpu feature "
+#define KEMARI_DISK_SIZE "size of disk "
 GHashTable *kemari_describe_machine(void);
 bool kemari_compare_machine(GHashTable *theirs, Error **errp);
 

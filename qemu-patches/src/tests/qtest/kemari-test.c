@@ -180,8 +180,8 @@ static void synchronise(Pair *p)
     qtest_qmp_assert_success(
         p->primary.qts, "{ 'execute': 'migrate', 'arguments': {"
         " 'uri': %s } }", uri);
-    await_state(&p->primary, "in-step");
-    await_state(&p->standby, "synchronised");
+    await_state(&p->primary, "in-sync");
+    await_state(&p->standby, "synchronized");
 }
 
 static void protect(Pair *p)
