@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-# Alerts for Kemari, from `kemarictl metrics` (kemari-metrics.timer). Each node
-# tells what it knows of the whole cluster. A node that was cut off is behind:
-# only those count that belong to the majority.
+# Prometheus alerts for `kemarictl metrics` (see kemari-metrics.timer). Every
+# node reports its view of the whole cluster. The view of an isolated node is
+# outdated, so the rules about a VM's state use only the nodes with quorum.
 groups:
   - name: kemari
     rules:
@@ -14,8 +14,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.vm }} does not run, or waits for a decision"
-          description: "On a node of the cluster: kemarictl status {{ $labels.vm }}"
+          summary: "{{ $labels.vm }} is down, or its output is blocked"
+          description: "For details, run on a cluster node: kemarictl status {{ $labels.vm }}"
 
       - alert: KemariVmUnprotected
         expr: kemari:vm_verdict == 1
@@ -24,16 +24,16 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.vm }} has had no standby for 5 minutes"
-          description: "If its host fails now, it boots anew. Why: kemarictl status {{ $labels.vm }}"
+          description: "A host failure would reboot the VM. For the cause, run: kemarictl status {{ $labels.vm }}"
 
-      - alert: KemariVmHeldBack
-        expr: max by (vm) (kemari_vm_held_back_ratio) > 0.2
+      - alert: KemariVmThrottled
+        expr: max by (vm) (kemari_vm_throttled_ratio) > 0.2
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.vm }} dirties memory faster than the link carries it"
-          description: "It is held for {{ $value | humanizePercentage }} of the time: a faster link, or [overload] in kemari.conf"
+          summary: "{{ $labels.vm }} dirties memory faster than it can be replicated"
+          description: "The guest is throttled {{ $value | humanizePercentage }} of the time. Use a faster link, or see [overload] in kemari.conf"
 
       - alert: KemariReplicasDiffer
         expr: max by (vm) (kemari_vm_mismatch_bytes and on (instance) kemari_quorate == 1) > 0
@@ -41,16 +41,16 @@ groups:
           severity: critical
         annotations:
           summary: "one replica of {{ $labels.vm }} is damaged"
-          description: "Where, and how to choose the good one: kemarictl status {{ $labels.vm }}"
+          description: "For the affected blocks and the repair, run: kemarictl status {{ $labels.vm }}"
 
       - alert: KemariNodeHardware
-        expr: max by (node, colour) (kemari_node_health{colour=~"yellow|red"}) == 1
+        expr: max by (node, color) (kemari_node_health{color=~"yellow|red"}) == 1
         for: 1m
         labels:
           severity: warning
         annotations:
-          summary: "the hardware of {{ $labels.node }} is {{ $labels.colour }}"
-          description: "On a node of the cluster: kemarictl health"
+          summary: "the hardware of {{ $labels.node }} is {{ $labels.color }}"
+          description: "For details, run on a cluster node: kemarictl health"
 
       - alert: KemariNoDaemon
         expr: kemari_up == 0
@@ -58,13 +58,13 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "no kemarid answers on {{ $labels.instance }}"
-          description: "VMs there run on, and can't be taken over by it: systemctl status kemarid"
+          summary: "kemarid does not respond on {{ $labels.instance }}"
+          description: "VMs keep running, but this node cannot take any over. Run: systemctl status kemarid"
 
       - alert: KemariNoMetrics
         expr: time() - node_textfile_mtime_seconds{file=~".*kemari.prom"} > 120
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has said nothing of Kemari for 2 minutes"
+          summary: "{{ $labels.instance }} has not updated Kemari's metrics for 2 minutes"
           description: "systemctl status kemari-metrics.timer"

@@ -1,54 +1,64 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-# Makes lines of C of devices.table; names file and line of what is wrong.
+# Converts devices.table to initializers of struct kmr_device (devices.h).
+# Reports each invalid entry with its line number, and then exits with 1.
 
-function bad(text)
+function error(text)
 {
     printf "%s:%d: %s\n", FILENAME, FNR, text > "/dev/stderr"
     failed = 1
 }
 
+function trim(text)
+{
+    gsub(/^[ \t]+|[ \t]+$/, "", text)
+    return text
+}
+
 BEGIN {
-    split("protected loose machine kvm untried refused internal", names, " ")
-    for (i in names) {
-        class[names[i]] = 1
-    }
+    accepted = "^(protected|unbuffered|machine|kvm)$"
+    rejected = "^(untested|refused|internal)$"
 }
 
 /^[ \t]*(#|$)/ { next }
 
 {
-    reason = $0
-    sub(/^[ \t]*[^ \t]+[ \t]+[^ \t]+[ \t]*/, "", reason)
-    sub(/[ \t]+$/, "", reason)
+    rest = $0
+    sub(/^[ \t]*[^ \t]+[ \t]+[^ \t]+/, "", rest)
+    split(rest, columns, "|")
+    reason = trim(columns[1])
+    advice = trim(columns[2])
     if (NF < 2) {
-        bad("no class for '" $1 "'")
-    } else if (!($2 in class)) {
-        bad("unknown class '" $2 "'")
-    } else if (NF < 3) {
-        bad("no reason for '" $1 "'")
+        error("no class for '" $1 "'")
+    } else if ($2 !~ accepted && $2 !~ rejected) {
+        error("unknown class '" $2 "'")
+    } else if (reason == "" && advice == "") {
+        error("no reason for '" $1 "'")
     } else if ($1 !~ /^[A-Za-z0-9_.*-]+$/) {
-        bad("no name of a type: '" $1 "'")
+        error("invalid type name '" $1 "'")
     } else if ($1 in line) {
-        bad("'" $1 "' is in line " line[$1] " already")
-    } else if (reason ~ /["\\?]/ || reason ~ /[^ -~]/) {
-        bad("a character that C would read in its own way")
-    } else if ($2 == "refused" && reason !~ /: [^ ]/) {
-        bad("'" $1 "' is refused, and after no ': ' is what to do instead")
-    } else if ($1 ~ /[*]/ && $1 !~ /-cpu$/ &&
-               $2 ~ /^(protected|loose|machine|kvm)$/) {
-        bad("'" $1 "' would accept what nobody has tried")
+        error("'" $1 "' is already listed in line " line[$1])
+    } else if ((reason advice) ~ /["\\?]|[^ -~]/) {
+        error("a character would need escaping in C")
+    } else if ($2 == "refused" && advice == "") {
+        error("'" $1 "' is refused, but has no advice after '|'")
+    } else if ($1 ~ /[*]/ && $1 !~ /-cpu$/ && $2 ~ accepted) {
+        error("the pattern '" $1 "' would accept untested types")
     } else {
-        printf "    { \"%s\", KMR_DEVICE_%s, \"%s\" },\n", $1, toupper($2),
-            reason
+        fix = "\"" advice "\", false"
+        if (advice == "REMOVE") {
+            fix = "KMR_DEVICE_ADVICE_REMOVE, true"
+        }
+        printf "    { \"%s\", KMR_DEVICE_%s, \"%s\", %s },\n", $1, toupper($2),
+            reason, fix
     }
     line[$1] = FNR
-    lines++
+    entries++
 }
 
 END {
-    if (!failed && !lines) {
+    if (!failed && !entries) {
         FNR = 0
-        bad("no device in it")
+        error("the table is empty")
     }
     exit failed
 }

@@ -15,9 +15,9 @@ static const struct kmr_device table[] = {
 static const struct {
     const char *text;
     bool accepted;
-    const char *why;
+    const char *verdict;
 } classes[] = {
-#define X(name, text, accepted, why) { text, accepted, why },
+#define X(name, text, accepted, verdict) { text, accepted, verdict },
     KMR_DEVICE_CLASSES(X)
 #undef X
 };
@@ -32,9 +32,9 @@ bool kmr_device_class_accepts(enum kmr_device_class class)
     return classes[class].accepted;
 }
 
-const struct kmr_device *kmr_device_line(size_t i)
+const struct kmr_device *kmr_device_at(size_t index)
 {
-    return i < COUNT ? &table[i] : NULL;
+    return index < COUNT ? &table[index] : NULL;
 }
 
 const struct kmr_device *kmr_device_find(const char *type)
@@ -45,7 +45,6 @@ const struct kmr_device *kmr_device_find(const char *type)
         if (strcmp(table[i].type, type) == 0) {
             return &table[i];
         }
-        /* A pattern is no name: "*" as a type must not find one. */
         if (!found && strchr(table[i].type, '*') &&
             fnmatch(table[i].type, type, FNM_NOESCAPE) == 0) {
             found = &table[i];
@@ -54,43 +53,39 @@ const struct kmr_device *kmr_device_find(const char *type)
     return found;
 }
 
-bool kmr_device_judge(const char *type, char *ret_why, char *ret_instead)
+bool kmr_device_check(const char *type,
+                      struct kmr_device_rejection *ret_rejection)
 {
     const struct kmr_device *device = kmr_device_find(type);
-    const char *instead;
 
     if (!device) {
-        snprintf(ret_why, KMR_DEVICE_TEXT_MAX,
-                 "this version of Kemari does not know it");
-        snprintf(ret_instead, KMR_DEVICE_TEXT_MAX, "remove it");
+        *ret_rejection = (struct kmr_device_rejection){
+            .reason = "unknown to this version of Kemari",
+            .advice = KMR_DEVICE_ADVICE_REMOVE,
+            .removable = true,
+        };
         return false;
     }
     if (classes[device->class].accepted) {
         return true;
     }
-    /* "REASON: INSTEAD", or only the latter */
-    instead = strrchr(device->reason, ':');
-    if (instead) {
-        snprintf(ret_why, KMR_DEVICE_TEXT_MAX, "%s: %.*s",
-                 classes[device->class].why, (int)(instead - device->reason),
-                 device->reason);
-        instead += strlen(": ");
-    } else {
-        snprintf(ret_why, KMR_DEVICE_TEXT_MAX, "%s",
-                 classes[device->class].why);
-        instead = device->reason;
-    }
-    snprintf(ret_instead, KMR_DEVICE_TEXT_MAX, "%s", instead);
+    snprintf(ret_rejection->reason, sizeof(ret_rejection->reason), "%s%s%s",
+             classes[device->class].verdict, device->reason[0] ? ": " : "",
+             device->reason);
+    ret_rejection->advice =
+        device->advice[0] ? device->advice : KMR_DEVICE_ADVICE_REMOVE;
+    ret_rejection->removable = device->removable;
     return false;
 }
 
 bool kmr_device_accepted(const char *type, char *ret_text, size_t size)
 {
-    char why[KMR_DEVICE_TEXT_MAX], instead[KMR_DEVICE_TEXT_MAX];
+    struct kmr_device_rejection rejection;
 
-    if (kmr_device_judge(type, why, instead)) {
+    if (kmr_device_check(type, &rejection)) {
         return true;
     }
-    snprintf(ret_text, size, "%s: %s: %s", type, why, instead);
+    snprintf(ret_text, size, "%s: %s; %s", type, rejection.reason,
+             rejection.advice);
     return false;
 }

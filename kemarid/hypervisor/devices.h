@@ -3,55 +3,77 @@
 #define KMR_HYPERVISOR_DEVICES_H
 
 /*
- * The device table: a verdict on every type of device that the emulator
- * knows. kemarid/hypervisor/devices.table has the lines; they are compiled in
- * (docs/reference/devices.md says why). No I/O here.
+ * The device table, which classifies every QEMU device type by whether a
+ * protected VM may contain it. The entries are in devices.table and are
+ * compiled in, so these functions do no I/O. See docs/reference/devices.md.
  */
 
 #include <stdbool.h>
 #include <stddef.h>
 
-/* name, in the table, may it be in a machine that is protected, and what is
- * said of one that may not */
-#define KMR_DEVICE_CLASSES(X)                                 \
-    X(PROTECTED, "protected", true, "")                       \
-    X(LOOSE, "loose", true, "")                               \
-    X(MACHINE, "machine", true, "")                           \
-    X(KVM, "kvm", true, "")                                   \
-    X(UNTRIED, "untried", false, "not tried with Kemari yet") \
-    X(REFUSED, "refused", false, "can't be protected")        \
-    X(INTERNAL, "internal", false, "not for guests")
+/*
+ * X(enumerator, name in devices.table, accepted, verdict if rejected). The
+ * header of devices.table explains the classes.
+ */
+#define KMR_DEVICE_CLASSES(X)                                \
+    X(PROTECTED, "protected", true, "")                      \
+    X(UNBUFFERED, "unbuffered", true, "")                    \
+    X(MACHINE, "machine", true, "")                          \
+    X(KVM, "kvm", true, "")                                  \
+    X(UNTESTED, "untested", false, "not tested with Kemari") \
+    X(REFUSED, "refused", false, "not supported")            \
+    X(INTERNAL, "internal", false, "not meant for guests")
 
 enum kmr_device_class {
-#define X(name, text, accepted, why) KMR_DEVICE_##name,
+#define X(name, text, accepted, verdict) KMR_DEVICE_##name,
     KMR_DEVICE_CLASSES(X)
 #undef X
 };
 
+#define KMR_DEVICE_TEXT_MAX 256 /* buffer size for a message about a device */
+#define KMR_DEVICE_ADVICE_REMOVE "remove the device"
+
+/* An entry of the table. At least one of `reason` and `advice` is not "". */
 struct kmr_device {
-    const char *type; /* QEMU's name, or a pattern with * */
+    const char *type; /* QOM type name, or a pattern with '*' */
     enum kmr_device_class class;
-    const char *reason; /* never empty */
+    const char *reason; /* why the type is in this class */
+    const char *advice; /* what to do about a rejected device */
+    bool removable;     /* whether removing the device is the whole fix */
 };
 
-#define KMR_DEVICE_TEXT_MAX 256
+struct kmr_device_rejection {
+    char reason[KMR_DEVICE_TEXT_MAX]; /* completes "the device is ..." */
+    const char *advice;               /* static string, never empty */
+    bool removable;                   /* as in struct kmr_device */
+};
 
+/* Returns the name of `class`, as a static string. */
 const char *kmr_device_class_text(enum kmr_device_class class);
+
+/* Returns true if a protected VM may contain devices of `class`. */
 bool kmr_device_class_accepts(enum kmr_device_class class);
 
-/* The table's lines, in its order; NULL after the last one. */
-const struct kmr_device *kmr_device_line(size_t i);
+/* Returns the entry at `index`, or NULL past the end of the table. */
+const struct kmr_device *kmr_device_at(size_t index);
 
-/* The line for this type: the one with its name, else the first pattern that
- * fits. NULL: no line, the type is unknown. */
+/*
+ * Returns the entry named `type`, or else the first whose pattern matches.
+ * Returns NULL if the type is unknown.
+ */
 const struct kmr_device *kmr_device_find(const char *type);
 
-/* May it be in a machine that is protected? false: `ret_text` says what it
- * is, why not, and what to do; one line, no full stop. */
-bool kmr_device_accepted(const char *type, char *ret_text, size_t size);
+/*
+ * Returns true if a protected VM may contain a device of `type`. Otherwise
+ * fills in `ret_rejection`. Unknown types are rejected.
+ */
+bool kmr_device_check(const char *type,
+                      struct kmr_device_rejection *ret_rejection);
 
-/* The same in parts: `ret_why` as "not tried with Kemari yet", `ret_instead`
- * what to do, in QEMU's words. Each has KMR_DEVICE_TEXT_MAX bytes. */
-bool kmr_device_judge(const char *type, char *ret_why, char *ret_instead);
+/*
+ * Works like kmr_device_check(), but formats a rejection as "TYPE: REASON;
+ * ADVICE", truncated to `size` bytes.
+ */
+bool kmr_device_accepted(const char *type, char *ret_text, size_t size);
 
 #endif

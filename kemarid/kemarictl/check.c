@@ -1,167 +1,127 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* `kemarictl check`: collects and prints the findings about a domain. */
-#include "kemarictl/ctl.h"
+/* Runs the domain checker (check/domain.h), and prints its findings. */
+#include "kemarictl/check.h"
 
 #include <errno.h>
-#include <stdbool.h>
 #include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
 
-#include <jansson.h>
-
-#include "kemarictl/check/domain.h"
 #include "common/config.h"
 #include "hypervisor/domfiles.h"
 #include "hypervisor/virt.h"
+#include "kemarictl/check/domain.h"
+#include "kemarictl/check/finding.h"
+#include "kemarictl/output.h"
 
-struct findings {
-    json_t *list; /* by their lines; those without one are last */
-    unsigned errors, warnings;
-};
-
-static json_int_t line_of(const json_t *item)
+bool kmr_ctl_check_is_replicated(const struct kmr_ctl_args *args)
 {
-    return json_integer_value(json_object_get(item, "line"));
+    return kmr_ctl_command_flag(args, "--disks=replicated") ||
+           kmr_ctl_command_flag(args, "--disks=own");
 }
 
-static void found(const struct kmr_check_finding *f, void *user)
+GPtrArray *kmr_ctl_check_collect(const char *path, bool replicated_disks)
 {
-    struct findings *all = user;
-    size_t at = json_array_size(all->list);
-
-    if (f->error) {
-        all->errors++;
-    } else {
-        all->warnings++;
-    }
-    while (f->line > 0 && at > 0) {
-        json_int_t line = line_of(json_array_get(all->list, at - 1));
-
-        if (line != 0 && line <= f->line) {
-            break;
-        }
-        at--;
-    }
-    json_array_insert_new(all->list, at,
-                          json_pack("{s:s,s:i,s:s,s:s}", "severity",
-                                    f->error ? "error" : "warning", "line",
-                                    f->line, "element", f->element, "text",
-                                    f->text));
-}
-
-static void print_finding(const char *path, const json_t *f)
-{
-    const char *severity = json_string_value(json_object_get(f, "severity"));
-    const char *element = json_string_value(json_object_get(f, "element"));
-    const char *text = json_string_value(json_object_get(f, "text"));
-
-    if (strncmp(text, path, strlen(path)) == 0) {
-        printf("%s: %s\n", severity, text); /* names file and line itself */
-    } else if (line_of(f) > 0) {
-        printf("%s: %s:%d: %s: %s\n", severity, path, (int)line_of(f), element,
-               text);
-    } else {
-        printf("%s: %s: %s: %s\n", severity, path, element, text);
-    }
-}
-
-static void print_verdict(const char *path, const struct findings *all)
-{
-    if (all->errors) {
-        printf("%s: can't be protected: %u error%s\n", path, all->errors,
-               all->errors == 1 ? "" : "s");
-    } else if (all->warnings) {
-        printf("%s: can be protected, if the %s no obstacle\n", path,
-               all->warnings == 1 ? "warning is" : "warnings are");
-    } else {
-        printf("%s: can be protected\n", path);
-    }
-}
-
-static void look(const char *path, bool own_disks, const char *config_path,
-                 struct findings *all)
-{
-    struct kmr_check_options options = { .own_disks = own_disks };
+    struct kmr_check_options options = { .replicated_disks = replicated_disks };
     struct kmr_config config;
+    GPtrArray *findings;
     char error[512];
     int err;
 
     kmr_config_init(&config);
-    err = kmr_config_read(config_path, &config, error, sizeof(error));
-    if (err < 0 && err != -ENOENT) {
-        struct kmr_check_finding f = { .error = true,
-                                       .element = "kemari.conf",
-                                       .text = error };
-
-        found(&f, all);
-    }
+    err = kmr_config_read(KMR_CTL_CONFIG_FILE, &config, error, sizeof(error));
     options.emulator = kmr_config_emulator(&config);
     if (!options.emulator[0]) {
         options.emulator = NULL;
     }
     options.libvirt_uri =
         config.libvirt_uri[0] ? config.libvirt_uri : KMR_VIRT_URI_DEFAULT;
-    kmr_check_file(path, &options, found, all);
-}
-
-json_t *kmr_ctl_findings(const char *path, bool own_disks,
-                         const char *config_path)
-{
-    struct findings all = { .list = json_array() };
-
-    look(path, own_disks, config_path, &all);
-    return all.list;
-}
-
-int kmr_ctl_check(const char *path, bool own_disks, enum kmr_ctl_format format,
-                  const char *config_path)
-{
-    struct findings all = { .list = json_array() };
-    json_t *root, *item;
-    char *text;
-    size_t i;
-
-    look(path, own_disks, config_path, &all);
-    if (format == KMR_CTL_TEXT) {
-        json_array_foreach(all.list, i, item) {
-            print_finding(path, item);
-        }
-        print_verdict(path, &all);
-        json_decref(all.list);
-    } else {
-        root = json_pack("{s:s,s:b,s:o}", "file", path, "ok", all.errors == 0,
-                         "findings", all.list);
-        text = json_dumps(root, JSON_COMPACT);
-        kmr_ctl_show("check", text ? text : "{}", format, NULL, true);
-        free(text);
-        json_decref(root);
+    findings = kmr_check_domain_file(path, &options);
+    if (err < 0 && err != -ENOENT) {
+        kmr_finding_add(findings, true, 0, "kemari.conf", error);
     }
-    return all.errors ? KMR_CTL_FAILED : KMR_CTL_DONE;
+    return findings;
 }
 
-static void print_refusal(const xmlNode *node, const char *text, void *user)
+static void print_finding(const char *path, const struct kmr_finding *finding)
+{
+    const char *severity = finding->error ? "error" : "warning";
+    g_autofree char *text = kmr_finding_text(finding);
+
+    if (g_str_has_prefix(text, path)) {
+        /* An error of the XML parser already names the file and the line. */
+        printf("%s: %s\n", severity, text);
+    } else if (finding->line > 0) {
+        printf("%s: %s:%d: %s: %s\n", severity, path, finding->line,
+               finding->label, text);
+    } else {
+        printf("%s: %s: %s: %s\n", severity, path, finding->label, text);
+    }
+}
+
+static void print_text(const char *path, const GPtrArray *findings)
+{
+    unsigned errors = kmr_finding_count_errors(findings);
+
+    for (unsigned i = 0; i < findings->len; i++) {
+        print_finding(path, findings->pdata[i]);
+    }
+    if (errors > 0) {
+        printf("%s: cannot be protected: %u error%s\n", path, errors,
+               errors == 1 ? "" : "s");
+    } else if (findings->len > 0) {
+        printf("%s: can be protected, but review the warning%s\n", path,
+               findings->len == 1 ? "" : "s");
+    } else {
+        printf("%s: can be protected\n", path);
+    }
+}
+
+int kmr_ctl_check_run(const struct kmr_ctl_args *args)
+{
+    const char *path = args->operands[0];
+    g_autoptr(GPtrArray) findings =
+        kmr_ctl_check_collect(path, kmr_ctl_check_is_replicated(args));
+    bool ok = kmr_finding_count_errors(findings) == 0;
+
+    if (args->format == KMR_CTL_TEXT) {
+        print_text(path, findings);
+    } else {
+        g_autofree char *name = g_utf8_make_valid(path, -1);
+        json_t *list = json_array();
+        json_auto_t *root = NULL;
+
+        for (unsigned i = 0; i < findings->len; i++) {
+            json_array_append_new(list,
+                                  kmr_finding_to_json(findings->pdata[i]));
+        }
+        root = json_pack("{s:s,s:b,s:o}", "file", name, "ok", ok, "findings",
+                         list);
+        kmr_ctl_output_print(root, args->format);
+    }
+    return ok ? KMR_CTL_SUCCESS : KMR_CTL_FAILED;
+}
+
+static void print_file_error(const xmlNode *node, const char *text, void *user)
 {
     (void)node;
     (void)user;
     fprintf(stderr, "%s\n", text);
 }
 
-int kmr_ctl_check_files(const char *path)
+int kmr_ctl_check_files(const struct kmr_ctl_args *args)
 {
     struct kmr_domxml_error error = { 0 };
     struct kmr_domxml *dom;
     xmlDoc *doc;
-    bool good;
+    bool ok;
 
-    if (kmr_domxml_read_file(path, &dom, &error) != 0) {
+    if (kmr_domxml_read_file(args->operands[0], &dom, &error) != 0) {
         fprintf(stderr, "%s\n", error.text);
         return KMR_CTL_FAILED;
     }
     doc = kmr_domxml_doc(dom);
-    good = kmr_domfiles_prepare(xmlDocGetRootElement(doc), print_refusal,
-                                NULL) == 0 &&
-           xmlDocDump(stdout, doc) > 0;
+    ok = kmr_domfiles_prepare(xmlDocGetRootElement(doc), print_file_error,
+                              NULL) == 0 &&
+         xmlDocDump(stdout, doc) > 0;
     kmr_domxml_free(dom);
-    return good ? KMR_CTL_DONE : KMR_CTL_FAILED;
+    return ok ? KMR_CTL_SUCCESS : KMR_CTL_FAILED;
 }

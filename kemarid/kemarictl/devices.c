@@ -1,83 +1,75 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* `kemarictl devices`: prints what the device table says. */
-#include "kemarictl/ctl.h"
+/* Prints entries of the device table (hypervisor/devices.table). */
+#include "kemarictl/devices.h"
 
-#include <stdbool.h>
 #include <stdio.h>
-#include <stdlib.h>
 
-#include <jansson.h>
+#include <glib.h>
 
 #include "hypervisor/devices.h"
+#include "kemarictl/output.h"
 
-/* Of a type, or of a line of the table when `type` is NULL. */
-static void show_text(const char *type, const struct kmr_device *device)
+static bool is_accepted(const struct kmr_device *device)
 {
-    if (device) {
-        printf("%-32s %-10s %s\n", type ? type : device->type,
-               kmr_device_class_text(device->class), device->reason);
-    } else {
-        printf("%-32s %-10s no line in the device table\n", type, "unknown");
-    }
+    return device && kmr_device_class_accepts(device->class);
 }
 
-static json_t *to_json(const char *type, const struct kmr_device *device)
+/* Returns the reason and the advice as one string, to g_free(). */
+static char *describe(const struct kmr_device *device)
 {
-    json_t *item = json_object();
-
-    if (type) {
-        json_object_set_new(item, "type", json_string(type));
+    if (!device) {
+        return g_strdup("not in the device table");
     }
-    if (device) {
-        json_object_set_new(item, "line", json_string(device->type));
-    }
-    json_object_set_new(item, "class",
-                        json_string(device
-                                        ? kmr_device_class_text(device->class)
-                                        : "unknown"));
-    json_object_set_new(item, "accepted",
-                        json_boolean(device &&
-                                     kmr_device_class_accepts(device->class)));
-    json_object_set_new(item, "reason",
-                        json_string(device ? device->reason
-                                           : "no line in the device table"));
-    return item;
+    return g_strconcat(device->reason,
+                       *device->reason && *device->advice ? "; " : "",
+                       device->advice, NULL);
 }
 
-static void show(json_t *list, const char *type,
-                 const struct kmr_device *device)
+/*
+ * Appends `device` to `list`, or prints it as text if `list` is NULL. `type` is
+ * the name that the user gave, or NULL. `device` is NULL for an unknown type.
+ */
+static void output_entry(json_t *list, const char *type,
+                         const struct kmr_device *device)
 {
-    if (list) {
-        json_array_append_new(list, to_json(type, device));
-    } else {
-        show_text(type, device);
+    const char *class =
+        device ? kmr_device_class_text(device->class) : "unknown";
+    const char *pattern = device ? device->type : NULL;
+    g_autofree char *reason = describe(device);
+    json_t *entry;
+
+    if (!list) {
+        printf("%-32s %-10s %s\n", type ? type : pattern, class, reason);
+        return;
     }
+    entry = json_pack("{s:s*,s:s*,s:s,s:b,s:s}", "type", type, "line", pattern,
+                      "class", class, "accepted", is_accepted(device), "reason",
+                      reason);
+    json_array_append_new(list, entry);
 }
 
-int kmr_ctl_devices(int count, const char *const *types,
-                    enum kmr_ctl_format format)
+int kmr_ctl_devices_run(const struct kmr_ctl_args *args)
 {
-    json_t *list = format == KMR_CTL_TEXT ? NULL : json_array();
+    json_t *list = args->format == KMR_CTL_TEXT ? NULL : json_array();
     const struct kmr_device *device;
-    int code = KMR_CTL_DONE;
+    int status = KMR_CTL_SUCCESS;
 
-    for (size_t i = 0; count == 0 && (device = kmr_device_line(i)); i++) {
-        show(list, NULL, device);
+    if (args->operand_count == 0) {
+        for (size_t i = 0; (device = kmr_device_at(i)); i++) {
+            output_entry(list, NULL, device);
+        }
     }
-    for (int i = 0; i < count; i++) {
-        device = kmr_device_find(types[i]);
-        show(list, types[i], device);
-        if (!device || !kmr_device_class_accepts(device->class)) {
-            code = KMR_CTL_FAILED;
+    for (int i = 0; i < args->operand_count; i++) {
+        device = kmr_device_find(args->operands[i]);
+        output_entry(list, args->operands[i], device);
+        if (!is_accepted(device)) {
+            status = KMR_CTL_FAILED;
         }
     }
     if (list) {
-        json_t *root = json_pack("{s:o}", "devices", list);
-        char *text = json_dumps(root, JSON_COMPACT);
+        json_auto_t *root = json_pack("{s:o}", "devices", list);
 
-        kmr_ctl_show("devices", text ? text : "{}", format, NULL, true);
-        free(text);
-        json_decref(root);
+        kmr_ctl_output_print(root, args->format);
     }
-    return code;
+    return status;
 }

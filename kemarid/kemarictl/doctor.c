@@ -1,9 +1,14 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* `kemarictl doctor`: what each node found at itself, once where several found
- * the same, and what shows only when they are held against each other. */
-#include "kemarictl/ctl.h"
+/*
+ * The cluster-wide part of `kemarictl doctor`. kemarid collects a report from
+ * every node (doctor_node.h). This file merges identical findings, compares the
+ * nodes with each other, and prints the result.
+ *
+ * `nodes` is a JSON object that maps each node's name to its report, or to null
+ * if the node did not respond.
+ */
+#include "kemarictl/doctor.h"
 
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,12 +17,20 @@
 #include <libxml/parser.h>
 
 #include "hypervisor/xmltree.h"
+#include "kemarictl/client.h"
+#include "kemarictl/diagnosis.h"
+#include "kemarictl/doctor_node.h"
+#include "kemarictl/json.h"
+#include "kemarictl/output.h"
 
-#define CLOCK_S 2 /* between nodes; the answers' way takes part of it */
+/* This exceeds kemarid's own timeout for collecting the reports. */
+#define COLLECT_TIMEOUT_MS 25000
+/* The tolerance includes the time that a report takes to arrive. */
+#define CLOCK_OFFSET_MAX_S 2
 #define TEXT_MAX 2048
-#define KIB_A_GIB (1 << 20)
+#define KIB_PER_GIB (1 << 20)
 
-/* ---- findings: "severity", "what", "text", "nodes" ---- */
+/* ---- Merging findings ---- */
 
 static bool is_same(const json_t *a, const json_t *b)
 {
@@ -25,62 +38,48 @@ static bool is_same(const json_t *a, const json_t *b)
     bool same = true;
 
     for (size_t i = 0; i < sizeof(keys) / sizeof(keys[0]); i++) {
-        same &= strcmp(kmr_ctl_text(a, keys[i]), kmr_ctl_text(b, keys[i])) == 0;
+        same &= strcmp(kmr_ctl_json_str(a, keys[i]),
+                       kmr_ctl_json_str(b, keys[i])) == 0;
     }
     return same;
 }
 
-/* `node` NULL: it is about all of them. */
-static void add(json_t *all, const char *node, const json_t *finding)
+/* Adds a finding of `node`. Identical findings share a list of "nodes". */
+static void merge_finding(json_t *findings, const char *node,
+                          const json_t *finding)
 {
     json_t *known, *copy;
     size_t i;
 
-    json_array_foreach(all, i, known) {
-        if (node && is_same(known, finding)) {
+    json_array_foreach(findings, i, known) {
+        if (is_same(known, finding)) {
             json_array_append_new(json_object_get(known, "nodes"),
                                   json_string(node));
             return;
         }
     }
     copy = json_copy((json_t *)finding);
-    json_object_set_new(copy, "nodes",
-                        node ? json_pack("[s]", node) : json_array());
-    json_array_append_new(all, copy);
+    json_object_set_new(copy, "nodes", json_pack("[s]", node));
+    json_array_append_new(findings, copy);
 }
 
-__attribute__((format(printf, 4, 5))) static void say(json_t *all,
-                                                      const char *severity,
-                                                      const char *what,
-                                                      const char *format, ...)
-{
-    char text[TEXT_MAX];
-    json_t *finding;
-    va_list args;
+/* ---- Comparing the nodes ---- */
 
-    va_start(args, format);
-    vsnprintf(text, sizeof(text), format, args);
-    va_end(args);
-    finding = json_pack("{s:s,s:s,s:s}", "severity", severity, "what", what,
-                        "text", text);
-    add(all, NULL, finding);
-    json_decref(finding);
-}
-
-/* ---- one node held against the others ---- */
-
-/* Is it the same on all? Else `ret_list` says what it is on each. */
+/*
+ * Returns true if the string `key` is equal in all reports that have it.
+ * `ret_list` receives "NODE: VALUE, ...".
+ */
 static bool same_on_all(const json_t *nodes, const char *key,
                         char ret_list[TEXT_MAX])
 {
-    const json_t *facts, *first = NULL;
+    const json_t *report, *first = NULL;
     const char *name;
     bool same = true;
     size_t len = 0;
 
     ret_list[0] = '\0';
-    json_object_foreach((json_t *)nodes, name, facts) {
-        const json_t *value = json_object_get(facts, key);
+    json_object_foreach((json_t *)nodes, name, report) {
+        const json_t *value = json_object_get(report, key);
 
         if (!json_is_string(value)) {
             continue;
@@ -96,31 +95,37 @@ static bool same_on_all(const json_t *nodes, const char *key,
     return same;
 }
 
-static void compare_versions(json_t *all, const json_t *nodes)
+static void compare_versions(json_t *findings, const json_t *nodes)
 {
     char list[TEXT_MAX];
     bool same = same_on_all(nodes, "kemari", list);
 
     if (!same) {
-        say(all, "warning", "versions",
-            "of Kemari differ (%s): install the newest on each", list);
+        kmr_ctl_diagnosis_add(
+            findings, KMR_DIAG_WARNING, "versions",
+            "the Kemari versions differ (%s); upgrade the older nodes", list);
     }
     if (!same_on_all(nodes, "emulator", list)) {
-        say(all, "warning", "versions",
-            "of the emulator differ (%s): install the same kemari-qemu on each",
-            list);
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_WARNING, "versions",
+                              "the QEMU versions differ (%s); install the same "
+                              "kemari-qemu on all nodes",
+                              list);
     } else if (same) {
-        say(all, "ok", "versions", "the same on all nodes");
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "versions",
+                              "identical on all nodes");
     }
 }
 
-/* What libvirt computes of them: a model, and what is to be taken out of it. */
+/*
+ * Has libvirt compute the CPU model that all nodes support. `ret_cpu` receives
+ * a <cpu> element with the model and its disabled features.
+ */
 static bool find_baseline(const json_t *nodes, char ret_cpu[TEXT_MAX])
 {
     char path[] = "/tmp/kemarictl.XXXXXX", command[128];
     int fd = mkstemp(path);
     FILE *file = fd < 0 ? NULL : fdopen(fd, "w");
-    const json_t *facts;
+    const json_t *report;
     const char *name;
     xmlNode *model, *cpu;
     xmlDoc *doc;
@@ -130,8 +135,8 @@ static bool find_baseline(const json_t *nodes, char ret_cpu[TEXT_MAX])
         return false;
     }
     fputs("<cpus>", file);
-    json_object_foreach((json_t *)nodes, name, facts) {
-        fputs(kmr_ctl_text(facts, "cpu"), file);
+    json_object_foreach((json_t *)nodes, name, report) {
+        fputs(kmr_ctl_json_str(report, "cpu"), file);
     }
     fputs("</cpus>", file);
     fclose(file);
@@ -174,73 +179,85 @@ static bool find_baseline(const json_t *nodes, char ret_cpu[TEXT_MAX])
     return len > 0 && len < TEXT_MAX;
 }
 
-static void compare_cpus(json_t *all, const json_t *nodes)
+static void compare_cpus(json_t *findings, const json_t *nodes)
 {
     char text[TEXT_MAX];
 
     if (same_on_all(nodes, "cpu", text)) {
-        say(all, "ok", "processors", "the same on all nodes");
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "processors",
+                              "identical on all nodes");
     } else if (find_baseline(nodes, text)) {
-        say(all, "warning", "processors",
-            "differ; what all of them have is, for the domain's XML: %s", text);
+        kmr_ctl_diagnosis_add(
+            findings, KMR_DIAG_WARNING, "processors",
+            "the CPUs differ; use their common model in the domain XML: %s",
+            text);
     } else {
-        say(all, "warning", "processors",
-            "differ, and a guest needs one that all have: `virsh cpu-baseline` "
-            "finds it");
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_WARNING, "processors",
+                              "the CPUs differ; give the guests a common "
+                              "model, which `virsh cpu-baseline` computes");
     }
 }
 
-/* Each VM is in the memory of two nodes, wherever they are. */
-static void compare_memory(json_t *all, const json_t *nodes)
+/*
+ * Checks that the memory in use, which includes the standbys, would still fit
+ * into the cluster after the loss of its largest node.
+ */
+static void compare_memory(json_t *findings, const json_t *nodes)
 {
-    long long sum = 0, used = 0, largest = 0;
-    const json_t *facts;
-    const char *name, *which = "";
+    long long total_kib = 0, used_kib = 0, largest_kib = 0;
+    const json_t *report;
+    const char *name, *largest_node = "";
 
-    json_object_foreach((json_t *)nodes, name, facts) {
-        long long kib = kmr_ctl_number(facts, "memory_kib");
+    json_object_foreach((json_t *)nodes, name, report) {
+        long long kib = kmr_ctl_json_int(report, "memory_kib");
 
-        sum += kib;
-        used += kib - kmr_ctl_number(facts, "free_kib");
-        if (kib > largest) {
-            largest = kib;
-            which = name;
+        total_kib += kib;
+        used_kib += kib - kmr_ctl_json_int(report, "free_kib");
+        if (kib > largest_kib) {
+            largest_kib = kib;
+            largest_node = name;
         }
     }
-    sum -= largest;
-    if (sum > 0) { /* there is another one */
-        say(all, used > sum ? "warning" : "ok", "memory",
-            "%.1f GiB are used, and without %s there are %.1f%s",
-            (double)used / KIB_A_GIB, which, (double)sum / KIB_A_GIB,
-            used > sum ? ": not each VM would have a standby then: add memory, "
-                         "or another node"
-                       : "");
+    total_kib -= largest_kib;
+    if (total_kib > 0) {
+        kmr_ctl_diagnosis_add(
+            findings, used_kib > total_kib ? KMR_DIAG_WARNING : KMR_DIAG_OK,
+            "memory",
+            "%.1f GiB are in use; without %s the cluster has %.1f GiB%s",
+            (double)used_kib / KIB_PER_GIB, largest_node,
+            (double)total_kib / KIB_PER_GIB,
+            used_kib > total_kib
+                ? ", too little for all standbys; add memory or a node"
+                : "");
     }
 }
 
-static void compare_clocks(json_t *all, const json_t *nodes)
+static void compare_clocks(json_t *findings, const json_t *nodes)
 {
-    const json_t *facts;
+    const json_t *report;
     const char *name;
 
-    json_object_foreach((json_t *)nodes, name, facts) {
-        long long apart = kmr_ctl_number(facts, "time_s") -
-                          kmr_ctl_number(facts, "received_s");
+    json_object_foreach((json_t *)nodes, name, report) {
+        long long offset_s = kmr_ctl_json_int(report, "time_s") -
+                             kmr_ctl_json_int(report, "received_s");
 
-        if (json_object_get(facts, "received_s") && llabs(apart) > CLOCK_S) {
-            say(all, "warning", "clock",
-                "of %s is %lld s %s ours, and events can't be put in order: "
-                "there, apt install chrony",
-                name, llabs(apart), apart > 0 ? "ahead of" : "behind");
+        if (json_object_get(report, "received_s") &&
+            llabs(offset_s) > CLOCK_OFFSET_MAX_S) {
+            kmr_ctl_diagnosis_add(
+                findings, KMR_DIAG_WARNING, "clock",
+                "the clock of %s is %lld s %s this node's, so events may be "
+                "listed out of order; install chrony there",
+                name, llabs(offset_s), offset_s > 0 ? "ahead of" : "behind");
         }
     }
 }
 
-/* ---- what is shown ---- */
+/* ---- Output ---- */
 
+/* The nodes are named only if the finding does not apply to all of them. */
 static void print_finding(const json_t *finding, size_t node_count)
 {
-    const char *severity = kmr_ctl_text(finding, "severity");
+    const char *severity = kmr_ctl_json_str(finding, "severity");
     const json_t *nodes = json_object_get(finding, "nodes"), *node;
     size_t i;
 
@@ -248,42 +265,42 @@ static void print_finding(const json_t *finding, size_t node_count)
            strcmp(severity, "ok") == 0        ? "ok"
            : strcmp(severity, "warning") == 0 ? "WARNING"
                                               : "ERROR",
-           kmr_ctl_text(finding, "what"));
+           kmr_ctl_json_str(finding, "what"));
     if (json_array_size(nodes) < node_count) {
         json_array_foreach(nodes, i, node) {
             printf("%s%s", json_string_value(node),
                    i + 1 < json_array_size(nodes) ? ", " : ": ");
         }
     }
-    puts(kmr_ctl_text(finding, "text"));
+    puts(kmr_ctl_json_str(finding, "text"));
 }
 
-static unsigned count(const json_t *all, const char *severity)
+static unsigned count_severity(const json_t *findings, const char *severity)
 {
     const json_t *finding;
     unsigned found = 0;
     size_t i;
 
-    json_array_foreach(all, i, finding) {
-        found += strcmp(kmr_ctl_text(finding, "severity"), severity) == 0;
+    json_array_foreach(findings, i, finding) {
+        found += kmr_ctl_json_is(finding, "severity", severity);
     }
     return found;
 }
 
-/* By what they are about, in the order in which that came up. */
-static void print_all(const json_t *all, size_t node_count)
+/* Prints the findings grouped by topic, in order of first appearance. */
+static void print_findings(const json_t *findings, size_t node_count)
 {
     const json_t *finding, *other;
     size_t i, n;
 
-    json_array_foreach(all, i, finding) {
-        const char *what = kmr_ctl_text(finding, "what");
+    json_array_foreach(findings, i, finding) {
+        const char *topic = kmr_ctl_json_str(finding, "what");
 
-        json_array_foreach(all, n, other) {
-            bool same = strcmp(kmr_ctl_text(other, "what"), what) == 0;
+        json_array_foreach(findings, n, other) {
+            bool same = kmr_ctl_json_is(other, "what", topic);
 
             if (same && n < i) {
-                break; /* printed with that one */
+                break; /* This topic is already printed. */
             }
             if (same) {
                 print_finding(other, node_count);
@@ -292,42 +309,80 @@ static void print_all(const json_t *all, size_t node_count)
     }
 }
 
-int kmr_ctl_doctor(const json_t *nodes, enum kmr_ctl_format format)
+/* Prints the findings for all `nodes`, and returns the exit status. */
+static int evaluate(const json_t *nodes, enum kmr_ctl_format format)
 {
-    json_t *all = json_array(), *root;
-    const json_t *facts, *finding;
+    json_auto_t *findings = json_array();
+    json_t *report, *finding;
     const char *name;
-    unsigned errors;
-    char *text;
+    unsigned errors, warnings;
     size_t i;
 
-    json_object_foreach((json_t *)nodes, name, facts) {
-        if (!json_is_object(facts)) {
-            say(all, "error", "nodes",
-                "%s did not answer: there, kemarictl doctor --here", name);
+    json_object_foreach((json_t *)nodes, name, report) {
+        if (!json_is_object(report)) {
+            kmr_ctl_diagnosis_add(
+                findings, KMR_DIAG_ERROR, "nodes",
+                "%s did not answer; on that node, run: kemarictl doctor --here",
+                name);
         }
-        json_array_foreach(json_object_get(facts, "findings"), i, finding) {
-            add(all, name, finding);
+        json_array_foreach(json_object_get(report, "findings"), i, finding) {
+            merge_finding(findings, name, finding);
         }
     }
     if (json_object_size(nodes) > 1) {
-        compare_versions(all, nodes);
-        compare_cpus(all, nodes);
-        compare_memory(all, nodes);
-        compare_clocks(all, nodes);
+        compare_versions(findings, nodes);
+        compare_cpus(findings, nodes);
+        compare_memory(findings, nodes);
+        compare_clocks(findings, nodes);
     }
-    errors = count(all, "error");
+    /* A finding about the whole cluster has an empty list of nodes. */
+    json_array_foreach(findings, i, finding) {
+        if (!json_object_get(finding, "nodes")) {
+            json_object_set_new(finding, "nodes", json_array());
+        }
+    }
+    errors = count_severity(findings, "error");
+    warnings = count_severity(findings, "warning");
     if (format == KMR_CTL_TEXT) {
-        print_all(all, json_object_size(nodes));
+        print_findings(findings, json_object_size(nodes));
         printf("%u error%s, %u warning%s\n", errors, errors == 1 ? "" : "s",
-               count(all, "warning"), count(all, "warning") == 1 ? "" : "s");
+               warnings, warnings == 1 ? "" : "s");
     } else {
-        root = json_pack("{s:O}", "findings", all);
-        text = json_dumps(root, JSON_COMPACT);
-        kmr_ctl_show("doctor", text ? text : "{}", format, NULL, true);
-        free(text);
-        json_decref(root);
+        json_auto_t *root = json_pack("{s:O}", "findings", findings);
+
+        kmr_ctl_output_print(root, format);
     }
-    json_decref(all);
-    return errors ? KMR_CTL_FAILED : KMR_CTL_DONE;
+    return errors ? KMR_CTL_FAILED : KMR_CTL_SUCCESS;
+}
+
+/* ---- The command ---- */
+
+/* Returns the reports of all nodes, or NULL if kemarid cannot get them. */
+static json_t *collect_reports(void)
+{
+    g_autofree char *error = NULL;
+    json_auto_t *reply =
+        kmr_ctl_client_query("doctor", COLLECT_TIMEOUT_MS, &error);
+
+    if (!reply && error && *error) {
+        fprintf(stderr, "checking only this node: %s\n", error);
+    }
+    return json_incref(json_object_get(reply, "nodes"));
+}
+
+int kmr_ctl_doctor_run(const struct kmr_ctl_args *args)
+{
+    bool here = kmr_ctl_command_flag(args, "--here");
+    json_auto_t *nodes = here ? NULL : collect_reports();
+
+    if (!nodes) {
+        json_auto_t *report = kmr_ctl_doctor_node_report();
+
+        if (here && args->format == KMR_CTL_JSON) {
+            json_dumpf(report, stdout, JSON_COMPACT);
+            return KMR_CTL_SUCCESS;
+        }
+        nodes = json_pack("{s:O}", "this node", report);
+    }
+    return evaluate(nodes, args->format);
 }

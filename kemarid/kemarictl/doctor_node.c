@@ -1,12 +1,15 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Examines this node for `kemarictl doctor`. */
-#include "kemarictl/ctl.h"
+/*
+ * Checks the local node for `kemarictl doctor`: the daemons, fencing, corosync,
+ * QEMU, the clock, automatic updates and the replication link. It also gathers
+ * the properties that doctor.c compares between the nodes.
+ */
+#include "kemarictl/doctor_node.h"
 
 #include <errno.h>
 #include <ifaddrs.h>
 #include <net/if.h>
 #include <netdb.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -18,42 +21,25 @@
 #include "config.h"
 #include "common/clock.h"
 #include "common/config.h"
-#include "hypervisor/xmltree.h"
 #include "common/file.h"
+#include "hypervisor/xmltree.h"
+#include "kemarictl/client.h"
+#include "kemarictl/diagnosis.h"
+#include "kemarictl/doctor_network.h"
+#include "kemarictl/json.h"
+#include "kemarictl/pacemaker.h"
 
-#define SLOW_MBIT_S 1000
-#define CAPABILITIES_MAX (256u << 10)
+#define LINK_MIN_MBIT_S 1000 /* A slower replication link gets a warning. */
+#define XML_OUTPUT_MAX (256u << 10)
 #define SAFE_IN_SHELL                                                \
     "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789" \
     "+-./:=@_~"
 
 /*
- * What is wrong on this node before the first VM, or on the morning after an
- * update. Each finding names the command that mends it.
+ * Runs a shell command, and stores its output without trailing newlines.
+ * Returns true if it exits with 0.
  */
-
-enum level { FINE, WARNING, ERROR };
-
-static void say(json_t *findings, enum level level, const char *what,
-                const char *format, ...) __attribute__((format(printf, 4, 5)));
-
-static void say(json_t *findings, enum level level, const char *what,
-                const char *format, ...)
-{
-    static const char *const words[] = { "ok", "warning", "error" };
-    char text[1024];
-    va_list args;
-
-    va_start(args, format);
-    vsnprintf(text, sizeof(text), format, args);
-    va_end(args);
-    json_array_append_new(findings,
-                          json_pack("{s:s,s:s,s:s}", "severity", words[level],
-                                    "what", what, "text", text));
-}
-
-/* What a command prints, without its last newline; false: it failed. */
-static bool output(const char *command, char *ret_text, size_t size)
+static bool run_command(const char *command, char *ret_text, size_t size)
 {
     FILE *pipe = popen(command, "re");
     size_t len = pipe ? fread(ret_text, 1, size - 1, pipe) : 0;
@@ -65,51 +51,55 @@ static bool output(const char *command, char *ret_text, size_t size)
     return pipe && pclose(pipe) == 0;
 }
 
-static bool file_has(const char *path, const char *text)
+static bool file_contains(const char *path, const char *text)
 {
     g_autofree char *all = NULL;
 
     return g_file_get_contents(path, &all, NULL, NULL) && strstr(all, text);
 }
 
-static void look_at_kemarid(json_t *findings, const char *health,
-                            const char *lacks)
+/* `problems` is the error text of the reply `health`, one per line. */
+static void check_kemarid(json_t *findings, const json_t *health,
+                          const char *problems)
 {
-    if (!health || !*health) {
-        say(findings, ERROR, "kemarid",
-            "does not answer: systemctl start kemarid");
+    if (!health) {
+        kmr_ctl_diagnosis_add(
+            findings, KMR_DIAG_ERROR, "kemarid",
+            "kemarid does not respond; run: systemctl start kemarid");
         return;
     }
-    if (!*lacks) {
-        say(findings, FINE, "kemarid", "has all that it needs");
+    if (!*problems) {
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "kemarid",
+                              "running, with no problems");
     }
-    while (*lacks) {
-        size_t len = strcspn(lacks, "\n");
+    while (*problems) {
+        size_t len = strcspn(problems, "\n");
 
-        say(findings, ERROR, "kemarid", "%.*s", (int)len, lacks);
-        lacks += len + (lacks[len] == '\n');
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_ERROR, "kemarid", "%.*s",
+                              (int)len, problems);
+        problems += len + (problems[len] == '\n');
     }
 }
 
-static bool is_heard(const json_t *nodes, const char *name)
+static bool runs_kemarid(const json_t *nodes, const char *name)
 {
     const json_t *node;
     size_t i;
 
     json_array_foreach(nodes, i, node) {
-        if (strcmp(kmr_ctl_text(node, "node"), name) == 0) {
+        if (kmr_ctl_json_is(node, "node", name)) {
             return true;
         }
     }
     return false;
 }
 
-/* What watches their hardware, and who has no kemarid at all. */
-static void look_at_nodes(json_t *findings, const json_t *nodes)
+/* Checks that every online node runs kemarid and kemari-mced. */
+static void check_nodes(json_t *findings, const json_t *nodes)
 {
-    const xmlNode *known = kmr_ctl_pacemaker("nodes");
+    const xmlNode *known = kmr_ctl_pacemaker_section("nodes");
     const json_t *node;
-    bool fine = true;
+    bool ok = true;
     size_t i;
 
     for (const xmlNode *n = known ? known->children : NULL; n; n = n->next) {
@@ -117,40 +107,45 @@ static void look_at_nodes(json_t *findings, const json_t *nodes)
 
         if (kmr_xml_is(n, "node") && kmr_xml_prop_is(n, "online", "true") &&
             kmr_xml_prop(n, "name", name, sizeof(name)) &&
-            !is_heard(nodes, name)) {
-            fine = false;
-            say(findings, ERROR, "nodes",
-                "%s has no kemarid: there, systemctl enable --now kemarid",
-                name);
+            !runs_kemarid(nodes, name)) {
+            ok = false;
+            kmr_ctl_diagnosis_add(findings, KMR_DIAG_ERROR, "nodes",
+                                  "%s has no kemarid; on that node, run: "
+                                  "systemctl enable --now kemarid",
+                                  name);
         }
     }
     json_array_foreach(nodes, i, node) {
-        const char *watched = kmr_ctl_text(node, "watched");
+        const char *watched = kmr_ctl_json_str(node, "watched");
 
         if (strcmp(watched, "watched") != 0) {
-            fine = false;
-            say(findings, WARNING, "hardware",
-                "of %s is not watched (%s): there, systemctl enable --now "
-                "kemari-mced",
-                kmr_ctl_text(node, "node"), watched);
+            ok = false;
+            kmr_ctl_diagnosis_add(findings, KMR_DIAG_WARNING, "hardware",
+                                  "the hardware of %s is not monitored (%s); "
+                                  "on that node, run: systemctl enable --now "
+                                  "kemari-mced",
+                                  kmr_ctl_json_str(node, "node"), watched);
         }
     }
-    if (fine) {
-        say(findings, FINE, "nodes", "%zu, the hardware of each is watched",
-            json_array_size(nodes));
+    if (ok) {
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "nodes",
+                              "%zu online, all with hardware monitoring",
+                              json_array_size(nodes));
     }
 }
 
-static void look_at_fencing(json_t *findings)
+static void check_fencing(json_t *findings)
 {
-    const xmlNode *resources = kmr_ctl_pacemaker("resources");
+    const xmlNode *resources = kmr_ctl_pacemaker_section("resources");
     const xmlNode *options =
-        kmr_xml_child(kmr_ctl_pacemaker("summary"), "cluster_options");
+        kmr_xml_child(kmr_ctl_pacemaker_section("summary"), "cluster_options");
     unsigned active = 0;
     char agent[256];
 
     if (!resources) {
-        say(findings, ERROR, "pacemaker", "does not answer: pcs cluster start");
+        kmr_ctl_diagnosis_add(
+            findings, KMR_DIAG_ERROR, "pacemaker",
+            "Pacemaker does not respond; run: pcs cluster start");
         return;
     }
     for (const xmlNode *n = resources->children; n; n = n->next) {
@@ -160,36 +155,44 @@ static void look_at_fencing(json_t *findings)
                   kmr_xml_prop_is(n, "failed", "false");
     }
     if (kmr_xml_prop_is(options, "stonith-enabled", "false")) {
-        say(findings, ERROR, "fencing",
-            "is switched off: a VM on shared disks waits for ever for a node "
-            "that is silent: pcs property set stonith-enabled=true");
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_ERROR, "fencing",
+                              "fencing is disabled, so a VM on shared storage "
+                              "cannot fail over from an unresponsive node; "
+                              "run: pcs property set stonith-enabled=true");
     } else if (active == 0) {
-        say(findings, ERROR, "fencing",
-            "has no device that works: pcs stonith create ... (an example is "
-            "cluster-configs/pcs-setup), pcs stonith status");
-    } else if (!output("timeout 5 stonith_admin --history '*' 2>/dev/null | "
-                       "grep -q ' successful: '",
-                       agent, sizeof(agent))) {
-        say(findings, WARNING, "fencing",
-            "was not tried since the cluster was started: pcs stonith fence "
-            "NODE, one that runs no VM");
+        kmr_ctl_diagnosis_add(
+            findings, KMR_DIAG_ERROR, "fencing",
+            "no fence device is active; check `pcs stonith status`, or create "
+            "one as in cluster-configs/pcs-setup");
+    } else if (!run_command(
+                   "timeout 5 stonith_admin --history '*' 2>/dev/null | "
+                   "grep -q ' successful: '",
+                   agent, sizeof(agent))) {
+        kmr_ctl_diagnosis_add(
+            findings, KMR_DIAG_WARNING, "fencing",
+            "fencing has not been tested since the cluster started; for a node "
+            "without VMs, run: pcs stonith fence NODE");
     } else {
-        say(findings, FINE, "fencing", "%u device%s", active,
-            active == 1 ? "" : "s");
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "fencing", "%u device%s",
+                              active, active == 1 ? "" : "s");
     }
 }
 
-/* The agent does not override an on-fail that the operator has set. */
-static void look_at_operations(json_t *findings)
+/*
+ * Finds resources whose demote or stop has an on-fail other than "block". The
+ * resource agent does not override a value that the administrator has set.
+ */
+static void check_operations(json_t *findings)
 {
-    static char text[CAPABILITIES_MAX];
+    static char text[XML_OUTPUT_MAX];
     xmlDoc *doc;
     xmlNode *first;
 
-    if (!output("timeout 5 cibadmin --query --no-children --xpath \"//primitive"
-                "[@provider='kemari'][operations/op[@name='demote' or "
-                "@name='stop'][@on-fail!='block']]\" 2>/dev/null",
-                text, sizeof(text))) {
+    if (!run_command(
+            "timeout 5 cibadmin --query --no-children --xpath \"//primitive"
+            "[@provider='kemari'][operations/op[@name='demote' or "
+            "@name='stop'][@on-fail!='block']]\" 2>/dev/null",
+            text, sizeof(text))) {
         return;
     }
     doc = kmr_xml_parse(text, strlen(text));
@@ -202,9 +205,11 @@ static void look_at_operations(json_t *findings)
 
         if (kmr_xml_is(n, "primitive") &&
             kmr_xml_prop(n, "id", id, sizeof(id))) {
-            say(findings, WARNING, "resources",
-                "%s has an on-fail with which a drain can shut the guest down: "
-                "pcs resource update %s op demote timeout=240s op stop "
+            kmr_ctl_diagnosis_add(
+                findings, KMR_DIAG_WARNING, "resources",
+                "%s has an on-fail setting that can shut the guest down when "
+                "its node is drained; run: pcs resource update %s op demote "
+                "timeout=240s op stop "
                 "timeout=120s",
                 id, id);
         }
@@ -212,109 +217,122 @@ static void look_at_operations(json_t *findings)
     xmlFreeDoc(doc);
 }
 
-static void look_at_corosync(json_t *findings)
+static void check_corosync(json_t *findings)
 {
     char text[256];
 
     if (geteuid() != 0) {
-        say(findings, WARNING, "encryption",
-            "only root can see it: sudo kemarictl doctor");
-    } else if (!output("timeout 5 corosync-cmapctl -g totem.crypto_cipher "
-                       "2>/dev/null",
-                       text, sizeof(text)) ||
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_WARNING, "encryption",
+                              "only root can check corosync's encryption; run: "
+                              "sudo kemarictl doctor");
+    } else if (!run_command("timeout 5 corosync-cmapctl -g totem.crypto_cipher "
+                            "2>/dev/null",
+                            text, sizeof(text)) ||
                strstr(text, "= none")) {
-        say(findings, ERROR, "encryption",
-            "corosync has none: who can send to the cluster's network is root "
-            "on all nodes: pcs cluster config update totem "
+        kmr_ctl_diagnosis_add(
+            findings, KMR_DIAG_ERROR, "encryption",
+            "corosync is not encrypted, so anyone on the cluster network can "
+            "become root on all nodes; run: pcs cluster config update totem "
             "crypto_cipher=aes256 crypto_hash=sha256");
     } else {
-        say(findings, FINE, "encryption", "%s",
-            strstr(text, "= ") ? strstr(text, "= ") + 2 : text);
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "encryption", "%s",
+                              strstr(text, "= ") ? strstr(text, "= ") + 2
+                                                 : text);
     }
 }
 
-/* libvirtd's profile lets it run what is in /usr/bin, else what it names. */
-static void look_at_emulator(json_t *findings, const char *config_path,
-                             char ret_path[KMR_CONFIG_TEXT_MAX])
+/*
+ * Checks that libvirtd may run the configured QEMU, and stores its path. The
+ * AppArmor profile of libvirtd allows only /usr/bin and the paths that it
+ * lists.
+ */
+static void check_emulator(json_t *findings, char ret_path[KMR_CONFIG_TEXT_MAX])
 {
     struct kmr_config config;
-    char folder[KMR_CONFIG_TEXT_MAX], error[512];
+    char dir[KMR_CONFIG_TEXT_MAX], error[512];
     const char *path;
     int err;
 
     kmr_config_init(&config);
-    err = kmr_config_read(config_path, &config, error, sizeof(error));
+    err = kmr_config_read(KMR_CTL_CONFIG_FILE, &config, error, sizeof(error));
     if (err < 0 && err != -ENOENT) {
-        say(findings, ERROR, "kemari.conf", "%s", error);
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_ERROR, "kemari.conf", "%s",
+                              error);
         return;
     }
     path = kmr_config_emulator(&config);
     if (!strchr(path, '/')) {
-        say(findings, WARNING, "emulator",
-            "%s is not there, and kemari.conf names none: each domain has "
-            "to name one with Kemari's patches",
+        kmr_ctl_diagnosis_add(
+            findings, KMR_DIAG_WARNING, "emulator",
+            "%s is not installed, and kemari.conf sets no emulator; every "
+            "domain must name a patched QEMU in <emulator>",
             KMR_EMULATOR);
         return;
     }
     snprintf(ret_path, KMR_CONFIG_TEXT_MAX, "%s", path);
-    snprintf(folder, sizeof(folder), "%.*s/", (int)(strrchr(path, '/') - path),
-             path);
-    if (file_has("/sys/kernel/security/apparmor/profiles",
-                 "libvirtd (enforce)") &&
-        strcmp(folder, "/usr/bin/") != 0 &&
-        !file_has("/etc/apparmor.d/usr.sbin.libvirtd", folder) &&
-        !file_has("/etc/apparmor.d/local/usr.sbin.libvirtd", folder)) {
-        say(findings, ERROR, "emulator",
-            "AppArmor keeps libvirtd from running %s: add '%s PUx,' to "
+    snprintf(dir, sizeof(dir), "%.*s/", (int)(strrchr(path, '/') - path), path);
+    if (file_contains("/sys/kernel/security/apparmor/profiles",
+                      "libvirtd (enforce)") &&
+        strcmp(dir, "/usr/bin/") != 0 &&
+        !file_contains("/etc/apparmor.d/usr.sbin.libvirtd", dir) &&
+        !file_contains("/etc/apparmor.d/local/usr.sbin.libvirtd", dir)) {
+        kmr_ctl_diagnosis_add(
+            findings, KMR_DIAG_ERROR, "emulator",
+            "AppArmor prevents libvirtd from running %s; add '%s PUx,' to "
             "/etc/apparmor.d/local/usr.sbin.libvirtd, '%s rmix,' to "
-            "/etc/apparmor.d/local/abstractions/libvirt-qemu, and systemctl "
-            "reload apparmor",
+            "/etc/apparmor.d/local/abstractions/libvirt-qemu, and run: "
+            "systemctl reload apparmor",
             path, path, path);
     } else {
-        say(findings, FINE, "emulator", "%s", path);
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "emulator", "%s", path);
     }
 }
 
-static void look_at_clock(json_t *findings)
+static void check_clock(json_t *findings)
 {
     struct timex timex = { 0 };
 
     if (adjtimex(&timex) == TIME_ERROR) {
-        say(findings, WARNING, "clock",
-            "is not synchronised: the events of the nodes can't be put in "
-            "order: apt install chrony");
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_WARNING, "clock",
+                              "the clock is not synchronized, so events may be "
+                              "listed out of order; install chrony");
     } else {
-        say(findings, FINE, "clock", "synchronised");
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "clock", "synchronized");
     }
 }
 
-/* What one node does by itself at night, all do on the same one. */
-static void look_at_updates(json_t *findings)
+/* Automatic updates run on all nodes in the same night. */
+static void check_updates(json_t *findings)
 {
     char text[16384];
 
-    if (!output("timeout 5 apt-config dump 2>/dev/null", text, sizeof(text)) ||
+    if (!run_command("timeout 5 apt-config dump 2>/dev/null", text,
+                     sizeof(text)) ||
         !strstr(text, "APT::Periodic::Unattended-Upgrade \"1\"")) {
-        say(findings, FINE, "updates", "restart nothing by themselves");
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "updates",
+                              "no automatic restarts");
     } else if (!strstr(text,
                        "Unattended-Upgrade::Package-Blacklist:: \"corosync")) {
-        say(findings, WARNING, "updates",
-            "unattended-upgrades may restart corosync on all nodes at once: "
+        kmr_ctl_diagnosis_add(
+            findings, KMR_DIAG_WARNING, "updates",
+            "unattended-upgrades may restart corosync on all nodes at once; "
             "add \"corosync\"; \"pacemaker\"; \"libvirt\"; to "
             "Unattended-Upgrade::Package-Blacklist");
     } else if (strstr(text, "Unattended-Upgrade::Automatic-Reboot \"true\"")) {
-        say(findings, WARNING, "updates",
-            "unattended-upgrades may reboot all nodes at the same minute: set "
-            "Unattended-Upgrade::Automatic-Reboot \"false\", or another "
+        kmr_ctl_diagnosis_add(
+            findings, KMR_DIAG_WARNING, "updates",
+            "unattended-upgrades may reboot all nodes at once; set "
+            "Unattended-Upgrade::Automatic-Reboot \"false\", or a different "
             "Automatic-Reboot-Time on each node");
     } else {
-        say(findings, FINE, "updates", "restart nothing by themselves");
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "updates",
+                              "no automatic restarts");
     }
 }
 
-/* ---- the link between QEMUs ---- */
+/* ---- The replication link ---- */
 
-/* The interface that has this address; false: none has it. */
+/* Finds the interface that has `address`. Returns false if there is none. */
 static bool find_interface(const char *address, char ret_name[IF_NAMESIZE])
 {
     struct addrinfo hints = { .ai_socktype = SOCK_STREAM }, *wanted = NULL;
@@ -323,18 +341,19 @@ static bool find_interface(const char *address, char ret_name[IF_NAMESIZE])
 
     if (getaddrinfo(address, NULL, &hints, &wanted) == 0 &&
         getifaddrs(&all) == 0) {
-        for (const struct ifaddrs *at = all; at && !found; at = at->ifa_next) {
+        for (const struct ifaddrs *ifa = all; ifa && !found;
+             ifa = ifa->ifa_next) {
             char text[2][NI_MAXHOST];
 
-            found = at->ifa_addr &&
-                    at->ifa_addr->sa_family == wanted->ai_family &&
-                    getnameinfo(at->ifa_addr, wanted->ai_addrlen, text[0],
+            found = ifa->ifa_addr &&
+                    ifa->ifa_addr->sa_family == wanted->ai_family &&
+                    getnameinfo(ifa->ifa_addr, wanted->ai_addrlen, text[0],
                                 NI_MAXHOST, NULL, 0, NI_NUMERICHOST) == 0 &&
                     getnameinfo(wanted->ai_addr, wanted->ai_addrlen, text[1],
                                 NI_MAXHOST, NULL, 0, NI_NUMERICHOST) == 0 &&
                     strcmp(text[0], text[1]) == 0;
             if (found) {
-                snprintf(ret_name, IF_NAMESIZE, "%s", at->ifa_name);
+                snprintf(ret_name, IF_NAMESIZE, "%s", ifa->ifa_name);
             }
         }
     }
@@ -345,8 +364,12 @@ static bool find_interface(const char *address, char ret_name[IF_NAMESIZE])
     return found;
 }
 
-/* 0: unknown, as of virtual cards, and of a bridge: its taps say 10 Mbit/s. */
-static long speed_of(const char *interface)
+/*
+ * Returns the link speed in Mbit/s, or 0 if it is unknown, as for a virtual
+ * NIC. The speed of a bridge is ignored, because its TAP ports report 10
+ * Mbit/s.
+ */
+static long link_speed_mbit_s(const char *interface)
 {
     char path[128], text[32];
 
@@ -358,35 +381,37 @@ static long speed_of(const char *interface)
     return MAX(atol(text), 0);
 }
 
-static void look_at_link(json_t *findings, const char *address)
+static void check_link(json_t *findings, const char *address)
 {
     char name[IF_NAMESIZE];
     long mbit_s;
 
     if (!find_interface(address, name)) {
-        say(findings, ERROR, "replication",
-            "no network card has the address %s: set replication_address in "
+        kmr_ctl_diagnosis_add(
+            findings, KMR_DIAG_ERROR, "replication",
+            "no NIC has the address %s; set replication_address in "
             "[node] of kemari.conf",
             address);
         return;
     }
-    mbit_s = speed_of(name);
+    mbit_s = link_speed_mbit_s(name);
     if (mbit_s == 0) {
-        say(findings, FINE, "replication", "%s", name);
-    } else if (mbit_s < SLOW_MBIT_S) {
-        say(findings, WARNING, "replication",
-            "%s has %ld Mbit/s, and a guest that writes faster is held back: "
-            "name another card's address as replication_address in [node] of "
-            "kemari.conf",
-            name, mbit_s);
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "replication", "%s", name);
+    } else if (mbit_s < LINK_MIN_MBIT_S) {
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_WARNING, "replication",
+                              "%s runs at only %ld Mbit/s, so busy guests will "
+                              "be throttled; set replication_address in [node] "
+                              "of kemari.conf to the address of a faster NIC",
+                              name, mbit_s);
     } else {
-        say(findings, FINE, "replication", "%s, %ld Mbit/s", name, mbit_s);
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "replication",
+                              "%s, %ld Mbit/s", name, mbit_s);
     }
 }
 
-/* ---- what has to be held against other nodes ---- */
+/* ---- Properties to compare between the nodes ---- */
 
-static long long read_kib(const char *name)
+static long long meminfo_kib(const char *name)
 {
     char text[4096];
     const char *line;
@@ -396,14 +421,14 @@ static long long read_kib(const char *name)
     return line ? atoll(line + strlen(name)) : 0;
 }
 
-/* As libvirt sees the processor, without what changes from start to start. */
-static json_t *look_at_cpu(void)
+/* Returns the host's <cpu> element from libvirt's capabilities, or null. */
+static json_t *host_cpu_xml(void)
 {
-    static char text[CAPABILITIES_MAX];
+    static char text[XML_OUTPUT_MAX];
     const char *start, *end;
 
-    if (!output("timeout 10 virsh --quiet capabilities 2>/dev/null", text,
-                sizeof(text))) {
+    if (!run_command("timeout 10 virsh --quiet capabilities 2>/dev/null", text,
+                     sizeof(text))) {
         return json_null();
     }
     start = strstr(text, "<cpu>");
@@ -411,8 +436,8 @@ static json_t *look_at_cpu(void)
     return end ? json_stringn(start, (size_t)(end - start) + 6) : json_null();
 }
 
-/* The first line of what `PATH --version` says. */
-static json_t *look_at_version(const char *path)
+/* Returns the first line of `PATH --version`, or null. */
+static json_t *emulator_version(const char *path)
 {
     char command[KMR_CONFIG_TEXT_MAX + 32], text[512];
 
@@ -420,42 +445,46 @@ static json_t *look_at_version(const char *path)
         return json_null();
     }
     snprintf(command, sizeof(command), "timeout 5 %s --version", path);
-    if (!output(command, text, sizeof(text))) {
+    if (!run_command(command, text, sizeof(text))) {
         return json_null();
     }
     text[strcspn(text, "\n")] = '\0';
     return json_string(text);
 }
 
-json_t *kmr_ctl_examine(const char *health, const char *lacks,
-                        const char *config_path)
+json_t *kmr_ctl_doctor_node_report(void)
 {
-    json_t *root = health ? json_loads(health, 0, NULL) : NULL;
-    json_t *findings = json_array(), *facts;
+    g_autofree char *problems = NULL;
+    json_t *health =
+        kmr_ctl_client_query("health", KMR_CTL_CLIENT_WAIT_MS, &problems);
+    json_t *findings = json_array(), *report;
     char emulator[KMR_CONFIG_TEXT_MAX] = "";
-    uint64_t begun_ms = kmr_now_ms();
+    uint64_t start_ms = kmr_now_ms();
 
-    look_at_kemarid(findings, health, lacks ? lacks : "");
-    if (root) {
-        look_at_nodes(findings, json_object_get(root, "nodes"));
-        if (json_object_get(root, "replication_address")) {
-            look_at_link(findings, kmr_ctl_text(root, "replication_address"));
+    check_kemarid(findings, health, problems ? problems : "");
+    if (health) {
+        check_nodes(findings, json_object_get(health, "nodes"));
+        if (json_object_get(health, "replication_address")) {
+            check_link(findings,
+                       kmr_ctl_json_str(health, "replication_address"));
         }
     }
-    look_at_fencing(findings);
-    look_at_operations(findings);
-    look_at_corosync(findings);
-    look_at_emulator(findings, config_path, emulator);
-    look_at_clock(findings);
-    look_at_updates(findings);
-    facts =
+    check_fencing(findings);
+    check_operations(findings);
+    check_corosync(findings);
+    check_emulator(findings, emulator);
+    check_clock(findings);
+    check_updates(findings);
+    report =
         json_pack("{s:s,s:o,s:o,s:I,s:I,s:o}", "kemari", PACKAGE_VERSION,
-                  "emulator", look_at_version(emulator), "cpu", look_at_cpu(),
-                  "memory_kib", (json_int_t)read_kib("MemTotal:"), "free_kib",
-                  (json_int_t)read_kib("MemAvailable:"), "findings", findings);
-    kmr_ctl_examine_network(json_object_get(facts, "findings"), root, begun_ms);
-    /* the last thing: who asks holds it against his own clock */
-    json_object_set_new(facts, "time_s", json_integer(time(NULL)));
-    json_decref(root);
-    return facts;
+                  "emulator", emulator_version(emulator), "cpu", host_cpu_xml(),
+                  "memory_kib", (json_int_t)meminfo_kib("MemTotal:"),
+                  "free_kib", (json_int_t)meminfo_kib("MemAvailable:"),
+                  "findings", findings);
+    kmr_ctl_doctor_network_check(json_object_get(report, "findings"), health,
+                                 start_ms);
+    /* The time is read last, because the receiver compares it to its own. */
+    json_object_set_new(report, "time_s", json_integer(time(NULL)));
+    json_decref(health);
+    return report;
 }

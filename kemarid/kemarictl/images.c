@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Finds the images of a replica, and tells whether they have changed. */
+/*
+ * Lists the disk images of a replica, and detects outside changes by comparing
+ * stamps (hashes of file attributes). images.h describes the data.
+ */
 #include "kemarictl/images.h"
 
 #include <errno.h>
@@ -16,30 +19,37 @@
 
 #include <glib.h>
 
-#include "core/text.h"
 #include "common/clock.h"
-#include "hypervisor/domxml_disks.h"
-#include "storage/imagewatch.h"
-#include "state/replicajson.h"
 #include "common/safepath.h"
+#include "core/text.h"
+#include "hypervisor/domxml_disks.h"
 #include "hypervisor/xmltree.h"
+#include "state/replicajson.h"
+#include "storage/imagewatch.h"
 
-/* A device has no holes, and reading all of it takes hours. An image that is
- * not proved empty in this time counts as one with data. */
-#define SCAN_MS 5000u
-#define SCAN_KNOWN_MS 200u /* An unchanged image has a history to go by. */
-/* A device has no mtime. Partition tables and superblocks are near its ends. */
+/*
+ * These timeouts bound the scan that tests whether an image is empty, which
+ * could take hours on a block device. After a timeout, the image counts as
+ * having data. For an unchanged image, the metadata is evidence enough.
+ */
+#define SCAN_TIMEOUT_MS 5000u
+#define SCAN_UNCHANGED_TIMEOUT_MS 200u
+
+/*
+ * A block device has no mtime, so its stamp includes samples of its data. Most
+ * are at the start, where partition tables and superblocks are.
+ */
 #define SAMPLE_BYTES (32 << 10)
 #define SAMPLES_AT_START 64
 #define SAMPLES_SPREAD 32
 #define NVRAM_DEFAULT "/var/lib/libvirt/qemu/nvram/%s_VARS.fd"
 
-G_GNUC_PRINTF(2, 3) static bool fail(char *ret_why, const char *format, ...)
+G_GNUC_PRINTF(2, 3) static bool fail(char *ret_error, const char *format, ...)
 {
     va_list args;
 
     va_start(args, format);
-    vsnprintf(ret_why, KMR_IMAGE_WHY_MAX, format, args);
+    vsnprintf(ret_error, KMR_IMAGE_WHY_MAX, format, args);
     va_end(args);
     return false;
 }
@@ -54,7 +64,7 @@ static bool is_writable(const json_t *image)
     return is_kind(image, "disk") || is_kind(image, "nvram");
 }
 
-/* ---- the XML ---- */
+/* ---- Listing the images of a domain ---- */
 
 static json_t *add_image(json_t *list, const char *name, const char *kind,
                          const char *path)
@@ -74,16 +84,16 @@ static bool source_path(const xmlNode *node, char ret_path[PATH_MAX])
            ret_path[0] == '/';
 }
 
-static bool add_disk(json_t *list, const xmlNode *disk, char *ret_why)
+static bool add_disk(json_t *list, const xmlNode *disk, char *ret_error)
 {
     char target[64], path[PATH_MAX], format[16];
     unsigned depth = 0;
 
     kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", target, sizeof(target));
     if (!source_path(disk, path) || kmr_xml_child(disk, "shareable")) {
-        return fail(ret_why,
-                    "disk %s: with disks=own it has to be a file or a block "
-                    "device of this node alone",
+        return fail(ret_error,
+                    "disk %s: disks=replicated requires a local file or block "
+                    "device that is not shareable",
                     target);
     }
     if (!kmr_xml_prop(kmr_xml_child(disk, "driver"), "type", format,
@@ -120,12 +130,12 @@ static void add_nvram(json_t *list, const struct kmr_domxml *dom)
     }
 }
 
-bool kmr_images_of(const struct kmr_domxml *dom, json_t *list,
-                   char ret_why[KMR_IMAGE_WHY_MAX])
+bool kmr_ctl_images_from_domain(const struct kmr_domxml *dom, json_t *list,
+                                char ret_error[KMR_IMAGE_WHY_MAX])
 {
     for (const xmlNode *disk = kmr_domxml_next_writable(dom, NULL); disk;
          disk = kmr_domxml_next_writable(dom, disk)) {
-        if (!add_disk(list, disk, ret_why)) {
+        if (!add_disk(list, disk, ret_error)) {
             return false;
         }
     }
@@ -133,32 +143,34 @@ bool kmr_images_of(const struct kmr_domxml *dom, json_t *list,
     return true;
 }
 
-/* ---- stamps ---- */
+/* ---- Stamps ---- */
 
-static uint64_t add_sample(uint64_t sum, int fd, off_t offset)
+static uint64_t add_sample(uint64_t hash, int fd, off_t offset)
 {
     static _Alignas(4096) char block[SAMPLE_BYTES];
     ssize_t len = pread(fd, block, sizeof(block), offset);
 
-    return kmr_fnv1a(sum, block, (size_t)MAX(len, 0));
+    return kmr_fnv1a(hash, block, (size_t)MAX(len, 0));
 }
 
-static uint64_t add_samples(uint64_t sum, int fd)
+static uint64_t add_samples(uint64_t hash, int fd)
 {
     off_t last = lseek(fd, 0, SEEK_END) / SAMPLE_BYTES - 1;
 
     for (off_t i = 0; i < SAMPLES_AT_START; i++) {
-        sum = add_sample(sum, fd, i * SAMPLE_BYTES);
+        hash = add_sample(hash, fd, i * SAMPLE_BYTES);
     }
     for (off_t i = 1; i <= SAMPLES_SPREAD; i++) {
-        sum = add_sample(sum, fd, last * i / SAMPLES_SPREAD * SAMPLE_BYTES);
+        hash = add_sample(hash, fd, last * i / SAMPLES_SPREAD * SAMPLE_BYTES);
     }
-    return sum;
+    return hash;
 }
 
-/* QEMU's fdatasync(2) does not store the mtime. Without `flush`, a power cut
- * could make the image look changed. */
-static void stamp(json_t *image, struct kmr_imagestat status, bool flush)
+/*
+ * Stores the current stamp in `image`. QEMU's fdatasync(2) does not persist the
+ * mtime, so without `flush` a power failure could make the image look changed.
+ */
+static void take_stamp(json_t *image, struct kmr_imagestat status, bool flush)
 {
     int fd = kmr_safepath_open(kmr_json_string(image, "path"),
                                O_RDONLY | O_NONBLOCK |
@@ -180,15 +192,19 @@ static void stamp(json_t *image, struct kmr_imagestat status, bool flush)
     json_object_del(image, "moved");
 }
 
-/* libvirt creates the nvram file after the replica was marked open. */
-static bool is_same(const json_t *image, struct kmr_imagestat status)
+/*
+ * Returns true if the path still refers to the recorded file. An id of 0
+ * matches any file, because libvirt creates the NVRAM file after the replica is
+ * opened.
+ */
+static bool is_same_file(const json_t *image, struct kmr_imagestat status)
 {
     uint64_t id = kmr_json_u64(image, "id");
 
     return id == status.id || id == 0;
 }
 
-void kmr_images_advance(json_t *recorded)
+void kmr_ctl_images_refresh(json_t *recorded)
 {
     const char *name;
     json_t *image;
@@ -197,14 +213,14 @@ void kmr_images_advance(json_t *recorded)
         struct kmr_imagestat status =
             kmr_imagewatch_stat(kmr_json_string(image, "path"));
 
-        if (is_writable(image) && is_same(image, status) &&
+        if (is_writable(image) && is_same_file(image, status) &&
             status.mtime_ns != kmr_json_u64(image, "mtime")) {
-            stamp(image, status, true);
+            take_stamp(image, status, true);
         }
     }
 }
 
-void kmr_images_close(json_t *recorded)
+void kmr_ctl_images_close(json_t *recorded)
 {
     const char *name;
     json_t *image;
@@ -216,8 +232,8 @@ void kmr_images_close(json_t *recorded)
         if (!is_writable(image)) {
             continue;
         }
-        if (is_same(image, status)) {
-            stamp(image, status, true);
+        if (is_same_file(image, status)) {
+            take_stamp(image, status, true);
         } else {
             json_object_del(image, "stamp");
             kmr_json_set_u64(image, "moved", kmr_wall_us() * 1000);
@@ -225,7 +241,7 @@ void kmr_images_close(json_t *recorded)
     }
 }
 
-void kmr_images_crashed(json_t *recorded, uint64_t until_ns)
+void kmr_ctl_images_mark_crashed(json_t *recorded, uint64_t until_ns)
 {
     const char *name;
     json_t *image;
@@ -239,7 +255,7 @@ void kmr_images_crashed(json_t *recorded, uint64_t until_ns)
     }
 }
 
-void kmr_images_settle(json_t *recorded)
+void kmr_ctl_images_recover_stamps(json_t *recorded)
 {
     const char *name;
     json_t *image;
@@ -248,16 +264,16 @@ void kmr_images_settle(json_t *recorded)
         struct kmr_imagestat status =
             kmr_imagewatch_stat(kmr_json_string(image, "path"));
 
-        if (is_same(image, status) &&
+        if (is_same_file(image, status) &&
             status.mtime_ns >= kmr_json_u64(image, "mtime") &&
             (status.ctime_ns < kmr_json_u64(image, "crashed") ||
              status.mtime_ns < kmr_json_u64(image, "moved"))) {
-            stamp(image, status, true);
+            take_stamp(image, status, true);
         }
     }
 }
 
-/* ---- inspection ---- */
+/* ---- Inspection ---- */
 
 static bool is_unchanged(const json_t *image, const json_t *before)
 {
@@ -265,8 +281,9 @@ static bool is_unchanged(const json_t *image, const json_t *before)
                       json_object_get(before, "stamp"));
 }
 
-static enum kmr_images judge(const json_t *image, const json_t *before,
-                             bool empty)
+/* Compares `image` with its record `before`, which is NULL for a new image. */
+static enum kmr_images classify(const json_t *image, const json_t *before,
+                                bool empty)
 {
     if (!before) {
         return empty ? KMR_IMAGES_ADDED : KMR_IMAGES_EXTENDED;
@@ -277,20 +294,23 @@ static enum kmr_images judge(const json_t *image, const json_t *before,
     return empty ? KMR_IMAGES_EMPTIED : KMR_IMAGES_CHANGED;
 }
 
+/* Validates a disk image, and determines whether it is empty. */
 static bool scan(const json_t *image, const json_t *before, bool exclusive,
-                 bool *ret_empty, char *ret_why)
+                 bool *ret_empty, char *ret_error)
 {
     const char *path = kmr_json_string(image, "path");
     struct kmr_image content;
 
     if (kmr_image_inspect(path, kmr_json_string(image, "format"),
-                          is_unchanged(image, before) ? SCAN_KNOWN_MS : SCAN_MS,
-                          &content, ret_why) != 0) {
+                          is_unchanged(image, before)
+                              ? SCAN_UNCHANGED_TIMEOUT_MS
+                              : SCAN_TIMEOUT_MS,
+                          &content, ret_error) != 0) {
         return false;
     }
     *ret_empty = content.data == KMR_IMAGE_EMPTY;
     return !(exclusive && content.in_use) ||
-           fail(ret_why, "%s is in use by another process", path);
+           fail(ret_error, "%s is in use by another process", path);
 }
 
 static bool has_dropped_disk(const json_t *found, json_t *recorded)
@@ -306,9 +326,9 @@ static bool has_dropped_disk(const json_t *found, json_t *recorded)
     return false;
 }
 
-bool kmr_images_inspect(json_t *found, json_t *recorded, bool exclusive,
-                        struct kmr_replica *replica,
-                        char ret_why[KMR_IMAGE_WHY_MAX])
+bool kmr_ctl_images_inspect(json_t *found, json_t *recorded, bool exclusive,
+                            struct kmr_replica *replica,
+                            char ret_error[KMR_IMAGE_WHY_MAX])
 {
     const char *host = g_get_host_name(), *name;
     struct kmr_replica now = { .meta = replica->meta,
@@ -325,18 +345,18 @@ bool kmr_images_inspect(json_t *found, json_t *recorded, bool exclusive,
         struct kmr_imagestat status = kmr_imagewatch_stat(path);
         bool empty = status.id == 0;
         enum kmr_images state;
-        uint64_t sum;
+        uint64_t hash;
 
         if (empty && !is_kind(image, "nvram")) {
             return fail(
-                ret_why,
+                ret_error,
                 "disk %s: %s: %s; a standby needs an empty image of the "
-                "primary's size there: qemu-img create",
+                "primary's size there (qemu-img create)",
                 name, path, strerror(errno));
         }
-        stamp(image, status, exclusive);
+        take_stamp(image, status, exclusive);
         if (is_kind(image, "disk")) {
-            if (!scan(image, before, exclusive, &empty, ret_why)) {
+            if (!scan(image, before, exclusive, &empty, ret_error)) {
                 return false;
             }
             now.has_disks = true;
@@ -346,24 +366,25 @@ bool kmr_images_inspect(json_t *found, json_t *recorded, bool exclusive,
             /* `qemu-img commit` leaves an empty overlay on the VM's data. */
             now.empty &= is_unchanged(image, before);
         }
-        state = judge(image, before, empty);
+        state = classify(image, before, empty);
         /* A new disk in the place of an old one is a replaced image. */
         if (!before && has_dropped_disk(found, recorded)) {
             state = empty ? KMR_IMAGES_EMPTIED : KMR_IMAGES_CHANGED;
         }
+        /* The replica gets the most severe state of its images. */
         if (state > now.images) {
             now.images = (uint8_t)state;
-            kmr_text_set(ret_why, KMR_IMAGE_WHY_MAX, path);
+            kmr_text_set(ret_error, KMR_IMAGE_WHY_MAX, path);
         }
-        sum = kmr_json_u64(image, "stamp");
-        now.stamp = kmr_fnv1a(now.stamp, &sum, sizeof(sum));
+        hash = kmr_json_u64(image, "stamp");
+        now.stamp = kmr_fnv1a(now.stamp, &hash, sizeof(hash));
         now.written_s = MAX(now.written_s, status.mtime_ns / 1000000000);
     }
     *replica = now;
     return true;
 }
 
-void kmr_images_keep_dropped(json_t *found, json_t *recorded)
+void kmr_ctl_images_keep_dropped(json_t *found, json_t *recorded)
 {
     const char *name;
     json_t *image;
@@ -376,13 +397,16 @@ void kmr_images_keep_dropped(json_t *found, json_t *recorded)
     }
 }
 
-/* Returns the bytes that the image `name` still needs of `device`. */
-static uint64_t growth(const char *name, const json_t *image, const char *room,
-                       dev_t device)
+/*
+ * Returns the bytes by which a resync will grow the image `name`, or 0 if it is
+ * not a file on the file system `device`.
+ */
+static uint64_t growth_bytes(const char *name, const json_t *image,
+                             const char *sizes, dev_t device)
 {
     g_autofree char *key = g_strdup_printf(",%s=", name);
-    const char *at = strstr(room, key);
-    uint64_t bytes = at ? strtoull(at + strlen(key), NULL, 10) : 0;
+    const char *entry = strstr(sizes, key);
+    uint64_t bytes = entry ? strtoull(entry + strlen(key), NULL, 10) : 0;
     struct stat status;
 
     if (stat(kmr_json_string(image, "path"), &status) != 0 ||
@@ -392,24 +416,23 @@ static uint64_t growth(const char *name, const json_t *image, const char *room,
     return bytes - MIN(bytes, (uint64_t)status.st_blocks * 512);
 }
 
-/* A copy that ends half-way would spoil an old image for nothing. */
-bool kmr_images_fit(json_t *found, const char *room,
-                    char ret_why[KMR_IMAGE_WHY_MAX])
+bool kmr_ctl_images_fit(json_t *found, const char *sizes,
+                        char ret_error[KMR_IMAGE_WHY_MAX])
 {
     const char *name, *other_name;
     json_t *image, *other;
 
     json_object_foreach(found, name, image) {
         const char *path = kmr_json_string(image, "path");
-        uint64_t needed = 0, left;
+        uint64_t needed = 0, available;
         struct stat status;
         struct statvfs fs;
         g_autofree char *key = g_strdup_printf(",%s=", name);
 
-        /* Such a disk is not copied, and would count as current afterwards. */
+        /* A resync would skip this disk, but then count it as up to date. */
         if (json_is_false(json_object_get(image, "empty")) &&
-            !strstr(room, key)) {
-            return fail(ret_why,
+            !strstr(sizes, key)) {
+            return fail(ret_error,
                         "disk %s has data here, and the primary has no such "
                         "disk; the XML files have to name the same disks",
                         name);
@@ -418,15 +441,15 @@ bool kmr_images_fit(json_t *found, const char *room,
             continue;
         }
         json_object_foreach(found, other_name, other) {
-            needed += growth(other_name, other, room, status.st_dev);
+            needed += growth_bytes(other_name, other, sizes, status.st_dev);
         }
-        left = (uint64_t)fs.f_bavail * fs.f_frsize;
-        if (needed > left) {
-            return fail(ret_why,
-                        "disk %s: no room for %s: it needs %" PRIu64
+        available = (uint64_t)fs.f_bavail * fs.f_frsize;
+        if (needed > available) {
+            return fail(ret_error,
+                        "disk %s: not enough space for %s: it needs %" PRIu64
                         " MiB more, and "
                         "%" PRIu64 " MiB are free",
-                        name, path, (needed >> 20) + 1, left >> 20);
+                        name, path, (needed >> 20) + 1, available >> 20);
         }
     }
     return true;

@@ -3,21 +3,25 @@
 #define KMR_KEMARICTL_IMAGES_H
 
 /*
- * The images of a replica, and their stamps. These calls block.
+ * Detects whether the disk images of a replica were modified or replaced while
+ * Kemari was not using them, for example by restoring a backup. To that end,
+ * each image has a stamp: a hash of its file attributes, or of sample blocks
+ * for a block device. See docs/design/replicas.md.
  *
- * A list of images is a JSON object. Its keys are the disks' targets ("vda"),
- * their backing images ("vda[1]") and "nvram". Each value has:
+ * A list of images is a JSON object. `recorded` is the list in the replica's
+ * metadata, and `found` is the list from the current domain XML. The keys are
+ * disk targets ("vda"), backing images ("vda[1]") and "nvram". Each value has:
  *
  *   kind     "disk", "base", "nvram", or "dropped" for a former disk
- *   path     as the XML has it; a disk has its "format", too
- *   id       of struct kmr_imagestat; 0 if there is no such file
- *   stamp    of struct kmr_imagestat; for a device, with samples of its data
- *   mtime    when the stamp was taken (ns); a crash leaves no earlier one
- *   empty    whether a disk had no data when it was inspected
- *   crashed  no stamp was taken; a later ctime than this (ns) is not QEMU's
- *   moved    the same for the mtime, if the image had left its path
+ *   path     the path in the XML; a disk also has a "format"
+ *   id       the file's identity (struct kmr_imagestat); 0 if it is missing
+ *   stamp    the stamp; absent if it could not be taken when QEMU exited
+ *   mtime    the mtime at the last stamp (ns); an earlier one is a rollback
+ *   empty    whether the disk had no data when it was inspected
+ *   crashed  after a crash: the latest ctime that QEMU can have caused (ns)
+ *   moved    if the image had left its path: the latest such mtime (ns)
  *
- * A function that returns false has put one line into `ret_why`.
+ * All functions block. One that returns false has put a message in `ret_error`.
  */
 
 #include <jansson.h>
@@ -26,34 +30,54 @@
 #include "hypervisor/domxml.h"
 #include "storage/image.h"
 
-/* Adds the images that `dom` names to `list`, without stamps. */
-bool kmr_images_of(const struct kmr_domxml *dom, json_t *list,
-                   char ret_why[KMR_IMAGE_WHY_MAX]);
+/*
+ * Adds the images of `dom` to `list`, without stamps. Fails if a writable disk
+ * is not a local, unshared file or block device.
+ */
+bool kmr_ctl_images_from_domain(const struct kmr_domxml *dom, json_t *list,
+                                char ret_error[KMR_IMAGE_WHY_MAX]);
 
-/* Stamps the open files of `recorded` that QEMU has written to. */
-void kmr_images_advance(json_t *recorded);
-/* Stamps the images of `recorded`, whose QEMU has just ended. */
-void kmr_images_close(json_t *recorded);
-/* Notes that their QEMU ended unseen, and wrote nothing after `until_ns`. */
-void kmr_images_crashed(json_t *recorded, uint64_t until_ns);
-/* Stamps those that have no stamp, and that nobody has touched since. */
-void kmr_images_settle(json_t *recorded);
+/* Updates the stamps of the images that the running QEMU has written to. */
+void kmr_ctl_images_refresh(json_t *recorded);
+
+/* Takes the final stamps, right after QEMU has exited. */
+void kmr_ctl_images_close(json_t *recorded);
 
 /*
- * Stamps `found`, compares it with `recorded`, and fills in all of `replica`
- * but `meta` and `defined_vm`. `ret_why` also names an image that has changed.
- * With `exclusive`, an image that a QEMU has locked is a failure.
+ * Drops the stamps because QEMU's exit was not observed, and records that it
+ * wrote nothing after `until_ns` (since 1970).
  */
-bool kmr_images_inspect(json_t *found, json_t *recorded, bool exclusive,
-                        struct kmr_replica *replica,
-                        char ret_why[KMR_IMAGE_WHY_MAX]);
+void kmr_ctl_images_mark_crashed(json_t *recorded, uint64_t until_ns);
 
-/* Remembers the disks that have left the XML. If one came back as a new, empty
- * disk, it would replace the data that another node still has. */
-void kmr_images_keep_dropped(json_t *found, json_t *recorded);
+/*
+ * Stamps the crashed or moved images whose timestamps show that only QEMU has
+ * modified them.
+ */
+void kmr_ctl_images_recover_stamps(json_t *recorded);
 
-/* Can the images take the primary's disks, a list from kmr_domxml_allocations()? */
-bool kmr_images_fit(json_t *found, const char *room,
-                    char ret_why[KMR_IMAGE_WHY_MAX]);
+/*
+ * Stamps `found`, compares it with `recorded`, and fills in `replica` except
+ * for `meta` and `defined_vm`. On success, `ret_error` receives the path of a
+ * changed image, if any. With `exclusive`, an image that a QEMU has locked is
+ * an error.
+ */
+bool kmr_ctl_images_inspect(json_t *found, json_t *recorded, bool exclusive,
+                            struct kmr_replica *replica,
+                            char ret_error[KMR_IMAGE_WHY_MAX]);
+
+/*
+ * Adds the disks that were removed from the XML to `found`, as "dropped".
+ * Otherwise such a disk could return as a new, empty one, and replace the data
+ * that another node still has.
+ */
+void kmr_ctl_images_keep_dropped(json_t *found, json_t *recorded);
+
+/*
+ * Returns true if the images can receive a resync of the primary's disks. A
+ * resync that runs out of space would destroy the old replica for nothing.
+ * `sizes` has ",TARGET=BYTES" for each disk, from kmr_domxml_allocations().
+ */
+bool kmr_ctl_images_fit(json_t *found, const char *sizes,
+                        char ret_error[KMR_IMAGE_WHY_MAX]);
 
 #endif

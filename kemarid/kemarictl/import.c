@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * `import`: the findings of the check, carried out one round after the other:
- * what one change leaves behind, the next round finds.
+ * Converts a libvirt domain to one that can be protected. The domain is written
+ * to a draft file and checked, and the automatic edits of the findings are
+ * applied. That is repeated, because one edit can expose another problem. The
+ * draft becomes the output only if no error remains.
  */
-#include "kemarictl/ctl.h"
+#include "kemarictl/import.h"
 
 #include <errno.h>
 #include <limits.h>
@@ -16,42 +18,53 @@
 #include <glib.h>
 #include <libxml/parser.h>
 
-#include "kemarictl/check/boot_risk.h"
 #include "common/child.h"
 #include "common/config.h"
-#include "kemarictl/check/edit.h"
 #include "hypervisor/virt.h"
 #include "hypervisor/xmltree.h"
+#include "kemarictl/check.h"
+#include "kemarictl/check/boot_risk.h"
+#include "kemarictl/check/edit.h"
+#include "kemarictl/check/finding.h"
+#include "kemarictl/pacemaker.h"
 
-#define FOLDER KMR_SYSCONFDIR "/kemari"
-#define TIMEOUT_MS 20000u
-#define ROUNDS_MAX 8
+#define OUTPUT_DIR KMR_SYSCONFDIR "/kemari"
+#define VIRSH_TIMEOUT_MS 20000u
+#define ROUNDS_MAX 8 /* guards against edits that never converge */
 
-/* ---- where it comes from ---- */
+struct import {
+    const char *name;   /* name of the domain */
+    const char *output; /* path of the result */
+    bool from_libvirt;  /* false if the source is a file */
+    bool replicated_disks;
+    bool allow_guest_changes;
+};
 
-static void answered(const struct kmr_child_result *res, void *user)
+/* ---- Reading the domain ---- */
+
+static void on_virsh_done(const struct kmr_child_result *res, void *user)
 {
     xmlDoc **doc = user;
 
     if (res->end == KMR_CHILD_EXITED && res->code == 0) {
         *doc = kmr_xml_parse(res->out, res->out_len);
     } else if (res->end == KMR_CHILD_TIMEOUT) {
-        fprintf(stderr, "libvirt does not answer: systemctl restart "
+        fprintf(stderr, "libvirtd does not respond; run: systemctl restart "
                         "libvirtd\n");
     } else {
         fprintf(stderr, "%s\n", res->err);
     }
 }
 
-/* What libvirt starts it with the next time; NULL: it was said why. */
-static xmlDoc *ask_libvirt(const char *vm, const char *config_path)
+/* Returns the persistent definition of `vm`, or NULL after an error message. */
+static xmlDoc *read_from_libvirt(const char *vm)
 {
     const char *argv[] = { "virsh",      "--quiet",  "--connect",
                            NULL,         "dumpxml",  "--security-info",
                            "--inactive", "--domain", vm,
                            NULL };
     struct kmr_child_spec spec = { .argv = argv,
-                                   .timeout_ms = TIMEOUT_MS,
+                                   .timeout_ms = VIRSH_TIMEOUT_MS,
                                    .out_max = KMR_VIRT_TEXT_MAX };
     xmlDoc *doc = NULL;
     struct kmr_config config;
@@ -59,33 +72,31 @@ static xmlDoc *ask_libvirt(const char *vm, const char *config_path)
     int err;
 
     kmr_config_init(&config);
-    kmr_config_read(config_path, &config, error, sizeof(error));
+    kmr_config_read(KMR_CTL_CONFIG_FILE, &config, error, sizeof(error));
     argv[3] = config.libvirt_uri[0] ? config.libvirt_uri : KMR_VIRT_URI_DEFAULT;
-    err = kmr_child_run(&spec, answered, &doc);
+    err = kmr_child_run(&spec, on_virsh_done, &doc);
     if (err < 0) {
-        fprintf(stderr, "virsh: %s: apt install libvirt-clients\n",
+        fprintf(stderr,
+                "cannot run virsh: %s; install the package libvirt-clients\n",
                 strerror(-err));
     }
     return doc;
 }
 
-static xmlDoc *read_domain(const char *what, const char *config_path)
+static xmlDoc *read_from_file(const char *path)
 {
-    xmlDoc *doc;
+    xmlDoc *doc =
+        xmlReadFile(path, NULL, XML_PARSE_NONET | XML_PARSE_NOWARNING);
 
-    if (!strchr(what, '/')) {
-        return ask_libvirt(what, config_path);
-    }
-    doc = xmlReadFile(what, NULL, XML_PARSE_NONET | XML_PARSE_NOWARNING);
     if (!doc) {
-        fprintf(stderr, "%s can't be read, or is no XML\n", what);
+        fprintf(stderr, "cannot read %s as XML\n", path);
     }
     return doc;
 }
 
-/* ---- the rounds ---- */
+/* ---- Fixing the domain ---- */
 
-/* Passwords may be in it. */
+/* Writes a private file, as the XML may contain passwords; 0 or -errno. */
 static int write_file(const char *path, const char *text)
 {
     FILE *file;
@@ -104,79 +115,68 @@ static int write_file(const char *path, const char *text)
     return fclose(file) == 0 || err < 0 ? err : -errno;
 }
 
-static void tell(const char *what, const json_t *finding)
+static void print_finding(const char *prefix, const struct kmr_finding *finding)
 {
-    printf("%-8s %s: %s\n", what, kmr_ctl_text(finding, "element"),
-           kmr_ctl_text(finding, "text"));
+    g_autofree char *text = kmr_finding_text(finding);
+
+    printf("%-8s %s: %s\n", prefix, finding->label, text);
 }
 
-static bool is_error(const json_t *finding)
+/* Fixes the errors that need no manual step, and returns their number. */
+static unsigned apply_fixes(xmlDoc *doc, const GPtrArray *findings)
 {
-    return strcmp(kmr_ctl_text(finding, "severity"), "error") == 0;
-}
+    unsigned fixed = 0;
 
-/* Returns how many changes that made. */
-static unsigned follow(xmlDoc *doc, const json_t *findings)
-{
-    const json_t *finding;
-    unsigned changes = 0;
-    size_t i;
+    for (unsigned i = 0; i < findings->len; i++) {
+        const struct kmr_finding *finding = findings->pdata[i];
 
-    json_array_foreach(findings, i, finding) {
-        const char *text = kmr_ctl_text(finding, "text");
-
-        if (is_error(finding) && !kmr_follow_needs_people(text) &&
-            kmr_follow(doc, (int)kmr_ctl_number(finding, "line"), text)) {
-            tell("changed", finding);
-            changes++;
+        if (finding->error && kmr_edit_is_automatic(finding->edits) &&
+            kmr_edit_apply(finding->edits, doc, finding->line)) {
+            print_finding("changed", finding);
+            fixed++;
         }
     }
-    return changes;
+    return fixed;
 }
 
-/* Writes the domain to `path`, changed as far as that goes; frees `text`.
- * Returns what is left to say of it; NULL: it was said why not. */
-static json_t *change(char *text, const char *path, bool own_disks,
-                      const char *config_path)
+/*
+ * Writes `original` to the file `draft`, fixed as far as possible. Returns the
+ * remaining findings, or NULL after an error message.
+ */
+static GPtrArray *write_draft(xmlDoc *original, const char *draft,
+                              bool replicated_disks)
 {
+    char *text = kmr_edit_serialize(original);
+
     for (unsigned round = 1;; round++) {
-        int err = text ? write_file(path, text) : -ENOMEM;
+        int err = text ? write_file(draft, text) : -ENOMEM;
+        /* Parsing the text again makes the lines match the findings. */
         xmlDoc *doc = err == 0 ? kmr_xml_parse(text, strlen(text)) : NULL;
-        json_t *findings;
+        GPtrArray *findings;
 
         free(text);
         if (err < 0) {
-            fprintf(stderr, "%s: %s\n", path, strerror(-err));
+            fprintf(stderr, "cannot write %s: %s\n", draft, strerror(-err));
             return NULL;
         }
-        findings = kmr_ctl_findings(path, own_disks, config_path);
-        text = doc && round < ROUNDS_MAX && follow(doc, findings) > 0
-                   ? kmr_follow_write(doc)
+        findings = kmr_ctl_check_collect(draft, replicated_disks);
+        text = doc && round < ROUNDS_MAX && apply_fixes(doc, findings) > 0
+                   ? kmr_edit_serialize(doc)
                    : NULL;
         xmlFreeDoc(doc);
         if (!text) {
             return findings;
         }
-        json_decref(findings);
+        g_ptr_array_unref(findings);
     }
 }
 
-/* ---- what is said ---- */
+/* ---- The command ---- */
 
-static bool tell_rest(const json_t *findings)
-{
-    const json_t *finding;
-    bool errors = false;
-    size_t i;
-
-    json_array_foreach(findings, i, finding) {
-        errors |= is_error(finding);
-        tell(is_error(finding) ? "ERROR" : "note", finding);
-    }
-    return errors;
-}
-
-/* Returns whether the changes from `before` to the file `path` may be made. */
+/*
+ * Prints the changes from `before` to the file `path` that may keep the guest
+ * from booting. Returns true if there are none, or if they are `allowed`.
+ */
 static bool accept_risks(xmlDoc *before, const char *path, bool allowed)
 {
     xmlDoc *after = xmlReadFile(path, NULL, XML_PARSE_NONET);
@@ -197,17 +197,19 @@ static bool accept_risks(xmlDoc *before, const char *path, bool allowed)
     return allowed || !risks[0];
 }
 
-static void tell_next(const char *name, const char *path, bool in_libvirt,
-                      bool own_disks)
+static void print_next_steps(const struct import *import)
 {
-    printf("%s is written. What is left to do:\n"
-           "  copy it to every other node\n",
-           path);
-    if (own_disks) {
-        puts("  there, make an empty image of the same size for each disk: "
-             "qemu-img create");
+    const char *name = import->name;
+    bool replicated = import->replicated_disks;
+
+    printf("%s was written. Next steps:\n"
+           "  copy the file to every other node\n",
+           import->output);
+    if (replicated) {
+        puts("  on those nodes, create an empty image of the same size for "
+             "each disk (qemu-img create)");
     }
-    if (in_libvirt) {
+    if (import->from_libvirt) {
         printf("  virsh shutdown %s; when it is off: virsh undefine "
                "--keep-nvram --keep-tpm %s\n",
                name, name);
@@ -215,68 +217,76 @@ static void tell_next(const char *name, const char *path, bool in_libvirt,
     printf("  pcs resource create %s ocf:kemari:vm config=%s%s%s "
            "promotable %s\n"
            "  kemarictl protect %s\n",
-           name, path, own_disks ? " disks=own origin=" : "",
-           own_disks ? g_get_host_name() : "",
-           own_disks ? KMR_CTL_CLONE_OWN : KMR_CTL_CLONE, name);
+           name, import->output, replicated ? " disks=replicated origin=" : "",
+           replicated ? g_get_host_name() : "",
+           replicated ? KMR_CTL_CLONE_ALL_NODES : KMR_CTL_CLONE, name);
 }
 
-static int import(xmlDoc *doc, const char *name, const char *path,
-                  bool in_libvirt, bool own_disks, bool guest_changes,
-                  const char *config_path)
+static bool can_create(const char *path)
 {
-    g_autofree char *folder = g_path_get_dirname(path);
-    char draft[PATH_MAX + 8];
-    json_t *findings;
-    bool good;
+    g_autofree char *dir = g_path_get_dirname(path);
 
     if (access(path, F_OK) == 0) {
-        fprintf(stderr,
-                "%s is there already: remove it, or give another name with "
-                "--output=FILE\n",
+        fprintf(stderr, "%s already exists; remove it, or use --output=FILE\n",
                 path);
-        return KMR_CTL_FAILED;
+        return false;
     }
-    if (access(folder, W_OK) != 0) {
-        fprintf(
-            stderr,
-            "can't write to %s: %s; name another place with --output=FILE\n",
-            folder, strerror(errno));
-        return KMR_CTL_FAILED;
+    if (access(dir, W_OK) != 0) {
+        fprintf(stderr, "cannot write to %s: %s; use --output=FILE\n", dir,
+                strerror(errno));
+        return false;
     }
-    snprintf(draft, sizeof(draft), "%s.new", path);
-    findings = change(kmr_follow_write(doc), draft, own_disks, config_path);
-    good = findings && !tell_rest(findings);
-    good = findings && accept_risks(doc, draft, guest_changes) && good &&
-           rename(draft, path) == 0;
-    json_decref(findings);
-    if (!good) {
-        unlink(draft);
-        printf("%s can't be protected yet, and nothing was written: see to "
-               "the errors, then import it again\n",
-               name);
-        return KMR_CTL_FAILED;
-    }
-    tell_next(name, path, in_libvirt, own_disks);
-    return KMR_CTL_DONE;
+    return true;
 }
 
-int kmr_ctl_import(const char *what, const char *output, bool own_disks,
-                   bool guest_changes, const char *config_path)
+static bool convert(xmlDoc *doc, const struct import *import)
 {
-    xmlDoc *doc = read_domain(what, config_path);
-    const xmlNode *root = doc ? xmlDocGetRootElement(doc) : NULL;
-    char *name = kmr_xml_text(kmr_xml_child(root, "name"));
-    char path[PATH_MAX];
-    int code = KMR_CTL_FAILED;
+    g_autofree char *draft = g_strconcat(import->output, ".new", NULL);
+    g_autoptr(GPtrArray) findings =
+        write_draft(doc, draft, import->replicated_disks);
+
+    for (unsigned i = 0; findings && i < findings->len; i++) {
+        const struct kmr_finding *finding = findings->pdata[i];
+
+        print_finding(finding->error ? "ERROR" : "note", finding);
+    }
+    if (!findings || !accept_risks(doc, draft, import->allow_guest_changes) ||
+        kmr_finding_count_errors(findings) > 0 ||
+        rename(draft, import->output) != 0) {
+        unlink(draft);
+        printf("%s was not imported; fix the errors above, and try again\n",
+               import->name);
+        return false;
+    }
+    print_next_steps(import);
+    return true;
+}
+
+int kmr_ctl_import_run(const struct kmr_ctl_args *args)
+{
+    const char *source = args->operands[0];
+    const char *output = kmr_ctl_command_value(args, "--output");
+    bool from_libvirt = !strchr(source, '/'), ok = false;
+    xmlDoc *doc =
+        from_libvirt ? read_from_libvirt(source) : read_from_file(source);
+    g_autofree char *name =
+        kmr_xml_text(kmr_xml_child(xmlDocGetRootElement(doc), "name"));
 
     if (name && !strchr(name, '/')) {
-        snprintf(path, sizeof(path), FOLDER "/%s.xml", name);
-        code = import(doc, name, output ? output : path, !strchr(what, '/'),
-                      own_disks, guest_changes, config_path);
+        g_autofree char *path = g_strdup_printf(OUTPUT_DIR "/%s.xml", name);
+        const struct import import = {
+            .name = name,
+            .output = output ? output : path,
+            .from_libvirt = from_libvirt,
+            .replicated_disks = kmr_ctl_check_is_replicated(args),
+            .allow_guest_changes =
+                kmr_ctl_command_flag(args, "--allow-guest-changes"),
+        };
+
+        ok = can_create(import.output) && convert(doc, &import);
     } else if (doc) {
-        fprintf(stderr, "%s: no domain, or one without a name\n", what);
+        fprintf(stderr, "%s is not a domain with a valid <name>\n", source);
     }
-    free(name);
     xmlFreeDoc(doc);
-    return code;
+    return ok ? KMR_CTL_SUCCESS : KMR_CTL_FAILED;
 }

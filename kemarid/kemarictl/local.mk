@@ -1,34 +1,53 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-# kemarictl; included by Makefile.am.
+# Builds kemarictl. Automake replaces %D% with this directory.
 bin_PROGRAMS += kemarictl
-kemarictl_SOURCES = kemarid/kemarictl/main.c kemarid/kemarictl/ctl.h \
-	kemarid/kemarictl/check.c kemarid/kemarictl/devices.c kemarid/kemarictl/resource.c \
-	kemarid/kemarictl/ctl_collect.c \
-	kemarid/kemarictl/pacemaker.c kemarid/kemarictl/doctor.c kemarid/kemarictl/events.c \
-	kemarid/kemarictl/doctor_node.c kemarid/kemarictl/doctor_network.c \
-	kemarid/kemarictl/images.c kemarid/kemarictl/images.h \
-	kemarid/kemarictl/replica.c \
-	kemarid/kemarictl/import.c kemarid/kemarictl/metrics.c \
-	kemarid/kemarictl/output.c kemarid/kemarictl/status.c \
-	kemarid/kemarictl/verify.c kemarid/kemarictl/protect.c
-kemarictl_CFLAGS = $(AM_CFLAGS) $(QB_CFLAGS) $(XML_CFLAGS) $(JANSSON_CFLAGS) \
-	$(UUID_CFLAGS)
-kemarictl_LDADD = $(check_libs) $(kemari_libs) $(XML_LIBS) $(JANSSON_LIBS) $(UUID_LIBS)
+kemarictl_SOURCES = \
+	%D%/check.c %D%/check.h \
+	%D%/client.c %D%/client.h \
+	%D%/command.c %D%/command.h \
+	%D%/devices.c %D%/devices.h \
+	%D%/diagnosis.c %D%/diagnosis.h \
+	%D%/doctor.c %D%/doctor.h \
+	%D%/doctor_network.c %D%/doctor_network.h \
+	%D%/doctor_node.c %D%/doctor_node.h \
+	%D%/events.c %D%/events.h \
+	%D%/forward.c %D%/forward.h \
+	%D%/health.c %D%/health.h \
+	%D%/images.c %D%/images.h \
+	%D%/import.c %D%/import.h \
+	%D%/incident.c %D%/incident.h \
+	%D%/json.h \
+	%D%/main.c \
+	%D%/metrics.c %D%/metrics.h \
+	%D%/output.c %D%/output.h \
+	%D%/pacemaker.c %D%/pacemaker.h \
+	%D%/pair.c %D%/pair.h \
+	%D%/protect.c %D%/protect.h \
+	%D%/replica.c %D%/replica.h \
+	%D%/resource.c %D%/resource.h \
+	%D%/status.c %D%/status.h \
+	%D%/timestamp.c %D%/timestamp.h \
+	%D%/verify.c %D%/verify.h
+kemarictl_CFLAGS = $(AM_CFLAGS)
+kemarictl_LDADD = $(check_libs) $(kemari_libs) $(XML_LIBS) $(JANSSON_LIBS) \
+	$(UUID_LIBS)
 
-check_libs = kemarid/kemarictl/libkmrcheck.a
-noinst_LIBRARIES += kemarid/kemarictl/libkmrcheck.a
+# The domain checker is a library, so that its tests can link it.
+check_libs = %D%/libkmrcheck.a
+noinst_LIBRARIES += %D%/libkmrcheck.a
 kemarid_kemarictl_libkmrcheck_a_CFLAGS = $(AM_CFLAGS)
 kemarid_kemarictl_libkmrcheck_a_SOURCES = \
-	kemarid/kemarictl/check/boot_risk.c kemarid/kemarictl/check/boot_risk.h \
-	kemarid/kemarictl/check/domain.c kemarid/kemarictl/check/domain.h \
-	kemarid/kemarictl/check/device.c \
-	kemarid/kemarictl/check/disk.c \
-	kemarid/kemarictl/check/host.c \
-	kemarid/kemarictl/check/libvirt.c \
-	kemarid/kemarictl/check/machine.c \
-	kemarid/kemarictl/check/context.h \
-	kemarid/kemarictl/check/context.c \
-	kemarid/kemarictl/check/disk_source.c \
-	kemarid/kemarictl/check/device_map.c kemarid/kemarictl/check/device_map.h \
-	kemarid/kemarictl/check/emulator.c kemarid/kemarictl/check/emulator.h \
-	kemarid/kemarictl/check/edit.c kemarid/kemarictl/check/edit.h
+	%D%/check/boot_risk.c %D%/check/boot_risk.h \
+	%D%/check/context.c %D%/check/context.h \
+	%D%/check/device.c %D%/check/device.h \
+	%D%/check/device_map.c %D%/check/device_map.h \
+	%D%/check/disk.c %D%/check/disk.h \
+	%D%/check/disk_source.c %D%/check/disk_source.h \
+	%D%/check/domain.c %D%/check/domain.h \
+	%D%/check/edit.c %D%/check/edit.h \
+	%D%/check/emulator.c %D%/check/emulator.h \
+	%D%/check/finding.c %D%/check/finding.h \
+	%D%/check/firmware.c %D%/check/firmware.h \
+	%D%/check/host.c %D%/check/host.h \
+	%D%/check/libvirt.c %D%/check/libvirt.h \
+	%D%/check/machine.c %D%/check/machine.h

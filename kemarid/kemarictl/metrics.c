@@ -1,28 +1,29 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Prints Kemari's state in Prometheus' text format. */
-#include "kemarictl/ctl.h"
-
-#include <stdarg.h>
-#include <stdio.h>
-#include <string.h>
-
 /*
- * Each node says what its kemarid knows of the whole cluster: a rule takes the
- * maximum or minimum over the nodes (cluster-configs/prometheus-rules.yml).
+ * Prints metrics in the Prometheus text exposition format. Every node reports
+ * its view of the whole cluster, so queries have to aggregate over the nodes,
+ * as those in cluster-configs/prometheus-rules.yml do.
  */
+#include "kemarictl/metrics.h"
+
+#include <stdio.h>
+
+#include "kemarictl/client.h"
+#include "kemarictl/json.h"
+#include "kemarictl/pair.h"
 
 static const char *const states[] = { "protected", "syncing",     "degraded",
                                       "holding",   "unprotected", "stopped",
                                       "failed" };
-static const char *const quantiles[] = { "p50", "p95", "p99" };
-static const char *const shares[] = { "0.5", "0.95", "0.99" };
+static const char *const quantile_keys[] = { "p50", "p95", "p99" };
+static const char *const quantile_labels[] = { "0.5", "0.95", "0.99" };
 
-static void family(const char *name, const char *type, const char *help)
+static void print_family(const char *name, const char *type, const char *help)
 {
     printf("# HELP %s %s\n# TYPE %s %s\n", name, help, name, type);
 }
 
-static void label(const char *name, const char *value)
+static void print_label(const char *name, const char *value)
 {
     printf("%s=\"", name);
     for (; *value; value++) {
@@ -38,181 +39,192 @@ static void label(const char *name, const char *value)
     putchar('"');
 }
 
-/* NAME{vm="...",FURTHER="VALUE"} NUMBER; `further` may be NULL. */
-static void sample(const char *name, const json_t *pair, const char *further,
-                   const char *value, double number)
+/* Prints a sample with the label "vm", and `extra_label` unless it is NULL. */
+static void print_sample(const char *name, const json_t *pair,
+                         const char *extra_label, const char *value,
+                         double number)
 {
     printf("%s{", name);
-    label("vm", kmr_ctl_text(pair, "name"));
-    if (further) {
+    print_label("vm", kmr_ctl_json_str(pair, "name"));
+    if (extra_label) {
         putchar(',');
-        label(further, value);
+        print_label(extra_label, value);
     }
     printf("} %.12g\n", number);
 }
 
-static void show_times(const json_t *pairs, const char *name, const char *key,
-                       const char *help)
+/* Prints the quantiles under `key`, which are in microseconds, in seconds. */
+static void print_summary(const json_t *pairs, const char *name,
+                          const char *key, const char *help)
 {
     const json_t *pair;
     size_t i;
 
-    family(name, "summary", help);
+    print_family(name, "summary", help);
     json_array_foreach(pairs, i, pair) {
         const json_t *times = json_object_get(pair, key);
 
-        for (int k = 0; k < 3 && kmr_ctl_number(times, "max") > 0; k++) {
-            sample(name, pair, "quantile", shares[k],
-                   (double)kmr_ctl_number(times, quantiles[k]) / 1e6);
+        for (int k = 0; k < 3 && kmr_ctl_json_int(times, "max") > 0; k++) {
+            print_sample(name, pair, "quantile", quantile_labels[k],
+                         (double)kmr_ctl_json_int(times, quantile_keys[k]) /
+                             1e6);
         }
     }
 }
 
-static void show_verify(const json_t *pairs, const char *name, const char *key,
-                        const char *help)
+static void print_verify_gauge(const json_t *pairs, const char *name,
+                               const char *key, const char *help)
 {
     const json_t *pair;
     size_t i;
 
-    family(name, "gauge", help);
+    print_family(name, "gauge", help);
     json_array_foreach(pairs, i, pair) {
         const json_t *verify = json_object_get(pair, "verify");
 
         if (json_is_object(verify)) {
-            sample(name, pair, NULL, NULL, (double)kmr_ctl_number(verify, key));
+            print_sample(name, pair, NULL, NULL,
+                         (double)kmr_ctl_json_int(verify, key));
         }
     }
 }
 
-static void show_pairs(const json_t *pairs)
+static void print_vms(const json_t *pairs)
 {
     const json_t *pair;
     size_t i;
 
-    family("kemari_vm_state", "gauge", "1 for the state in which the VM is");
+    print_family("kemari_vm_state", "gauge",
+                 "Whether the VM is in this state.");
     json_array_foreach(pairs, i, pair) {
         for (size_t k = 0; k < sizeof(states) / sizeof(states[0]); k++) {
-            sample("kemari_vm_state", pair, "state", states[k],
-                   strcmp(kmr_ctl_text(pair, "state"), states[k]) == 0);
+            print_sample("kemari_vm_state", pair, "state", states[k],
+                         kmr_ctl_json_is(pair, "state", states[k]));
         }
     }
-    family("kemari_vm_verdict", "gauge",
-           "0: as it should be; 1: without the standby that it should have; "
-           "2: down");
+    print_family("kemari_vm_verdict", "gauge",
+                 "Monitoring verdict: 0 OK, 1 no usable standby, 2 down.");
     json_array_foreach(pairs, i, pair) {
-        sample("kemari_vm_verdict", pair, NULL, NULL, kmr_ctl_judge(pair));
+        print_sample("kemari_vm_verdict", pair, NULL, NULL,
+                     kmr_ctl_pair_verdict(pair));
     }
-    family("kemari_vm_network_fault", "gauge",
-           "1: the guest or its standby lacks the guest's network");
+    print_family("kemari_vm_network_fault", "gauge",
+                 "Whether the primary or the standby is disconnected from the "
+                 "guest's network.");
     json_array_foreach(pairs, i, pair) {
-        sample("kemari_vm_network_fault", pair, NULL, NULL,
-               *kmr_ctl_network_fault(pair) != '\0');
+        print_sample("kemari_vm_network_fault", pair, NULL, NULL,
+                     *kmr_ctl_pair_network_fault(pair) != '\0');
     }
-    family("kemari_vm_node", "gauge", "1 for the node on which the VM runs");
+    print_family("kemari_vm_node", "gauge", "Node that runs the VM; always 1.");
     json_array_foreach(pairs, i, pair) {
         const json_t *primary = json_object_get(pair, "primary");
 
         if (json_is_object(primary)) {
-            sample("kemari_vm_node", pair, "node",
-                   kmr_ctl_text(primary, "node"), 1);
+            print_sample("kemari_vm_node", pair, "node",
+                         kmr_ctl_json_str(primary, "node"), 1);
         }
     }
-    family("kemari_vm_checkpoints_total", "counter",
-           "checkpoints since the protection began");
+    print_family("kemari_vm_checkpoints_total", "counter",
+                 "Number of checkpoints since protection started.");
     json_array_foreach(pairs, i, pair) {
-        sample("kemari_vm_checkpoints_total", pair, NULL, NULL,
-               (double)kmr_ctl_number(pair, "checkpoints"));
+        print_sample("kemari_vm_checkpoints_total", pair, NULL, NULL,
+                     (double)kmr_ctl_json_int(pair, "checkpoints"));
     }
-    family("kemari_vm_lag_seconds", "gauge",
-           "since the last checkpoint that the standby has");
+    print_family("kemari_vm_lag_seconds", "gauge",
+                 "Age of the standby's latest checkpoint.");
     json_array_foreach(pairs, i, pair) {
-        if (strcmp(kmr_ctl_text(pair, "state"), "protected") == 0) {
-            sample("kemari_vm_lag_seconds", pair, NULL, NULL,
-                   (double)kmr_ctl_number(pair, "lag_ms") / 1e3);
+        if (kmr_ctl_json_is(pair, "state", "protected")) {
+            print_sample("kemari_vm_lag_seconds", pair, NULL, NULL,
+                         (double)kmr_ctl_json_int(pair, "lag_ms") / 1e3);
         }
     }
-    family("kemari_vm_held_back_ratio", "gauge",
-           "share of the last second for which the guest was held, since it "
-           "dirties memory too fast");
+    print_family("kemari_vm_throttled_ratio", "gauge",
+                 "Fraction of the last second for which the guest was paused "
+                 "because it dirties memory too fast.");
     json_array_foreach(pairs, i, pair) {
-        sample("kemari_vm_held_back_ratio", pair, NULL, NULL,
-               (double)kmr_ctl_number(pair, "throttle") / 100);
+        print_sample("kemari_vm_throttled_ratio", pair, NULL, NULL,
+                     (double)kmr_ctl_json_int(pair, "throttle") / 100);
     }
-    family("kemari_vm_kept_replicas", "gauge",
-           "replicas that are not overwritten until an operator has chosen");
+    print_family(
+        "kemari_vm_kept_replicas", "gauge",
+        "Number of diverged replicas that await an administrator's decision.");
     json_array_foreach(pairs, i, pair) {
-        sample("kemari_vm_kept_replicas", pair, NULL, NULL,
-               (double)kmr_ctl_number(json_object_get(pair, "replicated_disks"),
-                                      "kept"));
+        print_sample("kemari_vm_kept_replicas", pair, NULL, NULL,
+                     (double)kmr_ctl_json_int(kmr_ctl_pair_disks(pair),
+                                              "kept"));
     }
-    family("kemari_vm_unreadable_bytes", "gauge",
-           "size of the sectors that the last copy could not read");
+    print_family("kemari_vm_unreadable_bytes", "gauge",
+                 "Size of the sectors that the last resync could not read.");
     json_array_foreach(pairs, i, pair) {
-        sample("kemari_vm_unreadable_bytes", pair, NULL, NULL,
-               (double)kmr_ctl_unreadable_bytes(pair));
+        print_sample("kemari_vm_unreadable_bytes", pair, NULL, NULL,
+                     (double)kmr_ctl_pair_unreadable_bytes(pair));
     }
-    show_verify(pairs, "kemari_vm_mismatch_bytes", "mismatch_bytes",
-                "size of the blocks in which the replicas are known to differ");
-    show_verify(pairs, "kemari_vm_verified_timestamp_seconds", "verified",
-                "when the last verification ended; 0: never");
-    show_times(pairs, "kemari_vm_freeze_seconds", "freeze_us",
-               "how long the guest stands still for a checkpoint, of the last "
-               "1024");
-    show_times(pairs, "kemari_vm_ack_seconds", "ack_us",
-               "how long the standby takes to confirm a checkpoint, of the "
-               "last 1024");
+    print_verify_gauge(
+        pairs, "kemari_vm_mismatch_bytes", "mismatch_bytes",
+        "Size of the blocks that are known to differ between the replicas.");
+    print_verify_gauge(pairs, "kemari_vm_verified_timestamp_seconds",
+                       "verified",
+                       "Time when the last verification finished, or 0.");
+    print_summary(pairs, "kemari_vm_freeze_seconds", "freeze_us",
+                  "Time for which a checkpoint pauses the guest, over the last "
+                  "1024 checkpoints.");
+    print_summary(pairs, "kemari_vm_ack_seconds", "ack_us",
+                  "Time until the standby acknowledges a checkpoint, over the "
+                  "last 1024 checkpoints.");
 }
 
-static void show_nodes(const json_t *nodes)
+static void print_nodes(const json_t *nodes)
 {
-    static const char *const colours[] = { "unknown", "green", "yellow",
-                                           "red" };
+    static const char *const colors[] = { "unknown", "green", "yellow", "red" };
     const json_t *node;
     size_t i;
 
-    family("kemari_node_health", "gauge",
-           "1 for the colour that the node's hardware has");
+    print_family("kemari_node_health", "gauge",
+                 "Whether the node's hardware health has this color.");
     json_array_foreach(nodes, i, node) {
         for (int k = 0; k < 4; k++) {
             fputs("kemari_node_health{", stdout);
-            label("node", kmr_ctl_text(node, "node"));
-            printf(",colour=\"%s\"} %d\n", colours[k],
-                   strcmp(kmr_ctl_text(node, "health"), colours[k]) == 0);
+            print_label("node", kmr_ctl_json_str(node, "node"));
+            printf(",color=\"%s\"} %d\n", colors[k],
+                   kmr_ctl_json_is(node, "health", colors[k]));
         }
     }
 }
 
-static void show_flag(const char *name, const json_t *root, const char *key,
-                      const char *help)
+static void print_flag(const char *name, const json_t *status, const char *key,
+                       const char *help)
 {
-    family(name, "gauge", help);
-    printf("%s %d\n", name, json_is_true(json_object_get(root, key)));
+    print_family(name, "gauge", help);
+    printf("%s %d\n", name, json_is_true(json_object_get(status, key)));
 }
 
-void kmr_ctl_metrics(const char *status, const char *health)
+int kmr_ctl_metrics_run(const struct kmr_ctl_args *args)
 {
-    json_t *root = status ? json_loads(status, 0, NULL) : NULL;
-    json_t *nodes = health ? json_loads(health, 0, NULL) : NULL;
+    json_auto_t *status =
+        kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
+    json_auto_t *health =
+        kmr_ctl_client_query("health", KMR_CTL_CLIENT_WAIT_MS, NULL);
 
-    family("kemari_up", "gauge", "1: the node's kemarid answers");
-    printf("kemari_up %d\n", root != NULL);
-    if (root) {
-        json_t *pairs = json_object_get(root, "pairs");
+    (void)args;
+    print_family("kemari_up", "gauge",
+                 "Whether kemarid responds on this node.");
+    printf("kemari_up %d\n", status != NULL);
+    if (status) {
+        json_t *pairs = json_object_get(status, "pairs");
 
         for (size_t i = json_array_size(pairs); i > 0; i--) {
-            if (kmr_ctl_is_deleted(json_array_get(pairs, i - 1))) {
+            if (kmr_ctl_pair_is_deleted(json_array_get(pairs, i - 1))) {
                 json_array_remove(pairs, i - 1);
             }
         }
-        show_flag("kemari_quorate", root, "quorate",
-                  "1: the node belongs to the majority");
-        show_flag("kemari_libvirt_up", root, "libvirt",
-                  "1: the node's libvirt answers");
-        show_pairs(pairs);
+        print_flag("kemari_quorate", status, "quorate",
+                   "Whether this node has quorum.");
+        print_flag("kemari_libvirt_up", status, "libvirt",
+                   "Whether libvirtd responds on this node.");
+        print_vms(pairs);
     }
-    if (nodes) {
-        show_nodes(json_object_get(nodes, "nodes"));
+    if (health) {
+        print_nodes(json_object_get(health, "nodes"));
     }
-    json_decref(root);
-    json_decref(nodes);
+    return KMR_CTL_SUCCESS;
 }

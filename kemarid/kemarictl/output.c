@@ -1,17 +1,13 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Prints kemarid's answers as text, JSON or XML. */
-#include "kemarictl/ctl.h"
+/* Prints a JSON value as text, JSON or XML. See output.h. */
+#include "kemarictl/output.h"
 
-#include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <jansson.h>
-
-/* ---- XML: the same tree; members are elements, list items <item> ---- */
-
-static void xml_text(const char *s)
+/* Escapes markup, and drops the control characters that XML forbids. */
+static void print_xml_text(const char *s)
 {
     for (; *s; s++) {
         switch (*s) {
@@ -32,7 +28,7 @@ static void xml_text(const char *s)
     }
 }
 
-static void xml_value(const char *name, json_t *value, int depth)
+static void print_xml_element(const char *name, json_t *value, int depth)
 {
     const char *key;
     json_t *item;
@@ -43,19 +39,19 @@ static void xml_value(const char *name, json_t *value, int depth)
     case JSON_OBJECT:
         putchar('\n');
         json_object_foreach(value, key, item) {
-            xml_value(key, item, depth + 1);
+            print_xml_element(key, item, depth + 1);
         }
         printf("%*s", depth * 2, "");
         break;
     case JSON_ARRAY:
         putchar('\n');
         json_array_foreach(value, i, item) {
-            xml_value("item", item, depth + 1);
+            print_xml_element("item", item, depth + 1);
         }
         printf("%*s", depth * 2, "");
         break;
     case JSON_STRING:
-        xml_text(json_string_value(value));
+        print_xml_text(json_string_value(value));
         break;
     case JSON_INTEGER:
         printf("%" JSON_INTEGER_FORMAT, json_integer_value(value));
@@ -75,67 +71,7 @@ static void xml_value(const char *name, json_t *value, int depth)
     printf("</%s>\n", name);
 }
 
-/* ---- for people ---- */
-
-static void show_transitions(const json_t *root)
-{
-    const json_t *e;
-    size_t i;
-
-    json_array_foreach(root, i, e) {
-        const char *vm = kmr_ctl_text(e, "vm");
-
-        printf("%s %s %s: %s -> %s (%s)\n", kmr_ctl_text(e, "time"),
-               kmr_ctl_text(e, "node"), *vm ? vm : "health",
-               kmr_ctl_text(e, "from"), kmr_ctl_text(e, "to"),
-               kmr_ctl_text(e, "reason"));
-    }
-}
-
-static void show_node_health(json_t *node)
-{
-    const char *reason = kmr_ctl_text(node, "reason");
-    const json_t *source, *said;
-    size_t i;
-
-    printf("%s: %s, %s%s%s%s\n", kmr_ctl_text(node, "node"),
-           kmr_ctl_text(node, "health"), kmr_ctl_text(node, "watched"),
-           *reason ? " (" : "", reason, *reason ? ")" : "");
-    json_array_foreach(json_object_get(node, "sources"), i, source) {
-        if (strcmp(kmr_ctl_text(source, "state"), "ok") == 0) {
-            printf("  source   %s\n", kmr_ctl_text(source, "name"));
-        } else {
-            printf("  MISSING  %s: %s\n", kmr_ctl_text(source, "name"),
-                   kmr_ctl_text(source, "state"));
-        }
-    }
-    if (kmr_ctl_number(node, "lost") > 0) {
-        printf("  LOST     %lld records\n", kmr_ctl_number(node, "lost"));
-    }
-    if (kmr_ctl_number(node, "memory_failures") > 0) {
-        printf("  MEMORY   %lld failures in a QEMU\n",
-               kmr_ctl_number(node, "memory_failures"));
-    }
-    json_array_foreach(json_object_get(node, "last"), i, said) {
-        printf("  %s %s, %s: %s (%s)\n", kmr_ctl_text(said, "time"),
-               kmr_ctl_text(said, "verdict"), kmr_ctl_text(said, "scope"),
-               kmr_ctl_text(said, "reason"), kmr_ctl_text(said, "health"));
-    }
-}
-
-static void show_health(const json_t *root)
-{
-    json_t *node;
-    size_t i;
-
-    /* What kemarid lacks is said on the standard error output. */
-    json_array_foreach(json_object_get(root, "nodes"), i, node) {
-        show_node_health(node);
-    }
-}
-
-/* Everything else that is an object: key: value, one a line. */
-static void show_plain(json_t *root)
+static void print_members(json_t *root)
 {
     const char *key;
     json_t *value;
@@ -150,40 +86,19 @@ static void show_plain(json_t *root)
     }
 }
 
-int kmr_ctl_show(const char *command, const char *json,
-                 enum kmr_ctl_format format, const char *vm, bool all)
+void kmr_ctl_output_print(json_t *root, enum kmr_ctl_format format)
 {
-    json_t *root = json_loads(json, 0, NULL);
-    int code = KMR_CTL_DONE;
-
-    if (!root) {
-        /* no data but words, say of a command that just does something */
-        if (*json) {
-            printf("%s%s", json, json[strlen(json) - 1] == '\n' ? "" : "\n");
-        }
-        return KMR_CTL_DONE;
-    }
-    if (format == KMR_CTL_JSON) {
-        char *text = json_dumps(root, JSON_INDENT(2));
-
-        puts(text ? text : json);
-        free(text);
-    } else if (format == KMR_CTL_XML) {
+    switch (format) {
+    case KMR_CTL_TEXT:
+        print_members(root);
+        break;
+    case KMR_CTL_JSON:
+        json_dumpf(root, stdout, JSON_INDENT(2));
+        putchar('\n');
+        break;
+    case KMR_CTL_XML:
         puts("<?xml version=\"1.0\" encoding=\"UTF-8\"?>");
-        xml_value("kemari", root, 0);
-    } else if (strcmp(command, "status") == 0) {
-        code = kmr_ctl_tell_status(root, vm, all);
-    } else if (strcmp(command, "events") == 0) {
-        if (all) {
-            show_transitions(root);
-        } else {
-            kmr_ctl_tell_events(root);
-        }
-    } else if (strcmp(command, "health") == 0) {
-        show_health(root);
-    } else {
-        show_plain(root);
+        print_xml_element("kemari", root, 0);
+        break;
     }
-    json_decref(root);
-    return code;
 }

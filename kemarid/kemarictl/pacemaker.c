@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Asks Pacemaker (crm_mon) about the cluster and its plan for a VM. */
-#include "kemarictl/ctl.h"
+/* Reads the state of Pacemaker's nodes and resources from crm_mon. */
+#include "kemarictl/pacemaker.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -9,19 +9,22 @@
 #include <libxml/parser.h>
 
 #include "hypervisor/xmltree.h"
+#include "kemarictl/json.h"
 
-#define ASK_S 30 /* `watch` would ask each second */
+/* Without a cache, `kemarictl watch` would run crm_mon every second. */
+#define CACHE_S 30
 
-static xmlDoc *ask_pacemaker(void)
+/* Returns the cached output of crm_mon, or NULL if crm_mon has failed. */
+static xmlDoc *query_crm_mon(void)
 {
     static xmlDoc *doc;
-    static time_t asked;
+    static time_t cached_at;
     FILE *pipe;
 
-    if (asked != 0 && time(NULL) < asked + ASK_S) {
+    if (cached_at != 0 && time(NULL) < cached_at + CACHE_S) {
         return doc;
     }
-    asked = time(NULL);
+    cached_at = time(NULL);
     xmlFreeDoc(doc);
     doc = NULL;
     pipe = popen("timeout 10 crm_mon -1 --inactive --output-as=xml 2>/dev/null",
@@ -38,14 +41,14 @@ static xmlDoc *ask_pacemaker(void)
     return doc;
 }
 
-const xmlNode *kmr_ctl_pacemaker(const char *part)
+const xmlNode *kmr_ctl_pacemaker_section(const char *name)
 {
-    xmlDoc *doc = ask_pacemaker();
+    xmlDoc *doc = query_crm_mon();
 
-    return kmr_xml_child(doc ? xmlDocGetRootElement(doc) : NULL, part);
+    return kmr_xml_child(doc ? xmlDocGetRootElement(doc) : NULL, name);
 }
 
-/* Below `parent`, however deep: groups may have clones. */
+/* Searches recursively, because resources are nested in clones and groups. */
 static const xmlNode *find_resource(const xmlNode *parent, const char *name)
 {
     for (const xmlNode *n = parent ? parent->children : NULL; n; n = n->next) {
@@ -61,25 +64,26 @@ static const xmlNode *find_resource(const xmlNode *parent, const char *name)
     return NULL;
 }
 
-enum kmr_ctl_plan kmr_ctl_plan(const json_t *pair)
+enum kmr_ctl_target kmr_ctl_pacemaker_target(const json_t *pair)
 {
-    const char *name = kmr_ctl_text(pair, "resource");
-    const xmlNode *resources = kmr_ctl_pacemaker("resources");
+    const char *name = kmr_ctl_json_str(pair, "resource");
+    const xmlNode *resources = kmr_ctl_pacemaker_section("resources");
     const xmlNode *resource, *clone;
 
     if (!resources) {
-        return KMR_CTL_PLAN_UNKNOWN;
+        return KMR_CTL_TARGET_UNKNOWN;
     }
     resource =
-        find_resource(resources, *name ? name : kmr_ctl_text(pair, "name"));
+        find_resource(resources, *name ? name : kmr_ctl_json_str(pair, "name"));
     if (!resource) {
-        return KMR_CTL_PLAN_NONE;
+        return KMR_CTL_TARGET_NONE;
     }
     clone = kmr_xml_is(resource->parent, "clone") ? resource->parent : NULL;
     if (kmr_xml_prop_is(resource, "target_role", "Stopped") ||
         kmr_xml_prop_is(clone, "disabled", "true")) {
-        return KMR_CTL_PLAN_STOPPED;
+        return KMR_CTL_TARGET_STOPPED;
     }
-    return kmr_xml_prop_is(clone, "multi_state", "true") ? KMR_CTL_PLAN_PAIR
-                                                         : KMR_CTL_PLAN_ALONE;
+    return kmr_xml_prop_is(clone, "multi_state", "true")
+               ? KMR_CTL_TARGET_PROMOTABLE
+               : KMR_CTL_TARGET_NONPROMOTABLE;
 }

@@ -1,5 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "kemarictl/ctl.h"
+/*
+ * Implements `kemarictl protect` and `drill`. Pacemaker and kemarid protect a
+ * VM by themselves; these commands poll its status and explain any delay.
+ */
+#include "kemarictl/protect.h"
 
 #include <poll.h>
 #include <stdio.h>
@@ -8,78 +12,95 @@
 #include <glib.h>
 
 #include "common/ipc.h"
+#include "kemarictl/client.h"
+#include "kemarictl/json.h"
+#include "kemarictl/pacemaker.h"
+#include "kemarictl/pair.h"
+#include "kemarictl/timestamp.h"
 
-/* `protect` and `drill`: what takes its time, with what happens meanwhile. */
+#define POLL_MS 300
+/* A longer downtime indicates that the clocks of the nodes differ. */
+#define PLAUSIBLE_DOWNTIME_S 60
 
-#define LOOK_MS 300
-#define ANSWER_MS 12000
-
-/* The answer to `command VM` as data, or NULL: then `ret_error` has why. */
-static json_t *ask(const char *command, const char *vm, char **ret_error)
+/*
+ * Sends `command VM` to kemarid, and returns its exit status or -errno.
+ * Replaces `*error` with the error text, which may be NULL or empty.
+ * `ret_reply` is optional, and receives the JSON output or NULL.
+ */
+static int call(const char *command, const char *vm, char **error,
+                json_t **ret_reply)
 {
-    const char *words[] = { command, vm };
+    const char *argv[] = { command, vm };
     g_autofree char *out = NULL, *err = NULL;
-    int code = kmr_ipc_call(vm ? 2 : 1, words, ANSWER_MS, &out, &err);
-    json_t *root = code == 0 && out ? json_loads(out, 0, NULL) : NULL;
+    int code = kmr_ipc_call(2, argv, KMR_CTL_CLIENT_WAIT_MS, &out, &err);
+    json_auto_t *reply = code == 0 && out ? json_loads(out, 0, NULL) : NULL;
 
-    g_free(*ret_error);
-    *ret_error =
-        root ? NULL : g_strdup(code < 0 ? "no answer from kemarid" : err);
-    return root;
+    g_free(*error);
+    *error =
+        reply ? NULL : g_strdup(code < 0 ? kmr_ctl_client_strerror(code) : err);
+    if (ret_reply) {
+        *ret_reply = json_incref(reply);
+    }
+    return code;
 }
 
+/* Prints the command that creates a resource for the VM. */
 static void advise_resource(const char *vm, const json_t *pair)
 {
     const json_t *current =
-        json_object_get(json_object_get(pair, "replicated_disks"), "current");
+        json_object_get(kmr_ctl_pair_disks(pair), "current");
     const char *origin = json_string_value(json_array_get(current, 0));
-    const char *disks = origin ? " disks=own origin="
+    const char *disks = origin ? " disks=replicated origin="
                         : json_is_true(json_object_get(pair, "reserved"))
                             ? " disks=reserved"
                             : "";
 
-    printf("%s has no resource: pcs resource create %s ocf:kemari:vm "
+    printf("%s has no resource; run: pcs resource create %s ocf:kemari:vm "
            "config=/etc/kemari/%s.xml%s%s promotable %s\n",
            vm, vm, vm, disks, origin ? origin : "",
-           disks[0] ? KMR_CTL_CLONE_OWN : KMR_CTL_CLONE);
+           disks[0] ? KMR_CTL_CLONE_ALL_NODES : KMR_CTL_CLONE);
 }
 
-/* Says why waiting is in vain, and what helps; false: it is not. */
-static bool is_in_vain(const char *vm, const json_t *pair)
+/*
+ * Returns true if the cluster configuration rules out protection, and then
+ * prints the command that changes it.
+ */
+static bool report_misconfiguration(const char *vm, const json_t *pair)
 {
-    switch (kmr_ctl_plan(pair)) {
-    case KMR_CTL_PLAN_NONE:
+    switch (kmr_ctl_pacemaker_target(pair)) {
+    case KMR_CTL_TARGET_NONE:
         advise_resource(vm, pair);
         return true;
-    case KMR_CTL_PLAN_STOPPED:
-        printf("%s is disabled: pcs resource enable %s\n", vm, vm);
+    case KMR_CTL_TARGET_STOPPED:
+        printf("%s is disabled; run: pcs resource enable %s\n", vm, vm);
         return true;
-    case KMR_CTL_PLAN_ALONE:
-        printf("%s has a resource without promotable: pcs resource promotable "
+    case KMR_CTL_TARGET_NONPROMOTABLE:
+        printf("%s is not a promotable resource; run: pcs resource promotable "
                "%s " KMR_CTL_CLONE "\n",
                vm, vm);
         return true;
-    case KMR_CTL_PLAN_UNKNOWN:
-    case KMR_CTL_PLAN_PAIR:
+    case KMR_CTL_TARGET_UNKNOWN:
+    case KMR_CTL_TARGET_PROMOTABLE:
         break;
     }
     return false;
 }
 
-/* A line for each thing that is new. */
-static void tell(const json_t *pair, char *last, size_t size)
+/* Prints the VM's state if it differs from `last`, which is then updated. */
+static void print_progress(const json_t *pair, char *last, size_t size)
 {
-    const char *state = kmr_ctl_text(pair, "state");
-    const char *reason = kmr_ctl_text(pair, "reason");
+    const char *state = kmr_ctl_json_str(pair, "state");
+    const char *reason = kmr_ctl_json_str(pair, "reason");
     char line[512];
 
-    if (strcmp(state, "syncing") == 0 && kmr_ctl_number(pair, "progress") > 0) {
+    if (strcmp(state, "syncing") == 0 &&
+        kmr_ctl_json_int(pair, "progress") > 0) {
         snprintf(line, sizeof(line), "syncing %lld%%",
-                 kmr_ctl_number(pair, "progress") / 10 * 10);
+                 kmr_ctl_json_int(pair, "progress") / 10 * 10);
     } else if (strcmp(state, "protected") == 0) {
-        reason = kmr_ctl_network_fault(pair);
+        reason = kmr_ctl_pair_network_fault(pair);
         snprintf(line, sizeof(line), "in sync; %s",
-                 *reason ? reason : "its network is being probed");
+                 *reason ? reason : "probing the guest's network");
     } else {
         snprintf(line, sizeof(line), "%s%s%s", state, *reason ? ": " : "",
                  reason);
@@ -91,120 +112,123 @@ static void tell(const json_t *pair, char *last, size_t size)
     }
 }
 
-/* Returns true if kemarid answers, and does not know `vm`. */
-static bool is_unknown(const char *vm)
+/*
+ * Returns the reply to `status VM`, or NULL. kemarid fails that request for a
+ * VM that it does not know, which includes a new resource that Pacemaker has
+ * not started yet. Such a VM is reported as stopped.
+ */
+static json_t *query_status(const char *vm, char **error)
 {
-    g_autofree char *error = NULL;
-    json_auto_t *root = ask("status", NULL, &error);
+    json_t *root, *unknown;
 
-    return root && !kmr_ctl_pair(root, vm);
-}
-
-/* Its status. A resource that was just made is unknown to kemarid until
- * Pacemaker starts it. */
-static json_t *ask_status(const char *vm, char **ret_error)
-{
-    json_t *root = ask("status", vm, ret_error);
-    json_t *unknown;
-
-    if (root || !is_unknown(vm)) {
+    if (call("status", vm, error, &root) != KMR_CTL_FAILED) {
         return root;
     }
     unknown = json_pack("{s:s,s:s,s:s}", "name", vm, "state", "stopped",
                         "reason", "Pacemaker has not started it yet");
-    if (kmr_ctl_plan(unknown) == KMR_CTL_PLAN_UNKNOWN) {
+    if (kmr_ctl_pacemaker_target(unknown) == KMR_CTL_TARGET_UNKNOWN) {
         json_decref(unknown);
         return NULL;
     }
     return json_pack("{s:[o]}", "pairs", unknown);
 }
 
-int kmr_ctl_protect(const char *vm)
+static int wait_until_protected(const char *vm)
 {
     g_autofree char *error = NULL;
     char last[512] = "";
-    bool asked = false;
+    bool resync_requested = false;
 
     while (true) {
-        json_auto_t *root = ask_status(vm, &error);
-        const json_t *pair = kmr_ctl_pair(root, vm);
-        bool is_protected =
-            strcmp(kmr_ctl_text(pair, "state"), "protected") == 0;
+        json_auto_t *root = query_status(vm, &error);
+        const json_t *pair = kmr_ctl_pair_find(root, vm);
+        bool is_protected = kmr_ctl_json_is(pair, "state", "protected");
 
-        /* These two states end by themselves. */
-        if (is_protected && (kmr_ctl_network_is(pair, "probing") ||
-                             kmr_ctl_network_is(pair, "blocked"))) {
-            tell(pair, last, sizeof(last));
-            poll(NULL, 0, LOOK_MS);
+        /* These two network states are transient. */
+        if (is_protected && (kmr_ctl_pair_network_is(pair, "probing") ||
+                             kmr_ctl_pair_network_is(pair, "blocked"))) {
+            print_progress(pair, last, sizeof(last));
+            poll(NULL, 0, POLL_MS);
             continue;
         }
-        if (is_protected && *kmr_ctl_network_fault(pair)) {
+        if (is_protected && *kmr_ctl_pair_network_fault(pair)) {
             fprintf(stderr, "%s is in sync, but %s\n", vm,
-                    kmr_ctl_network_fault(pair));
+                    kmr_ctl_pair_network_fault(pair));
             return KMR_CTL_FAILED;
         }
         if (!pair) {
-            fprintf(stderr, "%s\n", error ? error : "kemarid makes no sense");
+            fprintf(stderr, "%s\n",
+                    error ? error : "invalid reply from kemarid");
         } else if (is_protected) {
             printf("%s is protected: it runs on %s, its standby is on %s\n", vm,
-                   kmr_ctl_text(json_object_get(pair, "primary"), "node"),
-                   kmr_ctl_text(json_object_get(pair, "standby"), "node"));
+                   kmr_ctl_pair_node(pair, "primary"),
+                   kmr_ctl_pair_node(pair, "standby"));
         }
-        if (!pair || is_protected || is_in_vain(vm, pair)) {
-            return is_protected ? KMR_CTL_DONE : KMR_CTL_FAILED;
+        if (!pair || is_protected || report_misconfiguration(vm, pair)) {
+            return is_protected ? KMR_CTL_SUCCESS : KMR_CTL_FAILED;
         }
-        tell(pair, last, sizeof(last));
-        if (!asked && strcmp(kmr_ctl_text(pair, "state"), "degraded") == 0) {
-            json_decref(ask("resync", vm, &error));
-            asked = true;
+        print_progress(pair, last, sizeof(last));
+        if (!resync_requested && kmr_ctl_json_is(pair, "state", "degraded")) {
+            call("resync", vm, &error, NULL);
+            resync_requested = true;
         }
-        poll(NULL, 0, LOOK_MS);
+        poll(NULL, 0, POLL_MS);
     }
 }
 
-/* From the order until the guest ran again, by the clocks of both nodes; < 0:
- * it can't be told. */
-static double stood_still(const char *vm)
+int kmr_ctl_protect_run(const struct kmr_ctl_args *args)
+{
+    return wait_until_protected(args->operands[0]);
+}
+
+/*
+ * Returns the seconds from the start of the last handover until the guest
+ * resumed, or a negative value if unknown. The two timestamps are from
+ * different nodes, so the result includes their clock offset.
+ */
+static double handover_downtime_s(const char *vm)
 {
     g_autofree char *error = NULL;
-    json_auto_t *root = ask("events", vm, &error);
+    json_auto_t *root = NULL;
     json_t *event;
-    double begun = 0, seconds = -1;
+    double start_s = 0, seconds = -1;
     size_t i;
 
+    call("events", vm, &error, &root);
     json_array_foreach(root, i, event) {
-        double when = kmr_ctl_seconds(kmr_ctl_text(event, "time"));
+        double when = kmr_ctl_timestamp_parse(kmr_ctl_json_str(event, "time"));
 
-        if (strcmp(kmr_ctl_text(event, "to"), "HANDING_OVER") == 0) {
-            begun = when;
+        if (kmr_ctl_json_is(event, "to", "HANDING_OVER")) {
+            start_s = when;
             seconds = -1;
-        } else if (strcmp(kmr_ctl_text(event, "from"), "TAKING_OVER") == 0 &&
-                   begun != 0 && seconds < 0) {
-            seconds = when - begun;
+        } else if (kmr_ctl_json_is(event, "from", "TAKING_OVER") &&
+                   start_s != 0 && seconds < 0) {
+            seconds = when - start_s;
         }
     }
     return seconds;
 }
 
-int kmr_ctl_drill(const char *vm)
+int kmr_ctl_protect_drill(const struct kmr_ctl_args *args)
 {
+    const char *vm = args->operands[0];
     g_autofree char *error = NULL;
     double seconds;
-    int code = kmr_ctl_protect(vm);
+    int code = wait_until_protected(vm);
 
-    if (code != KMR_CTL_DONE) {
+    if (code != KMR_CTL_SUCCESS) {
         return code;
     }
-    json_decref(ask("handover", vm, &error));
+    call("handover", vm, &error, NULL);
     if (error && *error) {
         fprintf(stderr, "%s\n", error);
         return KMR_CTL_FAILED;
     }
-    poll(NULL, 0, LOOK_MS); /* its new owner has to say so */
-    code = kmr_ctl_protect(vm);
-    seconds = stood_still(vm);
-    if (seconds >= 0 && seconds < 60) {
-        printf("The guest stood still for %.0f ms.\n", seconds * 1e3);
+    poll(NULL, 0, POLL_MS); /* The new primary has to publish its status. */
+    code = wait_until_protected(vm);
+    seconds = handover_downtime_s(vm);
+    if (seconds >= 0 && seconds < PLAUSIBLE_DOWNTIME_S) {
+        printf("The guest was paused for %.0f ms.\n", seconds * 1e3);
     }
     return code;
 }

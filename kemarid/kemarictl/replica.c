@@ -1,10 +1,14 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * `replica VM`: the replica store, which kemarid runs as a child because disks
- * can hang. It carries out one struct kmr_store_request, and decides nothing.
- * docs/develop/internal-interfaces.md has the request, the reply and the file VM.replica.
+ * The replica store. A replica is this node's copy of a VM's replicated disks.
+ * The file VM.replica holds its metadata (core/replica.h) and the stamps of its
+ * images (images.h). A replica is "open" while a QEMU may write to it.
+ *
+ * kemarid runs this command as a child process, because disks can hang. It
+ * executes one struct kmr_store_request; all decisions are made in core/. The
+ * formats are in docs/develop/internal-interfaces.md.
  */
-#include "kemarictl/ctl.h"
+#include "kemarictl/replica.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -14,79 +18,82 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "core/disks.h"
-#include "core/text.h"
-#include "kemarictl/images.h"
 #include "common/clock.h"
 #include "common/file.h"
-#include "storage/imagewatch.h"
 #include "common/proc.h"
-#include "state/replicajson.h"
+#include "core/disks.h"
+#include "core/text.h"
 #include "hypervisor/xmltree.h"
+#include "kemarictl/images.h"
+#include "state/replicajson.h"
+#include "storage/imagewatch.h"
 
-#define FOLDER KMR_LOCALSTATEDIR "/lib/kemari"
-#define FORMAT 1
+#define STATE_DIR KMR_LOCALSTATEDIR "/lib/kemari"
+#define FORMAT_VERSION 1
 #define NS_PER_S UINT64_C(1000000000)
-/* A QEMU that crashed may have written so long after the last update. */
+/* A crashed QEMU may have kept writing for this long after the last refresh. */
 #define CRASH_GRACE_NS (2 * KMR_METADATA_REFRESH_MS / 1000 * NS_PER_S)
 
 struct store {
     const char *vm, *path;
     json_t *request, *reply;
     struct kmr_replica replica;
-    json_t *recorded;  /* The images as VM.replica has them. */
-    uint64_t alive_ns; /* When the replica was last known to be open. */
-    json_t *on_disk;   /* All of VM.replica. */
-    char why[KMR_IMAGE_WHY_MAX];
+    json_t *recorded;  /* list of images from VM.replica */
+    uint64_t alive_ns; /* last time at which the replica was open */
+    json_t *on_disk;   /* content of VM.replica, to skip needless writes */
+    char error[KMR_IMAGE_WHY_MAX];
 };
 
-static bool fail(struct store *store, const char *why)
+static bool fail(struct store *store, const char *error)
 {
-    kmr_text_set(store->why, sizeof(store->why), why);
+    kmr_text_set(store->error, sizeof(store->error), error);
     return false;
 }
 
-static json_t *content(const struct store *store,
+/* Returns the content for VM.replica as a new reference. */
+static json_t *to_json(const struct store *store,
                        const struct kmr_metadata *meta, const json_t *images)
 {
     json_t *json =
-        json_pack("{s:i, s:o, s:o}", "format", FORMAT, "meta",
+        json_pack("{s:i, s:o, s:o}", "format", FORMAT_VERSION, "meta",
                   kmr_metadata_to_json(meta), "images", json_deep_copy(images));
 
     kmr_json_set_u64(json, "alive", store->alive_ns);
     return json;
 }
 
-/* A file that can't be used counts as none. Its images are then unknown, and
- * are neither booted nor overwritten without a question. */
+/*
+ * Reads VM.replica. An invalid file counts as absent. The images are then
+ * unknown, and are neither booted nor overwritten without confirmation.
+ */
 static void load(struct store *store)
 {
     json_auto_t *json = json_load_file(store->path, 0, NULL);
 
     store->recorded = json_object();
-    if (json_integer_value(json_object_get(json, "format")) == FORMAT &&
+    if (json_integer_value(json_object_get(json, "format")) == FORMAT_VERSION &&
         json_object_update(store->recorded, json_object_get(json, "images")) ==
             0) {
         store->replica.meta =
             kmr_metadata_from_json(json_object_get(json, "meta"));
         store->alive_ns = kmr_json_u64(json, "alive");
     }
-    store->on_disk = content(store, &store->replica.meta, store->recorded);
+    store->on_disk = to_json(store, &store->replica.meta, store->recorded);
 }
 
 static bool save(struct store *store, const struct kmr_metadata *meta,
                  const json_t *images)
 {
     g_autofree char *name = g_strdup_printf("%s.replica", store->vm);
-    json_auto_t *json = content(store, meta, images);
+    json_auto_t *json = to_json(store, meta, images);
     g_autofree char *text = json_dumps(json, JSON_INDENT(1));
     int err = json_equal(json, store->on_disk)
                   ? 0
-                  : kmr_file_replace(FOLDER, name, text);
+                  : kmr_file_replace(STATE_DIR, name, text);
 
     if (err) {
-        snprintf(store->why, sizeof(store->why), FOLDER "/%s: %s", name,
-                 strerror(-err));
+        snprintf(store->error, sizeof(store->error),
+                 "cannot write " STATE_DIR "/%s: %s", name, strerror(-err));
         return false;
     }
     json_object_update(store->on_disk, json);
@@ -109,14 +116,18 @@ static uint64_t boot_ns(void)
            init.start * (NS_PER_S / (uint64_t)sysconf(_SC_CLK_TCK));
 }
 
-/* The file's mtime tells this, too, because that needs no free space. */
-static void note_alive(struct store *store)
+/* The time is stored in the file's mtime, too, which works on a full disk. */
+static void record_alive(struct store *store)
 {
     store->alive_ns = kmr_wall_us() * 1000;
     utimensat(AT_FDCWD, store->path, NULL, 0);
 }
 
-static void note_crash(struct store *store)
+/*
+ * Closes a replica that was left open. Its QEMU cannot have written after the
+ * grace period, nor after the host has rebooted.
+ */
+static void record_crash(struct store *store)
 {
     uint64_t alive_ns =
         MAX(store->alive_ns, kmr_imagewatch_stat(store->path).mtime_ns);
@@ -125,13 +136,15 @@ static void note_crash(struct store *store)
     if (booted_ns > alive_ns) {
         until_ns = MIN(until_ns, booted_ns);
     }
-    kmr_images_crashed(store->recorded, until_ns);
+    kmr_ctl_images_mark_crashed(store->recorded, until_ns);
     store->replica.meta.open = store->replica.meta.in_sync = false;
     store->replica.meta.crashed = true;
 }
 
-/* Tells kemarid what to watch. It runs before the inspection, so that a change
- * during the inspection leads to another one. */
+/*
+ * Adds the images that kemarid has to watch for changes to the reply. This
+ * precedes the inspection, so that a concurrent change triggers another one.
+ */
 static void list_watched(struct store *store, json_t *images)
 {
     json_t *list = json_deep_copy(images), *image;
@@ -149,52 +162,58 @@ static void list_watched(struct store *store, json_t *images)
     json_object_set_new(store->reply, "watch", list);
 }
 
+/* Lists the images of the domain XML in `found`, and inspects them. */
 static bool inspect(struct store *store, json_t *found, bool exclusive)
 {
     const char *config = kmr_json_string(store->request, "config");
-    struct kmr_domxml_error error = { 0 };
+    struct kmr_domxml_error xml_error = { 0 };
     g_autofree char *xml = NULL;
     struct kmr_domxml *dom;
-    bool good;
+    bool ok;
 
     store->replica.images = KMR_IMAGES_UNUSABLE;
     if (!config[0]) {
         return fail(store, "the resource was never started on this node");
     }
-    if (kmr_domxml_read_file(config, &dom, &error) != 0) {
-        return fail(store, error.text);
+    if (kmr_domxml_read_file(config, &dom, &xml_error) != 0) {
+        return fail(store, xml_error.text);
     }
     store->replica.defined_vm = kmr_replica_id(kmr_domxml_uuid(dom));
     xml = kmr_xml_dump(kmr_domxml_doc(dom), "UTF-8");
     json_object_set_new(store->reply, "xml", json_string(xml));
-    good = kmr_images_of(dom, found, store->why);
+    ok = kmr_ctl_images_from_domain(dom, found, store->error);
     kmr_domxml_free(dom);
     list_watched(store, found);
-    return good && kmr_images_inspect(found, store->recorded, exclusive,
-                                      &store->replica, store->why);
+    return ok && kmr_ctl_images_inspect(found, store->recorded, exclusive,
+                                        &store->replica, store->error);
 }
 
+/*
+ * Records the current images as the replica that `meta` describes. Fails if
+ * they have changed since the inspection on which kemarid has based its
+ * decision.
+ */
 static bool accept_images(struct store *store, const struct kmr_metadata *meta)
 {
     json_auto_t *found = json_object();
-    const char *room =
+    const char *sizes =
         json_string_value(json_object_get(store->request, "room"));
 
     if (!inspect(store, found, true) ||
-        (room && !kmr_images_fit(found, room, store->why))) {
+        (sizes && !kmr_ctl_images_fit(found, sizes, store->error))) {
         return false;
     }
     if (kmr_replica_fingerprint(&store->replica) !=
         kmr_json_u64(store->request, "fingerprint")) {
-        return fail(store, "its images are being changed right now");
+        return fail(store, "the disk images are being modified");
     }
     store->alive_ns = kmr_wall_us() * 1000;
-    kmr_images_keep_dropped(found, store->recorded);
+    kmr_ctl_images_keep_dropped(found, store->recorded);
     if (!save(store, meta, found)) {
         return false;
     }
     store->replica.images = KMR_IMAGES_INTACT;
-    store->why[0] = '\0';
+    store->error[0] = '\0';
     return true;
 }
 
@@ -213,80 +232,86 @@ static bool is_op(const struct store *store, enum kmr_store_op op)
                   kmr_store_op_text(op)) == 0;
 }
 
-static bool run(struct store *store)
+/* Executes the request. On failure, returns false and sets `error`. */
+static bool execute(struct store *store)
 {
-    struct kmr_metadata wanted =
+    struct kmr_metadata requested =
         kmr_metadata_from_json(json_object_get(store->request, "meta"));
     struct kmr_metadata *stored = &store->replica.meta;
-    bool expected =
+    bool same_instance =
         stored->instance == kmr_json_u64(store->request, "instance");
-    bool stores =
+    bool writes_meta =
         is_op(store, KMR_STORE_UPDATE) || is_op(store, KMR_STORE_CLOSE);
     json_auto_t *found = json_object();
     bool closes = is_op(store, KMR_STORE_CLOSE);
 
-    if (stored->open && expected &&
-        (closes || wanted.open || is_op(store, KMR_STORE_INSPECT))) {
-        note_alive(store);
+    if (stored->open && same_instance &&
+        (closes || requested.open || is_op(store, KMR_STORE_INSPECT))) {
+        record_alive(store);
         if (closes) {
-            kmr_images_close(store->recorded);
+            kmr_ctl_images_close(store->recorded);
         } else {
-            kmr_images_advance(store->recorded);
+            kmr_ctl_images_refresh(store->recorded);
         }
     } else if (stored->open) {
-        note_crash(store);
+        record_crash(store);
     }
-    kmr_images_settle(store->recorded);
-    if (!save(store, stores && expected ? &wanted : stored, store->recorded)) {
+    kmr_ctl_images_recover_stamps(store->recorded);
+    if (!save(store, writes_meta && same_instance ? &requested : stored,
+              store->recorded)) {
         return false;
     }
     if (is_op(store, KMR_STORE_ACCEPT)) {
-        return accept_images(store, &wanted);
+        return accept_images(store, &requested);
     }
     if (stored->open) {
         list_watched(store, store->recorded);
     } else {
-        inspect(store, found, false); /* "Unusable" is a result, too. */
+        inspect(store, found, false); /* A failure is reported as "unusable". */
     }
-    return !stores || expected ||
-           fail(store, "its replica metadata was replaced or deleted");
+    return !writes_meta || same_instance ||
+           fail(store, "the replica metadata was replaced or deleted");
 }
 
-int kmr_ctl_replica(const char *vm)
+int kmr_ctl_replica_run(const struct kmr_ctl_args *args)
 {
+    const char *vm = args->operands[0];
     json_auto_t *request = json_loadf(stdin, 0, NULL);
     json_auto_t *reply = json_object();
-    g_autofree char *path = g_strdup_printf(FOLDER "/%s.replica", vm);
+    g_autofree char *path = g_strdup_printf(STATE_DIR "/%s.replica", vm);
     struct store store = {
         .vm = vm, .path = path, .request = request, .reply = reply
     };
     g_autofree char *lock = g_strdup_printf("%s.replica", vm);
-    g_autofree char *why = NULL;
+    g_autofree char *error = NULL;
     bool done;
 
     if (!request || !kmr_text_is_name(vm)) {
-        fputs("replica: needs a VM's name, and a request on stdin\n", stderr);
+        fputs("kemarictl replica: expected a valid VM name, and a JSON request "
+              "on stdin\n",
+              stderr);
         return KMR_CTL_USAGE;
     }
-    /* A child that kemarid gave up may still wait for its disk. */
+    /* An earlier child that has timed out may still be blocked on a disk. */
     if (kmr_file_lock(KMR_CTL_RUN_DIR, lock) != 0) {
-        fputs("an earlier inspection of its images has not ended\n", stderr);
+        fputs("an earlier inspection of the disk images is still running\n",
+              stderr);
         return KMR_CTL_FAILED;
     }
     load(&store);
-    done = run(&store);
+    done = execute(&store);
     if (done && store.replica.meta.open) {
         describe_open(&store);
     }
     if (store.replica.written_s == 0) { /* A device has no mtime. */
         store.replica.written_s = store.alive_ns / NS_PER_S;
     }
-    why = g_utf8_make_valid(store.why, -1);
+    error = g_utf8_make_valid(store.error, -1);
     json_object_set_new(reply, "done", json_boolean(done));
-    json_object_set_new(reply, "why", json_string(why));
+    json_object_set_new(reply, "why", json_string(error));
     json_object_set_new(reply, "replica", kmr_replica_to_json(&store.replica));
     json_decref(store.recorded);
     json_decref(store.on_disk);
-    return json_dumpf(reply, stdout, JSON_COMPACT) == 0 ? KMR_CTL_DONE
+    return json_dumpf(reply, stdout, JSON_COMPACT) == 0 ? KMR_CTL_SUCCESS
                                                         : KMR_CTL_FAILED;
 }

@@ -1,229 +1,162 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "kemarictl/ctl.h"
+/*
+ * Prints the status of the VMs: a summary line and a table, or the details of
+ * one VM. The summary and the exit status suit a monitoring plugin.
+ */
+#include "kemarictl/status.h"
 
+#include <poll.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
+#include <unistd.h>
 
-/* `kemarictl status` for people. */
+#include <glib.h>
 
-static const json_t *side(const json_t *pair, const char *which)
-{
-    return json_object_get(pair, which);
-}
+#include "kemarictl/client.h"
+#include "kemarictl/json.h"
+#include "kemarictl/pacemaker.h"
+#include "kemarictl/pair.h"
+#include "kemarictl/timestamp.h"
 
-static bool is(const json_t *pair, const char *state)
-{
-    return strcmp(kmr_ctl_text(pair, "state"), state) == 0;
-}
+#define WATCH_INTERVAL_MS 1000
+#define CLEAR_SCREEN "\033[H\033[2J"
 
-const json_t *kmr_ctl_pair(const json_t *root, const char *vm)
-{
-    const json_t *pair;
-    size_t i;
-
-    json_array_foreach(json_object_get(root, "pairs"), i, pair) {
-        if (strcmp(kmr_ctl_text(pair, "name"), vm) == 0) {
-            return pair;
-        }
-    }
-    return NULL;
-}
-
-const char *kmr_ctl_network_fault(const json_t *pair)
-{
-    return kmr_ctl_text(json_object_get(pair, "network"), "reason");
-}
-
-bool kmr_ctl_network_is(const json_t *pair, const char *state)
-{
-    return strcmp(kmr_ctl_text(json_object_get(pair, "network"), "state"),
-                  state) == 0;
-}
-
-enum kmr_ctl_verdict kmr_ctl_judge(const json_t *pair)
-{
-    enum kmr_ctl_plan plan = kmr_ctl_plan(pair);
-
-    if (kmr_ctl_network_is(pair, "primary-down")) {
-        return KMR_CTL_CRITICAL;
-    }
-    if (is(pair, "protected") && *kmr_ctl_network_fault(pair)) {
-        return KMR_CTL_WARNING;
-    }
-    if (is(pair, "protected") || plan == KMR_CTL_PLAN_STOPPED ||
-        plan == KMR_CTL_PLAN_NONE) {
-        return KMR_CTL_OK;
-    }
-    if (is(pair, "stopped")) {
-        /* kemarid does not know whether it is to run */
-        return plan == KMR_CTL_PLAN_UNKNOWN ? KMR_CTL_OK : KMR_CTL_CRITICAL;
-    }
-    if (is(pair, "holding") || is(pair, "failed")) {
-        return KMR_CTL_CRITICAL;
-    }
-    return plan == KMR_CTL_PLAN_ALONE ? KMR_CTL_OK : KMR_CTL_WARNING;
-}
-
-bool kmr_ctl_is_deleted(const json_t *pair)
-{
-    return is(pair, "stopped") && kmr_ctl_plan(pair) == KMR_CTL_PLAN_NONE;
-}
-
-const char *kmr_ctl_mismatch(const json_t *pair)
-{
-    return kmr_ctl_text(json_object_get(pair, "verify"), "mismatch");
-}
-
-int kmr_ctl_verify_percent(const json_t *pair)
-{
-    const json_t *verify = json_object_get(pair, "verify");
-    long long done = kmr_ctl_number(verify, "done");
-    long long total = kmr_ctl_number(verify, "total");
-
-    return done < 0 || done >= total
-               ? 100
-               : (int)(100.0 * (double)done / (double)total);
-}
-
-long long kmr_ctl_unreadable_bytes(const json_t *pair)
-{
-    const json_t *own_disks = json_object_get(pair, "replicated_disks");
-    const json_t *disk;
-    unsigned long long bytes = 0;
-    size_t i;
-
-    json_array_foreach(json_object_get(own_disks, "disks"), i, disk) {
-        bytes += (unsigned long long)kmr_ctl_number(disk, "unreadable");
-    }
-    return (long long)bytes;
-}
-
+/*
+ * A kept replica may hold data that the primary lacks, so it is not overwritten
+ * until the administrator has decided.
+ */
 static bool has_kept_replica(const json_t *pair)
 {
-    return kmr_ctl_number(json_object_get(pair, "replicated_disks"), "kept") >
-           0;
+    return kmr_ctl_json_int(kmr_ctl_pair_disks(pair), "kept") > 0;
 }
 
-/* kmr_ctl_judge() leaves these out, because they have their own metrics. */
 static bool replicas_differ(const json_t *pair)
 {
-    return *kmr_ctl_mismatch(pair) || has_kept_replica(pair) ||
-           kmr_ctl_unreadable_bytes(pair) > 0;
+    return *kmr_ctl_pair_mismatch(pair) || has_kept_replica(pair) ||
+           kmr_ctl_pair_unreadable_bytes(pair) > 0;
 }
 
 static enum kmr_ctl_verdict exit_code(const json_t *pair)
 {
-    enum kmr_ctl_verdict verdict = kmr_ctl_judge(pair);
+    enum kmr_ctl_verdict verdict = kmr_ctl_pair_verdict(pair);
 
     return verdict == KMR_CTL_OK && replicas_differ(pair) ? KMR_CTL_WARNING
                                                           : verdict;
 }
 
-static void since(const json_t *pair, char *ret_text, size_t size)
+/* Formats the time of the last state change, or "" if it is unknown. */
+static void format_since(const json_t *pair, char *ret_text, size_t size)
 {
-    const char *stamp = kmr_ctl_text(pair, "since");
+    const char *stamp = kmr_ctl_json_str(pair, "since");
 
     ret_text[0] = '\0';
     if (*stamp) {
-        kmr_ctl_local_time(stamp, ret_text, size);
+        kmr_ctl_timestamp_format(kmr_ctl_timestamp_parse(stamp), ret_text,
+                                 size);
     }
 }
 
-/* ---- one VM ---- */
+/* ---- The details of one VM ---- */
 
-static void show_side(const json_t *pair, const char *which)
+static void print_instance(const json_t *pair, const char *role)
 {
-    const json_t *qemu = side(pair, which);
+    const json_t *qemu = json_object_get(pair, role);
 
     if (json_is_object(qemu)) {
-        printf("  %-9s %s (instance %s)\n", which, kmr_ctl_text(qemu, "node"),
-               kmr_ctl_text(qemu, "instance"));
+        printf("  %-9s %s (instance %s)\n", role,
+               kmr_ctl_json_str(qemu, "node"),
+               kmr_ctl_json_str(qemu, "instance"));
     }
 }
 
-static void show_quantiles(const char *what, const json_t *q)
+static void print_quantiles(const char *title, const json_t *quantiles)
 {
-    if (json_is_object(q) && kmr_ctl_number(q, "max") > 0) {
-        printf("  %-9s p50 %lld  p95 %lld  p99 %lld  max %lld us\n", what,
-               kmr_ctl_number(q, "p50"), kmr_ctl_number(q, "p95"),
-               kmr_ctl_number(q, "p99"), kmr_ctl_number(q, "max"));
+    if (json_is_object(quantiles) && kmr_ctl_json_int(quantiles, "max") > 0) {
+        printf("  %-9s p50 %lld  p95 %lld  p99 %lld  max %lld us\n", title,
+               kmr_ctl_json_int(quantiles, "p50"),
+               kmr_ctl_json_int(quantiles, "p95"),
+               kmr_ctl_json_int(quantiles, "p99"),
+               kmr_ctl_json_int(quantiles, "max"));
     }
 }
 
-static void show_verify(const json_t *pair)
+static void print_verify(const json_t *pair)
 {
     const json_t *verify = json_object_get(pair, "verify");
-    time_t verified = (time_t)kmr_ctl_number(verify, "verified");
+    time_t verified = (time_t)kmr_ctl_json_int(verify, "verified");
     char when[32];
     struct tm tm;
 
-    if (strcmp(kmr_ctl_text(verify, "state"), "running") == 0) {
-        printf("  %-9s %d %% done\n", "verify", kmr_ctl_verify_percent(pair));
+    if (kmr_ctl_json_is(verify, "state", "running")) {
+        printf("  %-9s %d %% done\n", "verify",
+               kmr_ctl_pair_verify_percent(pair));
     } else if (verified && localtime_r(&verified, &tm) &&
                strftime(when, sizeof(when), "%F %R", &tm)) {
         printf("  %-9s %s\n", "verified", when);
     }
-    if (*kmr_ctl_mismatch(pair)) {
-        printf("  %-9s %s\n", "MISMATCH", kmr_ctl_mismatch(pair));
+    if (*kmr_ctl_pair_mismatch(pair)) {
+        printf("  %-9s %s\n", "MISMATCH", kmr_ctl_pair_mismatch(pair));
     }
 }
 
-static void show_disks(const json_t *own)
+static void print_disks(const json_t *disks)
 {
     const json_t *item;
     size_t i;
 
-    if (!json_is_object(own)) {
+    if (!json_is_object(disks)) {
         return;
     }
-    printf("  %-9s own", "disks");
-    json_array_foreach(json_object_get(own, "current"), i, item) {
-        printf("%s %s", i ? " and" : "; the newest are on",
+    printf("  %-9s replicated", "disks");
+    json_array_foreach(json_object_get(disks, "current"), i, item) {
+        printf("%s %s", i ? " and" : "; up to date on",
                json_string_value(item));
     }
     putchar('\n');
-    json_array_foreach(json_object_get(own, "disks"), i, item) {
-        printf("  %-9s %s\n", "", kmr_ctl_text(item, "text"));
+    json_array_foreach(json_object_get(disks, "disks"), i, item) {
+        printf("  %-9s %s\n", "", kmr_ctl_json_str(item, "text"));
     }
-    json_array_foreach(json_object_get(own, "replicas"), i, item) {
+    json_array_foreach(json_object_get(disks, "replicas"), i, item) {
         const json_t *choice;
         size_t k;
 
-        printf("  %-9s %s\n", "", kmr_ctl_text(item, "text"));
+        printf("  %-9s %s\n", "", kmr_ctl_json_str(item, "text"));
         json_array_foreach(json_object_get(item, "choices"), k, choice) {
             printf("  %-11s %s\n", "", json_string_value(choice));
         }
     }
 }
 
-static void show_network(const json_t *pair)
+static void print_network(const json_t *pair)
 {
-    const char *state = kmr_ctl_text(json_object_get(pair, "network"), "state");
-    const char *fault = kmr_ctl_network_fault(pair);
+    const char *state =
+        kmr_ctl_json_str(json_object_get(pair, "network"), "state");
+    const char *fault = kmr_ctl_pair_network_fault(pair);
 
-    if (*fault && strcmp(fault, kmr_ctl_text(pair, "reason")) != 0) {
+    if (*fault && strcmp(fault, kmr_ctl_json_str(pair, "reason")) != 0) {
         printf("  %-9s %s: %s\n", "network", state, fault);
-    } else if (*state && is(pair, "protected")) {
+    } else if (*state && kmr_ctl_pair_is(pair, "protected")) {
         printf("  %-9s %s\n", "network", state);
     }
 }
 
-/* "vm0: protected since 14:02:11 (node1 -> node2)" */
-static void show_pair(const json_t *pair)
+/* The first line is like "vm0: protected since 14:02:11 (node1 -> node2)". */
+static void print_details(const json_t *pair)
 {
-    const char *primary = kmr_ctl_text(side(pair, "primary"), "node");
-    const char *standby = kmr_ctl_text(side(pair, "standby"), "node");
-    const char *reason = kmr_ctl_text(pair, "reason");
+    const char *primary = kmr_ctl_pair_node(pair, "primary");
+    const char *standby = kmr_ctl_pair_node(pair, "standby");
+    const char *reason = kmr_ctl_json_str(pair, "reason");
     char when[32];
 
-    printf("%s: %s", kmr_ctl_text(pair, "name"), kmr_ctl_text(pair, "state"));
-    if (is(pair, "syncing")) {
-        printf(" %lld%%", kmr_ctl_number(pair, "progress"));
+    printf("%s: %s", kmr_ctl_json_str(pair, "name"),
+           kmr_ctl_json_str(pair, "state"));
+    if (kmr_ctl_pair_is(pair, "syncing")) {
+        printf(" %lld%%", kmr_ctl_json_int(pair, "progress"));
     }
-    since(pair, when, sizeof(when));
+    format_since(pair, when, sizeof(when));
     if (*when) {
         printf(" since %s", when);
     }
@@ -231,29 +164,29 @@ static void show_pair(const json_t *pair)
         printf(" (%s%s%s)", primary, *standby ? " -> " : "", standby);
     }
     printf("%s%s\n", *reason ? ": " : "", reason);
-    show_side(pair, "primary");
-    show_side(pair, "standby");
-    show_network(pair);
-    show_disks(json_object_get(pair, "replicated_disks"));
+    print_instance(pair, "primary");
+    print_instance(pair, "standby");
+    print_network(pair);
+    print_disks(kmr_ctl_pair_disks(pair));
     if (json_is_true(json_object_get(pair, "reserved"))) {
         printf("  %-9s reserved: only the primary can write\n", "disks");
     }
-    show_verify(pair);
-    if (kmr_ctl_number(pair, "checkpoints") > 0) {
+    print_verify(pair);
+    if (kmr_ctl_json_int(pair, "checkpoints") > 0) {
         printf("  %-9s %lld checkpoints, the last one %lld ms ago\n", "engine",
-               kmr_ctl_number(pair, "checkpoints"),
-               kmr_ctl_number(pair, "lag_ms"));
+               kmr_ctl_json_int(pair, "checkpoints"),
+               kmr_ctl_json_int(pair, "lag_ms"));
     }
-    if (kmr_ctl_number(pair, "throttle") > 0) {
-        printf("  %-9s held for %lld %% of the time: it dirties memory "
-               "faster than the link carries it\n",
-               "overload", kmr_ctl_number(pair, "throttle"));
+    if (kmr_ctl_json_int(pair, "throttle") > 0) {
+        printf("  %-9s throttled %lld %% of the time: the guest dirties memory "
+               "faster than it can be replicated\n",
+               "overload", kmr_ctl_json_int(pair, "throttle"));
     }
-    show_quantiles("freeze", json_object_get(pair, "freeze_us"));
-    show_quantiles("ack", json_object_get(pair, "ack_us"));
+    print_quantiles("freeze", json_object_get(pair, "freeze_us"));
+    print_quantiles("ack", json_object_get(pair, "ack_us"));
 }
 
-/* ---- all of them ---- */
+/* ---- The table of all VMs ---- */
 
 enum column { VM, STATE, RUNS_ON, STANDBY, LAG, SINCE, NOTE, COLUMNS };
 
@@ -263,10 +196,8 @@ static const char *const titles[COLUMNS] = { "VM",      "STATE", "RUNS ON",
 
 #define CELL_MAX 512
 
-static void cell(char *ret_text, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
-
-static void cell(char *ret_text, const char *format, ...)
+G_GNUC_PRINTF(2, 3)
+static void set_cell(char *ret_text, const char *format, ...)
 {
     va_list args;
 
@@ -277,44 +208,46 @@ static void cell(char *ret_text, const char *format, ...)
 
 static void fill_row(const json_t *pair, char (*ret_cells)[CELL_MAX])
 {
-    long long throttle = kmr_ctl_number(pair, "throttle");
+    long long throttle = kmr_ctl_json_int(pair, "throttle");
 
-    cell(ret_cells[VM], "%s", kmr_ctl_text(pair, "name"));
-    if (is(pair, "syncing")) {
-        cell(ret_cells[STATE], "syncing %lld%%",
-             kmr_ctl_number(pair, "progress"));
+    set_cell(ret_cells[VM], "%s", kmr_ctl_json_str(pair, "name"));
+    if (kmr_ctl_pair_is(pair, "syncing")) {
+        set_cell(ret_cells[STATE], "syncing %lld%%",
+                 kmr_ctl_json_int(pair, "progress"));
     } else {
-        cell(ret_cells[STATE], "%s", kmr_ctl_text(pair, "state"));
+        set_cell(ret_cells[STATE], "%s", kmr_ctl_json_str(pair, "state"));
     }
-    cell(ret_cells[RUNS_ON], "%s", kmr_ctl_text(side(pair, "primary"), "node"));
-    cell(ret_cells[STANDBY], "%s", kmr_ctl_text(side(pair, "standby"), "node"));
+    set_cell(ret_cells[RUNS_ON], "%s", kmr_ctl_pair_node(pair, "primary"));
+    set_cell(ret_cells[STANDBY], "%s", kmr_ctl_pair_node(pair, "standby"));
     ret_cells[LAG][0] = '\0';
-    if (is(pair, "protected")) {
-        cell(ret_cells[LAG], "%lld ms", kmr_ctl_number(pair, "lag_ms"));
+    if (kmr_ctl_pair_is(pair, "protected")) {
+        set_cell(ret_cells[LAG], "%lld ms", kmr_ctl_json_int(pair, "lag_ms"));
     }
-    since(pair, ret_cells[SINCE], CELL_MAX);
-    if (!is(pair, "protected") && kmr_ctl_network_is(pair, "primary-down")) {
-        cell(ret_cells[NOTE], "%s; %s", kmr_ctl_text(pair, "reason"),
-             kmr_ctl_network_fault(pair));
-    } else if (is(pair, "protected") && throttle > 0 &&
-               !*kmr_ctl_network_fault(pair)) {
-        cell(ret_cells[NOTE], "held back %lld %% of the time", throttle);
+    format_since(pair, ret_cells[SINCE], CELL_MAX);
+    if (!kmr_ctl_pair_is(pair, "protected") &&
+        kmr_ctl_pair_network_is(pair, "primary-down")) {
+        set_cell(ret_cells[NOTE], "%s; %s", kmr_ctl_json_str(pair, "reason"),
+                 kmr_ctl_pair_network_fault(pair));
+    } else if (kmr_ctl_pair_is(pair, "protected") && throttle > 0 &&
+               !*kmr_ctl_pair_network_fault(pair)) {
+        set_cell(ret_cells[NOTE], "throttled %lld %% of the time", throttle);
     } else {
-        cell(ret_cells[NOTE], "%s", kmr_ctl_text(pair, "reason"));
+        set_cell(ret_cells[NOTE], "%s", kmr_ctl_json_str(pair, "reason"));
     }
     if (has_kept_replica(pair) && !ret_cells[NOTE][0]) {
-        cell(ret_cells[NOTE], "another replica is kept: kemarictl status %s",
-             kmr_ctl_text(pair, "name"));
+        set_cell(ret_cells[NOTE],
+                 "a diverged replica is kept; see kemarictl status %s",
+                 kmr_ctl_json_str(pair, "name"));
     }
-    if (*kmr_ctl_mismatch(pair)) {
+    if (*kmr_ctl_pair_mismatch(pair)) {
         size_t used = strlen(ret_cells[NOTE]);
 
         snprintf(ret_cells[NOTE] + used, CELL_MAX - used, "%s%s",
-                 used ? "; " : "", kmr_ctl_mismatch(pair));
+                 used ? "; " : "", kmr_ctl_pair_mismatch(pair));
     }
 }
 
-static void widen(int *widths, const json_t *pair)
+static void widen_columns(int *widths, const json_t *pair)
 {
     char cells[COLUMNS][CELL_MAX];
 
@@ -326,7 +259,8 @@ static void widen(int *widths, const json_t *pair)
     }
 }
 
-static void show_row(const int *widths, const json_t *pair)
+/* Prints the row of `pair`, or the column titles if `pair` is NULL. */
+static void print_row(const int *widths, const json_t *pair)
 {
     char cells[COLUMNS][CELL_MAX], line[COLUMNS * (CELL_MAX + 2)];
     size_t used = 0;
@@ -344,35 +278,37 @@ static void show_row(const int *widths, const json_t *pair)
     printf("%.*s\n", (int)used, line);
 }
 
-struct count {
-    unsigned wanted, protected, unprotected, down, alone, mismatched;
+/* The numbers of VMs for the summary line. */
+struct totals {
+    unsigned expected; /* VMs that should be protected */
+    unsigned protected, unprotected, down, nonpromotable, mismatched;
 };
 
-static void count_pair(struct count *count, const json_t *pair)
+static void count_pair(struct totals *totals, const json_t *pair)
 {
-    enum kmr_ctl_verdict verdict = kmr_ctl_judge(pair);
-    enum kmr_ctl_plan plan = kmr_ctl_plan(pair);
+    enum kmr_ctl_verdict verdict = kmr_ctl_pair_verdict(pair);
+    enum kmr_ctl_target target = kmr_ctl_pacemaker_target(pair);
 
-    count->unprotected += verdict == KMR_CTL_WARNING;
-    count->mismatched += replicas_differ(pair);
-    count->down += verdict == KMR_CTL_CRITICAL;
-    if (plan == KMR_CTL_PLAN_ALONE) {
-        count->alone++;
-    } else if (verdict != KMR_CTL_OK || is(pair, "protected")) {
-        count->wanted++;
-        count->protected +=
-            is(pair, "protected") && !*kmr_ctl_network_fault(pair);
+    totals->unprotected += verdict == KMR_CTL_WARNING;
+    totals->mismatched += replicas_differ(pair);
+    totals->down += verdict == KMR_CTL_CRITICAL;
+    if (target == KMR_CTL_TARGET_NONPROMOTABLE) {
+        totals->nonpromotable++;
+    } else if (verdict != KMR_CTL_OK || kmr_ctl_pair_is(pair, "protected")) {
+        totals->expected++;
+        totals->protected += kmr_ctl_pair_is(pair, "protected") &&
+                             !*kmr_ctl_pair_network_fault(pair);
     }
 }
 
-/* "OK: 2 of 2 VMs protected; 3 nodes, quorate" */
-static enum kmr_ctl_verdict show_verdict(const json_t *root,
-                                         const struct count *count)
+/* Prints a line like "OK: 2 of 2 VMs protected; 3 nodes, quorate". */
+static enum kmr_ctl_verdict print_summary(const json_t *root,
+                                          const struct totals *totals)
 {
     size_t nodes = json_array_size(json_object_get(root, "nodes"));
     bool quorate = json_is_true(json_object_get(root, "quorate"));
-    enum kmr_ctl_verdict verdict = !quorate || count->down ? KMR_CTL_CRITICAL
-                                   : count->unprotected || count->mismatched
+    enum kmr_ctl_verdict verdict = !quorate || totals->down ? KMR_CTL_CRITICAL
+                                   : totals->unprotected || totals->mismatched
                                        ? KMR_CTL_WARNING
                                        : KMR_CTL_OK;
 
@@ -380,75 +316,120 @@ static enum kmr_ctl_verdict show_verdict(const json_t *root,
            verdict == KMR_CTL_OK        ? "OK"
            : verdict == KMR_CTL_WARNING ? "WARNING"
                                         : "CRITICAL",
-           count->protected, count->wanted);
-    if (count->down) {
-        printf(", %u down", count->down);
+           totals->protected, totals->expected);
+    if (totals->down) {
+        printf(", %u down", totals->down);
     }
-    if (count->mismatched) {
-        printf(", %u with replicas that differ", count->mismatched);
+    if (totals->mismatched) {
+        printf(", %u with replicas that differ", totals->mismatched);
     }
-    if (count->alone) {
-        printf(", %u without promotable", count->alone);
+    if (totals->nonpromotable) {
+        printf(", %u non-promotable", totals->nonpromotable);
     }
     if (nodes > 0) {
         printf("; %zu node%s", nodes, nodes == 1 ? "" : "s");
     }
     printf("%s %s\n", nodes > 0 ? "," : ";",
-           quorate ? "quorate" : "NO QUORUM: nothing is decided here");
+           quorate ? "quorate" : "NO QUORUM on this node");
     return verdict;
 }
 
-static int by_name(const void *a, const void *b)
+static int compare_names(const void *a, const void *b)
 {
-    return strcmp(kmr_ctl_text(*(const json_t *const *)a, "name"),
-                  kmr_ctl_text(*(const json_t *const *)b, "name"));
+    return strcmp(kmr_ctl_json_str(*(const json_t *const *)a, "name"),
+                  kmr_ctl_json_str(*(const json_t *const *)b, "name"));
 }
 
-int kmr_ctl_tell_status(const json_t *root, const char *vm, bool all)
+static enum kmr_ctl_verdict print_table(const json_t *root, bool all)
 {
     const json_t *pairs = json_object_get(root, "pairs"), *pair;
-    const json_t **list =
-        calloc(json_array_size(pairs) + 1, sizeof(const json_t *));
-    struct count count = { 0 };
+    g_autofree const json_t **list =
+        g_new0(const json_t *, json_array_size(pairs) + 1);
+    struct totals totals = { 0 };
     int widths[COLUMNS] = { 0 };
     unsigned shown = 0, deleted = 0;
     enum kmr_ctl_verdict verdict;
     size_t i;
 
-    pair = vm ? kmr_ctl_pair(root, vm) : NULL;
-    if (pair) {
-        show_pair(pair);
-    }
-    if (pair || !list) {
-        free(list);
-        return pair ? exit_code(pair) : KMR_CTL_UNKNOWN;
-    }
     json_array_foreach(pairs, i, pair) {
-        if (!all && kmr_ctl_is_deleted(pair)) {
+        if (!all && kmr_ctl_pair_is_deleted(pair)) {
             deleted++;
             continue;
         }
         list[shown++] = pair;
-        widen(widths, pair);
-        count_pair(&count, pair);
+        widen_columns(widths, pair);
+        count_pair(&totals, pair);
     }
-    qsort(list, shown, sizeof(list[0]), by_name);
-    verdict = show_verdict(root, &count);
+    qsort(list, shown, sizeof(list[0]), compare_names);
+    verdict = print_summary(root, &totals);
     for (i = 0; i < COLUMNS; i++) {
         int width = (int)strlen(titles[i]);
 
         widths[i] = width > widths[i] ? width : widths[i];
     }
     if (shown > 0) {
-        show_row(widths, NULL);
+        print_row(widths, NULL);
     }
     for (i = 0; i < shown; i++) {
-        show_row(widths, list[i]);
+        print_row(widths, list[i]);
     }
     if (deleted > 0) {
-        printf("(%u without a resource any more: kemarictl status --all)\n",
-               deleted);
+        printf("(%u without a resource not shown; use --all)\n", deleted);
     }
-    free(list);
     return verdict;
+}
+
+/* ---- The commands ---- */
+
+static int print_status(const json_t *reply, const struct kmr_ctl_args *args)
+{
+    const char *vm = args->operands[0];
+    const json_t *pair = vm ? kmr_ctl_pair_find(reply, vm) : NULL;
+
+    if (!pair) {
+        return print_table(reply, kmr_ctl_command_flag(args, "--all"));
+    }
+    print_details(pair);
+    return exit_code(pair);
+}
+
+int kmr_ctl_status_run(const struct kmr_ctl_args *args)
+{
+    int result =
+        kmr_ctl_client_request(args, KMR_CTL_CLIENT_TIMEOUT_MS, print_status);
+
+    if (result < 0) {
+        fprintf(stderr, "kemarictl: %s\n", kmr_ctl_client_strerror(result));
+        return KMR_CTL_UNKNOWN;
+    }
+    return result;
+}
+
+/* `watch` continues whatever the verdict is. */
+static int print_watched(const json_t *reply, const struct kmr_ctl_args *args)
+{
+    print_status(reply, args);
+    return KMR_CTL_SUCCESS;
+}
+
+int kmr_ctl_status_watch(const struct kmr_ctl_args *args)
+{
+    struct kmr_ctl_args status_args = *args;
+    int result;
+
+    status_args.request[0] = "status";
+    while (true) {
+        if (isatty(STDOUT_FILENO)) {
+            fputs(CLEAR_SCREEN, stdout);
+        }
+        result = kmr_ctl_client_request(&status_args, KMR_CTL_CLIENT_TIMEOUT_MS,
+                                        print_watched);
+        if (result != 0) {
+            return kmr_ctl_client_exit_status(result);
+        }
+        if (fflush(stdout) != 0) {
+            return KMR_CTL_FAILED;
+        }
+        poll(NULL, 0, WATCH_INTERVAL_MS);
+    }
 }

@@ -1,8 +1,14 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* `kemarictl verify` sends a request to the primary, and follows its status. */
-#include "kemarictl/ctl.h"
+/*
+ * Verifies replicated disks online, like `drbdadm verify`. QEMU does the work.
+ * This command sends the request through the local kemarid to the primary, and
+ * polls the status, so interrupting it does not stop the verification.
+ *
+ * The functions here return an exit status, and have printed the error if it is
+ * not 0. They keep `*pair` up to date with the VM's status.
+ */
+#include "kemarictl/verify.h"
 
-#include <errno.h>
 #include <poll.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -10,16 +16,23 @@
 
 #include <glib.h>
 
-#include "core/verify.h"
 #include "common/clock.h"
 #include "common/ipc.h"
+#include "core/verify.h"
+#include "kemarictl/client.h"
+#include "kemarictl/json.h"
+#include "kemarictl/pacemaker.h"
+#include "kemarictl/pair.h"
 
 #define POLL_MS 300
-#define ANSWER_MS 12000
-#define PRIMARY_MS 30000 /* The primary has so long to react. */
+#define PRIMARY_TIMEOUT_MS 30000 /* for the primary to act on a request */
 
-static int fail(const char *format, ...) G_GNUC_PRINTF(1, 2);
+struct options {
+    const char *keep, *mib_s; /* values of --keep and --bandwidth, or NULL */
+    bool all, here, cancel;
+};
 
+G_GNUC_PRINTF(1, 2)
 static int fail(const char *format, ...)
 {
     va_list args;
@@ -31,97 +44,101 @@ static int fail(const char *format, ...)
     return KMR_CTL_FAILED;
 }
 
-/* Returns an exit code, and has printed why it is not 0. */
-static int call(int count, const char *const *words, json_t **ret_answer)
+/* Sends a request to kemarid. `ret_reply` may be NULL. */
+static int call(int argc, const char *const *argv, json_t **ret_reply)
 {
     g_autofree char *out = NULL, *err = NULL;
-    int code = kmr_ipc_call(count, words, ANSWER_MS, &out, &err);
+    int code = kmr_ipc_call(argc, argv, KMR_CTL_CLIENT_WAIT_MS, &out, &err);
 
     if (code < 0) {
-        fail("kemarictl: no answer from kemarid: %s", strerror(-code));
-        return code == -ENOTCONN ? KMR_CTL_NO_KEMARID : KMR_CTL_FAILED;
+        return kmr_ctl_client_exit_status(code);
     }
     if (code > 0) {
         return fail("%s", err ? err : "");
     }
-    if (ret_answer) {
-        *ret_answer = json_loads(out ? out : "", 0, NULL);
+    if (ret_reply) {
+        *ret_reply = json_loads(out ? out : "", 0, NULL);
     }
-    return KMR_CTL_DONE;
+    return KMR_CTL_SUCCESS;
 }
 
-/* Replaces `*pair` by the VM's present status. Returns as call() does. */
+/* Replaces `*pair` with the VM's current status. */
 static int refresh(const char *vm, json_t **pair)
 {
     json_auto_t *root = NULL;
     int code = call(2, (const char *[]){ "status", vm }, &root);
 
     json_decref(*pair);
-    *pair = json_deep_copy(kmr_ctl_pair(root, vm));
+    *pair = json_deep_copy(kmr_ctl_pair_find(root, vm));
     return code;
 }
 
-static const char *text(const json_t *pair, const char *part, const char *key)
+static const char *nested_str(const json_t *pair, const char *part,
+                              const char *key)
 {
-    return kmr_ctl_text(json_object_get(pair, part), key);
+    return kmr_ctl_json_str(json_object_get(pair, part), key);
 }
 
-static long long number(const json_t *pair, const char *key)
+static long long verify_int(const json_t *pair, const char *key)
 {
-    return kmr_ctl_number(json_object_get(pair, "verify"), key);
+    return kmr_ctl_json_int(json_object_get(pair, "verify"), key);
 }
 
-static bool is_on(const json_t *pair, const char *side, const char *node)
+static bool role_is_on(const json_t *pair, const char *role, const char *node)
 {
-    return strcmp(text(pair, side, "node"), node) == 0;
+    return strcmp(kmr_ctl_pair_node(pair, role), node) == 0;
 }
 
 static bool is_protected(const json_t *pair)
 {
-    return strcmp(kmr_ctl_text(pair, "state"), "protected") == 0;
+    return kmr_ctl_json_is(pair, "state", "protected");
 }
 
-static bool run_is(const json_t *pair, const char *state)
+static bool job_is(const json_t *pair, const char *state)
 {
-    return strcmp(text(pair, "verify", "state"), state) == 0;
+    return strcmp(nested_str(pair, "verify", "state"), state) == 0;
 }
 
-/* Returns when the primary's status shows the outcome of the request. */
+/*
+ * Sends `action` to the primary, and waits until its counter of requests shows
+ * that it has accepted or rejected the action.
+ */
 static int request(const char *vm, json_t **pair, const char *action,
                    const char *mib_s)
 {
-    const char *words[] = { "verify", vm, action,
-                            text(*pair, "primary", "instance"),
-                            mib_s ? mib_s : "0" };
-    long long before = number(*pair, "requests");
-    uint64_t end_ms = kmr_now_ms() + PRIMARY_MS;
-    int code = call(G_N_ELEMENTS(words), words, NULL);
+    const char *argv[] = { "verify", vm, action,
+                           nested_str(*pair, "primary", "instance"),
+                           mib_s ? mib_s : "0" };
+    long long before = verify_int(*pair, "requests");
+    uint64_t deadline_ms = kmr_now_ms() + PRIMARY_TIMEOUT_MS;
+    int code = call(G_N_ELEMENTS(argv), argv, NULL);
 
-    while (code == 0 && number(*pair, "requests") == before) {
-        if (kmr_now_ms() > end_ms) {
-            return fail("%s: its primary does not answer: kemarictl status %s",
-                        vm, vm);
+    while (code == 0 && verify_int(*pair, "requests") == before) {
+        if (kmr_now_ms() > deadline_ms) {
+            return fail(
+                "%s: the primary does not respond; see kemarictl status %s", vm,
+                vm);
         }
         poll(NULL, 0, POLL_MS);
         code = refresh(vm, pair);
     }
-    if (code == 0 && *text(*pair, "verify", "error")) {
-        return fail("%s: %s", vm, text(*pair, "verify", "error"));
+    if (code == 0 && *nested_str(*pair, "verify", "error")) {
+        return fail("%s: %s", vm, nested_str(*pair, "verify", "error"));
     }
     return code;
 }
 
-/* Shows the progress until the run ends. It fails if a mismatch is left. */
-static int follow(const char *vm, json_t **pair)
+/* Prints the progress until the job ends. Fails if a mismatch remains. */
+static int wait_for_job(const char *vm, json_t **pair)
 {
     int shown = -1, code = 0;
 
-    while (code == 0 && run_is(*pair, "running")) {
-        int percent = kmr_ctl_verify_percent(*pair);
+    while (code == 0 && job_is(*pair, "running")) {
+        int percent = kmr_ctl_pair_verify_percent(*pair);
 
         if (percent != shown) {
             printf("%s: %d %% of %lld MiB\n", vm, percent,
-                   number(*pair, "total") >> 20);
+                   verify_int(*pair, "total") >> 20);
             shown = percent;
         }
         poll(NULL, 0, POLL_MS);
@@ -130,16 +147,16 @@ static int follow(const char *vm, json_t **pair)
     if (code != 0) {
         return code;
     }
-    if (!run_is(*pair, "done")) {
-        code = fail("%s: it was cancelled, or its pair or kemarid has ended: "
+    if (!job_is(*pair, "done")) {
+        code = fail("%s: the verification was canceled or interrupted; see "
                     "kemarictl events %s",
                     vm, vm);
-    } else if (number(*pair, "skipped") > 0) {
+    } else if (verify_int(*pair, "skipped") > 0) {
         printf("%s: %lld KiB were skipped, because they were being written\n",
-               vm, number(*pair, "skipped") >> 10);
+               vm, verify_int(*pair, "skipped") >> 10);
     }
-    return *kmr_ctl_mismatch(*pair)
-               ? fail("%s: %s", vm, kmr_ctl_mismatch(*pair))
+    return *kmr_ctl_pair_mismatch(*pair)
+               ? fail("%s: %s", vm, kmr_ctl_pair_mismatch(*pair))
                : code;
 }
 
@@ -148,36 +165,36 @@ static int compare(const char *vm, json_t **pair, const char *mib_s)
     int code;
 
     if (!is_protected(*pair)) {
-        return fail(
-            "%s is %s, so nothing can be compared: kemarictl protect %s", vm,
-            kmr_ctl_text(*pair, "state"), vm);
+        return fail("%s is %s, but only a protected VM can be verified; run "
+                    "kemarictl protect %s",
+                    vm, kmr_ctl_json_str(*pair, "state"), vm);
     }
     if ((code = request(vm, pair, "compare", mib_s)) ||
-        (code = follow(vm, pair))) {
+        (code = wait_for_job(vm, pair))) {
         return code;
     }
     printf("%s: the replicas are equal\n", vm);
-    return KMR_CTL_DONE;
+    return KMR_CTL_SUCCESS;
 }
 
-/* Blocks only travel from the primary, so the good replica has to be its. */
-static int move_to(const char *vm, json_t **pair, const char *node)
+/* Makes `node` the primary, because a repair copies only from the primary. */
+static int hand_over_to(const char *vm, json_t **pair, const char *node)
 {
-    uint64_t end_ms = kmr_now_ms() + PRIMARY_MS;
+    uint64_t deadline_ms = kmr_now_ms() + PRIMARY_TIMEOUT_MS;
     int code;
 
-    if (!is_protected(*pair) || !is_on(*pair, "standby", node)) {
+    if (!is_protected(*pair) || !role_is_on(*pair, "standby", node)) {
         return fail("%s has no replica of %s with the guest's latest writes. "
-                    "Wait until it has the standby, or see VERIFICATION in "
+                    "Wait until it is the standby, or see VERIFICATION in "
                     "kemarictl(8).",
                     node, vm);
     }
-    printf("%s: handing it over to %s\n", vm, node);
+    printf("%s: handing over to %s\n", vm, node);
     code = call(2, (const char *[]){ "handover", vm }, NULL);
-    while (code == 0 && !is_on(*pair, "primary", node)) {
-        if (kmr_now_ms() > end_ms) {
-            return fail("%s has not moved to %s: kemarictl events %s", vm, node,
-                        vm);
+    while (code == 0 && !role_is_on(*pair, "primary", node)) {
+        if (kmr_now_ms() > deadline_ms) {
+            return fail("%s has not moved to %s; see kemarictl events %s", vm,
+                        node, vm);
         }
         poll(NULL, 0, POLL_MS);
         code = refresh(vm, pair);
@@ -185,33 +202,34 @@ static int move_to(const char *vm, json_t **pair, const char *node)
     return code;
 }
 
-static int keep(const char *vm, json_t **pair, const char *node,
-                const char *mib_s)
+static int repair(const char *vm, json_t **pair, const char *node,
+                  const char *mib_s)
 {
     int code;
 
-    if (!*kmr_ctl_mismatch(*pair)) {
-        printf("%s has no known mismatch: nothing is overwritten\n", vm);
-        return KMR_CTL_DONE;
+    if (!*kmr_ctl_pair_mismatch(*pair)) {
+        printf("%s has no known mismatch; nothing was overwritten\n", vm);
+        return KMR_CTL_SUCCESS;
     }
-    if ((!is_on(*pair, "primary", node) && (code = move_to(vm, pair, node))) ||
+    if ((!role_is_on(*pair, "primary", node) &&
+         (code = hand_over_to(vm, pair, node))) ||
         (code = request(vm, pair, "repair", mib_s)) ||
-        (code = follow(vm, pair))) {
+        (code = wait_for_job(vm, pair))) {
         return code;
     }
-    printf(is_protected(*pair)
-               ? "%s: both replicas have the blocks of %s\n"
-               : "%s: the other replica gets the blocks of %s when it joins\n",
+    printf(is_protected(*pair) ? "%s: both replicas have the blocks of %s\n"
+                               : "%s: the other replica will get the blocks of "
+                                 "%s at its next resync\n",
            vm, node);
-    return KMR_CTL_DONE;
+    return KMR_CTL_SUCCESS;
 }
 
 static bool is_replicated(const json_t *pair)
 {
-    return json_is_object(json_object_get(pair, "replicated_disks"));
+    return kmr_ctl_pair_disks(pair) != NULL;
 }
 
-static int verify_one(const char *vm, const struct kmr_ctl_verify *options)
+static int verify_one(const char *vm, const struct options *options)
 {
     json_auto_t *pair = NULL;
     int code = refresh(vm, &pair);
@@ -223,18 +241,18 @@ static int verify_one(const char *vm, const struct kmr_ctl_verify *options)
         return fail("%s has shared disks: there are no replicas to compare",
                     vm);
     }
-    if (is_on(pair, "primary", "")) {
-        return fail("%s does not run: start it first", vm);
+    if (role_is_on(pair, "primary", "")) {
+        return fail("%s is not running; start it first", vm);
     }
     if (options->cancel) {
         return request(vm, &pair, "cancel", NULL);
     }
-    return options->keep ? keep(vm, &pair, options->keep, options->mib_s)
+    return options->keep ? repair(vm, &pair, options->keep, options->mib_s)
                          : compare(vm, &pair, options->mib_s);
 }
 
-/* One VM follows the other, so the bandwidth limit holds for all together. */
-static int verify_all(const struct kmr_ctl_verify *options)
+/* The VMs are verified in sequence, so the bandwidth limit is a total. */
+static int verify_all(const struct options *options)
 {
     json_auto_t *root = NULL;
     int code = call(1, (const char *[]){ "status" }, &root);
@@ -242,42 +260,52 @@ static int verify_all(const struct kmr_ctl_verify *options)
     size_t i;
 
     json_array_foreach(json_object_get(root, "pairs"), i, pair) {
-        if (is_replicated(pair) && !is_on(pair, "primary", "") &&
-            kmr_ctl_plan(pair) != KMR_CTL_PLAN_ALONE &&
+        if (is_replicated(pair) && !role_is_on(pair, "primary", "") &&
+            kmr_ctl_pacemaker_target(pair) != KMR_CTL_TARGET_NONPROMOTABLE &&
             (!options->here ||
-             is_on(pair, "primary", kmr_ctl_text(root, "node"))) &&
-            verify_one(kmr_ctl_text(pair, "name"), options) != 0) {
+             role_is_on(pair, "primary", kmr_ctl_json_str(root, "node"))) &&
+            verify_one(kmr_ctl_json_str(pair, "name"), options) != 0) {
             code = KMR_CTL_FAILED;
         }
     }
     return code;
 }
 
-static const char *usage_fault(const char *vm,
-                               const struct kmr_ctl_verify *options)
+/* Returns the message for an invalid command line, or NULL. */
+static const char *validate_options(const char *vm,
+                                    const struct options *options)
 {
     if (vm ? options->all || options->here : !options->all) {
-        return "name one VM, or give --all [--here]";
+        return "specify either one VM or --all [--here]";
     }
     if (options->keep && (!vm || !options->keep[0] || options->cancel)) {
-        return "--keep=NODE is for one VM, and not for --cancel";
+        return "--keep=NODE requires a VM, and cannot be combined with "
+               "--cancel";
     }
     if (options->mib_s &&
         !g_ascii_string_to_unsigned(options->mib_s, 10, 1, KMR_VERIFY_MAX_MIB_S,
                                     NULL, NULL)) {
-        return "--bandwidth is in MiB a second, 1 to 100000";
+        return "--bandwidth must be between 1 and 100000 MiB/s";
     }
     return NULL;
 }
 
-int kmr_ctl_verify(const char *vm, const struct kmr_ctl_verify *options)
+int kmr_ctl_verify_run(const struct kmr_ctl_args *args)
 {
-    const char *fault = usage_fault(vm, options);
+    const struct options options = {
+        .keep = kmr_ctl_command_value(args, "--keep"),
+        .mib_s = kmr_ctl_command_value(args, "--bandwidth"),
+        .all = kmr_ctl_command_flag(args, "--all"),
+        .here = kmr_ctl_command_flag(args, "--here"),
+        .cancel = kmr_ctl_command_flag(args, "--cancel"),
+    };
+    const char *vm = args->operands[0];
+    const char *error = validate_options(vm, &options);
 
-    if (fault) {
-        fail("kemarictl verify: %s", fault);
+    if (error) {
+        fail("kemarictl verify: %s", error);
         return KMR_CTL_USAGE;
     }
     setvbuf(stdout, NULL, _IOLBF, 0);
-    return vm ? verify_one(vm, options) : verify_all(options);
+    return vm ? verify_one(vm, &options) : verify_all(&options);
 }

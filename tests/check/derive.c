@@ -1,5 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* derive FILE.xml: the domain that kemarid would start of it, for tests. */
+/*
+ * Usage: derive FILE
+ *
+ * Prints the XML that kemarid would pass to libvirt for the domain in FILE.
+ */
 #include <stdio.h>
 #include <stdlib.h>
 

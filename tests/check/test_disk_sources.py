@@ -63,30 +63,31 @@ def assert_refused(reason):
 
 def test_local_file_is_not_shared():
     define(driver="io='threads'")
-    assert (f"error: {XML}:8: disk vda: {IMAGE} is this node's own (tmpfs)"
+    assert (f"error: {XML}:8: disk vda: {IMAGE} is on local storage (tmpfs)"
             in findings())
     assert "io='threads'" not in findings()
 
 
 def test_missing_file_is_a_warning():
     define(OTHER)
-    assert f"warning: {XML}:8: disk vda: {OTHER}: No such file" in findings()
+    assert (f"warning: {XML}:8: disk vda: cannot access {OTHER}: No such file"
+            in findings())
 
 
 def test_file_declared_as_block_device():
     define(kind="block")
-    assert (f"error: {XML}:6: disk vda: {IMAGE} is a file: say type='file'"
-            in findings())
+    assert (f"error: {XML}:6: disk vda: {IMAGE} is a regular file; "
+            "set type='file'" in findings())
 
 
 def test_unknown_block_device():
     # No driver has this number, so nothing is opened.
     os.mknod(OTHER, stat.S_IFBLK | 0o644, os.makedev(240, 1000))
     define(OTHER)
-    assert ("is a block device: say type='block', write <source dev="
-            in findings())
+    assert ("is a block device; set type='block' in <disk> and specify "
+            "<source dev=" in findings())
     define(OTHER, kind="block")
-    assert f"whether the nodes share {OTHER} can't be told" in findings()
+    assert f"cannot determine whether the nodes share {OTHER}" in findings()
 
 
 def test_unsupported_qcow2_features():
@@ -94,7 +95,7 @@ def test_unsupported_qcow2_features():
     define(fmt="qcow2")
     text = findings()
     assert "lazy refcounts" in text
-    assert "with its data in another file" in text
+    assert "with an external data file" in text
     assert "bitmaps" not in text
     assert "encrypted" not in text
     assert_refused("names an external data file")
@@ -103,12 +104,12 @@ def test_unsupported_qcow2_features():
 def test_qcow2_declared_as_raw():
     IMAGE.write_bytes(QCOW2_LAZY_WITH_DATA_FILE)
     define()
-    assert "is a qcow2 image, and the guest would find" in findings()
+    assert "is a qcow2 image, but is not declared as one" in findings()
 
 
 def test_raw_declared_as_qcow2():
     define(fmt="qcow2")
-    assert "is no qcow2 image: say type='raw'" in findings()
+    assert "is not a qcow2 image; set type='raw'" in findings()
 
 
 def test_start_terminates_backing_chain():
@@ -163,6 +164,6 @@ def test_nfs_is_shared_but_needs_native_io():
     define(driver="cache='none' io='threads'")
     assert (f"error: {XML}:7: disk vda: with io='threads' on nfs4 a write"
             in findings())
-    assert "this node's own" not in findings()
+    assert "on local storage" not in findings()
     define(driver="cache='none'")
     assert "disk vda" not in findings()

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Tests `kemarictl check` and `import` on domains as people have them."""
+"""Tests `kemarictl check` and `import` on real-world domains."""
 
 import re
 
@@ -40,6 +40,13 @@ def test_import_names_risks_to_guest(sample, workdir):
                        f"--output={workdir}/vm.xml", status=None)
     assert re.findall(r"(\w+) +guest: (\w+ \w+)", output) == [
         ("ERROR", risk) for risk in RISKS[sample]]
+
+
+def test_finding_carries_its_edits(workdir):
+    findings = Domain("12-sata-as-dumped", workdir).check()["findings"]
+    assert [each["edits"] for each in findings if each["line"] == 11] == [[
+        {"op": "set-child", "xml": "<target dev='vda' bus='virtio'/>"},
+        {"op": "remove-child", "tag": "address"}]]
 
 
 def test_tpm_state_survives_stop():

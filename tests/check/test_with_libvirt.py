@@ -124,19 +124,19 @@ def test_import_from_libvirt(on_host, kemarictl, workdir):
     assert "failed to get domain" in kemarictl(*command, status=1)
     on_host("virsh", "define", original)
     try:
-        assert "can't be protected: " in kemarictl("check", original, status=1)
+        assert "cannot be protected:" in kemarictl("check", original, status=1)
         assert ("--keep-nvram --keep-tpm web1\n  pcs resource create web1"
                 in kemarictl(*command))
         assert "can be protected" in kemarictl("check", result)
-        assert "is there already" in kemarictl(*command, status=1)
+        assert "already exists" in kemarictl(*command, status=1)
     finally:
         on_host("virsh", "undefine", "web1")
 
 
 @pytest.mark.parametrize("sample", ["19-efi-with-template", "20-tpm-and-sata"])
 def test_risky_import_needs_consent(kemarictl, workdir, sample):
-    command = ("import", Domain(sample, workdir, EMULATOR).path, "--disks=own",
-               f"--output={workdir}/vm.xml")
+    command = ("import", Domain(sample, workdir, EMULATOR).path,
+               "--disks=replicated", f"--output={workdir}/vm.xml")
     assert "then add --allow-guest-changes" in kemarictl(*command, status=1)
     assert "WARNING  guest: " in kemarictl(*command, "--allow-guest-changes")
 
@@ -146,5 +146,5 @@ def test_import_without_secure_boot_needs_no_consent(kemarictl, workdir):
     path.write_text(path.read_text().replace(".ms.", ".")
                     .replace("enabled='yes'", "enabled='no'")
                     .replace(" secure='yes'", ""))
-    assert "is written" in kemarictl("import", path, "--disks=own",
-                                     f"--output={workdir}/vm.xml")
+    assert "was written" in kemarictl("import", path, "--disks=replicated",
+                                      f"--output={workdir}/vm.xml")

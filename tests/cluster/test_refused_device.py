@@ -11,7 +11,7 @@ pytestmark = [pytest.mark.parallel, pytest.mark.lab(**cluster.RELAXED_TIMEOUTS)]
 
 CONTROLLER = ("<controller type='scsi' index='0' model='lsilogic'>"
               "<alias name='ua-lsi'/></controller>")
-REFUSAL = "lsi53c895a: not tried with Kemari yet"
+REFUSAL = "not tested with Kemari"
 
 
 def status_with_refusal():
@@ -21,11 +21,13 @@ def status_with_refusal():
 
 def test_vm_runs_unprotected_until_device_is_removed(lab):
     configure.domain("</devices>", f"{CONTROLLER}&")
-    pair.assert_kemarictl("node1", f"check {configure.DOMAIN}", 1, REFUSAL)
+    pair.assert_kemarictl("node1", f"check {configure.DOMAIN}", 1,
+                          f"lsi53c895a) is {REFUSAL}")
     pair.on("node1", *create_command())
     status = wait_for("the status to name the device", status_with_refusal,
                       90, 0.3)
-    assert f"device ua-lsi is {REFUSAL}: use virtio-blk-pci" in status["reason"]
+    assert (f"device ua-lsi is lsi53c895a: {REFUSAL}; use virtio-blk-pci"
+            in status["reason"])
     assert status["state"] != "protected"
     assert status["standby"] is None
     assert not [event for event in pair.events()

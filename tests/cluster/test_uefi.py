@@ -38,7 +38,7 @@ def digest(node, path):
 
 def test_check_refuses_shared_qcow2_with_write_cache(lab):
     define(cache="none")
-    pair.assert_kemarictl("node1", CHECK, 1, "say cache='directsync'")
+    pair.assert_kemarictl("node1", CHECK, 1, "set cache='directsync'")
 
 
 def test_takeover_keeps_variables_and_image(lab):

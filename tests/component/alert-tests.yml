@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-# What the alerts of cluster-configs/prometheus-rules.yml do; for promtool.
+# promtool's unit tests for cluster-configs/prometheus-rules.yml.
 rule_files: [../../cluster-configs/prometheus-rules.yml]
 evaluation_interval: 15s
 tests:
@@ -19,7 +19,7 @@ tests:
               vm: vm0
             exp_annotations:
               summary: "one replica of vm0 is damaged"
-              description: "Where, and how to choose the good one: kemarictl status vm0"
+              description: "For the affected blocks and the repair, run: kemarictl status vm0"
       - eval_time: 8m
         alertname: KemariReplicasDiffer
         exp_alerts: []
@@ -47,7 +47,7 @@ tests:
               vm: vm0
             exp_annotations:
               summary: "vm0 has had no standby for 5 minutes"
-              description: "If its host fails now, it boots anew. Why: kemarictl status vm0"
+              description: "A host failure would reboot the VM. For the cause, run: kemarictl status vm0"
       - eval_time: 10m
         alertname: KemariVmDown
         exp_alerts: []
@@ -61,9 +61,9 @@ tests:
         values: '2x20'
       - series: 'kemari_up{instance="node2"}'
         values: '0x20'
-      - series: 'kemari_node_health{instance="node1",node="node3",colour="red"}'
+      - series: 'kemari_node_health{instance="node1",node="node3",color="red"}'
         values: '1x20'
-      - series: 'kemari_node_health{instance="node1",node="node3",colour="yellow"}'
+      - series: 'kemari_node_health{instance="node1",node="node3",color="yellow"}'
         values: '0x20'
     alert_rule_test:
       - eval_time: 3m
@@ -73,8 +73,8 @@ tests:
               severity: critical
               vm: vm0
             exp_annotations:
-              summary: "vm0 does not run, or waits for a decision"
-              description: "On a node of the cluster: kemarictl status vm0"
+              summary: "vm0 is down, or its output is blocked"
+              description: "For details, run on a cluster node: kemarictl status vm0"
       - eval_time: 3m
         alertname: KemariNoDaemon
         exp_alerts:
@@ -82,15 +82,15 @@ tests:
               severity: warning
               instance: node2
             exp_annotations:
-              summary: "no kemarid answers on node2"
-              description: "VMs there run on, and can't be taken over by it: systemctl status kemarid"
+              summary: "kemarid does not respond on node2"
+              description: "VMs keep running, but this node cannot take any over. Run: systemctl status kemarid"
       - eval_time: 3m
         alertname: KemariNodeHardware
         exp_alerts:
           - exp_labels:
               severity: warning
               node: node3
-              colour: red
+              color: red
             exp_annotations:
               summary: "the hardware of node3 is red"
-              description: "On a node of the cluster: kemarictl health"
+              description: "For details, run on a cluster node: kemarictl health"

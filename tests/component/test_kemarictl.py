@@ -71,7 +71,7 @@ def test_status_warns_of_unreadable_sectors():
 
 def test_status_hides_vm_without_resource(pacemaker):
     pacemaker(promotable("vm0", "vm1"))
-    assert "(1 without a resource any more" in kemarictl("status", status=1)
+    assert "(1 without a resource not shown" in kemarictl("status", status=1)
     assert "old  stopped" in kemarictl("status", "--all", status=1)
 
 
@@ -85,7 +85,7 @@ def test_status_is_critical_if_enabled_vm_is_down(pacemaker):
 def test_status_accepts_non_promotable_and_disabled_vms(pacemaker):
     pacemaker("<resource id='vm0'/>" + promotable("vm1")
               + "<resource id='vm2' target_role='Stopped'/>")
-    assert ("OK: 1 of 1 VMs protected, 1 without promotable; 2 nodes"
+    assert ("OK: 1 of 1 VMs protected, 1 non-promotable; 2 nodes"
             in kemarictl("status"))
     assert "old: stopped" in kemarictl("status", "old")
 
@@ -109,23 +109,23 @@ def test_doctor_finds_missing_daemons(pacemaker):
     pacemaker(FENCE_DEVICE, "node1", "node3")
     text = doctor_here()
     assert "ERROR    kemarid      libvirt is away" in text
-    assert ("WARNING  hardware     of node1 is not watched (no kemari-mced)"
-            in text)
+    assert ("WARNING  hardware     the hardware of node1 is not monitored "
+            "(no kemari-mced)" in text)
     assert "ERROR    nodes        node3 has no kemarid" in text
 
 
 def test_doctor_wants_tested_fencing(pacemaker, set_output):
     pacemaker(promotable("vm0"))
-    assert "ERROR    fencing      has no device that works" in doctor_here()
+    assert "ERROR    fencing      no fence device is active" in doctor_here()
     pacemaker(FENCE_DEVICE, "node1", "node3")
-    assert "WARNING  fencing      was not tried" in doctor_here()
+    assert "WARNING  fencing      fencing has not been tested" in doctor_here()
     set_output("stonith_admin", "reboot of node2 successful: delegate=node1")
     assert "ok       fencing      1 device" in doctor_here()
 
 
 def test_doctor_wants_encryption(set_output):
     set_output("corosync-cmapctl", "totem.crypto_cipher (str) = none")
-    assert "ERROR    encryption   corosync has none" in doctor_here()
+    assert "ERROR    encryption   corosync is not encrypted" in doctor_here()
     set_output("corosync-cmapctl", "totem.crypto_cipher (str) = aes256")
     assert "ok       encryption   aes256" in doctor_here()
 
@@ -143,15 +143,15 @@ def test_doctor_warns_of_unattended_upgrades(set_output):
 def test_doctor_compares_all_nodes():
     text = kemarictl("doctor", status=1)
     assert "ERROR    nodes        node3 did not answer" in text
-    assert ("ok       clock        node1: synchronised\n"
+    assert ("ok       clock        node1: synchronized\n"
             "ERROR    clock        node2: stands\n"
-            "WARNING  clock        of node2 is 60 s behind ours") in text
+            "WARNING  clock        the clock of node2 is 60 s behind") in text
     assert "ok       updates      node1, node2: restart nothing" in text
-    assert ("of the emulator differ (node1: QEMU 10.0.7, node2: QEMU 10.0.8)"
+    assert ("QEMU versions differ (node1: QEMU 10.0.7, node2: QEMU 10.0.8)"
             in text)
-    assert "WARNING  processors   differ" in text
-    assert ("WARNING  memory       10.0 GiB are used, and without node1 there "
-            "are 4.0") in text
+    assert "WARNING  processors   the CPUs differ" in text
+    assert ("WARNING  memory       10.0 GiB are in use; without node1 the "
+            "cluster has 4.0") in text
     assert "2 errors, 4 warnings" in text
     assert '"severity": "error"' in kemarictl("doctor", "--output-as=json",
                                               status=1)
@@ -166,13 +166,13 @@ def test_protect_reports_protected_vm(pacemaker):
 @cases("name", known_vm="vm0", unknown_vm="new")
 def test_protect_needs_resource(pacemaker, name):
     pacemaker(promotable("vm1"))
-    assert (f"{name} has no resource: pcs resource create {name} "
+    assert (f"{name} has no resource; run: pcs resource create {name} "
             in kemarictl("protect", name, status=1))
 
 
 def test_protect_needs_promotable_resource(pacemaker):
     pacemaker("<resource id='vm0'/>")
-    assert ("vm0 has a resource without promotable: pcs"
+    assert ("vm0 is not a promotable resource; run: pcs"
             in kemarictl("protect", "vm0", status=1))
 
 
@@ -187,13 +187,13 @@ def test_metric_values():
     assert 'kemari_vm_state{vm="vm0",state="syncing"} 1' in text
     assert 'kemari_vm_freeze_seconds{vm="vm0",quantile="0.95"} 2e-06' in text
     assert 'kemari_vm_unreadable_bytes{vm="vm1"} 0' in text
-    assert 'kemari_node_health{node="node1",colour="green"} 1' in text
+    assert 'kemari_node_health{node="node1",color="green"} 1' in text
 
 
 def test_event_list():
     assert ("node1 vm0: DEGRADED -> SYNCING (x)"
             in kemarictl("events", "--verbose"))
-    assert "nothing yet" in kemarictl("events", "vm0")
+    assert "No events yet" in kemarictl("events", "vm0")
     assert '"to": "SYNCING"' in kemarictl("events", "--output-as=json")
 
 

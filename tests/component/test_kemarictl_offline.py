@@ -1,12 +1,15 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Tests kemarictl's command line, and what it does while no kemarid runs."""
 
+import re
 import sys
 from pathlib import Path
 
 import pytest
 
-from kmrtest.component import TIMEOUT, cases, kemarictl, write_pid_file
+from kmrtest import build
+from kmrtest.component import (TIMEOUT, cases, kemarictl, program, run,
+                               write_pid_file)
 
 pytestmark = [pytest.mark.quick, pytest.mark.parallel,
               pytest.mark.usefixtures("isolated")]
@@ -27,24 +30,51 @@ def orphan(spawn):
     no_command=("", "no command; see kemarictl --help"),
     unknown_command=("nonsense", "unknown command nonsense; see"),
     typo=("stats", "unknown command stats; did you mean status?"),
-    no_vm=("handover", "too few words; usage: kemarictl handover VM"),
-    two_vms=("status a b", "too many words; usage: kemarictl status"),
-    format=("--output-as=yaml status", "unknown format: text, json or xml"),
+    no_vm=("handover", "too few arguments; usage: kemarictl handover VM"),
+    two_vms=("status a b", "too many arguments; usage: kemarictl status"),
+    format=("--output-as=yaml status", "must be text, json or xml"),
     unknown_option=("status --color", "unknown option"),
-    zero_timeout=("resource start vm0 --timeout-ms=0", "bad time-out"),
+    zero_timeout=("resource start vm0 --timeout-ms=0", "invalid timeout"),
     fence_option=("fence node2 --force", "unknown option"),
     option_of_other_command=("status --list", "unknown option"),
-    fence_timeout=("fence node2 --confirm-ms=soon", "bad time-out"),
-    two_nodes=("fence node1 node2", "too many words"),
-    force_boot_without_vm=("force-boot", "too few words"),
+    fence_timeout=("fence node2 --confirm-ms=soon", "invalid timeout"),
+    two_nodes=("fence node1 node2", "too many arguments"),
+    force_boot_without_vm=("force-boot", "too few arguments"),
     force_boot_option=("force-boot vm0 --accept", "unknown option"))
 def test_usage_error(command, message):
     assert message in kemarictl(*command.split(), status=2)
 
 
 def test_help_and_version():
-    assert "usage:" in kemarictl("--help")
+    assert "Usage:" in kemarictl("--help")
     assert "kemarictl " in kemarictl("--version")
+
+
+def test_man_page_has_all_commands_and_options():
+    page = (build.TOP / "docs/man/kemarictl.8.in").read_text()
+    sections = {text.split()[0]: text
+                for text in page.replace("\\-", "-").split("\n.SS ")[1:]}
+    commands = re.findall(r"(?m)^  ([a-z]\S*)", kemarictl("--help"))
+    assert sorted(commands) == sorted(sections)
+    for command in commands:
+        for option in re.findall(r"--[a-z-]+", kemarictl(command, "--help")):
+            assert option in sections[command]
+
+
+@cases("words, expected",
+       command=("hand", "handover"),
+       option=("verify vm0 --ca", "--cancel"),
+       value=("import vm0 --disks = r", "replicated"),
+       after_global_option=("--output-as = json doc", "doctor"))
+def test_bash_completion(words, expected):
+    script = f"""
+        kemarictl() {{ '{program("kemarictl")}' "$@"; }}
+        . '{build.TOP}/cluster-configs/kemarictl.bash-completion'
+        COMP_WORDS=(kemarictl {words}) COMP_CWORD={len(words.split())}
+        _kemarictl
+        echo "${{COMPREPLY[@]}}"
+    """
+    assert run("bash", "-c", script).split() == [expected]
 
 
 def test_help_of_one_command():
@@ -59,7 +89,8 @@ def test_help_of_one_command():
     handover=("handover vm0", 3, "no kemarid"),
     metrics=("metrics", 0, "kemari_up 0"),
     doctor=("doctor", 1,
-            "ERROR    kemarid      does not answer: systemctl start kemarid"),
+            "ERROR    kemarid      kemarid does not respond; "
+            "run: systemctl start kemarid"),
     fence=("fence node2", 3, "no kemarid"),
     fence_list=("fence --list", 3, "no kemarid"),
     start=("resource start vm0 --timeout-ms=300", 1, "no kemarid"))
@@ -69,17 +100,17 @@ def test_missing_kemarid_is_reported(command, status, message):
 
 def test_missing_domain_xml():
     assert "No such file" in kemarictl("check", "/nonexistent.xml", status=1)
-    assert "can't be read" in kemarictl("import", "/nonexistent.xml", status=1)
+    assert "cannot read" in kemarictl("import", "/nonexistent.xml", status=1)
 
 
 def test_import_of_unnamed_domain(workdir):
     (workdir / "vm.xml").write_text("<domain/>\n")
-    assert "no domain, or one without a name" in kemarictl(
+    assert "is not a domain with a valid <name>" in kemarictl(
         "import", workdir / "vm.xml", status=1)
 
 
 def test_vm_that_never_ran():
-    assert "does not run" in kemarictl(*MONITOR, status=7)
+    assert "is not running" in kemarictl(*MONITOR, status=7)
     kemarictl(*STOP)
 
 
@@ -92,8 +123,8 @@ def test_monitor_finds_orphan(orphan, role, options, status):
     """The status is never "degraded": Pacemaker would wait for that monitor."""
     write_pid_file(pid=orphan.pid, start=orphan.start_time(), instance="x",
                    **role)
-    assert f"pid {orphan.pid}) runs" in kemarictl(*MONITOR, *options,
-                                                  status=status)
+    assert f"pid {orphan.pid}) is running" in kemarictl(
+        *MONITOR, *options, status=status)
 
 
 def test_stop_kills_orphan_without_qmp(orphan):
@@ -101,14 +132,14 @@ def test_stop_kills_orphan_without_qmp(orphan):
                    want="unpromoted")
     assert "was killed" in kemarictl("resource", "stop", "vm0")
     assert orphan.poll() is not None
-    assert "does not run" in kemarictl(*MONITOR, status=7)
+    assert "is not running" in kemarictl(*MONITOR, status=7)
 
 
 def test_standby_between_two_qemus_has_not_failed():
     write_pid_file(want="unpromoted")
     assert "no standby here now" in kemarictl(*MONITOR)
     kemarictl(*STOP)
-    assert "does not run" in kemarictl(*MONITOR, status=7)
+    assert "is not running" in kemarictl(*MONITOR, status=7)
 
 
 def test_stop_repeats_power_button(spawn):
@@ -125,6 +156,6 @@ def test_stop_repeats_power_button(spawn):
 
 def test_stop_spares_process_with_reused_pid(orphan):
     write_pid_file(pid=orphan.pid, start=1)
-    assert "does not run" in kemarictl(*MONITOR, status=7)
+    assert "is not running" in kemarictl(*MONITOR, status=7)
     kemarictl(*STOP)
     assert orphan.poll() is None

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Compares kemarid/hypervisor/devices.table with the emulator. See docs/reference/devices.md."""
+"""Compares kemarid/hypervisor/devices.table with the emulator."""
 
 import contextlib
 import json
@@ -177,7 +177,7 @@ def present_types(machine, path="/machine"):
 def test_each_accepted_type_is_tested(start_full_machine, verdicts):
     # The class "kvm" is left to test_kills_kvm.py.
     untested = without_cpus(
-        types_of_class(verdicts, "protected", "loose", "machine"))
+        types_of_class(verdicts, "protected", "unbuffered", "machine"))
     for board in BOARDS:
         untested -= present_types(start_full_machine(board, "-S"))
     assert not untested, "add these types to EXTRAS"

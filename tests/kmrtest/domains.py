@@ -56,7 +56,7 @@ class Domain:
 
     def _follow(self, findings):
         done = subprocess.run(
-            [program("tests/check/follow"), self.path], text=True,
+            [program("tests/check/apply_edits"), self.path], text=True,
             input=json.dumps(findings), capture_output=True)
         assert done.returncode == 0, done.stderr
         self.path.write_text(done.stdout)

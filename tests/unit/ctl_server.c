@@ -35,7 +35,7 @@ static const char nodes[] =
     "\"node1\":{\"kemari\":\"1.0\",\"emulator\":\"QEMU 10.0.7\","
     "\"cpu\":\"<cpu>a</cpu>\",\"memory_kib\":8388608,"
     "\"free_kib\":1048576,\"time_s\":1000,\"received_s\":1000,\"findings\":["
-    "{\"severity\":\"ok\",\"what\":\"clock\",\"text\":\"synchronised\"},"
+    "{\"severity\":\"ok\",\"what\":\"clock\",\"text\":\"synchronized\"},"
     "{\"severity\":\"ok\",\"what\":\"updates\",\"text\":\"restart "
     "nothing\"}]},"
     "\"node2\":{\"kemari\":\"1.0\",\"emulator\":\"QEMU 10.0.8\","

@@ -120,7 +120,7 @@ tests_unit_test_attrwatch_LDFLAGS = $(AM_LDFLAGS) $(fast_clock_ldflags)
 tests_unit_test_config_CFLAGS = $(AM_CFLAGS) \
 	-DEXAMPLE='"$(abs_top_srcdir)/cluster-configs/kemari.conf"'
 tests_unit_test_events_SOURCES = tests/unit/test_events.c \
-	kemarid/kemarictl/events.c
+	kemarid/kemarictl/incident.c kemarid/kemarictl/timestamp.c
 tests_unit_test_state_SOURCES = tests/unit/test_state.c \
 	kemarid/daemon/persist.c
 tests_unit_test_state_LDFLAGS = $(AM_LDFLAGS) -Wl,--wrap=fsync

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* What `kemarictl check` says: of single elements, and of emulators. Whole
- * domains are in tests/check. */
+/*
+ * Tests the domain checker on single elements and with fake emulators.
+ * tests/check has the tests with complete domains.
+ */
 #include "loop_help.h"
 
 #include <errno.h>
@@ -11,6 +13,9 @@
 #include <unistd.h>
 
 #include "kemarictl/check/domain.h"
+#include "kemarictl/check/edit.h"
+#include "kemarictl/check/finding.h"
+#include "hypervisor/xmltree.h"
 #include "hypervisor/domxml.h"
 
 #define HEAD                                                                   \
@@ -28,14 +33,14 @@ static struct kmr_domxml *parse(const char *text)
     return dom;
 }
 
-static void has(const char *text, const char *part)
+static void assert_has(const char *text, const char *part)
 {
     if (!strstr(text, part)) {
         fail_msg("no %s in\n%s", part, text);
     }
 }
 
-static void lacks(const char *text, const char *part)
+static void assert_lacks(const char *text, const char *part)
 {
     if (strstr(text, part)) {
         fail_msg("%s in\n%s", part, text);
@@ -44,13 +49,22 @@ static void lacks(const char *text, const char *part)
 
 static char findings[8192];
 
-static void collect(const struct kmr_check_finding *f, void *user)
+/* Formats `list` into `findings`, frees it, and returns its error count. */
+static unsigned collect(GPtrArray *list)
 {
-    size_t n = strlen(findings);
+    unsigned errors = kmr_finding_count_errors(list);
 
-    (void)user;
-    snprintf(findings + n, sizeof(findings) - n, "%s %d [%s] %s\n",
-             f->error ? "E" : "w", f->line, f->element, f->text);
+    findings[0] = '\0';
+    for (unsigned i = 0; i < list->len; i++) {
+        const struct kmr_finding *f = list->pdata[i];
+        g_autofree char *text = kmr_finding_text(f);
+        size_t n = strlen(findings);
+
+        snprintf(findings + n, sizeof(findings) - n, "%s %d [%s] %s\n",
+                 f->error ? "E" : "w", f->line, f->label, text);
+    }
+    g_ptr_array_unref(list);
+    return errors;
 }
 
 static unsigned check(const char *text)
@@ -58,14 +72,13 @@ static unsigned check(const char *text)
     struct kmr_domxml *dom = parse(text);
     unsigned n;
 
-    findings[0] = '\0';
-    n = kmr_check_xml(dom, collect, NULL);
+    n = collect(kmr_check_domain_xml(dom));
     kmr_domxml_free(dom);
     return n;
 }
 
-/* One device: exactly one error, at line 6, with this label and words. */
-static void bad_device(const char *xml, const char *label, const char *part)
+/* Expects exactly one error for the device, with `label` and `part`. */
+static void rejects(const char *xml, const char *label, const char *part)
 {
     char text[4096];
 
@@ -73,12 +86,12 @@ static void bad_device(const char *xml, const char *label, const char *part)
     if (check(text) != 1) {
         fail_msg("%s: not one error:\n%s", xml, findings);
     }
-    has(findings, label);
-    has(findings, part);
-    has(findings, "E 6 [");
+    assert_has(findings, label);
+    assert_has(findings, part);
+    assert_has(findings, "E 6 [");
 }
 
-static void good_device(const char *xml)
+static void accepts(const char *xml)
 {
     char text[4096];
 
@@ -97,76 +110,76 @@ static void good_device(const char *xml)
 static void test_check_disks(void **state)
 {
     (void)state;
-    good_device(DISK("", "type='raw' cache='none'"));
-    good_device(DISK("", "type='raw' cache='directsync' io='native'"));
-    good_device(DISK("", "type='raw'"));
-    good_device("<disk device='cdrom'><target dev='hda' bus='ide'/></disk>");
-    good_device("<disk device='cdrom'><target dev='sda' bus='sata'/></disk>");
-    good_device("<disk><target dev='vdb'/><readonly/></disk>");
-    bad_device("<disk><target dev='hda' bus='ide'/><readonly/></disk>",
-               "[disk hda]", "ide-hd: ");
-    good_device(VIRTIO_SCSI "<disk device='cdrom'><target dev='sda' "
-                            "bus='scsi'/></disk>");
-    good_device("<disk><target dev='sda' bus='scsi'/></disk>" VIRTIO_SCSI);
-    bad_device("<disk><target dev='sda' bus='scsi'/></disk>", "[disk sda]",
-               "add <controller type='scsi' index='0' model='virtio-scsi'/> to "
-               "<devices>");
-    bad_device("<disk><target dev='sda' bus='scsi'/><address type='drive' "
-               "controller='1'/></disk>" VIRTIO_SCSI,
-               "[disk sda]", "index='1'");
-    bad_device(
+    accepts(DISK("", "type='raw' cache='none'"));
+    accepts(DISK("", "type='raw' cache='directsync' io='native'"));
+    accepts(DISK("", "type='raw'"));
+    accepts("<disk device='cdrom'><target dev='hda' bus='ide'/></disk>");
+    accepts("<disk device='cdrom'><target dev='sda' bus='sata'/></disk>");
+    accepts("<disk><target dev='vdb'/><readonly/></disk>");
+    rejects("<disk><target dev='hda' bus='ide'/><readonly/></disk>",
+            "[disk hda]", "ide-hd) is ");
+    accepts(VIRTIO_SCSI "<disk device='cdrom'><target dev='sda' "
+                        "bus='scsi'/></disk>");
+    accepts("<disk><target dev='sda' bus='scsi'/></disk>" VIRTIO_SCSI);
+    rejects("<disk><target dev='sda' bus='scsi'/></disk>", "[disk sda]",
+            "add <controller type='scsi' index='0' model='virtio-scsi'/> to "
+            "<devices>");
+    rejects("<disk><target dev='sda' bus='scsi'/><address type='drive' "
+            "controller='1'/></disk>" VIRTIO_SCSI,
+            "[disk sda]", "index='1'");
+    rejects(
         "<disk device='lun'><target dev='sda' bus='scsi'/></disk>" VIRTIO_SCSI,
-        "[disk sda]", "say device='disk'");
-    good_device(DISK("", "type='qcow2'"));
-    good_device(DISK("", "type='qcow2' cache='directsync'"));
-    bad_device(DISK("", "type='qcow2' cache='none'"), "[disk vda]",
-               "say cache='directsync'");
-    bad_device(DISK("", "type='qcow2' cache='writethrough'"), "[disk vda]",
-               "say cache='directsync'");
-    bad_device(DISK("", "type='vmdk'"), "[disk vda]", "convert");
-    bad_device(DISK("", "type='raw' cache='writeback'"), "[disk vda]",
-               "cache='none'");
-    bad_device(DISK("", "type='raw' cache='unsafe'"), "[disk vda]", "unsafe");
-    bad_device(DISK("", "type='raw' io='io_uring'"), "[disk vda]", "native");
-    good_device(DISK("", "type='raw' iothread='1'"));
-    bad_device("<disk><driver><iothreads/></driver><target dev='vda'/></disk>",
-               "[disk vda]", "iothread=");
-    bad_device("<disk><target dev='sda' bus='usb'/></disk>", "[disk sda]",
-               "usb-storage: ");
-    bad_device("<disk><target dev='hda'/></disk>", "[disk hda]",
-               "bus='ide' is QEMU's ide-hd: can't be protected: its writes "
-               "can't be held: write <target dev='vda' bus='virtio'/>");
-    bad_device("<disk device='floppy'><target dev='fda'/></disk>", "[disk fda]",
-               "floppy");
-    bad_device("<disk type='nvme'><target dev='vda'/></disk>", "[disk vda]",
-               "nvme");
-    bad_device("<disk><target dev='vda'/><transient/></disk>", "[disk vda]",
-               "transient");
+        "[disk sda]", "set device='disk'");
+    accepts(DISK("", "type='qcow2'"));
+    accepts(DISK("", "type='qcow2' cache='directsync'"));
+    rejects(DISK("", "type='qcow2' cache='none'"), "[disk vda]",
+            "set cache='directsync'");
+    rejects(DISK("", "type='qcow2' cache='writethrough'"), "[disk vda]",
+            "set cache='directsync'");
+    rejects(DISK("", "type='vmdk'"), "[disk vda]", "convert");
+    rejects(DISK("", "type='raw' cache='writeback'"), "[disk vda]",
+            "cache='none'");
+    rejects(DISK("", "type='raw' cache='unsafe'"), "[disk vda]", "unsafe");
+    rejects(DISK("", "type='raw' io='io_uring'"), "[disk vda]", "native");
+    accepts(DISK("", "type='raw' iothread='1'"));
+    rejects("<disk><driver><iothreads/></driver><target dev='vda'/></disk>",
+            "[disk vda]", "iothread=");
+    rejects("<disk><target dev='sda' bus='usb'/></disk>", "[disk sda]",
+            "usb-storage) is ");
+    rejects("<disk><target dev='hda'/></disk>", "[disk hda]",
+            "bus='ide' (QEMU device ide-hd) is not supported: its writes "
+            "cannot be buffered; specify <target dev='vda' bus='virtio'/>");
+    rejects("<disk device='floppy'><target dev='fda'/></disk>", "[disk fda]",
+            "floppy");
+    rejects("<disk type='nvme'><target dev='vda'/></disk>", "[disk vda]",
+            "nvme");
+    rejects("<disk><target dev='vda'/><transient/></disk>", "[disk vda]",
+            "transient");
 }
 
 static void test_check_network(void **state)
 {
     (void)state;
-    good_device("<interface type='bridge'><model type='virtio'/>"
-                "<driver name='qemu'/></interface>");
-    good_device("<interface type='bridge'><model type='e1000'/></interface>");
-    good_device("<interface type='bridge'><model type='e1000e'/></interface>");
-    bad_device("<interface type='bridge'><model type='rtl8139'/></interface>",
-               "[interface]", "type='virtio'");
-    bad_device("<interface type='bridge'/>", "[interface]",
-               "without type= it becomes QEMU's rtl8139, not tried");
-    good_device("<interface type='user'><model type='virtio'/></interface>");
-    has(findings, "w 6 [interface]");
-    bad_device("<interface type='bridge'><mac address='52:54:00:1:2:3'/>"
-               "<model type='virtio'/></interface>",
-               "[interface 52:54:00:1:2:3]", "<driver name='qemu'/>");
-    bad_device("<interface type='bridge'><model type='virtio'/>"
-               "<driver name='vhost'/></interface>",
-               "[interface]", "vhost");
-    good_device("<interface type='bridge'><model type='virtio'/>"
-                "<driver name='qemu' queues='2'/></interface>");
-    bad_device("<interface type='hostdev'/>", "[interface]", "hostdev");
-    bad_device("<interface type='vhostuser'/>", "[interface]", "vhostuser");
+    accepts("<interface type='bridge'><model type='virtio'/>"
+            "<driver name='qemu'/></interface>");
+    accepts("<interface type='bridge'><model type='e1000'/></interface>");
+    accepts("<interface type='bridge'><model type='e1000e'/></interface>");
+    rejects("<interface type='bridge'><model type='rtl8139'/></interface>",
+            "[interface]", "type='virtio'");
+    rejects("<interface type='bridge'/>", "[interface]",
+            "the default type (QEMU device rtl8139) is not tested");
+    accepts("<interface type='user'><model type='virtio'/></interface>");
+    assert_has(findings, "w 6 [interface]");
+    rejects("<interface type='bridge'><mac address='52:54:00:1:2:3'/>"
+            "<model type='virtio'/></interface>",
+            "[interface 52:54:00:1:2:3]", "<driver name='qemu'/>");
+    rejects("<interface type='bridge'><model type='virtio'/>"
+            "<driver name='vhost'/></interface>",
+            "[interface]", "vhost");
+    accepts("<interface type='bridge'><model type='virtio'/>"
+            "<driver name='qemu' queues='2'/></interface>");
+    rejects("<interface type='hostdev'/>", "[interface]", "hostdev");
+    rejects("<interface type='vhostuser'/>", "[interface]", "vhostuser");
 }
 
 static void test_check_others(void **state)
@@ -183,59 +196,59 @@ static void test_check_others(void **state)
 
         snprintf(xml, sizeof(xml), "<%s/>", devices[i]);
         snprintf(label, sizeof(label), "[%s]", devices[i]);
-        bad_device(xml, label, "");
+        rejects(xml, label, "");
     }
-    good_device("<memballoon model='none'/>");
-    good_device("<memballoon model='virtio'/><rng model='virtio'/>");
-    bad_device("<memballoon model='virtio-transitional'/>", "[memballoon]",
-               "write <memballoon model='virtio'/> instead");
-    good_device("<video><model type='vga'/></video><graphics type='vnc'/>");
-    bad_device("<video><model type='qxl'/></video>", "[video]", "'vga'");
-    bad_device("<graphics type='vnc'/>", "[graphics]", "vga");
-    good_device("<channel><target type='virtio'/></channel>"
-                "<controller type='virtio-serial'/>"
-                "<console type='pty'><target type='virtio'/></console>");
-    good_device("<controller type='scsi' model='virtio-scsi'/>");
-    bad_device("<controller type='scsi' model='lsilogic'/>", "[controller]",
-               "lsi53c895a: ");
-    bad_device("<controller type='pci' model='pcie-switch-upstream-port'>"
-               "<model name='x3130-upstream'/></controller>",
-               "[controller]", "name='x3130-upstream': not tried");
-    bad_device("<controller type='new'/>", "[controller]",
-               "type='new': this version of Kemari does not know it");
-    bad_device("<input type='tablet' bus='virtio'/>", "[input]",
-               "type='tablet' is QEMU's virtio-tablet-pci: not tried with "
-               "Kemari yet: write <input type='tablet' bus='usb'/> instead");
-    bad_device("<input type='x' bus='xen'/>", "[input]", "does not know");
-    bad_device("<panic model='hyperv'/>", "[panic]", "does not know");
-    bad_device("<video><model type='bochs'/></video>", "[video]",
-               "bochs-display: not tried");
-    bad_device("<serial type='pty'><target type='pci-serial'/></serial>",
-               "[serial]", "write <serial type='pty'/> instead");
-    bad_device("<memory model='nvdimm'/>", "[memory]", "nvdimm");
-    bad_device("<shmem name='a'><model type='ivshmem-doorbell'/></shmem>",
-               "[shmem]", "ivshmem-doorbell'");
-    bad_device("<sound model='virtio'/>", "[sound]",
-               "virtio-sound-pci: can't be protected: QEMU can't save");
-    bad_device("<controller type='usb' model='ehci'/>", "[controller]",
-               "qemu-xhci");
-    good_device("<controller type='usb' model='qemu-xhci'/>"
-                "<controller type='pci' model='pcie-root'/>"
-                "<input type='tablet' bus='usb'/><serial type='pty'/>"
-                "<console type='pty'><target type='serial'/></console>"
-                "<panic model='isa'/><panic model='pvpanic'/><panic/>"
-                "<controller type='pci' model='pcie-root-port'>"
-                "<model name='ioh3420'/></controller>"
-                "<controller type='sata'/><controller type='ide'/>"
-                "<controller type='pci' model='dmi-to-pci-bridge'/>"
-                "<input type='keyboard' bus='ps2'/><input type='mouse'/>"
-                "<parallel type='null'/><video><model type='none'/></video>");
-    bad_device(
-        "<controller type='scsi' model='virtio-scsi'><driver iothread='1'/>"
-        "</controller>",
-        "[controller]", "iothread");
+    accepts("<memballoon model='none'/>");
+    accepts("<memballoon model='virtio'/><rng model='virtio'/>");
+    rejects("<memballoon model='virtio-transitional'/>", "[memballoon]",
+            "replace this element with <memballoon model='virtio'/>");
+    accepts("<video><model type='vga'/></video><graphics type='vnc'/>");
+    rejects("<video><model type='qxl'/></video>", "[video]", "'vga'");
+    rejects("<graphics type='vnc'/>", "[graphics]", "vga");
+    accepts("<channel><target type='virtio'/></channel>"
+            "<controller type='virtio-serial'/>"
+            "<console type='pty'><target type='virtio'/></console>");
+    accepts("<controller type='scsi' model='virtio-scsi'/>");
+    rejects("<controller type='scsi' model='lsilogic'/>", "[controller]",
+            "lsi53c895a) is ");
+    rejects("<controller type='pci' model='pcie-switch-upstream-port'>"
+            "<model name='x3130-upstream'/></controller>",
+            "[controller]", "name='x3130-upstream' is not tested");
+    rejects("<controller type='new'/>", "[controller]",
+            "type='new' is unknown to this version of Kemari");
+    rejects(
+        "<input type='tablet' bus='virtio'/>", "[input]",
+        "type='tablet' (QEMU device virtio-tablet-pci) is not tested with "
+        "Kemari; replace this element with <input type='tablet' bus='usb'/>");
+    rejects("<input type='x' bus='xen'/>", "[input]", "is unknown");
+    rejects("<panic model='hyperv'/>", "[panic]", "is unknown");
+    rejects("<video><model type='bochs'/></video>", "[video]",
+            "bochs-display) is not tested");
+    rejects("<serial type='pty'><target type='pci-serial'/></serial>",
+            "[serial]", "replace this element with <serial type='pty'/>");
+    rejects("<memory model='nvdimm'/>", "[memory]", "nvdimm");
+    rejects("<shmem name='a'><model type='ivshmem-doorbell'/></shmem>",
+            "[shmem]", "ivshmem-doorbell'");
+    rejects("<sound model='virtio'/>", "[sound]",
+            "virtio-sound-pci) is not supported: QEMU cannot save");
+    rejects("<controller type='usb' model='ehci'/>", "[controller]",
+            "qemu-xhci");
+    accepts("<controller type='usb' model='qemu-xhci'/>"
+            "<controller type='pci' model='pcie-root'/>"
+            "<input type='tablet' bus='usb'/><serial type='pty'/>"
+            "<console type='pty'><target type='serial'/></console>"
+            "<panic model='isa'/><panic model='pvpanic'/><panic/>"
+            "<controller type='pci' model='pcie-root-port'>"
+            "<model name='ioh3420'/></controller>"
+            "<controller type='sata'/><controller type='ide'/>"
+            "<controller type='pci' model='dmi-to-pci-bridge'/>"
+            "<input type='keyboard' bus='ps2'/><input type='mouse'/>"
+            "<parallel type='null'/><video><model type='none'/></video>");
+    rejects("<controller type='scsi' model='virtio-scsi'><driver iothread='1'/>"
+            "</controller>",
+            "[controller]", "iothread");
     assert_int_equal(check(HEAD "<vcpu>9</vcpu><devices/></domain>"), 1);
-    has(findings, "E 5 [vcpu] 9 vCPUs");
+    assert_has(findings, "E 5 [vcpu] 9 vCPUs");
     assert_int_equal(check(HEAD "<vcpu current='1'>2</vcpu><devices/>"
                                 "</domain>"),
                      1);
@@ -245,8 +258,8 @@ static void test_check_others(void **state)
                            "<hyperv><synic state='on'/><vapic state='on'/>"
                            "</hyperv></features><devices/></domain>"),
                      2);
-    has(findings, "<vmcoreinfo>: not tried");
-    has(findings, "enlightenment <synic> was not tried");
+    assert_has(findings, "<vmcoreinfo> is not tested");
+    assert_has(findings, "enlightenment <synic> is not tested");
     assert_int_equal(check(HEAD "<iothreads>1</iothreads><devices/>"
                                 "</domain>"),
                      0);
@@ -257,7 +270,7 @@ static void test_check_others(void **state)
     assert_int_equal(check("<domain type='qemu'><name>a</name>"
                            "<memory>1</memory><devices/></domain>"),
                      1);
-    has(findings, "[features]");
+    assert_has(findings, "[features]");
 }
 
 #define UEFI(loader, nvram) \
@@ -277,22 +290,43 @@ static void test_check_firmware(void **state)
                                 "<source file='y'/></nvram>")),
                      0);
     assert_int_equal(check(UEFI("type='pflash'", "<nvram>y</nvram>")), 1);
-    has(findings, "[os] a loader in flash memory that can be written to");
+    assert_has(findings, "[os] a writable pflash loader");
     assert_int_equal(check(UEFI("readonly='yes' secure='yes' type='pflash'",
                                 "<nvram>y</nvram>")),
                      1);
-    has(findings, "[os] secure boot");
+    assert_has(findings, "[os] Secure Boot");
     assert_int_equal(check(UEFI("readonly='yes' type='pflash'",
                                 "<nvram type='network'><source/></nvram>")),
                      1);
-    has(findings, "[os] <nvram type='network'>");
+    assert_has(findings, "[os] <nvram type='network'>");
     assert_int_equal(check(UEFI("readonly='yes' type='pflash'",
                                 "<nvram format='qcow2'>y</nvram>")),
                      1);
-    has(findings, "[os] the variables of UEFI are protected in raw files only");
+    assert_has(findings, "[os] <nvram format='qcow2'> is not supported");
 }
 
-/* ---- the emulator ---- */
+/* Punctuation in an operand must not affect how an edit is applied. */
+static void test_edits(void **state)
+{
+    static const char xml[] = "<domain>\n<disk><source/></disk></domain>";
+    static const char path[] = "/a: remove it, and <b> & 'c'";
+    xmlDoc *doc = kmr_xml_parse(xml, strlen(xml));
+    xmlNode *disk = kmr_xml_child(xmlDocGetRootElement(doc), "disk");
+    json_auto_t *edits = json_array();
+
+    (void)state;
+    assert_false(kmr_edit_is_automatic(edits));
+    kmr_edit_set_child(edits, "<source file='%s'/>", path);
+    assert_true(kmr_edit_is_automatic(edits));
+    assert_false(kmr_edit_apply(edits, doc, 3));
+    assert_true(kmr_edit_apply(edits, doc, 2));
+    assert_true(kmr_xml_prop_is(kmr_xml_child(disk, "source"), "file", path));
+    kmr_edit_manual(edits, "remove it");
+    assert_false(kmr_edit_is_automatic(edits));
+    xmlFreeDoc(doc);
+}
+
+/* ---- The emulator ---- */
 
 static char *fake_emulator(const char *dir, const char *name,
                            const char *script)
@@ -319,8 +353,7 @@ static unsigned check_with(const char *xml, const char *emulator)
 {
     const struct kmr_check_options options = { .emulator = emulator };
 
-    findings[0] = '\0';
-    return kmr_check_file(xml, &options, collect, NULL);
+    return collect(kmr_check_domain_file(xml, &options));
 }
 
 static void write_xml(const char *path, const char *text)
@@ -339,19 +372,19 @@ static void test_check_file(void **state)
 
     (void)state;
     assert_non_null(mkdtemp(dir));
-    chmod(dir, 0755); /* for the user that an emulator is started as */
+    chmod(dir, 0755); /* The emulator runs as another user. */
     snprintf(xml, sizeof(xml), "%s/vm0.xml", dir);
     assert_int_equal(check_with(xml, NULL), 1);
-    has(findings, "No such file");
+    assert_has(findings, "No such file");
     write_xml(xml, HEAD "<os><type machine='pc-q35-9'>hvm</type></os><devices>"
                         "\n<serial/></devices></domain>");
     assert_true(check_with(xml, NULL) >= 1);
-    has(findings, "neither kemari.conf nor the XML names one");
+    assert_has(findings, "neither kemari.conf nor the XML names an emulator");
     assert_true(check_with(xml, "/nonexistent/qemu") >= 1);
-    has(findings, "/nonexistent/qemu: No such file");
-    has(findings, "qemu-patches/build");
+    assert_has(findings, "/nonexistent/qemu: No such file");
+    assert_has(findings, "qemu-patches/build");
 
-    /* the XML is held against what it has; it has nothing of root's */
+    /* The probe drops root's privileges, and its result applies to the XML. */
     snprintf(
         text, sizeof(text),
         "test $(id -u) = 0 && exit 5; test -z \"$SECRET\" || exit 6; " QMP_START
@@ -364,32 +397,34 @@ static void test_check_file(void **state)
     emu = fake_emulator(dir, "patched", text);
     check_with(xml, emu);
     unsetenv("SECRET");
-    lacks(findings, "[emulator]");
-    has(findings, "E 5 [os] Kemari's emulator does not know machine='pc-q35-9'"
-                  ": say machine='q35'");
-    has(findings, "E 6 [serial] without type= it becomes QEMU's isa-serial, "
-                  "this emulator does not have it");
+    assert_lacks(findings, "[emulator]");
+    assert_has(findings,
+               "E 5 [os] Kemari's emulator does not know machine='pc-q35-9'"
+               "; set machine='q35'");
+    assert_has(findings, "E 6 [serial] the default type (QEMU device "
+                         "isa-serial) is not built into the emulator");
     emu =
         fake_emulator(dir, "unpatched",
                       QMP_START QMP_ANSWER("commands", "{\"name\":\"stop\"}"));
     assert_true(check_with(xml, emu) >= 1);
-    has(findings, "unpatched is unpatched (QEMU 7.2.3 without query-kemari)");
+    assert_has(findings,
+               "unpatched is unpatched (QEMU 7.2.3 without query-kemari)");
     emu = fake_emulator(dir, "mute", "exit 0");
     assert_true(check_with(xml, emu) >= 1);
-    has(findings, "does not talk QMP");
+    assert_has(findings, "no valid QMP response");
     emu = fake_emulator(dir, "broken", "echo no such machine >&2; exit 1");
     assert_true(check_with(xml, emu) >= 1);
-    has(findings, "exited with status 1: no such machine");
+    assert_has(findings, "exited with status 1: no such machine");
 
-    /* a file alone can't have root start a program */
+    /* A domain XML must not be able to make root run a program. */
     emu = fake_emulator(dir, "named", "echo >$(dirname $0)/started");
     snprintf(text, sizeof(text),
              HEAD "<devices>\n<emulator>%s</emulator></devices></domain>", emu);
     write_xml(xml, text);
     chmod(dir, 0777);
     assert_true(check_with(xml, NULL) >= 1);
-    has(findings, "E 6 [emulator]");
-    has(findings, "was not asked what it has");
+    assert_has(findings, "E 6 [emulator]");
+    assert_has(findings, "was not probed");
     snprintf(text, sizeof(text), "%s/started", dir);
     assert_int_equal(access(text, F_OK), -1);
     snprintf(command, sizeof(command), "rm -r %s", dir);
@@ -404,6 +439,7 @@ int main(void)
         cmocka_unit_test(test_check_others),
         cmocka_unit_test(test_check_firmware),
         cmocka_unit_test(test_check_file),
+        cmocka_unit_test(test_edits),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

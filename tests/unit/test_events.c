@@ -1,8 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/*
- * `kemarictl events` for people: transitions as tests/unit/test_pair.c has
- * them, each with its second, and what is told of them.
- */
+/* Tests how `kemarictl events` summarizes transitions as incidents. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -14,11 +11,13 @@
 
 #include <cmocka.h>
 
-#include "kemarictl/ctl.h"
+#include "kemarictl/incident.h"
 
-/* "SECOND NODE FROM -> TO (REASON)", in 2026, when it was 12 o'clock. REASON may
- * begin with "[CODE]". */
-static json_t *events_of(const char *trace)
+/*
+ * Converts lines of "SECOND NODE FROM -> TO (REASON)" to an event log that
+ * starts at 12:00. REASON may begin with "[CODE]".
+ */
+static json_t *parse_trace(const char *trace)
 {
     json_t *list = json_array();
 
@@ -47,7 +46,7 @@ static json_t *events_of(const char *trace)
 
 static void expect(const char *trace, const char *expected)
 {
-    json_t *events = events_of(trace);
+    json_t *events = parse_trace(trace);
     char got[4096] = "";
     FILE *file = tmpfile();
     int out = dup(STDOUT_FILENO);
@@ -55,7 +54,7 @@ static void expect(const char *trace, const char *expected)
     assert_non_null(file);
     fflush(stdout);
     dup2(fileno(file), STDOUT_FILENO);
-    kmr_ctl_tell_events(events);
+    kmr_ctl_incident_print_all(events);
     fflush(stdout);
     dup2(out, STDOUT_FILENO);
     close(out);
@@ -80,8 +79,9 @@ static void expect(const char *trace, const char *expected)
     "9 node2 STANDBY_SYNCING -> SYNCHRONIZED (holds a checkpoint)\n" \
     "9 node1 SYNCING -> IN_SYNC (node2 acknowledged checkpoint 1)\n" \
     "10 node1 IN_SYNC -> PROTECTED (the record says paired)\n"
-#define BOOTED \
-    "2026-02-03 12:00:01 vm0: booted on node1, protected by node2 after 9.0 s\n"
+#define BOOTED                                                                \
+    "2026-02-03 12:00:01 vm0: booted on node1, protected by node2 after 9.0 " \
+    "s\n"
 #define TAKES_OVER                                                     \
     "20.1 node2 CLAIMED -> TAKING_OVER (no earlier owner writes)\n"    \
     "20.2 node2 TAKING_OVER -> DEGRADED (took over, the guest runs)\n" \
@@ -100,12 +100,12 @@ static void test_failover(void **state)
            BOOTED
            "2026-02-03 12:00:20 vm0: QEMU (pid 7) died on node1; taken over by "
            "node2 after 0.2 s, protected again by node3 after 7.0 s\n");
-    /* the node with it, and nobody has fenced it */
+    /* The whole node has failed, and is not fenced yet. */
     expect(BOOT "20 node2 SYNCHRONIZED -> PRIMARY_LOST (silent)\n"
                 "20 node2 PRIMARY_LOST -> CLAIMED (the record says so)\n",
            BOOTED "2026-02-03 12:00:20 vm0: node1 was lost (silent); node2 "
-                  "waits to take over\n");
-    /* a list that begins in the middle */
+                  "is waiting to take over\n");
+    /* The log begins in the middle of an incident. */
     expect(TAKES_OVER, "2026-02-03 12:00:27 vm0: protected by node3\n");
 }
 
@@ -119,7 +119,7 @@ static void test_standby_lost(void **state)
            BOOTED "2026-02-03 12:00:20 vm0: its standby on node2 was lost "
                   "(QEMU (pid 8) died), not protected yet (standby on node3: "
                   "no memory)\n");
-    /* it was the primary that was cut off */
+    /* An isolated primary takes the partition for the loss of its standby. */
     expect(BOOT "20 node1 PROTECTED -> HOLDING (connection reset)\n"
                 "20 node2 SYNCHRONIZED -> PRIMARY_LOST (silent)\n"
                 "20 node2 PRIMARY_LOST -> CLAIMED (the record says so)\n"
@@ -131,7 +131,7 @@ static void test_standby_lost(void **state)
            "s\n");
 }
 
-static void test_move_and_end(void **state)
+static void test_handover_and_shutdown(void **state)
 {
     (void)state;
     expect(BOOT
@@ -154,7 +154,8 @@ static void test_move_and_end(void **state)
            "2 node1 KILLING -> IDLE (killed)\n"
            "3 node1 green -> stays (nobody is better)\n",
            "2026-02-03 12:00:01 vm0: did not boot on node1 (no such disk)\n"
-           "2026-02-03 12:00:03 vm0: stays, for the health of node1 (nobody is "
+           "2026-02-03 12:00:03 vm0: stays because of the health of node1 "
+           "(nobody is "
            "better)\n");
 }
 
@@ -171,7 +172,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_failover),
         cmocka_unit_test(test_standby_lost),
-        cmocka_unit_test(test_move_and_end),
+        cmocka_unit_test(test_handover_and_shutdown),
         cmocka_unit_test(test_non_promotable_boot_expects_no_standby),
     };
 

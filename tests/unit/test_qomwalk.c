@@ -121,20 +121,20 @@ static void refusals(void **state)
 
     (void)state;
     assert_string_equal(walk_tree(named, TYPES("")),
-                        "device disk0 is pvscsi: not tried with Kemari yet: "
+                        "device disk0 is pvscsi: not tested with Kemari; "
                         "use virtio-blk-pci");
     assert_string_equal(walk_tree(deep, TYPES("")),
-                        "ide-hd: can't be protected: its writes can't be "
-                        "held: use virtio-blk-pci");
+                        "ide-hd: not supported: its writes cannot be buffered; "
+                        "use virtio-blk-pci");
 }
 
 /* An unknown type is refused only if QEMU lists it as a device. */
 static void unknown_types(void **state)
 {
     (void)state;
-    assert_string_equal(walk_tree(good, TYPES(",{\"name\":\"ISA\"}")),
-                        "ISA: this version of Kemari does not know it: "
-                        "remove it");
+    assert_string_equal(
+        walk_tree(good, TYPES(",{\"name\":\"ISA\"}")),
+        "ISA: unknown to this version of Kemari; remove the device");
     assert_string_equal(walk_tree(good, TYPES(",{\"name\":\"PCI\"}")), "");
     assert_null(walk_tree(good, "{\"return\":[]}"));
     assert_int_equal(last_err, -EBADMSG);

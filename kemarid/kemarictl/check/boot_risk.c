@@ -7,8 +7,8 @@
 #include <libxml/xpath.h>
 
 static const struct {
-    const char *xpath; /* It selects what has to stay the same. */
-    const char *text;
+    const char *xpath; /* nodes whose change is a risk */
+    const char *text;  /* message for the user */
 } risks[] = {
     { "//devices/tpm",
       "the TPM is removed: Windows 11 requires one, and a disk that it "

@@ -2,14 +2,18 @@
 #ifndef KMR_KEMARICTL_CHECK_BOOT_RISK_H
 #define KMR_KEMARICTL_CHECK_BOOT_RISK_H
 
-/* Finds the changes to a domain after which its guest may no longer boot. */
+/*
+ * Detects the changes by `kemarictl import` after which a guest may no longer
+ * boot, such as a new disk controller. The user has to consent to them.
+ */
 
 #include <glib.h>
 #include <libxml/tree.h>
 
 /*
- * Returns one line for each kind of such a change between the two domains. It
- * says what to do in the guest first. The list may be empty; g_strfreev() it.
+ * Compares the domain before and after the import. Returns one message for each
+ * kind of risky change, with the preparation that the guest needs. The list may
+ * be empty; free it with g_strfreev().
  */
 GStrv kmr_boot_risk_find(xmlDoc *before, xmlDoc *after);
 

@@ -1,84 +1,120 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/* The helpers that all parts of the domain checker use. See context.h. */
 #include "kemarictl/check/context.h"
 
 #include <stdarg.h>
-#include <stdio.h>
 #include <string.h>
 
-/* What all parts of the check need: a finding is said. */
+#include "kemarictl/check/finding.h"
 
-void kmr_check_say(struct kmr_check *check, bool error, const xmlNode *node,
-                   const char *element, const char *fmt, ...)
+G_GNUC_PRINTF(5, 0)
+static json_t *report(struct kmr_check *check, bool error, const xmlNode *node,
+                      const char *label, const char *format, va_list args)
 {
-    struct kmr_check_finding finding = { .error = error,
-                                         .line = kmr_xml_line(node),
-                                         .element = element };
-    char text[KMR_CHECK_TEXT_MAX];
-    va_list ap;
+    g_autofree char *problem = g_strdup_vprintf(format, args);
+    struct kmr_finding *finding =
+        kmr_finding_add(check->findings, error, kmr_xml_line(node), label,
+                        problem);
 
-    va_start(ap, fmt);
-    vsnprintf(text, sizeof(text), fmt, ap);
-    va_end(ap);
-    finding.text = text;
-    check->errors += error;
-    check->report(&finding, check->user);
+    finding->tag = node ? g_strdup((const char *)node->name) : NULL;
+    return finding->edits;
 }
 
-void kmr_check_label(const char *kind, const xmlNode *node, const char *child,
-                     const char *attr, char ret_label[KMR_CHECK_LABEL_MAX])
+json_t *kmr_check_error(struct kmr_check *check, const xmlNode *node,
+                        const char *label, const char *format, ...)
+{
+    json_t *edits;
+    va_list args;
+
+    va_start(args, format);
+    edits = report(check, true, node, label, format, args);
+    va_end(args);
+    return edits;
+}
+
+json_t *kmr_check_warning(struct kmr_check *check, const xmlNode *node,
+                          const char *label, const char *format, ...)
+{
+    json_t *edits;
+    va_list args;
+
+    va_start(args, format);
+    edits = report(check, false, node, label, format, args);
+    va_end(args);
+    return edits;
+}
+
+char *kmr_check_label(const xmlNode *node, const char *child, const char *attr)
 {
     char value[KMR_CHECK_VALUE_MAX];
 
-    if (kmr_xml_prop(child ? kmr_xml_child(node, child) : node, attr, value,
-                     sizeof(value))) {
-        snprintf(ret_label, KMR_CHECK_LABEL_MAX, "%s %s", kind, value);
-    } else {
-        snprintf(ret_label, KMR_CHECK_LABEL_MAX, "%s", kind);
+    if (kmr_xml_prop(kmr_xml_child(node, child), attr, value, sizeof(value))) {
+        return g_strdup_printf("%s %s", (const char *)node->name, value);
+    }
+    return g_strdup((const char *)node->name);
+}
+
+void kmr_check_attr_or(const xmlNode *node, const char *attr,
+                       const char *fallback,
+                       char ret_value[KMR_CHECK_VALUE_MAX])
+{
+    if (!kmr_xml_prop(node, attr, ret_value, KMR_CHECK_VALUE_MAX)) {
+        g_strlcpy(ret_value, fallback, KMR_CHECK_VALUE_MAX);
     }
 }
 
-bool kmr_check_was_named(const struct kmr_check *check, const char *type)
+bool kmr_check_is_one_of(const xmlNode *node, const char *const *tags)
 {
-    for (unsigned i = 0; i < check->named_count; i++) {
-        if (strcmp(check->named[i], type) == 0) {
+    for (; *tags; tags++) {
+        if (kmr_xml_is(node, *tags)) {
             return true;
         }
     }
     return false;
 }
 
-bool kmr_check_type(struct kmr_check *check, const char *type, char *ret_why,
-                    char *ret_instead)
+bool kmr_check_is_q35(const struct kmr_check *check)
 {
-    if (kmr_device_judge(type, ret_why, ret_instead)) {
+    const xmlNode *os = kmr_xml_child(check->root, "os");
+    char machine[KMR_CHECK_VALUE_MAX];
+
+    kmr_check_attr_or(kmr_xml_child(os, "type"), "machine", "", machine);
+    return strstr(machine, "q35") != NULL;
+}
+
+bool kmr_check_type_supported(struct kmr_check *check, const char *type,
+                              struct kmr_device_rejection *ret_rejection)
+{
+    if (kmr_device_check(type, ret_rejection)) {
         if (!check->emulator ||
             kmr_emulator_has_device(check->emulator, type)) {
             return true;
         }
-        snprintf(ret_why, KMR_DEVICE_TEXT_MAX,
-                 "this emulator does not have it");
-        snprintf(ret_instead, KMR_DEVICE_TEXT_MAX, "remove it");
+        *ret_rejection = (struct kmr_device_rejection){
+            .reason = "not built into the emulator",
+            .advice = KMR_DEVICE_ADVICE_REMOVE,
+            .removable = true,
+        };
     }
-    if (!kmr_check_was_named(check, type) &&
-        check->named_count < KMR_CHECK_NAMED_MAX) {
-        snprintf(check->named[check->named_count++], KMR_CHECK_VALUE_MAX, "%s",
-                 type);
-    }
+    g_hash_table_add(check->rejected_types, g_strdup(type));
     return false;
 }
 
-void kmr_check_add(char *text, size_t size, const char *what)
+void kmr_check_add_advice(json_t *edits,
+                          const struct kmr_device_rejection *rejection)
 {
-    size_t len = strlen(text);
-
-    snprintf(text + len, size - len, "%s%s", len ? ", " : "", what);
+    if (rejection->removable) {
+        kmr_edit_remove(edits);
+    } else {
+        kmr_edit_manual(edits, "%s", rejection->advice);
+    }
 }
 
-void kmr_check_driver(struct kmr_check *check, const xmlNode *device,
-                      const char *name)
+void kmr_check_driver_attrs(struct kmr_check *check, const xmlNode *device,
+                            const char *label)
 {
-    /* of disks, network cards and controllers; some are judged elsewhere */
-    static const char *const tried[] = {
+    /* disk.c and device.c check the values of some of these attributes. */
+    static const char *const tested[] = {
         "cache",
         "cmd_per_lun",
         "detect_zeroes",
@@ -97,26 +133,24 @@ void kmr_check_driver(struct kmr_check *check, const xmlNode *device,
         "tx_queue_size",
         "txmode",
         "type",
+        NULL,
     };
     const xmlNode *driver = kmr_xml_child(device, "driver");
-    char untried[4 * KMR_CHECK_VALUE_MAX] = "";
+    json_t *edits = NULL;
 
     for (const xmlAttr *attr = driver ? driver->properties : NULL; attr;
          attr = attr->next) {
-        char what[KMR_CHECK_VALUE_MAX + 1];
-        bool good = kmr_xml_prop_is(driver, (const char *)attr->name, "off");
+        const char *name = (const char *)attr->name;
 
-        for (size_t i = 0; i < sizeof(tried) / sizeof(tried[0]); i++) {
-            good |= xmlStrEqual(attr->name, BAD_CAST tried[i]);
+        if (g_strv_contains(tested, name) ||
+            kmr_xml_prop_is(driver, name, "off")) {
+            continue;
         }
-        snprintf(what, sizeof(what), "%.*s=", KMR_CHECK_VALUE_MAX - 1,
-                 (const char *)attr->name);
-        if (!good) {
-            kmr_check_add(untried, sizeof(untried), what);
+        if (!edits) {
+            edits = kmr_check_error(
+                check, driver, label,
+                "some driver options are not tested with Kemari");
         }
-    }
-    if (untried[0]) {
-        kmr_check_say(check, true, driver, name,
-                      "not tried with Kemari yet: remove %s", untried);
+        kmr_edit_remove_attribute(edits, name);
     }
 }

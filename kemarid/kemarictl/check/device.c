@@ -1,199 +1,292 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Everything in <devices> but the disks. */
-#include "kemarictl/check/context.h"
+/*
+ * Checks the devices of a domain, except for the disks. A device can be
+ * protected if a checkpoint contains all of its state, and if QEMU can buffer
+ * its output until the standby has acknowledged that checkpoint.
+ */
+#include "kemarictl/check/device.h"
 
-#include <stdio.h>
 #include <string.h>
 
 #include "kemarictl/check/device_map.h"
 
-/* Is there another one of the kind? `before`: among those that come first. */
-static bool has_twin(const xmlNode *node, bool before)
+#define VGA_XML "<video><model type='vga'/></video>"
+#define XHCI_XML \
+    "<controller type='usb' index='%s' model='qemu-xhci' ports='15'/>"
+
+/* Returns true if no sibling of `node` has the same name. */
+static bool is_only_of_kind(const xmlNode *node)
 {
     for (const xmlNode *n = node->parent->children; n; n = n->next) {
-        if (n == node && before) {
+        if (n != node && kmr_xml_is(n, (const char *)node->name)) {
             return false;
         }
-        if (n != node && kmr_xml_is(n, (const char *)node->name)) {
-            return true;
-        }
     }
-    return false;
+    return true;
 }
 
-/* What the device table says of the device that the element leads to. */
-static void check_type(struct kmr_check *check, const xmlNode *node,
-                       const char *name)
+/* ---- Replacements for unsupported models ---- */
+
+static void use_virtio_net(json_t *edits)
 {
-    char why[KMR_DEVICE_TEXT_MAX], instead[KMR_DEVICE_TEXT_MAX];
+    kmr_edit_set_child(edits, "<model type='virtio'/>");
+    kmr_edit_set_child(edits, "<driver name='qemu'/>");
+}
+
+static void replace_input(json_t *edits, const xmlNode *input)
+{
+    static const char *const irreplaceable[] = { "passthrough", "evdev",
+                                                 "multitouch", NULL };
+    char type[KMR_CHECK_VALUE_MAX];
+
+    kmr_check_attr_or(input, "type", "", type);
+    if (!g_strv_contains(irreplaceable, type)) {
+        kmr_edit_replace(edits, "<input type='%s' bus='%s'/>", type,
+                         strcmp(type, "tablet") == 0 ? "usb" : "ps2");
+    }
+}
+
+static void replace_controller(json_t *edits, const xmlNode *controller)
+{
+    char index[KMR_CHECK_VALUE_MAX];
+
+    kmr_check_attr_or(controller, "index", "0", index);
+    if (kmr_xml_prop_is(controller, "type", "usb")) {
+        kmr_edit_replace(edits, XHCI_XML, index);
+    } else if (kmr_xml_prop_is(controller, "type", "scsi")) {
+        kmr_edit_replace(
+            edits, "<controller type='scsi' index='%s' model='virtio-scsi'/>",
+            index);
+    } else if (kmr_xml_prop_is(controller, "type", "pci")) {
+        /* libvirt then builds a new PCI topology. */
+        kmr_edit_remove_all(edits, "controller", "pci");
+        kmr_edit_remove_all(edits, "address", "pci");
+    }
+}
+
+/*
+ * Adds the edits that turn `node` into a supported model, if there is one. Most
+ * replace the whole element, because libvirt would reject leftovers such as an
+ * address on another bus.
+ */
+static void replace_model(json_t *edits, const xmlNode *node)
+{
+    if (kmr_xml_is(node, "interface")) {
+        use_virtio_net(edits);
+    } else if (kmr_xml_is(node, "input")) {
+        replace_input(edits, node);
+    } else if (kmr_xml_is(node, "controller")) {
+        replace_controller(edits, node);
+    } else if (kmr_xml_is(node, "video")) {
+        kmr_edit_replace(edits, VGA_XML);
+    } else if (kmr_xml_is(node, "memballoon")) {
+        kmr_edit_replace(edits, "<memballoon model='virtio'/>");
+    } else if (kmr_xml_is(node, "serial")) {
+        kmr_edit_replace(edits, "<serial type='pty'/>");
+    } else if (kmr_xml_is(node, "watchdog")) {
+        kmr_edit_replace(edits, "<watchdog model='i6300esb' action='pause'/>");
+    } else if (kmr_xml_is(node, "panic") && is_only_of_kind(node)) {
+        kmr_edit_replace(edits, "<panic model='isa'/>");
+    } else if (kmr_xml_is(node, "panic")) {
+        kmr_edit_remove(edits);
+    } else if (kmr_xml_is(node, "memory")) {
+        kmr_edit_remove(edits);
+        kmr_edit_manual(edits, "add its size to the domain's <memory>");
+    }
+}
+
+/* Looks up the QEMU device for `node` in the device table. */
+static void check_model(struct kmr_check *check, const xmlNode *node,
+                        const char *label)
+{
+    struct kmr_device_rejection rejection;
     struct kmr_device_map device;
+    json_t *edits;
 
     if (!kmr_device_map_find(node, &device) || !device.type[0] ||
-        kmr_check_type(check, device.type, why, instead)) {
+        kmr_check_type_supported(check, device.type, &rejection)) {
         return;
     }
-    if (kmr_xml_is(node, "panic") && has_twin(node, false)) {
-        snprintf(instead, sizeof(instead), "remove it"); /* one is enough */
-    } else if (device.instead[0]) {
-        snprintf(instead, sizeof(instead), "%s", device.instead);
-    }
     if (!device.value[0]) {
-        kmr_check_say(check, true, node, name,
-                      "without %s= it becomes QEMU's %s, %s: %s", device.attr,
-                      device.type, why, instead);
+        edits = kmr_check_error(check, node, label,
+                                "the default %s (QEMU device %s) is %s",
+                                device.attr, device.type, rejection.reason);
     } else if (strcmp(device.value, device.type) == 0) {
-        kmr_check_say(check, true, node, name, "%s='%s': %s: %s", device.attr,
-                      device.value, why, instead);
+        edits = kmr_check_error(check, node, label, "%s='%s' is %s",
+                                device.attr, device.value, rejection.reason);
     } else {
-        kmr_check_say(check, true, node, name, "%s='%s' is QEMU's %s: %s: %s",
-                      device.attr, device.value, device.type, why, instead);
+        edits = kmr_check_error(check, node, label,
+                                "%s='%s' (QEMU device %s) is %s", device.attr,
+                                device.value, device.type, rejection.reason);
+    }
+    replace_model(edits, node);
+    if (json_array_size(edits) == 0) {
+        kmr_check_add_advice(edits, &rejection);
     }
 }
 
-/* ---- network cards ---- */
+/* ---- NICs ---- */
 
+/* libvirt uses vhost-net for a virtio NIC unless the driver is 'qemu'. */
 static void check_vhost(struct kmr_check *check, const xmlNode *nic,
-                        const char *name)
+                        const char *label)
 {
     const xmlNode *driver = kmr_xml_child(nic, "driver");
+    json_t *edits;
 
     if (kmr_xml_prop_is(driver, "name", "qemu")) {
         return;
     }
-    kmr_check_say(check, true, driver ? driver : nic, name,
-                  "vhost sends from the kernel, so its packets can't be held: "
-                  "%s",
-                  driver ? "say name='qemu'" : "write <driver name='qemu'/>");
+    edits = kmr_check_error(
+        check, driver ? driver : nic, label,
+        "vhost-net bypasses QEMU, so outgoing packets cannot be buffered");
+    if (driver) {
+        kmr_edit_set_attribute(edits, "name", "qemu");
+    } else {
+        kmr_edit_set_child(edits, "<driver name='qemu'/>");
+    }
+}
+
+/* Warns of backends whose connections may not survive a takeover. */
+static void check_nic_backend(struct kmr_check *check, const xmlNode *nic,
+                              const char *label, const char *type)
+{
+    char network[KMR_CHECK_VALUE_MAX];
+    json_t *edits;
+
+    if (strcmp(type, "user") == 0) {
+        edits = kmr_check_warning(
+            check, nic, label,
+            "with type='user', a takeover breaks the guest's connections");
+    } else if (strcmp(type, "network") == 0) {
+        kmr_check_attr_or(kmr_xml_child(nic, "source"), "network", "", network);
+        edits = kmr_check_warning(check, nic, label,
+                                  "if the network '%s' uses NAT, a takeover "
+                                  "breaks the guest's connections",
+                                  network);
+    } else if (strcmp(type, "direct") == 0) {
+        edits = kmr_check_warning(check, nic, label,
+                                  "type='direct' is not tested with Kemari");
+    } else {
+        return;
+    }
+    kmr_edit_manual(edits, "use a bridge to the LAN");
 }
 
 static void check_interface(struct kmr_check *check, const xmlNode *nic)
 {
-    static const char *const kinds[] = { "bridge",   "network", "direct",
-                                         "ethernet", "user",    NULL };
-    char name[KMR_CHECK_LABEL_MAX], type[KMR_CHECK_VALUE_MAX],
-        model[KMR_CHECK_VALUE_MAX], network[KMR_CHECK_VALUE_MAX];
+    static const char *const supported[] = { "bridge",   "network", "direct",
+                                             "ethernet", "user",    NULL };
+    g_autofree char *label = kmr_check_label(nic, "mac", "address");
+    char type[KMR_CHECK_VALUE_MAX], model[KMR_CHECK_VALUE_MAX];
+    json_t *edits;
 
-    kmr_check_label("interface", nic, "mac", "address", name);
-    if (!kmr_xml_prop(nic, "type", type, sizeof(type))) {
-        snprintf(type, sizeof(type), "user"); /* as libvirt takes it */
-    }
-    if (!g_strv_contains(kinds, type)) {
-        kmr_check_say(check, true, nic, name,
-                      "type='%s': its packets can't be held, or that was not "
-                      "tried: say type='bridge', and write <source "
-                      "bridge='br0'/> (your bridge), <model type='virtio'/> "
-                      "and <driver name='qemu'/>",
-                      type);
+    kmr_check_attr_or(nic, "type", "user", type);
+    if (!g_strv_contains(supported, type)) {
+        edits = kmr_check_error(
+            check, nic, label,
+            "buffering outgoing packets is not supported with type='%s'", type);
+        kmr_edit_set_attribute(edits, "type", "bridge");
+        kmr_edit_set_child(edits, "<source bridge='br0'/>");
+        use_virtio_net(edits);
+        kmr_edit_manual(edits, "replace br0 with the name of your bridge");
         return;
     }
     if (kmr_xml_child(nic, "teaming")) {
-        kmr_check_say(check, true, nic, name,
-                      "<teaming> is for a passed-through card: remove "
-                      "<teaming>");
+        edits = kmr_check_error(
+            check, nic, label,
+            "teaming with a passed-through NIC is not supported");
+        kmr_edit_remove_child(edits, "teaming");
     }
-    if (strcmp(type, "user") == 0) {
-        kmr_check_say(check, false, nic, name,
-                      "type='user': its connections end at a takeover: use a "
-                      "bridge where the guest serves others");
-    } else if (strcmp(type, "network") == 0) {
-        kmr_xml_prop(kmr_xml_child(nic, "source"), "network", network,
-                     sizeof(network));
-        kmr_check_say(check, false, nic, name,
-                      "if the network '%s' has NAT, as libvirt's own has, "
-                      "connections through it end at a takeover: use a bridge "
-                      "to the LAN",
-                      network);
-    } else if (strcmp(type, "direct") == 0) {
-        kmr_check_say(check, false, nic, name,
-                      "type='direct' was not tried with Kemari: use a bridge");
-    }
-    check_type(check, nic, name);
-    if (kmr_xml_prop(kmr_xml_child(nic, "model"), "type", model,
-                     sizeof(model)) &&
-        strncmp(model, "virtio", strlen("virtio")) == 0 &&
-        strcmp(type, "user") != 0) {
-        check_vhost(check, nic, name);
+    check_nic_backend(check, nic, label, type);
+    check_model(check, nic, label);
+    kmr_check_attr_or(kmr_xml_child(nic, "model"), "type", "", model);
+    if (g_str_has_prefix(model, "virtio") && strcmp(type, "user") != 0) {
+        check_vhost(check, nic, label);
     }
 }
 
-/* ---- screens and sound ---- */
+/* ---- Graphics and audio ---- */
 
 static void check_graphics(struct kmr_check *check, const xmlNode *graphics)
 {
-    const xmlNode *devices = graphics->parent;
     char type[KMR_CHECK_VALUE_MAX];
-    bool other = false;
+    bool redundant = false;
+    json_t *edits;
 
     kmr_xml_prop(graphics, "type", type, sizeof(type));
     if (strcmp(type, "vnc") == 0) {
         return;
     }
-    for (const xmlNode *n = devices->children; n; n = n->next) {
-        /* where none is VNC the first one is made that */
-        other |= kmr_xml_is(n, "graphics") &&
-                 (kmr_xml_prop_is(n, "type", "vnc") ||
-                  (n != graphics && kmr_xml_line(n) < kmr_xml_line(graphics)));
+    /* If no <graphics> is VNC, the first one is converted. */
+    for (const xmlNode *n = graphics->parent->children; n; n = n->next) {
+        redundant |= kmr_xml_is(n, "graphics") &&
+                     (kmr_xml_prop_is(n, "type", "vnc") ||
+                      kmr_xml_line(n) < kmr_xml_line(graphics));
     }
-    kmr_check_say(check, true, graphics, "graphics",
-                  "type='%s': Kemari's emulator has only VNC: %s", type,
-                  other ? "remove it"
-                        : "write <graphics type='vnc' autoport='yes'/> "
-                          "instead");
+    edits = kmr_check_error(
+        check, graphics, "graphics",
+        "type='%s' is not available: Kemari's emulator has only VNC", type);
+    if (redundant) {
+        kmr_edit_remove(edits);
+    } else {
+        kmr_edit_replace(edits, "<graphics type='vnc' autoport='yes'/>");
+    }
 }
 
 static void check_video(struct kmr_check *check, const xmlNode *video)
 {
+    static const char *const qxl_attrs[] = { "ram", "vgamem", "vram64" };
     const xmlNode *model = kmr_xml_child(video, "model");
-    /* libvirt takes them for other cards only */
-    static const char *const others[] = { "ram", "vgamem", "vram64" };
     char value[KMR_CHECK_VALUE_MAX];
+    json_t *edits;
 
-    if (has_twin(video, true)) {
-        kmr_check_say(check, true, video, "video",
-                      "a second screen was not tried with Kemari: remove it");
+    if (kmr_xml_child(video->parent, "video") != video) {
+        edits =
+            kmr_check_error(check, video, "video",
+                            "a second video device is not tested with Kemari");
+        kmr_edit_remove(edits);
         return;
     }
-    check_type(check, video, "video");
+    check_model(check, video, "video");
     if (!kmr_xml_prop_is(model, "type", "vga")) {
         return;
     }
-    for (size_t i = 0; i < G_N_ELEMENTS(others); i++) {
-        if (kmr_xml_prop(model, others[i], value, sizeof(value))) {
-            kmr_check_say(check, true, video, "video",
-                          "libvirt does not take %s= for type='vga': write "
-                          "<video><model type='vga'/></video> instead",
-                          others[i]);
+    for (size_t i = 0; i < G_N_ELEMENTS(qxl_attrs); i++) {
+        if (kmr_xml_prop(model, qxl_attrs[i], value, sizeof(value))) {
+            edits = kmr_check_error(
+                check, video, "video",
+                "libvirt rejects the %s attribute for type='vga'",
+                qxl_attrs[i]);
+            kmr_edit_replace(edits, VGA_XML);
             return;
         }
     }
-    if (kmr_xml_prop(model, "heads", value, sizeof(value)) &&
-        strcmp(value, "1") != 0) {
-        kmr_check_say(check, true, video, "video",
-                      "type='vga' has one screen only: write <video><model "
-                      "type='vga'/></video> instead");
+    kmr_check_attr_or(model, "heads", "1", value);
+    if (strcmp(value, "1") != 0) {
+        edits = kmr_check_error(check, video, "video",
+                                "type='vga' supports only one head");
+        kmr_edit_replace(edits, VGA_XML);
     }
 }
 
-/* Others may name it by its id, so that it stays. */
 static void check_audio(struct kmr_check *check, const xmlNode *audio)
 {
     char id[KMR_CHECK_VALUE_MAX];
+    json_t *edits;
 
     if (kmr_xml_prop_is(audio, "type", "none")) {
         return;
     }
-    if (!kmr_xml_prop(audio, "id", id, sizeof(id))) {
-        snprintf(id, sizeof(id), "1");
-    }
-    kmr_check_say(check, true, audio, "audio",
-                  "sound can't be protected: write <audio id='%s' "
-                  "type='none'/> instead",
-                  id);
+    /* The backend is kept, because other elements may refer to its id. */
+    kmr_check_attr_or(audio, "id", "1", id);
+    edits = kmr_check_error(check, audio, "audio", "audio is not supported");
+    kmr_edit_replace(edits, "<audio id='%s' type='none'/>", id);
 }
 
-/* ---- controllers ---- */
+/* ---- Controllers ---- */
 
-static bool same_usb(const xmlNode *node, const char *index)
+static bool is_usb_controller(const xmlNode *node, const char *index)
 {
     char value[KMR_CHECK_VALUE_MAX];
 
@@ -201,40 +294,39 @@ static bool same_usb(const xmlNode *node, const char *index)
         !kmr_xml_prop_is(node, "type", "usb")) {
         return false;
     }
-    if (!kmr_xml_prop(node, "index", value, sizeof(value))) {
-        snprintf(value, sizeof(value), "0");
-    }
+    kmr_check_attr_or(node, "index", "0", value);
     return strcmp(value, index) == 0;
 }
 
-/* A USB 2 controller is written as up to four of one index, whose companions
- * are nothing by themselves: one finding for all. true: it was one of those. */
-static bool check_companions(struct kmr_check *check, const xmlNode *node)
+/*
+ * A USB 2 controller consists of an EHCI and up to three UHCI companions with
+ * the same index. Returns true if `node` belongs to such a group. The error is
+ * reported once, at the first member.
+ */
+static bool check_usb_companions(struct kmr_check *check, const xmlNode *node)
 {
     char index[KMR_CHECK_VALUE_MAX];
-    unsigned all = 0;
+    unsigned count = 0;
+    json_t *edits;
 
-    if (!kmr_xml_prop(node, "index", index, sizeof(index))) {
-        snprintf(index, sizeof(index), "0");
-    }
-    if (!same_usb(node, index)) {
+    kmr_check_attr_or(node, "index", "0", index);
+    if (!is_usb_controller(node, index)) {
         return false;
     }
     for (const xmlNode *n = node->parent->children; n; n = n->next) {
-        if (same_usb(n, index)) {
-            if (all++ == 0 && n != node) {
-                return true; /* told with the first */
-            }
+        if (is_usb_controller(n, index) && count++ == 0 && n != node) {
+            return true;
         }
     }
-    if (all == 1) {
+    if (count == 1) {
         return false;
     }
-    kmr_check_say(check, true, node, "controller",
-                  "%u USB controllers share index='%s', and one alone can be "
-                  "protected: write <controller type='usb' index='%s' "
-                  "model='qemu-xhci' ports='15'/> instead of all %u",
-                  all, index, index, all);
+    edits = kmr_check_error(
+        check, node, "controller",
+        "%u USB controllers share index='%s', which is not supported", count,
+        index);
+    kmr_edit_remove_companions(edits);
+    kmr_edit_replace(edits, XHCI_XML, index);
     return true;
 }
 
@@ -242,70 +334,73 @@ static void check_controller(struct kmr_check *check, const xmlNode *node)
 {
     const xmlNode *driver = kmr_xml_child(node, "driver");
     char value[KMR_CHECK_VALUE_MAX];
+    json_t *edits;
 
-    if (check_companions(check, node)) {
+    if (check_usb_companions(check, node)) {
         return;
     }
     if (kmr_xml_prop(driver, "iothread", value, sizeof(value))) {
-        kmr_check_say(check, true, driver, "controller",
-                      "an iothread of a controller can't be protected yet: "
-                      "remove iothread=");
+        edits =
+            kmr_check_error(check, driver, "controller",
+                            "an IOThread for a controller is not supported");
+        kmr_edit_remove_attribute(edits, "iothread");
     }
-    check_type(check, node, "controller");
+    check_model(check, node, "controller");
 }
 
-/* ---- serial lines and others that QEMU connects with something ---- */
+/* ---- Other devices ---- */
 
-static void check_backend(struct kmr_check *check, const xmlNode *node,
-                          const char *name)
+static void check_chardev(struct kmr_check *check, const xmlNode *node,
+                          const char *label)
 {
-    static const char *const kinds[] = { "dev", "file", "null", "pipe", "pty",
-                                         "tcp", "udp",  "unix", NULL };
+    static const char *const supported[] = { "dev",  "file", "null",
+                                             "pipe", "pty",  "tcp",
+                                             "udp",  "unix", NULL };
     char type[KMR_CHECK_VALUE_MAX];
+    json_t *edits;
 
     if (kmr_xml_prop(node, "type", type, sizeof(type)) &&
-        !g_strv_contains(kinds, type)) {
-        kmr_check_say(check, true, node, name,
-                      "type='%s' is for SPICE, or was not tried: remove it",
-                      type);
+        !g_strv_contains(supported, type)) {
+        edits = kmr_check_error(
+            check, node, label,
+            "the character device backend type='%s' is not supported", type);
+        kmr_edit_remove(edits);
         return;
     }
-    check_type(check, node, name);
+    check_model(check, node, label);
 }
 
-/* ---- all of them ---- */
-
-/* Elements whose mere presence is an error, and why: what they lead to depends
- * on the host, or is in no emulator that qemu-patches/build makes. */
+/*
+ * These elements are errors whatever their model is. They depend on the host,
+ * or Kemari's emulator is built without them.
+ */
 static const struct {
-    const char *element;
-    const char *why;
-} refused[] = {
-    { "hostdev", "a host device's state can't be copied: remove it" },
-    { "redirdev", "a redirected USB device's state can't be copied: "
-                  "remove it" },
-    { "filesystem", "a shared directory is changed without being held, so put "
-                    "the data on a virtio disk: remove it" },
-    { "tpm", "a TPM's state can't be held: remove it" },
-    { "vsock", "vhost-vsock talks to this host only and bypasses QEMU: "
-               "remove it" },
-    { "smartcard", "a smart card's state can't be copied: remove it" },
-    { "nvram", "that is another architecture's: remove it" },
-    { "lease", "one node at a time can have it, and the standby starts while "
-               "the primary runs: remove it" },
-    { "pstore", "the guest's error records go into a file of this host at "
-                "once: remove it" },
+    const char *tag;
+    const char *problem;
+} forbidden[] = {
+    { "hostdev", "the state of a host device cannot be replicated" },
+    { "redirdev", "the state of a redirected USB device cannot be replicated" },
+    { "filesystem", "writes to a shared directory cannot be buffered, so the "
+                    "data belongs on a virtio disk" },
+    { "tpm", "the state of a TPM cannot be replicated" },
+    { "vsock", "vhost-vsock connects to this host only, and bypasses QEMU" },
+    { "smartcard", "the state of a smart card cannot be replicated" },
+    { "nvram", "the NVRAM device does not exist on x86_64" },
+    { "lease",
+      "the standby cannot acquire a lease while the primary holds it" },
+    { "pstore", "writes to the pstore file cannot be buffered" },
 };
 
-/* Those that are no device of the guest's. */
-static const char *const plain[] = { "emulator", "redirfilter", NULL };
-
-static bool check_refused(struct kmr_check *check, const xmlNode *node)
+/* Returns true if `node` is forbidden, and then reports it. */
+static bool check_forbidden(struct kmr_check *check, const xmlNode *node)
 {
-    for (size_t i = 0; i < G_N_ELEMENTS(refused); i++) {
-        if (kmr_xml_is(node, refused[i].element)) {
-            kmr_check_say(check, true, node, refused[i].element, "%s",
-                          refused[i].why);
+    json_t *edits;
+
+    for (size_t i = 0; i < G_N_ELEMENTS(forbidden); i++) {
+        if (kmr_xml_is(node, forbidden[i].tag)) {
+            edits = kmr_check_error(check, node, forbidden[i].tag, "%s",
+                                    forbidden[i].problem);
+            kmr_edit_remove(edits);
             return true;
         }
     }
@@ -314,13 +409,18 @@ static bool check_refused(struct kmr_check *check, const xmlNode *node)
 
 void kmr_check_device(struct kmr_check *check, const xmlNode *node)
 {
-    const char *name = (const char *)node->name;
+    static const char *const non_devices[] = { "emulator", "redirfilter",
+                                               NULL };
+    static const char *const chardevs[] = { "serial", "parallel", "console",
+                                            "channel", NULL };
+    const char *tag = (const char *)node->name;
     struct kmr_device_map device;
+    json_t *edits;
 
-    if (g_strv_contains(plain, name) || check_refused(check, node)) {
+    if (g_strv_contains(non_devices, tag) || check_forbidden(check, node)) {
         return;
     }
-    kmr_check_driver(check, node, name);
+    kmr_check_driver_attrs(check, node, tag);
     if (kmr_xml_is(node, "interface")) {
         check_interface(check, node);
     } else if (kmr_xml_is(node, "controller")) {
@@ -331,14 +431,14 @@ void kmr_check_device(struct kmr_check *check, const xmlNode *node)
         check_video(check, node);
     } else if (kmr_xml_is(node, "audio")) {
         check_audio(check, node);
-    } else if (kmr_xml_is(node, "serial") || kmr_xml_is(node, "parallel") ||
-               kmr_xml_is(node, "console") || kmr_xml_is(node, "channel")) {
-        check_backend(check, node, name);
+    } else if (kmr_check_is_one_of(node, chardevs)) {
+        check_chardev(check, node, tag);
     } else if (kmr_device_map_find(node, &device)) {
-        check_type(check, node, name);
+        check_model(check, node, tag);
     } else {
-        kmr_check_say(check, true, node, name,
-                      "this version of Kemari does not know <%s>: remove it",
-                      name);
+        edits =
+            kmr_check_error(check, node, tag,
+                            "<%s> is unknown to this version of Kemari", tag);
+        kmr_edit_remove(edits);
     }
 }

@@ -5,17 +5,19 @@
 #include <stdio.h>
 #include <string.h>
 
-#define ANY "*"
-#define SAME "="   /* QEMU's name is libvirt's */
-#define NOTHING "" /* no device of its own, or a part of the board */
+#define ANY "*"    /* Any value matches. */
+#define SAME "="   /* QEMU's type has the same name as libvirt's model. */
+#define NOTHING "" /* libvirt adds no device, or the machine type has it. */
 
-/* The first row that fits counts. */
+/* The first matching rule applies. */
 static const struct {
-    const char *element, *when, *when_is; /* `when`: only if it is that */
-    const char *child, *attr; /* where the model stands; child may be NULL */
-    const char *value;        /* NULL: the attribute is absent */
-    const char *type;
-} rows[] = {
+    const char *element;            /* child of <devices> */
+    const char *if_attr, *if_value; /* optional condition on its attributes */
+    const char *child;              /* child that has `attr`; NULL for itself */
+    const char *attr;               /* attribute that selects the model */
+    const char *value;              /* its value; NULL matches if absent */
+    const char *type;               /* resulting QEMU type */
+} rules[] = {
     { "interface", 0, 0, "model", "type", "virtio", "virtio-net-pci" },
     { "interface", 0, 0, "model", "type", "virtio-transitional",
       "virtio-net-pci-transitional" },
@@ -51,8 +53,7 @@ static const struct {
     { "input", "bus", "virtio", NULL, "type", "keyboard",
       "virtio-keyboard-pci" },
     { "input", 0, 0, NULL, "type", "passthrough", "virtio-input-host-pci" },
-    { "input", 0, 0, NULL, "type", "evdev",
-      SAME },                                      /* no device, but a host's */
+    { "input", 0, 0, NULL, "type", "evdev", SAME },
     { "input", 0, 0, NULL, "bus", NULL, NOTHING }, /* PS/2 or USB */
 
     { "serial", 0, 0, "target", "type", "isa-debug", "isa-debugcon" },
@@ -72,7 +73,7 @@ static const struct {
     { "panic", 0, 0, NULL, "model", NULL, "pvpanic" },
     { "rng", 0, 0, NULL, "model", ANY, "virtio-rng-pci" },
     { "rng", 0, 0, NULL, "model", NULL, "virtio-rng-pci" },
-    /* q35's own: libvirt 9.1 and later write it down */
+    /* The iTCO is part of q35. libvirt lists it since version 9.1. */
     { "watchdog", 0, 0, NULL, "model", "itco", NOTHING },
     { "watchdog", 0, 0, NULL, "model", NULL, "i6300esb" },
     { "watchdog", 0, 0, NULL, "model", ANY, SAME },
@@ -155,74 +156,9 @@ static const struct {
     { "controller", "type", "isa", NULL, "type", ANY, NOTHING },
 };
 
-/* Whole elements, so that nothing of the old one stays that libvirt would
- * refuse (an address of another bus, a size of another card's memory). */
-static const struct {
-    const char *element, *when, *when_is;
-    const char *instead; /* @: the value of `keep`, or "0" */
-    const char *keep;
-} instead[] = {
-    { "interface", 0, 0,
-      "write <model type='virtio'/> and <driver "
-      "name='qemu'/>",
-      0 },
-    { "video", 0, 0, "write <video><model type='vga'/></video> instead", 0 },
-    { "memballoon", 0, 0, "write <memballoon model='virtio'/> instead", 0 },
-    { "input", "type", "passthrough", "", 0 },
-    { "input", "type", "evdev", "", 0 },
-    { "input", "type", "multitouch", "", 0 },
-    { "input", "type", "tablet",
-      "write <input type='tablet' bus='usb'/> instead", 0 },
-    { "input", 0, 0, "write <input type='@' bus='ps2'/> instead", "type" },
-    { "serial", 0, 0, "write <serial type='pty'/> instead", 0 },
-    { "watchdog", 0, 0,
-      "write <watchdog model='i6300esb' action='pause'/> instead", 0 },
-    { "panic", 0, 0, "write <panic model='isa'/> instead", 0 },
-    { "memory", 0, 0, "remove it, and add its size to <memory>", 0 },
-    { "controller", "type", "usb",
-      "write <controller type='usb' index='@' model='qemu-xhci' ports='15'/> "
-      "instead",
-      "index" },
-    { "controller", "type", "scsi",
-      "write <controller type='scsi' index='@' model='virtio-scsi'/> instead",
-      "index" },
-    { "controller", "type", "pci",
-      "libvirt arranges them anew: remove each <controller type='pci'> and "
-      "each <address type='pci'>",
-      0 },
-};
-
-static void find_instead(const xmlNode *node, struct kmr_device_map *ret)
-{
-    char kept[16] = "0";
-    const char *mark;
-
-    for (size_t i = 0; i < sizeof(instead) / sizeof(instead[0]); i++) {
-        if (!kmr_xml_is(node, instead[i].element) ||
-            (instead[i].when &&
-             !kmr_xml_prop_is(node, instead[i].when, instead[i].when_is))) {
-            continue;
-        }
-        if (instead[i].keep &&
-            !kmr_xml_prop(node, instead[i].keep, kept, sizeof(kept))) {
-            snprintf(kept, sizeof(kept), "0");
-        }
-        mark = strchr(instead[i].instead, '@');
-        if (mark) {
-            snprintf(ret->instead, sizeof(ret->instead), "%.*s%s%s",
-                     (int)(mark - instead[i].instead), instead[i].instead, kept,
-                     mark + 1);
-        } else {
-            snprintf(ret->instead, sizeof(ret->instead), "%s",
-                     instead[i].instead);
-        }
-        return;
-    }
-}
-
-/* What the element is about, if no row says where its model stands. */
-static void unknown(const xmlNode *node, const char *attr,
-                    struct kmr_device_map *ret)
+/* Handles a model that no rule matches: its name is used as the type. */
+static void map_unknown_model(const xmlNode *node, const char *attr,
+                              struct kmr_device_map *ret)
 {
     ret->attr = attr;
     kmr_xml_prop(node, attr, ret->value, sizeof(ret->value));
@@ -230,26 +166,29 @@ static void unknown(const xmlNode *node, const char *attr,
              ret->value[0] ? ret->value : "(none)");
 }
 
-static bool row_fits(size_t i, const xmlNode *node, struct kmr_device_map *ret)
+static bool apply_rule(size_t i, const xmlNode *node,
+                       struct kmr_device_map *ret)
 {
-    const xmlNode *at =
-        rows[i].child ? kmr_xml_child(node, rows[i].child) : node;
-    bool given;
+    const xmlNode *holder =
+        rules[i].child ? kmr_xml_child(node, rules[i].child) : node;
+    bool present;
 
-    if (rows[i].when && !kmr_xml_prop_is(node, rows[i].when, rows[i].when_is)) {
+    if (rules[i].if_attr &&
+        !kmr_xml_prop_is(node, rules[i].if_attr, rules[i].if_value)) {
         return false;
     }
-    given = kmr_xml_prop(at, rows[i].attr, ret->value, sizeof(ret->value));
-    if (rows[i].value ? !given : given) {
+    present =
+        kmr_xml_prop(holder, rules[i].attr, ret->value, sizeof(ret->value));
+    if (rules[i].value ? !present : present) {
         return false;
     }
-    if (given && strcmp(rows[i].value, ANY) != 0 &&
-        strcmp(rows[i].value, ret->value) != 0) {
+    if (present && strcmp(rules[i].value, ANY) != 0 &&
+        strcmp(rules[i].value, ret->value) != 0) {
         return false;
     }
-    ret->attr = rows[i].attr;
+    ret->attr = rules[i].attr;
     snprintf(ret->type, sizeof(ret->type), "%s",
-             strcmp(rows[i].type, SAME) == 0 ? ret->value : rows[i].type);
+             strcmp(rules[i].type, SAME) == 0 ? ret->value : rules[i].type);
     return true;
 }
 
@@ -257,21 +196,20 @@ bool kmr_device_map_find(const xmlNode *node, struct kmr_device_map *ret_device)
 {
     struct kmr_device_map found = { 0 };
     const char *attr = NULL;
-    bool fits = false;
+    bool matched = false;
 
-    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]) && !fits; i++) {
-        if (kmr_xml_is(node, rows[i].element)) {
-            attr = rows[i].when ? rows[i].when : rows[i].attr;
-            fits = row_fits(i, node, &found);
+    for (size_t i = 0; i < sizeof(rules) / sizeof(rules[0]) && !matched; i++) {
+        if (kmr_xml_is(node, rules[i].element)) {
+            attr = rules[i].if_attr ? rules[i].if_attr : rules[i].attr;
+            matched = apply_rule(i, node, &found);
         }
     }
     if (!attr) {
         return false;
     }
-    if (!fits) {
-        unknown(node, attr, &found);
+    if (!matched) {
+        map_unknown_model(node, attr, &found);
     }
-    find_instead(node, &found);
     *ret_device = found;
     return true;
 }

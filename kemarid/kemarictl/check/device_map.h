@@ -3,34 +3,36 @@
 #define KMR_KEMARICTL_CHECK_DEVICE_MAP_H
 
 /*
- * Which of QEMU's devices an element of a domain leads to, as far as the XML
- * says so: libvirt has the last word, and kemarid looks at the machine itself
- * before it is protected.
+ * Predicts which QEMU device libvirt creates for an element of a domain XML, so
+ * that the checker can look it up in the device table and name the line. A
+ * wrong prediction is not dangerous: kemarid inspects the running machine
+ * before it starts protection.
  */
 
 #include <stdbool.h>
 
 #include "hypervisor/xmltree.h"
 
-#define KMR_DEVICE_MAP_MAX 64
-#define KMR_DEVICE_MAP_INSTEAD_MAX 128
+#define KMR_DEVICE_MAP_MAX 64 /* buffer size for a model or type name */
 
 struct kmr_device_map {
-    const char *attr;               /* the attribute that names the model */
-    char value[KMR_DEVICE_MAP_MAX]; /* "": it is absent */
-    /* QEMU's type; "" no device of its own, or one that every board has */
-    char type[KMR_DEVICE_MAP_MAX];
-    /* What to write if that type is refused; "": nothing fits in its place */
-    char instead[KMR_DEVICE_MAP_INSTEAD_MAX];
+    const char *attr;               /* attribute that selects the model */
+    char value[KMR_DEVICE_MAP_MAX]; /* its value, or "" if absent */
+    char type[KMR_DEVICE_MAP_MAX];  /* QEMU type, or "" if none is added */
 };
 
-/* false: nothing is known of such an element. An unknown model of a known
- * element is told as a type that no table has. */
+/*
+ * Maps `node`, a child of <devices>. Returns false if the element is unknown.
+ * An unknown model of a known element yields a type that the device table
+ * lacks.
+ */
 bool kmr_device_map_find(const xmlNode *node,
                          struct kmr_device_map *ret_device);
 
-/* Of a disk: `bus` as in <target bus=>, `device` as in <disk device=>, "" is
- * a disk. Never NULL. */
+/*
+ * Returns the QEMU type for a disk with <target bus=...> and <disk device=...>.
+ * `device` is "" for a hard disk. Returns `bus` itself if the bus is unknown.
+ */
 const char *kmr_device_map_disk(const char *bus, const char *device);
 
 #endif

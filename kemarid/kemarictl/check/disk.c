@@ -1,68 +1,76 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* A <disk>: its bus, and how QEMU is to treat it. What it lies on is in
- * check_source.c. */
-#include "kemarictl/check/context.h"
+/*
+ * Checks the bus and the driver options of a <disk>; disk_source.c checks its
+ * storage. A write that the guest saw complete must survive the loss of the
+ * host, and no write of a failed primary may land after a takeover (R6).
+ */
+#include "kemarictl/check/disk.h"
 
 #include <stdio.h>
 #include <string.h>
 
-#include "kemarictl/check/device_map.h"
 #include "hypervisor/domxml_disks.h"
+#include "kemarictl/check/device_map.h"
+#include "kemarictl/check/disk_source.h"
 
-#define INSTEAD_MAX 256
+#define DEFAULT_SCSI_CONTROLLER "lsi53c895a"
+#define TARGET_NAME_MAX 8
+#define LETTERS 26
 
-/* ---- the bus ---- */
+/* ---- The bus ---- */
 
-static void find_bus(const xmlNode *disk, const char *device,
-                     char ret_bus[KMR_CHECK_VALUE_MAX])
+static void get_bus(const xmlNode *disk, const char *device,
+                    char ret_bus[KMR_CHECK_VALUE_MAX])
 {
     const xmlNode *target = kmr_xml_child(disk, "target");
     char name[KMR_CHECK_VALUE_MAX];
 
     if (strcmp(device, "floppy") == 0) {
-        snprintf(ret_bus, KMR_CHECK_VALUE_MAX, "fdc");
-    } else if (!kmr_xml_prop(target, "bus", ret_bus, KMR_CHECK_VALUE_MAX)) {
-        /* libvirt guesses from the name, as we do */
-        kmr_xml_prop(target, "dev", name, sizeof(name));
-        snprintf(ret_bus, KMR_CHECK_VALUE_MAX, "%s",
-                 strncmp(name, "vd", 2) == 0   ? "virtio"
-                 : strncmp(name, "hd", 2) == 0 ? "ide"
-                 : strncmp(name, "sd", 2) == 0 ? "scsi"
-                                               : "unknown");
+        g_strlcpy(ret_bus, "fdc", KMR_CHECK_VALUE_MAX);
+        return;
     }
+    /* libvirt infers the default bus from the name of the target. */
+    kmr_xml_prop(target, "dev", name, sizeof(name));
+    kmr_check_attr_or(target, "bus",
+                      g_str_has_prefix(name, "vd")   ? "virtio"
+                      : g_str_has_prefix(name, "hd") ? "ide"
+                      : g_str_has_prefix(name, "sd") ? "scsi"
+                                                     : "unknown",
+                      ret_bus);
 }
 
-/* What the disk says that libvirt does not take on this bus, or that is of the
- * bus that it comes from. */
-static void find_misfits(const xmlNode *disk, const char *bus, bool moved,
-                         char ret_text[INSTEAD_MAX])
+/*
+ * Adds edits that remove the children of `disk` that libvirt rejects on `bus`.
+ * A disk that has `moved` to that bus always loses its address.
+ */
+static void remove_conflicts(json_t *edits, const xmlNode *disk,
+                             const char *bus, bool moved)
 {
     const xmlNode *address = kmr_xml_child(disk, "address");
     bool virtio = strcmp(bus, "virtio") == 0;
     char trans[16];
 
-    ret_text[0] = '\0';
     if (address &&
         (moved || kmr_xml_prop_is(address, "type", "drive") == virtio)) {
-        kmr_check_add(ret_text, INSTEAD_MAX, "<address>");
+        kmr_edit_remove_child(edits, "address");
     }
     if (strcmp(bus, "ide") != 0 &&
         kmr_xml_prop(kmr_xml_child(disk, "geometry"), "trans", trans,
                      sizeof(trans))) {
-        kmr_check_add(ret_text, INSTEAD_MAX, "<geometry>");
+        kmr_edit_remove_child(edits, "geometry");
     }
     if (virtio && kmr_xml_child(disk, "wwn")) {
-        kmr_check_add(ret_text, INSTEAD_MAX, "<wwn>");
+        kmr_edit_remove_child(edits, "wwn");
     }
     if (strcmp(bus, "scsi") != 0 && kmr_xml_child(disk, "vendor")) {
-        kmr_check_add(ret_text, INSTEAD_MAX, "<vendor>");
+        kmr_edit_remove_child(edits, "vendor");
     }
     if (strcmp(bus, "scsi") != 0 && kmr_xml_child(disk, "product")) {
-        kmr_check_add(ret_text, INSTEAD_MAX, "<product>");
+        kmr_edit_remove_child(edits, "product");
     }
 }
 
-static bool name_is_used(const xmlNode *devices, const char *name)
+static bool target_in_use(const xmlNode *devices, const char *name)
 {
     for (const xmlNode *n = devices->children; n; n = n->next) {
         if (kmr_xml_is(n, "disk") &&
@@ -73,48 +81,36 @@ static bool name_is_used(const xmlNode *devices, const char *name)
     return false;
 }
 
-/* The next name that no disk has, and none was told to take. */
-static void find_name(struct kmr_check *check, const xmlNode *disk,
-                      const char *prefix, char ret_name[8])
+/*
+ * Adds edits that move `disk` to `bus` (virtio, sata or ide), under a name that
+ * is neither in use nor suggested for another disk.
+ */
+static void move_to_bus(struct kmr_check *check, json_t *edits,
+                        const xmlNode *disk, const char *bus)
 {
+    const char *prefix = strcmp(bus, "virtio") == 0 ? "vd"
+                         : strcmp(bus, "sata") == 0 ? "sd"
+                                                    : "hd";
+    char name[TARGET_NAME_MAX];
+
     do {
-        snprintf(ret_name, 8, "%s%c", prefix,
-                 (char)('a' + check->names_given % 26));
-        check->names_given++;
-    } while (name_is_used(disk->parent, ret_name) && check->names_given < 26);
+        snprintf(name, sizeof(name), "%s%c", prefix,
+                 (char)('a' + check->next_disk_letter++ % LETTERS));
+    } while (target_in_use(disk->parent, name) &&
+             check->next_disk_letter < LETTERS);
+    kmr_edit_set_child(edits, "<target dev='%s' bus='%s'/>", name, bus);
+    remove_conflicts(edits, disk, bus, true);
 }
 
-static void say_bus(struct kmr_check *check, const xmlNode *disk,
-                    const char *name, const char *why, const char *bus)
-{
-    static const struct {
-        const char *bus, *prefix;
-    } prefixes[] = { { "virtio", "vd" }, { "sata", "sd" }, { "ide", "hd" } };
-    char misfits[INSTEAD_MAX], dev[8] = "";
-
-    for (size_t i = 0; i < G_N_ELEMENTS(prefixes); i++) {
-        if (strcmp(prefixes[i].bus, bus) == 0) {
-            find_name(check, disk, prefixes[i].prefix, dev);
-        }
-    }
-    find_misfits(disk, bus, true, misfits);
-    kmr_check_say(check, true, disk, name,
-                  "%s: write <target dev='%s' bus='%s'/>%s%s", why, dev, bus,
-                  misfits[0] ? ", remove " : "", misfits);
-}
-
-/* libvirt adds a SCSI controller for a disk that has none, of a kind that can't
- * be protected. */
+/* libvirt adds its default controller for a SCSI disk that has none. */
 static void check_scsi_controller(struct kmr_check *check, const xmlNode *disk,
-                                  const char *name)
+                                  const char *label)
 {
     char index[KMR_CHECK_VALUE_MAX], other[KMR_CHECK_VALUE_MAX];
-    char why[KMR_DEVICE_TEXT_MAX], instead[KMR_DEVICE_TEXT_MAX];
+    struct kmr_device_rejection rejection;
+    json_t *edits;
 
-    if (!kmr_xml_prop(kmr_xml_child(disk, "address"), "controller", index,
-                      sizeof(index))) {
-        snprintf(index, sizeof(index), "0");
-    }
+    kmr_check_attr_or(kmr_xml_child(disk, "address"), "controller", "0", index);
     for (const xmlNode *n = disk->parent->children; n; n = n->next) {
         if (kmr_xml_is(n, "controller") && kmr_xml_prop_is(n, "type", "scsi") &&
             (!kmr_xml_prop(n, "index", other, sizeof(other)) ||
@@ -122,202 +118,199 @@ static void check_scsi_controller(struct kmr_check *check, const xmlNode *disk,
             return;
         }
     }
-    if (kmr_check_was_named(check, "lsi53c895a") ||
-        kmr_check_type(check, "lsi53c895a", why, instead)) {
+    if (g_hash_table_contains(check->rejected_types, DEFAULT_SCSI_CONTROLLER) ||
+        kmr_check_type_supported(check, DEFAULT_SCSI_CONTROLLER, &rejection)) {
         return;
     }
-    kmr_check_say(check, true, disk, name,
-                  "libvirt would add a SCSI controller for it that can't be "
-                  "protected: add <controller type='scsi' index='%s' "
-                  "model='virtio-scsi'/> to <devices>",
-                  index);
+    edits = kmr_check_error(
+        check, disk, label,
+        "libvirt would add an unsupported SCSI controller for this disk");
+    kmr_edit_add_device(
+        edits, "<controller type='scsi' index='%s' model='virtio-scsi'/>",
+        index);
+}
+
+static void check_bus_conflicts(struct kmr_check *check, const xmlNode *disk,
+                                const char *label, const char *bus)
+{
+    json_auto_t *removals = json_array();
+    json_t *edits;
+
+    remove_conflicts(removals, disk, bus, false);
+    if (json_array_size(removals) > 0) {
+        edits = kmr_check_error(
+            check, disk, label,
+            "libvirt rejects some settings of this disk on bus='%s'", bus);
+        json_array_extend(edits, removals);
+    }
 }
 
 static void check_bus(struct kmr_check *check, const xmlNode *disk,
-                      const char *name, const char *device)
+                      const char *label, const char *device)
 {
     bool cdrom = strcmp(device, "cdrom") == 0, q35 = kmr_check_is_q35(check);
-    char why[KMR_DEVICE_TEXT_MAX], instead[KMR_DEVICE_TEXT_MAX];
-    char bus[KMR_CHECK_VALUE_MAX], text[2 * KMR_DEVICE_TEXT_MAX];
-    const char *type;
+    const char *cdrom_bus = q35 ? "sata" : "ide", *type;
+    struct kmr_device_rejection rejection;
+    char bus[KMR_CHECK_VALUE_MAX];
+    json_t *edits;
 
-    find_bus(disk, device, bus);
+    get_bus(disk, device, bus);
     type = kmr_device_map_disk(bus, cdrom ? device : "");
-    if (strcmp(device, "floppy") == 0) {
-        kmr_check_type(check, type, why, instead);
-        kmr_check_say(check, true, disk, name, "a %s %s: remove it", type, why);
-    } else if (!kmr_check_type(check, type, why, instead)) {
-        snprintf(text, sizeof(text), "bus='%s' is QEMU's %s: %s", bus, type,
-                 why);
-        say_bus(check, disk, name, text,
-                !cdrom ? "virtio"
-                : q35  ? "sata"
-                       : "ide");
+    if (!kmr_check_type_supported(check, type, &rejection)) {
+        edits = kmr_check_error(check, disk, label,
+                                "bus='%s' (QEMU device %s) is %s", bus, type,
+                                rejection.reason);
+        if (strcmp(device, "floppy") == 0) {
+            kmr_edit_remove(edits);
+        } else {
+            move_to_bus(check, edits, disk, cdrom ? cdrom_bus : "virtio");
+        }
     } else if (cdrom && (strcmp(bus, "virtio") == 0 ||
                          (strcmp(bus, "ide") == 0 && q35))) {
-        snprintf(text, sizeof(text),
-                 "libvirt does not take bus='%s' for a CD-ROM here", bus);
-        say_bus(check, disk, name, text, q35 ? "sata" : "ide");
+        edits = kmr_check_error(
+            check, disk, label,
+            "libvirt rejects bus='%s' for a CD-ROM on this machine type", bus);
+        move_to_bus(check, edits, disk, cdrom_bus);
     } else {
-        find_misfits(disk, bus, false, instead);
-        if (instead[0]) {
-            kmr_check_say(check, true, disk, name,
-                          "libvirt does not take all of it on bus='%s': remove "
-                          "%s",
-                          bus, instead);
-        }
+        check_bus_conflicts(check, disk, label, bus);
         if (strcmp(bus, "scsi") == 0) {
-            check_scsi_controller(check, disk, name);
+            check_scsi_controller(check, disk, label);
         }
     }
 }
 
-/* ---- how it is treated ---- */
+/* ---- Driver options ---- */
 
 static void check_cache(struct kmr_check *check, const xmlNode *driver,
-                        const char *name)
+                        const char *label)
 {
-    bool qcow2 = kmr_xml_prop_is(driver, "type", "qcow2");
     char cache[KMR_CHECK_VALUE_MAX];
+    json_t *edits;
 
     if (!kmr_xml_prop(driver, "cache", cache, sizeof(cache)) ||
         strcmp(cache, "directsync") == 0) {
         return;
     }
-    if (check->own_disks) {
+    if (check->replicated_disks) {
         if (strcmp(cache, "unsafe") == 0) {
-            kmr_check_say(check, true, driver, name,
-                          "cache='unsafe' ignores flushes, so a power cut may "
-                          "change the disk anywhere: say cache='none'");
+            edits = kmr_check_error(check, driver, label,
+                                    "cache='unsafe' ignores flushes, so a "
+                                    "power failure can corrupt the replica");
+            kmr_edit_set_attribute(edits, "cache", "none");
         }
-    } else if (qcow2) {
-        kmr_check_say(check, true, driver, name,
-                      "with cache='%s' the tables of a qcow2 image are in this "
-                      "host's memory when a write is completed, and die with "
-                      "it: say cache='directsync'",
-                      cache);
+    } else if (kmr_xml_prop_is(driver, "type", "qcow2")) {
+        edits = kmr_check_error(
+            check, driver, label,
+            "with cache='%s', cached qcow2 metadata is lost if the host fails",
+            cache);
+        kmr_edit_set_attribute(edits, "cache", "directsync");
     } else if (strcmp(cache, "none") != 0) {
-        kmr_check_say(check, true, driver, name,
-                      "cache='%s' keeps completed writes in this host's "
-                      "memory, which dies with it: say cache='none'",
-                      cache);
+        edits = kmr_check_error(
+            check, driver, label,
+            "with cache='%s', completed writes can be lost if the host fails",
+            cache);
+        kmr_edit_set_attribute(edits, "cache", "none");
     }
 }
 
 static void check_driver(struct kmr_check *check, const xmlNode *driver,
-                         const char *name)
+                         const char *label)
 {
-    char type[KMR_CHECK_VALUE_MAX];
+    char format[KMR_CHECK_VALUE_MAX];
+    json_t *edits;
 
-    if (!driver) {
-        return;
+    kmr_check_attr_or(driver, "type", "raw", format);
+    if (strcmp(format, "raw") != 0 && strcmp(format, "qcow2") != 0) {
+        edits = kmr_check_error(
+            check, driver, label,
+            "the image format %s is not supported, only raw and qcow2 are",
+            format);
+        kmr_edit_manual(edits,
+                        "convert the image with `qemu-img convert -O raw`");
+        kmr_edit_set_attribute(edits, "type", "raw");
     }
-    if (kmr_xml_prop(driver, "type", type, sizeof(type)) &&
-        strcmp(type, "raw") != 0 && strcmp(type, "qcow2") != 0) {
-        kmr_check_say(check, true, driver, name,
-                      "format %s can't be protected, only raw and qcow2: "
-                      "convert the image with `qemu-img convert -O raw` and "
-                      "say type='raw'",
-                      type);
-    }
-    check_cache(check, driver, name);
+    check_cache(check, driver, label);
     if (kmr_xml_prop_is(driver, "io", "io_uring")) {
-        kmr_check_say(check, true, driver, name,
-                      "io='io_uring' can finish requests after QEMU has ended: "
-                      "say io='native'");
+        edits = kmr_check_error(
+            check, driver, label,
+            "with io='io_uring', writes can complete after QEMU has exited");
+        kmr_edit_set_attribute(edits, "io", "native");
     }
     if (kmr_xml_child(driver, "iothreads")) {
-        kmr_check_say(check, true, driver, name,
-                      "several iothreads for a disk can't be protected yet: "
-                      "say iothread='1', remove <iothreads>");
+        edits = kmr_check_error(
+            check, driver, label,
+            "multiple IOThreads for one disk are not supported");
+        kmr_edit_set_attribute(edits, "iothread", "1");
+        kmr_edit_remove_child(edits, "iothreads");
     }
 }
 
-/* What a <disk> may have in it, and why not the rest. */
-static const struct {
-    const char *element;
-    const char *why; /* NULL: it may */
-} parts[] = {
-    { "acpi", NULL },
-    { "address", NULL },
-    { "alias", NULL },
-    { "auth", NULL },
-    { "backingStore", NULL },
-    { "blockio", NULL },
-    { "boot", NULL },
-    { "driver", NULL },
-    { "geometry", NULL },
-    { "iotune", NULL },
-    { "privateData", NULL },
-    { "product", NULL },
-    { "readonly", NULL },
-    { "serial", NULL },
-    { "shareable", NULL },
-    { "source", NULL },
-    { "target", NULL },
-    { "vendor", NULL },
-    { "wwn", NULL },
-    { "mirror",
-      "is a job of a VM that ran, and none may run under protection" },
-    { "transient", "puts the writes into an overlay of this host" },
-};
+/* ---- The <disk> element ---- */
 
-static void check_parts(struct kmr_check *check, const xmlNode *disk,
-                        const char *name)
+static void check_children(struct kmr_check *check, const xmlNode *disk,
+                           const char *label)
 {
-    for (const xmlNode *n = disk->children; n; n = n->next) {
-        const char *why = "was not tried with Kemari";
+    static const char *const supported[] = {
+        "acpi",        "address", "alias",    "auth",     "backingStore",
+        "blockio",     "boot",    "driver",   "geometry", "iotune",
+        "privateData", "product", "readonly", "serial",   "shareable",
+        "source",      "target",  "vendor",   "wwn",      NULL,
+    };
 
-        if (n->type != XML_ELEMENT_NODE) {
+    for (const xmlNode *n = disk->children; n; n = n->next) {
+        const char *problem = "is not tested with Kemari";
+        json_t *edits;
+
+        if (n->type != XML_ELEMENT_NODE || kmr_check_is_one_of(n, supported)) {
             continue;
         }
-        for (size_t i = 0; i < G_N_ELEMENTS(parts); i++) {
-            if (kmr_xml_is(n, parts[i].element)) {
-                why = parts[i].why;
-            }
-        }
         if (kmr_xml_is(n, "encryption")) {
-            kmr_check_encryption(check, n, name);
-        } else if (why) {
-            kmr_check_say(check, true, n, name, "<%s> %s: remove it",
-                          (const char *)n->name, why);
+            kmr_check_disk_source_encrypted(check, n, label);
+            continue;
         }
+        if (kmr_xml_is(n, "mirror")) {
+            problem = "describes a block job, which a protected VM cannot run";
+        } else if (kmr_xml_is(n, "transient")) {
+            problem = "redirects writes to an overlay on this host";
+        }
+        edits = kmr_check_error(check, n, label, "<%s> %s",
+                                (const char *)n->name, problem);
+        kmr_edit_remove(edits);
     }
 }
 
-static void say_lun(struct kmr_check *check, const xmlNode *disk,
-                    const char *name)
+static void reject_lun(struct kmr_check *check, const xmlNode *disk,
+                       const char *label)
 {
-    static const char *const others[] = { "rawio", "sgio" }; /* for it only */
-    char value[KMR_CHECK_VALUE_MAX], gone[32] = "";
+    static const char *const lun_attrs[] = { "rawio", "sgio" };
+    json_t *edits;
 
-    for (size_t i = 0; i < G_N_ELEMENTS(others); i++) {
-        if (kmr_xml_prop(disk, others[i], value, sizeof(value))) {
-            snprintf(value, sizeof(value), "%s=", others[i]);
-            kmr_check_add(gone, sizeof(gone), value);
+    edits = kmr_check_error(check, disk, label,
+                            "device='lun' passes SCSI commands through, which "
+                            "cannot be replayed after a takeover");
+    kmr_edit_set_attribute(edits, "device", "disk");
+    for (size_t i = 0; i < G_N_ELEMENTS(lun_attrs); i++) {
+        if (xmlHasProp(disk, BAD_CAST lun_attrs[i])) {
+            kmr_edit_remove_attribute(edits, lun_attrs[i]);
         }
     }
-    kmr_check_say(check, true, disk, name,
-                  "device='lun' passes SCSI commands through, which can't be "
-                  "repeated: say device='disk'%s%s",
-                  gone[0] ? ", remove " : "", gone);
 }
 
 void kmr_check_disk(struct kmr_check *check, const xmlNode *disk)
 {
-    char name[KMR_CHECK_LABEL_MAX], device[KMR_CHECK_VALUE_MAX];
+    g_autofree char *label = kmr_check_label(disk, "target", "dev");
     bool writable = kmr_domxml_is_writable(disk);
+    char device[KMR_CHECK_VALUE_MAX];
 
-    kmr_check_label("disk", disk, "target", "dev", name);
     kmr_xml_prop(disk, "device", device, sizeof(device));
     if (strcmp(device, "lun") == 0) {
-        say_lun(check, disk, name);
+        reject_lun(check, disk, label);
     }
-    check_bus(check, disk, name, device);
-    check_parts(check, disk, name);
-    if (writable) { /* else there is nothing to hold */
-        check_driver(check, kmr_xml_child(disk, "driver"), name);
+    check_bus(check, disk, label, device);
+    check_children(check, disk, label);
+    if (writable) {
+        check_driver(check, kmr_xml_child(disk, "driver"), label);
     }
-    kmr_check_driver(check, disk, name);
-    kmr_check_source(check, disk, name, writable);
+    kmr_check_driver_attrs(check, disk, label);
+    kmr_check_disk_source(check, disk, label, writable);
 }

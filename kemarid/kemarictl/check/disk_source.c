@@ -1,12 +1,14 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* What a disk lies on: does QEMU reach it in a way that can be protected, and
- * is it the same for every node? */
-#include "kemarictl/check/context.h"
+/*
+ * Checks the storage behind a disk. With shared storage, all nodes must see the
+ * same image, and no write of a killed QEMU may land after a takeover (R6).
+ * With replicated disks, each node needs a local image.
+ */
+#include "kemarictl/check/disk_source.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
-#include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 
@@ -14,357 +16,420 @@
 #include "storage/shareddisk.h"
 #include "storage/sharedfs.h"
 
-/* ---- on this node, or on all ---- */
+#define ISCSI_DEFAULT_PORT "3260"
 
-static void say_place(struct kmr_check *check, const xmlNode *source,
-                      const char *name, bool writable, const char *path,
-                      enum kmr_shared shared, const char *what)
+/* One image of a disk's backing chain. */
+struct layer {
+    const xmlNode *node;   /* <disk> or <backingStore> */
+    const xmlNode *source; /* its <source>, or NULL */
+    const xmlNode *driver; /* its <driver>, or NULL */
+    const char *label;     /* name of the disk in findings */
+    bool writable;         /* whether the guest writes to this image */
+};
+
+static struct layer layer_of(const xmlNode *node, const char *label,
+                             bool writable)
 {
-    if (check->own_disks && writable) {
-        if (shared == KMR_SHARED_YES) {
-            kmr_check_say(check, false, source, name,
-                          "other nodes may have %s, too (%s): with disks=own "
-                          "each node needs another image",
-                          path, what);
-        }
-        return;
-    }
-    if (shared == KMR_SHARED_YES) {
-        return;
-    }
-    if (!writable) {
+    return (struct layer){
+        .node = node,
+        .source = kmr_xml_child(node, "source"),
+        .driver = kmr_xml_child(node, "driver"),
+        .label = label,
+        .writable = writable,
+    };
+}
+
+/* ---- Files and block devices ---- */
+
+/* `storage` describes the file system or the device, and may be "". */
+static void check_sharing(struct kmr_check *check, const struct layer *layer,
+                          const char *path, enum kmr_shared shared,
+                          const char *storage)
+{
+    json_t *edits;
+
+    if (!layer->writable) {
         if (shared == KMR_SHARED_NO) {
-            kmr_check_say(check, false, source, name,
-                          "%s is this node's own (%s): every node needs it, "
-                          "with the same content",
-                          path, what);
+            edits =
+                kmr_check_warning(check, layer->source, layer->label,
+                                  "%s is on local storage (%s)", path, storage);
+            kmr_edit_manual(edits,
+                            "make sure that every node has an identical copy");
+        }
+    } else if (check->replicated_disks) {
+        if (shared == KMR_SHARED_YES) {
+            edits = kmr_check_warning(check, layer->source, layer->label,
+                                      "%s may be shared with other nodes (%s)",
+                                      path, storage);
+            kmr_edit_manual(
+                edits,
+                "with disks=replicated, give each node a separate image");
         }
     } else if (shared == KMR_SHARED_NO) {
-        kmr_check_say(check, true, source, name,
-                      "%s is this node's own (%s), and a takeover would go on "
-                      "with another disk: move it to storage that the nodes "
-                      "share (NFS, a LUN, DRBD, NBD), or give each "
-                      "node its own (--disks=own)",
-                      path, what);
-    } else {
-        kmr_check_say(check, false, source, name,
-                      "whether the nodes share %s can't be told (%s): it has "
-                      "to be the same disk on each",
-                      path, what[0] ? what : "of no known kind");
+        edits = kmr_check_error(
+            check, layer->source, layer->label,
+            "%s is on local storage (%s), which the standby cannot access",
+            path, storage);
+        kmr_edit_manual(edits, "move it to shared storage (NFS, a LUN, DRBD, "
+                               "NBD), or use --disks=replicated");
+    } else if (shared != KMR_SHARED_YES) {
+        edits = kmr_check_warning(
+            check, layer->source, layer->label,
+            "cannot determine whether the nodes share %s (%s)", path,
+            storage[0] ? storage : "unknown storage type");
+        kmr_edit_manual(edits,
+                        "make sure that it is the same disk on every node");
     }
 }
 
-static void check_file(struct kmr_check *check, const xmlNode *disk,
-                       const xmlNode *source, const char *name, bool writable,
+static void check_file(struct kmr_check *check, const struct layer *layer,
                        const char *path)
 {
-    const xmlNode *driver = kmr_xml_child(disk, "driver");
     struct kmr_sharedfs fs = { 0 };
+    json_t *edits;
 
-    kmr_sharedfs_find(path, NULL, &fs); /* else it is not known */
-    say_place(check, source, name, writable, path, fs.shared, fs.type);
-    if (writable && fs.late_writes &&
-        kmr_xml_prop_is(driver, "io", "threads")) {
-        kmr_check_say(check, true, driver, name,
-                      "with io='threads' on %s a write of a QEMU that was "
-                      "killed may come after those of who took over: say "
-                      "io='native'",
-                      fs.type);
+    /* If the lookup fails, `fs` describes an unknown file system. */
+    kmr_sharedfs_find(path, NULL, &fs);
+    check_sharing(check, layer, path, fs.shared, fs.type);
+    if (layer->writable && fs.late_writes &&
+        kmr_xml_prop_is(layer->driver, "io", "threads")) {
+        edits = kmr_check_error(check, layer->driver, layer->label,
+                                "with io='threads' on %s a write of a killed "
+                                "QEMU can complete after the takeover",
+                                fs.type);
+        kmr_edit_set_attribute(edits, "io", "native");
     }
 }
 
-void kmr_check_encryption(struct kmr_check *check, const xmlNode *node,
-                          const char *name)
+static void check_block_device(struct kmr_check *check,
+                               const struct layer *layer, const char *path)
 {
-    bool named = kmr_xml_is(node, "encryption");
-
-    kmr_check_say(check, true, node, name,
-                  "an encrypted image can't be protected, so encrypt in the "
-                  "guest, or what the image lies on: convert it with `qemu-img "
-                  "convert` to one that is not%s",
-                  named ? ", and remove it" : "");
-}
-
-static void say_data_file(struct kmr_check *check, const xmlNode *node,
-                          const char *name)
-{
-    bool named = kmr_xml_is(node, "dataStore");
-
-    kmr_check_say(check, true, node, name,
-                  "a qcow2 image with its data in another file can't be "
-                  "protected: convert it with `qemu-img convert` to one "
-                  "without%s",
-                  named ? ", and remove it" : "");
-}
-
-/* What the image says of itself, and its domain does not. */
-static void check_image(struct kmr_check *check, const xmlNode *disk,
-                        const char *name, const char *path)
-{
-    const xmlNode *driver = kmr_xml_child(disk, "driver");
-    bool said = kmr_xml_prop_is(driver, "type", "qcow2");
-    struct kmr_qcow2 image = { 0 };
-    int err = kmr_image_qcow2_header(path, &image);
-
-    if (err == -EBADMSG && said) {
-        kmr_check_say(check, true, driver, name,
-                      "%s is no qcow2 image: say type='raw'", path);
-    } else if (err == 0 && !said) {
-        kmr_check_say(check, false, driver ? driver : disk, name,
-                      "%s is a qcow2 image, and the guest would find its "
-                      "tables on its disk: say type='qcow2' in <driver>",
-                      path);
-    }
-    if (err < 0 || !said) {
-        return;
-    }
-    if (image.data_file) {
-        say_data_file(check, driver, name);
-    }
-    if (image.encrypted && !kmr_xml_child(disk, "encryption") &&
-        !kmr_xml_child(kmr_xml_child(disk, "source"), "encryption")) {
-        kmr_check_encryption(check, driver, name);
-    }
-    if (image.lazy_refcounts && !check->own_disks) {
-        kmr_check_say(check, true, driver, name,
-                      "with lazy refcounts all of the image would be checked "
-                      "before a takeover: `qemu-img amend -o "
-                      "lazy_refcounts=off %s`",
-                      path);
-    }
-    if (image.bitmaps) {
-        kmr_check_say(check, true, driver, name,
-                      "the image has bitmaps (of backups), which are stored "
-                      "when it is closed, perhaps after a takeover: `qemu-img "
-                      "info %s` names them, `qemu-img bitmap --remove` ends "
-                      "them",
-                      path);
-    }
-}
-
-static void check_path(struct kmr_check *check, const xmlNode *disk,
-                       const xmlNode *source, const char *name, bool writable)
-{
-    bool is_file = !kmr_xml_prop_is(disk, "type", "block");
-    const char *attr = is_file ? "file" : "dev";
     struct kmr_shareddisk device = { 0 };
+
+    kmr_shareddisk_find(path, NULL, &device);
+    check_sharing(check, layer, path, device.shared, device.what);
+}
+
+void kmr_check_disk_source_encrypted(struct kmr_check *check,
+                                     const xmlNode *node, const char *label)
+{
+    json_t *edits;
+
+    edits = kmr_check_error(check, node, label,
+                            "encrypted images are not supported (encryption in "
+                            "the guest or below the image is)");
+    kmr_edit_manual(edits, "decrypt the image with `qemu-img convert`");
+    if (kmr_xml_is(node, "encryption")) {
+        kmr_edit_remove(edits);
+    }
+}
+
+static void reject_data_file(struct kmr_check *check, const xmlNode *node,
+                             const char *label)
+{
+    json_t *edits;
+
+    edits = kmr_check_error(
+        check, node, label,
+        "a qcow2 image with an external data file is not supported");
+    kmr_edit_manual(edits,
+                    "convert it to a single file with `qemu-img convert`");
+    if (kmr_xml_is(node, "dataStore")) {
+        kmr_edit_remove(edits);
+    }
+}
+
+static void check_qcow2_features(struct kmr_check *check,
+                                 const struct layer *layer, const char *path,
+                                 const struct kmr_qcow2 *header)
+{
+    json_t *edits;
+
+    if (header->data_file) {
+        reject_data_file(check, layer->driver, layer->label);
+    }
+    if (header->encrypted && !kmr_xml_child(layer->node, "encryption") &&
+        !kmr_xml_child(layer->source, "encryption")) {
+        kmr_check_disk_source_encrypted(check, layer->driver, layer->label);
+    }
+    if (header->lazy_refcounts && !check->replicated_disks) {
+        edits = kmr_check_error(check, layer->driver, layer->label,
+                                "with lazy refcounts, a takeover would have to "
+                                "check the whole image");
+        kmr_edit_manual(edits, "run `qemu-img amend -o lazy_refcounts=off %s`",
+                        path);
+    }
+    if (header->bitmaps) {
+        edits = kmr_check_error(check, layer->driver, layer->label,
+                                "the image has persistent dirty bitmaps, which "
+                                "the old primary could write after a takeover");
+        kmr_edit_manual(edits, "list them with `qemu-img info %s`", path);
+        kmr_edit_manual(edits, "delete them with `qemu-img bitmap --remove`");
+    }
+}
+
+/* Compares the image's header with the format that the XML declares. */
+static void check_header(struct kmr_check *check, const struct layer *layer,
+                         const char *path)
+{
+    bool declared_qcow2 = kmr_xml_prop_is(layer->driver, "type", "qcow2");
+    struct kmr_qcow2 header = { 0 };
+    int err = kmr_image_qcow2_header(path, &header);
+    json_t *edits;
+
+    if (err == -EBADMSG && declared_qcow2) {
+        edits = kmr_check_error(check, layer->driver, layer->label,
+                                "%s is not a qcow2 image", path);
+        kmr_edit_set_attribute(edits, "type", "raw");
+    } else if (err == 0 && !declared_qcow2) {
+        edits = kmr_check_warning(
+            check, layer->driver ? layer->driver : layer->node, layer->label,
+            "%s is a qcow2 image, but is not declared as one", path);
+        kmr_edit_manual(edits, "set type='qcow2' in <driver>");
+    } else if (err == 0) {
+        check_qcow2_features(check, layer, path, &header);
+    }
+}
+
+static void check_path(struct kmr_check *check, const struct layer *layer)
+{
+    bool is_file = !kmr_xml_prop_is(layer->node, "type", "block");
     struct statx status;
     char path[PATH_MAX];
+    json_t *edits;
 
-    if (!kmr_xml_prop(source, attr, path, sizeof(path)) || !path[0]) {
-        return; /* an empty drive */
+    kmr_xml_prop(layer->source, is_file ? "file" : "dev", path, sizeof(path));
+    if (!path[0]) {
+        return; /* The drive is empty. */
     }
     if (statx(AT_FDCWD, path, AT_STATX_DONT_SYNC, STATX_TYPE, &status) < 0) {
-        kmr_check_say(check, false, source, name,
-                      "%s: %s: it has to be on every node, and the same%s",
-                      path, strerror(errno),
-                      kmr_xml_prop_is(kmr_xml_child(disk, "driver"), "io",
-                                      "threads")
-                          ? "; if that is NFS, say io='native'"
-                          : "");
+        edits =
+            kmr_check_warning(check, layer->source, layer->label,
+                              "cannot access %s: %s", path, strerror(errno));
+        kmr_edit_manual(edits, "provide the image on every node");
+        if (kmr_xml_prop_is(layer->driver, "io", "threads")) {
+            kmr_edit_manual(edits, "set io='native' if it is on NFS");
+        }
     } else if (S_ISBLK(status.stx_mode) && is_file) {
-        kmr_check_say(check, true, disk, name,
-                      "%s is a block device: say type='block', write <source "
-                      "dev='%s'/>",
-                      path, path);
+        edits = kmr_check_error(check, layer->node, layer->label,
+                                "%s is a block device", path);
+        kmr_edit_set_attribute(edits, "type", "block");
+        kmr_edit_set_child(edits, "<source dev='%s'/>", path);
     } else if (S_ISREG(status.stx_mode) && !is_file) {
-        kmr_check_say(check, true, disk, name,
-                      "%s is a file: say type='file', write <source "
-                      "file='%s'/>",
-                      path, path);
+        edits = kmr_check_error(check, layer->node, layer->label,
+                                "%s is a regular file", path);
+        kmr_edit_set_attribute(edits, "type", "file");
+        kmr_edit_set_child(edits, "<source file='%s'/>", path);
     } else {
         if (is_file) {
-            check_file(check, disk, source, name, writable, path);
+            check_file(check, layer, path);
         } else {
-            kmr_shareddisk_find(path, NULL, &device);
-            say_place(check, source, name, writable, path, device.shared,
-                      device.what);
+            check_block_device(check, layer, path);
         }
-        if (writable) {
-            check_image(check, disk, name, path);
+        if (layer->writable) {
+            check_header(check, layer, path);
         }
     }
 }
 
-/* ---- by network ---- */
+/* ---- Network disks ---- */
 
-static bool is_this_host(const xmlNode *host)
+static bool is_localhost(const xmlNode *host)
 {
     char name[KMR_CHECK_VALUE_MAX];
 
-    return !kmr_xml_prop(host, "name", name, sizeof(name)) ||
-           strcmp(name, "localhost") == 0 || strcmp(name, "::1") == 0 ||
-           strncmp(name, "127.", strlen("127.")) == 0;
+    kmr_check_attr_or(host, "name", "localhost", name);
+    return strcmp(name, "localhost") == 0 || strcmp(name, "::1") == 0 ||
+           g_str_has_prefix(name, "127.");
 }
 
 static void check_nbd(struct kmr_check *check, const xmlNode *source,
-                      const char *name)
+                      const char *label)
 {
     const xmlNode *host = kmr_xml_child(source, "host");
+    json_t *edits;
 
     if (kmr_xml_prop_is(source, "tls", "yes")) {
-        kmr_check_say(check, true, source, name,
-                      "with TLS a write may be sent after QEMU has ended: "
-                      "remove tls=, and give storage a network of its own");
+        edits = kmr_check_error(
+            check, source, label,
+            "with NBD over TLS, a write can be sent after QEMU has exited");
+        kmr_edit_remove_attribute(edits, "tls");
+        kmr_edit_manual(edits, "use a dedicated storage network");
     }
     if (kmr_xml_child(source, "reconnect")) {
-        kmr_check_say(check, true, source, name,
-                      "a connection that is made anew may write after a "
-                      "takeover: remove <reconnect>");
+        edits = kmr_check_error(
+            check, source, label,
+            "an NBD client that reconnects can write after a takeover");
+        kmr_edit_remove_child(edits, "reconnect");
     }
-    if (is_this_host(host)) {
-        kmr_check_say(check, true, host ? host : source, name,
-                      "an NBD server on this host, or behind a tunnel, is "
-                      "another one on each node: name the server by the "
-                      "address that all nodes reach");
+    if (is_localhost(host)) {
+        edits = kmr_check_error(check, host ? host : source, label,
+                                "a local NBD address refers to a different "
+                                "server or tunnel on each node");
+        kmr_edit_manual(edits, "use a server address that all nodes can reach");
     }
 }
 
-/* IQN and number of a LUN, as udev names it. */
-static void say_iscsi(struct kmr_check *check, const xmlNode *disk,
-                      const char *name, const char *image, const char *auth)
+/* Adds the edits that use udev's path for the LUN `name` ("IQN/LUN"). */
+static void use_host_iscsi(json_t *edits, const xmlNode *source,
+                           const char *name)
 {
-    const xmlNode *host = kmr_xml_child(kmr_xml_child(disk, "source"), "host");
-    char server[KMR_CHECK_VALUE_MAX], port[16];
-    size_t len = strcspn(image, "/");
+    const xmlNode *host = kmr_xml_child(source, "host");
+    const char *slash = strchr(name, '/');
+    g_autofree char *iqn = g_strndup(name, strcspn(name, "/"));
+    char server[KMR_CHECK_VALUE_MAX], port[KMR_CHECK_VALUE_MAX];
 
-    kmr_xml_prop(host, "name", server, sizeof(server));
-    if (!kmr_xml_prop(host, "port", port, sizeof(port))) {
-        snprintf(port, sizeof(port), "3260");
-    }
-    kmr_check_say(check, true, disk, name,
-                  "protocol='iscsi' can't be protected, but a LUN of the nodes "
-                  "can: log in on them (`iscsiadm`), say type='block', write "
-                  "<source dev='/dev/disk/by-path/ip-%s:%s-iscsi-%.*s-lun-%s'/>"
-                  "%s",
-                  server, port, (int)len, image,
-                  image[len] ? image + len + 1 : "0", auth);
+    kmr_check_attr_or(host, "name", "", server);
+    kmr_check_attr_or(host, "port", ISCSI_DEFAULT_PORT, port);
+    kmr_edit_manual(edits,
+                    "log in to the target on every node with `iscsiadm`");
+    kmr_edit_set_attribute(edits, "type", "block");
+    kmr_edit_set_child(edits,
+                       "<source dev='/dev/disk/by-path/"
+                       "ip-%s:%s-iscsi-%s-lun-%s'/>",
+                       server, port, iqn, slash ? slash + 1 : "0");
 }
 
-/* What to do with a protocol that QEMU would speak itself: the node can. */
-static void say_protocol(struct kmr_check *check, const xmlNode *disk,
-                         const char *name, const char *protocol)
+/* QEMU may use only NBD itself. The hosts have to attach other storage. */
+static void reject_protocol(struct kmr_check *check, const struct layer *layer,
+                            const char *protocol)
 {
-    const char *auth = kmr_xml_child(disk, "auth") ? ", remove <auth>" : "";
-    char image[KMR_CHECK_VALUE_MAX];
-    const char *file;
+    char name[KMR_CHECK_VALUE_MAX];
+    json_t *edits;
 
-    kmr_xml_prop(kmr_xml_child(disk, "source"), "name", image, sizeof(image));
+    edits = kmr_check_error(check, layer->node, layer->label,
+                            "protocol='%s' is not supported", protocol);
+    kmr_xml_prop(layer->source, "name", name, sizeof(name));
     if (strcmp(protocol, "rbd") == 0) {
-        kmr_check_say(check, true, disk, name,
-                      "protocol='rbd' can't be protected, but a device of the "
-                      "nodes can: map it on them (`rbd map %s`), say "
-                      "type='block', write <source dev='/dev/rbd/%s'/>%s",
-                      image, image, auth);
+        kmr_edit_manual(edits, "run `rbd map %s` on every node", name);
+        kmr_edit_set_attribute(edits, "type", "block");
+        kmr_edit_set_child(edits, "<source dev='/dev/rbd/%s'/>", name);
     } else if (strcmp(protocol, "iscsi") == 0) {
-        say_iscsi(check, disk, name, image, auth);
+        use_host_iscsi(edits, layer->source, name);
     } else {
-        file = strrchr(image, '/');
-        kmr_check_say(check, true, disk, name,
-                      "protocol='%s' is none that Kemari's emulator has: put "
-                      "the image where all nodes have it, as /mnt/vm, say "
-                      "type='file', write <source file='/mnt/vm/%s'/>%s",
-                      protocol, file ? file + 1 : image, auth);
+        const char *slash = strrchr(name, '/');
+
+        kmr_edit_manual(edits,
+                        "put the image in a shared directory such as /mnt/vm");
+        kmr_edit_set_attribute(edits, "type", "file");
+        kmr_edit_set_child(edits, "<source file='/mnt/vm/%s'/>",
+                           slash ? slash + 1 : name);
+    }
+    if (kmr_xml_child(layer->node, "auth")) {
+        kmr_edit_remove_child(edits, "auth");
     }
 }
 
-/* ---- all of it ---- */
-
-/* What a <source> may have in it. */
-static const char *const parts[] = { "address", "auth",        "host",
-                                     "index",   "privateData", "reconnect",
-                                     "seclabel" };
-
-static void check_parts(struct kmr_check *check, const xmlNode *source,
-                        const char *name)
+static void check_network_disk(struct kmr_check *check,
+                               const struct layer *layer)
 {
+    char protocol[KMR_CHECK_VALUE_MAX];
+    json_t *edits;
+
+    kmr_xml_prop(layer->source, "protocol", protocol, sizeof(protocol));
+    if (check->replicated_disks && layer->writable) {
+        edits = kmr_check_error(check, layer->node, layer->label,
+                                "a network disk cannot be replicated");
+        kmr_edit_manual(
+            edits,
+            "copy it to a local file or block device with `qemu-img convert`");
+    } else if (strcmp(protocol, "nbd") == 0) {
+        check_nbd(check, layer->source, layer->label);
+    } else {
+        reject_protocol(check, layer, protocol);
+    }
+}
+
+/* ---- The <source> element and the backing chain ---- */
+
+static void reject_volume(struct kmr_check *check, const struct layer *layer)
+{
+    char pool[KMR_CHECK_VALUE_MAX], volume[KMR_CHECK_VALUE_MAX];
+    json_t *edits;
+
+    kmr_xml_prop(layer->source, "pool", pool, sizeof(pool));
+    kmr_xml_prop(layer->source, "volume", volume, sizeof(volume));
+    edits =
+        kmr_check_error(check, layer->node, layer->label,
+                        "the storage pool '%s' may differ between the nodes",
+                        pool);
+    kmr_edit_manual(edits,
+                    "use type='file' or 'block' with the path that `virsh "
+                    "vol-path --pool %s %s` prints",
+                    pool, volume);
+}
+
+static void check_children(struct kmr_check *check, const xmlNode *source,
+                           const char *label)
+{
+    static const char *const supported[] = {
+        "address",     "auth",      "host",     "index",
+        "privateData", "reconnect", "seclabel", NULL,
+    };
+    json_t *edits;
+
     for (const xmlNode *n = source ? source->children : NULL; n; n = n->next) {
-        bool known = n->type != XML_ELEMENT_NODE;
-
-        for (size_t i = 0; i < G_N_ELEMENTS(parts); i++) {
-            known |= kmr_xml_is(n, parts[i]);
-        }
         if (kmr_xml_is(n, "dataStore")) {
-            kmr_check_say(check, true, n, name,
-                          "a qcow2 image with its data in another file can't "
-                          "be protected: convert it with `qemu-img convert` to "
-                          "one without, and remove <dataStore>");
+            reject_data_file(check, n, label);
         } else if (kmr_xml_is(n, "encryption")) {
-            kmr_check_encryption(check, n, name);
-        } else if (!known) {
-            kmr_check_say(check, true, n, name,
-                          "<%s> belongs to this host, or was not tried with "
-                          "Kemari: remove it",
-                          (const char *)n->name);
+            kmr_check_disk_source_encrypted(check, n, label);
+        } else if (n->type == XML_ELEMENT_NODE &&
+                   !kmr_check_is_one_of(n, supported)) {
+            edits = kmr_check_error(
+                check, n, label,
+                "<%s> is specific to this host, or not tested with Kemari",
+                (const char *)n->name);
+            kmr_edit_remove(edits);
         }
     }
 }
 
-/* The images below an image: read only, the same on every node. */
-static void check_chain(struct kmr_check *check, const xmlNode *above,
-                        const char *name)
+/* A backing image is read-only, and must be identical on all nodes. */
+static void check_backing_store(struct kmr_check *check, const xmlNode *node,
+                                const char *label)
 {
-    const xmlNode *below = kmr_xml_child(above, "backingStore");
-    const xmlNode *source = kmr_xml_child(below, "source");
+    struct layer layer = layer_of(node, label, false);
     char format[KMR_CHECK_VALUE_MAX], protocol[KMR_CHECK_VALUE_MAX];
+    json_t *edits;
 
-    if (!below) {
-        return;
+    kmr_check_attr_or(kmr_xml_child(node, "format"), "type", "raw", format);
+    if (strcmp(format, "raw") != 0 && strcmp(format, "qcow2") != 0) {
+        edits = kmr_check_error(check, node, label,
+                                "a backing image in %s format is not supported",
+                                format);
+        kmr_edit_manual(edits, "convert it with `qemu-img convert -O qcow2`");
     }
-    if (kmr_xml_prop(kmr_xml_child(below, "format"), "type", format,
-                     sizeof(format)) &&
-        strcmp(format, "raw") != 0 && strcmp(format, "qcow2") != 0) {
-        kmr_check_say(check, true, below, name,
-                      "a backing image of format %s can't be protected: "
-                      "convert it with `qemu-img convert` to qcow2",
-                      format);
+    if (!kmr_xml_prop(layer.source, "protocol", protocol, sizeof(protocol))) {
+        check_path(check, &layer);
+    } else if (strcmp(protocol, "nbd") != 0) {
+        reject_protocol(check, &layer, protocol);
     }
-    if (kmr_xml_prop(source, "protocol", protocol, sizeof(protocol))) {
-        if (strcmp(protocol, "nbd") != 0) {
-            say_protocol(check, below, name, protocol);
-        }
-    } else {
-        check_path(check, below, source, name, false);
-    }
-    check_chain(check, below, name);
 }
 
-void kmr_check_source(struct kmr_check *check, const xmlNode *disk,
-                      const char *name, bool writable)
+void kmr_check_disk_source(struct kmr_check *check, const xmlNode *disk,
+                           const char *label, bool writable)
 {
-    const xmlNode *source = kmr_xml_child(disk, "source");
-    char type[KMR_CHECK_VALUE_MAX], protocol[KMR_CHECK_VALUE_MAX];
+    struct layer layer = layer_of(disk, label, writable);
+    char type[KMR_CHECK_VALUE_MAX];
+    json_t *edits;
 
-    if (!kmr_xml_prop(disk, "type", type, sizeof(type))) {
-        snprintf(type, sizeof(type), "file"); /* as libvirt takes it */
-    }
-    kmr_xml_prop(source, "protocol", protocol, sizeof(protocol));
-    check_parts(check, source, name);
+    kmr_check_attr_or(disk, "type", "file", type);
+    check_children(check, layer.source, label);
     if (strcmp(type, "file") == 0 || strcmp(type, "block") == 0) {
-        check_path(check, disk, source, name, writable);
-    } else if (strcmp(type, "network") == 0 && check->own_disks && writable) {
-        kmr_check_say(check, true, disk, name,
-                      "with disks=own a disk is a file or a block device of "
-                      "each node: convert it with `qemu-img convert` to one");
-    } else if (strcmp(type, "network") == 0 && strcmp(protocol, "nbd") == 0) {
-        check_nbd(check, source, name);
+        check_path(check, &layer);
     } else if (strcmp(type, "network") == 0) {
-        say_protocol(check, disk, name, protocol);
+        check_network_disk(check, &layer);
     } else if (strcmp(type, "volume") == 0) {
-        char pool[KMR_CHECK_VALUE_MAX], volume[KMR_CHECK_VALUE_MAX];
-
-        kmr_xml_prop(source, "pool", pool, sizeof(pool));
-        kmr_xml_prop(source, "volume", volume, sizeof(volume));
-        kmr_check_say(check, true, disk, name,
-                      "another node's pool '%s' may be another one: name the "
-                      "path that `virsh vol-path --pool %s %s` prints, with "
-                      "type='file' or 'block'",
-                      pool, pool, volume);
+        reject_volume(check, &layer);
     } else {
-        kmr_check_say(check, true, disk, name,
-                      "type='%s' goes past QEMU's block layer, or was not "
-                      "tried: use type='file', 'block' or 'network'",
-                      type);
+        edits = kmr_check_error(check, disk, label,
+                                "type='%s' bypasses QEMU's block layer, or is "
+                                "not tested with Kemari",
+                                type);
+        kmr_edit_manual(edits, "use type='file', 'block' or 'network'");
     }
-    check_chain(check, disk, name);
+    for (const xmlNode *n = kmr_xml_child(disk, "backingStore"); n;
+         n = kmr_xml_child(n, "backingStore")) {
+        check_backing_store(check, n, label);
+    }
 }

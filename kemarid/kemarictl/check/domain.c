@@ -1,18 +1,43 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Checks whether the domain in an XML can be protected. */
-#include "kemarictl/check/context.h"
+/*
+ * Runs the parts of the domain checker in order: the XML, the host, the
+ * emulator, and finally the validation by libvirt. See domain.h.
+ */
+#include "kemarictl/check/domain.h"
+
+#include <string.h>
+#include <unistd.h>
 
 #include "hypervisor/domfiles.h"
+#include "kemarictl/check/device.h"
+#include "kemarictl/check/disk.h"
+#include "kemarictl/check/finding.h"
+#include "kemarictl/check/firmware.h"
+#include "kemarictl/check/host.h"
+#include "kemarictl/check/libvirt.h"
+#include "kemarictl/check/machine.h"
 
 #define QEMU_NS "http://libvirt.org/schemas/domain/qemu/1.0"
+
+struct file_check {
+    struct kmr_check check;
+    const struct kmr_domxml *dom;
+    const char *emulator;         /* path of QEMU, or NULL */
+    const xmlNode *emulator_node; /* NULL if the path is from kemari.conf */
+    bool probed;                  /* whether QEMU reported its capabilities */
+};
+
+/* ---- The XML ---- */
 
 static void check_devices(struct kmr_check *check)
 {
     const xmlNode *devices = kmr_xml_child(check->root, "devices");
+    const xmlNode *graphics = kmr_xml_child(devices, "graphics");
+    json_t *edits;
 
     if (!devices) {
-        kmr_check_say(check, true, check->root, "domain",
-                      "there is no <devices>");
+        kmr_check_error(check, check->root, "domain",
+                        "the <devices> element is missing");
         return;
     }
     for (const xmlNode *n = devices->children; n; n = n->next) {
@@ -22,19 +47,19 @@ static void check_devices(struct kmr_check *check)
             kmr_check_device(check, n);
         }
     }
-    if (kmr_xml_child(devices, "graphics") &&
-        !kmr_xml_child(devices, "video")) {
-        kmr_check_say(check, true, kmr_xml_child(devices, "graphics"),
-                      "graphics",
-                      "libvirt would choose a video card that can't be "
-                      "protected: add <video><model type='vga'/></video> "
-                      "to <devices>");
+    if (graphics && !kmr_xml_child(devices, "video")) {
+        edits =
+            kmr_check_error(check, graphics, "graphics",
+                            "libvirt would add an unsupported video device");
+        kmr_edit_add_device(edits, "<video><model type='vga'/></video>");
     }
 }
 
-/* What goes to QEMU as it is. */
-static void check_passed_on(struct kmr_check *check)
+/* Checks the elements that libvirt passes through to QEMU. */
+static void check_qemu_namespace(struct kmr_check *check)
 {
+    json_t *edits;
+
     for (const xmlNode *n = check->root->children; n; n = n->next) {
         if (!kmr_xml_is_ns(n, QEMU_NS, "commandline") &&
             !kmr_xml_is_ns(n, QEMU_NS, "override") &&
@@ -43,39 +68,170 @@ static void check_passed_on(struct kmr_check *check)
         }
         for (const xmlNode *arg = n->children; arg; arg = arg->next) {
             if (kmr_xml_prop_is(arg, "value", "-incoming")) {
-                kmr_check_say(check, true, arg, "qemu:commandline",
-                              "-incoming is kemarid's to give: remove it and "
-                              "its value");
+                edits = kmr_check_error(check, arg, "qemu:commandline",
+                                        "-incoming is reserved for kemarid");
+                kmr_edit_remove(edits);
+                kmr_edit_manual(edits, "remove the argument after it");
             }
         }
-        kmr_check_say(check, false, n, "qemu:commandline",
-                      "what is in <qemu:%s> is passed on unchecked; the engine "
-                      "checks its devices when protection starts",
-                      (const char *)n->name);
+        kmr_check_warning(check, n, "qemu:commandline",
+                          "<qemu:%s> is passed to QEMU unchecked; devices that "
+                          "it adds are checked when protection starts",
+                          (const char *)n->name);
     }
 }
 
-static void report_file(const xmlNode *node, const char *text, void *check)
+static void on_unsafe_file(const xmlNode *node, const char *text, void *check)
 {
-    kmr_check_say(check, true, node, (const char *)node->name, "%s", text);
+    kmr_check_error(check, node, (const char *)node->name, "%s", text);
 }
 
-void kmr_check_all(struct kmr_check *check, const struct kmr_domxml *dom)
+static void check_xml(struct kmr_check *check, const struct kmr_domxml *dom)
 {
-    check->root = xmlDocGetRootElement(kmr_domxml_doc(dom));
     if (!kmr_check_machine(check, dom)) {
         return;
     }
+    kmr_check_firmware(check);
     check_devices(check);
-    check_passed_on(check);
-    kmr_domfiles_check(check->root, report_file, check);
+    check_qemu_namespace(check);
+    kmr_domfiles_check(check->root, on_unsafe_file, check);
 }
 
-unsigned kmr_check_xml(const struct kmr_domxml *dom, kmr_check_cb report,
-                       void *user)
-{
-    struct kmr_check check = { .report = report, .user = user };
+/* ---- The emulator ---- */
 
-    kmr_check_all(&check, dom);
-    return check.errors;
+static void advise_installation(json_t *edits)
+{
+    kmr_edit_manual(
+        edits, "install the package kemari-qemu, or run qemu-patches/build and "
+               "set 'emulator' in kemari.conf to the path that it prints");
+}
+
+static void check_emulator(struct file_check *file, enum kmr_emulator_kind kind,
+                           const char *detail)
+{
+    json_t *edits;
+
+    if (kind == KMR_EMULATOR_PATCHED) {
+        return;
+    }
+    if (kind == KMR_EMULATOR_UNPATCHED) {
+        edits = kmr_check_error(&file->check, file->emulator_node, "emulator",
+                                "%s is unpatched (%s without query-kemari)",
+                                file->emulator, detail);
+    } else {
+        edits = kmr_check_error(&file->check, file->emulator_node, "emulator",
+                                "cannot use %s: %s", file->emulator, detail);
+    }
+    advise_installation(edits);
+    file->check.emulator_errors++;
+}
+
+/* The XML is checked here, because `caps` is valid only in this callback. */
+static void on_probed(enum kmr_emulator_kind kind, const char *detail,
+                      const struct kmr_emulator *caps, void *user)
+{
+    struct file_check *file = user;
+
+    file->check.emulator = caps;
+    check_xml(&file->check, file->dom);
+    file->check.emulator = NULL;
+    kmr_check_host(&file->check);
+    check_emulator(file, kind, detail);
+    file->probed = caps != NULL;
+}
+
+static void check_without_emulator(struct file_check *file)
+{
+    json_t *edits;
+
+    check_xml(&file->check, file->dom);
+    kmr_check_host(&file->check);
+    if (!file->emulator) {
+        edits = kmr_check_error(
+            &file->check, NULL, "emulator",
+            "neither kemari.conf nor the XML names an emulator");
+        advise_installation(edits);
+    } else {
+        edits = kmr_check_error(&file->check, file->emulator_node, "emulator",
+                                "%s was not probed, because it is not "
+                                "installed in a trusted directory",
+                                file->emulator);
+        kmr_edit_manual(
+            edits,
+            "if you trust it, set 'emulator' in kemari.conf to this path");
+    }
+}
+
+/* ---- Entry points ---- */
+
+static void check_init(struct kmr_check *check, const struct kmr_domxml *dom)
+{
+    *check = (struct kmr_check){
+        .findings = kmr_finding_list_new(),
+        .root = xmlDocGetRootElement(kmr_domxml_doc(dom)),
+        .rejected_types =
+            g_hash_table_new_full(g_str_hash, g_str_equal, g_free, NULL),
+    };
+}
+
+/* Frees the context, except for the findings, which it returns. */
+static GPtrArray *check_finish(struct kmr_check *check)
+{
+    g_hash_table_unref(check->rejected_types);
+    return check->findings;
+}
+
+GPtrArray *kmr_check_domain_xml(const struct kmr_domxml *dom)
+{
+    struct kmr_check check;
+
+    check_init(&check, dom);
+    check_xml(&check, dom);
+    return check_finish(&check);
+}
+
+static GPtrArray *check_all(const struct kmr_domxml *dom,
+                            const struct kmr_check_options *options)
+{
+    struct file_check file = { .dom = dom, .emulator = options->emulator };
+    bool trusted = true;
+
+    check_init(&file.check, dom);
+    file.check.replicated_disks = options->replicated_disks;
+    if (!file.emulator) {
+        file.emulator = kmr_domxml_emulator(dom);
+        file.emulator_node =
+            kmr_xml_child(kmr_xml_child(file.check.root, "devices"),
+                          "emulator");
+        trusted = file.emulator && kmr_emulator_is_trusted(file.emulator);
+    }
+    if (trusted) {
+        kmr_emulator_probe(file.emulator, on_probed, &file);
+    } else {
+        check_without_emulator(&file);
+    }
+    if (options->libvirt_uri && file.probed && geteuid() == 0) {
+        kmr_check_libvirt(&file.check, dom, file.emulator,
+                          options->libvirt_uri);
+    }
+    return check_finish(&file.check);
+}
+
+GPtrArray *kmr_check_domain_file(const char *path,
+                                 const struct kmr_check_options *options)
+{
+    struct kmr_domxml_error error = { 0 };
+    struct kmr_domxml *dom;
+    GPtrArray *findings;
+    int err = kmr_domxml_read_file(path, &dom, &error);
+
+    if (err < 0) {
+        findings = kmr_finding_list_new();
+        kmr_finding_add(findings, true, error.line, "domain",
+                        error.text[0] ? error.text : strerror(-err));
+        return findings;
+    }
+    findings = check_all(dom, options);
+    kmr_domxml_free(dom);
+    return findings;
 }

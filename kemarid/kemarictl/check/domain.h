@@ -3,43 +3,41 @@
 #define KMR_KEMARICTL_CHECK_DOMAIN_H
 
 /*
- * What can't be protected, ahead of time and by name: each finding names the
- * element and the line of the operator's XML and says what to write instead,
- * all of it at once. The engine checks again when protection starts (its device
- * table has the last word); this is so that nobody has to find out there.
+ * The domain checker, which is behind `kemarictl check` and `import`. It
+ * reports everything in a libvirt domain XML that prevents protection, with the
+ * line and the fix.
+ *
+ * The checker is advisory. kemarid and QEMU inspect the running machine again
+ * when protection starts, and their verdict is final.
  */
 
 #include <stdbool.h>
 
+#include <glib.h>
+
 #include "hypervisor/domxml.h"
 
-struct kmr_check_finding {
-    bool error;          /* false: a warning */
-    int line;            /* 0: not about a line of the XML */
-    const char *element; /* "disk vda", "interface 52:54:..", "host"; or "" */
-    const char *text;    /* one line, no full stop */
-};
-
-typedef void (*kmr_check_cb)(const struct kmr_check_finding *finding,
-                             void *user);
-
-/* The XML alone, and the disks that it names. Returns the number of errors. */
-unsigned kmr_check_xml(const struct kmr_domxml *dom, kmr_check_cb report,
-                       void *user);
-
 struct kmr_check_options {
-    const char *emulator;    /* the configured one; NULL: the XML's own */
-    const char *libvirt_uri; /* NULL: libvirt is not asked */
-    bool own_disks;          /* each node has its own; else they are shared */
+    const char *emulator; /* path of QEMU; NULL for the domain's <emulator> */
+    const char *libvirt_uri; /* NULL to skip the validation by libvirt */
+    bool replicated_disks;   /* false for shared storage */
 };
 
 /*
- * All of it: the file, this host, the emulator, and what libvirt makes of them.
- * For a program without a loop (`kemarictl check`): runs one of its own, and
- * may wait for a server of files that is away. Returns the number of errors.
+ * Checks only the XML and the disk images that it names, assuming shared
+ * storage. Returns a new list of findings (finding.h).
  */
-unsigned kmr_check_file(const char *path,
-                        const struct kmr_check_options *options,
-                        kmr_check_cb report, void *user);
+GPtrArray *kmr_check_domain_xml(const struct kmr_domxml *dom);
+
+/*
+ * Checks the domain in the file `path`, this host and the emulator, and has
+ * libvirt validate the domain. Returns a new list of findings; an unreadable
+ * file is a finding, too.
+ *
+ * The call runs child processes and may block on an unreachable file server, so
+ * it must not be made from an event loop.
+ */
+GPtrArray *kmr_check_domain_file(const char *path,
+                                 const struct kmr_check_options *options);
 
 #endif

@@ -1,125 +1,242 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Changes a domain's XML as a finding of the check advises. */
+/* Builds, describes and applies edits to a domain XML. See edit.h. */
 #include "kemarictl/check/edit.h"
 
-#include <ctype.h>
-#include <stdio.h>
-#include <stdlib.h>
+#include <stdarg.h>
 #include <string.h>
 
 #include "hypervisor/xmltree.h"
 
-#define WORD_MAX 64
-#define VALUE_MAX 512
-#define PARTS_MAX 8 /* elements in one order */
-
-struct advice {
-    const char *at; /* what is still to be read */
-    xmlDoc *doc;    /* NULL: it is only read */
-    xmlNode *node;  /* what it is about */
-    bool understood, for_people;
+enum op {
+    OP_SET_ATTRIBUTE,
+    OP_REMOVE_ATTRIBUTE,
+    OP_SET_CHILD,
+    OP_REMOVE_CHILD,
+    OP_REPLACE,
+    OP_REMOVE,
+    OP_REMOVE_COMPANIONS,
+    OP_REMOVE_ALL,
+    OP_ADD_DEVICE,
+    OP_MANUAL,
 };
 
-/* ---- words ---- */
+static const char *const op_names[] = {
+    [OP_SET_ATTRIBUTE] = "set-attribute",
+    [OP_REMOVE_ATTRIBUTE] = "remove-attribute",
+    [OP_SET_CHILD] = "set-child",
+    [OP_REMOVE_CHILD] = "remove-child",
+    [OP_REPLACE] = "replace",
+    [OP_REMOVE] = "remove",
+    [OP_REMOVE_COMPANIONS] = "remove-companions",
+    [OP_REMOVE_ALL] = "remove-all",
+    [OP_ADD_DEVICE] = "add-device",
+    [OP_MANUAL] = "manual",
+};
 
-static bool skip(struct advice *advice, const char *word)
+/* Returns a member of `edit`, or "" if it is absent. */
+static const char *operand(const json_t *edit, const char *key)
 {
-    size_t len = strlen(word);
+    const char *value = json_string_value(json_object_get(edit, key));
 
-    if (strncmp(advice->at, word, len) != 0) {
-        return false;
+    return value ? value : "";
+}
+
+/* An unknown operation counts as manual, and so is never applied. */
+static enum op op_of(const json_t *edit)
+{
+    for (size_t i = 0; i < G_N_ELEMENTS(op_names); i++) {
+        if (strcmp(operand(edit, "op"), op_names[i]) == 0) {
+            return (enum op)i;
+        }
     }
-    advice->at += len;
-    return true;
+    return OP_MANUAL;
 }
 
-static bool skip_comma(struct advice *advice)
+/* ---- Building a list ---- */
+
+/* Appends an edit and returns it. `key` is NULL if there is no operand. */
+static json_t *append(json_t *edits, enum op op, const char *key,
+                      const char *value)
 {
-    return skip(advice, ", and ") || skip(advice, ", ") ||
-           skip(advice, " and ");
-}
+    json_t *edit = json_pack("{s:s}", "op", op_names[op]);
 
-/* Those that follow tell how long the thing is that begins there; 0: there is
- * none. */
-typedef size_t find(const char *text);
-
-static size_t name_at(const char *text)
-{
-    size_t len = 0;
-
-    while (isalnum((unsigned char)text[len]) || text[len] == '_') {
-        len++;
+    if (key) {
+        json_object_set_new(edit, key, json_string(value));
     }
-    return len < WORD_MAX ? len : 0;
+    json_array_append_new(edits, edit);
+    return edit;
 }
 
-/* NAME='VALUE' */
-static size_t pair_at(const char *text)
+G_GNUC_PRINTF(3, 0)
+static void append_xml(json_t *edits, enum op op, const char *format,
+                       va_list args)
 {
-    size_t name = name_at(text), value;
+    g_autofree char *xml = g_markup_vprintf_escaped(format, args);
 
-    if (name == 0 || strncmp(text + name, "='", 2) != 0) {
-        return 0;
+    append(edits, op, "xml", xml);
+}
+
+void kmr_edit_set_attribute(json_t *edits, const char *attribute,
+                            const char *value)
+{
+    json_t *edit = append(edits, OP_SET_ATTRIBUTE, "attribute", attribute);
+
+    json_object_set_new(edit, "value", json_string(value));
+}
+
+void kmr_edit_remove_attribute(json_t *edits, const char *attribute)
+{
+    append(edits, OP_REMOVE_ATTRIBUTE, "attribute", attribute);
+}
+
+void kmr_edit_set_child(json_t *edits, const char *xml_format, ...)
+{
+    va_list args;
+
+    va_start(args, xml_format);
+    append_xml(edits, OP_SET_CHILD, xml_format, args);
+    va_end(args);
+}
+
+void kmr_edit_remove_child(json_t *edits, const char *tag)
+{
+    append(edits, OP_REMOVE_CHILD, "tag", tag);
+}
+
+void kmr_edit_replace(json_t *edits, const char *xml_format, ...)
+{
+    va_list args;
+
+    va_start(args, xml_format);
+    append_xml(edits, OP_REPLACE, xml_format, args);
+    va_end(args);
+}
+
+void kmr_edit_replace_literal(json_t *edits, const char *xml)
+{
+    append(edits, OP_REPLACE, "xml", xml);
+}
+
+void kmr_edit_remove(json_t *edits)
+{
+    append(edits, OP_REMOVE, NULL, NULL);
+}
+
+void kmr_edit_remove_companions(json_t *edits)
+{
+    append(edits, OP_REMOVE_COMPANIONS, NULL, NULL);
+}
+
+void kmr_edit_remove_all(json_t *edits, const char *tag, const char *type)
+{
+    json_t *edit = append(edits, OP_REMOVE_ALL, "tag", tag);
+
+    if (type) {
+        json_object_set_new(edit, "type", json_string(type));
     }
-    value = strcspn(text + name + 2, "'");
-    return value < VALUE_MAX && text[name + 2 + value] ? name + value + 3 : 0;
 }
 
-/* <NAME .../>, or <NAME ...> to </NAME> */
-static size_t element_at(const char *text)
+void kmr_edit_add_device(json_t *edits, const char *xml_format, ...)
 {
-    size_t name = text[0] == '<' ? name_at(text + 1) : 0;
-    const char *end = name ? strchr(text, '>') : NULL;
-    char last[WORD_MAX + 4];
+    va_list args;
 
-    if (end && end[-1] != '/') {
-        snprintf(last, sizeof(last), "</%.*s>", (int)name, text + 1);
-        end = strstr(end, last);
-        end = end ? strchr(end, '>') : NULL;
+    va_start(args, xml_format);
+    append_xml(edits, OP_ADD_DEVICE, xml_format, args);
+    va_end(args);
+}
+
+void kmr_edit_manual(json_t *edits, const char *format, ...)
+{
+    g_autofree char *text = NULL;
+    va_list args;
+
+    va_start(args, format);
+    text = g_strdup_vprintf(format, args);
+    va_end(args);
+    append(edits, OP_MANUAL, "text", text);
+}
+
+bool kmr_edit_is_automatic(const json_t *edits)
+{
+    const json_t *edit;
+    size_t i;
+
+    json_array_foreach(edits, i, edit) {
+        if (op_of(edit) == OP_MANUAL) {
+            return false;
+        }
     }
-    return end ? (size_t)(end - text) + 1 : 0;
+    return json_array_size(edits) > 0;
 }
 
-/* <NAME> or NAME= */
-static size_t gone_at(const char *text)
-{
-    size_t name = name_at(text + (text[0] == '<'));
+/* ---- Describing a list ---- */
 
-    if (name == 0) {
-        return 0;
+static void describe_one(const json_t *edit, const char *target, GString *text)
+{
+    const char *attribute = operand(edit, "attribute");
+    const char *tag = operand(edit, "tag"), *type = operand(edit, "type");
+    const char *xml = operand(edit, "xml");
+
+    switch (op_of(edit)) {
+    case OP_SET_ATTRIBUTE:
+        g_string_append_printf(text, "set %s='%s' in <%s>", attribute,
+                               operand(edit, "value"), target);
+        break;
+    case OP_REMOVE_ATTRIBUTE:
+        g_string_append_printf(text, "remove the %s attribute from <%s>",
+                               attribute, target);
+        break;
+    case OP_SET_CHILD:
+        g_string_append_printf(text, "specify %s", xml);
+        break;
+    case OP_REMOVE_CHILD:
+        g_string_append_printf(text, "remove <%s>", tag);
+        break;
+    case OP_REPLACE:
+        g_string_append_printf(text, "replace this element with %s", xml);
+        break;
+    case OP_REMOVE:
+        g_string_append_printf(text, "remove this <%s> element", target);
+        break;
+    case OP_REMOVE_COMPANIONS:
+        g_string_append(text, "remove the companion controllers");
+        break;
+    case OP_REMOVE_ALL:
+        if (*type) {
+            g_string_append_printf(text, "remove every <%s type='%s'>", tag,
+                                   type);
+        } else {
+            g_string_append_printf(text, "remove <%s>", tag);
+        }
+        break;
+    case OP_ADD_DEVICE:
+        g_string_append_printf(text, "add %s to <devices>", xml);
+        break;
+    case OP_MANUAL:
+        g_string_append(text, operand(edit, "text"));
+        break;
     }
-    return text[0] == '<'
-               ? (text[name + 1] == '>' ? name + 2 : 0)
-               : (text[name] == '=' && text[name + 1] != '\'' ? name + 1 : 0);
 }
 
-/* The comma, if another one of the kind comes after it. */
-static bool goes_on(struct advice *advice, find *is_next)
+void kmr_edit_describe(const json_t *edits, const char *target_tag,
+                       GString *text)
 {
-    const char *before = advice->at;
+    const json_t *edit;
+    size_t i;
 
-    if (skip_comma(advice) && is_next(advice->at) > 0) {
-        return true;
+    json_array_foreach(edits, i, edit) {
+        if (i > 0) {
+            g_string_append(text,
+                            i + 1 < json_array_size(edits) ? ", " : " and ");
+        }
+        describe_one(edit, target_tag, text);
     }
-    advice->at = before;
-    return false;
 }
 
-static void take_pair(struct advice *advice, char ret_name[WORD_MAX],
-                      char ret_value[VALUE_MAX])
-{
-    size_t len = pair_at(advice->at), name = name_at(advice->at);
+/* ---- Applying a list ---- */
 
-    snprintf(ret_name, WORD_MAX, "%.*s", (int)name, advice->at);
-    snprintf(ret_value, VALUE_MAX, "%.*s", (int)(len - name - 3),
-             advice->at + name + 2);
-    advice->at += len;
-}
-
-/* ---- the tree ---- */
-
-/* What comes after a node and all that is in it; NULL: `root` ends there. */
-static xmlNode *after(const xmlNode *root, const xmlNode *node)
+/* Returns the node after the subtree of `node`, or NULL at the end. */
+static xmlNode *skip_subtree(const xmlNode *root, const xmlNode *node)
 {
     while (node != root && !node->next) {
         node = node->parent;
@@ -127,84 +244,72 @@ static xmlNode *after(const xmlNode *root, const xmlNode *node)
     return node == root ? NULL : node->next;
 }
 
-static xmlNode *next_of(const xmlNode *root, const xmlNode *node)
+/* Returns the next node below `root` in document order, or NULL. */
+static xmlNode *next_node(const xmlNode *root, const xmlNode *node)
 {
-    return node->type == XML_ELEMENT_NODE && node->children ? node->children
-                                                            : after(root, node);
+    return node->type == XML_ELEMENT_NODE && node->children
+               ? node->children
+               : skip_subtree(root, node);
 }
 
-/* All elements below `root` of that name, or those of them with that attribute.
- */
-static void drop_each(xmlNode *root, const char *name, const char *attr,
-                      const char *value)
+static xmlNode *find_target(xmlNode *root, int line)
+{
+    for (xmlNode *n = root; n && line > 0; n = next_node(root, n)) {
+        if (n->type == XML_ELEMENT_NODE && kmr_xml_line(n) == line) {
+            return n;
+        }
+    }
+    return NULL;
+}
+
+/* Returns the "xml" operand as an unlinked element of `doc`, or NULL. */
+static xmlNode *new_element(xmlDoc *doc, const json_t *edit)
+{
+    const char *xml = operand(edit, "xml");
+    xmlDoc *fragment = kmr_xml_parse(xml, strlen(xml));
+    xmlNode *element = xmlDocCopyNode(xmlDocGetRootElement(fragment), doc, 1);
+
+    xmlFreeDoc(fragment);
+    /* A new element must not be taken for the target of another finding. */
+    for (xmlNode *n = element; n; n = next_node(element, n)) {
+        n->line = 0;
+    }
+    return element;
+}
+
+static void remove_all(xmlNode *root, const char *tag, const char *type)
 {
     xmlNode *next;
 
-    for (xmlNode *n = next_of(root, root); n; n = next) {
-        if (kmr_xml_is(n, name) && (!attr || kmr_xml_prop_is(n, attr, value))) {
-            next = after(root, n);
+    for (xmlNode *n = next_node(root, root); n; n = next) {
+        if (kmr_xml_is(n, tag) &&
+            (!*type || kmr_xml_prop_is(n, "type", type))) {
+            next = skip_subtree(root, n);
             kmr_xml_drop(n);
         } else {
-            next = next_of(root, n);
+            next = next_node(root, n);
         }
     }
 }
 
-static void drop_children(xmlNode *node, const char *name)
+static void remove_children(xmlNode *parent, const char *tag)
 {
     xmlNode *child;
 
-    while ((child = kmr_xml_child(node, name))) {
+    while ((child = kmr_xml_child(parent, tag))) {
         kmr_xml_drop(child);
     }
 }
 
-/* The element that is written there; NULL where it is only read. */
-static xmlNode *take_element(struct advice *advice)
+static void remove_companions(const xmlNode *controller)
 {
-    size_t len = element_at(advice->at);
-    xmlNode *made = NULL;
-    xmlDoc *doc = advice->doc ? kmr_xml_parse(advice->at, len) : NULL;
-
-    if (doc) {
-        made = xmlDocCopyNode(xmlDocGetRootElement(doc), advice->doc, 1);
-        xmlFreeDoc(doc);
-    }
-    for (xmlNode *n = made; n; n = next_of(made, n)) {
-        n->line = 0; /* no finding is about it */
-    }
-    advice->at += len;
-    return made;
-}
-
-/* ---- the orders ---- */
-
-static bool say(struct advice *advice)
-{
-    char name[WORD_MAX], value[VALUE_MAX];
-
-    if (pair_at(advice->at) == 0) {
-        return false;
-    }
-    do {
-        take_pair(advice, name, value);
-        if (advice->doc) {
-            xmlSetProp(advice->node, BAD_CAST name, BAD_CAST value);
-        }
-    } while (goes_on(advice, pair_at));
-    return true;
-}
-
-/* The others of the kind: the companions of a USB controller. */
-static void drop_twins(const xmlNode *node)
-{
-    char index[WORD_MAX], other[WORD_MAX];
+    char index[64], other[64];
     xmlNode *next;
 
-    kmr_xml_prop(node, "index", index, sizeof(index));
-    for (xmlNode *n = node->parent->children; n; n = next) {
+    kmr_xml_prop(controller, "index", index, sizeof(index));
+    for (xmlNode *n = controller->parent->children; n; n = next) {
         next = n->next;
-        if (n != node && kmr_xml_is(n, (const char *)node->name) &&
+        if (n != controller && kmr_xml_is(n, "controller") &&
             kmr_xml_prop_is(n, "type", "usb")) {
             kmr_xml_prop(n, "index", other, sizeof(other));
             if (strcmp(index, other) == 0) {
@@ -214,205 +319,82 @@ static void drop_twins(const xmlNode *node)
     }
 }
 
-static void put(struct advice *advice, xmlNode *part, bool instead)
+/* Returns the target for the next edit, or NULL if it may be deleted. */
+static xmlNode *apply_one(const json_t *edit, xmlDoc *doc, xmlNode *target)
 {
-    if (instead) {
-        xmlFreeNode(xmlReplaceNode(advice->node, part));
-        advice->node = part;
-    } else {
-        drop_children(advice->node, (const char *)part->name);
-        xmlAddChild(advice->node, part);
+    xmlNode *root = xmlDocGetRootElement(doc), *element;
+
+    switch (op_of(edit)) {
+    case OP_SET_ATTRIBUTE:
+        xmlSetProp(target, BAD_CAST operand(edit, "attribute"),
+                   BAD_CAST operand(edit, "value"));
+        break;
+    case OP_REMOVE_ATTRIBUTE:
+        xmlUnsetProp(target, BAD_CAST operand(edit, "attribute"));
+        break;
+    case OP_SET_CHILD:
+        element = new_element(doc, edit);
+        if (element) {
+            remove_children(target, (const char *)element->name);
+            xmlAddChild(target, element);
+        }
+        break;
+    case OP_REMOVE_CHILD:
+        remove_children(target, operand(edit, "tag"));
+        break;
+    case OP_REPLACE:
+        element = new_element(doc, edit);
+        if (element) {
+            xmlFreeNode(xmlReplaceNode(target, element));
+            return element;
+        }
+        break;
+    case OP_REMOVE:
+        kmr_xml_drop(target);
+        return NULL;
+    case OP_REMOVE_COMPANIONS:
+        remove_companions(target);
+        break;
+    case OP_REMOVE_ALL:
+        remove_all(root, operand(edit, "tag"), operand(edit, "type"));
+        return NULL;
+    case OP_ADD_DEVICE:
+        element = new_element(doc, edit);
+        if (!xmlAddChild(kmr_xml_child(root, "devices"), element)) {
+            xmlFreeNode(element);
+        }
+        break;
+    case OP_MANUAL:
+        break;
     }
+    return target;
 }
 
-static bool write_elements(struct advice *advice)
+bool kmr_edit_apply(const json_t *edits, xmlDoc *doc, int line)
 {
-    xmlNode *parts[PARTS_MAX];
-    unsigned count = 0;
-    bool instead;
+    xmlNode *target = find_target(xmlDocGetRootElement(doc), line);
+    const json_t *edit;
+    bool applied = false;
+    size_t i;
 
-    if (element_at(advice->at) == 0) {
+    if (!target) {
         return false;
     }
-    do {
-        parts[count++] = take_element(advice);
-        if (skip(advice, " (")) { /* "your bridge" */
-            advice->for_people = true;
-            advice->at += strcspn(advice->at, ")");
-            skip(advice, ")");
-        }
-    } while (count < PARTS_MAX && goes_on(advice, element_at));
-    instead = skip(advice, " instead");
-    if (instead && skip(advice, " of all ")) {
-        advice->at += strspn(advice->at, "0123456789");
-        if (advice->doc) {
-            drop_twins(advice->node);
+    json_array_foreach(edits, i, edit) {
+        if (target || op_of(edit) == OP_REMOVE_ALL) {
+            target = apply_one(edit, doc, target);
+            applied |= op_of(edit) != OP_MANUAL;
         }
     }
-    for (unsigned i = 0; i < count; i++) {
-        if (parts[i]) {
-            put(advice, parts[i], instead);
-        }
-    }
-    return true;
+    return applied;
 }
 
-static bool add(struct advice *advice)
-{
-    xmlNode *devices, *made;
-
-    if (element_at(advice->at) == 0) {
-        return false;
-    }
-    made = take_element(advice);
-    devices = made ? kmr_xml_child(xmlDocGetRootElement(advice->doc), "devices")
-                   : NULL;
-    if (devices) {
-        xmlAddChild(devices, made);
-    } else if (made) {
-        xmlFreeNode(made);
-    }
-    return skip(advice, " to <devices>");
-}
-
-static bool remove_each(struct advice *advice)
-{
-    char element[WORD_MAX], name[WORD_MAX], value[VALUE_MAX];
-    size_t len = name_at(advice->at);
-
-    snprintf(element, sizeof(element), "%.*s", (int)len, advice->at);
-    advice->at += len;
-    if (!skip(advice, " ") || pair_at(advice->at) == 0) {
-        return false;
-    }
-    take_pair(advice, name, value);
-    if (advice->doc) {
-        /* what it is about may be one of them */
-        drop_each(xmlDocGetRootElement(advice->doc), element, name, value);
-        advice->node = NULL;
-    }
-    return skip(advice, ">");
-}
-
-static void remove_one(struct advice *advice)
-{
-    size_t len = gone_at(advice->at);
-    bool element = advice->at[0] == '<';
-    char name[WORD_MAX];
-
-    snprintf(name, sizeof(name), "%.*s", (int)(element ? len - 2 : len - 1),
-             advice->at + element);
-    advice->at += len;
-    if (!advice->doc || !advice->node) {
-        return;
-    }
-    if (!element) {
-        xmlUnsetProp(advice->node, BAD_CAST name);
-    } else if (kmr_xml_child(advice->node, name)) {
-        drop_children(advice->node, name);
-    } else {
-        drop_each(xmlDocGetRootElement(advice->doc), name, NULL, NULL);
-    }
-}
-
-static bool remove_things(struct advice *advice)
-{
-    if (skip(advice, "each <")) {
-        do {
-            if (!remove_each(advice)) {
-                return false;
-            }
-        } while (skip(advice, " and each <"));
-        return true;
-    }
-    if (skip(advice, "it")) {
-        if (advice->doc && advice->node) {
-            kmr_xml_drop(advice->node);
-            advice->node = NULL;
-        }
-        return true;
-    }
-    if (gone_at(advice->at) == 0) {
-        return false;
-    }
-    do {
-        remove_one(advice);
-    } while (goes_on(advice, gone_at));
-    return true;
-}
-
-/* ---- all of it ---- */
-
-static const struct {
-    const char *word;
-    bool (*carry_out)(struct advice *advice);
-} orders[] = {
-    { "say ", say },
-    { "write ", write_elements },
-    { "add ", add },
-    { "remove ", remove_things },
-};
-
-static void read_order(struct advice *advice)
-{
-    for (size_t i = 0; i < sizeof(orders) / sizeof(orders[0]); i++) {
-        if ((advice->node || !advice->doc) && skip(advice, orders[i].word) &&
-            orders[i].carry_out(advice)) {
-            advice->understood = true;
-            return;
-        }
-    }
-    advice->for_people = true;
-    advice->at += strcspn(advice->at, " ");
-    skip(advice, " ");
-}
-
-/* What to do comes last: see check_priv.h. */
-static void read_all(struct advice *advice, const char *text)
-{
-    advice->at = text;
-    for (const char *at = text; (at = strstr(at, ": ")); advice->at = at) {
-        at += 2;
-    }
-    while (*advice->at) {
-        if (!skip_comma(advice)) {
-            read_order(advice);
-        }
-    }
-}
-
-bool kmr_follow_needs_people(const char *text)
-{
-    struct advice advice = { 0 };
-
-    read_all(&advice, text);
-    return advice.for_people || !advice.understood;
-}
-
-bool kmr_follow(xmlDoc *doc, int line, const char *text)
-{
-    xmlNode *root = xmlDocGetRootElement(doc);
-    struct advice advice = { .doc = doc };
-
-    for (xmlNode *n = root; n && !advice.node && line > 0;
-         n = next_of(root, n)) {
-        if (n->type == XML_ELEMENT_NODE && kmr_xml_line(n) == line) {
-            advice.node = n;
-        }
-    }
-    if (!advice.node) {
-        return false;
-    }
-    read_all(&advice, text);
-    return advice.understood;
-}
-
-char *kmr_follow_write(xmlDoc *doc)
+char *kmr_edit_serialize(xmlDoc *doc)
 {
     xmlNode *root = xmlDocGetRootElement(doc), *next;
 
-    for (xmlNode *n = next_of(root, root); n; n = next) {
-        next = next_of(root, n);
+    for (xmlNode *n = next_node(root, root); n; n = next) {
+        next = next_node(root, n);
         if (xmlIsBlankNode(n)) {
             kmr_xml_drop(n);
         }

@@ -3,27 +3,85 @@
 #define KMR_KEMARICTL_CHECK_EDIT_H
 
 /*
- * Does to a domain what a finding of the check says. The words that it knows
- * are those of check_priv.h.
+ * The edits to a domain XML that fix a finding of `kemarictl check`.
+ *
+ * A list of edits is a JSON array, so that `check` can output it unchanged.
+ * `kemarictl import` applies the list, and the advice for the user is generated
+ * from it. Each edit is an object with an "op" and these operands. The target
+ * is the element that the finding refers to.
+ *
+ *   op                 operands          effect
+ *   set-attribute      attribute, value  sets an attribute of the target
+ *   remove-attribute   attribute         removes an attribute of the target
+ *   set-child          xml               adds or replaces a child of the target
+ *   remove-child       tag               removes children of the target
+ *   replace            xml               replaces the target
+ *   remove                               removes the target
+ *   remove-companions                    removes the other USB controllers
+ *                                        that have the target's index
+ *   remove-all         tag, [type]       removes elements in the whole domain
+ *   add-device         xml               appends an element to <devices>
+ *   manual             text              a step that the user has to take
  */
 
 #include <stdbool.h>
 
-struct _xmlDoc;
-
-/* Does the finding need a person, for example to convert an image or choose a
- * bridge? */
-bool kmr_follow_needs_people(const char *text);
+#include <glib.h>
+#include <jansson.h>
+#include <libxml/tree.h>
 
 /*
- * Changes `doc` as `text` says, which is about the element of that line. Lines
- * stay those of the text that `doc` was read from; what is new has none. false:
- * that line's element is gone, or nothing of it was understood.
+ * Each of these functions appends the edit of the same name to `edits`, and
+ * copies its arguments. The arguments of an `xml_format` are XML-escaped. Edits
+ * of the target must precede "remove" and "remove-all", which may delete it.
  */
-bool kmr_follow(struct _xmlDoc *doc, int line, const char *text);
+void kmr_edit_set_attribute(json_t *edits, const char *attribute,
+                            const char *value);
+void kmr_edit_remove_attribute(json_t *edits, const char *attribute);
+void kmr_edit_set_child(json_t *edits, const char *xml_format, ...)
+    G_GNUC_PRINTF(2, 3);
+void kmr_edit_remove_child(json_t *edits, const char *tag);
+void kmr_edit_replace(json_t *edits, const char *xml_format, ...)
+    G_GNUC_PRINTF(2, 3);
+void kmr_edit_remove(json_t *edits);
+void kmr_edit_remove_companions(json_t *edits);
+void kmr_edit_add_device(json_t *edits, const char *xml_format, ...)
+    G_GNUC_PRINTF(2, 3);
+void kmr_edit_manual(json_t *edits, const char *format, ...)
+    G_GNUC_PRINTF(2, 3);
 
-/* `doc` with each element on a line of its own, so that a finding's line says
- * which. free() it; NULL: no memory. */
-char *kmr_follow_write(struct _xmlDoc *doc);
+/* Appends a "replace" edit for `xml`, which is already escaped. */
+void kmr_edit_replace_literal(json_t *edits, const char *xml);
+
+/*
+ * Appends a "remove-all" edit for the elements named `tag`. Unless `type` is
+ * NULL, their type attribute must match, too.
+ */
+void kmr_edit_remove_all(json_t *edits, const char *tag, const char *type);
+
+/* Returns true if `edits` is not empty and has no manual step. */
+bool kmr_edit_is_automatic(const json_t *edits);
+
+/*
+ * Appends the advice that describes `edits` to `text`, for example "set
+ * cache='none' in <driver>". `target_tag` is the name of the target.
+ */
+void kmr_edit_describe(const json_t *edits, const char *target_tag,
+                       GString *text);
+
+/*
+ * Applies all edits but the manual steps to `doc`. The target is the first
+ * element on `line` of the text that `doc` was parsed from; edits do not shift
+ * line numbers. Returns false if the target no longer exists, or if there was
+ * nothing to apply.
+ */
+bool kmr_edit_apply(const json_t *edits, xmlDoc *doc, int line);
+
+/*
+ * Serializes `doc` with one element per line, so that a line number identifies
+ * an element. Removes blank text nodes from `doc`. Returns a string to free(),
+ * or NULL if out of memory.
+ */
+char *kmr_edit_serialize(xmlDoc *doc);
 
 #endif

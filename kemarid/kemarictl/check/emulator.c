@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Asks a QEMU program whether it is patched, and what it supports. */
+/* Probes whether a QEMU binary is patched, and what it supports. */
 #include "kemarictl/check/emulator.h"
 
 #include <errno.h>
@@ -16,53 +16,58 @@
 
 #define OUTPUT_MAX (768u << 10)
 #define TEXT_MAX 768
-#define LINE_MAX_SHOWN 400
+#define ERROR_LINE_MAX 400
 #define OPTION_MAX 32
-#define CANT_EXECUTE 126 /* a shell's exit code, and setpriv's */
+#define EXIT_CANNOT_EXECUTE 126 /* exit status of setpriv if exec fails */
 
-/* Packages', and qemu-patches/build's own. */
-static const char *const folders[] = { "/usr/", "/opt/",
-                                       "/var/cache/kemari/qemu/" };
-/* libvirt's user by Debian's name, and by others'; nobody has no device */
+/* Packages and qemu-patches/build install QEMU below these directories. */
+static const char *const trusted_dirs[] = { "/usr/", "/opt/",
+                                            "/var/cache/kemari/qemu/" };
+
+/*
+ * The first two are libvirt's QEMU user on Debian and on other distributions.
+ * "nobody" is the last resort, because it cannot open /dev/kvm.
+ */
 static const char *const users[] = { "libvirt-qemu", "qemu", "nobody" };
 
 struct kmr_emulator {
-    json_t *machines, *devices; /* names, as the keys of objects */
+    json_t *machines, *devices; /* objects used as sets of names */
 };
 
-struct question {
+struct probe {
     kmr_emulator_cb cb;
     void *user;
-    const char *as; /* one of `users`; NULL: as who asks */
+    const char *run_as; /* user name, or NULL for the calling user */
 };
 
-bool kmr_emulator_has_machine(const struct kmr_emulator *has, const char *name)
+bool kmr_emulator_has_machine(const struct kmr_emulator *caps, const char *name)
 {
-    return json_object_get(has->machines, name) != NULL;
+    return json_object_get(caps->machines, name) != NULL;
 }
 
-bool kmr_emulator_has_device(const struct kmr_emulator *has, const char *type)
+bool kmr_emulator_has_device(const struct kmr_emulator *caps, const char *type)
 {
-    return json_object_get(has->devices, type) != NULL;
+    return json_object_get(caps->devices, type) != NULL;
 }
 
-bool kmr_emulator_is_installed(const char *path)
+bool kmr_emulator_is_trusted(const char *path)
 {
     char real[PATH_MAX];
 
     if (!realpath(path, real)) {
         return false;
     }
-    for (size_t i = 0; i < sizeof(folders) / sizeof(folders[0]); i++) {
-        if (strncmp(real, folders[i], strlen(folders[i])) == 0) {
+    for (size_t i = 0; i < sizeof(trusted_dirs) / sizeof(trusted_dirs[0]);
+         i++) {
+        if (strncmp(real, trusted_dirs[i], strlen(trusted_dirs[i])) == 0) {
             return true;
         }
     }
     return false;
 }
 
-/* The names in a list of objects, by this key of theirs. */
-static void collect(json_t *names, const json_t *list, const char *key)
+/* Adds the member `key` of each object in `list` to the set `names`. */
+static void collect_names(json_t *names, const json_t *list, const char *key)
 {
     json_t *item;
     size_t i;
@@ -76,11 +81,13 @@ static void collect(json_t *names, const json_t *list, const char *key)
     }
 }
 
-/* A QMP session is one JSON object per line; each answer has its question's id.
+/*
+ * Parses QEMU's output, one QMP message per line, into `caps`. `ret_text`
+ * receives the version or the error.
  */
-static enum kmr_emulator_kind read_session(const char *out,
-                                           struct kmr_emulator *has,
-                                           char *ret_text, size_t size)
+static enum kmr_emulator_kind parse_responses(const char *out,
+                                              struct kmr_emulator *caps,
+                                              char *ret_text, size_t size)
 {
     json_t *commands = json_object();
     enum kmr_emulator_kind kind;
@@ -94,12 +101,12 @@ static enum kmr_emulator_kind read_session(const char *out,
         const json_t *qemu = json_object_get(ret, "qemu");
 
         if (id && strcmp(id, "commands") == 0) {
-            collect(commands, ret, "name");
+            collect_names(commands, ret, "name");
         } else if (id && strcmp(id, "machines") == 0) {
-            collect(has->machines, ret, "name");
-            collect(has->machines, ret, "alias");
+            collect_names(caps->machines, ret, "name");
+            collect_names(caps->machines, ret, "alias");
         } else if (id && strcmp(id, "devices") == 0) {
-            collect(has->devices, ret, "name");
+            collect_names(caps->devices, ret, "name");
         } else if (json_is_integer(json_object_get(qemu, "major"))) {
             snprintf(version, sizeof(version), "QEMU %d.%d.%d",
                      (int)json_integer_value(json_object_get(qemu, "major")),
@@ -110,7 +117,7 @@ static enum kmr_emulator_kind read_session(const char *out,
         line += len + (line[len] == '\n');
     }
     if (json_object_size(commands) == 0 || !version[0]) {
-        snprintf(ret_text, size, "does not talk QMP like QEMU");
+        snprintf(ret_text, size, "no valid QMP response");
         kind = KMR_EMULATOR_BROKEN;
     } else {
         snprintf(ret_text, size, "%s", version);
@@ -122,41 +129,43 @@ static enum kmr_emulator_kind read_session(const char *out,
     return kind;
 }
 
-static void answered(const struct kmr_child_result *res, void *user)
+static void on_qemu_exit(const struct kmr_child_result *res, void *user)
 {
-    struct question *question = user;
-    struct kmr_emulator has = { json_object(), json_object() };
+    struct probe *probe = user;
+    struct kmr_emulator caps = { json_object(), json_object() };
     enum kmr_emulator_kind kind = KMR_EMULATOR_BROKEN;
-    int cut = (int)strcspn(res->err, "\n");
+    int line_len = (int)strcspn(res->err, "\n");
     char text[TEXT_MAX];
-    bool knows;
+    bool has_caps;
 
-    if (cut > LINE_MAX_SHOWN) {
-        cut = LINE_MAX_SHOWN;
+    if (line_len > ERROR_LINE_MAX) {
+        line_len = ERROR_LINE_MAX;
     }
     if (res->end == KMR_CHILD_TIMEOUT) {
-        snprintf(text, sizeof(text), "did not answer within %u s",
+        snprintf(text, sizeof(text), "no response within %u s",
                  KMR_EMULATOR_TIMEOUT_MS / 1000);
     } else if (res->end == KMR_CHILD_SIGNALED) {
-        snprintf(text, sizeof(text), "was ended by signal %d", res->code);
-    } else if (res->code == CANT_EXECUTE && question->as) {
-        snprintf(text, sizeof(text),
-                 "can't be executed by the user %s, as which libvirt starts it",
-                 question->as);
+        snprintf(text, sizeof(text), "killed by signal %d", res->code);
+    } else if (res->code == EXIT_CANNOT_EXECUTE && probe->run_as) {
+        snprintf(text, sizeof(text), "not executable by libvirt's user %s",
+                 probe->run_as);
     } else if (res->code != 0) {
         snprintf(text, sizeof(text), "exited with status %d: %.*s", res->code,
-                 cut, res->err);
+                 line_len, res->err);
     } else {
-        kind = read_session(res->out, &has, text, sizeof(text));
+        kind = parse_responses(res->out, &caps, text, sizeof(text));
     }
-    knows = json_object_size(has.machines) && json_object_size(has.devices);
-    question->cb(kind, text, knows ? &has : NULL, question->user);
-    json_decref(has.machines);
-    json_decref(has.devices);
+    has_caps =
+        json_object_size(caps.machines) && json_object_size(caps.devices);
+    probe->cb(kind, text, has_caps ? &caps : NULL, probe->user);
+    json_decref(caps.machines);
+    json_decref(caps.devices);
 }
 
-/* setpriv's words for the first of `users` that this machine has. Returns its
- * name, or NULL. */
+/*
+ * Finds the first of `users` that exists, and formats setpriv's options for it.
+ * Returns its name, or NULL.
+ */
 static const char *find_user(char ret_uid[OPTION_MAX], char ret_gid[OPTION_MAX])
 {
     for (size_t i = 0; i < sizeof(users) / sizeof(users[0]); i++) {
@@ -197,14 +206,14 @@ void kmr_emulator_probe(const char *path, kmr_emulator_cb cb, void *user)
                            "-qmp",
                            "stdio",
                            NULL };
-    const size_t own = 7; /* where the emulator's words begin */
+    const size_t setpriv_argc = 7; /* index of `path` in argv */
     struct kmr_child_spec spec = {
         .argv = argv,
         .input = session,
         .timeout_ms = KMR_EMULATOR_TIMEOUT_MS,
         .out_max = OUTPUT_MAX,
     };
-    struct question question = { .cb = cb, .user = user };
+    struct probe probe = { .cb = cb, .user = user };
     int err = 0;
 
     if (path[0] != '/' || access(path, X_OK) < 0) {
@@ -214,11 +223,11 @@ void kmr_emulator_probe(const char *path, kmr_emulator_cb cb, void *user)
         return;
     }
     if (geteuid() != 0) {
-        spec.argv += own;
-    } else if (!(question.as = find_user(uid, gid))) {
+        spec.argv += setpriv_argc;
+    } else if (!(probe.run_as = find_user(uid, gid))) {
         err = -ENOENT;
     }
-    if (err || (err = kmr_child_run(&spec, answered, &question))) {
+    if (err || (err = kmr_child_run(&spec, on_qemu_exit, &probe))) {
         cb(KMR_EMULATOR_BROKEN, strerror(-err), NULL, user);
     }
 }

@@ -3,8 +3,9 @@
 #define KMR_KEMARICTL_CHECK_EMULATOR_H
 
 /*
- * What an emulator is and has, by one start of it without a machine. It runs
- * with nothing but the rights of the user that libvirt would start it as.
+ * Probes the capabilities of a QEMU binary, as libvirt does: starts it with
+ * `-machine none` and queries it over QMP. If the caller is root, QEMU runs as
+ * libvirt's unprivileged user.
  */
 
 #include <stdbool.h>
@@ -12,32 +13,42 @@
 #define KMR_EMULATOR_TIMEOUT_MS 10000u
 
 enum kmr_emulator_kind {
-    KMR_EMULATOR_PATCHED,
-    KMR_EMULATOR_UNPATCHED, /* works, but has no query-kemari */
+    KMR_EMULATOR_PATCHED,   /* QEMU with Kemari's patches */
+    KMR_EMULATOR_UNPATCHED, /* QEMU without the command query-kemari */
     KMR_EMULATOR_MISSING,   /* no such file, or not executable */
-    KMR_EMULATOR_BROKEN,    /* doesn't start, talk, or end in time */
+    KMR_EMULATOR_BROKEN,    /* failure, timeout, or invalid QMP output */
 };
 
+/* The machine types and device types that an emulator supports. */
 struct kmr_emulator;
 
-/* `text`: version, or what went wrong. `has`, valid during the call: what it
- * has; NULL when it did not say. */
-typedef void (*kmr_emulator_cb)(enum kmr_emulator_kind kind, const char *text,
-                                const struct kmr_emulator *has, void *user);
-
-/* Waits for the emulator, and calls `cb` once. */
-void kmr_emulator_probe(const char *path, kmr_emulator_cb cb, void *user);
-
-/* Does the emulator have this `-machine`, by name or alias? */
-bool kmr_emulator_has_machine(const struct kmr_emulator *has, const char *name);
-/* Does the emulator have this `-device`? */
-bool kmr_emulator_has_device(const struct kmr_emulator *has, const char *type);
+/*
+ * Receives the result of a probe. `detail` is QEMU's version, or the error.
+ * `caps` is NULL if QEMU reported no capabilities. Both are valid only during
+ * the call.
+ */
+typedef void (*kmr_emulator_cb)(enum kmr_emulator_kind kind, const char *detail,
+                                const struct kmr_emulator *caps, void *user);
 
 /*
- * May a file that somebody wrote make root start this program? Only where
- * packages and qemu-patches/build put theirs; links are followed. What root's
- * own configuration names need not be asked about.
+ * Probes the binary at the absolute `path`, and calls `cb` exactly once before
+ * it returns. Blocks for up to KMR_EMULATOR_TIMEOUT_MS.
  */
-bool kmr_emulator_is_installed(const char *path);
+void kmr_emulator_probe(const char *path, kmr_emulator_cb cb, void *user);
+
+/* Returns true if `name` is a supported machine type, or an alias of one. */
+bool kmr_emulator_has_machine(const struct kmr_emulator *caps,
+                              const char *name);
+
+/* Returns true if the QOM device `type` is built into the emulator. */
+bool kmr_emulator_has_device(const struct kmr_emulator *caps, const char *type);
+
+/*
+ * Returns true if `path` resolves to a file in a directory that packages or
+ * qemu-patches/build install to. A path from a domain XML must pass this test
+ * before it is probed, or checking a file could run any program. A path from
+ * kemari.conf is always trusted.
+ */
+bool kmr_emulator_is_trusted(const char *path);
 
 #endif

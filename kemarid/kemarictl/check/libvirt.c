@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * libvirt has the last word on what QEMU is started with: it refuses what does
- * not fit together, and adds devices that no XML names. So it is asked for the
- * command line, where it runs; nothing is started by that.
+ * Validates a domain with `virsh domxml-to-native`, which starts no VM. libvirt
+ * rejects inconsistent domains and adds devices that the XML does not name, so
+ * only its QEMU command line shows what the machine will contain.
  */
-#include "kemarictl/check/context.h"
+#include "kemarictl/check/libvirt.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -13,135 +13,149 @@
 #include <jansson.h>
 
 #include "common/child.h"
+#include "kemarictl/check/finding.h"
 
-#define TIMEOUT_MS 20000u /* its first question to a new emulator takes long */
+/* libvirt is slow when it probes an emulator for the first time. */
+#define TIMEOUT_MS 20000u
 #define OUTPUT_MAX (512u << 10)
 
-/* ---- the command line ---- */
-
-/* The driver and name of "-device DRIVER,id=NAME,...", or the same in JSON. */
-static void read_device(const char *word, char ret_type[KMR_CHECK_VALUE_MAX],
-                        char ret_id[KMR_CHECK_VALUE_MAX])
+/*
+ * Returns true if an error is already known that may explain what libvirt does.
+ * An unpatched emulator does not matter to libvirt.
+ */
+static bool has_domain_errors(const struct kmr_check *check)
 {
-    json_t *root = word[0] == '{' ? json_loads(word, 0, NULL) : NULL;
+    return kmr_finding_count_errors(check->findings) > check->emulator_errors;
+}
+
+/* ---- The QEMU command line ---- */
+
+/* Parses the argument of -device or -blockdev: JSON, or "DRIVER,...". */
+static void parse_driver(const char *arg, char ret_type[KMR_CHECK_VALUE_MAX],
+                         char ret_id[KMR_CHECK_VALUE_MAX])
+{
+    json_t *root = arg[0] == '{' ? json_loads(arg, 0, NULL) : NULL;
     const char *type = json_string_value(json_object_get(root, "driver"));
     const char *id = json_string_value(json_object_get(root, "id"));
 
-    snprintf(ret_type, KMR_CHECK_VALUE_MAX, "%s", type ? type : word);
+    snprintf(ret_type, KMR_CHECK_VALUE_MAX, "%s", type ? type : arg);
     if (!type) {
         ret_type[strcspn(ret_type, ",")] = '\0';
     }
-    snprintf(ret_id, KMR_CHECK_VALUE_MAX, "%s", id ? id : "no name");
+    snprintf(ret_id, KMR_CHECK_VALUE_MAX, "%s", id ? id : "no id");
     json_decref(root);
 }
 
-/* The command line has names of its own for some types. */
-static void find_type(char type[KMR_CHECK_VALUE_MAX])
+/* Replaces a -device alias with the QOM type name. */
+static void resolve_alias(char type[KMR_CHECK_VALUE_MAX])
 {
     static const struct {
         const char *name, *type;
-    } names[] = { { "ac97", "AC97" },
-                  { "ahci", "ich9-ahci" },
-                  { "e1000-82540em", "e1000" },
-                  { "es1370", "ES1370" },
-                  { "lsi", "lsi53c895a" } };
+    } aliases[] = { { "ac97", "AC97" },
+                    { "ahci", "ich9-ahci" },
+                    { "e1000-82540em", "e1000" },
+                    { "es1370", "ES1370" },
+                    { "lsi", "lsi53c895a" } };
     char pci[KMR_CHECK_VALUE_MAX + 4];
 
-    for (size_t i = 0; i < G_N_ELEMENTS(names); i++) {
-        if (strcmp(type, names[i].name) == 0) {
-            snprintf(type, KMR_CHECK_VALUE_MAX, "%s", names[i].type);
+    for (size_t i = 0; i < G_N_ELEMENTS(aliases); i++) {
+        if (strcmp(type, aliases[i].name) == 0) {
+            snprintf(type, KMR_CHECK_VALUE_MAX, "%s", aliases[i].type);
         }
     }
-    snprintf(pci, sizeof(pci), "%s-pci", type); /* virtio-blk */
+    snprintf(pci, sizeof(pci), "%s-pci", type);
     if (!kmr_device_find(type) && kmr_device_find(pci)) {
         snprintf(type, KMR_CHECK_VALUE_MAX, "%.*s", KMR_CHECK_VALUE_MAX - 1,
                  pci);
     }
 }
 
-static void check_device(struct kmr_check *check, const char *word)
+static void check_device(struct kmr_check *check, const char *arg)
 {
-    char why[KMR_DEVICE_TEXT_MAX], instead[KMR_DEVICE_TEXT_MAX];
+    struct kmr_device_rejection rejection;
     char type[KMR_CHECK_VALUE_MAX], id[KMR_CHECK_VALUE_MAX];
-    bool told;
+    json_t *edits;
 
-    read_device(word, type, id);
-    find_type(type);
-    told = kmr_check_was_named(check, type);
-    if (!kmr_check_type(check, type, why, instead) && !told) {
-        kmr_check_say(check, true, NULL, "libvirt",
-                      "it makes a %s (%s) of this: %s: %s", type, id, why,
-                      instead);
+    parse_driver(arg, type, id);
+    resolve_alias(type);
+    if (!g_hash_table_contains(check->rejected_types, type) &&
+        !kmr_check_type_supported(check, type, &rejection)) {
+        edits = kmr_check_error(
+            check, NULL, "libvirt",
+            "the domain would get the QEMU device %s (%s), which is %s", type,
+            id, rejection.reason);
+        kmr_edit_manual(edits, "%s", rejection.advice);
     }
 }
 
-/* What the engine takes, and the read-only media of CD-ROMs. */
-static void check_image(struct kmr_check *check, const char *word)
+/* Accepts the block drivers that Kemari supports, and host CD-ROM drives. */
+static void check_blockdev(struct kmr_check *check, const char *arg)
 {
     static const char *const drivers[] = { "file", "host_device", "host_cdrom",
                                            "nbd",  "qcow2",       "raw" };
     char type[KMR_CHECK_VALUE_MAX], id[KMR_CHECK_VALUE_MAX];
 
-    read_device(word, type, id);
+    parse_driver(arg, type, id);
     for (size_t i = 0; i < G_N_ELEMENTS(drivers); i++) {
         if (strcmp(type, drivers[i]) == 0) {
             return;
         }
     }
-    if (check->errors == check->errors_apart) { /* else it is one of those */
-        kmr_check_say(check, true, NULL, "libvirt",
-                      "it reaches an image by QEMU's %s, which can't be "
-                      "protected: use a file, a block device or NBD",
-                      type);
+    if (!has_domain_errors(check)) {
+        json_t *edits = kmr_check_error(
+            check, NULL, "libvirt",
+            "a disk would use the unsupported QEMU block driver %s", type);
+
+        kmr_edit_manual(edits, "use a file, a block device or NBD");
     }
 }
 
-static void check_command(struct kmr_check *check, const char *command)
+static void check_command_line(struct kmr_check *check, const char *command)
 {
-    g_auto(GStrv) words = NULL;
+    g_auto(GStrv) args = NULL;
     int count = 0;
 
-    if (!g_shell_parse_argv(command, &count, &words, NULL)) {
-        kmr_check_say(check, false, NULL, "libvirt",
-                      "its command line for QEMU can't be read, so the devices "
-                      "that it adds were not checked");
+    if (!g_shell_parse_argv(command, &count, &args, NULL)) {
+        kmr_check_warning(check, NULL, "libvirt",
+                          "cannot parse the QEMU command line, so the devices "
+                          "that libvirt adds were not checked");
     }
     for (int i = 0; i + 1 < count; i++) {
-        if (strcmp(words[i], "-device") == 0) {
-            check_device(check, words[++i]);
-        } else if (strcmp(words[i], "-blockdev") == 0) {
-            check_image(check, words[++i]);
+        if (strcmp(args[i], "-device") == 0) {
+            check_device(check, args[++i]);
+        } else if (strcmp(args[i], "-blockdev") == 0) {
+            check_blockdev(check, args[++i]);
         }
     }
 }
 
-/* ---- the question ---- */
+/* ---- Running virsh ---- */
 
-/* virsh's last line, without "error: ". */
+/* Returns the last error message in the stderr of virsh. */
 static const char *last_error(const char *err)
 {
-    static const char mark[] = "error: ";
-    const char *last = g_strrstr(err, mark);
+    static const char prefix[] = "error: ";
+    const char *last = g_strrstr(err, prefix);
 
-    return last ? last + strlen(mark) : err;
+    return last ? last + strlen(prefix) : err;
 }
 
-static void say_refused(struct kmr_check *check, const char *text)
+static void report_rejection(struct kmr_check *check, const char *text)
 {
-    int cut = (int)strcspn(text, "\n");
+    int line_len = (int)strcspn(text, "\n");
 
-    if (check->errors == check->errors_apart) {
-        kmr_check_say(check, true, NULL, "libvirt",
-                      "it can't start this domain: %.*s", cut, text);
+    if (!has_domain_errors(check)) {
+        kmr_check_error(check, NULL, "libvirt", "the domain is rejected: %.*s",
+                        line_len, text);
     } else {
-        kmr_check_say(check, false, NULL, "libvirt",
-                      "it can't start this domain as it is, perhaps for one "
-                      "of the errors: %.*s",
-                      cut, text);
+        kmr_check_warning(check, NULL, "libvirt",
+                          "the domain is rejected, possibly because of the "
+                          "errors above: %.*s",
+                          line_len, text);
     }
 }
 
-static bool names_loader(const struct kmr_check *check)
+static bool has_loader_path(const struct kmr_check *check)
 {
     g_autofree char *path =
         kmr_xml_text(kmr_xml_child(kmr_xml_child(check->root, "os"), "loader"));
@@ -149,47 +163,52 @@ static bool names_loader(const struct kmr_check *check)
     return path != NULL;
 }
 
-static void answered(const struct kmr_child_result *res, void *user)
+static void on_virsh_done(const struct kmr_child_result *res, void *user)
 {
     struct kmr_check *check = user;
+    json_t *edits;
 
     if (res->end == KMR_CHILD_EXITED && res->code == 0) {
-        check_command(check, res->out);
+        check_command_line(check, res->out);
     } else if (res->end != KMR_CHILD_EXITED ||
                strstr(res->err, "failed to connect")) {
-        kmr_check_say(check, false, NULL, "libvirt",
-                      "it does not answer, so whether it takes this domain is "
-                      "not known: systemctl restart libvirtd");
-    } else if (check->errors == check->errors_apart && names_loader(check) &&
+        edits = kmr_check_warning(
+            check, NULL, "libvirt",
+            "libvirtd does not respond, so it has not validated the domain");
+        kmr_edit_manual(edits, "run `systemctl restart libvirtd`");
+    } else if (!has_domain_errors(check) && has_loader_path(check) &&
                strstr(res->err, "when firmware autoselection is enabled")) {
         /* Newer versions of libvirt record their choice in the XML. */
-        kmr_check_say(check, true, kmr_xml_child(check->root, "os"), "os",
-                      "this libvirt does not take firmware='efi' together "
-                      "with a loader: remove firmware=, <firmware>");
+        edits = kmr_check_error(check, kmr_xml_child(check->root, "os"), "os",
+                                "this version of libvirt rejects "
+                                "firmware='efi' together with a <loader> path");
+        kmr_edit_remove_attribute(edits, "firmware");
+        kmr_edit_remove_child(edits, "firmware");
     } else {
-        say_refused(check, last_error(res->err));
+        report_rejection(check, last_error(res->err));
     }
 }
 
 /*
- * What is started, without its network cards: for each libvirt would make a tap
- * and run the <script> that the file names, for a mere question.
+ * Returns the XML that kemarid would start, without its NICs, or NULL. Even for
+ * a conversion, libvirt would create their TAP devices and run their <script>.
  */
-static char *make_text(const struct kmr_domxml *dom, const char *emulator)
+static char *xml_without_nics(const struct kmr_domxml *dom,
+                              const char *emulator)
 {
     static const struct kmr_domxml_pair plain = { .role = KMR_DOMXML_PLAIN };
-    g_autofree char *whole = NULL;
-    xmlNode *devices, *card;
+    g_autofree char *derived = NULL;
+    xmlNode *devices, *nic;
     xmlDoc *doc;
     char *text;
 
-    if (kmr_domxml_derive(dom, emulator, &plain, &whole) < 0) {
+    if (kmr_domxml_derive(dom, emulator, &plain, &derived) < 0) {
         return NULL;
     }
-    doc = kmr_xml_parse(whole, strlen(whole));
+    doc = kmr_xml_parse(derived, strlen(derived));
     devices = kmr_xml_child(xmlDocGetRootElement(doc), "devices");
-    while ((card = kmr_xml_child(devices, "interface"))) {
-        kmr_xml_drop(card);
+    while ((nic = kmr_xml_child(devices, "interface"))) {
+        kmr_xml_drop(nic);
     }
     text = kmr_xml_dump(doc, NULL);
     xmlFreeDoc(doc);
@@ -209,10 +228,10 @@ void kmr_check_libvirt(struct kmr_check *check, const struct kmr_domxml *dom,
         .timeout_ms = TIMEOUT_MS,
         .out_max = OUTPUT_MAX,
     };
-    g_autofree char *text = make_text(dom, emulator);
+    g_autofree char *text = xml_without_nics(dom, emulator);
 
     if (text) {
         spec.input = text;
-        kmr_child_run(&spec, answered, check);
+        kmr_child_run(&spec, on_virsh_done, check);
     }
 }

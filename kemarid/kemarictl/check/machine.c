@@ -1,439 +1,327 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* What a domain says outside of <devices>. */
-#include "kemarictl/check/context.h"
+/*
+ * Checks a domain's machine type, CPUs, memory and hypervisor features. As for
+ * live migration, the guest must not depend on anything that only one host has.
+ */
+#include "kemarictl/check/machine.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+/* The patched QEMU refuses to protect a machine with more vCPUs. */
 #define VCPUS_MAX 8u
 
-/* ---- processors ---- */
+/* ---- CPUs ---- */
 
-static unsigned attr_number(const xmlNode *node, const char *attr)
+/* Returns the number of vCPUs that a <topology> describes. */
+static unsigned topology_vcpus(const xmlNode *topology)
 {
+    static const char *const levels[] = { "sockets", "dies", "clusters",
+                                          "cores", "threads" };
     char value[KMR_CHECK_VALUE_MAX];
+    unsigned count = 1;
 
-    return kmr_xml_prop(node, attr, value, sizeof(value))
-               ? (unsigned)strtoul(value, NULL, 10)
-               : 1;
+    for (size_t i = 0; i < G_N_ELEMENTS(levels); i++) {
+        kmr_check_attr_or(topology, levels[i], "1", value);
+        count *= (unsigned)strtoul(value, NULL, 10);
+    }
+    return count;
 }
 
-/* The highest number in a list as "0-3,8"; 0 for an empty one. */
-static unsigned highest(const char *list)
+/* Returns the highest number in a CPU list such as "0-3,8", or 0. */
+static unsigned highest_cpu(const char *list)
 {
-    unsigned high = 0;
+    unsigned highest = 0;
 
     while (*list) {
-        unsigned n = (unsigned)strtoul(list, NULL, 10);
+        unsigned cpu = (unsigned)strtoul(list, NULL, 10);
 
-        high = n > high ? n : high;
+        highest = MAX(highest, cpu);
         list += strspn(list, "0123456789");
         list += *list != '\0';
     }
-    return high;
+    return highest;
 }
 
-/* What else speaks of vCPUs, and would not fit `count` of them: libvirt refuses
- * the domain then. */
-static void find_misfits(const xmlNode *root, unsigned count, char *ret_text,
-                         size_t size)
+/* Adds edits that remove what libvirt would reject with `count` vCPUs. */
+static void remove_conflicts(json_t *edits, const xmlNode *root, unsigned count)
 {
     const xmlNode *cpu = kmr_xml_child(root, "cpu");
     const xmlNode *topology = kmr_xml_child(cpu, "topology");
     const xmlNode *numa = kmr_xml_child(cpu, "numa");
     char cpus[KMR_CHECK_VALUE_MAX];
-    bool cells = false;
+    bool numa_conflicts = false;
 
-    ret_text[0] = '\0';
-    if (topology && attr_number(topology, "sockets") *
-                            attr_number(topology, "dies") *
-                            attr_number(topology, "clusters") *
-                            attr_number(topology, "cores") *
-                            attr_number(topology, "threads") !=
-                        count) {
-        snprintf(ret_text, size, ", remove <topology>");
+    if (topology && topology_vcpus(topology) != count) {
+        kmr_edit_remove_all(edits, "topology", NULL);
     }
     for (const xmlNode *n = numa ? numa->children : NULL; n; n = n->next) {
-        cells |= kmr_xml_prop(n, "cpus", cpus, sizeof(cpus)) &&
-                 highest(cpus) >= count;
+        numa_conflicts |= kmr_xml_prop(n, "cpus", cpus, sizeof(cpus)) &&
+                          highest_cpu(cpus) >= count;
     }
-    if (cells) {
-        size_t len = strlen(ret_text);
-
-        snprintf(ret_text + len, size - len, ", remove <numa>%s",
-                 kmr_xml_child(kmr_xml_child(root, "numatune"), "memnode")
-                     ? ", remove <numatune>"
-                     : "");
+    if (numa_conflicts) {
+        kmr_edit_remove_all(edits, "numa", NULL);
+        if (kmr_xml_child(kmr_xml_child(root, "numatune"), "memnode")) {
+            kmr_edit_remove_all(edits, "numatune", NULL);
+        }
     }
     if (kmr_xml_child(root, "vcpus")) {
-        size_t len = strlen(ret_text);
-
-        snprintf(ret_text + len, size - len, ", remove <vcpus>");
+        kmr_edit_remove_all(edits, "vcpus", NULL);
     }
 }
 
-/* As it is, but for the number of them. */
-static void write_vcpu(const xmlNode *vcpu, unsigned count, char *ret_text,
-                       size_t size)
+/* Adds an edit that sets the vCPU count and preserves the placement. */
+static void replace_vcpu(json_t *edits, const xmlNode *vcpu, unsigned count)
 {
-    size_t len = (size_t)snprintf(ret_text, size, "<vcpu");
-    static const char *const kept[] = { "placement", "cpuset" };
+    static const char *const preserved[] = { "placement", "cpuset" };
+    g_autoptr(GString) xml = g_string_new("<vcpu");
     char value[KMR_CHECK_VALUE_MAX];
 
-    for (size_t i = 0; i < G_N_ELEMENTS(kept); i++) {
-        if (kmr_xml_prop(vcpu, kept[i], value, sizeof(value))) {
-            len += (size_t)snprintf(ret_text + len, size - len, " %s='%s'",
-                                    kept[i], value);
+    for (size_t i = 0; i < G_N_ELEMENTS(preserved); i++) {
+        if (kmr_xml_prop(vcpu, preserved[i], value, sizeof(value))) {
+            g_autofree char *escaped = g_markup_escape_text(value, -1);
+
+            g_string_append_printf(xml, " %s='%s'", preserved[i], escaped);
         }
     }
-    snprintf(ret_text + len, size - len, ">%u</vcpu>", count);
+    g_string_append_printf(xml, ">%u</vcpu>", count);
+    kmr_edit_replace_literal(edits, xml->str);
 }
 
 static void check_vcpus(struct kmr_check *check, const struct kmr_domxml *dom)
 {
     const xmlNode *vcpu = kmr_xml_child(check->root, "vcpu");
-    char current[KMR_CHECK_VALUE_MAX], text[3 * KMR_CHECK_VALUE_MAX],
-        others[KMR_CHECK_VALUE_MAX];
-    unsigned most = kmr_domxml_vcpus(dom), count = most;
+    char current[KMR_CHECK_VALUE_MAX];
+    unsigned maximum = kmr_domxml_vcpus(dom), count = maximum;
+    json_t *edits;
 
     if (kmr_xml_prop(vcpu, "current", current, sizeof(current))) {
         count = (unsigned)strtoul(current, NULL, 10);
     }
-    if (count == most && count <= VCPUS_MAX) {
+    if (count != maximum) {
+        edits = kmr_check_error(
+            check, vcpu, "vcpu",
+            "vCPU hotplug is not supported (%u of %u vCPUs are enabled)", count,
+            maximum);
+    } else if (count > VCPUS_MAX) {
+        edits = kmr_check_error(check, vcpu, "vcpu",
+                                "%u vCPUs exceed the maximum of %u", count,
+                                VCPUS_MAX);
+    } else {
         return;
     }
     if (count == 0 || count > VCPUS_MAX) {
         count = VCPUS_MAX;
     }
-    write_vcpu(vcpu, count, text, sizeof(text));
-    find_misfits(check->root, count, others, sizeof(others));
-    if (kmr_xml_prop(vcpu, "current", current, sizeof(current))) {
-        kmr_check_say(check, true, vcpu, "vcpu",
-                      "vCPUs that are plugged in later (%s of %u are there) "
-                      "can't be protected: write %s instead%s",
-                      current, most, text, others);
-    } else {
-        kmr_check_say(check, true, vcpu, "vcpu",
-                      "%u vCPUs can't be protected yet, at most %u: write %s "
-                      "instead%s",
-                      most, VCPUS_MAX, text, others);
-    }
+    replace_vcpu(edits, vcpu, count);
+    remove_conflicts(edits, check->root, count);
 }
 
-static const xmlNode *find_timer(const xmlNode *root, const char *name)
+/* With an explicit frequency, the TSC runs at the same rate on every host. */
+static bool has_tsc_frequency(const struct kmr_check *check)
 {
-    const xmlNode *clock = kmr_xml_child(root, "clock");
-
-    for (const xmlNode *n = clock ? clock->children : NULL; n; n = n->next) {
-        if (kmr_xml_is(n, "timer") && kmr_xml_prop_is(n, "name", name)) {
-            return n;
-        }
-    }
-    return NULL;
-}
-
-/* With a fixed frequency the guest may see the TSC of another host. */
-static bool tsc_is_fixed(const struct kmr_check *check)
-{
+    const xmlNode *clock = kmr_xml_child(check->root, "clock");
     char value[KMR_CHECK_VALUE_MAX];
 
-    return kmr_xml_prop(find_timer(check->root, "tsc"), "frequency", value,
-                        sizeof(value));
+    for (const xmlNode *n = clock ? clock->children : NULL; n; n = n->next) {
+        if (kmr_xml_is(n, "timer") && kmr_xml_prop_is(n, "name", "tsc")) {
+            return kmr_xml_prop(n, "frequency", value, sizeof(value));
+        }
+    }
+    return false;
 }
 
-static void check_cpu(struct kmr_check *check)
+static void check_cpu_model(struct kmr_check *check)
 {
     const xmlNode *cpu = kmr_xml_child(check->root, "cpu");
-    bool host = kmr_xml_prop_is(cpu, "mode", "host-passthrough") ||
-                kmr_xml_prop_is(cpu, "mode", "maximum");
+    bool passthrough = kmr_xml_prop_is(cpu, "mode", "host-passthrough") ||
+                       kmr_xml_prop_is(cpu, "mode", "maximum");
+    json_t *edits;
 
     for (const xmlNode *n = cpu ? cpu->children : NULL; n; n = n->next) {
         if (kmr_xml_is(n, "feature") && kmr_xml_prop_is(n, "name", "invtsc") &&
             !kmr_xml_prop_is(n, "policy", "disable") &&
-            !kmr_xml_prop_is(n, "policy", "forbid") && !tsc_is_fixed(check)) {
-            kmr_check_say(check, true, n, "cpu",
-                          "with invtsc the guest trusts this host's TSC, which "
-                          "another host hasn't: remove it");
+            !kmr_xml_prop_is(n, "policy", "forbid") &&
+            !has_tsc_frequency(check)) {
+            edits = kmr_check_error(
+                check, n, "cpu",
+                "invtsc makes the guest depend on this host's TSC frequency");
+            kmr_edit_remove(edits);
         }
     }
-    if (host && kmr_xml_prop_is(cpu, "migratable", "off")) {
-        kmr_check_say(check, true, cpu, "cpu",
-                      "migratable='off' gives the guest what no other host can "
-                      "go on with: remove migratable=");
+    if (passthrough && kmr_xml_prop_is(cpu, "migratable", "off")) {
+        edits = kmr_check_error(
+            check, cpu, "cpu",
+            "migratable='off' enables CPU features that cannot be migrated");
+        kmr_edit_remove_attribute(edits, "migratable");
     }
-    if (host || kmr_xml_prop_is(cpu, "mode", "host-model")) {
-        kmr_check_say(check, false, cpu, "cpu",
-                      "the guest gets this host's processor, so every node "
-                      "needs the same: else name a model that all have "
-                      "(`virsh hypervisor-cpu-baseline` finds it)");
+    if (passthrough || kmr_xml_prop_is(cpu, "mode", "host-model")) {
+        edits = kmr_check_warning(check, cpu, "cpu",
+                                  "the guest uses the host's CPU model, so all "
+                                  "nodes need identical CPUs");
+        kmr_edit_manual(edits, "if they differ, use the model that `virsh "
+                               "hypervisor-cpu-baseline` computes");
     }
 }
 
-/* ---- memory ---- */
+/* ---- Memory ---- */
 
 static void check_memory(struct kmr_check *check)
 {
     const xmlNode *node = kmr_xml_child(check->root, "maxMemory");
+    json_t *edits;
 
     if (node) {
-        kmr_check_say(check, true, node, "maxMemory",
-                      "memory that is plugged in later can't be protected: "
-                      "remove it");
+        edits = kmr_check_error(check, node, "maxMemory",
+                                "memory hotplug is not supported");
+        kmr_edit_remove(edits);
     }
     node = kmr_xml_child(check->root, "launchSecurity");
     if (node) {
-        kmr_check_say(check, true, node, "launchSecurity",
-                      "encrypted guest memory can't be copied: remove it");
+        edits = kmr_check_error(check, node, "launchSecurity",
+                                "encrypted guest memory cannot be replicated");
+        kmr_edit_remove(edits);
     }
 }
 
-/* ---- features ---- */
+/* ---- Hypervisor features ---- */
 
-/* Those that hold no state, or one that is in every checkpoint. */
-static const char *const features[] = {
+/* These features are stateless, or their state is in every checkpoint. */
+static const char *const supported_features[] = {
     "acpi", "apic", "hap", "hyperv", "ioapic",     "kvm",    "msrs",
-    "pae",  "pmu",  "smm", "tcg",    "vmcoreinfo", "vmport",
+    "pae",  "pmu",  "smm", "tcg",    "vmcoreinfo", "vmport", NULL,
 };
-static const char *const enlightenments[] = {
+static const char *const supported_enlightenments[] = {
     "frequencies", "ipi",         "relaxed",   "reset",   "runtime",
     "spinlocks",   "tlbflush",    "vapic",     "vpindex", "avic",
-    "vendor_id",   "emsr_bitmap", "xmm_input",
+    "vendor_id",   "emsr_bitmap", "xmm_input", NULL,
 };
 
-static bool is_on(const xmlNode *node)
+static bool is_enabled(const xmlNode *node)
 {
     return node->type == XML_ELEMENT_NODE &&
            !kmr_xml_prop_is(node, "state", "off");
 }
 
-static bool is_known(const xmlNode *node, const char *const *list, size_t count)
-{
-    for (size_t i = 0; i < count; i++) {
-        if (kmr_xml_is(node, list[i])) {
-            return true;
-        }
-    }
-    return false;
-}
-
 static void check_hyperv(struct kmr_check *check, const xmlNode *hyperv)
 {
+    json_t *edits;
+
     if (kmr_xml_prop_is(hyperv, "mode", "passthrough")) {
-        kmr_check_say(check, true, hyperv, "features",
-                      "mode='passthrough' gives the guest what no other host "
-                      "may have: write <hyperv><relaxed state='on'/><vapic "
-                      "state='on'/><spinlocks state='on' retries='8191'/>"
-                      "<vpindex state='on'/></hyperv> instead");
+        edits = kmr_check_error(check, hyperv, "features",
+                                "mode='passthrough' enables Hyper-V features "
+                                "that another host may lack");
+        kmr_edit_replace(edits, "<hyperv><relaxed state='on'/>"
+                                "<vapic state='on'/>"
+                                "<spinlocks state='on' retries='8191'/>"
+                                "<vpindex state='on'/></hyperv>");
         return;
     }
     for (const xmlNode *n = hyperv ? hyperv->children : NULL; n; n = n->next) {
-        if (!is_on(n) ||
-            is_known(n, enlightenments, G_N_ELEMENTS(enlightenments)) ||
-            (kmr_xml_is(n, "reenlightenment") && tsc_is_fixed(check))) {
+        if (!is_enabled(n) ||
+            kmr_check_is_one_of(n, supported_enlightenments) ||
+            (kmr_xml_is(n, "reenlightenment") && has_tsc_frequency(check))) {
             continue;
         }
-        kmr_check_say(check, true, n, "features",
-                      "the enlightenment <%s> was not tried with Kemari, or "
-                      "needs this host's clock: remove it",
-                      (const char *)n->name);
+        edits = kmr_check_error(check, n, "features",
+                                "the Hyper-V enlightenment <%s> is not tested "
+                                "with Kemari, or depends on the host's clock",
+                                (const char *)n->name);
+        kmr_edit_remove(edits);
+    }
+}
+
+static void check_acpi(struct kmr_check *check, const xmlNode *features)
+{
+    json_t *edits;
+
+    if (kmr_xml_child(features, "acpi")) {
+        return;
+    }
+    edits =
+        kmr_check_error(check, features ? features : check->root, "features",
+                        "without ACPI the guest cannot be shut down, and "
+                        "libvirt passes an option that QEMU has removed");
+    if (features) {
+        kmr_edit_set_child(edits, "<acpi/>");
+    } else {
+        kmr_edit_set_child(edits, "<features><acpi/></features>");
     }
 }
 
 static void check_features(struct kmr_check *check)
 {
-    const xmlNode *all = kmr_xml_child(check->root, "features");
-    char why[KMR_DEVICE_TEXT_MAX], instead[KMR_DEVICE_TEXT_MAX];
+    const xmlNode *features = kmr_xml_child(check->root, "features");
+    struct kmr_device_rejection rejection;
+    json_t *edits;
 
-    if (!kmr_xml_child(all, "acpi")) {
-        kmr_check_say(check, true, all ? all : check->root, "features",
-                      "without ACPI the guest can't be shut down, and libvirt "
-                      "gives QEMU an option that it no longer has: write %s",
-                      all ? "<acpi/>" : "<features><acpi/></features>");
-    }
-    for (const xmlNode *n = all ? all->children : NULL; n; n = n->next) {
-        if (!is_on(n)) {
+    check_acpi(check, features);
+    for (const xmlNode *n = features ? features->children : NULL; n;
+         n = n->next) {
+        if (!is_enabled(n)) {
             continue;
         }
-        if (!is_known(n, features, G_N_ELEMENTS(features))) {
-            kmr_check_say(check, true, n, "features",
-                          "<%s> was not tried with Kemari: remove it",
-                          (const char *)n->name);
+        if (!kmr_check_is_one_of(n, supported_features)) {
+            edits = kmr_check_error(check, n, "features",
+                                    "<%s> is not tested with Kemari",
+                                    (const char *)n->name);
+            kmr_edit_remove(edits);
         } else if (kmr_xml_is(n, "vmcoreinfo") &&
-                   !kmr_check_type(check, "vmcoreinfo", why, instead)) {
-            kmr_check_say(check, true, n, "features", "<vmcoreinfo>: %s: %s",
-                          why, instead);
+                   !kmr_check_type_supported(check, "vmcoreinfo", &rejection)) {
+            edits = kmr_check_error(check, n, "features", "<vmcoreinfo> is %s",
+                                    rejection.reason);
+            kmr_check_add_advice(edits, &rejection);
         }
     }
-    check_hyperv(check, kmr_xml_child(all, "hyperv"));
+    check_hyperv(check, kmr_xml_child(features, "hyperv"));
 }
 
-/* ---- board and firmware ---- */
+/* ---- The machine type ---- */
 
-bool kmr_check_is_q35(const struct kmr_check *check)
+static void check_machine_type(struct kmr_check *check, const xmlNode *type)
 {
     char machine[KMR_CHECK_VALUE_MAX];
+    json_t *edits;
 
-    kmr_xml_prop(kmr_xml_child(kmr_xml_child(check->root, "os"), "type"),
-                 "machine", machine, sizeof(machine));
-    return strstr(machine, "q35") != NULL; /* q35, pc-q35-10.0 */
-}
-
-/* true: the rest of the XML may be looked at. */
-static bool check_board(struct kmr_check *check)
-{
-    const xmlNode *type =
-        kmr_xml_child(kmr_xml_child(check->root, "os"), "type");
-    char arch[KMR_CHECK_VALUE_MAX], machine[KMR_CHECK_VALUE_MAX];
-    const char *instead = kmr_check_is_q35(check) ? "q35" : "pc";
-
-    if (kmr_xml_prop(type, "arch", arch, sizeof(arch)) &&
-        strcmp(arch, "x86_64") != 0) {
-        kmr_check_say(check, true, type, "os",
-                      "arch='%s': Kemari protects guests of x86_64 only", arch);
-        return false;
-    }
     if (!kmr_xml_prop(type, "machine", machine, sizeof(machine))) {
-        return true;
+        return;
     }
     if (strcmp(machine, "pc") != 0 && strcmp(machine, "q35") != 0 &&
-        strncmp(machine, "pc-", 3) != 0) {
-        kmr_check_say(check, true, type, "os",
-                      "machine='%s' is no PC, or another emulator's name of "
-                      "one: say machine='%s'",
-                      machine, instead);
+        !g_str_has_prefix(machine, "pc-")) {
+        edits = kmr_check_error(
+            check, type, "os",
+            "machine='%s' is not a pc or q35 machine type of upstream QEMU",
+            machine);
     } else if (check->emulator &&
                !kmr_emulator_has_machine(check->emulator, machine)) {
-        kmr_check_say(check, true, type, "os",
-                      "Kemari's emulator does not know machine='%s': say "
-                      "machine='%s'",
-                      machine, instead);
+        edits = kmr_check_error(check, type, "os",
+                                "Kemari's emulator does not know machine='%s'",
+                                machine);
+    } else {
+        return;
     }
-    return true;
-}
-
-/* Firmware that was built for secure boot, by its usual names: its path without
- * that. */
-static bool plain_firmware(const char *path, char *ret_path, size_t size)
-{
-    static const char *const marks[] = { ".ms", ".secboot", ".snakeoil" };
-
-    for (size_t i = 0; i < G_N_ELEMENTS(marks); i++) {
-        const char *mark = strstr(path, marks[i]);
-
-        if (mark) {
-            snprintf(ret_path, size, "%.*s%s", (int)(mark - path), path,
-                     mark + strlen(marks[i]));
-            return true;
-        }
-    }
-    snprintf(ret_path, size, "%s", path);
-    return false;
-}
-
-/* A template belongs to one firmware, and has to go when that is replaced. */
-static void check_template(struct kmr_check *check, const xmlNode *nvram)
-{
-    if (nvram && xmlHasProp(nvram, BAD_CAST "template")) {
-        kmr_check_say(check, true, nvram, "os",
-                      "libvirt chooses the template together with the new "
-                      "firmware: remove template=%s",
-                      xmlHasProp(nvram, BAD_CAST "templateFormat")
-                          ? ", templateFormat="
-                          : "");
-    }
-}
-
-/* Where libvirt chooses the firmware, it takes one with secure boot for a q35,
- * if nothing is said against it. */
-static void check_chosen(struct kmr_check *check, const xmlNode *os)
-{
-    const xmlNode *firmware = kmr_xml_child(os, "firmware");
-    const xmlNode *loader = kmr_xml_child(os, "loader");
-    bool without = false, secure = kmr_xml_prop_is(loader, "secure", "yes");
-
-    for (const xmlNode *n = firmware ? firmware->children : NULL; n;
-         n = n->next) {
-        if (kmr_xml_is(n, "feature") &&
-            kmr_xml_prop_is(n, "name", "secure-boot")) {
-            without = kmr_xml_prop_is(n, "enabled", "no");
-            secure |= !without;
-        }
-    }
-    without |= kmr_xml_prop_is(loader, "secure", "no");
-    if (secure || (!without && kmr_check_is_q35(check))) {
-        kmr_check_say(check, true, os, "os",
-                      "%ssecure boot (system management mode) was not tried "
-                      "with Kemari: write <firmware><feature enabled='no' "
-                      "name='secure-boot'/></firmware>%s",
-                      secure ? ""
-                             : "libvirt chooses firmware for it here, and ",
-                      loader ? ", remove <loader>" : "");
-        check_template(check, kmr_xml_child(os, "nvram"));
-    }
-}
-
-/*
- * UEFI: its code is read-only flash memory, its variables go to a file
- * of each node's own, or to one that both have: a takeover writes all of it.
- */
-static void check_loader(struct kmr_check *check, const xmlNode *loader)
-{
-    char *path = kmr_xml_text(loader), other[KMR_CHECK_TEXT_MAX / 2];
-    bool secure = plain_firmware(path ? path : "", other, sizeof(other)) ||
-                  kmr_xml_prop_is(loader, "secure", "yes");
-
-    free(path);
-    if (secure) {
-        kmr_check_say(check, true, loader, "os",
-                      "secure boot (system management mode) was not tried with "
-                      "Kemari: write <loader readonly='yes' type='pflash'>%s"
-                      "</loader> instead",
-                      other);
-    } else if (kmr_xml_prop_is(loader, "type", "pflash") &&
-               !kmr_xml_prop_is(loader, "readonly", "yes")) {
-        kmr_check_say(check, true, loader, "os",
-                      "a loader in flash memory that can be written to was not "
-                      "tried: say readonly='yes'");
-    }
-}
-
-static void check_firmware(struct kmr_check *check)
-{
-    const xmlNode *os = kmr_xml_child(check->root, "os");
-    const xmlNode *nvram = kmr_xml_child(os, "nvram");
-    char value[KMR_CHECK_VALUE_MAX];
-
-    if (kmr_xml_prop_is(os, "firmware", "efi")) {
-        check_chosen(check, os);
-    } else if (kmr_xml_child(os, "loader")) {
-        check_loader(check, kmr_xml_child(os, "loader"));
-    }
-    if (kmr_xml_prop(nvram, "type", value, sizeof(value)) &&
-        strcmp(value, "file") != 0) {
-        kmr_check_say(check, true, nvram, "os",
-                      "<nvram type='%s'> was not tried, only a file, of each "
-                      "node's own or shared: remove it, and libvirt makes one",
-                      value);
-    }
-    if (kmr_xml_prop(nvram, "format", value, sizeof(value)) &&
-        strcmp(value, "raw") != 0) {
-        kmr_check_say(check, true, nvram, "os",
-                      "the variables of UEFI are protected in raw files only, "
-                      "not in %s: remove it, and libvirt makes one",
-                      value);
-    }
+    kmr_edit_set_attribute(edits, "machine",
+                           kmr_check_is_q35(check) ? "q35" : "pc");
 }
 
 bool kmr_check_machine(struct kmr_check *check, const struct kmr_domxml *dom)
 {
-    if (!check_board(check)) {
+    const xmlNode *type =
+        kmr_xml_child(kmr_xml_child(check->root, "os"), "type");
+    char arch[KMR_CHECK_VALUE_MAX];
+
+    kmr_check_attr_or(type, "arch", "x86_64", arch);
+    if (strcmp(arch, "x86_64") != 0) {
+        kmr_check_error(
+            check, type, "os",
+            "arch='%s' is not supported; Kemari protects only x86_64 guests",
+            arch);
         return false;
     }
+    check_machine_type(check, type);
     check_vcpus(check, dom);
     check_memory(check);
     check_features(check);
-    check_cpu(check);
-    check_firmware(check);
+    check_cpu_model(check);
     return true;
 }

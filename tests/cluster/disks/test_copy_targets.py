@@ -76,7 +76,7 @@ def test_target_without_space_is_refused_until_it_has_some(guest):
             guest.xml)
     guest.create_image("node2")
     create(guest)
-    guest.wait_for_output("node1", "events", "no room for")
+    guest.wait_for_output("node1", "events", "not enough space for")
 
     pair.on("node2", "mount", "-o", "remount,size=96m", guest.folder)
     guest.kemarictl("node1", "resync")

@@ -41,7 +41,7 @@ def test_only_intact_current_replica_boots_after_double_crash(guest):
     faults.power_on("node2")
     faults.power_on("node1")
     guest.wait_for_output("node2", "status",
-                          "the newest are on node1 and node3")
+                          "up to date on node1 and node3")
     faults.wait_fencing_failed("node3", since_us)
     pacemaker.confirm_fenced("node3")
     guest.assert_stays_down("node1", "images are empty")

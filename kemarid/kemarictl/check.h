@@ -1,0 +1,30 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_CHECK_H
+#define KMR_KEMARICTL_CHECK_H
+
+/* `kemarictl check` and `check-files`, which validate a domain XML. */
+
+#include <glib.h>
+
+#include "kemarictl/command.h"
+
+/* Runs `check`. Returns 1 if there is an error, or else 0. */
+int kmr_ctl_check_run(const struct kmr_ctl_args *args);
+
+/*
+ * Runs `check-files`, which kemarid calls before it starts a domain. Prints the
+ * XML that is safe to pass to libvirt (hypervisor/domfiles.h) and returns 0, or
+ * prints the errors and returns 1.
+ */
+int kmr_ctl_check_files(const struct kmr_ctl_args *args);
+
+/* Returns true if --disks=replicated or its alias was given. */
+bool kmr_ctl_check_is_replicated(const struct kmr_ctl_args *args);
+
+/*
+ * Checks the domain XML at `path` with the settings of kemari.conf. Returns a
+ * new list of findings (check/finding.h).
+ */
+GPtrArray *kmr_ctl_check_collect(const char *path, bool replicated_disks);
+
+#endif

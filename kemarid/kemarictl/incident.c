@@ -1,0 +1,438 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Groups the phase transitions of all nodes (core/pair.h) into incidents. A
+ * failover, for example, takes a dozen transitions on three nodes, and is
+ * printed as one line:
+ *
+ *   vm0: node1 was lost; taken over by node2 after 0.2 s, protected again ...
+ *
+ * The event log is a ring buffer, so it may begin and end within an incident.
+ * Transitions of different nodes may be logged in either order.
+ */
+#include "kemarictl/incident.h"
+
+#include <ctype.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "core/reason.h"
+#include "kemarictl/json.h"
+#include "kemarictl/timestamp.h"
+
+#define INCIDENTS_MAX 1024 /* more than the entries of the event log */
+#define VMS_MAX 256
+
+enum kind {
+    BOOT,
+    SHUTDOWN,
+    FAILOVER, /* The primary failed. */
+    HANDOVER,
+    STANDBY_LOSS, /* The standby failed, and the guest kept running. */
+    NEW_STANDBY,  /* The VM became protected outside another incident. */
+    NOTICE,       /* A disk or the network changed its state. */
+    HEALTH        /* A node's health changed, or led to a decision. */
+};
+
+/*
+ * Strings are borrowed from the JSON, and are NULL while unknown. Times are in
+ * seconds since 1970, and are 0 until reached.
+ */
+struct incident {
+    enum kind kind;
+    const char *vm, *node, *reason;
+    const char *new_primary, *standby; /* the nodes afterwards */
+    const char *outcome;               /* HEALTH: the color or the decision */
+    const char *symptom;               /* FAILOVER: what the standby noticed */
+    const char *failure; /* why the boot or a new standby failed */
+    double start_s, running_s, protected_s;
+    bool closed; /* whether the incident is complete */
+};
+
+/* The state of one VM after the transitions that were read so far. */
+struct guest {
+    const char *vm;
+    const char *owner, *standby; /* current nodes */
+    const char *lost_by;         /* last standby that lost its primary */
+    const char *symptom;         /* the reason that it gave */
+    double lost_s;               /* the time of that loss */
+    const char *handover_reason; /* NULL unless a handover is in progress */
+    double handover_s;
+    struct incident *incident; /* most recent incident, or NULL */
+};
+
+struct history {
+    struct incident incidents[INCIDENTS_MAX];
+    unsigned count;
+    struct guest guests[VMS_MAX];
+};
+
+/* One entry of the event log. */
+struct event {
+    const char *vm, *node, *from, *to, *reason, *reason_code;
+    double when;
+};
+
+static bool equals(const char *a, const char *b)
+{
+    return a && strcmp(a, b) == 0;
+}
+
+static bool has_reason(const struct event *e, enum kmr_reason_code code)
+{
+    return equals(e->reason_code, kmr_reason_code_text(code));
+}
+
+/* Old event logs and older nodes have `old_name` for the phase `name`. */
+static bool is_phase(const char *phase, const char *name, const char *old_name)
+{
+    return equals(phase, name) || equals(phase, old_name);
+}
+
+/* ---- Grouping transitions ---- */
+
+/* Returns the state of `vm`, which is added if new; NULL if out of slots. */
+static struct guest *get_guest(struct history *history, const char *vm)
+{
+    for (unsigned i = 0; i < VMS_MAX; i++) {
+        if (!history->guests[i].vm) {
+            history->guests[i].vm = vm;
+        }
+        if (equals(history->guests[i].vm, vm)) {
+            return &history->guests[i];
+        }
+    }
+    return NULL;
+}
+
+/* Starts a new incident at `e`, and closes the VM's previous one. */
+static struct incident *begin_incident(struct history *history,
+                                       struct guest *guest, enum kind kind,
+                                       const struct event *e)
+{
+    struct incident *incident = &history->incidents[history->count];
+
+    if (history->count + 1 < INCIDENTS_MAX) {
+        history->count++; /* When the array is full, its last slot is reused. */
+    }
+    memset(incident, 0, sizeof(*incident));
+    incident->kind = kind;
+    incident->vm = e->vm;
+    incident->node = e->node;
+    incident->reason = e->reason;
+    incident->start_s = e->when;
+    if (guest->incident) {
+        guest->incident->closed = true;
+    }
+    guest->incident = incident;
+    return incident;
+}
+
+/* Returns the VM's open incident if it is of this kind, or else NULL. */
+static struct incident *find_open(const struct guest *guest, enum kind kind)
+{
+    return guest->incident && !guest->incident->closed &&
+                   guest->incident->kind == kind
+               ? guest->incident
+               : NULL;
+}
+
+/* Handles a standby that has become the owner, by failover or handover. */
+static void on_claimed(struct history *history, struct guest *guest,
+                       const struct event *e)
+{
+    struct incident *incident = find_open(guest, FAILOVER);
+
+    if (!incident) {
+        /* An isolated primary has reported this as the loss of its standby. */
+        incident = find_open(guest, STANDBY_LOSS);
+    }
+    if (!incident || incident->new_primary || incident->running_s != 0) {
+        incident = begin_incident(history, guest, FAILOVER, e);
+        incident->reason = NULL;
+    } else if (incident->kind == STANDBY_LOSS) {
+        incident->reason = NULL;
+    }
+    incident->kind = FAILOVER;
+    incident->node = guest->owner;
+    incident->new_primary = e->node;
+    if (equals(guest->lost_by, e->node)) {
+        incident->start_s = guest->lost_s;
+        incident->symptom = guest->symptom;
+    }
+    if (guest->handover_reason) {
+        incident->kind = HANDOVER;
+        incident->reason = guest->handover_reason;
+        incident->start_s = guest->handover_s;
+    }
+    guest->handover_reason = NULL;
+    guest->owner = e->node;
+}
+
+/* Handles a QEMU that has exited or is being killed. */
+static void on_qemu_gone(struct history *history, struct guest *guest,
+                         const struct event *e)
+{
+    struct incident *incident = guest->incident;
+
+    if (equals(e->from, "KILLING") || equals(e->from, "HANDED_OVER") ||
+        has_reason(e, KMR_REASON_SUPERSEDED)) {
+        return; /* The cause is already part of an incident. */
+    }
+    if (equals(e->from, "STOPPED") || equals(e->from, "IDLE")) {
+        return; /* The node had no QEMU. */
+    }
+    if (!equals(guest->owner, e->node)) {
+        /* The node that was lost now reports the actual cause. */
+        if (incident && equals(incident->node, e->node) &&
+            !equals(e->to, "KILLING") &&
+            (incident->kind == FAILOVER || incident->kind == STANDBY_LOSS)) {
+            incident->reason = e->reason;
+        }
+    } else if (equals(e->to, "KILLING")) {
+        if (!find_open(guest, SHUTDOWN)) {
+            begin_incident(history, guest, SHUTDOWN, e);
+        }
+        guest->incident->closed = true;
+    } else {
+        incident = find_open(guest, STANDBY_LOSS);
+        if (!incident) {
+            incident = begin_incident(history, guest, FAILOVER, e);
+        }
+        incident->kind = FAILOVER;
+        incident->node = e->node;
+        incident->reason = e->reason;
+    }
+}
+
+/*
+ * Adds an entry about a disk, the network or a node's health. Such an entry
+ * does not close the VM's open incident.
+ */
+static void add_notice(struct history *history, const struct event *e)
+{
+    struct guest unrelated = { 0 };
+    bool is_notice = equals(e->from, "disk") || equals(e->from, "network");
+
+    begin_incident(history, &unrelated, is_notice ? NOTICE : HEALTH, e)
+        ->outcome = e->to;
+}
+
+static void on_protected(struct history *history, struct guest *guest,
+                         const struct event *e)
+{
+    struct incident *incident = guest->incident;
+
+    if (equals(e->from, "HANDING_OVER")) {
+        guest->handover_reason = NULL; /* The handover failed. */
+        return;
+    }
+    if (!is_phase(e->from, "IN_SYNC", "IN_STEP")) {
+        return;
+    }
+    if (!incident || incident->closed) {
+        incident = begin_incident(history, guest, NEW_STANDBY, e);
+    }
+    incident->protected_s = e->when;
+    incident->standby = guest->standby;
+    incident->closed = true;
+}
+
+static void on_transition(struct history *history, struct guest *guest,
+                          const struct event *e)
+{
+    struct incident *incident = guest->incident;
+
+    if (equals(e->from, "ADOPTING") || equals(e->to, "ADOPTING")) {
+        if (!guest->owner && equals(e->to, "PROTECTED")) {
+            guest->owner = e->node;
+        }
+    } else if (is_phase(e->to, "SYNCHRONIZED", "SYNCHRONISED")) {
+        guest->standby = e->node;
+    } else if (equals(e->to, "PRIMARY_LOST")) {
+        guest->lost_s = e->when;
+        guest->lost_by = e->node;
+        guest->symptom = e->reason;
+    } else if (equals(e->to, "CLAIMED")) {
+        on_claimed(history, guest, e);
+    } else if (equals(e->to, "BOOTING")) {
+        guest->owner = e->node;
+        /* A non-promotable VM never gets a standby. */
+        begin_incident(history, guest, BOOT, e)->closed =
+            has_reason(e, KMR_REASON_NONPROMOTABLE_START);
+    } else if (equals(e->from, "BOOTING") && equals(e->to, "KILLING")) {
+        incident =
+            incident ? incident : begin_incident(history, guest, BOOT, e);
+        incident->failure = e->reason;
+        incident->closed = true;
+    } else if (equals(e->from, "BOOTING") || equals(e->from, "TAKING_OVER")) {
+        if (is_phase(e->to, "DEGRADED", "SOLO") && incident) {
+            incident->running_s = e->when;
+            guest->owner = e->node;
+        }
+    } else if (equals(e->to, "HANDING_OVER")) {
+        guest->handover_reason = e->reason;
+        guest->handover_s = e->when;
+        guest->owner = e->node;
+    } else if (equals(e->to, "SHUTTING_DOWN")) {
+        guest->owner = e->node;
+        begin_incident(history, guest, SHUTDOWN, e);
+    } else if (equals(e->to, "HOLDING")) {
+        guest->handover_reason = NULL;
+        guest->owner = e->node;
+        if (equals(e->from, "PROTECTED") || equals(e->from, "HANDING_OVER")) {
+            begin_incident(history, guest, STANDBY_LOSS, e)->node =
+                guest->standby;
+        }
+    } else if (equals(e->to, "PROTECTED")) {
+        guest->owner = e->node;
+        on_protected(history, guest, e);
+    } else if ((equals(e->from, "INVITING") || equals(e->from, "SYNCING")) &&
+               is_phase(e->to, "DEGRADED", "SOLO")) {
+        if (incident && !incident->closed) {
+            incident->failure = e->reason;
+        }
+    } else if (equals(e->to, "KILLING") || equals(e->to, "IDLE") ||
+               equals(e->to, "STOPPED")) {
+        on_qemu_gone(history, guest, e);
+    }
+}
+
+/* ---- Printing incidents ---- */
+
+/* Prints `what` and a node, with the time since the incident began. */
+static void print_milestone(const char *what, const char *node, double start_s,
+                            double end_s)
+{
+    printf("%s%s", what, node ? node : "another node");
+    if (end_s > start_s) {
+        printf(" after %.*f s", end_s - start_s < 9.95 ? 1 : 0,
+               end_s - start_s);
+    }
+}
+
+static void print_reason(const char *reason)
+{
+    if (reason && *reason) {
+        printf(" (%s)", reason);
+    }
+}
+
+static void print_standby(const struct incident *incident)
+{
+    if (incident->protected_s != 0) {
+        print_milestone(incident->kind == BOOT ? ", protected by "
+                                               : ", protected again by ",
+                        incident->standby, incident->start_s,
+                        incident->protected_s);
+    } else if (!incident->closed) {
+        fputs(", not protected yet", stdout);
+        print_reason(incident->failure);
+    }
+}
+
+static void print_incident(const struct incident *incident)
+{
+    const char *node = incident->node ? incident->node : "an unknown node";
+    char when[32];
+
+    kmr_ctl_timestamp_format(incident->start_s, when, sizeof(when));
+    if (incident->vm[0] == '\0') {
+        printf("%s %s: health is %s", when, node, incident->outcome);
+        print_reason(incident->reason);
+        putchar('\n');
+        return;
+    }
+    printf("%s %s: ", when, incident->vm);
+    switch (incident->kind) {
+    case BOOT:
+        if (incident->running_s == 0 && incident->failure) {
+            printf("did not boot on %s", node);
+            print_reason(incident->failure);
+        } else {
+            printf("booted on %s", node);
+            print_standby(incident);
+        }
+        break;
+    case SHUTDOWN:
+        printf("shut down on %s", node);
+        print_reason(incident->reason);
+        break;
+    case FAILOVER:
+        if (incident->reason) {
+            printf("%s on %s", incident->reason, node);
+        } else {
+            printf("%s was lost", node);
+            print_reason(incident->symptom);
+        }
+        if (incident->running_s != 0) {
+            print_milestone("; taken over by ", incident->new_primary,
+                            incident->start_s, incident->running_s);
+            print_standby(incident);
+        } else if (incident->new_primary) {
+            printf("; %s is waiting to take over", incident->new_primary);
+        } else {
+            fputs("; no node took over", stdout);
+        }
+        break;
+    case HANDOVER:
+        printf("moved from %s to %s", node, incident->new_primary);
+        print_reason(incident->reason);
+        print_standby(incident);
+        break;
+    case STANDBY_LOSS:
+        printf("its standby on %s was lost", node);
+        print_reason(incident->reason);
+        print_standby(incident);
+        break;
+    case NEW_STANDBY:
+        printf("protected by %s",
+               incident->standby ? incident->standby : "another node");
+        break;
+    case NOTICE:
+        fputs(incident->reason, stdout);
+        break;
+    case HEALTH:
+        printf("%s because of the health of %s", incident->outcome, node);
+        print_reason(incident->reason);
+        break;
+    }
+    putchar('\n');
+}
+
+void kmr_ctl_incident_print_all(const json_t *transitions)
+{
+    struct history *history = calloc(1, sizeof(*history));
+    const json_t *item;
+    size_t i;
+
+    if (!history) {
+        return;
+    }
+    json_array_foreach(transitions, i, item) {
+        struct event e = {
+            .vm = kmr_ctl_json_str(item, "vm"),
+            .node = kmr_ctl_json_str(item, "node"),
+            .from = kmr_ctl_json_str(item, "from"),
+            .to = kmr_ctl_json_str(item, "to"),
+            .reason = kmr_ctl_json_str(item, "reason"),
+            .reason_code = kmr_ctl_json_str(item, "reason_code"),
+            .when = kmr_ctl_timestamp_parse(kmr_ctl_json_str(item, "time")),
+        };
+        struct guest *guest;
+
+        /* Only the names of phases are in upper case. */
+        if (e.vm[0] == '\0' || islower((unsigned char)e.to[0])) {
+            add_notice(history, &e);
+        } else if ((guest = get_guest(history, e.vm))) {
+            on_transition(history, guest, &e);
+        }
+    }
+    if (history->count == 0) {
+        puts("No events yet. Use --verbose to list all state transitions.");
+    }
+    for (unsigned j = 0; j < history->count; j++) {
+        print_incident(&history->incidents[j]);
+    }
+    free(history);
+}

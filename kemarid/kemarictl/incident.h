@@ -1,0 +1,15 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_INCIDENT_H
+#define KMR_KEMARICTL_INCIDENT_H
+
+/* Summarizes kemarid's event log for `kemarictl events`. */
+
+#include <jansson.h>
+
+/*
+ * Groups `transitions`, the reply to `events`, into incidents such as a boot or
+ * a takeover. Prints one line for each to stdout, oldest first.
+ */
+void kmr_ctl_incident_print_all(const json_t *transitions);
+
+#endif

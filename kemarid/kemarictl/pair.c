@@ -1,0 +1,109 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Interprets the status that kemarid reports for a VM. See pair.h. */
+#include "kemarictl/pair.h"
+
+#include "kemarictl/json.h"
+#include "kemarictl/pacemaker.h"
+
+const json_t *kmr_ctl_pair_find(const json_t *status, const char *vm)
+{
+    const json_t *pair;
+    size_t i;
+
+    json_array_foreach(json_object_get(status, "pairs"), i, pair) {
+        if (kmr_ctl_json_is(pair, "name", vm)) {
+            return pair;
+        }
+    }
+    return NULL;
+}
+
+bool kmr_ctl_pair_is(const json_t *pair, const char *state)
+{
+    return kmr_ctl_json_is(pair, "state", state);
+}
+
+const char *kmr_ctl_pair_node(const json_t *pair, const char *role)
+{
+    return kmr_ctl_json_str(json_object_get(pair, role), "node");
+}
+
+const json_t *kmr_ctl_pair_disks(const json_t *pair)
+{
+    const json_t *disks = json_object_get(pair, "replicated_disks");
+
+    /* After an upgrade, the old kemarid may still be running. */
+    if (!disks) {
+        disks = json_object_get(pair, "own_disks");
+    }
+    return json_is_object(disks) ? disks : NULL;
+}
+
+const char *kmr_ctl_pair_network_fault(const json_t *pair)
+{
+    return kmr_ctl_json_str(json_object_get(pair, "network"), "reason");
+}
+
+bool kmr_ctl_pair_network_is(const json_t *pair, const char *state)
+{
+    return kmr_ctl_json_is(json_object_get(pair, "network"), "state", state);
+}
+
+enum kmr_ctl_verdict kmr_ctl_pair_verdict(const json_t *pair)
+{
+    enum kmr_ctl_target target = kmr_ctl_pacemaker_target(pair);
+
+    if (kmr_ctl_pair_network_is(pair, "primary-down")) {
+        return KMR_CTL_CRITICAL;
+    }
+    if (kmr_ctl_pair_is(pair, "protected")) {
+        return *kmr_ctl_pair_network_fault(pair) ? KMR_CTL_WARNING : KMR_CTL_OK;
+    }
+    if (target == KMR_CTL_TARGET_STOPPED || target == KMR_CTL_TARGET_NONE) {
+        return KMR_CTL_OK;
+    }
+    if (kmr_ctl_pair_is(pair, "stopped")) {
+        /* Only Pacemaker knows whether the VM should be running. */
+        return target == KMR_CTL_TARGET_UNKNOWN ? KMR_CTL_OK : KMR_CTL_CRITICAL;
+    }
+    if (kmr_ctl_pair_is(pair, "holding") || kmr_ctl_pair_is(pair, "failed")) {
+        return KMR_CTL_CRITICAL;
+    }
+    return target == KMR_CTL_TARGET_NONPROMOTABLE ? KMR_CTL_OK
+                                                  : KMR_CTL_WARNING;
+}
+
+bool kmr_ctl_pair_is_deleted(const json_t *pair)
+{
+    return kmr_ctl_pair_is(pair, "stopped") &&
+           kmr_ctl_pacemaker_target(pair) == KMR_CTL_TARGET_NONE;
+}
+
+const char *kmr_ctl_pair_mismatch(const json_t *pair)
+{
+    return kmr_ctl_json_str(json_object_get(pair, "verify"), "mismatch");
+}
+
+int kmr_ctl_pair_verify_percent(const json_t *pair)
+{
+    const json_t *verify = json_object_get(pair, "verify");
+    long long done = kmr_ctl_json_int(verify, "done");
+    long long total = kmr_ctl_json_int(verify, "total");
+
+    return done < 0 || done >= total
+               ? 100
+               : (int)(100.0 * (double)done / (double)total);
+}
+
+long long kmr_ctl_pair_unreadable_bytes(const json_t *pair)
+{
+    const json_t *disks = json_object_get(kmr_ctl_pair_disks(pair), "disks");
+    const json_t *disk;
+    unsigned long long bytes = 0;
+    size_t i;
+
+    json_array_foreach(disks, i, disk) {
+        bytes += (unsigned long long)kmr_ctl_json_int(disk, "unreadable");
+    }
+    return (long long)bytes;
+}

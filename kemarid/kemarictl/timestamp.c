@@ -1,0 +1,31 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Parses kemarid's timestamps, and formats them for the user. */
+#include "kemarictl/timestamp.h"
+
+#include <stdbool.h>
+#include <time.h>
+
+#include <glib.h>
+
+double kmr_ctl_timestamp_parse(const char *text)
+{
+    g_autoptr(GDateTime) when = g_date_time_new_from_iso8601(text, NULL);
+
+    if (!when) {
+        return 0;
+    }
+    return (double)g_date_time_to_unix(when) +
+           g_date_time_get_microsecond(when) / 1e6;
+}
+
+void kmr_ctl_timestamp_format(double seconds, char *ret_text, size_t size)
+{
+    time_t when = (time_t)seconds, now = time(NULL);
+    struct tm tm, today;
+    bool is_today;
+
+    localtime_r(&when, &tm);
+    localtime_r(&now, &today);
+    is_today = tm.tm_year == today.tm_year && tm.tm_yday == today.tm_yday;
+    strftime(ret_text, size, is_today ? "%T" : "%F %T", &tm);
+}

@@ -1,0 +1,18 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_TIMESTAMP_H
+#define KMR_KEMARICTL_TIMESTAMP_H
+
+/* Conversion of the timestamps in kemarid's replies. */
+
+#include <stddef.h>
+
+/* Converts an RFC 3339 time in UTC to seconds since 1970; 0 if invalid. */
+double kmr_ctl_timestamp_parse(const char *text);
+
+/*
+ * Formats `seconds` since 1970 as local time, with the date unless it is today.
+ * A `size` of 32 bytes is enough.
+ */
+void kmr_ctl_timestamp_format(double seconds, char *ret_text, size_t size);
+
+#endif
