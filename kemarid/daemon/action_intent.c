@@ -10,7 +10,7 @@
  *       The nodes that have an instance in that role.
  *   ends   Set if the resource is disabled or deleted.
  *   moves  Set if the promoted role is banned from this node.
- *   waits  Set if the agent waits for a handover while it drains the node.
+ *   waits  Set if this node is in standby mode and another node is not.
  *
  * The node lists are empty unless the clone has notify=true.
  */

@@ -84,25 +84,24 @@ static void check_local_node(struct kmr_daemon *daemon)
 static void finish(void *data)
 {
     struct kmr_daemon *daemon = data;
-    json_t *root = json_pack("{s:O}", "nodes", daemon->doctor->results);
+    struct kmr_cluster_doctor *doctor = daemon->doctor;
+    json_t *root = json_pack("{s:O}", "nodes", doctor->results);
     char *text = json_dumps(root, JSON_COMPACT);
 
-
-    if (daemon->doctor->answered) {
-        kmr_ipc_reply(daemon->doctor->client, text ? 0 : 1, text ? text : "",
-                      "");
+    if (doctor->answered) {
+        kmr_ipc_reply(doctor->client, text ? 0 : 1, text ? text : "", "");
     } else {
         /* kemarictl then examines this node, and may find the cause. */
-        kmr_ipc_reply(daemon->doctor->client, 1, "",
+        kmr_ipc_reply(doctor->client, 1, "",
                       "no node answers through corosync");
     }
-    daemon->doctor->answered = false;
+    doctor->answered = false;
     free(text);
     json_decref(root);
-    json_decref(daemon->doctor->results);
-    daemon->doctor->results = NULL;
-    daemon->doctor->client = NULL;
-    kmr_timer_stop(&daemon->doctor->timer);
+    json_decref(doctor->results);
+    doctor->results = NULL;
+    doctor->client = NULL;
+    kmr_timer_stop(&doctor->timer);
 }
 
 /* A kemarid that never sent a status is skipped. The other nodes report it. */
@@ -122,9 +121,10 @@ static bool all_answered(const struct kmr_daemon *daemon, const json_t *results)
 void kmr_cluster_doctor_request(struct kmr_daemon *daemon,
                                 struct kmr_ipc_client *client)
 {
+    struct kmr_cluster_doctor *doctor = daemon->doctor;
     struct kmr_msg msg = { .type = KMR_MSG_DOCTOR_REQUEST };
 
-    if (daemon->doctor->client || !daemon->group.joined) {
+    if (doctor->client || !daemon->group.joined) {
         kmr_ipc_reply(client, 1, "",
                       !daemon->group.joined
                           ? KMR_TEXT_NO_CLUSTER
@@ -132,17 +132,16 @@ void kmr_cluster_doctor_request(struct kmr_daemon *daemon,
                             "again soon");
         return;
     }
-    daemon->doctor->client = client;
-    daemon->doctor->results = json_object();
+    doctor->client = client;
+    doctor->results = json_object();
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
         const struct kmr_member *node = &daemon->group.members[i];
 
         if (node->nodeid != 0 && node->present && node->reported) {
-            json_object_set_new(daemon->doctor->results, node->name,
-                                json_null());
+            json_object_set_new(doctor->results, node->name, json_null());
         }
     }
-    kmr_timer_start(&daemon->doctor->timer, COLLECT_TIMEOUT_MS, finish, daemon);
+    kmr_timer_start(&doctor->timer, COLLECT_TIMEOUT_MS, finish, daemon);
     kmr_broadcast_message(daemon, &msg);
 }
 
@@ -150,23 +149,23 @@ void kmr_cluster_doctor_on_message(struct kmr_daemon *daemon,
                                    struct kmr_member *node,
                                    const struct kmr_msg *msg)
 {
+    struct kmr_cluster_doctor *doctor = daemon->doctor;
     json_t *results;
 
     if (msg->type == KMR_MSG_DOCTOR_REQUEST) {
         check_local_node(daemon);
         return;
     }
-    results = daemon->doctor->client
-                  ? json_loadb(msg->blob, msg->blob_len, 0, NULL)
-                  : NULL;
+    results =
+        doctor->client ? json_loadb(msg->blob, msg->blob_len, 0, NULL) : NULL;
     if (!results) {
         return;
     }
     json_object_set_new(results, "received_s",
                         json_integer((json_int_t)(kmr_wall_us() / 1000000)));
-    json_object_set_new(daemon->doctor->results, node->name, results);
-    daemon->doctor->answered = true;
-    if (all_answered(daemon, daemon->doctor->results)) {
+    json_object_set_new(doctor->results, node->name, results);
+    doctor->answered = true;
+    if (all_answered(daemon, doctor->results)) {
         finish(daemon);
     }
 }

@@ -214,7 +214,7 @@ static void check_phase(struct kmr_vm *vm)
 static void step(struct kmr_vm *vm, struct kmr_event *event)
 {
     static struct kmr_effects effects; /* too large for the stack */
-    static bool in_step;
+    static bool running;
     enum kmr_phase phase = vm->pair.phase;
     enum kmr_want want = vm->pair.want;
     enum kmr_run_state run = vm->pair.fault.run;
@@ -222,8 +222,8 @@ static void step(struct kmr_vm *vm, struct kmr_event *event)
     uint64_t generation = vm->pair.consensus.record.generation;
     uint64_t start_us = kmr_now_us();
 
-    assert(!in_step && !kmr_loop_in_source_callback());
-    in_step = true;
+    assert(!running && !kmr_loop_in_source_callback());
+    running = true;
     if (event->type == KMR_EVENT_REAPED) {
         kmr_engine_driver_reset(vm);
         kmr_guest_watch_reset(vm);
@@ -263,7 +263,7 @@ static void step(struct kmr_vm *vm, struct kmr_event *event)
     if (vm->daemon->shutting_down) {
         stop_if_votes_removed(vm->daemon);
     }
-    in_step = false;
+    running = false;
 }
 
 void kmr_dispatch_shutdown(struct kmr_daemon *daemon)

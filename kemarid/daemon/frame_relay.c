@@ -65,27 +65,31 @@ static void forward_frames(const uint8_t *blob, size_t len, void *user)
 /* A second flush would drop the frames that the old owner has forwarded. */
 void kmr_frame_relay_prepare_takeover(struct kmr_vm *vm)
 {
-    if (vm->relay->taps && !vm->relay->prepared) {
-        vm->relay->prepared = true;
-        kmr_taps_prepare_takeover(vm->relay->taps);
+    struct kmr_frame_relay *relay = vm->relay;
+
+    if (relay->taps && !relay->prepared) {
+        relay->prepared = true;
+        kmr_taps_prepare_takeover(relay->taps);
     }
 }
 
 void kmr_frame_relay_on_engine_state(struct kmr_vm *vm, enum kmr_engine engine)
 {
-    if (vm->relay->taps) {
-        kmr_taps_reattach(vm->relay->taps);
+    struct kmr_frame_relay *relay = vm->relay;
+
+    if (relay->taps) {
+        kmr_taps_reattach(relay->taps);
     }
-    if (!vm->relay->taps || engine == vm->relay->engine) {
+    if (!relay->taps || engine == relay->engine) {
         return; /* Each poll repeats the state. */
     }
-    vm->relay->engine = engine;
+    relay->engine = engine;
     if (engine == KMR_ENGINE_PRIMARY_LOST) {
         kmr_frame_relay_prepare_takeover(vm);
     } else if (engine == KMR_ENGINE_HANDED_OVER) {
-        kmr_taps_start_forwarding(vm->relay->taps, forward_frames, vm);
+        kmr_taps_start_forwarding(relay->taps, forward_frames, vm);
     } else {
-        kmr_taps_stop_forwarding(vm->relay->taps);
+        kmr_taps_stop_forwarding(relay->taps);
     }
 }
 
@@ -110,11 +114,12 @@ bool kmr_frame_relay_release_names(struct kmr_vm *vm)
 
 void kmr_frame_relay_on_qemu_exit(struct kmr_vm *vm)
 {
-    struct kmr_taps *taps = vm->relay->taps;
+    struct kmr_frame_relay *relay = vm->relay;
+    struct kmr_taps *taps = relay->taps;
 
-    vm->relay->taps = NULL;
-    vm->relay->engine = KMR_ENGINE_NONE;
-    vm->relay->prepared = false;
+    relay->taps = NULL;
+    relay->engine = KMR_ENGINE_NONE;
+    relay->prepared = false;
     if (!taps) {
         return;
     }
@@ -128,9 +133,9 @@ void kmr_frame_relay_on_qemu_exit(struct kmr_vm *vm)
         return;
     }
     close_dead_taps(vm);
-    vm->relay->dead_taps = taps;
+    relay->dead_taps = taps;
     kmr_taps_start_forwarding(taps, forward_frames, vm);
-    kmr_timer_start(&vm->relay->timer, LINGER_MS, close_dead_taps, vm);
+    kmr_timer_start(&relay->timer, LINGER_MS, close_dead_taps, vm);
 }
 
 void kmr_frame_relay_on_message(struct kmr_vm *vm, const struct kmr_msg *msg)

@@ -62,12 +62,13 @@ static void on_status_reply(const struct kmr_qmp_client_reply *reply,
                             void *user)
 {
     struct kmr_vm *vm = user;
+    struct kmr_guest_watch *guest = vm->guest;
     struct kmr_event event = { .type = KMR_EVENT_GUEST };
     char status[32];
 
-    vm->guest->querying = false;
-    if (vm->guest->query_again) {
-        vm->guest->query_again = false;
+    guest->querying = false;
+    if (guest->query_again) {
+        guest->query_again = false;
         kmr_guest_watch_query(vm);
     }
     if (reply->err != 0 ||
@@ -93,10 +94,10 @@ static void on_status_reply(const struct kmr_qmp_client_reply *reply,
         return;
     }
     if (event.guest.state == KMR_RUN_IO_ERROR) {
-        kmr_text_set(event.reason, sizeof(event.reason), vm->guest->disk);
-    } else if (event.guest.state == KMR_RUN_RUNNING && vm->guest->crashed) {
+        kmr_text_set(event.reason, sizeof(event.reason), guest->disk);
+    } else if (event.guest.state == KMR_RUN_RUNNING && guest->crashed) {
         /* libvirt shows "crashed" until it has resumed the domain itself. */
-        vm->guest->crashed = false;
+        guest->crashed = false;
         kmr_qemu_call_libvirt(vm, KMR_VIRT_OP_RESUME, NULL,
                               KMR_COMMAND_TIMEOUT_MS, on_resumed);
     }
@@ -176,10 +177,11 @@ static unsigned count_lines(const struct kmr_child_result *result)
 static void on_listed(const struct kmr_child_result *result, void *user)
 {
     struct kmr_vm *vm = user;
+    struct kmr_guest_watch *guest = vm->guest;
     char reason[KMR_REASON_MAX] = "";
     int err;
 
-    vm->guest->listing = NULL;
+    guest->listing = NULL;
     if (vm->lifecycle.killed) {
         return;
     }
@@ -195,16 +197,16 @@ static void on_listed(const struct kmr_child_result *result, void *user)
                  vm->daemon->config.dump_dir, DUMPS_MAX);
     } else {
         /* The name is random, since libvirtd would follow a planted symlink. */
-        snprintf(vm->guest->dump_path, sizeof(vm->guest->dump_path),
+        snprintf(guest->dump_path, sizeof(guest->dump_path),
                  "%s/%s-%llu-%08x.kdump", vm->daemon->config.dump_dir,
                  vm->pair.vm, (unsigned long long)(kmr_wall_us() / 1000000u),
                  g_random_int());
-        err = kmr_qemu_call_libvirt(vm, KMR_VIRT_OP_DUMP, vm->guest->dump_path,
+        err = kmr_qemu_call_libvirt(vm, KMR_VIRT_OP_DUMP, guest->dump_path,
                                     KMR_VIRT_DEADLINE_MAX_MS, on_dumped);
         kmr_text_set(reason, sizeof(reason), err ? strerror(-err) : "");
     }
     if (reason[0]) {
-        kmr_qemu_command_done(vm, KMR_COMMAND_DUMP, vm->guest->dump_tag, false,
+        kmr_qemu_command_done(vm, KMR_COMMAND_DUMP, guest->dump_tag, false,
                               false, reason);
     }
 }

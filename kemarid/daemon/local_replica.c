@@ -113,12 +113,13 @@ static void watch_writers(struct kmr_vm *vm, struct image *image)
 
 static void check_writers(struct kmr_vm *vm)
 {
+    struct kmr_local_replica *replica = vm->replica;
     pid_t owner;
 
     kmr_local_replica_set_writer(vm);
-    owner = vm->replica->instance ? vm->replica->qemu_pid : -1;
-    for (size_t i = 0; owner != 0 && i < vm->replica->count; i++) {
-        struct image *image = &vm->replica->images[i];
+    owner = replica->instance ? replica->qemu_pid : -1;
+    for (size_t i = 0; owner != 0 && i < replica->count; i++) {
+        struct image *image = &replica->images[i];
 
         if (image->writers && kmr_imagewatch_written(image->writers, owner)) {
             report_damage(vm, KMR_DAMAGE_WRITTEN, image->path);
@@ -181,28 +182,31 @@ static void on_watch(void *data)
 
 static void unwatch_images(struct kmr_vm *vm)
 {
-    for (size_t i = 0; i < vm->replica->count; i++) {
-        kmr_imagewatch_free(vm->replica->images[i].writers);
-        g_free(vm->replica->images[i].path);
+    struct kmr_local_replica *replica = vm->replica;
+
+    for (size_t i = 0; i < replica->count; i++) {
+        kmr_imagewatch_free(replica->images[i].writers);
+        g_free(replica->images[i].path);
     }
-    g_free(g_steal_pointer(&vm->replica->images));
-    vm->replica->count = 0;
-    vm->replica->has_device = false;
-    kmr_timer_stop(&vm->replica->watch_timer);
+    g_free(g_steal_pointer(&replica->images));
+    replica->count = 0;
+    replica->has_device = false;
+    kmr_timer_stop(&replica->watch_timer);
 }
 
 /* Replaces the watched images with the `list` from the store's reply. */
 static void watch_images(struct kmr_vm *vm, json_t *list, uint64_t instance)
 {
+    struct kmr_local_replica *replica = vm->replica;
     const char *name;
     json_t *item;
 
     unwatch_images(vm);
-    vm->replica->instance = instance;
-    vm->replica->qemu_pid = vm->proc.pid;
-    vm->replica->images = g_new(struct image, json_object_size(list));
+    replica->instance = instance;
+    replica->qemu_pid = vm->proc.pid;
+    replica->images = g_new(struct image, json_object_size(list));
     json_object_foreach(list, name, item) {
-        struct image *image = &vm->replica->images[vm->replica->count++];
+        struct image *image = &replica->images[replica->count++];
 
         *image = (struct image){
             .path = g_strdup(kmr_json_string(item, "path")),
@@ -211,8 +215,7 @@ static void watch_images(struct kmr_vm *vm, json_t *list, uint64_t instance)
             .base = strcmp(kmr_json_string(item, "kind"), "base") == 0,
         };
         watch_writers(vm, image);
-        kmr_timer_start(&vm->replica->watch_timer, WATCH_INTERVAL_MS, on_watch,
-                        vm);
+        kmr_timer_start(&replica->watch_timer, WATCH_INTERVAL_MS, on_watch, vm);
     }
 }
 
@@ -254,6 +257,7 @@ static bool starts_over(const struct kmr_replica *old,
 /* Passes the store's result to the pair. `reply` is NULL if there was none. */
 static void finish_request(struct kmr_vm *vm, json_t *reply, const char *reason)
 {
+    struct kmr_local_replica *replica = vm->replica;
     struct kmr_event event = {
         .type = KMR_EVENT_REPLICA,
         .replica.ok = json_is_true(json_object_get(reply, "done")),
@@ -276,17 +280,17 @@ static void finish_request(struct kmr_vm *vm, json_t *reply, const char *reason)
     /* The new timestamps would hide a write made after QEMU's exit. */
     check_writers(vm);
     if (event.replica.state.images != KMR_IMAGES_UNINSPECTED &&
-        (instance == 0 || instance != vm->replica->instance)) {
+        (instance == 0 || instance != replica->instance)) {
         watch_images(vm, json_object_get(reply, "watch"), instance);
     }
-    event.replica.state.has_device = vm->replica->has_device;
+    event.replica.state.has_device = replica->has_device;
     if (op == KMR_STORE_ACCEPT && event.replica.ok &&
         starts_over(&vm->pair.disks.replica, meta)) {
         kmr_mismatch_reset(vm);
     }
     if (opened) {
-        g_free(vm->replica->xml);
-        vm->replica->xml = g_strdup(kmr_json_string(reply, "xml"));
+        g_free(replica->xml);
+        replica->xml = g_strdup(kmr_json_string(reply, "xml"));
         kmr_local_replica_uuid(meta->copy, vm->replica_uuid);
     }
     kmr_vm_step(vm, &event);

@@ -14,12 +14,15 @@
 #include "daemon/vm.h"
 
 /* These are the OCF actions that the resource agent forwards. */
-#define KMR_ACTIONS(X)                                              \
-    X(START, "start")                                               \
-    X(STOP, "stop")                                                 \
-    X(PROMOTE, "promote") X(DEMOTE, "demote") X(MONITOR, "monitor") \
-        X(NOTIFY, "notify") X(MIGRATE_TO, "migrate_to")             \
-            X(MIGRATE_FROM, "migrate_from")
+#define KMR_ACTIONS(X)          \
+    X(START, "start")           \
+    X(STOP, "stop")             \
+    X(PROMOTE, "promote")       \
+    X(DEMOTE, "demote")         \
+    X(MONITOR, "monitor")       \
+    X(NOTIFY, "notify")         \
+    X(MIGRATE_TO, "migrate_to") \
+    X(MIGRATE_FROM, "migrate_from")
 
 enum kmr_action {
 #define X(name, text) KMR_ACTION_##name,

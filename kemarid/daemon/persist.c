@@ -68,6 +68,7 @@ static void add_abandoned(char *text, const struct kmr_vm *vm)
 
 static void write_pid_file(struct kmr_vm *vm)
 {
+    struct kmr_persist *persist = vm->persist;
     const struct kmr_pair *pair = &vm->pair;
     const char *want = kmr_want_text(pair->want);
     char text[KMR_STATEFILE_MAX] = "";
@@ -79,8 +80,8 @@ static void write_pid_file(struct kmr_vm *vm)
                             "\ninstance=%s\nwant=%s\nalone=%d\n"
                             "since=%" PRIu64 " %d\n",
                             (int)vm->proc.pid, vm->proc.start, pair->instance,
-                            want, pair->nonpromotable, vm->persist->since_us,
-                            (int)vm->persist->since_state);
+                            want, pair->nonpromotable, persist->since_us,
+                            (int)persist->since_state);
     } else if (kmr_phase_has_qemu(pair->phase)) {
         kmr_stateformat_add(text, "instance=%s\nwant=%s\nalone=%d\n",
                             pair->instance, want, pair->nonpromotable);
@@ -94,11 +95,11 @@ static void write_pid_file(struct kmr_vm *vm)
                             pair->consensus.writes);
         add_abandoned(text, vm);
     }
-    if (vm->persist->pid_written && strcmp(text, vm->persist->pid_text) == 0) {
+    if (persist->pid_written && strcmp(text, persist->pid_text) == 0) {
         return;
     }
-    vm->persist->pid_written = true;
-    strcpy(vm->persist->pid_text, text);
+    persist->pid_written = true;
+    strcpy(persist->pid_text, text);
     snprintf(name, sizeof(name), "%s.pid", pair->vm);
     kmr_statefile_write(vm->daemon->run_writer, name, text[0] ? text : NULL);
 }
@@ -130,12 +131,13 @@ void kmr_persist_send_when_saved(struct kmr_vm *vm, const struct kmr_msg *msg)
 
 void kmr_persist_save(struct kmr_vm *vm)
 {
+    struct kmr_persist *persist = vm->persist;
     const struct kmr_pair *pair = &vm->pair;
     const struct kmr_consensus *consensus = &pair->consensus;
     char text[KMR_STATEFILE_MAX] = "";
     char name[KMR_VM_MAX + 8];
 
-    if (!vm->persist->loaded) {
+    if (!persist->loaded) {
         return; /* The previous kemarid's state would be overwritten. */
     }
     kmr_stateformat_begin(text, pair->vm, consensus);
@@ -173,21 +175,21 @@ void kmr_persist_save(struct kmr_vm *vm)
     }
     add_abandoned(text, vm);
     kmr_stateformat_end(text);
-    if (strcmp(text, vm->persist->text) != 0) {
-        strcpy(vm->persist->text, text);
+    if (strcmp(text, persist->text) != 0) {
+        strcpy(persist->text, text);
         snprintf(name, sizeof(name), "%s.state", pair->vm);
-        vm->persist->ticket =
+        persist->ticket =
             kmr_statefile_write(vm->daemon->state_writer, name, text);
-        if (strcmp(vm->persist->id, consensus->id) != 0) {
-            strcpy(vm->persist->id, consensus->id);
-            vm->persist->id_ticket = vm->persist->ticket;
+        if (strcmp(persist->id, consensus->id) != 0) {
+            strcpy(persist->id, consensus->id);
+            persist->id_ticket = persist->ticket;
         }
     }
     write_pid_file(vm);
-    kmr_vote_queue_set_ticket(&vm->persist->votes, vm->persist->ticket);
-    kmr_process_write_submitted(&vm->lifecycle, vm->persist->ticket);
-    flush_votes(vm, vm->persist->written, true);
-    kmr_qemu_on_state_saved(vm, vm->persist->written);
+    kmr_vote_queue_set_ticket(&persist->votes, persist->ticket);
+    kmr_process_write_submitted(&vm->lifecycle, persist->ticket);
+    flush_votes(vm, persist->written, true);
+    kmr_qemu_on_state_saved(vm, persist->written);
 }
 
 /*
@@ -242,12 +244,13 @@ bool kmr_persist_on_written(struct kmr_daemon *daemon, const char *name,
 
 void kmr_persist_on_transition(struct kmr_vm *vm, enum kmr_phase phase)
 {
+    struct kmr_persist *persist = vm->persist;
     enum kmr_state state = kmr_state_of_owner(phase, true);
 
     if (phase != KMR_PHASE_ADOPTING &&
-        (state != vm->persist->since_state || vm->persist->since_us == 0)) {
-        vm->persist->since_state = state;
-        vm->persist->since_us = kmr_wall_us();
+        (state != persist->since_state || persist->since_us == 0)) {
+        persist->since_state = state;
+        persist->since_us = kmr_wall_us();
     }
 }
 

@@ -82,10 +82,12 @@ static void step_process(struct kmr_vm *vm, struct kmr_process_event *event,
 
 void kmr_qemu_disconnect(struct kmr_vm *vm)
 {
-    kmr_proc_watch_stop(vm->qemu->watch);
-    vm->qemu->watch = NULL;
-    kmr_virt_worker_free(vm->qemu->worker);
-    vm->qemu->worker = NULL;
+    struct kmr_qemu *qemu = vm->qemu;
+
+    kmr_proc_watch_stop(qemu->watch);
+    qemu->watch = NULL;
+    kmr_virt_worker_free(qemu->worker);
+    qemu->worker = NULL;
     kmr_qemu_monitor_close(vm);
 }
 
@@ -137,10 +139,11 @@ static void queue_exit(struct kmr_vm *vm)
 static void on_process_exit(const struct kmr_proc *proc, void *user)
 {
     struct kmr_vm *vm = user;
+    struct kmr_qemu *qemu = vm->qemu;
 
-    vm->qemu->watch = NULL;
-    if (!vm->lifecycle.killed && !vm->qemu->powered_off) {
-        snprintf(vm->qemu->exit_reason, sizeof(vm->qemu->exit_reason),
+    qemu->watch = NULL;
+    if (!vm->lifecycle.killed && !qemu->powered_off) {
+        snprintf(qemu->exit_reason, sizeof(qemu->exit_reason),
                  "QEMU (pid %d) died", (int)proc->pid);
     }
     queue_exit(vm);
@@ -230,14 +233,13 @@ void kmr_qemu_on_state_saved(struct kmr_vm *vm, uint64_t ticket)
 
 void kmr_qemu_kill(struct kmr_vm *vm, const struct kmr_effect *effect)
 {
+    struct kmr_qemu *qemu = vm->qemu;
     struct kmr_process_event event = { .type = KMR_PROCESS_EVENT_KILL };
 
-    kmr_text_set(vm->qemu->exit_reason, sizeof(vm->qemu->exit_reason),
-                 "killed");
+    kmr_text_set(qemu->exit_reason, sizeof(qemu->exit_reason), "killed");
     if (effect->reason[0]) {
-        kmr_text_add(vm->qemu->exit_reason, sizeof(vm->qemu->exit_reason),
-                     ": ");
-        kmr_text_add(vm->qemu->exit_reason, sizeof(vm->qemu->exit_reason),
+        kmr_text_add(qemu->exit_reason, sizeof(qemu->exit_reason), ": ");
+        kmr_text_add(qemu->exit_reason, sizeof(qemu->exit_reason),
                      effect->reason);
     }
     if (vm->lifecycle.stage != KMR_PROCESS_CREATING) {
@@ -367,7 +369,6 @@ static void create_domain(struct kmr_vm *vm, const char *xml, const char *error)
 {
     struct kmr_process_event event = { .type = KMR_PROCESS_EVENT_SUBMITTED };
 
-
     if (!error) {
         int err =
             kmr_qemu_call_libvirt(vm, KMR_VIRT_OP_CREATE, xml,
@@ -448,6 +449,7 @@ static void resume(struct kmr_vm *vm)
 static void step_process(struct kmr_vm *vm, struct kmr_process_event *event,
                          const struct kmr_virt_reply *reply)
 {
+    struct kmr_qemu *qemu = vm->qemu;
     const char *reason = "";
     enum kmr_process_action action;
 
@@ -462,7 +464,7 @@ static void step_process(struct kmr_vm *vm, struct kmr_process_event *event,
     if (action == KMR_PROCESS_DO_KILL) {
         kill_process(vm); /* A takeover may be waiting, so this goes first. */
     }
-    if (vm->proc.pid != 0 && !vm->qemu->watch &&
+    if (vm->proc.pid != 0 && !qemu->watch &&
         action != KMR_PROCESS_REPORT_DEATH) {
         watch_process(vm);
     }
@@ -477,13 +479,12 @@ static void step_process(struct kmr_vm *vm, struct kmr_process_event *event,
         resume(vm);
         break;
     case KMR_PROCESS_REPORT_RESULT:
-        kmr_qemu_command_done(vm, vm->qemu->command, vm->qemu->tag,
-                              reply->err == 0, reply->maybe,
-                              reply->error ? reply->error : "");
+        kmr_qemu_command_done(vm, qemu->command, qemu->tag, reply->err == 0,
+                              reply->maybe, reply->error ? reply->error : "");
         break;
     case KMR_PROCESS_REPORT_FAILURE:
-        kmr_qemu_command_done(vm, vm->qemu->command, vm->qemu->tag, false,
-                              false, reason);
+        kmr_qemu_command_done(vm, qemu->command, qemu->tag, false, false,
+                              reason);
         break;
     case KMR_PROCESS_REPORT_DEATH:
         report_death(vm);
@@ -539,13 +540,14 @@ void kmr_qemu_on_domain_event(const char *name, void *user)
 
 void kmr_qemu_on_power_off(struct kmr_vm *vm)
 {
+    struct kmr_qemu *qemu = vm->qemu;
     struct kmr_event event = { .type = KMR_EVENT_POWEROFF };
 
-    if (vm->lifecycle.killed || vm->qemu->powered_off) {
+    if (vm->lifecycle.killed || qemu->powered_off) {
         return;
     }
-    vm->qemu->powered_off = true;
-    kmr_text_set(vm->qemu->exit_reason, sizeof(vm->qemu->exit_reason),
+    qemu->powered_off = true;
+    kmr_text_set(qemu->exit_reason, sizeof(qemu->exit_reason),
                  "the guest powered off");
     kmr_vm_step(vm, &event);
 }

@@ -104,6 +104,10 @@ static enum kmr_if_stuck parse_if_stuck(int argc, const char *const *argv)
                                            : KMR_STUCK_SHUTDOWN;
 }
 
+/*
+ * Replies to a monitor action. `vm->first_monitor` is true until the first
+ * recurring monitor after an action that changes the role.
+ */
 static void monitor(struct kmr_ipc_client *client, struct kmr_vm *vm,
                     bool probe)
 {
@@ -259,13 +263,10 @@ static void run_action(struct kmr_daemon *daemon, struct kmr_ipc_client *client,
                               kmr_ipc_value(argc, argv, "resource"))) {
         return;
     }
-    if (may_start) {
-        /* A running QEMU needs no XML, and the file may be gone by now. */
-        if (!xml_checked && !kmr_phase_has_qemu(vm->pair.phase)) {
-            defer_until_xml_read(vm, client, action, argc, argv,
-                                 timeout_ms / 2);
-            return;
-        }
+    /* A running QEMU needs no XML, and the file may be gone by now. */
+    if (may_start && !xml_checked && !kmr_phase_has_qemu(vm->pair.phase)) {
+        defer_until_xml_read(vm, client, action, argc, argv, timeout_ms / 2);
+        return;
     }
     /* A monitor restores the parameters if the state file was lost. */
     if (may_start ||
@@ -331,6 +332,7 @@ static void run_action(struct kmr_daemon *daemon, struct kmr_ipc_client *client,
         kmr_text_set(event.migrate_to.node, sizeof(event.migrate_to.node),
                      target);
     }
+    /* The agent flags a demote that the scheduler no longer wants. */
     if (action == KMR_ACTION_DEMOTE && event.demote.mistaken) {
         kmr_vm_step(vm, &event);
         reply(client, KMR_OCF_SUCCESS, "");

@@ -190,47 +190,43 @@ static void on_timer(void *data)
 /* Tells every requester that all QEMUs on this node are dead. */
 static void confirm_kills(struct kmr_daemon *daemon)
 {
-    for (unsigned i = 0; i < daemon->self_fence->state.count; i++) {
+    struct kmr_self_fence *fence = daemon->self_fence;
+
+    for (unsigned i = 0; i < fence->state.count; i++) {
         kmr_broadcast_fence(daemon, KMR_FENCE_DONE, daemon->config.node_name,
-                            daemon->self_fence->state.boot,
-                            daemon->self_fence->state.ids[i],
-                            daemon->self_fence->state.action, "");
+                            fence->state.boot, fence->state.ids[i],
+                            fence->state.action, "");
     }
 }
 
 /* Runs the self-fence state machine on `event`, and executes its actions. */
 static void step(struct kmr_daemon *daemon, struct kmr_fenced_event *event)
 {
-    enum kmr_fenced_phase before = daemon->self_fence->state.phase;
+    struct kmr_self_fence *fence = daemon->self_fence;
+    enum kmr_fenced_phase before = fence->state.phase;
     unsigned actions;
 
     event->now_ms = kmr_now_ms();
-    actions = kmr_fenced_step(&daemon->self_fence->state, event);
-    if (daemon->self_fence->state.phase != before) {
+    actions = kmr_fenced_step(&fence->state, event);
+    if (fence->state.phase != before) {
         qb_log(LOG_CRIT, "fence: this node: %s -> %s",
                kmr_fenced_phase_text(before),
-               kmr_fenced_phase_text(daemon->self_fence->state.phase));
+               kmr_fenced_phase_text(fence->state.phase));
     }
     if (actions & KMR_FENCED_DO_REFUSE) {
-        qb_log(LOG_ERR, "fence: refused: %s",
-               daemon->self_fence->state.refusal);
+        qb_log(LOG_ERR, "fence: refused: %s", fence->state.refusal);
         kmr_broadcast_fence(daemon, KMR_FENCE_REFUSE, daemon->config.node_name,
-                            daemon->self_fence->state.boot,
-                            daemon->self_fence->state.refused,
-                            daemon->self_fence->state.action,
-                            daemon->self_fence->state.refusal);
+                            fence->state.boot, fence->state.refused,
+                            fence->state.action, fence->state.refusal);
     }
     if (actions & KMR_FENCED_DO_DONE) {
         confirm_kills(daemon);
     }
-    if ((actions & KMR_FENCED_DO_DOWN) &&
-        !daemon->self_fence->shutdown_timer.due_ms) {
+    if ((actions & KMR_FENCED_DO_DOWN) && !fence->shutdown_timer.due_ms) {
         /* The group must not be left during a step of a pair. */
-        kmr_timer_start(&daemon->self_fence->shutdown_timer, 1, shut_down_node,
-                        daemon);
+        kmr_timer_start(&fence->shutdown_timer, 1, shut_down_node, daemon);
     }
-    kmr_timer_start_at(&daemon->self_fence->timer,
-                       kmr_fenced_deadline(&daemon->self_fence->state), 1,
+    kmr_timer_start_at(&fence->timer, kmr_fenced_deadline(&fence->state), 1,
                        on_timer, daemon);
     if (actions & KMR_FENCED_DO_INHIBIT) {
         inhibit_starts(daemon);

@@ -58,14 +58,15 @@ unsigned kmr_status_set_progress(struct kmr_vm *vm, unsigned percent)
 /* This counts bytes: 1 % of a large disk may take longer than sync_stall_ms. */
 bool kmr_status_resync_advanced(struct kmr_vm *vm)
 {
-    const struct kmr_disk_list *disks = &vm->status->engine.disks;
-    uint64_t before = vm->status->compared;
+    struct kmr_status *status = vm->status;
+    const struct kmr_disk_list *disks = &status->engine.disks;
+    uint64_t before = status->compared;
 
-    vm->status->compared = 0;
+    status->compared = 0;
     for (unsigned i = 0; i < disks->count; i++) {
-        vm->status->compared += disks->list[i].done;
+        status->compared += disks->list[i].done;
     }
-    return vm->status->compared != before;
+    return status->compared != before;
 }
 
 void kmr_status_set_member(struct kmr_vm *vm, unsigned member,
@@ -98,21 +99,22 @@ static void copy_quantiles(struct kmr_quantiles *to,
 
 static void fill_status(struct kmr_vm *vm, struct kmr_pair_status *ret)
 {
+    struct kmr_status *status = vm->status;
     const struct kmr_pair *pair = &vm->pair;
 
     kmr_message_status(pair, kmr_persist_voter_id(vm), ret);
     ret->since_us = kmr_persist_since_us(vm);
-    ret->progress = vm->status->progress;
-    ret->network = vm->status->network;
+    ret->progress = status->progress;
+    ret->network = status->network;
     kmr_mismatch_status(vm, &ret->verify);
-    ret->checkpoints = vm->status->engine.checkpoints;
-    ret->lag_ms = vm->status->engine.lag_ms;
-    ret->throttle = (uint32_t)vm->status->engine.throttle;
+    ret->checkpoints = status->engine.checkpoints;
+    ret->lag_ms = status->engine.lag_ms;
+    ret->throttle = (uint32_t)status->engine.throttle;
     if (kmr_pair_owns(pair)) {
-        ret->disks = vm->status->engine.disks;
+        ret->disks = status->engine.disks;
     }
-    copy_quantiles(&ret->freeze_us, &vm->status->engine.freeze_us);
-    copy_quantiles(&ret->ack_us, &vm->status->engine.ack_us);
+    copy_quantiles(&ret->freeze_us, &status->engine.freeze_us);
+    copy_quantiles(&ret->ack_us, &status->engine.ack_us);
 }
 
 void kmr_status_get_view(struct kmr_vm *vm, struct kmr_status_view *ret)
