@@ -137,20 +137,12 @@ const struct kmr_setting kmr_setting_table[] = {
 static const struct {
     const char *former, *key;
 } aliases[] = {
-    { "direct_"
-      "port",
-      "heartbeat_port" },
+    { "direct_port", "heartbeat_port" },
     { "beat_ms", "heartbeat_interval_ms" },
-    { "sync_"
-      "mib_s",
-      "sync_rate_mib_s" },
-    { "verify_"
-      "mib_s",
-      "verify_rate_mib_s" },
+    { "sync_mib_s", "sync_rate_mib_s" },
+    { "verify_mib_s", "verify_rate_mib_s" },
     { "interval_ms", "checkpoint_interval_ms" },
-    { "down_"
-      "command",
-      "self_fence_command" },
+    { "down_command", "self_fence_command" },
     { "settle_ms", "watchdog_timeout_ms" },
     { "takeover_ms", "takeover_delay_ms" },
     { "lost_ms", "stream_ms" },

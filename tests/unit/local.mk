@@ -19,6 +19,7 @@ unit_tests = \
 	tests/unit/test_check \
 	tests/unit/test_child \
 	tests/unit/test_config \
+	tests/unit/test_config_docs \
 	tests/unit/test_devices \
 	tests/unit/test_udp_channel \
 	tests/unit/test_disks \
@@ -90,6 +91,7 @@ tests_unit_test_attrwatch_LDADD = $(io_test_libs)
 tests_unit_test_check_LDADD = $(check_libs) $(io_test_libs)
 tests_unit_test_child_LDADD = $(io_test_libs)
 tests_unit_test_config_LDADD = $(io_test_libs)
+tests_unit_test_config_docs_LDADD = $(io_test_libs)
 tests_unit_test_cpg_LDADD = $(io_test_libs)
 tests_unit_test_devices_LDADD = $(io_test_libs)
 tests_unit_test_udp_channel_LDADD = $(io_test_libs)
@@ -117,8 +119,8 @@ tests_unit_test_attr_LDFLAGS = $(AM_LDFLAGS) $(fast_clock_ldflags)
 tests_unit_test_attrwatch_SOURCES = tests/unit/test_attrwatch.c $(fast_clock)
 tests_unit_test_attrwatch_LDFLAGS = $(AM_LDFLAGS) $(fast_clock_ldflags)
 
-tests_unit_test_config_CFLAGS = $(AM_CFLAGS) \
-	-DEXAMPLE='"$(abs_top_srcdir)/cluster-configs/kemari.conf"'
+tests_unit_test_config_docs_CFLAGS = $(AM_CFLAGS) \
+	-DTOP_SRCDIR='"$(abs_top_srcdir)"'
 tests_unit_test_events_SOURCES = tests/unit/test_events.c \
 	kemarid/kemarictl/incident.c kemarid/kemarictl/timestamp.c
 tests_unit_test_state_SOURCES = tests/unit/test_state.c \
