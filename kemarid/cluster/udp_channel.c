@@ -105,7 +105,6 @@ static uint64_t get_be(const uint8_t *at, unsigned bytes)
     return value;
 }
 
-
 static void handle_event(void *owner, void *data)
 {
     struct kmr_udp_channel *channel = owner;
@@ -131,7 +130,6 @@ static void post_event(struct kmr_udp_channel *channel,
     }
     kmr_loop_post(channel, handle_event, event);
 }
-
 
 /* Returns the node's index in the list, or `group->count`. */
 static unsigned find_member(const struct group *group, uint32_t nodeid)

@@ -11,8 +11,8 @@
  * order. A handler may therefore close or free the source of its own event.
  * Timers and signals also go through the queue.
  *
- * Unless noted otherwise, only the loop's thread may call these functions. They
- * abort the process if memory or descriptors run out.
+ * Unless noted otherwise, only the loop's thread may call these functions.
+ * Timers and watches abort the process if memory or descriptors run out.
  */
 
 #include <stdbool.h>
@@ -28,11 +28,9 @@ void kmr_loop_run(void);
 
 /* Makes kmr_loop_run() return. Queued work items wait for the next run. */
 void kmr_loop_stop(void);
-bool kmr_loop_in_source_callback(
-    /*
-     * Returns true if the loop is running, but no work item is being handled.
-     */
-    void);
+
+/* Returns true if the loop is running, but no work item is being handled. */
+bool kmr_loop_in_source_callback(void);
 
 /* Queues a call of `handler`. The loop takes ownership of `payload` (may be
  * NULL) and frees it with g_free() afterwards. Any thread may call this. */
@@ -67,7 +65,7 @@ void kmr_timer_stop(struct kmr_timer *timer);
 struct kmr_watch {
     int fd;
     bool on, once;
-    bool broken; /* the descriptor has reported an error or a hang-up */
+    bool broken; /* The descriptor has reported an error or a hang-up. */
     void (*fn)(void *data);
     void *data;
 };

@@ -88,8 +88,9 @@ struct kmr_domxml_pair {
 int kmr_domxml_derive(const struct kmr_domxml *dom, const char *emulator,
                       const struct kmr_domxml_pair *pair, char **ret_text);
 
-/* Returns the parsed tree (libxml2's xmlDoc), which belongs to `dom`. */
 struct _xmlDoc;
+
+/* Returns the parsed tree (libxml2's xmlDoc), which belongs to `dom`. */
 struct _xmlDoc *kmr_domxml_doc(const struct kmr_domxml *dom);
 
 #endif

@@ -60,7 +60,6 @@ int kmr_qmp_parse_migrate(const char *json, unsigned *ret_percent);
 /* Gets the run state, such as "running", from the reply to query-status. */
 int kmr_qmp_parse_run_state(const char *json, char *ret_status, size_t size);
 
-
 /* Returns true if a SHUTDOWN event says that the guest powered itself off. */
 bool kmr_qmp_is_guest_shutdown(const char *json);
 

@@ -38,7 +38,6 @@ int kmr_virt_start(const char *uri, const struct kmr_virt_ops *ops, void *user);
 /* Returns true while the connection for lifecycle events is up. */
 bool kmr_virt_is_connected(void);
 
-
 enum kmr_virt_op {
     /* Starts a transient domain from the XML in `text`. The domain is paused,
      * so that a delayed start cannot run a guest. */
@@ -88,6 +87,5 @@ int kmr_virt_submit(struct kmr_virt_worker *worker,
 /* Frees the worker without waiting for a call that hangs in libvirt. Pending
  * requests get no callback. NULL is allowed. */
 void kmr_virt_worker_free(struct kmr_virt_worker *worker);
-
 
 #endif

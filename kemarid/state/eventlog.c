@@ -33,7 +33,6 @@ static void ring_append(struct kmr_eventlog *log,
     }
 }
 
-
 /* Appends an entry to the file. Returns false if the write was incomplete. */
 static bool write_line(int fd, const struct kmr_transition *transition)
 {
@@ -132,7 +131,6 @@ static void read_file(struct kmr_eventlog *log)
     }
     fclose(file);
 }
-
 
 struct kmr_eventlog *kmr_eventlog_new(const char *path)
 {

@@ -116,7 +116,6 @@ size_t kmr_recorder_unpack(const uint8_t *packed, size_t size, void *ret_data,
     return at;
 }
 
-
 /*
  * In the worst case zeroes and literals alternate, and two bytes become five.
  */
