@@ -32,7 +32,7 @@ static char *extract(const char *pattern, const char *text)
 static void check_line(const struct kmr_setting *setting, const char *entry,
                        const char *label, const char *expected)
 {
-    g_autofree char *pattern = g_strdup_printf("^%s: (.*)$", label);
+    g_autofree char *pattern = g_strdup_printf("^\\Q%s\\E (.*)$", label);
     g_autofree char *found = extract(pattern, entry);
 
     if (g_strcmp0(found, expected) != 0) {
@@ -76,11 +76,11 @@ static void check_page_entry(const struct kmr_setting *setting,
                              const char *entry)
 {
     g_autofree char *values = kmr_setting_describe(setting);
-    g_autofree char *value = extract("^Default: \\\\fB(.*)\\\\fR$", entry);
-    bool is_prose = !value && strstr(entry, "\nDefault: ");
+    g_autofree char *value = extract("^\\.Default \\\\fB(.*)\\\\fR$", entry);
+    bool is_prose = !value && strstr(entry, "\n.Default ");
 
-    check_line(setting, entry, "Values", values);
-    check_line(setting, entry, "Former name", kmr_setting_alias(setting));
+    check_line(setting, entry, ".Values", values);
+    check_line(setting, entry, ".Alias", kmr_setting_alias(setting));
     if (is_unset_by_default(setting) ? !is_prose
                                      : !is_default(setting, value)) {
         fail_msg("[%s] %s: wrong default", setting->section, setting->key);
@@ -95,7 +95,7 @@ static void check_example_entry(const struct kmr_setting *setting,
     struct kmr_config config;
 
     if (setting->names) {
-        check_line(setting, entry, "# Values", values);
+        check_line(setting, entry, "# Values:", values);
     }
     if (kmr_setting_parse(setting, value, &config) != 0) {
         fail_msg("[%s] %s: invalid value", setting->section, setting->key);
@@ -152,8 +152,8 @@ static void manual_page_matches_table(void **state)
 {
     (void)state;
     check_document(TOP_SRCDIR "/docs/man/kemari.conf.5.in", check_page_entry,
-                   "\n(?=\\.TP|\\.S[SH])", "^\\.SS \\[(.*)\\]$",
-                   "^\\.TP\n\\.B (.*)$");
+                   "\n(?=\\.Setting|\\.S[SH])", "^\\.SS \\[(.*)\\]$",
+                   "^\\.Setting (.*)$");
 }
 
 static void example_matches_table(void **state)
