@@ -75,9 +75,9 @@ static bool verify_with_key(const struct kmr_hmac_keys *keys, uint32_t nodeid,
     uint8_t differs = 0;
 
     kmr_hmac_sign(keys, nodeid, pid, data, len, expected);
+    /* The comparison takes constant time. */
     for (size_t i = 0; i < sizeof(expected); i++) {
-        differs |=
-            expected[i] ^ mac[i]; /* The comparison takes constant time. */
+        differs |= expected[i] ^ mac[i];
     }
     return differs == 0;
 }

@@ -12,4 +12,5 @@ kemarid_cluster_libkmrcluster_a_SOURCES = \
 	kemarid/cluster/hmac.c kemarid/cluster/hmac.h \
 	kemarid/cluster/mtu.c kemarid/cluster/mtu.h \
 	kemarid/cluster/quorum.c kemarid/cluster/quorum.h \
-	kemarid/cluster/udp_channel.c kemarid/cluster/udp_channel.h
+	kemarid/cluster/udp_channel.c kemarid/cluster/udp_channel.h \
+	kemarid/cluster/udp_socket.c kemarid/cluster/udp_socket.h

@@ -7,14 +7,12 @@
  */
 #include "cluster/udp_channel.h"
 
-#include <arpa/inet.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <netinet/in.h>
 #include <poll.h>
 #include <pthread.h>
 #include <stdbool.h>
-#include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -23,6 +21,7 @@
 #include <qb/qblog.h>
 
 #include "core/heartbeat.h"
+#include "cluster/udp_socket.h"
 #include "common/loop.h"
 #include "common/clock.h"
 
@@ -142,58 +141,19 @@ static unsigned find_member(const struct group *group, uint32_t nodeid)
     return i;
 }
 
-/* IPv4 addresses are returned in their mapped form. */
-static struct in6_addr host_of(const struct sockaddr_storage *address)
-{
-    const struct sockaddr_in6 *v6 = (const void *)address;
-    const struct sockaddr_in *v4 = (const void *)address;
-    struct in6_addr host = { .s6_addr = { [10] = 0xff, 0xff } };
-
-    if (address->ss_family == AF_INET6) {
-        return v6->sin6_addr;
-    }
-    host.s6_addr32[3] = v4->sin_addr.s_addr;
-    return host;
-}
-
 static bool has_address(const struct member *member,
                         const struct sockaddr_storage *address)
 {
-    struct in6_addr host = host_of(address);
+    struct in6_addr host = kmr_udp_socket_host(address);
 
     for (unsigned i = 0; i < LINKS; i++) {
-        struct in6_addr link = host_of(&member->address[i]);
+        struct in6_addr link = kmr_udp_socket_host(&member->address[i]);
 
         if (member->has_link[i] && memcmp(&host, &link, sizeof(host)) == 0) {
             return true;
         }
     }
     return false;
-}
-
-/* The receiver knows only corosync's addresses, and the kernel might choose
- * another one of this node as the source. */
-static void send_from(int fd, const struct sockaddr_storage *from,
-                      struct sockaddr_storage to, struct iovec data)
-{
-    struct in6_pktinfo v6 = { .ipi6_addr = host_of(from) };
-    struct in_pktinfo v4 = { .ipi_spec_dst = { v6.ipi6_addr.s6_addr32[3] } };
-    bool is_v4 = IN6_IS_ADDR_V4MAPPED(&v6.ipi6_addr);
-    size_t size = is_v4 ? sizeof(v4) : sizeof(v6);
-    _Alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof(v6))] = { 0 };
-    struct cmsghdr header = { .cmsg_len = CMSG_LEN(size),
-                              .cmsg_level = is_v4 ? IPPROTO_IP : IPPROTO_IPV6,
-                              .cmsg_type = is_v4 ? IP_PKTINFO : IPV6_PKTINFO };
-    struct msghdr message = { .msg_name = &to,
-                              .msg_namelen = sizeof(to),
-                              .msg_iov = &data,
-                              .msg_iovlen = 1,
-                              .msg_control = control,
-                              .msg_controllen = CMSG_SPACE(size) };
-
-    memcpy(control, &header, sizeof(header));
-    memcpy(control + CMSG_LEN(0), is_v4 ? (void *)&v4 : (void *)&v6, size);
-    sendmsg(fd, &message, MSG_DONTWAIT);
 }
 
 static void send_to_all(struct kmr_udp_channel *channel,
@@ -219,8 +179,9 @@ static void send_to_all(struct kmr_udp_channel *channel,
         for (unsigned j = 0; j < LINKS; j++) {
             if (member->has_link[j] && group->list[self].has_link[j] &&
                 (include_self || member->nodeid != group->self)) {
-                send_from(channel->out[j], &group->list[self].address[j],
-                          member->address[j], datagram);
+                kmr_udp_socket_send(channel->out[j],
+                                    &group->list[self].address[j],
+                                    member->address[j], datagram);
             }
         }
     }
@@ -414,41 +375,6 @@ static void *heartbeat_thread(void *data)
 
 /* The remaining functions run in the event loop's thread. */
 
-/* Opens a dual-stack socket, or an IPv4 socket if IPv6 is disabled. */
-static int open_socket(sa_family_t *ret_family)
-{
-    int fd = socket(AF_INET6, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-    int no = 0;
-
-    *ret_family = AF_INET6;
-    if (fd < 0) {
-        *ret_family = AF_INET;
-        fd = socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-    } else {
-        setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &no, sizeof(no));
-    }
-    return fd;
-}
-
-static bool parse_address(const struct kmr_udp_channel *channel,
-                          const char *text, struct sockaddr_storage *ret)
-{
-    struct sockaddr_in6 *v6 = (void *)ret;
-    struct sockaddr_in *v4 = (void *)ret;
-    char mapped[80];
-
-    memset(ret, 0, sizeof(*ret));
-    ret->ss_family = channel->family;
-    if (channel->family == AF_INET) {
-        v4->sin_port = htons(channel->port);
-        return inet_pton(AF_INET, text, &v4->sin_addr) == 1;
-    }
-    snprintf(mapped, sizeof(mapped), "%s%s",
-             strchr(text, ':') ? "" : "::ffff:", text);
-    v6->sin6_port = htons(channel->port);
-    return inet_pton(AF_INET6, mapped, &v6->sin6_addr) == 1;
-}
-
 static void close_all(struct kmr_udp_channel *channel)
 {
     for (unsigned i = 0; i < LINKS; i++) {
@@ -468,11 +394,12 @@ static int open_all(struct kmr_udp_channel *channel)
 {
     struct sockaddr_storage any;
 
-    channel->fd = open_socket(&channel->family);
+    channel->fd = kmr_udp_socket_open(&channel->family);
     if (channel->fd < 0) {
         return -errno;
     }
-    parse_address(channel, channel->family == AF_INET ? "0.0.0.0" : "::", &any);
+    kmr_udp_socket_address(channel->family, channel->port,
+                           channel->family == AF_INET ? "0.0.0.0" : "::", &any);
     if (bind(channel->fd, (const struct sockaddr *)&any,
              channel->family == AF_INET ? sizeof(struct sockaddr_in)
                                         : sizeof(struct sockaddr_in6)) != 0) {
@@ -481,7 +408,7 @@ static int open_all(struct kmr_udp_channel *channel)
     for (unsigned i = 0; i < LINKS; i++) {
         sa_family_t family;
 
-        channel->out[i] = open_socket(&family);
+        channel->out[i] = kmr_udp_socket_open(&family);
         if (channel->out[i] < 0) {
             return -errno;
         }
@@ -589,7 +516,8 @@ void kmr_udp_channel_set_members(struct kmr_udp_channel *channel,
         for (unsigned j = 0; links > 0 && j < LINKS; j++) {
             member->has_link[j] =
                 j < links &&
-                parse_address(channel, text[j], &member->address[j]);
+                kmr_udp_socket_address(channel->family, channel->port, text[j],
+                                       &member->address[j]);
         }
     }
     g_mutex_lock(&channel->lock);

@@ -78,8 +78,8 @@ static void restart_is_reported(void **state)
     watch = kmr_attrwatch_start(name, restarted, NULL);
     kill_process(pid);
     pid = start_process();
-    assert_true(
-        wait_for_callbacks(2, 20000)); /* Each restart is reported twice. */
+    /* Each restart is reported twice. */
+    assert_true(wait_for_callbacks(2, 20000));
     kill_process(pid);
     pid = start_process();
     assert_true(wait_for_callbacks(4, 20000));

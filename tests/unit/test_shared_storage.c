@@ -134,8 +134,7 @@ static void disks(void **state)
     check_disk("8:16", KMR_SHARED_YES, "iSCSI", "naa.6001405");
     check_disk("8:17", KMR_SHARED_YES, "iSCSI", "naa.6001405-part1");
     check_disk("8:32", KMR_SHARED_YES, "Fibre Channel", "");
-    check_disk("8:48", KMR_SHARED_UNKNOWN, "",
-               ""); /* a RAID controller, perhaps */
+    check_disk("8:48", KMR_SHARED_UNKNOWN, "", ""); /* a RAID controller */
     check_disk("259:0", KMR_SHARED_UNKNOWN, "NVMe", "eui.1");
     check_disk("259:1", KMR_SHARED_YES, "NVMe over tcp", "uuid.2");
     /* The local backing disk of DRBD does not matter. */
