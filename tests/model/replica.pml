@@ -1,16 +1,19 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * R9: the direction of a copy (kemarid/core/replica*.c).
+ * A Promela model of the rule that decides whether a resync may overwrite a
+ * replica (R9 of docs/design/replicas.md; kemarid/core/replica.c).
  *
- * NO LOSS: a copy overwrites only data that its source has, too.
- * NO QUESTION: an untouched replica of the source's timeline is overwritten.
+ * NO LOSS: a resync overwrites only data that its source also has.
  *
- * `data` is a set of acknowledged writes. One write in each epoch is enough,
+ * NO QUESTION: an untouched replica of the source's timeline is overwritten
+ * without asking the operator.
+ *
+ * `data` is a set of acknowledged writes. One write per epoch is enough,
  * because the rule never looks inside an epoch.
  */
 
 #ifndef EPOCHS
-#define EPOCHS 5 /* in all timelines together; at most 7 */
+#define EPOCHS 5 /* the total of all timelines, at most 7 */
 #endif
 #define FOREIGN 128 /* the operator's own write */
 #define NOBODY 2
@@ -22,8 +25,8 @@ byte parent[3], forked[3]; /* the earlier timeline, and its last epoch */
 bool changed[3], crashed[3], outdated[3];
 bool open[2];
 
-/* The record. */
-byte r_timeline, r_epoch, r_floor;
+/* The ownership record. */
+byte r_timeline, r_epoch, r_min_epoch;
 bool current[2];
 
 byte owner = NOBODY;
@@ -32,8 +35,8 @@ byte timelines, writes;
 
 #define OTHER (1 - n)
 #define WHEN(c, what) if :: (c) -> what :: else fi
-#define MORE (writes < EPOCHS)
-#define NEW_EPOCH r_epoch++; r_floor = r_epoch; writes++
+#define EPOCHS_LEFT (writes < EPOCHS)
+#define NEW_EPOCH r_epoch++; r_min_epoch = r_epoch; writes++
 
 /* ---- each clause, and the -D that leaves it out ---- */
 #ifdef NO_STAMP
@@ -46,10 +49,10 @@ byte timelines, writes;
 #else
 #define SAME(n) (timeline[n] == r_timeline)
 #endif
-#ifdef NO_FLOOR
-#define HAS_FLOOR(n) true
+#ifdef NO_MIN_EPOCH
+#define RECENT(n) true
 #else
-#define HAS_FLOOR(n) (epoch[n] >= r_floor)
+#define RECENT(n) (epoch[n] >= r_min_epoch)
 #endif
 #ifdef TRUST_CRASHED
 #define CLOSED(n) true
@@ -62,9 +65,9 @@ byte timelines, writes;
 #define HAS_PAST(n) (INTACT(n) && !outdated[n])
 #endif
 
-/* kmr_replica_compare(); a discarded replica is as good as an empty one. */
-#define MAY_OVERWRITE(n) (data[n] == 0 || (INTACT(n) && timeline[n] != 0 && \
-    ((SAME(n) && epoch[n] <= r_epoch) || \
+/* This is kmr_replica_compare(). A discarded replica counts as empty. */
+#define MAY_OVERWRITE(n) (data[n] == 0 || (INTACT(n) && timeline[n] != 0 &&    \
+    ((SAME(n) && epoch[n] <= r_epoch) ||                                       \
      (timeline[n] == parent[OTHER] && epoch[n] <= forked[OTHER] && CLOSED(n)))))
 
 inline assign(to, from)
@@ -77,8 +80,8 @@ inline assign(to, from)
 
 inline catch_up(n)
 {
-    WHEN(current[n] && epoch[n] < r_floor,
-         epoch[n] = r_floor; outdated[n] = false)
+    WHEN(current[n] && epoch[n] < r_min_epoch,
+         epoch[n] = r_min_epoch; outdated[n] = false)
 }
 
 inline boot(n)
@@ -92,17 +95,17 @@ proctype node(byte n)
 {
 end:
     do
-    :: d_step { /* R8 */
-        MORE && !open[0] && !open[1] && current[n] && INTACT(n) &&
-        timeline[n] == r_timeline && HAS_FLOOR(n) && !outdated[n] -> boot(n)
+    :: d_step { /* A current replica boots (R8). */
+        EPOCHS_LEFT && !open[0] && !open[1] && current[n] && INTACT(n) &&
+        timeline[n] == r_timeline && RECENT(n) && !outdated[n] -> boot(n)
     }
-    :: d_step { /* A first boot, a lost record or force-boot. */
-        MORE && !open[0] && !open[1] && timelines < 2 ->
+    :: d_step { /* A first boot, a lost record or force-boot forks. */
+        EPOCHS_LEFT && !open[0] && !open[1] && timelines < 2 ->
         parent[n] = (HAS_PAST(n) -> timeline[n] : 0);
         forked[n] = (HAS_PAST(n) -> epoch[n] : 0);
         timelines++; timeline[n] = timelines; r_timeline = timelines;
         changed[n] = false; outdated[n] = false;
-        r_epoch = 0; r_floor = 0; current[OTHER] = false; boot(n)
+        r_epoch = 0; r_min_epoch = 0; current[OTHER] = false; boot(n)
     }
     :: d_step { /* The boot fails. */
         owner == n && !started ->
@@ -115,7 +118,7 @@ end:
         data[n] = data[n] | 1 << (writes - 1);
         WHEN(paired, data[OTHER] = data[n])
     }
-    :: d_step { /* R9 */
+    :: d_step { /* A resync begins if R9 allows it. */
         owner == OTHER && started && !paired && !open[n] ->
         if
         :: MAY_OVERWRITE(n) ->
@@ -128,16 +131,16 @@ end:
             assert(changed[n] || timeline[n] != r_timeline) /* NO QUESTION */
         fi
     }
-    :: d_step { /* The copy ends, and the pair is recorded. */
-        MORE && owner == OTHER && !paired && open[n] ->
+    :: d_step { /* The resync completes, and the pair is recorded. */
+        EPOCHS_LEFT && owner == OTHER && !paired && open[n] ->
         data[n] = data[OTHER]; paired = true; current[n] = true; NEW_EPOCH
     }
-    :: d_step { /* It goes on alone, or takes over. */
-        MORE && paired && open[n] && !open[OTHER] ->
+    :: d_step { /* The survivor continues degraded, or takes over. */
+        EPOCHS_LEFT && paired && open[n] && !open[OTHER] ->
         owner = n; paired = false; current[OTHER] = false; NEW_EPOCH
     }
-    :: d_step { /* A clean stop. */
-        MORE && owner == n && started -> owner = NOBODY; paired = false;
+    :: d_step { /* The guest stops cleanly. */
+        EPOCHS_LEFT && owner == n && started -> owner = NOBODY; paired = false;
         NEW_EPOCH
     }
     /* The metadata follows the record at any later time. */
@@ -152,8 +155,8 @@ end:
     }
     :: d_step {
         !open[n] && !current[n] && timeline[n] == r_timeline &&
-        epoch[n] < r_floor && r_floor == r_epoch ->
-        epoch[n] = r_floor; outdated[n] = true; crashed[n] = false
+        epoch[n] < r_min_epoch && r_min_epoch == r_epoch ->
+        epoch[n] = r_min_epoch; outdated[n] = true; crashed[n] = false
     }
 
     /* ---- the operator ---- */

@@ -1,108 +1,111 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Own disks: each of two nodes has one, and nobody is fenced. One block of one
- * region is watched. The record is what pair.pml shows it to be. README.md
- * says what is abstracted, and lists every -D.
+ * A Promela model of replicated disks: the journal, the write-intent bitmap and
+ * the resync (docs/design/replicated-disks.md).
  *
- * Nodes are named by their role. When the standby's node goes on, the two disks
- * change places. So takeovers, boots and joins need no limit.
+ * Each of two nodes has a replica, and neither is fenced. The model follows one
+ * block of one bitmap region. The ownership record is reduced to what pair.pml
+ * verifies. README.md lists the abstractions and the broken variants.
+ *
+ * Nodes are named by their role. When the standby's node becomes the owner, the
+ * two disks swap places, so takeovers, boots and resyncs need no bound.
  */
 #ifndef WRITES
 #define WRITES 2
 #endif
 #define BIT(i) (1 << (i))
-/* The block holds the number of a write in the history that goes on, or: */
-#define ALIEN (WRITES + 1) /* a write of another history */
+/* The block holds the number of a write in the surviving history, or this. */
+#define DIVERGED (WRITES + 1) /* a write of another history */
 
 #define P 0 /* the primary's node */
-#define S 1 /* the other one */
-byte reads[2]; /* what its QEMU reads from the disk */
-byte may[2];   /* what the next QEMU may find there: bits */
+#define S 1 /* the standby's node */
+byte reads[2]; /* the value that the node's QEMU reads */
+byte on_disk[2]; /* the mask of values that the next QEMU may find */
 bool wrote[2]; /* LAZY_FLUSH only: this QEMU has written */
 
-#define SOLO 0
+#define DEGRADED 0
 #define PAIRED 1
-#define TAKEN 2 /* solo, and S is the owner */
+#define TAKEN_OVER 2 /* The mode is degraded, and S is the owner. */
 #define DOWN 3
 byte record;
 bool in_sync; /* The guest has powered off with two equal replicas. */
-bool claimed; /* the pair: it is decided at any time, or never */
+bool claimed; /* A claim of the pair is pending. */
 
 /* The primary. */
 #define DEAD 0
-#define ALONE 1
-#define FLUSHED 2 /* the first step of a join */
-#define COPYING 3 /* the journal is on */
+#define STANDALONE 1
+#define FLUSHED 2 /* The first step of a resync is done. */
+#define COPYING 3 /* The journal is enabled. */
 #define COPIED 4
 #define JOINED 5
 byte phase;
 #define CLEAN 0
-#define MARKED 1
-#define ASKED 2
-#define OPEN 3
-#define COOLING 4
+#define DIRTY 1
+#define SETTING 2
+#define WRITABLE 3
+#define CLEARING 4
 byte region;
-bool knows;    /* the other node's copy */
-bool cleaning; /* its flush is under way */
+bool bitmap_valid; /* The bitmap covers all differences from S. */
+bool cleaning; /* The flush before a CLEAR is in progress. */
 
-/* Its guest. */
-byte done;   /* the last write that has completed */
-byte synced; /* ... and that it has flushed */
-#define WAITS 1
-#define GOES 2
-#define UNHEARD 3 /* goes, and began before the journal was on */
-byte flight;      /* write done + 1 */
+/* The primary's guest. */
+byte done; /* the last write that has completed */
+byte synced; /* the last write that the guest has flushed */
+#define QUEUED 1
+#define ISSUED 2
+#define UNJOURNALED 3 /* The write was issued before the journal began. */
+byte flight; /* the state of write number done + 1 */
 
-/* The stream. A line is the number of a write, or one of these. */
+/* The stream. A journal record is the number of a write, or one of these. */
 #define FLUSH 8
 #define MARK 16
 #define CLEAR 32
-#define FIRST 64 /* no line: the first counting checkpoint */
+#define FIRST 64 /* This is no record: it tags the first resumable checkpoint. */
 chan journal = [12] of { byte };
-byte data; /* the copy that is under way, plus 1 */
-byte ack;  /* under way: MARK, CLEAR, FIRST */
+byte data; /* 1 + the resync data in flight, or 0 */
+byte ack; /* the acknowledgment in flight: MARK, CLEAR, FIRST */
 
 /* The standby, and its committed checkpoint. */
-bool standby, mark;
-chan lines = [12] of { byte };
-bool counts, owes; /* owes: the acknowledgement */
+bool standby, standby_bit;
+chan backlog = [12] of { byte };
+bool resumable, ack_due;
 byte c_done, c_synced, c_ack;
 bool c_flight;
 
-bool earlier; /* an earlier owner lives on S, and can write to the region */
+bool earlier; /* An earlier owner on S can still write to the region. */
 
-/* Only for the properties. */
-byte seen;    /* the outside may have seen this write complete */
-byte durable; /* ... and this one flushed */
-bool half;    /* the disk of S is a half copy */
+/* These variables serve only the assertions. */
+byte seen; /* the last write that clients may know as completed */
+byte durable; /* the last write that clients may know as flushed */
+bool partial; /* The resync of S is incomplete. */
 
 hidden byte x;
 
 /* ---- each clause, and the -D that leaves it out ---- */
 #ifdef WRITE_EARLY
-#define MAY_WRITE (region == OPEN || region == ASKED)
+#define MAY_WRITE (region == WRITABLE || region == SETTING)
 #else
-#define MAY_WRITE (region == OPEN)
+#define MAY_WRITE (region == WRITABLE)
 #endif
-#ifdef COOL_BUSY
+#ifdef CLEAR_BUSY
 #define QUIET true
 #else
-#define QUIET (flight < GOES)
+#define QUIET (flight < ISSUED)
 #endif
 #ifdef NO_WAIT
 #define WAITED true
 #else
-#define WAITED (flight != UNHEARD)
+#define WAITED (flight != UNJOURNALED)
 #endif
 #ifdef AT_END
-#define HEARD true
+#define JOURNALED true
 #else
-#define HEARD (phase >= COPYING)
+#define JOURNALED (phase >= COPYING)
 #endif
-#ifdef TRUSTING
-#define KNOWS true
+#ifdef TRUST_BITMAP
+#define BITMAP_VALID true
 #else
-#define KNOWS knows
+#define BITMAP_VALID bitmap_valid
 #endif
 #ifdef DATA_LATE
 #define DATA_FIRST true
@@ -110,31 +113,31 @@ hidden byte x;
 #define DATA_FIRST (!data)
 #endif
 #ifdef ACK_EARLY
-#define CARRIED_OUT (len(lines) == 0 || (len(lines) == 1 && lines?[FLUSH]))
+#define APPLIED (len(backlog) == 0 || (len(backlog) == 1 && backlog?[FLUSH]))
 #else
-#define CARRIED_OUT (len(lines) == 0)
+#define APPLIED (len(backlog) == 0)
 #endif
 #ifdef UNWRITTEN
 #define WRITTEN true
 #else
-#define WRITTEN (len(lines) == 0)
+#define WRITTEN (len(backlog) == 0)
 #endif
-#ifdef SOLO_EARLY
-#define IS_SOLO true
+#ifdef DEGRADE_EARLY
+#define IS_DEGRADED true
 #else
-#define IS_SOLO (record == SOLO && !claimed)
+#define IS_DEGRADED (record == DEGRADED && !claimed)
 #endif
 #ifdef CLEAR_ANY
-#define STILL_COOLING true
+#define STILL_CLEARING true
 #else
-#define STILL_COOLING (region == COOLING)
+#define STILL_CLEARING (region == CLEARING)
 #endif
 #ifdef CLEAN_LATE
 #define STILL_JOINED true
 #else
 #define STILL_JOINED (phase == JOINED)
 #endif
-#ifdef ANY_COPY
+#ifdef ANY_REPLICA
 #define S_CURRENT true
 #else
 #define S_CURRENT (record == PAIRED || (record == DOWN && in_sync))
@@ -149,68 +152,74 @@ hidden byte x;
 
 #define WHEN(c, what) if :: (c) -> what :: else fi
 #define DROP(c) do :: c?_ :: empty(c) -> break od; skip
-#define PUT(n, v) reads[n] = v; may[n] = may[n] | BIT(v); WROTE(n)
+#define PUT(n, v) reads[n] = v; on_disk[n] = on_disk[n] | BIT(v); WROTE(n)
 /* A flush does not cover a write in flight. */
-#define FLUSH_P WHEN(FLUSHES(P), may[P] = may[P] & (BIT(done) | BIT(reads[P])))
-/* Lines that nobody will ever get are not kept. */
+#define FLUSH_P WHEN(FLUSHES(P), on_disk[P] = on_disk[P] & (BIT(done) |        \
+    BIT(reads[P])))
+/* Records that no standby will receive are not kept. */
 #define APPEND(l) WHEN(standby && phase >= COPYING, journal!l)
-#define SHOW WHEN(phase != JOINED, seen = done; durable = synced)
+#define RELEASE WHEN(phase != JOINED, seen = done; durable = synced)
 #define NEWEST (done + (flight != 0))
-#define CAN_CUT (!owes && len(lines) == 0)
+#define CAN_COMMIT (!ack_due && len(backlog) == 0)
 
-/* What a write does to the state of its region. */
+/* Updates the region's state for a write. */
 inline touch()
 {
     if
-    :: phase != JOINED -> region = MARKED
-    :: phase == JOINED && region != OPEN && region != ASKED ->
-        region = ASKED; APPEND(MARK)
+    :: phase != JOINED -> region = DIRTY
+    :: phase == JOINED && region != WRITABLE && region != SETTING ->
+        region = SETTING; APPEND(MARK)
     :: else
     fi
 }
 
-/* A checkpoint is cut and committed. One that is lost changes nothing. */
+/* Takes and commits a checkpoint. A lost checkpoint changes nothing. */
 inline checkpoint()
 {
     do
-    :: journal?x -> lines!x; c_ack = c_ack | (x & (MARK | CLEAR))
+    :: journal?x -> backlog!x; c_ack = c_ack | (x & (MARK | CLEAR))
     :: empty(journal) -> break
     od;
-    owes = true;
+    ack_due = true;
     WHEN(phase == JOINED,
-         counts = true; c_done = done; c_synced = synced;
+         resumable = true; c_done = done; c_synced = synced;
          c_flight = (flight != 0))
 }
 
-inline end_primary()
+inline kill_primary()
 {
-    done = NEWEST; flight = 0; phase = DEAD; region = CLEAN; knows = false;
+    done = NEWEST; flight = 0; phase = DEAD; region = CLEAN;
+    bitmap_valid = false;
     cleaning = false; ack = 0; reads[P] = 0; wrote[P] = false; DROP(journal)
 }
 
-inline end_standby()
+inline kill_standby()
 {
-    standby = false; mark = false; counts = false; owes = false; data = 0;
+    standby = false; standby_bit = false; resumable = false; ack_due = false;
+    data = 0;
     c_done = 0; c_synced = 0; c_flight = false; c_ack = 0;
-    reads[S] = 0; wrote[S] = false; DROP(lines); DROP(journal)
+    reads[S] = 0; wrote[S] = false; DROP(backlog); DROP(journal)
 }
 
-/* The old primary gets no new acknowledgement, but one may be under way. */
-inline change_places()
+/* The old primary gets no new acknowledgment, but one may be in flight. */
+inline swap_roles()
 {
-    assert(!half); /* NO HALF COPY */
+    assert(!partial); /* NO PARTIAL RESYNC */
     earlier = phase != DEAD &&
-              (phase != JOINED || MAY_WRITE || flight >= GOES || (ack & MARK));
-    end_primary();
-    x = may[P]; may[P] = may[S]; may[S] = x
+              (phase != JOINED || MAY_WRITE || flight >= ISSUED ||
+              (ack & MARK));
+    kill_primary();
+    x = on_disk[P]; on_disk[P] = on_disk[S]; on_disk[S] = x
 }
 
-/* What is newer than the guest that goes on belongs to another history. */
-#define FORK(n) WHEN(may[n] >= BIT(NEWEST + 1), \
-                     may[n] = (may[n] & (BIT(NEWEST + 1) - 1)) | BIT(ALIEN))
-inline go_on()
+/* Writes that are newer than the surviving guest have diverged. */
+#define FORK(n) WHEN(on_disk[n] >= BIT(NEWEST + 1),                            \
+                     on_disk[n] = (on_disk[n] & (BIT(NEWEST + 1) - 1)) |       \
+                     BIT(DIVERGED))
+inline resume()
 {
-    FORK(P); FORK(S); record = SOLO; claimed = false; phase = ALONE; SHOW;
+    FORK(P); FORK(S); record = DEGRADED; claimed = false; phase = STANDALONE;
+    RELEASE;
     in_sync = false
 }
 
@@ -218,110 +227,114 @@ inline go_on()
  * A new QEMU finds any write since the last flush. Older ones may come back
  * after it; newer ones are lost for good.
  */
-#define FINDS(n, v) :: may[n] & BIT(v) -> reads[n] = v
-#define START(n) \
+#define FINDS(n, v) :: on_disk[n] & BIT(v) -> reads[n] = v
+#define START(n)                                                               \
     if FINDS(n, 0) FINDS(n, 1) FINDS(n, 2) FINDS(n, 3) FINDS(n, 4) fi
 
 active proctype all()
 {
-    d_step { may[P] = BIT(0); may[S] = BIT(ALIEN); phase = ALONE }
+    d_step { on_disk[P] = BIT(0); on_disk[S] = BIT(DIVERGED);
+    phase = STANDALONE }
 end:
     do
     /* ---- the guest ---- */
     :: d_step {
-        phase != DEAD && !flight && done < WRITES -> flight = WAITS; touch()
+        phase != DEAD && !flight && done < WRITES -> flight = QUEUED; touch()
     }
-    :: d_step { /* it writes to another block of the region; or tries again */
+    :: d_step { /* The guest retries, or writes elsewhere in the region. */
         phase != DEAD -> touch()
     }
     :: d_step {
-        flight == WAITS && (phase != JOINED || MAY_WRITE) ->
-        touch(); flight = (HEARD -> GOES : UNHEARD)
+        flight == QUEUED && (phase != JOINED || MAY_WRITE) ->
+        touch(); flight = (JOURNALED -> ISSUED : UNJOURNALED)
     }
-    :: d_step { flight >= GOES && reads[P] == done -> PUT(P, done + 1) }
-    :: d_step { /* the write completes */
-        flight >= GOES && reads[P] != done -> done++;
-        WHEN(flight == GOES, APPEND(done));
-        flight = 0; SHOW
+    :: d_step { flight >= ISSUED && reads[P] == done -> PUT(P, done + 1) }
+    :: d_step { /* The write completes. */
+        flight >= ISSUED && reads[P] != done -> done++;
+        WHEN(flight == ISSUED, APPEND(done));
+        flight = 0; RELEASE
     }
     :: d_step {
         phase != DEAD && synced != done -> FLUSH_P; synced = done;
         WHEN(phase == JOINED, APPEND(FLUSH));
-        SHOW
+        RELEASE
     }
-#ifdef OVERLAP /* two writes land in one order and complete in the other */
+#ifdef OVERLAP /* Two writes complete in the opposite of their disk order. */
     :: d_step {
-        flight == GOES && reads[P] != done && done + 2 <= WRITES &&
+        flight == ISSUED && reads[P] != done && done + 2 <= WRITES &&
         phase == JOINED && MAY_WRITE -> done = done + 2; PUT(P, done);
         APPEND(done); APPEND(done - 1); flight = 0
     }
 #endif
-#ifdef FAILED /* a write lands and fails: no line, but the guest can read it */
-    :: d_step { flight >= GOES && reads[P] != done -> done++; flight = 0; SHOW }
+#ifdef FAILED /* A failed write changes the disk, but has no record. */
+    :: d_step { flight >= ISSUED && reads[P] != done -> done++; flight = 0;
+        RELEASE }
 #endif
     :: d_step {
-        earlier -> may[S] = may[S] | BIT(ALIEN); WHEN(standby, reads[S] = ALIEN)
+        earlier -> on_disk[S] = on_disk[S] | BIT(DIVERGED);
+        WHEN(standby, reads[S] = DIVERGED)
     }
 
     /* ---- checkpoints ---- */
     :: d_step {
-        phase >= COPYING && standby && CAN_CUT && DATA_FIRST -> checkpoint()
+        phase >= COPYING && standby && CAN_COMMIT && DATA_FIRST -> checkpoint()
     }
     :: d_step {
-        lines?x ->
+        backlog?x ->
         if
-        :: x == FLUSH -> WHEN(FLUSHES(S), may[S] = BIT(reads[S])); half = false
-        :: x == MARK -> mark = true
-        :: x == CLEAR -> mark = false
-        :: else -> PUT(S, x); half = half || !counts
+        :: x == FLUSH -> WHEN(FLUSHES(S), on_disk[S] = BIT(reads[S]));
+            partial = false
+        :: x == MARK -> standby_bit = true
+        :: x == CLEAR -> standby_bit = false
+        :: else -> PUT(S, x); partial = partial || !resumable
         fi
     }
-    :: d_step { /* it acknowledges: the output may be seen from now on */
-        owes && CARRIED_OUT && !(ack && c_ack) ->
-        WHEN(counts,
+    :: d_step { /* The standby acknowledges, so output may become visible. */
+        ack_due && APPLIED && !(ack && c_ack) ->
+        WHEN(resumable,
              assert(reads[S] == c_done ||
                     reads[S] == c_done + c_flight)); /* EQUAL */
-        WHEN(phase == JOINED && counts, seen = c_done; durable = c_synced);
+        WHEN(phase == JOINED && resumable, seen = c_done; durable = c_synced);
         WHEN(phase != DEAD, ack = ack | c_ack);
-        owes = false; c_ack = 0
+        ack_due = false; c_ack = 0
     }
-    :: d_step { /* the acknowledgement arrives, also when solo is decided */
+    :: d_step { /* The acknowledgment arrives, even in degraded mode. */
         ack ->
-        WHEN((ack & CLEAR) && region == COOLING, region = CLEAN);
-        WHEN((ack & MARK) && region == ASKED, region = OPEN);
-        WHEN(ack & FIRST, knows = true; claimed = (phase == JOINED));
+        WHEN((ack & CLEAR) && region == CLEARING, region = CLEAN);
+        WHEN((ack & MARK) && region == SETTING, region = WRITABLE);
+        WHEN(ack & FIRST, bitmap_valid = true; claimed = (phase == JOINED));
         ack = 0
     }
 
-    /* ---- cleaning ---- */
-    :: d_step { /* a flush covers only what was there when it began */
-        phase == JOINED && region == OPEN && QUIET && !cleaning ->
-        region = COOLING; cleaning = true;
-#ifndef CLEAR_NO_OWN
+    /* ---- clearing the bitmap ---- */
+    :: d_step { /* A flush covers only the writes before its start. */
+        phase == JOINED && region == WRITABLE && QUIET && !cleaning ->
+        region = CLEARING; cleaning = true;
+#ifndef CLEAR_NO_LOCAL_FLUSH
         FLUSH_P
 #endif
     }
-#ifdef COOL_TWICE /* a second cleaning, whose flush takes long */
+#ifdef CLEAR_TWICE /* A second clearing begins, and its flush is slow. */
     :: d_step {
-        phase == JOINED && region == OPEN && QUIET && cleaning ->
-        region = COOLING
+        phase == JOINED && region == WRITABLE && QUIET && cleaning ->
+        region = CLEARING
     }
 #endif
     :: d_step {
         cleaning -> cleaning = false;
-#ifndef CLEAR_NO_LINE
+#ifndef CLEAR_NO_PEER_FLUSH
         WHEN(phase == JOINED, APPEND(FLUSH));
 #endif
-        WHEN(STILL_JOINED && STILL_COOLING, APPEND(CLEAR));
+        WHEN(STILL_JOINED && STILL_CLEARING, APPEND(CLEAR));
 #ifdef CLEAN_EARLY
-        WHEN(phase == JOINED && region == COOLING, region = CLEAN)
+        WHEN(phase == JOINED && region == CLEARING, region = CLEAN)
 #endif
     }
 
-    /* ---- joining ---- */
+    /* ---- resync ---- */
     :: d_step {
-        phase == ALONE -> phase = FLUSHED;
-#ifndef JOIN_NO_OWN
+        phase == STANDALONE -> phase = FLUSHED;
+#ifndef JOIN_NO_LOCAL_FLUSH
         FLUSH_P
 #endif
     }
@@ -337,41 +350,43 @@ end:
     }
     :: d_step {
         phase == COPYING && standby && WAITED -> phase = COPIED;
-        WHEN(region != CLEAN || !KNOWS, data = reads[P] + 1)
+        WHEN(region != CLEAN || !BITMAP_VALID, data = reads[P] + 1)
     }
     :: d_step {
         data -> x = data - 1; data = 0;
-        WHEN(reads[S] != x, PUT(S, x); half = true)
+        WHEN(reads[S] != x, PUT(S, x); partial = true)
     }
-    :: d_step { /* the first counting checkpoint */
-        phase == COPIED && !data && CAN_CUT -> phase = JOINED;
-#ifndef JOIN_NO_LINE
+    :: d_step { /* The primary takes the first resumable checkpoint. */
+        phase == COPIED && !data && CAN_COMMIT -> phase = JOINED;
+#ifndef JOIN_NO_PEER_FLUSH
         APPEND(FLUSH);
 #else
-        half = false; /* let it fail by lost data */
+        partial = false; /* This variant should fail by its data loss. */
 #endif
-#ifndef JOIN_NO_MARKS
-        WHEN(region != CLEAN, region = ASKED; APPEND(MARK));
+#ifndef JOIN_NO_BITMAP
+        WHEN(region != CLEAN, region = SETTING; APPEND(MARK));
 #endif
-#ifdef KNOWS_EARLY
-        knows = true;
+#ifdef VALID_EARLY
+        bitmap_valid = true;
 #endif
         WHEN(standby, c_ack = FIRST; checkpoint())
     }
-    :: d_step { phase >= FLUSHED && !standby && IS_SOLO -> phase = ALONE; SHOW }
+    :: d_step { phase >= FLUSHED && !standby && IS_DEGRADED ->
+        phase = STANDALONE; RELEASE }
 
     /* ---- the record: a claim may be decided after its QEMU died ---- */
     :: d_step { claimed -> claimed = false; record = PAIRED }
-    :: d_step { claimed || record == PAIRED -> claimed = false; record = SOLO }
-    :: d_step { record == PAIRED -> record = TAKEN }
+    :: d_step { claimed || record == PAIRED -> claimed = false;
+        record = DEGRADED }
+    :: d_step { record == PAIRED -> record = TAKEN_OVER }
     :: d_step { /* A clean stop: the last checkpoint flushes both disks. */
-        phase == JOINED && standby && counts && !flight && !owes &&
-        len(journal) == 0 && len(lines) == 0 ->
+        phase == JOINED && standby && resumable && !flight && !ack_due &&
+        len(journal) == 0 && len(backlog) == 0 ->
         FLUSH_P;
 #ifndef STOP_UNFLUSHED
-        may[S] = BIT(reads[S]);
+        on_disk[S] = BIT(reads[S]);
 #endif
-        synced = done; end_primary(); in_sync = true
+        synced = done; kill_primary(); in_sync = true
     }
     :: d_step {
         phase == DEAD && record <= PAIRED ->
@@ -381,25 +396,26 @@ end:
         in_sync = in_sync && record == PAIRED;
         record = DOWN; claimed = false; durable = synced
     }
-    :: d_step { /* the standby shuts its acknowledgements, and resumes */
-        record == TAKEN && counts && WRITTEN ->
+    :: d_step { /* The standby stops acknowledging, and resumes. */
+        record == TAKEN_OVER && resumable && WRITTEN ->
         assert(c_done >= seen && c_synced >= durable); /* NOTHING MISSING */
         assert(reads[S] == c_done ||
-               reads[S] == c_done + c_flight); /* AS BELIEVED */
-        change_places();
-        reads[P] = reads[S]; wrote[P] = wrote[S]; knows = true;
-        done = c_done; synced = c_synced; flight = (c_flight -> WAITS : 0);
-#ifndef MARKS_LOST
-        region = (mark -> MARKED : CLEAN);
+               reads[S] == c_done + c_flight); /* CONSISTENT */
+        swap_roles();
+        reads[P] = reads[S]; wrote[P] = wrote[S]; bitmap_valid = true;
+        done = c_done; synced = c_synced; flight = (c_flight -> QUEUED : 0);
+#ifndef BITMAP_LOST
+        region = (standby_bit -> DIRTY : CLEAN);
 #endif
-        end_standby(); go_on()
+        kill_standby(); resume()
     }
-    :: atomic { /* a boot */
+    :: atomic { /* One of the nodes boots the guest. */
         if
-        :: !standby && phase == DEAD && record != TAKEN
+        :: !standby && phase == DEAD && record != TAKEN_OVER
         :: d_step {
-            !standby && (record == TAKEN || (phase == DEAD && S_CURRENT)) ->
-            change_places()
+            !standby && (record == TAKEN_OVER || (phase == DEAD &&
+            S_CURRENT)) ->
+            swap_roles()
         }
         fi;
         START(P);
@@ -407,15 +423,15 @@ end:
             assert(reads[P] <= done);    /* ONE HISTORY */
             assert(reads[P] >= durable); /* NOTHING MISSING */
             done = reads[P]; synced = durable;
-            knows = in_sync && record == DOWN;
-            may[P] = may[P] & (BIT(done + 1) - 1);
-            go_on()
+            bitmap_valid = in_sync && record == DOWN;
+            on_disk[P] = on_disk[P] & (BIT(done + 1) - 1);
+            resume()
         }
     }
 
     /* ---- a QEMU is killed, or its node loses the power ---- */
-    :: d_step { phase != DEAD -> end_primary() }
-    :: d_step { standby -> end_standby() }
+    :: d_step { phase != DEAD -> kill_primary() }
+    :: d_step { standby -> kill_standby() }
     :: d_step { earlier -> earlier = false }
     od
 }

@@ -82,7 +82,7 @@ def test_unit_tests(sanitized):
 
 @pytest.mark.parametrize("options", [
     pytest.param([], id="shared_disks"),
-    pytest.param(["--own"], id="replicated_disks"),
+    pytest.param(["--replicated"], id="replicated_disks"),
     pytest.param(["--reserved"], id="reserved_disks"),
     pytest.param(["--nodes", "2"], id="two_nodes"),
     pytest.param(["--mistakes"], id="operator_mistakes"),
