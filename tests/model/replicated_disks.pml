@@ -60,7 +60,7 @@ byte flight; /* the state of write number done + 1 */
 #define FLUSH 8
 #define MARK 16
 #define CLEAR 32
-#define FIRST 64 /* This is no record: it tags the first resumable checkpoint. */
+#define FIRST 64 /* This tags the first resumable checkpoint. */
 chan journal = [12] of { byte };
 byte data; /* 1 + the resync data in flight, or 0 */
 byte ack; /* the acknowledgment in flight: MARK, CLEAR, FIRST */

@@ -17,7 +17,6 @@
 #include "trace.h"
 #include "world.h"
 
-
 #define ACTION_TIMEOUT_MS 100000u
 #define SETTLE_MS 60000u /* the recovery time after the last fault */
 #define RESTART_MS 2000u /* how long a stop waits for kemarid */

@@ -4,7 +4,6 @@
 
 /* The sizes of the simulator's arrays. */
 
-
 #define SIM_NODES 5
 #define SIM_POOL 384         /* messages in flight */
 #define SIM_MSG_BYTES 2560   /* bytes per message */

@@ -17,7 +17,6 @@
 #include "trace.h"
 #include "world.h"
 
-
 static bool is_for_storage(enum kmr_command command)
 {
     return command == KMR_COMMAND_RESERVE || command == KMR_COMMAND_PREEMPT;
@@ -62,6 +61,9 @@ void sim_command_submit(struct sim *sim, unsigned n,
         sim->faults.handover_fails = false;
         pending->outcome = SIM_FAILS;
     }
+    if (node->script.sync_fails && effect->command == KMR_COMMAND_SYNC) {
+        pending->outcome = SIM_FAILS;
+    }
     if (pending->outcome == SIM_HANGS) {
         struct sim_deferred late = {
             .kind = SIM_DEFERRED_COMMAND,
@@ -99,6 +101,9 @@ static bool start_sync(struct sim *sim, int index, uint64_t generation,
     }
     inst->generation = generation;
     inst->peer = peer;
+    if (sim->scripted && other && other->exists && other->peer != index) {
+        return false;
+    }
     if (!other || !other->exists || other->role != KMR_ENGINE_ROLE_STANDBY ||
         other->state != KMR_ENGINE_PREPARING || other->peer != index ||
         !sim_stream_connected(sim, inst->node, other->node)) {
@@ -116,6 +121,7 @@ static bool start_sync(struct sim *sim, int index, uint64_t generation,
     }
     inst->role = KMR_ENGINE_ROLE_PRIMARY;
     inst->state = other->state = KMR_ENGINE_SYNCING;
+    inst->acks = 0;
     inst->link = peer;
     other->link = index;
     sim->node[other->node].stale = true;
@@ -126,7 +132,6 @@ static bool start_sync(struct sim *sim, int index, uint64_t generation,
     return true;
 }
 
-
 /*
  * Executes a command as the engine or the storage would. Returns false if the
  * command is refused.
@@ -135,6 +140,7 @@ static bool execute(struct sim *sim, enum kmr_command command, int index,
                     uint64_t generation, int peer)
 {
     struct sim_inst *inst = &sim->insts[index];
+    struct sim_script *script = &sim->node[inst->node].script;
     bool primary = inst->role == KMR_ENGINE_ROLE_PRIMARY;
     bool newer = generation > inst->generation;
 
@@ -212,6 +218,10 @@ static bool execute(struct sim *sim, enum kmr_command command, int index,
             return false;
         }
         inst->generation = generation;
+        inst->reports_errors = command == KMR_COMMAND_REPORT_IO;
+        if (script->retry_fails && !inst->reports_errors) {
+            return true;
+        }
         return inst->run != KMR_RUN_IO_ERROR ||
                sim_stream_resume_guest(sim, index);
     case KMR_COMMAND_RESTART:
@@ -223,6 +233,10 @@ static bool execute(struct sim *sim, enum kmr_command command, int index,
     case KMR_COMMAND_DUMP:
         return true;
     case KMR_COMMAND_SHUTDOWN:
+        if (script->ignored_presses > 0) {
+            script->ignored_presses--;
+            return true;
+        }
         inst->powers_off = inst->running && !sim_rng_chance(sim, 15);
         return true;
     case KMR_COMMAND_QUERY:
@@ -266,6 +280,10 @@ void sim_command_complete(struct sim *sim, unsigned n)
     if (pending.outcome == SIM_SUCCEEDS || pending.outcome == SIM_REPLY_LOST) {
         ok = execute(sim, pending.command, pending.inst, pending.generation,
                      pending.peer);
+        if (!ok && sim->scripted && sim->insts[pending.inst].exists) {
+            sim_world_fail(sim, "%s: the engine refuses the command '%s'",
+                           node->name, kmr_command_text(pending.command));
+        }
     }
     if (ok && pending.outcome == SIM_SUCCEEDS &&
         pending.command == KMR_COMMAND_QUERY) {

@@ -15,7 +15,6 @@
 #include "trace.h"
 #include "world.h"
 
-
 /* ---- Messages ---- */
 
 static int new_slot(struct sim *sim)
@@ -171,7 +170,7 @@ static void enqueue(struct sim *sim, unsigned n, int msg, uint64_t delay_ms)
 {
     struct sim_node *node = &sim->node[n];
     struct sim_delivery *item;
-    uint64_t at_ms = sim->now_ms + delay_ms;
+    uint64_t at_ms = sim->now_ms + delay_ms + node->script.lag_ms;
 
     if (node->in_count == SIM_RECV_QUEUE) {
         sim_world_fail(sim, "%s: too many messages to deliver", node->name);

@@ -23,7 +23,6 @@
 #include "trace.h"
 #include "world.h"
 
-
 #define STATUS_SOON_MS 5
 #define STATUS_MS 5000
 
@@ -182,10 +181,14 @@ static void do_effect(struct sim *sim, unsigned n,
 
     switch (effect->type) {
     case KMR_EFFECT_COMMAND:
-        sim_command_submit(sim, n, effect);
+        if (!node->script.hung) {
+            sim_command_submit(sim, n, effect);
+        }
         break;
     case KMR_EFFECT_KILL:
-        sim_libvirt_process_event(sim, n, KMR_PROCESS_EVENT_KILL);
+        if (!node->script.hung) {
+            sim_libvirt_process_event(sim, n, KMR_PROCESS_EVENT_KILL);
+        }
         break;
     case KMR_EFFECT_STORE:
         sim_replica_submit(sim, n);
@@ -202,12 +205,8 @@ static void do_effect(struct sim *sim, unsigned n,
         send_effect(sim, n, effect);
         break;
     case KMR_EFFECT_TRANSITION:
-        sim_trace_log(sim, "%s %s -> %s (%s)", node->name,
-                      kmr_phase_text(effect->from), kmr_phase_text(effect->to),
-                      effect->reason);
-        break;
     case KMR_EFFECT_LOG:
-        sim_trace_log(sim, "%s %s", node->name, effect->reason);
+        sim_trace_pair(sim, n, effect);
         break;
     case KMR_EFFECT_PERSIST:
         break; /* state_write() follows each step. */
@@ -228,6 +227,7 @@ void sim_daemon_step(struct sim *sim, unsigned n, struct kmr_event *event)
     enum kmr_phase phase = node->pair.phase;
     enum kmr_want want = node->pair.want;
     enum kmr_run_state run = node->pair.fault.run;
+    bool unmanaged = node->pair.unmanaged;
 
     event->now_ms = sim->now_ms;
     sim_world_new_uuid(sim, event->fresh);
@@ -238,7 +238,8 @@ void sim_daemon_step(struct sim *sim, unsigned n, struct kmr_event *event)
     state_write(sim, n);
     node->tick_ms = sim->now_ms + 5;
     if ((node->pair.phase != phase || node->pair.want != want ||
-         node->pair.fault.run != run || event->type == KMR_EVENT_REPLICA) &&
+         node->pair.fault.run != run || node->pair.unmanaged != unmanaged ||
+         event->type == KMR_EVENT_REPLICA) &&
         (node->status_ms == 0 ||
          node->status_ms > sim->now_ms + STATUS_SOON_MS)) {
         node->status_ms = sim->now_ms + STATUS_SOON_MS;

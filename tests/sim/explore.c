@@ -23,7 +23,6 @@
 #include "trace.h"
 #include "world.h"
 
-
 #define DEPTH_MAX 12
 #define SEEN_BITS 24
 

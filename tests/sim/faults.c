@@ -18,7 +18,6 @@
 #include "trace.h"
 #include "world.h"
 
-
 /* The removal of a voter may be chosen before any node knows of that. */
 static bool may_be_leaving(const struct sim_node *node, unsigned nodes)
 {

@@ -2,7 +2,6 @@
 /* The model of kemarid's heartbeat thread. See heartbeat.h. */
 #include "heartbeat.h"
 
-
 #include "corosync.h"
 #include "receive.h"
 #include "rng.h"

@@ -10,9 +10,7 @@
 
 #include <stdbool.h>
 
-
 struct sim;
-
 
 /* Schedules a check of all nodes, if the run uses heartbeats. */
 void sim_heartbeat_links_changed(struct sim *sim);

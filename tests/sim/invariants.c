@@ -11,7 +11,6 @@
 #include "trace.h"
 #include "world.h"
 
-
 /* Adds bytes to a 64-bit FNV-1a hash. */
 static uint64_t hash(uint64_t state, const void *data, size_t len)
 {
@@ -144,12 +143,15 @@ static void check_dead(struct sim *sim, unsigned n, const struct kmr_inst *inst)
 
 /*
  * Invariant 9: kemarid terminates a guest only for a stop, for a demote without
- * a successor, or after a handover has timed out.
+ * a successor, after a handover has timed out, or if the policy for I/O errors
+ * says so. Only scripted tests set that policy.
  */
 static bool may_terminate(const struct kmr_pair *pair,
                           const struct kmr_event *event)
 {
     return pair->want == KMR_WANT_STOPPED ||
+           (pair->fault.run == KMR_RUN_IO_ERROR &&
+            pair->policy.io_error == KMR_RECOVERY_STOP) ||
            event->type == KMR_EVENT_HANDOVER_TIMEOUT ||
            (event->type == KMR_EVENT_DEMOTE && !event->demote.hand_over);
 }
@@ -259,8 +261,24 @@ void sim_invariants_check_step(struct sim *sim, unsigned n,
     }
 }
 
+static void count_running(struct sim *sim)
+{
+    unsigned running = 0;
+
+    for (unsigned n = 0; n < sim->nodes; n++) {
+        const struct sim_inst *inst = sim_qemu_get(sim, sim->node[n].qemu);
+
+        /* A guest that a fault has stopped could resume at any time. */
+        running += inst && inst->ran && !inst->frozen;
+    }
+    if (running > sim->max_running) {
+        sim->max_running = running;
+    }
+}
+
 void sim_invariants_check_single_guest(struct sim *sim, int index)
 {
+    count_running(sim);
     for (unsigned n = 0; n < sim->nodes; n++) {
         int other = sim->node[n].qemu;
 

@@ -64,5 +64,4 @@ bool sim_invariants_continues(const struct sim *sim, int index, int from);
  */
 uint64_t sim_invariants_generation_index(uint64_t generation);
 
-
 #endif

@@ -18,7 +18,6 @@
 #include "trace.h"
 #include "world.h"
 
-
 /* Returns the index of instance `id`, which is registered if it is new. */
 static int make_inst(struct sim *sim, unsigned n, const char *id)
 {
@@ -107,6 +106,9 @@ static void submit(struct sim *sim, unsigned n, uint32_t max_ms,
     };
 
     virt->outcome = (uint8_t)sim_libvirt_draw_outcome(sim, n);
+    if (sim->node[n].script.create_fails) {
+        virt->outcome = SIM_FAILS;
+    }
     virt->at_ms = sim->now_ms + (virt->outcome == SIM_HANGS
                                      ? timeout_ms
                                      : sim_rng_delay(sim, 1, max_ms));
@@ -198,7 +200,9 @@ static void step_process(struct sim *sim, unsigned n,
         break;
     case KMR_PROCESS_REPORT_DEATH:
         memset(&node->virt, 0, sizeof(node->virt));
-        sim_daemon_event(sim, n, KMR_EVENT_REAPED);
+        sim_daemon_step(sim, n,
+                        &(struct kmr_event){ .type = KMR_EVENT_REAPED,
+                                             .reason = "QEMU is dead" });
         break;
     }
 }
@@ -222,6 +226,9 @@ void sim_libvirt_start(struct sim *sim, unsigned n,
         .id = effect->id,
     };
 
+    if (sim->scripted && sim->node[n].qemu >= 0) {
+        sim_world_fail(sim, "%s starts a second QEMU", sim->node[n].name);
+    }
     memset(virt, 0, sizeof(*virt));
     virt->command = effect->command;
     virt->tag = effect->tag;

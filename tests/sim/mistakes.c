@@ -15,7 +15,6 @@
 #include "trace.h"
 #include "world.h"
 
-
 static bool is_closed(const struct sim_node *node)
 {
     return node->qemu < 0 && !(node->power && node->replica.store.meta.open);

@@ -6,9 +6,7 @@
  * The model of an operator who damages images and answers Kemari's questions.
  */
 
-
 struct sim;
-
 
 /* Makes one random mistake, usually on node `n`. */
 void sim_mistakes_make(struct sim *sim, unsigned n);

@@ -21,6 +21,7 @@
 #include "qmp.h"
 #include "replica.h"
 #include "scheduler.h"
+#include "script.h"
 
 struct sim;
 
@@ -30,6 +31,7 @@ struct sim_node {
     bool power;
     uint64_t boot_ms; /* when the node powers on */
     enum kmr_color color;
+    struct sim_script script;
     struct sim_deferred deferred[SIM_DEFERRED_MAX];
 
     /* kemarid */

@@ -5,14 +5,12 @@
  */
 #include "nonpromotable.h"
 
-
 #include "agent.h"
 #include "core/ocf.h"
 #include "qemu.h"
 #include "rng.h"
 #include "trace.h"
 #include "world.h"
-
 
 #define BAN_MS 60000u /* how long a node is avoided after a failed start */
 

@@ -17,7 +17,6 @@
 
 struct sim;
 
-
 /* Begins the next actions in the quorate `partition`. */
 void sim_nonpromotable_schedule(struct sim *sim, uint8_t partition);
 

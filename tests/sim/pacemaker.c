@@ -17,7 +17,6 @@
 #include "trace.h"
 #include "world.h"
 
-
 /* The values of `score_view`. With 0, the DC sees the current score. */
 #define VIEW_STALE 1
 #define VIEW_MISSING 2

@@ -43,7 +43,8 @@ struct sim_inst {
 
     /* The guest */
     bool running;
-    bool powers_off; /* The guest has reacted to the power button. */
+    bool reports_errors; /* I/O errors reach the guest, and do not stop it. */
+    bool powers_off;     /* The guest has reacted to the power button. */
     enum kmr_run_state run, sent_run, committed_run;
 
     /* The number of the last output that has reached each stage */

@@ -4,6 +4,7 @@
 
 #include <string.h>
 
+#include "core/text.h"
 #include "daemon.h"
 #include "qemu.h"
 #include "replica.h"
@@ -94,6 +95,9 @@ static void report(struct sim *sim, unsigned n,
         }
         return;
     }
+    if (entry->state == KMR_ENGINE_SYNCING && node->script.sync_unreported) {
+        return;
+    }
     if (entry->poweroff) {
         if (entry->in_sync) {
             sim_daemon_event(sim, n, KMR_EVENT_IN_SYNC);
@@ -109,6 +113,10 @@ static void report(struct sim *sim, unsigned n,
     event.engine.output_held = entry->held;
     event.engine.silent_ms = entry->silent ? UINT32_MAX : 0;
     sim_qemu_uuid(sim, entry->inst, event.engine.id);
+    if (entry->state == KMR_ENGINE_HOLDING ||
+        entry->state == KMR_ENGINE_PRIMARY_LOST) {
+        kmr_text_set(event.reason, sizeof(event.reason), "connection reset");
+    }
     event.engine.unsolicited = !queried;
     if (queried) {
         sim_qemu_uuid(sim, entry->peer, event.engine.peer);
@@ -163,6 +171,9 @@ void sim_qmp_poll(struct sim *sim, unsigned n)
 
     node->poll_ms =
         sim->now_ms + (node->pair.phase == KMR_PHASE_SYNCING ? 500 : 5000);
+    if (node->script.hung) {
+        return;
+    }
     if (!node->unresponsive && node->pair.command == KMR_COMMAND_NONE &&
         node->pair.phase != KMR_PHASE_ADOPTING &&
         kmr_process_is_active(&node->process) &&

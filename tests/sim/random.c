@@ -22,7 +22,6 @@
 #include "trace.h"
 #include "world.h"
 
-
 #define EPISODE_STEPS 20000
 #define RECOVERY_MS 900000 /* the time to run again after the last fault */
 #define PROTECTED_MS 1800000

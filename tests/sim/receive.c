@@ -2,7 +2,6 @@
 /* The model of how kemarid receives news from the cluster. See receive.h. */
 #include "receive.h"
 
-
 #include "core/message.h"
 #include "core/text.h"
 #include "corosync.h"

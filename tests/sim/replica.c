@@ -5,13 +5,11 @@
  */
 #include "replica.h"
 
-
 #include "daemon.h"
 #include "qemu.h"
 #include "rng.h"
 #include "trace.h"
 #include "world.h"
-
 
 uint16_t sim_replica_new_state(struct sim *sim, uint16_t parent)
 {

@@ -2,7 +2,6 @@
 /* The simulator's seeded random numbers. See rng.h. */
 #include "rng.h"
 
-
 #include "world.h"
 
 uint32_t sim_rng_below(struct sim *sim, uint32_t below)

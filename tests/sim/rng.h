@@ -12,9 +12,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-
 struct sim;
-
 
 /* Returns a number from 0 to `below` - 1. */
 uint32_t sim_rng_below(struct sim *sim, uint32_t below);

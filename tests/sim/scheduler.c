@@ -5,7 +5,6 @@
  */
 #include "scheduler.h"
 
-
 #include "command.h"
 #include "corosync.h"
 #include "daemon.h"

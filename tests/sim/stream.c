@@ -2,7 +2,6 @@
 /* The model of a running guest, and of the checkpoint stream to its standby. */
 #include "stream.h"
 
-
 #include "invariants.h"
 #include "libvirt.h"
 #include "qemu.h"
@@ -11,7 +10,6 @@
 #include "rng.h"
 #include "trace.h"
 #include "world.h"
-
 
 #define UNACKED_MAX 5 /* The guest blocks when so many outputs are held. */
 
@@ -42,7 +40,7 @@ static void on_stream_broken(struct sim *sim, int index)
             inst->state = KMR_ENGINE_NONE;
             inst->role = KMR_ENGINE_ROLE_NONE;
             inst->buffering = false;
-        } else {
+        } else if (!sim->node[inst->node].script.load_stalls) {
             inst->state = KMR_ENGINE_FAILED;
         }
         break;
@@ -81,7 +79,8 @@ static void on_checkpoint_received(struct sim *sim, int index)
     sim->node[other->node].copy_of = index;
     sim->node[other->node].copy_has = inst->sent;
     other->committed_run = inst->sent_run;
-    if (other->state == KMR_ENGINE_SYNCING) {
+    if (other->state == KMR_ENGINE_SYNCING &&
+        !sim->node[other->node].script.load_stalls) {
         other->state = KMR_ENGINE_SYNCHRONIZED;
         sim->node[other->node].stale = false;
         sim_replica_on_resync_end(sim, index, inst->link);
@@ -138,7 +137,6 @@ static bool loses_memory(struct sim *sim, int index)
     sim_qmp_emit(sim, index, KMR_ENGINE_MEMORY_LOST, false);
     return true;
 }
-
 
 bool sim_stream_resume_guest(struct sim *sim, int index)
 {
@@ -229,6 +227,7 @@ static void take_checkpoint(struct sim *sim, int index)
 
     if (inst->link < 0 || inst->arrival_ms != 0 || inst->ack_ms != 0 ||
         inst->role != KMR_ENGINE_ROLE_PRIMARY ||
+        sim->node[inst->node].script.sync_stalls ||
         inst->state == KMR_ENGINE_HANDED_OVER ||
         inst->state == KMR_ENGINE_MEMORY_LOST || loses_memory(sim, index) ||
         is_stuck(sim, index)) {

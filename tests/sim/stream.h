@@ -11,7 +11,6 @@
 
 struct sim;
 
-
 /* Returns when the instance's next task is due, or 0. */
 uint64_t sim_stream_next_ms(const struct sim *sim, const struct sim_inst *inst);
 

@@ -14,6 +14,7 @@
 static char lines[LINES][WIDTH];
 static unsigned line_count;
 bool sim_trace_enabled;
+void (*sim_trace_pair_hook)(const char *line);
 
 void sim_trace_log(struct sim *sim, const char *format, ...)
 {
@@ -29,6 +30,25 @@ void sim_trace_log(struct sim *sim, const char *format, ...)
     vsnprintf(line + used, WIDTH - (size_t)used, format, args);
     va_end(args);
     line_count++;
+}
+
+void sim_trace_pair(struct sim *sim, unsigned n,
+                    const struct kmr_effect *effect)
+{
+    char line[2 * KMR_REASON_MAX];
+
+    if (effect->type == KMR_EFFECT_TRANSITION) {
+        snprintf(line, sizeof(line), "%s %s -> %s (%s)", sim->node[n].name,
+                 kmr_phase_text(effect->from), kmr_phase_text(effect->to),
+                 effect->reason);
+    } else {
+        snprintf(line, sizeof(line), "%s %s", sim->node[n].name,
+                 effect->reason);
+    }
+    sim_trace_log(sim, "%s", line);
+    if (sim_trace_pair_hook) {
+        sim_trace_pair_hook(line);
+    }
 }
 
 static void print_node(const struct sim *sim, const struct sim_node *node)

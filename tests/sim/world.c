@@ -13,7 +13,6 @@
 #include "rng.h"
 #include "trace.h"
 
-
 void sim_world_fail(struct sim *sim, const char *format, ...)
 {
     va_list args;
@@ -40,7 +39,6 @@ unsigned sim_world_uuid_number(const char *text)
 {
     return text[0] == '\0' ? 0 : (unsigned)strtoul(text + 24, NULL, 16);
 }
-
 
 static const char *const kind_names[] = {
 #define X(name, text) text,

@@ -46,6 +46,7 @@ struct sim {
     int writer;      /* the instance that holds the reservation */
     uint64_t writer_generation; /* the generation of that reservation */
     bool deterministic;         /* Each delay has its minimum. */
+    bool scripted;              /* A test drives this run; see scenario.h. */
     char failure[256];          /* the first violation, or "" */
 
     /* Nodes with equal numbers are connected by that network. */
@@ -67,6 +68,8 @@ struct sim {
     int visible;        /* the instance that released output last */
     uint32_t seen;      /* the highest released output */
     uint32_t releasers; /* the number of instances that have released output */
+
+    unsigned max_running; /* the most guests that have run at one time */
 
     struct sim_node node[SIM_NODES];
 

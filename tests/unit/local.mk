@@ -12,8 +12,22 @@ noinst_PROGRAMS += tests/unit/ctl_server
 tests_unit_ctl_server_LDADD = $(kemari_libs)
 
 if HAVE_CMOCKA
+# These tests run on the simulated cluster.
+scenario_tests = \
+	tests/unit/test_actions \
+	tests/unit/test_disks \
+	tests/unit/test_guest_fault \
+	tests/unit/test_handover \
+	tests/unit/test_heartbeat_loss \
+	tests/unit/test_network \
+	tests/unit/test_nonpromotable \
+	tests/unit/test_pair \
+	tests/unit/test_placement \
+	tests/unit/test_recovery \
+	tests/unit/test_voters
+
 unit_tests = \
-	tests/unit/test_alone \
+	$(scenario_tests) \
 	tests/unit/test_attr \
 	tests/unit/test_attrwatch \
 	tests/unit/test_check \
@@ -22,7 +36,6 @@ unit_tests = \
 	tests/unit/test_config_docs \
 	tests/unit/test_devices \
 	tests/unit/test_udp_channel \
-	tests/unit/test_disks \
 	tests/unit/test_domxml \
 	tests/unit/test_eventlog \
 	tests/unit/test_events \
@@ -32,21 +45,14 @@ unit_tests = \
 	tests/unit/test_image \
 	tests/unit/test_life \
 	tests/unit/test_loop \
-	tests/unit/test_missed \
 	tests/unit/test_moves \
-	tests/unit/test_network \
 	tests/unit/test_nodefence \
-	tests/unit/test_orders \
-	tests/unit/test_pair \
-	tests/unit/test_people \
-	tests/unit/test_place \
 	tests/unit/test_qmp \
 	tests/unit/test_qomwalk \
 	tests/unit/test_replica \
 	tests/unit/test_shared_storage \
 	tests/unit/test_state \
 	tests/unit/test_streamkey \
-	tests/unit/test_trouble \
 	tests/unit/test_virt_loop \
 	tests/unit/test_wire
 check_PROGRAMS += $(unit_tests)
@@ -61,26 +67,30 @@ noinst_PROGRAMS += \
 	tests/unit/test_hw_usage \
 	tests/unit/test_virt
 
-check_LIBRARIES = tests/unit/libcluster.a
-tests_unit_libcluster_a_SOURCES = tests/unit/cluster.c tests/unit/cluster.h
+check_LIBRARIES = tests/sim/libscenario.a
+tests_sim_libscenario_a_SOURCES = tests/sim/scenario.c tests/sim/scenario.h
 
-core_test_libs = tests/unit/libcluster.a kemarid/libkmrcore.a $(CMOCKA_LIBS)
-tests_unit_test_alone_LDADD = $(core_test_libs)
-tests_unit_test_disks_LDADD = $(core_test_libs)
+scenario_libs = tests/sim/libscenario.a $(sim_libs) $(CMOCKA_LIBS)
+tests_unit_test_actions_LDADD = $(scenario_libs)
+tests_unit_test_disks_LDADD = $(scenario_libs)
+tests_unit_test_guest_fault_LDADD = $(scenario_libs)
+tests_unit_test_handover_LDADD = $(scenario_libs)
+tests_unit_test_heartbeat_loss_LDADD = $(scenario_libs)
+tests_unit_test_network_LDADD = $(scenario_libs) $(kemari_libs)
+tests_unit_test_nonpromotable_LDADD = $(scenario_libs)
+tests_unit_test_pair_LDADD = $(scenario_libs)
+tests_unit_test_placement_LDADD = $(scenario_libs)
+tests_unit_test_recovery_LDADD = $(scenario_libs)
+tests_unit_test_voters_LDADD = $(scenario_libs)
+
+core_test_libs = kemarid/libkmrcore.a $(CMOCKA_LIBS)
 tests_unit_test_flapping_LDADD = $(core_test_libs)
 tests_unit_test_group_LDADD = $(core_test_libs)
 tests_unit_test_health_LDADD = $(core_test_libs)
 tests_unit_test_life_LDADD = $(core_test_libs)
-tests_unit_test_missed_LDADD = $(core_test_libs)
 tests_unit_test_moves_LDADD = $(core_test_libs)
-tests_unit_test_network_LDADD = $(core_test_libs) $(kemari_libs)
 tests_unit_test_nodefence_LDADD = $(core_test_libs)
-tests_unit_test_orders_LDADD = $(core_test_libs)
-tests_unit_test_pair_LDADD = $(core_test_libs)
-tests_unit_test_people_LDADD = $(core_test_libs)
-tests_unit_test_place_LDADD = $(core_test_libs)
 tests_unit_test_replica_LDADD = $(core_test_libs)
-tests_unit_test_trouble_LDADD = $(core_test_libs)
 tests_unit_test_wire_LDADD = $(core_test_libs)
 
 io_test_libs = $(kemari_libs) $(CPG_LIBS) $(QUORUM_LIBS) $(CMAP_LIBS) \

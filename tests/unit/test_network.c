@@ -1,10 +1,13 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* The guest's network: bridges, probes, verdicts, and planned moves. */
+/* Tests the checks of the guest's network, and their effect on handovers. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 #include <errno.h>
 
 #include <glib.h>
 
-#include "cluster.h"
+#include "tests/sim/scenario.h"
 #include "core/health.h"
 #include "hypervisor/bridge.h"
 
@@ -24,7 +27,7 @@ static void set_links(unsigned end, enum kmr_link first, enum kmr_link second)
     kmr_net_set_peer(&ends[!end], &ends[end].report);
 }
 
-/* `bridge` is where the second NIC's probes arrive; "": nowhere. */
+/* The second NIC's probes arrive at `bridge`, or are lost if that is "". */
 static void send_probes(unsigned from, unsigned rounds, const char *bridge)
 {
     const struct kmr_net_report *report = &ends[from].report;
@@ -161,28 +164,26 @@ static void test_short_outage_moves_nothing(void **state)
 
 /* ---- planned moves ---- */
 
-static struct sim sim;
-
 static void network_is(enum kmr_net_move move)
 {
     struct kmr_event event = { .type = KMR_EVENT_NETWORK,
                                .network.move = move };
 
-    sim_step(&sim, 0, &event);
+    scenario_step(0, &event);
 }
 
 static void expect_owner(unsigned node)
 {
-    sim_run(&sim, 5000);
-    assert_true(kmr_pair_owns(&sim.nodes[node].pair));
-    assert_true(sim.nodes[node].qemu.running);
+    scenario_run(5000);
+    assert_true(kmr_pair_owns(scenario_pair(node)));
+    assert_true(scenario_qemu(node)->running);
 }
 
 static int refused(void **state)
 {
     (void)state;
-    sim_init(&sim, 3);
-    sim_protect(&sim);
+    scenario_init(3);
+    scenario_protect();
     network_is(KMR_NET_MOVE_REFUSED);
     return 0;
 }
@@ -190,11 +191,11 @@ static int refused(void **state)
 static void test_handover_is_dropped_or_deferred(void **state)
 {
     (void)state;
-    sim_event(&sim, 0, KMR_EVENT_HANDOVER, false);
+    scenario_event(0, KMR_EVENT_HANDOVER);
     network_is(KMR_NET_MOVE_ALLOWED);
     expect_owner(0);
     network_is(KMR_NET_MOVE_DEFERRED);
-    sim_event(&sim, 0, KMR_EVENT_HANDOVER, false);
+    scenario_event(0, KMR_EVENT_HANDOVER);
     expect_owner(0);
     network_is(KMR_NET_MOVE_ALLOWED);
     expect_owner(1);
@@ -203,7 +204,7 @@ static void test_handover_is_dropped_or_deferred(void **state)
 static void test_demote_waits(void **state)
 {
     (void)state;
-    sim_event(&sim, 0, KMR_EVENT_DEMOTE, true);
+    scenario_demote_for_move(0);
     expect_owner(0);
     network_is(KMR_NET_MOVE_ALLOWED);
     expect_owner(1);
@@ -212,9 +213,9 @@ static void test_demote_waits(void **state)
 static void test_stop_does_not_end_the_guest(void **state)
 {
     (void)state;
-    sim_event(&sim, 0, KMR_EVENT_STOP, true);
+    scenario_stop_for_move(0);
     expect_owner(0);
-    sim_event(&sim, 0, KMR_EVENT_HANDOVER_TIMEOUT, false);
+    scenario_event(0, KMR_EVENT_HANDOVER_TIMEOUT);
     expect_owner(1);
 }
 
@@ -223,7 +224,7 @@ static void test_guest_leaves_once(void **state)
     (void)state;
     network_is(KMR_NET_MOVE_WANTED);
     expect_owner(1);
-    assert_int_equal(sim.nodes[0].pair.network.move, KMR_NET_MOVE_ALLOWED);
+    assert_int_equal(scenario_pair(0)->network.move, KMR_NET_MOVE_ALLOWED);
 }
 
 static void test_health_moves_only_damaged_memory(void **state)
@@ -248,15 +249,15 @@ static void test_health_moves_only_damaged_memory(void **state)
     assert_int_equal(out.list[0].action, KMR_HEALTH_ACTION_TAKEOVER);
 }
 
-/* ---- bridges that the lab does not have, in a folder like sysfs ---- */
+/* ---- bridge topologies, in a fake sysfs ---- */
 
-static struct kmr_nic inspect_after(const char *folder, const char *script)
+static struct kmr_nic inspect_after(const char *dir, const char *script)
 {
     g_autofree char *command = g_strdup_printf(
         "set -e; cd %s; port() { mkdir -p $1/brport br0/brif/$1; "
         "echo $2 >$1/brport/state; }; %s",
-        folder, script);
-    struct kmr_bridge_scan *scan = kmr_bridge_scan_new(folder);
+        dir, script);
+    struct kmr_bridge_scan *scan = kmr_bridge_scan_new(dir);
     struct kmr_nic nic;
 
     assert_int_equal(system(command), 0);
@@ -282,18 +283,18 @@ static void test_uplinks(void **state)
         { "port bond 3", KMR_LINK_UP },
         { "port tap 2", KMR_LINK_BLOCKED },
     };
-    g_autofree char *folder = g_dir_make_tmp("kmr-test-XXXXXX", NULL);
-    g_autofree char *remove = g_strconcat("rm -r ", folder, NULL);
+    g_autofree char *dir = g_dir_make_tmp("kmr-test-XXXXXX", NULL);
+    g_autofree char *remove = g_strconcat("rm -r ", dir, NULL);
     struct kmr_nic nic;
 
     (void)state;
     for (size_t i = 0; i < G_N_ELEMENTS(steps); i++) {
-        assert_int_equal(inspect_after(folder, steps[i].script).link,
+        assert_int_equal(inspect_after(dir, steps[i].script).link,
                          steps[i].link);
     }
-    nic = inspect_after(folder, "echo 2:0:0:0:0:1 >br0/address");
+    nic = inspect_after(dir, "echo 2:0:0:0:0:1 >br0/address");
     assert_int_equal(nic.bridge_mac[0], 2);
-    nic = inspect_after(folder,
+    nic = inspect_after(dir,
                         "mkdir br0/bridge; echo 1 >br0/bridge/vlan_filtering");
     assert_int_equal(nic.bridge_mac[0], 0);
     assert_int_equal(system(remove), 0);

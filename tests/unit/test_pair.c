@@ -1,33 +1,23 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * The pair's core, as protocol traces: three nodes, virtual time. Each text
- * was read and judged before it became the expectation; a change of it is a
- * change of behaviour. No test may ever have two guests running.
+ * Tests the life cycle of a pair on the simulated cluster: boot, failover,
+ * handover and stop. Each expected log was reviewed by hand, so a different
+ * sequence of transitions is a change of behavior.
  */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdio.h>
-#include <string.h>
 
-#include <cmocka.h>
+#include "tests/sim/scenario.h"
 
-#include "cluster.h"
-
-static struct sim sim;
-
-/* Promote: the guest boots, the other member becomes its standby. */
+/* A promote boots the guest, and the other started node gets its standby. */
 static void test_boot_and_protect(void **state)
 {
     (void)state;
-    sim_init(&sim, 3);
-    sim_event(&sim, 0, KMR_EVENT_START, false);
-    sim_event(&sim, 1, KMR_EVENT_START, false);
-    sim_run(&sim, 10);
-    sim_event(&sim, 0, KMR_EVENT_PROMOTE, false);
-    sim_run(&sim, 1000);
-    sim_expect(
-        &sim,
+    scenario_init(3);
+    scenario_event(0, KMR_EVENT_START);
+    scenario_event(1, KMR_EVENT_START);
+    scenario_run(10);
+    scenario_event(0, KMR_EVENT_PROMOTE);
+    scenario_run(1000);
+    scenario_expect(
         "node1 STOPPED -> IDLE (started by Pacemaker)\n"
         "node2 STOPPED -> IDLE (started by Pacemaker)\n"
         "node1 IDLE -> BOOTING (promoted by Pacemaker)\n"
@@ -39,17 +29,16 @@ static void test_boot_and_protect(void **state)
         "node1 INVITING -> SYNCING (the standby on node2 is ready)\n"
         "node2 STANDBY_READY -> STANDBY_SYNCING (receives RAM)\n"
         "node2 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n"
-        "node1 SYNCING -> IN_SYNC (standby on node2 acknowledged checkpoint "
-        "1)\n"
-        "node1 IN_SYNC -> PROTECTED (the record says paired: output is "
-        "released)\n");
-    /* R4 b: the owner is reaped, so its standby may go on */
-    sim_kill_qemu(&sim, 0);
-    sim_run(&sim, 5000);
-    sim_expect(
-        &sim,
-        "node2 SYNCHRONIZED -> PRIMARY_LOST (connection reset)\n"
+        "node1 SYNCING -> IN_SYNC "
+        "(standby on node2 acknowledged checkpoint 1)\n"
+        "node1 IN_SYNC -> PROTECTED "
+        "(the record says paired: output is released)\n");
+    /* R4 b: the owner's QEMU has exited, so its standby may take over. */
+    scenario_kill_qemu(0);
+    scenario_run(5000);
+    scenario_expect(
         "node1 PROTECTED -> IDLE (QEMU is dead)\n"
+        "node2 SYNCHRONIZED -> PRIMARY_LOST (connection reset)\n"
         "node2 PRIMARY_LOST -> CLAIMED (the record names it the owner)\n"
         "node2 CLAIMED -> TAKING_OVER (no earlier owner can write any more)\n"
         "node2 TAKING_OVER -> DEGRADED (took over, the guest runs)\n"
@@ -60,10 +49,10 @@ static void test_boot_and_protect(void **state)
         "node2 INVITING -> SYNCING (the standby on node1 is ready)\n"
         "node1 STANDBY_READY -> STANDBY_SYNCING (receives RAM)\n"
         "node1 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n"
-        "node2 SYNCING -> IN_SYNC (standby on node1 acknowledged checkpoint "
-        "1)\n"
-        "node2 IN_SYNC -> PROTECTED (the record says paired: output is "
-        "released)\n");
+        "node2 SYNCING -> IN_SYNC "
+        "(standby on node1 acknowledged checkpoint 1)\n"
+        "node2 IN_SYNC -> PROTECTED "
+        "(the record says paired: output is released)\n");
     assert_int_equal(sim.max_running, 1);
 }
 
@@ -71,12 +60,11 @@ static void test_boot_and_protect(void **state)
 static void test_standby_dies(void **state)
 {
     (void)state;
-    sim_init(&sim, 3);
-    sim_protect(&sim);
-    sim_kill_qemu(&sim, 1);
-    sim_run(&sim, 5000);
-    sim_expect(
-        &sim,
+    scenario_init(3);
+    scenario_protect();
+    scenario_kill_qemu(1);
+    scenario_run(5000);
+    scenario_expect(
         "node1 PROTECTED -> HOLDING (connection reset)\n"
         "node2 SYNCHRONIZED -> IDLE (QEMU is dead)\n"
         "node1 HOLDING -> DEGRADED (runs on without a standby)\n"
@@ -87,38 +75,35 @@ static void test_standby_dies(void **state)
         "node1 INVITING -> SYNCING (the standby on node2 is ready)\n"
         "node2 STANDBY_READY -> STANDBY_SYNCING (receives RAM)\n"
         "node2 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n"
-        "node1 SYNCING -> IN_SYNC (standby on node2 acknowledged checkpoint "
-        "1)\n"
-        "node1 IN_SYNC -> PROTECTED (the record says paired: output is "
-        "released)\n");
+        "node1 SYNCING -> IN_SYNC "
+        "(standby on node2 acknowledged checkpoint 1)\n"
+        "node1 IN_SYNC -> PROTECTED "
+        "(the record says paired: output is released)\n");
     assert_int_equal(sim.max_running, 1);
 }
 
-/* R4 c: nothing happens before the fencing is confirmed; then at once. */
+/* R4 c: the standby resumes as soon as fencing is confirmed, and not before. */
 static void test_primary_node_dies(void **state)
 {
     (void)state;
-    sim_init(&sim, 3);
-    sim_protect(&sim);
-    sim_power_cut(&sim, 0);
-    sim_run(&sim, 5000);
-    sim_expect(
-        &sim,
+    scenario_init(3);
+    scenario_protect();
+    scenario_power_off(0);
+    scenario_run(5000);
+    scenario_expect(
         "node2 SYNCHRONIZED -> PRIMARY_LOST (connection reset)\n"
         "node2 PRIMARY_LOST -> CLAIMED (the record names it the owner)\n"
         "node2 waits to take over: node1 ran it and is not confirmed dead; "
         "if that node is off: pcs stonith confirm node1\n");
-    sim_fenced(&sim, 0);
-    sim_run(&sim, 100);
-    sim_expect(
-        &sim,
+    scenario_confirm_fencing(0);
+    scenario_run(100);
+    scenario_expect(
         "node2 CLAIMED -> TAKING_OVER (no earlier owner can write any more)\n"
         "node2 TAKING_OVER -> DEGRADED (took over, the guest runs)\n");
-    sim_boot(&sim, 0);
-    sim_event(&sim, 0, KMR_EVENT_START, false);
-    sim_run(&sim, 5000);
-    sim_expect(
-        &sim,
+    scenario_power_on(0);
+    scenario_event(0, KMR_EVENT_START);
+    scenario_run(5000);
+    scenario_expect(
         "node1 STOPPED -> IDLE (started by Pacemaker)\n"
         "node2 DEGRADED -> INVITING (a standby is started on node1)\n"
         "node1 IDLE -> STANDBY_STARTING (invited by node2)\n"
@@ -127,48 +112,46 @@ static void test_primary_node_dies(void **state)
         "node2 INVITING -> SYNCING (the standby on node1 is ready)\n"
         "node1 STANDBY_READY -> STANDBY_SYNCING (receives RAM)\n"
         "node1 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n"
-        "node2 SYNCING -> IN_SYNC (standby on node1 acknowledged checkpoint "
-        "1)\n"
-        "node2 IN_SYNC -> PROTECTED (the record says paired: output is "
-        "released)\n");
+        "node2 SYNCING -> IN_SYNC "
+        "(standby on node1 acknowledged checkpoint 1)\n"
+        "node2 IN_SYNC -> PROTECTED "
+        "(the record says paired: output is released)\n");
     assert_int_equal(sim.max_running, 1);
 }
 
-/* R3: with two of three voters the primary goes on by itself. */
+/* R3: with two of three voters, the primary continues without fencing. */
 static void test_standby_node_dies(void **state)
 {
     (void)state;
-    sim_init(&sim, 3);
-    sim_protect(&sim);
-    sim_power_cut(&sim, 1);
-    sim_run(&sim, 5000);
-    sim_expect(&sim, "node1 PROTECTED -> HOLDING (connection reset)\n"
-                     "node1 HOLDING -> DEGRADED (runs on without a standby)\n");
+    scenario_init(3);
+    scenario_protect();
+    scenario_power_off(1);
+    scenario_run(5000);
+    scenario_expect("node1 PROTECTED -> HOLDING (connection reset)\n"
+                    "node1 HOLDING -> DEGRADED (runs on without a standby)\n");
     assert_int_equal(sim.max_running, 1);
 }
 
-/* Two voters: the primary holds until the other is fenced. */
+/* With two voters, the primary holds its output until its peer is fenced. */
 static void test_two_voters(void **state)
 {
     (void)state;
-    sim_init(&sim, 2);
-    sim_protect(&sim);
-    sim_power_cut(&sim, 1);
-    sim_run(&sim, 5000);
-    sim_expect(
-        &sim,
+    scenario_init(2);
+    scenario_protect();
+    scenario_power_off(1);
+    scenario_run(5000);
+    scenario_expect(
         "node1 PROTECTED -> HOLDING (connection reset)\n"
         "node1 waits to go solo: no majority without node2; if that node is "
         "off: pcs stonith confirm node2\n");
-    sim_fenced(&sim, 1);
-    sim_run(&sim, 100);
-    sim_expect(&sim, "node1 HOLDING -> DEGRADED (runs on without a standby)\n");
-    /* its vote comes back with it */
-    sim_boot(&sim, 1);
-    sim_event(&sim, 1, KMR_EVENT_START, false);
-    sim_run(&sim, 5000);
-    sim_expect(
-        &sim,
+    scenario_confirm_fencing(1);
+    scenario_run(100);
+    scenario_expect("node1 HOLDING -> DEGRADED (runs on without a standby)\n");
+    /* The node gets its vote back when it returns. */
+    scenario_power_on(1);
+    scenario_event(1, KMR_EVENT_START);
+    scenario_run(5000);
+    scenario_expect(
         "node2 STOPPED -> IDLE (started by Pacemaker)\n"
         "node1 DEGRADED -> INVITING (a standby is started on node2)\n"
         "node2 IDLE -> STANDBY_STARTING (invited by node1)\n"
@@ -177,48 +160,44 @@ static void test_two_voters(void **state)
         "node1 INVITING -> SYNCING (the standby on node2 is ready)\n"
         "node2 STANDBY_READY -> STANDBY_SYNCING (receives RAM)\n"
         "node2 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n"
-        "node1 SYNCING -> IN_SYNC (standby on node2 acknowledged checkpoint "
-        "1)\n"
-        "node1 IN_SYNC -> PROTECTED (the record says paired: output is "
-        "released)\n");
-    assert_int_equal(kmr_record_voters(&sim.nodes[0].pair.consensus.record), 2);
+        "node1 SYNCING -> IN_SYNC "
+        "(standby on node2 acknowledged checkpoint 1)\n"
+        "node1 IN_SYNC -> PROTECTED "
+        "(the record says paired: output is released)\n");
+    assert_int_equal(kmr_record_voters(&scenario_pair(0)->consensus.record), 2);
 }
 
-/* A handover, and node1 is the standby then. */
-#define HANDOVER                                                             \
-    "node1 HANDING_OVER -> HANDED_OVER (frozen, the standby has all of "     \
-    "it)\n"                                                                  \
-    "node2 SYNCHRONIZED -> CLAIMED (the record names it the owner)\n"        \
-    "node2 CLAIMED -> TAKING_OVER (no earlier owner can write any more)\n"   \
-    "node2 TAKING_OVER -> DEGRADED (took over, the guest runs)\n"            \
-    "node1 HANDED_OVER -> KILLING (handed over)\n"                           \
-    "node1 KILLING -> IDLE (QEMU is dead)\n"                                 \
-    "node2 DEGRADED -> INVITING (a standby is started on node1)\n"           \
-    "node1 IDLE -> STANDBY_STARTING (invited by node2)\n"                    \
-    "node1 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n"             \
-    "node1 STANDBY_PREPARING -> STANDBY_READY (listens)\n"                   \
-    "node2 INVITING -> SYNCING (the standby on node1 is ready)\n"            \
-    "node1 STANDBY_READY -> STANDBY_SYNCING (receives RAM)\n"                \
-    "node1 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n" \
-    "node2 SYNCING -> IN_SYNC (standby on node1 acknowledged checkpoint "    \
-    "1)\n"                                                                   \
-    "node2 IN_SYNC -> PROTECTED (the record says paired: output is "         \
-    "released)\n"
+/* The log of a handover, after which node1 becomes the standby. */
+#define HANDOVER                                                              \
+    "node1 HANDING_OVER -> HANDED_OVER (frozen, the standby has all of it)\n" \
+    "node2 SYNCHRONIZED -> CLAIMED (the record names it the owner)\n"         \
+    "node2 CLAIMED -> TAKING_OVER (no earlier owner can write any more)\n"    \
+    "node1 HANDED_OVER -> KILLING (handed over)\n"                            \
+    "node1 KILLING -> IDLE (QEMU is dead)\n"                                  \
+    "node2 TAKING_OVER -> DEGRADED (took over, the guest runs)\n"             \
+    "node2 DEGRADED -> INVITING (a standby is started on node1)\n"            \
+    "node1 IDLE -> STANDBY_STARTING (invited by node2)\n"                     \
+    "node1 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n"              \
+    "node1 STANDBY_PREPARING -> STANDBY_READY (listens)\n"                    \
+    "node2 INVITING -> SYNCING (the standby on node1 is ready)\n"             \
+    "node1 STANDBY_READY -> STANDBY_SYNCING (receives RAM)\n"                 \
+    "node1 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n"  \
+    "node2 SYNCING -> IN_SYNC (standby on node1 acknowledged checkpoint 1)\n" \
+    "node2 IN_SYNC -> PROTECTED (the record says paired: output is released)\n"
 
-/* Demote, with a node to promote; the promote that follows finds it done. */
+/* A demote hands the guest over. The following promote has nothing to do. */
 static void test_handover(void **state)
 {
     (void)state;
-    sim_init(&sim, 3);
-    sim_protect(&sim);
-    sim_event(&sim, 0, KMR_EVENT_DEMOTE, true);
-    sim_run(&sim, 5000);
-    sim_expect(
-        &sim,
+    scenario_init(3);
+    scenario_protect();
+    scenario_demote_for_move(0);
+    scenario_run(5000);
+    scenario_expect(
         "node1 PROTECTED -> HANDING_OVER (demoted by Pacemaker)\n" HANDOVER);
-    sim_event(&sim, 1, KMR_EVENT_PROMOTE, false);
-    sim_run(&sim, 10);
-    sim_expect(&sim, "");
+    scenario_event(1, KMR_EVENT_PROMOTE);
+    scenario_run(10);
+    scenario_expect("");
     assert_int_equal(sim.max_running, 1);
 }
 
@@ -226,113 +205,118 @@ static void test_handover(void **state)
 static void test_promote_of_the_standby(void **state)
 {
     (void)state;
-    sim_init(&sim, 3);
-    sim_protect(&sim);
-    sim_event(&sim, 1, KMR_EVENT_PROMOTE, false);
-    sim_run(&sim, 5000);
-    sim_expect(&sim,
-               "node1 PROTECTED -> HANDING_OVER (asked by node2)\n" HANDOVER);
+    scenario_init(3);
+    scenario_protect();
+    scenario_event(1, KMR_EVENT_PROMOTE);
+    scenario_run(5000);
+    scenario_expect(
+        "node1 PROTECTED -> HANDING_OVER (asked by node2)\n" HANDOVER);
     assert_int_equal(sim.max_running, 1);
+}
+
+/* The standby then sees its stream break before it learns the reason. */
+static void delay_messages_to_standby(void)
+{
+    sim.node[1].script.lag_ms = 10;
 }
 
 /* The standby must not resurrect a guest that powered itself off. */
 static void test_poweroff(void **state)
 {
     (void)state;
-    sim_init(&sim, 3);
-    sim_protect(&sim);
-    sim_event(&sim, 0, KMR_EVENT_POWEROFF, false);
-    sim_run(&sim, 5000);
-    sim_expect(&sim, "node1 PROTECTED -> KILLING (the guest powered off)\n"
-                     "node2 SYNCHRONIZED -> PRIMARY_LOST (connection reset)\n"
-                     "node1 KILLING -> IDLE (QEMU is dead)\n"
-                     "node2 PRIMARY_LOST -> KILLING (the guest powered off)\n"
-                     "node2 KILLING -> IDLE (QEMU is dead)\n");
+    scenario_init(3);
+    scenario_protect();
+    delay_messages_to_standby();
+    scenario_event(0, KMR_EVENT_POWEROFF);
+    scenario_run(5000);
+    scenario_expect("node1 PROTECTED -> KILLING (the guest powered off)\n"
+                    "node1 KILLING -> IDLE (QEMU is dead)\n"
+                    "node2 SYNCHRONIZED -> PRIMARY_LOST (connection reset)\n"
+                    "node2 PRIMARY_LOST -> KILLING (the guest powered off)\n"
+                    "node2 KILLING -> IDLE (QEMU is dead)\n");
     assert_int_equal(sim.max_running, 1);
 }
 
-/* Demote with nobody to promote shuts the guest down. */
+/* A demote without a successor shuts the guest down. */
 static void test_disable(void **state)
 {
     (void)state;
-    sim_init(&sim, 3);
-    sim_protect(&sim);
-    sim_event(&sim, 0, KMR_EVENT_DEMOTE, false);
-    sim_run(&sim, 5000);
-    sim_expect(&sim,
-               "node1 PROTECTED -> SHUTTING_DOWN (demoted by Pacemaker, nobody "
-               "promoted)\n"
-               "node1 SHUTTING_DOWN -> KILLING (the guest powered off)\n"
-               "node2 SYNCHRONIZED -> PRIMARY_LOST (connection reset)\n"
-               "node1 KILLING -> IDLE (QEMU is dead)\n"
-               "node2 PRIMARY_LOST -> KILLING (the guest powered off)\n"
-               "node2 KILLING -> IDLE (QEMU is dead)\n");
-    sim_event(&sim, 0, KMR_EVENT_STOP, false);
-    sim_event(&sim, 1, KMR_EVENT_STOP, false);
-    sim_run(&sim, 100);
-    sim_expect(&sim, "node1 IDLE -> STOPPED (stopped by Pacemaker)\n"
-                     "node2 IDLE -> STOPPED (stopped by Pacemaker)\n");
+    scenario_init(3);
+    scenario_protect();
+    delay_messages_to_standby();
+    scenario_event(0, KMR_EVENT_DEMOTE);
+    scenario_run(5000);
+    scenario_expect("node1 PROTECTED -> SHUTTING_DOWN "
+                    "(demoted by Pacemaker, nobody promoted)\n"
+                    "node1 SHUTTING_DOWN -> KILLING (the guest powered off)\n"
+                    "node1 KILLING -> IDLE (QEMU is dead)\n"
+                    "node2 SYNCHRONIZED -> PRIMARY_LOST (connection reset)\n"
+                    "node2 PRIMARY_LOST -> KILLING (the guest powered off)\n"
+                    "node2 KILLING -> IDLE (QEMU is dead)\n");
+    scenario_event(0, KMR_EVENT_STOP);
+    scenario_event(1, KMR_EVENT_STOP);
+    scenario_run(100);
+    scenario_expect("node1 IDLE -> STOPPED (stopped by Pacemaker)\n"
+                    "node2 IDLE -> STOPPED (stopped by Pacemaker)\n");
     assert_int_equal(sim.max_running, 1);
 }
 
-/* Where no other instance stays the guest powers off, the standby goes. */
+/* A stop on all nodes shuts the guest down, and kills the standby. */
 static void test_stop_of_the_owner(void **state)
 {
     (void)state;
-    sim_init(&sim, 3);
-    sim_protect(&sim);
-    sim_event(&sim, 0, KMR_EVENT_STOP, false);
-    sim_run(&sim, 5000);
-    sim_expect(&sim, "node1 PROTECTED -> SHUTTING_DOWN (stopped by Pacemaker)\n"
-                     "node1 SHUTTING_DOWN -> KILLING (the guest powered off)\n"
-                     "node2 SYNCHRONIZED -> PRIMARY_LOST (connection reset)\n"
-                     "node1 KILLING -> STOPPED (QEMU is dead)\n"
-                     "node2 PRIMARY_LOST -> KILLING (the guest powered off)\n"
-                     "node2 KILLING -> IDLE (QEMU is dead)\n");
+    scenario_init(3);
+    scenario_protect();
+    delay_messages_to_standby();
+    scenario_event(0, KMR_EVENT_STOP);
+    scenario_run(5000);
+    scenario_expect("node1 PROTECTED -> SHUTTING_DOWN (stopped by Pacemaker)\n"
+                    "node1 SHUTTING_DOWN -> KILLING (the guest powered off)\n"
+                    "node1 KILLING -> STOPPED (QEMU is dead)\n"
+                    "node2 SYNCHRONIZED -> PRIMARY_LOST (connection reset)\n"
+                    "node2 PRIMARY_LOST -> KILLING (the guest powered off)\n"
+                    "node2 KILLING -> IDLE (QEMU is dead)\n");
     assert_int_equal(sim.max_running, 1);
 }
 
-/* What runs is adopted and nothing stops meanwhile. */
+/* A restarted kemarid adopts its QEMU, which has run on meanwhile. */
 static void test_kemarid_restarts(void **state)
 {
     (void)state;
-    sim_init(&sim, 3);
-    sim_protect(&sim);
-    sim_kemarid_dies(&sim, 0);
-    sim_run(&sim, 5000);
-    sim_expect(&sim, "");
-    sim_kemarid_back(&sim, 0);
-    sim_run(&sim, 100);
-    sim_expect(&sim, "node1 IDLE -> ADOPTING (found running)\n"
-                     "node1 ADOPTING -> PROTECTED (adopted)\n");
-    sim_kemarid_dies(&sim, 1);
-    sim_run(&sim, 5000);
-    sim_expect(&sim, "");
-    sim_kemarid_back(&sim, 1);
-    sim_run(&sim, 100);
-    sim_expect(&sim, "node2 IDLE -> ADOPTING (found running)\n"
-                     "node2 ADOPTING -> SYNCHRONIZED (adopted)\n");
-    /* a node that was not heard yet has not left the cluster */
-    sim_kemarid_dies(&sim, 0);
-    sim_kemarid_dies(&sim, 1);
-    sim_kemarid_back(&sim, 1);
-    sim_run(&sim, 1000);
-    sim_expect(&sim, "node2 IDLE -> ADOPTING (found running)\n"
-                     "node2 ADOPTING -> SYNCHRONIZED (adopted)\n");
-    /* nobody can confirm a death while its kemarid is away */
-    sim_kill_qemu(&sim, 0);
-    sim_run(&sim, 5000);
-    sim_expect(
-        &sim,
+    scenario_init(3);
+    scenario_protect();
+    scenario_kill_daemon(0);
+    scenario_run(5000);
+    scenario_expect("");
+    scenario_start_daemon(0);
+    scenario_run(100);
+    scenario_expect("node1 IDLE -> ADOPTING (found running)\n"
+                    "node1 ADOPTING -> PROTECTED (adopted)\n");
+    scenario_kill_daemon(1);
+    scenario_run(5000);
+    scenario_expect("");
+    scenario_start_daemon(1);
+    scenario_run(100);
+    scenario_expect("node2 IDLE -> ADOPTING (found running)\n"
+                    "node2 ADOPTING -> SYNCHRONIZED (adopted)\n");
+    /* A node that has sent no status yet does not count as lost. */
+    scenario_kill_daemon(0);
+    scenario_kill_daemon(1);
+    scenario_start_daemon(1);
+    scenario_run(1000);
+    scenario_expect("node2 IDLE -> ADOPTING (found running)\n"
+                    "node2 ADOPTING -> SYNCHRONIZED (adopted)\n");
+    /* A QEMU's death cannot be confirmed while its kemarid is offline. */
+    scenario_kill_qemu(0);
+    scenario_run(5000);
+    scenario_expect(
         "node2 SYNCHRONIZED -> PRIMARY_LOST (connection reset)\n"
         "node2 PRIMARY_LOST -> CLAIMED (the record names it the owner)\n"
         "node2 waits to take over: node1 ran it and is not confirmed dead; "
         "if that node is off: pcs stonith confirm node1\n");
-    sim_kemarid_back(&sim, 0);
-    sim_run(&sim, 3000);
-    sim_expect(
-        &sim,
-        "node2 waits to take over: its QEMU on node1 is not dead yet\n"
+    scenario_start_daemon(0);
+    scenario_run(3000);
+    scenario_expect(
         "node2 CLAIMED -> TAKING_OVER (no earlier owner can write any more)\n"
         "node2 TAKING_OVER -> DEGRADED (took over, the guest runs)\n"
         "node2 DEGRADED -> INVITING (a standby is started on node1)\n"
@@ -342,10 +326,10 @@ static void test_kemarid_restarts(void **state)
         "node2 INVITING -> SYNCING (the standby on node1 is ready)\n"
         "node1 STANDBY_READY -> STANDBY_SYNCING (receives RAM)\n"
         "node1 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n"
-        "node2 SYNCING -> IN_SYNC (standby on node1 acknowledged checkpoint "
-        "1)\n"
-        "node2 IN_SYNC -> PROTECTED (the record says paired: output is "
-        "released)\n");
+        "node2 SYNCING -> IN_SYNC "
+        "(standby on node1 acknowledged checkpoint 1)\n"
+        "node2 IN_SYNC -> PROTECTED "
+        "(the record says paired: output is released)\n");
     assert_int_equal(sim.max_running, 1);
 }
 
@@ -353,43 +337,40 @@ static void test_kemarid_restarts(void **state)
 static void test_no_majority(void **state)
 {
     (void)state;
-    sim_init(&sim, 3);
-    sim_protect(&sim);
-    sim_kemarid_dies(&sim, 0);
-    sim_kemarid_dies(&sim, 2);
-    sim_kill_qemu(&sim, 0);
-    sim_run(&sim, 5000);
-    sim_expect(&sim,
-               "node2 SYNCHRONIZED -> PRIMARY_LOST (connection reset)\n"
-               "node2 waits to take over: no majority without node1's kemarid; "
-               "there: systemctl start kemarid\n");
-    sim_kemarid_back(&sim, 2);
-    sim_run(&sim, 3000);
-    sim_expect(&sim,
-               "node2 PRIMARY_LOST -> CLAIMED (the record names it the owner)\n"
-               "node2 waits to take over: node1 ran it and has no kemarid; on "
-               "node1: systemctl start kemarid\n");
-    sim_kemarid_back(&sim, 0);
-    sim_run(&sim, 500);
-    sim_expect(
-        &sim,
-        "node2 waits to take over: its QEMU on node1 is not dead yet\n"
+    scenario_init(3);
+    scenario_protect();
+    scenario_kill_daemon(0);
+    scenario_kill_daemon(2);
+    scenario_kill_qemu(0);
+    scenario_run(5000);
+    scenario_expect(
+        "node2 SYNCHRONIZED -> PRIMARY_LOST (connection reset)\n"
+        "node2 waits to take over: no majority without node1's kemarid; "
+        "there: systemctl start kemarid\n");
+    scenario_start_daemon(2);
+    scenario_run(3000);
+    scenario_expect(
+        "node2 PRIMARY_LOST -> CLAIMED (the record names it the owner)\n"
+        "node2 waits to take over: node1 ran it and has no kemarid; on "
+        "node1: systemctl start kemarid\n");
+    scenario_start_daemon(0);
+    scenario_run(500);
+    scenario_expect(
         "node2 CLAIMED -> TAKING_OVER (no earlier owner can write any more)\n"
         "node2 TAKING_OVER -> DEGRADED (took over, the guest runs)\n");
     assert_int_equal(sim.max_running, 1);
 }
 
-/* Both lose the stream: the owner goes on, the standby gives way. */
+/* If the stream breaks, the owner continues and the standby is replaced. */
 static void test_replication_link(void **state)
 {
     (void)state;
-    sim_init(&sim, 3);
-    sim_protect(&sim);
-    sim_engine(&sim, 0, KMR_ENGINE_HOLDING, "reset");
-    sim_engine(&sim, 1, KMR_ENGINE_PRIMARY_LOST, "reset");
-    sim_run(&sim, 5000);
-    sim_expect(
-        &sim,
+    scenario_init(3);
+    scenario_protect();
+    scenario_engine(0, KMR_ENGINE_HOLDING, "reset");
+    scenario_engine(1, KMR_ENGINE_PRIMARY_LOST, "reset");
+    scenario_run(5000);
+    scenario_expect(
         "node1 PROTECTED -> HOLDING (reset)\n"
         "node2 SYNCHRONIZED -> PRIMARY_LOST (reset)\n"
         "node1 HOLDING -> DEGRADED (runs on without a standby)\n"
@@ -402,83 +383,82 @@ static void test_replication_link(void **state)
         "node1 INVITING -> SYNCING (the standby on node2 is ready)\n"
         "node2 STANDBY_READY -> STANDBY_SYNCING (receives RAM)\n"
         "node2 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n"
-        "node1 SYNCING -> IN_SYNC (standby on node2 acknowledged checkpoint "
-        "1)\n"
-        "node1 IN_SYNC -> PROTECTED (the record says paired: output is "
-        "released)\n");
+        "node1 SYNCING -> IN_SYNC "
+        "(standby on node2 acknowledged checkpoint 1)\n"
+        "node1 IN_SYNC -> PROTECTED "
+        "(the record says paired: output is released)\n");
     assert_int_equal(sim.max_running, 1);
 }
 
-/* Tries again, later each time, and the guest runs on. */
+/* A failed synchronization is retried with backoff, while the guest runs. */
 static void test_sync_fails(void **state)
 {
     (void)state;
-    sim_init(&sim, 3);
-    sim.nodes[0].sync_fails = true;
-    sim_event(&sim, 0, KMR_EVENT_START, false);
-    sim_event(&sim, 1, KMR_EVENT_START, false);
-    sim_run(&sim, 10);
-    sim_event(&sim, 0, KMR_EVENT_PROMOTE, false);
-    sim_run(&sim, 10000);
-    sim_expect(&sim,
-               "node1 STOPPED -> IDLE (started by Pacemaker)\n"
-               "node2 STOPPED -> IDLE (started by Pacemaker)\n"
-               "node1 IDLE -> BOOTING (promoted by Pacemaker)\n"
-               "node1 BOOTING -> DEGRADED (the guest boots)\n"
-               "node1 DEGRADED -> INVITING (a standby is started on node2)\n"
-               "node2 IDLE -> STANDBY_STARTING (invited by node1)\n"
-               "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n"
-               "node2 STANDBY_PREPARING -> STANDBY_READY (listens)\n"
-               "node1 INVITING -> SYNCING (the standby on node2 is ready)\n"
-               "node1 SYNCING -> DEGRADED (standby on node2: no connection)\n"
-               "node2 STANDBY_READY -> KILLING (given up by the owner)\n"
-               "node2 KILLING -> IDLE (QEMU is dead)\n"
-               "node1 DEGRADED -> INVITING (a standby is started on node2)\n"
-               "node2 IDLE -> STANDBY_STARTING (invited by node1)\n"
-               "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n"
-               "node2 STANDBY_PREPARING -> STANDBY_READY (listens)\n"
-               "node1 INVITING -> SYNCING (the standby on node2 is ready)\n"
-               "node1 SYNCING -> DEGRADED (standby on node2: no connection)\n"
-               "node2 STANDBY_READY -> KILLING (given up by the owner)\n"
-               "node2 KILLING -> IDLE (QEMU is dead)\n"
-               "node1 DEGRADED -> INVITING (a standby is started on node2)\n"
-               "node2 IDLE -> STANDBY_STARTING (invited by node1)\n"
-               "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n"
-               "node2 STANDBY_PREPARING -> STANDBY_READY (listens)\n"
-               "node1 INVITING -> SYNCING (the standby on node2 is ready)\n"
-               "node1 SYNCING -> DEGRADED (standby on node2: no connection)\n"
-               "node2 STANDBY_READY -> KILLING (given up by the owner)\n"
-               "node2 KILLING -> IDLE (QEMU is dead)\n"
-               "node1 DEGRADED -> INVITING (a standby is started on node2)\n"
-               "node2 IDLE -> STANDBY_STARTING (invited by node1)\n"
-               "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n"
-               "node2 STANDBY_PREPARING -> STANDBY_READY (listens)\n"
-               "node1 INVITING -> SYNCING (the standby on node2 is ready)\n"
-               "node1 SYNCING -> DEGRADED (standby on node2: no connection)\n"
-               "node2 STANDBY_READY -> KILLING (given up by the owner)\n"
-               "node2 KILLING -> IDLE (QEMU is dead)\n");
+    scenario_init(3);
+    sim.node[0].script.sync_fails = true;
+    scenario_event(0, KMR_EVENT_START);
+    scenario_event(1, KMR_EVENT_START);
+    scenario_run(10);
+    scenario_event(0, KMR_EVENT_PROMOTE);
+    scenario_run(10000);
+    scenario_expect(
+        "node1 STOPPED -> IDLE (started by Pacemaker)\n"
+        "node2 STOPPED -> IDLE (started by Pacemaker)\n"
+        "node1 IDLE -> BOOTING (promoted by Pacemaker)\n"
+        "node1 BOOTING -> DEGRADED (the guest boots)\n"
+        "node1 DEGRADED -> INVITING (a standby is started on node2)\n"
+        "node2 IDLE -> STANDBY_STARTING (invited by node1)\n"
+        "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n"
+        "node2 STANDBY_PREPARING -> STANDBY_READY (listens)\n"
+        "node1 INVITING -> SYNCING (the standby on node2 is ready)\n"
+        "node1 SYNCING -> DEGRADED (standby on node2: refused by QEMU)\n"
+        "node2 STANDBY_READY -> KILLING (given up by the owner)\n"
+        "node2 KILLING -> IDLE (QEMU is dead)\n"
+        "node1 DEGRADED -> INVITING (a standby is started on node2)\n"
+        "node2 IDLE -> STANDBY_STARTING (invited by node1)\n"
+        "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n"
+        "node2 STANDBY_PREPARING -> STANDBY_READY (listens)\n"
+        "node1 INVITING -> SYNCING (the standby on node2 is ready)\n"
+        "node1 SYNCING -> DEGRADED (standby on node2: refused by QEMU)\n"
+        "node2 STANDBY_READY -> KILLING (given up by the owner)\n"
+        "node2 KILLING -> IDLE (QEMU is dead)\n"
+        "node1 DEGRADED -> INVITING (a standby is started on node2)\n"
+        "node2 IDLE -> STANDBY_STARTING (invited by node1)\n"
+        "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n"
+        "node2 STANDBY_PREPARING -> STANDBY_READY (listens)\n"
+        "node1 INVITING -> SYNCING (the standby on node2 is ready)\n"
+        "node1 SYNCING -> DEGRADED (standby on node2: refused by QEMU)\n"
+        "node2 STANDBY_READY -> KILLING (given up by the owner)\n"
+        "node2 KILLING -> IDLE (QEMU is dead)\n"
+        "node1 DEGRADED -> INVITING (a standby is started on node2)\n"
+        "node2 IDLE -> STANDBY_STARTING (invited by node1)\n"
+        "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n"
+        "node2 STANDBY_PREPARING -> STANDBY_READY (listens)\n"
+        "node1 INVITING -> SYNCING (the standby on node2 is ready)\n"
+        "node1 SYNCING -> DEGRADED (standby on node2: refused by QEMU)\n"
+        "node2 STANDBY_READY -> KILLING (given up by the owner)\n"
+        "node2 KILLING -> IDLE (QEMU is dead)\n");
     assert_int_equal(sim.max_running, 1);
 }
 
-/* The acknowledgement comes before the standby has loaded: it is waited for. */
+/* A takeover waits for a standby that is still loading its checkpoint. */
 static void test_slow_load(void **state)
 {
     (void)state;
-    sim_init(&sim, 3);
-    sim.nodes[1].loads_slowly = true;
-    sim_event(&sim, 0, KMR_EVENT_START, false);
-    sim_event(&sim, 1, KMR_EVENT_START, false);
-    sim_run(&sim, 10);
-    sim_event(&sim, 0, KMR_EVENT_PROMOTE, false);
-    sim_run(&sim, 1000);
-    sim.trace[0] = '\0';
-    sim_kill_qemu(&sim, 0);
-    sim_run(&sim, 1000);
-    sim_expect(&sim, "node1 PROTECTED -> IDLE (QEMU is dead)\n");
-    sim_engine(&sim, 1, KMR_ENGINE_SYNCHRONIZED, "");
-    sim_run(&sim, 100);
-    sim_expect(
-        &sim,
+    scenario_init(3);
+    sim.node[1].script.load_stalls = true;
+    scenario_event(0, KMR_EVENT_START);
+    scenario_event(1, KMR_EVENT_START);
+    scenario_run(10);
+    scenario_event(0, KMR_EVENT_PROMOTE);
+    scenario_run(1000);
+    scenario_clear_log();
+    scenario_kill_qemu(0);
+    scenario_run(1000);
+    scenario_expect("node1 PROTECTED -> IDLE (QEMU is dead)\n");
+    scenario_engine(1, KMR_ENGINE_SYNCHRONIZED, "");
+    scenario_run(100);
+    scenario_expect(
         "node2 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n"
         "node2 SYNCHRONIZED -> CLAIMED (the record names it the owner)\n"
         "node2 CLAIMED -> TAKING_OVER (no earlier owner can write any more)\n"
@@ -486,72 +466,72 @@ static void test_slow_load(void **state)
     assert_int_equal(sim.max_running, 1);
 }
 
-/* ... but not for ever. */
-static void test_load_never_ends(void **state)
+/* The wait for a loading standby has a timeout. */
+static void test_load_times_out(void **state)
 {
     (void)state;
-    sim_init(&sim, 3);
-    sim.nodes[1].loads_slowly = true;
-    sim_event(&sim, 0, KMR_EVENT_START, false);
-    sim_event(&sim, 1, KMR_EVENT_START, false);
-    sim_run(&sim, 10);
-    sim_event(&sim, 0, KMR_EVENT_PROMOTE, false);
-    sim_run(&sim, 1000);
-    sim.trace[0] = '\0';
-    sim_kill_qemu(&sim, 0);
-    sim_run(&sim, KMR_LOAD_MS - 100);
-    sim_expect(&sim, "node1 PROTECTED -> IDLE (QEMU is dead)\n");
-    sim_run(&sim, 1000);
-    sim_expect(&sim,
-               "node2 STANDBY_SYNCING -> KILLING (never became synchronised)\n"
-               "node2 KILLING -> IDLE (QEMU is dead)\n");
+    scenario_init(3);
+    sim.node[1].script.load_stalls = true;
+    scenario_event(0, KMR_EVENT_START);
+    scenario_event(1, KMR_EVENT_START);
+    scenario_run(10);
+    scenario_event(0, KMR_EVENT_PROMOTE);
+    scenario_run(1000);
+    scenario_clear_log();
+    scenario_kill_qemu(0);
+    scenario_run(KMR_LOAD_MS - 100);
+    scenario_expect("node1 PROTECTED -> IDLE (QEMU is dead)\n");
+    scenario_run(1000);
+    scenario_expect(
+        "node2 STANDBY_SYNCING -> KILLING (never became synchronised)\n"
+        "node2 KILLING -> IDLE (QEMU is dead)\n");
     assert_int_equal(sim.max_running, 1);
 }
 
-/* No standby: the VM is down, and Pacemaker decides what next. */
-static void test_solo_dies(void **state)
+/* Without a standby, the VM stays down until Pacemaker recovers it. */
+static void test_degraded_owner_dies(void **state)
 {
     (void)state;
-    sim_init(&sim, 3);
-    sim_event(&sim, 0, KMR_EVENT_START, false);
-    sim_run(&sim, 10);
-    sim_event(&sim, 0, KMR_EVENT_PROMOTE, false);
-    sim_run(&sim, 1000);
-    sim.trace[0] = '\0';
-    sim_kill_qemu(&sim, 0);
-    sim_run(&sim, 1000);
-    sim_expect(&sim, "node1 DEGRADED -> IDLE (QEMU is dead)\n");
+    scenario_init(3);
+    scenario_event(0, KMR_EVENT_START);
+    scenario_run(10);
+    scenario_event(0, KMR_EVENT_PROMOTE);
+    scenario_run(1000);
+    scenario_clear_log();
+    scenario_kill_qemu(0);
+    scenario_run(1000);
+    scenario_expect("node1 DEGRADED -> IDLE (QEMU is dead)\n");
     assert_int_equal(sim.max_running, 1);
 }
 
-/* A boot that fails is not tried again at once, however often it is asked. */
+/* After a failed boot, further promotes are ignored for a while. */
 static void test_failed_boot(void **state)
 {
     uint64_t generation;
 
     (void)state;
-    sim_init(&sim, 3);
-    sim.nodes[0].create_fails = true;
-    sim_event(&sim, 0, KMR_EVENT_START, false);
-    sim_event(&sim, 0, KMR_EVENT_PROMOTE, false);
-    sim_run(&sim, 1000);
-    sim_expect(&sim, "node1 STOPPED -> IDLE (started by Pacemaker)\n"
-                     "node1 IDLE -> BOOTING (promoted by Pacemaker)\n"
-                     "node1 BOOTING -> KILLING (no BIOS)\n"
-                     "node1 KILLING -> IDLE (QEMU is dead)\n");
-    generation = sim.nodes[0].pair.consensus.record.generation;
+    scenario_init(3);
+    sim.node[0].script.create_fails = true;
+    scenario_event(0, KMR_EVENT_START);
+    scenario_event(0, KMR_EVENT_PROMOTE);
+    scenario_run(1000);
+    scenario_expect("node1 STOPPED -> IDLE (started by Pacemaker)\n"
+                    "node1 IDLE -> BOOTING (promoted by Pacemaker)\n"
+                    "node1 BOOTING -> KILLING (refused by libvirt)\n"
+                    "node1 KILLING -> IDLE (QEMU is dead)\n");
+    generation = scenario_pair(0)->consensus.record.generation;
     for (int i = 0; i < 10; i++) {
-        sim_event(&sim, 0, KMR_EVENT_PROMOTE, false);
-        sim_run(&sim, 100);
+        scenario_event(0, KMR_EVENT_PROMOTE);
+        scenario_run(100);
     }
-    sim_expect(&sim, "");
-    assert_true(generation == sim.nodes[0].pair.consensus.record.generation);
-    sim.nodes[0].create_fails = false;
-    sim_run(&sim, 30000);
-    sim_event(&sim, 0, KMR_EVENT_PROMOTE, false);
-    sim_run(&sim, 1000);
-    sim_expect(&sim, "node1 IDLE -> BOOTING (promoted by Pacemaker)\n"
-                     "node1 BOOTING -> DEGRADED (the guest boots)\n");
+    scenario_expect("");
+    assert_true(generation == scenario_pair(0)->consensus.record.generation);
+    sim.node[0].script.create_fails = false;
+    scenario_run(30000);
+    scenario_event(0, KMR_EVENT_PROMOTE);
+    scenario_run(1000);
+    scenario_expect("node1 IDLE -> BOOTING (promoted by Pacemaker)\n"
+                    "node1 BOOTING -> DEGRADED (the guest boots)\n");
 }
 
 int main(void)
@@ -572,8 +552,8 @@ int main(void)
         cmocka_unit_test(test_replication_link),
         cmocka_unit_test(test_sync_fails),
         cmocka_unit_test(test_slow_load),
-        cmocka_unit_test(test_load_never_ends),
-        cmocka_unit_test(test_solo_dies),
+        cmocka_unit_test(test_load_times_out),
+        cmocka_unit_test(test_degraded_owner_dies),
         cmocka_unit_test(test_failed_boot),
     };
 

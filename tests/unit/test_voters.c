@@ -1,0 +1,186 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Tests how the voters of the ownership record change when nodes leave, return
+ * or are reinstalled, and how force-boot overrules them.
+ */
+
+#include "tests/sim/scenario.h"
+
+static unsigned voters(unsigned node)
+{
+    return kmr_record_voters(&scenario_pair(node)->consensus.record);
+}
+
+/*
+ * After the third kemarid has shut down, two voters remain. One of them can
+ * then continue when the other is fenced.
+ */
+static void test_stopped_daemon_gives_up_vote(void **state)
+{
+    (void)state;
+    scenario_init(3);
+    scenario_protect();
+    assert_int_equal(voters(0), 3);
+    scenario_event(2, KMR_EVENT_LEAVE);
+    scenario_run(100);
+    assert_true(kmr_pair_has_left(scenario_pair(2)));
+    assert_int_equal(voters(0), 2);
+    assert_int_equal(voters(1), 2);
+    scenario_kill_daemon(2);
+    scenario_expect("");
+    scenario_power_off(0);
+    scenario_confirm_fencing(0);
+    scenario_run(500);
+    assert_true(kmr_pair_owns(scenario_pair(1)));
+    assert_int_equal(voters(1), 1);
+    assert_int_equal(sim.max_running, 1);
+}
+
+static void test_returning_daemon_votes_again(void **state)
+{
+    (void)state;
+    scenario_init(3);
+    scenario_protect();
+    scenario_event(2, KMR_EVENT_LEAVE);
+    scenario_run(100);
+    scenario_kill_daemon(2);
+    scenario_run(5000);
+    assert_int_equal(voters(0), 2);
+    scenario_start_daemon(2);
+    scenario_run(5000);
+    assert_int_equal(voters(0), 3);
+    assert_true(kmr_consensus_is_voter(&scenario_pair(2)->consensus));
+}
+
+/* The nodes are reinstalled one after another while the VM is down. */
+static void test_files_lost_while_down(void **state)
+{
+    (void)state;
+    scenario_init(3);
+    scenario_protect();
+    scenario_event(0, KMR_EVENT_DEMOTE);
+    scenario_run(5000);
+    assert_int_equal(scenario_pair(0)->consensus.record.mode, KMR_MODE_DOWN);
+    for (unsigned i = 2; i > 0; i--) {
+        scenario_kill_daemon(i);
+        scenario_run(1000);
+        sim.node[i].has_file = false;
+        scenario_start_daemon(i);
+        scenario_event(i, KMR_EVENT_START);
+        scenario_run(5000);
+        assert_int_equal(voters(0), 3);
+        assert_true(kmr_consensus_is_voter(&scenario_pair(i)->consensus));
+    }
+    scenario_event(1, KMR_EVENT_PROMOTE);
+    scenario_run(1000);
+    assert_true(kmr_pair_owns(scenario_pair(1)));
+}
+
+/*
+ * A dead node loses its vote when it is removed from corosync's node list.
+ * Otherwise its replacement would raise the size of a majority.
+ */
+static void test_removed_node_loses_vote(void **state)
+{
+    struct kmr_event list = { .type = KMR_EVENT_CLUSTER,
+                              .cluster.quorate = true,
+                              .cluster.synced = true,
+                              .cluster.nodes = 2,
+                              .cluster.online = 2 };
+
+    (void)state;
+    scenario_init(3);
+    scenario_protect();
+    scenario_power_off(2);
+    scenario_run(5000);
+    assert_int_equal(voters(0), 3);
+    for (unsigned i = 0; i < 2; i++) {
+        struct kmr_event event = list;
+
+        scenario_step(i, &event);
+    }
+    scenario_run(5000);
+    assert_int_equal(voters(0), 2);
+    assert_int_equal(voters(1), 2);
+}
+
+/* A kemarid that exits while its QEMU runs is only being restarted. */
+static void test_node_with_qemu_keeps_vote(void **state)
+{
+    (void)state;
+    scenario_init(3);
+    scenario_protect();
+    scenario_event(0, KMR_EVENT_LEAVE);
+    scenario_event(1, KMR_EVENT_LEAVE);
+    scenario_run(100);
+    assert_true(kmr_pair_has_left(scenario_pair(0)));
+    assert_int_equal(voters(2), 3);
+    scenario_expect("");
+}
+
+/* R8: the owner and its standby are lost, and fencing is never confirmed. */
+static void test_force_boot(void **state)
+{
+    uint64_t generation;
+
+    (void)state;
+    scenario_init(3);
+    scenario_protect();
+    scenario_power_off(0);
+    scenario_power_off(1);
+    scenario_event(2, KMR_EVENT_START);
+    scenario_event(2, KMR_EVENT_PROMOTE);
+    scenario_run(60000);
+    assert_false(kmr_phase_has_qemu(scenario_pair(2)->phase));
+    generation = scenario_pair(2)->consensus.record.generation;
+    scenario_clear_log();
+    scenario_event(2, KMR_EVENT_FORCE_BOOT);
+    scenario_event(2, KMR_EVENT_PROMOTE);
+    scenario_run(1000);
+    scenario_expect("node3 FORCED: down, an operator says; may lose data\n"
+                    "node3 IDLE -> BOOTING (promoted by Pacemaker)\n"
+                    "node3 BOOTING -> DEGRADED (the guest boots)\n");
+    assert_true(scenario_pair(2)->consensus.record.generation >
+                generation + KMR_FORCED_GENERATIONS);
+    /* A returning node accepts the forced record. */
+    scenario_power_on(0);
+    scenario_event(0, KMR_EVENT_START);
+    scenario_run(10000);
+    assert_true(kmr_pair_owns(scenario_pair(2)));
+    assert_true(scenario_pair(0)->consensus.record.generation ==
+                scenario_pair(2)->consensus.record.generation);
+}
+
+/* force-boot is refused while any node is known to have a QEMU of the VM. */
+static void test_force_boot_refused(void **state)
+{
+    uint64_t generation;
+
+    (void)state;
+    scenario_init(3);
+    scenario_protect();
+    generation = scenario_pair(2)->consensus.record.generation;
+    for (unsigned i = 0; i < 3; i++) {
+        scenario_event(i, KMR_EVENT_FORCE_BOOT);
+        assert_true(scenario_pair(i)->consensus.record.generation ==
+                    generation);
+    }
+    scenario_expect("node1 not forced: a QEMU of it is here\n"
+                    "node2 not forced: a QEMU of it is here\n"
+                    "node3 not forced: another node has a QEMU of it\n");
+}
+
+int main(void)
+{
+    static const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_stopped_daemon_gives_up_vote),
+        cmocka_unit_test(test_returning_daemon_votes_again),
+        cmocka_unit_test(test_files_lost_while_down),
+        cmocka_unit_test(test_removed_node_loses_vote),
+        cmocka_unit_test(test_node_with_qemu_keeps_vote),
+        cmocka_unit_test(test_force_boot),
+        cmocka_unit_test(test_force_boot_refused),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
