@@ -68,7 +68,8 @@ m4_foreach_w([kmr_flag],
              [-std=gnu11 -Wall -Wextra -Wshadow -Wstrict-prototypes
               -Wmissing-prototypes -Wpointer-arith -Wwrite-strings -Wformat=2 -Wundef -Wvla
               -fno-strict-aliasing -fstack-protector-strong
-              -fstack-clash-protection -fcf-protection -fPIE],
+              -fstack-clash-protection -fcf-protection -fPIE
+              -fzero-init-padding-bits=unions],
              [KMR_ADD_FLAG([KMR_CFLAGS], kmr_flag)
              ])
 m4_foreach([kmr_flag],
