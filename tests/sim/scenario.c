@@ -156,7 +156,6 @@ void scenario_power_off(unsigned n)
         sim_qemu_exit(&sim, sim.node[n].qemu, true);
     }
     sim_node_power_off(&sim, n);
-    scenario_run(2); /* The stream breaks before the membership changes. */
     sim_corosync_reform(&sim);
     scenario_run(SETTLE_MS);
 }

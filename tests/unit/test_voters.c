@@ -170,6 +170,20 @@ static void test_force_boot_refused(void **state)
                     "node3 not forced: another node has a QEMU of it\n");
 }
 
+/* A confirmed fencing restarts a pending claim, which must still succeed. */
+static void test_fencing_during_claim(void **state)
+{
+    (void)state;
+    scenario_init(3);
+    scenario_protect();
+    sim.node[2].script.lag_ms = 30;
+    scenario_power_off(1);
+    assert_int_equal(scenario_pair(0)->claim, KMR_CLAIM_DEGRADED);
+    scenario_confirm_fencing(1);
+    scenario_run(500);
+    assert_int_equal(scenario_pair(0)->phase, KMR_PHASE_DEGRADED);
+}
+
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
@@ -180,6 +194,7 @@ int main(void)
         cmocka_unit_test(test_node_with_qemu_keeps_vote),
         cmocka_unit_test(test_force_boot),
         cmocka_unit_test(test_force_boot_refused),
+        cmocka_unit_test(test_fencing_during_claim),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
