@@ -1,47 +1,57 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 # kemarid and kemarictl; included by Makefile.am.
 kemari_core_sources = \
-	kemarid/core/ocf.c kemarid/core/ocf.h \
-	kemarid/core/wait_reason.c \
-	kemarid/core/nonpromotable.c \
-	kemarid/core/claim.c \
-	kemarid/core/guest_shutdown.c \
-	kemarid/core/health_color.h \
+	kemarid/core/adopt.c kemarid/core/adopt.h \
+	kemarid/core/claim.c kemarid/core/claim.h \
+	kemarid/core/command.h \
 	kemarid/core/consensus.c kemarid/core/consensus.h \
 	kemarid/core/consensus_peers.c kemarid/core/consensus_peers.h \
 	kemarid/core/disks.c kemarid/core/disks.h \
-	kemarid/core/liveness.c \
+	kemarid/core/effect.h \
+	kemarid/core/engine.h \
+	kemarid/core/event.h \
 	kemarid/core/group.c kemarid/core/group.h \
-	kemarid/core/health.c kemarid/core/health.h kemarid/core/health_verdict.h \
+	kemarid/core/guest_fault.c kemarid/core/guest_fault.h \
+	kemarid/core/guest_shutdown.c kemarid/core/guest_shutdown.h \
+	kemarid/core/health.c kemarid/core/health.h \
+	kemarid/core/health_color.h \
+	kemarid/core/health_verdict.h \
 	kemarid/core/heartbeat.c kemarid/core/heartbeat.h \
-	kemarid/core/process.c kemarid/core/process.h \
-	kemarid/core/timeouts.h \
+	kemarid/core/liveness.c kemarid/core/liveness.h \
 	kemarid/core/message.c kemarid/core/message.h \
 	kemarid/core/move_history.c kemarid/core/move_history.h \
 	kemarid/core/network.c kemarid/core/network.h \
 	kemarid/core/nodefence.c kemarid/core/nodefence.h \
-	kemarid/core/vote_queue.c kemarid/core/vote_queue.h \
-	kemarid/core/owner.c \
-	kemarid/core/owner_reconcile.c \
-	kemarid/core/owner_engine.c \
-	kemarid/core/owner_network.c \
-	kemarid/core/command.h kemarid/core/engine.h kemarid/core/event.h \
-	kemarid/core/pair.c kemarid/core/pair.h kemarid/core/pair_priv.h \
+	kemarid/core/nonpromotable.c kemarid/core/nonpromotable.h \
+	kemarid/core/ocf.c kemarid/core/ocf.h \
+	kemarid/core/owner.c kemarid/core/owner.h \
+	kemarid/core/owner_engine.c kemarid/core/owner_engine.h \
+	kemarid/core/owner_network.c kemarid/core/owner_network.h \
+	kemarid/core/owner_reconcile.c kemarid/core/owner_reconcile.h \
+	kemarid/core/pair.c kemarid/core/pair.h \
+	kemarid/core/pair_reconcile.c kemarid/core/pair_reconcile.h \
 	kemarid/core/pair_step.c \
-	kemarid/core/phase.c \
-	kemarid/core/placement.c \
-	kemarid/core/promote.c \
+	kemarid/core/pair_timing.h \
+	kemarid/core/phase.c kemarid/core/phase.h \
+	kemarid/core/placement.c kemarid/core/placement.h \
+	kemarid/core/process.c kemarid/core/process.h \
+	kemarid/core/promote.c kemarid/core/promote.h \
 	kemarid/core/reason.h \
 	kemarid/core/record.c kemarid/core/record.h \
 	kemarid/core/replica.c kemarid/core/replica.h \
-	kemarid/core/replica_boot.c \
-	kemarid/core/replica_lifecycle.c \
-	kemarid/core/reservation.c \
-	kemarid/core/standby.c \
-	kemarid/core/step.c \
+	kemarid/core/replica_boot.c kemarid/core/replica_boot.h \
+	kemarid/core/replica_lifecycle.c kemarid/core/replica_lifecycle.h \
+	kemarid/core/reservation.c kemarid/core/reservation.h \
+	kemarid/core/standby.c kemarid/core/standby.h \
+	kemarid/core/step.c kemarid/core/step.h \
 	kemarid/core/text.c kemarid/core/text.h \
-	kemarid/core/guest_fault.c kemarid/core/guest_fault.h kemarid/core/verify.h \
-	kemarid/core/wire.c kemarid/core/wire.h kemarid/core/wire_codec.h
+	kemarid/core/timeouts.h \
+	kemarid/core/verify.h \
+	kemarid/core/vm_state.c kemarid/core/vm_state.h \
+	kemarid/core/vote_queue.c kemarid/core/vote_queue.h \
+	kemarid/core/wait_reason.c kemarid/core/wait_reason.h \
+	kemarid/core/wire.c kemarid/core/wire.h \
+	kemarid/core/wire_codec.h
 
 # compiled once: for kemarid, the simulator and the unit tests
 noinst_LIBRARIES += kemarid/libkmrcore.a

@@ -1,11 +1,17 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "core/pair_priv.h"
+/*
+ * Connects a pair to the consensus. A claim is this node's proposal for the
+ * next ownership record. This file checks whether a claim is allowed (R4, R5,
+ * R8), builds the proposed record, and handles the outcome.
+ */
+#include "core/claim.h"
 
 #include <string.h>
 
+#include "core/replica_boot.h"
+#include "core/step.h"
 #include "core/text.h"
-
-/* The pair's claims to the record, and what becomes of them. */
+#include "core/wait_reason.h"
 
 /* Describes our instance for the record. */
 static void set_self(const struct kmr_pair *pair, struct kmr_inst *ret_inst)
@@ -16,6 +22,7 @@ static void set_self(const struct kmr_pair *pair, struct kmr_inst *ret_inst)
     ret_inst->boot = pair->boot;
 }
 
+/* Describes the standby that we have synchronized. */
 static void set_candidate(const struct kmr_pair *pair,
                           struct kmr_inst *ret_inst)
 {
@@ -28,11 +35,11 @@ static void set_candidate(const struct kmr_pair *pair,
 }
 
 /*
- * Without us the others have to be enough. While one of them is away, or has
- * lost its file, our vote is needed when we are back.
+ * Returns true if this node may give up its vote. While another voter is
+ * offline or has lost its state file, our vote is needed after our restart.
  */
-static bool can_do_without_us(const struct kmr_pair *pair,
-                              const struct kmr_record *record)
+static bool may_leave(const struct kmr_pair *pair,
+                      const struct kmr_record *record)
 {
     for (unsigned i = 0; i < kmr_record_voters(record); i++) {
         const struct kmr_voter *voter = &record->voters[i];
@@ -48,17 +55,19 @@ static bool can_do_without_us(const struct kmr_pair *pair,
     return kmr_record_voters(record) > 1;
 }
 
-/* If all nodes are present, an absent voter is no longer a node of the
- * cluster. */
-static bool remove_left_over(const struct kmr_pair *pair,
-                             struct kmr_record *next)
+/*
+ * Removes one voter that is no longer in corosync's node list. That is known
+ * only while all listed nodes are online. Returns true if `next` has changed.
+ */
+static bool remove_unlisted_voter(const struct kmr_pair *pair,
+                                  struct kmr_record *next)
 {
-    unsigned there = 1;
+    unsigned online = 1;
 
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
-        there += pair->peers[i].node[0] != '\0' && pair->peers[i].present;
+        online += pair->peers[i].node[0] != '\0' && pair->peers[i].present;
     }
-    if (pair->consensus.nodes == 0 || there < pair->consensus.nodes) {
+    if (pair->consensus.nodes == 0 || online < pair->consensus.nodes) {
         return false;
     }
     for (unsigned i = 0; i < kmr_record_voters(next); i++) {
@@ -73,26 +82,28 @@ static bool remove_left_over(const struct kmr_pair *pair,
     return false;
 }
 
-/* Adds a voter, changes its id, or removes it. False: no change. */
+/*
+ * Makes at most one change to the voters of `next`: adds a node, updates the ID
+ * of its state file, or removes it. Returns false if no change is needed.
+ */
 static bool change_voters(const struct kmr_pair *pair, struct kmr_record *next)
 {
-    const struct kmr_consensus *agreed = &pair->consensus;
-    bool votes = kmr_consensus_is_voter(agreed);
+    const struct kmr_consensus *consensus = &pair->consensus;
+    bool is_voter = kmr_consensus_is_voter(consensus);
 
     if (pair->leaving) {
-        if (!kmr_record_voter(next, pair->node) ||
-            !can_do_without_us(pair, next)) {
+        if (!kmr_record_voter(next, pair->node) || !may_leave(pair, next)) {
             return false;
         }
         kmr_record_remove_voter(next, pair->node);
         return true;
     }
-    if (!votes && agreed->id[0] != '\0') {
-        return kmr_record_add_voter(next, pair->node, agreed->id);
+    if (!is_voter && consensus->id[0] != '\0') {
+        return kmr_record_add_voter(next, pair->node, consensus->id);
     }
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
         const struct kmr_peer *peer = &pair->peers[i];
-        const char *id = kmr_consensus_id_of(agreed, peer->node);
+        const char *id = kmr_consensus_id_of(consensus, peer->node);
         const struct kmr_voter *voter = kmr_record_voter(next, peer->node);
 
         if (peer->node[0] != '\0' && peer->present && id[0] != '\0' &&
@@ -101,18 +112,22 @@ static bool change_voters(const struct kmr_pair *pair, struct kmr_record *next)
             return true;
         }
     }
-    return remove_left_over(pair, next);
+    return remove_unlisted_voter(pair, next);
 }
 
-/* The record that `claim` is for. */
+/*
+ * Builds the record to propose. Returns false if there is nothing to propose.
+ */
 static bool make_record(const struct kmr_pair *pair, enum kmr_claim claim,
                         struct kmr_record *ret_next)
 {
     const struct kmr_record *record = &pair->consensus.record;
-    const struct kmr_voter *gone = kmr_consensus_fenced_peer(&pair->consensus);
-    bool same = claim == KMR_CLAIM_DOWN || claim == KMR_CLAIM_VOTERS;
+    const struct kmr_voter *fenced =
+        kmr_consensus_fenced_peer(&pair->consensus);
+    bool same_owner = claim == KMR_CLAIM_DOWN || claim == KMR_CLAIM_VOTERS;
 
-    kmr_record_next(record, same ? record->owner.id : pair->instance, ret_next);
+    kmr_record_next(record, same_owner ? record->owner.id : pair->instance,
+                    ret_next);
     ret_next->mode = KMR_MODE_DEGRADED;
     switch (claim) {
     case KMR_CLAIM_NONE:
@@ -143,8 +158,8 @@ static bool make_record(const struct kmr_pair *pair, enum kmr_claim claim,
         return change_voters(pair, ret_next);
     }
     kmr_replica_fill_record(pair, claim, ret_next);
-    if (gone) {
-        kmr_record_remove_voter(ret_next, gone->node);
+    if (fenced) {
+        kmr_record_remove_voter(ret_next, fenced->node);
     }
     return true;
 }
@@ -157,7 +172,6 @@ bool kmr_claim_voters_wanted(const struct kmr_pair *pair)
            make_record(pair, KMR_CLAIM_VOTERS, &next);
 }
 
-/* R8, with the resource's parameters */
 enum kmr_blocker kmr_pair_may_boot(const struct kmr_pair *pair)
 {
     const struct kmr_record *record = &pair->consensus.record;
@@ -165,7 +179,7 @@ enum kmr_blocker kmr_pair_may_boot(const struct kmr_pair *pair)
     if (pair->disks.replicated) {
         return kmr_replica_may_boot(pair);
     }
-    /* The next record would call every node's copy current. */
+    /* A record for shared disks would declare every stale replica current. */
     if (record->replicated && !kmr_record_is_forced(record)) {
         return KMR_BLOCKER_NOT_SHARED;
     }
@@ -210,11 +224,6 @@ bool kmr_claim_may_force(struct kmr_step *step)
     return true;
 }
 
-/*
- * R8: an operator says that nothing of the VM runs anywhere. Not agreed with
- * anybody: the generation is beyond all that the others may decide meanwhile,
- * and this node is the only voter.
- */
 void kmr_claim_force(struct kmr_step *step, const struct kmr_data_version *data)
 {
     struct kmr_pair *pair = step->pair;
@@ -232,20 +241,22 @@ void kmr_claim_force(struct kmr_step *step, const struct kmr_data_version *data)
     kmr_step_log(step, "FORCED: down, an operator says; may lose data");
 }
 
-/* A node is back whose claim to leave was never decided. The next takeover
- * would adopt that claim, and lose a voter just when it needs one. */
+/*
+ * Returns true if a node has rejoined whose removal from the voters was
+ * accepted here but never decided. Paxos would make the next takeover complete
+ * that removal, just when the vote is needed.
+ */
 static bool leave_is_pending(const struct kmr_step *step)
 {
-    const struct kmr_consensus *agreed = &step->pair->consensus;
+    const struct kmr_consensus *consensus = &step->pair->consensus;
     const struct kmr_event *event = step->event;
 
     return event->type == KMR_EVENT_RECORD && event->record.voter[0] != '\0' &&
-           agreed->accepted.round != 0 &&
-           kmr_record_voter(&agreed->record, event->record.node) &&
-           !kmr_record_voter(&agreed->value, event->record.node);
+           consensus->accepted.round != 0 &&
+           kmr_record_voter(&consensus->record, event->record.node) &&
+           !kmr_record_voter(&consensus->value, event->record.node);
 }
 
-/* R3, two voters: what may the other one have decided while we were away? */
 void kmr_claim_probe(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
@@ -263,29 +274,30 @@ void kmr_claim_probe(struct kmr_step *step)
 }
 
 /* R5: a claim waits until enough voters are present to decide it. */
-static bool majority_is_there(const struct kmr_pair *pair)
+static bool majority_is_online(const struct kmr_pair *pair)
 {
-    const struct kmr_consensus *agreed = &pair->consensus;
-    unsigned voters = kmr_record_voters(&agreed->record);
-    unsigned there = 0;
+    const struct kmr_consensus *consensus = &pair->consensus;
+    unsigned voters = kmr_record_voters(&consensus->record);
+    unsigned online = 0;
 
-    if (agreed->record.generation == 0) {
-        return agreed->nodes != 0 && agreed->online > agreed->nodes / 2;
+    if (consensus->record.generation == 0) {
+        return consensus->nodes != 0 &&
+               consensus->online > consensus->nodes / 2;
     }
     for (unsigned i = 0; i < voters; i++) {
-        const struct kmr_voter *voter = &agreed->record.voters[i];
+        const struct kmr_voter *voter = &consensus->record.voters[i];
         const struct kmr_peer *peer = kmr_pair_peer(pair, voter->node);
 
-        there +=
-            (kmr_text_equal(voter->node, pair->node) ||
-             (peer && peer->present)) &&
-            kmr_text_equal(kmr_consensus_id_of(agreed, voter->node), voter->id);
+        online += (kmr_text_equal(voter->node, pair->node) ||
+                   (peer && peer->present)) &&
+                  kmr_text_equal(kmr_consensus_id_of(consensus, voter->node),
+                                 voter->id);
     }
-    return there > voters / 2 || kmr_consensus_fenced_peer(agreed);
+    return online > voters / 2 || kmr_consensus_fenced_peer(consensus);
 }
 
-/* Has every present peer looked for a domain that was started by hand? */
-static bool all_have_looked(const struct kmr_pair *pair)
+/* Returns true if all online peers have checked for an unmanaged domain. */
+static bool all_peers_reported(const struct kmr_pair *pair)
 {
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
         const struct kmr_peer *peer = &pair->peers[i];
@@ -297,12 +309,11 @@ static bool all_have_looked(const struct kmr_pair *pair)
     return true;
 }
 
-/* R4; record.c has what the record itself allows. */
 enum kmr_blocker kmr_claim_blocker(const struct kmr_pair *pair,
                                    enum kmr_claim claim)
 {
     const struct kmr_record *record = &pair->consensus.record;
-    enum kmr_blocker gate = KMR_BLOCKER_NONE;
+    enum kmr_blocker blocker = KMR_BLOCKER_NONE;
 
     switch (claim) {
     case KMR_CLAIM_NONE:
@@ -310,56 +321,58 @@ enum kmr_blocker kmr_claim_blocker(const struct kmr_pair *pair,
     case KMR_CLAIM_VOTERS:
         break;
     case KMR_CLAIM_BOOT:
-        gate = kmr_pair_may_boot(pair);
-        if (gate == KMR_BLOCKER_NONE &&
-            (!pair->synced || !all_have_looked(pair))) {
-            gate = KMR_BLOCKER_NOT_SYNCED; /* somebody may know better */
+        blocker = kmr_pair_may_boot(pair);
+        if (blocker == KMR_BLOCKER_NONE &&
+            (!pair->synced || !all_peers_reported(pair))) {
+            /* A peer may have a newer record. */
+            blocker = KMR_BLOCKER_NOT_SYNCED;
         }
-        if (gate == KMR_BLOCKER_NONE && pair->disks.replicated &&
+        if (blocker == KMR_BLOCKER_NONE && pair->disks.replicated &&
             (pair->disks.request.op != KMR_STORE_NONE || pair->disks.failed)) {
-            gate = KMR_BLOCKER_UNINSPECTED;
+            blocker = KMR_BLOCKER_UNINSPECTED;
         }
-        if (gate == KMR_BLOCKER_NONE && kmr_pair_unmanaged_node(pair)) {
-            gate = KMR_BLOCKER_UNMANAGED;
+        if (blocker == KMR_BLOCKER_NONE && kmr_pair_unmanaged_node(pair)) {
+            blocker = KMR_BLOCKER_UNMANAGED;
         }
         break;
     case KMR_CLAIM_PAIR:
-        gate = kmr_record_may_pair(record, pair->instance);
+        blocker = kmr_record_may_pair(record, pair->instance);
         break;
     case KMR_CLAIM_DEGRADED:
-        gate = kmr_record_may_degrade(record, pair->instance);
+        blocker = kmr_record_may_degrade(record, pair->instance);
         break;
     case KMR_CLAIM_TAKEOVER:
-        gate = kmr_record_may_take_over(record, pair->instance);
+        blocker = kmr_record_may_take_over(record, pair->instance);
         break;
     }
-    if (gate == KMR_BLOCKER_NONE && !majority_is_there(pair)) {
-        gate = KMR_BLOCKER_NO_MAJORITY;
+    if (blocker == KMR_BLOCKER_NONE && !majority_is_online(pair)) {
+        blocker = KMR_BLOCKER_NO_MAJORITY;
     }
-    return gate;
+    return blocker;
 }
 
 void kmr_claim_report_blocker(struct kmr_step *step, enum kmr_claim claim,
-                              enum kmr_blocker gate)
+                              enum kmr_blocker blocker)
 {
     struct kmr_pair *pair = step->pair;
     char text[KMR_REASON_MAX];
 
-    if (gate == KMR_BLOCKER_UNINSPECTED &&
+    if (blocker == KMR_BLOCKER_UNINSPECTED &&
         pair->disks.request.op != KMR_STORE_NONE) {
-        return; /* Each boot waits for that, and only for a moment. */
+        return; /* Every boot waits briefly for this, so it is not logged. */
     }
-    /* A node that is away now, or back, changes what helps. */
-    kmr_wait_reason_format(pair, claim, gate, text);
-    if (pair->logged_blocker == gate && kmr_text_equal(pair->reason, text)) {
+    /* The advice can change while the blocker stays the same. */
+    kmr_wait_reason_format(pair, claim, blocker, text);
+    if (pair->logged_blocker == blocker && kmr_text_equal(pair->reason, text)) {
         return;
     }
-    pair->logged_blocker = gate;
+    pair->logged_blocker = blocker;
     kmr_step_set_reason(pair, KMR_REASON_BLOCKED, text);
     kmr_step_log(step, text);
 }
 
-static bool came_true(const struct kmr_pair *pair, enum kmr_claim claim)
+/* Returns true if the decided record is the one that `claim` asked for. */
+static bool claim_succeeded(const struct kmr_pair *pair, enum kmr_claim claim)
 {
     const struct kmr_record *record = &pair->consensus.record;
     bool ours = kmr_inst_is(&record->owner, pair->instance);
@@ -380,7 +393,8 @@ static bool came_true(const struct kmr_pair *pair, enum kmr_claim claim)
     return false;
 }
 
-static void decided(struct kmr_step *step)
+/* Finishes the pending claim when a new record is decided. */
+static void on_decided(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     enum kmr_claim claim = pair->claim;
@@ -389,7 +403,7 @@ static void decided(struct kmr_step *step)
     pair->claim = KMR_CLAIM_NONE;
     pair->proposed = false;
     pair->logged_blocker = KMR_BLOCKER_NONE;
-    if (came_true(pair, claim)) {
+    if (claim_succeeded(pair, claim)) {
         return;
     }
     kmr_text_add(text, sizeof(text), kmr_claim_text(claim));
@@ -412,12 +426,12 @@ void kmr_claim_apply_output(struct kmr_step *step,
         kmr_step_effect(step, KMR_EFFECT_PERSIST);
     }
     if (out->decided) {
-        decided(step);
+        on_decided(step);
     }
 }
 
-/* Kills our standby if the new record goes on without it. */
-static void superseded(struct kmr_step *step)
+/* Kills the local standby if the new record no longer names it. */
+static void kill_superseded_standby(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     const struct kmr_record *record = &pair->consensus.record;
@@ -451,7 +465,7 @@ void kmr_claim_on_message(struct kmr_step *step)
     }
     kmr_claim_apply_output(step, &out);
     if (out.decided && was_standby) {
-        superseded(step);
+        kill_superseded_standby(step);
     }
 }
 

@@ -8,23 +8,23 @@
  * time: KMR_EFFECT_COMMAND starts it, and KMR_EVENT_DONE reports its result.
  */
 
-#define KMR_COMMANDS(X)                               \
-    X(NONE, "none")                                   \
-    X(CREATE_PRIMARY, "start the domain")             \
-    X(CREATE_STANDBY, "start the standby's domain")   \
-    X(PREPARE, "prepare the standby")                 \
-    X(SYNC, "start the synchronisation")              \
-    X(CONFIRM, "confirm")                             \
-    X(RELEASE, "release")                             \
-    X(TAKEOVER, "take over")                          \
-    X(HANDOVER, "hand over")                          \
-    X(SHUTDOWN, "shut the guest down")                \
-    X(RETRY_IO, "try the failed requests again")      \
-    X(REPORT_IO, "let the guest have its I/O errors") \
-    X(RESTART, "restart the guest")                   \
-    X(DUMP, "dump the guest's memory")                \
-    X(QUERY, "ask the engine")                        \
-    X(RESERVE, "reserve the disks")                   \
+#define KMR_COMMANDS(X)                                               \
+    X(NONE, "none")                                                   \
+    X(CREATE_PRIMARY, "start the domain")                             \
+    X(CREATE_STANDBY, "start the standby's domain")                   \
+    X(PREPARE, "prepare the standby")                                 \
+    X(SYNC, "start the synchronisation")                              \
+    X(CONFIRM, "confirm") /* Release output on acknowledgment. */     \
+    X(RELEASE, "release") /* Release all output; stop replicating. */ \
+    X(TAKEOVER, "take over")                                          \
+    X(HANDOVER, "hand over")                                          \
+    X(SHUTDOWN, "shut the guest down")                                \
+    X(RETRY_IO, "try the failed requests again")                      \
+    X(REPORT_IO, "let the guest have its I/O errors")                 \
+    X(RESTART, "restart the guest")                                   \
+    X(DUMP, "dump the guest's memory")                                \
+    X(QUERY, "ask the engine")                                        \
+    X(RESERVE, "reserve the disks")                                   \
     X(PREEMPT, "cut the old owner off")
 enum kmr_command {
 #define X(name, text) KMR_COMMAND_##name,

@@ -1,24 +1,26 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Paxos: the voters agree on the next record of one VM (R3). */
-#include "core/consensus_peers.h"
+/* The learner, acceptor and proposer of Paxos. See consensus.h (R3). */
+#include "core/consensus.h"
 
 #include <string.h>
 
+#include "core/consensus_peers.h"
 #include "core/text.h"
 
 #define X(name, text) text,
 KMR_TEXT_OF(kmr_paxos_text, kmr_paxos_kind, KMR_PAXOS_KINDS(X))
 #undef X
 
-void kmr_consensus_init(struct kmr_consensus *us, const char *node)
+void kmr_consensus_init(struct kmr_consensus *self, const char *node)
 {
-    memset(us, 0, sizeof(*us));
-    kmr_text_set(us->node, sizeof(us->node), node);
-    us->online = 1;
+    memset(self, 0, sizeof(*self));
+    kmr_text_set(self->node, sizeof(self->node), node);
+    self->online = 1;
 }
 
-/* < 0, 0, > 0 as strcmp(). */
-static int compare(const struct kmr_ballot *a, const struct kmr_ballot *b)
+/* Orders two ballots. The result is as for strcmp(). */
+static int compare_ballots(const struct kmr_ballot *a,
+                           const struct kmr_ballot *b)
 {
     if (a->round != b->round) {
         return a->round < b->round ? -1 : 1;
@@ -26,27 +28,17 @@ static int compare(const struct kmr_ballot *a, const struct kmr_ballot *b)
     return strcmp(a->id, b->id);
 }
 
-static uint64_t next_generation(const struct kmr_consensus *us)
+static uint64_t next_generation(const struct kmr_consensus *self)
 {
-    return us->record.generation + 1;
+    return self->record.generation + 1;
 }
 
-bool kmr_consensus_is_voter(const struct kmr_consensus *us)
-{
-    const struct kmr_voter *voter = kmr_record_voter(&us->record, us->node);
+/* ---- Output ---- */
 
-    if (us->record.generation == 0) {
-        /* A lost state file may have held a record or a promise. */
-        return !us->lost;
-    }
-    return voter && us->id[0] != '\0' && kmr_text_equal(voter->id, us->id);
-}
-
-/* ---- sending ---- */
-
-static struct kmr_paxos *add(struct kmr_consensus *us,
-                             struct kmr_consensus_out *out,
-                             enum kmr_paxos_kind kind, bool durable)
+/* Appends a message to `out`. In a full list, it replaces the last one. */
+static struct kmr_paxos *add_message(struct kmr_consensus *self,
+                                     struct kmr_consensus_out *out,
+                                     enum kmr_paxos_kind kind, bool durable)
 {
     unsigned at =
         out->count < KMR_CONSENSUS_OUT_MAX ? out->count++ : out->count - 1;
@@ -54,196 +46,207 @@ static struct kmr_paxos *add(struct kmr_consensus *us,
 
     memset(msg, 0, sizeof(*msg));
     msg->kind = kind;
-    msg->generation = next_generation(us);
+    msg->generation = next_generation(self);
     out->durable[at] = durable;
     return msg;
 }
 
-static void send_decided(struct kmr_consensus *us,
+static void send_decided(struct kmr_consensus *self,
                          struct kmr_consensus_out *out)
 {
-    struct kmr_paxos *msg = add(us, out, KMR_PAXOS_DECIDED, false);
+    struct kmr_paxos *msg = add_message(self, out, KMR_PAXOS_DECIDED, false);
 
-    msg->generation = us->record.generation;
-    msg->value = us->record;
+    msg->generation = self->record.generation;
+    msg->value = self->record;
 }
 
-static void persist(struct kmr_consensus *us, const char *fresh,
+/* Requests a write of the state file. A new file gets the ID `fresh`. */
+static void persist(struct kmr_consensus *self, const char *fresh,
                     struct kmr_consensus_out *out)
 {
-    if (us->id[0] == '\0') {
-        kmr_text_set(us->id, sizeof(us->id), fresh);
+    if (self->id[0] == '\0') {
+        kmr_text_set(self->id, sizeof(self->id), fresh);
     }
-    us->writes++;
+    self->writes++;
     out->persist = true;
 }
 
-/* ---- learning ---- */
+/* ---- Learner ---- */
 
-static void forget_claim(struct kmr_consensus *us)
+static void reset_proposer(struct kmr_consensus *self)
 {
-    us->proposer = KMR_PROPOSER_IDLE;
-    us->probing = false;
-    us->tally_count = 0;
-    us->attempts = 0;
-    us->deadline_ms = 0;
+    self->proposer = KMR_PROPOSER_IDLE;
+    self->probing = false;
+    self->tally_count = 0;
+    self->attempts = 0;
+    self->deadline_ms = 0;
 }
 
-static void learn(struct kmr_consensus *us, const struct kmr_record *record,
+/* Merges a decided record. A newer one begins the next Paxos instance. */
+static void learn(struct kmr_consensus *self, const struct kmr_record *record,
                   const char *fresh, struct kmr_consensus_out *out)
 {
     bool newer;
 
-    struct kmr_record before = us->record;
+    struct kmr_record before = self->record;
 
-    if (!kmr_record_learn(&us->record, record, &newer)) {
+    if (!kmr_record_learn(&self->record, record, &newer)) {
         return;
     }
-    persist(us, fresh, out);
+    persist(self, fresh, out);
     if (newer) {
-        kmr_consensus_peers_prune(us, &before);
-        /* Promises were of a generation that is decided now. */
-        memset(&us->promised, 0, sizeof(us->promised));
-        memset(&us->accepted, 0, sizeof(us->accepted));
-        memset(&us->value, 0, sizeof(us->value));
-        forget_claim(us);
-        us->highest_round = 0;
-        us->lost = false;
+        kmr_consensus_peers_prune(self, &before);
+        /* The acceptor's state belonged to the instance that is decided now. */
+        memset(&self->promised, 0, sizeof(self->promised));
+        memset(&self->accepted, 0, sizeof(self->accepted));
+        memset(&self->value, 0, sizeof(self->value));
+        reset_proposer(self);
+        self->highest_round = 0;
+        self->lost = false;
         out->decided = true;
     }
 }
 
-void kmr_consensus_learn(struct kmr_consensus *us, const char *node,
+void kmr_consensus_learn(struct kmr_consensus *self, const char *node,
                          const struct kmr_record *record, const char *id,
                          const char *fresh, struct kmr_consensus_out *out)
 {
-    struct kmr_consensus_peer *other = kmr_consensus_peers_get(us, node);
+    struct kmr_consensus_peer *other = kmr_consensus_peers_get(self, node);
 
-    learn(us, record, fresh, out);
-    kmr_consensus_peers_update(us, node, id, 0);
+    learn(self, record, fresh, out);
+    kmr_consensus_peers_update(self, node, id, 0);
     if (other && id[0] == '\0') {
-        other->id[0] = '\0'; /* it gives up its vote, or has none */
+        other->id[0] = '\0'; /* The node has no vote, or is giving it up. */
     }
 }
 
-/* ---- the voter ---- */
+/* ---- Acceptor ---- */
 
-/* False: the message is of another generation, and is dealt with. */
-static bool is_current(struct kmr_consensus *us, const struct kmr_paxos *msg,
+/*
+ * Returns true if `msg` belongs to the open Paxos instance. A sender that lags
+ * behind is sent the decided record.
+ */
+static bool is_current(struct kmr_consensus *self, const struct kmr_paxos *msg,
                        struct kmr_consensus_out *out)
 {
-    if (msg->generation < next_generation(us)) {
-        send_decided(us, out);
+    if (msg->generation < next_generation(self)) {
+        send_decided(self, out);
         return false;
     }
-    return msg->generation == next_generation(us);
+    return msg->generation == next_generation(self);
 }
 
 /*
- * Somebody remembers more writes of our file than it has: it is an old copy.
- * What was promised since is forgotten, so it is as good as lost.
+ * Returns true if the proposer has seen more writes of our state file than the
+ * file records. Then the file is an old copy, which lacks promises. The node
+ * takes a new ID, and so does not vote until a record admits it again.
  */
-static bool rolled_back(struct kmr_consensus *us, const struct kmr_paxos *msg,
-                        const char *fresh, struct kmr_consensus_out *out)
+static bool detect_rollback(struct kmr_consensus *self,
+                            const struct kmr_paxos *msg, const char *fresh,
+                            struct kmr_consensus_out *out)
 {
     for (unsigned i = 0; i < kmr_record_voters(&msg->base); i++) {
         const struct kmr_voter *voter = &msg->base.voters[i];
 
-        if (kmr_consensus_is_local(us, voter->node) && us->id[0] != '\0' &&
-            kmr_text_equal(voter->id, us->id) && msg->seen[i] > us->writes) {
-            kmr_text_set(us->id, sizeof(us->id), fresh);
-            us->writes = 0;
-            memset(&us->promised, 0, sizeof(us->promised));
-            memset(&us->accepted, 0, sizeof(us->accepted));
-            us->lost = true;
-            persist(us, fresh, out);
+        if (kmr_consensus_is_local(self, voter->node) && self->id[0] != '\0' &&
+            kmr_text_equal(voter->id, self->id) &&
+            msg->seen[i] > self->writes) {
+            kmr_text_set(self->id, sizeof(self->id), fresh);
+            self->writes = 0;
+            memset(&self->promised, 0, sizeof(self->promised));
+            memset(&self->accepted, 0, sizeof(self->accepted));
+            self->lost = true;
+            persist(self, fresh, out);
             return true;
         }
     }
     return false;
 }
 
-static void reject(struct kmr_consensus *us, const struct kmr_ballot *ballot,
+static void reject(struct kmr_consensus *self, const struct kmr_ballot *ballot,
                    struct kmr_consensus_out *out)
 {
-    struct kmr_paxos *msg = add(us, out, KMR_PAXOS_REJECT, false);
+    struct kmr_paxos *msg = add_message(self, out, KMR_PAXOS_REJECT, false);
 
     msg->ballot = *ballot;
-    msg->other = us->promised;
+    msg->other = self->promised;
 }
 
-static void on_prepare(struct kmr_consensus *us, const struct kmr_paxos *msg,
+/* Phase 1b: promises to accept no lower ballot. */
+static void on_prepare(struct kmr_consensus *self, const struct kmr_paxos *msg,
                        const char *fresh, struct kmr_consensus_out *out)
 {
-    struct kmr_paxos *answer;
+    struct kmr_paxos *reply;
 
-    learn(us, &msg->base, fresh, out);
-    if (rolled_back(us, msg, fresh, out) || !is_current(us, msg, out) ||
-        !kmr_consensus_is_voter(us)) {
+    learn(self, &msg->base, fresh, out);
+    if (detect_rollback(self, msg, fresh, out) || !is_current(self, msg, out) ||
+        !kmr_consensus_is_voter(self)) {
         return;
     }
-    if (compare(&msg->ballot, &us->promised) < 0) {
-        reject(us, &msg->ballot, out);
+    if (compare_ballots(&msg->ballot, &self->promised) < 0) {
+        reject(self, &msg->ballot, out);
         return;
     }
-    us->promised = msg->ballot;
-    persist(us, fresh, out);
-    answer = add(us, out, KMR_PAXOS_PROMISE, true);
-    answer->ballot = us->promised;
-    answer->other = us->accepted;
-    answer->value = us->value;
-    kmr_text_set(answer->id, sizeof(answer->id), us->id);
-    answer->writes = us->writes;
+    self->promised = msg->ballot;
+    persist(self, fresh, out);
+    reply = add_message(self, out, KMR_PAXOS_PROMISE, true);
+    reply->ballot = self->promised;
+    reply->other = self->accepted;
+    reply->value = self->value;
+    kmr_text_set(reply->id, sizeof(reply->id), self->id);
+    reply->writes = self->writes;
 }
 
-static void on_accept(struct kmr_consensus *us, const struct kmr_paxos *msg,
+/* Phase 2b: accepts the value, unless a higher ballot was promised. */
+static void on_accept(struct kmr_consensus *self, const struct kmr_paxos *msg,
                       const char *fresh, struct kmr_consensus_out *out)
 {
-    struct kmr_paxos *answer;
+    struct kmr_paxos *reply;
 
-    if (!is_current(us, msg, out) || !kmr_consensus_is_voter(us)) {
+    if (!is_current(self, msg, out) || !kmr_consensus_is_voter(self)) {
         return;
     }
-    if (compare(&msg->ballot, &us->promised) < 0) {
-        reject(us, &msg->ballot, out);
+    if (compare_ballots(&msg->ballot, &self->promised) < 0) {
+        reject(self, &msg->ballot, out);
         return;
     }
-    us->promised = us->accepted = msg->ballot;
-    us->value = msg->value;
-    persist(us, fresh, out);
-    answer = add(us, out, KMR_PAXOS_ACCEPTED, true);
-    answer->ballot = msg->ballot;
-    kmr_text_set(answer->id, sizeof(answer->id), us->id);
-    answer->writes = us->writes;
+    self->promised = self->accepted = msg->ballot;
+    self->value = msg->value;
+    persist(self, fresh, out);
+    reply = add_message(self, out, KMR_PAXOS_ACCEPTED, true);
+    reply->ballot = msg->ballot;
+    kmr_text_set(reply->id, sizeof(reply->id), self->id);
+    reply->writes = self->writes;
 }
 
-/* ---- the proposer ---- */
+/* ---- Proposer ---- */
 
-static void begin(struct kmr_consensus *us, uint64_t now_ms, const char *fresh,
-                  struct kmr_consensus_out *out)
+/* Phase 1a: sends PREPARE with a ballot above all that this node has seen. */
+static void begin_ballot(struct kmr_consensus *self, uint64_t now_ms,
+                         const char *fresh, struct kmr_consensus_out *out)
 {
     struct kmr_paxos *msg;
 
-    if (us->promised.round > us->highest_round) {
-        us->highest_round = us->promised.round;
+    if (self->promised.round > self->highest_round) {
+        self->highest_round = self->promised.round;
     }
-    us->highest_round++;
-    us->ballot.round = us->highest_round;
-    kmr_text_set(us->ballot.id, sizeof(us->ballot.id), fresh);
-    memset(&us->highest_accepted, 0, sizeof(us->highest_accepted));
-    us->proposal = us->desired;
-    us->tally_count = 0;
-    us->attempts++;
-    us->proposer = KMR_PROPOSER_PREPARING;
-    us->began_ms = now_ms;
-    us->deadline_ms = now_ms + KMR_ROUND_MS;
-    msg = add(us, out, KMR_PAXOS_PREPARE, false);
-    msg->ballot = us->ballot;
-    msg->base = us->record;
-    for (unsigned i = 0; i < kmr_record_voters(&us->record); i++) {
-        const struct kmr_voter *voter = &us->record.voters[i];
+    self->highest_round++;
+    self->ballot.round = self->highest_round;
+    kmr_text_set(self->ballot.id, sizeof(self->ballot.id), fresh);
+    memset(&self->highest_accepted, 0, sizeof(self->highest_accepted));
+    self->proposal = self->desired;
+    self->tally_count = 0;
+    self->attempts++;
+    self->proposer = KMR_PROPOSER_PREPARING;
+    self->began_ms = now_ms;
+    self->deadline_ms = now_ms + KMR_ROUND_MS;
+    msg = add_message(self, out, KMR_PAXOS_PREPARE, false);
+    msg->ballot = self->ballot;
+    msg->base = self->record;
+    for (unsigned i = 0; i < kmr_record_voters(&self->record); i++) {
+        const struct kmr_voter *voter = &self->record.voters[i];
         const struct kmr_consensus_peer *other =
-            kmr_consensus_peers_find(us, voter->node);
+            kmr_consensus_peers_find(self, voter->node);
 
         if (other && kmr_text_equal(other->id, voter->id)) {
             msg->seen[i] = other->writes;
@@ -251,322 +254,303 @@ static void begin(struct kmr_consensus *us, uint64_t now_ms, const char *fresh,
     }
 }
 
-/* Waits a random time before the next ballot. Each lost ballot widens the
- * range, up to a limit. */
-static void lost_ballot(struct kmr_consensus *us, uint64_t now_ms,
-                        const char *fresh)
+/*
+ * Schedules the next ballot, with a randomized exponential backoff against
+ * dueling proposers. The UUID `fresh` is the source of randomness.
+ */
+static void back_off(struct kmr_consensus *self, uint64_t now_ms,
+                     const char *fresh)
 {
     uint64_t span_ms = KMR_BALLOT_MIN_MS;
-    uint64_t spread = 0;
+    uint64_t jitter = 0;
 
-    for (unsigned i = 1; i < us->attempts && span_ms < KMR_BALLOT_MAX_MS; i++) {
+    for (unsigned i = 1; i < self->attempts && span_ms < KMR_BALLOT_MAX_MS;
+         i++) {
         span_ms *= 2;
     }
     for (const char *at = fresh; *at != '\0'; at++) {
-        spread = spread * 31 + (unsigned char)*at;
+        jitter = jitter * 31 + (unsigned char)*at;
     }
-    us->proposer = KMR_PROPOSER_WAITING;
-    us->deadline_ms = now_ms + KMR_BALLOT_MIN_MS + spread % (span_ms + 1);
+    self->proposer = KMR_PROPOSER_WAITING;
+    self->deadline_ms = now_ms + KMR_BALLOT_MIN_MS + jitter % (span_ms + 1);
 }
 
-void kmr_consensus_claim(struct kmr_consensus *us,
+void kmr_consensus_claim(struct kmr_consensus *self,
                          const struct kmr_record *wanted, uint64_t now_ms,
                          const char *fresh, struct kmr_consensus_out *out)
 {
-    us->desired = *wanted;
-    if (us->proposer == KMR_PROPOSER_IDLE || us->probing) {
-        us->probing = false;
-        begin(us, now_ms, fresh, out);
+    self->desired = *wanted;
+    if (self->proposer == KMR_PROPOSER_IDLE || self->probing) {
+        self->probing = false;
+        begin_ballot(self, now_ms, fresh, out);
     }
 }
 
-void kmr_consensus_force(struct kmr_consensus *us,
+void kmr_consensus_force(struct kmr_consensus *self,
                          const struct kmr_data_version *data, const char *fresh,
                          struct kmr_consensus_out *out)
 {
     struct kmr_record record = { .mode = KMR_MODE_DOWN };
 
-    if (us->id[0] == '\0') {
-        kmr_text_set(us->id, sizeof(us->id), fresh);
+    if (self->id[0] == '\0') {
+        kmr_text_set(self->id, sizeof(self->id), fresh);
     }
-    record.generation = us->record.generation + KMR_FORCED_GENERATIONS;
+    record.generation = self->record.generation + KMR_FORCED_GENERATIONS;
     if (data) {
-        /* Only this node's copy is current then. */
+        /* A dead owner on this node makes its replica the only current one. */
         record.replicated = record.owner.dead = true;
         record.data = *data;
-        kmr_text_set(record.owner.node, KMR_NODE_MAX, us->node);
+        kmr_text_set(record.owner.node, KMR_NODE_MAX, self->node);
         kmr_text_set(record.owner.id, KMR_UUID_MAX, fresh);
     }
-    kmr_record_add_voter(&record, us->node, us->id);
-    learn(us, &record, fresh, out);
-    send_decided(us, out);
+    kmr_record_add_voter(&record, self->node, self->id);
+    learn(self, &record, fresh, out);
+    send_decided(self, out);
 }
 
-/* Its promise tells what the peer may have decided without us. */
-void kmr_consensus_probe(struct kmr_consensus *us, uint64_t now_ms,
+void kmr_consensus_probe(struct kmr_consensus *self, uint64_t now_ms,
                          const char *fresh, struct kmr_consensus_out *out)
 {
-    if (us->proposer == KMR_PROPOSER_IDLE) {
-        us->probing = true;
-        begin(us, now_ms, fresh, out);
+    if (self->proposer == KMR_PROPOSER_IDLE) {
+        self->probing = true;
+        begin_ballot(self, now_ms, fresh, out);
     }
 }
 
-void kmr_consensus_retry_now(struct kmr_consensus *us, uint64_t now_ms)
+void kmr_consensus_retry_now(struct kmr_consensus *self, uint64_t now_ms)
 {
-    if (us->proposer == KMR_PROPOSER_IDLE) {
+    if (self->proposer == KMR_PROPOSER_IDLE) {
         return;
     }
-    us->attempts = 0;
-    us->proposer = KMR_PROPOSER_WAITING;
-    us->deadline_ms = now_ms;
+    self->attempts = 0;
+    self->proposer = KMR_PROPOSER_WAITING;
+    self->deadline_ms = now_ms;
 }
 
-static void count(struct kmr_consensus *us, const char *node, const char *id)
+/* Counts a reply once, and only from a state file that the record names. */
+static void count_vote(struct kmr_consensus *self, const char *node,
+                       const char *id)
 {
-    const struct kmr_voter *voter = kmr_record_voter(&us->record, node);
+    const struct kmr_voter *voter = kmr_record_voter(&self->record, node);
 
-    if (us->record.generation != 0 &&
+    if (self->record.generation != 0 &&
         (!voter || !kmr_text_equal(voter->id, id))) {
         return;
     }
-    for (unsigned i = 0; i < us->tally_count; i++) {
-        if (kmr_text_equal(us->tally[i].node, node)) {
+    for (unsigned i = 0; i < self->tally_count; i++) {
+        if (kmr_text_equal(self->tally[i].node, node)) {
             return;
         }
     }
-    if (us->tally_count < KMR_TALLY_MAX) {
-        kmr_text_set(us->tally[us->tally_count].node, KMR_NODE_MAX, node);
-        kmr_text_set(us->tally[us->tally_count].id, KMR_UUID_MAX, id);
-        us->tally_count++;
+    if (self->tally_count < KMR_TALLY_MAX) {
+        kmr_text_set(self->tally[self->tally_count].node, KMR_NODE_MAX, node);
+        kmr_text_set(self->tally[self->tally_count].id, KMR_UUID_MAX, id);
+        self->tally_count++;
     }
 }
 
-/* Of two voters, if we are one: the other. Or NULL. */
-static const struct kmr_voter *other_of_two(const struct kmr_consensus *us)
+/* Returns true if the two-voter exception applies (R3; see consensus.h). */
+static bool own_vote_suffices(const struct kmr_consensus *self)
 {
-    const struct kmr_voter *voters = us->record.voters;
+    const struct kmr_voter *peer = kmr_consensus_fenced_peer(self);
 
-    if (kmr_record_voters(&us->record) != 2 || !kmr_consensus_is_voter(us)) {
-        return NULL;
-    }
-    return kmr_consensus_is_local(us, voters[0].node) ? &voters[1] : &voters[0];
+    return peer && self->tally_count == 1 &&
+           kmr_text_equal(self->tally[0].node, self->node) &&
+           (self->highest_accepted.round != 0 ||
+            !kmr_record_voter(&self->proposal, peer->node));
 }
 
-const struct kmr_voter *kmr_consensus_fenced_peer(
-    const struct kmr_consensus *us)
+/* R5: returns true if the replies so far are a quorum. */
+static bool have_majority(const struct kmr_consensus *self)
 {
-    const struct kmr_voter *peer = other_of_two(us);
-    const struct kmr_consensus_peer *other =
-        peer ? kmr_consensus_peers_find(us, peer->node) : NULL;
+    unsigned voters = self->record.generation == 0
+                          ? self->nodes
+                          : kmr_record_voters(&self->record);
 
-    return other && other->fenced && other->exchanged ? peer : NULL;
+    return (voters != 0 && self->tally_count > voters / 2) ||
+           own_vote_suffices(self);
 }
 
-const struct kmr_voter *kmr_consensus_unprobed_peer(
-    const struct kmr_consensus *us)
-{
-    const struct kmr_voter *peer = other_of_two(us);
-    const struct kmr_consensus_peer *other =
-        peer ? kmr_consensus_peers_find(us, peer->node) : NULL;
-
-    return other && other->exchanged ? NULL : peer;
-}
-
-/* The exception of R3: see docs/design/ownership.md, "Two voters". */
-static bool alone_is_enough(const struct kmr_consensus *us)
-{
-    const struct kmr_voter *peer = kmr_consensus_fenced_peer(us);
-
-    return peer && us->tally_count == 1 &&
-           kmr_text_equal(us->tally[0].node, us->node) &&
-           (us->highest_accepted.round != 0 ||
-            !kmr_record_voter(&us->proposal, peer->node));
-}
-
-/* R5: without a majority nobody decides. The exception is above. */
-static bool have_majority(const struct kmr_consensus *us)
-{
-    unsigned voters =
-        us->record.generation == 0 ? us->nodes : kmr_record_voters(&us->record);
-
-    return (voters != 0 && us->tally_count > voters / 2) || alone_is_enough(us);
-}
-
-static void propose(struct kmr_consensus *us, uint64_t now_ms,
+/* Phase 2a: sends ACCEPT. */
+static void propose(struct kmr_consensus *self, uint64_t now_ms,
                     struct kmr_consensus_out *out)
 {
     struct kmr_paxos *msg;
 
-    if (us->probing && us->highest_accepted.round == 0) {
-        forget_claim(us); /* there is nothing to be decided */
+    if (self->probing && self->highest_accepted.round == 0) {
+        reset_proposer(self); /* The probe found no accepted value. */
         return;
     }
-    if (us->record.generation == 0 && us->highest_accepted.round == 0) {
-        /* The first record: whoever promised is a voter from now on. */
-        memset(us->proposal.voters, 0, sizeof(us->proposal.voters));
-        if (us->id[0] != '\0') { /* else our own promise is still to come */
-            kmr_record_add_voter(&us->proposal, us->node, us->id);
+    if (self->record.generation == 0 && self->highest_accepted.round == 0) {
+        /* In the first record, the nodes that promised become the voters. */
+        memset(self->proposal.voters, 0, sizeof(self->proposal.voters));
+        /* Otherwise our own promise has not arrived yet. */
+        if (self->id[0] != '\0') {
+            kmr_record_add_voter(&self->proposal, self->node, self->id);
         }
-        for (unsigned i = 0; i < us->tally_count; i++) {
-            kmr_record_add_voter(&us->proposal, us->tally[i].node,
-                                 us->tally[i].id);
+        for (unsigned i = 0; i < self->tally_count; i++) {
+            kmr_record_add_voter(&self->proposal, self->tally[i].node,
+                                 self->tally[i].id);
         }
     }
-    us->proposer = KMR_PROPOSER_ACCEPTING;
-    us->tally_count = 0;
-    us->deadline_ms = now_ms + KMR_ROUND_MS;
-    msg = add(us, out, KMR_PAXOS_ACCEPT, false);
-    msg->ballot = us->ballot;
-    msg->value = us->proposal;
+    self->proposer = KMR_PROPOSER_ACCEPTING;
+    self->tally_count = 0;
+    self->deadline_ms = now_ms + KMR_ROUND_MS;
+    msg = add_message(self, out, KMR_PAXOS_ACCEPT, false);
+    msg->ballot = self->ballot;
+    msg->value = self->proposal;
 }
 
-static void on_promise(struct kmr_consensus *us, const char *node,
+/* Collects promises, and adopts the value of the highest accepted ballot. */
+static void on_promise(struct kmr_consensus *self, const char *node,
                        const struct kmr_paxos *msg, uint64_t now_ms,
                        struct kmr_consensus_out *out)
 {
-    if (compare(&msg->ballot, &us->ballot) != 0) {
+    if (compare_ballots(&msg->ballot, &self->ballot) != 0) {
         return;
     }
-    if (compare(&msg->other, &us->accepted) <= 0) {
-        kmr_consensus_peers_set_exchanged(us, node, msg->id);
+    if (compare_ballots(&msg->other, &self->accepted) <= 0) {
+        kmr_consensus_peers_set_exchanged(self, node, msg->id);
     }
-    if (us->proposer != KMR_PROPOSER_PREPARING) {
+    if (self->proposer != KMR_PROPOSER_PREPARING) {
         return;
     }
-    count(us, node, msg->id);
-    if (compare(&msg->other, &us->highest_accepted) > 0) {
-        us->highest_accepted = msg->other;
-        us->proposal = msg->value;
+    count_vote(self, node, msg->id);
+    if (compare_ballots(&msg->other, &self->highest_accepted) > 0) {
+        self->highest_accepted = msg->other;
+        self->proposal = msg->value;
     }
-    if (!have_majority(us)) {
+    if (!have_majority(self)) {
         return;
     }
-    if (us->record.generation == 0 && us->tally_count < us->online &&
-        now_ms < us->began_ms + KMR_GATHER_MS) {
-        us->deadline_ms = us->began_ms + KMR_GATHER_MS;
+    if (self->record.generation == 0 && self->tally_count < self->online &&
+        now_ms < self->began_ms + KMR_GATHER_MS) {
+        self->deadline_ms = self->began_ms + KMR_GATHER_MS;
         return;
     }
-    propose(us, now_ms, out);
+    propose(self, now_ms, out);
 }
 
-static void on_accepted(struct kmr_consensus *us, const char *node,
+/* Collects acceptances. A quorum of them decides the value. */
+static void on_accepted(struct kmr_consensus *self, const char *node,
                         const struct kmr_paxos *msg, const char *fresh,
                         struct kmr_consensus_out *out)
 {
-    struct kmr_record driven = us->proposal;
+    struct kmr_record proposal = self->proposal;
 
-    if (us->proposer != KMR_PROPOSER_ACCEPTING ||
-        compare(&msg->ballot, &us->ballot) != 0) {
+    if (self->proposer != KMR_PROPOSER_ACCEPTING ||
+        compare_ballots(&msg->ballot, &self->ballot) != 0) {
         return;
     }
-    count(us, node, msg->id);
-    if (have_majority(us)) {
-        for (unsigned i = 0; i < us->tally_count; i++) {
-            kmr_consensus_peers_set_exchanged(us, us->tally[i].node,
-                                              us->tally[i].id);
+    count_vote(self, node, msg->id);
+    if (have_majority(self)) {
+        for (unsigned i = 0; i < self->tally_count; i++) {
+            kmr_consensus_peers_set_exchanged(self, self->tally[i].node,
+                                              self->tally[i].id);
         }
-        learn(us, &driven, fresh, out);
-        send_decided(us, out);
+        learn(self, &proposal, fresh, out);
+        send_decided(self, out);
     }
 }
 
-static void on_reject(struct kmr_consensus *us, const struct kmr_paxos *msg,
+static void on_reject(struct kmr_consensus *self, const struct kmr_paxos *msg,
                       uint64_t now_ms, const char *fresh)
 {
-    if ((us->proposer != KMR_PROPOSER_PREPARING &&
-         us->proposer != KMR_PROPOSER_ACCEPTING) ||
-        compare(&msg->ballot, &us->ballot) != 0) {
+    if ((self->proposer != KMR_PROPOSER_PREPARING &&
+         self->proposer != KMR_PROPOSER_ACCEPTING) ||
+        compare_ballots(&msg->ballot, &self->ballot) != 0) {
         return;
     }
-    if (msg->other.round > us->highest_round) {
-        us->highest_round = msg->other.round;
+    if (msg->other.round > self->highest_round) {
+        self->highest_round = msg->other.round;
     }
-    lost_ballot(us, now_ms, fresh);
+    back_off(self, now_ms, fresh);
 }
 
-static bool was_taken(const struct kmr_consensus *us, uint64_t sum)
+static bool is_duplicate(const struct kmr_consensus *self, uint64_t checksum)
 {
-    for (unsigned i = 0; sum != 0 && i < KMR_RECENT_MAX; i++) {
-        if (us->recent[i] == sum) {
+    for (unsigned i = 0; checksum != 0 && i < KMR_RECENT_MAX; i++) {
+        if (self->recent[i] == checksum) {
             return true;
         }
     }
     return false;
 }
 
-void kmr_consensus_receive(struct kmr_consensus *us, const char *node,
+void kmr_consensus_receive(struct kmr_consensus *self, const char *node,
                            const struct kmr_paxos *msg, uint64_t now_ms,
                            const char *fresh, struct kmr_consensus_out *out)
 {
-    if (was_taken(us, msg->checksum)) {
+    if (is_duplicate(self, msg->checksum)) {
         return;
     }
     switch (msg->kind) {
     case KMR_PAXOS_PREPARE:
-        on_prepare(us, msg, fresh, out);
+        on_prepare(self, msg, fresh, out);
         break;
     case KMR_PAXOS_PROMISE:
-        if (msg->generation == next_generation(us)) {
-            on_promise(us, node, msg, now_ms, out);
+        if (msg->generation == next_generation(self)) {
+            on_promise(self, node, msg, now_ms, out);
         }
         break;
     case KMR_PAXOS_REJECT:
-        if (msg->generation == next_generation(us)) {
-            on_reject(us, msg, now_ms, fresh);
+        if (msg->generation == next_generation(self)) {
+            on_reject(self, msg, now_ms, fresh);
         }
         break;
     case KMR_PAXOS_ACCEPT:
-        on_accept(us, msg, fresh, out);
+        on_accept(self, msg, fresh, out);
         break;
     case KMR_PAXOS_ACCEPTED:
-        if (msg->generation == next_generation(us)) {
-            on_accepted(us, node, msg, fresh, out);
+        if (msg->generation == next_generation(self)) {
+            on_accepted(self, node, msg, fresh, out);
         }
         break;
     case KMR_PAXOS_DECIDED:
-        learn(us, &msg->value, fresh, out);
+        learn(self, &msg->value, fresh, out);
         break;
     case KMR_PAXOS_COUNT:
         break;
     }
-    kmr_consensus_peers_update(us, node, msg->id, msg->writes);
-    if (msg->generation <= next_generation(us)) { /* else it was too early */
-        us->recent[us->recent_next++ % KMR_RECENT_MAX] = msg->checksum;
+    kmr_consensus_peers_update(self, node, msg->id, msg->writes);
+    /* A message that came too early may be of use when its duplicate
+     * arrives. */
+    if (msg->generation <= next_generation(self)) {
+        self->recent[self->recent_next++ % KMR_RECENT_MAX] = msg->checksum;
     }
 }
 
-void kmr_consensus_tick(struct kmr_consensus *us, uint64_t now_ms,
+void kmr_consensus_tick(struct kmr_consensus *self, uint64_t now_ms,
                         const char *fresh, struct kmr_consensus_out *out)
 {
-    if (us->deadline_ms == 0 || now_ms < us->deadline_ms) {
+    if (self->deadline_ms == 0 || now_ms < self->deadline_ms) {
         return;
     }
-    switch (us->proposer) {
+    switch (self->proposer) {
     case KMR_PROPOSER_IDLE:
-        us->deadline_ms = 0;
+        self->deadline_ms = 0;
         break;
     case KMR_PROPOSER_PREPARING:
-        if (have_majority(us)) {
-            propose(us, now_ms, out);
+        if (have_majority(self)) {
+            propose(self, now_ms, out);
             break;
         }
-        lost_ballot(us, now_ms, fresh);
+        back_off(self, now_ms, fresh);
         break;
     case KMR_PROPOSER_ACCEPTING:
-        lost_ballot(us, now_ms, fresh);
+        back_off(self, now_ms, fresh);
         break;
     case KMR_PROPOSER_WAITING:
-        if (us->probing && us->attempts >= KMR_PROBES_MAX) {
-            forget_claim(us);
+        if (self->probing && self->attempts >= KMR_PROBES_MAX) {
+            reset_proposer(self);
             break;
         }
-        begin(us, now_ms, fresh, out);
+        begin_ballot(self, now_ms, fresh, out);
         break;
     }
 }
 
-uint64_t kmr_consensus_deadline(const struct kmr_consensus *us)
+uint64_t kmr_consensus_deadline(const struct kmr_consensus *self)
 {
-    return us->deadline_ms;
+    return self->deadline_ms;
 }

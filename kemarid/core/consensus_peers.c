@@ -1,26 +1,28 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Tracks what this node knows about the voters: which state file each one uses,
+ * and whether the conditions of the two-voter exception hold (see consensus.h).
+ */
 #include "core/consensus_peers.h"
 
 #include "core/text.h"
 
-/* What a node remembers of the other voters. */
-
-bool kmr_consensus_is_local(const struct kmr_consensus *us, const char *node)
+bool kmr_consensus_is_local(const struct kmr_consensus *self, const char *node)
 {
-    return kmr_text_equal(us->node, node);
+    return kmr_text_equal(self->node, node);
 }
 
-struct kmr_consensus_peer *kmr_consensus_peers_get(struct kmr_consensus *us,
+struct kmr_consensus_peer *kmr_consensus_peers_get(struct kmr_consensus *self,
                                                    const char *node)
 {
     struct kmr_consensus_peer *spare = NULL;
 
     for (unsigned i = 0; i < KMR_TALLY_MAX; i++) {
-        if (kmr_text_equal(us->peers[i].node, node)) {
-            return &us->peers[i];
+        if (kmr_text_equal(self->peers[i].node, node)) {
+            return &self->peers[i];
         }
-        if (!spare && us->peers[i].node[0] == '\0') {
-            spare = &us->peers[i];
+        if (!spare && self->peers[i].node[0] == '\0') {
+            spare = &self->peers[i];
         }
     }
     if (spare && node[0] != '\0') {
@@ -31,22 +33,22 @@ struct kmr_consensus_peer *kmr_consensus_peers_get(struct kmr_consensus *us,
 }
 
 const struct kmr_consensus_peer *kmr_consensus_peers_find(
-    const struct kmr_consensus *us, const char *node)
+    const struct kmr_consensus *self, const char *node)
 {
     for (unsigned i = 0; i < KMR_TALLY_MAX; i++) {
-        if (kmr_text_equal(us->peers[i].node, node)) {
-            return &us->peers[i];
+        if (kmr_text_equal(self->peers[i].node, node)) {
+            return &self->peers[i];
         }
     }
     return NULL;
 }
 
-void kmr_consensus_peers_update(struct kmr_consensus *us, const char *node,
+void kmr_consensus_peers_update(struct kmr_consensus *self, const char *node,
                                 const char *id, uint64_t writes)
 {
-    struct kmr_consensus_peer *other = kmr_consensus_peers_get(us, node);
+    struct kmr_consensus_peer *other = kmr_consensus_peers_get(self, node);
 
-    if (!other || kmr_consensus_is_local(us, node)) {
+    if (!other || kmr_consensus_is_local(self, node)) {
         return;
     }
     other->fenced = false;
@@ -62,56 +64,96 @@ void kmr_consensus_peers_update(struct kmr_consensus *us, const char *node,
     }
 }
 
-void kmr_consensus_fenced(struct kmr_consensus *us, const char *node)
+void kmr_consensus_fenced(struct kmr_consensus *self, const char *node)
 {
-    struct kmr_consensus_peer *other = kmr_consensus_peers_get(us, node);
+    struct kmr_consensus_peer *other = kmr_consensus_peers_get(self, node);
 
-    if (other && !kmr_consensus_is_local(us, node)) {
+    if (other && !kmr_consensus_is_local(self, node)) {
         other->fenced = true;
     }
 }
 
-const char *kmr_consensus_id_of(const struct kmr_consensus *us,
+const char *kmr_consensus_id_of(const struct kmr_consensus *self,
                                 const char *node)
 {
-    const struct kmr_consensus_peer *other = kmr_consensus_peers_find(us, node);
+    const struct kmr_consensus_peer *other =
+        kmr_consensus_peers_find(self, node);
 
-    if (kmr_consensus_is_local(us, node)) {
-        return us->id;
+    if (kmr_consensus_is_local(self, node)) {
+        return self->id;
     }
     return other ? other->id : "";
 }
 
-/*
- * `node`, by its file `id`, answered a message of ours, and what it had
- * accepted is known here. As it heard us, it decides nothing without us until
- * we are fenced.
- */
-void kmr_consensus_peers_set_exchanged(struct kmr_consensus *us,
+void kmr_consensus_peers_set_exchanged(struct kmr_consensus *self,
                                        const char *node, const char *id)
 {
-    const struct kmr_voter *voter = kmr_record_voter(&us->record, node);
-    struct kmr_consensus_peer *other = kmr_consensus_peers_get(us, node);
+    const struct kmr_voter *voter = kmr_record_voter(&self->record, node);
+    struct kmr_consensus_peer *other = kmr_consensus_peers_get(self, node);
 
     if (other && voter && kmr_text_equal(voter->id, id)) {
         other->exchanged = true;
     }
 }
 
-void kmr_consensus_peers_prune(struct kmr_consensus *us,
+void kmr_consensus_peers_prune(struct kmr_consensus *self,
                                const struct kmr_record *before)
 {
     for (unsigned i = 0; i < kmr_record_voters(before); i++) {
         const struct kmr_voter *voter = &before->voters[i];
         struct kmr_consensus_peer *other;
 
-        if (kmr_consensus_is_local(us, voter->node) ||
-            kmr_record_voter(&us->record, voter->node)) {
+        if (kmr_consensus_is_local(self, voter->node) ||
+            kmr_record_voter(&self->record, voter->node)) {
             continue;
         }
-        other = kmr_consensus_peers_get(us, voter->node);
+        other = kmr_consensus_peers_get(self, voter->node);
         if (other && kmr_text_equal(other->id, voter->id)) {
             other->id[0] = '\0';
         }
     }
+}
+
+bool kmr_consensus_is_voter(const struct kmr_consensus *self)
+{
+    const struct kmr_voter *voter = kmr_record_voter(&self->record, self->node);
+
+    if (self->record.generation == 0) {
+        /* A lost state file may have held a record or a promise. */
+        return !self->lost;
+    }
+    return voter && self->id[0] != '\0' && kmr_text_equal(voter->id, self->id);
+}
+
+/* Returns the other voter if this node is one of exactly two, or else NULL. */
+static const struct kmr_voter *other_of_two(const struct kmr_consensus *self)
+{
+    const struct kmr_voter *voters = self->record.voters;
+
+    if (kmr_record_voters(&self->record) != 2 ||
+        !kmr_consensus_is_voter(self)) {
+        return NULL;
+    }
+    return kmr_consensus_is_local(self, voters[0].node) ? &voters[1]
+                                                        : &voters[0];
+}
+
+const struct kmr_voter *kmr_consensus_fenced_peer(
+    const struct kmr_consensus *self)
+{
+    const struct kmr_voter *peer = other_of_two(self);
+    const struct kmr_consensus_peer *other =
+        peer ? kmr_consensus_peers_find(self, peer->node) : NULL;
+
+    return other && other->fenced && other->exchanged ? peer : NULL;
+}
+
+const struct kmr_voter *kmr_consensus_unprobed_peer(
+    const struct kmr_consensus *self)
+{
+    const struct kmr_voter *peer = other_of_two(self);
+    const struct kmr_consensus_peer *other =
+        peer ? kmr_consensus_peers_find(self, peer->node) : NULL;
+
+    return other && other->exchanged ? NULL : peer;
 }

@@ -2,24 +2,41 @@
 #ifndef KMR_CORE_CONSENSUS_PEERS_H
 #define KMR_CORE_CONSENSUS_PEERS_H
 
-/* What consensus.c and consensus_others.c share. */
+/* The table of the other nodes in struct kmr_consensus, for consensus.c. */
 
 #include "core/consensus.h"
 
-bool kmr_consensus_is_local(const struct kmr_consensus *us, const char *node);
-/* The entry for `node`, or NULL. kmr_consensus_peers_get() adds a missing entry if
- * there is room. */
-struct kmr_consensus_peer *kmr_consensus_peers_get(struct kmr_consensus *us,
+/* Returns true if `node` is the local node. */
+bool kmr_consensus_is_local(const struct kmr_consensus *self, const char *node);
+
+/* Finds or adds the entry for `node`. Returns NULL if the table is full. */
+struct kmr_consensus_peer *kmr_consensus_peers_get(struct kmr_consensus *self,
                                                    const char *node);
+
+/* Returns the entry for `node`, or NULL. */
 const struct kmr_consensus_peer *kmr_consensus_peers_find(
-    const struct kmr_consensus *us, const char *node);
-/* `node` spoke, of state file `id` with `writes` ("": did not say). */
-void kmr_consensus_peers_update(struct kmr_consensus *us, const char *node,
+    const struct kmr_consensus *self, const char *node);
+
+/*
+ * Records a message from `node`, which therefore no longer counts as fenced.
+ * `id` and `writes` describe its state file, unless `id` is "".
+ */
+void kmr_consensus_peers_update(struct kmr_consensus *self, const char *node,
                                 const char *id, uint64_t writes);
-/* A removed voter is not added again until it sends its id again. */
-void kmr_consensus_peers_prune(struct kmr_consensus *us,
+
+/*
+ * Forgets the IDs of the voters that were removed since the record `before`.
+ * Such a node is not admitted again until it resends its ID.
+ */
+void kmr_consensus_peers_prune(struct kmr_consensus *self,
                                const struct kmr_record *before);
-void kmr_consensus_peers_set_exchanged(struct kmr_consensus *us,
+
+/*
+ * Records that `node`, with the state file `id`, has answered our ballot and
+ * that we know all it has accepted. It has seen this node alive, so it decides
+ * nothing alone until this node is fenced.
+ */
+void kmr_consensus_peers_set_exchanged(struct kmr_consensus *self,
                                        const char *node, const char *id);
 
 #endif

@@ -1,9 +1,15 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* What a pair does differently if each node has its own disks. */
-#include "core/pair_priv.h"
+/*
+ * The decisions that are specific to replicated disks: why a VM cannot boot
+ * here, which node gets the next standby, and when a standby takes over without
+ * fencing.
+ */
+#include "core/disks.h"
 
 #include <string.h>
 
+#include "core/placement.h"
+#include "core/step.h"
 #include "core/text.h"
 
 /* The engine says this when a standby's disk fails, or is too slow. */
@@ -13,22 +19,22 @@
 KMR_TEXT_OF(kmr_disk_state_text, kmr_disk_state, KMR_DISK_STATES(X))
 #undef X
 
-/* ---- why nothing boots here ---- */
+/* ---- Boot blockers ---- */
 
-bool kmr_disks_is_blocker(const struct kmr_pair *pair, enum kmr_blocker gate)
+bool kmr_disks_is_blocker(const struct kmr_pair *pair, enum kmr_blocker blocker)
 {
-    if (gate == KMR_BLOCKER_OWNER_ALIVE || gate == KMR_BLOCKER_STANDBY_ALIVE) {
+    if (blocker == KMR_BLOCKER_OWNER_ALIVE ||
+        blocker == KMR_BLOCKER_STANDBY_ALIVE) {
         return pair->consensus.record.replicated;
     }
-    return kmr_blocker_is_data_error(gate);
+    return kmr_blocker_is_data_error(blocker);
 }
 
-/* Pacemaker does not try to promote here, so nothing else would say it. */
 enum kmr_blocker kmr_disks_boot_blocker(const struct kmr_pair *pair)
 {
-    enum kmr_blocker gate = kmr_pair_may_boot(pair);
+    enum kmr_blocker blocker = kmr_pair_may_boot(pair);
 
-    if (!kmr_disks_is_blocker(pair, gate) || !pair->synced) {
+    if (!kmr_disks_is_blocker(pair, blocker) || !pair->synced) {
         return KMR_BLOCKER_NONE;
     }
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
@@ -36,10 +42,10 @@ enum kmr_blocker kmr_disks_boot_blocker(const struct kmr_pair *pair)
             return KMR_BLOCKER_NONE;
         }
     }
-    return gate;
+    return blocker;
 }
 
-/* ---- where the standby goes ---- */
+/* ---- Placement of the standby ---- */
 
 void kmr_disks_reconcile(struct kmr_pair *pair)
 {
@@ -59,7 +65,6 @@ void kmr_disks_reconcile(struct kmr_pair *pair)
     }
 }
 
-/* Such a disk may well pass the next copy, and then stop the guest again. */
 void kmr_disks_stream_broke(struct kmr_step *step, const char *reason)
 {
     struct kmr_peer *peer = kmr_step_peer(step, step->pair->peer_node);
@@ -70,9 +75,9 @@ void kmr_disks_stream_broke(struct kmr_step *step, const char *reason)
     }
 }
 
-static bool is_ill(enum kmr_color colour)
+static bool is_unhealthy(enum kmr_color color)
 {
-    return colour == KMR_COLOR_YELLOW || colour == KMR_COLOR_RED;
+    return color == KMR_COLOR_YELLOW || color == KMR_COLOR_RED;
 }
 
 bool kmr_disks_wait_for_last_peer(struct kmr_step *step,
@@ -81,7 +86,7 @@ bool kmr_disks_wait_for_last_peer(struct kmr_step *step,
     struct kmr_pair *pair = step->pair;
     struct kmr_disks *disks = &pair->disks;
     uint64_t now_ms = step->event->now_ms;
-    /* NULL: a kemarid that was restarted has not heard of that node */
+    /* This is NULL if the node has been offline since kemarid started. */
     const struct kmr_peer *last = kmr_pair_peer(pair, disks->last_node);
 
     if (disks->damage == KMR_DAMAGE_WRITTEN) {
@@ -94,7 +99,7 @@ bool kmr_disks_wait_for_last_peer(struct kmr_step *step,
         disks->rebuild_ms = now_ms + pair->timeouts.rebuild_delay_ms;
     }
     if (!*best || pair->failures >= KMR_LAST_PEER_TRIES ||
-        (last && is_ill(last->color))) {
+        (last && is_unhealthy(last->color))) {
         return false;
     }
     if (last && kmr_placement_is_available(last, now_ms)) {
@@ -102,7 +107,7 @@ bool kmr_disks_wait_for_last_peer(struct kmr_step *step,
         return false;
     }
     /* A guest that has to leave this node can't wait. */
-    if (pair->demoted || is_ill(pair->color) ||
+    if (pair->demoted || is_unhealthy(pair->color) ||
         disks->damage != KMR_DAMAGE_NONE || now_ms >= disks->rebuild_ms) {
         return false;
     }
@@ -118,9 +123,10 @@ bool kmr_disks_wait_for_last_peer(struct kmr_step *step,
     return true;
 }
 
-/* ---- a primary that vanishes; also with reserved disks ---- */
+/* ---- Takeover without fencing, with replicated or reserved disks ---- */
 
-static enum kmr_reachability owner_beats(const struct kmr_pair *pair)
+/* Returns UNKNOWN with shared disks, where heartbeats trigger no takeover. */
+static enum kmr_reachability owner_reachability(const struct kmr_pair *pair)
 {
     const struct kmr_record *record = &pair->consensus.record;
     const struct kmr_peer *owner = kmr_pair_peer(pair, record->owner.node);
@@ -129,10 +135,6 @@ static enum kmr_reachability owner_beats(const struct kmr_pair *pair)
                                                         : KMR_REACH_UNKNOWN;
 }
 
-/*
- * Both have to be silent: the owner's node, and its stream. So neither one cut
- * cable nor a kemarid that hangs moves the guest.
- */
 bool kmr_disks_owner_unreachable(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
@@ -140,7 +142,7 @@ bool kmr_disks_owner_unreachable(struct kmr_step *step)
     if (!kmr_record_needs_no_fencing(&pair->consensus.record)) {
         return false;
     }
-    if (owner_beats(pair) != KMR_REACH_LOST) {
+    if (owner_reachability(pair) != KMR_REACH_LOST) {
         pair->disks.stream_silent = false;
         pair->deadline_ms = 0;
         return false;
@@ -159,8 +161,8 @@ bool kmr_disks_owner_unreachable(struct kmr_step *step)
 
 uint32_t kmr_disks_takeover_ms(const struct kmr_pair *pair)
 {
-    bool alive = owner_beats(pair) == KMR_REACH_DIRECT ||
-                 owner_beats(pair) == KMR_REACH_INDIRECT;
+    bool alive = owner_reachability(pair) == KMR_REACH_DIRECT ||
+                 owner_reachability(pair) == KMR_REACH_INDIRECT;
 
     return pair->timeouts.takeover_delay_ms + (alive ? KMR_OWNER_FIRST_MS : 0);
 }

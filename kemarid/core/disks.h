@@ -3,72 +3,80 @@
 #define KMR_CORE_DISKS_H
 
 /*
- * disks=own: each node has its own copy of a VM's disks (docs/design/replicated-disks.md).
- * The record says which copies are current: kmr_record_is_current().
+ * A pair's state for disks=replicated, where each node has its own replica of
+ * the VM's disks (docs/design/replicated-disks.md). The ownership record says
+ * which replicas are current; see kmr_record_is_current().
  */
 
 #include "core/record.h"
 #include "core/replica.h"
 
-/* The stream broke, and the owner's node is heard: the owner gets this long to
- * go on alone. It may notice one checkpoint interval later than its standby. */
+/*
+ * If the stream breaks while the owner's node is reachable, the owner gets this
+ * head start to continue degraded. It may notice the break one checkpoint
+ * interval later than its standby.
+ */
 #define KMR_OWNER_FIRST_MS 300u
-#define KMR_LAST_PEER_TRIES \
-    2u /* with the last peer, before a third node is used */
-#define KMR_FAILED_DISK_AVOID_MS \
-    60000u /* a node whose disk ended a pair is avoided */
+/* After this many failures with the last peer, a third node is used. */
+#define KMR_LAST_PEER_TRIES 2u
+/* A node whose disk has failed gets no standby for this long. */
+#define KMR_FAILED_DISK_AVOID_MS 60000u
 
-#define KMR_METADATA_REFRESH_MS \
-    60000u /* An open replica's metadata is stored so often. */
-#define KMR_INSPECT_MS 5000u /* A replica that can't boot is inspected again. */
+/* The metadata of an open replica is stored at this interval. */
+#define KMR_METADATA_REFRESH_MS 60000u
+/* A replica that cannot boot is inspected at this interval. */
+#define KMR_INSPECT_MS 5000u
 
-/* What somebody did to an image behind QEMU's back. */
+/* The ways in which an image can be tampered with while QEMU has it open. */
 enum kmr_damage {
     KMR_DAMAGE_NONE,
     KMR_DAMAGE_DETACHED, /* Its path leads to another image, or to none. */
     KMR_DAMAGE_WRITTEN   /* Another process wrote to it. */
 };
 
-/* What this node knew when it claimed its last boot. */
+/* The state of the replicas when this node last claimed a boot. */
 struct kmr_boot {
-    uint64_t unstarted;    /* The instance, until its guest may have run. */
-    uint64_t fingerprint;  /* Of the replica that was allowed to boot. */
-    uint64_t equal_copy;   /* The `copy` of an equal replica; 0: none is. */
+    uint64_t unstarted;    /* the instance, until its guest may have run */
+    uint64_t fingerprint;  /* identifies the replica that may boot */
+    uint64_t equal_copy;   /* the `copy` of an identical replica, or 0 */
     struct kmr_inst other; /* Its replica is current until the guest runs. */
     bool forks;            /* The boot begins a timeline. */
 };
 
 struct kmr_disks {
-    /* The resource's parameters. The record gets these two at each boot. */
+    /* These are resource parameters. Each boot copies them into the record. */
     bool replicated, reserved;
-    char origin[KMR_NODE_MAX]; /* whose copy the first boot uses */
+    char origin[KMR_NODE_MAX]; /* the node with the data for the first boot */
 
-    struct kmr_replica replica;       /* As the store reported it last. */
-    struct kmr_store_request request; /* Under way, unless its `op` is NONE. */
+    struct kmr_replica replica;       /* the store's last report */
+    struct kmr_store_request request; /* pending unless `op` is NONE */
     bool inspect;                     /* The images may have changed. */
     bool failed;                      /* No request is made before `due_ms`. */
-    uint64_t due_ms;                  /* Of the next request; 0: none. */
+    uint64_t due_ms;                  /* the time of the next request, or 0 */
     enum kmr_damage damage;
     char problem[KMR_REASON_MAX]; /* Explains `damage` or `replica.images`. */
     struct kmr_boot boot;
-    uint64_t in_sync; /* The instance that ended with two equal replicas. */
-    /* The last epoch that our QEMU lived to see; the state file keeps both. */
+    uint64_t in_sync; /* the instance that stopped with identical replicas */
+    /* The state file keeps the last epoch in which our QEMU was alive. */
     uint64_t seen_instance, seen_epoch;
 
-    bool inconsistent;    /* a copy to this node began, and did not end */
-    bool stream_silent;   /* standby: nothing comes from the primary */
-    bool has_reservation; /* our QEMU, which takes over */
+    bool inconsistent;    /* A resync to this node has not completed. */
+    bool stream_silent;   /* The standby receives nothing from the primary. */
+    bool has_reservation; /* The new owner has reserved the disks. */
 
-    /* The last peer: our QEMU knows where its copy differs. The owner waits
-     * for it until `rebuild_ms`; 0: the wait has not begun. */
+    /*
+     * Our QEMU has a write-intent bitmap for its last peer, on `last_node`. The
+     * owner waits for that node until `rebuild_ms`, which is 0 before the wait
+     * begins.
+     */
     char last_node[KMR_NODE_MAX];
     uint64_t rebuild_ms;
 };
 
-#define KMR_DISKS_MAX 8      /* of a VM, that are shown */
+#define KMR_DISKS_MAX 8      /* disks per VM in a status */
 #define KMR_DISK_NAME_MAX 32 /* with the NUL */
 
-/* How the standby's copy compares with the primary's; the engine's words. */
+/* The state of the standby's replica of one disk. The texts are QMP values. */
 #define KMR_DISK_STATES(X) \
     X(STALE, "stale")      \
     X(COPYING, "copying")  \
@@ -79,21 +87,68 @@ enum kmr_disk_state {
 #undef X
         KMR_DISK_COUNT
 };
+
+/* Returns the text from the table above, as a static string. */
 const char *kmr_disk_state_text(enum kmr_disk_state state);
 
+/* The resync progress of one disk. Sizes are in bytes. */
 struct kmr_disk_status {
     char name[KMR_DISK_NAME_MAX];
-    uint8_t state;
-    /* Bytes. The copy has to compare `total`, has `done`, and sent `copied`. */
+    uint8_t state; /* enum kmr_disk_state */
+    /* The resync has compared `done` of `total`, and has sent `copied`. */
     uint64_t total, done, copied;
-    uint64_t dirty;      /* bytes that may differ if the standby is lost */
-    uint64_t left_ms;    /* of the copy; 0: not known */
-    uint64_t unreadable; /* bytes that the last copy had to leave out */
+    uint64_t dirty;      /* the amount set in the write-intent bitmap */
+    uint64_t left_ms;    /* the estimated remaining time, or 0 if unknown */
+    uint64_t unreadable; /* the amount that the last resync had to skip */
 };
 
 struct kmr_disk_list {
     uint8_t count;
     struct kmr_disk_status list[KMR_DISKS_MAX];
 };
+
+/* ---- Internal to the pair's state machine ---- */
+
+struct kmr_pair;
+struct kmr_peer;
+struct kmr_step;
+
+/* Returns true if kmr_disks_boot_blocker() can return `blocker`. */
+bool kmr_disks_is_blocker(const struct kmr_pair *pair,
+                          enum kmr_blocker blocker);
+
+/*
+ * Returns why the disks keep a VM that runs nowhere from booting here, or
+ * KMR_BLOCKER_NONE. Pacemaker does not try to promote such a node, so no failed
+ * action would tell the operator.
+ */
+enum kmr_blocker kmr_disks_boot_blocker(const struct kmr_pair *pair);
+
+/* Updates `last_node` and `inconsistent` from the record, in every step. */
+void kmr_disks_reconcile(struct kmr_pair *pair);
+
+/*
+ * Avoids the standby's node if its disk broke the stream. Such a disk may well
+ * survive the next resync, and then stall the guest again.
+ */
+void kmr_disks_stream_broke(struct kmr_step *step, const char *reason);
+
+/*
+ * Prefers the last peer, which needs only a partial resync. Returns true if no
+ * standby should be invited yet. Otherwise it may replace `*best`, which can be
+ * NULL, with that peer.
+ */
+bool kmr_disks_wait_for_last_peer(struct kmr_step *step,
+                                  const struct kmr_peer **best);
+
+/*
+ * Returns true if both the owner's heartbeats and its stream have stopped, so
+ * neither one broken link nor a hung kemarid moves the guest. It polls the
+ * standby's engine until that is known.
+ */
+bool kmr_disks_owner_unreachable(struct kmr_step *step);
+
+/* Returns the delay between a broken stream and the standby's claim. */
+uint32_t kmr_disks_takeover_ms(const struct kmr_pair *pair);
 
 #endif

@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Tracks the kemarids of the cluster, and decides when a fencing counts. */
+/*
+ * Tracks the kemarids in the corosync process group, and decides when a
+ * confirmed fencing proves that a node's QEMUs are dead. See group.h.
+ */
 #include "core/group.h"
 
 #include <stddef.h>
@@ -7,12 +10,12 @@
 
 #include "core/text.h"
 
-static void tell(struct kmr_changes *news, enum kmr_change_type type,
-                 unsigned member)
+static void add_change(struct kmr_changes *changes, enum kmr_change_type type,
+                       unsigned member)
 {
-    if (news->count < KMR_CHANGE_MAX) {
-        news->list[news->count].type = type;
-        news->list[news->count++].member = member;
+    if (changes->count < KMR_CHANGE_MAX) {
+        changes->list[changes->count].type = type;
+        changes->list[changes->count++].member = member;
     }
 }
 
@@ -62,17 +65,17 @@ uint16_t kmr_group_wire_version(const struct kmr_group *group, uint16_t latest)
             continue;
         }
         if (!member->reported) {
-            return KMR_WIRE_OLDEST; /* every kemarid knows this version */
+            return KMR_WIRE_OLDEST; /* Every kemarid supports this version. */
         }
         latest = member->latest < latest ? member->latest : latest;
     }
     return latest;
 }
 
-/* ---- membership ---- */
+/* ---- Membership ---- */
 
-static struct kmr_fencing_op *find_begun(struct kmr_group *group,
-                                         const char *node)
+static struct kmr_fencing_op *find_fencing(struct kmr_group *group,
+                                           const char *node)
 {
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
         if (kmr_text_equal(group->fencings[i].node, node)) {
@@ -82,7 +85,7 @@ static struct kmr_fencing_op *find_begun(struct kmr_group *group,
     return NULL;
 }
 
-static bool has(const uint32_t *nodeids, unsigned count, uint32_t nodeid)
+static bool contains(const uint32_t *nodeids, unsigned count, uint32_t nodeid)
 {
     for (unsigned i = 0; i < count; i++) {
         if (nodeids[i] == nodeid) {
@@ -92,7 +95,8 @@ static bool has(const uint32_t *nodeids, unsigned count, uint32_t nodeid)
     return false;
 }
 
-static void check_synced(struct kmr_group *group, struct kmr_changes *news)
+/* Updates `synced`, and adds a CLUSTER change. */
+static void check_synced(struct kmr_group *group, struct kmr_changes *changes)
 {
     group->synced = group->joined && group->up_count != 0;
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
@@ -103,19 +107,19 @@ static void check_synced(struct kmr_group *group, struct kmr_changes *news)
             group->synced = false;
         }
     }
-    tell(news, KMR_CHANGE_CLUSTER, 0);
+    add_change(changes, KMR_CHANGE_CLUSTER, 0);
 }
 
-/* A fencing that was confirmed while the node was there counts now. */
+/* Applies a deferred fencing once the node has left. */
 static void check_fenced(const struct kmr_group *group,
                          struct kmr_member *member, uint64_t now_ms,
-                         struct kmr_changes *news)
+                         struct kmr_changes *changes)
 {
     if (member->fenced_ms == 0 || member->present || member->up) {
         return;
     }
     if (now_ms < member->fenced_ms + KMR_FENCING_VALID_MS && group->joined) {
-        tell(news, KMR_CHANGE_FENCED, index_of(group, member));
+        add_change(changes, KMR_CHANGE_FENCED, index_of(group, member));
     }
     member->fenced_ms = 0;
 }
@@ -123,9 +127,9 @@ static void check_fenced(const struct kmr_group *group,
 void kmr_group_set_quorum(struct kmr_group *group, bool quorate,
                           const uint32_t *nodeids, unsigned count,
                           unsigned listed, uint64_t now_ms,
-                          struct kmr_changes *ret_news)
+                          struct kmr_changes *ret_changes)
 {
-    ret_news->count = 0;
+    ret_changes->count = 0;
     group->quorate = quorate;
     group->listed = listed;
     group->up_count = count < KMR_GROUP_MAX ? count : KMR_GROUP_MAX;
@@ -133,42 +137,44 @@ void kmr_group_set_quorum(struct kmr_group *group, bool quorate,
         group->up[i] = nodeids[i];
     }
     if (!quorate) {
-        /* Pairs must hear of the lost quorum before the lost peers. */
-        tell(ret_news, KMR_CHANGE_CLUSTER, 0);
+        /* Pairs must learn of the lost quorum before the lost peers. */
+        add_change(ret_changes, KMR_CHANGE_CLUSTER, 0);
     }
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
         struct kmr_member *member = &group->members[i];
         bool up = member->nodeid != 0 &&
-                  has(group->up, group->up_count, member->nodeid);
+                  contains(group->up, group->up_count, member->nodeid);
 
         if (up != member->up) {
-            struct kmr_fencing_op *begun = find_begun(group, member->name);
+            struct kmr_fencing_op *fencing = find_fencing(group, member->name);
 
-            if (begun) {
-                begun->gone |= !up;
+            if (fencing) {
+                fencing->gone |= !up;
             }
             member->up = up;
-            tell(ret_news, KMR_CHANGE_PEER, i);
-            check_fenced(group, member, now_ms, ret_news);
+            add_change(ret_changes, KMR_CHANGE_PEER, i);
+            check_fenced(group, member, now_ms, ret_changes);
         }
     }
-    check_synced(group, ret_news);
+    check_synced(group, ret_changes);
 }
 
-static void left(struct kmr_group *group, struct kmr_member *member,
-                 uint64_t now_ms, uint64_t wall_us, struct kmr_changes *news)
+static void on_member_left(struct kmr_group *group, struct kmr_member *member,
+                           uint64_t now_ms, uint64_t wall_us,
+                           struct kmr_changes *changes)
 {
     unsigned i = index_of(group, member);
 
     member->present = member->reported = false;
     member->reachability = KMR_REACH_UNKNOWN;
     member->left_wall_us = wall_us;
-    tell(news, KMR_CHANGE_LEFT, i);
-    tell(news, KMR_CHANGE_PEER, i);
-    check_fenced(group, member, now_ms, news);
+    add_change(changes, KMR_CHANGE_LEFT, i);
+    add_change(changes, KMR_CHANGE_PEER, i);
+    check_fenced(group, member, now_ms, changes);
 }
 
-static void joined(struct kmr_group *group, uint32_t nodeid, uint64_t now_ms)
+static void on_member_joined(struct kmr_group *group, uint32_t nodeid,
+                             uint64_t now_ms)
 {
     struct kmr_member *member = kmr_group_by_id(group, nodeid);
 
@@ -181,7 +187,7 @@ static void joined(struct kmr_group *group, uint32_t nodeid, uint64_t now_ms)
     }
     if (member && !member->present) {
         member->present = true;
-        member->up = has(group->up, group->up_count, nodeid);
+        member->up = contains(group->up, group->up_count, nodeid);
         member->reported = member->unresponsive = false;
         member->joined_ms = now_ms;
         member->left_wall_us = 0;
@@ -190,22 +196,23 @@ static void joined(struct kmr_group *group, uint32_t nodeid, uint64_t now_ms)
 
 void kmr_group_set_members(struct kmr_group *group, const uint32_t *nodeids,
                            unsigned count, uint64_t now_ms, uint64_t wall_us,
-                           struct kmr_changes *ret_news)
+                           struct kmr_changes *ret_changes)
 {
-    ret_news->count = 0;
-    group->joined = group->nodeid != 0 && has(nodeids, count, group->nodeid);
+    ret_changes->count = 0;
+    group->joined =
+        group->nodeid != 0 && contains(nodeids, count, group->nodeid);
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
         struct kmr_member *member = &group->members[i];
 
         if (member->nodeid != 0 && member->present &&
-            !has(nodeids, count, member->nodeid)) {
-            left(group, member, now_ms, wall_us, ret_news);
+            !contains(nodeids, count, member->nodeid)) {
+            on_member_left(group, member, now_ms, wall_us, ret_changes);
         }
     }
     for (unsigned i = 0; i < count; i++) {
-        joined(group, nodeids[i], now_ms);
+        on_member_joined(group, nodeids[i], now_ms);
     }
-    check_synced(group, ret_news);
+    check_synced(group, ret_changes);
 }
 
 bool kmr_group_status_begin(struct kmr_member *member,
@@ -225,23 +232,23 @@ bool kmr_group_status_begin(struct kmr_member *member,
 }
 
 void kmr_group_status_end(struct kmr_group *group, struct kmr_member *member,
-                          struct kmr_changes *ret_news)
+                          struct kmr_changes *ret_changes)
 {
-    ret_news->count = 0;
+    ret_changes->count = 0;
     if (member->reported) {
         return;
     }
     member->reported = true;
     member->unresponsive = false;
-    tell(ret_news, KMR_CHANGE_PEER, index_of(group, member));
-    check_synced(group, ret_news);
+    add_change(ret_changes, KMR_CHANGE_PEER, index_of(group, member));
+    check_synced(group, ret_changes);
 }
 
 struct kmr_member *kmr_group_find_unresponsive(struct kmr_group *group,
                                                uint64_t now_ms,
-                                               struct kmr_changes *ret_news)
+                                               struct kmr_changes *ret_changes)
 {
-    ret_news->count = 0;
+    ret_changes->count = 0;
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
         struct kmr_member *member = &group->members[i];
 
@@ -249,14 +256,14 @@ struct kmr_member *kmr_group_find_unresponsive(struct kmr_group *group,
             !member->unresponsive &&
             now_ms >= member->joined_ms + KMR_UNRESPONSIVE_MS) {
             member->unresponsive = true;
-            check_synced(group, ret_news);
+            check_synced(group, ret_changes);
             return member;
         }
     }
     return NULL;
 }
 
-/* ---- what does not wait for corosync ---- */
+/* ---- Heartbeats and datagrams ---- */
 
 bool kmr_group_accepts_datagram(const struct kmr_member *member, uint64_t boot)
 {
@@ -265,62 +272,64 @@ bool kmr_group_accepts_datagram(const struct kmr_member *member, uint64_t boot)
 }
 
 void kmr_group_set_reachability(struct kmr_group *group, uint32_t nodeid,
-                                enum kmr_reachability beats,
-                                struct kmr_changes *ret_news)
+                                enum kmr_reachability reachability,
+                                struct kmr_changes *ret_changes)
 {
     struct kmr_member *member = kmr_group_by_id(group, nodeid);
 
-    ret_news->count = 0;
+    ret_changes->count = 0;
     if (member && member->present) {
-        member->reachability = beats;
-        tell(ret_news, KMR_CHANGE_PEER, index_of(group, member));
+        member->reachability = reachability;
+        add_change(ret_changes, KMR_CHANGE_PEER, index_of(group, member));
     }
 }
 
-/* ---- fencing ---- */
+/* ---- Fencing ---- */
 
 /* A fencing expires after a while, since we may have missed its end. */
-static bool is_open(const struct kmr_fencing_op *begun, uint64_t now_ms)
+static bool is_in_progress(const struct kmr_fencing_op *fencing,
+                           uint64_t now_ms)
 {
-    return begun->done_ms == 0 && now_ms < begun->since_ms + KMR_FENCING_MAX_MS;
+    return fencing->done_ms == 0 &&
+           now_ms < fencing->since_ms + KMR_FENCING_MAX_MS;
 }
 
 void kmr_group_fencing_begins(struct kmr_group *group, const char *node,
                               bool earlier, uint64_t now_ms)
 {
     const struct kmr_member *member = kmr_group_by_name(group, node);
-    struct kmr_fencing_op *begun = find_begun(group, node);
+    struct kmr_fencing_op *fencing = find_fencing(group, node);
 
-    if (begun && is_open(begun, now_ms)) {
-        return; /* the fencer merges the two fencings */
+    if (fencing && is_in_progress(fencing, now_ms)) {
+        return; /* Pacemaker's fencer merges the two operations. */
     }
-    for (unsigned i = 0; !begun && i < KMR_GROUP_MAX; i++) {
+    for (unsigned i = 0; !fencing && i < KMR_GROUP_MAX; i++) {
         if (group->fencings[i].node[0] == '\0' ||
-            !is_open(&group->fencings[i], now_ms)) {
-            begun = &group->fencings[i];
+            !is_in_progress(&group->fencings[i], now_ms)) {
+            fencing = &group->fencings[i];
         }
     }
-    if (!begun) {
+    if (!fencing) {
         return;
     }
-    memset(begun, 0, sizeof(*begun));
-    kmr_text_set(begun->node, sizeof(begun->node), node);
-    begun->since_ms = now_ms;
+    memset(fencing, 0, sizeof(*fencing));
+    kmr_text_set(fencing->node, sizeof(fencing->node), node);
+    fencing->since_ms = now_ms;
     if (member) {
         /* The node joined so long ago that the fencing began in this boot. */
         bool is_old = now_ms >= member->joined_ms + KMR_FENCING_MAX_MS;
 
-        begun->boot = !earlier || is_old ? member->boot : 0;
-        begun->gone = !member->up;
+        fencing->boot = !earlier || is_old ? member->boot : 0;
+        fencing->gone = !member->up;
     }
 }
 
 void kmr_group_fencing_fails(struct kmr_group *group, const char *node)
 {
-    struct kmr_fencing_op *begun = find_begun(group, node);
+    struct kmr_fencing_op *fencing = find_fencing(group, node);
 
-    if (begun) {
-        memset(begun, 0, sizeof(*begun));
+    if (fencing) {
+        memset(fencing, 0, sizeof(*fencing));
     }
 }
 
@@ -336,21 +345,23 @@ enum kmr_fencing kmr_group_fenced(struct kmr_group *group, const char *node,
                                   uint64_t now_ms)
 {
     struct kmr_member *member = kmr_group_by_name(group, node);
-    struct kmr_fencing_op *begun = find_begun(group, node);
+    struct kmr_fencing_op *fencing = find_fencing(group, node);
     bool gone = false;
 
-    if (begun && !is_open(begun, now_ms) &&
-        now_ms > begun->done_ms + KMR_FENCING_VALID_MS) {
-        begun = NULL; /* this one was so short that its beginning was missed */
+    if (fencing && !is_in_progress(fencing, now_ms) &&
+        now_ms > fencing->done_ms + KMR_FENCING_VALID_MS) {
+        /* The entry is old, so we missed the start of this fencing. */
+        fencing = NULL;
     }
-    if (begun) {
-        if (begun->done_ms == 0) {
-            begun->done_ms = now_ms; /* it may be confirmed more than once */
+    if (fencing) {
+        if (fencing->done_ms == 0) {
+            /* A fencing may be confirmed more than once. */
+            fencing->done_ms = now_ms;
         }
-        if (member && member->boot != 0 && member->boot != begun->boot) {
+        if (member && member->boot != 0 && member->boot != fencing->boot) {
             return KMR_FENCING_STALE;
         }
-        gone = begun->gone;
+        gone = fencing->gone;
     }
     if (member && (member->present || (member->up && !gone))) {
         member->fenced_ms = now_ms;
@@ -359,7 +370,7 @@ enum kmr_fencing kmr_group_fenced(struct kmr_group *group, const char *node,
     return KMR_FENCING_EFFECTIVE;
 }
 
-/* ---- what a pair is told ---- */
+/* ---- Events for the pairs ---- */
 
 static bool cluster_event(const struct kmr_group *group,
                           const struct kmr_pair *pair, struct kmr_event *event)

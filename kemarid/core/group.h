@@ -3,12 +3,13 @@
 #define KMR_CORE_GROUP_H
 
 /*
- * The kemarids of the cluster, as one of them sees them: who is in the group,
- * who has told all that it knows, and whose end a fencing proves. It knows no
- * pair. What has changed leaves as news; each pair is told of it, item after
- * item, in the order of the list.
+ * The membership of kemarid's corosync process group (CPG), as one node sees
+ * it. It tracks which kemarids are online, which have sent their status, and to
+ * which boot of a node a fencing applies.
  *
- * Times: `now_ms` is monotonic, `wall_us` is since 1970.
+ * Functions with `ret_changes` overwrite that list. The caller passes each
+ * change, in order, to every pair; see kmr_group_event(). `now_ms` is the
+ * monotonic time, and `wall_us` is the time since 1970.
  */
 
 #include <stdbool.h>
@@ -17,46 +18,52 @@
 #include "core/pair.h"
 #include "core/wire.h"
 
-#define KMR_GROUP_MAX 32           /* nodes of a cluster */
-#define KMR_UNRESPONSIVE_MS 10000u /* a member is mute if silent for so long */
-#define KMR_FENCING_VALID_MS \
-    60000u /* a node may leave so long after its fencing */
-/* A node that is heard this long after its fencing is alive. Some switches
- * report success before the power is gone. */
+#define KMR_GROUP_MAX 32 /* nodes of a cluster */
+/* A new member has this long to send its status. */
+#define KMR_UNRESPONSIVE_MS 10000u
+/* A confirmed fencing counts if the node leaves within this time. */
+#define KMR_FENCING_VALID_MS 60000u
+/*
+ * A node that still sends this long after its fencing has survived it. Some
+ * power switches report success before the power is gone.
+ */
 #define KMR_FENCING_GRACE_MS 10000u
-#define KMR_FENCING_MAX_MS 600000u /* no fencing takes longer */
+/* No fencing operation is assumed to take longer than this. */
+#define KMR_FENCING_MAX_MS 600000u
 
 struct kmr_member {
-    uint32_t nodeid;         /* 0: free */
-    char name[KMR_NODE_MAX]; /* "": not heard yet */
-    uint64_t boot;
-    uint16_t latest;   /* version of the messages that it knows */
-    bool present;      /* its kemarid is in the group ... */
-    bool reported;     /* ... and has told all that it knows */
-    bool unresponsive; /* ... or says nothing for long: not waited for */
-    bool up;           /* it is in corosync's membership */
+    uint32_t nodeid;         /* corosync's node ID, or 0 in a free slot */
+    char name[KMR_NODE_MAX]; /* "" before its first message */
+    uint64_t boot;           /* its boot ID */
+    uint16_t latest;         /* the newest wire version that it supports */
+    bool present;            /* Its kemarid is in the process group. */
+    bool reported;           /* It has sent its complete status. */
+    bool unresponsive;       /* Its status is overdue, and not awaited. */
+    bool up;                 /* The node is a member of corosync. */
     enum kmr_reachability reachability;
     uint64_t joined_ms;
-    uint64_t left_wall_us; /* when it left; 0: we did not see it leave */
-    uint64_t fenced_ms;    /* confirmed while it was still there; 0: not */
+    uint64_t left_wall_us; /* when it left, or 0 if we did not see that */
+    uint64_t fenced_ms;    /* the time of a deferred fencing, or 0 */
 };
 
-/* A fencing that began. Some devices (SBD) are sure of it only when the node
- * has booted again: it is of the boot that was there when it began. */
+/*
+ * A fencing operation. Some devices, such as SBD, confirm it only after the
+ * node has rebooted. So it applies to the boot that was current when it began.
+ */
 struct kmr_fencing_op {
-    char node[KMR_NODE_MAX]; /* "": free */
-    uint64_t boot;           /* 0: a boot before any that we heard */
-    bool gone;               /* the node left corosync's membership since */
+    char node[KMR_NODE_MAX]; /* the target, or "" in a free slot */
+    uint64_t boot;           /* 0 for a boot before any that we have seen */
+    bool gone;               /* The node has left corosync since then. */
     uint64_t since_ms;
-    uint64_t done_ms; /* confirmed; 0: not yet */
+    uint64_t done_ms; /* the time of the confirmation, or 0 */
 };
 
 struct kmr_group {
-    uint32_t nodeid; /* ours; 0: no corosync */
-    bool joined;     /* we are in the group */
+    uint32_t nodeid; /* the local node, or 0 without corosync */
+    bool joined;     /* This kemarid is in the process group. */
     bool quorate;
-    bool synced;     /* all that are there have told what they know */
-    unsigned listed; /* nodes in corosync's node list; 0: unknown */
+    bool synced;     /* All responsive members have sent their status. */
+    unsigned listed; /* the size of corosync's node list, or 0 if unknown */
     uint32_t up[KMR_GROUP_MAX]; /* corosync's membership */
     unsigned up_count;
     struct kmr_member members[KMR_GROUP_MAX];
@@ -64,10 +71,10 @@ struct kmr_group {
 };
 
 enum kmr_change_type {
-    KMR_CHANGE_CLUSTER, /* quorum, who is there, whether all have told */
-    KMR_CHANGE_LEFT,    /* `member`: what it said is void; a PEER follows */
-    KMR_CHANGE_PEER,    /* `member` came, went, or its part has changed */
-    KMR_CHANGE_FENCED   /* `member` is fenced, and that counts */
+    KMR_CHANGE_CLUSTER, /* Quorum, `synced` or a node count may have changed. */
+    KMR_CHANGE_LEFT,    /* The member's status is void. A PEER follows. */
+    KMR_CHANGE_PEER,    /* The member has joined, left or changed. */
+    KMR_CHANGE_FENCED   /* The member's fencing has taken effect. */
 };
 
 #define KMR_CHANGE_MAX (3 * KMR_GROUP_MAX + 2)
@@ -79,79 +86,99 @@ struct kmr_changes {
     } list[KMR_CHANGE_MAX];
 };
 
-/* NULL: unknown. */
+/* These return the member, which may be offline, or NULL if it is unknown. */
 struct kmr_member *kmr_group_by_id(struct kmr_group *group, uint32_t nodeid);
 struct kmr_member *kmr_group_by_name(struct kmr_group *group, const char *name);
-unsigned kmr_group_online(const struct kmr_group *group); /* kemarids */
-/* The newest message version that all present members know. `latest` is the
- * newest that we know. */
+
+/* Returns the number of kemarids in the group, including this one. */
+unsigned kmr_group_online(const struct kmr_group *group);
+
+/* Returns the newest wire version, up to `latest`, that all members support. */
 uint16_t kmr_group_wire_version(const struct kmr_group *group, uint16_t latest);
 
-/* ---- what happens; `ret_news` is overwritten ---- */
+/* ---- Membership ---- */
 
-/* corosync's membership and quorum, from votequorum. */
+/* Sets corosync's membership and quorum, as votequorum reports them. */
 void kmr_group_set_quorum(struct kmr_group *group, bool quorate,
                           const uint32_t *nodeids, unsigned count,
                           unsigned listed, uint64_t now_ms,
-                          struct kmr_changes *ret_news);
+                          struct kmr_changes *ret_changes);
+
+/* Sets the members of the process group, as CPG reports them. */
 void kmr_group_set_members(struct kmr_group *group, const uint32_t *nodeids,
                            unsigned count, uint64_t now_ms, uint64_t wall_us,
-                           struct kmr_changes *ret_news);
-/* A status message begins. True: the sender's name or boot is new. */
+                           struct kmr_changes *ret_changes);
+
+/* Handles a STATUS header. Returns true if the sender's name or boot is new. */
 bool kmr_group_status_begin(struct kmr_member *member,
                             const struct kmr_msg *msg, uint64_t now_ms);
-/* It has told all that it knows, once more or for the first time. */
+
+/* Records that `member` has sent the last message of its status. */
 void kmr_group_status_end(struct kmr_group *group, struct kmr_member *member,
-                          struct kmr_changes *ret_news);
+                          struct kmr_changes *ret_changes);
+
 /*
- * Finds a member that has said nothing we understand since it joined. It may
- * have another version, hang, or be no kemarid. We don't wait for it: a
- * majority of the voters knows all that it knows (R3). Each is returned once;
- * NULL: no more.
+ * Marks and returns one member whose status is overdue, or returns NULL. Such a
+ * member may hang, have an incompatible version, or not be a kemarid. Ignoring
+ * it is safe, because any majority of the voters knows all decided records
+ * (R3).
  */
 struct kmr_member *kmr_group_find_unresponsive(struct kmr_group *group,
                                                uint64_t now_ms,
-                                               struct kmr_changes *ret_news);
+                                               struct kmr_changes *ret_changes);
 
-/* ---- what does not wait for corosync: cluster/udp_channel.h ---- */
+/* ---- Heartbeats and datagrams, which bypass corosync ---- */
 
 /*
- * A message that came directly counts if its sender is in the group, in that
- * boot: what was under way when a node died must not be heard after its
- * fencing.
+ * Returns true if `member`, which may be NULL, is in the group with the boot ID
+ * `boot`. A datagram that was in flight when its sender died must not count
+ * after the fencing.
  */
 bool kmr_group_accepts_datagram(const struct kmr_member *member, uint64_t boot);
+
+/* Stores the failure detector's result for an online member. */
 void kmr_group_set_reachability(struct kmr_group *group, uint32_t nodeid,
-                                enum kmr_reachability beats,
-                                struct kmr_changes *ret_news);
+                                enum kmr_reachability reachability,
+                                struct kmr_changes *ret_changes);
 
-/* ---- fencing ---- */
+/* ---- Fencing ---- */
 
-/* Fencing of a node begins. `earlier`: it began before we could know it. */
+/*
+ * Records that the fencing of `node` has begun. `earlier` means that it was
+ * already in progress, since an unknown time.
+ */
 void kmr_group_fencing_begins(struct kmr_group *group, const char *node,
                               bool earlier, uint64_t now_ms);
+
+/* Forgets the fencing of `node`, which has failed. */
 void kmr_group_fencing_fails(struct kmr_group *group, const char *node);
 
-/* A confirmation that was read from the fencer's history: may it be of an
- * incarnation before the last one that was here? fencewatch.h, (c) */
+/*
+ * Returns true if an entry of the fencer's history may concern an earlier boot
+ * of `member`, which may be NULL. `completed_us` is the entry's time since
+ * 1970.
+ */
 bool kmr_group_fencing_may_be_stale(const struct kmr_member *member,
                                     uint64_t completed_us, uint64_t now_ms);
 
 enum kmr_fencing {
-    KMR_FENCING_EFFECTIVE, /* whatever ran there is dead */
-    KMR_FENCING_DEFERRED, /* the node is still there: it counts when it has left,
-                         * as KMR_CHANGE_FENCED */
-    KMR_FENCING_STALE     /* it was the end of the node's boot before this one:
-                         * what ran there since may live */
+    KMR_FENCING_EFFECTIVE, /* All instances on the node are dead. */
+    KMR_FENCING_DEFERRED,  /* KMR_CHANGE_FENCED follows when the node leaves. */
+    KMR_FENCING_STALE /* The node has rebooted, and may run new instances. */
 };
-/* Power fencing of a node is confirmed. */
+
+/*
+ * Handles the confirmation that `node` was fenced, and returns what it proves.
+ */
 enum kmr_fencing kmr_group_fenced(struct kmr_group *group, const char *node,
                                   uint64_t now_ms);
 
-/* ---- what a pair is told ---- */
+/* ---- Events for the pairs ---- */
 
-/* `view`: what that member said of this VM last, or NULL. False: nothing that
- * the pair does not know. */
+/*
+ * Converts a change into an event for `pair`. `view` is the member's last
+ * status of that VM, or NULL. Returns false if there is no event to deliver.
+ */
 bool kmr_group_event(const struct kmr_group *group,
                      const struct kmr_change *item, const struct kmr_pair *pair,
                      const struct kmr_pair_status *view,

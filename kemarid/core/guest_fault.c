@@ -1,28 +1,32 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "core/pair_priv.h"
+/*
+ * Recovers a guest that QEMU has stopped for an I/O error, a panic, its
+ * watchdog or an internal error. Only the owner acts. Its commands carry a
+ * generation, so that a delayed one cannot resume a guest that runs elsewhere
+ * by then (R7).
+ */
+#include "core/guest_fault.h"
 
 #include <string.h>
 
+#include "core/owner.h"
+#include "core/step.h"
 #include "core/text.h"
-
-/*
- * A guest that stopped because of a disk, of itself or of QEMU. Only the owner
- * does something about it, and only by orders with a generation: an order that
- * hung must not wake a guest that is elsewhere by then (R7).
- */
 
 #define X(name, text) text,
 KMR_TEXT_OF(kmr_run_state_text, kmr_run_state, KMR_RUN_STATES(X))
 #undef X
 
-static bool is_trouble(enum kmr_run_state run)
+static bool is_fault(enum kmr_run_state run)
 {
     return run >= KMR_RUN_IO_ERROR;
 }
 
-/* The guest is here, and nothing is being decided about that. One that shuts
- * down needs its disks until the end. */
-static bool acts(const struct kmr_pair *pair)
+/*
+ * Returns true if the guest runs here and no change of roles is pending. A
+ * guest that is shutting down still needs its disks.
+ */
+static bool may_recover(const struct kmr_pair *pair)
 {
     return pair->phase == KMR_PHASE_DEGRADED ||
            pair->phase == KMR_PHASE_SYNCING ||
@@ -31,15 +35,19 @@ static bool acts(const struct kmr_pair *pair)
             pair->fault.run == KMR_RUN_IO_ERROR);
 }
 
-/* An I/O error may mean that the standby has reserved the disks. It would go on
- * with a guest that has seen the error. */
+/*
+ * Returns true if I/O errors may be passed to the guest. With reserved disks,
+ * an error may mean that the standby has preempted the reservation. It must not
+ * resume a guest that has seen that error.
+ */
 static bool may_report(const struct kmr_pair *pair)
 {
     return !pair->consensus.record.reserved ||
            pair->consensus.record.mode != KMR_MODE_PAIRED;
 }
 
-static enum kmr_recovery remedy(const struct kmr_pair *pair)
+/* Returns the configured recovery action for the current fault. */
+static enum kmr_recovery recovery_action(const struct kmr_pair *pair)
 {
     switch (pair->fault.run) {
     case KMR_RUN_PANICKED:
@@ -60,37 +68,37 @@ static enum kmr_recovery remedy(const struct kmr_pair *pair)
                : pair->policy.io_error;
 }
 
-static uint64_t doubled(uint64_t ms, unsigned times, uint64_t most)
+static uint64_t backoff_ms(uint64_t ms, unsigned times, uint64_t max_ms)
 {
-    for (unsigned i = 0; i < times && ms < most; i++) {
+    for (unsigned i = 0; i < times && ms < max_ms; i++) {
         ms *= 2;
     }
-    return ms < most ? ms : most;
+    return ms < max_ms ? ms : max_ms;
 }
 
-/* The wait before the next try. The first try is at once, except after a disk
- * error: a disk needs time to recover. */
-static uint64_t wait_ms(const struct kmr_pair *pair)
+/*
+ * Returns the delay before the next attempt. The first attempt is immediate,
+ * except after an I/O error: a disk needs time to recover.
+ */
+static uint64_t recovery_delay_ms(const struct kmr_pair *pair)
 {
     bool disk = pair->fault.run == KMR_RUN_IO_ERROR;
-    uint64_t most = disk ? KMR_IO_RETRY_MAX_MS : KMR_BACKOFF_MAX_MS;
+    uint64_t max_ms = disk ? KMR_IO_RETRY_MAX_MS : KMR_BACKOFF_MAX_MS;
     unsigned tries = pair->fault.tries;
 
     if (tries == 0) {
         if (!disk) {
             return 0;
         }
-        if (remedy(pair) != KMR_RECOVERY_HOLD) {
-            /* a standby may have a better path */
+        if (recovery_action(pair) != KMR_RECOVERY_HOLD) {
+            /* Leave time for a handover: the standby's disk may work. */
             return pair->phase == KMR_PHASE_PROTECTED ? KMR_RECOVERY_WAIT_MS
                                                       : 0;
         }
     }
-    return doubled(KMR_BACKOFF_MIN_MS, tries > 1 ? tries - 1 : 0, most);
+    return backoff_ms(KMR_BACKOFF_MIN_MS, tries > 1 ? tries - 1 : 0, max_ms);
 }
 
-/* An earlier kemarid may have told QEMU to report I/O errors to the guest. QEMU
- * does so until we end it. */
 void kmr_guest_fault_adopted(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
@@ -122,37 +130,36 @@ static void describe(struct kmr_pair *pair, const char *reason)
     }
 }
 
-/* GUEST: what QEMU says when it is asked. */
 void kmr_guest_fault_on_run_state(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
-    struct kmr_guest_fault *trouble = &pair->fault;
+    struct kmr_guest_fault *fault = &pair->fault;
     const struct kmr_event *event = step->event;
-    enum kmr_run_state before = trouble->run;
+    enum kmr_run_state before = fault->run;
 
     if (!kmr_phase_has_qemu(pair->phase) || pair->phase == KMR_PHASE_KILLING ||
         event->guest.state == before) {
         return;
     }
-    trouble->run = event->guest.state;
-    if (is_trouble(event->guest.state)) {
-        if (trouble->ran_ms != 0 &&
-            event->now_ms >= trouble->ran_ms + KMR_FAULT_RESET_MS) {
-            trouble->tries = 0;
+    fault->run = event->guest.state;
+    if (is_fault(event->guest.state)) {
+        if (fault->ran_ms != 0 &&
+            event->now_ms >= fault->ran_ms + KMR_FAULT_RESET_MS) {
+            fault->tries = 0;
         }
-        trouble->ran_ms = 0;
-        if (trouble->tries == 0) {
-            trouble->dumped = KMR_RUN_RUNNING;
+        fault->ran_ms = 0;
+        if (fault->tries == 0) {
+            fault->dumped = KMR_RUN_RUNNING;
         }
-        trouble->act_ms = event->now_ms + wait_ms(pair);
+        fault->act_ms = event->now_ms + recovery_delay_ms(pair);
         describe(pair, event->reason);
         kmr_step_log(step, pair->fault_text);
     } else {
-        trouble->act_ms = 0;
-        trouble->ran_ms =
+        fault->act_ms = 0;
+        fault->ran_ms =
             event->guest.state == KMR_RUN_RUNNING ? event->now_ms : 0;
         pair->fault_text[0] = '\0';
-        if (is_trouble(before)) {
+        if (is_fault(before)) {
             kmr_step_log(step, event->guest.state == KMR_RUN_RUNNING
                                    ? "the guest runs again"
                                    : "the guest is paused");
@@ -160,12 +167,12 @@ void kmr_guest_fault_on_run_state(struct kmr_step *step)
     }
 }
 
-static void order(struct kmr_step *step, enum kmr_command order)
+static void send_command(struct kmr_step *step, enum kmr_command command)
 {
-    kmr_step_command(step, order, kmr_step_next_generation(step));
+    kmr_step_command(step, command, kmr_step_next_generation(step));
 }
 
-static void note(struct kmr_step *step, const char *what)
+static void log_fault(struct kmr_step *step, const char *what)
 {
     struct kmr_pair *pair = step->pair;
     char text[KMR_REASON_MAX];
@@ -175,46 +182,48 @@ static void note(struct kmr_step *step, const char *what)
     kmr_step_log(step, text);
 }
 
-/* RETRY, REPORT, RESTART, DUMP were answered. */
 void kmr_guest_fault_on_done(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
-    struct kmr_guest_fault *trouble = &pair->fault;
+    struct kmr_guest_fault *fault = &pair->fault;
     const struct kmr_event *event = step->event;
-    bool ends = event->done.command == KMR_COMMAND_RETRY_IO &&
-                trouble->report_ms != 0 && !is_trouble(trouble->run);
+    bool ends_reporting = event->done.command == KMR_COMMAND_RETRY_IO &&
+                          fault->report_ms != 0 && !is_fault(fault->run);
 
     if (!event->done.ok) {
         kmr_step_log(step, event->reason);
     }
     if (event->done.command == KMR_COMMAND_DUMP) {
-        trouble->act_ms = event->now_ms;
+        fault->act_ms = event->now_ms;
         return;
     }
-    if (ends) {
-        trouble->report_ms = event->done.ok
-                                 ? 0
-                                 : event->now_ms + doubled(KMR_BACKOFF_MIN_MS,
-                                                           trouble->refused++,
-                                                           KMR_BACKOFF_MAX_MS);
+    if (ends_reporting) {
+        fault->report_ms = event->done.ok
+                               ? 0
+                               : event->now_ms + backoff_ms(KMR_BACKOFF_MIN_MS,
+                                                            fault->refused++,
+                                                            KMR_BACKOFF_MAX_MS);
         return;
     }
     if (event->done.command == KMR_COMMAND_REPORT_IO && event->done.ok) {
-        trouble->report_ms = event->now_ms + KMR_REPORT_MS;
-        trouble->refused = 0;
+        fault->report_ms = event->now_ms + KMR_REPORT_MS;
+        fault->refused = 0;
     } else if (event->done.command == KMR_COMMAND_RETRY_IO && event->done.ok) {
-        trouble->report_ms = 0;
+        fault->report_ms = 0;
     }
-    /* Whether it runs now, or has stopped again, QEMU will say. */
-    trouble->tries++;
-    if (is_trouble(trouble->run)) {
-        trouble->act_ms = event->now_ms + wait_ms(pair);
+    /* QEMU will report whether the guest runs or has stopped again. */
+    fault->tries++;
+    if (is_fault(fault->run)) {
+        fault->act_ms = event->now_ms + recovery_delay_ms(pair);
     }
 }
 
-/* The failed request is in the last checkpoint, and the standby tries it on
- * its own path. Not again and again, if that one is bad, too. */
-static bool hands_over(struct kmr_step *step)
+/*
+ * Starts a handover after an I/O error, and returns true if it did. The failed
+ * request is in the last checkpoint, so the standby retries it on its own
+ * storage path. The rate is limited, in case that path has failed, too.
+ */
+static bool try_handover(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
@@ -229,7 +238,7 @@ static bool hands_over(struct kmr_step *step)
     return pair->phase == KMR_PHASE_HANDING_OVER;
 }
 
-static void ask_for_takeover(struct kmr_step *step)
+static void request_takeover(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     struct kmr_effect *effect = kmr_step_effect(step, KMR_EFFECT_TAKEOVER);
@@ -238,46 +247,45 @@ static void ask_for_takeover(struct kmr_step *step)
     pair->fault.act_ms = step->event->now_ms + KMR_TAKEOVER_RETRY_MS;
 }
 
-static void act(struct kmr_step *step)
+static void recover(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
-    struct kmr_guest_fault *trouble = &pair->fault;
-    enum kmr_recovery what = remedy(pair);
+    struct kmr_guest_fault *fault = &pair->fault;
+    enum kmr_recovery what = recovery_action(pair);
 
-    /* Try again then, in case the answer to this order is lost. */
-    trouble->act_ms = step->event->now_ms + 2 * KMR_COMMAND_TIMEOUT_MS;
+    /* Schedule a retry, in case the reply to the command is lost. */
+    fault->act_ms = step->event->now_ms + 2 * KMR_COMMAND_TIMEOUT_MS;
     if (what == KMR_RECOVERY_TAKEOVER && pair->phase == KMR_PHASE_PROTECTED) {
-        ask_for_takeover(step);
+        request_takeover(step);
         return;
     }
-    if (pair->policy.dump && trouble->dumped != trouble->run &&
-        (trouble->run == KMR_RUN_PANICKED ||
-         trouble->run == KMR_RUN_WATCHDOG)) {
-        trouble->dumped = trouble->run;
-        note(step, ": its memory is dumped");
+    if (pair->policy.dump && fault->dumped != fault->run &&
+        (fault->run == KMR_RUN_PANICKED || fault->run == KMR_RUN_WATCHDOG)) {
+        fault->dumped = fault->run;
+        log_fault(step, ": its memory is dumped");
         kmr_step_command(step, KMR_COMMAND_DUMP, 0);
         return;
     }
     switch (what) {
     case KMR_RECOVERY_HOLD:
-        if (trouble->run == KMR_RUN_IO_ERROR) {
-            note(step, ": the request is tried again");
-            order(step, KMR_COMMAND_RETRY_IO);
+        if (fault->run == KMR_RUN_IO_ERROR) {
+            log_fault(step, ": the request is tried again");
+            send_command(step, KMR_COMMAND_RETRY_IO);
         } else {
-            trouble->act_ms = 0;
+            fault->act_ms = 0;
         }
         break;
     case KMR_RECOVERY_REPORT:
-        note(step, ": the guest is told");
-        order(step, KMR_COMMAND_REPORT_IO);
+        log_fault(step, ": the guest is told");
+        send_command(step, KMR_COMMAND_REPORT_IO);
         break;
     case KMR_RECOVERY_STOP:
         kmr_owner_stop_vm(step, pair->fault_text);
         break;
     case KMR_RECOVERY_RESTART:
-    case KMR_RECOVERY_TAKEOVER: /* no standby can take over */
-        note(step, ": it is restarted");
-        order(step, KMR_COMMAND_RESTART);
+    case KMR_RECOVERY_TAKEOVER: /* No standby can take over. */
+        log_fault(step, ": it is restarted");
+        send_command(step, KMR_COMMAND_RESTART);
         break;
     }
 }
@@ -285,38 +293,38 @@ static void act(struct kmr_step *step)
 void kmr_guest_fault_reconcile(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
-    struct kmr_guest_fault *trouble = &pair->fault;
+    struct kmr_guest_fault *fault = &pair->fault;
     uint64_t now_ms = step->event->now_ms;
 
     if (pair->phase == KMR_PHASE_HANDED_OVER &&
-        trouble->run == KMR_RUN_IO_ERROR) {
+        fault->run == KMR_RUN_IO_ERROR) {
         pair->io_moved_ms = now_ms;
-        trouble->run = KMR_RUN_PAUSED;
+        fault->run = KMR_RUN_PAUSED;
     }
-    if (!acts(pair) || pair->command != KMR_COMMAND_NONE) {
+    if (!may_recover(pair) || pair->command != KMR_COMMAND_NONE) {
         return;
     }
-    if (!is_trouble(trouble->run)) {
-        if (trouble->report_ms != 0 &&
-            (now_ms >= trouble->report_ms ||
-             (!may_report(pair) && trouble->refused == 0))) {
-            order(step, KMR_COMMAND_RETRY_IO);
+    if (!is_fault(fault->run)) {
+        if (fault->report_ms != 0 &&
+            (now_ms >= fault->report_ms ||
+             (!may_report(pair) && fault->refused == 0))) {
+            send_command(step, KMR_COMMAND_RETRY_IO);
         }
         return;
     }
-    if (trouble->run == KMR_RUN_IO_ERROR && hands_over(step)) {
+    if (fault->run == KMR_RUN_IO_ERROR && try_handover(step)) {
         return;
     }
-    if (trouble->act_ms != 0 && now_ms >= trouble->act_ms) {
-        act(step);
+    if (fault->act_ms != 0 && now_ms >= fault->act_ms) {
+        recover(step);
     }
 }
 
 uint64_t kmr_guest_fault_deadline(const struct kmr_pair *pair)
 {
-    if (!acts(pair) || pair->command != KMR_COMMAND_NONE) {
+    if (!may_recover(pair) || pair->command != KMR_COMMAND_NONE) {
         return 0;
     }
-    return is_trouble(pair->fault.run) ? pair->fault.act_ms
-                                       : pair->fault.report_ms;
+    return is_fault(pair->fault.run) ? pair->fault.act_ms
+                                     : pair->fault.report_ms;
 }

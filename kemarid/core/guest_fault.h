@@ -3,23 +3,28 @@
 #define KMR_CORE_GUEST_FAULT_H
 
 /*
- * A guest that stopped without anybody asking for it, in a QEMU that is well:
- * what there is, and what an operator may want done about it.
+ * Guest faults: QEMU is alive, but has stopped the guest for an I/O error, a
+ * panic, the guest's watchdog or an internal error. The operator configures a
+ * recovery action for each in kemari.conf(5).
  */
 
 #include <stdbool.h>
 #include <stdint.h>
 
-#define KMR_IO_HANDOVER_INTERVAL_MS \
-    30000u /* from one handover for a disk to the next */
-#define KMR_IO_RETRY_MAX_MS 30000u  /* between two tries of a disk */
-#define KMR_REPORT_MS 60000u        /* a guest is told of errors for so long */
-#define KMR_FAULT_RESET_MS 60000u   /* running so long resets `tries` */
-#define KMR_TAKEOVER_RETRY_MS 1000u /* between two takeover requests */
-#define KMR_RECOVERY_WAIT_MS \
-    5000u /* for a handover, before the policy is due */
+/* I/O errors cause at most one handover from a node in this time. */
+#define KMR_IO_HANDOVER_INTERVAL_MS 30000u
+/* This is the longest backoff between retries of failed I/O. */
+#define KMR_IO_RETRY_MAX_MS 30000u
+/* The REPORT action passes I/O errors to the guest for this long. */
+#define KMR_REPORT_MS 60000u
+/* The backoff is reset when the guest has run for this long. */
+#define KMR_FAULT_RESET_MS 60000u
+/* A takeover request is repeated at this interval. */
+#define KMR_TAKEOVER_RETRY_MS 1000u
+/* After an I/O error, a handover has this long before the action applies. */
+#define KMR_RECOVERY_WAIT_MS 5000u
 
-/* QEMU's run state, as far as it matters; from IO_ERROR on it is trouble. */
+/* A subset of QEMU's RunState. The values from IO_ERROR on are faults. */
 #define KMR_RUN_STATES(X)         \
     X(UNKNOWN, "")                \
     X(RUNNING, "running")         \
@@ -34,26 +39,29 @@ enum kmr_run_state {
 #undef X
         KMR_RUN_COUNT
 };
+
+/* Returns the text from the table above, as a static string. */
 const char *kmr_run_state_text(enum kmr_run_state run);
 
-#define KMR_RECOVERY_ACTIONS(X) \
-    X(HOLD, "hold")             \
-    X(REPORT, "report")         \
-    X(STOP, "stop")             \
-    X(RESTART, "restart")       \
-    X(TAKEOVER, "takeover")
+#define KMR_RECOVERY_ACTIONS(X)                                            \
+    X(HOLD, "hold")         /* Keep the guest paused; retry failed I/O. */ \
+    X(REPORT, "report")     /* Pass I/O errors to the guest. */            \
+    X(STOP, "stop")         /* Stop the VM. */                             \
+    X(RESTART, "restart")   /* Reset the guest. */                         \
+    X(TAKEOVER, "takeover") /* Resume the last checkpoint on the standby. */
 enum kmr_recovery {
 #define X(name, text) KMR_RECOVERY_##name,
     KMR_RECOVERY_ACTIONS(X)
 #undef X
 };
 
+/* The configured action for each fault, with the values that are allowed. */
 struct kmr_guest_policy {
     enum kmr_recovery io_error;       /* HOLD, REPORT, STOP */
     enum kmr_recovery panic;          /* RESTART, STOP, HOLD */
     enum kmr_recovery watchdog;       /* RESTART, STOP, HOLD */
     enum kmr_recovery internal_error; /* TAKEOVER, RESTART, STOP, HOLD */
-    bool dump;                        /* dump memory first at a panic or hang */
+    bool dump; /* Dump memory after a panic or watchdog. */
 };
 
 static inline struct kmr_guest_policy kmr_guest_policy_default(void)
@@ -63,16 +71,41 @@ static inline struct kmr_guest_policy kmr_guest_policy_default(void)
                                       KMR_RECOVERY_TAKEOVER, false };
 }
 
-/* The trouble of the guest in this node's QEMU. */
+/* The recovery state of the local guest. Times are monotonic, or 0 for none. */
 struct kmr_guest_fault {
     enum kmr_run_state run;
-    uint64_t act_ms;    /* when to apply the remedy; 0: never */
-    uint64_t ran_ms;    /* since when it runs; 0: it doesn't */
-    unsigned tries;     /* in a row */
-    uint64_t report_ms; /* the guest is told of errors until then; 0: not */
-    unsigned refused;   /* failed orders to end the reporting, in a row */
-    enum kmr_run_state
-        dumped; /* the trouble last dumped in this series of tries */
+    uint64_t act_ms;    /* when the recovery action is due */
+    uint64_t ran_ms;    /* since when the guest has been running */
+    unsigned tries;     /* consecutive recovery attempts */
+    uint64_t report_ms; /* until when I/O errors are passed to the guest */
+    unsigned refused;   /* consecutive failures to turn that off */
+    enum kmr_run_state dumped; /* the fault last dumped in these attempts */
 };
+
+/* ---- Internal to the pair's state machine ---- */
+
+struct kmr_pair;
+struct kmr_step;
+
+/* Clears the recovery state when QEMU has exited. */
+void kmr_guest_fault_reset(struct kmr_pair *pair);
+
+/*
+ * Schedules the end of I/O error reporting in an adopted QEMU. A previous
+ * kemarid may have turned it on, and QEMU never turns it off by itself.
+ */
+void kmr_guest_fault_adopted(struct kmr_step *step);
+
+/* Handles a GUEST event, and schedules the recovery from a new fault. */
+void kmr_guest_fault_on_run_state(struct kmr_step *step);
+
+/* Handles the result of RETRY_IO, REPORT_IO, RESTART or DUMP. */
+void kmr_guest_fault_on_done(struct kmr_step *step);
+
+/* Starts the recovery action when it is due. */
+void kmr_guest_fault_reconcile(struct kmr_step *step);
+
+/* Returns when the next action is due, or 0 for never. */
+uint64_t kmr_guest_fault_deadline(const struct kmr_pair *pair);
 
 #endif

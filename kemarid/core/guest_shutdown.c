@@ -1,25 +1,29 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "core/pair_priv.h"
+/*
+ * Shuts a guest down gracefully. The owner presses the ACPI power button, and
+ * kills QEMU only if the guest has not powered off within the timeout. Until
+ * then the guest must be able to write to its disks, even if its standby is
+ * lost.
+ */
+#include "core/guest_shutdown.h"
 
+#include "core/owner.h"
+#include "core/step.h"
 #include "core/text.h"
 
-/*
- * A guest that is to end gets the time that Pacemaker gives: its power button
- * is pressed, and it is killed only where that leads to nothing. While it
- * powers off it is a guest like any other: it has to be able to write, also
- * when its standby is lost meanwhile.
- */
-
-/* The guest can't react to its power button. */
-static bool is_deaf(const struct kmr_pair *pair)
+/* Returns true if the guest cannot react to the power button. */
+static bool guest_has_crashed(const struct kmr_pair *pair)
 {
     return pair->fault.run == KMR_RUN_PANICKED ||
            pair->fault.run == KMR_RUN_INTERNAL_ERROR;
 }
 
-/* Another node could take the guest, once the pair is protected. A node that
- * left without a stop is restarting its kemarid, or rebooting. */
-static bool somebody_could(const struct kmr_pair *pair)
+/*
+ * Returns true if another node could receive the guest once the pair is
+ * protected. A node that left without a stop counts, because it is rebooting or
+ * restarting its kemarid.
+ */
+static bool has_handover_target(const struct kmr_pair *pair)
 {
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
         const struct kmr_peer *peer = &pair->peers[i];
@@ -50,8 +54,8 @@ static uint32_t allowed_ms(const struct kmr_event *event)
 void kmr_guest_shutdown_begin(struct kmr_step *step, const char *reason)
 {
     struct kmr_pair *pair = step->pair;
-    uint32_t limit_ms = allowed_ms(step->event);
-    uint32_t most_ms = pair->timeouts.shutdown_ms;
+    uint32_t timeout_ms = allowed_ms(step->event);
+    uint32_t max_ms = pair->timeouts.shutdown_ms;
 
     pair->demoted = false;
     if (pair->shutting_down) {
@@ -60,11 +64,11 @@ void kmr_guest_shutdown_begin(struct kmr_step *step, const char *reason)
     pair->shutting_down = true;
     pair->shutdown_deadline_ms =
         step->event->now_ms +
-        (limit_ms != 0 && limit_ms < most_ms ? limit_ms : most_ms);
+        (timeout_ms != 0 && timeout_ms < max_ms ? timeout_ms : max_ms);
     kmr_text_set(pair->shutdown_reason, sizeof(pair->shutdown_reason), reason);
 }
 
-static void press(struct kmr_step *step)
+static void press_power_button(struct kmr_step *step)
 {
     kmr_step_set_timeout(step, KMR_POWER_BUTTON_RETRY_MS);
     kmr_step_command(step, KMR_COMMAND_SHUTDOWN, 0);
@@ -75,7 +79,7 @@ bool kmr_guest_shutdown_reconcile(struct kmr_step *step)
     struct kmr_pair *pair = step->pair;
 
     if (pair->demoted && pair->want == KMR_WANT_STOPPED && !pair->stop_waits &&
-        !somebody_could(pair)) {
+        !has_handover_target(pair)) {
         kmr_guest_shutdown_begin(step, "stopped by Pacemaker, on all nodes");
     }
     if (!pair->shutting_down) {
@@ -85,13 +89,14 @@ bool kmr_guest_shutdown_reconcile(struct kmr_step *step)
         kmr_owner_stop_vm(step, "the guest did not power off in time");
         return true;
     }
-    if (is_deaf(pair)) {
+    if (guest_has_crashed(pair)) {
         kmr_owner_stop_vm(step, pair->fault_text);
         return true;
     }
     switch (pair->phase) {
     case KMR_PHASE_BOOTING:
-        kmr_owner_stop_vm(step, pair->shutdown_reason); /* it has not begun */
+        /* The guest has not started to run. */
+        kmr_owner_stop_vm(step, pair->shutdown_reason);
         return true;
     case KMR_PHASE_HOLDING:
     case KMR_PHASE_PROTECTED:
@@ -101,14 +106,15 @@ bool kmr_guest_shutdown_reconcile(struct kmr_step *step)
             return true;
         }
         if (pair->phase == KMR_PHASE_HOLDING) {
-            return false; /* it can't write before it is solo */
+            /* The guest cannot write until its output is released. */
+            return false;
         }
         /* fall through */
     case KMR_PHASE_DEGRADED:
         if (pair->command == KMR_COMMAND_NONE) {
             kmr_step_transition(step, KMR_PHASE_SHUTTING_DOWN,
                                 pair->shutdown_reason);
-            press(step);
+            press_power_button(step);
         }
         return true;
     case KMR_PHASE_INVITING:
@@ -118,9 +124,9 @@ bool kmr_guest_shutdown_reconcile(struct kmr_step *step)
     case KMR_PHASE_SHUTTING_DOWN:
         /* A guest that is still booting misses the button. */
         if (pair->command == KMR_COMMAND_NONE && kmr_step_expired(step)) {
-            press(step);
+            press_power_button(step);
         }
-        break; /* its disks may need attention */
+        break; /* The caller still has to handle I/O errors. */
     case KMR_PHASE_IN_SYNC:
     case KMR_PHASE_HANDING_OVER:
     case KMR_PHASE_HANDED_OVER:
@@ -137,7 +143,7 @@ bool kmr_guest_shutdown_reconcile(struct kmr_step *step)
     case KMR_PHASE_PRIMARY_LOST:
     case KMR_PHASE_KILLING:
     case KMR_PHASE_COUNT:
-        break; /* what is under way comes first */
+        break; /* The operation in progress has to finish first. */
     }
     return false;
 }

@@ -1,12 +1,16 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Decides which guests leave this node when its hardware fails. */
+/*
+ * The evacuation policy. kemari-mced's reports set the node's color, and mark
+ * guests that must leave. kmr_health_evaluate() then moves each of them to its
+ * standby, if that node is healthier and the rate limits allow it.
+ */
 #include "core/health.h"
 
 #include <string.h>
 
 #include "core/text.h"
 
-/* Worse than red: the guest's memory here is damaged, not just in danger. */
+/* This ranks below red: the guest's memory is damaged, not just at risk. */
 #define RANK_DAMAGED ((unsigned)KMR_COLOR_COUNT)
 
 #define X(name, text) text,
@@ -41,43 +45,46 @@ struct kmr_health_vm *kmr_health_vm(struct kmr_health *health, const char *vm)
     return spare;
 }
 
-/* ---- what kemari-mced says ---- */
+/* ---- Reports from kemari-mced ---- */
 
-static void set_colour(struct kmr_health *health, enum kmr_color colour,
-                       enum kmr_verdict verdict, const char *reason)
+static void set_color(struct kmr_health *health, enum kmr_color color,
+                      enum kmr_verdict verdict, const char *reason)
 {
     health->pending_color = KMR_COLOR_NONE;
     /* Keep the reason of the worst verdict, not of the latest. */
-    if (colour != health->color || verdict >= health->verdict) {
+    if (color != health->color || verdict >= health->verdict) {
         kmr_text_set(health->reason, sizeof(health->reason), reason);
         health->verdict = verdict;
     }
-    health->color = colour;
-    if (colour == KMR_COLOR_GREEN) {
+    health->color = color;
+    if (color == KMR_COLOR_GREEN) {
         health->evacuate = false;
         for (unsigned i = 0; i < KMR_HEALTH_VMS_MAX; i++) {
             health->vms[i].move = health->vms[i].takeover = false;
         }
         if (health->no_sources) {
-            /* no sources: green is not proven */
+            /* Without error sources, green is unproven. */
             health->color = KMR_COLOR_NONE;
         }
     }
 }
 
-/* False: kemari-mced was restarted too recently to report a better colour. */
-static bool believed(struct kmr_health *health, enum kmr_color colour)
+/*
+ * Returns false if `color` is an improvement that must wait for the hold-down
+ * time.
+ */
+static bool accept_color(struct kmr_health *health, enum kmr_color color)
 {
     health->pending_color = KMR_COLOR_NONE;
     if (health->hold_down_ms != 0 &&
-        kmr_color_rank(colour) < kmr_color_rank(health->color)) {
-        health->pending_color = colour;
+        kmr_color_rank(color) < kmr_color_rank(health->color)) {
+        health->pending_color = color;
     }
     return health->pending_color == KMR_COLOR_NONE;
 }
 
-void kmr_health_hello(struct kmr_health *health, enum kmr_color colour,
-                      const char *why, bool new_run, uint64_t now_ms)
+void kmr_health_hello(struct kmr_health *health, enum kmr_color color,
+                      const char *reason, bool new_run, uint64_t now_ms)
 {
     if (new_run) {
         health->last_id = 0;
@@ -87,20 +94,20 @@ void kmr_health_hello(struct kmr_health *health, enum kmr_color colour,
         health->hold_down_ms = now_ms + KMR_HEALTH_HOLD_DOWN_MS;
     }
     health->connected = true;
-    health->no_sources = colour == KMR_COLOR_NONE;
-    if (colour == KMR_COLOR_NONE) {
-        /* it has no source that could tell: not a green */
+    health->no_sources = color == KMR_COLOR_NONE;
+    if (color == KMR_COLOR_NONE) {
+        /* kemari-mced has no error source, which is not the same as green. */
         health->pending_color = KMR_COLOR_NONE;
         if (!health->seen || health->color == KMR_COLOR_GREEN) {
-            set_colour(health, colour, KMR_VERDICT_NOTE,
-                       "kemari-mced has no sources");
+            set_color(health, color, KMR_VERDICT_NOTE,
+                      "kemari-mced has no sources");
         }
     } else if (!health->seen || health->color == KMR_COLOR_NONE) {
-        set_colour(health, colour, KMR_VERDICT_NOTE,
-                   why[0] ? why : "as kemari-mced found it");
-    } else if (believed(health, colour) && colour != health->color) {
-        set_colour(health, colour, KMR_VERDICT_NOTE,
-                   why[0] ? why : "kemari-mced said so");
+        set_color(health, color, KMR_VERDICT_NOTE,
+                  reason[0] ? reason : "as kemari-mced found it");
+    } else if (accept_color(health, color) && color != health->color) {
+        set_color(health, color, KMR_VERDICT_NOTE,
+                  reason[0] ? reason : "kemari-mced said so");
     }
     health->seen = true;
 }
@@ -109,7 +116,8 @@ void kmr_health_disconnected(struct kmr_health *health)
 {
     health->connected = false;
     health->pending_color =
-        KMR_COLOR_NONE; /* not unsure_ms: it may come again */
+        /* The hold-down time continues, because kemari-mced may reconnect. */
+        KMR_COLOR_NONE;
 }
 
 void kmr_health_request_move(struct kmr_health *health, const char *vm,
@@ -125,7 +133,7 @@ void kmr_health_request_move(struct kmr_health *health, const char *vm,
     entry->takeover |= verdict == KMR_VERDICT_TAKEOVER;
     entry->failures = 0;
     entry->retry_ms = 0;
-    entry->stay = KMR_STAY_NONE; /* report again why the guest stays */
+    entry->stay = KMR_STAY_NONE; /* Report again why the guest stays. */
     kmr_text_set(entry->reason, sizeof(entry->reason), reason);
 }
 
@@ -141,8 +149,8 @@ bool kmr_health_report(struct kmr_health *health,
         health->last_id = report->id;
     }
     health->seen = true;
-    if (believed(health, report->color)) {
-        set_colour(health, report->color, verdict, report->reason);
+    if (accept_color(health, report->color)) {
+        set_color(health, report->color, verdict, report->reason);
     }
     if (verdict == KMR_VERDICT_MOVE_NODE ||
         (verdict == KMR_VERDICT_MOVE_PAIR && report->node)) {
@@ -159,16 +167,19 @@ bool kmr_health_report(struct kmr_health *health,
 enum kmr_verdict kmr_health_memory_verdict(bool guest, const char *action)
 {
     if (guest) {
-        /* "ignore": nothing of it reached the guest */
+        /* With "ignore", the error has not reached the guest. */
         return kmr_text_equal(action, "ignore") ? KMR_VERDICT_NOTE
                                                 : KMR_VERDICT_TAKEOVER;
     }
-    /* QEMU's own memory: "ignore" means that it goes on, until it touches it;
-     * with "fatal" it is about to end, and its standby will notice. */
+    /*
+     * The error is in QEMU's own memory. With "ignore", QEMU runs until it
+     * touches the page. With "fatal" it is about to exit, which its standby
+     * will notice.
+     */
     return KMR_VERDICT_MOVE_PAIR;
 }
 
-/* ---- moves ---- */
+/* ---- Moves ---- */
 
 void kmr_health_moving(struct kmr_health *health, const char *vm,
                        const char *from, uint64_t now_ms)
@@ -183,7 +194,7 @@ void kmr_health_moving(struct kmr_health *health, const char *vm,
 }
 
 /* Counts the moves of the last hour, and forgets older ones. */
-static unsigned moves(struct kmr_health_vm *entry, uint64_t now_ms)
+static unsigned count_recent_moves(struct kmr_health_vm *entry, uint64_t now_ms)
 {
     unsigned count = 0;
 
@@ -196,8 +207,8 @@ static unsigned moves(struct kmr_health_vm *entry, uint64_t now_ms)
     return count;
 }
 
-/* Has what was announced, by whomever, happened? */
-static void note_moves(struct kmr_health_vm *entry,
+/* Counts an announced move once the owner has changed, or lets it expire. */
+static void track_move(struct kmr_health_vm *entry,
                        const struct kmr_health_pair *pair, uint64_t now_ms)
 {
     if (entry->moving_from[0] == '\0') {
@@ -216,31 +227,33 @@ static void note_moves(struct kmr_health_vm *entry,
     }
 }
 
-static struct kmr_health_decision *decide(struct kmr_health_out *out,
-                                          enum kmr_health_action act,
-                                          const char *vm, const char *reason)
+static struct kmr_health_decision *add_decision(struct kmr_health_out *out,
+                                                enum kmr_health_action action,
+                                                const char *vm,
+                                                const char *reason)
 {
     struct kmr_health_decision *decision = &out->list[out->count++];
 
     memset(decision, 0, sizeof(*decision));
-    decision->action = act;
+    decision->action = action;
     kmr_text_set(decision->vm, sizeof(decision->vm), vm);
     kmr_text_set(decision->reason, sizeof(decision->reason), reason);
     return decision;
 }
 
-static void stays(struct kmr_health_vm *entry,
-                  const struct kmr_health_pair *pair, enum kmr_stay stay,
-                  struct kmr_health_out *out)
+/* Reports why a guest stays, unless that reason was the last one reported. */
+static void report_stay(struct kmr_health_vm *entry,
+                        const struct kmr_health_pair *pair, enum kmr_stay stay,
+                        struct kmr_health_out *out)
 {
     struct kmr_health_decision *decision;
 
     if (entry->stay == stay) {
-        return; /* said already */
+        return;
     }
     entry->stay = stay;
-    decision =
-        decide(out, KMR_HEALTH_ACTION_STAY, entry->vm, kmr_stay_text(stay));
+    decision = add_decision(out, KMR_HEALTH_ACTION_STAY, entry->vm,
+                            kmr_stay_text(stay));
     decision->stay = stay;
     if (stay == KMR_STAY_NOT_BETTER || stay == KMR_STAY_CAME_FROM) {
         kmr_text_add(decision->reason, sizeof(decision->reason), " (");
@@ -252,10 +265,10 @@ static void stays(struct kmr_health_vm *entry,
     }
 }
 
-/* An order of ours: has it been followed? */
-static void settle(struct kmr_health_vm *entry,
-                   const struct kmr_health_pair *pair, uint64_t now_ms,
-                   struct kmr_health_out *out)
+/* Checks whether a move that we started has completed or timed out. */
+static void check_move_result(struct kmr_health_vm *entry,
+                              const struct kmr_health_pair *pair,
+                              uint64_t now_ms, struct kmr_health_out *out)
 {
     uint64_t ms = KMR_HEALTH_RETRY_MIN_MS;
     bool takeover = entry->command == KMR_VERDICT_TAKEOVER;
@@ -267,12 +280,12 @@ static void settle(struct kmr_health_vm *entry,
         entry->command = KMR_VERDICT_NOTE;
         entry->failures = 0;
         if (pair->owner[0] != '\0') {
-            decide(out, KMR_HEALTH_ACTION_MOVED, entry->vm, pair->owner);
+            add_decision(out, KMR_HEALTH_ACTION_MOVED, entry->vm, pair->owner);
         }
         return;
     }
     if (pair->busy) {
-        entry->issued_ms = now_ms; /* the timeout begins after the handover */
+        entry->issued_ms = now_ms; /* The timeout begins after the handover. */
         return;
     }
     if (now_ms < entry->issued_ms + (takeover ? KMR_HEALTH_TAKEOVER_MS
@@ -280,7 +293,8 @@ static void settle(struct kmr_health_vm *entry,
         return;
     }
     entry->command = KMR_VERDICT_NOTE;
-    entry->takeover = false; /* by now the last commit has the damage, too */
+    /* By now the last checkpoint has the damage, too. */
+    entry->takeover = false;
     for (unsigned i = 0; i < entry->failures && ms < KMR_HEALTH_RETRY_MAX_MS;
          i++) {
         ms *= 2;
@@ -289,15 +303,15 @@ static void settle(struct kmr_health_vm *entry,
     entry->retry_ms =
         now_ms + (ms < KMR_HEALTH_RETRY_MAX_MS ? ms : KMR_HEALTH_RETRY_MAX_MS);
     entry->stay = KMR_STAY_NONE;
-    stays(entry, pair, KMR_STAY_FAILED, out);
+    report_stay(entry, pair, KMR_STAY_FAILED, out);
 }
 
-/* How bad it is for this guest to be here; 0: it is well. */
-static unsigned rank_here(const struct kmr_health *health,
-                          const struct kmr_health_vm *entry)
+/* Ranks the risk to the guest on this node. 0 means that it need not move. */
+static unsigned local_risk(const struct kmr_health *health,
+                           const struct kmr_health_vm *entry)
 {
     unsigned rank = kmr_color_rank(health->color);
-    unsigned least = kmr_color_rank(KMR_COLOR_YELLOW);
+    unsigned min_rank = kmr_color_rank(KMR_COLOR_YELLOW);
 
     if (entry->takeover) {
         return RANK_DAMAGED;
@@ -305,15 +319,16 @@ static unsigned rank_here(const struct kmr_health *health,
     if (!entry->move && !health->evacuate && health->color != KMR_COLOR_RED) {
         return 0;
     }
-    return rank > least ? rank : least;
+    return rank > min_rank ? rank : min_rank;
 }
 
-static enum kmr_stay why_stay(const struct kmr_health *health,
-                              struct kmr_health_vm *entry,
-                              const struct kmr_health_pair *pair,
-                              unsigned under_way, uint64_t now_ms)
+/* Returns what keeps a guest from a necessary move, or KMR_STAY_NONE. */
+static enum kmr_stay stay_reason(const struct kmr_health *health,
+                                 struct kmr_health_vm *entry,
+                                 const struct kmr_health_pair *pair,
+                                 unsigned in_progress, uint64_t now_ms)
 {
-    unsigned rank = rank_here(health, entry);
+    unsigned rank = local_risk(health, entry);
 
     if (rank == 0) {
         return KMR_STAY_NONE;
@@ -331,24 +346,25 @@ static enum kmr_stay why_stay(const struct kmr_health *health,
         return KMR_STAY_NOT_BETTER;
     }
     if (!entry->takeover && pair->standby_color != KMR_COLOR_GREEN &&
-        moves(entry, now_ms) != 0 && /* it came within the last hour */
+        /* It came within the last hour. */
+        count_recent_moves(entry, now_ms) != 0 &&
         kmr_text_equal(entry->came_from, pair->standby)) {
         return KMR_STAY_CAME_FROM;
     }
-    if (moves(entry, now_ms) >= health->limits.moves_per_hour) {
+    if (count_recent_moves(entry, now_ms) >= health->limits.moves_per_hour) {
         return KMR_STAY_RATE_LIMIT;
     }
     if (now_ms < entry->retry_ms) {
         return KMR_STAY_FAILED;
     }
-    if (!entry->takeover && under_way >= health->limits.parallel_moves) {
+    if (!entry->takeover && in_progress >= health->limits.parallel_moves) {
         return KMR_STAY_QUEUED;
     }
     return KMR_STAY_NONE;
 }
 
-static void order(struct kmr_health *health, struct kmr_health_vm *entry,
-                  uint64_t now_ms, struct kmr_health_out *out)
+static void start_move(struct kmr_health *health, struct kmr_health_vm *entry,
+                       uint64_t now_ms, struct kmr_health_out *out)
 {
     bool asked = entry->move || entry->takeover;
 
@@ -357,13 +373,13 @@ static void order(struct kmr_health *health, struct kmr_health_vm *entry,
     entry->issued_ms = now_ms;
     entry->stay = KMR_STAY_NONE;
     kmr_health_moving(health, entry->vm, health->node, now_ms);
-    decide(out,
-           entry->takeover ? KMR_HEALTH_ACTION_TAKEOVER
-                           : KMR_HEALTH_ACTION_HANDOVER,
-           entry->vm, asked ? entry->reason : health->reason);
+    add_decision(out,
+                 entry->takeover ? KMR_HEALTH_ACTION_TAKEOVER
+                                 : KMR_HEALTH_ACTION_HANDOVER,
+                 entry->vm, asked ? entry->reason : health->reason);
 }
 
-static unsigned handovers(const struct kmr_health *health)
+static unsigned count_handovers(const struct kmr_health *health)
 {
     unsigned count = 0;
 
@@ -373,10 +389,10 @@ static unsigned handovers(const struct kmr_health *health)
     return count;
 }
 
-/* One pair: a takeover, or where `takeovers` is false, a handover. */
-static void consider(struct kmr_health *health, struct kmr_health_vm *entry,
-                     const struct kmr_health_pair *pair, bool takeovers,
-                     uint64_t now_ms, struct kmr_health_out *out)
+/* Decides on a takeover for one VM or, if `takeovers` is false, a handover. */
+static void evaluate_vm(struct kmr_health *health, struct kmr_health_vm *entry,
+                        const struct kmr_health_pair *pair, bool takeovers,
+                        uint64_t now_ms, struct kmr_health_out *out)
 {
     enum kmr_stay stay;
 
@@ -384,18 +400,20 @@ static void consider(struct kmr_health *health, struct kmr_health_vm *entry,
         entry->takeover != takeovers) {
         return;
     }
-    stay = why_stay(health, entry, pair, handovers(health), now_ms);
-    if (stay == KMR_STAY_NONE && rank_here(health, entry) != 0) {
-        order(health, entry, now_ms, out);
+    stay = stay_reason(health, entry, pair, count_handovers(health), now_ms);
+    if (stay == KMR_STAY_NONE && local_risk(health, entry) != 0) {
+        start_move(health, entry, now_ms, out);
         return;
     }
     if (entry->takeover) {
-        entry->takeover = false; /* too late after this: use a handover */
+        /* The next checkpoint replicates the damage. Fall back to a
+         * handover. */
+        entry->takeover = false;
     }
     if (stay == KMR_STAY_NONE) {
         entry->stay = stay;
     } else {
-        stays(entry, pair, stay, out);
+        report_stay(entry, pair, stay, out);
     }
 }
 
@@ -407,11 +425,15 @@ bool kmr_health_evaluate(struct kmr_health *health,
     if (health->hold_down_ms != 0 && now_ms >= health->hold_down_ms) {
         health->hold_down_ms = 0;
         if (health->pending_color != KMR_COLOR_NONE) {
-            set_colour(health, health->pending_color, KMR_VERDICT_NOTE,
-                       "quiet since kemari-mced was restarted");
+            set_color(health, health->pending_color, KMR_VERDICT_NOTE,
+                      "quiet since kemari-mced was restarted");
         }
     }
-    /* A pair adds at most one decision per round: one free slot is enough. */
+    /*
+     * Round 0 checks earlier moves, round 1 starts takeovers, and round 2
+     * starts handovers. A pair adds at most one decision per round, so one free
+     * slot is enough.
+     */
     for (unsigned round = 0; round < 3; round++) {
         for (unsigned i = 0; i < count; i++) {
             struct kmr_health_vm *entry = kmr_health_vm(health, pairs[i].vm);
@@ -423,15 +445,15 @@ bool kmr_health_evaluate(struct kmr_health *health,
                 return true;
             }
             if (round == 0) {
-                note_moves(entry, &pairs[i], now_ms);
-                settle(entry, &pairs[i], now_ms, out);
+                track_move(entry, &pairs[i], now_ms);
+                check_move_result(entry, &pairs[i], now_ms, out);
                 if (!pairs[i].owns) {
                     entry->move = entry->takeover = false;
                     entry->stay = KMR_STAY_NONE;
                     entry->retry_ms = 0;
                 }
             } else {
-                consider(health, entry, &pairs[i], round == 1, now_ms, out);
+                evaluate_vm(health, entry, &pairs[i], round == 1, now_ms, out);
             }
         }
     }

@@ -3,35 +3,38 @@
 #define KMR_CORE_HEALTH_H
 
 /*
- * From a verdict about this node to a move: which guests go to their standby,
- * in what order, how often at most, and where they had better stay. No clock,
- * no call: kemari-mced's reports and what is known of the pairs come in,
- * decisions go out. docs/design/hardware-health.md has the rules in words.
+ * The evacuation policy: decides which guests move to their standby when this
+ * node's hardware fails, in which order, and how often. Its inputs are
+ * kemari-mced's reports and the status of the pairs. All times are monotonic.
+ * See docs/design/hardware-health.md.
  */
 
 #include <stdbool.h>
 #include <stdint.h>
 
 #include "core/health_color.h"
-#include "core/record.h"
 #include "core/health_verdict.h"
+#include "core/record.h"
 
-#define KMR_HEALTH_VMS_MAX 256      /* as KMR_VMS_MAX of the shell */
-#define KMR_HEALTH_DECISIONS_MAX 16 /* of one look; more: look again */
-#define KMR_HEALTH_WINDOW_MS 3600000u
+#define KMR_HEALTH_VMS_MAX 256        /* equal to the daemon's KMR_VMS_MAX */
+#define KMR_HEALTH_DECISIONS_MAX 16   /* per kmr_health_evaluate() */
+#define KMR_HEALTH_WINDOW_MS 3600000u /* the window of the rate limit */
 #define KMR_MOVES_KEPT 60 /* moves remembered per VM in that window */
-/* An order that has changed nothing after so long has failed. */
+/* A move that has had no effect after this time has failed. */
 #define KMR_HEALTH_HANDOVER_MS 1000u
 #define KMR_HEALTH_TAKEOVER_MS 5000u
+/* The backoff after a failed move doubles within this range. */
 #define KMR_HEALTH_RETRY_MIN_MS 1000u
 #define KMR_HEALTH_RETRY_MAX_MS 60000u
-/* A move that was announced and is not seen by then did not happen. */
+/* An announced move expires if the owner has not changed within this time. */
 #define KMR_HEALTH_MOVING_MS 60000u
-/* A kemari-mced that was restarted knows nothing of what its last run saw: its
- * word that things are better is believed after so long. */
+/*
+ * A restarted kemari-mced has lost its error counters. If it reports a better
+ * color, that takes effect only after this time.
+ */
 #define KMR_HEALTH_HOLD_DOWN_MS 600000u
 
-/* Why a guest that should go doesn't. */
+/* The reasons why a guest stays on a failing node. */
 #define KMR_STAY_REASONS(X)                                                    \
     X(NONE, "nothing is wrong")                                                \
     X(NONPROMOTABLE, "it has no standby: where it goes is Pacemaker's to say") \
@@ -49,10 +52,12 @@ enum kmr_stay {
 #undef X
         KMR_STAY_COUNT
 };
+
+/* Returns the text from the table above, as a static string. */
 const char *kmr_stay_text(enum kmr_stay stay);
 
 struct kmr_move_limits {
-    uint32_t parallel_moves; /* handovers under way on this node */
+    uint32_t parallel_moves; /* concurrent handovers from this node */
     uint32_t moves_per_hour; /* per VM, counted over all nodes */
 };
 
@@ -65,79 +70,83 @@ static inline struct kmr_move_limits kmr_move_limits_default(void)
     return (struct kmr_move_limits){ KMR_MOVES_PARALLEL, KMR_MOVES_PER_HOUR };
 }
 
+/* The evacuation state of one VM. */
 struct kmr_health_vm {
-    char vm[KMR_VM_MAX]; /* "": free */
-    /* what reports want of it, beside the node's colour */
+    char vm[KMR_VM_MAX]; /* "" in a free slot */
+    /* Reports can ask for these, whatever the node's color is. */
     bool move, takeover;
     char reason[KMR_REASON_MAX];
-    /* an order that is under way */
-    enum kmr_verdict command; /* MOVE_PAIR: handover, TAKEOVER; NOTE: none */
+    /* The move in progress is MOVE_PAIR (a handover), TAKEOVER or NOTE
+     * (none). */
+    enum kmr_verdict command;
     uint64_t issued_ms;
-    unsigned failures; /* in a row */
+    unsigned failures; /* consecutive failed moves */
     uint64_t retry_ms;
-    enum kmr_stay stay; /* as said last */
-    /* moves, by any node */
-    char moving_from[KMR_NODE_MAX]; /* announced; "": none */
+    enum kmr_stay stay; /* the reason that was reported last */
+    /* The history includes the moves that other nodes have started. */
+    char moving_from[KMR_NODE_MAX]; /* the source of an announced move */
     uint64_t moving_ms;
-    char came_from[KMR_NODE_MAX];      /* counts as long as the move does */
-    uint64_t moved_ms[KMR_MOVES_KEPT]; /* the last ones, a ring */
+    char came_from[KMR_NODE_MAX];      /* the source of the last move */
+    uint64_t moved_ms[KMR_MOVES_KEPT]; /* a ring of the last moves' times */
     unsigned moved;
-    bool changed; /* the moves have changed since they were last saved */
+    bool changed; /* The history has changed since it was last saved. */
 };
 
 struct kmr_health {
     char node[KMR_NODE_MAX];
     struct kmr_move_limits limits;
     enum kmr_color color;
-    char reason[KMR_REASON_MAX]; /* of the colour */
+    char reason[KMR_REASON_MAX]; /* the reason for the color */
     enum kmr_verdict verdict;    /* the verdict that came with `reason` */
-    bool evacuate;               /* every guest has to go, a report said */
-    bool seen, connected;        /* a kemari-mced was heard; is connected now */
-    bool no_sources;             /* kemari-mced has no sources: never green */
-    uint64_t last_id;            /* id of kemari-mced's last report */
-    /* kemari-mced was restarted while the node was yellow or red. We believe no
-     * better colour before this time; 0: no wait. */
+    bool evacuate;               /* All guests must leave this node. */
+    bool seen, connected; /* kemari-mced has ever connected; is connected */
+    bool no_sources;      /* kemari-mced cannot detect any errors. */
+    uint64_t last_id;     /* id of kemari-mced's last report */
+    /* If kemari-mced restarts while the node is yellow or red, a better color
+     * waits until this time. Otherwise it is 0. */
     uint64_t hold_down_ms;
-    enum kmr_color
-        pending_color; /* what is believed then; NONE: nothing waits */
+    enum kmr_color pending_color; /* the color that waits, or NONE */
     struct kmr_health_vm vms[KMR_HEALTH_VMS_MAX];
 };
 
+/* A report from kemari-mced. */
 struct kmr_health_report {
     enum kmr_verdict verdict;
     enum kmr_color color;
-    uint64_t id; /* 0: none, never a duplicate */
+    uint64_t id; /* a sequence number, or 0 to skip the duplicate check */
     const char *reason;
-    bool node; /* it is about the node, not about what `vms` use */
+    bool node; /* The report concerns the whole node, not just `vms`. */
     const char *const *vms;
     unsigned vm_count;
 };
 
-/* A pair as this node knows it now. */
+/* The current status of one VM, as input for the policy. */
 struct kmr_health_pair {
     const char *vm;
-    const char *owner;   /* node, by the record; "": it runs nowhere */
-    const char *standby; /* node; "": none */
+    const char *owner;   /* the owner's node, or "" if the VM is not running */
+    const char *standby; /* the standby's node, or "" */
     enum kmr_color standby_color;
-    bool owns;          /* its guest runs here */
-    bool nonpromotable; /* has no standby by its nature */
-    bool ready;         /* protected */
-    bool busy;          /* is being handed over */
-    bool no_network;    /* the standby's node lacks the guest's network */
+    bool owns;          /* The guest runs on this node. */
+    bool nonpromotable; /* The resource never has a standby. */
+    bool ready;         /* The guest is protected. */
+    bool busy;          /* A handover is in progress. */
+    bool no_network;    /* The standby's node lacks the guest's network. */
 };
 
-#define KMR_HEALTH_ACTIONS(X)                                    \
-    X(HANDOVER, "handover") /* announce it, then order it */     \
-    X(TAKEOVER, "takeover") /* the same, from the last commit */ \
-    X(STAY, "stays")        /* say why */                        \
-    X(MOVED, "moved")       /* what was ordered has happened */
+#define KMR_HEALTH_ACTIONS(X)                                      \
+    X(HANDOVER, "handover") /* Announce and start a handover. */   \
+    X(TAKEOVER, "takeover") /* Announce and request a takeover. */ \
+    X(STAY, "stays")        /* Report why the guest stays. */      \
+    X(MOVED, "moved")       /* Report the new node, in `reason`. */
 
 enum kmr_health_action {
 #define X(name, text) KMR_HEALTH_ACTION_##name,
     KMR_HEALTH_ACTIONS(X)
 #undef X
 };
-const char *kmr_health_action_text(enum kmr_health_action act);
+
+/* Returns the text from the table above, as a static string. */
+const char *kmr_health_action_text(enum kmr_health_action action);
 
 struct kmr_health_decision {
     enum kmr_health_action action;
@@ -151,39 +160,49 @@ struct kmr_health_out {
     struct kmr_health_decision list[KMR_HEALTH_DECISIONS_MAX];
 };
 
+/* Initializes the state of the local node `node`, with the default limits. */
 void kmr_health_init(struct kmr_health *health, const char *node);
-/* Its entry, a new one if need be; NULL: there are too many. */
+
+/* Finds or adds the entry for `vm`. Returns NULL if the table is full. */
 struct kmr_health_vm *kmr_health_vm(struct kmr_health *health, const char *vm);
 
-/* kemari-mced is there; `new_run`: not the one that was there last. `colour`
- * NONE: it has no source. `why`: of the colour, may be empty. */
-void kmr_health_hello(struct kmr_health *health, enum kmr_color colour,
-                      const char *why, bool new_run, uint64_t now_ms);
+/*
+ * Handles a new connection of kemari-mced. `color` is NONE if it has no error
+ * sources, and `reason` may be "". `new_run` means that it was restarted.
+ */
+void kmr_health_hello(struct kmr_health *health, enum kmr_color color,
+                      const char *reason, bool new_run, uint64_t now_ms);
+
+/* Handles the loss of that connection. The node keeps its color. */
 void kmr_health_disconnected(struct kmr_health *health);
 
-/* False: a duplicate. */
+/* Applies a report. Returns false if it is a duplicate. */
 bool kmr_health_report(struct kmr_health *health,
                        const struct kmr_health_report *report);
 
-/* What QEMU's MEMORY_FAILURE event asks for; `action` as QMP names it. */
+/*
+ * Returns the verdict for QEMU's MEMORY_FAILURE event with the given `action`.
+ * `guest` is true if the recipient is the guest, and not the hypervisor.
+ */
 enum kmr_verdict kmr_health_memory_verdict(bool guest, const char *action);
-/* One guest has to go: MOVE_PAIR or TAKEOVER; else nothing. */
+
+/* Asks for `vm` to leave this node, if `verdict` is MOVE_PAIR or TAKEOVER. */
 void kmr_health_request_move(struct kmr_health *health, const char *vm,
                              enum kmr_verdict verdict, const char *reason);
 
-/* Node `from` has announced that it moves `vm` away. */
+/* Records that the node `from` has announced a move of `vm`. */
 void kmr_health_moving(struct kmr_health *health, const char *vm,
                        const char *from, uint64_t now_ms);
 
 /*
- * `pairs`: all of them, the most important first. `out` is overwritten; true:
- * it is full, look again.
+ * Overwrites `out` with the decisions that are due. `pairs` lists all VMs, by
+ * descending priority. Returns true if `out` is full; call it again then.
  */
 bool kmr_health_evaluate(struct kmr_health *health,
                          const struct kmr_health_pair *pairs, unsigned count,
                          uint64_t now_ms, struct kmr_health_out *out);
 
-/* When to look again; 0: at the next change. */
+/* Returns the time for the next kmr_health_evaluate(), or 0 for none. */
 uint64_t kmr_health_deadline(const struct kmr_health *health);
 
 #endif

@@ -2,15 +2,15 @@
 #ifndef KMR_CORE_HEALTH_COLOR_H
 #define KMR_CORE_HEALTH_COLOR_H
 
+/* A node's hardware health, in the colors of Pacemaker's #health attributes. */
+
 #include "core/text.h"
 
-/* The health of a node, as Pacemaker's #health-... attributes name it. */
-
-#define KMR_COLORS(X)                                             \
-    X(NONE, "unknown") /* no kemari-mced has said anything yet */ \
-    X(GREEN, "green")                                             \
-    X(YELLOW, "yellow") /* degraded: no place to move to from */  \
-    X(RED, "red")       /* about to fail: no place for a primary */
+#define KMR_COLORS(X)                                              \
+    X(NONE, "unknown") /* kemari-mced has not reported a color. */ \
+    X(GREEN, "green")                                              \
+    X(YELLOW, "yellow") /* The hardware is degraded. */            \
+    X(RED, "red")       /* The node is about to fail; guests must leave. */
 
 enum kmr_color {
 #define X(name, text) KMR_COLOR_##name,
@@ -19,12 +19,12 @@ enum kmr_color {
         KMR_COLOR_COUNT
 };
 
-/* 0 is best. Unknown is worse than green, and better than known bad. */
-static inline unsigned kmr_color_rank(enum kmr_color colour)
+/* Ranks a color, with 0 as the best: green, unknown, yellow, red. */
+static inline unsigned kmr_color_rank(enum kmr_color color)
 {
-    return colour == KMR_COLOR_GREEN  ? 0
-           : colour == KMR_COLOR_NONE ? 1
-                                      : (unsigned)colour;
+    return color == KMR_COLOR_GREEN  ? 0
+           : color == KMR_COLOR_NONE ? 1
+                                     : (unsigned)color;
 }
 
 #define X(name, text) text,

@@ -2,16 +2,25 @@
 #ifndef KMR_CORE_HEALTH_VERDICT_H
 #define KMR_CORE_HEALTH_VERDICT_H
 
+/*
+ * The action that kemari-mced recommends to kemarid after a hardware error. See
+ * docs/design/hardware-health.md.
+ */
+
 #include "core/text.h"
 
-/* What kemari-mced says about its node, and kemarid acts on; worst last. */
-#define KMR_VERDICTS(X)                                                \
-    X(NOTE, "note")           /* nothing to do, or well again */       \
-    X(DEGRADE, "degrade")     /* the colour, and nothing else */       \
-    X(MOVE_PAIR, "move-pair") /* the pairs that use what is failing */ \
-    X(MOVE_NODE, "move-node") /* every guest of this node */           \
-    X(TAKEOVER, "takeover")   /* the same, from the last commit: what the \
-                               * guest has now may be damaged */
+/* The verdicts are in order of increasing severity. */
+#define KMR_VERDICTS(X)                                                  \
+    /* No action is needed, or the node has recovered. */                \
+    X(NOTE, "note")                                                      \
+    /* Only the node's color changes. */                                 \
+    X(DEGRADE, "degrade")                                                \
+    /* Hand over the guests that use the failing device. */              \
+    X(MOVE_PAIR, "move-pair")                                            \
+    /* Hand over all guests of the node. */                              \
+    X(MOVE_NODE, "move-node")                                            \
+    /* The guest's memory may be damaged: resume its last checkpoint. */ \
+    X(TAKEOVER, "takeover")
 
 enum kmr_verdict {
 #define X(name, text) KMR_VERDICT_##name,

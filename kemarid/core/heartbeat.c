@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Decides from heartbeats whether another node is reachable. */
+/*
+ * The failure detector: decides whether another node is reachable, from its own
+ * heartbeats and from those that a third node relays. See heartbeat.h.
+ */
 #include "core/heartbeat.h"
 
 void kmr_heartbeat_received(struct kmr_detector *detector,
@@ -13,12 +16,12 @@ void kmr_heartbeat_received(struct kmr_detector *detector,
 }
 
 struct kmr_heartbeat kmr_heartbeat_threshold(
-    const struct kmr_detector *detector, uint32_t silent_ms)
+    const struct kmr_detector *detector, uint32_t timeout_ms)
 {
     struct kmr_heartbeat threshold = detector->last;
 
     /* The last heartbeat of a dying node may reach only some of the others. */
-    threshold.time_ms += silent_ms / 2;
+    threshold.time_ms += timeout_ms / 2;
     if (detector->relayed_ms > threshold.time_ms) {
         threshold.time_ms = detector->relayed_ms;
     }
@@ -26,17 +29,17 @@ struct kmr_heartbeat kmr_heartbeat_threshold(
 }
 
 void kmr_heartbeat_relayed(struct kmr_detector *detector,
-                           struct kmr_heartbeat heartbeat, uint32_t silent_ms)
+                           struct kmr_heartbeat heartbeat, uint32_t timeout_ms)
 {
     if (kmr_heartbeat_is_after(heartbeat,
-                               kmr_heartbeat_threshold(detector, silent_ms))) {
+                               kmr_heartbeat_threshold(detector, timeout_ms))) {
         detector->relayed_ms = heartbeat.time_ms;
         detector->relayed_quiet_ms = detector->quiet_ms;
     }
 }
 
 bool kmr_heartbeat_tick(struct kmr_detector *detector, uint32_t interval_ms,
-                        uint32_t silent_ms)
+                        uint32_t timeout_ms)
 {
     if (detector->received) {
         *detector = (struct kmr_detector){ .state = KMR_REACH_DIRECT,
@@ -47,16 +50,16 @@ bool kmr_heartbeat_tick(struct kmr_detector *detector, uint32_t interval_ms,
         return false;
     }
     detector->quiet_ms += interval_ms;
-    if (detector->quiet_ms > KMR_HEARTBEAT_FORGET_MS + silent_ms) {
+    if (detector->quiet_ms > KMR_HEARTBEAT_FORGET_MS + timeout_ms) {
         detector->state = KMR_REACH_UNKNOWN;
         return false;
     }
-    if (detector->quiet_ms - detector->relayed_quiet_ms > silent_ms) {
+    if (detector->quiet_ms - detector->relayed_quiet_ms > timeout_ms) {
         detector->state = KMR_REACH_LOST;
         return false;
     }
-    if (detector->quiet_ms > silent_ms) {
+    if (detector->quiet_ms > timeout_ms) {
         detector->state = KMR_REACH_INDIRECT;
     }
-    return detector->quiet_ms >= silent_ms / 2;
+    return detector->quiet_ms >= timeout_ms / 2;
 }

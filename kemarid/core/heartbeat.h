@@ -8,12 +8,15 @@
  * When half of the timeout has passed, the other nodes are asked for a newer
  * heartbeat, much like the indirect probes of SWIM (Das, Gupta and Motivala,
  * 2002). Nobody waits for their answers, and nobody has a newer heartbeat of a
- * dead node. So a dead node is missed no later than without them.
+ * dead node. So a dead node is detected no later than without them.
  */
 
 #include "core/pair.h"
 
-/* Corosync gives a node up long before this. */
+/*
+ * After this time the state is UNKNOWN again. Corosync has long dropped a dead
+ * node by then.
+ */
 #define KMR_HEARTBEAT_FORGET_MS 10000u
 
 struct kmr_heartbeat {
@@ -21,31 +24,37 @@ struct kmr_heartbeat {
     uint64_t time_ms; /* by the sender's monotonic clock */
 };
 
-/* It starts as zeroes. */
+/* The detector's state. Initialize it with zeros. */
 struct kmr_detector {
     enum kmr_reachability state;
     struct kmr_heartbeat last;
-    bool received;       /* a heartbeat has come since the last tick */
-    uint32_t quiet_ms;   /* since `last` came, counted in ticks */
+    bool received;       /* A heartbeat has arrived since the last tick. */
+    uint32_t quiet_ms;   /* the sum of the ticks since `last` arrived */
     uint64_t relayed_ms; /* the time of the last relayed heartbeat, or 0 */
     uint32_t relayed_quiet_ms; /* `quiet_ms` when that one came */
 };
 
-/* Both ignore replayed heartbeats. `silent_ms` is the timeout. */
+/* Handles a heartbeat from the node itself. A replayed one is ignored. */
 void kmr_heartbeat_received(struct kmr_detector *detector,
                             struct kmr_heartbeat heartbeat);
+
+/* Handles a heartbeat that a third node has relayed, unless it is too old. */
 void kmr_heartbeat_relayed(struct kmr_detector *detector,
-                           struct kmr_heartbeat heartbeat, uint32_t silent_ms);
+                           struct kmr_heartbeat heartbeat, uint32_t timeout_ms);
 
-/* Call it every `interval_ms` while any node is heard. Returns true if the
- * others are to be asked for a heartbeat after kmr_heartbeat_threshold(). */
+/*
+ * Updates `state`. Call it every `interval_ms` while any node is reachable.
+ * Returns true if the other nodes should be asked for a heartbeat that is newer
+ * than kmr_heartbeat_threshold().
+ */
 bool kmr_heartbeat_tick(struct kmr_detector *detector, uint32_t interval_ms,
-                        uint32_t silent_ms);
+                        uint32_t timeout_ms);
 
-/* Only a heartbeat after this one shows that the node has lived on. */
+/* Returns the point after which a relayed heartbeat shows the node alive. */
 struct kmr_heartbeat kmr_heartbeat_threshold(
-    const struct kmr_detector *detector, uint32_t silent_ms);
+    const struct kmr_detector *detector, uint32_t timeout_ms);
 
+/* Returns true if `a` was sent after `b`, in the same boot. */
 static inline bool kmr_heartbeat_is_after(struct kmr_heartbeat a,
                                           struct kmr_heartbeat b)
 {

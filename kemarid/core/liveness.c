@@ -1,12 +1,19 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "core/pair_priv.h"
+/*
+ * Tracks the other nodes, and establishes which QEMU instances are dead or
+ * frozen. An instance is dead only if its own kemarid finds no process, its
+ * node was fenced, or its node has rebooted. A timeout never proves a death.
+ */
+#include "core/liveness.h"
 
+#include "core/claim.h"
+#include "core/owner.h"
+#include "core/step.h"
 #include "core/text.h"
 
-/* Facts: which instances are certainly dead, or frozen for good. */
-
-/* The instances that the record names, by number; NULL: no more. */
-static const struct kmr_inst *named(const struct kmr_record *record, unsigned i)
+/* Returns instance number `i` of the record, or NULL after the last one. */
+static const struct kmr_inst *record_instance(const struct kmr_record *record,
+                                              unsigned i)
 {
     if (i == 0) {
         return &record->owner;
@@ -17,7 +24,8 @@ static const struct kmr_inst *named(const struct kmr_record *record, unsigned i)
     return i - 2 < KMR_EARLIER_MAX ? &record->earlier[i - 2] : NULL;
 }
 
-static void announce(struct kmr_step *step, const char *id, const char *reason)
+static void announce_death(struct kmr_step *step, const char *id,
+                           const char *reason)
 {
     struct kmr_effect *effect = kmr_step_effect(step, KMR_EFFECT_DEATH);
 
@@ -47,11 +55,12 @@ void kmr_liveness_on_fenced(struct kmr_step *step)
         peer->fenced_boot = peer->boot;
     }
     kmr_consensus_fenced(&pair->consensus, event->fenced.node);
-    for (unsigned i = 0; (inst = named(&pair->consensus.record, i)); i++) {
-        /* The fencing counts only for the boot that we heard last. */
+    for (unsigned i = 0; (inst = record_instance(&pair->consensus.record, i));
+         i++) {
+        /* The fencing applies only to the last boot that we have seen. */
         if (alive_on(inst, event->fenced.node) &&
             (!peer || peer->boot == 0 || inst->boot == peer->boot)) {
-            announce(step, inst->id, "its node was fenced");
+            announce_death(step, inst->id, "its node was fenced");
         }
     }
     if (pair->claim != KMR_CLAIM_NONE) {
@@ -61,7 +70,7 @@ void kmr_liveness_on_fenced(struct kmr_step *step)
     }
 }
 
-/* Of a peer that is there with a newer boot, older instances are dead. */
+/* Announces the death of the instances from a peer's earlier boots. */
 static void check_boots(struct kmr_step *step)
 {
     const struct kmr_event *event = step->event;
@@ -70,11 +79,11 @@ static void check_boots(struct kmr_step *step)
     if (!event->peer.present || event->peer.boot == 0) {
         return;
     }
-    for (unsigned i = 0; (inst = named(&step->pair->consensus.record, i));
-         i++) {
+    for (unsigned i = 0;
+         (inst = record_instance(&step->pair->consensus.record, i)); i++) {
         if (alive_on(inst, event->peer.node) &&
             inst->boot != event->peer.boot) {
-            announce(step, inst->id, "its node has booted again");
+            announce_death(step, inst->id, "its node has booted again");
         }
     }
 }
@@ -95,7 +104,7 @@ void kmr_liveness_on_peer(struct kmr_step *step)
         peer->replica.meta.instance == event->peer.replica.meta.instance &&
         (peer->replica.stamp != event->peer.replica.stamp ||
          peer->replica.meta.discarded != event->peer.replica.meta.discarded)) {
-        peer->avoid_until_ms = 0; /* An operator has seen to its images. */
+        peer->avoid_until_ms = 0; /* An operator has fixed its images. */
     }
     peer->replica = event->peer.replica;
     peer->present = event->peer.present;
@@ -158,9 +167,12 @@ void kmr_liveness_on_frozen(struct kmr_step *step)
     }
 }
 
-/* Why an instance of the record is certainly gone; NULL: it may live. */
-static const char *is_gone(const struct kmr_pair *pair,
-                           const struct kmr_inst *inst)
+/*
+ * Returns why `inst` is certainly dead, or NULL if there is nothing to
+ * announce.
+ */
+static const char *death_reason(const struct kmr_pair *pair,
+                                const struct kmr_inst *inst)
 {
     const struct kmr_peer *peer = kmr_pair_peer(pair, inst->node);
 
@@ -179,10 +191,10 @@ static const char *is_gone(const struct kmr_pair *pair,
                : NULL;
 }
 
-static void announce_gone(struct kmr_step *step, const struct kmr_inst *inst)
+static void announce_if_dead(struct kmr_step *step, const struct kmr_inst *inst)
 {
     struct kmr_pair *pair = step->pair;
-    const char *reason = is_gone(pair, inst);
+    const char *reason = death_reason(pair, inst);
 
     if (!reason || (kmr_text_equal(pair->announced, inst->id) &&
                     step->event->now_ms < pair->announce_ms)) {
@@ -190,7 +202,7 @@ static void announce_gone(struct kmr_step *step, const struct kmr_inst *inst)
     }
     kmr_text_set(pair->announced, sizeof(pair->announced), inst->id);
     pair->announce_ms = step->event->now_ms + KMR_ANNOUNCE_MS;
-    announce(step, inst->id, reason);
+    announce_death(step, inst->id, reason);
 }
 
 void kmr_liveness_announce_deaths(struct kmr_step *step)
@@ -199,8 +211,9 @@ void kmr_liveness_announce_deaths(struct kmr_step *step)
     const struct kmr_inst *inst;
     bool recorded = false;
 
-    for (unsigned i = 0; (inst = named(&pair->consensus.record, i)); i++) {
-        announce_gone(step, inst);
+    for (unsigned i = 0; (inst = record_instance(&pair->consensus.record, i));
+         i++) {
+        announce_if_dead(step, inst);
         recorded |= kmr_inst_is(inst, pair->announced) && !inst->dead;
     }
     if (pair->announced[0] == '\0' ||

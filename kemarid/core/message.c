@@ -6,7 +6,10 @@
 
 #include "core/text.h"
 
-/* The messages that are an effect here and an event there. */
+/*
+ * Each of these messages is an effect on its sender and an event on its
+ * receivers.
+ */
 static const struct {
     enum kmr_msg_type msg;
     enum kmr_effect_type effect;
@@ -115,7 +118,7 @@ bool kmr_message_to_event(const struct kmr_msg *msg, const char *node,
     copy_payload(msg, ret_event);
     if (msg->type == KMR_MSG_HANDOVER) {
         kmr_text_set(ret_event->reason, sizeof(ret_event->reason), "asked by ");
-        /* a standby that Pacemaker promotes gives no reason */
+        /* A standby that Pacemaker promotes sends no reason. */
         kmr_text_add(ret_event->reason, sizeof(ret_event->reason),
                      msg->reason[0] ? "an operator on " : "");
         kmr_text_add(ret_event->reason, sizeof(ret_event->reason), msg->node);

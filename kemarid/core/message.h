@@ -3,8 +3,9 @@
 #define KMR_CORE_MESSAGE_H
 
 /*
- * What a pair says to the other nodes, and what it hears from them. wire.h: how
- * a message looks.
+ * Converts a pair's effects into messages for the other nodes, and their
+ * messages into events. The daemon and the simulator share this code. wire.h
+ * has the encoding.
  */
 
 #include <stdbool.h>
@@ -12,20 +13,30 @@
 #include "core/pair.h"
 #include "core/wire.h"
 
-/* Turns an effect into a message; false: this effect sends none. The caller
- * adds the address and staging memory to READY, and the XML to INVITE. */
+/*
+ * Converts an effect into a message. Returns false if the effect sends none.
+ * The caller adds the address and staging memory to READY, and the XML to
+ * INVITE.
+ */
 bool kmr_message_from_effect(const struct kmr_pair *pair,
                              const struct kmr_effect *effect,
                              struct kmr_msg *ret_msg);
-/* The pair's part of a STATUS message. `voter`: the id of its state file, if
- * that is on disk, else "". */
+
+/*
+ * Fills in the pair's part of a STATUS message, without the statistics. `voter`
+ * is the ID of its state file, or "" until that is on disk.
+ */
 void kmr_message_status(const struct kmr_pair *pair, const char *voter,
                         struct kmr_pair_status *ret_status);
 
-/* A message that came to `node`. False: nothing for its pair. */
+/*
+ * Converts a message that the local node `node` has received. Returns false if
+ * it is not meant for a pair on this node.
+ */
 bool kmr_message_to_event(const struct kmr_msg *msg, const char *node,
                           struct kmr_event *ret_event);
-/* The record in the STATUS of another node, `from`. */
+
+/* Makes a RECORD event from the status that the node `from` has sent. */
 void kmr_message_to_record_event(const struct kmr_pair_status *status,
                                  const char *from, struct kmr_event *ret_event);
 

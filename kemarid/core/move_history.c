@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Writes and parses the text that lists a VM's moves for health. */
+/* Formats and parses a VM's history of health-related moves. */
 #include "core/move_history.h"
 
 #include <string.h>
 
 #include "core/text.h"
 
-static void add(char *text, size_t size, const char *key, const char *value)
+static void add_line(char *text, size_t size, const char *key,
+                     const char *value)
 {
     kmr_text_add(text, size, key);
     kmr_text_add(text, size, "=");
@@ -19,7 +20,7 @@ static void add_number(char *text, size_t size, const char *key, uint64_t value)
     char digits[24] = "";
 
     kmr_text_add_u64(digits, sizeof(digits), value);
-    add(text, size, key, digits);
+    add_line(text, size, key, digits);
 }
 
 void kmr_move_history_format(const struct kmr_health_vm *entry, uint64_t boot,
@@ -31,13 +32,13 @@ void kmr_move_history_format(const struct kmr_health_vm *entry, uint64_t boot,
     }
     add_number(text, size, "boot", boot);
     if (entry->moving_from[0] != '\0') {
-        add(text, size, "moving_from", entry->moving_from);
+        add_line(text, size, "moving_from", entry->moving_from);
         add_number(text, size, "moving", entry->moving_ms);
     }
     if (entry->came_from[0] != '\0') {
-        add(text, size, "came_from", entry->came_from);
+        add_line(text, size, "came_from", entry->came_from);
     }
-    /* the oldest first, as the ring has them */
+    /* Walk the ring from its oldest entry. */
     for (unsigned i = 0; i < KMR_MOVES_KEPT; i++) {
         uint64_t ms = entry->moved_ms[(entry->moved + i) % KMR_MOVES_KEPT];
 
@@ -45,11 +46,11 @@ void kmr_move_history_format(const struct kmr_health_vm *entry, uint64_t boot,
             add_number(text, size, "moved", ms);
         }
     }
-    add(text, size, "end", "");
+    add_line(text, size, "end", "");
 }
 
-/* 1 to `most`, and nothing else on the line. */
-static bool number(const char *text, uint64_t most, uint64_t *ret_number)
+/* Parses all of `text` as a decimal number from 1 to `max`. */
+static bool parse_number(const char *text, uint64_t max, uint64_t *ret_number)
 {
     uint64_t number = 0;
 
@@ -65,10 +66,10 @@ static bool number(const char *text, uint64_t most, uint64_t *ret_number)
         number = number * 10 + digit;
     }
     *ret_number = number;
-    return number != 0 && number <= most;
+    return number != 0 && number <= max;
 }
 
-static bool name(const char *text, char *ret_name, size_t size)
+static bool parse_name(const char *text, char *ret_name, size_t size)
 {
     if (!kmr_text_is_name(text) || strlen(text) >= size) {
         return false;
@@ -77,7 +78,7 @@ static bool name(const char *text, char *ret_name, size_t size)
     return true;
 }
 
-/* The value of LINE, if its key is KEY. */
+/* Returns the value in `line` if its key is `key`, or else NULL. */
 static const char *value_of(const char *line, const char *key)
 {
     size_t len = strlen(key);
@@ -86,8 +87,11 @@ static const char *value_of(const char *line, const char *key)
                                                             : NULL;
 }
 
-/* LINE without its end; the next one, or NULL: there is no whole line. */
-static const char *take_line(const char *text, char *line, size_t size)
+/*
+ * Copies the first line of `text` without its newline. Returns the rest of the
+ * text, or NULL if the line is incomplete or too long.
+ */
+static const char *next_line(const char *text, char *line, size_t size)
 {
     const char *end = strchr(text, '\n');
 
@@ -99,22 +103,25 @@ static const char *take_line(const char *text, char *line, size_t size)
     return end + 1;
 }
 
-static bool take(struct kmr_health_vm *found, const char *line, uint64_t now_ms)
+/* Adds one line to `found`. Returns false if the line is invalid. */
+static bool parse_line(struct kmr_health_vm *found, const char *line,
+                       uint64_t now_ms)
 {
     const char *value;
     uint64_t ms;
 
     if ((value = value_of(line, "moving_from"))) {
-        return name(value, found->moving_from, sizeof(found->moving_from));
+        return parse_name(value, found->moving_from,
+                          sizeof(found->moving_from));
     }
     if ((value = value_of(line, "came_from"))) {
-        return name(value, found->came_from, sizeof(found->came_from));
+        return parse_name(value, found->came_from, sizeof(found->came_from));
     }
     if ((value = value_of(line, "moving"))) {
-        return number(value, now_ms, &found->moving_ms);
+        return parse_number(value, now_ms, &found->moving_ms);
     }
-    if (!(value = value_of(line, "moved")) || !number(value, now_ms, &ms) ||
-        found->moved == KMR_MOVES_KEPT) {
+    if (!(value = value_of(line, "moved")) ||
+        !parse_number(value, now_ms, &ms) || found->moved == KMR_MOVES_KEPT) {
         return false;
     }
     found->moved_ms[found->moved++] =
@@ -130,28 +137,28 @@ const char *kmr_move_history_parse(struct kmr_health *health, const char *vm,
     struct kmr_health_vm *entry;
     char line[KMR_NODE_MAX + 32];
     const char *value;
-    uint64_t its_boot;
+    uint64_t stored_boot;
 
     if (!kmr_text_is_name(vm) || strlen(vm) >= sizeof(found.vm)) {
         return "no VM has such a name";
     }
-    text = take_line(text, line, sizeof(line));
+    text = next_line(text, line, sizeof(line));
     value = text ? value_of(line, "boot") : NULL;
-    if (!value || !number(value, UINT64_MAX, &its_boot)) {
+    if (!value || !parse_number(value, UINT64_MAX, &stored_boot)) {
         return "damaged";
     }
-    if (its_boot != boot) {
+    if (stored_boot != boot) {
         return "of another boot";
     }
     for (;;) {
-        text = take_line(text, line, sizeof(line));
+        text = next_line(text, line, sizeof(line));
         if (!text) {
             return "damaged";
         }
         if (kmr_text_equal(line, "end=")) {
             break;
         }
-        if (!take(&found, line, now_ms)) {
+        if (!parse_line(&found, line, now_ms)) {
             return "damaged";
         }
     }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Judges the guest's network on the two nodes of a pair. */
+/* Compares the guest's network connectivity on the two nodes of a pair. */
 #include "core/network.h"
 
 #include <string.h>
@@ -46,16 +46,19 @@ const struct kmr_nic *kmr_net_probe_target(const struct kmr_nic *nic,
     return other;
 }
 
-/* ---- the verdict ---- */
+/* ---- Evaluation ---- */
 
 /* One NIC on one node. */
-struct end {
+struct endpoint {
     const struct kmr_net_report *report;
     const struct kmr_nic *nic;
     const char *node;
 };
 
-/* A routed network has no bridge or no uplink, but then on both nodes. */
+/*
+ * Returns true if the link of `nic` is faulty. A routed network has no bridge
+ * or no uplink, so that is a fault only if the other node has one.
+ */
 static bool is_faulty(const struct kmr_nic *nic, const struct kmr_nic *other)
 {
     if (nic->link == KMR_LINK_NO_BRIDGE || nic->link == KMR_LINK_NO_UPLINK) {
@@ -64,14 +67,15 @@ static bool is_faulty(const struct kmr_nic *nic, const struct kmr_nic *other)
     return nic->link != KMR_LINK_UP;
 }
 
-static void add(struct kmr_net_verdict *verdict, const char *a, const char *b)
+static void append(struct kmr_net_verdict *verdict, const char *a,
+                   const char *b)
 {
     kmr_text_add(verdict->reason, sizeof(verdict->reason), a);
     kmr_text_add(verdict->reason, sizeof(verdict->reason), b);
 }
 
-static void link_fault(const struct end *end, bool primary,
-                       struct kmr_net_verdict *verdict)
+static void report_link_fault(const struct endpoint *endpoint, bool primary,
+                              struct kmr_net_verdict *verdict)
 {
     static const char *const texts[KMR_LINK_COUNT] = {
         [KMR_LINK_NO_BRIDGE] = "its TAP device is on no bridge",
@@ -80,59 +84,67 @@ static void link_fault(const struct end *end, bool primary,
         [KMR_LINK_BLOCKED] = " has a port that does not forward (STP?)",
     };
 
-    if (end->nic->link == KMR_LINK_BLOCKED) {
+    if (endpoint->nic->link == KMR_LINK_BLOCKED) {
         verdict->state = KMR_NET_BLOCKED;
     } else {
         verdict->state = primary ? KMR_NET_PRIMARY_DOWN : KMR_NET_STANDBY_DOWN;
     }
-    add(verdict, primary ? "the guest" : "the standby", " has no network on ");
-    add(verdict, end->node, ": ");
-    add(verdict, end->nic->bridge, texts[end->nic->link]);
-    add(verdict, "; there: bridge link", "");
+    append(verdict, primary ? "the guest" : "the standby",
+           " has no network on ");
+    append(verdict, endpoint->node, ": ");
+    append(verdict, endpoint->nic->bridge, texts[endpoint->nic->link]);
+    append(verdict, "; there: bridge link", "");
 }
 
-static enum kmr_probe probe_result(const struct end *to, const struct end *from)
+/* A result counts only if it belongs to the sender's current session. */
+static enum kmr_probe probe_result(const struct endpoint *to,
+                                   const struct endpoint *from)
 {
     return to->report->peer_token == from->report->token
                ? (enum kmr_probe)to->nic->probe
                : KMR_PROBE_PENDING;
 }
 
-static void judge_probes(const struct end *primary, const struct end *standby,
-                         struct kmr_net_verdict *verdict)
+static void evaluate_probes(const struct endpoint *primary,
+                            const struct endpoint *standby,
+                            struct kmr_net_verdict *verdict)
 {
-    enum kmr_probe there = probe_result(standby, primary);
-    enum kmr_probe back = probe_result(primary, standby);
+    enum kmr_probe remote = probe_result(standby, primary);
+    enum kmr_probe local = probe_result(primary, standby);
 
-    if (there == KMR_PROBE_LOST || back == KMR_PROBE_LOST) {
+    if (remote == KMR_PROBE_LOST || local == KMR_PROBE_LOST) {
         verdict->state = KMR_NET_SEPARATE;
         verdict->move = KMR_NET_MOVE_REFUSED;
-        add(verdict, primary->nic->bridge, " is not the same network on ");
-        add(verdict, primary->node, " and ");
-        add(verdict, standby->node,
-            ": probes are lost; check the switch ports and their VLANs");
-    } else if (there == KMR_PROBE_PENDING || back == KMR_PROBE_PENDING) {
+        append(verdict, primary->nic->bridge, " is not the same network on ");
+        append(verdict, primary->node, " and ");
+        append(verdict, standby->node,
+               ": probes are lost; check the switch ports and their VLANs");
+    } else if (remote == KMR_PROBE_PENDING || local == KMR_PROBE_PENDING) {
         verdict->state = KMR_NET_PROBING;
         verdict->move = KMR_NET_MOVE_DEFERRED;
     }
 }
 
-static void judge_nic(const struct end *primary, const struct end *standby,
-                      struct kmr_net_verdict *verdict)
+static void evaluate_nic(const struct endpoint *primary,
+                         const struct endpoint *standby,
+                         struct kmr_net_verdict *verdict)
 {
     if (is_faulty(primary->nic, standby->nic)) {
-        link_fault(primary, true, verdict);
-        /* STP ends by itself, and a TAP device is detached on purpose. A bridge
-         * without an uplink may be host-only, with a container on the peer. */
+        report_link_fault(primary, true, verdict);
+        /*
+         * Only a link that is down moves the guest. STP blocking is temporary,
+         * and a TAP device is detached on purpose. A bridge without an uplink
+         * may be host-only, with a container attached on the peer.
+         */
         if (standby->nic && standby->nic->link == KMR_LINK_UP &&
             primary->nic->link == KMR_LINK_DOWN) {
             verdict->move = KMR_NET_MOVE_WANTED;
         }
     } else if (standby->nic && is_faulty(standby->nic, primary->nic)) {
-        link_fault(standby, false, verdict);
+        report_link_fault(standby, false, verdict);
         verdict->move = KMR_NET_MOVE_REFUSED;
     } else if (kmr_net_probe_target(primary->nic, standby->report)) {
-        judge_probes(primary, standby, verdict);
+        evaluate_probes(primary, standby, verdict);
     } else {
         verdict->state = KMR_NET_UNCHECKED;
     }
@@ -150,12 +162,12 @@ void kmr_net_evaluate(const struct kmr_net_report *primary,
     ret_verdict->state = primary->count > 0 ? KMR_NET_OK : KMR_NET_UNCHECKED;
     for (unsigned i = 0; i < primary->count; i++) {
         const struct kmr_nic *nic = &primary->nics[i];
-        struct end here = { primary, nic, primary_node };
-        struct end there = { standby, find_nic(standby, nic->id),
-                             standby_node };
+        struct endpoint local = { primary, nic, primary_node };
+        struct endpoint remote = { standby, find_nic(standby, nic->id),
+                                   standby_node };
         struct kmr_net_verdict verdict = { .state = KMR_NET_OK };
 
-        judge_nic(&here, &there, &verdict);
+        evaluate_nic(&local, &remote, &verdict);
         if (verdict.state > ret_verdict->state) {
             *ret_verdict = verdict;
         }
@@ -166,9 +178,9 @@ void kmr_net_evaluate(const struct kmr_net_report *primary,
     ret_verdict->move = move;
 }
 
-/* ---- the probe session ---- */
+/* ---- The probe session ---- */
 
-static void restart(struct kmr_net_session *session)
+static void restart_session(struct kmr_net_session *session)
 {
     session->report.sent = 0;
     for (unsigned i = 0; i < KMR_NICS_MAX; i++) {
@@ -197,7 +209,7 @@ bool kmr_net_set_links(struct kmr_net_session *session,
     memcpy(report->nics, nics, count * sizeof(nics[0]));
     report->count = (uint8_t)count;
     report->token++;
-    restart(session);
+    restart_session(session);
     return true;
 }
 
@@ -214,7 +226,7 @@ bool kmr_net_set_peer(struct kmr_net_session *session,
         session->report.token++;
     }
     session->report.peer_token = token;
-    restart(session);
+    restart_session(session);
     return true;
 }
 

@@ -3,10 +3,11 @@
 #define KMR_CORE_NETWORK_H
 
 /*
- * Would the guest be reachable on its standby's node? Each node with a QEMU
- * reports the links of the guest's NICs in its STATUS message, and whether the
- * probes from the other node's bridges arrive. Any node can judge the two
- * reports. docs/design/network.md has the rules. No safety rule depends on them.
+ * Checks whether the guest would be reachable on its standby's node. Each node
+ * with a QEMU reports the links of the guest's NICs in its STATUS message, and
+ * whether the probes from the other node's bridges arrive. Any node can
+ * evaluate the two reports. No safety rule depends on the result. See
+ * docs/design/network.md.
  */
 
 #include <stdbool.h>
@@ -14,11 +15,11 @@
 
 #include "core/record.h"
 
-#define KMR_NICS_MAX 16   /* further NICs of a guest are not checked */
+#define KMR_NICS_MAX 16   /* Further NICs of a guest are not checked. */
 #define KMR_IFNAME_MAX 16 /* bytes, with the NUL */
 #define KMR_MAC_BYTES 6
-#define KMR_NET_INTERVAL_MS 500u /* between two link checks, and two probes */
-#define KMR_NET_PROBES_LOST 4u   /* so many lost in a row are a fault */
+#define KMR_NET_INTERVAL_MS 500u /* the interval of link checks and probes */
+#define KMR_NET_PROBES_LOST 4u   /* consecutive losses that are a fault */
 /* A fault that affects both directions is reported within this time. */
 #define KMR_NET_DETECT_MS ((KMR_NET_PROBES_LOST + 3) * KMR_NET_INTERVAL_MS)
 /* The standby's link must be the better one for so long before the guest
@@ -27,15 +28,15 @@
 
 /* The path from a TAP device to the wire. The numbers are sent in STATUS. */
 enum kmr_link {
-    KMR_LINK_NO_BRIDGE, /* the TAP device is no port of a Linux bridge */
-    KMR_LINK_NO_UPLINK, /* the bridge has only TAP devices as ports */
-    KMR_LINK_DOWN,      /* the bridge or all of its uplinks are down */
-    KMR_LINK_BLOCKED,   /* the TAP device or the uplinks do not forward */
+    KMR_LINK_NO_BRIDGE, /* The TAP device is not on a Linux bridge. */
+    KMR_LINK_NO_UPLINK, /* The bridge has only TAP devices as ports. */
+    KMR_LINK_DOWN,      /* The bridge or all of its uplinks are down. */
+    KMR_LINK_BLOCKED,   /* The TAP device or the uplinks do not forward. */
     KMR_LINK_UP,
     KMR_LINK_COUNT
 };
 
-/* What became of the peer's probes. The numbers are sent in STATUS. */
+/* Whether the peer's probes arrive. The numbers are sent in STATUS. */
 enum kmr_probe {
     KMR_PROBE_PENDING,
     KMR_PROBE_RECEIVED,
@@ -45,8 +46,8 @@ enum kmr_probe {
 
 struct kmr_nic {
     uint8_t id[KMR_MAC_BYTES];   /* the TAP's address, equal on both nodes */
-    char bridge[KMR_IFNAME_MAX]; /* "": none */
-    uint8_t bridge_mac[KMR_MAC_BYTES]; /* all zero: it takes no probes */
+    char bridge[KMR_IFNAME_MAX]; /* the bridge's name, or "" */
+    uint8_t bridge_mac[KMR_MAC_BYTES]; /* all zero if it cannot be probed */
     uint8_t link;                      /* enum kmr_link */
     uint8_t probe;                     /* enum kmr_probe */
 };
@@ -63,26 +64,28 @@ struct kmr_net_report {
     struct kmr_nic nics[KMR_NICS_MAX];
 };
 
-/* Each state is graver than the ones before it. */
-#define KMR_NET_STATES(X)                                             \
-    X(OK, "ok")                                                       \
-    X(UNCHECKED, "unchecked") /* no fault, but no probes are sent */  \
-    X(PROBING, "probing")     /* the first probes are on their way */ \
-    X(BLOCKED, "blocked")     /* a bridge port does not forward */    \
-    X(SEPARATE, "separate")   /* the probes are lost */               \
-    X(STANDBY_DOWN, "standby-down")                                   \
+/* The states are in order of increasing severity. */
+#define KMR_NET_STATES(X)                                                  \
+    X(OK, "ok")                                                            \
+    X(UNCHECKED, "unchecked") /* No fault is known; no probes are sent. */ \
+    X(PROBING, "probing")     /* The first probes are in flight. */        \
+    X(BLOCKED, "blocked")     /* A bridge port does not forward. */        \
+    X(SEPARATE, "separate")   /* The probes are lost. */                   \
+    X(STANDBY_DOWN, "standby-down")                                        \
     X(PRIMARY_DOWN, "primary-down")
 enum kmr_net_state {
 #define X(name, text) KMR_NET_##name,
     KMR_NET_STATES(X)
 #undef X
 };
+
+/* Returns the text from the table above, as a static string. */
 const char *kmr_net_state_text(enum kmr_net_state state);
 
-/* What follows for a planned move. Of several NICs the highest value counts. */
+/* The consequence for a handover. Of several NICs, the highest value counts. */
 enum kmr_net_move {
     KMR_NET_MOVE_ALLOWED,
-    KMR_NET_MOVE_WANTED,   /* only the standby's node has the network */
+    KMR_NET_MOVE_WANTED,   /* Only the standby's node has the network. */
     KMR_NET_MOVE_DEFERRED, /* until the first probes have arrived */
     KMR_NET_MOVE_REFUSED
 };
@@ -90,10 +93,13 @@ enum kmr_net_move {
 struct kmr_net_verdict {
     enum kmr_net_state state;
     enum kmr_net_move move;
-    char reason[KMR_REASON_MAX]; /* names the fault; "": there is none */
+    char reason[KMR_REASON_MAX]; /* a description of the fault, or "" */
 };
 
-/* `standby` is NULL if the guest has none. */
+/*
+ * Compares the reports of the two nodes, and returns the verdict for the worst
+ * NIC. `standby` is NULL if the guest has none.
+ */
 void kmr_net_evaluate(const struct kmr_net_report *primary,
                       const char *primary_node,
                       const struct kmr_net_report *standby,
@@ -115,20 +121,23 @@ struct kmr_net_session {
     struct kmr_net_report report;
     uint64_t received[KMR_NICS_MAX]; /* the highest sequence number */
     unsigned quiet[KMR_NICS_MAX];    /* probes sent since one was received */
-    uint64_t wanted_ms; /* since when the standby is better; 0: it is not */
+    uint64_t wanted_ms; /* since when the standby's link is better, or 0 */
 };
 
 /*
- * The functions that return bool return true if the peer needs the new report.
- * `peer` is its last report, or NULL.
+ * Sets the local links, at most KMR_NICS_MAX. Like the next three functions, it
+ * returns true if the report must be sent to the peer.
  */
 bool kmr_net_set_links(struct kmr_net_session *session,
                        const struct kmr_nic *nics, unsigned count);
+
+/* Follows the session in the peer's last report. `peer` may be NULL. */
 bool kmr_net_set_peer(struct kmr_net_session *session,
                       const struct kmr_net_report *peer);
 /* Counts a round of probes. Their sequence number is the new `report.sent`. */
 bool kmr_net_count_sent(struct kmr_net_session *session);
-/* Call it only after all probes that have arrived were passed in. */
+
+/* Updates the probe results. First pass in all probes that have arrived. */
 bool kmr_net_count_lost(struct kmr_net_session *session,
                         const struct kmr_net_report *peer);
 
@@ -139,7 +148,7 @@ struct kmr_net_probe {
     char bridge[KMR_IFNAME_MAX]; /* where it leaves or enters this host */
 };
 
-/* Ignores the probes of other sessions. */
+/* Counts a received probe, unless it belongs to another session. */
 void kmr_net_receive(struct kmr_net_session *session,
                      const struct kmr_net_probe *probe);
 
@@ -148,7 +157,9 @@ enum kmr_net_move kmr_net_debounce(struct kmr_net_session *session,
                                    enum kmr_net_move move, uint32_t hold_ms,
                                    uint64_t now_ms);
 
-/* Might an earlier owner still send frames with the guest's MAC address? */
+/*
+ * Returns true if an earlier owner may still send from the guest's MAC address.
+ */
 bool kmr_net_is_contested(const struct kmr_record *record);
 
 #endif

@@ -1,26 +1,17 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* The state machines of fence_kemari: the asker and the fenced node. */
+/* The two state machines behind fence_kemari: the requester and the target. */
 #include "core/nodefence.h"
 
 #include <string.h>
 
 #include "core/text.h"
 
-#define TEXTS(function, list, type, count)                   \
-    const char *function(type value)                         \
-    {                                                        \
-        static const char *const texts[] = { list(TEXT) };   \
-        return (unsigned)value < count ? texts[value] : "?"; \
-    }
-#define TEXT(name, text) text,
-TEXTS(kmr_fence_step_text, KMR_FENCE_STEPS, enum kmr_fence_step,
-      KMR_FENCE_STEP_COUNT)
-TEXTS(kmr_fence_action_text, KMR_FENCE_ACTIONS, enum kmr_fence_action,
-      KMR_FENCE_ACTION_COUNT)
-TEXTS(kmr_fencer_phase_text, KMR_FENCER_PHASES, enum kmr_fencer_phase,
-      KMR_FENCER_PHASE_COUNT)
-TEXTS(kmr_fenced_phase_text, KMR_FENCED_PHASES, enum kmr_fenced_phase,
-      KMR_FENCED_PHASE_COUNT)
+#define X(name, text) text,
+KMR_TEXT_OF(kmr_fence_step_text, kmr_fence_step, KMR_FENCE_STEPS(X))
+KMR_TEXT_OF(kmr_fence_action_text, kmr_fence_action, KMR_FENCE_ACTIONS(X))
+KMR_TEXT_OF(kmr_fencer_phase_text, kmr_fencer_phase, KMR_FENCER_PHASES(X))
+KMR_TEXT_OF(kmr_fenced_phase_text, kmr_fenced_phase, KMR_FENCED_PHASES(X))
+#undef X
 
 bool kmr_fence_action_parse(const char *text, enum kmr_fence_action *ret_action)
 {
@@ -34,7 +25,7 @@ bool kmr_fence_action_parse(const char *text, enum kmr_fence_action *ret_action)
     return false;
 }
 
-/* ---- the asker ---- */
+/* ---- The requester ---- */
 
 void kmr_fencer_start(struct kmr_fencer *fencer, const char *id, uint64_t boot,
                       uint32_t confirm_ms, uint32_t leave_ms,
@@ -58,8 +49,8 @@ bool kmr_fencer_is_finished(const struct kmr_fencer *fencer)
            fencer->phase == KMR_FENCER_FAILED;
 }
 
-static void to(struct kmr_fencer *fencer, enum kmr_fencer_phase phase,
-               uint64_t deadline_ms, const char *reason)
+static void transition(struct kmr_fencer *fencer, enum kmr_fencer_phase phase,
+                       uint64_t deadline_ms, const char *reason)
 {
     fencer->phase = phase;
     fencer->deadline_ms = deadline_ms;
@@ -68,23 +59,25 @@ static void to(struct kmr_fencer *fencer, enum kmr_fencer_phase phase,
 
 static void fail(struct kmr_fencer *fencer, const char *reason)
 {
-    to(fencer, KMR_FENCER_FAILED, 0, reason);
+    transition(fencer, KMR_FENCER_FAILED, 0, reason);
 }
 
+/* Handles the target's reply. Returns true if GO must be sent. */
 static bool on_message(struct kmr_fencer *fencer,
                        const struct kmr_fencer_event *event)
 {
     if (fencer->phase != KMR_FENCER_REQUESTED || event->boot != fencer->boot ||
         strcmp(event->id, fencer->id) != 0) {
-        return false; /* another request's, or another boot's */
+        return false; /* The reply belongs to another request or boot. */
     }
     switch (event->step) {
     case KMR_FENCE_DONE:
         if (event->settle_ms > fencer->settle_ms) {
             fencer->settle_ms = event->settle_ms;
         }
-        to(fencer, KMR_FENCER_CONFIRMED, event->now_ms + fencer->leave_ms,
-           "its kemarid confirmed the end of its QEMUs");
+        transition(fencer, KMR_FENCER_CONFIRMED,
+                   event->now_ms + fencer->leave_ms,
+                   "its kemarid confirmed the end of its QEMUs");
         return true;
     case KMR_FENCE_REFUSE:
         fail(fencer, "its kemarid refused: ");
@@ -98,7 +91,7 @@ static bool on_message(struct kmr_fencer *fencer,
     return false;
 }
 
-static void on_heard(struct kmr_fencer *fencer, uint64_t boot)
+static void on_seen(struct kmr_fencer *fencer, uint64_t boot)
 {
     bool same = boot == fencer->boot;
 
@@ -112,8 +105,8 @@ static void on_heard(struct kmr_fencer *fencer, uint64_t boot)
     case KMR_FENCER_SETTLING:
     case KMR_FENCER_RETURNED:
         if (!same) {
-            /* The best proof: nothing of a boot outlives it. */
-            to(fencer, KMR_FENCER_VERIFIED, 0, "it has rebooted");
+            /* A new boot ID is proof, because no process survives a reboot. */
+            transition(fencer, KMR_FENCER_VERIFIED, 0, "it has rebooted");
         } else if (fencer->phase != KMR_FENCER_CONFIRMED) {
             fail(fencer, "it is back without having rebooted");
         }
@@ -132,8 +125,8 @@ static void on_left(struct kmr_fencer *fencer,
     if (fencer->phase == KMR_FENCER_REQUESTED) {
         fail(fencer, "it left the membership before it confirmed anything");
     } else if (fencer->phase == KMR_FENCER_CONFIRMED) {
-        to(fencer, KMR_FENCER_SETTLING, event->now_ms + fencer->settle_ms,
-           "it left the membership");
+        transition(fencer, KMR_FENCER_SETTLING,
+                   event->now_ms + fencer->settle_ms, "it left the membership");
     }
 }
 
@@ -148,10 +141,11 @@ static void on_deadline(struct kmr_fencer *fencer, uint64_t now_ms)
         break;
     case KMR_FENCER_SETTLING:
         if (fencer->present) {
-            to(fencer, KMR_FENCER_RETURNED, now_ms + fencer->leave_ms,
-               "it is in the membership again");
+            transition(fencer, KMR_FENCER_RETURNED, now_ms + fencer->leave_ms,
+                       "it is in the membership again");
         } else {
-            to(fencer, KMR_FENCER_VERIFIED, 0, "it left the membership");
+            transition(fencer, KMR_FENCER_VERIFIED, 0,
+                       "it left the membership");
         }
         break;
     case KMR_FENCER_RETURNED:
@@ -177,7 +171,7 @@ bool kmr_fencer_step(struct kmr_fencer *fencer,
         go = on_message(fencer, event);
         break;
     case KMR_FENCER_EVENT_SEEN:
-        on_heard(fencer, event->boot);
+        on_seen(fencer, event->boot);
         break;
     case KMR_FENCER_EVENT_QUIT:
         if (fencer->phase == KMR_FENCER_REQUESTED) {
@@ -203,7 +197,7 @@ bool kmr_fencer_step(struct kmr_fencer *fencer,
     return go;
 }
 
-/* ---- the node that is fenced ---- */
+/* ---- The target ---- */
 
 void kmr_fenced_init(struct kmr_fenced *fenced, uint64_t boot)
 {
@@ -218,7 +212,7 @@ uint64_t kmr_fenced_deadline(const struct kmr_fenced *fenced)
                                                    : 0;
 }
 
-static bool knows(const struct kmr_fenced *fenced, const char *id)
+static bool has_request(const struct kmr_fenced *fenced, const char *id)
 {
     for (unsigned i = 0; i < fenced->count; i++) {
         if (strcmp(fenced->ids[i], id) == 0) {
@@ -229,10 +223,10 @@ static bool knows(const struct kmr_fenced *fenced, const char *id)
 }
 
 static unsigned refuse(struct kmr_fenced *fenced, const char *id,
-                       const char *why)
+                       const char *reason)
 {
     kmr_text_set(fenced->refused, sizeof(fenced->refused), id);
-    fenced->refusal = why;
+    fenced->refusal = reason;
     return KMR_FENCED_DO_REFUSE;
 }
 
@@ -243,7 +237,7 @@ static unsigned on_request(struct kmr_fenced *fenced,
         return refuse(fenced, event->id,
                       "the request is for another boot of this node");
     }
-    if (fenced->phase == KMR_FENCED_DOWN || knows(fenced, event->id)) {
+    if (fenced->phase == KMR_FENCED_DOWN || has_request(fenced, event->id)) {
         return 0;
     }
     if (fenced->count == KMR_FENCE_IDS_MAX) {
@@ -261,7 +255,7 @@ static unsigned on_request(struct kmr_fenced *fenced,
     return KMR_FENCED_DO_INHIBIT;
 }
 
-static unsigned end_all(struct kmr_fenced *fenced, uint64_t now_ms)
+static unsigned kill_all(struct kmr_fenced *fenced, uint64_t now_ms)
 {
     fenced->phase = KMR_FENCED_KILLING;
     fenced->deadline_ms = now_ms + KMR_FENCE_KILL_TIMEOUT_MS;
@@ -269,14 +263,14 @@ static unsigned end_all(struct kmr_fenced *fenced, uint64_t now_ms)
     return KMR_FENCED_DO_KILL;
 }
 
-static unsigned on_barred(struct kmr_fenced *fenced,
-                          const struct kmr_fenced_event *event)
+static unsigned on_inhibited(struct kmr_fenced *fenced,
+                             const struct kmr_fenced_event *event)
 {
     if (fenced->phase != KMR_FENCED_INHIBITING) {
         return 0;
     }
     if (event->ok) {
-        return end_all(fenced, event->now_ms);
+        return kill_all(fenced, event->now_ms);
     }
     /* Nothing is killed, and Pacemaker tries its next level. */
     fenced->phase = KMR_FENCED_IDLE;
@@ -284,19 +278,20 @@ static unsigned on_barred(struct kmr_fenced *fenced,
     return refuse(fenced, fenced->ids[0], "starts could not be barred");
 }
 
-static unsigned go_down(struct kmr_fenced *fenced)
+static unsigned self_fence(struct kmr_fenced *fenced)
 {
     fenced->phase = KMR_FENCED_DOWN;
     return KMR_FENCED_DO_DOWN;
 }
 
-static unsigned on_empty(struct kmr_fenced *fenced, uint64_t now_ms)
+static unsigned on_all_dead(struct kmr_fenced *fenced, uint64_t now_ms)
 {
     if (fenced->phase != KMR_FENCED_KILLING) {
         return 0;
     }
     if (fenced->count == 0) {
-        return go_down(fenced); /* resumed: nobody waits */
+        /* After a RESUME, no requester is waiting. */
+        return self_fence(fenced);
     }
     fenced->phase = KMR_FENCED_CONFIRMED;
     fenced->deadline_ms = now_ms + KMR_FENCE_GO_MS;
@@ -305,16 +300,17 @@ static unsigned on_empty(struct kmr_fenced *fenced, uint64_t now_ms)
 
 static unsigned on_tick(struct kmr_fenced *fenced, uint64_t now_ms)
 {
-    bool late = now_ms >= fenced->deadline_ms;
+    bool expired = now_ms >= fenced->deadline_ms;
 
-    if (fenced->phase == KMR_FENCED_CONFIRMED && late) {
-        return go_down(fenced);
+    if (fenced->phase == KMR_FENCED_CONFIRMED && expired) {
+        return self_fence(fenced);
     }
     if (fenced->phase != KMR_FENCED_KILLING || now_ms < fenced->again_ms) {
         return 0;
     }
-    if (late) {
-        return go_down(fenced); /* without DONE: a QEMU may be left */
+    if (expired) {
+        /* DONE is not sent, as a QEMU may be left. */
+        return self_fence(fenced);
     }
     fenced->again_ms = now_ms + KMR_FENCE_KILL_RETRY_MS;
     return KMR_FENCED_DO_KILL;
@@ -327,12 +323,13 @@ unsigned kmr_fenced_step(struct kmr_fenced *fenced,
     case KMR_FENCED_EVENT_REQUEST:
         return on_request(fenced, event);
     case KMR_FENCED_EVENT_INHIBITED:
-        return on_barred(fenced, event);
+        return on_inhibited(fenced, event);
     case KMR_FENCED_EVENT_ALL_DEAD:
-        return on_empty(fenced, event->now_ms);
+        return on_all_dead(fenced, event->now_ms);
     case KMR_FENCED_EVENT_GO:
-        if (fenced->phase == KMR_FENCED_CONFIRMED && knows(fenced, event->id)) {
-            return go_down(fenced);
+        if (fenced->phase == KMR_FENCED_CONFIRMED &&
+            has_request(fenced, event->id)) {
+            return self_fence(fenced);
         }
         return 0;
     case KMR_FENCED_EVENT_RESUME:
@@ -340,7 +337,7 @@ unsigned kmr_fenced_step(struct kmr_fenced *fenced,
             return 0;
         }
         fenced->action = event->action;
-        return end_all(fenced, event->now_ms);
+        return kill_all(fenced, event->now_ms);
     case KMR_FENCED_EVENT_TICK:
         return on_tick(fenced, event->now_ms);
     case KMR_FENCED_EVENT_COUNT:

@@ -3,18 +3,20 @@
 #define KMR_CORE_NODEFENCE_H
 
 /*
- * Fencing of a node by its own kemarid (fence_kemari), both ends of it.
+ * Cooperative fencing, as used by fence_kemari: a node's own kemarid kills its
+ * QEMUs and then self-fences. Both sides of the protocol are here.
  *
- *   asker                              node that is fenced
- *   REQUEST(boot, id) ---------------> bars every start until a reboot,
- *                                      kills its QEMUs, waits for their end
- *   CONFIRMED <----------------- DONE(boot, id, settle)
- *   GO ------------------------------> leaves the group, goes down
- *   waits until the node has left corosync's membership, then `settle`
+ *   requester (kmr_fencer)             target (kmr_fenced)
+ *   REQUEST(boot, id) ---------------> inhibits all starts until a reboot,
+ *                                      kills its QEMUs, waits for their exit
+ *   CONFIRMED <----------------------- DONE(boot, id, settle_ms)
+ *   GO ------------------------------> leaves the group, self-fences
+ *   waits until the target has left corosync, and then for `settle_ms`
  *
- * It fails closed: whatever else happens is a failure, and Pacemaker goes on
- * to the next level of its topology. The node goes down also without GO, and
- * when its QEMUs don't end; it says DONE only when they did.
+ * The protocol fails closed: any other outcome is a failure, and Pacemaker
+ * tries the next level of its fencing topology. The target self-fences even
+ * without GO, or if a QEMU does not exit. It sends DONE only if all have
+ * exited.
  */
 
 #include <stdbool.h>
@@ -22,14 +24,14 @@
 
 #include "core/record.h"
 
-#define KMR_FENCE_CONFIRM_MS 5000u       /* default wait for DONE */
-#define KMR_FENCE_LEAVE_MS 20000u        /* default wait for it to leave */
-#define KMR_FENCE_TIMEOUT_MAX_MS 600000u /* limit of both waits */
-#define KMR_FENCE_SETTLE_MAX_MS 120000u  /* a watchdog's limit */
-#define KMR_FENCE_GO_MS 1000u            /* without GO it goes by itself */
-#define KMR_FENCE_KILL_TIMEOUT_MS 30000u /* QEMUs that don't end: goes down */
-#define KMR_FENCE_KILL_RETRY_MS 200u     /* kills what is left once more */
-#define KMR_FENCE_IDS_MAX 4              /* askers of one fencing */
+#define KMR_FENCE_CONFIRM_MS 5000u       /* default timeout for DONE */
+#define KMR_FENCE_LEAVE_MS 20000u        /* default timeout for leaving */
+#define KMR_FENCE_TIMEOUT_MAX_MS 600000u /* maximum of those two */
+#define KMR_FENCE_SETTLE_MAX_MS 120000u  /* maximum watchdog timeout */
+#define KMR_FENCE_GO_MS 1000u            /* the target's timeout for GO */
+#define KMR_FENCE_KILL_TIMEOUT_MS 30000u /* timeout for the QEMUs' exit */
+#define KMR_FENCE_KILL_RETRY_MS 200u     /* interval between kills */
+#define KMR_FENCE_IDS_MAX 4              /* concurrent requests per target */
 
 #define KMR_FENCE_STEPS(X) \
     X(REQUEST, "request")  \
@@ -42,6 +44,8 @@ enum kmr_fence_step {
 #undef X
         KMR_FENCE_STEP_COUNT
 };
+
+/* Returns the text from the table above, as a static string. */
 const char *kmr_fence_step_text(enum kmr_fence_step step);
 
 #define KMR_FENCE_ACTIONS(X) \
@@ -53,35 +57,40 @@ enum kmr_fence_action {
 #undef X
         KMR_FENCE_ACTION_COUNT
 };
+
+/* Returns the text from the table above, as a static string. */
 const char *kmr_fence_action_text(enum kmr_fence_action action);
-/* False: no such action. */
+
+/* Parses the name of an action. Returns false if there is no such action. */
 bool kmr_fence_action_parse(const char *text,
                             enum kmr_fence_action *ret_action);
 
-/* ---- the asker's end: one per request ---- */
+/* ---- The requester: one state machine per request ---- */
 
-#define KMR_FENCER_PHASES(X)                                             \
-    X(REQUESTED, "asked")     /* waits for DONE */                       \
-    X(CONFIRMED, "confirmed") /* waits until it leaves the membership */ \
-    X(SETTLING, "settling")   /* left; waits for the watchdog's limit */ \
-    X(RETURNED, "returned")   /* a member again: is it another boot? */  \
-    X(VERIFIED, "gone")       /* verified */                             \
-    X(FAILED, "failed")       /* `reason` */
+#define KMR_FENCER_PHASES(X)                                          \
+    X(REQUESTED, "asked")     /* waiting for DONE */                  \
+    X(CONFIRMED, "confirmed") /* waiting for the target to leave */   \
+    X(SETTLING, "settling")   /* waiting for the watchdog timeout */  \
+    X(RETURNED, "returned")   /* rejoined; waiting for its boot ID */ \
+    X(VERIFIED, "gone")       /* The fencing has succeeded. */        \
+    X(FAILED, "failed")       /* See `reason`. */
 enum kmr_fencer_phase {
 #define X(name, text) KMR_FENCER_##name,
     KMR_FENCER_PHASES(X)
 #undef X
         KMR_FENCER_PHASE_COUNT
 };
+
+/* Returns the text from the table above, as a static string. */
 const char *kmr_fencer_phase_text(enum kmr_fencer_phase phase);
 
-#define KMR_FENCER_EVENTS(X)                                               \
-    X(MESSAGE, "message") /* from the node: `step`, `id`, ... */           \
-    X(SEEN, "heard")      /* anything from the node's kemarid: `boot` */   \
-    X(QUIT, "quit")       /* its kemarid left the group */                 \
-    X(LEFT, "left")       /* it left the membership; `present`: is back */ \
-    X(REJOINED, "back")   /* it joined the membership */                   \
-    X(LOST, "lost")       /* we lost corosync */                           \
+#define KMR_FENCER_EVENTS(X)                                                  \
+    X(MESSAGE, "message") /* The target has sent `step` for `id`. */          \
+    X(SEEN, "heard")      /* The target has sent any message, from `boot`. */ \
+    X(QUIT, "quit")       /* Its kemarid has left the process group. */       \
+    X(LEFT, "left")       /* It left corosync; `present` if it is back. */    \
+    X(REJOINED, "back")   /* It has joined corosync. */                       \
+    X(LOST, "lost")       /* This node has lost corosync. */                  \
     X(TICK, "tick")
 enum kmr_fencer_event_type {
 #define X(name, text) KMR_FENCER_EVENT_##name,
@@ -103,45 +112,54 @@ struct kmr_fencer_event {
 
 struct kmr_fencer {
     enum kmr_fencer_phase phase;
-    uint64_t boot; /* the incarnation that is meant */
+    uint64_t boot; /* the boot ID of the target */
     char id[KMR_UUID_MAX];
     uint32_t leave_ms, settle_ms;
-    bool present; /* in the membership */
+    bool present; /* The target is a member of corosync. */
     uint64_t deadline_ms;
     char reason[KMR_REASON_MAX];
 };
 
-/* REQUEST is to be sent. */
+/*
+ * Begins the request `id`; the caller then sends REQUEST. The target has
+ * `confirm_ms` to send DONE, and then `leave_ms` to leave corosync. It may
+ * raise `settle_ms`.
+ */
 void kmr_fencer_start(struct kmr_fencer *fencer, const char *id, uint64_t boot,
                       uint32_t confirm_ms, uint32_t leave_ms,
                       uint32_t settle_ms, uint64_t now_ms);
-/* True: GO is to be sent. */
+
+/* Applies `event`. Returns true if the caller must send GO. */
 bool kmr_fencer_step(struct kmr_fencer *fencer,
                      const struct kmr_fencer_event *event);
+
+/* Returns true if the phase is VERIFIED or FAILED. */
 bool kmr_fencer_is_finished(const struct kmr_fencer *fencer);
 
-/* ---- the end of the node that is fenced: one per kemarid ---- */
+/* ---- The target: one state machine per kemarid ---- */
 
-#define KMR_FENCED_PHASES(X)                                      \
-    X(IDLE, "free")                                               \
-    X(INHIBITING, "barring")  /* the bar is being written down */ \
-    X(KILLING, "ending")      /* QEMUs are being killed */        \
-    X(CONFIRMED, "confirmed") /* none is left, DONE was said */   \
-    X(DOWN, "down")           /* on its way down */
+#define KMR_FENCED_PHASES(X)                                             \
+    X(IDLE, "free")                                                      \
+    X(INHIBITING, "barring")  /* The inhibit marker is being written. */ \
+    X(KILLING, "ending")      /* The QEMUs are being killed. */          \
+    X(CONFIRMED, "confirmed") /* All are dead, and DONE was sent. */     \
+    X(DOWN, "down")           /* The node is self-fencing. */
 enum kmr_fenced_phase {
 #define X(name, text) KMR_FENCED_##name,
     KMR_FENCED_PHASES(X)
 #undef X
         KMR_FENCED_PHASE_COUNT
 };
+
+/* Returns the text from the table above, as a static string. */
 const char *kmr_fenced_phase_text(enum kmr_fenced_phase phase);
 
-#define KMR_FENCED_EVENTS(X)                                       \
-    X(REQUEST, "request")  /* `id`, `action`, `boot` */            \
-    X(INHIBITED, "barred") /* answer to BAR; `flag`: well */       \
-    X(ALL_DEAD, "empty")   /* no QEMU is left */                   \
-    X(GO, "go")            /* `id` */                              \
-    X(RESUME, "resume")    /* a restarted kemarid found the bar */ \
+#define KMR_FENCED_EVENTS(X)                                           \
+    X(REQUEST, "request")  /* with `id`, `action` and `boot` */        \
+    X(INHIBITED, "barred") /* DO_INHIBIT has completed, with `ok`. */  \
+    X(ALL_DEAD, "empty")   /* No QEMU is left. */                      \
+    X(GO, "go")            /* with `id` */                             \
+    X(RESUME, "resume")    /* A restarted kemarid found the marker. */ \
     X(TICK, "tick")
 enum kmr_fenced_event_type {
 #define X(name, text) KMR_FENCED_EVENT_##name,
@@ -159,13 +177,13 @@ struct kmr_fenced_event {
     bool ok;
 };
 
-/* What is to be done, in this order. */
+/* The caller carries out these effects in ascending order. */
 enum kmr_fenced_effect {
-    KMR_FENCED_DO_INHIBIT = 1, /* durable until a reboot; answer BARRED */
-    KMR_FENCED_DO_KILL = 2,    /* every QEMU; EMPTY when none is left */
-    KMR_FENCED_DO_DONE = 4,    /* say it to all of `ids` */
-    KMR_FENCED_DO_REFUSE = 8,  /* say it to `refused` */
-    KMR_FENCED_DO_DOWN = 16    /* leave the group, then go down: `action` */
+    KMR_FENCED_DO_INHIBIT = 1, /* Inhibit starts until a reboot. */
+    KMR_FENCED_DO_KILL = 2,    /* Kill all QEMUs, and report ALL_DEAD. */
+    KMR_FENCED_DO_DONE = 4,    /* Send DONE for each of `ids`. */
+    KMR_FENCED_DO_REFUSE = 8,  /* Send REFUSE for `refused`. */
+    KMR_FENCED_DO_DOWN = 16    /* Leave the group, and carry out `action`. */
 };
 
 struct kmr_fenced {
@@ -175,15 +193,18 @@ struct kmr_fenced {
     char ids[KMR_FENCE_IDS_MAX][KMR_UUID_MAX];
     unsigned count;
     char refused[KMR_UUID_MAX];
-    const char *refusal; /* why; a constant */
+    const char *refusal; /* the reason for REFUSE, a static string */
     uint64_t deadline_ms, again_ms;
 };
 
+/* Initializes the state. `boot` is the local boot ID. */
 void kmr_fenced_init(struct kmr_fenced *fenced, uint64_t boot);
-/* A set of kmr_fenced_effect. */
+
+/* Applies `event`, and returns a bit mask of enum kmr_fenced_effect. */
 unsigned kmr_fenced_step(struct kmr_fenced *fenced,
                          const struct kmr_fenced_event *event);
-/* When a TICK is wanted; 0: not at all. */
+
+/* Returns the monotonic time in ms for the next TICK, or 0 for none. */
 uint64_t kmr_fenced_deadline(const struct kmr_fenced *fenced);
 
 #endif

@@ -1,12 +1,14 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "core/pair_priv.h"
-
-#include "core/text.h"
-
 /*
- * The VM without `promotable`: one instance, which Pacemaker starts, stops and
- * migrates. A migration is a handover to a standby that exists for that long.
+ * Handles a VM whose resource is not a promotable clone. Pacemaker starts,
+ * stops and migrates its single instance, as it does with VirtualDomain. A
+ * migration is a handover to a temporary standby on the target node.
  */
+#include "core/nonpromotable.h"
+
+#include "core/owner.h"
+#include "core/step.h"
+#include "core/text.h"
 
 void kmr_nonpromotable_start(struct kmr_step *step)
 {
@@ -14,7 +16,7 @@ void kmr_nonpromotable_start(struct kmr_step *step)
 
     pair->want = KMR_WANT_PROMOTED;
     pair->promote = !kmr_pair_owns(pair);
-    /* Pacemaker counts the failures, and says where to try again. */
+    /* Pacemaker counts the failures, and chooses the node for a retry. */
     pair->failure[0] = '\0';
     pair->failure_ms = 0;
     pair->logged_blocker = KMR_BLOCKER_NONE;
@@ -27,30 +29,30 @@ void kmr_nonpromotable_start(struct kmr_step *step)
     }
 }
 
-/* The start fails if the VM already runs elsewhere. */
-void kmr_nonpromotable_check_start(struct kmr_step *step, enum kmr_blocker gate)
+void kmr_nonpromotable_check_start(struct kmr_step *step,
+                                   enum kmr_blocker blocker)
 {
     struct kmr_pair *pair = step->pair;
     const struct kmr_inst *owner = &pair->consensus.record.owner;
     const struct kmr_peer *peer = kmr_pair_peer(pair, owner->node);
 
     if (pair->deadline_ms == 0) {
-        /* Asked for while the last QEMU was on its way out. */
+        /* The start arrived while the previous QEMU was being killed. */
         kmr_step_set_timeout(step, KMR_ELSEWHERE_MS);
         return;
     }
     if (!kmr_step_expired(step)) {
         return;
     }
-    if (gate != KMR_BLOCKER_UNMANAGED &&
-        (gate != KMR_BLOCKER_OWNER_ALIVE || !peer || !peer->present ||
+    if (blocker != KMR_BLOCKER_UNMANAGED &&
+        (blocker != KMR_BLOCKER_OWNER_ALIVE || !peer || !peer->present ||
          !peer->has_qemu)) {
         kmr_step_set_timeout(step, KMR_ELSEWHERE_MS);
         return;
     }
     pair->deadline_ms = 0;
     pair->promote = false;
-    if (gate == KMR_BLOCKER_UNMANAGED) {
+    if (blocker == KMR_BLOCKER_UNMANAGED) {
         kmr_step_set_failure(pair, pair->reason_code, pair->reason);
     } else {
         kmr_step_set_failure(pair, KMR_REASON_OTHER, "it runs on ");
@@ -59,7 +61,7 @@ void kmr_nonpromotable_check_start(struct kmr_step *step, enum kmr_blocker gate)
     pair->failure_ms = step->event->now_ms + KMR_FAILURE_MS;
 }
 
-/* ---- the owner migrates ---- */
+/* ---- The source of a migration ---- */
 
 void kmr_nonpromotable_migrate_to(struct kmr_step *step)
 {
@@ -77,7 +79,7 @@ void kmr_nonpromotable_migrate_to(struct kmr_step *step)
         return;
     }
     if (kmr_text_equal(pair->moving_to, event->migrate_to.node)) {
-        return; /* asked twice */
+        return; /* The request is a duplicate. */
     }
     if (!pair->nonpromotable) {
         reason = "it has a standby: use a handover";
@@ -89,7 +91,7 @@ void kmr_nonpromotable_migrate_to(struct kmr_step *step)
         reason = "no kemarid of the target is in the group";
     }
     if (reason) {
-        /* Another one that is under way goes on. */
+        /* A migration that is already in progress continues. */
         kmr_text_set(pair->migration_error, sizeof(pair->migration_error),
                      reason);
         return;
@@ -143,14 +145,14 @@ bool kmr_nonpromotable_reconcile_standby(struct kmr_step *step)
     return true;
 }
 
-/* ---- the target ---- */
+/* ---- The target of a migration ---- */
 
 void kmr_nonpromotable_migrate_from(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
     if (!kmr_phase_has_qemu(pair->phase)) {
-        return; /* kmr_ocf_migrate_from() reports the failure */
+        return; /* kmr_ocf_migrate_from() reports the failure. */
     }
     pair->nonpromotable = true;
     pair->want = KMR_WANT_PROMOTED;

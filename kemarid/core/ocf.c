@@ -1,29 +1,17 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Derives OCF codes, the state and the promotion score from a pair. */
+/* Derives the resource agent's exit codes and promotion score from a pair. */
 #include "core/ocf.h"
 
 #include "core/text.h"
 
-static void say(char *ret_reason, const char *a, const char *b)
+static void set_reason(char *ret_reason, const char *a, const char *b)
 {
     kmr_text_set(ret_reason, KMR_REASON_MAX, a);
     kmr_text_add(ret_reason, KMR_REASON_MAX, b);
 }
 
-const char *kmr_state_text(enum kmr_state state)
-{
-    switch (state) {
-#define X(name, text)      \
-    case KMR_STATE_##name: \
-        return text;
-        KMR_STATES(X)
-#undef X
-    }
-    return "?";
-}
-
-/* It owns the VM, and the guest runs or is only held. */
-static bool runs(const struct kmr_pair *pair)
+/* Returns true if this node is the owner and has started the guest. */
+static bool guest_is_running(const struct kmr_pair *pair)
 {
     return kmr_pair_owns(pair) && pair->phase != KMR_PHASE_BOOTING &&
            pair->phase != KMR_PHASE_CLAIMED &&
@@ -36,14 +24,15 @@ int kmr_ocf_start(const struct kmr_pair *pair, char *ret_reason)
         return kmr_ocf_promote(pair, ret_reason);
     }
     if (pair->want == KMR_WANT_STOPPED) {
-        say(ret_reason, "not started: ", pair->reason);
+        set_reason(ret_reason, "not started: ", pair->reason);
         return KMR_OCF_PENDING;
     }
-    /* Pacemaker chooses whom to promote when all have started. */
+    /* Pacemaker chooses the node to promote as soon as all starts are done, and
+     * our score depends on the inspection. */
     if (pair->disks.replicated &&
         pair->disks.replica.images == KMR_IMAGES_UNINSPECTED) {
-        say(ret_reason,
-            "not started: ", kmr_blocker_text(KMR_BLOCKER_UNINSPECTED));
+        set_reason(ret_reason,
+                   "not started: ", kmr_blocker_text(KMR_BLOCKER_UNINSPECTED));
         return KMR_OCF_PENDING;
     }
     return KMR_OCF_SUCCESS;
@@ -52,7 +41,7 @@ int kmr_ocf_start(const struct kmr_pair *pair, char *ret_reason)
 int kmr_ocf_stop(const struct kmr_pair *pair, char *ret_reason)
 {
     if (kmr_phase_has_qemu(pair->phase)) {
-        say(ret_reason, "QEMU is not dead yet: ", pair->reason);
+        set_reason(ret_reason, "QEMU is not dead yet: ", pair->reason);
         return KMR_OCF_PENDING;
     }
     return KMR_OCF_SUCCESS;
@@ -60,28 +49,29 @@ int kmr_ocf_stop(const struct kmr_pair *pair, char *ret_reason)
 
 int kmr_ocf_promote(const struct kmr_pair *pair, char *ret_reason)
 {
-    if (runs(pair)) {
+    if (guest_is_running(pair)) {
         return KMR_OCF_SUCCESS;
     }
     if (pair->failure[0] != '\0') {
-        say(ret_reason, "", pair->failure);
+        set_reason(ret_reason, "", pair->failure);
         return KMR_OCF_ERR_GENERIC;
     }
     if (pair->want != KMR_WANT_PROMOTED) {
-        say(ret_reason, "overtaken by another action", "");
+        set_reason(ret_reason, "overtaken by another action", "");
         return KMR_OCF_ERR_GENERIC;
     }
-    say(ret_reason,
-        pair->nonpromotable ? "not started yet: " : "not promoted yet: ",
-        pair->reason);
+    set_reason(ret_reason,
+               pair->nonpromotable ? "not started yet: " : "not promoted yet: ",
+               pair->reason);
     return KMR_OCF_PENDING;
 }
 
 /*
- * A standby without a primary has the only copy of the guest's memory. Its
- * takeover may wait for a fencing or for its storage; after a failure Pacemaker
- * would end it. The monitor calls it promoted, too. A QEMU that has never said
- * that it takes over hangs, and is better ended.
+ * A standby that has lost its primary has the only copy of the guest's memory.
+ * Its takeover may be waiting for fencing or for the storage, and Pacemaker
+ * would kill it after a failed promote. So the promote succeeds, and the
+ * monitor agrees. The exception is a QEMU that never acknowledged the takeover
+ * command: it hangs, and is better killed.
  */
 int kmr_ocf_promote_timed_out(const struct kmr_pair *pair)
 {
@@ -100,8 +90,8 @@ int kmr_ocf_migrate_to(const struct kmr_pair *pair, const char *instance,
     const struct kmr_record *record = &pair->consensus.record;
 
     if (pair->phase == KMR_PHASE_ADOPTING) {
-        /* The record that a kemarid starts with may be an old one. */
-        say(ret_reason, "not migrated yet: ", pair->reason);
+        /* After a restart of kemarid, the stored record may be out of date. */
+        set_reason(ret_reason, "not migrated yet: ", pair->reason);
         return KMR_OCF_PENDING;
     }
     if (!kmr_inst_is(&record->owner, instance)) {
@@ -109,25 +99,25 @@ int kmr_ocf_migrate_to(const struct kmr_pair *pair, const char *instance,
             kmr_text_equal(record->owner.node, target)) {
             return KMR_OCF_SUCCESS;
         }
-        say(ret_reason, "not migrated: it was stopped, or runs on ",
-            record->owner.node);
+        set_reason(ret_reason, "not migrated: it was stopped, or runs on ",
+                   record->owner.node);
         return KMR_OCF_ERR_GENERIC;
     }
     if (pair->moving_to[0] == '\0') {
-        say(ret_reason, "not migrated: ", pair->migration_error);
+        set_reason(ret_reason, "not migrated: ", pair->migration_error);
         return KMR_OCF_ERR_GENERIC;
     }
-    say(ret_reason, "not migrated yet: ", pair->reason);
+    set_reason(ret_reason, "not migrated yet: ", pair->reason);
     return KMR_OCF_PENDING;
 }
 
 int kmr_ocf_migrate_from(const struct kmr_pair *pair, char *ret_reason)
 {
-    if (runs(pair)) {
+    if (guest_is_running(pair)) {
         return KMR_OCF_SUCCESS;
     }
-    say(ret_reason, "the guest does not run here: ", pair->reason);
-    /* One that is in step hears of the decision in a moment. */
+    set_reason(ret_reason, "the guest does not run here: ", pair->reason);
+    /* A synchronized standby will learn of the new record in a moment. */
     return kmr_phase_has_qemu(pair->phase) && pair->phase != KMR_PHASE_KILLING
                ? KMR_OCF_PENDING
                : KMR_OCF_ERR_GENERIC;
@@ -141,48 +131,51 @@ int kmr_ocf_demote(const struct kmr_pair *pair, char *ret_reason)
         pair->phase != KMR_PHASE_ADOPTING) {
         return KMR_OCF_SUCCESS;
     }
-    say(ret_reason, "not demoted yet: ", pair->reason);
+    set_reason(ret_reason, "not demoted yet: ", pair->reason);
     return KMR_OCF_PENDING;
 }
 
-/* 190 and 191 are 0 and 8 without protection; request.c may turn them
- * back. */
-static int as_owner(const struct kmr_pair *pair, char *ret_reason)
+/*
+ * Returns the monitor result of the promoted instance. The daemon may map the
+ * degraded code to the plain one.
+ */
+static int monitor_promoted(const struct kmr_pair *pair, char *ret_reason)
 {
     if (pair->phase == KMR_PHASE_PROTECTED ||
         pair->phase == KMR_PHASE_HANDING_OVER) {
-        say(ret_reason, "protected: ", pair->reason);
+        set_reason(ret_reason, "protected: ", pair->reason);
         return KMR_OCF_RUNNING_PROMOTED;
     }
-    say(ret_reason, "not protected: ", pair->reason);
+    set_reason(ret_reason, "not protected: ", pair->reason);
     return KMR_OCF_DEGRADED_PROMOTED;
 }
 
 /*
- * Never degraded: that the VM is not protected is said by its owner. Where the
- * last result of a recurring monitor is 190, and the DC dies together with the
- * primary, Pacemaker 2.1.5's next DC waits 80 s for the end of that monitor
- * before it promotes.
+ * Returns the monitor result of an unpromoted instance. It is never
+ * OCF_DEGRADED, because the owner already reports that. Besides, if the last
+ * result of a recurring monitor is 190 and the DC dies together with the
+ * primary, the next DC of Pacemaker 2.1.5 waits 80 s for that monitor before it
+ * promotes.
  */
-static int as_unpromoted(const struct kmr_pair *pair, char *ret_reason)
+static int monitor_unpromoted(const struct kmr_pair *pair, char *ret_reason)
 {
-    say(ret_reason,
-        pair->phase == KMR_PHASE_SYNCHRONIZED ? "" : "not in step: ",
-        pair->reason);
+    set_reason(ret_reason,
+               pair->phase == KMR_PHASE_SYNCHRONIZED ? "" : "not in step: ",
+               pair->reason);
     return KMR_OCF_SUCCESS;
 }
 
 /*
- * Of a VM alone: it runs here, or it doesn't; a standby is on its way and not
- * yet here. Never degraded: no standby is wanted.
+ * Returns the monitor result of a non-promotable VM. The target of an
+ * unfinished migration counts as not running.
  */
-static int monitor_alone(const struct kmr_pair *pair, char *ret_reason)
+static int monitor_nonpromotable(const struct kmr_pair *pair, char *ret_reason)
 {
     bool owner = kmr_phase_is_owner(pair->phase) &&
                  kmr_inst_is(&pair->consensus.record.owner, pair->instance) &&
                  !pair->consensus.record.owner.dead;
 
-    say(ret_reason, "", pair->reason);
+    set_reason(ret_reason, "", pair->reason);
     return owner || (pair->phase == KMR_PHASE_ADOPTING &&
                      pair->want == KMR_WANT_PROMOTED)
                ? KMR_OCF_SUCCESS
@@ -206,158 +199,46 @@ int kmr_ocf_monitor(const struct kmr_pair *pair, bool probe, char *ret_reason)
          (record->mode == KMR_MODE_PAIRED && !record->standby.dead));
 
     if (pair->phase == KMR_PHASE_STOPPED) {
-        say(ret_reason, "not started", "");
+        set_reason(ret_reason, "not started", "");
         return KMR_OCF_NOT_RUNNING;
     }
     if (pair->nonpromotable) {
-        return monitor_alone(pair, ret_reason);
+        return monitor_nonpromotable(pair, ret_reason);
     }
     if (pair->phase == KMR_PHASE_ADOPTING) {
-        /* QEMU runs; the engine has not told its role yet. */
+        /* QEMU is running, but the engine has not reported its role yet. */
         if (pair->want == KMR_WANT_PROMOTED) {
-            return as_owner(pair, ret_reason);
+            return monitor_promoted(pair, ret_reason);
         }
-        return as_unpromoted(pair, ret_reason);
+        return monitor_unpromoted(pair, ret_reason);
     }
     if (probe && pair->want == KMR_WANT_STOPPED) {
         if (owns) {
-            return as_owner(pair, ret_reason);
+            return monitor_promoted(pair, ret_reason);
         }
-        return as_unpromoted(pair, ret_reason);
+        return monitor_unpromoted(pair, ret_reason);
     }
     if (owns) {
         if (pair->want == KMR_WANT_PROMOTED) {
-            return as_owner(pair, ret_reason);
+            return monitor_promoted(pair, ret_reason);
         }
-        /* Took over; the promote is still to come. */
-        say(ret_reason, "runs the VM, not yet promoted: ", pair->reason);
+        /* This node has taken over, and Pacemaker will promote it soon. */
+        set_reason(ret_reason, "runs the VM, not yet promoted: ", pair->reason);
         return KMR_OCF_SUCCESS;
     }
     if (pair->want == KMR_WANT_PROMOTED) {
         if (runs_elsewhere) {
-            say(ret_reason, "runs elsewhere, not yet demoted: ", pair->reason);
+            set_reason(ret_reason,
+                       "runs elsewhere, not yet demoted: ", pair->reason);
             return KMR_OCF_DEGRADED_PROMOTED;
         }
         if (kmr_phase_has_qemu(pair->phase)) {
-            return as_unpromoted(pair, ret_reason);
+            return monitor_unpromoted(pair, ret_reason);
         }
-        say(ret_reason, "the VM does not run here: ", pair->reason);
+        set_reason(ret_reason, "the VM does not run here: ", pair->reason);
         return KMR_OCF_NOT_RUNNING;
     }
-    return as_unpromoted(pair, ret_reason);
-}
-
-enum kmr_state kmr_state_of_owner(enum kmr_phase phase, bool standbys)
-{
-    switch (phase) {
-    case KMR_PHASE_PROTECTED:
-    case KMR_PHASE_HANDING_OVER:
-        return KMR_STATE_PROTECTED;
-    case KMR_PHASE_INVITING:
-    case KMR_PHASE_SYNCING:
-    case KMR_PHASE_IN_SYNC:
-        return KMR_STATE_SYNCING;
-    case KMR_PHASE_HOLDING:
-    case KMR_PHASE_CLAIMED:
-    case KMR_PHASE_TAKING_OVER: /* the guest does not run yet */
-    case KMR_PHASE_HANDED_OVER:
-        return KMR_STATE_HOLDING;
-    case KMR_PHASE_DEGRADED:
-    case KMR_PHASE_SHUTTING_DOWN:
-        return standbys ? KMR_STATE_DEGRADED : KMR_STATE_UNPROTECTED;
-    case KMR_PHASE_BOOTING:
-    case KMR_PHASE_ADOPTING:
-        return KMR_STATE_UNPROTECTED;
-    case KMR_PHASE_STOPPED:
-    case KMR_PHASE_IDLE:
-    case KMR_PHASE_KILLING:
-    case KMR_PHASE_STANDBY_STARTING:
-    case KMR_PHASE_STANDBY_PREPARING:
-    case KMR_PHASE_STANDBY_READY:
-    case KMR_PHASE_STANDBY_SYNCING:
-    case KMR_PHASE_SYNCHRONIZED:
-    case KMR_PHASE_PRIMARY_LOST:
-    case KMR_PHASE_COUNT:
-        break;
-    }
-    return KMR_STATE_FAILED;
-}
-
-enum kmr_state kmr_state_of_standby(enum kmr_phase phase)
-{
-    switch (phase) {
-    case KMR_PHASE_STANDBY_STARTING:
-    case KMR_PHASE_STANDBY_PREPARING:
-    case KMR_PHASE_STANDBY_READY:
-    case KMR_PHASE_STANDBY_SYNCING:
-        return KMR_STATE_SYNCING;
-    case KMR_PHASE_SYNCHRONIZED:
-        return KMR_STATE_PROTECTED;
-    case KMR_PHASE_PRIMARY_LOST:
-        return KMR_STATE_HOLDING;
-    case KMR_PHASE_STOPPED:
-    case KMR_PHASE_IDLE:
-    case KMR_PHASE_ADOPTING:
-    case KMR_PHASE_BOOTING:
-    case KMR_PHASE_DEGRADED:
-    case KMR_PHASE_INVITING:
-    case KMR_PHASE_SYNCING:
-    case KMR_PHASE_IN_SYNC:
-    case KMR_PHASE_PROTECTED:
-    case KMR_PHASE_HOLDING:
-    case KMR_PHASE_HANDING_OVER:
-    case KMR_PHASE_HANDED_OVER:
-    case KMR_PHASE_SHUTTING_DOWN:
-    case KMR_PHASE_CLAIMED:
-    case KMR_PHASE_TAKING_OVER:
-    case KMR_PHASE_KILLING:
-    case KMR_PHASE_COUNT:
-        break;
-    }
-    return KMR_STATE_FAILED;
-}
-
-enum kmr_state kmr_state_of_pair(const struct kmr_pair *pair)
-{
-    enum kmr_state state = kmr_state_of_standby(pair->phase);
-    bool standbys = false;
-
-    for (unsigned i = 0; i < KMR_PEERS_MAX && !pair->nonpromotable; i++) {
-        standbys |= pair->peers[i].present && pair->peers[i].started;
-    }
-    if (kmr_phase_is_owner(pair->phase)) {
-        return kmr_state_of_owner(pair->phase, standbys);
-    }
-    if (state != KMR_STATE_FAILED) {
-        return state;
-    }
-    if (pair->consensus.record.mode == KMR_MODE_NONE ||
-        pair->consensus.record.mode == KMR_MODE_DOWN) {
-        return KMR_STATE_STOPPED;
-    }
-    return pair->consensus.record.owner.dead ? KMR_STATE_FAILED
-                                             : KMR_STATE_UNPROTECTED;
-}
-
-void kmr_state_explain_no_standby(const char *vm, enum kmr_phase phase,
-                                  const char *node, enum kmr_reason_code code,
-                                  const char *reason, char *ret_text,
-                                  size_t size)
-{
-    kmr_text_set(ret_text, size, vm);
-    if (code == KMR_REASON_BLOCKED) {
-        kmr_text_add(ret_text, size, " ");
-    } else if (node[0] == '\0') {
-        kmr_text_add(ret_text, size, " does not run: ");
-    } else {
-        kmr_text_add(ret_text, size, " runs on ");
-        kmr_text_add(ret_text, size, node);
-        kmr_text_add(ret_text, size,
-                     kmr_state_of_owner(phase, true) == KMR_STATE_SYNCING
-                         ? ", its standby is not in step yet: "
-                         : " without a standby: ");
-    }
-    kmr_text_add(ret_text, size, reason);
+    return monitor_unpromoted(pair, ret_reason);
 }
 
 int32_t kmr_ocf_promotion_score(const struct kmr_pair *pair)
@@ -379,7 +260,8 @@ int32_t kmr_ocf_promotion_score(const struct kmr_pair *pair)
         return KMR_SCORE_SYNCHRONIZED;
     }
     if (pair->failure[0] != '\0') {
-        return KMR_SCORE_NEVER; /* or Pacemaker tries for ever, at once */
+        /* Otherwise Pacemaker would retry in a tight loop. */
+        return KMR_SCORE_NEVER;
     }
     if (pair->phase == KMR_PHASE_IDLE && pair->synced &&
         !kmr_pair_unmanaged_node(pair) &&

@@ -1,18 +1,24 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "core/pair_priv.h"
+/*
+ * The operations of the node that runs the guest: inviting and dropping a
+ * standby, handing over, and stopping the VM. owner_reconcile.c decides when to
+ * use them.
+ */
+#include "core/owner.h"
 
 #include <string.h>
 
+#include "core/claim.h"
+#include "core/owner_network.h"
+#include "core/step.h"
 #include "core/text.h"
-
-/* The owner's side of a pair: what it wants. owner_engine.c: what it hears. */
 
 /* The engine says this when it can't connect to a standby. */
 #define NO_ANSWER "no answer in "
 /* A standby's engine says this when its image has another size. */
 #define OTHER_SIZE "'size of disk "
 
-/* The back-off after `failures` in a row. */
+/* Returns the exponential backoff after `failures` consecutive failures. */
 static uint64_t backoff_ms(unsigned failures)
 {
     uint64_t ms = KMR_BACKOFF_MIN_MS;
@@ -77,7 +83,7 @@ void kmr_owner_stop_vm(struct kmr_step *step, const char *reason)
     struct kmr_effect *effect;
 
     if (pair->peer[0] != '\0') {
-        /* Else the standby could take over before the record says down. */
+        /* Otherwise the standby could take over before the record says down. */
         effect = kmr_step_effect(step, KMR_EFFECT_DROP);
         kmr_text_set(effect->id, sizeof(effect->id), pair->peer);
         kmr_text_set(effect->reason, sizeof(effect->reason), reason);
@@ -123,15 +129,16 @@ bool kmr_owner_standby_unreachable(const struct kmr_pair *pair)
 void kmr_owner_hand_over(struct kmr_step *step, const char *reason)
 {
     struct kmr_pair *pair = step->pair;
-    enum kmr_blocker gate = kmr_claim_blocker(pair, KMR_CLAIM_DEGRADED);
-    bool held_back = kmr_owner_network_blocks_handover(pair);
+    enum kmr_blocker blocker = kmr_claim_blocker(pair, KMR_CLAIM_DEGRADED);
+    bool network_blocks = kmr_owner_network_blocks_handover(pair);
 
-    if (held_back && pair->network.move == KMR_NET_MOVE_REFUSED) {
-        return; /* kmr_pair_reason() says why */
+    if (network_blocks && pair->network.move == KMR_NET_MOVE_REFUSED) {
+        return; /* kmr_pair_reason() reports the network fault. */
     }
-    if (held_back || pair->claim != KMR_CLAIM_NONE ||
+    if (network_blocks || pair->claim != KMR_CLAIM_NONE ||
         pair->command != KMR_COMMAND_NONE) {
-        /* FROZEN names a generation: let the claim or order end first. */
+        /* FROZEN names a generation, so a pending claim or command must finish
+         * first. */
         pair->handover_wanted = true;
         kmr_text_set(pair->handover_reason, sizeof(pair->handover_reason),
                      reason);
@@ -140,18 +147,19 @@ void kmr_owner_hand_over(struct kmr_step *step, const char *reason)
     pair->handover_wanted = false;
     if (pair->consensus.record.mode != KMR_MODE_PAIRED ||
         pair->consensus.record.standby.dead) {
-        gate = KMR_BLOCKER_NOT_STANDBY;
+        blocker = KMR_BLOCKER_NOT_STANDBY;
     }
-    if (gate != KMR_BLOCKER_NONE) {
+    if (blocker != KMR_BLOCKER_NONE) {
         char text[KMR_REASON_MAX] = "no handover: ";
 
-        if (pair->logged_blocker == gate) {
-            return; /* said already */
+        if (pair->logged_blocker == blocker) {
+            return; /* This is logged already. */
         }
-        pair->logged_blocker = gate;
+        pair->logged_blocker = blocker;
         kmr_text_add(text, sizeof(text),
-                     gate == KMR_BLOCKER_NOT_STANDBY ? "no standby is in step"
-                                                     : kmr_blocker_text(gate));
+                     blocker == KMR_BLOCKER_NOT_STANDBY
+                         ? "no standby is in step"
+                         : kmr_blocker_text(blocker));
         kmr_step_log(step, text);
         return;
     }

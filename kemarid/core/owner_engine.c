@@ -1,9 +1,17 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "core/pair_priv.h"
+/*
+ * Handles the events that reach the node that runs the guest: replies of an
+ * invited standby, results of commands, and state changes of the engine in
+ * QEMU.
+ */
+#include "core/owner_engine.h"
 
+#include "core/disks.h"
+#include "core/guest_fault.h"
+#include "core/owner.h"
+#include "core/reservation.h"
+#include "core/step.h"
 #include "core/text.h"
-
-/* The owner's side of a pair: what its engine and its candidate say. */
 
 void kmr_owner_on_invite_reply(struct kmr_step *step)
 {
@@ -30,8 +38,12 @@ void kmr_owner_on_invite_reply(struct kmr_step *step)
     kmr_step_command(step, KMR_COMMAND_SYNC, kmr_step_next_generation(step));
 }
 
-/* To begin again at once would lead to the same overload. */
-static void released(struct kmr_step *step)
+/*
+ * Continues without a standby once the held output is released. After an
+ * overload the next standby is delayed, because it would cause the same
+ * overload.
+ */
+static void on_released(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
@@ -72,7 +84,7 @@ void kmr_owner_on_done(struct kmr_step *step)
         break;
     case KMR_COMMAND_CONFIRM:
         if (pair->phase == KMR_PHASE_IN_SYNC) {
-            /* The engine will say that it is protected; or not. */
+            /* Repeat the command unless the engine reports "protected". */
             pair->retry_ms = event->now_ms + KMR_BACKOFF_MIN_MS;
             if (!event->done.ok) {
                 kmr_step_log(step, event->reason);
@@ -85,9 +97,9 @@ void kmr_owner_on_done(struct kmr_step *step)
             break;
         }
         if (event->done.ok) {
-            released(step);
+            on_released(step);
         } else {
-            /* It may have been released all the same. */
+            /* The engine may have released the output nevertheless. */
             pair->retry_ms = event->now_ms + KMR_BACKOFF_MIN_MS;
             kmr_step_log(step, event->reason);
             kmr_step_command(step, KMR_COMMAND_QUERY, 0);
@@ -100,7 +112,8 @@ void kmr_owner_on_done(struct kmr_step *step)
         if (event->done.ok) {
             kmr_step_set_timeout(step, KMR_COMMAND_TIMEOUT_MS);
         } else if (event->done.uncertain) {
-            /* The last copy: ask what became of it. */
+            /* This is the guest's last copy, so query it rather than kill
+             * it. */
             kmr_step_set_timeout(step, KMR_BACKOFF_MIN_MS);
         } else {
             kmr_step_kill(step, event->reason);
@@ -121,7 +134,7 @@ void kmr_owner_on_done(struct kmr_step *step)
         kmr_step_set_timeout(step, KMR_BACKOFF_MIN_MS);
         if (event->done.ok && (pair->engine == KMR_ENGINE_SYNCHRONIZED ||
                                pair->engine == KMR_ENGINE_PRIMARY_LOST)) {
-            /* The engine has not got the order. */
+            /* The engine never received the takeover command. */
             kmr_step_command(step, KMR_COMMAND_TAKEOVER,
                              kmr_step_next_generation(step));
         }
@@ -136,7 +149,7 @@ void kmr_owner_on_done(struct kmr_step *step)
     case KMR_COMMAND_PREEMPT:
         kmr_reservation_on_done(step);
         break;
-    case KMR_COMMAND_SHUTDOWN: /* pressed again, until the time is over */
+    case KMR_COMMAND_SHUTDOWN: /* guest_shutdown.c repeats this command. */
     case KMR_COMMAND_NONE:
     case KMR_COMMAND_CREATE_STANDBY:
     case KMR_COMMAND_PREPARE:
@@ -144,11 +157,6 @@ void kmr_owner_on_done(struct kmr_step *step)
     }
 }
 
-/*
- * The order to synchronise is several commands, and it ended after the first.
- * Such an engine holds nothing. It refuses a release, and takes the next order
- * to synchronise.
- */
 bool kmr_owner_only_prepared(const struct kmr_event *event)
 {
     return event->engine.role == KMR_ENGINE_ROLE_PRIMARY &&
@@ -156,10 +164,11 @@ bool kmr_owner_only_prepared(const struct kmr_event *event)
 }
 
 /*
- * An order that hung fired after its candidate was given up. The engine would
- * hold output for ever, and take no other standby.
+ * Handles a delayed SYNC command that took effect after its standby was given
+ * up. Without a release, the engine would hold output forever and accept no
+ * other standby. Returns true in that case.
  */
-static bool follows_nobody(struct kmr_step *step)
+static bool handle_stale_sync(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
@@ -178,7 +187,7 @@ static bool follows_nobody(struct kmr_step *step)
     return true;
 }
 
-static void hold(struct kmr_step *step, const char *reason)
+static void enter_holding(struct kmr_step *step, const char *reason)
 {
     struct kmr_pair *pair = step->pair;
 
@@ -193,10 +202,12 @@ static void hold(struct kmr_step *step, const char *reason)
 }
 
 /*
- * Neither its node nor the standby itself is heard any more. corosync takes
- * seconds to say so, and the guest would be mute for as long.
+ * Returns true if the standby's heartbeats have stopped and output has waited
+ * for the heartbeat timeout. Corosync needs seconds to notice a dead node, and
+ * the guest's output would be held for as long.
  */
-static bool is_silent(struct kmr_pair *pair, const struct kmr_event *event)
+static bool standby_timed_out(struct kmr_pair *pair,
+                              const struct kmr_event *event)
 {
     if (!kmr_owner_standby_unreachable(pair) || !event->engine.output_held) {
         pair->stuck_ms = 0;
@@ -218,7 +229,7 @@ void kmr_owner_on_engine(struct kmr_step *step)
     const struct kmr_event *event = step->event;
     struct kmr_effect *effect;
 
-    if (follows_nobody(step)) {
+    if (handle_stale_sync(step)) {
         return;
     }
     switch (event->engine.state) {
@@ -234,8 +245,8 @@ void kmr_owner_on_engine(struct kmr_step *step)
                                 "took over, the guest runs");
         } else if (pair->phase == KMR_PHASE_HOLDING &&
                    event->engine.role == KMR_ENGINE_ROLE_NONE) {
-            /* An order of ours whose answer was lost. */
-            released(step);
+            /* A RELEASE succeeded, but its reply was lost. */
+            on_released(step);
         }
         break;
     case KMR_ENGINE_IN_SYNC:
@@ -252,14 +263,15 @@ void kmr_owner_on_engine(struct kmr_step *step)
         } else if (pair->phase == KMR_PHASE_PROTECTED &&
                    event->engine.overloaded &&
                    event->now_ms >= pair->since_ms + KMR_OVERLOAD_GRACE_MS) {
-            /* The engine goes on until it is released: until then, the
-             * standby may take over. */
-            hold(step, "overload: the guest dirties memory faster than the "
-                       "link carries it");
+            /* The engine sends checkpoints until the RELEASE, so the standby
+             * can still take over. */
+            enter_holding(step,
+                          "overload: the guest dirties memory faster than the "
+                          "link carries it");
             pair->overloaded = true;
         } else if (pair->phase == KMR_PHASE_PROTECTED &&
-                   is_silent(pair, event)) {
-            hold(step, "nothing is heard of the standby's node");
+                   standby_timed_out(pair, event)) {
+            enter_holding(step, "nothing is heard of the standby's node");
         }
         break;
     case KMR_ENGINE_HOLDING:
@@ -268,14 +280,14 @@ void kmr_owner_on_engine(struct kmr_step *step)
             pair->phase == KMR_PHASE_PROTECTED ||
             pair->phase == KMR_PHASE_HANDING_OVER ||
             pair->phase == KMR_PHASE_SHUTTING_DOWN) {
-            hold(step, event->reason);
+            enter_holding(step, event->reason);
         }
         break;
     case KMR_ENGINE_MEMORY_LOST:
         /*
-         * The primary's memory is damaged; the standby's is not. If this
-         * message is lost, the standby notices that the primary is silent. If
-         * the standby is gone, we go on alone.
+         * The primary's memory is damaged, so ask the standby to take over. If
+         * this request is lost, the standby notices the silent stream. If the
+         * standby is gone, we continue degraded.
          */
         if (pair->phase == KMR_PHASE_PROTECTED ||
             pair->phase == KMR_PHASE_HANDING_OVER ||
@@ -284,12 +296,13 @@ void kmr_owner_on_engine(struct kmr_step *step)
             kmr_text_set(effect->reason, sizeof(effect->reason), event->reason);
         } else if (pair->phase == KMR_PHASE_SYNCING ||
                    pair->phase == KMR_PHASE_IN_SYNC) {
-            hold(step, event->reason); /* nobody may take over yet */
+            /* The standby may not take over yet. */
+            enter_holding(step, event->reason);
         }
         break;
     case KMR_ENGINE_HANDED_OVER:
         if (pair->phase == KMR_PHASE_PROTECTED) {
-            /* The order hung, was given up, and fired: it is frozen. */
+            /* The command timed out, but has now frozen the guest. */
             kmr_step_transition(step, KMR_PHASE_HANDING_OVER,
                                 "late, all the same");
         }

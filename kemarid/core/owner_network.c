@@ -1,7 +1,13 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Keeps planned moves from taking a guest off its network. */
-#include "core/pair_priv.h"
+/*
+ * Keeps a handover from moving a guest to a node that lacks its network.
+ * network.c evaluates the links and probes; this file applies the result to the
+ * pair.
+ */
+#include "core/owner_network.h"
 
+#include "core/claim.h"
+#include "core/step.h"
 #include "core/text.h"
 
 void kmr_owner_network_update(struct kmr_step *step)
@@ -19,9 +25,12 @@ void kmr_owner_network_update(struct kmr_step *step)
 
 bool kmr_owner_network_blocks_handover(const struct kmr_pair *pair)
 {
-    /* Pacemaker restarts a guest whose migration fails, and a guest that has
-     * stopped for an I/O error serves nobody here either. One that reads an
-     * overwritten image would spoil the good replica. */
+    /*
+     * In these cases staying is worse. Pacemaker restarts a guest whose
+     * migration fails. A guest on an overwritten image would corrupt the good
+     * replica. A guest that has stopped for an I/O error serves no clients here
+     * either.
+     */
     if (pair->nonpromotable || pair->disks.damage == KMR_DAMAGE_WRITTEN ||
         pair->fault.run == KMR_RUN_IO_ERROR ||
         (pair->demoted && pair->network.overruled)) {

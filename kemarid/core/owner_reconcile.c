@@ -1,12 +1,26 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "core/pair_priv.h"
+/*
+ * Decides the next action of the node that runs the guest. It is called after
+ * every event, and has one function for each phase (phase.h). The aim is always
+ * to get back to PROTECTED.
+ */
+#include "core/owner_reconcile.h"
 
+#include "core/claim.h"
+#include "core/disks.h"
+#include "core/guest_fault.h"
+#include "core/guest_shutdown.h"
+#include "core/nonpromotable.h"
+#include "core/owner.h"
+#include "core/owner_network.h"
+#include "core/placement.h"
+#include "core/reservation.h"
+#include "core/step.h"
 #include "core/text.h"
+#include "core/wait_reason.h"
 
-/* The owner's side of a pair: what is to be done next. */
-
-/* Whoever is in the group should have a vote. */
-static void consider_voters(struct kmr_step *step)
+/* Proposes a change of the voters, so that every online node has a vote. */
+static void reconcile_voters(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
@@ -17,7 +31,8 @@ static void consider_voters(struct kmr_step *step)
     }
 }
 
-static void consider_solo(struct kmr_step *step)
+/* Invites a standby, if a node is available and no backoff is running. */
+static void reconcile_degraded(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     uint64_t now_ms = step->event->now_ms;
@@ -33,7 +48,7 @@ static void consider_solo(struct kmr_step *step)
             peer->avoid_until_ms = 0;
         }
     }
-    consider_voters(step);
+    reconcile_voters(step);
     if (pair->nonpromotable) {
         kmr_nonpromotable_invite_target(step);
         return;
@@ -53,7 +68,8 @@ static void consider_solo(struct kmr_step *step)
     }
 }
 
-static void consider_candidate(struct kmr_step *step)
+/* Gives up a new standby whose node has left, or that takes too long. */
+static void reconcile_candidate(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     const struct kmr_peer *peer = kmr_pair_peer(pair, pair->peer_node);
@@ -70,11 +86,11 @@ static void consider_candidate(struct kmr_step *step)
     }
 }
 
-/* R1: nothing is released before the record says paired. */
-static void consider_in_step(struct kmr_step *step)
+/* R1: gets the standby into the record, and only then releases output. */
+static void reconcile_in_sync(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
-    enum kmr_blocker gate;
+    enum kmr_blocker blocker;
 
     if (pair->retry_ms != 0 && step->event->now_ms >= pair->retry_ms) {
         pair->retry_ms = 0;
@@ -94,21 +110,23 @@ static void consider_in_step(struct kmr_step *step)
         return;
     }
     if (pair->peer_node[0] == '\0') {
-        /* Adopted: a record that names no node could never be superseded. */
+        /* kemarid was restarted, and does not know the standby's node. A record
+         * without that node could never be superseded. */
         pair->retry_ms = 0;
         kmr_step_transition(step, KMR_PHASE_HOLDING,
                             "it is not known where its standby is");
         return;
     }
-    gate = kmr_claim_blocker(pair, KMR_CLAIM_PAIR);
-    if (gate != KMR_BLOCKER_NONE) {
-        kmr_claim_report_blocker(step, KMR_CLAIM_PAIR, gate);
+    blocker = kmr_claim_blocker(pair, KMR_CLAIM_PAIR);
+    if (blocker != KMR_BLOCKER_NONE) {
+        kmr_claim_report_blocker(step, KMR_CLAIM_PAIR, blocker);
         return;
     }
     kmr_claim_propose(step, KMR_CLAIM_PAIR);
 }
 
-static void consider_protected(struct kmr_step *step)
+/* Watches the standby, and starts a handover if one is pending. */
+static void reconcile_protected(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
@@ -119,7 +137,7 @@ static void consider_protected(struct kmr_step *step)
         pair->retry_ms = 0;
         kmr_step_transition(step, KMR_PHASE_HOLDING, "the standby died");
     } else if (pair->consensus.record.mode != KMR_MODE_PAIRED) {
-        /* A claim of ours, from before a restart, was decided after it. */
+        /* A claim from before kemarid's restart was decided after it. */
         pair->retry_ms = 0;
         kmr_step_transition(step, KMR_PHASE_HOLDING,
                             "the record names no standby");
@@ -130,33 +148,36 @@ static void consider_protected(struct kmr_step *step)
             pair->retry_ms = step->event->now_ms + KMR_UNREACHABLE_POLL_MS;
             kmr_step_command(step, KMR_COMMAND_QUERY, 0);
         }
-        kmr_placement_replace_standby(step); /* has deadlines of its own */
+        /* Its deadlines must still be served. */
+        kmr_placement_replace_standby(step);
     } else if ((pair->handover_wanted || pair->demoted ||
                 pair->network.move == KMR_NET_MOVE_WANTED) &&
                !kmr_owner_network_blocks_handover(pair) &&
                pair->retry_ms == 0 && pair->claim == KMR_CLAIM_NONE &&
                pair->command == KMR_COMMAND_NONE) {
-        char why[KMR_REASON_MAX] = "demoted by Pacemaker";
+        char reason[KMR_REASON_MAX] = "demoted by Pacemaker";
 
-        if (pair->replacing) { /* this standby is wanted now, if it is left */
+        /* The handover needs this standby, so stop replacing it. */
+        if (pair->replacing) {
             pair->replacing = false;
             pair->deadline_ms = 0;
         }
         if (pair->handover_wanted) {
-            kmr_text_set(why, sizeof(why), pair->handover_reason);
+            kmr_text_set(reason, sizeof(reason), pair->handover_reason);
         } else if (!pair->demoted) {
-            kmr_text_set(why, sizeof(why), pair->network.reason);
+            kmr_text_set(reason, sizeof(reason), pair->network.reason);
         }
-        kmr_owner_hand_over(step, why);
+        kmr_owner_hand_over(step, reason);
     } else if (!kmr_placement_replace_standby(step)) {
-        consider_voters(step);
+        reconcile_voters(step);
     }
 }
 
-static void consider_holding(struct kmr_step *step)
+/* R1: gets the standby out of the record, and only then releases output. */
+static void reconcile_holding(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
-    enum kmr_blocker gate;
+    enum kmr_blocker blocker;
 
     if (pair->retry_ms != 0 && step->event->now_ms >= pair->retry_ms) {
         pair->retry_ms = 0;
@@ -165,48 +186,50 @@ static void consider_holding(struct kmr_step *step)
         return;
     }
     if (pair->consensus.record.mode == KMR_MODE_DEGRADED && !pair->proposed) {
-        /* Nobody may take over under such a record: R1 (b). */
+        /* R1 (b): no standby can take over under this record. */
         kmr_step_command(step, KMR_COMMAND_RELEASE,
                          kmr_step_next_generation(step));
         return;
     }
-    gate = kmr_claim_blocker(pair, KMR_CLAIM_DEGRADED);
-    if (gate != KMR_BLOCKER_NONE) {
-        kmr_claim_report_blocker(step, KMR_CLAIM_DEGRADED, gate);
+    blocker = kmr_claim_blocker(pair, KMR_CLAIM_DEGRADED);
+    if (blocker != KMR_BLOCKER_NONE) {
+        kmr_claim_report_blocker(step, KMR_CLAIM_DEGRADED, blocker);
     } else if (pair->claim != KMR_CLAIM_DEGRADED) {
         kmr_claim_propose(step, KMR_CLAIM_DEGRADED);
     }
 }
 
-/* R2, R6: the owner by record resumes when no earlier one can write. */
-static void consider_claimed(struct kmr_step *step)
+/* R2, R6: resumes the guest as soon as no earlier owner can write. */
+static void reconcile_claimed(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     const struct kmr_record *record = &pair->consensus.record;
-    enum kmr_blocker gate = kmr_record_may_resume(record, pair->instance);
-    const char *why = "no earlier owner can write any more";
+    enum kmr_blocker blocker = kmr_record_may_resume(record, pair->instance);
+    const char *reason = "no earlier owner can write any more";
 
-    if (record->reserved && gate != KMR_BLOCKER_NOT_OWNER) {
-        if (!kmr_reservation_acquire(step, gate == KMR_BLOCKER_EARLIER_ALIVE)) {
+    if (record->reserved && blocker != KMR_BLOCKER_NOT_OWNER) {
+        if (!kmr_reservation_acquire(step,
+                                     blocker == KMR_BLOCKER_EARLIER_ALIVE)) {
             return;
         }
-        why = "the storage has reserved the disks for it";
-    } else if (gate != KMR_BLOCKER_NONE) {
-        kmr_claim_report_blocker(step, KMR_CLAIM_TAKEOVER, gate);
+        reason = "the storage has reserved the disks for it";
+    } else if (blocker != KMR_BLOCKER_NONE) {
+        kmr_claim_report_blocker(step, KMR_CLAIM_TAKEOVER, blocker);
         return;
     } else if (record->replicated) {
         if (pair->command != KMR_COMMAND_NONE) {
-            return; /* a question whether the primary is silent */
+            return; /* A QUERY about the stream is still pending. */
         }
-        why = "it has disks of its own";
+        reason = "it has disks of its own";
     }
-    kmr_step_transition(step, KMR_PHASE_TAKING_OVER, why);
+    kmr_step_transition(step, KMR_PHASE_TAKING_OVER, reason);
     kmr_step_set_timeout(step, KMR_COMMAND_TIMEOUT_MS);
     kmr_step_command(step, KMR_COMMAND_TAKEOVER,
                      kmr_step_next_generation(step));
 }
 
-static void consider_handover(struct kmr_step *step)
+/* Aborts a handover that has lost its target or timed out. */
+static void reconcile_handover(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     const struct kmr_peer *peer =
@@ -237,8 +260,9 @@ void kmr_owner_reconcile(struct kmr_step *step)
             kmr_record_needs_no_fencing(&pair->consensus.record) &&
             step->event->now_ms < pair->since_ms + KMR_SETTLE_MS) {
             /*
-             * Our QEMU is frozen. A kill now would cost the new owner CPU. Not
-             * with shared disks: it waits for our locks on the image files.
+             * Our QEMU is frozen. Delay the kill, which would take CPU time
+             * from the new owner. With shared disks there is no delay, because
+             * the new owner waits for our image locks.
              */
             pair->deadline_ms = pair->since_ms + KMR_SETTLE_MS;
             return;
@@ -252,7 +276,7 @@ void kmr_owner_reconcile(struct kmr_step *step)
         return;
     }
     if (pair->consensus.record.owner.dead) {
-        /* Whoever said so, others have acted on it. */
+        /* Even if that is wrong, other nodes have acted on it. */
         kmr_step_kill(step, "this instance was declared dead");
         return;
     }
@@ -262,36 +286,37 @@ void kmr_owner_reconcile(struct kmr_step *step)
     kmr_guest_fault_reconcile(step);
     switch (pair->phase) {
     case KMR_PHASE_DEGRADED:
-        consider_solo(step);
+        reconcile_degraded(step);
         break;
     case KMR_PHASE_INVITING:
     case KMR_PHASE_SYNCING:
-        consider_candidate(step);
+        reconcile_candidate(step);
         break;
     case KMR_PHASE_IN_SYNC:
-        consider_in_step(step);
+        reconcile_in_sync(step);
         break;
     case KMR_PHASE_PROTECTED:
-        consider_protected(step);
+        reconcile_protected(step);
         break;
     case KMR_PHASE_HOLDING:
-        consider_holding(step);
+        reconcile_holding(step);
         break;
     case KMR_PHASE_HANDING_OVER:
     case KMR_PHASE_HANDED_OVER:
-        consider_handover(step);
+        reconcile_handover(step);
         break;
     case KMR_PHASE_CLAIMED:
-        consider_claimed(step);
+        reconcile_claimed(step);
         break;
     case KMR_PHASE_BOOTING:
     case KMR_PHASE_TAKING_OVER:
         if (kmr_step_expired(step) && pair->command == KMR_COMMAND_NONE) {
-            /* `expired` stays, so that the answer is taken for one. */
+            /* The deadline stays expired, so the reply counts as after the
+             * timeout. */
             kmr_step_command(step, KMR_COMMAND_QUERY, 0);
         }
         break;
-    case KMR_PHASE_SHUTTING_DOWN: /* closing.c */
+    case KMR_PHASE_SHUTTING_DOWN: /* See guest_shutdown.c. */
     case KMR_PHASE_STOPPED:
     case KMR_PHASE_IDLE:
     case KMR_PHASE_ADOPTING:

@@ -1,11 +1,19 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Initialises a pair, and answers questions about its state. */
+/* Initializes a pair, and answers queries about its state. */
 #include "core/pair.h"
 
 #include <string.h>
 
-#include "core/pair_priv.h"
 #include "core/text.h"
+
+#define X(name, text) text,
+KMR_TEXT_OF(kmr_want_text, kmr_want, KMR_WANTS(X))
+KMR_TEXT_OF(kmr_claim_text, kmr_claim, KMR_CLAIMS(X))
+KMR_TEXT_OF(kmr_engine_text, kmr_engine, KMR_ENGINE_STATES(X))
+KMR_TEXT_OF(kmr_command_text, kmr_command, KMR_COMMANDS(X))
+KMR_TEXT_OF(kmr_event_text, kmr_event_type, KMR_EVENTS(X))
+KMR_TEXT_OF(kmr_effect_text, kmr_effect_type, KMR_EFFECTS(X))
+#undef X
 
 void kmr_pair_init(struct kmr_pair *pair, const char *vm, const char *node,
                    uint64_t boot)
@@ -45,8 +53,8 @@ bool kmr_pair_hosts_standby(const struct kmr_pair *pair)
 
 const char *kmr_pair_reason(const struct kmr_pair *pair)
 {
-    bool good = pair->phase == KMR_PHASE_PROTECTED ||
-                pair->phase == KMR_PHASE_SYNCHRONIZED;
+    bool healthy = pair->phase == KMR_PHASE_PROTECTED ||
+                   pair->phase == KMR_PHASE_SYNCHRONIZED;
 
     if (pair->duplicate_warning[0] != '\0') {
         return pair->duplicate_warning;
@@ -58,12 +66,13 @@ const char *kmr_pair_reason(const struct kmr_pair *pair)
         return pair->disks.problem;
     }
     if (pair->failure[0] != '\0' && pair->phase == KMR_PHASE_IDLE) {
-        return pair->failure; /* Pacemaker's restart has replaced `reason` */
+        return pair->failure; /* Pacemaker's restart has replaced `reason`. */
     }
     if (pair->network.reason[0] != '\0' && pair->phase == KMR_PHASE_PROTECTED) {
         return pair->network.reason;
     }
-    return good && pair->reason_code != KMR_REASON_BLOCKED ? "" : pair->reason;
+    return healthy && pair->reason_code != KMR_REASON_BLOCKED ? ""
+                                                              : pair->reason;
 }
 
 enum kmr_reason_code kmr_pair_reason_code(const struct kmr_pair *pair)

@@ -1,10 +1,26 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * The entry point of a VM's state machine. A step has two parts: this file
+ * applies the event to the state, and then pair_reconcile.c decides what the
+ * new state requires.
+ */
 #include "core/pair.h"
 
-#include "core/pair_priv.h"
+#include "core/adopt.h"
+#include "core/claim.h"
+#include "core/guest_fault.h"
+#include "core/guest_shutdown.h"
+#include "core/liveness.h"
+#include "core/nonpromotable.h"
+#include "core/owner.h"
+#include "core/owner_engine.h"
+#include "core/owner_network.h"
+#include "core/pair_reconcile.h"
+#include "core/promote.h"
+#include "core/replica_lifecycle.h"
+#include "core/standby.h"
+#include "core/step.h"
 #include "core/text.h"
-
-/* One step: what the event changes, and then what is to be done. */
 
 static void earliest(uint64_t *ret_when, uint64_t when)
 {
@@ -13,8 +29,11 @@ static void earliest(uint64_t *ret_when, uint64_t when)
     }
 }
 
-/* Another event comes first; a deadline that has passed would spin. */
-static bool waits(const struct kmr_pair *pair)
+/*
+ * Returns true if the phase cannot advance before another event arrives. Its
+ * deadline is then ignored, because an expired one would cause a busy loop.
+ */
+static bool awaits_event(const struct kmr_pair *pair)
 {
     if (pair->phase == KMR_PHASE_ADOPTING) {
         return !pair->synced || pair->command != KMR_COMMAND_NONE;
@@ -29,12 +48,12 @@ static bool waits(const struct kmr_pair *pair)
 
 uint64_t kmr_pair_deadline(const struct kmr_pair *pair)
 {
-    /* No other standby is looked for, and this one is not looked after. */
-    bool ends = pair->shutting_down && (pair->phase == KMR_PHASE_DEGRADED ||
-                                        pair->phase == KMR_PHASE_PROTECTED);
+    /* During a shutdown, the timers that manage the standby are not served. */
+    bool stopping = pair->shutting_down && (pair->phase == KMR_PHASE_DEGRADED ||
+                                            pair->phase == KMR_PHASE_PROTECTED);
     uint64_t when = 0;
 
-    if (!waits(pair) && !ends) {
+    if (!awaits_event(pair) && !stopping) {
         earliest(&when, pair->deadline_ms);
     }
     if (pair->shutting_down) {
@@ -46,7 +65,7 @@ uint64_t kmr_pair_deadline(const struct kmr_pair *pair)
     earliest(&when, pair->promote_next_ms);
     earliest(&when, kmr_consensus_deadline(&pair->consensus));
     earliest(&when, kmr_guest_fault_deadline(pair));
-    if (ends) {
+    if (stopping) {
         return when;
     }
     if (pair->phase == KMR_PHASE_DEGRADED || pair->phase == KMR_PHASE_IN_SYNC ||
@@ -65,18 +84,22 @@ uint64_t kmr_pair_deadline(const struct kmr_pair *pair)
     return when;
 }
 
-static void reaped(struct kmr_step *step)
+/*
+ * Cleans up after the local QEMU has exited. After a deliberate stop, its death
+ * is not announced until the record says down: the standby would take over.
+ */
+static void on_reaped(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     struct kmr_effect *effect;
     const char *reason = step->event->reason;
-    bool keep = pair->down_id[0] != '\0' &&
-                kmr_text_equal(pair->down_id, pair->instance);
+    bool deliberate = pair->down_id[0] != '\0' &&
+                      kmr_text_equal(pair->down_id, pair->instance);
 
     if (!kmr_phase_has_qemu(pair->phase)) {
         return;
     }
-    if (!keep) {
+    if (!deliberate) {
         effect = kmr_step_effect(step, KMR_EFFECT_DEATH);
         kmr_text_set(effect->id, sizeof(effect->id), pair->instance);
         kmr_text_set(effect->reason, sizeof(effect->reason), reason);
@@ -106,7 +129,7 @@ static void reaped(struct kmr_step *step)
                         reason);
 }
 
-static void action_stop(struct kmr_step *step)
+static void on_stop(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
@@ -123,7 +146,7 @@ static void action_stop(struct kmr_step *step)
         }
         kmr_step_transition(step, KMR_PHASE_STOPPED, "stopped by Pacemaker");
     } else if (pair->demoted) {
-        return; /* the guest is handed over, as for a demote */
+        return; /* The guest is handed over, as for a demote. */
     } else if (kmr_pair_hosts_guest(pair)) {
         kmr_owner_migration_failed(step, "stopped by Pacemaker");
         kmr_guest_shutdown_begin(step, "stopped by Pacemaker");
@@ -133,7 +156,7 @@ static void action_stop(struct kmr_step *step)
     }
 }
 
-static void action_demote(struct kmr_step *step)
+static void on_demote(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
@@ -155,16 +178,16 @@ static void action_demote(struct kmr_step *step)
     /*
      * Otherwise the guest is handed over once it is protected, with retries. We
      * don't shut it down just because the target is lost or has failed. The
-     * daemon sends CLOSE if the agent can't make Pacemaker wait.
+     * daemon sends HANDOVER_TIMEOUT if the agent can't make Pacemaker wait.
      */
 }
 
 /*
- * Where a VM runs elsewhere, its next claims should not miss the vote of a
- * kemarid that has ended. The voters of one that is down stay: whoever of them
- * comes first may start it.
+ * Gives up this node's vote if the VM runs elsewhere, so that later claims do
+ * not depend on a kemarid that has exited. A stopped VM keeps its voters,
+ * because any of them may be the first to come back and start it.
  */
-static void leave(struct kmr_step *step)
+static void on_leave(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
@@ -174,7 +197,7 @@ static void leave(struct kmr_step *step)
     pair->promote = false;
 }
 
-static void adopt(struct kmr_step *step)
+static void on_adopt(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
@@ -185,13 +208,13 @@ static void adopt(struct kmr_step *step)
     kmr_step_transition(step, KMR_PHASE_ADOPTING, "found running");
 }
 
-static void done(struct kmr_step *step)
+static void on_done(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
     if (step->event->done.tag != pair->tag ||
         pair->command == KMR_COMMAND_NONE) {
-        return; /* we no longer wait for this order */
+        return; /* We are no longer waiting for this command. */
     }
     pair->command = KMR_COMMAND_NONE;
     if (kmr_phase_is_owner(pair->phase)) {
@@ -203,7 +226,7 @@ static void done(struct kmr_step *step)
     }
 }
 
-static void engine(struct kmr_step *step)
+static void on_engine(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
@@ -211,7 +234,8 @@ static void engine(struct kmr_step *step)
         return;
     }
     if (pair->phase == KMR_PHASE_ADOPTING && step->event->engine.unsolicited) {
-        return; /* it does not name the peer; the answer to our query will */
+        /* A QMP event lacks the peer, so wait for the reply to our query. */
+        return;
     }
     pair->engine = step->event->engine.state;
     if (step->event->engine.generation > pair->engine_generation) {
@@ -226,17 +250,18 @@ static void engine(struct kmr_step *step)
     }
 }
 
-static void progress(struct kmr_step *step)
+/* Extends the timeout of an initial synchronization that is advancing. */
+static void on_progress(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     const struct kmr_event *event = step->event;
 
     if (pair->phase == KMR_PHASE_STANDBY_READY) {
-        /* Our engine says nothing until it has all of the memory. */
+        /* Our engine reports nothing until it has all of the memory. */
         kmr_step_set_timeout(step,
                              pair->timeouts.standby_ready_ms + KMR_PROGRESS_MS);
     } else if (pair->phase == KMR_PHASE_STANDBY_SYNCING) {
-        /* The owner decides whether it is too slow. */
+        /* The owner decides whether the synchronization is too slow. */
         kmr_step_set_timeout(step, pair->timeouts.sync_stall_ms);
     } else if (pair->phase == KMR_PHASE_SYNCING &&
                (event->progress.disks_advanced ||
@@ -246,7 +271,7 @@ static void progress(struct kmr_step *step)
     }
 }
 
-static void act(struct kmr_step *step)
+static void apply_event(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     const struct kmr_event *event = step->event;
@@ -284,7 +309,7 @@ static void act(struct kmr_step *step)
             kmr_nonpromotable_start(step);
         } else if (pair->want == KMR_WANT_STOPPED || pair->nonpromotable) {
             pair->nonpromotable =
-                false; /* it may run, and gets a standby now */
+                false; /* A running guest now gets a standby. */
             pair->want = KMR_WANT_UNPROMOTED;
             kmr_step_effect(step, KMR_EFFECT_PERSIST);
         }
@@ -297,10 +322,10 @@ static void act(struct kmr_step *step)
         kmr_promote_begin(step);
         break;
     case KMR_EVENT_DEMOTE:
-        action_demote(step);
+        on_demote(step);
         break;
     case KMR_EVENT_STOP:
-        action_stop(step);
+        on_stop(step);
         break;
     case KMR_EVENT_HANDOVER_TIMEOUT:
         if (kmr_pair_handover_pending(pair) &&
@@ -331,7 +356,7 @@ static void act(struct kmr_step *step)
         }
         break;
     case KMR_EVENT_LEAVE:
-        leave(step);
+        on_leave(step);
         break;
     case KMR_EVENT_FORCE_BOOT:
     case KMR_EVENT_DISCARD:
@@ -343,7 +368,7 @@ static void act(struct kmr_step *step)
         kmr_replica_on_event(step);
         break;
     case KMR_EVENT_ADOPT:
-        adopt(step);
+        on_adopt(step);
         break;
     case KMR_EVENT_PAXOS:
     case KMR_EVENT_RECORD:
@@ -363,7 +388,7 @@ static void act(struct kmr_step *step)
         kmr_owner_on_invite_reply(step);
         break;
     case KMR_EVENT_DROP:
-        /* A takeover under way is settled by its claim, not by this. */
+        /* Once a takeover is claimed, only the consensus can stop it. */
         if (kmr_text_equal(pair->instance, event->drop.id) &&
             kmr_phase_has_qemu(pair->phase) &&
             !kmr_phase_is_owner(pair->phase) &&
@@ -373,13 +398,13 @@ static void act(struct kmr_step *step)
         }
         break;
     case KMR_EVENT_DONE:
-        done(step);
+        on_done(step);
         break;
     case KMR_EVENT_PROGRESS:
-        progress(step);
+        on_progress(step);
         break;
     case KMR_EVENT_ENGINE:
-        engine(step);
+        on_engine(step);
         break;
     case KMR_EVENT_POWEROFF:
         if (kmr_pair_owns(pair)) {
@@ -390,201 +415,8 @@ static void act(struct kmr_step *step)
         kmr_guest_fault_on_run_state(step);
         break;
     case KMR_EVENT_REAPED:
-        reaped(step);
+        on_reaped(step);
         break;
-    }
-}
-
-/* Nothing locks a disk between hosts. A warning may still save the disk. */
-static void look_for_copies(struct kmr_pair *pair)
-{
-    const char *node =
-        kmr_phase_has_qemu(pair->phase) ? kmr_pair_unmanaged_node(pair) : NULL;
-
-    pair->duplicate_warning[0] = '\0';
-    if (node) {
-        kmr_text_set(pair->duplicate_warning, sizeof(pair->duplicate_warning),
-                     "DANGER: somebody started it a second time; at once, on ");
-        kmr_text_add(pair->duplicate_warning, sizeof(pair->duplicate_warning),
-                     node);
-        kmr_text_add(pair->duplicate_warning, sizeof(pair->duplicate_warning),
-                     ": virsh destroy ");
-        kmr_text_add(pair->duplicate_warning, sizeof(pair->duplicate_warning),
-                     pair->vm);
-    }
-}
-
-/*
- * A VM that is down has no owner, so its first present voter updates the
- * voters. A node that loses its state file loses its vote. After a second such
- * loss, the VM might never start.
- */
-static bool keeps_voters(const struct kmr_pair *pair)
-{
-    const struct kmr_record *record = &pair->consensus.record;
-
-    if (record->mode != KMR_MODE_DOWN || kmr_phase_has_qemu(pair->phase) ||
-        pair->promote || !pair->synced) {
-        return false;
-    }
-    for (unsigned i = 0; i < kmr_record_voters(record); i++) {
-        const struct kmr_voter *voter = &record->voters[i];
-        const struct kmr_peer *peer = kmr_pair_peer(pair, voter->node);
-        bool ours = kmr_text_equal(voter->node, pair->node);
-
-        if ((ours || (peer && peer->present)) &&
-            kmr_text_equal(kmr_consensus_id_of(&pair->consensus, voter->node),
-                           voter->id)) {
-            return ours;
-        }
-    }
-    return false;
-}
-
-static void consider_always(struct kmr_step *step)
-{
-    struct kmr_pair *pair = step->pair;
-
-    look_for_copies(pair);
-    kmr_disks_reconcile(pair);
-    kmr_replica_reconcile(step);
-    if (pair->down_id[0] != '\0') {
-        if (!kmr_inst_is(&pair->consensus.record.owner, pair->down_id) ||
-            pair->consensus.record.mode == KMR_MODE_DOWN) {
-            pair->down_id[0] = '\0';
-            kmr_step_effect(step, KMR_EFFECT_PERSIST);
-        } else if (pair->claim != KMR_CLAIM_DOWN &&
-                   kmr_claim_blocker(pair, KMR_CLAIM_DOWN) ==
-                       KMR_BLOCKER_NONE) {
-            kmr_claim_propose(step, KMR_CLAIM_DOWN);
-        }
-    }
-    if (pair->failure_ms != 0 && step->event->now_ms >= pair->failure_ms) {
-        pair->failure_ms = 0;
-        pair->failure[0] = '\0';
-    }
-    kmr_liveness_announce_deaths(step);
-    kmr_claim_probe(step);
-    if ((pair->leaving || keeps_voters(pair)) &&
-        pair->claim == KMR_CLAIM_NONE && kmr_claim_voters_wanted(pair) &&
-        kmr_claim_blocker(pair, KMR_CLAIM_VOTERS) == KMR_BLOCKER_NONE) {
-        kmr_claim_propose(step, KMR_CLAIM_VOTERS);
-    }
-}
-
-static void consider_idle(struct kmr_step *step)
-{
-    struct kmr_pair *pair = step->pair;
-    enum kmr_blocker gate;
-
-    if (kmr_inst_is(&pair->consensus.record.owner, pair->instance) &&
-        !pair->consensus.record.owner.dead) {
-        kmr_step_transition(step, KMR_PHASE_BOOTING,
-                            pair->nonpromotable ? "started by Pacemaker"
-                                                : "promoted by Pacemaker");
-        if (pair->nonpromotable) {
-            kmr_step_tag_transition(step, KMR_REASON_NONPROMOTABLE_START);
-        }
-        kmr_step_set_timeout(step, pair->timeouts.qemu_start_ms);
-        kmr_step_command(step, KMR_COMMAND_CREATE_PRIMARY, 0);
-        return;
-    }
-    if (!pair->promote) {
-        pair->deadline_ms = 0;
-        gate = kmr_pair_unmanaged_node(pair) ? KMR_BLOCKER_UNMANAGED
-                                             : kmr_disks_boot_blocker(pair);
-        if (gate != KMR_BLOCKER_NONE) {
-            kmr_claim_report_blocker(step, KMR_CLAIM_BOOT, gate);
-        } else if (pair->logged_blocker == KMR_BLOCKER_UNMANAGED ||
-                   kmr_disks_is_blocker(pair, pair->logged_blocker)) {
-            pair->logged_blocker = KMR_BLOCKER_NONE;
-            kmr_step_set_reason(pair, KMR_REASON_OTHER, "started by Pacemaker");
-        }
-        return;
-    }
-    if (pair->claim != KMR_CLAIM_NONE) {
-        if (kmr_step_expired(step)) {
-            kmr_step_set_timeout(step,
-                                 KMR_ELSEWHERE_MS); /* it is looked at then */
-        }
-        return;
-    }
-    gate = kmr_claim_blocker(pair, KMR_CLAIM_BOOT);
-    if (gate != KMR_BLOCKER_NONE) {
-        kmr_claim_report_blocker(step, KMR_CLAIM_BOOT, gate);
-        if (pair->nonpromotable) {
-            kmr_nonpromotable_check_start(step, gate);
-        }
-        return;
-    }
-    kmr_claim_propose(step, KMR_CLAIM_BOOT);
-}
-
-/*
- * A QEMU that hangs never says what it is, and whoever took over from it
- * waits for its end.
- */
-static void consider_adopting(struct kmr_step *step)
-{
-    struct kmr_pair *pair = step->pair;
-    const struct kmr_record *record = &pair->consensus.record;
-
-    if (pair->shutting_down &&
-        step->event->now_ms >= pair->shutdown_deadline_ms) {
-        kmr_owner_stop_vm(step, "it was to power off, and does not answer");
-        return;
-    }
-    /* The others may know a newer record than our disk; or the only one, if
-     * our file is lost: then nobody but they can say whose guest this is. */
-    if (!pair->synced || (pair->consensus.lost && record->generation == 0)) {
-        return;
-    }
-    if (kmr_record_was_owner(record, pair->instance)) {
-        kmr_step_kill(step, "another instance is the owner");
-        kmr_step_tag_transition(step, KMR_REASON_SUPERSEDED);
-    } else if (pair->quorate && record->generation != 0 &&
-               !record->owner.dead &&
-               !kmr_inst_is(&record->owner, pair->instance) &&
-               !kmr_inst_is(&record->standby, pair->instance) &&
-               step->event->now_ms >= pair->since_ms + KMR_ADOPT_MS) {
-        kmr_step_kill(step, "no record names it, and it does not answer");
-    } else if (pair->command == KMR_COMMAND_NONE &&
-               (pair->deadline_ms == 0 || kmr_step_expired(step))) {
-        kmr_step_command(step, KMR_COMMAND_QUERY, 0);
-        pair->deadline_ms = 0;
-    }
-}
-
-static void consider(struct kmr_step *step)
-{
-    struct kmr_pair *pair = step->pair;
-
-    consider_always(step);
-    if (!kmr_pair_owns(pair) && pair->phase != KMR_PHASE_ADOPTING &&
-        pair->phase != KMR_PHASE_HANDED_OVER) {
-        pair->demoted = false;
-    }
-    if (pair->phase == KMR_PHASE_STOPPED) {
-        return;
-    }
-    if (pair->phase == KMR_PHASE_IDLE) {
-        consider_idle(step);
-    } else if (pair->phase == KMR_PHASE_KILLING) {
-        if (kmr_step_expired(step)) {
-            kmr_step_effect(step, KMR_EFFECT_KILL);
-            kmr_step_set_timeout(step, KMR_KILL_MS);
-        }
-    } else if (pair->phase == KMR_PHASE_ADOPTING) {
-        consider_adopting(step);
-    } else if (kmr_phase_is_owner(pair->phase)) {
-        kmr_owner_reconcile(step);
-    } else {
-        kmr_standby_reconcile(step);
-    }
-    if (pair->promote && kmr_pair_owns(pair) &&
-        pair->phase != KMR_PHASE_BOOTING && pair->phase != KMR_PHASE_CLAIMED &&
-        pair->phase != KMR_PHASE_TAKING_OVER) {
-        pair->promote = false;
     }
 }
 
@@ -595,11 +427,13 @@ void kmr_pair_step(struct kmr_pair *pair, const struct kmr_event *event,
     enum kmr_phase before;
 
     effects->count = 0;
-    act(&step);
+    apply_event(&step);
     kmr_claim_tick(&step);
+    /* A new phase may have work at once. The bound keeps room for its
+     * effects. */
     do {
         before = pair->phase;
-        consider(&step);
+        kmr_pair_reconcile(&step);
     } while (pair->phase != before && effects->count < 8);
     kmr_promote_reconcile(&step);
 }

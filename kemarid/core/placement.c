@@ -1,9 +1,13 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "core/pair_priv.h"
+/*
+ * Chooses the node for a VM's standby by the hardware health of the nodes, and
+ * moves a standby off a node that is failing.
+ */
+#include "core/placement.h"
 
+#include "core/owner.h"
+#include "core/step.h"
 #include "core/text.h"
-
-/* Where the standby should be, by the health of the nodes. */
 
 bool kmr_placement_is_available(const struct kmr_peer *peer, uint64_t now_ms)
 {
@@ -14,7 +18,7 @@ bool kmr_placement_is_available(const struct kmr_peer *peer, uint64_t now_ms)
 }
 
 const struct kmr_peer *kmr_placement_best(const struct kmr_pair *pair,
-                                          uint64_t now_ms, unsigned than)
+                                          uint64_t now_ms, unsigned rank_limit)
 {
     const struct kmr_peer *best = NULL;
 
@@ -22,17 +26,17 @@ const struct kmr_peer *kmr_placement_best(const struct kmr_pair *pair,
         const struct kmr_peer *peer = &pair->peers[i];
 
         if (kmr_placement_is_available(peer, now_ms) &&
-            kmr_color_rank(peer->color) < than) {
+            kmr_color_rank(peer->color) < rank_limit) {
             best = peer;
-            than = kmr_color_rank(peer->color);
+            rank_limit = kmr_color_rank(peer->color);
         }
     }
     return best;
 }
 
-/* The node whose standby is to take this one's place, or NULL. */
-static const struct kmr_peer *better_place(const struct kmr_pair *pair,
-                                           uint64_t now_ms)
+/* Returns a healthier node that the standby should move to now, or NULL. */
+static const struct kmr_peer *find_better_node(const struct kmr_pair *pair,
+                                               uint64_t now_ms)
 {
     const struct kmr_peer *standby = kmr_pair_peer(pair, pair->peer_node);
     unsigned rank;
@@ -47,7 +51,8 @@ static const struct kmr_peer *better_place(const struct kmr_pair *pair,
     }
     rank = kmr_color_rank(standby->color);
     if (kmr_color_rank(pair->color) > rank) {
-        return NULL; /* the guest is better off there, and is to go there */
+        /* This node is even worse, so the guest will move to the standby. */
+        return NULL;
     }
     return kmr_placement_best(pair, now_ms, rank);
 }
@@ -59,7 +64,7 @@ bool kmr_placement_replace_standby(struct kmr_step *step)
     const struct kmr_peer *standby = kmr_pair_peer(pair, pair->peer_node);
     const struct kmr_peer *better;
     char text[KMR_REASON_MAX] = "the standby on ";
-    uint64_t ms = KMR_REPLACE_MIN_MS;
+    uint64_t delay_ms = KMR_REPLACE_MIN_MS;
 
     if (pair->replacing) {
         kmr_owner_drop_standby(step, "a better node is there");
@@ -71,7 +76,7 @@ bool kmr_placement_replace_standby(struct kmr_step *step)
             pair->replaced = 0;
         }
     }
-    better = better_place(pair, now_ms);
+    better = find_better_node(pair, now_ms);
     if (!better) {
         return false;
     }
@@ -81,11 +86,13 @@ bool kmr_placement_replace_standby(struct kmr_step *step)
     kmr_text_add(text, sizeof(text), ", makes way for one on ");
     kmr_text_add(text, sizeof(text), better->node);
     kmr_step_log(step, text);
-    for (unsigned i = 0; i < pair->replaced && ms < KMR_REPLACE_MAX_MS; i++) {
-        ms *= 2;
+    for (unsigned i = 0; i < pair->replaced && delay_ms < KMR_REPLACE_MAX_MS;
+         i++) {
+        delay_ms *= 2;
     }
     pair->replace_ms =
-        now_ms + (ms < KMR_REPLACE_MAX_MS ? ms : KMR_REPLACE_MAX_MS);
+        now_ms +
+        (delay_ms < KMR_REPLACE_MAX_MS ? delay_ms : KMR_REPLACE_MAX_MS);
     pair->replaced++;
     pair->replacing = true;
     pair->deadline_ms = 0;

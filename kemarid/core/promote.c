@@ -1,19 +1,22 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "core/pair_priv.h"
-
-#include "core/text.h"
-
 /*
- * Pacemaker may promote the wrong node, because its scores are a moment old. It
- * does nothing else until that promote ends. So the guest has to come here, or
- * the promote has to fail soon.
+ * Handles Pacemaker's promote action.
+ *
+ * Pacemaker may promote the wrong node, because its promotion scores lag
+ * behind. It does nothing else until that action finishes. So the guest has to
+ * be handed over to this node, or the promote has to fail soon.
  */
+#include "core/promote.h"
+
+#include "core/disks.h"
+#include "core/step.h"
+#include "core/text.h"
 
 void kmr_promote_begin(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     const struct kmr_event *event = step->event;
-    /* A takeover can still fail, and then the promote has to end, too. */
+    /* A takeover can still fail, and then the promote has to fail, too. */
     bool takes_over = pair->phase == KMR_PHASE_CLAIMED ||
                       pair->phase == KMR_PHASE_TAKING_OVER;
 
@@ -44,43 +47,47 @@ static bool has_qemu(const struct kmr_peer *peer)
     return peer && peer->present && peer->has_qemu;
 }
 
-/* True if this idle node will neither boot the guest nor be its standby. */
-static bool is_left_out(const struct kmr_pair *pair,
-                        enum kmr_reason_code *ret_code, char *ret_why)
+/*
+ * Returns true, and the reason, if this idle node will neither boot the guest
+ * nor become its standby.
+ */
+static bool cannot_be_promoted(const struct kmr_pair *pair,
+                               enum kmr_reason_code *ret_code, char *ret_reason)
 {
     const struct kmr_inst *owner = &pair->consensus.record.owner;
-    const struct kmr_peer *owners = kmr_pair_peer(pair, owner->node);
-    enum kmr_blocker gate = kmr_disks_boot_blocker(pair);
+    const struct kmr_peer *owner_peer = kmr_pair_peer(pair, owner->node);
+    enum kmr_blocker blocker = kmr_disks_boot_blocker(pair);
 
-    if (kmr_blocker_is_data_error(gate)) {
+    if (kmr_blocker_is_data_error(blocker)) {
         *ret_code = pair->reason_code;
-        kmr_text_set(ret_why, KMR_REASON_MAX, pair->reason);
+        kmr_text_set(ret_reason, KMR_REASON_MAX, pair->reason);
         return true;
     }
-    if (owner->dead || !has_qemu(owners)) {
+    if (owner->dead || !has_qemu(owner_peer)) {
         return false;
     }
-    /* Our replica may be refused, and a copy may outlast any promote. */
+    /* Our replica may be refused, and a resync may outlast any promote. */
     if (pair->consensus.record.replicated &&
         pair->consensus.record.mode == KMR_MODE_DEGRADED) {
-        kmr_text_set(ret_why, KMR_REASON_MAX, "it runs without a standby on ");
-        kmr_text_add(ret_why, KMR_REASON_MAX, owner->node);
+        kmr_text_set(ret_reason, KMR_REASON_MAX,
+                     "it runs without a standby on ");
+        kmr_text_add(ret_reason, KMR_REASON_MAX, owner->node);
         return true;
     }
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
-        if (&pair->peers[i] != owners && has_qemu(&pair->peers[i])) {
-            kmr_text_set(ret_why, KMR_REASON_MAX, "it runs on ");
-            kmr_text_add(ret_why, KMR_REASON_MAX, owner->node);
-            kmr_text_add(ret_why, KMR_REASON_MAX, ", and its standby on ");
-            kmr_text_add(ret_why, KMR_REASON_MAX, pair->peers[i].node);
+        if (&pair->peers[i] != owner_peer && has_qemu(&pair->peers[i])) {
+            kmr_text_set(ret_reason, KMR_REASON_MAX, "it runs on ");
+            kmr_text_add(ret_reason, KMR_REASON_MAX, owner->node);
+            kmr_text_add(ret_reason, KMR_REASON_MAX, ", and its standby on ");
+            kmr_text_add(ret_reason, KMR_REASON_MAX, pair->peers[i].node);
             return true;
         }
     }
     return false;
 }
 
-/* The owner ignores this while it is not protected, so we ask again. */
-static void ask_for_handover(struct kmr_step *step)
+/* Repeats the request, because the owner ignores it unless it is protected. */
+static void request_handover(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     const struct kmr_inst *owner = &pair->consensus.record.owner;
@@ -95,8 +102,9 @@ static void ask_for_handover(struct kmr_step *step)
     kmr_text_set(effect->id, sizeof(effect->id), owner->id);
 }
 
-static void fail_soon(struct kmr_step *step, enum kmr_reason_code code,
-                      const char *why)
+/* Fails the promote if it stays impossible for KMR_ELSEWHERE_MS. */
+static void fail_after_delay(struct kmr_step *step, enum kmr_reason_code code,
+                             const char *reason)
 {
     struct kmr_pair *pair = step->pair;
     uint64_t now_ms = step->event->now_ms;
@@ -109,8 +117,9 @@ static void fail_soon(struct kmr_step *step, enum kmr_reason_code code,
     }
     pair->promote = false;
     pair->promote_next_ms = 0;
-    kmr_step_set_failure(pair, code, why);
-    /* Only for a moment: this node may have to boot the guest next. */
+    kmr_step_set_failure(pair, code, reason);
+    /* The failure expires soon, as this node may have to boot the guest
+     * next. */
     pair->failure_ms = now_ms + KMR_ELSEWHERE_MS;
 }
 
@@ -118,26 +127,28 @@ void kmr_promote_reconcile(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     enum kmr_reason_code code = KMR_REASON_OTHER;
-    char why[KMR_REASON_MAX];
-    bool waits;
+    char reason[KMR_REASON_MAX];
+    bool pending;
 
     if (pair->nonpromotable) {
         pair->promote_next_ms = 0;
-        return; /* alone.c */
+        return; /* See nonpromotable.c. */
     }
     if (kmr_pair_hosts_standby(pair) &&
         step->event->now_ms >= pair->promote_end_ms) {
-        pair->promote = false; /* or it would boot the guest some day */
+        /* A forgotten promote could boot the guest much later. */
+        pair->promote = false;
     }
-    waits = pair->promote && pair->claim == KMR_CLAIM_NONE;
-    if (waits && pair->phase == KMR_PHASE_SYNCHRONIZED &&
+    pending = pair->promote && pair->claim == KMR_CLAIM_NONE;
+    if (pending && pair->phase == KMR_PHASE_SYNCHRONIZED &&
         kmr_inst_is(&pair->consensus.record.standby, pair->instance)) {
-        ask_for_handover(step);
-    } else if (waits && pair->phase == KMR_PHASE_IDLE &&
-               is_left_out(pair, &code, why)) {
-        fail_soon(step, code, why);
-    } else if (waits && pair->phase == KMR_PHASE_STOPPED) {
-        fail_soon(step, code, "the resource is not started on this node");
+        request_handover(step);
+    } else if (pending && pair->phase == KMR_PHASE_IDLE &&
+               cannot_be_promoted(pair, &code, reason)) {
+        fail_after_delay(step, code, reason);
+    } else if (pending && pair->phase == KMR_PHASE_STOPPED) {
+        fail_after_delay(step, code,
+                         "the resource is not started on this node");
     } else {
         pair->promote_next_ms = 0;
     }

@@ -1,38 +1,19 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* The record of a VM: its voters, its facts, and the claims it allows. */
+/* Queries and updates the ownership record, and checks claims against it. */
 #include "core/record.h"
 
 #include <string.h>
 
 #include "core/text.h"
 
-const char *kmr_mode_text(enum kmr_mode mode)
-{
-    switch (mode) {
-#define X(name, text)     \
-    case KMR_MODE_##name: \
-        return text;
-        KMR_MODES(X)
+#define X(name, text) text,
+KMR_TEXT_OF(kmr_mode_text, kmr_mode, KMR_MODES(X))
+KMR_TEXT_OF(kmr_blocker_text, kmr_blocker, KMR_BLOCKERS(X))
 #undef X
-    }
-    return "?";
-}
 
-const char *kmr_blocker_text(enum kmr_blocker gate)
+bool kmr_blocker_is_data_error(enum kmr_blocker blocker)
 {
-    switch (gate) {
-#define X(name, text)        \
-    case KMR_BLOCKER_##name: \
-        return text;
-        KMR_BLOCKERS(X)
-#undef X
-    }
-    return "?";
-}
-
-bool kmr_blocker_is_data_error(enum kmr_blocker gate)
-{
-    return gate >= KMR_BLOCKER_STALE && gate <= KMR_BLOCKER_NODE_OFFLINE;
+    return blocker >= KMR_BLOCKER_STALE && blocker <= KMR_BLOCKER_NODE_OFFLINE;
 }
 
 bool kmr_inst_is(const struct kmr_inst *inst, const char *id)
@@ -97,10 +78,11 @@ static bool is_gone(const struct kmr_inst *inst)
     return inst->id[0] == '\0' || inst->dead;
 }
 
-/* R6: can no earlier owner do any harm? */
+/* R6: returns true if no earlier owner can write to the current disks. */
 static bool earlier_gone(const struct kmr_record *record, bool frozen_is_gone)
 {
-    /* They write to their own disks, and show nothing without a standby. */
+    /* An earlier owner writes only to its own stale replica, and cannot release
+     * output without a standby. */
     if (record->replicated) {
         return true;
     }
@@ -125,7 +107,7 @@ bool kmr_record_is_current(const struct kmr_record *record, const char *node)
            kmr_text_equal(record->standby.node, node);
 }
 
-/* Its owner never ran, in any boot: kmr_consensus_force(). */
+/* kmr_consensus_force() records an owner that has no boot ID. */
 bool kmr_record_is_forced(const struct kmr_record *record)
 {
     return record->mode == KMR_MODE_DOWN && record->owner.boot == 0;
@@ -240,6 +222,7 @@ bool kmr_record_was_owner(const struct kmr_record *record, const char *id)
     return false;
 }
 
+/* Adds `inst` to the earlier owners if it may be alive and there is room. */
 static void keep_earlier(struct kmr_record *next, const struct kmr_inst *inst)
 {
     if (is_gone(inst)) {
@@ -272,22 +255,22 @@ void kmr_record_next(const struct kmr_record *record, const char *id,
     }
 }
 
-static bool join_dead(struct kmr_record *record, const struct kmr_inst *inst)
+static bool merge_dead(struct kmr_record *record, const struct kmr_inst *inst)
 {
     return inst->dead && kmr_record_set_dead(record, inst->id);
 }
 
-/* What `other` knows of instances that `record` names. */
-static bool join_facts(struct kmr_record *record,
-                       const struct kmr_record *other)
+/* Merges the `dead` and `frozen` flags. Returns true if `record` changed. */
+static bool merge_facts(struct kmr_record *record,
+                        const struct kmr_record *other)
 {
-    bool changed = join_dead(record, &other->owner);
+    bool changed = merge_dead(record, &other->owner);
 
-    changed |= join_dead(record, &other->standby);
+    changed |= merge_dead(record, &other->standby);
     for (unsigned i = 0; i < KMR_EARLIER_MAX; i++) {
         const struct kmr_inst *inst = &other->earlier[i];
 
-        changed |= join_dead(record, inst);
+        changed |= merge_dead(record, inst);
         if (inst->frozen) {
             changed |= kmr_record_set_frozen(record, inst->id, inst->until - 1);
         }
@@ -307,10 +290,10 @@ bool kmr_record_learn(struct kmr_record *record, const struct kmr_record *other,
         struct kmr_record old = *record;
 
         *record = *other;
-        join_facts(record, &old);
+        merge_facts(record, &old);
         return true;
     }
-    return join_facts(record, other);
+    return merge_facts(record, other);
 }
 
 static bool set_dead(struct kmr_inst *inst, const char *id)
@@ -333,10 +316,6 @@ bool kmr_record_set_dead(struct kmr_record *record, const char *id)
     return changed;
 }
 
-/*
- * An owner that froze under a generation stays frozen unless it is let go
- * under a later one of its own: hence the generation.
- */
 bool kmr_record_set_frozen(struct kmr_record *record, const char *id,
                            uint64_t generation)
 {

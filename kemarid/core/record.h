@@ -3,29 +3,32 @@
 #define KMR_CORE_RECORD_H
 
 /*
- * Who may run a VM: the record that the kemarids agreed upon, and who may
- * supersede it (R4, R8). docs/design/ownership.md has the rules; consensus.h makes
- * the agreement.
+ * The ownership record of a VM. It names the QEMU instance that may run the
+ * guest, and the standby that may take over. The nodes agree on each generation
+ * of it (consensus.h). This module checks who may propose the next one (R4,
+ * R8); see docs/design/ownership.md.
  *
- * `dead` and `frozen` are not part of what is agreed: they are facts, true
- * once and for all, that each node adds to its copy as it learns of them.
+ * The flags `dead` and `frozen` need no consensus. They are facts that stay
+ * true, and each node adds them to its copy as it learns of them.
  */
 
 #include <stdbool.h>
 #include <stdint.h>
 
-#define KMR_NODE_MAX 64 /* with the NUL, as all of these */
+/* The sizes of strings include the NUL. */
+#define KMR_NODE_MAX 64
 #define KMR_VM_MAX 65
 #define KMR_UUID_MAX 37
 #define KMR_REASON_MAX 256
-#define KMR_VOTERS_MAX 9  /* more only make a decision slower */
-#define KMR_EARLIER_MAX 4 /* owners that nobody knows dead yet */
+#define KMR_VOTERS_MAX 9  /* More voters would only slow a decision down. */
+#define KMR_EARLIER_MAX 4 /* former owners that are not confirmed dead */
 
-#define KMR_MODES(X)                                            \
-    X(NONE, "none")     /* never ran, as far as anyone knows */ \
-    X(DOWN, "down")     /* stopped on purpose */                \
-    X(DEGRADED, "solo") /* an owner, nobody may take over */    \
-    X(PAIRED, "paired") /* an owner and its synchronised standby */
+/* The texts are stored in state files, so they must not change. */
+#define KMR_MODES(X)                                         \
+    X(NONE, "none")     /* The VM has never run. */          \
+    X(DOWN, "down")     /* The VM was stopped on purpose. */ \
+    X(DEGRADED, "solo") /* The owner has no standby. */      \
+    X(PAIRED, "paired") /* The owner has a synchronized standby. */
 
 enum kmr_mode {
 #define X(name, text) KMR_MODE_##name,
@@ -35,24 +38,26 @@ enum kmr_mode {
 #define KMR_MODE_COUNT 4
 const char *kmr_mode_text(enum kmr_mode mode);
 
-/* One QEMU. `boot` is the incarnation of its node. */
+/* An instance: one QEMU process. */
 struct kmr_inst {
     char node[KMR_NODE_MAX];
-    char id[KMR_UUID_MAX]; /* "": none */
-    uint64_t boot;
-    uint64_t until; /* of an earlier owner: the generation that ended it */
-    bool dead;      /* reaped by its kemarid, or its node power-fenced */
-    bool frozen;    /* handed over: will never run nor write again */
+    char id[KMR_UUID_MAX]; /* its UUID, or "" for no instance */
+    uint64_t boot;         /* the boot ID of its node */
+    uint64_t until;        /* the generation that superseded an earlier owner */
+    bool dead;             /* The process has exited, or its node was fenced. */
+    bool frozen; /* It has handed over, and neither runs nor writes. */
 };
 
-/* Who decides the next generation: a node, by the id of its state file. */
+/* A Paxos acceptor for the next generation: a node and its state file's ID. */
 struct kmr_voter {
-    char node[KMR_NODE_MAX]; /* "": none, nor any after it */
+    char node[KMR_NODE_MAX]; /* "" ends the list. */
     char id[KMR_UUID_MAX];
 };
 
-/* Which data the current replicas hold (replica.h). All is 0 with shared
- * disks, and in a record that a kemarid of wire version 11 booted. */
+/*
+ * The version of the data in the current replicas (replica.h). It is all zero
+ * with shared disks, and if a kemarid of wire version 11 booted the VM.
+ */
 struct kmr_data_version {
     uint64_t vm, timeline;
     uint64_t epoch;     /* Each boot and each change of roles adds one. */
@@ -63,16 +68,19 @@ struct kmr_data_version {
 struct kmr_record {
     uint64_t generation;
     enum kmr_mode mode;
-    bool replicated; /* each node has its own copy; else they share them */
-    bool reserved;   /* they share them, and the storage lets one write */
+    bool replicated; /* disks=replicated: each node has its own replica. */
+    bool reserved;   /* disks=reserved: the storage accepts only one writer. */
     struct kmr_data_version data;
     struct kmr_inst owner;
     struct kmr_inst standby; /* If DOWN, it had the second current replica. */
-    struct kmr_inst earlier[KMR_EARLIER_MAX]; /* the first are used */
+    struct kmr_inst earlier[KMR_EARLIER_MAX]; /* former owners */
     struct kmr_voter voters[KMR_VOTERS_MAX];
 };
 
-/* Why a claim is not made; OK means that it may be. */
+/*
+ * The conditions that can block a claim. Those from STALE to NODE_OFFLINE must
+ * stay together; see kmr_blocker_is_data_error().
+ */
 #define KMR_BLOCKERS(X)                                                   \
     X(NONE, "allowed")                                                    \
     X(NO_MAJORITY, "no majority of the voters is in the group")           \
@@ -101,51 +109,75 @@ enum kmr_blocker {
     KMR_BLOCKERS(X)
 #undef X
 };
-const char *kmr_blocker_text(enum kmr_blocker gate);
-/* Does the gate say that this node has the wrong data to boot? */
-bool kmr_blocker_is_data_error(enum kmr_blocker gate);
 
+/* Returns the text from the table above, as a static string. */
+const char *kmr_blocker_text(enum kmr_blocker blocker);
+
+/* Returns true if `blocker` means that this node may have the wrong data. */
+bool kmr_blocker_is_data_error(enum kmr_blocker blocker);
+
+/* Returns true if `inst` is set and has the UUID `id`. */
 bool kmr_inst_is(const struct kmr_inst *inst, const char *id);
 
+/* Returns the number of voters. */
 unsigned kmr_record_voters(const struct kmr_record *record);
-/* The voter of that node, or NULL. */
+
+/* Returns the voter on `node`, or NULL. */
 const struct kmr_voter *kmr_record_voter(const struct kmr_record *record,
                                          const char *node);
-/* False: there is no room. The id of a node that is there is replaced. */
+
+/* Adds a voter, or updates its ID. Returns false if the list is full. */
 bool kmr_record_add_voter(struct kmr_record *record, const char *node,
                           const char *id);
+
+/* Removes the voter on `node`, if there is one. */
 void kmr_record_remove_voter(struct kmr_record *record, const char *node);
 
-/* R6: may a standby take over from an owner that nobody knows dead? */
+/* R6: returns true if a takeover need not wait for the old owner's death. */
 bool kmr_record_needs_no_fencing(const struct kmr_record *record);
-/* R8: do the disks of `node` have every flush that anybody has heard of? */
+
+/*
+ * R8: returns true if the disks of `node` have every flush that was visible
+ * outside the guest.
+ */
 bool kmr_record_is_current(const struct kmr_record *record, const char *node);
-/* Own disks: has an operator chosen the current copy, by force-boot? */
+
+/* Returns true if `kemarictl force-boot` made this record. */
 bool kmr_record_is_forced(const struct kmr_record *record);
 
-/* R4, R8: boot from the disks of `node` */
+/*
+ * R4, R8: checks whether `node` may boot the VM from its disks. All
+ * kmr_record_may_*() functions return KMR_BLOCKER_NONE for yes.
+ */
 enum kmr_blocker kmr_record_may_boot(const struct kmr_record *record,
                                      const char *node);
-/* R4: standby `id` may claim to take over */
+
+/* R4: checks whether the standby `id` may claim a takeover. */
 enum kmr_blocker kmr_record_may_take_over(const struct kmr_record *record,
                                           const char *id);
-/* R2, R6: owner `id` may resume; reserved disks can cut an EARLIER_ALIVE off */
+
+/*
+ * R2, R6: checks whether the new owner `id` may resume the guest. With reserved
+ * disks, storage fencing overcomes EARLIER_ALIVE.
+ */
 enum kmr_blocker kmr_record_may_resume(const struct kmr_record *record,
                                        const char *id);
-/* R1, R4: owner `id` may claim to go on alone */
+
+/* R1, R4: checks whether the owner `id` may claim to run without a standby. */
 enum kmr_blocker kmr_record_may_degrade(const struct kmr_record *record,
                                         const char *id);
-/* R1, R4: owner `id` may name its standby */
+
+/* R1, R4: checks whether the owner `id` may add a standby to the record. */
 enum kmr_blocker kmr_record_may_pair(const struct kmr_record *record,
                                      const char *id);
 
-/* Is every QEMU that the record names known to be dead? */
+/* Returns true if every instance in the record is confirmed dead. */
 bool kmr_record_all_dead(const struct kmr_record *record);
 
-/* Was `id` an owner, which is not known dead, before the present one? */
+/* Returns true if `id` is among the earlier owners. */
 bool kmr_record_was_owner(const struct kmr_record *record, const char *id);
 
-/* Is `id` an earlier owner, or an owner whose standby may take over? */
+/* Returns true if another instance has taken over from `id`, or may do so. */
 bool kmr_record_has_successor(const struct kmr_record *record, const char *id);
 
 /*
@@ -157,14 +189,21 @@ void kmr_record_next(const struct kmr_record *record, const char *id,
                      struct kmr_record *ret_next);
 
 /*
- * Another node's decided record: the higher generation wins, facts are joined.
- * `ret_newer`: its generation was higher. True when `record` changed.
+ * Merges the decided record `other`: the higher generation wins, and the facts
+ * of both are kept. Sets `ret_newer` if `other` won. Returns true if `record`
+ * has changed.
  */
 bool kmr_record_learn(struct kmr_record *record, const struct kmr_record *other,
                       bool *ret_newer);
 
-/* Facts. True when `record` changed. */
+/* Marks the instance `id` as dead. Returns true if `record` has changed. */
 bool kmr_record_set_dead(struct kmr_record *record, const char *id);
+
+/*
+ * Marks the instance `id` as frozen, if `generation` is its last one as the
+ * owner. Under a later generation it may have resumed, after a failed handover.
+ * Returns true if `record` has changed.
+ */
 bool kmr_record_set_frozen(struct kmr_record *record, const char *id,
                            uint64_t generation);
 

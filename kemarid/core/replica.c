@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* R9: the rule that decides whether one replica may overwrite another. */
+/*
+ * Compares two replicas of a VM's disks by their histories, to decide whether a
+ * resync may overwrite one with the other (R9). replica.h explains the terms.
+ */
 #include "core/replica.h"
 
 #include <string.h>
@@ -25,17 +28,17 @@ bool kmr_relation_allows_copy(enum kmr_relation relation)
 
 uint64_t kmr_replica_id(const char *uuid)
 {
-    uint64_t sum = KMR_FNV1A_INIT;
+    uint64_t hash = KMR_FNV1A_INIT;
 
     /* libvirt ignores the case and the hyphens of a UUID. */
     for (const char *at = uuid; *at != '\0'; at++) {
         char lower = (char)(*at | ('a' - 'A'));
 
         if (*at != '-') {
-            sum = kmr_fnv1a(sum, &lower, 1);
+            hash = kmr_fnv1a(hash, &lower, 1);
         }
     }
-    return uuid[0] != '\0' ? sum : 0;
+    return uuid[0] != '\0' ? hash : 0;
 }
 
 uint64_t kmr_replica_fingerprint(const struct kmr_replica *replica)
@@ -85,8 +88,8 @@ struct kmr_metadata kmr_replica_fork(const struct kmr_replica *replica,
     return meta;
 }
 
-static const struct kmr_timeline *find(const struct kmr_metadata *meta,
-                                       uint64_t id)
+static const struct kmr_timeline *find_timeline(const struct kmr_metadata *meta,
+                                                uint64_t id)
 {
     for (unsigned i = 0; id != 0 && i < KMR_HISTORY_MAX; i++) {
         if (meta->history[i].id == id) {
@@ -99,7 +102,8 @@ static const struct kmr_timeline *find(const struct kmr_metadata *meta,
 enum kmr_relation kmr_history_compare(const struct kmr_metadata *source,
                                       const struct kmr_metadata *target)
 {
-    const struct kmr_timeline *shared = find(source, target->history[0].id);
+    const struct kmr_timeline *shared =
+        find_timeline(source, target->history[0].id);
 
     /*
      * A crashed target may have taken over without storing that epoch. Within
@@ -110,7 +114,7 @@ enum kmr_relation kmr_history_compare(const struct kmr_metadata *source,
         return KMR_RELATION_EARLIER;
     }
     for (unsigned i = 0; i < KMR_HISTORY_MAX; i++) {
-        if (find(source, target->history[i].id)) {
+        if (find_timeline(source, target->history[i].id)) {
             return KMR_RELATION_DIVERGED;
         }
     }

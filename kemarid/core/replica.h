@@ -3,16 +3,16 @@
 #define KMR_CORE_REPLICA_H
 
 /*
- * The identity of a replica, and the rule that decides the direction of a copy
- * (R9; docs/design/replicas.md). A replica is one node's set of a VM's writable disks,
- * their backing images and its UEFI variables.
+ * The identity of a replica, and the rule that decides the direction of a
+ * resync (R9; docs/design/replicas.md). A replica is one node's set of a VM's
+ * writable disks, their backing images and its UEFI variables.
  *
  * A timeline is a stretch of the data's life during which the consensus knew
  * which replicas were current. A first boot, a boot without a record and
  * force-boot each begin one. An epoch counts the changes of roles within it.
  * The pair (timeline, epoch) does the job of DRBD's generation identifier. The
  * history grows only at a fork, as PostgreSQL's timeline history does, so a
- * replica that was away for a thousand takeovers is still recognised.
+ * replica that was offline for a thousand takeovers is still recognized.
  *
  * Every identifier here has 64 bits, and 0 means "none".
  */
@@ -39,6 +39,8 @@ enum kmr_images {
 #undef X
         KMR_IMAGES_COUNT
 };
+
+/* Returns the text from the table above, as a static string. */
 const char *kmr_images_text(enum kmr_images images);
 
 struct kmr_timeline {
@@ -46,26 +48,31 @@ struct kmr_timeline {
     uint64_t epoch; /* The last one that the replica has of this timeline. */
 };
 
-/* The node stores this in VM.replica, beside the stamps of the images. */
+/*
+ * The node stores this in VM.replica, together with a "stamp" of each image,
+ * which reveals a later change of that image.
+ */
 struct kmr_metadata {
     uint64_t vm; /* kmr_replica_id() of the UUID of the VM that wrote it. */
     struct kmr_timeline history[KMR_HISTORY_MAX]; /* The newest comes first. */
     uint64_t instance; /* The QEMU that opened it last. */
-    uint64_t source;   /* The QEMU whose copy to it has not ended. */
-    /* The peer's write-intent bitmap is valid while `copy` stays the same. */
+    uint64_t source;   /* The source QEMU of an unfinished resync. */
+    /* `copy` identifies this physical replica. The peer's write-intent bitmap
+     * is valid as long as it stays the same. */
     uint64_t copy;
-    /* This grows while it is open. The last peer's values are kept, too, which
-     * exposes a host that was restored with its metadata. */
+    /* `serial` grows while the replica is open. The last peer's values are
+     * kept, too, which exposes a host that was restored from a backup. */
     uint64_t serial;
     uint64_t peer_copy, peer_serial;
     uint64_t discarded; /* Its fingerprint at `kemarictl discard`. */
     /* The fingerprints of the other replicas at `kemarictl force-boot`. */
     uint64_t replaces[KMR_REPLACES_MAX];
-    bool open;     /* A QEMU may write to it. */
-    bool crashed;  /* Nobody saw that QEMU end, so the epoch may be too low. */
-    bool outdated; /* It has nothing beyond its epoch, and may lack much. */
-    bool tainted;  /* Another process was seen writing to it. */
-    bool in_sync;  /* It equals the replica `peer_copy`. */
+    bool open;    /* A QEMU may write to it. */
+    bool crashed; /* That QEMU's exit was not seen; the epoch may be too low. */
+    /* The data is no newer than its epoch, and may be incomplete. */
+    bool outdated;
+    bool tainted; /* Another process was seen writing to it. */
+    bool in_sync; /* It equals the replica `peer_copy`. */
 };
 
 /* The metadata, and what the last inspection found. */
@@ -76,11 +83,11 @@ struct kmr_replica {
     bool has_device;     /* One of them is on a block device. */
     bool empty;          /* No writable disk holds any data. */
     uint64_t defined_vm; /* The VM that this node's XML defines. */
-    uint64_t stamp;      /* Any change of an image changes this sum. */
+    uint64_t stamp;      /* Any change of an image changes this hash. */
     uint64_t written_s;  /* The last write, in seconds since 1970; or 0. */
 };
 
-/* The plain members of these two structures, for whoever encodes them. */
+/* These list the scalar members of the two structures, for the encoders. */
 /* clang-format off */
 #define KMR_METADATA_FIELDS(NUMBER, FLAG)                                  \
     NUMBER(vm) NUMBER(instance) NUMBER(source) NUMBER(copy) NUMBER(serial) \
@@ -91,7 +98,7 @@ struct kmr_replica {
     FLAG(has_disks) FLAG(has_device) FLAG(empty)
 /* clang-format on */
 
-/* What a target is to a source: name, may it be overwritten, text. */
+/* How a resync target relates to its source: X(name, may overwrite, text). */
 #define KMR_RELATIONS(X)                                        \
     X(EMPTY, true, "is empty")                                  \
     X(EARLIER, true, "is an earlier state")                     \
@@ -107,10 +114,16 @@ enum kmr_relation {
     KMR_RELATIONS(X)
 #undef X
 };
+
+/* Returns the text from the table above, as a static string. */
 const char *kmr_relation_text(enum kmr_relation relation);
+
+/* Returns true if a resync may overwrite a target with this relation. */
 bool kmr_relation_allows_copy(enum kmr_relation relation);
 
-/* R9: returns what `target` is to the replica with the metadata `source`. */
+/*
+ * R9: returns how `target` relates to the replica with the metadata `source`.
+ */
 enum kmr_relation kmr_replica_compare(const struct kmr_metadata *source,
                                       const struct kmr_replica *target);
 /* Compares the histories alone. Returns EARLIER, DIVERGED or UNRELATED. */
@@ -119,14 +132,22 @@ enum kmr_relation kmr_history_compare(const struct kmr_metadata *source,
 
 /* Returns the identifier of a UUID in text form, or 0 for "". */
 uint64_t kmr_replica_id(const char *uuid);
-/* Names one state of one replica. Consent is given for a fingerprint, so it
- * lapses when anything writes to the replica. */
+
+/*
+ * Returns a hash of the replica's current state. An operator's consent to
+ * overwrite it names this hash, and so lapses when the replica changes.
+ */
 uint64_t kmr_replica_fingerprint(const struct kmr_replica *replica);
-/* Did the VM `vm` write this replica under Kemari? */
+
+/* Returns true if the VM `vm` wrote this replica under Kemari. */
 bool kmr_replica_belongs_to(const struct kmr_replica *replica, uint64_t vm);
-/* Do the images still hold all that the metadata says? */
+
+/*
+ * Returns true if the images still hold the data that the metadata describes.
+ */
 bool kmr_replica_is_intact(const struct kmr_replica *replica);
-/* Has the replica of `peer` seen a later state of the replica of `meta`? */
+
+/* Returns true if `peer` has seen a later state of the replica of `meta`. */
 bool kmr_replica_was_rolled_back(const struct kmr_metadata *meta,
                                  const struct kmr_metadata *peer);
 /* Returns the metadata of `replica` at epoch 0 of the new timeline `id`. */
@@ -134,8 +155,9 @@ struct kmr_metadata kmr_replica_fork(const struct kmr_replica *replica,
                                      uint64_t id);
 
 /*
- * What the core asks of the node's replica store. One operation is under way at
- * a time. Each ends with KMR_EVENT_REPLICA when its result is on disk.
+ * The operations of the node's replica store, which the daemon implements. One
+ * is in progress at a time, and ends with KMR_EVENT_REPLICA when its result is
+ * on disk.
  */
 #define KMR_STORE_OPS(X)                                                     \
     X(NONE, "none")                                                          \
@@ -153,6 +175,8 @@ enum kmr_store_op {
 #undef X
         KMR_STORE_COUNT
 };
+
+/* Returns the text from the table above, as a static string. */
 const char *kmr_store_op_text(enum kmr_store_op op);
 
 struct kmr_store_request {

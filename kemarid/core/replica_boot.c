@@ -1,6 +1,10 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* R8: which replica may boot, and what a record says about the data. */
-#include "core/pair_priv.h"
+/*
+ * Decides whether this node's replica may boot the VM (R8), and which version
+ * of the data a new ownership record names. replica.h explains timelines and
+ * epochs.
+ */
+#include "core/replica_boot.h"
 
 #include <string.h>
 
@@ -26,7 +30,7 @@ bool kmr_replica_lags(const struct kmr_pair *pair)
                                disks->seen_epoch >= record->data.min_epoch));
 }
 
-/* The record is of a deleted VM that had the same name. */
+/* Returns true if the record belongs to a deleted VM of the same name. */
 static bool is_new_vm(const struct kmr_pair *pair)
 {
     uint64_t vm = pair->consensus.record.data.vm;
@@ -34,7 +38,7 @@ static bool is_new_vm(const struct kmr_pair *pair)
     return vm != 0 && vm != pair->disks.replica.defined_vm;
 }
 
-/* The record knows nothing about the data that this node would boot. */
+/* Returns true if the record does not describe the data that would boot. */
 static bool begins_timeline(const struct kmr_pair *pair)
 {
     const struct kmr_data_version *data = &pair->consensus.record.data;
@@ -49,9 +53,9 @@ static bool may_have_data(const struct kmr_replica *replica, uint64_t vm)
     return kmr_replica_belongs_to(replica, vm) && !replica->empty;
 }
 
-/* Might `theirs` be the better one to boot, if no record can tell? */
-static bool is_rival(const struct kmr_replica *ours,
-                     const struct kmr_replica *theirs, bool at_origin)
+/* Returns true if `theirs` may be the better replica to boot. */
+static bool may_be_better(const struct kmr_replica *ours,
+                          const struct kmr_replica *theirs, bool at_origin)
 {
     uint64_t vm = ours->defined_vm;
     struct kmr_metadata fork = kmr_replica_fork(ours, 0);
@@ -81,8 +85,8 @@ static bool is_outdated(const struct kmr_pair *pair)
     return meta->outdated;
 }
 
-/* Without a record, the replicas of all nodes decide among themselves. */
-static enum kmr_blocker first_gate(const struct kmr_pair *pair)
+/* Checks a boot that begins a timeline, by comparing all nodes' replicas. */
+static enum kmr_blocker check_new_timeline(const struct kmr_pair *pair)
 {
     const struct kmr_record *record = &pair->consensus.record;
     const struct kmr_replica *ours = &pair->disks.replica;
@@ -116,8 +120,8 @@ static enum kmr_blocker first_gate(const struct kmr_pair *pair)
             kmr_record_is_current(record, peer->node)) {
             return KMR_BLOCKER_OTHER_VM; /* Our XML may be the wrong one. */
         }
-        if (is_rival(ours, theirs,
-                     kmr_text_equal(pair->disks.origin, peer->node))) {
+        if (may_be_better(ours, theirs,
+                          kmr_text_equal(pair->disks.origin, peer->node))) {
             return KMR_BLOCKER_CONFLICT;
         }
     }
@@ -138,9 +142,11 @@ const struct kmr_inst *kmr_replica_other(const struct kmr_pair *pair)
     return other->id[0] != '\0' ? other : NULL;
 }
 
-/* An image can be emptied unseen, above all around a crash. So the other
- * replicas have to bear out that the disks of this VM are empty. */
-static enum kmr_blocker empty_gate(const struct kmr_pair *pair)
+/*
+ * Checks a boot from empty disks. An image can be emptied unnoticed, especially
+ * around a crash, so the other replicas must confirm that the VM has no data.
+ */
+static enum kmr_blocker check_empty_disks(const struct kmr_pair *pair)
 {
     const struct kmr_replica *ours = &pair->disks.replica;
     const struct kmr_inst *other = kmr_replica_other(pair);
@@ -150,7 +156,8 @@ static enum kmr_blocker empty_gate(const struct kmr_pair *pair)
 
     if (ours->meta.crashed && present &&
         peer->replica.images == KMR_IMAGES_UNINSPECTED) {
-        return KMR_BLOCKER_UNINSPECTED; /* is_outdated() needs its word, too. */
+        /* is_outdated() needs the peer's metadata, too. */
+        return KMR_BLOCKER_UNINSPECTED;
     }
     if (!ours->empty || !ours->has_disks) {
         return KMR_BLOCKER_NONE;
@@ -171,11 +178,11 @@ enum kmr_blocker kmr_replica_may_boot(const struct kmr_pair *pair)
     const struct kmr_replica *ours = &pair->disks.replica;
     bool new_vm = ours->defined_vm != 0 && is_new_vm(pair);
     /* It does not matter to a new VM where the old one's data is. */
-    enum kmr_blocker gate =
+    enum kmr_blocker blocker =
         kmr_record_may_boot(record, new_vm ? record->owner.node : pair->node);
 
-    if (gate != KMR_BLOCKER_NONE) {
-        return gate;
+    if (blocker != KMR_BLOCKER_NONE) {
+        return blocker;
     }
     if (ours->images == KMR_IMAGES_UNINSPECTED || ours->meta.open ||
         kmr_replica_lags(pair)) {
@@ -185,7 +192,7 @@ enum kmr_blocker kmr_replica_may_boot(const struct kmr_pair *pair)
         return KMR_BLOCKER_UNUSABLE;
     }
     if (begins_timeline(pair)) {
-        return first_gate(pair);
+        return check_new_timeline(pair);
     }
     if (!kmr_replica_belongs_to(ours, record->data.vm) ||
         !kmr_replica_is_intact(ours)) {
@@ -196,7 +203,7 @@ enum kmr_blocker kmr_replica_may_boot(const struct kmr_pair *pair)
         is_outdated(pair)) {
         return KMR_BLOCKER_OUTDATED;
     }
-    return empty_gate(pair);
+    return check_empty_disks(pair);
 }
 
 void kmr_replica_plan_boot(struct kmr_pair *pair)
@@ -219,6 +226,7 @@ void kmr_replica_plan_boot(struct kmr_pair *pair)
     }
 }
 
+/* Records which replicas stay current when the VM stops. */
 static void record_down(const struct kmr_pair *pair, struct kmr_record *next)
 {
     const struct kmr_record *record = &pair->consensus.record;
@@ -229,7 +237,7 @@ static void record_down(const struct kmr_pair *pair, struct kmr_record *next)
         return;
     }
     if (pair->disks.replica.meta.instance != owner) {
-        return; /* Our metadata may not be able to reach a new floor. */
+        return; /* Our metadata may be unable to reach a higher `min_epoch`. */
     }
     next->data.min_epoch = ++next->data.epoch;
     /* Otherwise the guest's last flush may have been in no checkpoint. */
@@ -260,7 +268,7 @@ void kmr_replica_fill_record(const struct kmr_pair *pair, enum kmr_claim claim,
     if (claim == KMR_CLAIM_DOWN) {
         record_down(pair, next);
     } else if (claim == KMR_CLAIM_BOOT) {
-        data->epoch++; /* The floor stays, because the boot may fail. */
+        data->epoch++; /* `min_epoch` stays, because the boot may fail. */
     } else {
         data->min_epoch = ++data->epoch;
     }

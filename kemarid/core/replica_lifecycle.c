@@ -1,9 +1,20 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Keeps this node's replica metadata in line with its QEMU and the record. */
-#include "core/pair_priv.h"
+/*
+ * Keeps the metadata of this node's replica up to date. The replica is marked
+ * open before a QEMU starts, follows the epochs of the ownership record, and is
+ * marked closed when QEMU has exited. This file also handles force-boot,
+ * discard and damaged images. The daemon does the I/O (KMR_EFFECT_STORE).
+ */
+#include "core/replica_lifecycle.h"
 
 #include <string.h>
 
+#include "core/claim.h"
+#include "core/disks.h"
+#include "core/owner.h"
+#include "core/replica_boot.h"
+#include "core/standby.h"
+#include "core/step.h"
 #include "core/text.h"
 
 bool kmr_pair_replica_is_open(const struct kmr_pair *pair)
@@ -21,7 +32,8 @@ struct kmr_metadata kmr_pair_source(const struct kmr_pair *pair)
     struct kmr_metadata meta =
         peer ? peer->replica.meta : pair->disks.replica.meta;
 
-    /* The record alone allows less, because it has no history. */
+    /* Fall back to the record. It has no history, so it permits fewer
+     * resyncs. */
     if (meta.instance != kmr_replica_id(record->owner.id)) {
         memset(&meta, 0, sizeof(meta));
     }
@@ -31,9 +43,13 @@ struct kmr_metadata kmr_pair_source(const struct kmr_pair *pair)
     return meta;
 }
 
-/* A vote is stored before it counts. So the state file has an epoch even if the
- * power fails before the metadata has it. */
-static void note_epoch(struct kmr_pair *pair, const struct kmr_record *record)
+/*
+ * Remembers the epoch of `record` for the state file. A vote is stored before
+ * it counts, so the state file has the epoch even if the power fails before the
+ * metadata is written.
+ */
+static void remember_epoch(struct kmr_pair *pair,
+                           const struct kmr_record *record)
 {
     struct kmr_disks *disks = &pair->disks;
     uint64_t instance = kmr_replica_id(
@@ -47,8 +63,8 @@ static void note_epoch(struct kmr_pair *pair, const struct kmr_record *record)
     }
 }
 
-static void request(struct kmr_step *step, enum kmr_store_op op,
-                    const struct kmr_metadata *meta)
+static void request_store(struct kmr_step *step, enum kmr_store_op op,
+                          const struct kmr_metadata *meta)
 {
     struct kmr_pair *pair = step->pair;
     struct kmr_disks *disks = &pair->disks;
@@ -64,7 +80,7 @@ static void request(struct kmr_step *step, enum kmr_store_op op,
     kmr_step_effect(step, KMR_EFFECT_STORE);
 }
 
-/* ---- opening ---- */
+/* ---- Opening the replica ---- */
 
 static bool is_starting(const struct kmr_pair *pair)
 {
@@ -100,12 +116,12 @@ static void open_to_boot(struct kmr_step *step)
     meta.serial++;
     meta.open = true;
     meta.crashed = meta.in_sync = false;
-    request(step, KMR_STORE_ACCEPT, &meta);
+    request_store(step, KMR_STORE_ACCEPT, &meta);
 }
 
-/* Does the source's write-intent bitmap cover all that differs from ours? */
-static bool keeps_copy(const struct kmr_metadata *source,
-                       const struct kmr_replica *ours)
+/* Returns true if the source's write-intent bitmap covers all differences. */
+static bool bitmap_is_valid(const struct kmr_metadata *source,
+                            const struct kmr_replica *ours)
 {
     return ours->images == KMR_IMAGES_INTACT && !ours->meta.tainted &&
            !(ours->meta.crashed && ours->empty) &&
@@ -115,7 +131,7 @@ static bool keeps_copy(const struct kmr_metadata *source,
            (ours->meta.source == 0 || ours->meta.source == source->instance);
 }
 
-/* R9: this is the only way by which a replica comes to be overwritten. */
+/* R9: opens the replica for a resync. Nothing else lets it be overwritten. */
 static void open_as_target(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
@@ -139,18 +155,20 @@ static void open_as_target(struct kmr_step *step)
     }
     meta.instance = kmr_replica_id(pair->instance);
     meta.source = source.instance;
-    meta.copy = keeps_copy(&source, ours) ? ours->meta.copy : meta.instance;
+    meta.copy =
+        bitmap_is_valid(&source, ours) ? ours->meta.copy : meta.instance;
     meta.serial = ours->meta.serial + 1;
     meta.peer_copy = source.copy;
     meta.peer_serial = source.serial;
     meta.open = meta.outdated = true;
     meta.crashed = meta.in_sync = false;
-    request(step, KMR_STORE_ACCEPT, &meta);
+    request_store(step, KMR_STORE_ACCEPT, &meta);
 }
 
-/* ---- the operator's choices ---- */
+/* ---- force-boot and discard ---- */
 
-static void choose(struct kmr_step *step)
+/* Begins a new timeline from the local replica, which supersedes the others. */
+static void choose_local_replica(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     struct kmr_metadata meta =
@@ -166,8 +184,8 @@ static void choose(struct kmr_step *step)
             meta.replaces[count++] = kmr_replica_fingerprint(theirs);
         }
     }
-    meta.copy = meta.history[0].id; /* What others remember of it is void. */
-    request(step, KMR_STORE_ACCEPT, &meta);
+    meta.copy = meta.history[0].id; /* This invalidates the peers' bitmaps. */
+    request_store(step, KMR_STORE_ACCEPT, &meta);
 }
 
 const char *kmr_pair_discard_refusal(const struct kmr_pair *pair)
@@ -200,7 +218,7 @@ const char *kmr_pair_force_refusal(const struct kmr_pair *pair)
     return refusal;
 }
 
-static void force(struct kmr_step *step)
+static void on_force_boot(struct kmr_step *step)
 {
     if (!kmr_claim_may_force(step)) {
         return;
@@ -208,24 +226,26 @@ static void force(struct kmr_step *step)
     if (!step->pair->disks.replicated) {
         kmr_claim_force(step, &(struct kmr_data_version){ 0 });
     } else if (!kmr_pair_force_refusal(step->pair)) {
-        choose(step); /* The record follows when this is on disk. */
+        /* The record follows when this is on disk. */
+        choose_local_replica(step);
     }
 }
 
-static void discard(struct kmr_step *step)
+static void on_discard(struct kmr_step *step)
 {
     const struct kmr_replica *ours = &step->pair->disks.replica;
     struct kmr_metadata meta = ours->meta;
 
     if (!kmr_pair_discard_refusal(step->pair)) {
         meta.discarded = kmr_replica_fingerprint(ours);
-        request(step, KMR_STORE_UPDATE, &meta);
+        request_store(step, KMR_STORE_UPDATE, &meta);
     }
 }
 
-/* ---- events ---- */
+/* ---- Events ---- */
 
-static void stored(struct kmr_step *step)
+/* Handles the result of a store request, which may complete a force-boot. */
+static void on_stored(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     struct kmr_disks *disks = &pair->disks;
@@ -259,7 +279,7 @@ static void stored(struct kmr_step *step)
     }
 }
 
-static void damaged(struct kmr_step *step)
+static void on_damage(struct kmr_step *step)
 {
     struct kmr_disks *disks = &step->pair->disks;
 
@@ -284,13 +304,13 @@ void kmr_replica_on_event(struct kmr_step *step)
     enum kmr_event_type type = step->event->type;
 
     if (type == KMR_EVENT_FORCE_BOOT) {
-        force(step);
+        on_force_boot(step);
     } else if (type == KMR_EVENT_DISCARD) {
-        discard(step);
+        on_discard(step);
     } else if (type == KMR_EVENT_REPLICA) {
-        stored(step);
+        on_stored(step);
     } else if (type == KMR_EVENT_DAMAGE) {
-        damaged(step);
+        on_damage(step);
     } else if (type == KMR_EVENT_INSPECT) {
         pair->disks.inspect = true;
         pair->disks.failed = false;
@@ -301,10 +321,10 @@ void kmr_replica_on_event(struct kmr_step *step)
     }
 }
 
-/* ---- in each step ---- */
+/* ---- Reconciliation ---- */
 
-/* The guest belongs on the replica that nobody has touched. */
-static void consider_damage(struct kmr_step *step)
+/* Moves the guest, or the standby, away from images that were tampered with. */
+static void reconcile_damage(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     const struct kmr_inst *owner = &pair->consensus.record.owner;
@@ -317,7 +337,8 @@ static void consider_damage(struct kmr_step *step)
     if (!meta->open && !in_use &&
         (disks->damage == KMR_DAMAGE_DETACHED ||
          (meta->tainted && meta->discarded == 0))) {
-        disks->damage = KMR_DAMAGE_NONE; /* The inspection knows it now. */
+        /* From now on, an inspection finds the damage. */
+        disks->damage = KMR_DAMAGE_NONE;
     }
     if (meta->open && meta->tainted && disks->damage != KMR_DAMAGE_WRITTEN) {
         disks->damage = KMR_DAMAGE_WRITTEN; /* kemarid was restarted. */
@@ -361,7 +382,8 @@ static const struct kmr_metadata *find_partner(const struct kmr_pair *pair)
 }
 
 /* Brings `meta` up to date. Returns false if it was so already. */
-static bool update(const struct kmr_pair *pair, struct kmr_metadata *meta)
+static bool update_metadata(const struct kmr_pair *pair,
+                            struct kmr_metadata *meta)
 {
     const struct kmr_record *record = &pair->consensus.record;
     const struct kmr_data_version *data = &record->data;
@@ -400,26 +422,27 @@ static bool update(const struct kmr_pair *pair, struct kmr_metadata *meta)
     return changed;
 }
 
-static void consider_store(struct kmr_step *step, bool due)
+/* Issues the next store request, if any. `due` means that the timer expired. */
+static void reconcile_store(struct kmr_step *step, bool due)
 {
     struct kmr_pair *pair = step->pair;
     struct kmr_disks *disks = &pair->disks;
     struct kmr_metadata meta = disks->replica.meta;
-    bool changed = update(pair, &meta);
+    bool changed = update_metadata(pair, &meta);
 
     if (meta.open && !kmr_pair_replica_is_open(pair)) {
         meta.open = false;
         meta.serial++;
         meta.in_sync |= disks->boot.unstarted == meta.instance &&
                         disks->boot.equal_copy != 0;
-        request(step, KMR_STORE_CLOSE, &meta);
+        request_store(step, KMR_STORE_CLOSE, &meta);
     } else if (!meta.open &&
                (due || disks->inspect ||
                 disks->replica.images == KMR_IMAGES_UNINSPECTED)) {
-        request(step, KMR_STORE_INSPECT, &meta);
+        request_store(step, KMR_STORE_INSPECT, &meta);
     } else if (changed || due) {
         meta.serial += due;
-        request(step, KMR_STORE_UPDATE, &meta);
+        request_store(step, KMR_STORE_UPDATE, &meta);
     } else if (meta.open || !is_starting(pair)) {
         return;
     } else if (disks->replica.images == KMR_IMAGES_UNUSABLE) {
@@ -431,7 +454,10 @@ static void consider_store(struct kmr_step *step, bool due)
     }
 }
 
-/* A node that only votes has to say, too, that it has no replica. */
+/*
+ * Returns true if the VM has a replica on any node. Even a node that only votes
+ * must then report that it has none.
+ */
 static bool is_replicated(const struct kmr_pair *pair)
 {
     bool replicated = pair->disks.replicated ||
@@ -455,16 +481,16 @@ void kmr_replica_reconcile(struct kmr_step *step)
         disks->due_ms = 0;
         return;
     }
-    note_epoch(pair, &pair->consensus.record);
+    remember_epoch(pair, &pair->consensus.record);
     if (pair->consensus.accepted.round != 0) {
-        note_epoch(pair, &pair->consensus.value);
+        remember_epoch(pair, &pair->consensus.value);
     }
     if (pair->claim != KMR_CLAIM_NONE) {
-        note_epoch(pair, &pair->consensus.desired);
+        remember_epoch(pair, &pair->consensus.desired);
     }
-    consider_damage(step);
+    reconcile_damage(step);
     if (disks->request.op == KMR_STORE_NONE && (due || !disks->failed)) {
-        consider_store(step, due);
+        reconcile_store(step, due);
     }
     if (disks->request.op != KMR_STORE_NONE || disks->due_ms != 0) {
         return;

@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * disks=reserved: the storage lets only the owner write (R6). So a new owner
- * does not wait for the end of the old one. It moves the reservation.
+ * Storage fencing for disks=reserved. The storage accepts writes only from the
+ * holder of the reservation (R6). So a new owner preempts the reservation, and
+ * need not wait until the old owner is confirmed dead.
  */
-#include "core/pair_priv.h"
+#include "core/reservation.h"
 
+#include "core/step.h"
 #include "core/text.h"
 
 bool kmr_reservation_acquire(struct kmr_step *step, bool earlier_may_write)

@@ -1,10 +1,15 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "core/pair_priv.h"
+/*
+ * The standby's side of a pair. It starts a QEMU when the owner invites it,
+ * follows the synchronization, and decides when to claim a takeover (R2). Once
+ * that claim is decided, the node is the owner and owner_reconcile.c continues.
+ */
+#include "core/standby.h"
 
+#include "core/claim.h"
+#include "core/disks.h"
+#include "core/step.h"
 #include "core/text.h"
-
-/* The standby's side of a pair, up to the decision to take over. Also finds the
- * role of an adopted QEMU. */
 
 static void refuse(struct kmr_step *step, const char *id, const char *reason)
 {
@@ -153,13 +158,13 @@ void kmr_standby_on_engine(struct kmr_step *step)
     }
 }
 
-static bool in_step(const struct kmr_pair *pair)
+static bool has_checkpoint(const struct kmr_pair *pair)
 {
     return pair->phase == KMR_PHASE_SYNCHRONIZED ||
            pair->phase == KMR_PHASE_PRIMARY_LOST;
 }
 
-static void claimed(struct kmr_step *step)
+void kmr_standby_become_owner(struct kmr_step *step)
 {
     step->pair->disks.has_reservation = false;
     kmr_step_effect(step, KMR_EFFECT_PERSIST);
@@ -167,8 +172,8 @@ static void claimed(struct kmr_step *step)
                         "the record names it the owner");
 }
 
-/* Why the standby should claim now; NULL: not yet. */
-static const char *why_claim(struct kmr_step *step)
+/* Returns why the standby should claim a takeover now, or NULL. */
+static const char *takeover_reason(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     const struct kmr_inst *owner = &pair->consensus.record.owner;
@@ -187,8 +192,8 @@ static const char *why_claim(struct kmr_step *step)
     if (kmr_disks_owner_unreachable(step)) {
         return "the owner's node has vanished";
     }
-    /* As long as the stream lives the guest is served, whatever became of
-     * corosync there: it may only be updated. */
+    /* While the stream is alive, so is the guest. Corosync on the owner's node
+     * may just be restarting for an update. */
     if (pair->phase != KMR_PHASE_PRIMARY_LOST) {
         return NULL;
     }
@@ -202,27 +207,27 @@ static const char *why_claim(struct kmr_step *step)
     return NULL;
 }
 
-static void consider_paired(struct kmr_step *step)
+static void reconcile_paired(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
-    const char *reason = why_claim(step);
-    enum kmr_blocker gate;
+    const char *reason = takeover_reason(step);
+    enum kmr_blocker blocker;
 
     if (!reason) {
         return;
     }
-    gate = kmr_claim_blocker(pair, KMR_CLAIM_TAKEOVER);
+    blocker = kmr_claim_blocker(pair, KMR_CLAIM_TAKEOVER);
     pair->deadline_ms = 0;
-    if (gate != KMR_BLOCKER_NONE) {
-        kmr_claim_report_blocker(step, KMR_CLAIM_TAKEOVER, gate);
+    if (blocker != KMR_BLOCKER_NONE) {
+        kmr_claim_report_blocker(step, KMR_CLAIM_TAKEOVER, blocker);
     } else if (pair->claim != KMR_CLAIM_TAKEOVER) {
         kmr_step_set_reason(pair, KMR_REASON_OTHER, reason);
         kmr_claim_propose(step, KMR_CLAIM_TAKEOVER);
     }
 }
 
-/* In step, but R2: only a standby that a record named may resume. */
-static void consider_unpaired(struct kmr_step *step)
+/* R2: a standby that the record does not name must never resume the guest. */
+static void reconcile_unpaired(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
@@ -239,8 +244,8 @@ void kmr_standby_reconcile(struct kmr_step *step)
     struct kmr_pair *pair = step->pair;
 
     if (kmr_inst_is(&pair->consensus.record.owner, pair->instance)) {
-        if (in_step(pair) && !pair->consensus.record.owner.dead) {
-            claimed(step);
+        if (has_checkpoint(pair) && !pair->consensus.record.owner.dead) {
+            kmr_standby_become_owner(step);
         } else {
             kmr_step_kill(step, "owner by record, but not in step");
         }
@@ -254,18 +259,18 @@ void kmr_standby_reconcile(struct kmr_step *step)
         kmr_step_kill(step, "its owner is the owner no more");
         return;
     }
-    if (in_step(pair)) {
+    if (has_checkpoint(pair)) {
         if (kmr_inst_is(&pair->consensus.record.standby, pair->instance)) {
-            consider_paired(step);
+            reconcile_paired(step);
         } else if (pair->consensus.record.mode == KMR_MODE_DEGRADED) {
-            consider_unpaired(step);
+            reconcile_unpaired(step);
         } else {
             kmr_step_kill(step, "another standby is recorded");
         }
     } else if (pair->consensus.record.owner.dead &&
                kmr_inst_is(&pair->consensus.record.standby, pair->instance)) {
-        /* The engine acknowledges a checkpoint before it says `synchronised`.
-         * Give it time to load the checkpoint. */
+        /* The engine acknowledges a checkpoint before it reports that it is
+         * synchronized. Give it time to load the checkpoint. */
         if (!pair->loading) {
             pair->loading = true;
             kmr_step_set_timeout(step, KMR_LOAD_MS);
@@ -276,121 +281,9 @@ void kmr_standby_reconcile(struct kmr_step *step)
         kmr_step_kill(step, "the primary died before the first checkpoint");
     } else if (pair->consensus.record.mode == KMR_MODE_PAIRED &&
                !kmr_inst_is(&pair->consensus.record.standby, pair->instance)) {
-        /* A kemarid that was restarted does not know whom it had invited. */
+        /* An owner whose kemarid was restarted has forgotten this standby. */
         kmr_standby_abort(step, "another standby is recorded");
     } else if (kmr_step_expired(step) && pair->command == KMR_COMMAND_NONE) {
         kmr_standby_abort(step, "no stream in time");
-    }
-}
-
-/* ---- what was found running ---- */
-
-static void adopted_owner(struct kmr_step *step)
-{
-    struct kmr_pair *pair = step->pair;
-    const struct kmr_event *event = step->event;
-    struct kmr_effect *effect;
-
-    if (event->engine.role == KMR_ENGINE_ROLE_NONE ||
-        kmr_owner_only_prepared(event)) {
-        kmr_step_transition(step, KMR_PHASE_DEGRADED, "adopted");
-        return;
-    }
-    if (event->engine.role == KMR_ENGINE_ROLE_STANDBY) {
-        if (event->engine.state == KMR_ENGINE_SYNCHRONIZED ||
-            event->engine.state == KMR_ENGINE_PRIMARY_LOST) {
-            claimed(step);
-        } else if (event->engine.state == KMR_ENGINE_TAKING_OVER ||
-                   event->engine.state == KMR_ENGINE_RUNNING) {
-            kmr_step_transition(step, KMR_PHASE_TAKING_OVER, "adopted");
-            kmr_step_set_timeout(step, KMR_BACKOFF_MIN_MS);
-        } else {
-            kmr_step_kill(step, "owner by record, but not in step");
-        }
-        return;
-    }
-    kmr_text_set(pair->peer, sizeof(pair->peer), event->engine.peer);
-    if (kmr_inst_is(&pair->consensus.record.standby, pair->peer)) {
-        kmr_text_set(pair->peer_node, sizeof(pair->peer_node),
-                     pair->consensus.record.standby.node);
-    }
-    /* What was proposed before the restart is not known any more. */
-    pair->proposed = true;
-    switch (event->engine.state) {
-    case KMR_ENGINE_IN_SYNC:
-        kmr_step_transition(step, KMR_PHASE_IN_SYNC, "adopted");
-        break;
-    case KMR_ENGINE_PROTECTED:
-        kmr_step_transition(step, KMR_PHASE_PROTECTED, "adopted");
-        break;
-    case KMR_ENGINE_MEMORY_LOST:
-        /* paired: kmr_owner_on_engine() asks for a takeover next time */
-        kmr_step_transition(step,
-                            pair->consensus.record.mode == KMR_MODE_PAIRED
-                                ? KMR_PHASE_PROTECTED
-                                : KMR_PHASE_HOLDING,
-                            "adopted");
-        break;
-    case KMR_ENGINE_HOLDING:
-        kmr_step_transition(step, KMR_PHASE_HOLDING, "adopted");
-        break;
-    case KMR_ENGINE_HANDING_OVER:
-        kmr_step_transition(step, KMR_PHASE_HANDING_OVER, "adopted");
-        break;
-    case KMR_ENGINE_HANDED_OVER:
-        kmr_step_transition(step, KMR_PHASE_HANDED_OVER, "adopted");
-        kmr_step_set_timeout(step, pair->timeouts.handover_ms);
-        effect = kmr_step_effect(step, KMR_EFFECT_FROZEN);
-        kmr_text_set(effect->id, sizeof(effect->id), pair->instance);
-        effect->generation = pair->consensus.record.generation;
-        break;
-    case KMR_ENGINE_SYNCING:
-        kmr_step_transition(step, KMR_PHASE_SYNCING, "adopted");
-        kmr_step_begin_sync(step);
-        break;
-    case KMR_ENGINE_NONE:
-    case KMR_ENGINE_PREPARING:
-    case KMR_ENGINE_SYNCHRONIZED:
-    case KMR_ENGINE_PRIMARY_LOST:
-    case KMR_ENGINE_TAKING_OVER:
-    case KMR_ENGINE_RUNNING:
-    case KMR_ENGINE_FAILED:
-    case KMR_ENGINE_COUNT:
-        kmr_step_transition(step, KMR_PHASE_DEGRADED, "adopted");
-        break;
-    }
-}
-
-void kmr_adopt_on_engine(struct kmr_step *step)
-{
-    struct kmr_pair *pair = step->pair;
-    const struct kmr_event *event = step->event;
-
-    if (event->engine.id[0] != '\0' &&
-        !kmr_text_equal(event->engine.id, pair->instance)) {
-        kmr_step_kill(step, "another instance than the recorded one");
-        return;
-    }
-    if (kmr_inst_is(&pair->consensus.record.owner, pair->instance)) {
-        adopted_owner(step);
-        kmr_guest_fault_adopted(step);
-        return;
-    }
-    if (event->engine.role != KMR_ENGINE_ROLE_STANDBY) {
-        kmr_step_kill(step, "runs without being the owner");
-        return;
-    }
-    kmr_text_set(pair->peer, sizeof(pair->peer), event->engine.peer);
-    kmr_text_set(pair->peer_node, sizeof(pair->peer_node),
-                 pair->consensus.record.owner.node);
-    if (event->engine.state == KMR_ENGINE_SYNCHRONIZED) {
-        kmr_step_transition(step, KMR_PHASE_SYNCHRONIZED, "adopted");
-    } else if (event->engine.state == KMR_ENGINE_PRIMARY_LOST) {
-        kmr_step_transition(step, KMR_PHASE_PRIMARY_LOST, "adopted");
-    } else if (event->engine.state == KMR_ENGINE_SYNCING) {
-        kmr_step_transition(step, KMR_PHASE_STANDBY_SYNCING, "adopted");
-        kmr_step_begin_sync(step);
-    } else {
-        kmr_step_kill(step, "a standby that had not begun");
     }
 }

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Helpers for a pair's step: effects, phase changes, deadlines, orders. */
-#include "core/pair_priv.h"
+/*
+ * The building blocks of a step: effects, transitions, timeouts and commands.
+ */
+#include "core/step.h"
 
 #include <string.h>
 
@@ -45,7 +47,7 @@ void kmr_step_transition(struct kmr_step *step, enum kmr_phase to,
     pair->deadline_ms = 0;
     pair->loading = false;
     pair->takeover_requested = false;
-    pair->handover_wanted = false; /* it was meant for the old standby */
+    pair->handover_wanted = false; /* The request applied to the old standby. */
     pair->replacing = false;
     if (!kmr_phase_has_qemu(to)) {
         memset(&pair->network, 0, sizeof(pair->network));
@@ -110,23 +112,23 @@ uint64_t kmr_step_next_generation(const struct kmr_step *step)
     return now > last ? now : last + 1;
 }
 
-void kmr_step_command(struct kmr_step *step, enum kmr_command order,
+void kmr_step_command(struct kmr_step *step, enum kmr_command command,
                       uint64_t generation)
 {
     struct kmr_pair *pair = step->pair;
     struct kmr_effect *effect = kmr_step_effect(step, KMR_EFFECT_COMMAND);
 
-    pair->command = order;
+    pair->command = command;
     pair->tag++;
     if (generation > pair->engine_generation) {
         pair->engine_generation = generation;
     }
-    effect->command = order;
+    effect->command = command;
     effect->tag = pair->tag;
     effect->generation = generation;
     /* Save the state first, so that a restarted kemarid knows this QEMU. */
-    effect->durable = order == KMR_COMMAND_CREATE_PRIMARY ||
-                      order == KMR_COMMAND_CREATE_STANDBY;
+    effect->durable = command == KMR_COMMAND_CREATE_PRIMARY ||
+                      command == KMR_COMMAND_CREATE_STANDBY;
     kmr_text_set(effect->id, sizeof(effect->id), pair->instance);
     kmr_text_set(effect->peer, sizeof(effect->peer), pair->peer);
 }

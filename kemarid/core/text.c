@@ -43,9 +43,9 @@ bool kmr_text_equal(const char *a, const char *b)
     return strcmp(a, b) == 0;
 }
 
-bool kmr_text_has_prefix(const char *text, const char *beginning)
+bool kmr_text_has_prefix(const char *text, const char *prefix)
 {
-    return strncmp(text, beginning, strlen(beginning)) == 0;
+    return strncmp(text, prefix, strlen(prefix)) == 0;
 }
 
 static bool is_hex(char c)

@@ -2,46 +2,46 @@
 #ifndef KMR_CORE_TIMEOUTS_H
 #define KMR_CORE_TIMEOUTS_H
 
-/* Deadlines that an operator may set: [timeouts] of kemari.conf. None of them
- * decides anything: they say when to try, or when to say something. */
+/*
+ * The [timeouts] section of kemari.conf(5). Safety never depends on these
+ * values: a timeout only decides when a node tries something.
+ */
 
 #include <stdint.h>
 
-/* key without its _ms, least, default, most: milliseconds */
-#define KMR_TIMEOUTS(X)                                                       \
-    /* The stream broke, the owner's node is there: its kemarid may reap    \
-     * it, or go solo, which saves a synchronisation. */ \
-    X(takeover_delay, 20, 40, 10000)                                          \
-    /* A peer's QEMU is silent: its stream counts as broken. */               \
-    X(stream, 100, 1000, 600000)                                              \
-    /* A standby's node is missed, and others are heard: the guest goes on  \
-     * without it if its output waits. With own or reserved disks, a   \
-     * standby takes over from a primary that is silent for so long. */ \
-    X(heartbeat, 30, 60, 600000)                                              \
-    /* Own disks: no full copy to a third node while the last peer may  \
-     * come back. */     \
-    X(rebuild_delay, 0, 600000, 86400000)                                     \
-    /* An initial synchronisation gets no further. */                         \
-    X(sync_stall, 10000, 900000, 86400000)                                    \
-    /* A handover that leads to nothing is given up. */                       \
-    X(handover, 1000, 15000, 600000)                                          \
-    /* libvirt starts a domain. */                                            \
-    X(qemu_start, 5000, 30000, 600000)                                        \
-    /* A standby gets ready, and gets its stream. */                          \
-    X(standby_ready, 5000, 45000, 600000)                                     \
-    /* for the guest to power off by its button, if Pacemaker gives more */   \
+/* X(key without "_ms", minimum, default, maximum), in milliseconds */
+#define KMR_TIMEOUTS(X)                                                      \
+    /* After the stream breaks, the standby gives the owner this head */     \
+    /* start. */                                                             \
+    X(takeover_delay, 20, 40, 10000)                                         \
+    /* A checkpoint stream that is silent for this long counts as broken. */ \
+    X(stream, 100, 1000, 600000)                                             \
+    /* A node without heartbeats for this long counts as unreachable. */     \
+    X(heartbeat, 30, 60, 600000)                                             \
+    /* A full resync to a third node waits this long for the last peer. */   \
+    X(rebuild_delay, 0, 600000, 86400000)                                    \
+    /* An initial synchronization fails after this long without progress. */ \
+    X(sync_stall, 10000, 900000, 86400000)                                   \
+    /* A handover is aborted after this time. */                             \
+    X(handover, 1000, 15000, 600000)                                         \
+    /* libvirt has this long to start a domain. */                           \
+    X(qemu_start, 5000, 30000, 600000)                                       \
+    /* An invited standby has this long to get ready for the stream. */      \
+    X(standby_ready, 5000, 45000, 600000)                                    \
+    /* A guest has at most this long to power off. */                        \
     X(shutdown, 1000, 3600000, 3600000)
 
 struct kmr_timeouts {
-#define X(name, least, preset, most) uint32_t name##_ms;
+#define X(name, min, preset, max) uint32_t name##_ms;
     KMR_TIMEOUTS(X)
 #undef X
 };
 
+/* Returns the defaults from the table above. */
 static inline struct kmr_timeouts kmr_timeouts_default(void)
 {
     return (struct kmr_timeouts){
-#define X(name, least, preset, most) .name##_ms = (preset),
+#define X(name, min, preset, max) .name##_ms = (preset),
         KMR_TIMEOUTS(X)
 #undef X
     };

@@ -2,7 +2,10 @@
 #ifndef KMR_CORE_VERIFY_H
 #define KMR_CORE_VERIFY_H
 
-/* What the kemarids tell each other of a verification (docs/operate/verify.md). */
+/*
+ * The requests and results of an online verification, which compares a VM's two
+ * replicas. The kemarids exchange them; see docs/operate/verify.md.
+ */
 
 #include "core/record.h"
 
@@ -10,7 +13,7 @@
 #define KMR_VERIFY_MAX_MIB_S 100000u
 #define KMR_VERIFY_TEXT_MAX 96 /* Bytes, with the NUL. */
 
-/* The texts of both lists are the engine's. */
+/* The texts of both lists are the values in QMP. */
 #define KMR_VERIFY_ACTIONS(X) \
     X(COMPARE, "compare")     \
     X(REPAIR, "repair")       \
@@ -30,7 +33,7 @@ const char *kmr_verify_state_text(enum kmr_verify_state state);
 
 struct kmr_verify_request {
     uint8_t action; /* enum kmr_verify_action */
-    uint32_t mib_s; /* 0 stands for the primary's setting. */
+    uint32_t mib_s; /* the rate limit, or 0 for the primary's setting */
 };
 
 /* The last run in this node's QEMU. */
@@ -38,7 +41,7 @@ struct kmr_verify_run {
     uint8_t state; /* enum kmr_verify_state */
     bool repair;
     uint64_t total, done, skipped; /* Bytes. */
-    /* It grows when the other members show the outcome of a request. */
+    /* This counts the requests whose outcome the other members reflect. */
     uint32_t requests;
     char error[KMR_VERIFY_TEXT_MAX]; /* Why the last request failed, or "". */
 };

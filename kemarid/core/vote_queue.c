@@ -1,38 +1,39 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Holds messages back until the state file is on disk (R3). */
+/* Holds Paxos votes back until the state file is on disk (R3). */
 #include "core/vote_queue.h"
 
 #include <string.h>
 
-bool kmr_vote_queue_push(struct kmr_vote_queue *box, uintptr_t message)
+bool kmr_vote_queue_push(struct kmr_vote_queue *queue, uintptr_t message)
 {
-    if (box->count == KMR_VOTE_QUEUE_MAX) {
+    if (queue->count == KMR_VOTE_QUEUE_MAX) {
         return false;
     }
-    box->list[box->count].ticket = 0;
-    box->list[box->count++].message = message;
+    queue->list[queue->count].ticket = 0;
+    queue->list[queue->count++].message = message;
     return true;
 }
 
-void kmr_vote_queue_set_ticket(struct kmr_vote_queue *box, uint64_t ticket)
+void kmr_vote_queue_set_ticket(struct kmr_vote_queue *queue, uint64_t ticket)
 {
-    for (unsigned i = 0; i < box->count; i++) {
-        if (box->list[i].ticket == 0) {
-            box->list[i].ticket = ticket;
+    for (unsigned i = 0; i < queue->count; i++) {
+        if (queue->list[i].ticket == 0) {
+            queue->list[i].ticket = ticket;
         }
     }
 }
 
-bool kmr_vote_queue_pop(struct kmr_vote_queue *box, uint64_t ticket,
+bool kmr_vote_queue_pop(struct kmr_vote_queue *queue, uint64_t ticket,
                         uintptr_t *ret_message)
 {
-    /* they are in the order of their tickets; those without come last */
-    if (box->count == 0 || box->list[0].ticket == 0 ||
-        box->list[0].ticket > ticket) {
+    /* The list is sorted by ticket, and entries without one come last. */
+    if (queue->count == 0 || queue->list[0].ticket == 0 ||
+        queue->list[0].ticket > ticket) {
         return false;
     }
-    *ret_message = box->list[0].message;
-    box->count--;
-    memmove(&box->list[0], &box->list[1], box->count * sizeof(box->list[0]));
+    *ret_message = queue->list[0].message;
+    queue->count--;
+    memmove(&queue->list[0], &queue->list[1],
+            queue->count * sizeof(queue->list[0]));
     return true;
 }

@@ -3,33 +3,36 @@
 #define KMR_CORE_VOTE_QUEUE_H
 
 /*
- * R3: what a node promises or accepts may only be said when it is on its disk.
- * Messages wait here until the state is written as it was when they were made.
- * If it can't be written they are never sent. Tickets number the writes, and
- * grow.
+ * Holds Paxos votes back until they are durable. An acceptor may send PROMISE
+ * or ACCEPTED only after its state file is on disk (R3). If the write fails,
+ * the vote is never sent. A "ticket" is the sequence number of a write.
  */
 
 #include <stdbool.h>
 #include <stdint.h>
 
-#define KMR_VOTE_QUEUE_MAX \
-    256 /* messages; what does not fit is as if it were lost */
+/* Further votes are dropped, which Paxos treats as lost messages. */
+#define KMR_VOTE_QUEUE_MAX 256
 
 struct kmr_vote_queue {
     unsigned count;
     struct {
-        uint64_t ticket; /* 0: its state was not handed over yet */
-        uintptr_t message;
+        uint64_t ticket;   /* 0 until the write is submitted */
+        uintptr_t message; /* an opaque handle, which the caller owns */
     } list[KMR_VOTE_QUEUE_MAX];
 };
 
-/* False: it is full. */
-bool kmr_vote_queue_push(struct kmr_vote_queue *box, uintptr_t message);
-/* The state as it is now goes to the disk under this ticket, or did. */
-void kmr_vote_queue_set_ticket(struct kmr_vote_queue *box, uint64_t ticket);
-/* Takes out the oldest message if its ticket is at most `ticket`. False: there
- * is none. */
-bool kmr_vote_queue_pop(struct kmr_vote_queue *box, uint64_t ticket,
+/* Appends a message. Returns false if the queue is full. */
+bool kmr_vote_queue_push(struct kmr_vote_queue *queue, uintptr_t message);
+
+/* Assigns the write `ticket` to all messages that have none yet. */
+void kmr_vote_queue_set_ticket(struct kmr_vote_queue *queue, uint64_t ticket);
+
+/*
+ * Removes the oldest message if the writes up to `ticket` cover it. Returns
+ * false if there is no such message.
+ */
+bool kmr_vote_queue_pop(struct kmr_vote_queue *queue, uint64_t ticket,
                         uintptr_t *ret_message);
 
 #endif

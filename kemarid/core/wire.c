@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Encodes and decodes the messages between the kemarids. */
+/*
+ * Encodes and decodes the messages between the kemarids. Each walk_*() function
+ * serves both directions; see wire_codec.h.
+ */
 #include "core/wire.h"
 
 #include <string.h>
@@ -27,7 +30,7 @@ static void walk_inst(struct walk *walk, struct kmr_inst *inst)
     end_part(walk, part);
 }
 
-/* A list ends with its first empty entry: only what is used is sent. */
+/* The list ends at its first empty entry. Only the used entries are sent. */
 static void walk_earlier(struct walk *walk, struct kmr_record *record)
 {
     uint8_t count = 0;
@@ -43,7 +46,7 @@ static void walk_earlier(struct walk *walk, struct kmr_record *record)
     for (unsigned i = 0; !walk->bad && i < count; i++) {
         walk_inst(walk, &record->earlier[i]);
         if (record->earlier[i].id[0] == '\0') {
-            walk->bad = true; /* would hide those behind it */
+            walk->bad = true; /* An empty entry would hide the later ones. */
         }
     }
 }
@@ -62,9 +65,12 @@ static void walk_voters(struct walk *walk, struct kmr_record *record)
     }
 }
 
-/* In the mode. An older kemarid must refuse such a record: if it skipped a new
- * field, it would boot a stale disk, or one that it can't write. */
-#define OWN_DISKS 0x80
+/*
+ * These flags are in the mode byte, so that an older kemarid rejects the
+ * record. If it skipped them as unknown fields, it would boot from a stale
+ * disk, or from one that it cannot write.
+ */
+#define REPLICATED 0x80
 #define RESERVED 0x40
 #define HAS_DATA 0x20
 
@@ -82,18 +88,18 @@ static void walk_record(struct walk *walk, struct kmr_record *record)
 {
     size_t part = begin_part(walk);
     uint8_t mode =
-        (uint8_t)(record->mode | (record->replicated ? OWN_DISKS : 0) |
+        (uint8_t)(record->mode | (record->replicated ? REPLICATED : 0) |
                   (record->reserved ? RESERVED : 0) |
                   (record->data.vm != 0 ? HAS_DATA : 0));
 
     walk_u64(walk, &record->generation);
     walk_u8(walk, &mode);
-    record->replicated = mode & OWN_DISKS;
+    record->replicated = mode & REPLICATED;
     record->reserved = mode & RESERVED;
     if (mode & HAS_DATA) {
         walk_data(walk, &record->data);
     }
-    mode &= (uint8_t) ~(OWN_DISKS | RESERVED | HAS_DATA);
+    mode &= (uint8_t) ~(REPLICATED | RESERVED | HAS_DATA);
     if (mode >= KMR_MODE_COUNT || (record->replicated && record->reserved)) {
         walk->bad = true;
         return;
@@ -220,32 +226,32 @@ static void walk_network(struct walk *walk, struct kmr_net_report *report)
     }
 }
 
-#define WALK_NUMBER(name) walk_u64(walk, &it->name);
-#define WALK_FLAG(name) walk_bool(walk, &it->name);
+#define WALK_NUMBER(name) walk_u64(walk, &object->name);
+#define WALK_FLAG(name) walk_bool(walk, &object->name);
 
-static void walk_metadata(struct walk *walk, struct kmr_metadata *it)
+static void walk_metadata(struct walk *walk, struct kmr_metadata *object)
 {
     size_t part = begin_part(walk);
 
     for (unsigned i = 0; i < KMR_HISTORY_MAX; i++) {
-        walk_u64(walk, &it->history[i].id);
-        walk_u64(walk, &it->history[i].epoch);
+        walk_u64(walk, &object->history[i].id);
+        walk_u64(walk, &object->history[i].epoch);
     }
     for (unsigned i = 0; i < KMR_REPLACES_MAX; i++) {
-        walk_u64(walk, &it->replaces[i]);
+        walk_u64(walk, &object->replaces[i]);
     }
     KMR_METADATA_FIELDS(WALK_NUMBER, WALK_FLAG)
     end_part(walk, part);
 }
 
-static void walk_replica(struct walk *walk, struct kmr_replica *it)
+static void walk_replica(struct walk *walk, struct kmr_replica *object)
 {
     size_t part = begin_part(walk);
 
-    walk_u8(walk, &it->images);
-    walk->bad |= it->images >= KMR_IMAGES_COUNT;
-    if (it->images != KMR_IMAGES_UNINSPECTED) {
-        walk_metadata(walk, &it->meta);
+    walk_u8(walk, &object->images);
+    walk->bad |= object->images >= KMR_IMAGES_COUNT;
+    if (object->images != KMR_IMAGES_UNINSPECTED) {
+        walk_metadata(walk, &object->meta);
         KMR_REPLICA_FIELDS(WALK_NUMBER, WALK_FLAG)
     }
     end_part(walk, part);
@@ -296,25 +302,27 @@ static void walk_status(struct walk *walk, struct kmr_msg *msg)
     }
     for (unsigned i = 0; !walk->bad && i < msg->count; i++) {
         if (!walk->out) {
-            /* a list shorter than the last one's must end */
+            /* The buffer is reused, so clear the previous message's lists. */
             memset(&msg->pairs[i], 0, sizeof(msg->pairs[i]));
         }
         walk_pair(walk, &msg->pairs[i]);
     }
 }
 
-static void walk_said(struct walk *walk, struct kmr_health_log_entry *said)
+static void walk_health_log_entry(struct walk *walk,
+                                  struct kmr_health_log_entry *entry)
 {
     size_t part = begin_part(walk);
 
-    walk_u64(walk, &said->time_us);
-    walk_u8(walk, &said->verdict);
-    walk_u8(walk, &said->color);
-    if (said->verdict >= KMR_VERDICT_COUNT || said->color >= KMR_COLOR_COUNT) {
+    walk_u64(walk, &entry->time_us);
+    walk_u8(walk, &entry->verdict);
+    walk_u8(walk, &entry->color);
+    if (entry->verdict >= KMR_VERDICT_COUNT ||
+        entry->color >= KMR_COLOR_COUNT) {
         walk->bad = true;
     }
-    walk_text(walk, said->scope, sizeof(said->scope));
-    walk_text(walk, said->reason, sizeof(said->reason));
+    walk_text(walk, entry->scope, sizeof(entry->scope));
+    walk_text(walk, entry->reason, sizeof(entry->reason));
     end_part(walk, part);
 }
 
@@ -339,7 +347,7 @@ static void walk_health(struct walk *walk, struct kmr_node_health *health)
         walk->bad = true;
     }
     for (unsigned i = 0; !walk->bad && i < health->count; i++) {
-        walk_said(walk, &health->log[i]);
+        walk_health_log_entry(walk, &health->log[i]);
     }
     if (walk->version >= 12) {
         walk_text(walk, health->replication_address,
@@ -377,7 +385,7 @@ static void walk_body(struct walk *walk, struct kmr_msg *msg)
         return;
     }
     if (msg->type == KMR_MSG_FENCE) {
-        walk_fence(walk, msg); /* of a node, not of a VM */
+        walk_fence(walk, msg); /* Fencing concerns a node, not a VM. */
         return;
     }
     if (msg->type == KMR_MSG_HEALTH) {
@@ -452,7 +460,7 @@ static void walk_body(struct walk *walk, struct kmr_msg *msg)
     }
 }
 
-/* The header; returns the length that it names. */
+/* Walks the header, and returns the message length that it states. */
 static uint32_t walk_header(struct walk *walk, struct kmr_msg *msg)
 {
     uint32_t magic = KMR_WIRE_MAGIC;
@@ -489,7 +497,7 @@ size_t kmr_wire_encode(const struct kmr_msg *msg, uint8_t *buf, size_t size)
                          .size = size < KMR_WIRE_MAX ? size : KMR_WIRE_MAX,
                          .version = msg->version != 0 ? msg->version
                                                       : KMR_WIRE_VERSION };
-    /* Encoding writes nothing into it. */
+    /* The cast is safe because encoding does not change the message. */
     struct kmr_msg *source = (struct kmr_msg *)(uintptr_t)msg;
     struct walk length = { .out = buf, .at = 8, .size = KMR_WIRE_HEADER };
 
@@ -498,7 +506,7 @@ size_t kmr_wire_encode(const struct kmr_msg *msg, uint8_t *buf, size_t size)
     if (walk.bad) {
         return 0;
     }
-    number(&length, walk.at, 4);
+    walk_number(&length, walk.at, 4);
     return walk.at;
 }
 

@@ -2,23 +2,29 @@
 #ifndef KMR_CORE_WIRE_CODEC_H
 #define KMR_CORE_WIRE_CODEC_H
 
-/* The field types of the messages in wire.h. Only wire.c includes this. */
+/*
+ * The primitive field types of the wire format. Only wire.c includes this.
+ *
+ * As with XDR filters, one function both encodes and decodes a field, so the
+ * two directions cannot differ. An error sets `bad`, after which nothing more
+ * is read or written.
+ */
 
 #include <string.h>
 
 #include "core/text.h"
 #include "core/wire.h"
 
-/* One walk over a message for both directions, so that they can't differ. */
+/* A cursor in the message that is being encoded or decoded. */
 struct walk {
-    uint8_t *out;      /* encoding: writes here; NULL: decoding ... */
-    const uint8_t *in; /* ... from here */
+    uint8_t *out;      /* the output buffer, or NULL when decoding */
+    const uint8_t *in; /* the input buffer */
     size_t at, size;
     bool bad;
-    uint16_t version; /* of the message */
+    uint16_t version; /* the message's version */
 };
 
-static inline bool room(struct walk *walk, size_t bytes)
+static inline bool check_space(struct walk *walk, size_t bytes)
 {
     if (walk->bad || bytes > walk->size - walk->at) {
         walk->bad = true;
@@ -27,12 +33,14 @@ static inline bool room(struct walk *walk, size_t bytes)
     return true;
 }
 
-static inline uint64_t number(struct walk *walk, uint64_t value, unsigned bytes)
+/* Writes `value`, or reads an integer, of `bytes` bytes. Returns the value. */
+static inline uint64_t walk_number(struct walk *walk, uint64_t value,
+                                   unsigned bytes)
 {
     uint64_t result = 0;
 
-    if (!room(walk, bytes)) {
-        return walk->out ? value : 0; /* a failed encode changes nothing */
+    if (!check_space(walk, bytes)) {
+        return walk->out ? value : 0; /* A failed encode changes nothing. */
     }
     for (unsigned i = 0; i < bytes; i++) {
         unsigned shift = 8 * (bytes - 1 - i);
@@ -48,22 +56,22 @@ static inline uint64_t number(struct walk *walk, uint64_t value, unsigned bytes)
 
 static inline void walk_u64(struct walk *walk, uint64_t *value)
 {
-    *value = number(walk, *value, 8);
+    *value = walk_number(walk, *value, 8);
 }
 
 static inline void walk_u32(struct walk *walk, uint32_t *value)
 {
-    *value = (uint32_t)number(walk, *value, 4);
+    *value = (uint32_t)walk_number(walk, *value, 4);
 }
 
 static inline void walk_u16(struct walk *walk, uint16_t *value)
 {
-    *value = (uint16_t)number(walk, *value, 2);
+    *value = (uint16_t)walk_number(walk, *value, 2);
 }
 
 static inline void walk_u8(struct walk *walk, uint8_t *value)
 {
-    *value = (uint8_t)number(walk, *value, 1);
+    *value = (uint8_t)walk_number(walk, *value, 1);
 }
 
 static inline void walk_bool(struct walk *walk, bool *value)
@@ -82,7 +90,7 @@ static inline void walk_text(struct walk *walk, char *text, size_t size)
     uint16_t len = walk->out ? (uint16_t)strlen(text) : 0;
 
     walk_u16(walk, &len);
-    if (len >= size || !room(walk, len)) {
+    if (len >= size || !check_space(walk, len)) {
         walk->bad = true;
         return;
     }
@@ -100,8 +108,7 @@ static inline void walk_text(struct walk *walk, char *text, size_t size)
 }
 
 /*
- * What belongs together, with its length before it. What a later version has at
- * its end is skipped. The result is for end_part().
+ * Begins a group of fields with a length prefix. Pass the result to end_part().
  */
 static inline size_t begin_part(struct walk *walk)
 {
@@ -109,12 +116,15 @@ static inline size_t begin_part(struct walk *walk)
     size_t before = walk->out ? walk->at : walk->size;
 
     walk_u32(walk, &len);
-    if (!walk->out && room(walk, len)) {
+    if (!walk->out && check_space(walk, len)) {
         walk->size = walk->at + len;
     }
     return before;
 }
 
+/*
+ * Fills in the length, or skips the fields that a newer version has appended.
+ */
 static inline void end_part(struct walk *walk, size_t before)
 {
     if (walk->bad) {
@@ -125,7 +135,7 @@ static inline void end_part(struct walk *walk, size_t before)
                                .at = before,
                                .size = walk->at };
 
-        number(&length, walk->at - before - 4, 4);
+        walk_number(&length, walk->at - before - 4, 4);
         return;
     }
     walk->bad = walk->at != walk->size && walk->version <= KMR_WIRE_VERSION;
@@ -134,18 +144,20 @@ static inline void end_part(struct walk *walk, size_t before)
 }
 
 static inline void walk_name(struct walk *walk, char *text, size_t size,
-                             bool empty)
+                             bool allow_empty)
 {
     walk_text(walk, text, size);
-    if (!walk->bad && !(empty && text[0] == '\0') && !kmr_text_is_name(text)) {
+    if (!walk->bad && !(allow_empty && text[0] == '\0') &&
+        !kmr_text_is_name(text)) {
         walk->bad = true;
     }
 }
 
-static inline void walk_uuid(struct walk *walk, char *text, bool empty)
+static inline void walk_uuid(struct walk *walk, char *text, bool allow_empty)
 {
     walk_text(walk, text, KMR_UUID_MAX);
-    if (!walk->bad && !(empty && text[0] == '\0') && !kmr_text_is_uuid(text)) {
+    if (!walk->bad && !(allow_empty && text[0] == '\0') &&
+        !kmr_text_is_uuid(text)) {
         walk->bad = true;
     }
 }
@@ -154,7 +166,7 @@ static inline void walk_blob(struct walk *walk, const char **data,
                              uint32_t *len, uint32_t max)
 {
     walk_u32(walk, len);
-    if (*len > max || !room(walk, *len)) {
+    if (*len > max || !check_space(walk, *len)) {
         walk->bad = true;
         return;
     }

@@ -12,9 +12,9 @@
 #include <string.h>
 
 #include "core/network.h"
-#include "core/ocf.h"
 #include "core/text.h"
 #include "core/wire.h"
+#include "core/vm_state.h"
 #include "daemon/broadcast.h"
 #include "daemon/cluster_doctor.h"
 #include "daemon/hardware_report.h"

@@ -19,6 +19,7 @@
 #include "common/config.h"
 #include "common/loop.h"
 #include "core/ocf.h"
+#include "core/vm_state.h"
 #include "daemon/disk_report.h"
 #include "daemon/status.h"
 

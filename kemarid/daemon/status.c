@@ -16,6 +16,7 @@
 #include "core/disks.h"
 #include "core/group.h"
 #include "core/message.h"
+#include "core/vm_state.h"
 #include "daemon/broadcast.h"
 #include "daemon/disk_report.h"
 #include "daemon/mismatch.h"

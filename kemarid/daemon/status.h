@@ -13,6 +13,7 @@
 #include "core/network.h"
 #include "core/ocf.h"
 #include "core/wire.h"
+#include "core/vm_state.h"
 #include "daemon/vm.h"
 #include "hypervisor/qmp.h"
 

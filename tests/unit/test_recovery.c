@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "tests/sim/scenario.h"
+#include "core/vm_state.h"
 #include "core/ocf.h"
 
 /* An unmanaged duplicate of a running VM causes a warning. */

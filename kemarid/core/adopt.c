@@ -1,0 +1,124 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Adopts a QEMU that has outlived a restart of kemarid. Its phase follows from
+ * the engine's state and the ownership record. A QEMU that contradicts the
+ * record is killed.
+ */
+#include "core/adopt.h"
+
+#include "core/guest_fault.h"
+#include "core/owner_engine.h"
+#include "core/standby.h"
+#include "core/step.h"
+#include "core/text.h"
+
+/* Finds the phase of a QEMU that the record names as the owner. */
+static void adopt_owner(struct kmr_step *step)
+{
+    struct kmr_pair *pair = step->pair;
+    const struct kmr_event *event = step->event;
+    struct kmr_effect *effect;
+
+    if (event->engine.role == KMR_ENGINE_ROLE_NONE ||
+        kmr_owner_only_prepared(event)) {
+        kmr_step_transition(step, KMR_PHASE_DEGRADED, "adopted");
+        return;
+    }
+    if (event->engine.role == KMR_ENGINE_ROLE_STANDBY) {
+        if (event->engine.state == KMR_ENGINE_SYNCHRONIZED ||
+            event->engine.state == KMR_ENGINE_PRIMARY_LOST) {
+            kmr_standby_become_owner(step);
+        } else if (event->engine.state == KMR_ENGINE_TAKING_OVER ||
+                   event->engine.state == KMR_ENGINE_RUNNING) {
+            kmr_step_transition(step, KMR_PHASE_TAKING_OVER, "adopted");
+            kmr_step_set_timeout(step, KMR_BACKOFF_MIN_MS);
+        } else {
+            kmr_step_kill(step, "owner by record, but not in step");
+        }
+        return;
+    }
+    kmr_text_set(pair->peer, sizeof(pair->peer), event->engine.peer);
+    if (kmr_inst_is(&pair->consensus.record.standby, pair->peer)) {
+        kmr_text_set(pair->peer_node, sizeof(pair->peer_node),
+                     pair->consensus.record.standby.node);
+    }
+    /* We may have proposed a standby before the restart (R1). */
+    pair->proposed = true;
+    switch (event->engine.state) {
+    case KMR_ENGINE_IN_SYNC:
+        kmr_step_transition(step, KMR_PHASE_IN_SYNC, "adopted");
+        break;
+    case KMR_ENGINE_PROTECTED:
+        kmr_step_transition(step, KMR_PHASE_PROTECTED, "adopted");
+        break;
+    case KMR_ENGINE_MEMORY_LOST:
+        /* If paired, kmr_owner_on_engine() will request a takeover. */
+        kmr_step_transition(step,
+                            pair->consensus.record.mode == KMR_MODE_PAIRED
+                                ? KMR_PHASE_PROTECTED
+                                : KMR_PHASE_HOLDING,
+                            "adopted");
+        break;
+    case KMR_ENGINE_HOLDING:
+        kmr_step_transition(step, KMR_PHASE_HOLDING, "adopted");
+        break;
+    case KMR_ENGINE_HANDING_OVER:
+        kmr_step_transition(step, KMR_PHASE_HANDING_OVER, "adopted");
+        break;
+    case KMR_ENGINE_HANDED_OVER:
+        kmr_step_transition(step, KMR_PHASE_HANDED_OVER, "adopted");
+        kmr_step_set_timeout(step, pair->timeouts.handover_ms);
+        effect = kmr_step_effect(step, KMR_EFFECT_FROZEN);
+        kmr_text_set(effect->id, sizeof(effect->id), pair->instance);
+        effect->generation = pair->consensus.record.generation;
+        break;
+    case KMR_ENGINE_SYNCING:
+        kmr_step_transition(step, KMR_PHASE_SYNCING, "adopted");
+        kmr_step_begin_sync(step);
+        break;
+    case KMR_ENGINE_NONE:
+    case KMR_ENGINE_PREPARING:
+    case KMR_ENGINE_SYNCHRONIZED:
+    case KMR_ENGINE_PRIMARY_LOST:
+    case KMR_ENGINE_TAKING_OVER:
+    case KMR_ENGINE_RUNNING:
+    case KMR_ENGINE_FAILED:
+    case KMR_ENGINE_COUNT:
+        kmr_step_transition(step, KMR_PHASE_DEGRADED, "adopted");
+        break;
+    }
+}
+
+void kmr_adopt_on_engine(struct kmr_step *step)
+{
+    struct kmr_pair *pair = step->pair;
+    const struct kmr_event *event = step->event;
+
+    if (event->engine.id[0] != '\0' &&
+        !kmr_text_equal(event->engine.id, pair->instance)) {
+        kmr_step_kill(step, "another instance than the recorded one");
+        return;
+    }
+    if (kmr_inst_is(&pair->consensus.record.owner, pair->instance)) {
+        adopt_owner(step);
+        kmr_guest_fault_adopted(step);
+        return;
+    }
+    if (event->engine.role != KMR_ENGINE_ROLE_STANDBY) {
+        kmr_step_kill(step, "runs without being the owner");
+        return;
+    }
+    kmr_text_set(pair->peer, sizeof(pair->peer), event->engine.peer);
+    kmr_text_set(pair->peer_node, sizeof(pair->peer_node),
+                 pair->consensus.record.owner.node);
+    if (event->engine.state == KMR_ENGINE_SYNCHRONIZED) {
+        kmr_step_transition(step, KMR_PHASE_SYNCHRONIZED, "adopted");
+    } else if (event->engine.state == KMR_ENGINE_PRIMARY_LOST) {
+        kmr_step_transition(step, KMR_PHASE_PRIMARY_LOST, "adopted");
+    } else if (event->engine.state == KMR_ENGINE_SYNCING) {
+        kmr_step_transition(step, KMR_PHASE_STANDBY_SYNCING, "adopted");
+        kmr_step_begin_sync(step);
+    } else {
+        kmr_step_kill(step, "a standby that had not begun");
+    }
+}

@@ -1,0 +1,12 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_CORE_ADOPT_H
+#define KMR_CORE_ADOPT_H
+
+/* Adopts a QEMU that was already running when kemarid started. */
+
+#include "core/step.h"
+
+/* Handles ENGINE in ADOPTING: enters the matching phase, or kills QEMU. */
+void kmr_adopt_on_engine(struct kmr_step *step);
+
+#endif

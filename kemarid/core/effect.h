@@ -1,0 +1,82 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_CORE_EFFECT_H
+#define KMR_CORE_EFFECT_H
+
+/*
+ * The output of a VM's state machine, kmr_pair_step(): a list of effects, which
+ * the daemon must carry out in order.
+ */
+
+#include "core/command.h"
+#include "core/consensus.h"
+#include "core/phase.h"
+#include "core/reason.h"
+
+#define KMR_EFFECTS_MAX 24 /* per step */
+
+#define KMR_EFFECTS(X)                                                     \
+    /* Run `command` on the local instance, and report DONE with `tag`. */ \
+    X(COMMAND, "order")                                                    \
+    /* Kill the local QEMU process. */                                     \
+    X(KILL, "kill")                                                        \
+    /* Broadcast the message `paxos`. */                                   \
+    X(PAXOS, "send")                                                       \
+    /* Broadcast that the instance `id` is dead. */                        \
+    X(DEATH, "death")                                                      \
+    /* Broadcast that the instance `id` froze under `generation`. */       \
+    X(FROZEN, "frozen")                                                    \
+    /* Ask `node` to start the standby `id`. */                            \
+    X(INVITE, "invite")                                                    \
+    /* Tell the owner that the standby `id` is listening. */               \
+    X(READY, "ready")                                                      \
+    /* Tell the owner that the standby `id` has failed. */                 \
+    X(REFUSE, "refuse")                                                    \
+    /* Ask the standby's node to kill the instance `id`. */                \
+    X(DROP, "drop")                                                        \
+    /* Ask the owner's node for a handover. */                             \
+    X(HANDOVER, "handover")                                                \
+    /* Ask the standby's node to take over. */                             \
+    X(TAKEOVER, "takeover")                                                \
+    /* Report the transition between the phases `from` and `to`. */        \
+    X(TRANSITION, "moved")                                                 \
+    /* Log `reason`. */                                                    \
+    X(LOG, "note")                                                         \
+    /* Write the state file. */                                            \
+    X(PERSIST, "persist")                                                  \
+    /* Carry out the pair's `disks.request`, and report REPLICA. */        \
+    X(STORE, "store")                                                      \
+    /* Report an internal error, such as an undeclared transition. */      \
+    X(BUG, "bug")
+
+enum kmr_effect_type {
+#define X(name, text) KMR_EFFECT_##name,
+    KMR_EFFECTS(X)
+#undef X
+};
+
+/* Returns the text from the table above, as a static string. */
+const char *kmr_effect_text(enum kmr_effect_type type);
+
+struct kmr_effect {
+    enum kmr_effect_type type;
+    enum kmr_command command;
+    uint32_t tag;
+    uint64_t generation;
+    char node[KMR_NODE_MAX];
+    char id[KMR_UUID_MAX];   /* the instance that the effect concerns */
+    char peer[KMR_UUID_MAX]; /* the other instance of the pair, or "" */
+    enum kmr_phase from, to;
+    enum kmr_reason_code reason_code;
+    char reason[KMR_REASON_MAX];
+    struct kmr_paxos paxos;
+    /* A durable PAXOS or COMMAND waits until the new state is on disk. */
+    bool durable;
+    bool moving; /* INVITE: the standby is the target of a migration. */
+};
+
+struct kmr_effects {
+    unsigned count;
+    struct kmr_effect list[KMR_EFFECTS_MAX];
+};
+
+#endif

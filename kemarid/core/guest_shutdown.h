@@ -1,0 +1,15 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_CORE_GUEST_SHUTDOWN_H
+#define KMR_CORE_GUEST_SHUTDOWN_H
+
+/* The graceful shutdown of a guest, through its ACPI power button. */
+
+#include "core/step.h"
+
+/* Requests a shutdown, within the timeout that the current event allows. */
+void kmr_guest_shutdown_begin(struct kmr_step *step, const char *reason);
+
+/* Advances a shutdown. Returns true if the owner must do nothing else now. */
+bool kmr_guest_shutdown_reconcile(struct kmr_step *step);
+
+#endif

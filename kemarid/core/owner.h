@@ -1,0 +1,45 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_CORE_OWNER_H
+#define KMR_CORE_OWNER_H
+
+/*
+ * The operations of the node that runs the guest. A "candidate" is an invited
+ * standby that the ownership record does not name yet.
+ */
+
+#include "core/step.h"
+
+/* Asks `peer` to start a standby, and enters INVITING. */
+void kmr_owner_invite(struct kmr_step *step, const struct kmr_peer *peer);
+
+/* Clears the pair's `peer` and `peer_node`. */
+void kmr_owner_forget_candidate(struct kmr_pair *pair);
+
+/* Drops a failed candidate, backs off from its node, and enters DEGRADED. */
+void kmr_owner_lost_candidate(struct kmr_step *step, const char *reason);
+
+/*
+ * Asks the standby's node to kill it. Later calls repeat that every
+ * KMR_DROP_MS. When the stream breaks, the owner claims to run degraded (R4).
+ */
+void kmr_owner_drop_standby(struct kmr_step *step, const char *reason);
+
+/* Returns true if the heartbeats of the standby's node have timed out. */
+bool kmr_owner_standby_unreachable(const struct kmr_pair *pair);
+
+/*
+ * Starts a handover from PROTECTED. It is deferred while a claim, a command or
+ * a network probe is pending. If it is refused, the phase stays.
+ */
+void kmr_owner_hand_over(struct kmr_step *step, const char *reason);
+
+/* Cancels the pending migration, if any, and stores `reason` as its error. */
+void kmr_owner_migration_failed(struct kmr_step *step, const char *reason);
+
+/* Kills both QEMUs, and has the VM recorded as down. */
+void kmr_owner_stop_vm(struct kmr_step *step, const char *reason);
+
+/* Stops the VM, and keeps this node from promotion for KMR_FAILURE_MS. */
+void kmr_owner_boot_failed(struct kmr_step *step, const char *reason);
+
+#endif

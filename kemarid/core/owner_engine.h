@@ -1,0 +1,25 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_CORE_OWNER_ENGINE_H
+#define KMR_CORE_OWNER_ENGINE_H
+
+/* The owner's handlers for events from its QEMU and from an invited standby. */
+
+#include "core/step.h"
+
+/* Handles READY, which starts the synchronization, and REFUSED. */
+void kmr_owner_on_invite_reply(struct kmr_step *step);
+
+/* Handles the result of the pending command. */
+void kmr_owner_on_done(struct kmr_step *step);
+
+/* Handles an ENGINE event. */
+void kmr_owner_on_engine(struct kmr_step *step);
+
+/*
+ * Returns true if an ENGINE event shows that SYNC stopped after the first of
+ * its QMP commands. Such an engine holds no output. It refuses RELEASE, and
+ * accepts another SYNC.
+ */
+bool kmr_owner_only_prepared(const struct kmr_event *event);
+
+#endif

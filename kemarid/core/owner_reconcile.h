@@ -1,0 +1,15 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_CORE_OWNER_RECONCILE_H
+#define KMR_CORE_OWNER_RECONCILE_H
+
+/* Decides the next action of the node that runs the guest. */
+
+#include "core/step.h"
+
+/*
+ * Starts whatever the owner's phase requires, or kills the local QEMU if the
+ * record no longer names it as the owner (R1).
+ */
+void kmr_owner_reconcile(struct kmr_step *step);
+
+#endif

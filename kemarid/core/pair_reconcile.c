@@ -1,0 +1,221 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * The second part of each step: compares the pair's state with the ownership
+ * record and with the role that Pacemaker has requested, and starts whatever is
+ * missing. The phases without a role are handled here, the others in
+ * owner_reconcile.c and standby.c.
+ */
+#include "core/pair_reconcile.h"
+
+#include "core/claim.h"
+#include "core/disks.h"
+#include "core/liveness.h"
+#include "core/nonpromotable.h"
+#include "core/owner.h"
+#include "core/owner_reconcile.h"
+#include "core/replica_lifecycle.h"
+#include "core/standby.h"
+#include "core/step.h"
+#include "core/text.h"
+
+/*
+ * Warns if the VM also runs as an unmanaged domain. Nothing locks a disk
+ * between hosts, but a quick operator may still save its data.
+ */
+static void warn_of_duplicate(struct kmr_pair *pair)
+{
+    const char *node =
+        kmr_phase_has_qemu(pair->phase) ? kmr_pair_unmanaged_node(pair) : NULL;
+
+    pair->duplicate_warning[0] = '\0';
+    if (node) {
+        kmr_text_set(pair->duplicate_warning, sizeof(pair->duplicate_warning),
+                     "DANGER: somebody started it a second time; at once, on ");
+        kmr_text_add(pair->duplicate_warning, sizeof(pair->duplicate_warning),
+                     node);
+        kmr_text_add(pair->duplicate_warning, sizeof(pair->duplicate_warning),
+                     ": virsh destroy ");
+        kmr_text_add(pair->duplicate_warning, sizeof(pair->duplicate_warning),
+                     pair->vm);
+    }
+}
+
+/*
+ * Returns true if this node maintains the voters of a stopped VM. Such a VM has
+ * no owner, so its first online voter does that. Otherwise each lost state file
+ * would cost a vote, until the VM could no longer start.
+ */
+static bool maintains_voters(const struct kmr_pair *pair)
+{
+    const struct kmr_record *record = &pair->consensus.record;
+
+    if (record->mode != KMR_MODE_DOWN || kmr_phase_has_qemu(pair->phase) ||
+        pair->promote || !pair->synced) {
+        return false;
+    }
+    for (unsigned i = 0; i < kmr_record_voters(record); i++) {
+        const struct kmr_voter *voter = &record->voters[i];
+        const struct kmr_peer *peer = kmr_pair_peer(pair, voter->node);
+        bool ours = kmr_text_equal(voter->node, pair->node);
+
+        if ((ours || (peer && peer->present)) &&
+            kmr_text_equal(kmr_consensus_id_of(&pair->consensus, voter->node),
+                           voter->id)) {
+            return ours;
+        }
+    }
+    return false;
+}
+
+/* Does the work that is common to all phases. */
+static void reconcile_common(struct kmr_step *step)
+{
+    struct kmr_pair *pair = step->pair;
+
+    warn_of_duplicate(pair);
+    kmr_disks_reconcile(pair);
+    kmr_replica_reconcile(step);
+    if (pair->down_id[0] != '\0') {
+        if (!kmr_inst_is(&pair->consensus.record.owner, pair->down_id) ||
+            pair->consensus.record.mode == KMR_MODE_DOWN) {
+            pair->down_id[0] = '\0';
+            kmr_step_effect(step, KMR_EFFECT_PERSIST);
+        } else if (pair->claim != KMR_CLAIM_DOWN &&
+                   kmr_claim_blocker(pair, KMR_CLAIM_DOWN) ==
+                       KMR_BLOCKER_NONE) {
+            kmr_claim_propose(step, KMR_CLAIM_DOWN);
+        }
+    }
+    if (pair->failure_ms != 0 && step->event->now_ms >= pair->failure_ms) {
+        pair->failure_ms = 0;
+        pair->failure[0] = '\0';
+    }
+    kmr_liveness_announce_deaths(step);
+    kmr_claim_probe(step);
+    if ((pair->leaving || maintains_voters(pair)) &&
+        pair->claim == KMR_CLAIM_NONE && kmr_claim_voters_wanted(pair) &&
+        kmr_claim_blocker(pair, KMR_CLAIM_VOTERS) == KMR_BLOCKER_NONE) {
+        kmr_claim_propose(step, KMR_CLAIM_VOTERS);
+    }
+}
+
+/*
+ * Claims a boot if Pacemaker asks for one, and starts QEMU once that is
+ * decided.
+ */
+static void reconcile_idle(struct kmr_step *step)
+{
+    struct kmr_pair *pair = step->pair;
+    enum kmr_blocker blocker;
+
+    if (kmr_inst_is(&pair->consensus.record.owner, pair->instance) &&
+        !pair->consensus.record.owner.dead) {
+        kmr_step_transition(step, KMR_PHASE_BOOTING,
+                            pair->nonpromotable ? "started by Pacemaker"
+                                                : "promoted by Pacemaker");
+        if (pair->nonpromotable) {
+            kmr_step_tag_transition(step, KMR_REASON_NONPROMOTABLE_START);
+        }
+        kmr_step_set_timeout(step, pair->timeouts.qemu_start_ms);
+        kmr_step_command(step, KMR_COMMAND_CREATE_PRIMARY, 0);
+        return;
+    }
+    if (!pair->promote) {
+        pair->deadline_ms = 0;
+        blocker = kmr_pair_unmanaged_node(pair) ? KMR_BLOCKER_UNMANAGED
+                                                : kmr_disks_boot_blocker(pair);
+        if (blocker != KMR_BLOCKER_NONE) {
+            kmr_claim_report_blocker(step, KMR_CLAIM_BOOT, blocker);
+        } else if (pair->logged_blocker == KMR_BLOCKER_UNMANAGED ||
+                   kmr_disks_is_blocker(pair, pair->logged_blocker)) {
+            pair->logged_blocker = KMR_BLOCKER_NONE;
+            kmr_step_set_reason(pair, KMR_REASON_OTHER, "started by Pacemaker");
+        }
+        return;
+    }
+    if (pair->claim != KMR_CLAIM_NONE) {
+        if (kmr_step_expired(step)) {
+            kmr_step_set_timeout(step,
+                                 KMR_ELSEWHERE_MS); /* Check again later. */
+        }
+        return;
+    }
+    blocker = kmr_claim_blocker(pair, KMR_CLAIM_BOOT);
+    if (blocker != KMR_BLOCKER_NONE) {
+        kmr_claim_report_blocker(step, KMR_CLAIM_BOOT, blocker);
+        if (pair->nonpromotable) {
+            kmr_nonpromotable_check_start(step, blocker);
+        }
+        return;
+    }
+    kmr_claim_propose(step, KMR_CLAIM_BOOT);
+}
+
+/*
+ * Queries a QEMU that was found running, or kills it if it was superseded. That
+ * must not depend on a reply: QEMU may hang while the new owner waits for its
+ * death.
+ */
+static void reconcile_adopting(struct kmr_step *step)
+{
+    struct kmr_pair *pair = step->pair;
+    const struct kmr_record *record = &pair->consensus.record;
+
+    if (pair->shutting_down &&
+        step->event->now_ms >= pair->shutdown_deadline_ms) {
+        kmr_owner_stop_vm(step, "it was to power off, and does not answer");
+        return;
+    }
+    /* The other nodes may have a newer record, or the only one if our state
+     * file is lost. Wait for their status. */
+    if (!pair->synced || (pair->consensus.lost && record->generation == 0)) {
+        return;
+    }
+    if (kmr_record_was_owner(record, pair->instance)) {
+        kmr_step_kill(step, "another instance is the owner");
+        kmr_step_tag_transition(step, KMR_REASON_SUPERSEDED);
+    } else if (pair->quorate && record->generation != 0 &&
+               !record->owner.dead &&
+               !kmr_inst_is(&record->owner, pair->instance) &&
+               !kmr_inst_is(&record->standby, pair->instance) &&
+               step->event->now_ms >= pair->since_ms + KMR_ADOPT_MS) {
+        kmr_step_kill(step, "no record names it, and it does not answer");
+    } else if (pair->command == KMR_COMMAND_NONE &&
+               (pair->deadline_ms == 0 || kmr_step_expired(step))) {
+        kmr_step_command(step, KMR_COMMAND_QUERY, 0);
+        pair->deadline_ms = 0;
+    }
+}
+
+void kmr_pair_reconcile(struct kmr_step *step)
+{
+    struct kmr_pair *pair = step->pair;
+
+    reconcile_common(step);
+    if (!kmr_pair_owns(pair) && pair->phase != KMR_PHASE_ADOPTING &&
+        pair->phase != KMR_PHASE_HANDED_OVER) {
+        pair->demoted = false;
+    }
+    if (pair->phase == KMR_PHASE_STOPPED) {
+        return;
+    }
+    if (pair->phase == KMR_PHASE_IDLE) {
+        reconcile_idle(step);
+    } else if (pair->phase == KMR_PHASE_KILLING) {
+        if (kmr_step_expired(step)) {
+            kmr_step_effect(step, KMR_EFFECT_KILL);
+            kmr_step_set_timeout(step, KMR_KILL_MS);
+        }
+    } else if (pair->phase == KMR_PHASE_ADOPTING) {
+        reconcile_adopting(step);
+    } else if (kmr_phase_is_owner(pair->phase)) {
+        kmr_owner_reconcile(step);
+    } else {
+        kmr_standby_reconcile(step);
+    }
+    if (pair->promote && kmr_pair_owns(pair) &&
+        pair->phase != KMR_PHASE_BOOTING && pair->phase != KMR_PHASE_CLAIMED &&
+        pair->phase != KMR_PHASE_TAKING_OVER) {
+        pair->promote = false;
+    }
+}

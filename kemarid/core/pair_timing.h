@@ -1,0 +1,68 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_CORE_PAIR_TIMING_H
+#define KMR_CORE_PAIR_TIMING_H
+
+/*
+ * The fixed timeouts and retry intervals of a VM's state machine. Safety never
+ * depends on them. timeouts.h has those that an operator can set.
+ */
+
+/* The engine has this long to carry out a command. */
+#define KMR_COMMAND_TIMEOUT_MS 10000u
+
+/* A death is announced at this interval until it is recorded. */
+#define KMR_ANNOUNCE_MS 2000u
+
+/* A kill is repeated at this interval until QEMU exits. */
+#define KMR_KILL_MS 1000u
+
+/* An adopted QEMU that no record names has this long to answer. */
+#define KMR_ADOPT_MS 15000u
+
+/* An owner reports the progress of a synchronization at this interval. */
+#define KMR_PROGRESS_MS 5000u
+
+/* A standby has this long to load a checkpoint after the owner has died. */
+#define KMR_LOAD_MS 20000u
+
+/* A standby that no record names is killed this long after its stream broke. */
+#define KMR_ORPHAN_TIMEOUT_MS 2000u
+
+/*
+ * After a takeover, the guest gets the CPU for this long before a QEMU starts.
+ */
+#define KMR_SETTLE_MS 800u
+
+/* The backoff after a failed standby or command doubles within this range. */
+#define KMR_BACKOFF_MIN_MS 1000u
+#define KMR_BACKOFF_MAX_MS 60000u
+
+/* After an overload, the guest runs without a standby for this long. */
+#define KMR_OVERLOAD_MS 60000u
+
+/* A new pair ignores overload for this long: the initial sync may cause it. */
+#define KMR_OVERLOAD_GRACE_MS 3000u
+
+/* After a failed boot, the node cannot be promoted for this long. */
+#define KMR_FAILURE_MS 30000u
+
+/* The power button is pressed at this interval until the guest powers off. */
+#define KMR_POWER_BUTTON_RETRY_MS 5000u
+
+/* A start or promote waits this long for a VM that seems to run elsewhere. */
+#define KMR_ELSEWHERE_MS 3000u
+
+/* A DROP message is repeated at this interval. */
+#define KMR_DROP_MS 1000u
+
+/* The engine is queried at this interval while the peer is unreachable. */
+#define KMR_UNREACHABLE_POLL_MS 20u
+
+/*
+ * The interval between moves of a standby to a healthier node doubles within
+ * this range, because each move costs a synchronization.
+ */
+#define KMR_REPLACE_MIN_MS 60000u
+#define KMR_REPLACE_MAX_MS 3600000u
+
+#endif

@@ -1,0 +1,16 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_CORE_WAIT_REASON_H
+#define KMR_CORE_WAIT_REASON_H
+
+/* The texts that tell an operator what a VM is waiting for, and what helps. */
+
+#include "core/step.h"
+
+/* Writes why `claim` is blocked to `ret_text`, of KMR_REASON_MAX bytes. */
+void kmr_wait_reason_format(const struct kmr_pair *pair, enum kmr_claim claim,
+                            enum kmr_blocker blocker, char *ret_text);
+
+/* Sets the owner's reason if the resource is started on no other node. */
+void kmr_wait_reason_no_standby(struct kmr_pair *pair);
+
+#endif
