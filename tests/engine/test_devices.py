@@ -112,7 +112,7 @@ def test_each_line_has_a_reason():
 def engine_types():
     """Returns the device types that the engine accepts, from its source."""
     [source] = build.TOP.glob("qemu-patches/src/migration/**/*devices.c")
-    types = set(re.findall(r'^ +\{ "([^"]+)", (?:REPLICATED|TAPPED|LOOSE),',
+    types = set(re.findall(r'^ +\{ "([^"]+)", (?:REPLICATED|(?:UN)?BUFFERED),',
                            source.read_text(), re.MULTILINE))
     assert len(types) >= 20, f"the engine's list is not in {source}"
     return types

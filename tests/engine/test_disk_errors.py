@@ -105,7 +105,7 @@ def test_error_in_the_last_blocks_of_a_resync_holds_no_output(qemu):
         disk.fail()
         Vm(a).start_sync(b, confirm=False, interval_ms=100)
         state = a.machine.wait_state("none", "holding")
-        assert "synchronisation failed" in state["reason"]
+        assert "synchronization failed" in state["reason"]
 
 
 @pytest.mark.ci

@@ -13,7 +13,7 @@ from kmrtest.wait import assert_stays, wait_for
 pytestmark = pytest.mark.parallel
 
 TIMEOUT_S = 60
-RUNS_ELSEWHERE = "not this QEMU's"
+RUNS_ELSEWHERE = "does not own the guest"
 RUN_STATE_INTERNAL_ERROR = 2  # gdb may have no debug information for the enum.
 
 
@@ -117,7 +117,7 @@ class TestIoError:
         with pytest.raises(QemuError, match=RUNS_ELSEWHERE):
             retry(pair, standby)
         pair.path(primary).restore()
-        with pytest.raises(QemuError, match="is over"):
+        with pytest.raises(QemuError, match="is stale"):
             retry(pair, primary, generation=1)
         with pytest.raises(QemuError, match="this QEMU is instance"):
             retry(pair, primary, instance=standby.instance)

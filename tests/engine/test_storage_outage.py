@@ -49,7 +49,7 @@ def assert_takeover_waits(pair, seconds, reason):
 def test_takeover_waits_for_unreadable_qcow2(lose_primary):
     pair = lose_primary("qcow2")
     pair.path(pair.standby).fail()
-    assert_takeover_waits(pair, OUTAGE_S, "waits for an image")
+    assert_takeover_waits(pair, OUTAGE_S, "waiting for an image")
 
 
 @pytest.mark.parametrize("seconds", [OUTAGE_S, LONG_OUTAGE_S],
@@ -57,4 +57,4 @@ def test_takeover_waits_for_unreadable_qcow2(lose_primary):
 def test_takeover_waits_for_stalled_qcow2(lose_primary, seconds):
     pair = lose_primary("qcow2")
     pair.path(pair.standby).stall()
-    assert_takeover_waits(pair, seconds, "'disk0', which does not answer")
+    assert_takeover_waits(pair, seconds, "'disk0' is not responding")

@@ -370,7 +370,7 @@ def test_tls_refuses_a_plaintext_primary(peers, keys):
     keys.use(peers.standby, "server")
     port = peers.listen()
     peers.connect(port)
-    peers.assert_primary_gives_up("synchronisation failed: ")
+    peers.assert_primary_gives_up("synchronization failed: ")
     peers.assert_standby_keeps_listening("TLS handshake failed")
     keys.use(peers.primary, "client")
     peers.protect(port)

@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Target: what kemari-mced reads. The first byte chooses: a page of the ring
- * buffer (by layouts of kernels 6.1 and 6.12), a line of a recording, or a line
- * of [health]. Every record is decoded and judged; all texts are in bounds,
- * the node's health is what its sources say, and time only moves on.
+ * Fuzz target: the inputs of kemari-mced.
+ *
+ * The first byte selects a ring buffer page (of Linux 6.1 or 6.12), a line of
+ * a recording, or a [health] setting. Each record is decoded and passed to the
+ * policy. Strings must be terminated, the node's health must match its
+ * sources, and time must be monotonic.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -15,7 +17,7 @@
 #include "mce-monitor/policy.h"
 
 #ifndef FORMATS
-#error "FORMATS: the tests folder"
+#error "Define FORMATS as the path of the tests directory."
 #endif
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -25,10 +27,10 @@ static struct kmr_trace_parser *layouts[2];
 static struct kmr_policy policy;
 static uint64_t pages, records, broken, verdicts, lines, limits;
 
-static void check(bool right, const char *what)
+static void check(bool valid, const char *what)
 {
-    if (!right) {
-        fprintf(stderr, "wrong: %s\n", what);
+    if (!valid) {
+        fprintf(stderr, "check failed: %s\n", what);
         abort();
     }
 }
@@ -42,7 +44,8 @@ static void check_policy(void)
             i < KMR_POLICY_SOURCES ? &policy.sources[i]
                                    : &policy.pages[i - KMR_POLICY_SOURCES];
 
-        check(source->used || source->health <= KMR_COLOR_GREEN, "unused, ill");
+        check(source->used || source->health <= KMR_COLOR_GREEN,
+              "an unused source is unhealthy");
         check(memchr(source->name, 0, sizeof(source->name)), "name");
         check(source->fill >= 0, "fill");
         reds += source->health == KMR_COLOR_RED;
@@ -53,7 +56,7 @@ static void check_policy(void)
 
 static void on_record(const struct kmr_hw_record *record, void *user)
 {
-    struct kmr_hw_verdict said[KMR_POLICY_VERDICTS];
+    struct kmr_hw_verdict results[KMR_POLICY_VERDICTS];
     struct kmr_hw_finding finding;
     uint64_t before = policy.now_us;
     unsigned count;
@@ -61,17 +64,19 @@ static void on_record(const struct kmr_hw_record *record, void *user)
     (void)user;
     check(memchr(record->text, 0, sizeof(record->text)), "text");
     kmr_hw_decode(record, &finding);
-    count = kmr_policy_step(&policy, record, &finding, record->time_us, said);
+    count =
+        kmr_policy_step(&policy, record, &finding, record->time_us, results);
     check(count <= KMR_POLICY_VERDICTS, "too many verdicts");
     check(policy.now_us >= before, "time goes back");
     for (unsigned i = 0; i < count; i++) {
-        check(memchr(said[i].reason, 0, sizeof(said[i].reason)), "reason");
-        check(memchr(said[i].scope, 0, sizeof(said[i].scope)), "scope");
-        check(said[i].action < KMR_VERDICT_COUNT, "word");
+        check(memchr(results[i].reason, 0, sizeof(results[i].reason)),
+              "reason");
+        check(memchr(results[i].scope, 0, sizeof(results[i].scope)), "scope");
+        check(results[i].action < KMR_VERDICT_COUNT, "word");
     }
     check(kmr_policy_health(&policy) == KMR_COLOR_GREEN || policy.deadline_us ||
               finding.kind == KMR_HW_K_LINK,
-          "ill, and nothing will ever be looked at again");
+          "the node is unhealthy, but no recheck is scheduled");
     records++;
     broken += record->broken;
     verdicts += count;
@@ -128,22 +133,22 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     return 0;
 }
 
-/* ---- start ---- */
+/* ---- seeds and initialization ---- */
 
-static void write_seed(const char *folder, const char *name, uint8_t kind,
+static void write_seed(const char *directory, const char *name, uint8_t kind,
                        const void *bytes, size_t size)
 {
     char path[4096];
     FILE *file;
 
-    snprintf(path, sizeof(path), "%s/%s", folder, name);
+    snprintf(path, sizeof(path), "%s/%s", directory, name);
     file = fopen(path, "w");
     check(file && fputc(kind, file) == kind &&
               fwrite(bytes, size, 1, file) == 1 && fclose(file) == 0,
           "can't write a seed");
 }
 
-static void write_seeds(const char *folder)
+static void write_seeds(const char *directory)
 {
     static const char *const recorded[] = { "a/cpu0", "a/cpu1", "b/cpu0",
                                             "b/cpu1" };
@@ -173,13 +178,13 @@ static void write_seeds(const char *folder)
         fclose(file);
         memcpy(&used, page + 8, sizeof(used));
         snprintf(name, sizeof(name), "page-%u", i);
-        write_seed(folder, name, 0, page, 16 + (used & 0xfff));
+        write_seed(directory, name, 0, page, 16 + (used & 0xfff));
         snprintf(name, sizeof(name), "newer-%u", i);
-        write_seed(folder, name, 1, page, 16 + (used & 0xfff));
+        write_seed(directory, name, 1, page, 16 + (used & 0xfff));
     }
     for (unsigned i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
         snprintf(name, sizeof(name), "text-%u", i);
-        write_seed(folder, name, (uint8_t)texts[i][0], texts[i] + 1,
+        write_seed(directory, name, (uint8_t)texts[i][0], texts[i] + 1,
                    strlen(texts[i] + 1));
     }
 }

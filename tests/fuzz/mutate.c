@@ -1,41 +1,43 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Repairs what a mutation broke: magics, ends, counts that no input is long
- * enough for, pages that do not exist. Each with some chance only, so that
- * the broken ones come, too.
+ * Fixes up mutated streams: magic numbers, trailers, oversized counts and page
+ * IDs. Each fix is skipped at random, so that invalid inputs still occur.
  */
 #include "qemu/osdep.h"
 
 #include "stream.h"
 
+#include "migration/kemari/wire.h"
 #include "qemu/bswap.h"
+
+#define PAGE_ON_WIRE (8 + 64) /* bytes of a page ID and its page */
 
 GByteArray *fuzz_hello, *fuzz_ready;
 
 struct repair {
     uint8_t *data;
     size_t size, at;
-    uint32_t chance;
+    uint32_t random_state;
     uint64_t seq;
 };
 
-static unsigned roll(struct repair *r, unsigned sides)
+static unsigned next_random(struct repair *r, unsigned sides)
 {
-    r->chance = r->chance * 1664525u + 1013904223u;
-    return (r->chance >> 8) % sides;
+    r->random_state = r->random_state * 1664525u + 1013904223u;
+    return (r->random_state >> 8) % sides;
 }
 
 static bool mostly(struct repair *r)
 {
-    return roll(r, 32) != 0;
+    return next_random(r, 32) != 0;
 }
 
-static void limit(struct repair *r, uint8_t *number, uint32_t most)
+static void limit(struct repair *r, uint8_t *number, uint32_t max)
 {
     uint32_t value = ldl_be_p(number);
 
-    if (value > most && mostly(r)) {
-        stl_be_p(number, value % (most + 1));
+    if (value > max && mostly(r)) {
+        stl_be_p(number, value % (max + 1));
     }
 }
 
@@ -43,15 +45,16 @@ static void repair_page(struct repair *r, uint8_t *entry)
 {
     uint64_t page = ldq_be_p(entry);
 
-    if (roll(r, 32) == 0) { /* the first that is not there, or beside it */
-        stq_be_p(entry,
-                 page % 2 ? 1ull << 48 | (23 + roll(r, 3)) : 39 + roll(r, 3));
+    /* Choose a page around the end of a RAM block. */
+    if (next_random(r, 32) == 0) {
+        stq_be_p(entry, page % 2 ? 1ull << 48 | (23 + next_random(r, 3))
+                                 : 39 + next_random(r, 3));
     } else if (mostly(r)) {
         stq_be_p(entry, (page >> 48) % 2 << 48 | (page & 0xffffffff) % 24);
     }
 }
 
-/* u32 size, u32 flags, u8 length of the name, name, bytes */
+/* A packet has a u32 size, u32 flags, a u8 name length, the name and data. */
 static void repair_packets(struct repair *r, uint8_t *data, size_t len)
 {
     static const char *const names[] = { "net0", "bare", "net1" };
@@ -62,9 +65,9 @@ static void repair_packets(struct repair *r, uint8_t *data, size_t len)
     while (len >= 9) {
         size_t left = len - 9, name, size;
 
-        if (left >= 4 && roll(r, 4) != 0) {
+        if (left >= 4 && next_random(r, 4) != 0) {
             data[8] = 4;
-            memcpy(data + 9, names[roll(r, 3)], 4);
+            memcpy(data + 9, names[next_random(r, 3)], 4);
         }
         name = data[8];
         if (name > left) {
@@ -73,27 +76,28 @@ static void repair_packets(struct repair *r, uint8_t *data, size_t len)
         left -= name;
         stl_be_p(data + 4, ldl_be_p(data + 4) & 1);
         size = ldl_be_p(data);
-        /* The last one goes to the end, or a little further. */
+        /* The last packet fills the buffer, or slightly overruns it. */
         if (size > left || left - size < 9) {
             size = left;
-            stl_be_p(data, (uint32_t)(size + (roll(r, 16) == 0 ? name : 0)));
+            stl_be_p(data,
+                     (uint32_t)(size + (next_random(r, 16) == 0 ? name : 0)));
         }
         data += 9 + name + size;
         len = left - size;
     }
 }
 
-/* False: there is no room for another one. */
+/* Returns false if the input is too short for another checkpoint. */
 static bool repair_checkpoint(struct repair *r)
 {
     uint8_t *head = r->data + r->at, *end;
     size_t left = r->size - r->at, body, pages, device, packets = 0;
 
-    if (left < FUZZ_HEAD + FUZZ_MARK) {
+    if (left < FUZZ_HEADER + FUZZ_TRAILER) {
         return false;
     }
     if (mostly(r)) {
-        stl_be_p(head, 0x4b4d5254);
+        stl_be_p(head, MAGIC_CKPT);
     }
     if (mostly(r)) {
         stl_be_p(head + 4, ldl_be_p(head + 4) & 3);
@@ -102,13 +106,13 @@ static bool repair_checkpoint(struct repair *r)
     if (mostly(r)) {
         stq_be_p(head + 8, r->seq);
     }
-    left -= FUZZ_HEAD + FUZZ_MARK;
-    limit(r, head + 16, MIN(12, left / 72));
+    left -= FUZZ_HEADER + FUZZ_TRAILER;
+    limit(r, head + 16, MIN(12, left / PAGE_ON_WIRE));
     pages = ldl_be_p(head + 16);
-    if (pages > left / 72) {
+    if (pages > left / PAGE_ON_WIRE) {
         return false;
     }
-    left -= pages * 72;
+    left -= pages * PAGE_ON_WIRE;
     limit(r, head + 20, MIN(200, left));
     device = ldl_be_p(head + 20);
     if (device > left) {
@@ -120,51 +124,52 @@ static bool repair_checkpoint(struct repair *r)
     if (packets > left) {
         return false;
     }
-    body = pages * 72 + device;
+    body = pages * PAGE_ON_WIRE + device;
     for (size_t i = 0; i < pages; i++) {
-        repair_page(r, head + FUZZ_HEAD + i * 8);
+        repair_page(r, head + FUZZ_HEADER + i * 8);
     }
-    repair_packets(r, head + FUZZ_HEAD + body, packets);
-    end = head + FUZZ_HEAD + body + packets;
+    repair_packets(r, head + FUZZ_HEADER + body, packets);
+    end = head + FUZZ_HEADER + body + packets;
     if (mostly(r)) {
-        stl_be_p(end, 0x4b4d5243);
+        stl_be_p(end, MAGIC_COMMIT);
         stl_be_p(end + 4, 0);
         memcpy(end + 8, head + 8, 8);
     }
-    r->at += FUZZ_HEAD + body + packets + FUZZ_MARK;
+    r->at += FUZZ_HEADER + body + packets + FUZZ_TRAILER;
     return true;
 }
 
-/* What a stream begins with can't be guessed: all of it, or as it is. */
-static bool repair_begin(struct repair *r, const GByteArray *right)
+/* A fuzzer cannot guess a handshake, so usually copy a valid one. */
+static bool repair_handshake(struct repair *r, const GByteArray *valid)
 {
-    if (right->len > r->size - r->at || roll(r, 4) == 0) {
+    if (valid->len > r->size - r->at || next_random(r, 4) == 0) {
         return false;
     }
-    memcpy(r->data + r->at, right->data, right->len);
-    if (roll(r, 8) == 0) {
-        r->data[r->at + roll(r, right->len)] ^= (uint8_t)(1 << roll(r, 8));
+    memcpy(r->data + r->at, valid->data, valid->len);
+    if (next_random(r, 8) == 0) {
+        r->data[r->at + next_random(r, valid->len)] ^=
+            (uint8_t)(1 << next_random(r, 8));
     }
-    r->at += right->len;
+    r->at += valid->len;
     return true;
 }
 
 static void repair_machine(struct repair *r)
 {
     if (r->size - r->at >= 8 && mostly(r)) {
-        stl_be_p(r->data + r->at, 0x4b4d524d);
+        stl_be_p(r->data + r->at, MAGIC_MACHINE);
         stl_be_p(r->data + r->at + 4, (uint32_t)(r->size - r->at - 8));
     }
 }
 
 static void repair_acks(struct repair *r)
 {
-    for (; r->size - r->at >= FUZZ_MARK; r->at += FUZZ_MARK) {
+    for (; r->size - r->at >= FUZZ_TRAILER; r->at += FUZZ_TRAILER) {
         uint8_t *ack = r->data + r->at;
 
         r->seq++;
         if (mostly(r)) {
-            stl_be_p(ack, 0x4b4d5241);
+            stl_be_p(ack, MAGIC_ACK);
             stl_be_p(ack + 4, 0);
             stq_be_p(ack + 8, r->seq);
         }
@@ -175,7 +180,7 @@ void fuzz_repair(uint8_t *data, size_t size, unsigned seed)
 {
     struct repair r = { data, size, FUZZ_PRELUDE, seed | 1, 0 };
 
-    if (size < FUZZ_PRELUDE || data[0] == FUZZ_LINES) {
+    if (size < FUZZ_PRELUDE || data[0] == FUZZ_RECORDS) {
         return;
     }
     if (data[0] & FUZZ_MACHINE) {
@@ -183,12 +188,12 @@ void fuzz_repair(uint8_t *data, size_t size, unsigned seed)
         return;
     }
     if (data[0] & FUZZ_PRIMARY) {
-        if (repair_begin(&r, fuzz_ready)) {
+        if (repair_handshake(&r, fuzz_ready)) {
             repair_acks(&r);
         }
         return;
     }
-    if ((data[0] & FUZZ_HELLO) && !repair_begin(&r, fuzz_hello)) {
+    if ((data[0] & FUZZ_HELLO) && !repair_handshake(&r, fuzz_hello)) {
         return;
     }
     while (repair_checkpoint(&r)) {

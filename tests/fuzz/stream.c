@@ -1,18 +1,20 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Target: what a standby receives, and the few things that a primary does.
+ * Fuzz target: the receiving side of the engine's stream, with whole pages.
  *
- * Not only that nothing crashes: what was accepted must be exactly what the
- * sender's half of the same file makes of it, the memory of the VM must be
- * what a naive reading of the table says, and the receiver may not allocate
- * much more than it was sent.
+ * An accepted message must encode to the same bytes again. Guest RAM must
+ * match a simple model. The receiver must not allocate much more than it has
+ * received.
  */
 #include "qemu/osdep.h"
 
 #include "stream.h"
 
-#include "kemari-lines.h"
-#include "kemari.h"
+#include "migration/kemari/handshake.h"
+#include "migration/kemari/records.h"
+#include "migration/kemari/state.h"
+#include "migration/kemari/stream.h"
+#include "migration/kemari/wire.h"
 #include "net/filter-kemari.h"
 #include "qemu/bswap.h"
 #include "qemu/units.h"
@@ -20,24 +22,26 @@
 #define PAGE 64
 #define BLOCK0 40 /* pages */
 #define BLOCK1 24
-#define SMALL (1024 * 1024)   /* bytes that the receiver may allocate at once */
-#define ZEROS (3 * SMALL / 2) /* of a peer that goes on and on */
+#define ALLOC_SLACK (1024 * 1024)   /* bytes that may be allocated in advance */
+#define ZEROS (3 * ALLOC_SLACK / 2) /* bytes that FUZZ_ENDLESS appends */
 
 size_t LLVMFuzzerMutate(uint8_t *data, size_t size, size_t max_size);
 
 KemariVM kemari;
 static QIOChannel channel;
 static KemariCheckpoint c;
-static uint8_t *shadow[2]; /* the memory, as it should be */
-static uint64_t accepted[6];
-static KemariLines lines;
+static uint8_t *shadow[2]; /* the expected contents of guest RAM */
+static struct {
+    uint64_t hellos, checkpoints, acks, with_packets, machines, with_records;
+} accepted;
+static KemariRecords records;
 static const QemuUUID own = { .data = "own instance...." };
 static const QemuUUID other = { .data = "the other one..." };
 
-static void check(bool right, const char *what)
+static void check(bool valid, const char *what)
 {
-    if (!right) {
-        fprintf(stderr, "wrong: %s\n", what);
+    if (!valid) {
+        fprintf(stderr, "check failed: %s\n", what);
         abort();
     }
 }
@@ -50,82 +54,85 @@ static void swap_sides(void)
     kemari.peer = uuid;
 }
 
-/* What was read since `from` is what was "sent". */
+/* Checks that the input read since offset `from` equals the bytes sent. */
 static void check_same(size_t from, const char *what)
 {
     size_t len = fuzz_sent->len;
-    g_autofree uint8_t *heard = g_malloc0(len);
+    g_autofree uint8_t *received = g_malloc0(len);
 
     check(fuzz_in.at - from == len, what);
-    if (from < fuzz_in.size) { /* what is behind it is zeros */
-        memcpy(heard, fuzz_in.data + from, MIN(len, fuzz_in.size - from));
+    if (from < fuzz_in.size) { /* Zeros follow the input. */
+        memcpy(received, fuzz_in.data + from, MIN(len, fuzz_in.size - from));
     }
-    check(memcmp(fuzz_sent->data, heard, len) == 0, what);
+    check(memcmp(fuzz_sent->data, received, len) == 0, what);
     g_byte_array_set_size(fuzz_sent, 0);
 }
 
-/* Signs of life, SIZE bytes each, come before what was waited for. */
-static size_t behind_signs(size_t from, size_t size)
+/* Returns the offset after any heartbeats of `size` bytes. */
+static size_t skip_heartbeats(size_t from, size_t size)
 {
     while (from + size <= fuzz_in.size &&
-           ldl_be_p(fuzz_in.data + from) == 0x4b4d5242) {
+           ldl_be_p(fuzz_in.data + from) == MAGIC_HEARTBEAT) {
         from += size;
     }
     return from;
 }
 
-static void check_lines(void)
+static void check_records(void)
 {
-    g_autoptr(GArray) ram = kemari_list_ram();
-    const int64_t sizes[] = { SMALL, 4096 };
+    g_autoptr(GArray) ram = kemari_records_list_ram();
+    const int64_t sizes[] = { ALLOC_SLACK, 4096 };
     Error *err = NULL;
 
-    if (!kemari_recv_lines(&channel, &lines, NULL, ram, sizes, 2, &err)) {
+    if (!kemari_records_recv(&channel, &records, NULL, ram, sizes, 2, &err)) {
         fuzz_error_free(err);
         return;
     }
-    for (unsigned i = 0; i < lines.lines->len; i++) {
-        KemariLine *line = &g_array_index(lines.lines, KemariLine, i);
+    for (unsigned i = 0; i < records.headers->len; i++) {
+        KemariRecord *record = &g_array_index(records.headers, KemariRecord, i);
 
-        check((__int128)line->offset + line->bytes <= sizes[line->disk],
-              "a line beyond its disk");
+        check((__int128)record->offset + record->bytes <= sizes[record->disk],
+              "a record exceeds its disk");
     }
-    for (unsigned i = 0; i < lines.pieces->len; i++) {
-        KemariPiece *piece = &g_array_index(lines.pieces, KemariPiece, i);
-        bool own_data = piece->block == KEMARI_PIECE_INLINE;
+    for (unsigned i = 0; i < records.segments->len; i++) {
+        KemariSegment *segment =
+            &g_array_index(records.segments, KemariSegment, i);
+        bool is_inline = segment->block == KEMARI_SEGMENT_INLINE;
 
-        check(own_data || piece->block < ram->len, "a piece of no block");
-        check(
-            (__int128)piece->offset + piece->bytes <=
-                (own_data
-                     ? lines.data_len
-                     : g_array_index(ram, struct iovec, piece->block).iov_len),
-            "a piece beyond its memory");
+        check(is_inline || segment->block < ram->len,
+              "a segment has an invalid RAM block");
+        check((__int128)segment->offset + segment->bytes <=
+                  (is_inline ? records.data_len
+                             : g_array_index(ram, struct iovec, segment->block)
+                                   .iov_len),
+              "a segment exceeds its buffer");
     }
-    check(kemari_send_lines(&channel, &lines, NULL, &err), "not to be sent");
-    check_same(FUZZ_PRELUDE, "lines that nobody sends");
-    accepted[5]++;
+    check(kemari_records_send(&channel, &records, NULL, &err),
+          "sending failed");
+    check_same(FUZZ_PRELUDE, "the records encode differently");
+    accepted.with_records++;
 }
 
 static void check_machine(void)
 {
     Error *err = NULL;
-    GHashTable *machine = kemari_recv_machine(&channel, &err);
+    GHashTable *machine = kemari_handshake_recv_machine(&channel, &err);
 
     check(!machine == !!err, "a machine and an error, or neither");
     if (machine) {
         size_t len = fuzz_in.at - FUZZ_PRELUDE;
 
-        check(kemari_send_machine(&channel, machine, &err), "not to be sent");
-        check(fuzz_sent->len <= len, "more than was received");
+        check(kemari_handshake_send_machine(&channel, machine, &err),
+              "sending failed");
+        check(fuzz_sent->len <= len, "the description has grown");
         g_byte_array_set_size(fuzz_sent, 0);
         g_hash_table_unref(machine);
-        accepted[4]++;
+        accepted.machines++;
     }
     fuzz_error_free(err);
 }
 
-/* What a later version says is not what ours would say. */
+/* A hello of another version cannot encode to the same bytes. */
 static void check_same_hello(size_t from, const char *what)
 {
     if (ldl_be_p(fuzz_in.data + from + 4) == ldl_be_p(fuzz_sent->data + 4)) {
@@ -139,32 +146,33 @@ static void check_hello(void)
     size_t from = fuzz_in.at;
     Error *err = NULL;
 
-    if (kemari_recv_hello(NULL, &err)) {
-        check(!err, "an error beside success");
+    if (kemari_handshake_recv_hello(NULL, &err)) {
+        check(!err, "success with an error set");
         swap_sides();
-        kemari_send_hello(&channel, &err);
+        kemari_handshake_send_hello(&channel, &err);
         swap_sides();
-        check_same_hello(from, "a hello that nobody sends");
-        accepted[0]++;
-        check(kemari_send_ready(&channel, &err), "ready is not sent");
+        check_same_hello(from, "the HELLO encodes differently");
+        accepted.hellos++;
+        check(kemari_handshake_send_ready(&channel, &err), "ready is not sent");
         g_byte_array_set_size(fuzz_sent, 0);
     } else {
-        check(err, "no error beside failure");
-        kemari_send_refusal(&channel, "a reason");
+        check(err, "failure without an error set");
+        kemari_stream_send_refusal(&channel, "a reason");
         g_byte_array_set_size(fuzz_sent, 0);
     }
     fuzz_error_free(err);
 }
 
-/* Nothing is read behind a header that announces too much. */
+/* Checks that nothing was read after a header that exceeds a limit. */
 static void check_refusal(size_t from)
 {
-    bool much = c.n_pages > c.max_pages;
+    bool oversized = c.n_pages > c.max_pages;
 
-    much = much || c.device_len > KEMARI_MAX_DEVICE_STATE;
-    much = much || c.packets_len > KEMARI_MAX_PACKETS;
-    from = behind_signs(from, FUZZ_HEAD);
-    check(!much || fuzz_in.at - from <= FUZZ_HEAD, "more than there may be");
+    oversized = oversized || c.device_len > KEMARI_MAX_DEVICE_STATE;
+    oversized = oversized || c.packets_len > KEMARI_MAX_PACKETS;
+    from = skip_heartbeats(from, FUZZ_HEADER);
+    check(!oversized || fuzz_in.at - from <= FUZZ_HEADER,
+          "an oversized checkpoint was read");
 }
 
 static void check_checkpoint(size_t from, uint64_t seq)
@@ -173,22 +181,23 @@ static void check_checkpoint(size_t from, uint64_t seq)
     uint64_t n = c.n_pages;
 
     check(c.seq == seq, "a checkpoint out of order");
-    check(kemari_send_checkpoint(&channel, &c, &err) && !err, "not to be sent");
-    check_same(from, "a checkpoint that nobody sends");
+    check(kemari_stream_send_checkpoint(&channel, &c, &err) && !err,
+          "sending failed");
+    check_same(from, "the checkpoint encodes differently");
     for (uint64_t i = 0; i < n; i++) {
         uint64_t page = be64_to_cpu(c.table[i]);
         uint64_t block = KEMARI_PAGE_BLOCK(page);
 
-        check(block < 2, "a block that is not there");
+        check(block < 2, "invalid RAM block");
         check(KEMARI_PAGE_NUMBER(page) < (block ? BLOCK1 : BLOCK0),
-              "a page that is not there");
+              "invalid page number");
         memcpy(shadow[block] + KEMARI_PAGE_NUMBER(page) * PAGE,
                c.pages + i * PAGE, PAGE);
     }
-    kemari_apply_checkpoint(&c);
+    kemari_stream_apply_checkpoint(&c);
     check(memcmp(shadow[0], fuzz_blocks[0].host, BLOCK0 * PAGE) == 0 &&
               memcmp(shadow[1], fuzz_blocks[2].host, BLOCK1 * PAGE) == 0,
-          "the memory is not what the table says");
+          "guest RAM differs from the model");
     kemari_checkpoint_trim(&c);
 }
 
@@ -199,26 +208,26 @@ static void check_packets(void)
     if (c.packets_len == 0) {
         return;
     }
-    /* a second reading of what filter_kemari_check() said yes to */
+    /* Parse the packets independently of filter_kemari_check(). */
     while (at < c.packets_len) {
         const uint8_t *head = c.packets + at;
 
-        check(c.packets_len - at >= 9, "half the head of a packet");
+        check(c.packets_len - at >= 9, "truncated packet header");
         check(ldl_be_p(head) <= NET_BUFSIZE, "too large a packet");
         check(!(ldl_be_p(head + 4) & ~QEMU_NET_PACKET_FLAG_RAW),
-              "a flag that nobody sets");
+              "unknown packet flag");
         check(!memchr(head + 9, 0, MIN(head[8], c.packets_len - at - 9)),
               "a name with a NUL");
         at += 9 + head[8] + (size_t)ldl_be_p(head);
     }
-    check(at == c.packets_len, "a packet that goes on past the end");
+    check(at == c.packets_len, "a packet exceeds the buffer");
     fuzz_packets = c.packets;
     fuzz_packets_end = c.packets + c.packets_len;
     filter_kemari_resend(c.packets, c.packets_len);
-    accepted[3]++;
+    accepted.with_packets++;
 }
 
-/* As kemari_receive() and kemari_keep_devices() of the standby. */
+/* Mirrors receive_loop() and keep_device_state() in standby.c. */
 static void receive(void)
 {
     uint8_t *kept = NULL;
@@ -228,23 +237,24 @@ static void receive(void)
 
     for (;;) {
         size_t from = fuzz_in.at;
-        bool good = kemari_recv_checkpoint(&channel, &c, &err);
+        bool good = kemari_stream_recv_checkpoint(&channel, &c, &err);
         uint8_t *device = c.device;
         uint32_t alloc = c.device_alloc;
 
-        check(alloc <= SMALL + 2 * fuzz_in.at, "an allocation in advance");
+        check(alloc <= ALLOC_SLACK + 2 * fuzz_in.at,
+              "too much memory was allocated");
         if (!good) {
-            check(err, "no error beside failure");
+            check(err, "failure without an error set");
             check_refusal(from);
             break;
         }
-        check(!err, "an error beside success");
-        check_checkpoint(behind_signs(from, FUZZ_HEAD), ++seq);
+        check(!err, "success with an error set");
+        check_checkpoint(skip_heartbeats(from, FUZZ_HEADER), ++seq);
         check_packets();
-        check(kemari_send_ack(&channel, c.seq, &err) && !err, "no ack");
-        check(fuzz_sent->len == FUZZ_MARK, "the length of an ack");
+        check(kemari_stream_send_ack(&channel, c.seq, &err) && !err, "no ack");
+        check(fuzz_sent->len == FUZZ_TRAILER, "the ACK has the wrong length");
         g_byte_array_set_size(fuzz_sent, 0);
-        accepted[1]++;
+        accepted.checkpoints++;
         c.device = kept;
         c.device_alloc = kept_alloc;
         kept = device;
@@ -258,28 +268,28 @@ static void receive(void)
     c.seq = 0;
 }
 
-static void be_primary(void)
+static void run_primary(void)
 {
     Error *err = NULL;
     size_t from = fuzz_in.at;
 
-    if (kemari_recv_ready(&channel, &err)) {
+    if (kemari_handshake_recv_ready(&channel, &err)) {
         swap_sides();
-        kemari_send_ready(&channel, &err);
+        kemari_handshake_send_ready(&channel, &err);
         swap_sides();
-        check_same_hello(from, "a ready that nobody sends");
+        check_same_hello(from, "the READY encodes differently");
         for (uint64_t seq = 1;; seq++) {
             from = fuzz_in.at;
-            if (!kemari_recv_ack(&channel, seq, &err)) {
+            if (!kemari_stream_recv_ack(&channel, seq, &err)) {
                 break;
             }
-            accepted[2]++;
-            kemari_send_ack(&channel, seq, &err);
-            check_same(behind_signs(from, FUZZ_MARK),
-                       "an acknowledgement that nobody sends");
+            accepted.acks++;
+            kemari_stream_send_ack(&channel, seq, &err);
+            check_same(skip_heartbeats(from, FUZZ_TRAILER),
+                       "the ACK encodes differently");
         }
     }
-    check(err, "no error beside failure");
+    check(err, "failure without an error set");
     fuzz_error_free(err);
 }
 
@@ -291,19 +301,20 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     fuzz_in = (struct fuzz_stream){ .data = data,
                                     .size = size,
                                     .at = FUZZ_PRELUDE,
-                                    .pieces = data[1] & 0x7f,
-                                    .trouble = data[2] & 0x80 ? data[2] : 0 };
+                                    .chunking = data[1] & 0x7f,
+                                    .faults = data[2] & 0x80 ? data[2] : 0 };
     fuzz_in.zeros = data[0] & FUZZ_ENDLESS ? ZEROS : 0;
     kemari.instance = own;
     kemari.peer = other;
-    kemari.staging = KEMARI_STAGING_MAX; /* so what the peer says counts */
+    /* The peer's smaller size then applies. */
+    kemari.staging = KEMARI_STAGING_MAX;
     g_byte_array_set_size(fuzz_sent, 0);
     memset(fuzz_blocks[0].host, 0, BLOCK0 * PAGE);
     memset(fuzz_blocks[2].host, 0, BLOCK1 * PAGE);
     memset(shadow[0], 0, BLOCK0 * PAGE);
     memset(shadow[1], 0, BLOCK1 * PAGE);
-    if (data[0] == FUZZ_LINES) {
-        check_lines();
+    if (data[0] == FUZZ_RECORDS) {
+        check_records();
         return 0;
     }
     if (data[0] & FUZZ_MACHINE) {
@@ -311,7 +322,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         return 0;
     }
     if (data[0] & FUZZ_PRIMARY) {
-        be_primary();
+        run_primary();
         return 0;
     }
     if (data[0] & FUZZ_HELLO) {
@@ -326,7 +337,8 @@ size_t LLVMFuzzerCustomMutator(uint8_t *data, size_t size, size_t max_size,
 {
     size = LLVMFuzzerMutate(data, size, max_size);
     if (size > 0 && seed % 256 != 0) {
-        data[0] &= (uint8_t)~FUZZ_ENDLESS; /* takes a hundred times as long */
+        /* Such inputs are 100 times slower. */
+        data[0] &= (uint8_t)~FUZZ_ENDLESS;
     }
     if (seed % 4 != 0) {
         fuzz_repair(data, size, seed);
@@ -334,19 +346,19 @@ size_t LLVMFuzzerCustomMutator(uint8_t *data, size_t size, size_t max_size,
     return size;
 }
 
-/* ---- start ---- */
+/* ---- seeds and initialization ---- */
 
 static void add_block(RAMBlock *block, const char *name, size_t pages)
 {
     g_strlcpy(block->idstr, name, sizeof(block->idstr));
     block->used_length = pages * PAGE;
-    block->max_length = block->used_length * 2; /* it could grow */
+    block->max_length = block->used_length * 2; /* The block is resizable. */
     block->host = g_malloc(block->used_length);
 }
 
-static void save(const char *folder, const char *name, uint8_t mode)
+static void save(const char *directory, const char *name, uint8_t mode)
 {
-    g_autofree char *path = g_strdup_printf("%s/%s", folder, name);
+    g_autofree char *path = g_strdup_printf("%s/%s", directory, name);
     const uint8_t prelude[FUZZ_PRELUDE] = { mode, 0, 0 };
 
     g_byte_array_prepend(fuzz_sent, prelude, sizeof(prelude));
@@ -358,7 +370,7 @@ static void save(const char *folder, const char *name, uint8_t mode)
 
 static void send_some(void)
 {
-    /* two packets, the second one without bytes */
+    /* Two packets follow the device state; the second one is empty. */
     static uint8_t tail[] = "state of the devices"
                             "\0\0\0\5\0\0\0\1\4net0hello"
                             "\0\0\0\0\0\0\0\0\4bare";
@@ -375,14 +387,14 @@ static void send_some(void)
         c.device_len = 20;
         c.packets = tail + 20;
         c.packets_len = c.seq == 1 ? 0 : sizeof(tail) - 1 - 20;
-        kemari_send_checkpoint(&channel, &c, &err);
+        kemari_stream_send_checkpoint(&channel, &c, &err);
     }
     c.device = NULL;
     c.device_len = 0;
     c.seq = 0;
 }
 
-/* More than what is allocated at first. */
+/* Sends device states that outgrow the receiver's initial buffer. */
 static void send_large(void)
 {
     const uint32_t sizes[] = { 150 * 1000, 100, 70 * 1000, 300 * 1000 };
@@ -396,7 +408,7 @@ static void send_large(void)
         for (uint32_t i = 0; i < c.device_len; i++) {
             c.device[i] = (uint8_t)(i * 7 + i / 256);
         }
-        kemari_send_checkpoint(&channel, &c, &err);
+        kemari_stream_send_checkpoint(&channel, &c, &err);
         g_free(c.device);
     }
     c.device = NULL;
@@ -404,83 +416,86 @@ static void send_large(void)
     c.seq = 0;
 }
 
-/* A header that announces more than there may be, or as much; then zeros. */
-static void save_boast(const char *folder, const char *name, size_t field,
-                       uint32_t value)
+/* Saves a header with `value` at offset `field`. Only zeros follow it. */
+static void save_large_header(const char *directory, const char *name,
+                              size_t field, uint32_t value)
 {
     Error *err = NULL;
 
     c.n_pages = 0;
     c.seq = 1;
-    kemari_send_checkpoint(&channel, &c, &err);
+    kemari_stream_send_checkpoint(&channel, &c, &err);
     stl_be_p(fuzz_sent->data + field, value);
-    g_byte_array_set_size(fuzz_sent, FUZZ_HEAD);
-    save(folder, name, FUZZ_ENDLESS);
+    g_byte_array_set_size(fuzz_sent, FUZZ_HEADER);
+    save(directory, name, FUZZ_ENDLESS);
     c.seq = 0;
 }
 
-static void send_lines(void)
+static void send_records(void)
 {
-    KemariLine line = { .kind = KEMARI_LINE_WRITE,
-                        .disk = 1,
-                        .bytes = PAGE + 4 };
+    KemariRecord record = { .kind = KEMARI_RECORD_WRITE,
+                            .disk = 1,
+                            .bytes = PAGE + 4 };
     Error *err = NULL;
 
-    g_array_append_val(lines.lines, line);
-    kemari_lines_add_piece(&lines, (KemariPiece){ 1, PAGE, PAGE });
-    kemari_lines_add_data(&lines, (const uint8_t *)"data", 4);
-    line.kind = KEMARI_LINE_COMPARE;
-    g_array_append_val(lines.lines, line);
-    kemari_send_lines(&channel, &lines, NULL, &err);
+    g_array_append_val(records.headers, record);
+    kemari_records_add_segment(&records, (KemariSegment){ 1, PAGE, PAGE });
+    kemari_records_add_data(&records, (const uint8_t *)"data", 4);
+    record.kind = KEMARI_RECORD_COMPARE;
+    g_array_append_val(records.headers, record);
+    kemari_records_send(&channel, &records, NULL, &err);
 }
 
-/* Inputs that the sender's half makes: right in every version. */
-static void write_seeds(const char *folder)
+/*
+ * The engine's own sender writes the seeds, so they fit every stream version.
+ */
+static void write_seeds(const char *directory)
 {
     GHashTable *machine =
         g_hash_table_new_full(g_str_hash, g_str_equal, g_free, g_free);
     Error *err = NULL;
 
     send_some();
-    save(folder, "checkpoints", 0);
+    save(directory, "checkpoints", 0);
     g_byte_array_append(fuzz_sent, fuzz_hello->data, fuzz_hello->len);
     send_some();
-    save(folder, "whole", FUZZ_HELLO);
+    save(directory, "whole", FUZZ_HELLO);
     g_byte_array_append(fuzz_sent, fuzz_ready->data, fuzz_ready->len);
     for (uint64_t seq = 1; seq <= 3; seq++) {
-        kemari_send_ack(&channel, seq, &err);
+        kemari_stream_send_ack(&channel, seq, &err);
     }
-    save(folder, "primary", FUZZ_PRIMARY);
-    kemari_send_refusal(&channel, "instance \1 is not the expected peer");
-    save(folder, "refused", FUZZ_PRIMARY);
-    kemari_send_busy(&channel, KEMARI_ROLE_PRIMARY, 20, &err);
+    save(directory, "primary", FUZZ_PRIMARY);
+    kemari_stream_send_refusal(&channel,
+                               "instance \1 is not the expected peer");
+    save(directory, "refused", FUZZ_PRIMARY);
+    kemari_stream_send_heartbeat(&channel, KEMARI_ROLE_PRIMARY, 20, &err);
     send_large();
-    save(folder, "large", 0);
+    save(directory, "large", 0);
     g_hash_table_insert(machine, g_strdup("disk0"), g_strdup("virtio-blk"));
     g_hash_table_insert(machine, g_strdup("disk0.serial"), g_strdup(""));
-    kemari_send_machine(&channel, machine, &err);
-    save(folder, "machine", FUZZ_MACHINE);
+    kemari_handshake_send_machine(&channel, machine, &err);
+    save(directory, "machine", FUZZ_MACHINE);
     g_hash_table_unref(machine);
-    send_lines();
-    save(folder, "lines", FUZZ_LINES);
-    save_boast(folder, "most-pages", 16, c.max_pages);
-    save_boast(folder, "too-many-pages", 16, UINT32_MAX);
-    save_boast(folder, "most-devices", 20, KEMARI_MAX_DEVICE_STATE);
-    save_boast(folder, "too-many-devices", 20, UINT32_MAX);
-    save_boast(folder, "most-packets", 24, KEMARI_MAX_PACKETS);
-    save_boast(folder, "too-many-packets", 24, UINT32_MAX);
+    send_records();
+    save(directory, "records", FUZZ_RECORDS);
+    save_large_header(directory, "most-pages", 16, c.max_pages);
+    save_large_header(directory, "too-many-pages", 16, UINT32_MAX);
+    save_large_header(directory, "most-devices", 20, KEMARI_MAX_DEVICE_STATE);
+    save_large_header(directory, "too-many-devices", 20, UINT32_MAX);
+    save_large_header(directory, "most-packets", 24, KEMARI_MAX_PACKETS);
+    save_large_header(directory, "too-many-packets", 24, UINT32_MAX);
 }
 
-/* What the other side says first. */
-static void make_beginnings(void)
+/* Records the first message of each kind of peer. */
+static void record_handshake(void)
 {
     Error *err = NULL;
 
     swap_sides();
-    kemari_send_hello(&channel, &err);
+    kemari_handshake_send_hello(&channel, &err);
     fuzz_hello = fuzz_sent;
     fuzz_sent = g_byte_array_new();
-    kemari_send_ready(&channel, &err);
+    kemari_handshake_send_ready(&channel, &err);
     fuzz_ready = fuzz_sent;
     fuzz_sent = g_byte_array_new();
     swap_sides();
@@ -491,9 +506,9 @@ static void report(void)
     fprintf(stderr,
             "accepted: %" PRIu64 " hellos, %" PRIu64 " checkpoints, %" PRIu64
             " acknowledgements, %" PRIu64 " with packets, %" PRIu64
-            " machines, %" PRIu64 " with lines\n",
-            accepted[0], accepted[1], accepted[2], accepted[3], accepted[4],
-            accepted[5]);
+            " machines, %" PRIu64 " with records\n",
+            accepted.hellos, accepted.checkpoints, accepted.acks,
+            accepted.with_packets, accepted.machines, accepted.with_records);
 }
 
 int LLVMFuzzerInitialize(int *argc, char ***argv);
@@ -514,8 +529,8 @@ int LLVMFuzzerInitialize(int *argc, char ***argv)
     kemari_checkpoint_init(&c);
     kemari_checkpoint_destroy(&c);
     kemari_checkpoint_init(&c);
-    kemari_lines_init(&lines);
-    make_beginnings();
+    kemari_records_init(&records);
+    record_handshake();
     if (*argc == 3 && strcmp((*argv)[1], "--seeds") == 0) {
         write_seeds((*argv)[2]);
         exit(0);

@@ -2,47 +2,53 @@
 #ifndef KMR_FUZZ_STREAM_H
 #define KMR_FUZZ_STREAM_H
 
-/* Between the target stream.c and what stands in for QEMU, stand_in.c. */
+/* The interface between the engine's fuzz targets and qemu_stubs.c */
 
-#include "stand_in.h"
+#include "qemu_stubs.h"
 
-/* What the peer says. */
+/* The bytes that the peer sends */
 struct fuzz_stream {
     const uint8_t *data;
     size_t size, at;
-    size_t zeros;     /* that come after the input */
-    uint32_t pieces;  /* seed: it comes in pieces; 0: as much as is wanted */
-    uint32_t trouble; /* seed: signals, silence, a reset; 0: none */
-    bool blocked;     /* nothing is to be read before it was waited for */
+    size_t zeros;      /* zero bytes that follow the input */
+    uint32_t chunking; /* random state for short transfers; 0: none */
+    uint32_t faults;   /* random state for EINTR, timeouts, resets */
+    bool blocked;      /* Reads block until the next poll(). */
 };
 extern struct fuzz_stream fuzz_in;
 
-/* What we said. */
+/* The bytes that the engine has sent */
 extern GByteArray *fuzz_sent;
 
-/* Where the packets are that may be sent. */
+/* Each packet that the engine resends must lie in this buffer. */
 extern const uint8_t *fuzz_packets, *fuzz_packets_end;
 
+/* Frees an error, or does nothing with NULL. */
 void fuzz_error_free(Error *err);
 
-/* An input begins with three bytes that are not the peer's. */
+/*
+ * An input starts with the mode, and the seeds for short transfers and faults.
+ */
 #define FUZZ_PRELUDE 3
 enum fuzz_mode {
-    FUZZ_HELLO = 1,   /* the stream begins with its hello */
-    FUZZ_PRIMARY = 2, /* we are the primary: ready, acknowledgements */
-    FUZZ_ENDLESS = 4, /* the peer goes on with zeros, for long */
-    FUZZ_MACHINE = 8, /* the primary says what its machine is made of */
-    FUZZ_LINES = 16,  /* by itself: the lines for own disks */
+    FUZZ_HELLO = 1,    /* The stream starts with a hello. */
+    FUZZ_PRIMARY = 2,  /* Act as the primary: receive READY and ACKs. */
+    FUZZ_ENDLESS = 4,  /* Many zeros follow the input. */
+    FUZZ_MACHINE = 8,  /* The input is a machine description. */
+    FUZZ_RECORDS = 16, /* Without other flags: journal records */
 };
 
-/* Bytes of the header of a checkpoint in this version of the stream. */
-#define FUZZ_HEAD 28
-#define FUZZ_MARK 16
+/* The sizes of a checkpoint's header and trailer; an ACK is like a trailer. */
+#define FUZZ_HEADER 28
+#define FUZZ_TRAILER 16
 
-/* What a right stream begins with: the primary's, the standby's. */
+/* A valid HELLO and a valid READY */
 extern GByteArray *fuzz_hello, *fuzz_ready;
 
-/* mutate.c: makes most of what libFuzzer made up pass the first checks. */
+/*
+ * Fixes up a mutated input in place, so that it usually passes the first
+ * checks.
+ */
 void fuzz_repair(uint8_t *data, size_t size, unsigned seed);
 
 #endif

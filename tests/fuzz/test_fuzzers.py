@@ -23,7 +23,7 @@ def build_directory(tmp_path_factory):
 
 
 @pytest.fixture(scope="module",
-                params=["stream", "diff", "wire", "state", "mced"])
+                params=["stream", "delta", "wire", "state", "mced"])
 def fuzzer(request, build_directory):
     run(Path(__file__).with_name("build"), request.param, build_directory)
     return build_directory / request.param

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Target: the messages of another kemarid. What is decoded is encoded to the
- * very same bytes, and every text, name and count in it is in bounds.
+ * Fuzz target: the messages between kemarid daemons. A decoded message must
+ * encode to the same bytes, and all its strings and counts must be in bounds.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -21,13 +21,13 @@ int LLVMFuzzerInitialize(int *argc, char ***argv);
 
 static struct kmr_pair_status pairs[KMR_WIRE_PAIRS_MAX];
 static struct kmr_node_health health;
-static uint8_t again[KMR_WIRE_MAX];
+static uint8_t encoded[KMR_WIRE_MAX];
 static uint64_t accepted[KMR_MSG_COUNT];
 
-static void check(bool right, const char *what)
+static void check(bool valid, const char *what)
 {
-    if (!right) {
-        fprintf(stderr, "wrong: %s\n", what);
+    if (!valid) {
+        fprintf(stderr, "check failed: %s\n", what);
         abort();
     }
 }
@@ -58,15 +58,15 @@ static void check_health(void)
     CHECK_TEXT(health.reason);
     CHECK_TEXT(health.sources);
     check(health.mced < KMR_MCED_COUNT, "mced");
-    check(health.color < KMR_COLOR_COUNT, "colour");
+    check(health.color < KMR_COLOR_COUNT, "color");
     check(health.count <= KMR_HEALTH_LOG_MAX, "reports");
     for (unsigned i = 0; i < KMR_HEALTH_LOG_MAX; i++) {
         CHECK_TEXT(health.log[i].scope);
         CHECK_TEXT(health.log[i].reason);
         check(health.log[i].verdict < KMR_VERDICT_COUNT, "verdict");
-        check(health.log[i].color < KMR_COLOR_COUNT, "its colour");
+        check(health.log[i].color < KMR_COLOR_COUNT, "color of a report");
         check(i < health.count || health.log[i].time_us == 0,
-              "something of the message before");
+              "stale data from the previous message");
     }
 }
 
@@ -111,25 +111,27 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct kmr_msg msg = { .pairs = pairs, .health = &health };
 
     memset(&health, 'x', sizeof(health));
-    memset(pairs, 'x', 3 * sizeof(pairs[0])); /* what was there before */
+    memset(pairs, 'x', 3 * sizeof(pairs[0])); /* Simulate stale data. */
     if (!kmr_wire_decode(data, size, &msg)) {
         return 0;
     }
     check((unsigned)msg.type < KMR_MSG_COUNT, "type");
     check_message(&msg, data, size);
-    if (msg.version <= KMR_WIRE_VERSION) { /* else it may have more in it */
-        check(kmr_wire_encode(&msg, again, sizeof(again)) == size,
-              "it encodes to another length");
-        memcpy(again + KMR_WIRE_HEADER, data + KMR_WIRE_HEADER, 2);
-        check(memcmp(again, data, size) == 0, "it encodes to something else");
-        /* a buffer that is too small is no place to write past */
-        check(kmr_wire_encode(&msg, again, size - 1) == 0, "no room, and yet");
+    /* A newer version may have fields that the decoder skips. */
+    if (msg.version <= KMR_WIRE_VERSION) {
+        check(kmr_wire_encode(&msg, encoded, sizeof(encoded)) == size,
+              "the encoded length differs");
+        memcpy(encoded + KMR_WIRE_HEADER, data + KMR_WIRE_HEADER, 2);
+        check(memcmp(encoded, data, size) == 0, "the encoded bytes differ");
+        /* The encoder must reject a buffer that is too small. */
+        check(kmr_wire_encode(&msg, encoded, size - 1) == 0,
+              "encoding succeeded in too small a buffer");
     }
     accepted[msg.type]++;
     return 0;
 }
 
-/* Magic, version and length can't be guessed. */
+/* Fixes up the magic, version and length, which a fuzzer cannot guess. */
 size_t LLVMFuzzerCustomMutator(uint8_t *data, size_t size, size_t max_size,
                                unsigned seed)
 {
@@ -147,7 +149,7 @@ size_t LLVMFuzzerCustomMutator(uint8_t *data, size_t size, size_t max_size,
     return size;
 }
 
-/* ---- start ---- */
+/* ---- seeds and initialization ---- */
 
 static void fill_record(struct kmr_record *record)
 {
@@ -205,7 +207,7 @@ static void fill(struct kmr_msg *msg, enum kmr_msg_type type,
     }
 }
 
-static void write_seed(const char *folder, enum kmr_msg_type type,
+static void write_seed(const char *directory, enum kmr_msg_type type,
                        enum kmr_paxos_kind kind)
 {
     struct kmr_msg msg;
@@ -214,10 +216,11 @@ static void write_seed(const char *folder, enum kmr_msg_type type,
     FILE *file;
 
     fill(&msg, type, kind);
-    len = kmr_wire_encode(&msg, again, sizeof(again));
-    snprintf(path, sizeof(path), "%s/%s-%d", folder, kmr_msg_text(type), kind);
+    len = kmr_wire_encode(&msg, encoded, sizeof(encoded));
+    snprintf(path, sizeof(path), "%s/%s-%d", directory, kmr_msg_text(type),
+             kind);
     file = fopen(path, "w");
-    check(len > 0 && file && fwrite(again, len, 1, file) == 1 &&
+    check(len > 0 && file && fwrite(encoded, len, 1, file) == 1 &&
               fclose(file) == 0,
           "can't write a seed");
 }

@@ -1,5 +1,5 @@
 /*
- * Output commit for devices that can keep their output by themselves
+ * Output commit for devices that buffer their own output
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
@@ -8,7 +8,7 @@
 #include "migration/output-gate.h"
 #include "qemu/main-loop.h"
 
-/* All protected by BQL */
+/* The BQL protects these variables. */
 static QTAILQ_HEAD(, OutputGate) waiting = QTAILQ_HEAD_INITIALIZER(waiting);
 static void (*held_cb)(void);
 static uint64_t current_epoch;
@@ -25,7 +25,7 @@ bool output_gate_wait(OutputGate *gate)
         QTAILQ_INSERT_TAIL(&waiting, gate, next);
         gate->waiting = true;
     }
-    /* asked again without a yes, it may be about newer output */
+    /* A repeated call may be about newer output. */
     gate->epoch = current_epoch;
     held_cb();
     return true;

@@ -1,9 +1,10 @@
 /*
- * Network tap of a VM that is protected by Kemari
+ * Output buffer for the network packets of a VM that Kemari protects
  *
- * A packet that the guest sends is shown to the world only when the checkpoint
- * that covers it has been acknowledged.  It sits on the network backends, so
- * it does not matter what kind of NIC the guest has.
+ * A packet from the guest leaves the host only after the standby has
+ * acknowledged the checkpoint that covers it.  This is the network buffering
+ * of Remus (Cully et al., NSDI 2008).  The filter sits on the backends, so it
+ * works with any NIC model.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
@@ -23,14 +24,14 @@
 
 #define TYPE_FILTER_KEMARI "filter-kemari"
 
-/* As much as the queues of the network layer hold. */
+/* This equals the queue length in net/queue.c. */
 #define FILTER_KEMARI_MAX_PACKETS 10000
-/* A packet may have 64 KiB: that many of those would be too much memory. */
+/* A packet may have 64 KiB, so the count alone would allow too much memory. */
 #define FILTER_KEMARI_MAX_BYTES (32 * MiB)
 
 OBJECT_DECLARE_SIMPLE_TYPE(FilterKemariState, FILTER_KEMARI)
 
-/* A packet that was saved; the name of its backend and its bytes follow. */
+/* The header of a saved packet.  The backend's name and the payload follow. */
 typedef struct QEMU_PACKED SavedPacket {
     uint32_t size;
     uint32_t flags;
@@ -55,9 +56,9 @@ struct FilterKemariState {
     QTAILQ_ENTRY(FilterKemariState) next;
 };
 
-/* All protected by BQL */
-static QTAILQ_HEAD(, FilterKemariState) taps =
-    QTAILQ_HEAD_INITIALIZER(taps);
+/* The BQL protects these variables. */
+static QTAILQ_HEAD(, FilterKemariState) filters =
+    QTAILQ_HEAD_INITIALIZER(filters);
 static FilterKemariHeldFunc *held_cb;
 static uint64_t current_epoch;
 static uint64_t dropped;
@@ -89,10 +90,11 @@ static ssize_t filter_kemari_receive_iov(NetFilterState *nf,
     s->held_bytes += size;
     trace_filter_kemari_hold(nf->netdev_id, packet->epoch, size);
     held_cb();
-    /* Taken: to the sender it is gone.  Zero would mean that it was not. */
+    /* Report the packet as consumed.  Zero would pass it on. */
     return MAX(size, 1);
 }
 
+/* Removes the packets up to @epoch from the buffer, and sends or drops them. */
 static void filter_kemari_flush(FilterKemariState *s, uint64_t epoch,
                                 bool send)
 {
@@ -112,7 +114,7 @@ static void filter_kemari_flush(FilterKemariState *s, uint64_t epoch,
             qemu_netfilter_pass_to_next(packet->sender, packet->flags, &iov, 1,
                                         nf);
             if (nf->netdev->info->type != NET_CLIENT_DRIVER_TAP) {
-                /* slirp may have a new socket, which nobody polls yet */
+                /* slirp may have opened a socket that is not polled yet. */
                 qemu_notify_event();
             }
         }
@@ -125,12 +127,12 @@ static void filter_kemari_setup(NetFilterState *nf, Error **errp)
     FilterKemariState *s = FILTER_KEMARI(nf);
 
     if (!held_cb) {
-        error_setg(errp, "only the protection of a VM makes a "
-                   TYPE_FILTER_KEMARI);
+        error_setg(errp, "only x-kemari can create an object of "
+                         "type " TYPE_FILTER_KEMARI);
         return;
     }
     QTAILQ_INIT(&s->held);
-    QTAILQ_INSERT_TAIL(&taps, s, next);
+    QTAILQ_INSERT_TAIL(&filters, s, next);
 }
 
 static void filter_kemari_cleanup(NetFilterState *nf)
@@ -138,16 +140,16 @@ static void filter_kemari_cleanup(NetFilterState *nf)
     FilterKemariState *s = FILTER_KEMARI(nf);
 
     if (!QTAILQ_IN_USE(s, next)) {
-        return; /* was never set up */
+        return; /* The setup has failed. */
     }
-    /* What nobody released must not get out, not even at the end. */
+    /* Uncommitted packets must never be sent, not even at exit. */
     filter_kemari_flush(s, UINT64_MAX, false);
-    QTAILQ_REMOVE(&taps, s, next);
+    QTAILQ_REMOVE(&filters, s, next);
 }
 
 /*
- * Held packets belong to the protection: with a tap that is gone or is not
- * asked, they would be lost, and later ones be seen before their checkpoint.
+ * If the user disabled or removed the filter, the buffered packets would be
+ * lost, and later ones would leave before their checkpoint.
  */
 static bool filter_kemari_may_change(NetFilterState *nf, Error **errp)
 {
@@ -179,8 +181,8 @@ static void filter_kemari_install_one(NICState *nic, void *opaque)
                           "held: ", netdev->name);
         }
         /*
-         * One that found the backend full is neither in the guest's queue nor
-         * in ours.  A VM that stops drops it, too.
+         * A packet that is queued for a full backend is neither in the guest's
+         * ring nor in our buffer.  Drop it, as vm_stop() does.
          */
         qemu_purge_queued_packets(qemu_get_subqueue(nic, i));
     }
@@ -209,7 +211,7 @@ void filter_kemari_release(uint64_t epoch)
 {
     FilterKemariState *s;
 
-    QTAILQ_FOREACH(s, &taps, next) {
+    QTAILQ_FOREACH(s, &filters, next) {
         filter_kemari_flush(s, epoch, true);
     }
 }
@@ -236,7 +238,7 @@ void filter_kemari_remove(void)
 {
     FilterKemariState *s, *tmp;
 
-    QTAILQ_FOREACH_SAFE(s, &taps, next, tmp) {
+    QTAILQ_FOREACH_SAFE(s, &filters, next, tmp) {
         filter_kemari_flush(s, UINT64_MAX, true);
         object_unparent(OBJECT(s));
     }
@@ -247,7 +249,7 @@ void filter_kemari_save(GByteArray *to, size_t max)
     FilterKemariState *s;
     HeldPacket *packet;
 
-    QTAILQ_FOREACH(s, &taps, next) {
+    QTAILQ_FOREACH(s, &filters, next) {
         const char *name = NETFILTER(s)->netdev_id;
 
         QTAILQ_FOREACH(packet, &s->held, next) {
@@ -268,9 +270,12 @@ void filter_kemari_save(GByteArray *to, size_t max)
     }
 }
 
-/* The first packet of @data, and what is behind it; NULL: malformed. */
-static const uint8_t *next_saved(const uint8_t *data, size_t len,
-                                 SavedPacket *head)
+/*
+ * Parses the first packet of @data into @head.  Returns the start of the next
+ * packet, or NULL if @data is malformed.
+ */
+static const uint8_t *parse_saved_packet(const uint8_t *data, size_t len,
+                                         SavedPacket *head)
 {
     if (len < sizeof(*head)) {
         return NULL;
@@ -293,7 +298,7 @@ bool filter_kemari_check(const uint8_t *data, size_t len)
     SavedPacket head;
 
     while (data && data < end) {
-        data = next_saved(data, end - data, &head);
+        data = parse_saved_packet(data, end - data, &head);
     }
     return data == end;
 }
@@ -307,14 +312,14 @@ void filter_kemari_resend(const uint8_t *data, size_t len)
         g_autofree char *name = NULL;
         NetClientState *netdev;
 
-        next = next_saved(data, end - data, &head);
+        next = parse_saved_packet(data, end - data, &head);
         if (!next) {
-            return; /* filter_kemari_check() was not asked */
+            return; /* filter_kemari_check() rejects such data. */
         }
         name = g_strndup((char *)data + sizeof(head), head.name_len);
         netdev = qemu_find_netdev(name);
         if (!netdev || !netdev->peer) {
-            continue; /* the two sides are of one configuration */
+            continue; /* Both sides should have the same backends. */
         }
         trace_filter_kemari_resend(name, head.size);
         if (head.flags & QEMU_NET_PACKET_FLAG_RAW) {
@@ -330,7 +335,7 @@ unsigned filter_kemari_held(void)
     FilterKemariState *s;
     unsigned n = 0;
 
-    QTAILQ_FOREACH(s, &taps, next) {
+    QTAILQ_FOREACH(s, &filters, next) {
         n += s->n_held;
     }
     return n;
@@ -341,6 +346,7 @@ uint64_t filter_kemari_dropped(void)
     return dropped;
 }
 
+/* The signature of class_init changed after QEMU 10.0. */
 #if QEMU_VERSION_MAJOR == 10 && QEMU_VERSION_MINOR == 0
 typedef void KemariClassData;
 #else

@@ -7,7 +7,7 @@ LINK_MBIT = 400
 STAGING = 64 << 20
 # This is what QEMU needs for itself. The primary also has translated code.
 OVERHEAD_KIB = {"standby": 48 << 10, "primary": 160 << 10}
-DELTA_CACHE_KIB = 32 << 10  # See kemari-diff.c.
+DELTA_CACHE_KIB = 32 << 10  # See kemari/delta.c.
 
 
 def configure(pair, policy):

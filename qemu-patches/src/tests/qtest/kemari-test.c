@@ -562,7 +562,7 @@ static void test_orders(void)
     assert_refused(qtest_qmp_assert_failure_ref(
         p.standby.qts, "{ 'execute': 'x-kemari-takeover', 'arguments': {"
         " 'instance': %s, 'generation': 1 } }", STANDBY),
-        "generation 1 is over");
+        "generation 1 is stale");
     assert_refused(qtest_qmp_assert_failure_ref(
         p.standby.qts, "{ 'execute': 'x-kemari-takeover', 'arguments': {"
         " 'instance': %s, 'generation': 9 } }", PRIMARY), "not " PRIMARY);

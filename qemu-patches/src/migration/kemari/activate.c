@@ -1,0 +1,202 @@
+/*
+ * Kemari: activation of the disk images at a takeover
+ *
+ * The standby has the only copy of the guest's RAM, so it waits for the images
+ * without a timeout.  An image may stay locked until the old primary has
+ * exited, or until its lease expires (90 s with NFS).  The storage server may
+ * also have failed together with the primary.
+ *
+ * Activation may read the image, which blocks the main loop, and a read error
+ * closes the image permanently.  So each image is first probed with an
+ * asynchronous read.  Meanwhile the monitor responds, and reports the image.
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#include "qemu/osdep.h"
+#include "block/block_int.h"
+#include "migration/misc.h"
+#include "qapi/error.h"
+#include "qemu/main-loop.h"
+#include "qemu/memalign.h"
+#include "qemu/timer.h"
+#include "system/block-backend.h"
+#include "activate.h"
+#include "devices.h"
+#include "images.h"
+#include "state.h"
+
+/*
+ * Retry every millisecond for ACTIVATE_SOON_MS, then every ACTIVATE_RETRY_MS.
+ */
+#define ACTIVATE_SOON_MS 2000
+#define ACTIVATE_RETRY_MS 50
+
+#define PROBE_BYTES 4096
+
+typedef struct KemariProbe {
+    BlockBackend *blk;
+    char *disk;
+    uint8_t *buf;
+    QEMUIOVector qiov;
+    bool reading;
+    int ret;
+} KemariProbe;
+
+/* Protected by BQL */
+static struct {
+    int64_t begin_us;
+    unsigned tries;
+    GPtrArray *probes;
+    QEMUTimer *timer;
+    char *why;                  /* the last reported cause of the delay */
+    KemariActivateDoneFunc *done;
+} activation;
+
+static void probe_free(void *opaque)
+{
+    KemariProbe *probe = opaque;
+
+    blk_unref(probe->blk);
+    qemu_iovec_destroy(&probe->qiov);
+    qemu_vfree(probe->buf);
+    g_free(probe->disk);
+    g_free(probe);
+}
+
+static void probe_cb(void *opaque, int ret)
+{
+    KemariProbe *probe = opaque;
+
+    probe->reading = false;
+    probe->ret = ret;
+    timer_mod(activation.timer, 0);
+}
+
+static void start_probe(KemariProbe *probe)
+{
+    probe->reading = true;
+    blk_aio_preadv(probe->blk, 0, &probe->qiov, 0, probe_cb, probe);
+}
+
+/*
+ * Probes the node below the image format through a separate BlockBackend.  The
+ * device's backend would wait for the activation.
+ */
+static void add_probe(BlockBackend *disk)
+{
+    BlockDriverState *bs = blk_bs(disk);
+    KemariProbe *probe;
+    BlockBackend *blk;
+
+    bdrv_graph_rdlock_main_loop();
+    bs = bs->file ? bs->file->bs : bs;
+    bdrv_graph_rdunlock_main_loop();
+    if (bs->total_sectors * BDRV_SECTOR_SIZE < PROBE_BYTES) {
+        return;
+    }
+    blk = blk_new(bdrv_get_aio_context(bs), 0, BLK_PERM_ALL);
+    if (blk_insert_bs(blk, bs, NULL) < 0) {
+        blk_unref(blk);
+        return;
+    }
+    probe = g_new0(KemariProbe, 1);
+    probe->blk = blk;
+    probe->disk = g_strdup(kemari_blk_name(disk));
+    probe->buf = blk_blockalign(blk, PROBE_BYTES);
+    qemu_iovec_init(&probe->qiov, 1);
+    qemu_iovec_add(&probe->qiov, probe->buf, PROBE_BYTES);
+    g_ptr_array_add(activation.probes, probe);
+    start_probe(probe);
+}
+
+/*
+ * Restarts failed probes.  Returns a new description of an image that is not
+ * ready, or NULL.
+ */
+static char *poll_probes(void)
+{
+    char *why = NULL;
+
+    for (unsigned i = 0; i < activation.probes->len; i++) {
+        KemariProbe *probe = activation.probes->pdata[i];
+
+        if (probe->reading) {
+            g_free(why);
+            why = g_strdup_printf("'%s' is not responding", probe->disk);
+        } else if (probe->ret < 0) {
+            if (!why) {
+                why = g_strdup_printf("'%s': %s", probe->disk,
+                                      strerror(-probe->ret));
+            }
+            start_probe(probe);
+        }
+    }
+    return why;
+}
+
+/* Returns true if an error has closed an image.  Retrying cannot reopen it. */
+static bool has_closed_image(void)
+{
+    BlockBackend *blk;
+
+    for (blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
+        if (blk_bs(blk) && !blk_bs(blk)->drv) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void try_activate(void *opaque)
+{
+    int64_t waited_ms = (g_get_monotonic_time() - activation.begin_us) / 1000;
+    bool soon = waited_ms < ACTIVATE_SOON_MS;
+    g_autofree char *why = poll_probes();
+    Error *err = NULL;
+
+    if (!why) {
+        activation.tries++;
+        if (migration_block_activate(&err)) {
+            g_ptr_array_set_size(activation.probes, 0);
+            activation.done(activation.tries, NULL);
+            return;
+        }
+        why = g_strdup(error_get_pretty(err));
+        error_free(err);
+        if (has_closed_image()) {
+            g_ptr_array_set_size(activation.probes, 0);
+            activation.done(activation.tries, why);
+            return;
+        }
+    }
+    if (!soon && g_strcmp0(why, activation.why)) {
+        g_free(activation.why);
+        activation.why = g_steal_pointer(&why);
+        kemari_set_state(KEMARI_ROLE_STANDBY, KEMARI_STATE_TAKING_OVER,
+                         "waiting for an image: %s", activation.why);
+    }
+    timer_mod(activation.timer, qemu_clock_get_ms(QEMU_CLOCK_REALTIME) +
+                                (soon ? 1 : ACTIVATE_RETRY_MS));
+}
+
+void kemari_activate_images(KemariActivateDoneFunc *done)
+{
+    BlockBackend *blk;
+
+    activation.begin_us = g_get_monotonic_time();
+    activation.tries = 0;
+    activation.done = done;
+    g_clear_pointer(&activation.why, g_free);
+    if (!activation.timer) {
+        activation.timer = timer_new_ms(QEMU_CLOCK_REALTIME, try_activate,
+                                        NULL);
+        activation.probes = g_ptr_array_new_with_free_func(probe_free);
+    }
+    for (blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
+        if (kemari_blk_needs_write_through(blk)) {
+            add_probe(blk);
+        }
+    }
+    try_activate(NULL);
+}

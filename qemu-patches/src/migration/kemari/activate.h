@@ -1,0 +1,21 @@
+/*
+ * Kemari: activation of the disk images at a takeover
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#ifndef MIGRATION_KEMARI_ACTIVATE_H
+#define MIGRATION_KEMARI_ACTIVATE_H
+
+/* Reports the end of the activation.  @why is NULL on success. */
+typedef void KemariActivateDoneFunc(unsigned tries, const char *why);
+
+/**
+ * kemari_activate_images:
+ *
+ * Activate all images, retrying until that succeeds or becomes impossible.
+ * Then call @done, possibly before returning.  Called in the main loop.
+ */
+void kemari_activate_images(KemariActivateDoneFunc *done);
+
+#endif

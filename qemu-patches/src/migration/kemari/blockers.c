@@ -1,0 +1,134 @@
+/*
+ * Kemari: blockers for changes of a protected VM's block graph
+ *
+ * A snapshot or a mirror on one side would leave the other with a stale image,
+ * or switch to a format whose writes do not survive a host failure.
+ *
+ * Management also relies on the images while there is no pair, because it
+ * boots the VM from the files that it knows.  So with the property
+ * x-kemari-pin-disks, writable disks keep their images until QEMU exits.
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#include "qemu/osdep.h"
+#include "block/block_int.h"
+#include "hw/qdev-core.h"
+#include "migration/kemari.h"
+#include "migration/migration.h"
+#include "migration/misc.h"
+#include "qapi/error.h"
+#include "qemu/main-loop.h"
+#include "system/block-backend.h"
+#include "blockers.h"
+#include "images.h"
+
+/* Protected by BQL.  The list holds a reference to each node. */
+static GSList *blocked;
+static Error *reason;
+
+static void GRAPH_RDLOCK block_node(BlockDriverState *bs)
+{
+    BdrvChild *child;
+
+    if (g_slist_find(blocked, bs)) {
+        return;
+    }
+    bdrv_ref(bs);
+    blocked = g_slist_prepend(blocked, bs);
+    bdrv_op_block_all(bs, reason);
+    QLIST_FOREACH(child, &bs->children, next) {
+        block_node(child->bs);
+    }
+}
+
+void kemari_blockers_add(void)
+{
+    BlockBackend *blk;
+
+    if (!reason) {
+        error_setg(&reason, "the VM is protected (x-kemari)");
+    }
+    bdrv_graph_rdlock_main_loop();
+    for (blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
+        if (blk_get_attached_dev(blk) && blk_bs(blk)) {
+            block_node(blk_bs(blk));
+        }
+    }
+    bdrv_graph_rdunlock_main_loop();
+}
+
+void kemari_blockers_remove(void)
+{
+    while (blocked) {
+        BlockDriverState *bs = blocked->data;
+
+        blocked = g_slist_delete_link(blocked, blocked);
+        bdrv_op_unblock_all(bs, reason);
+        bdrv_unref(bs);
+    }
+}
+
+static bool is_pinned(BlockBackend *blk)
+{
+    return blk_get_attached_dev(blk) && blk_bs(blk) &&
+           blk_supports_write_perm(blk) &&
+           migrate_get_current()->kemari_pin_disks;
+}
+
+static void set_pinned_error(BlockBackend *blk, Error **errp)
+{
+    error_setg(errp, "disk '%s': the writable disks of this VM are pinned to "
+               "their images, also while it has no standby "
+               "(x-kemari-pin-disks): shut the VM down to change them",
+               kemari_blk_name(blk));
+}
+
+static bool GRAPH_RDLOCK uses_node(BlockDriverState *top, BlockDriverState *bs)
+{
+    BdrvChild *child;
+
+    QLIST_FOREACH(child, &top->children, next) {
+        if (uses_node(child->bs, bs)) {
+            return true;
+        }
+    }
+    return top == bs;
+}
+
+/* Op blockers would miss the filter that a backup job puts on top of a disk. */
+bool migration_check_node_unpinned(BlockDriverState *bs, Error **errp)
+{
+    BlockBackend *blk;
+
+    GRAPH_RDLOCK_GUARD_MAINLOOP();
+
+    for (blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
+        if (is_pinned(blk) && uses_node(blk_bs(blk), bs)) {
+            set_pinned_error(blk, errp);
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool contains_device(const DeviceState *top, const DeviceState *dev)
+{
+    while (dev && dev != top) {
+        dev = dev->parent_bus ? dev->parent_bus->parent : NULL;
+    }
+    return dev == top;
+}
+
+bool migration_check_device_unpinned(const DeviceState *dev, Error **errp)
+{
+    BlockBackend *blk;
+
+    for (blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
+        if (is_pinned(blk) && contains_device(dev, blk_get_attached_dev(blk))) {
+            set_pinned_error(blk, errp);
+            return false;
+        }
+    }
+    return true;
+}

@@ -1,0 +1,21 @@
+/*
+ * Kemari: blockers for changes of a protected VM's block graph
+ *
+ * migration/kemari.h declares kemari_blockers_remove().  Both functions are
+ * called with the BQL held.
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#ifndef MIGRATION_KEMARI_BLOCKERS_H
+#define MIGRATION_KEMARI_BLOCKERS_H
+
+/**
+ * kemari_blockers_add:
+ *
+ * Block all operations on the nodes of all disks.  This includes removable
+ * media, because the standby would keep the old medium.
+ */
+void kemari_blockers_add(void);
+
+#endif

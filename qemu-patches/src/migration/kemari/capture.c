@@ -1,0 +1,492 @@
+/*
+ * Kemari: capture of a checkpoint on the primary
+ *
+ * The guest is frozen while its dirty pages and its device state are copied to
+ * the staging buffer.  It runs again while the buffer is sent.  Unlike
+ * vm_stop(), a freeze neither drains the disks nor changes the run state.
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#include "qemu/osdep.h"
+#include "exec/target_page.h"
+#include "migration/global_state.h"
+#include "migration/misc.h"
+#include "migration/qemu-file.h"
+#include "migration/ram.h"
+#include "migration/savevm.h"
+#include "migration/trace.h"
+#include "net/filter-kemari.h"
+#include "qapi/error.h"
+#include "qemu/main-loop.h"
+#include "qemu/rcu.h"
+#include "qemu/units.h"
+#include "system/cpus.h"
+#include "system/kvm.h"
+#include "system/runstate.h"
+#include "capture.h"
+#include "checkpoint.h"
+#include "compat.h"
+#include "heartbeat.h"
+#include "iothreads.h"
+#include "journal.h"
+#include "output.h"
+#include "overload.h"
+#include "poweroff.h"
+#include "primary.h"
+#include "resync.h"
+#include "state.h"
+#include "stats.h"
+#include "trigger.h"
+#include "wire.h"
+
+/*
+ * Since this stream version, checkpoints during a resync may omit dirty pages.
+ */
+#define KEMARI_PARTIAL_VERSION 17
+
+/*
+ * The polling interval while the main loop handles a reset or a similar
+ * request
+ */
+#define KEMARI_TRANSITION_RETRY_US 500
+
+/*
+ * With more than KEMARI_LIVE_PAGES dirty pages, the guest keeps running while
+ * they are copied, as in pre-copy migration.  This repeats while the number
+ * shrinks, for at most KEMARI_LIVE_ROUNDS rounds.
+ */
+#define KEMARI_LIVE_PAGES 512
+#define KEMARI_LIVE_ROUNDS 8
+
+/* Copies a page to the staging buffer, over any copy from an earlier round. */
+static void add_page(void *opaque, uint32_t block, uint64_t page,
+                     const void *host)
+{
+    KemariCheckpoint *c = opaque;
+    size_t page_size = qemu_target_page_size();
+    uint8_t *to = kemari_checkpoint_find_page(c, block, page);
+
+    if (!to) {
+        if (c->n_pages == c->max_pages) {
+            c->full = true;
+            return;
+        }
+        c->slot[c->first[block] + page] = c->n_pages;
+        c->table[c->n_pages] = cpu_to_be64(KEMARI_PAGE(block, page));
+        to = c->pages + c->n_pages * page_size;
+        qatomic_set(&c->n_pages, c->n_pages + 1);
+    }
+    memcpy(to, host, page_size);
+}
+
+bool kemari_capture_init(KemariCheckpoint *c, Error **errp)
+{
+    g_autoptr(GArray) first = g_array_new(false, false, sizeof(uint64_t));
+    RAMBlock *rb;
+
+    WITH_RCU_READ_LOCK_GUARD() {
+        uint64_t n = 0;
+
+        RAMBLOCK_FOREACH_NOT_IGNORED(rb) {
+            g_array_append_val(first, n);
+            n += rb->max_length / qemu_target_page_size();
+        }
+        c->slots = n;
+    }
+    c->slot = mmap(NULL, c->slots * sizeof(uint32_t), PROT_READ | PROT_WRITE,
+                   MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+    if (c->slot == MAP_FAILED) {
+        c->slots = 0;
+        error_setg_errno(errp, errno,
+                         "cannot allocate the checkpoint's page index");
+        return false;
+    }
+    c->first = (uint64_t *)g_array_free(g_steal_pointer(&first), false);
+    return true;
+}
+
+/*
+ * Returns true if a takeover from this checkpoint should start the guest.
+ * After an I/O error, the standby retries the failed request over its own
+ * storage path.  A suspended (S3) guest stays suspended and can be woken;
+ * vm_start() sees that in the loaded state.
+ */
+static bool guest_should_run(void)
+{
+    return runstate_is_live(runstate_get()) ||
+           runstate_check(RUN_STATE_IO_ERROR);
+}
+
+static bool save_devices(KemariCheckpoint *c, QIOChannelBuffer *bioc,
+                         QEMUFile *f)
+{
+    int ret;
+
+    qio_channel_io_seek(QIO_CHANNEL(bioc), 0, 0, NULL);
+    bioc->usage = 0;
+    if (!(c->flags & KEMARI_CKPT_FINAL) && !kemari_poweroff_is_deferred()) {
+        global_state_store();
+    }
+    migration_set_in_checkpoint(true);
+    ret = qemu_save_device_state(f);
+    migration_set_in_checkpoint(false);
+    if (ret < 0 || qemu_fflush(f) < 0) {
+        return false;
+    }
+    c->device = bioc->data;
+    c->device_len = bioc->usage;
+    return true;
+}
+
+/* Stops the guest for a handover, and drains the writes that were released. */
+static void stop_for_handover(void)
+{
+    if (!runstate_check(RUN_STATE_FINISH_MIGRATE)) {
+        kemari_primary.was_running = guest_should_run();
+        kemari_primary.run_state = runstate_get();
+        global_state_store();
+    }
+    filter_kemari_listen(false);
+    vm_stop_force_state(RUN_STATE_FINISH_MIGRATE);
+    if (runstate_is_live(runstate_get())) {
+        /*
+         * While the BQL was dropped, kemari_primary_release() started the VM
+         * before the devices were notified of the stop.  Repeat both
+         * notifications in the right order.
+         */
+        vm_stop(RUN_STATE_PAUSED);
+        vm_start();
+    }
+}
+
+/*
+ * Copies the dirty pages while the guest runs.  A page is marked clean before
+ * it is read, so a concurrent write makes the next round copy it again.
+ *
+ * Drops the BQL, so any state may have changed on return.
+ */
+static void copy_pages_live(KemariCheckpoint *c)
+{
+    bql_unlock();
+    ram_checkpoint_foreach_dirty(add_page, c, c->max_pages - c->n_pages);
+    bql_lock();
+}
+
+/*
+ * Returns true if a guest page has been poisoned by a memory error.  The
+ * standby still has the intact page, and any reaction of the guest is still
+ * held, so no further checkpoint may be taken.  Called with the BQL held and
+ * the vCPUs paused.
+ *
+ * Reading a page whose error is not yet known kills this process, which also
+ * leads to a takeover.
+ */
+static bool detect_memory_error(Error **errp)
+{
+    if (!kvm_hwpoisoned_mem()) {
+        return false;
+    }
+    error_setg(errp, "guest memory has an uncorrected error");
+    if (kemari.state == KEMARI_STATE_IN_SYNC ||
+        kemari.state == KEMARI_STATE_PROTECTED ||
+        kemari.state == KEMARI_STATE_HANDING_OVER) {
+        kemari_set_state(KEMARI_ROLE_PRIMARY, KEMARI_STATE_MEMORY_LOST,
+                         "guest memory has an uncorrected error; checkpoint "
+                         "%" PRIu64 " was the last",
+                         stat64_get(&kemari.checkpoint));
+    }
+    return true;
+}
+
+/*
+ * After an internal error, the machine's state may be inconsistent and must
+ * not be sent.  Wait without heartbeats: unless the guest is reset, the
+ * standby times out and keeps the previous checkpoint.
+ *
+ * Returns true if it has waited, and so has dropped the BQL.
+ */
+static bool wait_while_internal_error(void)
+{
+    bool stuck = false;
+
+    while (runstate_check(RUN_STATE_INTERNAL_ERROR) && kemari.ioc &&
+           (kemari.state == KEMARI_STATE_IN_SYNC ||
+            kemari.state == KEMARI_STATE_PROTECTED)) {
+        stuck = true;
+        kemari_heartbeat_suppress(true);
+        bql_unlock();
+        kemari_trigger_wait(KEMARI_INTERVAL_DEFAULT_MS);
+        bql_lock();
+    }
+    kemari_heartbeat_suppress(false);
+    return stuck;
+}
+
+/*
+ * Waits until the main loop has completed a requested reset, shutdown or
+ * similar transition.  The main loop may drop the BQL halfway, and that state
+ * must not be captured.  Nor may a pending request: it is only a flag in this
+ * process, so after a takeover the guest would wait for it forever.
+ *
+ * Drops the BQL.  This cannot deadlock, because the main loop never waits for
+ * a checkpoint.  If QEMU is exiting, no further checkpoint is taken.
+ */
+static void wait_for_transition(void)
+{
+    while (qemu_system_transition_due()) {
+        bql_unlock();
+        g_usleep(KEMARI_TRANSITION_RETRY_US);
+        bql_lock();
+    }
+}
+
+/* The freeze for one checkpoint.  Times are from g_get_monotonic_time(). */
+typedef struct KemariFreeze {
+    CPUFrozenTicks ticks;
+    bool frozen;                /* vm_thaw() is still due. */
+    int64_t since_us;
+    int64_t before_us;          /* total duration of the earlier freezes */
+    int64_t copied_us, saved_us;
+} KemariFreeze;
+
+/*
+ * Restores only the clocks.  The code that stops the VM also resumes the
+ * vCPUs.
+ */
+static void thaw_clocks_only(KemariFreeze *fz)
+{
+    if (fz->frozen) {
+        cpu_thaw_ticks(&fz->ticks);
+        fz->frozen = false;
+    }
+}
+
+/* Lets the guest run until the next attempt at this checkpoint. */
+static void thaw_for_retry(KemariFreeze *fz)
+{
+    if (fz->frozen) {
+        vm_thaw(&fz->ticks);
+        fz->frozen = false;
+    }
+    fz->before_us += g_get_monotonic_time() - fz->since_us;
+}
+
+/*
+ * Freezes the guest, unless it is stopped.  Returns false if the caller must
+ * retry, because the run state changed or a transition was requested while the
+ * BQL was dropped.
+ */
+static bool try_freeze(KemariCheckpoint *c, KemariFreeze *fz)
+{
+    wait_for_transition();
+    kemari_overload_set_phase(KEMARI_PHASE_CAPTURING, c);
+    fz->since_us = g_get_monotonic_time();
+    fz->frozen = vm_freeze(&fz->ticks);
+    c->flags = fz->frozen || guest_should_run() ? KEMARI_CKPT_RUNNING : 0;
+    /*
+     * An outstanding acknowledgement would release writes after the last
+     * checkpoint.
+     */
+    if (kemari_primary.handover && !kemari_primary.n_in_flight &&
+        !qemu_system_transition_due()) {
+        /* The vCPUs are paused, so the guest cannot request a transition. */
+        thaw_clocks_only(fz);
+        stop_for_handover();
+        c->flags = KEMARI_CKPT_FINAL;
+        c->flags |= kemari_primary.was_running ? KEMARI_CKPT_RUNNING : 0;
+    }
+    if (!fz->frozen) {
+        /*
+         * Fetch the registers now, as vm_freeze() does: this may drop the BQL.
+         */
+        cpu_synchronize_all_states();
+        if (runstate_is_live(runstate_get())) {
+            return false; /* A monitor command has resumed the VM. */
+        }
+        if (wait_while_internal_error()) {
+            return false;
+        }
+    }
+    if (qemu_system_transition_due()) {
+        /*
+         * The request arrived while the BQL was dropped.  Leave the vCPUs
+         * paused, as the main loop may need that.  The next attempt pauses
+         * them again, or finds the VM stopped.
+         */
+        thaw_clocks_only(fz);
+        fz->before_us += g_get_monotonic_time() - fz->since_us;
+        return false;
+    }
+    return true;
+}
+
+/*
+ * Freezes the guest, parks the iothreads, and starts output buffering when it
+ * is due.  May drop the BQL.  Returns false if no checkpoint can be taken.
+ */
+static bool quiesce(KemariCheckpoint *c, KemariFreeze *fz, Error **errp)
+{
+    for (;;) {
+        while (!try_freeze(c, fz)) {
+            /* Retry. */
+        }
+        if (!kemari.ioc) {
+            return false; /* The stream was closed meanwhile. */
+        }
+        if (detect_memory_error(errp)) {
+            return false;
+        }
+        if (kemari_iothreads_park()) {
+            kemari_output_start_journal();
+            /*
+             * Output is not held for the first checkpoint or during a resync,
+             * because the standby cannot take over yet.
+             */
+            return !c->seq || kemari_primary.resync ||
+                   kemari_primary.buffering ||
+                   kemari_output_start_buffering(errp);
+        }
+        /* An iothread may be waiting for the BQL, so drop it. */
+        kemari_overload_set_phase(KEMARI_PHASE_IDLE, NULL);
+        thaw_for_retry(fz);
+        while (!kemari_iothreads_wait()) {
+            if (!kemari.ioc) {
+                return false;
+            }
+        }
+    }
+}
+
+/*
+ * No takeover is possible during a resync, so a checkpoint may omit dirty
+ * pages.
+ */
+static bool may_be_partial(void)
+{
+    return kemari_primary.resync && kemari.version >= KEMARI_PARTIAL_VERSION;
+}
+
+void kemari_capture_unthrottle(void)
+{
+    if (may_be_partial()) {
+        BQL_LOCK_GUARD();
+        kemari_overload_set_phase(KEMARI_PHASE_RESYNC, NULL);
+    }
+}
+
+/*
+ * Saves the remaining dirty pages, the device state and the held packets, and
+ * starts a new epoch.  The guest is quiesced and the dirty log is
+ * synchronized.  The BQL stays held, so RAM and device state are consistent.
+ */
+static bool capture_frozen(KemariCheckpoint *c, QIOChannelBuffer *bioc,
+                           QEMUFile *f, KemariFreeze *fz, Error **errp)
+{
+    bool ok;
+
+    ram_checkpoint_foreach_dirty(add_page, c,
+                                 c->seq && may_be_partial() ?
+                                     c->max_pages - c->n_pages :
+                                     UINT64_MAX);
+    kemari_primary.partial = kemari_primary.resync && ram_checkpoint_pending();
+    fz->copied_us = g_get_monotonic_time();
+    ok = !c->full && save_devices(c, bioc, f);
+    fz->saved_us = g_get_monotonic_time();
+    if (c->full) {
+        /* The standby's buffer is no larger. */
+        error_setg(errp,
+                   "overload: the guest's dirty pages overflowed the staging "
+                   "buffer of %" PRIu64 " MiB",
+                   kemari.staging / MiB);
+        return false;
+    }
+    if (!ok) {
+        error_setg(errp, "cannot save the device state");
+    }
+    /*
+     * After a takeover from this checkpoint, the standby sends the held
+     * packets.
+     */
+    g_byte_array_set_size(c->held, 0);
+    filter_kemari_save(c->held, KEMARI_MAX_PACKETS);
+    c->packets = c->held->data;
+    c->packets_len = c->held->len;
+    if (ok && kemari_primary.journaling) {
+        /*
+         * Defer the records if pages are missing, because records refer to
+         * RAM.  Also defer them between the resync and the join: the vCPUs may
+         * be held then, and must not wait for the target's disks.
+         */
+        kemari_journal_cut(kemari_primary.partial ||
+                           (kemari_primary.resync &&
+                            kemari_resync_is_done(kemari_primary.resync)));
+    }
+    c->seq++;
+    kemari_output_begin_epoch();
+    kemari_trigger_clear();
+    kemari_overload_set_phase(KEMARI_PHASE_SENDING, c);
+    kemari_overload_renew_budget();
+    return ok;
+}
+
+/* Undoes quiesce(), even if that has failed. */
+static void unquiesce(KemariFreeze *fz)
+{
+    kemari_iothreads_unpark();
+    if (fz->frozen) {
+        vm_thaw(&fz->ticks);
+    }
+}
+
+bool kemari_capture_checkpoint(KemariCheckpoint *c, QIOChannelBuffer *bioc,
+                               QEMUFile *f, Error **errp)
+{
+    uint64_t dirty, before = UINT64_MAX;
+    KemariFreeze fz = { 0 };
+    int64_t quiesced_us = 0;
+    unsigned live = 0;
+    bool ok;
+
+    c->n_pages = 0;
+    c->n_sent = 0;
+    c->full = false;
+    while ((ok = quiesce(c, &fz, errp))) {
+        quiesced_us = g_get_monotonic_time();
+        dirty = ram_checkpoint_sync();
+        if (!fz.frozen || dirty <= KEMARI_LIVE_PAGES ||
+            live == KEMARI_LIVE_ROUNDS || dirty >= before - before / 4 ||
+            c->n_pages >= c->max_pages) {
+            break;
+        }
+        before = dirty;
+        live++;
+        kemari_overload_renew_budget();
+        kemari_iothreads_unpark();
+        thaw_for_retry(&fz);
+        copy_pages_live(c);
+        if (!kemari.ioc) {
+            return false; /* The stream was closed meanwhile. */
+        }
+    }
+    if (ok) {
+        bql_block_unlock(true);
+        ok = capture_frozen(c, bioc, f, &fz, errp);
+        bql_block_unlock(false);
+    }
+    unquiesce(&fz);
+    if (ok) {
+        int64_t now_us = g_get_monotonic_time();
+
+        c->large = live > 0;
+        kemari_stats_add_sample(&kemari.freeze,
+                                fz.before_us + now_us - fz.since_us);
+        trace_kemari_checkpoint(c->seq, live, fz.before_us,
+                                quiesced_us - fz.since_us,
+                                fz.copied_us - quiesced_us,
+                                fz.saved_us - fz.copied_us,
+                                now_us - fz.saved_us, c->n_pages,
+                                c->device_len);
+    }
+    return ok;
+}

@@ -1,0 +1,41 @@
+/*
+ * Kemari: capture of a checkpoint, in the primary's stream thread
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#ifndef MIGRATION_KEMARI_CAPTURE_H
+#define MIGRATION_KEMARI_CAPTURE_H
+
+#include "io/channel-buffer.h"
+#include "checkpoint.h"
+
+/**
+ * kemari_capture_init:
+ *
+ * Allocate the sender's page index of @c.  Only the parts for dirty pages ever
+ * use memory.  kemari_checkpoint_destroy() frees the index.
+ */
+bool kemari_capture_init(KemariCheckpoint *c, Error **errp);
+
+/**
+ * kemari_capture_unthrottle:
+ *
+ * During a resync, lift the limit on dirty pages until the next checkpoint.
+ * Called without the BQL.
+ */
+void kemari_capture_unthrottle(void);
+
+/**
+ * kemari_capture_checkpoint:
+ *
+ * Capture the next checkpoint into @c.  The device state is written through @f
+ * to @bioc, which keeps owning it.
+ *
+ * Called with the BQL held, and may drop it.  Returns false on an error, or
+ * without setting @errp if the stream was closed.
+ */
+bool kemari_capture_checkpoint(KemariCheckpoint *c, QIOChannelBuffer *bioc,
+                               QEMUFile *f, Error **errp);
+
+#endif

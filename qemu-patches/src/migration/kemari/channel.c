@@ -1,0 +1,191 @@
+/*
+ * Kemari: socket I/O with timeouts
+ *
+ * The channel is a non-blocking socket, with or without TLS.  With TLS, the
+ * socket does not show whether data is available: the session may have
+ * buffered some, or only half a record may have arrived.  So the channel is
+ * always tried first, and the socket is polled only if the channel would
+ * block.
+ *
+ * The stream thread reads and writes.  The heartbeat thread writes while the
+ * stream thread is not using the channel.  Other threads only call
+ * qio_channel_shutdown(), which ends all waits.
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#include "qemu/osdep.h"
+#include <netinet/tcp.h>
+#include <poll.h>
+#include <sys/ioctl.h>
+#ifdef CONFIG_LINUX
+#include <linux/sockios.h>
+#endif
+#include "io/channel-socket.h"
+#include "io/channel-tls.h"
+#include "qapi/error.h"
+#include "qemu/iov.h"
+#include "qemu/timer.h"
+#include "channel.h"
+#include "state.h"
+
+static QIOChannelSocket *get_socket(QIOChannel *ioc)
+{
+    QIOChannelTLS *tls = (QIOChannelTLS *)
+        object_dynamic_cast(OBJECT(ioc), TYPE_QIO_CHANNEL_TLS);
+
+    return (QIOChannelSocket *)
+        object_dynamic_cast(OBJECT(tls ? tls->master : ioc),
+                            TYPE_QIO_CHANNEL_SOCKET);
+}
+
+bool kemari_channel_setup(QIOChannel *ioc, Error **errp)
+{
+    QIOChannelSocket *sioc = get_socket(ioc);
+    unsigned ms = kemari.timeout_ms;
+    Error *err = NULL;
+
+    if (!sioc) {
+        error_setg(errp, "the stream must be a socket, with or without TLS");
+        return false;
+    }
+    qio_channel_set_blocking(ioc, false, &err);
+    if (err) {
+        error_propagate(errp, err);
+        return false;
+    }
+    qio_channel_set_delay(ioc, false);
+    /* Also time out data that the peer's kernel does not acknowledge. */
+    setsockopt(sioc->fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &ms, sizeof(ms));
+    return true;
+}
+
+int kemari_channel_fd(QIOChannel *ioc)
+{
+    return get_socket(ioc)->fd;
+}
+
+int kemari_channel_queued(QIOChannel *ioc)
+{
+    int queued = 0;
+
+#ifdef SIOCOUTQ
+    ioctl(get_socket(ioc)->fd, SIOCOUTQ, &queued);
+#endif
+    return queued;
+}
+
+uint32_t kemari_channel_silent_ms(QIOChannel *ioc)
+{
+    struct pollfd pfd = { .fd = get_socket(ioc)->fd, .events = POLLIN };
+    int64_t now_us = g_get_monotonic_time();
+    int64_t since_us = poll(&pfd, 1, 0) ? 0 : stat64_get(&kemari.waiting_us);
+
+    return since_us ? MAX(now_us - since_us, 0) / 1000 : 0;
+}
+
+bool kemari_channel_await_input(QIOChannel *ioc, int64_t end_us)
+{
+    GPollFD pfd = { .fd = get_socket(ioc)->fd, .events = G_IO_IN };
+
+    return qemu_poll_ns(&pfd, 1,
+                        MAX(end_us - g_get_monotonic_time(), 0) * SCALE_US);
+}
+
+/* Waits for POLLIN or POLLOUT.  Fails after the stream's timeout. */
+static bool wait_for(QIOChannel *ioc, short event, Error **errp)
+{
+    struct pollfd pfd = {
+        .fd = get_socket(ioc)->fd,
+        .events = event,
+    };
+    int64_t end = g_get_monotonic_time() + kemari.timeout_ms * 1000LL;
+    int64_t left;
+    int n;
+
+    if (event == POLLIN) {
+        stat64_set(&kemari.waiting_us, g_get_monotonic_time());
+    }
+    do {
+        left = MAX(0, (end - g_get_monotonic_time() + 999) / 1000);
+        n = poll(&pfd, 1, left);
+    } while (n < 0 && errno == EINTR);
+    stat64_set(&kemari.waiting_us, 0);
+    if (n == 0) {
+        error_setg(errp, event == POLLIN ?
+                   "the peer has been silent for %" PRIu32 " ms" :
+                   "the peer has accepted no data for %" PRIu32 " ms",
+                   kemari.timeout_ms);
+    }
+    return n != 0;
+}
+
+#define KEMARI_MAX_IOV 8
+
+typedef ssize_t KemariTransfer(QIOChannel *ioc, const struct iovec *iov,
+                               size_t niov, Error **errp);
+
+/*
+ * Transfers all of @iov.  The timeout applies to each wait, so it also detects
+ * a peer that stops in the middle of a message.
+ */
+static bool transfer_all(QIOChannel *ioc, const struct iovec *iov,
+                         unsigned niov, KemariTransfer *transfer, short event,
+                         Error **errp)
+{
+    struct iovec left[KEMARI_MAX_IOV], *at = left;
+    unsigned n_left = 0;
+    ssize_t n;
+
+    g_assert(niov <= KEMARI_MAX_IOV);
+    for (unsigned i = 0; i < niov; i++) {
+        if (iov[i].iov_len) { /* TLS treats an empty element as an error. */
+            left[n_left++] = iov[i];
+        }
+    }
+    while (n_left) {
+        n = transfer(ioc, at, n_left, errp);
+        if (n == QIO_CHANNEL_ERR_BLOCK) {
+            if (!wait_for(ioc, event, errp)) {
+                return false;
+            }
+            continue;
+        }
+        if (n < 0) {
+            return false;
+        }
+        if (n == 0) {
+            error_setg(errp, "the peer closed the stream");
+            return false;
+        }
+        iov_discard_front(&at, &n_left, n);
+    }
+    return true;
+}
+
+bool kemari_channel_recv_iov(QIOChannel *ioc, const struct iovec *iov,
+                             unsigned niov, Error **errp)
+{
+    return transfer_all(ioc, iov, niov, qio_channel_readv, POLLIN, errp);
+}
+
+bool kemari_channel_send_iov(QIOChannel *ioc, const struct iovec *iov,
+                             unsigned niov, Error **errp)
+{
+    return transfer_all(ioc, iov, niov, qio_channel_writev, POLLOUT, errp);
+}
+
+bool kemari_channel_recv(QIOChannel *ioc, void *buf, size_t size, Error **errp)
+{
+    struct iovec iov = { buf, size };
+
+    return kemari_channel_recv_iov(ioc, &iov, 1, errp);
+}
+
+bool kemari_channel_send(QIOChannel *ioc, const void *buf, size_t size,
+                         Error **errp)
+{
+    struct iovec iov = { (void *)buf, size };
+
+    return kemari_channel_send_iov(ioc, &iov, 1, errp);
+}

@@ -1,0 +1,83 @@
+/*
+ * Kemari: socket I/O with timeouts
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#ifndef MIGRATION_KEMARI_CHANNEL_H
+#define MIGRATION_KEMARI_CHANNEL_H
+
+#include "io/channel.h"
+
+/**
+ * kemari_channel_setup:
+ *
+ * Make @ioc non-blocking, and set its TCP options.  Fails unless @ioc is a
+ * socket, with or without TLS.
+ */
+bool kemari_channel_setup(QIOChannel *ioc, Error **errp);
+
+/**
+ * kemari_channel_fd:
+ *
+ * Returns the socket's file descriptor, which @ioc keeps owning.
+ */
+int kemari_channel_fd(QIOChannel *ioc);
+
+/**
+ * kemari_channel_queued:
+ *
+ * Returns the number of sent bytes that the peer's kernel has not
+ * acknowledged.
+ */
+int kemari_channel_queued(QIOChannel *ioc);
+
+/**
+ * kemari_channel_silent_ms:
+ *
+ * Returns how long this side has been waiting for input.  Returns 0 if input
+ * is pending, because then this side was stalled, not the peer.
+ */
+uint32_t kemari_channel_silent_ms(QIOChannel *ioc);
+
+/**
+ * kemari_channel_await_input:
+ *
+ * Wait for input until the monotonic time @end_us, and return false on
+ * timeout.  This is only a hint, because it misses data in the TLS session.
+ */
+bool kemari_channel_await_input(QIOChannel *ioc, int64_t end_us);
+
+/**
+ * kemari_channel_recv_iov:
+ *
+ * Fill all @niov (at most 8) elements of @iov.  Fails on an error, at the end
+ * of the stream, or after kemari.timeout_ms without progress.
+ */
+bool kemari_channel_recv_iov(QIOChannel *ioc, const struct iovec *iov,
+                             unsigned niov, Error **errp);
+
+/**
+ * kemari_channel_send_iov:
+ *
+ * Send all of @iov, with the same limits as kemari_channel_recv_iov().
+ */
+bool kemari_channel_send_iov(QIOChannel *ioc, const struct iovec *iov,
+                             unsigned niov, Error **errp);
+
+/**
+ * kemari_channel_recv:
+ *
+ * Like kemari_channel_recv_iov(), for one buffer.
+ */
+bool kemari_channel_recv(QIOChannel *ioc, void *buf, size_t size, Error **errp);
+
+/**
+ * kemari_channel_send:
+ *
+ * Like kemari_channel_send_iov(), for one buffer.
+ */
+bool kemari_channel_send(QIOChannel *ioc, const void *buf, size_t size,
+                         Error **errp);
+
+#endif

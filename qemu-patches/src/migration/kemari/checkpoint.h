@@ -1,0 +1,93 @@
+/*
+ * Kemari: a checkpoint in memory
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#ifndef MIGRATION_KEMARI_CHECKPOINT_H
+#define MIGRATION_KEMARI_CHECKPOINT_H
+
+/* The flags of a checkpoint */
+enum {
+    KEMARI_CKPT_RUNNING = 1,    /* The guest was running. */
+    KEMARI_CKPT_FINAL = 2,      /* This is the last checkpoint of a handover. */
+
+    /* Only with replicated disks, since stream version 9: */
+    KEMARI_CKPT_RECORDS = 4,    /* Journal records follow; see records.h. */
+    KEMARI_CKPT_UNSYNCED = 8,   /* The disks are not in sync: no takeover. */
+    KEMARI_CKPT_RESYNC = 16,    /* There are only records; see resync.c. */
+
+    /* Only with replicated disks that are in sync, since stream version 17: */
+    KEMARI_CKPT_MISMATCHES = 32, /* The mismatch table follows the records. */
+    KEMARI_CKPT_SCAN = 64,      /* A scan request comes last; see scan.c. */
+};
+
+/* A page ID names page @n of the RAM block with index @b. */
+#define KEMARI_PAGE(b, n) ((uint64_t)(b) << 48 | (n))
+#define KEMARI_PAGE_BLOCK(p) ((uint64_t)(p) >> 48)
+#define KEMARI_PAGE_NUMBER(p) ((uint64_t)(p) & (((uint64_t)1 << 48) - 1))
+
+typedef struct KemariDelta KemariDelta;
+
+typedef struct KemariCheckpoint {
+    uint64_t seq;               /* 1 for the first checkpoint of a stream */
+    uint32_t flags;             /* KEMARI_CKPT_* */
+    uint32_t n_pages;
+    uint32_t device_len;
+    uint32_t max_pages;         /* capacity of @table and @pages */
+    bool large;                 /* sender: the capture needed live rounds */
+    uint64_t *table; /* big-endian page IDs; the last duplicate wins */
+    uint8_t *pages; /* contents; a receiver may have them in @delta */
+    uint8_t *device;            /* device state */
+    uint32_t device_alloc;      /* receiver: allocated size of @device */
+    uint32_t packets_len;
+    uint8_t *packets;           /* receiver: points behind the device state */
+    KemariDelta *delta;         /* NULL if pages are sent whole */
+    uint64_t bytes; /* size on the wire, without header and trailer */
+    /* Only the sender uses the remaining fields. */
+    GByteArray *held;           /* storage for @packets */
+    uint32_t n_sent;            /* pages sent so far */
+    uint64_t *first;            /* per RAM block: its first index in @slot */
+    uint32_t *slot; /* per guest page: its index in @table, or stale */
+    size_t slots;               /* length of @slot */
+    bool full;                  /* A page did not fit. */
+} KemariCheckpoint;
+
+/**
+ * kemari_alloc_lazy:
+ *
+ * Map @size bytes of zeroes, which use memory only when touched.  Aborts on
+ * failure.  The caller frees them with munmap().
+ */
+void *kemari_alloc_lazy(size_t size);
+
+/**
+ * kemari_checkpoint_init:
+ *
+ * Allocate the buffers of @c for the negotiated version and staging size.
+ */
+void kemari_checkpoint_init(KemariCheckpoint *c);
+
+/**
+ * kemari_checkpoint_destroy:
+ *
+ * Free the buffers of @c.
+ */
+void kemari_checkpoint_destroy(KemariCheckpoint *c);
+
+/**
+ * kemari_checkpoint_trim:
+ *
+ * Return the memory that an unusually large checkpoint has used to the host.
+ */
+void kemari_checkpoint_trim(KemariCheckpoint *c);
+
+/**
+ * kemari_checkpoint_find_page:
+ *
+ * Returns the copy of @page of RAM block @block in the sender's @c, or NULL.
+ */
+uint8_t *kemari_checkpoint_find_page(const KemariCheckpoint *c, uint32_t block,
+                                     uint64_t page);
+
+#endif

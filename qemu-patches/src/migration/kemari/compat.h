@@ -1,0 +1,21 @@
+/*
+ * Kemari: differences between the supported QEMU releases
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#ifndef MIGRATION_KEMARI_COMPAT_H
+#define MIGRATION_KEMARI_COMPAT_H
+
+/* These headers moved after QEMU 10.0. */
+#if QEMU_VERSION_MAJOR == 10 && QEMU_VERSION_MINOR == 0
+#define KEMARI_QEMU_10_0
+#include "exec/ramblock.h"
+#include "system/cpu-timers.h"
+#else
+#include "exec/icount.h"
+#include "system/cpu-timers.h"
+#include "system/ramblock.h"
+#endif
+
+#endif

@@ -1,0 +1,338 @@
+/*
+ * Kemari: the list of replicated disks, and I/O on the local replica
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#include "qemu/osdep.h"
+#include "block/block_int.h"
+#include "crypto/hash.h"
+#include "migration/kemari.h"
+#include "qapi/error.h"
+#include "qapi/util.h"
+#include "qemu/bitmap.h"
+#include "qemu/cutils.h"
+#include "qemu/lockable.h"
+#include "qemu/main-loop.h"
+#include "qemu/timer.h"
+#include "system/block-backend.h"
+#include "channel.h"
+#include "devices.h"
+#include "discard.h"
+#include "disks.h"
+#include "flash.h"
+#include "images.h"
+#include "journal.h"
+#include "machine.h"
+#include "mismatch.h"
+#include "records.h"
+#include "state.h"
+
+/* These limits bound one search for the end of a hole. */
+#define HOLE_MAX_BYTES (16 * GiB)
+#define HOLE_MAX_EXTENTS 32
+
+KemariDisks kemari_disks;
+
+/*
+ * Protected by BQL.  Unplugged disks stay, because requests may still refer to
+ * them.
+ */
+static GSList *all_disks;
+
+static void __attribute__((constructor)) kemari_disks_init(void)
+{
+    qemu_mutex_init(&kemari_disks.lock);
+}
+
+void kemari_disks_forget(void)
+{
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    kemari_disks.bitmap_data_id = (QemuUUID) {};
+}
+
+void kemari_disks_joined(void)
+{
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    kemari_disks.bitmap_data_id = kemari_disks.peer_data_id;
+}
+
+static void disk_removed(Notifier *notifier, void *data)
+{
+    KemariDisk *disk = container_of(notifier, KemariDisk, removed);
+
+    notifier_remove(notifier);
+    disk->blk = NULL;
+}
+
+/* A new or resized disk may differ anywhere, so it invalidates the bitmaps. */
+static void set_size(KemariDisk *disk, int64_t size)
+{
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    if (disk->size != size) {
+        disk->size = size;
+        disk->n_regions = DIV_ROUND_UP(size, KEMARI_REGION_SIZE);
+        g_free(disk->regions);
+        disk->regions = g_malloc0(disk->n_regions);
+        memset(disk->last_cleaned, 0, sizeof(disk->last_cleaned));
+        kemari_disks.bitmap_data_id = (QemuUUID) {};
+    }
+    g_free(disk->skipped);
+    disk->skipped = bitmap_new(disk->n_regions + 1);
+}
+
+/*
+ * A killed QEMU may have left writes in the host's page cache.  The block
+ * layer would skip the next flush, because this process has written nothing.
+ */
+static void force_next_flush(BlockDriverState *bs)
+{
+    GRAPH_RDLOCK_GUARD_MAINLOOP();
+    for (; bs; bs = bdrv_primary_bs(bs)) {
+        qatomic_inc(&bs->write_gen);
+    }
+}
+
+/*
+ * Returns the disk for @blk.  The first call diverts its writes to the
+ * journal.
+ */
+static KemariDisk *get_disk(BlockBackend *blk)
+{
+    KemariDisk *disk;
+
+    for (GSList *at = all_disks; at; at = at->next) {
+        disk = at->data;
+        if (disk->blk == blk) {
+            return disk;
+        }
+    }
+    disk = g_new0(KemariDisk, 1);
+    disk->blk = blk;
+    disk->name = g_strdup(kemari_blk_name(blk));
+    disk->key = object_get_canonical_path(OBJECT(blk_get_attached_dev(blk)));
+    disk->removed.notify = disk_removed;
+    qemu_co_queue_init(&disk->overlapping);
+    all_disks = g_slist_prepend(all_disks, disk);
+    blk_add_remove_bs_notifier(blk, &disk->removed);
+    force_next_flush(blk_bs(blk));
+    blk_divert(blk, kemari_journal_request, disk);
+    return disk;
+}
+
+bool kemari_disk_activate(BlockBackend *blk, Error **errp)
+{
+    uint64_t perm, shared;
+    Error *err = NULL;
+    int ret;
+
+    bdrv_graph_rdlock_main_loop();
+    ret = bdrv_activate(blk_bs(blk), &err);
+    bdrv_graph_rdunlock_main_loop();
+
+    /* A migration destination shares all permissions until its guest runs. */
+    blk_get_perm(blk, &perm, &shared);
+    if (ret < 0 || blk_set_perm(blk, perm, shared, &err) < 0) {
+        error_propagate_prepend(errp, err, "the image of disk '%s' is in use, "
+                                "or can't be opened: ", kemari_blk_name(blk));
+        return false;
+    }
+    return true;
+}
+
+static int compare_keys(const void *a, const void *b)
+{
+    return strcmp((*(KemariDisk **)a)->key, (*(KemariDisk **)b)->key);
+}
+
+bool kemari_disks_attach(bool standby, Error **errp)
+{
+    g_autoptr(GPtrArray) disks = g_ptr_array_new();
+    BlockBackend *blk;
+
+    for (blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
+        if (!kemari_blk_can_hold_writes(blk) || !blk_bs(blk) ||
+            !blk_supports_write_perm(blk)) {
+            continue;
+        }
+        if (standby && !kemari_disk_activate(blk, errp)) {
+            return false;
+        }
+        g_ptr_array_add(disks, get_disk(blk));
+    }
+    g_ptr_array_sort(disks, compare_keys);
+    for (unsigned i = 0; i < disks->len; i++) {
+        KemariDisk *disk = disks->pdata[i];
+
+        disk->index = i;
+        disk->sector_size = MAX(blk_get_request_alignment(disk->blk),
+                                BDRV_SECTOR_SIZE);
+        kemari_discard_attach(disk);
+        set_size(disk, blk_bs(disk->blk)->total_sectors * BDRV_SECTOR_SIZE);
+        stat64_set(&disk->total, disk->size);
+        stat64_set(&disk->done, 0);
+        stat64_set(&disk->copied, 0);
+        stat64_set(&disk->unreadable, 0);
+    }
+    g_free(kemari_disks.disk);
+    kemari_disks.n = disks->len;
+    kemari_disks.disk = (KemariDisk **)g_ptr_array_steal(disks, NULL);
+    return kemari_flash_attach(standby, errp);
+}
+
+void kemari_disks_describe(GHashTable *machine)
+{
+    /* The value "own" is part of the stream format. */
+    g_hash_table_insert(machine, g_strdup("disks"), g_strdup("own"));
+    for (BlockBackend *blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
+        BlockDriverState *bs = blk_bs(blk);
+        g_autofree char *key = NULL;
+
+        if (!kemari_blk_can_hold_writes(blk) || !bs) {
+            continue;
+        }
+        key = object_get_canonical_path(OBJECT(blk_get_attached_dev(blk)));
+        g_hash_table_insert(machine, g_strconcat(KEMARI_DISK_SIZE, key, NULL),
+            g_strdup_printf("%" PRId64 "%s%s",
+                            bs->total_sectors << BDRV_SECTOR_BITS,
+                            blk_supports_write_perm(blk) ? "" : ", read-only",
+                            bs->open_flags & BDRV_O_UNMAP ? ", discard" : ""));
+    }
+}
+
+bool kemari_disks_handshake(QIOChannel *ioc, Error **errp)
+{
+    stat64_set(&kemari_disks.begun_ms, qemu_clock_get_ms(QEMU_CLOCK_REALTIME));
+    return kemari_channel_send(ioc, &kemari.data_id, sizeof(QemuUUID), errp) &&
+           kemari_channel_recv(ioc, &kemari_disks.peer_data_id,
+                               sizeof(QemuUUID), errp) &&
+           kemari_mismatch_handshake(ioc, errp);
+}
+
+void kemari_disk_clear_region(KemariDisk *disk, size_t region)
+{
+    disk->regions[region] = KEMARI_REGION_CLEAN;
+    memmove(disk->last_cleaned + 1, disk->last_cleaned,
+            sizeof(disk->last_cleaned) - sizeof(disk->last_cleaned[0]));
+    disk->last_cleaned[0] = region;
+}
+
+int coroutine_fn kemari_disk_submit(KemariDisk *disk, const BlkOp *op)
+{
+    return disk->blk ? blk_co_bypass(disk->blk, op) : -ENOMEDIUM;
+}
+
+int coroutine_fn kemari_disk_read(KemariDisk *disk, int64_t offset,
+                                  int64_t bytes, uint8_t *buf)
+{
+    QEMUIOVector qiov = QEMU_IOVEC_INIT_BUF(qiov, buf, bytes);
+    int64_t pnum;
+    int ret;
+
+    if (!disk->blk) {
+        return -ENOMEDIUM;
+    }
+    ret = blk_in_drain(disk->blk) ? 0 :
+          blk_co_block_status_above(disk->blk, NULL, offset, bytes, &pnum,
+                                    NULL, NULL);
+    if (ret >= 0 && ret & BDRV_BLOCK_ZERO && pnum == bytes) {
+        return 1;
+    }
+    ret = kemari_disk_submit(disk, &(BlkOp) {
+                                       .kind = BLK_OP_READ,
+                                       .offset = offset,
+                                       .bytes = bytes,
+                                       .qiov = &qiov,
+                                   });
+    return MIN(ret, 0);
+}
+
+int64_t coroutine_fn kemari_disk_hole_size(KemariDisk *disk, int64_t offset)
+{
+    int64_t end = MIN(disk->size, offset + HOLE_MAX_BYTES);
+    int64_t at = offset, pnum;
+
+    for (int i = 0; i < HOLE_MAX_EXTENTS && at < end; i++, at += pnum) {
+        int ret = !disk->blk || blk_in_drain(disk->blk) ? 0 :
+                  blk_co_block_status_above(disk->blk, NULL, at, end - at,
+                                            &pnum, NULL, NULL);
+
+        if (ret < 0 || !(ret & BDRV_BLOCK_ZERO)) {
+            break;
+        }
+    }
+    return at - offset;
+}
+
+void kemari_block_digest(const uint8_t *data, size_t size, KemariDigest *digest)
+{
+    uint8_t *result = digest->bytes;
+    size_t result_size = sizeof(digest->bytes);
+
+    if (buffer_is_zero(data, size)) {
+        *digest = (KemariDigest) {};
+    } else {
+        qcrypto_hash_bytes(QCRYPTO_HASH_ALGO_SHA256, (const char *)data, size,
+                           &result, &result_size, &error_abort);
+    }
+}
+
+static uint64_t dirty_bytes(KemariDisk *disk)
+{
+    uint64_t n = 0;
+
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    if (qemu_uuid_is_null(&kemari_disks.bitmap_data_id)) {
+        return disk->size;
+    }
+    for (size_t r = 0; r < disk->n_regions; r++) {
+        n += disk->regions[r] != KEMARI_REGION_CLEAN;
+    }
+    return MIN(n * KEMARI_REGION_SIZE, disk->size);
+}
+
+static KemariDiskState disk_state(void)
+{
+    switch (kemari.state) {
+    case KEMARI_STATE_SYNCING:
+        return KEMARI_DISK_STATE_COPYING;
+    case KEMARI_STATE_NONE:
+    case KEMARI_STATE_PREPARING:
+    case KEMARI_STATE_HOLDING:
+    case KEMARI_STATE_FAILED:
+        return KEMARI_DISK_STATE_STALE;
+    default:
+        return KEMARI_DISK_STATE_EQUAL;
+    }
+}
+
+KemariDiskInfoList *kemari_disks_query(void)
+{
+    KemariDiskInfoList *list = NULL, **tail = &list;
+    int64_t ms = qemu_clock_get_ms(QEMU_CLOCK_REALTIME) -
+                 stat64_get(&kemari_disks.begun_ms);
+    uint64_t done = 0, left = 0;
+
+    for (unsigned i = 0; i < kemari_disks.n; i++) {
+        KemariDisk *disk = kemari_disks.disk[i];
+        KemariDiskInfo *info = g_new0(KemariDiskInfo, 1);
+
+        info->name = g_strdup(disk->name);
+        info->state = disk_state();
+        info->dirty = dirty_bytes(disk);
+        info->total = stat64_get(&disk->total);
+        info->done = MIN(stat64_get(&disk->done), info->total);
+        info->copied = stat64_get(&disk->copied);
+        info->unreadable = stat64_get(&disk->unreadable);
+
+        /* The disks are resynchronized in order, so the estimates add up. */
+        done += info->done;
+        left += info->total - info->done;
+        if (done && info->state == KEMARI_DISK_STATE_COPYING) {
+            info->has_left_ms = true;
+            info->left_ms = (double)ms * left / done;
+        }
+        QAPI_LIST_APPEND(tail, info);
+    }
+    return list;
+}

@@ -1,0 +1,192 @@
+/*
+ * Kemari: replicated disks
+ *
+ * Each side has its own replica of the writable disks.  The primary writes to
+ * its replica at once, and each completed write or flush becomes a journal
+ * record in the next checkpoint.  The standby replays the records before it
+ * acknowledges.  So no client learns of a flush before both replicas have it.
+ *
+ * Offsets and lengths are in bytes.
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#ifndef MIGRATION_KEMARI_DISKS_H
+#define MIGRATION_KEMARI_DISKS_H
+
+#include "io/channel.h"
+#include "qapi/qapi-types-kemari-common.h"
+#include "qemu/coroutine.h"
+#include "qemu/notify.h"
+#include "qemu/stats64.h"
+#include "qemu/thread.h"
+#include "qemu/uuid.h"
+#include "system/block-divert.h"
+#include "records.h"
+
+/*
+ * The state of a region in the write-intent bitmap; see write-intent.c.  A
+ * region that is not clean may differ from the peer's replica.
+ */
+typedef enum KemariRegion {
+    KEMARI_REGION_CLEAN,        /* identical and flushed on both sides */
+    KEMARI_REGION_DIRTY,
+    /* Only the primary of a pair uses these substates of "dirty". */
+    KEMARI_REGION_PENDING,      /* The standby has not marked it dirty yet. */
+    KEMARI_REGION_ACTIVE,       /* dirty on both sides; writes may proceed */
+    KEMARI_REGION_IDLE, /* active, but not written since the last pass */
+    KEMARI_REGION_CLEARING,     /* Writes wait; clean after both sides flush. */
+} KemariRegion;
+
+/* This stream version adds clean shutdowns, holes and online verification. */
+#define KEMARI_REPLICA_VERSION 17
+
+/* A resync also compares this many recently cleared regions. */
+#define KEMARI_LAST_CLEANED 8
+
+#define KEMARI_FOREACH_REGION(r, offset, bytes)                 \
+    for (size_t r = (offset) / KEMARI_REGION_SIZE;              \
+         r < DIV_ROUND_UP((offset) + (bytes), KEMARI_REGION_SIZE); r++)
+
+typedef struct KemariEntry KemariEntry;
+
+typedef struct KemariDisk {
+    /* Protected by BQL */
+    BlockBackend *blk;          /* NULL after hot-unplug */
+    Notifier removed;
+
+    /* These fields change only while there is no stream. */
+    char *name;                 /* for messages */
+    char *key; /* QOM path of the device; equal on both sides */
+    unsigned index;
+    int64_t size;
+    uint32_t sector_size;
+
+    /* Protected by kemari_disks.lock */
+    uint8_t *regions;           /* write-intent bitmap: one KemariRegion each */
+    size_t n_regions;
+    unsigned long *skipped;     /* regions for the next resync pass */
+    size_t last_cleaned[KEMARI_LAST_CLEANED];
+    QLIST_HEAD(, KemariEntry) writing;
+    CoQueue overlapping;        /* writes that wait for one in @writing */
+    uint64_t written;           /* number of journaled writes */
+    uint64_t flushed;           /* @written at the last journaled flush */
+    uint64_t unflushed;         /* bytes journaled since that flush */
+    uint32_t discard_align;     /* bytes; 0 if the pair ignores discards */
+    bool discard_tried;         /* Both sides have tried one in this stream. */
+    uint64_t clearing_session;  /* session that is clearing regions, or 0 */
+    bool failed;                /* After an I/O error, regions stay dirty. */
+
+    /* Progress of the last resync, in bytes */
+    Stat64 total, done, copied, unreadable;
+} KemariDisk;
+
+typedef struct KemariDisks {
+    QemuMutex lock;
+
+    /* These fields change only while there is no stream. */
+    KemariDisk **disk;
+    unsigned n;
+
+    /*
+     * The data ID of the replica that the bitmaps refer to, or the null UUID.
+     * Protected by @lock.
+     */
+    QemuUUID bitmap_data_id;
+
+    /* The stream thread sets these fields in the handshake. */
+    QemuUUID peer_data_id;
+    Stat64 begun_ms;
+} KemariDisks;
+
+extern KemariDisks kemari_disks;
+
+/**
+ * kemari_disks_joined:
+ *
+ * Note at the join that the write-intent bitmaps now refer to the peer's
+ * replica.
+ */
+void kemari_disks_joined(void);
+
+/**
+ * kemari_disk_activate:
+ *
+ * Activate the image of @blk and take its permissions, so that the standby can
+ * write to it.  Fails if the image is locked.  Called with the BQL held.
+ */
+bool kemari_disk_activate(BlockBackend *blk, Error **errp);
+
+/**
+ * kemari_disks_attach:
+ *
+ * Rebuild kemari_disks from the writable disks; a @standby also activates
+ * them.  After the first call, all writes update the write-intent bitmaps.
+ * Called with the BQL held, before each stream.
+ */
+bool kemari_disks_attach(bool standby, Error **errp);
+
+/**
+ * kemari_disks_describe:
+ *
+ * Add the disks' sizes and modes to the description @machine.  Paths and
+ * formats may differ between the sides.  Called with the BQL held.
+ */
+void kemari_disks_describe(GHashTable *machine);
+
+/**
+ * kemari_disks_handshake:
+ *
+ * Exchange the replicas' data IDs and names with the peer.  Called in the
+ * stream thread.
+ */
+bool kemari_disks_handshake(QIOChannel *ioc, Error **errp);
+
+/**
+ * kemari_disk_clear_region:
+ *
+ * Mark @region clean.  Called with kemari_disks.lock held.
+ */
+void kemari_disk_clear_region(KemariDisk *disk, size_t region);
+
+/**
+ * kemari_disk_submit:
+ *
+ * Execute @op without journaling it.  Returns 0 or -errno.  Called in the main
+ * loop.
+ */
+int coroutine_fn kemari_disk_submit(KemariDisk *disk, const BlkOp *op);
+
+/**
+ * kemari_disk_read:
+ *
+ * Read into @buf.  Returns 0, -errno, or 1 if the range is a hole, in which
+ * case @buf is untouched.  Called in the main loop.
+ */
+int coroutine_fn kemari_disk_read(KemariDisk *disk, int64_t offset,
+                                  int64_t bytes, uint8_t *buf);
+
+/**
+ * kemari_disk_hole_size:
+ *
+ * Returns how many bytes from @offset on are known to be zero, at most 16 GiB.
+ * Called in the main loop.
+ */
+int64_t coroutine_fn kemari_disk_hole_size(KemariDisk *disk, int64_t offset);
+
+/**
+ * kemari_block_digest:
+ *
+ * Compute the @digest of a block of @size bytes.
+ */
+void kemari_block_digest(const uint8_t *data, size_t size,
+                         KemariDigest *digest);
+
+/**
+ * kemari_disks_query:
+ *
+ * Returns a new list for query-kemari.  Called with the BQL held.
+ */
+KemariDiskInfoList *kemari_disks_query(void);
+
+#endif

@@ -1,0 +1,60 @@
+/*
+ * Kemari: the handshake at the start of a stream
+ *
+ * The functions block, and fail as those in channel.h do.
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#ifndef MIGRATION_KEMARI_HANDSHAKE_H
+#define MIGRATION_KEMARI_HANDSHAKE_H
+
+#include "io/channel.h"
+
+/**
+ * kemari_handshake_send_hello:
+ *
+ * Send the primary's HELLO, with the list of RAM blocks.
+ */
+bool kemari_handshake_send_hello(QIOChannel *ioc, Error **errp);
+
+/**
+ * kemari_handshake_recv_hello:
+ *
+ * Receive and check the HELLO, and set kemari.version and kemari.staging.
+ * Reading from @f has no timeout.
+ */
+bool kemari_handshake_recv_hello(QEMUFile *f, Error **errp);
+
+/**
+ * kemari_handshake_send_ready:
+ *
+ * Send READY, the standby's reply to an acceptable HELLO.
+ */
+bool kemari_handshake_send_ready(QIOChannel *ioc, Error **errp);
+
+/**
+ * kemari_handshake_recv_ready:
+ *
+ * Receive and check READY, and set kemari.version and kemari.staging.  A
+ * refusal is returned as an error.
+ */
+bool kemari_handshake_recv_ready(QIOChannel *ioc, Error **errp);
+
+/**
+ * kemari_handshake_send_machine:
+ *
+ * Send the result of kemari_machine_describe().
+ */
+bool kemari_handshake_send_machine(QIOChannel *ioc, GHashTable *machine,
+                                   Error **errp);
+
+/**
+ * kemari_handshake_recv_machine:
+ *
+ * Returns the primary's machine description, or NULL on error.  The caller
+ * frees it.
+ */
+GHashTable *kemari_handshake_recv_machine(QIOChannel *ioc, Error **errp);
+
+#endif

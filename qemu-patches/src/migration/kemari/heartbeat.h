@@ -1,0 +1,64 @@
+/*
+ * Kemari: the primary's heartbeat thread
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#ifndef MIGRATION_KEMARI_HEARTBEAT_H
+#define MIGRATION_KEMARI_HEARTBEAT_H
+
+#include "io/channel.h"
+
+/**
+ * kemari_heartbeat_period_ms:
+ *
+ * Returns the longest time between two heartbeats: a quarter of the timeout.
+ */
+unsigned kemari_heartbeat_period_ms(void);
+
+/**
+ * kemari_heartbeat_start:
+ *
+ * Start the heartbeat thread.  @ioc must stay valid until
+ * kemari_heartbeat_stop().
+ */
+bool kemari_heartbeat_start(QIOChannel *ioc, Error **errp);
+
+/**
+ * kemari_heartbeat_stop:
+ *
+ * Stop the heartbeat thread, and wait for it to exit.
+ */
+void kemari_heartbeat_stop(void);
+
+/**
+ * kemari_heartbeat_set_due:
+ *
+ * Set the monotonic time at which the next checkpoint is due.  Only the time
+ * after @due_us is reported as blocked.
+ */
+void kemari_heartbeat_set_due(int64_t due_us);
+
+/**
+ * kemari_heartbeat_suppress:
+ *
+ * Suppress the heartbeats, so that the standby times out, or enable them
+ * again.
+ */
+void kemari_heartbeat_suppress(bool suppressed);
+
+/**
+ * kemari_heartbeat_lock_channel:
+ *
+ * Reserve the channel for the stream thread.  No heartbeat is sent meanwhile.
+ */
+void kemari_heartbeat_lock_channel(void);
+
+/**
+ * kemari_heartbeat_unlock_channel:
+ *
+ * Let the heartbeat thread use the channel again.
+ */
+void kemari_heartbeat_unlock_channel(void);
+
+#endif

@@ -1,0 +1,231 @@
+/*
+ * Kemari: proof that shared disks are really shared
+ *
+ * Two hosts may have different files under the same path, and the guest would
+ * find stale data after a takeover.  So the primary locks one byte of each
+ * file, at a random offset far beyond its end.  The standby sees that lock
+ * only if it has opened the same file.
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#include "qemu/osdep.h"
+#include "block/block_int.h"
+#include "hw/qdev-core.h"
+#include "qapi/error.h"
+#include "qemu/cutils.h"
+#include "qemu/error-report.h"
+#include "qemu/main-loop.h"
+#include "system/block-backend.h"
+#include "devices.h"
+#include "images.h"
+#include "state.h"
+
+/*
+ * This is beyond any file's data, and beyond the bytes that file-posix.c
+ * locks.
+ */
+#define LOCK_OFFSET_MIN (1ULL << 61)
+
+typedef struct KemariImage {
+    char *disk;                 /* name for messages */
+    char *key; /* QOM path of the device; equal on both sides */
+    char *driver;               /* protocol driver */
+    char *name;                 /* file name or URI */
+    int64_t size;
+    int fd;                     /* -1 unless the image is a file */
+    uint64_t lock_offset;       /* offset of the locked byte, or 0 */
+} KemariImage;
+
+static void kemari_image_free(void *opaque)
+{
+    KemariImage *image = opaque;
+
+    if (image->lock_offset) {
+        /*
+         * The block layer keeps the file open, so close() would not unlock it.
+         */
+        qemu_unlock_fd(image->fd, image->lock_offset, 1);
+    }
+    if (image->fd >= 0) {
+        close(image->fd);
+    }
+    g_free(image->disk);
+    g_free(image->key);
+    g_free(image->driver);
+    g_free(image->name);
+    g_free(image);
+}
+
+const char *kemari_blk_name(BlockBackend *blk)
+{
+    DeviceState *dev = blk_get_attached_dev(blk);
+
+    while (!dev->id && dev->parent_bus && dev->parent_bus->parent) {
+        dev = dev->parent_bus->parent;
+    }
+    return dev->id ?: bdrv_get_node_name(blk_bs(blk));
+}
+
+/*
+ * Strips the suffix of EXPORT@INSTANCE, by which an NBD server with
+ * reservations identifies its clients.
+ */
+static void strip_instance(char *name)
+{
+    char *at = strrchr(name, '@');
+    QemuUUID writer;
+
+    if (at && !qemu_uuid_parse(at + 1, &writer) &&
+        qemu_uuid_is_equal(&writer, &kemari.instance)) {
+        *at = '\0';
+    }
+}
+
+static KemariImage *kemari_image_new(BlockBackend *blk)
+{
+    DeviceState *dev = blk_get_attached_dev(blk);
+    BlockDriverState *bs = blk_bs(blk);
+    KemariImage *image = g_new0(KemariImage, 1);
+    const char *socket;
+
+    image->disk = g_strdup(kemari_blk_name(blk));
+    image->key = object_get_canonical_path(OBJECT(dev));
+    image->size = bs->total_sectors * BDRV_SECTOR_SIZE;
+    bdrv_graph_rdlock_main_loop();
+    while (bs->file) {
+        bs = bs->file->bs;
+    }
+    bdrv_refresh_filename(bs);
+    bdrv_graph_rdunlock_main_loop();
+
+    image->driver = g_strdup(bs->drv ? bs->drv->format_name : "none");
+    /* Each side may use its own proxy behind a UNIX socket. */
+    socket = strstr(bs->exact_filename, "?socket=");
+    image->name = socket ? g_strndup(bs->exact_filename,
+                                     socket - bs->exact_filename) :
+                           g_strdup(bs->exact_filename);
+    if (!strcmp(image->driver, "nbd")) {
+        strip_instance(image->name);
+    }
+    image->fd = !strcmp(image->driver, "file") ? file_posix_dup_fd(bs) : -1;
+    return image;
+}
+
+GPtrArray *kemari_images_list(void)
+{
+    GPtrArray *images = g_ptr_array_new_with_free_func(kemari_image_free);
+    BlockBackend *blk;
+
+    g_assert(bql_locked());
+    for (blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
+        if (!kemari.replicated_disks && kemari_blk_can_hold_writes(blk) &&
+            blk_bs(blk)) {
+            g_ptr_array_add(images, kemari_image_new(blk));
+        }
+    }
+    return images;
+}
+
+/* An inode number is the same on all hosts, but is not unique. */
+static char *describe_file(const KemariImage *image)
+{
+    struct stat st;
+
+    if (fstat(image->fd, &st) < 0) {
+        st.st_ino = 0;
+    }
+    return g_strdup_printf("inode %" PRIu64 " size %" PRId64,
+                           (uint64_t)st.st_ino, image->size);
+}
+
+void kemari_images_lock(GPtrArray *images, GHashTable *machine)
+{
+    for (unsigned i = 0; i < images->len; i++) {
+        KemariImage *image = images->pdata[i];
+        char *value;
+
+        if (image->fd < 0) {
+            value = g_strdup_printf("%s %s", image->driver, image->name);
+        } else {
+            uint64_t lock_offset = LOCK_OFFSET_MIN +
+                                   ((uint64_t)g_random_int() << 28) +
+                                   (g_random_int() >> 4);
+
+            if (qemu_lock_fd(image->fd, lock_offset, 1, false) == 0) {
+                image->lock_offset = lock_offset;
+                value = g_strdup_printf("file lock %" PRIu64, lock_offset);
+            } else {
+                g_autofree char *file = describe_file(image);
+
+                value = g_strdup_printf("file %s", file);
+            }
+        }
+        g_hash_table_insert(machine, g_strconcat(KEMARI_IMAGE, image->key,
+                                                 NULL), value);
+    }
+}
+
+static bool check_file(const KemariImage *image, const char *theirs,
+                       Error **errp)
+{
+    g_autofree char *ours = NULL;
+    const char *offset;
+    uint64_t lock_offset;
+    int ret;
+
+    if (!strstart(theirs, "lock ", &offset)) {
+        warn_report("the file system of '%s' has no locks: disk '%s' is "
+                    "compared with the primary's only by inode and size",
+                    image->name, image->disk);
+        ours = describe_file(image);
+        ret = strcmp(ours, theirs) ? 0 : -EAGAIN;
+    } else if (qemu_strtou64(offset, NULL, 10, &lock_offset) < 0 ||
+               lock_offset < LOCK_OFFSET_MIN ||
+               lock_offset >= 2 * LOCK_OFFSET_MIN) {
+        error_setg(errp, "disk '%s': the primary sent an invalid lock offset",
+                   image->disk);
+        return false;
+    } else {
+        ret = qemu_lock_fd_test(image->fd, lock_offset, 1, true);
+    }
+    if (ret == 0) {
+        error_setg(errp,
+                   "disk '%s': %s is not the file that the primary has, or its "
+                   "file system has only local locks",
+                   image->disk, image->name);
+    } else if (ret != -EAGAIN) {
+        error_setg_errno(errp, -ret,
+                         "disk '%s': cannot test the primary's lock on %s",
+                         image->disk, image->name);
+    }
+    return ret == -EAGAIN;
+}
+
+bool kemari_images_compare(GPtrArray *images, GHashTable *theirs, Error **errp)
+{
+    for (unsigned i = 0; i < images->len; i++) {
+        KemariImage *image = images->pdata[i];
+        g_autofree char *key = g_strconcat(KEMARI_IMAGE, image->key, NULL);
+        g_autofree char *ours = NULL;
+        const char *value = g_hash_table_lookup(theirs, key);
+        const char *file;
+
+        if (value && image->fd >= 0 && strstart(value, "file ", &file)) {
+            if (!check_file(image, file, errp)) {
+                return false;
+            }
+            continue;
+        }
+        ours = g_strdup_printf("%s %s", image->driver, image->name);
+        /* Management compares block devices, whose paths may differ. */
+        if (!value || (strcmp(value, ours) &&
+                       !(g_str_has_prefix(value, "host_device ") &&
+                         g_str_has_prefix(ours, "host_device ")))) {
+            error_setg(errp, "disk '%s' is on '%s' in the primary, and on '%s' "
+                       "here", image->disk, value ?: "nothing", ours);
+            return false;
+        }
+    }
+    return true;
+}

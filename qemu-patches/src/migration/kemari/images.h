@@ -1,0 +1,45 @@
+/*
+ * Kemari: proof that shared disks are really shared
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#ifndef MIGRATION_KEMARI_IMAGES_H
+#define MIGRATION_KEMARI_IMAGES_H
+
+/* The prefix of the keys that name images in the machine description */
+#define KEMARI_IMAGE "image of "
+
+/**
+ * kemari_blk_name:
+ *
+ * Returns a name for @blk in messages: the ID of its device or of a parent, or
+ * else the node name.  The caller must not free it.
+ */
+const char *kemari_blk_name(BlockBackend *blk);
+
+/**
+ * kemari_images_list:
+ *
+ * Returns a new array of the shared images.  Freeing it releases their locks.
+ * Called with the BQL held.
+ */
+GPtrArray *kemari_images_list(void);
+
+/**
+ * kemari_images_lock:
+ *
+ * Lock the @images on the primary, and add their identities to the description
+ * @machine.  Called without the BQL, because a file server may block.
+ */
+void kemari_images_lock(GPtrArray *images, GHashTable *machine);
+
+/**
+ * kemari_images_compare:
+ *
+ * Check that the standby's @images are those in the primary's description
+ * @theirs.  Called without the BQL.
+ */
+bool kemari_images_compare(GPtrArray *images, GHashTable *theirs, Error **errp);
+
+#endif

@@ -1,0 +1,88 @@
+/*
+ * Kemari: the journal's state
+ *
+ * Only journal.c, journal-pack.c and write-intent.c use this header.
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#ifndef MIGRATION_KEMARI_JOURNAL_INTERNAL_H
+#define MIGRATION_KEMARI_JOURNAL_INTERNAL_H
+
+#include "system/block-divert.h"
+#include "disks.h"
+#include "records.h"
+
+/* The treatment of a write when the journal is full */
+typedef enum KemariOverflow {
+    OVERFLOW_SKIP,              /* Leave it to the next resync pass. */
+    OVERFLOW_THROTTLE,          /* Wait, so that the resync converges. */
+    OVERFLOW_STALLED,           /* Skip it until the target responds again. */
+    OVERFLOW_WAIT,              /* Wait; the resync is complete. */
+} KemariOverflow;
+
+/* The origin of a segment of write data, within one guest page */
+typedef struct KemariSource {
+    KemariSegment segment;
+    bool in_ram;                /* The standby's page has the same data. */
+} KemariSource;
+
+/* A record before it is packed.  It is reference-counted as a GAtomicRcBox. */
+struct KemariEntry {
+    KemariRecord record;
+    uint64_t session;           /* session at its start; 0 if not journaled */
+    uint64_t after;             /* value of n_queued at its start */
+    uint8_t *data;              /* a copy, as the guest may change its buffer */
+    GArray *sources;            /* KemariSource */
+    bool cheap;                 /* Both disks can zero without writing. */
+    QLIST_ENTRY(KemariEntry) next;
+};
+
+typedef struct KemariJournal {
+    /* Protected by kemari_disks.lock */
+    uint64_t session;           /* number of the stream, or 0 without one */
+    bool joined;                /* The standby may take over. */
+    GPtrArray *queued;          /* entries for the next checkpoint */
+    uint64_t n_queued;          /* number of entries ever queued */
+    uint64_t queued_weight;     /* cost of @queued, in bytes */
+    uint64_t writing_weight;    /* cost of the writes in flight */
+    uint64_t window;
+    KemariOverflow overflow;
+    QEMUTimer *stall_timer;
+
+    /* This field changes only while the guest is frozen. */
+    GArray *ram;
+
+    /* The snapshot of the last freeze, private to the stream thread */
+    GPtrArray *cut;             /* entries of this checkpoint */
+    GPtrArray *cut_writing;     /* writes for later checkpoints */
+    GArray *cut_dma;            /* IntervalTreeNode: buffers of pending reads */
+    uint64_t cut_first;
+    uint64_t cut_weight;
+
+    /* Protected by BQL */
+    uint64_t sessions;
+    QEMUTimer *clear_timer;
+} KemariJournal;
+
+extern KemariJournal kemari_journal;
+
+/**
+ * kemari_journal_queue_region:
+ *
+ * Queue a MARK or CLEAR record for @region.  Adjacent regions share a record.
+ * Called with kemari_disks.lock held.
+ */
+void kemari_journal_queue_region(KemariDisk *disk, KemariRecordKind kind,
+                                 size_t region);
+
+/**
+ * kemari_journal_copy_data:
+ *
+ * Copy the data of @op into @e, and note its guest pages.  This does not
+ * yield, so no checkpoint can separate it from the admission of the write.
+ */
+void kemari_journal_copy_data(KemariEntry *e, BlockBackend *blk,
+                              const BlkOp *op);
+
+#endif

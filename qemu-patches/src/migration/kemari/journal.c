@@ -1,0 +1,555 @@
+/*
+ * Kemari: the primary's journal of writes to replicated disks
+ *
+ * A request is appended to the journal when it completes.  A request in flight
+ * is part of its device's state, and is resubmitted after a takeover.
+ *
+ * A write waits for a checkpoint only if the standby has not yet marked its
+ * region dirty, or if the journal is full.  It has not touched the disk at
+ * that point, so a device reset may cancel it.
+ *
+ * A resync target gives no protection, so the guest should not wait for it.  A
+ * write that does not fit is then left out, and its region is compared again.
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#include "qemu/osdep.h"
+#include "block/block_int.h"
+#include "qemu/interval-tree.h"
+#include "qemu/lockable.h"
+#include "qemu/memalign.h"
+#include "qemu/range.h"
+#include "qemu/timer.h"
+#include "system/block-backend.h"
+#include "discard.h"
+#include "disks.h"
+#include "heartbeat.h"
+#include "journal-internal.h"
+#include "journal.h"
+#include "records.h"
+#include "state.h"
+#include "trigger.h"
+#include "verify.h"
+#include "write-intent.h"
+
+/*
+ * Output and takeovers wait until the standby has replayed its records.  So
+ * the journal's capacity, the window, adapts to what the standby writes in
+ * WINDOW_US.
+ */
+#define WINDOW_US 20000
+#define WINDOW_MIN (1 * MiB)
+#define WINDOW_MAX (32 * MiB)
+
+/*
+ * The standby flushes after this many bytes, or its cache would hide a slow
+ * disk.
+ */
+#define UNFLUSHED_MAX (32 * MiB)
+
+/* The fixed cost of a request, as an equivalent number of bytes */
+#define RECORD_WEIGHT (32 * KiB)
+
+/*
+ * Queued writes and writes in flight may each exceed the window by one write.
+ */
+QEMU_BUILD_BUG_ON(2 * (WINDOW_MAX + KEMARI_MAX_WRITE) > KEMARI_MAX_DATA);
+
+KemariJournal kemari_journal;
+
+static void entry_clear(void *opaque)
+{
+    KemariEntry *e = opaque;
+
+    qemu_vfree(e->data);
+    g_clear_pointer(&e->sources, g_array_unref);
+}
+
+static void entry_unref(void *e)
+{
+    g_atomic_rc_box_release_full(e, entry_clear);
+}
+
+G_DEFINE_AUTOPTR_CLEANUP_FUNC(KemariEntry, entry_unref)
+
+/* Called with kemari_disks.lock held. */
+static KemariEntry *entry_new(KemariDisk *disk, KemariRecordKind kind,
+                              int64_t offset, int64_t bytes)
+{
+    KemariEntry *e = g_atomic_rc_box_new0(KemariEntry);
+
+    e->record =
+        (KemariRecord) { .kind = kind, .offset = offset, .bytes = bytes };
+    e->record.disk = kemari_journal.session ? disk->index : 0;
+    e->session = kemari_journal.session;
+    e->after = kemari_journal.n_queued;
+    return e;
+}
+
+/* Estimates the cost of @e for the standby's disk, in bytes. */
+static uint64_t entry_weight(const KemariEntry *e)
+{
+    if (!e->session) {
+        return 0;
+    }
+    switch (e->record.kind) {
+    case KEMARI_RECORD_WRITE:
+        return RECORD_WEIGHT + e->record.bytes;
+    case KEMARI_RECORD_ZEROES:
+        return RECORD_WEIGHT + e->record.bytes / (e->cheap ? 64 : 1);
+    case KEMARI_RECORD_FLUSH:
+        return RECORD_WEIGHT;
+    default:
+        return 0;
+    }
+}
+
+/* Queues @e for the next checkpoint.  Called with kemari_disks.lock held. */
+static void queue_entry(KemariEntry *e)
+{
+    g_ptr_array_add(kemari_journal.queued, g_atomic_rc_box_acquire(e));
+    kemari_journal.n_queued++;
+    kemari_journal.queued_weight += entry_weight(e);
+    if (kemari_journal.queued_weight >= kemari_journal.window / 4) {
+        kemari_trigger_request(KEMARI_REASON_WRITE);
+    }
+}
+
+void kemari_journal_queue_region(KemariDisk *disk, KemariRecordKind kind,
+                                 size_t region)
+{
+    int64_t offset = region * KEMARI_REGION_SIZE;
+    int64_t bytes = MIN(KEMARI_REGION_SIZE, disk->size - offset);
+    unsigned n = kemari_journal.queued->len;
+    KemariEntry *last = n ? kemari_journal.queued->pdata[n - 1] : NULL;
+
+    if (last && last->record.kind == kind && last->record.disk == disk->index &&
+        last->record.offset + last->record.bytes == offset) {
+        last->record.bytes += bytes;
+    } else {
+        g_autoptr(KemariEntry) e = entry_new(disk, kind, offset, bytes);
+
+        queue_entry(e);
+    }
+}
+
+/* Called with kemari_disks.lock held. */
+static void queue_flush(KemariDisk *disk)
+{
+    g_autoptr(KemariEntry) e = entry_new(disk, KEMARI_RECORD_FLUSH, 0, 0);
+
+    queue_entry(e);
+    disk->flushed = disk->written;
+    disk->unflushed = 0;
+}
+
+/*
+ * Overlapping writes are serialized, or their order on the disk would be
+ * unknown.
+ */
+static bool overlaps(KemariDisk *disk, const BlkOp *op)
+{
+    KemariEntry *e;
+
+    QLIST_FOREACH(e, &disk->writing, next) {
+        if (ranges_overlap(e->record.offset, e->record.bytes, op->offset,
+                           op->bytes)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool may_skip(void)
+{
+    return kemari_journal.overflow == OVERFLOW_SKIP ||
+           kemari_journal.overflow == OVERFLOW_STALLED;
+}
+
+static bool is_full(void)
+{
+    /* A skipped write costs a whole region, so allow a larger window first. */
+    uint64_t window = MIN(kemari_journal.window * (may_skip() ? 8 : 1),
+                          WINDOW_MAX);
+
+    return kemari_journal.session &&
+           (kemari_journal.queued_weight >= window ||
+            kemari_journal.writing_weight >= MIN(4 * window, WINDOW_MAX));
+}
+
+/* Called with kemari_disks.lock held. */
+static bool zeroes_are_cheap(KemariDisk *disk)
+{
+    return disk->discard_align && disk->discard_tried;
+}
+
+/*
+ * Returns a new entry for @op, or NULL if the write must wait for a
+ * checkpoint.
+ */
+static KemariEntry *coroutine_fn admit_write(KemariDisk *disk, const BlkOp *op)
+{
+    KemariEntry *e;
+
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    while (overlaps(disk, op)) {
+        qemu_co_queue_wait(&disk->overlapping, &kemari_disks.lock);
+    }
+    if (!kemari_write_intent_mark(disk, op->offset, op->bytes) ||
+        (is_full() && !may_skip())) {
+        return NULL;
+    }
+    e = entry_new(disk, op->qiov ? KEMARI_RECORD_WRITE : KEMARI_RECORD_ZEROES,
+                  op->offset, op->bytes);
+    if (is_full()) {
+        e->session = 0;
+    }
+    e->cheap = zeroes_are_cheap(disk);
+    if (op->kind == BLK_OP_DISCARD && kemari_journal.joined &&
+        disk->discard_align) {
+        e->record.flags |= KEMARI_RECORD_DISCARD;
+    }
+    QLIST_INSERT_HEAD(&disk->writing, e, next);
+    kemari_journal.writing_weight += entry_weight(e);
+    return e;
+}
+
+/* Queues a completed write, or leaves its regions to the next resync pass. */
+static void coroutine_fn complete_write(KemariDisk *disk, KemariEntry *e,
+                                        BdrvRequestFlags flags, int ret)
+{
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    QLIST_REMOVE(e, next);
+    kemari_journal.writing_weight -= entry_weight(e);
+    qemu_co_queue_restart_all(&disk->overlapping);
+    kemari_verify_written(disk, e->record.offset, e->record.bytes, ret);
+    if (ret < 0) {
+        disk->failed = true; /* The write may have partly succeeded. */
+    } else if (e->session && e->session == kemari_journal.session) {
+        if (flags & BDRV_REQ_FUA && kemari_journal.joined) {
+            e->record.flags |= KEMARI_RECORD_FUA;
+        }
+        if (flags & BDRV_REQ_MAY_UNMAP) {
+            e->record.flags |= KEMARI_RECORD_UNMAP;
+        }
+        queue_entry(e);
+        disk->written++;
+        disk->unflushed += e->data ? e->record.bytes : 0;
+        if (disk->unflushed >= UNFLUSHED_MAX) {
+            queue_flush(disk);
+        }
+    } else if (kemari_journal.session) {
+        KEMARI_FOREACH_REGION(r, e->record.offset, e->record.bytes) {
+            if (r < disk->n_regions) {
+                set_bit(r, disk->skipped);
+            }
+        }
+    }
+}
+
+/* Executes and journals a request that fits into one record. */
+static int coroutine_fn write_part(KemariDisk *disk, BlockBackend *blk,
+                                   BlkOp op)
+{
+    g_autoptr(KemariEntry) e = NULL;
+    QEMUIOVector qiov;
+    int ret;
+
+    while (!(e = admit_write(disk, &op))) {
+        ret = blk_co_hold(blk);
+        if (ret < 0) {
+            return ret;
+        }
+    }
+    if (e->session && op.qiov) {
+        kemari_journal_copy_data(e, blk, &op);
+        qemu_iovec_init_buf(&qiov, e->data, op.bytes);
+        op.qiov = &qiov;
+        op.qiov_offset = 0;
+        op.flags &= ~BDRV_REQ_REGISTERED_BUF;
+    } else if (e->session && op.kind == BLK_OP_DISCARD) {
+        /*
+         * Discarded data is undefined, and could differ between the replicas.
+         */
+        op.kind = BLK_OP_WRITE;
+        op.flags = BDRV_REQ_ZERO_WRITE | BDRV_REQ_MAY_UNMAP;
+    }
+    ret = e->record.flags & KEMARI_RECORD_DISCARD ?
+              kemari_discard(disk, blk, op) :
+              blk_co_carry_out(blk, &op);
+    complete_write(disk, e, op.flags, ret);
+    return ret;
+}
+
+/* Before the join, the standby's replica is inconsistent and needs no flush. */
+static int coroutine_fn handle_flush(KemariDisk *disk, BlockBackend *blk,
+                                     const BlkOp *op)
+{
+    g_autoptr(KemariEntry) e = NULL;
+    uint64_t written;
+    int ret;
+
+    qemu_mutex_lock(&kemari_disks.lock);
+    e = entry_new(disk, KEMARI_RECORD_FLUSH, 0, 0);
+    written = disk->written;
+    qemu_mutex_unlock(&kemari_disks.lock);
+
+    ret = blk_co_carry_out(blk, op);
+
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    if (ret < 0) {
+        disk->failed = true;
+    } else if (kemari_journal.joined && written > disk->flushed) {
+        disk->flushed = written;
+        disk->unflushed = 0;
+        queue_entry(e);
+    }
+    return ret;
+}
+
+/*
+ * While there is a stream, a discard is ignored unless both sides can zero
+ * cheaply.  Before the join it is always ignored, because probing the
+ * standby's disk would make the guest wait.
+ */
+static int coroutine_fn handle_discard(KemariDisk *disk, BlockBackend *blk,
+                                       BlkOp op)
+{
+    int64_t end = op.offset + op.bytes;
+    int ret = 0;
+
+    for (; op.offset < end && ret >= 0; op.offset += op.bytes) {
+        int64_t align = 1;
+        bool trial = false;
+
+        WITH_QEMU_LOCK_GUARD(&kemari_disks.lock) {
+            if (kemari_journal.session) {
+                align = kemari_journal.joined ? disk->discard_align : 0;
+                trial = !disk->discard_tried;
+            }
+        }
+        if (!align) {
+            break;
+        }
+        op.offset = QEMU_ALIGN_UP(op.offset, align);
+        op.bytes = MIN(QEMU_ALIGN_DOWN(end, align) - op.offset,
+                       trial ? align : KEMARI_MAX_ZEROES);
+        if (op.bytes <= 0) {
+            break;
+        }
+        ret = write_part(disk, blk, op);
+        if (trial && ret >= 0) {
+            ret = blk_co_hold(blk);
+        }
+    }
+    return ret;
+}
+
+static int64_t max_zeroes(KemariDisk *disk)
+{
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    return !kemari_journal.session || zeroes_are_cheap(disk) ?
+               KEMARI_MAX_ZEROES :
+               KEMARI_MAX_WRITE;
+}
+
+int coroutine_fn kemari_journal_request(void *opaque, BlockBackend *blk,
+                                        const BlkOp *op)
+{
+    BlkOp part = *op;
+    int ret = 0;
+
+    if (op->kind == BLK_OP_FLUSH) {
+        return handle_flush(opaque, blk, op);
+    }
+    if (op->kind == BLK_OP_DISCARD) {
+        return blk_bs(blk)->open_flags & BDRV_O_UNMAP ?
+               handle_discard(opaque, blk, *op) : 0;
+    }
+    for (int64_t left = op->bytes; left && ret >= 0; left -= part.bytes) {
+        int64_t max_bytes = op->qiov ? KEMARI_MAX_WRITE : max_zeroes(opaque);
+
+        part.bytes = MIN(left, max_bytes);
+        ret = write_part(opaque, blk, part);
+        part.offset += part.bytes;
+        part.qiov_offset += op->qiov ? part.bytes : 0;
+    }
+    return ret;
+}
+
+/* Treats the resync target as stalled if it acknowledges nothing within @ms. */
+static void arm_stall_timer(uint32_t ms)
+{
+    timer_mod(kemari_journal.stall_timer,
+              qemu_clock_get_ms(QEMU_CLOCK_REALTIME) + ms);
+}
+
+/* A resync target may not delay writes for longer than a standby may. */
+static void target_stalled(void *opaque)
+{
+    WITH_QEMU_LOCK_GUARD(&kemari_disks.lock) {
+        if (kemari_journal.overflow == OVERFLOW_WAIT) {
+            return;
+        }
+        kemari_journal.overflow = OVERFLOW_STALLED;
+        /* Repeat, because a write in an iothread may be about to wait. */
+        arm_stall_timer(kemari_heartbeat_period_ms());
+    }
+    for (unsigned i = 0; i < kemari_disks.n; i++) {
+        if (kemari_disks.disk[i]->blk) {
+            blk_output_commit_release(kemari_disks.disk[i]->blk, UINT64_MAX);
+        }
+    }
+}
+
+void kemari_journal_begin(void)
+{
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    if (!kemari_journal.clear_timer) {
+        kemari_journal.clear_timer =
+            timer_new_ms(QEMU_CLOCK_REALTIME, kemari_write_intent_clear_idle,
+                         NULL);
+        kemari_journal.stall_timer = timer_new_ms(QEMU_CLOCK_REALTIME,
+                                                  target_stalled, NULL);
+        kemari_journal.queued = g_ptr_array_new_with_free_func(entry_unref);
+        kemari_journal.cut = g_ptr_array_new_with_free_func(entry_unref);
+        kemari_journal.cut_writing = g_ptr_array_new_with_free_func(
+            entry_unref);
+        kemari_journal.cut_dma = g_array_new(false, false,
+                                             sizeof(IntervalTreeNode));
+    }
+    g_clear_pointer(&kemari_journal.ram, g_array_unref);
+    kemari_journal.ram = kemari_records_list_ram();
+    kemari_journal.session = ++kemari_journal.sessions;
+    kemari_journal.window = WINDOW_MIN;
+    kemari_journal.overflow = OVERFLOW_SKIP;
+    for (unsigned i = 0; i < kemari_disks.n; i++) {
+        /* The resync covers the failed writes. */
+        kemari_disks.disk[i]->failed = false;
+    }
+}
+
+void kemari_journal_end(void)
+{
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    if (kemari_journal.session) {
+        kemari_journal.session = 0;
+        kemari_journal.joined = false;
+        kemari_journal.queued_weight = 0;
+        g_ptr_array_set_size(kemari_journal.queued, 0);
+        timer_del(kemari_journal.clear_timer);
+        timer_del(kemari_journal.stall_timer);
+    }
+}
+
+void kemari_journal_throttle(void)
+{
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    if (kemari_journal.session && kemari_journal.overflow == OVERFLOW_SKIP) {
+        kemari_journal.overflow = OVERFLOW_THROTTLE;
+        arm_stall_timer(kemari.timeout_ms);
+    }
+}
+
+bool kemari_journal_end_resync(void)
+{
+    KemariEntry *e;
+
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    if (may_skip() && kemari_journal.queued_weight > kemari_journal.window) {
+        return false;
+    }
+    for (unsigned i = 0; i < kemari_disks.n; i++) {
+        KemariDisk *disk = kemari_disks.disk[i];
+
+        if (find_first_bit(disk->skipped, disk->n_regions) < disk->n_regions) {
+            return false;
+        }
+        QLIST_FOREACH(e, &disk->writing, next) {
+            if (e->session != kemari_journal.session) {
+                return false;
+            }
+        }
+    }
+    kemari_journal.overflow = OVERFLOW_WAIT;
+    return true;
+}
+
+bool kemari_journal_is_writing(KemariDisk *disk, int64_t offset, int64_t bytes)
+{
+    return overlaps(disk, &(BlkOp) { .offset = offset, .bytes = bytes });
+}
+
+void kemari_journal_repair(KemariDisk *disk, int64_t offset, int64_t bytes,
+                           const uint8_t *data)
+{
+    g_autoptr(KemariEntry) e = NULL;
+    KemariSource source = { .segment = { KEMARI_SEGMENT_INLINE, bytes } };
+
+    if (!kemari_journal.session) {
+        return;
+    }
+    e = entry_new(disk, KEMARI_RECORD_WRITE, offset, bytes);
+    e->data = memcpy(qemu_memalign(BDRV_SECTOR_SIZE, bytes), data, bytes);
+    e->sources = g_array_new(false, false, sizeof(KemariSource));
+    g_array_append_val(e->sources, source);
+    queue_entry(e);
+    disk->written++;
+}
+
+void kemari_journal_flush(void)
+{
+    for (unsigned i = 0; kemari_journal.session && i < kemari_disks.n; i++) {
+        queue_flush(kemari_disks.disk[i]);
+    }
+}
+
+void kemari_journal_join(void)
+{
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    kemari_journal.joined = true;
+    for (unsigned i = 0; i < kemari_disks.n; i++) {
+        KemariDisk *disk = kemari_disks.disk[i];
+
+        queue_flush(disk);
+        for (size_t r = 0; r < disk->n_regions; r++) {
+            if (disk->regions[r] != KEMARI_REGION_CLEAN) {
+                kemari_write_intent_request(disk, r);
+            }
+        }
+    }
+    kemari_write_intent_schedule();
+}
+
+void kemari_journal_acknowledged(const KemariRecords *records, int64_t us)
+{
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    for (unsigned i = 0; i < records->headers->len; i++) {
+        const KemariRecord *record = &g_array_index(records->headers,
+                                                    KemariRecord, i);
+        KemariDisk *disk = kemari_disks.disk[record->disk];
+
+        KEMARI_FOREACH_REGION(r, record->offset, record->bytes) {
+            if (record->kind == KEMARI_RECORD_MARK &&
+                disk->regions[r] == KEMARI_REGION_PENDING) {
+                disk->regions[r] = KEMARI_REGION_ACTIVE;
+            } else if (record->kind == KEMARI_RECORD_CLEAR &&
+                       disk->regions[r] == KEMARI_REGION_CLEARING) {
+                kemari_disk_clear_region(disk, r);
+            }
+        }
+    }
+    if (kemari_journal.overflow == OVERFLOW_THROTTLE ||
+        kemari_journal.overflow == OVERFLOW_STALLED) {
+        kemari_journal.overflow = OVERFLOW_THROTTLE;
+        arm_stall_timer(kemari.timeout_ms);
+    }
+    if (kemari_journal.cut_weight >= kemari_journal.window / 4 ||
+        us > WINDOW_US) {
+        uint64_t fits = kemari_journal.cut_weight * WINDOW_US / MAX(us, 1);
+
+        kemari_journal.window = CLAMP((3 * kemari_journal.window + fits) / 4,
+                                      WINDOW_MIN, WINDOW_MAX);
+    }
+}

@@ -1,0 +1,117 @@
+/*
+ * Kemari: the primary's journal of writes to replicated disks
+ *
+ * The functions take kemari_disks.lock themselves, unless noted otherwise.
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#ifndef MIGRATION_KEMARI_JOURNAL_H
+#define MIGRATION_KEMARI_JOURNAL_H
+
+#include "system/block-divert.h"
+#include "checkpoint.h"
+#include "disks.h"
+#include "records.h"
+
+/**
+ * kemari_journal_request:
+ *
+ * Execute and journal a guest request.  This is the BlkDivertFunc of the
+ * KemariDisk @opaque.  Returns 0 or -errno.
+ */
+int coroutine_fn kemari_journal_request(void *opaque, BlockBackend *blk,
+                                        const BlkOp *op);
+
+/**
+ * kemari_journal_begin:
+ *
+ * Start a session; writes may be held from now on.  Called in the first freeze
+ * of a stream.
+ */
+void kemari_journal_begin(void);
+
+/**
+ * kemari_journal_end:
+ *
+ * End the session, and drop the queued records.  Called with the BQL held,
+ * before the held writes are released.
+ */
+void kemari_journal_end(void);
+
+/**
+ * kemari_journal_throttle:
+ *
+ * Slow the guest's writes to the speed of the resync target, instead of
+ * skipping them.
+ */
+void kemari_journal_throttle(void);
+
+/**
+ * kemari_journal_end_resync:
+ *
+ * Try to end the resync after a pass.  Returns true if the journal covers all
+ * that the target lacks, and is small enough for the join.  No write is
+ * skipped after that.
+ */
+bool kemari_journal_end_resync(void);
+
+/**
+ * kemari_journal_is_writing:
+ *
+ * Returns true if a write in flight overlaps the range.  Called with
+ * kemari_disks.lock held.
+ */
+bool kemari_journal_is_writing(KemariDisk *disk, int64_t offset, int64_t bytes);
+
+/**
+ * kemari_journal_repair:
+ *
+ * Queue a write of a copy of @data, which the local disk already has.  Called
+ * with kemari_disks.lock held.
+ */
+void kemari_journal_repair(KemariDisk *disk, int64_t offset, int64_t bytes,
+                           const uint8_t *data);
+
+/**
+ * kemari_journal_flush:
+ *
+ * Queue a flush of each of the standby's disks.  Called with kemari_disks.lock
+ * held.
+ */
+void kemari_journal_flush(void);
+
+/**
+ * kemari_journal_join:
+ *
+ * Queue a flush and the write-intent bitmap of each disk.  Called in the
+ * freeze for the join.
+ */
+void kemari_journal_join(void);
+
+/**
+ * kemari_journal_acknowledged:
+ *
+ * Update the write-intent bitmaps and the window.  The standby has replayed
+ * @records, @us microseconds after they were sent.
+ */
+void kemari_journal_acknowledged(const KemariRecords *records, int64_t us);
+
+/**
+ * kemari_journal_cut:
+ *
+ * Assign the queued records to the current checkpoint.  With @defer, they wait
+ * for a later one, like the writes in flight.  Called in each freeze.
+ */
+void kemari_journal_cut(bool defer);
+
+/**
+ * kemari_journal_pack:
+ *
+ * Fill @records with the records of checkpoint @c.  Requests that were
+ * concurrent here may be concurrent on the standby; barriers keep all others
+ * in order.  Called after each kemari_journal_cut(), without the BQL.
+ */
+void kemari_journal_pack(const KemariCheckpoint *c, KemariRecords *records);
+
+#endif

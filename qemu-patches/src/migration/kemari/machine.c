@@ -1,0 +1,198 @@
+/*
+ * Kemari: comparison of the primary's and the standby's machine
+ *
+ * Device state may load without an error into a device with different
+ * properties.  The guest would then miss a queue or a feature after a
+ * takeover.  So the primary describes its machine in the handshake, and the
+ * standby compares the description with its own.
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#include "qemu/osdep.h"
+#include "hw/core/cpu.h"
+#include "hw/qdev-properties-system.h"
+#include "hw/qdev-properties.h"
+#include "qapi/error.h"
+#include "qemu/cutils.h"
+#include "qemu/main-loop.h"
+#include "disks.h"
+#include "images.h"
+#include "machine.h"
+#include "state.h"
+
+/*
+ * Returns true if @prop is visible to the guest or affects the device state.
+ * Backend names are local to a host, and a UUID may be generated at each
+ * start.
+ */
+static bool is_compared(const Property *prop)
+{
+    static const PropertyInfo *const host_local[] = {
+        &qdev_prop_audiodev, &qdev_prop_blockdev_on_error, &qdev_prop_chr,
+        &qdev_prop_drive, &qdev_prop_drive_iothread,
+        &qdev_prop_iothread_vq_mapping_list, &qdev_prop_netdev,
+        &qdev_prop_uuid,
+    };
+    /* QEMU guesses the geometry from the contents of the disk. */
+    static const char *const guessed[] = {
+        "cyls", "heads", "secs", "bios-chs-trans",
+    };
+
+    for (int i = 0; i < ARRAY_SIZE(host_local); i++) {
+        if (prop->info == host_local[i]) {
+            return false;
+        }
+    }
+    for (int i = 0; i < ARRAY_SIZE(guessed); i++) {
+        if (!strcmp(prop->name, guessed[i])) {
+            return false;
+        }
+    }
+    /* Read-only properties, such as bus numbers, are not configuration. */
+    return prop->info->set && !prop->link_type && !prop->arrayinfo;
+}
+
+static DeviceClass *parent_class(DeviceClass *dc)
+{
+    ObjectClass *parent = object_class_get_parent(OBJECT_CLASS(dc));
+
+    return parent == object_class_by_name(TYPE_DEVICE) ? NULL :
+                                                         DEVICE_CLASS(parent);
+}
+
+static void add_properties(GHashTable *machine, DeviceState *dev,
+                           const char *name)
+{
+    for (DeviceClass *dc = DEVICE_GET_CLASS(dev); dc; dc = parent_class(dc)) {
+        for (int i = 0; i < dc->props_count_; i++) {
+            const Property *prop = &dc->props_[i];
+
+            if (is_compared(prop)) {
+                char *value = object_property_print(OBJECT(dev), prop->name,
+                                                    false, NULL);
+
+                g_hash_table_insert(machine,
+                                    g_strdup_printf("%s.%s", name, prop->name),
+                                    value ?: g_strdup(""));
+            }
+        }
+    }
+}
+
+/* Returns true if @name is an emulator option rather than a CPU feature. */
+static bool is_option(DeviceClass *dc, const char *name)
+{
+    for (; dc; dc = parent_class(dc)) {
+        for (int i = 0; i < dc->props_count_; i++) {
+            if (!strcmp(dc->props_[i].name, name)) {
+                return true;
+            }
+        }
+    }
+    return object_class_property_find(object_class_by_name(TYPE_DEVICE), name);
+}
+
+static void add_features(GHashTable *machine, CPUState *cpu)
+{
+    DeviceClass *dc = DEVICE_GET_CLASS(cpu);
+    ObjectPropertyIterator iter;
+    ObjectProperty *prop;
+
+    object_class_property_iter_init(&iter, OBJECT_CLASS(dc));
+    while ((prop = object_property_iter_next(&iter))) {
+        if (!strcmp(prop->type, "bool") && !is_option(dc, prop->name) &&
+            object_property_get_bool(OBJECT(cpu), prop->name, NULL)) {
+            g_hash_table_insert(machine,
+                                g_strconcat(KEMARI_FEATURE, prop->name, NULL),
+                                g_strdup("on"));
+        }
+    }
+}
+
+static int add_device(Object *obj, void *machine)
+{
+    DeviceState *dev = (DeviceState *)object_dynamic_cast(obj, TYPE_DEVICE);
+    g_autofree char *path = NULL;
+    const char *name;
+
+    if (!dev || !dev->realized) {
+        return 0;
+    }
+    path = object_get_canonical_path(obj);
+    if (!strstart(path, "/machine/peripheral/", &name) &&
+        !strstart(path, "/machine/", &name)) {
+        name = path;
+    }
+    /*
+     * Unattached devices are numbered by creation, which may differ between
+     * the sides.
+     */
+    if (!strstart(path, "/machine/unattached/", NULL)) {
+        g_hash_table_insert(machine, g_strdup(name),
+                            g_strdup(object_get_typename(obj)));
+    }
+    /*
+     * The properties of onboard devices depend on the machine type and the
+     * guest.
+     */
+    if (strstart(path, "/machine/peripheral", NULL)) {
+        add_properties(machine, dev, name);
+    } else if (obj == OBJECT(first_cpu)) {
+        add_features(machine, first_cpu); /* All vCPUs are alike. */
+    }
+    return 0;
+}
+
+GHashTable *kemari_machine_describe(void)
+{
+    GHashTable *machine = g_hash_table_new_full(g_str_hash, g_str_equal,
+                                                g_free, g_free);
+
+    g_assert(bql_locked());
+    object_child_foreach_recursive(qdev_get_machine(), add_device, machine);
+    if (kemari.replicated_disks) {
+        kemari_disks_describe(machine);
+    }
+    return machine;
+}
+
+bool kemari_machine_compare(GHashTable *theirs, Error **errp)
+{
+    g_autoptr(GHashTable) ours = kemari_machine_describe();
+    GHashTableIter iter;
+    const char *name, *value, *other;
+
+    g_hash_table_iter_init(&iter, theirs);
+    while (g_hash_table_iter_next(&iter, (void **)&name, (void **)&value)) {
+        other = g_hash_table_lookup(ours, name);
+        if ((other && !strcmp(other, value)) ||
+            g_str_has_prefix(name, KEMARI_IMAGE)) {
+            continue;
+        }
+        if (strstart(name, KEMARI_FEATURE, &name)) {
+            error_setg(errp, "the CPU has no feature '%s' here", name);
+        } else {
+            error_setg(errp, "'%s' is '%s' in the primary, and %s%s%s here%s",
+                       name, value, other ? "'" : "", other ?: "missing",
+                       other ? "'" : "",
+                       g_str_has_prefix(name, KEMARI_DISK_SIZE) ?
+                       "; use qemu-img resize" : "");
+        }
+        return false;
+    }
+    /*
+     * An extra CPU feature is harmless, because the guest does not know about
+     * it.
+     */
+    g_hash_table_iter_init(&iter, ours);
+    while (g_hash_table_iter_next(&iter, (void **)&name, (void **)&value)) {
+        if (!g_hash_table_contains(theirs, name) &&
+            !g_str_has_prefix(name, KEMARI_FEATURE)) {
+            error_setg(errp, "'%s' is '%s' here, and missing in the primary",
+                       name, value);
+            return false;
+        }
+    }
+    return true;
+}

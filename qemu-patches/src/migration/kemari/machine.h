@@ -1,0 +1,31 @@
+/*
+ * Kemari: comparison of the primary's and the standby's machine
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#ifndef MIGRATION_KEMARI_MACHINE_H
+#define MIGRATION_KEMARI_MACHINE_H
+
+/* The prefixes of the keys for CPU features and for replicated disks */
+#define KEMARI_FEATURE "cpu feature "
+#define KEMARI_DISK_SIZE "size of disk "
+
+/**
+ * kemari_machine_describe:
+ *
+ * Returns a new string table of the devices, their properties, the CPU
+ * features and the replicated disks.  The caller frees it.  Called with the
+ * BQL held.
+ */
+GHashTable *kemari_machine_describe(void);
+
+/**
+ * kemari_machine_compare:
+ *
+ * Compare the primary's description @theirs with this machine.  The error
+ * names the first difference.  Called with the BQL held.
+ */
+bool kemari_machine_compare(GHashTable *theirs, Error **errp);
+
+#endif

@@ -1,0 +1,447 @@
+/*
+ * Kemari: the table of blocks in which replicas differ unexpectedly
+ *
+ * Only the operator can tell which side is corrupt.  So a resync does not
+ * overwrite such a block until x-kemari-verify repairs it.  A sector that the
+ * guest rewrites is no longer in doubt, and is replicated as usual.
+ *
+ * The primary maintains the table, and sends it to the standby after each
+ * change.  Management stores it on both hosts, and loads it at the next boot.
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#include "qemu/osdep.h"
+#include "qapi/error.h"
+#include "qapi/qapi-commands-kemari.h"
+#include "qapi/util.h"
+#include "qemu/bswap.h"
+#include "qemu/cutils.h"
+#include "qemu/lockable.h"
+#include "system/runstate.h"
+#include "channel.h"
+#include "disks.h"
+#include "mismatch.h"
+#include "records.h"
+#include "state.h"
+#include "verify.h"
+
+/* Further blocks are only counted, in one entry for each other replica. */
+#define MAX_LISTED 256
+#define MAX_ENTRIES (MAX_LISTED + 32)
+
+#define BLOCK_SECTORS (KEMARI_BLOCK_SIZE / BDRV_SECTOR_SIZE)
+
+/* This is also the wire format, with big-endian numbers. */
+typedef struct Mismatch {
+    QemuUUID replica; /* the replica that differs from the local one */
+    uint64_t disk;              /* KemariDisk.index */
+    uint64_t offset;
+    uint64_t unlisted;          /* bytes that are only counted; 0 for a block */
+    uint8_t sectors[BLOCK_SECTORS / 8]; /* bitmap of the sectors in doubt */
+} Mismatch;
+
+QEMU_BUILD_BUG_ON(sizeof(Mismatch) != 56);
+
+typedef struct MismatchList {
+    uint32_t n;
+    Mismatch entry[MAX_ENTRIES];
+} MismatchList;
+
+/* Protected by kemari_disks.lock */
+static MismatchList table;
+static bool is_valid;           /* The table was loaded, received or changed. */
+static bool is_unsent;
+static QemuUUID named_replica;  /* the local replica's name, or the null UUID */
+static QemuUUID peer_replica;
+
+/* The table in the current checkpoint, private to the stream thread */
+static MismatchList in_transit;
+
+/* This iterates backwards, so the body may drop @m. */
+#define FOREACH_MISMATCH(m) \
+    for (Mismatch *m = table.entry + table.n; m > table.entry && m--;)
+
+static const QemuUUID *local_replica(void)
+{
+    return qemu_uuid_is_null(&named_replica) ? &kemari.data_id : &named_replica;
+}
+
+bool kemari_mismatch_handshake(QIOChannel *ioc, Error **errp)
+{
+    QemuUUID ours, theirs = kemari_disks.peer_data_id;
+
+    WITH_QEMU_LOCK_GUARD(&kemari_disks.lock) {
+        ours = *local_replica();
+    }
+    if (kemari.version >= KEMARI_REPLICA_VERSION &&
+        (!kemari_channel_send(ioc, &ours, sizeof(ours), errp) ||
+         !kemari_channel_recv(ioc, &theirs, sizeof(theirs), errp))) {
+        return false;
+    }
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    if (kemari.version < KEMARI_REPLICA_VERSION && table.n) {
+        error_setg(errp, "the standby's QEMU is too old to track disk "
+                         "mismatches: upgrade it");
+        return false;
+    }
+    peer_replica = theirs;
+    return true;
+}
+
+static void table_changed(void)
+{
+    is_valid = is_unsent = true;
+    kemari_verify_notify();
+}
+
+static void drop(Mismatch *m)
+{
+    *m = table.entry[--table.n];
+    table_changed();
+}
+
+static bool is_for_peer(const Mismatch *m)
+{
+    return qemu_uuid_is_equal(&m->replica, &peer_replica);
+}
+
+static bool is_within(const Mismatch *m, const KemariDisk *disk, int64_t offset,
+                      int64_t bytes)
+{
+    return !m->unlisted && m->disk == disk->index &&
+           m->offset < offset + bytes && offset < m->offset + KEMARI_BLOCK_SIZE;
+}
+
+static Mismatch *find(const KemariDisk *disk, int64_t offset)
+{
+    FOREACH_MISMATCH(m) {
+        if (is_within(m, disk, offset, 1) && is_for_peer(m)) {
+            return m;
+        }
+    }
+    return NULL;
+}
+
+static Mismatch *find_unlisted(void)
+{
+    FOREACH_MISMATCH(m) {
+        if (m->unlisted && is_for_peer(m)) {
+            return m;
+        }
+    }
+    return NULL;
+}
+
+static bool has_sector(const Mismatch *m, int64_t offset)
+{
+    unsigned i = (offset - m->offset) / BDRV_SECTOR_SIZE;
+
+    return m->sectors[i / 8] & 1 << i % 8;
+}
+
+bool kemari_mismatch_is_listed(const KemariDisk *disk, int64_t offset)
+{
+    return find(disk, offset);
+}
+
+bool kemari_mismatch_add(const KemariDisk *disk, int64_t offset)
+{
+    Mismatch *m = find(disk, offset);
+
+    if (!m && table.n >= MAX_LISTED) {
+        return false;
+    }
+    m = m ?: &table.entry[table.n++];
+    *m = (Mismatch) { peer_replica, disk->index, offset };
+    memset(m->sectors, 0xff, sizeof(m->sectors));
+    table_changed();
+    return true;
+}
+
+uint64_t kemari_mismatch_unlisted(void)
+{
+    Mismatch *m = find_unlisted();
+
+    return m ? m->unlisted : 0;
+}
+
+void kemari_mismatch_set_unlisted(uint64_t bytes)
+{
+    Mismatch *m = find_unlisted();
+
+    if (m) {
+        drop(m);
+    }
+    if (bytes && table.n < MAX_ENTRIES) {
+        table.entry[table.n++] = (Mismatch) {
+            .replica = peer_replica, .unlisted = bytes,
+        };
+        table_changed();
+    }
+}
+
+void kemari_mismatch_equal(const KemariDisk *disk, int64_t offset,
+                           int64_t bytes)
+{
+    FOREACH_MISMATCH(m) {
+        if (is_within(m, disk, offset, bytes) && is_for_peer(m)) {
+            drop(m);
+        }
+    }
+}
+
+void kemari_mismatch_written(const KemariDisk *disk, int64_t offset,
+                             int64_t bytes)
+{
+    FOREACH_MISMATCH(m) {
+        if (!is_within(m, disk, offset, bytes)) {
+            continue;
+        }
+        for (unsigned i = 0; i < BLOCK_SECTORS; i++) {
+            int64_t at = m->offset + i * BDRV_SECTOR_SIZE;
+
+            if (at < offset + bytes && offset < at + BDRV_SECTOR_SIZE &&
+                has_sector(m, at)) {
+                m->sectors[i / 8] &= ~(1 << i % 8);
+                table_changed();
+            }
+        }
+        if (buffer_is_zero(m->sectors, sizeof(m->sectors))) {
+            drop(m);
+        }
+    }
+}
+
+bool kemari_mismatch_protects(const KemariDisk *disk, int64_t offset,
+                              int64_t *bytes)
+{
+    const Mismatch *m = find(disk, offset);
+
+    if (!m) {
+        return false;
+    }
+    for (int64_t n = BDRV_SECTOR_SIZE; n < *bytes; n += BDRV_SECTOR_SIZE) {
+        if (has_sector(m, offset + n) != has_sector(m, offset)) {
+            *bytes = n;
+        }
+    }
+    return has_sector(m, offset);
+}
+
+int64_t kemari_mismatch_next(const KemariDisk *disk, int64_t offset)
+{
+    int64_t next = disk->size;
+
+    FOREACH_MISMATCH(m) {
+        if (is_within(m, disk, offset, next - offset) && is_for_peer(m)) {
+            next = MAX(m->offset, offset);
+        }
+    }
+    return next;
+}
+
+static void mark_for_resync(const Mismatch *m)
+{
+    if (m->unlisted || m->disk >= kemari_disks.n ||
+        m->offset >= kemari_disks.disk[m->disk]->size) {
+        kemari_disks.bitmap_data_id = (QemuUUID) {};
+    } else {
+        kemari_disks.disk[m->disk]->regions[m->offset / KEMARI_REGION_SIZE] =
+            KEMARI_REGION_DIRTY;
+    }
+}
+
+void kemari_mismatch_resolve(bool except_peers)
+{
+    FOREACH_MISMATCH(m) {
+        if (!except_peers) {
+            mark_for_resync(m);
+            drop(m);
+        } else if (!is_for_peer(m)) {
+            /*
+             * The bitmaps refer to the peer, so that replica gets a full
+             * resync.
+             */
+            drop(m);
+        }
+    }
+    table_changed();
+}
+
+bool kemari_mismatch_check_resync(Error **errp)
+{
+    if (find_unlisted()) {
+        error_setg(errp, "the replicas differ in more than %d blocks that "
+                   "should be equal: choose the one to keep", MAX_LISTED);
+        return false;
+    }
+    table_changed(); /* A new standby needs the table, even if it is empty. */
+    return true;
+}
+
+static void swap_in_transit(void)
+{
+    for (unsigned i = 0; i < in_transit.n; i++) {
+        cpu_to_be64s(&in_transit.entry[i].disk);
+        cpu_to_be64s(&in_transit.entry[i].offset);
+        cpu_to_be64s(&in_transit.entry[i].unlisted);
+    }
+}
+
+bool kemari_mismatch_pack(void)
+{
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    if (!is_unsent || kemari.version < KEMARI_REPLICA_VERSION) {
+        return false;
+    }
+    is_unsent = false;
+    in_transit = table;
+    swap_in_transit();
+    return true;
+}
+
+bool kemari_mismatch_send(QIOChannel *ioc, Error **errp)
+{
+    uint32_t n = cpu_to_be32(in_transit.n);
+    struct iovec iov[] = {
+        { &n, sizeof(n) },
+        { in_transit.entry, in_transit.n * sizeof(Mismatch) },
+    };
+
+    return kemari_channel_send_iov(ioc, iov, ARRAY_SIZE(iov), errp);
+}
+
+static bool check_entry(const Mismatch *m, Error **errp)
+{
+    if (m->disk >= kemari_disks.n || m->offset > BDRV_MAX_LENGTH ||
+        m->offset % KEMARI_BLOCK_SIZE || m->unlisted > BDRV_MAX_LENGTH) {
+        error_setg(errp, "a mismatch entry has an invalid disk, offset or "
+                         "size");
+        return false;
+    }
+    return true;
+}
+
+bool kemari_mismatch_recv(QIOChannel *ioc, Error **errp)
+{
+    uint32_t n;
+
+    if (!kemari_channel_recv(ioc, &n, sizeof(n), errp)) {
+        return false;
+    }
+    if (be32_to_cpu(n) > MAX_ENTRIES) {
+        error_setg(errp, "a checkpoint has too many mismatches");
+        return false;
+    }
+    in_transit.n = be32_to_cpu(n);
+    if (!kemari_channel_recv(ioc, in_transit.entry,
+                             in_transit.n * sizeof(Mismatch), errp)) {
+        return false;
+    }
+    swap_in_transit();
+    for (unsigned i = 0; i < in_transit.n; i++) {
+        if (!check_entry(&in_transit.entry[i], errp)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+void kemari_mismatch_commit(void)
+{
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    table = in_transit;
+    FOREACH_MISMATCH(m) {
+        if (qemu_uuid_is_equal(&m->replica, local_replica())) {
+            m->replica = peer_replica;
+        }
+    }
+    table_changed();
+}
+
+void kemari_mismatch_query(KemariVerifyInfo *info)
+{
+    info->has_mismatches = is_valid;
+    FOREACH_MISMATCH(m) {
+        KemariMismatch *one = g_new0(KemariMismatch, 1);
+
+        one->disk = g_strdup(m->disk < kemari_disks.n ?
+                             kemari_disks.disk[m->disk]->name : "");
+        one->replica = qemu_uuid_unparse_strdup(&m->replica);
+        one->offset = m->offset;
+        one->bytes = m->unlisted ?: KEMARI_BLOCK_SIZE;
+        if (!m->unlisted) {
+            one->sectors = g_base64_encode(m->sectors, sizeof(m->sectors));
+        }
+        QAPI_LIST_PREPEND(info->mismatches, one);
+    }
+}
+
+static bool parse_entry(const KemariMismatch *from, MismatchList *list,
+                        Error **errp)
+{
+    Mismatch m = { .offset = from->offset };
+    g_autofree uint8_t *sectors = NULL;
+    gsize size = sizeof(m.sectors);
+
+    if (from->sectors) {
+        sectors = g_base64_decode(from->sectors, &size);
+    }
+    if (qemu_uuid_parse(from->replica, &m.replica) < 0 ||
+        size != sizeof(m.sectors) || list->n == MAX_ENTRIES) {
+        error_setg(errp, "the list of mismatches is malformed, or too long");
+        return false;
+    }
+    if (sectors) {
+        memcpy(m.sectors, sectors, size);
+        while (m.disk < kemari_disks.n &&
+               strcmp(kemari_disks.disk[m.disk]->name, from->disk)) {
+            m.disk++;
+        }
+    } else {
+        m.unlisted = from->bytes;
+    }
+    if (m.disk == kemari_disks.n) {
+        return true; /* The VM does not have that disk any more. */
+    }
+    list->entry[list->n++] = m;
+    return check_entry(&m, errp);
+}
+
+void qmp_x_kemari_load_mismatches(const char *replica,
+                                  KemariMismatchList *mismatches, Error **errp)
+{
+    g_autofree MismatchList *list = g_new0(MismatchList, 1);
+    QemuUUID uuid;
+
+    if (qemu_uuid_parse(replica, &uuid) < 0) {
+        error_setg(errp, "replica '%s' is not a UUID", replica);
+        return;
+    }
+    WITH_QEMU_LOCK_GUARD(&kemari_disks.lock) {
+        if (is_valid) {
+            return;
+        }
+        named_replica = uuid;
+    }
+    if (runstate_check(RUN_STATE_INMIGRATE) || !mismatches) {
+        return;
+    }
+    if (kemari.state != KEMARI_STATE_NONE) {
+        error_setg(errp, "mismatches can't be loaded in a pair");
+        return;
+    }
+    if (!kemari.replicated_disks && !kemari_disks_attach(false, errp)) {
+        return;
+    }
+    kemari.replicated_disks = true;
+    for (KemariMismatchList *at = mismatches; at; at = at->next) {
+        if (!parse_entry(at->value, list, errp)) {
+            return;
+        }
+    }
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    table = *list;
+    table_changed();
+}

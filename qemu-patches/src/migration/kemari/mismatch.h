@@ -1,0 +1,142 @@
+/*
+ * Kemari: the table of blocks in which replicas differ unexpectedly
+ *
+ * Offsets and lengths are in bytes.  The peer is the other side of the current
+ * stream.  The caller holds kemari_disks.lock, unless noted otherwise.
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#ifndef MIGRATION_KEMARI_MISMATCH_H
+#define MIGRATION_KEMARI_MISMATCH_H
+
+#include "io/channel.h"
+#include "qapi/qapi-types-kemari-common.h"
+#include "disks.h"
+
+/**
+ * kemari_mismatch_handshake:
+ *
+ * Exchange the replicas' names with the peer.  Fails if there are mismatches
+ * and the peer is too old to keep them.  Takes the lock itself.
+ */
+bool kemari_mismatch_handshake(QIOChannel *ioc, Error **errp);
+
+/**
+ * kemari_mismatch_is_listed:
+ *
+ * Returns true if the block at @offset is known to differ from the peer's.
+ */
+bool kemari_mismatch_is_listed(const KemariDisk *disk, int64_t offset);
+
+/**
+ * kemari_mismatch_add:
+ *
+ * Record that the block at @offset differs from the peer's.  Returns false if
+ * the table is full.
+ */
+bool kemari_mismatch_add(const KemariDisk *disk, int64_t offset);
+
+/**
+ * kemari_mismatch_unlisted:
+ *
+ * Returns how many bytes differ from the peer's but did not fit into the
+ * table.
+ */
+uint64_t kemari_mismatch_unlisted(void);
+
+/**
+ * kemari_mismatch_set_unlisted:
+ *
+ * Set the value of kemari_mismatch_unlisted().
+ */
+void kemari_mismatch_set_unlisted(uint64_t bytes);
+
+/**
+ * kemari_mismatch_equal:
+ *
+ * Drop the entries for a range of whole blocks that now equal the peer's.
+ */
+void kemari_mismatch_equal(const KemariDisk *disk, int64_t offset,
+                           int64_t bytes);
+
+/**
+ * kemari_mismatch_written:
+ *
+ * Drop the sectors that the guest has rewritten from all entries.
+ */
+void kemari_mismatch_written(const KemariDisk *disk, int64_t offset,
+                             int64_t bytes);
+
+/**
+ * kemari_mismatch_protects:
+ *
+ * Returns true if a resync must not overwrite the peer's sector at @offset.
+ * The range must lie in one block; *@bytes is reduced to the part with the
+ * same answer.
+ */
+bool kemari_mismatch_protects(const KemariDisk *disk, int64_t offset,
+                              int64_t *bytes);
+
+/**
+ * kemari_mismatch_next:
+ *
+ * Returns the offset of the first listed block from @offset on, or the disk's
+ * size.
+ */
+int64_t kemari_mismatch_next(const KemariDisk *disk, int64_t offset);
+
+/**
+ * kemari_mismatch_resolve:
+ *
+ * Drop the entries, so that the next resync overwrites those blocks.  With
+ * @except_peers, keep the entries for the current peer.
+ */
+void kemari_mismatch_resolve(bool except_peers);
+
+/**
+ * kemari_mismatch_check_resync:
+ *
+ * Check that a resync of the peer cannot overwrite an unlisted mismatch.
+ */
+bool kemari_mismatch_check_resync(Error **errp);
+
+/**
+ * kemari_mismatch_pack:
+ *
+ * Copy the table for kemari_mismatch_send().  Returns false if the standby
+ * does not need it.  Takes the lock itself.
+ */
+bool kemari_mismatch_pack(void);
+
+/**
+ * kemari_mismatch_send:
+ *
+ * Send the packed table.  Called without the lock.
+ */
+bool kemari_mismatch_send(QIOChannel *ioc, Error **errp);
+
+/**
+ * kemari_mismatch_recv:
+ *
+ * Receive and validate a table for kemari_mismatch_commit().  Called without
+ * the lock.
+ */
+bool kemari_mismatch_recv(QIOChannel *ioc, Error **errp);
+
+/**
+ * kemari_mismatch_commit:
+ *
+ * Adopt the received table when its checkpoint is committed.  Takes the lock
+ * itself.
+ */
+void kemari_mismatch_commit(void);
+
+/**
+ * kemari_mismatch_query:
+ *
+ * Add the table to @info, for query-kemari-verify.
+ */
+void kemari_mismatch_query(KemariVerifyInfo *info);
+
+#endif

@@ -1,0 +1,171 @@
+/*
+ * Kemari: output commit on the primary
+ *
+ * No client may see a state that a takeover could lose.  So packets, writes to
+ * shared disks and device output are held until the standby has acknowledged
+ * the checkpoint that covers them (Cully et al., "Remus: High Availability via
+ * Asynchronous Virtual Machine Replication", NSDI 2008).
+ *
+ * The output between two checkpoints forms an epoch.  This file drives the
+ * three buffers: the block layer, net/filter-kemari.c and the output gates.
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#include "qemu/osdep.h"
+#include "migration/output-gate.h"
+#include "migration/trace.h"
+#include "net/filter-kemari.h"
+#include "qemu/lockable.h"
+#include "system/block-backend.h"
+#include "devices.h"
+#include "journal.h"
+#include "output.h"
+#include "primary.h"
+#include "state.h"
+#include "stats.h"
+#include "trigger.h"
+
+/*
+ * Notes that output is held, and requests a checkpoint.  This hot path runs in
+ * any thread.  The epoch cannot change meanwhile.
+ */
+static void output_held(KemariReason reason)
+{
+    WITH_QEMU_LOCK_GUARD(&kemari_trigger.lock) {
+        unsigned n = kemari_primary.n_waiting;
+
+        if (reason != KEMARI_REASON_PACKET) {
+            kemari_primary.request_epoch = kemari_primary.epoch;
+        }
+        if (n < KEMARI_MAX_WAITING &&
+            (n == 0 ||
+             kemari_primary.waiting[n - 1].epoch != kemari_primary.epoch)) {
+            kemari_primary.waiting[n].epoch = kemari_primary.epoch;
+            kemari_primary.waiting[n].since_us = g_get_monotonic_time();
+            kemari_primary.n_waiting++;
+        }
+    }
+    kemari_trigger_request(reason);
+}
+
+static void write_held(void)
+{
+    output_held(KEMARI_REASON_WRITE);
+}
+
+static void packet_held(void)
+{
+    output_held(KEMARI_REASON_PACKET);
+}
+
+static void device_held(void)
+{
+    output_held(KEMARI_REASON_DEVICE);
+}
+
+void kemari_output_note_released(uint64_t epoch)
+{
+    int64_t now = g_get_monotonic_time();
+    unsigned n = 0;
+
+    QEMU_LOCK_GUARD(&kemari_trigger.lock);
+    while (n < kemari_primary.n_waiting &&
+           kemari_primary.waiting[n].epoch <= epoch) {
+        int64_t us = now - kemari_primary.waiting[n].since_us;
+
+        kemari_stats_add_sample(&kemari.hold, us);
+        trace_kemari_released(kemari_primary.waiting[n].epoch, us);
+        n++;
+    }
+    if (kemari_primary.request_epoch <= epoch) {
+        kemari_primary.request_epoch = 0;
+    }
+    kemari_primary.n_waiting -= n;
+    memmove(kemari_primary.waiting, kemari_primary.waiting + n,
+            kemari_primary.n_waiting * sizeof(kemari_primary.waiting[0]));
+}
+
+/* kemari_devices_check() has verified that this covers all writable disks. */
+static void set_hold_writes(bool on)
+{
+    BlockBackend *blk;
+
+    for (blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
+        if (kemari_blk_can_hold_writes(blk)) {
+            blk_set_output_commit(blk, on);
+        }
+    }
+}
+
+void kemari_output_release(uint64_t epoch)
+{
+    BlockBackend *blk;
+
+    kemari_output_note_released(epoch);
+    for (blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
+        blk_output_commit_release(blk, epoch);
+    }
+    filter_kemari_release(epoch);
+    output_gates_release(epoch);
+}
+
+bool kemari_output_only_packets_held(void)
+{
+    QEMU_LOCK_GUARD(&kemari_trigger.lock);
+    return !kemari_primary.request_epoch;
+}
+
+void kemari_output_release_committed(void *opaque)
+{
+    /* Late in a resync, writes wait for space in the journal. */
+    if (kemari_primary.buffering ? kemari.state == KEMARI_STATE_PROTECTED :
+                                   kemari_primary.journaling) {
+        kemari_output_release(kemari_primary.committed_epoch);
+    }
+}
+
+void kemari_output_begin_epoch(void)
+{
+    kemari_primary.epoch++;
+    blk_output_commit_begin_epoch(kemari_primary.epoch, write_held);
+    filter_kemari_begin_epoch(kemari_primary.epoch);
+    output_gates_begin_epoch(kemari_primary.epoch);
+}
+
+bool kemari_output_start_buffering(Error **errp)
+{
+    if (!filter_kemari_install(packet_held, errp)) {
+        return false;
+    }
+    kemari_output_begin_epoch();
+    set_hold_writes(true);
+    output_gates_hold(device_held);
+    kemari_primary.buffering = true;
+    if (kemari_primary.journaling) {
+        kemari_journal_join();
+    }
+    return true;
+}
+
+void kemari_output_start_journal(void)
+{
+    if (kemari.replicated_disks && !kemari_primary.journaling) {
+        kemari_output_begin_epoch();
+        set_hold_writes(true);
+        kemari_journal_begin();
+        kemari_primary.journaling = true;
+    }
+}
+
+void kemari_output_stop_buffering(void)
+{
+    if (kemari_primary.buffering || kemari_primary.journaling) {
+        kemari_primary.buffering = kemari_primary.journaling = false;
+        kemari_journal_end();
+        kemari_output_note_released(UINT64_MAX);
+        set_hold_writes(false);
+        filter_kemari_remove();
+        output_gates_hold(NULL);
+    }
+}

@@ -1,0 +1,504 @@
+/*
+ * Kemari: throttling of a guest that dirties RAM faster than it can be sent
+ *
+ * The dirty pages must fit into the staging buffer, so a timer polls their
+ * number.  At 1/8 of the buffer it requests a checkpoint.  If the previous one
+ * is still in flight, the overload policy applies:
+ *
+ * - throttle: the guest's budget grows from 1/16 to 1/4 of the buffer as the
+ *   checkpoint is sent.  Beyond it, the vCPUs are held for 25 ms at a time.
+ * - wait, unprotected: the vCPUs run up to 1/4 of the buffer, and then wait.
+ *
+ * At 1/2 of the buffer, the vCPUs always wait.  The other half is the margin
+ * for pages that are dirtied between two polls.  Pre-copy is throttled too:
+ * after a few rounds, each may leave at most 3/4 of the previous one.
+ *
+ * The vCPUs never wait for a resync target.  The pages that they dirty
+ * meanwhile may be spread over several checkpoints, none of which allows a
+ * takeover.
+ *
+ * While the guest dirties little, an alarm in the dirty log replaces polling.
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#include "qemu/osdep.h"
+#include "exec/ramlist.h"
+#include "exec/target_page.h"
+#include "hw/core/cpu.h"
+#include "migration/kemari.h"
+#include "migration/migration-stats.h"
+#include "migration/migration.h"
+#include "migration/ram.h"
+#include "migration/trace.h"
+#include "qapi/error.h"
+#include "qapi/qapi-events-kemari.h"
+#include "qemu/main-loop.h"
+#include "qemu/timer.h"
+#include "system/cpus.h"
+#include "system/dirty-summary.h"
+#include "system/kvm.h"
+#include "system/runstate.h"
+#include "system/tcg.h"
+#include "channel.h"
+#include "checkpoint.h"
+#include "overload.h"
+#include "state.h"
+#include "stats.h"
+#include "trigger.h"
+
+#define POLL_US 2000            /* normal polling interval */
+#define POLL_QUICK_US 1000      /* polling interval close to the limit */
+#define POLL_COST 50            /* Polling takes at most 1/50 of the time. */
+#define IDLE_US 100             /* vCPUs with less CPU time count as idle. */
+#define HOLD_US 25000           /* Throttled vCPUs are held this long, */
+#define RUN_US 500              /* and then run for this long, */
+#define RUN_PART 256            /* or for 1/256 of the hard headroom. */
+#define WINDOW_US 1000000       /* period of the throttle percentage */
+#define OVERLOAD_PERCENT 5      /* threshold for KEMARI_OVERLOAD */
+
+/* This many pre-copy rounds are not throttled. */
+#define UNTHROTTLED_ROUNDS 3
+
+/*
+ * The BQL protects all fields but @left, which the migration thread owns in
+ * pre-copy.
+ */
+static struct {
+    QEMUTimer *timer;
+    QEMUBH *alarm;              /* resumes polling; see may_stop_polling() */
+    bool on;
+    KemariPhase phase;
+    const KemariCheckpoint *c;
+    bool freezing;              /* The stream thread controls the vCPUs. */
+
+    bool held;
+    int64_t held_since_us;
+    uint64_t round;             /* current pre-copy round */
+    int64_t round_pages;        /* dirty pages at its start */
+    uint64_t left;              /* bytes left after the previous round */
+
+    int64_t off_us;             /* when @on was cleared */
+    int64_t cost_us;            /* duration of one poll */
+    int64_t vcpus_us;           /* vCPU time at the last read of KVM's log */
+    int64_t accounted_us;
+    int64_t window_us;          /* start of the current window */
+    int64_t held_us;            /* time held in the current window */
+} overload;
+
+static uint64_t staging_pages(void)
+{
+    return qatomic_read_u64(&kemari.staging) / qemu_target_page_size();
+}
+
+static void note_hold_start(int64_t since)
+{
+    overload.held = true;
+    overload.held_since_us = since;
+}
+
+/*
+ * Accounts for vCPUs that have stopped themselves at the end of their budget.
+ */
+static void note_budget_spent(void)
+{
+    int64_t since = vcpus_dirty_budget_spent();
+
+    if (since && !overload.held) {
+        note_hold_start(since);
+    }
+}
+
+/* Accounts for the end of a hold. */
+static void note_hold_end(int64_t now)
+{
+    if (overload.held) {
+        overload.held = false;
+        overload.held_us += now -
+                            MAX(overload.accounted_us, overload.held_since_us);
+        overload.accounted_us = now;
+        kemari_stats_add_sample(&kemari.pauses, now - overload.held_since_us);
+    }
+}
+
+static void release_vcpus(int64_t now)
+{
+    note_hold_end(now);
+    release_all_vcpus();
+}
+
+static void set_overloaded(bool overloaded)
+{
+    g_autofree char *instance = qemu_uuid_unparse_strdup(&kemari.instance);
+
+    if (kemari.overloaded != overloaded) {
+        kemari.overloaded = overloaded;
+        qapi_event_send_kemari_overload(overloaded, kemari.overload,
+                                        kemari.throttle, instance,
+                                        kemari.generation,
+                                        stat64_get(&kemari.checkpoint));
+    }
+}
+
+/* Updates the throttle percentage and the overload flag once per window. */
+static void update_statistics(int64_t now)
+{
+    if (overload.held) {
+        overload.held_us += now -
+                            MAX(overload.accounted_us, overload.held_since_us);
+    }
+    overload.accounted_us = now;
+    if (now - overload.window_us >= WINDOW_US) {
+        int64_t held = overload.held_us * 100;
+
+        kemari.throttle = MIN(held / (now - overload.window_us), 100);
+        overload.window_us = now;
+        overload.held_us = 0;
+        if (kemari.throttle >= OVERLOAD_PERCENT) {
+            set_overloaded(true);
+        } else if (held == 0) {
+            set_overloaded(false);
+        }
+    }
+}
+
+/* The number of pages that the guest may still dirty */
+typedef struct KemariHeadroom {
+    int64_t soft;               /* At 0 or less, the vCPUs are held. */
+    int64_t hard; /* At 0 or less, they do not even run briefly. */
+} KemariHeadroom;
+
+static KemariHeadroom precopy_headroom(int64_t dirty)
+{
+    uint64_t round = stat64_get(&mig_stats.dirty_sync_count);
+    int64_t pending = ram_checkpoint_pending();
+    int64_t staging = staging_pages(), sent;
+    KemariHeadroom room = { INT64_MAX, INT64_MAX };
+
+    if (round != overload.round) {
+        overload.round = round;
+        overload.round_pages = pending;
+    }
+    if (round <= UNTHROTTLED_ROUNDS ||
+        kemari.overload == KEMARI_OVERLOAD_POLICY_UNPROTECTED) {
+        return room;
+    }
+    sent = MAX(overload.round_pages - pending, 0);
+    if (kemari.overload == KEMARI_OVERLOAD_POLICY_THROTTLE) {
+        room.soft = staging / 32 + sent / 2;
+        room.hard = MAX(staging / 8, sent - sent / 4);
+    } else {
+        room.soft = room.hard = staging / 16;
+    }
+    room.soft -= dirty;
+    room.hard -= dirty;
+    return room;
+}
+
+/* Estimates how many pages of the checkpoint have reached the standby. */
+static int64_t pages_delivered(void)
+{
+    int64_t n = qatomic_read(&overload.c->n_sent);
+    int64_t bytes = qatomic_read_u64(&overload.c->bytes);
+    int64_t queued = kemari.ioc ? kemari_channel_queued(kemari.ioc) : 0;
+
+    return queued >= bytes ? 0 : n - n * queued / bytes;
+}
+
+static KemariHeadroom checkpoint_headroom(int64_t dirty)
+{
+    bool throttle = kemari.overload == KEMARI_OVERLOAD_POLICY_THROTTLE;
+    int64_t staging = staging_pages(), quarter = staging / 4;
+    int64_t used = dirty + ram_checkpoint_pending();
+    KemariHeadroom room;
+
+    switch (overload.phase) {
+    case KEMARI_PHASE_CAPTURING:
+        used += qatomic_read(&overload.c->n_pages);
+        room.hard = staging / 2 - used;
+        /* Limit the pages that must be copied while the guest is frozen. */
+        room.soft = MIN(room.hard, MIN(KEMARI_FREEZE_PAGES, staging / 16) -
+                                   dirty);
+        return room;
+    case KEMARI_PHASE_RESYNC:
+        room.soft = room.hard = INT64_MAX;
+        return room;
+    case KEMARI_PHASE_SENDING:
+        used = dirty; /* Ignore what a partial checkpoint has left. */
+        if (!throttle) {
+            room.soft = room.hard = quarter - used;
+            return room;
+        }
+        if (overload.c->n_pages) {
+            quarter = staging / 16 + (quarter - staging / 16) *
+                      pages_delivered() / overload.c->n_pages;
+        }
+        room.soft = quarter - used;
+        room.hard = staging / 2 - used;
+        return room;
+    default:
+        room.soft = quarter - used;
+        room.hard = staging / 2 - used;
+        return room;
+    }
+}
+
+/*
+ * Makes the vCPUs stop themselves after @pages, where the accelerator supports
+ * it.  A poll might come too late.
+ */
+static void set_budget(int64_t pages)
+{
+    vcpus_set_dirty_budget(pages == INT64_MAX ? INT_MAX :
+                           MAX(0, MIN(pages, INT_MAX - 1)));
+}
+
+static KemariHeadroom headroom(int64_t dirty)
+{
+    return overload.phase == KEMARI_PHASE_PRECOPY ? precopy_headroom(dirty) :
+                                                 checkpoint_headroom(dirty);
+}
+
+/*
+ * Returns true if the vCPUs have run since KVM's dirty log was last read.
+ * Reading it is expensive for a large guest, and useless while the vCPUs are
+ * halted.  They halt in the kernel, so only their threads' CPU time shows it.
+ */
+static bool vcpus_have_run(void)
+{
+    int64_t us = 0;
+    CPUState *cpu;
+
+    CPU_FOREACH(cpu) {
+        struct timespec time;
+        clockid_t clock;
+
+        if (pthread_getcpuclockid(cpu->thread->thread, &clock) ||
+            clock_gettime(clock, &time)) {
+            return true;
+        }
+        us += time.tv_sec * G_USEC_PER_SEC + time.tv_nsec / SCALE_US;
+    }
+    if (us >= overload.vcpus_us && us < overload.vcpus_us + IDLE_US) {
+        return false;
+    }
+    overload.vcpus_us = us;
+    return true;
+}
+
+/*
+ * Returns true if QEMU learns of dirty pages early enough without polling.
+ * KVM exits only when a dirty ring is full, and the other rings may then be
+ * nearly full too.
+ */
+static bool alarm_is_reliable(void)
+{
+    uint64_t unreported = 0;
+    CPUState *cpu;
+
+    if (!kvm_enabled() || !kvm_dirty_ring_enabled()) {
+        return tcg_enabled();
+    }
+    CPU_FOREACH(cpu) {
+        unreported += kvm_dirty_ring_size();
+    }
+    return unreported <= staging_pages() / 4;
+}
+
+static int alarm_pages(void)
+{
+    return staging_pages() / 64;
+}
+
+/*
+ * Returns true if the alarm can replace polling.  The alarm fires long before
+ * the budget is spent.  It must have been set before this poll, or it would
+ * miss the pages dirtied in between.
+ */
+static bool may_stop_polling(uint64_t dirty, KemariHeadroom room)
+{
+    int threshold = alarm_pages();
+
+    if (overload.phase == KEMARI_PHASE_PRECOPY || overload.freezing ||
+        overload.held || overload.held_us || kemari.overloaded ||
+        room.soft < 2 * threshold || dirty + threshold >= staging_pages() / 8 ||
+        !alarm_is_reliable()) {
+        dirty_memory_set_alarm(0, overload.alarm);
+        return false;
+    }
+    if (dirty_memory_has_alarm()) {
+        return true;
+    }
+    dirty_memory_set_alarm(threshold, overload.alarm);
+    return false;
+}
+
+/*
+ * Counts the dirty pages, holds or resumes the vCPUs, and schedules the next
+ * poll.
+ */
+static void poll_dirty_pages(void *opaque)
+{
+    int64_t now = g_get_monotonic_time(), next = POLL_US;
+    uint64_t dirty;
+    KemariHeadroom room;
+    bool sync;
+
+    if (!overload.on) {
+        /* A vCPU may have stopped itself just as the throttling ended. */
+        if (vcpus_dirty_budget_spent()) {
+            release_all_vcpus();
+        }
+        if (now < overload.off_us + WINDOW_US) {
+            timer_mod_ns(overload.timer,
+                         qemu_clock_get_ns(QEMU_CLOCK_REALTIME) +
+                             POLL_US * SCALE_US);
+        }
+        return;
+    }
+    sync = !kvm_enabled() || vcpus_have_run();
+    dirty = ram_checkpoint_dirty(sync);
+    if (!overload.on) {
+        return; /* KVM may drop the BQL while it reads its log. */
+    }
+    if (sync) {
+        /* Let the estimate grow slowly, to ignore scheduling delays. */
+        overload.cost_us = MIN(overload.cost_us + overload.cost_us / 8 + 1,
+                               g_get_monotonic_time() - now);
+    }
+    now = g_get_monotonic_time();
+    note_budget_spent();
+    update_statistics(now);
+
+    room = headroom(dirty);
+    if (overload.freezing) {
+        next = POLL_QUICK_US;
+    } else if (!runstate_is_running()) {
+        note_hold_end(now);
+    } else if (room.soft > 0) {
+        set_budget(room.soft);
+        if (overload.held) {
+            release_vcpus(now);
+        }
+    } else if (!overload.held) {
+        trace_kemari_hold(overload.phase, dirty, room.hard);
+        note_hold_start(now);
+        hold_all_vcpus();
+    } else if (room.hard > 0 && now - overload.held_since_us >= HOLD_US) {
+        set_budget(DIV_ROUND_UP(room.hard, RUN_PART));
+        release_vcpus(now);
+        next = RUN_US;
+    } else {
+        hold_all_vcpus(); /* A monitor command may have resumed them. */
+    }
+    /* Only a checkpoint reports a memory error, and the next may be far off. */
+    if (overload.phase != KEMARI_PHASE_PRECOPY &&
+        (dirty >= staging_pages() / 8 || kvm_hwpoisoned_mem())) {
+        kemari_trigger_request(KEMARI_REASON_MEMORY);
+    }
+    if (may_stop_polling(dirty, room)) {
+        next = WINDOW_US;
+    } else if (overload.held || room.soft < staging_pages() / 8) {
+        next = MIN(next, POLL_QUICK_US);
+    }
+    if (sync) {
+        next = MAX(next, overload.cost_us * POLL_COST);
+    }
+    timer_mod_ns(overload.timer,
+                 qemu_clock_get_ns(QEMU_CLOCK_REALTIME) + next * SCALE_US);
+}
+
+/*
+ * Defers the poll to the timer, because a bottom half may run inside a drain.
+ */
+static void alarm_bh(void *opaque)
+{
+    timer_mod_ns(overload.timer, 0);
+}
+
+void kemari_overload_state_changed(void)
+{
+    bool on = kemari.role == KEMARI_ROLE_PRIMARY &&
+              (kemari.state == KEMARI_STATE_SYNCING ||
+               kemari.state == KEMARI_STATE_IN_SYNC ||
+               kemari.state == KEMARI_STATE_PROTECTED ||
+               kemari.state == KEMARI_STATE_HANDING_OVER);
+
+    if (on && !overload.on) {
+        if (!overload.timer) {
+            overload.timer = timer_new_ns(QEMU_CLOCK_REALTIME, poll_dirty_pages,
+                                          NULL);
+            overload.alarm = qemu_bh_new(alarm_bh, NULL);
+        }
+        overload.phase = KEMARI_PHASE_PRECOPY;
+        overload.freezing = false;
+        overload.round = 0;
+        overload.left = UINT64_MAX;
+        overload.accounted_us = overload.window_us = g_get_monotonic_time();
+        overload.held_us = 0;
+        timer_mod_ns(overload.timer, qemu_clock_get_ns(QEMU_CLOCK_REALTIME) +
+                                         POLL_US * SCALE_US);
+    } else if (!on && overload.on) {
+        overload.off_us = g_get_monotonic_time();
+        vcpus_set_dirty_budget(INT_MAX);
+        release_vcpus(overload.off_us);
+        kemari.throttle = 0;
+        set_overloaded(false);
+    }
+    overload.on = on;
+}
+
+void kemari_overload_set_phase(KemariPhase phase, const KemariCheckpoint *c)
+{
+    overload.phase = phase;
+    overload.freezing = phase == KEMARI_PHASE_CAPTURING;
+    overload.c = c;
+}
+
+void kemari_overload_renew_budget(void)
+{
+    overload.freezing = false;
+    note_budget_spent();
+    note_hold_end(g_get_monotonic_time());
+    if (overload.on) {
+        set_budget(headroom(0).soft);
+    }
+    /*
+     * The log is empty.  Rearm the alarm, so that small checkpoints never fire
+     * it.
+     */
+    if (overload.phase == KEMARI_PHASE_SENDING && dirty_memory_has_alarm()) {
+        dirty_memory_set_alarm(alarm_pages(), overload.alarm);
+    }
+}
+
+uint64_t kemari_overload_threshold(uint64_t usual, bool exact)
+{
+    if (exact) {
+        /* A new pre-copy round starts. */
+        BQL_LOCK_GUARD();
+        note_budget_spent();
+        if (overload.on && overload.phase == KEMARI_PHASE_PRECOPY) {
+            set_budget(precopy_headroom(0).soft);
+        }
+    }
+    if (stat64_get(&mig_stats.dirty_sync_count) <= UNTHROTTLED_ROUNDS) {
+        return MIN(usual, kemari.staging / 8);
+    }
+    return exact ? kemari.staging / 16 * 3 : kemari.staging / 32;
+}
+
+bool kemari_overload_give_up(uint64_t left, Error **errp)
+{
+    uint64_t before = overload.left;
+
+    overload.left = left;
+    if (kemari.overload != KEMARI_OVERLOAD_POLICY_UNPROTECTED ||
+        stat64_get(&mig_stats.dirty_sync_count) <= UNTHROTTLED_ROUNDS ||
+        left < before - before / 4) {
+        return false;
+    }
+    error_setg(errp, "overload: the guest dirties memory faster than it is "
+               "copied");
+    return true;
+}

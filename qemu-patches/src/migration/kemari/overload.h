@@ -1,0 +1,50 @@
+/*
+ * Kemari: throttling of a guest that dirties RAM faster than it can be sent
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#ifndef MIGRATION_KEMARI_OVERLOAD_H
+#define MIGRATION_KEMARI_OVERLOAD_H
+
+#include "checkpoint.h"
+
+/*
+ * The vCPUs are held if they dirty more pages during a live round of
+ * capture.c.
+ */
+#define KEMARI_FREEZE_PAGES 8192
+
+/* The current activity of the primary's stream thread */
+typedef enum KemariPhase {
+    KEMARI_PHASE_PRECOPY,       /* the initial RAM migration */
+    KEMARI_PHASE_IDLE,          /* No checkpoint is in progress. */
+    KEMARI_PHASE_CAPTURING,
+    KEMARI_PHASE_SENDING,       /* lasts until the acknowledgement */
+    KEMARI_PHASE_RESYNC,        /* waiting for the disks of a resync target */
+} KemariPhase;
+
+/**
+ * kemari_overload_state_changed:
+ *
+ * Start or stop throttling to match kemari.state.  Called with the BQL held.
+ */
+void kemari_overload_state_changed(void);
+
+/**
+ * kemari_overload_set_phase:
+ *
+ * Note that the stream thread enters @phase.  For capturing and sending, @c
+ * must stay valid until the next call.  Called with the BQL held.
+ */
+void kemari_overload_set_phase(KemariPhase phase, const KemariCheckpoint *c);
+
+/**
+ * kemari_overload_renew_budget:
+ *
+ * Give the vCPUs a new budget before they are thawed.  Called with the BQL
+ * held, after the dirty log was synchronized.
+ */
+void kemari_overload_renew_budget(void);
+
+#endif

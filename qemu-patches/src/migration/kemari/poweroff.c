@@ -1,0 +1,192 @@
+/*
+ * Kemari: a guest shutdown that leaves the replicas in sync
+ *
+ * Management kills both QEMUs when it sees the SHUTDOWN event or run state.
+ * So these are deferred until the standby has flushed the guest's last write.
+ * Meanwhile the run state is finish-migrate, in which "cont" is refused.  The
+ * checkpoints carry the run state shutdown, so a takeover does not resume the
+ * guest.
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#include "qemu/osdep.h"
+#include "migration/global_state.h"
+#include "migration/misc.h"
+#include "qapi/error.h"
+#include "qapi/qapi-commands-kemari.h"
+#include "qapi/qapi-events-kemari.h"
+#include "qemu/lockable.h"
+#include "qemu/timer.h"
+#include "system/block-backend.h"
+#include "system/runstate.h"
+#include "disks.h"
+#include "flash.h"
+#include "journal.h"
+#include "poweroff.h"
+#include "primary.h"
+#include "state.h"
+
+#define POLL_MS 2
+
+/* Protected by BQL */
+static struct {
+    bool deferred;              /* The guest's shutdown request is waiting. */
+    QEMUTimer *timer;
+    int64_t deadline_ms;
+    uint64_t epoch; /* The next step waits for this epoch's commit. */
+    bool flushed;               /* A flush of each disk has been journaled. */
+    uint64_t writes;            /* number of writes before those flushes */
+    bool in_sync;               /* KEMARI_DISKS_IN_SYNC was sent. */
+    bool guest_ran;
+} poweroff;
+
+bool kemari_poweroff_is_deferred(void)
+{
+    return poweroff.deferred;
+}
+
+bool kemari_poweroff_has_started(void)
+{
+    return poweroff.deferred || poweroff.in_sync;
+}
+
+void kemari_poweroff_end(void)
+{
+    if (!poweroff.deferred) {
+        return;
+    }
+    timer_del(poweroff.timer);
+    runstate_set(RUN_STATE_SHUTDOWN);
+    if (!qemu_shutdown_requested_get()) {
+        qemu_system_shutdown_request(SHUTDOWN_CAUSE_GUEST_SHUTDOWN);
+    }
+    poweroff.deferred = false;
+}
+
+/* Returns false if a write is in flight, or waits for a checkpoint. */
+static bool count_writes(uint64_t *writes, bool *failed)
+{
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    for (unsigned i = 0; i < kemari_disks.n; i++) {
+        KemariDisk *disk = kemari_disks.disk[i];
+
+        if (!QLIST_EMPTY(&disk->writing) ||
+            (disk->blk && blk_output_commit_held(disk->blk))) {
+            return false;
+        }
+        *writes += disk->written;
+        *failed |= disk->failed || !disk->blk;
+    }
+    return true;
+}
+
+/* Runs after each commit.  Returns true if it needs another one. */
+static bool step(void)
+{
+    uint64_t writes = 0;
+    bool failed = false;
+
+    bdrv_drain_all();
+    if (!count_writes(&writes, &failed)) {
+        return true;
+    }
+    if (poweroff.flushed && writes == poweroff.writes) {
+        poweroff.in_sync = !failed;
+        return false;
+    }
+    poweroff.flushed = true;
+    poweroff.writes = writes;
+    WITH_QEMU_LOCK_GUARD(&kemari_disks.lock) {
+        kemari_journal_flush();
+    }
+    return kemari_flash_write_all() && bdrv_flush_all() == 0;
+}
+
+static void poll_commit(void *opaque)
+{
+    int64_t now_ms = qemu_clock_get_ms(QEMU_CLOCK_REALTIME);
+    bool waits = now_ms < poweroff.deadline_ms;
+
+    if (waits && kemari_primary_has_committed(poweroff.epoch)) {
+        waits = step();
+        poweroff.epoch = kemari_primary_request_commit();
+    }
+    if (waits) {
+        timer_mod(poweroff.timer, now_ms + POLL_MS);
+        return;
+    }
+    if (poweroff.in_sync) {
+        qapi_event_send_kemari_disks_in_sync();
+    }
+    kemari_poweroff_end();
+}
+
+/* An older standby does not store the UEFI variables. */
+static bool has_replica(void)
+{
+    return kemari.replicated_disks && kemari.state == KEMARI_STATE_PROTECTED &&
+           kemari.version >= KEMARI_REPLICA_VERSION;
+}
+
+bool migration_defer_shutdown(void)
+{
+    if (!has_replica() || !runstate_is_running()) {
+        return poweroff.deferred;
+    }
+    vm_shutdown();
+    /* The BQL was released while the vCPUs stopped. */
+    if (!has_replica()) {
+        return false;
+    }
+    global_state_store();
+    runstate_set(RUN_STATE_FINISH_MIGRATE);
+
+    poweroff.deferred = true;
+    poweroff.flushed = false;
+    poweroff.epoch = kemari_primary_request_commit();
+    poweroff.deadline_ms = qemu_clock_get_ms(QEMU_CLOCK_REALTIME) +
+                           MAX(kemari.timeout_ms, kemari.busy_timeout_ms);
+    if (!poweroff.timer) {
+        poweroff.timer = timer_new_ms(QEMU_CLOCK_REALTIME, poll_commit, NULL);
+    }
+    timer_mod(poweroff.timer, 0);
+    return true;
+}
+
+static void run_state_changed(void *opaque, bool running, RunState state)
+{
+    poweroff.guest_ran |= running;
+    /* A reboot by libvirt resets and resumes a guest that has powered off. */
+    if (running && poweroff.in_sync) {
+        qemu_system_vmstop_request_prepare();
+        qemu_system_vmstop_request(RUN_STATE_SHUTDOWN);
+    }
+}
+
+static void __attribute__((constructor)) kemari_poweroff_init(void)
+{
+    qemu_add_vm_change_state_handler(run_state_changed, NULL);
+}
+
+void qmp_x_kemari_assume_in_sync(const char *data_id, Error **errp)
+{
+    QemuUUID uuid;
+
+    if (qemu_uuid_parse(data_id, &uuid) < 0) {
+        error_setg(errp, "data-id '%s' is not a UUID", data_id);
+        return;
+    }
+    if (poweroff.guest_ran || kemari.prepared ||
+        !runstate_check(RUN_STATE_PRELAUNCH)) {
+        error_setg(errp, "a replica can be assumed to be in sync only before "
+                   "the guest first runs, and before x-kemari-prepare");
+        return;
+    }
+    if (!kemari_disks_attach(false, errp)) {
+        return;
+    }
+    kemari.replicated_disks = true;
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    kemari_disks.bitmap_data_id = uuid;
+}

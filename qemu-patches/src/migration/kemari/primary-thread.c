@@ -1,0 +1,445 @@
+/*
+ * Kemari: the primary's stream thread
+ *
+ * After pre-copy, the migration thread stays in the loop of
+ * kemari_primary_run().  It waits for a trigger, captures a checkpoint, sends
+ * it, and releases the held output when the acknowledgement arrives.  Resync
+ * and verification of replicated disks advance between the checkpoints.
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#include "qemu/osdep.h"
+#include "io/channel-buffer.h"
+#include "migration/kemari.h"
+#include "migration/migration.h"
+#include "migration/qemu-file.h"
+#include "migration/savevm.h"
+#include "migration/trace.h"
+#include "net/filter-kemari.h"
+#include "qapi/error.h"
+#include "qapi/qapi-types-migration.h"
+#include "qemu/lockable.h"
+#include "qemu/main-loop.h"
+#include "qemu/units.h"
+#include "capture.h"
+#include "channel.h"
+#include "checkpoint.h"
+#include "discard.h"
+#include "disks.h"
+#include "handshake.h"
+#include "heartbeat.h"
+#include "images.h"
+#include "journal.h"
+#include "machine.h"
+#include "mismatch.h"
+#include "output.h"
+#include "overload.h"
+#include "poweroff.h"
+#include "primary.h"
+#include "records.h"
+#include "resync.h"
+#include "state.h"
+#include "stats.h"
+#include "stream.h"
+#include "trigger.h"
+#include "verify.h"
+
+/*
+ * A checkpoint is pipelined only if at most this much is in flight.  A busy
+ * standby does not read, and TCP_USER_TIMEOUT drops a peer whose buffer stays
+ * full.
+ */
+#define KEMARI_PIPELINE_BYTES (128 * KiB)
+
+/*
+ * Pipelining stops this long after the oldest checkpoint in flight was sent,
+ * because only the wait for an acknowledgement detects a silent peer.
+ */
+#define KEMARI_PIPELINE_US 50000
+
+/*
+ * Handles the acknowledgement of @sent, and releases its output.  Returns
+ * false if the stream must end.  Called with the BQL held.
+ */
+static bool commit_checkpoint(MigrationState *s, const KemariInFlight *sent)
+{
+    const KemariCheckpoint *c = &sent->c;
+    KemariReason reason = sent->reason;
+    uint64_t epoch = sent->epoch;
+    int64_t ack_us = g_get_monotonic_time() - sent->sent_us;
+
+    if (s->state != MIGRATION_STATUS_KEMARI) {
+        return false; /* x-kemari-release has cancelled the migration. */
+    }
+    switch (kemari.state) {
+    case KEMARI_STATE_SYNCING:
+    case KEMARI_STATE_IN_SYNC:
+    case KEMARI_STATE_PROTECTED:
+    case KEMARI_STATE_HANDING_OVER:
+        break;
+    default:
+        return false; /* x-kemari-release has ended the pair. */
+    }
+
+    if (c->flags & KEMARI_CKPT_FINAL) {
+        reason = KEMARI_REASON_HANDOVER;
+    }
+    kemari_stats_add_checkpoint(c);
+    kemari.reasons[reason]++;
+    kemari.large += c->large;
+    kemari_stats_add_sample(&kemari.ack, ack_us);
+    trace_kemari_acknowledged(c->seq, KemariReason_str(reason), ack_us);
+    kemari_primary.committed_epoch = epoch;
+    kemari_primary.ack_us = ack_us;
+    if (!kemari_primary.n_in_flight) {
+        kemari_overload_set_phase(KEMARI_PHASE_IDLE, NULL);
+        if (kemari_primary.journaling) {
+            kemari_journal_acknowledged(&kemari_primary.records, ack_us);
+        }
+    }
+
+    if (c->flags & KEMARI_CKPT_FINAL) {
+        /*
+         * Send the packets of the last epoch, which leave sooner from here.
+         * Keep holding the disk requests: they are in flight in the
+         * checkpoint, so the new primary submits them.
+         */
+        kemari_output_note_released(epoch);
+        filter_kemari_release(epoch);
+        kemari_set_state(KEMARI_ROLE_PRIMARY, KEMARI_STATE_HANDED_OVER,
+                         "checkpoint %" PRIu64 " was the last", c->seq);
+        return false;
+    }
+    if (kemari.state == KEMARI_STATE_SYNCING && kemari_primary.buffering) {
+        kemari_disks_joined();
+        kemari_set_state(KEMARI_ROLE_PRIMARY,
+                         kemari.confirm ? KEMARI_STATE_IN_SYNC :
+                                          KEMARI_STATE_PROTECTED,
+                         "checkpoint %" PRIu64 " acknowledged", c->seq);
+    }
+    if (kemari.state == KEMARI_STATE_HANDING_OVER) {
+        /* The handover was requested while this checkpoint was in flight. */
+        kemari_output_release(epoch);
+    }
+    /* Writes and device output must be released in the main loop. */
+    if (kemari_output_only_packets_held()) {
+        kemari_output_release_committed(NULL);
+    } else {
+        qemu_bh_schedule(kemari_primary.release_bh);
+    }
+    return true;
+}
+
+/* Changes the state after the stream has ended with @err. */
+static void handle_stream_end(MigrationState *s, Error *err)
+{
+    switch (kemari.state) {
+    case KEMARI_STATE_SYNCING:
+        if (kemari_primary.buffering && !kemari.confirm) {
+            /*
+             * The standby may take over if only its acknowledgement was lost.
+             */
+            kemari_set_state(KEMARI_ROLE_PRIMARY, KEMARI_STATE_HOLDING,
+                             "standby lost: %s", error_get_pretty(err));
+            break;
+        }
+        /* The standby cannot take over, so the guest may continue. */
+        kemari_output_stop_buffering();
+        migrate_set_error(s, err);
+        kemari_set_state(KEMARI_ROLE_NONE, KEMARI_STATE_NONE,
+                         "synchronization failed: %s", error_get_pretty(err));
+        break;
+    case KEMARI_STATE_IN_SYNC:
+    case KEMARI_STATE_PROTECTED:
+    case KEMARI_STATE_HANDING_OVER:
+        kemari_set_state(KEMARI_ROLE_PRIMARY, KEMARI_STATE_HOLDING,
+                         "standby lost: %s", error_get_pretty(err));
+        break;
+    default:
+        break;
+    }
+}
+
+/* After a memory error, keeps the stream open until x-kemari-release. */
+static void wait_for_release(void)
+{
+    bql_lock();
+    while (kemari.state == KEMARI_STATE_MEMORY_LOST) {
+        bql_unlock();
+        kemari_trigger_wait(KEMARI_INTERVAL_DEFAULT_MS);
+        bql_lock();
+    }
+    bql_unlock();
+}
+
+/* Performs the primary's side of the handshake. */
+static bool handshake(MigrationState *s, QIOChannel *ioc, Error **errp)
+{
+    g_autoptr(GHashTable) machine = NULL;
+    g_autoptr(GPtrArray) images = NULL;
+
+    /* End the migration stream.  Kemari's protocol follows. */
+    qemu_put_byte(s->to_dst_file, QEMU_VM_EOF);
+    if (qemu_fflush(s->to_dst_file) < 0) {
+        error_setg(errp, "the connection to the standby was lost");
+        return false;
+    }
+    if (!kemari_channel_setup(ioc, errp) ||
+        !kemari_handshake_send_hello(ioc, errp) ||
+        !kemari_handshake_recv_ready(ioc, errp)) {
+        return false;
+    }
+    bql_lock();
+    machine = kemari_machine_describe();
+    images = kemari_images_list();
+    bql_unlock();
+    kemari_images_lock(images, machine);
+    return kemari_handshake_send_machine(ioc, machine, errp) &&
+           kemari_stream_recv_ack(ioc, 0, errp) &&
+           (!kemari.replicated_disks ||
+            (kemari_disks_handshake(ioc, errp) &&
+             kemari_discard_recv_limits(ioc, NULL, errp) &&
+             kemari_verify_begin_stream(errp)));
+}
+
+/* Sends @c and its attachments, and adds it to the checkpoints in flight. */
+static bool send_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
+                            uint64_t epoch, KemariReason reason, Error **errp)
+{
+    int64_t sent_us = g_get_monotonic_time();
+    bool ok;
+
+    if (kemari.replicated_disks) {
+        kemari_journal_pack(c, &kemari_primary.records);
+        c->flags |= kemari_primary.records.headers->len ? KEMARI_CKPT_RECORDS :
+                                                          0;
+        c->flags |= kemari_primary.resync ? KEMARI_CKPT_UNSYNCED : 0;
+        if (!kemari_primary.resync && kemari_mismatch_pack()) {
+            c->flags |= KEMARI_CKPT_MISMATCHES;
+        }
+    }
+    kemari_heartbeat_lock_channel();
+    ok = kemari_stream_send_checkpoint(ioc, c, errp) &&
+         (!(c->flags & KEMARI_CKPT_RECORDS) ||
+          kemari_records_send(ioc, &kemari_primary.records,
+                              kemari_stream_records_delta(c), errp)) &&
+         (!(c->flags & KEMARI_CKPT_MISMATCHES) ||
+          kemari_mismatch_send(ioc, errp)) &&
+         (!(c->flags & KEMARI_CKPT_SCAN) || kemari_verify_send(ioc, errp));
+    kemari_heartbeat_unlock_channel();
+    if (c->flags & KEMARI_CKPT_RECORDS || !kemari_primary.target_idle) {
+        kemari_capture_unthrottle();
+    }
+    kemari_primary.in_flight[kemari_primary.n_in_flight++] =
+        (KemariInFlight) { *c, epoch, reason, sent_us };
+    return ok;
+}
+
+/*
+ * Returns true if held output should get its checkpoint before the next
+ * acknowledgement arrives.  Pipelined checkpoints are spread evenly over a
+ * round trip.  Returns false once an acknowledgement is due, because only
+ * waiting for it detects a silent peer.
+ */
+static bool should_pipeline(QIOChannel *ioc, KemariReason *reason)
+{
+    const KemariInFlight *last =
+        &kemari_primary.in_flight[kemari_primary.n_in_flight - 1];
+    int64_t trip_us = MIN(kemari_primary.ack_us, KEMARI_PIPELINE_US);
+    int64_t due_us = kemari_primary.in_flight[0].sent_us + trip_us;
+    int64_t step_us = MAX(trip_us / kemari.max_in_flight + 1,
+                          kemari.min_interval_ms * 1000);
+    uint64_t bytes = 0;
+
+    for (unsigned i = 0; i < kemari_primary.n_in_flight; i++) {
+        bytes += kemari_primary.in_flight[i].c.bytes;
+    }
+    /* There is only one buffer for journal records. */
+    if (kemari_primary.n_in_flight == kemari.max_in_flight ||
+        bytes > KEMARI_PIPELINE_BYTES ||
+        last->c.flags & (KEMARI_CKPT_RECORDS | KEMARI_CKPT_SCAN)) {
+        return false;
+    }
+    for (int64_t at_us = last->sent_us + step_us;
+         at_us < due_us && !kemari_channel_await_input(ioc, at_us);
+         at_us += step_us) {
+        QEMU_LOCK_GUARD(&kemari_trigger.lock);
+        if (kemari_trigger.requested) {
+            *reason = kemari_trigger.reason;
+            return !kemari_trigger.urgent;
+        }
+    }
+    return false;
+}
+
+/*
+ * Waits for the oldest checkpoint in flight.  Returns false if the stream must
+ * end.
+ */
+static bool wait_for_ack(MigrationState *s, QIOChannel *ioc, Error **errp)
+{
+    KemariInFlight oldest = kemari_primary.in_flight[0];
+    bool ok;
+
+    kemari_heartbeat_lock_channel();
+    ok = kemari_stream_recv_ack(ioc, oldest.c.seq, errp) &&
+         (!(oldest.c.flags & KEMARI_CKPT_RECORDS) ||
+          kemari_discard_recv_limits(ioc, &kemari_primary.records, errp)) &&
+         (!(oldest.c.flags & KEMARI_CKPT_SCAN) ||
+          kemari_verify_recv(ioc, errp));
+    kemari_heartbeat_unlock_channel();
+    if (!ok) {
+        return false;
+    }
+    memmove(kemari_primary.in_flight, kemari_primary.in_flight + 1,
+            --kemari_primary.n_in_flight * sizeof(oldest));
+    BQL_LOCK_GUARD();
+    return commit_checkpoint(s, &oldest);
+}
+
+/* Runs the resync until the next checkpoint is due, and stores its cause. */
+static bool run_resync(KemariReason *reason, Error **errp)
+{
+    uint32_t interval_ms = MIN(kemari.interval_ms, KEMARI_INTERVAL_DEFAULT_MS);
+    int64_t end_us = g_get_monotonic_time() + interval_ms * 1000;
+    /* Guest writes get only half of the time, or the resync would starve. */
+    int64_t share_us = g_get_monotonic_time() + kemari_primary.ack_us;
+    KemariResync *resync = kemari_primary.resync;
+    int64_t left_ms;
+
+    kemari_primary.target_idle = true;
+    if (kemari_primary.partial) {
+        *reason = KEMARI_REASON_MEMORY;
+        return true;
+    }
+    if (kemari_resync_is_done(resync)) {
+        g_clear_pointer(&kemari_primary.resync, kemari_resync_free);
+        return true;
+    }
+    kemari_capture_unthrottle();
+    do {
+        if (!kemari_resync_delay_ms(resync) &&
+            !kemari_resync_step(resync, errp)) {
+            return false;
+        }
+        left_ms = kemari_resync_needs_checkpoint(resync) ? 0 :
+                  MAX(end_us - g_get_monotonic_time(), 0) / 1000;
+        *reason = kemari_trigger_wait(
+            MIN(left_ms, kemari_resync_delay_ms(resync)));
+    } while (left_ms && *reason == KEMARI_REASON_INTERVAL);
+
+    while (*reason == KEMARI_REASON_WRITE && !kemari_resync_delay_ms(resync) &&
+           !kemari_resync_needs_checkpoint(resync) &&
+           g_get_monotonic_time() < MIN(share_us, end_us)) {
+        if (!kemari_resync_step(resync, errp)) {
+            return false;
+        }
+    }
+    kemari_primary.target_idle = kemari_resync_is_done(resync);
+    return kemari_resync_drain(resync, errp);
+}
+
+/*
+ * Sleeps until the next checkpoint is due.  The last one started at @began_us.
+ */
+static KemariReason wait_for_trigger(int64_t began_us)
+{
+    uint32_t ms = kemari.interval_ms - 1;
+    KemariReason reason;
+
+    kemari_heartbeat_set_due(INT64_MAX);
+    /* The last millisecond of the interval is left for the checkpoint. */
+    reason = kemari_trigger_wait_from(began_us + kemari.min_interval_ms * 1000,
+                                      kemari_primary.may_verify ?
+                                          MIN(ms, kemari_verify_delay_ms()) :
+                                          ms);
+    kemari_heartbeat_set_due(g_get_monotonic_time());
+    return reason;
+}
+
+void kemari_primary_run(MigrationState *s)
+{
+    QIOChannel *ioc = qemu_file_get_ioc(s->to_dst_file);
+    QIOChannelBuffer *bioc = qio_channel_buffer_new(256 * KiB);
+    QEMUFile *f = qemu_file_new_output(QIO_CHANNEL(bioc));
+    KemariReason reason = KEMARI_REASON_FIRST;
+    KemariCheckpoint c = {};
+    Error *err = NULL;
+    uint64_t epoch;
+    int64_t began_us;
+    bool ok, steady, scan;
+
+    object_unref(OBJECT(bioc));
+
+    bql_lock();
+    kemari_open_stream(ioc);
+    kemari_primary.n_in_flight = 0;
+    kemari_overload_set_phase(KEMARI_PHASE_IDLE, NULL);
+    bql_unlock();
+    if (kemari.replicated_disks) {
+        kemari_records_init(&kemari_primary.records);
+        kemari_primary.resync = kemari_resync_new(ioc, &c.seq);
+    }
+    ok = handshake(s, ioc, &err) && kemari_heartbeat_start(ioc, &err);
+    if (ok) {
+        kemari_checkpoint_init(&c);
+        ok = kemari_capture_init(&c, &err);
+    }
+
+    while (ok) {
+        began_us = g_get_monotonic_time();
+        bql_lock();
+        kemari_primary.may_verify = kemari.replicated_disks &&
+                                    !kemari_poweroff_has_started() &&
+                                    kemari.state == KEMARI_STATE_PROTECTED;
+        scan = kemari_primary.may_verify && kemari_verify_step();
+        ok = kemari.ioc && kemari_capture_checkpoint(&c, bioc, f, &err);
+        c.flags |= scan ? KEMARI_CKPT_SCAN : 0;
+        epoch = kemari_primary.epoch - 1;
+        steady = kemari.state == KEMARI_STATE_PROTECTED;
+        bql_unlock();
+        ok = ok && send_checkpoint(ioc, &c, epoch, reason, &err);
+        while (ok && kemari_primary.n_in_flight &&
+               !(steady && should_pipeline(ioc, &reason))) {
+            ok = wait_for_ack(s, ioc, &err);
+        }
+        kemari_checkpoint_trim(&c);
+        if (!ok || kemari_primary.n_in_flight) {
+            continue;
+        }
+        if (kemari_primary.resync) {
+            ok = run_resync(&reason, &err);
+        } else if (c.seq == 1) {
+            ok = kemari_primary_wait_for_flush(ioc, &err);
+        } else {
+            reason = wait_for_trigger(began_us);
+        }
+    }
+    if (c.held) {
+        kemari_heartbeat_stop();
+    }
+    if (kemari.replicated_disks) {
+        kemari_records_destroy(&kemari_primary.records);
+        g_clear_pointer(&kemari_primary.resync, kemari_resync_free);
+    }
+    wait_for_release();
+
+    bql_lock();
+    if (!err) {
+        error_setg(&err, "the stream was closed");
+    }
+    handle_stream_end(s, err);
+    kemari_verify_end_stream();
+    kemari_close_stream();
+    migrate_set_state(&s->state, MIGRATION_STATUS_KEMARI,
+                      kemari.state == KEMARI_STATE_HANDED_OVER ?
+                      MIGRATION_STATUS_COMPLETED : MIGRATION_STATUS_FAILED);
+    bql_unlock();
+    error_free(err);
+    c.device = NULL; /* bioc owns this buffer. */
+    if (c.held) {
+        kemari_checkpoint_destroy(&c);
+    }
+    qemu_fclose(f);
+}

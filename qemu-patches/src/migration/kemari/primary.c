@@ -1,0 +1,211 @@
+/*
+ * Kemari: state changes of the primary, the QEMU that runs the guest
+ *
+ * The migration code and the QMP commands call these functions.  The
+ * checkpoints themselves are driven by primary-thread.c.
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#include "qemu/osdep.h"
+#include "migration/kemari.h"
+#include "migration/migration.h"
+#include "net/filter-kemari.h"
+#include "qapi/error.h"
+#include "qemu/lockable.h"
+#include "qemu/main-loop.h"
+#include "system/block-backend.h"
+#include "system/reset.h"
+#include "system/runstate.h"
+#include "blockers.h"
+#include "devices.h"
+#include "disks.h"
+#include "heartbeat.h"
+#include "output.h"
+#include "primary.h"
+#include "state.h"
+#include "stream.h"
+#include "trigger.h"
+
+KemariPrimary kemari_primary;
+
+/*
+ * A takeover restores the run state of the last checkpoint.  Request one after
+ * each stop, resume or reset, so that a takeover does not undo what the
+ * operator has seen.  vm_freeze() does not call this handler.
+ */
+static void guest_changed(void *opaque)
+{
+    if ((kemari.state == KEMARI_STATE_SYNCING && kemari_primary.buffering) ||
+        kemari.state == KEMARI_STATE_IN_SYNC ||
+        kemari.state == KEMARI_STATE_PROTECTED) {
+        kemari_trigger_request(KEMARI_REASON_RUN_STATE);
+    }
+}
+
+static void run_state_changed(void *opaque, bool running, RunState state)
+{
+    guest_changed(NULL);
+}
+
+static void initial_flush_cb(void *opaque, int ret)
+{
+    WITH_QEMU_LOCK_GUARD(&kemari_trigger.lock) {
+        kemari_trigger.flushing--;
+        kemari_trigger.flush_ret = ret < 0 ? ret : kemari_trigger.flush_ret;
+        qemu_cond_signal(&kemari_trigger.cond);
+    }
+}
+
+/*
+ * Flushes the shared disks, because writes from before the protection must
+ * survive this host too.  Only the join waits for these flushes.
+ */
+static void start_initial_flush(void)
+{
+    BlockBackend *blk;
+
+    WITH_QEMU_LOCK_GUARD(&kemari_trigger.lock) {
+        kemari_trigger.flush_ret = 0;
+    }
+    for (blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
+        if (kemari_blk_needs_write_through(blk)) {
+            WITH_QEMU_LOCK_GUARD(&kemari_trigger.lock) {
+                kemari_trigger.flushing++;
+            }
+            blk_aio_flush(blk, initial_flush_cb, NULL);
+        }
+    }
+}
+
+bool kemari_primary_wait_for_flush(QIOChannel *ioc, Error **errp)
+{
+    bool closed = false, flushing = true;
+    int ret = 0;
+
+    while (flushing && !closed) {
+        WITH_QEMU_LOCK_GUARD(&kemari_trigger.lock) {
+            if (kemari_trigger.flushing) {
+                qemu_cond_timedwait(&kemari_trigger.cond, &kemari_trigger.lock,
+                                    KEMARI_INTERVAL_DEFAULT_MS);
+            }
+            flushing = kemari_trigger.flushing;
+            ret = kemari_trigger.flush_ret;
+        }
+        bql_lock();
+        closed = !kemari.ioc;
+        bql_unlock();
+        if (flushing && !closed) {
+            bool sent;
+
+            kemari_heartbeat_lock_channel();
+            sent = kemari_stream_send_heartbeat(ioc, KEMARI_ROLE_PRIMARY, 0,
+                                                errp);
+            kemari_heartbeat_unlock_channel();
+            if (!sent) {
+                return false;
+            }
+        }
+    }
+    if (!closed && ret < 0) {
+        error_setg_errno(errp, -ret, "cannot flush the disks");
+        return false;
+    }
+    return !closed;
+}
+
+bool kemari_primary_start(Error **errp)
+{
+    if (kemari.role != KEMARI_ROLE_PRIMARY ||
+        kemari.state != KEMARI_STATE_PREPARING) {
+        error_setg(errp, "protection needs x-kemari-prepare first");
+        return false;
+    }
+    /* The machine may have changed since x-kemari-prepare. */
+    if (!kemari_devices_check(kemari.replicated_disks, errp) ||
+        (kemari.replicated_disks && !kemari_disks_attach(false, errp))) {
+        return false;
+    }
+    if (!kemari_trigger.initialized) {
+        qemu_mutex_init(&kemari_trigger.lock);
+        qemu_cond_init(&kemari_trigger.cond);
+        kemari_primary.release_bh = qemu_bh_new(kemari_output_release_committed,
+                                                NULL);
+        qemu_add_vm_change_state_handler(run_state_changed, NULL);
+        qemu_register_reset(guest_changed, NULL);
+        kemari_trigger.initialized = true;
+    }
+    if (!kemari.replicated_disks) {
+        kemari_devices_set_write_through(true);
+        start_initial_flush();
+    }
+    kemari_primary.handover = false;
+    kemari_blockers_add();
+    kemari_set_state(KEMARI_ROLE_PRIMARY, KEMARI_STATE_SYNCING,
+                     "copying memory");
+    return true;
+}
+
+void kemari_primary_ended(MigrationState *s)
+{
+    if (kemari.state == KEMARI_STATE_SYNCING) {
+        g_autofree char *why = NULL;
+
+        WITH_QEMU_LOCK_GUARD(&s->error_mutex) {
+            why = g_strdup(s->error ? error_get_pretty(s->error) :
+                                      "the migration was cancelled");
+        }
+        kemari_set_state(KEMARI_ROLE_NONE, KEMARI_STATE_NONE,
+                         "synchronization failed: %s", why);
+    }
+}
+
+void kemari_primary_confirm(void)
+{
+    kemari_set_state(KEMARI_ROLE_PRIMARY, KEMARI_STATE_PROTECTED, "confirmed");
+    qemu_bh_schedule(kemari_primary.release_bh);
+}
+
+void kemari_primary_release(void)
+{
+    bool resume = kemari.state == KEMARI_STATE_HANDED_OVER ||
+                  kemari.state == KEMARI_STATE_HANDING_OVER ||
+                  ((kemari.state == KEMARI_STATE_HOLDING ||
+                    kemari.state == KEMARI_STATE_MEMORY_LOST) &&
+                   kemari_primary.handover);
+
+    kemari_set_state(KEMARI_ROLE_NONE, KEMARI_STATE_NONE, "released");
+    kemari_close_stream();
+    if (resume) {
+        filter_kemari_listen(true);
+    }
+    kemari_output_stop_buffering();
+    if (resume && kemari_primary.was_running) {
+        vm_start();
+    } else if (resume && runstate_check(RUN_STATE_FINISH_MIGRATE)) {
+        runstate_set(kemari_primary.run_state);
+    }
+    kemari_primary.handover = false;
+    /* Wake the stream thread, so that it exits. */
+    kemari_trigger_request(KEMARI_REASON_INTERVAL);
+}
+
+void kemari_primary_handover(void)
+{
+    kemari_set_state(KEMARI_ROLE_PRIMARY, KEMARI_STATE_HANDING_OVER,
+                     "handover requested");
+    kemari_primary.handover = true;
+    kemari_primary.was_running = false; /* A failed handover may have set it. */
+    kemari_trigger_request(KEMARI_REASON_HANDOVER);
+}
+
+uint64_t kemari_primary_request_commit(void)
+{
+    kemari_trigger_request(KEMARI_REASON_RUN_STATE);
+    return kemari_primary.epoch;
+}
+
+bool kemari_primary_has_committed(uint64_t epoch)
+{
+    return kemari_primary.committed_epoch >= epoch;
+}

@@ -1,0 +1,404 @@
+/*
+ * Kemari: replay of journal records on the standby's disks
+ *
+ * The main loop replays the records after the checkpoint's pages have been
+ * applied.  Records refer to guest RAM, so the stream thread waits meanwhile.
+ *
+ * Resync records have their data inline, so the thread can receive the next
+ * message while the disk is busy.
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#include "qemu/osdep.h"
+#include <zlib.h>
+#include "block/aio_task.h"
+#include "qapi/error.h"
+#include "qemu/error-report.h"
+#include "qemu/iov.h"
+#include "qemu/lockable.h"
+#include "qemu/main-loop.h"
+#include "qemu/memalign.h"
+#include "qemu/timer.h"
+#include "channel.h"
+#include "checkpoint.h"
+#include "discard.h"
+#include "disks.h"
+#include "flash.h"
+#include "heartbeat.h"
+#include "records.h"
+#include "replay.h"
+#include "state.h"
+#include "stream.h"
+
+/* The maximum number of concurrent requests */
+#define REPLAY_DEPTH 32
+
+/* With this many unreadable blocks in one region, the disk counts as failed. */
+#define BAD_BLOCKS_LIMIT 16
+
+struct KemariReplay {
+    KemariRecords received;
+    KemariRecords records;      /* owned by the main loop while @running */
+    bool running;
+    GArray *ram;
+    int64_t *sizes;
+    unsigned *busy;             /* atomic; requests in flight on each disk */
+    bool flash_busy;            /* atomic */
+    QemuSemaphore done;
+    Error *err;
+
+    /* The result of the last COMPARE record */
+    uint8_t *region;
+    size_t region_size;
+    bool unreadable[KEMARI_REGION_BLOCKS];
+    uint64_t hole;              /* bytes of hole from the start of the region */
+};
+
+typedef struct KemariTask {
+    AioTask task;
+    KemariReplay *replay;
+    const KemariRecord *record;
+    const KemariSegment *segments;
+} KemariTask;
+
+KemariReplay *kemari_replay_new(void)
+{
+    KemariReplay *r = g_new0(KemariReplay, 1);
+
+    kemari_records_init(&r->received);
+    kemari_records_init(&r->records);
+    r->ram = kemari_records_list_ram();
+    r->sizes = g_new(int64_t, kemari_disks.n);
+    for (unsigned i = 0; i < kemari_disks.n; i++) {
+        r->sizes[i] = kemari_disks.disk[i]->size;
+    }
+    r->busy = g_new0(unsigned, kemari_disks.n);
+    r->region = qemu_memalign(KEMARI_BLOCK_SIZE, KEMARI_REGION_SIZE);
+    qemu_sem_init(&r->done, 0);
+    return r;
+}
+
+void kemari_replay_free(KemariReplay *r)
+{
+    if (r->running) {
+        qemu_sem_wait(&r->done);
+    }
+    error_free(r->err);
+    kemari_records_destroy(&r->received);
+    kemari_records_destroy(&r->records);
+    g_array_unref(r->ram);
+    g_free(r->sizes);
+    g_free(r->busy);
+    qemu_vfree(r->region);
+    qemu_sem_destroy(&r->done);
+    g_free(r);
+}
+
+bool kemari_replay_recv(KemariReplay *r, QIOChannel *ioc,
+                        const KemariCheckpoint *c, Error **errp)
+{
+    return kemari_records_recv(ioc, &r->received,
+                               kemari_stream_records_delta(c), r->ram, r->sizes,
+                               kemari_disks.n, errp);
+}
+
+static uint8_t *segment_data(const KemariReplay *r,
+                             const KemariSegment *segment)
+{
+    uint8_t *base = segment->block == KEMARI_SEGMENT_INLINE ? r->records.data :
+        g_array_index(r->ram, struct iovec, segment->block).iov_base;
+
+    return base + segment->offset;
+}
+
+/*
+ * A CRC mismatch means that the standby's RAM differs from the primary's.
+ * That ends the pair, but the error must not blame the disk.
+ */
+static int coroutine_fn replay_write(KemariTask *t, KemariDisk *disk, BlkOp *op)
+{
+    const KemariRecord *record = t->record;
+    QEMU_AUTO_VFREE uint8_t *bounce = NULL;
+    QEMUIOVector qiov;
+    uint8_t *data;
+
+    if (record->n_segments == 1) {
+        data = segment_data(t->replay, t->segments);
+    } else {
+        data = bounce = qemu_memalign(qemu_real_host_page_size(),
+                                      record->bytes);
+        for (size_t i = 0, at = 0; i < record->n_segments; i++) {
+            memcpy(data + at, segment_data(t->replay, &t->segments[i]),
+                   t->segments[i].bytes);
+            at += t->segments[i].bytes;
+        }
+    }
+    if (record->flags & KEMARI_RECORD_CRC &&
+        record->crc != crc32(0, data, record->bytes)) {
+        if (!t->replay->err) {
+            error_setg(&t->replay->err,
+                       "CRC mismatch in a write to '%s': the standby's memory "
+                       "differs from the primary's",
+                       disk->name);
+        }
+        return -EBADMSG;
+    }
+    qemu_iovec_init_buf(&qiov, data, record->bytes);
+    op->qiov = &qiov;
+    return kemari_disk_submit(disk, op);
+}
+
+static void update_bitmap(KemariDisk *disk, const KemariRecord *record)
+{
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    KEMARI_FOREACH_REGION(r, record->offset, record->bytes) {
+        if (record->kind == KEMARI_RECORD_MARK) {
+            disk->regions[r] = KEMARI_REGION_DIRTY;
+        } else {
+            kemari_disk_clear_region(disk, r);
+        }
+    }
+}
+
+/* Reads a region block by block, and notes the blocks that fail. */
+static int coroutine_fn salvage(KemariReplay *r, KemariDisk *disk,
+                                const KemariRecord *record)
+{
+    unsigned bad = 0;
+
+    for (int64_t at = 0; at < record->bytes; at += KEMARI_BLOCK_SIZE) {
+        int64_t offset = record->offset + at;
+        int64_t bytes = MIN(KEMARI_BLOCK_SIZE, record->bytes - at);
+        int ret = kemari_disk_read(disk, offset, bytes, r->region + at);
+
+        if (ret > 0) {
+            memset(r->region + at, 0, bytes);
+        } else if (ret < 0) {
+            if (++bad == BAD_BLOCKS_LIMIT) {
+                return ret;
+            }
+            warn_report("disk '%s' can't be read in the block at offset %"
+                        PRId64 ": %s", disk->name, offset, strerror(-ret));
+            r->unreadable[at / KEMARI_BLOCK_SIZE] = true;
+        }
+    }
+    return 0;
+}
+
+static int coroutine_fn replay_record(AioTask *task)
+{
+    KemariTask *t = container_of(task, KemariTask, task);
+    KemariReplay *r = t->replay;
+    const KemariRecord *record = t->record;
+    KemariDisk *disk = kemari_disks.disk[record->disk];
+    BlkOp op = {
+        .kind = BLK_OP_WRITE, .offset = record->offset, .bytes = record->bytes,
+        .flags = record->flags & KEMARI_RECORD_FUA ? BDRV_REQ_FUA : 0,
+    };
+    const char *what = "written";
+    int ret = 0;
+
+    qatomic_inc(&r->busy[record->disk]);
+    switch (record->kind) {
+    case KEMARI_RECORD_WRITE:
+        ret = replay_write(t, disk, &op);
+        break;
+    case KEMARI_RECORD_ZEROES:
+        op.flags |= BDRV_REQ_ZERO_WRITE;
+        op.flags |= record->flags & KEMARI_RECORD_UNMAP ? BDRV_REQ_MAY_UNMAP :
+                                                          0;
+        ret = record->flags & KEMARI_RECORD_DISCARD ?
+                  kemari_discard(disk, NULL, op) :
+                  kemari_disk_submit(disk, &op);
+        break;
+    case KEMARI_RECORD_FLUSH:
+        what = "flushed";
+        op.kind = BLK_OP_FLUSH;
+        ret = kemari_disk_submit(disk, &op);
+        break;
+    case KEMARI_RECORD_COMPARE:
+        what = "read";
+        memset(r->unreadable, 0, sizeof(r->unreadable));
+        ret = kemari_disk_read(disk, record->offset, record->bytes, r->region);
+        if (ret < 0) {
+            ret = salvage(r, disk, record);
+        }
+        r->region_size = ret ? 0 : record->bytes;
+        r->hole = ret > 0 ? kemari_disk_hole_size(disk, record->offset) : 0;
+        break;
+    default:
+        update_bitmap(disk, record);
+        break;
+    }
+    qatomic_dec(&r->busy[record->disk]);
+    if (ret < 0 && !r->err) {
+        error_setg_errno(&r->err, -ret, "its disk '%s' can't be %s", disk->name,
+                         what);
+    }
+    return MIN(ret, 0);
+}
+
+static void coroutine_fn replay_records(void *opaque)
+{
+    KemariReplay *r = opaque;
+    AioTaskPool *pool = aio_task_pool_new(REPLAY_DEPTH);
+    const KemariSegment *segments = (KemariSegment *)r->records.segments->data;
+
+    for (unsigned i = 0; i < r->records.headers->len; i++) {
+        const KemariRecord *record = &g_array_index(r->records.headers,
+                                                    KemariRecord, i);
+        KemariTask *t;
+
+        if (record->flags & KEMARI_RECORD_BARRIER) {
+            aio_task_pool_wait_all(pool);
+        }
+        if (r->err) {
+            break;
+        }
+        t = g_new(KemariTask, 1);
+        *t = (KemariTask) {
+            .task.func = replay_record, .replay = r, .record = record,
+            .segments = segments,
+        };
+        segments += record->n_segments;
+        aio_task_pool_start_task(pool, &t->task);
+    }
+    aio_task_pool_wait_all(pool);
+    aio_task_pool_free(pool);
+    qemu_sem_post(&r->done);
+}
+
+static void start(KemariReplay *r)
+{
+    r->running = true;
+    aio_co_schedule(qemu_get_aio_context(),
+                    qemu_coroutine_create(replay_records, r));
+}
+
+void kemari_replay_begin(KemariReplay *r)
+{
+    KemariRecords spare = r->records;
+
+    g_assert(!r->running);
+    r->records = r->received;
+    r->received = spare;
+    start(r);
+}
+
+const KemariRecords *kemari_replay_records(const KemariReplay *r)
+{
+    return &r->records;
+}
+
+static void coroutine_fn replay_flash(void *opaque)
+{
+    KemariReplay *r = opaque;
+
+    qatomic_set(&r->flash_busy, true);
+    kemari_flash_store(&r->err);
+    qatomic_set(&r->flash_busy, false);
+    qemu_sem_post(&r->done);
+}
+
+void kemari_replay_begin_flash(KemariReplay *r)
+{
+    g_assert(!r->running);
+    r->running = true;
+    aio_co_schedule(qemu_get_aio_context(),
+                    qemu_coroutine_create(replay_flash, r));
+}
+
+bool kemari_replay_begin_compare(KemariReplay *r)
+{
+    GArray *all = r->received.headers;
+    KemariRecord *last = all->len ?
+                             &g_array_index(all, KemariRecord, all->len - 1) :
+                             NULL;
+
+    g_assert(!r->running);
+    r->region_size = 0;
+    if (!last || last->kind != KEMARI_RECORD_COMPARE) {
+        return false;
+    }
+    kemari_records_reset(&r->records);
+    g_array_append_val(r->records.headers, *last);
+    g_array_set_size(all, all->len - 1);
+    start(r);
+    return true;
+}
+
+/* Sets @errp if a disk is busy.  Otherwise the main loop is what is slow. */
+static void set_timeout_error(KemariReplay *r, uint32_t timeout_ms,
+                              Error **errp)
+{
+    if (qatomic_read(&r->flash_busy)) {
+        error_setg(errp, "its disk with the UEFI variables is too slow: it "
+                   "needs more than %" PRIu32 " ms", timeout_ms);
+        return;
+    }
+    for (unsigned i = 0; i < kemari_disks.n; i++) {
+        if (qatomic_read(&r->busy[i])) {
+            error_setg(errp, "its disk '%s' is too slow: it needs more than %"
+                       PRIu32 " ms for one checkpoint",
+                       kemari_disks.disk[i]->name, timeout_ms);
+            return;
+        }
+    }
+}
+
+bool kemari_replay_wait(KemariReplay *r, QIOChannel *ioc, uint32_t timeout_ms,
+                        Error **errp)
+{
+    int64_t begin_ms = qemu_clock_get_ms(QEMU_CLOCK_REALTIME);
+    Error *slow = NULL;
+
+    if (!r->running) {
+        return true;
+    }
+    r->running = false;
+    while (qemu_sem_timedwait(&r->done, kemari_heartbeat_period_ms()) < 0) {
+        int64_t ms = qemu_clock_get_ms(QEMU_CLOCK_REALTIME) - begin_ms;
+
+        if (ms >= timeout_ms) {
+            set_timeout_error(r, timeout_ms, &slow);
+        }
+        if (slow) {
+            qatomic_set(&kemari.cause, KEMARI_CAUSE_STANDBY_DISK);
+            kemari_stream_send_refusal(ioc, error_get_pretty(slow));
+            qemu_sem_wait(&r->done);
+            break;
+        }
+        kemari_stream_send_heartbeat(ioc, KEMARI_ROLE_STANDBY, ms, NULL);
+    }
+    if (r->err) {
+        error_free(slow);
+        qatomic_set(&kemari.cause, KEMARI_CAUSE_STANDBY_DISK);
+        kemari_stream_send_refusal(ioc, error_get_pretty(r->err));
+        error_propagate(errp, g_steal_pointer(&r->err));
+        return false;
+    }
+    error_propagate(errp, slow);
+    return true;
+}
+
+bool kemari_replay_send_digests(KemariReplay *r, QIOChannel *ioc, Error **errp)
+{
+    KemariDigest digests[KEMARI_REGION_BLOCKS] = {};
+    uint64_t hole = cpu_to_be64(r->hole);
+
+    for (size_t at = 0; at < r->region_size; at += KEMARI_BLOCK_SIZE) {
+        KemariDigest *digest = &digests[at / KEMARI_BLOCK_SIZE];
+
+        if (r->unreadable[at / KEMARI_BLOCK_SIZE]) {
+            memset(digest, 0xff, sizeof(*digest)); /* This matches no block. */
+        } else {
+            kemari_block_digest(r->region + at,
+                                MIN(KEMARI_BLOCK_SIZE, r->region_size - at),
+                                digest);
+        }
+    }
+    return kemari_channel_send(ioc, digests, sizeof(digests), errp) &&
+           (kemari.version < KEMARI_REPLICA_VERSION ||
+            kemari_channel_send(ioc, &hole, sizeof(hole), errp));
+}

@@ -1,0 +1,156 @@
+/*
+ * Kemari: selection of the regions for each resync pass
+ *
+ * The first pass follows the write-intent bitmaps.  Each later pass covers the
+ * guest writes that did not fit into the journal.  Only if the passes stop
+ * shrinking is the guest throttled to the target's speed, as it will be anyway
+ * once it is protected.
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#include "qemu/osdep.h"
+#include "qapi/error.h"
+#include "qemu/bitmap.h"
+#include "qemu/lockable.h"
+#include "qemu/main-loop.h"
+#include "disks.h"
+#include "journal.h"
+#include "records.h"
+#include "resync-plan.h"
+#include "resync.h"
+
+/* This many random regions of each disk are compared even if they are clean. */
+#define SAMPLES 4
+
+/* This many passes may fail to halve the remaining work. */
+#define MAX_FUTILE_PASSES 16
+
+/*
+ * Adds spot checks that detect a replaced image on the standby.  An older
+ * image differs where the guest wrote last, and an unrelated one almost
+ * everywhere.
+ */
+static void plan_samples(KemariDisk *disk, unsigned long *todo)
+{
+    set_bit(0, todo);
+    for (int i = 0; i < KEMARI_LAST_CLEANED; i++) {
+        set_bit(disk->last_cleaned[i], todo);
+    }
+    for (int i = 0; i < SAMPLES && disk->n_regions; i++) {
+        set_bit(g_random_int() % disk->n_regions, todo);
+    }
+}
+
+void kemari_resync_plan(KemariResync *resync)
+{
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    resync->planned = true;
+    resync->disk = 0;
+    resync->region = 0;
+    resync->use_bitmap = !qemu_uuid_is_null(&kemari_disks.bitmap_data_id) &&
+                         qemu_uuid_is_equal(&kemari_disks.bitmap_data_id,
+                                            &kemari_disks.peer_data_id);
+    for (unsigned i = 0; i < kemari_disks.n; i++) {
+        KemariDisk *disk = kemari_disks.disk[i];
+        uint64_t bytes = 0;
+
+        plan_samples(disk, resync->todo[i]);
+        for (size_t r = 0; r < disk->n_regions; r++) {
+            if (!resync->use_bitmap || resync->suspect ||
+                disk->regions[r] != KEMARI_REGION_CLEAN) {
+                set_bit(r, resync->todo[i]);
+            }
+            if (test_bit(r, resync->todo[i])) {
+                bytes += MIN(KEMARI_REGION_SIZE,
+                             disk->size - r * KEMARI_REGION_SIZE);
+            }
+        }
+        stat64_set(&disk->total, bytes);
+        stat64_set(&disk->done, 0);
+    }
+}
+
+static void coroutine_fn flush_entry(void *opaque)
+{
+    KemariFlush *flush = opaque;
+    int ret = kemari_disk_submit(flush->disk,
+                                 &(BlkOp) { .kind = BLK_OP_FLUSH });
+
+    qatomic_set(&flush->ret, ret);
+    g_atomic_rc_box_release(flush);
+}
+
+bool kemari_resync_prepare(KemariResync *resync, Error **errp)
+{
+    int ret = resync->flush ? qatomic_read(&resync->flush->ret) : 0;
+
+    resync->next_us = g_get_monotonic_time() + 2000;
+    if (ret == -EINPROGRESS) {
+        return true;
+    }
+    if (ret < 0) {
+        error_setg_errno(errp, -ret, "the primary's disk '%s' can't be flushed",
+                         resync->flush->disk->name);
+        return false;
+    }
+    g_clear_pointer(&resync->flush, g_atomic_rc_box_release);
+    if (resync->disk == kemari_disks.n) {
+        kemari_resync_plan(resync);
+        return true;
+    }
+    resync->flush = g_atomic_rc_box_new(KemariFlush);
+    resync->flush->disk = kemari_disks.disk[resync->disk++];
+    resync->flush->ret = -EINPROGRESS;
+    aio_co_schedule(qemu_get_aio_context(), qemu_coroutine_create(
+        flush_entry, g_atomic_rc_box_acquire(resync->flush)));
+    return true;
+}
+
+/*
+ * Selects the regions of the skipped writes, and returns their size in bytes.
+ */
+static uint64_t plan_skipped(KemariResync *resync)
+{
+    uint64_t all = 0;
+
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    for (unsigned i = 0; i < kemari_disks.n; i++) {
+        KemariDisk *disk = kemari_disks.disk[i];
+        size_t n = disk->n_regions;
+
+        bitmap_copy(resync->todo[i], disk->skipped, n);
+        bitmap_zero(disk->skipped, n);
+        for (size_t r = find_first_bit(resync->todo[i], n); r < n;
+             r = find_next_bit(resync->todo[i], n, r + 1)) {
+            uint64_t bytes = MIN(KEMARI_REGION_SIZE,
+                                 disk->size - r * KEMARI_REGION_SIZE);
+
+            stat64_add(&disk->total, bytes);
+            all += bytes;
+        }
+    }
+    return all;
+}
+
+bool kemari_resync_next_pass(KemariResync *resync, Error **errp)
+{
+    uint64_t bytes = plan_skipped(resync);
+    bool futile = resync->pass_bytes && bytes > resync->pass_bytes / 2;
+
+    if (futile && ++resync->futile_passes > MAX_FUTILE_PASSES) {
+        error_setg(errp, "the standby's disks are too slow for the guest's "
+                         "writes: the resync does not converge");
+        return false;
+    }
+    if (futile || !bytes) {
+        kemari_journal_throttle();
+    }
+    /* Journaled writes that are older than a skipped one must arrive first. */
+    resync->new_pass = true;
+    resync->pass_bytes = bytes ?: resync->pass_bytes;
+    resync->next_us = MAX(resync->next_us, g_get_monotonic_time() + 2000);
+    resync->disk = 0;
+    resync->region = 0;
+    return true;
+}

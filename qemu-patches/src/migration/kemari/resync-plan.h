@@ -1,0 +1,80 @@
+/*
+ * Kemari: the state of a resync, and the planning of its passes
+ *
+ * Only resync.c and resync-plan.c use this header.
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#ifndef MIGRATION_KEMARI_RESYNC_PLAN_H
+#define MIGRATION_KEMARI_RESYNC_PLAN_H
+
+#include "io/channel.h"
+#include "disks.h"
+#include "records.h"
+#include "resync.h"
+
+/* This is a GAtomicRcBox, because the flush may outlive the stream. */
+typedef struct KemariFlush {
+    KemariDisk *disk;
+    int ret;                    /* atomic; initially -EINPROGRESS */
+} KemariFlush;
+
+struct KemariResync {
+    QIOChannel *ioc;
+    uint64_t *seq;
+    KemariFlush *flush;
+    bool planned;
+    bool use_bitmap;            /* The bitmaps refer to the peer's replica. */
+    bool suspect;               /* A sample differed, so compare everything. */
+    bool done;
+    bool new_pass;              /* A pass starts after the next checkpoint. */
+    uint64_t pass_bytes;        /* size of this pass; 0 in the first one */
+    unsigned futile_passes;
+    unsigned long **todo;       /* per disk: the regions of this pass */
+    unsigned disk;              /* current position */
+    size_t region;
+
+    /* After a read error, the region is read in smaller parts. */
+    int64_t salvage_at, salvage_end;
+    int64_t bad_block_end;      /* Read single sectors up to this offset. */
+    GArray *bad;                /* KemariBadSector */
+
+    KemariRecords records;      /* the differences in the previous region */
+    KemariRecords next;         /* its buffer receives the current region */
+    uint64_t unflushed;
+    int64_t next_us;            /* earliest next step, for max-bandwidth */
+    bool hash_early;            /* The standby's previous region had data. */
+    KemariDigest ours[KEMARI_REGION_BLOCKS];
+    KemariDigest theirs[KEMARI_REGION_BLOCKS];
+    uint64_t their_hole;        /* bytes of hole from the start of the region */
+};
+
+/**
+ * kemari_resync_plan:
+ *
+ * Select the regions of the first pass: the dirty ones and some samples if the
+ * bitmaps are valid for this peer, otherwise all.
+ */
+void kemari_resync_plan(KemariResync *resync);
+
+/**
+ * kemari_resync_prepare:
+ *
+ * Advance the initial flush of the local disks, and plan the first pass when
+ * it is done.  Fails if a flush has failed.
+ *
+ * A clean region must be flushed on both sides.  Flushing may take long, so
+ * this function only polls, and checkpoints continue between the calls.
+ */
+bool kemari_resync_prepare(KemariResync *resync, Error **errp);
+
+/**
+ * kemari_resync_next_pass:
+ *
+ * Plan another pass, and throttle the guest's writes if the passes do not
+ * shrink.  Fails if the resync does not converge.
+ */
+bool kemari_resync_next_pass(KemariResync *resync, Error **errp);
+
+#endif

@@ -1,0 +1,91 @@
+/*
+ * Kemari: background reading and hashing for online verification
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#ifndef MIGRATION_KEMARI_SCAN_H
+#define MIGRATION_KEMARI_SCAN_H
+
+#include "io/channel.h"
+#include "disks.h"
+#include "records.h"
+
+/* The maximum size of one scan */
+#define KEMARI_SCAN_BLOCKS 256
+#define KEMARI_SCAN_BYTES (KEMARI_SCAN_BLOCKS * KEMARI_BLOCK_SIZE)
+
+typedef struct KemariScanResult {
+    uint64_t hole;              /* bytes of leading hole; may exceed the scan */
+    KemariDigest digests[KEMARI_SCAN_BLOCKS];
+} KemariScanResult;
+
+typedef struct KemariScan {
+    KemariDisk *disk;
+    int64_t offset, bytes;
+    bool done;                  /* atomic; then @data and @result are valid */
+    uint8_t *data;              /* undefined for blocks with a zero digest */
+    KemariScanResult result;
+} KemariScan;
+
+/**
+ * kemari_digest_is_unreadable:
+ *
+ * Returns true if @digest stands for a block that could not be read.
+ */
+bool kemari_digest_is_unreadable(const KemariDigest *sum);
+
+/**
+ * kemari_scan_unref:
+ *
+ * Drop a reference to @scan.  A running scan still completes.
+ */
+void kemari_scan_unref(KemariScan *scan);
+
+/**
+ * kemari_scan_start:
+ *
+ * Start to scan up to KEMARI_SCAN_BYTES in the main loop.  The caller polls
+ * the field @done, and releases the result with kemari_scan_unref().
+ */
+KemariScan *kemari_scan_start(KemariDisk *disk, int64_t offset, int64_t bytes);
+
+/**
+ * kemari_scan_send_request:
+ *
+ * Ask the standby to scan the same range as @scan.  NULL polls for the result.
+ */
+bool kemari_scan_send_request(QIOChannel *ioc, const KemariScan *scan,
+                              Error **errp);
+
+/**
+ * kemari_scan_recv_request:
+ *
+ * Receive and validate a request on the standby.
+ */
+bool kemari_scan_recv_request(QIOChannel *ioc, Error **errp);
+
+/**
+ * kemari_scan_reply:
+ *
+ * Start the requested scan on the standby, and send the result if it is ready.
+ * Called after the checkpoint was replayed and acknowledged.
+ */
+bool kemari_scan_reply(QIOChannel *ioc, Error **errp);
+
+/**
+ * kemari_scan_end:
+ *
+ * Drop the standby's scan, if there is one.
+ */
+void kemari_scan_end(void);
+
+/**
+ * kemari_scan_recv_result:
+ *
+ * Receive the standby's reply.  @result is valid only if *@ready is set.
+ */
+bool kemari_scan_recv_result(QIOChannel *ioc, bool *ready,
+                             KemariScanResult *result, Error **errp);
+
+#endif

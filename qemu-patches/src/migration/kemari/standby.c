@@ -1,0 +1,424 @@
+/*
+ * Kemari: the standby, the QEMU that keeps the last committed checkpoint
+ *
+ * The stream thread receives a whole checkpoint, acknowledges it, and then
+ * copies its pages to guest RAM.  The device state stays in a buffer until a
+ * takeover.  Trial loads, of the first checkpoint and then periodically, prove
+ * that this host can load that state.
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#include "qemu/osdep.h"
+#include "migration/kemari.h"
+#include "migration/migration.h"
+#include "migration/qemu-file.h"
+#include "migration/trace.h"
+#include "net/filter-kemari.h"
+#include "qapi/error.h"
+#include "qemu/lockable.h"
+#include "qemu/main-loop.h"
+#include "qemu/timer.h"
+#include "system/runstate.h"
+#include "channel.h"
+#include "checkpoint.h"
+#include "discard.h"
+#include "disks.h"
+#include "flash.h"
+#include "handshake.h"
+#include "heartbeat.h"
+#include "images.h"
+#include "machine.h"
+#include "mismatch.h"
+#include "replay.h"
+#include "scan.h"
+#include "standby.h"
+#include "state.h"
+#include "stats.h"
+#include "stream.h"
+#include "takeover.h"
+
+KemariStandby kemari_standby;
+
+bool kemari_standby_start(Error **errp)
+{
+    if (kemari.role != KEMARI_ROLE_STANDBY ||
+        kemari.state != KEMARI_STATE_PREPARING) {
+        error_setg(errp, "protection needs x-kemari-prepare first");
+        return false;
+    }
+    filter_kemari_listen(false);
+    return true;
+}
+
+void kemari_standby_refused(const char *why)
+{
+    trace_kemari_refused(why);
+    if (kemari.role == KEMARI_ROLE_STANDBY &&
+        kemari.state == KEMARI_STATE_PREPARING) {
+        g_free(kemari.reason);
+        kemari.reason = g_strdup_printf("prepared; refused a peer: %s", why);
+    }
+}
+
+/*
+ * Takes the device state from @c, and gives @c the previous buffer for reuse.
+ */
+static void keep_device_state(KemariCheckpoint *c)
+{
+    uint8_t *old = kemari_standby.device;
+    uint32_t old_alloc = kemari_standby.device_alloc;
+
+    kemari_standby.device = c->device;
+    kemari_standby.device_alloc = c->device_alloc;
+    kemari_standby.device_len = c->device_len;
+    kemari_standby.packets_len = c->packets_len;
+    kemari_standby.running = c->flags & KEMARI_CKPT_RUNNING;
+    c->device = old;
+    c->device_alloc = old_alloc;
+}
+
+/*
+ * Commits @c, and acknowledges it unless @defer_ack is set for a trial load or
+ * for disk writes.  Returns true if @c is committed, even if the
+ * acknowledgement could not be sent.  Nothing is committed after the takeover
+ * command, because that decision may rest on the previous checkpoint.
+ *
+ * The primary holds no output for the first checkpoint or during a resync, so
+ * clients may have seen a later state.  The next checkpoint is the join.  The
+ * state changes before the join is acknowledged; otherwise a takeover could be
+ * refused while the primary reports "protected".
+ */
+static bool commit_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
+                              bool defer_ack, Error **errp)
+{
+    bool joins = !kemari_standby.joined && c->seq > 1 &&
+                 !(c->flags & KEMARI_CKPT_UNSYNCED);
+    bool committed;
+
+    if (joins) {
+        kemari_standby.joined = true;
+        kemari_disks_joined();
+        bql_lock();
+    }
+    WITH_QEMU_LOCK_GUARD(&kemari_standby.lock) {
+        committed = !kemari_standby.acks_disabled;
+        if (committed) {
+            kemari_stats_add_checkpoint(c);
+            if (joins) {
+                kemari_set_state(KEMARI_ROLE_STANDBY,
+                                 KEMARI_STATE_SYNCHRONIZED,
+                                 "checkpoint %" PRIu64 " committed", c->seq);
+            }
+            if (!defer_ack) {
+                kemari_stream_send_ack(ioc, c->seq, errp);
+            }
+        } else {
+            error_setg(errp, "a takeover was requested");
+        }
+    }
+    if (joins) {
+        bql_unlock();
+    }
+    return committed;
+}
+
+/*
+ * Loads the device state as a trial.  The reset then drops what the devices
+ * have loaded, especially requests.  It does not touch the RAM of a VM that
+ * has never run.
+ */
+static void trial_load_bh(void *opaque)
+{
+    Error **errp = opaque;
+    int64_t begin = g_get_monotonic_time();
+
+    if (!kemari_standby.takeover) { /* A takeover loads the state itself. */
+        if (kemari_takeover_load_devices(errp)) {
+            qemu_system_reset(SHUTDOWN_CAUSE_SNAPSHOT_LOAD);
+        }
+        kemari_stats_add_sample(&kemari.trial, g_get_monotonic_time() - begin);
+    }
+    qemu_sem_post(&kemari_standby.trial_done);
+}
+
+/*
+ * Runs a trial load, and sends heartbeats meanwhile.  Returns false if it
+ * fails.
+ */
+static bool trial_load(QIOChannel *ioc, KemariCheckpoint *c, Error **errp)
+{
+    int64_t begin_ms = qemu_clock_get_ms(QEMU_CLOCK_REALTIME);
+    Error *err = NULL;
+
+    aio_bh_schedule_oneshot(qemu_get_aio_context(), trial_load_bh, &err);
+    while (qemu_sem_timedwait(&kemari_standby.trial_done,
+                              kemari_heartbeat_period_ms()) < 0) {
+        kemari_stream_send_heartbeat(ioc, KEMARI_ROLE_STANDBY,
+                                     qemu_clock_get_ms(QEMU_CLOCK_REALTIME) -
+                                         begin_ms,
+                                     NULL);
+    }
+    kemari_standby.last_trial_ms = qemu_clock_get_ms(QEMU_CLOCK_REALTIME);
+    if (err) {
+        error_propagate_prepend(errp, err, "checkpoint %" PRIu64 " can't be "
+                                "loaded here: ", c->seq);
+        kemari_standby.loadable = false;
+        return false;
+    }
+    return true;
+}
+
+/* A takeover starts once it is requested and the stream thread has exited. */
+static void thread_ended_bh(void *opaque)
+{
+    qemu_thread_join(&kemari_standby.thread);
+    kemari_standby.thread_ended = true;
+    if (kemari_standby.takeover) {
+        kemari_takeover_bh(NULL);
+    }
+}
+
+/* Waits for the running replay.  Returns false if the stream must end. */
+static bool wait_for_disks(QIOChannel *ioc, Error **errp)
+{
+    ERRP_GUARD();
+    /* Before the join, the guest does not wait for these disks. */
+    uint32_t timeout_ms = kemari_standby.joined ? kemari.timeout_ms :
+                        MAX(kemari.timeout_ms, kemari.busy_timeout_ms);
+
+    if (!kemari_replay_wait(kemari_standby.replay, ioc, timeout_ms, errp)) {
+        kemari_standby.disk_error = g_strdup(error_get_pretty(*errp));
+    }
+    return !*errp;
+}
+
+/*
+ * Commits and applies the complete checkpoint @c.  Returns false if the stream
+ * must end.
+ */
+static bool process_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
+                               Error **errp)
+{
+    ERRP_GUARD();
+    bool records = c->flags & KEMARI_CKPT_RECORDS;
+    bool unsynced = c->flags & KEMARI_CKPT_UNSYNCED;
+    /* Keep the old UEFI variables until the disks are in sync. */
+    bool flash = kemari_standby.replay && !unsynced &&
+                 kemari_flash_note_pages(c);
+    /* During a resync, only the first checkpoint is sure to have all pages. */
+    bool trial = c->seq == 1 ||
+                 (!unsynced && qemu_clock_get_ms(QEMU_CLOCK_REALTIME) -
+                                       kemari_standby.last_trial_ms >=
+                                   kemari.trial_ms);
+    int64_t begin, us;
+
+    trace_kemari_received(c->seq, c->n_pages, c->device_len, c->packets_len);
+    if (!commit_checkpoint(ioc, c, trial || records || flash, errp)) {
+        return false;
+    }
+    begin = g_get_monotonic_time();
+    kemari_stream_apply_checkpoint(c);
+    us = g_get_monotonic_time() - begin;
+    kemari_stats_add_sample(&kemari.apply, us);
+    trace_kemari_applied(c->seq, c->n_pages, us);
+    kemari_checkpoint_trim(c);
+    keep_device_state(c);
+    if (c->flags & KEMARI_CKPT_MISMATCHES) {
+        kemari_mismatch_commit();
+    }
+    if (records) {
+        kemari_replay_begin(kemari_standby.replay);
+        if (!wait_for_disks(ioc, errp)) {
+            return false;
+        }
+    }
+    if (flash) {
+        kemari_replay_begin_flash(kemari_standby.replay);
+        if (!wait_for_disks(ioc, errp)) {
+            return false;
+        }
+    }
+    if (trial && !trial_load(ioc, c, errp)) {
+        kemari_stream_send_refusal(ioc, error_get_pretty(*errp));
+        return false;
+    }
+    if (trial || records || flash) {
+        QEMU_LOCK_GUARD(&kemari_standby.lock);
+        if (!kemari_standby.acks_disabled &&
+            kemari_stream_send_ack(ioc, c->seq, errp) && records) {
+            kemari_discard_send_limits(ioc,
+                                       kemari_replay_records(
+                                           kemari_standby.replay),
+                                       errp);
+        }
+    }
+    return !*errp;
+}
+
+/*
+ * Handles a resync message.  If it has a COMPARE record, more resync messages
+ * follow, so its blocks are acknowledged before they are written.  The next
+ * message waits for the writes, and is refused if they fail.  Otherwise the
+ * writes complete first, because output may wait for the checkpoint that
+ * follows.
+ */
+static bool process_resync(QIOChannel *ioc, uint64_t seq, Error **errp)
+{
+    bool compares = kemari_replay_begin_compare(kemari_standby.replay);
+
+    if (!wait_for_disks(ioc, errp)) {
+        return false;
+    }
+    kemari_replay_begin(kemari_standby.replay);
+    return (compares || wait_for_disks(ioc, errp)) &&
+           kemari_stream_send_ack(ioc, seq, errp) &&
+           kemari_replay_send_digests(kemari_standby.replay, ioc, errp);
+}
+
+static bool receive_one(QIOChannel *ioc, KemariCheckpoint *c, Error **errp)
+{
+    if (!kemari_stream_recv_checkpoint(ioc, c, errp) ||
+        (c->flags & KEMARI_CKPT_RECORDS &&
+         !kemari_replay_recv(kemari_standby.replay, ioc, c, errp)) ||
+        (c->flags & KEMARI_CKPT_MISMATCHES &&
+         !kemari_mismatch_recv(ioc, errp)) ||
+        (c->flags & KEMARI_CKPT_SCAN && !kemari_scan_recv_request(ioc, errp)) ||
+        (kemari_standby.replay && !wait_for_disks(ioc, errp))) {
+        return false;
+    }
+    if (kemari_standby.joined && c->flags & KEMARI_CKPT_UNSYNCED) {
+        error_setg(errp, "the primary sent resync data, but the disks are in "
+                         "sync");
+        return false;
+    }
+    if (c->flags & KEMARI_CKPT_RESYNC) {
+        return process_resync(ioc, c->seq, errp);
+    }
+    return process_checkpoint(ioc, c, errp) &&
+           (!(c->flags & KEMARI_CKPT_SCAN) || kemari_scan_reply(ioc, errp));
+}
+
+static void receive_loop(QIOChannel *ioc, Error **errp)
+{
+    KemariCheckpoint c;
+
+    kemari_checkpoint_init(&c);
+    kemari_standby.replay = kemari.replicated_disks ? kemari_replay_new() :
+                                                      NULL;
+    while (receive_one(ioc, &c, errp)) {
+        /* Continue until the stream ends. */
+    }
+    kemari_scan_end();
+    g_clear_pointer(&kemari_standby.replay, kemari_replay_free);
+    kemari_checkpoint_destroy(&c);
+}
+
+/*
+ * Checks that the primary has the same machine and disks, and ends the
+ * handshake.
+ */
+static bool check_primary(QIOChannel *ioc, Error **errp)
+{
+    g_autoptr(GHashTable) machine = kemari_handshake_recv_machine(ioc, errp);
+    g_autoptr(GPtrArray) images = NULL;
+    Error *err = NULL;
+
+    if (!machine) {
+        return false;
+    }
+    bql_lock();
+    kemari_machine_compare(machine, &err);
+    images = kemari_images_list();
+    bql_unlock();
+    if (err || !kemari_images_compare(images, machine, &err)) {
+        kemari_stream_send_refusal(ioc, error_get_pretty(err));
+        error_propagate(errp, err);
+        return false;
+    }
+    return kemari_stream_send_ack(ioc, 0, errp) &&
+           (!kemari.replicated_disks ||
+            (kemari_disks_handshake(ioc, errp) &&
+             kemari_discard_send_limits(ioc, NULL, errp)));
+}
+
+static void *kemari_standby_thread(void *opaque)
+{
+    QEMUFile *f = opaque;
+    QIOChannel *ioc = qemu_file_get_ioc(f);
+    Error *err = NULL;
+    bool hello_ok;
+
+    rcu_register_thread();
+
+    hello_ok = kemari_handshake_recv_hello(f, &err);
+    timer_del(kemari_standby.hello_timer);
+    if (!hello_ok) {
+        kemari_stream_send_refusal(ioc, error_get_pretty(err));
+    } else if (kemari_handshake_send_ready(ioc, &err) &&
+               check_primary(ioc, &err)) {
+        receive_loop(ioc, &err);
+    }
+
+    bql_lock();
+    kemari_close_stream();
+    if (kemari.state == KEMARI_STATE_SYNCHRONIZED && !kemari_standby.takeover &&
+        kemari_standby.loadable && !kemari_standby.disk_error) {
+        kemari_set_state(KEMARI_ROLE_STANDBY, KEMARI_STATE_PRIMARY_LOST,
+                         "%s", error_get_pretty(err));
+    } else if (!kemari_standby.takeover) {
+        kemari_set_state(KEMARI_ROLE_STANDBY, KEMARI_STATE_FAILED,
+                         "%s", error_get_pretty(err));
+    }
+    bql_unlock();
+    error_free(err);
+
+    aio_bh_schedule_oneshot(qemu_get_aio_context(), thread_ended_bh, NULL);
+    rcu_unregister_thread();
+    return NULL;
+}
+
+/*
+ * The hello is read through the QEMUFile, which has no timeout.  This timer
+ * ends the read by shutting the channel down.
+ */
+static void hello_timeout(void *opaque)
+{
+    if (kemari.ioc) {
+        qio_channel_shutdown(kemari.ioc, QIO_CHANNEL_SHUTDOWN_BOTH, NULL);
+    }
+}
+
+void coroutine_fn kemari_incoming_co(MigrationIncomingState *mis)
+{
+    QIOChannel *ioc = qemu_file_get_ioc(mis->from_src_file);
+    Error *err = NULL;
+
+    migrate_set_state(&mis->state, MIGRATION_STATUS_ACTIVE,
+                      MIGRATION_STATUS_KEMARI);
+    if (!kemari_channel_setup(ioc, &err)) {
+        kemari_set_state(KEMARI_ROLE_STANDBY, KEMARI_STATE_FAILED, "%s",
+                         error_get_pretty(err));
+        error_free(err);
+    } else {
+        qemu_mutex_init(&kemari_standby.lock);
+        qemu_sem_init(&kemari_standby.trial_done, 0);
+        kemari_standby.loadable = true;
+        kemari_standby.mis = mis;
+        kemari_open_stream(ioc);
+        kemari_set_state(KEMARI_ROLE_STANDBY, KEMARI_STATE_SYNCING,
+                         "memory received");
+        kemari_standby.hello_timer = timer_new_ms(QEMU_CLOCK_REALTIME,
+                                                  hello_timeout, NULL);
+        timer_mod(kemari_standby.hello_timer,
+                  qemu_clock_get_ms(QEMU_CLOCK_REALTIME) + kemari.timeout_ms);
+        qemu_thread_create(&kemari_standby.thread, "mig/dst/kemari",
+                           kemari_standby_thread, mis->from_src_file,
+                           QEMU_THREAD_JOINABLE);
+    }
+
+    /* Only a takeover wakes this coroutine. */
+    kemari_standby.co = qemu_coroutine_self();
+    qemu_coroutine_yield();
+    kemari_standby.co = NULL;
+}

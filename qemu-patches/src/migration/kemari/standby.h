@@ -1,0 +1,53 @@
+/*
+ * Kemari: the standby's state, shared by standby.c and takeover.c
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#ifndef MIGRATION_KEMARI_STANDBY_H
+#define MIGRATION_KEMARI_STANDBY_H
+
+#include "qemu/thread.h"
+#include "system/runstate.h"
+#include "replay.h"
+
+typedef struct KemariStandby {
+    MigrationIncomingState *mis;
+    QemuThread thread;
+    Coroutine *co;              /* waits in kemari_incoming_co() */
+
+    /* Once @acks_disabled is set under @lock, no checkpoint is committed. */
+    QemuMutex lock;
+    bool acks_disabled;
+
+    /* Private to the stream thread */
+    bool joined;                /* A checkpoint allows a takeover. */
+    KemariReplay *replay;       /* NULL with shared disks */
+    int64_t last_trial_ms;
+    bool loadable;              /* No trial load has failed. */
+    QemuSemaphore trial_done;   /* posted by the main loop */
+
+    /* Protected by BQL */
+    bool takeover;
+    bool takeover_failed;
+    bool thread_ended;
+    int64_t takeover_us;
+    Error *load_error;          /* the first error of the current load */
+    QEMUTimer *hello_timer;
+    VMChangeStateEntry *resume_handler;
+
+    /*
+     * The last committed checkpoint.  The stream thread owns these fields
+     * until it exits; then the BQL protects them.
+     */
+    uint8_t *device;
+    uint32_t device_alloc;
+    uint32_t device_len;
+    uint32_t packets_len;       /* The packets follow the device state. */
+    bool running;
+    char *disk_error;           /* set if the replica lacks committed writes */
+} KemariStandby;
+
+extern KemariStandby kemari_standby;
+
+#endif

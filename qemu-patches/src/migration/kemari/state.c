@@ -1,0 +1,134 @@
+/*
+ * Kemari: the role and state of this QEMU
+ *
+ * qapi/kemari.json describes the states.  Other parts of QEMU query them
+ * through include/migration/misc.h, to reject commands that would break the
+ * pair.
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#include "qemu/osdep.h"
+#include "migration/kemari.h"
+#include "migration/misc.h"
+#include "migration/trace.h"
+#include "qapi/error.h"
+#include "qapi/qapi-events-kemari.h"
+#include "qemu/main-loop.h"
+#include "system/runstate.h"
+#include "devices.h"
+#include "overload.h"
+#include "poweroff.h"
+#include "state.h"
+
+KemariVM kemari;
+
+/*
+ * Returns true if a change of this machine would make it differ from its peer.
+ */
+static bool must_match_peer(void)
+{
+    return kemari.state != KEMARI_STATE_NONE &&
+           (kemari.role != KEMARI_ROLE_PRIMARY ||
+            kemari.state != KEMARI_STATE_PREPARING);
+}
+
+void kemari_set_state(KemariRole role, KemariState state, const char *reason,
+                      ...)
+{
+    g_autofree char *instance = qemu_uuid_unparse_strdup(&kemari.instance);
+    va_list ap;
+
+    g_assert(bql_locked());
+
+    g_free(kemari.reason);
+    va_start(ap, reason);
+    kemari.reason = g_strdup_vprintf(reason, ap);
+    va_end(ap);
+
+    trace_kemari_state(KemariRole_str(kemari.role),
+                       KemariState_str(kemari.state), KemariRole_str(role),
+                       KemariState_str(state), kemari.reason);
+    kemari.role = role;
+    kemari.state = state;
+    if (state == KEMARI_STATE_NONE) {
+        kemari_blockers_remove();
+        kemari_devices_set_write_through(false);
+    }
+    kemari_overload_state_changed();
+    kemari_poweroff_end();
+    qapi_event_send_kemari_state(role, state, instance, kemari.generation,
+                                 kemari.reason, qatomic_read(&kemari.cause),
+                                 stat64_get(&kemari.checkpoint));
+}
+
+void kemari_open_stream(QIOChannel *ioc)
+{
+    g_assert(bql_locked() && !kemari.ioc);
+    kemari.ioc = ioc;
+    object_ref(OBJECT(ioc));
+}
+
+void kemari_close_stream(void)
+{
+    g_assert(bql_locked());
+    if (kemari.ioc) {
+        qio_channel_shutdown(kemari.ioc, QIO_CHANNEL_SHUTDOWN_BOTH, NULL);
+        object_unref(OBJECT(kemari.ioc));
+        kemari.ioc = NULL;
+    }
+}
+
+bool migration_check_not_standby(const char *what, Error **errp)
+{
+    if (kemari.role == KEMARI_ROLE_STANDBY) {
+        error_setg(errp, "%s is not possible: this is the standby of a VM that "
+                   "is protected (x-kemari)", what);
+        return false;
+    }
+    return true;
+}
+
+bool migration_check_unprotected(Error **errp)
+{
+    if (must_match_peer()) {
+        error_setg(errp, "the VM is protected (x-kemari)");
+        return false;
+    }
+    return true;
+}
+
+bool migration_is_stopped_primary(void)
+{
+    return kemari.role == KEMARI_ROLE_PRIMARY &&
+           kemari.state == KEMARI_STATE_PROTECTED && !runstate_is_running();
+}
+
+bool kemari_check_command(const char *instance, uint64_t generation,
+                          Error **errp)
+{
+    g_autofree char *own = NULL;
+    QemuUUID uuid;
+
+    if (!kemari.prepared) {
+        error_setg(errp, "this command needs x-kemari-prepare first");
+        return false;
+    }
+    if (qemu_uuid_parse(instance, &uuid) < 0) {
+        error_setg(errp, "instance '%s' is not a UUID", instance);
+        return false;
+    }
+    if (!qemu_uuid_is_equal(&uuid, &kemari.instance)) {
+        own = qemu_uuid_unparse_strdup(&kemari.instance);
+        error_setg(errp, "this QEMU is instance %s, not %s", own, instance);
+        return false;
+    }
+    if (generation <= kemari.generation) {
+        error_setg(errp,
+                   "generation %" PRIu64 " is stale: the last command had "
+                                         "%" PRIu64,
+                   generation, kemari.generation);
+        return false;
+    }
+    return true;
+}

@@ -1,0 +1,154 @@
+/*
+ * Kemari: the settings, state and statistics of this QEMU
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#ifndef MIGRATION_KEMARI_STATE_H
+#define MIGRATION_KEMARI_STATE_H
+
+#include "io/channel.h"
+#include "qapi/qapi-types-kemari-common.h"
+#include "qemu/stats64.h"
+#include "qemu/units.h"
+#include "qemu/uuid.h"
+#include "stats.h"
+
+/* The longest time between two checkpoints, if no output triggers one */
+#define KEMARI_INTERVAL_DEFAULT_MS 100
+#define KEMARI_INTERVAL_MAX_MS 10000
+
+/* The limit for checkpoints that are sent but not yet acknowledged */
+#define KEMARI_MAX_IN_FLIGHT 8
+
+/* The timeout for a silent peer */
+#define KEMARI_TIMEOUT_DEFAULT_MS 5000
+#define KEMARI_TIMEOUT_MIN_MS 100
+#define KEMARI_TIMEOUT_MAX_MS 600000
+
+/*
+ * The timeout for a peer that sends heartbeats while its main loop is blocked
+ */
+#define KEMARI_BUSY_DEFAULT_MS 30000
+#define KEMARI_BUSY_MAX_MS 3600000
+
+/* The time between two trial loads of a checkpoint on the standby */
+#define KEMARI_TRIAL_DEFAULT_MS 300000
+#define KEMARI_TRIAL_MIN_MS 100
+
+#define KEMARI_HEARTBEAT_MIN_MS 5
+
+/* The time between two passes that clear the write-intent bitmaps */
+#define KEMARI_CLEAN_DEFAULT_MS 10000
+
+/* The size of the staging buffer, which holds the pages of one checkpoint */
+#define KEMARI_STAGING_DEFAULT (128 * MiB)
+#define KEMARI_STAGING_MIN (64 * MiB)
+#define KEMARI_STAGING_MAX (64 * GiB)
+
+/* The BQL protects all fields, unless a comment says otherwise. */
+typedef struct KemariVM {
+    KemariRole role;
+    KemariState state;
+    bool prepared;              /* x-kemari-prepare has succeeded. */
+    uint64_t generation;        /* generation of the last accepted command */
+    char *reason;
+    KemariCause cause;          /* accessed atomically, without the BQL */
+
+    /*
+     * The arguments of x-kemari-prepare; see qapi/kemari.json.  That command
+     * is refused while a stream exists, so the stream threads read them
+     * without a lock.
+     */
+    QemuUUID instance;
+    QemuUUID peer;
+    uint32_t timeout_ms;
+    uint32_t busy_timeout_ms;
+    uint32_t interval_ms;
+    uint32_t min_interval_ms;
+    uint32_t max_in_flight;
+    uint32_t trial_ms;
+    uint32_t heartbeat_ms;
+    uint32_t clean_ms;
+    bool replicated_disks;
+    QemuUUID data_id; /* identifies the contents of the local replica */
+    bool confirm;               /* Hold output until x-kemari-confirm. */
+    KemariOverloadPolicy overload;
+
+    /*
+     * The size of the staging buffer in bytes.  The stream thread lowers it to
+     * the peer's size, without the BQL.  Other threads use qatomic_read_u64().
+     */
+    aligned_uint64_t staging;
+
+    /* The negotiated stream version; the stream thread sets it. */
+    uint32_t version;
+
+    /*
+     * The open stream, or NULL.  Monitor commands use it to shut the stream
+     * down.
+     */
+    QIOChannel *ioc;
+
+    /* Statistics.  Fields of type Stat64 or KemariSamples need no BQL. */
+    uint64_t reasons[KEMARI_REASON__MAX];
+    uint64_t large;             /* checkpoints that needed live rounds */
+    Stat64 checkpoint;          /* number of the last committed checkpoint */
+    Stat64 checkpoints;
+    Stat64 pages;
+    Stat64 bytes;
+    Stat64 committed_ms;
+    Stat64 waiting_us;          /* start of the current wait for input, or 0 */
+    Stat64 largest;             /* bytes of RAM in the largest checkpoint */
+    uint32_t peer_busy_ms;      /* atomic */
+    bool overloaded;
+    uint32_t throttle; /* percentage of the last second with vCPUs held */
+    KemariSamples pauses;
+    KemariSamples freeze;
+    KemariSamples hold;
+    KemariSamples ack;
+    KemariSamples apply;
+    KemariSamples trial;
+} KemariVM;
+
+extern KemariVM kemari;
+
+/**
+ * kemari_set_state:
+ *
+ * Enter @role and @state, and emit KEMARI_STATE with the formatted
+ * explanation.  KEMARI_STATE_NONE also lifts the restrictions on the disks.
+ * Called with the BQL held.
+ */
+void kemari_set_state(KemariRole role, KemariState state, const char *reason,
+                      ...) G_GNUC_PRINTF(3, 4);
+
+/**
+ * kemari_open_stream:
+ *
+ * Store a new reference to @ioc in kemari.ioc.  Called with the BQL held.
+ */
+void kemari_open_stream(QIOChannel *ioc);
+
+/**
+ * kemari_close_stream:
+ *
+ * Shut the stream down, if there is one, and clear kemari.ioc.  All waits for
+ * the peer then fail.  Called with the BQL held.
+ */
+void kemari_close_stream(void);
+
+/**
+ * kemari_check_command:
+ *
+ * Check that a command is addressed to this @instance, and that its
+ * @generation is newer than that of all earlier commands.
+ *
+ * The generation is a fencing token.  A command that was delayed, for example
+ * in a hung libvirtd, must not take effect after the cluster has decided
+ * otherwise.  The caller stores the generation when it accepts the command.
+ */
+bool kemari_check_command(const char *instance, uint64_t generation,
+                          Error **errp);
+
+#endif

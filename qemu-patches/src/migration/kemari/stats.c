@@ -1,0 +1,154 @@
+/*
+ * Kemari: statistics, and the query-kemari command
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#include "qemu/osdep.h"
+#include "exec/target_page.h"
+#include "net/filter-kemari.h"
+#include "qapi/qapi-commands-kemari.h"
+#include "qapi/util.h"
+#include "qemu/host-utils.h"
+#include "qemu/timer.h"
+#include "system/block-backend.h"
+#include "channel.h"
+#include "checkpoint.h"
+#include "disks.h"
+#include "state.h"
+#include "stats.h"
+
+void kemari_stats_reset(void)
+{
+    memset(kemari.reasons, 0, sizeof(kemari.reasons));
+    kemari.large = 0;
+    stat64_init(&kemari.checkpoint, 0);
+    stat64_init(&kemari.checkpoints, 0);
+    stat64_init(&kemari.pages, 0);
+    stat64_init(&kemari.bytes, 0);
+    stat64_init(&kemari.committed_ms, 0);
+    stat64_init(&kemari.largest, 0);
+    qatomic_set(&kemari.peer_busy_ms, 0);
+    memset(&kemari.pauses, 0, sizeof(kemari.pauses));
+    memset(&kemari.freeze, 0, sizeof(kemari.freeze));
+    memset(&kemari.hold, 0, sizeof(kemari.hold));
+    memset(&kemari.ack, 0, sizeof(kemari.ack));
+    memset(&kemari.apply, 0, sizeof(kemari.apply));
+    memset(&kemari.trial, 0, sizeof(kemari.trial));
+}
+
+void kemari_stats_add_sample(KemariSamples *samples, int64_t us)
+{
+    uint32_t v = MIN(MAX(us, 0), UINT32_MAX);
+    unsigned bucket = MIN(32 - clz32(v), KEMARI_BUCKETS - 1);
+
+    qatomic_set(&samples->us[stat64_get(&samples->n) % KEMARI_SAMPLES], v);
+    if (v > samples->max_us) {
+        qatomic_set(&samples->max_us, v);
+    }
+    stat64_add(&samples->log2[bucket], 1);
+    stat64_add(&samples->sum_us, v);
+    stat64_add(&samples->n, 1);
+}
+
+void kemari_stats_add_checkpoint(const KemariCheckpoint *c)
+{
+    stat64_set(&kemari.checkpoint, c->seq);
+    stat64_add(&kemari.checkpoints, 1);
+    stat64_add(&kemari.pages, c->n_pages);
+    stat64_max(&kemari.largest, c->n_pages * (uint64_t)qemu_target_page_size());
+    stat64_add(&kemari.bytes, c->bytes);
+    stat64_set(&kemari.committed_ms, qemu_clock_get_ms(QEMU_CLOCK_REALTIME));
+}
+
+static int compare_us(const void *a, const void *b)
+{
+    uint32_t x = *(const uint32_t *)a, y = *(const uint32_t *)b;
+
+    return x < y ? -1 : x > y;
+}
+
+static KemariTimes *summarize_samples(const KemariSamples *samples)
+{
+    KemariTimes *times = g_new0(KemariTimes, 1);
+    g_autofree uint32_t *sorted = g_new(uint32_t, KEMARI_SAMPLES);
+    size_t n;
+
+    times->count = stat64_get(&samples->n);
+    times->sum = stat64_get(&samples->sum_us);
+    for (int i = KEMARI_BUCKETS - 1; i >= 0; i--) {
+        uint64_t in_bucket = stat64_get(&samples->log2[i]);
+
+        if (in_bucket || times->log2) {
+            QAPI_LIST_PREPEND(times->log2, in_bucket);
+        }
+    }
+    n = MIN(times->count, KEMARI_SAMPLES);
+    for (size_t i = 0; i < n; i++) {
+        sorted[i] = qatomic_read(&samples->us[i]);
+    }
+    if (n) {
+        qsort(sorted, n, sizeof(uint32_t), compare_us);
+        times->p50 = sorted[n / 2];
+        times->p95 = sorted[n * 95 / 100];
+        times->p99 = sorted[n * 99 / 100];
+        times->max = qatomic_read(&samples->max_us);
+    }
+    return times;
+}
+
+KemariInfo *qmp_query_kemari(Error **errp)
+{
+    KemariInfo *info = g_new0(KemariInfo, 1);
+    int64_t committed_ms = stat64_get(&kemari.committed_ms);
+    BlockBackend *blk;
+
+    info->role = kemari.role;
+    info->state = kemari.state;
+    info->generation = kemari.generation;
+    if (kemari.prepared) {
+        info->instance = qemu_uuid_unparse_strdup(&kemari.instance);
+        info->peer = qemu_uuid_unparse_strdup(&kemari.peer);
+    }
+    info->reason = g_strdup(kemari.reason ?: "");
+    info->cause = qatomic_read(&kemari.cause);
+    info->checkpoint = stat64_get(&kemari.checkpoint);
+    info->checkpoints = stat64_get(&kemari.checkpoints);
+    for (int i = KEMARI_REASON__MAX - 1; i >= 0; i--) {
+        KemariReasonCount *count = g_new0(KemariReasonCount, 1);
+
+        count->reason = i;
+        count->count = kemari.reasons[i];
+        QAPI_LIST_PREPEND(info->reasons, count);
+    }
+    info->large = kemari.large;
+    info->freeze_us = summarize_samples(&kemari.freeze);
+    info->hold_us = summarize_samples(&kemari.hold);
+    info->ack_us = summarize_samples(&kemari.ack);
+    info->apply_us = summarize_samples(&kemari.apply);
+    info->trial_us = summarize_samples(&kemari.trial);
+    info->pages = stat64_get(&kemari.pages);
+    info->bytes = stat64_get(&kemari.bytes);
+    for (blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
+        info->held_requests += blk_output_commit_held(blk);
+    }
+    info->throttle = kemari.throttle;
+    info->overload = g_new0(KemariOverload, 1);
+    info->overload->policy = kemari.overload;
+    info->overload->active = kemari.overloaded;
+    info->overload->staging = qatomic_read_u64(&kemari.staging);
+    info->overload->largest = stat64_get(&kemari.largest);
+    info->overload->pauses = stat64_get(&kemari.pauses.n);
+    info->overload->pause_us = summarize_samples(&kemari.pauses);
+    info->held_packets = filter_kemari_held();
+    info->dropped_packets = filter_kemari_dropped();
+    info->peer_busy_ms = qatomic_read(&kemari.peer_busy_ms);
+    info->silent_ms = kemari.ioc ? kemari_channel_silent_ms(kemari.ioc) : 0;
+    info->has_silent_ms = info->silent_ms;
+    info->has_disks = kemari.replicated_disks;
+    info->disks = kemari_disks_query();
+    if (committed_ms) {
+        info->lag_ms = qemu_clock_get_ms(QEMU_CLOCK_REALTIME) - committed_ms;
+    }
+    return info;
+}

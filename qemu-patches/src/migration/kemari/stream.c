@@ -1,0 +1,437 @@
+/*
+ * Kemari: checkpoints, acknowledgements and heartbeats on the wire
+ *
+ * wire.h defines the messages.  The receiver validates every length, count and
+ * page ID before it uses them.
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#include "qemu/osdep.h"
+#include "exec/target_page.h"
+#include "migration/misc.h"
+#include "migration/ram.h"
+#include "net/filter-kemari.h"
+#include "qapi/error.h"
+#include "qemu/ctype.h"
+#include "qemu/cutils.h"
+#include "qemu/rcu.h"
+#include "qemu/units.h"
+#include "channel.h"
+#include "checkpoint.h"
+#include "compat.h"
+#include "delta.h"
+#include "state.h"
+#include "stream.h"
+#include "wire.h"
+
+void kemari_stream_send_refusal(QIOChannel *ioc, const char *why)
+{
+    KemariWireRefusal refusal = {
+        .header.magic = cpu_to_be32(MAGIC_REFUSED),
+        .header.version = cpu_to_be32(KEMARI_VERSION),
+        .disk_failed = qatomic_read(&kemari.cause) == KEMARI_CAUSE_STANDBY_DISK,
+    };
+
+    pstrcpy(refusal.why, sizeof(refusal.why), why);
+    kemari_channel_send(ioc, &refusal, sizeof(refusal), NULL);
+}
+
+void kemari_stream_recv_refusal(QIOChannel *ioc, KemariWireRefusal *refusal,
+                                size_t size, Error **errp)
+{
+    if (!kemari_channel_recv(ioc, (uint8_t *)refusal + size,
+                             sizeof(*refusal) - size, errp)) {
+        return;
+    }
+    if (refusal->disk_failed) {
+        qatomic_set(&kemari.cause, KEMARI_CAUSE_STANDBY_DISK);
+    }
+    refusal->why[sizeof(refusal->why) - 1] = 0;
+    for (char *c = refusal->why; *c; c++) {
+        if (!qemu_isprint(*c)) {
+            *c = '?'; /* The text ends up in logs and in QMP. */
+        }
+    }
+    if (be32_to_cpu(refusal->header.version) == KEMARI_VERSION) {
+        error_setg(errp, "the standby refused: %s", refusal->why);
+        return;
+    }
+    error_setg(errp, "the standby, which speaks version %" PRIu32 " of the "
+               "protocol, refused: %s", be32_to_cpu(refusal->header.version),
+               refusal->why);
+}
+
+/*
+ * The initial buffer size for device state and packets, which normally
+ * suffices.  The buffer grows to at most twice the bytes received, so a
+ * corrupt length cannot exhaust memory.
+ */
+#define DEVICE_BUFFER_SIZE (64 * KiB)
+
+/* The first pages of the device state are delta-encoded under these IDs. */
+#define KEMARI_DEVICE_PAGE(n) KEMARI_PAGE(UINT16_MAX, n)
+
+static uint32_t device_pages(const KemariCheckpoint *c)
+{
+    return c->delta ? MIN(c->device_len, DEVICE_BUFFER_SIZE) /
+                          qemu_target_page_size() :
+                      0;
+}
+
+KemariDelta *kemari_stream_records_delta(const KemariCheckpoint *c)
+{
+    return kemari.version < KEMARI_DATA_DELTA_VERSION ||
+                   c->flags & KEMARI_CKPT_RESYNC ?
+               NULL :
+               c->delta;
+}
+
+/*
+ * Returns page @i of @c, and its ID.  Device state pages follow the RAM pages.
+ */
+static uint8_t *page_at(KemariCheckpoint *c, uint32_t i, uint64_t *page_id)
+{
+    size_t page_size = qemu_target_page_size();
+
+    if (i < c->n_pages) {
+        *page_id = be64_to_cpu(c->table[i]);
+        return c->pages + i * page_size;
+    }
+    *page_id = KEMARI_DEVICE_PAGE(i - c->n_pages);
+    return c->device + (i - c->n_pages) * page_size;
+}
+
+/*
+ * Whole pages are sent in chunks, so that overload.c can follow the progress.
+ */
+#define KEMARI_SEND_PAGES 64
+
+/* Returns the next chunk to send, starting at page *@i, and advances *@i. */
+static struct iovec next_pages(KemariCheckpoint *c, uint32_t *i, uint32_t end)
+{
+    size_t page_size = qemu_target_page_size();
+    uint32_t first = *i;
+    bool room = true;
+
+    if (first == end) {
+        return (struct iovec) {};
+    }
+    if (!c->delta) {
+        *i = MIN(end, first + KEMARI_SEND_PAGES);
+        return (struct iovec) { c->pages + first * page_size,
+                                (*i - first) * page_size };
+    }
+    while (room && *i < end) {
+        uint64_t page_id;
+        uint8_t *page = page_at(c, (*i)++, &page_id);
+
+        room = kemari_delta_add(c->delta, page_id, page);
+    }
+    return kemari_delta_take(c->delta);
+}
+
+bool kemari_stream_send_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
+                                   Error **errp)
+{
+    size_t in_pages = device_pages(c) * qemu_target_page_size();
+    KemariWireCheckpoint head = {
+        .magic = cpu_to_be32(MAGIC_CKPT),
+        .flags = cpu_to_be32(c->flags),
+        .seq = cpu_to_be64(c->seq),
+        .n_pages = cpu_to_be32(c->n_pages),
+        .device_len = cpu_to_be32(c->device_len),
+        .packets_len = cpu_to_be32(c->packets_len),
+    };
+    KemariWireSeq commit = {
+        .magic = cpu_to_be32(MAGIC_COMMIT),
+        .seq = cpu_to_be64(c->seq),
+    };
+    struct iovec iov[] = {
+        { &head, sizeof(head) },
+        { c->table, c->n_pages * sizeof(uint64_t) },
+        { NULL, 0 },
+        { in_pages ? c->device + in_pages : c->device,
+          c->device_len - in_pages },
+        { c->packets, c->packets_len },
+        { &commit, sizeof(commit) },
+    };
+    uint32_t sent = 0, end = c->n_pages + device_pages(c);
+
+    qatomic_set_u64(&c->bytes,
+                    iov[1].iov_len + iov[3].iov_len + iov[4].iov_len);
+    do {
+        iov[2] = next_pages(c, &sent, end);
+        if (!kemari_channel_send_iov(ioc, iov, sent < end ? 3 : ARRAY_SIZE(iov),
+                                     errp)) {
+            return false;
+        }
+        iov[0].iov_len = iov[1].iov_len = 0;
+        qatomic_set_u64(&c->bytes, c->bytes + iov[2].iov_len);
+        qatomic_set(&c->n_sent, MIN(sent, c->n_pages));
+    } while (sent < end);
+    return true;
+}
+
+/* Validates all page IDs before any page is applied. */
+static bool check_table(KemariCheckpoint *c, Error **errp)
+{
+    g_autoptr(GArray) sizes = g_array_new(false, false, sizeof(uint64_t));
+    RAMBlock *rb;
+
+    WITH_RCU_READ_LOCK_GUARD() {
+        RAMBLOCK_FOREACH_NOT_IGNORED(rb) {
+            uint64_t n = rb->used_length / qemu_target_page_size();
+
+            g_array_append_val(sizes, n);
+        }
+    }
+    for (uint32_t i = 0; i < c->n_pages; i++) {
+        uint64_t page = be64_to_cpu(c->table[i]);
+
+        if (KEMARI_PAGE_BLOCK(page) >= sizes->len ||
+            KEMARI_PAGE_NUMBER(page) >=
+            g_array_index(sizes, uint64_t, KEMARI_PAGE_BLOCK(page))) {
+            error_setg(errp, "checkpoint %" PRIu64 " has a page that is not "
+                       "in the VM: block %" PRIu64 " page %" PRIu64, c->seq,
+                       KEMARI_PAGE_BLOCK(page), KEMARI_PAGE_NUMBER(page));
+            return false;
+        }
+    }
+    return true;
+}
+
+static void grow_device(KemariCheckpoint *c, uint32_t size)
+{
+    if (size > c->device_alloc || !c->device) {
+        c->device_alloc = MAX(size, DEVICE_BUFFER_SIZE);
+        c->device = g_realloc(c->device, c->device_alloc);
+    }
+}
+
+static bool recv_pages(QIOChannel *ioc, KemariCheckpoint *c, Error **errp)
+{
+    size_t page_size = qemu_target_page_size();
+
+    c->bytes = c->n_pages * sizeof(uint64_t);
+    if (!kemari_channel_recv(ioc, c->table, c->bytes, errp)) {
+        return false;
+    }
+    if (!c->delta) {
+        c->bytes += c->n_pages * page_size;
+        return kemari_channel_recv(ioc, c->pages, c->n_pages * page_size, errp);
+    }
+    grow_device(c, device_pages(c) * page_size);
+    for (uint32_t i = 0; i < c->n_pages + device_pages(c); i++) {
+        uint64_t page_id;
+        uint8_t *page = page_at(c, i, &page_id);
+        bool ok = i < c->n_pages ?
+                      kemari_delta_recv_in_place(ioc, c->delta, page_id, page,
+                                                 &c->bytes, errp) :
+                      kemari_delta_recv(ioc, c->delta, page_id, page, &c->bytes,
+                                        errp);
+
+        if (!ok) {
+            return false;
+        }
+    }
+    return kemari_delta_end(c->delta, errp);
+}
+
+/* Receives the remaining device state, the packets and the trailer. */
+static bool recv_rest(QIOChannel *ioc, KemariCheckpoint *c,
+                      KemariWireSeq *commit, Error **errp)
+{
+    struct iovec iov[] = { { NULL, 0 }, { commit, 0 } };
+    uint32_t size = c->device_len + c->packets_len;
+    uint32_t got = device_pages(c) * qemu_target_page_size();
+    uint32_t chunk = MAX(c->device_alloc, DEVICE_BUFFER_SIZE);
+
+    c->bytes += size - got;
+    do {
+        chunk = MIN(size - got, chunk);
+        grow_device(c, got + chunk);
+        iov[0].iov_base = c->device + got;
+        iov[0].iov_len = chunk;
+        got += chunk;
+        if (got == size) {
+            iov[1].iov_len = sizeof(*commit);
+        }
+        if (!kemari_channel_recv_iov(ioc, iov, ARRAY_SIZE(iov), errp)) {
+            return false;
+        }
+        chunk = got;
+    } while (got < size);
+    c->packets = c->device + c->device_len;
+    return true;
+}
+
+bool kemari_stream_send_heartbeat(QIOChannel *ioc, KemariRole sender,
+                                  uint32_t ms, Error **errp)
+{
+    KemariWireCheckpoint head = {
+        .magic = cpu_to_be32(MAGIC_HEARTBEAT),
+        .seq = cpu_to_be64(ms),
+    };
+    KemariWireSeq ack = {
+        .magic = cpu_to_be32(MAGIC_HEARTBEAT),
+        .seq = cpu_to_be64(ms),
+    };
+
+    return sender == KEMARI_ROLE_PRIMARY ?
+           kemari_channel_send(ioc, &head, sizeof(head), errp) :
+           kemari_channel_send(ioc, &ack, sizeof(ack), errp);
+}
+
+/* Handles a heartbeat.  Fails if the peer has been blocked for too long. */
+static bool handle_heartbeat(uint64_t ms, Error **errp)
+{
+    qatomic_set(&kemari.peer_busy_ms, MIN(ms, UINT32_MAX));
+    if (ms >= MAX(kemari.timeout_ms, kemari.busy_timeout_ms)) {
+        error_setg(errp, "the peer's main loop has been busy for %" PRIu64
+                   " ms", ms);
+        return false;
+    }
+    return true;
+}
+
+static bool check_flags(uint32_t flags)
+{
+    uint32_t disk_flags = kemari.replicated_disks ?
+                              KEMARI_CKPT_RECORDS | KEMARI_CKPT_UNSYNCED :
+                              0;
+
+    if (disk_flags && flags == (disk_flags | KEMARI_CKPT_RESYNC)) {
+        return true;
+    }
+    if (disk_flags && !(flags & KEMARI_CKPT_UNSYNCED)) {
+        disk_flags |= KEMARI_CKPT_MISMATCHES | KEMARI_CKPT_SCAN;
+    }
+    return !(flags & ~(KEMARI_CKPT_RUNNING | KEMARI_CKPT_FINAL | disk_flags));
+}
+
+bool kemari_stream_recv_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
+                                   Error **errp)
+{
+    KemariWireCheckpoint head;
+    KemariWireSeq commit;
+
+    for (;;) {
+        if (!kemari_channel_recv(ioc, &head, sizeof(head), errp)) {
+            return false;
+        }
+        if (be32_to_cpu(head.magic) != MAGIC_HEARTBEAT) {
+            break;
+        }
+        if (!handle_heartbeat(be64_to_cpu(head.seq), errp)) {
+            return false;
+        }
+    }
+    qatomic_set(&kemari.peer_busy_ms, 0);
+    if (be32_to_cpu(head.magic) != MAGIC_CKPT ||
+        be64_to_cpu(head.seq) != c->seq + 1) {
+        error_setg(errp, "unexpected message instead of checkpoint %" PRIu64,
+                   c->seq + 1);
+        return false;
+    }
+    c->seq++;
+    c->flags = be32_to_cpu(head.flags);
+    c->n_pages = be32_to_cpu(head.n_pages);
+    c->device_len = be32_to_cpu(head.device_len);
+    c->packets_len = be32_to_cpu(head.packets_len);
+    if (!check_flags(c->flags) ||
+        c->n_pages > (c->flags & KEMARI_CKPT_RESYNC ? 0 : c->max_pages) ||
+        c->device_len > KEMARI_MAX_DEVICE_STATE ||
+        c->packets_len > KEMARI_MAX_PACKETS) {
+        error_setg(errp, "the header of checkpoint %" PRIu64 " is malformed",
+                   c->seq);
+        return false;
+    }
+    if (!recv_pages(ioc, c, errp) || !recv_rest(ioc, c, &commit, errp)) {
+        return false;
+    }
+    if (be32_to_cpu(commit.magic) != MAGIC_COMMIT || commit.zero ||
+        be64_to_cpu(commit.seq) != c->seq) {
+        error_setg(errp, "checkpoint %" PRIu64 " has an invalid trailer",
+                   c->seq);
+        return false;
+    }
+    if (!filter_kemari_check(c->packets, c->packets_len)) {
+        error_setg(errp, "the packets of checkpoint %" PRIu64 " are malformed",
+                   c->seq);
+        return false;
+    }
+    return check_table(c, errp);
+}
+
+bool kemari_stream_send_ack(QIOChannel *ioc, uint64_t seq, Error **errp)
+{
+    KemariWireSeq ack = {
+        .magic = cpu_to_be32(MAGIC_ACK),
+        .seq = cpu_to_be64(seq),
+    };
+
+    return kemari_channel_send(ioc, &ack, sizeof(ack), errp);
+}
+
+bool kemari_stream_recv_ack(QIOChannel *ioc, uint64_t seq, Error **errp)
+{
+    KemariWireSeq ack;
+
+    for (;;) {
+        if (!kemari_channel_recv(ioc, &ack, sizeof(ack), errp)) {
+            return false;
+        }
+        if (be32_to_cpu(ack.magic) != MAGIC_HEARTBEAT) {
+            break;
+        }
+        if (!handle_heartbeat(be64_to_cpu(ack.seq), errp)) {
+            return false;
+        }
+    }
+    qatomic_set(&kemari.peer_busy_ms, 0);
+    if (be32_to_cpu(ack.magic) == MAGIC_REFUSED) {
+        KemariWireRefusal refusal;
+
+        memcpy(&refusal, &ack, sizeof(ack));
+        kemari_stream_recv_refusal(ioc, &refusal, sizeof(ack), errp);
+        return false;
+    }
+    if (be32_to_cpu(ack.magic) != MAGIC_ACK || ack.zero ||
+        be64_to_cpu(ack.seq) != seq) {
+        error_setg(errp,
+                   "unexpected message instead of the acknowledgement of "
+                   "checkpoint %" PRIu64,
+                   seq);
+        return false;
+    }
+    return true;
+}
+
+void kemari_stream_apply_checkpoint(KemariCheckpoint *c)
+{
+    size_t page_size = qemu_target_page_size();
+    RAMBlock *rb;
+    uint32_t i = 0, index = 0;
+
+    /* The table is normally sorted by RAM block, but need not be. */
+    RCU_READ_LOCK_GUARD();
+    while (i < c->n_pages) {
+        index = 0;
+        RAMBLOCK_FOREACH_NOT_IGNORED(rb) {
+            while (i < c->n_pages &&
+                   KEMARI_PAGE_BLOCK(be64_to_cpu(c->table[i])) == index) {
+                uint64_t page_id;
+                const uint8_t *page = page_at(c, i, &page_id);
+
+                if (c->delta) {
+                    page = kemari_delta_collect(c->delta, page_id, page);
+                }
+                memcpy(rb->host + KEMARI_PAGE_NUMBER(page_id) * page_size, page,
+                       page_size);
+                i++;
+            }
+            index++;
+        }
+    }
+}

@@ -1,0 +1,92 @@
+/*
+ * Kemari: checkpoints, acknowledgements and heartbeats on the wire
+ *
+ * The functions block, and fail as those in channel.h do.
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#ifndef MIGRATION_KEMARI_STREAM_H
+#define MIGRATION_KEMARI_STREAM_H
+
+#include "io/channel.h"
+#include "qapi/qapi-types-kemari-common.h"
+#include "checkpoint.h"
+#include "wire.h"
+
+/**
+ * kemari_stream_send_refusal:
+ *
+ * Tell the primary why the standby ends the stream.  Long texts are truncated,
+ * and send errors are ignored.
+ */
+void kemari_stream_send_refusal(QIOChannel *ioc, const char *why);
+
+/**
+ * kemari_stream_recv_refusal:
+ *
+ * Receive the rest of @refusal, of which @size bytes have arrived.  Always
+ * sets @errp.
+ */
+void kemari_stream_recv_refusal(QIOChannel *ioc, KemariWireRefusal *refusal,
+                                size_t size, Error **errp);
+
+/**
+ * kemari_stream_records_delta:
+ *
+ * Returns the delta cache for the journal data of @c, or NULL if that data is
+ * sent whole, as resync blocks are.
+ */
+KemariDelta *kemari_stream_records_delta(const KemariCheckpoint *c);
+
+/**
+ * kemari_stream_send_checkpoint:
+ *
+ * Send @c, without its attachments.  @c->bytes and @c->n_sent show the
+ * progress.
+ */
+bool kemari_stream_send_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
+                                   Error **errp);
+
+/**
+ * kemari_stream_send_heartbeat:
+ *
+ * Send a heartbeat, which reports that the @sender has been blocked for @ms.
+ * It has the size of the header that the peer expects next.
+ */
+bool kemari_stream_send_heartbeat(QIOChannel *ioc, KemariRole sender,
+                                  uint32_t ms, Error **errp);
+
+/**
+ * kemari_stream_recv_checkpoint:
+ *
+ * Receive and validate checkpoint @c->seq + 1, skipping heartbeats.  Guest RAM
+ * is not changed.  After a failure, @c must not be applied.
+ */
+bool kemari_stream_recv_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
+                                   Error **errp);
+
+/**
+ * kemari_stream_send_ack:
+ *
+ * Acknowledge checkpoint @seq, or with 0 the machine description.
+ */
+bool kemari_stream_send_ack(QIOChannel *ioc, uint64_t seq, Error **errp);
+
+/**
+ * kemari_stream_recv_ack:
+ *
+ * Wait for the acknowledgement of @seq, skipping heartbeats.  A refusal is
+ * returned as an error.
+ */
+bool kemari_stream_recv_ack(QIOChannel *ioc, uint64_t seq, Error **errp);
+
+/**
+ * kemari_stream_apply_checkpoint:
+ *
+ * Copy the pages of @c to guest RAM.  Call this once for each checkpoint with
+ * pages, before the next one is received.
+ */
+void kemari_stream_apply_checkpoint(KemariCheckpoint *c);
+
+#endif

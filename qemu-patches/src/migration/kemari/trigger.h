@@ -1,0 +1,59 @@
+/*
+ * Kemari: requests for a checkpoint on the primary
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#ifndef MIGRATION_KEMARI_TRIGGER_H
+#define MIGRATION_KEMARI_TRIGGER_H
+
+#include "qapi/qapi-types-kemari-common.h"
+#include "qemu/thread.h"
+
+/* The request for the next checkpoint.  @lock protects the fields. */
+typedef struct KemariTriggerState {
+    QemuMutex lock;
+    QemuCond cond;
+    bool requested;
+    bool urgent;                /* The request ignores min-interval-ms. */
+    KemariReason reason;
+    bool initialized;
+    unsigned flushing;          /* initial disk flushes that are in flight */
+    int flush_ret;
+} KemariTriggerState;
+
+extern KemariTriggerState kemari_trigger;
+
+/**
+ * kemari_trigger_request:
+ *
+ * Request a checkpoint.  Requests are merged until the stream thread wakes up.
+ * May be called in any thread, after kemari_primary_start().
+ */
+void kemari_trigger_request(KemariReason reason);
+
+/**
+ * kemari_trigger_wait_from:
+ *
+ * Wait up to @ms for a request, consume it, and return its cause.  A request
+ * for held output does not end the wait before the monotonic time
+ * @earliest_us.
+ */
+KemariReason kemari_trigger_wait_from(int64_t earliest_us, uint32_t ms);
+
+/**
+ * kemari_trigger_wait:
+ *
+ * Like kemari_trigger_wait_from(), but any request ends the wait at once.
+ */
+KemariReason kemari_trigger_wait(uint32_t ms);
+
+/**
+ * kemari_trigger_clear:
+ *
+ * Drop a pending request, because the checkpoint being captured covers all
+ * output so far.  Called with the BQL held and the guest frozen.
+ */
+void kemari_trigger_clear(void);
+
+#endif

@@ -1,0 +1,76 @@
+/*
+ * Kemari: online verification and repair of replicated disks
+ *
+ * The functions are called in the primary's stream thread, unless they require
+ * kemari_disks.lock.
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#ifndef MIGRATION_KEMARI_VERIFY_H
+#define MIGRATION_KEMARI_VERIFY_H
+
+#include "io/channel.h"
+#include "disks.h"
+
+/**
+ * kemari_verify_notify:
+ *
+ * Schedule a KEMARI_VERIFY event.  Called with kemari_disks.lock held.
+ */
+void kemari_verify_notify(void);
+
+/**
+ * kemari_verify_written:
+ *
+ * Note that a guest write has completed with @ret.  Called with
+ * kemari_disks.lock held.
+ */
+void kemari_verify_written(KemariDisk *disk, int64_t offset, int64_t bytes,
+                           int ret);
+
+/**
+ * kemari_verify_step:
+ *
+ * Advance the verification before a checkpoint is taken.  Returns true if that
+ * checkpoint needs KEMARI_CKPT_SCAN.
+ */
+bool kemari_verify_step(void);
+
+/**
+ * kemari_verify_delay_ms:
+ *
+ * Returns the time until the next step is due, or UINT32_MAX if none is.
+ */
+uint32_t kemari_verify_delay_ms(void);
+
+/**
+ * kemari_verify_send:
+ *
+ * Send the scan request that follows a checkpoint with KEMARI_CKPT_SCAN.
+ */
+bool kemari_verify_send(QIOChannel *ioc, Error **errp);
+
+/**
+ * kemari_verify_recv:
+ *
+ * Receive the reply that follows the acknowledgement of such a checkpoint.
+ */
+bool kemari_verify_recv(QIOChannel *ioc, Error **errp);
+
+/**
+ * kemari_verify_begin_stream:
+ *
+ * End an earlier run when a stream starts.  Fails if mismatches forbid a
+ * resync.
+ */
+bool kemari_verify_begin_stream(Error **errp);
+
+/**
+ * kemari_verify_end_stream:
+ *
+ * End the current run when the stream ends.  Called with the BQL held.
+ */
+void kemari_verify_end_stream(void);
+
+#endif

@@ -1,0 +1,124 @@
+/*
+ * Kemari: the stream format
+ *
+ * The stream uses the migration's connection after pre-copy:
+ *
+ *   primary                     standby
+ *   HELLO, RAM blocks     ->
+ *                         <-    READY
+ *   MACHINE               ->
+ *                         <-    ACK 0
+ *   CKPT n ... COMMIT n   ->
+ *                         <-    ACK n
+ *
+ * REFUSED may replace READY or ACK, and ends the stream.  HEARTBEAT may
+ * precede CKPT or ACK.  Replicated disks extend the handshake, and add the
+ * attachments that the flags in checkpoint.h announce.  All numbers are
+ * big-endian.
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#ifndef MIGRATION_KEMARI_WIRE_H
+#define MIGRATION_KEMARI_WIRE_H
+
+#include "qemu/units.h"
+
+/*
+ * A pair uses the lower of its two versions.  Increment KEMARI_VERSION with
+ * each change of the stream, or of the state that a device saves only in a
+ * checkpoint (migration_in_checkpoint()).  Also raise KEMARI_OLDEST_VERSION,
+ * unless the code still supports the old format for an older peer.
+ */
+#define KEMARI_VERSION 18
+#define KEMARI_OLDEST_VERSION 8
+#define KEMARI_DELTA_VERSION 11 /* adds delta encoding of pages */
+#define KEMARI_DATA_DELTA_VERSION 13 /* adds it for journal data */
+
+/*
+ * Both sides must run the same stable branch of QEMU.  Device state changes
+ * between releases, and an incompatibility that the machine type does not
+ * cover might show only at a takeover.
+ */
+#define KEMARI_QEMU_VERSION (QEMU_VERSION_MAJOR << 16 | QEMU_VERSION_MINOR)
+
+/* Device state is typically 16 KiB.  A size above this limit is corrupt. */
+#define KEMARI_MAX_DEVICE_STATE (256 * MiB)
+
+/* A machine description is typically 100 KiB. */
+#define KEMARI_MAX_MACHINE (4 * MiB)
+
+/*
+ * Buffered packets beyond this size are not saved, and a takeover loses them.
+ */
+#define KEMARI_MAX_PACKETS (4 * MiB)
+
+enum {
+    MAGIC_HELLO = 0x4b4d5248,   /* KMRH */
+    MAGIC_READY = 0x4b4d5259,   /* KMRY */
+    MAGIC_REFUSED = 0x4b4d524e, /* KMRN */
+    MAGIC_MACHINE = 0x4b4d524d, /* KMRM */
+    MAGIC_CKPT = 0x4b4d5254,    /* KMRT */
+    MAGIC_COMMIT = 0x4b4d5243,  /* KMRC */
+    MAGIC_ACK = 0x4b4d5241,     /* KMRA */
+    MAGIC_HEARTBEAT = 0x4b4d5242, /* KMRB, in place of KMRT or KMRA */
+};
+
+/* In every version, each side's first message starts with this header. */
+typedef struct QEMU_PACKED {
+    uint32_t magic;
+    uint32_t version;
+} KemariWireHeader;
+
+/* A refusal replaces READY or ACK.  Its format is the same in every version. */
+typedef struct QEMU_PACKED {
+    KemariWireHeader header;
+    char why[255];
+    uint8_t disk_failed;        /* boolean; always 0 before version 18 */
+} KemariWireRefusal;
+
+/* HELLO and READY */
+typedef struct QEMU_PACKED {
+    KemariWireHeader header;
+    uint32_t qemu;
+    uint8_t instance[16];
+    uint8_t peer[16];
+    uint32_t page_size;
+    uint32_t n_blocks;          /* number of KemariWireBlock after a HELLO */
+    uint64_t staging;           /* the sender's size; the smaller one applies */
+    uint64_t reserved;          /* 0 since version 18 */
+    uint32_t oldest_version;
+    uint32_t extra_len;         /* bytes that later versions append */
+} KemariWireHello;
+
+#define KEMARI_HELLO_EXTRA_MAX 1024
+
+typedef struct QEMU_PACKED {
+    uint64_t used_length;
+    char idstr[256];
+} KemariWireBlock;
+
+/* NUL-terminated keys and values follow this header. */
+typedef struct QEMU_PACKED {
+    uint32_t magic;
+    uint32_t length;
+} KemariWireMachine;
+
+/* The page IDs, the pages, the device state, the packets and COMMIT follow. */
+typedef struct QEMU_PACKED {
+    uint32_t magic;
+    uint32_t flags;
+    uint64_t seq;
+    uint32_t n_pages;
+    uint32_t device_len;
+    uint32_t packets_len;
+} KemariWireCheckpoint;
+
+/* COMMIT, which ends a checkpoint, and ACK */
+typedef struct QEMU_PACKED {
+    uint32_t magic;
+    uint32_t zero;
+    uint64_t seq;
+} KemariWireSeq;
+
+#endif

@@ -1,0 +1,126 @@
+/*
+ * Kemari: the write-intent bitmaps of replicated disks
+ *
+ * A bitmap records the regions in which two replicas may differ, so that a
+ * resync can skip the others.  Linux MD's write-intent bitmap and DRBD's
+ * activity log serve the same purpose.
+ *
+ * In a pair, the primary writes to a region only after the standby has marked
+ * it dirty.  So either survivor knows all that the other side may have
+ * written, even if that is an isolated primary that keeps running.  A region
+ * is cleared when it has been idle for a whole pass and both sides have
+ * flushed.
+ *
+ * The bitmaps are not persistent.  After a boot, the first resync is a full
+ * one, unless x-kemari-assume-in-sync has named the standby's replica.
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#include "qemu/osdep.h"
+#include "qemu/lockable.h"
+#include "qemu/timer.h"
+#include "system/block-backend.h"
+#include "disks.h"
+#include "journal-internal.h"
+#include "records.h"
+#include "state.h"
+#include "write-intent.h"
+
+void kemari_write_intent_request(KemariDisk *disk, size_t region)
+{
+    disk->regions[region] = KEMARI_REGION_PENDING;
+    kemari_journal_queue_region(disk, KEMARI_RECORD_MARK, region);
+}
+
+bool kemari_write_intent_mark(KemariDisk *disk, int64_t offset, int64_t bytes)
+{
+    bool active = true;
+
+    /* The disk may have grown since the last stream. */
+    if (offset + bytes > disk->size) {
+        kemari_disks.bitmap_data_id = (QemuUUID) {};
+        return true;
+    }
+    KEMARI_FOREACH_REGION(r, offset, bytes) {
+        KemariRegion state = disk->regions[r];
+
+        if (!kemari_journal.joined) {
+            disk->regions[r] = KEMARI_REGION_DIRTY;
+        } else if (state == KEMARI_REGION_ACTIVE ||
+                   state == KEMARI_REGION_IDLE) {
+            disk->regions[r] = KEMARI_REGION_ACTIVE;
+        } else {
+            active = false;
+            if (state != KEMARI_REGION_PENDING) {
+                kemari_write_intent_request(disk, r);
+            }
+        }
+    }
+    return active;
+}
+
+/*
+ * The local flush is done and the standby's is queued, so queue the CLEAR
+ * records.
+ */
+static void flush_cb(void *opaque, int ret)
+{
+    KemariDisk *disk = opaque;
+
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    if (ret >= 0 && !disk->failed &&
+        disk->clearing_session == kemari_journal.session) {
+        for (size_t r = 0; r < disk->n_regions; r++) {
+            if (disk->regions[r] == KEMARI_REGION_CLEARING) {
+                kemari_journal_queue_region(disk, KEMARI_RECORD_CLEAR, r);
+            }
+        }
+    }
+    disk->clearing_session = 0;
+}
+
+/*
+ * Ages each region by one step.  Returns true if some region is ready to be
+ * cleared.
+ */
+static bool age_regions(KemariDisk *disk)
+{
+    KemariEntry *e;
+
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    if (disk->clearing_session || disk->failed) {
+        return false;
+    }
+    QLIST_FOREACH(e, &disk->writing, next) {
+        kemari_write_intent_mark(disk, e->record.offset, e->record.bytes);
+    }
+    for (size_t r = 0; r < disk->n_regions; r++) {
+        if (disk->regions[r] == KEMARI_REGION_ACTIVE) {
+            disk->regions[r] = KEMARI_REGION_IDLE;
+        } else if (disk->regions[r] == KEMARI_REGION_IDLE) {
+            disk->regions[r] = KEMARI_REGION_CLEARING;
+            disk->clearing_session = kemari_journal.session;
+        }
+    }
+    return disk->clearing_session;
+}
+
+void kemari_write_intent_schedule(void)
+{
+    timer_mod(kemari_journal.clear_timer,
+              qemu_clock_get_ms(QEMU_CLOCK_REALTIME) + kemari.clean_ms);
+}
+
+void kemari_write_intent_clear_idle(void *opaque)
+{
+    for (unsigned i = 0; i < kemari_disks.n; i++) {
+        KemariDisk *disk = kemari_disks.disk[i];
+
+        if (kemari.state == KEMARI_STATE_PROTECTED && disk->blk &&
+            age_regions(disk)) {
+            blk_aio_flush(disk->blk, flush_cb, disk);
+        }
+    }
+    kemari_write_intent_schedule();
+}

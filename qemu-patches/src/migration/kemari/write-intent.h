@@ -1,0 +1,42 @@
+/*
+ * Kemari: the write-intent bitmaps of replicated disks, on the primary
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#ifndef MIGRATION_KEMARI_WRITE_INTENT_H
+#define MIGRATION_KEMARI_WRITE_INTENT_H
+
+#include "disks.h"
+
+/**
+ * kemari_write_intent_request:
+ *
+ * Ask the standby to mark @region dirty.  Called with kemari_disks.lock held.
+ */
+void kemari_write_intent_request(KemariDisk *disk, size_t region);
+
+/**
+ * kemari_write_intent_mark:
+ *
+ * Mark the regions of a write dirty.  Returns false if the write must wait
+ * until the standby has done the same.  Called with kemari_disks.lock held.
+ */
+bool kemari_write_intent_mark(KemariDisk *disk, int64_t offset, int64_t bytes);
+
+/**
+ * kemari_write_intent_schedule:
+ *
+ * Schedule the next pass that clears idle regions.
+ */
+void kemari_write_intent_schedule(void);
+
+/**
+ * kemari_write_intent_clear_idle:
+ *
+ * Start to clear the idle regions of all disks.  This is a timer callback;
+ * @opaque is unused.
+ */
+void kemari_write_intent_clear_idle(void *opaque);
+
+#endif
