@@ -47,6 +47,7 @@ struct KemariReplay {
     bool flash_busy;            /* atomic */
     QemuSemaphore done;
     Error *err;
+    bool bad_crc;               /* @err is not the fault of a disk. */
 
     /* The result of the last COMPARE record */
     uint8_t *region;
@@ -137,6 +138,7 @@ static int coroutine_fn replay_write(KemariTask *t, KemariDisk *disk, BlkOp *op)
     if (record->flags & KEMARI_RECORD_CRC &&
         record->crc != crc32(0, data, record->bytes)) {
         if (!t->replay->err) {
+            t->replay->bad_crc = true;
             error_setg(&t->replay->err,
                        "CRC mismatch in a write to '%s': the standby's memory "
                        "differs from the primary's",
@@ -373,7 +375,9 @@ bool kemari_replay_wait(KemariReplay *r, QIOChannel *ioc, uint32_t timeout_ms,
     }
     if (r->err) {
         error_free(slow);
-        qatomic_set(&kemari.cause, KEMARI_CAUSE_STANDBY_DISK);
+        if (!r->bad_crc) {
+            qatomic_set(&kemari.cause, KEMARI_CAUSE_STANDBY_DISK);
+        }
         kemari_stream_send_refusal(ioc, error_get_pretty(r->err));
         error_propagate(errp, g_steal_pointer(&r->err));
         return false;
