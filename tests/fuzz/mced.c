@@ -72,7 +72,7 @@ static void on_record(const struct kmr_hw_record *record, void *user)
         check(memchr(results[i].reason, 0, sizeof(results[i].reason)),
               "reason");
         check(memchr(results[i].scope, 0, sizeof(results[i].scope)), "scope");
-        check(results[i].action < KMR_VERDICT_COUNT, "word");
+        check(results[i].action < KMR_VERDICT_COUNT, "action");
     }
     check(kmr_policy_health(&policy) == KMR_COLOR_GREEN || policy.deadline_us ||
               finding.kind == KMR_HW_K_LINK,

@@ -126,8 +126,8 @@ void qmp_x_kemari_prepare(
         return;
     }
     if (!data_id && kemari.replicated_disks) {
-        error_setg(errp, "this QEMU has replicated disks, so data-id is "
-                         "required");
+        error_setg(errp,
+                   "this QEMU has replicated disks, so data-id is required");
         return;
     }
     if (kemari.prepared && !kemari_check_command(instance, generation, errp)) {

@@ -292,8 +292,8 @@ GHashTable *kemari_handshake_recv_machine(QIOChannel *ioc, Error **errp)
     head.length = be32_to_cpu(head.length);
     if (be32_to_cpu(head.magic) != MAGIC_MACHINE || head.length == 0 ||
         head.length > KEMARI_MAX_MACHINE) {
-        error_setg(errp, "the primary's machine description has an invalid "
-                         "header");
+        error_setg(errp,
+                   "the primary's machine description has an invalid header");
         return NULL;
     }
     text = g_malloc(head.length);

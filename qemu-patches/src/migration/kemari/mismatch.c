@@ -316,8 +316,8 @@ static bool check_entry(const Mismatch *m, Error **errp)
 {
     if (m->disk >= kemari_disks.n || m->offset > BDRV_MAX_LENGTH ||
         m->offset % KEMARI_BLOCK_SIZE || m->unlisted > BDRV_MAX_LENGTH) {
-        error_setg(errp, "a mismatch entry has an invalid disk, offset or "
-                         "size");
+        error_setg(errp,
+                   "a mismatch entry has an invalid disk, offset or size");
         return false;
     }
     return true;

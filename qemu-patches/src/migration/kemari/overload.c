@@ -498,7 +498,7 @@ bool kemari_overload_give_up(uint64_t left, Error **errp)
         left < before - before / 4) {
         return false;
     }
-    error_setg(errp, "overload: the guest dirties memory faster than it is "
-               "copied");
+    error_setg(errp,
+               "overload: the guest dirties memory faster than it is copied");
     return true;
 }

@@ -288,8 +288,8 @@ static bool receive_one(QIOChannel *ioc, KemariCheckpoint *c, Error **errp)
         return false;
     }
     if (kemari_standby.joined && c->flags & KEMARI_CKPT_UNSYNCED) {
-        error_setg(errp, "the primary sent resync data, but the disks are in "
-                         "sync");
+        error_setg(errp,
+                   "the primary sent resync data, but the disks are in sync");
         return false;
     }
     if (c->flags & KEMARI_CKPT_RESYNC) {

@@ -328,8 +328,8 @@ void qmp_x_kemari_verify(KemariVerifyAction action, bool has_bandwidth,
     uint64_t number;
 
     if (!kemari.replicated_disks || kemari.role == KEMARI_ROLE_STANDBY) {
-        error_setg(errp, "this is not the primary of a VM with replicated "
-                         "disks");
+        error_setg(errp,
+                   "this is not the primary of a VM with replicated disks");
         return;
     }
     if (action == KEMARI_VERIFY_ACTION_COMPARE && !paired) {
