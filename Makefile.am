@@ -70,6 +70,7 @@ include cluster-configs/local.mk
 include fence/local.mk
 include tests/check/local.mk
 include tests/coverage/local.mk
+include docs/local.mk
 include docs/man/local.mk
 
 # What the checks need to know; they are run in the build folder.

@@ -106,6 +106,8 @@ AC_ARG_VAR([CLANG_FORMAT], [path of clang-format])
 AC_PATH_PROG([CLANG_FORMAT], [clang-format])
 AC_ARG_VAR([FLAKE8], [path of flake8])
 AC_PATH_PROG([FLAKE8], [flake8])
+AC_ARG_VAR([SPHINX_BUILD], [path of sphinx-build, for "make html"])
+AC_PATH_PROG([SPHINX_BUILD], [sphinx-build], [sphinx-build])
 
 AC_CONFIG_FILES([Makefile])
 AC_OUTPUT

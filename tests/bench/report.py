@@ -132,24 +132,27 @@ class Report:
 
     def text(self):
         parts = [
+            "# Benchmark report\n\n"
+            "`tests/bench/run overhead` generates this page. "
+            "`tests/bench/README.md`\ndescribes the modes.\n\n",
             "".join(f"- {name}: {value}\n"
                     for name, value in self.result["machine"].items()), LIMITS,
-            "\n### Speed\n\nEach mode over the unprotected guest of the same "
-            "round: the median, and its interval of 95 %.\n\n", self.rates(),
-            "![speed](speed.svg)\n\n",
-            "### Waiting\n\nMilliseconds that each mode adds to an answer.\n\n",
-            self.waits(), "![waiting](waiting.svg)\n\n",
-            "### Checkpoints\n\nCheckpoints a second / pages in one / bytes on "
-            "the wire for a page.\n\n", self.checkpoints(),
-            "### Processors\n\nPer cent of a core: the primary + the standby."
+            "\n## Speed\n\nEach figure is relative to the unprotected guest in "
+            "the same round: the median,\nwith its 95% confidence interval."
+            "\n\n", self.rates(), "![speed](speed.svg)\n\n",
+            "## Latency\n\nMilliseconds that each mode adds to a reply.\n\n",
+            self.waits(), "![latency](waiting.svg)\n\n",
+            "## Checkpoints\n\nCheckpoints per second / pages per checkpoint / "
+            "bytes sent per page.\n\n", self.checkpoints(),
+            "## CPU usage\n\nPercent of a core: the primary + the standby."
             "\n\n", self.processors(),
-            "### Where a checkpoint's time goes\n\nMicroseconds, from trace "
+            "## Where a checkpoint's time goes\n\nMicroseconds, from trace "
             "points.\n\n", self.freezes(),
-            f"Each mode beside `{ENGINE}` of the same round: how many times as "
-            "long its freeze is, and how many microseconds more each step "
-            "takes.\n\n", self.beside_engine()]
+            f"The next table compares each mode with `{ENGINE}` in the same "
+            "round: the ratio of\nthe freezes, and the additional microseconds "
+            "of each step.\n\n", self.beside_engine()]
         if self.result["failed"]:
-            parts.append("### Modes that failed\n\n")
+            parts.append("## Modes that failed\n\n")
             parts += [f"- {mode}: {why}\n"
                       for mode, why in self.result["failed"].items()]
         return "".join(parts)

@@ -12,7 +12,7 @@ sources()
 {
     find . \( -name .git -o -name autom4te.cache -o -name build-aux \
         -o -name '_build' -o -name '_inst' -o -name '__pycache__' \
-        -o -name '.deps' \) -prune -o -type f \
+        -o -name '.deps' -o -path ./html \) -prune -o -type f \
         ! -name '*.o' ! -name '*.log' ! -name '*.trs' ! -name '*.tar.*' \
         ! -name 'configure' ! -name 'configure~' ! -name 'aclocal.m4' \
         ! -name 'Makefile' ! -name 'Makefile.in' ! -path './config.*' \

@@ -7,9 +7,10 @@ lint_tests = \
 	tests/lint/hardening \
 	tests/lint/headers \
 	tests/lint/length \
+	tests/lint/markdown \
 	tests/lint/python \
 	tests/lint/shell \
 	tests/lint/spdx \
 	tests/lint/words
 TESTS += $(lint_tests)
-EXTRA_DIST += $(lint_tests) tests/lint/lib.sh
+EXTRA_DIST += $(lint_tests) tests/lint/check_markdown.py tests/lint/lib.sh

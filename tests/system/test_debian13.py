@@ -23,7 +23,7 @@ COMPONENT_TESTS = (
     "unit/adapters", "component/resource_agent", "component/fence_agent",
     "component/examples", "component/kemarictl", "component/kemarid",
     "component/kemarictl_offline", "component/replica_store", "check",
-    "mced/days", "mced/daemon")
+    "component/manual", "mced/days", "mced/daemon")
 # As in `make distcheck`, the sources are read-only. There is no network.
 MAKE_CHECK = """
 export CLANG_FORMAT=/nonexistent FLAKE8=/nonexistent SHELLCHECK=/nonexistent

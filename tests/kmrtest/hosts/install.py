@@ -75,30 +75,38 @@ RELEASE_RESOURCES = "crm_attribute --name stop-all-resources --delete"
 STOP_PCSD = "systemctl mask --now --no-reload pcsd pcsd-ruby"
 
 
+def join_lines(text):
+    """Removes the shell's line continuations."""
+    return re.sub(r"\\\n +", "", text)
+
+
 def documented_commands(page, heading):
-    """Yields (hosts, command) for the first code block under a heading."""
+    """Yields (hosts, command) for the first code block under a heading.
+
+    A comment line selects the hosts for the commands that follow it.
+    """
+    comments = {"# On every node:": HOSTS, "# On node1:": HOSTS[:1],
+                "# On node2 and node3 only:": HOSTS[1:]}
     section = (build.TOP / page).read_text().split(f"\n## {heading}\n")[1]
-    block = re.search(r"(^    .*\n)+", section, re.M)[0]
-    for line in re.sub(r"\\\n +", "", block).splitlines():
-        command, _, comment = line.partition("  #")
-        if "on every node" in comment:
-            yield HOSTS, command.strip()
-        elif "on the OTHER nodes" in comment:
-            yield HOSTS[1:], command.strip()
-        else:
-            yield HOSTS[:1], command.strip()
+    block = re.search(r"```sh\n(.*?)```", section, re.S)[1]
+    hosts = HOSTS[:1]
+    for line in join_lines(block).splitlines():
+        if line.startswith("#"):
+            hosts = comments[line]
+        elif line:
+            yield hosts, line
 
 
 def commands(disks):
     """Returns the installation for "shared" or "replicated" disks."""
-    readme = documented_commands("README.md", "Install it")
-    if disks == "shared":
-        return list(readme)
+    readme = documented_commands("README.md", "Install")
+    if disks == "replicated":
+        return [(hosts, command.replace("20G", REPLICA_SIZE))
+                for hosts, command in readme]
     cluster = itertools.takewhile(
-        lambda step: not step[1].startswith("pcs resource create"), readme)
-    resource = documented_commands("docs/design/replicated-disks.md", "Set it up")
-    return [(hosts, command.replace("20G", REPLICA_SIZE))
-            for hosts, command in (*cluster, *resource)]
+        lambda step: not step[1].startswith("kemarictl check"), readme)
+    return [*cluster, *documented_commands("docs/install/shared-disks.md",
+                                           "Creating the resource")]
 
 
 def domain_xml(disks):

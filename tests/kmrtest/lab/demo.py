@@ -96,7 +96,7 @@ def create_resource(kind):
 
 
 def fail_over(name, client):
-    """Injects one of FAULTS. Returns its blackout and timeline."""
+    """Injects one of FAULTS. Returns its blackout, timeline and replies."""
     title, inject = FAULTS[name]
     primary, standby = pair.sides()
     step(f"{title}: primary on {primary}, standby on {standby}")
@@ -114,7 +114,8 @@ def fail_over(name, client):
                               name == "node-kill")
     result = {"name": name, "blackout_ms": round(blackout, 1),
               "from": primary, "to": status["primary"]["node"],
-              "timeline": steps}
+              "timeline": steps,
+              "replies_ms": timeline.replies_around(client.log, at, first)}
     for item in steps:
         print(f"  {item['ms']:9.1f} ms  {item['step']:<13} {item['text']}")
         if item["step"] == "fenced":

@@ -22,6 +22,16 @@ def reply_times(path):
     return [int(line.split()[0]) for line in lines if line]
 
 
+def replies_around(path, at, end):
+    """Returns the times of the client's replies, in ms since the fault.
+
+    The list covers the fault `at`, the blackout's `end`, and a second on
+    either side. docs/tools/plot-failover draws it.
+    """
+    return [round((time - at) / 1000, 1) for time in reply_times(path)
+            if at - 1_000_000 <= time <= end + 1_000_000]
+
+
 def blackout(path, at):
     """Returns the client's blackout in ms, and the time at which it ended.
 
