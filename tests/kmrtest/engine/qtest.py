@@ -72,16 +72,22 @@ def poll(what, condition, timeout=TIMEOUT_S):
     return wait_for(what, condition, timeout, 0.001)
 
 
-def synchronize(qemu, primary, standby, **settings):
-    """Brings a pair in sync. Output is held until x-kemari-confirm."""
+def synchronize(qemu, primary, standby, connect=None, **settings):
+    """Brings a pair in sync. Output is held until x-kemari-confirm.
+
+    `connect(primary, standby)` replaces the migration over a Unix socket.
+    """
     for one, other in (standby, primary), (primary, standby):
         one.command("x-kemari-prepare", instance=one.instance,
                     peer=other.instance, generation=1, confirm=True,
                     **{"timeout_ms": TIMEOUT_S * 1000, **settings})
         one.enable_kemari()
-    uri = "unix:" + qemu.path("stream")
-    standby.command("migrate-incoming", uri=uri)
-    primary.command("migrate", uri=uri)
+    if connect:
+        connect(primary, standby)
+    else:
+        uri = "unix:" + qemu.path("stream")
+        standby.command("migrate-incoming", uri=uri)
+        primary.command("migrate", uri=uri)
     primary.wait_state("in-step", timeout=TIMEOUT_S)
 
 

@@ -27,6 +27,14 @@ def patches(directory=DIRECTORY):
     return [directory / name for name in names]
 
 
+def stream_versions():
+    """Returns the oldest and the newest stream version of the engine."""
+    text = "".join(path.read_text()
+                   for path in DIRECTORY.glob("src/migration/**/*.[ch]"))
+    return tuple(int(re.search(rf"#define KEMARI_{name} (\d+)", text)[1])
+                 for name in ("OLDEST_VERSION", "VERSION"))
+
+
 def run_build(*options):
     """Runs qemu-patches/build, and returns what it prints."""
     return subprocess.run([DIRECTORY / "build", *options], check=True,

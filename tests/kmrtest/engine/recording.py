@@ -1,0 +1,118 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Records the bytes that a primary sends, and replays them to a standby.
+
+A stream consists of a pre-copy migration, the hello, the machine description,
+and checkpoints. The standby's replies are not recorded.
+"""
+
+import contextlib
+import select
+import socket
+import struct
+import threading
+import uuid
+
+from kmrtest.engine.qtest import TIMEOUT_S
+
+HELLO_MAGIC, MACHINE_MAGIC = b"KMRH", b"KMRM"
+
+
+class Hello:
+    """The primary's hello in a stream. `end` is the offset after it."""
+
+    VERSION, OLDEST_VERSION = 4, 68  # offsets of two fields
+
+    def __init__(self, stream):
+        self.offset = stream.index(HELLO_MAGIC)
+        self.end = stream.index(MACHINE_MAGIC, self.offset)
+        self.version, self.release, *instances = struct.unpack_from(
+            ">II16s16s", stream, self.offset + self.VERSION)
+        self.primary, self.standby = (str(uuid.UUID(bytes=each))
+                                      for each in instances)
+
+
+def _connect_to(standby):
+    standby.command("migrate-incoming", uri="tcp:127.0.0.1:0")
+    port = standby.command("query-migrate")["socket-address"][0]["port"]
+    return socket.create_connection(("127.0.0.1", port), TIMEOUT_S)
+
+
+class Recorder:
+    """A TCP proxy that keeps a copy of the stream."""
+
+    def __init__(self):
+        self._stream = bytearray()
+        self._primary = self._thread = None
+
+    def connect(self, primary, standby):
+        """Starts the migration between two prepared Machines."""
+        sink = _connect_to(standby)
+        with socket.create_server(("127.0.0.1", 0)) as listener:
+            primary.command("migrate",
+                            uri=f"tcp:127.0.0.1:{listener.getsockname()[1]}")
+            source = listener.accept()[0]
+        self._primary = primary
+        self._thread = threading.Thread(target=self._forward,
+                                        args=(source, sink), daemon=True)
+        self._thread.start()
+
+    def _forward(self, source, sink):
+        with source, sink, contextlib.suppress(ConnectionError):
+            while True:
+                readable = select.select([source, sink], [], [])[0][0]
+                if not (data := readable.recv(1 << 20)):
+                    return
+                if readable is source:
+                    self._stream += data
+                    sink.sendall(data)
+                else:
+                    source.sendall(data)
+
+    def finish(self):
+        """Kills the primary, and returns its stream."""
+        self._primary.kill()
+        self._thread.join()
+        return bytes(self._stream)
+
+
+def _split_at_machine(stream):
+    """Returns (bytes before its length, machine description, bytes after)."""
+    at = Hello(stream).end + len(MACHINE_MAGIC)
+    end = at + 4 + struct.unpack_from(">I", stream, at)[0]
+    strings = stream[at + 4:end].split(b"\0")
+    return stream[:at], dict(zip(strings[::2], strings[1::2])), stream[end:]
+
+
+def add_new_properties(stream, current):
+    """Adds the device properties to `stream` that only `current` describes.
+
+    A stable update of QEMU may add a property, which a standby would then miss
+    in the recording. That is no change of Kemari's format.
+    """
+    before, machine, after = _split_at_machine(stream)
+    for name, value in _split_at_machine(current)[1].items():
+        if name.partition(b".")[0] in machine:  # DEVICE.PROPERTY
+            machine.setdefault(name, value)
+    text = b"".join(b"%s\0%s\0" % item for item in machine.items())
+    return before + struct.pack(">I", len(text)) + text + after
+
+
+def replay(stream, standby, **settings):
+    """Sends `stream` to a new standby, and returns its final KEMARI_STATE.
+
+    `settings` are for x-kemari-prepare.
+    """
+    hello = Hello(stream)
+    standby.instance = hello.standby
+    standby.command("x-kemari-prepare", instance=hello.standby, generation=1,
+                    peer=hello.primary, timeout_ms=TIMEOUT_S * 1000, **settings)
+    standby.enable_kemari()
+    # A standby that refuses the stream closes the connection.
+    with _connect_to(standby) as link, contextlib.suppress(OSError):
+        link.sendall(stream[:hello.end])
+        link.recv(1)  # Until it replies, the standby reads ahead and discards.
+        link.sendall(stream[hello.end:])
+        link.shutdown(socket.SHUT_WR)
+        while link.recv(1 << 16):
+            pass
+    return standby.wait_state("primary-lost", "failed", timeout=TIMEOUT_S)
