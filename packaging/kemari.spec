@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-# For distributions with RPM; the source is what "make dist" makes.
+# RPM packaging. Create the source archive with "make dist".
 Name:           kemari
 Version:        0.1.0
 Release:        1%{?dist}
@@ -43,7 +43,7 @@ Recommends:     pcs
 %description
 Kemari keeps a virtual machine running, unnoticed by its clients, through the
 failure of the host under it. A second QEMU on another node holds the guest's
-last checkpoint, and carries on from there. Protected virtual machines also
+last checkpoint, and resumes from there. Protected virtual machines also
 need the patched emulator.
 
 %prep
@@ -62,7 +62,7 @@ install -D -m 644 packaging/debian/kemari.logrotate \
 install -d %{buildroot}%{_localstatedir}/log/kemari
 
 %check
-# make check needs what ./quickstart test installs, and has been run there.
+# "make check" needs further packages. "./quickstart test" runs it.
 
 %post
 %systemd_post kemarid.service kemari-mced.service kemari-metrics.timer kemari-verify.timer

@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 # shellcheck shell=bash
-# Sourced by build and build-qemu, and by tests/system; $top is the tree.
+# Helpers for build, build-qemu and tests/system. The caller sets $top to the
+# root of the source tree.
 : "${top:?}"
 
-say()
+progress()
 {
     printf '%(%H:%M:%S)T packages: %s\n' -1 "$*" >&2
 }
@@ -20,10 +21,9 @@ machine_release()
     (. /etc/os-release && echo "${VERSION_CODENAME:-}")
 }
 
-# ---- clean roots take their packages from where this machine takes its own
+# ---- Chroots use the host's package mirror
 
-# A line for apt's sources: RELEASE[-SUFFIX], from the mirror that this
-# machine's configuration names for its own release.
+# mirror_line SUITE: prints a sources.list entry for the host's mirror.
 mirror_line()
 {
     local own mirror keyring=/usr/share/keyrings/debian-archive-keyring.gpg
@@ -35,17 +35,18 @@ mirror_line()
     printf 'deb [signed-by=%s] %s %s main\n' "$keyring" "$mirror" "$1"
 }
 
-# What apt has to know of this machine's way to the mirror: proxies and such.
+# Prints the host's network settings for apt, such as proxies.
 machine_apt_settings()
 {
     apt-config dump --no-empty --format '%F "%v";%n' | grep -E \
         '^Acquire::(http|https|ftp|Retries)' || :
 }
 
-# ---- building
+# ---- Building
 
-# The time of the newest file of the tree $top: the same tree gives the same
-# version, and a later one a higher version.
+# Prints the newest modification time in $top. It is part of the package
+# version, so an unchanged tree keeps its version, and a changed one is an
+# upgrade.
 tree_time()
 {
     find "$top" -name .git -prune -o -type f -printf '%T@\n' | sort -n |
@@ -58,7 +59,7 @@ tree_version()
         "$top/configure.ac")" "$(date -u -d "@$(tree_time)" +%Y%m%d%H%M%S)"
 }
 
-# write_changelog DEBIAN VERSION
+# write_changelog DIR VERSION: generates DIR/changelog from DIR/control.
 write_changelog()
 {
     local source maintainer
@@ -73,9 +74,8 @@ $source ($2) unstable; urgency=medium
 TEXT
 }
 
-# build_in_root RELEASE DIR COMMAND: COMMAND is run in DIR/source, in a clean
-# root that has what its debian/control names and nothing else. What it leaves
-# in DIR comes back.
+# build_in_root RELEASE DIR COMMAND: runs COMMAND in DIR/source, inside a clean
+# chroot that has only the build dependencies. The results are copied to DIR.
 # shellcheck disable=SC2016 # mmdebstrap's hooks have an argument
 build_in_root()
 {
@@ -88,7 +88,7 @@ build_in_root()
         paste -sd,)
     printf '#!/bin/sh\ncd /build/source && %s\n' "$3" >"$setup/command"
     chmod 755 "$setup/command"
-    say "making a clean root of $release, and building there"
+    progress "building in a clean chroot of $release"
     mmdebstrap --quiet --mode=root --variant=buildd --format=null \
         --aptopt="$setup/apt.conf" --dpkgopt='force-unsafe-io' \
         --include="$needs" \

@@ -120,10 +120,12 @@ git_in()
 
 # commit_patch DIR PATCH: commits with the author, date and message of PATCH.
 # The trailer "Patch-Name" tells export_series where the commit came from.
+# A patch from outside the series stays uncommitted.
 commit_patch()
 {
     local dir=$1 patch=$2 body=$1/.git/patch-body key value
     local -A header
+    grep -qxF "${patch#"$here/"}" "$here/series" || return 0
     while read -r key value; do
         [ -z "$key" ] || header[${key%:}]=$value
     done < <(git mailinfo "$body" /dev/null <"$patch")
@@ -162,13 +164,11 @@ patch_name()
 # goes to src/, whichever commit has changed it.
 export_series()
 {
-    local dir=$1 commit name added commits=() debug qemu_files
+    local dir=$1 commit name added commits=() qemu_files
     git -C "$dir" rev-parse -q --verify pristine^0 >/dev/null ||
         die "$dir was not made by --unpack: it has no tag \"pristine\""
     [ -z "$(git -C "$dir" status --porcelain -uno)" ] ||
         die "$dir has uncommitted changes; commit them first"
-    debug=$(git -C "$dir" rev-list --grep '^Patch-Name: debug/' pristine..)
-    [ -z "$debug" ] || die "$dir has a commit from debug/; drop it first"
     mapfile -t added < <(git -C "$dir" diff --name-only --no-renames \
         --diff-filter=A pristine HEAD)
     [ "${#added[@]}" -gt 0 ] || die "$dir lacks the files of src/"
@@ -177,7 +177,8 @@ export_series()
         name=$(patch_name "$dir" "$commit")
         if [[ $name =~ ^(fixes|hooks)/[a-z0-9-]+\.patch$ ]]; then
             commits+=("$commit")
-        elif ! git -C "$dir" diff --quiet "$commit^!" -- "${qemu_files[@]}"; then
+        elif ! git -C "$dir" diff --quiet "$commit^!" -- \
+            "${qemu_files[@]}"; then
             die "commit $commit changes QEMU's own files; add the trailer" \
                 "\"Patch-Name: fixes/NAME.patch\" (or hooks/) to its message"
         fi

@@ -48,7 +48,6 @@ def build_with_new_line(patch):
 
 
 def test_one_changed_line_compiles_one_file(tmp_path):
-    """The file is part of the patch set, whose sum changes with it."""
     # The first build brings the tree up to date.
     build_with_new_line(tmp_path / "first.patch")
     objects = build_with_new_line(tmp_path / "second.patch")

@@ -30,44 +30,45 @@ def run_copy(copy, *options):
         env={**os.environ, "KEMARI_CACHE": copy.parent / "cache"})
 
 
+def contents(directory):
+    """Returns each file's text, without what a stable update of QEMU shifts."""
+    return {path.relative_to(directory):
+            re.sub(r"(?m)^@@.*", "@@", path.read_text())
+            for path in directory.rglob("*") if path.is_file()}
+
+
 @pytest.mark.quick
-def test_stream_changes_only_with_its_version():
-    text = "".join(patch.read_text() for patch in series.patches())
-    version = re.findall(r"^\+#define KEMARI_VERSION (\d+)", text, re.M)[-1]
-    recorded = (series.DIRECTORY / "stream-version").read_text().split()
-    assert [version, series.run_build("--patch-set")] == recorded, \
-        "the stream's format may have changed: see qemu-patches/README.md"
+def test_series_lists_each_patch():
+    files = [*series.DIRECTORY.glob("fixes/*"),
+             *series.DIRECTORY.glob("hooks/*")]
+    assert sorted(series.patches()) == sorted(files)
+    ports = {port.name for port in series.DIRECTORY.glob("10.*/*")}
+    assert ports <= {file.name for file in files}
+    for file in files:
+        assert "\n--- /dev/null" not in file.read_text(), \
+            f"{file.name} creates a file, which belongs in src/"
 
 
 @pytest.mark.ci
-def test_new_patch_set_needs_new_version(copy):
-    file = copy / "stream-version"
-    recorded = file.read_text()
-    version = int(recorded.split()[0])
-
-    file.write_text(f"{version}\n0123456789abcdef\n")
-    done = run_copy(copy, "--stream-version")
-    assert done.returncode == 1
-    assert "raise KEMARI_VERSION" in done.stderr
-
-    file.write_text(f"{version - 1}\n0123456789abcdef\n")
-    assert run_copy(copy, "--stream-version").returncode == 0
-    assert file.read_text() == recorded
-
-
-@pytest.mark.ci
-def test_series_applies_with_git_am(tmp_path):
+def test_unpack_and_export_reproduce_the_series(copy, tmp_path):
     tree = series.run_build("--unpack", tmp_path / "tree")
     commits = subprocess.check_output(
         ["git", "-C", tree, "rev-list", "--count", "pristine..HEAD"])
-    assert int(commits) == len(series.patches())
+    assert int(commits) == 1 + len(series.patches())  # The first adds src/.
+    for patch in series.DIRECTORY.glob("debug/*"):
+        subprocess.run(["git", "-C", tree, "apply", "--check", patch],
+                       check=True)
+
+    shutil.rmtree(copy / "src")
+    done = run_copy(copy, "--export", tree)
+
+    assert done.returncode == 0, done.stderr
+    assert contents(copy) == contents(series.DIRECTORY)
 
 
 @pytest.mark.ci
 def test_build_names_the_patch_that_does_not_apply(copy):
-    # A patch that only adds files has no context to break.
-    candidates = [patch for patch in series.patches(copy)
-                  if "\n--- a/" in patch.read_text()]
+    candidates = series.patches(copy)
     broken = candidates[len(candidates) // 2]
     text, changes = re.subn(r"(?s)(\n@@.*?\n )(?!\n)", r"\1nowhere: ",
                             broken.read_text(), count=1)
