@@ -1,14 +1,14 @@
 /*
  * Tests of a protected VM and its standby (x-kemari)
  *
- * The guest is the test: it writes memory and gives a virtio-blk disk
- * requests.  Nothing here depends on time.
+ * The test plays the guest: it writes memory, and submits requests to a
+ * virtio-blk disk.  No test depends on timing.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 
 #include "qemu/osdep.h"
-#include "libqtest.h"
+#include "kemari-util.h"
 #include "libqos/malloc-pc.h"
 #include "libqos/pci-pc.h"
 #include "libqos/virtio-pci.h"
@@ -17,187 +17,11 @@
 #include "standard-headers/linux/virtio_blk.h"
 #include "standard-headers/linux/virtio_ring.h"
 
-#define PRIMARY "11111111-0000-0000-0000-000000000001"
-#define STANDBY "22222222-0000-0000-0000-000000000002"
-
-#define DISK_SIZE (1024 * 1024)
-#define DISK_SLOT 4
 #define SECTOR 512
 #define PATTERN 0x4b
 #define TIMEOUT_US (30 * 1000 * 1000)
 
-typedef struct Side {
-    QTestState *qts;
-    const char *uuid;
-    const char *peer;
-} Side;
-
-typedef struct Pair {
-    char *folder;
-    char *disk;
-    Side primary;
-    Side standby;
-    uint64_t generation;
-
-    /* the guest's driver, in the primary */
-    QGuestAllocator alloc;
-    QPCIBus *bus;
-    QVirtioPCIDevice *dev;
-    QVirtQueue *vq;
-    uint64_t data, status;      /* of its request */
-} Pair;
-
-static QTestState *start(Pair *p, const char *more)
-{
-    return qtest_initf(
-        "-machine pc -nodefaults -m 32 "
-        "-blockdev driver=file,node-name=file0,filename=%s,cache.direct=on "
-        "-blockdev driver=raw,node-name=disk0,file=file0,cache.direct=on "
-        "-device virtio-blk-pci,drive=disk0,addr=%d %s",
-        p->disk, DISK_SLOT, more);
-}
-
-static void pair_init(Pair *p)
-{
-    int fd;
-
-    memset(p, 0, sizeof(*p));
-    p->folder = g_dir_make_tmp("kemari-test-XXXXXX", NULL);
-    g_assert_nonnull(p->folder);
-    p->disk = g_strdup_printf("%s/disk", p->folder);
-    fd = open(p->disk, O_CREAT | O_RDWR, 0600);
-    g_assert_cmpint(fd, >=, 0);
-    g_assert_cmpint(ftruncate(fd, DISK_SIZE), ==, 0);
-    close(fd);
-    p->primary.qts = start(p, "");
-    p->primary.uuid = p->standby.peer = PRIMARY;
-    p->standby.qts = start(p, "-incoming defer");
-    p->standby.uuid = p->primary.peer = STANDBY;
-}
-
-static void pair_free(Pair *p)
-{
-    g_autofree char *stream = NULL;
-
-    if (p->vq) {
-        qvirtqueue_cleanup(p->dev->vdev.bus, p->vq, &p->alloc);
-        g_free(p->dev->pdev);
-        g_free(p->dev);
-        qpci_free_pc(p->bus);
-        alloc_destroy(&p->alloc);
-    }
-    if (p->primary.qts) {
-        qtest_quit(p->primary.qts);
-    }
-    if (p->standby.qts) {
-        qtest_quit(p->standby.qts);
-    }
-    unlink(p->disk);
-    stream = g_strdup_printf("%s/stream", p->folder);
-    unlink(stream);
-    g_assert_cmpint(rmdir(p->folder), ==, 0);
-    g_free(p->disk);
-    g_free(p->folder);
-}
-
-static void end_side(Side *side)
-{
-    qtest_quit(side->qts);
-    side->qts = NULL;
-}
-
-/* The state is waited for, not looked at again and again. */
-static void await_state(Side *side, const char *state)
-{
-    for (;;) {
-        QDict *event = qtest_qmp_eventwait_ref(side->qts, "KEMARI_STATE");
-        QDict *data = qdict_get_qdict(event, "data");
-        bool reached = g_str_equal(qdict_get_str(data, "state"), state);
-
-        if (!reached && g_str_equal(qdict_get_str(data, "state"), "failed")) {
-            g_error("%s", qdict_get_str(data, "reason"));
-        }
-        qobject_unref(event);
-        if (reached) {
-            return;
-        }
-    }
-}
-
-static uint64_t query(Side *side, const char *member)
-{
-    QDict *info = qtest_qmp_assert_success_ref(
-        side->qts, "{ 'execute': 'query-kemari' }");
-    uint64_t value = qdict_get_int(info, member);
-
-    qobject_unref(info);
-    return value;
-}
-
-/* What was written before is in a checkpoint that was acknowledged. */
-static void await_checkpoint(Pair *p)
-{
-    /* one may have been under way already */
-    uint64_t wanted = query(&p->primary, "checkpoint") + 2;
-
-    while (query(&p->primary, "checkpoint") < wanted) {
-        g_usleep(1000);
-    }
-}
-
-static void order(Pair *p, Side *side, const char *command)
-{
-    qtest_qmp_assert_success(
-        side->qts, "{ 'execute': %s, 'arguments': {"
-        " 'instance': %s, 'generation': %" PRIu64 " } }",
-        command, side->uuid, ++p->generation);
-}
-
-static void prepare(Side *side, uint64_t generation)
-{
-    qtest_qmp_assert_success(
-        side->qts, "{ 'execute': 'x-kemari-prepare', 'arguments': {"
-        " 'instance': %s, 'peer': %s, 'generation': %" PRIu64 ","
-        " 'timeout-ms': 60000, 'confirm': true } }",
-        side->uuid, side->peer, generation);
-    qtest_qmp_assert_success(
-        side->qts, "{ 'execute': 'migrate-set-capabilities', 'arguments': {"
-        " 'capabilities': [ {"
-        " 'capability': 'x-kemari', 'state': true } ] } }");
-}
-
-/* Up to the first checkpoint; nothing is released yet. */
-static void synchronise(Pair *p)
-{
-    g_autofree char *uri = g_strdup_printf("unix:%s/stream", p->folder);
-
-    p->generation++;
-    prepare(&p->standby, p->generation);
-    prepare(&p->primary, p->generation);
-    qtest_qmp_assert_success(
-        p->standby.qts, "{ 'execute': 'migrate-incoming', 'arguments': {"
-        " 'uri': %s } }", uri);
-    qtest_qmp_assert_success(
-        p->primary.qts, "{ 'execute': 'migrate', 'arguments': {"
-        " 'uri': %s } }", uri);
-    await_state(&p->primary, "in-sync");
-    await_state(&p->standby, "synchronized");
-}
-
-static void protect(Pair *p)
-{
-    synchronise(p);
-    order(p, &p->primary, "x-kemari-confirm");
-    await_state(&p->primary, "protected");
-}
-
-static void takeover(Pair *p)
-{
-    order(p, &p->standby, "x-kemari-takeover");
-    await_state(&p->standby, "running");
-}
-
-/* ---- the guest ---- */
+/* The guest's disk driver */
 
 static void start_driver(Pair *p)
 {
@@ -220,7 +44,7 @@ static void start_driver(Pair *p)
     qvirtio_set_driver_ok(vdev);
 }
 
-/* The device is not told. */
+/* Add a write to the virtqueue without kicking the device. */
 static void queue_write(Pair *p)
 {
     QTestState *qts = p->primary.qts;
@@ -247,7 +71,7 @@ static void submit_write(Pair *p)
     p->dev->vdev.bus->virtqueue_kick(&p->dev->vdev, p->vq);
 }
 
-static void await_status(Pair *p, Side *side)
+static void wait_for_status(Pair *p, Side *side)
 {
     gint64 end = g_get_monotonic_time() + TIMEOUT_US;
     uint8_t status;
@@ -275,7 +99,7 @@ static bool disk_has_pattern(Pair *p)
     return found;
 }
 
-/* ---- tests ---- */
+/* Takeover, handover and output commit */
 
 static void test_takeover(void)
 {
@@ -288,10 +112,10 @@ static void test_takeover(void)
     for (uint64_t n = 2; n < 20; n++) {
         qtest_writeq(p.primary.qts, addr, n);
         qtest_writeq(p.primary.qts, addr + n * 4096, n);
-        await_checkpoint(&p);
+        wait_for_checkpoint(&p);
     }
-    end_side(&p.primary);
-    await_state(&p.standby, "primary-lost");
+    quit_side(&p.primary);
+    wait_for_state(&p.standby, "primary-lost");
     takeover(&p);
     g_assert_cmpuint(qtest_readq(p.standby.qts, addr), ==, 19);
     for (uint64_t n = 2; n < 20; n++) {
@@ -300,42 +124,42 @@ static void test_takeover(void)
     pair_free(&p);
 }
 
-/* No output escapes before its commit, and before it may be released. */
+/* A write is held until x-kemari-confirm, even if it is acknowledged. */
 static void test_held(void)
 {
     Pair p;
 
     pair_init(&p);
     start_driver(&p);
-    synchronise(&p);
+    synchronize(&p);
     submit_write(&p);
     for (int i = 0; i < 3; i++) {
-        await_checkpoint(&p);
-        g_assert_cmpuint(query(&p.primary, "held-requests"), ==, 1);
+        wait_for_checkpoint(&p);
+        g_assert_cmpuint(query_int(&p.primary, "held-requests"), ==, 1);
         g_assert_cmphex(qtest_readb(p.primary.qts, p.status), ==, 0xff);
         g_assert_false(disk_has_pattern(&p));
     }
-    order(&p, &p.primary, "x-kemari-confirm");
-    await_status(&p, &p.primary);
+    send_command(&p, &p.primary, "x-kemari-confirm");
+    wait_for_status(&p, &p.primary);
     g_assert_true(disk_has_pattern(&p));
     pair_free(&p);
 }
 
-/* A request that was in flight is submitted again by whoever goes on. */
+/* A takeover resubmits a request that was in flight. */
 static void test_resubmitted(void)
 {
     Pair p;
 
     pair_init(&p);
     start_driver(&p);
-    synchronise(&p);
+    synchronize(&p);
     submit_write(&p);
-    await_checkpoint(&p);
-    end_side(&p.primary);
+    wait_for_checkpoint(&p);
+    quit_side(&p.primary);
     g_assert_false(disk_has_pattern(&p));
-    await_state(&p.standby, "primary-lost");
+    wait_for_state(&p.standby, "primary-lost");
     takeover(&p);
-    await_status(&p, &p.standby);
+    wait_for_status(&p, &p.standby);
     g_assert_true(disk_has_pattern(&p));
     pair_free(&p);
 }
@@ -352,7 +176,7 @@ static bool has_write_cache(Side *side)
     return has;
 }
 
-/* What a guest relies on: that each write is on the disk when it completes. */
+/* A takeover preserves the guest's choice to disable the write cache. */
 static void test_write_cache(void)
 {
     Pair p;
@@ -364,15 +188,15 @@ static void test_write_cache(void)
     qpci_io_writeb(p.dev->pdev, p.dev->bar, p.dev->device_cfg_offset +
                    offsetof(struct virtio_blk_config, wce), 0);
     g_assert_false(has_write_cache(&p.primary));
-    await_checkpoint(&p);
-    end_side(&p.primary);
-    await_state(&p.standby, "primary-lost");
+    wait_for_checkpoint(&p);
+    quit_side(&p.primary);
+    wait_for_state(&p.standby, "primary-lost");
     takeover(&p);
     g_assert_false(has_write_cache(&p.standby));
     pair_free(&p);
 }
 
-/* Without its standby a primary holds, until it is told to go on alone. */
+/* A primary that has lost its standby holds output until it is released. */
 static void test_release(void)
 {
     Pair p;
@@ -380,18 +204,18 @@ static void test_release(void)
     pair_init(&p);
     start_driver(&p);
     protect(&p);
-    end_side(&p.standby);
-    await_state(&p.primary, "holding");
+    quit_side(&p.standby);
+    wait_for_state(&p.primary, "holding");
     submit_write(&p);
-    g_assert_cmpuint(query(&p.primary, "held-requests"), ==, 1);
+    g_assert_cmpuint(query_int(&p.primary, "held-requests"), ==, 1);
     g_assert_false(disk_has_pattern(&p));
-    order(&p, &p.primary, "x-kemari-release");
-    await_status(&p, &p.primary);
+    send_command(&p, &p.primary, "x-kemari-release");
+    wait_for_status(&p, &p.primary);
     g_assert_true(disk_has_pattern(&p));
     pair_free(&p);
 }
 
-/* A primary that holds ends when it is told to: qtest_quit() waits for it. */
+/* Held requests do not block the exit, which qtest_quit() waits for. */
 static void test_quit_holding(void)
 {
     Pair p;
@@ -399,10 +223,10 @@ static void test_quit_holding(void)
     pair_init(&p);
     start_driver(&p);
     protect(&p);
-    end_side(&p.standby);
-    await_state(&p.primary, "holding");
+    quit_side(&p.standby);
+    wait_for_state(&p.primary, "holding");
     submit_write(&p);
-    end_side(&p.primary);
+    quit_side(&p.primary);
     g_assert_false(disk_has_pattern(&p));
     pair_free(&p);
 }
@@ -415,21 +239,21 @@ static void test_handover(void)
     pair_init(&p);
     protect(&p);
     qtest_writeq(p.primary.qts, addr, 4711);
-    order(&p, &p.primary, "x-kemari-handover");
-    await_state(&p.primary, "handed-over");
+    send_command(&p, &p.primary, "x-kemari-handover");
+    wait_for_state(&p.primary, "handed-over");
     qtest_qmp_assert_failure_ref(p.primary.qts, "{ 'execute': 'cont' }");
-    /* it has the image until it ends */
-    end_side(&p.primary);
+    /* The primary locks the image until it exits. */
+    quit_side(&p.primary);
     takeover(&p);
     g_assert_cmpuint(qtest_readq(p.standby.qts, addr), ==, 4711);
     pair_free(&p);
 }
 
-/* ---- a guest that has suspended itself (ACPI S3) ---- */
+/* A guest that has suspended itself (ACPI S3) */
 
 #define PM_SLOT 1
 #define PM_FUNCTION 3
-#define PM_BASE 0x40            /* where its registers are: configuration */
+#define PM_BASE 0x40            /* offsets in the PCI configuration space */
 #define PM_IO_ENABLE 0x80
 #define PM_PORT 0x600
 #define PM1_CONTROL 4
@@ -467,7 +291,7 @@ static void wake(Side *side)
     assert_status(side, "running");
 }
 
-/* It is suspended where it is taken over, and is woken there. */
+/* The guest stays suspended in a takeover, and can be woken afterwards. */
 static void test_suspended(void)
 {
     Pair p;
@@ -475,9 +299,9 @@ static void test_suspended(void)
     pair_init(&p);
     protect(&p);
     suspend(&p);
-    await_checkpoint(&p);
-    end_side(&p.primary);
-    await_state(&p.standby, "primary-lost");
+    wait_for_checkpoint(&p);
+    quit_side(&p.primary);
+    wait_for_state(&p.standby, "primary-lost");
     takeover(&p);
     wake(&p.standby);
     pair_free(&p);
@@ -490,15 +314,15 @@ static void test_suspended_handover(void)
     pair_init(&p);
     protect(&p);
     suspend(&p);
-    order(&p, &p.primary, "x-kemari-handover");
-    await_state(&p.primary, "handed-over");
-    end_side(&p.primary);
+    send_command(&p, &p.primary, "x-kemari-handover");
+    wait_for_state(&p.primary, "handed-over");
+    quit_side(&p.primary);
     takeover(&p);
     wake(&p.standby);
     pair_free(&p);
 }
 
-/* ...and where the handover is taken back. */
+/* The guest also stays suspended if a handover is canceled. */
 static void test_suspended_release(void)
 {
     Pair p;
@@ -506,15 +330,15 @@ static void test_suspended_release(void)
     pair_init(&p);
     protect(&p);
     suspend(&p);
-    order(&p, &p.primary, "x-kemari-handover");
-    await_state(&p.primary, "handed-over");
-    end_side(&p.standby);
-    order(&p, &p.primary, "x-kemari-release");
+    send_command(&p, &p.primary, "x-kemari-handover");
+    wait_for_state(&p.primary, "handed-over");
+    quit_side(&p.standby);
+    send_command(&p, &p.primary, "x-kemari-release");
     wake(&p.primary);
     pair_free(&p);
 }
 
-/* A guest that is paused has its disks wait where it is taken over, too. */
+/* After the takeover of a paused guest, its requests wait for "cont". */
 static void test_paused(void)
 {
     Pair p;
@@ -524,17 +348,17 @@ static void test_paused(void)
     protect(&p);
     qtest_qmp_assert_success(p.primary.qts, "{ 'execute': 'stop' }");
     queue_write(&p);
-    await_checkpoint(&p);
-    end_side(&p.primary);
-    await_state(&p.standby, "primary-lost");
+    wait_for_checkpoint(&p);
+    quit_side(&p.primary);
+    wait_for_state(&p.standby, "primary-lost");
     takeover(&p);
     assert_status(&p.standby, "paused");
-    /* waits for all that is in flight */
+    /* "stop" drains any request that was started by mistake. */
     qtest_qmp_assert_success(p.standby.qts, "{ 'execute': 'stop' }");
     g_assert_cmphex(qtest_readb(p.standby.qts, p.status), ==, 0xff);
     g_assert_false(disk_has_pattern(&p));
     qtest_qmp_assert_success(p.standby.qts, "{ 'execute': 'cont' }");
-    await_status(&p, &p.standby);
+    wait_for_status(&p, &p.standby);
     g_assert_true(disk_has_pattern(&p));
     pair_free(&p);
 }
@@ -544,13 +368,13 @@ static void assert_refused(QDict *error, const char *why)
     const char *desc = qdict_get_str(error, "desc");
 
     if (!strstr(desc, why)) {
-        g_error("\"%s\" does not say \"%s\"", desc, why);
+        g_error("\"%s\" does not contain \"%s\"", desc, why);
     }
     qobject_unref(error);
 }
 
-/* Orders that are over, or for somebody else. */
-static void test_orders(void)
+/* Outdated, misdirected and unsafe commands are refused. */
+static void test_commands(void)
 {
     Pair p;
 
@@ -572,12 +396,11 @@ static void test_orders(void)
     assert_refused(qtest_qmp_assert_failure_ref(
         p.primary.qts, "{ 'execute': 'block_resize', 'arguments': {"
         " 'node-name': 'disk0', 'size': 4096 } }"), "the VM is protected");
-    await_checkpoint(&p);
+    wait_for_checkpoint(&p);
     pair_free(&p);
 }
 
-/* A device that nobody has looked at */
-/* The registers of ACPI's PCI hotplug: by them a guest ejects by itself */
+/* The ACPI PCI hotplug registers with which a guest ejects a device */
 #define EJECT_SLOTS 0xae08
 #define EJECT_BUS 0xae10
 
@@ -589,7 +412,7 @@ static bool eject_disk(Side *side)
     return qtest_inl(side->qts, 0xcfc) == UINT32_MAX;
 }
 
-/* What a standby has, too, stays; held writes and packets belong to it. */
+/* A protected guest cannot eject a device, since the standby would keep it. */
 static void test_eject(void)
 {
     Pair p;
@@ -597,20 +420,21 @@ static void test_eject(void)
     pair_init(&p);
     protect(&p);
     g_assert_false(eject_disk(&p.primary));
-    order(&p, &p.primary, "x-kemari-release");
+    send_command(&p, &p.primary, "x-kemari-release");
     g_assert_true(eject_disk(&p.primary));
     pair_free(&p);
 }
 
+/* An unsupported device prevents protection, and the error names it. */
 static void test_device(void)
 {
     QTestState *qts = qtest_init("-machine pc -nodefaults -m 32 "
-                                 "-device pci-testdev,id=strange");
+                                 "-device pci-testdev,id=unsupported");
 
     assert_refused(qtest_qmp_assert_failure_ref(
         qts, "{ 'execute': 'x-kemari-prepare', 'arguments': {"
         " 'instance': %s, 'peer': %s, 'generation': 1 } }", PRIMARY, STANDBY),
-        "strange");
+        "unsupported");
     qtest_quit(qts);
 }
 
@@ -629,7 +453,7 @@ int main(int argc, char **argv)
     qtest_add_func("/kemari/suspended-handover", test_suspended_handover);
     qtest_add_func("/kemari/suspended-release", test_suspended_release);
     qtest_add_func("/kemari/paused", test_paused);
-    qtest_add_func("/kemari/orders", test_orders);
+    qtest_add_func("/kemari/commands", test_commands);
     qtest_add_func("/kemari/eject", test_eject);
     if (qtest_has_device("pci-testdev")) {
         qtest_add_func("/kemari/device", test_device);

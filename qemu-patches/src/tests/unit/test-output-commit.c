@@ -1,5 +1,5 @@
 /*
- * Tests of the block tap: writes wait for the checkpoint that covers them
+ * Tests of output commit and write-through in BlockBackend
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
@@ -16,30 +16,30 @@
 
 #define SIZE 65536
 
-/* What reached the image */
-typedef struct TapTest {
+/* Counters of the requests that have reached the fake image */
+typedef struct FakeDisk {
     unsigned reads, writes, zeroes, discards, flushes;
-    unsigned fua;               /* of the writes */
+    unsigned fua;               /* writes with BDRV_REQ_FUA */
     int64_t last;               /* offset of the last write */
-} TapTest;
+} FakeDisk;
 
 static unsigned kicks;
 
-static int coroutine_fn tap_preadv(BlockDriverState *bs, int64_t offset,
-                                   int64_t bytes, QEMUIOVector *qiov,
-                                   BdrvRequestFlags flags)
+static int coroutine_fn fake_preadv(BlockDriverState *bs, int64_t offset,
+                                    int64_t bytes, QEMUIOVector *qiov,
+                                    BdrvRequestFlags flags)
 {
-    TapTest *t = bs->opaque;
+    FakeDisk *t = bs->opaque;
 
     t->reads++;
     return 0;
 }
 
-static int coroutine_fn tap_pwritev(BlockDriverState *bs, int64_t offset,
-                                    int64_t bytes, QEMUIOVector *qiov,
-                                    BdrvRequestFlags flags)
+static int coroutine_fn fake_pwritev(BlockDriverState *bs, int64_t offset,
+                                     int64_t bytes, QEMUIOVector *qiov,
+                                     BdrvRequestFlags flags)
 {
-    TapTest *t = bs->opaque;
+    FakeDisk *t = bs->opaque;
 
     t->writes++;
     t->fua += !!(flags & BDRV_REQ_FUA);
@@ -47,47 +47,47 @@ static int coroutine_fn tap_pwritev(BlockDriverState *bs, int64_t offset,
     return 0;
 }
 
-static int coroutine_fn tap_pwrite_zeroes(BlockDriverState *bs, int64_t offset,
-                                          int64_t bytes,
-                                          BdrvRequestFlags flags)
+static int coroutine_fn fake_pwrite_zeroes(BlockDriverState *bs, int64_t offset,
+                                           int64_t bytes,
+                                           BdrvRequestFlags flags)
 {
-    TapTest *t = bs->opaque;
+    FakeDisk *t = bs->opaque;
 
     t->zeroes++;
     return 0;
 }
 
-static int coroutine_fn tap_pdiscard(BlockDriverState *bs, int64_t offset,
-                                     int64_t bytes)
+static int coroutine_fn fake_pdiscard(BlockDriverState *bs, int64_t offset,
+                                      int64_t bytes)
 {
-    TapTest *t = bs->opaque;
+    FakeDisk *t = bs->opaque;
 
     t->discards++;
     return 0;
 }
 
-static int coroutine_fn tap_flush(BlockDriverState *bs)
+static int coroutine_fn fake_flush(BlockDriverState *bs)
 {
-    TapTest *t = bs->opaque;
+    FakeDisk *t = bs->opaque;
 
     t->flushes++;
     return 0;
 }
 
-static int64_t coroutine_fn tap_getlength(BlockDriverState *bs)
+static int64_t coroutine_fn fake_getlength(BlockDriverState *bs)
 {
     return SIZE;
 }
 
-static BlockDriver tap_driver = {
+static BlockDriver fake_driver = {
     .format_name = "output-commit-test",
-    .instance_size = sizeof(TapTest),
-    .bdrv_co_preadv = tap_preadv,
-    .bdrv_co_pwritev = tap_pwritev,
-    .bdrv_co_pwrite_zeroes = tap_pwrite_zeroes,
-    .bdrv_co_pdiscard = tap_pdiscard,
-    .bdrv_co_flush_to_disk = tap_flush,
-    .bdrv_co_getlength = tap_getlength,
+    .instance_size = sizeof(FakeDisk),
+    .bdrv_co_preadv = fake_preadv,
+    .bdrv_co_pwritev = fake_pwritev,
+    .bdrv_co_pwrite_zeroes = fake_pwrite_zeroes,
+    .bdrv_co_pdiscard = fake_pdiscard,
+    .bdrv_co_flush_to_disk = fake_flush,
+    .bdrv_co_getlength = fake_getlength,
 };
 
 static void kick(void)
@@ -95,7 +95,7 @@ static void kick(void)
     kicks++;
 }
 
-/* Epochs only grow, whichever tests are run */
+/* The epoch is global, and must increase across all tests. */
 static uint64_t next_epoch(void)
 {
     static uint64_t epoch;
@@ -104,11 +104,11 @@ static uint64_t next_epoch(void)
     return epoch;
 }
 
-static BlockBackend *tap_new(TapTest **t)
+static BlockBackend *fake_new(FakeDisk **t)
 {
     BlockBackend *blk = blk_new(qemu_get_aio_context(), BLK_PERM_ALL,
                                 BLK_PERM_ALL);
-    BlockDriverState *bs = bdrv_new_open_driver(&tap_driver, "tap",
+    BlockDriverState *bs = bdrv_new_open_driver(&fake_driver, "fake",
                                                 BDRV_O_RDWR | BDRV_O_UNMAP,
                                                 &error_abort);
 
@@ -123,18 +123,18 @@ static BlockBackend *tap_new(TapTest **t)
     return blk;
 }
 
-static void tap_free(BlockBackend *blk)
+static void fake_free(BlockBackend *blk)
 {
     blk_set_output_commit(blk, false);
     blk_drain(blk);
     blk_unref(blk);
 }
 
-/* Everything that can go on does */
+/* Run the event loop until no request makes progress. */
 static void settle(void)
 {
     while (aio_poll(qemu_get_aio_context(), false)) {
-        /* on */
+        /* nothing */
     }
 }
 
@@ -158,8 +158,8 @@ static void submit_write(BlockBackend *blk, int64_t offset, int *result)
 
 static void test_hold(void)
 {
-    TapTest *t;
-    BlockBackend *blk = tap_new(&t);
+    FakeDisk *t;
+    BlockBackend *blk = fake_new(&t);
     uint64_t epoch = next_epoch();
     int ret;
 
@@ -169,7 +169,7 @@ static void test_hold(void)
     g_assert_cmpuint(kicks, ==, 1);
     g_assert_cmpuint(blk_output_commit_held(blk), ==, 1);
 
-    /* the epoch before does not cover it */
+    /* The previous epoch does not cover the write. */
     g_assert_cmpuint(blk_output_commit_release(blk, epoch - 1), ==, 0);
     settle();
     g_assert_cmpuint(t->writes, ==, 0);
@@ -179,13 +179,13 @@ static void test_hold(void)
     g_assert_cmpint(ret, ==, 0);
     g_assert_cmpuint(t->writes, ==, 1);
     g_assert_cmpuint(blk_output_commit_held(blk), ==, 0);
-    tap_free(blk);
+    fake_free(blk);
 }
 
 static void test_epochs(void)
 {
-    TapTest *t;
-    BlockBackend *blk = tap_new(&t);
+    FakeDisk *t;
+    BlockBackend *blk = fake_new(&t);
     uint64_t epoch = next_epoch();
     int first, second;
 
@@ -205,14 +205,14 @@ static void test_epochs(void)
     settle();
     g_assert_cmpint(second, ==, 0);
     g_assert_cmpint(t->last, ==, 1024);
-    tap_free(blk);
+    fake_free(blk);
 }
 
-/* What changes the image waits, and nothing else. */
+/* Only requests that modify the image are held. */
 static void test_kinds(void)
 {
-    TapTest *t;
-    BlockBackend *blk = tap_new(&t);
+    FakeDisk *t;
+    BlockBackend *blk = fake_new(&t);
     uint64_t epoch = next_epoch();
     int zeroes = -EINPROGRESS, discard = -EINPROGRESS;
     int read = -EINPROGRESS, flush = -EINPROGRESS;
@@ -234,14 +234,14 @@ static void test_kinds(void)
     g_assert_cmpint(discard, ==, 0);
     g_assert_cmpuint(t->zeroes, ==, 1);
     g_assert_cmpuint(t->discards, ==, 1);
-    tap_free(blk);
+    fake_free(blk);
 }
 
-/* A drain does not wait for what waits for the peer of the VM... */
+/* A drain does not wait for held requests. */
 static void test_drain(void)
 {
-    TapTest *t;
-    BlockBackend *blk = tap_new(&t);
+    FakeDisk *t;
+    BlockBackend *blk = fake_new(&t);
     int ret;
 
     submit_write(blk, 0, &ret);
@@ -249,14 +249,14 @@ static void test_drain(void)
     bdrv_drain_all();
     g_assert_cmpint(ret, ==, -EINPROGRESS);
     g_assert_cmpuint(t->writes, ==, 0);
-    tap_free(blk);
+    fake_free(blk);
 }
 
-/* ...and what is released in a drained section waits for its end. */
+/* A request that is released in a drained section waits for its end. */
 static void test_release_drained(void)
 {
-    TapTest *t;
-    BlockBackend *blk = tap_new(&t);
+    FakeDisk *t;
+    BlockBackend *blk = fake_new(&t);
     uint64_t epoch = next_epoch();
     int ret;
 
@@ -269,14 +269,14 @@ static void test_release_drained(void)
     settle();
     g_assert_cmpint(ret, ==, 0);
     g_assert_cmpuint(t->writes, ==, 1);
-    tap_free(blk);
+    fake_free(blk);
 }
 
 /* A drain right after the release waits for the write itself. */
 static void test_drain_released(void)
 {
-    TapTest *t;
-    BlockBackend *blk = tap_new(&t);
+    FakeDisk *t;
+    BlockBackend *blk = fake_new(&t);
     uint64_t epoch = next_epoch();
     int ret;
 
@@ -285,13 +285,13 @@ static void test_drain_released(void)
     blk_drain(blk);
     g_assert_cmpint(ret, ==, 0);
     g_assert_cmpuint(t->writes, ==, 1);
-    tap_free(blk);
+    fake_free(blk);
 }
 
 static void test_cancel(void)
 {
-    TapTest *t;
-    BlockBackend *blk = tap_new(&t);
+    FakeDisk *t;
+    BlockBackend *blk = fake_new(&t);
     int ret, later;
 
     submit_write(blk, 0, &ret);
@@ -300,17 +300,17 @@ static void test_cancel(void)
     g_assert_cmpint(ret, ==, -ECANCELED);
     g_assert_cmpuint(t->writes, ==, 0);
 
-    /* the device goes on after its reset */
+    /* The device submits new requests after its reset. */
     submit_write(blk, 0, &later);
     g_assert_cmpint(later, ==, -EINPROGRESS);
-    tap_free(blk);
+    fake_free(blk);
     g_assert_cmpint(later, ==, 0);
 }
 
 static void test_disable(void)
 {
-    TapTest *t;
-    BlockBackend *blk = tap_new(&t);
+    FakeDisk *t;
+    BlockBackend *blk = fake_new(&t);
     int ret, direct;
 
     submit_write(blk, 0, &ret);
@@ -321,14 +321,14 @@ static void test_disable(void)
     g_assert_cmpint(direct, ==, 0);
     g_assert_cmpuint(t->writes, ==, 2);
     g_assert_cmpuint(kicks, ==, 1);
-    tap_free(blk);
+    fake_free(blk);
 }
 
-/* What is completed has been flushed, and so has what was before. */
+/* In write-through mode, each completed request has been flushed. */
 static void test_write_through(void)
 {
-    TapTest *t;
-    BlockBackend *blk = tap_new(&t);
+    FakeDisk *t;
+    BlockBackend *blk = fake_new(&t);
     uint64_t epoch = next_epoch();
     int ret, zeroes = -EINPROGRESS, discard = -EINPROGRESS;
 
@@ -351,7 +351,7 @@ static void test_write_through(void)
     g_assert_cmpint(ret, ==, 0);
     g_assert_cmpuint(t->fua, ==, 1);
     g_assert_cmpint(blk_flush(blk), ==, 0);
-    g_assert_cmpuint(t->flushes, ==, 1); /* nothing was left for it */
+    g_assert_cmpuint(t->flushes, ==, 1); /* That flush was redundant. */
 
     epoch = next_epoch();
     blk_aio_pwrite_zeroes(blk, 0, 4096, 0, done, &zeroes);
@@ -369,7 +369,7 @@ static void test_write_through(void)
     g_assert_cmpint(discard, ==, 0);
     g_assert_cmpuint(t->flushes, ==, 3);
 
-    /* the guest's own setting counts again */
+    /* The guest's write cache setting applies again. */
     blk_set_write_through(blk, false);
     epoch = next_epoch();
     submit_write(blk, 0, &ret);
@@ -378,11 +378,11 @@ static void test_write_through(void)
     g_assert_cmpuint(t->fua, ==, 1);
     g_assert_cmpuint(t->flushes, ==, 3);
 
-    /* that write is not flushed, whatever was before it */
+    /* That write is unflushed, so the next flush must reach the image. */
     blk_set_write_through(blk, true);
     g_assert_cmpint(blk_flush(blk), ==, 0);
     g_assert_cmpuint(t->flushes, ==, 4);
-    tap_free(blk);
+    fake_free(blk);
 }
 
 typedef struct MovedTest {
@@ -408,8 +408,8 @@ static void moved_submit(void *opaque)
 }
 
 /*
- * A request that is held in an iothread goes on where its disk is by then: a
- * device that has left the iothread can't tell the guest from there.
+ * A released request follows its disk to the current AioContext.  A device
+ * cannot notify the guest from an iothread that it has left.
  */
 static void test_moved(void)
 {
@@ -417,10 +417,10 @@ static void test_moved(void)
     AioContext *ctx = iothread_get_aio_context(iothread);
     AioContext *main_ctx = qemu_get_aio_context();
     MovedTest m = { .ret = -EINPROGRESS };
-    TapTest *t;
+    FakeDisk *t;
     uint64_t epoch;
 
-    m.blk = tap_new(&t);
+    m.blk = fake_new(&t);
     epoch = next_epoch();
     blk_set_aio_context(m.blk, ctx, &error_abort);
     aio_wait_bh_oneshot(ctx, moved_submit, &m);
@@ -433,7 +433,7 @@ static void test_moved(void)
     g_assert_cmpint(m.ret, ==, 0);
     g_assert_true(m.done_in == main_ctx);
 
-    /* and where it is still there, there */
+    /* If the disk stays in the iothread, the request completes there. */
     m.ret = -EINPROGRESS;
     epoch = next_epoch();
     blk_set_aio_context(m.blk, ctx, &error_abort);
@@ -443,13 +443,13 @@ static void test_moved(void)
     g_assert_cmpint(m.ret, ==, 0);
     g_assert_true(m.done_in == ctx);
     blk_set_aio_context(m.blk, main_ctx, &error_abort);
-    tap_free(m.blk);
+    fake_free(m.blk);
     iothread_join(iothread);
 }
 
 /*
- * A drain may begin before a request that was released does, and its disk move
- * during that drain: as when the VM goes on just after a release.
+ * The disk may also move in a drain that starts between the release and the
+ * execution of a request, for example when the VM resumes.
  */
 static void test_moved_drained(void)
 {
@@ -457,10 +457,10 @@ static void test_moved_drained(void)
     AioContext *ctx = iothread_get_aio_context(iothread);
     AioContext *main_ctx = qemu_get_aio_context();
     MovedTest m = { .ret = -EINPROGRESS };
-    TapTest *t;
+    FakeDisk *t;
     uint64_t epoch;
 
-    m.blk = tap_new(&t);
+    m.blk = fake_new(&t);
     epoch = next_epoch();
     moved_submit(&m);
     settle();
@@ -478,7 +478,7 @@ static void test_moved_drained(void)
     g_assert_true(m.done_in == ctx);
 
     blk_set_aio_context(m.blk, main_ctx, &error_abort);
-    tap_free(m.blk);
+    fake_free(m.blk);
     iothread_join(iothread);
 }
 
@@ -486,7 +486,7 @@ int main(int argc, char **argv)
 {
     bdrv_init();
     qemu_init_main_loop(&error_abort);
-    /* the tap is for those who have it: the stub says that we do */
+    /* Output commit needs the BQL.  Make the stub report it as held. */
     rust_bql_mock_lock();
     g_test_init(&argc, &argv, NULL);
     qemu_iovec_init_buf(&qiov, buffer, sizeof(buffer));
