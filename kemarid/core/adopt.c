@@ -33,7 +33,7 @@ static void adopt_owner(struct kmr_step *step)
             kmr_step_transition(step, KMR_PHASE_TAKING_OVER, "adopted");
             kmr_step_set_timeout(step, KMR_BACKOFF_MIN_MS);
         } else {
-            kmr_step_kill(step, "owner by record, but not in step");
+            kmr_step_kill(step, "recorded as owner, but has no checkpoint");
         }
         return;
     }
@@ -96,7 +96,7 @@ void kmr_adopt_on_engine(struct kmr_step *step)
 
     if (event->engine.id[0] != '\0' &&
         !kmr_text_equal(event->engine.id, pair->instance)) {
-        kmr_step_kill(step, "another instance than the recorded one");
+        kmr_step_kill(step, "QEMU is not the recorded instance");
         return;
     }
     if (kmr_inst_is(&pair->consensus.record.owner, pair->instance)) {
@@ -105,7 +105,7 @@ void kmr_adopt_on_engine(struct kmr_step *step)
         return;
     }
     if (event->engine.role != KMR_ENGINE_ROLE_STANDBY) {
-        kmr_step_kill(step, "runs without being the owner");
+        kmr_step_kill(step, "QEMU runs the guest, but is not the owner");
         return;
     }
     kmr_text_set(pair->peer, sizeof(pair->peer), event->engine.peer);
@@ -119,6 +119,6 @@ void kmr_adopt_on_engine(struct kmr_step *step)
         kmr_step_transition(step, KMR_PHASE_STANDBY_SYNCING, "adopted");
         kmr_step_begin_sync(step);
     } else {
-        kmr_step_kill(step, "a standby that had not begun");
+        kmr_step_kill(step, "the adopted standby has no stream");
     }
 }

@@ -212,12 +212,13 @@ bool kmr_claim_may_force(struct kmr_step *step)
     const struct kmr_pair *pair = step->pair;
 
     if (kmr_phase_has_qemu(pair->phase)) {
-        kmr_step_log(step, "not forced: a QEMU of it is here");
+        kmr_step_log(step, "force-boot refused: the VM has a QEMU here");
         return false;
     }
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
         if (pair->peers[i].present && pair->peers[i].has_qemu) {
-            kmr_step_log(step, "not forced: another node has a QEMU of it");
+            kmr_step_log(
+                step, "force-boot refused: the VM has a QEMU on another node");
             return false;
         }
     }
@@ -238,7 +239,8 @@ void kmr_claim_force(struct kmr_step *step, const struct kmr_data_version *data)
                             : NULL,
                         step->event->fresh, &out);
     kmr_claim_apply_output(step, &out);
-    kmr_step_log(step, "FORCED: down, an operator says; may lose data");
+    kmr_step_log(
+        step, "FORCED: an operator declared the VM stopped; data may be lost");
 }
 
 /*
@@ -398,7 +400,8 @@ static void on_decided(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     enum kmr_claim claim = pair->claim;
-    char text[KMR_REASON_MAX] = "another claim was first: could not ";
+    char text[KMR_REASON_MAX] =
+        "another proposal was decided first: could not ";
 
     pair->claim = KMR_CLAIM_NONE;
     pair->proposed = false;
@@ -443,7 +446,7 @@ static void kill_superseded_standby(struct kmr_step *step)
         pair->phase == KMR_PHASE_KILLING || pair->phase == KMR_PHASE_ADOPTING) {
         return;
     }
-    kmr_step_kill(step, "the owner goes on without it");
+    kmr_step_kill(step, "the primary continues without this standby");
 }
 
 void kmr_claim_on_message(struct kmr_step *step)

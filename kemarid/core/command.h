@@ -13,19 +13,19 @@
     X(CREATE_PRIMARY, "start the domain")                             \
     X(CREATE_STANDBY, "start the standby's domain")                   \
     X(PREPARE, "prepare the standby")                                 \
-    X(SYNC, "start the synchronisation")                              \
+    X(SYNC, "start the synchronization")                              \
     X(CONFIRM, "confirm") /* Release output on acknowledgment. */     \
     X(RELEASE, "release") /* Release all output; stop replicating. */ \
     X(TAKEOVER, "take over")                                          \
     X(HANDOVER, "hand over")                                          \
     X(SHUTDOWN, "shut the guest down")                                \
-    X(RETRY_IO, "try the failed requests again")                      \
-    X(REPORT_IO, "let the guest have its I/O errors")                 \
+    X(RETRY_IO, "retry the failed I/O")                               \
+    X(REPORT_IO, "report I/O errors to the guest")                    \
     X(RESTART, "restart the guest")                                   \
     X(DUMP, "dump the guest's memory")                                \
-    X(QUERY, "ask the engine")                                        \
+    X(QUERY, "query the engine")                                      \
     X(RESERVE, "reserve the disks")                                   \
-    X(PREEMPT, "cut the old owner off")
+    X(PREEMPT, "preempt the disk reservation")
 enum kmr_command {
 #define X(name, text) KMR_COMMAND_##name,
     KMR_COMMANDS(X)

@@ -113,9 +113,9 @@ bool kmr_disks_wait_for_last_peer(struct kmr_step *step,
     }
     kmr_step_set_reason(pair, KMR_REASON_OTHER, "waits for ");
     kmr_text_add(pair->reason, sizeof(pair->reason), disks->last_node);
-    kmr_text_add(pair->reason, sizeof(pair->reason),
-                 ", whose disks are nearly equal; for a full copy to another "
-                 "node now, on ");
+    kmr_text_add(
+        pair->reason, sizeof(pair->reason),
+        ", which has most of the data; to resync to another node now, run on ");
     kmr_text_add(pair->reason, sizeof(pair->reason), pair->node);
     kmr_text_add(pair->reason, sizeof(pair->reason), ": kemarictl resync ");
     kmr_text_add(pair->reason, sizeof(pair->reason), pair->vm);

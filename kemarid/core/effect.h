@@ -16,11 +16,11 @@
 
 #define KMR_EFFECTS(X)                                                     \
     /* Run `command` on the local instance, and report DONE with `tag`. */ \
-    X(COMMAND, "order")                                                    \
+    X(COMMAND, "command")                                                  \
     /* Kill the local QEMU process. */                                     \
     X(KILL, "kill")                                                        \
     /* Broadcast the message `paxos`. */                                   \
-    X(PAXOS, "send")                                                       \
+    X(PAXOS, "paxos")                                                      \
     /* Broadcast that the instance `id` is dead. */                        \
     X(DEATH, "death")                                                      \
     /* Broadcast that the instance `id` froze under `generation`. */       \
@@ -38,9 +38,9 @@
     /* Ask the standby's node to take over. */                             \
     X(TAKEOVER, "takeover")                                                \
     /* Report the transition between the phases `from` and `to`. */        \
-    X(TRANSITION, "moved")                                                 \
+    X(TRANSITION, "transition")                                            \
     /* Log `reason`. */                                                    \
-    X(LOG, "note")                                                         \
+    X(LOG, "log")                                                          \
     /* Write the state file. */                                            \
     X(PERSIST, "persist")                                                  \
     /* Carry out the pair's `disks.request`, and report REPLICA. */        \

@@ -118,7 +118,7 @@ static void describe(struct kmr_pair *pair, const char *reason)
     static const char *const what[] = {
         [KMR_RUN_IO_ERROR] = "I/O error",
         [KMR_RUN_PANICKED] = "the guest panicked",
-        [KMR_RUN_WATCHDOG] = "the guest hangs, says its watchdog",
+        [KMR_RUN_WATCHDOG] = "the guest's watchdog expired",
         [KMR_RUN_INTERNAL_ERROR] = "QEMU stopped with an internal error",
     };
 
@@ -262,21 +262,21 @@ static void recover(struct kmr_step *step)
     if (pair->policy.dump && fault->dumped != fault->run &&
         (fault->run == KMR_RUN_PANICKED || fault->run == KMR_RUN_WATCHDOG)) {
         fault->dumped = fault->run;
-        log_fault(step, ": its memory is dumped");
+        log_fault(step, ": dumping the guest's memory");
         kmr_step_command(step, KMR_COMMAND_DUMP, 0);
         return;
     }
     switch (what) {
     case KMR_RECOVERY_HOLD:
         if (fault->run == KMR_RUN_IO_ERROR) {
-            log_fault(step, ": the request is tried again");
+            log_fault(step, ": retrying the request");
             send_command(step, KMR_COMMAND_RETRY_IO);
         } else {
             fault->act_ms = 0;
         }
         break;
     case KMR_RECOVERY_REPORT:
-        log_fault(step, ": the guest is told");
+        log_fault(step, ": reporting the error to the guest");
         send_command(step, KMR_COMMAND_REPORT_IO);
         break;
     case KMR_RECOVERY_STOP:
@@ -284,7 +284,7 @@ static void recover(struct kmr_step *step)
         break;
     case KMR_RECOVERY_RESTART:
     case KMR_RECOVERY_TAKEOVER: /* No standby can take over. */
-        log_fault(step, ": it is restarted");
+        log_fault(step, ": restarting the guest");
         send_command(step, KMR_COMMAND_RESTART);
         break;
     }

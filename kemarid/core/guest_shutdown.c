@@ -119,7 +119,7 @@ bool kmr_guest_shutdown_reconcile(struct kmr_step *step)
         return true;
     case KMR_PHASE_INVITING:
     case KMR_PHASE_SYNCING:
-        kmr_owner_lost_candidate(step, "the guest shuts down");
+        kmr_owner_lost_candidate(step, "the guest is shutting down");
         return true;
     case KMR_PHASE_SHUTTING_DOWN:
         /* A guest that is still booting misses the button. */

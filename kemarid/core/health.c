@@ -104,10 +104,10 @@ void kmr_health_hello(struct kmr_health *health, enum kmr_color color,
         }
     } else if (!health->seen || health->color == KMR_COLOR_NONE) {
         set_color(health, color, KMR_VERDICT_NOTE,
-                  reason[0] ? reason : "as kemari-mced found it");
+                  reason[0] ? reason : "initial report of kemari-mced");
     } else if (accept_color(health, color) && color != health->color) {
         set_color(health, color, KMR_VERDICT_NOTE,
-                  reason[0] ? reason : "kemari-mced said so");
+                  reason[0] ? reason : "reported by kemari-mced");
     }
     health->seen = true;
 }
@@ -426,7 +426,7 @@ bool kmr_health_evaluate(struct kmr_health *health,
         health->hold_down_ms = 0;
         if (health->pending_color != KMR_COLOR_NONE) {
             set_color(health, health->pending_color, KMR_VERDICT_NOTE,
-                      "quiet since kemari-mced was restarted");
+                      "no new errors since kemari-mced was restarted");
         }
     }
     /*

@@ -35,16 +35,16 @@
 #define KMR_HEALTH_HOLD_DOWN_MS 600000u
 
 /* The reasons why a guest stays on a failing node. */
-#define KMR_STAY_REASONS(X)                                                    \
-    X(NONE, "nothing is wrong")                                                \
-    X(NONPROMOTABLE, "it has no standby: where it goes is Pacemaker's to say") \
-    X(UNPROTECTED, "it has no synchronised standby now")                       \
-    X(NETWORK, "it would lose its network on its standby's node")              \
-    X(NOT_BETTER, "its standby's node is no better")                           \
-    X(CAME_FROM, "it came from its standby's node, which is not green")        \
-    X(RATE_LIMIT, "it was moved too often in the last hour")                   \
-    X(FAILED, "it could not be moved")                                         \
-    X(QUEUED, "others go first")
+#define KMR_STAY_REASONS(X)                                             \
+    X(NONE, "nothing is wrong")                                         \
+    X(NONPROMOTABLE, "the VM is non-promotable, so Pacemaker moves it") \
+    X(UNPROTECTED, "the VM has no synchronized standby")                \
+    X(NETWORK, "the standby's node lacks the guest's network")          \
+    X(NOT_BETTER, "the standby's node is no healthier")                 \
+    X(CAME_FROM, "the VM recently left the standby's node")             \
+    X(RATE_LIMIT, "the VM was moved too often in the last hour")        \
+    X(FAILED, "the last move failed")                                   \
+    X(QUEUED, "other VMs move first")
 
 enum kmr_stay {
 #define X(name, text) KMR_STAY_##name,

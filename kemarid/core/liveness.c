@@ -83,7 +83,7 @@ static void check_boots(struct kmr_step *step)
          (inst = record_instance(&step->pair->consensus.record, i)); i++) {
         if (alive_on(inst, event->peer.node) &&
             inst->boot != event->peer.boot) {
-            announce_death(step, inst->id, "its node has booted again");
+            announce_death(step, inst->id, "its node has rebooted");
         }
     }
 }

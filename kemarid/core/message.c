@@ -117,7 +117,8 @@ bool kmr_message_to_event(const struct kmr_msg *msg, const char *node,
     ret_event->type = messages[i].event;
     copy_payload(msg, ret_event);
     if (msg->type == KMR_MSG_HANDOVER) {
-        kmr_text_set(ret_event->reason, sizeof(ret_event->reason), "asked by ");
+        kmr_text_set(ret_event->reason, sizeof(ret_event->reason),
+                     "requested by ");
         /* A standby that Pacemaker promotes sends no reason. */
         kmr_text_add(ret_event->reason, sizeof(ret_event->reason),
                      msg->reason[0] ? "an operator on " : "");

@@ -140,7 +140,7 @@ const char *kmr_move_history_parse(struct kmr_health *health, const char *vm,
     uint64_t stored_boot;
 
     if (!kmr_text_is_name(vm) || strlen(vm) >= sizeof(found.vm)) {
-        return "no VM has such a name";
+        return "invalid VM name";
     }
     text = next_line(text, line, sizeof(line));
     value = text ? value_of(line, "boot") : NULL;
@@ -148,7 +148,7 @@ const char *kmr_move_history_parse(struct kmr_health *health, const char *vm,
         return "damaged";
     }
     if (stored_boot != boot) {
-        return "of another boot";
+        return "written before the last reboot";
     }
     for (;;) {
         text = next_line(text, line, sizeof(line));

@@ -93,7 +93,7 @@ static void report_link_fault(const struct endpoint *endpoint, bool primary,
            " has no network on ");
     append(verdict, endpoint->node, ": ");
     append(verdict, endpoint->nic->bridge, texts[endpoint->nic->link]);
-    append(verdict, "; there: bridge link", "");
+    append(verdict, "; on that node, check: bridge link", "");
 }
 
 /* A result counts only if it belongs to the sender's current session. */

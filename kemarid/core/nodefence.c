@@ -40,7 +40,7 @@ void kmr_fencer_start(struct kmr_fencer *fencer, const char *id, uint64_t boot,
     fencer->present = true;
     fencer->deadline_ms = now_ms + confirm_ms;
     kmr_text_set(fencer->reason, sizeof(fencer->reason),
-                 "its kemarid was asked");
+                 "request sent to the target's kemarid");
 }
 
 bool kmr_fencer_is_finished(const struct kmr_fencer *fencer)
@@ -77,10 +77,10 @@ static bool on_message(struct kmr_fencer *fencer,
         }
         transition(fencer, KMR_FENCER_CONFIRMED,
                    event->now_ms + fencer->leave_ms,
-                   "its kemarid confirmed the end of its QEMUs");
+                   "the target confirmed that its QEMUs have exited");
         return true;
     case KMR_FENCE_REFUSE:
-        fail(fencer, "its kemarid refused: ");
+        fail(fencer, "the target refused: ");
         kmr_text_add(fencer->reason, sizeof(fencer->reason), event->reason);
         return false;
     case KMR_FENCE_REQUEST:
@@ -98,7 +98,7 @@ static void on_seen(struct kmr_fencer *fencer, uint64_t boot)
     switch (fencer->phase) {
     case KMR_FENCER_REQUESTED:
         if (!same) {
-            fail(fencer, "it rebooted before it confirmed anything");
+            fail(fencer, "the target rebooted before it confirmed");
         }
         break;
     case KMR_FENCER_CONFIRMED:
@@ -106,9 +106,10 @@ static void on_seen(struct kmr_fencer *fencer, uint64_t boot)
     case KMR_FENCER_RETURNED:
         if (!same) {
             /* A new boot ID is proof, because no process survives a reboot. */
-            transition(fencer, KMR_FENCER_VERIFIED, 0, "it has rebooted");
+            transition(fencer, KMR_FENCER_VERIFIED, 0,
+                       "the target has rebooted");
         } else if (fencer->phase != KMR_FENCER_CONFIRMED) {
-            fail(fencer, "it is back without having rebooted");
+            fail(fencer, "the target rejoined without a reboot");
         }
         break;
     case KMR_FENCER_VERIFIED:
@@ -123,10 +124,11 @@ static void on_left(struct kmr_fencer *fencer,
 {
     fencer->present = event->present;
     if (fencer->phase == KMR_FENCER_REQUESTED) {
-        fail(fencer, "it left the membership before it confirmed anything");
+        fail(fencer, "the target left the cluster before it confirmed");
     } else if (fencer->phase == KMR_FENCER_CONFIRMED) {
         transition(fencer, KMR_FENCER_SETTLING,
-                   event->now_ms + fencer->settle_ms, "it left the membership");
+                   event->now_ms + fencer->settle_ms,
+                   "the target left the cluster");
     }
 }
 
@@ -134,22 +136,23 @@ static void on_deadline(struct kmr_fencer *fencer, uint64_t now_ms)
 {
     switch (fencer->phase) {
     case KMR_FENCER_REQUESTED:
-        fail(fencer, "its kemarid did not confirm in time");
+        fail(fencer, "the target did not confirm in time");
         break;
     case KMR_FENCER_CONFIRMED:
-        fail(fencer, "its QEMUs have ended, but it is still in the membership");
+        fail(fencer,
+             "the target killed its QEMUs, but is still in the cluster");
         break;
     case KMR_FENCER_SETTLING:
         if (fencer->present) {
             transition(fencer, KMR_FENCER_RETURNED, now_ms + fencer->leave_ms,
-                       "it is in the membership again");
+                       "the target has rejoined the cluster");
         } else {
             transition(fencer, KMR_FENCER_VERIFIED, 0,
-                       "it left the membership");
+                       "the target left the cluster");
         }
         break;
     case KMR_FENCER_RETURNED:
-        fail(fencer, "it came back and does not say that it rebooted");
+        fail(fencer, "the target rejoined, but has not reported a reboot");
         break;
     case KMR_FENCER_VERIFIED:
     case KMR_FENCER_FAILED:
@@ -175,7 +178,7 @@ bool kmr_fencer_step(struct kmr_fencer *fencer,
         break;
     case KMR_FENCER_EVENT_QUIT:
         if (fencer->phase == KMR_FENCER_REQUESTED) {
-            fail(fencer, "its kemarid left the group before it confirmed");
+            fail(fencer, "the target's kemarid left before it confirmed");
         }
         break;
     case KMR_FENCER_EVENT_LEFT:
@@ -241,7 +244,7 @@ static unsigned on_request(struct kmr_fenced *fenced,
         return 0;
     }
     if (fenced->count == KMR_FENCE_IDS_MAX) {
-        return refuse(fenced, event->id, "too many ask for it");
+        return refuse(fenced, event->id, "too many concurrent requests");
     }
     kmr_text_set(fenced->ids[fenced->count++], KMR_UUID_MAX, event->id);
     if (fenced->phase == KMR_FENCED_CONFIRMED) {
@@ -275,7 +278,7 @@ static unsigned on_inhibited(struct kmr_fenced *fenced,
     /* Nothing is killed, and Pacemaker tries its next level. */
     fenced->phase = KMR_FENCED_IDLE;
     fenced->count = 0;
-    return refuse(fenced, fenced->ids[0], "starts could not be barred");
+    return refuse(fenced, fenced->ids[0], "cannot inhibit VM starts");
 }
 
 static unsigned self_fence(struct kmr_fenced *fenced)

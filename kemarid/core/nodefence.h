@@ -68,11 +68,11 @@ bool kmr_fence_action_parse(const char *text,
 /* ---- The requester: one state machine per request ---- */
 
 #define KMR_FENCER_PHASES(X)                                          \
-    X(REQUESTED, "asked")     /* waiting for DONE */                  \
+    X(REQUESTED, "requested") /* waiting for DONE */                  \
     X(CONFIRMED, "confirmed") /* waiting for the target to leave */   \
     X(SETTLING, "settling")   /* waiting for the watchdog timeout */  \
     X(RETURNED, "returned")   /* rejoined; waiting for its boot ID */ \
-    X(VERIFIED, "gone")       /* The fencing has succeeded. */        \
+    X(VERIFIED, "verified")   /* The fencing has succeeded. */        \
     X(FAILED, "failed")       /* See `reason`. */
 enum kmr_fencer_phase {
 #define X(name, text) KMR_FENCER_##name,
@@ -86,11 +86,11 @@ const char *kmr_fencer_phase_text(enum kmr_fencer_phase phase);
 
 #define KMR_FENCER_EVENTS(X)                                                  \
     X(MESSAGE, "message") /* The target has sent `step` for `id`. */          \
-    X(SEEN, "heard")      /* The target has sent any message, from `boot`. */ \
+    X(SEEN, "seen")       /* The target has sent any message, from `boot`. */ \
     X(QUIT, "quit")       /* Its kemarid has left the process group. */       \
     X(LEFT, "left")       /* It left corosync; `present` if it is back. */    \
-    X(REJOINED, "back")   /* It has joined corosync. */                       \
-    X(LOST, "lost")       /* This node has lost corosync. */                  \
+    X(REJOINED, "rejoined") /* It has joined corosync. */                     \
+    X(LOST, "lost")         /* This node has lost corosync. */                \
     X(TICK, "tick")
 enum kmr_fencer_event_type {
 #define X(name, text) KMR_FENCER_EVENT_##name,
@@ -138,12 +138,12 @@ bool kmr_fencer_is_finished(const struct kmr_fencer *fencer);
 
 /* ---- The target: one state machine per kemarid ---- */
 
-#define KMR_FENCED_PHASES(X)                                             \
-    X(IDLE, "free")                                                      \
-    X(INHIBITING, "barring")  /* The inhibit marker is being written. */ \
-    X(KILLING, "ending")      /* The QEMUs are being killed. */          \
-    X(CONFIRMED, "confirmed") /* All are dead, and DONE was sent. */     \
-    X(DOWN, "down")           /* The node is self-fencing. */
+#define KMR_FENCED_PHASES(X)                                               \
+    X(IDLE, "idle")                                                        \
+    X(INHIBITING, "inhibiting") /* The inhibit marker is being written. */ \
+    X(KILLING, "killing")       /* The QEMUs are being killed. */          \
+    X(CONFIRMED, "confirmed")   /* All are dead, and DONE was sent. */     \
+    X(DOWN, "down")             /* The node is self-fencing. */
 enum kmr_fenced_phase {
 #define X(name, text) KMR_FENCED_##name,
     KMR_FENCED_PHASES(X)
@@ -154,12 +154,12 @@ enum kmr_fenced_phase {
 /* Returns the text from the table above, as a static string. */
 const char *kmr_fenced_phase_text(enum kmr_fenced_phase phase);
 
-#define KMR_FENCED_EVENTS(X)                                           \
-    X(REQUEST, "request")  /* with `id`, `action` and `boot` */        \
-    X(INHIBITED, "barred") /* DO_INHIBIT has completed, with `ok`. */  \
-    X(ALL_DEAD, "empty")   /* No QEMU is left. */                      \
-    X(GO, "go")            /* with `id` */                             \
-    X(RESUME, "resume")    /* A restarted kemarid found the marker. */ \
+#define KMR_FENCED_EVENTS(X)                                              \
+    X(REQUEST, "request")     /* with `id`, `action` and `boot` */        \
+    X(INHIBITED, "inhibited") /* DO_INHIBIT has completed, with `ok`. */  \
+    X(ALL_DEAD, "all dead")   /* No QEMU is left. */                      \
+    X(GO, "go")               /* with `id` */                             \
+    X(RESUME, "resume")       /* A restarted kemarid found the marker. */ \
     X(TICK, "tick")
 enum kmr_fenced_event_type {
 #define X(name, text) KMR_FENCED_EVENT_##name,

@@ -55,7 +55,7 @@ void kmr_nonpromotable_check_start(struct kmr_step *step,
     if (blocker == KMR_BLOCKER_UNMANAGED) {
         kmr_step_set_failure(pair, pair->reason_code, pair->reason);
     } else {
-        kmr_step_set_failure(pair, KMR_REASON_OTHER, "it runs on ");
+        kmr_step_set_failure(pair, KMR_REASON_OTHER, "the VM already runs on ");
         kmr_text_add(pair->failure, sizeof(pair->failure), owner->node);
     }
     pair->failure_ms = step->event->now_ms + KMR_FAILURE_MS;
@@ -74,7 +74,7 @@ void kmr_nonpromotable_migrate_to(struct kmr_step *step)
         /* Once the handover has begun, it can't be cancelled. */
         if (pair->phase != KMR_PHASE_HANDING_OVER &&
             pair->phase != KMR_PHASE_HANDED_OVER) {
-            kmr_owner_migration_failed(step, "not done in time");
+            kmr_owner_migration_failed(step, "the migration timed out");
         }
         return;
     }
@@ -82,13 +82,13 @@ void kmr_nonpromotable_migrate_to(struct kmr_step *step)
         return; /* The request is a duplicate. */
     }
     if (!pair->nonpromotable) {
-        reason = "it has a standby: use a handover";
+        reason = "the resource is promotable; use a handover";
     } else if (!kmr_pair_owns(pair) || pair->phase == KMR_PHASE_SHUTTING_DOWN) {
-        reason = "it does not run here";
+        reason = "the VM does not run on this node";
     } else if (pair->moving_to[0] != '\0') {
-        reason = "another migration is under way";
+        reason = "another migration is in progress";
     } else if (!peer || !peer->present) {
-        reason = "no kemarid of the target is in the group";
+        reason = "kemarid is offline on the target node";
     }
     if (reason) {
         /* A migration that is already in progress continues. */
@@ -110,7 +110,8 @@ void kmr_nonpromotable_invite_target(struct kmr_step *step)
         return;
     }
     if (!peer || !peer->present) {
-        kmr_owner_migration_failed(step, "the target left the group");
+        kmr_owner_migration_failed(step,
+                                   "kemarid went offline on the target node");
     } else if (pair->quorate && pair->synced && pair->claim == KMR_CLAIM_NONE &&
                pair->command == KMR_COMMAND_NONE) {
         kmr_owner_invite(step, peer);
@@ -126,7 +127,7 @@ bool kmr_nonpromotable_reconcile_standby(struct kmr_step *step)
     }
     if (pair->phase != KMR_PHASE_PROTECTED) {
         if (pair->moving_to[0] == '\0') {
-            kmr_owner_lost_candidate(step, "no migration wants it");
+            kmr_owner_lost_candidate(step, "no migration is pending");
             return true;
         }
         return false;
@@ -136,12 +137,13 @@ bool kmr_nonpromotable_reconcile_standby(struct kmr_step *step)
             pair->command == KMR_COMMAND_NONE) {
             kmr_owner_hand_over(step, "migrated by Pacemaker");
             if (pair->phase == KMR_PHASE_PROTECTED) {
-                kmr_owner_migration_failed(step, "it can't be handed over");
+                kmr_owner_migration_failed(step,
+                                           "the guest cannot be handed over");
             }
         }
         return true;
     }
-    kmr_owner_drop_standby(step, "no migration wants it");
+    kmr_owner_drop_standby(step, "no migration is pending");
     return true;
 }
 

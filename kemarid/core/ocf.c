@@ -41,7 +41,7 @@ int kmr_ocf_start(const struct kmr_pair *pair, char *ret_reason)
 int kmr_ocf_stop(const struct kmr_pair *pair, char *ret_reason)
 {
     if (kmr_phase_has_qemu(pair->phase)) {
-        set_reason(ret_reason, "QEMU is not dead yet: ", pair->reason);
+        set_reason(ret_reason, "QEMU has not exited yet: ", pair->reason);
         return KMR_OCF_PENDING;
     }
     return KMR_OCF_SUCCESS;
@@ -57,7 +57,7 @@ int kmr_ocf_promote(const struct kmr_pair *pair, char *ret_reason)
         return KMR_OCF_ERR_GENERIC;
     }
     if (pair->want != KMR_WANT_PROMOTED) {
-        set_reason(ret_reason, "overtaken by another action", "");
+        set_reason(ret_reason, "superseded by another action", "");
         return KMR_OCF_ERR_GENERIC;
     }
     set_reason(ret_reason,
@@ -99,7 +99,7 @@ int kmr_ocf_migrate_to(const struct kmr_pair *pair, const char *instance,
             kmr_text_equal(record->owner.node, target)) {
             return KMR_OCF_SUCCESS;
         }
-        set_reason(ret_reason, "not migrated: it was stopped, or runs on ",
+        set_reason(ret_reason, "not migrated: the VM was stopped, or runs on ",
                    record->owner.node);
         return KMR_OCF_ERR_GENERIC;
     }
@@ -160,7 +160,7 @@ static int monitor_promoted(const struct kmr_pair *pair, char *ret_reason)
 static int monitor_unpromoted(const struct kmr_pair *pair, char *ret_reason)
 {
     set_reason(ret_reason,
-               pair->phase == KMR_PHASE_SYNCHRONIZED ? "" : "not in step: ",
+               pair->phase == KMR_PHASE_SYNCHRONIZED ? "" : "not in sync: ",
                pair->reason);
     return KMR_OCF_SUCCESS;
 }

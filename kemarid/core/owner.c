@@ -56,7 +56,7 @@ void kmr_owner_lost_candidate(struct kmr_step *step, const char *reason)
 
     kmr_text_set(effect->id, sizeof(effect->id), pair->peer);
     kmr_text_set(effect->reason, sizeof(effect->reason),
-                 "given up by the owner");
+                 "the primary dropped this standby");
     pair->failures++;
     pair->retry_ms = now_ms + KMR_BACKOFF_MIN_MS / 2;
     if (peer) {
@@ -66,9 +66,10 @@ void kmr_owner_lost_candidate(struct kmr_step *step, const char *reason)
     kmr_text_add(text, sizeof(text), ": ");
     kmr_text_add(text, sizeof(text), reason);
     if (strstr(reason, NO_ANSWER)) {
-        kmr_text_add(text, sizeof(text), "; does a firewall shut that port?");
+        kmr_text_add(text, sizeof(text), "; does a firewall block that port?");
     } else if (strstr(reason, OTHER_SIZE)) {
-        kmr_text_add(text, sizeof(text), "; there: qemu-img resize");
+        kmr_text_add(text, sizeof(text),
+                     "; on that node, run: qemu-img resize");
     }
     kmr_owner_forget_candidate(pair);
     pair->command = KMR_COMMAND_NONE;
@@ -158,7 +159,7 @@ void kmr_owner_hand_over(struct kmr_step *step, const char *reason)
         pair->logged_blocker = blocker;
         kmr_text_add(text, sizeof(text),
                      blocker == KMR_BLOCKER_NOT_STANDBY
-                         ? "no standby is in step"
+                         ? "no standby is in sync"
                          : kmr_blocker_text(blocker));
         kmr_step_log(step, text);
         return;
@@ -173,7 +174,7 @@ void kmr_owner_invite(struct kmr_step *step, const struct kmr_peer *peer)
 {
     struct kmr_pair *pair = step->pair;
     struct kmr_effect *effect;
-    char text[KMR_REASON_MAX] = "a standby is started on ";
+    char text[KMR_REASON_MAX] = "starting a standby on ";
 
     kmr_text_set(pair->peer, sizeof(pair->peer), step->event->fresh);
     kmr_text_set(pair->peer_node, sizeof(pair->peer_node), peer->node);

@@ -51,11 +51,12 @@ static void on_released(struct kmr_step *step)
     if (pair->overloaded) {
         pair->overloaded = false;
         pair->retry_ms = step->event->now_ms + KMR_OVERLOAD_MS;
-        kmr_step_transition(step, KMR_PHASE_DEGRADED,
-                            "overload: runs on without a standby for a minute");
+        kmr_step_transition(
+            step, KMR_PHASE_DEGRADED,
+            "overload: continuing without a standby for a minute");
     } else {
         kmr_step_transition(step, KMR_PHASE_DEGRADED,
-                            "runs on without a standby");
+                            "continuing without a standby");
     }
 }
 
@@ -71,7 +72,8 @@ void kmr_owner_on_done(struct kmr_step *step)
         }
         if (event->done.ok) {
             kmr_step_effect(step, KMR_EFFECT_PERSIST);
-            kmr_step_transition(step, KMR_PHASE_DEGRADED, "the guest boots");
+            kmr_step_transition(step, KMR_PHASE_DEGRADED,
+                                "the guest is booting");
         } else {
             kmr_owner_boot_failed(step, event->reason);
         }
@@ -179,11 +181,12 @@ static bool handle_stale_sync(struct kmr_step *step)
         return false;
     }
     if (pair->phase == KMR_PHASE_INVITING) {
-        kmr_owner_lost_candidate(step, "the one before is still followed");
+        kmr_owner_lost_candidate(
+            step, "QEMU still replicates to the previous standby");
     }
     pair->retry_ms = 0;
     kmr_step_transition(step, KMR_PHASE_HOLDING,
-                        "follows a standby that was given up");
+                        "QEMU replicates to a standby that was dropped");
     return true;
 }
 
@@ -271,7 +274,7 @@ void kmr_owner_on_engine(struct kmr_step *step)
             pair->overloaded = true;
         } else if (pair->phase == KMR_PHASE_PROTECTED &&
                    standby_timed_out(pair, event)) {
-            enter_holding(step, "nothing is heard of the standby's node");
+            enter_holding(step, "no heartbeat from the standby's node");
         }
         break;
     case KMR_ENGINE_HOLDING:
@@ -304,11 +307,11 @@ void kmr_owner_on_engine(struct kmr_step *step)
         if (pair->phase == KMR_PHASE_PROTECTED) {
             /* The command timed out, but has now frozen the guest. */
             kmr_step_transition(step, KMR_PHASE_HANDING_OVER,
-                                "late, all the same");
+                                "a delayed handover command took effect");
         }
         if (pair->phase == KMR_PHASE_HANDING_OVER) {
             kmr_step_transition(step, KMR_PHASE_HANDED_OVER,
-                                "frozen, the standby has all of it");
+                                "the standby has the final checkpoint");
             kmr_step_set_timeout(step, pair->timeouts.handover_ms);
             effect = kmr_step_effect(step, KMR_EFFECT_FROZEN);
             kmr_text_set(effect->id, sizeof(effect->id), pair->instance);

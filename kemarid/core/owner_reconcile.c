@@ -78,11 +78,11 @@ static void reconcile_candidate(struct kmr_step *step)
         return;
     }
     if (pair->peer_node[0] != '\0' && (!peer || !peer->present)) {
-        kmr_owner_lost_candidate(step, "its node left the group");
+        kmr_owner_lost_candidate(step, "its kemarid went offline");
     } else if (kmr_step_expired(step)) {
         kmr_owner_lost_candidate(step, pair->phase == KMR_PHASE_INVITING
                                            ? "not ready in time"
-                                           : "not in step in time");
+                                           : "the synchronization stalled");
     }
 }
 
@@ -99,7 +99,7 @@ static void reconcile_in_sync(struct kmr_step *step)
         if (pair->engine == KMR_ENGINE_PROTECTED) {
             pair->retry_ms = 0;
             kmr_step_transition(step, KMR_PHASE_PROTECTED,
-                                "the record says paired: output is released");
+                                "the standby is recorded; output is released");
         } else if (pair->command == KMR_COMMAND_NONE && pair->retry_ms == 0) {
             kmr_step_command(step, KMR_COMMAND_CONFIRM,
                              kmr_step_next_generation(step));
@@ -114,7 +114,7 @@ static void reconcile_in_sync(struct kmr_step *step)
          * without that node could never be superseded. */
         pair->retry_ms = 0;
         kmr_step_transition(step, KMR_PHASE_HOLDING,
-                            "it is not known where its standby is");
+                            "the standby's node is unknown");
         return;
     }
     blocker = kmr_claim_blocker(pair, KMR_CLAIM_PAIR);
@@ -212,7 +212,7 @@ static void reconcile_claimed(struct kmr_step *step)
                                      blocker == KMR_BLOCKER_EARLIER_ALIVE)) {
             return;
         }
-        reason = "the storage has reserved the disks for it";
+        reason = "this node has reserved the disks";
     } else if (blocker != KMR_BLOCKER_NONE) {
         kmr_claim_report_blocker(step, KMR_CLAIM_TAKEOVER, blocker);
         return;
@@ -220,7 +220,7 @@ static void reconcile_claimed(struct kmr_step *step)
         if (pair->command != KMR_COMMAND_NONE) {
             return; /* A QUERY about the stream is still pending. */
         }
-        reason = "it has disks of its own";
+        reason = "replicated disks need no fencing";
     }
     kmr_step_transition(step, KMR_PHASE_TAKING_OVER, reason);
     kmr_step_set_timeout(step, KMR_COMMAND_TIMEOUT_MS);
@@ -241,7 +241,7 @@ static void reconcile_handover(struct kmr_step *step)
     } else if (!peer || !peer->up) {
         reason = "the standby's node died in the handover";
     } else if (kmr_step_expired(step)) {
-        reason = "the handover led to nothing";
+        reason = "the handover timed out";
     }
     if (reason) {
         pair->retry_ms = 0;

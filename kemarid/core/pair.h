@@ -46,13 +46,13 @@ enum kmr_want {
 const char *kmr_want_text(enum kmr_want want);
 
 /* The changes of the ownership record that a node can propose (R4). */
-#define KMR_CLAIMS(X)        \
-    X(NONE, "none")          \
-    X(BOOT, "boot")          \
-    X(PAIR, "pair")          \
-    X(DEGRADED, "go solo")   \
-    X(TAKEOVER, "take over") \
-    X(DOWN, "down")          \
+#define KMR_CLAIMS(X)             \
+    X(NONE, "none")               \
+    X(BOOT, "boot")               \
+    X(PAIR, "record the standby") \
+    X(DEGRADED, "run degraded")   \
+    X(TAKEOVER, "take over")      \
+    X(DOWN, "record the stop")    \
     X(VOTERS, "change the voters")
 enum kmr_claim {
 #define X(name, text) KMR_CLAIM_##name,

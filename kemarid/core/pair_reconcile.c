@@ -29,8 +29,9 @@ static void warn_of_duplicate(struct kmr_pair *pair)
 
     pair->duplicate_warning[0] = '\0';
     if (node) {
-        kmr_text_set(pair->duplicate_warning, sizeof(pair->duplicate_warning),
-                     "DANGER: somebody started it a second time; at once, on ");
+        kmr_text_set(
+            pair->duplicate_warning, sizeof(pair->duplicate_warning),
+            "DANGER: the VM was started a second time; run at once on ");
         kmr_text_add(pair->duplicate_warning, sizeof(pair->duplicate_warning),
                      node);
         kmr_text_add(pair->duplicate_warning, sizeof(pair->duplicate_warning),
@@ -163,7 +164,8 @@ static void reconcile_adopting(struct kmr_step *step)
 
     if (pair->shutting_down &&
         step->event->now_ms >= pair->shutdown_deadline_ms) {
-        kmr_owner_stop_vm(step, "it was to power off, and does not answer");
+        kmr_owner_stop_vm(step,
+                          "QEMU did not respond before the shutdown timeout");
         return;
     }
     /* The other nodes may have a newer record, or the only one if our state
@@ -179,7 +181,8 @@ static void reconcile_adopting(struct kmr_step *step)
                !kmr_inst_is(&record->owner, pair->instance) &&
                !kmr_inst_is(&record->standby, pair->instance) &&
                step->event->now_ms >= pair->since_ms + KMR_ADOPT_MS) {
-        kmr_step_kill(step, "no record names it, and it does not answer");
+        kmr_step_kill(
+            step, "QEMU is not in the ownership record, and does not respond");
     } else if (pair->command == KMR_COMMAND_NONE &&
                (pair->deadline_ms == 0 || kmr_step_expired(step))) {
         kmr_step_command(step, KMR_COMMAND_QUERY, 0);

@@ -173,7 +173,8 @@ static void on_demote(struct kmr_step *step)
         return;
     }
     if (!step->event->demote.hand_over && !step->event->demote.mistaken) {
-        kmr_guest_shutdown_begin(step, "demoted by Pacemaker, nobody promoted");
+        kmr_guest_shutdown_begin(
+            step, "demoted by Pacemaker, and no other node is promoted");
     }
     /*
      * Otherwise the guest is handed over once it is protected, with retries. We
@@ -205,7 +206,7 @@ static void on_adopt(struct kmr_step *step)
         return;
     }
     kmr_text_set(pair->instance, sizeof(pair->instance), step->event->adopt.id);
-    kmr_step_transition(step, KMR_PHASE_ADOPTING, "found running");
+    kmr_step_transition(step, KMR_PHASE_ADOPTING, "found a running QEMU");
 }
 
 static void on_done(struct kmr_step *step)

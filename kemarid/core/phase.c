@@ -85,14 +85,14 @@ static bool is_owner(const struct kmr_pair *pair)
 static const char *check_degraded(const struct kmr_pair *pair)
 {
     return !is_owner(pair) ? "the record names another owner"
-           : pair->peer[0] ? "it has a standby"
+           : pair->peer[0] ? "a standby is still set"
                            : NULL;
 }
 
 static const char *check_candidate(const struct kmr_pair *pair)
 {
     return !is_owner(pair)  ? "the record names another owner"
-           : !pair->peer[0] ? "it has no standby"
+           : !pair->peer[0] ? "no standby is set"
                             : NULL;
 }
 
@@ -115,13 +115,13 @@ static const char *check_taking_over(const struct kmr_pair *pair)
 
 static const char *check_standby(const struct kmr_pair *pair)
 {
-    return is_owner(pair) ? "the record names it the owner" : NULL;
+    return is_owner(pair) ? "the record names the standby as owner" : NULL;
 }
 
 const char *kmr_phase_check_invariant(const struct kmr_pair *pair)
 {
     if (kmr_phase_has_qemu(pair->phase) && !pair->instance[0]) {
-        return "it has no instance";
+        return "no instance is set";
     }
     switch (pair->phase) {
     case KMR_PHASE_DEGRADED:

@@ -67,7 +67,7 @@ bool kmr_placement_replace_standby(struct kmr_step *step)
     uint64_t delay_ms = KMR_REPLACE_MIN_MS;
 
     if (pair->replacing) {
-        kmr_owner_drop_standby(step, "a better node is there");
+        kmr_owner_drop_standby(step, "a healthier node is available");
         return true;
     }
     if (pair->replace_ms != 0 && now_ms >= pair->replace_ms) {
@@ -83,7 +83,7 @@ bool kmr_placement_replace_standby(struct kmr_step *step)
     kmr_text_add(text, sizeof(text), pair->peer_node);
     kmr_text_add(text, sizeof(text), ", which is ");
     kmr_text_add(text, sizeof(text), kmr_color_text(standby->color));
-    kmr_text_add(text, sizeof(text), ", makes way for one on ");
+    kmr_text_add(text, sizeof(text), ", is replaced by one on ");
     kmr_text_add(text, sizeof(text), better->node);
     kmr_step_log(step, text);
     for (unsigned i = 0; i < pair->replaced && delay_ms < KMR_REPLACE_MAX_MS;

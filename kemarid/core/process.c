@@ -83,7 +83,7 @@ static enum kmr_process_action on_timer(struct kmr_process *process,
     }
     if (process->stage == KMR_PROCESS_PERSISTING) {
         process->stage = KMR_PROCESS_ACTIVE; /* The pair will send a KILL. */
-        *ret_reason = "its state file can't be written";
+        *ret_reason = "cannot write the VM's state file";
         return KMR_PROCESS_REPORT_FAILURE;
     }
     return KMR_PROCESS_DO_NOTHING;
@@ -118,7 +118,7 @@ static enum kmr_process_action on_reply(struct kmr_process *process,
         return request_kill(process, event);
     }
     if (ok && !event->exists) {
-        *ret_reason = "no process of the domain found";
+        *ret_reason = "cannot find the domain's QEMU process";
         return KMR_PROCESS_REPORT_FAILURE;
     }
     if (ok && process->guest) {

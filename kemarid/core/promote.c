@@ -70,13 +70,13 @@ static bool cannot_be_promoted(const struct kmr_pair *pair,
     if (pair->consensus.record.replicated &&
         pair->consensus.record.mode == KMR_MODE_DEGRADED) {
         kmr_text_set(ret_reason, KMR_REASON_MAX,
-                     "it runs without a standby on ");
+                     "the VM runs without a standby on ");
         kmr_text_add(ret_reason, KMR_REASON_MAX, owner->node);
         return true;
     }
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
         if (&pair->peers[i] != owner_peer && has_qemu(&pair->peers[i])) {
-            kmr_text_set(ret_reason, KMR_REASON_MAX, "it runs on ");
+            kmr_text_set(ret_reason, KMR_REASON_MAX, "the VM already runs on ");
             kmr_text_add(ret_reason, KMR_REASON_MAX, owner->node);
             kmr_text_add(ret_reason, KMR_REASON_MAX, ", and its standby on ");
             kmr_text_add(ret_reason, KMR_REASON_MAX, pair->peers[i].node);

@@ -83,25 +83,25 @@ struct kmr_record {
  */
 #define KMR_BLOCKERS(X)                                                   \
     X(NONE, "allowed")                                                    \
-    X(NO_MAJORITY, "no majority of the voters is in the group")           \
+    X(NO_MAJORITY, "no majority of the voters is online")                 \
     X(NOT_SYNCED, "not every kemarid of the cluster has reported yet")    \
-    X(UNMANAGED, "a domain of this name that is not Kemari's runs")       \
+    X(UNMANAGED, "an unmanaged domain of this name runs")                 \
     X(OWNER_ALIVE, "the owner is not confirmed dead")                     \
     X(EARLIER_ALIVE, "an earlier owner is not confirmed dead")            \
     X(STANDBY_ALIVE, "the standby is not confirmed dead")                 \
     X(STALE, "this node's disks are stale")                               \
     X(NOT_ORIGIN, "this node is not the origin of the disks")             \
-    X(NOT_SHARED, "it had disks=own, and the resource does not say so")   \
+    X(NOT_SHARED, "the VM last ran with replicated disks")                \
     X(UNUSABLE, "this node's images can't be used")                       \
-    X(CHANGED, "this node's images are not those that the VM left")       \
+    X(CHANGED, "this node's images were changed outside Kemari")          \
     X(EMPTY, "this node's images are empty")                              \
     X(OUTDATED, "this node's replica is older than the VM's last state")  \
     X(OTHER_VM, "the XML's <uuid> is not that of the VM in the replicas") \
     X(CONFLICT, "another node may have the better replica")               \
-    X(NODE_OFFLINE, "a node that is away may have the better replica")    \
+    X(NODE_OFFLINE, "an offline node may have the better replica")        \
     X(UNINSPECTED, "the replicas are being inspected")                    \
     X(NOT_OWNER, "this instance is not the owner")                        \
-    X(NOT_STANDBY, "this instance is not the synchronised standby")       \
+    X(NOT_STANDBY, "this instance is not the synchronized standby")       \
     X(TOO_MANY_OWNERS, "too many earlier owners are not confirmed dead")
 
 enum kmr_blocker {

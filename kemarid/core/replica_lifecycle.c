@@ -108,7 +108,7 @@ static void open_to_boot(struct kmr_step *step)
                                    : ours->meta;
 
     if (kmr_replica_fingerprint(ours) != pair->disks.boot.fingerprint) {
-        fail_start(step, "its images changed while the boot was agreed");
+        fail_start(step, "the disk images changed just before the boot");
         return;
     }
     meta.history[0].epoch = data->epoch;
@@ -343,7 +343,7 @@ static void reconcile_damage(struct kmr_step *step)
     if (meta->open && meta->tainted && disks->damage != KMR_DAMAGE_WRITTEN) {
         disks->damage = KMR_DAMAGE_WRITTEN; /* kemarid was restarted. */
         kmr_text_set(disks->problem, sizeof(disks->problem),
-                     "another process wrote to its images");
+                     "another process wrote to the VM's images");
     }
     if (disks->damage == KMR_DAMAGE_NONE || !in_use) {
         return;

@@ -26,7 +26,7 @@ void kmr_standby_on_invite(struct kmr_step *step)
     char text[KMR_REASON_MAX] = "invited by ";
 
     if (pair->leaving) {
-        refuse(step, event->invite.standby, "its kemarid ends");
+        refuse(step, event->invite.standby, "its kemarid is shutting down");
         return;
     }
     if (pair->want == KMR_WANT_STOPPED && !event->invite.migration) {
@@ -35,24 +35,26 @@ void kmr_standby_on_invite(struct kmr_step *step)
         return;
     }
     if (kmr_phase_has_qemu(pair->phase)) {
-        refuse(step, event->invite.standby, "another QEMU is still there");
+        refuse(step, event->invite.standby,
+               "its previous QEMU has not exited yet");
         return;
     }
     if (pair->claim != KMR_CLAIM_NONE) {
-        refuse(step, event->invite.standby, "a claim is under way there");
+        refuse(step, event->invite.standby,
+               "it has an ownership change in progress");
         return;
     }
     if (!kmr_inst_is(&pair->consensus.record.owner, event->invite.owner) ||
         pair->consensus.record.mode != KMR_MODE_DEGRADED ||
         pair->consensus.record.owner.dead) {
         refuse(step, event->invite.standby,
-               "the inviter is not the owner there");
+               "its record does not name the sender as owner");
         return;
     }
     if (pair->disks.replicated && !pair->consensus.record.replicated &&
         !event->invite.migration) {
         refuse(step, event->invite.standby,
-               "the guest was booted without disks=own: restart it");
+               "the guest was booted without disks=replicated: restart it");
         return;
     }
     pair->nonpromotable = event->invite.migration;
@@ -87,7 +89,8 @@ void kmr_standby_on_done(struct kmr_step *step)
             return;
         }
         kmr_step_effect(step, KMR_EFFECT_PERSIST);
-        kmr_step_transition(step, KMR_PHASE_STANDBY_PREPARING, "QEMU waits");
+        kmr_step_transition(step, KMR_PHASE_STANDBY_PREPARING,
+                            "QEMU has started");
         kmr_step_command(step, KMR_COMMAND_PREPARE,
                          kmr_step_next_generation(step));
     } else if (pair->phase == KMR_PHASE_STANDBY_PREPARING &&
@@ -96,7 +99,8 @@ void kmr_standby_on_done(struct kmr_step *step)
             kmr_standby_abort(step, event->reason);
             return;
         }
-        kmr_step_transition(step, KMR_PHASE_STANDBY_READY, "listens");
+        kmr_step_transition(step, KMR_PHASE_STANDBY_READY,
+                            "listening for the primary");
         pair->disks.inconsistent = pair->consensus.record.replicated;
         kmr_step_set_timeout(step, pair->timeouts.standby_ready_ms);
         effect = kmr_step_effect(step, KMR_EFFECT_READY);
@@ -113,7 +117,7 @@ void kmr_standby_on_engine(struct kmr_step *step)
     case KMR_ENGINE_SYNCING:
         if (pair->phase == KMR_PHASE_STANDBY_READY) {
             kmr_step_transition(step, KMR_PHASE_STANDBY_SYNCING,
-                                "receives RAM");
+                                "receiving memory");
             kmr_step_begin_sync(step);
         }
         break;
@@ -141,7 +145,7 @@ void kmr_standby_on_engine(struct kmr_step *step)
     case KMR_ENGINE_FAILED:
         kmr_standby_abort(step, event->reason[0] != '\0'
                                     ? event->reason
-                                    : "the engine gave up");
+                                    : "replication failed in QEMU");
         break;
     case KMR_ENGINE_NONE:
     case KMR_ENGINE_PREPARING:
@@ -169,7 +173,7 @@ void kmr_standby_become_owner(struct kmr_step *step)
     step->pair->disks.has_reservation = false;
     kmr_step_effect(step, KMR_EFFECT_PERSIST);
     kmr_step_transition(step, KMR_PHASE_CLAIMED,
-                        "the record names it the owner");
+                        "this instance is now the owner");
 }
 
 /* Returns why the standby should claim a takeover now, or NULL. */
@@ -187,10 +191,10 @@ static const char *takeover_reason(struct kmr_step *step)
         return "the owner has handed over";
     }
     if (pair->takeover_requested) {
-        return "it was asked to";
+        return "a takeover was requested";
     }
     if (kmr_disks_owner_unreachable(step)) {
-        return "the owner's node has vanished";
+        return "the owner's node is unreachable";
     }
     /* While the stream is alive, so is the guest. Corosync on the owner's node
      * may just be restarting for an update. */
@@ -201,7 +205,7 @@ static const char *takeover_reason(struct kmr_step *step)
         return "the owner's node left the cluster";
     }
     if (step->event->now_ms >= due_ms) {
-        return "the owner is silent";
+        return "the owner sends no checkpoints";
     }
     pair->deadline_ms = due_ms;
     return NULL;
@@ -232,7 +236,7 @@ static void reconcile_unpaired(struct kmr_step *step)
     struct kmr_pair *pair = step->pair;
 
     if (pair->consensus.record.owner.dead || kmr_step_expired(step)) {
-        kmr_standby_abort(step, "its copy was never recorded as in step");
+        kmr_standby_abort(step, "this standby was never recorded as in sync");
     } else if (pair->phase == KMR_PHASE_PRIMARY_LOST &&
                pair->deadline_ms == 0) {
         kmr_step_set_timeout(step, KMR_ORPHAN_TIMEOUT_MS);
@@ -247,7 +251,7 @@ void kmr_standby_reconcile(struct kmr_step *step)
         if (has_checkpoint(pair) && !pair->consensus.record.owner.dead) {
             kmr_standby_become_owner(step);
         } else {
-            kmr_step_kill(step, "owner by record, but not in step");
+            kmr_step_kill(step, "recorded as owner, but has no checkpoint");
         }
         return;
     }
@@ -256,7 +260,7 @@ void kmr_standby_reconcile(struct kmr_step *step)
         return;
     }
     if (!kmr_inst_is(&pair->consensus.record.owner, pair->peer)) {
-        kmr_step_kill(step, "its owner is the owner no more");
+        kmr_step_kill(step, "its primary is no longer the owner");
         return;
     }
     if (has_checkpoint(pair)) {
@@ -275,7 +279,7 @@ void kmr_standby_reconcile(struct kmr_step *step)
             pair->loading = true;
             kmr_step_set_timeout(step, KMR_LOAD_MS);
         } else if (kmr_step_expired(step)) {
-            kmr_standby_abort(step, "never became synchronised");
+            kmr_standby_abort(step, "timed out loading the first checkpoint");
         }
     } else if (pair->consensus.record.owner.dead) {
         kmr_step_kill(step, "the primary died before the first checkpoint");
@@ -284,6 +288,6 @@ void kmr_standby_reconcile(struct kmr_step *step)
         /* An owner whose kemarid was restarted has forgotten this standby. */
         kmr_standby_abort(step, "another standby is recorded");
     } else if (kmr_step_expired(step) && pair->command == KMR_COMMAND_NONE) {
-        kmr_standby_abort(step, "no stream in time");
+        kmr_standby_abort(step, "timed out waiting for the primary's stream");
     }
 }

@@ -115,7 +115,7 @@ void kmr_state_explain_no_standby(const char *vm, enum kmr_phase phase,
         kmr_text_add(ret_text, size, node);
         kmr_text_add(ret_text, size,
                      kmr_state_of_owner(phase, true) == KMR_STATE_SYNCING
-                         ? ", its standby is not in step yet: "
+                         ? ", its standby is not in sync yet: "
                          : " without a standby: ");
     }
     kmr_text_add(ret_text, size, reason);

@@ -44,16 +44,16 @@ static void explain_alive(const struct kmr_pair *pair, enum kmr_blocker blocker,
     bool standby = blocker == KMR_BLOCKER_STANDBY_ALIVE;
 
     if (kmr_text_equal(node, pair->node) || (peer && peer->present)) {
-        append(text, standby ? "its standby on " : "its QEMU on ", node);
-        append(text, " is not dead yet", "");
+        append(text, standby ? "the standby on " : "the QEMU on ", node);
+        append(text, " has not exited yet", "");
         return;
     }
-    append(text, node, standby ? " had its standby" : " ran it");
+    append(text, node, standby ? " had the standby" : " ran the VM");
     if (peer && peer->up) {
         append(text, " and has no kemarid; on ", node);
         append(text, ": systemctl start kemarid", "");
     } else {
-        append(text, " and is not confirmed dead; if that node is off: ", "");
+        append(text, " and is not fenced; if that node is off, run: ", "");
         append(text, "pcs stonith confirm ", node);
     }
 }
@@ -77,22 +77,25 @@ static void explain_no_majority(const struct kmr_pair *pair, char *text)
         }
     }
     if (!missing || online + 1 <= voters / 2) {
-        append(text, "most of the nodes are away: pcs cluster start --all", "");
+        append(text, "most nodes are offline; run: pcs cluster start --all",
+               "");
         return;
     }
     peer = kmr_pair_peer(pair, missing);
     append(text, "no majority without ", missing);
     if (peer && peer->up) {
-        append(text, "'s kemarid; there: systemctl start kemarid", "");
+        append(text, "'s kemarid; on that node, run: systemctl start kemarid",
+               "");
     } else if (voters == 2 && peer && peer->fenced_boot != 0 &&
                kmr_consensus_unprobed_peer(&pair->consensus)) {
         append(text,
-               ", which may know better, and is off; if nothing of it runs: "
+               ", which is off but may be ahead; if the VM runs nowhere: "
                "kemarictl force-boot ",
                pair->vm);
         append(text, " --accept-data-loss", "");
     } else if (voters == 2) {
-        append(text, "; if that node is off: pcs stonith confirm ", missing);
+        append(text, "; if that node is off, run: pcs stonith confirm ",
+               missing);
     } else {
         append(text, ": pcs cluster start ", missing);
     }
@@ -133,15 +136,16 @@ static void explain_stale(const struct kmr_pair *pair, char *text)
         explain_alive(pair, KMR_BLOCKER_OWNER_ALIVE, text);
         return;
     }
-    append(text, "its newest disks are on ", record->owner.node);
+    append(text, "the current replica is on ", record->owner.node);
     if (record->standby.node[0] != '\0') {
         append(text, " and ", record->standby.node);
         online |= is_up(pair, record->standby.node);
     }
     if (online) {
-        append(text, "; Pacemaker has to start it there", "");
+        append(text, "; Pacemaker must start the VM there", "");
     } else {
-        append(text, "; if they are lost for ever: kemarictl force-boot ",
+        append(text,
+               "; if that data is permanently lost, run: kemarictl force-boot ",
                pair->vm);
     }
 }
@@ -169,19 +173,19 @@ void kmr_wait_reason_format(const struct kmr_pair *pair, enum kmr_claim claim,
     case KMR_BLOCKER_UNMANAGED:
         append(ret_text, kmr_blocker_text(blocker), " on ");
         append(ret_text, unmanaged ? unmanaged : "another node",
-               "; there: virsh shutdown ");
+               "; on that node, run: virsh shutdown ");
         append(ret_text, pair->vm, "");
         break;
     case KMR_BLOCKER_STALE:
         explain_stale(pair, ret_text);
         break;
     case KMR_BLOCKER_NOT_ORIGIN:
-        append(ret_text, "the first boot has to be on its origin, ",
+        append(ret_text, "the first boot must be on the origin node, ",
                pair->disks.origin);
         break;
     case KMR_BLOCKER_NOT_SHARED:
         append(ret_text, kmr_blocker_text(blocker),
-               ": set disks=own; if the nodes share them now: ");
+               ": set disks=replicated; if the disks are shared now, run: ");
         append(ret_text, "kemarictl force-boot ", pair->vm);
         break;
     case KMR_BLOCKER_UNUSABLE:
@@ -230,12 +234,11 @@ void kmr_wait_reason_no_standby(struct kmr_pair *pair)
     /* With replicated disks, the node that is present may only be a voter. */
     if (present &&
         !(offline && kmr_text_equal(offline->node, pair->disks.last_node))) {
-        append(text,
-               "Pacemaker has not started it on another one; see pcs status",
+        append(text, "the resource is started on no other node; see pcs status",
                "");
     } else if (offline->up) {
         append(text, offline->node,
-               " has no kemarid; there: systemctl start kemarid");
+               " has no kemarid; on that node, run: systemctl start kemarid");
     } else {
         append(text, "pcs cluster start ", offline->node);
     }

@@ -58,9 +58,9 @@
     X(INPUT, "input")   /* frames that arrived for a dead QEMU's guest */ \
     X(HEALTH, "health") /* the hardware health of the sender */           \
     X(MOVING, "moving") /* the announcement of a move (health.h) */       \
-    X(DOCTOR_REQUEST, "examine") /* for `kemarictl doctor` */             \
-    X(DOCTOR_REPLY, "found")     /* a node's findings */                  \
-    X(VERIFY, "verify")          /* for the primary `id`; since version 12 */
+    X(DOCTOR_REQUEST, "doctor-request") /* for `kemarictl doctor` */      \
+    X(DOCTOR_REPLY, "doctor-reply")     /* a node's findings */           \
+    X(VERIFY, "verify") /* for the primary `id`; since version 12 */
 
 enum kmr_msg_type {
 #define X(name, text) KMR_MSG_##name,
@@ -81,7 +81,7 @@ struct kmr_quantiles {
     X(NONE, "no kemari-mced")   \
     X(CONNECTED, "watched")     \
     X(NO_SOURCES, "no sources") \
-    X(EXITED, "kemari-mced has ended")
+    X(EXITED, "kemari-mced has exited")
 enum kmr_mced {
 #define X(name, text) KMR_MCED_##name,
     KMR_MCED_STATES(X)

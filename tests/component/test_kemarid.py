@@ -107,7 +107,7 @@ def test_state_is_read_before_anything_is_written(orphan, start_kemarid):
         assert_stays("kemarid reads, and replaces no file", lambda: (
             is_reading() and STATE_FILE.is_fifo() and PID_FILE.read_text()), 1)
     daemon.wait_output("cannot use")
-    daemon.wait_output("vm0: .*found running")
+    daemon.wait_output("vm0: .*found a running QEMU")
     assert PID_FILE.read_text().partition("want=")[0] == identity
 
 
@@ -115,7 +115,7 @@ def test_recording_is_written_on_request_and_on_crash(orphan, start_kemarid):
     replay = program("tests/sim/replay")
     STATE_FILE.touch()
     daemon = start_kemarid()
-    daemon.wait_output("vm0: .*found running")
+    daemon.wait_output("vm0: .*found a running QEMU")
     recording = kemarictl("recording").strip()
     assert re.search("(STOPPED|IDLE): adopt", run(replay, recording))
 

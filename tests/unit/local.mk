@@ -39,16 +39,17 @@ unit_tests = \
 	tests/unit/test_domxml \
 	tests/unit/test_eventlog \
 	tests/unit/test_events \
-	tests/unit/test_flapping \
+	tests/unit/test_health_random \
 	tests/unit/test_group \
 	tests/unit/test_health \
 	tests/unit/test_image \
-	tests/unit/test_life \
+	tests/unit/test_process \
 	tests/unit/test_loop \
-	tests/unit/test_moves \
+	tests/unit/test_move_history \
 	tests/unit/test_nodefence \
 	tests/unit/test_qmp \
 	tests/unit/test_qomwalk \
+	tests/unit/test_reason \
 	tests/unit/test_replica \
 	tests/unit/test_shared_storage \
 	tests/unit/test_state \
@@ -84,12 +85,13 @@ tests_unit_test_recovery_LDADD = $(scenario_libs)
 tests_unit_test_voters_LDADD = $(scenario_libs)
 
 core_test_libs = kemarid/libkmrcore.a $(CMOCKA_LIBS)
-tests_unit_test_flapping_LDADD = $(core_test_libs)
+tests_unit_test_health_random_LDADD = $(core_test_libs)
 tests_unit_test_group_LDADD = $(core_test_libs)
 tests_unit_test_health_LDADD = $(core_test_libs)
-tests_unit_test_life_LDADD = $(core_test_libs)
-tests_unit_test_moves_LDADD = $(core_test_libs)
+tests_unit_test_process_LDADD = $(core_test_libs)
+tests_unit_test_move_history_LDADD = $(core_test_libs)
 tests_unit_test_nodefence_LDADD = $(core_test_libs)
+tests_unit_test_reason_LDADD = $(core_test_libs)
 tests_unit_test_replica_LDADD = $(core_test_libs)
 tests_unit_test_wire_LDADD = $(core_test_libs)
 

@@ -181,7 +181,9 @@ static void test_standby_waits_for_large_guest(void **state)
     }
     assert_null(strstr(scenario_log(), "KILLING"));
     scenario_run(timeout_ms + KMR_PROGRESS_MS);
-    assert_non_null(strstr(scenario_log(), "KILLING (no stream in time)"));
+    assert_non_null(
+        strstr(scenario_log(),
+               "KILLING (timed out waiting for the primary's stream)"));
 }
 
 /* The primary dies while the standby's new kemarid waits for its query. */
@@ -331,8 +333,9 @@ static void test_promote_of_a_third_node(void **state)
     scenario_event(0, KMR_EVENT_PROMOTE);
     scenario_run(KMR_ELSEWHERE_MS + 100);
     assert_int_equal(promote_result(0), KMR_OCF_ERR_GENERIC);
-    assert_string_equal(scenario_pair(0)->failure,
-                        "it runs on node2, and its standby on node3");
+    assert_string_equal(
+        scenario_pair(0)->failure,
+        "the VM already runs on node2, and its standby on node3");
     assert_int_equal(scenario_pair(1)->phase, KMR_PHASE_PROTECTED);
 }
 

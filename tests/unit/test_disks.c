@@ -73,7 +73,7 @@ static void test_only_the_origin_boots(void **state)
     scenario_event(1, KMR_EVENT_PROMOTE);
     scenario_run(1000);
     assert_false(sim.node[1].qemu >= 0);
-    assert_non_null(strstr(scenario_pair(1)->reason, "on its origin, node1"));
+    assert_non_null(strstr(scenario_pair(1)->reason, "the origin node, node1"));
 }
 
 /* A claim would make every other replica stale. */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Who is there, who counts, and whose end a fencing proves. */
+/* Tests core/group.c: membership, wire versions, and when a fencing counts. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -9,26 +9,26 @@
 
 #include "core/group.h"
 
-#define NODE1 11u /* this one */
+#define NODE1 11u /* the local node */
 #define NODE2 12u
 #define BOOT 100u
 
 static struct kmr_group group;
-static struct kmr_changes news;
+static struct kmr_changes changes;
 static uint64_t now_ms;
 
-static void quorum(unsigned count)
+static void set_quorum(unsigned count)
 {
     static const uint32_t ids[] = { NODE1, NODE2 };
 
-    kmr_group_set_quorum(&group, count > 0, ids, count, 2, now_ms, &news);
+    kmr_group_set_quorum(&group, count > 0, ids, count, 2, now_ms, &changes);
 }
 
-static void members(unsigned count)
+static void set_members(unsigned count)
 {
     static const uint32_t ids[] = { NODE1, NODE2 };
 
-    kmr_group_set_members(&group, ids, count, now_ms, now_ms * 1000, &news);
+    kmr_group_set_members(&group, ids, count, now_ms, now_ms * 1000, &changes);
 }
 
 static struct kmr_member *node2(void)
@@ -36,9 +36,9 @@ static struct kmr_member *node2(void)
     return kmr_group_by_id(&group, NODE2);
 }
 
-static uint16_t latest = KMR_WIRE_VERSION; /* of node2 */
+static uint16_t latest = KMR_WIRE_VERSION; /* node2's newest wire version */
 
-static void says(uint32_t nodeid, uint64_t boot)
+static void receive_status(uint32_t nodeid, uint64_t boot)
 {
     struct kmr_member *member = kmr_group_by_id(&group, nodeid);
     struct kmr_msg msg = { .boot = boot,
@@ -47,46 +47,46 @@ static void says(uint32_t nodeid, uint64_t boot)
 
     strcpy(msg.node, nodeid == NODE1 ? "node1" : "node2");
     kmr_group_status_begin(member, &msg, now_ms);
-    kmr_group_status_end(&group, member, &news);
+    kmr_group_status_end(&group, member, &changes);
 }
 
-/* Two nodes that have known each other for an hour. */
-static int begin(void **state)
+/* Sets up two nodes that have been online for an hour. */
+static int setup(void **state)
 {
     (void)state;
     memset(&group, 0, sizeof(group));
     group.nodeid = NODE1;
     now_ms = 1000;
-    quorum(2);
-    members(2);
-    says(NODE1, BOOT);
-    says(NODE2, BOOT);
+    set_quorum(2);
+    set_members(2);
+    receive_status(NODE1, BOOT);
+    receive_status(NODE2, BOOT);
     now_ms += 3600000;
     return 0;
 }
 
-static bool has(enum kmr_change_type type)
+static bool has_change(enum kmr_change_type type)
 {
-    for (unsigned i = 0; i < news.count; i++) {
-        if (news.list[i].type == type) {
+    for (unsigned i = 0; i < changes.count; i++) {
+        if (changes.list[i].type == type) {
             return true;
         }
     }
     return false;
 }
 
-/* It is lost, as corosync says it. */
+/* Removes node2 from corosync and from the process group. */
 static void lose_node2(void)
 {
-    quorum(1);
-    members(1);
+    set_quorum(1);
+    set_members(1);
 }
 
-static void back(uint64_t boot)
+static void rejoin_node2(uint64_t boot)
 {
-    quorum(2);
-    members(2);
-    says(NODE2, boot);
+    set_quorum(2);
+    set_members(2);
+    receive_status(NODE2, boot);
 }
 
 static void test_synced(void **state)
@@ -94,57 +94,56 @@ static void test_synced(void **state)
     (void)state;
     assert_true(group.synced);
     assert_int_equal(kmr_group_online(&group), 2);
-    members(1);
-    assert_true(has(KMR_CHANGE_LEFT));
+    set_members(1);
+    assert_true(has_change(KMR_CHANGE_LEFT));
     assert_true(group.synced);
-    members(2);
-    assert_false(group.synced); /* it has told nothing yet */
-    says(NODE2, BOOT);
+    set_members(2);
+    assert_false(group.synced); /* node2 has not sent its status yet. */
+    receive_status(NODE2, BOOT);
     assert_true(group.synced);
-    quorum(1); /* in the group, and not in the membership */
+    set_quorum(1); /* node2 is in the group, but not a member of corosync. */
     assert_false(group.synced);
 }
 
-/* Nobody is told what he does not know. */
-static void test_versions(void **state)
+static void test_lowest_wire_version_is_used(void **state)
 {
     (void)state;
     assert_int_equal(kmr_group_wire_version(&group, KMR_WIRE_VERSION),
                      KMR_WIRE_VERSION);
-    members(1);
-    latest = KMR_WIRE_VERSION - 1; /* a version that is no more */
-    members(2);
+    set_members(1);
+    latest = KMR_WIRE_VERSION - 1;
+    set_members(2);
     assert_int_equal(kmr_group_wire_version(&group, KMR_WIRE_VERSION),
                      KMR_WIRE_OLDEST);
-    says(NODE2, BOOT);
+    receive_status(NODE2, BOOT);
     assert_int_equal(kmr_group_wire_version(&group, KMR_WIRE_VERSION), latest);
-    members(1);
+    set_members(1);
     assert_int_equal(kmr_group_wire_version(&group, KMR_WIRE_VERSION),
                      KMR_WIRE_VERSION);
     latest = KMR_WIRE_VERSION + 1;
-    members(2);
-    says(NODE2, BOOT);
+    set_members(2);
+    receive_status(NODE2, BOOT);
     assert_int_equal(kmr_group_wire_version(&group, KMR_WIRE_VERSION),
                      KMR_WIRE_VERSION);
     latest = KMR_WIRE_VERSION;
 }
 
-static void test_mute(void **state)
+static void test_unresponsive_member(void **state)
 {
     struct kmr_member *found;
 
     (void)state;
-    members(1);
-    members(2);
-    assert_null(kmr_group_find_unresponsive(&group, now_ms, &news));
+    set_members(1);
+    set_members(2);
+    assert_null(kmr_group_find_unresponsive(&group, now_ms, &changes));
     now_ms += KMR_UNRESPONSIVE_MS;
-    found = kmr_group_find_unresponsive(&group, now_ms, &news);
+    found = kmr_group_find_unresponsive(&group, now_ms, &changes);
     assert_ptr_equal(found, node2());
-    assert_true(group.synced); /* not waited for */
-    assert_null(kmr_group_find_unresponsive(&group, now_ms, &news));
+    assert_true(group.synced); /* node2 is no longer awaited. */
+    assert_null(kmr_group_find_unresponsive(&group, now_ms, &changes));
 }
 
-static enum kmr_fencing fenced(void)
+static enum kmr_fencing confirm_fencing(void)
 {
     return kmr_group_fenced(&group, "node2", now_ms);
 }
@@ -153,116 +152,115 @@ static void test_fenced_after_it_left(void **state)
 {
     (void)state;
     lose_node2();
-    assert_false(has(KMR_CHANGE_FENCED));
+    assert_false(has_change(KMR_CHANGE_FENCED));
     kmr_group_fencing_begins(&group, "node2", false, now_ms);
-    assert_int_equal(fenced(), KMR_FENCING_EFFECTIVE);
-    assert_int_equal(fenced(), KMR_FENCING_EFFECTIVE); /* told twice */
+    assert_int_equal(confirm_fencing(), KMR_FENCING_EFFECTIVE);
+    assert_int_equal(confirm_fencing(),
+                     KMR_FENCING_EFFECTIVE); /* a duplicate */
     assert_int_equal(kmr_group_fenced(&group, "node7", now_ms),
-                     KMR_FENCING_EFFECTIVE); /* never heard */
+                     KMR_FENCING_EFFECTIVE); /* an unknown node */
 }
 
 static void test_fenced_before_it_left(void **state)
 {
     (void)state;
     kmr_group_fencing_begins(&group, "node2", false, now_ms);
-    assert_int_equal(fenced(), KMR_FENCING_DEFERRED);
+    assert_int_equal(confirm_fencing(), KMR_FENCING_DEFERRED);
     now_ms += 3000;
-    members(1);
-    assert_false(
-        has(KMR_CHANGE_FENCED)); /* its kemarid ended, the node didn't */
-    quorum(1);
-    assert_true(has(KMR_CHANGE_FENCED));
+    set_members(1);
+    assert_false(has_change(KMR_CHANGE_FENCED)); /* The node is still up. */
+    set_quorum(1);
+    assert_true(has_change(KMR_CHANGE_FENCED));
 }
 
-/* Whoever speaks after its fencing was confirmed has not been fenced. */
+/* A node that still sends after the grace time has survived its fencing. */
 static void test_fenced_and_alive(void **state)
 {
     (void)state;
-    assert_int_equal(fenced(), KMR_FENCING_DEFERRED);
+    assert_int_equal(confirm_fencing(), KMR_FENCING_DEFERRED);
     now_ms += KMR_FENCING_GRACE_MS + 1000;
-    says(NODE2, BOOT);
+    receive_status(NODE2, BOOT);
     now_ms += 1000;
     lose_node2();
-    assert_false(has(KMR_CHANGE_FENCED));
+    assert_false(has_change(KMR_CHANGE_FENCED));
 }
 
-/* SBD, say: the node has booted again when its fencing is confirmed. */
+/* With SBD, the node may have rebooted before its fencing is confirmed. */
 static void test_confirmed_late(void **state)
 {
     (void)state;
     lose_node2();
     kmr_group_fencing_begins(&group, "node2", false, now_ms);
     now_ms += 40000;
-    back(BOOT + 1);
+    rejoin_node2(BOOT + 1);
     now_ms += 30000;
     lose_node2();
-    assert_int_equal(fenced(), KMR_FENCING_STALE);
-    assert_int_equal(fenced(), KMR_FENCING_STALE); /* told twice */
+    assert_int_equal(confirm_fencing(), KMR_FENCING_STALE);
+    assert_int_equal(confirm_fencing(), KMR_FENCING_STALE); /* a duplicate */
     kmr_group_fencing_begins(&group, "node2", false, now_ms);
-    assert_int_equal(fenced(), KMR_FENCING_EFFECTIVE);
+    assert_int_equal(confirm_fencing(), KMR_FENCING_EFFECTIVE);
 }
 
-/* The same, and this kemarid was started after it had begun. */
-static void test_began_before_us(void **state)
+/* The fencing began before this kemarid started, so its boot is unknown. */
+static void test_fencing_predates_daemon(void **state)
 {
     (void)state;
     memset(&group, 0, sizeof(group));
     group.nodeid = NODE1;
     kmr_group_fencing_begins(&group, "node2", true, now_ms);
-    quorum(2);
-    members(2);
-    says(NODE2, BOOT);
+    set_quorum(2);
+    set_members(2);
+    receive_status(NODE2, BOOT);
     lose_node2();
-    assert_int_equal(fenced(), KMR_FENCING_STALE);
+    assert_int_equal(confirm_fencing(), KMR_FENCING_STALE);
 }
 
-/* It has booted again, and its kemarid was not started. */
+/* The fenced node has rebooted, but has not started its kemarid. */
 static void test_up_without_kemarid(void **state)
 {
     (void)state;
     lose_node2();
     kmr_group_fencing_begins(&group, "node2", false, now_ms);
-    quorum(2);
-    assert_int_equal(fenced(), KMR_FENCING_EFFECTIVE);
+    set_quorum(2);
+    assert_int_equal(confirm_fencing(), KMR_FENCING_EFFECTIVE);
 }
 
-/* Nobody told us how one ended: the next one counts all the same. */
+/* An operation whose end was missed must not invalidate the next one. */
 static void test_end_was_missed(void **state)
 {
     (void)state;
     kmr_group_fencing_begins(&group, "node2", false, now_ms);
     lose_node2();
-    back(BOOT + 1);
+    rejoin_node2(BOOT + 1);
     now_ms += KMR_FENCING_MAX_MS;
     lose_node2();
     kmr_group_fencing_begins(&group, "node2", false, now_ms);
-    assert_int_equal(fenced(), KMR_FENCING_EFFECTIVE);
+    assert_int_equal(confirm_fencing(), KMR_FENCING_EFFECTIVE);
 }
 
-/* Who was there for hours is the one that is meant, whenever we heard of it. */
-static void test_heard_too_late(void **state)
+/* A boot that is older than any fencing operation must be its target. */
+static void test_fencing_of_long_running_node(void **state)
 {
     (void)state;
     lose_node2();
     kmr_group_fencing_begins(&group, "node2", true, now_ms);
-    assert_int_equal(fenced(), KMR_FENCING_EFFECTIVE);
+    assert_int_equal(confirm_fencing(), KMR_FENCING_EFFECTIVE);
 }
 
-static void test_history(void **state)
+static void test_fencing_history(void **state)
 {
     uint64_t left_us = now_ms * 1000;
     const struct kmr_member *member = node2();
 
     (void)state;
     assert_true(kmr_group_fencing_may_be_stale(NULL, left_us, now_ms));
-    assert_true(
-        kmr_group_fencing_may_be_stale(member, left_us, now_ms)); /* there */
+    assert_true(kmr_group_fencing_may_be_stale(member, left_us, now_ms));
     lose_node2();
     assert_true(
         kmr_group_fencing_may_be_stale(member, left_us - 2000000, now_ms));
     assert_false(kmr_group_fencing_may_be_stale(member, left_us + 1, now_ms));
-    back(BOOT + 1);
-    now_ms += 60000; /* the fencing may have begun before that */
+    rejoin_node2(BOOT + 1);
+    now_ms += 60000; /* The fencing may have begun before the reboot. */
     lose_node2();
     assert_true(
         kmr_group_fencing_may_be_stale(member, now_ms * 1000 + 1, now_ms));
@@ -296,8 +294,8 @@ static void test_events(void **state)
     assert_false(kmr_group_event(&group, &item, &pair, NULL, &event));
 }
 
-/* The record that names what ran there comes after the confirmation. */
-static void test_named_later(void **state)
+/* The record that names the instance arrives after the fencing. */
+static void test_instance_recorded_after_fencing(void **state)
 {
     static struct kmr_effects effects;
     static struct kmr_pair pair;
@@ -306,7 +304,7 @@ static void test_named_later(void **state)
                                .peer.boot = BOOT,
                                .peer.present = true };
     struct kmr_inst *owner = &event.record.value.owner;
-    bool told = false;
+    bool announced = false;
 
     (void)state;
     kmr_pair_init(&pair, "vm0", "node1", BOOT);
@@ -327,14 +325,13 @@ static void test_named_later(void **state)
     owner->boot = BOOT;
     kmr_pair_step(&pair, &event, &effects);
     for (unsigned i = 0; i < effects.count; i++) {
-        told |= effects.list[i].type == KMR_EFFECT_DEATH &&
-                strcmp(effects.list[i].id, owner->id) == 0;
+        announced |= effects.list[i].type == KMR_EFFECT_DEATH &&
+                     strcmp(effects.list[i].id, owner->id) == 0;
     }
-    assert_true(told);
+    assert_true(announced);
 }
 
-/* What comes directly counts only from who is there. */
-static void test_direct_messages(void **state)
+static void test_datagram_needs_current_boot(void **state)
 {
     (void)state;
     assert_true(kmr_group_accepts_datagram(node2(), BOOT));
@@ -342,49 +339,49 @@ static void test_direct_messages(void **state)
     lose_node2();
     assert_false(kmr_group_accepts_datagram(node2(), BOOT));
     assert_false(kmr_group_accepts_datagram(NULL, BOOT));
-    quorum(2);
-    members(2);
-    assert_false(kmr_group_accepts_datagram(node2(), BOOT)); /* not heard yet */
-    says(NODE2, BOOT + 1);
-    assert_false(kmr_group_accepts_datagram(node2(), BOOT)); /* it was late */
+    set_quorum(2);
+    set_members(2);
+    assert_false(kmr_group_accepts_datagram(node2(), BOOT));
+    receive_status(NODE2, BOOT + 1);
+    assert_false(kmr_group_accepts_datagram(node2(), BOOT));
     assert_true(kmr_group_accepts_datagram(node2(), BOOT + 1));
 }
 
-static void test_beats(void **state)
+static void test_reachability(void **state)
 {
     (void)state;
-    kmr_group_set_reachability(&group, NODE2, KMR_REACH_DIRECT, &news);
-    assert_true(has(KMR_CHANGE_PEER));
+    kmr_group_set_reachability(&group, NODE2, KMR_REACH_DIRECT, &changes);
+    assert_true(has_change(KMR_CHANGE_PEER));
     assert_int_equal(node2()->reachability, KMR_REACH_DIRECT);
-    kmr_group_set_reachability(&group, NODE2, KMR_REACH_LOST, &news);
+    kmr_group_set_reachability(&group, NODE2, KMR_REACH_LOST, &changes);
     assert_int_equal(node2()->reachability, KMR_REACH_LOST);
     lose_node2();
     assert_int_equal(node2()->reachability, KMR_REACH_UNKNOWN);
     kmr_group_set_reachability(&group, NODE2, KMR_REACH_DIRECT,
-                               &news); /* on its way since before */
+                               &changes); /* a delayed heartbeat */
     assert_int_equal(node2()->reachability, KMR_REACH_UNKNOWN);
-    assert_int_equal(news.count, 0);
+    assert_int_equal(changes.count, 0);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup(test_synced, begin),
-        cmocka_unit_test_setup(test_versions, begin),
-        cmocka_unit_test_setup(test_mute, begin),
-        cmocka_unit_test_setup(test_fenced_after_it_left, begin),
-        cmocka_unit_test_setup(test_fenced_before_it_left, begin),
-        cmocka_unit_test_setup(test_fenced_and_alive, begin),
-        cmocka_unit_test_setup(test_confirmed_late, begin),
-        cmocka_unit_test_setup(test_began_before_us, begin),
-        cmocka_unit_test_setup(test_up_without_kemarid, begin),
-        cmocka_unit_test_setup(test_end_was_missed, begin),
-        cmocka_unit_test_setup(test_heard_too_late, begin),
-        cmocka_unit_test_setup(test_history, begin),
-        cmocka_unit_test_setup(test_events, begin),
-        cmocka_unit_test_setup(test_direct_messages, begin),
-        cmocka_unit_test_setup(test_beats, begin),
-        cmocka_unit_test(test_named_later),
+        cmocka_unit_test_setup(test_synced, setup),
+        cmocka_unit_test_setup(test_lowest_wire_version_is_used, setup),
+        cmocka_unit_test_setup(test_unresponsive_member, setup),
+        cmocka_unit_test_setup(test_fenced_after_it_left, setup),
+        cmocka_unit_test_setup(test_fenced_before_it_left, setup),
+        cmocka_unit_test_setup(test_fenced_and_alive, setup),
+        cmocka_unit_test_setup(test_confirmed_late, setup),
+        cmocka_unit_test_setup(test_fencing_predates_daemon, setup),
+        cmocka_unit_test_setup(test_up_without_kemarid, setup),
+        cmocka_unit_test_setup(test_end_was_missed, setup),
+        cmocka_unit_test_setup(test_fencing_of_long_running_node, setup),
+        cmocka_unit_test_setup(test_fencing_history, setup),
+        cmocka_unit_test_setup(test_events, setup),
+        cmocka_unit_test_setup(test_datagram_needs_current_boot, setup),
+        cmocka_unit_test_setup(test_reachability, setup),
+        cmocka_unit_test(test_instance_recorded_after_fencing),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -6,8 +6,8 @@
 
 static const char handover_log[] =
     "node1 PROTECTED -> HANDING_OVER (I/O error on virtio-disk0)\n"
-    "node1 HANDING_OVER -> HANDED_OVER (frozen, the standby has all of it)\n"
-    "node2 SYNCHRONIZED -> CLAIMED (the record names it the owner)\n"
+    "node1 HANDING_OVER -> HANDED_OVER (the standby has the final checkpoint)\n"
+    "node2 SYNCHRONIZED -> CLAIMED (this instance is now the owner)\n"
     "node2 CLAIMED -> TAKING_OVER (no earlier owner can write any more)\n"
     "node1 HANDED_OVER -> KILLING (handed over)\n"
     "node1 KILLING -> IDLE (QEMU is dead)\n"
@@ -93,7 +93,7 @@ static void test_both_paths_fail(void **state)
     scenario_run(9000);
     assert_int_equal(count("HANDING_OVER"), 0);
     /* The retries are 1, 1, 2 and 4 s apart. */
-    assert_int_equal(count("the request is tried again"), 4);
+    assert_int_equal(count("retrying the request"), 4);
     /* The path recovers. */
     sim.node[0].script.retry_fails = false;
     scenario_run(8000);
@@ -137,9 +137,8 @@ static void test_failed_handover_is_retried(void **state)
     sim.node[0].script.hung = false;
     complete_command(KMR_COMMAND_HANDOVER, false);
     scenario_run(900);
-    scenario_expect(
-        "node1 HANDING_OVER -> PROTECTED (no)\n"
-        "node1 I/O error on virtio-disk0: the request is tried again\n");
+    scenario_expect("node1 HANDING_OVER -> PROTECTED (no)\n"
+                    "node1 I/O error on virtio-disk0: retrying the request\n");
     scenario_run(200);
     scenario_expect_next(handover_log);
 }
@@ -165,9 +164,10 @@ static void test_report_policy(void **state)
     scenario_clear_log();
     scenario_guest(0, KMR_RUN_IO_ERROR, "virtio-disk0");
     scenario_run(10);
-    scenario_expect_next("node1 I/O error on virtio-disk0\n"
-                         "node1 I/O error on virtio-disk0: the guest is told\n"
-                         "node1 the guest runs again\n");
+    scenario_expect_next(
+        "node1 I/O error on virtio-disk0\n"
+        "node1 I/O error on virtio-disk0: reporting the error to the guest\n"
+        "node1 the guest runs again\n");
     /*
      * Later errors stop the guest again, because a standby may exist by then.
      */
@@ -175,7 +175,7 @@ static void test_report_policy(void **state)
     assert_true(scenario_pair(0)->fault.report_ms != 0);
     scenario_run(200);
     assert_true(scenario_pair(0)->fault.report_ms == 0);
-    assert_int_equal(count("tried again"), 0);
+    assert_int_equal(count("retrying the request"), 0);
 }
 
 /* The error may come from storage fencing, which the guest must not see. */
@@ -191,8 +191,8 @@ static void test_reserved_never_reports(void **state)
     sim.node[0].script.retry_fails = true;
     scenario_guest(0, KMR_RUN_IO_ERROR, "virtio-disk0");
     scenario_run(2 * KMR_RECOVERY_WAIT_MS);
-    assert_int_not_equal(count("tried again"), 0);
-    assert_int_equal(count("the guest is told"), 0);
+    assert_int_not_equal(count("retrying the request"), 0);
+    assert_int_equal(count("reporting the error to the guest"), 0);
 }
 
 /* QEMU has no timer for reporting, so a restarted kemarid must turn it off. */
@@ -270,21 +270,21 @@ static void test_panic(void **state)
     scenario_guest(0, KMR_RUN_PANICKED, "");
     scenario_run(10);
     scenario_expect("node1 the guest panicked\n"
-                    "node1 the guest panicked: it is restarted\n"
+                    "node1 the guest panicked: restarting the guest\n"
                     "node1 the guest runs again\n");
     scenario_run(5000);
     scenario_guest(0, KMR_RUN_PANICKED, "");
     scenario_run(900);
     scenario_expect("node1 the guest panicked\n");
     scenario_run(200);
-    scenario_expect("node1 the guest panicked: it is restarted\n"
+    scenario_expect("node1 the guest panicked: restarting the guest\n"
                     "node1 the guest runs again\n");
     assert_int_equal(scenario_pair(0)->phase, KMR_PHASE_PROTECTED);
     /* The backoff is reset when the guest has run for a while. */
     scenario_run(KMR_FAULT_RESET_MS);
     scenario_guest(0, KMR_RUN_PANICKED, "");
     scenario_run(10);
-    assert_int_equal(count("it is restarted"), 1);
+    assert_int_equal(count("restarting the guest"), 1);
 }
 
 static void test_panic_held(void **state)
@@ -312,28 +312,27 @@ static void test_dump_first(void **state)
     scenario_guest(0, KMR_RUN_WATCHDOG, "");
     scenario_run(500000);
     scenario_expect(
-        "node1 the guest hangs, says its watchdog\n"
-        "node1 the guest hangs, says its watchdog: its memory is dumped\n");
+        "node1 the guest's watchdog expired\n"
+        "node1 the guest's watchdog expired: dumping the guest's memory\n");
     /* The guest is restarted even if the dump fails. */
     sim.node[0].script.hung = false;
     complete_command(KMR_COMMAND_DUMP, false);
     scenario_run(10);
-    scenario_expect(
-        "node1 no\n"
-        "node1 the guest hangs, says its watchdog: it is restarted\n"
-        "node1 the guest runs again\n");
+    scenario_expect("node1 no\n"
+                    "node1 the guest's watchdog expired: restarting the guest\n"
+                    "node1 the guest runs again\n");
     /* The same fault is dumped again only after a minute of normal running. */
     scenario_guest(0, KMR_RUN_WATCHDOG, "");
     scenario_run(2000);
-    assert_int_equal(count("dumped"), 0);
-    assert_int_equal(count("it is restarted"), 1);
+    assert_int_equal(count("dumping"), 0);
+    assert_int_equal(count("restarting the guest"), 1);
     scenario_guest(0, KMR_RUN_PANICKED, "");
     scenario_run(5000);
-    assert_int_equal(count("dumped"), 1);
+    assert_int_equal(count("dumping"), 1);
     scenario_run(KMR_FAULT_RESET_MS);
     scenario_guest(0, KMR_RUN_PANICKED, "");
     scenario_run(5000);
-    assert_int_equal(count("dumped"), 2);
+    assert_int_equal(count("dumping"), 2);
 }
 
 /* The standby takes over, because its checkpoint predates the error. */
@@ -345,7 +344,7 @@ static void test_internal_error(void **state)
     scenario_run(100);
     scenario_expect_next(
         "node1 QEMU stopped with an internal error\n"
-        "node2 SYNCHRONIZED -> CLAIMED (the record names it the owner)\n");
+        "node2 SYNCHRONIZED -> CLAIMED (this instance is now the owner)\n");
     scenario_run(500);
     assert_int_equal(count("node2 TAKING_OVER -> DEGRADED"), 1);
     assert_int_equal(sim.max_running, 1);
@@ -354,7 +353,9 @@ static void test_internal_error(void **state)
     scenario_guest(1, KMR_RUN_INTERNAL_ERROR, "");
     scenario_run(10);
     assert_int_equal(
-        count("node2 QEMU stopped with an internal error: it is restarted"), 1);
+        count(
+            "node2 QEMU stopped with an internal error: restarting the guest"),
+        1);
 }
 
 static void test_fault_is_cleared_with_qemu(void **state)

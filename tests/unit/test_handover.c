@@ -125,8 +125,8 @@ static void test_handover_waits(void **state)
     scenario_expect(
         "node1 PROTECTED -> HANDING_OVER (requested)\n"
         "node1 HANDING_OVER -> HANDED_OVER "
-        "(frozen, the standby has all of it)\n"
-        "node2 SYNCHRONIZED -> CLAIMED (the record names it the owner)\n"
+        "(the standby has the final checkpoint)\n"
+        "node2 SYNCHRONIZED -> CLAIMED (this instance is now the owner)\n"
         "node2 CLAIMED -> TAKING_OVER (no earlier owner can write any more)\n"
         "node1 HANDED_OVER -> KILLING (handed over)\n"
         "node1 KILLING -> IDLE (QEMU is dead)\n"

@@ -1,8 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/*
- * From a verdict to a move: each rule of docs/design/hardware-health.md. Random streams of
- * reports: test_flapping.c.
- */
+/* Tests the evacuation policy in core/health.c, rule by rule. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -23,8 +20,8 @@ static uint64_t now_ms, next_id;
 
 static const char *const names[] = { "vm0", "vm1", "vm2", "vm3" };
 
-/* Four guests that run here, protected by node2, which is green. */
-static void begin(void)
+/* Sets up four local guests whose standbys are on node2, which is green. */
+static void setup(void)
 {
     kmr_health_init(&health, "node1");
     now_ms = 5000000;
@@ -42,12 +39,12 @@ static void begin(void)
     kmr_health_hello(&health, KMR_COLOR_GREEN, "", true, now_ms);
 }
 
-static bool report(enum kmr_verdict verdict, enum kmr_color colour,
+static bool report(enum kmr_verdict verdict, enum kmr_color color,
                    const char *vm)
 {
     struct kmr_health_report given = {
         .verdict = verdict,
-        .color = colour,
+        .color = color,
         .id = next_id++,
         .reason = "because",
         .node = !vm,
@@ -58,7 +55,7 @@ static bool report(enum kmr_verdict verdict, enum kmr_color colour,
     return kmr_health_report(&health, &given);
 }
 
-/* What is decided now, as "vm0:handover vm1:stays(it ...)". */
+/* Checks the decisions that are due, as in "vm0:handover vm1:stays(...)". */
 static void expect(const char *expected)
 {
     char text[2048] = "";
@@ -83,7 +80,7 @@ static void expect(const char *expected)
     assert_string_equal(text, expected);
 }
 
-/* It is on node2 now, whose standby is here. */
+/* Makes node2 the owner of guest `i`. */
 static void has_moved(unsigned i)
 {
     pairs[i].owner = "node2";
@@ -96,17 +93,17 @@ static void is_back(unsigned i)
     pairs[i].owns = pairs[i].ready = true;
 }
 
-static void red_moves_all(void **state)
+static void test_red_moves_all(void **state)
 {
     (void)state;
-    begin();
+    setup();
     expect("");
     report(KMR_VERDICT_DEGRADE, KMR_COLOR_YELLOW, NULL);
-    expect(""); /* yellow alone moves nothing */
+    expect(""); /* Yellow alone moves no guest. */
     report(KMR_VERDICT_MOVE_NODE, KMR_COLOR_RED, NULL);
-    /* one after another, the most important first */
-    expect("vm0:handover vm1:stays(others go first) "
-           "vm2:stays(others go first) vm3:stays(others go first)");
+    /* The guests move one at a time, by priority. */
+    expect("vm0:handover vm1:stays(other VMs move first) "
+           "vm2:stays(other VMs move first) vm3:stays(other VMs move first)");
     expect("");
     pairs[0].busy = true;
     pairs[0].ready = false;
@@ -116,7 +113,7 @@ static void red_moves_all(void **state)
     expect("vm0:moved vm1:handover");
     has_moved(1);
     pairs[2].ready = false;
-    expect("vm1:moved vm2:stays(it has no synchronised standby now) "
+    expect("vm1:moved vm2:stays(the VM has no synchronized standby) "
            "vm3:handover");
     has_moved(3);
     expect("vm3:moved");
@@ -127,23 +124,22 @@ static void red_moves_all(void **state)
     assert_int_equal(kmr_health_deadline(&health), 0);
 }
 
-static void several_at_a_time(void **state)
+static void test_parallel_moves(void **state)
 {
     (void)state;
-    begin();
+    setup();
     health.limits.parallel_moves = 2;
     report(KMR_VERDICT_MOVE_NODE, KMR_COLOR_RED, NULL);
-    expect("vm0:handover vm1:handover vm2:stays(others go first) "
-           "vm3:stays(others go first)");
+    expect("vm0:handover vm1:handover vm2:stays(other VMs move first) "
+           "vm3:stays(other VMs move first)");
     has_moved(1);
     expect("vm1:moved vm2:handover");
 }
 
-/* Red is a state: who is protected later goes later, whoever said it when. */
-static void red_stays_red(void **state)
+static void test_red_applies_to_later_guests(void **state)
 {
     (void)state;
-    begin();
+    setup();
     for (unsigned i = 0; i < 4; i++) {
         pairs[i].owns = pairs[i].ready = false;
         pairs[i].owner = "";
@@ -155,52 +151,51 @@ static void red_stays_red(void **state)
     expect("vm2:handover");
 }
 
-static void one_pair(void **state)
+static void test_move_one_guest(void **state)
 {
     (void)state;
-    begin();
+    setup();
     report(KMR_VERDICT_MOVE_PAIR, KMR_COLOR_GREEN, "vm2");
     pairs[2].standby_color = KMR_COLOR_YELLOW;
-    expect("vm2:stays(its standby's node is no better (node2 is yellow))");
-    pairs[2].standby_color = KMR_COLOR_NONE; /* may be bad, and may not */
+    expect("vm2:stays(the standby's node is no healthier (node2 is yellow))");
+    pairs[2].standby_color = KMR_COLOR_NONE; /* Unknown beats yellow. */
     expect("vm2:handover");
     has_moved(2);
     expect("vm2:moved");
-    is_back(2); /* an operator's wish: nothing is wrong here any more */
+    is_back(2); /* An operator moves it back; the request has lapsed. */
     expect("");
 }
 
-static void nowhere_better(void **state)
+static void test_no_healthier_node(void **state)
 {
     (void)state;
-    begin();
+    setup();
     for (unsigned i = 0; i < 4; i++) {
         pairs[i].standby_color = KMR_COLOR_RED;
     }
     pairs[3].nonpromotable = true;
     report(KMR_VERDICT_MOVE_NODE, KMR_COLOR_RED, NULL);
-    expect("vm0:stays(its standby's node is no better (node2 is red)) "
-           "vm1:stays(its standby's node is no better (node2 is red)) "
-           "vm2:stays(its standby's node is no better (node2 is red)) "
-           "vm3:stays(it has no standby: where it goes is Pacemaker's to "
-           "say)");
+    expect("vm0:stays(the standby's node is no healthier (node2 is red)) "
+           "vm1:stays(the standby's node is no healthier (node2 is red)) "
+           "vm2:stays(the standby's node is no healthier (node2 is red)) "
+           "vm3:stays(the VM is non-promotable, so Pacemaker moves it)");
     expect("");
-    /* the standby is somewhere better now */
+    /* The standby moves to a healthier node. */
     pairs[1].standby = "node3";
     pairs[1].standby_color = KMR_COLOR_YELLOW;
     expect("vm1:handover");
 }
 
-static void takeover(void **state)
+static void test_takeover(void **state)
 {
     (void)state;
-    begin();
+    setup();
     pairs[1].ready = false;
     report(KMR_VERDICT_TAKEOVER, KMR_COLOR_RED, "vm1");
-    /* too late to take it over: it goes when it can, as it is then */
-    expect("vm1:stays(it has no synchronised standby now) vm0:handover "
-           "vm2:stays(others go first) vm3:stays(others go first)");
-    /* what is damaged goes before what is in danger, also to a red node */
+    /* Without a standby, the takeover becomes a later handover. */
+    expect("vm1:stays(the VM has no synchronized standby) vm0:handover "
+           "vm2:stays(other VMs move first) vm3:stays(other VMs move first)");
+    /* A damaged guest skips the queue, and may even go to a red node. */
     pairs[3].standby_color = KMR_COLOR_RED;
     report(KMR_VERDICT_TAKEOVER, KMR_COLOR_RED, "vm3");
     expect("vm3:takeover");
@@ -209,21 +204,20 @@ static void takeover(void **state)
     expect("vm0:moved vm2:handover");
     now_ms += 1;
     has_moved(2);
-    expect("vm2:moved vm3:stays(it could not be moved) vm3:stays(its standby's "
-           "node is no better (node2 is red))");
+    expect("vm2:moved vm3:stays(the last move failed) vm3:stays(the standby's "
+           "node is no healthier (node2 is red))");
     pairs[1].ready = true;
     expect("vm1:handover");
 }
 
-/* What was said while its kemarid adopts it is not lost. */
-static void while_adopting(void **state)
+static void test_request_survives_adoption(void **state)
 {
     (void)state;
-    begin();
+    setup();
     pairs[1].ready = false;
     pairs[1].standby = "";
     report(KMR_VERDICT_MOVE_PAIR, KMR_COLOR_YELLOW, "vm1");
-    expect("vm1:stays(it has no synchronised standby now)");
+    expect("vm1:stays(the VM has no synchronized standby)");
     now_ms += 3 * KMR_HEALTH_MOVING_MS;
     expect("");
     pairs[1].standby = "node2";
@@ -231,13 +225,13 @@ static void while_adopting(void **state)
     expect("vm1:handover");
 }
 
-static void well_again(void **state)
+static void test_green_cancels_moves(void **state)
 {
     (void)state;
-    begin();
+    setup();
     pairs[0].ready = false;
     report(KMR_VERDICT_MOVE_PAIR, KMR_COLOR_YELLOW, "vm0");
-    expect("vm0:stays(it has no synchronised standby now)");
+    expect("vm0:stays(the VM has no synchronized standby)");
     report(KMR_VERDICT_NOTE, KMR_COLOR_GREEN, NULL);
     pairs[0].ready = true;
     expect("");
@@ -246,37 +240,38 @@ static void well_again(void **state)
     expect("");
 }
 
-static void fails(void **state)
+static void test_backoff_after_failure(void **state)
 {
-    uint64_t least = KMR_HEALTH_RETRY_MIN_MS;
+    uint64_t backoff_ms = KMR_HEALTH_RETRY_MIN_MS;
 
     (void)state;
-    begin();
+    setup();
     report(KMR_VERDICT_MOVE_PAIR, KMR_COLOR_YELLOW, "vm0");
     expect("vm0:handover");
     for (unsigned i = 0; i < 10; i++) {
         assert_int_equal(kmr_health_deadline(&health),
                          now_ms + KMR_HEALTH_HANDOVER_MS);
         now_ms += KMR_HEALTH_HANDOVER_MS;
-        expect("vm0:stays(it could not be moved)");
-        assert_int_equal(kmr_health_deadline(&health), now_ms + least);
-        now_ms += least - 1;
+        expect("vm0:stays(the last move failed)");
+        assert_int_equal(kmr_health_deadline(&health), now_ms + backoff_ms);
+        now_ms += backoff_ms - 1;
         expect("");
         now_ms += 1;
         expect("vm0:handover");
-        least = least * 2 < KMR_HEALTH_RETRY_MAX_MS ? least * 2
-                                                    : KMR_HEALTH_RETRY_MAX_MS;
+        backoff_ms = backoff_ms * 2 < KMR_HEALTH_RETRY_MAX_MS
+                         ? backoff_ms * 2
+                         : KMR_HEALTH_RETRY_MAX_MS;
     }
     has_moved(0);
     expect("vm0:moved");
 }
 
-static void rate(void **state)
+static void test_rate_limit(void **state)
 {
     uint64_t first_ms;
 
     (void)state;
-    begin();
+    setup();
     first_ms = now_ms;
     for (unsigned i = 0; i < KMR_MOVES_PER_HOUR; i++) {
         report(KMR_VERDICT_MOVE_PAIR, KMR_COLOR_YELLOW, "vm0");
@@ -287,7 +282,7 @@ static void rate(void **state)
         now_ms += 60000;
     }
     report(KMR_VERDICT_MOVE_PAIR, KMR_COLOR_YELLOW, "vm0");
-    expect("vm0:stays(it was moved too often in the last hour)");
+    expect("vm0:stays(the VM was moved too often in the last hour)");
     assert_int_equal(kmr_health_deadline(&health),
                      first_ms + KMR_HEALTH_WINDOW_MS);
     now_ms = first_ms + KMR_HEALTH_WINDOW_MS - 1;
@@ -296,11 +291,11 @@ static void rate(void **state)
     expect("vm0:handover");
 }
 
-/* What another node's health did counts as well, from when it happened. */
-static void not_back(void **state)
+/* Moves that another node has started count, too. */
+static void test_no_return_to_unhealthy_node(void **state)
 {
     (void)state;
-    begin();
+    setup();
     has_moved(0);
     kmr_health_moving(&health, "vm0", "node2", now_ms);
     expect("");
@@ -308,9 +303,9 @@ static void not_back(void **state)
     expect("");
     pairs[0].standby_color = KMR_COLOR_YELLOW;
     report(KMR_VERDICT_MOVE_PAIR, KMR_COLOR_RED, "vm0");
-    expect("vm0:stays(it came from its standby's node, which is not green "
-           "(node2 is yellow)) vm1:handover vm2:stays(others go first) "
-           "vm3:stays(others go first)");
+    expect("vm0:stays(the VM recently left the standby's node "
+           "(node2 is yellow)) vm1:handover vm2:stays(other VMs move first) "
+           "vm3:stays(other VMs move first)");
     has_moved(1);
     has_moved(2);
     has_moved(3);
@@ -319,10 +314,10 @@ static void not_back(void **state)
     expect("vm0:handover");
     has_moved(0);
     expect("vm0:moved");
-    /* one of node2's, one of ours: no more in this hour */
+    /* node2's move and ours together reach the rate limit. */
     is_back(0);
-    expect("vm0:stays(it was moved too often in the last hour)");
-    /* an announcement that came to nothing does not count */
+    expect("vm0:stays(the VM was moved too often in the last hour)");
+    /* An announced move that never happened does not count. */
     kmr_health_moving(&health, "vm1", "node2", now_ms);
     now_ms += KMR_HEALTH_MOVING_MS;
     expect("");
@@ -330,13 +325,12 @@ static void not_back(void **state)
     expect("vm1:handover");
 }
 
-/* A node that it left long ago is one like others: better is better. */
-static void back_after_an_hour(void **state)
+static void test_return_after_an_hour(void **state)
 {
     uint64_t came_ms;
 
     (void)state;
-    begin();
+    setup();
     for (unsigned i = 0; i < 4; i++) {
         has_moved(i);
     }
@@ -347,7 +341,7 @@ static void back_after_an_hour(void **state)
     pairs[0].standby_color = KMR_COLOR_YELLOW;
     now_ms += KMR_HEALTH_WINDOW_MS / 2;
     report(KMR_VERDICT_MOVE_NODE, KMR_COLOR_RED, NULL);
-    expect("vm0:stays(it came from its standby's node, which is not green "
+    expect("vm0:stays(the VM recently left the standby's node "
            "(node2 is yellow))");
     assert_int_equal(kmr_health_deadline(&health),
                      came_ms + KMR_HEALTH_WINDOW_MS);
@@ -357,8 +351,7 @@ static void back_after_an_hour(void **state)
     expect("vm0:handover");
 }
 
-/* The colour's reason is that of the worst that was said. */
-static void reasons(void **state)
+static void test_worst_reason_is_kept(void **state)
 {
     struct kmr_health_report given = {
         .verdict = KMR_VERDICT_MOVE_NODE,
@@ -368,7 +361,7 @@ static void reasons(void **state)
     };
 
     (void)state;
-    begin();
+    setup();
     kmr_health_report(&health, &given);
     given.verdict = KMR_VERDICT_NOTE;
     given.reason = "a disk";
@@ -385,28 +378,27 @@ static void reasons(void **state)
     assert_string_equal(health.reason, "quieter");
 }
 
-static void duplicates(void **state)
+static void test_duplicate_reports(void **state)
 {
     (void)state;
-    begin();
+    setup();
     assert_true(report(KMR_VERDICT_DEGRADE, KMR_COLOR_YELLOW, NULL));
     next_id = 1;
     assert_false(report(KMR_VERDICT_MOVE_NODE, KMR_COLOR_RED, NULL));
     assert_int_equal(health.color, KMR_COLOR_YELLOW);
     expect("");
-    /* it has lost its connection, and found it again */
+    /* kemari-mced reconnects. */
     kmr_health_disconnected(&health);
     kmr_health_hello(&health, KMR_COLOR_YELLOW, "", false, now_ms);
     next_id = 1;
     assert_false(report(KMR_VERDICT_MOVE_NODE, KMR_COLOR_RED, NULL));
-    /* it counts anew */
+    /* kemari-mced restarts, and so do its sequence numbers. */
     kmr_health_hello(&health, KMR_COLOR_YELLOW, "", true, now_ms);
     next_id = 1;
     assert_true(report(KMR_VERDICT_MOVE_NODE, KMR_COLOR_RED, NULL));
 }
 
-/* A green that nobody can know is none. */
-static void never_a_silent_green(void **state)
+static void test_green_needs_evidence(void **state)
 {
     (void)state;
     kmr_health_init(&health, "node1");
@@ -415,7 +407,7 @@ static void never_a_silent_green(void **state)
     assert_int_equal(health.color, KMR_COLOR_NONE);
     kmr_health_hello(&health, KMR_COLOR_GREEN, "", true, 1000);
     assert_int_equal(health.color, KMR_COLOR_GREEN);
-    /* one that sees the links only knows when they are bad */
+    /* Monitoring only the links can prove a fault, but not health. */
     kmr_health_init(&health, "node1");
     kmr_health_hello(&health, KMR_COLOR_NONE, "", true, 1000);
     next_id = 1;
@@ -424,8 +416,8 @@ static void never_a_silent_green(void **state)
     report(KMR_VERDICT_NOTE, KMR_COLOR_GREEN, NULL);
     assert_int_equal(health.color, KMR_COLOR_NONE);
     expect("");
-    /* a later run has no source any more, or loses the last one */
-    begin();
+    /* kemari-mced restarts without sources, or loses its last one. */
+    setup();
     kmr_health_disconnected(&health);
     kmr_health_hello(&health, KMR_COLOR_NONE, "", true, now_ms);
     assert_int_equal(health.color, KMR_COLOR_NONE);
@@ -435,11 +427,11 @@ static void never_a_silent_green(void **state)
     report(KMR_VERDICT_DEGRADE, KMR_COLOR_YELLOW, NULL);
     kmr_health_hello(&health, KMR_COLOR_NONE, "", false, now_ms);
     assert_int_equal(health.color, KMR_COLOR_YELLOW);
-    begin();
+    setup();
     report(KMR_VERDICT_DEGRADE, KMR_COLOR_RED, NULL);
     kmr_health_disconnected(&health);
     assert_int_equal(health.color, KMR_COLOR_RED);
-    /* the next run has not seen what this one saw */
+    /* A restarted kemari-mced has not seen the earlier errors. */
     kmr_health_hello(&health, KMR_COLOR_GREEN, "", true, now_ms);
     assert_int_equal(health.color, KMR_COLOR_RED);
     for (unsigned i = 0; i < 4; i++) {
@@ -453,12 +445,12 @@ static void never_a_silent_green(void **state)
     now_ms++;
     expect("");
     assert_int_equal(health.color, KMR_COLOR_GREEN);
-    /* of the same run its word counts at once, and a worse one always */
+    /* A worse color, or any color without a restart, applies at once. */
     kmr_health_hello(&health, KMR_COLOR_YELLOW, "", true, now_ms);
     assert_int_equal(health.color, KMR_COLOR_YELLOW);
     kmr_health_hello(&health, KMR_COLOR_GREEN, "", false, now_ms);
     assert_int_equal(health.color, KMR_COLOR_GREEN);
-    /* it ended before it was believed */
+    /* kemari-mced exits during the hold-down time. */
     report(KMR_VERDICT_DEGRADE, KMR_COLOR_YELLOW, NULL);
     kmr_health_hello(&health, KMR_COLOR_GREEN, "", true, now_ms);
     kmr_health_disconnected(&health);
@@ -467,20 +459,19 @@ static void never_a_silent_green(void **state)
     assert_int_equal(health.color, KMR_COLOR_YELLOW);
 }
 
-/* What is better counts after a while only, where a run came after another one
- * that had left the node ill: also in reports, and when it connects again. */
-static void another_run(void **state)
+/* The hold-down time also covers later reports and reconnections. */
+static void test_hold_down_after_restart(void **state)
 {
     (void)state;
-    begin();
+    setup();
     report(KMR_VERDICT_MOVE_NODE, KMR_COLOR_RED, NULL);
     report(KMR_VERDICT_NOTE, KMR_COLOR_GREEN, NULL);
-    assert_int_equal(health.color, KMR_COLOR_GREEN); /* the first one */
+    assert_int_equal(health.color, KMR_COLOR_GREEN);
     report(KMR_VERDICT_MOVE_NODE, KMR_COLOR_RED, NULL);
     kmr_health_disconnected(&health);
     kmr_health_hello(&health, KMR_COLOR_GREEN, "", true, now_ms);
     next_id = 1;
-    /* the DIMM that was full, of which this run has seen one error */
+    /* The new process has seen only one error of the failing DIMM. */
     assert_true(report(KMR_VERDICT_NOTE, KMR_COLOR_GREEN, NULL));
     assert_int_equal(health.color, KMR_COLOR_RED);
     assert_true(health.evacuate);
@@ -489,7 +480,7 @@ static void another_run(void **state)
     kmr_health_disconnected(&health);
     kmr_health_hello(&health, KMR_COLOR_GREEN, "", false, now_ms);
     assert_int_equal(health.color, KMR_COLOR_RED);
-    /* it takes back that it is better; then it is so after all */
+    /* The improvement is withdrawn, and then reported again. */
     assert_true(report(KMR_VERDICT_DEGRADE, KMR_COLOR_RED, NULL));
     assert_true(report(KMR_VERDICT_DEGRADE, KMR_COLOR_YELLOW, NULL));
     assert_int_equal(health.color, KMR_COLOR_RED);
@@ -503,18 +494,18 @@ static void another_run(void **state)
     now_ms++;
     expect("");
     assert_int_equal(health.color, KMR_COLOR_YELLOW);
-    /* it has been there for long enough: at once */
+    /* After the hold-down time, an improvement applies at once. */
     report(KMR_VERDICT_NOTE, KMR_COLOR_GREEN, NULL);
     assert_int_equal(health.color, KMR_COLOR_GREEN);
     assert_false(health.evacuate);
-    /* the next one finds a node that is well: what is ill is by its own word */
+    /* A restart on a green node begins no hold-down time. */
     kmr_health_disconnected(&health);
     kmr_health_hello(&health, KMR_COLOR_GREEN, "", true, now_ms);
     next_id = 1;
     report(KMR_VERDICT_DEGRADE, KMR_COLOR_RED, NULL);
     report(KMR_VERDICT_NOTE, KMR_COLOR_GREEN, NULL);
     assert_int_equal(health.color, KMR_COLOR_GREEN);
-    /* one that ends red, though it was green for a moment */
+    /* A pending green is canceled by a later red. */
     report(KMR_VERDICT_DEGRADE, KMR_COLOR_RED, NULL);
     kmr_health_hello(&health, KMR_COLOR_GREEN, "", true, now_ms);
     kmr_health_hello(&health, KMR_COLOR_RED, "", false, now_ms);
@@ -524,7 +515,7 @@ static void another_run(void **state)
     assert_int_equal(kmr_health_deadline(&health), 0);
 }
 
-static void memory_failure(void **state)
+static void test_memory_failure(void **state)
 {
     (void)state;
     assert_int_equal(kmr_health_memory_verdict(true, "inject"),
@@ -537,7 +528,7 @@ static void memory_failure(void **state)
                      KMR_VERDICT_NOTE);
     assert_int_equal(kmr_health_memory_verdict(false, "ignore"),
                      KMR_VERDICT_MOVE_PAIR);
-    begin();
+    setup();
     kmr_health_request_move(&health, "vm1", KMR_VERDICT_TAKEOVER, "memory");
     expect("vm1:takeover");
     has_moved(1);
@@ -546,57 +537,57 @@ static void memory_failure(void **state)
     expect("");
 }
 
-/* More pairs than fit into one answer, or are known at all. */
-static void many(void **state)
+/* There are more VMs than fit into one result, or into the table. */
+static void test_many_vms(void **state)
 {
     static struct kmr_health_pair all[KMR_HEALTH_VMS_MAX + 8];
-    static char called[KMR_HEALTH_VMS_MAX + 8][16];
-    unsigned said = 0;
+    static char vm_names[KMR_HEALTH_VMS_MAX + 8][16];
+    unsigned decided = 0;
     bool more;
 
     (void)state;
-    begin();
+    setup();
     for (unsigned i = 0; i < KMR_HEALTH_VMS_MAX + 8; i++) {
-        snprintf(called[i], sizeof(called[i]), "guest%u", i);
+        snprintf(vm_names[i], sizeof(vm_names[i]), "guest%u", i);
         all[i] = pairs[0];
-        all[i].vm = called[i];
+        all[i].vm = vm_names[i];
     }
     health.limits.parallel_moves = 16;
     report(KMR_VERDICT_MOVE_NODE, KMR_COLOR_RED, NULL);
     do {
         more = kmr_health_evaluate(&health, all, KMR_HEALTH_VMS_MAX + 8, now_ms,
                                    &out);
-        for (unsigned i = 0; i < out.count; i++, said++) {
-            assert_string_equal(out.list[i].vm, called[said]);
+        for (unsigned i = 0; i < out.count; i++, decided++) {
+            assert_string_equal(out.list[i].vm, vm_names[decided]);
             assert_int_equal(out.list[i].action,
-                             said < 16 ? KMR_HEALTH_ACTION_HANDOVER
-                                       : KMR_HEALTH_ACTION_STAY);
+                             decided < 16 ? KMR_HEALTH_ACTION_HANDOVER
+                                          : KMR_HEALTH_ACTION_STAY);
         }
     } while (more);
-    assert_int_equal(said, KMR_HEALTH_VMS_MAX);
+    assert_int_equal(decided, KMR_HEALTH_VMS_MAX);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(red_moves_all),
-        cmocka_unit_test(several_at_a_time),
-        cmocka_unit_test(red_stays_red),
-        cmocka_unit_test(one_pair),
-        cmocka_unit_test(nowhere_better),
-        cmocka_unit_test(takeover),
-        cmocka_unit_test(while_adopting),
-        cmocka_unit_test(well_again),
-        cmocka_unit_test(fails),
-        cmocka_unit_test(rate),
-        cmocka_unit_test(not_back),
-        cmocka_unit_test(back_after_an_hour),
-        cmocka_unit_test(reasons),
-        cmocka_unit_test(duplicates),
-        cmocka_unit_test(never_a_silent_green),
-        cmocka_unit_test(another_run),
-        cmocka_unit_test(memory_failure),
-        cmocka_unit_test(many),
+        cmocka_unit_test(test_red_moves_all),
+        cmocka_unit_test(test_parallel_moves),
+        cmocka_unit_test(test_red_applies_to_later_guests),
+        cmocka_unit_test(test_move_one_guest),
+        cmocka_unit_test(test_no_healthier_node),
+        cmocka_unit_test(test_takeover),
+        cmocka_unit_test(test_request_survives_adoption),
+        cmocka_unit_test(test_green_cancels_moves),
+        cmocka_unit_test(test_backoff_after_failure),
+        cmocka_unit_test(test_rate_limit),
+        cmocka_unit_test(test_no_return_to_unhealthy_node),
+        cmocka_unit_test(test_return_after_an_hour),
+        cmocka_unit_test(test_worst_reason_is_kept),
+        cmocka_unit_test(test_duplicate_reports),
+        cmocka_unit_test(test_green_needs_evidence),
+        cmocka_unit_test(test_hold_down_after_restart),
+        cmocka_unit_test(test_memory_failure),
+        cmocka_unit_test(test_many_vms),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -65,7 +65,7 @@ static void test_output_waits(void **state)
     engine_replies(1, true, 7);
     assert_true(holds());
     scenario_expect("node1 PROTECTED -> HOLDING "
-                    "(nothing is heard of the standby's node)\n");
+                    "(no heartbeat from the standby's node)\n");
 }
 
 /* The timeouts for heartbeats and for the stream run concurrently. */

@@ -36,7 +36,7 @@ static void boot_on_node1(void)
     scenario_run(5000);
     scenario_expect("node1 STOPPED -> IDLE (started by Pacemaker)\n"
                     "node1 IDLE -> BOOTING (started by Pacemaker)\n"
-                    "node1 BOOTING -> DEGRADED (the guest boots)\n");
+                    "node1 BOOTING -> DEGRADED (the guest is booting)\n");
     assert_int_equal(kmr_ocf_start(scenario_pair(0), reason), KMR_OCF_SUCCESS);
     assert_int_equal(monitor(0), KMR_OCF_SUCCESS);
     assert_int_equal(monitor(1), KMR_OCF_NOT_RUNNING);
@@ -63,7 +63,7 @@ static void test_stop(void **state)
     scenario_run(1000);
     scenario_expect("node2 STOPPED -> IDLE (started by Pacemaker)\n"
                     "node2 IDLE -> BOOTING (started by Pacemaker)\n"
-                    "node2 BOOTING -> DEGRADED (the guest boots)\n");
+                    "node2 BOOTING -> DEGRADED (the guest is booting)\n");
     assert_int_equal(sim.max_running, 1);
 }
 
@@ -82,7 +82,7 @@ static void test_qemu_dies(void **state)
     scenario_expect("node1 IDLE -> STOPPED (stopped by Pacemaker)\n"
                     "node1 STOPPED -> IDLE (started by Pacemaker)\n"
                     "node1 IDLE -> BOOTING (started by Pacemaker)\n"
-                    "node1 BOOTING -> DEGRADED (the guest boots)\n");
+                    "node1 BOOTING -> DEGRADED (the guest is booting)\n");
 }
 
 /* R4: another node boots the VM only when fencing is confirmed. */
@@ -95,13 +95,13 @@ static void test_node_dies(void **state)
     scenario_run(10000);
     scenario_expect(
         "node2 STOPPED -> IDLE (started by Pacemaker)\n"
-        "node2 waits to boot: node1 ran it and is not confirmed dead; if "
-        "that node is off: pcs stonith confirm node1\n");
+        "node2 waits to boot: node1 ran the VM and is not fenced; if that "
+        "node is off, run: pcs stonith confirm node1\n");
     assert_int_equal(kmr_ocf_start(scenario_pair(1), reason), KMR_OCF_PENDING);
     scenario_confirm_fencing(0);
     scenario_run(1000);
     scenario_expect("node2 IDLE -> BOOTING (started by Pacemaker)\n"
-                    "node2 BOOTING -> DEGRADED (the guest boots)\n");
+                    "node2 BOOTING -> DEGRADED (the guest is booting)\n");
     assert_int_equal(sim.max_running, 1);
 }
 
@@ -116,7 +116,7 @@ static void test_runs_elsewhere(void **state)
     scenario_run(1000);
     assert_int_equal(kmr_ocf_start(scenario_pair(1), reason),
                      KMR_OCF_ERR_GENERIC);
-    assert_string_equal(reason, "it runs on node1");
+    assert_string_equal(reason, "the VM already runs on node1");
     assert_int_equal(sim.max_running, 1);
 }
 
@@ -140,11 +140,11 @@ static void test_start_takes_long(void **state)
     }
 }
 
-#define UP_TO_SYNCING                                              \
-    "node1 DEGRADED -> INVITING (a standby is started on node2)\n" \
-    "node2 STOPPED -> STANDBY_STARTING (invited by node1)\n"       \
-    "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n"   \
-    "node2 STANDBY_PREPARING -> STANDBY_READY (listens)\n"         \
+#define UP_TO_SYNCING                                                        \
+    "node1 DEGRADED -> INVITING (starting a standby on node2)\n"             \
+    "node2 STOPPED -> STANDBY_STARTING (invited by node1)\n"                 \
+    "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU has started)\n"       \
+    "node2 STANDBY_PREPARING -> STANDBY_READY (listening for the primary)\n" \
     "node1 INVITING -> SYNCING (the standby on node2 is ready)\n"
 
 /* The stop on a migration's source must not record the VM as down. */
@@ -160,16 +160,16 @@ static void test_migrate(void **state)
     scenario_run(5000);
     scenario_expect(
         UP_TO_SYNCING
-        "node2 STANDBY_READY -> STANDBY_SYNCING (receives RAM)\n"
+        "node2 STANDBY_READY -> STANDBY_SYNCING (receiving memory)\n"
         "node2 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n"
         "node1 SYNCING -> IN_SYNC "
         "(standby on node2 acknowledged checkpoint 1)\n"
         "node1 IN_SYNC -> PROTECTED "
-        "(the record says paired: output is released)\n"
+        "(the standby is recorded; output is released)\n"
         "node1 PROTECTED -> HANDING_OVER (migrated by Pacemaker)\n"
         "node1 HANDING_OVER -> HANDED_OVER "
-        "(frozen, the standby has all of it)\n"
-        "node2 SYNCHRONIZED -> CLAIMED (the record names it the owner)\n"
+        "(the standby has the final checkpoint)\n"
+        "node2 SYNCHRONIZED -> CLAIMED (this instance is now the owner)\n"
         "node2 CLAIMED -> TAKING_OVER (no earlier owner can write any more)\n"
         "node1 HANDED_OVER -> KILLING (handed over)\n"
         "node1 KILLING -> IDLE (QEMU is dead)\n"
@@ -202,7 +202,7 @@ static void test_migration_fails(void **state)
     scenario_expect(
         UP_TO_SYNCING
         "node1 SYNCING -> DEGRADED (standby on node2: refused by QEMU)\n"
-        "node2 STANDBY_READY -> KILLING (given up by the owner)\n"
+        "node2 STANDBY_READY -> KILLING (the primary dropped this standby)\n"
         "node2 KILLING -> STOPPED (QEMU is dead)\n");
     assert_int_equal(migrate_result(instance, "node2"), KMR_OCF_ERR_GENERIC);
     assert_string_equal(reason,
@@ -226,8 +226,9 @@ static void test_migration_times_out(void **state)
     scenario_run(5000);
     scenario_expect(
         UP_TO_SYNCING
-        "node1 SYNCING -> DEGRADED (standby on node2: no migration wants it)\n"
-        "node2 STANDBY_READY -> KILLING (given up by the owner)\n"
+        "node1 SYNCING -> DEGRADED (standby on node2: no migration is "
+        "pending)\n"
+        "node2 STANDBY_READY -> KILLING (the primary dropped this standby)\n"
         "node2 KILLING -> STOPPED (QEMU is dead)\n");
     assert_int_equal(monitor(0), KMR_OCF_SUCCESS);
 }
@@ -244,12 +245,13 @@ static void test_kemarid_restarts(void **state)
     scenario_pair(1)->want = KMR_WANT_STOPPED;
     scenario_start_daemon(0);
     scenario_run(5000);
-    scenario_expect("node1 IDLE -> ADOPTING (found running)\n"
-                    "node1 ADOPTING -> PROTECTED (adopted)\n"
-                    "node2 SYNCHRONIZED -> KILLING (no migration wants it)\n"
-                    "node1 PROTECTED -> HOLDING (connection reset)\n"
-                    "node2 KILLING -> STOPPED (QEMU is dead)\n"
-                    "node1 HOLDING -> DEGRADED (runs on without a standby)\n");
+    scenario_expect(
+        "node1 IDLE -> ADOPTING (found a running QEMU)\n"
+        "node1 ADOPTING -> PROTECTED (adopted)\n"
+        "node2 SYNCHRONIZED -> KILLING (no migration is pending)\n"
+        "node1 PROTECTED -> HOLDING (connection reset)\n"
+        "node2 KILLING -> STOPPED (QEMU is dead)\n"
+        "node1 HOLDING -> DEGRADED (continuing without a standby)\n");
     assert_int_equal(monitor(0), KMR_OCF_SUCCESS);
     assert_int_equal(monitor(1), KMR_OCF_NOT_RUNNING);
     assert_int_equal(sim.max_running, 1);

@@ -21,38 +21,38 @@ static void test_boot_and_protect(void **state)
         "node1 STOPPED -> IDLE (started by Pacemaker)\n"
         "node2 STOPPED -> IDLE (started by Pacemaker)\n"
         "node1 IDLE -> BOOTING (promoted by Pacemaker)\n"
-        "node1 BOOTING -> DEGRADED (the guest boots)\n"
-        "node1 DEGRADED -> INVITING (a standby is started on node2)\n"
+        "node1 BOOTING -> DEGRADED (the guest is booting)\n"
+        "node1 DEGRADED -> INVITING (starting a standby on node2)\n"
         "node2 IDLE -> STANDBY_STARTING (invited by node1)\n"
-        "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n"
-        "node2 STANDBY_PREPARING -> STANDBY_READY (listens)\n"
+        "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU has started)\n"
+        "node2 STANDBY_PREPARING -> STANDBY_READY (listening for the primary)\n"
         "node1 INVITING -> SYNCING (the standby on node2 is ready)\n"
-        "node2 STANDBY_READY -> STANDBY_SYNCING (receives RAM)\n"
+        "node2 STANDBY_READY -> STANDBY_SYNCING (receiving memory)\n"
         "node2 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n"
         "node1 SYNCING -> IN_SYNC "
         "(standby on node2 acknowledged checkpoint 1)\n"
         "node1 IN_SYNC -> PROTECTED "
-        "(the record says paired: output is released)\n");
+        "(the standby is recorded; output is released)\n");
     /* R4 b: the owner's QEMU has exited, so its standby may take over. */
     scenario_kill_qemu(0);
     scenario_run(5000);
     scenario_expect(
         "node1 PROTECTED -> IDLE (QEMU is dead)\n"
         "node2 SYNCHRONIZED -> PRIMARY_LOST (connection reset)\n"
-        "node2 PRIMARY_LOST -> CLAIMED (the record names it the owner)\n"
+        "node2 PRIMARY_LOST -> CLAIMED (this instance is now the owner)\n"
         "node2 CLAIMED -> TAKING_OVER (no earlier owner can write any more)\n"
         "node2 TAKING_OVER -> DEGRADED (took over, the guest runs)\n"
-        "node2 DEGRADED -> INVITING (a standby is started on node1)\n"
+        "node2 DEGRADED -> INVITING (starting a standby on node1)\n"
         "node1 IDLE -> STANDBY_STARTING (invited by node2)\n"
-        "node1 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n"
-        "node1 STANDBY_PREPARING -> STANDBY_READY (listens)\n"
+        "node1 STANDBY_STARTING -> STANDBY_PREPARING (QEMU has started)\n"
+        "node1 STANDBY_PREPARING -> STANDBY_READY (listening for the primary)\n"
         "node2 INVITING -> SYNCING (the standby on node1 is ready)\n"
-        "node1 STANDBY_READY -> STANDBY_SYNCING (receives RAM)\n"
+        "node1 STANDBY_READY -> STANDBY_SYNCING (receiving memory)\n"
         "node1 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n"
         "node2 SYNCING -> IN_SYNC "
         "(standby on node1 acknowledged checkpoint 1)\n"
         "node2 IN_SYNC -> PROTECTED "
-        "(the record says paired: output is released)\n");
+        "(the standby is recorded; output is released)\n");
     assert_int_equal(sim.max_running, 1);
 }
 
@@ -67,18 +67,18 @@ static void test_standby_dies(void **state)
     scenario_expect(
         "node1 PROTECTED -> HOLDING (connection reset)\n"
         "node2 SYNCHRONIZED -> IDLE (QEMU is dead)\n"
-        "node1 HOLDING -> DEGRADED (runs on without a standby)\n"
-        "node1 DEGRADED -> INVITING (a standby is started on node2)\n"
+        "node1 HOLDING -> DEGRADED (continuing without a standby)\n"
+        "node1 DEGRADED -> INVITING (starting a standby on node2)\n"
         "node2 IDLE -> STANDBY_STARTING (invited by node1)\n"
-        "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n"
-        "node2 STANDBY_PREPARING -> STANDBY_READY (listens)\n"
+        "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU has started)\n"
+        "node2 STANDBY_PREPARING -> STANDBY_READY (listening for the primary)\n"
         "node1 INVITING -> SYNCING (the standby on node2 is ready)\n"
-        "node2 STANDBY_READY -> STANDBY_SYNCING (receives RAM)\n"
+        "node2 STANDBY_READY -> STANDBY_SYNCING (receiving memory)\n"
         "node2 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n"
         "node1 SYNCING -> IN_SYNC "
         "(standby on node2 acknowledged checkpoint 1)\n"
         "node1 IN_SYNC -> PROTECTED "
-        "(the record says paired: output is released)\n");
+        "(the standby is recorded; output is released)\n");
     assert_int_equal(sim.max_running, 1);
 }
 
@@ -92,9 +92,9 @@ static void test_primary_node_dies(void **state)
     scenario_run(5000);
     scenario_expect(
         "node2 SYNCHRONIZED -> PRIMARY_LOST (connection reset)\n"
-        "node2 PRIMARY_LOST -> CLAIMED (the record names it the owner)\n"
-        "node2 waits to take over: node1 ran it and is not confirmed dead; "
-        "if that node is off: pcs stonith confirm node1\n");
+        "node2 PRIMARY_LOST -> CLAIMED (this instance is now the owner)\n"
+        "node2 waits to take over: node1 ran the VM and is not fenced; if "
+        "that node is off, run: pcs stonith confirm node1\n");
     scenario_confirm_fencing(0);
     scenario_run(100);
     scenario_expect(
@@ -105,17 +105,17 @@ static void test_primary_node_dies(void **state)
     scenario_run(5000);
     scenario_expect(
         "node1 STOPPED -> IDLE (started by Pacemaker)\n"
-        "node2 DEGRADED -> INVITING (a standby is started on node1)\n"
+        "node2 DEGRADED -> INVITING (starting a standby on node1)\n"
         "node1 IDLE -> STANDBY_STARTING (invited by node2)\n"
-        "node1 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n"
-        "node1 STANDBY_PREPARING -> STANDBY_READY (listens)\n"
+        "node1 STANDBY_STARTING -> STANDBY_PREPARING (QEMU has started)\n"
+        "node1 STANDBY_PREPARING -> STANDBY_READY (listening for the primary)\n"
         "node2 INVITING -> SYNCING (the standby on node1 is ready)\n"
-        "node1 STANDBY_READY -> STANDBY_SYNCING (receives RAM)\n"
+        "node1 STANDBY_READY -> STANDBY_SYNCING (receiving memory)\n"
         "node1 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n"
         "node2 SYNCING -> IN_SYNC "
         "(standby on node1 acknowledged checkpoint 1)\n"
         "node2 IN_SYNC -> PROTECTED "
-        "(the record says paired: output is released)\n");
+        "(the standby is recorded; output is released)\n");
     assert_int_equal(sim.max_running, 1);
 }
 
@@ -127,8 +127,9 @@ static void test_standby_node_dies(void **state)
     scenario_protect();
     scenario_power_off(1);
     scenario_run(5000);
-    scenario_expect("node1 PROTECTED -> HOLDING (connection reset)\n"
-                    "node1 HOLDING -> DEGRADED (runs on without a standby)\n");
+    scenario_expect(
+        "node1 PROTECTED -> HOLDING (connection reset)\n"
+        "node1 HOLDING -> DEGRADED (continuing without a standby)\n");
     assert_int_equal(sim.max_running, 1);
 }
 
@@ -142,48 +143,63 @@ static void test_two_voters(void **state)
     scenario_run(5000);
     scenario_expect(
         "node1 PROTECTED -> HOLDING (connection reset)\n"
-        "node1 waits to go solo: no majority without node2; if that node is "
-        "off: pcs stonith confirm node2\n");
+        "node1 waits to run degraded: no majority without node2; if that "
+        "node is off, run: pcs stonith confirm node2\n");
     scenario_confirm_fencing(1);
     scenario_run(100);
-    scenario_expect("node1 HOLDING -> DEGRADED (runs on without a standby)\n");
+    scenario_expect(
+        "node1 HOLDING -> DEGRADED (continuing without a standby)\n");
     /* The node gets its vote back when it returns. */
     scenario_power_on(1);
     scenario_event(1, KMR_EVENT_START);
     scenario_run(5000);
     scenario_expect(
         "node2 STOPPED -> IDLE (started by Pacemaker)\n"
-        "node1 DEGRADED -> INVITING (a standby is started on node2)\n"
+        "node1 DEGRADED -> INVITING (starting a standby on node2)\n"
         "node2 IDLE -> STANDBY_STARTING (invited by node1)\n"
-        "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n"
-        "node2 STANDBY_PREPARING -> STANDBY_READY (listens)\n"
+        "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU has started)\n"
+        "node2 STANDBY_PREPARING -> STANDBY_READY (listening for the primary)\n"
         "node1 INVITING -> SYNCING (the standby on node2 is ready)\n"
-        "node2 STANDBY_READY -> STANDBY_SYNCING (receives RAM)\n"
+        "node2 STANDBY_READY -> STANDBY_SYNCING (receiving memory)\n"
         "node2 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n"
         "node1 SYNCING -> IN_SYNC "
         "(standby on node2 acknowledged checkpoint 1)\n"
         "node1 IN_SYNC -> PROTECTED "
-        "(the record says paired: output is released)\n");
+        "(the standby is recorded; output is released)\n");
     assert_int_equal(kmr_record_voters(&scenario_pair(0)->consensus.record), 2);
 }
 
 /* The log of a handover, after which node1 becomes the standby. */
-#define HANDOVER                                                              \
-    "node1 HANDING_OVER -> HANDED_OVER (frozen, the standby has all of it)\n" \
-    "node2 SYNCHRONIZED -> CLAIMED (the record names it the owner)\n"         \
-    "node2 CLAIMED -> TAKING_OVER (no earlier owner can write any more)\n"    \
-    "node1 HANDED_OVER -> KILLING (handed over)\n"                            \
-    "node1 KILLING -> IDLE (QEMU is dead)\n"                                  \
-    "node2 TAKING_OVER -> DEGRADED (took over, the guest runs)\n"             \
-    "node2 DEGRADED -> INVITING (a standby is started on node1)\n"            \
-    "node1 IDLE -> STANDBY_STARTING (invited by node2)\n"                     \
-    "node1 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n"              \
-    "node1 STANDBY_PREPARING -> STANDBY_READY (listens)\n"                    \
-    "node2 INVITING -> SYNCING (the standby on node1 is ready)\n"             \
-    "node1 STANDBY_READY -> STANDBY_SYNCING (receives RAM)\n"                 \
-    "node1 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n"  \
-    "node2 SYNCING -> IN_SYNC (standby on node1 acknowledged checkpoint 1)\n" \
-    "node2 IN_SYNC -> PROTECTED (the record says paired: output is released)\n"
+#define HANDOVER                                                    \
+    "node1 HANDING_OVER -> HANDED_OVER (the standby has the final " \
+    "checkpoint)\n"                                                 \
+    "node2 SYNCHRONIZED -> CLAIMED (this instance is now the "      \
+    "owner)\n"                                                      \
+    "node2 CLAIMED -> TAKING_OVER (no earlier owner can write any " \
+    "more)\n"                                                       \
+    "node1 HANDED_OVER -> KILLING (handed "                         \
+    "over)\n"                                                       \
+    "node1 KILLING -> IDLE (QEMU is "                               \
+    "dead)\n"                                                       \
+    "node2 TAKING_OVER -> DEGRADED (took over, the guest "          \
+    "runs)\n"                                                       \
+    "node2 DEGRADED -> INVITING (starting a standby on "            \
+    "node1)\n"                                                      \
+    "node1 IDLE -> STANDBY_STARTING (invited by "                   \
+    "node2)\n"                                                      \
+    "node1 STANDBY_STARTING -> STANDBY_PREPARING (QEMU has "        \
+    "started)\n"                                                    \
+    "node1 STANDBY_PREPARING -> STANDBY_READY (listening for the "  \
+    "primary)\n"                                                    \
+    "node2 INVITING -> SYNCING (the standby on node1 is "           \
+    "ready)\n"                                                      \
+    "node1 STANDBY_READY -> STANDBY_SYNCING (receiving "            \
+    "memory)\n"                                                     \
+    "node1 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed "     \
+    "checkpoint)\n"                                                 \
+    "node2 SYNCING -> IN_SYNC (standby on node1 acknowledged "      \
+    "checkpoint 1)\n"                                               \
+    "node2 IN_SYNC -> PROTECTED (the standby is recorded; output is released)\n"
 
 /* A demote hands the guest over. The following promote has nothing to do. */
 static void test_handover(void **state)
@@ -210,7 +226,7 @@ static void test_promote_of_the_standby(void **state)
     scenario_event(1, KMR_EVENT_PROMOTE);
     scenario_run(5000);
     scenario_expect(
-        "node1 PROTECTED -> HANDING_OVER (asked by node2)\n" HANDOVER);
+        "node1 PROTECTED -> HANDING_OVER (requested by node2)\n" HANDOVER);
     assert_int_equal(sim.max_running, 1);
 }
 
@@ -247,7 +263,7 @@ static void test_disable(void **state)
     scenario_event(0, KMR_EVENT_DEMOTE);
     scenario_run(5000);
     scenario_expect("node1 PROTECTED -> SHUTTING_DOWN "
-                    "(demoted by Pacemaker, nobody promoted)\n"
+                    "(demoted by Pacemaker, and no other node is promoted)\n"
                     "node1 SHUTTING_DOWN -> KILLING (the guest powered off)\n"
                     "node1 KILLING -> IDLE (QEMU is dead)\n"
                     "node2 SYNCHRONIZED -> PRIMARY_LOST (connection reset)\n"
@@ -290,46 +306,46 @@ static void test_kemarid_restarts(void **state)
     scenario_expect("");
     scenario_start_daemon(0);
     scenario_run(100);
-    scenario_expect("node1 IDLE -> ADOPTING (found running)\n"
+    scenario_expect("node1 IDLE -> ADOPTING (found a running QEMU)\n"
                     "node1 ADOPTING -> PROTECTED (adopted)\n");
     scenario_kill_daemon(1);
     scenario_run(5000);
     scenario_expect("");
     scenario_start_daemon(1);
     scenario_run(100);
-    scenario_expect("node2 IDLE -> ADOPTING (found running)\n"
+    scenario_expect("node2 IDLE -> ADOPTING (found a running QEMU)\n"
                     "node2 ADOPTING -> SYNCHRONIZED (adopted)\n");
     /* A node that has sent no status yet does not count as lost. */
     scenario_kill_daemon(0);
     scenario_kill_daemon(1);
     scenario_start_daemon(1);
     scenario_run(1000);
-    scenario_expect("node2 IDLE -> ADOPTING (found running)\n"
+    scenario_expect("node2 IDLE -> ADOPTING (found a running QEMU)\n"
                     "node2 ADOPTING -> SYNCHRONIZED (adopted)\n");
     /* A QEMU's death cannot be confirmed while its kemarid is offline. */
     scenario_kill_qemu(0);
     scenario_run(5000);
     scenario_expect(
         "node2 SYNCHRONIZED -> PRIMARY_LOST (connection reset)\n"
-        "node2 PRIMARY_LOST -> CLAIMED (the record names it the owner)\n"
-        "node2 waits to take over: node1 ran it and is not confirmed dead; "
-        "if that node is off: pcs stonith confirm node1\n");
+        "node2 PRIMARY_LOST -> CLAIMED (this instance is now the owner)\n"
+        "node2 waits to take over: node1 ran the VM and is not fenced; if "
+        "that node is off, run: pcs stonith confirm node1\n");
     scenario_start_daemon(0);
     scenario_run(3000);
     scenario_expect(
         "node2 CLAIMED -> TAKING_OVER (no earlier owner can write any more)\n"
         "node2 TAKING_OVER -> DEGRADED (took over, the guest runs)\n"
-        "node2 DEGRADED -> INVITING (a standby is started on node1)\n"
+        "node2 DEGRADED -> INVITING (starting a standby on node1)\n"
         "node1 IDLE -> STANDBY_STARTING (invited by node2)\n"
-        "node1 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n"
-        "node1 STANDBY_PREPARING -> STANDBY_READY (listens)\n"
+        "node1 STANDBY_STARTING -> STANDBY_PREPARING (QEMU has started)\n"
+        "node1 STANDBY_PREPARING -> STANDBY_READY (listening for the primary)\n"
         "node2 INVITING -> SYNCING (the standby on node1 is ready)\n"
-        "node1 STANDBY_READY -> STANDBY_SYNCING (receives RAM)\n"
+        "node1 STANDBY_READY -> STANDBY_SYNCING (receiving memory)\n"
         "node1 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n"
         "node2 SYNCING -> IN_SYNC "
         "(standby on node1 acknowledged checkpoint 1)\n"
         "node2 IN_SYNC -> PROTECTED "
-        "(the record says paired: output is released)\n");
+        "(the standby is recorded; output is released)\n");
     assert_int_equal(sim.max_running, 1);
 }
 
@@ -345,13 +361,13 @@ static void test_no_majority(void **state)
     scenario_run(5000);
     scenario_expect(
         "node2 SYNCHRONIZED -> PRIMARY_LOST (connection reset)\n"
-        "node2 waits to take over: no majority without node1's kemarid; "
-        "there: systemctl start kemarid\n");
+        "node2 waits to take over: no majority without node1's kemarid; on "
+        "that node, run: systemctl start kemarid\n");
     scenario_start_daemon(2);
     scenario_run(3000);
     scenario_expect(
-        "node2 PRIMARY_LOST -> CLAIMED (the record names it the owner)\n"
-        "node2 waits to take over: node1 ran it and has no kemarid; on "
+        "node2 PRIMARY_LOST -> CLAIMED (this instance is now the owner)\n"
+        "node2 waits to take over: node1 ran the VM and has no kemarid; on "
         "node1: systemctl start kemarid\n");
     scenario_start_daemon(0);
     scenario_run(500);
@@ -373,20 +389,21 @@ static void test_replication_link(void **state)
     scenario_expect(
         "node1 PROTECTED -> HOLDING (reset)\n"
         "node2 SYNCHRONIZED -> PRIMARY_LOST (reset)\n"
-        "node1 HOLDING -> DEGRADED (runs on without a standby)\n"
-        "node2 PRIMARY_LOST -> KILLING (the owner goes on without it)\n"
+        "node1 HOLDING -> DEGRADED (continuing without a standby)\n"
+        "node2 PRIMARY_LOST -> KILLING (the primary continues without this "
+        "standby)\n"
         "node2 KILLING -> IDLE (QEMU is dead)\n"
-        "node1 DEGRADED -> INVITING (a standby is started on node2)\n"
+        "node1 DEGRADED -> INVITING (starting a standby on node2)\n"
         "node2 IDLE -> STANDBY_STARTING (invited by node1)\n"
-        "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n"
-        "node2 STANDBY_PREPARING -> STANDBY_READY (listens)\n"
+        "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU has started)\n"
+        "node2 STANDBY_PREPARING -> STANDBY_READY (listening for the primary)\n"
         "node1 INVITING -> SYNCING (the standby on node2 is ready)\n"
-        "node2 STANDBY_READY -> STANDBY_SYNCING (receives RAM)\n"
+        "node2 STANDBY_READY -> STANDBY_SYNCING (receiving memory)\n"
         "node2 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n"
         "node1 SYNCING -> IN_SYNC "
         "(standby on node2 acknowledged checkpoint 1)\n"
         "node1 IN_SYNC -> PROTECTED "
-        "(the record says paired: output is released)\n");
+        "(the standby is recorded; output is released)\n");
     assert_int_equal(sim.max_running, 1);
 }
 
@@ -405,38 +422,38 @@ static void test_sync_fails(void **state)
         "node1 STOPPED -> IDLE (started by Pacemaker)\n"
         "node2 STOPPED -> IDLE (started by Pacemaker)\n"
         "node1 IDLE -> BOOTING (promoted by Pacemaker)\n"
-        "node1 BOOTING -> DEGRADED (the guest boots)\n"
-        "node1 DEGRADED -> INVITING (a standby is started on node2)\n"
+        "node1 BOOTING -> DEGRADED (the guest is booting)\n"
+        "node1 DEGRADED -> INVITING (starting a standby on node2)\n"
         "node2 IDLE -> STANDBY_STARTING (invited by node1)\n"
-        "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n"
-        "node2 STANDBY_PREPARING -> STANDBY_READY (listens)\n"
+        "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU has started)\n"
+        "node2 STANDBY_PREPARING -> STANDBY_READY (listening for the primary)\n"
         "node1 INVITING -> SYNCING (the standby on node2 is ready)\n"
         "node1 SYNCING -> DEGRADED (standby on node2: refused by QEMU)\n"
-        "node2 STANDBY_READY -> KILLING (given up by the owner)\n"
+        "node2 STANDBY_READY -> KILLING (the primary dropped this standby)\n"
         "node2 KILLING -> IDLE (QEMU is dead)\n"
-        "node1 DEGRADED -> INVITING (a standby is started on node2)\n"
+        "node1 DEGRADED -> INVITING (starting a standby on node2)\n"
         "node2 IDLE -> STANDBY_STARTING (invited by node1)\n"
-        "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n"
-        "node2 STANDBY_PREPARING -> STANDBY_READY (listens)\n"
+        "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU has started)\n"
+        "node2 STANDBY_PREPARING -> STANDBY_READY (listening for the primary)\n"
         "node1 INVITING -> SYNCING (the standby on node2 is ready)\n"
         "node1 SYNCING -> DEGRADED (standby on node2: refused by QEMU)\n"
-        "node2 STANDBY_READY -> KILLING (given up by the owner)\n"
+        "node2 STANDBY_READY -> KILLING (the primary dropped this standby)\n"
         "node2 KILLING -> IDLE (QEMU is dead)\n"
-        "node1 DEGRADED -> INVITING (a standby is started on node2)\n"
+        "node1 DEGRADED -> INVITING (starting a standby on node2)\n"
         "node2 IDLE -> STANDBY_STARTING (invited by node1)\n"
-        "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n"
-        "node2 STANDBY_PREPARING -> STANDBY_READY (listens)\n"
+        "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU has started)\n"
+        "node2 STANDBY_PREPARING -> STANDBY_READY (listening for the primary)\n"
         "node1 INVITING -> SYNCING (the standby on node2 is ready)\n"
         "node1 SYNCING -> DEGRADED (standby on node2: refused by QEMU)\n"
-        "node2 STANDBY_READY -> KILLING (given up by the owner)\n"
+        "node2 STANDBY_READY -> KILLING (the primary dropped this standby)\n"
         "node2 KILLING -> IDLE (QEMU is dead)\n"
-        "node1 DEGRADED -> INVITING (a standby is started on node2)\n"
+        "node1 DEGRADED -> INVITING (starting a standby on node2)\n"
         "node2 IDLE -> STANDBY_STARTING (invited by node1)\n"
-        "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)\n"
-        "node2 STANDBY_PREPARING -> STANDBY_READY (listens)\n"
+        "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU has started)\n"
+        "node2 STANDBY_PREPARING -> STANDBY_READY (listening for the primary)\n"
         "node1 INVITING -> SYNCING (the standby on node2 is ready)\n"
         "node1 SYNCING -> DEGRADED (standby on node2: refused by QEMU)\n"
-        "node2 STANDBY_READY -> KILLING (given up by the owner)\n"
+        "node2 STANDBY_READY -> KILLING (the primary dropped this standby)\n"
         "node2 KILLING -> IDLE (QEMU is dead)\n");
     assert_int_equal(sim.max_running, 1);
 }
@@ -460,7 +477,7 @@ static void test_slow_load(void **state)
     scenario_run(100);
     scenario_expect(
         "node2 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n"
-        "node2 SYNCHRONIZED -> CLAIMED (the record names it the owner)\n"
+        "node2 SYNCHRONIZED -> CLAIMED (this instance is now the owner)\n"
         "node2 CLAIMED -> TAKING_OVER (no earlier owner can write any more)\n"
         "node2 TAKING_OVER -> DEGRADED (took over, the guest runs)\n");
     assert_int_equal(sim.max_running, 1);
@@ -483,7 +500,8 @@ static void test_load_times_out(void **state)
     scenario_expect("node1 PROTECTED -> IDLE (QEMU is dead)\n");
     scenario_run(1000);
     scenario_expect(
-        "node2 STANDBY_SYNCING -> KILLING (never became synchronised)\n"
+        "node2 STANDBY_SYNCING -> KILLING (timed out loading the first "
+        "checkpoint)\n"
         "node2 KILLING -> IDLE (QEMU is dead)\n");
     assert_int_equal(sim.max_running, 1);
 }
@@ -531,7 +549,7 @@ static void test_failed_boot(void **state)
     scenario_event(0, KMR_EVENT_PROMOTE);
     scenario_run(1000);
     scenario_expect("node1 IDLE -> BOOTING (promoted by Pacemaker)\n"
-                    "node1 BOOTING -> DEGRADED (the guest boots)\n");
+                    "node1 BOOTING -> DEGRADED (the guest is booting)\n");
 }
 
 int main(void)

@@ -22,22 +22,22 @@ static void set_health(unsigned node, enum kmr_color color)
 static void expect_replacement(const char *from, const char *to)
 {
     static const char *const lines[] = {
-        "node1 the standby on F, which is red, makes way for one on T",
+        "node1 the standby on F, which is red, is replaced by one on T",
         "F SYNCHRONIZED -> KILLING "
-        "(the standby on F, which is red, makes way for one on T)",
+        "(the standby on F, which is red, is replaced by one on T)",
         "node1 PROTECTED -> HOLDING (connection reset)",
         "F KILLING -> IDLE (QEMU is dead)",
-        "node1 HOLDING -> DEGRADED (runs on without a standby)",
-        "node1 DEGRADED -> INVITING (a standby is started on T)",
+        "node1 HOLDING -> DEGRADED (continuing without a standby)",
+        "node1 DEGRADED -> INVITING (starting a standby on T)",
         "T IDLE -> STANDBY_STARTING (invited by node1)",
-        "T STANDBY_STARTING -> STANDBY_PREPARING (QEMU waits)",
-        "T STANDBY_PREPARING -> STANDBY_READY (listens)",
+        "T STANDBY_STARTING -> STANDBY_PREPARING (QEMU has started)",
+        "T STANDBY_PREPARING -> STANDBY_READY (listening for the primary)",
         "node1 INVITING -> SYNCING (the standby on T is ready)",
-        "T STANDBY_READY -> STANDBY_SYNCING (receives RAM)",
+        "T STANDBY_READY -> STANDBY_SYNCING (receiving memory)",
         "T STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)",
         "node1 SYNCING -> IN_SYNC (standby on T acknowledged checkpoint 1)",
         "node1 IN_SYNC -> PROTECTED "
-        "(the record says paired: output is released)",
+        "(the standby is recorded; output is released)",
     };
     char text[2048] = "";
 

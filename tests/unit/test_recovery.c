@@ -29,7 +29,7 @@ static void test_started_twice(void **state)
     scenario_step(0, &event);
     assert_string_equal(
         kmr_pair_reason(scenario_pair(0)),
-        "DANGER: somebody started it a second time; at once, on node3: "
+        "DANGER: the VM was started a second time; run at once on node3: "
         "virsh destroy vm0");
     event.peer.unmanaged = false;
     scenario_step(0, &event);
@@ -89,8 +89,8 @@ static void test_memory_lost(void **state)
     scenario_engine(0, KMR_ENGINE_MEMORY_LOST, "a page is lost");
     scenario_run(100);
     scenario_expect(
-        "node2 SYNCHRONIZED -> CLAIMED (the record names it the owner)\n"
-        "node2 waits to take over: its QEMU on node1 is not dead yet\n"
+        "node2 SYNCHRONIZED -> CLAIMED (this instance is now the owner)\n"
+        "node2 waits to take over: the QEMU on node1 has not exited yet\n"
         "node1 PROTECTED -> KILLING (another instance is the owner)\n"
         "node1 KILLING -> IDLE (QEMU is dead)\n"
         "node2 CLAIMED -> TAKING_OVER (no earlier owner can write any more)\n"
@@ -206,7 +206,7 @@ static void test_blocked_port_is_explained(void **state)
         scenario_log(),
         "SYNCING -> DEGRADED "
         "(standby on node2: connect to node2:49300: no answer in 5 s; does "
-        "a firewall shut that port?)"));
+        "a firewall block that port?)"));
 }
 
 /* The operator is told what a takeover waits for, and what to do. */
@@ -222,7 +222,7 @@ static void test_wait_is_explained(void **state)
                                  KMR_REASON_OTHER, "is ready", text,
                                  sizeof(text));
     assert_string_equal(
-        text, "vm0 runs on node1, its standby is not in step yet: is ready");
+        text, "vm0 runs on node1, its standby is not in sync yet: is ready");
     kmr_state_explain_no_standby("vm0", KMR_PHASE_IDLE, "", KMR_REASON_OTHER,
                                  "x", text, sizeof(text));
     assert_string_equal(text, "vm0 does not run: x");
@@ -233,15 +233,14 @@ static void test_wait_is_explained(void **state)
                                  kmr_pair_reason_code(pair),
                                  kmr_pair_reason(pair), text, sizeof(text));
     assert_string_equal(
-        text,
-        "vm0 waits to take over: node1 ran it and is not confirmed dead; if "
-        "that node is off: pcs stonith confirm node1");
+        text, "vm0 waits to take over: node1 ran the VM and is not fenced; if "
+              "that node is off, run: pcs stonith confirm node1");
     scenario_confirm_fencing(0);
     scenario_run(5000);
     assert_string_equal(
         kmr_pair_reason(pair),
-        "no node for a standby: Pacemaker has not started it on another "
-        "one; see pcs status");
+        "no node for a standby: the resource is started on no other node; "
+        "see pcs status");
     /* Even the longest node name leaves room for the command. */
     scenario_init(3);
     scenario_protect();

@@ -137,9 +137,10 @@ static void test_force_boot(void **state)
     scenario_event(2, KMR_EVENT_FORCE_BOOT);
     scenario_event(2, KMR_EVENT_PROMOTE);
     scenario_run(1000);
-    scenario_expect("node3 FORCED: down, an operator says; may lose data\n"
-                    "node3 IDLE -> BOOTING (promoted by Pacemaker)\n"
-                    "node3 BOOTING -> DEGRADED (the guest boots)\n");
+    scenario_expect(
+        "node3 FORCED: an operator declared the VM stopped; data may be lost\n"
+        "node3 IDLE -> BOOTING (promoted by Pacemaker)\n"
+        "node3 BOOTING -> DEGRADED (the guest is booting)\n");
     assert_true(scenario_pair(2)->consensus.record.generation >
                 generation + KMR_FORCED_GENERATIONS);
     /* A returning node accepts the forced record. */
@@ -165,9 +166,10 @@ static void test_force_boot_refused(void **state)
         assert_true(scenario_pair(i)->consensus.record.generation ==
                     generation);
     }
-    scenario_expect("node1 not forced: a QEMU of it is here\n"
-                    "node2 not forced: a QEMU of it is here\n"
-                    "node3 not forced: another node has a QEMU of it\n");
+    scenario_expect(
+        "node1 force-boot refused: the VM has a QEMU here\n"
+        "node2 force-boot refused: the VM has a QEMU here\n"
+        "node3 force-boot refused: the VM has a QEMU on another node\n");
 }
 
 /* A confirmed fencing restarts a pending claim, which must still succeed. */

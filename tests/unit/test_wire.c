@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Messages between kemarids: there and back, cut off, bent, and random. */
+/* Tests core/wire.c with valid, truncated, corrupted and random messages. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -130,9 +130,9 @@ static void fill(struct kmr_msg *msg, enum kmr_msg_type type)
     }
 }
 
-#define LATEST_AT KMR_WIRE_HEADER /* where the sender's latest version is */
+#define LATEST_AT KMR_WIRE_HEADER /* the offset of `latest` */
 
-/* Whatever is decoded encodes to the very same bytes. */
+/* Returns true if `bytes` decode, and checks that they re-encode unchanged. */
 static bool decodes(const uint8_t *bytes, size_t len)
 {
     struct kmr_msg msg = { .pairs = decoded_pairs, .health = &decoded_health };
@@ -142,7 +142,7 @@ static bool decodes(const uint8_t *bytes, size_t len)
     }
     if (msg.version > KMR_WIRE_VERSION) {
         assert_int_equal(kmr_wire_encode(&msg, again, sizeof(again)), 0);
-        return true; /* there may be more in it than we know */
+        return true; /* The message may have unknown fields. */
     }
     assert_int_equal(kmr_wire_encode(&msg, again, sizeof(again)), len);
     memcpy(again + LATEST_AT, bytes + LATEST_AT, 2);
@@ -150,7 +150,7 @@ static bool decodes(const uint8_t *bytes, size_t len)
     return true;
 }
 
-static void test_there_and_back(void **state)
+static void test_round_trip(void **state)
 {
     (void)state;
     for (int type = 0; type < KMR_MSG_COUNT; type++) {
@@ -217,8 +217,10 @@ static void test_paxos(void **state)
     }
 }
 
-/* Cut off at every length, in a buffer of just that size (for the
- * sanitizers), and with a byte too much: refused. */
+/*
+ * Every truncation is rejected, and so is an extra byte. The buffers have the
+ * exact size, so that sanitizers see an overrun.
+ */
 static void test_lengths(void **state)
 {
     (void)state;
@@ -233,7 +235,7 @@ static void test_lengths(void **state)
 
             memcpy(exact, buf, cut);
             assert_false(decodes(exact, cut));
-            if (cut > KMR_WIRE_HEADER) { /* a header that fits the cut */
+            if (cut > KMR_WIRE_HEADER) { /* Make the length field match. */
                 exact[8] = (uint8_t)(cut >> 24);
                 exact[9] = (uint8_t)(cut >> 16);
                 exact[10] = (uint8_t)(cut >> 8);
@@ -250,8 +252,8 @@ static void test_lengths(void **state)
     }
 }
 
-/* Any single byte changed: refused, or a message of its own right. */
-static void test_bent(void **state)
+/* With any one byte changed, a message is either rejected or still valid. */
+static void test_corrupted_byte(void **state)
 {
     (void)state;
     for (int type = 0; type < KMR_MSG_COUNT; type++) {
@@ -278,7 +280,7 @@ static void test_bent(void **state)
 
 static void test_random(void **state)
 {
-    unsigned taken = 0;
+    unsigned accepted = 0;
 
     (void)state;
     srandom(20261121);
@@ -289,7 +291,7 @@ static void test_random(void **state)
         for (size_t i = 0; i < len; i++) {
             buf[i] = (uint8_t)random();
         }
-        if (round % 2 && len > KMR_WIRE_HEADER) { /* past the first checks */
+        if (round % 2 && len > KMR_WIRE_HEADER) { /* Use a valid header. */
             memset(&msg, 0, sizeof(msg));
             fill(&msg, (enum kmr_msg_type)(random() % KMR_MSG_COUNT));
             kmr_wire_encode(&msg, again, sizeof(again));
@@ -298,9 +300,9 @@ static void test_random(void **state)
             buf[10] = (uint8_t)(len >> 8);
             buf[11] = (uint8_t)len;
         }
-        taken += decodes(buf, len);
+        accepted += decodes(buf, len);
     }
-    print_message("%u of 200000 taken\n", taken);
+    print_message("%u of 200000 taken\n", accepted);
 }
 
 static void test_limits(void **state)
@@ -339,7 +341,7 @@ static void test_limits(void **state)
     assert_int_equal(kmr_wire_encode(&msg, buf, sizeof(buf)), 0);
 }
 
-/* An owner without an id would end the list before those behind it. */
+/* An earlier owner without an ID would hide the rest of the list. */
 static void test_empty_earlier(void **state)
 {
     static const char id[] = UUID_B;
@@ -350,7 +352,7 @@ static void test_empty_earlier(void **state)
     fill(&msg, KMR_MSG_PAXOS);
     len = kmr_wire_encode(&msg, buf, sizeof(buf));
     assert_true(decodes(buf, len));
-    /* a voter has this name, too, but comes later */
+    /* The first match is the earlier owner; a voter has the name, too. */
     for (size_t i = 0; at == 0 && i + 43 < len; i++) {
         if (memcmp(buf + i, "node3", 5) == 0) {
             at = i + 5;
@@ -372,7 +374,7 @@ static size_t insert(size_t len, size_t at)
     return len + 3;
 }
 
-/* Of a later version, which has more at the end of a part and of the body. */
+/* A newer version may append fields to a part and to the body. */
 static void test_later_version(void **state)
 {
     struct kmr_msg msg,
@@ -391,7 +393,7 @@ static void test_later_version(void **state)
     len = insert(len, len);
     buf[10] = (uint8_t)(len >> 8);
     buf[11] = (uint8_t)len;
-    assert_false(kmr_wire_decode(buf, len, &got)); /* so it is malformed */
+    assert_false(kmr_wire_decode(buf, len, &got)); /* invalid in this version */
     buf[5] = buf[LATEST_AT + 1] = KMR_WIRE_VERSION + 1;
     assert_true(kmr_wire_decode(buf, len, &got));
     assert_int_equal(got.latest, KMR_WIRE_VERSION + 1);
@@ -401,8 +403,8 @@ static void test_later_version(void **state)
     assert_false(kmr_wire_decode(buf, len, &got));
 }
 
-/* The room for pairs is used again and again. */
-static void test_used_pairs(void **state)
+/* A reused buffer must keep nothing of the previous message. */
+static void test_reused_buffer(void **state)
 {
     struct kmr_msg msg,
         got = { .pairs = decoded_pairs, .health = &decoded_health };
@@ -445,15 +447,15 @@ static void test_reason_codes_need_version_13(void **state)
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_there_and_back),
+        cmocka_unit_test(test_round_trip),
         cmocka_unit_test(test_paxos),
         cmocka_unit_test(test_lengths),
-        cmocka_unit_test(test_bent),
+        cmocka_unit_test(test_corrupted_byte),
         cmocka_unit_test(test_random),
         cmocka_unit_test(test_limits),
         cmocka_unit_test(test_empty_earlier),
         cmocka_unit_test(test_later_version),
-        cmocka_unit_test(test_used_pairs),
+        cmocka_unit_test(test_reused_buffer),
         cmocka_unit_test(test_reason_codes_need_version_13),
     };
 

@@ -107,7 +107,7 @@ class Campaign:
             self.foreign = {each: guest.digest(each) for each in (node, other)
                             if guest.ledger_on(each)}
         if {node, other} == set(self.current):
-            guest.assert_stays_down(node, "not those that the VM left")
+            guest.assert_stays_down(node, "images were changed outside Kemari")
             self.assert_untouched()
             self.answer(node, "force-boot")
             self.foreign = {}

@@ -233,7 +233,7 @@ def test_resized_replicas_need_force_boot(guest):
     for node in NODES[:2]:
         pair.on(node, "qemu-img", "resize", "-q", guest.image(node), "80M")
     guest.start()
-    guest.assert_stays_down("node1", "not those that the VM left")
+    guest.assert_stays_down("node1", "images were changed outside Kemari")
     guest.kemarictl("node1", "force-boot", "--accept-data-loss")
     guest.write()
 

@@ -92,8 +92,8 @@ def test_live_node_fences_itself(vm):
     assert base.pid_of(vm.primary) is None, "the fenced node still runs"
     logs.wait(vm.standby, f"fencing (reboot) of {vm.primary}: confirmed")
     assert logs.nodes_with(f"fence {vm.primary}: ")
-    assert logs.nodes_with("-> gone")
-    assert "ending -> confirmed" in logs.of(vm.primary)
+    assert logs.nodes_with("-> verified")
+    assert "killing -> confirmed" in logs.of(vm.primary)
     assert_taken_over(vm)
     recover()
 
@@ -119,7 +119,8 @@ def test_level_2_fences_a_node_without_kemarid(vm):
     logs = kemarid.Logs()
     faults.signal_service(vm.primary, "kemarid")
     fence(vm.primary, by="fence-lab")
-    assert logs.nodes_with("not fenced: ") or not logs.nodes_with("asked ->")
+    assert (logs.nodes_with("not fenced: ")
+            or not logs.nodes_with("requested ->"))
     assert_taken_over(vm)
     recover()
 
@@ -129,8 +130,8 @@ def test_level_2_fences_a_node_whose_kemarid_hangs(vm):
     logs = kemarid.Logs()
     faults.signal_service(vm.primary, "kemarid", signal.SIGSTOP)
     assert fence(vm.primary, by="fence-lab") > CONFIRM_TIMEOUT_S
-    assert logs.nodes_with("its kemarid did not confirm in time")
-    attempts = sum(logs.of(node).count("asked ->") for node in base.nodes())
+    assert logs.nodes_with("the target did not confirm in time")
+    attempts = sum(logs.of(node).count("requested ->") for node in base.nodes())
     assert attempts == 1, "level 2 must follow the first timeout of level 1"
     assert_taken_over(vm)
     recover()
@@ -142,7 +143,7 @@ def test_node_that_confirms_but_stays_up_is_not_fenced(vm):
     qemu = str(pair.qemu_pid(node))
     logs = kemarid.Logs()
     done = agent(f"-o reboot -n {node} --leave-timeout=4", vm.third)
-    assert done.returncode == 1 and "still in the membership" in done.stderr
+    assert done.returncode == 1 and "still in the cluster" in done.stderr
     assert "self_fence_command succeeded" in logs.of(node)
     assert base.pid_of(node)
     assert cluster.in_node(node, "kill", "-0", qemu).returncode != 0
@@ -171,7 +172,7 @@ def test_reboot_is_proof_without_the_settle_time(vm):
     logs, before = kemarid.Logs(), reboots()
     assert fence(vm.standby, by="fence-kemari") < 60
     assert reboots() == before + 1
-    assert logs.nodes_with("-> gone (it has rebooted)")
+    assert logs.nodes_with("-> verified (the target has rebooted)")
     kemarid.wait_primary(vm.primary)
     recover()
 

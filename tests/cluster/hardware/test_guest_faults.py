@@ -195,7 +195,7 @@ def test_io_error_policy_report(lab, vm):
                  6, 1)
     assert pair.primary() == vm.standby
     assert virsh(vm.standby, "domstate") == "running"
-    assert ": the guest is told" in logs.of(vm.standby)
+    assert ": reporting the error" in logs.of(vm.standby)
     assert "I/O error" not in reason()
 
     restore_paths()

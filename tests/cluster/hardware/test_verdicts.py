@@ -143,7 +143,7 @@ def test_guest_stays_until_another_node_is_better(vm, mced, assert_moves):
         mced[node].report("degrade", "red", "a DIMM")
         health.wait_status(node, vm.primary, health="red")
     at_us = mced[vm.primary].report("move-node", "red", "one more DIMM")
-    assert_move_refused(at_us, vm.primary, "is no better")
+    assert_move_refused(at_us, vm.primary, "is no healthier")
     at_us = mced[vm.standby].report("note", "green", "a false alarm")
     assert_moves(at_us, vm.standby)
 
@@ -196,7 +196,7 @@ def test_health_outlives_both_daemons(vm, mced):
     node, other = vm.third, vm.primary
     mced[node].report("degrade", "yellow", "corrected errors")
     mced[node].close()
-    status = health.wait_status(node, other, watched="kemari-mced has ended")
+    status = health.wait_status(node, other, watched="kemari-mced has exited")
     assert status["health"] == "yellow"
     health.wait_attribute(node, "yellow")
     mced.connect(node, "green")
@@ -240,7 +240,7 @@ def test_recorded_dimm_error_moves_the_guest(lab, vm, assert_moves):
 
     # The next run of kemari-mced cannot know that the DIMM is well.
     pair.shell(node, f"kill {pid}")
-    health.wait_status(node, watched="kemari-mced has ended")
+    health.wait_status(node, watched="kemari-mced has exited")
     with contextlib.closing(McedStub(node)) as stub:
         stub.hello("green")
         stub.report("note", "green", "its first error")

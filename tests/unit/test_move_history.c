@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * The moves that a kemarid counted are known to the next one, and a text that
- * is not what was written is not believed.
+ * Tests core/move_history.c: the moves survive a restart of kemarid, and a
+ * damaged history is rejected.
  */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -24,13 +24,13 @@ static struct kmr_health_out out;
 static char text[KMR_MOVE_HISTORY_TEXT_MAX];
 static uint64_t now_ms;
 
-static enum kmr_health_action look(void)
+static enum kmr_health_action evaluate(void)
 {
     kmr_health_evaluate(&health, &pair, 1, now_ms, &out);
     return out.count == 0 ? KMR_HEALTH_ACTION_MOVED : out.list[0].action;
 }
 
-/* A kemarid that has just been started, with what the one before wrote. */
+/* Saves the history, and loads it as a restarted kemarid would. */
 static void restart(void)
 {
     kmr_move_history_format(kmr_health_vm(&health, "vm0"), BOOT, text,
@@ -40,7 +40,7 @@ static void restart(void)
     kmr_health_hello(&health, KMR_COLOR_RED, "worn out", true, now_ms);
 }
 
-static void comes(void)
+static void guest_arrives(void)
 {
     pair = (struct kmr_health_pair){ .vm = "vm0",
                                      .owner = "node1",
@@ -50,76 +50,76 @@ static void comes(void)
                                      .ready = true };
 }
 
-static void goes(void)
+static void guest_leaves(void)
 {
     pair.owner = "node2";
     pair.owns = pair.ready = false;
 }
 
-static void begin(void)
+static void setup(void)
 {
     now_ms = 500000000;
     kmr_health_init(&health, "node1");
     kmr_health_hello(&health, KMR_COLOR_RED, "worn out", true, now_ms);
 }
 
-/* It dies after each order, and each time the guest comes back. */
-static void a_loop_of_crashes(void **state)
+/* kemarid crashes after each command, and the guest always comes back. */
+static void test_rate_limit_survives_crashes(void **state)
 {
     (void)state;
-    begin();
+    setup();
     for (unsigned i = 0; i < KMR_MOVES_PER_HOUR; i++) {
-        comes();
-        assert_int_equal(look(), KMR_HEALTH_ACTION_HANDOVER);
+        guest_arrives();
+        assert_int_equal(evaluate(), KMR_HEALTH_ACTION_HANDOVER);
         assert_true(kmr_health_vm(&health, "vm0")->changed);
         restart();
-        goes(); /* seen by the next kemarid only */
-        look();
+        guest_leaves(); /* Only the restarted kemarid sees the move. */
+        evaluate();
         assert_true(kmr_health_vm(&health, "vm0")->changed);
         restart();
         now_ms += 60000;
     }
-    comes();
-    assert_int_equal(look(), KMR_HEALTH_ACTION_STAY);
+    guest_arrives();
+    assert_int_equal(evaluate(), KMR_HEALTH_ACTION_STAY);
     assert_int_equal(out.list[0].stay, KMR_STAY_RATE_LIMIT);
-    /* an hour after the first it may go again */
+    /* An hour after the first move, the guest may move again. */
     now_ms += KMR_HEALTH_WINDOW_MS - KMR_MOVES_PER_HOUR * 60000u;
     restart();
-    assert_int_equal(look(), KMR_HEALTH_ACTION_HANDOVER);
+    assert_int_equal(evaluate(), KMR_HEALTH_ACTION_HANDOVER);
 }
 
-/* Not back, as long as the node it came from is not green. */
-static void where_it_came_from(void **state)
+/* The guest must not return to its previous node until that is green. */
+static void test_previous_node_is_kept(void **state)
 {
     (void)state;
-    begin();
+    setup();
     kmr_health_moving(&health, "vm0", "node2", now_ms);
-    comes();
+    guest_arrives();
     kmr_health_hello(&health, KMR_COLOR_RED, "", false, now_ms);
     pair.standby_color = KMR_COLOR_YELLOW;
     pair.owns = pair.ready = false;
-    look();
+    evaluate();
     restart();
     pair.owns = pair.ready = true;
-    assert_int_equal(look(), KMR_HEALTH_ACTION_STAY);
+    assert_int_equal(evaluate(), KMR_HEALTH_ACTION_STAY);
     assert_int_equal(out.list[0].stay, KMR_STAY_CAME_FROM);
 }
 
-static void nothing_to_know(void **state)
+static void test_empty_history(void **state)
 {
     (void)state;
-    begin();
+    setup();
     kmr_move_history_format(kmr_health_vm(&health, "vm0"), BOOT, text,
                             sizeof(text));
     assert_string_equal(text, "");
 }
 
-static void all_that_is_kept(void **state)
+static void test_longest_history(void **state)
 {
     struct kmr_health_vm *entry;
 
     (void)state;
-    begin();
+    setup();
     entry = kmr_health_vm(&health, "vm0");
     memset(entry->came_from, 'n', sizeof(entry->came_from) - 1);
     memset(entry->moving_from, 'm', sizeof(entry->moving_from) - 1);
@@ -137,8 +137,8 @@ static void all_that_is_kept(void **state)
     assert_int_equal(entry->moving_ms, now_ms);
 }
 
-/* Nothing of it is taken then. */
-static void refused(const char *given)
+/* Checks that `given` is rejected, and changes nothing. */
+static void assert_rejected(const char *given)
 {
     static const struct kmr_health none;
 
@@ -147,7 +147,7 @@ static void refused(const char *given)
     assert_memory_equal(health.vms, none.vms, sizeof(none.vms));
 }
 
-static void not_believed(void **state)
+static void test_invalid_history(void **state)
 {
     static const char good[] = "boot=7\nmoving_from=node2\nmoving=99000\n"
                                "came_from=node3\nmoved=1000\nmoved=100000\n"
@@ -162,26 +162,26 @@ static void not_believed(void **state)
         char cut[sizeof(good)] = "";
 
         memcpy(cut, good, len);
-        refused(cut);
+        assert_rejected(cut);
     }
-    refused("boot=8\nmoved=1000\nend=\n");
-    refused("boot=7\nmoved=100001\nend=\n"); /* not yet */
-    refused("boot=7\nmoved=0\nend=\n");
-    refused("boot=7\nmoved=-1\nend=\n");
-    refused("boot=7\nmoved=1 2\nend=\n");
-    refused("boot=7\nmoved=18446744073709551617\nend=\n");
-    refused("boot=7\nmoving=1000\nend=\n");
-    refused("boot=7\nmoving_from=node2\nend=\n");
-    refused("boot=7\nmoving_from=../x\nmoving=1\nend=\n");
-    refused("boot=7\ncame_from=\nend=\n");
-    refused("boot=7\nelse=1\nend=\n");
-    refused("boot=7\nmoved=1000\nend=\nmoved=1000\n");
-    refused("moved=1000\nend=\n");
+    assert_rejected("boot=8\nmoved=1000\nend=\n");
+    assert_rejected("boot=7\nmoved=100001\nend=\n"); /* in the future */
+    assert_rejected("boot=7\nmoved=0\nend=\n");
+    assert_rejected("boot=7\nmoved=-1\nend=\n");
+    assert_rejected("boot=7\nmoved=1 2\nend=\n");
+    assert_rejected("boot=7\nmoved=18446744073709551617\nend=\n");
+    assert_rejected("boot=7\nmoving=1000\nend=\n");
+    assert_rejected("boot=7\nmoving_from=node2\nend=\n");
+    assert_rejected("boot=7\nmoving_from=../x\nmoving=1\nend=\n");
+    assert_rejected("boot=7\ncame_from=\nend=\n");
+    assert_rejected("boot=7\nelse=1\nend=\n");
+    assert_rejected("boot=7\nmoved=1000\nend=\nmoved=1000\n");
+    assert_rejected("moved=1000\nend=\n");
     for (unsigned i = 0; i <= KMR_MOVES_KEPT; i++) {
         strcat(many, "moved=1000\n");
     }
     strcat(many, "end=\n");
-    refused(many);
+    assert_rejected(many);
     kmr_health_init(&health, "node1");
     assert_non_null(kmr_move_history_parse(&health, "../vm0", 7, good, 100000));
 }
@@ -189,11 +189,11 @@ static void not_believed(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_loop_of_crashes),
-        cmocka_unit_test(where_it_came_from),
-        cmocka_unit_test(nothing_to_know),
-        cmocka_unit_test(all_that_is_kept),
-        cmocka_unit_test(not_believed),
+        cmocka_unit_test(test_rate_limit_survives_crashes),
+        cmocka_unit_test(test_previous_node_is_kept),
+        cmocka_unit_test(test_empty_history),
+        cmocka_unit_test(test_longest_history),
+        cmocka_unit_test(test_invalid_history),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
