@@ -18,6 +18,7 @@
 #include "migration/trace.h"
 #include "net/filter-kemari.h"
 #include "qapi/error.h"
+#include "qemu/bswap.h"
 #include "qemu/main-loop.h"
 #include "qemu/rcu.h"
 #include "qemu/units.h"

@@ -13,6 +13,7 @@
 #include "migration/misc.h"
 #include "migration/ram.h"
 #include "qapi/error.h"
+#include "qemu/bswap.h"
 #include "qemu/error-report.h"
 #include "qemu/rcu.h"
 #include "qemu/units.h"

@@ -13,6 +13,7 @@
 #include "migration/qemu-file.h"
 #include "migration/ram.h"
 #include "qapi/error.h"
+#include "qemu/bswap.h"
 #include "qemu/cutils.h"
 #include "qemu/rcu.h"
 #include "channel.h"

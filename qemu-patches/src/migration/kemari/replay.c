@@ -14,6 +14,7 @@
 #include <zlib.h>
 #include "block/aio_task.h"
 #include "qapi/error.h"
+#include "qemu/bswap.h"
 #include "qemu/error-report.h"
 #include "qemu/iov.h"
 #include "qemu/lockable.h"

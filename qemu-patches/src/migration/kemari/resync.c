@@ -18,6 +18,7 @@
 #include "migration/options.h"
 #include "qapi/error.h"
 #include "qemu/bitmap.h"
+#include "qemu/bswap.h"
 #include "qemu/cutils.h"
 #include "qemu/error-report.h"
 #include "qemu/lockable.h"

@@ -13,6 +13,7 @@
 #include "migration/ram.h"
 #include "net/filter-kemari.h"
 #include "qapi/error.h"
+#include "qemu/bswap.h"
 #include "qemu/ctype.h"
 #include "qemu/cutils.h"
 #include "qemu/rcu.h"
