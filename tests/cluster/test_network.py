@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Faults of the guest's network and of the nodes' MTU: docs/design/network.md."""
+"""Faults of the guest's network and of the nodes' MTU.
+
+See docs/design/network.md.
+"""
 
 import signal
 import time

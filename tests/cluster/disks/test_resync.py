@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""A replica is copied, runs out of space, or is lost: docs/design/replicated-disks.md."""
+"""A replica is copied, runs out of space, or is lost.
+
+See docs/design/replicated-disks.md.
+"""
 
 import pytest
 

@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""A node loses its votes, or cannot store them. See docs/design/ownership.md."""
+"""A node loses its votes, or cannot store them.
+
+See docs/design/ownership.md.
+"""
 
 import pytest
 

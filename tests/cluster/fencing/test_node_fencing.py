@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Fences nodes with fence_kemari as level 1 and the PDU as level 2.
 
-Level 1 succeeds only if the node confirms and goes down. See docs/design/node-fencing.md.
+Level 1 succeeds only if the node confirms and goes down.
+See docs/design/node-fencing.md.
 """
 
 import re

@@ -92,7 +92,7 @@ def clock_offset_us():
 
 
 def measure_move():
-    """Returns the figures of the last move, for docs/design/hardware-health.md."""
+    """Returns the figures of the last move, for the manual."""
     offset_us, error_us = clock_offset_us()
     events = pair.events()
     decided = max(event["mono_us"] for event in events

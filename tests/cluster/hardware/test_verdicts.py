@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""What kemarid does with verdicts about the hardware. See docs/design/hardware-health.md.
+"""What kemarid does with verdicts about the hardware.
+
+See docs/design/hardware-health.md.
 
 Most tests send the verdicts through a stub. tests/mced checks how kemari-mced
 derives them from the kernel's records.
@@ -47,7 +49,10 @@ class Stubs(dict):
 
 
 def use_health_strategy():
-    """Follows docs/design/hardware-health.md. The third instance is a place for the standby."""
+    """Follows docs/design/hardware-health.md.
+
+    The third instance is a place for the standby.
+    """
     pair.shell("node1", """
         crm_resource --meta -r vm0-clone -p allow-unhealthy-nodes -v true
         crm_resource --meta -r vm0-clone -p clone-max -v 3

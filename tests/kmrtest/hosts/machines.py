@@ -85,7 +85,8 @@ def qemu_command(host):
         "env", f"LD_PRELOAD={SLOW_CLOCK}",
         settings["emulator"], "-name", host, "-no-user-config", "-nodefaults",
         "-display", "none", "-machine", "q35", "-m", "2048", "-rtc", "clock=vm",
-        # With two vCPUs, TCG breaks KVM: lost_paging in docs/develop/qemu-bugs.md.
+        # With two vCPUs, TCG breaks KVM.
+        # See lost_paging in docs/develop/qemu-bugs.md.
         "-cpu", CPU, "-smp", "1", "-accel", "tcg,tb-size=1024",
         "-uuid", f"6b656d61-7269-4000-8000-00000000000{number}",
         "-kernel", settings["image"] + "/vmlinuz",

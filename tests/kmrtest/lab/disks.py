@@ -52,7 +52,10 @@ def add_replica(node, vm="vm0", form="qcow2", size=SIZE):
 
 
 def serve_reserved():
-    """Serves vm0's disk with storage fencing. See docs/design/storage-fencing.md."""
+    """Serves vm0's disk with storage fencing.
+
+    See docs/design/storage-fencing.md.
+    """
     folder = base.DATA + "/reserved"
     os.mkdir(folder)
     base.run(["truncate", "-s", SIZE, folder + "/vm0"])

@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""The smallest recommended cluster with replicated disks: docs/design/replicated-disks.md."""
+"""The smallest recommended cluster with replicated disks.
+
+See docs/design/replicated-disks.md.
+"""
 
 from kmrtest.lab import disks, pacemaker, pair
 from kmrtest.lab.protected import ProtectedVM

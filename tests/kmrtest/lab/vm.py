@@ -115,7 +115,8 @@ def machine(name, cpu, vcpus, folder, disk, env_file, log, words):
 
 def arguments(node, disk, env_file, port_name):
     chosen = base.settings()
-    # With two, TCG breaks the node's KVM: lost_paging in docs/develop/qemu-bugs.md
+    # With two, TCG breaks the node's KVM.
+    # See lost_paging in docs/develop/qemu-bugs.md.
     vcpus = 1 if "+svm" in chosen["vm_cpu"] else 2
     # TCG emulates `rep movsb` byte by byte, and translates a program again for
     # each address that it is loaded at.
