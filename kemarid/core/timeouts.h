@@ -11,8 +11,8 @@
 
 /* X(key without "_ms", minimum, default, maximum), in milliseconds */
 #define KMR_TIMEOUTS(X)                                                      \
-    /* After the stream breaks, the standby gives the owner this head */     \
-    /* start. */                                                             \
+    /* After the stream breaks, the standby lets the owner act first. */     \
+    /* If the owner continues degraded, no takeover is needed. */            \
     X(takeover_delay, 20, 40, 10000)                                         \
     /* A checkpoint stream that is silent for this long counts as broken. */ \
     X(stream, 100, 1000, 600000)                                             \

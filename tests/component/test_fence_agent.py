@@ -136,7 +136,7 @@ def test_delay_is_observed(agent):
     ("off", 1), ("reboot", 1), ("reboot", 2), ("reboot", 3), ("reboot", 124),
     ("reboot", 137)])
 def test_failed_fencing_is_reported(agent, action, status):
-    reason = "node2: not fenced: its kemarid did not confirm in time"
+    reason = "node2: not fenced: the target did not confirm in time"
     agent.reply("node2", error=reason, status=status)
     assert reason in agent.run(f"-o {action} -n node2", 1).stderr
 

@@ -101,6 +101,11 @@ def test_usage_names_actions():
     assert run_without_parameters("usage").startswith("usage: vm {start|")
 
 
+@cases("disks", replicated="replicated", alias="own")
+def test_replicated_disks_need_an_origin(agent, disks):
+    assert "needs origin=" in agent("validate-all", ERR_CONFIGURED, disks=disks)
+
+
 def test_unknown_action(agent):
     agent("dance", ERR_UNIMPLEMENTED)
 
