@@ -57,8 +57,7 @@ struct kmr_pair;
     X(SYNCHRONIZED, "SYNCHRONIZED", 1, 0)                                   \
     /* The standby has a complete checkpoint, and the stream has broken. */ \
     X(PRIMARY_LOST, "PRIMARY_LOST", 1, 0)                                   \
-    /* The standby is now the owner, and waits until the old one cannot */  \
-    /* write. */                                                            \
+    /* The standby is the new owner; the old one may still be writing. */   \
     X(CLAIMED, "CLAIMED", 1, 1)                                             \
     /* The engine resumes the guest from the last checkpoint. */            \
     X(TAKING_OVER, "TAKING_OVER", 1, 1)                                     \
