@@ -153,7 +153,7 @@ class TestDebian12Replicated(CommonTests):
         state.wait_for(
             "kemarid to keep the changed replica",
             lambda: f"on {vm.standby}: kemarictl discard vm0"
-            in ssh.query(vm.standby, "kemarictl status"))
+            in ssh.query(vm.standby, "kemarictl status vm0"))
         assert "was written by another process" in ssh.run(
             vm.standby, "journalctl --boot --unit=kemarid")
         ssh.run(vm.standby, "kemarictl discard vm0 --accept-data-loss")
