@@ -143,7 +143,7 @@ def test_failed_fencing_is_reported(agent, action, status):
 
 @pytest.mark.parametrize("action", ["off", "reboot", "status"])
 def test_unknown_node_fails(agent, action):
-    reason = "no kemarid of such a node was ever heard"
+    reason = "unknown node: no kemarid has reported under that name"
     agent.reply("status", error=reason, status=1)
     assert reason in agent.run(f"-o {action} -n node9", 1).stderr
     assert agent.fencings() == []

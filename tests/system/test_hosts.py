@@ -109,8 +109,9 @@ def vm(request, hosts):
     return vm
 
 
-def test_readme_has_at_most_eight_commands():
-    assert 0 < len(install.commands("shared")) <= 8
+@pytest.mark.parametrize("disks, most", [("shared", 8), ("replicated", 10)])
+def test_installation_has_few_commands(disks, most):
+    assert 0 < len(install.commands(disks)) <= most
 
 
 class CommonTests:

@@ -53,7 +53,7 @@ def create_vm(storage):
     if storage == "drbd":
         create_drbd_vm()
     else:
-        nested.create("disks=own origin=node1")
+        nested.create("disks=replicated origin=node1")
 
 
 @pytest.fixture(scope="module", params=[
