@@ -128,7 +128,7 @@ static void usage(FILE *file)
         "       kemari-mced [-c FILE] [-i INSTANCE] --dump | --sources\n"
         "       kemari-mced [-c FILE] --replay PATH [--dump] [--pace]"
         " [--until SECONDS]\n"
-        "\nMonitor hardware errors, and report the node's health to kemarid.\n\n"
+        "\nMonitor hardware errors, and report them to kemarid.\n\n"
         "  -f               also log to stderr\n"
         "  -d               log debug messages\n"
         "  -c FILE          configuration file (default: " CONFIG ")\n"
