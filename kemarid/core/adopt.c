@@ -20,7 +20,7 @@ static void adopt_owner(struct kmr_step *step)
     struct kmr_effect *effect;
 
     if (event->engine.role == KMR_ENGINE_ROLE_NONE ||
-        kmr_owner_only_prepared(event)) {
+        kmr_owner_engine_is_only_prepared(event)) {
         kmr_step_transition(step, KMR_PHASE_DEGRADED, "adopted");
         return;
     }
@@ -52,7 +52,7 @@ static void adopt_owner(struct kmr_step *step)
         kmr_step_transition(step, KMR_PHASE_PROTECTED, "adopted");
         break;
     case KMR_ENGINE_MEMORY_LOST:
-        /* If paired, kmr_owner_on_engine() will request a takeover. */
+        /* If paired, kmr_owner_engine_on_state() will request a takeover. */
         kmr_step_transition(step,
                             pair->consensus.record.mode == KMR_MODE_PAIRED
                                 ? KMR_PHASE_PROTECTED

@@ -157,7 +157,7 @@ static bool make_record(const struct kmr_pair *pair, enum kmr_claim claim,
         ret_next->data = record->data;
         return change_voters(pair, ret_next);
     }
-    kmr_replica_fill_record(pair, claim, ret_next);
+    kmr_replica_boot_fill_record(pair, claim, ret_next);
     if (fenced) {
         kmr_record_remove_voter(ret_next, fenced->node);
     }
@@ -177,7 +177,7 @@ enum kmr_blocker kmr_pair_may_boot(const struct kmr_pair *pair)
     const struct kmr_record *record = &pair->consensus.record;
 
     if (pair->disks.replicated) {
-        return kmr_replica_may_boot(pair);
+        return kmr_replica_boot_blocker(pair);
     }
     /* A record for shared disks would declare every stale replica current. */
     if (record->replicated && !kmr_record_is_forced(record)) {
@@ -195,7 +195,7 @@ void kmr_claim_propose(struct kmr_step *step, enum kmr_claim claim)
     if (claim == KMR_CLAIM_BOOT && pair->instance[0] == '\0') {
         kmr_text_set(pair->instance, sizeof(pair->instance),
                      step->event->fresh);
-        kmr_replica_plan_boot(pair);
+        kmr_replica_boot_plan(pair);
     }
     if (!make_record(pair, claim, &next)) {
         return;

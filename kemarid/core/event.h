@@ -277,7 +277,7 @@ struct kmr_event_damage {
 
 /* The comparison of the guest's network on both nodes has a new result. */
 struct kmr_event_network {
-    enum kmr_net_move move;
+    enum kmr_network_move move;
 };
 
 struct kmr_event {

@@ -7,7 +7,7 @@
 #include "core/text.h"
 
 #define X(name, text) text,
-KMR_TEXT_OF(kmr_net_state_text, kmr_net_state, KMR_NET_STATES(X))
+KMR_TEXT_OF(kmr_network_state_text, kmr_network_state, KMR_NETWORK_STATES(X))
 #undef X
 
 static bool same_mac(const uint8_t *a, const uint8_t *b)
@@ -15,7 +15,7 @@ static bool same_mac(const uint8_t *a, const uint8_t *b)
     return memcmp(a, b, KMR_MAC_BYTES) == 0;
 }
 
-static const struct kmr_nic *find_nic(const struct kmr_net_report *report,
+static const struct kmr_nic *find_nic(const struct kmr_network_report *report,
                                       const uint8_t *id)
 {
     for (unsigned i = 0; report && i < report->count; i++) {
@@ -33,8 +33,8 @@ static bool takes_probes(const struct kmr_nic *nic)
     return nic && nic->link == KMR_LINK_UP && !same_mac(nic->bridge_mac, none);
 }
 
-const struct kmr_nic *kmr_net_probe_target(const struct kmr_nic *nic,
-                                           const struct kmr_net_report *peer)
+const struct kmr_nic *kmr_network_probe_target(
+    const struct kmr_nic *nic, const struct kmr_network_report *peer)
 {
     const struct kmr_nic *other = find_nic(peer, nic->id);
 
@@ -50,7 +50,7 @@ const struct kmr_nic *kmr_net_probe_target(const struct kmr_nic *nic,
 
 /* One NIC on one node. */
 struct endpoint {
-    const struct kmr_net_report *report;
+    const struct kmr_network_report *report;
     const struct kmr_nic *nic;
     const char *node;
 };
@@ -67,7 +67,7 @@ static bool is_faulty(const struct kmr_nic *nic, const struct kmr_nic *other)
     return nic->link != KMR_LINK_UP;
 }
 
-static void append(struct kmr_net_verdict *verdict, const char *a,
+static void append(struct kmr_network_verdict *verdict, const char *a,
                    const char *b)
 {
     kmr_text_add(verdict->reason, sizeof(verdict->reason), a);
@@ -75,7 +75,7 @@ static void append(struct kmr_net_verdict *verdict, const char *a,
 }
 
 static void report_link_fault(const struct endpoint *endpoint, bool primary,
-                              struct kmr_net_verdict *verdict)
+                              struct kmr_network_verdict *verdict)
 {
     static const char *const texts[KMR_LINK_COUNT] = {
         [KMR_LINK_NO_BRIDGE] = "its TAP device is on no bridge",
@@ -85,9 +85,10 @@ static void report_link_fault(const struct endpoint *endpoint, bool primary,
     };
 
     if (endpoint->nic->link == KMR_LINK_BLOCKED) {
-        verdict->state = KMR_NET_BLOCKED;
+        verdict->state = KMR_NETWORK_BLOCKED;
     } else {
-        verdict->state = primary ? KMR_NET_PRIMARY_DOWN : KMR_NET_STANDBY_DOWN;
+        verdict->state =
+            primary ? KMR_NETWORK_PRIMARY_DOWN : KMR_NETWORK_STANDBY_DOWN;
     }
     append(verdict, primary ? "the guest" : "the standby",
            " has no network on ");
@@ -107,27 +108,27 @@ static enum kmr_probe probe_result(const struct endpoint *to,
 
 static void evaluate_probes(const struct endpoint *primary,
                             const struct endpoint *standby,
-                            struct kmr_net_verdict *verdict)
+                            struct kmr_network_verdict *verdict)
 {
     enum kmr_probe remote = probe_result(standby, primary);
     enum kmr_probe local = probe_result(primary, standby);
 
     if (remote == KMR_PROBE_LOST || local == KMR_PROBE_LOST) {
-        verdict->state = KMR_NET_SEPARATE;
-        verdict->move = KMR_NET_MOVE_REFUSED;
+        verdict->state = KMR_NETWORK_SEPARATE;
+        verdict->move = KMR_NETWORK_MOVE_REFUSED;
         append(verdict, primary->nic->bridge, " is not the same network on ");
         append(verdict, primary->node, " and ");
         append(verdict, standby->node,
                ": probes are lost; check the switch ports and their VLANs");
     } else if (remote == KMR_PROBE_PENDING || local == KMR_PROBE_PENDING) {
-        verdict->state = KMR_NET_PROBING;
-        verdict->move = KMR_NET_MOVE_DEFERRED;
+        verdict->state = KMR_NETWORK_PROBING;
+        verdict->move = KMR_NETWORK_MOVE_DEFERRED;
     }
 }
 
 static void evaluate_nic(const struct endpoint *primary,
                          const struct endpoint *standby,
-                         struct kmr_net_verdict *verdict)
+                         struct kmr_network_verdict *verdict)
 {
     if (is_faulty(primary->nic, standby->nic)) {
         report_link_fault(primary, true, verdict);
@@ -138,34 +139,35 @@ static void evaluate_nic(const struct endpoint *primary,
          */
         if (standby->nic && standby->nic->link == KMR_LINK_UP &&
             primary->nic->link == KMR_LINK_DOWN) {
-            verdict->move = KMR_NET_MOVE_WANTED;
+            verdict->move = KMR_NETWORK_MOVE_WANTED;
         }
     } else if (standby->nic && is_faulty(standby->nic, primary->nic)) {
         report_link_fault(standby, false, verdict);
-        verdict->move = KMR_NET_MOVE_REFUSED;
-    } else if (kmr_net_probe_target(primary->nic, standby->report)) {
+        verdict->move = KMR_NETWORK_MOVE_REFUSED;
+    } else if (kmr_network_probe_target(primary->nic, standby->report)) {
         evaluate_probes(primary, standby, verdict);
     } else {
-        verdict->state = KMR_NET_UNCHECKED;
+        verdict->state = KMR_NETWORK_UNCHECKED;
     }
 }
 
-void kmr_net_evaluate(const struct kmr_net_report *primary,
-                      const char *primary_node,
-                      const struct kmr_net_report *standby,
-                      const char *standby_node,
-                      struct kmr_net_verdict *ret_verdict)
+void kmr_network_evaluate(const struct kmr_network_report *primary,
+                          const char *primary_node,
+                          const struct kmr_network_report *standby,
+                          const char *standby_node,
+                          struct kmr_network_verdict *ret_verdict)
 {
-    enum kmr_net_move move = KMR_NET_MOVE_ALLOWED;
+    enum kmr_network_move move = KMR_NETWORK_MOVE_ALLOWED;
 
     memset(ret_verdict, 0, sizeof(*ret_verdict));
-    ret_verdict->state = primary->count > 0 ? KMR_NET_OK : KMR_NET_UNCHECKED;
+    ret_verdict->state =
+        primary->count > 0 ? KMR_NETWORK_OK : KMR_NETWORK_UNCHECKED;
     for (unsigned i = 0; i < primary->count; i++) {
         const struct kmr_nic *nic = &primary->nics[i];
         struct endpoint local = { primary, nic, primary_node };
         struct endpoint remote = { standby, find_nic(standby, nic->id),
                                    standby_node };
-        struct kmr_net_verdict verdict = { .state = KMR_NET_OK };
+        struct kmr_network_verdict verdict = { .state = KMR_NETWORK_OK };
 
         evaluate_nic(&local, &remote, &verdict);
         if (verdict.state > ret_verdict->state) {
@@ -180,7 +182,7 @@ void kmr_net_evaluate(const struct kmr_net_report *primary,
 
 /* ---- The probe session ---- */
 
-static void restart_session(struct kmr_net_session *session)
+static void restart_session(struct kmr_network_session *session)
 {
     session->report.sent = 0;
     for (unsigned i = 0; i < KMR_NICS_MAX; i++) {
@@ -190,10 +192,10 @@ static void restart_session(struct kmr_net_session *session)
     }
 }
 
-bool kmr_net_set_links(struct kmr_net_session *session,
-                       const struct kmr_nic *nics, unsigned count)
+bool kmr_network_set_links(struct kmr_network_session *session,
+                           const struct kmr_nic *nics, unsigned count)
 {
-    struct kmr_net_report *report = &session->report;
+    struct kmr_network_report *report = &session->report;
     bool same = count == report->count;
 
     for (unsigned i = 0; same && i < count; i++) {
@@ -213,8 +215,8 @@ bool kmr_net_set_links(struct kmr_net_session *session,
     return true;
 }
 
-bool kmr_net_set_peer(struct kmr_net_session *session,
-                      const struct kmr_net_report *peer)
+bool kmr_network_set_peer(struct kmr_network_session *session,
+                          const struct kmr_network_report *peer)
 {
     uint64_t token = peer ? peer->token : 0;
 
@@ -230,7 +232,7 @@ bool kmr_net_set_peer(struct kmr_net_session *session,
     return true;
 }
 
-bool kmr_net_count_sent(struct kmr_net_session *session)
+bool kmr_network_count_sent(struct kmr_network_session *session)
 {
     bool report = false;
 
@@ -238,15 +240,15 @@ bool kmr_net_count_sent(struct kmr_net_session *session)
     /* If we receive nothing, the peer probably receives nothing either. It can
      * tell only when it learns how many probes we have sent. */
     for (unsigned i = 0; i < session->report.count; i++) {
-        report |= ++session->quiet[i] == KMR_NET_PROBES_LOST + 1;
+        report |= ++session->quiet[i] == KMR_NETWORK_PROBES_LOST + 1;
     }
     return report;
 }
 
-void kmr_net_receive(struct kmr_net_session *session,
-                     const struct kmr_net_probe *probe)
+void kmr_network_receive(struct kmr_network_session *session,
+                         const struct kmr_network_probe *probe)
 {
-    const struct kmr_net_report *report = &session->report;
+    const struct kmr_network_report *report = &session->report;
 
     if (probe->to_token != report->token ||
         probe->from_token != report->peer_token) {
@@ -262,10 +264,10 @@ void kmr_net_receive(struct kmr_net_session *session,
     }
 }
 
-bool kmr_net_count_lost(struct kmr_net_session *session,
-                        const struct kmr_net_report *peer)
+bool kmr_network_count_lost(struct kmr_network_session *session,
+                            const struct kmr_network_report *peer)
 {
-    struct kmr_net_report *report = &session->report;
+    struct kmr_network_report *report = &session->report;
     uint64_t sent = peer && peer->peer_token == report->token ? peer->sent : 0;
     bool changed = false;
 
@@ -273,7 +275,7 @@ bool kmr_net_count_lost(struct kmr_net_session *session,
         uint64_t received = session->received[i];
         uint8_t probe = received > 0 ? KMR_PROBE_RECEIVED : KMR_PROBE_PENDING;
 
-        if (sent > received && sent - received >= KMR_NET_PROBES_LOST) {
+        if (sent > received && sent - received >= KMR_NETWORK_PROBES_LOST) {
             probe = KMR_PROBE_LOST;
         }
         changed |= report->nics[i].probe != probe;
@@ -282,21 +284,22 @@ bool kmr_net_count_lost(struct kmr_net_session *session,
     return changed;
 }
 
-enum kmr_net_move kmr_net_debounce(struct kmr_net_session *session,
-                                   enum kmr_net_move move, uint32_t hold_ms,
-                                   uint64_t now_ms)
+enum kmr_network_move kmr_network_debounce(struct kmr_network_session *session,
+                                           enum kmr_network_move move,
+                                           uint32_t hold_ms, uint64_t now_ms)
 {
-    if (move != KMR_NET_MOVE_WANTED) {
+    if (move != KMR_NETWORK_MOVE_WANTED) {
         session->wanted_ms = 0;
         return move;
     }
     if (session->wanted_ms == 0) {
         session->wanted_ms = now_ms;
     }
-    return now_ms >= session->wanted_ms + hold_ms ? move : KMR_NET_MOVE_ALLOWED;
+    return now_ms >= session->wanted_ms + hold_ms ? move
+                                                  : KMR_NETWORK_MOVE_ALLOWED;
 }
 
-bool kmr_net_is_contested(const struct kmr_record *record)
+bool kmr_network_is_contested(const struct kmr_record *record)
 {
     for (unsigned i = 0; i < KMR_EARLIER_MAX; i++) {
         const struct kmr_inst *earlier = &record->earlier[i];

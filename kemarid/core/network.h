@@ -18,13 +18,15 @@
 #define KMR_NICS_MAX 16   /* Further NICs of a guest are not checked. */
 #define KMR_IFNAME_MAX 16 /* bytes, with the NUL */
 #define KMR_MAC_BYTES 6
-#define KMR_NET_INTERVAL_MS 500u /* the interval of link checks and probes */
-#define KMR_NET_PROBES_LOST 4u   /* consecutive losses that are a fault */
+#define KMR_NETWORK_INTERVAL_MS \
+    500u                           /* the interval of link checks and probes */
+#define KMR_NETWORK_PROBES_LOST 4u /* consecutive losses that are a fault */
 /* A fault that affects both directions is reported within this time. */
-#define KMR_NET_DETECT_MS ((KMR_NET_PROBES_LOST + 3) * KMR_NET_INTERVAL_MS)
+#define KMR_NETWORK_DETECT_MS \
+    ((KMR_NETWORK_PROBES_LOST + 3) * KMR_NETWORK_INTERVAL_MS)
 /* The standby's link must be the better one for so long before the guest
  * moves: the ports of a switch that restarts do not come up together. */
-#define KMR_NET_HOLD_MS 3000u
+#define KMR_NETWORK_HOLD_MS 3000u
 
 /* The path from a TAP device to the wire. The numbers are sent in STATUS. */
 enum kmr_link {
@@ -56,7 +58,7 @@ struct kmr_nic {
  * One node's report. The two tokens name a probe session. A node changes its
  * token when one of its links changes, which voids all earlier results.
  */
-struct kmr_net_report {
+struct kmr_network_report {
     uint64_t token;
     uint64_t peer_token; /* 0: there is no peer */
     uint64_t sent;       /* probes per NIC in this session */
@@ -65,7 +67,7 @@ struct kmr_net_report {
 };
 
 /* The states are in order of increasing severity. */
-#define KMR_NET_STATES(X)                                                  \
+#define KMR_NETWORK_STATES(X)                                              \
     X(OK, "ok")                                                            \
     X(UNCHECKED, "unchecked") /* No fault is known; no probes are sent. */ \
     X(PROBING, "probing")     /* The first probes are in flight. */        \
@@ -73,26 +75,26 @@ struct kmr_net_report {
     X(SEPARATE, "separate")   /* The probes are lost. */                   \
     X(STANDBY_DOWN, "standby-down")                                        \
     X(PRIMARY_DOWN, "primary-down")
-enum kmr_net_state {
-#define X(name, text) KMR_NET_##name,
-    KMR_NET_STATES(X)
+enum kmr_network_state {
+#define X(name, text) KMR_NETWORK_##name,
+    KMR_NETWORK_STATES(X)
 #undef X
 };
 
 /* Returns the text from the table above, as a static string. */
-const char *kmr_net_state_text(enum kmr_net_state state);
+const char *kmr_network_state_text(enum kmr_network_state state);
 
 /* The consequence for a handover. Of several NICs, the highest value counts. */
-enum kmr_net_move {
-    KMR_NET_MOVE_ALLOWED,
-    KMR_NET_MOVE_WANTED,   /* Only the standby's node has the network. */
-    KMR_NET_MOVE_DEFERRED, /* until the first probes have arrived */
-    KMR_NET_MOVE_REFUSED
+enum kmr_network_move {
+    KMR_NETWORK_MOVE_ALLOWED,
+    KMR_NETWORK_MOVE_WANTED,   /* Only the standby's node has the network. */
+    KMR_NETWORK_MOVE_DEFERRED, /* until the first probes have arrived */
+    KMR_NETWORK_MOVE_REFUSED
 };
 
-struct kmr_net_verdict {
-    enum kmr_net_state state;
-    enum kmr_net_move move;
+struct kmr_network_verdict {
+    enum kmr_network_state state;
+    enum kmr_network_move move;
     char reason[KMR_REASON_MAX]; /* a description of the fault, or "" */
 };
 
@@ -100,15 +102,15 @@ struct kmr_net_verdict {
  * Compares the reports of the two nodes, and returns the verdict for the worst
  * NIC. `standby` is NULL if the guest has none.
  */
-void kmr_net_evaluate(const struct kmr_net_report *primary,
-                      const char *primary_node,
-                      const struct kmr_net_report *standby,
-                      const char *standby_node,
-                      struct kmr_net_verdict *ret_verdict);
+void kmr_network_evaluate(const struct kmr_network_report *primary,
+                          const char *primary_node,
+                          const struct kmr_network_report *standby,
+                          const char *standby_node,
+                          struct kmr_network_verdict *ret_verdict);
 
 /* Returns the peer's end of `nic` if the two exchange probes, else NULL. */
-const struct kmr_nic *kmr_net_probe_target(const struct kmr_nic *nic,
-                                           const struct kmr_net_report *peer);
+const struct kmr_nic *kmr_network_probe_target(
+    const struct kmr_nic *nic, const struct kmr_network_report *peer);
 
 /*
  * This node's end of the probes. It starts as zeroes with a random token.
@@ -117,8 +119,8 @@ const struct kmr_nic *kmr_net_probe_target(const struct kmr_nic *nic,
  * corosync that it has sent it, and it has not arrived. So a node that is too
  * busy to send or to read probes raises no alarm.
  */
-struct kmr_net_session {
-    struct kmr_net_report report;
+struct kmr_network_session {
+    struct kmr_network_report report;
     uint64_t received[KMR_NICS_MAX]; /* the highest sequence number */
     unsigned quiet[KMR_NICS_MAX];    /* probes sent since one was received */
     uint64_t wanted_ms; /* since when the standby's link is better, or 0 */
@@ -128,20 +130,20 @@ struct kmr_net_session {
  * Sets the local links, at most KMR_NICS_MAX. Like the next three functions, it
  * returns true if the report must be sent to the peer.
  */
-bool kmr_net_set_links(struct kmr_net_session *session,
-                       const struct kmr_nic *nics, unsigned count);
+bool kmr_network_set_links(struct kmr_network_session *session,
+                           const struct kmr_nic *nics, unsigned count);
 
 /* Follows the session in the peer's last report. `peer` may be NULL. */
-bool kmr_net_set_peer(struct kmr_net_session *session,
-                      const struct kmr_net_report *peer);
+bool kmr_network_set_peer(struct kmr_network_session *session,
+                          const struct kmr_network_report *peer);
 /* Counts a round of probes. Their sequence number is the new `report.sent`. */
-bool kmr_net_count_sent(struct kmr_net_session *session);
+bool kmr_network_count_sent(struct kmr_network_session *session);
 
 /* Updates the probe results. First pass in all probes that have arrived. */
-bool kmr_net_count_lost(struct kmr_net_session *session,
-                        const struct kmr_net_report *peer);
+bool kmr_network_count_lost(struct kmr_network_session *session,
+                            const struct kmr_network_report *peer);
 
-struct kmr_net_probe {
+struct kmr_network_probe {
     uint64_t from_token, to_token;
     uint64_t sequence; /* from 1 */
     uint8_t nic[KMR_MAC_BYTES];
@@ -149,17 +151,17 @@ struct kmr_net_probe {
 };
 
 /* Counts a received probe, unless it belongs to another session. */
-void kmr_net_receive(struct kmr_net_session *session,
-                     const struct kmr_net_probe *probe);
+void kmr_network_receive(struct kmr_network_session *session,
+                         const struct kmr_network_probe *probe);
 
 /* Returns `move`, but ALLOWED for WANTED until that has lasted `hold_ms`. */
-enum kmr_net_move kmr_net_debounce(struct kmr_net_session *session,
-                                   enum kmr_net_move move, uint32_t hold_ms,
-                                   uint64_t now_ms);
+enum kmr_network_move kmr_network_debounce(struct kmr_network_session *session,
+                                           enum kmr_network_move move,
+                                           uint32_t hold_ms, uint64_t now_ms);
 
 /*
  * Returns true if an earlier owner may still send from the guest's MAC address.
  */
-bool kmr_net_is_contested(const struct kmr_record *record);
+bool kmr_network_is_contested(const struct kmr_record *record);
 
 #endif

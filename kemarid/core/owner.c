@@ -133,7 +133,7 @@ void kmr_owner_hand_over(struct kmr_step *step, const char *reason)
     enum kmr_blocker blocker = kmr_claim_blocker(pair, KMR_CLAIM_DEGRADED);
     bool network_blocks = kmr_owner_network_blocks_handover(pair);
 
-    if (network_blocks && pair->network.move == KMR_NET_MOVE_REFUSED) {
+    if (network_blocks && pair->network.move == KMR_NETWORK_MOVE_REFUSED) {
         return; /* kmr_pair_reason() reports the network fault. */
     }
     if (network_blocks || pair->claim != KMR_CLAIM_NONE ||

@@ -13,7 +13,7 @@
 #include "core/step.h"
 #include "core/text.h"
 
-void kmr_owner_on_invite_reply(struct kmr_step *step)
+void kmr_owner_engine_on_invite_reply(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     char text[KMR_REASON_MAX] = "the standby on ";
@@ -60,7 +60,7 @@ static void on_released(struct kmr_step *step)
     }
 }
 
-void kmr_owner_on_done(struct kmr_step *step)
+void kmr_owner_engine_on_done(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     const struct kmr_event *event = step->event;
@@ -159,7 +159,7 @@ void kmr_owner_on_done(struct kmr_step *step)
     }
 }
 
-bool kmr_owner_only_prepared(const struct kmr_event *event)
+bool kmr_owner_engine_is_only_prepared(const struct kmr_event *event)
 {
     return event->engine.role == KMR_ENGINE_ROLE_PRIMARY &&
            event->engine.state == KMR_ENGINE_PREPARING;
@@ -175,7 +175,7 @@ static bool handle_stale_sync(struct kmr_step *step)
     struct kmr_pair *pair = step->pair;
 
     if (step->event->engine.role != KMR_ENGINE_ROLE_PRIMARY ||
-        kmr_owner_only_prepared(step->event) ||
+        kmr_owner_engine_is_only_prepared(step->event) ||
         (pair->phase != KMR_PHASE_DEGRADED &&
          pair->phase != KMR_PHASE_INVITING)) {
         return false;
@@ -226,7 +226,7 @@ static bool standby_timed_out(struct kmr_pair *pair,
            event->now_ms >= pair->stuck_ms + pair->timeouts.heartbeat_ms;
 }
 
-void kmr_owner_on_engine(struct kmr_step *step)
+void kmr_owner_engine_on_state(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     const struct kmr_event *event = step->event;

@@ -7,19 +7,19 @@
 #include "core/step.h"
 
 /* Handles READY, which starts the synchronization, and REFUSED. */
-void kmr_owner_on_invite_reply(struct kmr_step *step);
+void kmr_owner_engine_on_invite_reply(struct kmr_step *step);
 
 /* Handles the result of the pending command. */
-void kmr_owner_on_done(struct kmr_step *step);
+void kmr_owner_engine_on_done(struct kmr_step *step);
 
 /* Handles an ENGINE event. */
-void kmr_owner_on_engine(struct kmr_step *step);
+void kmr_owner_engine_on_state(struct kmr_step *step);
 
 /*
  * Returns true if an ENGINE event shows that SYNC stopped after the first of
  * its QMP commands. Such an engine holds no output. It refuses RELEASE, and
  * accepts another SYNC.
  */
-bool kmr_owner_only_prepared(const struct kmr_event *event);
+bool kmr_owner_engine_is_only_prepared(const struct kmr_event *event);
 
 #endif

@@ -17,7 +17,7 @@ void kmr_owner_network_update(struct kmr_step *step)
     pair->network.move = step->event->network.move;
     kmr_text_set(pair->network.reason, sizeof(pair->network.reason),
                  step->event->reason);
-    if (pair->network.move == KMR_NET_MOVE_REFUSED) {
+    if (pair->network.move == KMR_NETWORK_MOVE_REFUSED) {
         /* A deferred request must not move the guest hours later. */
         pair->handover_wanted = false;
     }
@@ -36,8 +36,8 @@ bool kmr_owner_network_blocks_handover(const struct kmr_pair *pair)
         (pair->demoted && pair->network.overruled)) {
         return false;
     }
-    return pair->network.move == KMR_NET_MOVE_DEFERRED ||
-           pair->network.move == KMR_NET_MOVE_REFUSED;
+    return pair->network.move == KMR_NETWORK_MOVE_DEFERRED ||
+           pair->network.move == KMR_NETWORK_MOVE_REFUSED;
 }
 
 bool kmr_owner_network_override(struct kmr_step *step)

@@ -151,7 +151,7 @@ static void reconcile_protected(struct kmr_step *step)
         /* Its deadlines must still be served. */
         kmr_placement_replace_standby(step);
     } else if ((pair->handover_wanted || pair->demoted ||
-                pair->network.move == KMR_NET_MOVE_WANTED) &&
+                pair->network.move == KMR_NETWORK_MOVE_WANTED) &&
                !kmr_owner_network_blocks_handover(pair) &&
                pair->retry_ms == 0 && pair->claim == KMR_CLAIM_NONE &&
                pair->command == KMR_COMMAND_NONE) {

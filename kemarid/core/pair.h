@@ -155,7 +155,7 @@ struct kmr_pair {
 
     /* The owner's last evaluation of the guest's network (network.h). */
     struct {
-        enum kmr_net_move move;
+        enum kmr_network_move move;
         char reason[KMR_REASON_MAX];
         bool overruled; /* Hand over anyway, to avoid a shutdown. */
     } network;

@@ -75,7 +75,7 @@ static void reconcile_common(struct kmr_step *step)
 
     warn_of_duplicate(pair);
     kmr_disks_reconcile(pair);
-    kmr_replica_reconcile(step);
+    kmr_replica_lifecycle_reconcile(step);
     if (pair->down_id[0] != '\0') {
         if (!kmr_inst_is(&pair->consensus.record.owner, pair->down_id) ||
             pair->consensus.record.mode == KMR_MODE_DOWN) {

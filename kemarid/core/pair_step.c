@@ -219,7 +219,7 @@ static void on_done(struct kmr_step *step)
     }
     pair->command = KMR_COMMAND_NONE;
     if (kmr_phase_is_owner(pair->phase)) {
-        kmr_owner_on_done(step);
+        kmr_owner_engine_on_done(step);
     } else if (pair->phase == KMR_PHASE_ADOPTING) {
         kmr_step_set_timeout(step, KMR_BACKOFF_MIN_MS);
     } else {
@@ -245,7 +245,7 @@ static void on_engine(struct kmr_step *step)
     if (pair->phase == KMR_PHASE_ADOPTING) {
         kmr_adopt_on_engine(step);
     } else if (kmr_phase_is_owner(pair->phase)) {
-        kmr_owner_on_engine(step);
+        kmr_owner_engine_on_state(step);
     } else {
         kmr_standby_on_engine(step);
     }
@@ -315,7 +315,7 @@ static void apply_event(struct kmr_step *step)
             kmr_step_effect(step, KMR_EFFECT_PERSIST);
         }
         if (pair->phase == KMR_PHASE_STOPPED) {
-            kmr_replica_forget(pair);
+            kmr_replica_lifecycle_invalidate(pair);
             kmr_step_transition(step, KMR_PHASE_IDLE, "started by Pacemaker");
         }
         break;
@@ -366,7 +366,7 @@ static void apply_event(struct kmr_step *step)
     case KMR_EVENT_DAMAGE:
     case KMR_EVENT_RESUMING:
     case KMR_EVENT_IN_SYNC:
-        kmr_replica_on_event(step);
+        kmr_replica_lifecycle_on_event(step);
         break;
     case KMR_EVENT_ADOPT:
         on_adopt(step);
@@ -386,7 +386,7 @@ static void apply_event(struct kmr_step *step)
         break;
     case KMR_EVENT_READY:
     case KMR_EVENT_REFUSED:
-        kmr_owner_on_invite_reply(step);
+        kmr_owner_engine_on_invite_reply(step);
         break;
     case KMR_EVENT_DROP:
         /* Once a takeover is claimed, only the consensus can stop it. */

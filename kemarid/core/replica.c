@@ -99,8 +99,8 @@ static const struct kmr_timeline *find_timeline(const struct kmr_metadata *meta,
     return NULL;
 }
 
-enum kmr_relation kmr_history_compare(const struct kmr_metadata *source,
-                                      const struct kmr_metadata *target)
+enum kmr_relation kmr_replica_compare_history(const struct kmr_metadata *source,
+                                              const struct kmr_metadata *target)
 {
     const struct kmr_timeline *shared =
         find_timeline(source, target->history[0].id);
@@ -157,5 +157,5 @@ enum kmr_relation kmr_replica_compare(const struct kmr_metadata *source,
         target->images == KMR_IMAGES_EXTENDED) {
         return KMR_RELATION_CHANGED;
     }
-    return kmr_history_compare(source, &target->meta);
+    return kmr_replica_compare_history(source, &target->meta);
 }

@@ -127,8 +127,8 @@ bool kmr_relation_allows_copy(enum kmr_relation relation);
 enum kmr_relation kmr_replica_compare(const struct kmr_metadata *source,
                                       const struct kmr_replica *target);
 /* Compares the histories alone. Returns EARLIER, DIVERGED or UNRELATED. */
-enum kmr_relation kmr_history_compare(const struct kmr_metadata *source,
-                                      const struct kmr_metadata *target);
+enum kmr_relation kmr_replica_compare_history(
+    const struct kmr_metadata *source, const struct kmr_metadata *target);
 
 /* Returns the identifier of a UUID in text form, or 0 for "". */
 uint64_t kmr_replica_id(const char *uuid);

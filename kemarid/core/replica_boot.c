@@ -10,13 +10,14 @@
 
 #include "core/text.h"
 
-bool kmr_replica_is_named(const struct kmr_record *record, uint64_t instance)
+bool kmr_replica_boot_is_in_record(const struct kmr_record *record,
+                                   uint64_t instance)
 {
     return instance != 0 && (kmr_replica_id(record->owner.id) == instance ||
                              kmr_replica_id(record->standby.id) == instance);
 }
 
-bool kmr_replica_lags(const struct kmr_pair *pair)
+bool kmr_replica_boot_epoch_lags(const struct kmr_pair *pair)
 {
     const struct kmr_record *record = &pair->consensus.record;
     const struct kmr_disks *disks = &pair->disks;
@@ -25,7 +26,7 @@ bool kmr_replica_lags(const struct kmr_pair *pair)
     /* A snapshot of a running host looks like a crash, but its state file has
      * not seen the later epochs. */
     return meta->history[0].epoch < record->data.min_epoch &&
-           kmr_replica_is_named(record, meta->instance) &&
+           kmr_replica_boot_is_in_record(record, meta->instance) &&
            (!meta->crashed || (disks->seen_instance == meta->instance &&
                                disks->seen_epoch >= record->data.min_epoch));
 }
@@ -66,7 +67,8 @@ static bool may_be_better(const struct kmr_replica *ours,
                (ours->empty && relation == KMR_RELATION_UNKNOWN);
     }
     if (kmr_replica_belongs_to(theirs, vm) &&
-        kmr_history_compare(&fork, &theirs->meta) != KMR_RELATION_EARLIER) {
+        kmr_replica_compare_history(&fork, &theirs->meta) !=
+            KMR_RELATION_EARLIER) {
         return true;
     }
     return at_origin && relation != KMR_RELATION_UNUSABLE &&
@@ -132,7 +134,8 @@ static enum kmr_blocker check_new_timeline(const struct kmr_pair *pair)
     return KMR_BLOCKER_NONE;
 }
 
-const struct kmr_inst *kmr_replica_other(const struct kmr_pair *pair)
+const struct kmr_inst *kmr_replica_boot_other_current(
+    const struct kmr_pair *pair)
 {
     const struct kmr_record *record = &pair->consensus.record;
     const struct kmr_inst *other =
@@ -149,7 +152,7 @@ const struct kmr_inst *kmr_replica_other(const struct kmr_pair *pair)
 static enum kmr_blocker check_empty_disks(const struct kmr_pair *pair)
 {
     const struct kmr_replica *ours = &pair->disks.replica;
-    const struct kmr_inst *other = kmr_replica_other(pair);
+    const struct kmr_inst *other = kmr_replica_boot_other_current(pair);
     const struct kmr_peer *peer =
         other ? kmr_pair_peer(pair, other->node) : NULL;
     bool present = peer && peer->present;
@@ -172,7 +175,7 @@ static enum kmr_blocker check_empty_disks(const struct kmr_pair *pair)
                                                    : KMR_BLOCKER_NONE;
 }
 
-enum kmr_blocker kmr_replica_may_boot(const struct kmr_pair *pair)
+enum kmr_blocker kmr_replica_boot_blocker(const struct kmr_pair *pair)
 {
     const struct kmr_record *record = &pair->consensus.record;
     const struct kmr_replica *ours = &pair->disks.replica;
@@ -185,7 +188,7 @@ enum kmr_blocker kmr_replica_may_boot(const struct kmr_pair *pair)
         return blocker;
     }
     if (ours->images == KMR_IMAGES_UNINSPECTED || ours->meta.open ||
-        kmr_replica_lags(pair)) {
+        kmr_replica_boot_epoch_lags(pair)) {
         return KMR_BLOCKER_UNINSPECTED;
     }
     if (ours->images == KMR_IMAGES_UNUSABLE) {
@@ -206,10 +209,10 @@ enum kmr_blocker kmr_replica_may_boot(const struct kmr_pair *pair)
     return check_empty_disks(pair);
 }
 
-void kmr_replica_plan_boot(struct kmr_pair *pair)
+void kmr_replica_boot_plan(struct kmr_pair *pair)
 {
     const struct kmr_replica *ours = &pair->disks.replica;
-    const struct kmr_inst *other = kmr_replica_other(pair);
+    const struct kmr_inst *other = kmr_replica_boot_other_current(pair);
     struct kmr_boot *boot = &pair->disks.boot;
 
     memset(boot, 0, sizeof(*boot));
@@ -247,8 +250,8 @@ static void record_down(const struct kmr_pair *pair, struct kmr_record *next)
     }
 }
 
-void kmr_replica_fill_record(const struct kmr_pair *pair, enum kmr_claim claim,
-                             struct kmr_record *next)
+void kmr_replica_boot_fill_record(const struct kmr_pair *pair,
+                                  enum kmr_claim claim, struct kmr_record *next)
 {
     struct kmr_data_version *data = &next->data;
 

@@ -7,22 +7,25 @@
 #include "core/step.h"
 
 /* Returns true if `instance` is the owner or the standby of `record`. */
-bool kmr_replica_is_named(const struct kmr_record *record, uint64_t instance);
+bool kmr_replica_boot_is_in_record(const struct kmr_record *record,
+                                   uint64_t instance);
 
 /* Returns true if the replica is current, but its stored epoch is behind. */
-bool kmr_replica_lags(const struct kmr_pair *pair);
+bool kmr_replica_boot_epoch_lags(const struct kmr_pair *pair);
 
 /* R8: returns what keeps the local replica, as last inspected, from booting. */
-enum kmr_blocker kmr_replica_may_boot(const struct kmr_pair *pair);
+enum kmr_blocker kmr_replica_boot_blocker(const struct kmr_pair *pair);
 
 /* Returns the instance that had the second current replica, or NULL. */
-const struct kmr_inst *kmr_replica_other(const struct kmr_pair *pair);
+const struct kmr_inst *kmr_replica_boot_other_current(
+    const struct kmr_pair *pair);
 
 /* Fills in `disks.boot`. Call it when a boot claim gets its instance. */
-void kmr_replica_plan_boot(struct kmr_pair *pair);
+void kmr_replica_boot_plan(struct kmr_pair *pair);
 
 /* Sets the data version in the record `next`, which `claim` proposes. */
-void kmr_replica_fill_record(const struct kmr_pair *pair, enum kmr_claim claim,
-                             struct kmr_record *next);
+void kmr_replica_boot_fill_record(const struct kmr_pair *pair,
+                                  enum kmr_claim claim,
+                                  struct kmr_record *next);
 
 #endif

@@ -55,7 +55,7 @@ static void remember_epoch(struct kmr_pair *pair,
     uint64_t instance = kmr_replica_id(
         kmr_phase_has_qemu(pair->phase) ? pair->instance : pair->down_id);
 
-    if (record->replicated && kmr_replica_is_named(record, instance) &&
+    if (record->replicated && kmr_replica_boot_is_in_record(record, instance) &&
         (disks->seen_instance != instance ||
          disks->seen_epoch < record->data.min_epoch)) {
         disks->seen_instance = instance;
@@ -125,7 +125,8 @@ static bool bitmap_is_valid(const struct kmr_metadata *source,
 {
     return ours->images == KMR_IMAGES_INTACT && !ours->meta.tainted &&
            !(ours->meta.crashed && ours->empty) &&
-           kmr_history_compare(source, &ours->meta) == KMR_RELATION_EARLIER &&
+           kmr_replica_compare_history(source, &ours->meta) ==
+               KMR_RELATION_EARLIER &&
            source->instance != 0 &&
            !kmr_replica_was_rolled_back(&ours->meta, source) &&
            (ours->meta.source == 0 || ours->meta.source == source->instance);
@@ -290,7 +291,7 @@ static void on_damage(struct kmr_step *step)
     }
 }
 
-void kmr_replica_forget(struct kmr_pair *pair)
+void kmr_replica_lifecycle_invalidate(struct kmr_pair *pair)
 {
     pair->disks.inspect = true;
     if (!pair->disks.replica.meta.open) {
@@ -298,7 +299,7 @@ void kmr_replica_forget(struct kmr_pair *pair)
     }
 }
 
-void kmr_replica_on_event(struct kmr_step *step)
+void kmr_replica_lifecycle_on_event(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     enum kmr_event_type type = step->event->type;
@@ -370,13 +371,14 @@ static void reconcile_damage(struct kmr_step *step)
 /* Returns the metadata of the replica that is current together with ours. */
 static const struct kmr_metadata *find_partner(const struct kmr_pair *pair)
 {
-    const struct kmr_inst *other = kmr_replica_other(pair);
+    const struct kmr_inst *other = kmr_replica_boot_other_current(pair);
     const struct kmr_peer *peer =
         other ? kmr_pair_peer(pair, other->node) : NULL;
 
     return peer && peer->replica.meta.instance == kmr_replica_id(other->id) &&
-                   kmr_replica_is_named(&pair->consensus.record,
-                                        pair->disks.replica.meta.instance)
+                   kmr_replica_boot_is_in_record(
+                       &pair->consensus.record,
+                       pair->disks.replica.meta.instance)
                ? &peer->replica.meta
                : NULL;
 }
@@ -396,7 +398,7 @@ static bool update_metadata(const struct kmr_pair *pair,
         meta->peer_serial = partner->serial;
         changed = true;
     }
-    if (kmr_replica_lags(pair)) {
+    if (kmr_replica_boot_epoch_lags(pair)) {
         meta->history[0].epoch = data->min_epoch;
         meta->outdated = false;
         meta->source = 0;
@@ -470,7 +472,7 @@ static bool is_replicated(const struct kmr_pair *pair)
     return replicated;
 }
 
-void kmr_replica_reconcile(struct kmr_step *step)
+void kmr_replica_lifecycle_reconcile(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     struct kmr_disks *disks = &pair->disks;

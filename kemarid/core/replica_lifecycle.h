@@ -9,12 +9,12 @@
 /*
  * Handles FORCE_BOOT, DISCARD, INSPECT, REPLICA, DAMAGE, RESUMING and IN_SYNC.
  */
-void kmr_replica_on_event(struct kmr_step *step);
+void kmr_replica_lifecycle_on_event(struct kmr_step *step);
 
 /* Discards the last inspection. The node cannot boot before the next one. */
-void kmr_replica_forget(struct kmr_pair *pair);
+void kmr_replica_lifecycle_invalidate(struct kmr_pair *pair);
 
 /* Reacts to damaged images and issues store requests. Call it in every step. */
-void kmr_replica_reconcile(struct kmr_step *step);
+void kmr_replica_lifecycle_reconcile(struct kmr_step *step);
 
 #endif

@@ -5,30 +5,30 @@
 #include "core/text.h"
 
 #define X(name, text) text,
-KMR_TEXT_OF(kmr_state_text, kmr_state, KMR_STATES(X))
+KMR_TEXT_OF(kmr_vm_state_text, kmr_vm_state, KMR_VM_STATES(X))
 #undef X
 
-enum kmr_state kmr_state_of_owner(enum kmr_phase phase, bool standbys)
+enum kmr_vm_state kmr_vm_state_of_owner(enum kmr_phase phase, bool standbys)
 {
     switch (phase) {
     case KMR_PHASE_PROTECTED:
     case KMR_PHASE_HANDING_OVER:
-        return KMR_STATE_PROTECTED;
+        return KMR_VM_STATE_PROTECTED;
     case KMR_PHASE_INVITING:
     case KMR_PHASE_SYNCING:
     case KMR_PHASE_IN_SYNC:
-        return KMR_STATE_SYNCING;
+        return KMR_VM_STATE_SYNCING;
     case KMR_PHASE_HOLDING:
     case KMR_PHASE_CLAIMED:
     case KMR_PHASE_TAKING_OVER: /* The guest is not running yet. */
     case KMR_PHASE_HANDED_OVER:
-        return KMR_STATE_HOLDING;
+        return KMR_VM_STATE_HOLDING;
     case KMR_PHASE_DEGRADED:
     case KMR_PHASE_SHUTTING_DOWN:
-        return standbys ? KMR_STATE_DEGRADED : KMR_STATE_UNPROTECTED;
+        return standbys ? KMR_VM_STATE_DEGRADED : KMR_VM_STATE_UNPROTECTED;
     case KMR_PHASE_BOOTING:
     case KMR_PHASE_ADOPTING:
-        return KMR_STATE_UNPROTECTED;
+        return KMR_VM_STATE_UNPROTECTED;
     case KMR_PHASE_STOPPED:
     case KMR_PHASE_IDLE:
     case KMR_PHASE_KILLING:
@@ -41,21 +41,21 @@ enum kmr_state kmr_state_of_owner(enum kmr_phase phase, bool standbys)
     case KMR_PHASE_COUNT:
         break;
     }
-    return KMR_STATE_FAILED;
+    return KMR_VM_STATE_FAILED;
 }
 
-enum kmr_state kmr_state_of_standby(enum kmr_phase phase)
+enum kmr_vm_state kmr_vm_state_of_standby(enum kmr_phase phase)
 {
     switch (phase) {
     case KMR_PHASE_STANDBY_STARTING:
     case KMR_PHASE_STANDBY_PREPARING:
     case KMR_PHASE_STANDBY_READY:
     case KMR_PHASE_STANDBY_SYNCING:
-        return KMR_STATE_SYNCING;
+        return KMR_VM_STATE_SYNCING;
     case KMR_PHASE_SYNCHRONIZED:
-        return KMR_STATE_PROTECTED;
+        return KMR_VM_STATE_PROTECTED;
     case KMR_PHASE_PRIMARY_LOST:
-        return KMR_STATE_HOLDING;
+        return KMR_VM_STATE_HOLDING;
     case KMR_PHASE_STOPPED:
     case KMR_PHASE_IDLE:
     case KMR_PHASE_ADOPTING:
@@ -75,35 +75,36 @@ enum kmr_state kmr_state_of_standby(enum kmr_phase phase)
     case KMR_PHASE_COUNT:
         break;
     }
-    return KMR_STATE_FAILED;
+    return KMR_VM_STATE_FAILED;
 }
 
-enum kmr_state kmr_state_of_pair(const struct kmr_pair *pair)
+enum kmr_vm_state kmr_vm_state_of_pair(const struct kmr_pair *pair)
 {
-    enum kmr_state state = kmr_state_of_standby(pair->phase);
+    enum kmr_vm_state state = kmr_vm_state_of_standby(pair->phase);
     bool standbys = false;
 
     for (unsigned i = 0; i < KMR_PEERS_MAX && !pair->nonpromotable; i++) {
         standbys |= pair->peers[i].present && pair->peers[i].started;
     }
     if (kmr_phase_is_owner(pair->phase)) {
-        return kmr_state_of_owner(pair->phase, standbys);
+        return kmr_vm_state_of_owner(pair->phase, standbys);
     }
-    if (state != KMR_STATE_FAILED) {
+    if (state != KMR_VM_STATE_FAILED) {
         return state;
     }
     if (pair->consensus.record.mode == KMR_MODE_NONE ||
         pair->consensus.record.mode == KMR_MODE_DOWN) {
-        return KMR_STATE_STOPPED;
+        return KMR_VM_STATE_STOPPED;
     }
-    return pair->consensus.record.owner.dead ? KMR_STATE_FAILED
-                                             : KMR_STATE_UNPROTECTED;
+    return pair->consensus.record.owner.dead ? KMR_VM_STATE_FAILED
+                                             : KMR_VM_STATE_UNPROTECTED;
 }
 
-void kmr_state_explain_no_standby(const char *vm, enum kmr_phase phase,
-                                  const char *node, enum kmr_reason_code code,
-                                  const char *reason, char *ret_text,
-                                  size_t size)
+void kmr_vm_state_explain_no_standby(const char *vm, enum kmr_phase phase,
+                                     const char *node,
+                                     enum kmr_reason_code code,
+                                     const char *reason, char *ret_text,
+                                     size_t size)
 {
     kmr_text_set(ret_text, size, vm);
     if (code == KMR_REASON_BLOCKED) {
@@ -114,7 +115,7 @@ void kmr_state_explain_no_standby(const char *vm, enum kmr_phase phase,
         kmr_text_add(ret_text, size, " runs on ");
         kmr_text_add(ret_text, size, node);
         kmr_text_add(ret_text, size,
-                     kmr_state_of_owner(phase, true) == KMR_STATE_SYNCING
+                     kmr_vm_state_of_owner(phase, true) == KMR_VM_STATE_SYNCING
                          ? ", its standby is not in sync yet: "
                          : " without a standby: ");
     }

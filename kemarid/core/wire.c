@@ -204,7 +204,7 @@ static void walk_mac(struct walk *walk, uint8_t *mac)
     }
 }
 
-static void walk_network(struct walk *walk, struct kmr_net_report *report)
+static void walk_network(struct walk *walk, struct kmr_network_report *report)
 {
     walk_u64(walk, &report->token);
     walk_u64(walk, &report->peer_token);

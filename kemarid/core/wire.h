@@ -134,9 +134,9 @@ struct kmr_pair_status {
     uint64_t checkpoints, lag_ms;
     struct kmr_replica replica; /* since version 12 */
     struct kmr_quantiles freeze_us, ack_us;
-    struct kmr_disk_list disks;      /* replicated disks; since version 11 */
-    struct kmr_net_report network;   /* since version 12 */
-    struct kmr_verify_status verify; /* since version 12 */
+    struct kmr_disk_list disks;        /* replicated disks; since version 11 */
+    struct kmr_network_report network; /* since version 12 */
+    struct kmr_verify_status verify;   /* since version 12 */
 };
 
 /* A decoded message. walk_body() in wire.c shows the members of each type. */

@@ -115,7 +115,7 @@ static void move_vm(struct kmr_daemon *daemon, struct kmr_ipc_client *client,
     struct kmr_msg msg = { .type = type };
     const struct kmr_record *record = &vm->pair.consensus.record;
     char text[KMR_REASON_MAX + KMR_VM_MAX + KMR_NODE_MAX + 64];
-    struct kmr_net_verdict network;
+    struct kmr_network_verdict network;
     struct kmr_status_view view;
 
     kmr_status_get_view(vm, &view);
@@ -125,13 +125,13 @@ static void move_vm(struct kmr_daemon *daemon, struct kmr_ipc_client *client,
     } else if (!daemon->group.quorate) {
         reply(client, 1, KMR_TEXT_NO_QUORUM);
     } else if (record->mode != KMR_MODE_PAIRED) {
-        kmr_state_explain_no_standby(vm->pair.vm,
-                                     (enum kmr_phase)view.best->phase,
-                                     view.node, view.best->reason_code,
-                                     view.best->reason, text, sizeof(text));
+        kmr_vm_state_explain_no_standby(vm->pair.vm,
+                                        (enum kmr_phase)view.best->phase,
+                                        view.node, view.best->reason_code,
+                                        view.best->reason, text, sizeof(text));
         reply(client, 1, text);
     } else if (type == KMR_MSG_HANDOVER &&
-               network.move == KMR_NET_MOVE_REFUSED) {
+               network.move == KMR_NETWORK_MOVE_REFUSED) {
         snprintf(text, sizeof(text),
                  "not moved: %s\nTo move it anyway: kemarictl takeover %s",
                  network.reason, vm->pair.vm);

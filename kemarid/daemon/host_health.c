@@ -157,7 +157,7 @@ static void summarize_pair(const struct kmr_vm *vm,
         .standby_color = paired && peer ? peer->color : KMR_COLOR_NONE,
         .owns = kmr_pair_hosts_guest(pair),
         .nonpromotable = pair->nonpromotable,
-        .no_network = pair->network.move == KMR_NET_MOVE_REFUSED,
+        .no_network = pair->network.move == KMR_NETWORK_MOVE_REFUSED,
         .ready = pair->phase == KMR_PHASE_PROTECTED && !pair->replacing &&
                  pair->claim == KMR_CLAIM_NONE,
         .busy = pair->phase == KMR_PHASE_HANDING_OVER ||

@@ -251,7 +251,8 @@ static bool starts_over(const struct kmr_replica *old,
 {
     return meta->copy != old->meta.copy &&
            (!meta->open || old->empty || !kmr_replica_is_intact(old) ||
-            kmr_history_compare(meta, &old->meta) != KMR_RELATION_EARLIER);
+            kmr_replica_compare_history(meta, &old->meta) !=
+                KMR_RELATION_EARLIER);
 }
 
 /* Passes the store's result to the pair. `reply` is NULL if there was none. */

@@ -196,7 +196,7 @@ static void notify_progress(struct kmr_vm *vm,
  * tables, the nodes may evict different stopped VMs, and must not keep adding
  * them back for each other.
  */
-static bool deserves_slot(const struct kmr_daemon *daemon,
+static bool should_add_vm(const struct kmr_daemon *daemon,
                           const struct kmr_pair_status *pair)
 {
     return daemon->vm_count < KMR_VMS_MAX || pair->phase != KMR_PHASE_STOPPED ||
@@ -217,7 +217,7 @@ void kmr_membership_on_status(struct kmr_daemon *daemon,
     }
     for (unsigned i = 0; i < msg->count; i++) {
         const struct kmr_pair_status *pair = &msg->pairs[i];
-        bool create = deserves_slot(daemon, pair);
+        bool create = should_add_vm(daemon, pair);
         struct kmr_vm *vm = kmr_vm_lookup(daemon, pair->vm, create);
         struct kmr_event event;
 

@@ -36,14 +36,14 @@
     "\"initial\":50,\"max\":50,\"step\":50,\"rounds\":1}}"
 
 struct kmr_network_watch {
-    struct kmr_net_session session;
-    enum kmr_net_state reported; /* the state that was logged last */
-    uint64_t announce_ms;        /* time of the next announce-self, or 0 */
-    bool announcing;             /* An announce-self is in flight. */
+    struct kmr_network_session session;
+    enum kmr_network_state reported; /* the state that was logged last */
+    uint64_t announce_ms;            /* time of the next announce-self, or 0 */
+    bool announcing;                 /* An announce-self is in flight. */
 };
 
 /* Returns the report about the other QEMU of the pair, or NULL. */
-static const struct kmr_net_report *peer_report(const struct kmr_vm *vm)
+static const struct kmr_network_report *peer_report(const struct kmr_vm *vm)
 {
     for (unsigned i = 0; vm->pair.peer[0] && i < KMR_GROUP_MAX; i++) {
         const struct kmr_pair_status *status = kmr_status_of_member(vm, i);
@@ -55,16 +55,17 @@ static const struct kmr_net_report *peer_report(const struct kmr_vm *vm)
     return NULL;
 }
 
-static void send_probes(struct kmr_vm *vm, const struct kmr_net_report *peer)
+static void send_probes(struct kmr_vm *vm,
+                        const struct kmr_network_report *peer)
 {
-    const struct kmr_net_report *local = &vm->network->session.report;
+    const struct kmr_network_report *local = &vm->network->session.report;
 
     for (unsigned i = 0; i < local->count; i++) {
         const struct kmr_nic *nic = &local->nics[i];
-        const struct kmr_nic *target = kmr_net_probe_target(nic, peer);
-        struct kmr_net_probe probe = { .from_token = local->token,
-                                       .to_token = local->peer_token,
-                                       .sequence = local->sent };
+        const struct kmr_nic *target = kmr_network_probe_target(nic, peer);
+        struct kmr_network_probe probe = { .from_token = local->token,
+                                           .to_token = local->peer_token,
+                                           .sequence = local->sent };
 
         if (target) {
             memcpy(probe.nic, nic->id, sizeof(probe.nic));
@@ -79,51 +80,53 @@ static void send_probes(struct kmr_vm *vm, const struct kmr_net_report *peer)
 static void receive_probes(const struct kmr_daemon *daemon)
 {
     for (unsigned n = 0; n < FRAMES_MAX; n++) {
-        struct kmr_net_probe probe;
+        struct kmr_network_probe probe;
         int err = kmr_bridge_probe_receive(daemon->probe_fd, &probe);
 
         if (err && err != -EBADMSG) {
             return;
         }
         for (unsigned i = 0; !err && i < daemon->vm_count; i++) {
-            kmr_net_receive(&daemon->vms[i]->network->session, &probe);
+            kmr_network_receive(&daemon->vms[i]->network->session, &probe);
         }
     }
 }
 
 static void report_change(struct kmr_vm *vm,
-                          const struct kmr_net_verdict *verdict)
+                          const struct kmr_network_verdict *verdict)
 {
     bool fault = verdict->reason[0] != '\0';
     const char *text =
         fault ? verdict->reason : "both nodes reach the guest's network";
 
-    if (verdict->state == KMR_NET_UNCHECKED) {
-        vm->network->reported = KMR_NET_OK;
-    } else if (verdict->state != KMR_NET_PROBING &&
+    if (verdict->state == KMR_NETWORK_UNCHECKED) {
+        vm->network->reported = KMR_NETWORK_OK;
+    } else if (verdict->state != KMR_NETWORK_PROBING &&
                verdict->state != vm->network->reported) {
         vm->network->reported = verdict->state;
         qb_log(fault ? LOG_WARNING : LOG_NOTICE, "pair %s: %s", vm->pair.vm,
                text);
         kmr_broadcast_event(vm->daemon, vm->pair.vm, "network",
-                            kmr_net_state_text(verdict->state), text);
+                            kmr_network_state_text(verdict->state), text);
     }
 }
 
 /* On the owner: evaluates both nodes' reports, and passes on any change. */
-static void notify_pair(struct kmr_vm *vm, const struct kmr_net_report *peer)
+static void notify_pair(struct kmr_vm *vm,
+                        const struct kmr_network_report *peer)
 {
     const struct kmr_pair *pair = &vm->pair;
     uint32_t hold_ms =
-        MAX(KMR_NET_HOLD_MS, vm->daemon->config.health.link_down_ms);
+        MAX(KMR_NETWORK_HOLD_MS, vm->daemon->config.health.link_down_ms);
     struct kmr_event event = { .type = KMR_EVENT_NETWORK };
-    struct kmr_net_verdict verdict;
+    struct kmr_network_verdict verdict;
 
-    kmr_net_evaluate(&vm->network->session.report, pair->node, peer,
-                     pair->peer_node, &verdict);
+    kmr_network_evaluate(&vm->network->session.report, pair->node, peer,
+                         pair->peer_node, &verdict);
     report_change(vm, &verdict);
-    event.network.move = kmr_net_debounce(&vm->network->session, verdict.move,
-                                          hold_ms, kmr_now_ms());
+    event.network.move =
+        kmr_network_debounce(&vm->network->session, verdict.move, hold_ms,
+                             kmr_now_ms());
     if (event.network.move != pair->network.move ||
         strcmp(verdict.reason, pair->network.reason) != 0) {
         kmr_text_set(event.reason, sizeof(event.reason), verdict.reason);
@@ -138,16 +141,16 @@ static void notify_pair(struct kmr_vm *vm, const struct kmr_net_report *peer)
  */
 static void update(struct kmr_vm *vm, bool probes_due)
 {
-    struct kmr_net_session *session = &vm->network->session;
-    const struct kmr_net_report *peer = peer_report(vm);
-    bool changed = kmr_net_set_peer(session, peer);
+    struct kmr_network_session *session = &vm->network->session;
+    const struct kmr_network_report *peer = peer_report(vm);
+    bool changed = kmr_network_set_peer(session, peer);
 
     if (peer && (probes_due || changed)) {
-        changed |= kmr_net_count_sent(session);
+        changed |= kmr_network_count_sent(session);
         send_probes(vm, peer);
     }
     receive_probes(vm->daemon);
-    changed |= kmr_net_count_lost(session, peer);
+    changed |= kmr_network_count_lost(session, peer);
     kmr_status_set_network(vm, &session->report);
     if (changed) {
         kmr_status_schedule(vm->daemon);
@@ -160,7 +163,7 @@ static void update(struct kmr_vm *vm, bool probes_due)
 /* Reads the state of each NIC's bridge. A zero bridge MAC disables probes. */
 static void check_links(struct kmr_vm *vm, struct kmr_bridge_scan *scan)
 {
-    struct kmr_net_session *session = &vm->network->session;
+    struct kmr_network_session *session = &vm->network->session;
     const char *taps[KMR_NICS_MAX];
     struct kmr_nic nics[KMR_NICS_MAX];
     unsigned found = kmr_frame_relay_tap_names(vm, taps, KMR_NICS_MAX),
@@ -178,7 +181,7 @@ static void check_links(struct kmr_vm *vm, struct kmr_bridge_scan *scan)
     while (session->report.token == 0) {
         session->report.token = (uint64_t)g_random_int() << 32;
     }
-    if (kmr_net_set_links(session, nics, count)) {
+    if (kmr_network_set_links(session, nics, count)) {
         kmr_status_schedule(vm->daemon);
     }
 }
@@ -203,7 +206,7 @@ static void on_announced(const struct kmr_qmp_client_reply *reply, void *user)
 static void announce(struct kmr_vm *vm)
 {
     const struct kmr_pair *pair = &vm->pair;
-    bool contested = kmr_net_is_contested(&pair->consensus.record);
+    bool contested = kmr_network_is_contested(&pair->consensus.record);
     bool runs = pair->phase == KMR_PHASE_DEGRADED ||
                 pair->phase == KMR_PHASE_INVITING ||
                 pair->phase == KMR_PHASE_SYNCING ||
@@ -225,7 +228,7 @@ static void on_timer(void *data)
     struct kmr_daemon *daemon = data;
     struct kmr_bridge_scan *scan = kmr_bridge_scan_new(KMR_SYS_NET);
 
-    kmr_timer_start(&daemon->network_timer, KMR_NET_INTERVAL_MS, on_timer,
+    kmr_timer_start(&daemon->network_timer, KMR_NETWORK_INTERVAL_MS, on_timer,
                     daemon);
     for (unsigned i = 0; i < daemon->vm_count; i++) {
         struct kmr_vm *vm = daemon->vms[i];
@@ -249,7 +252,7 @@ void kmr_network_watch_start(struct kmr_daemon *daemon)
                "socket: %s",
                strerror(-daemon->probe_fd));
     }
-    kmr_timer_start(&daemon->network_timer, KMR_NET_INTERVAL_MS, on_timer,
+    kmr_timer_start(&daemon->network_timer, KMR_NETWORK_INTERVAL_MS, on_timer,
                     daemon);
 }
 

@@ -137,7 +137,7 @@ static void publish_state(struct kmr_vm *vm, const struct kmr_status_view *view)
         snprintf(state, sizeof(state), "syncing %u%%",
                  view->local.progress / 10 * 10);
     } else {
-        snprintf(state, sizeof(state), "%s", kmr_state_text(view->state));
+        snprintf(state, sizeof(state), "%s", kmr_vm_state_text(view->state));
     }
     set_attr(vm, "state", state);
     vm->attrs->has_state = true;

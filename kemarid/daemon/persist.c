@@ -52,7 +52,7 @@ struct kmr_persist {
 
     bool pid_written;                 /* `pid_text` is valid. */
     char pid_text[KMR_STATEFILE_MAX]; /* the last text submitted for VM.pid */
-    enum kmr_state since_state;       /* the owner's state since `since_us` */
+    enum kmr_vm_state since_state;    /* the owner's state since `since_us` */
     uint64_t since_us;
 };
 
@@ -245,7 +245,7 @@ bool kmr_persist_on_written(struct kmr_daemon *daemon, const char *name,
 void kmr_persist_on_transition(struct kmr_vm *vm, enum kmr_phase phase)
 {
     struct kmr_persist *persist = vm->persist;
-    enum kmr_state state = kmr_state_of_owner(phase, true);
+    enum kmr_vm_state state = kmr_vm_state_of_owner(phase, true);
 
     if (phase != KMR_PHASE_ADOPTING &&
         (state != persist->since_state || persist->since_us == 0)) {
@@ -303,7 +303,7 @@ static void adopt_from_text(struct kmr_vm *vm, const char *text)
     if (kmr_statefile_get(text, "since", value, sizeof(value)) &&
         sscanf(value, "%" SCNu64 " %d", &vm->persist->since_us, &state) == 2) {
         /* The value is only compared, so it needs no range check. */
-        vm->persist->since_state = (enum kmr_state)state;
+        vm->persist->since_state = (enum kmr_vm_state)state;
     }
     kmr_qmp_client_path(event.adopt.id, path, sizeof(path));
     if (kmr_stateformat_number(text, "", "pid", &pid)) {

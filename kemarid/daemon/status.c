@@ -27,7 +27,7 @@
 struct kmr_status {
     struct kmr_qmp_status engine; /* the last reply to query-kemari */
     unsigned progress;            /* of the synchronization, in percent */
-    struct kmr_net_report network;
+    struct kmr_network_report network;
     uint64_t compared; /* bytes that the resync had compared at the last poll */
     struct kmr_pair_status *members[KMR_GROUP_MAX]; /* as in group.members */
 };
@@ -44,7 +44,7 @@ void kmr_status_set_engine(struct kmr_vm *vm,
 }
 
 void kmr_status_set_network(struct kmr_vm *vm,
-                            const struct kmr_net_report *report)
+                            const struct kmr_network_report *report)
 {
     vm->status->network = *report;
 }
@@ -155,28 +155,29 @@ void kmr_status_get_view(struct kmr_vm *vm, struct kmr_status_view *ret)
         has_candidate |= view->want != KMR_WANT_STOPPED && node != NULL;
     }
     if (ret->best) {
-        ret->state = kmr_state_of_owner((enum kmr_phase)ret->best->phase,
-                                        has_candidate || ret->standby);
+        ret->state = kmr_vm_state_of_owner((enum kmr_phase)ret->best->phase,
+                                           has_candidate || ret->standby);
     } else if (ret->standby &&
-               kmr_state_of_standby((enum kmr_phase)ret->standby->phase) !=
-                   KMR_STATE_FAILED) {
+               kmr_vm_state_of_standby((enum kmr_phase)ret->standby->phase) !=
+                   KMR_VM_STATE_FAILED) {
         /* The standby may be about to take over. */
         ret->best = ret->standby;
-        ret->state = kmr_state_of_standby((enum kmr_phase)ret->best->phase);
+        ret->state = kmr_vm_state_of_standby((enum kmr_phase)ret->best->phase);
     } else {
         ret->best = &ret->local;
-        ret->state = kmr_state_of_pair(&vm->pair);
+        ret->state = kmr_vm_state_of_pair(&vm->pair);
     }
 }
 
 void kmr_status_evaluate_network(const struct kmr_status_view *view,
-                                 struct kmr_net_verdict *ret_verdict)
+                                 struct kmr_network_verdict *ret_verdict)
 {
-    static const struct kmr_net_report none;
+    static const struct kmr_network_report none;
 
-    kmr_net_evaluate(view->node[0] ? &view->best->network : &none, view->node,
-                     view->standby ? &view->standby->network : NULL,
-                     view->standby_node, ret_verdict);
+    kmr_network_evaluate(view->node[0] ? &view->best->network : &none,
+                         view->node,
+                         view->standby ? &view->standby->network : NULL,
+                         view->standby_node, ret_verdict);
 }
 
 /* ---- status messages ---- */

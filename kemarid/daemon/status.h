@@ -25,7 +25,7 @@
  * VM, so it must not be copied, or kept beyond the current work item.
  */
 struct kmr_status_view {
-    enum kmr_state state;
+    enum kmr_vm_state state;
     /* This is the owner's report, else the standby's, else this node's. */
     const struct kmr_pair_status *best;
     const char *node;                      /* the owner's node, or "" */
@@ -44,7 +44,7 @@ void kmr_status_set_engine(struct kmr_vm *vm,
 
 /* Stores the state of the guest's network on this node. */
 void kmr_status_set_network(struct kmr_vm *vm,
-                            const struct kmr_net_report *report);
+                            const struct kmr_network_report *report);
 
 /*
  * Stores that `percent` (0 to 100) of the memory is synchronized. Returns the
@@ -68,7 +68,7 @@ void kmr_status_get_view(struct kmr_vm *vm, struct kmr_status_view *ret);
 
 /* Compares the guest's network on the owner's and the standby's node. */
 void kmr_status_evaluate_network(const struct kmr_status_view *view,
-                                 struct kmr_net_verdict *ret_verdict);
+                                 struct kmr_network_verdict *ret_verdict);
 
 /* Broadcasts the status of all VMs now, and periodically from then on. */
 void kmr_status_send(struct kmr_daemon *daemon);

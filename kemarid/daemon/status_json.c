@@ -43,9 +43,9 @@ static json_t *instance_json(const char *node, const char *instance)
 
 static json_t *network_json(const struct kmr_status_view *view)
 {
-    const struct kmr_net_report *report = &view->best->network;
+    const struct kmr_network_report *report = &view->best->network;
     json_t *bridges = json_array();
-    struct kmr_net_verdict verdict;
+    struct kmr_network_verdict verdict;
 
     for (unsigned i = 0; i < report->count; i++) {
         if (report->nics[i].bridge[0] != '\0') {
@@ -55,7 +55,7 @@ static json_t *network_json(const struct kmr_status_view *view)
     }
     kmr_status_evaluate_network(view, &verdict);
     return json_pack("{s:s, s:o, s:o}", "state",
-                     kmr_net_state_text(verdict.state), "reason",
+                     kmr_network_state_text(verdict.state), "reason",
                      kmr_json_text(verdict.reason), "bridges", bridges);
 }
 
@@ -75,10 +75,10 @@ static json_t *pair_json(struct kmr_vm *vm)
         "{s:o, s:o, s:s, s:o, s:i, s:o, s:I,"
         " s:o, s:o, s:I, s:o, s:o, s:I, s:i, s:o, s:b, s:o, s:s}",
         "name", kmr_json_text(vm->pair.vm), "resource",
-        kmr_json_text(vm->resource), "state", kmr_state_text(view.state),
+        kmr_json_text(vm->resource), "state", kmr_vm_state_text(view.state),
         "since", since[0] ? json_string(since) : json_null(), "progress",
-        view.state == KMR_STATE_PROTECTED ? 100 : (int)best->progress, "reason",
-        kmr_json_text(best->reason), "generation",
+        view.state == KMR_VM_STATE_PROTECTED ? 100 : (int)best->progress,
+        "reason", kmr_json_text(best->reason), "generation",
         (json_int_t)best->record.generation, "primary",
         view.node[0] ? instance_json(view.node, best->instance) : json_null(),
         "standby",

@@ -192,7 +192,7 @@ int kmr_bridge_probe_open(void)
 }
 
 void kmr_bridge_probe_send(int fd, const uint8_t to[KMR_MAC_BYTES],
-                           const struct kmr_net_probe *probe)
+                           const struct kmr_network_probe *probe)
 {
     struct sockaddr_ll address = {
         .sll_family = AF_PACKET,
@@ -212,7 +212,7 @@ void kmr_bridge_probe_send(int fd, const uint8_t to[KMR_MAC_BYTES],
            sizeof(address));
 }
 
-int kmr_bridge_probe_receive(int fd, struct kmr_net_probe *ret_probe)
+int kmr_bridge_probe_receive(int fd, struct kmr_network_probe *ret_probe)
 {
     struct sockaddr_ll address = { .sll_family = AF_PACKET };
     socklen_t size = sizeof(address);

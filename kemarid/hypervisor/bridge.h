@@ -37,10 +37,10 @@ int kmr_bridge_probe_open(void);
 /* Sends a unicast frame from the bridge's own address, never from the guest's.
  * A probe that can't be sent is lost like any other. */
 void kmr_bridge_probe_send(int fd, const uint8_t to[KMR_MAC_BYTES],
-                           const struct kmr_net_probe *probe);
+                           const struct kmr_network_probe *probe);
 
 /* Reads one frame. Returns 0, -EBADMSG if it is no probe for this host, or
  * another -errno (-EAGAIN: none is left). */
-int kmr_bridge_probe_receive(int fd, struct kmr_net_probe *ret_probe);
+int kmr_bridge_probe_receive(int fd, struct kmr_network_probe *ret_probe);
 
 #endif

@@ -214,8 +214,8 @@ void kmr_ctl_doctor_network_check(json_t *findings, const json_t *health,
     status = health ? query_status() : NULL;
     elapsed_ms = kmr_now_ms() - start_ms;
     /* The probes need time to detect a change made just before this run. */
-    if (has_bridges(status) && elapsed_ms < KMR_NET_DETECT_MS) {
-        poll(NULL, 0, (int)(KMR_NET_DETECT_MS - elapsed_ms));
+    if (has_bridges(status) && elapsed_ms < KMR_NETWORK_DETECT_MS) {
+        poll(NULL, 0, (int)(KMR_NETWORK_DETECT_MS - elapsed_ms));
         json_decref(status);
         status = query_status();
     }

@@ -47,7 +47,7 @@ bool kmr_ctl_pair_is_deleted(const json_t *pair);
 /* Returns the message about a fault of the guest's network, or "". */
 const char *kmr_ctl_pair_network_fault(const json_t *pair);
 
-/* Returns true if the guest's network is in `state` (KMR_NET_STATES). */
+/* Returns true if the guest's network is in `state` (KMR_NETWORK_STATES). */
 bool kmr_ctl_pair_network_is(const json_t *pair, const char *state);
 
 /* Returns the message about mismatches between the replicas, or "". */

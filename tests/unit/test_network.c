@@ -14,7 +14,7 @@
 /* ---- probes and verdicts ---- */
 
 enum { PRIMARY, STANDBY };
-static struct kmr_net_session ends[2];
+static struct kmr_network_session ends[2];
 
 static void set_links(unsigned end, enum kmr_link first, enum kmr_link second)
 {
@@ -23,41 +23,41 @@ static void set_links(unsigned end, enum kmr_link first, enum kmr_link second)
         { { 0xfe, 2 }, "br1", { 6, (uint8_t)end }, (uint8_t)second, 0 },
     };
 
-    kmr_net_set_links(&ends[end], nics, 2);
-    kmr_net_set_peer(&ends[!end], &ends[end].report);
+    kmr_network_set_links(&ends[end], nics, 2);
+    kmr_network_set_peer(&ends[!end], &ends[end].report);
 }
 
 /* The second NIC's probes arrive at `bridge`, or are lost if that is "". */
 static void send_probes(unsigned from, unsigned rounds, const char *bridge)
 {
-    const struct kmr_net_report *report = &ends[from].report;
+    const struct kmr_network_report *report = &ends[from].report;
 
     while (rounds-- > 0) {
-        kmr_net_count_sent(&ends[from]);
+        kmr_network_count_sent(&ends[from]);
         for (unsigned i = 0; i < report->count; i++) {
-            struct kmr_net_probe probe = { .from_token = report->token,
-                                           .to_token = report->peer_token,
-                                           .sequence = report->sent };
+            struct kmr_network_probe probe = { .from_token = report->token,
+                                               .to_token = report->peer_token,
+                                               .sequence = report->sent };
 
             memcpy(probe.nic, report->nics[i].id, sizeof(probe.nic));
             strcpy(probe.bridge, i == 0 ? "br0" : bridge);
-            kmr_net_receive(&ends[!from], &probe);
+            kmr_network_receive(&ends[!from], &probe);
         }
     }
 }
 
-static void expect(enum kmr_net_state state, enum kmr_net_move move)
+static void expect(enum kmr_network_state state, enum kmr_network_move move)
 {
-    struct kmr_net_verdict verdict;
+    struct kmr_network_verdict verdict;
 
-    kmr_net_count_lost(&ends[PRIMARY], &ends[STANDBY].report);
-    kmr_net_count_lost(&ends[STANDBY], &ends[PRIMARY].report);
-    kmr_net_evaluate(&ends[PRIMARY].report, "node1", &ends[STANDBY].report,
-                     "node2", &verdict);
-    assert_string_equal(kmr_net_state_text(verdict.state),
-                        kmr_net_state_text(state));
+    kmr_network_count_lost(&ends[PRIMARY], &ends[STANDBY].report);
+    kmr_network_count_lost(&ends[STANDBY], &ends[PRIMARY].report);
+    kmr_network_evaluate(&ends[PRIMARY].report, "node1", &ends[STANDBY].report,
+                         "node2", &verdict);
+    assert_string_equal(kmr_network_state_text(verdict.state),
+                        kmr_network_state_text(state));
     assert_int_equal(verdict.move, move);
-    assert_int_equal(verdict.reason[0] != '\0', state > KMR_NET_PROBING);
+    assert_int_equal(verdict.reason[0] != '\0', state > KMR_NETWORK_PROBING);
 }
 
 static int connected(void **state)
@@ -68,9 +68,9 @@ static int connected(void **state)
     set_links(PRIMARY, KMR_LINK_UP, KMR_LINK_UP);
     set_links(STANDBY, KMR_LINK_UP, KMR_LINK_UP);
     send_probes(PRIMARY, 1, "br1");
-    expect(KMR_NET_PROBING, KMR_NET_MOVE_DEFERRED);
+    expect(KMR_NETWORK_PROBING, KMR_NETWORK_MOVE_DEFERRED);
     send_probes(STANDBY, 1, "br1");
-    expect(KMR_NET_OK, KMR_NET_MOVE_ALLOWED);
+    expect(KMR_NETWORK_OK, KMR_NETWORK_MOVE_ALLOWED);
     return 0;
 }
 
@@ -78,12 +78,12 @@ static void test_loss_in_one_direction(void **state)
 {
     (void)state;
     for (unsigned end = PRIMARY; end <= STANDBY; end++) {
-        send_probes(end, KMR_NET_PROBES_LOST - 1, "");
-        expect(KMR_NET_OK, KMR_NET_MOVE_ALLOWED);
+        send_probes(end, KMR_NETWORK_PROBES_LOST - 1, "");
+        expect(KMR_NETWORK_OK, KMR_NETWORK_MOVE_ALLOWED);
         send_probes(end, 1, "br0"); /* the wrong bridge */
-        expect(KMR_NET_SEPARATE, KMR_NET_MOVE_REFUSED);
+        expect(KMR_NETWORK_SEPARATE, KMR_NETWORK_MOVE_REFUSED);
         send_probes(end, 1, "br1");
-        expect(KMR_NET_OK, KMR_NET_MOVE_ALLOWED);
+        expect(KMR_NETWORK_OK, KMR_NETWORK_MOVE_ALLOWED);
     }
 }
 
@@ -91,31 +91,31 @@ static void test_stalled_peer_is_no_fault(void **state)
 {
     (void)state;
     send_probes(PRIMARY, 1000, "br1");
-    expect(KMR_NET_OK, KMR_NET_MOVE_ALLOWED);
+    expect(KMR_NETWORK_OK, KMR_NETWORK_MOVE_ALLOWED);
 }
 
 static void test_new_session_voids_results(void **state)
 {
     (void)state;
     send_probes(STANDBY, 100, "br1");
-    kmr_net_set_peer(&ends[PRIMARY], NULL);
-    kmr_net_set_peer(&ends[PRIMARY], &ends[STANDBY].report);
-    expect(KMR_NET_PROBING, KMR_NET_MOVE_DEFERRED);
+    kmr_network_set_peer(&ends[PRIMARY], NULL);
+    kmr_network_set_peer(&ends[PRIMARY], &ends[STANDBY].report);
+    expect(KMR_NETWORK_PROBING, KMR_NETWORK_MOVE_DEFERRED);
     set_links(STANDBY, KMR_LINK_UP, KMR_LINK_DOWN);
     send_probes(PRIMARY, 100, "");
     set_links(STANDBY, KMR_LINK_UP, KMR_LINK_UP);
-    expect(KMR_NET_PROBING, KMR_NET_MOVE_DEFERRED);
+    expect(KMR_NETWORK_PROBING, KMR_NETWORK_MOVE_DEFERRED);
 }
 
 static void test_links(void **state)
 {
     static const struct {
         enum kmr_link primary, standby;
-        enum kmr_net_state state;
-        enum kmr_net_move move;
+        enum kmr_network_state state;
+        enum kmr_network_move move;
     } cases[] = {
 #define CASE(a, b, c, d) \
-    { KMR_LINK_##a, KMR_LINK_##b, KMR_NET_##c, KMR_NET_MOVE_##d }
+    { KMR_LINK_##a, KMR_LINK_##b, KMR_NETWORK_##c, KMR_NETWORK_MOVE_##d }
         CASE(UP, DOWN, STANDBY_DOWN, REFUSED),
         CASE(UP, NO_UPLINK, STANDBY_DOWN, REFUSED),
         CASE(UP, NO_BRIDGE, STANDBY_DOWN, REFUSED),
@@ -141,30 +141,30 @@ static void test_links(void **state)
     /* The guest must not move back and forth if each node lacks one network. */
     set_links(PRIMARY, KMR_LINK_DOWN, KMR_LINK_UP);
     set_links(STANDBY, KMR_LINK_UP, KMR_LINK_DOWN);
-    expect(KMR_NET_PRIMARY_DOWN, KMR_NET_MOVE_REFUSED);
+    expect(KMR_NETWORK_PRIMARY_DOWN, KMR_NETWORK_MOVE_REFUSED);
 }
 
 static void test_older_peer_is_not_refused(void **state)
 {
     (void)state;
     memset(&ends[STANDBY], 0, sizeof(ends[STANDBY]));
-    expect(KMR_NET_UNCHECKED, KMR_NET_MOVE_ALLOWED);
+    expect(KMR_NETWORK_UNCHECKED, KMR_NETWORK_MOVE_ALLOWED);
 }
 
 static void test_short_outage_moves_nothing(void **state)
 {
-    const enum kmr_net_move wanted = KMR_NET_MOVE_WANTED;
+    const enum kmr_network_move wanted = KMR_NETWORK_MOVE_WANTED;
 
     (void)state;
-    assert_int_not_equal(kmr_net_debounce(ends, wanted, 30, 100), wanted);
-    kmr_net_debounce(ends, KMR_NET_MOVE_ALLOWED, 30, 120);
-    assert_int_not_equal(kmr_net_debounce(ends, wanted, 30, 140), wanted);
-    assert_int_equal(kmr_net_debounce(ends, wanted, 30, 170), wanted);
+    assert_int_not_equal(kmr_network_debounce(ends, wanted, 30, 100), wanted);
+    kmr_network_debounce(ends, KMR_NETWORK_MOVE_ALLOWED, 30, 120);
+    assert_int_not_equal(kmr_network_debounce(ends, wanted, 30, 140), wanted);
+    assert_int_equal(kmr_network_debounce(ends, wanted, 30, 170), wanted);
 }
 
 /* ---- planned moves ---- */
 
-static void network_is(enum kmr_net_move move)
+static void network_is(enum kmr_network_move move)
 {
     struct kmr_event event = { .type = KMR_EVENT_NETWORK,
                                .network.move = move };
@@ -184,7 +184,7 @@ static int refused(void **state)
     (void)state;
     scenario_init(3);
     scenario_protect();
-    network_is(KMR_NET_MOVE_REFUSED);
+    network_is(KMR_NETWORK_MOVE_REFUSED);
     return 0;
 }
 
@@ -192,12 +192,12 @@ static void test_handover_is_dropped_or_deferred(void **state)
 {
     (void)state;
     scenario_event(0, KMR_EVENT_HANDOVER);
-    network_is(KMR_NET_MOVE_ALLOWED);
+    network_is(KMR_NETWORK_MOVE_ALLOWED);
     expect_owner(0);
-    network_is(KMR_NET_MOVE_DEFERRED);
+    network_is(KMR_NETWORK_MOVE_DEFERRED);
     scenario_event(0, KMR_EVENT_HANDOVER);
     expect_owner(0);
-    network_is(KMR_NET_MOVE_ALLOWED);
+    network_is(KMR_NETWORK_MOVE_ALLOWED);
     expect_owner(1);
 }
 
@@ -206,7 +206,7 @@ static void test_demote_waits(void **state)
     (void)state;
     scenario_demote_for_move(0);
     expect_owner(0);
-    network_is(KMR_NET_MOVE_ALLOWED);
+    network_is(KMR_NETWORK_MOVE_ALLOWED);
     expect_owner(1);
 }
 
@@ -222,9 +222,9 @@ static void test_stop_does_not_end_the_guest(void **state)
 static void test_guest_leaves_once(void **state)
 {
     (void)state;
-    network_is(KMR_NET_MOVE_WANTED);
+    network_is(KMR_NETWORK_MOVE_WANTED);
     expect_owner(1);
-    assert_int_equal(scenario_pair(0)->network.move, KMR_NET_MOVE_ALLOWED);
+    assert_int_equal(scenario_pair(0)->network.move, KMR_NETWORK_MOVE_ALLOWED);
 }
 
 static void test_health_moves_only_damaged_memory(void **state)

@@ -218,20 +218,20 @@ static void test_wait_is_explained(void **state)
     (void)state;
     scenario_init(3);
     scenario_protect();
-    kmr_state_explain_no_standby("vm0", KMR_PHASE_SYNCING, "node1",
-                                 KMR_REASON_OTHER, "is ready", text,
-                                 sizeof(text));
+    kmr_vm_state_explain_no_standby("vm0", KMR_PHASE_SYNCING, "node1",
+                                    KMR_REASON_OTHER, "is ready", text,
+                                    sizeof(text));
     assert_string_equal(
         text, "vm0 runs on node1, its standby is not in sync yet: is ready");
-    kmr_state_explain_no_standby("vm0", KMR_PHASE_IDLE, "", KMR_REASON_OTHER,
-                                 "x", text, sizeof(text));
+    kmr_vm_state_explain_no_standby("vm0", KMR_PHASE_IDLE, "", KMR_REASON_OTHER,
+                                    "x", text, sizeof(text));
     assert_string_equal(text, "vm0 does not run: x");
     scenario_power_off(0);
     scenario_run(5000);
     assert_int_equal(pair->consensus.record.mode, KMR_MODE_DEGRADED);
-    kmr_state_explain_no_standby("vm0", pair->phase, "node2",
-                                 kmr_pair_reason_code(pair),
-                                 kmr_pair_reason(pair), text, sizeof(text));
+    kmr_vm_state_explain_no_standby("vm0", pair->phase, "node2",
+                                    kmr_pair_reason_code(pair),
+                                    kmr_pair_reason(pair), text, sizeof(text));
     assert_string_equal(
         text, "vm0 waits to take over: node1 ran the VM and is not fenced; if "
               "that node is off, run: pcs stonith confirm node1");
