@@ -261,8 +261,7 @@ void kmr_online_verify_request(struct kmr_ipc_client *client, struct kmr_vm *vm,
         !kmr_text_is_uuid(argv[1]) ||
         !g_ascii_string_to_unsigned(argv[2], 10, 0, KMR_VERIFY_MAX_MIB_S,
                                     &mib_s, NULL)) {
-        kmr_ipc_reply(client, 2, "",
-                      "usage: verify VM KMR_ACTION INSTANCE MIB_S");
+        kmr_ipc_reply(client, 2, "", "usage: verify VM ACTION INSTANCE MIB_S");
     } else if (!daemon->group.joined) {
         kmr_ipc_reply(client, 1, "", KMR_TEXT_NO_CLUSTER);
     } else if (kmr_group_wire_version(&daemon->group, KMR_WIRE_VERSION) <
