@@ -99,7 +99,7 @@ static void print_vms(const json_t *pairs)
     json_array_foreach(pairs, i, pair) {
         for (size_t k = 0; k < sizeof(states) / sizeof(states[0]); k++) {
             print_sample("kemari_vm_state", pair, "state", states[k],
-                         kmr_ctl_json_is(pair, "state", states[k]));
+                         kmr_ctl_pair_is(pair, states[k]));
         }
     }
     print_family("kemari_vm_verdict", "gauge",

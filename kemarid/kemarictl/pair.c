@@ -2,6 +2,8 @@
 /* Interprets the status that kemarid reports for a VM. See pair.h. */
 #include "kemarictl/pair.h"
 
+#include <string.h>
+
 #include "kemarictl/json.h"
 #include "kemarictl/pacemaker.h"
 
@@ -20,6 +22,10 @@ const json_t *kmr_ctl_pair_find(const json_t *status, const char *vm)
 
 bool kmr_ctl_pair_is(const json_t *pair, const char *state)
 {
+    /* After an upgrade, the old kemarid may still be running. */
+    if (kmr_ctl_json_is(pair, "state", "solo")) {
+        return strcmp(state, "degraded") == 0;
+    }
     return kmr_ctl_json_is(pair, "state", state);
 }
 

@@ -168,7 +168,7 @@ static int wait_until_protected(const char *vm)
             return is_protected ? KMR_CTL_SUCCESS : KMR_CTL_FAILED;
         }
         print_progress(pair, last, sizeof(last));
-        if (!resync_requested && kmr_ctl_json_is(pair, "state", "degraded")) {
+        if (!resync_requested && kmr_ctl_pair_is(pair, "degraded")) {
             call("resync", vm, &error, NULL);
             resync_requested = true;
         }
