@@ -344,7 +344,11 @@ static void on_discovered(struct kmr_vm *vm)
 static bool evict(struct kmr_vm *vm)
 {
     /* libvirt may still carry out a start that was given up. */
-    if (vm->lifecycle.abandoned[0][0] != '\0' || !kmr_persist_is_clean(vm)) {
+    if (vm->lifecycle.abandoned[0][0] != '\0') {
+        return false;
+    }
+    /* An evicted VM is reloaded from its files, so they must be current. */
+    if (!kmr_persist_is_clean(vm) || !kmr_mismatch_is_clean(vm)) {
         return false;
     }
     qb_log(LOG_INFO,

@@ -34,7 +34,7 @@
 
 struct kmr_mismatch {
     json_t *stored;  /* the file's contents; NULL until first used */
-    uint64_t ticket; /* identifies the last write */
+    uint64_t ticket; /* identifies the last write; 0 once it has succeeded */
     struct kmr_timer retry;
 };
 
@@ -85,15 +85,25 @@ void kmr_mismatch_on_written(const char *name, uint64_t ticket, int err,
 {
     struct kmr_daemon *daemon = user;
 
-    for (unsigned i = 0; err && i < daemon->vm_count; i++) {
+    for (unsigned i = 0; i < daemon->vm_count; i++) {
         struct kmr_vm *vm = daemon->vms[i];
 
-        if (vm->mismatch->ticket == ticket) {
+        if (vm->mismatch->ticket != ticket) {
+            continue;
+        }
+        if (err) {
             qb_log(LOG_ERR, "cannot write %s/%s: %s", KMR_STATE_DIR, name,
                    strerror(-err));
             kmr_timer_start(&vm->mismatch->retry, RETRY_MS, write_file, vm);
+        } else {
+            vm->mismatch->ticket = 0;
         }
     }
+}
+
+bool kmr_mismatch_is_clean(const struct kmr_vm *vm)
+{
+    return vm->mismatch->ticket == 0;
 }
 
 /* Sets `key`, and writes the file. Takes ownership of `value`. */

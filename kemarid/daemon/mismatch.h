@@ -8,6 +8,7 @@
  * that no resync overwrites them before the operator has chosen a side.
  */
 
+#include <stdbool.h>
 #include <stdint.h>
 
 #include <jansson.h>
@@ -31,6 +32,9 @@ void kmr_mismatch_set_verified(struct kmr_vm *vm);
 /* This kmr_statefile_cb retries a failed write. `user` is the daemon. */
 void kmr_mismatch_on_written(const char *name, uint64_t ticket, int err,
                              void *user);
+
+/* Returns false while a write of the list is in progress or awaits a retry. */
+bool kmr_mismatch_is_clean(const struct kmr_vm *vm);
 
 /*
  * Loads the saved list into the local QEMU, ahead of any later QMP command. The

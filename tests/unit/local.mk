@@ -45,6 +45,7 @@ unit_tests = \
 	tests/unit/test_image \
 	tests/unit/test_process \
 	tests/unit/test_loop \
+	tests/unit/test_mismatch \
 	tests/unit/test_move_history \
 	tests/unit/test_nodefence \
 	tests/unit/test_qmp \
@@ -113,6 +114,7 @@ tests_unit_test_events_LDADD = $(io_test_libs)
 tests_unit_test_fencewatch_LDADD = $(io_test_libs)
 tests_unit_test_image_LDADD = $(io_test_libs)
 tests_unit_test_loop_LDADD = $(io_test_libs)
+tests_unit_test_mismatch_LDADD = $(io_test_libs)
 tests_unit_test_qmp_client_LDADD = $(io_test_libs)
 tests_unit_test_qmp_LDADD = $(io_test_libs)
 tests_unit_test_qomwalk_LDADD = $(io_test_libs)
@@ -138,4 +140,7 @@ tests_unit_test_events_SOURCES = tests/unit/test_events.c \
 tests_unit_test_state_SOURCES = tests/unit/test_state.c \
 	kemarid/daemon/persist.c
 tests_unit_test_state_LDFLAGS = $(AM_LDFLAGS) -Wl,--wrap=fsync
+tests_unit_test_mismatch_SOURCES = tests/unit/test_mismatch.c \
+	kemarid/daemon/mismatch.c kemarid/daemon/util.c
+tests_unit_test_mismatch_LDFLAGS = $(AM_LDFLAGS) -Wl,--wrap=kmr_statefile_write
 endif

@@ -1,0 +1,100 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * kemarid may evict a VM only when its list of mismatches is on disk. These
+ * tests replace the file writer, and deliver its results by hand.
+ */
+#include <errno.h>
+
+#include "daemon/broadcast.h"
+#include "daemon/mismatch.h"
+#include "daemon/qemu_monitor.h"
+#include "state/statefile.h"
+#include "loop_help.h"
+
+static struct kmr_daemon context;
+static struct kmr_vm vm;
+static uint64_t last_ticket;
+
+/* These functions stand in for the rest of the daemon. */
+
+uint64_t __wrap_kmr_statefile_write(struct kmr_statefile *files,
+                                    const char *name, const char *text);
+
+uint64_t __wrap_kmr_statefile_write(struct kmr_statefile *files G_GNUC_UNUSED,
+                                    const char *name G_GNUC_UNUSED,
+                                    const char *text G_GNUC_UNUSED)
+{
+    return ++last_ticket;
+}
+
+void kmr_broadcast_event(struct kmr_daemon *daemon G_GNUC_UNUSED,
+                         const char *name G_GNUC_UNUSED,
+                         const char *from G_GNUC_UNUSED,
+                         const char *to G_GNUC_UNUSED,
+                         const char *reason G_GNUC_UNUSED)
+{
+}
+
+int kmr_qemu_monitor_send(struct kmr_vm *of G_GNUC_UNUSED,
+                          const char *command G_GNUC_UNUSED,
+                          kmr_qmp_client_cb cb G_GNUC_UNUSED)
+{
+    return -ENOTCONN;
+}
+
+static int setup(void **state)
+{
+    (void)state;
+    context.vms[0] = &vm;
+    context.vm_count = 1;
+    vm = (struct kmr_vm){ .daemon = &context, .pair.vm = "unit-test" };
+    kmr_mismatch_attach(&vm);
+    return 0;
+}
+
+static int teardown(void **state)
+{
+    (void)state;
+    kmr_mismatch_detach(&vm);
+    return 0;
+}
+
+static void finish_write(uint64_t ticket, int err)
+{
+    kmr_mismatch_on_written("unit-test.mismatches", ticket, err, &context);
+}
+
+static void list_is_dirty_until_the_last_write_ends(void **state)
+{
+    (void)state;
+    assert_true(kmr_mismatch_is_clean(&vm));
+    kmr_mismatch_reset(&vm);
+    kmr_mismatch_set_verified(&vm);
+    finish_write(last_ticket - 1, 0);
+    assert_false(kmr_mismatch_is_clean(&vm));
+    finish_write(last_ticket, 0);
+    assert_true(kmr_mismatch_is_clean(&vm));
+}
+
+static void list_is_dirty_after_a_failed_write(void **state)
+{
+    (void)state;
+    kmr_mismatch_reset(&vm);
+    finish_write(last_ticket, -ENOSPC);
+    assert_false(kmr_mismatch_is_clean(&vm));
+    kmr_mismatch_set_verified(&vm);
+    finish_write(last_ticket, 0);
+    assert_true(kmr_mismatch_is_clean(&vm));
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(list_is_dirty_until_the_last_write_ends),
+        TEST(list_is_dirty_after_a_failed_write),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
