@@ -22,13 +22,15 @@ static const char status[] =
     "{\"name\":\"old\",\"resource\":\"vm2\",\"state\":\"stopped\"}]}";
 static const char unreadable[] =
     "{\"quorate\":true,\"pairs\":[{\"name\":\"worn\",\"state\":\"protected\","
-    "\"replicated_disks\":{\"disks\":[{\"unreadable\":512},{\"unreadable\":0}]}}]}";
+    "\"replicated_disks\":{\"disks\":[{\"unreadable\":512},"
+    "{\"unreadable\":0}]}}]}";
 static const char health[] =
     "{\"nodes\":[{\"node\":\"node1\",\"health\":\"green\","
     "\"watched\":\"no kemari-mced\"}]}";
 static const char events[] =
     "[{\"time\":\"2026-11-21T06:00:00.000001Z\",\"node\":\"node1\","
-    "\"vm\":\"vm0\",\"from\":\"DEGRADED\",\"to\":\"SYNCING\",\"reason\":\"x\"}]";
+    "\"vm\":\"vm0\",\"from\":\"DEGRADED\","
+    "\"to\":\"SYNCING\",\"reason\":\"x\"}]";
 
 static const char nodes[] =
     "{\"nodes\":{"

@@ -66,10 +66,9 @@ static void heartbeat_interval(void **state)
     assert_int_equal(config.heartbeat_interval_ms, 10);
     assert_rejected("[cluster]\nheartbeat_interval_ms = 500\n",
                     "needs [timeouts] heartbeat_ms = 1500");
-    assert_int_equal(
-        read_text(
-            "[cluster]\nheartbeat_interval_ms = 500\n[timeouts]\nheartbeat_ms = 1500\n"),
-        0);
+    assert_int_equal(read_text("[cluster]\nheartbeat_interval_ms = 500\n"
+                               "[timeouts]\nheartbeat_ms = 1500\n"),
+                     0);
     assert_int_equal(config.heartbeat_interval_ms, 500);
 }
 
