@@ -264,7 +264,7 @@ int main(int argc, char **argv)
     if (err && !args.options.once) {
         fprintf(stderr, "kemari-mced: %s: %s\n", RUN_DIR,
                 err == -EAGAIN || err == -EACCES
-                    ? "another kemari-mced has this instance"
+                    ? "another kemari-mced is using this tracefs instance"
                     : strerror(-err));
         return 1;
     } else if (err) {

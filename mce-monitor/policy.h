@@ -15,6 +15,10 @@
  * it turns red if it endangers all guests. Disks, NICs and corrected PCIe
  * errors stay yellow. A source returns to green when it has had no error for
  * recover_ms, and its bucket has drained to half of the yellow level.
+ *
+ * A verdict is the action recommended to kemarid (core/health_verdict.h). A
+ * "note" is only informational. A "move" hands guests over to their standbys:
+ * move-pair those that use the failing device, and move-node all of them.
  */
 
 #include <stdbool.h>

@@ -18,7 +18,7 @@ struct kmr_policy_context {
 
 /* ---- policy_verdicts.c ---- */
 
-/* Moves the policy's deadline forward to `at_us`, unless it is earlier. */
+/* Ensures that the policy's next deadline is no later than `at_us`. */
 void kmr_policy_schedule(struct kmr_policy *policy, uint64_t at_us);
 
 /* Appends a verdict to the step. `format` gives its reason. */

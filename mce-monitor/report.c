@@ -29,8 +29,8 @@ struct kmr_report {
     /* These are the IDs of the requests in flight, in order. A hello has 0. */
     uint64_t in_flight[KMR_IPC_ASYNC_PENDING_MAX];
     unsigned in_flight_count;
-    bool logged_refusal,
-        logged_unreachable; /* These keep a message from being logged twice. */
+    /* These keep a message from being logged twice. */
+    bool logged_refusal, logged_unreachable;
 };
 
 static int send_hello(struct kmr_report *report)

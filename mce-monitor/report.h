@@ -5,6 +5,9 @@
 /*
  * Sends verdicts to kemarid (docs/develop/internal-interfaces.md). A verdict
  * stays queued until kemarid has replied, so it survives a restart of kemarid.
+ *
+ * A verdict is the action recommended after a hardware error (policy.h). Each
+ * connection begins with a "hello", which lists the available error sources.
  */
 
 #include <stddef.h>
@@ -24,7 +27,8 @@ typedef void (*kmr_report_connected_cb)(void *user);
 
 /* Starts connecting to kemarid from the event loop. This cannot fail. */
 struct kmr_report *kmr_report_start(kmr_report_sources_cb sources,
-                                    kmr_report_connected_cb again, void *user);
+                                    kmr_report_connected_cb reconnected,
+                                    void *user);
 
 /* Disconnects, and frees the queued verdicts. NULL is allowed. */
 void kmr_report_stop(struct kmr_report *report);

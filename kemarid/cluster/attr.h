@@ -11,6 +11,8 @@
  *
  * A promotion score is the attribute `master-RESOURCE`. It is written directly,
  * which took 7 ms where `crm_attribute --promotion` took 470 ms.
+ *
+ * Safety rule R8 is defined in docs/design/ownership.md.
  */
 
 #include <stdbool.h>
@@ -38,11 +40,11 @@ void kmr_attr_free(struct kmr_attr *attr);
 int kmr_attr_set(struct kmr_attr *attr, const char *name, const char *value);
 
 /*
- * The same, but writes KMR_ATTR_LATER_MS after the first unwritten change,
- * together with later changes. Each write starts a child and makes Pacemaker
- * recompute, which slows a handover. A client's median wait was 177 ms with the
- * node's health written at once, 128 ms with this delay, and 136 ms with an
- * operator's handover (tests/bench/blackout.py, two cores).
+ * Like kmr_attr_set(), but writes KMR_ATTR_LATER_MS after the first unwritten
+ * change, together with later changes. Each write starts a child and makes
+ * Pacemaker recompute, which slows a handover. A client's median wait was 177
+ * ms with the node's health written at once, 128 ms with this delay, and 136 ms
+ * with an operator's handover (tests/bench/blackout.py, two cores).
  */
 #define KMR_ATTR_LATER_MS 500u
 int kmr_attr_set_later(struct kmr_attr *attr, const char *name,

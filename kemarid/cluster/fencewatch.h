@@ -25,6 +25,8 @@
  *     older than any that this node has seen.
  *   - Fencing known only from the history counts if it completed after this
  *     node saw that boot leave, and no other fencing can have begun before.
+ *
+ * Safety rules R3 and R4 are defined in docs/design/ownership.md.
  */
 
 #include <stdbool.h>

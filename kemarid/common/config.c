@@ -28,7 +28,7 @@ void kmr_config_init(struct kmr_config *config)
     config->overload = "throttle";
     config->staging_mib = 128;
     config->sync_rate_mib_s = KMR_CONFIG_RATE_MAX_MIB_S;
-    config->verify_rate_mib_s = 50; /* A hard disk still serves its guest. */
+    config->verify_rate_mib_s = 50; /* low enough for a busy hard disk */
     config->checkpoint_interval_ms = 100;
     config->max_in_flight = 1;
     config->timeouts = kmr_timeouts_default();

@@ -24,6 +24,8 @@
  * to shared storage are covered by the image lock (activation is retried), by
  * the server's end of the connection, and by `kemarictl check`, which refuses
  * io=io_uring.
+ *
+ * Safety rule R4 is defined in docs/design/ownership.md.
  */
 
 #include <stdint.h>

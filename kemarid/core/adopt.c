@@ -3,6 +3,8 @@
  * Adopts a QEMU that has outlived a restart of kemarid. Its phase follows from
  * the engine's state and the ownership record. A QEMU that contradicts the
  * record is killed.
+ *
+ * Safety rule R1 is defined in docs/design/ownership.md.
  */
 #include "core/adopt.h"
 

@@ -3,6 +3,8 @@
  * Connects a pair to the consensus. A claim is this node's proposal for the
  * next ownership record. This file checks whether a claim is allowed (R4, R5,
  * R8), builds the proposed record, and handles the outcome.
+ *
+ * Safety rules R4, R5 and R8 are defined in docs/design/ownership.md.
  */
 #include "core/claim.h"
 

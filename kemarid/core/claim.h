@@ -2,7 +2,11 @@
 #ifndef KMR_CORE_CLAIM_H
 #define KMR_CORE_CLAIM_H
 
-/* Claims: this node's proposals for a VM's next ownership record (record.h). */
+/*
+ * Claims: this node's proposals for a VM's next ownership record (record.h).
+ *
+ * Safety rules R3, R4, R5 and R8 are defined in docs/design/ownership.md.
+ */
 
 #include "core/step.h"
 

@@ -1,5 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* The learner, acceptor and proposer of Paxos. See consensus.h (R3). */
+/*
+ * The learner, acceptor and proposer of Paxos. See consensus.h (R3).
+ *
+ * Safety rules R3 and R5 are defined in docs/design/ownership.md.
+ */
 #include "core/consensus.h"
 
 #include <string.h>

@@ -3,6 +3,8 @@
  * The decisions that are specific to replicated disks: why a VM cannot boot
  * here, which node gets the next standby, and when a standby takes over without
  * fencing.
+ *
+ * Safety rule R9 is defined in docs/design/ownership.md.
  */
 #include "core/disks.h"
 
@@ -15,7 +17,7 @@
 /* The engine says this when a standby's disk fails, or is too slow. */
 #define BAD_DISK "refused: its disk "
 
-#define X(name, text) text,
+#define X(name, text, qmp) text,
 KMR_TEXT_OF(kmr_disk_state_text, kmr_disk_state, KMR_DISK_STATES(X))
 #undef X
 

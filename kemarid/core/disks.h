@@ -36,11 +36,12 @@ enum kmr_damage {
 
 /* The state of the replicas when this node last claimed a boot. */
 struct kmr_boot {
-    uint64_t unstarted;    /* the instance, until its guest may have run */
-    uint64_t fingerprint;  /* identifies the replica that may boot */
-    uint64_t equal_copy;   /* the `copy` of an identical replica, or 0 */
-    struct kmr_inst other; /* Its replica is current until the guest runs. */
-    bool forks;            /* The boot begins a timeline. */
+    uint64_t unstarted;   /* the instance, until its guest may have run */
+    uint64_t fingerprint; /* identifies the replica that may boot */
+    uint64_t equal_copy;  /* the `copy` of an identical replica, or 0 */
+    /* This instance's replica also stays current until the guest runs. */
+    struct kmr_inst other;
+    bool forks; /* The boot begins a new timeline (replica.h). */
 };
 
 struct kmr_disks {
@@ -76,13 +77,13 @@ struct kmr_disks {
 #define KMR_DISKS_MAX 8      /* disks per VM in a status */
 #define KMR_DISK_NAME_MAX 32 /* with the NUL */
 
-/* The state of the standby's replica of one disk. The texts are QMP values. */
-#define KMR_DISK_STATES(X) \
-    X(STALE, "stale")      \
-    X(COPYING, "copying")  \
-    X(EQUAL, "equal")
+/* The state of the standby's replica of one disk: X(name, text, QMP value). */
+#define KMR_DISK_STATES(X)               \
+    X(STALE, "stale", "stale")           \
+    X(RESYNCING, "resyncing", "copying") \
+    X(IN_SYNC, "in-sync", "equal")
 enum kmr_disk_state {
-#define X(name, text) KMR_DISK_##name,
+#define X(name, text, qmp) KMR_DISK_##name,
     KMR_DISK_STATES(X)
 #undef X
         KMR_DISK_COUNT

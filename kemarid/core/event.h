@@ -7,6 +7,8 @@
  *
  * An event is a tagged union. It holds no pointers, so it can be copied, queued
  * and recorded as it is. An "instance" is one QEMU process, named by a UUID.
+ *
+ * Safety rule R7 is defined in docs/design/ownership.md.
  */
 
 #include <stdbool.h>
@@ -156,7 +158,7 @@ struct kmr_event_promote {
 struct kmr_event_demote {
     uint32_t shutdown_ms;
     bool hand_over; /* Pacemaker will promote another node. */
-    bool mistaken;  /* Pacemaker will promote this node again; see the agent. */
+    bool spurious;  /* The scheduler now wants this node to stay promoted. */
 };
 
 struct kmr_event_stop {

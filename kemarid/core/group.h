@@ -10,6 +10,8 @@
  * Functions with `ret_changes` overwrite that list. The caller passes each
  * change, in order, to every pair; see kmr_group_event(). `now_ms` is the
  * monotonic time, and `wall_us` is the time since 1970.
+ *
+ * Safety rule R3 is defined in docs/design/ownership.md.
  */
 
 #include <stdbool.h>

@@ -4,6 +4,8 @@
  * watchdog or an internal error. Only the owner acts. Its commands carry a
  * generation, so that a delayed one cannot resume a guest that runs elsewhere
  * by then (R7).
+ *
+ * Safety rule R7 is defined in docs/design/ownership.md.
  */
 #include "core/guest_fault.h"
 

@@ -64,6 +64,7 @@ struct kmr_guest_policy {
     bool dump; /* Dump memory after a panic or watchdog. */
 };
 
+/* Returns the actions that apply unless kemari.conf sets others. */
 static inline struct kmr_guest_policy kmr_guest_policy_default(void)
 {
     return (struct kmr_guest_policy){ KMR_RECOVERY_HOLD, KMR_RECOVERY_RESTART,

@@ -346,7 +346,7 @@ static enum kmr_stay stay_reason(const struct kmr_health *health,
         return KMR_STAY_NOT_BETTER;
     }
     if (!entry->takeover && pair->standby_color != KMR_COLOR_GREEN &&
-        /* It came within the last hour. */
+        /* The guest came from the standby's node within the last hour. */
         count_recent_moves(entry, now_ms) != 0 &&
         kmr_text_equal(entry->came_from, pair->standby)) {
         return KMR_STAY_CAME_FROM;

@@ -65,6 +65,7 @@ struct kmr_move_limits {
 #define KMR_MOVES_PARALLEL_MAX 16
 #define KMR_MOVES_PER_HOUR 2
 
+/* Returns the limits that apply unless kemari.conf sets others. */
 static inline struct kmr_move_limits kmr_move_limits_default(void)
 {
     return (struct kmr_move_limits){ KMR_MOVES_PARALLEL, KMR_MOVES_PER_HOUR };

@@ -31,7 +31,7 @@ struct kmr_detector {
     bool received;       /* A heartbeat has arrived since the last tick. */
     uint32_t quiet_ms;   /* the sum of the ticks since `last` arrived */
     uint64_t relayed_ms; /* the time of the last relayed heartbeat, or 0 */
-    uint32_t relayed_quiet_ms; /* `quiet_ms` when that one came */
+    uint32_t relayed_quiet_ms; /* `quiet_ms` at that relayed heartbeat */
 };
 
 /* Handles a heartbeat from the node itself. A replayed one is ignored. */

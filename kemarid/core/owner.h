@@ -5,6 +5,8 @@
 /*
  * The operations of the node that runs the guest. A "candidate" is an invited
  * standby that the ownership record does not name yet.
+ *
+ * Safety rule R4 is defined in docs/design/ownership.md.
  */
 
 #include "core/step.h"

@@ -3,6 +3,8 @@
  * Decides the next action of the node that runs the guest. It is called after
  * every event, and has one function for each phase (phase.h). The aim is always
  * to get back to PROTECTED.
+ *
+ * Safety rules R1, R2 and R6 are defined in docs/design/ownership.md.
  */
 #include "core/owner_reconcile.h"
 
@@ -148,7 +150,7 @@ static void reconcile_protected(struct kmr_step *step)
             pair->retry_ms = step->event->now_ms + KMR_UNREACHABLE_POLL_MS;
             kmr_step_command(step, KMR_COMMAND_QUERY, 0);
         }
-        /* Its deadlines must still be served. */
+        /* A replacement of the standby still has timers to handle. */
         kmr_placement_replace_standby(step);
     } else if ((pair->handover_wanted || pair->demoted ||
                 pair->network.move == KMR_NETWORK_MOVE_WANTED) &&
@@ -276,7 +278,7 @@ void kmr_owner_reconcile(struct kmr_step *step)
         return;
     }
     if (pair->consensus.record.owner.dead) {
-        /* Even if that is wrong, other nodes have acted on it. */
+        /* QEMU may be alive, but other nodes rely on its reported death. */
         kmr_step_kill(step, "this instance was declared dead");
         return;
     }

@@ -2,7 +2,11 @@
 #ifndef KMR_CORE_OWNER_RECONCILE_H
 #define KMR_CORE_OWNER_RECONCILE_H
 
-/* Decides the next action of the node that runs the guest. */
+/*
+ * Decides the next action of the node that runs the guest.
+ *
+ * Safety rule R1 is defined in docs/design/ownership.md.
+ */
 
 #include "core/step.h"
 

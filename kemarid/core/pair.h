@@ -70,7 +70,7 @@ struct kmr_peer {
     uint64_t fenced_boot; /* the boot ID that was fenced, or 0 */
     /* struct kmr_event_peer describes these flags. */
     bool present, up, started, idle, has_qemu, reported, unmanaged;
-    bool was_started; /* `started`, when it was last present */
+    bool was_started; /* `started` when the node was last present */
     enum kmr_reachability reachability;
     enum kmr_color color;
     uint64_t avoid_until_ms;    /* the backoff after a failed standby */

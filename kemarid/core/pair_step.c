@@ -163,7 +163,7 @@ static void on_demote(struct kmr_step *step)
     pair->want = KMR_WANT_UNPROMOTED;
     pair->promote = false;
     pair->demoted = step->event->demote.hand_over &&
-                    !step->event->demote.mistaken && !pair->shutting_down &&
+                    !step->event->demote.spurious && !pair->shutting_down &&
                     (kmr_pair_owns(pair) || pair->phase == KMR_PHASE_ADOPTING);
     kmr_step_effect(step, KMR_EFFECT_PERSIST);
     if (!kmr_pair_owns(pair)) {
@@ -172,7 +172,7 @@ static void on_demote(struct kmr_step *step)
         }
         return;
     }
-    if (!step->event->demote.hand_over && !step->event->demote.mistaken) {
+    if (!step->event->demote.hand_over && !step->event->demote.spurious) {
         kmr_guest_shutdown_begin(
             step, "demoted by Pacemaker, and no other node is promoted");
     }

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * The allowed transitions between the phases, and the invariant of each phase.
+ *
+ * Safety rules R1 and R2 are defined in docs/design/ownership.md.
  */
 #include "core/phase.h"
 

@@ -2,7 +2,10 @@
 #ifndef KMR_CORE_PROMOTE_H
 #define KMR_CORE_PROMOTE_H
 
-/* Pacemaker's promote action, which must finish even on the wrong node. */
+/*
+ * Pacemaker's promote action, which must finish even if the guest runs on
+ * another node.
+ */
 
 #include "core/step.h"
 

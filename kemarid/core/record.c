@@ -1,5 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Queries and updates the ownership record, and checks claims against it. */
+/*
+ * Queries and updates the ownership record, and checks claims against it.
+ *
+ * Safety rule R6 is defined in docs/design/ownership.md.
+ */
 #include "core/record.h"
 
 #include <string.h>

@@ -23,12 +23,12 @@
 #define KMR_VOTERS_MAX 9  /* More voters would only slow a decision down. */
 #define KMR_EARLIER_MAX 4 /* former owners that are not confirmed dead */
 
-/* The texts are stored in state files, so they must not change. */
-#define KMR_MODES(X)                                         \
-    X(NONE, "none")     /* The VM has never run. */          \
-    X(DOWN, "down")     /* The VM was stopped on purpose. */ \
-    X(DEGRADED, "solo") /* The owner has no standby. */      \
-    X(PAIRED, "paired") /* The owner has a synchronized standby. */
+/* The texts are for messages. state/stateformat.c has the stored names. */
+#define KMR_MODES(X)                                             \
+    X(NONE, "none")         /* The VM has never run. */          \
+    X(DOWN, "down")         /* The VM was stopped on purpose. */ \
+    X(DEGRADED, "degraded") /* The owner has no standby. */      \
+    X(PAIRED, "paired")     /* The owner has a synchronized standby. */
 
 enum kmr_mode {
 #define X(name, text) KMR_MODE_##name,
@@ -36,6 +36,8 @@ enum kmr_mode {
 #undef X
 };
 #define KMR_MODE_COUNT 4
+
+/* Returns the text from the table above, as a static string. */
 const char *kmr_mode_text(enum kmr_mode mode);
 
 /* An instance: one QEMU process. */
@@ -72,7 +74,8 @@ struct kmr_record {
     bool reserved;   /* disks=reserved: the storage accepts only one writer. */
     struct kmr_data_version data;
     struct kmr_inst owner;
-    struct kmr_inst standby; /* If DOWN, it had the second current replica. */
+    /* In mode DOWN, this names the node with the second current replica. */
+    struct kmr_inst standby;
     struct kmr_inst earlier[KMR_EARLIER_MAX]; /* former owners */
     struct kmr_voter voters[KMR_VOTERS_MAX];
 };

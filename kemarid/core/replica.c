@@ -2,6 +2,8 @@
 /*
  * Compares two replicas of a VM's disks by their histories, to decide whether a
  * resync may overwrite one with the other (R9). replica.h explains the terms.
+ *
+ * Safety rule R9 is defined in docs/design/ownership.md.
  */
 #include "core/replica.h"
 
@@ -75,7 +77,7 @@ struct kmr_metadata kmr_replica_fork(const struct kmr_replica *replica,
                                  .history = { { .id = id } },
                                  .copy = id };
 
-    /* Only a replica that holds its whole past may replace that past. */
+    /* Only intact data keeps the history, which lets it overwrite others. */
     if (kmr_replica_belongs_to(replica, meta.vm) &&
         kmr_replica_is_intact(replica) && !replica->meta.outdated) {
         memcpy(&meta.history[1], replica->meta.history,

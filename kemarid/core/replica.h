@@ -15,6 +15,8 @@
  * replica that was offline for a thousand takeovers is still recognized.
  *
  * Every identifier here has 64 bits, and 0 means "none".
+ *
+ * Safety rule R9 is defined in docs/design/ownership.md.
  */
 
 #include <stdbool.h>
@@ -45,7 +47,7 @@ const char *kmr_images_text(enum kmr_images images);
 
 struct kmr_timeline {
     uint64_t id;
-    uint64_t epoch; /* The last one that the replica has of this timeline. */
+    uint64_t epoch; /* the replica's last epoch in this timeline */
 };
 
 /*
@@ -55,7 +57,7 @@ struct kmr_timeline {
 struct kmr_metadata {
     uint64_t vm; /* kmr_replica_id() of the UUID of the VM that wrote it. */
     struct kmr_timeline history[KMR_HISTORY_MAX]; /* The newest comes first. */
-    uint64_t instance; /* The QEMU that opened it last. */
+    uint64_t instance; /* the QEMU that last opened the replica */
     uint64_t source;   /* The source QEMU of an unfinished resync. */
     /* `copy` identifies this physical replica. The peer's write-intent bitmap
      * is valid as long as it stays the same. */
@@ -101,7 +103,7 @@ struct kmr_replica {
 /* How a resync target relates to its source: X(name, may overwrite, text). */
 #define KMR_RELATIONS(X)                                        \
     X(EMPTY, true, "is empty")                                  \
-    X(EARLIER, true, "is an earlier state")                     \
+    X(EARLIER, true, "has an older version of the data")        \
     X(DISCARDED, true, "was discarded by an operator")          \
     X(UNUSABLE, false, "is missing or unusable")                \
     X(UNKNOWN, false, "has data that Kemari did not put there") \
@@ -185,7 +187,7 @@ struct kmr_store_request {
     /* If the stored metadata is open and names another instance, its QEMU has
      * crashed. UPDATE and CLOSE fail unless it names this one. */
     uint64_t instance;
-    uint64_t fingerprint; /* ACCEPT fails if the replica has another one. */
+    uint64_t fingerprint; /* ACCEPT fails unless the replica's is equal. */
 };
 
 #endif

@@ -3,6 +3,8 @@
  * Decides whether this node's replica may boot the VM (R8), and which version
  * of the data a new ownership record names. replica.h explains timelines and
  * epochs.
+ *
+ * Safety rule R8 is defined in docs/design/ownership.md.
  */
 #include "core/replica_boot.h"
 

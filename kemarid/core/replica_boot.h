@@ -2,7 +2,11 @@
 #ifndef KMR_CORE_REPLICA_BOOT_H
 #define KMR_CORE_REPLICA_BOOT_H
 
-/* Decides which replica may boot a VM with replicated disks (R8). */
+/*
+ * Decides which replica may boot a VM with replicated disks (R8).
+ *
+ * Safety rule R8 is defined in docs/design/ownership.md.
+ */
 
 #include "core/step.h"
 

@@ -4,6 +4,8 @@
  * open before a QEMU starts, follows the epochs of the ownership record, and is
  * marked closed when QEMU has exited. This file also handles force-boot,
  * discard and damaged images. The daemon does the I/O (KMR_EFFECT_STORE).
+ *
+ * Safety rule R9 is defined in docs/design/ownership.md.
  */
 #include "core/replica_lifecycle.h"
 
@@ -143,7 +145,7 @@ static void open_as_target(struct kmr_step *step)
     char text[KMR_REASON_MAX] = "its replica ";
 
     if (meta.vm != 0 && meta.vm != ours->defined_vm) {
-        fail_start(step, "its XML has another <uuid> than the primary's");
+        fail_start(step, "the <uuid> in its XML differs from the primary's");
         return;
     }
     if (!kmr_relation_allows_copy(relation)) {

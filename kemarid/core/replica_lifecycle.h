@@ -2,7 +2,11 @@
 #ifndef KMR_CORE_REPLICA_LIFECYCLE_H
 #define KMR_CORE_REPLICA_LIFECYCLE_H
 
-/* Opens, updates and closes the metadata of this node's replica (replica.h). */
+/*
+ * Opens, updates and closes the metadata of this node's replica (replica.h).
+ *
+ * The "store" is the daemon's helper that reads and writes the metadata file.
+ */
 
 #include "core/step.h"
 

@@ -3,6 +3,8 @@
  * Storage fencing for disks=reserved. The storage accepts writes only from the
  * holder of the reservation (R6). So a new owner preempts the reservation, and
  * need not wait until the old owner is confirmed dead.
+ *
+ * Safety rule R6 is defined in docs/design/ownership.md.
  */
 #include "core/reservation.h"
 

@@ -3,6 +3,8 @@
  * The standby's side of a pair. It starts a QEMU when the owner invites it,
  * follows the synchronization, and decides when to claim a takeover (R2). Once
  * that claim is decided, the node is the owner and owner_reconcile.c continues.
+ *
+ * Safety rule R2 is defined in docs/design/ownership.md.
  */
 #include "core/standby.h"
 

@@ -2,7 +2,11 @@
 #ifndef KMR_CORE_STANDBY_H
 #define KMR_CORE_STANDBY_H
 
-/* The standby's side of a pair, from the invitation to the takeover claim. */
+/*
+ * The standby's side of a pair, from the invitation to the takeover claim.
+ *
+ * Safety rule R2 is defined in docs/design/ownership.md.
+ */
 
 #include "core/step.h"
 

@@ -5,6 +5,8 @@
 /*
  * The operations from which the modules of a VM's state machine build a step.
  * This header, and those that include it, are internal to core/.
+ *
+ * Safety rule R7 is defined in docs/design/ownership.md.
  */
 
 #include "core/pair.h"

@@ -34,8 +34,8 @@ const char *kmr_vm_state_text(enum kmr_vm_state state);
 enum kmr_vm_state kmr_vm_state_of_owner(enum kmr_phase phase, bool standbys);
 
 /*
- * Returns the state of a VM whose standby is in `phase`, or KMR_VM_STATE_FAILED if
- * that is not a standby's phase.
+ * Returns the state of a VM whose standby is in `phase`, or KMR_VM_STATE_FAILED
+ * if that is not a standby's phase.
  */
 enum kmr_vm_state kmr_vm_state_of_standby(enum kmr_phase phase);
 

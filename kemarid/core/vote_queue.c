@@ -1,5 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Holds Paxos votes back until the state file is on disk (R3). */
+/*
+ * Holds Paxos votes back until the state file is on disk (R3).
+ *
+ * Safety rule R3 is defined in docs/design/ownership.md.
+ */
 #include "core/vote_queue.h"
 
 #include <string.h>

@@ -6,6 +6,8 @@
  * Holds Paxos votes back until they are durable. An acceptor may send PROMISE
  * or ACCEPTED only after its state file is on disk (R3). If the write fails,
  * the vote is never sent. A "ticket" is the sequence number of a write.
+ *
+ * Safety rule R3 is defined in docs/design/ownership.md.
  */
 
 #include <stdbool.h>

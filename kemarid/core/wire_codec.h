@@ -24,6 +24,7 @@ struct walk {
     uint16_t version; /* the message's version */
 };
 
+/* Returns true if `bytes` more bytes fit. Otherwise it sets `bad`. */
 static inline bool check_space(struct walk *walk, size_t bytes)
 {
     if (walk->bad || bytes > walk->size - walk->at) {
@@ -54,6 +55,7 @@ static inline uint64_t walk_number(struct walk *walk, uint64_t value,
     return walk->out ? value : result;
 }
 
+/* These encode or decode a big-endian unsigned integer. */
 static inline void walk_u64(struct walk *walk, uint64_t *value)
 {
     *value = walk_number(walk, *value, 8);
@@ -74,6 +76,7 @@ static inline void walk_u8(struct walk *walk, uint8_t *value)
     *value = (uint8_t)walk_number(walk, *value, 1);
 }
 
+/* A boolean is one byte, which must be 0 or 1. */
 static inline void walk_bool(struct walk *walk, bool *value)
 {
     uint8_t byte = *value ? 1 : 0;
@@ -85,6 +88,7 @@ static inline void walk_bool(struct walk *walk, bool *value)
     *value = byte == 1;
 }
 
+/* A string is a u16 length and bytes without a NUL. `text` has `size` bytes. */
 static inline void walk_text(struct walk *walk, char *text, size_t size)
 {
     uint16_t len = walk->out ? (uint16_t)strlen(text) : 0;
@@ -143,6 +147,7 @@ static inline void end_part(struct walk *walk, size_t before)
     walk->size = before;
 }
 
+/* Like walk_text(), but the string must be a valid node or VM name. */
 static inline void walk_name(struct walk *walk, char *text, size_t size,
                              bool allow_empty)
 {
@@ -153,6 +158,7 @@ static inline void walk_name(struct walk *walk, char *text, size_t size,
     }
 }
 
+/* Like walk_text(), but the string must be a UUID. */
 static inline void walk_uuid(struct walk *walk, char *text, bool allow_empty)
 {
     walk_text(walk, text, KMR_UUID_MAX);
@@ -162,6 +168,7 @@ static inline void walk_uuid(struct walk *walk, char *text, bool allow_empty)
     }
 }
 
+/* A blob is a u32 length and bytes. Decoding points `*data` into the input. */
 static inline void walk_blob(struct walk *walk, const char **data,
                              uint32_t *len, uint32_t max)
 {

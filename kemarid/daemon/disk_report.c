@@ -58,14 +58,14 @@ static char *describe(const struct kmr_disk_status *disk)
             "%s has no second replica in sync; up to %s differ", disk->name,
             dirty);
     }
-    if (disk->state == KMR_DISK_EQUAL && disk->unreadable) {
+    if (disk->state == KMR_DISK_IN_SYNC && disk->unreadable) {
         return g_strdup_printf(
             "%s was resynchronized except for %" PRIu64 " bytes that "
             "are UNREADABLE on the primary; see its QEMU log for the "
             "offsets",
             disk->name, disk->unreadable);
     }
-    if (disk->state == KMR_DISK_EQUAL) {
+    if (disk->state == KMR_DISK_IN_SYNC) {
         return g_strdup_printf("%s is in sync (%s compared, %s copied)",
                                disk->name, total, copied);
     }
@@ -189,7 +189,7 @@ bool kmr_disk_report_changes(struct kmr_vm *vm,
                                 kmr_disk_state_text(disk->state), text);
             changed = true;
         }
-        changed |= disk->state == KMR_DISK_COPYING;
+        changed |= disk->state == KMR_DISK_RESYNCING;
     }
     return changed;
 }

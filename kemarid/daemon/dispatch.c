@@ -4,6 +4,8 @@
  * machine (core/pair.h), executes the effects, saves the state, and lets the
  * other modules react to the change. The file also adds and evicts VMs, and
  * shuts the daemon down.
+ *
+ * Safety rule R3 is defined in docs/design/ownership.md.
  */
 #include "daemon/dispatch.h"
 

@@ -201,7 +201,7 @@ static const char *handle_report(struct kmr_daemon *daemon,
     char reason[KMR_REASON_MAX * 2];
 
     if (kmr_ipc_connection(client) != health->mced_connection) {
-        return "report received before hello";
+        return "send 'hardware hello' before a report";
     }
     if (argc < 1 || !parse_verdict(argv[0], &report.verdict)) {
         return "unknown verdict";

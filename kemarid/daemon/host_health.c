@@ -173,7 +173,7 @@ void kmr_host_health_log(struct kmr_daemon *daemon, enum kmr_verdict verdict,
 
     if (verdict == KMR_VERDICT_NOTE && local->count != 0 &&
         local->log[local->count - 1].verdict == KMR_VERDICT_NOTE) {
-        /* A run of notes must not push out the important entries. */
+        /* Informational reports must not push out the important entries. */
         local->count--;
     } else if (local->count == KMR_HEALTH_LOG_MAX) {
         memmove(&local->log[0], &local->log[1],

@@ -4,6 +4,8 @@
  * this file periodically checks the bridge of each guest NIC, and exchanges
  * probe frames with the peer's bridge. core/network.c evaluates the results.
  * The file also re-announces the guest's MAC addresses after a takeover.
+ *
+ * Safety rule R1 is defined in docs/design/ownership.md.
  */
 #include "daemon/network_watch.h"
 
@@ -258,7 +260,7 @@ void kmr_network_watch_start(struct kmr_daemon *daemon)
 
 void kmr_network_watch_on_transition(struct kmr_vm *vm, enum kmr_phase phase)
 {
-    /* A small guest would be in sync before the timer has seen its links. */
+    /* A small guest may be in sync before the first periodic check. */
     if (phase == KMR_PHASE_INVITING || phase == KMR_PHASE_STANDBY_READY) {
         struct kmr_bridge_scan *scan = kmr_bridge_scan_new(KMR_SYS_NET);
 

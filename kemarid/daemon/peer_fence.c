@@ -203,7 +203,7 @@ static const char *find_obstacle(struct kmr_daemon *daemon,
                                  const struct kmr_member *node)
 {
     if (daemon->starts_inhibited) {
-        return "this node was fenced itself";
+        return "this node has itself been fenced";
     }
     if (!daemon->group.joined) {
         return "no connection to corosync";

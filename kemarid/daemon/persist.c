@@ -12,6 +12,8 @@
  * Writes are asynchronous. Each has a ticket, which is a growing sequence
  * number. Some stored keys have historical names: "alone" means non-promotable,
  * "torn" an inconsistent replica, and "lateN" an abandoned start of a QEMU.
+ *
+ * Safety rule R3 is defined in docs/design/ownership.md.
  */
 #include "daemon/persist.h"
 

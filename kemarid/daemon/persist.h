@@ -5,6 +5,8 @@
 /*
  * This module saves and restores a VM's state across restarts of kemarid and of
  * the node. It also enforces R3: a vote is sent only after it is on disk.
+ *
+ * Safety rule R3 is defined in docs/design/ownership.md.
  */
 
 #include <stdbool.h>

@@ -320,7 +320,7 @@ static void run_action(struct kmr_daemon *daemon, struct kmr_ipc_client *client,
     } else if (action == KMR_ACTION_DEMOTE) {
         event.demote.shutdown_ms = kmr_pending_request_shutdown_ms(timeout_ms);
         event.demote.hand_over = kmr_action_intent_is_handover(vm, argc, argv);
-        event.demote.mistaken =
+        event.demote.spurious =
             kmr_ipc_value(argc, argv, "mistaken")[0] != '\0' &&
             kmr_pair_hosts_guest(&vm->pair);
     } else if (action == KMR_ACTION_STOP) {
@@ -333,7 +333,7 @@ static void run_action(struct kmr_daemon *daemon, struct kmr_ipc_client *client,
                      target);
     }
     /* The agent flags a demote that the scheduler no longer wants. */
-    if (action == KMR_ACTION_DEMOTE && event.demote.mistaken) {
+    if (action == KMR_ACTION_DEMOTE && event.demote.spurious) {
         kmr_vm_step(vm, &event);
         reply(client, KMR_OCF_SUCCESS, "");
     } else if (kmr_pending_request_add(client, vm, action, timeout_ms,

@@ -5,6 +5,10 @@
 /*
  * This module is the target's side of fence_kemari(8): it fences this node at
  * another node's request. peer_fence.h is the other side.
+ *
+ * To self-fence, kemarid kills all local QEMUs and confirms that to the
+ * requester. It then reboots or powers off the node. core/nodefence.h has the
+ * protocol.
  */
 
 #include "core/wire.h"
@@ -22,12 +26,16 @@ void kmr_self_fence_stop(struct kmr_daemon *daemon);
  */
 int kmr_self_fence_resume(struct kmr_daemon *daemon);
 
-/* Handles a KMR_FENCE_REQUEST or KMR_FENCE_GO that targets this node. */
+/*
+ * Handles a message that targets this node: KMR_FENCE_REQUEST kills the QEMUs,
+ * and KMR_FENCE_GO, the requester's acknowledgment, takes the node down.
+ */
 void kmr_self_fence_on_message(struct kmr_daemon *daemon,
                                const struct kmr_msg *msg);
 
 /*
- * Continues a self-fence once the last QEMU is dead. Call it after each step.
+ * Continues a self-fence once the last QEMU is dead. Call it after each event
+ * that a VM's state machine has handled.
  */
 void kmr_self_fence_check(struct kmr_daemon *daemon);
 

@@ -1,5 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Builds QMP commands, and parses QEMU's replies and events. */
+/*
+ * Builds QMP commands, and parses QEMU's replies and events.
+ *
+ * Safety rules R1 and R7 are defined in docs/design/ownership.md.
+ */
 #include "hypervisor/qmp.h"
 
 #include <errno.h>
@@ -169,7 +173,7 @@ int kmr_qmp_parse_overload(const char *json, struct kmr_qmp_status *ret_status)
 static int get_disks(const json_t *list, struct kmr_disk_list *ret)
 {
     static const char *const states[] = {
-#define X(name, text) text,
+#define X(name, text, qmp) qmp,
         KMR_DISK_STATES(X)
 #undef X
     };

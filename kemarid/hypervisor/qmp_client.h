@@ -9,6 +9,8 @@
  * not depend on libvirtd (domxml_derive.c adds the arguments). That socket
  * serves one client at a time. This client connects as soon as QEMU listens,
  * and reconnects automatically. All callbacks run from the event queue.
+ *
+ * Safety rule R7 is defined in docs/design/ownership.md.
  */
 
 #include <stdbool.h>

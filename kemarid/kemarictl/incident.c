@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Groups the phase transitions of all nodes (core/pair.h) into incidents. A
+ * Groups the phase transitions of all nodes (core/phase.h) into incidents. A
  * failover, for example, takes a dozen transitions on three nodes, and is
  * printed as one line:
  *

@@ -22,6 +22,7 @@ uint64_t kmr_json_u64(const json_t *object, const char *key)
     return strtoull(kmr_json_string(object, key), NULL, 16);
 }
 
+/* The KMR_*_FIELDS lists apply these macros to each scalar member. */
 #define PUT_NUMBER(name) kmr_json_set_u64(json, #name, from->name);
 #define PUT_FLAG(name) \
     json_object_set_new(json, #name, json_boolean(from->name));

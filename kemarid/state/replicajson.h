@@ -3,9 +3,14 @@
 #define KMR_STATE_REPLICAJSON_H
 
 /*
- * The structures of core/replica.h as JSON: in VM.replica, and between kemarid
- * and `kemarictl replica`. A number of 64 bits is a hexadecimal string, because
- * jansson's integers are signed. A member that is missing reads as 0.
+ * The structures of core/replica.h as JSON: in the file VM.replica, and between
+ * kemarid and `kemarictl replica`. A number of 64 bits is a hexadecimal string,
+ * because jansson's integers are signed. A member that is missing reads as 0.
+ *
+ * A replica is one node's copy of a VM's disks. Its "history" of timelines and
+ * epochs identifies the version of the data, like DRBD's generation
+ * identifiers. "replaces" lists the replicas that `kemarictl force-boot`
+ * allowed it to overwrite.
  */
 
 #include <jansson.h>

@@ -25,6 +25,14 @@
 #define REPLICATED_PREFIX "own disks, "
 #define RESERVED_PREFIX "reserved disks, "
 
+/* The stored names of the record's modes are part of the format, too. */
+static const char *const mode_names[KMR_MODE_COUNT] = {
+    [KMR_MODE_NONE] = "none",
+    [KMR_MODE_DOWN] = "down",
+    [KMR_MODE_DEGRADED] = "solo",
+    [KMR_MODE_PAIRED] = "paired",
+};
+
 void kmr_stateformat_add(char text[KMR_STATEFILE_MAX], const char *format, ...)
 {
     size_t used = strlen(text);
@@ -56,7 +64,7 @@ static void add_record(char *text, const char *prefix,
                         record->replicated ? REPLICATED_PREFIX
                         : record->reserved ? RESERVED_PREFIX
                                            : "",
-                        kmr_mode_text(record->mode));
+                        mode_names[record->mode]);
     if (record->data.vm != 0) {
         kmr_stateformat_add(text,
                             "%sdata=%" PRIx64 " %" PRIx64 " %" PRIu64
@@ -202,7 +210,7 @@ static bool read_record(const char *text, const char *prefix,
         mode_text += strlen(RESERVED_PREFIX);
     }
     for (int i = 0; valid && i < KMR_MODE_COUNT; i++) {
-        if (strcmp(mode_text, kmr_mode_text((enum kmr_mode)i)) == 0) {
+        if (strcmp(mode_text, mode_names[i]) == 0) {
             record->mode = (enum kmr_mode)i;
             mode = true;
         }

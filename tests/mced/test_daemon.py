@@ -111,7 +111,7 @@ def test_missing_tracefs_is_reported(mced):
 def test_second_daemon_is_refused(mced, spawn):
     mced.start()
     spawn(*mced.command, "-f").wait_output(
-        "another kemari-mced has this instance")
+        "another kemari-mced is using this tracefs instance")
 
 
 def test_bridge_port_loses_carrier(mced):

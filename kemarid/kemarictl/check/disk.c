@@ -3,6 +3,8 @@
  * Checks the bus and the driver options of a <disk>; disk_source.c checks its
  * storage. A write that the guest saw complete must survive the loss of the
  * host, and no write of a failed primary may land after a takeover (R6).
+ *
+ * Safety rule R6 is defined in docs/design/ownership.md.
  */
 #include "kemarictl/check/disk.h"
 

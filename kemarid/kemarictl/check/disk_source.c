@@ -3,6 +3,8 @@
  * Checks the storage behind a disk. With shared storage, all nodes must see the
  * same image, and no write of a killed QEMU may land after a takeover (R6).
  * With replicated disks, each node needs a local image.
+ *
+ * Safety rule R6 is defined in docs/design/ownership.md.
  */
 #include "kemarictl/check/disk_source.h"
 

@@ -34,7 +34,7 @@ def compared_mib(guest):
     """Returns how much both nodes together have read for the last resync."""
     def in_sync():
         found = guest.status()["replicated_disks"]["disks"]
-        return found and found[0]["state"] == "equal" and found[0]
+        return found and found[0]["state"] == "in-sync" and found[0]
 
     return 2 * guest.wait("to be in sync", in_sync)["total"] / MIB
 

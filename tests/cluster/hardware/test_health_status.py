@@ -48,7 +48,7 @@ class TestRefusals:
     def test_report_before_hello(self, stubs):
         assert stubs["node1"].request(
             "report", "note", "scope=node", "health=green", "record-us=0",
-            "id=1", "reason=x") == "1 report received before hello"
+            "id=1", "reason=x") == "1 send 'hardware hello' before a report"
 
     @pytest.mark.parametrize("words, reason", [
         pytest.param("report flee scope=node health=red", "verdict",
