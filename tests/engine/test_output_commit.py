@@ -22,12 +22,12 @@ pytestmark = [pytest.mark.quick, pytest.mark.parallel]
 ACK_DELAY_MS = 300
 SAMPLES = 3
 TIMEOUT_S = 60
-WIT_HELLO, WIT_WRITE = 1, 2
-WIT_BLOCK = 4096
+WORKLOAD_HELLO, WORKLOAD_WRITE = 1, 2
+WORKLOAD_BLOCK = 4096
 
 
-def wit_request(operation, sequence):
-    """Returns a struct wit_request: see tests/guest/witness.h."""
+def workload_request(operation, sequence):
+    """Returns a struct workload_request: see tests/guest/workload_protocol.h."""
     client, connection, check = 1, 0, 1
     for value in client, connection, sequence:
         check = (check ^ value) * 0x9e3779b97f4a7c15 % 2**64
@@ -72,14 +72,14 @@ def test_disk_write_waits_for_acknowledgement(pair):
     def write_block():
         # Request N of the guest's first connection writes block N.
         block = next(blocks)
-        connection.sendall(wit_request(WIT_WRITE, block))
+        connection.sendall(workload_request(WORKLOAD_WRITE, block))
         wait_for(f"block {block} on the shared disk",
-                 lambda: any(os.pread(disk.fileno(), 8, block * WIT_BLOCK)),
+                 lambda: any(os.pread(disk.fileno(), 8, block * WORKLOAD_BLOCK)),
                  TIMEOUT_S, 0.005)
 
     blocks = itertools.count(1)
     with socket.create_connection((GUEST_IP, WORKLOAD_PORT)) as connection, \
             open(pair.path(pair.primary).image, "rb") as disk:
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        connection.sendall(wit_request(WIT_HELLO, 1))
+        connection.sendall(workload_request(WORKLOAD_HELLO, 1))
         assert_is_held(pair, "a disk write", write_block)

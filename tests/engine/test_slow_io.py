@@ -103,7 +103,7 @@ def vcpu_ticks(machine):
 def test_blocked_iothread_does_not_starve_the_guest(serving_guest, slow_env):
     # slow.c recognizes an iothread by its name.
     pair = serving_guest(VmConfig(load="writer", extras=("iothread",),
-                                  kernel_args="witness.load=full:2",
+                                  kernel_args="workload.load=full:2",
                                   qemu_args=("-name", "x,debug-threads=on")),
                          env=slow_env)
     unprotected = vcpu_ticks(pair.primary)

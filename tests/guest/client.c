@@ -1,8 +1,11 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * The witness's client: sends requests on a cadence, keeps a ledger of what
- * was acknowledged, and at the end asks for all of it. Exit code 1 if
- * anything was lost, applied twice, early, reset, or a clock went back.
+ * The test workload's client sends requests at a fixed interval, and keeps a
+ * ledger of the acknowledged ones. At the end it verifies that the guest still
+ * has all of them. See README.md.
+ *
+ * The exit status is 0 on success, 1 if a check failed or the guest was
+ * unreachable, and 2 for a usage or local error.
  */
 #include "client.h"
 
@@ -18,14 +21,14 @@
 #include <unistd.h>
 
 #define FLUSH_US 50000
-#define COMPLAINTS_MAX 50
+#define WARNINGS_MAX 50
 
-static volatile sig_atomic_t signalled;
+static volatile sig_atomic_t signaled;
 
 static void on_signal(int number)
 {
     (void)number;
-    signalled = 1;
+    signaled = 1;
 }
 
 uint64_t client_now_us(void)
@@ -36,12 +39,12 @@ uint64_t client_now_us(void)
     return (uint64_t)now.tv_sec * 1000000u + (uint64_t)now.tv_nsec / 1000;
 }
 
-void client_complain(const struct client *client, const char *format, ...)
+void client_warn(const struct client *client, const char *format, ...)
 {
     static unsigned count;
     va_list args;
 
-    if (client->options.quiet || count++ >= COMPLAINTS_MAX) {
+    if (client->options.quiet || count++ >= WARNINGS_MAX) {
         return;
     }
     fprintf(stderr, "client %lu: ", client_now_us());
@@ -56,13 +59,13 @@ static void usage(FILE *file)
     fputs("usage: client --host IP --port N [--ledger FILE] [--log FILE]\n"
           "              [--json FILE] [--seconds N] [--connections N]\n"
           "              [--interval-ms N] [--payload BYTES] [--drain-ms N]\n"
-          "              [--connect-ms N] [--quiet] [--ordinary]\n"
+          "              [--connect-ms N] [--quiet] [--default-tcp]\n"
           "       client blackout --log FILE --at MONO_US\n",
           file);
 }
 
-static unsigned number(const char *name, const char *text, unsigned low,
-                       unsigned high)
+static unsigned parse_number(const char *name, const char *text, unsigned low,
+                             unsigned high)
 {
     char *end;
     unsigned long value = strtoul(text, &end, 10);
@@ -75,7 +78,7 @@ static unsigned number(const char *name, const char *text, unsigned low,
     return (unsigned)value;
 }
 
-static void parse(int argc, char **argv, struct options *ret_options)
+static void parse_options(int argc, char **argv, struct options *ret_options)
 {
     static const struct option table[] = {
         { "host", required_argument, NULL, 'h' },
@@ -90,7 +93,7 @@ static void parse(int argc, char **argv, struct options *ret_options)
         { "drain-ms", required_argument, NULL, 'd' },
         { "connect-ms", required_argument, NULL, 'f' },
         { "quiet", no_argument, NULL, 'q' },
-        { "ordinary", no_argument, NULL, 'O' },
+        { "default-tcp", no_argument, NULL, 'O' },
         { NULL, 0, NULL, 0 },
     };
     struct options options = { .connections = 8,
@@ -105,13 +108,13 @@ static void parse(int argc, char **argv, struct options *ret_options)
         case 'h':
             options.server.sin_family = AF_INET;
             if (inet_pton(AF_INET, optarg, &options.server.sin_addr) != 1) {
-                fprintf(stderr, "client: not an address: %s\n", optarg);
+                fprintf(stderr, "client: invalid IPv4 address: %s\n", optarg);
                 exit(2);
             }
             break;
         case 'p':
             options.server.sin_port =
-                htons((uint16_t)number("port", optarg, 1, 65535));
+                htons((uint16_t)parse_number("port", optarg, 1, 65535));
             break;
         case 'e':
             options.ledger = optarg;
@@ -126,23 +129,24 @@ static void parse(int argc, char **argv, struct options *ret_options)
             options.seconds = strtod(optarg, NULL);
             break;
         case 'c':
-            options.connections =
-                number("connections", optarg, 1, WIT_MAX_CONNECTIONS / 2);
+            options.connections = parse_number("connections", optarg, 1,
+                                               WORKLOAD_MAX_CONNECTIONS / 2);
             break;
         case 'i':
-            options.interval_ms = number("interval-ms", optarg, 1, 60000);
+            options.interval_ms = parse_number("interval-ms", optarg, 1, 60000);
             break;
         case 'b':
-            options.payload = number("payload", optarg, 0, WIT_MAX_PAYLOAD);
+            options.payload =
+                parse_number("payload", optarg, 0, WORKLOAD_MAX_PAYLOAD);
             break;
         case 'd':
-            options.drain_ms = number("drain-ms", optarg, 1, 600000);
+            options.drain_ms = parse_number("drain-ms", optarg, 1, 600000);
             break;
         case 'f':
-            options.connect_ms = number("connect-ms", optarg, 1, 3600000);
+            options.connect_ms = parse_number("connect-ms", optarg, 1, 3600000);
             break;
         case 'O':
-            options.ordinary = true;
+            options.default_tcp = true;
             break;
         case 'q':
             options.quiet = true;
@@ -160,17 +164,17 @@ static void parse(int argc, char **argv, struct options *ret_options)
     *ret_options = options;
 }
 
-static unsigned waiting(const struct client *client)
+static unsigned in_flight(const struct client *client)
 {
     unsigned count = 0;
 
     for (unsigned i = 0; i < client->options.connections; i++) {
-        count += client_link_waiting(&client->connection[i]);
+        count += client_link_in_flight(&client->connection[i]);
     }
     return count;
 }
 
-/* Sends what is due on all connections; returns when the next is. */
+/* Sends the requests that are due. Returns the next deadline in us. */
 static uint64_t send_due(struct client *client, uint64_t now)
 {
     uint64_t next = now + FLUSH_US;
@@ -191,8 +195,8 @@ static uint64_t send_due(struct client *client, uint64_t now)
             if (link->due_us < now) {
                 link->due_us = now;
             }
-            /* never more on the way than a failover should make up for */
-            if (client_link_waiting(link) < CLIENT_WINDOW) {
+            /* Limit the backlog that builds up during a failover. */
+            if (client_link_in_flight(link) < CLIENT_WINDOW) {
                 client_link_send(client, link);
             }
         }
@@ -205,7 +209,7 @@ static uint64_t send_due(struct client *client, uint64_t now)
 
 static void wait_and_receive(struct client *client, uint64_t until)
 {
-    struct pollfd fds[WIT_MAX_CONNECTIONS];
+    struct pollfd fds[WORKLOAD_MAX_CONNECTIONS];
     uint64_t now = client_now_us();
     uint64_t us = until > now ? until - now : 0;
     struct timespec timeout = { .tv_sec = (time_t)(us / 1000000),
@@ -230,19 +234,20 @@ static bool connect_first(struct client *client)
     struct connection *link = &client->connection[0];
     uint64_t end = client_now_us() + client->options.connect_ms * 1000u;
 
-    while (!signalled && client_now_us() < end) {
+    while (!signaled && client_now_us() < end) {
         client_link_open(client, link);
         if (link->fd >= 0) {
             return true;
         }
         usleep(50000);
     }
-    fprintf(stderr, "client: nobody answers at %s port %u\n",
+    fprintf(stderr, "client: cannot connect to %s port %u\n",
             inet_ntoa(client->options.server.sin_addr),
             ntohs(client->options.server.sin_port));
     return false;
 }
 
+/* Sends requests until the run ends, then waits for the remaining replies. */
 static void run(struct client *client)
 {
     uint64_t start = client_now_us();
@@ -252,7 +257,7 @@ static void run(struct client *client)
     if (client->options.seconds > 0) {
         end = start + (uint64_t)(client->options.seconds * 1e6);
     }
-    while (!signalled && !client->stopping) {
+    while (!signaled && !client->stopping) {
         uint64_t now = client_now_us();
         if (now >= end) {
             break;
@@ -270,10 +275,10 @@ static void run(struct client *client)
         }
     }
     end = client_now_us() + client->options.drain_ms * 1000u;
-    while (waiting(client) > 0 && client_now_us() < end) {
+    while (in_flight(client) > 0 && client_now_us() < end) {
         wait_and_receive(client, client_now_us() + FLUSH_US);
     }
-    client->counts.unanswered += waiting(client);
+    client->counts.unanswered += in_flight(client);
 }
 
 static FILE *open_file(const char *name)
@@ -297,7 +302,7 @@ int main(int argc, char **argv)
     if (argc > 1 && strcmp(argv[1], "blackout") == 0) {
         return client_blackout_main(argc - 1, argv + 1);
     }
-    parse(argc, argv, &client.options);
+    parse_options(argc, argv, &client.options);
     signal(SIGTERM, on_signal);
     signal(SIGINT, on_signal);
     signal(SIGPIPE, SIG_IGN);
@@ -307,7 +312,7 @@ int main(int argc, char **argv)
         perror("client: getrandom");
         return 2;
     }
-    for (unsigned i = 0; i < WIT_MAX_CONNECTIONS; i++) {
+    for (unsigned i = 0; i < WORKLOAD_MAX_CONNECTIONS; i++) {
         client.connection[i] =
             (struct connection){ .fd = -1, .number = i, .next_seq = 1 };
     }

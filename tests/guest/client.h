@@ -1,18 +1,21 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* The witness's client: what its files promise to each other. */
+
+/* This is the internal interface of the workload's client (see client.c). */
 #ifndef TESTS_GUEST_CLIENT_H
 #define TESTS_GUEST_CLIENT_H
 
-#include "witness.h"
+#include "workload_protocol.h"
 
 #include <netinet/in.h>
 #include <stdio.h>
 
+/* number of longest gaps in the report */
 #define CLIENT_GAPS 10
+
 /*
- * Requests on their way, per connection. With one, a connection whose request
- * the guest had received when the fault came goes on as soon as the guest
- * does; what is sent behind it would wait for the client's own timer.
+ * Each connection has at most this many requests in flight. With one, a
+ * connection whose request arrived before the fault resumes as soon as the
+ * guest does. A second request would wait for the client's retransmission.
  */
 #define CLIENT_WINDOW 1
 #define CLIENT_SLOTS (CLIENT_WINDOW * 2)
@@ -27,28 +30,31 @@ struct options {
     unsigned connections;
     unsigned interval_ms;
     unsigned payload;    /* bytes */
-    unsigned connect_ms; /* for the first connection */
+    unsigned connect_ms; /* timeout for the first connection */
+    /* timeout for the last replies */
     unsigned drain_ms;
     bool quiet;
-    bool ordinary; /* TCP sends again when the kernel's defaults say so */
+    bool default_tcp; /* Use the kernel's default TCP timers. */
 };
 
+/* A gap is a period without a reply on any connection. */
 struct gap {
-    uint64_t at_us; /* of the reply before it */
+    uint64_t at_us; /* time of the last reply before the gap */
     uint64_t us;
 };
 
 struct samples {
     uint32_t *us;
     size_t count;
-    size_t room;
+    size_t capacity;
 };
 
+/* README.md explains these counters. */
 struct counts {
     uint64_t requests;
     uint64_t acknowledged;
-    uint64_t unanswered; /* sent, and no reply before the end */
-    uint64_t unverified; /* acknowledged, and no answer at the end */
+    uint64_t unanswered; /* requests that never got a reply */
+    uint64_t unverified; /* acknowledged requests that were not looked up */
     uint64_t lost;
     uint64_t duplicated;
     uint64_t resets;
@@ -63,30 +69,32 @@ struct connection {
     int fd; /* -1: not connected */
     uint32_t number;
     uint64_t next_seq;
-    uint64_t base;    /* seq before the first of this TCP connection */
+    uint64_t base;    /* last seq before this TCP connection was opened */
     uint64_t replied; /* seq of the last reply */
     uint64_t due_us;
     uint64_t retry_us;
     uint64_t sent_us[CLIENT_SLOTS];
-    uint64_t sent_mono_ns[CLIENT_SLOTS]; /* guest's clock known then */
+    /* These are the latest known guest clocks when each request was sent. */
+    uint64_t sent_mono_ns[CLIENT_SLOTS];
     uint64_t sent_real_ns[CLIENT_SLOTS];
-    uint32_t *ledger; /* [seq]: check of an acknowledged request, else 0 */
-    uint64_t room;
-    uint8_t in[sizeof(struct wit_reply) +
-               WIT_VERIFY_MAX * sizeof(struct wit_answer)];
-    size_t have;
+    uint32_t *ledger; /* checksums of acknowledged requests by seq, else 0 */
+    uint64_t capacity;
+    uint8_t in[sizeof(struct workload_reply) +
+               WORKLOAD_VERIFY_MAX * sizeof(struct workload_lookup)];
+    size_t in_len;
+    /* The guest has accepted WORKLOAD_HELLO. */
     bool greeted;
 };
 
 struct client {
     struct options options;
     struct counts counts;
-    struct connection connection[WIT_MAX_CONNECTIONS];
+    struct connection connection[WORKLOAD_MAX_CONNECTIONS];
     struct samples latency;
     struct gap gaps[CLIENT_GAPS]; /* longest first */
     uint64_t id;
     uint64_t last_reply_us;
-    uint64_t guest_mono_ns; /* highest that was seen */
+    uint64_t guest_mono_ns; /* latest guest clocks in any reply */
     uint64_t guest_real_ns;
     uint8_t boot_id[16];
     bool has_boot_id;
@@ -95,32 +103,45 @@ struct client {
     FILE *log_file;
 };
 
-uint64_t client_now_us(void); /* CLOCK_MONOTONIC */
+/* Returns CLOCK_MONOTONIC in microseconds, the time base of all test logs. */
+uint64_t client_now_us(void);
 
-/* One line on stderr about something that should not be. */
-void client_complain(const struct client *client, const char *format, ...)
+/* Prints a warning on stderr, unless --quiet is set or 50 were printed. */
+void client_warn(const struct client *client, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
-/* client_link.c: connections, requests, replies. */
+/* Connects within 3 s and sends a hello. On failure, link->fd stays -1. */
 void client_link_open(struct client *client, struct connection *link);
-/* Counts it as a reset, and has the connection tried again. */
+
+/* Closes the connection, counts a reset, and schedules a reconnect. */
 void client_link_broken(struct client *client, struct connection *link,
                         const char *why);
-void client_link_send(struct client *client, struct connection *link);
-/* Takes what has arrived. */
-void client_link_receive(struct client *client, struct connection *link);
-unsigned client_link_waiting(const struct connection *link);
 
-/* client_verify.c: asks for everything that was acknowledged. */
+/* Sends the next write request. Sets client->stopping if the ledger is full. */
+void client_link_send(struct client *client, struct connection *link);
+
+/* Reads and checks the replies that have arrived, without blocking. */
+void client_link_receive(struct client *client, struct connection *link);
+
+/* Returns the number of requests that await a reply. */
+unsigned client_link_in_flight(const struct connection *link);
+
+/* Looks up all acknowledged requests in the guest, and updates the counts. */
 void client_verify(struct client *client);
 
-/* client_report.c */
+/* Records a gap that began at `at_us`, if it is among the longest. */
 void client_add_gap(struct client *client, uint64_t at_us, uint64_t us);
+
+/* Records the latency of one request. */
 void client_add_sample(struct client *client, uint64_t us);
+
+/* Returns true if requests were acknowledged and all error counts are 0. */
 bool client_is_good(const struct client *client);
+
+/* Writes the JSON report to the --json file or to stdout. Returns 0 or -1. */
 int client_write_report(struct client *client);
 
-/* client_blackout.c: "client blackout --log FILE --at MONO_US" */
+/* Runs "client blackout --log FILE --at MONO_US". Returns the exit status. */
 int client_blackout_main(int argc, char **argv);
 
 #endif

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * How long was the service away after a fault? The longest time between two
- * consecutive replies, over all connections, that begins within 10 s after
- * the fault, or spans it.
+ * "client blackout" computes from the reply log how long a fault interrupted
+ * the service. The blackout is the longest gap between two replies, over all
+ * connections, that spans the fault or begins within 10 s after it.
  */
 #include "client.h"
 
@@ -12,7 +12,7 @@
 
 #define WITHIN_US (10u * 1000 * 1000)
 
-static int blackout_of(FILE *log, uint64_t at_us)
+static int print_blackout(FILE *log, uint64_t at_us)
 {
     uint64_t before = 0;
     uint64_t longest = 0;
@@ -23,7 +23,7 @@ static int blackout_of(FILE *log, uint64_t at_us)
 
     while (fgets(line, sizeof(line), log)) {
         if (!strchr(line, '\n') || sscanf(line, "%lu", &now) != 1) {
-            continue; /* being written */
+            continue; /* The client is still writing this line. */
         }
         if (before && now >= at_us && before <= at_us + WITHIN_US) {
             seen = true;
@@ -38,7 +38,7 @@ static int blackout_of(FILE *log, uint64_t at_us)
         fprintf(stderr, "client: no reply after the fault\n");
         return 1;
     }
-    /* milliseconds, last reply before it, first reply after it */
+    /* Print the length in ms, then the start and the end in us. */
     printf("%.1f %lu %lu\n", (double)longest / 1000, start, start + longest);
     return 0;
 }
@@ -72,7 +72,7 @@ int client_blackout_main(int argc, char **argv)
         perror(log);
         return 1;
     }
-    int ret = blackout_of(file, at_us);
+    int ret = print_blackout(file, at_us);
     fclose(file);
     return ret;
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* One TCP connection to the witness, and what is checked in each reply. */
+/* This file manages one TCP connection to the workload, and checks replies. */
 #include "client.h"
 
 #include <errno.h>
@@ -13,26 +13,26 @@
 #define RETRY_US 200000
 #define SLOTS CLIENT_SLOTS
 
-/* The kernel's limit is 120 s, the least it allows 1 s (Linux 6.15). */
+/* Since Linux 6.15, the maximum RTO can be lowered from 120 s to 1 s. */
 #ifndef TCP_RTO_MAX_MS
 #define TCP_RTO_MAX_MS 44
 #endif
 #define RTO_MAX_MS 1000
 /*
- * With it the kernel would give a connection up after 15 tries of a second
- * each at most, while a guest may wait for its disk for minutes. This is how
- * long 15 tries take without it.
+ * With that maximum, the kernel would drop a connection after 15 retries in 15
+ * s, but a guest may wait for its disk for minutes. This is the default timeout
+ * (see tcp_retries2 in the kernel's ip-sysctl documentation).
  */
-#define GIVE_UP_MS 924600
+#define USER_TIMEOUT_MS 924600
 
-unsigned client_link_waiting(const struct connection *link)
+unsigned client_link_in_flight(const struct connection *link)
 {
     return (unsigned)(link->next_seq - 1 - link->replied);
 }
 
 static bool send_all(int fd, const void *data, size_t bytes)
 {
-    /* a window of small requests always fits into the socket's buffer */
+    /* A window of requests always fits into the socket buffer. */
     return send(fd, data, bytes, MSG_NOSIGNAL) == (ssize_t)bytes;
 }
 
@@ -43,26 +43,26 @@ void client_link_broken(struct client *client, struct connection *link,
         close(link->fd);
         link->fd = -1;
         client->counts.resets++;
-        client_complain(client, "connection %u broken: %s", link->number, why);
+        client_warn(client, "connection %u broken: %s", link->number, why);
     }
-    client->counts.unanswered += client_link_waiting(link);
+    client->counts.unanswered += client_link_in_flight(link);
     link->replied = link->next_seq - 1;
     link->greeted = false;
-    link->have = 0;
+    link->in_len = 0;
     link->retry_us = client_now_us() + RETRY_US;
 }
 
 void client_link_open(struct client *client, struct connection *link)
 {
-    struct wit_request hello = { .magic = WIT_MAGIC,
-                                 .op = WIT_HELLO,
-                                 .client = client->id,
-                                 .connection = link->number,
-                                 .seq = link->next_seq };
+    struct workload_request hello = { .magic = WORKLOAD_MAGIC,
+                                      .op = WORKLOAD_HELLO,
+                                      .client = client->id,
+                                      .connection = link->number,
+                                      .seq = link->next_seq };
     int one = 1;
     int rto_max_ms = RTO_MAX_MS;
-    unsigned give_up_ms = GIVE_UP_MS;
-    unsigned patience_ms = 3000;
+    unsigned user_timeout_ms = USER_TIMEOUT_MS;
+    unsigned connect_timeout_ms = 3000;
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
 
     link->retry_us = client_now_us() + RETRY_US;
@@ -70,17 +70,17 @@ void client_link_open(struct client *client, struct connection *link)
         return;
     }
     setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof(one));
-    if (!client->options.ordinary) {
+    if (!client->options.default_tcp) {
         setsockopt(fd, IPPROTO_TCP, TCP_THIN_LINEAR_TIMEOUTS, &one,
                    sizeof(one));
         setsockopt(fd, IPPROTO_TCP, TCP_RTO_MAX_MS, &rto_max_ms,
                    sizeof(rto_max_ms));
     }
-    setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &give_up_ms,
-               sizeof(give_up_ms));
-    /* only while connecting: the time-out of a send is that of connect() */
+    setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &user_timeout_ms,
+               sizeof(user_timeout_ms));
+    /* SO_SNDTIMEO bounds connect(). Afterwards the socket is nonblocking. */
     setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO,
-               &(struct timeval){ .tv_sec = patience_ms / 1000 },
+               &(struct timeval){ .tv_sec = connect_timeout_ms / 1000 },
                sizeof(struct timeval));
     if (connect(fd, (struct sockaddr *)&client->options.server,
                 sizeof(client->options.server)) < 0 ||
@@ -95,25 +95,27 @@ void client_link_open(struct client *client, struct connection *link)
     link->due_us = client_now_us();
 }
 
-static bool make_room(struct connection *link)
+static bool grow_ledger(struct connection *link)
 {
-    if (link->next_seq < link->room) {
+    if (link->next_seq < link->capacity) {
         return true;
     }
-    uint64_t room = link->room ? link->room * 2 : 4096;
-    if (room > CLIENT_REQUESTS_MAX) {
+    uint64_t capacity = link->capacity ? link->capacity * 2 : 4096;
+    if (capacity > CLIENT_REQUESTS_MAX) {
         return false;
     }
-    uint32_t *ledger = realloc(link->ledger, room * sizeof(*ledger));
+    uint32_t *ledger = realloc(link->ledger, capacity * sizeof(*ledger));
     if (!ledger) {
         return false;
     }
-    memset(ledger + link->room, 0, (room - link->room) * sizeof(*ledger));
+    memset(ledger + link->capacity, 0,
+           (capacity - link->capacity) * sizeof(*ledger));
     link->ledger = ledger;
-    link->room = room;
+    link->capacity = capacity;
     return true;
 }
 
+/* Generates bytes with the linear congruential generator of Knuth's MMIX. */
 static void fill(uint8_t *payload, unsigned bytes, uint64_t seed)
 {
     for (unsigned i = 0; i < bytes; i++) {
@@ -122,37 +124,39 @@ static void fill(uint8_t *payload, unsigned bytes, uint64_t seed)
     }
 }
 
-/* The check that the request SEQ of LINK has. */
+/*
+ * Generates the payload of request `seq`, and returns the request's checksum.
+ */
 static uint32_t make_payload(const struct client *client,
                              const struct connection *link, uint64_t seq,
                              uint8_t *payload)
 {
     fill(payload, client->options.payload, seq ^ client->id);
-    return wit_check(client->id, link->number, seq, payload,
-                     client->options.payload);
+    return workload_request_checksum(client->id, link->number, seq, payload,
+                                     client->options.payload);
 }
 
 void client_link_send(struct client *client, struct connection *link)
 {
     struct {
-        struct wit_request request;
-        uint8_t payload[WIT_MAX_PAYLOAD];
+        struct workload_request request;
+        uint8_t payload[WORKLOAD_MAX_PAYLOAD];
     } message;
     uint64_t seq = link->next_seq;
 
-    if (!make_room(link)) {
+    if (!grow_ledger(link)) {
         client->stopping = true;
         return;
     }
     message.request =
-        (struct wit_request){ .magic = WIT_MAGIC,
-                              .op = WIT_WRITE,
-                              .payload = (uint16_t)client->options.payload,
-                              .client = client->id,
-                              .connection = link->number,
-                              .seq = seq,
-                              .check = make_payload(client, link, seq,
-                                                    message.payload) };
+        (struct workload_request){ .magic = WORKLOAD_MAGIC,
+                                   .op = WORKLOAD_WRITE,
+                                   .payload = (uint16_t)client->options.payload,
+                                   .client = client->id,
+                                   .connection = link->number,
+                                   .seq = seq,
+                                   .check = make_payload(client, link, seq,
+                                                         message.payload) };
     link->sent_us[seq % SLOTS] = client_now_us();
     link->sent_mono_ns[seq % SLOTS] = client->guest_mono_ns;
     link->sent_real_ns[seq % SLOTS] = client->guest_real_ns;
@@ -164,7 +168,8 @@ void client_link_send(struct client *client, struct connection *link)
     }
 }
 
-static void check_guest(struct client *client, const struct wit_reply *reply)
+static void check_guest(struct client *client,
+                        const struct workload_reply *reply)
 {
     if (!client->has_boot_id) {
         memcpy(client->boot_id, reply->boot_id, sizeof(client->boot_id));
@@ -175,28 +180,29 @@ static void check_guest(struct client *client, const struct wit_reply *reply)
         client->counts.reboots++;
         client->guest_mono_ns = 0;
         client->guest_real_ns = 0;
-        client_complain(client, "the guest has rebooted");
+        client_warn(client, "the guest has rebooted");
     }
-    if (reply->status & WIT_CLOCK) {
+    if (reply->status & WORKLOAD_CLOCK) {
         client->counts.clock_backwards++;
-        client_complain(client, "the guest saw its clock run backwards");
+        client_warn(client, "the guest saw its clock run backwards");
     }
 }
 
 /*
- * The guest cannot have answered before it had answered what was received
- * here before the request was sent.
+ * Checks causality: a reply's timestamps must not precede those that the client
+ * had already received when it sent the request.
  */
-static void check_clocks(struct client *client, const struct wit_reply *reply,
-                         uint64_t mono_ns, uint64_t real_ns)
+static void check_clocks(struct client *client,
+                         const struct workload_reply *reply, uint64_t mono_ns,
+                         uint64_t real_ns)
 {
     if (reply->mono_ns < mono_ns || reply->real_ns < real_ns) {
         client->counts.clock_backwards++;
-        client_complain(client,
-                        "the guest's clock went back: monotonic %ld, "
-                        "real time %ld ns",
-                        (long)(reply->mono_ns - mono_ns),
-                        (long)(reply->real_ns - real_ns));
+        client_warn(client,
+                    "the guest's clock went back: monotonic %ld, "
+                    "real time %ld ns",
+                    (long)(reply->mono_ns - mono_ns),
+                    (long)(reply->real_ns - real_ns));
     }
     if (reply->mono_ns > client->guest_mono_ns) {
         client->guest_mono_ns = reply->mono_ns;
@@ -207,57 +213,58 @@ static void check_clocks(struct client *client, const struct wit_reply *reply,
 }
 
 static void check_applied(struct client *client, struct connection *link,
-                          const struct wit_reply *reply)
+                          const struct workload_reply *reply)
 {
-    if (reply->status & WIT_EARLY) {
+    if (reply->status & WORKLOAD_EARLY) {
         client->counts.early++;
     }
-    if (reply->status & WIT_TWICE) {
+    if (reply->status & WORKLOAD_TWICE) {
         client->counts.duplicated++;
     }
-    if (reply->status & (WIT_PREVIOUS | WIT_SKIPPED)) {
+    if (reply->status & (WORKLOAD_LOST | WORKLOAD_SKIPPED)) {
         client->counts.lost++;
     }
-    if (reply->status & WIT_IO_ERROR) {
+    if (reply->status & WORKLOAD_IO_ERROR) {
         client->counts.guest_errors++;
     }
-    if (reply->applied > reply->seq && !(reply->status & WIT_TWICE)) {
+    if (reply->applied > reply->seq && !(reply->status & WORKLOAD_TWICE)) {
         client->counts.duplicated += reply->applied - reply->seq;
-    } else if (reply->applied < reply->seq && !(reply->status & WIT_SKIPPED)) {
+    } else if (reply->applied < reply->seq &&
+               !(reply->status & WORKLOAD_SKIPPED)) {
         client->counts.lost += reply->seq - reply->applied;
     }
     if (reply->status || reply->applied != reply->seq) {
-        client_complain(client,
-                        "connection %u seq %lu: status %#x, %lu "
-                        "applied",
-                        link->number, reply->seq, reply->status,
-                        reply->applied);
+        client_warn(client,
+                    "connection %u seq %lu: status %#x, %lu "
+                    "applied",
+                    link->number, reply->seq, reply->status, reply->applied);
     }
 }
 
-static void take_written(struct client *client, struct connection *link,
-                         const struct wit_reply *reply)
+static void handle_write_reply(struct client *client, struct connection *link,
+                               const struct workload_reply *reply)
 {
     uint64_t now = client_now_us();
-    uint8_t payload[WIT_MAX_PAYLOAD];
+    uint8_t payload[WORKLOAD_MAX_PAYLOAD];
 
     if (reply->seq <= link->replied || reply->seq >= link->next_seq) {
         client->counts.duplicated++;
-        client_complain(client, "connection %u: second reply to seq %lu",
-                        link->number, reply->seq);
+        client_warn(client, "connection %u: second reply to seq %lu",
+                    link->number, reply->seq);
         return;
     }
     if (reply->seq != link->replied + 1) {
         client->counts.lost += reply->seq - link->replied - 1;
-        client_complain(client, "connection %u: no reply to seq %lu",
-                        link->number, link->replied + 1);
+        client_warn(client, "connection %u: no reply to seq %lu", link->number,
+                    link->replied + 1);
     }
     link->replied = reply->seq;
     check_clocks(client, reply, link->sent_mono_ns[reply->seq % SLOTS],
                  link->sent_real_ns[reply->seq % SLOTS]);
     check_applied(client, link, reply);
-    if (reply->status & (WIT_REFUSED | WIT_IO_ERROR)) {
-        client->counts.protocol_errors += (reply->status & WIT_REFUSED) != 0;
+    if (reply->status & (WORKLOAD_REFUSED | WORKLOAD_IO_ERROR)) {
+        client->counts.protocol_errors +=
+            (reply->status & WORKLOAD_REFUSED) != 0;
         return;
     }
     link->ledger[reply->seq] = make_payload(client, link, reply->seq, payload);
@@ -278,34 +285,34 @@ static void take_written(struct client *client, struct connection *link,
     }
 }
 
-static void take(struct client *client, struct connection *link,
-                 const struct wit_reply *reply)
+static void handle_reply(struct client *client, struct connection *link,
+                         const struct workload_reply *reply)
 {
     check_guest(client, reply);
     switch (reply->op) {
-    case WIT_HELLO:
-        link->greeted = !(reply->status & WIT_REFUSED);
+    case WORKLOAD_HELLO:
+        link->greeted = !(reply->status & WORKLOAD_REFUSED);
         if (!link->greeted) {
             client->counts.protocol_errors++;
         }
         break;
-    case WIT_WRITE:
-        take_written(client, link, reply);
+    case WORKLOAD_WRITE:
+        handle_write_reply(client, link, reply);
         break;
-    case WIT_BEAT:
+    case WORKLOAD_HEARTBEAT:
         break;
     default:
         client->counts.protocol_errors++;
-        client_complain(client, "connection %u: reply of kind %u", link->number,
-                        reply->op);
+        client_warn(client, "connection %u: unexpected reply type %u",
+                    link->number, reply->op);
     }
 }
 
 void client_link_receive(struct client *client, struct connection *link)
 {
     for (;;) {
-        ssize_t got = recv(link->fd, link->in + link->have,
-                           sizeof(link->in) - link->have, 0);
+        ssize_t got = recv(link->fd, link->in + link->in_len,
+                           sizeof(link->in) - link->in_len, 0);
         if (got < 0 && (errno == EAGAIN || errno == EINTR)) {
             return;
         }
@@ -314,20 +321,20 @@ void client_link_receive(struct client *client, struct connection *link)
                                got ? strerror(errno) : "closed by the guest");
             return;
         }
-        link->have += (size_t)got;
+        link->in_len += (size_t)got;
         size_t at = 0;
-        while (link->have - at >= sizeof(struct wit_reply)) {
-            struct wit_reply reply;
+        while (link->in_len - at >= sizeof(struct workload_reply)) {
+            struct workload_reply reply;
             memcpy(&reply, link->in + at, sizeof(reply));
-            if (reply.magic != WIT_MAGIC || reply.payload) {
+            if (reply.magic != WORKLOAD_MAGIC || reply.payload) {
                 client->counts.protocol_errors++;
-                client_link_broken(client, link, "not a witness's reply");
+                client_link_broken(client, link, "malformed reply");
                 return;
             }
-            take(client, link, &reply);
+            handle_reply(client, link, &reply);
             at += sizeof(reply);
         }
-        link->have -= at;
-        memmove(link->in, link->in + at, link->have);
+        link->in_len -= at;
+        memmove(link->in, link->in + at, link->in_len);
     }
 }

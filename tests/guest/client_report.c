@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Gaps, latencies, and the JSON file with the verdict. */
+/*
+ * This file collects gaps and latencies, and writes the client's JSON report.
+ */
 #include "client.h"
 
 #include <stdlib.h>
@@ -23,14 +25,14 @@ void client_add_sample(struct client *client, uint64_t us)
 {
     struct samples *samples = &client->latency;
 
-    if (samples->count == samples->room) {
-        size_t room = samples->room ? samples->room * 2 : 4096;
-        uint32_t *grown = realloc(samples->us, room * sizeof(*grown));
+    if (samples->count == samples->capacity) {
+        size_t capacity = samples->capacity ? samples->capacity * 2 : 4096;
+        uint32_t *grown = realloc(samples->us, capacity * sizeof(*grown));
         if (!grown) {
             return;
         }
         samples->us = grown;
-        samples->room = room;
+        samples->capacity = capacity;
     }
     samples->us[samples->count++] = us < UINT32_MAX ? (uint32_t)us : UINT32_MAX;
 }

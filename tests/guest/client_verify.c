@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* At the end: is all that was acknowledged on the disk and in memory? */
+/*
+ * At the end of a run, the client verifies that each acknowledged request is on
+ * the guest's disk and in its memory.
+ */
 #include "client.h"
 
 #include <errno.h>
@@ -9,8 +12,9 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#define PATIENCE_S 10
-#define PATIENCE_LATER_MS 200 /* once the guest has not answered */
+#define TIMEOUT_S 10
+/* This applies once a connection has failed. */
+#define SHORT_TIMEOUT_MS 200
 
 static bool read_all(int fd, void *data, size_t bytes)
 {
@@ -31,13 +35,16 @@ static bool read_all(int fd, void *data, size_t bytes)
     return true;
 }
 
-/* Sends REQUEST and takes the answer to it; beats are passed over. */
-static bool ask(struct client *client, struct connection *link,
-                struct wit_request *request, void *ret_data, size_t bytes)
+/*
+ * Sends `request` and reads a reply with `bytes` of payload, skipping
+ * heartbeats. Returns false and sets errno on failure.
+ */
+static bool call(struct client *client, struct connection *link,
+                 struct workload_request *request, void *ret_data, size_t bytes)
 {
-    struct wit_reply reply;
+    struct workload_reply reply;
 
-    request->magic = WIT_MAGIC;
+    request->magic = WORKLOAD_MAGIC;
     request->client = client->id;
     request->connection = link->number;
     if (send(link->fd, request, sizeof(*request), MSG_NOSIGNAL) !=
@@ -48,11 +55,11 @@ static bool ask(struct client *client, struct connection *link,
         if (!read_all(link->fd, &reply, sizeof(reply))) {
             return false;
         }
-        if (reply.magic != WIT_MAGIC) {
+        if (reply.magic != WORKLOAD_MAGIC) {
             errno = EPROTO;
             return false;
         }
-    } while (reply.op == WIT_BEAT);
+    } while (reply.op == WORKLOAD_HEARTBEAT);
     if (reply.op != request->op || reply.payload != bytes) {
         errno = EPROTO;
         return false;
@@ -64,22 +71,23 @@ static bool ask(struct client *client, struct connection *link,
 }
 
 static void compare(struct client *client, struct connection *link,
-                    uint64_t seq, const struct wit_answer *answer)
+                    uint64_t seq, const struct workload_lookup *answer)
 {
     uint32_t check = link->ledger[seq];
-    bool on_disk = answer->disk == check || answer->disk == WIT_OVERWRITTEN;
+    bool on_disk =
+        answer->disk == check || answer->disk == WORKLOAD_OVERWRITTEN;
     bool in_memory =
-        answer->memory == check || answer->memory == WIT_OVERWRITTEN;
+        answer->memory == check || answer->memory == WORKLOAD_OVERWRITTEN;
 
     if (check == 0) {
-        return; /* not acknowledged: anything is right */
+        return; /* An unacknowledged request may or may not be stored. */
     }
-    /* a guest that has rebooted lost its memory: that is counted already */
+    /* A reboot clears the memory, and has already been counted. */
     if (!on_disk || (!in_memory && client->counts.reboots == 0)) {
         client->counts.lost++;
-        client_complain(client, "LOST connection %u seq %lu: %s%s",
-                        link->number, seq, on_disk ? "" : "not on the disk ",
-                        in_memory ? "" : "not in memory");
+        client_warn(client, "LOST connection %u seq %lu: %s%s", link->number,
+                    seq, on_disk ? "" : "not on the disk ",
+                    in_memory ? "" : "not in memory");
     }
 }
 
@@ -95,18 +103,19 @@ static uint64_t count_acknowledged(const struct connection *link, uint64_t from)
 
 static bool verify_link(struct client *client, struct connection *link)
 {
-    struct wit_answer answer[WIT_VERIFY_MAX];
+    struct workload_lookup answer[WORKLOAD_VERIFY_MAX];
     uint64_t seq = 1;
 
     while (seq < link->next_seq) {
-        struct wit_request request = { .op = WIT_VERIFY, .seq = seq };
+        struct workload_request request = { .op = WORKLOAD_VERIFY, .seq = seq };
         uint64_t left = link->next_seq - seq;
-        request.count = left < WIT_VERIFY_MAX ? (uint32_t)left : WIT_VERIFY_MAX;
-        if (link->fd < 0 || !ask(client, link, &request, answer,
-                                 request.count * sizeof(answer[0]))) {
-            client_complain(client, "connection %u: cannot verify: %s",
-                            link->number,
-                            link->fd < 0 ? "closed" : strerror(errno));
+        request.count =
+            left < WORKLOAD_VERIFY_MAX ? (uint32_t)left : WORKLOAD_VERIFY_MAX;
+        if (link->fd < 0 || !call(client, link, &request, answer,
+                                  request.count * sizeof(answer[0]))) {
+            client_warn(client, "connection %u: cannot verify: %s",
+                        link->number,
+                        link->fd < 0 ? "closed" : strerror(errno));
             client->counts.unverified += count_acknowledged(link, seq);
             return false;
         }
@@ -118,8 +127,9 @@ static bool verify_link(struct client *client, struct connection *link)
     return true;
 }
 
-/* What the guest counted is added where the replies did not show it. */
-static void take_state(struct client *client, const struct wit_state *state)
+/* Merges the guest's counters, which include errors that no reply showed. */
+static void merge_counters(struct client *client,
+                           const struct workload_counters *state)
 {
     struct counts *counts = &client->counts;
 
@@ -136,47 +146,48 @@ static void take_state(struct client *client, const struct wit_state *state)
         counts->clock_backwards = state->clock_backwards;
     }
     counts->guest_errors +=
-        state->io_errors + state->memory_bad + state->table_bad;
+        state->io_errors + state->memory_errors + state->table_errors;
     if (state->lost || state->early || state->twice || state->clock_backwards ||
-        state->io_errors || state->memory_bad || state->table_bad) {
-        client_complain(client,
-                        "the guest counts: lost %lu early %lu twice %lu "
-                        "clock %lu I/O %lu memory %lu table %lu",
-                        state->lost, state->early, state->twice,
-                        state->clock_backwards, state->io_errors,
-                        state->memory_bad, state->table_bad);
+        state->io_errors || state->memory_errors || state->table_errors) {
+        client_warn(client,
+                    "the guest counts: lost %lu early %lu twice %lu "
+                    "clock %lu I/O %lu memory %lu table %lu",
+                    state->lost, state->early, state->twice,
+                    state->clock_backwards, state->io_errors,
+                    state->memory_errors, state->table_errors);
     }
 }
 
 void client_verify(struct client *client)
 {
-    unsigned drain_s = client->options.drain_ms / 1000; /* a slow guest's */
-    struct timeval patience = { .tv_sec = MAX(PATIENCE_S, drain_s) };
-    struct wit_request request = { .op = WIT_STATE };
-    struct wit_state state;
+    /* A test with a slow guest raises --drain-ms, which applies here too. */
+    unsigned drain_s = client->options.drain_ms / 1000;
+    struct timeval timeout = { .tv_sec = MAX(TIMEOUT_S, drain_s) };
+    struct workload_request request = { .op = WORKLOAD_GET_COUNTERS };
+    struct workload_counters state;
     bool has_state = false;
 
     for (unsigned i = 0; i < client->options.connections; i++) {
         struct connection *link = &client->connection[i];
         if (link->fd >= 0) {
             fcntl(link->fd, F_SETFL, 0);
-            setsockopt(link->fd, SOL_SOCKET, SO_RCVTIMEO, &patience,
-                       sizeof(patience));
-            setsockopt(link->fd, SOL_SOCKET, SO_SNDTIMEO, &patience,
-                       sizeof(patience));
+            setsockopt(link->fd, SOL_SOCKET, SO_RCVTIMEO, &timeout,
+                       sizeof(timeout));
+            setsockopt(link->fd, SOL_SOCKET, SO_SNDTIMEO, &timeout,
+                       sizeof(timeout));
         }
-        bool answers = verify_link(client, link);
-        if (!answers) {
-            patience = (struct timeval){ .tv_usec = PATIENCE_LATER_MS * 1000 };
+        bool verified = verify_link(client, link);
+        if (!verified) {
+            timeout = (struct timeval){ .tv_usec = SHORT_TIMEOUT_MS * 1000 };
         }
-        if (answers && !has_state && link->fd >= 0) {
-            has_state = ask(client, link, &request, &state, sizeof(state));
+        if (verified && !has_state && link->fd >= 0) {
+            has_state = call(client, link, &request, &state, sizeof(state));
         }
     }
     if (has_state) {
-        take_state(client, &state);
+        merge_counters(client, &state);
     } else {
         client->counts.protocol_errors++;
-        client_complain(client, "the guest does not say what it has seen");
+        client_warn(client, "cannot read the guest's error counters");
     }
 }

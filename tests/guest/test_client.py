@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Shows that the workload's client finds each kind of fault.
 
-The real workload runs on a file. liar.py stands between it and the client.
+The real workload runs on a file. fault_proxy.py injects the faults.
 """
 
 import json
@@ -16,11 +16,11 @@ from kmrtest.wait import assert_stays, wait_for
 
 pytestmark = [pytest.mark.ci, pytest.mark.parallel]
 
-WORKLOAD_PORT, LIAR_PORT = 7000, 7001
+WORKLOAD_PORT, PROXY_PORT = 7000, 7001
 COUNTERS = ("unanswered", "unverified", "lost", "duplicated", "resets",
             "clock_backwards", "reboots", "early", "guest_errors",
             "protocol_errors")
-COUNTER_OF_LIE = {
+COUNTER_OF_FAULT = {
     "reset": "resets", "silence": "unanswered", "forget": "unanswered",
     "reboot": "reboots", "clock": "clock_backwards",
     "wall-clock": "clock_backwards", "early": "early", "lost-disk": "lost",
@@ -75,41 +75,41 @@ def client(isolated, spawn, workdir):
 def start_workload(isolated, spawn, workdir):
     def start(*options):
         run("truncate", "--size=32M", workdir / "disk")
-        spawn(program("tests/guest/witness"), f"witness.port={WORKLOAD_PORT}",
-              f"witness.disk={workdir}/disk", *options).wait_output("ready")
+        spawn(program("tests/guest/workload"), f"workload.port={WORKLOAD_PORT}",
+              f"workload.disk={workdir}/disk", *options).wait_output("ready")
 
     return start
 
 
 @pytest.fixture
 def faults_with(start_workload, client, spawn):
-    """Runs the client until the relay has told a lie about request 40."""
-    def tell(lie):
+    """Runs the client until the proxy has injected a fault at request 40."""
+    def inject(fault):
         start_workload()
-        liar = spawn(sys.executable, Path(__file__).with_name("liar.py"),
-                     LIAR_PORT, WORKLOAD_PORT, lie)
-        liar.wait_output("ready")
-        never_drains = COUNTER_OF_LIE.get(lie) == "unanswered"
-        client.start(LIAR_PORT, drain_ms=1000 if never_drains else 30000)
-        liar.wait_output("reply 39", count=2)
-        liar.wait_output("request 41" if lie == "silence" else "request 40")
+        proxy = spawn(sys.executable, Path(__file__).with_name("fault_proxy.py"),
+                      PROXY_PORT, WORKLOAD_PORT, fault)
+        proxy.wait_output("ready")
+        never_drains = COUNTER_OF_FAULT.get(fault) == "unanswered"
+        client.start(PROXY_PORT, drain_ms=1000 if never_drains else 30000)
+        proxy.wait_output("reply 39", count=2)
+        proxy.wait_output("request 41" if fault == "silence" else "request 40")
         return client.finish()
 
-    return tell
+    return inject
 
 
-def test_honest_relay_is_no_fault(faults_with):
-    assert faults_with("truth") == {}
+def test_transparent_proxy_is_no_fault(faults_with):
+    assert faults_with("none") == {}
 
 
-@pytest.mark.parametrize("lie", COUNTER_OF_LIE)
-def test_lie_is_found(faults_with, lie):
-    assert COUNTER_OF_LIE[lie] in faults_with(lie)
+@pytest.mark.parametrize("fault", COUNTER_OF_FAULT)
+def test_fault_is_detected(faults_with, fault):
+    assert COUNTER_OF_FAULT[fault] in faults_with(fault)
 
 
 def test_wrapped_ring_is_no_loss(start_workload, client):
     """Each of the two connections has a ring of 128 blocks on the disk."""
-    start_workload("witness.writers=1", "witness.load=mem:4")
+    start_workload("workload.writers=1", "workload.load=mem:4")
     client.start(WORKLOAD_PORT)
     client.wait_replies(300)
     assert client.finish() == {}

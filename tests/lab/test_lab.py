@@ -81,7 +81,7 @@ def test_defaults_are_those_of_a_real_cluster(lab):
         assert "aes256" in pair.shell(
             node, "corosync-cmapctl -g totem.crypto_cipher")
         pair.shell(node, "systemctl is-active kemari-mced")
-        pair.shell(node, "grep witness.ordinary=1 /etc/kemari/vm0.xml")
+        pair.shell(node, "grep workload.default_tcp=1 /etc/kemari/vm0.xml")
     assert "rto_min" not in lab_command("client", "ip", "route").stdout
 
 

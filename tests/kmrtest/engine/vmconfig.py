@@ -27,12 +27,12 @@ class Load(typing.NamedTuple):
 LOADS = {
     "idle": Load("", {"connections": 1, "interval_ms": 200}, replies=3),
     "client": Load(),
-    "writer": Load("witness.writers=1"),
-    "parallel": Load("witness.writers=4 witness.load=mem:16"),
+    "writer": Load("workload.writers=1"),
+    "parallel": Load("workload.writers=4 workload.load=mem:16"),
     "network": Load("", {"connections": 16, "interval_ms": 1, "payload": 1400}),
-    "ports": Load("witness.load=port:1"),
-    "clocks": Load("witness.clocks=1 witness.writers=1"),
-    "overload": Load("witness.load=full:96 witness.writers=1",
+    "ports": Load("workload.load=port:1"),
+    "clocks": Load("workload.clocks=1 workload.writers=1"),
+    "overload": Load("workload.load=full:96 workload.writers=1",
                      {"connections": 4}),
 }
 RANDOM_LOADS = tuple(name for name in LOADS if name != "overload")
@@ -105,28 +105,28 @@ class VmConfig:
         names = {"blk": iter(("/dev/vda", "/dev/vdb")),
                  "scsi": iter(("/dev/sda", "/dev/sdb"))}
         extras = {
-            "rng": "witness.rng=1",
-            "agent": "witness.agent=1",
+            "rng": "workload.rng=1",
+            "agent": "workload.agent=1",
             # The pages that the balloon takes must not be zero already.
-            "balloon": "witness.soil=48 init_on_alloc=0",
-            "flash": f"witness.flash={FLASH_ADDRESS:x}",
+            "balloon": "workload.predirty=48 init_on_alloc=0",
+            "flash": f"workload.flash={FLASH_ADDRESS:x}",
             # The guest reads the CD by DMA (1) or by PIO (2).
-            "cd": f"witness.cd={1 if self.vcpus == 1 else 2}",
+            "cd": f"workload.cd={1 if self.vcpus == 1 else 2}",
             "iothread": ""}
         args = [
             # On a starved host, Linux fails its timer check and panics.
             "console=ttyS0 quiet no_timer_check",
-            f"witness.ip={network.GUEST_IP}/24",
-            f"witness.port={network.WORKLOAD_PORT}",
-            "witness.disk=" + ",".join(next(names[bus]) for bus in self.disks),
+            f"workload.ip={network.GUEST_IP}/24",
+            f"workload.port={network.WORKLOAD_PORT}",
+            "workload.disk=" + ",".join(next(names[bus]) for bus in self.disks),
             *(extras[name] for name in self.extras),
             LOADS[self.load].kernel_args, self.kernel_args]
         if not self.is_minimal:
-            args.append("witness.more=1")
+            args.append("workload.extra_drivers=1")
         if len(self.nics) > 1:
-            args.append(f"witness.ip2={network.GUEST_IPS[1]}")
+            args.append(f"workload.ip2={network.GUEST_IPS[1]}")
         if self.default_tcp:
-            args.append("witness.ordinary=1")
+            args.append("workload.default_tcp=1")
         return " ".join(filter(None, args))
 
     def disk_arguments(self, disk):

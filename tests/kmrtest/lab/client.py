@@ -42,7 +42,7 @@ class Client:
                           "--connections", str(connections),
                           "--interval-ms", str(interval_ms)]
         if not base.settings().get("tuned_tcp"):
-            self.arguments.append("--ordinary")
+            self.arguments.append("--default-tcp")
         self.child = None
 
     def launch(self):

@@ -22,4 +22,4 @@ def domain(pattern, replacement, nodes=None):
 
 def memory_load(mib):
     """Makes vm0's workload dirty so much memory, at about 50 MB/s."""
-    domain("witness.port", f"witness.load=mem:{mib} &")
+    domain("workload.port", f"workload.load=mem:{mib} &")

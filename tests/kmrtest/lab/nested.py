@@ -62,7 +62,7 @@ def use_kvm():
 
 def use_block_device(device):
     """Gives the guest this disk, and a thread that writes with O_DSYNC."""
-    edit_domain("s/ witness.port/ witness.writers=1&/\n"
+    edit_domain("s/ workload.port/ workload.writers=1&/\n"
                 "s/<disk type='network'/<disk type='block'/\n"
                 f"/<source protocol/,/<.source>/c <source dev='{device}'/>")
 

@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* What the witness does as process 1 before it serves. */
-#include "witness_guest.h"
+/*
+ * The test workload is the guest's only program, so it does the work of init:
+ * it mounts file systems, loads modules and configures the network.
+ */
+#include "workload.h"
 
 #include <arpa/inet.h>
 #include <dirent.h>
@@ -19,12 +22,12 @@
 #include <unistd.h>
 
 /*
- * Kernel's minimum is 200 ms; a lost segment would be the longest part of a
- * failover. The client's side needs the same on its route.
+ * With the kernel's minimum retransmission timeout of 200 ms, a lost segment
+ * would dominate the failover time. The client's route needs the same value.
  */
 #define RTO_MIN_MS 20
 
-void wit_boot_mount(void)
+void workload_boot_mount(void)
 {
     mkdir("/proc", 0755);
     mkdir("/sys", 0755);
@@ -40,22 +43,22 @@ void wit_boot_mount(void)
     }
 }
 
-void wit_boot_modules(const char *order, const char *options)
+void workload_boot_modules(const char *list, const char *options)
 {
-    char name[WIT_NAME_MAX];
-    FILE *file = fopen(order, "re");
+    char name[WORKLOAD_NAME_MAX];
+    FILE *file = fopen(list, "re");
 
     if (!file) {
         return;
     }
     while (fgets(name, sizeof(name), file)) {
-        char path[WIT_NAME_MAX + 16];
+        char path[WORKLOAD_NAME_MAX + 16];
         name[strcspn(name, "\n")] = '\0';
         snprintf(path, sizeof(path), "/modules/%s", name);
         int fd = open(path, O_RDONLY | O_CLOEXEC);
         if (fd < 0 || (syscall(SYS_finit_module, fd, options, 0) < 0 &&
                        errno != EEXIST)) {
-            wit_say("module %s: %s", name, strerror(errno));
+            workload_log("cannot load module %s: %s", name, strerror(errno));
         }
         if (fd >= 0) {
             close(fd);
@@ -64,7 +67,7 @@ void wit_boot_modules(const char *order, const char *options)
     fclose(file);
 }
 
-int wit_boot_await(const char *path, int timeout_ms)
+int workload_boot_await(const char *path, int timeout_ms)
 {
     for (int waited_ms = 0; waited_ms < timeout_ms; waited_ms += 10) {
         if (access(path, F_OK) == 0) {
@@ -75,14 +78,15 @@ int wit_boot_await(const char *path, int timeout_ms)
     return -ETIMEDOUT;
 }
 
-static unsigned long long address_of(const char *card)
+/* Returns a NIC's MAC address as a number, or 0 on error. */
+static unsigned long long mac_address(const char *nic)
 {
     char path[64];
     unsigned byte[6] = { 0 };
     unsigned long long address = 0;
     FILE *file;
 
-    snprintf(path, sizeof(path), "/sys/class/net/%.15s/address", card);
+    snprintf(path, sizeof(path), "/sys/class/net/%.15s/address", nic);
     file = fopen(path, "re");
     if (file) {
         if (fscanf(file, "%x:%x:%x:%x:%x:%x", &byte[0], &byte[1], &byte[2],
@@ -96,8 +100,11 @@ static unsigned long long address_of(const char *card)
     return address;
 }
 
-/* The card with the lowest hardware address that is above ABOVE, and that. */
-static int find_card(char *name, unsigned long long *above)
+/*
+ * Finds the NIC with the lowest MAC address greater than *above. Stores its
+ * name in `name` (IFNAMSIZ bytes), and its address in *above.
+ */
+static int find_next_nic(char *name, unsigned long long *above)
 {
     DIR *dir = opendir("/sys/class/net");
     unsigned long long lowest = ~0ull;
@@ -107,7 +114,7 @@ static int find_card(char *name, unsigned long long *above)
         return -errno;
     }
     while ((entry = readdir(dir))) {
-        unsigned long long address = address_of(entry->d_name);
+        unsigned long long address = mac_address(entry->d_name);
         if (address > *above && address < lowest) {
             snprintf(name, IFNAMSIZ, "%.15s", entry->d_name);
             lowest = address;
@@ -131,8 +138,8 @@ static void add_attribute(struct nlmsghdr *header, unsigned short type,
                         (uint32_t)RTA_ALIGN(attribute->rta_len);
 }
 
-/* "ip route replace SUBNET dev CARD src IP rto_min 20ms" */
-static int set_rto_min(const struct wit_config *config, int index)
+/* Does the same as "ip route replace SUBNET dev NIC src IP rto_min 20ms". */
+static int set_rto_min(const struct workload_config *config, int index)
 {
     struct {
         struct nlmsghdr header;
@@ -158,7 +165,7 @@ static int set_rto_min(const struct wit_config *config, int index)
         struct nlmsghdr header;
         struct nlmsgerr error;
         char rest[256];
-    } answer;
+    } reply;
     uint32_t mask = config->prefix ? htonl(~0u << (32 - config->prefix)) : 0;
     uint32_t subnet = config->ip.s_addr & mask;
     int fd = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, NETLINK_ROUTE);
@@ -173,11 +180,11 @@ static int set_rto_min(const struct wit_config *config, int index)
     add_attribute(&message.header, RTA_METRICS, &metric, sizeof(metric));
     if (send(fd, &message, message.header.nlmsg_len, 0) < 0) {
         ret = -errno;
-    } else if (recv(fd, &answer, sizeof(answer), 0) <
-               (ssize_t)NLMSG_LENGTH(sizeof(answer.error))) {
+    } else if (recv(fd, &reply, sizeof(reply), 0) <
+               (ssize_t)NLMSG_LENGTH(sizeof(reply.error))) {
         ret = -EPROTO;
     } else {
-        ret = answer.error.error;
+        ret = reply.error.error;
     }
     close(fd);
     return ret;
@@ -190,7 +197,7 @@ static void set_address(struct ifreq *request, struct in_addr address)
     memcpy(&request->ifr_addr, &name, sizeof(name));
 }
 
-static int bring_up(const char *card, const struct wit_config *config)
+static int bring_up(const char *nic, const struct workload_config *config)
 {
     struct ifreq request = { 0 };
     struct in_addr mask = { config->prefix ? htonl(~0u << (32 - config->prefix))
@@ -201,7 +208,7 @@ static int bring_up(const char *card, const struct wit_config *config)
     if (fd < 0) {
         return -errno;
     }
-    snprintf(request.ifr_name, IFNAMSIZ, "%.15s", card);
+    snprintf(request.ifr_name, IFNAMSIZ, "%.15s", nic);
     set_address(&request, config->ip);
     ret = ioctl(fd, SIOCSIFADDR, &request);
     set_address(&request, mask);
@@ -214,14 +221,15 @@ static int bring_up(const char *card, const struct wit_config *config)
     return ret;
 }
 
-static int await_cards(unsigned count)
+/* Waits up to 2 s for `count` NICs to appear. */
+static int wait_for_nics(unsigned count)
 {
-    char card[IFNAMSIZ];
+    char nic[IFNAMSIZ];
 
     for (int i = 0; i < 200; i++) {
         unsigned long long above = 0;
         unsigned found = 0;
-        while (found < count && find_card(card, &above) == 0) {
+        while (found < count && find_next_nic(nic, &above) == 0) {
             found++;
         }
         if (found == count) {
@@ -232,27 +240,27 @@ static int await_cards(unsigned count)
     return -ENODEV;
 }
 
-int wit_boot_network(const struct wit_config *config)
+int workload_boot_network(const struct workload_config *config)
 {
-    char card[IFNAMSIZ];
-    struct wit_config local = { .prefix = 8, .has_ip = true };
-    struct wit_config second = *config;
+    char nic[IFNAMSIZ];
+    struct workload_config local = { .prefix = 8, .has_ip = true };
+    struct workload_config second = *config;
     unsigned long long above = 0;
     int ret;
 
     local.ip.s_addr = htonl(INADDR_LOOPBACK);
     bring_up("lo", &local);
     second.ip = config->ip2;
-    ret = await_cards(config->has_ip2 ? 2 : 1);
-    for (const struct wit_config *one = config; ret == 0 && one;
-         one = one == config && config->has_ip2 ? &second : NULL) {
-        ret = find_card(card, &above);
-        ret = ret ? ret : bring_up(card, one);
-        if (ret == 0 && !config->ordinary) {
-            int error = set_rto_min(one, (int)if_nametoindex(card));
+    ret = wait_for_nics(config->has_ip2 ? 2 : 1);
+    for (const struct workload_config *current = config; ret == 0 && current;
+         current = current == config && config->has_ip2 ? &second : NULL) {
+        ret = find_next_nic(nic, &above);
+        ret = ret ? ret : bring_up(nic, current);
+        if (ret == 0 && !config->default_tcp) {
+            int error = set_rto_min(current, (int)if_nametoindex(nic));
             if (error) {
-                wit_say("rto_min: %s; failovers will look longer",
-                        strerror(-error));
+                workload_log("cannot set rto_min: %s; blackouts will be longer",
+                             strerror(-error));
             }
         }
     }

@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Users of devices that are neither disk nor network card. Each says on the
- * console that it is alive, a few times a second, as long as its device works.
+ * These background loads exercise the RNG, flash memory and virtio-serial. The
+ * first two log "alive" while their device works, so that a test can detect a
+ * device that hangs after a takeover.
  */
-#include "witness_guest.h"
+#include "workload.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -14,11 +15,11 @@
 #include <time.h>
 #include <unistd.h>
 
-#define STEP_NS (5 * 1000 * 1000)
+#define INTERVAL_NS (5 * 1000 * 1000)
 #define ALIVE_NS (200 * 1000 * 1000)
 #define PORT_WAIT_MS 5000
 
-void wit_alive(const char *what, uint64_t *last_ns)
+void workload_log_alive(const char *what, uint64_t *last_ns)
 {
     struct timespec now;
 
@@ -27,41 +28,41 @@ void wit_alive(const char *what, uint64_t *last_ns)
         (uint64_t)now.tv_sec * 1000000000u + (uint64_t)now.tv_nsec;
     if (now_ns - *last_ns >= ALIVE_NS) {
         *last_ns = now_ns;
-        wit_say("alive: %s", what);
+        workload_log("alive: %s", what);
     }
 }
 
-static void step(void)
+static void sleep_interval(void)
 {
-    nanosleep(&(struct timespec){ .tv_nsec = STEP_NS }, NULL);
+    nanosleep(&(struct timespec){ .tv_nsec = INTERVAL_NS }, NULL);
 }
 
-/* A request that a takeover loses is never answered: then it says no more. */
+/* If a takeover loses a request, read() hangs and the "alive" lines stop. */
 static void *rng_main(void *arg)
 {
     int fd = (int)(intptr_t)arg;
-    uint64_t said = 0;
+    uint64_t logged_ns = 0;
 
     for (;;) {
         uint8_t bytes[16];
         uint8_t zero[sizeof(bytes)] = { 0 };
         ssize_t got = read(fd, bytes, sizeof(bytes));
         if (got <= 0) {
-            wit_say("FAILED: hwrng: %s", strerror(errno));
+            workload_log("FAILED: hwrng: %s", strerror(errno));
         } else if (got == sizeof(bytes) &&
                    memcmp(bytes, zero, sizeof(bytes)) == 0) {
-            wit_say("FAILED: hwrng gives zeros");
+            workload_log("FAILED: hwrng gives zeros");
         } else {
-            wit_alive("rng", &said);
+            workload_log_alive("rng", &logged_ns);
         }
-        step();
+        sleep_interval();
     }
     return NULL;
 }
 
 /*
- * Flash memory as UEFI's variables are in, by the commands of Intel's: numbers
- * are written into one sector, and all that were must be there.
+ * UEFI keeps its variables in flash memory with the Intel CFI command set. The
+ * load appends numbers to one sector, and verifies all of them each time.
  */
 #define FLASH_SECTOR 4096
 #define FLASH_CELLS (FLASH_SECTOR / sizeof(uint64_t))
@@ -87,7 +88,7 @@ static void *flash_main(void *arg)
 {
     volatile uint8_t *flash = arg;
     const volatile uint64_t *cells = arg;
-    uint64_t said = 0;
+    uint64_t logged_ns = 0;
 
     for (uint64_t n = 0;; n++) {
         size_t last = n % FLASH_CELLS;
@@ -95,21 +96,21 @@ static void *flash_main(void *arg)
         flash_put(flash, last, n);
         for (size_t i = 0; i <= last; i++) {
             if (cells[i] != n - last + i) {
-                wit_say("FAILED: flash: cell %zu has %lx, not %lx", i, cells[i],
-                        n - last + i);
+                workload_log("FAILED: flash: cell %zu has %lx, not %lx", i,
+                             cells[i], n - last + i);
                 good = false;
                 break;
             }
         }
         if (good) {
-            wit_alive("flash", &said);
+            workload_log_alive("flash", &logged_ns);
         }
-        step();
+        sleep_interval();
     }
     return NULL;
 }
 
-static int start(void *(*run)(void *), int fd)
+static int start_thread(void *(*run)(void *), int fd)
 {
     pthread_t thread;
     int error = pthread_create(&thread, NULL, run, (void *)(intptr_t)fd);
@@ -120,7 +121,7 @@ static int start(void *(*run)(void *), int fd)
     return -error;
 }
 
-int wit_flash_start(unsigned long address)
+int workload_flash_start(unsigned long address)
 {
     pthread_t thread;
     int fd = open("/dev/mem", O_RDWR | O_SYNC | O_CLOEXEC);
@@ -143,47 +144,47 @@ int wit_flash_start(unsigned long address)
     return -error;
 }
 
-int wit_rng_start(void)
+int workload_rng_start(void)
 {
     int fd = open("/dev/hwrng", O_RDONLY | O_CLOEXEC);
 
-    return fd < 0 ? -errno : start(rng_main, fd);
+    return fd < 0 ? -errno : start_thread(rng_main, fd);
 }
 
 /*
- * What an agent is told it does, and says so: "set N" is answered by "done N",
- * "get" by "have N" with the last N. Who was told "done" must find it done.
+ * Handles one agent command. "set N" stores N and replies "done N". "get"
+ * replies "have N". An acknowledged value must survive a takeover.
  */
-static void answer(int fd, const char *line, unsigned long *have)
+static void handle_command(int fd, const char *line, unsigned long *value)
 {
     char text[64];
     int bytes;
 
-    if (sscanf(line, "set %lu", have) == 1) {
-        bytes = snprintf(text, sizeof(text), "done %lu\n", *have);
+    if (sscanf(line, "set %lu", value) == 1) {
+        bytes = snprintf(text, sizeof(text), "done %lu\n", *value);
     } else {
-        bytes = snprintf(text, sizeof(text), "have %lu\n", *have);
+        bytes = snprintf(text, sizeof(text), "have %lu\n", *value);
     }
     if (write(fd, text, (size_t)bytes) != bytes) {
-        wit_say("agent: write: %s", strerror(errno));
+        workload_log("agent: write: %s", strerror(errno));
     }
 }
 
 static void *agent_main(void *arg)
 {
     int fd = (int)(intptr_t)arg;
-    unsigned long have = 0;
+    unsigned long value = 0;
     char line[64];
     size_t used = 0;
 
     for (;;) {
         char byte;
         if (read(fd, &byte, 1) != 1) {
-            used = 0; /* nobody at the other end: half a line is none */
-            step();
+            used = 0; /* The host has disconnected; drop the partial line. */
+            sleep_interval();
         } else if (byte == '\n') {
             line[used] = '\0';
-            answer(fd, line, &have);
+            handle_command(fd, line, &value);
             used = 0;
         } else if (used < sizeof(line) - 1) {
             line[used++] = byte;
@@ -202,7 +203,9 @@ static int open_port(void)
         return -1;
     }
     while (fd < 0 && (entry = readdir(dir))) {
-        /* port 0 is a console's */
+        /*
+         * The port's number varies, because port 0 is reserved for a console.
+         */
         if (strncmp(entry->d_name, "vport", 5) == 0) {
             fd = openat(dirfd(dir), entry->d_name, O_RDWR | O_CLOEXEC);
         }
@@ -211,14 +214,14 @@ static int open_port(void)
     return fd;
 }
 
-int wit_agent_start(void)
+int workload_agent_start(void)
 {
     for (int waited_ms = 0; waited_ms < PORT_WAIT_MS; waited_ms += 5) {
         int fd = open_port();
         if (fd >= 0) {
-            return start(agent_main, fd);
+            return start_thread(agent_main, fd);
         }
-        step();
+        sleep_interval();
     }
     return -ENODEV;
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* The guest's power button: what an operator's "stop" presses. */
-#include "witness_guest.h"
+/* The test guest shuts down gracefully when its power button is pressed. */
+#include "workload.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -17,7 +17,7 @@
 static struct pollfd buttons[EVENTS_MAX];
 static unsigned button_count;
 
-/* Every device that has the key: ACPI's button, and a keyboard may too. */
+/* Opens each input device that has KEY_POWER, which may include a keyboard. */
 static void find_buttons(void)
 {
     for (unsigned n = 0; n < EVENTS_MAX; n++) {
@@ -50,7 +50,7 @@ static bool was_pressed(struct pollfd *button)
     }
     got = read(button->fd, &event, sizeof(event));
     if (got != sizeof(event)) {
-        button->fd = -1; /* unplugged */
+        button->fd = -1; /* The device was unplugged. */
         return false;
     }
     return event.type == EV_KEY && event.code == KEY_POWER && event.value == 1;
@@ -69,17 +69,17 @@ static void *watch_buttons(void *arg)
             pressed |= was_pressed(&buttons[i]);
         }
     }
-    /* Between two requests: what was begun is on the disk, and answered. */
-    wit_stop_serving();
-    wit_disk_check_table();
-    wit_say("power button: off");
+    /* Requests in progress are written and acknowledged first. */
+    workload_stop_serving();
+    workload_disk_check_table();
+    workload_log("power button: off");
     sync();
     reboot(RB_POWER_OFF);
-    wit_say("FAILED: power off");
+    workload_log("FAILED: power off");
     return NULL;
 }
 
-int wit_power_start(void)
+int workload_power_start(void)
 {
     pthread_t thread;
     int err;

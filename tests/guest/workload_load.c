@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* A background load that dirties memory and checks what it finds there. */
-#include "witness_guest.h"
+/* This background load dirties memory, and detects stale or torn pages. */
+#include "workload.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -28,14 +28,14 @@ static void *load_main(void *arg)
             uint64_t *page =
                 &load->memory[(n % load->pages) * (PAGE / sizeof(uint64_t))];
             uint64_t round = n / load->pages;
-            /* first and last word: a torn page shows */
+            /* Checking the first and the last word detects a torn page. */
             if (page[0] != round || page[511] != ~round + 1) {
-                wit_count(&wit_state.memory_bad);
-                wit_say("MEMORY page %lu has %lu/%lu, not %lu", n % load->pages,
-                        page[0], -page[511], round);
+                workload_count(&workload_counters.memory_errors);
+                workload_log("MEMORY page %lu has %lu/%lu, not %lu",
+                             n % load->pages, page[0], -page[511], round);
             }
             page[0] = round + 1;
-            /* Else the differences are too small to fill any link. */
+            /* Rewrite the whole page, or its delta would not load the link. */
             for (unsigned k = 1; k < 511; k++) {
                 page[k] = n * 0x9e3779b97f4a7c15u;
             }
@@ -48,8 +48,7 @@ static void *load_main(void *arg)
     return NULL;
 }
 
-/* MIB of memory, at a pace or as fast as it goes; each once at most. */
-int wit_load_start(unsigned mib, bool full)
+int workload_load_start(unsigned mib, bool full)
 {
     static struct load loads[2];
     struct load *load = &loads[full];
@@ -69,8 +68,8 @@ int wit_load_start(unsigned mib, bool full)
     return -error;
 }
 
-/* A guest that has just booted has little free memory that is not zero. */
-int wit_load_soil(unsigned mib)
+/* Balloon tests need this, because free memory is mostly zero after a boot. */
+int workload_load_predirty(unsigned mib)
 {
     size_t bytes = (size_t)mib * 1024 * 1024;
     void *memory = mmap(NULL, bytes, PROT_READ | PROT_WRITE,

@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Looks at all clocks on each CPU in turn, a thousand times a second: a CPU
- * whose clock is behind another's shows only there.
+ * This background load checks that time never runs backwards. Its thread moves
+ * to the next CPU every millisecond, which reveals a CPU whose clocks or TSC
+ * lag behind another's after a takeover.
  */
-#include "witness_guest.h"
+#include "workload.h"
 
 #include <sched.h>
 #include <time.h>
@@ -26,13 +27,13 @@ static void *clock_main(void *arg)
         CPU_ZERO(&set);
         CPU_SET((size_t)cpu, &set);
         sched_setaffinity(0, sizeof(set), &set);
-        wit_clock(&mono_ns, &real_ns);
+        workload_clock(&mono_ns, &real_ns);
         _mm_lfence();
         tsc = __rdtsc();
         if (tsc < last_tsc) {
-            wit_count(&wit_state.clock_backwards);
-            wit_say("CLOCK went back: TSC of CPU %ld %lu cycles", cpu,
-                    last_tsc - tsc);
+            workload_count(&workload_counters.clock_backwards);
+            workload_log("CLOCK went back: TSC of CPU %ld %lu cycles", cpu,
+                         last_tsc - tsc);
         }
         last_tsc = tsc;
         nanosleep(&(struct timespec){ .tv_nsec = STEP_NS }, NULL);
@@ -40,7 +41,7 @@ static void *clock_main(void *arg)
     return NULL;
 }
 
-int wit_clock_start(void)
+int workload_clock_start(void)
 {
     pthread_t thread;
     int error = pthread_create(&thread, NULL, clock_main, NULL);

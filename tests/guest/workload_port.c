@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * A background load that sends bytes through the second serial port in its
- * loopback mode, with OUT and with REP OUTS, and reads them back: a byte that
- * a takeover drops or writes twice shows.
+ * This background load detects port I/O that a takeover drops or repeats. It
+ * sends bytes through the second serial port (a 16550 UART) in loopback mode,
+ * with OUT and with REP OUTS, and reads them back.
  */
-#include "witness_guest.h"
+#include "workload.h"
 
 #include <errno.h>
 #include <stddef.h>
@@ -19,7 +19,7 @@
 
 enum { DATA = 0, INTERRUPTS = 1, FIFOS = 2, LINE = 3, MODEM = 4, STATUS = 5 };
 
-/* insb() and outsb() of the C library don't say that they use memory. */
+/* The C library's insb() and outsb() lack a "memory" clobber. */
 static void send_string(const uint8_t *data, size_t count)
 {
     __asm__ __volatile__("rep outsb"
@@ -36,20 +36,22 @@ static void receive_string(uint8_t *data, size_t count)
                          : "memory");
 }
 
+/* Counts and logs an error if the bytes differ, or if extra ones arrived. */
 static void expect(bool string, const uint8_t *sent, const uint8_t *got,
-                   bool more)
+                   bool has_extra)
 {
     unsigned at = 0;
 
     while (at < FIFO && sent[at] == got[at]) {
         at++;
     }
-    if (at < FIFO || more) {
-        wit_count(&wit_state.memory_bad);
-        wit_say("PORT %s: byte %u of %u is %02x%s", string ? "REP OUTS" : "OUT",
-                at, FIFO, at < FIFO ? got[at] : 0,
-                more ? ", there are too many" : "");
-        outb(0x07, BASE + FIFOS); /* empty them, and go on */
+    if (at < FIFO || has_extra) {
+        workload_count(&workload_counters.memory_errors);
+        workload_log("PORT %s: byte %u of %u is %02x%s",
+                     string ? "REP OUTS" : "OUT", at, FIFO,
+                     at < FIFO ? got[at] : 0,
+                     has_extra ? ", there are too many" : "");
+        outb(0x07, BASE + FIFOS); /* Clear the FIFOs and continue. */
     }
 }
 
@@ -82,11 +84,11 @@ static void *port_main(void *arg)
     return NULL;
 }
 
-int wit_port_start(void)
+int workload_port_start(void)
 {
     pthread_t thread;
 
-    if (ioperm(BASE, 8, 1) < 0) { /* threads inherit it */
+    if (ioperm(BASE, 8, 1) < 0) { /* Threads inherit the permission. */
         return -errno;
     }
     outb(0, BASE + INTERRUPTS);
