@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * The guest's side of the overhead benchmark. The guest compiles it.
+ * These microbenchmarks measure the overhead of protection. overhead.py has
+ * them compiled and run inside the Debian guest.
  *
- *   workload NAME SECONDS [NUMBER]   prints how often a second it did that
- *   workload serve                   answers on three TCP ports
+ *   workload NAME SECONDS [NUMBER]   prints the operations per second
+ *   workload serve                   starts TCP echo, sink and source servers
  *
- * The modes take turns each second. lmbench and fio need longer than that to
- * start under emulation.
+ * The compared configurations take turns each second. lmbench and fio need
+ * longer than that to start under emulation.
  */
 #include <err.h>
 #include <fcntl.h>
@@ -32,10 +33,10 @@
 #define SOURCE_PORT 7003
 
 static uint64_t buffer[MIB / sizeof(uint64_t)] __attribute__((aligned(PAGE)));
-static double begin_s, length_s;
+static double begin_s, duration_s;
 static long number;
 
-static long must(long result, const char *what)
+static long check(long result, const char *what)
 {
     if (result < 0) {
         err(1, "%s", what);
@@ -53,10 +54,11 @@ static double now_s(void)
 
 static int has_time(void)
 {
-    return now_s() < begin_s + length_s;
+    return now_s() < begin_s + duration_s;
 }
 
-static uint64_t chance(void)
+/* Returns the next number of Marsaglia's xorshift64 generator. */
+static uint64_t next_random(void)
 {
     static uint64_t state;
 
@@ -67,11 +69,11 @@ static uint64_t chance(void)
     return state;
 }
 
-/* Data that repeats would cost the stream nothing. */
+/* Fills the buffer with random data, which delta encoding cannot shrink. */
 static void fill(size_t bytes)
 {
     for (size_t i = 0; i < bytes / sizeof(buffer[0]); i++) {
-        buffer[i] = chance();
+        buffer[i] = next_random();
     }
 }
 
@@ -80,8 +82,8 @@ static char *map(size_t bytes)
     char *area = mmap(NULL, bytes, PROT_READ | PROT_WRITE,
                       MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
 
-    must(area == MAP_FAILED ? -1 : 0, "mmap");
-    must(madvise(area, bytes, MADV_NOHUGEPAGE), "madvise");
+    check(area == MAP_FAILED ? -1 : 0, "mmap");
+    check(madvise(area, bytes, MADV_NOHUGEPAGE), "madvise");
     return area;
 }
 
@@ -97,7 +99,7 @@ static long cpu(void)
     return count;
 }
 
-/* `program` NULL: the child only ends. */
+/* Forks in a loop. Each child runs `program`, or exits if that is NULL. */
 static long spawn(const char *program, const char *command)
 {
     long count = 0;
@@ -105,7 +107,7 @@ static long spawn(const char *program, const char *command)
     for (; has_time(); count++) {
         int status;
 
-        if (must(fork(), "fork") == 0) {
+        if (check(fork(), "fork") == 0) {
             if (program) {
                 execl(program, program, command ? "-c" : NULL, command, NULL);
             }
@@ -150,39 +152,40 @@ static long faults(void)
 
 static long switches(void)
 {
-    int there[2], back[2];
+    int to_child[2], to_parent[2];
     long count = 0;
     char byte = 0;
 
-    must(pipe(there) | pipe(back), "pipe");
-    if (must(fork(), "fork") == 0) {
-        close(there[1]);
-        while (read(there[0], &byte, 1) == 1 && write(back[1], &byte, 1) == 1) {
+    check(pipe(to_child) | pipe(to_parent), "pipe");
+    if (check(fork(), "fork") == 0) {
+        close(to_child[1]);
+        while (read(to_child[0], &byte, 1) == 1 &&
+               write(to_parent[1], &byte, 1) == 1) {
         }
         _exit(0);
     }
     for (; count % 64 || has_time(); count += 2) {
-        must(write(there[1], &byte, 1), "write");
-        must(read(back[0], &byte, 1), "read");
+        check(write(to_child[1], &byte, 1), "write");
+        check(read(to_parent[0], &byte, 1), "read");
     }
     return count;
 }
 
-/* A word changes in each page of `number` MiB, again and again. */
+/* Changes one word in each page of `number` MiB, in a loop. */
 static long dirty(void)
 {
     size_t bytes = (size_t)number * MIB;
     char *area = map(bytes);
     long count = 0;
 
-    /* Page faults are another workload. */
-    must(mlock(area, bytes), "mlock");
+    /* Fault the pages in first, because faults() measures that cost. */
+    check(mlock(area, bytes), "mlock");
     begin_s = now_s();
     for (; has_time(); count += MIB / PAGE) {
         char *part = area + (size_t)count * PAGE % bytes;
 
         for (int at = 0; at < MIB; at += PAGE) {
-            fill(PAGE / 8); /* a program does more than store */
+            fill(PAGE / 8); /* A real program computes between its stores. */
             memcpy(part + at, buffer, sizeof(buffer[0]));
         }
     }
@@ -191,15 +194,15 @@ static long dirty(void)
 
 static long write_pages(int flags, long fsync_each)
 {
-    int fd = (int)must(open(DATA, O_WRONLY | flags), DATA);
+    int fd = (int)check(open(DATA, O_WRONLY | flags), DATA);
     long count = 0;
 
     while (has_time()) {
         for (long i = 0; i < (fsync_each ? fsync_each : 1); i++, count++) {
             fill(PAGE);
-            must(pwrite(fd, buffer, PAGE, count % DATA_PAGES * PAGE), "write");
+            check(pwrite(fd, buffer, PAGE, count % DATA_PAGES * PAGE), "write");
         }
-        must(fsync_each ? fsync(fd) : 0, "fsync");
+        check(fsync_each ? fsync(fd) : 0, "fsync");
     }
     return count;
 }
@@ -216,31 +219,31 @@ static long fsyncs(void)
 
 static long random_pages(int access)
 {
-    int fd = (int)must(open(DATA, access | O_DIRECT), DATA);
+    int fd = (int)check(open(DATA, access | O_DIRECT), DATA);
     long count = 0;
 
     for (; has_time(); count++) {
-        off_t at = (off_t)(chance() % DATA_PAGES) * PAGE;
+        off_t at = (off_t)(next_random() % DATA_PAGES) * PAGE;
 
         if (access == O_RDONLY) {
-            must(pread(fd, buffer, PAGE, at), "read");
+            check(pread(fd, buffer, PAGE, at), "read");
         } else {
             fill(PAGE);
-            must(pwrite(fd, buffer, PAGE, at), "write");
+            check(pwrite(fd, buffer, PAGE, at), "write");
         }
     }
     return count;
 }
 
-/* `number` processes at once */
+/* Runs random I/O in `number` processes. Returns the total of operations. */
 static long in_parallel(int access)
 {
     long count, sum = 0;
     int counts[2];
 
-    must(pipe(counts), "pipe");
+    check(pipe(counts), "pipe");
     for (long i = 0; i < number; i++) {
-        if (must(fork(), "fork") == 0) {
+        if (check(fork(), "fork") == 0) {
             count = random_pages(access);
             _exit(write(counts[1], &count, sizeof(count)) < 0);
         }
@@ -264,15 +267,18 @@ static long writes(void)
     return in_parallel(O_WRONLY);
 }
 
-static void talk(int fd, int port)
+static void serve_connection(int fd, int port)
 {
-    /* No multiple of a page: else the same bytes come to the same places. */
-    size_t most = sizeof(buffer) / 4 - 1;
+    /*
+     * With a multiple of the page size, the same bytes would land at the same
+     * offsets, and the pages would not change.
+     */
+    size_t chunk = sizeof(buffer) / 4 - 1;
     ssize_t n = 1;
 
     while (n > 0) {
-        n = port == SOURCE_PORT ? write(fd, buffer, most)
-                                : read(fd, buffer, most);
+        n = port == SOURCE_PORT ? write(fd, buffer, chunk)
+                                : read(fd, buffer, chunk);
         if (n > 0 && port == ECHO_PORT) {
             n = write(fd, buffer, (size_t)n);
         }
@@ -283,22 +289,22 @@ static void serve(int port)
 {
     struct sockaddr_in address = { .sin_family = AF_INET,
                                    .sin_port = htons((uint16_t)port) };
-    int server = (int)must(socket(AF_INET, SOCK_STREAM, 0), "socket");
+    int server = (int)check(socket(AF_INET, SOCK_STREAM, 0), "socket");
     int on = port == ECHO_PORT;
 
     setsockopt(server, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on));
-    must(bind(server, (struct sockaddr *)&address, sizeof(address)), "bind");
-    must(listen(server, 1), "listen");
-    if (must(fork(), "fork") != 0) {
+    check(bind(server, (struct sockaddr *)&address, sizeof(address)), "bind");
+    check(listen(server, 1), "listen");
+    if (check(fork(), "fork") != 0) {
         close(server);
         return;
     }
     signal(SIGPIPE, SIG_IGN);
     fill(sizeof(buffer));
     for (;;) {
-        int fd = (int)must(accept(server, NULL, NULL), "accept");
+        int fd = (int)check(accept(server, NULL, NULL), "accept");
 
-        talk(fd, port);
+        serve_connection(fd, port);
         close(fd);
     }
 }
@@ -306,7 +312,7 @@ static void serve(int port)
 static const struct {
     const char *name;
     long (*run)(void);
-} works[] = {
+} benchmarks[] = {
     { "cpu", cpu },     { "fork", forks },    { "exec", execs },
     { "sh", shells },   { "fault", faults },  { "switch", switches },
     { "dirty", dirty }, { "osync", osync },   { "fsync", fsyncs },
@@ -321,17 +327,18 @@ int main(int argc, char **argv)
         serve(SOURCE_PORT);
         return 0;
     }
-    for (size_t i = 0; argc >= 3 && i < sizeof(works) / sizeof(*works); i++) {
-        if (strcmp(argv[1], works[i].name) == 0) {
+    for (size_t i = 0;
+         argc >= 3 && i < sizeof(benchmarks) / sizeof(*benchmarks); i++) {
+        if (strcmp(argv[1], benchmarks[i].name) == 0) {
             double count;
 
             begin_s = now_s();
-            length_s = atof(argv[2]);
+            duration_s = atof(argv[2]);
             number = argc > 3 ? atol(argv[3]) : 1;
-            count = (double)works[i].run();
+            count = (double)benchmarks[i].run();
             printf("%f\n", count / (now_s() - begin_s));
             return 0;
         }
     }
-    errx(2, "usage: work NAME SECONDS [NUMBER] | work serve");
+    errx(2, "usage: workload NAME SECONDS [NUMBER] | workload serve");
 }

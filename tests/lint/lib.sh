@@ -1,13 +1,13 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 # shellcheck shell=sh
-# shellcheck disable=SC2034 # used by those that source it
-# Shared by the checks here. The tree is $top_srcdir (or found from $0).
+# shellcheck disable=SC2034 # The checks use these variables.
+# Each check sources this file, which changes to the top of the source tree.
 
 : "${top_srcdir:=$(cd "$(dirname "$0")/../.." && pwd)}"
 cd "$top_srcdir" || exit 99
 
-# Every file of the tree that people write, one a line. Not git's list: an
-# unpacked release has none.
+# Prints the path of each file that is not generated. This does not use git, so
+# that it also works in a release tarball.
 sources()
 {
     find . \( -name .git -o -name autom4te.cache -o -name build-aux \

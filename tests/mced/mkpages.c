@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * mkpages [--cpus N] [--lost N] FORMATS RECORDS OUT
+ * usage: mkpages [--cpus N] [--lost N] FORMATS RECORDS OUT
  *
- * Writes the records of a file (kemari-mced's --replay has its language) as a
- * kernel would have: ring buffer pages cpuN.raw in the folder OUT, laid out by
- * the format files in FORMATS/events. Each second goes to the next CPU's
- * buffer. With --lost, each page but the first says that so many were dropped
- * before it. The machines that build this have no such hardware, and the
- * reader must not know.
+ * Converts text records (the format of kemari-mced --replay) into ftrace ring
+ * buffer pages, so that the parser can be tested without faulty hardware. The
+ * format files in FORMATS/events define the layout. The pages go to
+ * OUT/cpuN.raw, and N advances with each second of the records' time.
+ *
+ * With --lost, each page except the first reports N dropped records.
  */
 #include <getopt.h>
 #include <inttypes.h>
@@ -19,22 +19,22 @@
 #include "mce-monitor/replay.h"
 
 #define PAGE 4096
-#define DATA 16 /* where header_page of x86_64 puts it */
+#define DATA_OFFSET 16 /* from the header_page file of x86-64 */
 #define CPUS_MAX 64
-#define EXTEND ((UINT64_C(1) << 27) - 1)
+#define DELTA_MAX ((UINT64_C(1) << 27) - 1)
 
 struct out {
     FILE *file;
     uint8_t page[PAGE];
-    size_t used; /* of the data */
+    size_t used; /* bytes used in the data area */
     uint64_t time_ns;
-    bool begun, second;
+    bool page_open, past_first_page;
 };
 
 static struct out outs[CPUS_MAX];
 static unsigned cpus = 1;
 static uint64_t lost;
-static struct kmr_trace_parser *pages;
+static struct kmr_trace_parser *parser;
 
 static void die(const char *what)
 {
@@ -44,66 +44,71 @@ static void die(const char *what)
 
 static void put(uint8_t *at, uint64_t number, size_t size)
 {
-    memcpy(at, &number, size); /* little endian, as the kernel's */
+    memcpy(at, &number, size); /* This assumes a little-endian host. */
 }
 
 static void flush_page(struct out *out)
 {
     uint64_t commit = out->used;
 
-    if (!out->begun) {
+    if (!out->page_open) {
         return;
     }
-    if (lost && out->second && out->used + 8 <= PAGE - DATA) {
-        put(out->page + DATA + out->used, lost, 8);
-        commit |= UINT64_C(3) << 30; /* some are missed; so many */
+    if (lost && out->past_first_page && out->used + 8 <= PAGE - DATA_OFFSET) {
+        put(out->page + DATA_OFFSET + out->used, lost, 8);
+        /* Set RB_MISSED_EVENTS and RB_MISSED_STORED. */
+        commit |= UINT64_C(3) << 30;
     }
     put(out->page + 8, commit, 8);
     if (fwrite(out->page, PAGE, 1, out->file) != 1) {
-        die("can't write");
+        die("cannot write the output file");
     }
     memset(out->page, 0, PAGE);
     out->used = 0;
-    out->begun = false;
-    out->second = true;
+    out->page_open = false;
+    out->past_first_page = true;
 }
 
 static void put_entry(struct out *out, unsigned type, uint64_t delta)
 {
-    put(out->page + DATA + out->used, type | delta << 5, 4);
+    put(out->page + DATA_OFFSET + out->used, type | delta << 5, 4);
     out->used += 4;
 }
 
+/*
+ * Appends an event as include/linux/ring_buffer.h defines it. Types 1 to 28
+ * give the length in words, 0 has an explicit length, and 30 extends the time.
+ */
 static void put_record(struct out *out, const uint8_t *record, size_t size,
                        uint64_t time_ns)
 {
-    size_t need = size + 16; /* with a time extension, and a long length */
+    size_t need = size + 16; /* Allow for a time extension and a length. */
     uint64_t delta;
 
     size = (size + 3) & ~(size_t)3;
-    if (out->begun && out->used + need + 8 > PAGE - DATA) {
+    if (out->page_open && out->used + need + 8 > PAGE - DATA_OFFSET) {
         flush_page(out);
     }
-    if (!out->begun) {
-        out->begun = true;
+    if (!out->page_open) {
+        out->page_open = true;
         put(out->page, time_ns, 8);
         out->time_ns = time_ns;
     }
     delta = time_ns - out->time_ns;
-    if (delta > EXTEND) {
-        put_entry(out, 30, delta & EXTEND);
-        put(out->page + DATA + out->used, delta >> 27, 4);
+    if (delta > DELTA_MAX) {
+        put_entry(out, 30, delta & DELTA_MAX);
+        put(out->page + DATA_OFFSET + out->used, delta >> 27, 4);
         out->used += 4;
         delta = 0;
     }
     if (size / 4 > 28) {
         put_entry(out, 0, delta);
-        put(out->page + DATA + out->used, size + 4, 4);
+        put(out->page + DATA_OFFSET + out->used, size + 4, 4);
         out->used += 4;
     } else {
         put_entry(out, (unsigned)(size / 4), delta);
     }
-    memcpy(out->page + DATA + out->used, record, size);
+    memcpy(out->page + DATA_OFFSET + out->used, record, size);
     out->used += size;
     out->time_ns = time_ns;
 }
@@ -119,7 +124,7 @@ static void on_record(const struct kmr_hw_record *record, void *user)
 
     (void)user;
     if (record->event >= KMR_HW_TRACEPOINTS ||
-        !kmr_trace_parser_locate(pages, record->event, NULL, &fixed, &id,
+        !kmr_trace_parser_locate(parser, record->event, NULL, &fixed, &id,
                                  NULL)) {
         fprintf(stderr, "mkpages: %s: no such event in this kernel\n",
                 kmr_hw_event_full(record->event));
@@ -128,12 +133,12 @@ static void on_record(const struct kmr_hw_record *record, void *user)
     put(bytes, id, 2);
     put(bytes + 4, 1234, 4); /* common_pid */
     for (unsigned i = 0; i < count; i++) {
-        if (kmr_trace_parser_locate(pages, record->event, fields[i].name, &at,
+        if (kmr_trace_parser_locate(parser, record->event, fields[i].name, &at,
                                     &size, &dynamic)) {
             put(bytes + at, record->number[i], size);
         }
     }
-    if (text && kmr_trace_parser_locate(pages, record->event, text, &at, &size,
+    if (text && kmr_trace_parser_locate(parser, record->event, text, &at, &size,
                                         &dynamic)) {
         size_t len = strlen(record->text) + 1;
 
@@ -174,8 +179,8 @@ int main(int argc, char **argv)
         return 2;
     }
     snprintf(path, sizeof(path), "%s/events", argv[optind]);
-    if (kmr_trace_parser_new(path, &pages) != 0) {
-        die("no formats");
+    if (kmr_trace_parser_new(path, &parser) != 0) {
+        die("cannot load the event formats");
     }
     for (unsigned i = 0; i < cpus; i++) {
         snprintf(path, sizeof(path), "%s/cpu%u.raw", argv[optind + 2], i);
@@ -191,9 +196,9 @@ int main(int argc, char **argv)
     for (unsigned i = 0; i < cpus; i++) {
         flush_page(&outs[i]);
         if (fclose(outs[i].file) != 0) {
-            die("can't write");
+            die("cannot write the output file");
         }
     }
-    kmr_trace_parser_free(pages);
+    kmr_trace_parser_free(parser);
     return 0;
 }

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Stands in for kemari-mced on the IPC socket of kemarid. Each line of stdin is
- * a request of tab-separated words. Each reply is a line "CODE TEXT" on stdout.
- * The connection stays open until stdin ends. `record-us=now` is replaced by
- * the current time.
+ * This program stands in for kemari-mced on kemarid's IPC socket. Each line of
+ * stdin is a request of tab-separated arguments. Each reply is a line "CODE
+ * TEXT" on stdout. The connection stays open until stdin ends. `record-us=now`
+ * is replaced by the current time.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -12,17 +12,17 @@
 
 #include "common/ipc.h"
 
-#define WORDS_MAX 16
+#define ARGS_MAX 16
 #define TIMEOUT_MS 10000
 
 static char now_text[64];
 
-static char *time_of(char *word)
+static char *expand_now(char *arg)
 {
     struct timespec now;
 
-    if (strcmp(word, "record-us=now") != 0) {
-        return word;
+    if (strcmp(arg, "record-us=now") != 0) {
+        return arg;
     }
     clock_gettime(CLOCK_MONOTONIC, &now);
     snprintf(now_text, sizeof(now_text), "record-us=%lld",
@@ -37,21 +37,21 @@ int main(void)
     int err = kmr_ipc_open(TIMEOUT_MS, &conn);
 
     if (err) {
-        fprintf(stderr, "stub: %s\n", strerror(-err));
+        fprintf(stderr, "stub: cannot connect to kemarid: %s\n",
+                strerror(-err));
         return 1;
     }
     while (fgets(line, sizeof(line), stdin)) {
-        const char *words[WORDS_MAX];
+        const char *args[ARGS_MAX];
         char *out = NULL, *text = NULL, *rest = NULL;
         int count = 0, code;
 
         line[strcspn(line, "\n")] = '\0';
-        for (char *word = strtok_r(line, "\t", &rest);
-             word && count < WORDS_MAX; word = strtok_r(NULL, "\t", &rest)) {
-            words[count++] = time_of(word);
+        for (char *arg = strtok_r(line, "\t", &rest); arg && count < ARGS_MAX;
+             arg = strtok_r(NULL, "\t", &rest)) {
+            args[count++] = expand_now(arg);
         }
-        code =
-            kmr_ipc_session_call(conn, count, words, TIMEOUT_MS, &out, &text);
+        code = kmr_ipc_session_call(conn, count, args, TIMEOUT_MS, &out, &text);
         printf("%d %s\n", code, text ? text : "");
         fflush(stdout);
         free(out);

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Records and what they mean: by the bits of Intel's and AMD's manuals, and by
- * the numbers of the kernel's own enums. */
+/*
+ * Tests how kemari-mced classifies hardware error records. The expected results
+ * follow Intel's and AMD's manuals, and the kernel's enums.
+ */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -26,7 +28,7 @@ static void decode(const char *line)
     kmr_hw_decode(&record, &finding);
 }
 
-/* A status by its bits: what the manuals name, and nothing else. */
+/* These are the bits of MCi_STATUS, named as in the manuals. */
 struct bits {
     const char *name;
     uint64_t bit;
@@ -39,6 +41,7 @@ static const struct bits bits[] = {
     { "YELLOW", 54 }, { "GREEN", 53 },
 };
 
+/* Builds an MCi_STATUS from space-separated bit names and an error code. */
 static uint64_t status_of(const char *names, unsigned code)
 {
     uint64_t status = code;
@@ -60,10 +63,10 @@ static uint64_t status_of(const char *names, unsigned code)
     return status;
 }
 
-#define SER 0x1000c14 /* SER_P, TES_P, CMCI_P, 20 banks */
-#define OLD 0x14      /* nothing, 20 banks */
+#define SER 0x1000c14 /* MCG_CAP: SER_P, TES_P, CMCI_P, 20 banks */
+#define OLD 0x14      /* MCG_CAP: no features, 20 banks */
 
-static void machine_checks(void **state)
+static void test_machine_checks(void **state)
 {
     static const struct {
         unsigned vendor;
@@ -73,7 +76,7 @@ static void machine_checks(void **state)
         enum kmr_hw_class class;
         enum kmr_hw_kind kind;
     } table[] = {
-        /* Intel: table 16-7 of the SDM, row by row */
+        /* These cases follow table 16-7 of Intel's SDM. */
         { 0, SER, "VAL EN ADDRV MISCV", 0x9f, KMR_HW_CORRECTED,
           KMR_HW_K_CHANNEL },
         { 0, SER, "VAL UC EN PCC S AR", 0x134, KMR_HW_FATAL, KMR_HW_K_BANK },
@@ -94,13 +97,13 @@ static void machine_checks(void **state)
         { 0, SER, "VAL UC S AR", 0x134, KMR_HW_UNKNOWN, KMR_HW_K_UNKNOWN },
         { 0, SER, "VAL EN PCC", 0x134, KMR_HW_UNKNOWN, KMR_HW_K_UNKNOWN },
         { 0, SER, "UC EN S AR", 0x134, KMR_HW_UNKNOWN, KMR_HW_K_UNKNOWN },
-        /* no recovery: S and AR mean nothing */
+        /* Without software error recovery, S and AR have no meaning. */
         { 0, OLD, "VAL UC EN", 0x134, KMR_HW_FATAL, KMR_HW_K_BANK },
         { 0, OLD, "VAL UC EN AR", 0x134, KMR_HW_FATAL, KMR_HW_K_BANK },
         { 0, OLD, "VAL EN S AR", 0x134, KMR_HW_CORRECTED, KMR_HW_K_BANK },
-        /* mce-inject fills in no MCG_CAP */
+        /* mce-inject does not set MCG_CAP. */
         { 0, 0, "VAL UC EN S", 0xc0, KMR_HW_OPTIONAL, KMR_HW_K_CHANNEL },
-        /* kinds of codes, with and without the filter bit */
+        /* The error code selects the component; the filter bit is ignored. */
         { 0, SER, "VAL", 0x108f, KMR_HW_CORRECTED, KMR_HW_K_CHANNEL },
         { 0, SER, "VAL", 0x0285, KMR_HW_CORRECTED, KMR_HW_K_CHANNEL },
         { 0, SER, "VAL", 0x1019, KMR_HW_CORRECTED, KMR_HW_K_BANK },
@@ -121,7 +124,7 @@ static void machine_checks(void **state)
         { 2, 0x117, "VAL POISON", 0x135, KMR_HW_UNKNOWN, KMR_HW_K_UNKNOWN },
         { 2, 0x117, "VAL PCC", 0x135, KMR_HW_UNKNOWN, KMR_HW_K_UNKNOWN },
         { 2, 0x117, "EN", 0x135, KMR_HW_UNKNOWN, KMR_HW_K_UNKNOWN },
-        /* Hygon's are AMD's; of others nothing is known */
+        /* Hygon is decoded like AMD. Other vendors are unknown. */
         { 9, 0x117, "VAL DEF", 0x135, KMR_HW_DEFERRED, KMR_HW_K_BANK },
         { 5, SER, "VAL", 0x135, KMR_HW_UNKNOWN, KMR_HW_K_UNKNOWN },
         { 255, SER, "VAL", 0x135, KMR_HW_UNKNOWN, KMR_HW_K_UNKNOWN },
@@ -142,7 +145,7 @@ static void machine_checks(void **state)
                      table[i].code, kmr_hw_class_text(finding.class),
                      kmr_hw_kind_text(finding.kind));
         }
-        /* what is unknown says why, and nothing else does */
+        /* Exactly the unknown records have an explanation. */
         assert_int_equal(finding.why[0] != '\0',
                          finding.class == KMR_HW_UNKNOWN);
         assert_int_equal(finding.class == KMR_HW_UNKNOWN
@@ -152,16 +155,16 @@ static void machine_checks(void **state)
     }
 }
 
-static void mce(const char *bits_, unsigned code, const char *more)
+static void mce(const char *bits_, unsigned code, const char *fields)
 {
     char line[512];
 
     snprintf(line, sizeof(line), "1.5 mce:mce_record status=0x%llx %s",
-             (unsigned long long)status_of(bits_, code), more);
+             (unsigned long long)status_of(bits_, code), fields);
     decode(line);
 }
 
-static void banks(void **state)
+static void test_bank_numbers(void **state)
 {
     (void)state;
     mce("VAL", 0x135, "cpu=3 bank=19 cpuvendor=0 mcgcap=0x14");
@@ -169,40 +172,40 @@ static void banks(void **state)
     mce("VAL", 0x135, "cpu=3 bank=20 cpuvendor=0 mcgcap=0x14");
     assert_int_equal(finding.class, KMR_HW_UNKNOWN);
     assert_string_equal(finding.why, "no such bank");
-    /* the firmware's own */
+    /* Bank 255 marks an error that the firmware has reported. */
     mce("VAL EN ADDRV", 0x9f, "cpu=0 bank=255 cpuvendor=0 mcgcap=0x14");
     assert_int_equal(finding.kind, KMR_HW_K_CHANNEL);
 }
 
-/* Uncorrected errors that are none of now, and those beside them that are. */
-static void over(void **state)
+/* Stale or bogus errors are unknown, while similar real ones are decoded. */
+static void test_stale_errors(void **state)
 {
     static const struct {
-        const char *more; /* beside cpu=3 bank=7 */
+        const char *fields; /* fields besides cpu=3 bank=7 */
         const char *bits;
         unsigned code;
         enum kmr_hw_class class;
     } table[] = {
-        /* EN has a meaning where there is recovery, and then only of PCC */
+        /* An error without EN is stale, unless it is recoverable. */
         { "cpuvendor=0 mcgcap=0xc09", "VAL UC", 0x10a, KMR_HW_UNKNOWN },
         { "cpuvendor=0 mcgcap=0xc09", "VAL UC EN", 0x10a, KMR_HW_FATAL },
         { "cpuvendor=0 mcgcap=0x1000c14", "VAL UC PCC", 0x10a, KMR_HW_UNKNOWN },
         { "cpuvendor=0 mcgcap=0x1000c14", "VAL UC", 0x90, KMR_HW_DEFERRED },
-        /* the handler has seen it: whatever EN says */
+        /* With a machine check in progress (MCIP), EN does not matter. */
         { "cpuvendor=0 mcgcap=0xc09 mcgstatus=5", "VAL UC PCC", 0x10a,
           KMR_HW_FATAL },
         { "cpuvendor=0 mcgcap=0xc09 mcgstatus=0", "VAL UC EN PCC", 0x10a,
           KMR_HW_UNKNOWN },
-        /* found by looking: no time */
+        /* A record without a TSC value was found by polling. */
         { "cpuvendor=0 mcgcap=0x1000c14 mcgstatus=0 tsc=0", "VAL UC EN S AR",
           0x134, KMR_HW_UNKNOWN },
         { "cpuvendor=0 mcgcap=0x1000c14 mcgstatus=0 tsc=9", "VAL UC EN S AR",
           0x134, KMR_HW_REQUIRED },
         { "cpuvendor=0 mcgcap=0x1000c14 mcgstatus=0 tsc=0", "VAL UC EN", 0x90,
           KMR_HW_DEFERRED },
-        /* the SDM's "no error" */
+        /* The SDM defines code 0 as "no error". */
         { "cpuvendor=0 mcgcap=0x100010a", "VAL UC", 0, KMR_HW_UNKNOWN },
-        /* AMD: banks by MCA_IPID, from family 17h on */
+        /* From AMD family 17h on, a real bank has a nonzero MCA_IPID. */
         { "cpuvendor=2 mcgcap=0x11c ipid=0 cpuid=0xa20f12", "VAL UC EN", 0x135,
           KMR_HW_UNKNOWN },
         { "cpuvendor=2 mcgcap=0x11c ipid=0 cpuid=0xa20f12", "VAL", 0x135,
@@ -213,13 +216,15 @@ static void over(void **state)
           KMR_HW_UNKNOWN },
         { "cpuvendor=2 mcgcap=0x10a ipid=0 cpuid=0x600f12", "VAL UC EN", 0x135,
           KMR_HW_REQUIRED },
-        /* a virtual one has no MCA_IPID, but SER_P */
+        /* A virtual CPU has SER_P, but no MCA_IPID. */
         { "cpuvendor=2 mcgcap=0x100010a ipid=0 cpuid=0x800f12", "VAL UC EN",
           0x135, KMR_HW_REQUIRED },
         { "cpuvendor=2 mcgcap=0x117 ipid=0xb000000000", "VAL UC", 0x135,
           KMR_HW_UNKNOWN },
-        /* deferred errors have a register of their own, without EN: only this
-         * processor's are known to be none */
+        /*
+         * Deferred errors have a separate register without EN. They are known
+         * to be bogus only on the first of these processors.
+         */
         { "cpuvendor=2 mcgcap=0x117 ipid=0x700b020350000 cpuid=0xa50f00",
           "VAL DEF", 0, KMR_HW_UNKNOWN },
         { "cpuvendor=2 mcgcap=0x117 ipid=0x700b020350000 cpuid=0xa20f12",
@@ -228,19 +233,19 @@ static void over(void **state)
 
     (void)state;
     for (size_t i = 0; i < sizeof(table) / sizeof(table[0]); i++) {
-        char more[256];
+        char fields[256];
 
-        snprintf(more, sizeof(more), "cpu=3 bank=7 %s", table[i].more);
-        mce(table[i].bits, table[i].code, more);
+        snprintf(fields, sizeof(fields), "cpu=3 bank=7 %s", table[i].fields);
+        mce(table[i].bits, table[i].code, fields);
         if (finding.class != table[i].class) {
-            fail_msg("%s %s: %s, %s", table[i].more, table[i].bits,
+            fail_msg("%s %s: %s, %s", table[i].fields, table[i].bits,
                      kmr_hw_class_text(finding.class), finding.why);
         }
     }
 }
 
-/* What the firmware reports is the same on each processor. */
-static void firmware(void **state)
+/* Firmware-first records are decoded alike for all CPU vendors. */
+static void test_firmware_first(void **state)
 {
     static const struct {
         const char *bits;
@@ -256,13 +261,13 @@ static void firmware(void **state)
 
     (void)state;
     for (size_t i = 0; i < 12; i++) {
-        char more[256], name[KMR_HW_NAME_MAX], detail[96];
+        char fields[256], name[KMR_HW_NAME_MAX], detail[96];
 
-        snprintf(more, sizeof(more),
+        snprintf(fields, sizeof(fields),
                  "cpu=%zu socketid=%zu bank=255 cpuvendor=%u mcgcap=0x117 "
                  "ipid=0 cpuid=0xa20f12 addr=0x12345000 misc=0x8c",
                  i, i % 2, vendors[i % 4]);
-        mce(table[i / 4].bits, 0x9f, more);
+        mce(table[i / 4].bits, 0x9f, fields);
         assert_int_equal(finding.class, table[i / 4].class);
         assert_int_equal(finding.kind, KMR_HW_K_CHANNEL);
         assert_true(finding.has_page);
@@ -276,10 +281,10 @@ static void firmware(void **state)
     }
 }
 
-static void counts(void **state)
+static void test_error_counts(void **state)
 {
     (void)state;
-    /* bits 38 to 52, only where MCG_CAP has CMCI_P, only of corrected ones */
+    /* With CMCI_P, bits 38 to 52 count the corrected errors. */
     mce("VAL", 0x135, "cpu=3 bank=1 cpuvendor=0 mcgcap=0xc14");
     assert_int_equal(finding.count, 1);
     decode("1.0 mce:mce_record cpu=3 bank=1 cpuvendor=0 mcgcap=0xc14 "
@@ -294,7 +299,7 @@ static void counts(void **state)
     decode("1.0 mce:mce_record cpu=3 bank=1 cpuvendor=0 mcgcap=0xc14 "
            "status=0x801fffc000000135");
     assert_int_equal(finding.count, 0x7fff);
-    /* bits 53 and 54: 2 is yellow, where MCG_CAP has TES_P */
+    /* With TES_P, the value 2 in bits 53 and 54 means yellow. */
     mce("VAL YELLOW", 0x135, "cpu=3 bank=1 cpuvendor=0 mcgcap=0xc14");
     assert_true(finding.warned);
     mce("VAL GREEN", 0x135, "cpu=3 bank=1 cpuvendor=0 mcgcap=0xc14");
@@ -308,13 +313,13 @@ static void counts(void **state)
     assert_false(finding.warned);
 }
 
-static void sources(void **state)
+static void test_error_location(void **state)
 {
     char name[KMR_HW_NAME_MAX], detail[96];
     uint64_t key;
 
     (void)state;
-    /* Intel: a channel of a socket's bank, and a physical page */
+    /* Intel's records identify a memory channel and a physical page. */
     mce("VAL ADDRV MISCV", 0x91,
         "cpu=9 socketid=1 bank=7 cpuvendor=0 mcgcap=0x14 addr=0x12345678 "
         "misc=0x86");
@@ -326,13 +331,13 @@ static void sources(void **state)
         "cpu=9 socketid=1 bank=7 cpuvendor=0 mcgcap=0x14 addr=0x12345678 "
         "misc=0x46");
     assert_int_not_equal(finding.key, key);
-    assert_false(finding.has_page); /* MISC: a linear address */
+    assert_false(finding.has_page); /* MISC marks the address as linear. */
     mce("VAL MISCV", 0x92,
         "cpu=9 socketid=1 bank=7 cpuvendor=0 mcgcap=0x14 addr=0x12345678");
     assert_false(finding.has_page);
     kmr_hw_detail(&record, detail, sizeof(detail));
     assert_string_equal(detail, "memory, read");
-    /* AMD: MCA_IPID says what the bank is */
+    /* On AMD, MCA_IPID gives the type of the bank. */
     mce("VAL ADDRV SYNDV CECC", 0x11b,
         "cpu=4 socketid=0 bank=17 cpuvendor=2 mcgcap=0x117 "
         "ipid=0x9600150f00 addr=0x1000");
@@ -348,14 +353,14 @@ static void sources(void **state)
     assert_string_equal(detail, "L2 cache, cache generic generic, read");
     kmr_hw_name(&record, &finding, name, sizeof(name));
     assert_string_equal(name, "CPU 4 bank 2");
-    /* before MCA_IPID: ECC errors of the northbridge */
+    /* Older AMD CPUs report memory errors as northbridge ECC errors. */
     mce("VAL CECC", 0x0813, "cpu=0 bank=4 cpuvendor=2 mcgcap=0x106");
     assert_int_equal(finding.kind, KMR_HW_K_CHANNEL);
     mce("VAL", 0x0813, "cpu=0 bank=4 cpuvendor=2 mcgcap=0x106");
     assert_int_equal(finding.kind, KMR_HW_K_BANK);
 }
 
-static void others(void **state)
+static void test_other_tracepoints(void **state)
 {
     static const struct {
         const char *line;
@@ -370,7 +375,7 @@ static void others(void **state)
           KMR_HW_OPTIONAL, KMR_HW_K_DIMM, "mc2 1:0:-1" },
         { "1.0 ras:mc_event error_type=2 error_count=1", KMR_HW_DEFERRED,
           KMR_HW_K_DIMM, "mc0 0:0:0" },
-        /* Intel's drivers say so of what a patrol scrub found */
+        /* Intel's EDAC drivers report a patrol scrub error as fatal. */
         { "1.0 ras:mc_event error_type=3 error_count=1", KMR_HW_OPTIONAL,
           KMR_HW_K_DIMM, "mc0 0:0:0" },
         { "1.0 ras:mc_event error_type=4 error_count=1", KMR_HW_INFO,
@@ -399,15 +404,15 @@ static void others(void **state)
           KMR_HW_FATAL, KMR_HW_K_PCI, "0000:03:00.0" },
         { "1.0 ras:aer_event status=1 severity=3", KMR_HW_UNKNOWN,
           KMR_HW_K_UNKNOWN, "" },
-        /* Unsupported Request, ACS Violation: software asked for it */
+        /* Software causes Unsupported Request and ACS Violation. */
         { "1.0 ras:aer_event status=0x300000 severity=0 dev_name=0000:03:00.0",
           KMR_HW_REFUSED, KMR_HW_K_PCI, "0000:03:00.0" },
         { "1.0 ras:aer_event status=0x100000 severity=1 dev_name=0000:03:00.0",
           KMR_HW_REFUSED, KMR_HW_K_PCI, "0000:03:00.0" },
-        /* and a Completion Timeout with it is one */
+        /* An additional Completion Timeout is a hardware error. */
         { "1.0 ras:aer_event status=0x104000 severity=0 dev_name=0000:03:00.0",
           KMR_HW_DEFERRED, KMR_HW_K_PCI, "0000:03:00.0" },
-        /* bit 20 of corrected errors is another one, if it is any */
+        /* Bit 20 is not Unsupported Request in a corrected error. */
         { "1.0 ras:aer_event status=0x100000 severity=2 dev_name=0000:03:00.0",
           KMR_HW_CORRECTED, KMR_HW_K_PCI, "0000:03:00.0" },
         { "1.0 ras:aer_event status=0 severity=0 dev_name=0000:03:00.0",
@@ -436,7 +441,7 @@ static void others(void **state)
           KMR_HW_UNKNOWN, KMR_HW_K_UNKNOWN, "" },
         { "1.0 block:block_rq_error dev=0xfd00003 error=-5000", KMR_HW_UNKNOWN,
           KMR_HW_K_UNKNOWN, "" },
-        /* ENOLINK: a path, but where it is known that there is no other */
+        /* ENOLINK is only a path failure, unless no other path exists. */
         { "1.0 block:block_rq_error dev=0x800010 error=-67 rwbs=W",
           KMR_HW_CORRECTED, KMR_HW_K_DISK, "8:16" },
         { "1.0 block:block_rq_error dev=0x800010 error=-67 rwbs=W others=0",
@@ -466,7 +471,7 @@ static void others(void **state)
     }
 }
 
-static void pages(void **state)
+static void test_page_identity(void **state)
 {
     uint64_t edac;
 
@@ -478,14 +483,14 @@ static void pages(void **state)
     assert_int_equal(finding.page, edac);
     decode("1.0 ras:mc_event error_type=0 error_count=1 address=0");
     assert_false(finding.has_page);
-    /* by the firmware it may be the same error: not to be added up */
+    /* The firmware may report the same error, so it is counted separately. */
     decode("1.0 ras:extlog_mem_event sev=2 pa=0x12345678");
     assert_true(finding.has_page);
     assert_int_not_equal(finding.page, edac);
 }
 
-/* Whatever the fields are: a class, a name, nothing unbounded. */
-static void anything(void **state)
+/* Random field values must yield a valid finding, and overflow no buffer. */
+static void test_random_records(void **state)
 {
     char name[KMR_HW_NAME_MAX], detail[96];
     uint64_t x = 88172645463325252u;
@@ -512,10 +517,10 @@ static void anything(void **state)
     }
 }
 
-/* What is printed is read again to the same. */
-static void text(void **state)
+/* A printed record parses to the same record. Invalid text is rejected. */
+static void test_text_round_trip(void **state)
 {
-    static const char *const wrong[] = {
+    static const char *const invalid[] = {
         "",
         "mce:mce_record",
         "x mce:mce_record",
@@ -538,9 +543,9 @@ static void text(void **state)
     assert_memory_equal(&record, &other, sizeof(record));
     kmr_hw_record_print(&other, again, sizeof(again));
     assert_string_equal(line, again);
-    for (size_t i = 0; i < sizeof(wrong) / sizeof(wrong[0]); i++) {
-        if (kmr_hw_record_parse(wrong[i], &other)) {
-            fail_msg("taken: %s", wrong[i]);
+    for (size_t i = 0; i < sizeof(invalid) / sizeof(invalid[0]); i++) {
+        if (kmr_hw_record_parse(invalid[i], &other)) {
+            fail_msg("accepted an invalid record: %s", invalid[i]);
         }
     }
 }
@@ -548,11 +553,16 @@ static void text(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(machine_checks), cmocka_unit_test(banks),
-        cmocka_unit_test(over),           cmocka_unit_test(firmware),
-        cmocka_unit_test(counts),         cmocka_unit_test(sources),
-        cmocka_unit_test(others),         cmocka_unit_test(pages),
-        cmocka_unit_test(anything),       cmocka_unit_test(text),
+        cmocka_unit_test(test_machine_checks),
+        cmocka_unit_test(test_bank_numbers),
+        cmocka_unit_test(test_stale_errors),
+        cmocka_unit_test(test_firmware_first),
+        cmocka_unit_test(test_error_counts),
+        cmocka_unit_test(test_error_location),
+        cmocka_unit_test(test_other_tracepoints),
+        cmocka_unit_test(test_page_identity),
+        cmocka_unit_test(test_random_records),
+        cmocka_unit_test(test_text_round_trip),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* From findings to verdicts, in virtual time. tests/mced/days has whole days;
- * here is what they don't reach. */
+/*
+ * Tests how kemari-mced's policy turns hardware errors into verdicts, in
+ * virtual time. These cases complement the day-long replays in tests/mced/days.
+ */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -20,7 +22,7 @@
 
 static struct kmr_policy policy;
 static struct kmr_health_limits limits;
-static char trace[16384]; /* "TIME word scope health;" of all verdicts */
+static char trace[16384]; /* "TIME action scope health;" of each verdict */
 static char reasons[16384];
 static unsigned moves;
 
@@ -35,8 +37,9 @@ static int configure(const char *key, const char *value)
     return err;
 }
 
-static void add(unsigned count, const struct kmr_hw_verdict *verdicts,
-                uint64_t now_us)
+static void trace_verdicts(unsigned count,
+                           const struct kmr_hw_verdict *verdicts,
+                           uint64_t now_us)
 {
     assert_true(count <= KMR_POLICY_VERDICTS);
     for (unsigned i = 0; i < count; i++) {
@@ -53,8 +56,8 @@ static void add(unsigned count, const struct kmr_hw_verdict *verdicts,
     }
 }
 
-/* Time passes, with all deadlines in between. */
-static void until(uint64_t now_us)
+/* Advances the time to `now_us`, and runs the policy at each deadline. */
+static void advance_to(uint64_t now_us)
 {
     struct kmr_hw_verdict verdicts[KMR_POLICY_VERDICTS];
     unsigned turns = 0;
@@ -68,9 +71,9 @@ static void until(uint64_t now_us)
         if (at_us < policy.now_us) {
             at_us = policy.now_us;
         }
-        add(kmr_policy_step(&policy, NULL, NULL, at_us, verdicts), verdicts,
-            at_us);
-        assert_true(++turns < 10000); /* deadlines move on */
+        trace_verdicts(kmr_policy_step(&policy, NULL, NULL, at_us, verdicts),
+                       verdicts, at_us);
+        assert_true(++turns < 10000); /* The deadlines must advance. */
     }
 }
 
@@ -83,10 +86,11 @@ static void feed(const char *line)
     if (!kmr_hw_record_parse(line, &record)) {
         fail_msg("not a record: %s", line);
     }
-    until(record.time_us);
+    advance_to(record.time_us);
     kmr_hw_decode(&record, &finding);
-    add(kmr_policy_step(&policy, &record, &finding, record.time_us, verdicts),
-        verdicts, record.time_us);
+    trace_verdicts(kmr_policy_step(&policy, &record, &finding, record.time_us,
+                                   verdicts),
+                   verdicts, record.time_us);
 }
 
 static void feed_at(double seconds, const char *rest)
@@ -97,7 +101,7 @@ static void feed_at(double seconds, const char *rest)
     feed(line);
 }
 
-static int fresh(void **state)
+static int set_up(void **state)
 {
     (void)state;
     kmr_health_limits_init(&limits);
@@ -115,6 +119,7 @@ static void expect_trace(const char *want)
     trace[0] = reasons[0] = '\0';
 }
 
+/* These are corrected, action-optional and action-required errors. */
 #define CE "ras:mc_event error_type=0 error_count=1 label=DIMM_A1"
 #define AO                                                      \
     "mce:mce_record cpu=0 bank=7 cpuvendor=0 mcgcap=0x1000c14 " \
@@ -126,7 +131,7 @@ static void expect_trace(const char *want)
     "mce:mce_record cpu=0 bank=1 cpuvendor=0 mcgcap=0x1000c14 " \
     "status=0xbd80000000000134 addr=0x1000 misc=0x8c"
 
-static void dimm(void **state)
+static void test_dimm_threshold(void **state)
 {
     (void)state;
     for (int i = 1; i <= 10; i++) {
@@ -134,21 +139,21 @@ static void dimm(void **state)
     }
     expect_trace("1 note node green;5 degrade node yellow;"
                  "10 move-node node red;");
-    /* a storm says no more, */
+    /* An error storm causes no further verdicts. */
     for (int i = 0; i < 10000; i++) {
         feed_at(11 + i * 0.001, CE);
     }
     expect_trace("");
-    /* and it is red until it has leaked to a quarter: 18 hours of 24 */
-    until(21 * S_US + 18 * HOUR_US - 2 * S_US);
+    /* The node stays red until the bucket has leaked to a quarter, in 18 h. */
+    advance_to(21 * S_US + 18 * HOUR_US - 2 * S_US);
     expect_trace("");
     assert_int_equal(kmr_policy_health(&policy), KMR_COLOR_RED);
-    until(21 * S_US + 18 * HOUR_US + 2 * S_US);
+    advance_to(21 * S_US + 18 * HOUR_US + 2 * S_US);
     expect_trace("64821 note node green;");
     assert_int_equal(kmr_policy_health(&policy), KMR_COLOR_GREEN);
 }
 
-static void counted_at_once(void **state)
+static void test_batched_errors(void **state)
 {
     (void)state;
     feed_at(1, "ras:mc_event error_type=0 error_count=9 label=DIMM_A1");
@@ -158,7 +163,7 @@ static void counted_at_once(void **state)
                  "3 move-node node red;");
 }
 
-static void broadcast(void **state)
+static void test_broadcast_counts_once(void **state)
 {
     (void)state;
     feed_at(100, AO);
@@ -166,7 +171,7 @@ static void broadcast(void **state)
     feed_at(100.000400, "ras:memory_failure_event pfn=1 type=10 result=3");
     expect_trace("100 move-node node red;");
     assert_int_equal(policy.duplicates, 2);
-    /* what follows is graver: not the same */
+    /* A more severe error is not a duplicate. */
     feed_at(100.05, AR);
     expect_trace("100 takeover node red;");
     /* A second later it is a new error, on a node that is being evacuated. */
@@ -174,13 +179,12 @@ static void broadcast(void **state)
     expect_trace("102 note node red;");
 }
 
-static void page_and_channel(void **state)
+static void test_page_and_channel(void **state)
 {
     char line[256];
 
     (void)state;
-    /* one page, by machine checks: 50 are too many, though a channel may
-     * have 100 */
+    /* One page reaches its threshold of 50 before the channel reaches 100. */
     for (int i = 0; i < 49; i++) {
         feed_at(i, "mce:mce_record cpu=0 bank=7 cpuvendor=0 mcgcap=0x1000c14 "
                    "status=0x9c00000000000091 misc=0x8c addr=0x5000");
@@ -191,8 +195,8 @@ static void page_and_channel(void **state)
     assert_int_equal(moves, 1);
     assert_non_null(
         strstr(reasons, "page: 50.0 corrected errors, threshold 50 / 24h"));
-    /* others: each page once, the channel is what is too bad */
-    fresh(NULL);
+    /* With one error per page, the channel reaches its threshold. */
+    set_up(NULL);
     for (int i = 0; i < 99; i++) {
         snprintf(line, sizeof(line),
                  "mce:mce_record cpu=0 bank=7 cpuvendor=0 mcgcap=0x1000c14 "
@@ -207,13 +211,13 @@ static void page_and_channel(void **state)
         strstr(reasons, "memory channel socket 0 bank 7 channel 1"));
 }
 
-static void disks(void **state)
+static void test_disk_errors(void **state)
 {
     struct kmr_hw_verdict verdict;
     unsigned at = 0;
 
     (void)state;
-    /* the bio above it: the same error; a bio-based device: only that */
+    /* A request and its bio count once. A bio-based device has only the bio. */
     for (int i = 0; i < 2; i++) {
         feed_at(i, "block:block_rq_error dev=0x800000 error=-5 rwbs=R");
         feed_at(i + 0.0001,
@@ -228,26 +232,28 @@ static void disks(void **state)
     }
     expect_trace("10 note block:253:0 yellow;11 degrade block:253:0 yellow;"
                  "12 move-pair block:253:0 yellow;");
-    /* what says nothing about the disk */
+    /* Unsupported discards and failed readaheads are ignored. */
     for (int i = 0; i < 100; i++) {
         feed_at(20 + i, "block:block_rq_error dev=0x900000 error=-95 rwbs=D");
         feed_at(20.1 + i, "block:block_rq_error dev=0x900000 error=-5 rwbs=RA");
     }
     expect_trace("");
-    /* for a kemarid that was restarted, until it is over */
+    /*
+     * Active verdicts can be listed for a restarted kemarid until they expire.
+     */
     assert_true(kmr_policy_next_active(&policy, &at, &verdict));
     assert_string_equal(verdict.scope, "block:8:0");
     assert_true(kmr_policy_next_active(&policy, &at, &verdict));
     assert_string_equal(verdict.scope, "block:253:0");
     assert_int_equal(verdict.action, KMR_VERDICT_MOVE_PAIR);
     assert_false(kmr_policy_next_active(&policy, &at, &verdict));
-    until(2 * HOUR_US);
+    advance_to(2 * HOUR_US);
     trace[0] = '\0';
     at = 0;
     assert_false(kmr_policy_next_active(&policy, &at, &verdict));
 }
 
-static void links(void **state)
+static void test_link_loss(void **state)
 {
     (void)state;
     feed_at(1, "link:carrier name=eth1 up=1");
@@ -255,23 +261,23 @@ static void links(void **state)
     feed_at(2, "link:carrier name=eth1 up=0");
     feed_at(2.5, "link:carrier name=eth1 up=1");
     expect_trace("2 note link:eth1 green;2 note link:eth1 green;");
-    until(10 * S_US);
+    advance_to(10 * S_US);
     expect_trace("");
     feed_at(11, "link:carrier name=eth1 up=0");
     feed_at(11.2, "link:carrier name=eth1 up=0");
-    until(20 * S_US);
+    advance_to(20 * S_US);
     expect_trace("11 note link:eth1 green;12 move-pair link:eth1 yellow;");
-    /* as long as it is down, it is yellow */
-    until(100 * HOUR_US);
+    /* The health stays yellow while the link is down. */
+    advance_to(100 * HOUR_US);
     expect_trace("");
     feed_at(360001, "link:carrier name=eth1 up=1");
     expect_trace("360001 note link:eth1 yellow;");
-    until(102 * HOUR_US);
+    advance_to(102 * HOUR_US);
     expect_trace("363601 note link:eth1 green;");
 }
 
-/* What is held back is done when it is time, if it is still so. */
-static void held_back(void **state)
+/* A rate-limited move happens later, if its cause persists. */
+static void test_postponed_move(void **state)
 {
     (void)state;
     feed_at(1, "link:carrier name=eth1 up=0");
@@ -279,29 +285,28 @@ static void held_back(void **state)
     feed_at(1, "link:carrier name=eth3 up=0");
     feed_at(1, "link:carrier name=eth4 up=0");
     trace[0] = '\0';
-    until(3 * S_US);
+    advance_to(3 * S_US);
     expect_trace("2 move-pair link:eth1 yellow;2 move-pair link:eth2 yellow;"
                  "2 degrade link:eth3 yellow;2 degrade link:eth4 yellow;");
     feed_at(100, "link:carrier name=eth4 up=1");
     trace[0] = '\0';
-    until(HOUR_US + 10 * S_US);
+    advance_to(HOUR_US + 10 * S_US);
     expect_trace("3602 move-pair link:eth3 yellow;");
     assert_int_equal(policy.postponed_moves, 2);
-    /* A takeover is not put off. */
+    /* A takeover is never postponed. */
     feed_at(3700, AO);
     feed_at(3800, AR);
     expect_trace("3700 note link:eth4 yellow;3700 move-node node red;"
                  "3800 takeover node red;");
     feed_at(3900, "link:carrier name=eth9 up=0");
     trace[0] = '\0';
-    until(3902 * S_US);
-    expect_trace(
-        "3901 note link:eth9 red;"); /* the node is already being evacuated */
+    advance_to(3902 * S_US);
+    /* The node is already being evacuated. */
+    expect_trace("3901 note link:eth9 red;");
 }
 
-/* Disks that fail, and links that are lost, whoever uses them: the node is
- * left all the same, for memory that fails. */
-static void pairs_apart(void **state)
+/* Moves of single pairs do not use up the rate limit for node evacuations. */
+static void test_pair_move_limit(void **state)
 {
     (void)state;
     for (int i = 0; i < 3; i++) {
@@ -316,17 +321,17 @@ static void pairs_apart(void **state)
     expect_trace("100 move-node node red;");
 }
 
-/* The other way round; and of moves of the node there are not too many. */
-static void nodes_apart(void **state)
+/* Node evacuations are rate-limited too, but do not delay moves of pairs. */
+static void test_node_move_limit(void **state)
 {
     (void)state;
     assert_int_equal(configure("node_moves", "1 / 30d"), 0);
     kmr_policy_set_limits(&policy, &limits);
     feed_at(1, AO);
-    until(24 * HOUR_US);
+    advance_to(24 * HOUR_US);
     expect_trace("1 move-node node red;64801 note node green;");
     feed_at(90000, "link:carrier name=eth1 up=0");
-    until(90010 * S_US);
+    advance_to(90010 * S_US);
     expect_trace(
         "90000 note link:eth1 green;90001 move-pair link:eth1 yellow;");
     feed_at(90020, AO);
@@ -336,17 +341,17 @@ static void nodes_apart(void **state)
     expect_trace("90030 takeover node red;");
 }
 
-static void lost(void **state)
+static void test_lost_records(void **state)
 {
     (void)state;
     feed_at(5, "trace:lost records=17");
     feed_at(6, "trace:lost records=3");
     expect_trace("5 degrade node yellow;");
-    until(2 * HOUR_US);
+    advance_to(2 * HOUR_US);
     expect_trace("3606 note node green;");
 }
 
-static void nonsense(void **state)
+static void test_unknown_records(void **state)
 {
     (void)state;
     for (int i = 0; i < 1000; i++) {
@@ -358,8 +363,8 @@ static void nonsense(void **state)
     assert_int_equal(policy.seen[KMR_HW_UNKNOWN], 1000);
 }
 
-/* More sources than there is room for: the worst stay, no note is a flood. */
-static void many(void **state)
+/* A full source table keeps the worst sources, and notes are rate-limited. */
+static void test_source_eviction(void **state)
 {
     char line[256];
 
@@ -379,9 +384,9 @@ static void many(void **state)
     assert_int_equal(kmr_policy_health(&policy), KMR_COLOR_RED);
     trace[0] = '\0';
     feed_at(8, CE);
-    expect_trace(""); /* still known as red */
-    /* all of them red: the node does not get better by forgetting one */
-    fresh(NULL);
+    expect_trace(""); /* The red DIMM was not evicted. */
+    /* If all sources are red, an eviction does not improve the health. */
+    set_up(NULL);
     for (int i = 0; i < 1000; i++) {
         snprintf(line, sizeof(line),
                  "ras:mc_event error_type=0 error_count=50 label=D%d", i);
@@ -391,7 +396,7 @@ static void many(void **state)
     assert_int_equal(moves, 1);
 }
 
-static void other_limits(void **state)
+static void test_threshold_reload(void **state)
 {
     (void)state;
     for (int i = 1; i <= 5; i++) {
@@ -405,7 +410,7 @@ static void other_limits(void **state)
 }
 
 /* Records of several CPUs come out of order; time does not go back. */
-static void out_of_order(void **state)
+static void test_out_of_order(void **state)
 {
     (void)state;
     feed_at(100, CE);
@@ -416,7 +421,7 @@ static void out_of_order(void **state)
     assert_int_equal(kmr_policy_health(&policy), KMR_COLOR_RED);
 }
 
-static void limit_texts(void **state)
+static void test_threshold_syntax(void **state)
 {
     static const struct {
         const char *key, *value;
@@ -468,21 +473,21 @@ static void limit_texts(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup(dimm, fresh),
-        cmocka_unit_test_setup(counted_at_once, fresh),
-        cmocka_unit_test_setup(broadcast, fresh),
-        cmocka_unit_test_setup(page_and_channel, fresh),
-        cmocka_unit_test_setup(disks, fresh),
-        cmocka_unit_test_setup(links, fresh),
-        cmocka_unit_test_setup(held_back, fresh),
-        cmocka_unit_test_setup(pairs_apart, fresh),
-        cmocka_unit_test_setup(nodes_apart, fresh),
-        cmocka_unit_test_setup(lost, fresh),
-        cmocka_unit_test_setup(nonsense, fresh),
-        cmocka_unit_test_setup(many, fresh),
-        cmocka_unit_test_setup(other_limits, fresh),
-        cmocka_unit_test_setup(out_of_order, fresh),
-        cmocka_unit_test_setup(limit_texts, fresh),
+        cmocka_unit_test_setup(test_dimm_threshold, set_up),
+        cmocka_unit_test_setup(test_batched_errors, set_up),
+        cmocka_unit_test_setup(test_broadcast_counts_once, set_up),
+        cmocka_unit_test_setup(test_page_and_channel, set_up),
+        cmocka_unit_test_setup(test_disk_errors, set_up),
+        cmocka_unit_test_setup(test_link_loss, set_up),
+        cmocka_unit_test_setup(test_postponed_move, set_up),
+        cmocka_unit_test_setup(test_pair_move_limit, set_up),
+        cmocka_unit_test_setup(test_node_move_limit, set_up),
+        cmocka_unit_test_setup(test_lost_records, set_up),
+        cmocka_unit_test_setup(test_unknown_records, set_up),
+        cmocka_unit_test_setup(test_source_eviction, set_up),
+        cmocka_unit_test_setup(test_threshold_reload, set_up),
+        cmocka_unit_test_setup(test_out_of_order, set_up),
+        cmocka_unit_test_setup(test_threshold_syntax, set_up),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

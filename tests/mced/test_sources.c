@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * EDAC's counters in a folder; kemarid as a server of the real kind, asked
- * over the connection that stays. unit/test_adapters.py runs it in new
- * namespaces, so that it does not reach a kemarid of this machine.
+ * Tests kemari-mced's polling of EDAC counters in a fake sysfs, and its reports
+ * to an IPC server that stands in for kemarid. unit/test_adapters.py runs this
+ * program in new namespaces, so that it cannot reach a real kemarid.
  */
 #include "tests/unit/loop_help.h"
 
@@ -18,7 +18,7 @@
 #include "mce-monitor/report.h"
 #include "mce-monitor/source_edac.h"
 
-#define PATIENCE_MS 20000
+#define TIMEOUT_MS 20000
 
 /* ---- EDAC ---- */
 
@@ -32,7 +32,7 @@ static void on_edac(const struct kmr_hw_record *record, void *user)
     edac[edac_count++] = *record;
 }
 
-static void put(const char *root, const char *file, const char *text)
+static void write_file(const char *root, const char *file, const char *text)
 {
     char path[512];
     FILE *out;
@@ -44,7 +44,7 @@ static void put(const char *root, const char *file, const char *text)
     assert_int_equal(fclose(out), 0);
 }
 
-static void counters(void **state)
+static void test_edac_counters(void **state)
 {
     char root[] = "/tmp/kemari-test-edac.XXXXXX", path[128];
     struct kmr_edac *source;
@@ -56,13 +56,14 @@ static void counters(void **state)
     assert_int_equal(mkdir(path, 0700), 0);
     snprintf(path, sizeof(path), "%s/mc1/dimm3", root);
     assert_int_equal(mkdir(path, 0700), 0);
-    put(root, "mc1/dimm3/dimm_label", "CPU 1 DIMM B\n");
-    put(root, "mc1/dimm3/dimm_ce_count", "100\n");
-    put(root, "mc1/dimm3/dimm_ue_count", "0\n");
+    write_file(root, "mc1/dimm3/dimm_label", "CPU 1 DIMM B\n");
+    write_file(root, "mc1/dimm3/dimm_ce_count", "100\n");
+    write_file(root, "mc1/dimm3/dimm_ue_count", "0\n");
     assert_int_equal(kmr_edac_start(root, on_edac, NULL, &source), 0);
     assert_int_equal(kmr_edac_poll(source), 1);
-    assert_int_equal(edac_count, 0); /* what was before us */
-    put(root, "mc1/dimm3/dimm_ce_count", "107\n");
+    /* Errors before the start are ignored. */
+    assert_int_equal(edac_count, 0);
+    write_file(root, "mc1/dimm3/dimm_ce_count", "107\n");
     kmr_edac_poll(source);
     assert_int_equal(edac_count, 1);
     assert_string_equal(edac[0].text, "CPU_1_DIMM_B");
@@ -70,24 +71,25 @@ static void counters(void **state)
     assert_int_equal(edac[0].number[KMR_HW_ERROR_TYPE_AT], 0);
     assert_int_equal(edac[0].number[KMR_HW_MC_INDEX_AT], 1);
     assert_int_equal(edac[0].number[KMR_HW_TOP_LAYER_AT], 3);
-    put(root, "mc1/dimm3/dimm_ue_count", "1\n");
-    put(root, "mc1/dimm3/dimm_ce_count", "2\n"); /* reset by somebody */
+    write_file(root, "mc1/dimm3/dimm_ue_count", "1\n");
+    write_file(root, "mc1/dimm3/dimm_ce_count",
+               "2\n"); /* The counter was reset. */
     kmr_edac_poll(source);
     assert_int_equal(edac_count, 3);
     assert_int_equal(edac[1].number[KMR_HW_ERROR_COUNT_AT], 2);
     assert_int_equal(edac[2].number[KMR_HW_ERROR_TYPE_AT], 1);
-    /* and set to 0: no error of either kind */
-    put(root, "mc1/dimm3/dimm_ce_count", "0\n");
-    put(root, "mc1/dimm3/dimm_ue_count", "0\n");
+    /* A reset to 0 is not an error. */
+    write_file(root, "mc1/dimm3/dimm_ce_count", "0\n");
+    write_file(root, "mc1/dimm3/dimm_ue_count", "0\n");
     kmr_edac_poll(source);
     assert_int_equal(edac_count, 3);
-    put(root, "mc1/dimm3/dimm_ce_count", "1\n");
-    put(root, "mc1/dimm3/dimm_ue_count", "2\n");
+    write_file(root, "mc1/dimm3/dimm_ce_count", "1\n");
+    write_file(root, "mc1/dimm3/dimm_ue_count", "2\n");
     kmr_edac_poll(source);
     assert_int_equal(edac_count, 5);
     assert_int_equal(edac[3].number[KMR_HW_ERROR_COUNT_AT], 1);
     assert_int_equal(edac[4].number[KMR_HW_ERROR_COUNT_AT], 2);
-    put(root, "mc1/dimm3/dimm_ce_count", "");
+    write_file(root, "mc1/dimm3/dimm_ce_count", "");
     kmr_edac_poll(source);
     assert_int_equal(edac_count, 5);
     kmr_edac_stop(source);
@@ -98,10 +100,10 @@ static void counters(void **state)
 /* ---- kemarid ---- */
 
 static struct kmr_ipc *server;
-static char heard[65536]; /* words, with a space between, a line each */
+static char received[65536]; /* one line of arguments per request */
 static unsigned hellos, reports;
 static bool silent;
-static int answer_code;
+static int reply_code;
 
 static void on_request(struct kmr_ipc_client *client, int argc,
                        const char *const *argv, void *user)
@@ -111,12 +113,12 @@ static void on_request(struct kmr_ipc_client *client, int argc,
     hellos += strcmp(argv[1], "hello") == 0;
     reports += strcmp(argv[1], "report") == 0;
     for (int i = 1; i < argc; i++) {
-        assert_true(strlen(heard) + strlen(argv[i]) + 2 < sizeof(heard));
-        strcat(heard, argv[i]);
-        strcat(heard, i + 1 < argc ? " " : "\n");
+        assert_true(strlen(received) + strlen(argv[i]) + 2 < sizeof(received));
+        strcat(received, argv[i]);
+        strcat(received, i + 1 < argc ? " " : "\n");
     }
     if (!silent) {
-        kmr_ipc_reply(client, answer_code, "", answer_code ? "no" : "");
+        kmr_ipc_reply(client, reply_code, "", reply_code ? "no" : "");
     }
 }
 
@@ -145,9 +147,9 @@ static bool got_reports(void *arg)
     return reports >= *(unsigned *)arg;
 }
 
-static void say(enum kmr_verdict word, const char *reason)
+static void send_verdict(enum kmr_verdict action, const char *reason)
 {
-    struct kmr_hw_verdict verdict = { .action = word,
+    struct kmr_hw_verdict verdict = { .action = action,
                                       .health = KMR_COLOR_RED,
                                       .record_us = 12345,
                                       .scope = "block:8:16" };
@@ -158,47 +160,47 @@ static void say(enum kmr_verdict word, const char *reason)
 
 static void start_server(void)
 {
-    heard[0] = '\0';
+    received[0] = '\0';
     hellos = reports = 0;
     assert_int_equal(kmr_ipc_start(on_request, NULL, &server), 0);
 }
 
-static void has(const char *line)
+static void assert_received(const char *line)
 {
-    if (!strstr(heard, line)) {
-        fail_msg("'%s' is not in\n%s", line, heard);
+    if (!strstr(received, line)) {
+        fail_msg("'%s' is not in\n%s", line, received);
     }
 }
 
-static unsigned agains;
+static unsigned reconnects;
 
-static void on_again(void *user)
+static void on_reconnect(void *user)
 {
     (void)user;
-    agains++;
+    reconnects++;
 }
 
-static void told(void **state)
+static void test_reports_are_delivered(void **state)
 {
     (void)state;
     start_server();
-    report = kmr_report_start(on_sources, on_again, NULL);
-    assert_true(run_until(connected, NULL, PATIENCE_MS));
-    say(KMR_VERDICT_MOVE_PAIR, "the disk \"is\" dying");
-    assert_true(run_until(all_answered, NULL, PATIENCE_MS));
-    assert_string_equal(heard,
+    report = kmr_report_start(on_sources, on_reconnect, NULL);
+    assert_true(run_until(connected, NULL, TIMEOUT_MS));
+    send_verdict(KMR_VERDICT_MOVE_PAIR, "the disk \"is\" dying");
+    assert_true(run_until(all_answered, NULL, TIMEOUT_MS));
+    assert_string_equal(received,
                         "hello sources={\"health\": \"green\"}\n"
                         "report move-pair scope=block:8:16 health=red "
                         "record-us=12345 id=1 reason=the disk \"is\" dying\n");
-    /* more than may be under way at once, in their order, each once */
-    heard[0] = '\0';
+    /* Reports beyond the in-flight limit arrive in order, and only once. */
+    received[0] = '\0';
     for (int i = 0; i < 40; i++) {
-        say(KMR_VERDICT_DEGRADE, "many");
+        send_verdict(KMR_VERDICT_DEGRADE, "many");
     }
     kmr_report_hello(report);
-    assert_true(run_until(all_answered, NULL, PATIENCE_MS));
+    assert_true(run_until(all_answered, NULL, TIMEOUT_MS));
     assert_int_equal(reports, 41);
-    for (const char *at = heard, *next; (next = strchr(at, '\n'));
+    for (const char *at = received, *next; (next = strchr(at, '\n'));
          at = next + 1) {
         static unsigned id = 2;
         char want[32];
@@ -208,49 +210,51 @@ static void told(void **state)
             assert_memory_equal(strstr(at, " id="), want, strlen(want));
         }
     }
-    /* refused: not said again */
-    answer_code = 1;
-    say(KMR_VERDICT_NOTE, "refused");
-    assert_true(run_until(all_answered, NULL, PATIENCE_MS));
-    answer_code = 0;
+    /* A refused report is not retried. */
+    reply_code = 1;
+    send_verdict(KMR_VERDICT_NOTE, "refused");
+    assert_true(run_until(all_answered, NULL, TIMEOUT_MS));
+    reply_code = 0;
     kmr_report_stop(report);
     kmr_ipc_stop(server);
 }
 
-/* kemarid comes later, goes in the middle, and comes back. */
-static void waits(void **state)
+/* kemarid starts late, exits during a request, and restarts. */
+static void test_reports_survive_restart(void **state)
 {
     unsigned wanted = 1;
 
     (void)state;
-    agains = 0;
-    report = kmr_report_start(on_sources, on_again, NULL);
-    say(KMR_VERDICT_MOVE_NODE, "the one that counts");
+    reconnects = 0;
+    report = kmr_report_start(on_sources, on_reconnect, NULL);
+    send_verdict(KMR_VERDICT_MOVE_NODE, "the one that counts");
     for (int i = 0; i < 200; i++) {
-        say(KMR_VERDICT_NOTE, "noise");
+        send_verdict(KMR_VERDICT_NOTE, "noise");
     }
     assert_int_equal(kmr_report_waiting(report), KMR_REPORT_QUEUE);
     run_for(50);
     start_server();
-    assert_true(run_until(all_answered, NULL, PATIENCE_MS));
-    assert_int_equal(strncmp(heard, "hello ", 6), 0);
-    has("report move-node scope=block:8:16 health=red record-us=12345 id=1 "
+    assert_true(run_until(all_answered, NULL, TIMEOUT_MS));
+    assert_int_equal(strncmp(received, "hello ", 6), 0);
+    assert_received(
+        "report move-node scope=block:8:16 health=red record-us=12345 id=1 "
         "reason=the one that counts\n");
     assert_int_equal(reports, KMR_REPORT_QUEUE);
-    /* heard, but it ends before it answers: said again to the next one */
+    /* An unacknowledged report is sent again to the next kemarid. */
     silent = true;
     reports = 0;
-    say(KMR_VERDICT_TAKEOVER, "twice");
-    assert_true(run_until(got_reports, &wanted, PATIENCE_MS));
+    send_verdict(KMR_VERDICT_TAKEOVER, "twice");
+    assert_true(run_until(got_reports, &wanted, TIMEOUT_MS));
     kmr_ipc_stop(server);
     silent = false;
     run_for(50);
     assert_int_equal(kmr_report_waiting(report), 1);
     start_server();
-    assert_true(run_until(all_answered, NULL, PATIENCE_MS));
+    assert_true(run_until(all_answered, NULL, TIMEOUT_MS));
     assert_int_equal(hellos, 1);
-    assert_int_equal(agains, 2);
-    has("report takeover scope=block:8:16 health=red record-us=12345 id=202 "
+    assert_int_equal(reconnects, 2);
+    assert_received(
+        "report takeover scope=block:8:16 health=red record-us=12345 id=202 "
         "reason=twice\n");
     kmr_report_stop(report);
     kmr_ipc_stop(server);
@@ -259,9 +263,9 @@ static void waits(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(counters),
-        cmocka_unit_test(told),
-        cmocka_unit_test(waits),
+        cmocka_unit_test(test_edac_counters),
+        cmocka_unit_test(test_reports_are_delivered),
+        cmocka_unit_test(test_reports_survive_restart),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * From pages to records: what real kernels wrote, read as libtraceevent's own
- * kbuffer reads it; and the same pages broken in every way that comes to mind.
+ * Tests kemari-mced's parser for ftrace ring buffer pages. Pages from a real
+ * kernel must parse as they do with libtraceevent's kbuffer. Truncated and
+ * corrupt pages must be handled safely.
  */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -53,7 +54,9 @@ static void put(size_t at, uint64_t number, size_t size)
     memcpy(page + at, &number, size);
 }
 
-/* Each record, its size and time: as kbuffer has them. */
+/*
+ * Asserts that kbuffer finds the same records in `page`. Returns their count.
+ */
 static unsigned compare(void)
 {
     struct kbuffer *kbuf =
@@ -83,7 +86,7 @@ static unsigned compare(void)
     return count;
 }
 
-static void as_kbuffer(void **state)
+static void test_matches_kbuffer(void **state)
 {
     unsigned count = 0;
 
@@ -95,8 +98,8 @@ static void as_kbuffer(void **state)
     assert_int_equal(count, 17);
 }
 
-/* Entries that no recording has: discarded records, time stamps. */
-static void made_up(void **state)
+/* Covers entry types that the recordings lack, such as discarded records. */
+static void test_synthetic_entries(void **state)
 {
     struct kmr_ring_page ours;
     const uint8_t *record;
@@ -109,25 +112,26 @@ static void made_up(void **state)
     put(0, UINT64_C(5000000000), 8);
     put(at, 2 | 100 << 5, 4); /* 8 bytes, 100 ns later */
     at += 12;
-    put(at, 30 | UINT64_C(7) << 5, 4); /* 7 + 3 << 27 ns pass */
+    put(at, 30 | UINT64_C(7) << 5, 4); /* time extension: 7 + (3 << 27) ns */
     put(at + 4, 3, 4);
     at += 8;
-    put(at, 0 | 50 << 5, 4); /* of any length: 16 bytes and its own 4 */
+    put(at, 0 | 50 << 5, 4); /* explicit length: 4 + 16 bytes */
     put(at + 4, 20, 4);
     at += 4 + 20;
-    put(at, 29 | 1 << 5, 4); /* thrown away: 12 bytes */
+    put(at, 29 | 1 << 5, 4); /* discarded record: 12 bytes */
     put(at + 4, 12, 4);
     at += 16;
     put(at, 1 | 9 << 5, 4);
     at += 8;
-    put(at, 31 | UINT64_C(11) << 5, 4); /* 11 + 60 << 27 ns, whatever was */
+    /* absolute time: 11 + (60 << 27) ns */
+    put(at, 31 | UINT64_C(11) << 5, 4);
     put(at + 4, 60, 4);
     at += 8;
     put(at, 1 | 1 << 5, 4);
     at += 8;
     put(8, at - 16, 8);
     assert_int_equal(compare(), 4);
-    /* Nothing up to the end: kbuffer finds records in that. */
+    /* kbuffer finds records in trailing padding, so it is not compared here. */
     put(at, 29, 4);
     put(8, at - 16 + 40, 8);
     assert_true(kmr_ring_page_open(&ours, &layout, page, PAGE));
@@ -151,66 +155,67 @@ static void on_line(const struct kmr_hw_record *record, void *user)
     strcat(lines, "\n");
 }
 
-static struct kmr_trace_parser *open_pages(const char *folder)
+static struct kmr_trace_parser *open_parser(const char *dir)
 {
-    struct kmr_trace_parser *pages;
+    struct kmr_trace_parser *parser;
     char events[512];
 
-    snprintf(events, sizeof(events), "%s/events", folder);
-    assert_int_equal(kmr_trace_parser_new(events, &pages), 0);
+    snprintf(events, sizeof(events), "%s/events", dir);
+    assert_int_equal(kmr_trace_parser_new(events, &parser), 0);
     lines[0] = '\0';
-    return pages;
+    return parser;
 }
 
-static void has_line(const char *line)
+static void assert_line(const char *line)
 {
     if (!strstr(lines, line)) {
         fail_msg("'%s' is not in\n%s", line, lines);
     }
 }
 
-/* Fields as they are in the bytes of a real kernel 6.1. */
-static void fields(void **state)
+/* Checks the field values in pages that Linux 6.1 has written. */
+static void test_linux_6_1(void **state)
 {
-    struct kmr_trace_parser *pages = open_pages(RECORDED);
+    struct kmr_trace_parser *parser = open_parser(RECORDED);
 
     (void)state;
-    assert_null(kmr_trace_parser_error(pages, KMR_HW_MCE));
+    assert_null(kmr_trace_parser_error(parser, KMR_HW_MCE));
     for (size_t i = 0; i < 2; i++) {
         load(recordings[i]);
-        kmr_trace_parser_read(pages, page, PAGE, on_line, NULL);
+        kmr_trace_parser_read(parser, page, PAGE, on_line, NULL);
     }
-    has_line("44.714338 ras:mc_event error_type=0x0 error_count=0x3 "
-             "mc_index=0x0 top_layer=0x0 middle_layer=0x1 "
-             "lower_layer=0xffffffffffffffff address=0x1234040 grain_bits=0x3 "
-             "syndrome=0x5a label=FAKE_DIMM_1\n");
-    has_line("46.010285 ras:memory_failure_event pfn=0xf0ae type=0xd "
-             "result=0x3\n");
-    has_line("block:block_rq_error dev=0x800000 sector=0x60 nr_sector=0x8 "
-             "error=0xffffffffffffffc3 rwbs=RS\n");
-    has_line("block:block_bio_complete dev=0xfd00000 sector=0x0 "
-             "nr_sector=0x20 error=0xfffffffffffffffb rwbs=RA\n");
-    has_line("57.640551 ras:aer_event status=0x1000 severity=0x0 "
-             "tlp_header_valid=0x1 dev_name=0000:03:00.0\n");
-    has_line("58.199235 mce:mce_record mcgcap=0x100010a mcgstatus=0x5 "
-             "status=0xbd00000000000174 addr=0x3f000000 misc=0x8c ");
-    assert_int_equal(kmr_trace_parser_stats(pages)->records, 10);
-    assert_int_equal(kmr_trace_parser_stats(pages)->broken, 0);
-    kmr_trace_parser_free(pages);
+    assert_line(
+        "44.714338 ras:mc_event error_type=0x0 error_count=0x3 "
+        "mc_index=0x0 top_layer=0x0 middle_layer=0x1 "
+        "lower_layer=0xffffffffffffffff address=0x1234040 grain_bits=0x3 "
+        "syndrome=0x5a label=FAKE_DIMM_1\n");
+    assert_line("46.010285 ras:memory_failure_event pfn=0xf0ae type=0xd "
+                "result=0x3\n");
+    assert_line("block:block_rq_error dev=0x800000 sector=0x60 nr_sector=0x8 "
+                "error=0xffffffffffffffc3 rwbs=RS\n");
+    assert_line("block:block_bio_complete dev=0xfd00000 sector=0x0 "
+                "nr_sector=0x20 error=0xfffffffffffffffb rwbs=RA\n");
+    assert_line("57.640551 ras:aer_event status=0x1000 severity=0x0 "
+                "tlp_header_valid=0x1 dev_name=0000:03:00.0\n");
+    assert_line("58.199235 mce:mce_record mcgcap=0x100010a mcgstatus=0x5 "
+                "status=0xbd00000000000174 addr=0x3f000000 misc=0x8c ");
+    assert_int_equal(kmr_trace_parser_stats(parser)->records, 10);
+    assert_int_equal(kmr_trace_parser_stats(parser)->broken, 0);
+    kmr_trace_parser_free(parser);
 }
 
-/* The layouts of 6.12: fields have moved, ids are others, ppin is new. */
-static void newer(void **state)
+/* Linux 6.12 has other offsets and event IDs, and the new field ppin. */
+static void test_linux_6_12(void **state)
 {
-    struct kmr_trace_parser *pages = open_pages(NEWER);
+    struct kmr_trace_parser *parser = open_parser(NEWER);
     unsigned at, size;
     bool dynamic;
 
     (void)state;
     assert_non_null(
-        kmr_trace_parser_error(pages, KMR_HW_BIO)); /* no format file */
-    assert_null(kmr_trace_parser_error(pages, KMR_HW_RQ));
-    assert_true(kmr_trace_parser_locate(pages, KMR_HW_MCE, "cpu", &at, &size,
+        kmr_trace_parser_error(parser, KMR_HW_BIO)); /* no format file */
+    assert_null(kmr_trace_parser_error(parser, KMR_HW_RQ));
+    assert_true(kmr_trace_parser_locate(parser, KMR_HW_MCE, "cpu", &at, &size,
                                         &dynamic));
     assert_int_equal(at, 96);
     memset(page, 0, sizeof(page));
@@ -224,14 +229,14 @@ static void newer(void **state)
     put(24 + 113, 7, 1);                 /* bank */
     put(24 + 116, 0xabcd, 4);            /* microcode */
     put(8, 8 + 120, 8);
-    kmr_trace_parser_read(pages, page, PAGE, on_line, NULL);
-    has_line("7.000000 mce:mce_record ");
-    has_line("status=0xbd000000000000c0");
-    has_line("ppin=0x1122334455667788");
-    has_line(" cpu=0x5 ");
-    has_line(" bank=0x7 ");
-    has_line("microcode=0xabcd");
-    kmr_trace_parser_free(pages);
+    kmr_trace_parser_read(parser, page, PAGE, on_line, NULL);
+    assert_line("7.000000 mce:mce_record ");
+    assert_line("status=0xbd000000000000c0");
+    assert_line("ppin=0x1122334455667788");
+    assert_line(" cpu=0x5 ");
+    assert_line(" bank=0x7 ");
+    assert_line("microcode=0xabcd");
+    kmr_trace_parser_free(parser);
 }
 
 static void on_decode(const struct kmr_hw_record *record, void *user)
@@ -246,48 +251,48 @@ static void on_decode(const struct kmr_hw_record *record, void *user)
     *unknown += finding.class == KMR_HW_UNKNOWN;
 }
 
-static void cut_off(void **state)
+static void test_truncation(void **state)
 {
-    struct kmr_trace_parser *pages = open_pages(RECORDED);
+    struct kmr_trace_parser *parser = open_parser(RECORDED);
     uint64_t unknown = 0;
 
     (void)state;
-    /* a record that is shorter than its layout: the mce_record of 120 bytes
-     * has 60, what is behind says so of the others */
+    /* This mce_record has only 60 of its 120 bytes. */
     memset(page, 0, sizeof(page));
     put(16, 15, 4);
     put(20, 113, 2);
     put(8, 64, 8);
-    kmr_trace_parser_read(pages, page, PAGE, on_line, NULL);
+    kmr_trace_parser_read(parser, page, PAGE, on_line, NULL);
     assert_int_equal(strncmp(lines, "broken ", 7), 0);
-    assert_int_equal(kmr_trace_parser_stats(pages)->broken, 1);
-    kmr_trace_parser_read(pages, page, PAGE, on_decode, &unknown);
+    assert_int_equal(kmr_trace_parser_stats(parser)->broken, 1);
+    kmr_trace_parser_read(parser, page, PAGE, on_decode, &unknown);
     assert_int_equal(unknown, 1);
-    /* a text that points out of its record */
+    /* This string's offset points outside its record. */
     lines[0] = '\0';
     memset(page, 0, sizeof(page));
     put(16, 15, 4);
     put(20, 1227, 2); /* mc_event */
     put(20 + 16, 0xffffffff, 4);
     put(8, 64, 8);
-    kmr_trace_parser_read(pages, page, PAGE, on_line, NULL);
+    kmr_trace_parser_read(parser, page, PAGE, on_line, NULL);
     assert_int_equal(strncmp(lines, "broken ", 7), 0);
-    /* a page cut off at each byte */
+    /* Truncate a page at each possible length. */
     for (size_t size = 0; size < PAGE; size++) {
-        uint8_t *copy = malloc(size + 1); /* the sanitizer sees its end */
+        /* A sanitizer detects overreads. */
+        uint8_t *copy = malloc(size + 1);
 
         load(recordings[0]);
         memcpy(copy, page, size);
-        kmr_trace_parser_read(pages, copy, size, on_decode, &unknown);
+        kmr_trace_parser_read(parser, copy, size, on_decode, &unknown);
         free(copy);
     }
-    kmr_trace_parser_free(pages);
+    kmr_trace_parser_free(parser);
 }
 
-/* Bits turned over, thousands of times. */
-static void damaged(void **state)
+/* Flips random bits in the recorded pages. */
+static void test_bit_flips(void **state)
 {
-    struct kmr_trace_parser *pages = open_pages(RECORDED);
+    struct kmr_trace_parser *parser = open_parser(RECORDED);
     uint64_t x = 88172645463325252u, unknown = 0;
 
     (void)state;
@@ -304,32 +309,32 @@ static void damaged(void **state)
             x ^= x << 17;
             copy[x % 600] ^= (uint8_t)(1u << (x >> 32) % 8);
         }
-        kmr_trace_parser_read(pages, copy, PAGE, on_decode, &unknown);
+        kmr_trace_parser_read(parser, copy, PAGE, on_decode, &unknown);
         free(copy);
     }
     assert_true(unknown > 0);
-    assert_true(kmr_trace_parser_stats(pages)->broken > 0);
-    assert_true(kmr_trace_parser_stats(pages)->foreign > 0);
-    kmr_trace_parser_free(pages);
+    assert_true(kmr_trace_parser_stats(parser)->broken > 0);
+    assert_true(kmr_trace_parser_stats(parser)->foreign > 0);
+    kmr_trace_parser_free(parser);
 }
 
-static void lost(void **state)
+static void test_lost_records(void **state)
 {
-    struct kmr_trace_parser *pages = open_pages(RECORDED);
+    struct kmr_trace_parser *parser = open_parser(RECORDED);
 
     (void)state;
     load(recordings[0]);
-    page[8 + 3] |= 0x80; /* missed, and nobody says how many */
-    kmr_trace_parser_read(pages, page, PAGE, on_line, NULL);
-    has_line("trace:lost records=0x1\n");
+    page[8 + 3] |= 0x80; /* An unknown number of records was lost. */
+    kmr_trace_parser_read(parser, page, PAGE, on_line, NULL);
+    assert_line("trace:lost records=0x1\n");
     lines[0] = '\0';
     load(recordings[0]);
-    page[8 + 3] |= 0xc0; /* their number is behind the data */
+    page[8 + 3] |= 0xc0; /* The number of lost records follows the data. */
     put(16 + 0xd8, 1234, 8);
-    kmr_trace_parser_read(pages, page, PAGE, on_line, NULL);
-    has_line("trace:lost records=0x4d2\n");
-    assert_int_equal(kmr_trace_parser_stats(pages)->lost, 1235);
-    kmr_trace_parser_free(pages);
+    kmr_trace_parser_read(parser, page, PAGE, on_line, NULL);
+    assert_line("trace:lost records=0x4d2\n");
+    assert_int_equal(kmr_trace_parser_stats(parser)->lost, 1235);
+    kmr_trace_parser_free(parser);
 }
 
 static void write_file(const char *path, const char *text)
@@ -341,8 +346,8 @@ static void write_file(const char *path, const char *text)
     assert_int_equal(fclose(file), 0);
 }
 
-/* Formats that make no sense: a source that says so, nothing worse. */
-static void formats(void **state)
+/* An invalid format file only disables its event, with an error message. */
+static void test_invalid_formats(void **state)
 {
     static const char *const texts[] = {
         "\n",
@@ -355,47 +360,51 @@ static void formats(void **state)
         "ID: 99999999999999\n",
         "\xff\xfe garbage { ; } field:",
     };
-    char folder[] = "/tmp/kemari-test-formats.XXXXXX", path[256], work[256];
-    struct kmr_trace_parser *pages;
+    char dir[] = "/tmp/kemari-test-formats.XXXXXX", path[256], command[256];
+    struct kmr_trace_parser *parser;
 
     (void)state;
-    assert_non_null(mkdtemp(folder));
-    snprintf(work, sizeof(work), "mkdir -p %s/mce/mce_record", folder);
-    assert_int_equal(system(work), 0);
-    assert_int_not_equal(kmr_trace_parser_new(folder, &pages),
-                         0); /* no header */
-    snprintf(path, sizeof(path), "%s/header_page", folder);
+    assert_non_null(mkdtemp(dir));
+    snprintf(command, sizeof(command), "mkdir -p %s/mce/mce_record", dir);
+    assert_int_equal(system(command), 0);
+    /* The file header_page is missing. */
+    assert_int_not_equal(kmr_trace_parser_new(dir, &parser), 0);
+    snprintf(path, sizeof(path), "%s/header_page", dir);
     write_file(path, "\tfield: u64 timestamp;\toffset:0;\tsize:8;\n");
-    assert_int_not_equal(kmr_trace_parser_new(folder, &pages), 0);
+    assert_int_not_equal(kmr_trace_parser_new(dir, &parser), 0);
     write_file(path, "\tfield: local_t commit;\toffset:8;\tsize:8;\n"
                      "\tfield: char data;\toffset:16;\tsize:99999999;\n");
-    assert_int_not_equal(kmr_trace_parser_new(folder, &pages), 0);
+    assert_int_not_equal(kmr_trace_parser_new(dir, &parser), 0);
     write_file(path, "\tfield: local_t commit;\toffset:8;\tsize:8;\n"
                      "\tfield: char data;\toffset:16;\tsize:4080;\n");
-    assert_int_equal(kmr_trace_parser_new(folder, &pages), 0);
-    assert_string_equal(kmr_trace_parser_error(pages, KMR_HW_MCE),
+    assert_int_equal(kmr_trace_parser_new(dir, &parser), 0);
+    assert_string_equal(kmr_trace_parser_error(parser, KMR_HW_MCE),
                         "not in this kernel");
-    kmr_trace_parser_free(pages);
-    snprintf(path, sizeof(path), "%s/mce/mce_record/format", folder);
+    kmr_trace_parser_free(parser);
+    snprintf(path, sizeof(path), "%s/mce/mce_record/format", dir);
     for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
         write_file(path, texts[i]);
-        assert_int_equal(kmr_trace_parser_new(folder, &pages), 0);
-        assert_non_null(kmr_trace_parser_error(pages, KMR_HW_MCE));
+        assert_int_equal(kmr_trace_parser_new(dir, &parser), 0);
+        assert_non_null(kmr_trace_parser_error(parser, KMR_HW_MCE));
         load(recordings[0]);
-        kmr_trace_parser_read(pages, page, PAGE, on_line, NULL);
-        kmr_trace_parser_free(pages);
+        kmr_trace_parser_read(parser, page, PAGE, on_line, NULL);
+        kmr_trace_parser_free(parser);
     }
-    snprintf(work, sizeof(work), "rm -r %s", folder);
-    assert_int_equal(system(work), 0);
+    snprintf(command, sizeof(command), "rm -r %s", dir);
+    assert_int_equal(system(command), 0);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(as_kbuffer), cmocka_unit_test(made_up),
-        cmocka_unit_test(fields),     cmocka_unit_test(newer),
-        cmocka_unit_test(cut_off),    cmocka_unit_test(damaged),
-        cmocka_unit_test(lost),       cmocka_unit_test(formats),
+        cmocka_unit_test(test_matches_kbuffer),
+        cmocka_unit_test(test_synthetic_entries),
+        cmocka_unit_test(test_linux_6_1),
+        cmocka_unit_test(test_linux_6_12),
+        cmocka_unit_test(test_truncation),
+        cmocka_unit_test(test_bit_flips),
+        cmocka_unit_test(test_lost_records),
+        cmocka_unit_test(test_invalid_formats),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* A binary heap. */
+/* The relay's delay queue is a binary min-heap, ordered by due time. */
 #include "queue.h"
 
 #include <stdlib.h>

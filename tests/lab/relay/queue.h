@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
+
 /*
- * Frames in the order in which they are due; equal times in the order of
- * their arrival.
+ * The relay keeps delayed frames in this priority queue. Frames with the same
+ * due time stay in their order of arrival. A zeroed queue is empty.
  */
 #ifndef KMR_LAB_QUEUE_H
 #define KMR_LAB_QUEUE_H
@@ -14,7 +15,9 @@
 
 struct kmr_frame {
     int64_t due_ns;
+    /* position in the order of arrival */
     uint64_t number;
+    /* index of the relay's output descriptor */
     int to;
     size_t len;
     uint8_t data[];
@@ -26,14 +29,19 @@ struct kmr_queue {
     uint64_t next_number;
 };
 
-/* Copies the frame. False: full, or no memory. */
+/*
+ * Queues a copy of a frame. Returns false if the queue or the memory is full.
+ */
 bool kmr_queue_put(struct kmr_queue *queue, int to, int64_t due_ns,
                    const uint8_t *data, size_t len);
 
-/* The one that is due first, NULL when empty. It stays the queue's. */
+/* Returns the earliest frame, or NULL if there is none. The queue owns it. */
 struct kmr_frame *kmr_queue_first(struct kmr_queue *queue);
 
+/* Removes and frees the earliest frame, if there is one. */
 void kmr_queue_drop_first(struct kmr_queue *queue);
+
+/* Removes and frees all frames. */
 void kmr_queue_clear(struct kmr_queue *queue);
 
 #endif

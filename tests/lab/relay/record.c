@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * record PORT FILE: writes the head of every frame on an interface to a pcap
- * file with nanoseconds. Its clock is CLOCK_MONOTONIC, so that the record can
- * be laid beside the other logs of the lab.
+ * usage: record PORT FILE
  *
- * Only what comes out of the node is kept by default (a frame that the
- * switch sends to it is in the record of the port it came from).
+ * Captures the start of each frame that a node sends to a port of the lab's
+ * switch, in a nanosecond pcap file. The double-run detector reads these files
+ * to check that a guest never ran on two nodes at once. Timestamps are
+ * CLOCK_MONOTONIC, as in the lab's other logs.
  */
 #include <arpa/inet.h>
 #include <errno.h>
@@ -24,26 +24,27 @@
 #include <time.h>
 #include <unistd.h>
 
-#define SNAP 256 /* bytes kept of a frame */
+#define SNAPLEN 256 /* bytes captured of each frame */
 #define SOCKET_BUFFER (8 << 20)
 
-static volatile sig_atomic_t ending;
+static volatile sig_atomic_t terminating;
 
+/* pcap-savefile(5) describes these two headers. */
 struct pcap_header {
     uint32_t magic;
     uint16_t major, minor;
     int32_t zone;
-    uint32_t figures, snap, network;
+    uint32_t sigfigs, snaplen, network;
 };
 
 struct pcap_frame {
-    uint32_t sec, nsec, kept, len;
+    uint32_t sec, nsec, caplen, len;
 };
 
 static void on_signal(int number)
 {
     (void)number;
-    ending = 1;
+    terminating = 1;
 }
 
 static void fail(const char *what)
@@ -72,7 +73,7 @@ static int open_port(const char *name)
     if (!address.sll_ifindex) {
         fail(name);
     }
-    /* no protocol until it is bound: nothing of other ports comes in */
+    /* With protocol 0, no frames of other ports arrive before bind(). */
     fd = socket(AF_PACKET, SOCK_RAW | SOCK_CLOEXEC, 0);
     if (fd < 0 ||
         setsockopt(fd, SOL_SOCKET, SO_RCVBUFFORCE, &size, sizeof(size)) ||
@@ -86,14 +87,14 @@ static int open_port(const char *name)
 
 static int open_file(const char *path)
 {
-    struct pcap_header header = { 0xa1b23c4d, 2, 4, 0, 0, SNAP, 1 };
+    struct pcap_header header = { 0xa1b23c4d, 2, 4, 0, 0, SNAPLEN, 1 };
     struct stat st;
     int fd = open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0644);
 
     if (fd < 0 || fstat(fd, &st) < 0) {
         fail(path);
     }
-    /* a node that boots again goes on with its file */
+    /* After a reboot of the node, the capture continues in the same file. */
     if (st.st_size == 0 &&
         write(fd, &header, sizeof(header)) != sizeof(header)) {
         fail(path);
@@ -101,28 +102,28 @@ static int open_file(const char *path)
     return fd;
 }
 
-static void keep(int file, const uint8_t *frame, size_t len, int64_t ns)
+static void write_frame(int file, const uint8_t *frame, size_t len, int64_t ns)
 {
-    uint8_t out[sizeof(struct pcap_frame) + SNAP];
+    uint8_t out[sizeof(struct pcap_frame) + SNAPLEN];
     struct pcap_frame head = {
         .sec = ns / 1000000000,
         .nsec = ns % 1000000000,
-        .kept = len < SNAP ? len : SNAP,
+        .caplen = len < SNAPLEN ? len : SNAPLEN,
         .len = len,
     };
 
     memcpy(out, &head, sizeof(head));
-    memcpy(out + sizeof(head), frame, head.kept);
-    if (write(file, out, sizeof(head) + head.kept) !=
-        (ssize_t)(sizeof(head) + head.kept)) {
+    memcpy(out + sizeof(head), frame, head.caplen);
+    if (write(file, out, sizeof(head) + head.caplen) !=
+        (ssize_t)(sizeof(head) + head.caplen)) {
         fail("write");
     }
 }
 
-/* Returns false when there is nothing to read now. */
-static int take(int port, int file)
+/* Captures one frame. Returns false if none is waiting. */
+static int capture_frame(int port, int file)
 {
-    uint8_t frame[SNAP];
+    uint8_t frame[SNAPLEN];
     char control[128];
     struct iovec iov = { frame, sizeof(frame) };
     struct msghdr msg = {
@@ -136,7 +137,7 @@ static int take(int port, int file)
     int64_t ns = clock_ns(CLOCK_REALTIME);
 
     if (len < 0) {
-        /* the port is down, or gone with its node */
+        /* ENETDOWN means that the port is down or was removed. */
         return errno == EINTR || errno == ENETDOWN;
     }
     for (cmsg = CMSG_FIRSTHDR(&msg); cmsg; cmsg = CMSG_NXTHDR(&msg, cmsg)) {
@@ -148,8 +149,8 @@ static int take(int port, int file)
             ns = (int64_t)stamp.tv_sec * 1000000000 + stamp.tv_nsec;
         }
     }
-    keep(file, frame, len,
-         ns - clock_ns(CLOCK_REALTIME) + clock_ns(CLOCK_MONOTONIC));
+    write_frame(file, frame, len,
+                ns - clock_ns(CLOCK_REALTIME) + clock_ns(CLOCK_MONOTONIC));
     return 1;
 }
 
@@ -177,15 +178,15 @@ int main(int argc, char **argv)
     sigaction(SIGINT, &action, NULL);
     poller.fd = open_port(argv[1]);
     file = open_file(argv[2]);
-    while (!ending) {
+    while (!terminating) {
         if (poll(&poller, 1, 1000) < 0 && errno != EINTR) {
             fail("poll");
         }
-        while (take(poller.fd, file)) {
+        while (capture_frame(poller.fd, file)) {
         }
         lost = dropped(poller.fd);
         if (lost) {
-            /* the detector looks for this line */
+            /* The double-run detector searches for this line. */
             fprintf(stderr, "record: %u frames lost\n", lost);
         }
     }

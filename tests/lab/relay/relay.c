@@ -3,13 +3,12 @@
  * relay PORT TAP [delay=MS] [loss=PCT] [loss_out=PCT] [loss_in=PCT]
  *       [dup=PCT] [reorder=PCT] [seed=N]
  *
- * Stands between a node's port (PORT, a veth of the switch) and the bridge
- * (TAP, made here, put into the bridge by the lab) and treats the frames
- * badly, both ways alike but for loss_out (from the node) and loss_in (to it).
- * The kernels here have no netem.
+ * Delays, drops, duplicates and reorders frames, like netem, which the host's
+ * kernel may lack. The relay forwards between PORT, a node's veth on the lab's
+ * switch, and a new TAP device, which the lab adds to the bridge. Faults apply
+ * to both directions, except loss_out (from the node) and loss_in (to it).
  *
- * Large segments and missing checksums are passed through as they are, with
- * their virtio header.
+ * Frames keep their virtio header, so segmentation and checksum offloads work.
  */
 #include "queue.h"
 
@@ -32,24 +31,24 @@
 #include <unistd.h>
 
 #define MAX_FRAME (65536 + 64)
-#define REORDER_NS 3000000 /* how much later a reordered frame comes */
-#define BURST 64           /* frames taken from one side in a row */
+#define REORDER_NS 3000000 /* extra delay of a reordered frame */
+#define BURST 64           /* maximum frames read from one side per poll */
 
-static volatile sig_atomic_t ending;
+static volatile sig_atomic_t terminating;
 
 struct relay {
-    int fd[2]; /* the port, the tap */
+    int fd[2]; /* the port and the TAP device */
     int64_t delay_ns;
-    double loss[2]; /* 0 to 1: to the port, to the tap */
+    double loss[2]; /* loss probability (0 to 1) towards each fd */
     double dup, reorder;
     struct kmr_queue queue;
-    unsigned long passed, lost, doubled, reordered, failed;
+    unsigned long passed, lost, duplicated, reordered, failed;
 };
 
 static void on_signal(int number)
 {
     (void)number;
-    ending = 1;
+    terminating = 1;
 }
 
 static void fail(const char *what)
@@ -114,8 +113,9 @@ static int chance(double probability)
     return probability > 0 && drand48() < probability;
 }
 
-static void admit(struct relay *relay, int to, const uint8_t *frame, size_t len,
-                  int64_t now)
+/* Applies the random faults to a frame, and queues it for fd[to]. */
+static void enqueue(struct relay *relay, int to, const uint8_t *frame,
+                    size_t len, int64_t now)
 {
     int64_t due = now + relay->delay_ns;
     int copies = 1;
@@ -125,7 +125,7 @@ static void admit(struct relay *relay, int to, const uint8_t *frame, size_t len,
         return;
     }
     if (chance(relay->dup)) {
-        relay->doubled++;
+        relay->duplicated++;
         copies = 2;
     }
     if (chance(relay->reorder)) {
@@ -134,7 +134,7 @@ static void admit(struct relay *relay, int to, const uint8_t *frame, size_t len,
     }
     while (copies-- > 0) {
         if (!kmr_queue_put(&relay->queue, to, due, frame, len)) {
-            relay->lost++; /* full: as a switch would */
+            relay->lost++; /* A full queue drops frames, as a switch does. */
         }
     }
 }
@@ -148,17 +148,19 @@ static void read_side(struct relay *relay, int from)
         ssize_t len = read(relay->fd[from], frame, sizeof(frame));
 
         if (len < 0) {
-            /* ENETDOWN: the port was cut or is gone; others: later */
+            /* No frame is waiting, or the port is down. */
             return;
         }
         if ((size_t)len <= sizeof(struct virtio_net_hdr)) {
             continue;
         }
-        admit(relay, !from, frame, len, now_ns());
+        enqueue(relay, !from, frame, len, now_ns());
     }
 }
 
-/* Returns how long to wait for the next frame, in ns; -1: for ever. */
+/*
+ * Sends the due frames. Returns the ns until the next, or -1 if none is left.
+ */
 static int64_t send_due(struct relay *relay)
 {
     struct kmr_frame *frame;
@@ -179,32 +181,32 @@ static int64_t send_due(struct relay *relay)
     return -1;
 }
 
-static void set(struct relay *relay, const char *word)
+static void parse_option(struct relay *relay, const char *arg)
 {
-    const char *value = strchr(word, '=');
-    size_t len = value ? (size_t)(value - word) : 0;
+    const char *value = strchr(arg, '=');
+    size_t len = value ? (size_t)(value - arg) : 0;
     char *rest = "";
     double number = value ? strtod(value + 1, &rest) : -1;
 
     if (!value || rest == value + 1 || *rest || number < 0) {
         len = 0;
     }
-    if (len == 5 && !strncmp(word, "delay", len)) {
+    if (len == 5 && !strncmp(arg, "delay", len)) {
         relay->delay_ns = number * 1e6;
-    } else if (len == 4 && !strncmp(word, "loss", len)) {
+    } else if (len == 4 && !strncmp(arg, "loss", len)) {
         relay->loss[0] = relay->loss[1] = number / 100;
-    } else if (len == 7 && !strncmp(word, "loss_in", len)) {
+    } else if (len == 7 && !strncmp(arg, "loss_in", len)) {
         relay->loss[0] = number / 100;
-    } else if (len == 8 && !strncmp(word, "loss_out", len)) {
+    } else if (len == 8 && !strncmp(arg, "loss_out", len)) {
         relay->loss[1] = number / 100;
-    } else if (len == 3 && !strncmp(word, "dup", len)) {
+    } else if (len == 3 && !strncmp(arg, "dup", len)) {
         relay->dup = number / 100;
-    } else if (len == 7 && !strncmp(word, "reorder", len)) {
+    } else if (len == 7 && !strncmp(arg, "reorder", len)) {
         relay->reorder = number / 100;
-    } else if (len == 4 && !strncmp(word, "seed", len)) {
+    } else if (len == 4 && !strncmp(arg, "seed", len)) {
         srand48((long)number);
     } else {
-        fprintf(stderr, "relay: not understood: %s\n", word);
+        fprintf(stderr, "relay: invalid option: %s\n", arg);
         exit(2);
     }
 }
@@ -224,18 +226,18 @@ int main(int argc, char **argv)
     }
     srand48(getpid());
     for (i = 3; i < argc; i++) {
-        set(&relay, argv[i]);
+        parse_option(&relay, argv[i]);
     }
     sigaction(SIGTERM, &action, NULL);
     relay.fd[0] = open_port(argv[1]);
     relay.fd[1] = open_tap(argv[2]);
-    while (!ending) {
+    while (!terminating) {
         struct pollfd poller[2] = { { .fd = relay.fd[0], .events = POLLIN },
                                     { .fd = relay.fd[1], .events = POLLIN } };
         int64_t wait = send_due(&relay);
-        struct timespec limit = { wait / 1000000000, wait % 1000000000 };
+        struct timespec timeout = { wait / 1000000000, wait % 1000000000 };
 
-        if (ppoll(poller, 2, wait < 0 ? NULL : &limit, NULL) < 0 &&
+        if (ppoll(poller, 2, wait < 0 ? NULL : &timeout, NULL) < 0 &&
             errno != EINTR) {
             fail("poll");
         }
@@ -246,9 +248,9 @@ int main(int argc, char **argv)
         }
     }
     fprintf(stderr,
-            "relay: %lu passed, %lu lost, %lu doubled, %lu reordered, "
+            "relay: %lu passed, %lu lost, %lu duplicated, %lu reordered, "
             "%lu failed\n",
-            relay.passed, relay.lost, relay.doubled, relay.reordered,
+            relay.passed, relay.lost, relay.duplicated, relay.reordered,
             relay.failed);
     kmr_queue_clear(&relay.queue);
     return 0;

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * The lab's storage server: an nbdkit plugin that serves one raw file per
- * export and writes down every request that changes it. That log is what the
- * double-run detector reads.
+ * This nbdkit plugin is the lab's shared storage. It serves one raw file per
+ * export, and logs each write with the client's address. The double-run
+ * detector reads the log to check that two nodes never wrote at once.
  *
- * A flush costs nothing: this server is never cut off its power in the lab,
- * its page cache stands for an array's battery-backed one.
+ * A flush is only logged. The lab never cuts the server's power, so the page
+ * cache acts like an array's battery-backed cache.
  */
 #define NBDKIT_API_VERSION 2
 #include <nbdkit-plugin.h>
@@ -26,7 +26,7 @@
 
 #define MAX_NAME 32 /* bytes of an export's name */
 
-static char *folder;
+static char *directory;
 static char *log_path;
 static int64_t disk_size = 64 << 20;
 static int log_fd = -1;
@@ -37,8 +37,8 @@ struct disk {
     char peer[INET6_ADDRSTRLEN];
 };
 
-static void note(const struct disk *disk, const char *op, uint64_t offset,
-                 uint32_t count)
+static void log_request(const struct disk *disk, const char *op,
+                        uint64_t offset, uint32_t count)
 {
     struct timespec now;
     char line[160];
@@ -49,18 +49,18 @@ static void note(const struct disk *disk, const char *op, uint64_t offset,
                    "%" PRId64 " %s %s %s %" PRIu64 " %" PRIu32 "\n",
                    (int64_t)now.tv_sec * 1000000 + now.tv_nsec / 1000,
                    disk->peer, disk->name, op, offset, count);
-    /* O_APPEND: one write is one line */
+    /* O_APPEND keeps the lines of concurrent threads apart. */
     if (write(log_fd, line, len) != len) {
-        nbdkit_error("log: %s", strerror(errno));
-        abort(); /* a hole in the log would be a silent pass */
+        nbdkit_error("cannot write the request log: %s", strerror(errno));
+        abort(); /* An incomplete log could hide a double run. */
     }
 }
 
 static int disk_config(const char *key, const char *value)
 {
     if (strcmp(key, "dir") == 0) {
-        folder = nbdkit_realpath(value);
-        return folder ? 0 : -1;
+        directory = nbdkit_realpath(value);
+        return directory ? 0 : -1;
     }
     if (strcmp(key, "log") == 0) {
         log_path = nbdkit_absolute_path(value);
@@ -76,8 +76,8 @@ static int disk_config(const char *key, const char *value)
 
 static int disk_config_complete(void)
 {
-    if (!folder || !log_path) {
-        nbdkit_error("dir= and log= are needed");
+    if (!directory || !log_path) {
+        nbdkit_error("dir= and log= are required");
         return -1;
     }
     return 0;
@@ -127,7 +127,7 @@ static void *disk_open(int readonly)
     }
     strcpy(disk->name, name);
     find_peer(disk);
-    snprintf(path, sizeof(path), "%s/%s", folder, name);
+    snprintf(path, sizeof(path), "%s/%s", directory, name);
     disk->fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
     if (disk->fd < 0 || fstat(disk->fd, &st) < 0 ||
         (st.st_size == 0 && ftruncate(disk->fd, disk_size) < 0)) {
@@ -138,7 +138,7 @@ static void *disk_open(int readonly)
         free(disk);
         return NULL;
     }
-    note(disk, "open", 0, readonly);
+    log_request(disk, "open", 0, readonly);
     return disk;
 }
 
@@ -146,7 +146,7 @@ static void disk_close(void *handle)
 {
     struct disk *disk = handle;
 
-    note(disk, "close", 0, 0);
+    log_request(disk, "close", 0, 0);
     close(disk->fd);
     free(disk);
 }
@@ -205,7 +205,8 @@ static int disk_pwrite(void *handle, const void *buf, uint32_t count,
     struct disk *disk = handle;
     const char *from = buf;
 
-    note(disk, flags & NBDKIT_FLAG_FUA ? "write-fua" : "write", offset, count);
+    log_request(disk, flags & NBDKIT_FLAG_FUA ? "write-fua" : "write", offset,
+                count);
     while (count > 0) {
         ssize_t n = pwrite(disk->fd, from, count, offset);
 
@@ -226,7 +227,7 @@ static int disk_pwrite(void *handle, const void *buf, uint32_t count,
 static int disk_flush(void *handle, uint32_t flags)
 {
     (void)flags;
-    note(handle, "flush", 0, 0);
+    log_request(handle, "flush", 0, 0);
     return 0;
 }
 
@@ -237,7 +238,7 @@ static struct nbdkit_plugin plugin = {
     .longname        = "Kemari's lab: raw files, with a log of writes",
     .config          = disk_config,
     .config_complete = disk_config_complete,
-    .config_help     = "dir=FOLDER log=FILE [size=SIZE]",
+    .config_help     = "dir=DIR log=FILE [size=SIZE]",
     .get_ready       = disk_get_ready,
     .open            = disk_open,
     .close           = disk_close,

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: GPL-2.0-or-later
 /*
- * A memory controller that is not there, for ras:mc_event: no EDAC driver binds
- * to QEMU's machines, and Debian's kernels have no EDAC_DEBUG.
+ * This module registers a fake memory controller, so that tests can raise
+ * ras:mc_event. No EDAC driver binds to QEMU's machines, and Debian's kernels
+ * lack EDAC_DEBUG.
  *
  *   insmod fake_mc.ko
  *   echo "corrected 3 0 1" >/sys/module/fake_mc/parameters/inject
@@ -13,7 +14,7 @@
 #include <linux/platform_device.h>
 #include <linux/string.h>
 
-/* drivers/edac/edac_mc.h, which the packages of headers don't have */
+/* The header packages lack drivers/edac/edac_mc.h, which declares these. */
 struct mem_ctl_info *edac_mc_alloc(unsigned int mc_num, unsigned int n_layers,
                                    struct edac_mc_layer *layers,
                                    unsigned int sz_pvt);
@@ -72,27 +73,27 @@ static int __init fake_mc_init(void)
           .is_virt_csrow = true },
         { .type = EDAC_MC_LAYER_CHANNEL, .size = CHANNELS },
     };
-    struct mem_ctl_info *made;
+    struct mem_ctl_info *new_mci;
     int err;
 
     device = platform_device_register_simple("fake_mc", -1, NULL, 0);
     if (IS_ERR(device)) {
         return PTR_ERR(device);
     }
-    made = edac_mc_alloc(0, ARRAY_SIZE(layers), layers, 0);
-    if (!made) {
+    new_mci = edac_mc_alloc(0, ARRAY_SIZE(layers), layers, 0);
+    if (!new_mci) {
         platform_device_unregister(device);
         return -ENOMEM;
     }
-    made->pdev = &device->dev;
-    made->mod_name = "fake_mc";
-    made->ctl_name = "fake_mc";
-    made->dev_name = dev_name(&device->dev);
-    made->mtype_cap = MEM_FLAG_DDR4;
-    made->edac_ctl_cap = EDAC_FLAG_SECDED;
-    made->edac_cap = EDAC_FLAG_SECDED;
-    for (unsigned int i = 0; i < made->tot_dimms; i++) {
-        struct dimm_info *dimm = made->dimms[i];
+    new_mci->pdev = &device->dev;
+    new_mci->mod_name = "fake_mc";
+    new_mci->ctl_name = "fake_mc";
+    new_mci->dev_name = dev_name(&device->dev);
+    new_mci->mtype_cap = MEM_FLAG_DDR4;
+    new_mci->edac_ctl_cap = EDAC_FLAG_SECDED;
+    new_mci->edac_cap = EDAC_FLAG_SECDED;
+    for (unsigned int i = 0; i < new_mci->tot_dimms; i++) {
+        struct dimm_info *dimm = new_mci->dimms[i];
 
         dimm->nr_pages = 1024;
         dimm->grain = 8;
@@ -101,13 +102,13 @@ static int __init fake_mc_init(void)
         dimm->edac_mode = EDAC_SECDED;
         snprintf(dimm->label, sizeof(dimm->label), "FAKE_DIMM_%u", i);
     }
-    err = edac_mc_add_mc_with_groups(made, NULL);
+    err = edac_mc_add_mc_with_groups(new_mci, NULL);
     if (err) {
-        edac_mc_free(made);
+        edac_mc_free(new_mci);
         platform_device_unregister(device);
         return err;
     }
-    mci = made;
+    mci = new_mci;
     return 0;
 }
 
@@ -121,4 +122,4 @@ static void __exit fake_mc_exit(void)
 module_init(fake_mc_init);
 module_exit(fake_mc_exit);
 MODULE_LICENSE("GPL");
-MODULE_DESCRIPTION("A memory controller that is not there, for tests");
+MODULE_DESCRIPTION("Fake EDAC memory controller for tests");
