@@ -29,7 +29,7 @@ EXTRA_DIST = .ci .clang-format .flake8 CHANGELOG.md CONTRIBUTING.md COPYING \
 	README.md SECURITY.md autogen.sh docs mce-monitor/README.md \
 	packages.list packaging qemu-patches quickstart
 
-# make builds nothing in these folders, so they are distributed whole.
+# make builds nothing in these directories, so they are distributed whole.
 EXTRA_DIST += tests/bench tests/cluster tests/component tests/engine \
 	tests/fuzz tests/harness tests/kmrtest tests/lab tests/model \
 	tests/system tests/tools
@@ -73,7 +73,7 @@ include tests/coverage/local.mk
 include docs/local.mk
 include docs/man/local.mk
 
-# What the checks need to know; they are run in the build folder.
+# The checks run in the build directory, with these variables.
 AM_TESTS_ENVIRONMENT = \
 	top_srcdir='$(abs_top_srcdir)'; export top_srcdir; \
 	top_builddir='$(abs_top_builddir)'; export top_builddir; \
@@ -91,8 +91,8 @@ ALL_LIB_CFLAGS = $(CPG_CFLAGS) $(QUORUM_CFLAGS) $(CMAP_CFLAGS) $(QB_CFLAGS) \
 
 AM_DISTCHECK_CONFIGURE_FLAGS = --enable-werror
 
-# A folder of EXTRA_DIST is taken from the build folder, too, with what the
-# tests have left in it.
+# make also copies each EXTRA_DIST directory from the build tree, including the
+# files that tests have left there.
 dist-hook:
 	find $(distdir) \( -name '*.log' -o -name '*.trs' \) -exec rm -f {} +
 

@@ -71,7 +71,7 @@ int kmr_ocf_monitor(const struct kmr_pair *pair, bool probe, char *ret_reason);
 #define KMR_SCORE_SYNCHRONIZED 1000 /* This node has the standby. */
 #define KMR_SCORE_LAST_OWNER 100    /* The VM may boot, and last ran here. */
 #define KMR_SCORE_MEMBER 50         /* The VM may boot here. */
-#define KMR_SCORE_NEVER (-1000000)  /* -INFINITY, which beats any constraint */
+#define KMR_SCORE_NEVER (-1000000)  /* -INFINITY, which overrides constraints */
 
 /* Returns this node's promotion score, one of KMR_SCORE_*. */
 int32_t kmr_ocf_promotion_score(const struct kmr_pair *pair);

@@ -51,20 +51,20 @@ def round_trip():
     os.wait()
 
 
-def writes(folder):
-    with open(folder + "/disk", "wb") as file:
+def writes(directory):
+    with open(directory + "/disk", "wb") as file:
         file.write(os.urandom(SAMPLES * PAGE))
         os.fsync(file.fileno())
     page = mmap.mmap(-1, PAGE)  # O_DIRECT needs it aligned
     page.write(os.urandom(PAGE))
     for what, flags in (("a write of 4 KiB", 0),
                         ("... with O_DSYNC", os.O_DSYNC)):
-        fd = os.open(folder + "/disk", os.O_WRONLY | os.O_DIRECT | flags)
+        fd = os.open(directory + "/disk", os.O_WRONLY | os.O_DIRECT | flags)
         show(what, lambda number: os.pwrite(fd, page, number * PAGE))
         os.close(fd)
 
 
-def heartbeats(folder, pairs, period_ms):
+def heartbeats(directory, pairs, period_ms):
     """Sends one byte per period. The sender is in C, which costs less."""
     def cpu_s():
         total_ns = 0
@@ -78,7 +78,7 @@ def heartbeats(folder, pairs, period_ms):
         processes.append(process)
         stack.callback(process.kill)
 
-    processes, sender = [], folder + "/sender"
+    processes, sender = [], directory + "/sender"
     subprocess.run(["gcc", f"-DPERIOD_MS={period_ms}", "-x", "c", "-o", sender,
                     "-"], input=SENDER, text=True, check=True)
     with socket.create_server(("127.0.0.1", 0)) as server, \
@@ -103,7 +103,7 @@ def cpu_percent(sides):
             for side, old in zip(sides, before)]
 
 
-def idle(folder, pairs, rounds, settings):
+def idle(directory, pairs, rounds, settings):
     """Measures VMs whose BIOS has found no disk, and sleeps.
 
     Unprotected VMs run at the same time, because this host's speed may change.
@@ -113,7 +113,7 @@ def idle(folder, pairs, rounds, settings):
         for number in range(pairs * len(sides)):
             side = sides[number % len(sides)]
             more = ["-incoming", "defer"] if side is standbys else []
-            side.append(Machine(str(number), folder, guestless() + more))
+            side.append(Machine(str(number), directory, guestless() + more))
             stack.callback(side[-1].kill)
         for pair in zip(primaries, standbys):
             protect(*pair, **settings)
@@ -141,18 +141,18 @@ def main():
                         "shared disks. Replicated and reserved disks have 15")
     parser.add_argument("--interval-ms", type=int, default=100, metavar="MS",
                         help="between two checkpoints; default: 100")
-    parser.add_argument("--folder", metavar="DIR",
+    parser.add_argument("--directory", metavar="DIR",
                         help="for the writes; default: /var/tmp")
     arguments = parser.parse_args()
     if arguments.pairs < 1 or arguments.rounds < 1:
         parser.error("--pairs and --rounds must be more than 0")
     round_trip()
     with tempfile.TemporaryDirectory(prefix="kemari-baseline-",
-                                     dir=arguments.folder) as folder:
-        writes(folder)
-        heartbeats(folder, arguments.pairs,
+                                     dir=arguments.directory) as directory:
+        writes(directory)
+        heartbeats(directory, arguments.pairs,
                    min(arguments.heartbeat_ms, arguments.interval_ms))
-        idle(folder, arguments.pairs, arguments.rounds,
+        idle(directory, arguments.pairs, arguments.rounds,
              {"beat_ms": arguments.heartbeat_ms,
               "interval_ms": arguments.interval_ms})
 

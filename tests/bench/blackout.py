@@ -138,14 +138,14 @@ def set_up(arguments):
     """Starts the lab and the VM, and returns the running client."""
     uses_stubs = "health" in arguments.kind
     cluster.up(cluster.Options(
-        token_ms=arguments.token, tuned_tcp=not arguments.ordinary,
+        token_ms=arguments.token, tuned_tcp=not arguments.default_tcp,
         mced=not uses_stubs, settings="[health]\nvm_moves_per_hour = 60\n"))
     if uses_stubs:
         for node in base.nodes():
             stubs[node] = McedStub(node)
             stubs[node].hello()
     protected.ProtectedVM(arguments.disks)
-    connections = 1 if arguments.ordinary else arguments.connections
+    connections = 1 if arguments.default_tcp else arguments.connections
     client = Client(connections=connections, interval_ms=10 * connections)
     client.start()
     time.sleep(demo.TRAFFIC_S)
@@ -178,8 +178,8 @@ def main():
         help="may be repeated, and the kinds then alternate")
     add("--connections", type=int, default=4, metavar="N",
         help="1 to 16, each with a request every N * 10 ms")
-    add("--ordinary", action="store_true", help="one connection with default "
-        "TCP timers, and no heartbeats from the guest")
+    add("--default-tcp", action="store_true", help="one connection with "
+        "default TCP timers, and no heartbeats from the guest")
     add("--disks", choices=protected.DISK_PARAMETERS, default="shared")
     add("--token", type=int, default=1000, metavar="MS",
         help="corosync's token timeout; default: 1000")

@@ -89,13 +89,13 @@ def copies(qemu):
 def main():
     parser = argument_parser("disks", __doc__)
     parser.add_argument("--runs", type=int, default=10)
-    parser.add_argument("--folder", help="for the images")
+    parser.add_argument("--directory", help="for the images")
     arguments = parser.parse_args()
     runs = []
     for number in range(arguments.runs):
         with tempfile.TemporaryDirectory(prefix="kemari-disks-",
-                                         dir=arguments.folder) as folder:
-            qemu = Launcher(build.emulator(), folder)
+                                         dir=arguments.directory) as directory:
+            qemu = Launcher(build.emulator(), directory)
             try:
                 runs.append([figures for noise in (False, True) for figures in
                              zip(writes(qemu, True, noise),

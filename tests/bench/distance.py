@@ -66,8 +66,8 @@ def main():
     parser = argument_parser("distance", __doc__)
     parser.add_argument("--runs", type=int, default=10)
     arguments = parser.parse_args()
-    with tempfile.TemporaryDirectory() as folder, \
-            Testbed(folder, VmConfig(board="q35")) as testbed:
+    with tempfile.TemporaryDirectory() as directory, \
+            Testbed(directory, VmConfig(board="q35")) as testbed:
         measure(Pair(testbed), arguments.runs)
 
 

@@ -65,8 +65,9 @@ def main():
     parser = argument_parser("handover", __doc__)
     parser.add_argument("--runs", type=int, default=10)
     arguments = parser.parse_args()
-    with tempfile.TemporaryDirectory() as folder, \
-            Testbed(folder, VmConfig(board="q35", default_tcp=True)) as testbed:
+    with tempfile.TemporaryDirectory() as directory, \
+            Testbed(directory,
+                    VmConfig(board="q35", default_tcp=True)) as testbed:
         measure(Pair(testbed), arguments.runs)
 
 

@@ -65,8 +65,8 @@ def wait_migration(machine, wanted):
 class Saved:
     """The guest after its boot: its disk and its state."""
 
-    def __init__(self, folder, debian, emulator, accel, vcpus, gib):
-        self.folder = folder
+    def __init__(self, directory, debian, emulator, accel, vcpus, gib):
+        self.directory = directory
         self.arguments = [
             "-nodefaults", "-display", "none", "-msg", "timestamp=on",
             "-name", "overhead,debug-threads=on",  # for perf
@@ -80,7 +80,7 @@ class Saved:
         self.disk = debian + "/disk"
         first = Unprotected(self, emulator)
         self.disk = first.copy_disk()
-        self.state = first.folder + "/state"
+        self.state = first.directory + "/state"
         first.primary = first.start(first.drive(self.disk), "-S")
         try:
             with first.running(BOOT_S):
@@ -102,12 +102,12 @@ class Unprotected:
     def __init__(self, saved, emulator):
         self.saved = saved
         self.emulator = emulator
-        self.folder = tempfile.mkdtemp(dir=saved.folder)
+        self.directory = tempfile.mkdtemp(dir=saved.directory)
         self.machines = []
         self.primary = self.shell = self.answers = None
 
-    def copy_disk(self, folder=None):
-        path = f"{folder or self.folder}/disk{len(self.machines)}"
+    def copy_disk(self, directory=None):
+        path = f"{directory or self.directory}/disk{len(self.machines)}"
         run("cp", "--sparse=always", self.saved.disk, path)
         run("sync", path)
         return path
@@ -120,7 +120,7 @@ class Unprotected:
     def start(self, drive, *more):
         Unprotected.taps += 1
         tap = f"tap{self.taps}"
-        machine = Machine(f"qemu{len(self.machines)}", self.folder, [
+        machine = Machine(f"qemu{len(self.machines)}", self.directory, [
             self.emulator, *self.saved.arguments, *drive, "-netdev",
             f"tap,id=net,ifname={tap},script=no,downscript=no", *more])
         machine.tap = tap
@@ -204,7 +204,7 @@ class Unprotected:
 
     def traced(self, action):
         """Returns [{step: microseconds}] for the checkpoints of `action`."""
-        with open(f"{self.folder}/{self.primary.name}.stderr") as file:
+        with open(f"{self.directory}/{self.primary.name}.stderr") as file:
             file.seek(0, os.SEEK_END)
             self._set_trace(True)
             action()
@@ -223,7 +223,7 @@ class Unprotected:
     def end(self):
         for machine in self.machines:
             machine.kill()
-        shutil.rmtree(self.folder)
+        shutil.rmtree(self.directory)
 
 
 class Shared(Unprotected):
@@ -288,10 +288,10 @@ class ReplicatedTmpfs(Replicated):
     tmpfs = None
 
     def standby_disk(self, _):
-        folder = tempfile.mkdtemp(dir=self.saved.folder)
-        run("mount", "-t", "tmpfs", "standby", folder)
-        self.tmpfs = folder
-        return self.copy_disk(folder)
+        directory = tempfile.mkdtemp(dir=self.saved.directory)
+        run("mount", "-t", "tmpfs", "standby", directory)
+        self.tmpfs = directory
+        return self.copy_disk(directory)
 
     def end(self):
         super().end()
@@ -313,7 +313,7 @@ class Colo(Unprotected):
 
     def _sockets(self, *ends):
         return [word for name, path, server in ends for word in (
-            "-chardev", f"socket,id={name},path={self.folder}/{path}" +
+            "-chardev", f"socket,id={name},path={self.directory}/{path}" +
             (",server=on,wait=off" if server else ""))]
 
     @staticmethod
@@ -340,13 +340,13 @@ class Colo(Unprotected):
         disk = self.copy_disk()
         for name in "active", "hidden":
             run("qemu-img", "create", "-q", "-f", "qcow2",
-                f"{self.folder}/{name}", str(os.path.getsize(disk)))
+                f"{self.directory}/{name}", str(os.path.getsize(disk)))
         return self.start(
             ["-drive", f"if=none,id=parent,driver=raw,cache=none,file={disk}",
              "-drive", "if=none,id=child,driver=replication,mode=secondary,"
              "top-id=disk,file.driver=qcow2,file.backing.driver=qcow2,"
-             f"file.file.filename={self.folder}/active,"
-             f"file.backing.file.filename={self.folder}/hidden,"
+             f"file.file.filename={self.directory}/active,"
+             f"file.backing.file.filename={self.directory}/hidden,"
              "file.backing.backing=parent",
              "-drive", "if=none,id=disk,driver=quorum,read-pattern=fifo,"
              "vote-threshold=1,children.0=child"],
@@ -360,7 +360,7 @@ class Colo(Unprotected):
     def begin(self):
         self._load_primary()
         secondary = self._start_secondary()
-        nbd = self.folder + "/nbd"
+        nbd = self.directory + "/nbd"
         secondary.command("nbd-server-start",
                           addr={"type": "unix", "data": {"path": nbd}})
         secondary.command("nbd-server-add", device="parent", writable=True)

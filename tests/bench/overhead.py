@@ -86,7 +86,7 @@ def parse_arguments():
         "with another build, or with arguments of x-kemari-prepare")
     add("--link-mbit", type=int, help="the speed of the stream's link; "
         "default: that of the loopback device")
-    add("--folder", metavar="DIR",
+    add("--directory", metavar="DIR",
         help="for the disks, 12 GiB; default: /var/tmp")
     arguments = parser.parse_args()
     if arguments.rounds < 1 or arguments.seconds <= 0:
@@ -126,9 +126,9 @@ def sample(mode, workload, seconds):
 
 
 class Run:
-    def __init__(self, arguments, folder, debian, pristine):
+    def __init__(self, arguments, directory, debian, pristine):
         self.arguments = arguments
-        self.folder = folder
+        self.directory = directory
         self.debian = debian
         self.ours = str(build.emulator())
         self.pristine = pristine
@@ -161,7 +161,7 @@ class Run:
 
     def boot(self, gib):
         log(f"booting a guest of {gib} GiB")
-        return modes.Saved(self.folder, self.debian, self.ours,
+        return modes.Saved(self.directory, self.debian, self.ours,
                            self.arguments.accel, self.arguments.vcpus, gib)
 
     def begin_all(self):
@@ -243,10 +243,10 @@ def main():
     # COLO's QEMUs are stopped between their turns. In the caller's session they
     # would get SIGHUP when its shell ends.
     os.setsid()
-    with tempfile.TemporaryDirectory(dir=arguments.folder) as folder, \
+    with tempfile.TemporaryDirectory(dir=arguments.directory) as directory, \
             network.namespace():
         modes.make_network(arguments.link_mbit)
-        run = Run(arguments, folder, debian, pristine)
+        run = Run(arguments, directory, debian, pristine)
         try:
             run.begin_all()
             run.measure()
@@ -254,8 +254,8 @@ def main():
         except (QemuError, Timeout) as error:
             sys.exit(f"overhead: the guest does not boot: {error}")
         except subprocess.CalledProcessError as error:
-            sys.exit(f"overhead: {error.cmd[0]} failed. If {folder} has no "
-                     "room for 12 GiB, name another place with --folder")
+            sys.exit(f"overhead: {error.cmd[0]} failed. If {directory} has no "
+                     "room for 12 GiB, name another place with --directory")
         finally:
             for mode in run.active.values():
                 mode.end()

@@ -10,8 +10,8 @@ from bench.workloads import WORKLOADS
 
 BASE = "unprotected"
 ENGINE = "shared"  # other engines and other guests are compared with this mode
-COLOURS = ("#777777", "#0072b2", "#009e73", "#e69f00", "#cc79a7", "#d55e00",
-           "#56b4e9")
+COLORS = ("#777777", "#0072b2", "#009e73", "#e69f00", "#cc79a7", "#d55e00",
+          "#56b4e9")
 SIDES = ("primary_cpu", "standby_cpu")
 STEPS = ("pause", "copy", "devices", "resume", "acknowledgement", "output held")
 LIMITS = """
@@ -201,7 +201,7 @@ def plot(title, modes, rows, most):
                   text(x(value), bottom + 14, f"{value:.2g}",
                        'text-anchor="middle"')]
     for column, mode in enumerate(modes):
-        fill = f'fill="{COLOURS[column % len(COLOURS)]}"'
+        fill = f'fill="{COLORS[column % len(COLORS)]}"'
         parts.append(text(left + column % 4 * 120, 16 + column // 4 * 16,
                           "\u25a0 " + mode, fill))
         for row, found in enumerate(cells[column] for cells in rows.values()):

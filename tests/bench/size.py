@@ -15,11 +15,11 @@ from kmrtest.engine.machine import Machine
 COPY_S = 600
 
 
-def start(stack, folder, accel, mib):
+def start(stack, directory, accel, mib):
     """Starts a protected pair, and returns its primary."""
     pair = []
     for more in [], ["-incoming", "defer"]:
-        pair.append(Machine(f"{mib}.{len(more)}", folder, [
+        pair.append(Machine(f"{mib}.{len(more)}", directory, [
             *guestless(accel, mib), "-machine", "memory-backend=ram", "-object",
             f"memory-backend-ram,id=ram,size={mib}M,reserve=off", *more]))
         stack.callback(pair[-1].kill)
@@ -34,9 +34,9 @@ def main():
                         help="default: 1024 8192")
     parser.add_argument("--seconds", type=int, default=20, help="default: 20")
     arguments = parser.parse_args()
-    with tempfile.TemporaryDirectory(prefix="kemari-size-") as folder, \
+    with tempfile.TemporaryDirectory(prefix="kemari-size-") as directory, \
             contextlib.ExitStack() as stack:
-        primaries = [start(stack, folder, arguments.accel, mib)
+        primaries = [start(stack, directory, arguments.accel, mib)
                      for mib in arguments.mib]
         time.sleep(arguments.seconds)
         found = [primary.kemari() for primary in primaries]

@@ -24,7 +24,7 @@ tests:
         alertname: KemariReplicasDiffer
         exp_alerts: []
 
-  - name: a VM without its standby, a node that was cut off and is behind
+  - name: a VM without its standby, and an inquorate node with stale data
     interval: 15s
     input_series:
       - series: 'kemari_quorate{instance="node1"}'

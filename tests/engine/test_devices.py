@@ -134,7 +134,8 @@ def start_full_machine(qemu, workdir, request):
         "-accel", "tcg", "-m", "128", *FIRMWARE,
         "-kernel", build.guest() / "vmlinuz",
         "-initrd", build.guest() / "initrd",
-        "-append", VmConfig(kernel_args="workload.extra_drivers=1").kernel_command_line(),
+        "-append", VmConfig(
+            kernel_args="workload.extra_drivers=1").kernel_command_line(),
         "-device", "virtio-net-pci,netdev=n0,romfile=",
         "-device", "virtio-blk-pci,drive=d0"]
     for n in range(3):

@@ -23,11 +23,11 @@ ACK_DELAY_MS = 300
 SAMPLES = 3
 TIMEOUT_S = 60
 WORKLOAD_HELLO, WORKLOAD_WRITE = 1, 2
-WORKLOAD_BLOCK = 4096
+BLOCK_SIZE = 4096
 
 
 def workload_request(operation, sequence):
-    """Returns a struct workload_request: see tests/guest/workload_protocol.h."""
+    """Returns a struct workload_request (guest/workload_protocol.h)."""
     client, connection, check = 1, 0, 1
     for value in client, connection, sequence:
         check = (check ^ value) * 0x9e3779b97f4a7c15 % 2**64
@@ -74,7 +74,7 @@ def test_disk_write_waits_for_acknowledgement(pair):
         block = next(blocks)
         connection.sendall(workload_request(WORKLOAD_WRITE, block))
         wait_for(f"block {block} on the shared disk",
-                 lambda: any(os.pread(disk.fileno(), 8, block * WORKLOAD_BLOCK)),
+                 lambda: any(os.pread(disk.fileno(), 8, block * BLOCK_SIZE)),
                  TIMEOUT_S, 0.005)
 
     blocks = itertools.count(1)

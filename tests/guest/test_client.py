@@ -86,7 +86,8 @@ def faults_with(start_workload, client, spawn):
     """Runs the client until the proxy has injected a fault at request 40."""
     def inject(fault):
         start_workload()
-        proxy = spawn(sys.executable, Path(__file__).with_name("fault_proxy.py"),
+        proxy = spawn(sys.executable,
+                      Path(__file__).with_name("fault_proxy.py"),
                       PROXY_PORT, WORKLOAD_PORT, fault)
         proxy.wait_output("ready")
         never_drains = COUNTER_OF_FAULT.get(fault) == "unanswered"

@@ -13,4 +13,5 @@ lint_tests = \
 	tests/lint/spdx \
 	tests/lint/words
 TESTS += $(lint_tests)
-EXTRA_DIST += $(lint_tests) tests/lint/check_markdown.py tests/lint/lib.sh
+EXTRA_DIST += $(lint_tests) tests/lint/check_markdown.py \
+	tests/lint/check_terms.py tests/lint/lib.sh

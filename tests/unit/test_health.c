@@ -158,7 +158,7 @@ static void test_move_one_guest(void **state)
     report(KMR_VERDICT_MOVE_PAIR, KMR_COLOR_GREEN, "vm2");
     pairs[2].standby_color = KMR_COLOR_YELLOW;
     expect("vm2:stays(the standby's node is no healthier (node2 is yellow))");
-    pairs[2].standby_color = KMR_COLOR_NONE; /* Unknown beats yellow. */
+    pairs[2].standby_color = KMR_COLOR_NONE; /* Unknown outranks yellow. */
     expect("vm2:handover");
     has_moved(2);
     expect("vm2:moved");

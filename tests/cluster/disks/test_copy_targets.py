@@ -70,7 +70,7 @@ def test_image_of_another_size_is_refused(guest):
 def test_target_without_space_is_refused_until_it_has_some(guest):
     guest.qemu_io("node1", "write -P 0x55 32M 28M")
     pair.on("node2", "mount", "-t", "tmpfs", "-o", "size=512k", "small",
-            guest.folder)
+            guest.directory)
     # Before Linux 6.6 tmpfs has no O_DIRECT.
     pair.on("node2", "sed", "-i", "s/cache='none'/cache='writeback'/",
             guest.xml)
@@ -78,6 +78,6 @@ def test_target_without_space_is_refused_until_it_has_some(guest):
     create(guest)
     guest.wait_for_output("node1", "events", "not enough space for")
 
-    pair.on("node2", "mount", "-o", "remount,size=96m", guest.folder)
+    pair.on("node2", "mount", "-o", "remount,size=96m", guest.directory)
     guest.kemarictl("node1", "resync")
     guest.write()

@@ -266,8 +266,8 @@ def test_force_boot_of_stale_replica_names_the_loss(guest):
 
 
 def test_standby_stores_nvram_where_its_own_xml_says(guest):
-    template = f"{guest.folder}/template.fd"
-    named = f"{guest.folder}/variables.fd"
+    template = f"{guest.directory}/template.fd"
+    named = f"{guest.directory}/variables.fd"
     default = f"/var/lib/libvirt/qemu/nvram/{guest.name}_VARS.fd"
     guest.define()
     # SeaBIOS runs from flash memory, too, and boots much faster than OVMF.

@@ -18,15 +18,15 @@ pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
 STATUS = "kemarictl status vm0"
 EVENTS = "kemarictl events vm0"
 ATTRIBUTES = "crm_mon -1A | grep vm0-disks"
-FILLER = f"{disks.FOLDER}/filler"
+FILLER = f"{disks.IMAGE_DIR}/filler"
 
 
 class SmallDiskVM(TwoHostVM):
     """node1 has its replica on a small file system."""
 
     def create(self, command):
-        pair.shell("node1", f"mkdir -p {disks.FOLDER}; "
-                   f"mount -t tmpfs -o size=96m small {disks.FOLDER}")
+        pair.shell("node1", f"mkdir -p {disks.IMAGE_DIR}; "
+                   f"mount -t tmpfs -o size=96m small {disks.IMAGE_DIR}")
         super().create(command)
 
     def add_replica(self, node):

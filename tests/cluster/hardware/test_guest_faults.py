@@ -45,7 +45,8 @@ def prepare_nodes():
                 export=vm0 error-rate=100% error-file={PATH_FAILED} \\
                 </dev/null >/dev/null 2>&1
             sed -i -e "s/{storage}/127.0.0.1/; s#</devices>#{DEVICES}&#" \\
-                -e "s/workload.port/workload.extra_drivers=1 &/" /etc/kemari/vm0.xml
+                -e "s/workload.port/workload.extra_drivers=1 &/" \\
+                /etc/kemari/vm0.xml
             mkdir -p {DUMPS}
             chmod 777 {DUMPS}""")
 

@@ -28,7 +28,8 @@ class Client:
             "--json", self._report, "--ledger", prefix.with_suffix(".ledger"),
             "--connections", connections, "--interval-ms", interval_ms,
             "--payload", payload, "--connect-ms", TIMEOUT_S * 1000,
-            "--drain-ms", TIMEOUT_S * 1000 // 2, *["--default-tcp"] * default_tcp]
+            "--drain-ms", TIMEOUT_S * 1000 // 2,
+            *["--default-tcp"] * default_tcp]
         with open(self._stderr, "w") as stderr:
             self.process = subprocess.Popen(
                 [self._program, *map(str, arguments)],

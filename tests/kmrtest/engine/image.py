@@ -42,9 +42,9 @@ def fill_base(socket):
         uri(socket))
 
 
-def format_qcow2(folder, socket, base=None):
+def format_qcow2(directory, socket, base=None):
     """Writes an empty qcow2 image, backed by `base`, to an NBD export."""
-    path = os.path.join(folder, "empty.qcow2")
+    path = os.path.join(directory, "empty.qcow2")
     backing = ["-b", uri(base), "-F", "raw"] if base else []
     run("qemu-img", "create", "-q", "-f", "qcow2", *backing, path,
         f"{SIZE_MIB}M")

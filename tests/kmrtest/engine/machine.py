@@ -26,15 +26,15 @@ START_S = 60  # This is enough for nested KVM under emulation.
 class Machine(Monitor):
     """A QEMU process and its monitor.
 
-    Its logs are NAME.console, NAME.stderr and NAME.qmp in `folder`.
+    Its logs are NAME.console, NAME.stderr and NAME.qmp in `directory`.
     """
 
-    def __init__(self, name, folder, arguments):
+    def __init__(self, name, directory, arguments):
         self.instance = str(uuid.uuid4())
         self.event_names = []
         self.events = []  # the data of each KEMARI_STATE
         self.overloads = []  # the data of each KEMARI_OVERLOAD
-        self._prefix = prefix = os.path.join(folder, name)
+        self._prefix = prefix = os.path.join(directory, name)
         self.console = prefix + ".console"
         self.side = 0
         with open(prefix + ".stderr", "w") as stderr:

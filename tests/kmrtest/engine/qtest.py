@@ -22,16 +22,16 @@ PORT_QUEUE = 5  # the transmit queue of port 1 of virtio-serial
 
 
 class Launcher:
-    """Starts QEMU processes whose files are in `folder`."""
+    """Starts QEMU processes whose files are in `directory`."""
 
-    def __init__(self, emulator, folder):
+    def __init__(self, emulator, directory):
         self.emulator = emulator
-        self.folder = folder
+        self.directory = directory
         self.machines = []
         self._buses = []
 
     def start(self, *arguments):
-        machine = Machine(f"qemu{len(self.machines)}", self.folder, [
+        machine = Machine(f"qemu{len(self.machines)}", self.directory, [
             self.emulator, "-display", "none", "-nodefaults",
             "-no-user-config", *arguments])
         self.machines.append(machine)
@@ -57,7 +57,7 @@ class Launcher:
         return "\n".join(machine.summary() for machine in machines)
 
     def path(self, name):
-        return os.path.join(self.folder, name)
+        return os.path.join(self.directory, name)
 
     def image(self, name, size, fmt="raw"):
         """Creates an empty disk image, and returns its path."""

@@ -13,43 +13,43 @@ KINDS = ("psk", "x509")
 NEW_KEY = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes")
 
 
-def openssl(folder, *arguments):
-    subprocess.run(("openssl",) + arguments, cwd=folder, check=True,
+def openssl(directory, *arguments):
+    subprocess.run(("openssl",) + arguments, cwd=directory, check=True,
                    stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL,
                    stderr=subprocess.DEVNULL)
 
 
-def make_psk(folder):
-    path = os.path.join(folder, "keys.psk")
+def make_psk(directory):
+    path = os.path.join(directory, "keys.psk")
     with open(os.open(path, os.O_WRONLY | os.O_CREAT, 0o600), "w") as file:
         file.write(f"{USER}:{secrets.token_hex(32)}\n")
 
 
-def make_authority(folder):
-    openssl(folder, "req", "-x509", *NEW_KEY, "-subj",
+def make_authority(directory):
+    openssl(directory, "req", "-x509", *NEW_KEY, "-subj",
             "/CN=kemari test authority",
             "-addext", "keyUsage=critical,keyCertSign,digitalSignature",
             "-days", "2", "-keyout", "ca-key.pem", "-out", "ca-cert.pem")
 
 
-def make_x509(folder, address=NAME, authority=None):
+def make_x509(directory, address=NAME, authority=None):
     """Issues a server and a client certificate for `address`.
 
     `authority` is the directory of the CA. By default a new CA is made.
     """
     if not authority:
-        make_authority(folder)
-        authority = folder
+        make_authority(directory)
+        authority = directory
     for kind in ("server", "client"):
-        with open(os.path.join(folder, "ext"), "w") as file:
+        with open(os.path.join(directory, "ext"), "w") as file:
             file.write("basicConstraints=critical,CA:FALSE\n"
                        "keyUsage=critical,digitalSignature\n"
                        f"extendedKeyUsage={kind}Auth\n"
                        f"subjectAltName=IP:{address}\n")
-        openssl(folder, "req", "-new", *NEW_KEY, "-subj",
+        openssl(directory, "req", "-new", *NEW_KEY, "-subj",
                 f"/CN=kemari {kind}", "-keyout", f"{kind}-key.pem",
                 "-out", "csr")
-        openssl(folder, "x509", "-req", "-in", "csr", "-days", "2",
+        openssl(directory, "x509", "-req", "-in", "csr", "-days", "2",
                 "-CA", os.path.join(authority, "ca-cert.pem"),
                 "-CAkey", os.path.join(authority, "ca-key.pem"),
                 "-CAcreateserial", "-extfile", "ext",
@@ -59,18 +59,18 @@ def make_x509(folder, address=NAME, authority=None):
 class Keys:
     """The credentials that both sides of a pair share."""
 
-    def __init__(self, kind, folder):
+    def __init__(self, kind, directory):
         self.kind = kind
-        self.folder = folder
-        os.mkdir(folder)
-        {"psk": make_psk, "x509": make_x509}[kind](folder)
+        self.directory = directory
+        os.mkdir(directory)
+        {"psk": make_psk, "x509": make_x509}[kind](directory)
 
     def use(self, machine, endpoint):
         """Makes the next stream of `machine` use TLS.
 
         `endpoint` is "server" on the standby, and "client" on the primary.
         """
-        name = f"{os.path.basename(self.folder)}-{endpoint}"
+        name = f"{os.path.basename(self.directory)}-{endpoint}"
         objects = machine.command("qom-list", path="/objects")
         if not any(each["name"] == name for each in objects):
             more = {}
@@ -80,5 +80,5 @@ class Keys:
                     more["username"] = USER
             machine.command("object-add", id=name, endpoint=endpoint,
                             qom_type=f"tls-creds-{self.kind}",
-                            dir=self.folder, **more)
+                            dir=self.directory, **more)
         machine.command("migrate-set-parameters", tls_creds=name)

@@ -27,7 +27,7 @@ class Screen:
         self._read(16)
         self._read(struct.unpack(">I", self._read(4))[0])
         self._socket.sendall(
-            # 32 bits a pixel, 24 of them used, little endian, true colour
+            # 32 bits a pixel, 24 of them used, little endian, true color
             struct.pack(">B3xBBBBHHHBBB3x", 0, 32, 24, 0, 1, 255, 255, 255,
                         16, 8, 0) +
             struct.pack(">BxHi", 2, 1, ENCODING_RAW) +
@@ -77,18 +77,18 @@ class Screen:
             return False
         return True
 
-    def _colours(self):
+    def _colors(self):
         """Returns the pixels without their padding."""
         return [word & 0xffffff for word, in
                 struct.iter_unpack("<I", bytes(self.pixels))]
 
     def lit(self):
         """Returns the number of pixels that are not black."""
-        return sum(word != 0 for word in self._colours())
+        return sum(word != 0 for word in self._colors())
 
     def differing(self, other):
         """Returns the number of pixels that differ."""
         if (self.width, self.height) != (other.width, other.height):
             return self.width * self.height
         return sum(one != two for one, two in
-                   zip(self._colours(), other._colours()))
+                   zip(self._colors(), other._colors()))

@@ -89,7 +89,7 @@ def create_resource(kind):
     if kind == "reserved":
         print(f"$ nbdkit {disks.PLUGIN} dir=...        # on the storage server")
     elif kind == "replicated":
-        print(f"$ qemu-img create -f qcow2 {disks.FOLDER}/vm0.qcow2 "
+        print(f"$ qemu-img create -f qcow2 {disks.IMAGE_DIR}/vm0.qcow2 "
               f"{disks.SIZE}        # on each node")
     print("$", *protected.create_command(kind))
     protected.ProtectedVM(kind)

@@ -10,7 +10,7 @@ from pathlib import Path
 from kmrtest.lab import base, net, pair
 from kmrtest.wait import wait_for
 
-FOLDER = "/var/lib/libvirt/images"
+IMAGE_DIR = "/var/lib/libvirt/images"
 SIZE = "64M"
 PLUGIN = "/usr/libexec/kemari/nbdkit-kemari-plugin.so"
 PORT = "10810"  # The lab's own storage server has 10809.
@@ -40,8 +40,8 @@ def qemu_io(node, path, command, *options):
 
 def add_replica(node, vm="vm0", form="qcow2", size=SIZE):
     """Replaces the domain's disk on one node with an empty image."""
-    path = f"{FOLDER}/{vm}.{form}"
-    pair.on(node, "mkdir", "-p", FOLDER)
+    path = f"{IMAGE_DIR}/{vm}.{form}"
+    pair.on(node, "mkdir", "-p", IMAGE_DIR)
     pair.on(node, "qemu-img", "create", "-q", "-f", form, path, size)
     pair.on(node, "sed", "-i", "/<disk /,/<\\/disk>/c\\"
             "<disk type='file' device='disk'>\\n"
@@ -56,16 +56,17 @@ def serve_reserved():
 
     See docs/design/storage-fencing.md.
     """
-    folder = base.DATA + "/reserved"
-    os.mkdir(folder)
-    base.run(["truncate", "-s", SIZE, folder + "/vm0"])
+    directory = base.DATA + "/reserved"
+    os.mkdir(directory)
+    base.run(["truncate", "-s", SIZE, directory + "/vm0"])
     # nbdkit ends with its parent, and the lab may outlive this program.
     base.start("reserved", net.namespace("storage") + [
-        "sh", "-c", '"$@" & wait', "sh", "nbdkit", "-f", "-P", folder + ".pid",
-        "-p", PORT, base.settings()["stage"] + PLUGIN, f"dir={folder}"])
-    wait_for("the NBD server", lambda: os.path.exists(folder + ".pid")
-             and os.path.getsize(folder + ".pid"), 10)
-    with open(folder + ".pid", encoding="utf-8") as file:
+        "sh", "-c", '"$@" & wait', "sh", "nbdkit", "-f",
+        "-P", directory + ".pid",
+        "-p", PORT, base.settings()["stage"] + PLUGIN, f"dir={directory}"])
+    wait_for("the NBD server", lambda: os.path.exists(directory + ".pid")
+             and os.path.getsize(directory + ".pid"), 10)
+    with open(directory + ".pid", encoding="utf-8") as file:
         base.remember("reserved", int(file.read()))
     for node in base.nodes():
         pair.on(node, "sed", "-i", f"s/10809/{PORT}/", "/etc/kemari/vm0.xml")

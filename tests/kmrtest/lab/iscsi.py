@@ -17,16 +17,16 @@ def unpack_initiator():
 
     Installing the package would add services to the machine's boot.
     """
-    folder = build.CACHE / "open-iscsi"
-    if not folder.is_dir():
+    directory = build.CACHE / "open-iscsi"
+    if not directory.is_dir():
         with tempfile.TemporaryDirectory(dir=build.CACHE) as work:
             base.run(["bash", "-ec", f"""
                 cd {work}
                 apt-get -o APT::Sandbox::User=root download -qq \\
                     open-iscsi libopeniscsiusr
                 for file in *.deb; do dpkg-deb -x $file tree; done
-                mv -T tree {folder}"""])
-    return folder
+                mv -T tree {directory}"""])
+    return directory
 
 
 def serve(device):

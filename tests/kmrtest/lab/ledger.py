@@ -56,7 +56,7 @@ class LedgerVM:
         self.name = name
         self.resource = f"{name}-clone"
         self.xml = f"/etc/kemari/{name}.xml"
-        self.folder = f"{disks.FOLDER}/{name}"
+        self.directory = f"{disks.IMAGE_DIR}/{name}"
         self.formats = dict.fromkeys(NODES, "qcow2")
         self.size = "64M"
         self.ledger = ""
@@ -65,7 +65,7 @@ class LedgerVM:
 
     def image(self, node, disk=0):
         """Returns the path of an image, as the node sees it."""
-        return f"{self.folder}/disk{disk}.{self.formats[node]}"
+        return f"{self.directory}/disk{disk}.{self.formats[node]}"
 
     def file(self, node, disk=0):
         """Returns the path of an image, as the test sees it."""
@@ -79,7 +79,7 @@ class LedgerVM:
                 DISK.format(form=self.formats[node], target=target,
                             path=self.image(node, disk))
                 for disk, target in enumerate(targets))
-            live_path(node, self.folder).mkdir(parents=True, exist_ok=True)
+            live_path(node, self.directory).mkdir(parents=True, exist_ok=True)
             live_path(node, self.xml).write_text(
                 DOMAIN.format(name=self.name, uuid=identifier, disks=devices))
 

@@ -61,8 +61,8 @@ class PDU:
         report = f"{base.RUN}/{node}.pid"
         if os.path.exists(report):
             os.unlink(report)
-        folder = f"{DATA}/nodes/{node}"
-        os.makedirs(folder, exist_ok=True)
+        directory = f"{DATA}/nodes/{node}"
+        os.makedirs(directory, exist_ok=True)
         with open(f"{base.LOGS}/{node}.log", "ab") as log:
             child = subprocess.Popen(
                 ["unshare", "--mount", "--uts", "--ipc", "--net", "--pid",

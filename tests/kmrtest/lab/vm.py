@@ -84,11 +84,11 @@ def net_arguments(node, port_name):
     return words
 
 
-def machine(name, cpu, vcpus, folder, disk, env_file, log, words):
+def machine(name, cpu, vcpus, directory, disk, env_file, log, words):
     """Returns the QEMU command line that all VMs of the lab share.
 
-    `folder` comes from kernel(), `log` gets the console's output, and `words`
-    are kernel parameters.
+    `directory` comes from kernel(), `log` gets the console's output, and
+    `words` are kernel parameters.
     """
     return [
         QEMU, "-name", name, "-no-user-config", "-nodefaults",
@@ -97,7 +97,7 @@ def machine(name, cpu, vcpus, folder, disk, env_file, log, words):
         # an answer by 10 ms. This is the maximum, in MiB.
         "-accel", "tcg,tb-size=2047",
         "-cpu", cpu, "-smp", str(vcpus), "-m", "1536",
-        "-kernel", folder + "/vmlinuz", "-initrd", folder + "/initrd",
+        "-kernel", directory + "/vmlinuz", "-initrd", directory + "/initrd",
         "-append", "console=ttyS0 quiet mitigations=off no_timer_check "
                    f"cryptomgr.notests {words} lab.env={env_file}",
         # The log outlives a power cut, so that a panic can be read there.
@@ -145,15 +145,15 @@ def write_environment(path, env):
 
 def start(node, env, switch, port_name):
     """Starts the node's QEMU. Killing that process cuts the node's power."""
-    folder = f"{DATA}/nodes/{node}"
-    os.makedirs(folder, exist_ok=True)
-    disk = folder + "/disk"
+    directory = f"{DATA}/nodes/{node}"
+    os.makedirs(directory, exist_ok=True)
+    disk = directory + "/disk"
     if not os.path.exists(disk):
         make_disk(disk)
         with open(spare_disk(node), "wb") as file:
             file.truncate(SPARE_MIB << 20)
-    write_environment(folder + "/env", env)
-    child = base.start(node, switch + arguments(node, disk, folder + "/env",
+    write_environment(directory + "/env", env)
+    child = base.start(node, switch + arguments(node, disk, directory + "/env",
                                                 port_name))
     threading.Thread(target=child.wait, daemon=True).start()
 
