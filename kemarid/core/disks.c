@@ -14,9 +14,6 @@
 #include "core/step.h"
 #include "core/text.h"
 
-/* The engine says this when a standby's disk fails, or is too slow. */
-#define BAD_DISK "refused: its disk "
-
 #define X(name, text, qmp) text,
 KMR_TEXT_OF(kmr_disk_state_text, kmr_disk_state, KMR_DISK_STATES(X))
 #undef X
@@ -67,11 +64,11 @@ void kmr_disks_reconcile(struct kmr_pair *pair)
     }
 }
 
-void kmr_disks_stream_broke(struct kmr_step *step, const char *reason)
+void kmr_disks_stream_broke(struct kmr_step *step, enum kmr_engine_cause cause)
 {
     struct kmr_peer *peer = kmr_step_peer(step, step->pair->peer_node);
 
-    if (peer && strstr(reason, BAD_DISK)) {
+    if (peer && cause == KMR_ENGINE_CAUSE_STANDBY_DISK) {
         peer->avoid_until_ms = step->event->now_ms + KMR_FAILED_DISK_AVOID_MS;
         step->pair->failures = KMR_LAST_PEER_TRIES;
     }

@@ -8,6 +8,7 @@
  * which replicas are current; see kmr_record_is_current().
  */
 
+#include "core/engine.h"
 #include "core/record.h"
 #include "core/replica.h"
 
@@ -132,7 +133,7 @@ void kmr_disks_reconcile(struct kmr_pair *pair);
  * Avoids the standby's node if its disk broke the stream. Such a disk may well
  * survive the next resync, and then stall the guest again.
  */
-void kmr_disks_stream_broke(struct kmr_step *step, const char *reason);
+void kmr_disks_stream_broke(struct kmr_step *step, enum kmr_engine_cause cause);
 
 /*
  * Prefers the last peer, which needs only a partial resync. Returns true if no

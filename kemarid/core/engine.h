@@ -11,13 +11,13 @@
     X(NONE, "none")                 \
     X(PREPARING, "preparing")       \
     X(SYNCING, "syncing")           \
-    X(IN_SYNC, "in-step")           \
+    X(IN_SYNC, "in-sync")           \
     X(PROTECTED, "protected")       \
     X(HOLDING, "holding")           \
     X(MEMORY_LOST, "memory-lost")   \
     X(HANDING_OVER, "handing-over") \
     X(HANDED_OVER, "handed-over")   \
-    X(SYNCHRONIZED, "synchronised") \
+    X(SYNCHRONIZED, "synchronized") \
     X(PRIMARY_LOST, "primary-lost") \
     X(TAKING_OVER, "taking-over")   \
     X(RUNNING, "running")           \
@@ -39,6 +39,17 @@ const char *kmr_engine_text(enum kmr_engine state);
 enum kmr_engine_role {
 #define X(name, text) KMR_ENGINE_ROLE_##name,
     KMR_ENGINE_ROLES(X)
+#undef X
+};
+
+/* The cause of a failed replication stream: KemariCause in QAPI. */
+#define KMR_ENGINE_CAUSES(X)              \
+    X(OTHER, "other")                     \
+    X(CONNECT_TIMEOUT, "connect-timeout") \
+    X(STANDBY_DISK, "standby-disk")
+enum kmr_engine_cause {
+#define X(name, text) KMR_ENGINE_CAUSE_##name,
+    KMR_ENGINE_CAUSES(X)
 #undef X
 };
 

@@ -251,6 +251,7 @@ struct kmr_event_progress {
 struct kmr_event_engine {
     enum kmr_engine state;
     enum kmr_engine_role role;
+    enum kmr_engine_cause cause;
     bool unsolicited;        /* This is a QMP event, which lacks `peer`. */
     char id[KMR_UUID_MAX];   /* the local instance, or "" */
     char peer[KMR_UUID_MAX]; /* the instance at the stream's other end */

@@ -6,17 +6,10 @@
  */
 #include "core/owner.h"
 
-#include <string.h>
-
 #include "core/claim.h"
 #include "core/owner_network.h"
 #include "core/step.h"
 #include "core/text.h"
-
-/* The engine says this when it can't connect to a standby. */
-#define NO_ANSWER "no answer in "
-/* A standby's engine says this when its image has another size. */
-#define OTHER_SIZE "'size of disk "
 
 /* Returns the exponential backoff after `failures` consecutive failures. */
 static uint64_t backoff_ms(unsigned failures)
@@ -65,11 +58,9 @@ void kmr_owner_lost_candidate(struct kmr_step *step, const char *reason)
     kmr_text_add(text, sizeof(text), pair->peer_node);
     kmr_text_add(text, sizeof(text), ": ");
     kmr_text_add(text, sizeof(text), reason);
-    if (strstr(reason, NO_ANSWER)) {
+    if (step->event->type == KMR_EVENT_ENGINE &&
+        step->event->engine.cause == KMR_ENGINE_CAUSE_CONNECT_TIMEOUT) {
         kmr_text_add(text, sizeof(text), "; does a firewall block that port?");
-    } else if (strstr(reason, OTHER_SIZE)) {
-        kmr_text_add(text, sizeof(text),
-                     "; on that node, run: qemu-img resize");
     }
     kmr_owner_forget_candidate(pair);
     pair->command = KMR_COMMAND_NONE;

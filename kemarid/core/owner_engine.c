@@ -199,7 +199,7 @@ static void enter_holding(struct kmr_step *step, const char *reason)
     if (reason[0] == '\0') {
         reason = "the stream broke";
     }
-    kmr_disks_stream_broke(step, reason);
+    kmr_disks_stream_broke(step, step->event->engine.cause);
     kmr_owner_migration_failed(step, reason);
     kmr_step_transition(step, KMR_PHASE_HOLDING, reason);
 }

@@ -105,6 +105,7 @@ void kmr_engine_driver_on_status(struct kmr_vm *vm,
 
     event.engine.state = status->state;
     event.engine.role = status->role;
+    event.engine.cause = status->cause;
     event.engine.overloaded = status->unprotected;
     event.engine.output_held = status->held_requests + status->held_packets > 0;
     event.engine.silent_ms = (uint32_t)MIN(status->silent_ms, UINT32_MAX);
@@ -228,7 +229,7 @@ static void format_prepare(struct kmr_vm *vm, const struct kmr_effect *effect,
     const char *replica_uuid =
         vm->replica_uuid[0] ? vm->replica_uuid : effect->id;
     const struct kmr_qmp_settings settings = {
-        .copy = vm->pair.consensus.record.replicated ? replica_uuid : NULL,
+        .data_id = vm->pair.consensus.record.replicated ? replica_uuid : NULL,
         .heartbeat_interval_ms =
             kmr_record_needs_no_fencing(&vm->pair.consensus.record)
                 ? config->timeouts.heartbeat_ms / HEARTBEATS_PER_TIMEOUT

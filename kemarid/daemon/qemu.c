@@ -432,7 +432,7 @@ static void resume(struct kmr_vm *vm)
         kmr_local_replica_uuid(vm->pair.disks.boot.equal_copy, peer_uuid);
         snprintf(command, sizeof(command),
                  "{\"execute\":\"x-kemari-assume-in-sync\","
-                 "\"arguments\":{\"copy\":\"%s\"}}",
+                 "\"arguments\":{\"data-id\":\"%s\"}}",
                  peer_uuid);
     }
     /* The engine has to know about the replicas before the guest writes. */

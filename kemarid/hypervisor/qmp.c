@@ -24,6 +24,21 @@ static const char *const state_text[] = {
     KMR_ENGINE_STATES(X)
 #undef X
 };
+static const char *const cause_text[] = {
+#define X(name, text) text,
+    KMR_ENGINE_CAUSES(X)
+#undef X
+};
+
+/*
+ * Engines before stream version 18 use these names. Their guests keep running
+ * through a package upgrade, and must still be able to fail over.
+ */
+#define OLD_DIRTY "marked"
+static const char *const old_state_text[] = {
+    [KMR_ENGINE_IN_SYNC] = "in-step",
+    [KMR_ENGINE_SYNCHRONIZED] = "synchronised",
+};
 
 static json_t *parse_object(const char *json)
 {
@@ -41,7 +56,7 @@ static int lookup(const json_t *value, const char *const *texts, size_t count)
     const char *s = json_string_value(value);
 
     for (size_t i = 0; s && i < count; i++) {
-        if (strcmp(s, texts[i]) == 0) {
+        if (g_strcmp0(s, texts[i]) == 0) {
             return (int)i;
         }
     }
@@ -114,7 +129,13 @@ static int get_common(const json_t *obj, struct kmr_qmp_status *st)
                       G_N_ELEMENTS(role_text));
     int state = lookup(json_object_get(obj, "state"), state_text,
                        G_N_ELEMENTS(state_text));
+    int cause = lookup(json_object_get(obj, "cause"), cause_text,
+                       G_N_ELEMENTS(cause_text));
 
+    if (state < 0) {
+        state = lookup(json_object_get(obj, "state"), old_state_text,
+                       G_N_ELEMENTS(old_state_text));
+    }
     if (role < 0 || state < 0 || get_u64(obj, "generation", &st->generation) ||
         get_uuid(obj, "instance", st->instance) ||
         get_uuid(obj, "peer", st->peer) || get_reason(obj, st->reason)) {
@@ -122,6 +143,9 @@ static int get_common(const json_t *obj, struct kmr_qmp_status *st)
     }
     st->role = (enum kmr_engine_role)role;
     st->state = (enum kmr_engine)state;
+    /* An older engine reports no cause, and a newer one may know more. */
+    st->cause =
+        cause < 0 ? KMR_ENGINE_CAUSE_OTHER : (enum kmr_engine_cause)cause;
     if (json_object_get(obj, "checkpoint") &&
         get_u64(obj, "checkpoint", &st->checkpoint)) {
         return -EBADMSG;
@@ -188,7 +212,8 @@ static int get_disks(const json_t *list, struct kmr_disk_list *ret)
         if (!name || state < 0 || get_u64(obj, "total", &disk->total) ||
             get_u64(obj, "done", &disk->done) ||
             get_u64(obj, "copied", &disk->copied) ||
-            get_u64(obj, "marked", &disk->dirty)) {
+            (get_u64(obj, "dirty", &disk->dirty) &&
+             get_u64(obj, OLD_DIRTY, &disk->dirty))) {
             return -EBADMSG;
         }
         get_u64(obj, "left-ms", &disk->left_ms); /* optional */
@@ -389,11 +414,11 @@ int kmr_qmp_prepare(const char *instance, const char *peer, uint64_t generation,
     json_object_set_new(args, "overload", json_string(settings->overload));
     json_object_set_new(args, "staging",
                         json_integer((json_int_t)settings->staging_mib << 20));
-    if (settings->copy) {
-        json_object_set_new(args, "copy", json_string(settings->copy));
+    if (settings->data_id) {
+        json_object_set_new(args, "data-id", json_string(settings->data_id));
     }
     if (settings->heartbeat_interval_ms) {
-        json_object_set_new(args, "beat-ms",
+        json_object_set_new(args, "heartbeat-ms",
                             json_integer(settings->heartbeat_interval_ms));
     }
     if (settings->interval_ms) {

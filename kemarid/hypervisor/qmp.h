@@ -27,6 +27,7 @@ struct kmr_qmp_quantiles {
 
 struct kmr_qmp_status {
     enum kmr_engine_role role;
+    enum kmr_engine_cause cause;
     enum kmr_engine state;
     uint64_t generation;
     char instance[37];               /* "" before x-kemari-prepare */
@@ -84,7 +85,7 @@ struct kmr_qmp_settings {
     uint32_t timeout_ms; /* silence until the stream counts as broken */
     const char *overload;
     uint32_t staging_mib;
-    const char *copy; /* this node's replica ID; NULL with shared disks */
+    const char *data_id; /* this node's replica ID; NULL with shared disks */
     uint32_t heartbeat_interval_ms; /* 0 for the engine's default */
     uint32_t interval_ms;   /* between idle checkpoints; 0 for the default */
     uint32_t max_in_flight; /* unacknowledged checkpoints */

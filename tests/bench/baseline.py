@@ -153,7 +153,7 @@ def main():
         heartbeats(directory, arguments.pairs,
                    min(arguments.heartbeat_ms, arguments.interval_ms))
         idle(directory, arguments.pairs, arguments.rounds,
-             {"beat_ms": arguments.heartbeat_ms,
+             {"heartbeat_ms": arguments.heartbeat_ms,
               "interval_ms": arguments.interval_ms})
 
 

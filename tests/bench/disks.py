@@ -51,7 +51,7 @@ def writes(qemu, replicated, noise):
     """Returns the writes per second, and the stream's bytes per write."""
     a, b = Host(qemu, "a", noise), Host(qemu, "b", noise)
     if not replicated:
-        a.copy = b.copy = None
+        a.data_id = b.data_id = None
         b.path = a.path
     Guest(a).protect(b, interval_ms=INTERVAL_MS)
     time.sleep(1)

@@ -243,9 +243,9 @@ class Shared(Unprotected):
                              "-incoming", "defer")
         self.primary.command("cont")
         for one, other in (standby, self.primary), (self.primary, standby):
-            copy = {"copy": str(uuid.uuid4())} if self.replicated else {}
+            disks = {"data_id": str(uuid.uuid4())} if self.replicated else {}
             one.command("x-kemari-prepare", instance=one.instance, generation=1,
-                        peer=other.instance, **copy, **self.settings)
+                        peer=other.instance, **disks, **self.settings)
             one.enable_kemari()
         self.migrate_to(standby)
         self.primary.wait_state("protected", "none", timeout=BOOT_S)

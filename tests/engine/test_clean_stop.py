@@ -114,7 +114,7 @@ def test_next_boot_reads_little_of_a_terabyte(qemu, record_property):
     b.kill()
 
     vm.boot(b, "-S")
-    b.machine.command("x-kemari-assume-in-sync", copy=a.copy)
+    b.machine.command("x-kemari-assume-in-sync", data_id=a.data_id)
     b.machine.command("cont")
     vm.complete((OUT, 900 * GIB, BLOCK))
     vm.prepare(a)
@@ -134,4 +134,4 @@ def test_assume_in_sync_is_refused_once_the_guest_has_run(qemu):
     a.machine.command("stop")
     reset(a)
     with pytest.raises(QemuError, match="first runs"):
-        a.machine.command("x-kemari-assume-in-sync", copy=b.copy)
+        a.machine.command("x-kemari-assume-in-sync", data_id=b.data_id)

@@ -58,6 +58,7 @@ def test_takeover_waits_for_a_hung_standby_disk(qemu):
         disk.freeze()
         vm.complete((OUT, 0, BLOCK))
         assert "'vda' is too slow" in a.machine.wait_state("holding")["reason"]
+        assert a.machine.wait_state("holding")["cause"] == "standby-disk"
         a.kill()
         vm.command(b, "takeover")
         b.machine.wait_state("taking-over")
@@ -123,7 +124,7 @@ def test_failed_resync_names_the_disk_and_can_be_retried(qemu, side, operation):
         vm.prepare(b)  # QEMU must open the image before it fails.
         disk.fail()
         vm.migrate()
-        reason = a.machine.wait_state("none", "in-step")["reason"]
+        reason = a.machine.wait_state("none", "in-sync")["reason"]
         assert f"{whose} disk 'vda' can't be {verb}" in reason
         vm.complete((OUT, REGION, BLOCK))
         b.kill()

@@ -118,3 +118,4 @@ def test_standby_flushes_uefi_variables_before_it_acknowledges(qemu):
         program_flash(a, 6, 77)
         reason = a.machine.wait_state("holding")["reason"]
         assert "UEFI variables can't be written" in reason
+        assert a.machine.kemari()["cause"] == "standby-disk"

@@ -19,7 +19,7 @@ class DistantVm(Vm):
 
     def __init__(self, qemu, **settings):
         a, b = two_nodes(qemu, MIB)
-        a.copy = b.copy = None
+        a.data_id = b.data_id = None
         a.protocol = b.protocol = a.protocol + ",cache.direct=on"
         b.path = a.path
         super().__init__(a)
@@ -108,7 +108,7 @@ def test_takeover_from_an_unacknowledged_checkpoint(distant):
 def test_stop_just_before_sync_does_not_wait_for_the_interval(qemu):
     vm = DistantVm(qemu, interval_ms=10000)
     primary = vm.primary.machine
-    vm.standby.machine.wait_state("synchronised", timeout=TIMEOUT_S)
+    vm.standby.machine.wait_state("synchronized", timeout=TIMEOUT_S)
     primary.command("stop")  # The acknowledgement is still on the link.
     poll("the next checkpoint", lambda: primary.kemari()["checkpoint"] > 2)
     assert primary.checkpoints_for("run-state") > 0

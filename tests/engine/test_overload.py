@@ -26,7 +26,7 @@ def test_policy_unprotected(pair, run_scenario):
     def give_up_protection(run, pair):
         primary = pair.primary
         pair.start_sync()
-        event = primary.wait_state("in-step", "none", timeout=60)
+        event = primary.wait_state("in-sync", "none", timeout=60)
         assert "overload" in event["reason"]
         pair.drop_standby()
 

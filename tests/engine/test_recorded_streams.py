@@ -75,7 +75,7 @@ class Devices:
 class ReplicatedDisk:
     """A resync, and journal records for writes, zeroes and a flush."""
 
-    settings = {"copy": "0fae3b10-8a53-4a1c-9a0e-77c1f1a0a102"}
+    settings = {"data_id": "0fae3b10-8a53-4a1c-9a0e-77c1f1a0a102"}
 
     def __init__(self, qemu):
         self.qemu = qemu

@@ -85,7 +85,7 @@ def test_restored_old_image_is_detected_and_repaired(qemu):
     for number in range(1, 20):
         vm.complete((OUT, number * 50 * MIB, BLOCK))
     poll("empty write-intent bitmaps",
-         lambda: not a.disk()["marked"] and not b.disk()["marked"])
+         lambda: not a.disk()["dirty"] and not b.disk()["dirty"])
     vm.lose_standby()
     shutil.copy(b.path + ".old", b.path)
     vm.protect(b)
@@ -214,7 +214,7 @@ def test_standby_reports_the_time_since_the_last_heartbeat(qemu):
         return b.machine.kemari().get("silent-ms", 0)
 
     a, b = two_nodes(qemu)
-    Vm(a).protect(b, beat_ms=10)
+    Vm(a).protect(b, heartbeat_ms=10)
     a.machine.freeze()
     poll("silent-ms to grow", lambda: silent_ms() > 200)
     a.machine.thaw()
@@ -263,7 +263,7 @@ def test_refuses_an_image_that_ignores_flushes(qemu):
 @pytest.mark.quick
 def test_refuses_a_standby_that_expects_a_shared_disk(qemu):
     a, b = two_nodes(qemu)
-    b.copy = None
+    b.data_id = None
     with FailingDisk.attach(b):
         assert_refused(Vm(a), b, "in the primary, and missing here")
 
@@ -275,3 +275,4 @@ def test_refuses_a_standby_whose_disk_is_full(qemu):
     with FailingDisk.attach(b, "pwrite", "ENOSPC") as disk:
         disk.fail()
         assert_refused(Vm(a), b, "'vda' can't be written: No space left")
+        assert a.machine.kemari()["cause"] == "standby-disk"

@@ -49,7 +49,7 @@ def unblock_main_loop(pair):
 def test_busy_primary_is_not_lost(pair):
     pair.protect()
     block_main_loop(pair)
-    info = pair.standby.assert_state_stays("synchronised", STALL_S)
+    info = pair.standby.assert_state_stays("synchronized", STALL_S)
     assert info["peer-busy-ms"] >= KEMARID_TIMEOUT_MS
     unblock_main_loop(pair)
     pair.primary.wait_checkpoints(3)

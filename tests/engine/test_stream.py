@@ -25,7 +25,7 @@ STALL_MS = 2000  # the stream's timeout in the tests that wait for it
 OLD, WITHOUT_DELTAS, NEW = 7, 10, 99  # protocol versions
 # The magic numbers of the handshake messages, and the offsets of their fields
 HELLO, READY, REFUSED = b"KMRH", b"KMRY", b"KMRN"
-VERSION, RELEASE, PATCH_SET, OLDEST, EXTRA_LEN, HELLO_END = 4, 8, 60, 68, 72, 76
+VERSION, RELEASE, RESERVED, OLDEST, EXTRA_LEN, HELLO_END = 4, 8, 60, 68, 72, 76
 FRAGMENT = 11  # fewer bytes than a message header or a TLS record
 
 
@@ -194,9 +194,8 @@ def blackhole_port():
 @pytest.mark.parametrize("edits, message", [
     pytest.param([(HELLO, VERSION, OLD), (REFUSED, VERSION, NEW)],
                  f"the peer speaks version {OLD} .*, not", id="protocol"),
-    # The standby's own checksum is 0 if the build did not provide one.
-    pytest.param([(HELLO, PATCH_SET, 1)], "the peer was built from patch set "
-                 r"00000001\w{8}, not (?!0{16})", id="patch_set"),
+    pytest.param([(HELLO, RESERVED, 1)], "the peer's hello is not valid",
+                 id="reserved_field"),
     pytest.param([(HELLO, RELEASE, 7 << 16 | 2)],
                  r"the peer is QEMU 7\.2, not 10\.\d", id="qemu_release")])
 @pytest.mark.ci
@@ -214,7 +213,7 @@ def test_refuses_a_standby_that_is_too_new(peers):
 
 def test_accepts_a_newer_peer_that_supports_our_version(peers):
     extra = b"fields of a later version"
-    edits = ((VERSION, NEW), (PATCH_SET, 1), (EXTRA_LEN, len(extra)),
+    edits = ((VERSION, NEW), (RESERVED, 1), (EXTRA_LEN, len(extra)),
              (HELLO_END, extra))
     peers.protect(peers.listen_behind_proxy(
         *((magic, *edit) for edit in edits for magic in (HELLO, READY))))
@@ -318,6 +317,9 @@ def test_connect_times_out(peers, blackhole_port):
     peers.connect(blackhole_port)
     peers.assert_primary_gives_up(
         f"connect to 127.0.0.1:{blackhole_port}: no answer in")
+    assert peers.primary.wait_state("none")["cause"] == "connect-timeout"
+    peers.protect(peers.listen())
+    assert peers.primary.kemari()["cause"] == "other"
 
 
 def test_tls_handshake_times_out(peers, workdir, silent_port):

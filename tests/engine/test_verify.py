@@ -93,7 +93,7 @@ def test_mismatch_survives_resync_takeover_and_boot(qemu):
     b.kill()
     c.kill()
     vm.boot(c)
-    c.machine.command("x-kemari-load-mismatches", replica=c.copy,
+    c.machine.command("x-kemari-load-mismatches", replica=c.data_id,
                       mismatches=mismatches)
     vm.protect(a)
     assert differing(a.content(), c.content()) == [BAD + BLOCK]
@@ -130,7 +130,7 @@ def test_too_many_mismatches_block_a_new_pair_until_repaired(qemu):
     before = b.content()
     for _ in range(2):  # The second attempt already knows the mismatches.
         vm.start_sync(b)
-        reason = a.machine.wait_state("none", "in-step")["reason"]
+        reason = a.machine.wait_state("none", "in-sync")["reason"]
         vm.lose_standby()
         assert "choose the one to keep" in reason
         overwritten = differing(b.content(), before)

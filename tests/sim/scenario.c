@@ -100,10 +100,17 @@ void scenario_stop_for_move(unsigned n)
 
 void scenario_engine(unsigned n, enum kmr_engine state, const char *reason)
 {
+    scenario_engine_failure(n, state, KMR_ENGINE_CAUSE_OTHER, reason);
+}
+
+void scenario_engine_failure(unsigned n, enum kmr_engine state,
+                             enum kmr_engine_cause cause, const char *reason)
+{
     struct sim_inst *inst = scenario_qemu(n);
     struct kmr_event event = {
         .type = KMR_EVENT_ENGINE,
         .engine.state = state,
+        .engine.cause = cause,
         .engine.role = inst->role,
         .engine.generation = inst->generation,
         .engine.checkpoint = inst->acks,

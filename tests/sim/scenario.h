@@ -59,6 +59,10 @@ void scenario_stop_for_move(unsigned n);
 /* Puts a node's engine into a state, and reports that to its kemarid. */
 void scenario_engine(unsigned n, enum kmr_engine state, const char *reason);
 
+/* Like scenario_engine(), with the cause of a failed stream. */
+void scenario_engine_failure(unsigned n, enum kmr_engine state,
+                             enum kmr_engine_cause cause, const char *reason);
+
 /* Does the same for the guest. `disk` names a failed disk, or is "". */
 void scenario_guest(unsigned n, enum kmr_run_state state, const char *disk);
 

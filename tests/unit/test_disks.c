@@ -140,8 +140,8 @@ static void test_third_node_later(void **state)
 static void test_third_node_after_disk_failure(void **state)
 {
     (void)state;
-    scenario_engine(0, KMR_ENGINE_HOLDING,
-                    "the standby refused: its disk 'vda' is too slow");
+    scenario_engine_failure(0, KMR_ENGINE_HOLDING,
+                            KMR_ENGINE_CAUSE_STANDBY_DISK, "any text");
     scenario_run(5000);
     assert_int_equal(scenario_pair(2)->phase, KMR_PHASE_SYNCHRONIZED);
 }

@@ -10,6 +10,44 @@
 #define UUID_A "11111111-2222-4333-8444-555555555555"
 #define UUID_B "66666666-2222-4333-8444-555555555555"
 
+static enum kmr_engine_cause parse_cause(const char *cause)
+{
+    struct kmr_qmp_status st;
+    char json[128];
+
+    snprintf(json, sizeof(json),
+             "{\"role\":\"primary\",\"state\":\"holding\","
+             "\"generation\":1,\"cause\":\"%s\"}",
+             cause);
+    assert_int_equal(kmr_qmp_parse_event(json, &st), 0);
+    return st.cause;
+}
+
+static void test_cause(void **state)
+{
+    (void)state;
+    assert_int_equal(parse_cause("standby-disk"),
+                     KMR_ENGINE_CAUSE_STANDBY_DISK);
+    assert_int_equal(parse_cause("connect-timeout"),
+                     KMR_ENGINE_CAUSE_CONNECT_TIMEOUT);
+    assert_int_equal(parse_cause("unknown"), KMR_ENGINE_CAUSE_OTHER);
+}
+
+static void test_old_engine(void **state)
+{
+    static const char reply[] =
+        "{\"return\":{\"role\":\"standby\",\"state\":\"synchronised\","
+        "\"generation\":3,\"disks\":[{\"name\":\"vda\",\"state\":\"equal\","
+        "\"total\":1,\"done\":1,\"copied\":1,\"marked\":7}]}}";
+    struct kmr_qmp_status st;
+
+    (void)state;
+    assert_int_equal(kmr_qmp_parse_query(reply, &st), 0);
+    assert_int_equal(st.state, KMR_ENGINE_SYNCHRONIZED);
+    assert_int_equal(st.cause, KMR_ENGINE_CAUSE_OTHER);
+    assert_int_equal(st.disks.list[0].dirty, 7);
+}
+
 static void test_event(void **state)
 {
     struct kmr_qmp_status st;
@@ -72,7 +110,7 @@ static void test_query(void **state)
     (void)state;
     assert_int_equal(
         kmr_qmp_parse_query(
-            "{\"return\":{\"role\":\"standby\",\"state\":\"synchronised\","
+            "{\"return\":{\"role\":\"standby\",\"state\":\"synchronized\","
             "\"generation\":3,\"instance\":"
             "\"" UUID_A "\",\"peer\":\"" UUID_B
             "\",\"reason\":\"\",\"checkpoint\":9,\"checkpoints\":10,"
@@ -82,7 +120,7 @@ static void test_query(void **state)
             "\"lag-ms\":15,\"throttle\":16,\"overload\":{\"active\":true,"
             "\"policy\":\"unprotected\",\"staging\":67108864},"
             "\"disks\":[{\"name\":\"vda\",\"state\":\"equal\",\"total\":1,"
-            "\"done\":1,\"copied\":1,\"marked\":0,\"unreadable\":512}],"
+            "\"done\":1,\"copied\":1,\"dirty\":0,\"unreadable\":512}],"
             "\"new-member\":true},\"id\":\"x\"}",
             &st),
         0);
@@ -339,7 +377,8 @@ static void test_commands(void **state)
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_event),       cmocka_unit_test(test_refused),
+        cmocka_unit_test(test_event),       cmocka_unit_test(test_cause),
+        cmocka_unit_test(test_old_engine),  cmocka_unit_test(test_refused),
         cmocka_unit_test(test_query),       cmocka_unit_test(test_migrate),
         cmocka_unit_test(test_overload),    cmocka_unit_test(test_run_state),
         cmocka_unit_test(test_qemu_events), cmocka_unit_test(test_commands),

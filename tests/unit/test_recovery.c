@@ -186,9 +186,12 @@ static void test_overload(void **state)
 /* The message names the node and the port, and suggests the firewall. */
 static void test_blocked_port_is_explained(void **state)
 {
-    struct kmr_event event = { .type = KMR_EVENT_ENGINE,
-                               .engine.state = KMR_ENGINE_NONE,
-                               .engine.role = KMR_ENGINE_ROLE_PRIMARY };
+    struct kmr_event event = {
+        .type = KMR_EVENT_ENGINE,
+        .engine.state = KMR_ENGINE_NONE,
+        .engine.role = KMR_ENGINE_ROLE_PRIMARY,
+        .engine.cause = KMR_ENGINE_CAUSE_CONNECT_TIMEOUT,
+    };
 
     (void)state;
     scenario_init(3);

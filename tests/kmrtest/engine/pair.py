@@ -81,7 +81,7 @@ class Pair:
         primary.clear_events()
         for machine, peer in (standby, primary), (primary, standby):
             if self.config.replicated:
-                settings["copy"] = self._replica_ids[machine.side]
+                settings["data_id"] = self._replica_ids[machine.side]
             self.command(machine, "prepare", peer=peer.instance, **settings)
             machine.enable_kemari()
         self._set_up_tls()
@@ -92,8 +92,8 @@ class Pair:
         primary.command("migrate", uri=f"tcp:127.0.0.1:{port}")
 
     def wait_in_sync(self):
-        event = self.primary.wait_state("in-step", "none", timeout=SYNC_S)
-        assert event["state"] == "in-step", event.get("reason")
+        event = self.primary.wait_state("in-sync", "none", timeout=SYNC_S)
+        assert event["state"] == "in-sync", event.get("reason")
 
     def confirm(self):
         self.command(self.primary, "confirm")
@@ -128,7 +128,7 @@ class Pair:
 
     def start_takeover(self):
         # The standby may acknowledge a checkpoint before it reports its state.
-        self.standby.wait_state("synchronised", "primary-lost")
+        self.standby.wait_state("synchronized", "primary-lost")
         self.command(self.standby, "takeover")
 
     def finish_takeover(self):

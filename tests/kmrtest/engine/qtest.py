@@ -88,7 +88,7 @@ def synchronize(qemu, primary, standby, connect=None, **settings):
         uri = "unix:" + qemu.path("stream")
         standby.command("migrate-incoming", uri=uri)
         primary.command("migrate", uri=uri)
-    primary.wait_state("in-step", timeout=TIMEOUT_S)
+    primary.wait_state("in-sync", timeout=TIMEOUT_S)
 
 
 class Bus:

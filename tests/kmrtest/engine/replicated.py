@@ -37,7 +37,7 @@ class Node:
         self.fmt = fmt
         self.volatile_cache = volatile_cache
         self.path = qemu.image(f"{name}.{fmt}", size, fmt)
-        self.copy = str(uuid.uuid4())
+        self.data_id = str(uuid.uuid4())
         self.protocol = f"file,filename={self.path}"
         self.device = ""
         self.memory_mib = 16
@@ -265,7 +265,8 @@ class Vm:
         primary.clear_events()
         for one, other in (node, self.primary), (self.primary, node):
             self.command(one, "prepare", peer=other.machine.instance,
-                         **settings, **({"copy": one.copy} if one.copy else {}))
+                         **settings,
+                         **({"data_id": one.data_id} if one.data_id else {}))
             one.machine.enable_kemari()
 
     def migrate(self):
@@ -279,7 +280,7 @@ class Vm:
         self.migrate()
 
     def confirm(self):
-        state = self.primary.machine.wait_state("in-step", "none",
+        state = self.primary.machine.wait_state("in-sync", "none",
                                                 timeout=TIMEOUT_S)
         if state["state"] == "none":
             raise QemuError(state["reason"])
