@@ -254,6 +254,13 @@ def test_refuses_an_image_that_another_standby_uses(qemu):
 
 
 @pytest.mark.quick
+def test_refuses_an_image_of_another_size(qemu):
+    a, b = Node(qemu, "a", SIZE), Node(qemu, "b", 2 * SIZE)
+    assert_refused(Vm(a), b, "; use qemu-img resize")
+    assert a.machine.kemari()["cause"] == "other"
+
+
+@pytest.mark.quick
 def test_refuses_an_image_that_ignores_flushes(qemu):
     a, b = two_nodes(qemu)
     b.protocol += ",cache.no-flush=on"

@@ -3,6 +3,7 @@
 #include "loop_help.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "hypervisor/qmp.h"

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Asks virtio-blk for an interrupt just when a request completes, as Linux
- * does: it stores used_event, has a barrier, and looks at the used index again.
- * Counts the requests, and those that gave neither a new index nor an interrupt.
+ * Enables the virtio-blk interrupt just as a request completes. Like Linux, it
+ * stores used_event, executes a barrier, and rereads the used index. It counts
+ * the requests, and those with neither a new index nor an interrupt.
  */
 
 #define PORT 0xc000                     /* of a legacy device */
@@ -47,7 +47,7 @@ _start:
     movl $DATA, RING + 16
     movl $513, RING + 24
     movl $2, RING + 28                  /* the device writes */
-    xorl %ebx, %ebx                     /* requests that are through */
+    xorl %ebx, %ebx                     /* completed requests */
 
 request:
     movb $0xff, STATUS
@@ -67,7 +67,7 @@ request:
 
 3:  cmpw USED_IDX, %bx
     je 3b
-    movw $PORT + 19, %dx                /* waits until the device is through */
+    movw $PORT + 19, %dx                /* waits for the device thread */
     inb %dx, %al
     cmpw %si, %bx
     jne next

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * A nested guest that reads a port, which the bitmap in its TSS allows. Its TR is
- * as a processor has it: the TSS is busy. Says by isa-debug-exit how that ended.
+ * Runs a nested guest that reads a port which its I/O permission bitmap allows.
+ * The TSS is marked busy, as on real hardware. The result is reported through
+ * isa-debug-exit.
  */
 
 #define EFER        0xc0000080
@@ -27,7 +28,7 @@ _start:
     wrmsr
     movl $vmcb, %eax
     vmrun
-    movl vmcb + 0x70, %eax              /* why it ended */
+    movl vmcb + 0x70, %eax              /* the exit code */
     movw $RESULT, %dx
     outl %eax, %dx
     hlt
@@ -46,11 +47,11 @@ guest:
     .align 4096
 vmcb:
     .org vmcb + 0x08
-    .long 0xffffffff                    /* exceptions end it, */
+    .long 0xffffffff                    /* intercept all exceptions, */
     .org vmcb + 0x10
-    .long 3                             /* and VMMCALL; VMRUN has to */
+    .long 3                             /* VMMCALL and VMRUN (mandatory) */
     .org vmcb + 0x58
-    .long 1                             /* address space */
+    .long 1                             /* ASID */
     segment 0x00, 0xcf3, 0xffffffff     /* ES, CS, SS, DS of a user program */
     segment 0x10, 0xcfb, 0xffffffff
     segment 0x20, 0xcf3, 0xffffffff
@@ -73,5 +74,5 @@ host:
     .org host + 4096
 tss:
     .org tss + 102
-    .short 104                          /* where the bitmap is: all allowed */
+    .short 104                          /* offset of the I/O bitmap */
     .org tss + 104 + 8192 + 1

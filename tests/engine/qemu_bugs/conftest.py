@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Runs each reproducer of docs/develop/qemu-bugs.md on stock and on patched QEMU."""
+"""Runs each reproducer on stock and on patched QEMU.
+
+docs/develop/qemu-bugs.md describes the bugs.
+"""
 
 import contextlib
 import os

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Counts in 256 pages, for ever: a migration must not lose one of them. */
+/* Increments counters in 256 pages. A migration must not lose a write. */
 
     .code32
     .align 4

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * The first processor enters a guest again and again. Its nested page table is
- * empty, so the guest must never run. The second processor restores its FPU
- * meanwhile, as a kernel does for each task. Any other end switches the machine off.
+ * The first CPU enters a nested guest in a loop. The nested page table is
+ * empty, so each entry must fault. Any other exit powers the machine off.
+ * Meanwhile the second CPU keeps restoring its FPU state, as in a task switch.
  */
 
-#define LOW         0x8000              /* where the second one begins */
+#define LOW         0x8000              /* the second CPU's entry point */
 #define APIC        0xfee00000
 #define EFER        0xc0000080
 #define SVME        0x1000
@@ -24,7 +24,7 @@ _start:
     movl $LOW, %edi
     movl $other_end - other, %ecx
     rep movsb
-    movl $0x1ff, APIC + 0xf0            /* on */
+    movl $0x1ff, APIC + 0xf0            /* enable the APIC */
     movl $0xc4500, APIC + 0x300         /* INIT to all others */
     movl $0x1000000, %ecx
 wait:
@@ -48,7 +48,7 @@ enter:
     movl $vmcb, %eax
     vmrun
     incl COUNTERS
-    movl vmcb + 0x70, %eax              /* why it ended */
+    movl vmcb + 0x70, %eax              /* the exit code */
     cmpl $NESTED_FAULT, %eax
     je enter
     movw $RESULT, %dx
@@ -73,11 +73,11 @@ other_end:
     .align 4096
 vmcb:
     .org vmcb + 0x08
-    .long 0xffffffff                    /* exceptions end it, */
+    .long 0xffffffff                    /* intercept all exceptions, */
     .org vmcb + 0x10
-    .long 3                             /* and VMMCALL; VMRUN has to */
+    .long 3                             /* VMMCALL and VMRUN (mandatory) */
     .org vmcb + 0x58
-    .long 1                             /* address space */
+    .long 1                             /* ASID */
     .org vmcb + 0x90
     .long 1                             /* nested paging */
     .org vmcb + 0xb0
@@ -99,7 +99,7 @@ host:
 empty:
     .org empty + 4096
 directory:
-    .quad 0x83, 0x200083, 0x400083, 0x600083, 0x800083      /* 10 MiB, one to one */
+    .quad 0x83, 0x200083, 0x400083, 0x600083, 0x800083 /* identity map */
     .org directory + 4096
 top:
     .long directory + 1

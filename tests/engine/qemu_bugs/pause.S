@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Under KVM, a byte to the port of the VAPIC makes the vCPU's thread pause all
- * vCPUs. The test says when, in a spare register: 1 is once, 2 is for ever.
- * Each time the guest also sets off the watchdog ib700, if there is one.
+ * Under KVM, a write to the VAPIC port makes the vCPU thread pause all vCPUs.
+ * The test requests this through a spare register: 1 for once, 2 for a loop.
+ * Each time, the guest also triggers the ib700 watchdog, if there is one.
  */
 
 #define COMMAND 0x81                    /* a page register of the DMA chip */

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * One processor changes the memory map, as firmware does when it shadows ROMs; the
- * other one reads a register of a device meanwhile.
+ * One CPU changes the memory map, as firmware does when it shadows ROMs. The
+ * other CPU reads a device register meanwhile.
  */
 
-#define LOW   0x8000                    /* where the second one begins */
+#define LOW   0x8000                    /* the second CPU's entry point */
 #define APIC  0xfee00000
-#define PAM   0x8000005c                /* of the i440FX: what is at 0xd0000 */
+#define PAM   0x8000005c                /* i440FX mapping of 0xd0000 */
 
     .code32
     .align 4
@@ -19,7 +19,7 @@ _start:
     movl $LOW, %edi
     movl $other_end - other, %ecx
     rep movsb
-    movl $0x1ff, APIC + 0xf0            /* on */
+    movl $0x1ff, APIC + 0xf0            /* enable the APIC */
     movl $0xc4500, APIC + 0x300         /* INIT to all others */
     movl $0x1000000, %ecx
 wait:
@@ -28,7 +28,7 @@ wait:
 change:
     movl $0x33333333, %ebx              /* all memory: one section */
     call set
-    movl $0x03030303, %ebx              /* in turn: eight */
+    movl $0x03030303, %ebx              /* alternating: eight sections */
     call set
     jmp change
 set:

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Reads the TSC for ever. Counts the reads, and those where it went back.
- * It keeps the TSC below 2^33, a few seconds, as in a guest that has just begun.
+ * Reads the TSC in a loop, and counts the reads and the backward steps. The TSC
+ * is kept below 2^33 (a few seconds), as in a guest that has just booted.
  */
 
     .code32

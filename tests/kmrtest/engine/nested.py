@@ -2,7 +2,8 @@
 """Runs a command under nested KVM.
 
 The L1 host is an emulated machine with its own kernel and a working /dev/kvm.
-It has this machine's files below an overlay, and no network. See docs/develop/nested-kvm.md.
+It has this machine's files below an overlay, and no network.
+See docs/develop/nested-kvm.md.
 """
 
 import argparse
@@ -22,7 +23,8 @@ from kmrtest.lab import base, vm
 from kmrtest.qmp import Monitor, QemuError
 
 CPU = "EPYC,+svm,+npt,-erms"  # TCG emulates `rep movsb` byte by byte.
-VCPUS = 1  # TCG breaks KVM with two: see lost_paging in docs/develop/qemu-bugs.md.
+# TCG breaks KVM with two vCPUs: see lost_paging in docs/develop/qemu-bugs.md.
+VCPUS = 1
 # The emulated TSC is stable, but the kernel cannot know that. The last two
 # parameters save TCG work.
 KERNEL_ARGS = ("panic=-1 unknown_nmi_panic no_timer_check tsc=reliable "
@@ -88,7 +90,7 @@ class Host:
         self._is_up = False
         self._missed_heartbeats = 0
         with other_end, open(self.results / "qemu.stderr", "w") as stderr:
-            # Debian's QEMU will not do: see busy_tss in docs/develop/qemu-bugs.md.
+            # Debian's QEMU has the bug busy_tss: docs/develop/qemu-bugs.md.
             self._process = subprocess.Popen(
                 [build.emulator(), *arguments, *FIRMWARE, "-no-reboot",
                  "-qmp", f"unix:{self._monitor},server=on,wait=off",
@@ -119,7 +121,8 @@ class Host:
 
     def _heartbeat(self):
         # A heartbeat is an interrupt, too. It should wake a host whose timer
-        # interrupt TCG has lost: see "The L1 host" in docs/develop/nested-kvm.md.
+        # interrupt TCG has lost: see "The L1 host" in
+        # docs/develop/nested-kvm.md.
         self._missed_heartbeats += 1
         with contextlib.suppress(BlockingIOError, ConnectionError):
             if self._is_up:
