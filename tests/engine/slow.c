@@ -57,7 +57,7 @@ ssize_t writev(int fd, const struct iovec *parts, int count)
     return next(fd, parts, count);
 }
 
-/* The main loop's: it would turn without end. */
+/* A full TAP device must not poll as writable, or the main loop would spin. */
 int ppoll(struct pollfd *fds, nfds_t count, const struct timespec *timeout,
           const sigset_t *mask)
 {

@@ -235,7 +235,9 @@ def assert_refused(vm, node, message):
 def test_refuses_a_disk_of_another_size(qemu):
     a, b = Node(qemu, "a", SIZE), Node(qemu, "b", 2 * SIZE)
     fill(a, 0, MIB)
-    assert_refused(Vm(a), b, f"vda/virtio-backend' is '{SIZE}, discard' in")
+    assert_refused(Vm(a), b, f"vda/virtio-backend' is '{SIZE}, discard' in"
+                   ".*; use qemu-img resize")
+    assert a.machine.kemari()["cause"] == "other"
 
 
 @pytest.mark.quick
@@ -251,13 +253,6 @@ def test_refuses_an_image_that_another_standby_uses(qemu):
     a, b = two_nodes(qemu)
     Vm(a).protect(b)
     assert_refused(Vm(Node(qemu, "c", SIZE)), b, "disk 'vda' is in use")
-
-
-@pytest.mark.quick
-def test_refuses_an_image_of_another_size(qemu):
-    a, b = Node(qemu, "a", SIZE), Node(qemu, "b", 2 * SIZE)
-    assert_refused(Vm(a), b, "; use qemu-img resize")
-    assert a.machine.kemari()["cause"] == "other"
 
 
 @pytest.mark.quick
