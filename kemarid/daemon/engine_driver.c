@@ -163,6 +163,13 @@ static void on_sequence_reply(const struct kmr_qmp_client_reply *reply,
         run_sequence(vm);
         return;
     }
+    /* A guest that was started before an upgrade needs new standbys, too. */
+    if (!passed && reply->err == -EREMOTEIO &&
+        kmr_qmp_use_old_argument(sequence->text[sequence->current],
+                                 reply->error)) {
+        run_sequence(vm);
+        return;
+    }
     kmr_guest_watch_on_command_done(vm, sequence->command);
     if (reply->err == -EREMOTEIO && strstr(reply->error, "CommandNotFound")) {
         snprintf(text, sizeof(text), "%.200s is not the patched emulator",

@@ -435,6 +435,35 @@ int kmr_qmp_prepare(const char *instance, const char *peer, uint64_t generation,
     return format_command("x-kemari-prepare", args, ret_text, size);
 }
 
+bool kmr_qmp_use_old_argument(char command[KMR_QMP_COMMAND_MAX],
+                              const char *error)
+{
+    static const struct {
+        const char *name, *old_name;
+    } renamed[] = {
+        { "data-id", "copy" },
+        { "heartbeat-ms", "beat-ms" },
+    };
+    json_auto_t *root = parse_object(command);
+    const char *execute = json_string_value(json_object_get(root, "execute"));
+    json_t *args = json_object_get(root, "arguments");
+
+    for (size_t i = 0; i < G_N_ELEMENTS(renamed); i++) {
+        json_t *value = json_object_get(args, renamed[i].name);
+        /* QMP has no error class for this; the text is upstream QEMU's. */
+        g_autofree char *rejection =
+            g_strdup_printf("Parameter '%s' is unexpected", renamed[i].name);
+
+        if (value && strstr(error, rejection)) {
+            json_object_set(args, renamed[i].old_name, value);
+            json_object_del(args, renamed[i].name);
+            return format_command(execute, json_incref(args), command,
+                                  KMR_QMP_COMMAND_MAX) == 0;
+        }
+    }
+    return false;
+}
+
 int kmr_qmp_set_capability(char *ret_text, size_t size)
 {
     json_t *args = json_pack("{s:[{s:s,s:b}]}", "capabilities", "capability",

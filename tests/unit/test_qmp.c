@@ -375,14 +375,33 @@ static void test_commands(void **state)
     assert_int_equal(kmr_qmp_set_capability(text, 20), -ENOSPC);
 }
 
+static void test_old_arguments(void **state)
+{
+    const char *no_id = "GenericError: Parameter 'data-id' is unexpected";
+    const char *no_ms = "GenericError: Parameter 'heartbeat-ms' is unexpected";
+    char text[KMR_QMP_COMMAND_MAX] =
+        "{\"execute\":\"x-kemari-prepare\",\"arguments\":"
+        "{\"data-id\":\"a\",\"heartbeat-ms\":15,\"confirm\":true}}";
+
+    (void)state;
+    assert_false(kmr_qmp_use_old_argument(text, "invalid 'data-id'"));
+    assert_true(kmr_qmp_use_old_argument(text, no_id));
+    assert_false(kmr_qmp_use_old_argument(text, no_id));
+    assert_true(kmr_qmp_use_old_argument(text, no_ms));
+    assert_string_equal(text,
+                        "{\"execute\":\"x-kemari-prepare\",\"arguments\":"
+                        "{\"confirm\":true,\"copy\":\"a\",\"beat-ms\":15}}");
+}
+
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_event),       cmocka_unit_test(test_cause),
-        cmocka_unit_test(test_old_engine),  cmocka_unit_test(test_refused),
-        cmocka_unit_test(test_query),       cmocka_unit_test(test_migrate),
-        cmocka_unit_test(test_overload),    cmocka_unit_test(test_run_state),
-        cmocka_unit_test(test_qemu_events), cmocka_unit_test(test_commands),
+        cmocka_unit_test(test_event),         cmocka_unit_test(test_cause),
+        cmocka_unit_test(test_old_engine),    cmocka_unit_test(test_refused),
+        cmocka_unit_test(test_query),         cmocka_unit_test(test_migrate),
+        cmocka_unit_test(test_overload),      cmocka_unit_test(test_run_state),
+        cmocka_unit_test(test_qemu_events),   cmocka_unit_test(test_commands),
+        cmocka_unit_test(test_old_arguments),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
