@@ -65,7 +65,7 @@ def man_to_markdown(docname, roff, all_docs):
     page = subprocess.check_output(
         ["mandoc", "-Thtml", "-Ofragment", "-Werror"], input=roff, text=True)
     body = re.search(r"<section.*</section>", page, re.S)[0]
-    body = re.sub(r"</?section.*?>", "", body)
+    body = re.sub(r"</?section.*?>|<dt></dt>", "", body)
     body = re.sub(r"<b>([\w.-]+)</b>\((\d)\)", link, body)
 
     text = "# {}({})\n".format(*os.path.basename(docname).rsplit(".", 1))
