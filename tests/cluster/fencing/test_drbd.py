@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Compares DRBD, set up as in cluster-configs/, with replicated disks.
 
-The recorded properties are the figures of docs/install/drbd.md.
+The recorded properties are the figures of docs/performance/failover.md.
 """
 
 import re

@@ -49,7 +49,7 @@ class Stubs(dict):
 
 
 def use_health_strategy():
-    """Follows docs/design/hardware-health.md.
+    """Follows docs/operate/monitoring.md.
 
     The third instance is a place for the standby.
     """
