@@ -109,9 +109,12 @@ def fail_over(name, client):
         restore_power(primary, at)
     status = pair.wait_protected()
     time.sleep(TRAFFIC_S)
-    blackout, first = timeline.blackout(client.log, at)
-    steps = timeline.of_fault(pair.events(), at, first, primary,
-                              name == "node-kill")
+    events = pair.events()
+    # The guest keeps running while pcs and Pacemaker prepare a move.
+    began = at if name != "move" else min(
+        event["mono_us"] for event in events if event["mono_us"] >= at)
+    blackout, first = timeline.blackout(client.log, began)
+    steps = timeline.of_fault(events, at, first, primary, name == "node-kill")
     result = {"name": name, "blackout_ms": round(blackout, 1),
               "from": primary, "to": status["primary"]["node"],
               "timeline": steps,
