@@ -2,7 +2,12 @@
 #ifndef KMR_CORE_ADOPT_H
 #define KMR_CORE_ADOPT_H
 
-/* Adopts a QEMU that was already running when kemarid started. */
+/*
+ * Adopts a QEMU that was already running when kemarid started.
+ *
+ * pair_step.c passes in QEMU's answer to a query of its replication state. That
+ * is the ENGINE event, for which a VM waits in the phase ADOPTING (phase.h).
+ */
 
 #include "core/step.h"
 

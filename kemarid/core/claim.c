@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Connects a pair to the consensus. A claim is this node's proposal for the
- * next ownership record. This file checks whether a claim is allowed (R4, R5,
- * R8), builds the proposed record, and handles the outcome.
+ * Connects a VM's state machine (pair.h) to Paxos (consensus.h). A claim is
+ * this node's proposal for the next ownership record, which says which QEMU
+ * process ("instance") may run the guest. This file checks whether a claim is
+ * allowed, builds the proposed record, and handles the outcome.
  *
  * Safety rules R4, R5 and R8 are defined in docs/design/ownership.md.
  */

@@ -3,9 +3,13 @@
 #define KMR_CORE_COMMAND_H
 
 /*
- * The commands that a VM's state machine sends to libvirt, the engine and the
- * storage, with their texts for the log. A pair waits for one command at a
- * time: KMR_EFFECT_COMMAND starts it, and KMR_EVENT_DONE reports its result.
+ * The commands that a VM's state machine (pair.h) has the daemon send to
+ * libvirt, to the storage, and to the engine, which is the checkpointing code
+ * in QEMU. The texts are for the log. A VM waits for one command at a time:
+ * KMR_EFFECT_COMMAND starts it, and KMR_EVENT_DONE reports its result.
+ *
+ * "Output" is the guest's packets and its writes to shared disks. The engine
+ * holds it until the standby has acknowledged the state that produced it.
  */
 
 #define KMR_COMMANDS(X)                                               \

@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * The learner, acceptor and proposer of Paxos. See consensus.h (R3).
+ * The learner, acceptor and proposer of Paxos, by which the nodes agree on a
+ * VM's ownership record: which QEMU may run the guest, and which may take over.
+ * Each version of the record has a number, its generation, and is decided
+ * separately. claim.c drives this file; consensus.h describes the protocol.
  *
  * Safety rules R3 and R5 are defined in docs/design/ownership.md.
  */

@@ -2,7 +2,14 @@
 #ifndef KMR_CORE_CONSENSUS_PEERS_H
 #define KMR_CORE_CONSENSUS_PEERS_H
 
-/* The table of the other nodes in struct kmr_consensus, for consensus.c. */
+/*
+ * The table of the other nodes, for the Paxos code in consensus.c.
+ *
+ * A voter (acceptor) keeps its promises in a state file with a random ID. Its
+ * vote counts only under that ID, so a node that has lost the file cannot break
+ * a promise. The table also serves the two-voter exception (consensus.h), by
+ * which one of two voters may decide alone after the other was fenced.
+ */
 
 #include "core/consensus.h"
 

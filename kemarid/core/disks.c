@@ -4,6 +4,10 @@
  * here, which node gets the next standby, and when a standby takes over without
  * fencing.
  *
+ * The owner, which runs the guest, prefers the node of its previous standby
+ * (the "last peer"), where only the changed blocks need a resync. A takeover
+ * needs no fencing because the old owner writes only to its own replica.
+ *
  * Safety rule R9 is defined in docs/design/ownership.md.
  */
 #include "core/disks.h"

@@ -3,9 +3,11 @@
 #define KMR_CORE_DISKS_H
 
 /*
- * A pair's state for disks=replicated, where each node has its own replica of
- * the VM's disks (docs/design/replicated-disks.md). The ownership record says
- * which replicas are current; see kmr_record_is_current().
+ * The part of a VM's state machine (pair.h) for disks=replicated, where each
+ * node has its own copy of the disks, a replica. The ownership record
+ * (record.h) says which replicas are current, so that the VM may boot from
+ * them. An "instance" is one QEMU process, and the "store" is the helper that
+ * keeps a replica's metadata (replica.h). See docs/design/replicated-disks.md.
  */
 
 #include "core/engine.h"

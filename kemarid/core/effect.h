@@ -5,6 +5,11 @@
 /*
  * The output of a VM's state machine, kmr_pair_step(): a list of effects, which
  * the daemon must carry out in order.
+ *
+ * The state machine does no I/O itself; daemon/dispatch.c does it, and reports
+ * results such as DONE as events (event.h). An "instance" is one QEMU process.
+ * The owner is the instance that runs the guest; it "freezes" when it stops the
+ * guest to hand it over to the standby.
  */
 
 #include "core/command.h"

@@ -5,6 +5,11 @@
 /*
  * The states and roles of the engine, which is the checkpointing code in QEMU.
  * The texts are the values in QMP; docs/reference/qmp.md explains each.
+ *
+ * A primary goes through PREPARING, SYNCING and IN_SYNC to PROTECTED. It is
+ * HOLDING the guest's output when it has lost its standby. A standby is
+ * SYNCHRONIZED once it has a checkpoint, and goes through TAKING_OVER to
+ * RUNNING when it resumes the guest.
  */
 
 #define KMR_ENGINE_STATES(X)        \

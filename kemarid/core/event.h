@@ -8,6 +8,11 @@
  * An event is a tagged union. It holds no pointers, so it can be copied, queued
  * and recorded as it is. An "instance" is one QEMU process, named by a UUID.
  *
+ * The daemon makes events from Pacemaker's actions, other nodes' messages, and
+ * reports of the engine, the checkpointing code in QEMU. The "record"
+ * (record.h) is the cluster's agreement on the instance that runs the guest,
+ * the owner, and on its standby.
+ *
  * Safety rule R7 is defined in docs/design/ownership.md.
  */
 

@@ -2,6 +2,9 @@
 /*
  * Tracks the kemarids in the corosync process group, and decides when a
  * confirmed fencing proves that a node's QEMUs are dead. See group.h.
+ *
+ * daemon/membership.c supplies the input, and passes the resulting changes to
+ * each VM's state machine, its "pair" (pair.h).
  */
 #include "core/group.h"
 
@@ -333,6 +336,10 @@ void kmr_group_fencing_fails(struct kmr_group *group, const char *node)
     }
 }
 
+/*
+ * An entry is trusted only if the node has left, at most one second after the
+ * fencing completed, and had joined longer ago than any fencing takes.
+ */
 bool kmr_group_fencing_may_be_stale(const struct kmr_member *member,
                                     uint64_t completed_us, uint64_t now_ms)
 {

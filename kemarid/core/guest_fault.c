@@ -1,11 +1,14 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * Recovers a guest that QEMU has stopped for an I/O error, a panic, its
- * watchdog or an internal error. Only the owner acts. Its commands carry a
- * generation, so that a delayed one cannot resume a guest that runs elsewhere
- * by then (R7).
+ * watchdog or an internal error. This is part of the VM's state machine
+ * (pair.h), and acts only on the node that runs the guest. A recovery may move
+ * the guest to its standby: with its present state (a handover), or from the
+ * last checkpoint (a takeover).
  *
- * Safety rule R7 is defined in docs/design/ownership.md.
+ * The commands carry a growing number, the generation, so that a delayed one
+ * cannot resume a guest that runs elsewhere by then (R7 in
+ * docs/design/ownership.md).
  */
 #include "core/guest_fault.h"
 
@@ -240,6 +243,7 @@ static bool try_handover(struct kmr_step *step)
     return pair->phase == KMR_PHASE_HANDING_OVER;
 }
 
+/* Asks the standby to resume its last checkpoint, and schedules a repeat. */
 static void request_takeover(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
@@ -249,6 +253,7 @@ static void request_takeover(struct kmr_step *step)
     pair->fault.act_ms = step->event->now_ms + KMR_TAKEOVER_RETRY_MS;
 }
 
+/* Starts the configured recovery action, or first a memory dump if due. */
 static void recover(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;

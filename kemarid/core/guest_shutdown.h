@@ -2,7 +2,13 @@
 #ifndef KMR_CORE_GUEST_SHUTDOWN_H
 #define KMR_CORE_GUEST_SHUTDOWN_H
 
-/* The graceful shutdown of a guest, through its ACPI power button. */
+/*
+ * The graceful shutdown of a guest, through its ACPI power button.
+ *
+ * The VM's state machine (pair.h) uses it when Pacemaker stops or demotes the
+ * owner, the node that runs the guest, and the guest is not to move or cannot.
+ * `step` holds the VM's state and the event that is being handled.
+ */
 
 #include "core/step.h"
 

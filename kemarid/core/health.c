@@ -3,6 +3,11 @@
  * The evacuation policy. kemari-mced's reports set the node's color, and mark
  * guests that must leave. kmr_health_evaluate() then moves each of them to its
  * standby, if that node is healthier and the rate limits allow it.
+ *
+ * A report carries a verdict, the action that the hardware monitor kemari-mced
+ * recommends (health_verdict.h). A handover moves the guest with its present
+ * state. A takeover resumes the standby's last checkpoint instead, for a guest
+ * whose memory is damaged. daemon/host_health.c carries out the decisions.
  */
 #include "core/health.h"
 
@@ -47,6 +52,7 @@ struct kmr_health_vm *kmr_health_vm(struct kmr_health *health, const char *vm)
 
 /* ---- Reports from kemari-mced ---- */
 
+/* Sets the node's color. Green also cancels all requests to move guests. */
 static void set_color(struct kmr_health *health, enum kmr_color color,
                       enum kmr_verdict verdict, const char *reason)
 {

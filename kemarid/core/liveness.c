@@ -191,6 +191,7 @@ static const char *death_reason(const struct kmr_pair *pair,
                : NULL;
 }
 
+/* Broadcasts the death of `inst` if it is certain and not just announced. */
 static void announce_if_dead(struct kmr_step *step, const struct kmr_inst *inst)
 {
     struct kmr_pair *pair = step->pair;

@@ -2,7 +2,15 @@
 #ifndef KMR_CORE_LIVENESS_H
 #define KMR_CORE_LIVENESS_H
 
-/* Tracks the other nodes, and which QEMU instances are dead or frozen. */
+/*
+ * Tracks the other nodes, and which of a VM's QEMU processes ("instances") are
+ * dead, or frozen: stopped for a handover to the standby. A takeover waits for
+ * one of these facts, unless the disks are replicated or reserved. The facts
+ * are broadcast, and each node notes them in its copy of the ownership record
+ * (record.h), which names the instance that may run the guest.
+ *
+ * pair_step.c calls the handlers for the events named in capitals (event.h).
+ */
 
 #include "core/step.h"
 

@@ -3,9 +3,10 @@
 #define KMR_CORE_MESSAGE_H
 
 /*
- * Converts a pair's effects into messages for the other nodes, and their
- * messages into events. The daemon and the simulator share this code. wire.h
- * has the encoding.
+ * A VM's state machine (a "pair", pair.h) does no I/O: it takes events, and
+ * returns effects for its caller to carry out. This module converts effects
+ * into messages for the other nodes, and their messages into events. The daemon
+ * and the simulator share this code. wire.h has the encoding.
  */
 
 #include <stdbool.h>

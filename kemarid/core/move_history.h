@@ -6,6 +6,9 @@
  * Stores a VM's health-related moves as `key=value` lines, so that the rate
  * limit in health.h survives a restart of kemarid. The times are monotonic, and
  * so are valid only in the boot that the text names.
+ *
+ * A move takes a guest from a node with failing hardware to its standby.
+ * daemon/host_health.c keeps the text in /run/kemari/VM.moves.
  */
 
 #include "core/health.h"

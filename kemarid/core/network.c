@@ -1,5 +1,11 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Compares the guest's network connectivity on the two nodes of a pair. */
+/*
+ * Compares the guest's network connectivity on the two nodes of a pair.
+ *
+ * daemon/network_watch.c inspects the bridges and sends the probe frames. This
+ * file counts the probes, and concludes whether a planned move of the guest to
+ * its standby (a handover) is allowed, wanted, deferred or refused.
+ */
 #include "core/network.h"
 
 #include <string.h>
@@ -126,6 +132,7 @@ static void evaluate_probes(const struct endpoint *primary,
     }
 }
 
+/* Judges one NIC by the primary's link, the standby's, and then the probes. */
 static void evaluate_nic(const struct endpoint *primary,
                          const struct endpoint *standby,
                          struct kmr_network_verdict *verdict)

@@ -91,6 +91,7 @@ static bool on_message(struct kmr_fencer *fencer,
     return false;
 }
 
+/* Checks the boot ID in a message from the target for a reboot. */
 static void on_seen(struct kmr_fencer *fencer, uint64_t boot)
 {
     bool same = boot == fencer->boot;
@@ -233,6 +234,7 @@ static unsigned refuse(struct kmr_fenced *fenced, const char *id,
     return KMR_FENCED_DO_REFUSE;
 }
 
+/* Handles a REQUEST. The first one starts the fencing; later ones join it. */
 static unsigned on_request(struct kmr_fenced *fenced,
                            const struct kmr_fenced_event *event)
 {

@@ -2,7 +2,13 @@
 #ifndef KMR_CORE_NONPROMOTABLE_H
 #define KMR_CORE_NONPROMOTABLE_H
 
-/* Start and live migration of a VM whose resource is not a promotable clone. */
+/*
+ * Start and live migration of a VM whose resource is not a promotable clone.
+ *
+ * Such a VM normally has no standby. To migrate it, its state machine (pair.h)
+ * asks the target node to start one, synchronizes it, and hands the guest over.
+ * The names in capitals are the events for Pacemaker's actions (event.h).
+ */
 
 #include "core/step.h"
 

@@ -1,5 +1,13 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Derives the resource agent's exit codes and promotion score from a pair. */
+/*
+ * Derives the resource agent's exit codes and promotion score from a VM's state
+ * machine on this node (pair.h).
+ *
+ * `want` is the role that Pacemaker has requested, and `phase` is what the
+ * local QEMU is really doing. The ownership record (record.h) names the owner,
+ * the QEMU that may run the guest. They can disagree, because a standby takes
+ * over without waiting for Pacemaker.
+ */
 #include "core/ocf.h"
 
 #include "core/text.h"

@@ -3,8 +3,11 @@
 #define KMR_CORE_OWNER_H
 
 /*
- * The operations of the node that runs the guest. A "candidate" is an invited
- * standby that the ownership record does not name yet.
+ * The operations of a VM's state machine (pair.h) on the owner, the node that
+ * runs the guest. The owner invites another node to start a standby. That
+ * standby is a "candidate" until it is in sync and the ownership record
+ * (record.h), on which the nodes vote, names it. A "claim" is a proposal to
+ * change that record. INVITING, DEGRADED and PROTECTED are phases (phase.h).
  *
  * Safety rule R4 is defined in docs/design/ownership.md.
  */

@@ -3,6 +3,12 @@
  * Handles the events that reach the node that runs the guest: replies of an
  * invited standby, results of commands, and state changes of the engine in
  * QEMU.
+ *
+ * While it replicates, the engine holds the guest's output (packets, and writes
+ * to shared disks) until the standby acknowledges a checkpoint. If the standby
+ * is lost, the VM waits in the phase HOLDING until the cluster has agreed to
+ * drop it, and RELEASE then frees the output. This file mostly follows the
+ * engine from phase to phase (phase.h); owner_reconcile.c decides what is next.
  */
 #include "core/owner_engine.h"
 
@@ -190,6 +196,10 @@ static bool handle_stale_sync(struct kmr_step *step)
     return true;
 }
 
+/*
+ * Gives the standby up. Output stays held until owner_reconcile.c has made sure
+ * that this standby cannot take over.
+ */
 static void enter_holding(struct kmr_step *step, const char *reason)
 {
     struct kmr_pair *pair = step->pair;

@@ -2,7 +2,12 @@
 #ifndef KMR_CORE_OWNER_ENGINE_H
 #define KMR_CORE_OWNER_ENGINE_H
 
-/* The owner's handlers for events from its QEMU and from an invited standby. */
+/*
+ * The handlers of a VM's state machine (pair.h) on the owner, the node that
+ * runs the guest. pair_step.c calls them for events (event.h) from a node that
+ * was invited to start a standby, and from the engine, which is the
+ * checkpointing code in the local QEMU.
+ */
 
 #include "core/step.h"
 

@@ -2,7 +2,13 @@
 #ifndef KMR_CORE_OWNER_NETWORK_H
 #define KMR_CORE_OWNER_NETWORK_H
 
-/* Keeps a handover from moving a guest to a node that lacks its network. */
+/*
+ * Keeps a handover from moving a guest to a node that lacks its network.
+ *
+ * A handover is a planned move to the standby. daemon/network_watch.c compares
+ * the links of both nodes, and sends the result as a NETWORK event to the VM's
+ * state machine (pair.h) on the node that runs the guest.
+ */
 
 #include "core/step.h"
 

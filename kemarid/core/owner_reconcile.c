@@ -4,7 +4,14 @@
  * every event, and has one function for each phase (phase.h). The aim is always
  * to get back to PROTECTED.
  *
- * Safety rules R1, R2 and R6 are defined in docs/design/ownership.md.
+ * Adding or dropping a standby takes two moves. The node first proposes a new
+ * ownership record (a claim, claim.h). Once the nodes have voted for it, the
+ * node sends a command to the engine, the checkpointing code in QEMU.
+ *
+ * The rules are in docs/design/ownership.md. The guest's packets and
+ * shared-disk writes ("output") are held while a takeover could undo them (R1).
+ * A standby resumes only as the recorded owner (R2), and only when no earlier
+ * owner can write to its disks (R6).
  */
 #include "core/owner_reconcile.h"
 

@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Initializes a pair, and answers queries about its state. */
+/*
+ * Initializes a pair, the state machine of one VM on this node, and answers
+ * queries about its state. pair_step.c has the entry point that changes it.
+ */
 #include "core/pair.h"
 
 #include <string.h>

@@ -11,6 +11,10 @@
  * no clock and allocates nothing, so the simulator can run the same code. All
  * times are monotonic, and 0 means "none". The rules R1 to R9 are in
  * docs/design/ownership.md.
+ *
+ * The nodes agree on both roles by Paxos, in the ownership record (record.h). A
+ * "claim" is a proposal for the next record. The "engine" is the checkpointing
+ * code in QEMU, which the state machine controls with commands (command.h).
  */
 
 #include <stdbool.h>

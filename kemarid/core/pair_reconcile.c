@@ -4,6 +4,10 @@
  * record and with the role that Pacemaker has requested, and starts whatever is
  * missing. The phases without a role are handled here, the others in
  * owner_reconcile.c and standby.c.
+ *
+ * The record (record.h) names the QEMU process, or instance, that may run the
+ * guest. A node changes it with a claim, a proposal on which the record's
+ * voters decide. A blocker is a reason why a claim has to wait.
  */
 #include "core/pair_reconcile.h"
 

@@ -3,6 +3,13 @@
  * The entry point of a VM's state machine. A step has two parts: this file
  * applies the event to the state, and then pair_reconcile.c decides what the
  * new state requires.
+ *
+ * daemon/dispatch.c calls kmr_pair_step() for each event (event.h), and then
+ * does the I/O that the returned effects ask for. Most events are routed by the
+ * phase (phase.h), which tells whether the local QEMU runs the guest (the
+ * owner) or is its standby. The "record" is the cluster's agreement on those
+ * roles, and a "claim" is a proposal to change it (claim.h). The "engine" is
+ * the checkpointing code in QEMU.
  */
 #include "core/pair.h"
 
@@ -129,6 +136,10 @@ static void on_reaped(struct kmr_step *step)
                         reason);
 }
 
+/*
+ * Handles Pacemaker's stop. A guest that runs here is handed over to its
+ * standby or shut down. Any other QEMU is killed.
+ */
 static void on_stop(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
@@ -156,6 +167,7 @@ static void on_stop(struct kmr_step *step)
     }
 }
 
+/* Handles Pacemaker's demote. Setting `demoted` requests a handover. */
 static void on_demote(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
@@ -209,6 +221,7 @@ static void on_adopt(struct kmr_step *step)
     kmr_step_transition(step, KMR_PHASE_ADOPTING, "found a running QEMU");
 }
 
+/* Passes the result of the pending command to the code for our role. */
 static void on_done(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
@@ -227,6 +240,7 @@ static void on_done(struct kmr_step *step)
     }
 }
 
+/* Stores the engine's state, and passes it to the code for our role. */
 static void on_engine(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;

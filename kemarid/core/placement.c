@@ -2,6 +2,9 @@
 /*
  * Chooses the node for a VM's standby by the hardware health of the nodes, and
  * moves a standby off a node that is failing.
+ *
+ * The standby is moved by killing it. The guest then runs without one until a
+ * new standby is in sync, so these replacements are rate-limited.
  */
 #include "core/placement.h"
 

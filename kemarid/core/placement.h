@@ -2,7 +2,13 @@
 #ifndef KMR_CORE_PLACEMENT_H
 #define KMR_CORE_PLACEMENT_H
 
-/* Chooses the node for a VM's standby, by hardware health. */
+/*
+ * Chooses the node for a VM's standby, by hardware health.
+ *
+ * owner_reconcile.c calls this on the node that runs the guest. Health is a
+ * color, as in Pacemaker (health_color.h), and a "peer" is another node as the
+ * VM's state machine sees it (pair.h).
+ */
 
 #include "core/step.h"
 

@@ -1,5 +1,10 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* The state machine of one QEMU process, from its start to its death. */
+/*
+ * The state machine of one QEMU process, from its start to its death.
+ *
+ * daemon/qemu.c feeds it, and makes the libvirt calls that it asks for. Starts
+ * and kills are requested by the "pair", the VM's main state machine (pair.h).
+ */
 #include "core/process.h"
 
 #include <string.h>
@@ -89,6 +94,7 @@ static enum kmr_process_action on_timer(struct kmr_process *process,
     return KMR_PROCESS_DO_NOTHING;
 }
 
+/* Handles libvirtd's reply to the creation of the domain, or to its resume. */
 static enum kmr_process_action on_reply(struct kmr_process *process,
                                         const struct kmr_process_event *event,
                                         const char **ret_reason)

@@ -5,6 +5,10 @@
 /*
  * Pacemaker's promote action, which must finish even if the guest runs on
  * another node.
+ *
+ * This is part of the VM's state machine (pair.h). If this node has the
+ * standby, it asks the owner, which runs the guest, for a handover: a planned
+ * swap of roles. pair_reconcile.c boots a guest that runs nowhere.
  */
 
 #include "core/step.h"

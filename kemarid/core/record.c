@@ -1,8 +1,11 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Queries and updates the ownership record, and checks claims against it.
+ * Queries and updates a VM's ownership record, and checks claims against it. A
+ * claim is a node's proposal for the next record, such as a boot or a takeover.
  *
- * Safety rule R6 is defined in docs/design/ownership.md.
+ * A superseded owner stays in the list `earlier` until it is confirmed dead.
+ * Its QEMU may still run, and must not write to a disk that the new owner uses
+ * (R6 in docs/design/ownership.md).
  */
 #include "core/record.h"
 
@@ -139,6 +142,7 @@ enum kmr_blocker kmr_record_may_boot(const struct kmr_record *record,
     return KMR_BLOCKER_NONE;
 }
 
+/* The old owner must be dead, or fit into the next record's `earlier`. */
 enum kmr_blocker kmr_record_may_take_over(const struct kmr_record *record,
                                           const char *id)
 {

@@ -123,6 +123,10 @@ enum kmr_relation kmr_replica_compare_history(const struct kmr_metadata *source,
     return KMR_RELATION_UNRELATED;
 }
 
+/*
+ * Returns true if an operator has given up `target` in its present state, by a
+ * force-boot of the source's data or by `kemarictl discard`.
+ */
 static bool is_discarded(const struct kmr_metadata *source,
                          const struct kmr_replica *target)
 {

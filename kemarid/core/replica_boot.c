@@ -4,6 +4,12 @@
  * of the data a new ownership record names. replica.h explains timelines and
  * epochs.
  *
+ * Normally the local metadata must have the record's timeline, and at least its
+ * `min_epoch`. If the record does not describe the data, as at a first boot,
+ * the nodes' replicas are compared with each other, and the boot begins
+ * ("forks") a new timeline. The "origin" is the node that the operator has
+ * named as having the initial data.
+ *
  * Safety rule R8 is defined in docs/design/ownership.md.
  */
 #include "core/replica_boot.h"
@@ -77,6 +83,10 @@ static bool may_be_better(const struct kmr_replica *ours,
            !kmr_relation_allows_copy(relation);
 }
 
+/*
+ * Returns true if our replica is marked outdated, or a peer has seen a later
+ * state of it, as after a restore from a backup.
+ */
 static bool is_outdated(const struct kmr_pair *pair)
 {
     const struct kmr_metadata *meta = &pair->disks.replica.meta;

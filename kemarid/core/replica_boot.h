@@ -3,9 +3,14 @@
 #define KMR_CORE_REPLICA_BOOT_H
 
 /*
- * Decides which replica may boot a VM with replicated disks (R8).
+ * With replicated disks, each node has its own copy of a VM's disks, a replica.
+ * Booting from an old one would lose writes (R8 in docs/design/ownership.md).
+ * So claim.c asks this module before it proposes ("claims") a boot.
  *
- * Safety rule R8 is defined in docs/design/ownership.md.
+ * The cluster's ownership record (record.h) names the nodes whose replicas are
+ * current, and the version of their data. A version is a timeline, which is one
+ * unbroken history of the disks, and an epoch, which counts the boots and
+ * changes of roles within it (replica.h). An "instance" is one QEMU process.
  */
 
 #include "core/step.h"

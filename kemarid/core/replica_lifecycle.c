@@ -5,7 +5,11 @@
  * marked closed when QEMU has exited. This file also handles force-boot,
  * discard and damaged images. The daemon does the I/O (KMR_EFFECT_STORE).
  *
- * Safety rule R9 is defined in docs/design/ownership.md.
+ * A version of the data is a timeline (one unbroken history of the disks) and
+ * an epoch, which grows with each boot and change of roles. The ownership
+ * record (record.h) has the version on which the cluster has agreed. A resync
+ * may overwrite only a replica that is empty, older than its source, or given
+ * up by the operator (R9 in docs/design/ownership.md).
  */
 #include "core/replica_lifecycle.h"
 
@@ -65,6 +69,7 @@ static void remember_epoch(struct kmr_pair *pair,
     }
 }
 
+/* Asks the daemon to run `op` on the metadata. on_stored() gets the result. */
 static void request_store(struct kmr_step *step, enum kmr_store_op op,
                           const struct kmr_metadata *meta)
 {
@@ -100,6 +105,10 @@ static void fail_start(struct kmr_step *step, const char *reason)
     }
 }
 
+/*
+ * Marks the replica open for the QEMU that boots the guest, unless the images
+ * have changed since the boot was proposed.
+ */
 static void open_to_boot(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
@@ -234,6 +243,7 @@ static void on_force_boot(struct kmr_step *step)
     }
 }
 
+/* Stores the operator's consent to overwrite the replica as it is now. */
 static void on_discard(struct kmr_step *step)
 {
     const struct kmr_replica *ours = &step->pair->disks.replica;
@@ -385,7 +395,10 @@ static const struct kmr_metadata *find_partner(const struct kmr_pair *pair)
                : NULL;
 }
 
-/* Brings `meta` up to date. Returns false if it was so already. */
+/*
+ * Updates `meta` with the state of the other current replica, the record's
+ * epoch, and any write by another process. Returns true if `meta` has changed.
+ */
 static bool update_metadata(const struct kmr_pair *pair,
                             struct kmr_metadata *meta)
 {

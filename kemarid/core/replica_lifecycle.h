@@ -6,6 +6,10 @@
  * Opens, updates and closes the metadata of this node's replica (replica.h).
  *
  * The "store" is the daemon's helper that reads and writes the metadata file.
+ *
+ * A replica is one node's copy of a VM's disks. Its metadata tells which
+ * version of the data it holds, so that the VM neither boots from old data nor
+ * overwrites newer data. The VM's state machine (pair.h) calls this module.
  */
 
 #include "core/step.h"

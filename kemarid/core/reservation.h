@@ -2,7 +2,13 @@
 #ifndef KMR_CORE_RESERVATION_H
 #define KMR_CORE_RESERVATION_H
 
-/* Storage fencing during a takeover; see docs/design/storage-fencing.md. */
+/*
+ * Storage fencing during a takeover; see docs/design/storage-fencing.md.
+ *
+ * owner_reconcile.c calls this when the cluster has made the local standby the
+ * VM's owner (the phase CLAIMED). Before the guest resumes, the shared disks
+ * are reserved for this node, which locks out the QEMU that ran it before.
+ */
 
 #include "core/step.h"
 

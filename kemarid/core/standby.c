@@ -213,6 +213,7 @@ static const char *takeover_reason(struct kmr_step *step)
     return NULL;
 }
 
+/* As the recorded standby, claims a takeover once there is a reason. */
 static void reconcile_paired(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;

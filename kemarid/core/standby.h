@@ -3,9 +3,13 @@
 #define KMR_CORE_STANDBY_H
 
 /*
- * The standby's side of a pair, from the invitation to the takeover claim.
+ * The part of a VM's state machine (pair.h) on the node with the standby: the
+ * QEMU that receives checkpoints from the owner, which runs the guest. ENGINE
+ * events report the state of the checkpointing code in that QEMU.
  *
- * Safety rule R2 is defined in docs/design/ownership.md.
+ * To take over, the standby makes a "claim": it proposes an ownership record
+ * (record.h) that names it as the owner. It may resume the guest only after the
+ * nodes have voted for that record (R2 in docs/design/ownership.md).
  */
 
 #include "core/step.h"

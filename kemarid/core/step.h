@@ -3,10 +3,14 @@
 #define KMR_CORE_STEP_H
 
 /*
- * The operations from which the modules of a VM's state machine build a step.
- * This header, and those that include it, are internal to core/.
+ * A step is one run of a VM's state machine (pair.h). It takes one event,
+ * updates the state, and lists the effects: the I/O that the daemon must then
+ * do, such as a command to QEMU. The modules of the state machine build a step
+ * from these helpers. This header, and those that include it, are internal to
+ * core/.
  *
- * Safety rule R7 is defined in docs/design/ownership.md.
+ * A command's "generation" is a growing number, by which QEMU rejects a command
+ * that arrives late (R7 in docs/design/ownership.md).
  */
 
 #include "core/pair.h"

@@ -5,6 +5,9 @@
 /*
  * The [timeouts] section of kemari.conf(5). Safety never depends on these
  * values: a timeout only decides when a node tries something.
+ *
+ * The owner is the QEMU that runs the guest. It sends checkpoints to its
+ * standby over a TCP connection, the stream, and is "degraded" without one.
  */
 
 #include <stdint.h>

@@ -1,5 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Maps the phases of a pair to the state that operators see. */
+/*
+ * Maps the detailed phases of a VM's state machine (phase.h) to the few states
+ * that operators see. The owner is the QEMU that runs the guest. "Holding"
+ * means that clients get no replies until a change of roles is complete.
+ */
 #include "core/vm_state.h"
 
 #include "core/text.h"

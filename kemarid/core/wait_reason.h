@@ -2,7 +2,14 @@
 #ifndef KMR_CORE_WAIT_REASON_H
 #define KMR_CORE_WAIT_REASON_H
 
-/* The texts that tell an operator what a VM is waiting for, and what helps. */
+/*
+ * The texts that tell an operator what a VM is waiting for, and what helps.
+ *
+ * A boot, a takeover or a change of the standby needs a "claim": a proposal for
+ * the VM's ownership record, on which the nodes called voters decide. A
+ * "blocker" (record.h) is the condition that delays it. The texts appear in
+ * `kemarictl status`.
+ */
 
 #include "core/step.h"
 

@@ -2,6 +2,10 @@
 /*
  * Encodes and decodes the messages between the kemarids. Each walk_*() function
  * serves both directions; see wire_codec.h.
+ *
+ * The order of the calls is the order on the wire. The fields are explained at
+ * their structs: in record.h for the agreement on who runs a VM, consensus.h
+ * for the votes on it, and replica.h for the version of a node's disks.
  */
 #include "core/wire.h"
 

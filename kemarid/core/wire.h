@@ -17,6 +17,9 @@
  * all members support (kmr_group_wire_version()). A newer message may still be
  * in flight when an older kemarid joins, so the decoder skips the unknown end
  * of each part.
+ *
+ * A "pair" is one VM with its primary and standby QEMU. An "instance" is one
+ * such QEMU, and the "owner" is the one that runs the guest.
  */
 
 #include <stdbool.h>

@@ -3,6 +3,10 @@
  * This file turns the engine's resync counters for replicated disks into text
  * and JSON: for `kemarictl status`, for the event log, and for the node
  * attribute kemari-VM-disks.
+ *
+ * Each node has its own copy of such disks, a replica. In a resync the engine,
+ * Kemari's code in QEMU, copies the differing blocks to the standby's replica.
+ * The ownership record (core/record.h) names the nodes with current data.
  */
 #include "daemon/disk_report.h"
 

@@ -5,6 +5,11 @@
  * other modules react to the change. The file also adds and evicts VMs, and
  * shuts the daemon down.
  *
+ * The state machine does no I/O; an effect is its request for some. The nodes
+ * decide by Paxos which QEMU runs each VM. A "claim" is this node's proposal in
+ * that vote (core/claim.h). A kemarid that exits first tries to give up its
+ * votes, so that later majorities do not depend on it.
+ *
  * Safety rule R3 is defined in docs/design/ownership.md.
  */
 #include "daemon/dispatch.h"

@@ -148,6 +148,10 @@ static void on_queried(const struct kmr_qmp_client_reply *reply, void *user)
     }
 }
 
+/*
+ * Sends the next QMP command of the sequence, or reports the result. -EREMOTEIO
+ * means that QEMU refused; after any other error the outcome is uncertain.
+ */
 static void on_sequence_reply(const struct kmr_qmp_client_reply *reply,
                               void *user)
 {

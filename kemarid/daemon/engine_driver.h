@@ -5,6 +5,10 @@
 /*
  * This module controls the checkpoint engine in a VM's local QEMU. It executes
  * the commands of the state machine, and reports the engine's state back.
+ *
+ * The engine is Kemari's code in QEMU: it sends the guest's state from the
+ * primary to the standby over a migration stream. dispatch.c passes in the
+ * commands (core/command.h), and the results return as events (core/event.h).
  */
 
 #include <stdbool.h>

@@ -5,6 +5,9 @@
  * duplicates of QEMU's TAP descriptors (hypervisor/taps.h), and this file
  * relays those frames through corosync to the new primary. Clients then need
  * not wait for a retransmission. No safety rule depends on this.
+ *
+ * Forwarding also follows the state of the engine, the checkpointing code in
+ * QEMU (core/engine.h). The "owner" is the primary, which runs the guest.
  */
 #include "daemon/frame_relay.h"
 

@@ -5,6 +5,10 @@
  * each verdict. This file validates both, finds the affected guests, and
  * updates the node's health (host_health.h). The protocol is in
  * docs/develop/internal-interfaces.md.
+ *
+ * A verdict is the action that kemari-mced recommends, from a mere note to
+ * moving all guests away (core/health_verdict.h). Its scope is the node, a
+ * block device or a network link.
  */
 #include "daemon/hardware_report.h"
 

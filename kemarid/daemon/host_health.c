@@ -4,6 +4,10 @@
  * red. This file publishes the local color, and collects those of the other
  * nodes. It asks core/health.c which guests should leave this node, and starts
  * their handovers or takeovers.
+ *
+ * Both move a guest to its standby: a handover with its present state, a
+ * takeover from the last checkpoint. A "verdict" is the action recommended for
+ * a hardware error, and a "pair" is a VM's state machine (core/pair.h).
  */
 #include "daemon/host_health.h"
 

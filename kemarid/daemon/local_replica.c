@@ -111,6 +111,10 @@ static void watch_writers(struct kmr_vm *vm, struct image *image)
     }
 }
 
+/*
+ * Reports a write by any process but our QEMU. `owner` is that QEMU's pid, -1
+ * if no process may write, or 0 if the pid is unknown, which defers the check.
+ */
 static void check_writers(struct kmr_vm *vm)
 {
     struct kmr_local_replica *replica = vm->replica;
@@ -315,6 +319,7 @@ static void on_stored(const struct kmr_child_result *result, void *user)
                        : "timed out reading the images or the XML");
 }
 
+/* Runs `kemarictl replica`, with the pending request as JSON on its stdin. */
 static void start_store(void *data)
 {
     struct kmr_vm *vm = data;

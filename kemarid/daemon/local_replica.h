@@ -5,6 +5,10 @@
 /*
  * This module manages this node's replica of a VM's disks: its metadata and its
  * image files. See docs/design/replicas.md.
+ *
+ * A replica is one node's copy of the disks, and its metadata tells which
+ * version of the data it holds (core/replica.h). The VM's state machine, the
+ * "pair", decides on each change, and a helper process, the "store", writes it.
  */
 
 #include <stdbool.h>

@@ -6,6 +6,9 @@
  * A mismatch is a range of blocks in which two replicas differ although they
  * should be in sync. This module stores the engine's list of mismatches, so
  * that no resync overwrites them before the operator has chosen a side.
+ *
+ * A replica is one node's copy of a VM's disks. The engine, Kemari's code in
+ * QEMU, compares two of them for `kemarictl verify` (online_verify.h).
  */
 
 #include <stdbool.h>

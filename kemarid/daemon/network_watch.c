@@ -5,6 +5,10 @@
  * probe frames with the peer's bridge. core/network.c evaluates the results.
  * The file also re-announces the guest's MAC addresses after a takeover.
  *
+ * The "peer" is the node with the VM's other QEMU. On the owner, the node that
+ * runs the guest, the result (a "verdict") goes to the VM's state machine
+ * (core/pair.h), where it can block or trigger a move to the standby.
+ *
  * Safety rule R1 is defined in docs/design/ownership.md.
  */
 #include "daemon/network_watch.h"

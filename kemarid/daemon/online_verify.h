@@ -5,6 +5,9 @@
 /*
  * An online verify compares the two replicas of a running VM, and can repair
  * the differences (`kemarictl verify`). The primary's engine does the work.
+ *
+ * A replica is one node's copy of the disks. The engine is Kemari's code in
+ * QEMU, and the primary, or owner, is the QEMU that runs the guest.
  */
 
 #include "common/ipc.h"

@@ -143,6 +143,10 @@ void kmr_pending_request_check(struct kmr_vm *vm)
     }
 }
 
+/*
+ * Handles a request's timer. For a demote or stop, the first expiry ends the
+ * wait for a handover, and `if_stuck` says what follows.
+ */
 static void on_timeout(void *data)
 {
     struct kmr_pending_request *request = data;

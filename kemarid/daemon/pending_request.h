@@ -5,6 +5,9 @@
 /*
  * A pending request is a client request whose reply waits until a VM has
  * reached the requested state, or until a timeout.
+ *
+ * A "handover" is a planned move of the guest to its standby. A "step" is one
+ * event handled by the VM's state machine (core/pair.h).
  */
 
 #include <stdbool.h>

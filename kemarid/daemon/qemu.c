@@ -383,6 +383,10 @@ static void create_domain(struct kmr_vm *vm, const char *xml, const char *error)
     }
 }
 
+/*
+ * Prepares the domain, or retries later if the previous QEMU's TAP devices are
+ * in the way or the metadata of the replicated disks is not marked open yet.
+ */
 static void start(struct kmr_vm *vm)
 {
     bool replicated = vm->pair.consensus.record.replicated;

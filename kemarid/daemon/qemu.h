@@ -5,6 +5,10 @@
 /*
  * This module manages the local QEMU process of a VM: it starts the process
  * through libvirt, watches it, and kills it.
+ *
+ * The VM's state machine, the "pair" (core/pair.h), requests starts and kills
+ * as effects, and gets the results as events. Each QEMU process is an
+ * "instance" with its own UUID.
  */
 
 #include <stdbool.h>

@@ -5,6 +5,10 @@
  * brain. This file describes the replicas and the possible choices, and
  * implements `kemarictl force-boot` and `kemarictl discard`. See
  * docs/design/replicas.md.
+ *
+ * A replica is one node's copy of a VM's disks. The cluster's ownership record
+ * (core/record.h) names the current ones, and the version of their data as a
+ * timeline and an epoch (core/replica.h).
  */
 #include "daemon/replica_admin.h"
 
@@ -51,6 +55,7 @@ static bool is_running(const struct kmr_record *record)
            !record->owner.dead;
 }
 
+/* Compares `replica` with the owner's, which is the source of any resync. */
 static enum kmr_relation relation_of(const struct kmr_pair *pair,
                                      const struct kmr_replica *replica)
 {

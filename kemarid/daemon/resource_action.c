@@ -161,6 +161,11 @@ static void run_action(struct kmr_daemon *daemon, struct kmr_ipc_client *client,
                        enum kmr_action action, const char *name, int argc,
                        const char *const *argv, bool xml_checked);
 
+/*
+ * Resumes a deferred action, or fails it if the XML is unusable. A failed boot
+ * from replicated disks is also reported to the state machine, which lowers
+ * this node's promotion score.
+ */
 static void on_xml_read(const struct kmr_child_result *result, void *user)
 {
     struct deferred *deferred = user;

@@ -3,6 +3,11 @@
  * Each kemarid broadcasts the status of all VMs periodically and after a
  * change. This file builds those messages, caches the ones received, and merges
  * them into one cluster-wide view of a VM.
+ *
+ * The view prefers the report of the owner, the node that runs the guest. If
+ * two nodes report as owners, the one with the newer ownership record (the
+ * higher generation, core/record.h) counts. The statistics come from the
+ * engine, the checkpointing code in QEMU.
  */
 #include "daemon/status.h"
 

@@ -2,6 +2,10 @@
 /*
  * This file formats the status of the VMs and the event log as JSON, for
  * kemarictl. The keys are a public interface (docs/reference/json.md).
+ *
+ * A "pair" is a VM with its primary and standby QEMU. Its values come from a
+ * view (status.h), which merges the reports of all nodes; `best` is the report
+ * of the node that runs the guest, if there is one.
  */
 #include "daemon/status_json.h"
 

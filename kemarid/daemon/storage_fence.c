@@ -3,6 +3,10 @@
  * With disks=reserved, the shared storage accepts writes only from the VM's
  * owner, so a takeover need not wait for node fencing. This file runs
  * kemari-reserve(8), which takes, preempts or shows the reservations.
+ *
+ * The owner is the node that runs the guest. domain_prepare.c calls this file
+ * before a QEMU starts, and engine_driver.c at a takeover. The helper gets the
+ * generation of the ownership record, which grows with each change of owner.
  */
 #include "daemon/storage_fence.h"
 

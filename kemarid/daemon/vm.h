@@ -6,6 +6,9 @@
  * The VM table has an entry for each VM of the cluster, including the VMs for
  * which this node only votes. All events reach a VM's state machine
  * (core/pair.h) through kmr_vm_step().
+ *
+ * The nodes vote on which QEMU may run each guest (core/consensus.h). A "step"
+ * handles one event, and a VM is "dormant" while it is stopped on all nodes.
  */
 
 #include <stdbool.h>

@@ -7,6 +7,9 @@
  * the previous state and the event, so that tests/sim/replay can reproduce an
  * incident. Only a build of the same version can read a recording. A recording
  * contains names and UUIDs, but no keys, passwords or XML.
+ *
+ * A step is the handling of one event (core/pair.h). It does no I/O, so the
+ * same state and event always give the same result.
  */
 
 #include <stddef.h>
