@@ -5,6 +5,13 @@
  * the staging buffer.  It runs again while the buffer is sent.  Unlike
  * vm_stop(), a freeze neither drains the disks nor changes the run state.
  *
+ * primary-thread.c calls this for each checkpoint.  A capture ends an epoch:
+ * the output since the previous capture, which is held until the standby
+ * acknowledges this one.  Holding starts with the join, the first checkpoint
+ * from which the standby may take over.  With replicated disks, the join
+ * follows the resync that updates the standby's images, and checkpoints also
+ * carry the guest's disk writes as journal records (disks.h).
+ *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 

@@ -1,6 +1,10 @@
 /*
  * Kemari: a checkpoint in memory
  *
+ * A checkpoint is what the standby needs to resume the guest: the pages
+ * dirtied since the previous one, the device state, and the packets that the
+ * primary still holds back.  capture.c fills it, and stream.c transfers it.
+ *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 

@@ -4,6 +4,11 @@
  * QEMU never decides by itself which side may run the guest.  A cluster
  * manager does, with these commands; qapi/kemari.json documents them.
  *
+ * A pair is the primary, which runs the guest, and the standby, which receives
+ * its checkpoints.  Each command names its QEMU process by a UUID, the
+ * instance, and carries an increasing number, the generation, so that a
+ * misdirected or delayed command is refused.
+ *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 

@@ -14,6 +14,9 @@
  * is a 16-bit length followed by XBZRLE data, or by the raw page if the length
  * is the page size.
  *
+ * A trial load is the standby's periodic test that the received device state
+ * can be loaded; see standby.c.
+ *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 

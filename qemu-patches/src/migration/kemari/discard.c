@@ -10,6 +10,9 @@
  * small, and the standby reports its limits after each checkpoint with a
  * discard.
  *
+ * The primary's journal.c sends each such write to the standby as a record in
+ * the next checkpoint, and replay.c repeats it there; see disks.h.
+ *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 

@@ -1,6 +1,11 @@
 /*
  * Kemari: the list of replicated disks, and I/O on the local replica
  *
+ * The primary and the standby each have their own copy of the disks, a
+ * replica.  This file finds the disks, diverts the guest's writes to
+ * journal.c, and provides the reads and digests with which resync.c and
+ * verify.c compare the two replicas.
+ *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 

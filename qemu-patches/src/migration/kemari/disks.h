@@ -8,6 +8,11 @@
  *
  * Offsets and lengths are in bytes.
  *
+ * A new standby's replica is first updated by a resync, which copies the
+ * blocks that differ.  The join follows: the first checkpoint from which the
+ * standby may take over.  Management names the contents of each replica with a
+ * UUID, its data ID.
+ *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 

@@ -6,6 +6,9 @@
  * file, at a random offset far beyond its end.  The standby sees that lock
  * only if it has opened the same file.
  *
+ * The offset travels in the machine description, the table of strings that the
+ * primary sends in the handshake (machine.h).
+ *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 

@@ -1,6 +1,11 @@
 /*
  * Kemari: the journal's state
  *
+ * The journal queues the guest's completed disk writes as records, which the
+ * next checkpoint carries to the standby.  Capturing that checkpoint takes
+ * them off the queue, which is called the cut.  A record's weight estimates
+ * its cost for the standby's disk, and the window limits the queued weight.
+ *
  * Only journal.c, journal-pack.c and write-intent.c use this header.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later

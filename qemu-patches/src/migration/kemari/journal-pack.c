@@ -1,6 +1,11 @@
 /*
  * Kemari: packing of the journal into a checkpoint
  *
+ * The journal queues a record of each completed disk write, for the standby to
+ * repeat on its own images.  While the guest is paused for a checkpoint,
+ * kemari_journal_cut() takes the records off the queue.  kemari_journal_pack()
+ * encodes them after the guest has resumed.
+ *
  * The data of a write is usually still in guest RAM, which the standby has
  * anyway.  Its record then only refers to those pages.  The data is sent
  * inline if the standby's copy of a page may differ from what was written.

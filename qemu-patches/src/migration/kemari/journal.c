@@ -161,6 +161,7 @@ static bool overlaps(KemariDisk *disk, const BlkOp *op)
     return false;
 }
 
+/* Returns true if a write that does not fit is left to the resync. */
 static bool may_skip(void)
 {
     return kemari_journal.overflow == OVERFLOW_SKIP ||

@@ -1,6 +1,12 @@
 /*
  * Kemari: the primary's journal of writes to replicated disks
  *
+ * The journal queues a record of each write and flush, which the next
+ * checkpoint carries to the standby.  A session is the journal's run for one
+ * connection to a standby.  It starts with a resync, which updates the disks
+ * of that standby, the target.  The join follows: the first checkpoint from
+ * which the standby may take over.
+ *
  * The functions take kemari_disks.lock themselves, unless noted otherwise.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later

@@ -1,6 +1,10 @@
 /*
  * Kemari: the table of blocks in which replicas differ unexpectedly
  *
+ * The primary's and the standby's copies of a disk, the replicas, should be
+ * equal wherever no write is outstanding.  verify.c and resync.c compare them,
+ * and list here the blocks that differ nevertheless.
+ *
  * Only the operator can tell which side is corrupt.  So a resync does not
  * overwrite such a block until x-kemari-verify repairs it.  A sector that the
  * guest rewrites is no longer in doubt, and is replicated as usual.
@@ -123,6 +127,7 @@ static Mismatch *find(const KemariDisk *disk, int64_t offset)
     return NULL;
 }
 
+/* Returns the entry that counts the peer's blocks beyond MAX_LISTED. */
 static Mismatch *find_unlisted(void)
 {
     FOREACH_MISMATCH(m) {
@@ -241,6 +246,7 @@ int64_t kemari_mismatch_next(const KemariDisk *disk, int64_t offset)
     return next;
 }
 
+/* Makes the next resync cover @m, if need be by comparing everything. */
 static void mark_for_resync(const Mismatch *m)
 {
     if (m->unlisted || m->disk >= kemari_disks.n ||

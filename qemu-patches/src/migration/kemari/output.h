@@ -1,6 +1,11 @@
 /*
  * Kemari: holding and releasing the primary's output
  *
+ * An epoch is the output between two checkpoints.  It is committed, and may be
+ * released, once the standby has acknowledged the checkpoint that ends it.
+ * Writes to replicated disks are instead journaled: executed at once, and
+ * recorded for the standby to repeat (journal.h).
+ *
  * All functions are called with the BQL held.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later

@@ -1,6 +1,11 @@
 /*
  * Kemari: throttling of a guest that dirties RAM faster than it can be sent
  *
+ * The primary copies the dirty pages of each checkpoint to a staging buffer of
+ * fixed size, so it pauses the vCPUs before they dirty more than fits.  Their
+ * budget is the number of pages that they may still dirty.  A resync target is
+ * a new standby whose disks are still being updated.
+ *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 

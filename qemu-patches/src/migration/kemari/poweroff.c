@@ -1,11 +1,19 @@
 /*
  * Kemari: a guest shutdown that leaves the replicas in sync
  *
+ * If both hosts' copies of the disks, the replicas, are known to be equal at
+ * power-off, the next boot need not compare them in full.  The primary reports
+ * that with KEMARI_DISKS_IN_SYNC, and management passes it on to the next QEMU
+ * with x-kemari-assume-in-sync.
+ *
  * Management kills both QEMUs when it sees the SHUTDOWN event or run state.
  * So these are deferred until the standby has flushed the guest's last write.
  * Meanwhile the run state is finish-migrate, in which "cont" is refused.  The
  * checkpoints carry the run state shutdown, so a takeover does not resume the
  * guest.
+ *
+ * Each step waits for a commit: the standby's acknowledgement of the
+ * checkpoint that ends the current epoch (output.h).
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */

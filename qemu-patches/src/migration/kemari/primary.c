@@ -4,6 +4,10 @@
  * The migration code and the QMP commands call these functions.  The
  * checkpoints themselves are driven by primary-thread.c.
  *
+ * The primary is "syncing" until the standby acknowledges the join, the first
+ * checkpoint from which it may take over.  Then the primary is "protected", or
+ * first "in-sync" if management wants to confirm that.
+ *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 

@@ -1,6 +1,11 @@
 /*
  * Kemari: the primary, the QEMU that runs the guest
  *
+ * The guest's output between two checkpoints is an epoch, and is held until
+ * the standby acknowledges the second one.  A handover is a planned move of
+ * the guest to the standby.  The stream thread is the migration thread, which
+ * sends the checkpoints after pre-copy.
+ *
  * All functions are called with the BQL held, unless noted otherwise.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later

@@ -4,6 +4,10 @@
  * These commands act like "cont" and "system_reset", but carry a generation.
  * A delayed command must not resume a guest that now runs on another host.
  *
+ * The generation is a number that the cluster manager increases with each
+ * command, and the instance is the UUID that it gave this QEMU process; see
+ * kemari_check_command().
+ *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 

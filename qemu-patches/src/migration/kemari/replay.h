@@ -1,6 +1,11 @@
 /*
  * Kemari: replay of journal records on the standby's disks
  *
+ * A record is a write, flush or other disk operation that the primary sends
+ * with a checkpoint (records.h).  The resync, which updates a new standby's
+ * disks, uses records too: COMPARE asks for the digests of a region, and
+ * writes then bring the blocks that differ.
+ *
  * All functions are called in the standby's stream thread.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later

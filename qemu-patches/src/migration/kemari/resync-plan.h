@@ -1,6 +1,11 @@
 /*
  * Kemari: the state of a resync, and the planning of its passes
  *
+ * A resync updates the disks of a new standby, the target, while the guest
+ * runs.  Like pre-copy, it works in passes.  The write-intent bitmaps tell
+ * which regions may differ at the start.  New guest writes reach the target
+ * through the journal (journal.h), which skips them when it is full.
+ *
  * Only resync.c and resync-plan.c use this header.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later

@@ -10,6 +10,10 @@
  * A guest write to a region that is being read is harmless.  The standby gets
  * the resync blocks first, and the write with the next checkpoint.
  *
+ * A region is clean if the write-intent bitmap says that both sides are equal
+ * there.  A block that differs nevertheless is a mismatch, and is left for the
+ * operator to decide (mismatch.c).
+ *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 

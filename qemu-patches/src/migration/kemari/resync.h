@@ -1,6 +1,10 @@
 /*
  * Kemari: resynchronization of the standby's disks
  *
+ * A resync updates the disks of a new standby, the target, while the journal
+ * (journal.h) forwards the guest's new writes.  The join follows: the first
+ * checkpoint from which the standby may take over.
+ *
  * All functions are called in the primary's stream thread, without the BQL.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later

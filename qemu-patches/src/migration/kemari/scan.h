@@ -1,6 +1,10 @@
 /*
  * Kemari: background reading and hashing for online verification
  *
+ * A scan computes a digest of each block in a range of the local disk.  To
+ * compare the primary's disks with the standby's, verify.c has both sides scan
+ * the same range.
+ *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 

@@ -6,6 +6,11 @@
  * takeover.  Trial loads, of the first checkpoint and then periodically, prove
  * that this host can load that state.
  *
+ * A trial load loads the state into the devices, and resets them again without
+ * running the guest.  If the standby has its own disks, a resync first copies
+ * the blocks that differ.  Checkpoints then carry the guest's writes as
+ * records, which are replayed before the acknowledgement (replay.h).
+ *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 

@@ -1,6 +1,11 @@
 /*
  * Kemari: the standby's state, shared by standby.c and takeover.c
  *
+ * The standby is a migration destination whose stream thread keeps receiving
+ * checkpoints.  A checkpoint is committed when it has arrived whole and is
+ * accepted; a takeover resumes the guest from the last such one.  The first
+ * checkpoint that allows a takeover is called the join.
+ *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 

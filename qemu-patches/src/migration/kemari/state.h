@@ -1,6 +1,10 @@
 /*
  * Kemari: the settings, state and statistics of this QEMU
  *
+ * Two QEMUs form a pair: the primary runs the guest, and sends checkpoints to
+ * the standby over the migration's connection, the stream.  The cluster
+ * manager names each of the two processes by a UUID, its instance.
+ *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 

@@ -1,6 +1,12 @@
 /*
  * Kemari: checkpoints, acknowledgements and heartbeats on the wire
  *
+ * The stream is the migration's connection, which stays open after pre-copy.
+ * The primary sends checkpoints over it.  The standby acknowledges each one,
+ * or ends the stream with a refusal.  Attachments are the messages about
+ * replicated disks that may follow a checkpoint; see the flags in
+ * checkpoint.h.
+ *
  * The functions block, and fail as those in channel.h do.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later

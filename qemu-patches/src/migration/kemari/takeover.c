@@ -4,6 +4,11 @@
  * A takeover stops the acknowledgements, waits for the stream thread, loads
  * the device state, activates the images, and starts the guest.
  *
+ * The cluster manager requests it with x-kemari-takeover.  Guest RAM is
+ * already that of the last checkpoint, and standby.c has kept that
+ * checkpoint's device state and held packets.  Without acknowledgements, a
+ * primary that is still alive cannot release newer output.
+ *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 

@@ -10,6 +10,10 @@
  * A repair also sends the primary's block through the journal.  The mismatch
  * stays listed until another scan finds the blocks equal.
  *
+ * A run covers the disks in batches.  A scan hashes the blocks of a batch on
+ * one side (scan.h), and a block that differs is a mismatch (mismatch.h).  The
+ * journal is the queue of writes that the standby repeats (journal.h).
+ *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 

@@ -14,6 +14,10 @@
  * The bitmaps are not persistent.  After a boot, the first resync is a full
  * one, unless x-kemari-assume-in-sync has named the standby's replica.
  *
+ * The standby's bitmap follows the MARK and CLEAR records that the journal
+ * sends with the checkpoints.  Until the standby has joined, that is, can take
+ * over, regions are marked only locally.  disks.h lists a region's states.
+ *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 
