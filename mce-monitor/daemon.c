@@ -113,6 +113,9 @@ static void on_timer(void *data)
 
 /* ---- records ---- */
 
+/*
+ * Sends kemarid the state of the sources, with the new count of lost records.
+ */
 static void on_hello(void *data)
 {
     struct mced *mced = data;

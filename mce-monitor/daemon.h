@@ -5,6 +5,11 @@
 /*
  * The main loop of kemari-mced. It reads hardware error records from all
  * sources, and reports the resulting verdicts to kemarid.
+ *
+ * A record is one raw event from a kernel tracepoint, an EDAC counter or
+ * rtnetlink. The pipeline (pipeline.h) decodes it and counts it against a
+ * threshold. A verdict is the action that this recommends, such as moving the
+ * guests off the node; kemarid, which manages the VMs, carries it out.
  */
 
 #include <stdbool.h>

@@ -3,6 +3,11 @@
  * Decodes the machine checks of Intel, AMD and Hygon processors. The sources
  * are the "Machine-Check Architecture" chapters of Intel's SDM, volume 3B, and
  * of AMD's APM, volume 2.
+ *
+ * decode.c passes each event of the kernel's mce_record tracepoint here, as a
+ * record of raw register values. The result is a finding (decode.h): the
+ * severity class, and the memory channel or CPU bank that the error is counted
+ * against.
  */
 #include "mce-monitor/decode.h"
 

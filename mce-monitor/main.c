@@ -1,6 +1,11 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * Parses kemari-mced's command line, and implements its offline --replay mode.
+ *
+ * kemari-mced monitors this node's hardware, so that kemarid can move the
+ * guests away before it fails. It turns the kernel's error events (records)
+ * into recommended actions (verdicts); daemon.c has the main loop. --replay
+ * reads the records from a recording, and only prints the verdicts.
  */
 #include <errno.h>
 #include <getopt.h>

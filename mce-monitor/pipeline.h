@@ -5,6 +5,11 @@
 /*
  * Every record passes through this pipeline, whether it is live or replayed.
  * The pipeline decodes the record, applies the policy, and logs the record.
+ *
+ * A record is a raw hardware error event (record.h). Decoding yields a finding:
+ * the component and the severity (decode.h). The policy counts the findings,
+ * and issues verdicts, the actions that kemari-mced recommends to kemarid
+ * (policy.h).
  */
 
 #include <stdbool.h>

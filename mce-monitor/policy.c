@@ -170,6 +170,10 @@ static bool is_duplicate_uncorrected(struct kmr_policy *policy,
     return duplicate;
 }
 
+/*
+ * Counts a carrier loss as a flap, or notes the carrier's return. A link that
+ * stays down is handled by tick_source().
+ */
 static void apply_link_event(struct kmr_policy_context *step,
                              struct kmr_policy_source *source,
                              const struct kmr_hw_finding *f, bool is_new)
@@ -206,6 +210,7 @@ static void apply_link_event(struct kmr_policy_context *step,
     }
 }
 
+/* Counts or escalates a finding, by the kind of its source and its severity. */
 static void apply_to_source(struct kmr_policy_context *step,
                             struct kmr_policy_source *source,
                             const struct kmr_hw_finding *f, bool is_new)
@@ -299,6 +304,9 @@ static bool uncorrected(const struct kmr_hw_finding *f)
     return f->class >= KMR_HW_DEFERRED && f->kind != KMR_HW_K_DISK;
 }
 
+/*
+ * Applies a finding to its component, and a corrected error also to its page.
+ */
 static void apply_finding(struct kmr_policy_context *step,
                           const struct kmr_hw_finding *f)
 {

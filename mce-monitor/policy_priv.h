@@ -2,7 +2,13 @@
 #ifndef KMR_MCE_POLICY_PRIV_H
 #define KMR_MCE_POLICY_PRIV_H
 
-/* The policy*.c files share these functions. */
+/*
+ * The policy*.c files share these functions.
+ *
+ * The policy (policy.h) counts the errors of each hardware component, or
+ * source, in a leaky bucket. A step processes one error or deadline, and yields
+ * verdicts: recommendations to kemarid, such as to move guests off this node.
+ */
 
 #include "mce-monitor/policy.h"
 

@@ -1,5 +1,12 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Maintains the policy's tables of error sources, and their leaky buckets. */
+/*
+ * Maintains the policy's tables of error sources, and their leaky buckets.
+ *
+ * A source is a component that has reported errors, such as a DIMM or a disk.
+ * Each error adds to its bucket, which drains at the rate of its threshold.
+ * From the level, policy.c derives the source's color: green, yellow or red
+ * (policy.h).
+ */
 #include "mce-monitor/policy_priv.h"
 
 #include <stdio.h>

@@ -1,5 +1,13 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Issues the policy's verdicts, and applies their rate limits. */
+/*
+ * Issues the policy's verdicts, and applies their rate limits.
+ *
+ * A verdict tells kemarid what to do about a failing component, the source. By
+ * rising severity: "note" only informs, "degrade" changes the node's color,
+ * "move-pair" moves the guests that use the device to their standby nodes,
+ * "move-node" moves all guests, and "takeover" resumes them there from their
+ * last checkpoint, because memory may be damaged. policy.c chooses the verdict.
+ */
 #include "mce-monitor/policy_priv.h"
 
 #include <stdarg.h>

@@ -65,6 +65,7 @@ static int send_entry(struct kmr_report *report, const struct entry *entry)
                               (int)(sizeof(args) / sizeof(args[0])), args);
 }
 
+/* Sends a due hello, then the unsent verdicts, until a send fails. */
 static void flush(struct kmr_report *report)
 {
     if (report->hello) {

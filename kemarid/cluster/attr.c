@@ -223,6 +223,7 @@ static void make_dirty(struct entry *entry)
     }
 }
 
+/* Records a new value, and schedules its write. `wait_ms` may delay it. */
 static int set(struct kmr_attr *attr, const char *name, const char *value,
                unsigned wait_ms)
 {

@@ -1,5 +1,12 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Sends and receives messages in the kemarids' corosync group (CPG). */
+/*
+ * Sends and receives messages in the kemarids' corosync group (CPG).
+ *
+ * Much of this file lets the administrator replace corosync's authkey while the
+ * cluster runs. The "next" key has been read from the file, but signs only
+ * announcements so far. The "second" key is accepted besides the current one:
+ * first the next key, and after the switch the previous one.
+ */
 #include "cluster/cpg.h"
 
 #include <errno.h>
@@ -314,6 +321,7 @@ static cs_error_t mcast(struct kmr_cpg *cpg, const struct kmr_hmac_keys *keys,
     return cpg_mcast_joined(cpg->handle, CPG_TYPE_AGREED, iov, 2);
 }
 
+/* Sends the queued messages in order, until corosync is busy again. */
 static void flush(void *data)
 {
     struct kmr_cpg *cpg = data;

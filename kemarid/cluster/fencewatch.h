@@ -27,6 +27,9 @@
  *     node saw that boot leave, and no other fencing can have begun before.
  *
  * Safety rules R3 and R4 are defined in docs/design/ownership.md.
+ *
+ * kemarid needs these reports as proof that a lost node's QEMUs are dead, for
+ * example before a standby resumes a guest on shared disks.
  */
 
 #include <stdbool.h>

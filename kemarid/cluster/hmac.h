@@ -10,6 +10,9 @@
  * corosync's authkey, which only root can read. The HMAC also covers the
  * sender's node ID and pid. corosync supplies both, so another process cannot
  * replay a message.
+ *
+ * The same authkey yields the TLS keys of the streams, the connections over
+ * which a VM's primary QEMU sends checkpoints to its standby.
  */
 
 #include <stdbool.h>

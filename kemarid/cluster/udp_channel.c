@@ -221,6 +221,10 @@ static struct kmr_heartbeat get_heartbeat(const uint8_t *data)
     return (struct kmr_heartbeat){ get_be(data, 8), get_be(data + 8, 8) };
 }
 
+/*
+ * Handles a datagram about a third node: counts a RELAY of its heartbeat, or
+ * answers a QUERY if this node has received a later heartbeat from it.
+ */
 static void handle_indirect(struct kmr_udp_channel *channel,
                             struct group *group, const uint8_t *data)
 {

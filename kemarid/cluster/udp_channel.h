@@ -12,6 +12,9 @@
  * Safety must not depend on a datagram, which can be lost, delayed or
  * duplicated. Each one has an HMAC, and is accepted only from a corosync
  * address of its sender. Without a cluster key, nothing is sent.
+ *
+ * The votes decide which node may run a guest (core/consensus.h), so a failover
+ * waits for them.
  */
 
 #include <stddef.h>

@@ -9,6 +9,10 @@
  * socket). Those for a page and a bank follow rasdaemon (50 per page, 18 per
  * CPU). All four are per 24 hours. docs/design/hardware-health.md gives the
  * reasons for the other defaults.
+ *
+ * kemari-mced is the daemon that counts this node's hardware errors. As a
+ * component approaches its threshold, the node's health turns yellow. At the
+ * threshold, the daemon may ask kemarid to move VMs to other nodes.
  */
 
 #include <stdbool.h>

@@ -6,6 +6,10 @@
  * The Linux bridges that guests are attached to: the state of their ports, and
  * probe frames from one node's bridge to another's. Nothing here blocks: only
  * attributes are read that the kernel shows without its RTNL lock.
+ *
+ * kemarid uses both to check that a guest would still reach its network after a
+ * failover. The nodes of a VM's primary and standby send each other probes,
+ * whose tokens identify that exchange. core/network.h evaluates the results.
  */
 
 #include "core/network.h"

@@ -6,6 +6,11 @@
  * Parses the administrator's libvirt domain XML, and derives the XML that
  * Kemari actually starts. The original file is never written. The parser uses
  * no network and loads no external entities.
+ *
+ * A VM runs as a pair of QEMUs on two nodes: the primary runs the guest, and
+ * the standby receives its checkpoints. Each QEMU process is an instance, with
+ * a UUID of its own. Their disks are shared, replicated (each node has a copy),
+ * or reserved (shared, and the storage refuses a former primary's writes).
  */
 
 #include <stdbool.h>

@@ -284,6 +284,10 @@ int kmr_domxml_use_local_disks(struct kmr_domxml *dom,
     return 0;
 }
 
+/*
+ * Appends the disk's device path or NBD URI to `list`. Returns false if the
+ * disk is not of a kind that the storage can reserve for one writer.
+ */
 static bool add_reservable(GString *list, const xmlNode *disk)
 {
     const xmlNode *source = kmr_xml_child(disk, "source");

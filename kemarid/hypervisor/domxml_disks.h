@@ -9,6 +9,10 @@
  * would destroy the wrong one. So the primary's node adds the identifiers of
  * its block devices to the XML that it sends, and the standby's node compares
  * them. The engine checks image files itself, with a lock.
+ *
+ * The standby is started from that XML. With replicated disks, each node has
+ * its own copy of the images, a replica, so the standby's node substitutes its
+ * own paths. The engine is Kemari's code in QEMU.
  */
 
 #include <stddef.h>

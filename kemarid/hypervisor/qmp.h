@@ -11,6 +11,11 @@
  * number out of range, or a duplicate key.
  *
  * Builders write one line of JSON to `ret_text`, and return 0 or -ENOSPC.
+ *
+ * The engine is Kemari's code in QEMU, which sends checkpoints from the primary
+ * to the standby over a connection called the stream. A command for it names
+ * the QEMU process by a UUID, its instance, and carries a growing number, the
+ * generation, so that the engine can refuse a delayed command.
  */
 
 #include <stdbool.h>
@@ -92,7 +97,7 @@ struct kmr_qmp_settings {
 };
 
 /* Builds x-kemari-prepare, which pairs the QEMU `instance` with `peer` (may be
- * NULL) under a generation of the ownership record. */
+ * NULL). */
 int kmr_qmp_prepare(const char *instance, const char *peer, uint64_t generation,
                     const struct kmr_qmp_settings *settings, char *ret_text,
                     size_t size);

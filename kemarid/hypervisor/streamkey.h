@@ -8,6 +8,9 @@
  * The key is written to keys.psk in libvirt's private directory for the domain.
  * AppArmor lets this QEMU read that directory, and no other QEMU. libvirt
  * removes the directory when the domain stops.
+ *
+ * The stream is the connection that carries a VM's checkpoints from the primary
+ * QEMU to the standby. Both nodes derive the same key (cluster/hmac.h).
  */
 
 #include <stddef.h>

@@ -3,6 +3,10 @@
  * Checks this node's networks for `kemarictl doctor`: the path MTU to the other
  * nodes, the guests' bridges, and the results of kemarid's probes of the
  * guests' networks (docs/design/network.md).
+ *
+ * The probes are frames between the bridges of the node that runs a guest and
+ * of its standby's node. They show whether clients would still reach the guest
+ * after a failover. A `pair` is one VM's entry in kemarid's status (pair.h).
  */
 #include "kemarictl/doctor_network.h"
 

@@ -22,6 +22,11 @@
  *   moved    if the image had left its path: the latest such mtime (ns)
  *
  * All functions block. One that returns false has put a message in `ret_error`.
+ *
+ * A replica is this node's copy of a VM's disks, and a resync overwrites it
+ * with the data of the node that runs the guest. replica.c calls these
+ * functions, so that kemarid neither boots from nor overwrites data that it
+ * does not know.
  */
 
 #include <jansson.h>

@@ -4,6 +4,9 @@
  * to a draft file and checked, and the automatic edits of the findings are
  * applied. That is repeated, because one edit can expose another problem. The
  * draft becomes the output only if no error remains.
+ *
+ * A finding is a problem that `kemarictl check` reports, such as a device that
+ * cannot be replicated. Its edits are the changes that fix it (check/edit.h).
  */
 #include "kemarictl/import.h"
 

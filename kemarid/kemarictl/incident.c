@@ -8,6 +8,12 @@
  *
  * The event log is a ring buffer, so it may begin and end within an incident.
  * Transitions of different nodes may be logged in either order.
+ *
+ * A phase is the state of a VM on one node. The node that runs the guest, the
+ * owner, goes from BOOTING through DEGRADED (no standby), INVITING, SYNCING and
+ * IN_SYNC to PROTECTED, and to HOLDING if it loses the standby. A standby is
+ * SYNCHRONIZED, and takes over through PRIMARY_LOST, CLAIMED (it is the new
+ * owner) and TAKING_OVER. ADOPTING means that kemarid has restarted.
  */
 #include "kemarictl/incident.h"
 
@@ -218,6 +224,7 @@ static void add_notice(struct history *history, const struct event *e)
         ->outcome = e->to;
 }
 
+/* Closes the incident when a new standby protects the VM. */
 static void on_protected(struct history *history, struct guest *guest,
                          const struct event *e)
 {
@@ -238,6 +245,7 @@ static void on_protected(struct history *history, struct guest *guest,
     incident->closed = true;
 }
 
+/* Starts, advances or closes the VM's incident for one change of phase. */
 static void on_transition(struct history *history, struct guest *guest,
                           const struct event *e)
 {

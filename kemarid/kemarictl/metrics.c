@@ -3,6 +3,9 @@
  * Prints metrics in the Prometheus text exposition format. Every node reports
  * its view of the whole cluster, so queries have to aggregate over the nodes,
  * as those in cluster-configs/prometheus-rules.yml do.
+ *
+ * The values come from kemarid's replies to `status` and `health`. A `pair` is
+ * the status of one VM, with its primary and its standby QEMU (pair.h).
  */
 #include "kemarictl/metrics.h"
 

@@ -6,6 +6,12 @@
  * Interprets kemarid's reply to `status`. A pair is the entry for one VM in
  * that reply (docs/reference/json.md). All functions accept a NULL pair, and
  * return pointers that the reply owns.
+ *
+ * A pair is named for the VM's two QEMUs: the primary runs the guest, and the
+ * standby receives its checkpoints. The VM is "protected" if the standby can
+ * take over, "degraded" while it lacks one, and "holding" while the guest's
+ * output is held back after the loss of the standby. A replica is one node's
+ * copy of the disks.
  */
 
 #include <stdbool.h>

@@ -2,6 +2,10 @@
 /*
  * Implements `kemarictl protect` and `drill`. Pacemaker and kemarid protect a
  * VM by themselves; these commands poll its status and explain any delay.
+ *
+ * A VM is protected when a standby QEMU on another node can take over its
+ * guest. A drill tests that with a handover, a planned move to the standby. A
+ * `pair` is the VM's entry in kemarid's status (pair.h).
  */
 #include "kemarictl/protect.h"
 

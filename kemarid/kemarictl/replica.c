@@ -7,6 +7,13 @@
  * kemarid runs this command as a child process, because disks can hang. It
  * executes one struct kmr_store_request; all decisions are made in core/. The
  * formats are in docs/develop/internal-interfaces.md.
+ *
+ * A stamp is a hash of an image's file attributes, which reveals changes made
+ * outside Kemari. A request is "inspect" (compare the images with their
+ * stamps), "update" (store new metadata), "close" (also take the final stamps,
+ * after QEMU has exited) or "accept" (record the images that the XML names
+ * now). Its instance identifies a QEMU process; "update" and "close" fail
+ * unless the stored metadata names the same one.
  */
 #include "kemarictl/replica.h"
 

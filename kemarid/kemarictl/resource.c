@@ -5,6 +5,11 @@
  * QEMU outlives kemarid, so `stop` and `monitor` have a fallback that finds
  * QEMU through the VM's pid file. The fallback reports a VM as stopped only if
  * that is certain.
+ *
+ * A VM is normally a promotable clone: the promoted node's QEMU runs the guest,
+ * and an unpromoted node may have a standby QEMU that receives its checkpoints.
+ * A non-promotable VM has no standby. `instance` is the UUID of a QEMU process,
+ * which names its QMP socket.
  */
 #include "kemarictl/resource.h"
 

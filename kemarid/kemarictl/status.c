@@ -2,6 +2,10 @@
 /*
  * Prints the status of the VMs: a summary line and a table, or the details of
  * one VM. The summary and the exit status suit a monitoring plugin.
+ *
+ * A `pair` is one VM's entry in kemarid's reply (pair.h): its primary QEMU runs
+ * the guest, and it is protected if its standby QEMU can take over. A replica
+ * is one node's copy of the VM's disks.
  */
 #include "kemarictl/status.h"
 

@@ -6,6 +6,10 @@
  *
  * The functions here return an exit status, and have printed the error if it is
  * not 0. They keep `*pair` up to date with the VM's status.
+ *
+ * The primary, which runs the guest, and its standby each have a copy of the
+ * disks, a replica. A mismatch is a block in which the two differ. Kemari
+ * cannot tell which is right, so a repair needs --keep=NODE.
  */
 #include "kemarictl/verify.h"
 

@@ -10,6 +10,9 @@
  * it takes no descriptor, and it opens the files that an image's header names.
  *
  * These calls block and fork: they are for kemarictl, not for kemarid.
+ *
+ * The main question is whether the image is empty, because Kemari must not
+ * overwrite unknown data when it copies a VM's disks to this node.
  */
 
 #include <stdbool.h>

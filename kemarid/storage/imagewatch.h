@@ -7,6 +7,9 @@
  * than its QEMU, without reading the image. statx(2) identifies the image at a
  * path. fanotify(7) reports its writers, but misses writes through mmap(2),
  * Linux AIO, an ioctl or another device node.
+ *
+ * A replica is this node's copy of a VM's disks. After such a change it may no
+ * longer equal the other node's copy, so Kemari must stop relying on it.
  */
 
 #include <stdbool.h>

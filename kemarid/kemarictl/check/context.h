@@ -8,6 +8,10 @@
  *
  * The edits of an error must be complete: after they are applied, libvirt has
  * to accept the domain. tests/check/test_with_libvirt.py verifies that.
+ *
+ * The checker (`kemarictl check`) reports what keeps a libvirt domain from
+ * being replicated. Each problem is a finding, and its edits are the changes to
+ * the XML that fix it (edit.h).
  */
 
 #include <stdbool.h>

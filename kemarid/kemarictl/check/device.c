@@ -3,6 +3,9 @@
  * Checks the devices of a domain, except for the disks. A device can be
  * protected if a checkpoint contains all of its state, and if QEMU can buffer
  * its output until the standby has acknowledged that checkpoint.
+ *
+ * `kemarictl check` reports each problem with `edits`: the changes to the XML
+ * that fix it, which `kemarictl import` can apply (edit.h).
  */
 #include "kemarictl/check/device.h"
 

@@ -5,6 +5,10 @@
  * host, and no write of a failed primary may land after a takeover (R6).
  *
  * Safety rule R6 is defined in docs/design/ownership.md.
+ *
+ * In a takeover, a standby QEMU on another node resumes the guest, on the same
+ * images or, with replicated disks, on its own copy. `kemarictl check` prints
+ * the `edits` of each error as its fix (edit.h).
  */
 #include "kemarictl/check/disk.h"
 

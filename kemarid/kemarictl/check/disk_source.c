@@ -5,6 +5,9 @@
  * With replicated disks, each node needs a local image.
  *
  * Safety rule R6 is defined in docs/design/ownership.md.
+ *
+ * A takeover is the failover to the standby QEMU on another node. The `edits`
+ * that follow each error tell the user of `kemarictl check` how to fix it.
  */
 #include "kemarictl/check/disk_source.h"
 

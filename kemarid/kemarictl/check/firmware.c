@@ -4,6 +4,9 @@
  * Boot. The UEFI code must be in read-only flash, and the variables in a raw
  * file. That file may be local or shared, because a takeover rewrites all of
  * it.
+ *
+ * Each error returns a list of `edits`, which receives the changes to the XML
+ * that `kemarictl check` suggests and `kemarictl import` applies (edit.h).
  */
 #include "kemarictl/check/firmware.h"
 

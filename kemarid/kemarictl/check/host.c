@@ -1,5 +1,10 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Checks that this host has the bridges, TUN and KVM that a domain needs. */
+/*
+ * Checks that this host has the bridges, TUN and KVM that a domain needs.
+ *
+ * kmr_edit_manual() adds the advice that `kemarictl check` prints with a
+ * problem.
+ */
 #include "kemarictl/check/host.h"
 
 #include <errno.h>

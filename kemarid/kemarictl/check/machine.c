@@ -2,6 +2,9 @@
 /*
  * Checks a domain's machine type, CPUs, memory and hypervisor features. As for
  * live migration, the guest must not depend on anything that only one host has.
+ *
+ * The kmr_edit_*() calls change nothing here. They attach a fix to the error,
+ * for `kemarictl check` to print and `kemarictl import` to apply (edit.h).
  */
 #include "kemarictl/check/machine.h"
 

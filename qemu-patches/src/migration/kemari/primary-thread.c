@@ -7,7 +7,7 @@
  * and verification of replicated disks advance between the checkpoints.
  *
  * The output that one checkpoint covers is an epoch (output.h).  If each side
- * has its own disks, a checkpoint also carries the guest's writes as journal
+ * has its own images, a checkpoint also carries the guest's writes as journal
  * records, and a resync first copies the blocks that differ (disks.h).
  *
  * SPDX-License-Identifier: GPL-2.0-or-later

@@ -1,7 +1,7 @@
 /*
  * Kemari: journal records, the operations on the standby's disks
  *
- * If each side has its own disks, the primary describes the guest's writes and
+ * If each side has its own images, the primary describes the guest's writes and
  * flushes in records, which travel with a checkpoint and which the standby
  * repeats (replay.c).  Other records maintain the write-intent bitmap, the set
  * of regions in which the two sides' disks may differ.

@@ -7,7 +7,7 @@
  * that this host can load that state.
  *
  * A trial load loads the state into the devices, and resets them again without
- * running the guest.  If the standby has its own disks, a resync first copies
+ * running the guest.  If the standby has its own images, a resync first copies
  * the blocks that differ.  Checkpoints then carry the guest's writes as
  * records, which are replayed before the acknowledgement (replay.h).
  *
