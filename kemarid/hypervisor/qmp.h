@@ -104,7 +104,7 @@ int kmr_qmp_prepare(const char *instance, const char *peer, uint64_t generation,
 
 /*
  * Engines before stream version 18 have other names for two arguments of
- * x-kemari-prepare. If QEMU's `error` rejects one of them, this function renames
+ * x-kemari-prepare. If QEMU's `error` rejects either one, this function renames
  * it in `command`, and returns true: the caller should send the command again.
  */
 bool kmr_qmp_use_old_argument(char command[KMR_QMP_COMMAND_MAX],
