@@ -85,7 +85,7 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/peer_fence.c kemarid/daemon/peer_fence.h \
 	kemarid/daemon/pending_request.c kemarid/daemon/pending_request.h \
 	kemarid/daemon/persist.c kemarid/daemon/persist.h \
-	kemarid/daemon/qemu.c kemarid/daemon/qemu.h \
+	kemarid/daemon/qemu_process.c kemarid/daemon/qemu_process.h \
 	kemarid/daemon/qemu_events.c kemarid/daemon/qemu_events.h \
 	kemarid/daemon/qemu_monitor.c kemarid/daemon/qemu_monitor.h \
 	kemarid/daemon/receive.c kemarid/daemon/receive.h \

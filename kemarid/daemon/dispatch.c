@@ -41,7 +41,7 @@
 #include "daemon/online_verify.h"
 #include "daemon/pending_request.h"
 #include "daemon/persist.h"
-#include "daemon/qemu.h"
+#include "daemon/qemu_process.h"
 #include "daemon/qemu_events.h"
 #include "daemon/self_fence.h"
 #include "daemon/standby_invite.h"

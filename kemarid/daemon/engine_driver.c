@@ -29,7 +29,7 @@
 #include "daemon/mismatch.h"
 #include "daemon/node_attrs.h"
 #include "daemon/online_verify.h"
-#include "daemon/qemu.h"
+#include "daemon/qemu_process.h"
 #include "daemon/qemu_monitor.h"
 #include "daemon/status.h"
 #include "daemon/storage_fence.h"

@@ -17,7 +17,7 @@
 #include "core/guest_fault.h"
 #include "core/process.h"
 #include "core/text.h"
-#include "daemon/qemu.h"
+#include "daemon/qemu_process.h"
 #include "daemon/qemu_monitor.h"
 #include "hypervisor/qmp.h"
 #include "hypervisor/qmp_client.h"

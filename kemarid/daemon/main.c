@@ -43,7 +43,7 @@
 #include "daemon/network_watch.h"
 #include "daemon/peer_fence.h"
 #include "daemon/persist.h"
-#include "daemon/qemu.h"
+#include "daemon/qemu_process.h"
 #include "daemon/receive.h"
 #include "daemon/self_fence.h"
 #include "daemon/settings.h"

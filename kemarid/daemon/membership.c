@@ -20,7 +20,7 @@
 #include "daemon/host_health.h"
 #include "daemon/network_watch.h"
 #include "daemon/peer_fence.h"
-#include "daemon/qemu.h"
+#include "daemon/qemu_process.h"
 #include "daemon/settings.h"
 #include "daemon/status.h"
 

@@ -36,7 +36,7 @@
 #include "core/vm_state.h"
 #include "core/vote_queue.h"
 #include "daemon/broadcast.h"
-#include "daemon/qemu.h"
+#include "daemon/qemu_process.h"
 #include "hypervisor/qmp_client.h"
 #include "state/statefile.h"
 #include "state/stateformat.h"

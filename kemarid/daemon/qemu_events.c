@@ -16,7 +16,7 @@
 #include "daemon/host_health.h"
 #include "daemon/local_replica.h"
 #include "daemon/online_verify.h"
-#include "daemon/qemu.h"
+#include "daemon/qemu_process.h"
 #include "daemon/vm.h"
 #include "hypervisor/qmp.h"
 

@@ -22,7 +22,7 @@
 #include "daemon/action_intent.h"
 #include "daemon/domain_config.h"
 #include "daemon/pending_request.h"
-#include "daemon/qemu.h"
+#include "daemon/qemu_process.h"
 #include "daemon/vm.h"
 
 #define DEFAULT_TIMEOUT_MS 20000u

@@ -27,7 +27,7 @@
 #include "core/process.h"
 #include "core/text.h"
 #include "daemon/broadcast.h"
-#include "daemon/qemu.h"
+#include "daemon/qemu_process.h"
 #include "daemon/vm.h"
 #include "state/statefile.h"
 

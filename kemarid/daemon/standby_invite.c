@@ -20,7 +20,7 @@
 #include "core/text.h"
 #include "core/wire.h"
 #include "daemon/broadcast.h"
-#include "daemon/qemu.h"
+#include "daemon/qemu_process.h"
 #include "daemon/qemu_monitor.h"
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/qmp.h"

@@ -12,7 +12,7 @@
 #include "core/text.h"
 #include "daemon/broadcast.h"
 #include "daemon/persist.h"
-#include "daemon/qemu.h"
+#include "daemon/qemu_process.h"
 #include "state/statefile.h"
 #include "state/stateformat.h"
 

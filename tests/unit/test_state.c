@@ -10,7 +10,7 @@
 
 #include "daemon/broadcast.h"
 #include "daemon/persist.h"
-#include "daemon/qemu.h"
+#include "daemon/qemu_process.h"
 #include "state/statefile.h"
 #include "state/stateformat.h"
 #include "loop_help.h"

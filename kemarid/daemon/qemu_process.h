@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#ifndef KMR_DAEMON_QEMU_H
-#define KMR_DAEMON_QEMU_H
+#ifndef KMR_DAEMON_QEMU_PROCESS_H
+#define KMR_DAEMON_QEMU_PROCESS_H
 
 /*
  * This module manages the local QEMU process of a VM: it starts the process

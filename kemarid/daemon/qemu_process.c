@@ -7,7 +7,7 @@
  * a start that completes after kemarid has abandoned it never runs a guest.
  * Kills and exit detection bypass libvirt, so they work while libvirtd hangs.
  */
-#include "daemon/qemu.h"
+#include "daemon/qemu_process.h"
 
 #include <errno.h>
 #include <stdio.h>
