@@ -97,7 +97,7 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/status.c kemarid/daemon/status.h \
 	kemarid/daemon/status_json.c kemarid/daemon/status_json.h \
 	kemarid/daemon/storage_fence.c kemarid/daemon/storage_fence.h \
-	kemarid/daemon/util.c kemarid/daemon/util.h \
+	kemarid/daemon/uuid_json.c kemarid/daemon/uuid_json.h \
 	kemarid/daemon/vm.c kemarid/daemon/vm.h
 kemarid_kemarid_CFLAGS = $(AM_CFLAGS) $(ALL_LIB_CFLAGS)
 kemarid_kemarid_LDADD = $(kemari_libs) $(CPG_LIBS) $(QUORUM_LIBS) $(CMAP_LIBS) \

@@ -20,7 +20,7 @@
 #include "core/text.h"
 #include "daemon/broadcast.h"
 #include "daemon/replica_admin.h"
-#include "daemon/util.h"
+#include "daemon/uuid_json.h"
 
 static unsigned percent_of(uint64_t done, uint64_t total)
 {

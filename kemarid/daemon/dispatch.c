@@ -47,7 +47,7 @@
 #include "daemon/standby_invite.h"
 #include "daemon/status.h"
 #include "daemon/storage_fence.h"
-#include "daemon/util.h"
+#include "daemon/uuid_json.h"
 #include "daemon/vm.h"
 #include "state/recorder.h"
 

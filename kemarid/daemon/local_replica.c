@@ -22,7 +22,7 @@
 #include "core/text.h"
 #include "daemon/domain_config.h"
 #include "daemon/mismatch.h"
-#include "daemon/util.h"
+#include "daemon/uuid_json.h"
 #include "state/replicajson.h"
 #include "storage/imagewatch.h"
 

@@ -25,7 +25,7 @@
 #include "core/text.h"
 #include "daemon/broadcast.h"
 #include "daemon/qemu_monitor.h"
-#include "daemon/util.h"
+#include "daemon/uuid_json.h"
 #include "hypervisor/qmp_client.h"
 #include "state/statefile.h"
 

@@ -22,7 +22,7 @@
 #include "core/text.h"
 #include "daemon/broadcast.h"
 #include "daemon/self_fence.h"
-#include "daemon/util.h"
+#include "daemon/uuid_json.h"
 
 #define OPERATIONS_MAX 8 /* concurrent fencing operations */
 

@@ -23,7 +23,7 @@
 #include "daemon/broadcast.h"
 #include "daemon/local_replica.h"
 #include "daemon/persist.h"
-#include "daemon/util.h"
+#include "daemon/uuid_json.h"
 
 #define FAILED 1
 #define NOT_ACCEPTED 2 /* exit status without --accept-data-loss */

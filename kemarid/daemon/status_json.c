@@ -24,7 +24,7 @@
 #include "daemon/disk_report.h"
 #include "daemon/mismatch.h"
 #include "daemon/status.h"
-#include "daemon/util.h"
+#include "daemon/uuid_json.h"
 #include "daemon/vm.h"
 #include "hypervisor/virt.h"
 #include "state/eventlog.h"

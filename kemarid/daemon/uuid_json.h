@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#ifndef KMR_DAEMON_UTIL_H
-#define KMR_DAEMON_UTIL_H
+#ifndef KMR_DAEMON_UUID_JSON_H
+#define KMR_DAEMON_UUID_JSON_H
 
 /* These small helpers are shared by several modules of the daemon. */
 

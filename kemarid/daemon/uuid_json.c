@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* This file wraps libuuid and Jansson for the modules of the daemon. */
-#include "daemon/util.h"
+#include "daemon/uuid_json.h"
 
 #include <jansson.h>
 #include <uuid/uuid.h>
