@@ -60,7 +60,7 @@ kemarid_libkmrcore_a_CFLAGS = $(AM_CFLAGS)
 
 sbin_PROGRAMS += kemarid/kemarid
 kemarid_kemarid_SOURCES = \
-	kemarid/daemon/action_intent.c kemarid/daemon/action_intent.h \
+	kemarid/daemon/demote_stop_intent.c kemarid/daemon/demote_stop_intent.h \
 	kemarid/daemon/broadcast.c kemarid/daemon/broadcast.h \
 	kemarid/daemon/client_request.c kemarid/daemon/client_request.h \
 	kemarid/daemon/cluster_doctor.c kemarid/daemon/cluster_doctor.h \

@@ -19,7 +19,7 @@
 #include "core/disks.h"
 #include "core/ocf.h"
 #include "core/text.h"
-#include "daemon/action_intent.h"
+#include "daemon/demote_stop_intent.h"
 #include "daemon/domain_config.h"
 #include "daemon/pending_request.h"
 #include "daemon/qemu_process.h"

@@ -14,7 +14,7 @@
  *
  * The node lists are empty unless the clone has notify=true.
  */
-#include "daemon/action_intent.h"
+#include "daemon/demote_stop_intent.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#ifndef KMR_DAEMON_ACTION_INTENT_H
-#define KMR_DAEMON_ACTION_INTENT_H
+#ifndef KMR_DAEMON_DEMOTE_STOP_INTENT_H
+#define KMR_DAEMON_DEMOTE_STOP_INTENT_H
 
 /*
  * These functions infer why Pacemaker demotes or stops an instance. `argv` has
