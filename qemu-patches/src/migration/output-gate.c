@@ -17,6 +17,7 @@ bool output_gate_wait(OutputGate *gate)
 {
     g_assert(bql_locked());
 
+    /* Output may leave if nothing is being held, or once after each release. */
     if (!held_cb || gate->passed) {
         gate->passed = false;
         return false;

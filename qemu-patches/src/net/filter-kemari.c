@@ -63,6 +63,7 @@ static FilterKemariHeldFunc *held_cb;
 static uint64_t current_epoch;
 static uint64_t dropped;
 
+/* Holds a packet from the guest, or drops it if the buffer is full. */
 static ssize_t filter_kemari_receive_iov(NetFilterState *nf,
                                          NetClientState *sender,
                                          unsigned flags,
@@ -259,6 +260,7 @@ void filter_kemari_save(GByteArray *to, size_t max)
                 .name_len = strlen(name),
             };
 
+            /* Stop if the name overflows its 8-bit length, or @to is full. */
             if (head.name_len != strlen(name) ||
                 to->len + sizeof(head) + head.name_len + packet->size > max) {
                 return;
@@ -284,6 +286,10 @@ static const uint8_t *parse_saved_packet(const uint8_t *data, size_t len,
     head->size = be32_to_cpu(head->size);
     head->flags = be32_to_cpu(head->flags);
     len -= sizeof(*head);
+    /*
+     * The name and the payload must lie within @data.  Also reject an oversized
+     * packet, unknown flags, and a NUL in the name.
+     */
     if (head->name_len > len || head->size > len - head->name_len ||
         head->size > NET_BUFSIZE || head->flags & ~QEMU_NET_PACKET_FLAG_RAW ||
         memchr(data + sizeof(*head), 0, head->name_len)) {

@@ -148,6 +148,10 @@ static bool has_closed_image(void)
     return false;
 }
 
+/*
+ * Makes one attempt, if all probes have succeeded.  Reports success or a
+ * permanent failure, and otherwise rearms the timer.
+ */
 static void try_activate(void *opaque)
 {
     int64_t waited_ms = (g_get_monotonic_time() - activation.begin_us) / 1000;
@@ -170,6 +174,7 @@ static void try_activate(void *opaque)
             return;
         }
     }
+    /* Report a long wait, but only once for each change of its cause. */
     if (!soon && g_strcmp0(why, activation.why)) {
         g_free(activation.why);
         activation.why = g_steal_pointer(&why);

@@ -126,6 +126,12 @@ static bool guest_should_run(void)
            runstate_check(RUN_STATE_IO_ERROR);
 }
 
+/*
+ * Serializes the device state through @f into @bioc, and points @c to it.
+ *
+ * A handover and a deferred power-off have stored the guest's run state before
+ * they switched to finish-migrate.  That stored state is kept.
+ */
 static bool save_devices(KemariCheckpoint *c, QIOChannelBuffer *bioc,
                          QEMUFile *f)
 {
@@ -293,8 +299,9 @@ static bool try_freeze(KemariCheckpoint *c, KemariFreeze *fz)
     fz->frozen = vm_freeze(&fz->ticks);
     c->flags = fz->frozen || guest_should_run() ? KEMARI_CKPT_RUNNING : 0;
     /*
-     * An outstanding acknowledgement would release writes after the last
-     * checkpoint.
+     * For a handover (a planned move to the standby), really stop the VM and
+     * make this the last checkpoint.  Not while another one is in flight: its
+     * acknowledgement would release writes after the last checkpoint.
      */
     if (kemari_primary.handover && !kemari_primary.n_in_flight &&
         !qemu_system_transition_due()) {
@@ -306,7 +313,8 @@ static bool try_freeze(KemariCheckpoint *c, KemariFreeze *fz)
     }
     if (!fz->frozen) {
         /*
-         * Fetch the registers now, as vm_freeze() does: this may drop the BQL.
+         * The VM is stopped.  Fetch the registers now, as vm_freeze() does for
+         * a running one, because that may drop the BQL.
          */
         cpu_synchronize_all_states();
         if (runstate_is_live(runstate_get())) {
@@ -332,6 +340,12 @@ static bool try_freeze(KemariCheckpoint *c, KemariFreeze *fz)
 /*
  * Freezes the guest, parks the iothreads, and starts output buffering when it
  * is due.  May drop the BQL.  Returns false if no checkpoint can be taken.
+ *
+ * Two things can force a retry:
+ * - try_freeze() has raced with a change of the run state.  It is simply called
+ *   again.
+ * - An iothread does not park in time.  The guest is thawed until all iothreads
+ *   respond, and then the outer loop starts over.
  */
 static bool quiesce(KemariCheckpoint *c, KemariFreeze *fz, Error **errp)
 {
@@ -348,7 +362,8 @@ static bool quiesce(KemariCheckpoint *c, KemariFreeze *fz, Error **errp)
         if (kemari_iothreads_park()) {
             kemari_output_start_journal();
             /*
-             * Output is not held for the first checkpoint or during a resync,
+             * Start to hold output, unless it is held already.  It is not held
+             * for the first checkpoint (seq is still 0) or during a resync,
              * because the standby cannot take over yet.
              */
             return !c->seq || kemari_primary.resync ||
@@ -393,6 +408,11 @@ static bool capture_frozen(KemariCheckpoint *c, QIOChannelBuffer *bioc,
 {
     bool ok;
 
+    /*
+     * A partial checkpoint takes only the pages that fit, and leaves the rest
+     * dirty.  Any other must take all, or add_page() sets c->full.  The first
+     * checkpoint is never partial, because the standby test-loads it.
+     */
     ram_checkpoint_foreach_dirty(add_page, c,
                                  c->seq && may_be_partial() ?
                                      c->max_pages - c->n_pages :
@@ -447,6 +467,14 @@ static void unquiesce(KemariFreeze *fz)
     }
 }
 
+/*
+ * Each pass of the loop freezes the guest and counts its dirty pages.  Usually
+ * they are few, so the loop ends at once and capture_frozen() copies them.  If
+ * they are many, a "live round" keeps the freeze short: it thaws the guest and
+ * copies them meanwhile, so the next pass sees only the newly dirtied ones.
+ *
+ * @live counts these rounds, and @before is the dirty count of the last pass.
+ */
 bool kemari_capture_checkpoint(KemariCheckpoint *c, QIOChannelBuffer *bioc,
                                QEMUFile *f, Error **errp)
 {
@@ -462,6 +490,15 @@ bool kemari_capture_checkpoint(KemariCheckpoint *c, QIOChannelBuffer *bioc,
     while ((ok = quiesce(c, &fz, errp))) {
         quiesced_us = g_get_monotonic_time();
         dirty = ram_checkpoint_sync();
+        /*
+         * Finish in this freeze, without another live round, if:
+         * - the VM is stopped anyway;
+         * - few pages are left;
+         * - the rounds are used up;
+         * - the last round has shrunk the dirty count by 25% or less, so the
+         *   rounds do not converge; or
+         * - the staging buffer is full.
+         */
         if (!fz.frozen || dirty <= KEMARI_LIVE_PAGES ||
             live == KEMARI_LIVE_ROUNDS || dirty >= before - before / 4 ||
             c->n_pages >= c->max_pages) {

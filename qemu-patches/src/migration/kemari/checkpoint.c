@@ -60,6 +60,7 @@ void kemari_checkpoint_init(KemariCheckpoint *c)
     c->held = g_byte_array_new();
     c->delta = kemari.version >= KEMARI_DELTA_VERSION ? kemari_delta_new() :
                                                         NULL;
+    /* Fault the resident part in now, rather than during a checkpoint. */
     memset(c->pages, 0,
            MIN(RESIDENT_BYTES, c->max_pages * qemu_target_page_size()));
     memset(c->table, 0,

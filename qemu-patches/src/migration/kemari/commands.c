@@ -39,6 +39,11 @@ static bool check_state(KemariState a, KemariState b, const char *what,
     return false;
 }
 
+/*
+ * Validates all arguments, the state and the machine, and only then stores the
+ * settings.  A QEMU that was started with -incoming becomes the standby.  A
+ * @data_id selects replicated disks; without one, the disks are shared.
+ */
 void qmp_x_kemari_prepare(
     const char *instance, const char *peer, uint64_t generation,
     bool has_timeout_ms, uint32_t timeout_ms, bool has_busy_timeout_ms,
@@ -143,6 +148,7 @@ void qmp_x_kemari_prepare(
         return;
     }
     /*
+     * Without a running migration, accept "none", "preparing" and "syncing".
      * The state stays "syncing" if "migrate" failed before its thread started.
      */
     if (migration_is_running() ||
@@ -201,6 +207,7 @@ void qmp_x_kemari_confirm(const char *instance, uint64_t generation,
     kemari_primary_confirm();
 }
 
+/* Lets the primary continue without its standby. */
 void qmp_x_kemari_release(const char *instance, uint64_t generation,
                           Error **errp)
 {
@@ -213,6 +220,7 @@ void qmp_x_kemari_release(const char *instance, uint64_t generation,
         migration_cancel();
         return;
     }
+    /* Accept the six states that a primary can reach after "syncing". */
     if (kemari.state != KEMARI_STATE_MEMORY_LOST &&
         kemari.state != KEMARI_STATE_HANDED_OVER &&
         kemari.state != KEMARI_STATE_HANDING_OVER &&
@@ -228,6 +236,7 @@ void qmp_x_kemari_release(const char *instance, uint64_t generation,
 void qmp_x_kemari_takeover(const char *instance, uint64_t generation,
                            Error **errp)
 {
+    /* The command may be repeated during a takeover, or after a failed one. */
     if (!kemari_check_command(instance, generation, errp) ||
         (!kemari_takeover_is_pending() &&
          !check_state(KEMARI_STATE_SYNCHRONIZED, KEMARI_STATE_PRIMARY_LOST,

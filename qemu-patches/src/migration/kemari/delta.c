@@ -150,10 +150,14 @@ bool kemari_delta_recv_in_place(QIOChannel *ioc, KemariDelta *d,
     uint8_t *slot = slot_of(d, page_id);
     size_t len;
 
+    /*
+     * Rescue an earlier page of this checkpoint that exists only in this slot.
+     */
     if (*evict_to) {
         memcpy(*evict_to, slot, d->page_size);
     }
     *evict_to = spare;
+    /* Receive the next batch if this one is used up, then decode one record. */
     if (d->at == d->len) {
         if (!recv_batch(ioc, d, errp)) {
             return false;
@@ -178,6 +182,7 @@ const uint8_t *kemari_delta_collect(KemariDelta *d, uint64_t page_id,
 {
     uint8_t **evict_to = &d->evict_to[slot_number(page_id)];
 
+    /* If a later page has taken the slot, this one was moved to @spare. */
     if (*evict_to != spare) {
         return spare;
     }

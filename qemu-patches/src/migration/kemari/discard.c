@@ -60,6 +60,9 @@ void kemari_discard_attach(KemariDisk *disk)
 
     QEMU_LOCK_GUARD(&kemari_disks.lock);
     disk->discard_tried = false;
+    /*
+     * Discards need discard=unmap, and a driver that can refuse slow zeroing.
+     */
     disk->discard_align = bs->open_flags & BDRV_O_UNMAP ? MIN_ALIGN : 0;
     require_align(disk, bs->supported_zero_flags & BDRV_REQ_NO_FALLBACK ?
                         align : 0, "this side");
@@ -128,6 +131,10 @@ bool kemari_discard_recv_limits(QIOChannel *ioc, const KemariRecords *records,
         if (records && !has_discard(records, i)) {
             continue;
         }
+        /*
+         * An older standby sends nothing; @align stays 0, which disables
+         * discards.
+         */
         if (kemari.version >= DISCARD_VERSION &&
             !kemari_channel_recv(ioc, &align, sizeof(align), errp)) {
             return false;

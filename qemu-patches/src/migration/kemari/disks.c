@@ -237,6 +237,7 @@ int coroutine_fn kemari_disk_read(KemariDisk *disk, int64_t offset,
     if (!disk->blk) {
         return -ENOMEDIUM;
     }
+    /* Check for a hole first.  A drained disk is not queried, but just read. */
     ret = blk_in_drain(disk->blk) ? 0 :
           blk_co_block_status_above(disk->blk, NULL, offset, bytes, &pnum,
                                     NULL, NULL);

@@ -35,6 +35,7 @@ typedef struct KemariFlash {
  */
 static GSList *flashes;
 
+/* Lists the flash whose RAM block is @mr.  All of it starts as unwritten. */
 static void add_flash(BlockBackend *blk, MemoryRegion *mr)
 {
     g_autoptr(GArray) ram = kemari_records_list_ram();

@@ -83,6 +83,11 @@ static bool check_header(KemariWireHeader *header, uint32_t magic, Error **errp)
     return true;
 }
 
+/*
+ * Checks that the peer does not require a newer version than ours.  A peer of
+ * our own version must send exactly our values, and only a newer one may append
+ * data.
+ */
 static bool check_version(KemariWireHello *hello, Error **errp)
 {
     uint32_t version = be32_to_cpu(hello->header.version);
@@ -181,6 +186,7 @@ bool kemari_handshake_recv_hello(QEMUFile *f, Error **errp)
     uint32_t n, i = 0;
     RAMBlock *rb;
 
+    /* Read the header, the rest of the hello, and a newer peer's extra data. */
     if (!get_all(f, &hello.header, sizeof(hello.header), errp) ||
         !check_header(&hello.header, MAGIC_HELLO, errp) ||
         !get_all(f, &hello.header + 1, sizeof(hello) - sizeof(hello.header),

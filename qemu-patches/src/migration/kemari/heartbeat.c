@@ -74,6 +74,10 @@ static void *kemari_heartbeat_thread(void *opaque)
         now_us = g_get_monotonic_time();
         ms = (now_us - heartbeat.last_used_us) / 1000;
         if (ms >= kemari.heartbeat_ms && !qatomic_read(&heartbeat.suppressed)) {
+            /*
+             * Report how long the stream has been idle with a checkpoint due.
+             * A delay of less than one period is reported as 0, not blocked.
+             */
             ms = MIN(ms,
                      (now_us - (int64_t)stat64_get(&heartbeat.due_us)) / 1000);
             if (!kemari_stream_send_heartbeat(heartbeat.ioc,

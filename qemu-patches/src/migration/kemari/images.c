@@ -151,6 +151,7 @@ void kemari_images_lock(GPtrArray *images, GHashTable *machine)
         if (image->fd < 0) {
             value = g_strdup_printf("%s %s", image->driver, image->name);
         } else {
+            /* Add 60 random bits: 32 high ones and 28 low ones. */
             uint64_t lock_offset = LOCK_OFFSET_MIN +
                                    ((uint64_t)g_random_int() << 28) +
                                    (g_random_int() >> 4);
@@ -169,6 +170,13 @@ void kemari_images_lock(GPtrArray *images, GHashTable *machine)
     }
 }
 
+/*
+ * Checks that @image is the primary's file.  @theirs is "lock OFFSET", or the
+ * result of describe_file() if the primary could not lock.
+ *
+ * A conflict with the primary's lock is the proof, so -EAGAIN means success
+ * here, and 0 means another file.  The fallback uses the same two values.
+ */
 static bool check_file(const KemariImage *image, const char *theirs,
                        Error **errp)
 {

@@ -41,6 +41,10 @@ static void __attribute__((constructor)) kemari_park_init(void)
     qemu_cond_init(&park.cond);
 }
 
+/*
+ * Blocks this iothread until its round ends.  If the parking has already timed
+ * out, the round is over, and this does nothing.
+ */
 static void park_bh(void *opaque)
 {
     uintptr_t round = (uintptr_t)opaque;
@@ -92,6 +96,7 @@ bool kemari_iothreads_wait(void)
     bool all;
 
     WITH_QEMU_LOCK_GUARD(&park.lock) {
+        /* Ping each iothread, unless pings of an earlier call are pending. */
         for (unsigned i = 0; i < contexts->len && !park.pings; i++) {
             aio_bh_schedule_oneshot(contexts->pdata[i], ping_bh, NULL);
         }

@@ -42,6 +42,7 @@ static void add_sources(KemariEntry *e, uintptr_t host, size_t bytes)
             struct iovec *block = &g_array_index(kemari_journal.ram,
                                                  struct iovec, i);
 
+            /* Below the block, the unsigned difference wraps and fails too. */
             if (host - (uintptr_t)block->iov_base < block->iov_len) {
                 source.segment.block = i;
                 source.segment.offset = host - (uintptr_t)block->iov_base;
@@ -76,6 +77,7 @@ void kemari_journal_cut(bool defer)
 
     QEMU_LOCK_GUARD(&kemari_disks.lock);
     kemari_journal.cut_weight = 0;
+    /* Swap the queue with the empty list of this checkpoint's records. */
     if (!defer) {
         kemari_journal.cut = kemari_journal.queued;
         kemari_journal.cut_first = kemari_journal.n_queued -
@@ -84,6 +86,11 @@ void kemari_journal_cut(bool defer)
         kemari_journal.queued = empty;
         kemari_journal.queued_weight = 0;
     }
+    /*
+     * Note the writes that a later checkpoint will carry: the deferred ones and
+     * those in flight.  This checkpoint may overwrite their source pages on the
+     * standby, so compare_sources() must see them too.
+     */
     for (unsigned i = 0; i < kemari_journal.queued->len; i++) {
         e = kemari_journal.queued->pdata[i];
         if (e->data) {
@@ -197,6 +204,11 @@ void kemari_journal_pack(const KemariCheckpoint *c, KemariRecords *records)
         KemariEntry *e = kemari_journal.cut->pdata[i];
         KemariRecord record = e->record;
 
+        /*
+         * Records are numbered in order of completion.  Those below e->after
+         * had completed when @e started, so the standby must finish them first.
+         * It has done so only for those below @barrier.
+         */
         if (e->after > barrier) {
             record.flags |= KEMARI_RECORD_BARRIER;
             barrier = kemari_journal.cut_first + i;

@@ -97,6 +97,7 @@ static uint64_t entry_weight(const KemariEntry *e)
     case KEMARI_RECORD_WRITE:
         return RECORD_WEIGHT + e->record.bytes;
     case KEMARI_RECORD_ZEROES:
+        /* Zeroing that needs no writing counts as 1/64 of its size. */
         return RECORD_WEIGHT + e->record.bytes / (e->cheap ? 64 : 1);
     case KEMARI_RECORD_FLUSH:
         return RECORD_WEIGHT;
@@ -111,6 +112,7 @@ static void queue_entry(KemariEntry *e)
     g_ptr_array_add(kemari_journal.queued, g_atomic_rc_box_acquire(e));
     kemari_journal.n_queued++;
     kemari_journal.queued_weight += entry_weight(e);
+    /* Request a checkpoint well before the journal is full. */
     if (kemari_journal.queued_weight >= kemari_journal.window / 4) {
         kemari_trigger_request(KEMARI_REASON_WRITE);
     }
@@ -168,6 +170,10 @@ static bool may_skip(void)
            kemari_journal.overflow == OVERFLOW_STALLED;
 }
 
+/*
+ * Returns true if the queued writes fill the window, or if those in flight fill
+ * four windows (at most WINDOW_MAX).  Without a standby, there is no limit.
+ */
 static bool is_full(void)
 {
     /* A skipped write costs a whole region, so allow a larger window first. */
@@ -204,6 +210,7 @@ static KemariEntry *coroutine_fn admit_write(KemariDisk *disk, const BlkOp *op)
     e = entry_new(disk, op->qiov ? KEMARI_RECORD_WRITE : KEMARI_RECORD_ZEROES,
                   op->offset, op->bytes);
     if (is_full()) {
+        /* Execute the write without a record; the resync will cover it. */
         e->session = 0;
     }
     e->cheap = zeroes_are_cheap(disk);
@@ -228,6 +235,7 @@ static void coroutine_fn complete_write(KemariDisk *disk, KemariEntry *e,
     if (ret < 0) {
         disk->failed = true; /* The write may have partly succeeded. */
     } else if (e->session && e->session == kemari_journal.session) {
+        /* The write was admitted to the journal of the current stream. */
         if (flags & BDRV_REQ_FUA && kemari_journal.joined) {
             e->record.flags |= KEMARI_RECORD_FUA;
         }
@@ -241,6 +249,7 @@ static void coroutine_fn complete_write(KemariDisk *disk, KemariEntry *e,
             queue_flush(disk);
         }
     } else if (kemari_journal.session) {
+        /* The write did not fit, or started before the current stream. */
         KEMARI_FOREACH_REGION(r, e->record.offset, e->record.bytes) {
             if (r < disk->n_regions) {
                 set_bit(r, disk->skipped);
@@ -264,6 +273,7 @@ static int coroutine_fn write_part(KemariDisk *disk, BlockBackend *blk,
         }
     }
     if (e->session && op.qiov) {
+        /* Write from a copy, so that both replicas get the same data. */
         kemari_journal_copy_data(e, blk, &op);
         qemu_iovec_init_buf(&qiov, e->data, op.bytes);
         op.qiov = &qiov;
@@ -313,6 +323,10 @@ static int coroutine_fn handle_flush(KemariDisk *disk, BlockBackend *blk,
  * While there is a stream, a discard is ignored unless both sides can zero
  * cheaply.  Before the join it is always ignored, because probing the
  * standby's disk would make the guest wait.
+ *
+ * The range is trimmed to the alignment of both disks, and done in parts.  The
+ * first part in a stream is a @trial of one unit.  The rest then waits for a
+ * checkpoint, whose reply tells whether the standby could zero cheaply.
  */
 static int coroutine_fn handle_discard(KemariDisk *disk, BlockBackend *blk,
                                        BlkOp op)
@@ -467,6 +481,7 @@ bool kemari_journal_end_resync(void)
         if (find_first_bit(disk->skipped, disk->n_regions) < disk->n_regions) {
             return false;
         }
+        /* A write in flight without a record will need another pass. */
         QLIST_FOREACH(e, &disk->writing, next) {
             if (e->session != kemari_journal.session) {
                 return false;
@@ -531,6 +546,7 @@ void kemari_journal_acknowledged(const KemariRecords *records, int64_t us)
                                                     KemariRecord, i);
         KemariDisk *disk = kemari_disks.disk[record->disk];
 
+        /* Complete each bitmap change that a later one has not overtaken. */
         KEMARI_FOREACH_REGION(r, record->offset, record->bytes) {
             if (record->kind == KEMARI_RECORD_MARK &&
                 disk->regions[r] == KEMARI_REGION_PENDING) {
@@ -541,11 +557,17 @@ void kemari_journal_acknowledged(const KemariRecords *records, int64_t us)
             }
         }
     }
+    /* The resync target has responded, so it is not stalled. */
     if (kemari_journal.overflow == OVERFLOW_THROTTLE ||
         kemari_journal.overflow == OVERFLOW_STALLED) {
         kemari_journal.overflow = OVERFLOW_THROTTLE;
         arm_stall_timer(kemari.timeout_ms);
     }
+    /*
+     * At this checkpoint's speed, the standby writes @fits bytes in WINDOW_US.
+     * Move the window a quarter of the way there.  Ignore a checkpoint that was
+     * both small and quick, since it does not show the disk's throughput.
+     */
     if (kemari_journal.cut_weight >= kemari_journal.window / 4 ||
         us > WINDOW_US) {
         uint64_t fits = kemari_journal.cut_weight * WINDOW_US / MAX(us, 1);

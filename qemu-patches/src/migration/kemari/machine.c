@@ -166,6 +166,7 @@ bool kemari_machine_compare(GHashTable *theirs, Error **errp)
     g_hash_table_iter_init(&iter, theirs);
     while (g_hash_table_iter_next(&iter, (void **)&name, (void **)&value)) {
         other = g_hash_table_lookup(ours, name);
+        /* Shared images are left to kemari_images_compare(). */
         if ((other && !strcmp(other, value)) ||
             g_str_has_prefix(name, KEMARI_IMAGE)) {
             continue;

@@ -226,6 +226,7 @@ bool kemari_mismatch_protects(const KemariDisk *disk, int64_t offset,
     if (!m) {
         return false;
     }
+    /* Cut the range at the first sector that has the other answer. */
     for (int64_t n = BDRV_SECTOR_SIZE; n < *bytes; n += BDRV_SECTOR_SIZE) {
         if (has_sector(m, offset + n) != has_sector(m, offset)) {
             *bytes = n;
@@ -358,6 +359,10 @@ void kemari_mismatch_commit(void)
 {
     QEMU_LOCK_GUARD(&kemari_disks.lock);
     table = in_transit;
+    /*
+     * The entries have the primary's view.  Where its replica differs from
+     * ours, ours differs from the primary's.
+     */
     FOREACH_MISMATCH(m) {
         if (qemu_uuid_is_equal(&m->replica, local_replica())) {
             m->replica = peer_replica;
@@ -384,6 +389,10 @@ void kemari_mismatch_query(KemariVerifyInfo *info)
     }
 }
 
+/*
+ * Appends @from to @list.  An entry with sectors names one block of a disk, and
+ * an entry without them counts the bytes that did not fit into the table.
+ */
 static bool parse_entry(const KemariMismatch *from, MismatchList *list,
                         Error **errp)
 {
@@ -426,11 +435,13 @@ void qmp_x_kemari_load_mismatches(const char *replica,
         return;
     }
     WITH_QEMU_LOCK_GUARD(&kemari_disks.lock) {
+        /* A table that is already in use takes precedence over a stored one. */
         if (is_valid) {
             return;
         }
         named_replica = uuid;
     }
+    /* A standby needs only its name; it gets the table from the primary. */
     if (runstate_check(RUN_STATE_INMIGRATE) || !mismatches) {
         return;
     }

@@ -38,6 +38,7 @@ static void output_held(KemariReason reason)
         if (reason != KEMARI_REASON_PACKET) {
             kemari_primary.request_epoch = kemari_primary.epoch;
         }
+        /* For the statistics, note the time of each epoch's first output. */
         if (n < KEMARI_MAX_WAITING &&
             (n == 0 ||
              kemari_primary.waiting[n - 1].epoch != kemari_primary.epoch)) {
@@ -118,7 +119,11 @@ bool kemari_output_only_packets_held(void)
 
 void kemari_output_release_committed(void *opaque)
 {
-    /* Late in a resync, writes wait for space in the journal. */
+    /*
+     * Buffered output may leave only in the state "protected".  Before the
+     * buffering starts, only writes can be held: late in a resync, they wait
+     * for space in the journal.
+     */
     if (kemari_primary.buffering ? kemari.state == KEMARI_STATE_PROTECTED :
                                    kemari_primary.journaling) {
         kemari_output_release(kemari_primary.committed_epoch);

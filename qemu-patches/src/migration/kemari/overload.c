@@ -168,6 +168,13 @@ typedef struct KemariHeadroom {
     int64_t hard; /* At 0 or less, they do not even run briefly. */
 } KemariHeadroom;
 
+/*
+ * Returns the headroom in pre-copy, with @dirty pages dirtied in this round.
+ * To make the rounds shrink, "throttle" lets the guest dirty one page for every
+ * two that were sent (soft), or three for every four (hard).  The fractions of
+ * the staging buffer give it room at the start of a round.  "wait" has a fixed
+ * budget per round, and "unprotected" has no limit.
+ */
 static KemariHeadroom precopy_headroom(int64_t dirty)
 {
     uint64_t round = stat64_get(&mig_stats.dirty_sync_count);
@@ -202,9 +209,14 @@ static int64_t pages_delivered(void)
     int64_t bytes = qatomic_read_u64(&overload.c->bytes);
     int64_t queued = kemari.ioc ? kemari_channel_queued(kemari.ioc) : 0;
 
+    /* Subtract the share that is still in the socket's send queue. */
     return queued >= bytes ? 0 : n - n * queued / bytes;
 }
 
+/*
+ * Returns the headroom after pre-copy, with @dirty pages in the dirty log.  The
+ * top of this file explains the fractions of the staging buffer.
+ */
 static KemariHeadroom checkpoint_headroom(int64_t dirty)
 {
     bool throttle = kemari.overload == KEMARI_OVERLOAD_POLICY_THROTTLE;
@@ -229,6 +241,7 @@ static KemariHeadroom checkpoint_headroom(int64_t dirty)
             room.soft = room.hard = quarter - used;
             return room;
         }
+        /* The soft limit grows from 1/16 to 1/4 as the pages are delivered. */
         if (overload.c->n_pages) {
             quarter = staging / 16 + (quarter - staging / 16) *
                       pages_delivered() / overload.c->n_pages;
@@ -314,6 +327,13 @@ static int alarm_pages(void)
  * Returns true if the alarm can replace polling.  The alarm fires long before
  * the budget is spent.  It must have been set before this poll, or it would
  * miss the pages dirtied in between.
+ *
+ * Polling must continue:
+ * - in pre-copy, and while a checkpoint is freezing the guest;
+ * - if the vCPUs are held, were held in this window, or count as overloaded;
+ * - if the alarm would fire too close to the soft limit, or after the 1/8 of
+ *   the buffer at which a checkpoint is due;
+ * - if the accelerator reports dirty pages too late for the alarm.
  */
 static bool may_stop_polling(uint64_t dirty, KemariHeadroom room)
 {
@@ -371,6 +391,15 @@ static void poll_dirty_pages(void *opaque)
     update_statistics(now);
 
     room = headroom(dirty);
+    /*
+     * The cases, in order:
+     * - a capture controls the vCPUs: leave them alone, and poll again soon;
+     * - the VM is stopped: that does not count as a hold;
+     * - below the soft limit: let the vCPUs run up to it;
+     * - the soft limit was just reached: hold them;
+     * - held for HOLD_US, and below the hard limit: let them run briefly;
+     * - otherwise: keep holding them.
+     */
     if (overload.freezing) {
         next = POLL_QUICK_US;
     } else if (!runstate_is_running()) {
@@ -396,6 +425,7 @@ static void poll_dirty_pages(void *opaque)
         (dirty >= staging_pages() / 8 || kvm_hwpoisoned_mem())) {
         kemari_trigger_request(KEMARI_REASON_MEMORY);
     }
+    /* Poll rarely if the alarm is armed, and quickly close to the limit. */
     if (may_stop_polling(dirty, room)) {
         next = WINDOW_US;
     } else if (overload.held || room.soft < staging_pages() / 8) {
@@ -482,6 +512,11 @@ uint64_t kemari_overload_threshold(uint64_t usual, bool exact)
             set_budget(precopy_headroom(0).soft);
         }
     }
+    /*
+     * The remaining pages form the first checkpoint, so they must fit well into
+     * the staging buffer.  Once the unthrottled rounds are over, only that
+     * matters, and the migration's downtime limit is ignored.
+     */
     if (stat64_get(&mig_stats.dirty_sync_count) <= UNTHROTTLED_ROUNDS) {
         return MIN(usual, kemari.staging / 8);
     }
@@ -493,6 +528,10 @@ bool kemari_overload_give_up(uint64_t left, Error **errp)
     uint64_t before = overload.left;
 
     overload.left = left;
+    /*
+     * Continue if the policy allows throttling, in the first rounds, or if this
+     * round has shrunk the remainder by more than 25%.
+     */
     if (kemari.overload != KEMARI_OVERLOAD_POLICY_UNPROTECTED ||
         stat64_get(&mig_stats.dirty_sync_count) <= UNTHROTTLED_ROUNDS ||
         left < before - before / 4) {

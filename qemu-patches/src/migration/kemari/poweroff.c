@@ -89,7 +89,14 @@ static bool count_writes(uint64_t *writes, bool *failed)
     return true;
 }
 
-/* Runs after each commit.  Returns true if it needs another one. */
+/*
+ * Runs after each commit.  Returns true if it needs another one.
+ *
+ * 1. Wait until no write is in flight or held.
+ * 2. Flush the local disks, and journal a flush for the standby.
+ * 3. When that is committed, the replicas are in sync, unless a disk has
+ *    failed.  If another write has completed meanwhile, repeat step 2.
+ */
 static bool step(void)
 {
     uint64_t writes = 0;
@@ -111,6 +118,10 @@ static bool step(void)
     return kemari_flash_write_all() && bdrv_flush_all() == 0;
 }
 
+/*
+ * Calls step() after each commit, and lets the shutdown proceed after the last
+ * step or at the deadline.
+ */
 static void poll_commit(void *opaque)
 {
     int64_t now_ms = qemu_clock_get_ms(QEMU_CLOCK_REALTIME);

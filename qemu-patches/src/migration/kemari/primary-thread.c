@@ -115,6 +115,7 @@ static bool commit_checkpoint(MigrationState *s, const KemariInFlight *sent)
                          "checkpoint %" PRIu64 " was the last", c->seq);
         return false;
     }
+    /* The standby may take over from the first checkpoint with held output. */
     if (kemari.state == KEMARI_STATE_SYNCING && kemari_primary.buffering) {
         kemari_disks_joined();
         kemari_set_state(KEMARI_ROLE_PRIMARY,
@@ -232,6 +233,10 @@ static bool send_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
           kemari_mismatch_send(ioc, errp)) &&
          (!(c->flags & KEMARI_CKPT_SCAN) || kemari_verify_send(ioc, errp));
     kemari_heartbeat_unlock_channel();
+    /*
+     * The acknowledgement may have to wait for the standby's disks.  During a
+     * resync, the vCPUs must not be held for that.
+     */
     if (c->flags & KEMARI_CKPT_RECORDS || !kemari_primary.target_idle) {
         kemari_capture_unthrottle();
     }
@@ -259,12 +264,21 @@ static bool should_pipeline(QIOChannel *ioc, KemariReason *reason)
     for (unsigned i = 0; i < kemari_primary.n_in_flight; i++) {
         bytes += kemari_primary.in_flight[i].c.bytes;
     }
-    /* There is only one buffer for journal records. */
+    /*
+     * Do not add a checkpoint if the pipeline is full, by count or by bytes.
+     * Nor after one with journal records or a scan request: there is only one
+     * buffer for each, which is in use until the reply arrives.
+     */
     if (kemari_primary.n_in_flight == kemari.max_in_flight ||
         bytes > KEMARI_PIPELINE_BYTES ||
         last->c.flags & (KEMARI_CKPT_RECORDS | KEMARI_CKPT_SCAN)) {
         return false;
     }
+    /*
+     * Check for a request every @step_us, until an acknowledgement arrives or
+     * is due.  Only requests for held output are pipelined; the others, such as
+     * a handover, are "urgent".
+     */
     for (int64_t at_us = last->sent_us + step_us;
          at_us < due_us && !kemari_channel_await_input(ioc, at_us);
          at_us += step_us) {
@@ -313,6 +327,7 @@ static bool run_resync(KemariReason *reason, Error **errp)
     int64_t left_ms;
 
     kemari_primary.target_idle = true;
+    /* First send the dirty pages that the last checkpoint has omitted. */
     if (kemari_primary.partial) {
         *reason = KEMARI_REASON_MEMORY;
         return true;
@@ -322,6 +337,11 @@ static bool run_resync(KemariReason *reason, Error **errp)
         return true;
     }
     kemari_capture_unthrottle();
+    /*
+     * Take steps, paced by max-bandwidth, until the interval ends or a
+     * checkpoint is needed.  KEMARI_REASON_INTERVAL means that none was
+     * requested during the wait.
+     */
     do {
         if (!kemari_resync_delay_ms(resync) &&
             !kemari_resync_step(resync, errp)) {
@@ -333,6 +353,10 @@ static bool run_resync(KemariReason *reason, Error **errp)
             MIN(left_ms, kemari_resync_delay_ms(resync)));
     } while (left_ms && *reason == KEMARI_REASON_INTERVAL);
 
+    /*
+     * If guest writes ask for the checkpoint, first use up the resync's share
+     * of time: as long as the last checkpoint took to be acknowledged.
+     */
     while (*reason == KEMARI_REASON_WRITE && !kemari_resync_delay_ms(resync) &&
            !kemari_resync_needs_checkpoint(resync) &&
            g_get_monotonic_time() < MIN(share_us, end_us)) {
@@ -362,6 +386,16 @@ static KemariReason wait_for_trigger(int64_t began_us)
     return reason;
 }
 
+/*
+ * After the handshake, each pass of the loop handles one checkpoint:
+ * 1. Capture it, which ends the output @epoch and starts the next one.  With
+ *    @scan, it also asks the standby for the disk digests of verify.c.
+ * 2. Send it.
+ * 3. Wait for all acknowledgements.  Once the VM is protected (@steady), new
+ *    output may cut this short, and start the next pass at once.
+ * 4. Wait until the next one is due.  Before the VM is protected, use the time
+ *    to resync replicated disks, or await the flush of shared ones.
+ */
 void kemari_primary_run(MigrationState *s)
 {
     QIOChannel *ioc = qemu_file_get_ioc(s->to_dst_file);
@@ -420,6 +454,7 @@ void kemari_primary_run(MigrationState *s)
             reason = wait_for_trigger(began_us);
         }
     }
+    /* c.held is set only if the heartbeat was started and @c initialized. */
     if (c.held) {
         kemari_heartbeat_stop();
     }

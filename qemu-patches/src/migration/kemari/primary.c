@@ -172,6 +172,11 @@ void kemari_primary_confirm(void)
 
 void kemari_primary_release(void)
 {
+    /*
+     * A handover may have stopped the guest and its network input.  Undo that,
+     * whether the handover is complete, is in progress, or was interrupted by
+     * the loss of the standby or by a memory error.
+     */
     bool resume = kemari.state == KEMARI_STATE_HANDED_OVER ||
                   kemari.state == KEMARI_STATE_HANDING_OVER ||
                   ((kemari.state == KEMARI_STATE_HOLDING ||

@@ -133,6 +133,11 @@ static void count_bytes(const KemariRecords *l, uint64_t data_bytes)
                                   data_bytes);
 }
 
+/*
+ * Sends the inline data, and adds its size on the wire to *@bytes.  With
+ * @delta, the data is padded to whole pages, and each batch is sent when it is
+ * full or has the last page.
+ */
 static bool send_data(QIOChannel *ioc, KemariRecords *l, KemariDelta *delta,
                       uint64_t *bytes, Error **errp)
 {
@@ -214,6 +219,15 @@ static bool check_segment(const KemariRecords *l, const KemariSegment *segment,
                      g_array_index(ram, struct iovec, segment->block).iov_len);
 }
 
+/*
+ * Returns true if the received records are safe to replay:
+ * - each has a known kind and flags, and at most the size for its kind;
+ * - its range lies within an existing disk;
+ * - a COMPARE record comes last;
+ * - a write's segments are valid and add up to its size, and other kinds have
+ *   no data;
+ * - the records use up exactly the segments received.  @at is the next one.
+ */
 static bool check_records(const KemariRecords *l, const GArray *ram,
                           const int64_t *sizes, unsigned n_disks)
 {

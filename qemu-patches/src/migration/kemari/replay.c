@@ -189,6 +189,7 @@ static int coroutine_fn salvage(KemariReplay *r, KemariDisk *disk,
     return 0;
 }
 
+/* Executes one record.  The first failure of a replay is stored in r->err. */
 static int coroutine_fn replay_record(AioTask *task)
 {
     KemariTask *t = container_of(task, KemariTask, task);
@@ -227,10 +228,12 @@ static int coroutine_fn replay_record(AioTask *task)
         if (ret < 0) {
             ret = salvage(r, disk, record);
         }
+        /* A positive result means a hole, which leaves no data to hash. */
         r->region_size = ret ? 0 : record->bytes;
         r->hole = ret > 0 ? kemari_disk_hole_size(disk, record->offset) : 0;
         break;
     default:
+        /* KEMARI_RECORD_MARK or KEMARI_RECORD_CLEAR */
         update_bitmap(disk, record);
         break;
     }
@@ -242,6 +245,10 @@ static int coroutine_fn replay_record(AioTask *task)
     return MIN(ret, 0);
 }
 
+/*
+ * Executes the records concurrently, except across a barrier, and starts no
+ * more after an error.  Wakes the stream thread at the end.
+ */
 static void coroutine_fn replay_records(void *opaque)
 {
     KemariReplay *r = opaque;
@@ -366,6 +373,10 @@ bool kemari_replay_wait(KemariReplay *r, QIOChannel *ioc, uint32_t timeout_ms,
         if (ms >= timeout_ms) {
             set_timeout_error(r, timeout_ms, &slow);
         }
+        /*
+         * Tell the primary at once that the disks are too slow.  Still finish
+         * the replay, because a takeover needs all committed writes.
+         */
         if (slow) {
             qatomic_set(&kemari.cause, KEMARI_CAUSE_STANDBY_DISK);
             kemari_stream_send_refusal(ioc, error_get_pretty(slow));

@@ -85,6 +85,7 @@ bool kemari_resync_prepare(KemariResync *resync, Error **errp)
 {
     int ret = resync->flush ? qatomic_read(&resync->flush->ret) : 0;
 
+    /* Poll again in 2 ms.  The disks are flushed one after the other. */
     resync->next_us = g_get_monotonic_time() + 2000;
     if (ret == -EINPROGRESS) {
         return true;
@@ -143,6 +144,11 @@ bool kemari_resync_next_pass(KemariResync *resync, Error **errp)
                          "writes: the resync does not converge");
         return false;
     }
+    /*
+     * Throttle if this pass has not halved the work.  Also throttle if no
+     * region is left: then only the journal's backlog, or a skipped write in
+     * flight, keeps the resync from ending.
+     */
     if (futile || !bytes) {
         kemari_journal_throttle();
     }

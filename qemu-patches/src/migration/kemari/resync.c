@@ -160,6 +160,10 @@ static void add_flush(KemariResync *resync)
     resync->unflushed = 0;
 }
 
+/*
+ * Sends the queued records in an otherwise empty checkpoint, and delays the
+ * next step by the time that their data takes at max-bandwidth.
+ */
 static bool send_records(KemariResync *resync, Error **errp)
 {
     KemariCheckpoint c = {
@@ -309,6 +313,7 @@ static bool send_and_read(KemariResync *resync, KemariRead *read, Error **errp)
     begin_read(read);
     add_record(resync, KEMARI_RECORD_COMPARE, 0, read->offset, read->bytes);
     sent = send_records(resync, errp);
+    /* Swap the lists: the one with this region's data collects its records. */
     resync->next = resync->records;
     resync->records = filled;
     end_read(read);
@@ -396,6 +401,7 @@ static bool salvage(KemariResync *resync, KemariDisk *disk, Error **errp)
 
     begin_read(&read);
     end_read(&read);
+    /* Retry a failed block sector by sector in the next steps. */
     if (read.ret < 0 && !by_sector) {
         resync->bad_block_end = read.offset + read.bytes;
         return true;
@@ -449,11 +455,19 @@ static bool compare_region(KemariResync *resync, KemariDisk *disk, Error **errp)
     if (!send_and_read(resync, &read, errp)) {
         return false;
     }
+    /*
+     * Leave the region to salvage().  The standby's reply must still be read.
+     */
     if (read.ret < 0) {
         resync->salvage_at = resync->bad_block_end = offset;
         resync->salvage_end = offset + read.bytes;
         return recv_digests(resync, errp);
     }
+    /*
+     * Local digests are needless if the standby's region is all zeroes.  If its
+     * previous region had data, expect data again, and hash while the standby
+     * does.  Otherwise wait for its reply first.
+     */
     if (resync->hash_early) {
         hash_region(resync, &read);
     }
@@ -465,6 +479,10 @@ static bool compare_region(KemariResync *resync, KemariDisk *disk, Error **errp)
         hash_region(resync, &read);
     }
     resync->hash_early = !empty;
+    /*
+     * A new mismatch shows that the bitmap does not cover all differences.  The
+     * first one restarts the pass, with all regions.
+     */
     if (add_differences(resync, &read, empty)) {
         if (!check_mismatches(errp)) {
             return false;
@@ -501,7 +519,10 @@ bool kemari_resync_step(KemariResync *resync, Error **errp)
             return compare_region(resync, disk, errp);
         }
     }
-    /* Flush now, because output waits for the flush at the join. */
+    /*
+     * The pass is complete.  Flush the standby's disks now, because output
+     * waits for the flush at the join.
+     */
     for (resync->disk = 0; resync->disk < kemari_disks.n; resync->disk++) {
         add_flush(resync);
     }

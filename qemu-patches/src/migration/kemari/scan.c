@@ -131,6 +131,10 @@ bool kemari_scan_send_request(QIOChannel *ioc, const KemariScan *scan,
     return kemari_channel_send(ioc, &request, sizeof(request), errp);
 }
 
+/*
+ * A poll (0 bytes) is valid only while there is a scan.  A new scan is valid
+ * only while there is none, and must lie within a disk.
+ */
 static bool check_request(const KemariWireScan *request)
 {
     uint64_t size;

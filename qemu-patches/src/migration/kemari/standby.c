@@ -201,6 +201,12 @@ static bool wait_for_disks(QIOChannel *ioc, Error **errp)
 /*
  * Commits and applies the complete checkpoint @c.  Returns false if the stream
  * must end.
+ *
+ * Normally @c is acknowledged first, and then copied to guest RAM.  Three kinds
+ * of work can fail, and so defer the acknowledgement to the end:
+ * - @records: replaying the guest's writes on the local disks;
+ * - @flash: storing changed UEFI variables;
+ * - @trial: a trial load, for the first checkpoint and then every trial-ms.
  */
 static bool process_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
                                Error **errp)
@@ -281,8 +287,13 @@ static bool process_resync(QIOChannel *ioc, uint64_t seq, Error **errp)
            kemari_replay_send_digests(kemari_standby.replay, ioc, errp);
 }
 
+/* Receives and handles one message.  Returns false if the stream must end. */
 static bool receive_one(QIOChannel *ioc, KemariCheckpoint *c, Error **errp)
 {
+    /*
+     * Receive the checkpoint and each attachment that its flags announce.  Then
+     * wait for any writes of the previous resync message.
+     */
     if (!kemari_stream_recv_checkpoint(ioc, c, errp) ||
         (c->flags & KEMARI_CKPT_RECORDS &&
          !kemari_replay_recv(kemari_standby.replay, ioc, c, errp)) ||
@@ -367,6 +378,11 @@ static void *kemari_standby_thread(void *opaque)
 
     bql_lock();
     kemari_close_stream();
+    /*
+     * "primary-lost" offers a takeover.  That needs a synchronized standby on
+     * which no trial load and no disk write has failed.  If a takeover has
+     * ended the stream, takeover.c sets the state.
+     */
     if (kemari.state == KEMARI_STATE_SYNCHRONIZED && !kemari_standby.takeover &&
         kemari_standby.loadable && !kemari_standby.disk_error) {
         kemari_set_state(KEMARI_ROLE_STANDBY, KEMARI_STATE_PRIMARY_LOST,

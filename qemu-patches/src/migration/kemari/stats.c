@@ -40,6 +40,7 @@ void kemari_stats_reset(void)
 void kemari_stats_add_sample(KemariSamples *samples, int64_t us)
 {
     uint32_t v = MIN(MAX(us, 0), UINT32_MAX);
+    /* Bucket n counts the values that have n significant bits. */
     unsigned bucket = MIN(32 - clz32(v), KEMARI_BUCKETS - 1);
 
     qatomic_set(&samples->us[stat64_get(&samples->n) % KEMARI_SAMPLES], v);
@@ -76,6 +77,7 @@ static KemariTimes *summarize_samples(const KemariSamples *samples)
 
     times->count = stat64_get(&samples->n);
     times->sum = stat64_get(&samples->sum_us);
+    /* Build the histogram backwards, to omit the empty buckets at its end. */
     for (int i = KEMARI_BUCKETS - 1; i >= 0; i--) {
         uint64_t in_bucket = stat64_get(&samples->log2[i]);
 

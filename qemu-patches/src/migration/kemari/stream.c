@@ -73,6 +73,7 @@ void kemari_stream_recv_refusal(QIOChannel *ioc, KemariWireRefusal *refusal,
 /* The first pages of the device state are delta-encoded under these IDs. */
 #define KEMARI_DEVICE_PAGE(n) KEMARI_PAGE(UINT16_MAX, n)
 
+/* Returns how many whole pages of the device state are delta-encoded. */
 static uint32_t device_pages(const KemariCheckpoint *c)
 {
     return c->delta ? MIN(c->device_len, DEVICE_BUFFER_SIZE) /
@@ -161,6 +162,11 @@ bool kemari_stream_send_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
 
     qatomic_set_u64(&c->bytes,
                     iov[1].iov_len + iov[3].iov_len + iov[4].iov_len);
+    /*
+     * Each write has one chunk of pages in iov[2].  The first also has the
+     * header and the page IDs, iov[0..1].  The last also has iov[3..5]: the
+     * device state that was not sent as pages, the packets and the trailer.
+     */
     do {
         iov[2] = next_pages(c, &sent, end);
         if (!kemari_channel_send_iov(ioc, iov, sent < end ? 3 : ARRAY_SIZE(iov),
@@ -210,6 +216,11 @@ static void grow_device(KemariCheckpoint *c, uint32_t size)
     }
 }
 
+/*
+ * Receives the page IDs and the pages.  With delta encoding, RAM pages stay in
+ * the delta cache until they are applied, which saves a copy.  The pages of the
+ * device state follow them, and are copied to c->device.
+ */
 static bool recv_pages(QIOChannel *ioc, KemariCheckpoint *c, Error **errp)
 {
     size_t page_size = qemu_target_page_size();
@@ -249,6 +260,7 @@ static bool recv_rest(QIOChannel *ioc, KemariCheckpoint *c,
     uint32_t chunk = MAX(c->device_alloc, DEVICE_BUFFER_SIZE);
 
     c->bytes += size - got;
+    /* Double the buffer as data arrives.  The last read adds the trailer. */
     do {
         chunk = MIN(size - got, chunk);
         grow_device(c, got + chunk);
@@ -296,6 +308,13 @@ static bool handle_heartbeat(uint64_t ms, Error **errp)
     return true;
 }
 
+/*
+ * Returns true for a valid combination of a checkpoint's flags:
+ * - a resync message has exactly RESYNC, RECORDS and UNSYNCED;
+ * - any other may have RUNNING and FINAL;
+ * - replicated disks also allow RECORDS and UNSYNCED, and without UNSYNCED also
+ *   MISMATCHES and SCAN.
+ */
 static bool check_flags(uint32_t flags)
 {
     uint32_t disk_flags = kemari.replicated_disks ?
@@ -415,7 +434,12 @@ void kemari_stream_apply_checkpoint(KemariCheckpoint *c)
     RAMBlock *rb;
     uint32_t i = 0, index = 0;
 
-    /* The table is normally sorted by RAM block, but need not be. */
+    /*
+     * Walk the RAM blocks and the table together, copying each block's run of
+     * pages.  The table is normally sorted by block, so one walk suffices;
+     * otherwise the outer loop repeats it.  That ends, because check_table()
+     * has verified that each page's block exists.
+     */
     RCU_READ_LOCK_GUARD();
     while (i < c->n_pages) {
         index = 0;

@@ -19,6 +19,7 @@ KemariTriggerState kemari_trigger;
 
 void kemari_trigger_request(KemariReason reason)
 {
+    /* Only requests for held output are subject to min-interval-ms. */
     bool urgent = reason != KEMARI_REASON_WRITE &&
                   reason != KEMARI_REASON_PACKET &&
                   reason != KEMARI_REASON_DEVICE;

@@ -114,6 +114,7 @@ void kemari_verify_written(KemariDisk *disk, int64_t offset, int64_t bytes,
     int64_t at = MAX(QEMU_ALIGN_DOWN(offset, KEMARI_BLOCK_SIZE), run.offset);
     int64_t end = MIN(offset + bytes, run.offset + run.bytes);
 
+    /* Flag the blocks of the current batch that the write overlaps. */
     for (; disk->index == run.disk && at < end; at += KEMARI_BLOCK_SIZE) {
         block_at(at)->touched = true;
     }
@@ -138,11 +139,14 @@ static bool compare_block(KemariBlock *block, unsigned i)
         kemari_mismatch_equal(disk, offset, bytes);
         return false;
     }
+    /* A guest write may explain the difference.  Retry, or finally skip it. */
     if (block->touched || kemari_journal_is_writing(disk, offset, bytes)) {
         run.skipped += ++block->tries == MAX_TRIES ? bytes : 0;
         return block->tries < MAX_TRIES;
     }
+    /* Send our block once, and check the result with another scan. */
     if (run.repair && readable && !block->repaired) {
+        /* The scan has not filled the buffer if the block is a hole. */
         if (buffer_is_zero(digest, sizeof(*digest))) {
             memset(data, 0, bytes);
         }
@@ -159,6 +163,7 @@ static bool compare_block(KemariBlock *block, unsigned i)
     return false;
 }
 
+/* Evaluates the finished scans of both sides, and paces the next scan. */
 static void compare_scans(void)
 {
     const KemariScan *ours = scan.ours;
@@ -167,6 +172,7 @@ static void compare_scans(void)
     KemariBlock *block = block_at(ours->offset);
     bool repaired = false;
 
+    /* If a hole on both sides covers the rest of the batch, skip to its end. */
     if (ours->offset + hole >= run.offset + run.bytes) {
         kemari_mismatch_equal(ours->disk, ours->offset, hole);
         run.offset = ours->offset + hole;
@@ -193,6 +199,7 @@ static bool next_batch(void)
     bool listed_only = run.repair && !kemari_mismatch_unlisted();
     uint64_t max_bytes = run.repair ? REPAIR_BYTES : KEMARI_SCAN_BYTES;
 
+    /* With a bandwidth limit, a batch takes about a quarter of a second. */
     if (run.bandwidth) {
         max_bytes = QEMU_ALIGN_UP(MIN(max_bytes, run.bandwidth / 4 + 1),
                                   KEMARI_BLOCK_SIZE);
@@ -251,12 +258,19 @@ bool kemari_verify_step(void)
     if (is_running() && kemari.version < KEMARI_REPLICA_VERSION) {
         set_state(KEMARI_VERIFY_STATE_ABORTED);
     }
+    /*
+     * When both sides are done, compare, unless that run has ended meanwhile.
+     */
     if (scan.ours && scan.answered && qatomic_load_acquire(&scan.ours->done)) {
         if (is_running() && scan.run == run.number) {
             compare_scans();
         }
         g_clear_pointer(&scan.ours, kemari_scan_unref);
     }
+    /*
+     * When the next scan is due, rescan what is left of this batch, or else
+     * start the next batch.  If there is neither, the run is complete.
+     */
     if (!scan.ours && is_running() && g_get_monotonic_time() >= run.next_us &&
         !start_scan() && !(next_batch() && start_scan())) {
         if (run.repair) {
@@ -272,6 +286,7 @@ uint32_t kemari_verify_delay_ms(void)
 {
     int64_t now_us = g_get_monotonic_time();
 
+    /* Back off: add a quarter of the scan's age to the polling interval. */
     if (scan.ours) {
         return scan.answered && qatomic_read(&scan.ours->done) ? 0 :
                POLL_MS + (now_us - scan.since_us) / 4000;
@@ -355,6 +370,7 @@ void qmp_x_kemari_verify(KemariVerifyAction action, bool has_bandwidth,
         error_setg(errp, "a repair is running");
         return;
     }
+    /* A repair always starts over.  A running comparison only changes speed. */
     if (action == KEMARI_VERIFY_ACTION_REPAIR || !is_running()) {
         number = run.number + 1;
         memset(&run, 0, sizeof(run));

@@ -49,6 +49,11 @@ bool kemari_write_intent_mark(KemariDisk *disk, int64_t offset, int64_t bytes)
     KEMARI_FOREACH_REGION(r, offset, bytes) {
         KemariRegion state = disk->regions[r];
 
+        /*
+         * ACTIVE and IDLE regions are already dirty on the standby.  For any
+         * other, the write waits for a MARK record, which a PENDING region has
+         * already requested.
+         */
         if (!kemari_journal.joined) {
             disk->regions[r] = KEMARI_REGION_DIRTY;
         } else if (state == KEMARI_REGION_ACTIVE ||
@@ -96,6 +101,7 @@ static bool age_regions(KemariDisk *disk)
     if (disk->clearing_session || disk->failed) {
         return false;
     }
+    /* A region with a write in flight must not be cleared. */
     QLIST_FOREACH(e, &disk->writing, next) {
         kemari_write_intent_mark(disk, e->record.offset, e->record.bytes);
     }

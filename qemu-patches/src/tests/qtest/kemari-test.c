@@ -61,6 +61,7 @@ static void queue_write(Pair *p)
     free_head = qvirtqueue_add(qts, p->vq, addr, sizeof(head), false, true);
     qvirtqueue_add(qts, p->vq, p->data, SECTOR, false, true);
     qvirtqueue_add(qts, p->vq, p->status, 1, true, false);
+    /* The available ring has its index at offset 2, and its entries at 4. */
     qtest_writew(qts, p->vq->avail + 4 + 2 * (idx % p->vq->size), free_head);
     qtest_writew(qts, p->vq->avail + 2, idx + 1);
 }
@@ -408,6 +409,7 @@ static bool eject_disk(Side *side)
 {
     qtest_outl(side->qts, EJECT_BUS, 0);
     qtest_outl(side->qts, EJECT_SLOTS, 1 << DISK_SLOT);
+    /* Read the slot's PCI vendor and device ID.  An empty slot has all ones. */
     qtest_outl(side->qts, 0xcf8, 0x80000000 | DISK_SLOT << 11);
     return qtest_inl(side->qts, 0xcfc) == UINT32_MAX;
 }
