@@ -99,8 +99,7 @@ def describe(arguments, emulator):
         cpu = next(line for line in file if line.startswith("model name"))
     version = subprocess.check_output([emulator, "-version"], text=True)
     mbit = arguments.link_mbit
-    return {"date": time.strftime("%Y-%m-%d"),
-            "processor": f"{os.cpu_count()} x {cpu.split(':')[1].strip()}",
+    return {"processor": f"{os.cpu_count()} x {cpu.split(':')[1].strip()}",
             "kernel": platform.release(),
             "load before": f"{os.getloadavg()[0]:.1f}",
             "QEMU": f"{version.split()[3]}, -accel {arguments.accel}",
