@@ -60,11 +60,12 @@ kemarid_libkmrcore_a_CFLAGS = $(AM_CFLAGS)
 
 sbin_PROGRAMS += kemarid/kemarid
 kemarid_kemarid_SOURCES = \
-	kemarid/daemon/demote_stop_intent.c kemarid/daemon/demote_stop_intent.h \
 	kemarid/daemon/broadcast.c kemarid/daemon/broadcast.h \
 	kemarid/daemon/client_request.c kemarid/daemon/client_request.h \
 	kemarid/daemon/cluster_doctor.c kemarid/daemon/cluster_doctor.h \
 	kemarid/daemon/context.h \
+	kemarid/daemon/demote_stop_intent.c \
+	kemarid/daemon/demote_stop_intent.h \
 	kemarid/daemon/disk_report.c kemarid/daemon/disk_report.h \
 	kemarid/daemon/dispatch.c kemarid/daemon/dispatch.h \
 	kemarid/daemon/domain_config.c kemarid/daemon/domain_config.h \
@@ -85,9 +86,9 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/peer_fence.c kemarid/daemon/peer_fence.h \
 	kemarid/daemon/pending_request.c kemarid/daemon/pending_request.h \
 	kemarid/daemon/persist.c kemarid/daemon/persist.h \
-	kemarid/daemon/qemu_process.c kemarid/daemon/qemu_process.h \
 	kemarid/daemon/qemu_events.c kemarid/daemon/qemu_events.h \
 	kemarid/daemon/qemu_monitor.c kemarid/daemon/qemu_monitor.h \
+	kemarid/daemon/qemu_process.c kemarid/daemon/qemu_process.h \
 	kemarid/daemon/receive.c kemarid/daemon/receive.h \
 	kemarid/daemon/replica_admin.c kemarid/daemon/replica_admin.h \
 	kemarid/daemon/resource_action.c kemarid/daemon/resource_action.h \

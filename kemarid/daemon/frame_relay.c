@@ -40,7 +40,7 @@ void kmr_frame_relay_open(struct kmr_vm *vm)
         return;
     }
     err = kmr_taps_open(&vm->proc, &vm->relay->taps);
-    if (err && err != -ESRCH) { /* qemu.c reports a dead process. */
+    if (err && err != -ESRCH) { /* qemu_process.c reports the exit. */
         qb_log(LOG_WARNING,
                "pair %s: cannot access the TAP devices of QEMU (pid %d): %s",
                vm->pair.vm, (int)vm->proc.pid, strerror(-err));
