@@ -46,7 +46,7 @@ int kmr_hmac_load_keys(struct kmr_hmac_keys *keys, const char *key_file)
                 keys->key);
     hmac_sha256(key, len, STREAM_KEY_LABEL, sizeof(STREAM_KEY_LABEL), "", 0,
                 keys->streams);
-    memset(key, 0, sizeof(key));
+    explicit_bzero(key, sizeof(key));
     keys->present = true;
     return 0;
 }
