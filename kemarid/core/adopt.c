@@ -24,11 +24,16 @@ static void adopt_owner(struct kmr_step *step)
     const struct kmr_event *event = step->event;
     struct kmr_effect *effect;
 
+    /* The guest runs, and no replication has begun. */
     if (event->engine.role == KMR_ENGINE_ROLE_NONE ||
         kmr_owner_engine_is_only_prepared(event)) {
         kmr_step_transition(step, KMR_PHASE_DEGRADED, "adopted");
         return;
     }
+    /*
+     * A standby that is recorded as the owner has won a takeover. Begin to
+     * resume the guest, or check shortly on a resume that has already begun.
+     */
     if (event->engine.role == KMR_ENGINE_ROLE_STANDBY) {
         if (event->engine.state == KMR_ENGINE_SYNCHRONIZED ||
             event->engine.state == KMR_ENGINE_PRIMARY_LOST) {
@@ -42,6 +47,7 @@ static void adopt_owner(struct kmr_step *step)
         }
         return;
     }
+    /* QEMU is a primary. It knows its standby's UUID, but not the node. */
     kmr_text_set(pair->peer, sizeof(pair->peer), event->engine.peer);
     if (kmr_inst_is(&pair->consensus.record.standby, pair->peer)) {
         kmr_text_set(pair->peer_node, sizeof(pair->peer_node),
@@ -73,6 +79,7 @@ static void adopt_owner(struct kmr_step *step)
     case KMR_ENGINE_HANDED_OVER:
         kmr_step_transition(step, KMR_PHASE_HANDED_OVER, "adopted");
         kmr_step_set_timeout(step, pair->timeouts.handover_ms);
+        /* The previous kemarid may not have told the standby to take over. */
         effect = kmr_step_effect(step, KMR_EFFECT_FROZEN);
         kmr_text_set(effect->id, sizeof(effect->id), pair->instance);
         effect->generation = pair->consensus.record.generation;

@@ -48,6 +48,7 @@ static bool may_leave(const struct kmr_pair *pair,
         const struct kmr_voter *voter = &record->voters[i];
         const struct kmr_peer *peer = kmr_pair_peer(pair, voter->node);
 
+        /* A voter that reports another ID has lost the recorded state file. */
         if (!kmr_text_equal(voter->node, pair->node) &&
             (!peer || !peer->present ||
              !kmr_text_equal(kmr_consensus_id_of(&pair->consensus, voter->node),
@@ -94,6 +95,7 @@ static bool change_voters(const struct kmr_pair *pair, struct kmr_record *next)
     const struct kmr_consensus *consensus = &pair->consensus;
     bool is_voter = kmr_consensus_is_voter(consensus);
 
+    /* A kemarid that is shutting down removes only its own vote. */
     if (pair->leaving) {
         if (!kmr_record_voter(next, pair->node) || !may_leave(pair, next)) {
             return false;
@@ -101,6 +103,7 @@ static bool change_voters(const struct kmr_pair *pair, struct kmr_record *next)
         kmr_record_remove_voter(next, pair->node);
         return true;
     }
+    /* Admit this node, once it has a state file and thus an ID. */
     if (!is_voter && consensus->id[0] != '\0') {
         return kmr_record_add_voter(next, pair->node, consensus->id);
     }
@@ -109,6 +112,7 @@ static bool change_voters(const struct kmr_pair *pair, struct kmr_record *next)
         const char *id = kmr_consensus_id_of(consensus, peer->node);
         const struct kmr_voter *voter = kmr_record_voter(next, peer->node);
 
+        /* Admit an online node that has no vote, or has a new state file. */
         if (peer->node[0] != '\0' && peer->present && id[0] != '\0' &&
             (!voter || !kmr_text_equal(voter->id, id)) &&
             kmr_record_add_voter(next, peer->node, id)) {
@@ -161,6 +165,7 @@ static bool make_record(const struct kmr_pair *pair, enum kmr_claim claim,
         return change_voters(pair, ret_next);
     }
     kmr_replica_boot_fill_record(pair, claim, ret_next);
+    /* One of two voters decides alone only if it removes the fenced one. */
     if (fenced) {
         kmr_record_remove_voter(ret_next, fenced->node);
     }
@@ -195,6 +200,7 @@ void kmr_claim_propose(struct kmr_step *step, enum kmr_claim claim)
     struct kmr_consensus_out out = { .count = 0 };
     struct kmr_record next;
 
+    /* The record must name the new QEMU, so its UUID is chosen now. */
     if (claim == KMR_CLAIM_BOOT && pair->instance[0] == '\0') {
         kmr_text_set(pair->instance, sizeof(pair->instance),
                      step->event->fresh);
@@ -256,6 +262,10 @@ static bool leave_is_pending(const struct kmr_step *step)
     const struct kmr_consensus *consensus = &step->pair->consensus;
     const struct kmr_event *event = step->event;
 
+    /*
+     * The sender offers its vote, and the decided record lists it, but the
+     * proposal that this node has accepted (`value`) does not.
+     */
     return event->type == KMR_EVENT_RECORD && event->record.voter[0] != '\0' &&
            consensus->accepted.round != 0 &&
            kmr_record_voter(&consensus->record, event->record.node) &&
@@ -285,6 +295,7 @@ static bool majority_is_online(const struct kmr_pair *pair)
     unsigned voters = kmr_record_voters(&consensus->record);
     unsigned online = 0;
 
+    /* The first record needs a majority of corosync's node list. */
     if (consensus->record.generation == 0) {
         return consensus->nodes != 0 &&
                consensus->online > consensus->nodes / 2;
@@ -293,11 +304,13 @@ static bool majority_is_online(const struct kmr_pair *pair)
         const struct kmr_voter *voter = &consensus->record.voters[i];
         const struct kmr_peer *peer = kmr_pair_peer(pair, voter->node);
 
+        /* An online voter counts only with the state file in the record. */
         online += (kmr_text_equal(voter->node, pair->node) ||
                    (peer && peer->present)) &&
                   kmr_text_equal(kmr_consensus_id_of(consensus, voter->node),
                                  voter->id);
     }
+    /* One of two voters can suffice if the other is fenced (consensus.h). */
     return online > voters / 2 || kmr_consensus_fenced_peer(consensus);
 }
 
@@ -332,6 +345,7 @@ enum kmr_blocker kmr_claim_blocker(const struct kmr_pair *pair,
             /* A peer may have a newer record. */
             blocker = KMR_BLOCKER_NOT_SYNCED;
         }
+        /* Wait while I/O on the replica's metadata is pending or failing. */
         if (blocker == KMR_BLOCKER_NONE && pair->disks.replicated &&
             (pair->disks.request.op != KMR_STORE_NONE || pair->disks.failed)) {
             blocker = KMR_BLOCKER_UNINSPECTED;
@@ -414,6 +428,7 @@ static void on_decided(struct kmr_step *step)
     }
     kmr_text_add(text, sizeof(text), kmr_claim_text(claim));
     kmr_step_log(step, text);
+    /* Forget the UUID that was chosen for a boot. */
     if (pair->phase == KMR_PHASE_IDLE) {
         pair->instance[0] = '\0';
     }
@@ -442,6 +457,13 @@ static void kill_superseded_standby(struct kmr_step *step)
     struct kmr_pair *pair = step->pair;
     const struct kmr_record *record = &pair->consensus.record;
 
+    /*
+     * Nothing is killed here if:
+     * - the VM was stopped, which standby.c handles;
+     * - the record still names our QEMU, in either role; or
+     * - there is no QEMU, or it is the owner, is already being killed, or has
+     *   not reported its role since kemarid's restart.
+     */
     if (record->mode == KMR_MODE_DOWN ||
         kmr_inst_is(&record->standby, pair->instance) ||
         kmr_inst_is(&record->owner, pair->instance) ||

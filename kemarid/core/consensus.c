@@ -185,6 +185,7 @@ static void on_prepare(struct kmr_consensus *self, const struct kmr_paxos *msg,
 {
     struct kmr_paxos *reply;
 
+    /* Catch up first: `base` is the proposer's latest decided record. */
     learn(self, &msg->base, fresh, out);
     if (detect_rollback(self, msg, fresh, out) || !is_current(self, msg, out) ||
         !kmr_consensus_is_voter(self)) {
@@ -250,6 +251,7 @@ static void begin_ballot(struct kmr_consensus *self, uint64_t now_ms,
     msg = add_message(self, out, KMR_PAXOS_PREPARE, false);
     msg->ballot = self->ballot;
     msg->base = self->record;
+    /* Tell each voter its last known write count, for detect_rollback(). */
     for (unsigned i = 0; i < kmr_record_voters(&self->record); i++) {
         const struct kmr_voter *voter = &self->record.voters[i];
         const struct kmr_consensus_peer *other =
@@ -361,6 +363,10 @@ static bool own_vote_suffices(const struct kmr_consensus *self)
 {
     const struct kmr_voter *peer = kmr_consensus_fenced_peer(self);
 
+    /*
+     * The other voter is fenced, and the only reply is ours. The proposal
+     * either was accepted in an earlier ballot, or removes that voter.
+     */
     return peer && self->tally_count == 1 &&
            kmr_text_equal(self->tally[0].node, self->node) &&
            (self->highest_accepted.round != 0 ||
@@ -416,6 +422,10 @@ static void on_promise(struct kmr_consensus *self, const char *node,
     if (compare_ballots(&msg->ballot, &self->ballot) != 0) {
         return;
     }
+    /*
+     * `other` is the last ballot that the sender accepted. If ours is no older,
+     * the sender has decided nothing without us (condition 2 in consensus.h).
+     */
     if (compare_ballots(&msg->other, &self->accepted) <= 0) {
         kmr_consensus_peers_set_exchanged(self, node, msg->id);
     }
@@ -430,6 +440,7 @@ static void on_promise(struct kmr_consensus *self, const char *node,
     if (!have_majority(self)) {
         return;
     }
+    /* The nodes that promise become the first voters, so wait for more. */
     if (self->record.generation == 0 && self->tally_count < self->online &&
         now_ms < self->began_ms + KMR_GATHER_MS) {
         self->deadline_ms = self->began_ms + KMR_GATHER_MS;
@@ -538,6 +549,7 @@ void kmr_consensus_tick(struct kmr_consensus *self, uint64_t now_ms,
         self->deadline_ms = 0;
         break;
     case KMR_PROPOSER_PREPARING:
+        /* A quorum may exist, as after the wait for the first voters. */
         if (have_majority(self)) {
             propose(self, now_ms, out);
             break;

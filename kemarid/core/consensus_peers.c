@@ -55,6 +55,7 @@ void kmr_consensus_peers_update(struct kmr_consensus *self, const char *node,
     if (id[0] == '\0') {
         return;
     }
+    /* A new state file counts its writes from zero. */
     if (!kmr_text_equal(other->id, id)) {
         kmr_text_set(other->id, sizeof(other->id), id);
         other->writes = 0;

@@ -40,6 +40,7 @@ enum kmr_blocker kmr_disks_boot_blocker(const struct kmr_pair *pair)
     if (!kmr_disks_is_blocker(pair, blocker) || !pair->synced) {
         return KMR_BLOCKER_NONE;
     }
+    /* A VM that has a QEMU on another node is not waiting to boot. */
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
         if (pair->peers[i].present && pair->peers[i].has_qemu) {
             return KMR_BLOCKER_NONE;
@@ -59,6 +60,10 @@ void kmr_disks_reconcile(struct kmr_pair *pair)
     if (kmr_record_is_current(record, pair->node)) {
         disks->inconsistent = false;
     }
+    /*
+     * The bitmap of changed blocks is in QEMU, so the last peer is forgotten
+     * when QEMU exits. In a pair, each node is the other's last peer.
+     */
     if (!record->replicated || !kmr_phase_has_qemu(pair->phase)) {
         disks->last_node[0] = '\0';
     } else if (record->mode == KMR_MODE_PAIRED) {
@@ -74,6 +79,7 @@ void kmr_disks_stream_broke(struct kmr_step *step, enum kmr_engine_cause cause)
 
     if (peer && cause == KMR_ENGINE_CAUSE_STANDBY_DISK) {
         peer->avoid_until_ms = step->event->now_ms + KMR_FAILED_DISK_AVOID_MS;
+        /* This makes the owner use a third node without waiting. */
         step->pair->failures = KMR_LAST_PEER_TRIES;
     }
 }
@@ -92,15 +98,21 @@ bool kmr_disks_wait_for_last_peer(struct kmr_step *step,
     /* This is NULL if the node has been offline since kemarid started. */
     const struct kmr_peer *last = kmr_pair_peer(pair, disks->last_node);
 
+    /* Images that another process wrote to must not be copied anywhere. */
     if (disks->damage == KMR_DAMAGE_WRITTEN) {
         return true; /* R9: an earlier replica may be the better one now. */
     }
     if (disks->last_node[0] == '\0') {
         return false;
     }
+    /* Start the wait. At `rebuild_ms`, another node gets a full resync. */
     if (disks->rebuild_ms == 0) {
         disks->rebuild_ms = now_ms + pair->timeouts.rebuild_delay_ms;
     }
+    /*
+     * Keep the caller's choice if no node is available at all, if several
+     * standbys in a row have failed, or if the last peer's hardware is failing.
+     */
     if (!*best || pair->failures >= KMR_LAST_PEER_TRIES ||
         (last && is_unhealthy(last->color))) {
         return false;
@@ -122,6 +134,7 @@ bool kmr_disks_wait_for_last_peer(struct kmr_step *step,
     kmr_text_add(pair->reason, sizeof(pair->reason), pair->node);
     kmr_text_add(pair->reason, sizeof(pair->reason), ": kemarictl resync ");
     kmr_text_add(pair->reason, sizeof(pair->reason), pair->vm);
+    /* Poll, because `rebuild_ms` has no timer of its own. */
     pair->retry_ms = now_ms + KMR_BACKOFF_MIN_MS / 4;
     return true;
 }
@@ -153,6 +166,10 @@ bool kmr_disks_owner_unreachable(struct kmr_step *step)
     if (pair->disks.stream_silent || pair->phase == KMR_PHASE_PRIMARY_LOST) {
         return true;
     }
+    /*
+     * Only the heartbeats have stopped so far. Poll our QEMU, from whose reply
+     * standby.c sets `stream_silent`.
+     */
     if (pair->deadline_ms == 0 || kmr_step_expired(step)) {
         kmr_step_set_timeout(step, KMR_UNREACHABLE_POLL_MS);
         if (pair->command == KMR_COMMAND_NONE) {

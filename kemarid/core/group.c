@@ -105,6 +105,10 @@ static void check_synced(struct kmr_group *group, struct kmr_changes *changes)
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
         const struct kmr_member *member = &group->members[i];
 
+        /*
+         * Wait for each online kemarid until it has sent its status and
+         * corosync lists its node (`up`), unless that status is overdue.
+         */
         if (member->nodeid != 0 && member->present && !member->unresponsive &&
             !(member->reported && member->up)) {
             group->synced = false;
@@ -151,6 +155,7 @@ void kmr_group_set_quorum(struct kmr_group *group, bool quorate,
         if (up != member->up) {
             struct kmr_fencing_op *fencing = find_fencing(group, member->name);
 
+            /* Remember that the target has left, even if it rejoins. */
             if (fencing) {
                 fencing->gone |= !up;
             }
@@ -224,6 +229,10 @@ bool kmr_group_status_begin(struct kmr_member *member,
     bool is_new =
         !kmr_text_equal(member->name, msg->node) || member->boot != msg->boot;
 
+    /*
+     * Cancel a deferred fencing if the node has rebooted, or is still sending
+     * so long afterward that it must have survived.
+     */
     if (member->boot != msg->boot ||
         now_ms > member->fenced_ms + KMR_FENCING_GRACE_MS) {
         member->fenced_ms = 0;
@@ -306,6 +315,7 @@ void kmr_group_fencing_begins(struct kmr_group *group, const char *node,
     if (fencing && is_in_progress(fencing, now_ms)) {
         return; /* Pacemaker's fencer merges the two operations. */
     }
+    /* Take a free slot, or that of a finished or expired fencing. */
     for (unsigned i = 0; !fencing && i < KMR_GROUP_MAX; i++) {
         if (group->fencings[i].node[0] == '\0' ||
             !is_in_progress(&group->fencings[i], now_ms)) {
@@ -322,6 +332,7 @@ void kmr_group_fencing_begins(struct kmr_group *group, const char *node,
         /* The node joined so long ago that the fencing began in this boot. */
         bool is_old = now_ms >= member->joined_ms + KMR_FENCING_MAX_MS;
 
+        /* A fencing of unknown age may otherwise concern an earlier boot. */
         fencing->boot = !earlier || is_old ? member->boot : 0;
         fencing->gone = !member->up;
     }
@@ -365,11 +376,16 @@ enum kmr_fencing kmr_group_fenced(struct kmr_group *group, const char *node,
             /* A fencing may be confirmed more than once. */
             fencing->done_ms = now_ms;
         }
+        /* The node's present boot is not the one that was targeted. */
         if (member && member->boot != 0 && member->boot != fencing->boot) {
             return KMR_FENCING_STALE;
         }
         gone = fencing->gone;
     }
+    /*
+     * The node still seems alive: its kemarid is online, or it has stayed in
+     * corosync throughout. check_fenced() applies the fencing when it leaves.
+     */
     if (member && (member->present || (member->up && !gone))) {
         member->fenced_ms = now_ms;
         return KMR_FENCING_DEFERRED;
@@ -379,6 +395,7 @@ enum kmr_fencing kmr_group_fenced(struct kmr_group *group, const char *node,
 
 /* ---- Events for the pairs ---- */
 
+/* Fills in a CLUSTER event. Returns false if `pair` knows all of it already. */
 static bool cluster_event(const struct kmr_group *group,
                           const struct kmr_pair *pair, struct kmr_event *event)
 {
@@ -393,6 +410,10 @@ static bool cluster_event(const struct kmr_group *group,
            pair->consensus.online != event->cluster.online;
 }
 
+/*
+ * Fills in a PEER event from the member and its last status of the VM, `view`.
+ * Returns false for the local node, and for one whose name is not known yet.
+ */
 static bool peer_event(const struct kmr_group *group,
                        const struct kmr_member *member,
                        const struct kmr_pair_status *view,

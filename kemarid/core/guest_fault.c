@@ -148,11 +148,13 @@ void kmr_guest_fault_on_run_state(struct kmr_step *step)
     }
     fault->run = event->guest.state;
     if (is_fault(event->guest.state)) {
+        /* After a long healthy run, the backoff starts over. */
         if (fault->ran_ms != 0 &&
             event->now_ms >= fault->ran_ms + KMR_FAULT_RESET_MS) {
             fault->tries = 0;
         }
         fault->ran_ms = 0;
+        /* A new series of faults may get a new dump. RUNNING means "none". */
         if (fault->tries == 0) {
             fault->dumped = KMR_RUN_RUNNING;
         }
@@ -187,6 +189,11 @@ static void log_fault(struct kmr_step *step, const char *what)
     kmr_step_log(step, text);
 }
 
+/*
+ * RETRY_IO has two uses. It resumes a guest that has stopped for an I/O error.
+ * Sent while there is no fault, it only undoes REPORT_IO, which passes errors
+ * to the guest until `report_ms`.
+ */
 void kmr_guest_fault_on_done(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
@@ -199,10 +206,12 @@ void kmr_guest_fault_on_done(struct kmr_step *step)
         kmr_step_log(step, event->reason);
     }
     if (event->done.command == KMR_COMMAND_DUMP) {
+        /* The recovery action is due now, even if the dump has failed. */
         fault->act_ms = event->now_ms;
         return;
     }
     if (ends_reporting) {
+        /* If QEMU has refused, try again after a backoff. */
         fault->report_ms = event->done.ok
                                ? 0
                                : event->now_ms + backoff_ms(KMR_BACKOFF_MIN_MS,
@@ -232,6 +241,10 @@ static bool try_handover(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
+    /*
+     * The guest needs a permanent standby that is in sync. No vote (`claim`) or
+     * retry may be pending, and the last such handover must not be recent.
+     */
     if (pair->phase != KMR_PHASE_PROTECTED || pair->nonpromotable ||
         pair->claim != KMR_CLAIM_NONE || step->event->now_ms < pair->retry_ms ||
         (pair->io_moved_ms != 0 &&
@@ -266,6 +279,7 @@ static void recover(struct kmr_step *step)
         request_takeover(step);
         return;
     }
+    /* Dump only once while the same fault keeps recurring. */
     if (pair->policy.dump && fault->dumped != fault->run &&
         (fault->run == KMR_RUN_PANICKED || fault->run == KMR_RUN_WATCHDOG)) {
         fault->dumped = fault->run;
@@ -303,6 +317,7 @@ void kmr_guest_fault_reconcile(struct kmr_step *step)
     struct kmr_guest_fault *fault = &pair->fault;
     uint64_t now_ms = step->event->now_ms;
 
+    /* The guest has left with its failed request. Start the rate limit. */
     if (pair->phase == KMR_PHASE_HANDED_OVER &&
         fault->run == KMR_RUN_IO_ERROR) {
         pair->io_moved_ms = now_ms;
@@ -312,6 +327,10 @@ void kmr_guest_fault_reconcile(struct kmr_step *step)
         return;
     }
     if (!is_fault(fault->run)) {
+        /*
+         * Stop passing I/O errors to the guest when the time is up, or as soon
+         * as that is unsafe. After QEMU has refused, only the timer applies.
+         */
         if (fault->report_ms != 0 &&
             (now_ms >= fault->report_ms ||
              (!may_report(pair) && fault->refused == 0))) {

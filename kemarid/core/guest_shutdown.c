@@ -78,6 +78,10 @@ bool kmr_guest_shutdown_reconcile(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
+    /*
+     * A stop is waiting for a handover (`demoted`), but no node is left to take
+     * the guest. Shut it down, unless the stop has asked to wait in that case.
+     */
     if (pair->demoted && pair->want == KMR_WANT_STOPPED && !pair->stop_waits &&
         !has_handover_target(pair)) {
         kmr_guest_shutdown_begin(step, "stopped by Pacemaker, on all nodes");

@@ -95,6 +95,10 @@ void kmr_health_hello(struct kmr_health *health, enum kmr_color color,
     if (new_run) {
         health->last_id = 0;
     }
+    /*
+     * A restarted kemari-mced has lost its error counters. So on a yellow or
+     * red node, a better color is believed only after a hold-down time.
+     */
     if (new_run && health->seen && health->color != KMR_COLOR_GREEN &&
         health->color != KMR_COLOR_NONE) {
         health->hold_down_ms = now_ms + KMR_HEALTH_HOLD_DOWN_MS;
@@ -109,6 +113,7 @@ void kmr_health_hello(struct kmr_health *health, enum kmr_color color,
                       "kemari-mced has no sources");
         }
     } else if (!health->seen || health->color == KMR_COLOR_NONE) {
+        /* The first known color applies at once. */
         set_color(health, color, KMR_VERDICT_NOTE,
                   reason[0] ? reason : "initial report of kemari-mced");
     } else if (accept_color(health, color) && color != health->color) {
@@ -121,9 +126,8 @@ void kmr_health_hello(struct kmr_health *health, enum kmr_color color,
 void kmr_health_disconnected(struct kmr_health *health)
 {
     health->connected = false;
-    health->pending_color =
-        /* The hold-down time continues, because kemari-mced may reconnect. */
-        KMR_COLOR_NONE;
+    /* The hold-down time continues, because kemari-mced may reconnect. */
+    health->pending_color = KMR_COLOR_NONE;
 }
 
 void kmr_health_request_move(struct kmr_health *health, const char *vm,
@@ -158,6 +162,7 @@ bool kmr_health_report(struct kmr_health *health,
     if (accept_color(health, report->color)) {
         set_color(health, report->color, verdict, report->reason);
     }
+    /* Move all guests, or only those that the report names. */
     if (verdict == KMR_VERDICT_MOVE_NODE ||
         (verdict == KMR_VERDICT_MOVE_PAIR && report->node)) {
         health->evacuate = true;
@@ -279,6 +284,7 @@ static void check_move_result(struct kmr_health_vm *entry,
     uint64_t ms = KMR_HEALTH_RETRY_MIN_MS;
     bool takeover = entry->command == KMR_VERDICT_TAKEOVER;
 
+    /* `command` is the move in progress, and NOTE stands for none. */
     if (entry->command == KMR_VERDICT_NOTE) {
         return;
     }
@@ -298,6 +304,7 @@ static void check_move_result(struct kmr_health_vm *entry,
                                               : KMR_HEALTH_HANDOVER_MS)) {
         return;
     }
+    /* The move has timed out. Retry with a handover, after a backoff. */
     entry->command = KMR_VERDICT_NOTE;
     /* By now the last checkpoint has the damage, too. */
     entry->takeover = false;
@@ -322,9 +329,11 @@ static unsigned local_risk(const struct kmr_health *health,
     if (entry->takeover) {
         return RANK_DAMAGED;
     }
+    /* Yellow alone moves no guest: that takes red, or a request. */
     if (!entry->move && !health->evacuate && health->color != KMR_COLOR_RED) {
         return 0;
     }
+    /* A request counts as at least yellow, so that a green node is better. */
     return rank > min_rank ? rank : min_rank;
 }
 
@@ -345,6 +354,10 @@ static enum kmr_stay stay_reason(const struct kmr_health *health,
     if (!pair->ready || pair->standby[0] == '\0') {
         return KMR_STAY_UNPROTECTED;
     }
+    /*
+     * A takeover rescues a guest whose memory is damaged. So it is exempt from
+     * this check, from the one against moving back, and from the queue.
+     */
     if (pair->no_network && !entry->takeover) {
         return KMR_STAY_NETWORK;
     }
@@ -402,6 +415,7 @@ static void evaluate_vm(struct kmr_health *health, struct kmr_health_vm *entry,
 {
     enum kmr_stay stay;
 
+    /* Skip a guest that is not here, is moving, or needs the other action. */
     if (!pair->owns || pair->busy || entry->command != KMR_VERDICT_NOTE ||
         entry->takeover != takeovers) {
         return;
@@ -428,6 +442,7 @@ bool kmr_health_evaluate(struct kmr_health *health,
                          uint64_t now_ms, struct kmr_health_out *out)
 {
     out->count = 0;
+    /* Apply a better color that has waited out the hold-down time. */
     if (health->hold_down_ms != 0 && now_ms >= health->hold_down_ms) {
         health->hold_down_ms = 0;
         if (health->pending_color != KMR_COLOR_NONE) {
@@ -473,6 +488,11 @@ static void earliest(uint64_t *ret_when, uint64_t when)
     }
 }
 
+/*
+ * Besides the end of the hold-down time, each VM may wait for one of: the
+ * timeout of its move, the retry of a failed move, or the moment when an
+ * earlier move no longer counts as recent.
+ */
 uint64_t kmr_health_deadline(const struct kmr_health *health)
 {
     uint64_t when = health->hold_down_ms;

@@ -22,6 +22,7 @@ struct kmr_heartbeat kmr_heartbeat_threshold(
 
     /* The last heartbeat of a dying node may reach only some of the others. */
     threshold.time_ms += timeout_ms / 2;
+    /* The same relayed heartbeat must not count twice. */
     if (detector->relayed_ms > threshold.time_ms) {
         threshold.time_ms = detector->relayed_ms;
     }
@@ -50,16 +51,20 @@ bool kmr_heartbeat_tick(struct kmr_detector *detector, uint32_t interval_ms,
         return false;
     }
     detector->quiet_ms += interval_ms;
+    /* Corosync has dropped a dead node by now, so stop judging it. */
     if (detector->quiet_ms > KMR_HEARTBEAT_FORGET_MS + timeout_ms) {
         detector->state = KMR_REACH_UNKNOWN;
         return false;
     }
+    /* No heartbeat, direct or relayed, has arrived within the timeout. */
     if (detector->quiet_ms - detector->relayed_quiet_ms > timeout_ms) {
         detector->state = KMR_REACH_LOST;
         return false;
     }
+    /* Only relayed ones have: the node lives, but its link to us is broken. */
     if (detector->quiet_ms > timeout_ms) {
         detector->state = KMR_REACH_INDIRECT;
     }
+    /* Ask the other nodes early, so that they answer before the timeout. */
     return detector->quiet_ms >= timeout_ms / 2;
 }

@@ -96,10 +96,15 @@ void kmr_liveness_on_peer(struct kmr_step *step)
     if (!peer) {
         return;
     }
+    /* A reboot ends the backoff after a standby that failed on that node. */
     if (peer->boot != event->peer.boot && event->peer.boot != 0) {
         peer->boot = event->peer.boot;
         peer->avoid_until_ms = 0;
     }
+    /*
+     * So does a change of its replica that no QEMU has made: the replica has
+     * stayed closed, but the images differ (`stamp`) or were discarded.
+     */
     if (!peer->replica.meta.open && !event->peer.replica.meta.open &&
         peer->replica.meta.instance == event->peer.replica.meta.instance &&
         (peer->replica.stamp != event->peer.replica.stamp ||
@@ -179,6 +184,11 @@ static const char *death_reason(const struct kmr_pair *pair,
     if (inst->id[0] == '\0' || inst->dead) {
         return NULL;
     }
+    /*
+     * Any local instance but the present QEMU is dead. The death of one that
+     * was stopped on purpose (`down_id`) is withheld until the stop is
+     * recorded, because its standby would take over.
+     */
     if (kmr_text_equal(inst->node, pair->node)) {
         return kmr_text_equal(inst->id, pair->instance) ||
                        kmr_text_equal(inst->id, pair->down_id)
@@ -217,6 +227,10 @@ void kmr_liveness_announce_deaths(struct kmr_step *step)
         announce_if_dead(step, inst);
         recorded |= kmr_inst_is(inst, pair->announced) && !inst->dead;
     }
+    /*
+     * `announced` is the last death that we broadcast, and `announce_ms` the
+     * time to repeat it. Stop once the record does not list that QEMU as alive.
+     */
     if (pair->announced[0] == '\0' ||
         (step->event->now_ms >= pair->announce_ms && !recorded)) {
         pair->announced[0] = '\0';

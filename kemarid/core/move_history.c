@@ -124,11 +124,19 @@ static bool parse_line(struct kmr_health_vm *found, const char *line,
         !parse_number(value, now_ms, &ms) || found->moved == KMR_MOVES_KEPT) {
         return false;
     }
+    /* A move that is too old for the rate limit becomes an empty slot. */
     found->moved_ms[found->moved++] =
         now_ms < ms + KMR_HEALTH_WINDOW_MS ? ms : 0;
     return true;
 }
 
+/*
+ * The text begins with "boot=" and ends with "end=", which exposes truncation.
+ * Between them are:
+ * - moving_from, moving: the source node and the time of an unfinished move;
+ * - came_from: the source node of the last completed move;
+ * - moved: the time of a completed move, once for each.
+ */
 const char *kmr_move_history_parse(struct kmr_health *health, const char *vm,
                                    uint64_t boot, const char *text,
                                    uint64_t now_ms)
@@ -162,6 +170,7 @@ const char *kmr_move_history_parse(struct kmr_health *health, const char *vm,
             return "damaged";
         }
     }
+    /* Nothing may follow the end, and a move needs both a node and a time. */
     if (text[0] != '\0' ||
         (found.moving_from[0] != '\0') != (found.moving_ms != 0)) {
         return "damaged";

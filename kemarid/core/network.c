@@ -32,6 +32,7 @@ static const struct kmr_nic *find_nic(const struct kmr_network_report *report,
     return NULL;
 }
 
+/* Returns true if the link is up, and its bridge has an address to probe. */
 static bool takes_probes(const struct kmr_nic *nic)
 {
     static const uint8_t none[KMR_MAC_BYTES];
@@ -68,6 +69,7 @@ struct endpoint {
 static bool is_faulty(const struct kmr_nic *nic, const struct kmr_nic *other)
 {
     if (nic->link == KMR_LINK_NO_BRIDGE || nic->link == KMR_LINK_NO_UPLINK) {
+        /* All higher values of enum kmr_link imply a bridge with an uplink. */
         return other && other->link > KMR_LINK_NO_UPLINK;
     }
     return nic->link != KMR_LINK_UP;
@@ -112,6 +114,9 @@ static enum kmr_probe probe_result(const struct endpoint *to,
                : KMR_PROBE_PENDING;
 }
 
+/*
+ * Judges whether the two bridges share a network, by probes in both directions.
+ */
 static void evaluate_probes(const struct endpoint *primary,
                             const struct endpoint *standby,
                             struct kmr_network_verdict *verdict)
@@ -177,6 +182,7 @@ void kmr_network_evaluate(const struct kmr_network_report *primary,
         struct kmr_network_verdict verdict = { .state = KMR_NETWORK_OK };
 
         evaluate_nic(&local, &remote, &verdict);
+        /* Keep the worst state and the strictest move, even of two NICs. */
         if (verdict.state > ret_verdict->state) {
             *ret_verdict = verdict;
         }
@@ -189,6 +195,10 @@ void kmr_network_evaluate(const struct kmr_network_report *primary,
 
 /* ---- The probe session ---- */
 
+/*
+ * Clears the probe counters. A session is named by two tokens, one from each
+ * node. A node changes its token to void the results on both sides.
+ */
 static void restart_session(struct kmr_network_session *session)
 {
     session->report.sent = 0;
@@ -262,6 +272,7 @@ void kmr_network_receive(struct kmr_network_session *session,
         return;
     }
     for (unsigned i = 0; i < report->count; i++) {
+        /* The probe must be new, and have arrived on this NIC's bridge. */
         if (same_mac(report->nics[i].id, probe->nic) &&
             kmr_text_equal(report->nics[i].bridge, probe->bridge) &&
             probe->sequence > session->received[i]) {
@@ -271,6 +282,11 @@ void kmr_network_receive(struct kmr_network_session *session,
     }
 }
 
+/*
+ * Compares the number of probes that the peer says it has sent in this session
+ * with the highest sequence number that has arrived. No clock is involved, so a
+ * peer that is too busy to send raises no alarm.
+ */
 bool kmr_network_count_lost(struct kmr_network_session *session,
                             const struct kmr_network_report *peer)
 {

@@ -72,6 +72,7 @@ static bool on_message(struct kmr_fencer *fencer,
     }
     switch (event->step) {
     case KMR_FENCE_DONE:
+        /* The target may ask for a longer wait, to cover its watchdog. */
         if (event->settle_ms > fencer->settle_ms) {
             fencer->settle_ms = event->settle_ms;
         }
@@ -120,6 +121,7 @@ static void on_seen(struct kmr_fencer *fencer, uint64_t boot)
     }
 }
 
+/* Handles the target's exit from corosync, which counts only after its DONE. */
 static void on_left(struct kmr_fencer *fencer,
                     const struct kmr_fencer_event *event)
 {
@@ -133,6 +135,11 @@ static void on_left(struct kmr_fencer *fencer,
     }
 }
 
+/*
+ * Handles the timeout of a phase. Only SETTLING, the wait for the target's
+ * watchdog, ends well that way. A target that is back in corosync by then must
+ * still prove its reboot with a new boot ID.
+ */
 static void on_deadline(struct kmr_fencer *fencer, uint64_t now_ms)
 {
     switch (fencer->phase) {
@@ -268,6 +275,7 @@ static unsigned kill_all(struct kmr_fenced *fenced, uint64_t now_ms)
     return KMR_FENCED_DO_KILL;
 }
 
+/* Kills the QEMUs, once a marker file keeps new ones from starting. */
 static unsigned on_inhibited(struct kmr_fenced *fenced,
                              const struct kmr_fenced_event *event)
 {
@@ -289,6 +297,7 @@ static unsigned self_fence(struct kmr_fenced *fenced)
     return KMR_FENCED_DO_DOWN;
 }
 
+/* Confirms the kills with DONE, and waits briefly for the requester's GO. */
 static unsigned on_all_dead(struct kmr_fenced *fenced, uint64_t now_ms)
 {
     if (fenced->phase != KMR_FENCED_KILLING) {
@@ -303,6 +312,10 @@ static unsigned on_all_dead(struct kmr_fenced *fenced, uint64_t now_ms)
     return KMR_FENCED_DO_DONE;
 }
 
+/*
+ * Repeats the kill at `again_ms`. Self-fences at `deadline_ms`, if GO has not
+ * arrived or a QEMU has not exited by then.
+ */
 static unsigned on_tick(struct kmr_fenced *fenced, uint64_t now_ms)
 {
     bool expired = now_ms >= fenced->deadline_ms;
@@ -338,6 +351,7 @@ unsigned kmr_fenced_step(struct kmr_fenced *fenced,
         }
         return 0;
     case KMR_FENCED_EVENT_RESUME:
+        /* kemarid was restarted during a fencing, and now completes it. */
         if (fenced->phase != KMR_FENCED_IDLE) {
             return 0;
         }

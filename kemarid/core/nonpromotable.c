@@ -14,6 +14,7 @@ void kmr_nonpromotable_start(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
+    /* The start acts as a promote, for which pair_reconcile.c boots the VM. */
     pair->want = KMR_WANT_PROMOTED;
     pair->promote = !kmr_pair_owns(pair);
     /* Pacemaker counts the failures, and chooses the node for a retry. */
@@ -44,6 +45,10 @@ void kmr_nonpromotable_check_start(struct kmr_step *step,
     if (!kmr_step_expired(step)) {
         return;
     }
+    /*
+     * Keep waiting unless the VM is known to run: as a domain that Kemari did
+     * not start, or on an online node that reports the owner's QEMU.
+     */
     if (blocker != KMR_BLOCKER_UNMANAGED &&
         (blocker != KMR_BLOCKER_OWNER_ALIVE || !peer || !peer->present ||
          !peer->has_qemu)) {
@@ -114,6 +119,7 @@ void kmr_nonpromotable_invite_target(struct kmr_step *step)
                                    "kemarid went offline on the target node");
     } else if (pair->quorate && pair->synced && pair->claim == KMR_CLAIM_NONE &&
                pair->command == KMR_COMMAND_NONE) {
+        /* All nodes have reported, and no vote or QEMU command is pending. */
         kmr_owner_invite(step, peer);
     }
 }
@@ -125,6 +131,7 @@ bool kmr_nonpromotable_reconcile_standby(struct kmr_step *step)
     if (!pair->nonpromotable) {
         return false;
     }
+    /* A standby may finish syncing only while a migration has a target. */
     if (pair->phase != KMR_PHASE_PROTECTED) {
         if (pair->moving_to[0] == '\0') {
             kmr_owner_lost_candidate(step, "no migration is pending");
@@ -136,6 +143,7 @@ bool kmr_nonpromotable_reconcile_standby(struct kmr_step *step)
         if (pair->claim == KMR_CLAIM_NONE &&
             pair->command == KMR_COMMAND_NONE) {
             kmr_owner_hand_over(step, "migrated by Pacemaker");
+            /* An unchanged phase means that the handover was refused. */
             if (pair->phase == KMR_PHASE_PROTECTED) {
                 kmr_owner_migration_failed(step,
                                            "the guest cannot be handed over");

@@ -102,6 +102,7 @@ int kmr_ocf_migrate_to(const struct kmr_pair *pair, const char *instance,
         set_reason(ret_reason, "not migrated yet: ", pair->reason);
         return KMR_OCF_PENDING;
     }
+    /* Our QEMU has lost the guest. That is a success if the target has it. */
     if (!kmr_inst_is(&record->owner, instance)) {
         if (record->mode == KMR_MODE_DEGRADED &&
             kmr_text_equal(record->owner.node, target)) {
@@ -111,6 +112,7 @@ int kmr_ocf_migrate_to(const struct kmr_pair *pair, const char *instance,
                    record->owner.node);
         return KMR_OCF_ERR_GENERIC;
     }
+    /* The guest is still here, and the migration was refused or given up. */
     if (pair->moving_to[0] == '\0') {
         set_reason(ret_reason, "not migrated: ", pair->migration_error);
         return KMR_OCF_ERR_GENERIC;
@@ -133,6 +135,11 @@ int kmr_ocf_migrate_from(const struct kmr_pair *pair, char *ret_reason)
 
 int kmr_ocf_demote(const struct kmr_pair *pair, char *ret_reason)
 {
+    /*
+     * The demote is pending while the local QEMU has the guest, is the recorded
+     * owner and has not exited after a kill, or has an unknown role because
+     * kemarid was restarted (ADOPTING).
+     */
     if (!kmr_phase_is_owner(pair->phase) &&
         (pair->phase != KMR_PHASE_KILLING ||
          !kmr_inst_is(&pair->consensus.record.owner, pair->instance)) &&
@@ -184,6 +191,7 @@ static int monitor_nonpromotable(const struct kmr_pair *pair, char *ret_reason)
                  !pair->consensus.record.owner.dead;
 
     set_reason(ret_reason, "", pair->reason);
+    /* After kemarid's restart, trust the stored role until QEMU answers. */
     return owner || (pair->phase == KMR_PHASE_ADOPTING &&
                      pair->want == KMR_WANT_PROMOTED)
                ? KMR_OCF_SUCCESS
@@ -200,6 +208,7 @@ int kmr_ocf_monitor(const struct kmr_pair *pair, bool probe, char *ret_reason)
 {
     bool owns = kmr_pair_owns(pair);
     const struct kmr_record *record = &pair->consensus.record;
+    /* The VM is up: its owner is alive, or a live standby can take over. */
     bool runs_elsewhere =
         (record->mode == KMR_MODE_DEGRADED ||
          record->mode == KMR_MODE_PAIRED) &&
@@ -220,6 +229,7 @@ int kmr_ocf_monitor(const struct kmr_pair *pair, bool probe, char *ret_reason)
         }
         return monitor_unpromoted(pair, ret_reason);
     }
+    /* Pacemaker has assigned no role, so a probe gets the actual one. */
     if (probe && pair->want == KMR_WANT_STOPPED) {
         if (owns) {
             return monitor_promoted(pair, ret_reason);
@@ -235,6 +245,10 @@ int kmr_ocf_monitor(const struct kmr_pair *pair, bool probe, char *ret_reason)
         return KMR_OCF_SUCCESS;
     }
     if (pair->want == KMR_WANT_PROMOTED) {
+        /*
+         * This node is promoted, but does not have the guest. Pacemaker is
+         * shown a wrong role, and so recovers the VM, only if it runs nowhere.
+         */
         if (runs_elsewhere) {
             set_reason(ret_reason,
                        "runs elsewhere, not yet demoted: ", pair->reason);
@@ -261,6 +275,7 @@ int32_t kmr_ocf_promotion_score(const struct kmr_pair *pair)
     if (kmr_pair_owns(pair) || (adopting && kmr_pair_hosts_guest(pair))) {
         return KMR_SCORE_OWNER;
     }
+    /* Our QEMU is the recorded standby, and so could take over. */
     if ((adopting || pair->phase == KMR_PHASE_SYNCHRONIZED ||
          pair->phase == KMR_PHASE_PRIMARY_LOST) &&
         pair->consensus.record.mode == KMR_MODE_PAIRED &&
@@ -271,6 +286,7 @@ int32_t kmr_ocf_promotion_score(const struct kmr_pair *pair)
         /* Otherwise Pacemaker would retry in a tight loop. */
         return KMR_SCORE_NEVER;
     }
+    /* The VM runs nowhere, and may boot here. Prefer its last node. */
     if (pair->phase == KMR_PHASE_IDLE && pair->synced &&
         !kmr_pair_unmanaged_node(pair) &&
         kmr_pair_may_boot(pair) == KMR_BLOCKER_NONE) {

@@ -51,6 +51,7 @@ void kmr_owner_lost_candidate(struct kmr_step *step, const char *reason)
     kmr_text_set(effect->reason, sizeof(effect->reason),
                  "the primary dropped this standby");
     pair->failures++;
+    /* Another node may be tried soon, but this one only after a backoff. */
     pair->retry_ms = now_ms + KMR_BACKOFF_MIN_MS / 2;
     if (peer) {
         peer->avoid_until_ms = now_ms + backoff_ms(pair->failures);
@@ -80,6 +81,7 @@ void kmr_owner_stop_vm(struct kmr_step *step, const char *reason)
         kmr_text_set(effect->id, sizeof(effect->id), pair->peer);
         kmr_text_set(effect->reason, sizeof(effect->reason), reason);
     }
+    /* With `down_id` set, pair_reconcile.c proposes to record the stop. */
     kmr_text_set(pair->down_id, sizeof(pair->down_id), pair->instance);
     kmr_step_effect(step, KMR_EFFECT_PERSIST);
     pair->claim = KMR_CLAIM_NONE;
@@ -101,6 +103,7 @@ void kmr_owner_drop_standby(struct kmr_step *step, const char *reason)
     struct kmr_pair *pair = step->pair;
     struct kmr_effect *effect;
 
+    /* The last request is too recent to be repeated. */
     if (pair->deadline_ms != 0 && !kmr_step_expired(step)) {
         return;
     }
@@ -118,6 +121,11 @@ bool kmr_owner_standby_unreachable(const struct kmr_pair *pair)
                        standby->reachability == KMR_REACH_INDIRECT);
 }
 
+/*
+ * A handover stops the guest, and either way a vote is needed to resume it: for
+ * the standby's takeover, or for this node to continue degraded. So it begins
+ * only if this node could propose the latter now.
+ */
 void kmr_owner_hand_over(struct kmr_step *step, const char *reason)
 {
     struct kmr_pair *pair = step->pair;

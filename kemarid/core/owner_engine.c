@@ -24,6 +24,7 @@ void kmr_owner_engine_on_invite_reply(struct kmr_step *step)
     struct kmr_pair *pair = step->pair;
     char text[KMR_REASON_MAX] = "the standby on ";
 
+    /* Ignore a reply unless it is from the standby that is being set up. */
     if (!kmr_text_equal(pair->peer, step->event->invite_reply.id) ||
         pair->peer[0] == '\0' ||
         (pair->phase != KMR_PHASE_INVITING &&
@@ -66,6 +67,10 @@ static void on_released(struct kmr_step *step)
     }
 }
 
+/*
+ * A result is ignored if the phase that issued the command is over. A failed
+ * command may still have taken effect, so QUERY then asks for the real state.
+ */
 void kmr_owner_engine_on_done(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
@@ -226,6 +231,7 @@ static bool standby_timed_out(struct kmr_pair *pair,
         pair->stuck_ms = 0;
         return false;
     }
+    /* `stuck_ms` is when output was first seen waiting at this checkpoint. */
     if (pair->stuck_ms == 0 ||
         pair->stuck_checkpoint != event->engine.checkpoint) {
         pair->stuck_checkpoint = event->engine.checkpoint;
@@ -247,6 +253,11 @@ void kmr_owner_engine_on_state(struct kmr_step *step)
     }
     switch (event->engine.state) {
     case KMR_ENGINE_NONE:
+        /*
+         * QEMU does not replicate. In SYNCING that is a failure, unless the
+         * SYNC command is still on its way. After a takeover or a release, it
+         * means that the operation is complete.
+         */
         if (pair->phase == KMR_PHASE_SYNCING &&
             pair->command != KMR_COMMAND_SYNC) {
             kmr_owner_lost_candidate(step, event->reason);
@@ -264,6 +275,11 @@ void kmr_owner_engine_on_state(struct kmr_step *step)
         break;
     case KMR_ENGINE_IN_SYNC:
     case KMR_ENGINE_PROTECTED:
+        /*
+         * Checkpoints are being sent. That completes the initial sync. Later,
+         * the standby is given up if its node is silent, or for overload. An
+         * early overload is ignored, since the initial sync may have caused it.
+         */
         if (pair->phase == KMR_PHASE_SYNCING) {
             char text[KMR_REASON_MAX] = "standby on ";
 
@@ -288,6 +304,7 @@ void kmr_owner_engine_on_state(struct kmr_step *step)
         }
         break;
     case KMR_ENGINE_HOLDING:
+        /* The engine has lost the standby. Follow it in any phase with one. */
         if (pair->phase == KMR_PHASE_SYNCING ||
             pair->phase == KMR_PHASE_IN_SYNC ||
             pair->phase == KMR_PHASE_PROTECTED ||
@@ -323,6 +340,7 @@ void kmr_owner_engine_on_state(struct kmr_step *step)
             kmr_step_transition(step, KMR_PHASE_HANDED_OVER,
                                 "the standby has the final checkpoint");
             kmr_step_set_timeout(step, pair->timeouts.handover_ms);
+            /* Announce that the guest has stopped, so the standby may act. */
             effect = kmr_step_effect(step, KMR_EFFECT_FROZEN);
             kmr_text_set(effect->id, sizeof(effect->id), pair->instance);
             effect->generation = pair->consensus.record.generation;
@@ -344,6 +362,7 @@ void kmr_owner_engine_on_state(struct kmr_step *step)
         break;
     case KMR_ENGINE_SYNCHRONIZED:
     case KMR_ENGINE_PRIMARY_LOST:
+        /* QEMU is still a standby after the timeout: repeat the command. */
         if (pair->phase == KMR_PHASE_TAKING_OVER &&
             pair->command == KMR_COMMAND_NONE && kmr_step_expired(step)) {
             kmr_step_command(step, KMR_COMMAND_TAKEOVER,

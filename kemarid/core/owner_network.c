@@ -44,6 +44,10 @@ bool kmr_owner_network_override(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
+    /*
+     * The network must be the only obstacle: the standby is in sync, and the
+     * nodes could vote on a change of roles.
+     */
     if (pair->phase != KMR_PHASE_PROTECTED ||
         !kmr_owner_network_blocks_handover(pair) ||
         kmr_claim_blocker(pair, KMR_CLAIM_DEGRADED) != KMR_BLOCKER_NONE) {

@@ -47,6 +47,7 @@ static void reconcile_degraded(struct kmr_step *step)
     uint64_t now_ms = step->event->now_ms;
     const struct kmr_peer *best;
 
+    /* Clear the expired backoffs: the VM's own, and that of each node. */
     if (now_ms >= pair->retry_ms) {
         pair->retry_ms = 0;
     }
@@ -62,10 +63,15 @@ static void reconcile_degraded(struct kmr_step *step)
         kmr_nonpromotable_invite_target(step);
         return;
     }
+    /*
+     * Wait for the backoff, for quorum, for the status of all nodes (`synced`),
+     * and for the end of a pending vote or command.
+     */
     if (pair->retry_ms != 0 || !pair->quorate || !pair->synced ||
         pair->claim != KMR_CLAIM_NONE || pair->command != KMR_COMMAND_NONE) {
         return;
     }
+    /* With this limit, even a red node is used if there is no better one. */
     best = kmr_placement_best(pair, now_ms, KMR_COLOR_COUNT);
     if (kmr_disks_wait_for_last_peer(step, &best)) {
         return;
@@ -104,6 +110,7 @@ static void reconcile_in_sync(struct kmr_step *step)
     if (pair->retry_ms != 0 && step->event->now_ms >= pair->retry_ms) {
         pair->retry_ms = 0;
     }
+    /* The vote is over. Send CONFIRM until the engine releases output. */
     if (kmr_inst_is(&pair->consensus.record.standby, pair->peer)) {
         if (pair->engine == KMR_ENGINE_PROTECTED) {
             pair->retry_ms = 0;
@@ -134,7 +141,17 @@ static void reconcile_in_sync(struct kmr_step *step)
     kmr_claim_propose(step, KMR_CLAIM_PAIR);
 }
 
-/* Watches the standby, and starts a handover if one is pending. */
+/*
+ * Watches the standby. The first of these cases applies:
+ * - The standby is dead or not in the record: give it up.
+ * - The VM is non-promotable: its standby serves only a migration.
+ * - The standby's heartbeats have stopped: poll the engine, from whose reply
+ *   owner_engine.c decides whether to give the standby up.
+ * - The guest should move, for a deferred request, for Pacemaker's demote or
+ *   stop, or because only the standby's node has its network: hand it over,
+ *   unless the network, a backoff, a claim or a command is in the way.
+ * - Otherwise, move the standby to a healthier node, or update the voters.
+ */
 static void reconcile_protected(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
@@ -194,6 +211,7 @@ static void reconcile_holding(struct kmr_step *step)
     if (pair->command != KMR_COMMAND_NONE || pair->retry_ms != 0) {
         return;
     }
+    /* If we have `proposed` a standby, that vote could still succeed. */
     if (pair->consensus.record.mode == KMR_MODE_DEGRADED && !pair->proposed) {
         /* R1 (b): no standby can take over under this record. */
         kmr_step_command(step, KMR_COMMAND_RELEASE,
@@ -216,6 +234,11 @@ static void reconcile_claimed(struct kmr_step *step)
     enum kmr_blocker blocker = kmr_record_may_resume(record, pair->instance);
     const char *reason = "no earlier owner can write any more";
 
+    /*
+     * With reserved disks, the storage locks the old owner out. With plain
+     * shared disks, wait until it is dead or has handed over. With replicated
+     * disks, it writes only to its own replica.
+     */
     if (record->reserved && blocker != KMR_BLOCKER_NOT_OWNER) {
         if (!kmr_reservation_acquire(step,
                                      blocker == KMR_BLOCKER_EARLIER_ALIVE)) {

@@ -54,6 +54,11 @@ bool kmr_pair_hosts_standby(const struct kmr_pair *pair)
            pair->phase == KMR_PHASE_SYNCHRONIZED;
 }
 
+/*
+ * The cases are in order of urgency: a second copy of the VM, a guest that has
+ * stopped for a fault, tampered images, a failed boot or promote, and a network
+ * fault. A healthy pair shows a reason only if a change of roles is blocked.
+ */
 const char *kmr_pair_reason(const struct kmr_pair *pair)
 {
     bool healthy = pair->phase == KMR_PHASE_PROTECTED ||
@@ -82,6 +87,7 @@ enum kmr_reason_code kmr_pair_reason_code(const struct kmr_pair *pair)
 {
     const char *shown = kmr_pair_reason(pair);
 
+    /* The pointer tells which text was chosen. Only two have a code. */
     if (shown == pair->reason) {
         return pair->reason_code;
     }
@@ -129,6 +135,10 @@ bool kmr_pair_is_dormant(const struct kmr_pair *pair)
             return false;
         }
     }
+    /*
+     * The resource is stopped here, too. No vote or metadata I/O is pending,
+     * the replica is closed, and all recorded QEMUs are confirmed dead.
+     */
     return pair->phase == KMR_PHASE_STOPPED && pair->claim == KMR_CLAIM_NONE &&
            pair->disks.request.op == KMR_STORE_NONE &&
            !pair->disks.replica.meta.open &&
@@ -137,6 +147,10 @@ bool kmr_pair_is_dormant(const struct kmr_pair *pair)
 
 bool kmr_pair_has_left(const struct kmr_pair *pair)
 {
+    /*
+     * kemarid waits only while it is giving up its vote. It keeps the vote if
+     * the VM has stopped meanwhile, or if it is the last voter.
+     */
     return !pair->leaving || pair->consensus.record.mode == KMR_MODE_DOWN ||
            !kmr_record_voter(&pair->consensus.record, pair->node) ||
            kmr_record_voters(&pair->consensus.record) == 1;

@@ -63,6 +63,7 @@ static bool maintains_voters(const struct kmr_pair *pair)
         const struct kmr_peer *peer = kmr_pair_peer(pair, voter->node);
         bool ours = kmr_text_equal(voter->node, pair->node);
 
+        /* Find the first online voter that has its recorded state file. */
         if ((ours || (peer && peer->present)) &&
             kmr_text_equal(kmr_consensus_id_of(&pair->consensus, voter->node),
                            voter->id)) {
@@ -80,6 +81,10 @@ static void reconcile_common(struct kmr_step *step)
     warn_of_duplicate(pair);
     kmr_disks_reconcile(pair);
     kmr_replica_lifecycle_reconcile(step);
+    /*
+     * `down_id` is an owner that this node stopped on purpose. Propose to
+     * record the stop, until that is decided or the VM has another owner.
+     */
     if (pair->down_id[0] != '\0') {
         if (!kmr_inst_is(&pair->consensus.record.owner, pair->down_id) ||
             pair->consensus.record.mode == KMR_MODE_DOWN) {
@@ -91,12 +96,17 @@ static void reconcile_common(struct kmr_step *step)
             kmr_claim_propose(step, KMR_CLAIM_DOWN);
         }
     }
+    /* A failed boot or promote bars this node only for a while. */
     if (pair->failure_ms != 0 && step->event->now_ms >= pair->failure_ms) {
         pair->failure_ms = 0;
         pair->failure[0] = '\0';
     }
     kmr_liveness_announce_deaths(step);
     kmr_claim_probe(step);
+    /*
+     * Normally the owner changes the voters. The exceptions are a kemarid that
+     * gives up its vote before it exits, and a stopped VM.
+     */
     if ((pair->leaving || maintains_voters(pair)) &&
         pair->claim == KMR_CLAIM_NONE && kmr_claim_voters_wanted(pair) &&
         kmr_claim_blocker(pair, KMR_CLAIM_VOTERS) == KMR_BLOCKER_NONE) {
@@ -113,6 +123,7 @@ static void reconcile_idle(struct kmr_step *step)
     struct kmr_pair *pair = step->pair;
     enum kmr_blocker blocker;
 
+    /* Our claim has won: the record names the QEMU that is to be started. */
     if (kmr_inst_is(&pair->consensus.record.owner, pair->instance) &&
         !pair->consensus.record.owner.dead) {
         kmr_step_transition(step, KMR_PHASE_BOOTING,
@@ -125,6 +136,10 @@ static void reconcile_idle(struct kmr_step *step)
         kmr_step_command(step, KMR_COMMAND_CREATE_PRIMARY, 0);
         return;
     }
+    /*
+     * No boot is requested. Still show in the status if the disks or an
+     * unmanaged domain would prevent one, and clear that when it is fixed.
+     */
     if (!pair->promote) {
         pair->deadline_ms = 0;
         blocker = kmr_pair_unmanaged_node(pair) ? KMR_BLOCKER_UNMANAGED
@@ -177,6 +192,12 @@ static void reconcile_adopting(struct kmr_step *step)
     if (!pair->synced || (pair->consensus.lost && record->generation == 0)) {
         return;
     }
+    /*
+     * A former owner is killed at once. A QEMU that the record does not name
+     * may be a new standby, so it gets KMR_ADOPT_MS to answer. Even then it is
+     * killed only with quorum, and if the VM has a live owner. Otherwise the
+     * query is repeated.
+     */
     if (kmr_record_was_owner(record, pair->instance)) {
         kmr_step_kill(step, "another instance is the owner");
         kmr_step_tag_transition(step, KMR_REASON_SUPERSEDED);
@@ -199,6 +220,7 @@ void kmr_pair_reconcile(struct kmr_step *step)
     struct kmr_pair *pair = step->pair;
 
     reconcile_common(step);
+    /* `demoted` asks for a handover, and lapses once the guest has left. */
     if (!kmr_pair_owns(pair) && pair->phase != KMR_PHASE_ADOPTING &&
         pair->phase != KMR_PHASE_HANDED_OVER) {
         pair->demoted = false;
@@ -220,6 +242,7 @@ void kmr_pair_reconcile(struct kmr_step *step)
     } else {
         kmr_standby_reconcile(step);
     }
+    /* A promote is complete when the guest actually runs on this node. */
     if (pair->promote && kmr_pair_owns(pair) &&
         pair->phase != KMR_PHASE_BOOTING && pair->phase != KMR_PHASE_CLAIMED &&
         pair->phase != KMR_PHASE_TAKING_OVER) {

@@ -53,6 +53,10 @@ static bool awaits_event(const struct kmr_pair *pair)
             pair->phase == KMR_PHASE_STANDBY_PREPARING);
 }
 
+/*
+ * Returns the earliest of the pair's timers, which pair.h explains. A timer
+ * counts only in the phases that handle it, or it would stay expired.
+ */
 uint64_t kmr_pair_deadline(const struct kmr_pair *pair)
 {
     /* During a shutdown, the timers that manage the standby are not served. */
@@ -126,6 +130,7 @@ static void on_reaped(struct kmr_step *step)
     kmr_guest_fault_reset(pair);
     pair->disks.inspect = true;
     pair->command = KMR_COMMAND_NONE;
+    /* Claims end with their QEMU, except the one that records its stop. */
     if (pair->claim != KMR_CLAIM_DOWN) {
         pair->claim = KMR_CLAIM_NONE;
     }
@@ -147,6 +152,10 @@ static void on_stop(struct kmr_step *step)
     pair->want = KMR_WANT_STOPPED;
     pair->stop_waits = step->event->stop.waits;
     pair->promote = false;
+    /*
+     * Request a handover if the resource stays started elsewhere, and the guest
+     * is here, can have a standby, and is not already shutting down.
+     */
     pair->demoted = step->event->stop.hand_over && !pair->nonpromotable &&
                     !pair->shutting_down && kmr_pair_hosts_guest(pair);
     kmr_step_effect(step, KMR_EFFECT_PERSIST);
@@ -174,6 +183,11 @@ static void on_demote(struct kmr_step *step)
 
     pair->want = KMR_WANT_UNPROMOTED;
     pair->promote = false;
+    /*
+     * Hand over if another node will be promoted, and the guest is or may be
+     * here and is not shutting down. A demote is `spurious` if the scheduler
+     * has since chosen this node again; the guest then stays.
+     */
     pair->demoted = step->event->demote.hand_over &&
                     !step->event->demote.spurious && !pair->shutting_down &&
                     (kmr_pair_owns(pair) || pair->phase == KMR_PHASE_ADOPTING);
@@ -297,6 +311,7 @@ static void apply_event(struct kmr_step *step)
     case KMR_EVENT_CLUSTER:
         pair->quorate = event->cluster.quorate;
         pair->synced = event->cluster.synced;
+        /* A node that has joined may complete the majority for a claim. */
         if (event->cluster.online > pair->consensus.online) {
             kmr_consensus_retry_now(&pair->consensus, event->now_ms);
         }
@@ -363,6 +378,7 @@ static void apply_event(struct kmr_step *step)
         pair->takeover_requested = true;
         break;
     case KMR_EVENT_RESYNC:
+        /* End every wait and backoff that delays a new standby. */
         pair->disks.rebuild_ms = event->now_ms;
         pair->failures = 0;
         pair->retry_ms = 0;

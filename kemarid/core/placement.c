@@ -14,6 +14,12 @@
 
 bool kmr_placement_is_available(const struct kmr_peer *peer, uint64_t now_ms)
 {
+    /*
+     * The slot is in use, the node's kemarid is online (`present`), and
+     * Pacemaker has started the resource there, but it has no QEMU (`idle`).
+     * Its heartbeats to us have not timed out, and the backoff after its last
+     * failed standby is over.
+     */
     return peer->node[0] != '\0' && peer->present && peer->started &&
            peer->idle && peer->reachability != KMR_REACH_LOST &&
            peer->reachability != KMR_REACH_INDIRECT &&
@@ -31,6 +37,7 @@ const struct kmr_peer *kmr_placement_best(const struct kmr_pair *pair,
         if (kmr_placement_is_available(peer, now_ms) &&
             kmr_color_rank(peer->color) < rank_limit) {
             best = peer;
+            /* A lower rank is healthier. A later node must rank even lower. */
             rank_limit = kmr_color_rank(peer->color);
         }
     }
@@ -44,6 +51,16 @@ static const struct kmr_peer *find_better_node(const struct kmr_pair *pair,
     const struct kmr_peer *standby = kmr_pair_peer(pair, pair->peer_node);
     unsigned rank;
 
+    /*
+     * The standby, which is on `peer_node`, stays there if:
+     * - its node is unknown, or is neither yellow nor red;
+     * - no new standby could be started, because quorum is lost or a kemarid
+     *   has not sent its status yet (`synced`);
+     * - a promote, a demote or a handover is pending, which may need it;
+     * - the nodes are voting on a change that we have proposed (`claim`);
+     * - a command to QEMU waits for its retry (`retry_ms`); or
+     * - the last replacement is too recent (`replace_ms`).
+     */
     if (!standby || pair->peer_node[0] == '\0' ||
         (standby->color != KMR_COLOR_YELLOW &&
          standby->color != KMR_COLOR_RED) ||
@@ -52,6 +69,7 @@ static const struct kmr_peer *find_better_node(const struct kmr_pair *pair,
         pair->retry_ms != 0 || pair->replace_ms != 0) {
         return NULL;
     }
+    /* A higher rank is less healthy. `pair->color` is this node's health. */
     rank = kmr_color_rank(standby->color);
     if (kmr_color_rank(pair->color) > rank) {
         /* This node is even worse, so the guest will move to the standby. */
@@ -60,6 +78,10 @@ static const struct kmr_peer *find_better_node(const struct kmr_pair *pair,
     return kmr_placement_best(pair, now_ms, rank);
 }
 
+/*
+ * This only has the old standby killed. The owner then goes on as after any
+ * loss of a standby: it starts a new one on the healthiest available node.
+ */
 bool kmr_placement_replace_standby(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
@@ -69,10 +91,15 @@ bool kmr_placement_replace_standby(struct kmr_step *step)
     char text[KMR_REASON_MAX] = "the standby on ";
     uint64_t delay_ms = KMR_REPLACE_MIN_MS;
 
+    /* Repeat the request. The next change of phase clears `replacing`. */
     if (pair->replacing) {
         kmr_owner_drop_standby(step, "a healthier node is available");
         return true;
     }
+    /*
+     * When the wait after a replacement ends with the standby on a green node,
+     * the count of consecutive replacements (`replaced`) starts over.
+     */
     if (pair->replace_ms != 0 && now_ms >= pair->replace_ms) {
         pair->replace_ms = 0;
         if (standby && standby->color == KMR_COLOR_GREEN) {
@@ -89,6 +116,7 @@ bool kmr_placement_replace_standby(struct kmr_step *step)
     kmr_text_add(text, sizeof(text), ", is replaced by one on ");
     kmr_text_add(text, sizeof(text), better->node);
     kmr_step_log(step, text);
+    /* Each consecutive replacement doubles the wait before the next one. */
     for (unsigned i = 0; i < pair->replaced && delay_ms < KMR_REPLACE_MAX_MS;
          i++) {
         delay_ms *= 2;
@@ -98,6 +126,7 @@ bool kmr_placement_replace_standby(struct kmr_step *step)
         (delay_ms < KMR_REPLACE_MAX_MS ? delay_ms : KMR_REPLACE_MAX_MS);
     pair->replaced++;
     pair->replacing = true;
+    /* Without a running retry timer, the request is sent at once. */
     pair->deadline_ms = 0;
     kmr_owner_drop_standby(step, text);
     return true;

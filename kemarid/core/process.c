@@ -62,6 +62,10 @@ static enum kmr_process_action request_kill(
     return KMR_PROCESS_DO_NOTHING;
 }
 
+/*
+ * Schedules a start. A `durable` one first waits, for at most `start_ms`, until
+ * the state file names the new QEMU, so that a restarted kemarid will find it.
+ */
 static enum kmr_process_action on_start(struct kmr_process *process,
                                         const struct kmr_process_event *event)
 {
@@ -73,6 +77,7 @@ static enum kmr_process_action on_start(struct kmr_process *process,
     return KMR_PROCESS_DO_NOTHING;
 }
 
+/* Completes a kill, begins a scheduled start, or gives up on the state file. */
 static enum kmr_process_action on_timer(struct kmr_process *process,
                                         const struct kmr_process_event *event,
                                         const char **ret_reason)
@@ -101,6 +106,7 @@ static enum kmr_process_action on_reply(struct kmr_process *process,
 {
     bool ok = event->result == KMR_PROCESS_RESULT_OK;
 
+    /* This is the reply to the resume, which is the last step of a boot. */
     if (process->stage == KMR_PROCESS_PAUSED) {
         process->stage = KMR_PROCESS_ACTIVE;
         return process->killed ? KMR_PROCESS_DO_NOTHING
@@ -110,6 +116,7 @@ static enum kmr_process_action on_reply(struct kmr_process *process,
         process->stage != KMR_PROCESS_CREATING) {
         return KMR_PROCESS_DO_NOTHING;
     }
+    /* The previous domain still exists. Retry for half of the timeout. */
     if (event->result == KMR_PROCESS_RESULT_BUSY && !process->killed &&
         event->now_ms < process->since_ms + event->start_ms / 2) {
         process->stage = KMR_PROCESS_SCHEDULED;
@@ -117,6 +124,7 @@ static enum kmr_process_action on_reply(struct kmr_process *process,
         return KMR_PROCESS_DO_NOTHING;
     }
     process->stage = KMR_PROCESS_ACTIVE;
+    /* There is no process yet, but libvirtd may still create one. */
     if (event->result == KMR_PROCESS_RESULT_UNKNOWN && !event->exists) {
         abandon_start(process);
     }
@@ -127,6 +135,10 @@ static enum kmr_process_action on_reply(struct kmr_process *process,
         *ret_reason = "cannot find the domain's QEMU process";
         return KMR_PROCESS_REPORT_FAILURE;
     }
+    /*
+     * A QEMU that boots a guest is created paused, so that one that appears
+     * after it was given up never runs. This one is wanted, so resume it.
+     */
     if (ok && process->guest) {
         process->stage = KMR_PROCESS_PAUSED;
         return KMR_PROCESS_DO_RESUME;
@@ -141,10 +153,12 @@ static enum kmr_process_action on_kill(struct kmr_process *process,
     if (process->stage == KMR_PROCESS_CREATING && !event->exists) {
         return KMR_PROCESS_DO_NOTHING; /* QEMU is killed when it appears. */
     }
+    /* A QEMU that the previous kemarid requested may still appear. */
     if (process->stage == KMR_PROCESS_SEARCHING && !event->exists &&
         within_start_timeout(process, event)) {
         return KMR_PROCESS_DO_NOTHING; /* The pair will repeat the KILL. */
     }
+    /* Cancel the start, unless a reply from libvirtd is outstanding. */
     if (process->stage != KMR_PROCESS_CREATING &&
         process->stage != KMR_PROCESS_PAUSED) {
         process->stage = KMR_PROCESS_ACTIVE;
@@ -230,6 +244,11 @@ void kmr_process_restore(struct kmr_process *process,
                          const struct kmr_unsaved *unsaved, uint64_t writes,
                          const char *instance)
 {
+    /*
+     * `unsaved` is the note that kemarid keeps in /run while it cannot write
+     * the state file. The file is stale if the note counts more writes, or has
+     * given up the QEMU that the file names.
+     */
     process->unsaved = unsaved->writes > writes;
     for (unsigned i = 0; i < KMR_ABANDONED_MAX && unsaved->abandoned[i][0];
          i++) {

@@ -58,11 +58,13 @@ static bool cannot_be_promoted(const struct kmr_pair *pair,
     const struct kmr_peer *owner_peer = kmr_pair_peer(pair, owner->node);
     enum kmr_blocker blocker = kmr_disks_boot_blocker(pair);
 
+    /* The VM runs nowhere, but this node may have the wrong data. */
     if (kmr_blocker_is_data_error(blocker)) {
         *ret_code = pair->reason_code;
         kmr_text_set(ret_reason, KMR_REASON_MAX, pair->reason);
         return true;
     }
+    /* The guest is not known to run, so a boot may yet become possible. */
     if (owner->dead || !has_qemu(owner_peer)) {
         return false;
     }
@@ -74,6 +76,7 @@ static bool cannot_be_promoted(const struct kmr_pair *pair,
         kmr_text_add(ret_reason, KMR_REASON_MAX, owner->node);
         return true;
     }
+    /* A third node has the standby, so this one will not be invited. */
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
         if (&pair->peers[i] != owner_peer && has_qemu(&pair->peers[i])) {
             kmr_text_set(ret_reason, KMR_REASON_MAX, "the VM already runs on ");
@@ -134,11 +137,18 @@ void kmr_promote_reconcile(struct kmr_step *step)
         pair->promote_next_ms = 0;
         return; /* See nonpromotable.c. */
     }
+    /* A standby gives up after half of Pacemaker's timeout. */
     if (kmr_pair_hosts_standby(pair) &&
         step->event->now_ms >= pair->promote_end_ms) {
         /* A forgotten promote could boot the guest much later. */
         pair->promote = false;
     }
+    /*
+     * Unless the nodes are already voting on our proposal (`claim`):
+     * - the recorded standby asks for the guest;
+     * - a node that cannot get the guest, or is stopped, fails the promote;
+     * - any other node waits for its boot, takeover or synchronization.
+     */
     pending = pair->promote && pair->claim == KMR_CLAIM_NONE;
     if (pending && pair->phase == KMR_PHASE_SYNCHRONIZED &&
         kmr_inst_is(&pair->consensus.record.standby, pair->instance)) {

@@ -152,6 +152,7 @@ enum kmr_blocker kmr_record_may_take_over(const struct kmr_record *record,
         record->standby.dead) {
         return KMR_BLOCKER_NOT_STANDBY;
     }
+    /* Build the next record on trial, to see whether its list has room. */
     kmr_record_next(record, id, &next);
     for (unsigned i = 0; i < KMR_EARLIER_MAX; i++) {
         if (is_gone(&record->owner) ||
@@ -279,6 +280,7 @@ static bool merge_facts(struct kmr_record *record,
         const struct kmr_inst *inst = &other->earlier[i];
 
         changed |= merge_dead(record, inst);
+        /* `until` superseded this owner, so it froze one generation before. */
         if (inst->frozen) {
             changed |= kmr_record_set_frozen(record, inst->id, inst->until - 1);
         }
@@ -329,6 +331,11 @@ bool kmr_record_set_frozen(struct kmr_record *record, const char *id,
 {
     struct kmr_inst *inst = NULL;
 
+    /*
+     * A frozen QEMU has stopped its guest for a handover. That counts only if
+     * `generation` is still current, or the very next one replaced the owner.
+     * Otherwise the handover may have failed, and the guest resumed.
+     */
     if (kmr_inst_is(&record->owner, id) && record->generation == generation) {
         inst = &record->owner;
     }

@@ -67,6 +67,10 @@ bool kmr_replica_is_intact(const struct kmr_replica *replica)
 bool kmr_replica_was_rolled_back(const struct kmr_metadata *meta,
                                  const struct kmr_metadata *peer)
 {
+    /*
+     * `copy` identifies a replica, and its `serial` only grows. So if the peer
+     * remembers a higher serial, the replica was restored from a backup.
+     */
     return peer->peer_copy == meta->copy && peer->peer_serial > meta->serial;
 }
 
@@ -101,6 +105,11 @@ static const struct kmr_timeline *find_timeline(const struct kmr_metadata *meta,
     return NULL;
 }
 
+/*
+ * `history` lists a replica's timelines, newest first, each with the last epoch
+ * reached. The target is EARLIER if the source has passed through its present
+ * timeline and epoch. Otherwise it has DIVERGED if they share any timeline.
+ */
 enum kmr_relation kmr_replica_compare_history(const struct kmr_metadata *source,
                                               const struct kmr_metadata *target)
 {
@@ -153,12 +162,17 @@ enum kmr_relation kmr_replica_compare(const struct kmr_metadata *source,
     if (is_discarded(source, target)) {
         return KMR_RELATION_DISCARDED;
     }
+    /* The images have data, but no metadata tells where it came from. */
     if (target->meta.history[0].id == 0) {
         return KMR_RELATION_UNKNOWN;
     }
     if (target->meta.vm != source->vm) {
         return KMR_RELATION_OTHER_VM;
     }
+    /*
+     * The history does not cover data that came from outside Kemari: a write
+     * while QEMU ran (`tainted`), a later change, or an added disk with data.
+     */
     if (target->meta.tainted || target->images == KMR_IMAGES_CHANGED ||
         target->images == KMR_IMAGES_EXTENDED) {
         return KMR_RELATION_CHANGED;

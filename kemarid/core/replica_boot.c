@@ -25,6 +25,11 @@ bool kmr_replica_boot_is_in_record(const struct kmr_record *record,
                              kmr_replica_id(record->standby.id) == instance);
 }
 
+/*
+ * The metadata is written after a record is decided, so its epoch may be too
+ * low although the record names the QEMU that last opened the replica. After a
+ * crash, the state file (`seen_epoch`) must confirm that this QEMU got so far.
+ */
 bool kmr_replica_boot_epoch_lags(const struct kmr_pair *pair)
 {
     const struct kmr_record *record = &pair->consensus.record;
@@ -52,6 +57,11 @@ static bool begins_timeline(const struct kmr_pair *pair)
 {
     const struct kmr_data_version *data = &pair->consensus.record.data;
 
+    /*
+     * The record has no data version, or has that of a deleted VM, or its
+     * timeline is not ours and has seen no change of roles yet (`min_epoch`),
+     * as after a failed first boot.
+     */
     return data->vm == 0 || is_new_vm(pair) ||
            (data->min_epoch == 0 &&
             pair->disks.replica.meta.history[0].id != data->timeline);
@@ -62,7 +72,11 @@ static bool may_have_data(const struct kmr_replica *replica, uint64_t vm)
     return kmr_replica_belongs_to(replica, vm) && !replica->empty;
 }
 
-/* Returns true if `theirs` may be the better replica to boot. */
+/*
+ * Returns true if `theirs` may be the better replica to boot. `at_origin` means
+ * that it is on the origin node. `relation` tells whether a resync could
+ * overwrite it after a boot from `ours`.
+ */
 static bool may_be_better(const struct kmr_replica *ours,
                           const struct kmr_replica *theirs, bool at_origin)
 {
@@ -70,15 +84,21 @@ static bool may_be_better(const struct kmr_replica *ours,
     struct kmr_metadata fork = kmr_replica_fork(ours, 0);
     enum kmr_relation relation = kmr_replica_compare(&fork, theirs);
 
+    /*
+     * Ours has no data that this VM wrote. Theirs wins if it has some, or if it
+     * has data of an unknown source while ours is empty.
+     */
     if (!may_have_data(ours, vm)) {
         return may_have_data(theirs, vm) ||
                (ours->empty && relation == KMR_RELATION_UNKNOWN);
     }
+    /* Both belong to this VM, and theirs is not an earlier state of ours. */
     if (kmr_replica_belongs_to(theirs, vm) &&
         kmr_replica_compare_history(&fork, &theirs->meta) !=
             KMR_RELATION_EARLIER) {
         return true;
     }
+    /* Other data counts only on the origin, if it may not be overwritten. */
     return at_origin && relation != KMR_RELATION_UNUSABLE &&
            !kmr_relation_allows_copy(relation);
 }
@@ -104,7 +124,9 @@ static enum kmr_blocker check_new_timeline(const struct kmr_pair *pair)
 {
     const struct kmr_record *record = &pair->consensus.record;
     const struct kmr_replica *ours = &pair->disks.replica;
+    /* Our replica has data that this VM wrote under Kemari. */
     bool known = may_have_data(ours, ours->defined_vm);
+    /* The record applies, and the caller has found our replica current. */
     bool current = record->replicated && !is_new_vm(pair);
 
     if (known && !kmr_replica_is_intact(ours)) {
@@ -113,9 +135,11 @@ static enum kmr_blocker check_new_timeline(const struct kmr_pair *pair)
     if (known && is_outdated(pair)) {
         return KMR_BLOCKER_OUTDATED;
     }
+    /* Nothing vouches for our data, so this is a first boot. */
     if (!known && !current && !kmr_text_equal(pair->disks.origin, pair->node)) {
         return KMR_BLOCKER_NOT_ORIGIN;
     }
+    /* The images still hold the data of a VM with another UUID. */
     if (!known && may_have_data(ours, ours->meta.vm) &&
         kmr_replica_is_intact(ours)) {
         return KMR_BLOCKER_OTHER_VM;
@@ -130,6 +154,7 @@ static enum kmr_blocker check_new_timeline(const struct kmr_pair *pair)
         if (theirs->images == KMR_IMAGES_UNINSPECTED) {
             return KMR_BLOCKER_UNINSPECTED;
         }
+        /* A node with a current replica still defines the recorded VM. */
         if (is_new_vm(pair) && theirs->defined_vm == record->data.vm &&
             kmr_record_is_current(record, peer->node)) {
             return KMR_BLOCKER_OTHER_VM; /* Our XML may be the wrong one. */
@@ -139,6 +164,7 @@ static enum kmr_blocker check_new_timeline(const struct kmr_pair *pair)
             return KMR_BLOCKER_CONFLICT;
         }
     }
+    /* A VM of this name has run before, so any node may have newer data. */
     if ((known || is_new_vm(pair)) &&
         pair->consensus.online < pair->consensus.nodes) {
         return KMR_BLOCKER_NODE_OFFLINE;
@@ -177,12 +203,17 @@ static enum kmr_blocker check_empty_disks(const struct kmr_pair *pair)
     if (!ours->empty || !ours->has_disks) {
         return KMR_BLOCKER_NONE;
     }
+    /*
+     * Ours is empty. Refuse if the other current replica (`peer`) has data or,
+     * after a crash here, if any replica has.
+     */
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
         if ((ours->meta.crashed || &pair->peers[i] == peer) &&
             may_have_data(&pair->peers[i].replica, ours->meta.vm)) {
             return KMR_BLOCKER_EMPTY;
         }
     }
+    /* After a crash, that replica must also be online to be checked. */
     return ours->meta.crashed && other && !present ? KMR_BLOCKER_EMPTY
                                                    : KMR_BLOCKER_NONE;
 }
@@ -199,6 +230,7 @@ enum kmr_blocker kmr_replica_boot_blocker(const struct kmr_pair *pair)
     if (blocker != KMR_BLOCKER_NONE) {
         return blocker;
     }
+    /* Wait until the metadata is inspected, closed and up to date. */
     if (ours->images == KMR_IMAGES_UNINSPECTED || ours->meta.open ||
         kmr_replica_boot_epoch_lags(pair)) {
         return KMR_BLOCKER_UNINSPECTED;
@@ -209,6 +241,7 @@ enum kmr_blocker kmr_replica_boot_blocker(const struct kmr_pair *pair)
     if (begins_timeline(pair)) {
         return check_new_timeline(pair);
     }
+    /* The usual case: the images must be unchanged, and as new as recorded. */
     if (!kmr_replica_belongs_to(ours, record->data.vm) ||
         !kmr_replica_is_intact(ours)) {
         return ours->empty ? KMR_BLOCKER_EMPTY : KMR_BLOCKER_CHANGED;
@@ -231,6 +264,10 @@ void kmr_replica_boot_plan(struct kmr_pair *pair)
     boot->unstarted = kmr_replica_id(pair->instance);
     boot->fingerprint = kmr_replica_fingerprint(ours);
     boot->forks = begins_timeline(pair);
+    /*
+     * The replicas were equal at the last stop, and ours is unchanged. So the
+     * next resync to that peer needs only what the guest writes from now on.
+     */
     if (ours->meta.in_sync && ours->images == KMR_IMAGES_INTACT &&
         !ours->meta.tainted) {
         boot->equal_copy = ours->meta.peer_copy;
@@ -241,12 +278,16 @@ void kmr_replica_boot_plan(struct kmr_pair *pair)
     }
 }
 
-/* Records which replicas stay current when the VM stops. */
+/*
+ * Records which replicas stay current when the VM stops. The owner's always
+ * does. In the record of a stopped VM, `standby` names a second one.
+ */
 static void record_down(const struct kmr_pair *pair, struct kmr_record *next)
 {
     const struct kmr_record *record = &pair->consensus.record;
     uint64_t owner = kmr_replica_id(record->owner.id);
 
+    /* The guest never ran, so what was current before the boot still is. */
     if (pair->disks.boot.unstarted == owner) {
         next->standby = pair->disks.boot.other;
         return;
@@ -255,7 +296,10 @@ static void record_down(const struct kmr_pair *pair, struct kmr_record *next)
         return; /* Our metadata may be unable to reach a higher `min_epoch`. */
     }
     next->data.min_epoch = ++next->data.epoch;
-    /* Otherwise the guest's last flush may have been in no checkpoint. */
+    /*
+     * The standby's replica stays current only if QEMU reported both equal at
+     * power-off. Otherwise the guest's last flush may be in no checkpoint.
+     */
     if (record->mode == KMR_MODE_PAIRED && pair->disks.in_sync == owner) {
         next->standby = record->standby;
         next->data.in_sync = true;

@@ -61,6 +61,7 @@ static void remember_epoch(struct kmr_pair *pair,
     uint64_t instance = kmr_replica_id(
         kmr_phase_has_qemu(pair->phase) ? pair->instance : pair->down_id);
 
+    /* The record must name our QEMU. For one QEMU, the epoch only grows. */
     if (record->replicated && kmr_replica_boot_is_in_record(record, instance) &&
         (disks->seen_instance != instance ||
          disks->seen_epoch < record->data.min_epoch)) {
@@ -130,7 +131,15 @@ static void open_to_boot(struct kmr_step *step)
     request_store(step, KMR_STORE_ACCEPT, &meta);
 }
 
-/* Returns true if the source's write-intent bitmap covers all differences. */
+/*
+ * Returns true if the source's write-intent bitmap covers all differences. That
+ * requires that:
+ * - nothing outside Kemari has changed our images;
+ * - they are not empty after a crash, when a change can go unnoticed;
+ * - our replica is an earlier state of the source;
+ * - the source's metadata is known, and shows no restore of ours; and
+ * - no other QEMU has left an unfinished resync here (`meta.source`).
+ */
 static bool bitmap_is_valid(const struct kmr_metadata *source,
                             const struct kmr_replica *ours)
 {
@@ -167,11 +176,13 @@ static void open_as_target(struct kmr_step *step)
     }
     meta.instance = kmr_replica_id(pair->instance);
     meta.source = source.instance;
+    /* Under a new `copy` ID, the source does not use its bitmap for us. */
     meta.copy =
         bitmap_is_valid(&source, ours) ? ours->meta.copy : meta.instance;
     meta.serial = ours->meta.serial + 1;
     meta.peer_copy = source.copy;
     meta.peer_serial = source.serial;
+    /* The data counts as outdated until the record names this standby. */
     meta.open = meta.outdated = true;
     meta.crashed = meta.in_sync = false;
     request_store(step, KMR_STORE_ACCEPT, &meta);
@@ -275,6 +286,7 @@ static void on_stored(struct kmr_step *step)
         disks->replica.empty = false;
         disks->inspect = true;
     }
+    /* Keep the description of any damage while the images are in use. */
     if (disks->damage == KMR_DAMAGE_NONE ||
         (!disks->replica.meta.open && !kmr_pair_owns(pair))) {
         kmr_text_set(disks->problem, sizeof(disks->problem), event->reason);
@@ -286,6 +298,7 @@ static void on_stored(struct kmr_step *step)
         }
     } else if (op == KMR_STORE_ACCEPT && !meta->open &&
                kmr_claim_may_force(step)) {
+        /* Only force-boot accepts the images without opening the replica. */
         kmr_claim_force(step,
                         &(struct kmr_data_version){
                             .vm = meta->vm, .timeline = meta->history[0].id });
@@ -347,6 +360,10 @@ static void reconcile_damage(struct kmr_step *step)
     bool in_use = kmr_pair_replica_is_open(pair) ||
                   (kmr_phase_has_qemu(pair->phase) && !is_starting(pair));
 
+    /*
+     * Forget the damage of a closed replica if an image was only replaced or
+     * removed (DETACHED), or once a foreign write is stored as `tainted`.
+     */
     if (!meta->open && !in_use &&
         (disks->damage == KMR_DAMAGE_DETACHED ||
          (meta->tainted && meta->discarded == 0))) {
@@ -361,6 +378,13 @@ static void reconcile_damage(struct kmr_step *step)
     if (disks->damage == KMR_DAMAGE_NONE || !in_use) {
         return;
     }
+    /*
+     * The reaction depends on the role of the local QEMU:
+     * - one that is starting fails;
+     * - an owner with a standby in sync hands the guest over;
+     * - an owner stops copying overwritten images to a new standby;
+     * - a standby exits, if its owner is alive and no takeover is proposed.
+     */
     if (is_starting(pair)) {
         fail_start(step, disks->problem);
     } else if (pair->phase == KMR_PHASE_PROTECTED) {
@@ -387,6 +411,7 @@ static const struct kmr_metadata *find_partner(const struct kmr_pair *pair)
     const struct kmr_peer *peer =
         other ? kmr_pair_peer(pair, other->node) : NULL;
 
+    /* Both replicas must have been opened last by the QEMUs in the record. */
     return peer && peer->replica.meta.instance == kmr_replica_id(other->id) &&
                    kmr_replica_boot_is_in_record(
                        &pair->consensus.record,
@@ -407,12 +432,21 @@ static bool update_metadata(const struct kmr_pair *pair,
     const struct kmr_metadata *partner = find_partner(pair);
     bool changed = false;
 
+    /* Track the partner's counter, which exposes a restore of its host. */
     if (partner && (meta->peer_copy != partner->copy ||
                     meta->peer_serial < partner->serial)) {
         meta->peer_copy = partner->copy;
         meta->peer_serial = partner->serial;
         changed = true;
     }
+    /*
+     * If the record calls our replica current, catch up and end any resync.
+     * Otherwise mark a closed replica as outdated, if:
+     * - it is not marked yet, or its epoch is in doubt after a crash;
+     * - it is on the record's timeline, but behind, and not called current;
+     * - the latest epoch is not that of a boot, which may still fail; and
+     * - we have quorum and all nodes' status, so the record is up to date.
+     */
     if (kmr_replica_boot_epoch_lags(pair)) {
         meta->history[0].epoch = data->min_epoch;
         meta->outdated = false;
@@ -430,6 +464,7 @@ static bool update_metadata(const struct kmr_pair *pair,
         meta->crashed = false;
         changed = true;
     }
+    /* A foreign write also voids an earlier consent to overwrite the data. */
     if (pair->disks.damage == KMR_DAMAGE_WRITTEN &&
         (!meta->tainted || meta->discarded != 0)) {
         meta->tainted = true;
@@ -439,7 +474,14 @@ static bool update_metadata(const struct kmr_pair *pair,
     return changed;
 }
 
-/* Issues the next store request, if any. `due` means that the timer expired. */
+/*
+ * Issues the next store request, if any. `due` means that the timer expired.
+ * The first of these that is needed is done:
+ * - close a replica whose QEMU has exited;
+ * - inspect a closed replica;
+ * - write changed metadata, or refresh that of an open replica;
+ * - open the replica for a QEMU that waits to start.
+ */
 static void reconcile_store(struct kmr_step *step, bool due)
 {
     struct kmr_pair *pair = step->pair;
@@ -450,6 +492,7 @@ static void reconcile_store(struct kmr_step *step, bool due)
     if (meta.open && !kmr_pair_replica_is_open(pair)) {
         meta.open = false;
         meta.serial++;
+        /* Replicas that were equal still are if the guest never ran. */
         meta.in_sync |= disks->boot.unstarted == meta.instance &&
                         disks->boot.equal_copy != 0;
         request_store(step, KMR_STORE_CLOSE, &meta);
@@ -498,6 +541,7 @@ void kmr_replica_lifecycle_reconcile(struct kmr_step *step)
         disks->due_ms = 0;
         return;
     }
+    /* Include undecided records that this node has voted for or proposed. */
     remember_epoch(pair, &pair->consensus.record);
     if (pair->consensus.accepted.round != 0) {
         remember_epoch(pair, &pair->consensus.value);
@@ -506,6 +550,7 @@ void kmr_replica_lifecycle_reconcile(struct kmr_step *step)
         remember_epoch(pair, &pair->consensus.desired);
     }
     reconcile_damage(step);
+    /* One request runs at a time. After a failure, wait for the timer. */
     if (disks->request.op == KMR_STORE_NONE && (due || !disks->failed)) {
         reconcile_store(step, due);
     }

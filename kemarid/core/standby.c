@@ -46,6 +46,7 @@ void kmr_standby_on_invite(struct kmr_step *step)
                "it has an ownership change in progress");
         return;
     }
+    /* Only the recorded, live owner may invite, while it has no standby. */
     if (!kmr_inst_is(&pair->consensus.record.owner, event->invite.owner) ||
         pair->consensus.record.mode != KMR_MODE_DEGRADED ||
         pair->consensus.record.owner.dead) {
@@ -59,6 +60,7 @@ void kmr_standby_on_invite(struct kmr_step *step)
                "the guest was booted without disks=replicated: restart it");
         return;
     }
+    /* Accept. Only a non-promotable VM invites a standby for a migration. */
     pair->nonpromotable = event->invite.migration;
     pair->disks.inspect = true;
     pair->promote = pair->promote && !pair->nonpromotable;
@@ -103,6 +105,7 @@ void kmr_standby_on_done(struct kmr_step *step)
         }
         kmr_step_transition(step, KMR_PHASE_STANDBY_READY,
                             "listening for the primary");
+        /* Until the resync is complete, a replica mixes old and new blocks. */
         pair->disks.inconsistent = pair->consensus.record.replicated;
         kmr_step_set_timeout(step, pair->timeouts.standby_ready_ms);
         effect = kmr_step_effect(step, KMR_EFFECT_READY);
@@ -206,6 +209,7 @@ static const char *takeover_reason(struct kmr_step *step)
     if (pair->synced && peer && !peer->up) {
         return "the owner's node left the cluster";
     }
+    /* The owner has had its head start to continue without this standby. */
     if (step->event->now_ms >= due_ms) {
         return "the owner sends no checkpoints";
     }
@@ -238,6 +242,7 @@ static void reconcile_unpaired(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
+    /* After the stream breaks, wait briefly: the vote may be under way. */
     if (pair->consensus.record.owner.dead || kmr_step_expired(step)) {
         kmr_standby_abort(step, "this standby was never recorded as in sync");
     } else if (pair->phase == KMR_PHASE_PRIMARY_LOST &&
@@ -246,6 +251,15 @@ static void reconcile_unpaired(struct kmr_step *step)
     }
 }
 
+/*
+ * Compares the ownership record with our QEMU (`instance`) and the primary that
+ * it follows (`peer`):
+ * - If ours is now the owner, its takeover was decided.
+ * - If the VM was stopped or has another owner, ours is of no use.
+ * - With a checkpoint, ours may take over once it is the recorded standby.
+ * - Without one, it waits until the owner dies, another standby is recorded, or
+ *   the phase times out.
+ */
 void kmr_standby_reconcile(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;

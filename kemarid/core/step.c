@@ -107,6 +107,10 @@ bool kmr_step_expired(const struct kmr_step *step)
 uint64_t kmr_step_next_generation(const struct kmr_step *step)
 {
     uint64_t last = step->pair->engine_generation;
+    /*
+     * The clock keeps the number growing across restarts of kemarid. The factor
+     * leaves room for several commands in one millisecond.
+     */
     uint64_t now = step->event->now_ms * 1000;
 
     return now > last ? now : last + 1;
@@ -119,6 +123,7 @@ void kmr_step_command(struct kmr_step *step, enum kmr_command command,
     struct kmr_effect *effect = kmr_step_effect(step, KMR_EFFECT_COMMAND);
 
     pair->command = command;
+    /* The result carries this tag, so that of an older command is ignored. */
     pair->tag++;
     if (generation > pair->engine_generation) {
         pair->engine_generation = generation;
@@ -142,6 +147,7 @@ void kmr_step_kill(struct kmr_step *step, const char *reason)
     kmr_step_set_timeout(step, KMR_KILL_MS);
     pair->command = KMR_COMMAND_NONE;
     pair->shutting_down = false;
+    /* Drop our pending proposal, unless it records that the VM has stopped. */
     if (pair->claim != KMR_CLAIM_DOWN) {
         pair->claim = KMR_CLAIM_NONE;
     }

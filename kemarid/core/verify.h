@@ -12,7 +12,9 @@
 
 #include "core/record.h"
 
+/* All kemarids must support this version of the messages (wire.h). */
 #define KMR_VERIFY_WIRE_VERSION 12
+/* This is the highest rate limit that a request may set, in MiB/s. */
 #define KMR_VERIFY_MAX_MIB_S 100000u
 #define KMR_VERIFY_TEXT_MAX 96 /* Bytes, with the NUL. */
 
@@ -31,9 +33,13 @@
 enum kmr_verify_action { KMR_VERIFY_ACTIONS(X) KMR_VERIFY_ACTION_COUNT };
 enum kmr_verify_state { KMR_VERIFY_STATES(X) KMR_VERIFY_STATE_COUNT };
 #undef X
+
+/* Returns the QMP name of `action` as a static string, or "?" if invalid. */
 const char *kmr_verify_action_text(enum kmr_verify_action action);
+/* Returns the QMP name of `state` as a static string, or "?" if invalid. */
 const char *kmr_verify_state_text(enum kmr_verify_state state);
 
+/* A request to the primary's node to start or cancel a run. */
 struct kmr_verify_request {
     uint8_t action; /* enum kmr_verify_action */
     uint32_t mib_s; /* the rate limit, or 0 for the primary's setting */
@@ -42,13 +48,16 @@ struct kmr_verify_request {
 /* The last run in this node's QEMU. */
 struct kmr_verify_run {
     uint8_t state; /* enum kmr_verify_state */
+    /* The run overwrites known mismatches with the primary's data. */
     bool repair;
+    /* A block is skipped if the guest keeps writing it, or a write failed. */
     uint64_t total, done, skipped; /* Bytes. */
     /* This counts the requests whose outcome the other members reflect. */
     uint32_t requests;
     char error[KMR_VERIFY_TEXT_MAX]; /* Why the last request failed, or "". */
 };
 
+/* The results that a node reports in its status of the VM. */
 struct kmr_verify_status {
     struct kmr_verify_run run;
     uint64_t verified_s; /* The end of the last comparison; since 1970, or 0. */

@@ -93,6 +93,10 @@ enum kmr_vm_state kmr_vm_state_of_pair(const struct kmr_pair *pair)
     if (kmr_phase_is_owner(pair->phase)) {
         return kmr_vm_state_of_owner(pair->phase, standbys);
     }
+    /*
+     * FAILED means here only that this node has no standby either. Then the
+     * ownership record is all that is known.
+     */
     if (state != KMR_VM_STATE_FAILED) {
         return state;
     }
@@ -111,6 +115,7 @@ void kmr_vm_state_explain_no_standby(const char *vm, enum kmr_phase phase,
                                      size_t size)
 {
     kmr_text_set(ret_text, size, vm);
+    /* Such a reason begins with "waits to", and so continues the sentence. */
     if (code == KMR_REASON_BLOCKED) {
         kmr_text_add(ret_text, size, " ");
     } else if (node[0] == '\0') {

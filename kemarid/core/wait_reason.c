@@ -49,6 +49,7 @@ static void explain_alive(const struct kmr_pair *pair, enum kmr_blocker blocker,
         return;
     }
     append(text, node, standby ? " had the standby" : " ran the VM");
+    /* The node is in corosync (`up`), but its kemarid is not `present`. */
     if (peer && peer->up) {
         append(text, " and has no kemarid; on ", node);
         append(text, ": systemctl start kemarid", "");
@@ -76,6 +77,7 @@ static void explain_no_majority(const struct kmr_pair *pair, char *text)
             missing = node;
         }
     }
+    /* Name a node only if its vote alone would complete the majority. */
     if (!missing || online + 1 <= voters / 2) {
         append(text, "most nodes are offline; run: pcs cluster start --all",
                "");
@@ -83,6 +85,14 @@ static void explain_no_majority(const struct kmr_pair *pair, char *text)
     }
     peer = kmr_pair_peer(pair, missing);
     append(text, "no majority without ", missing);
+    /*
+     * The advice depends on the missing node:
+     * - It is in corosync (`up`), so only its kemarid is missing.
+     * - It is one of two voters and fenced, but may have decided something
+     *   alone before this kemarid started. Only force-boot overrides that.
+     * - It is one of two voters, so its fencing lets us decide alone.
+     * - With more voters, fencing does not help, and it has to return.
+     */
     if (peer && peer->up) {
         append(text, "'s kemarid; on that node, run: systemctl start kemarid",
                "");
@@ -215,6 +225,10 @@ void kmr_wait_reason_no_standby(struct kmr_pair *pair)
     const struct kmr_peer *offline = NULL, *present = NULL;
     char *text = pair->reason;
 
+    /*
+     * Stop if some node could have a standby. Otherwise find one whose kemarid
+     * is online without the resource (`present`), and one that is offline.
+     */
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
         const struct kmr_peer *peer = &pair->peers[i];
 

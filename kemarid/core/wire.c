@@ -119,6 +119,7 @@ static void walk_record(struct walk *walk, struct kmr_record *record)
 static void walk_ballot(struct walk *walk, struct kmr_ballot *ballot)
 {
     walk_u32(walk, &ballot->round);
+    /* Round 0 means "no ballot", and only then may the ID be empty. */
     walk_uuid(walk, ballot->id, ballot->round == 0);
 }
 
@@ -137,6 +138,10 @@ static void walk_paxos(struct walk *walk, struct kmr_paxos *paxos)
     walk_ballot(walk, &paxos->other);
     walk_uuid(walk, paxos->id, true);
     walk_u64(walk, &paxos->writes);
+    /*
+     * PREPARE carries the last decided record. ACCEPT and DECIDED carry the new
+     * one, and so does PROMISE if its sender has accepted one (`other`).
+     */
     if (paxos->kind == KMR_PAXOS_PREPARE) {
         walk_record(walk, &paxos->base);
         for (unsigned i = 0; i < kmr_record_voters(&paxos->base); i++) {
@@ -403,6 +408,7 @@ static void walk_body(struct walk *walk, struct kmr_msg *msg)
         walk_blob(walk, &msg->blob, &msg->blob_len, KMR_WIRE_DOCTOR_MAX);
         return;
     }
+    /* The other types begin with a VM's name. Only EVENT's may be empty. */
     walk_name(walk, msg->vm, sizeof(msg->vm), msg->type == KMR_MSG_EVENT);
     switch (msg->type) {
     case KMR_MSG_STATUS:
@@ -503,6 +509,7 @@ size_t kmr_wire_encode(const struct kmr_msg *msg, uint8_t *buf, size_t size)
                                                       : KMR_WIRE_VERSION };
     /* The cast is safe because encoding does not change the message. */
     struct kmr_msg *source = (struct kmr_msg *)(uintptr_t)msg;
+    /* This cursor fills in the length, after the magic, version and type. */
     struct walk length = { .out = buf, .at = 8, .size = KMR_WIRE_HEADER };
 
     walk_header(&walk, source);
@@ -536,8 +543,10 @@ bool kmr_wire_decode(const uint8_t *buf, size_t len, struct kmr_msg *msg)
         return false;
     }
     walk_body(&walk, msg);
+    /* A vote may arrive by corosync and by UDP. The hash finds duplicates. */
     if (msg->type == KMR_MSG_PAXOS) {
         msg->paxos.checksum = kmr_fnv1a(KMR_FNV1A_INIT, buf, len);
     }
+    /* Only a newer version may have bytes after the fields that we know. */
     return !walk.bad && (walk.at == len || walk.version > KMR_WIRE_VERSION);
 }
