@@ -2,7 +2,7 @@
 /*
  * The state machine of one QEMU process, from its start to its death.
  *
- * daemon/qemu_process.c feeds it, and makes the libvirt calls that it asks for. Starts
+ * daemon/qemu_process.c feeds it, and makes its libvirt calls. Starts
  * and kills are requested by the "pair", the VM's main state machine (pair.h).
  */
 #include "core/process.h"
