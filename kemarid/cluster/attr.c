@@ -39,8 +39,8 @@ struct entry {
 
 struct kmr_attr {
     const char *updater;
-    GQueue entries; /* oldest first */
-    unsigned running;
+    GQueue entries;      /* oldest first */
+    unsigned running;    /* the number of children */
     unsigned timeout_ms; /* of the next child */
 };
 
@@ -76,6 +76,7 @@ static void back_off(struct entry *entry, const char *why)
 static void adapt_timeout(struct kmr_attr *attr,
                           const struct kmr_child_result *res)
 {
+    /* Allow four times the last duration, but shrink by at most half. */
     attr->timeout_ms =
         CLAMP(MAX(4 * (uint64_t)res->took_ms, attr->timeout_ms / 2),
               KMR_ATTR_TIMEOUT_MS, KMR_ATTR_TIMEOUT_MAX_MS);
@@ -253,6 +254,7 @@ static int set(struct kmr_attr *attr, const char *name, const char *value,
     if (wait_ms != 0 && entry->phase == WAITING && entry->retry_ms == 0) {
         return 0; /* The delay counts from the first change. */
     }
+    /* A write that is already queued or running is not delayed again. */
     delayed =
         wait_ms != 0 && (entry->phase == CLEAN || entry->phase == WAITING);
     make_dirty(entry);
@@ -298,6 +300,7 @@ int kmr_attr_set_score(struct kmr_attr *attr, const char *resource,
     g_autofree char *value = score_value(score);
     struct entry *entry = find(attr, name);
 
+    /* Only lowering or deleting a score waits for KMR_ATTR_SETTLE_MS. */
     if (!entry || !entry->value || (value && score >= atoi(entry->value))) {
         return kmr_attr_set(attr, name, value);
     }

@@ -50,6 +50,7 @@ static void on_process_exit(const struct kmr_proc *proc, void *user)
                     watch);
 }
 
+/* Reports a restart, and does so once more after KMR_ATTRWATCH_REPEAT_MS. */
 static void notify_restart(void *data)
 {
     struct kmr_attrwatch *watch = data;
@@ -78,6 +79,10 @@ static void scan_processes(void *data)
                                  &watch->process);
         }
     }
+    /*
+     * Scans are frequent for a while after an exit. A process that is found
+     * counts as a restart only if an earlier one was seen.
+     */
     if (!watch->process) {
         watch->fast_polls -= watch->fast_polls != 0;
         kmr_timer_start(&watch->timer,

@@ -95,6 +95,7 @@ int kmr_cmap_node_name(char *ret_name, size_t size)
     if (cmap_initialize(&cmap) != CS_OK) {
         return -ENOTCONN;
     }
+    /* Without a "name", ring0_addr is the name, unless it is an IP address. */
     if (!get_local_option(cmap, "name", ret_name, size) &&
         get_local_option(cmap, "ring0_addr", ret_name, size) &&
         is_address(ret_name)) {

@@ -46,7 +46,7 @@ struct kmr_cpg {
     struct kmr_hmac_keys next; /* a new key that is not in use yet */
     struct members members;
     bool has_next[KMR_CPG_NODES_MAX]; /* which members announced `next` */
-    uint64_t old_key_until_ms;
+    uint64_t old_key_until_ms;        /* when the previous key expires */
     uint64_t key_read_s; /* time of the last read for an invalid HMAC */
     struct kmr_timer retry, flush;
     GQueue unsent; /* of struct message */
@@ -78,6 +78,9 @@ static void read_next_key(struct kmr_cpg *cpg)
     if (kmr_hmac_load_keys(&found, path) != 0 || !found.present) {
         return;
     }
+    /*
+     * The current key cancels a pending change, and an unknown one starts one.
+     */
     if (memcmp(found.key, cpg->keys.key, sizeof(found.key)) == 0) {
         cpg->next.present = false;
     } else if (memcmp(&found, &cpg->next, sizeof(found)) != 0) {
@@ -162,6 +165,10 @@ static void handle_message(void *owner, void *payload)
         cpg->ops.unauthenticated(message->nodeid, message->pid, cpg->user);
         return;
     }
+    /*
+     * Switch to the next key once all members have announced it. A real message
+     * with that key shows that its sender has already switched.
+     */
     if (cpg->next.present && has_valid_hmac(&cpg->next, message) &&
         (!announcement || count_next_key(cpg, message->nodeid))) {
         use_next_key(cpg);
@@ -269,6 +276,7 @@ static void try_connect(void *data)
     };
     int fd;
 
+    /* Each failure below leaves this retry scheduled. */
     kmr_timer_start(&cpg->retry, KMR_CPG_RETRY_MS, try_connect, cpg);
     if (cpg_model_initialize(&cpg->handle, CPG_MODEL_V1,
                              (cpg_model_data_t *)&model, cpg) != CS_OK) {
@@ -362,7 +370,11 @@ void kmr_cpg_check_key(struct kmr_cpg *cpg, uint64_t now_ms)
         return;
     }
     read_next_key(cpg);
-    /* An announcement that can't be sent is repeated by the next call. */
+    /*
+     * An announcement that can't be sent is repeated by the next call. A new
+     * key is announced before the switch, and afterwards for as long as the old
+     * key is accepted.
+     */
     if (cpg->next.present) {
         mcast(cpg, &cpg->next, (const uint8_t *)"", 0);
     } else if (cpg->keys.has_second && now_ms < cpg->old_key_until_ms) {

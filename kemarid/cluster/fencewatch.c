@@ -29,8 +29,8 @@ struct kmr_fencewatch {
     GStrv fabric;        /* fabric fencing devices, or NULL */
     GQueue seen;         /* keys of reported completions, the newest first */
     GHashTable *pending; /* targets whose fencing start was reported */
-    bool lost, reread;
-    bool start_unknown; /* New history entries may have begun long ago. */
+    bool lost, reread;   /* The connection broke; the history changed. */
+    bool start_unknown;  /* New history entries may have begun long ago. */
     struct kmr_fence_event notified; /* the last notified success */
 };
 
@@ -44,6 +44,7 @@ static __thread struct kmr_fencewatch *thread_watch;
 
 /* ---- Handlers that run in the event loop ---- */
 
+/* Reports a change of the connection's state. An empty `reason` means "up". */
 static void handle_connection(void *owner, void *reason)
 {
     struct kmr_fencewatch *watch = owner;
@@ -177,6 +178,7 @@ static int read_history(struct kmr_fencewatch *watch, stonith_t *st)
     }
     report_pending(watch, list);
     watch->start_unknown = false;
+    /* Find the entry that on_fence() has already reported. */
     for (stonith_history_t *h = list; h; h = h->next) {
         if (h->state == st_done && h->target && h->action &&
             strcmp(h->target, watch->notified.target) == 0 &&
@@ -187,6 +189,7 @@ static int read_history(struct kmr_fencewatch *watch, stonith_t *st)
             newest = h;
         }
     }
+    /* Report each other successful "reboot" or "off" that is new. */
     for (stonith_history_t *h = list; h && n < KMR_FENCEWATCH_HISTORY_MAX;
          h = h->next) {
         if (h->state != st_done || !h->target || !is_power_action(h->action) ||
@@ -315,6 +318,7 @@ static int open_and_serve(struct kmr_fencewatch *watch, stonith_t *st)
     return rc;
 }
 
+/* Keeps a connection to the fencer, and retries with exponential backoff. */
 static void *fencer_thread(void *data)
 {
     struct kmr_fencewatch *watch = thread_watch = data;
@@ -349,6 +353,7 @@ int kmr_fencewatch_start(const char *fabric,
 
     watch->ops = *ops;
     watch->user = user;
+    /* A list that has only separators counts as empty. */
     watch->fabric =
         fabric[strspn(fabric, " ,")] ? g_strsplit_set(fabric, " ,", 0) : NULL;
     watch->pending =

@@ -31,6 +31,7 @@ struct path {
 static void send_echo(const struct path *path, enum size size, size_t bytes)
 {
     g_autofree struct icmphdr *echo = g_malloc0(bytes);
+    /* The Internet checksum (RFC 1071) adds up the header's 16-bit words. */
     uint32_t sum = (ICMP_ECHO << 8) + path->id + (uint32_t)size;
 
     echo->type = path->v6 ? ICMP6_ECHO_REQUEST : ICMP_ECHO;
@@ -113,6 +114,10 @@ static enum kmr_mtu_result test_path(struct path *path,
         }
         try_once(path, mtu);
     }
+    /*
+     * Lost full-sized packets indicate an MTU problem only if most of the small
+     * ones got a reply. Otherwise the host may be down, or ICMP filtered.
+     */
     if (!path->echoes[FULL] && path->echoes[SMALL] <= TRIES / 2) {
         return KMR_MTU_UNTESTED;
     }

@@ -119,6 +119,7 @@ static void try_connect(void *user)
     uint32_t type;
     int fd;
 
+    /* Each failure below leaves this retry scheduled. */
     kmr_timer_start(&quorum.retry, KMR_QUORUM_RETRY_MS, try_connect, user);
     if (quorum_model_initialize(&quorum.handle, QUORUM_MODEL_V1,
                                 (quorum_model_data_t *)&model, &type,

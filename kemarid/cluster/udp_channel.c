@@ -57,7 +57,7 @@ struct member {
 
 struct group {
     struct kmr_hmac_keys keys;
-    uint32_t self;
+    uint32_t self; /* this node's ID */
     unsigned count;
     struct member list[MEMBERS];
 };
@@ -76,7 +76,7 @@ struct kmr_udp_channel {
     pthread_t thread;
     GMutex lock; /* protects the members below */
     struct group group;
-    unsigned changes, joins;
+    unsigned changes, joins; /* count updates of `group`, and new members */
 };
 
 struct event {
@@ -156,6 +156,10 @@ static bool has_address(const struct member *member,
     return false;
 }
 
+/*
+ * Signs `data`, and sends it to each member on every link that both nodes have.
+ * Nothing is sent without a cluster key, or while this node is not a member.
+ */
 static void send_to_all(struct kmr_udp_channel *channel,
                         const struct group *group, bool include_self,
                         const uint8_t *data, size_t len)
@@ -261,6 +265,10 @@ static void handle_datagram(struct kmr_udp_channel *channel,
         !kmr_hmac_verify(&group->keys, nodeid, 0, data, len, data + len)) {
         return;
     }
+    /*
+     * This thread handles queries, relays and other nodes' heartbeats itself.
+     * Any other payload is a message for the event loop.
+     */
     if (len == INDIRECT_BYTES && (memcmp(data, QUERY, strlen(QUERY)) == 0 ||
                                   memcmp(data, RELAY, strlen(RELAY)) == 0)) {
         handle_indirect(channel, group, data);
@@ -306,6 +314,7 @@ static void tick_detectors(struct kmr_udp_channel *channel, struct group *group)
         struct kmr_detector *detector = &member->detector;
         enum kmr_reachability before = detector->state;
 
+        /* If a node's heartbeat is overdue, ask whether the others have it. */
         if (kmr_heartbeat_tick(detector, channel->interval_ms,
                                channel->timeout_ms)) {
             send_heartbeat(channel, group, QUERY,
@@ -517,6 +526,7 @@ void kmr_udp_channel_set_members(struct kmr_udp_channel *channel,
             member->nodeid = nodeids[i];
             member->join = ++channel->joins;
         }
+        /* If the lookup has failed, the member keeps its previous addresses. */
         for (unsigned j = 0; links > 0 && j < LINKS; j++) {
             member->has_link[j] =
                 j < links &&

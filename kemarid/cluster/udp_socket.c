@@ -44,6 +44,7 @@ struct in6_addr kmr_udp_socket_host(const struct sockaddr_storage *address)
 {
     const struct sockaddr_in6 *v6 = (const void *)address;
     const struct sockaddr_in *v4 = (const void *)address;
+    /* This is the prefix of an IPv4-mapped address, ::ffff:0:0/96. */
     struct in6_addr host = { .s6_addr = { [10] = 0xff, 0xff } };
 
     if (address->ss_family == AF_INET6) {
@@ -53,6 +54,7 @@ struct in6_addr kmr_udp_socket_host(const struct sockaddr_storage *address)
     return host;
 }
 
+/* A PKTINFO control message selects the source address; see ip(7). */
 void kmr_udp_socket_send(int fd, const struct sockaddr_storage *from,
                          struct sockaddr_storage to, struct iovec data)
 {

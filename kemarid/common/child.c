@@ -152,6 +152,10 @@ static void on_child_exit(void *data)
     child_free(child);
 }
 
+/*
+ * Runs the program in its own process group, with default signal handling and
+ * no descriptors but `fds` (stdin, stdout, stderr). Returns 0 or -errno.
+ */
 static int spawn(const struct kmr_child_spec *spec, const int fds[3],
                  pid_t *ret_pid)
 {

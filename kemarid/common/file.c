@@ -15,6 +15,7 @@ static ssize_t read_file(char *text, size_t size, const char *format,
     g_autofree char *path = g_strdup_vprintf(format, args);
     /* O_NONBLOCK keeps open() from hanging on a FIFO without a writer. */
     int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    /* The reads should block, so the flag is cleared. `got` < 0 is an error. */
     ssize_t len = 0, got = fd < 0 || fcntl(fd, F_SETFL, 0) < 0 ? -1 : 1;
 
     while (got > 0 && (size_t)len < size - 1) {
@@ -101,5 +102,6 @@ int kmr_file_lock(const char *directory, const char *name)
                  ? open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0644)
                  : -1;
 
+    /* The descriptor stays open, because closing it would release the lock. */
     return fd >= 0 && fcntl(fd, F_SETLK, &lock) == 0 ? 0 : -errno;
 }

@@ -101,6 +101,7 @@ void kmr_rate_text(const struct kmr_rate *rate, char *ret_text, size_t size)
 {
     uint64_t seconds = rate->period_us / SECOND_US;
 
+    /* Use the largest unit that divides the period. */
     for (size_t i = 0; i < sizeof(units) / sizeof(units[0]); i++) {
         /* One day is written as 24h, as in mcelog's configuration. */
         if (seconds % units[i].seconds == 0 &&

@@ -73,6 +73,9 @@ static bool in_group(int pid, uid_t uid)
     while (getline(&line, &size, file) > 0) {
         sscanf(line, "Uid: %*u %u", &effective);
         if (strncmp(line, "Groups:\t", 8) == 0) {
+            /*
+             * Turn the tab and the newline into spaces, so " GID " can match.
+             */
             line[7] = line[strlen(line) - 1] = ' ';
             found = strstr(line, gid_text) != NULL;
         }
@@ -82,6 +85,7 @@ static bool in_group(int pid, uid_t uid)
     return found && effective == uid;
 }
 
+/* Admits root and the members of KMR_IPC_GROUP. */
 static int32_t on_accept(qb_ipcs_connection_t *connection, uid_t uid, gid_t gid)
 {
     if (uid != 0 && gid != server->gid && !in_group(pid_of(connection), uid)) {
@@ -173,6 +177,7 @@ static void handle_request(void *owner, void *data)
 static int32_t on_message(qb_ipcs_connection_t *connection, void *data,
                           size_t size)
 {
+    /* An oversized request is queued as empty, and rejected as malformed. */
     struct work_item head = { connection, size <= KMR_IPC_MAX / 2 ? size : 0 };
     struct work_item *item = g_malloc(sizeof(head) + head.size);
 
@@ -225,6 +230,7 @@ void kmr_ipc_reply(struct kmr_ipc_client *client, int code, const char *out,
                    const char *err)
 {
     g_autofree struct kmr_ipc_response *response = NULL;
+    /* Both texts are truncated to fit one message. Each ends with a NUL. */
     size_t err_len = strnlen(err, 4096);
     size_t out_len =
         strnlen(out, KMR_IPC_MAX - sizeof(*response) - err_len - 64);
@@ -370,6 +376,7 @@ int kmr_ipc_open(int timeout_ms, struct kmr_ipc_session **ret_session)
                                            connect_within(timeout_ms) };
 
     if (!session.connection) {
+        /* EAGAIN means that kemarid has too many clients; see on_accept(). */
         return errno == EACCES || errno == ETIMEDOUT ? -errno
                : errno == EAGAIN                     ? -EBUSY
                                                      : -ENOTCONN;

@@ -23,8 +23,8 @@ struct kmr_ipc_async {
     bool up;
     unsigned backoff_ms;
     struct kmr_timer retry, poll;
-    unsigned pending;
-    unsigned poll_ms, waited_ms;
+    unsigned pending;            /* requests without a response */
+    unsigned poll_ms, waited_ms; /* the interval; time without a response */
     struct kmr_ipc_response *response;
 };
 
@@ -67,12 +67,17 @@ static bool receive_response(struct kmr_ipc_async *client)
     }
     client->pending--;
     client->waited_ms = 0;
+    /* The text is "OUTPUT\0ERROR". The callback gets only the error. */
     response->text[response->out_len + 1 + response->err_len] = '\0';
     client->ops->answer(response->code, response->text + response->out_len + 1,
                         client->user);
     return true;
 }
 
+/*
+ * Delivers the responses that have arrived. While more are outstanding, it
+ * polls again at doubling intervals, and reconnects after the timeout.
+ */
 static void on_poll(void *data)
 {
     struct kmr_ipc_async *client = data;
@@ -80,6 +85,7 @@ static void on_poll(void *data)
     client->waited_ms += client->poll_ms;
     while (client->up && client->pending > 0 && receive_response(client)) {
     }
+    /* A callback that sent a request has already restarted the timer. */
     if (!client->up || client->pending == 0 || client->poll.due_ms) {
         return;
     }

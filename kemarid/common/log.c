@@ -27,6 +27,7 @@ int kmr_log_start(int level, bool to_stderr, const char *file)
     qb_log_filter_ctl(QB_LOG_SYSLOG, QB_LOG_FILTER_CLEAR_ALL,
                       QB_LOG_FILTER_FILE, "*", LOG_TRACE);
     qb_log_format_set(QB_LOG_SYSLOG, "%b");
+    /* Info and debug messages never go to syslog. */
     enable(QB_LOG_SYSLOG, level < LOG_NOTICE ? level : LOG_NOTICE);
     /* Without a syslog socket, fall back to stderr. */
     if (to_stderr || access("/dev/log", F_OK) != 0) {

@@ -148,6 +148,7 @@ static void on_timer(void *data)
 
 void kmr_timer_stop(struct kmr_timer *timer)
 {
+    /* A timer is either waiting in libqb, or expired and in the event queue. */
     if (timer->handle) {
         qb_loop_timer_del(kmr_loop(), timer->handle);
     } else if (timer->due_ms) {
@@ -180,6 +181,7 @@ void kmr_timer_start_at(struct kmr_timer *timer, uint64_t due_ms,
     } else if (due_ms != timer->due_ms) {
         kmr_timer_start(timer, MAX(due_ms, now_ms + min_delay_ms) - now_ms, fn,
                         data);
+        /* Keep the requested time, so that a repeated call changes nothing. */
         timer->due_ms = due_ms;
     }
 }

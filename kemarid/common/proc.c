@@ -50,6 +50,7 @@ static int read_stat(pid_t pid, char *ret_state, uint64_t *ret_start)
         return n == -ENOENT ? -ESRCH : (int)n;
     }
     p = strrchr(buf, ')'); /* The command name may contain any character. */
+    /* The state is field 3 and the start time is field 22; see proc(5). */
     if (!p || sscanf(p + 1,
                      " %c %*d %*d %*d %*d %*d %*u %*u %*u %*u %*u %*u %*u"
                      " %*d %*d %*d %*d %*d %*d %llu",

@@ -37,6 +37,7 @@ static int open_component(int dir, const char *name, unsigned *links)
     if (fd < 0) {
         return fd;
     }
+    /* A link is followed only if root or the current user owns it. */
     if (fstat(fd, &status) < 0) {
         result = -errno;
     } else if (!S_ISLNK(status.st_mode)) {
@@ -79,6 +80,7 @@ int kmr_safepath_open(const char *path, int flags)
     if (found < 0 || flags == O_PATH) {
         return found;
     }
+    /* Reopen the same file with `flags`, without resolving `path` again. */
     snprintf(fd_path, sizeof(fd_path), "/proc/self/fd/%d", found);
     fd = open_at(AT_FDCWD, fd_path, flags);
     close(found);

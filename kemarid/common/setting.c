@@ -32,6 +32,10 @@ static const char *const recovery_names[] = {
         NULL,
 };
 
+/*
+ * A table entry has a section, a key, and one of these macros. The macro gives
+ * the value's type, its member in struct kmr_config, and the valid values.
+ */
 #define FIELD(kind, member) \
     .type = KMR_SETTING_##kind, .offset = offsetof(struct kmr_config, member)
 #define STRING(kind, member) \
@@ -249,6 +253,7 @@ static int parse_ports(const struct kmr_setting *setting, const char *value,
     return 0;
 }
 
+/* Bit n of `allowed` permits names[n]. An empty name is a gap in the enum. */
 static bool is_allowed(const struct kmr_setting *setting, int index)
 {
     return setting->names[index][0] && (setting->allowed >> index & 1);

@@ -78,6 +78,10 @@ void kmr_broadcast_fence(struct kmr_daemon *daemon, enum kmr_fence_step step,
     kmr_broadcast_message(daemon, &msg);
 }
 
+/*
+ * Adds an entry to every node's event log. Corosync delivers the message to
+ * this node, too. Outside the group, only the local log gets the entry.
+ */
 static void broadcast_event(struct kmr_daemon *daemon, const char *vm,
                             const char *from, const char *to,
                             enum kmr_reason_code code, const char *reason)

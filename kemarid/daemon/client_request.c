@@ -120,6 +120,11 @@ static void move_vm(struct kmr_daemon *daemon, struct kmr_ipc_client *client,
 
     kmr_status_get_view(vm, &view);
     kmr_status_evaluate_network(&view, &network);
+    /*
+     * A move needs quorum and a standby in the ownership record (PAIRED). A
+     * handover is also refused if the guest would lose its network. The request
+     * is broadcast, since the QEMUs may be on other nodes.
+     */
     if (!daemon->group.joined) {
         reply(client, 1, KMR_TEXT_NO_CLUSTER);
     } else if (!daemon->group.quorate) {
@@ -181,6 +186,7 @@ void kmr_client_request_handle(struct kmr_ipc_client *client, int argc,
         kmr_hardware_report_request(daemon, client, argc - 1, argv + 1);
         return;
     }
+    /* The remaining commands take a VM's name, which some of them require. */
     vm = name ? kmr_vm_lookup(daemon, name, false) : NULL;
     if (name && !vm) {
         char text[KMR_REASON_MAX];

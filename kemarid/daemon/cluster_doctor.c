@@ -81,6 +81,7 @@ static void check_local_node(struct kmr_daemon *daemon)
 
 /* ---- collecting the results ---- */
 
+/* Replies to the client, once all nodes have answered or at the timeout. */
 static void finish(void *data)
 {
     struct kmr_daemon *daemon = data;
@@ -134,6 +135,7 @@ void kmr_cluster_doctor_request(struct kmr_daemon *daemon,
     }
     doctor->client = client;
     doctor->results = json_object();
+    /* A node that does not answer keeps null as its result. */
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
         const struct kmr_member *node = &daemon->group.members[i];
 

@@ -61,6 +61,12 @@ bool kmr_action_intent_others_stay(const struct kmr_daemon *daemon, int argc,
     const char *self = daemon->config.node_name;
     const char *stopping = kmr_ipc_value(argc, argv, "stop-nodes");
 
+    /*
+     * Another node may take the guest if:
+     * - Pacemaker has sent no node lists, so nothing is known;
+     * - this node is being drained, and another node is available; or
+     * - another node has or gets an instance that is not being stopped.
+     */
     return stopping[0] == '\0' ||
            kmr_ipc_value(argc, argv, "waits")[0] != '\0' ||
            has_other_node(kmr_ipc_value(argc, argv, "start-nodes"), self,
@@ -85,6 +91,7 @@ static bool is_leaving(const struct kmr_daemon *daemon, int argc,
         stopping[0] != '\0' ||
         kmr_ipc_value(argc, argv, "promoted-nodes")[0] != '\0';
 
+    /* Without node lists, this node is assumed to leave. */
     return (!has_node_lists ||
             list_contains(stopping, daemon->config.node_name) ||
             kmr_ipc_value(argc, argv, "moves")[0] != '\0') &&
@@ -102,6 +109,7 @@ static bool is_reconfigured(const struct kmr_vm *vm, int argc,
 {
     const char *disks = kmr_ipc_value(argc, argv, "disks");
 
+    /* The instance starts here again, with another XML path or disk mode. */
     return list_contains(kmr_ipc_value(argc, argv, "start-nodes"),
                          vm->daemon->config.node_name) &&
            (strcmp(kmr_ipc_value(argc, argv, "config"), vm->xml_path) != 0 ||
@@ -113,6 +121,11 @@ static bool is_reconfigured(const struct kmr_vm *vm, int argc,
 bool kmr_action_intent_is_handover(const struct kmr_vm *vm, int argc,
                                    const char *const *argv)
 {
+    /*
+     * The guest moves if Pacemaker promotes another node. It also moves if this
+     * node is leaving, unless the resource is being disabled or restarted with
+     * new parameters.
+     */
     return has_other_node(kmr_ipc_value(argc, argv, "promote-nodes"),
                           vm->daemon->config.node_name, "") ||
            (kmr_ipc_value(argc, argv, "ends")[0] == '\0' &&

@@ -42,6 +42,7 @@ unsigned kmr_disk_report_progress(const struct kmr_disk_list *disks,
                  : memory_percent;
 }
 
+/* Formats a size in MiB, or in GiB from 10 GiB on. Free it with g_free(). */
 static char *size_text(uint64_t bytes)
 {
     return bytes < 10ull << 30
@@ -89,9 +90,11 @@ json_t *kmr_disk_report_json(const struct kmr_vm *vm,
     const struct kmr_record *record = &status->record;
     json_t *current, *list, *all;
 
+    /* Before the first boot, only the resource's parameters have the mode. */
     if (!record->replicated && !vm->pair.disks.replicated) {
         return json_null();
     }
+    /* The nodes of the owner and of its standby have the current replicas. */
     current = record->replicated
                   ? json_pack("[o]", kmr_json_text(record->owner.node))
                   : json_array();
@@ -142,6 +145,14 @@ void kmr_disk_report_attribute(const struct kmr_vm *vm,
     g_autoptr(GString) text = NULL;
     uint64_t left_ms = 0;
 
+    /*
+     * The first case that applies describes the local replica:
+     * 1. A process other than the VM's QEMU has written to it.
+     * 2. It is current, and no image is emptied, changed or missing. It is
+     *    "in-sync" if a second replica is current, and otherwise "newest".
+     * 3. It is "stale", because no standby on this node is updating it.
+     * 4. It is "resyncing". Each disk's progress follows, in steps of 10 %.
+     */
     if (pair->disks.replica.images == KMR_IMAGES_CHANGED ||
         pair->disks.replica.meta.tainted) {
         kmr_text_set(ret_text, size, kmr_images_text(KMR_IMAGES_CHANGED));

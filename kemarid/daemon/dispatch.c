@@ -61,6 +61,10 @@ struct kmr_dispatch {
     bool violation_logged; /* The broken invariant has been logged. */
 };
 
+/*
+ * The phases that follow the loss of a peer are warnings. PROTECTED to IDLE is
+ * an error: the primary's QEMU is gone without a handover.
+ */
 static int transition_log_level(const struct kmr_effect *effect)
 {
     switch (effect->to) {
@@ -231,11 +235,13 @@ static void step(struct kmr_vm *vm, struct kmr_event *event)
 
     assert(!running && !kmr_loop_in_source_callback());
     running = true;
+    /* 1. If QEMU is dead (REAPED), forget what was known about it. */
     if (event->type == KMR_EVENT_REAPED) {
         kmr_engine_driver_reset(vm);
         kmr_guest_watch_reset(vm);
         kmr_standby_invite_cancel(vm);
     }
+    /* 2. Run the state machine, which has no clock or UUID source itself. */
     event->now_ms = kmr_now_ms();
     kmr_new_uuid(event->fresh);
     kmr_recorder_begin(vm->daemon->recorder, &vm->pair, event);
@@ -245,6 +251,7 @@ static void step(struct kmr_vm *vm, struct kmr_event *event)
     if (!kmr_pair_is_dormant(&vm->pair)) {
         vm->active_ms = event->now_ms;
     }
+    /* 3. Execute the effects, save the state, and set the timers. */
     for (unsigned i = 0; i < effects.count; i++) {
         execute_effect(vm, &effects.list[i]);
     }
@@ -253,6 +260,12 @@ static void step(struct kmr_vm *vm, struct kmr_event *event)
                        TICK_MIN_MS, on_tick, vm);
     kmr_engine_driver_ensure_polling(vm);
     check_phase(vm);
+    /*
+     * 4. Tell the other nodes about a change of the phase, the role that
+     *    Pacemaker wants, the guest's run state, a same-named domain that
+     *    Kemari did not start, or the replica. Then update the node attributes,
+     *    and reconsider moves for hardware health.
+     */
     if (vm->pair.phase != phase || vm->pair.want != want ||
         vm->pair.fault.run != run || vm->pair.unmanaged != unmanaged) {
         kmr_status_schedule(vm->daemon);
@@ -265,6 +278,7 @@ static void step(struct kmr_vm *vm, struct kmr_event *event)
         vm->pair.consensus.record.generation != generation) {
         kmr_host_health_schedule(vm->daemon);
     }
+    /* 5. Complete whatever was waiting for the new state. */
     kmr_pending_request_check(vm);
     kmr_self_fence_check(vm->daemon);
     if (vm->daemon->shutting_down) {
@@ -277,6 +291,7 @@ void kmr_dispatch_shutdown(struct kmr_daemon *daemon)
 {
     struct kmr_event event = { .type = KMR_EVENT_LEAVE };
 
+    /* Exit at once on a second signal, or if no vote is possible. */
     if (daemon->shutting_down || !daemon->group.joined ||
         !daemon->group.quorate) {
         kmr_loop_stop();

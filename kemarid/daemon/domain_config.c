@@ -134,6 +134,7 @@ static int parse_standby(const struct kmr_vm *vm,
                                             ret_error, KMR_REASON_MAX);
 }
 
+/* `lifecycle.guest` is true for a primary, and false for a standby. */
 int kmr_domain_config_derive(struct kmr_vm *vm,
                              const struct kmr_child_result *config,
                              char **ret_text, char *ret_error)

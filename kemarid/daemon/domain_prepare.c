@@ -35,6 +35,7 @@ static void finish(struct kmr_vm *vm, const char *error)
     vm->prepare->cb(vm, xml, error);
 }
 
+/* Takes the final XML from the output of step 3, and runs step 4. */
 static void on_files_checked(const struct kmr_child_result *result, void *user)
 {
     struct kmr_vm *vm = user;
@@ -105,6 +106,12 @@ static void on_config_read(const struct kmr_child_result *config, void *user)
 void kmr_domain_prepare_start(struct kmr_vm *vm, kmr_domain_prepare_cb cb)
 {
     vm->prepare->cb = cb;
+    /*
+     * Step 1 has three cases:
+     * - With replicated disks, the XML was read when the replica was opened.
+     * - A standby (not `guest`) with shared disks uses only the primary's XML.
+     * - Any other primary reads the file, within half the start timeout.
+     */
     if (vm->pair.consensus.record.replicated) {
         const char *xml = kmr_local_replica_xml(vm);
         const struct kmr_child_result config = { .end = KMR_CHILD_EXITED,

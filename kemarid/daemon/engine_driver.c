@@ -39,7 +39,7 @@
 #define POLL_MS 5000u           /* the normal poll interval */
 #define POLL_FAST_MS 500u       /* the interval during a sync or an overload */
 #define POLL_TRANSITION_MS 100u /* the delay after a phase change */
-#define SEQUENCE_MAX 6
+#define SEQUENCE_MAX 6          /* as needed by build_stream_sequence() */
 /* With several per timeout, one late heartbeat causes no takeover. */
 #define HEARTBEATS_PER_TIMEOUT 4u
 
@@ -241,6 +241,7 @@ static void format_prepare(struct kmr_vm *vm, const struct kmr_effect *effect,
         vm->replica_uuid[0] ? vm->replica_uuid : effect->id;
     const struct kmr_qmp_settings settings = {
         .data_id = vm->pair.consensus.record.replicated ? replica_uuid : NULL,
+        /* Heartbeats are used only if a takeover needs no node fencing. */
         .heartbeat_interval_ms =
             kmr_record_needs_no_fencing(&vm->pair.consensus.record)
                 ? config->timeouts.heartbeat_ms / HEARTBEATS_PER_TIMEOUT
@@ -321,6 +322,7 @@ static int build_stream_sequence(struct kmr_vm *vm,
     format_prepare(vm, effect, sequence->text[n++]);
     kmr_qmp_set_capability(sequence->text[n++], KMR_QMP_COMMAND_MAX);
     if (kind) {
+        /* Old credentials exist only if this QEMU has had a stream before. */
         sequence->may_fail = 1u << n;
         kmr_qmp_remove_tls_creds(standby, sequence->text[n++],
                                  KMR_QMP_COMMAND_MAX);
@@ -374,6 +376,10 @@ void kmr_engine_driver_execute(struct kmr_vm *vm,
     sequence->current = 0;
     sequence->count = 1;
     sequence->may_fail = 0;
+    /*
+     * A case that returns has started an operation that reports its own result.
+     * A case that breaks has either filled `sequence` or set `err`.
+     */
     switch (effect->command) {
     case KMR_COMMAND_CREATE_PRIMARY:
     case KMR_COMMAND_CREATE_STANDBY:
@@ -442,6 +448,7 @@ void kmr_engine_driver_execute(struct kmr_vm *vm,
 
 /* ---- polling ---- */
 
+/* Reports the progress of a sync, from the reply to query-migrate. */
 static void on_progress(const struct kmr_qmp_client_reply *reply, void *user)
 {
     struct kmr_vm *vm = user;
@@ -494,6 +501,7 @@ static void poll_engine(void *data)
     }
     kmr_timer_start(&vm->engine->poll, fast ? POLL_FAST_MS : POLL_MS,
                     poll_engine, vm);
+    /* Skip this poll during a command, or while QEMU starts or is killed. */
     if (vm->pair.command != KMR_COMMAND_NONE ||
         !kmr_process_is_active(&vm->lifecycle)) {
         return;

@@ -87,6 +87,10 @@ void kmr_frame_relay_on_engine_state(struct kmr_vm *vm, enum kmr_engine engine)
         return; /* Each poll repeats the state. */
     }
     relay->engine = engine;
+    /*
+     * A standby that has lost its primary gets ready to receive frames. A
+     * primary that has handed over forwards the frames that still reach it.
+     */
     if (engine == KMR_ENGINE_PRIMARY_LOST) {
         kmr_frame_relay_prepare_takeover(vm);
     } else if (engine == KMR_ENGINE_HANDED_OVER) {
@@ -149,6 +153,7 @@ void kmr_frame_relay_on_message(struct kmr_vm *vm, const struct kmr_msg *msg)
         strcmp(msg->node, vm->daemon->config.node_name) == 0) {
         return;
     }
+    /* A standby is SYNCHRONIZED, and then CLAIMED on its way to a takeover. */
     if (vm->pair.phase == KMR_PHASE_SYNCHRONIZED &&
         strcmp(msg->node, vm->pair.consensus.record.owner.node) != 0) {
         return; /* An earlier owner sent these for the current primary. */

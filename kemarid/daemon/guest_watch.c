@@ -58,6 +58,10 @@ static void on_resumed(const struct kmr_virt_reply *reply, void *user)
     (void)user;
 }
 
+/*
+ * Handles the reply to query-status. The state machine gets an event if the run
+ * state differs from the last one that it knows, `pair.fault.run`.
+ */
 static void on_status_reply(const struct kmr_qmp_client_reply *reply,
                             void *user)
 {

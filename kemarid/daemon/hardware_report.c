@@ -131,6 +131,7 @@ static const char *handle_hello(struct kmr_daemon *daemon,
            "sources %s",
            pid, kmr_color_text(color), health->local.lost,
            health->local.sources);
+    /* Only a new connection from a new pid counts as a new kemari-mced. */
     kmr_health_hello(&health->core, color, reason,
                      connection != health->mced_connection &&
                          pid != health->mced_pid,
@@ -181,6 +182,9 @@ static unsigned find_affected(struct kmr_daemon *daemon,
     for (unsigned i = 0; i < daemon->vm_count; i++) {
         const struct kmr_vm *vm = daemon->vms[i];
 
+        /*
+         * Verdicts are ordered by severity; those below MOVE_PAIR move nothing.
+         */
         if (kmr_pair_hosts_guest(&vm->pair) &&
             report->verdict >= KMR_VERDICT_MOVE_PAIR &&
             (report->node ? report->verdict == KMR_VERDICT_TAKEOVER
@@ -230,6 +234,10 @@ static const char *handle_report(struct kmr_daemon *daemon,
              kmr_verdict_text(report.verdict), scope, report.reason);
     health->local.reports++;
     kmr_host_health_log(daemon, report.verdict, scope, report.reason);
+    /*
+     * A change of color enters the event log when it is published. A verdict
+     * that moves guests without changing the color needs its own entry.
+     */
     if (health->core.color == health->published &&
         report.verdict >= KMR_VERDICT_MOVE_PAIR) {
         kmr_broadcast_event(daemon, "", kmr_color_text(health->published),
@@ -245,6 +253,7 @@ static const char *handle_report(struct kmr_daemon *daemon,
         qb_log(LOG_NOTICE, "hardware: %s is used by %u guests on this node",
                scope, report.vm_count);
     }
+    /* Log the reaction time, if the report has a plausible timestamp. */
     if (record_us != 0 && record_us <= health->decided_us) {
         qb_log(LOG_INFO,
                "hardware: report %" PRIu64 ": decided %" PRIu64

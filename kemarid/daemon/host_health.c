@@ -109,6 +109,7 @@ void kmr_host_health_publish(struct kmr_daemon *daemon)
     kmr_broadcast_event(daemon, "", kmr_color_text(health->published),
                         kmr_color_text(color), reason);
     health->published = color;
+    /* Pacemaker evaluates #health-*. The second attribute shows the reason. */
     kmr_node_attrs_set_later(daemon, "#health-kemari",
                              color == KMR_COLOR_NONE ? NULL
                                                      : kmr_color_text(color));
@@ -150,6 +151,7 @@ static void summarize_pair(const struct kmr_vm *vm,
     const struct kmr_pair *pair = &vm->pair;
     const struct kmr_record *record = &pair->consensus.record;
     const struct kmr_peer *peer = kmr_pair_peer(pair, record->standby.node);
+    /* The guest runs without a standby (DEGRADED), or with one (PAIRED). */
     bool runs =
         record->mode == KMR_MODE_DEGRADED || record->mode == KMR_MODE_PAIRED;
     bool paired = record->mode == KMR_MODE_PAIRED && !record->standby.dead;
@@ -162,6 +164,7 @@ static void summarize_pair(const struct kmr_vm *vm,
         .owns = kmr_pair_hosts_guest(pair),
         .nonpromotable = pair->nonpromotable,
         .no_network = pair->network.move == KMR_NETWORK_MOVE_REFUSED,
+        /* A move can start if the standby stays and no vote is in progress. */
         .ready = pair->phase == KMR_PHASE_PROTECTED && !pair->replacing &&
                  pair->claim == KMR_CLAIM_NONE,
         .busy = pair->phase == KMR_PHASE_HANDING_OVER ||
@@ -238,6 +241,9 @@ static void execute_decision(struct kmr_daemon *daemon,
     if (!vm) {
         return;
     }
+    /*
+     * A guest that only waits for its turn to move is no cause for a warning.
+     */
     qb_log(decision->action == KMR_HEALTH_ACTION_STAY &&
                    decision->stay == KMR_STAY_QUEUED
                ? LOG_INFO
@@ -324,6 +330,11 @@ static bool vm_attr_is_obsolete(const struct kmr_vm *vm)
     if (!kmr_pair_hosts_guest(&vm->pair)) {
         return true;
     }
+    /*
+     * With the guest still here, the attribute is obsolete once the guest is
+     * protected, the node is not yellow or red, and no move is held back
+     * (`stay`) or requested (`command`).
+     */
     return vm->pair.phase == KMR_PHASE_PROTECTED &&
            (core->color == KMR_COLOR_GREEN || core->color == KMR_COLOR_NONE) &&
            (!entry || (entry->stay == KMR_STAY_NONE &&
@@ -344,6 +355,7 @@ void kmr_host_health_evaluate(struct kmr_daemon *daemon)
     health->evaluating = true;
     memcpy(vms, daemon->vms, daemon->vm_count * sizeof(vms[0]));
     qsort(vms, daemon->vm_count, sizeof(vms[0]), by_priority);
+    /* Decisions come in batches. Each batch may change the pairs' states. */
     do {
         for (unsigned i = 0; i < daemon->vm_count; i++) {
             summarize_pair(vms[i], &pairs[i]);

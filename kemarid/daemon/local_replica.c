@@ -154,6 +154,12 @@ static void check_paths(struct kmr_vm *vm, bool unstarted)
 
         watch_writers(vm, image);
         status = kmr_imagewatch_stat(image->path);
+        /*
+         * There are three cases:
+         * - No QEMU has the image open. A change leads to a new inspection.
+         * - The path no longer names the file that QEMU has open.
+         * - The image has changed, although QEMU cannot have written to it.
+         */
         if (!vm->replica->instance) {
             changed |= status.stamp != image->stamp;
             image->stamp = status.stamp;
@@ -253,6 +259,11 @@ bool kmr_local_replica_when_idle(struct kmr_vm *vm, kmr_local_replica_cb cb,
 static bool starts_over(const struct kmr_replica *old,
                         const struct kmr_metadata *meta)
 {
+    /*
+     * The replica gets a new identity (`copy`). Its data still carries on if a
+     * QEMU opens it, and it is an intact, non-empty, earlier version in the
+     * same history.
+     */
     return meta->copy != old->meta.copy &&
            (!meta->open || old->empty || !kmr_replica_is_intact(old) ||
             kmr_replica_compare_history(meta, &old->meta) !=
@@ -271,6 +282,7 @@ static void finish_request(struct kmr_vm *vm, json_t *reply, const char *reason)
     };
     const struct kmr_metadata *meta = &event.replica.state.meta;
     enum kmr_store_op op = vm->pair.disks.request.op;
+    /* The store has marked the replica as open for a QEMU that will start. */
     bool opened = op == KMR_STORE_ACCEPT && event.replica.ok && meta->open;
     /* A QEMU whose metadata was deleted still has its images open. */
     uint64_t instance = meta->open          ? meta->instance
@@ -284,11 +296,13 @@ static void finish_request(struct kmr_vm *vm, json_t *reply, const char *reason)
     }
     /* The new timestamps would hide a write made after QEMU's exit. */
     check_writers(vm);
+    /* Watch the inspected images, unless the same QEMU still has them open. */
     if (event.replica.state.images != KMR_IMAGES_UNINSPECTED &&
         (instance == 0 || instance != replica->instance)) {
         watch_images(vm, json_object_get(reply, "watch"), instance);
     }
     event.replica.state.has_device = replica->has_device;
+    /* The known mismatches refer to the old data. */
     if (op == KMR_STORE_ACCEPT && event.replica.ok &&
         starts_over(&vm->pair.disks.replica, meta)) {
         kmr_mismatch_reset(vm);
@@ -333,6 +347,7 @@ static void start_store(void *data)
     json_auto_t *json = NULL;
     int err;
 
+    /* Leave three quarters of the child process slots for other work. */
     if (vm->daemon->store_children >= KMR_CHILD_MAX / 4) {
         kmr_timer_start(&vm->replica->store_timer, STORE_RETRY_MS, start_store,
                         vm);

@@ -215,6 +215,7 @@ void kmr_membership_on_status(struct kmr_daemon *daemon,
     if (kmr_group_status_begin(member, msg, kmr_now_ms())) {
         qb_log(LOG_NOTICE, "kemarid on %s joined the group", msg->node);
     }
+    /* Cache each VM's status, and learn the sender's ownership record. */
     for (unsigned i = 0; i < msg->count; i++) {
         const struct kmr_pair_status *pair = &msg->pairs[i];
         bool create = should_add_vm(daemon, pair);
@@ -236,6 +237,11 @@ void kmr_membership_on_status(struct kmr_daemon *daemon,
             kmr_network_watch_on_peer_status(vm);
         }
     }
+    /*
+     * A status may span several messages. The state machines learn about the
+     * sender as a peer when its first status is complete (`reported`). After
+     * that, each message updates the VMs that it lists.
+     */
     if (msg->last && !member->reported) {
         kmr_group_status_end(&daemon->group, member, &changes);
         apply_changes(daemon, &changes);
@@ -304,6 +310,7 @@ void kmr_membership_on_fencing_result(const struct kmr_fence_event *event,
     struct kmr_daemon *daemon = user;
     struct kmr_event fenced = { .type = KMR_EVENT_FENCED };
 
+    /* An entry of the fencer's history may concern an earlier boot. */
     if (event->history &&
         kmr_group_fencing_may_be_stale(kmr_group_by_name(&daemon->group,
                                                          event->target),
@@ -314,6 +321,7 @@ void kmr_membership_on_fencing_result(const struct kmr_fence_event *event,
            event->action, event->target, event->ok ? "confirmed" : "failed",
            event->ok && !event->power ? ", but not by a power device" : "",
            event->history ? " (history)" : "");
+    /* Fabric fencing does not prove that the node's QEMUs are dead. */
     if (!event->ok || !event->power) {
         kmr_group_fencing_fails(&daemon->group, event->target);
         return;
@@ -324,6 +332,7 @@ void kmr_membership_on_fencing_result(const struct kmr_fence_event *event,
                      event->target);
         kmr_vm_step_all(daemon, &fenced);
         break;
+    /* A deferred result takes effect when the node leaves the cluster. */
     case KMR_FENCING_DEFERRED:
         break;
     case KMR_FENCING_STALE:

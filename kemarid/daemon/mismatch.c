@@ -160,6 +160,7 @@ int kmr_mismatch_restore(struct kmr_vm *vm)
     if (!vm->pair.consensus.record.replicated) {
         return 0;
     }
+    /* If a key is missing, the reset creates both, and the retry succeeds. */
     while (json_unpack(stored(vm), "{s:o, s:o}", "replica", &replica,
                        "mismatches", &list) != 0) {
         kmr_mismatch_reset(vm);
@@ -190,6 +191,10 @@ void kmr_mismatch_status(const struct kmr_vm *vm, struct kmr_verify_status *ret)
             continue;
         }
         ret->mismatch_bytes += (uint64_t)bytes;
+        /*
+         * Find the lowest offset. An entry without "sectors" has none: it sums
+         * up the blocks that did not fit into the engine's list.
+         */
         if (json_object_get(entry, "sectors") && offset < lowest) {
             lowest = offset;
             snprintf(ret->first, sizeof(ret->first), "byte %lld of %.40s",

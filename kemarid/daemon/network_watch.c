@@ -98,6 +98,10 @@ static void receive_probes(const struct kmr_daemon *daemon)
     }
 }
 
+/*
+ * Logs each new fault, and the recovery from it. PROBING is not a result yet.
+ * UNCHECKED forgets the last fault without reporting a recovery.
+ */
 static void report_change(struct kmr_vm *vm,
                           const struct kmr_network_verdict *verdict)
 {
@@ -184,6 +188,10 @@ static void check_links(struct kmr_vm *vm, struct kmr_bridge_scan *scan)
         }
         count++;
     }
+    /*
+     * The token ties probes to this report, so that stale ones are ignored. It
+     * starts at a random, nonzero value, and core/network.c increments it.
+     */
     while (session->report.token == 0) {
         session->report.token = (uint64_t)g_random_int() << 32;
     }
@@ -219,6 +227,12 @@ static void announce(struct kmr_vm *vm)
                 pair->phase == KMR_PHASE_PROTECTED;
     uint64_t now_ms = kmr_now_ms();
 
+    /*
+     * Send nothing if:
+     * - the guest does not run here;
+     * - the last announcement is in flight, or too recent; or
+     * - no old primary can send (`contested`), and no final one is due.
+     */
     if (!runs || vm->network->announcing || now_ms < vm->network->announce_ms ||
         (!contested && vm->network->announce_ms == 0)) {
         return;

@@ -171,6 +171,10 @@ bool kmr_node_attrs_score_is_pending(const struct kmr_vm *vm)
                                      score_of(vm));
 }
 
+/*
+ * Writes the VM's promotion score and its kemari-VM-* attributes. The latter
+ * are deleted while the VM is stopped on this node.
+ */
 static void publish(void *data)
 {
     struct kmr_vm *vm = data;
@@ -225,6 +229,7 @@ void kmr_node_attrs_schedule(struct kmr_vm *vm, bool postpone)
 {
     uint64_t now_ms = kmr_now_ms();
 
+    /* A running timer restarts only for `postpone`, within DELAY_MAX_MS. */
     if (!vm->attrs->timer.due_ms) {
         vm->attrs->since_ms = now_ms;
     } else if (!postpone ||

@@ -72,6 +72,7 @@ static bool update_run(struct kmr_vm *vm, const json_t *info)
     run->total = get_number(info, "total");
     run->done = get_number(info, "done");
     run->skipped = get_number(info, "skipped");
+    /* This counter shows a client that the status reflects its request. */
     run->requests += vm->verifier->answered;
     vm->verifier->answered = vm->verifier->started = false;
     return was_running && run->state != KMR_VERIFY_RUNNING;
@@ -94,6 +95,11 @@ static void handle_info(struct kmr_vm *vm, const json_t *info)
     if (ended && !done) {
         report(vm, LOG_NOTICE, "aborted", "the verification was aborted");
     }
+    /*
+     * Mismatches are logged when the first one appears, after each completed
+     * run, and when the last one is gone. Otherwise a completed comparison is
+     * logged as a success.
+     */
     if (now.mismatch_bytes && (done || !before.mismatch_bytes)) {
         g_autofree char *text = kmr_mismatch_text(vm->pair.vm, &now);
 
@@ -115,6 +121,7 @@ static void on_info(const struct kmr_qmp_client_reply *reply, void *user)
 {
     struct kmr_vm *vm = user;
     json_auto_t *root = json_loads(reply->text, 0, NULL);
+    /* -EREMOTEIO is QEMU's refusal. Other errors mean that no reply came. */
     bool lost = reply->err != 0 && reply->err != -EREMOTEIO;
 
     vm->verifier->querying = false;
@@ -213,6 +220,7 @@ void kmr_online_verify_on_transition(struct kmr_vm *vm)
     const struct kmr_peer *peer = kmr_pair_peer(pair, pair->peer_node);
     bool rebooted;
 
+    /* Act only on a primary or a standby whose pair is now in sync. */
     if (!peer || (pair->phase != KMR_PHASE_PROTECTED &&
                   pair->phase != KMR_PHASE_SYNCHRONIZED)) {
         return;
@@ -222,6 +230,11 @@ void kmr_online_verify_on_transition(struct kmr_vm *vm)
     if (!is_primary(vm)) {
         return;
     }
+    /*
+     * Start a comparison, at the default rate, if:
+     * - the VM's boot skipped it, and either replica has a block device; or
+     * - the standby's replica has a block device, and its node has rebooted.
+     */
     if ((vm->assumed_in_sync && pair->disks.replica.has_device) ||
         ((vm->assumed_in_sync || rebooted) && peer->replica.has_device)) {
         execute_request(vm,

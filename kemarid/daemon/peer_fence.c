@@ -82,6 +82,7 @@ static void step_operation(struct kmr_peer_fence *op,
     enum kmr_fencer_phase before = fencer->phase;
 
     event->now_ms = kmr_now_ms();
+    /* Once the target has confirmed the kills, GO tells it to go down. */
     if (kmr_fencer_step(fencer, event)) {
         kmr_broadcast_fence(daemon, KMR_FENCE_GO, op->node, fencer->boot,
                             fencer->id, op->action, "");
@@ -130,6 +131,7 @@ void kmr_peer_fence_on_message(struct kmr_daemon *daemon,
                                       .reason = msg->reason };
     bool for_this_node = strcmp(msg->target, daemon->config.node_name) == 0;
 
+    /* DONE and REFUSE are a target's replies. The rest goes to a target. */
     if (msg->step == KMR_FENCE_DONE || msg->step == KMR_FENCE_REFUSE) {
         step_operations(daemon, node->nodeid, &event);
     } else if (for_this_node && node->nodeid != daemon->group.nodeid) {
@@ -188,6 +190,10 @@ void kmr_peer_fence_on_members(const uint32_t *members, unsigned count,
         if (!op->client) {
             continue;
         }
+        /*
+         * A target that left and came back within one change is in both lists,
+         * and counts as LEFT. Any other member is reported as REJOINED.
+         */
         event.present = contains(members, count, op->nodeid);
         if (!contains(left, left_count, op->nodeid) && event.present) {
             event.type = KMR_FENCER_EVENT_REJOINED;
@@ -227,6 +233,10 @@ static const char *find_obstacle(struct kmr_daemon *daemon,
 static void reply_status(struct kmr_daemon *daemon,
                          struct kmr_ipc_client *client, const char *name)
 {
+    /*
+     * `reason` fails the request. A list fails only outside the group. A query
+     * for one node also fails if that node is unknown or cannot be fenced.
+     */
     const char *reason =
         daemon->group.joined ? NULL : find_obstacle(daemon, NULL);
     json_t *root = json_object();
@@ -331,6 +341,7 @@ void kmr_peer_fence_request(struct kmr_daemon *daemon,
             name = arg;
         }
     }
+    /* The valid forms are "--list", "--status NODE" and "NODE". */
     if (!valid || (list && (status || name)) || (!list && !name)) {
         kmr_ipc_reply(client, 2, "",
                       "fence: invalid arguments; see kemarictl(8)");

@@ -90,6 +90,7 @@ static int get_result(const struct kmr_pending_request *request,
     case KMR_ACTION_MIGRATE_FROM:
         return kmr_ocf_migrate_from(pair, ret_reason);
     case KMR_ACTION_HANDOVER:
+        /* The move is complete once the ownership record has another owner. */
         if (pair->consensus.record.mode != KMR_MODE_NONE &&
             !kmr_inst_is(&pair->consensus.record.owner, request->owner)) {
             return KMR_OCF_SUCCESS;
@@ -127,6 +128,7 @@ void kmr_pending_request_check(struct kmr_vm *vm)
         char reason[KMR_REASON_MAX] = "";
         int code;
 
+        /* A request with `answer_ms` has succeeded, and waits for the score. */
         if (request->vm == vm && request->answer_ms == 0) {
             code = get_result(request, reason);
             if (code == KMR_OCF_SUCCESS &&
@@ -145,7 +147,13 @@ void kmr_pending_request_check(struct kmr_vm *vm)
 
 /*
  * Handles a request's timer. For a demote or stop, the first expiry ends the
- * wait for a handover, and `if_stuck` says what follows.
+ * wait for a handover, and `if_stuck` says what follows. The cases are, in this
+ * order:
+ * 1. With KMR_STUCK_REPORT, a guest that still waits for a handover keeps
+ *    running, and the client is told so.
+ * 2. Otherwise that mode polls for case 1 during the second half (`left_ms`).
+ * 3. The other modes use the second half to shut the guest down.
+ * 4. No time is left, so the request ends. Other actions have only this case.
  */
 static void on_timeout(void *data)
 {
@@ -225,6 +233,7 @@ bool kmr_pending_request_add(struct kmr_ipc_client *client, struct kmr_vm *vm,
     kmr_text_set(request->target, sizeof(request->target), target);
     if (action == KMR_ACTION_DEMOTE || action == KMR_ACTION_STOP) {
         request->if_stuck = if_stuck;
+        /* Reserve half of the time for a shutdown, or all of it. */
         request->left_ms = if_stuck == KMR_STUCK_SHUTDOWN_NOW
                                ? timeout_ms
                                : timeout_ms - timeout_ms / 2;

@@ -68,6 +68,12 @@ static void add_abandoned(char *text, const struct kmr_vm *vm)
     }
 }
 
+/*
+ * Updates VM.pid if its text has changed. The file describes a running QEMU, or
+ * a QEMU whose pid is not known yet, or only the role that Pacemaker wants.
+ * While VM.state cannot be written (`unsaved`), it also has the data that shows
+ * VM.state to be stale. With nothing to describe, the file is deleted.
+ */
 static void write_pid_file(struct kmr_vm *vm)
 {
     struct kmr_persist *persist = vm->persist;
@@ -155,6 +161,7 @@ void kmr_persist_save(struct kmr_vm *vm)
         kmr_stateformat_add(text, "pid=%d\nstart=%" PRIu64 "\n",
                             (int)vm->proc.pid, vm->proc.start);
     }
+    /* This owner has stopped, but the ownership record does not say so yet. */
     if (pair->down_id[0]) {
         kmr_stateformat_add(text, "down=%s\n", pair->down_id);
     }
@@ -166,6 +173,7 @@ void kmr_persist_save(struct kmr_vm *vm)
                             vm->replica_uuid,
                             pair->disks.inconsistent ? "torn=1\n" : "");
     }
+    /* This is the replica's last epoch in which the local QEMU was alive. */
     if (pair->disks.seen_instance) {
         kmr_stateformat_add(text,
                             "seen_instance=%" PRIu64 "\nseen_epoch=%" PRIu64
@@ -188,6 +196,10 @@ void kmr_persist_save(struct kmr_vm *vm)
         }
     }
     write_pid_file(vm);
+    /*
+     * This step's votes and QEMU start wait for the latest write. If that write
+     * is already on disk, they proceed now.
+     */
     kmr_vote_queue_set_ticket(&persist->votes, persist->ticket);
     kmr_process_write_submitted(&vm->lifecycle, persist->ticket);
     flush_votes(vm, persist->written, true);
@@ -220,6 +232,7 @@ bool kmr_persist_on_written(struct kmr_daemon *daemon, const char *name,
     vm->lifecycle.unsaved = err != 0;
     write_pid_file(vm);
     if (!err) {
+        /* Check whether this write is the first to put the voter ID on disk. */
         new_voter = vm->persist->written < vm->persist->id_ticket &&
                     ticket >= vm->persist->id_ticket;
         vm->persist->written = ticket;
@@ -233,6 +246,7 @@ bool kmr_persist_on_written(struct kmr_daemon *daemon, const char *name,
         return new_voter;
     }
     flush_votes(vm, ticket, false);
+    /* Make the next step write the file again, even if nothing changes. */
     vm->persist->text[0] = '\0';
     if (!vm->persist->abstains) {
         vm->persist->abstains = true;
@@ -249,6 +263,7 @@ void kmr_persist_on_transition(struct kmr_vm *vm, enum kmr_phase phase)
     struct kmr_persist *persist = vm->persist;
     enum kmr_vm_state state = kmr_vm_state_of_owner(phase, true);
 
+    /* Adopting a QEMU keeps the time that the previous kemarid recorded. */
     if (phase != KMR_PHASE_ADOPTING &&
         (state != persist->since_state || persist->since_us == 0)) {
         persist->since_state = state;
@@ -263,6 +278,7 @@ uint64_t kmr_persist_since_us(const struct kmr_vm *vm)
 
 void kmr_persist_drop_votes(struct kmr_vm *vm)
 {
+    /* A vote can leave the queue only if it has a ticket; any will do. */
     kmr_vote_queue_set_ticket(&vm->persist->votes, 1);
     flush_votes(vm, UINT64_MAX, false);
 }
@@ -308,6 +324,7 @@ static void adopt_from_text(struct kmr_vm *vm, const char *text)
         vm->persist->since_state = (enum kmr_vm_state)state;
     }
     kmr_qmp_client_path(event.adopt.id, path, sizeof(path));
+    /* A QEMU that was still starting has no saved pid, so search for it. */
     if (kmr_stateformat_number(text, "", "pid", &pid)) {
         vm->proc.pid = (pid_t)pid;
         kmr_stateformat_number(text, "", "start", &vm->proc.start);
@@ -411,6 +428,7 @@ const char *kmr_persist_restore(struct kmr_vm *vm, const char *text)
     if (error) {
         return error;
     }
+    /* The node counts come from corosync, and not from the file. */
     consensus.nodes = vm->pair.consensus.nodes;
     consensus.online = MAX(consensus.online, vm->pair.consensus.online);
     vm->pair.consensus = consensus;
@@ -418,6 +436,7 @@ const char *kmr_persist_restore(struct kmr_vm *vm, const char *text)
     kmr_statefile_get(text, "config", vm->xml_path, sizeof(vm->xml_path));
     kmr_statefile_get(text, "resource", vm->resource, sizeof(vm->resource));
     kmr_statefile_get(text, "copy", vm->replica_uuid, sizeof(vm->replica_uuid));
+    /* The keys "origin", "reserved" and "torn" set a flag by their presence. */
     vm->pair.disks.replicated =
         kmr_statefile_get(text, "origin", vm->pair.disks.origin, KMR_NODE_MAX);
     kmr_stateformat_number(text, "", "seen_instance",
@@ -427,6 +446,7 @@ const char *kmr_persist_restore(struct kmr_vm *vm, const char *text)
         kmr_statefile_get(text, "reserved", value, sizeof(value));
     vm->pair.disks.inconsistent =
         kmr_statefile_get(text, "torn", value, sizeof(value));
+    /* The remaining keys are valid only if the node has not rebooted. */
     if (kmr_statefile_get(text, "boot", value, sizeof(value)) &&
         strtoull(value, NULL, 16) == vm->daemon->boot) {
         kmr_statefile_get(text, "down", vm->pair.down_id,

@@ -431,6 +431,11 @@ static void resume(struct kmr_vm *vm)
 
     /* If this fails, it is repeated when replication starts. */
     kmr_mismatch_restore(vm);
+    /*
+     * `equal_copy` names another replica that is known to be identical, so the
+     * first resync need not compare it. Without one, query-status only serves
+     * to wait until QEMU has handled the command above.
+     */
     vm->assumed_in_sync = vm->pair.disks.boot.equal_copy != 0;
     if (vm->assumed_in_sync) {
         kmr_local_replica_uuid(vm->pair.disks.boot.equal_copy, peer_uuid);
@@ -509,6 +514,7 @@ void kmr_qemu_check_unmanaged(struct kmr_vm *vm)
     bool expected =
         kmr_phase_has_qemu(vm->pair.phase) || find_abandoned(vm, &proc) != NULL;
 
+    /* The domain runs, and is either unexpected or lacks our QMP socket. */
     event.unmanaged.exists =
         kmr_proc_of_domain(NULL, vm->pair.vm, NULL, &proc) == 0 &&
         (!expected ||

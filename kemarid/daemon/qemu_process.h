@@ -56,7 +56,7 @@ void kmr_qemu_on_power_off(struct kmr_vm *vm);
 void kmr_qemu_disconnect(struct kmr_vm *vm);
 
 /*
- * Queues the libvirt call `op` for the VM's domain; see kmr_virt_request().
+ * Queues the libvirt call `op` for the VM's domain; see kmr_virt_submit().
  * `cb` gets `vm` as its user data. Returns 0, or -errno; then there is no
  * callback.
  */

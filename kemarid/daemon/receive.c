@@ -58,7 +58,8 @@ static void route_vm_message(struct kmr_daemon *daemon,
     }
     /*
      * A guest must not move to a deleted image, and a damaged image must not be
-     * the source of a resync.
+     * the source of a resync. FROZEN announces a handover, and READY a standby
+     * that awaits its sync.
      */
     if (msg->type == KMR_MSG_FROZEN || msg->type == KMR_MSG_READY) {
         kmr_local_replica_check(vm);
@@ -66,6 +67,7 @@ static void route_vm_message(struct kmr_daemon *daemon,
     if (msg->type == KMR_MSG_INVITE) {
         kmr_domain_config_on_invite(vm, msg);
     }
+    /* Take the address only from the standby that is being invited now. */
     if (msg->type == KMR_MSG_READY && strcmp(vm->pair.peer, msg->id) == 0 &&
         vm->pair.phase == KMR_PHASE_INVITING) {
         kmr_engine_driver_on_ready(vm, msg);
@@ -146,6 +148,7 @@ void kmr_receive_udp(uint32_t nodeid, const uint8_t *buf, size_t len,
     struct kmr_member *node = kmr_group_by_id(&daemon->group, nodeid);
     struct kmr_msg msg = { .pairs = NULL };
 
+    /* Only votes go by UDP. Corosync delivers them, too, so a drop is safe. */
     if (kmr_wire_decode(buf, len, &msg) && msg.type == KMR_MSG_PAXOS &&
         kmr_group_accepts_datagram(node, msg.boot)) {
         route_vm_message(daemon, &msg);

@@ -49,6 +49,7 @@ static bool entry_at(const struct kmr_pair *pair, unsigned index,
     return replica->stamp != 0 || replica->meta.instance != 0;
 }
 
+/* Returns true if the VM has replicated disks and a live owner on any node. */
 static bool is_running(const struct kmr_record *record)
 {
     return record->replicated && record->mode != KMR_MODE_DOWN &&
@@ -70,12 +71,26 @@ static bool is_kept(const struct kmr_pair *pair, const struct entry *entry)
     const struct kmr_record *record = &pair->consensus.record;
     enum kmr_relation relation = relation_of(pair, entry->replica);
 
+    /*
+     * The VM runs from another replica, and this one is neither in use nor
+     * current. Its images are usable, but a resync may not overwrite them.
+     */
     return is_running(record) && !entry->replica->meta.open &&
            !kmr_record_is_current(record, entry->node) &&
            relation != KMR_RELATION_UNUSABLE &&
            !kmr_relation_allows_copy(relation);
 }
 
+/*
+ * Completes the sentence "the replica on NODE ...". The text is normally the
+ * replica's relation to the owner's. But KMR_RELATION_EARLIER includes the same
+ * version, so it is refined:
+ * - If the record has no data version, the replica is compared with its own
+ *   metadata. It is "unchanged", unless it is marked as outdated.
+ * - It is "current" if the record says so, its epoch is recent enough, and no
+ *   image was emptied.
+ * - Otherwise an emptied image is pointed out.
+ */
 static const char *state_text(const struct kmr_pair *pair,
                               const struct entry *entry)
 {
@@ -117,6 +132,7 @@ static char *describe(const struct kmr_pair *pair, const struct entry *entry)
 
     g_string_printf(text, "the replica on %s %s", entry->node,
                     state_text(pair, entry));
+    /* The states from EXTENDED on have details, which only their node knows. */
     if (replica == &pair->disks.replica &&
         replica->images >= KMR_IMAGES_EXTENDED) {
         g_string_append_printf(text, " (%s)", pair->disks.problem);
@@ -138,11 +154,17 @@ static bool needs_choice(const struct kmr_pair *pair)
 {
     struct entry entry;
 
+    /*
+     * `logged_blocker` is the last reason why this node could not boot the VM.
+     * Doubts about the data need a choice, unless the first boot belongs on
+     * another node, or the local images cannot be used at all.
+     */
     if (pair->logged_blocker != KMR_BLOCKER_STALE) {
         return kmr_blocker_is_data_error(pair->logged_blocker) &&
                pair->logged_blocker != KMR_BLOCKER_NOT_ORIGIN &&
                pair->logged_blocker != KMR_BLOCKER_UNUSABLE;
     }
+    /* The local replica is stale. Look for a node that can boot instead. */
     for (unsigned i = 0; i <= KMR_PEERS_MAX; i++) {
         if (entry_at(pair, i, &entry) && kmr_replica_is_intact(entry.replica) &&
             kmr_record_is_current(&pair->consensus.record, entry.node)) {
@@ -160,6 +182,13 @@ static void add_choices(const struct kmr_vm *vm, const struct entry *entry,
     const struct kmr_replica *replica = entry->replica;
     const char *node = entry->node;
 
+    /*
+     * A choice exists in three cases:
+     * - The VM runs elsewhere, and this replica is kept.
+     * - A QEMU uses this replica, and another process has written to it.
+     * - The VM is down, and this replica was inspected (`stamp`) and has data.
+     *   But the boot is blocked, or the images do not match their metadata.
+     */
     if (is_kept(pair, entry)) {
         json_array_append_new(
             choices,
@@ -251,6 +280,7 @@ static void step_then(struct kmr_vm *vm, enum kmr_event_type type,
     }
 }
 
+/* Tells the operator what force-boot would do with --accept-data-loss. */
 static void preview_force_boot(struct kmr_vm *vm, void *client)
 {
     const struct kmr_pair *pair = &vm->pair;
@@ -293,6 +323,10 @@ static const char *node_with_qemu(const struct kmr_pair *pair)
     return kmr_phase_has_qemu(pair->phase) ? pair->node : NULL;
 }
 
+/*
+ * A force-boot begins a new timeline on the local replica. It has succeeded if
+ * the replica store did not fail, and the ownership record has that timeline.
+ */
 static void on_force_boot_done(struct kmr_vm *vm, void *client)
 {
     const struct kmr_pair *pair = &vm->pair;
@@ -309,6 +343,7 @@ static void on_force_boot_done(struct kmr_vm *vm, void *client)
     }
 }
 
+/* Overrides the ownership record, unless a node reports a QEMU of the VM. */
 static void force_boot(struct kmr_vm *vm, void *client)
 {
     const char *node = node_with_qemu(&vm->pair);

@@ -52,6 +52,10 @@ static bool reject_other_resource(struct kmr_ipc_client *client,
     size_t len = resource_len(resource);
     char text[KMR_REASON_MAX];
 
+    /*
+     * There is no conflict if either resource ID is unknown, if the VM is
+     * stopped on this node, or if the IDs are equal.
+     */
     if (len == 0 || vm->resource[0] == '\0' ||
         vm->pair.want == KMR_WANT_STOPPED ||
         (strlen(vm->resource) == len &&
@@ -62,6 +66,7 @@ static bool reject_other_resource(struct kmr_ipc_client *client,
              "VM %.64s belongs to resource %.64s; check the <name> in the "
              "XML of %.*s",
              vm->pair.vm, vm->resource, (int)(len < 64 ? len : 64), resource);
+    /* The second resource appears as stopped, and cannot be started. */
     reply(client,
           action == KMR_ACTION_MONITOR ? KMR_OCF_NOT_RUNNING
           : action == KMR_ACTION_STOP || action == KMR_ACTION_DEMOTE ||
@@ -177,6 +182,7 @@ static void on_xml_read(const struct kmr_child_result *result, void *user)
                                 result, reason);
     struct kmr_vm *vm = kmr_vm_lookup(deferred->daemon, deferred->name, false);
 
+    /* The VM may have been stopped, or got a QEMU, during the read. */
     if (code && deferred->boots_replica && vm &&
         vm->pair.want != KMR_WANT_STOPPED &&
         !kmr_phase_has_qemu(vm->pair.phase)) {
@@ -225,7 +231,17 @@ static void defer_until_xml_read(struct kmr_vm *vm,
     }
 }
 
-/* Executes an action. `xml_checked` is true when a deferred action resumes. */
+/*
+ * Executes an action. `xml_checked` is true when a deferred action resumes. The
+ * steps are:
+ * 1. Find the VM. Only an action that may start a QEMU adds an unknown one; for
+ *    the others, an unknown VM counts as stopped.
+ * 2. Have the domain XML validated, if a QEMU may start from it.
+ * 3. Store the resource's parameters.
+ * 4. Answer a monitor, a notify or an invalid request at once.
+ * 5. Turn any other action into an event. The pending request is added first,
+ *    because the event may already complete it.
+ */
 static void run_action(struct kmr_daemon *daemon, struct kmr_ipc_client *client,
                        enum kmr_action action, const char *name, int argc,
                        const char *const *argv, bool xml_checked)
@@ -332,6 +348,7 @@ static void run_action(struct kmr_daemon *daemon, struct kmr_ipc_client *client,
         event.stop.shutdown_ms = kmr_pending_request_shutdown_ms(timeout_ms);
         event.stop.hand_over =
             kmr_action_intent_others_stay(daemon, argc, argv);
+        /* "waits" is set if this node is being drained, and another is not. */
         event.stop.waits = kmr_ipc_value(argc, argv, "waits")[0] != '\0';
     } else if (action == KMR_ACTION_MIGRATE_TO) {
         kmr_text_set(event.migrate_to.node, sizeof(event.migrate_to.node),

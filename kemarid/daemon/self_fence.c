@@ -228,6 +228,7 @@ static void step(struct kmr_daemon *daemon, struct kmr_fenced_event *event)
     }
     kmr_timer_start_at(&fence->timer, kmr_fenced_deadline(&fence->state), 1,
                        on_timer, daemon);
+    /* The last two actions may call this function again. */
     if (actions & KMR_FENCED_DO_INHIBIT) {
         inhibit_starts(daemon);
     }

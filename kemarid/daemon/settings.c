@@ -149,6 +149,7 @@ static int parse(const struct kmr_daemon *daemon,
     return err ? err : complete(daemon, config, ret_error, size);
 }
 
+/* Completes a reload. An invalid file leaves all settings as they were. */
 static void on_read(const struct kmr_child_result *result, void *user)
 {
     struct kmr_daemon *daemon = user;

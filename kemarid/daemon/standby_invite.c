@@ -34,6 +34,7 @@ struct kmr_standby_invite_state {
     struct kmr_msg invitation; /* the message, still without the XML */
 };
 
+/* Sends the invitation, now that libvirt has returned the live XML. */
 static void on_xml(const struct kmr_virt_reply *reply, void *user)
 {
     struct kmr_vm *vm = user;

@@ -131,7 +131,11 @@ void kmr_status_get_view(struct kmr_vm *vm, struct kmr_status_view *ret)
     memset(ret, 0, sizeof(*ret));
     ret->node = ret->standby_node = "";
     fill_status(vm, &ret->local);
-    /* Index -1 stands for this node. */
+    /*
+     * Index -1 stands for this node. The loop finds the reports of the owner
+     * and of the standby. It skips offline nodes, and the cached copy of this
+     * node's own report.
+     */
     for (int i = -1; i < KMR_GROUP_MAX; i++) {
         const struct kmr_pair_status *view =
             i < 0 ? &ret->local : vm->status->members[i];
@@ -157,8 +161,14 @@ void kmr_status_get_view(struct kmr_vm *vm, struct kmr_status_view *ret)
             ret->standby = view;
             ret->standby_node = node ? node->name : daemon->config.node_name;
         }
+        /*
+         * Another node on which the resource is started could host a standby.
+         */
         has_candidate |= view->want != KMR_WANT_STOPPED && node != NULL;
     }
+    /*
+     * The state comes from the owner, or else the standby, or else this node.
+     */
     if (ret->best) {
         ret->state = kmr_vm_state_of_owner((enum kmr_phase)ret->best->phase,
                                            has_candidate || ret->standby);
@@ -228,6 +238,9 @@ static void send_pairs(struct kmr_daemon *daemon, bool needs_no_fencing)
                 fill_status(vm, &msg.pairs[msg.count++]);
             }
         }
+        /*
+         * The second call's final message ends the status, even if it is empty.
+         */
         msg.last = !needs_no_fencing && done == daemon->vm_count;
         if (msg.count > 0 || msg.last) {
             kmr_broadcast_message(daemon, &msg);

@@ -111,6 +111,10 @@ static json_t *verify_json(struct kmr_vm *vm)
     if (!view.best->record.replicated) {
         return json_null();
     }
+    /*
+     * Take the latest verify time of any node, and the report of the current
+     * replica with the most mismatches. Index -1 stands for this node.
+     */
     for (int i = -1; i < KMR_GROUP_MAX; i++) {
         const struct kmr_pair_status *report =
             i < 0 ? &view.local : kmr_status_of_member(vm, (unsigned)i);

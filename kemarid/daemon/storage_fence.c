@@ -81,6 +81,7 @@ int kmr_storage_fence_run(struct kmr_vm *vm, const char *action,
     disks = g_strsplit(g_strchomp(list), "\n", -1);
     snprintf(generation, sizeof(generation), "%" PRIu64,
              vm->pair.consensus.record.generation);
+    /* The command is: kemari-reserve ACTION [GENERATION] DISK... */
     g_ptr_array_add(args, (char *)"kemari-reserve");
     g_ptr_array_add(args, (char *)action);
     if (strcmp(action, "show") != 0) {

@@ -155,6 +155,7 @@ void kmr_eventlog_add(struct kmr_eventlog *log,
                       const struct kmr_transition *transition)
 {
     ring_append(log, transition);
+    /* The file may grow to twice the ring's size, so rewrites are rare. */
     if (++log->lines > 2 * KMR_EVENTLOG_MAX) {
         compact_file(log);
     } else if (log->fd >= 0) {

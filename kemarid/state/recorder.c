@@ -104,6 +104,7 @@ size_t kmr_recorder_unpack(const uint8_t *packed, size_t size, void *ret_data,
         memcpy(&zeros, packed + at, 2);
         memcpy(&literals, packed + at + 2, 2);
         at += 4;
+        /* Reject a block that overruns the input or the output, or is empty. */
         if (literals > size - at || (size_t)zeros + literals > len - done ||
             zeros + literals == 0) {
             return 0;
@@ -205,6 +206,7 @@ int kmr_recorder_write(struct kmr_recorder *recorder, const char *path)
          entry = entry->next) {
         err = write_step(fd, entry->data, entry->len);
     }
+    /* After a crash within a step, include that unfinished step. */
     if (!err && recorder->event) {
         err = write_step(fd, recorder->packed, pack_step(recorder));
     }

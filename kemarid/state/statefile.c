@@ -28,7 +28,7 @@ struct kmr_statefile {
     GThreadPool *writer; /* A single thread preserves the order. */
     GMutex lock;         /* protects `waiting` and its items */
     GHashTable *waiting; /* queued items, by file name */
-    uint64_t tickets;
+    uint64_t tickets;    /* the number of the last write submitted */
     kmr_statefile_cb cb;
     void *user;
 };
@@ -53,6 +53,10 @@ static void handle_written(void *owner, void *payload)
     }
 }
 
+/*
+ * Runs in the writer thread. Once an item has left `waiting`, the event loop no
+ * longer changes it, so the I/O needs no lock.
+ */
 static void write_item(void *data, void *user)
 {
     struct kmr_statefile *files = user;
@@ -107,6 +111,7 @@ uint64_t kmr_statefile_write(struct kmr_statefile *files, const char *name,
     struct item *item;
 
     g_mutex_lock(&files->lock);
+    /* A queued write of the same file is reused, and gets the newer text. */
     item = g_hash_table_lookup(files->waiting, name);
     if (!item) {
         item = g_malloc0(sizeof(*item) + strlen(name) + 1);
@@ -128,6 +133,7 @@ int kmr_statefile_read(const char *directory, const char *name, char **ret_text)
     if (len < 0) {
         return (int)len;
     }
+    /* Reject a file that is too long or contains a NUL byte. */
     if (len > KMR_STATEFILE_MAX || strlen(text) != (size_t)len) {
         return -EBADMSG;
     }

@@ -62,6 +62,10 @@ static void add_instance(char *text, const char *prefix, const char *name,
     }
 }
 
+/*
+ * Appends an ownership record. The keys' `prefix` is "" for the committed
+ * record, and "value." for the proposal that this node has accepted.
+ */
 static void add_record(char *text, const char *prefix,
                        const struct kmr_record *record)
 {
@@ -233,6 +237,7 @@ static bool read_record(const char *text, const char *prefix,
     for (unsigned i = 0; valid && i < KMR_VOTERS_MAX; i++) {
         valid = read_voter(text, prefix, i, &record->voters[i]);
     }
+    /* Only the initial record, generation 0, has the mode "none". */
     return valid &&
            (record->generation == 0) == (record->mode == KMR_MODE_NONE);
 }
@@ -257,6 +262,7 @@ const char *kmr_stateformat_read(const char *text,
     char value[KMR_VM_MAX];
     uint64_t number;
 
+    /* The checksum covers all lines before its own. */
     if (!end || strtoull(end + 5, NULL, 16) !=
                     kmr_fnv1a(KMR_FNV1A_INIT, text, (size_t)(end + 1 - text))) {
         return "the file is damaged (wrong checksum)";
@@ -269,6 +275,11 @@ const char *kmr_stateformat_read(const char *text,
         strcmp(value, vm) != 0) {
         return "the file belongs to another VM";
     }
+    /*
+     * The record, the write counter, the `lost` flag and the voter ID are
+     * required, but the ID may be empty. The two ballots are optional. An
+     * accepted ballot must come with the record that it proposed.
+     */
     if (!read_record(text, "", &consensus->record) ||
         !kmr_stateformat_number(text, "", "writes", &consensus->writes) ||
         !kmr_stateformat_number(text, "", "lost", &number) ||
