@@ -51,8 +51,10 @@ struct incident {
     const char *outcome;               /* HEALTH: the color or the decision */
     const char *symptom;               /* FAILOVER: what the standby noticed */
     const char *failure; /* why the boot or a new standby failed */
-    double start_s, running_s, protected_s;
-    bool closed; /* whether the incident is complete */
+    double start_s;
+    double running_s;   /* when the guest booted or resumed */
+    double protected_s; /* when it had a standby again */
+    bool closed;        /* whether the incident is complete */
 };
 
 /* The state of one VM after the transitions that were read so far. */
@@ -93,6 +95,15 @@ static bool has_reason(const struct event *e, enum kmr_reason_code code)
 static bool is_phase(const char *phase, const char *name, const char *old_name)
 {
     return equals(phase, name) || equals(phase, old_name);
+}
+
+/*
+ * Tells a VM's change of phase from an entry about a disk, the network or a
+ * node's health. Only the names of phases are in upper case.
+ */
+static bool is_phase_change(const struct event *e)
+{
+    return e->vm[0] != '\0' && !islower((unsigned char)e->to[0]);
 }
 
 /* ---- Grouping transitions ---- */
@@ -143,7 +154,12 @@ static struct incident *find_open(const struct guest *guest, enum kind kind)
                : NULL;
 }
 
-/* Handles a standby that has become the owner, by failover or handover. */
+/*
+ * Handles a standby that has become the owner, by failover or handover.
+ *
+ * The old owner may have logged the failure first. Its incident is then
+ * continued, unless that one already has a takeover.
+ */
 static void on_claimed(struct history *history, struct guest *guest,
                        const struct event *e)
 {
@@ -155,17 +171,20 @@ static void on_claimed(struct history *history, struct guest *guest,
     }
     if (!incident || incident->new_primary || incident->running_s != 0) {
         incident = begin_incident(history, guest, FAILOVER, e);
+        /* The reason of a claim does not tell why the primary failed. */
         incident->reason = NULL;
     } else if (incident->kind == STANDBY_LOSS) {
-        incident->reason = NULL;
+        incident->reason = NULL; /* That reason blamed the standby. */
     }
     incident->kind = FAILOVER;
     incident->node = guest->owner;
     incident->new_primary = e->node;
+    /* The outage began when this standby lost the stream. */
     if (equals(guest->lost_by, e->node)) {
         incident->start_s = guest->lost_s;
         incident->symptom = guest->symptom;
     }
+    /* A handover ends with the same claim, but the owner has announced it. */
     if (guest->handover_reason) {
         incident->kind = HANDOVER;
         incident->reason = guest->handover_reason;
@@ -189,18 +208,26 @@ static void on_qemu_gone(struct history *history, struct guest *guest,
         return; /* The node had no QEMU. */
     }
     if (!equals(guest->owner, e->node)) {
-        /* The node that was lost now reports the actual cause. */
+        /*
+         * If this is the lost primary or standby of the last incident, and its
+         * QEMU has died by itself, the node now reports the actual cause.
+         */
         if (incident && equals(incident->node, e->node) &&
             !equals(e->to, "KILLING") &&
             (incident->kind == FAILOVER || incident->kind == STANDBY_LOSS)) {
             incident->reason = e->reason;
         }
     } else if (equals(e->to, "KILLING")) {
+        /* kemarid kills the owner's QEMU on purpose, as after a power-off. */
         if (!find_open(guest, SHUTDOWN)) {
             begin_incident(history, guest, SHUTDOWN, e);
         }
         guest->incident->closed = true;
     } else {
+        /*
+         * The owner's QEMU has died. If the owner had lost its standby before,
+         * both failures are shown as one failover.
+         */
         incident = find_open(guest, STANDBY_LOSS);
         if (!incident) {
             incident = begin_incident(history, guest, FAILOVER, e);
@@ -234,6 +261,7 @@ static void on_protected(struct history *history, struct guest *guest,
         guest->handover_reason = NULL; /* The handover failed. */
         return;
     }
+    /* Only the transition from IN_SYNC completes a synchronization. */
     if (!is_phase(e->from, "IN_SYNC", "IN_STEP")) {
         return;
     }
@@ -245,60 +273,109 @@ static void on_protected(struct history *history, struct guest *guest,
     incident->closed = true;
 }
 
-/* Starts, advances or closes the VM's incident for one change of phase. */
-static void on_transition(struct history *history, struct guest *guest,
-                          const struct event *e)
+/* Follows a standby until it becomes the owner. Returns true if `e` matched. */
+static bool follow_standby(struct history *history, struct guest *guest,
+                           const struct event *e)
 {
-    struct incident *incident = guest->incident;
-
-    if (equals(e->from, "ADOPTING") || equals(e->to, "ADOPTING")) {
-        if (!guest->owner && equals(e->to, "PROTECTED")) {
-            guest->owner = e->node;
-        }
-    } else if (is_phase(e->to, "SYNCHRONIZED", "SYNCHRONISED")) {
+    if (is_phase(e->to, "SYNCHRONIZED", "SYNCHRONISED")) {
         guest->standby = e->node;
     } else if (equals(e->to, "PRIMARY_LOST")) {
+        /* This is not a failover yet: the primary may still be running. */
         guest->lost_s = e->when;
         guest->lost_by = e->node;
         guest->symptom = e->reason;
     } else if (equals(e->to, "CLAIMED")) {
         on_claimed(history, guest, e);
-    } else if (equals(e->to, "BOOTING")) {
+    } else {
+        return false;
+    }
+    return true;
+}
+
+/* Follows a boot, or the end of a takeover. Returns true if `e` matched. */
+static bool follow_start(struct history *history, struct guest *guest,
+                         const struct event *e)
+{
+    struct incident *incident = guest->incident;
+
+    if (equals(e->to, "BOOTING")) {
         guest->owner = e->node;
+        incident = begin_incident(history, guest, BOOT, e);
         /* A non-promotable VM never gets a standby. */
-        begin_incident(history, guest, BOOT, e)->closed =
-            has_reason(e, KMR_REASON_NONPROMOTABLE_START);
+        incident->closed = has_reason(e, KMR_REASON_NONPROMOTABLE_START);
     } else if (equals(e->from, "BOOTING") && equals(e->to, "KILLING")) {
-        incident =
-            incident ? incident : begin_incident(history, guest, BOOT, e);
+        /* The boot has failed. Its beginning may have left the log. */
+        if (!incident) {
+            incident = begin_incident(history, guest, BOOT, e);
+        }
         incident->failure = e->reason;
         incident->closed = true;
     } else if (equals(e->from, "BOOTING") || equals(e->from, "TAKING_OVER")) {
         if (is_phase(e->to, "DEGRADED", "SOLO") && incident) {
+            /* The guest runs. The incident lasts until it has a standby. */
             incident->running_s = e->when;
             guest->owner = e->node;
         }
-    } else if (equals(e->to, "HANDING_OVER")) {
+    } else {
+        return false;
+    }
+    return true;
+}
+
+/*
+ * Follows the owner of a running guest. Returns true if `e` matched. These
+ * phases also reveal the owner if the boot is no longer in the log.
+ */
+static bool follow_owner(struct history *history, struct guest *guest,
+                         const struct event *e)
+{
+    if (equals(e->to, "HANDING_OVER")) {
+        /* on_claimed() makes this an incident if the handover succeeds. */
         guest->handover_reason = e->reason;
         guest->handover_s = e->when;
-        guest->owner = e->node;
     } else if (equals(e->to, "SHUTTING_DOWN")) {
-        guest->owner = e->node;
         begin_incident(history, guest, SHUTDOWN, e);
     } else if (equals(e->to, "HOLDING")) {
         guest->handover_reason = NULL;
-        guest->owner = e->node;
+        /* A lost standby is an incident only if it was protecting the VM. */
         if (equals(e->from, "PROTECTED") || equals(e->from, "HANDING_OVER")) {
             begin_incident(history, guest, STANDBY_LOSS, e)->node =
                 guest->standby;
         }
     } else if (equals(e->to, "PROTECTED")) {
-        guest->owner = e->node;
         on_protected(history, guest, e);
-    } else if ((equals(e->from, "INVITING") || equals(e->from, "SYNCING")) &&
-               is_phase(e->to, "DEGRADED", "SOLO")) {
-        if (incident && !incident->closed) {
-            incident->failure = e->reason;
+    } else {
+        return false;
+    }
+    guest->owner = e->node;
+    return true;
+}
+
+/* Returns true if an attempt to provide a new standby has failed. */
+static bool is_failed_sync(const struct event *e)
+{
+    return (equals(e->from, "INVITING") || equals(e->from, "SYNCING")) &&
+           is_phase(e->to, "DEGRADED", "SOLO");
+}
+
+/* Starts, advances or closes the VM's incident for one change of phase. */
+static void on_transition(struct history *history, struct guest *guest,
+                          const struct event *e)
+{
+    if (equals(e->from, "ADOPTING") || equals(e->to, "ADOPTING")) {
+        /* A restart of kemarid is no incident, but may reveal the owner. */
+        if (!guest->owner && equals(e->to, "PROTECTED")) {
+            guest->owner = e->node;
+        }
+        return;
+    }
+    if (follow_standby(history, guest, e) || follow_start(history, guest, e) ||
+        follow_owner(history, guest, e)) {
+        return;
+    }
+    if (is_failed_sync(e)) {
+        if (guest->incident && !guest->incident->closed) {
+            guest->incident->failure = e->reason;
         }
     } else if (equals(e->to, "KILLING") || equals(e->to, "IDLE") ||
                equals(e->to, "STOPPED")) {
@@ -314,6 +391,7 @@ static void print_milestone(const char *what, const char *node, double start_s,
 {
     printf("%s%s", what, node ? node : "another node");
     if (end_s > start_s) {
+        /* A time that rounds to less than 10 s gets one decimal. */
         printf(" after %.*f s", end_s - start_s < 9.95 ? 1 : 0,
                end_s - start_s);
     }
@@ -429,8 +507,7 @@ void kmr_ctl_incident_print_all(const json_t *transitions)
         };
         struct guest *guest;
 
-        /* Only the names of phases are in upper case. */
-        if (e.vm[0] == '\0' || islower((unsigned char)e.to[0])) {
+        if (!is_phase_change(&e)) {
             add_notice(history, &e);
         } else if ((guest = get_guest(history, e.vm))) {
             on_transition(history, guest, &e);
