@@ -69,6 +69,7 @@ static bool is_removable(const char *disk)
            line[0] == '1' && !strstr(disk, "/ata");
 }
 
+/* Fills in `disk` from sysfs. A partition is described by its whole disk. */
 static void look_up(struct kmr_blockdev *disk, const char *sys)
 {
     char path[PATH_MAX], real[PATH_MAX], line[64];
@@ -118,6 +119,7 @@ static const struct kmr_blockdev *get_cached(struct kmr_blockdev_cache *disks,
     return disk;
 }
 
+/* Sets a field unless the record has it already, as a replayed one may. */
 static void set_default(struct kmr_hw_record *record, unsigned field,
                         uint64_t number)
 {

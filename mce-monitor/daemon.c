@@ -141,6 +141,7 @@ static void on_record(const struct kmr_hw_record *record, void *user)
     struct mced *mced = user;
     struct kmr_hw_record completed;
 
+    /* A block error names only a device number; sysfs has the other facts. */
     if (record->event == KMR_HW_RQ || record->event == KMR_HW_BIO) {
         completed = *record;
         kmr_blockdev_complete(&mced->disks, "/sys", kmr_now_us(), &completed);
@@ -210,6 +211,10 @@ static void start_links(struct mced *mced)
     }
 }
 
+/*
+ * Opens the tracepoints, with the EDAC counters as a fallback, unless --source
+ * replaces both with a recording. The links are always watched.
+ */
 static void start_sources(struct mced *mced)
 {
     const char *no_mc;
@@ -314,6 +319,7 @@ static void on_reload(int signal_number, void *data)
     }
 }
 
+/* Prints the sources and exits for --sources, or replays a --source. */
 static void on_started(void *data)
 {
     struct mced *mced = data;

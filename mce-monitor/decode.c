@@ -71,6 +71,7 @@ static void decode_mc(const struct kmr_hw_record *record,
     }
     f->class = classes[type];
     f->kind = KMR_HW_K_DIMM;
+    /* The controller, EDAC's three layers and the label identify a DIMM. */
     f->key = hash(number[KMR_HW_MC_INDEX_AT] << 24 ^
                       (number[KMR_HW_TOP_LAYER_AT] & 0xff) << 16 ^
                       (number[KMR_HW_MIDDLE_LAYER_AT] & 0xff) << 8 ^
@@ -94,6 +95,7 @@ static void decode_memory_failure(const struct kmr_hw_record *record,
 {
     uint64_t result = record->number[KMR_HW_RESULT_AT];
 
+    /* The four results are numbered from 0, in the order above. */
     if (result > 3) {
         set_unknown(f, "unknown memory failure result");
         return;
@@ -139,6 +141,7 @@ static void decode_aer(const struct kmr_hw_record *record,
         return;
     }
     f->class = classes[severity];
+    /* The hardware is healthy if all status bits are software errors. */
     if (f->class != KMR_HW_CORRECTED && errors != 0 &&
         (errors & ~AER_REFUSED) == 0) {
         f->class = KMR_HW_REFUSED;
@@ -171,6 +174,7 @@ static void decode_extlog(const struct kmr_hw_record *record,
     }
     f->class = classes[sev];
     f->kind = KMR_HW_K_DIMM;
+    /* The seed differs from those of decode_mc(), to keep the keys apart. */
     f->key = hash(UINT64_C(1) << 40, record->text);
     f->has_page = address != 0 && address != UINT64_MAX;
     /* Bit 60 avoids counting an error twice if mc_event reports it, too. */
@@ -224,6 +228,11 @@ static bool is_redundant(const struct kmr_hw_record *record)
                : (int64_t)record->number[KMR_HW_ERROR_AT] == -67;
 }
 
+/*
+ * Classifies a failed block request: information if it says nothing about the
+ * disk's health, corrected if redundancy covers it, or else action optional. A
+ * valid error is a negative errno, down to the kernel's limit of -4095.
+ */
 static void decode_block(const struct kmr_hw_record *record,
                          struct kmr_hw_finding *f)
 {

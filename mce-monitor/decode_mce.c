@@ -49,6 +49,11 @@ enum code {
     CODE_INTERNAL
 };
 
+/*
+ * Classifies an error code. The patterns use the manuals' letters: F filtering,
+ * TT transaction type, LL cache level, RRRR request, MMM memory transaction,
+ * CCCC channel, PP participation, T timeout, II memory or I/O.
+ */
 static enum code intel_code(uint64_t status)
 {
     unsigned code = status & 0xefff; /* without the filter bit */
@@ -62,6 +67,7 @@ static enum code intel_code(uint64_t status)
     } else if ((code & 0xf800) == 0x0800) {
         return CODE_BUS; /* 000F 1PPT RRRR IILL */
     } else if (code == 5 || (code & 0xfc00) == 0x0400) {
+        /* These are parity (5), timer and unclassified internal errors. */
         return CODE_INTERNAL;
     }
     return CODE_OTHER;
@@ -179,7 +185,13 @@ static enum kmr_hw_class firmware_class(uint64_t status)
                                   : KMR_HW_OPTIONAL;
 }
 
-/* Classifies by UC, EN, PCC, S and AR, as in section 16.6.3 of the SDM. */
+/*
+ * Classifies by UC, EN, PCC, S and AR, as in section 16.6.3 of the SDM.
+ *
+ * The bits mean uncorrected, reporting enabled, processor context corrupt,
+ * signaled by an exception, and action required. A contradictory combination is
+ * "unknown", with the reason in `ret_why`.
+ */
 static enum kmr_hw_class intel_class(uint64_t cap, uint64_t status,
                                      const char **ret_why)
 {
@@ -210,6 +222,7 @@ static enum kmr_hw_class intel_class(uint64_t cap, uint64_t status,
     return ar ? KMR_HW_REQUIRED : s ? KMR_HW_OPTIONAL : KMR_HW_DEFERRED;
 }
 
+/* Like intel_class(), but AMD has Deferred and Poison instead of S and AR. */
 static enum kmr_hw_class amd_class(uint64_t status, const char **ret_why)
 {
     if (!(status & KMR_MCI_UC)) {
@@ -253,6 +266,7 @@ static void intel_counts(const struct kmr_hw_record *record,
     if ((cap & KMR_MCG_CMCI) && count > 0) {
         finding->count = count;
     }
+    /* Status 2 is "yellow": the CPU's own error threshold is exceeded. */
     finding->warned = (cap & KMR_MCG_TES) && ((status >> 53) & 3) == 2;
 }
 
@@ -281,6 +295,7 @@ static bool has_field(const struct kmr_hw_record *record, unsigned field)
 static bool is_populated(const struct kmr_hw_record *record)
 {
     uint64_t id = record->number[KMR_MCE_CPUID];
+    /* The family is the sum of CPUID's base and extended family. */
     unsigned family = (id >> 8 & 0xf) + (unsigned)(id >> 20 & 0xff);
 
     return !is_amd(record) || family < FAMILY_SMCA ||
@@ -294,6 +309,12 @@ static bool is_populated(const struct kmr_hw_record *record)
  * current. An error from the exception handler (MCIP) is always current. The
  * kernel finds the others by polling, and they may be left over from the
  * firmware or from before a reset.
+ *
+ * A polled error is disregarded if:
+ * - it has corrupted the processor context (PCC);
+ * - it would have raised an exception, because it requires action (AR) or the
+ *   CPU lacks Intel's software error recovery (`recovers`);
+ * - it is Intel's, and has no error code.
  */
 static const char *stale_reason(const struct kmr_hw_record *record)
 {
@@ -377,6 +398,11 @@ void kmr_hw_decode_mce(const struct kmr_hw_record *record,
     if (!is_amd(record)) {
         intel_counts(record, f);
     }
+    /*
+     * `key` identifies the component whose errors are counted together: socket,
+     * bank and channel for memory, or else CPU and bank. It is mixed into
+     * `page`, so that equal addresses on two channels stay distinct.
+     */
     if (code_of(record) == CODE_MEMORY) {
         int channel = channel_of(record);
 
@@ -438,6 +464,7 @@ void kmr_hw_detail_mce(const struct kmr_hw_record *record, char *ret_text,
     const char *unit = is_amd(record) && record->number[KMR_MCE_IPID]
                            ? smca_name(smca_type(record))
                            : NULL;
+    /* These are the fields LL, TT and RRRR; see intel_code(). */
     const char *level = levels[code & 3], *type = types[(code >> 2) & 3];
     const char *request = NAME_OF(requests, (code >> 4) & 0xf);
 

@@ -231,6 +231,9 @@ static int parse_arguments(int argc, char **argv, struct arguments *args)
             return 2;
         }
     }
+    /*
+     * The instance becomes a directory in tracefs, and part of a lock's name.
+     */
     if (optind < argc || strchr(args->options.instance, '/') ||
         args->options.instance[0] == '.' || !args->options.instance[0] ||
         strlen(args->options.instance) > 64) {

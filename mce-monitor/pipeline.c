@@ -26,7 +26,11 @@ static void deliver(struct kmr_pipeline *pipeline, unsigned count,
     }
 }
 
-/* Logs the raw fields, so that a wrong decoding can be corrected later. */
+/*
+ * Logs the raw fields, so that a wrong decoding can be corrected later.
+ *
+ * At most KMR_PIPELINE_LOG_RATE records are logged per second.
+ */
 static void log_record(struct kmr_pipeline *pipeline,
                        const struct kmr_hw_record *record,
                        const struct kmr_hw_finding *finding, uint64_t now_us)

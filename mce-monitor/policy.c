@@ -78,6 +78,10 @@ static void note_first(struct kmr_policy_context *step,
 /*
  * Adds a finding to a source's bucket. The verdict is "degrade" at the yellow
  * level, and `full` at the threshold.
+ *
+ * The CPU's own warning (`f->warned`) counts as the yellow level. A verdict
+ * that is still in force is not repeated. Below the yellow level, only the
+ * first error of a component (`is_new`) gets a note.
  */
 static void count_errors(struct kmr_policy_context *step,
                          struct kmr_policy_source *source,
@@ -187,6 +191,7 @@ static void apply_link_event(struct kmr_policy_context *step,
     source->down = f->down;
     source->last_us = policy->now_us;
     if (!f->down) {
+        /* A link that is already yellow gets no note for each short flap. */
         if (source->health == KMR_COLOR_GREEN ||
             policy->now_us - source->down_us >=
                 policy->limits.link_down_ms * MS_US) {
@@ -210,7 +215,17 @@ static void apply_link_event(struct kmr_policy_context *step,
     }
 }
 
-/* Counts or escalates a finding, by the kind of its source and its severity. */
+/*
+ * Counts or escalates a finding, by the kind of its source and its severity.
+ *
+ * The most severe verdict for each source is:
+ * - link or disk: move-pair, at the threshold;
+ * - lost or unknown records: degrade;
+ * - PCIe: degrade for corrected errors and refused requests; otherwise
+ *   move-node, at the threshold or at once for a fatal error;
+ * - memory or CPU: move-node, at the threshold for corrected and deferred
+ *   errors, and at once for "action optional"; takeover for anything worse.
+ */
 static void apply_to_source(struct kmr_policy_context *step,
                             struct kmr_policy_source *source,
                             const struct kmr_hw_finding *f, bool is_new)
@@ -335,7 +350,12 @@ static void apply_finding(struct kmr_policy_context *step,
 
 /* ---- time ---- */
 
-/* Handles a source's timeouts: link down, a postponed move, and recovery. */
+/*
+ * Handles a source's timeouts: link down, a postponed move, and recovery.
+ *
+ * `low` is half of the yellow level, in errors. `postponed` is KMR_VERDICT_NOTE
+ * if no move is waiting for the rate limit.
+ */
 static void tick_source(struct kmr_policy_context *step,
                         struct kmr_policy_source *source)
 {
@@ -345,6 +365,7 @@ static void tick_source(struct kmr_policy_context *step,
     double low = rate->count * (double)policy->limits.degrade_percent / 200;
     double left;
 
+    /* 1. A link that stays down for link_down_ms makes its guests move. */
     if (source->down) {
         uint64_t down_us =
             source->down_us + policy->limits.link_down_ms * MS_US;
@@ -355,6 +376,10 @@ static void tick_source(struct kmr_policy_context *step,
             kmr_policy_escalate(step, source, KMR_VERDICT_MOVE_PAIR, "is down");
         }
     }
+    /*
+     * 2. Once the rate limit allows it, issue the postponed move if the link is
+     * still down or the bucket is still at the yellow level.
+     */
     if (source->postponed > KMR_VERDICT_NOTE) {
         uint64_t allowed_us = kmr_policy_next_move(policy, source->postponed);
 
@@ -370,6 +395,10 @@ static void tick_source(struct kmr_policy_context *step,
             source->postponed = KMR_VERDICT_NOTE;
         }
     }
+    /*
+     * 3. Return to green at `quiet_us`, when there has been no error for
+     * recover_ms and the bucket has drained to `low`.
+     */
     if (source->health == KMR_COLOR_GREEN || source->down) {
         return;
     }
@@ -403,6 +432,7 @@ static void tick(struct kmr_policy_context *step)
             i < KMR_POLICY_SOURCES ? &policy->sources[i]
                                    : &policy->pages[i - KMR_POLICY_SOURCES];
 
+        /* Leave room for one verdict from each step of tick_source(). */
         if (step->count > KMR_POLICY_VERDICTS - 3) {
             /* The next step handles the remaining sources. */
             kmr_policy_schedule(policy, policy->now_us);

@@ -74,6 +74,7 @@ uint64_t kmr_policy_next_move(struct kmr_policy *policy,
 {
     const struct kmr_rate *rate = &policy->limits.moves;
     const struct kmr_policy_moves *moves = moves_of(policy, action);
+    /* With N moves per period, the Nth most recent must be a period old. */
     uint64_t oldest =
         moves->at_us[(moves->next + KMR_HEALTH_MOVES_MAX - rate->count) %
                      KMR_HEALTH_MOVES_MAX];
@@ -107,6 +108,14 @@ static enum kmr_color color_of(enum kmr_verdict action)
     return action >= KMR_VERDICT_MOVE_NODE ? KMR_COLOR_RED : KMR_COLOR_YELLOW;
 }
 
+/*
+ * The first case that applies decides:
+ * 1. A verdict that is already in force is dropped.
+ * 2. "degrade" moves no guest, and is issued at once.
+ * 3. A move during an evacuation becomes a note.
+ * 4. A move beyond the rate limit is postponed, and "degrade" is issued.
+ * 5. Any other move, and every takeover, is issued and counts for the limit.
+ */
 void kmr_policy_escalate(struct kmr_policy_context *step,
                          struct kmr_policy_source *source,
                          enum kmr_verdict action, const char *why)

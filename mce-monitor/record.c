@@ -99,6 +99,10 @@ static const char *parse_time(const char *at, uint64_t *ret_us)
     return *end == ' ' ? end : NULL;
 }
 
+/*
+ * Stores NAME=VALUE in the record's text or in one of its numbers. Neither
+ * string is NUL-terminated. Returns false for an unknown name or a bad value.
+ */
 static bool parse_field(struct kmr_hw_record *record, const char *name,
                         size_t name_len, const char *value, size_t len)
 {
@@ -158,6 +162,7 @@ bool kmr_hw_record_parse(const char *line, struct kmr_hw_record *ret_record)
     if (record.event == KMR_HW_EVENT_COUNT) {
         return false;
     }
+    /* The rest of the line has NAME=VALUE fields, separated by spaces. */
     for (at += len; *(at += strspn(at, " \n"));) {
         const char *equals = strchr(at, '=');
 

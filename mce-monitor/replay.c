@@ -33,6 +33,7 @@ static void next_page(struct cpu *cpu, size_t size)
     cpu->length = (ssize_t)length;
 }
 
+/* Returns the timestamp (ns) with which the CPU's current page begins. */
 static uint64_t time_of(const struct cpu *cpu)
 {
     uint64_t time_ns = 0;
@@ -66,6 +67,10 @@ static int open_cpus(const char *path, size_t size, struct cpu *cpus,
     return *ret_count > 0 ? 0 : -ENOENT;
 }
 
+/*
+ * Replays a directory with one cpuN.raw per CPU, always taking the oldest page
+ * next. The formats are in "events", in that directory or in its parent.
+ */
 static int replay_pages(const char *path,
                         void (*due)(uint64_t time_us, void *user),
                         kmr_trace_parser_cb cb, void *user,
@@ -154,6 +159,10 @@ static int grow(void **array, size_t *size, size_t count, size_t element)
     return *array ? 0 : -ENOMEM;
 }
 
+/*
+ * Parses "[H:M:]SECONDS [xCOUNT/STEP] EVENT NAME=VALUE...". Adds one record,
+ * and COUNT occurrences of it that are STEP seconds apart. Returns 0 or -errno.
+ */
 static int parse_line(struct text *text, const char *line)
 {
     unsigned hours = 0, minutes = 0, count = 1;
@@ -177,6 +186,7 @@ static int parse_line(struct text *text, const char *line)
     if (err) {
         return err;
     }
+    /* The record gets a dummy time, because each occurrence has its own. */
     snprintf(rest, sizeof(rest), "0 %s", line + used);
     if (!kmr_hw_record_parse(rest, &text->records[text->record_count])) {
         return -EBADMSG;

@@ -33,6 +33,7 @@ struct kmr_report {
     bool logged_refusal, logged_unreachable;
 };
 
+/* Sends a hello, which has the state of the sources and the node's health. */
 static int send_hello(struct kmr_report *report)
 {
     char sources[KMR_REPORT_SOURCES_MAX] = "sources=";
@@ -116,6 +117,10 @@ static void on_down(void *user)
     report->in_flight_count = 0;
 }
 
+/*
+ * Replies arrive in order, so this one completes the oldest request in flight.
+ * Its verdict leaves the queue even if kemarid has refused it.
+ */
 static void on_reply(int code, const char *error, void *user)
 {
     struct kmr_report *report = user;
@@ -168,6 +173,7 @@ void kmr_report_send(struct kmr_report *report,
 {
     struct entry *entry;
 
+    /* A full queue drops its oldest note, or else its oldest verdict. */
     if (report->count == KMR_REPORT_QUEUE) {
         unsigned victim = 0;
 

@@ -35,6 +35,10 @@ static uint64_t u64_at(const uint8_t *bytes)
     return number;
 }
 
+/*
+ * A page has a 64-bit timestamp, a `commit` word of 4 or 8 bytes, and the data.
+ * `commit` holds the length of the data, and the flags for lost records.
+ */
 bool kmr_ring_page_open(struct kmr_ring_page *page,
                         const struct kmr_ring_page_layout *layout,
                         const void *bytes, size_t size)
@@ -69,6 +73,14 @@ bool kmr_ring_page_open(struct kmr_ring_page *page,
     return true;
 }
 
+/*
+ * Skips to the next record, and adds up the time deltas on the way. The type of
+ * an entry tells what follows its header:
+ * - 1 to 28: a record of that many 32-bit words;
+ * - 0: a 32-bit length, and a record;
+ * - padding: like 0, or nothing if the delta is 0;
+ * - time extend or timestamp: the upper bits of a delta or an absolute time.
+ */
 bool kmr_ring_page_next(struct kmr_ring_page *page, const uint8_t **ret_record,
                         size_t *ret_size, uint64_t *ret_time_ns)
 {

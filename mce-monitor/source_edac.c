@@ -28,6 +28,11 @@ struct kmr_edac {
     struct kmr_timer timer;
 };
 
+/*
+ * Emits a record like that of ras:mc_event, whose count has 16 bits. `type` is
+ * 0 for corrected and 1 for uncorrected errors. The top layer is the N of
+ * "dimmN".
+ */
 static void emit_record(struct kmr_edac *edac, const struct dimm *dimm,
                         unsigned type, uint64_t errors)
 {

@@ -76,6 +76,7 @@ static void report_carrier(struct kmr_link *link, struct iface *iface,
     link->cb(&record, link->user);
 }
 
+/* Returns true if the administrator's list of interfaces has `name`. */
 static bool listed(const struct kmr_link *link, const char *name)
 {
     char word[IF_NAMESIZE + 2];
@@ -92,6 +93,10 @@ static bool is_physical(const char *name)
     return access(path, F_OK) == 0;
 }
 
+/*
+ * Selects the listed interfaces. Without a list, selects bridge ports except
+ * for TAP devices, the replication NIC, and physical NICs.
+ */
 static bool should_watch(const struct kmr_link *link,
                          const struct update *update)
 {
@@ -157,12 +162,21 @@ static struct iface *find(struct kmr_link *link, const struct update *update)
         report_carrier(link, iface,
                        true); /* This clears the fault of the old name. */
     }
+    /*
+     * Merge into `iface`, and fill the freed slot with the last entry. If that
+     * entry is `iface` itself, it has thereby moved to `returned`.
+     */
     *iface = *returned;
     *returned = link->ifaces[--link->count];
     return iface == &link->ifaces[link->count] ? returned : iface;
 }
 
-/* Updates an interface's entry, and reports a change of its carrier. */
+/*
+ * Updates an interface's entry, and reports a change of its carrier.
+ *
+ * `is_new` means that watching begins with this update. Until the end,
+ * `iface->up` and `iface->carrier` hold the previous state.
+ */
 static void apply_update(struct kmr_link *link, const struct update *update)
 {
     struct iface *iface = find(link, update);
@@ -186,6 +200,7 @@ static void apply_update(struct kmr_link *link, const struct update *update)
         is_new = true;
     }
     snprintf(iface->name, sizeof(iface->name), "%s", update->name);
+    /* After a reload or its return, the interface may no longer be selected. */
     if (iface->recheck) {
         iface->recheck = false;
         recheck = iface->watched;
@@ -220,6 +235,10 @@ static void apply_update(struct kmr_link *link, const struct update *update)
     } else if (carrier != iface->carrier ||
                (recheck && !carrier && !iface->down &&
                 listed(link, iface->name))) {
+        /*
+         * The carrier has changed, or a reload has listed an interface whose
+         * missing carrier was not a fault before.
+         */
         report_carrier(link, iface, carrier);
     }
     /*
@@ -385,6 +404,11 @@ int kmr_link_set(struct kmr_link *link, const char *names, const char *address)
         struct iface *iface = &link->ifaces[i];
 
         iface->recheck = true;
+        /*
+         * The dump will not include a removed interface. Clear its fault here,
+         * unless it is still selected: by the list, or as a physical NIC if
+         * there is no list.
+         */
         if (iface->index == 0 && !listed(link, iface->name) &&
             (link->names[0] || !iface->physical)) {
             report_carrier(link, iface, true);

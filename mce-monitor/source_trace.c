@@ -83,6 +83,7 @@ static void set_tick(const struct kmr_trace *trace, unsigned every_ms)
     timerfd_settime(trace->tick, 0, &spec, NULL);
 }
 
+/* Polls all CPUs during an error storm, which ends when none has data. */
 static int32_t on_tick(int32_t fd, int32_t events, void *data)
 {
     struct kmr_trace *trace = data;
@@ -106,6 +107,10 @@ static int32_t on_tick(int32_t fd, int32_t events, void *data)
     return 0;
 }
 
+/*
+ * Reads one CPU's buffer. More than KMR_TRACE_WAKES wakeups in WINDOW_MS are an
+ * error storm, during which on_tick() reads the records in batches instead.
+ */
 static int32_t on_readable(int32_t fd, int32_t events, void *data)
 {
     struct kmr_trace *trace = data;

@@ -88,6 +88,10 @@ static void locate_text(const struct tep_format_field *field,
         !(field->flags & TEP_FIELD_IS_RELATIVE);
 }
 
+/*
+ * Locates the event's fields in the kernel's `format`. The layout is usable if
+ * a record begins with its 16-bit event id, and has all required fields.
+ */
 static void build_layout(struct layout *layout, enum kmr_hw_event event,
                          struct tep_event *format)
 {
@@ -124,6 +128,10 @@ static void build_layout(struct layout *layout, enum kmr_hw_event event,
     layout->error = NULL;
 }
 
+/*
+ * Reads the layout of a page from header_page. Both "commit" (bit 0 of `found`)
+ * and "data" (bit 1) are required. Returns 0 or -errno.
+ */
 static int load_header(struct kmr_trace_parser *parser, const char *events)
 {
     char path[4096], *text = NULL;
@@ -243,6 +251,7 @@ const struct kmr_trace_parser_stats *kmr_trace_parser_stats(
     return &parser->stats;
 }
 
+/* Reads a field, and extends its sign. Returns false if it is truncated. */
 static bool number_at(const struct location *location, const uint8_t *data,
                       size_t size, uint64_t *ret_number)
 {
@@ -362,6 +371,7 @@ void kmr_trace_parser_read(struct kmr_trace_parser *parser, const void *bytes,
         if (len >= sizeof(id)) {
             memcpy(&id, data, sizeof(id));
         }
+        /* Find the tracepoint with this id. Any other record is "foreign". */
         while (event < KMR_HW_TRACEPOINTS &&
                !(parser->layouts[event].usable &&
                  parser->layouts[event].id == id)) {

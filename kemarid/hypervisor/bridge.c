@@ -97,6 +97,7 @@ static enum kmr_link best_uplink(const char *net_dir, const char *bridge)
     return physical != KMR_LINK_NO_UPLINK ? physical : any;
 }
 
+/* Returns the state of a bridge, which is read only once per scan. */
 static const struct kmr_nic *find_bridge(struct kmr_bridge_scan *scan,
                                          const char *name)
 {
@@ -143,6 +144,7 @@ int kmr_bridge_inspect(struct kmr_bridge_scan *scan, const char *tap,
     if (bridge) {
         nic = *find_bridge(scan, basename(bridge));
     }
+    /* The guest's own port must forward, too. STP blocks it at first. */
     if (nic.link == KMR_LINK_UP &&
         port_link(scan->net_dir, tap) != KMR_LINK_UP) {
         nic.link = KMR_LINK_BLOCKED;

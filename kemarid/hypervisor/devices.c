@@ -41,6 +41,7 @@ const struct kmr_device *kmr_device_find(const char *type)
 {
     const struct kmr_device *found = NULL;
 
+    /* An exact name takes precedence over the first matching pattern. */
     for (size_t i = 0; i < COUNT; i++) {
         if (strcmp(table[i].type, type) == 0) {
             return &table[i];

@@ -81,7 +81,12 @@ static void check_paths(struct walk *walk, const xmlNode *node)
     }
 }
 
-/* Compares an image's header with its <disk> or <backingStore> element. */
+/*
+ * Compares an image's header with its <disk> or <backingStore> element.
+ *
+ * `below` is the next element of the chain; an empty <backingStore/> ends it.
+ * `walk->starting` is true before a start, and false for `kemarictl check`.
+ */
 static void check_layer(struct walk *walk, xmlNode *layer)
 {
     const xmlNode *source = kmr_xml_child(layer, "source");
@@ -93,9 +98,11 @@ static void check_layer(struct walk *walk, xmlNode *layer)
 
     kmr_xml_prop(kmr_xml_child(layer, top ? "driver" : "format"), "type",
                  format, sizeof(format));
+    /* A raw image, which is the default for a <disk>, has no header. */
     if (strcmp(format, "raw") == 0 || (top && !format[0])) {
         return;
     }
+    /* Only qcow2 is parsed. Other formats and volumes keep -ENOTSUP. */
     if (kmr_xml_prop(source, "file", path, sizeof(path)) ||
         kmr_xml_prop(source, "dev", path, sizeof(path))) {
         if (strcmp(format, "qcow2") == 0) {
@@ -111,6 +118,11 @@ static void check_layer(struct walk *walk, xmlNode *layer)
     if (err == -ENOENT && !walk->starting) {
         return;
     }
+    /*
+     * Refuse an image that is missing, behind an untrusted link or in the wrong
+     * format, or whose header names a file that the XML does not. An unread
+     * header is acceptable only if the XML says what is below the image.
+     */
     if (err == -ENOENT || err == -ELOOP || err == -EBADMSG) {
         refuse(walk, layer, "%s: %s", path,
                err == -EBADMSG ? "not in qcow2 format" : strerror(-err));
@@ -150,6 +162,10 @@ static void check_transport(struct walk *walk, const xmlNode *disk)
     }
 }
 
+/*
+ * Checks all paths and, only if they are safe to open, each image of each
+ * disk's backing chain. Returns the number of errors.
+ */
 static unsigned walk_domain(struct walk *walk, const xmlNode *root)
 {
     const xmlNode *os = kmr_xml_child(root, "os");

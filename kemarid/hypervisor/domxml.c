@@ -91,6 +91,10 @@ static uint64_t unit_bytes(const char *unit)
     return bytes;
 }
 
+/*
+ * Returns true if the element holds a positive number with a known unit, and
+ * the size in bytes can be rounded up to KiB without an overflow.
+ */
 static bool is_valid_size(const xmlNode *node)
 {
     xmlChar *unit = xmlGetNoNsProp(node, BAD_CAST "unit");
@@ -250,6 +254,7 @@ out:
 int kmr_domxml_read_file(const char *path, struct kmr_domxml **ret_dom,
                          struct kmr_domxml_error *ret_error)
 {
+    /* One extra byte reveals an oversized file, and one is for the NUL. */
     g_autofree char *text = g_malloc(KMR_DOMXML_TEXT_MAX + 2);
     ssize_t len = kmr_file_read(text, KMR_DOMXML_TEXT_MAX + 2, "%s", path);
 

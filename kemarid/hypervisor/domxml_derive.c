@@ -50,6 +50,10 @@ static void tag_nbd_export(xmlNode *source, const char *instance)
     }
 }
 
+/*
+ * Makes a writable disk pause the guest on an I/O error, and chooses cache and
+ * I/O modes that are safe for a takeover.
+ */
 static void derive_disk(xmlNode *disk, const struct kmr_domxml_pair *pair)
 {
     bool replicated = pair->replicated;
@@ -78,6 +82,10 @@ static void derive_disk(xmlNode *disk, const struct kmr_domxml_pair *pair)
                                 ? "directsync"
                                 : "none"));
     }
+    /*
+     * Use native AIO if no mode is set, or instead of 'threads' on a file. It
+     * requires a local path, and a cache mode with O_DIRECT.
+     */
     if ((!xmlHasProp(driver, BAD_CAST "io") ||
          (kmr_xml_prop_is(driver, "io", "threads") &&
           !kmr_xml_prop_is(disk, "type", "block"))) &&
@@ -113,6 +121,10 @@ static void derive_tpm(xmlNode *tpm)
     }
 }
 
+/*
+ * Replaces Kemari's elements in <metadata> with a <kemari:pair> that identifies
+ * this QEMU. A plain domain gets none.
+ */
 static void derive_metadata(xmlNode *root, const struct kmr_domxml_pair *pair)
 {
     xmlNode *meta = kmr_xml_child(root, "metadata");
@@ -168,6 +180,7 @@ static xmlNode *next_element(xmlNode *node)
     return node;
 }
 
+/* Returns true if two adjacent <qemu:arg> elements are in kemari_args. */
 static bool is_kemari_arg(const xmlNode *name, const xmlNode *value)
 {
     char text[2][256];
@@ -207,6 +220,10 @@ static xmlNode *add_commandline(xmlNode *root)
     return cmd;
 }
 
+/*
+ * Removes Kemari's old arguments from <qemu:commandline>. Then, unless the
+ * domain is plain, adds kemarid's own QMP monitor and a standby's -incoming.
+ */
 static void derive_arguments(xmlNode *root, const struct kmr_domxml_pair *pair)
 {
     char path[KMR_QMP_CLIENT_PATH_MAX], text[KMR_QMP_CLIENT_PATH_MAX + 64];
@@ -252,6 +269,7 @@ static void derive_arguments(xmlNode *root, const struct kmr_domxml_pair *pair)
     }
 }
 
+/* Removes the id and the security labels of a running domain. */
 static void strip_runtime(xmlNode *root)
 {
     xmlNode *next;

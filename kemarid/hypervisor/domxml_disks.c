@@ -16,6 +16,10 @@
 
 #define PATH_MAX_XML 512
 
+/*
+ * Returns <kemari:disks>, in which the primary's node has described its disks,
+ * or NULL.
+ */
 static xmlNode *find_annotations(const struct kmr_domxml *dom)
 {
     xmlNode *meta =
@@ -132,6 +136,10 @@ int kmr_domxml_annotate_disks(const char *xml, kmr_disk_find_fn find,
     return *ret_text ? 0 : -ENOMEM;
 }
 
+/*
+ * Returns true if the path in the primary's annotation `remote` leads to a
+ * device with the same identifier and size on this node.
+ */
 static bool is_same_device(const xmlNode *remote, kmr_disk_find_fn find,
                            char *ret_why, size_t size)
 {

@@ -104,6 +104,7 @@ bool kmr_hw_usage_has_link(pid_t pid, const char *name, const char *sys)
         const char *line;
 
         kmr_file_read(text, sizeof(text), "/proc/%d/fdinfo/%s", (int)pid, *fd);
+        /* The fdinfo of a TAP descriptor names its interface after "iff:". */
         line = strstr(text, "\niff:");
         if (line && sscanf(line, " iff: %63s", tap) == 1 &&
             tap_uses(tap, name, sys ? sys : "/sys")) {

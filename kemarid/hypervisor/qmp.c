@@ -51,6 +51,7 @@ static json_t *parse_object(const char *json)
     return root;
 }
 
+/* Returns the index of the JSON string `value` in `texts`, or -EBADMSG. */
 static int lookup(const json_t *value, const char *const *texts, size_t count)
 {
     const char *s = json_string_value(value);
@@ -123,6 +124,7 @@ static int get_quantiles(const json_t *obj, const char *key,
     return 0;
 }
 
+/* Reads the members that a state event and query-kemari have in common. */
 static int get_common(const json_t *obj, struct kmr_qmp_status *st)
 {
     int role = lookup(json_object_get(obj, "role"), role_text,
@@ -281,6 +283,7 @@ int kmr_qmp_parse_migrate(const char *json, unsigned *ret_percent)
     if (status) {
         text = json_string_value(status);
     }
+    /* The status "kemari" means that RAM is copied, and checkpoints follow. */
     if (strcmp(text, "kemari") == 0 || strcmp(text, "completed") == 0) {
         percent = 100;
     } else if (json_is_object(ram)) {

@@ -53,6 +53,7 @@ int kmr_qmp_client_make_dir(void)
     if (mkdir(KMR_QMP_CLIENT_DIR, 0700) != 0 && errno != EEXIST) {
         return -errno;
     }
+    /* QEMU's user may create its socket here, but not list the directory. */
     return chmod(KMR_QMP_CLIENT_DIR, 01733) == 0 ? 0 : -errno;
 }
 
@@ -73,6 +74,10 @@ static void command_free(void *data)
     g_free(command);
 }
 
+/*
+ * Runs the callback after a reply, a disconnection or a timeout. `maybe` marks
+ * a command that was sent but not answered, which QEMU may have executed.
+ */
 static void complete_command(void *data)
 {
     struct command *command = data;
@@ -180,6 +185,7 @@ static bool handle_message(struct kmr_qmp_client *client, const char *text)
     } else if (json_object_get(message, "QMP") &&
                write_all(client, "{\"execute\": \"qmp_capabilities\"}\n") &&
                send_queued(client)) {
+        /* This was QEMU's greeting, and the queued commands are now sent. */
         client->greeted = true;
         client->retry_ms = RETRY_MIN_MS;
         kmr_loop_post(client, handle_event, NULL);
@@ -200,6 +206,7 @@ static void blank_controls(char *json)
             at[0] = at[1] = ' ';
         } else if (strncmp(at + 1, "u00", 3) == 0 &&
                    (at[4] == '0' || at[4] == '1') && at[5]) {
+            /* \u0000 to \u001f become \u0020, a space. */
             at[4] = '2';
             at[5] = '0';
         }
@@ -259,6 +266,7 @@ static void on_input(void *data)
         return;
     }
     disconnect(client);
+    /* Sent commands fail now. Unsent ones wait for the next connection. */
     for (GList *at = client->commands.head; at; at = at->next) {
         struct command *command = at->data;
 

@@ -66,6 +66,10 @@ bool kmr_qomwalk_next(struct kmr_qomwalk *walk, char *ret_command, size_t size)
     if (walk->done || walk->refused[0]) {
         return false;
     }
+    /*
+     * First list every object. Then, if some types are not in the table, ask
+     * once which types are devices; other unknown objects are accepted.
+     */
     if (walk->paths.length > 0) {
         walk->path = g_queue_pop_tail(&walk->paths);
         root = json_pack("{s:s,s:{s:s}}", "execute", "qom-list", "arguments",

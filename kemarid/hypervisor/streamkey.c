@@ -15,6 +15,7 @@
 
 #define FILE_NAME "keys.psk"
 
+/* Reads the domain's private directory from libvirt's status XML. */
 static int find_domain_dir(const char *rundir, const char *domain,
                            char *ret_dir, size_t size)
 {

@@ -233,6 +233,10 @@ static void handle_batch(void *owner, void *payload)
     taps->cb(batch->data, batch->len, taps->user);
 }
 
+/*
+ * Posts one batch of frames. Reading ends when the TAP device is empty, another
+ * frame might not fit, or KMR_TAPS_BYTES_MAX have been forwarded in total.
+ */
 static void on_readable(void *data)
 {
     g_autofree struct batch *batch = g_new0(struct batch, 1);
@@ -280,6 +284,7 @@ void kmr_taps_stop_forwarding(struct kmr_taps *taps)
 
 /* ---- Preparing the standby ---- */
 
+/* Makes a bridge forget the port on which it last saw each MAC address. */
 static void *flush_bridge(void *data)
 {
     char *path = data;
@@ -355,6 +360,7 @@ static bool find_bridge(struct tap *tap)
         return false;
     }
     tap->bridge_index = index;
+    /* A master without a hello_time is not a Linux bridge. */
     if (read_sysfs_number(tap->name, "master/bridge/hello_time") == 0 ||
         read_sysfs_number(tap->name, "master/bridge/vlan_filtering") != 0 ||
         read_sysfs_number(tap->name, "brport/isolated") != 0 ||
@@ -374,6 +380,7 @@ void kmr_taps_reattach(struct kmr_taps *taps)
             continue;
         }
         index = read_sysfs_number(tap->bridge, "ifindex");
+        /* The same name with a new ifindex is a recreated bridge. */
         if (index != 0 && index != tap->bridge_index) {
             struct join *join = g_new0(struct join, 1);
 
@@ -405,6 +412,7 @@ unsigned kmr_taps_names(const struct kmr_taps *taps, const char **ret_names,
     unsigned count = 0;
 
     for (unsigned i = 0; i < taps->count && count < max; i++) {
+        /* A multiqueue NIC has several descriptors, but is listed once. */
         if (find_tap(taps, taps->tap[i].nic_id) == &taps->tap[i]) {
             ret_names[count++] = taps->tap[i].name;
         }

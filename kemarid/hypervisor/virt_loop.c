@@ -74,12 +74,17 @@ static gboolean dispatch(GSource *source, GSourceFunc unused, void *user)
     return G_SOURCE_CONTINUE;
 }
 
+/*
+ * Creates a source from the template `initial`, and returns its id. `value` is
+ * as for configure().
+ */
 static int add_entry(struct entry initial, int value)
 {
     static GSourceFuncs functions = { .dispatch = dispatch };
     struct entry *entry =
         (struct entry *)g_source_new(&functions, sizeof(*entry));
 
+    /* The copy must preserve the GSource that GLib has just initialized. */
     initial.source = entry->source;
     *entry = initial;
     g_mutex_lock(&lock);

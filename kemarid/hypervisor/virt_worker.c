@@ -59,6 +59,10 @@ static int translate_error(struct request *request)
     return -ENOTCONN;
 }
 
+/*
+ * Starts the domain paused. A generic failure becomes -EEXIST if a domain of
+ * that name is running.
+ */
 static int do_create(struct kmr_virt_worker *worker, struct request *request)
 {
     virDomainPtr dom;
@@ -207,6 +211,10 @@ static void handle_result(void *owner, void *payload)
     start_next(worker);
 }
 
+/*
+ * Fails a request. One that has left the queue is running, so it may still take
+ * effect (`maybe`), and handle_result() frees it later.
+ */
 static void on_timeout(void *data)
 {
     struct request *request = data;

@@ -183,7 +183,12 @@ static const struct kmr_ctl_option *find_option(
     return NULL;
 }
 
-/* Adds an operand or an option to `args`. Returns 0 or KMR_CTL_USAGE. */
+/*
+ * Adds an operand or an option to `args`. Returns 0 or KMR_CTL_USAGE.
+ *
+ * `args->request` collects the arguments for kemarid: the command's name, the
+ * operands, and the options that are marked `forward`.
+ */
 static int add_argument(struct kmr_ctl_args *args, const char *arg)
 {
     int index = args->request_count;
@@ -197,6 +202,7 @@ static int add_argument(struct kmr_ctl_args *args, const char *arg)
         if (!option->forward) {
             return 0;
         }
+        /* "--name=value" is sent as "name=value"; a flag keeps its dashes. */
         arg += option->value ? strlen("--") : 0;
     } else {
         args->operands[args->operand_count++] = arg;

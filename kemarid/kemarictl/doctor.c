@@ -119,6 +119,9 @@ static void compare_versions(json_t *findings, const json_t *nodes)
 /*
  * Has libvirt compute the CPU model that all nodes support. `ret_cpu` receives
  * a <cpu> element with the model and its disabled features.
+ *
+ * The nodes' <cpu> elements are passed to `virsh cpu-baseline` in a temporary
+ * file. Returns false if that fails, or if the result is too long.
  */
 static bool find_baseline(const json_t *nodes, char ret_cpu[TEXT_MAX])
 {
@@ -232,6 +235,10 @@ static void compare_memory(json_t *findings, const json_t *nodes)
     }
 }
 
+/*
+ * Compares the time at which each report was sent ("time_s", by the sender's
+ * clock) with that of its arrival on this node ("received_s").
+ */
 static void compare_clocks(json_t *findings, const json_t *nodes)
 {
     const json_t *report;
@@ -378,6 +385,7 @@ int kmr_ctl_doctor_run(const struct kmr_ctl_args *args)
     if (!nodes) {
         json_auto_t *report = kmr_ctl_doctor_node_report();
 
+        /* This is how kemarid gets the raw report of its node. */
         if (here && args->format == KMR_CTL_JSON) {
             json_dumpf(report, stdout, JSON_COMPACT);
             return KMR_CTL_SUCCESS;

@@ -94,7 +94,12 @@ static bool runs_kemarid(const json_t *nodes, const char *name)
     return false;
 }
 
-/* Checks that every online node runs kemarid and kemari-mced. */
+/*
+ * Checks that every online node runs kemarid and kemari-mced.
+ *
+ * `nodes` is from kemarid's reply to `health`, so it lacks the nodes without a
+ * kemarid. "watched" tells whether kemari-mced monitors a node.
+ */
 static void check_nodes(json_t *findings, const json_t *nodes)
 {
     const xmlNode *known = kmr_ctl_pacemaker_section("nodes");
@@ -134,6 +139,7 @@ static void check_nodes(json_t *findings, const json_t *nodes)
     }
 }
 
+/* Checks that fencing is enabled, has an active device, and has worked once. */
 static void check_fencing(json_t *findings)
 {
     const xmlNode *resources = kmr_ctl_pacemaker_section("resources");
@@ -197,6 +203,7 @@ static void check_operations(json_t *findings)
     }
     doc = kmr_xml_parse(text, strlen(text));
     first = doc ? xmlDocGetRootElement(doc) : NULL;
+    /* cibadmin adds this wrapper only if there are several matches. */
     if (kmr_xml_is(first, "xpath-query")) {
         first = first->children;
     }
@@ -345,6 +352,7 @@ static bool find_interface(const char *address, char ret_name[IF_NAMESIZE])
              ifa = ifa->ifa_next) {
             char text[2][NI_MAXHOST];
 
+            /* The addresses are compared as numeric text, for IPv4 and IPv6. */
             found = ifa->ifa_addr &&
                     ifa->ifa_addr->sa_family == wanted->ai_family &&
                     getnameinfo(ifa->ifa_addr, wanted->ai_addrlen, text[0],

@@ -84,6 +84,7 @@ static bool source_path(const xmlNode *node, char ret_path[PATH_MAX])
            ret_path[0] == '/';
 }
 
+/* Adds a disk, and each image of its backing chain as a "base". */
 static bool add_disk(json_t *list, const xmlNode *disk, char *ret_error)
 {
     char target[64], path[PATH_MAX], format[16];
@@ -111,6 +112,10 @@ static bool add_disk(json_t *list, const xmlNode *disk, char *ret_error)
     return true;
 }
 
+/*
+ * Adds the UEFI variables, if the domain has any. Their path is the text of
+ * <nvram>, or its <source>, or else libvirt's default.
+ */
 static void add_nvram(json_t *list, const struct kmr_domxml *dom)
 {
     const xmlNode *os =
@@ -235,6 +240,10 @@ void kmr_ctl_images_close(json_t *recorded)
         if (is_same_file(image, status)) {
             take_stamp(image, status, true);
         } else {
+            /*
+             * The image has left its path. If it returns unmodified,
+             * kmr_ctl_images_recover_stamps() stamps it.
+             */
             json_object_del(image, "stamp");
             kmr_json_set_u64(image, "moved", kmr_wall_us() * 1000);
         }
@@ -264,6 +273,12 @@ void kmr_ctl_images_recover_stamps(json_t *recorded)
         struct kmr_imagestat status =
             kmr_imagewatch_stat(kmr_json_string(image, "path"));
 
+        /*
+         * The content is QEMU's if the file was neither replaced nor rolled
+         * back to an earlier mtime, and last changed while QEMU could still
+         * write. A rename changes the ctime, so a moved image is judged by its
+         * mtime. An absent "crashed" or "moved" is 0, and never matches.
+         */
         if (is_same_file(image, status) &&
             status.mtime_ns >= kmr_json_u64(image, "mtime") &&
             (status.ctime_ns < kmr_json_u64(image, "crashed") ||
@@ -326,6 +341,11 @@ static bool has_dropped_disk(const json_t *found, json_t *recorded)
     return false;
 }
 
+/*
+ * Stamps each image, scans it for data if it is a disk, and compares it with
+ * its record. `now` accumulates the results: the replica is empty if all disks
+ * are, and its stamp is a hash of the host name and of all stamps.
+ */
 bool kmr_ctl_images_inspect(json_t *found, json_t *recorded, bool exclusive,
                             struct kmr_replica *replica,
                             char ret_error[KMR_IMAGE_WHY_MAX])
@@ -347,6 +367,7 @@ bool kmr_ctl_images_inspect(json_t *found, json_t *recorded, bool exclusive,
         enum kmr_images state;
         uint64_t hash;
 
+        /* Only the NVRAM file may be missing, because libvirt creates it. */
         if (empty && !is_kind(image, "nvram")) {
             return fail(
                 ret_error,
@@ -440,6 +461,7 @@ bool kmr_ctl_images_fit(json_t *found, const char *sizes,
         if (stat(path, &status) != 0 || statvfs(path, &fs) != 0) {
             continue;
         }
+        /* All images on this file system share its free space. */
         json_object_foreach(found, other_name, other) {
             needed += growth_bytes(other_name, other, sizes, status.st_dev);
         }

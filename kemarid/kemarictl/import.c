@@ -163,6 +163,7 @@ static GPtrArray *write_draft(xmlDoc *original, const char *draft,
             return NULL;
         }
         findings = kmr_ctl_check_collect(draft, replicated_disks);
+        /* Another round follows only if this one has fixed something. */
         text = doc && round < ROUNDS_MAX && apply_fixes(doc, findings) > 0
                    ? kmr_edit_serialize(doc)
                    : NULL;
@@ -242,6 +243,10 @@ static bool can_create(const char *path)
     return true;
 }
 
+/*
+ * Writes the draft, prints the remaining findings, and renames the draft to the
+ * output unless there is an error or an unaccepted boot risk.
+ */
 static bool convert(xmlDoc *doc, const struct import *import)
 {
     g_autofree char *draft = g_strconcat(import->output, ".new", NULL);

@@ -59,12 +59,14 @@ enum kmr_ctl_verdict kmr_ctl_pair_verdict(const json_t *pair)
 {
     enum kmr_ctl_target target = kmr_ctl_pacemaker_target(pair);
 
+    /* Clients cannot reach a guest whose node has lost the guest's network. */
     if (kmr_ctl_pair_network_is(pair, "primary-down")) {
         return KMR_CTL_CRITICAL;
     }
     if (kmr_ctl_pair_is(pair, "protected")) {
         return *kmr_ctl_pair_network_fault(pair) ? KMR_CTL_WARNING : KMR_CTL_OK;
     }
+    /* Nothing is expected of a disabled or deleted resource. */
     if (target == KMR_CTL_TARGET_STOPPED || target == KMR_CTL_TARGET_NONE) {
         return KMR_CTL_OK;
     }
@@ -72,9 +74,11 @@ enum kmr_ctl_verdict kmr_ctl_pair_verdict(const json_t *pair)
         /* Only Pacemaker knows whether the VM should be running. */
         return target == KMR_CTL_TARGET_UNKNOWN ? KMR_CTL_OK : KMR_CTL_CRITICAL;
     }
+    /* A "holding" guest has lost its standby, and its output is blocked. */
     if (kmr_ctl_pair_is(pair, "holding") || kmr_ctl_pair_is(pair, "failed")) {
         return KMR_CTL_CRITICAL;
     }
+    /* The guest runs without a standby, as a non-promotable VM always does. */
     return target == KMR_CTL_TARGET_NONPROMOTABLE ? KMR_CTL_OK
                                                   : KMR_CTL_WARNING;
 }

@@ -48,7 +48,12 @@ static int call(const char *command, const char *vm, char **error,
     return code;
 }
 
-/* Prints the command that creates a resource for the VM. */
+/*
+ * Prints the command that creates a resource for the VM.
+ *
+ * The command keeps the VM's storage mode. For replicated disks, `origin` is a
+ * node with an up-to-date copy, from which the VM will boot.
+ */
 static void advise_resource(const char *vm, const json_t *pair)
 {
     const json_t *current =
@@ -137,6 +142,13 @@ static json_t *query_status(const char *vm, char **error)
     return json_pack("{s:[o]}", "pairs", unknown);
 }
 
+/*
+ * Polls without a timeout, and returns the exit status. It succeeds when the VM
+ * is protected and its network probes have settled. It fails if:
+ * - the probes have found a fault in the guest's network;
+ * - kemarid reports no status for the VM;
+ * - the resource is missing, disabled or not promotable.
+ */
 static int wait_until_protected(const char *vm)
 {
     g_autofree char *error = NULL;
@@ -172,6 +184,7 @@ static int wait_until_protected(const char *vm)
             return is_protected ? KMR_CTL_SUCCESS : KMR_CTL_FAILED;
         }
         print_progress(pair, last, sizeof(last));
+        /* Ask once for a new standby now, instead of at the next retry. */
         if (!resync_requested && kmr_ctl_pair_is(pair, "degraded")) {
             call("resync", vm, &error, NULL);
             resync_requested = true;

@@ -118,6 +118,7 @@ static uint64_t boot_ns(void)
         clock_gettime(CLOCK_BOOTTIME, &up) != 0) {
         return 0;
     }
+    /* This is now, minus the uptime, plus init's start time in clock ticks. */
     return kmr_wall_us() * 1000 - (uint64_t)up.tv_sec * NS_PER_S -
            (uint64_t)up.tv_nsec +
            init.start * (NS_PER_S / (uint64_t)sysconf(_SC_CLK_TCK));
@@ -203,6 +204,9 @@ static bool inspect(struct store *store, json_t *found, bool exclusive)
 static bool accept_images(struct store *store, const struct kmr_metadata *meta)
 {
     json_auto_t *found = json_object();
+    /*
+     * Before a resync, "room" has the allocated sizes of the primary's disks.
+     */
     const char *sizes =
         json_string_value(json_object_get(store->request, "room"));
 
@@ -239,7 +243,14 @@ static bool is_op(const struct store *store, enum kmr_store_op op)
                   kmr_store_op_text(op)) == 0;
 }
 
-/* Executes the request. On failure, returns false and sets `error`. */
+/*
+ * Executes the request. On failure, returns false and sets `error`.
+ *
+ * The steps are:
+ * 1. Bring the stamps of an open replica up to date.
+ * 2. Save them, with the new metadata of an "update" or a "close".
+ * 3. Accept or inspect the images. Those of an open replica are only listed.
+ */
 static bool execute(struct store *store)
 {
     struct kmr_metadata requested =
@@ -252,6 +263,12 @@ static bool execute(struct store *store)
     json_auto_t *found = json_object();
     bool closes = is_op(store, KMR_STORE_CLOSE);
 
+    /*
+     * The writes so far count as QEMU's if the request names the QEMU that has
+     * opened the replica, and closes the replica, keeps it open or only
+     * inspects it. Any other request for an open replica means that QEMU's exit
+     * was not observed.
+     */
     if (stored->open && same_instance &&
         (closes || requested.open || is_op(store, KMR_STORE_INSPECT))) {
         record_alive(store);

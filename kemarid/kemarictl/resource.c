@@ -62,6 +62,10 @@ static int find_qemu(const char *vm, struct qemu_info *ret_info)
     snprintf(name, sizeof(name), "%s.pid", vm);
     err = kmr_statefile_read(KMR_CTL_RUN_DIR, name, &text);
     if (err == 0) {
+        /*
+         * "want" and "alone" are the stored names of `role` and
+         * `nonpromotable`. The start time guards against a reused pid.
+         */
         kmr_statefile_get(text, "want", info.role, sizeof(info.role));
         kmr_statefile_get(text, "instance", info.instance,
                           sizeof(info.instance));
@@ -223,6 +227,10 @@ static int fallback_stop(const char *vm, int timeout_ms, const char *ipc_error)
     return KMR_OCF_SUCCESS;
 }
 
+/*
+ * Returns the OCF code for `monitor` while kemarid is down. A running QEMU is
+ * reported in the role that Pacemaker last requested.
+ */
 static int fallback_monitor(const char *vm, const char *ipc_error)
 {
     struct qemu_info info;

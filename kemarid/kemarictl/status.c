@@ -37,6 +37,10 @@ static bool has_kept_replica(const json_t *pair)
     return kmr_ctl_json_int(kmr_ctl_pair_disks(pair), "kept") > 0;
 }
 
+/*
+ * Returns true if `kemarictl verify` has found a mismatch, a replica is kept,
+ * or the last resync could not read some sectors.
+ */
 static bool replicas_differ(const json_t *pair)
 {
     return *kmr_ctl_pair_mismatch(pair) || has_kept_replica(pair) ||
@@ -134,6 +138,7 @@ static void print_disks(const json_t *disks)
     }
 }
 
+/* Prints the network state. A fault from the first line is not repeated. */
 static void print_network(const json_t *pair)
 {
     const char *state =
@@ -228,6 +233,13 @@ static void fill_row(const json_t *pair, char (*ret_cells)[CELL_MAX])
         set_cell(ret_cells[LAG], "%lld ms", kmr_ctl_json_int(pair, "lag_ms"));
     }
     format_since(pair, ret_cells[SINCE], CELL_MAX);
+    /*
+     * The note is the reason for the state, with these exceptions:
+     * - An unprotected VM also shows that its primary has no network.
+     * - A protected VM without a network fault shows its throttling.
+     * - A kept replica is mentioned if there is no other note.
+     * - A mismatch between the replicas is always appended.
+     */
     if (!kmr_ctl_pair_is(pair, "protected") &&
         kmr_ctl_pair_network_is(pair, "primary-down")) {
         set_cell(ret_cells[NOTE], "%s; %s", kmr_ctl_json_str(pair, "reason"),
@@ -288,6 +300,10 @@ struct totals {
     unsigned protected, unprotected, down, nonpromotable, mismatched;
 };
 
+/*
+ * Adds a VM to the totals. A VM that is OK without being protected, such as a
+ * disabled one, is not expected to be protected.
+ */
 static void count_pair(struct totals *totals, const json_t *pair)
 {
     enum kmr_ctl_verdict verdict = kmr_ctl_pair_verdict(pair);

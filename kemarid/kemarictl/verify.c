@@ -206,6 +206,11 @@ static int hand_over_to(const char *vm, json_t **pair, const char *node)
     return code;
 }
 
+/*
+ * Overwrites the mismatched blocks with those of `node`: makes it the primary
+ * if necessary, requests the repair, and waits. The first error ends the
+ * sequence.
+ */
 static int repair(const char *vm, json_t **pair, const char *node,
                   const char *mib_s)
 {
@@ -264,6 +269,10 @@ static int verify_all(const struct options *options)
     size_t i;
 
     json_array_foreach(json_object_get(root, "pairs"), i, pair) {
+        /*
+         * Verify each running VM that has replicated disks and can have a
+         * standby; with --here, only if it runs on this node.
+         */
         if (is_replicated(pair) && !role_is_on(pair, "primary", "") &&
             kmr_ctl_pacemaker_target(pair) != KMR_CTL_TARGET_NONPROMOTABLE &&
             (!options->here ||

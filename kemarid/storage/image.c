@@ -43,6 +43,7 @@ static int find_nonzero(int fd, uint64_t offset, uint64_t bytes)
         off_t data = lseek(fd, (off_t)offset, SEEK_DATA);
         ssize_t got;
 
+        /* Stop if the rest of the file (ENXIO) or of the range is a hole. */
         if (data < 0 ? errno == ENXIO : (uint64_t)data >= end) {
             return 0;
         }
@@ -52,6 +53,7 @@ static int find_nonzero(int fd, uint64_t offset, uint64_t bytes)
         if (got <= 0) {
             return got < 0 ? -errno : 0;
         }
+        /* A block is zero if its first byte is, and each equals the next. */
         if (block[0] != 0 || memcmp(block, block + 1, (size_t)got - 1) != 0) {
             return 1;
         }

@@ -54,6 +54,10 @@ static int stat_cached(int fd, const char *path, struct statx *ret_status)
                  STATX_BASIC_STATS | STATX_BTIME, ret_status);
 }
 
+/*
+ * `id` tells which image this is: a device's identifier or path, or a file's
+ * inode and birth time. `stamp` adds the size and a file's mtime.
+ */
 struct kmr_imagestat kmr_imagewatch_stat(const char *path)
 {
     struct kmr_imagestat image = { 0 };
@@ -109,6 +113,7 @@ static uint64_t path_key(enum naming naming, const char *path)
         return inode_key(AT_FDCWD, path);
     }
     handle->handle_bytes = MAX_HANDLE_SZ;
+    /* Older kernels reject AT_HANDLE_FID, hence the second attempt. */
     if (statfs(path, &fs) != 0 ||
         (name_to_handle_at(AT_FDCWD, path, handle, &mount,
                            AT_SYMLINK_FOLLOW | AT_HANDLE_FID) != 0 &&
@@ -149,6 +154,10 @@ static size_t handle_event(const char *at)
     return event.event_len;
 }
 
+/*
+ * Handles a group's queued events. A read that fills at most half of the buffer
+ * has emptied the queue.
+ */
 static void drain(enum naming naming)
 {
     _Alignas(8) char events[READ_BYTES];

@@ -103,6 +103,10 @@ static size_t l2_entry_bytes(const struct kmr_qcow2 *image)
     return image->extended_l2 ? 16 : 8;
 }
 
+/*
+ * Returns true if the sizes are within QEMU's limits, and the L1 table covers
+ * the whole virtual disk.
+ */
 static bool has_valid_geometry(const struct kmr_qcow2 *image)
 {
     return image->cluster_bits >= CLUSTER_BITS_MIN &&
@@ -129,8 +133,13 @@ static int read_table(int fd, const struct kmr_qcow2 *image, uint64_t offset,
     return (size_t)got == bytes ? 0 : -EBADMSG;
 }
 
-/* Preallocation maps clusters that were never written, so a mapped cluster is
- * searched. Adjacent ones are searched together to skip large holes at once. */
+/*
+ * Preallocation maps clusters that were never written, so a mapped cluster is
+ * searched. Adjacent ones are searched together to skip large holes at once.
+ *
+ * [start, end) is the run of clusters that is not searched yet. Returns 1 if
+ * the L2 table maps data, 0 if it does not, or -errno.
+ */
 static int search_l2(int fd, const struct kmr_qcow2 *image,
                      const uint8_t *table, kmr_qcow2_search_fn search)
 {
@@ -142,10 +151,15 @@ static int search_l2(int fd, const struct kmr_qcow2 *image,
         uint64_t entry = load_be64(table + at), offset = entry & ENTRY_OFFSET;
         bool zero = entry & ENTRY_ZERO, mapped = offset != 0 && !zero;
 
+        /* An extended entry adds bitmaps of zero and allocated subclusters. */
         if (image->extended_l2) {
             zero = load_be32(table + at + 8) != 0;
             mapped = load_be32(table + at + 12) != 0;
         }
+        /*
+         * A compressed cluster counts as data unread. In an overlay, even zeros
+         * are data, because they hide the backing image.
+         */
         if ((entry & ENTRY_COMPRESSED) ||
             (image->has_backing && (zero || mapped))) {
             return 1;

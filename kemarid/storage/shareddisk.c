@@ -98,6 +98,7 @@ static void inspect_lower_devices(const char *directory, unsigned depth,
         if (inspect_device(path, depth + 1, &part) < 0) {
             continue;
         }
+        /* Keep the least shared result: local, then unknown, then shared. */
         if (parts++ == 0 || part.shared == KMR_SHARED_NO ||
             (part.shared == KMR_SHARED_UNKNOWN &&
              disk->shared == KMR_SHARED_YES)) {

@@ -237,6 +237,10 @@ static void check_graphics(struct kmr_check *check, const xmlNode *graphics)
     }
 }
 
+/*
+ * Allows only one video device. A VGA must have one head, and none of the
+ * attributes that belong to QXL.
+ */
 static void check_video(struct kmr_check *check, const xmlNode *video)
 {
     static const char *const qxl_attrs[] = { "ram", "vgamem", "vram64" };
@@ -316,6 +320,7 @@ static bool check_usb_companions(struct kmr_check *check, const xmlNode *node)
     if (!is_usb_controller(node, index)) {
         return false;
     }
+    /* Count the group, but stop if its first member is not `node`. */
     for (const xmlNode *n = node->parent->children; n; n = n->next) {
         if (is_usb_controller(n, index) && count++ == 0 && n != node) {
             return true;

@@ -166,6 +166,7 @@ static void map_unknown_model(const xmlNode *node, const char *attr,
              ret->value[0] ? ret->value : "(none)");
 }
 
+/* Returns true if rule `i` matches `node`, and then fills in `ret`. */
 static bool apply_rule(size_t i, const xmlNode *node,
                        struct kmr_device_map *ret)
 {
@@ -179,6 +180,7 @@ static bool apply_rule(size_t i, const xmlNode *node,
     }
     present =
         kmr_xml_prop(holder, rules[i].attr, ret->value, sizeof(ret->value));
+    /* The attribute must be present exactly if the rule has a value. */
     if (rules[i].value ? !present : present) {
         return false;
     }
@@ -204,6 +206,7 @@ bool kmr_device_map_find(const xmlNode *node, struct kmr_device_map *ret_device)
             matched = apply_rule(i, node, &found);
         }
     }
+    /* `attr` is still NULL if the table has no rule for this element. */
     if (!attr) {
         return false;
     }

@@ -56,6 +56,7 @@ static void remove_conflicts(json_t *edits, const xmlNode *disk,
     bool virtio = strcmp(bus, "virtio") == 0;
     char trans[16];
 
+    /* IDE, SATA and SCSI disks need a 'drive' address; virtio rejects one. */
     if (address &&
         (moved || kmr_xml_prop_is(address, "type", "drive") == virtio)) {
         kmr_edit_remove_child(edits, "address");
@@ -151,6 +152,10 @@ static void check_bus_conflicts(struct kmr_check *check, const xmlNode *disk,
     }
 }
 
+/*
+ * Checks that Kemari supports the disk's QEMU device, and that libvirt accepts
+ * the bus: virtio-blk has no CD-ROMs, and q35 has no IDE.
+ */
 static void check_bus(struct kmr_check *check, const xmlNode *disk,
                       const char *label, const char *device)
 {
@@ -187,6 +192,12 @@ static void check_bus(struct kmr_check *check, const xmlNode *disk,
 
 /* ---- Driver options ---- */
 
+/*
+ * Checks the cache mode; if there is none, kemarid sets a safe one.
+ * - A replicated disk only has to honor flushes.
+ * - A shared qcow2 image needs 'directsync', which also writes its metadata.
+ * - A shared raw image may also use 'none'.
+ */
 static void check_cache(struct kmr_check *check, const xmlNode *driver,
                         const char *label)
 {

@@ -46,7 +46,14 @@ static struct layer layer_of(const xmlNode *node, const char *label,
 
 /* ---- Files and block devices ---- */
 
-/* `storage` describes the file system or the device, and may be "". */
+/*
+ * `storage` describes the file system or the device, and may be "".
+ *
+ * The storage must suit the image:
+ * - A read-only image may be local, if each node has a copy.
+ * - A replicated disk should be local.
+ * - Any other disk must be shared; if that is unknown, it gets a warning.
+ */
 static void check_sharing(struct kmr_check *check, const struct layer *layer,
                           const char *path, enum kmr_shared shared,
                           const char *storage)
@@ -153,6 +160,7 @@ static void check_qcow2_features(struct kmr_check *check,
     if (header->data_file) {
         reject_data_file(check, layer->driver, layer->label);
     }
+    /* An <encryption> element has been reported already. */
     if (header->encrypted && !kmr_xml_child(layer->node, "encryption") &&
         !kmr_xml_child(layer->source, "encryption")) {
         kmr_check_disk_source_encrypted(check, layer->driver, layer->label);
@@ -196,6 +204,10 @@ static void check_header(struct kmr_check *check, const struct layer *layer,
     }
 }
 
+/*
+ * Checks that a local image exists and is of the declared type (file or block
+ * device), and then checks its storage and its header.
+ */
 static void check_path(struct kmr_check *check, const struct layer *layer)
 {
     bool is_file = !kmr_xml_prop_is(layer->node, "type", "block");

@@ -190,6 +190,11 @@ GPtrArray *kmr_check_domain_xml(const struct kmr_domxml *dom)
     return check_finish(&check);
 }
 
+/*
+ * Runs all checks. The probe executes the emulator, so one that only the XML
+ * names must be in a trusted directory. libvirt is asked only after a
+ * successful probe, and only by root.
+ */
 static GPtrArray *check_all(const struct kmr_domxml *dom,
                             const struct kmr_check_options *options)
 {

@@ -32,6 +32,7 @@ struct kmr_finding *kmr_finding_add(GPtrArray *list, bool error, int line,
     /* The text may quote another program, and JSON requires UTF-8. */
     finding->problem = g_utf8_make_valid(problem, -1);
     finding->edits = json_array();
+    /* Keep the list sorted by line. Findings without a line come last. */
     for (; line > 0 && index > 0; index--) {
         const struct kmr_finding *previous = list->pdata[index - 1];
 

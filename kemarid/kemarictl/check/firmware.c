@@ -50,6 +50,9 @@ static void reject_template(struct kmr_check *check, const xmlNode *nvram)
 /*
  * Checks firmware='efi'. On q35, libvirt selects a firmware with Secure Boot
  * unless the domain disables that feature.
+ *
+ * `enabled` and `disabled` are explicit choices, in a <feature> or in <loader
+ * secure=...>. Both are false if the domain leaves the choice to libvirt.
  */
 static void check_autoselection(struct kmr_check *check, const xmlNode *os)
 {

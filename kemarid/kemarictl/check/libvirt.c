@@ -63,6 +63,7 @@ static void resolve_alias(char type[KMR_CHECK_VALUE_MAX])
             snprintf(type, KMR_CHECK_VALUE_MAX, "%s", aliases[i].type);
         }
     }
+    /* A name such as virtio-net stands for its PCI variant. */
     snprintf(pci, sizeof(pci), "%s-pci", type);
     if (!kmr_device_find(type) && kmr_device_find(pci)) {
         snprintf(type, KMR_CHECK_VALUE_MAX, "%.*s", KMR_CHECK_VALUE_MAX - 1,

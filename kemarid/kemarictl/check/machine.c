@@ -141,6 +141,7 @@ static void check_cpu_model(struct kmr_check *check)
                        kmr_xml_prop_is(cpu, "mode", "maximum");
     json_t *edits;
 
+    /* An enabled invariant TSC can migrate only with a fixed frequency. */
     for (const xmlNode *n = cpu ? cpu->children : NULL; n; n = n->next) {
         if (kmr_xml_is(n, "feature") && kmr_xml_prop_is(n, "name", "invtsc") &&
             !kmr_xml_prop_is(n, "policy", "disable") &&
