@@ -232,7 +232,8 @@ static void start_sources(struct mced *mced)
 
             available += !error;
             if (error) {
-                qb_log(LOG_NOTICE, "source %s: %s",
+                qb_log(LOG_NOTICE,
+                       "cannot monitor hardware error source %s: %s",
                        kmr_hw_event_full((enum kmr_hw_event)event), error);
             }
         }
@@ -273,8 +274,9 @@ static void on_replay(int signal_number, void *data)
                        error, sizeof(error)) != 0) {
             qb_log(LOG_ERR, "%s", error);
         } else {
-            qb_log(LOG_NOTICE, "%s: %" PRIu64 " records", mced->options->source,
-                   stats.records);
+            qb_log(LOG_NOTICE,
+                   "%s: %" PRIu64 " records of hardware errors replayed",
+                   mced->options->source, stats.records);
         }
     }
 }
@@ -286,7 +288,8 @@ static void on_terminate(int signal_number, void *data)
     struct mced *mced = data;
 
     qb_log(LOG_NOTICE,
-           "exiting on signal %d; %" PRIu64 " records, %" PRIu64 " lost",
+           "exiting on signal %d; %" PRIu64 " records, %" PRIu64 " lost "
+           "(hardware error records)",
            signal_number, mced->pipeline.records, mced->pipeline.lost);
     kmr_loop_stop();
 }

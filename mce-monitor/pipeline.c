@@ -39,7 +39,9 @@ static void log_record(struct kmr_pipeline *pipeline,
 
     if (now_us >= pipeline->log_us + S_US) {
         if (pipeline->unlogged > 0) {
-            qb_log(LOG_NOTICE, "%llu more records were not logged",
+            qb_log(LOG_NOTICE,
+                   "too many hardware errors: %llu more records were "
+                   "not logged",
                    (unsigned long long)pipeline->unlogged);
         }
         pipeline->log_us = now_us;

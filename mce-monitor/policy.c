@@ -388,8 +388,9 @@ static void tick_source(struct kmr_policy_context *step,
         } else if (source->down ||
                    kmr_policy_fill_at(source, rate, policy->now_us) >=
                        2 * low) {
-            kmr_policy_escalate(step, source, source->postponed,
-                                "still failing after the postponement");
+            kmr_policy_escalate(
+                step, source, source->postponed,
+                "still failing after the postponement of the VM moves");
         } else {
             /* The source has recovered meanwhile. */
             source->postponed = KMR_VERDICT_NOTE;

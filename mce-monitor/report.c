@@ -110,7 +110,8 @@ static void on_down(void *user)
 {
     struct kmr_report *report = user;
 
-    qb_log(LOG_WARNING, "lost the connection to kemarid; queueing verdicts");
+    qb_log(LOG_WARNING, "lost the connection to kemarid; queueing hardware "
+                        "health reports");
     for (unsigned i = 0; i < report->count; i++) {
         report->queue[i].sent = false;
     }
@@ -192,7 +193,8 @@ void kmr_report_send(struct kmr_report *report,
     entry->verdict = *verdict;
     flush(report);
     if (!entry->sent && !report->logged_unreachable && report->count == 1) {
-        qb_log(LOG_NOTICE, "kemarid is not reachable; queueing verdicts");
+        qb_log(LOG_NOTICE, "kemarid is not reachable; queueing hardware health "
+                           "reports");
         report->logged_unreachable = true;
     }
 }

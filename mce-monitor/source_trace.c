@@ -183,7 +183,8 @@ static void open_cpus(struct kmr_trace *trace)
     }
     if (!trace->fds || opened == 0) {
         trace->cpus = trace->fds ? trace->cpus : 0;
-        fail_all_events(trace, "cannot open trace_pipe_raw");
+        fail_all_events(trace, "cannot open the kernel's trace buffer "
+                               "(trace_pipe_raw in tracefs) for any CPU");
     }
 }
 
@@ -205,7 +206,7 @@ static void set_up(struct kmr_trace *trace, const char *name, uint32_t ring_kib)
         return;
     }
     if (kmr_trace_parser_new(path, &trace->pages) != 0) {
-        fail_all_events(trace, "cannot parse header_page");
+        fail_all_events(trace, "cannot parse events/header_page in tracefs");
         return;
     }
     trace->buf = malloc(kmr_trace_parser_page_size(trace->pages));
@@ -213,11 +214,12 @@ static void set_up(struct kmr_trace *trace, const char *name, uint32_t ring_kib)
     if (!trace->instance) {
         fail_all_events(trace, errno == EACCES || errno == EPERM
                                    ? "no permission"
-                                   : "cannot create the instance");
+                                   : "cannot create a tracefs instance");
         return;
     }
     if (!tracefs_instance_is_new(trace->instance)) {
-        qb_log(LOG_NOTICE, "trace: reusing the leftover instance %s", name);
+        qb_log(LOG_NOTICE, "trace: reusing the leftover instance %s in tracefs",
+               name);
     }
     snprintf(number, sizeof(number), "%u", ring_kib);
     /*
@@ -274,7 +276,7 @@ void kmr_trace_stop(struct kmr_trace *trace)
     }
     if (trace->instance) {
         if (tracefs_instance_destroy(trace->instance) < 0) {
-            qb_log(LOG_WARNING, "trace: cannot remove the instance: %s",
+            qb_log(LOG_WARNING, "trace: cannot remove the tracefs instance: %s",
                    strerror(errno));
         }
         tracefs_instance_free(trace->instance);

@@ -418,7 +418,7 @@ static void on_decided(struct kmr_step *step)
     struct kmr_pair *pair = step->pair;
     enum kmr_claim claim = pair->claim;
     char text[KMR_REASON_MAX] =
-        "another proposal was decided first: could not ";
+        "the cluster voted for another change first: could not ";
 
     pair->claim = KMR_CLAIM_NONE;
     pair->proposed = false;

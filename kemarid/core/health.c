@@ -110,7 +110,7 @@ void kmr_health_hello(struct kmr_health *health, enum kmr_color color,
         health->pending_color = KMR_COLOR_NONE;
         if (!health->seen || health->color == KMR_COLOR_GREEN) {
             set_color(health, color, KMR_VERDICT_NOTE,
-                      "kemari-mced has no sources");
+                      "kemari-mced has no sources of hardware error reports");
         }
     } else if (!health->seen || health->color == KMR_COLOR_NONE) {
         /* The first known color applies at once. */

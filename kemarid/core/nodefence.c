@@ -247,7 +247,7 @@ static unsigned on_request(struct kmr_fenced *fenced,
 {
     if (event->boot != fenced->boot) {
         return refuse(fenced, event->id,
-                      "the request is for another boot of this node");
+                      "the fencing request is for another boot of this node");
     }
     if (fenced->phase == KMR_FENCED_DOWN || has_request(fenced, event->id)) {
         return 0;

@@ -115,7 +115,8 @@ static void reconcile_in_sync(struct kmr_step *step)
         if (pair->engine == KMR_ENGINE_PROTECTED) {
             pair->retry_ms = 0;
             kmr_step_transition(step, KMR_PHASE_PROTECTED,
-                                "the standby is recorded; output is released");
+                                "the cluster has registered the standby; the "
+                                "guest's output is released");
         } else if (pair->command == KMR_COMMAND_NONE && pair->retry_ms == 0) {
             kmr_step_command(step, KMR_COMMAND_CONFIRM,
                              kmr_step_next_generation(step));
@@ -166,7 +167,7 @@ static void reconcile_protected(struct kmr_step *step)
         /* A claim from before kemarid's restart was decided after it. */
         pair->retry_ms = 0;
         kmr_step_transition(step, KMR_PHASE_HOLDING,
-                            "the record names no standby");
+                            "the VM's ownership record names no standby");
     } else if (kmr_nonpromotable_reconcile_standby(step)) {
         return;
     } else if (kmr_owner_standby_unreachable(pair)) {
@@ -232,7 +233,7 @@ static void reconcile_claimed(struct kmr_step *step)
     struct kmr_pair *pair = step->pair;
     const struct kmr_record *record = &pair->consensus.record;
     enum kmr_blocker blocker = kmr_record_may_resume(record, pair->instance);
-    const char *reason = "no earlier owner can write any more";
+    const char *reason = "no earlier primary can write to the disks any more";
 
     /*
      * With reserved disks, the storage locks the old owner out. With plain
@@ -302,14 +303,14 @@ void kmr_owner_reconcile(struct kmr_step *step)
         if (pair->phase == KMR_PHASE_HANDED_OVER) {
             kmr_step_kill(step, "handed over");
         } else {
-            kmr_step_kill(step, "another instance is the owner");
+            kmr_step_kill(step, "another QEMU is now the primary");
             kmr_step_tag_transition(step, KMR_REASON_SUPERSEDED);
         }
         return;
     }
     if (pair->consensus.record.owner.dead) {
         /* QEMU may be alive, but other nodes rely on its reported death. */
-        kmr_step_kill(step, "this instance was declared dead");
+        kmr_step_kill(step, "this QEMU was declared dead in the cluster");
         return;
     }
     if (kmr_guest_shutdown_reconcile(step)) {

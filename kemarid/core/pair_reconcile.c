@@ -199,7 +199,7 @@ static void reconcile_adopting(struct kmr_step *step)
      * query is repeated.
      */
     if (kmr_record_was_owner(record, pair->instance)) {
-        kmr_step_kill(step, "another instance is the owner");
+        kmr_step_kill(step, "another QEMU is now the primary");
         kmr_step_tag_transition(step, KMR_REASON_SUPERSEDED);
     } else if (pair->quorate && record->generation != 0 &&
                !record->owner.dead &&
@@ -207,7 +207,8 @@ static void reconcile_adopting(struct kmr_step *step)
                !kmr_inst_is(&record->standby, pair->instance) &&
                step->event->now_ms >= pair->since_ms + KMR_ADOPT_MS) {
         kmr_step_kill(
-            step, "QEMU is not in the ownership record, and does not respond");
+            step, "QEMU is neither the VM's primary nor its standby, and does "
+                  "not respond");
     } else if (pair->command == KMR_COMMAND_NONE &&
                (pair->deadline_ms == 0 || kmr_step_expired(step))) {
         kmr_step_command(step, KMR_COMMAND_QUERY, 0);

@@ -86,15 +86,19 @@ static bool is_owner(const struct kmr_pair *pair)
 
 static const char *check_degraded(const struct kmr_pair *pair)
 {
-    return !is_owner(pair) ? "the record names another owner"
-           : pair->peer[0] ? "a standby is still set"
+    return !is_owner(pair) ? "the VM's ownership record names another QEMU as "
+                             "primary"
+           : pair->peer[0] ? "the VM should have no standby, but one is still "
+                             "assigned"
                            : NULL;
 }
 
 static const char *check_candidate(const struct kmr_pair *pair)
 {
-    return !is_owner(pair)  ? "the record names another owner"
-           : !pair->peer[0] ? "no standby is set"
+    return !is_owner(pair)  ? "the VM's ownership record names another QEMU as "
+                              "primary"
+           : !pair->peer[0] ? "the VM should have a standby, but none is "
+                              "assigned"
                             : NULL;
 }
 
@@ -103,27 +107,32 @@ static const char *check_protected(const struct kmr_pair *pair)
 {
     const struct kmr_record *record = &pair->consensus.record;
 
-    return record->mode != KMR_MODE_PAIRED ? "the record names no standby"
+    return record->mode != KMR_MODE_PAIRED
+               ? "the VM's ownership record names no standby"
            : !kmr_inst_is(&record->standby, pair->peer)
-               ? "the record names another standby"
+               ? "the VM's ownership record names another standby"
                : check_candidate(pair);
 }
 
 /* Only a decided record lets a standby resume: R2. */
 static const char *check_taking_over(const struct kmr_pair *pair)
 {
-    return is_owner(pair) ? NULL : "the record names another owner";
+    return is_owner(pair) ? NULL
+                          : "the VM's ownership record names another QEMU as "
+                            "primary";
 }
 
 static const char *check_standby(const struct kmr_pair *pair)
 {
-    return is_owner(pair) ? "the record names the standby as owner" : NULL;
+    return is_owner(pair) ? "this QEMU is a standby, but the VM's ownership "
+                            "record names it as primary"
+                          : NULL;
 }
 
 const char *kmr_phase_check_invariant(const struct kmr_pair *pair)
 {
     if (kmr_phase_has_qemu(pair->phase) && !pair->instance[0]) {
-        return "no instance is set";
+        return "the VM should have a QEMU on this node, but no QEMU ID is set";
     }
     switch (pair->phase) {
     case KMR_PHASE_DEGRADED:

@@ -103,8 +103,8 @@ struct kmr_record {
     X(CONFLICT, "another node may have the better replica")               \
     X(NODE_OFFLINE, "an offline node may have the better replica")        \
     X(UNINSPECTED, "the replicas are being inspected")                    \
-    X(NOT_OWNER, "this instance is not the owner")                        \
-    X(NOT_STANDBY, "this instance is not the synchronized standby")       \
+    X(NOT_OWNER, "this QEMU is not the primary")                          \
+    X(NOT_STANDBY, "this QEMU is not the synchronized standby")           \
     X(TOO_MANY_OWNERS, "too many earlier owners are not confirmed dead")
 
 enum kmr_blocker {

@@ -43,7 +43,7 @@ void kmr_standby_on_invite(struct kmr_step *step)
     }
     if (pair->claim != KMR_CLAIM_NONE) {
         refuse(step, event->invite.standby,
-               "it has an ownership change in progress");
+               "it is waiting for a cluster vote on this VM");
         return;
     }
     /* Only the recorded, live owner may invite, while it has no standby. */
@@ -51,7 +51,7 @@ void kmr_standby_on_invite(struct kmr_step *step)
         pair->consensus.record.mode != KMR_MODE_DEGRADED ||
         pair->consensus.record.owner.dead) {
         refuse(step, event->invite.standby,
-               "its record does not name the sender as owner");
+               "it does not know this node as a primary that needs a standby");
         return;
     }
     if (pair->disks.replicated && !pair->consensus.record.replicated &&
@@ -178,7 +178,7 @@ void kmr_standby_become_owner(struct kmr_step *step)
     step->pair->disks.has_reservation = false;
     kmr_step_effect(step, KMR_EFFECT_PERSIST);
     kmr_step_transition(step, KMR_PHASE_CLAIMED,
-                        "this instance is now the owner");
+                        "the cluster chose this QEMU as the new primary");
 }
 
 /* Returns why the standby should claim a takeover now, or NULL. */
@@ -190,16 +190,16 @@ static const char *takeover_reason(struct kmr_step *step)
     uint64_t due_ms = pair->since_ms + kmr_disks_takeover_ms(pair);
 
     if (owner->dead) {
-        return "the owner is dead";
+        return "the primary is dead";
     }
     if (owner->frozen) {
-        return "the owner has handed over";
+        return "the primary has handed over";
     }
     if (pair->takeover_requested) {
         return "a takeover was requested";
     }
     if (kmr_disks_owner_unreachable(step)) {
-        return "the owner's node is unreachable";
+        return "the primary's node is unreachable";
     }
     /* While the stream is alive, so is the guest. Corosync on the owner's node
      * may just be restarting for an update. */
@@ -207,11 +207,11 @@ static const char *takeover_reason(struct kmr_step *step)
         return NULL;
     }
     if (pair->synced && peer && !peer->up) {
-        return "the owner's node left the cluster";
+        return "the primary's node left the cluster";
     }
     /* The owner has had its head start to continue without this standby. */
     if (step->event->now_ms >= due_ms) {
-        return "the owner sends no checkpoints";
+        return "the primary sends no checkpoints";
     }
     pair->deadline_ms = due_ms;
     return NULL;
@@ -244,7 +244,9 @@ static void reconcile_unpaired(struct kmr_step *step)
 
     /* After the stream breaks, wait briefly: the vote may be under way. */
     if (pair->consensus.record.owner.dead || kmr_step_expired(step)) {
-        kmr_standby_abort(step, "this standby was never recorded as in sync");
+        kmr_standby_abort(step,
+                          "the cluster never registered this standby as in "
+                          "sync");
     } else if (pair->phase == KMR_PHASE_PRIMARY_LOST &&
                pair->deadline_ms == 0) {
         kmr_step_set_timeout(step, KMR_ORPHAN_TIMEOUT_MS);
@@ -268,7 +270,9 @@ void kmr_standby_reconcile(struct kmr_step *step)
         if (has_checkpoint(pair) && !pair->consensus.record.owner.dead) {
             kmr_standby_become_owner(step);
         } else {
-            kmr_step_kill(step, "recorded as owner, but has no checkpoint");
+            kmr_step_kill(step,
+                          "the cluster chose this QEMU as primary, but it "
+                          "has no checkpoint to resume from");
         }
         return;
     }
@@ -277,7 +281,8 @@ void kmr_standby_reconcile(struct kmr_step *step)
         return;
     }
     if (!kmr_inst_is(&pair->consensus.record.owner, pair->peer)) {
-        kmr_step_kill(step, "its primary is no longer the owner");
+        kmr_step_kill(step, "this standby's primary was replaced by another "
+                            "QEMU");
         return;
     }
     if (has_checkpoint(pair)) {
@@ -286,7 +291,7 @@ void kmr_standby_reconcile(struct kmr_step *step)
         } else if (pair->consensus.record.mode == KMR_MODE_DEGRADED) {
             reconcile_unpaired(step);
         } else {
-            kmr_step_kill(step, "another standby is recorded");
+            kmr_step_kill(step, "the cluster has registered another standby");
         }
     } else if (pair->consensus.record.owner.dead &&
                kmr_inst_is(&pair->consensus.record.standby, pair->instance)) {
@@ -303,7 +308,7 @@ void kmr_standby_reconcile(struct kmr_step *step)
     } else if (pair->consensus.record.mode == KMR_MODE_PAIRED &&
                !kmr_inst_is(&pair->consensus.record.standby, pair->instance)) {
         /* An owner whose kemarid was restarted has forgotten this standby. */
-        kmr_standby_abort(step, "another standby is recorded");
+        kmr_standby_abort(step, "the cluster has registered another standby");
     } else if (kmr_step_expired(step) && pair->command == KMR_COMMAND_NONE) {
         kmr_standby_abort(step, "timed out waiting for the primary's stream");
     }

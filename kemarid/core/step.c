@@ -20,7 +20,7 @@ struct kmr_effect *kmr_step_effect(struct kmr_step *step,
         memset(effect, 0, sizeof(*effect));
         effect->type = KMR_EFFECT_BUG;
         kmr_text_set(effect->reason, sizeof(effect->reason),
-                     "too many effects in one step");
+                     "one event caused more actions than kemarid can queue");
         return effect;
     }
     effect = &effects->list[effects->count++];

@@ -104,8 +104,8 @@ static void send_effect(struct kmr_vm *vm, const struct kmr_effect *effect)
     if (effect->type == KMR_EFFECT_READY) {
         kmr_engine_driver_fill_ready(vm, &msg);
     } else if (effect->type == KMR_EFFECT_DEATH) {
-        qb_log(LOG_NOTICE, "pair %s: instance %s is dead (%s)", vm->pair.vm,
-               effect->id, effect->reason);
+        qb_log(LOG_NOTICE, "pair %s: QEMU instance %s is dead (%s)",
+               vm->pair.vm, effect->id, effect->reason);
     }
     if (effect->durable) {
         /* R3: a vote is sent only after it is on disk. */
@@ -180,8 +180,9 @@ static void on_shutdown_timeout(void *data)
 {
     (void)data;
     qb_log(LOG_WARNING,
-           "exiting while still a voter: the other nodes did not remove "
-           "this node's votes in time");
+           "exiting while still a voter on VM takeovers: the other nodes did "
+           "not remove this node in time, and may lack a majority until "
+           "kemarid is back");
     kmr_loop_stop();
 }
 
@@ -196,8 +197,8 @@ static void log_claim_duration(struct kmr_vm *vm, uint64_t start_us)
     }
     if (vm->dispatch->claim != KMR_CLAIM_NONE) {
         qb_log(LOG_INFO,
-               "pair %s: claim to %s settled in %" PRIu64
-               " us: generation %" PRIu64 ", %s, %u voters",
+               "pair %s: cluster vote on the claim to %s settled in "
+               "%" PRIu64 " us: generation %" PRIu64 ", %s, %u voters",
                vm->pair.vm, kmr_claim_text(vm->dispatch->claim),
                kmr_now_us() - vm->dispatch->claim_us, record->generation,
                kmr_mode_text(record->mode), kmr_record_voters(record));
@@ -374,8 +375,8 @@ static bool evict(struct kmr_vm *vm)
         return false;
     }
     qb_log(LOG_INFO,
-           "pair %s: stopped VM evicted from memory to make room for "
-           "another",
+           "pair %s: stopped VM evicted from kemarid's full VM table to make "
+           "room for another",
            vm->pair.vm);
     detach_modules(vm);
     return true;

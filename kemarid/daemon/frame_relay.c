@@ -166,7 +166,9 @@ void kmr_frame_relay_on_message(struct kmr_vm *vm, const struct kmr_msg *msg)
     count = kmr_taps_inject(vm->relay->taps, (const uint8_t *)msg->blob,
                             msg->blob_len);
     if (count != 0) {
-        qb_log(LOG_NOTICE, "pair %s: injected %u unread frames from %s",
+        qb_log(LOG_NOTICE,
+               "pair %s: injected %u unread frames from %s "
+               "(network packets that the old primary left for the guest)",
                vm->pair.vm, count, msg->node);
     }
 }

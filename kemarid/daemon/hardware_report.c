@@ -256,8 +256,8 @@ static const char *handle_report(struct kmr_daemon *daemon,
     /* Log the reaction time, if the report has a plausible timestamp. */
     if (record_us != 0 && record_us <= health->decided_us) {
         qb_log(LOG_INFO,
-               "hardware: report %" PRIu64 ": decided %" PRIu64
-               " us after the kernel's record",
+               "hardware: report %" PRIu64 ": decided %" PRIu64 " us after the "
+               "kernel's record of the error",
                report.id, health->decided_us - record_us);
     }
     return NULL;
@@ -275,7 +275,8 @@ void kmr_hardware_report_request(struct kmr_daemon *daemon,
         error = handle_report(daemon, client, argc - 1, argv + 1);
     }
     if (error) {
-        qb_log(LOG_ERR, "hardware: refused: %s", error);
+        qb_log(LOG_ERR, "hardware: refused a message from kemari-mced: %s",
+               error);
     }
     kmr_ipc_reply(client, error ? 1 : 0, "", error ? error : "");
 }

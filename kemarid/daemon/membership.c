@@ -41,7 +41,8 @@ static void on_member_left(struct kmr_daemon *daemon, unsigned index)
 {
     struct kmr_member *member = &daemon->group.members[index];
 
-    qb_log(LOG_NOTICE, "kemarid on %s left the group", member->name);
+    qb_log(LOG_NOTICE, "kemarid on %s left the group (corosync CPG)",
+           member->name);
     kmr_peer_fence_on_member_left(daemon, member);
     kmr_host_health_on_member_left(daemon, member);
     for (unsigned i = 0; i < daemon->vm_count; i++) {
@@ -148,7 +149,7 @@ void kmr_membership_on_cpg_connected(bool up, uint32_t nodeid, void *user)
     struct kmr_daemon *daemon = user;
 
     qb_log(up ? LOG_NOTICE : LOG_ERR, "corosync: %s",
-           up ? "joined the group" : "connection lost");
+           up ? "joined the group of kemarid daemons" : "connection lost");
     daemon->group.nodeid = up ? nodeid : 0;
     if (up) {
         kmr_settings_check_node_name(daemon);
@@ -213,7 +214,8 @@ void kmr_membership_on_status(struct kmr_daemon *daemon,
 
     peer.member = (unsigned)(member - daemon->group.members);
     if (kmr_group_status_begin(member, msg, kmr_now_ms())) {
-        qb_log(LOG_NOTICE, "kemarid on %s joined the group", msg->node);
+        qb_log(LOG_NOTICE, "kemarid on %s joined the group (corosync CPG)",
+               msg->node);
     }
     /* Cache each VM's status, and learn the sender's ownership record. */
     for (unsigned i = 0; i < msg->count; i++) {

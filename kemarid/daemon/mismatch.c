@@ -75,7 +75,9 @@ static void write_file(void *data)
         vm->mismatch->ticket =
             kmr_statefile_write(vm->daemon->mismatch_writer, name, text);
     } else {
-        qb_log(LOG_ERR, "pair %s: cannot save the list of mismatches: too long",
+        qb_log(LOG_ERR,
+               "pair %s: cannot save the list of mismatches between "
+               "the disk replicas: too long",
                vm->pair.vm);
     }
 }

@@ -105,7 +105,8 @@ static void handle_info(struct kmr_vm *vm, const json_t *info)
 
         report(vm, LOG_ERR, "mismatch", text);
     } else if (!now.mismatch_bytes && before.mismatch_bytes) {
-        report(vm, LOG_NOTICE, "resolved", "all mismatches are resolved");
+        report(vm, LOG_NOTICE, "resolved",
+               "all mismatches between the disk replicas are resolved");
     } else if (done && !now.run.repair) {
         report(vm, LOG_NOTICE, "verified", "the replicas were verified");
     }

@@ -251,8 +251,8 @@ bool kmr_persist_on_written(struct kmr_daemon *daemon, const char *name,
     if (!vm->persist->abstains) {
         vm->persist->abstains = true;
         qb_log(LOG_ERR,
-               "pair %s: cannot write the state file, so this node does "
-               "not vote: %s",
+               "pair %s: cannot write the state file, so this node does not "
+               "vote on where the VM runs: %s",
                vm_name, strerror(-err));
     }
     return false;

@@ -28,8 +28,8 @@ static void on_state(struct kmr_vm *vm, const char *data)
         qb_log(LOG_ERR, "pair %s: cannot parse event from QEMU: %s",
                vm->pair.vm, data);
     } else if (kmr_engine_driver_is_local(vm, status.instance)) {
-        qb_log(LOG_INFO, "pair %s: engine: %s (%s)", vm->pair.vm,
-               kmr_engine_text(status.state), status.reason);
+        qb_log(LOG_INFO, "pair %s: QEMU's replication engine: %s (%s)",
+               vm->pair.vm, kmr_engine_text(status.state), status.reason);
         if (status.state == KMR_ENGINE_IN_SYNC) {
             /* The resync may have copied damaged data. */
             kmr_local_replica_check(vm);

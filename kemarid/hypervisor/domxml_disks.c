@@ -351,7 +351,8 @@ int kmr_domxml_reservable(const char *xml, char **ret_list, char *ret_why,
         err = -ENOTSUP;
     } else if (list->len == 0) {
         snprintf(ret_why, size,
-                 "there is no disk to reserve: set disks=replicated");
+                 "there is no disk to reserve, which disks=reserved needs: set "
+                 "disks=replicated");
         err = -ENOENT;
     } else {
         *ret_list = g_strdup(list->str);

@@ -76,15 +76,16 @@ def test_missing_file_is_a_warning():
 
 def test_file_declared_as_block_device():
     define(kind="block")
-    assert (f"error: {XML}:6: disk vda: {IMAGE} is a regular file; "
-            "set type='file'" in findings())
+    assert (f"error: {XML}:6: disk vda: {IMAGE} is a regular file, "
+            "but the XML declares type='block'; set type='file'" in findings())
 
 
 def test_unknown_block_device():
     # No driver has this number, so nothing is opened.
     os.mknod(OTHER, stat.S_IFBLK | 0o644, os.makedev(240, 1000))
     define(OTHER)
-    assert ("is a block device; set type='block' in <disk> and specify "
+    assert ("is a block device, but the XML declares type='file'; "
+            "set type='block' in <disk> and specify "
             "<source dev=" in findings())
     define(OTHER, kind="block")
     assert f"cannot determine whether the nodes share {OTHER}" in findings()

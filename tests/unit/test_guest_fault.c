@@ -6,9 +6,12 @@
 
 static const char handover_log[] =
     "node1 PROTECTED -> HANDING_OVER (I/O error on virtio-disk0)\n"
-    "node1 HANDING_OVER -> HANDED_OVER (the standby has the final checkpoint)\n"
-    "node2 SYNCHRONIZED -> CLAIMED (this instance is now the owner)\n"
-    "node2 CLAIMED -> TAKING_OVER (no earlier owner can write any more)\n"
+    "node1 HANDING_OVER -> HANDED_OVER (the standby has the final "
+    "checkpoint)\n"
+    "node2 SYNCHRONIZED -> CLAIMED (the cluster chose this QEMU as the new "
+    "primary)\n"
+    "node2 CLAIMED -> TAKING_OVER (no earlier primary can write to the disks "
+    "any more)\n"
     "node1 HANDED_OVER -> KILLING (handed over)\n"
     "node1 KILLING -> IDLE (QEMU is dead)\n"
     "node2 TAKING_OVER -> DEGRADED (took over, the guest runs)\n";
@@ -344,7 +347,8 @@ static void test_internal_error(void **state)
     scenario_run(100);
     scenario_expect_next(
         "node1 QEMU stopped with an internal error\n"
-        "node2 SYNCHRONIZED -> CLAIMED (this instance is now the owner)\n");
+        "node2 SYNCHRONIZED -> CLAIMED (the cluster chose this QEMU as the new "
+        "primary)\n");
     scenario_run(500);
     assert_int_equal(count("node2 TAKING_OVER -> DEGRADED"), 1);
     assert_int_equal(sim.max_running, 1);

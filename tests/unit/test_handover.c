@@ -124,10 +124,12 @@ static void test_handover_waits(void **state)
     scenario_run(50);
     scenario_expect(
         "node1 PROTECTED -> HANDING_OVER (requested)\n"
-        "node1 HANDING_OVER -> HANDED_OVER "
-        "(the standby has the final checkpoint)\n"
-        "node2 SYNCHRONIZED -> CLAIMED (this instance is now the owner)\n"
-        "node2 CLAIMED -> TAKING_OVER (no earlier owner can write any more)\n"
+        "node1 HANDING_OVER -> HANDED_OVER (the standby has the final "
+        "checkpoint)\n"
+        "node2 SYNCHRONIZED -> CLAIMED (the cluster chose this QEMU as the new "
+        "primary)\n"
+        "node2 CLAIMED -> TAKING_OVER (no earlier primary can write to the "
+        "disks any more)\n"
         "node1 HANDED_OVER -> KILLING (handed over)\n"
         "node1 KILLING -> IDLE (QEMU is dead)\n"
         "node2 TAKING_OVER -> DEGRADED (took over, the guest runs)\n");

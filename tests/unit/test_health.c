@@ -421,7 +421,9 @@ static void test_green_needs_evidence(void **state)
     kmr_health_disconnected(&health);
     kmr_health_hello(&health, KMR_COLOR_NONE, "", true, now_ms);
     assert_int_equal(health.color, KMR_COLOR_NONE);
-    assert_string_equal(health.reason, "kemari-mced has no sources");
+    assert_string_equal(health.reason,
+                        "kemari-mced has no sources of hardware error "
+                        "reports");
     kmr_health_hello(&health, KMR_COLOR_GREEN, "", false, now_ms);
     assert_int_equal(health.color, KMR_COLOR_GREEN);
     report(KMR_VERDICT_DEGRADE, KMR_COLOR_YELLOW, NULL);

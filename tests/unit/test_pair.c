@@ -25,34 +25,40 @@ static void test_boot_and_protect(void **state)
         "node1 DEGRADED -> INVITING (starting a standby on node2)\n"
         "node2 IDLE -> STANDBY_STARTING (invited by node1)\n"
         "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU has started)\n"
-        "node2 STANDBY_PREPARING -> STANDBY_READY (listening for the primary)\n"
+        "node2 STANDBY_PREPARING -> STANDBY_READY (listening for the "
+        "primary)\n"
         "node1 INVITING -> SYNCING (the standby on node2 is ready)\n"
         "node2 STANDBY_READY -> STANDBY_SYNCING (receiving memory)\n"
-        "node2 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n"
-        "node1 SYNCING -> IN_SYNC "
-        "(standby on node2 acknowledged checkpoint 1)\n"
-        "node1 IN_SYNC -> PROTECTED "
-        "(the standby is recorded; output is released)\n");
+        "node2 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed "
+        "checkpoint)\n"
+        "node1 SYNCING -> IN_SYNC (standby on node2 acknowledged checkpoint "
+        "1)\n"
+        "node1 IN_SYNC -> PROTECTED (the cluster has registered the standby; "
+        "the guest's output is released)\n");
     /* R4 b: the owner's QEMU has exited, so its standby may take over. */
     scenario_kill_qemu(0);
     scenario_run(5000);
     scenario_expect(
         "node1 PROTECTED -> IDLE (QEMU is dead)\n"
         "node2 SYNCHRONIZED -> PRIMARY_LOST (connection reset)\n"
-        "node2 PRIMARY_LOST -> CLAIMED (this instance is now the owner)\n"
-        "node2 CLAIMED -> TAKING_OVER (no earlier owner can write any more)\n"
+        "node2 PRIMARY_LOST -> CLAIMED (the cluster chose this QEMU as the new "
+        "primary)\n"
+        "node2 CLAIMED -> TAKING_OVER (no earlier primary can write to the "
+        "disks any more)\n"
         "node2 TAKING_OVER -> DEGRADED (took over, the guest runs)\n"
         "node2 DEGRADED -> INVITING (starting a standby on node1)\n"
         "node1 IDLE -> STANDBY_STARTING (invited by node2)\n"
         "node1 STANDBY_STARTING -> STANDBY_PREPARING (QEMU has started)\n"
-        "node1 STANDBY_PREPARING -> STANDBY_READY (listening for the primary)\n"
+        "node1 STANDBY_PREPARING -> STANDBY_READY (listening for the "
+        "primary)\n"
         "node2 INVITING -> SYNCING (the standby on node1 is ready)\n"
         "node1 STANDBY_READY -> STANDBY_SYNCING (receiving memory)\n"
-        "node1 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n"
-        "node2 SYNCING -> IN_SYNC "
-        "(standby on node1 acknowledged checkpoint 1)\n"
-        "node2 IN_SYNC -> PROTECTED "
-        "(the standby is recorded; output is released)\n");
+        "node1 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed "
+        "checkpoint)\n"
+        "node2 SYNCING -> IN_SYNC (standby on node1 acknowledged checkpoint "
+        "1)\n"
+        "node2 IN_SYNC -> PROTECTED (the cluster has registered the standby; "
+        "the guest's output is released)\n");
     assert_int_equal(sim.max_running, 1);
 }
 
@@ -71,14 +77,16 @@ static void test_standby_dies(void **state)
         "node1 DEGRADED -> INVITING (starting a standby on node2)\n"
         "node2 IDLE -> STANDBY_STARTING (invited by node1)\n"
         "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU has started)\n"
-        "node2 STANDBY_PREPARING -> STANDBY_READY (listening for the primary)\n"
+        "node2 STANDBY_PREPARING -> STANDBY_READY (listening for the "
+        "primary)\n"
         "node1 INVITING -> SYNCING (the standby on node2 is ready)\n"
         "node2 STANDBY_READY -> STANDBY_SYNCING (receiving memory)\n"
-        "node2 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n"
-        "node1 SYNCING -> IN_SYNC "
-        "(standby on node2 acknowledged checkpoint 1)\n"
-        "node1 IN_SYNC -> PROTECTED "
-        "(the standby is recorded; output is released)\n");
+        "node2 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed "
+        "checkpoint)\n"
+        "node1 SYNCING -> IN_SYNC (standby on node2 acknowledged checkpoint "
+        "1)\n"
+        "node1 IN_SYNC -> PROTECTED (the cluster has registered the standby; "
+        "the guest's output is released)\n");
     assert_int_equal(sim.max_running, 1);
 }
 
@@ -92,13 +100,15 @@ static void test_primary_node_dies(void **state)
     scenario_run(5000);
     scenario_expect(
         "node2 SYNCHRONIZED -> PRIMARY_LOST (connection reset)\n"
-        "node2 PRIMARY_LOST -> CLAIMED (this instance is now the owner)\n"
-        "node2 waits to take over: node1 ran the VM and is not fenced; if "
-        "that node is off, run: pcs stonith confirm node1\n");
+        "node2 PRIMARY_LOST -> CLAIMED (the cluster chose this QEMU as the new "
+        "primary)\n"
+        "node2 waits to take over: node1 ran the VM and is not fenced; if that "
+        "node is off, run: pcs stonith confirm node1\n");
     scenario_confirm_fencing(0);
     scenario_run(100);
     scenario_expect(
-        "node2 CLAIMED -> TAKING_OVER (no earlier owner can write any more)\n"
+        "node2 CLAIMED -> TAKING_OVER (no earlier primary can write to the "
+        "disks any more)\n"
         "node2 TAKING_OVER -> DEGRADED (took over, the guest runs)\n");
     scenario_power_on(0);
     scenario_event(0, KMR_EVENT_START);
@@ -108,14 +118,16 @@ static void test_primary_node_dies(void **state)
         "node2 DEGRADED -> INVITING (starting a standby on node1)\n"
         "node1 IDLE -> STANDBY_STARTING (invited by node2)\n"
         "node1 STANDBY_STARTING -> STANDBY_PREPARING (QEMU has started)\n"
-        "node1 STANDBY_PREPARING -> STANDBY_READY (listening for the primary)\n"
+        "node1 STANDBY_PREPARING -> STANDBY_READY (listening for the "
+        "primary)\n"
         "node2 INVITING -> SYNCING (the standby on node1 is ready)\n"
         "node1 STANDBY_READY -> STANDBY_SYNCING (receiving memory)\n"
-        "node1 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n"
-        "node2 SYNCING -> IN_SYNC "
-        "(standby on node1 acknowledged checkpoint 1)\n"
-        "node2 IN_SYNC -> PROTECTED "
-        "(the standby is recorded; output is released)\n");
+        "node1 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed "
+        "checkpoint)\n"
+        "node2 SYNCING -> IN_SYNC (standby on node1 acknowledged checkpoint "
+        "1)\n"
+        "node2 IN_SYNC -> PROTECTED (the cluster has registered the standby; "
+        "the guest's output is released)\n");
     assert_int_equal(sim.max_running, 1);
 }
 
@@ -158,48 +170,40 @@ static void test_two_voters(void **state)
         "node1 DEGRADED -> INVITING (starting a standby on node2)\n"
         "node2 IDLE -> STANDBY_STARTING (invited by node1)\n"
         "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU has started)\n"
-        "node2 STANDBY_PREPARING -> STANDBY_READY (listening for the primary)\n"
+        "node2 STANDBY_PREPARING -> STANDBY_READY (listening for the "
+        "primary)\n"
         "node1 INVITING -> SYNCING (the standby on node2 is ready)\n"
         "node2 STANDBY_READY -> STANDBY_SYNCING (receiving memory)\n"
-        "node2 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n"
-        "node1 SYNCING -> IN_SYNC "
-        "(standby on node2 acknowledged checkpoint 1)\n"
-        "node1 IN_SYNC -> PROTECTED "
-        "(the standby is recorded; output is released)\n");
+        "node2 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed "
+        "checkpoint)\n"
+        "node1 SYNCING -> IN_SYNC (standby on node2 acknowledged checkpoint "
+        "1)\n"
+        "node1 IN_SYNC -> PROTECTED (the cluster has registered the standby; "
+        "the guest's output is released)\n");
     assert_int_equal(kmr_record_voters(&scenario_pair(0)->consensus.record), 2);
 }
 
 /* The log of a handover, after which node1 becomes the standby. */
-#define HANDOVER                                                    \
-    "node1 HANDING_OVER -> HANDED_OVER (the standby has the final " \
-    "checkpoint)\n"                                                 \
-    "node2 SYNCHRONIZED -> CLAIMED (this instance is now the "      \
-    "owner)\n"                                                      \
-    "node2 CLAIMED -> TAKING_OVER (no earlier owner can write any " \
-    "more)\n"                                                       \
-    "node1 HANDED_OVER -> KILLING (handed "                         \
-    "over)\n"                                                       \
-    "node1 KILLING -> IDLE (QEMU is "                               \
-    "dead)\n"                                                       \
-    "node2 TAKING_OVER -> DEGRADED (took over, the guest "          \
-    "runs)\n"                                                       \
-    "node2 DEGRADED -> INVITING (starting a standby on "            \
-    "node1)\n"                                                      \
-    "node1 IDLE -> STANDBY_STARTING (invited by "                   \
-    "node2)\n"                                                      \
-    "node1 STANDBY_STARTING -> STANDBY_PREPARING (QEMU has "        \
-    "started)\n"                                                    \
-    "node1 STANDBY_PREPARING -> STANDBY_READY (listening for the "  \
-    "primary)\n"                                                    \
-    "node2 INVITING -> SYNCING (the standby on node1 is "           \
-    "ready)\n"                                                      \
-    "node1 STANDBY_READY -> STANDBY_SYNCING (receiving "            \
-    "memory)\n"                                                     \
-    "node1 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed "     \
-    "checkpoint)\n"                                                 \
-    "node2 SYNCING -> IN_SYNC (standby on node1 acknowledged "      \
-    "checkpoint 1)\n"                                               \
-    "node2 IN_SYNC -> PROTECTED (the standby is recorded; output is released)\n"
+#define HANDOVER                                                               \
+    "node1 HANDING_OVER -> HANDED_OVER (the standby has the final "            \
+    "checkpoint)\n"                                                            \
+    "node2 SYNCHRONIZED -> CLAIMED (the cluster chose this QEMU as the new "   \
+    "primary)\n"                                                               \
+    "node2 CLAIMED -> TAKING_OVER (no earlier primary can write to the disks " \
+    "any more)\n"                                                              \
+    "node1 HANDED_OVER -> KILLING (handed over)\n"                             \
+    "node1 KILLING -> IDLE (QEMU is dead)\n"                                   \
+    "node2 TAKING_OVER -> DEGRADED (took over, the guest runs)\n"              \
+    "node2 DEGRADED -> INVITING (starting a standby on node1)\n"               \
+    "node1 IDLE -> STANDBY_STARTING (invited by node2)\n"                      \
+    "node1 STANDBY_STARTING -> STANDBY_PREPARING (QEMU has started)\n"         \
+    "node1 STANDBY_PREPARING -> STANDBY_READY (listening for the primary)\n"   \
+    "node2 INVITING -> SYNCING (the standby on node1 is ready)\n"              \
+    "node1 STANDBY_READY -> STANDBY_SYNCING (receiving memory)\n"              \
+    "node1 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n"   \
+    "node2 SYNCING -> IN_SYNC (standby on node1 acknowledged checkpoint 1)\n"  \
+    "node2 IN_SYNC -> PROTECTED (the cluster has registered the standby; the " \
+    "guest's output is released)\n"
 
 /* A demote hands the guest over. The following promote has nothing to do. */
 static void test_handover(void **state)
@@ -327,25 +331,29 @@ static void test_kemarid_restarts(void **state)
     scenario_run(5000);
     scenario_expect(
         "node2 SYNCHRONIZED -> PRIMARY_LOST (connection reset)\n"
-        "node2 PRIMARY_LOST -> CLAIMED (this instance is now the owner)\n"
-        "node2 waits to take over: node1 ran the VM and is not fenced; if "
-        "that node is off, run: pcs stonith confirm node1\n");
+        "node2 PRIMARY_LOST -> CLAIMED (the cluster chose this QEMU as the new "
+        "primary)\n"
+        "node2 waits to take over: node1 ran the VM and is not fenced; if that "
+        "node is off, run: pcs stonith confirm node1\n");
     scenario_start_daemon(0);
     scenario_run(3000);
     scenario_expect(
-        "node2 CLAIMED -> TAKING_OVER (no earlier owner can write any more)\n"
+        "node2 CLAIMED -> TAKING_OVER (no earlier primary can write to the "
+        "disks any more)\n"
         "node2 TAKING_OVER -> DEGRADED (took over, the guest runs)\n"
         "node2 DEGRADED -> INVITING (starting a standby on node1)\n"
         "node1 IDLE -> STANDBY_STARTING (invited by node2)\n"
         "node1 STANDBY_STARTING -> STANDBY_PREPARING (QEMU has started)\n"
-        "node1 STANDBY_PREPARING -> STANDBY_READY (listening for the primary)\n"
+        "node1 STANDBY_PREPARING -> STANDBY_READY (listening for the "
+        "primary)\n"
         "node2 INVITING -> SYNCING (the standby on node1 is ready)\n"
         "node1 STANDBY_READY -> STANDBY_SYNCING (receiving memory)\n"
-        "node1 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n"
-        "node2 SYNCING -> IN_SYNC "
-        "(standby on node1 acknowledged checkpoint 1)\n"
-        "node2 IN_SYNC -> PROTECTED "
-        "(the standby is recorded; output is released)\n");
+        "node1 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed "
+        "checkpoint)\n"
+        "node2 SYNCING -> IN_SYNC (standby on node1 acknowledged checkpoint "
+        "1)\n"
+        "node2 IN_SYNC -> PROTECTED (the cluster has registered the standby; "
+        "the guest's output is released)\n");
     assert_int_equal(sim.max_running, 1);
 }
 
@@ -366,13 +374,15 @@ static void test_no_majority(void **state)
     scenario_start_daemon(2);
     scenario_run(3000);
     scenario_expect(
-        "node2 PRIMARY_LOST -> CLAIMED (this instance is now the owner)\n"
+        "node2 PRIMARY_LOST -> CLAIMED (the cluster chose this QEMU as the new "
+        "primary)\n"
         "node2 waits to take over: node1 ran the VM and has no kemarid; on "
         "node1: systemctl start kemarid\n");
     scenario_start_daemon(0);
     scenario_run(500);
     scenario_expect(
-        "node2 CLAIMED -> TAKING_OVER (no earlier owner can write any more)\n"
+        "node2 CLAIMED -> TAKING_OVER (no earlier primary can write to the "
+        "disks any more)\n"
         "node2 TAKING_OVER -> DEGRADED (took over, the guest runs)\n");
     assert_int_equal(sim.max_running, 1);
 }
@@ -396,14 +406,16 @@ static void test_replication_link(void **state)
         "node1 DEGRADED -> INVITING (starting a standby on node2)\n"
         "node2 IDLE -> STANDBY_STARTING (invited by node1)\n"
         "node2 STANDBY_STARTING -> STANDBY_PREPARING (QEMU has started)\n"
-        "node2 STANDBY_PREPARING -> STANDBY_READY (listening for the primary)\n"
+        "node2 STANDBY_PREPARING -> STANDBY_READY (listening for the "
+        "primary)\n"
         "node1 INVITING -> SYNCING (the standby on node2 is ready)\n"
         "node2 STANDBY_READY -> STANDBY_SYNCING (receiving memory)\n"
-        "node2 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n"
-        "node1 SYNCING -> IN_SYNC "
-        "(standby on node2 acknowledged checkpoint 1)\n"
-        "node1 IN_SYNC -> PROTECTED "
-        "(the standby is recorded; output is released)\n");
+        "node2 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed "
+        "checkpoint)\n"
+        "node1 SYNCING -> IN_SYNC (standby on node2 acknowledged checkpoint "
+        "1)\n"
+        "node1 IN_SYNC -> PROTECTED (the cluster has registered the standby; "
+        "the guest's output is released)\n");
     assert_int_equal(sim.max_running, 1);
 }
 
@@ -476,9 +488,12 @@ static void test_slow_load(void **state)
     scenario_engine(1, KMR_ENGINE_SYNCHRONIZED, "");
     scenario_run(100);
     scenario_expect(
-        "node2 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)\n"
-        "node2 SYNCHRONIZED -> CLAIMED (this instance is now the owner)\n"
-        "node2 CLAIMED -> TAKING_OVER (no earlier owner can write any more)\n"
+        "node2 STANDBY_SYNCING -> SYNCHRONIZED (holds a committed "
+        "checkpoint)\n"
+        "node2 SYNCHRONIZED -> CLAIMED (the cluster chose this QEMU as the new "
+        "primary)\n"
+        "node2 CLAIMED -> TAKING_OVER (no earlier primary can write to the "
+        "disks any more)\n"
         "node2 TAKING_OVER -> DEGRADED (took over, the guest runs)\n");
     assert_int_equal(sim.max_running, 1);
 }

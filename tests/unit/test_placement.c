@@ -36,8 +36,8 @@ static void expect_replacement(const char *from, const char *to)
         "T STANDBY_READY -> STANDBY_SYNCING (receiving memory)",
         "T STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)",
         "node1 SYNCING -> IN_SYNC (standby on T acknowledged checkpoint 1)",
-        "node1 IN_SYNC -> PROTECTED "
-        "(the standby is recorded; output is released)",
+        "node1 IN_SYNC -> PROTECTED (the cluster has registered the standby; "
+        "the guest's output is released)",
     };
     char text[2048] = "";
 

@@ -89,11 +89,13 @@ static void test_memory_lost(void **state)
     scenario_engine(0, KMR_ENGINE_MEMORY_LOST, "a page is lost");
     scenario_run(100);
     scenario_expect(
-        "node2 SYNCHRONIZED -> CLAIMED (this instance is now the owner)\n"
+        "node2 SYNCHRONIZED -> CLAIMED (the cluster chose this QEMU as the new "
+        "primary)\n"
         "node2 waits to take over: the QEMU on node1 has not exited yet\n"
-        "node1 PROTECTED -> KILLING (another instance is the owner)\n"
+        "node1 PROTECTED -> KILLING (another QEMU is now the primary)\n"
         "node1 KILLING -> IDLE (QEMU is dead)\n"
-        "node2 CLAIMED -> TAKING_OVER (no earlier owner can write any more)\n"
+        "node2 CLAIMED -> TAKING_OVER (no earlier primary can write to the "
+        "disks any more)\n"
         "node2 TAKING_OVER -> DEGRADED (took over, the guest runs)\n");
     assert_int_equal(sim.max_running, 1);
 }

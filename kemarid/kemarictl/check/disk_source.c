@@ -229,12 +229,16 @@ static void check_path(struct kmr_check *check, const struct layer *layer)
         }
     } else if (S_ISBLK(status.stx_mode) && is_file) {
         edits = kmr_check_error(check, layer->node, layer->label,
-                                "%s is a block device", path);
+                                "%s is a block device, but the XML declares "
+                                "type='file'",
+                                path);
         kmr_edit_set_attribute(edits, "type", "block");
         kmr_edit_set_child(edits, "<source dev='%s'/>", path);
     } else if (S_ISREG(status.stx_mode) && !is_file) {
         edits = kmr_check_error(check, layer->node, layer->label,
-                                "%s is a regular file", path);
+                                "%s is a regular file, but the XML declares "
+                                "type='block'",
+                                path);
         kmr_edit_set_attribute(edits, "type", "file");
         kmr_edit_set_child(edits, "<source file='%s'/>", path);
     } else {

@@ -48,7 +48,8 @@ static void require_align(KemariDisk *disk, uint32_t align, const char *side)
     } else {
         disk->discard_align = 0;
         warn_report("the pair ignores discards of disk '%s': %s can't zero "
-                    "without writing", disk->name, side);
+                    "without writing, so discarded blocks could differ between "
+                    "the replicas", disk->name, side);
     }
 }
 

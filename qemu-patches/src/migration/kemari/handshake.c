@@ -140,7 +140,7 @@ static bool check_hello(KemariWireHello *hello, Error **errp)
         return false;
     }
     if (memcmp(hello->peer, kemari.instance.data, 16)) {
-        error_setg(errp, "the peer expects another instance");
+        error_setg(errp, "the peer expects another instance of QEMU");
         return false;
     }
     if (be32_to_cpu(hello->page_size) != qemu_target_page_size()) {

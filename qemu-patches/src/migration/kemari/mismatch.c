@@ -338,7 +338,8 @@ bool kemari_mismatch_recv(QIOChannel *ioc, Error **errp)
         return false;
     }
     if (be32_to_cpu(n) > MAX_ENTRIES) {
-        error_setg(errp, "a checkpoint has too many mismatches");
+        error_setg(errp, "a checkpoint has too many mismatches between the "
+                         "disk replicas");
         return false;
     }
     in_transit.n = be32_to_cpu(n);
@@ -446,7 +447,8 @@ void qmp_x_kemari_load_mismatches(const char *replica,
         return;
     }
     if (kemari.state != KEMARI_STATE_NONE) {
-        error_setg(errp, "mismatches can't be loaded in a pair");
+        error_setg(errp, "the list of disk mismatches can't be loaded in a "
+                         "pair: load it before x-kemari-prepare");
         return;
     }
     if (!kemari.replicated_disks && !kemari_disks_attach(false, errp)) {

@@ -112,7 +112,8 @@ static bool commit_checkpoint(MigrationState *s, const KemariInFlight *sent)
         kemari_output_note_released(epoch);
         filter_kemari_release(epoch);
         kemari_set_state(KEMARI_ROLE_PRIMARY, KEMARI_STATE_HANDED_OVER,
-                         "checkpoint %" PRIu64 " was the last", c->seq);
+                         "checkpoint %" PRIu64 " was the last before the "
+                         "handover", c->seq);
         return false;
     }
     /* The standby may take over from the first checkpoint with held output. */

@@ -311,7 +311,8 @@ bool kemari_records_recv(QIOChannel *ioc, KemariRecords *l, KemariDelta *delta,
     count_bytes(l, data_bytes);
     swap_records(l);
     if (!check_records(l, ram, sizes, n_disks)) {
-        error_setg(errp, "a checkpoint has a malformed journal record");
+        error_setg(errp, "a checkpoint has a malformed journal record of a "
+                         "disk write");
         return false;
     }
     return true;

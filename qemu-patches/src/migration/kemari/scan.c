@@ -161,7 +161,8 @@ bool kemari_scan_recv_request(QIOChannel *ioc, Error **errp)
     request->bytes = be32_to_cpu(request->bytes);
     request->offset = be64_to_cpu(request->offset);
     if (!check_request(request)) {
-        error_setg(errp, "a checkpoint has a malformed scan request");
+        error_setg(errp, "a checkpoint has a malformed scan request for "
+                         "comparing the disks");
         return false;
     }
     return true;

@@ -125,8 +125,8 @@ bool kemari_check_command(const char *instance, uint64_t generation,
     }
     if (generation <= kemari.generation) {
         error_setg(errp,
-                   "generation %" PRIu64 " is stale: the last command had "
-                                         "%" PRIu64,
+                   "this command's generation %" PRIu64 " is stale: the last "
+                   "command had %" PRIu64,
                    generation, kemari.generation);
         return false;
     }

@@ -367,7 +367,7 @@ void qmp_x_kemari_verify(KemariVerifyAction action, bool has_bandwidth,
         return;
     }
     if (action == KEMARI_VERIFY_ACTION_COMPARE && is_running() && run.repair) {
-        error_setg(errp, "a repair is running");
+        error_setg(errp, "a repair is running on the disk replicas");
         return;
     }
     /* A repair always starts over.  A running comparison only changes speed. */
