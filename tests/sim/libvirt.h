@@ -5,7 +5,7 @@
 /*
  * The model of libvirt, which starts a QEMU, fails to, or does so very late.
  *
- * kemarid's side is the real core/process.c, driven as daemon/qemu_process.c does.
+ * kemarid's side is the real core/process.c, driven as qemu_process.c does.
  */
 
 #include <stdbool.h>
