@@ -41,7 +41,7 @@ kemari_core_sources = \
 	kemarid/core/replica.c kemarid/core/replica.h \
 	kemarid/core/replica_boot.c kemarid/core/replica_boot.h \
 	kemarid/core/replica_lifecycle.c kemarid/core/replica_lifecycle.h \
-	kemarid/core/reservation.c kemarid/core/reservation.h \
+	kemarid/core/disk_reservation.c kemarid/core/disk_reservation.h \
 	kemarid/core/standby.c kemarid/core/standby.h \
 	kemarid/core/step.c kemarid/core/step.h \
 	kemarid/core/text.c kemarid/core/text.h \

@@ -15,7 +15,7 @@
 #include "core/disks.h"
 #include "core/guest_fault.h"
 #include "core/owner.h"
-#include "core/reservation.h"
+#include "core/disk_reservation.h"
 #include "core/step.h"
 #include "core/text.h"
 

@@ -23,7 +23,7 @@
 #include "core/owner.h"
 #include "core/owner_network.h"
 #include "core/placement.h"
-#include "core/reservation.h"
+#include "core/disk_reservation.h"
 #include "core/step.h"
 #include "core/text.h"
 #include "core/wait_reason.h"

@@ -6,7 +6,7 @@
  *
  * Safety rule R6 is defined in docs/design/ownership.md.
  */
-#include "core/reservation.h"
+#include "core/disk_reservation.h"
 
 #include "core/step.h"
 #include "core/text.h"

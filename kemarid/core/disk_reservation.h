@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#ifndef KMR_CORE_RESERVATION_H
-#define KMR_CORE_RESERVATION_H
+#ifndef KMR_CORE_DISK_RESERVATION_H
+#define KMR_CORE_DISK_RESERVATION_H
 
 /*
  * Storage fencing during a takeover; see docs/design/storage-fencing.md.
