@@ -115,8 +115,8 @@ static void count_errors(struct kmr_policy_context *step,
     kmr_rate_text(rate, limit, sizeof(limit));
     snprintf(why, sizeof(why), "%.1f %s, threshold %s%s (%s)%s", source->fill,
              error_noun(source, f), limit,
-             f->warned ? ", CPU threshold exceeded" : "", detail,
-             f->overflow ? ", more than were recorded" : "");
+             f->warned ? ", and the CPU flags the bank as failing" : "", detail,
+             f->overflow ? "; further errors went unrecorded" : "");
     kmr_policy_escalate(step, source, full, why);
 }
 

@@ -254,6 +254,7 @@ void kmr_wait_reason_no_standby(struct kmr_pair *pair)
         append(text, offline->node,
                " has no kemarid; on that node, run: systemctl start kemarid");
     } else {
-        append(text, "pcs cluster start ", offline->node);
+        append(text, "a node is offline; run: pcs cluster start ",
+               offline->node);
     }
 }
