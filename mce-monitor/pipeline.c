@@ -9,7 +9,7 @@
 #include <qb/qbdefs.h>
 #include <qb/qblog.h>
 
-#define S_US UINT64_C(1000000)
+#define S_US UINT64_C(1000000) /* microseconds per second */
 
 void kmr_pipeline_init(struct kmr_pipeline *pipeline,
                        const struct kmr_health_limits *limits)
@@ -94,6 +94,7 @@ void kmr_pipeline_advance(struct kmr_pipeline *pipeline, uint64_t now_us)
 
     while ((at_us = kmr_policy_deadline(&pipeline->policy)) != 0 &&
            at_us <= now_us) {
+        /* The policy's clock must not go backwards. */
         if (at_us < pipeline->policy.now_us) {
             at_us = pipeline->policy.now_us;
         }
@@ -108,6 +109,7 @@ void kmr_pipeline_quote(const char *text, char *ret_text, size_t size)
     size_t at = 0;
 
     ret_text[at++] = '"';
+    /* Leave room for a 6-byte escape, the closing quote and the NUL. */
     for (; *text && at + 8 < size; text++) {
         unsigned char byte = (unsigned char)*text;
 

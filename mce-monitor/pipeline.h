@@ -27,6 +27,7 @@ struct kmr_pipeline {
                       const struct kmr_hw_finding *finding, void *user);
     void *user;
     bool quiet; /* Do not log records. */
+    /* Records processed, dropped by the kernel, and over the rate limit. */
     uint64_t records, lost, unlogged;
     uint64_t log_us; /* start of the current second of the rate limit */
     unsigned logged; /* records logged since log_us */

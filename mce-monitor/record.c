@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define S_US UINT64_C(1000000)
+#define S_US UINT64_C(1000000) /* microseconds per second */
 
 #define FIELD(id, name, needed) { (name), (needed) },
 #define X(id, system, event)                                               \

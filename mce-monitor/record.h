@@ -101,7 +101,10 @@ enum kmr_hw_event {
     X(UP, "up", true)
 #define KMR_HW_FIELDS_LOST(X) X(RECORDS, "records", true)
 
-/* These enums index kmr_hw_record.number[]. */
+/*
+ * These enums index kmr_hw_record.number[], as in KMR_MCE_BANK or
+ * KMR_HW_PFN_AT. MCE has the most fields, so it determines the array's size.
+ */
 #define KMR_HW_ENUM_MCE(id, name, needed) KMR_MCE_##id,
 #define KMR_HW_ENUM(id, name, needed) KMR_HW_##id##_AT,
 enum { KMR_HW_FIELDS_MCE(KMR_HW_ENUM_MCE) KMR_HW_NUMBERS_MAX };

@@ -20,7 +20,7 @@
 #define KMR_HEARTBEAT_FORGET_MS 10000u
 
 struct kmr_heartbeat {
-    uint64_t boot;
+    uint64_t boot;    /* the boot ID of the sender's node */
     uint64_t time_ms; /* by the sender's monotonic clock */
 };
 

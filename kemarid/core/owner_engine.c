@@ -9,6 +9,10 @@
  * is lost, the VM waits in the phase HOLDING until the cluster has agreed to
  * drop it, and RELEASE then frees the output. This file mostly follows the
  * engine from phase to phase (phase.h); owner_reconcile.c decides what is next.
+ *
+ * A candidate is a standby that is still being set up. `retry_ms` is the
+ * earliest time for the next standby or command. A command's generation lets
+ * QEMU reject a delayed one; it is 0 where that is not needed.
  */
 #include "core/owner_engine.h"
 
@@ -123,6 +127,7 @@ void kmr_owner_engine_on_done(struct kmr_step *step)
             break;
         }
         if (event->done.ok) {
+            /* Wait for the engine to report that the guest runs. */
             kmr_step_set_timeout(step, KMR_COMMAND_TIMEOUT_MS);
         } else if (event->done.uncertain) {
             /* This is the guest's last copy, so query it rather than kill
@@ -237,7 +242,10 @@ static bool standby_timed_out(struct kmr_pair *pair,
         pair->stuck_checkpoint = event->engine.checkpoint;
         pair->stuck_ms = event->now_ms;
     }
-    /* The engine counts only while it reads. It may be stuck in sending. */
+    /*
+     * `silent_ms` is how long the engine has waited to read from the standby.
+     * It does not grow while a send blocks, so `stuck_ms` is checked too.
+     */
     return event->engine.silent_ms >= pair->timeouts.heartbeat_ms ||
            event->now_ms >= pair->stuck_ms + pair->timeouts.heartbeat_ms;
 }
@@ -347,6 +355,7 @@ void kmr_owner_engine_on_state(struct kmr_step *step)
         }
         break;
     case KMR_ENGINE_RUNNING:
+        /* The guest gets the CPU for a moment before a new standby starts. */
         if (pair->phase == KMR_PHASE_TAKING_OVER) {
             kmr_owner_forget_candidate(pair);
             pair->retry_ms = event->now_ms + KMR_SETTLE_MS;

@@ -8,6 +8,9 @@
  * The record (record.h) names the QEMU process, or instance, that may run the
  * guest. A node changes it with a claim, a proposal on which the record's
  * voters decide. A blocker is a reason why a claim has to wait.
+ *
+ * `pair->promote` means that Pacemaker's promote action is pending, and
+ * `pair->synced` that every kemarid in the cluster has sent its status.
  */
 #include "core/pair_reconcile.h"
 
@@ -101,6 +104,7 @@ static void reconcile_common(struct kmr_step *step)
         pair->failure_ms = 0;
         pair->failure[0] = '\0';
     }
+    /* Report dead instances, and ask the voters for any missed decision. */
     kmr_liveness_announce_deaths(step);
     kmr_claim_probe(step);
     /*
@@ -153,6 +157,7 @@ static void reconcile_idle(struct kmr_step *step)
         }
         return;
     }
+    /* A vote is in progress, so wait for its result. */
     if (pair->claim != KMR_CLAIM_NONE) {
         if (kmr_step_expired(step)) {
             kmr_step_set_timeout(step,

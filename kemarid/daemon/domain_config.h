@@ -31,12 +31,15 @@ int kmr_domain_config_check(const char *vm, const char *path,
                             const struct kmr_child_result *result,
                             char *ret_reason);
 
-/* Keeps the XML from an invitation, unless the VM already has a QEMU here. */
+/*
+ * Keeps the XML from an invitation, the primary's request to start a standby,
+ * unless the VM already has a QEMU here.
+ */
 void kmr_domain_config_on_invite(struct kmr_vm *vm, const struct kmr_msg *msg);
 
 /*
- * Returns kmr_domxml_allocations() of the inviting primary, or NULL if no
- * standby is starting. Free the result with g_free().
+ * Returns the allocated sizes of the primary's disks as ",vda=BYTES,vdb=BYTES",
+ * or NULL if no standby is starting. Free the result with g_free().
  */
 char *kmr_domain_config_allocations(const struct kmr_vm *vm);
 
@@ -49,7 +52,7 @@ int kmr_domain_config_derive(struct kmr_vm *vm,
                              const struct kmr_child_result *config,
                              char **ret_text, char *ret_error);
 
-/* Frees the XML from the last invitation when the VM is evicted. */
+/* Frees the XML from the last invitation when kemarid forgets the VM. */
 void kmr_domain_config_detach(struct kmr_vm *vm);
 
 #endif

@@ -4,6 +4,9 @@
  * QMP commands for the checkpoint engine (docs/reference/qmp.md), and the
  * replies into events. It also polls the engine for statistics, and for state
  * changes whose QMP event was lost.
+ *
+ * The two flags of kmr_qemu_command_done() say whether the command succeeded,
+ * and whether it may have taken effect despite a failure.
  */
 #include "daemon/engine_driver.h"
 
@@ -122,7 +125,10 @@ void kmr_engine_driver_on_status(struct kmr_vm *vm,
     }
 }
 
-/* Completes KMR_COMMAND_QUERY, which inspects an adopted QEMU. */
+/*
+ * Completes KMR_COMMAND_QUERY. The state machine asks when it is unsure of the
+ * engine's state, as for a QEMU that the previous kemarid has started.
+ */
 static void on_queried(const struct kmr_qmp_client_reply *reply, void *user)
 {
     struct kmr_vm *vm = user;
@@ -167,7 +173,7 @@ static void on_sequence_reply(const struct kmr_qmp_client_reply *reply,
         run_sequence(vm);
         return;
     }
-    /* A guest that was started before an upgrade needs new standbys, too. */
+    /* A QEMU from before an upgrade needs an argument's old name: retry. */
     if (!passed && reply->err == -EREMOTEIO &&
         kmr_qmp_use_old_argument(sequence->text[sequence->current],
                                  reply->error)) {
@@ -316,6 +322,7 @@ static int build_stream_sequence(struct kmr_vm *vm,
     int err = find_tls_creds(vm, standby ? effect->id : effect->peer, &kind,
                              dir, sizeof(dir));
 
+    /* QEMU must first load the saved list of blocks where replicas differ. */
     if (err || (err = kmr_mismatch_restore(vm))) {
         return err;
     }
@@ -423,6 +430,7 @@ void kmr_engine_driver_execute(struct kmr_vm *vm,
         break;
     case KMR_COMMAND_RESERVE:
     case KMR_COMMAND_PREEMPT:
+        /* Flush stale frames from the TAP devices, then reserve the disks. */
         kmr_frame_relay_prepare_takeover(vm);
         err = kmr_storage_fence_run(vm,
                                     effect->command == KMR_COMMAND_PREEMPT
@@ -478,8 +486,8 @@ static void on_poll(const struct kmr_qmp_client_reply *reply, void *user)
     store_status(vm, &status);
     /*
      * The reply replaces a lost event, but it is stale if a command was issued
-     * after the poll. kemarid's own generation decides that, because the engine
-     * may never have received the command.
+     * after the poll. kemarid's own command number (`engine_generation`)
+     * decides that, because the engine may never have received the command.
      */
     if (vm->pair.command == KMR_COMMAND_NONE &&
         vm->pair.phase != KMR_PHASE_ADOPTING &&

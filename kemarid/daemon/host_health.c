@@ -30,8 +30,8 @@
 #include "daemon/node_attrs.h"
 #include "state/statefile.h"
 
-#define COALESCE_MS 5u /* Changes within this time share a message. */
-#define DEADLINE_MIN_MS 50u
+#define COALESCE_MS 5u      /* Changes within this time share a message. */
+#define DEADLINE_MIN_MS 50u /* A past deadline must not cause a busy loop. */
 
 /* ---- publishing ---- */
 
@@ -93,6 +93,7 @@ void kmr_host_health_publish(struct kmr_daemon *daemon)
 
     local->color = (uint8_t)color;
     kmr_text_set(local->reason, sizeof(local->reason), reason);
+    /* Start the timer, unless it is armed already. */
     if (!health->send_timer.due_ms) {
         kmr_timer_start(&health->send_timer, COALESCE_MS, send_now, daemon);
     }
@@ -217,7 +218,7 @@ static void start_move(struct kmr_vm *vm,
     daemon->health->local.moves++;
     kmr_text_set(msg.vm, sizeof(msg.vm), vm->pair.vm);
     kmr_text_set(msg.reason, sizeof(msg.reason), decision->reason);
-    /* The other nodes must learn the cause before they see the claim. */
+    /* The other nodes must learn the cause before they vote on the move. */
     kmr_broadcast_message(daemon, &msg);
     kmr_text_set(step.reason, sizeof(step.reason), "health: ");
     kmr_text_add(step.reason, sizeof(step.reason), decision->reason);
@@ -494,7 +495,7 @@ void kmr_host_health_start(struct kmr_daemon *daemon)
 
     kmr_health_init(&health->core, daemon->config.node_name);
     health->core.limits = daemon->config.moves;
-    strcpy(health->local.sources, "{}");
+    strcpy(health->local.sources, "{}"); /* No error source is known yet. */
     daemon->health = health;
     load_move_history(daemon);
     health->attrd = kmr_attrwatch_start(NULL, attrd_restarted, daemon);

@@ -79,7 +79,10 @@ static void on_hangup(int signal_number, void *data)
 /* A signal handler has no argument through which to reach the context. */
 static struct kmr_recorder *crash_recorder;
 
-/* Saves the recording in a file that `kemarictl recording` won't replace. */
+/*
+ * Saves the flight recorder, the recent steps of the VMs' state machines, in a
+ * file that `kemarictl recording` won't replace.
+ */
 static void on_crash(int signal_number)
 {
     kmr_recorder_write(crash_recorder, KMR_RECORDING ".crash");
@@ -195,7 +198,10 @@ static int start(struct kmr_daemon *daemon)
     kmr_self_fence_start(daemon);
     kmr_host_health_start(daemon);
     kmr_network_watch_start(daemon);
-    /* 2. Connect to libvirt, then adopt the running QEMUs. */
+    /*
+     * 2. Connect to libvirt, adopt the running QEMUs, and continue a self-fence
+     * that the previous kemarid has begun.
+     */
     if ((err = kmr_virt_start(daemon->config.libvirt_uri, &virt_ops, daemon)) ||
         (err = kmr_dispatch_load(daemon)) ||
         (err = kmr_self_fence_resume(daemon))) {
@@ -206,6 +212,7 @@ static int start(struct kmr_daemon *daemon)
         join_cluster(daemon);
     }
     kmr_quorum_start(&quorum_ops, daemon);
+    /* `fabric` lists the fencing devices that leave a node powered on. */
     err = kmr_fencewatch_start(daemon->config.fabric, &fence_ops, daemon,
                                &daemon->fencewatch);
     if (err) {

@@ -48,7 +48,7 @@ struct kmr_network_watch {
     bool announcing;                 /* An announce-self is in flight. */
 };
 
-/* Returns the report about the other QEMU of the pair, or NULL. */
+/* Returns the report from the node of the peer QEMU (`pair.peer`), or NULL. */
 static const struct kmr_network_report *peer_report(const struct kmr_vm *vm)
 {
     for (unsigned i = 0; vm->pair.peer[0] && i < KMR_GROUP_MAX; i++) {
@@ -134,6 +134,10 @@ static void notify_pair(struct kmr_vm *vm,
     kmr_network_evaluate(&vm->network->session.report, pair->node, peer,
                          pair->peer_node, &verdict);
     report_change(vm, &verdict);
+    /*
+     * `move` says whether a handover is refused, allowed or wanted. It is
+     * wanted only once the fault has lasted for `hold_ms`.
+     */
     event.network.move =
         kmr_network_debounce(&vm->network->session, verdict.move, hold_ms,
                              kmr_now_ms());
@@ -153,6 +157,7 @@ static void update(struct kmr_vm *vm, bool probes_due)
 {
     struct kmr_network_session *session = &vm->network->session;
     const struct kmr_network_report *peer = peer_report(vm);
+    /* `changed` is true if the other nodes need our new report. */
     bool changed = kmr_network_set_peer(session, peer);
 
     if (peer && (probes_due || changed)) {
@@ -256,7 +261,7 @@ static void on_timer(void *data)
         if (kmr_phase_has_qemu(vm->pair.phase) &&
             kmr_process_is_active(&vm->lifecycle)) {
             check_links(vm, scan);
-            update(vm, true);
+            update(vm, true); /* Probes are due. */
             announce(vm);
         }
     }

@@ -72,6 +72,7 @@ static json_t *pair_json(struct kmr_vm *vm)
     kmr_status_get_view(vm, &view);
     best = view.best;
     standby = view.standby;
+    /* `view.node` is the primary's node, or "" if there is no primary. */
     if (view.node[0] && best->since_us != 0) {
         kmr_eventlog_format_time(best->since_us, since, sizeof(since));
     }

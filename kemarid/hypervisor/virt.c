@@ -140,6 +140,7 @@ static bool serve(virConnectPtr conn, GAsyncQueue *close_reasons, void *user)
         kmr_virt_last_error(error, sizeof(error));
         kmr_loop_post(user, handle_connection, g_strdup(error));
     } else {
+        /* Report "up", and then block until on_close() supplies a reason. */
         kmr_loop_post(user, handle_connection, g_strdup(""));
         kmr_loop_post(user, handle_connection,
                       g_async_queue_pop(close_reasons));

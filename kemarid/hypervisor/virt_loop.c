@@ -89,6 +89,7 @@ static int add_entry(struct entry initial, int value)
     *entry = initial;
     g_mutex_lock(&lock);
     configure(entry, value);
+    /* Keep a copy of the id: after the unlock, `entry` may be freed. */
     entry->id = initial.id = (int)g_source_attach(&entry->source, context);
     g_mutex_unlock(&lock);
     return initial.id;

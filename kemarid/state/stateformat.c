@@ -51,6 +51,10 @@ void kmr_stateformat_add(char text[KMR_STATEFILE_MAX], const char *format, ...)
     va_end(args);
 }
 
+/*
+ * Appends an instance, if there is one. `until` is the generation that
+ * superseded an earlier owner, and `frozen` means that it has handed over.
+ */
 static void add_instance(char *text, const char *prefix, const char *name,
                          const struct kmr_inst *inst)
 {
@@ -106,6 +110,10 @@ static void add_ballot(char *text, const char *name,
     }
 }
 
+/*
+ * `id` identifies this file as a voter, and `writes` counts its updates. `lost`
+ * means that an earlier file was unusable.
+ */
 void kmr_stateformat_begin(char text[KMR_STATEFILE_MAX], const char *vm,
                            const struct kmr_consensus *consensus)
 {

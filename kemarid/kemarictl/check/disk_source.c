@@ -103,6 +103,7 @@ static void check_file(struct kmr_check *check, const struct layer *layer,
     /* If the lookup fails, `fs` describes an unknown file system. */
     kmr_sharedfs_find(path, NULL, &fs);
     check_sharing(check, layer, path, fs.shared, fs.type);
+    /* With `late_writes`, as on NFS, a write can outlive its killed thread. */
     if (layer->writable && fs.late_writes &&
         kmr_xml_prop_is(layer->driver, "io", "threads")) {
         edits = kmr_check_error(check, layer->driver, layer->label,

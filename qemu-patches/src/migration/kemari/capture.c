@@ -80,6 +80,7 @@ static void add_page(void *opaque, uint32_t block, uint64_t page,
             c->full = true;
             return;
         }
+        /* @slot maps a guest page to its buffer index; @table maps it back. */
         c->slot[c->first[block] + page] = c->n_pages;
         c->table[c->n_pages] = cpu_to_be64(KEMARI_PAGE(block, page));
         to = c->pages + c->n_pages * page_size;
@@ -161,6 +162,7 @@ static void stop_for_handover(void)
         kemari_primary.run_state = runstate_get();
         global_state_store();
     }
+    /* Leave incoming packets unread, for the QEMU that runs the guest next. */
     filter_kemari_listen(false);
     vm_stop_force_state(RUN_STATE_FINISH_MIGRATE);
     if (runstate_is_live(runstate_get())) {
@@ -261,7 +263,7 @@ typedef struct KemariFreeze {
     bool frozen;                /* vm_thaw() is still due. */
     int64_t since_us;
     int64_t before_us;          /* total duration of the earlier freezes */
-    int64_t copied_us, saved_us;
+    int64_t copied_us, saved_us; /* when RAM and devices were done */
 } KemariFreeze;
 
 /*
@@ -453,6 +455,7 @@ static bool capture_frozen(KemariCheckpoint *c, QIOChannelBuffer *bioc,
     c->seq++;
     kemari_output_begin_epoch();
     kemari_trigger_clear();
+    /* Let the vCPUs dirty a new quota of pages during the transfer. */
     kemari_overload_set_phase(KEMARI_PHASE_SENDING, c);
     kemari_overload_renew_budget();
     return ok;

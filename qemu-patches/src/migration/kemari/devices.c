@@ -285,6 +285,7 @@ static bool GRAPH_RDLOCK check_shared_image(BlockBackend *blk,
     if (!strcmp(format, "nbd")) {
         Error *err = NULL;
 
+        /* Make the kernel drop unsent requests when this process exits. */
         if (nbd_client_discard_on_exit(bs, &err)) {
             return true;
         }

@@ -55,7 +55,7 @@ typedef struct MismatchList {
 /* Protected by kemari_disks.lock */
 static MismatchList table;
 static bool is_valid;           /* The table was loaded, received or changed. */
-static bool is_unsent;
+static bool is_unsent;          /* The standby lacks the latest change. */
 static QemuUUID named_replica;  /* the local replica's name, or the null UUID */
 static QemuUUID peer_replica;
 
@@ -66,6 +66,7 @@ static MismatchList in_transit;
 #define FOREACH_MISMATCH(m) \
     for (Mismatch *m = table.entry + table.n; m > table.entry && m--;)
 
+/* Unless management has named the replica, the ID of its contents is used. */
 static const QemuUUID *local_replica(void)
 {
     return qemu_uuid_is_null(&named_replica) ? &kemari.data_id : &named_replica;
@@ -252,6 +253,7 @@ static void mark_for_resync(const Mismatch *m)
 {
     if (m->unlisted || m->disk >= kemari_disks.n ||
         m->offset >= kemari_disks.disk[m->disk]->size) {
+        /* Declare the write-intent bitmaps valid for no peer. */
         kemari_disks.bitmap_data_id = (QemuUUID) {};
     } else {
         kemari_disks.disk[m->disk]->regions[m->offset / KEMARI_REGION_SIZE] =
@@ -267,8 +269,8 @@ void kemari_mismatch_resolve(bool except_peers)
             drop(m);
         } else if (!is_for_peer(m)) {
             /*
-             * The bitmaps refer to the peer, so that replica gets a full
-             * resync.
+             * This entry is for a third replica.  The write-intent bitmaps
+             * refer only to the peer, so the third gets a full resync anyway.
              */
             drop(m);
         }
@@ -287,6 +289,7 @@ bool kemari_mismatch_check_resync(Error **errp)
     return true;
 }
 
+/* Converts between host and wire byte order, in either direction. */
 static void swap_in_transit(void)
 {
     for (unsigned i = 0; i < in_transit.n; i++) {
@@ -451,6 +454,7 @@ void qmp_x_kemari_load_mismatches(const char *replica,
                          "pair: load it before x-kemari-prepare");
         return;
     }
+    /* Attach the disks as a primary, so that their names can be looked up. */
     if (!kemari.replicated_disks && !kemari_disks_attach(false, errp)) {
         return;
     }

@@ -48,6 +48,9 @@ void kemari_resync_plan(KemariResync *resync)
     resync->planned = true;
     resync->disk = 0;
     resync->region = 0;
+    /*
+     * The bitmaps track changes against one replica, which must be the peer's.
+     */
     resync->use_bitmap = !qemu_uuid_is_null(&kemari_disks.bitmap_data_id) &&
                          qemu_uuid_is_equal(&kemari_disks.bitmap_data_id,
                                             &kemari_disks.peer_data_id);

@@ -27,7 +27,7 @@ typedef struct KemariFlush {
 
 struct KemariResync {
     QIOChannel *ioc;
-    uint64_t *seq;
+    uint64_t *seq;              /* the stream's last checkpoint number */
     KemariFlush *flush;
     bool planned;
     bool use_bitmap;            /* The bitmaps refer to the peer's replica. */
@@ -35,7 +35,7 @@ struct KemariResync {
     bool done;
     bool new_pass;              /* A pass starts after the next checkpoint. */
     uint64_t pass_bytes;        /* size of this pass; 0 in the first one */
-    unsigned futile_passes;
+    unsigned futile_passes;     /* passes that did not halve the work */
     unsigned long **todo;       /* per disk: the regions of this pass */
     unsigned disk;              /* current position */
     size_t region;
@@ -47,7 +47,7 @@ struct KemariResync {
 
     KemariRecords records;      /* the differences in the previous region */
     KemariRecords next;         /* its buffer receives the current region */
-    uint64_t unflushed;
+    uint64_t unflushed;         /* bytes since the target's last flush */
     int64_t next_us;            /* earliest next step, for max-bandwidth */
     bool hash_early;            /* The standby's previous region had data. */
     KemariDigest ours[KEMARI_REGION_BLOCKS];

@@ -17,9 +17,9 @@ typedef struct KemariTriggerState {
     bool requested;
     bool urgent;                /* The request ignores min-interval-ms. */
     KemariReason reason;
-    bool initialized;
+    bool initialized;           /* @lock and @cond are set up. */
     unsigned flushing;          /* initial disk flushes that are in flight */
-    int flush_ret;
+    int flush_ret;              /* their last -errno, or 0 */
 } KemariTriggerState;
 
 extern KemariTriggerState kemari_trigger;
