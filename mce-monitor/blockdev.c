@@ -9,6 +9,7 @@
 
 #include "common/file.h"
 
+/* The kernel's dev_t, unlike that of libc, is major << 20 | minor. */
 #define MINOR_BITS 20
 
 /* Returns true if the stacked device `holder` survives the loss of a member. */
@@ -119,7 +120,10 @@ static const struct kmr_blockdev *get_cached(struct kmr_blockdev_cache *disks,
     return disk;
 }
 
-/* Sets a field unless the record has it already, as a replayed one may. */
+/*
+ * Sets a field unless the record has it already, as a replayed one may. `field`
+ * is an index (KMR_HW_*_AT) into `number` and into the bitmask `have`.
+ */
 static void set_default(struct kmr_hw_record *record, unsigned field,
                         uint64_t number)
 {
@@ -138,6 +142,7 @@ void kmr_blockdev_complete(struct kmr_blockdev_cache *disks, const char *sys,
     record->number[KMR_HW_DEV_AT] = disk->whole;
     if (disk->found) {
         set_default(record, KMR_HW_REMOVABLE_AT, disk->removable);
+        /* OTHERS is nonzero if other paths or RAID members can stand in. */
         set_default(record, KMR_HW_OTHERS_AT, disk->redundant);
     }
 }

@@ -242,6 +242,7 @@ static int set(struct kmr_attr *attr, const char *name, const char *value,
         }
     } else if (attr->entries.length < KMR_ATTR_NAMES_MAX ||
                evict_deleted(attr)) {
+        /* There is room, if only because an entry was just evicted. */
         entry = g_new0(struct entry, 1);
         entry->attr = attr;
         entry->name = g_strdup(name);
@@ -306,6 +307,7 @@ int kmr_attr_set_score(struct kmr_attr *attr, const char *resource,
     }
     g_free(entry->lower_score);
     entry->lower_score = g_steal_pointer(&value);
+    /* Do not restart a running timer. */
     if (!entry->settle.due_ms) {
         kmr_timer_start(&entry->settle, KMR_ATTR_SETTLE_MS, on_score_settled,
                         entry);

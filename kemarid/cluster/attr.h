@@ -11,8 +11,6 @@
  *
  * A promotion score is the attribute `master-RESOURCE`. It is written directly,
  * which took 7 ms where `crm_attribute --promotion` took 470 ms.
- *
- * Safety rule R8 is defined in docs/design/ownership.md.
  */
 
 #include <stdbool.h>
@@ -52,11 +50,11 @@ int kmr_attr_set_later(struct kmr_attr *attr, const char *name,
 
 /*
  * A score that falls is written only when it has not risen again within
- * KMR_ATTR_SETTLE_MS. A dip of some milliseconds made Pacemaker (2.1.5) begin
- * a demote, cancel the promoted instance's monitor for it, drop the demote
- * when the score came back, and never start the monitor again: from then on
- * nobody would have noticed the VM's death. The score is a hint (R8), so being
- * late with a lower one is safe.
+ * KMR_ATTR_SETTLE_MS. A dip of some milliseconds made Pacemaker (2.1.5) begin a
+ * demote, cancel the promoted instance's monitor for it, drop the demote when
+ * the score came back, and never start the monitor again: from then on nobody
+ * would have noticed the VM's death. The score alone never permits a boot (R8
+ * in docs/design/ownership.md), so being late with a lower one is safe.
  */
 #define KMR_ATTR_SETTLE_MS 700u
 

@@ -41,9 +41,10 @@ static bool may_recover(const struct kmr_pair *pair)
 }
 
 /*
- * Returns true if I/O errors may be passed to the guest. With reserved disks,
- * an error may mean that the standby has preempted the reservation. It must not
- * resume a guest that has seen that error.
+ * Returns true if I/O errors may be passed to the guest. With shared disks
+ * under a reservation and a standby (PAIRED), an error may mean that the
+ * standby has preempted the reservation. The standby must not resume a guest
+ * that has seen that error.
  */
 static bool may_report(const struct kmr_pair *pair)
 {
@@ -284,6 +285,7 @@ static void recover(struct kmr_step *step)
         (fault->run == KMR_RUN_PANICKED || fault->run == KMR_RUN_WATCHDOG)) {
         fault->dumped = fault->run;
         log_fault(step, ": dumping the guest's memory");
+        /* A dump needs no generation, so it passes 0. */
         kmr_step_command(step, KMR_COMMAND_DUMP, 0);
         return;
     }

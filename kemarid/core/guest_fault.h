@@ -92,8 +92,9 @@ struct kmr_step;
 void kmr_guest_fault_reset(struct kmr_pair *pair);
 
 /*
- * Schedules the end of I/O error reporting in an adopted QEMU. A previous
- * kemarid may have turned it on, and QEMU never turns it off by itself.
+ * Schedules the end of I/O error reporting in a QEMU found at startup. A
+ * previous kemarid may have turned it on, and QEMU never turns it off by
+ * itself.
  */
 void kmr_guest_fault_adopted(struct kmr_step *step);
 

@@ -15,7 +15,10 @@
 
 #include "core/text.h"
 
-/* This ranks below red: the guest's memory is damaged, not just at risk. */
+/*
+ * A higher rank is worse. This one is worse than red: the guest's memory is
+ * damaged, not just at risk.
+ */
 #define RANK_DAMAGED ((unsigned)KMR_COLOR_COUNT)
 
 #define X(name, text) text,
@@ -77,7 +80,7 @@ static void set_color(struct kmr_health *health, enum kmr_color color,
 
 /*
  * Returns false if `color` is an improvement that must wait for the hold-down
- * time.
+ * time, and then stores it in `pending_color`.
  */
 static bool accept_color(struct kmr_health *health, enum kmr_color color)
 {

@@ -89,7 +89,7 @@ struct kmr_health_vm {
     uint64_t moving_ms;
     char came_from[KMR_NODE_MAX];      /* the source of the last move */
     uint64_t moved_ms[KMR_MOVES_KEPT]; /* a ring of the last moves' times */
-    unsigned moved;
+    unsigned moved;                    /* counts the moves; indexes the ring */
     bool changed; /* The history has changed since it was last saved. */
 };
 

@@ -42,6 +42,7 @@ bool kmr_message_from_effect(const struct kmr_pair *pair,
     memset(ret_msg, 0, sizeof(*ret_msg));
     ret_msg->type = messages[i].msg;
     kmr_text_set(ret_msg->vm, sizeof(ret_msg->vm), pair->vm);
+    /* `id` and `peer` are UUIDs of QEMUs. effect.h gives their roles. */
     kmr_text_set(ret_msg->id, sizeof(ret_msg->id), effect->id);
     kmr_text_set(ret_msg->peer, sizeof(ret_msg->peer), effect->peer);
     kmr_text_set(ret_msg->target, sizeof(ret_msg->target), effect->node);
@@ -67,6 +68,7 @@ void kmr_message_status(const struct kmr_pair *pair, const char *voter,
                  kmr_pair_reason(pair));
     ret_status->reason_code = (uint8_t)kmr_pair_reason_code(pair);
     ret_status->record = pair->consensus.record;
+    /* A node that is leaving the consensus no longer offers its vote. */
     if (!pair->leaving) {
         kmr_text_set(ret_status->voter, sizeof(ret_status->voter), voter);
     }

@@ -16,8 +16,8 @@
 
 /*
  * Converts an effect into a message. Returns false if the effect sends none.
- * The caller adds the address and staging memory to READY, and the XML to
- * INVITE.
+ * The caller adds the standby's address and checkpoint buffer size to READY,
+ * and the XML to INVITE.
  */
 bool kmr_message_from_effect(const struct kmr_pair *pair,
                              const struct kmr_effect *effect,

@@ -75,6 +75,7 @@ void kmr_nonpromotable_migrate_to(struct kmr_step *step)
     const struct kmr_peer *peer = kmr_pair_peer(pair, event->migrate_to.node);
     const char *reason = NULL;
 
+    /* An empty target cancels the migration, whose action has timed out. */
     if (event->migrate_to.node[0] == '\0') {
         /* Once the handover has begun, it can't be cancelled. */
         if (pair->phase != KMR_PHASE_HANDING_OVER &&

@@ -15,7 +15,10 @@
 /* Handles START, which boots the guest. */
 void kmr_nonpromotable_start(struct kmr_step *step);
 
-/* Fails a blocked start after a delay, if the VM already runs elsewhere. */
+/*
+ * Fails a blocked start after a delay, if the VM already runs elsewhere.
+ * `blocker` is the reason why the VM cannot boot here.
+ */
 void kmr_nonpromotable_check_start(struct kmr_step *step,
                                    enum kmr_blocker blocker);
 

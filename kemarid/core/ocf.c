@@ -6,7 +6,8 @@
  * `want` is the role that Pacemaker has requested, and `phase` is what the
  * local QEMU is really doing. The ownership record (record.h) names the owner,
  * the QEMU that may run the guest. They can disagree, because a standby takes
- * over without waiting for Pacemaker.
+ * over without waiting for Pacemaker. The record's mode is PAIRED if the owner
+ * has a standby, and DEGRADED if it runs alone.
  */
 #include "core/ocf.h"
 
@@ -35,8 +36,10 @@ int kmr_ocf_start(const struct kmr_pair *pair, char *ret_reason)
         set_reason(ret_reason, "not started: ", pair->reason);
         return KMR_OCF_PENDING;
     }
-    /* Pacemaker chooses the node to promote as soon as all starts are done, and
-     * our score depends on the inspection. */
+    /*
+     * Pacemaker chooses the node to promote as soon as all starts are done, and
+     * our score depends on the inspection of the local disk images.
+     */
     if (pair->disks.replicated &&
         pair->disks.replica.images == KMR_IMAGES_UNINSPECTED) {
         set_reason(ret_reason,
@@ -223,7 +226,7 @@ int kmr_ocf_monitor(const struct kmr_pair *pair, bool probe, char *ret_reason)
         return monitor_nonpromotable(pair, ret_reason);
     }
     if (pair->phase == KMR_PHASE_ADOPTING) {
-        /* QEMU is running, but the engine has not reported its role yet. */
+        /* QEMU is running, but has not told the restarted kemarid its role. */
         if (pair->want == KMR_WANT_PROMOTED) {
             return monitor_promoted(pair, ret_reason);
         }
@@ -283,10 +286,13 @@ int32_t kmr_ocf_promotion_score(const struct kmr_pair *pair)
         return KMR_SCORE_SYNCHRONIZED;
     }
     if (pair->failure[0] != '\0') {
-        /* Otherwise Pacemaker would retry in a tight loop. */
+        /* A boot or promote has just failed. Keep Pacemaker from looping. */
         return KMR_SCORE_NEVER;
     }
-    /* The VM runs nowhere, and may boot here. Prefer its last node. */
+    /*
+     * All nodes have reported (`synced`), the VM runs nowhere, not even outside
+     * Kemari, and it may boot here. Prefer its last node.
+     */
     if (pair->phase == KMR_PHASE_IDLE && pair->synced &&
         !kmr_pair_unmanaged_node(pair) &&
         kmr_pair_may_boot(pair) == KMR_BLOCKER_NONE) {

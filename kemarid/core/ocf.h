@@ -4,7 +4,7 @@
 
 /*
  * The results of the resource agent's actions, and the promotion score. They
- * are derived from the pair on demand, and never stored.
+ * are derived from the VM's state machine (pair.h) on demand, and never stored.
  *
  * Each function with a `ret_reason` returns an enum kmr_ocf. The buffer has
  * KMR_REASON_MAX bytes, and is always set if the result is not KMR_OCF_SUCCESS.

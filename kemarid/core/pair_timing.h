@@ -14,13 +14,16 @@
 /* The engine has this long to carry out a command. */
 #define KMR_COMMAND_TIMEOUT_MS 10000u
 
-/* A death is announced at this interval until it is recorded. */
+/* A QEMU's death is announced at this interval until it is recorded. */
 #define KMR_ANNOUNCE_MS 2000u
 
 /* A kill is repeated at this interval until QEMU exits. */
 #define KMR_KILL_MS 1000u
 
-/* An adopted QEMU that no record names has this long to answer. */
+/*
+ * A QEMU that kemarid finds at startup, and that no record names, has this long
+ * to answer.
+ */
 #define KMR_ADOPT_MS 15000u
 
 /* An owner reports the progress of a synchronization at this interval. */
@@ -56,7 +59,7 @@
 /* A start or promote waits this long for a VM that seems to run elsewhere. */
 #define KMR_ELSEWHERE_MS 3000u
 
-/* A DROP message is repeated at this interval. */
+/* A request to kill the standby (DROP) is repeated at this interval. */
 #define KMR_DROP_MS 1000u
 
 /* The engine is queried at this interval while the peer is unreachable. */

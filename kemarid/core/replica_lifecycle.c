@@ -50,14 +50,15 @@ struct kmr_metadata kmr_pair_source(const struct kmr_pair *pair)
 }
 
 /*
- * Remembers the epoch of `record` for the state file. A vote is stored before
- * it counts, so the state file has the epoch even if the power fails before the
- * metadata is written.
+ * Remembers, for the state file, the lowest epoch that a current replica has
+ * under `record` (`min_epoch`). A vote is stored before it counts, so the state
+ * file has the epoch even if the power fails before the metadata is written.
  */
 static void remember_epoch(struct kmr_pair *pair,
                            const struct kmr_record *record)
 {
     struct kmr_disks *disks = &pair->disks;
+    /* `down_id` is our exited owner, until its stop is recorded. */
     uint64_t instance = kmr_replica_id(
         kmr_phase_has_qemu(pair->phase) ? pair->instance : pair->down_id);
 
@@ -108,7 +109,8 @@ static void fail_start(struct kmr_step *step, const char *reason)
 
 /*
  * Marks the replica open for the QEMU that boots the guest, unless the images
- * have changed since the boot was proposed.
+ * have changed since the boot was proposed. `disks.boot` describes that
+ * proposal, which may begin a new timeline (`forks`).
  */
 static void open_to_boot(struct kmr_step *step)
 {
@@ -190,7 +192,11 @@ static void open_as_target(struct kmr_step *step)
 
 /* ---- force-boot and discard ---- */
 
-/* Begins a new timeline from the local replica, which supersedes the others. */
+/*
+ * Begins a new timeline from the local replica, which supersedes the others.
+ * Its ID comes from `fresh`, the unused UUID that each event carries. A peer's
+ * `stamp` is 0 if its images are unknown.
+ */
 static void choose_local_replica(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
@@ -341,8 +347,10 @@ void kmr_replica_lifecycle_on_event(struct kmr_step *step)
         pair->disks.inspect = true;
         pair->disks.failed = false;
     } else if (type == KMR_EVENT_RESUMING) {
+        /* From now on, the booted guest may have written to its disks. */
         pair->disks.boot.unstarted = 0;
     } else if (type == KMR_EVENT_IN_SYNC) {
+        /* Our QEMU has stopped with both replicas identical. */
         pair->disks.in_sync = kmr_replica_id(pair->instance);
     }
 }
@@ -501,6 +509,7 @@ static void reconcile_store(struct kmr_step *step, bool due)
                 disks->replica.images == KMR_IMAGES_UNINSPECTED)) {
         request_store(step, KMR_STORE_INSPECT, &meta);
     } else if (changed || due) {
+        /* Each periodic refresh advances the counter that exposes a restore. */
         meta.serial += due;
         request_store(step, KMR_STORE_UPDATE, &meta);
     } else if (meta.open || !is_starting(pair)) {

@@ -21,7 +21,7 @@
     X(stream, 100, 1000, 600000)                                             \
     /* A node without heartbeats for this long counts as unreachable. */     \
     X(heartbeat, 30, 60, 600000)                                             \
-    /* A full resync to a third node waits this long for the last peer. */   \
+    /* A lost standby's node has this long to return before a rebuild. */    \
     X(rebuild_delay, 0, 600000, 86400000)                                    \
     /* An initial synchronization fails after this long without progress. */ \
     X(sync_stall, 10000, 900000, 86400000)                                   \

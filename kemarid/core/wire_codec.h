@@ -112,7 +112,8 @@ static inline void walk_text(struct walk *walk, char *text, size_t size)
 }
 
 /*
- * Begins a group of fields with a length prefix. Pass the result to end_part().
+ * Begins a group of fields with a length prefix. Returns what end_part() needs:
+ * the prefix's offset when encoding, or the outer `size` when decoding.
  */
 static inline size_t begin_part(struct walk *walk)
 {
@@ -142,6 +143,7 @@ static inline void end_part(struct walk *walk, size_t before)
         walk_number(&length, walk->at - before - 4, 4);
         return;
     }
+    /* Only a message of a newer version may have unread bytes. */
     walk->bad = walk->at != walk->size && walk->version <= KMR_WIRE_VERSION;
     walk->at = walk->size;
     walk->size = before;

@@ -51,7 +51,7 @@ struct kmr_hooks {
     void (*attach)(struct kmr_vm *vm);
     /* Loads a VM that was first named after kemarid had started. */
     void (*discovered)(struct kmr_vm *vm);
-    /* Releases a dormant VM's state. Returns false if the VM must stay. */
+    /* Unloads a VM that is stopped everywhere. Returns false to keep it. */
     bool (*evict)(struct kmr_vm *vm);
     /* Reports that this node has left the process group on purpose. */
     void (*left_group)(struct kmr_daemon *daemon);
@@ -71,7 +71,7 @@ struct kmr_daemon {
     bool loaded;           /* The state files have been read. */
     bool fencer_connected; /* Pacemaker's fencer is connected. */
     bool starts_inhibited; /* The node was fenced and has not rebooted. */
-    bool shutting_down;    /* kemarid exits once its votes are removed. */
+    bool shutting_down;    /* kemarid exits after leaving the consensus. */
     bool failed;           /* kemarid will exit with status 1. */
 
     struct kmr_cpg *cpg;         /* NULL after this node was fenced */

@@ -116,6 +116,7 @@ void kmr_receive_cpg(uint32_t nodeid, const uint8_t *buf, size_t len,
     if (!pairs) {
         return;
     }
+    /* The decoder needs these buffers for STATUS and HEALTH messages. */
     msg.pairs = pairs;
     msg.health = &health;
     if (!kmr_wire_decode(buf, len, &msg)) {
@@ -124,6 +125,7 @@ void kmr_receive_cpg(uint32_t nodeid, const uint8_t *buf, size_t len,
     } else if (!node || !node->present) {
         log_ignored(daemon, nodeid, "the sender is not a group member", len);
     } else {
+        /* Any message shows that the sender is alive under this boot ID. */
         kmr_peer_fence_on_node_seen(daemon, node, msg.boot);
         if (msg.type == KMR_MSG_FENCE) {
             kmr_peer_fence_on_message(daemon, node, &msg);

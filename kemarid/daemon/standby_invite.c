@@ -42,6 +42,7 @@ static void on_xml(const struct kmr_virt_reply *reply, void *user)
     char *text;
     int err;
 
+    /* Compare the UUIDs of the expected standby and of the invited one. */
     if (strcmp(vm->pair.peer, msg->id) != 0) {
         return; /* The invitation was withdrawn in the meantime. */
     }
@@ -50,6 +51,7 @@ static void on_xml(const struct kmr_virt_reply *reply, void *user)
                vm->pair.vm, reply->error);
         return; /* The pair retries when the invitation times out. */
     }
+    /* Add disk IDs and sizes, so that the other node can check its storage. */
     err =
         kmr_domxml_annotate_disks(reply->text, kmr_shareddisk_find,
                                   vm->pair.consensus.record.replicated, &text);

@@ -13,8 +13,10 @@ void kmr_standby_invite_attach(struct kmr_vm *vm);
 void kmr_standby_invite_detach(struct kmr_vm *vm);
 
 /*
- * Executes a KMR_EFFECT_INVITE in the background. If the device check fails,
- * the pair gets KMR_EVENT_REFUSED, as if the invited node had refused.
+ * Sends, in the background, the invitation that the VM's state machine has
+ * requested with `effect`. If the VM's devices fail the check for replication
+ * support, the state machine gets KMR_EVENT_REFUSED, as if the invited node had
+ * refused.
  */
 void kmr_standby_invite_send(struct kmr_vm *vm,
                              const struct kmr_effect *effect);

@@ -83,12 +83,13 @@ static enum kmr_link best_uplink(const char *net_dir, const char *bridge)
     for (char **port = ports; *port; port++) {
         enum kmr_link link;
 
-        /* The second test skips a TAP device that has just been removed. */
+        /* Skip TAP devices, and ports that have just been removed. */
         if (read_number(net_dir, *port, "tun_flags") >= 0 ||
             read_number(net_dir, *port, "brport/state") < 0) {
             continue;
         }
         link = port_link(net_dir, *port);
+        /* A higher value is a better state. */
         any = MAX(any, link);
         if (is_physical(net_dir, *port, 0)) {
             physical = MAX(physical, link);
@@ -109,7 +110,10 @@ static const struct kmr_nic *find_bridge(struct kmr_bridge_scan *scan,
     nic = g_new0(struct kmr_nic, 1);
     g_strlcpy(nic->bridge, name, sizeof(nic->bridge));
     nic->link = (uint8_t)best_uplink(scan->net_dir, name);
-    /* With VLAN filtering, a probe would not travel in the guest's VLAN. */
+    /*
+     * With VLAN filtering, a probe would not travel in the guest's VLAN. The
+     * address then stays zero, which disables probing.
+     */
     if (read_number(scan->net_dir, name, "bridge/vlan_filtering") <= 0) {
         read_mac(scan->net_dir, name, nic->bridge_mac);
     }

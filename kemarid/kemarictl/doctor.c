@@ -221,6 +221,7 @@ static void compare_memory(json_t *findings, const json_t *nodes)
             largest_node = name;
         }
     }
+    /* From here on, the total excludes the largest node. */
     total_kib -= largest_kib;
     if (total_kib > 0) {
         kmr_ctl_diagnosis_add(

@@ -23,6 +23,7 @@ static int print_events(const json_t *reply, const struct kmr_ctl_args *args)
     json_array_foreach(reply, i, event) {
         const char *vm = kmr_ctl_json_str(event, "vm");
 
+        /* An event without a VM is about the node's health. */
         printf("%s %s %s: %s -> %s (%s)\n", kmr_ctl_json_str(event, "time"),
                kmr_ctl_json_str(event, "node"), *vm ? vm : "health",
                kmr_ctl_json_str(event, "from"), kmr_ctl_json_str(event, "to"),

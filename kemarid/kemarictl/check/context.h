@@ -65,14 +65,17 @@ bool kmr_check_is_one_of(const xmlNode *node, const char *const *tags);
 bool kmr_check_is_q35(const struct kmr_check *check);
 
 /*
- * Returns true if both the device table and the emulator support the QEMU
- * device `type`. Otherwise fills in `ret_rejection` and adds the type to
- * `rejected_types`; the caller reports the error.
+ * Returns true if both Kemari (hypervisor/devices.h) and the emulator support
+ * the QEMU device `type`. Otherwise fills in `ret_rejection` and adds the type
+ * to `rejected_types`; the caller reports the error.
  */
 bool kmr_check_type_supported(struct kmr_check *check, const char *type,
                               struct kmr_device_rejection *ret_rejection);
 
-/* Appends the advice of `rejection` to `edits`. */
+/*
+ * Appends the fix to `edits`: the removal of the device if that is enough
+ * (`removable`), or else advice for the user.
+ */
 void kmr_check_add_advice(json_t *edits,
                           const struct kmr_device_rejection *rejection);
 

@@ -82,6 +82,7 @@ static uint8_t *slot_of(KemariDelta *d, uint64_t page_id)
     return d->slots + slot_number(page_id) * d->page_size;
 }
 
+/* Applies @record to @slot.  Returns false only if the record is malformed. */
 static bool update_slot(KemariDelta *d, uint8_t *slot, uint8_t *record, int len)
 {
     if (len == d->page_size) {

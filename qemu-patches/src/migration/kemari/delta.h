@@ -1,7 +1,8 @@
 /*
  * Kemari: delta encoding of pages
  *
- * @page_id is a KEMARI_PAGE(), and selects the cache slot.
+ * @page_id combines a RAM block's index and a page number (KEMARI_PAGE()).  It
+ * selects a slot in the page cache, against which the page is encoded.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */

@@ -156,6 +156,7 @@ void kemari_images_lock(GPtrArray *images, GHashTable *machine)
                                    ((uint64_t)g_random_int() << 28) +
                                    (g_random_int() >> 4);
 
+            /* Take a shared lock.  The standby tests for an exclusive one. */
             if (qemu_lock_fd(image->fd, lock_offset, 1, false) == 0) {
                 image->lock_offset = lock_offset;
                 value = g_strdup_printf("file lock %" PRIu64, lock_offset);

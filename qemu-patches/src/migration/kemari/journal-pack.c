@@ -76,6 +76,7 @@ void kemari_journal_cut(bool defer)
     KemariEntry *e;
 
     QEMU_LOCK_GUARD(&kemari_disks.lock);
+    /* The weight estimates the records' cost for the standby's disks. */
     kemari_journal.cut_weight = 0;
     /* Swap the queue with the empty list of this checkpoint's records. */
     if (!defer) {
@@ -100,6 +101,7 @@ void kemari_journal_cut(bool defer)
     }
     for (unsigned i = 0; i < kemari_disks.n; i++) {
         QLIST_FOREACH(e, &kemari_disks.disk[i]->writing, next) {
+            /* Skip writes that began before the current stream (session). */
             if (e->data && e->session == kemari_journal.session) {
                 g_ptr_array_add(kemari_journal.cut_writing,
                                 g_atomic_rc_box_acquire(e));

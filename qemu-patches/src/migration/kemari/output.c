@@ -7,7 +7,8 @@
  * Asynchronous Virtual Machine Replication", NSDI 2008).
  *
  * The output between two checkpoints forms an epoch.  This file drives the
- * three buffers: the block layer, net/filter-kemari.c and the output gates.
+ * three buffers: the block layer, net/filter-kemari.c and, for other devices,
+ * the output gates (migration/output-gate.h).
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
@@ -35,6 +36,7 @@ static void output_held(KemariReason reason)
     WITH_QEMU_LOCK_GUARD(&kemari_trigger.lock) {
         unsigned n = kemari_primary.n_waiting;
 
+        /* Remember the last epoch that holds a write or device output. */
         if (reason != KEMARI_REASON_PACKET) {
             kemari_primary.request_epoch = kemari_primary.epoch;
         }
@@ -148,6 +150,7 @@ bool kemari_output_start_buffering(Error **errp)
     output_gates_hold(device_held);
     kemari_primary.buffering = true;
     if (kemari_primary.journaling) {
+        /* Queue a flush and the write-intent bitmap of each disk. */
         kemari_journal_join();
     }
     return true;
@@ -171,6 +174,7 @@ void kemari_output_stop_buffering(void)
         kemari_output_note_released(UINT64_MAX);
         set_hold_writes(false);
         filter_kemari_remove();
+        /* Without a callback, the gates open. */
         output_gates_hold(NULL);
     }
 }

@@ -1,6 +1,9 @@
 /*
  * Kemari: statistics, and the query-kemari command
  *
+ * The counters are in the global @kemari (state.h).  KemariInfo in the QAPI
+ * schema documents what each one measures.
+ *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 
@@ -108,6 +111,7 @@ KemariInfo *qmp_query_kemari(Error **errp)
     info->role = kemari.role;
     info->state = kemari.state;
     info->generation = kemari.generation;
+    /* x-kemari-prepare assigns the UUIDs of this QEMU and of its peer. */
     if (kemari.prepared) {
         info->instance = qemu_uuid_unparse_strdup(&kemari.instance);
         info->peer = qemu_uuid_unparse_strdup(&kemari.peer);
