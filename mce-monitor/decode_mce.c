@@ -270,6 +270,7 @@ static void intel_counts(const struct kmr_hw_record *record,
     finding->warned = (cap & KMR_MCG_TES) && ((status >> 53) & 3) == 2;
 }
 
+/* Returns true if the record has an address that identifies a memory page. */
 static bool has_page(const struct kmr_hw_record *record)
 {
     uint64_t status = record->number[KMR_MCE_STATUS];

@@ -104,7 +104,7 @@ static void count_errors(struct kmr_policy_context *step,
         if (source->health > KMR_COLOR_GREEN) {
             return;
         }
-        full = KMR_VERDICT_DEGRADE;
+        full = KMR_VERDICT_DEGRADE; /* Issue this milder verdict instead. */
     } else if (is_new && source->kind != KMR_HW_K_PAGE) {
         note_first(step, source, f);
         return;
@@ -156,8 +156,9 @@ static bool is_duplicate_disk_error(const struct kmr_policy *policy,
 }
 
 /*
- * Returns true if an uncorrected error is a duplicate. Each CPU, the memory
- * controller and the page recovery all report the same error.
+ * Returns true if an uncorrected error closely follows one that was at least as
+ * severe, and otherwise remembers it. Each CPU, the memory controller and the
+ * page recovery all report the same error.
  */
 static bool is_duplicate_uncorrected(struct kmr_policy *policy,
                                      const struct kmr_hw_finding *f)
@@ -340,6 +341,7 @@ static void apply_finding(struct kmr_policy_context *step,
     }
     apply_to_source(step, source, f, is_new);
     if (f->has_page && f->class == KMR_HW_CORRECTED) {
+        /* `false` selects the bucket for corrected errors. */
         source = kmr_policy_find(policy, KMR_HW_K_PAGE, false, f->page);
         if (!source) {
             source = kmr_policy_add(policy, KMR_HW_K_PAGE, false, f->page);

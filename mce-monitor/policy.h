@@ -84,6 +84,7 @@ struct kmr_policy {
     enum kmr_hw_class last_uncorrected;
     uint64_t notes_us; /* start of the current minute of the note limit */
     unsigned notes;    /* notes since notes_us */
+    /* The rest are statistics. `seen` counts the findings of each class. */
     uint64_t seen[KMR_HW_CLASS_COUNT];
     uint64_t duplicates, evicted, suppressed_notes, postponed_moves;
 };

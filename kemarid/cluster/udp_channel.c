@@ -174,7 +174,10 @@ static void send_to_all(struct kmr_udp_channel *channel,
     }
     put_be(buf, group->self, HEAD_BYTES);
     memcpy(buf + HEAD_BYTES, data, len);
-    /* No CPG sender has pid 0, so the datagram cannot be replayed there. */
+    /*
+     * The HMAC covers a sender's pid, here 0. No CPG sender has that pid, so
+     * the datagram cannot be replayed there.
+     */
     kmr_hmac_sign(&group->keys, group->self, 0, data, len,
                   buf + HEAD_BYTES + len);
     for (unsigned i = 0; i < group->count; i++) {

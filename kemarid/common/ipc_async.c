@@ -177,6 +177,7 @@ int kmr_ipc_async_send(struct kmr_ipc_async *client, int argc,
         return (int)sent;
     }
     client->pending++;
+    /* Start polling, unless the timer is already armed. */
     if (!client->poll.due_ms) {
         client->poll_ms = POLL_FIRST_MS;
         client->waited_ms = 0;

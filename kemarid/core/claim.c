@@ -210,6 +210,7 @@ void kmr_claim_propose(struct kmr_step *step, enum kmr_claim claim)
         return;
     }
     pair->claim = claim;
+    /* A proposed standby may be voted in, even if the claim is replaced. */
     pair->proposed |= claim == KMR_CLAIM_PAIR;
     kmr_consensus_claim(&pair->consensus, &next, step->event->now_ms,
                         step->event->fresh, &out);
@@ -281,6 +282,7 @@ void kmr_claim_probe(struct kmr_step *step)
         other ? kmr_pair_peer(pair, other->node) : NULL;
     struct kmr_consensus_out out = { .count = 0 };
 
+    /* `synced` means that all responsive kemarids have sent their status. */
     if (((peer && peer->present) || leave_is_pending(step)) && pair->synced) {
         kmr_consensus_probe(&pair->consensus, step->event->now_ms,
                             step->event->fresh, &out);

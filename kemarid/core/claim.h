@@ -43,12 +43,13 @@ void kmr_claim_on_message(struct kmr_step *step);
 void kmr_claim_tick(struct kmr_step *step);
 
 /*
- * R3: starts a probe if the other of two voters may have decided something
- * alone, or if a node's removal from the voters is unfinished.
+ * R3: starts a probe, a Paxos ballot without a value of its own, if the other
+ * of two voters may have decided something alone, or if a node's removal from
+ * the voters is unfinished.
  */
 void kmr_claim_probe(struct kmr_step *step);
 
-/* Returns true if no online node has a QEMU of the VM. Otherwise logs that. */
+/* Returns true if no online node has a QEMU of the VM. Logs a refusal. */
 bool kmr_claim_may_force(struct kmr_step *step);
 
 /*

@@ -16,7 +16,7 @@
     X(NONE, "none")                                                   \
     X(CREATE_PRIMARY, "start the domain")                             \
     X(CREATE_STANDBY, "start the standby's domain")                   \
-    X(PREPARE, "prepare the standby")                                 \
+    X(PREPARE, "prepare the standby") /* Listen for the primary. */   \
     X(SYNC, "start the synchronization")                              \
     X(CONFIRM, "confirm") /* Release output on acknowledgment. */     \
     X(RELEASE, "release") /* Release all output; stop replicating. */ \

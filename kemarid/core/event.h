@@ -103,7 +103,7 @@ struct kmr_event_cluster {
     bool quorate;
     bool synced;     /* Every kemarid in the group has sent its status. */
     unsigned nodes;  /* the number of nodes in corosync's node list */
-    unsigned online; /* as in struct kmr_consensus */
+    unsigned online; /* the kemarids in the group, including this one */
 };
 
 /* Whether a node's heartbeats arrive. They bypass corosync. */
@@ -272,7 +272,7 @@ struct kmr_event_guest {
     enum kmr_run_state state;
 };
 
-/* A KMR_EFFECT_STORE has completed. */
+/* I/O on the local disk replica's metadata (KMR_EFFECT_STORE) has completed. */
 struct kmr_event_replica {
     bool ok;
     struct kmr_replica state; /* the local replica after the request */

@@ -137,8 +137,11 @@ void kmr_owner_hand_over(struct kmr_step *step, const char *reason)
     }
     if (network_blocks || pair->claim != KMR_CLAIM_NONE ||
         pair->command != KMR_COMMAND_NONE) {
-        /* FROZEN names a generation, so a pending claim or command must finish
-         * first. */
+        /*
+         * Defer the handover. The FROZEN message, which lets the standby
+         * resume, is valid for only one generation of the record, so a pending
+         * claim or command must finish first.
+         */
         pair->handover_wanted = true;
         kmr_text_set(pair->handover_reason, sizeof(pair->handover_reason),
                      reason);
@@ -165,6 +168,7 @@ void kmr_owner_hand_over(struct kmr_step *step, const char *reason)
     }
     kmr_step_transition(step, KMR_PHASE_HANDING_OVER, reason);
     kmr_step_set_timeout(step, pair->timeouts.handover_ms);
+    /* This generation orders the commands to QEMU; it is not the record's. */
     kmr_step_command(step, KMR_COMMAND_HANDOVER,
                      kmr_step_next_generation(step));
 }
@@ -175,12 +179,14 @@ void kmr_owner_invite(struct kmr_step *step, const struct kmr_peer *peer)
     struct kmr_effect *effect;
     char text[KMR_REASON_MAX] = "starting a standby on ";
 
+    /* The owner chooses the standby's UUID; `fresh` is an unused one. */
     kmr_text_set(pair->peer, sizeof(pair->peer), step->event->fresh);
     kmr_text_set(pair->peer_node, sizeof(pair->peer_node), peer->node);
     kmr_text_add(text, sizeof(text), peer->node);
     kmr_step_transition(step, KMR_PHASE_INVITING, text);
     kmr_step_set_timeout(step, pair->timeouts.standby_ready_ms);
     effect = kmr_step_effect(step, KMR_EFFECT_INVITE);
+    /* A non-promotable VM has a standby only as the target of a migration. */
     effect->moving = pair->nonpromotable;
     kmr_text_set(effect->node, sizeof(effect->node), peer->node);
     kmr_text_set(effect->id, sizeof(effect->id), pair->peer);

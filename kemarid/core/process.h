@@ -9,6 +9,9 @@
  * A request to libvirtd can time out and still take effect later. So a primary
  * is created paused, and resumed by a second request. A QEMU that appears after
  * it was declared dead therefore never runs its guest.
+ *
+ * An "instance" is one QEMU process, named by a UUID. A restarted kemarid
+ * "adopts" the instance that the VM's state file names.
  */
 
 #include <stdbool.h>
@@ -41,14 +44,14 @@ struct kmr_process {
     /* The state file is old, because a write has failed. Until a write
      * succeeds, /run has to keep a struct kmr_unsaved. */
     bool unsaved;
-    uint64_t since_ms;
-    uint64_t due_ms; /* the time for a TIMER event, or 0 */
-    uint64_t ticket; /* the state file write that names the instance, or 0 */
+    uint64_t since_ms; /* when the start or the adoption began */
+    uint64_t due_ms;   /* the time for a TIMER event, or 0 */
+    uint64_t ticket;   /* the state file write that names the instance, or 0 */
 };
 
 /* kemarid keeps this in /run while it cannot write its state file. */
 struct kmr_unsaved {
-    uint64_t writes; /* as in struct kmr_consensus */
+    uint64_t writes; /* the state file's write counter */
     char abandoned[KMR_ABANDONED_MAX][KMR_UUID_MAX];
 };
 

@@ -132,6 +132,7 @@ enum kmr_blocker kmr_record_may_boot(const struct kmr_record *record,
     if (!is_gone(&record->owner)) {
         return KMR_BLOCKER_OWNER_ALIVE;
     }
+    /* For a boot, even a frozen earlier owner must be dead. */
     if (!earlier_gone(record, false)) {
         return KMR_BLOCKER_EARLIER_ALIVE;
     }
@@ -170,6 +171,7 @@ enum kmr_blocker kmr_record_may_resume(const struct kmr_record *record,
         record->owner.dead) {
         return KMR_BLOCKER_NOT_OWNER;
     }
+    /* A frozen earlier owner no longer writes, so it need not be dead. */
     return earlier_gone(record, true) ? KMR_BLOCKER_NONE
                                       : KMR_BLOCKER_EARLIER_ALIVE;
 }

@@ -61,6 +61,10 @@ struct kmr_voter {
  * with shared disks, and if a kemarid of wire version 11 booted the VM.
  */
 struct kmr_data_version {
+    /*
+     * These are IDs. A boot without a record, or force-boot, begins a new
+     * timeline, as a recovery does in PostgreSQL.
+     */
     uint64_t vm, timeline;
     uint64_t epoch;     /* Each boot and each change of roles adds one. */
     uint64_t min_epoch; /* A current replica has at least this epoch. */

@@ -52,7 +52,10 @@ struct kmr_verify_run {
     bool repair;
     /* A block is skipped if the guest keeps writing it, or a write failed. */
     uint64_t total, done, skipped; /* Bytes. */
-    /* This counts the requests whose outcome the other members reflect. */
+    /*
+     * This counts the handled requests. When it grows, a client knows that this
+     * struct shows the outcome of its request.
+     */
     uint32_t requests;
     char error[KMR_VERIFY_TEXT_MAX]; /* Why the last request failed, or "". */
 };

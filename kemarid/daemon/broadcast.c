@@ -71,6 +71,7 @@ void kmr_broadcast_fence(struct kmr_daemon *daemon, enum kmr_fence_step step,
     msg.step = step;
     msg.action = action;
     msg.target_boot = boot;
+    /* If this node is the target, the fencer must wait for its watchdog. */
     msg.settle_ms = daemon->config.watchdog_timeout_ms;
     kmr_text_set(msg.target, sizeof(msg.target), target);
     kmr_text_set(msg.id, sizeof(msg.id), id);

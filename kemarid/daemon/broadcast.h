@@ -24,7 +24,8 @@ void kmr_broadcast_message(struct kmr_daemon *daemon, struct kmr_msg *msg);
 /*
  * Adds an entry to the event log of every node (`kemarictl events`), or only to
  * the local log if this node is not in the cluster. `vm` is "" for an event
- * about the node itself.
+ * about the node itself. `from` and `to` are the old and the new state, or a
+ * subject and what happened to it, such as "disk" and "mismatch".
  */
 void kmr_broadcast_event(struct kmr_daemon *daemon, const char *vm,
                          const char *from, const char *to, const char *reason);

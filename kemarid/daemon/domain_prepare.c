@@ -57,7 +57,10 @@ static void on_files_checked(const struct kmr_child_result *result, void *user)
         err = kmr_storage_fence_save_disks(vm, vm->prepare->xml, error);
     }
     if (!err && reserved) {
-        /* A standby only queries, to find any fault before a takeover. */
+        /*
+         * A primary (`guest`) takes the reservation. A standby only queries it,
+         * to find any fault before a takeover.
+         */
         err = kmr_storage_fence_run(vm, vm->lifecycle.guest ? "take" : "show",
                                     finish);
         if (!err) {

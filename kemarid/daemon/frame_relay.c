@@ -80,6 +80,7 @@ void kmr_frame_relay_on_engine_state(struct kmr_vm *vm, enum kmr_engine engine)
 {
     struct kmr_frame_relay *relay = vm->relay;
 
+    /* This runs periodically, so also rejoin a bridge that was recreated. */
     if (relay->taps) {
         kmr_taps_reattach(relay->taps);
     }
@@ -160,8 +161,8 @@ void kmr_frame_relay_on_message(struct kmr_vm *vm, const struct kmr_msg *msg)
     }
     if (vm->pair.phase == KMR_PHASE_SYNCHRONIZED ||
         vm->pair.phase == KMR_PHASE_CLAIMED) {
-        kmr_frame_relay_prepare_takeover(
-            vm); /* The frames may arrive before the engine reports the loss. */
+        /* The frames may arrive before the engine reports PRIMARY_LOST. */
+        kmr_frame_relay_prepare_takeover(vm);
     }
     count = kmr_taps_inject(vm->relay->taps, (const uint8_t *)msg->blob,
                             msg->blob_len);

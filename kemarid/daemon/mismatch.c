@@ -138,6 +138,7 @@ void kmr_mismatch_set_verified(struct kmr_vm *vm)
     store(vm, "verified", json_integer((json_int_t)(kmr_wall_us() / 1000000)));
 }
 
+/* Reports an error if QEMU has rejected (-EREMOTEIO) a non-empty list. */
 static void on_restored(const struct kmr_qmp_client_reply *reply, void *user)
 {
     struct kmr_vm *vm = user;

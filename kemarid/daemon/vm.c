@@ -37,6 +37,7 @@ static struct kmr_vm *allocate_slot(struct kmr_daemon *daemon)
     qsort(vms, KMR_VMS_MAX, sizeof(vms[0]), by_activity);
     for (unsigned i = 0; i < KMR_VMS_MAX; i++) {
         vm = vms[i];
+        /* evict() frees the VM's parts, or returns false if it must stay. */
         if (kmr_pair_is_dormant(&vm->pair) && daemon->hooks->evict(vm)) {
             memset(vm, 0, sizeof(*vm));
             return vm;
@@ -67,11 +68,13 @@ struct kmr_vm *kmr_vm_lookup(struct kmr_daemon *daemon, const char *name,
     kmr_pair_init(&vm->pair, name, daemon->config.node_name, daemon->boot);
     vm->pair.timeouts = daemon->config.timeouts;
     vm->pair.policy = daemon->config.policy;
+    /* The VM has missed the earlier membership events, so copy their result. */
     vm->pair.quorate = daemon->group.quorate;
     vm->pair.synced = daemon->group.synced;
     vm->pair.consensus.nodes = daemon->group.listed;
     vm->pair.consensus.online = kmr_group_online(&daemon->group);
     daemon->hooks->attach(vm);
+    /* If the startup has already read the state files, load this VM now. */
     if (daemon->loaded) {
         daemon->hooks->discovered(vm);
     }
@@ -80,8 +83,7 @@ struct kmr_vm *kmr_vm_lookup(struct kmr_daemon *daemon, const char *name,
 
 /*
  * The effects of a step can cause further events. These are handled before the
- * next work item of the event loop, because work items are interpreted in the
- * light of the pair's state.
+ * event loop continues, so that its next callback sees an up-to-date state.
  */
 struct deferred_event {
     struct kmr_vm *vm;

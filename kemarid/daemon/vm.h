@@ -36,7 +36,7 @@ struct kmr_vm {
     /* Each of these strings is empty while its value is unknown. */
     char xml_path[256];              /* the resource's `config` parameter */
     char resource[128];              /* the Pacemaker resource's ID */
-    char replica_uuid[KMR_UUID_MAX]; /* the local replica's ID in the engine */
+    char replica_uuid[KMR_UUID_MAX]; /* QEMU's ID for the local disk replica */
 
     struct kmr_verify_run verify; /* the current or last online verify */
     bool assumed_in_sync; /* The boot skipped the comparison of the replicas. */
@@ -79,9 +79,9 @@ struct kmr_vm *kmr_vm_lookup(struct kmr_daemon *daemon, const char *name,
                              bool create);
 
 /*
- * Runs the VM's state machine on `event`, and executes the effects. The event's
- * time and fresh UUID are filled in. If a step is already running, the event is
- * copied and handled right after that step.
+ * Runs the VM's state machine on `event`, and executes the actions ("effects")
+ * that it requests. The event's `now_ms` and `fresh` are filled in. If a step
+ * is already running, the event is copied and handled right after that step.
  */
 void kmr_vm_step(struct kmr_vm *vm, struct kmr_event *event);
 

@@ -24,7 +24,11 @@
 #include "kemarictl/status.h"
 #include "kemarictl/verify.h"
 
-/* These are the values of kmr_ctl_option.forward. */
+/*
+ * An option has a name, its value's placeholder (NULL for a flag), a help text
+ * (NULL for a hidden alias), and one of these: kemarictl either handles it, or
+ * forwards it to kemarid.
+ */
 #define LOCAL false
 #define FORWARD true
 

@@ -22,7 +22,7 @@ const json_t *kmr_ctl_pair_find(const json_t *status, const char *vm)
 
 bool kmr_ctl_pair_is(const json_t *pair, const char *state)
 {
-    /* After an upgrade, the old kemarid may still be running. */
+    /* An older kemarid, still running after an upgrade, uses this name. */
     if (kmr_ctl_json_is(pair, "state", "solo")) {
         return strcmp(state, "degraded") == 0;
     }
@@ -38,7 +38,7 @@ const json_t *kmr_ctl_pair_disks(const json_t *pair)
 {
     const json_t *disks = json_object_get(pair, "replicated_disks");
 
-    /* After an upgrade, the old kemarid may still be running. */
+    /* An older kemarid uses another key. */
     if (!disks) {
         disks = json_object_get(pair, "own_disks");
     }

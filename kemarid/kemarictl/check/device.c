@@ -98,7 +98,11 @@ static void replace_model(json_t *edits, const xmlNode *node)
     }
 }
 
-/* Looks up the QEMU device for `node` in the device table. */
+/*
+ * Reports `node` if Kemari does not support the QEMU device that libvirt
+ * creates for it (`device.type`, or "" for none). `device.attr` is the XML
+ * attribute that selects the model, and `label` names `node` in the message.
+ */
 static void check_model(struct kmr_check *check, const xmlNode *node,
                         const char *label)
 {

@@ -41,7 +41,7 @@ typedef struct QEMU_PACKED SavedPacket {
 typedef struct HeldPacket {
     QTAILQ_ENTRY(HeldPacket) next;
     NetClientState *sender;
-    uint64_t epoch;
+    uint64_t epoch; /* the checkpoint interval in which the guest sent it */
     unsigned flags;
     size_t size;
     uint8_t data[];
@@ -59,7 +59,7 @@ struct FilterKemariState {
 /* The BQL protects these variables. */
 static QTAILQ_HEAD(, FilterKemariState) filters =
     QTAILQ_HEAD_INITIALIZER(filters);
-static FilterKemariHeldFunc *held_cb;
+static FilterKemariHeldFunc *held_cb; /* called for each buffered packet */
 static uint64_t current_epoch;
 static uint64_t dropped;
 

@@ -22,8 +22,8 @@ enum {
     KEMARI_CKPT_RESYNC = 16,    /* There are only records; see resync.c. */
 
     /* Only with replicated disks that are in sync, since stream version 17: */
-    KEMARI_CKPT_MISMATCHES = 32, /* The mismatch table follows the records. */
-    KEMARI_CKPT_SCAN = 64,      /* A scan request comes last; see scan.c. */
+    KEMARI_CKPT_MISMATCHES = 32, /* A list of differing blocks follows. */
+    KEMARI_CKPT_SCAN = 64,      /* Disk digests are requested; see scan.c. */
 };
 
 /* A page ID names page @n of the RAM block with index @b. */
@@ -39,7 +39,7 @@ typedef struct KemariCheckpoint {
     uint32_t n_pages;
     uint32_t device_len;
     uint32_t max_pages;         /* capacity of @table and @pages */
-    bool large;                 /* sender: the capture needed live rounds */
+    bool large;                 /* sender: partly copied while the guest ran */
     uint64_t *table; /* big-endian page IDs; the last duplicate wins */
     uint8_t *pages; /* contents; a receiver may have them in @delta */
     uint8_t *device;            /* device state */
@@ -68,7 +68,8 @@ void *kemari_alloc_lazy(size_t size);
 /**
  * kemari_checkpoint_init:
  *
- * Allocate the buffers of @c for the negotiated version and staging size.
+ * Allocate the buffers of @c, for at most kemari.staging bytes of pages.  The
+ * handshake must have negotiated that size and kemari.version.
  */
 void kemari_checkpoint_init(KemariCheckpoint *c);
 

@@ -4,6 +4,9 @@
  * The two sides check each other's identity, version and RAM layout, and the
  * primary sends its machine description.  wire.h defines the messages.
  *
+ * kemari.instance is the UUID of this QEMU, and kemari.peer is the one expected
+ * at the other end.  kemari.staging is the size of the checkpoint buffer.
+ *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 

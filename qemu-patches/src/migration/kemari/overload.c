@@ -53,7 +53,7 @@
 #define IDLE_US 100             /* vCPUs with less CPU time count as idle. */
 #define HOLD_US 25000           /* Throttled vCPUs are held this long, */
 #define RUN_US 500              /* and then run for this long, */
-#define RUN_PART 256            /* or for 1/256 of the hard headroom. */
+#define RUN_PART 256            /* or for 1/256 of KemariHeadroom.hard. */
 #define WINDOW_US 1000000       /* period of the throttle percentage */
 #define OVERLOAD_PERCENT 5      /* threshold for KEMARI_OVERLOAD */
 
@@ -236,12 +236,16 @@ static KemariHeadroom checkpoint_headroom(int64_t dirty)
         room.soft = room.hard = INT64_MAX;
         return room;
     case KEMARI_PHASE_SENDING:
-        used = dirty; /* Ignore what a partial checkpoint has left. */
+        /* Ignore the pages that a checkpoint during a resync has omitted. */
+        used = dirty;
         if (!throttle) {
             room.soft = room.hard = quarter - used;
             return room;
         }
-        /* The soft limit grows from 1/16 to 1/4 as the pages are delivered. */
+        /*
+         * @quarter becomes the soft limit, which grows from 1/16 to 1/4 as the
+         * pages are delivered.
+         */
         if (overload.c->n_pages) {
             quarter = staging / 16 + (quarter - staging / 16) *
                       pages_delivered() / overload.c->n_pages;
@@ -502,6 +506,11 @@ void kemari_overload_renew_budget(void)
     }
 }
 
+/*
+ * Pre-copy ends when fewer bytes than the result are pending.  @usual is the
+ * migration's own threshold.  @exact means that the dirty log was just
+ * synchronized; an estimate gets a lower threshold, as it misses recent writes.
+ */
 uint64_t kemari_overload_threshold(uint64_t usual, bool exact)
 {
     if (exact) {

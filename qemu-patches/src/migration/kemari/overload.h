@@ -15,8 +15,8 @@
 #include "checkpoint.h"
 
 /*
- * The vCPUs are held if they dirty more pages during a live round of
- * capture.c.
+ * capture.c copies most of a large checkpoint while the guest runs.  The vCPUs
+ * are held if they dirty more than this many pages meanwhile.
  */
 #define KEMARI_FREEZE_PAGES 8192
 

@@ -116,7 +116,11 @@ static bool commit_checkpoint(MigrationState *s, const KemariInFlight *sent)
                          "handover", c->seq);
         return false;
     }
-    /* The standby may take over from the first checkpoint with held output. */
+    /*
+     * The standby may take over from the first checkpoint with held output.
+     * With kemari.confirm, the pair first waits in IN_SYNC for x-kemari-confirm
+     * from the cluster manager.
+     */
     if (kemari.state == KEMARI_STATE_SYNCING && kemari_primary.buffering) {
         kemari_disks_joined();
         kemari_set_state(KEMARI_ROLE_PRIMARY,
@@ -200,7 +204,13 @@ static bool handshake(MigrationState *s, QIOChannel *ioc, Error **errp)
     machine = kemari_machine_describe();
     images = kemari_images_list();
     bql_unlock();
+    /* This also adds the images' identities to @machine, and may block. */
     kemari_images_lock(images, machine);
+    /*
+     * The standby accepts the machine by acknowledging sequence number 0.  With
+     * replicated disks, it also reports the discard alignment of all (NULL)
+     * disks.
+     */
     return kemari_handshake_send_machine(ioc, machine, errp) &&
            kemari_stream_recv_ack(ioc, 0, errp) &&
            (!kemari.replicated_disks ||
@@ -377,6 +387,7 @@ static KemariReason wait_for_trigger(int64_t began_us)
     uint32_t ms = kemari.interval_ms - 1;
     KemariReason reason;
 
+    /* The heartbeats must not report this sleep as time spent blocked. */
     kemari_heartbeat_set_due(INT64_MAX);
     /* The last millisecond of the interval is left for the checkpoint. */
     reason = kemari_trigger_wait_from(began_us + kemari.min_interval_ms * 1000,

@@ -33,6 +33,10 @@
 #include "state.h"
 #include "takeover.h"
 
+/*
+ * Fails the loading of the device state, and keeps the first reason.  Returns
+ * false if no checkpoint is being loaded.
+ */
 bool migration_checkpoint_refused(const char *why, ...)
 {
     g_autofree char *text = NULL;
@@ -116,6 +120,7 @@ void kemari_takeover_start(void)
     WITH_QEMU_LOCK_GUARD(&kemari_standby.lock) {
         kemari_standby.acks_disabled = true;
     }
+    /* If the thread still runs, kemari_takeover_bh() follows its exit. */
     if (kemari_standby.thread_ended) {
         aio_bh_schedule_oneshot(qemu_get_aio_context(), kemari_takeover_bh,
                                 NULL);
@@ -194,7 +199,10 @@ static void fail_takeover(const char *why)
                      "takeover failed: %s", why);
 }
 
-/* Completes the takeover after the activation of the images. */
+/*
+ * Completes the takeover after @tries attempts to activate the images.  @why is
+ * the error, or NULL on success.
+ */
 static void complete_takeover(unsigned tries, const char *why)
 {
     if (why) {
@@ -208,7 +216,7 @@ static void complete_takeover(unsigned tries, const char *why)
     } else {
         restore_stopped_state();
     }
-    filter_kemari_listen(true);
+    filter_kemari_listen(true); /* Let the network backends receive. */
     /* The guest needs the BQL to send, so these packets leave first. */
     filter_kemari_resend(kemari_standby.device + kemari_standby.device_len,
                          kemari_standby.packets_len);
@@ -229,6 +237,7 @@ static void complete_takeover(unsigned tries, const char *why)
                      g_get_monotonic_time() - kemari_standby.takeover_us,
                      tries);
     kemari_set_state(KEMARI_ROLE_NONE, KEMARI_STATE_NONE, "took over");
+    /* Let the incoming migration finish; it waits in kemari_incoming_co(). */
     aio_co_wake(kemari_standby.co);
 }
 
