@@ -117,6 +117,7 @@ static bool load_reservation(struct disk *disk)
     if (fd >= 0) {
         ssize_t len = read(fd, text, RESERVATION_BYTES);
 
+        /* The text is "GENERATION WRITER", or only "0" after a release. */
         ok = len == 0 || sscanf(text, "%" SCNu64 " %36s", &stored->generation,
                                 stored->writer) == (text[0] == '0' ? 1 : 2);
         close(fd);
@@ -143,6 +144,7 @@ static bool save_reservation(const struct disk *disk,
 
     snprintf(text, sizeof(text), "%" PRIu64 " %s", wanted->generation,
              wanted->writer);
+    /* The file of an unreserved disk may be new, so sync its directory, too. */
     ok = fd >= 0 &&
          dprintf(fd, "%-*s\n", RESERVATION_BYTES - 1, text) ==
              RESERVATION_BYTES &&
@@ -223,7 +225,12 @@ static bool next_part(const char **at, char *ret_part, size_t size)
     return true;
 }
 
-/* Splits an export name into its fields. Returns false if it is invalid. */
+/*
+ * Splits an export name into its fields. Returns false unless DISK is a plain,
+ * non-hidden file name, WRITER has only a UUID's characters, and GENERATION
+ * only digits. Two '@' make a control connection, which must have both a writer
+ * and a nonzero generation, or neither.
+ */
 static bool parse_export_name(const char *text, struct export_name *name)
 {
     struct reservation *wanted = &name->wanted;
@@ -253,6 +260,9 @@ static int64_t reserve(struct disk *disk, const struct export_name *name)
     int64_t reply = 0;
 
     pthread_rwlock_wrlock(&disk->lock);
+    /*
+     * A release (generation 0) always applies, but an older generation never.
+     */
     changes = name->modifies && (wanted->generation == 0 ||
                                  wanted->generation >= current->generation);
     if (!changes || save_reservation(disk, wanted)) {

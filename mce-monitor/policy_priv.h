@@ -19,7 +19,7 @@ struct kmr_policy_context {
     struct kmr_policy *policy;
     const struct kmr_hw_record *record; /* NULL if only time has passed */
     struct kmr_hw_verdict *verdicts;
-    unsigned count;
+    unsigned count; /* number of verdicts so far */
 };
 
 /* ---- policy_verdicts.c ---- */
@@ -32,13 +32,16 @@ __attribute__((format(printf, 4, 5))) void kmr_policy_emit(
     struct kmr_policy_context *step, enum kmr_verdict action,
     const struct kmr_policy_source *source, const char *format, ...);
 
-/* Returns the time at which the rate limit allows such a move, or 0 for now. */
+/*
+ * Returns the time at which the rate limit allows `action`, a verdict that
+ * moves guests, or 0 for now.
+ */
 uint64_t kmr_policy_next_move(struct kmr_policy *policy,
                               enum kmr_verdict action);
 
 /*
- * Issues a verdict for a source, and updates the source's color. A verdict is
- * not repeated, and a move beyond the rate limit is postponed.
+ * Issues a verdict for a source, and updates its health (green, yellow or red).
+ * A verdict is not repeated, and a move beyond the rate limit is postponed.
  */
 void kmr_policy_escalate(struct kmr_policy_context *step,
                          struct kmr_policy_source *source,
@@ -62,7 +65,10 @@ double kmr_policy_fill_at(const struct kmr_policy_source *source,
 void kmr_policy_fill(const struct kmr_policy *policy,
                      struct kmr_policy_source *source, uint32_t errors);
 
-/* Returns the source with this identity, or NULL. */
+/*
+ * Returns a source, or NULL. `key` identifies the component within its `kind`.
+ * Its corrected and `uncorrected` errors are separate sources.
+ */
 struct kmr_policy_source *kmr_policy_find(struct kmr_policy *policy,
                                           enum kmr_hw_kind kind,
                                           bool uncorrected, uint64_t key);

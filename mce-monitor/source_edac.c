@@ -13,7 +13,7 @@
 #include "common/loop.h"
 
 struct dimm {
-    unsigned mc;
+    unsigned mc;   /* index of the memory controller */
     char name[32]; /* "dimm3" */
     char label[KMR_HW_TEXT_MAX];
     uint64_t counts[2]; /* corrected and uncorrected errors */
@@ -41,6 +41,7 @@ static void emit_record(struct kmr_edac *edac, const struct dimm *dimm,
     memset(&record, 0, sizeof(record));
     record.event = KMR_HW_MC;
     record.time_us = kmr_now_us();
+    /* Each *_AT is an index into `number`; `have` marks the valid ones. */
     record.have = 1u << KMR_HW_ERROR_TYPE_AT | 1u << KMR_HW_ERROR_COUNT_AT |
                   1u << KMR_HW_MC_INDEX_AT | 1u << KMR_HW_TOP_LAYER_AT;
     record.number[KMR_HW_ERROR_TYPE_AT] = type;

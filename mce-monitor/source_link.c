@@ -26,7 +26,7 @@
 
 #include "common/loop.h"
 
-#define BUFFER 32768
+#define BUFFER 32768 /* bytes for one netlink datagram */
 #define READS_MAX 32 /* most datagrams per event loop iteration */
 
 /* The parsed content of an RTM_NEWLINK or RTM_DELLINK message. */
@@ -34,9 +34,9 @@ struct update {
     int index;
     unsigned flags;
     bool removed;
-    bool has_carrier, carrier;
+    bool has_carrier, carrier; /* whether IFLA_CARRIER is present; its value */
     char name[IF_NAMESIZE];
-    char kind[16], slave[16];
+    char kind[16], slave[16]; /* link types of the interface and its master */
 };
 
 struct iface {
@@ -60,6 +60,7 @@ struct kmr_link {
     unsigned count;
 };
 
+/* Reports a fault if `carrier` is false, and otherwise clears it. */
 static void report_carrier(struct kmr_link *link, struct iface *iface,
                            bool carrier)
 {
@@ -69,6 +70,7 @@ static void report_carrier(struct kmr_link *link, struct iface *iface,
     memset(&record, 0, sizeof(record));
     record.event = KMR_HW_LINK;
     record.time_us = kmr_now_us();
+    /* Each *_AT is an index into `number`; `have` marks the valid ones. */
     record.have = 1u << KMR_HW_IFINDEX_AT | 1u << KMR_HW_UP_AT;
     record.number[KMR_HW_IFINDEX_AT] = (uint64_t)iface->index;
     record.number[KMR_HW_UP_AT] = carrier;
@@ -174,7 +176,8 @@ static struct iface *find(struct kmr_link *link, const struct update *update)
 /*
  * Updates an interface's entry, and reports a change of its carrier.
  *
- * `is_new` means that watching begins with this update. Until the end,
+ * `is_new` means that watching begins with this update. The local `recheck`
+ * means that an already watched interface was evaluated again. Until the end,
  * `iface->up` and `iface->carrier` hold the previous state.
  */
 static void apply_update(struct kmr_link *link, const struct update *update)

@@ -26,15 +26,15 @@ struct kmr_trace {
     kmr_trace_parser_cb cb;
     void *user;
     struct tracefs_instance *instance;
-    struct kmr_trace_parser *pages;
+    struct kmr_trace_parser *pages; /* the parser of ring buffer pages */
     uint8_t *buf;
     const char *error[KMR_HW_TRACEPOINTS];
     unsigned cpus;
-    int *fds;
+    int *fds;   /* each CPU's trace_pipe_raw, or -1 */
     bool storm; /* `fds` are polled by the timer, not by the event loop. */
     /* This timerfd is used because libqb's timers spin for their last ms. */
     int tick;
-    uint64_t window_ms;
+    uint64_t window_ms; /* when the count in `wakes` began */
     unsigned wakes;
 };
 
@@ -193,7 +193,7 @@ static void set_up(struct kmr_trace *trace, const char *name, uint32_t ring_kib)
     const char *dir = NULL;
     char path[4096], number[32];
 
-    /* tracefs is not mounted here, because its absence may be deliberate. */
+    /* `false` forbids mounting tracefs, whose absence may be deliberate. */
     if (tracefs_tracing_dir_is_mounted(false, &dir) <= 0 || !dir) {
         fail_all_events(trace, "no tracefs");
         return;
@@ -230,7 +230,7 @@ static void set_up(struct kmr_trace *trace, const char *name, uint32_t ring_kib)
     write_control(trace, "buffer_percent", "0");
     write_control(trace, "buffer_size_kb", number);
     write_control(trace, "trace_clock", "mono");
-    write_control(trace, "trace", "");
+    write_control(trace, "trace", ""); /* This empties the buffer. */
     for (int event = 0; event < KMR_HW_TRACEPOINTS; event++) {
         enable(trace, (enum kmr_hw_event)event);
     }

@@ -179,6 +179,7 @@ static void handle_message(void *owner, void *payload)
     }
 }
 
+/* Queues a copy, so that its handler runs outside cpg_dispatch(). */
 static void on_deliver(cpg_handle_t handle, const struct cpg_name *group,
                        uint32_t nodeid, uint32_t pid, void *msg, size_t len)
 {
@@ -360,6 +361,7 @@ int kmr_cpg_send(struct kmr_cpg *cpg, const uint8_t *buf, size_t len)
     if (cpg->unsent.length >= KMR_CPG_QUEUE_MAX) {
         return -ENOBUFS;
     }
+    /* The sender is left as 0, because mcast() supplies it. */
     g_queue_push_tail(&cpg->unsent, new_message(0, 0, buf, len));
     return 0;
 }

@@ -50,16 +50,16 @@ struct kmr_config {
     uint32_t sync_rate_mib_s;
     uint32_t verify_rate_mib_s;
     uint32_t checkpoint_interval_ms;
-    uint32_t max_in_flight;
+    uint32_t max_in_flight; /* limit on unacknowledged checkpoints */
 
     /* [engine], [libvirt] and [pacemaker] */
     char emulator[KMR_CONFIG_TEXT_MAX];
     char libvirt_uri[KMR_CONFIG_TEXT_MAX];
-    bool degraded_monitor;
+    bool degraded_monitor; /* A monitor may return OCF_DEGRADED_PROMOTED. */
 
     /* [overload] */
     const char *overload; /* policy; a static string */
-    uint32_t staging_mib;
+    uint32_t staging_mib; /* size of a VM's checkpoint buffer */
 
     /* [io_error] and [guest] */
     struct kmr_guest_policy policy;

@@ -15,7 +15,10 @@ static ssize_t read_file(char *text, size_t size, const char *format,
     g_autofree char *path = g_strdup_vprintf(format, args);
     /* O_NONBLOCK keeps open() from hanging on a FIFO without a writer. */
     int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
-    /* The reads should block, so the flag is cleared. `got` < 0 is an error. */
+    /*
+     * Clear the flag, so that the reads block. `got` is the result of the last
+     * read(); it starts as 1, or as -1 after an error.
+     */
     ssize_t len = 0, got = fd < 0 || fcntl(fd, F_SETFL, 0) < 0 ? -1 : 1;
 
     while (got > 0 && (size_t)len < size - 1) {

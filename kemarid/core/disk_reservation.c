@@ -15,7 +15,10 @@ bool kmr_reservation_acquire(struct kmr_step *step, bool earlier_may_write)
 {
     struct kmr_pair *pair = step->pair;
 
-    /* Send the command, unless one is pending or a retry is not due yet. */
+    /*
+     * Send the command, unless one is pending or a retry is not due yet. It
+     * does not go to QEMU, so its generation argument is 0.
+     */
     if (!pair->disks.has_reservation && pair->command == KMR_COMMAND_NONE &&
         (pair->deadline_ms == 0 || kmr_step_expired(step))) {
         pair->deadline_ms = 0;

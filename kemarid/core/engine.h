@@ -9,7 +9,8 @@
  * A primary goes through PREPARING, SYNCING and IN_SYNC to PROTECTED. It is
  * HOLDING the guest's output when it has lost its standby. A standby is
  * SYNCHRONIZED once it has a checkpoint, and goes through TAKING_OVER to
- * RUNNING when it resumes the guest.
+ * RUNNING when it resumes the guest. MEMORY_LOST is a primary with an
+ * uncorrected memory error, and FAILED is a standby that cannot take over.
  */
 
 #define KMR_ENGINE_STATES(X)        \

@@ -4,7 +4,9 @@
 
 /*
  * Cooperative fencing, as used by fence_kemari: a node's own kemarid kills its
- * QEMUs and then self-fences. Both sides of the protocol are here.
+ * QEMUs and then self-fences. Both sides of the protocol are here. `boot` is
+ * the target's boot ID, `id` the request's UUID, and the group is the kemarids'
+ * corosync process group.
  *
  *   requester (kmr_fencer)             target (kmr_fenced)
  *   REQUEST(boot, id) ---------------> inhibits all starts until a reboot,
@@ -191,10 +193,10 @@ struct kmr_fenced {
     uint64_t boot;
     enum kmr_fence_action action;
     char ids[KMR_FENCE_IDS_MAX][KMR_UUID_MAX];
-    unsigned count;
+    unsigned count; /* the number of requests in `ids` */
     char refused[KMR_UUID_MAX];
-    const char *refusal; /* the reason for REFUSE, a static string */
-    uint64_t deadline_ms, again_ms;
+    const char *refusal;            /* the reason for REFUSE, a static string */
+    uint64_t deadline_ms, again_ms; /* when to self-fence, and to kill again */
 };
 
 /* Initializes the state. `boot` is the local boot ID. */

@@ -59,6 +59,7 @@ static void reconcile_degraded(struct kmr_step *step)
         }
     }
     reconcile_voters(step);
+    /* A non-promotable resource has a standby only during a migration. */
     if (pair->nonpromotable) {
         kmr_nonpromotable_invite_target(step);
         return;
@@ -71,8 +72,9 @@ static void reconcile_degraded(struct kmr_step *step)
         pair->claim != KMR_CLAIM_NONE || pair->command != KMR_COMMAND_NONE) {
         return;
     }
-    /* With this limit, even a red node is used if there is no better one. */
+    /* KMR_COLOR_COUNT admits a node of any health, even a red one. */
     best = kmr_placement_best(pair, now_ms, KMR_COLOR_COUNT);
+    /* The last peer needs only a partial resync, so it may replace `best`. */
     if (kmr_disks_wait_for_last_peer(step, &best)) {
         return;
     }
@@ -110,7 +112,10 @@ static void reconcile_in_sync(struct kmr_step *step)
     if (pair->retry_ms != 0 && step->event->now_ms >= pair->retry_ms) {
         pair->retry_ms = 0;
     }
-    /* The vote is over. Send CONFIRM until the engine releases output. */
+    /*
+     * Once the record names our standby's QEMU (`peer`), send CONFIRM until the
+     * engine releases output.
+     */
     if (kmr_inst_is(&pair->consensus.record.standby, pair->peer)) {
         if (pair->engine == KMR_ENGINE_PROTECTED) {
             pair->retry_ms = 0;
@@ -344,8 +349,10 @@ void kmr_owner_reconcile(struct kmr_step *step)
     case KMR_PHASE_BOOTING:
     case KMR_PHASE_TAKING_OVER:
         if (kmr_step_expired(step) && pair->command == KMR_COMMAND_NONE) {
-            /* The deadline stays expired, so the reply counts as after the
-             * timeout. */
+            /*
+             * Ask the engine for its state. The deadline stays expired, so that
+             * owner_engine.c repeats a takeover that has not begun.
+             */
             kmr_step_command(step, KMR_COMMAND_QUERY, 0);
         }
         break;

@@ -79,6 +79,7 @@ bool kmr_phase_allows_transition(enum kmr_phase from, enum kmr_phase to)
 
 /* ---- Invariants: each check returns the violation, or NULL ---- */
 
+/* `pair->instance` is the local QEMU's UUID, and `pair->peer` the other's. */
 static bool is_owner(const struct kmr_pair *pair)
 {
     return kmr_inst_is(&pair->consensus.record.owner, pair->instance);

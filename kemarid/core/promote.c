@@ -21,13 +21,16 @@ void kmr_promote_begin(struct kmr_step *step)
                       pair->phase == KMR_PHASE_TAKING_OVER;
 
     pair->want = KMR_WANT_PROMOTED;
-    pair->disks.inspect = true;
+    pair->disks.inspect = true; /* Check the images for outside changes. */
     if (event->promote.disks_unusable) {
         kmr_step_set_failure(pair, KMR_REASON_OTHER, event->reason);
         pair->failure_ms = event->now_ms + KMR_FAILURE_MS;
     }
-    /* After a failed boot we only report the failure for a while. Pacemaker
-     * needs time to see the lower score. */
+    /*
+     * Mark the promote as pending, unless the guest already runs here. A
+     * failure also prevents that until it expires at `failure_ms`, because
+     * Pacemaker needs time to see the lower score.
+     */
     pair->promote =
         (!kmr_pair_owns(pair) || takes_over) && pair->failure_ms == 0;
     /* A handover that begins later could end after Pacemaker has given up. */
@@ -35,10 +38,11 @@ void kmr_promote_begin(struct kmr_step *step)
                                ? event->now_ms + event->promote.timeout_ms / 2
                                : UINT64_MAX;
     pair->promote_next_ms = 0;
+    /* Cancel all requests to move the guest away from this node. */
     pair->handover_wanted = false;
     pair->demoted = false;
     pair->network.overruled = false;
-    pair->logged_blocker = KMR_BLOCKER_NONE;
+    pair->logged_blocker = KMR_BLOCKER_NONE; /* Log any obstacle again. */
     kmr_step_effect(step, KMR_EFFECT_PERSIST);
 }
 
@@ -89,7 +93,10 @@ static bool cannot_be_promoted(const struct kmr_pair *pair,
     return false;
 }
 
-/* Repeats the request, because the owner ignores it unless it is protected. */
+/*
+ * Asks the owner for a handover, and again at `promote_next_ms`, because the
+ * owner ignores the request unless it is protected.
+ */
 static void request_handover(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
@@ -105,7 +112,10 @@ static void request_handover(struct kmr_step *step)
     kmr_text_set(effect->id, sizeof(effect->id), owner->id);
 }
 
-/* Fails the promote if it stays impossible for KMR_ELSEWHERE_MS. */
+/*
+ * Fails the promote if it stays impossible for the grace period
+ * KMR_ELSEWHERE_MS. Here, `promote_next_ms` is the end of that period.
+ */
 static void fail_after_delay(struct kmr_step *step, enum kmr_reason_code code,
                              const char *reason)
 {

@@ -87,6 +87,7 @@ enum kmr_vm_state kmr_vm_state_of_pair(const struct kmr_pair *pair)
     enum kmr_vm_state state = kmr_vm_state_of_standby(pair->phase);
     bool standbys = false;
 
+    /* Any online node with a started promotable resource can be a standby. */
     for (unsigned i = 0; i < KMR_PEERS_MAX && !pair->nonpromotable; i++) {
         standbys |= pair->peers[i].present && pair->peers[i].started;
     }

@@ -14,7 +14,7 @@
     X(PROTECTED, "protected")     /* A standby can take over. */            \
     X(SYNCING, "syncing")         /* A standby is being synchronized. */    \
     X(DEGRADED, "degraded")       /* The owner is looking for a standby. */ \
-    X(HOLDING, "holding")         /* Output waits for a new record. */      \
+    X(HOLDING, "holding")         /* The guest's output is on hold. */      \
     X(UNPROTECTED, "unprotected") /* No node could have a standby. */       \
     X(STOPPED, "stopped")         /* The VM is stopped on purpose. */       \
     X(FAILED, "failed")           /* The VM should run, but has no owner. */

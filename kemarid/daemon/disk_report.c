@@ -141,6 +141,7 @@ void kmr_disk_report_attribute(const struct kmr_vm *vm,
 {
     const struct kmr_pair *pair = &vm->pair;
     const struct kmr_record *record = &pair->consensus.record;
+    /* `best` is the owner's status, else the standby's, else this node's. */
     const struct kmr_disk_list *disks = &view->best->disks;
     g_autoptr(GString) text = NULL;
     uint64_t left_ms = 0;

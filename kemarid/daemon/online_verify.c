@@ -88,6 +88,7 @@ static void handle_info(struct kmr_vm *vm, const json_t *info)
     kmr_mismatch_status(vm, &before);
     kmr_mismatch_store(vm, json_object_get(info, "mismatches"));
     kmr_mismatch_status(vm, &now);
+    /* A complete comparison makes up for one that the VM's boot skipped. */
     if (done && !now.run.repair) {
         kmr_mismatch_set_verified(vm);
         vm->assumed_in_sync = false;
@@ -226,6 +227,7 @@ void kmr_online_verify_on_transition(struct kmr_vm *vm)
                   pair->phase != KMR_PHASE_SYNCHRONIZED)) {
         return;
     }
+    /* A new boot ID means that the peer has rebooted, or is another node. */
     rebooted = vm->peer_boot != 0 && vm->peer_boot != peer->boot;
     vm->peer_boot = peer->boot;
     if (!is_primary(vm)) {

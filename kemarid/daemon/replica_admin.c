@@ -46,6 +46,7 @@ static bool entry_at(const struct kmr_pair *pair, unsigned index,
         peer ? &peer->replica : &pair->disks.replica;
 
     *ret_entry = (struct entry){ peer ? peer->node : pair->node, replica };
+    /* A replica exists once it was inspected, or a QEMU has opened it. */
     return replica->stamp != 0 || replica->meta.instance != 0;
 }
 
@@ -87,8 +88,8 @@ static bool is_kept(const struct kmr_pair *pair, const struct entry *entry)
  * version, so it is refined:
  * - If the record has no data version, the replica is compared with its own
  *   metadata. It is "unchanged", unless it is marked as outdated.
- * - It is "current" if the record says so, its epoch is recent enough, and no
- *   image was emptied.
+ * - It is "current" if the record says so, its newest timeline (`history[0]`)
+ *   has reached the record's minimum epoch, and no image was emptied.
  * - Otherwise an emptied image is pointed out.
  */
 static const char *state_text(const struct kmr_pair *pair,
@@ -269,7 +270,10 @@ static char *describe_all(const struct kmr_pair *pair)
     return g_string_free(all, false);
 }
 
-/* Sends an event to the pair, and calls `cb` once the replica store is idle. */
+/*
+ * Sends an event to the VM's state machine, and calls `cb` once the resulting
+ * work on the local replica is done. INSPECT checks the images for changes.
+ */
 static void step_then(struct kmr_vm *vm, enum kmr_event_type type,
                       kmr_local_replica_cb cb, struct kmr_ipc_client *client)
 {

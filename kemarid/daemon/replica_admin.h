@@ -14,7 +14,10 @@
 #include "common/ipc.h"
 #include "daemon/vm.h"
 
-/* Adds the keys "replicas" and "kept" to the JSON object `disks`. */
+/*
+ * Adds two keys to `disks`: the list "replicas", and "kept", the number of
+ * replicas that no resync may overwrite without the operator's consent.
+ */
 void kmr_replica_admin_json(const struct kmr_vm *vm, json_t *disks);
 
 /*

@@ -27,7 +27,7 @@ struct command {
     struct kmr_timer timer; /* fires at the timeout, or when `finished` */
     kmr_qmp_client_cb cb;
     void *user;
-    bool finished;
+    bool finished;         /* QEMU has replied, or closed the connection. */
     char *response;        /* the JSON reply, or NULL */
     char error[ERROR_MAX]; /* the reply's error, or "" */
 };
@@ -364,6 +364,7 @@ int kmr_qmp_client_send(struct kmr_qmp_client *client, const char *text,
     command->id = ++client->last_id;
     command->cb = cb;
     command->user = user;
+    /* Insert the id after the opening brace. QEMU repeats it in the reply. */
     command->text = g_strdup_printf("{\"id\": %" JSON_INTEGER_FORMAT ", %s\n",
                                     command->id, body + 1);
     kmr_timer_start(&command->timer, timeout_ms, complete_command, command);

@@ -9,8 +9,6 @@
  * not depend on libvirtd (domxml_derive.c adds the arguments). That socket
  * serves one client at a time. This client connects as soon as QEMU listens,
  * and reconnects automatically. All callbacks run from the event queue.
- *
- * Safety rule R7 is defined in docs/design/ownership.md.
  */
 
 #include <stdbool.h>
@@ -50,7 +48,7 @@ struct kmr_qmp_client_ops {
  */
 struct kmr_qmp_client_reply {
     int err;
-    bool maybe;        /* QEMU may still execute the failed command (R7). */
+    bool maybe;        /* QEMU may still execute the failed command. */
     const char *error; /* one line; "" when err is 0 */
     const char *text;  /* the complete JSON reply, or "" */
 };

@@ -42,6 +42,7 @@ static void output_entry(json_t *list, const char *type,
         printf("%-32s %-10s %s\n", type ? type : pattern, class, reason);
         return;
     }
+    /* "line" is the type pattern of the matching line in the table. */
     entry = json_pack("{s:s*,s:s*,s:s,s:b,s:s}", "type", type, "line", pattern,
                       "class", class, "accepted", is_accepted(device), "reason",
                       reason);

@@ -172,8 +172,9 @@ static uint64_t add_samples(uint64_t hash, int fd)
 }
 
 /*
- * Stores the current stamp in `image`. QEMU's fdatasync(2) does not persist the
- * mtime, so without `flush` a power failure could make the image look changed.
+ * Stores the current stamp in `image`. With `flush`, it calls fsync(2) first:
+ * QEMU's fdatasync(2) does not persist the mtime, so a power failure could
+ * otherwise make the image look changed.
  */
 static void take_stamp(json_t *image, struct kmr_imagestat status, bool flush)
 {
@@ -363,6 +364,7 @@ bool kmr_ctl_images_inspect(json_t *found, json_t *recorded, bool exclusive,
         const char *path = kmr_json_string(image, "path");
         const json_t *before = json_object_get(recorded, name);
         struct kmr_imagestat status = kmr_imagewatch_stat(path);
+        /* A missing file (id 0) is empty. For a disk, scan() decides below. */
         bool empty = status.id == 0;
         enum kmr_images state;
         uint64_t hash;

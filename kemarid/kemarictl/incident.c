@@ -239,8 +239,9 @@ static void on_qemu_gone(struct history *history, struct guest *guest,
 }
 
 /*
- * Adds an entry about a disk, the network or a node's health. Such an entry
- * does not close the VM's open incident.
+ * Adds an entry about a disk, the network or a node's health. For the first
+ * two, `from` names the subject instead of a phase. The dummy guest keeps the
+ * VM's incident open.
  */
 static void add_notice(struct history *history, const struct event *e)
 {

@@ -79,6 +79,7 @@ uint32_t kemari_channel_silent_ms(QIOChannel *ioc)
 {
     struct pollfd pfd = { .fd = get_socket(ioc)->fd, .events = POLLIN };
     int64_t now_us = g_get_monotonic_time();
+    /* wait_for() keeps the start of a wait for input, or 0, in waiting_us. */
     int64_t since_us = poll(&pfd, 1, 0) ? 0 : stat64_get(&kemari.waiting_us);
 
     return since_us ? MAX(now_us - since_us, 0) / 1000 : 0;

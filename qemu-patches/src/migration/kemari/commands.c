@@ -160,9 +160,11 @@ void qmp_x_kemari_prepare(
         }
         return;
     }
+    /* Here and below, @data_id also serves as the flag "replicated disks". */
     if (!kemari_devices_check(data_id, errp)) {
         return;
     }
+    /* The argument "true" means "standby", which also activates the images. */
     if (data_id && standby && !kemari_disks_attach(true, errp)) {
         return;
     }
@@ -178,6 +180,7 @@ void qmp_x_kemari_prepare(
     kemari.min_interval_ms = min_interval_ms;
     kemari.max_in_flight = max_in_flight;
     kemari.trial_ms = trial_ms;
+    /* The heartbeat period is at most a quarter of the timeout. */
     kemari.heartbeat_ms = MIN(has_heartbeat_ms ? heartbeat_ms : UINT32_MAX,
                               kemari_heartbeat_period_ms());
     kemari.clean_ms = has_clean_ms ? clean_ms : KEMARI_CLEAN_DEFAULT_MS;
@@ -195,6 +198,7 @@ void qmp_x_kemari_prepare(
                      KEMARI_STATE_PREPARING, "prepared, peer %s", peer);
 }
 
+/* Lets the primary release output, now that its standby is registered. */
 void qmp_x_kemari_confirm(const char *instance, uint64_t generation,
                           Error **errp)
 {

@@ -74,6 +74,7 @@ int coroutine_fn kemari_discard(KemariDisk *disk, BlockBackend *blk, BlkOp op)
     int ret;
 
     op.flags |= BDRV_REQ_NO_FALLBACK;
+    /* Both calls write to the local image. */
     ret = blk ? blk_co_carry_out(blk, &op) : kemari_disk_submit(disk, &op);
     if (ret != -ENOTSUP) {
         return ret;
@@ -142,6 +143,7 @@ bool kemari_discard_recv_limits(QIOChannel *ioc, const KemariRecords *records,
         }
         WITH_QEMU_LOCK_GUARD(&kemari_disks.lock) {
             require_align(disk, be32_to_cpu(align), "the standby");
+            /* With @records, both sides have now tried a discard. */
             disk->discard_tried = records != NULL;
         }
     }

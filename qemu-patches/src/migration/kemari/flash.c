@@ -92,6 +92,7 @@ bool kemari_flash_note_pages(const KemariCheckpoint *c)
         KemariFlash *flash = at->data;
 
         for (uint32_t i = 0; i < c->n_pages; i++) {
+            /* The table has each page's RAM block index and page number. */
             uint64_t page = be64_to_cpu(c->table[i]);
             uint64_t offset = KEMARI_PAGE_NUMBER(page) * page_size;
 

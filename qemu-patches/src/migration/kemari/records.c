@@ -5,7 +5,8 @@
  * the record headers, the segments, and the inline data.  All numbers are
  * big-endian.
  *
- * Data is inline if the guest has reused its buffer.  That is typical of a
+ * Write data normally refers to guest RAM, which the checkpoint carries anyway.
+ * It is inline if the guest has reused its buffer.  That is typical of a
  * database log, which changes little between writes.  So each page of inline
  * data is delta-encoded against the previous one.
  *
@@ -27,6 +28,10 @@
 #include "records.h"
 #include "state.h"
 
+/*
+ * The delta encoder knows all inline data by this page ID, which lies in no
+ * real RAM block.
+ */
 #define KEMARI_DATA_PAGE KEMARI_PAGE(UINT16_MAX - 1, 0)
 
 typedef struct QEMU_PACKED {

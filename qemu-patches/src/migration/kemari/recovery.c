@@ -45,6 +45,10 @@ static bool check_guest(const char *instance, uint64_t generation, Error **errp)
     return true;
 }
 
+/*
+ * Resumes a guest that an I/O error has stopped.  With @report, further errors
+ * go to the guest instead of stopping it.
+ */
 void qmp_x_kemari_retry(const char *instance, uint64_t generation, bool report,
                         Error **errp)
 {
