@@ -10,8 +10,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define S_US 1e6
-#define NS_US 1000
+#define S_US 1e6   /* microseconds per second */
+#define NS_US 1000 /* nanoseconds per microsecond */
 
 /* ---- pages ---- */
 
@@ -135,8 +135,8 @@ out:
 /* One occurrence of a record. A line with xCOUNT has several of them. */
 struct occurrence {
     uint64_t time_us;
-    uint32_t order; /* makes the sort stable */
-    uint32_t record;
+    uint32_t order;  /* makes the sort stable */
+    uint32_t record; /* index into text.records */
 };
 
 struct text {
@@ -146,6 +146,7 @@ struct text {
     uint32_t record_count, occurrence_count;
 };
 
+/* Makes room for element number `count`. `*size` is the array's capacity. */
 static int grow(void **array, size_t *size, size_t count, size_t element)
 {
     if (count < *size) {
@@ -170,6 +171,7 @@ static int parse_line(struct text *text, const char *line)
     char rest[KMR_REPLAY_LINE_MAX + 64];
     int used = 0, more = 0, err;
 
+    /* Without H:M:, discard what the first sscanf() has stored, and retry. */
     if (sscanf(line, "%u:%u:%lf %n", &hours, &minutes, &seconds, &used) < 3 &&
         (hours = minutes = 0, sscanf(line, "%lf %n", &seconds, &used)) < 1) {
         return -EBADMSG;

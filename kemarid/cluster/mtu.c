@@ -24,7 +24,7 @@ struct path {
     int fd;
     bool v6;
     uint16_t id;
-    unsigned echoes[SIZES];
+    unsigned echoes[SIZES]; /* the number of replies of each size */
 };
 
 /* `bytes` excludes the IP header. ICMPv6 has the same layout as ICMP. */

@@ -430,6 +430,7 @@ static bool peer_event(const struct kmr_group *group,
     event->peer.reachability = member->reachability;
     if (event->peer.present && view) {
         event->peer.reported = true;
+        /* `want` is the state that Pacemaker has requested on that node. */
         event->peer.started = view->want != KMR_WANT_STOPPED;
         event->peer.idle = event->peer.started && view->phase == KMR_PHASE_IDLE;
         event->peer.has_qemu = view->instance[0] != '\0';

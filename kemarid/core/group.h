@@ -5,11 +5,13 @@
 /*
  * The membership of kemarid's corosync process group (CPG), as one node sees
  * it. It tracks which kemarids are online, which have sent their status, and to
- * which boot of a node a fencing applies.
+ * which boot of a node a fencing applies. A status is a kemarid's report on its
+ * VMs.
  *
  * Functions with `ret_changes` overwrite that list. The caller passes each
- * change, in order, to every pair; see kmr_group_event(). `now_ms` is the
- * monotonic time, and `wall_us` is the time since 1970.
+ * change, in order, to every VM's state machine, its "pair"; see
+ * kmr_group_event(). `now_ms` is the monotonic time, and `wall_us` is the time
+ * since 1970.
  *
  * Safety rule R3 is defined in docs/design/ownership.md.
  */
@@ -122,8 +124,8 @@ void kmr_group_status_end(struct kmr_group *group, struct kmr_member *member,
 /*
  * Marks and returns one member whose status is overdue, or returns NULL. Such a
  * member may hang, have an incompatible version, or not be a kemarid. Ignoring
- * it is safe, because any majority of the voters knows all decided records
- * (R3).
+ * it is safe, because any majority of the nodes knows all decisions on which
+ * QEMU owns a VM (R3).
  */
 struct kmr_member *kmr_group_find_unresponsive(struct kmr_group *group,
                                                uint64_t now_ms,

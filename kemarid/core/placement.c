@@ -79,7 +79,7 @@ static const struct kmr_peer *find_better_node(const struct kmr_pair *pair,
 }
 
 /*
- * This only has the old standby killed. The owner then goes on as after any
+ * This only has the old standby killed. This node then goes on as after any
  * loss of a standby: it starts a new one on the healthiest available node.
  */
 bool kmr_placement_replace_standby(struct kmr_step *step)

@@ -38,7 +38,8 @@ static void reply(struct kmr_ipc_client *client, int code, const char *error)
 
 /*
  * Returns true for the requests that can stop a guest or a node, start a domain
- * from a file, or override the ownership record.
+ * from a file, or override the ownership record, the cluster's decision on
+ * which QEMU may run a guest.
  */
 static bool needs_root(int argc, const char *const *argv)
 {
@@ -95,7 +96,10 @@ static void evacuate(struct kmr_daemon *daemon, struct kmr_ipc_client *client)
     kmr_ipc_reply(client, text[0] ? 1 : 0, "", text);
 }
 
-/* Writes the recent steps of all VMs to a file, and replies with its path. */
+/*
+ * Writes the recent state machine events of all VMs to a file, and replies with
+ * its path.
+ */
 static void save_recording(struct kmr_daemon *daemon,
                            struct kmr_ipc_client *client)
 {
@@ -107,7 +111,8 @@ static void save_recording(struct kmr_daemon *daemon,
 
 /*
  * Moves the guest to its standby: by a handover, or by a forced takeover from
- * the last committed checkpoint. The reply waits for the change of owner.
+ * the last committed checkpoint. The reply waits for the change of owner. Such
+ * a pending request has no target node, and ignores KMR_STUCK_SHUTDOWN.
  */
 static void move_vm(struct kmr_daemon *daemon, struct kmr_ipc_client *client,
                     struct kmr_vm *vm, enum kmr_msg_type type)
@@ -130,6 +135,9 @@ static void move_vm(struct kmr_daemon *daemon, struct kmr_ipc_client *client,
     } else if (!daemon->group.quorate) {
         reply(client, 1, KMR_TEXT_NO_QUORUM);
     } else if (record->mode != KMR_MODE_PAIRED) {
+        /*
+         * `best` is the owner's status, else the standby's, else this node's.
+         */
         kmr_vm_state_explain_no_standby(vm->pair.vm,
                                         (enum kmr_phase)view.best->phase,
                                         view.node, view.best->reason_code,

@@ -163,6 +163,7 @@ void kmr_cluster_doctor_on_message(struct kmr_daemon *daemon,
     if (!results) {
         return;
     }
+    /* kemarictl derives the sender's clock offset from the arrival time. */
     json_object_set_new(results, "received_s",
                         json_integer((json_int_t)(kmr_wall_us() / 1000000)));
     json_object_set_new(doctor->results, node->name, results);

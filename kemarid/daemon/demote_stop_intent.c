@@ -109,7 +109,10 @@ static bool is_reconfigured(const struct kmr_vm *vm, int argc,
 {
     const char *disks = kmr_ipc_value(argc, argv, "disks");
 
-    /* The instance starts here again, with another XML path or disk mode. */
+    /*
+     * The instance starts here again, with another XML path or disk mode. `vm`
+     * still has the parameters that it was started with.
+     */
     return list_contains(kmr_ipc_value(argc, argv, "start-nodes"),
                          vm->daemon->config.node_name) &&
            (strcmp(kmr_ipc_value(argc, argv, "config"), vm->xml_path) != 0 ||

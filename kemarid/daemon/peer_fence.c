@@ -33,7 +33,7 @@ struct kmr_peer_fence {
     char node[KMR_NODE_MAX];
     uint32_t nodeid;
     enum kmr_fence_action action;
-    struct kmr_fencer fencer;
+    struct kmr_fencer fencer; /* the protocol's state machine */
     struct kmr_timer timer;
 };
 
@@ -82,7 +82,10 @@ static void step_operation(struct kmr_peer_fence *op,
     enum kmr_fencer_phase before = fencer->phase;
 
     event->now_ms = kmr_now_ms();
-    /* Once the target has confirmed the kills, GO tells it to go down. */
+    /*
+     * The step returns true when the target has confirmed the kills. GO then
+     * tells it to reboot or power off.
+     */
     if (kmr_fencer_step(fencer, event)) {
         kmr_broadcast_fence(daemon, KMR_FENCE_GO, op->node, fencer->boot,
                             fencer->id, op->action, "");
@@ -179,6 +182,7 @@ void kmr_peer_fence_on_members(const uint32_t *members, unsigned count,
 {
     struct kmr_daemon *daemon = user;
 
+    /* The membership is empty only without a connection to corosync. */
     if (count == 0) {
         kmr_peer_fence_on_corosync_lost(daemon);
         return;

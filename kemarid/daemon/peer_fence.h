@@ -22,8 +22,10 @@ void kmr_peer_fence_stop(struct kmr_daemon *daemon);
 
 /*
  * Handles `kemarictl fence`. `argv` is "--list", or a node name with "--status"
- * or with the optional action=, confirm-ms= and leave-ms=. The reply may come
- * later. Its status is 0 for success, 1 for failure, and 2 for a usage error.
+ * or with the optional action=, confirm-ms= and leave-ms=. These two are the
+ * target's timeouts to confirm that its QEMUs are dead, and to leave corosync.
+ * The reply may come later. Its status is 0 for success, 1 for failure, and 2
+ * for a usage error.
  */
 void kmr_peer_fence_request(struct kmr_daemon *daemon,
                             struct kmr_ipc_client *client, int argc,

@@ -53,7 +53,8 @@ static void finish(struct kmr_pending_request *request, int code,
 
 /*
  * Explains why an operator's move has not completed. If the standby is waiting
- * to take over, its reason is more useful than the owner's.
+ * to take over, its reason is more useful than the owner's (`best`). Always
+ * returns KMR_OCF_PENDING.
  */
 static int why_not_moved(struct kmr_vm *vm, char *ret_reason)
 {
@@ -170,6 +171,7 @@ static void on_timeout(void *data)
 
         kmr_text_set(reason, sizeof(reason),
                      "the guest keeps running until it can be handed over: ");
+        /* Add the current problem, or else the cause of the last transition. */
         kmr_text_add(reason, sizeof(reason),
                      kmr_pair_reason(pair)[0] ? kmr_pair_reason(pair)
                                               : pair->reason);

@@ -39,7 +39,7 @@ enum kmr_action {
 enum kmr_if_stuck {
     KMR_STUCK_SHUTDOWN,     /* Shut the guest down after half the timeout. */
     KMR_STUCK_SHUTDOWN_NOW, /* Shut the guest down at once. */
-    KMR_STUCK_REPORT,       /* Reply KMR_OCF_STILL_HERE instead. */
+    KMR_STUCK_REPORT,       /* Keep the guest running, and tell the agent. */
 };
 
 /*

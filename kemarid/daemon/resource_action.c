@@ -2,8 +2,9 @@
 /*
  * The resource agent ocf:kemari:vm forwards each Pacemaker action to kemarid,
  * with key=value arguments. This file validates the action, and turns it into
- * an event for the VM's state machine. Monitor and notify are answered at once.
- * The other actions wait in pending_request.c until the VM has reached the
+ * an event for the VM's state machine, `vm->pair`, whose `want` is the state
+ * that Pacemaker has requested. Monitor and notify are answered at once. The
+ * other actions wait in pending_request.c until the VM has reached the
  * requested state.
  */
 #include "daemon/resource_action.h"
@@ -87,6 +88,7 @@ static void set_resource(struct kmr_vm *vm, const char *resource)
     }
 }
 
+/* Stores the resource's parameters, which ocf_kemari_vm(7) describes. */
 static void set_parameters(struct kmr_vm *vm, int argc, const char *const *argv)
 {
     struct kmr_disks *disks = &vm->pair.disks;
@@ -122,12 +124,13 @@ static void monitor(struct kmr_ipc_client *client, struct kmr_vm *vm,
     code = kmr_ocf_monitor(&vm->pair, probe, reason);
     if (!vm->daemon->config.degraded_monitor || (!probe && vm->first_monitor)) {
         /*
-         * Degraded results trigger two faults in Pacemaker 2.1.5. If the first
-         * result of a recurring monitor is degraded, the monitor stays
-         * "pending" forever. After a stop, Pacemaker then treats another node's
-         * instance as an orphan, and stops it. And if the DC dies while the
-         * last result is degraded, the next DC waits 80 s for that monitor, and
-         * then acts on outdated roles.
+         * Degraded results are optional (`degraded_monitor`), because they
+         * trigger two faults in Pacemaker 2.1.5. If the first result of a
+         * recurring monitor is degraded, the monitor stays "pending" forever.
+         * After a stop, Pacemaker then treats another node's instance as an
+         * orphan, and stops it. And if the DC dies while the last result is
+         * degraded, the next DC waits 80 s for that monitor, and then acts on
+         * outdated roles.
          */
         code = code == KMR_OCF_DEGRADED            ? KMR_OCF_SUCCESS
                : code == KMR_OCF_DEGRADED_PROMOTED ? KMR_OCF_RUNNING_PROMOTED
@@ -180,6 +183,7 @@ static void on_xml_read(const struct kmr_child_result *result, void *user)
         kmr_domain_config_check(deferred->name,
                                 kmr_ipc_value(deferred->argc, argv, "config"),
                                 result, reason);
+    /* With false, the lookup does not add an unknown VM. */
     struct kmr_vm *vm = kmr_vm_lookup(deferred->daemon, deferred->name, false);
 
     /* The VM may have been stopped, or got a QEMU, during the read. */
@@ -295,7 +299,10 @@ static void run_action(struct kmr_daemon *daemon, struct kmr_ipc_client *client,
         set_parameters(vm, argc, argv);
     }
     if (action != KMR_ACTION_NOTIFY) {
-        /* An unmanaged domain may have stopped while libvirtd was down. */
+        /*
+         * A domain of this name that Kemari did not start may have stopped
+         * while libvirtd was down.
+         */
         kmr_qemu_check_unmanaged(vm);
         set_resource(vm, kmr_ipc_value(argc, argv, "resource"));
     }
@@ -341,6 +348,7 @@ static void run_action(struct kmr_daemon *daemon, struct kmr_ipc_client *client,
     } else if (action == KMR_ACTION_DEMOTE) {
         event.demote.shutdown_ms = kmr_pending_request_shutdown_ms(timeout_ms);
         event.demote.hand_over = kmr_action_intent_is_handover(vm, argc, argv);
+        /* The agent sets "mistaken" if the scheduler has changed its mind. */
         event.demote.spurious =
             kmr_ipc_value(argc, argv, "mistaken")[0] != '\0' &&
             kmr_pair_hosts_guest(&vm->pair);
@@ -354,7 +362,7 @@ static void run_action(struct kmr_daemon *daemon, struct kmr_ipc_client *client,
         kmr_text_set(event.migrate_to.node, sizeof(event.migrate_to.node),
                      target);
     }
-    /* The agent flags a demote that the scheduler no longer wants. */
+    /* A spurious demote leaves the guest running, so it succeeds at once. */
     if (action == KMR_ACTION_DEMOTE && event.demote.spurious) {
         kmr_vm_step(vm, &event);
         reply(client, KMR_OCF_SUCCESS, "");

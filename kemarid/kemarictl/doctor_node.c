@@ -58,7 +58,7 @@ static bool file_contains(const char *path, const char *text)
     return g_file_get_contents(path, &all, NULL, NULL) && strstr(all, text);
 }
 
-/* `problems` is the error text of the reply `health`, one per line. */
+/* `health` is kemarid's reply, or NULL. `problems` has one problem per line. */
 static void check_kemarid(json_t *findings, const json_t *health,
                           const char *problems)
 {
@@ -146,7 +146,7 @@ static void check_fencing(json_t *findings)
     const xmlNode *options =
         kmr_xml_child(kmr_ctl_pacemaker_section("summary"), "cluster_options");
     unsigned active = 0;
-    char agent[256];
+    char agent[256]; /* It also takes the unused output of a command. */
 
     if (!resources) {
         kmr_ctl_diagnosis_add(
@@ -268,6 +268,7 @@ static void check_emulator(json_t *findings, char ret_path[KMR_CONFIG_TEXT_MAX])
         return;
     }
     path = kmr_config_emulator(&config);
+    /* The path is empty if each domain has to name its own emulator. */
     if (!strchr(path, '/')) {
         kmr_ctl_diagnosis_add(
             findings, KMR_DIAG_WARNING, "emulator",
@@ -489,6 +490,9 @@ json_t *kmr_ctl_doctor_node_report(void)
                   "memory_kib", (json_int_t)meminfo_kib("MemTotal:"),
                   "free_kib", (json_int_t)meminfo_kib("MemAvailable:"),
                   "findings", findings);
+    /*
+     * This gives kemarid's network probes some time, counted from `start_ms`.
+     */
     kmr_ctl_doctor_network_check(json_object_get(report, "findings"), health,
                                  start_ms);
     /* The time is read last, because the receiver compares it to its own. */

@@ -41,7 +41,11 @@ int kmr_ctl_forward_fence(const struct kmr_ctl_args *args)
         kmr_ctl_command_flag(args, "--list")) {
         return kmr_ctl_forward_run(args);
     }
-    /* A node that has rejoined gets another `leave_ms` to report its reboot. */
+    /*
+     * The target confirms that its QEMUs are dead, and leaves corosync. If it
+     * rejoins, it gets another `leave_ms` to report its reboot. The last term
+     * is the longest watchdog timeout.
+     */
     return forward(args,
                    confirm_ms + 2 * leave_ms + (int)KMR_FENCE_SETTLE_MAX_MS);
 }

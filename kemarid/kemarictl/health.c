@@ -20,6 +20,7 @@ static void print_node(const json_t *node)
     const json_t *source, *report;
     size_t i;
 
+    /* "watched" tells whether kemari-mced monitors the node, or why not. */
     printf("%s: %s, %s%s%s%s\n", kmr_ctl_json_str(node, "node"),
            kmr_ctl_json_str(node, "health"), kmr_ctl_json_str(node, "watched"),
            *reason ? " (" : "", reason, *reason ? ")" : "");

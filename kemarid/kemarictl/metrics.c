@@ -15,6 +15,7 @@
 #include "kemarictl/json.h"
 #include "kemarictl/pair.h"
 
+/* core/vm_state.h explains these states. */
 static const char *const states[] = { "protected", "syncing",     "degraded",
                                       "holding",   "unprotected", "stopped",
                                       "failed" };
@@ -67,6 +68,7 @@ static void print_summary(const json_t *pairs, const char *name,
     json_array_foreach(pairs, i, pair) {
         const json_t *times = json_object_get(pair, key);
 
+        /* A maximum of 0 means that there are no measurements. */
         for (int k = 0; k < 3 && kmr_ctl_json_int(times, "max") > 0; k++) {
             print_sample(name, pair, "quantile", quantile_labels[k],
                          (double)kmr_ctl_json_int(times, quantile_keys[k]) /

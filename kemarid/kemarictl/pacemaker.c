@@ -73,6 +73,7 @@ enum kmr_ctl_target kmr_ctl_pacemaker_target(const json_t *pair)
     if (!resources) {
         return KMR_CTL_TARGET_UNKNOWN;
     }
+    /* If kemarid does not know the resource ID, try the VM's name. */
     resource =
         find_resource(resources, *name ? name : kmr_ctl_json_str(pair, "name"));
     if (!resource) {

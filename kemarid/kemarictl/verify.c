@@ -88,6 +88,7 @@ static long long verify_int(const json_t *pair, const char *key)
     return kmr_ctl_json_int(json_object_get(pair, "verify"), key);
 }
 
+/* With "" as `node`, this returns true if no node has the role. */
 static bool role_is_on(const json_t *pair, const char *role, const char *node)
 {
     return strcmp(kmr_ctl_pair_node(pair, role), node) == 0;
@@ -110,6 +111,7 @@ static bool job_is(const json_t *pair, const char *state)
 static int request(const char *vm, json_t **pair, const char *action,
                    const char *mib_s)
 {
+    /* "instance" is the ID of a QEMU. Rate 0 selects the configured limit. */
     const char *argv[] = { "verify", vm, action,
                            nested_str(*pair, "primary", "instance"),
                            mib_s ? mib_s : "0" };

@@ -13,7 +13,10 @@
 #include "common/file.h"
 #include "common/loop.h"
 
-/* A claim of ownership normally takes about 15 ms, including two writes. */
+/*
+ * Slower writes are logged. The vote on a takeover normally takes about 15 ms,
+ * including two writes.
+ */
 #define SLOW_MS 100u
 
 struct item {
@@ -98,6 +101,7 @@ int kmr_statefile_new(const char *directory, kmr_statefile_cb cb, void *user,
 
 void kmr_statefile_free(struct kmr_statefile *files)
 {
+    /* Finish the queued writes, and then drop their completion callbacks. */
     g_thread_pool_free(files->writer, FALSE, TRUE);
     kmr_loop_cancel(files);
     g_hash_table_unref(files->waiting);
@@ -127,6 +131,7 @@ uint64_t kmr_statefile_write(struct kmr_statefile *files, const char *name,
 
 int kmr_statefile_read(const char *directory, const char *name, char **ret_text)
 {
+    /* One extra byte reveals an oversized file, and one is for the NUL. */
     char text[KMR_STATEFILE_MAX + 2];
     ssize_t len = kmr_file_read(text, sizeof(text), "%s/%s", directory, name);
 

@@ -70,6 +70,7 @@ struct kmr_imagestat kmr_imagewatch_stat(const char *path)
     if (S_ISBLK(status.stx_mode)) {
         const char *name;
 
+        /* Read the device's identifier and size from sysfs (NULL is /sys). */
         kmr_shareddisk_find_by_number(status.stx_rdev_major,
                                       status.stx_rdev_minor, NULL, &disk);
         name = disk.id[0] ? disk.id : path;

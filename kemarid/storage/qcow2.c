@@ -192,6 +192,7 @@ int kmr_qcow2_has_data(int fd, const struct kmr_qcow2 *image,
     }
     l1 = g_malloc(l1_bytes);
     l2 = g_malloc(cluster_bytes(image));
+    /* The search ends when `found` is 1 for data, or -errno. */
     found = read_table(fd, image, image->l1_offset, l1_bytes, l1);
     for (size_t at = 0; at < l1_bytes && !found; at += sizeof(uint64_t)) {
         uint64_t offset = load_be64(l1 + at) & ENTRY_OFFSET;

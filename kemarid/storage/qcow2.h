@@ -14,7 +14,7 @@ struct kmr_qcow2 {
     bool encrypted;
     bool data_file;      /* The guest's data is in an external file. */
     bool lazy_refcounts; /* A killed QEMU causes a full image check. */
-    bool bitmaps;        /* Bitmaps are written on close, maybe too late. */
+    bool bitmaps;        /* It has persistent dirty bitmaps. */
     bool has_backing;
     bool has_snapshots;
     bool extended_l2;

@@ -125,6 +125,7 @@ static void check_scsi_controller(struct kmr_check *check, const xmlNode *disk,
             return;
         }
     }
+    /* An unsupported controller type is reported only once. */
     if (g_hash_table_contains(check->rejected_types, DEFAULT_SCSI_CONTROLLER) ||
         kmr_check_type_supported(check, DEFAULT_SCSI_CONTROLLER, &rejection)) {
         return;

@@ -222,6 +222,7 @@ void kmr_emulator_probe(const char *path, kmr_emulator_cb cb, void *user)
            user);
         return;
     }
+    /* Root runs QEMU through setpriv. Other users run it directly. */
     if (geteuid() != 0) {
         spec.argv += setpriv_argc;
     } else if (!(probe.run_as = find_user(uid, gid))) {

@@ -199,6 +199,7 @@ void kemari_activate_images(KemariActivateDoneFunc *done)
         activation.probes = g_ptr_array_new_with_free_func(probe_free);
     }
     for (blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
+        /* This selects the disks that are on a file or a qcow2 image. */
         if (kemari_blk_needs_write_through(blk)) {
             add_probe(blk);
         }

@@ -4,7 +4,7 @@
  * A snapshot or a mirror on one side would leave the other with a stale image,
  * or switch to a format whose writes do not survive a host failure.
  *
- * Management also relies on the images while there is no pair, because it
+ * Management also relies on the images while there is no standby, because it
  * boots the VM from the files that it knows.  So with the property
  * x-kemari-pin-disks, writable disks keep their images until QEMU exits.
  *

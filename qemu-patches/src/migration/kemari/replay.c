@@ -2,7 +2,8 @@
  * Kemari: replay of journal records on the standby's disks
  *
  * The main loop replays the records after the checkpoint's pages have been
- * applied.  Records refer to guest RAM, so the stream thread waits meanwhile.
+ * applied.  A write's data is a list of segments, each inline or in guest RAM,
+ * so the stream thread waits meanwhile.
  *
  * Resync records have their data inline, so the thread can receive the next
  * message while the disk is busy.
@@ -42,8 +43,8 @@ struct KemariReplay {
     KemariRecords received;
     KemariRecords records;      /* owned by the main loop while @running */
     bool running;
-    GArray *ram;
-    int64_t *sizes;
+    GArray *ram;                /* a struct iovec for each RAM block */
+    int64_t *sizes;             /* bytes of each disk */
     unsigned *busy;             /* atomic; requests in flight on each disk */
     bool flash_busy;            /* atomic */
     QemuSemaphore done;
@@ -116,7 +117,7 @@ static uint8_t *segment_data(const KemariReplay *r,
 
 /*
  * A CRC mismatch means that the standby's RAM differs from the primary's.
- * That ends the pair, but the error must not blame the disk.
+ * That ends the replication, but the error must not blame the disk.
  */
 static int coroutine_fn replay_write(KemariTask *t, KemariDisk *disk, BlkOp *op)
 {
@@ -152,6 +153,7 @@ static int coroutine_fn replay_write(KemariTask *t, KemariDisk *disk, BlkOp *op)
     return kemari_disk_submit(disk, op);
 }
 
+/* Marks regions dirty or clean in the disk's write-intent bitmap. */
 static void update_bitmap(KemariDisk *disk, const KemariRecord *record)
 {
     QEMU_LOCK_GUARD(&kemari_disks.lock);
@@ -176,6 +178,7 @@ static int coroutine_fn salvage(KemariReplay *r, KemariDisk *disk,
         int ret = kemari_disk_read(disk, offset, bytes, r->region + at);
 
         if (ret > 0) {
+            /* The block is a hole, so nothing was read. */
             memset(r->region + at, 0, bytes);
         } else if (ret < 0) {
             if (++bad == BAD_BLOCKS_LIMIT) {
@@ -212,6 +215,7 @@ static int coroutine_fn replay_record(AioTask *task)
         op.flags |= BDRV_REQ_ZERO_WRITE;
         op.flags |= record->flags & KEMARI_RECORD_UNMAP ? BDRV_REQ_MAY_UNMAP :
                                                           0;
+        /* A guest's discard is also replicated as a write of zeroes. */
         ret = record->flags & KEMARI_RECORD_DISCARD ?
                   kemari_discard(disk, NULL, op) :
                   kemari_disk_submit(disk, &op);

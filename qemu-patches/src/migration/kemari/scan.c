@@ -83,6 +83,7 @@ static void coroutine_fn scan_parts(KemariScan *scan, int64_t at, int64_t end,
         int ret = kemari_disk_read(scan->disk, scan->offset + at, part.end - at,
                                    scan->data + at);
 
+        /* A positive result is a hole, whose digests remain all zeroes. */
         if (ret == 0) {
             thread_pool_submit_co(hash_part, &part);
         } else if (ret < 0 && step > KEMARI_BLOCK_SIZE) {

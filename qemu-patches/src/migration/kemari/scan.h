@@ -28,14 +28,14 @@ typedef struct KemariScan {
     KemariDisk *disk;
     int64_t offset, bytes;
     bool done;                  /* atomic; then @data and @result are valid */
-    uint8_t *data;              /* undefined for blocks with a zero digest */
+    uint8_t *data;              /* undefined for blocks of zeroes */
     KemariScanResult result;
 } KemariScan;
 
 /**
  * kemari_digest_is_unreadable:
  *
- * Returns true if @digest stands for a block that could not be read.
+ * Returns true if @sum stands for a block that could not be read.
  */
 bool kemari_digest_is_unreadable(const KemariDigest *sum);
 

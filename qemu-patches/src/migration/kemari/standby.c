@@ -52,6 +52,7 @@ bool kemari_standby_start(Error **errp)
         error_setg(errp, "protection needs x-kemari-prepare first");
         return false;
     }
+    /* Leave incoming packets unread while the guest does not run here. */
     filter_kemari_listen(false);
     return true;
 }
@@ -103,6 +104,7 @@ static bool commit_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
 
     if (joins) {
         kemari_standby.joined = true;
+        /* The write-intent bitmaps now refer to the primary's replica. */
         kemari_disks_joined();
         bql_lock();
     }
@@ -192,6 +194,7 @@ static bool wait_for_disks(QIOChannel *ioc, Error **errp)
     uint32_t timeout_ms = kemari_standby.joined ? kemari.timeout_ms :
                         MAX(kemari.timeout_ms, kemari.busy_timeout_ms);
 
+    /* A timeout sets @errp too, but the replica then has all writes. */
     if (!kemari_replay_wait(kemari_standby.replay, ioc, timeout_ms, errp)) {
         kemari_standby.disk_error = g_strdup(error_get_pretty(*errp));
     }
@@ -214,7 +217,7 @@ static bool process_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
     ERRP_GUARD();
     bool records = c->flags & KEMARI_CKPT_RECORDS;
     bool unsynced = c->flags & KEMARI_CKPT_UNSYNCED;
-    /* Keep the old UEFI variables until the disks are in sync. */
+    /* Note changed UEFI variables, but only once the disks are in sync. */
     bool flash = kemari_standby.replay && !unsynced &&
                  kemari_flash_note_pages(c);
     /* During a resync, only the first checkpoint is sure to have all pages. */
@@ -233,9 +236,11 @@ static bool process_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
     us = g_get_monotonic_time() - begin;
     kemari_stats_add_sample(&kemari.apply, us);
     trace_kemari_applied(c->seq, c->n_pages, us);
+    /* Release the memory that an unusually large checkpoint has used. */
     kemari_checkpoint_trim(c);
     keep_device_state(c);
     if (c->flags & KEMARI_CKPT_MISMATCHES) {
+        /* Adopt the primary's list of blocks in which the replicas differ. */
         kemari_mismatch_commit();
     }
     if (records) {
@@ -258,6 +263,7 @@ static bool process_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
         QEMU_LOCK_GUARD(&kemari_standby.lock);
         if (!kemari_standby.acks_disabled &&
             kemari_stream_send_ack(ioc, c->seq, errp) && records) {
+            /* If there were discards, report their disks' alignment. */
             kemari_discard_send_limits(ioc,
                                        kemari_replay_records(
                                            kemari_standby.replay),
@@ -332,7 +338,8 @@ static void receive_loop(QIOChannel *ioc, Error **errp)
 
 /*
  * Checks that the primary has the same machine and disks, and ends the
- * handshake.
+ * handshake.  For replicated disks, that includes each disk's discard
+ * alignment.
  */
 static bool check_primary(QIOChannel *ioc, Error **errp)
 {

@@ -21,7 +21,7 @@ typedef struct KemariStandby {
     QemuThread thread;
     Coroutine *co;              /* waits in kemari_incoming_co() */
 
-    /* Once @acks_disabled is set under @lock, no checkpoint is committed. */
+    /* A takeover sets @acks_disabled under @lock, which stops all commits. */
     QemuMutex lock;
     bool acks_disabled;
 
@@ -33,10 +33,10 @@ typedef struct KemariStandby {
     QemuSemaphore trial_done;   /* posted by the main loop */
 
     /* Protected by BQL */
-    bool takeover;
+    bool takeover;              /* A takeover was requested. */
     bool takeover_failed;
     bool thread_ended;
-    int64_t takeover_us;
+    int64_t takeover_us;        /* monotonic time of that request */
     Error *load_error;          /* the first error of the current load */
     QEMUTimer *hello_timer;
     VMChangeStateEntry *resume_handler;
@@ -49,7 +49,7 @@ typedef struct KemariStandby {
     uint32_t device_alloc;
     uint32_t device_len;
     uint32_t packets_len;       /* The packets follow the device state. */
-    bool running;
+    bool running;               /* The guest was not paused. */
     char *disk_error;           /* set if the replica lacks committed writes */
 } KemariStandby;
 

@@ -1,8 +1,11 @@
 /*
  * Kemari: checkpoints, acknowledgements and heartbeats on the wire
  *
- * wire.h defines the messages.  The receiver validates every length, count and
- * page ID before it uses them.
+ * A checkpoint has the dirty pages with a table of their IDs, the device state,
+ * and the guest's packets that the primary still holds back.  Pages may be
+ * delta-encoded against a cache that both sides keep.  wire.h defines the
+ * messages.  The receiver validates every length, count and page ID before it
+ * uses them.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
@@ -70,7 +73,10 @@ void kemari_stream_recv_refusal(QIOChannel *ioc, KemariWireRefusal *refusal,
  */
 #define DEVICE_BUFFER_SIZE (64 * KiB)
 
-/* The first pages of the device state are delta-encoded under these IDs. */
+/*
+ * The first pages of the device state are delta-encoded too.  Their IDs name a
+ * RAM block that does not exist.
+ */
 #define KEMARI_DEVICE_PAGE(n) KEMARI_PAGE(UINT16_MAX, n)
 
 /* Returns how many whole pages of the device state are delta-encoded. */
@@ -136,6 +142,7 @@ static struct iovec next_pages(KemariCheckpoint *c, uint32_t *i, uint32_t end)
 bool kemari_stream_send_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
                                    Error **errp)
 {
+    /* This many bytes of the device state are sent as pages. */
     size_t in_pages = device_pages(c) * qemu_target_page_size();
     KemariWireCheckpoint head = {
         .magic = cpu_to_be32(MAGIC_CKPT),
@@ -309,7 +316,7 @@ static bool handle_heartbeat(uint64_t ms, Error **errp)
 }
 
 /*
- * Returns true for a valid combination of a checkpoint's flags:
+ * Returns true for a valid combination of the flags in checkpoint.h:
  * - a resync message has exactly RESYNC, RECORDS and UNSYNCED;
  * - any other may have RUNNING and FINAL;
  * - replicated disks also allow RECORDS and UNSYNCED, and without UNSYNCED also
@@ -450,6 +457,7 @@ void kemari_stream_apply_checkpoint(KemariCheckpoint *c)
                 const uint8_t *page = page_at(c, i, &page_id);
 
                 if (c->delta) {
+                    /* recv_pages() may have left the page in the cache. */
                     page = kemari_delta_collect(c->delta, page_id, page);
                 }
                 memcpy(rb->host + KEMARI_PAGE_NUMBER(page_id) * page_size, page,

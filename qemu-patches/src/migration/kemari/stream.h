@@ -40,8 +40,8 @@ void kemari_stream_recv_refusal(QIOChannel *ioc, KemariWireRefusal *refusal,
 /**
  * kemari_stream_records_delta:
  *
- * Returns the delta cache for the journal data of @c, or NULL if that data is
- * sent whole, as resync blocks are.
+ * Returns the XBZRLE cache (delta.h) for the disk writes that follow @c, or
+ * NULL if their data is sent whole, as in a resync.
  */
 KemariDelta *kemari_stream_records_delta(const KemariCheckpoint *c);
 
