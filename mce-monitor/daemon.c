@@ -36,9 +36,10 @@ struct mced {
     struct kmr_trace *trace;
     struct kmr_link *link;
     struct kmr_edac *edac;
-    const char *edac_error;
+    const char *edac_error; /* why `edac` is NULL */
     int link_err;
-    struct kmr_report *report;
+    struct kmr_report *report; /* the connection to kemarid, or NULL */
+    /* These call on_timer(), on_hello() and on_started(). */
     struct kmr_timer timer, hello, started;
     uint64_t lost_reported;
     struct kmr_blockdev_cache disks;
@@ -157,7 +158,11 @@ static void on_record(const struct kmr_hw_record *record, void *user)
 
 /* ---- sources ---- */
 
-/* Formats the state of each source and the node's health as a JSON object. */
+/*
+ * Formats the state of each source and the node's health as a JSON object. A
+ * state is "ok", "recorded" (replaced by --source), or why the source is
+ * unused.
+ */
 static void format_sources(char *ret_json, size_t size, void *user)
 {
     struct mced *mced = user;

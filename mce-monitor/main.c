@@ -98,7 +98,7 @@ static int replay(const struct kmr_config *config, const char *path, bool dump,
     offline->pipeline.on_verdict = on_verdict;
     offline->pipeline.on_record = dump ? kmr_mced_dump_record : NULL;
     offline->pipeline.user = offline;
-    offline->pipeline.quiet = true;
+    offline->pipeline.quiet = true; /* Do not log each record. */
     getrusage(RUSAGE_SELF, &before);
     err = kmr_replay(path, pace ? on_due : NULL, on_record, offline, &stats,
                      error, sizeof(error));

@@ -29,6 +29,7 @@ const struct kmr_rate *kmr_policy_rate(const struct kmr_policy *policy,
     const struct kmr_health_limits *limits = &policy->limits;
     bool uncorrected = source->uncorrected;
 
+    /* A deferred error is uncorrected, but its data has not been used yet. */
     switch (source->kind) {
     case KMR_HW_K_DIMM:
         return uncorrected ? &limits->deferred : &limits->dimm;

@@ -37,6 +37,7 @@ enum kmr_blocker kmr_disks_boot_blocker(const struct kmr_pair *pair)
 {
     enum kmr_blocker blocker = kmr_pair_may_boot(pair);
 
+    /* Report nothing until the other nodes have sent their status. */
     if (!kmr_disks_is_blocker(pair, blocker) || !pair->synced) {
         return KMR_BLOCKER_NONE;
     }
@@ -179,6 +180,7 @@ bool kmr_disks_owner_unreachable(struct kmr_step *step)
     return false;
 }
 
+/* INDIRECT means that only a third node receives the owner's heartbeats. */
 uint32_t kmr_disks_takeover_ms(const struct kmr_pair *pair)
 {
     bool alive = owner_reachability(pair) == KMR_REACH_DIRECT ||

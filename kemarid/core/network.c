@@ -121,6 +121,7 @@ static void evaluate_probes(const struct endpoint *primary,
                             const struct endpoint *standby,
                             struct kmr_network_verdict *verdict)
 {
+    /* `remote` is the result on the standby, and `local` on the primary. */
     enum kmr_probe remote = probe_result(standby, primary);
     enum kmr_probe local = probe_result(primary, standby);
 
@@ -327,6 +328,7 @@ bool kmr_network_is_contested(const struct kmr_record *record)
     for (unsigned i = 0; i < KMR_EARLIER_MAX; i++) {
         const struct kmr_inst *earlier = &record->earlier[i];
 
+        /* A frozen QEMU has handed the guest over, and no longer runs it. */
         if (earlier->id[0] != '\0' && !earlier->dead && !earlier->frozen) {
             return true;
         }

@@ -26,10 +26,10 @@ void kmr_owner_network_update(struct kmr_step *step)
 bool kmr_owner_network_blocks_handover(const struct kmr_pair *pair)
 {
     /*
-     * In these cases staying is worse. Pacemaker restarts a guest whose
-     * migration fails. A guest on an overwritten image would corrupt the good
-     * replica. A guest that has stopped for an I/O error serves no clients here
-     * either.
+     * In these cases staying is worse. Pacemaker restarts a non-promotable VM
+     * whose migration fails. A guest on an overwritten image would corrupt the
+     * good replica. A guest that has stopped for an I/O error serves no clients
+     * here either. A demoted guest would be shut down (see below).
      */
     if (pair->nonpromotable || pair->disks.damage == KMR_DAMAGE_WRITTEN ||
         pair->fault.run == KMR_RUN_IO_ERROR ||

@@ -62,6 +62,7 @@ void kmr_standby_on_invite(struct kmr_step *step)
     }
     /* Accept. Only a non-promotable VM invites a standby for a migration. */
     pair->nonpromotable = event->invite.migration;
+    /* Check the images again. A migration drops a pending promote action. */
     pair->disks.inspect = true;
     pair->promote = pair->promote && !pair->nonpromotable;
     kmr_text_set(pair->instance, sizeof(pair->instance), event->invite.standby);
@@ -127,6 +128,7 @@ void kmr_standby_on_engine(struct kmr_step *step)
         }
         break;
     case KMR_ENGINE_SYNCHRONIZED:
+        /* kmr_disks_owner_unreachable() polls QEMU for this value. */
         pair->disks.stream_silent =
             event->engine.silent_ms >= pair->timeouts.heartbeat_ms;
         if (pair->phase == KMR_PHASE_STANDBY_READY ||
@@ -175,6 +177,7 @@ static bool has_checkpoint(const struct kmr_pair *pair)
 
 void kmr_standby_become_owner(struct kmr_step *step)
 {
+    /* With disks=reserved, the new owner has yet to reserve the disks. */
     step->pair->disks.has_reservation = false;
     kmr_step_effect(step, KMR_EFFECT_PERSIST);
     kmr_step_transition(step, KMR_PHASE_CLAIMED,
@@ -206,6 +209,7 @@ static const char *takeover_reason(struct kmr_step *step)
     if (pair->phase != KMR_PHASE_PRIMARY_LOST) {
         return NULL;
     }
+    /* `synced` means that all responsive kemarids have sent their status. */
     if (pair->synced && peer && !peer->up) {
         return "the primary's node left the cluster";
     }

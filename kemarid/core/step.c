@@ -39,6 +39,7 @@ void kmr_step_transition(struct kmr_step *step, enum kmr_phase to,
 
     effect->from = pair->phase;
     effect->to = to;
+    /* This is the ownership record's generation, not a command's. */
     effect->generation = pair->consensus.record.generation;
     kmr_text_set(effect->reason, sizeof(effect->reason), reason);
     kmr_step_set_reason(pair, KMR_REASON_OTHER, reason);

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * Encodes and decodes the messages between the kemarids. Each walk_*() function
- * serves both directions; see wire_codec.h.
+ * serves both directions; see wire_codec.h. `walk->out` is NULL when decoding.
+ * The last argument of walk_name() and walk_uuid() allows an empty string.
  *
  * The order of the calls is the order on the wire. The fields are explained at
  * their structs: in record.h for the agreement on who runs a VM, consensus.h
@@ -34,7 +35,7 @@ static void walk_inst(struct walk *walk, struct kmr_inst *inst)
     end_part(walk, part);
 }
 
-/* The list ends at its first empty entry. Only the used entries are sent. */
+/* The list of former owners is sent up to its first empty entry. */
 static void walk_earlier(struct walk *walk, struct kmr_record *record)
 {
     uint8_t count = 0;
@@ -74,9 +75,9 @@ static void walk_voters(struct walk *walk, struct kmr_record *record)
  * record. If it skipped them as unknown fields, it would boot from a stale
  * disk, or from one that it cannot write.
  */
-#define REPLICATED 0x80
-#define RESERVED 0x40
-#define HAS_DATA 0x20
+#define REPLICATED 0x80 /* disks=replicated */
+#define RESERVED 0x40   /* disks=reserved: storage admits one writer. */
+#define HAS_DATA 0x20   /* A struct kmr_data_version follows. */
 
 static void walk_data(struct walk *walk, struct kmr_data_version *data)
 {

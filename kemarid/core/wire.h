@@ -39,7 +39,7 @@
 #define KMR_WIRE_INPUT_MAX (64u * 1024)  /* bytes of frames */
 #define KMR_WIRE_DOCTOR_MAX (32u * 1024) /* bytes of a node's findings */
 #define KMR_WIRE_PAIRS_MAX 32            /* pairs in one STATUS */
-#define KMR_WIRE_HEADER 12
+#define KMR_WIRE_HEADER 12               /* bytes through the total length */
 
 /*
  * The position of a type is its number on the wire, so only append. The types
@@ -101,15 +101,15 @@ const char *kmr_mced_text(enum kmr_mced mced);
 
 /* A report of kemari-mced, or a resulting decision with the scope "pair:VM". */
 struct kmr_health_log_entry {
-    uint64_t time_us; /* since 1970 */
-    uint8_t verdict, color;
+    uint64_t time_us;       /* since 1970 */
+    uint8_t verdict, color; /* enum kmr_verdict, enum kmr_color */
     char scope[KMR_SCOPE_MAX];
     char reason[KMR_REASON_MAX];
 };
 
 /* The body of a HEALTH message. */
 struct kmr_node_health {
-    uint8_t mced, color;
+    uint8_t mced, color; /* enum kmr_mced, enum kmr_color */
     char reason[KMR_REASON_MAX];
     uint64_t lost;                 /* records that the kernel dropped */
     uint64_t reports, moves;       /* since its kemarid was started */
@@ -123,7 +123,7 @@ struct kmr_node_health {
 /* One node's status of one VM, in a STATUS message. */
 struct kmr_pair_status {
     char vm[KMR_VM_MAX];
-    uint8_t phase, want;
+    uint8_t phase, want; /* enum kmr_phase, enum kmr_want */
     char instance[KMR_UUID_MAX];
     char reason[KMR_REASON_MAX];
     uint8_t reason_code; /* enum kmr_reason_code; since version 13 */
@@ -134,8 +134,9 @@ struct kmr_pair_status {
     uint32_t throttle;        /* percent of time the guest is held */
     /* when the owner entered this state (wall clock), or 0 */
     uint64_t since_us;
-    uint64_t checkpoints, lag_ms;
-    struct kmr_replica replica; /* since version 12 */
+    uint64_t checkpoints, lag_ms; /* Lag is the time since the last commit. */
+    struct kmr_replica replica;   /* since version 12 */
+    /* Each checkpoint pauses the guest, and then awaits its acknowledgment. */
     struct kmr_quantiles freeze_us, ack_us;
     struct kmr_disk_list disks;        /* replicated disks; since version 11 */
     struct kmr_network_report network; /* since version 12 */
@@ -145,14 +146,14 @@ struct kmr_pair_status {
 /* A decoded message. walk_body() in wire.c shows the members of each type. */
 struct kmr_msg {
     enum kmr_msg_type type;
-    uint16_t version;        /* When encoding, 0 means KMR_WIRE_VERSION. */
-    uint16_t latest;         /* the sender's newest version; wire.c sets it */
-    char node[KMR_NODE_MAX]; /* sender */
-    uint64_t boot;
-    char vm[KMR_VM_MAX]; /* "" in an EVENT about the node itself */
-    char id[KMR_UUID_MAX];
-    char peer[KMR_UUID_MAX];
-    char target[KMR_NODE_MAX];
+    uint16_t version;          /* When encoding, 0 means KMR_WIRE_VERSION. */
+    uint16_t latest;           /* the sender's newest version; wire.c sets it */
+    char node[KMR_NODE_MAX];   /* sender */
+    uint64_t boot;             /* the sender's boot ID */
+    char vm[KMR_VM_MAX];       /* "" in an EVENT about the node itself */
+    char id[KMR_UUID_MAX];     /* the instance or fencing request concerned */
+    char peer[KMR_UUID_MAX];   /* INVITE: the inviting owner */
+    char target[KMR_NODE_MAX]; /* the node to invite or to fence */
     uint64_t generation;
     struct kmr_paxos paxos;
     char reason[KMR_REASON_MAX];
@@ -162,17 +163,17 @@ struct kmr_msg {
      * DOCTOR_REPLY. The message does not own it. */
     const char *blob;
     uint32_t blob_len;
-    bool moving;           /* INVITE: for a migration */
-    char from[32], to[32]; /* EVENT */
-    uint64_t time_us, mono_us;
-    uint8_t reason_code; /* enum kmr_reason_code; since version 13 */
+    bool moving;               /* INVITE: for a migration */
+    char from[32], to[32];     /* EVENT: the old and the new state */
+    uint64_t time_us, mono_us; /* EVENT: wall and monotonic clocks */
+    uint8_t reason_code;       /* enum kmr_reason_code; since version 13 */
     /* FENCE uses these, and `target`, `id` and `reason`. */
     enum kmr_fence_step step;
     enum kmr_fence_action action;
     uint64_t target_boot;
     uint32_t settle_ms;
     struct kmr_verify_request verify;
-    bool last; /* STATUS: no further part follows. */
+    bool last; /* STATUS: this is the last message of the report. */
     uint16_t count;
     struct kmr_pair_status *pairs;  /* room for KMR_WIRE_PAIRS_MAX */
     struct kmr_node_health *health; /* HEALTH: room for one */

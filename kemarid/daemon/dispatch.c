@@ -353,6 +353,7 @@ static void detach_modules(struct kmr_vm *vm)
 static void on_discovered(struct kmr_vm *vm)
 {
     kmr_persist_load(vm);
+    /* Tell the new state machine the cluster's current membership. */
     kmr_membership_replay(vm);
     kmr_qemu_check_unmanaged(vm);
     /* The other nodes wait for this node's report on the VM. */
@@ -382,6 +383,7 @@ static bool evict(struct kmr_vm *vm)
     return true;
 }
 
+/* This node has left the CPG group, so report an empty membership. */
 static void on_left_group(struct kmr_daemon *daemon)
 {
     kmr_membership_on_cpg_members(NULL, 0, daemon);

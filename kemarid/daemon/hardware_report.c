@@ -85,7 +85,10 @@ static const char *parse_sources(struct kmr_node_health *local,
         } else if (strcmp(name, "why") == 0) {
             kmr_text_set(ret_reason, KMR_REASON_MAX, state ? state : "");
         } else if (state) {
-            /* The link monitor alone says nothing about the host. */
+            /*
+             * The link monitor alone says nothing about the host. A "recorded"
+             * source is replayed from a file.
+             */
             working +=
                 strcmp(name, "link") != 0 &&
                 (strcmp(state, "ok") == 0 || strcmp(state, "recorded") == 0);

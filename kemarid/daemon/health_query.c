@@ -113,6 +113,7 @@ static char *health_json(struct kmr_daemon *daemon)
     json_t *root;
     char *result;
 
+    /* The local node, which has the index -1, comes first. */
     json_array_append_new(nodes, node_json(daemon->config.node_name,
                                            kmr_host_health_get(daemon, -1)));
     for (int i = 0; i < KMR_GROUP_MAX; i++) {

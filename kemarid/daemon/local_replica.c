@@ -31,7 +31,7 @@
 
 struct image {
     char *path;
-    uint64_t id, stamp; /* see struct kmr_imagestat */
+    uint64_t id, stamp; /* hashes: identity; also size and mtime */
     bool base;          /* This is a read-only backing file. */
     bool tried;         /* Creating `writers` has been attempted. */
     struct kmr_imagewatch *writers;
@@ -314,6 +314,7 @@ static void finish_request(struct kmr_vm *vm, json_t *reply, const char *reason)
     }
     kmr_vm_step(vm, &event);
     if (opened) {
+        /* QEMU cannot have written yet, so any change is foreign. */
         check_paths(vm, true);
     }
     call_if_idle(vm);
@@ -353,6 +354,7 @@ static void start_store(void *data)
                         vm);
         return;
     }
+    /* For a new standby, "room" is the space that the primary's images use. */
     allocations = kmr_domain_config_allocations(vm);
     json =
         json_pack("{s:s, s:o, s:o, s:s?}", "op", kmr_store_op_text(request->op),

@@ -51,7 +51,7 @@ void kmr_local_replica_set_writer(struct kmr_vm *vm);
  */
 const char *kmr_local_replica_xml(const struct kmr_vm *vm);
 
-/* Formats a replica's 64-bit ID as the UUID that the engine expects. */
+/* Formats a replica's 64-bit ID as the UUID that QEMU expects. */
 void kmr_local_replica_uuid(uint64_t id, char ret_uuid[KMR_UUID_MAX]);
 
 #endif

@@ -169,6 +169,7 @@ static int handle_types(struct kmr_qomwalk *walk, const json_t *list)
             return -EBADMSG;
         }
         if (!walk->refused[0] && g_hash_table_contains(walk->unknown, name)) {
+            /* This always rejects an unknown type, and writes the reason. */
             kmr_device_accepted(name, walk->refused, sizeof(walk->refused));
         }
     }

@@ -36,6 +36,7 @@ GPtrArray *kmr_ctl_check_collect(const char *path, bool replicated_disks)
         config.libvirt_uri[0] ? config.libvirt_uri : KMR_VIRT_URI_DEFAULT;
     findings = kmr_check_domain_file(path, &options);
     if (err < 0 && err != -ENOENT) {
+        /* Add an error, not a warning, without a line number. */
         kmr_finding_add(findings, true, 0, "kemari.conf", error);
     }
     return findings;

@@ -381,7 +381,7 @@ bool kmr_edit_apply(const json_t *edits, xmlDoc *doc, int line)
         return false;
     }
     json_array_foreach(edits, i, edit) {
-        /* After the target is gone, only document-wide edits can apply. */
+        /* After the target is gone, all edits but "remove-all" are skipped. */
         if (target || op_of(edit) == OP_REMOVE_ALL) {
             target = apply_one(edit, doc, target);
             applied |= op_of(edit) != OP_MANUAL;

@@ -50,6 +50,7 @@ static void __attribute__((constructor)) kemari_disks_init(void)
     qemu_mutex_init(&kemari_disks.lock);
 }
 
+/* Invalidates the write-intent bitmaps, so the next resync is a full one. */
 void kemari_disks_forget(void)
 {
     QEMU_LOCK_GUARD(&kemari_disks.lock);

@@ -6,7 +6,8 @@
  * record in the next checkpoint.  The standby replays the records before it
  * acknowledges.  So no client learns of a flush before both replicas have it.
  *
- * Offsets and lengths are in bytes.
+ * Offsets and lengths are in bytes.  A region (4 MiB) is the unit of dirty
+ * tracking, and a block (64 KiB) is the unit of comparison.
  *
  * A new standby's replica is first updated by a resync, which copies the
  * blocks that differ.  The join follows: the first checkpoint from which the
@@ -72,7 +73,7 @@ typedef struct KemariDisk {
     size_t n_regions;
     unsigned long *skipped;     /* regions for the next resync pass */
     size_t last_cleaned[KEMARI_LAST_CLEANED];
-    QLIST_HEAD(, KemariEntry) writing;
+    QLIST_HEAD(, KemariEntry) writing; /* writes in flight */
     CoQueue overlapping;        /* writes that wait for one in @writing */
     uint64_t written;           /* number of journaled writes */
     uint64_t flushed;           /* @written at the last journaled flush */

@@ -83,6 +83,7 @@ static KemariEntry *entry_new(KemariDisk *disk, KemariRecordKind kind,
         (KemariRecord) { .kind = kind, .offset = offset, .bytes = bytes };
     e->record.disk = kemari_journal.session ? disk->index : 0;
     e->session = kemari_journal.session;
+    /* The standby must replay it after all entries queued so far. */
     e->after = kemari_journal.n_queued;
     return e;
 }
@@ -185,7 +186,10 @@ static bool is_full(void)
             kemari_journal.writing_weight >= MIN(4 * window, WINDOW_MAX));
 }
 
-/* Called with kemari_disks.lock held. */
+/*
+ * Returns true if a trial discard has shown that both disks can zero without
+ * writing.  Called with kemari_disks.lock held.
+ */
 static bool zeroes_are_cheap(KemariDisk *disk)
 {
     return disk->discard_align && disk->discard_tried;
@@ -405,7 +409,7 @@ static void target_stalled(void *opaque)
 {
     WITH_QEMU_LOCK_GUARD(&kemari_disks.lock) {
         if (kemari_journal.overflow == OVERFLOW_WAIT) {
-            return;
+            return; /* The resync has completed meanwhile. */
         }
         kemari_journal.overflow = OVERFLOW_STALLED;
         /* Repeat, because a write in an iothread may be about to wait. */
@@ -413,6 +417,7 @@ static void target_stalled(void *opaque)
     }
     for (unsigned i = 0; i < kemari_disks.n; i++) {
         if (kemari_disks.disk[i]->blk) {
+            /* Release all held writes; they may now bypass the journal. */
             blk_output_commit_release(kemari_disks.disk[i]->blk, UINT64_MAX);
         }
     }

@@ -5,7 +5,8 @@
  * checkpoint carries to the standby.  A session is the journal's run for one
  * connection to a standby.  It starts with a resync, which updates the disks
  * of that standby, the target.  The join follows: the first checkpoint from
- * which the standby may take over.
+ * which the standby may take over.  A freeze is the pause of the guest in which
+ * a checkpoint is captured.  The window is the journal's capacity.
  *
  * The functions take kemari_disks.lock themselves, unless noted otherwise.
  *

@@ -141,7 +141,10 @@ static void poll_commit(void *opaque)
     kemari_poweroff_end();
 }
 
-/* An older standby does not store the UEFI variables. */
+/*
+ * Returns true if a standby has a complete replica.  An older standby lacks the
+ * UEFI variables.
+ */
 static bool has_replica(void)
 {
     return kemari.replicated_disks && kemari.state == KEMARI_STATE_PROTECTED &&
@@ -176,7 +179,10 @@ bool migration_defer_shutdown(void)
 static void run_state_changed(void *opaque, bool running, RunState state)
 {
     poweroff.guest_ran |= running;
-    /* A reboot by libvirt resets and resumes a guest that has powered off. */
+    /*
+     * A reboot by libvirt resumes a guest that has powered off.  Stop it again,
+     * because the replicas were already reported as equal.
+     */
     if (running && poweroff.in_sync) {
         qemu_system_vmstop_request_prepare();
         qemu_system_vmstop_request(RUN_STATE_SHUTDOWN);
@@ -202,6 +208,7 @@ void qmp_x_kemari_assume_in_sync(const char *data_id, Error **errp)
                    "the guest first runs, and before x-kemari-prepare");
         return;
     }
+    /* Start to track writes, as the primary. */
     if (!kemari_disks_attach(false, errp)) {
         return;
     }

@@ -58,7 +58,7 @@ typedef struct KemariRead {
     KemariDisk *disk;
     int64_t offset, bytes;
     uint8_t *buf;
-    int ret;
+    int ret; /* 0, -errno, or 1 for a hole, which leaves @buf unfilled */
     uint64_t hole; /* bytes of hole at @offset; may exceed @bytes */
     QemuSemaphore done;
 } KemariRead;
@@ -260,6 +260,7 @@ static bool should_send(KemariResync *resync, KemariDisk *disk, int64_t offset,
     }
     *found |= !kemari_mismatch_is_listed(disk, offset);
     if (!kemari_mismatch_add(disk, offset)) {
+        /* The table is full, so only count the block. */
         kemari_mismatch_set_unlisted(kemari_mismatch_unlisted() +
                                      KEMARI_BLOCK_SIZE);
     }
@@ -345,10 +346,12 @@ static bool note_bad_sector(KemariResync *resync, const KemariRead *read,
     }
     g_array_append_val(resync->bad, sector);
     QEMU_LOCK_GUARD(&kemari_disks.lock);
+    /* Have the next pass read this region again. */
     set_bit(resync->region, read->disk->skipped);
     return true;
 }
 
+/* Resets the failures in the current region, which is about to be read. */
 static void retry_bad_sectors(KemariResync *resync, KemariDisk *disk)
 {
     for (unsigned i = 0; i < resync->bad->len; i++) {
@@ -411,7 +414,7 @@ static bool salvage(KemariResync *resync, KemariDisk *disk, Error **errp)
             return false;
         }
     } else if (resync->use_bitmap && is_clean(disk, resync->region)) {
-        /* The region is only a sample. */
+        /* A clean region is only compared as a check, and never copied. */
     } else {
         add_block(resync, disk, read.offset, read.bytes,
                   read.ret ? NULL : read.buf);

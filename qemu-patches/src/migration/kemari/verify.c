@@ -56,6 +56,7 @@ static struct {
     uint64_t number;            /* identifies the run */
     bool repair;
     uint64_t bandwidth;         /* bytes per second; 0: no limit */
+    /* @unlisted counts the mismatches that did not fit into their table. */
     uint64_t skipped, unlisted; /* bytes */
     int64_t next_us;
 
@@ -274,6 +275,9 @@ bool kemari_verify_step(void)
     if (!scan.ours && is_running() && g_get_monotonic_time() >= run.next_us &&
         !start_scan() && !(next_batch() && start_scan())) {
         if (run.repair) {
+            /*
+             * Let a resync overwrite the mismatches of other nodes' replicas.
+             */
             kemari_mismatch_resolve(true);
         }
         kemari_mismatch_set_unlisted(run.unlisted);
@@ -297,6 +301,7 @@ uint32_t kemari_verify_delay_ms(void)
 
 bool kemari_verify_send(QIOChannel *ioc, Error **errp)
 {
+    /* Send the range only once; NULL polls for the result. */
     const KemariScan *request = scan.requested ? NULL : scan.ours;
 
     scan.requested = true;
@@ -312,6 +317,7 @@ bool kemari_verify_recv(QIOChannel *ioc, Error **errp)
 static void end_without_pair(void)
 {
     if (is_running() && run.repair) {
+        /* Drop all mismatches, including the last peer's. */
         kemari_mismatch_resolve(false);
         set_state(KEMARI_VERIFY_STATE_DONE);
     } else if (is_running()) {
@@ -379,6 +385,7 @@ void qmp_x_kemari_verify(KemariVerifyAction action, bool has_bandwidth,
     }
     run.bandwidth = has_bandwidth ? bandwidth : 0;
     set_state(KEMARI_VERIFY_STATE_RUNNING);
+    /* If there is a stream, wake its thread by requesting a checkpoint. */
     if (kemari.ioc) {
         kemari_trigger_request(KEMARI_REASON_INTERVAL);
     } else {

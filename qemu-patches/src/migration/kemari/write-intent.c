@@ -41,7 +41,7 @@ bool kemari_write_intent_mark(KemariDisk *disk, int64_t offset, int64_t bytes)
 {
     bool active = true;
 
-    /* The disk may have grown since the last stream. */
+    /* The disk has outgrown its bitmap, so force a full resync. */
     if (offset + bytes > disk->size) {
         kemari_disks.bitmap_data_id = (QemuUUID) {};
         return true;
@@ -110,6 +110,7 @@ static bool age_regions(KemariDisk *disk)
             disk->regions[r] = KEMARI_REGION_IDLE;
         } else if (disk->regions[r] == KEMARI_REGION_IDLE) {
             disk->regions[r] = KEMARI_REGION_CLEARING;
+            /* flush_cb() clears it only if this stream is still running. */
             disk->clearing_session = kemari_journal.session;
         }
     }
