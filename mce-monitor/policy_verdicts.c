@@ -18,6 +18,7 @@
 
 enum kmr_color kmr_policy_health(const struct kmr_policy *policy)
 {
+    /* `reds` and `yellows` count the sources of each color. */
     return policy->reds > 0      ? KMR_COLOR_RED
            : policy->yellows > 0 ? KMR_COLOR_YELLOW
                                  : KMR_COLOR_GREEN;
@@ -84,7 +85,10 @@ uint64_t kmr_policy_next_move(struct kmr_policy *policy,
                : oldest + rate->period_us;
 }
 
-/* Returns true if a verdict to evacuate the whole node is in force. */
+/*
+ * Returns true if a verdict to evacuate the whole node is in force, for a
+ * component or a memory page. `issued` is its worst verdict since it was green.
+ */
 static bool is_evacuating(const struct kmr_policy *policy)
 {
     for (unsigned i = 0; i < KMR_POLICY_SOURCES && policy->reds > 0; i++) {
@@ -115,6 +119,8 @@ static enum kmr_color color_of(enum kmr_verdict action)
  * 3. A move during an evacuation becomes a note.
  * 4. A move beyond the rate limit is postponed, and "degrade" is issued.
  * 5. Any other move, and every takeover, is issued and counts for the limit.
+ *
+ * In `source->postponed`, KMR_VERDICT_NOTE means that nothing is postponed.
  */
 void kmr_policy_escalate(struct kmr_policy_context *step,
                          struct kmr_policy_source *source,
@@ -126,6 +132,7 @@ void kmr_policy_escalate(struct kmr_policy_context *step,
     char name[KMR_HW_NAME_MAX + 32];
     uint64_t allowed_us;
 
+    /* The source may turn green after `recover_ms` without an error. */
     kmr_policy_schedule(policy,
                         policy->now_us + policy->limits.recover_ms * MS_US);
     if (action <= source->issued && source->health > KMR_COLOR_GREEN) {
@@ -177,6 +184,7 @@ void kmr_policy_note(struct kmr_policy_context *step,
 {
     struct kmr_policy *policy = step->policy;
 
+    /* Allow KMR_POLICY_NOTES notes in the minute that began at `notes_us`. */
     if (policy->now_us >= policy->notes_us + MINUTE_US) {
         policy->notes_us = policy->now_us;
         policy->notes = 0;

@@ -44,6 +44,10 @@ static int send_hello(struct kmr_report *report)
     return kmr_ipc_async_send(report->ipc, 3, args);
 }
 
+/*
+ * Sends a verdict. Its `scope` is the node or a device, and `record_us` is the
+ * time of the error that caused it.
+ */
 static int send_entry(struct kmr_report *report, const struct entry *entry)
 {
     const struct kmr_hw_verdict *verdict = &entry->verdict;

@@ -34,8 +34,8 @@ struct kmr_report *kmr_report_start(kmr_report_sources_cb sources,
 void kmr_report_stop(struct kmr_report *report);
 
 /*
- * Queues a copy of a verdict. If the queue is full, the oldest note is dropped,
- * or else the oldest verdict.
+ * Queues a copy of a verdict. If the queue is full, the oldest note (a verdict
+ * that only informs) is dropped, or else the oldest verdict.
  */
 void kmr_report_send(struct kmr_report *report,
                      const struct kmr_hw_verdict *verdict);

@@ -13,7 +13,7 @@
 #include "mce-monitor/ring_page.h"
 #include "common/file.h"
 
-#define NS_US 1000
+#define NS_US 1000 /* nanoseconds per microsecond */
 
 /* The location of one field within a record, from the event's format file. */
 struct location {
@@ -89,8 +89,9 @@ static void locate_text(const struct tep_format_field *field,
 }
 
 /*
- * Locates the event's fields in the kernel's `format`. The layout is usable if
- * a record begins with its 16-bit event id, and has all required fields.
+ * Locates the event's numeric `fields`, and its string field named `text`, in
+ * the kernel's `format`. The layout is usable if a record begins with its
+ * 16-bit event id, and has all required fields.
  */
 static void build_layout(struct layout *layout, enum kmr_hw_event event,
                          struct tep_event *format)
@@ -306,6 +307,7 @@ static bool text_at(const struct location *location, const uint8_t *data,
     return true;
 }
 
+/* Fills in `parser->record`. Bit i of `have` marks number[i] as valid. */
 static void read_record(struct kmr_trace_parser *parser,
                         const struct layout *layout, enum kmr_hw_event event,
                         const uint8_t *data, size_t size)

@@ -139,6 +139,9 @@ static void report_pending(struct kmr_fencewatch *watch,
     struct fencing_start start = { .earlier = watch->start_unknown };
 
     for (const stonith_history_t *h = list; h; h = h->next) {
+        /*
+         * g_hash_table_add() returns false for a target that is already known.
+         */
         if (h->target && is_power_action(h->action) &&
             (h->state == st_query || h->state == st_exec) &&
             g_hash_table_add(watch->pending, g_strdup(h->target))) {
@@ -160,6 +163,7 @@ static bool remember(struct kmr_fencewatch *watch, const stonith_history_t *h)
         return false;
     }
     g_queue_push_head(&watch->seen, g_steal_pointer(&key));
+    /* Forget the oldest key if there are too many. */
     g_free(g_queue_pop_nth(&watch->seen, KMR_FENCEWATCH_HISTORY_MAX));
     return true;
 }
@@ -189,7 +193,7 @@ static int read_history(struct kmr_fencewatch *watch, stonith_t *st)
             newest = h;
         }
     }
-    /* Report each other successful "reboot" or "off" that is new. */
+    /* Record each new successful "reboot" or "off"; report all but that one. */
     for (stonith_history_t *h = list; h && n < KMR_FENCEWATCH_HISTORY_MAX;
          h = h->next) {
         if (h->state != st_done || !h->target || !is_power_action(h->action) ||

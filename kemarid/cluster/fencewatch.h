@@ -12,7 +12,7 @@
  * measured to arrive 5 to 7 ms after the completion.
  *
  * The fencer does not say which device it used. A success counts as power
- * fencing unless a device in `fabric_devices` could have fenced the target.
+ * fencing unless a fabric fencing device could have fenced the target.
  * fence_kemari counts as power fencing: it succeeds only after the target's
  * QEMUs are dead and the node is gone (docs/design/node-fencing.md).
  *

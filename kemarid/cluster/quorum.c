@@ -108,6 +108,7 @@ static void dispatch(void *user)
     if (quorum.socket.broken ||
         quorum_dispatch(quorum.handle, CS_DISPATCH_ALL) != CS_OK) {
         disconnect();
+        /* Report the loss after the notifications that are already queued. */
         kmr_timer_start(&quorum.retry, 0, on_disconnected, user);
     }
 }

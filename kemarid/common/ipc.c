@@ -18,7 +18,7 @@
 
 #include "common/loop.h"
 
-#define SLICE_MS 500
+#define SLICE_MS 500 /* the longest single wait for a response */
 
 struct kmr_ipc {
     qb_ipcs_service_t *service;
@@ -164,6 +164,7 @@ static void handle_request(void *owner, void *data)
     }
     client->connection = item->connection;
     if (count < 0) {
+        /* The exit code 2 means a usage error. */
         kmr_ipc_reply(
             client, 2, "",
             "malformed request; check that kemarictl and kemarid have "
@@ -183,6 +184,7 @@ static int32_t on_message(qb_ipcs_connection_t *connection, void *data,
 
     *item = head;
     memcpy(item->request, data, head.size);
+    /* kmr_ipc_reply() drops this reference. */
     qb_ipcs_connection_ref(connection);
     kmr_loop_post(server, handle_request, item);
     return 0;
@@ -230,7 +232,10 @@ void kmr_ipc_reply(struct kmr_ipc_client *client, int code, const char *out,
                    const char *err)
 {
     g_autofree struct kmr_ipc_response *response = NULL;
-    /* Both texts are truncated to fit one message. Each ends with a NUL. */
+    /*
+     * Both texts are truncated to fit one message. The margin of 64 bytes
+     * includes the NUL after each.
+     */
     size_t err_len = strnlen(err, 4096);
     size_t out_len =
         strnlen(out, KMR_IPC_MAX - sizeof(*response) - err_len - 64);

@@ -13,7 +13,7 @@
 
 #define KMR_IPC_NAME "kemarid"
 #define KMR_IPC_VERSION 1
-#define KMR_IPC_MAX (512 * 1024) /* bytes of a request or a response */
+#define KMR_IPC_MAX (512 * 1024) /* bytes of a response; half for a request */
 #define KMR_IPC_ARGS_MAX 64
 #define KMR_IPC_CLIENTS_MAX 64
 #define KMR_IPC_GROUP "haclient"

@@ -15,6 +15,7 @@ bool kmr_consensus_is_local(const struct kmr_consensus *self, const char *node)
 struct kmr_consensus_peer *kmr_consensus_peers_get(struct kmr_consensus *self,
                                                    const char *node)
 {
+    /* The table has KMR_TALLY_MAX slots, and a free one has no node name. */
     struct kmr_consensus_peer *spare = NULL;
 
     for (unsigned i = 0; i < KMR_TALLY_MAX; i++) {
@@ -120,7 +121,10 @@ bool kmr_consensus_is_voter(const struct kmr_consensus *self)
     const struct kmr_voter *voter = kmr_record_voter(&self->record, self->node);
 
     if (self->record.generation == 0) {
-        /* A lost state file may have held a record or a promise. */
+        /*
+         * Until the first record lists the voters, every node votes, unless it
+         * has lost a state file, which may have held a record or a promise.
+         */
         return !self->lost;
     }
     return voter && self->id[0] != '\0' && kmr_text_equal(voter->id, self->id);
@@ -146,6 +150,7 @@ const struct kmr_voter *kmr_consensus_fenced_peer(
     const struct kmr_consensus_peer *other =
         peer ? kmr_consensus_peers_find(self, peer->node) : NULL;
 
+    /* With `exchanged`, we know all that the peer has accepted. */
     return other && other->fenced && other->exchanged ? peer : NULL;
 }
 

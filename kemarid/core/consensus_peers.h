@@ -26,14 +26,15 @@ const struct kmr_consensus_peer *kmr_consensus_peers_find(
 
 /*
  * Records a message from `node`, which therefore no longer counts as fenced.
- * `id` and `writes` describe its state file, unless `id` is "".
+ * `id` identifies its state file, or is "". `writes` counts that file's writes.
  */
 void kmr_consensus_peers_update(struct kmr_consensus *self, const char *node,
                                 const char *id, uint64_t writes);
 
 /*
- * Forgets the IDs of the voters that were removed since the record `before`.
- * Such a node is not admitted again until it resends its ID.
+ * Forgets the IDs of the voters that the earlier ownership record `before`
+ * lists, but the current one does not. Such a node is not admitted again until
+ * it resends its ID.
  */
 void kmr_consensus_peers_prune(struct kmr_consensus *self,
                                const struct kmr_record *before);

@@ -48,7 +48,7 @@
     X(LOG, "log")                                                          \
     /* Write the state file. */                                            \
     X(PERSIST, "persist")                                                  \
-    /* Carry out the pair's `disks.request`, and report REPLICA. */        \
+    /* Run `disks.request` on the local replica, and report REPLICA. */    \
     X(STORE, "store")                                                      \
     /* Report an internal error, such as an undeclared transition. */      \
     X(BUG, "bug")
@@ -66,7 +66,7 @@ struct kmr_effect {
     enum kmr_effect_type type;
     enum kmr_command command;
     uint32_t tag;
-    uint64_t generation;
+    uint64_t generation; /* a fencing token, which only grows */
     char node[KMR_NODE_MAX];
     char id[KMR_UUID_MAX];   /* the instance that the effect concerns */
     char peer[KMR_UUID_MAX]; /* the other instance of the pair, or "" */

@@ -28,6 +28,10 @@ static bool has_handover_target(const struct kmr_pair *pair)
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
         const struct kmr_peer *peer = &pair->peers[i];
 
+        /*
+         * `present` refers to the node's kemarid, and `started` to the
+         * resource.
+         */
         if (peer->present ? peer->started
                           : peer->was_started && pair->quorate) {
             return true;
@@ -57,7 +61,7 @@ void kmr_guest_shutdown_begin(struct kmr_step *step, const char *reason)
     uint32_t timeout_ms = allowed_ms(step->event);
     uint32_t max_ms = pair->timeouts.shutdown_ms;
 
-    pair->demoted = false;
+    pair->demoted = false; /* Stop trying to hand the guest over. */
     if (pair->shutting_down) {
         return;
     }
@@ -71,6 +75,7 @@ void kmr_guest_shutdown_begin(struct kmr_step *step, const char *reason)
 static void press_power_button(struct kmr_step *step)
 {
     kmr_step_set_timeout(step, KMR_POWER_BUTTON_RETRY_MS);
+    /* This command needs no fencing token, so its generation is 0. */
     kmr_step_command(step, KMR_COMMAND_SHUTDOWN, 0);
 }
 
@@ -105,16 +110,23 @@ bool kmr_guest_shutdown_reconcile(struct kmr_step *step)
     case KMR_PHASE_HOLDING:
     case KMR_PHASE_PROTECTED:
         if (!pair->quorate && pair->consensus.record.mode == KMR_MODE_PAIRED) {
-            /* The standby may resume as soon as our QEMU is dead. */
+            /*
+             * We have no quorum, and the ownership record lists a synchronized
+             * standby, which may resume as soon as our QEMU is dead.
+             */
             kmr_owner_stop_vm(step, pair->shutdown_reason);
             return true;
         }
         if (pair->phase == KMR_PHASE_HOLDING) {
-            /* The guest cannot write until its output is released. */
+            /*
+             * The standby is lost, and the guest cannot write until its output
+             * is released.
+             */
             return false;
         }
         /* fall through */
     case KMR_PHASE_DEGRADED:
+        /* Wait until no QEMU command is pending. */
         if (pair->command == KMR_COMMAND_NONE) {
             kmr_step_transition(step, KMR_PHASE_SHUTTING_DOWN,
                                 pair->shutdown_reason);
@@ -123,6 +135,7 @@ bool kmr_guest_shutdown_reconcile(struct kmr_step *step)
         return true;
     case KMR_PHASE_INVITING:
     case KMR_PHASE_SYNCING:
+        /* First drop the new standby, which is not synchronized yet. */
         kmr_owner_lost_candidate(step, "the guest is shutting down");
         return true;
     case KMR_PHASE_SHUTTING_DOWN:

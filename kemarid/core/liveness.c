@@ -11,7 +11,10 @@
 #include "core/step.h"
 #include "core/text.h"
 
-/* Returns instance number `i` of the record, or NULL after the last one. */
+/*
+ * Returns instance number `i` of the record: the owner, the standby, and then
+ * the former owners. Returns NULL after the last one.
+ */
 static const struct kmr_inst *record_instance(const struct kmr_record *record,
                                               unsigned i)
 {
@@ -46,7 +49,10 @@ void kmr_liveness_on_fenced(struct kmr_step *step)
     struct kmr_peer *peer = kmr_step_peer(step, event->fenced.node);
     const struct kmr_inst *inst;
 
-    /* group.c reports a fencing only after the node has left the group. */
+    /*
+     * group.c reports a fencing only after the node has left kemarid's corosync
+     * process group, in which it was `present`.
+     */
     if ((peer && peer->present) ||
         kmr_text_equal(event->fenced.node, pair->node)) {
         return;
@@ -57,14 +63,14 @@ void kmr_liveness_on_fenced(struct kmr_step *step)
     kmr_consensus_fenced(&pair->consensus, event->fenced.node);
     for (unsigned i = 0; (inst = record_instance(&pair->consensus.record, i));
          i++) {
-        /* The fencing applies only to the last boot that we have seen. */
+        /* The fencing applies only to the last boot ID that we have seen. */
         if (alive_on(inst, event->fenced.node) &&
             (!peer || peer->boot == 0 || inst->boot == peer->boot)) {
             announce_death(step, inst->id, "its node was fenced");
         }
     }
     if (pair->claim != KMR_CLAIM_NONE) {
-        /* The claim may not need that voter any more. */
+        /* Our pending proposal for the record may no longer need that vote. */
         kmr_claim_propose(step, pair->claim);
         kmr_consensus_retry_now(&pair->consensus, event->now_ms);
     }
@@ -111,6 +117,7 @@ void kmr_liveness_on_peer(struct kmr_step *step)
          peer->replica.meta.discarded != event->peer.replica.meta.discarded)) {
         peer->avoid_until_ms = 0; /* An operator has fixed its images. */
     }
+    /* struct kmr_event_peer describes these members. */
     peer->replica = event->peer.replica;
     peer->present = event->peer.present;
     peer->up = event->peer.up;
@@ -149,6 +156,7 @@ void kmr_liveness_on_dead(struct kmr_step *step)
     struct kmr_pair *pair = step->pair;
     const char *id = step->event->dead.id;
 
+    /* If we have announced this death, stop repeating it. */
     if (kmr_text_equal(pair->announced, id)) {
         pair->announced[0] = '\0';
         pair->announce_ms = 0;
@@ -156,6 +164,7 @@ void kmr_liveness_on_dead(struct kmr_step *step)
     if (kmr_record_set_dead(&pair->consensus.record, id)) {
         kmr_step_effect(step, KMR_EFFECT_PERSIST);
     }
+    /* In these phases, `peer` is a new standby that is not synchronized yet. */
     if (pair->peer[0] != '\0' && kmr_text_equal(pair->peer, id) &&
         (pair->phase == KMR_PHASE_INVITING ||
          pair->phase == KMR_PHASE_SYNCING)) {

@@ -27,6 +27,7 @@ static const char *instance_node(const struct kmr_pair *pair,
     if (blocker == KMR_BLOCKER_STANDBY_ALIVE) {
         return record->standby.node;
     }
+    /* Otherwise it is a former owner that is not confirmed dead. */
     for (unsigned i = 0; i < KMR_EARLIER_MAX; i++) {
         if (record->earlier[i].id[0] != '\0' && !record->earlier[i].dead) {
             return record->earlier[i].node;
@@ -114,6 +115,7 @@ static void explain_no_majority(const struct kmr_pair *pair, char *text)
 /* Names a node whose kemarid has not sent its status yet. */
 static void explain_unreported(const struct kmr_pair *pair, char *text)
 {
+    /* `online` counts the kemarids in the cluster, including this one. */
     if (pair->consensus.online == 0) {
         append(text, "this node is not in the cluster: pcs cluster start", "");
         return;
@@ -241,11 +243,15 @@ void kmr_wait_reason_no_standby(struct kmr_pair *pair)
             offline = peer;
         }
     }
+    /* `failures` counts the standbys that have failed in a row. */
     if (pair->failures != 0 || (!present && !offline)) {
         return; /* Keep the reason why the last standby failed. */
     }
     kmr_step_set_reason(pair, KMR_REASON_OTHER, "no node for a standby: ");
-    /* With replicated disks, the node that is present may only be a voter. */
+    /*
+     * Name the offline node if it had the last standby's replica (`last_node`),
+     * because the node that is present may only be a voter.
+     */
     if (present &&
         !(offline && kmr_text_equal(offline->node, pair->disks.last_node))) {
         append(text, "the resource is started on no other node; see pcs status",

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * This file starts, watches and kills a VM's local QEMU. The state machine in
- * core/process.c decides, and step_process() executes its actions.
+ * core/process.c decides, and step_process() executes its actions. Its state is
+ * `vm->lifecycle`.
  *
  * libvirt creates every domain paused, and a second call resumes a primary. So
  * a start that completes after kemarid has abandoned it never runs a guest.
@@ -130,7 +131,7 @@ static void on_exit_timer(void *vm)
  */
 static void queue_exit(struct kmr_vm *vm)
 {
-    if (!vm->qemu->exit_timer.due_ms) {
+    if (!vm->qemu->exit_timer.due_ms) { /* The exit is not queued yet. */
         kmr_qemu_monitor_drain(vm);
         kmr_timer_start(&vm->qemu->exit_timer, 0, on_exit_timer, vm);
     }
@@ -149,7 +150,10 @@ static void on_process_exit(const struct kmr_proc *proc, void *user)
     queue_exit(vm);
 }
 
-/* Attaches to the process once its pid is known. */
+/*
+ * Attaches to the process once its pid is known: watches for its exit,
+ * duplicates its TAP descriptors, and records it as the replica's only writer.
+ */
 static void watch_process(struct kmr_vm *vm)
 {
     int err =
@@ -212,6 +216,7 @@ static void arm_deadline(struct kmr_vm *vm)
 
 void kmr_qemu_start(struct kmr_vm *vm, const struct kmr_effect *effect)
 {
+    /* A `durable` start waits until the state file is on disk. */
     struct kmr_process_event event = {
         .type = KMR_PROCESS_EVENT_START,
         .guest = effect->command == KMR_COMMAND_CREATE_PRIMARY,
@@ -423,13 +428,16 @@ static void run_guest(const struct kmr_qmp_client_reply *reply, void *user)
     }
 }
 
-/* Tells a new primary's engine about the replicas, then runs the guest. */
+/* Tells a new primary QEMU about the replicas, then runs the guest. */
 static void resume(struct kmr_vm *vm)
 {
     char command[KMR_QMP_COMMAND_MAX] = KMR_QMP("query-status"),
          peer_uuid[KMR_UUID_MAX];
 
-    /* If this fails, it is repeated when replication starts. */
+    /*
+     * Load the saved list of blocks that differ between the replicas into QEMU.
+     * If this fails, it is repeated when replication starts.
+     */
     kmr_mismatch_restore(vm);
     /*
      * `equal_copy` names another replica that is known to be identical, so the
@@ -444,7 +452,7 @@ static void resume(struct kmr_vm *vm)
                  "\"arguments\":{\"data-id\":\"%s\"}}",
                  peer_uuid);
     }
-    /* The engine has to know about the replicas before the guest writes. */
+    /* QEMU has to know about the replicas before the guest writes. */
     if (!vm->pair.consensus.record.replicated ||
         kmr_qemu_monitor_send(vm, command, run_guest) != 0) {
         run_guest(NULL, vm);
@@ -492,6 +500,7 @@ static void step_process(struct kmr_vm *vm, struct kmr_process_event *event,
                               reply->maybe, reply->error ? reply->error : "");
         break;
     case KMR_PROCESS_REPORT_FAILURE:
+        /* The start has failed, and has certainly had no effect. */
         kmr_qemu_command_done(vm, qemu->command, qemu->tag, false, false,
                               reason);
         break;
@@ -540,6 +549,7 @@ void kmr_qemu_on_libvirt_connected(bool up, const char *reason, void *user)
 
 void kmr_qemu_on_domain_event(const char *name, void *user)
 {
+    /* With false, an unknown domain is not added as a VM. */
     struct kmr_vm *vm = kmr_vm_lookup(user, name, false);
 
     if (vm) {

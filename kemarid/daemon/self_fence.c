@@ -72,6 +72,7 @@ static bool has_qemu(const struct kmr_vm *vm, struct kmr_proc *ret_unmanaged)
         kmr_phase_has_qemu(vm->pair.phase)) {
         return true;
     }
+    /* Find any QEMU of this domain through libvirt's pid file. */
     if (kmr_proc_of_domain(NULL, vm->pair.vm, NULL, ret_unmanaged) == 0 &&
         kmr_proc_alive(ret_unmanaged) != 0) {
         return true;
@@ -145,7 +146,10 @@ static void on_command_done(const struct kmr_child_result *result, void *user)
     reset_node(daemon);
 }
 
-/* Leaves the group, and runs self_fence_command or resets the node. */
+/*
+ * Leaves kemarid's corosync process group, and runs self_fence_command or
+ * resets the node.
+ */
 static void shut_down_node(void *data)
 {
     struct kmr_daemon *daemon = data;
@@ -187,7 +191,7 @@ static void on_timer(void *data)
     kmr_self_fence_check(daemon);
 }
 
-/* Tells every requester that all QEMUs on this node are dead. */
+/* Answers each request in `ids`: all QEMUs on this node are dead. */
 static void confirm_kills(struct kmr_daemon *daemon)
 {
     struct kmr_self_fence *fence = daemon->self_fence;
@@ -214,6 +218,7 @@ static void step(struct kmr_daemon *daemon, struct kmr_fenced_event *event)
                kmr_fenced_phase_text(fence->state.phase));
     }
     if (actions & KMR_FENCED_DO_REFUSE) {
+        /* `refused` is the request's ID, and `refusal` is the reason. */
         qb_log(LOG_ERR, "fence: refused: %s", fence->state.refusal);
         kmr_broadcast_fence(daemon, KMR_FENCE_REFUSE, daemon->config.node_name,
                             fence->state.boot, fence->state.refused,
@@ -223,7 +228,10 @@ static void step(struct kmr_daemon *daemon, struct kmr_fenced_event *event)
         confirm_kills(daemon);
     }
     if ((actions & KMR_FENCED_DO_DOWN) && !fence->shutdown_timer.due_ms) {
-        /* The group must not be left during a step of a pair. */
+        /*
+         * Defer it, once: a VM's state machine may be running, and the group
+         * must not be left meanwhile.
+         */
         kmr_timer_start(&fence->shutdown_timer, 1, shut_down_node, daemon);
     }
     kmr_timer_start_at(&fence->timer, kmr_fenced_deadline(&fence->state), 1,

@@ -24,9 +24,10 @@ int kmr_storage_fence_save_disks(const struct kmr_vm *vm, const char *xml,
                                  char *ret_error);
 
 /*
- * Starts the action "take", "preempt" or "show" on the recorded disks, and
- * cancels any running action. Returns 0, and `cb` follows; or returns -errno,
- * such as -ENOENT if no disks are recorded.
+ * Starts an action on the recorded disks, and cancels any running one. "take"
+ * reserves them after the last writer has died, "preempt" also if it may be
+ * alive, and "show" only queries them. Returns 0, and `cb` follows; or returns
+ * -errno, such as -ENOENT if no disks are recorded.
  */
 int kmr_storage_fence_run(struct kmr_vm *vm, const char *action,
                           kmr_storage_fence_cb cb);

@@ -62,6 +62,7 @@ static void derive_disk(xmlNode *disk, const struct kmr_domxml_pair *pair)
     if (!kmr_domxml_is_writable(disk)) {
         return;
     }
+    /* With disks=reserved, the shared storage admits one QEMU as its writer. */
     if (pair->reserved) {
         tag_nbd_export(kmr_xml_child(disk, "source"), pair->instance);
     }
@@ -320,6 +321,7 @@ int kmr_domxml_derive(const struct kmr_domxml *dom, const char *emulator,
             derive_tpm(n);
         }
     }
+    /* Keep libvirt from adding its default balloon device. */
     if (!kmr_xml_child(devices, "memballoon")) {
         xmlNode *balloon = ensure_child(devices, "memballoon");
 

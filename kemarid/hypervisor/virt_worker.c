@@ -15,7 +15,7 @@
 struct request {
     struct kmr_virt_worker *worker;
     enum kmr_virt_op op;
-    char *text;
+    char *text; /* the domain XML for CREATE, or the path for DUMP */
     kmr_virt_cb cb;
     void *user;
     struct kmr_timer deadline;
@@ -185,6 +185,7 @@ static void start_next(struct kmr_virt_worker *worker)
         return;
     }
     if (worker->freed) {
+        /* Closing the connection can block, too. */
         kmr_loop_thread(close_and_free, worker);
     } else if (next) {
         worker->running = g_queue_pop_head(&worker->waiting);

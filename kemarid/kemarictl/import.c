@@ -74,6 +74,7 @@ static xmlDoc *read_from_libvirt(const char *vm)
     char error[512];
     int err;
 
+    /* Fill in the URI after --connect. Errors in kemari.conf are ignored. */
     kmr_config_init(&config);
     kmr_config_read(KMR_CTL_CONFIG_FILE, &config, error, sizeof(error));
     argv[3] = config.libvirt_uri[0] ? config.libvirt_uri : KMR_VIRT_URI_DEFAULT;
@@ -218,6 +219,9 @@ static void print_next_steps(const struct import *import)
                "--keep-nvram --keep-tpm %s\n",
                name, name);
     }
+    /*
+     * KMR_CTL_CLONE* are meta attributes. The origin node has the initial data.
+     */
     printf("  pcs resource create %s ocf:kemari:vm config=%s%s%s "
            "promotable %s\n"
            "  kemarictl protect %s\n",
@@ -274,6 +278,7 @@ int kmr_ctl_import_run(const struct kmr_ctl_args *args)
 {
     const char *source = args->operands[0];
     const char *output = kmr_ctl_command_value(args, "--output");
+    /* An operand with a slash is a file; any other is a domain's name. */
     bool from_libvirt = !strchr(source, '/'), ok = false;
     xmlDoc *doc =
         from_libvirt ? read_from_libvirt(source) : read_from_file(source);

@@ -38,7 +38,10 @@
 #define STATE_DIR KMR_LOCALSTATEDIR "/lib/kemari"
 #define FORMAT_VERSION 1
 #define NS_PER_S UINT64_C(1000000000)
-/* A crashed QEMU may have kept writing for this long after the last refresh. */
+/*
+ * kemarid refreshes an open replica's metadata periodically. A crashed QEMU may
+ * have kept writing for this long after the last refresh.
+ */
 #define CRASH_GRACE_NS (2 * KMR_METADATA_REFRESH_MS / 1000 * NS_PER_S)
 
 struct store {
@@ -162,6 +165,7 @@ static void list_watched(struct store *store, json_t *images)
         struct kmr_imagestat status =
             kmr_imagewatch_stat(kmr_json_string(image, "path"));
 
+        /* "id" identifies the inode or device. A recorded one is kept. */
         if (kmr_json_u64(image, "id") == 0) {
             kmr_json_set_u64(image, "id", status.id);
         }
@@ -170,7 +174,10 @@ static void list_watched(struct store *store, json_t *images)
     json_object_set_new(store->reply, "watch", list);
 }
 
-/* Lists the images of the domain XML in `found`, and inspects them. */
+/*
+ * Lists the images of the domain XML in `found`, and inspects them. With
+ * `exclusive`, an image that a QEMU has locked is an error.
+ */
 static bool inspect(struct store *store, json_t *found, bool exclusive)
 {
     const char *config = kmr_json_string(store->request, "config");
@@ -186,6 +193,7 @@ static bool inspect(struct store *store, json_t *found, bool exclusive)
     if (kmr_domxml_read_file(config, &dom, &xml_error) != 0) {
         return fail(store, xml_error.text);
     }
+    /* The XML may define another VM than the metadata names (`meta.vm`). */
     store->replica.defined_vm = kmr_replica_id(kmr_domxml_uuid(dom));
     xml = kmr_xml_dump(kmr_domxml_doc(dom), "UTF-8");
     json_object_set_new(store->reply, "xml", json_string(xml));
@@ -219,6 +227,9 @@ static bool accept_images(struct store *store, const struct kmr_metadata *meta)
         return fail(store, "the disk images are being modified");
     }
     store->alive_ns = kmr_wall_us() * 1000;
+    /*
+     * Remember the disks that were removed from the XML, in case they return.
+     */
     kmr_ctl_images_keep_dropped(found, store->recorded);
     if (!save(store, meta, found)) {
         return false;
@@ -280,6 +291,7 @@ static bool execute(struct store *store)
     } else if (stored->open) {
         record_crash(store);
     }
+    /* Stamp the crashed or moved images that only QEMU has modified. */
     kmr_ctl_images_recover_stamps(store->recorded);
     if (!save(store, writes_meta && same_instance ? &requested : stored,
               store->recorded)) {

@@ -89,6 +89,7 @@ static int find_qemu(const char *vm, struct qemu_info *ret_info)
          * same name, or one that `virsh migrate` has brought here.
          */
         kmr_qmp_client_path(info.instance, path, sizeof(path));
+        /* NULL selects libvirt's default directory for pid files. */
         err = info.instance[0] != '\0'
                   ? kmr_proc_of_domain(NULL, vm, path, &info.proc)
                   : -ENOENT;
@@ -143,9 +144,10 @@ static void send_powerdown(void *data)
 }
 
 /*
- * Only a guest without a synchronized standby is shut down. Any other QEMU is
- * killed, because the guest then continues on the peer without loss, whereas a
- * shutdown would be replicated.
+ * Handles QEMU's replication state, KMR_ENGINE_*. Only a guest without a
+ * synchronized standby is shut down. Any other QEMU is killed, because the
+ * guest then continues on the peer without loss, whereas a shutdown would be
+ * replicated.
  */
 static void on_status(const struct kmr_qmp_client_reply *reply, void *user)
 {
@@ -165,8 +167,8 @@ static void on_status(const struct kmr_qmp_client_reply *reply, void *user)
 }
 
 /*
- * Stops QEMU within `timeout_ms`, and sets `dead` on success. The guest gets 75
- * % of that time to shut down before QEMU is killed.
+ * Stops QEMU within `timeout_ms`, and sets `dead` on success. The guest gets
+ * three quarters of that time to shut down before QEMU is killed.
  */
 static void stop_qemu(struct shutdown *shutdown, const char *instance,
                       int timeout_ms)

@@ -21,7 +21,7 @@
 
 /*
  * Returns true if an error is already known that may explain what libvirt does.
- * An unpatched emulator does not matter to libvirt.
+ * Errors about the emulator binary, such as missing patches, do not count.
  */
 static bool has_domain_errors(const struct kmr_check *check)
 {
@@ -71,6 +71,7 @@ static void resolve_alias(char type[KMR_CHECK_VALUE_MAX])
     }
 }
 
+/* Reports an unsupported device, unless its type was already reported. */
 static void check_device(struct kmr_check *check, const char *arg)
 {
     struct kmr_device_rejection rejection;
@@ -197,6 +198,7 @@ static void on_virsh_done(const struct kmr_child_result *res, void *user)
 static char *xml_without_nics(const struct kmr_domxml *dom,
                               const char *emulator)
 {
+    /* A plain domain lacks Kemari's metadata and QEMU arguments. */
     static const struct kmr_domxml_pair plain = { .role = KMR_DOMXML_PLAIN };
     g_autofree char *derived = NULL;
     xmlNode *devices, *nic;

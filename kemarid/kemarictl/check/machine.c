@@ -41,7 +41,7 @@ static unsigned highest_cpu(const char *list)
 
         highest = MAX(highest, cpu);
         list += strspn(list, "0123456789");
-        list += *list != '\0';
+        list += *list != '\0'; /* Skip the separator. */
     }
     return highest;
 }
@@ -282,6 +282,10 @@ static void check_features(struct kmr_check *check)
 
 /* ---- The machine type ---- */
 
+/*
+ * Requires a pc or q35 machine type. The emulator must offer it, if its
+ * capabilities (`check->emulator`) are known.
+ */
 static void check_machine_type(struct kmr_check *check, const xmlNode *type)
 {
     char machine[KMR_CHECK_VALUE_MAX];

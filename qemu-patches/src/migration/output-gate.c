@@ -1,6 +1,9 @@
 /*
  * Output commit for devices that buffer their own output
  *
+ * Such a device waits at its gate until the standby has acknowledged the
+ * checkpoint that ends the epoch, the interval in which the output arose.
+ *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 
@@ -10,7 +13,7 @@
 
 /* The BQL protects these variables. */
 static QTAILQ_HEAD(, OutputGate) waiting = QTAILQ_HEAD_INITIALIZER(waiting);
-static void (*held_cb)(void);
+static void (*held_cb)(void);   /* NULL unless output is being held */
 static uint64_t current_epoch;
 
 bool output_gate_wait(OutputGate *gate)

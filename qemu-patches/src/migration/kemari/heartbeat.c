@@ -43,7 +43,10 @@ unsigned kemari_heartbeat_period_ms(void)
     return kemari.timeout_ms / 4;
 }
 
-/* Sleeps for one interval.  Returns false if the thread must exit. */
+/*
+ * Sleeps for heartbeat-ms, which is at most one period.  Returns false if the
+ * thread must exit.
+ */
 static bool kemari_heartbeat_wait(void)
 {
     struct pollfd fds[] = {
@@ -55,7 +58,10 @@ static bool kemari_heartbeat_wait(void)
         return true;
     }
     if (fds[0].revents) {
-        /* An idle stream thread would not notice that the peer has closed. */
+        /*
+         * The peer has closed.  Request a checkpoint, so that the idle stream
+         * thread, which sends the checkpoints, notices it.
+         */
         kemari_trigger_request(KEMARI_REASON_INTERVAL);
     }
     return false;

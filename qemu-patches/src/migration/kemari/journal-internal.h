@@ -53,21 +53,21 @@ typedef struct KemariJournal {
     uint64_t writing_weight;    /* cost of the writes in flight */
     uint64_t window;
     KemariOverflow overflow;
-    QEMUTimer *stall_timer;
+    QEMUTimer *stall_timer;     /* detects an unresponsive resync target */
 
     /* This field changes only while the guest is frozen. */
-    GArray *ram;
+    GArray *ram;                /* struct iovec: the guest's RAM blocks */
 
     /* The snapshot of the last freeze, private to the stream thread */
     GPtrArray *cut;             /* entries of this checkpoint */
     GPtrArray *cut_writing;     /* writes for later checkpoints */
     GArray *cut_dma;            /* IntervalTreeNode: buffers of pending reads */
-    uint64_t cut_first;
+    uint64_t cut_first;         /* number of entries queued before @cut */
     uint64_t cut_weight;
 
     /* Protected by BQL */
-    uint64_t sessions;
-    QEMUTimer *clear_timer;
+    uint64_t sessions;          /* number of streams so far */
+    QEMUTimer *clear_timer;     /* clears idle write-intent regions */
 } KemariJournal;
 
 extern KemariJournal kemari_journal;
@@ -75,7 +75,8 @@ extern KemariJournal kemari_journal;
 /**
  * kemari_journal_queue_region:
  *
- * Queue a MARK or CLEAR record for @region.  Adjacent regions share a record.
+ * Queue a MARK or CLEAR record, which sets or clears @region in the standby's
+ * write-intent bitmap.  Adjacent regions share a record.
  * Called with kemari_disks.lock held.
  */
 void kemari_journal_queue_region(KemariDisk *disk, KemariRecordKind kind,

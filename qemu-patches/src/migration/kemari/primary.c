@@ -52,6 +52,7 @@ static void run_state_changed(void *opaque, bool running, RunState state)
     guest_changed(NULL);
 }
 
+/* Counts down the pending flushes, and keeps the last error. */
 static void initial_flush_cb(void *opaque, int ret)
 {
     WITH_QEMU_LOCK_GUARD(&kemari_trigger.lock) {
@@ -125,7 +126,10 @@ bool kemari_primary_start(Error **errp)
         error_setg(errp, "protection needs x-kemari-prepare first");
         return false;
     }
-    /* The machine may have changed since x-kemari-prepare. */
+    /*
+     * Check the devices again, as they may have changed since
+     * x-kemari-prepare.  Attach the replicated disks as the primary (false).
+     */
     if (!kemari_devices_check(kemari.replicated_disks, errp) ||
         (kemari.replicated_disks && !kemari_disks_attach(false, errp))) {
         return false;
@@ -175,7 +179,7 @@ void kemari_primary_release(void)
     /*
      * A handover may have stopped the guest and its network input.  Undo that,
      * whether the handover is complete, is in progress, or was interrupted by
-     * the loss of the standby or by a memory error.
+     * the loss of the standby ("holding") or by a memory error.
      */
     bool resume = kemari.state == KEMARI_STATE_HANDED_OVER ||
                   kemari.state == KEMARI_STATE_HANDING_OVER ||
@@ -186,6 +190,7 @@ void kemari_primary_release(void)
     kemari_set_state(KEMARI_ROLE_NONE, KEMARI_STATE_NONE, "released");
     kemari_close_stream();
     if (resume) {
+        /* Accept network input again. */
         filter_kemari_listen(true);
     }
     kemari_output_stop_buffering();

@@ -36,7 +36,7 @@ typedef struct KemariHeldEpoch {
 typedef struct KemariInFlight {
     KemariCheckpoint c; /* only for statistics; the buffers are reused */
     uint64_t epoch;             /* the last epoch that it covers */
-    KemariReason reason;
+    KemariReason reason;        /* what triggered the checkpoint */
     int64_t sent_us;
 } KemariInFlight;
 
@@ -70,7 +70,7 @@ typedef struct KemariPrimary {
     KemariResync *resync;       /* NULL when the disks are in sync */
     bool partial;               /* The last checkpoint omitted dirty pages. */
     bool target_idle;           /* The resync target has no writes pending. */
-    KemariRecords records;
+    KemariRecords records;      /* disk writes of the current checkpoint */
     bool may_verify;            /* An online verification may proceed. */
 } KemariPrimary;
 

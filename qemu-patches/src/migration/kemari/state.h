@@ -36,7 +36,7 @@
 #define KEMARI_BUSY_DEFAULT_MS 30000
 #define KEMARI_BUSY_MAX_MS 3600000
 
-/* The time between two trial loads of a checkpoint on the standby */
+/* The interval at which the standby tests that it can load a checkpoint */
 #define KEMARI_TRIAL_DEFAULT_MS 300000
 #define KEMARI_TRIAL_MIN_MS 100
 
@@ -56,8 +56,8 @@ typedef struct KemariVM {
     KemariState state;
     bool prepared;              /* x-kemari-prepare has succeeded. */
     uint64_t generation;        /* generation of the last accepted command */
-    char *reason;
-    KemariCause cause;          /* accessed atomically, without the BQL */
+    char *reason;               /* explanation of the last state change */
+    KemariCause cause;          /* why the stream failed; atomic, no BQL */
 
     /*
      * The arguments of x-kemari-prepare; see qapi/kemari.json.  That command
@@ -95,24 +95,26 @@ typedef struct KemariVM {
     QIOChannel *ioc;
 
     /* Statistics.  Fields of type Stat64 or KemariSamples need no BQL. */
-    uint64_t reasons[KEMARI_REASON__MAX];
-    uint64_t large;             /* checkpoints that needed live rounds */
+    uint64_t reasons[KEMARI_REASON__MAX]; /* checkpoints by their trigger */
+    uint64_t large;             /* checkpoints mostly copied as the guest ran */
     Stat64 checkpoint;          /* number of the last committed checkpoint */
     Stat64 checkpoints;
     Stat64 pages;
     Stat64 bytes;
-    Stat64 committed_ms;
+    Stat64 committed_ms;        /* time of the last commit */
     Stat64 waiting_us;          /* start of the current wait for input, or 0 */
     Stat64 largest;             /* bytes of RAM in the largest checkpoint */
-    uint32_t peer_busy_ms;      /* atomic */
+    uint32_t peer_busy_ms;      /* how long the peer has been blocked; atomic */
     bool overloaded;
     uint32_t throttle; /* percentage of the last second with vCPUs held */
-    KemariSamples pauses;
-    KemariSamples freeze;
-    KemariSamples hold;
-    KemariSamples ack;
-    KemariSamples apply;
-    KemariSamples trial;
+
+    /* Durations in microseconds */
+    KemariSamples pauses;       /* vCPU pauses due to overload */
+    KemariSamples freeze;       /* guest stopped for a checkpoint */
+    KemariSamples hold;         /* output held until its release */
+    KemariSamples ack;          /* wait for an acknowledgement */
+    KemariSamples apply;        /* standby applying a checkpoint */
+    KemariSamples trial;        /* standby test-loading a checkpoint */
 } KemariVM;
 
 extern KemariVM kemari;
