@@ -1,5 +1,10 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Decodes EDAC, AER, extlog, memory failure and block errors. */
+/*
+ * Decodes EDAC, AER, extlog, memory failure and block errors. A record has the
+ * fields of a kernel tracepoint (record.h). KMR_HW_*_AT is a field's index in
+ * `number`, and its bit in `have`, which tells whether it is present. `text` is
+ * a DIMM label, a device name, or a block request's RWBS flags.
+ */
 #include "mce-monitor/decode.h"
 
 #include <stdio.h>
@@ -147,7 +152,7 @@ static void decode_aer(const struct kmr_hw_record *record,
         f->class = KMR_HW_REFUSED;
     }
     f->kind = KMR_HW_K_PCI;
-    /* Correctable errors are counted separately. */
+    /* AER_CORRECTABLE errors get their own key, to be counted separately. */
     f->key = hash(severity == 2, record->text);
 }
 
@@ -210,6 +215,7 @@ static bool is_harmless(int64_t error)
 /* Errors of removable media are normal: the drive may simply be empty. */
 static bool is_removable(const struct kmr_hw_record *record)
 {
+    /* The kernel's dev_t has 20 minor bits. */
     uint64_t major = record->number[KMR_HW_DEV_AT] >> 20;
 
     return major == MAJOR_CD || major == MAJOR_FLOPPY ||
@@ -392,6 +398,7 @@ static void aer_detail(const struct kmr_hw_record *record, char *ret_text,
         { false, 31, "TLP Translation Egress Blocked" },
     };
     uint64_t status = record->number[KMR_HW_ERRORS_AT];
+    /* Severity 2 is AER_CORRECTABLE, which has its own status register. */
     bool corrected = record->number[KMR_HW_SEVERITY_AT] == 2;
 
     snprintf(ret_text, size, "status 0x%llx", (unsigned long long)status);

@@ -14,8 +14,12 @@
 /* An absolute timestamp has 59 bits. The page's timestamp supplies the rest. */
 #define STAMP_MASK ((UINT64_C(1) << 59) - 1)
 
+/* These bits of the page's `commit` word are the length of the data. */
 #define COMMIT_MASK ((UINT64_C(1) << 27) - 1)
-/* The lost count follows the data. */
+/*
+ * These flags say that records were lost (SOME), and that their count follows
+ * the data (STORED).
+ */
 #define LOST_STORED (UINT64_C(1) << 30)
 #define LOST_SOME (UINT64_C(1) << 31)
 

@@ -21,9 +21,9 @@ struct kmr_ring_page_layout {
 
 struct kmr_ring_page {
     const uint8_t *data;
-    size_t used; /* bytes of data */
-    size_t at;   /* offset of the next entry */
-    uint64_t time;
+    size_t used;    /* bytes of data */
+    size_t at;      /* offset of the next entry */
+    uint64_t time;  /* timestamp of the last entry read, in nanoseconds */
     uint64_t lost;  /* records that the kernel dropped before this page */
     bool lost_some; /* `lost` is only a lower bound. */
     bool broken;    /* The page has an invalid length. */

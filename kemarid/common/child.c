@@ -20,7 +20,7 @@
 
 /* The captured stdout or stderr of a child. */
 struct sink {
-    struct kmr_watch pipe;
+    struct kmr_watch pipe; /* the read end; open while `pipe.on` is set */
     GString *text;
     size_t max;
     bool truncated;
@@ -28,7 +28,7 @@ struct sink {
 
 struct kmr_child {
     pid_t pid;
-    struct kmr_watch pidfd; /* the child's pidfd */
+    struct kmr_watch pidfd; /* becomes readable when the child exits */
     struct sink out, err;
     bool timed_out;
     bool awaited; /* kmr_child_run() waits for this child. */
@@ -216,6 +216,7 @@ static int launch(struct kmr_child *child, const struct kmr_child_spec *spec)
     int fds[] = { make_stdin(spec->input),
                   sink_open(&child->out, spec->out_max),
                   sink_open(&child->err, spec->out_max) };
+    /* If any of the three is a negative errno, so is their minimum. */
     int err = MIN(fds[0], MIN(fds[1], fds[2])), pidfd;
 
     err = err < 0 ? err : spawn(spec, fds, &child->pid);

@@ -55,7 +55,11 @@ static void adopt_owner(struct kmr_step *step)
         kmr_text_set(pair->peer_node, sizeof(pair->peer_node),
                      pair->consensus.record.standby.node);
     }
-    /* We may have proposed a standby before the restart (R1). */
+    /*
+     * We may have proposed a standby before the restart, and the cluster may
+     * yet accept it. So a record without a standby does not allow us to release
+     * the guest's buffered output (R1).
+     */
     pair->proposed = true;
     switch (event->engine.state) {
     case KMR_ENGINE_IN_SYNC:
@@ -65,7 +69,10 @@ static void adopt_owner(struct kmr_step *step)
         kmr_step_transition(step, KMR_PHASE_PROTECTED, "adopted");
         break;
     case KMR_ENGINE_MEMORY_LOST:
-        /* If paired, kmr_owner_engine_on_state() will request a takeover. */
+        /*
+         * Guest memory has failed. If the record names a standby,
+         * kmr_owner_engine_on_state() will request a takeover.
+         */
         kmr_step_transition(step,
                             pair->consensus.record.mode == KMR_MODE_PAIRED
                                 ? KMR_PHASE_PROTECTED

@@ -42,7 +42,10 @@ static uint64_t next_generation(const struct kmr_consensus *self)
 
 /* ---- Output ---- */
 
-/* Appends a message to `out`. In a full list, it replaces the last one. */
+/*
+ * Appends a message to `out`. In a full list, it replaces the last one. A
+ * `durable` message is a vote, which must wait until the state file is on disk.
+ */
 static struct kmr_paxos *add_message(struct kmr_consensus *self,
                                      struct kmr_consensus_out *out,
                                      enum kmr_paxos_kind kind, bool durable)
@@ -97,6 +100,7 @@ static void learn(struct kmr_consensus *self, const struct kmr_record *record,
 
     struct kmr_record before = self->record;
 
+    /* The merge updates our record, and returns false if nothing changed. */
     if (!kmr_record_learn(&self->record, record, &newer)) {
         return;
     }
@@ -397,7 +401,7 @@ static void propose(struct kmr_consensus *self, uint64_t now_ms,
     if (self->record.generation == 0 && self->highest_accepted.round == 0) {
         /* In the first record, the nodes that promised become the voters. */
         memset(self->proposal.voters, 0, sizeof(self->proposal.voters));
-        /* Otherwise our own promise has not arrived yet. */
+        /* We have an ID only once we have requested a state file write. */
         if (self->id[0] != '\0') {
             kmr_record_add_voter(&self->proposal, self->node, self->id);
         }
@@ -462,6 +466,7 @@ static void on_accepted(struct kmr_consensus *self, const char *node,
     }
     count_vote(self, node, msg->id);
     if (have_majority(self)) {
+        /* These voters have answered our ballot, which meets condition 2. */
         for (unsigned i = 0; i < self->tally_count; i++) {
             kmr_consensus_peers_set_exchanged(self, self->tally[i].node,
                                               self->tally[i].id);

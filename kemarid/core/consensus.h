@@ -91,9 +91,9 @@ struct kmr_paxos {
 struct kmr_consensus_peer {
     char node[KMR_NODE_MAX];
     char id[KMR_UUID_MAX]; /* the ID of its state file */
-    uint64_t writes;
-    bool exchanged; /* condition 2 of the two-voter exception */
-    bool fenced;    /* condition 1 of the two-voter exception */
+    uint64_t writes;       /* the last known number of writes to that file */
+    bool exchanged;        /* condition 2 of the two-voter exception */
+    bool fenced;           /* condition 1 of the two-voter exception */
 };
 
 enum kmr_proposer {
@@ -109,8 +109,8 @@ struct kmr_consensus {
     /* The learner's and acceptor's state is stored in the state file. */
     struct kmr_record record; /* the latest decided record */
     char id[KMR_UUID_MAX];    /* the state file's ID, or "" before any write */
-    uint64_t writes;
-    bool lost; /* A state file existed, but was unusable. */
+    uint64_t writes;          /* counts its writes, to detect a restored copy */
+    bool lost;                /* A state file existed, but was unusable. */
     struct kmr_ballot promised, accepted; /* for the next generation */
     struct kmr_record value; /* the value of the ballot `accepted` */
 

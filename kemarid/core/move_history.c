@@ -38,7 +38,7 @@ void kmr_move_history_format(const struct kmr_health_vm *entry, uint64_t boot,
     if (entry->came_from[0] != '\0') {
         add_line(text, size, "came_from", entry->came_from);
     }
-    /* Walk the ring from its oldest entry. */
+    /* `moved` counts the moves, so it indexes the ring's oldest entry. */
     for (unsigned i = 0; i < KMR_MOVES_KEPT; i++) {
         uint64_t ms = entry->moved_ms[(entry->moved + i) % KMR_MOVES_KEPT];
 

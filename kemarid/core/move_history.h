@@ -16,8 +16,8 @@
 #define KMR_MOVE_HISTORY_TEXT_MAX 2048
 
 /*
- * Writes the history to `text`, or "" if there is none. A `size` of
- * KMR_MOVE_HISTORY_TEXT_MAX is always enough.
+ * Writes the history to `text`, or "" if there is none. `boot` is the node's
+ * boot ID. A `size` of KMR_MOVE_HISTORY_TEXT_MAX is always enough.
  */
 void kmr_move_history_format(const struct kmr_health_vm *entry, uint64_t boot,
                              char *text, size_t size);

@@ -70,8 +70,8 @@ const char *kmr_claim_text(enum kmr_claim claim);
 /* Another node, as far as it concerns this VM. */
 struct kmr_peer {
     char node[KMR_NODE_MAX]; /* "" in a free slot */
-    uint64_t boot;
-    uint64_t fenced_boot; /* the boot ID that was fenced, or 0 */
+    uint64_t boot;           /* its boot ID, or 0 if unknown */
+    uint64_t fenced_boot;    /* the boot ID that was fenced, or 0 */
     /* struct kmr_event_peer describes these flags. */
     bool present, up, started, idle, has_qemu, reported, unmanaged;
     bool was_started; /* `started` when the node was last present */
@@ -92,7 +92,7 @@ struct kmr_pair {
     enum kmr_reason_code reason_code;
     enum kmr_want want;
     struct kmr_consensus consensus;
-    bool quorate, synced; /* as in struct kmr_event_cluster */
+    bool quorate, synced; /* `synced`: Every kemarid has sent its status. */
 
     /* A non-promotable resource has a standby only during a migration. */
     bool nonpromotable;
@@ -102,19 +102,19 @@ struct kmr_pair {
     /* These describe the local QEMU. */
     char instance[KMR_UUID_MAX];
     uint64_t engine_generation; /* the generation of its last command (R7) */
-    enum kmr_engine engine;
+    enum kmr_engine engine;     /* the last reported replication state */
 
     /* While the standby is unreachable, output has waited for this checkpoint
      * since `stuck_ms`. */
     uint64_t stuck_checkpoint, stuck_ms;
 
-    /* These name the other instance of the pair, from the invitation on. */
+    /* These name the other QEMU, once the owner has asked for a standby. */
     char peer[KMR_UUID_MAX];
     char peer_node[KMR_NODE_MAX];
 
     /* At most one command and one claim are pending. */
     enum kmr_command command;
-    uint32_t tag;
+    uint32_t tag; /* matches a DONE event to the pending command */
     enum kmr_claim claim;
     /* We have proposed a standby, and know of no decision since. So a degraded
      * record does not allow us to release output (R1). */
@@ -124,21 +124,21 @@ struct kmr_pair {
     uint64_t promote_end_ms;  /* when a standby gives the promote up */
     uint64_t promote_next_ms; /* when it is retried, or fails */
 
-    bool loading;         /* The owner died while this standby was loading. */
+    bool loading; /* The owner died while we loaded the first checkpoint. */
     bool handover_wanted; /* A handover waits for a claim or command. */
     char handover_reason[KMR_REASON_MAX];
     /* Another node must get the guest: we retry the handover until it works. */
     bool demoted;
-    bool stop_waits;               /* `waits` of the last STOP event */
-    unsigned percent;              /* the progress of the initial sync */
-    bool shutting_down;            /* A graceful shutdown was requested. */
+    bool stop_waits;    /* A stop waits even if no node can take the guest. */
+    unsigned percent;   /* the progress of the initial sync */
+    bool shutting_down; /* A graceful shutdown was requested. */
     uint64_t shutdown_deadline_ms; /* when QEMU is killed instead */
     char shutdown_reason[KMR_REASON_MAX];
     bool unmanaged; /* An unmanaged domain with the VM's name runs here. */
-    char duplicate_warning[KMR_REASON_MAX];
+    char duplicate_warning[KMR_REASON_MAX]; /* reports such a domain */
     bool takeover_requested; /* This standby was asked to take over. */
     bool leaving;            /* This node is giving up its vote. */
-    /* a stopped owner, until the record says down */
+    /* This owner was stopped, but the record does not say so yet. */
     char down_id[KMR_UUID_MAX];
     char announced[KMR_UUID_MAX]; /* the instance in the last DEATH message */
     uint64_t announce_ms;         /* when that message is repeated */

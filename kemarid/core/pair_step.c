@@ -43,6 +43,7 @@ static void earliest(uint64_t *ret_when, uint64_t when)
 static bool awaits_event(const struct kmr_pair *pair)
 {
     if (pair->phase == KMR_PHASE_ADOPTING) {
+        /* Adoption waits for every kemarid's status, and for QEMU's reply. */
         return !pair->synced || pair->command != KMR_COMMAND_NONE;
     }
     return pair->command != KMR_COMMAND_NONE &&
@@ -126,9 +127,10 @@ static void on_reaped(struct kmr_step *step)
     pair->demoted = false;
     pair->shutting_down = false;
     pair->takeover_requested = false;
+    /* Cancel a pending migration, if any. */
     kmr_owner_migration_failed(step, reason);
     kmr_guest_fault_reset(pair);
-    pair->disks.inspect = true;
+    pair->disks.inspect = true; /* The images may have changed. */
     pair->command = KMR_COMMAND_NONE;
     /* Claims end with their QEMU, except the one that records its stop. */
     if (pair->claim != KMR_CLAIM_DOWN) {
@@ -358,6 +360,7 @@ static void apply_event(struct kmr_step *step)
         on_stop(step);
         break;
     case KMR_EVENT_HANDOVER_TIMEOUT:
+        /* If only a network fault blocks the handover, allow it anyway. */
         if (kmr_pair_handover_pending(pair) &&
             !kmr_owner_network_override(step)) {
             kmr_guest_shutdown_begin(step, "could not be handed over in time");
@@ -460,8 +463,10 @@ void kmr_pair_step(struct kmr_pair *pair, const struct kmr_event *event,
     effects->count = 0;
     apply_event(&step);
     kmr_claim_tick(&step);
-    /* A new phase may have work at once. The bound keeps room for its
-     * effects. */
+    /*
+     * A new phase may have work at once. Stopping at 8 effects leaves room
+     * within KMR_EFFECTS_MAX for those of the last pass.
+     */
     do {
         before = pair->phase;
         kmr_pair_reconcile(&step);

@@ -36,15 +36,20 @@ bool kmr_replica_boot_epoch_lags(const struct kmr_pair *pair)
     const struct kmr_disks *disks = &pair->disks;
     const struct kmr_metadata *meta = &disks->replica.meta;
 
-    /* A snapshot of a running host looks like a crash, but its state file has
-     * not seen the later epochs. */
+    /*
+     * history[0] is the replica's newest timeline. A snapshot of a running host
+     * looks like a crash, but its state file has not seen the later epochs.
+     */
     return meta->history[0].epoch < record->data.min_epoch &&
            kmr_replica_boot_is_in_record(record, meta->instance) &&
            (!meta->crashed || (disks->seen_instance == meta->instance &&
                                disks->seen_epoch >= record->data.min_epoch));
 }
 
-/* Returns true if the record belongs to a deleted VM of the same name. */
+/*
+ * Returns true if the record belongs to a deleted VM of the same name. Both IDs
+ * derive from a domain UUID; `defined_vm` is that of this node's XML.
+ */
 static bool is_new_vm(const struct kmr_pair *pair)
 {
     uint64_t vm = pair->consensus.record.data.vm;
@@ -81,6 +86,7 @@ static bool may_be_better(const struct kmr_replica *ours,
                           const struct kmr_replica *theirs, bool at_origin)
 {
     uint64_t vm = ours->defined_vm;
+    /* This is our metadata after such a boot. Its timeline has no ID yet. */
     struct kmr_metadata fork = kmr_replica_fork(ours, 0);
     enum kmr_relation relation = kmr_replica_compare(&fork, theirs);
 
@@ -261,18 +267,23 @@ void kmr_replica_boot_plan(struct kmr_pair *pair)
     struct kmr_boot *boot = &pair->disks.boot;
 
     memset(boot, 0, sizeof(*boot));
+    /* `unstarted` names the new QEMU until its guest may have run. */
     boot->unstarted = kmr_replica_id(pair->instance);
     boot->fingerprint = kmr_replica_fingerprint(ours);
     boot->forks = begins_timeline(pair);
     /*
-     * The replicas were equal at the last stop, and ours is unchanged. So the
-     * next resync to that peer needs only what the guest writes from now on.
+     * The replicas were equal at the last stop, ours is unchanged, and no other
+     * process was seen writing to it (`tainted`). So the next resync to the
+     * replica with the ID `peer_copy` needs only the guest's new writes.
      */
     if (ours->meta.in_sync && ours->images == KMR_IMAGES_INTACT &&
         !ours->meta.tainted) {
         boot->equal_copy = ours->meta.peer_copy;
     }
-    /* The other replica lacks the data of a disk that was added here. */
+    /*
+     * The other replica stays current until the guest runs, unless the boot
+     * forks, or a disk with data was added here (EXTENDED).
+     */
     if (other && !boot->forks && ours->images != KMR_IMAGES_EXTENDED) {
         boot->other = *other;
     }

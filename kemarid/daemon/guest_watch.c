@@ -44,6 +44,7 @@ static enum kmr_run_state parse_run_state(const char *status)
 #undef X
     };
 
+    /* Skip KMR_RUN_UNKNOWN, which is not a run state of QEMU. */
     for (unsigned i = KMR_RUN_RUNNING; i < KMR_RUN_COUNT; i++) {
         if (strcmp(names[i], status) == 0) {
             return (enum kmr_run_state)i;
@@ -88,8 +89,8 @@ static void on_status_reply(const struct kmr_qmp_client_reply *reply,
         vm->pair.fault.run == KMR_RUN_UNKNOWN) {
         /*
          * The previous kemarid created this QEMU, but died before it resumed
-         * the guest. If ownership is not confirmed yet, a later poll resumes
-         * it.
+         * the guest. Resume it once it is known to be the owner, the one QEMU
+         * that may run the guest. That may be at a later poll.
          */
         if (kmr_phase_is_owner(vm->pair.phase)) {
             kmr_qemu_call_libvirt(vm, KMR_VIRT_OP_RESUME, NULL,
@@ -160,6 +161,7 @@ static void on_dumped(const struct kmr_virt_reply *reply, void *user)
            reply->err ? "cannot dump the guest's memory to"
                       : "dumped the guest's memory to",
            vm->guest->dump_path);
+    /* `maybe` means that a failed request may still take effect. */
     kmr_qemu_command_done(vm, KMR_COMMAND_DUMP, vm->guest->dump_tag,
                           reply->err == 0, reply->maybe, reply->error);
 }
@@ -186,6 +188,7 @@ static void on_listed(const struct kmr_child_result *result, void *user)
     int err;
 
     guest->listing = NULL;
+    /* The state machine may have requested QEMU's kill during the listing. */
     if (vm->lifecycle.killed) {
         return;
     }
@@ -210,6 +213,7 @@ static void on_listed(const struct kmr_child_result *result, void *user)
         kmr_text_set(reason, sizeof(reason), err ? strerror(-err) : "");
     }
     if (reason[0]) {
+        /* Report a definite failure: neither `ok` nor `maybe`. */
         kmr_qemu_command_done(vm, KMR_COMMAND_DUMP, guest->dump_tag, false,
                               false, reason);
     }

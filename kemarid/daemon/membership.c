@@ -123,7 +123,10 @@ static void periodic_check(void *data)
     update_udp_members(daemon);
     for (unsigned i = 0; i < daemon->vm_count; i++) {
         if (daemon->vms[i]->pair.unmanaged) {
-            /* The unmanaged domain may have stopped. */
+            /*
+             * A domain with the VM's name that kemarid did not start may have
+             * stopped by now.
+             */
             kmr_qemu_check_unmanaged(daemon->vms[i]);
         }
     }
@@ -169,6 +172,7 @@ void kmr_membership_on_cpg_members(const uint32_t *ids, unsigned count,
                           kmr_wall_us(), &changes);
     apply_changes(daemon, &changes);
     update_udp_members(daemon);
+    /* Start the periodic check, unless its timer is already armed. */
     if (!daemon->membership_timer.due_ms) {
         periodic_check(daemon);
     }
@@ -213,6 +217,7 @@ void kmr_membership_on_status(struct kmr_daemon *daemon,
     struct kmr_changes changes;
 
     peer.member = (unsigned)(member - daemon->group.members);
+    /* Record the sender's name and boot ID, and log if either is new. */
     if (kmr_group_status_begin(member, msg, kmr_now_ms())) {
         qb_log(LOG_NOTICE, "kemarid on %s joined the group (corosync CPG)",
                msg->node);

@@ -27,7 +27,10 @@ void kmr_membership_on_status(struct kmr_daemon *daemon,
                               struct kmr_member *member,
                               const struct kmr_msg *msg);
 
-/* Handles a quorum change; see struct kmr_quorum_ops. */
+/*
+ * Handles a quorum change; see struct kmr_quorum_ops. `listed` is the size of
+ * corosync's node list, or 0 if unknown.
+ */
 void kmr_membership_on_quorum(bool quorate, const uint32_t *nodeids,
                               unsigned count, unsigned listed, void *user);
 

@@ -180,6 +180,7 @@ void kmr_persist_save(struct kmr_vm *vm)
                             "\n",
                             pair->disks.seen_instance, pair->disks.seen_epoch);
     }
+    /* QEMU has a write-intent bitmap for the replica on `last_node`. */
     if (pair->disks.last_node[0]) {
         kmr_stateformat_add(text, "last_peer=%s\n", pair->disks.last_node);
     }
@@ -225,6 +226,7 @@ bool kmr_persist_on_written(struct kmr_daemon *daemon, const char *name,
 
     snprintf(vm_name, sizeof(vm_name), "%.*s",
              (int)(strlen(name) - strlen(".state")), name);
+    /* Find the VM, without creating it. */
     vm = kmr_vm_lookup(daemon, vm_name, false);
     if (!vm) {
         return false;
@@ -261,6 +263,7 @@ bool kmr_persist_on_written(struct kmr_daemon *daemon, const char *name,
 void kmr_persist_on_transition(struct kmr_vm *vm, enum kmr_phase phase)
 {
     struct kmr_persist *persist = vm->persist;
+    /* Assume that another node could host a standby. */
     enum kmr_vm_state state = kmr_vm_state_of_owner(phase, true);
 
     /* Adopting a QEMU keeps the time that the previous kemarid recorded. */
@@ -369,6 +372,7 @@ static bool adopt_from_pid_file(struct kmr_vm *vm, const char *saved_instance)
     snprintf(name, sizeof(name), "%s.pid", vm->pair.vm);
     vm->persist->loaded = true;
     if (kmr_statefile_read(KMR_RUN_DIR, name, &text) == 0) {
+        /* This key exists only if the last write of VM.state had failed. */
         if (kmr_stateformat_number(text, "", "writes", &unsaved.writes)) {
             read_abandoned(unsaved.abandoned, text);
             kmr_process_restore(&vm->lifecycle, &unsaved,
@@ -474,6 +478,7 @@ static void load_file(struct kmr_daemon *daemon, const char *file)
 
     snprintf(name, sizeof(name), "%.*s", (int)(strlen(file) - strlen(".state")),
              file);
+    /* Find or create the VM. */
     vm = kmr_vm_lookup(daemon, name, true);
     if (!vm) {
         qb_log(LOG_ERR, "ignoring %s/%s: invalid VM name, or too many VMs",

@@ -20,6 +20,10 @@
 #include "daemon/vm.h"
 #include "hypervisor/qmp.h"
 
+/*
+ * Handles a change of the replication state. `instance` is the UUID of the QEMU
+ * process that reports it; an event with another QEMU's UUID is ignored.
+ */
 static void on_state(struct kmr_vm *vm, const char *data)
 {
     struct kmr_qmp_status status;
@@ -34,6 +38,7 @@ static void on_state(struct kmr_vm *vm, const char *data)
             /* The resync may have copied damaged data. */
             kmr_local_replica_check(vm);
         }
+        /* The last argument marks the status as an event, and not a poll. */
         kmr_engine_driver_on_status(vm, &status, false);
     }
 }
@@ -52,6 +57,7 @@ static void on_overload(struct kmr_vm *vm, const char *data)
                      "it can be replicated, and is throttled by %u %%"
                    : "pair %s: overload has ended (throttle %u %%)",
                vm->pair.vm, (unsigned)status.throttle);
+        /* With `unprotected`, the policy is to drop the standby. */
         kmr_engine_driver_on_overload(vm, status.unprotected);
     }
 }
@@ -64,6 +70,7 @@ static void on_shutdown(struct kmr_vm *vm, const char *data)
     }
 }
 
+/* The guest is powering off, and both nodes' copies of its disks are equal. */
 static void on_in_sync(struct kmr_vm *vm, const char *data)
 {
     (void)data;
@@ -83,7 +90,7 @@ static void on_io_error(struct kmr_vm *vm, const char *data)
 static void on_memory_failure(struct kmr_vm *vm, const char *data)
 {
     char text[96], action[16];
-    bool guest;
+    bool guest; /* The failed memory is the guest's, and not QEMU's own. */
 
     if (kmr_qmp_parse_memory_failure(data, &guest, action, sizeof(action), text,
                                      sizeof(text)) == 0) {

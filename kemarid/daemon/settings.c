@@ -107,6 +107,7 @@ static int complete(const struct kmr_daemon *daemon, struct kmr_config *config,
                  daemon->config_path);
         return -EINVAL;
     }
+    /* `loaded` is set later in the startup, so here it indicates a reload. */
     return default_replication_address(config, daemon->loaded, ret_error, size);
 }
 
@@ -117,6 +118,7 @@ int kmr_settings_load(struct kmr_daemon *daemon, char *ret_error, size_t size)
     kmr_config_init(&daemon->config);
     err =
         kmr_config_read(daemon->config_path, &daemon->config, ret_error, size);
+    /* The file may be missing, unless it was named with -c. */
     if (err && (err != -ENOENT || daemon->config_given)) {
         return err;
     }
@@ -176,6 +178,7 @@ static void on_read(const struct kmr_child_result *result, void *user)
                "fabric_devices, heartbeat_port, heartbeat_interval_ms "
                "and heartbeat_ms take effect when kemarid restarts");
     }
+    /* Install the new settings, but keep the old node name. */
     kmr_text_set(config.node_name, sizeof(config.node_name),
                  daemon->config.node_name);
     daemon->config = config;

@@ -40,6 +40,7 @@ struct kmr_status {
 void kmr_status_set_engine(struct kmr_vm *vm,
                            const struct kmr_qmp_status *status)
 {
+    /* Log the disks' changes. Broadcast them, or a resync's progress, soon. */
     if (kmr_pair_owns(&vm->pair) &&
         kmr_disk_report_changes(vm, &vm->status->engine.disks,
                                 &status->disks)) {
@@ -217,9 +218,10 @@ void kmr_status_schedule(struct kmr_daemon *daemon)
 }
 
 /*
- * Sends the status of the VMs with replicated or reserved disks, or of all the
- * others. They go separately, because a kemarid with protocol version 10 drops
- * any message that has a VM of the first kind.
+ * With `needs_no_fencing`, sends the status of the VMs with replicated or
+ * reserved disks, and otherwise that of the rest. They go separately, because a
+ * kemarid with protocol version 10 drops any message that has a VM of the first
+ * kind.
  */
 static void send_pairs(struct kmr_daemon *daemon, bool needs_no_fencing)
 {

@@ -20,7 +20,10 @@
 #include "hypervisor/domxml.h"
 #include "storage/shareddisk.h"
 
-/* This is kmr_shareddisk_find(), except in tests. */
+/*
+ * Gets a block device's identifier and size. `sys` is the mount point of sysfs,
+ * or NULL for /sys. This is kmr_shareddisk_find(), except in tests.
+ */
 typedef int (*kmr_disk_find_fn)(const char *path, const char *sys,
                                 struct kmr_shareddisk *ret_disk);
 
@@ -61,9 +64,9 @@ int kmr_domxml_use_local_disks(struct kmr_domxml *dom,
                                size_t size);
 
 /*
- * Lists the writable disks of a derived XML for kemari-reserve(8), one per
- * line. Returns 0 and a list that the caller must g_free(), or -errno and a
- * message in `ret_why`.
+ * Lists the writable disks in the result of kmr_domxml_derive() for
+ * kemari-reserve(8), one per line. Returns 0 and a list that the caller must
+ * g_free(), or -errno and a message in `ret_why`.
  */
 int kmr_domxml_reservable(const char *xml, char **ret_list, char *ret_why,
                           size_t size);

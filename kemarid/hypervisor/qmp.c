@@ -292,6 +292,7 @@ int kmr_qmp_parse_migrate(const char *json, unsigned *ret_percent)
             return -EBADMSG;
         }
         if (total > 0 && remaining <= total) {
+            /* Adding 1 keeps the divisor above 0, and the result below 100. */
             percent = (unsigned)((total - remaining) / (total / 100 + 1));
         }
     }

@@ -38,11 +38,15 @@ struct kmr_qmp_status {
     char instance[37];               /* "" before x-kemari-prepare */
     char peer[37];                   /* likewise, and "" in events */
     char reason[KMR_QMP_REASON_MAX]; /* for people; may be truncated */
-    uint64_t checkpoint;
-    /* Only query-kemari sets these members. */
+    uint64_t checkpoint;             /* the number of the last one committed */
+    /*
+     * Only query-kemari sets these members. Held disk requests and packets wait
+     * for a checkpoint's commit, and `lag_ms` is the time since the last one. A
+     * checkpoint freezes the guest, and then awaits the standby's ack.
+     */
     uint64_t checkpoints, pages, bytes, held_requests, held_packets, lag_ms;
     struct kmr_qmp_quantiles freeze_us, ack_us;
-    uint64_t silent_ms;
+    uint64_t silent_ms; /* how long QEMU has waited for data from its peer */
     struct kmr_disk_list disks;
     /* query-kemari and KEMARI_OVERLOAD set these members. */
     uint64_t throttle; /* percent of the last second */
@@ -87,10 +91,10 @@ int kmr_qmp_parse_memory_failure(const char *json, bool *ret_guest,
 #define KMR_QMP_COMMAND_MAX 1024
 
 struct kmr_qmp_settings {
-    uint32_t timeout_ms; /* silence until the stream counts as broken */
-    const char *overload;
-    uint32_t staging_mib;
-    const char *data_id; /* this node's replica ID; NULL with shared disks */
+    uint32_t timeout_ms;  /* silence until the stream counts as broken */
+    const char *overload; /* the policy: throttle, wait or unprotected */
+    uint32_t staging_mib; /* the buffer for the memory in a checkpoint */
+    const char *data_id;  /* this node's replica ID; NULL with shared disks */
     uint32_t heartbeat_interval_ms; /* 0 for the engine's default */
     uint32_t interval_ms;   /* between idle checkpoints; 0 for the default */
     uint32_t max_in_flight; /* unacknowledged checkpoints */

@@ -158,7 +158,7 @@ void kmr_taps_close(struct kmr_taps *taps)
 {
     if (taps) {
         kmr_taps_stop_forwarding(taps);
-        kmr_loop_cancel(taps);
+        kmr_loop_cancel(taps); /* Discard the batches that are still queued. */
         run_in_thread(close_all, taps);
     }
 }
@@ -166,6 +166,7 @@ void kmr_taps_close(struct kmr_taps *taps)
 bool kmr_taps_have_fixed_name(const struct kmr_taps *taps)
 {
     for (unsigned i = 0; i < taps->count; i++) {
+        /* libvirt generates names of the form vnetN. */
         if (strncmp(taps->tap[i].name, "vnet", 4) != 0) {
             return true;
         }
@@ -259,6 +260,7 @@ static void on_readable(void *data)
     if (batch->len != 0) {
         kmr_loop_post(taps, handle_batch, g_steal_pointer(&batch));
     }
+    /* `broken` means that the descriptor has reported an error or a hang-up. */
     if (tap->watch.broken || taps->forwarded >= KMR_TAPS_BYTES_MAX) {
         kmr_watch_stop(&tap->watch);
     }
@@ -320,7 +322,7 @@ void kmr_taps_prepare_takeover(struct kmr_taps *taps)
 
 struct join {
     char bridge[IFNAMSIZ];
-    int tap;
+    int tap; /* the TAP device's ifindex */
 };
 
 static void *join_bridge(void *data)
@@ -376,6 +378,10 @@ void kmr_taps_reattach(struct kmr_taps *taps)
         struct tap *tap = &taps->tap[i];
         unsigned index;
 
+        /*
+         * Remember an attached device's bridge. Skip the device then, or if no
+         * bridge is known.
+         */
         if (find_bridge(tap) || tap->bridge[0] == '\0') {
             continue;
         }

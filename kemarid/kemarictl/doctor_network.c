@@ -34,7 +34,7 @@ struct path {
     char host[256];
     GThread *thread;
     enum kmr_mtu_result result;
-    unsigned bytes;
+    unsigned bytes; /* the path MTU that the kernel assumes */
 };
 
 struct paths {
@@ -87,7 +87,7 @@ static void check_mtu(json_t *findings, const json_t *nodes)
 {
     g_autofree struct paths *paths = g_new0(struct paths, 1);
     size_t before = json_array_size(findings), i;
-    bool tested = false;
+    bool tested = false; /* At least one path has passed. */
     const json_t *node;
 
     start_corosync_tests(paths);

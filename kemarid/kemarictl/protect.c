@@ -135,6 +135,7 @@ static json_t *query_status(const char *vm, char **error)
     }
     unknown = json_pack("{s:s,s:s,s:s}", "name", vm, "state", "stopped",
                         "reason", "Pacemaker has not started it yet");
+    /* Give up if the VM's configuration in Pacemaker is unknown, too. */
     if (kmr_ctl_pacemaker_target(unknown) == KMR_CTL_TARGET_UNKNOWN) {
         json_decref(unknown);
         return NULL;
@@ -160,7 +161,7 @@ static int wait_until_protected(const char *vm)
         const json_t *pair = kmr_ctl_pair_find(root, vm);
         bool is_protected = kmr_ctl_json_is(pair, "state", "protected");
 
-        /* These two network states are transient. */
+        /* Wait for the first probes, or for a bridge port to forward. */
         if (is_protected && (kmr_ctl_pair_network_is(pair, "probing") ||
                              kmr_ctl_pair_network_is(pair, "blocked"))) {
             print_progress(pair, last, sizeof(last));

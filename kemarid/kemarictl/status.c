@@ -132,6 +132,7 @@ static void print_disks(const json_t *disks)
         size_t k;
 
         printf("  %-9s %s\n", "", kmr_ctl_json_str(item, "text"));
+        /* Each choice suggests a command for this replica. */
         json_array_foreach(json_object_get(item, "choices"), k, choice) {
             printf("  %-11s %s\n", "", json_string_value(choice));
         }
@@ -191,6 +192,7 @@ static void print_details(const json_t *pair)
                "faster than it can be replicated\n",
                "overload", kmr_ctl_json_int(pair, "throttle"));
     }
+    /* Each checkpoint freezes the guest, and then awaits the standby's ack. */
     print_quantiles("freeze", json_object_get(pair, "freeze_us"));
     print_quantiles("ack", json_object_get(pair, "ack_us"));
 }
@@ -437,6 +439,7 @@ int kmr_ctl_status_watch(const struct kmr_ctl_args *args)
     struct kmr_ctl_args status_args = *args;
     int result;
 
+    /* Send kemarid the same request, with `status` as the command. */
     status_args.request[0] = "status";
     while (true) {
         if (isatty(STDOUT_FILENO)) {

@@ -123,6 +123,7 @@ static void check_emulator(struct file_check *file, enum kmr_emulator_kind kind,
                                 "cannot use %s: %s", file->emulator, detail);
     }
     advise_installation(edits);
+    /* The validation by libvirt does not count this as an error in the XML. */
     file->check.emulator_errors++;
 }
 
@@ -232,6 +233,7 @@ GPtrArray *kmr_check_domain_file(const char *path,
 
     if (err < 0) {
         findings = kmr_finding_list_new();
+        /* The flag makes the finding an error, and not a warning. */
         kmr_finding_add(findings, true, error.line, "domain",
                         error.text[0] ? error.text : strerror(-err));
         return findings;

@@ -24,7 +24,7 @@
  */
 #define PARK_MS 20
 
-/* After this time, the caller checks that the stream is still open. */
+/* After this time, the caller checks that the standby is still connected. */
 #define AWAIT_MS 100
 
 static struct {
@@ -119,7 +119,7 @@ bool kemari_iothreads_park(void)
 {
     g_autoptr(GPtrArray) contexts = list_contexts();
     int64_t end = g_get_monotonic_time() + PARK_MS * 1000;
-    bool all = true;
+    bool all = true;            /* cleared if the timeout expires first */
 
     if (contexts->len == 0) {
         return true;

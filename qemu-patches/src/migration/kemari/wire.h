@@ -80,12 +80,12 @@ typedef struct QEMU_PACKED {
 /* HELLO and READY */
 typedef struct QEMU_PACKED {
     KemariWireHeader header;
-    uint32_t qemu;
-    uint8_t instance[16];
-    uint8_t peer[16];
+    uint32_t qemu;              /* KEMARI_QEMU_VERSION */
+    uint8_t instance[16];       /* UUID of the sending QEMU process */
+    uint8_t peer[16];           /* UUID that it expects of the receiver */
     uint32_t page_size;
     uint32_t n_blocks;          /* number of KemariWireBlock after a HELLO */
-    uint64_t staging;           /* the sender's size; the smaller one applies */
+    uint64_t staging;           /* checkpoint buffer size; the smaller wins */
     uint64_t reserved;          /* 0 since version 18 */
     uint32_t oldest_version;
     uint32_t extra_len;         /* bytes that later versions append */
