@@ -37,7 +37,7 @@ kemari_core_sources = \
 	kemarid/core/process.c kemarid/core/process.h \
 	kemarid/core/promote.c kemarid/core/promote.h \
 	kemarid/core/reason.h \
-	kemarid/core/record.c kemarid/core/record.h \
+	kemarid/core/ownership_record.c kemarid/core/ownership_record.h \
 	kemarid/core/replica.c kemarid/core/replica.h \
 	kemarid/core/replica_boot.c kemarid/core/replica_boot.h \
 	kemarid/core/replica_lifecycle.c kemarid/core/replica_lifecycle.h \
@@ -79,7 +79,7 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/local_replica.c kemarid/daemon/local_replica.h \
 	kemarid/daemon/main.c \
 	kemarid/daemon/membership.c kemarid/daemon/membership.h \
-	kemarid/daemon/mismatch.c kemarid/daemon/mismatch.h \
+	kemarid/daemon/replica_mismatch.c kemarid/daemon/replica_mismatch.h \
 	kemarid/daemon/network_watch.c kemarid/daemon/network_watch.h \
 	kemarid/daemon/node_attrs.c kemarid/daemon/node_attrs.h \
 	kemarid/daemon/online_verify.c kemarid/daemon/online_verify.h \

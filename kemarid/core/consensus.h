@@ -31,7 +31,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "core/record.h"
+#include "core/ownership_record.h"
 
 #define KMR_RECENT_MAX 32u /* messages kept to detect duplicates */
 #define KMR_TALLY_MAX 32   /* nodes that answer a ballot */

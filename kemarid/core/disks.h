@@ -11,7 +11,7 @@
  */
 
 #include "core/engine.h"
-#include "core/record.h"
+#include "core/ownership_record.h"
 #include "core/replica.h"
 
 /*

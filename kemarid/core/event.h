@@ -27,7 +27,7 @@
 #include "core/guest_fault.h"
 #include "core/health_color.h"
 #include "core/network.h"
-#include "core/record.h"
+#include "core/ownership_record.h"
 
 /* The event types that have a payload are described at their structs. */
 /* clang-format off */

@@ -14,7 +14,7 @@
 
 #include "core/health_color.h"
 #include "core/health_verdict.h"
-#include "core/record.h"
+#include "core/ownership_record.h"
 
 #define KMR_HEALTH_VMS_MAX 256        /* equal to the daemon's KMR_VMS_MAX */
 #define KMR_HEALTH_DECISIONS_MAX 16   /* per kmr_health_evaluate() */

@@ -13,7 +13,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "core/record.h"
+#include "core/ownership_record.h"
 
 #define KMR_NICS_MAX 16   /* Further NICs of a guest are not checked. */
 #define KMR_IFNAME_MAX 16 /* bytes, with the NUL */

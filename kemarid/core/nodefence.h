@@ -24,7 +24,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "core/record.h"
+#include "core/ownership_record.h"
 
 #define KMR_FENCE_CONFIRM_MS 5000u       /* default timeout for DONE */
 #define KMR_FENCE_LEAVE_MS 20000u        /* default timeout for leaving */

@@ -30,7 +30,7 @@
 #include "core/pair_timing.h"
 #include "core/phase.h"
 #include "core/reason.h"
-#include "core/record.h"
+#include "core/ownership_record.h"
 #include "core/timeouts.h"
 
 #define KMR_PEERS_MAX 32 /* nodes of a cluster */

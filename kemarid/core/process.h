@@ -17,7 +17,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "core/record.h"
+#include "core/ownership_record.h"
 
 #define KMR_ABANDONED_MAX 16 /* abandoned starts that are remembered */
 #define KMR_PROCESS_BUSY_RETRY_MS 200u /* the delay before a start is retried */

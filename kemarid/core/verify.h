@@ -10,7 +10,7 @@
  * the primary, does the comparison, and a "mismatch" is a block that differs.
  */
 
-#include "core/record.h"
+#include "core/ownership_record.h"
 
 /* All kemarids must support this version of the messages (wire.h). */
 #define KMR_VERIFY_WIRE_VERSION 12

@@ -35,7 +35,7 @@
 #include "daemon/host_health.h"
 #include "daemon/local_replica.h"
 #include "daemon/membership.h"
-#include "daemon/mismatch.h"
+#include "daemon/replica_mismatch.h"
 #include "daemon/network_watch.h"
 #include "daemon/node_attrs.h"
 #include "daemon/online_verify.h"

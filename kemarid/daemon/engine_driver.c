@@ -29,7 +29,7 @@
 #include "core/text.h"
 #include "daemon/frame_relay.h"
 #include "daemon/guest_watch.h"
-#include "daemon/mismatch.h"
+#include "daemon/replica_mismatch.h"
 #include "daemon/node_attrs.h"
 #include "daemon/online_verify.h"
 #include "daemon/qemu_process.h"

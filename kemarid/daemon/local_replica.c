@@ -21,7 +21,7 @@
 #include "core/replica.h"
 #include "core/text.h"
 #include "daemon/domain_config.h"
-#include "daemon/mismatch.h"
+#include "daemon/replica_mismatch.h"
 #include "daemon/uuid_json.h"
 #include "state/replicajson.h"
 #include "storage/imagewatch.h"

@@ -39,7 +39,7 @@
 #include "daemon/hardware_report.h"
 #include "daemon/host_health.h"
 #include "daemon/membership.h"
-#include "daemon/mismatch.h"
+#include "daemon/replica_mismatch.h"
 #include "daemon/network_watch.h"
 #include "daemon/peer_fence.h"
 #include "daemon/persist.h"

@@ -20,7 +20,7 @@
 #include "core/text.h"
 #include "core/verify.h"
 #include "daemon/broadcast.h"
-#include "daemon/mismatch.h"
+#include "daemon/replica_mismatch.h"
 #include "daemon/qemu_monitor.h"
 #include "daemon/status.h"
 #include "hypervisor/qmp.h"

@@ -18,7 +18,7 @@
 #include "common/clock.h"
 #include "common/loop.h"
 #include "core/nodefence.h"
-#include "core/record.h"
+#include "core/ownership_record.h"
 #include "core/text.h"
 #include "daemon/broadcast.h"
 #include "daemon/self_fence.h"

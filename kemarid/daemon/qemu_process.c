@@ -26,7 +26,7 @@
 #include "daemon/domain_prepare.h"
 #include "daemon/frame_relay.h"
 #include "daemon/local_replica.h"
-#include "daemon/mismatch.h"
+#include "daemon/replica_mismatch.h"
 #include "daemon/qemu_monitor.h"
 #include "daemon/storage_fence.h"
 #include "hypervisor/qmp.h"

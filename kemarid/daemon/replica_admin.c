@@ -7,7 +7,7 @@
  * docs/design/replicas.md.
  *
  * A replica is one node's copy of a VM's disks. The cluster's ownership record
- * (core/record.h) names the current ones, and the version of their data as a
+ * (core/ownership_record.h) names the current ones, and the version of their data as a
  * timeline and an epoch (core/replica.h).
  */
 #include "daemon/replica_admin.h"

@@ -22,7 +22,7 @@
 #include "core/wire.h"
 #include "core/vm_state.h"
 #include "daemon/disk_report.h"
-#include "daemon/mismatch.h"
+#include "daemon/replica_mismatch.h"
 #include "daemon/status.h"
 #include "daemon/uuid_json.h"
 #include "daemon/vm.h"

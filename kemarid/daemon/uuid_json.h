@@ -6,7 +6,7 @@
 
 #include <jansson.h>
 
-#include "core/record.h"
+#include "core/ownership_record.h"
 
 /* Writes a random (version 4) UUID in lower case. */
 void kmr_new_uuid(char ret_uuid[KMR_UUID_MAX]);

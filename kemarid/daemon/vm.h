@@ -18,7 +18,7 @@
 #include "core/event.h"
 #include "core/pair.h"
 #include "core/process.h"
-#include "core/record.h"
+#include "core/ownership_record.h"
 #include "core/verify.h"
 #include "daemon/context.h"
 

@@ -66,9 +66,10 @@ enum kmr_domxml_role {
 
 struct kmr_domxml_pair {
     enum kmr_domxml_role role;
-    char instance[37];         /* UUID of this QEMU */
-    char peer[37];             /* UUID of the other QEMU, or "" */
-    uint64_t generation;       /* the version of the roles (core/record.h) */
+    char instance[37]; /* UUID of this QEMU */
+    char peer[37];     /* UUID of the other QEMU, or "" */
+    uint64_t
+        generation; /* the version of the roles (core/ownership_record.h) */
     bool replicated, reserved; /* the disk mode; neither means shared */
 };
 

@@ -14,7 +14,7 @@
 
 #include <jansson.h>
 
-#include "core/record.h"
+#include "core/ownership_record.h"
 
 #define KMR_EVENTLOG_MAX 512 /* The file holds up to twice as many. */
 

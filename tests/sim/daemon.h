@@ -16,7 +16,7 @@
 #include "core/event.h"
 #include "core/pair.h"
 #include "core/process.h"
-#include "core/record.h"
+#include "core/ownership_record.h"
 
 struct sim;
 

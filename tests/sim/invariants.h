@@ -14,7 +14,7 @@
 #include "agent.h"
 #include "core/event.h"
 #include "core/pair.h"
-#include "core/record.h"
+#include "core/ownership_record.h"
 
 struct sim;
 

@@ -6,7 +6,7 @@
 #include <errno.h>
 
 #include "daemon/broadcast.h"
-#include "daemon/mismatch.h"
+#include "daemon/replica_mismatch.h"
 #include "daemon/qemu_monitor.h"
 #include "state/statefile.h"
 #include "loop_help.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#ifndef KMR_DAEMON_MISMATCH_H
-#define KMR_DAEMON_MISMATCH_H
+#ifndef KMR_DAEMON_REPLICA_MISMATCH_H
+#define KMR_DAEMON_REPLICA_MISMATCH_H
 
 /*
  * A mismatch is a range of blocks in which two replicas differ although they

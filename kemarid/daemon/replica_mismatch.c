@@ -8,7 +8,7 @@
  *   "mismatches"  the list, as the engine reports it
  *   "verified"    the end of the last verify, in seconds since the epoch
  */
-#include "daemon/mismatch.h"
+#include "daemon/replica_mismatch.h"
 
 #include <errno.h>
 #include <inttypes.h>

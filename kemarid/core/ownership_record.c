@@ -7,7 +7,7 @@
  * Its QEMU may still run, and must not write to a disk that the new owner uses
  * (R6 in docs/design/ownership.md).
  */
-#include "core/record.h"
+#include "core/ownership_record.h"
 
 #include <string.h>
 

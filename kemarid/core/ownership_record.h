@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#ifndef KMR_CORE_RECORD_H
-#define KMR_CORE_RECORD_H
+#ifndef KMR_CORE_OWNERSHIP_RECORD_H
+#define KMR_CORE_OWNERSHIP_RECORD_H
 
 /*
  * The ownership record of a VM. It names the QEMU instance that may run the
