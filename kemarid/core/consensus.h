@@ -5,6 +5,9 @@
 /*
  * Consensus on a VM's ownership record (R3; docs/design/ownership.md).
  *
+ * The record names the QEMU that may run the guest, so all nodes must agree on
+ * it. Each change makes a new version of the record, a "generation".
+ *
  * Each generation of the record is one instance of single-decree Paxos (Leslie
  * Lamport, "Paxos Made Simple", ACM SIGACT News 32(4), 2001). Every kemarid is
  * a proposer and a learner. The acceptors of generation G + 1 are the "voters"

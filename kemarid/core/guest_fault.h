@@ -6,6 +6,11 @@
  * Guest faults: QEMU is alive, but has stopped the guest for an I/O error, a
  * panic, the guest's watchdog or an internal error. The operator configures a
  * recovery action for each in kemari.conf(5).
+ *
+ * When QEMU reports such a run state, the VM's state machine (the "pair",
+ * pair.h) schedules the action, and starts it when it is due. After an I/O
+ * error, it first tries a handover: it moves the guest to the standby, whose
+ * node may still reach the storage.
  */
 
 #include <stdbool.h>

@@ -4,9 +4,18 @@
 
 /*
  * The evacuation policy: decides which guests move to their standby when this
- * node's hardware fails, in which order, and how often. Its inputs are
- * kemari-mced's reports and the status of the pairs. All times are monotonic.
- * See docs/design/hardware-health.md.
+ * node's hardware fails, in which order, and how often.
+ *
+ * The hardware monitor kemari-mced sends reports. Each has the node's health as
+ * a color (green, yellow or red), and a recommended action, the "verdict". The
+ * reports mark the guests that must leave. kmr_health_evaluate() then checks
+ * each VM with its standby (a "pair"), and moves the guest if the standby's
+ * node is healthier and the rate limits allow it.
+ *
+ * A move is normally a handover, which keeps the guest's present state. If its
+ * memory may be damaged, a takeover resumes the last checkpoint instead.
+ *
+ * All times are monotonic. See docs/design/hardware-health.md.
  */
 
 #include <stdbool.h>

@@ -5,6 +5,11 @@
 /*
  * The failure detector for one other node. cluster/udp_channel.c feeds it.
  *
+ * The kemarids send each other heartbeats over UDP, to notice a failure sooner
+ * than corosync does. A periodic tick adds up the time since the node's last
+ * heartbeat. At the timeout the node counts as lost, unless a third node still
+ * receives its heartbeats and has relayed one.
+ *
  * When half of the timeout has passed, the other nodes are asked for a newer
  * heartbeat, much like the indirect probes of SWIM (Das, Gupta and Motivala,
  * 2002). Nobody waits for their answers, and nobody has a newer heartbeat of a

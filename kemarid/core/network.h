@@ -3,11 +3,15 @@
 #define KMR_CORE_NETWORK_H
 
 /*
- * Checks whether the guest would be reachable on its standby's node. Each node
- * with a QEMU reports the links of the guest's NICs in its STATUS message, and
- * whether the probes from the other node's bridges arrive. Any node can
- * evaluate the two reports. No safety rule depends on the result. See
- * docs/design/network.md.
+ * Checks whether the guest would be reachable on its standby's node.
+ *
+ * The primary's and the standby's node each check the link of every guest NIC:
+ * the path from its TAP device through a bridge to the wire. They also send
+ * test frames ("probes") to each other's bridges, to show that both are on one
+ * network. Each node reports the results in its STATUS message (wire.h). From
+ * the two reports, any node can tell whether the guest may move to the standby.
+ *
+ * No safety rule depends on the result. See docs/design/network.md.
  */
 
 #include <stdbool.h>

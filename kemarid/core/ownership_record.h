@@ -3,10 +3,14 @@
 #define KMR_CORE_OWNERSHIP_RECORD_H
 
 /*
- * The ownership record of a VM. It names the QEMU instance that may run the
- * guest, and the standby that may take over. The nodes agree on each generation
- * of it (consensus.h). This module checks who may propose the next one (R4,
- * R8); see docs/design/ownership.md.
+ * The ownership record of a VM. It names the QEMU process ("instance") that may
+ * run the guest, the owner, and the standby that may take over.
+ *
+ * To boot, take over, or add or drop a standby, a node proposes the next
+ * version ("generation") of the record. That proposal is a "claim". The nodes
+ * that the record lists as voters then decide on it (consensus.h). This module
+ * checks whether a claim is allowed, and otherwise returns the reason, a
+ * "blocker". The rules R1 to R8 are in docs/design/ownership.md.
  *
  * The flags `dead` and `frozen` need no consensus. They are facts that stay
  * true, and each node adds them to its copy as it learns of them.

@@ -3,15 +3,24 @@
 #define KMR_CORE_PROCESS_H
 
 /*
- * The state machine of a VM's local QEMU process, from the command to start it
- * until it is confirmed dead. The role of that QEMU is tracked in pair.h.
+ * Tracks a VM's local QEMU process, from the request to start it until it is
+ * confirmed dead. The requests come from the VM's main state machine, called
+ * the "pair" (pair.h), which decides the role of that QEMU. This module does no
+ * I/O: it takes an event, and returns an action for the daemon.
  *
- * A request to libvirtd can time out and still take effect later. So a primary
- * is created paused, and resumed by a second request. A QEMU that appears after
- * it was declared dead therefore never runs its guest.
+ * Each QEMU process is an "instance", named by a UUID. kemarid writes the UUID
+ * to the VM's state file, and asks libvirtd to create the domain. A restarted
+ * kemarid "adopts" the instance that the file names: it searches for the
+ * process, and manages it again.
  *
- * An "instance" is one QEMU process, named by a UUID. A restarted kemarid
- * "adopts" the instance that the VM's state file names.
+ * A request to libvirtd can time out and still take effect later. Such a start
+ * is "abandoned", and its UUID is remembered. A primary is created paused, and
+ * resumed by a second request, so a QEMU that appears after it was declared
+ * dead never runs its guest.
+ *
+ * If the state file cannot be written, it may still name an instance that was
+ * declared dead. kemarid then leaves a note in /run (struct kmr_unsaved), which
+ * keeps the next kemarid from adopting that instance.
  */
 
 #include <stdbool.h>
@@ -41,15 +50,14 @@ struct kmr_process {
     /* libvirtd may still start these instances, which we have given up. The
      * newest comes first, and "" ends the list. */
     char abandoned[KMR_ABANDONED_MAX][KMR_UUID_MAX];
-    /* The state file is old, because a write has failed. Until a write
-     * succeeds, /run has to keep a struct kmr_unsaved. */
+    /* The state file is out of date, so the note in /run must be kept. */
     bool unsaved;
     uint64_t since_ms; /* when the start or the adoption began */
     uint64_t due_ms;   /* the time for a TIMER event, or 0 */
     uint64_t ticket;   /* the state file write that names the instance, or 0 */
 };
 
-/* kemarid keeps this in /run while it cannot write its state file. */
+/* The note in /run: the values that the state file should have had. */
 struct kmr_unsaved {
     uint64_t writes; /* the state file's write counter */
     char abandoned[KMR_ABANDONED_MAX][KMR_UUID_MAX];
@@ -115,11 +123,16 @@ void kmr_process_write_done(struct kmr_process *process, uint64_t ticket,
 void kmr_process_forget_abandoned(struct kmr_process *process, const char *id);
 
 /*
- * Checks at kemarid's start, before ADOPT, whether the state file is stale. The
- * file has the counter `writes`, and names `instance` or "". It is stale if
- * `unsaved` has later writes or has abandoned that instance. Then
- * `process->unsaved` is set, and the caller must not adopt the instance, which
- * may have been declared dead.
+ * Checks whether the state file is out of date. Call it at kemarid's start,
+ * before ADOPT, if the previous kemarid has left a note in /run.
+ *
+ * The argument `unsaved` is that note. `writes` and `instance` come from the
+ * state file: its write counter, and the UUID that it names, or "". The file is
+ * out of date if the note counts more writes, or lists `instance` as abandoned.
+ *
+ * The result is stored in the flag `process->unsaved`. If it is true, the
+ * note's abandoned starts are copied to `process`, and the caller must not
+ * adopt an instance from the state file.
  */
 void kmr_process_restore(struct kmr_process *process,
                          const struct kmr_unsaved *unsaved, uint64_t writes,

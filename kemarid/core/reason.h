@@ -3,8 +3,8 @@
 #define KMR_CORE_REASON_H
 
 /*
- * Reason codes. A pair's status and each of its transitions have a reason,
- * which is a sentence for people and may be reworded. The code beside it is for
+ * Reason codes. A VM's status and each change of its state have a reason, which
+ * is a sentence for people and may be reworded. The code beside it is for
  * programs: "reason_code" in the JSON of `kemarictl status` and `events`.
  */
 

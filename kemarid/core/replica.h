@@ -7,6 +7,12 @@
  * resync (R9; docs/design/replicas.md). A replica is one node's set of a VM's
  * writable disks, their backing images and its UEFI variables.
  *
+ * A resync overwrites a new standby's replica (the target) with the primary's
+ * (the source), and must not destroy newer or unrelated data. So each node
+ * stores metadata with the version of its replica, as a timeline and an epoch.
+ * The resync is allowed only if the target is empty, is an earlier version of
+ * the source, or was discarded by an operator.
+ *
  * A timeline is a stretch of the data's life during which the consensus knew
  * which replicas were current. A first boot, a boot without a record and
  * force-boot each begin one. An epoch counts the changes of roles within it.

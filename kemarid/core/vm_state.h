@@ -4,8 +4,9 @@
 
 /*
  * The state of a VM as operators see it, in `kemarictl status`, the node
- * attributes and the metrics. It summarizes the phases of the owner and the
- * standby.
+ * attributes and the metrics. Each node has a state machine for the VM (the
+ * "pair", pair.h), with many detailed phases. This module summarizes the phases
+ * of the owner, which runs the guest, and of its standby.
  */
 
 #include "core/pair.h"

@@ -1,6 +1,11 @@
 /*
  * Kemari: activation of the disk images at a takeover
  *
+ * Like any migration destination, a standby keeps shared images inactive: it
+ * neither locks nor writes them.  To resume the guest in place of the primary,
+ * it must activate them.  That can fail for a while, because the old primary's
+ * locks remain until it exits or its lease expires.
+ *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 

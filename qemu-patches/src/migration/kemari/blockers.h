@@ -1,6 +1,10 @@
 /*
  * Kemari: blockers for changes of a protected VM's block graph
  *
+ * The primary and the standby must keep using matching images.  A snapshot or a
+ * mirror job on one side would leave the other with a stale image, so such
+ * operations are refused while the VM is protected.
+ *
  * migration/kemari.h declares kemari_blockers_remove().  Both functions are
  * called with the BQL held.
  *

@@ -1,6 +1,14 @@
 /*
  * Kemari: capture of a checkpoint, in the primary's stream thread
  *
+ * The primary pauses the guest, copies its dirty pages and its device state to
+ * a buffer, and lets it run again while the buffer is sent to the standby.  The
+ * buffer has a fixed size, so the guest may dirty only a limited number of
+ * pages between two checkpoints (overload.h).
+ *
+ * Checkpoints are also taken during a resync, which updates the disks of a new
+ * standby (resync.h).
+ *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 

@@ -1,6 +1,10 @@
 /*
  * Kemari: socket I/O with timeouts
  *
+ * The primary and the standby exchange checkpoints and acknowledgements over
+ * the migration's socket.  A dead peer may never close it, so these functions
+ * wait only as long as the transfer makes progress.
+ *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 

@@ -1,6 +1,12 @@
 /*
  * Kemari: delta encoding of pages
  *
+ * A guest changes only a few bytes of most pages that it dirties, so the
+ * primary sends only the differences.  Both sides keep an identical cache of
+ * recently sent pages.  The sender encodes a page against its slot in that
+ * cache with XBZRLE, and sends the results in batches.  The receiver applies
+ * each difference to its own slot, which then holds the page.
+ *
  * @page_id combines a RAM block's index and a page number (KEMARI_PAGE()).  It
  * selects a slot in the page cache, against which the page is encoded.
  *

@@ -1,6 +1,11 @@
 /*
  * Kemari: checks that a machine can be protected
  *
+ * A standby can resume a guest only if checkpoints include the state of every
+ * device, and if each device's output can be held: delayed until the standby
+ * has the checkpoint that produced it.  So protection starts only if all
+ * devices are on an allowlist.
+ *
  * All functions are called with the BQL held.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later

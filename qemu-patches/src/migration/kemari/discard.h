@@ -1,6 +1,14 @@
 /*
  * Kemari: discard requests on replicated disks
  *
+ * Discarded data is undefined, but the primary's and the standby's copies of a
+ * disk must stay identical.  So both write zeroes instead.  If either disk can
+ * do that only by writing every byte, discards are ignored.
+ *
+ * Only an attempt shows what a disk supports.  So the standby reports its
+ * "limits", the alignment that each disk needs, in the handshake and after each
+ * checkpoint whose disk operations (records.h) include a discard.
+ *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 

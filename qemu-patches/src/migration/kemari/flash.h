@@ -1,6 +1,11 @@
 /*
  * Kemari: replication of pflash images (UEFI variables)
  *
+ * With replicated disks, the guest may later boot on the standby's host, and
+ * needs its current boot entries there.  Flash memory is a RAM block, so its
+ * changes already arrive with the checkpoints.  The standby notes which flash
+ * pages a checkpoint contains, and then stores them in its own image.
+ *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 

@@ -1,6 +1,13 @@
 /*
  * Kemari: the handshake at the start of a stream
  *
+ * Before the first checkpoint, the two QEMUs check that they match:
+ *
+ * 1. The primary sends HELLO, with its identity, versions and RAM layout.
+ * 2. The standby answers READY, or refuses.  Both then use the lower stream
+ *    version (kemari.version) and checkpoint buffer size (kemari.staging).
+ * 3. The primary describes its devices, for the standby to compare (machine.h).
+ *
  * The functions block, and fail as those in channel.h do.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later

@@ -1,6 +1,11 @@
 /*
  * Kemari: proof that shared disks are really shared
  *
+ * Two hosts may have different files under the same path.  So the primary locks
+ * one byte of each image file at a random offset, and sends the offset in its
+ * machine description (machine.h).  The standby sees that lock only if it has
+ * opened the same file.
+ *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 

@@ -1,6 +1,11 @@
 /*
  * Kemari: parking of iothreads during a checkpoint
  *
+ * RAM and device state must not change while a checkpoint is captured.  The
+ * vCPUs are paused ("frozen") and the BQL stops the main loop, but iothreads
+ * would keep running.  So each one is "parked": it blocks in a bottom half
+ * until the capture is over.
+ *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 

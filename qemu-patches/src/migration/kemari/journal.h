@@ -1,12 +1,29 @@
 /*
  * Kemari: the primary's journal of writes to replicated disks
  *
- * The journal queues a record of each write and flush, which the next
- * checkpoint carries to the standby.  A session is the journal's run for one
- * connection to a standby.  It starts with a resync, which updates the disks
- * of that standby, the target.  The join follows: the first checkpoint from
- * which the standby may take over.  A freeze is the pause of the guest in which
- * a checkpoint is captured.  The window is the journal's capacity.
+ * The primary and the standby each have a copy of the disks.  The primary
+ * executes a guest's write or flush on its own copy, and queues a record of it
+ * in the journal.  The next checkpoint carries the queued records to the
+ * standby, which repeats them.  The journal's capacity, the "window", adapts to
+ * the speed of the standby's disks.
+ *
+ * Each connection to a standby is a "session", and has three stages:
+ *
+ * 1. The resync (resync.h) updates the standby's disks.  That standby gives no
+ *    protection yet, so the guest should not wait for it.  If the journal is
+ *    full, a write is "skipped": it is executed without a record, and the next
+ *    pass of the resync copies its data.
+ *
+ * 2. The "join" is the first checkpoint from which the standby may take over.
+ *    It carries the write-intent bitmaps, which list the regions in which the
+ *    two copies may differ.  After a takeover, the standby needs them to resync
+ *    the old primary without comparing whole disks.
+ *
+ * 3. From then on, every write needs a record.  If the journal is full, or the
+ *    standby's bitmap lacks the region, a write is "held": it waits for a
+ *    checkpoint before it touches the disk.
+ *
+ * A "freeze" is the pause of the guest in which a checkpoint is captured.
  *
  * The functions take kemari_disks.lock themselves, unless noted otherwise.
  *
@@ -49,8 +66,8 @@ void kemari_journal_end(void);
 /**
  * kemari_journal_throttle:
  *
- * Slow the guest's writes to the speed of the resync target, instead of
- * skipping them.
+ * Hold the writes that do not fit during the resync, instead of skipping them.
+ * This slows the guest to the speed of the standby's disks.
  */
 void kemari_journal_throttle(void);
 
@@ -58,7 +75,7 @@ void kemari_journal_throttle(void);
  * kemari_journal_end_resync:
  *
  * Try to end the resync after a pass.  Returns true if the journal covers all
- * that the target lacks, and is small enough for the join.  No write is
+ * that the standby lacks, and is small enough for the join.  No write is
  * skipped after that.
  */
 bool kemari_journal_end_resync(void);
@@ -91,8 +108,8 @@ void kemari_journal_flush(void);
 /**
  * kemari_journal_join:
  *
- * Queue a flush and the write-intent bitmap of each disk.  Called in the
- * freeze for the join.
+ * Queue a flush of each disk, and records that mark its dirty regions in the
+ * standby's write-intent bitmap.  Called in the freeze for the join.
  */
 void kemari_journal_join(void);
 

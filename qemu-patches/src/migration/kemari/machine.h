@@ -1,6 +1,11 @@
 /*
  * Kemari: comparison of the primary's and the standby's machine
  *
+ * Device state may load without an error into a device with other properties,
+ * and the guest would notice only after a takeover.  So the primary describes
+ * its machine as keys and values when it connects, and the standby compares
+ * that description with its own.
+ *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 

@@ -1,6 +1,16 @@
 /*
  * Kemari: the table of blocks in which replicas differ unexpectedly
  *
+ * The primary's and the standby's copies of a disk, the replicas, should be
+ * equal wherever no write is outstanding.  A block that a comparison finds to
+ * differ nevertheless is a "mismatch", and is listed in this table.  If the
+ * table is full, further ones are only counted, as "unlisted" bytes.
+ *
+ * Only the operator can tell which side is corrupt.  So a resync, which updates
+ * a new standby's disks, leaves such a block alone until the operator requests
+ * a repair or the guest rewrites it.  After each change, the primary sends the
+ * table with a checkpoint, so that it survives a takeover.
+ *
  * Offsets and lengths are in bytes.  The peer is the other side of the current
  * stream.  The caller holds kemari_disks.lock, unless noted otherwise.
  *

@@ -2,9 +2,21 @@
  * Kemari: the state of a resync, and the planning of its passes
  *
  * A resync updates the disks of a new standby, the target, while the guest
- * runs.  Like pre-copy, it works in passes.  The write-intent bitmaps tell
- * which regions may differ at the start.  New guest writes reach the target
- * through the journal (journal.h), which skips them when it is full.
+ * runs.  It compares them one region (4 MiB) at a time: both sides hash each
+ * block (64 KiB) of the region, the target returns its hashes, and the primary
+ * sends the blocks whose hashes differ.  The steps are:
+ *
+ * 1. The primary flushes its own disks, because a region may count as equal
+ *    ("clean") only if its data is durable on both sides.
+ *
+ * 2. The first pass compares the regions that the write-intent bitmaps list as
+ *    dirty, or all regions if the bitmaps refer to another node's disks.  It
+ *    also compares a few clean regions as "samples", to detect a replaced
+ *    image.  If a sample differs, the pass restarts with all regions.
+ *
+ * 3. Meanwhile, the guest's new writes reach the target through the journal
+ *    (journal.h).  Each further pass compares the regions of the writes that
+ *    did not fit into the journal, until none is left.
  *
  * Only resync.c and resync-plan.c use this header.
  *
@@ -19,7 +31,10 @@
 #include "records.h"
 #include "resync.h"
 
-/* This is a GAtomicRcBox, because the flush may outlive the stream. */
+/*
+ * The flush of one local disk in step 1.  It is reference-counted
+ * (GAtomicRcBox), because it may outlive the connection to the target.
+ */
 typedef struct KemariFlush {
     KemariDisk *disk;
     int ret;                    /* atomic; initially -EINPROGRESS */
@@ -28,8 +43,8 @@ typedef struct KemariFlush {
 struct KemariResync {
     QIOChannel *ioc;
     uint64_t *seq;              /* the stream's last checkpoint number */
-    KemariFlush *flush;
-    bool planned;
+    KemariFlush *flush;         /* the flush in progress, or NULL */
+    bool planned;               /* The first pass has been planned. */
     bool use_bitmap;            /* The bitmaps refer to the peer's replica. */
     bool suspect;               /* A sample differed, so compare everything. */
     bool done;
@@ -49,10 +64,17 @@ struct KemariResync {
     KemariRecords next;         /* its buffer receives the current region */
     uint64_t unflushed;         /* bytes since the target's last flush */
     int64_t next_us;            /* earliest next step, for max-bandwidth */
-    bool hash_early;            /* The standby's previous region had data. */
+
+    /*
+     * Hash the local region without waiting for the target's hashes.  This is
+     * set if the target's previous region had data; a region of zeroes there
+     * needs no local hashes.
+     */
+    bool hash_early;
+    /* The current region's block hashes on the primary, and on the target */
     KemariDigest ours[KEMARI_REGION_BLOCKS];
     KemariDigest theirs[KEMARI_REGION_BLOCKS];
-    uint64_t their_hole;        /* bytes of hole from the start of the region */
+    uint64_t their_hole;        /* target: zero bytes from the region's start */
 };
 
 /**

@@ -1,9 +1,11 @@
 /*
  * Kemari: resynchronization of the standby's disks
  *
- * A resync updates the disks of a new standby, the target, while the journal
- * (journal.h) forwards the guest's new writes.  The join follows: the first
- * checkpoint from which the standby may take over.
+ * A resync updates the disks of a new standby, the target, while the guest
+ * runs.  It advances in steps between the checkpoints.  In each step, both
+ * sides hash the blocks of one region (4 MiB), and the primary queues those
+ * that differ for sending.  Meanwhile the journal (journal.h) forwards the
+ * guest's new writes.  The standby cannot take over before the resync is done.
  *
  * All functions are called in the primary's stream thread, without the BQL.
  *

@@ -1,6 +1,12 @@
 /*
  * Kemari: takeover (failover) by the standby
  *
+ * The standby's RAM is that of the last checkpoint that it has accepted
+ * ("committed").  When the cluster manager requests a takeover, the standby
+ * first stops acknowledging checkpoints, so that a surviving primary cannot
+ * release newer output.  It then waits for the receiving stream thread to exit,
+ * loads the device state, activates the disk images, and starts the guest.
+ *
  * All functions are called with the BQL held.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later

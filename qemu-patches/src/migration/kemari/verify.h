@@ -1,6 +1,13 @@
 /*
  * Kemari: online verification and repair of replicated disks
  *
+ * A verification run compares the primary's disks with the standby's while the
+ * guest runs, one range at a time.  The primary starts a "scan", which hashes
+ * each block of the range, and asks the standby with the next checkpoint to do
+ * the same.  A block that the guest wrote meanwhile is scanned again.  Any
+ * other block whose hashes differ is a "mismatch" (mismatch.h).  A repair
+ * overwrites it with the primary's data.
+ *
  * The functions are called in the primary's stream thread, unless they require
  * kemari_disks.lock.
  *

@@ -1,6 +1,14 @@
 /*
  * Kemari: the write-intent bitmaps of replicated disks, on the primary
  *
+ * Each side has a bitmap of the regions (4 MiB) in which the two copies of a
+ * disk may differ.  After a failure, only these dirty regions need comparing.
+ *
+ * Once the standby can take over, the primary writes to a region only after the
+ * standby has marked it dirty too.  So either survivor knows all that the other
+ * may have written.  A periodic pass clears the regions that were not written
+ * since the previous pass, after both sides have flushed.
+ *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 
