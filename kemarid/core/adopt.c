@@ -2,10 +2,10 @@
 /*
  * Adopts a QEMU that has outlived a restart of kemarid. pair_step.c calls this
  * file when the engine, Kemari's checkpointing code in that QEMU, has reported
- * its state. The report is compared with the ownership record (record.h), in
- * which the cluster has agreed which QEMU runs the guest and which is its
- * standby. The VM's state machine then continues in the matching phase
- * (phase.h). A QEMU that contradicts the record is killed.
+ * its state. The report is compared with the ownership record
+ * (ownership_record.h), in which the cluster has agreed which QEMU runs the
+ * guest and which is its standby. The VM's state machine then continues in the
+ * matching phase (phase.h). A QEMU that contradicts the record is killed.
  *
  * Safety rule R1 is defined in docs/design/ownership.md.
  */

@@ -3,11 +3,11 @@
 #define KMR_CORE_CLAIM_H
 
 /*
- * A VM's ownership record (record.h) names the QEMU that may run the guest, its
- * standby, and the voters: the nodes that decide the next record by Paxos
- * (consensus.h). To boot, take over, or add or drop a standby, the VM's state
- * machine proposes a new record. That proposal is a "claim", and a "blocker" is
- * a reason why it has to wait.
+ * A VM's ownership record (ownership_record.h) names the QEMU that may run the
+ * guest, its standby, and the voters: the nodes that decide the next record by
+ * Paxos (consensus.h). To boot, take over, or add or drop a standby, the VM's
+ * state machine proposes a new record. That proposal is a "claim", and a
+ * "blocker" is a reason why it has to wait.
  *
  * The safety rules in docs/design/ownership.md say how the nodes vote (R3), who
  * may claim what (R4), that a claim needs a majority (R5), and when a guest may

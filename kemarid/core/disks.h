@@ -5,9 +5,10 @@
 /*
  * The part of a VM's state machine (pair.h) for disks=replicated, where each
  * node has its own copy of the disks, a replica. The ownership record
- * (record.h) says which replicas are current, so that the VM may boot from
- * them. An "instance" is one QEMU process, and the "store" is the helper that
- * keeps a replica's metadata (replica.h). See docs/design/replicated-disks.md.
+ * (ownership_record.h) says which replicas are current, so that the VM may boot
+ * from them. An "instance" is one QEMU process, and the "store" is the helper
+ * that keeps a replica's metadata (replica.h). See
+ * docs/design/replicated-disks.md.
  */
 
 #include "core/engine.h"

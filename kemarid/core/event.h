@@ -10,8 +10,8 @@
  *
  * The daemon makes events from Pacemaker's actions, other nodes' messages, and
  * reports of the engine, the checkpointing code in QEMU. The "record"
- * (record.h) is the cluster's agreement on the instance that runs the guest,
- * the owner, and on its standby.
+ * (ownership_record.h) is the cluster's agreement on the instance that runs the
+ * guest, the owner, and on its standby.
  *
  * Safety rule R7 is defined in docs/design/ownership.md.
  */

@@ -7,7 +7,7 @@
  * dead, or frozen: stopped for a handover to the standby. A takeover waits for
  * one of these facts, unless the disks are replicated or reserved. The facts
  * are broadcast, and each node notes them in its copy of the ownership record
- * (record.h), which names the instance that may run the guest.
+ * (ownership_record.h), which names the instance that may run the guest.
  *
  * pair_step.c calls the handlers for the events named in capitals (event.h).
  */

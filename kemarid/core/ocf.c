@@ -4,10 +4,10 @@
  * machine on this node (pair.h).
  *
  * `want` is the role that Pacemaker has requested, and `phase` is what the
- * local QEMU is really doing. The ownership record (record.h) names the owner,
- * the QEMU that may run the guest. They can disagree, because a standby takes
- * over without waiting for Pacemaker. The record's mode is PAIRED if the owner
- * has a standby, and DEGRADED if it runs alone.
+ * local QEMU is really doing. The ownership record (ownership_record.h) names
+ * the owner, the QEMU that may run the guest. They can disagree, because a
+ * standby takes over without waiting for Pacemaker. The record's mode is PAIRED
+ * if the owner has a standby, and DEGRADED if it runs alone.
  */
 #include "core/ocf.h"
 

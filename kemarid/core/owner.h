@@ -6,8 +6,9 @@
  * The operations of a VM's state machine (pair.h) on the owner, the node that
  * runs the guest. The owner invites another node to start a standby. That
  * standby is a "candidate" until it is in sync and the ownership record
- * (record.h), on which the nodes vote, names it. A "claim" is a proposal to
- * change that record. INVITING, DEGRADED and PROTECTED are phases (phase.h).
+ * (ownership_record.h), on which the nodes vote, names it. A "claim" is a
+ * proposal to change that record. INVITING, DEGRADED and PROTECTED are phases
+ * (phase.h).
  *
  * Safety rule R4 is defined in docs/design/ownership.md.
  */

@@ -6,8 +6,8 @@
  * Decides the next action of the node that runs the guest.
  *
  * pair_reconcile.c calls this after each event of the VM's state machine. The
- * "record" (record.h) is the cluster's agreement on the owner, the one QEMU
- * that may run the guest.
+ * "record" (ownership_record.h) is the cluster's agreement on the owner, the
+ * one QEMU that may run the guest.
  *
  * Safety rule R1 is defined in docs/design/ownership.md.
  */

@@ -12,9 +12,10 @@
  * times are monotonic, and 0 means "none". The rules R1 to R9 are in
  * docs/design/ownership.md.
  *
- * The nodes agree on both roles by Paxos, in the ownership record (record.h). A
- * "claim" is a proposal for the next record. The "engine" is the checkpointing
- * code in QEMU, which the state machine controls with commands (command.h).
+ * The nodes agree on both roles by Paxos, in the ownership record
+ * (ownership_record.h). A "claim" is a proposal for the next record. The
+ * "engine" is the checkpointing code in QEMU, which the state machine controls
+ * with commands (command.h).
  */
 
 #include <stdbool.h>
@@ -27,10 +28,10 @@
 #include "core/guest_fault.h"
 #include "core/health_color.h"
 #include "core/network.h"
+#include "core/ownership_record.h"
 #include "core/pair_timing.h"
 #include "core/phase.h"
 #include "core/reason.h"
-#include "core/ownership_record.h"
 #include "core/timeouts.h"
 
 #define KMR_PEERS_MAX 32 /* nodes of a cluster */

@@ -5,9 +5,9 @@
  * missing. The phases without a role are handled here, the others in
  * owner_reconcile.c and standby.c.
  *
- * The record (record.h) names the QEMU process, or instance, that may run the
- * guest. A node changes it with a claim, a proposal on which the record's
- * voters decide. A blocker is a reason why a claim has to wait.
+ * The record (ownership_record.h) names the QEMU process, or instance, that may
+ * run the guest. A node changes it with a claim, a proposal on which the
+ * record's voters decide. A blocker is a reason why a claim has to wait.
  *
  * `pair->promote` means that Pacemaker's promote action is pending, and
  * `pair->synced` that every kemarid in the cluster has sent its status.

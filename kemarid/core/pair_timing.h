@@ -6,9 +6,10 @@
  * The fixed timeouts and retry intervals of a VM's state machine. Safety never
  * depends on them. timeouts.h has those that an operator can set.
  *
- * The "engine" is the checkpointing code in QEMU. The "record" (record.h) names
- * the owner, which runs the guest, and its standby. "Overload" means that the
- * guest dirties memory faster than it can be replicated.
+ * The "engine" is the checkpointing code in QEMU. The "record"
+ * (ownership_record.h) names the owner, which runs the guest, and its standby.
+ * "Overload" means that the guest dirties memory faster than it can be
+ * replicated.
  */
 
 /* The engine has this long to carry out a command. */

@@ -9,10 +9,11 @@
  *   standby:  IDLE, STANDBY_*, SYNCHRONIZED
  *   takeover: SYNCHRONIZED, PRIMARY_LOST, CLAIMED, TAKING_OVER, DEGRADED
  *
- * The "record" is the ownership record (record.h), in which the cluster agrees
- * on the owner, which runs the guest, and on its standby. The "engine" is the
- * checkpointing code in QEMU. "Output" is what the guest sends to the network
- * or to shared disks; the engine holds it back until a takeover cannot undo it.
+ * The "record" is the ownership record (ownership_record.h), in which the
+ * cluster agrees on the owner, which runs the guest, and on its standby. The
+ * "engine" is the checkpointing code in QEMU. "Output" is what the guest sends
+ * to the network or to shared disks; the engine holds it back until a takeover
+ * cannot undo it.
  */
 
 #include <stdbool.h>

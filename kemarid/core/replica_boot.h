@@ -7,10 +7,11 @@
  * Booting from an old one would lose writes (R8 in docs/design/ownership.md).
  * So claim.c asks this module before it proposes ("claims") a boot.
  *
- * The cluster's ownership record (record.h) names the nodes whose replicas are
- * current, and the version of their data. A version is a timeline, which is one
- * unbroken history of the disks, and an epoch, which counts the boots and
- * changes of roles within it (replica.h). An "instance" is one QEMU process.
+ * The cluster's ownership record (ownership_record.h) names the nodes whose
+ * replicas are current, and the version of their data. A version is a timeline,
+ * which is one unbroken history of the disks, and an epoch, which counts the
+ * boots and changes of roles within it (replica.h). An "instance" is one QEMU
+ * process.
  */
 
 #include "core/step.h"

@@ -7,9 +7,9 @@
  *
  * A version of the data is a timeline (one unbroken history of the disks) and
  * an epoch, which grows with each boot and change of roles. The ownership
- * record (record.h) has the version on which the cluster has agreed. A resync
- * may overwrite only a replica that is empty, older than its source, or given
- * up by the operator (R9 in docs/design/ownership.md).
+ * record (ownership_record.h) has the version on which the cluster has agreed.
+ * A resync may overwrite only a replica that is empty, older than its source,
+ * or given up by the operator (R9 in docs/design/ownership.md).
  */
 #include "core/replica_lifecycle.h"
 

@@ -8,8 +8,8 @@
  * events report the state of the checkpointing code in that QEMU.
  *
  * To take over, the standby makes a "claim": it proposes an ownership record
- * (record.h) that names it as the owner. It may resume the guest only after the
- * nodes have voted for that record (R2 in docs/design/ownership.md).
+ * (ownership_record.h) that names it as the owner. It may resume the guest only
+ * after the nodes have voted for that record (R2 in docs/design/ownership.md).
  */
 
 #include "core/step.h"

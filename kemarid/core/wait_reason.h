@@ -7,8 +7,8 @@
  *
  * A boot, a takeover or a change of the standby needs a "claim": a proposal for
  * the VM's ownership record, on which the nodes called voters decide. A
- * "blocker" (record.h) is the condition that delays it. The texts appear in
- * `kemarictl status`.
+ * "blocker" (ownership_record.h) is the condition that delays it. The texts
+ * appear in `kemarictl status`.
  */
 
 #include "core/step.h"

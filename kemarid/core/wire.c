@@ -5,8 +5,9 @@
  * The last argument of walk_name() and walk_uuid() allows an empty string.
  *
  * The order of the calls is the order on the wire. The fields are explained at
- * their structs: in record.h for the agreement on who runs a VM, consensus.h
- * for the votes on it, and replica.h for the version of a node's disks.
+ * their structs: in ownership_record.h for the agreement on who runs a VM,
+ * consensus.h for the votes on it, and replica.h for the version of a node's
+ * disks.
  */
 #include "core/wire.h"
 

@@ -6,7 +6,8 @@
  *
  * Each node has its own copy of such disks, a replica. In a resync the engine,
  * Kemari's code in QEMU, copies the differing blocks to the standby's replica.
- * The ownership record (core/ownership_record.h) names the nodes with current data.
+ * The ownership record (core/ownership_record.h) names the nodes with current
+ * data.
  */
 #include "daemon/disk_report.h"
 

@@ -141,8 +141,8 @@ int kmr_domain_config_derive(struct kmr_vm *vm,
 {
     const struct kmr_pair *pair = &vm->pair;
     /*
-     * The ownership record (core/ownership_record.h) supplies its serial number and the
-     * disk mode: replicated, shared with a reservation, or just shared.
+     * The ownership record (core/ownership_record.h) supplies its serial number
+     * and the disk mode: replicated, shared with a reservation, or just shared.
      */
     struct kmr_domxml_pair options = {
         .role = vm->lifecycle.guest ? KMR_DOMXML_PRIMARY : KMR_DOMXML_STANDBY,

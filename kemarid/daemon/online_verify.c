@@ -3,7 +3,7 @@
  * This file controls the online verify, in which the primary's engine compares
  * or repairs the replicas of a running VM. Any node accepts the operator's
  * request and broadcasts it. The primary's node passes it to the engine, polls
- * the progress, and logs the result. mismatch.c stores the differences.
+ * the progress, and logs the result. replica_mismatch.c stores the differences.
  */
 #include "daemon/online_verify.h"
 
@@ -20,8 +20,8 @@
 #include "core/text.h"
 #include "core/verify.h"
 #include "daemon/broadcast.h"
-#include "daemon/replica_mismatch.h"
 #include "daemon/qemu_monitor.h"
+#include "daemon/replica_mismatch.h"
 #include "daemon/status.h"
 #include "hypervisor/qmp.h"
 #include "hypervisor/qmp_client.h"

@@ -7,9 +7,9 @@
  * the node. It also enforces R3: a vote is sent only after it is on disk.
  *
  * The nodes vote by Paxos on the ownership record, which names the QEMU that
- * may run the guest (core/ownership_record.h). A node votes under the ID of its state
- * file, its "voter ID". dispatch.c saves after every event of the VM's state
- * machine, the "pair".
+ * may run the guest (core/ownership_record.h). A node votes under the ID of its
+ * state file, its "voter ID". dispatch.c saves after every event of the VM's
+ * state machine, the "pair".
  *
  * Safety rule R3 is defined in docs/design/ownership.md.
  */

@@ -7,8 +7,8 @@
  * docs/design/replicas.md.
  *
  * A replica is one node's copy of a VM's disks. The cluster's ownership record
- * (core/ownership_record.h) names the current ones, and the version of their data as a
- * timeline and an epoch (core/replica.h).
+ * (core/ownership_record.h) names the current ones, and the version of their
+ * data as a timeline and an epoch (core/replica.h).
  */
 #include "daemon/replica_admin.h"
 

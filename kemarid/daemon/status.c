@@ -6,8 +6,8 @@
  *
  * The view prefers the report of the owner, the node that runs the guest. If
  * two nodes report as owners, the one with the newer ownership record (the
- * higher generation, core/ownership_record.h) counts. The statistics come from the
- * engine, the checkpointing code in QEMU.
+ * higher generation, core/ownership_record.h) counts. The statistics come from
+ * the engine, the checkpointing code in QEMU.
  */
 #include "daemon/status.h"
 
@@ -24,8 +24,8 @@
 #include "core/vm_state.h"
 #include "daemon/broadcast.h"
 #include "daemon/disk_report.h"
-#include "daemon/replica_mismatch.h"
 #include "daemon/persist.h"
+#include "daemon/replica_mismatch.h"
 
 #define COALESCE_MS 5u /* Changes within this time share a message. */
 

@@ -16,9 +16,9 @@
 
 #include "common/proc.h"
 #include "core/event.h"
+#include "core/ownership_record.h"
 #include "core/pair.h"
 #include "core/process.h"
-#include "core/ownership_record.h"
 #include "core/verify.h"
 #include "daemon/context.h"
 

@@ -68,8 +68,8 @@ struct kmr_domxml_pair {
     enum kmr_domxml_role role;
     char instance[37]; /* UUID of this QEMU */
     char peer[37];     /* UUID of the other QEMU, or "" */
-    uint64_t
-        generation; /* the version of the roles (core/ownership_record.h) */
+    /* the version of the roles (core/ownership_record.h) */
+    uint64_t generation;
     bool replicated, reserved; /* the disk mode; neither means shared */
 };
 

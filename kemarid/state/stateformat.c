@@ -3,10 +3,10 @@
  * Writes and parses the text of a VM's state file, for daemon/persist.c.
  *
  * The file has what a Paxos acceptor must not forget (core/consensus.h). The
- * value that is voted on is the ownership record (core/ownership_record.h). It has a
- * serial number (the generation), the QEMU processes ("instances") that are
- * owner, standby and earlier owners, the voting nodes, and the version of the
- * data on replicated disks (timeline and epoch).
+ * value that is voted on is the ownership record (core/ownership_record.h). It
+ * has a serial number (the generation), the QEMU processes ("instances") that
+ * are owner, standby and earlier owners, the voting nodes, and the version of
+ * the data on replicated disks (timeline and epoch).
  */
 #include "state/stateformat.h"
 

@@ -14,9 +14,9 @@
 
 #include "core/consensus.h"
 #include "core/event.h"
+#include "core/ownership_record.h"
 #include "core/pair.h"
 #include "core/process.h"
-#include "core/ownership_record.h"
 
 struct sim;
 

@@ -13,8 +13,8 @@
 
 #include "agent.h"
 #include "core/event.h"
-#include "core/pair.h"
 #include "core/ownership_record.h"
+#include "core/pair.h"
 
 struct sim;
 

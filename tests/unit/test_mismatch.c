@@ -6,8 +6,8 @@
 #include <errno.h>
 
 #include "daemon/broadcast.h"
-#include "daemon/replica_mismatch.h"
 #include "daemon/qemu_monitor.h"
+#include "daemon/replica_mismatch.h"
 #include "state/statefile.h"
 #include "loop_help.h"
 
