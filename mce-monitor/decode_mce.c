@@ -355,7 +355,7 @@ static const char *invalid_reason(const struct kmr_hw_record *record)
     uint64_t status = record->number[KMR_MCE_STATUS];
 
     if (!(status & KMR_MCI_VAL)) {
-        return "status not valid";
+        return "the VAL bit of MCi_STATUS is clear";
     }
     if (is_firmware_first(record)) {
         return NULL;
@@ -495,8 +495,8 @@ void kmr_hw_detail_mce(const struct kmr_hw_record *record, char *ret_text,
                  code & 0x100 ? ", timed out" : "");
         break;
     case CODE_INTERNAL:
-        snprintf(ret_text, size, "%sinternal error 0x%x", unit ? unit : "",
-                 code);
+        snprintf(ret_text, size, "%s%sinternal error 0x%x", unit ? unit : "",
+                 unit ? ", " : "", code);
         break;
     case CODE_OTHER:
         snprintf(ret_text, size, "%s%serror code 0x%x", unit ? unit : "",

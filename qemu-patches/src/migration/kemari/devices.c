@@ -295,7 +295,9 @@ static bool GRAPH_RDLOCK check_shared_image(BlockBackend *blk,
     }
     if (bs->bl.zoned != BLK_Z_NONE) {
         error_setg(errp,
-                   "disk '%s' is zoned, and zone append requests can't be held",
+                   "disk '%s' can't be protected: it is a zoned device, whose "
+                   "zone append writes can't be delayed until a checkpoint; "
+                   "use a disk without zones",
                    name);
         return false;
     }
