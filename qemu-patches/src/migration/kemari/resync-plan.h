@@ -6,7 +6,7 @@
  * block (64 KiB) of the region, the target returns its hashes, and the primary
  * sends the blocks whose hashes differ.  The steps are:
  *
- * 1. The primary flushes its own disks, because a region may count as equal
+ * 1. The primary flushes its disks, because a region may count as equal
  *    ("clean") only if its data is durable on both sides.
  *
  * 2. The first pass compares the regions that the write-intent bitmaps list as
