@@ -58,33 +58,44 @@ static bool is_address(const char *text)
            inet_pton(AF_INET6, text, buf) == 1;
 }
 
-/* Returns this node's index in the node list, or -1. */
-static int local_index(cmap_handle_t cmap)
+/* Gets an option of the node `wanted` from the node list. */
+static bool get_option(cmap_handle_t cmap, uint32_t wanted, const char *option,
+                       char *ret_text, size_t size)
 {
     char key[CMAP_KEYNAME_MAXLEN + 1];
-    uint32_t local_nodeid = 0, nodeid;
+    uint32_t nodeid;
 
-    cmap_get_uint32(cmap, "runtime.votequorum.this_node_id", &local_nodeid);
-    for (int i = 0; local_nodeid != 0; i++) {
+    for (int i = 0; wanted != 0; i++) {
         snprintf(key, sizeof(key), "nodelist.node.%d.nodeid", i);
         if (cmap_get_uint32(cmap, key, &nodeid) != CS_OK) {
             break;
         }
-        if (nodeid == local_nodeid) {
-            return i;
+        if (nodeid == wanted) {
+            snprintf(key, sizeof(key), "nodelist.node.%d.%s", i, option);
+            return get_text(cmap, key, ret_text, size);
         }
     }
-    return -1;
+    return false;
 }
 
 static bool get_local_option(cmap_handle_t cmap, const char *option,
                              char *ret_text, size_t size)
 {
-    char key[CMAP_KEYNAME_MAXLEN + 1];
-    int index = local_index(cmap);
+    uint32_t nodeid = 0;
 
-    snprintf(key, sizeof(key), "nodelist.node.%d.%s", index, option);
-    return index >= 0 && get_text(cmap, key, ret_text, size);
+    cmap_get_uint32(cmap, "runtime.votequorum.this_node_id", &nodeid);
+    return get_option(cmap, nodeid, option, ret_text, size);
+}
+
+void kmr_cmap_member_name(uint32_t nodeid, char *ret_name, size_t size)
+{
+    cmap_handle_t cmap;
+
+    snprintf(ret_name, size, "node %u", nodeid);
+    if (cmap_initialize(&cmap) == CS_OK) {
+        get_option(cmap, nodeid, "name", ret_name, size);
+        cmap_finalize(cmap);
+    }
 }
 
 int kmr_cmap_node_name(char *ret_name, size_t size)

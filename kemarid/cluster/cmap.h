@@ -22,6 +22,9 @@ int kmr_cmap_node_name(char *ret_name, size_t size);
  * has none, or -ENOTCONN. */
 int kmr_cmap_node_address(char *ret_address, size_t size);
 
+/* Gets a member's `name` for a message, or else "node ID". */
+void kmr_cmap_member_name(uint32_t nodeid, char *ret_name, size_t size);
+
 /* Gets up to `max` numeric addresses of a member, one per link. Returns their
  * number, which is 0 on any error. */
 unsigned kmr_cmap_member_addresses(uint32_t nodeid, char (*ret_addresses)[64],

@@ -11,6 +11,7 @@
 #include <glib.h>
 
 #include "config.h"
+#include "kemarictl/lock.h"
 
 /* ---- Help; kemarictl.bash-completion reads the indented names ---- */
 
@@ -221,6 +222,16 @@ static int add_argument(struct kmr_ctl_args *args, const char *arg)
     return 0;
 }
 
+static int run_locked(const struct kmr_ctl_args *args)
+{
+    struct kmr_ctl_lock *lock =
+        kmr_ctl_lock_acquire(args->operands[0], args->command->name);
+    int status = lock ? args->command->run(args) : KMR_CTL_FAILED;
+
+    kmr_ctl_lock_release(lock);
+    return status;
+}
+
 static int validate_and_run(struct kmr_ctl_args *args)
 {
     const char *format = kmr_ctl_command_value(args, "--output-as");
@@ -244,7 +255,7 @@ static int validate_and_run(struct kmr_ctl_args *args)
     } else {
         return usage_error(command, "--output-as must be text, json or xml");
     }
-    return command->run(args);
+    return command->locks_vm ? run_locked(args) : command->run(args);
 }
 
 int kmr_ctl_command_dispatch(const struct kmr_ctl_command *commands, int argc,

@@ -53,6 +53,7 @@ struct kmr_ctl_command {
     const struct kmr_ctl_option *options; /* ends with a NULL name; optional */
     const char *summary; /* one line of at most 63 characters */
     const char *details; /* further lines for COMMAND --help, or NULL */
+    bool locks_vm;       /* The first operand is a VM to lock; see lock.h. */
     int (*run)(const struct kmr_ctl_args *args); /* returns the exit status */
 };
 

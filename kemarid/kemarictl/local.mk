@@ -17,6 +17,7 @@ kemarictl_SOURCES = \
 	%D%/import.c %D%/import.h \
 	%D%/incident.c %D%/incident.h \
 	%D%/json.h \
+	%D%/lock.c %D%/lock.h \
 	%D%/main.c \
 	%D%/metrics.c %D%/metrics.h \
 	%D%/output.c %D%/output.h \
@@ -30,7 +31,7 @@ kemarictl_SOURCES = \
 	%D%/verify.c %D%/verify.h
 kemarictl_CFLAGS = $(AM_CFLAGS)
 kemarictl_LDADD = $(check_libs) $(kemari_libs) $(XML_LIBS) $(JANSSON_LIBS) \
-	$(UUID_LIBS)
+	$(UUID_LIBS) $(CPG_LIBS) $(QUORUM_LIBS) $(CMAP_LIBS)
 
 # The domain checker is a library, so that its tests can link it.
 check_libs = %D%/libkmrcheck.a
