@@ -44,6 +44,7 @@ kemari_core_sources = \
 	kemarid/core/disk_reservation.c kemarid/core/disk_reservation.h \
 	kemarid/core/standby.c kemarid/core/standby.h \
 	kemarid/core/step.c kemarid/core/step.h \
+	kemarid/core/suspension.c kemarid/core/suspension.h \
 	kemarid/core/text.c kemarid/core/text.h \
 	kemarid/core/timeouts.h \
 	kemarid/core/verify.h \

@@ -54,6 +54,7 @@
     X(TAKEOVER, "takeover")                                                \
     /* The operator asks for a new standby without further backoff. */     \
     X(RESYNC, "resync")                                                    \
+    X(SUSPEND, "suspend")                                                  \
     /* This kemarid is shutting down, and should give up its vote. */      \
     X(LEAVE, "leave")                                                      \
     /* The operator declares the VM stopped on all nodes. */               \
@@ -226,6 +227,11 @@ struct kmr_event_drop {
     char id[KMR_UUID_MAX];
 };
 
+/* The owner is asked to run without a standby for a while. */
+struct kmr_event_suspend {
+    uint32_t seconds; /* 0 ends a suspension. */
+};
+
 /* ---- The local QEMU, its disks and its network ---- */
 
 /* A restarted kemarid has found an instance that its predecessor started. */
@@ -314,6 +320,7 @@ struct kmr_event {
         struct kmr_event_invite invite;
         struct kmr_event_invite_reply invite_reply; /* READY and REFUSED */
         struct kmr_event_drop drop;
+        struct kmr_event_suspend suspend;
         struct kmr_event_adopt adopt;
         struct kmr_event_unmanaged unmanaged;
         struct kmr_event_done done;

@@ -25,6 +25,7 @@
 #include "core/placement.h"
 #include "core/disk_reservation.h"
 #include "core/step.h"
+#include "core/suspension.h"
 #include "core/text.h"
 #include "core/wait_reason.h"
 
@@ -59,6 +60,9 @@ static void reconcile_degraded(struct kmr_step *step)
         }
     }
     reconcile_voters(step);
+    if (pair->suspended_until_ms != 0) {
+        return;
+    }
     /* A non-promotable resource has a standby only during a migration. */
     if (pair->nonpromotable) {
         kmr_nonpromotable_invite_target(step);
@@ -322,6 +326,7 @@ void kmr_owner_reconcile(struct kmr_step *step)
         return;
     }
     kmr_guest_fault_reconcile(step);
+    kmr_suspension_reconcile(step);
     switch (pair->phase) {
     case KMR_PHASE_DEGRADED:
         reconcile_degraded(step);

@@ -152,6 +152,9 @@ struct kmr_pair {
     uint64_t failure_ms;             /* when `failure` expires */
     enum kmr_blocker logged_blocker; /* avoids repeated log lines */
 
+    /* No standby is invited before this time; see suspension.h. */
+    uint64_t suspended_until_ms;
+
     /* placement.c uses these. */
     enum kmr_color color; /* the health of the local node */
     bool replacing;       /* The standby is being moved to a healthier node. */

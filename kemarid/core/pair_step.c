@@ -27,6 +27,7 @@
 #include "core/replica_lifecycle.h"
 #include "core/standby.h"
 #include "core/step.h"
+#include "core/suspension.h"
 #include "core/text.h"
 
 static void earliest(uint64_t *ret_when, uint64_t when)
@@ -89,6 +90,7 @@ uint64_t kmr_pair_deadline(const struct kmr_pair *pair)
         earliest(&when, pair->replace_ms);
     }
     if (pair->phase == KMR_PHASE_DEGRADED) {
+        earliest(&when, pair->suspended_until_ms);
         for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
             earliest(&when, pair->peers[i].avoid_until_ms);
         }
@@ -127,6 +129,7 @@ static void on_reaped(struct kmr_step *step)
     pair->demoted = false;
     pair->shutting_down = false;
     pair->takeover_requested = false;
+    pair->suspended_until_ms = 0;
     /* Cancel a pending migration, if any. */
     kmr_owner_migration_failed(step, reason);
     kmr_guest_fault_reset(pair);
@@ -388,6 +391,9 @@ static void apply_event(struct kmr_step *step)
         for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
             pair->peers[i].avoid_until_ms = 0;
         }
+        break;
+    case KMR_EVENT_SUSPEND:
+        kmr_suspension_on_request(step);
         break;
     case KMR_EVENT_LEAVE:
         on_leave(step);

@@ -19,7 +19,9 @@
     /* QEMU is killed because another instance has become the owner. */     \
     X(SUPERSEDED, "superseded")                                             \
     /* The guest boots as a non-promotable resource: no standby follows. */ \
-    X(NONPROMOTABLE_START, "non-promotable-start")
+    X(NONPROMOTABLE_START, "non-promotable-start")                          \
+    /* An operator or a command has suspended the protection. */            \
+    X(SUSPENDED, "suspended")
 
 enum kmr_reason_code {
 #define X(name, text) KMR_REASON_##name,

@@ -92,7 +92,8 @@ enum kmr_vm_state kmr_vm_state_of_pair(const struct kmr_pair *pair)
         standbys |= pair->peers[i].present && pair->peers[i].started;
     }
     if (kmr_phase_is_owner(pair->phase)) {
-        return kmr_vm_state_of_owner(pair->phase, standbys);
+        return kmr_vm_state_of_owner(pair->phase,
+                                     standbys && pair->suspended_until_ms == 0);
     }
     /*
      * FAILED means here only that this node has no standby either. Then the

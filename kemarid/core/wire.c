@@ -301,6 +301,9 @@ static void walk_pair(struct walk *walk, struct kmr_pair_status *pair)
     if (walk->version >= 13) {
         walk_u8(walk, &pair->reason_code);
     }
+    if (walk->version >= 14) {
+        walk_u32(walk, &pair->suspended_s);
+    }
     end_part(walk, part);
 }
 
@@ -458,6 +461,9 @@ static void walk_body(struct walk *walk, struct kmr_msg *msg)
         walk_u8(walk, &msg->verify.action);
         walk->bad |= msg->verify.action >= KMR_VERIFY_ACTION_COUNT;
         walk_u32(walk, &msg->verify.mib_s);
+        break;
+    case KMR_MSG_SUSPEND:
+        walk_u32(walk, &msg->suspend_s);
         break;
     case KMR_MSG_EVENT:
         walk_text(walk, msg->from, sizeof(msg->from));

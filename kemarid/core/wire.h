@@ -33,7 +33,7 @@
 
 #define KMR_WIRE_MAGIC 0x4b4d5244u
 #define KMR_WIRE_OLDEST 10 /* Every later kemarid must support it. */
-#define KMR_WIRE_VERSION 13
+#define KMR_WIRE_VERSION 14
 #define KMR_WIRE_MAX (512u * 1024)       /* bytes of a message */
 #define KMR_WIRE_XML_MAX (384u * 1024)   /* bytes of an XML */
 #define KMR_WIRE_INPUT_MAX (64u * 1024)  /* bytes of frames */
@@ -63,7 +63,8 @@
     X(MOVING, "moving") /* the announcement of a move (health.h) */       \
     X(DOCTOR_REQUEST, "doctor-request") /* for `kemarictl doctor` */      \
     X(DOCTOR_REPLY, "doctor-reply")     /* a node's findings */           \
-    X(VERIFY, "verify") /* for the primary `id`; since version 12 */
+    X(VERIFY, "verify")   /* for the primary `id`; since version 12 */    \
+    X(SUSPEND, "suspend") /* see suspension.h; since version 14 */
 
 enum kmr_msg_type {
 #define X(name, text) KMR_MSG_##name,
@@ -141,6 +142,7 @@ struct kmr_pair_status {
     struct kmr_disk_list disks;        /* replicated disks; since version 11 */
     struct kmr_network_report network; /* since version 12 */
     struct kmr_verify_status verify;   /* since version 12 */
+    uint32_t suspended_s; /* the rest of a suspension; since version 14 */
 };
 
 /* A decoded message. walk_body() in wire.c shows the members of each type. */
@@ -173,7 +175,8 @@ struct kmr_msg {
     uint64_t target_boot;
     uint32_t settle_ms;
     struct kmr_verify_request verify;
-    bool last; /* STATUS: this is the last message of the report. */
+    uint32_t suspend_s; /* SUSPEND: the duration, or 0 to resume */
+    bool last;          /* STATUS: this is the last message of the report. */
     uint16_t count;
     struct kmr_pair_status *pairs;  /* room for KMR_WIRE_PAIRS_MAX */
     struct kmr_node_health *health; /* HEALTH: room for one */

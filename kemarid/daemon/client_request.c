@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "core/network.h"
+#include "core/suspension.h"
 #include "core/text.h"
 #include "core/wire.h"
 #include "core/vm_state.h"
@@ -30,6 +31,7 @@
 #include "state/recorder.h"
 
 #define MOVE_TIMEOUT_MS 20000u
+#define SUSPEND_WIRE_VERSION 14
 
 static void reply(struct kmr_ipc_client *client, int code, const char *error)
 {
@@ -46,7 +48,7 @@ static bool needs_root(int argc, const char *const *argv)
     static const char *const privileged[] = { "resource", "hardware",
                                               "takeover", "force-boot",
                                               "discard",  "recording",
-                                              "evacuate" };
+                                              "evacuate", "suspend" };
     const char *command = argc > 0 ? argv[0] : "";
 
     for (size_t i = 0; i < sizeof(privileged) / sizeof(privileged[0]); i++) {
@@ -158,6 +160,32 @@ static void move_vm(struct kmr_daemon *daemon, struct kmr_ipc_client *client,
     }
 }
 
+/*
+ * Asks the owner's node to suspend the protection for `duration` seconds, or to
+ * resume it for "0". The client finds the result in the status.
+ */
+static void suspend_vm(struct kmr_daemon *daemon, struct kmr_ipc_client *client,
+                       struct kmr_vm *vm, const char *duration)
+{
+    struct kmr_msg msg = { .type = KMR_MSG_SUSPEND };
+    guint64 seconds;
+
+    if (!g_ascii_string_to_unsigned(duration, 10, 0, KMR_SUSPENSION_MAX_S,
+                                    &seconds, NULL)) {
+        reply(client, 2, "usage: suspend VM SECONDS");
+    } else if (!daemon->group.joined) {
+        reply(client, 1, KMR_TEXT_NO_CLUSTER);
+    } else if (kmr_group_wire_version(&daemon->group, KMR_WIRE_VERSION) <
+               SUSPEND_WIRE_VERSION) {
+        reply(client, 1, "a node has an older kemarid: update all nodes first");
+    } else {
+        kmr_text_set(msg.vm, sizeof(msg.vm), vm->pair.vm);
+        msg.suspend_s = (uint32_t)seconds;
+        kmr_broadcast_message(daemon, &msg);
+        reply(client, 0, "");
+    }
+}
+
 /* Replies with `json`, and frees it. NULL means out of memory. */
 static void reply_json(struct kmr_ipc_client *client, char *json)
 {
@@ -223,6 +251,8 @@ void kmr_client_request_handle(struct kmr_ipc_client *client, int argc,
         kmr_replica_admin_force_boot(vm, client, accepted);
     } else if (vm && strcmp(command, "discard") == 0) {
         kmr_replica_admin_discard(vm, client, accepted);
+    } else if (vm && strcmp(command, "suspend") == 0 && argc == 3) {
+        suspend_vm(daemon, client, vm, argv[2]);
     } else if (vm && strcmp(command, "resync") == 0) {
         struct kmr_event event = { .type = KMR_EVENT_RESYNC };
 

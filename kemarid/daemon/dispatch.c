@@ -271,7 +271,8 @@ static void step(struct kmr_vm *vm, struct kmr_event *event)
         vm->pair.fault.run != run || vm->pair.unmanaged != unmanaged) {
         kmr_status_schedule(vm->daemon);
     }
-    if (event->type == KMR_EVENT_REPLICA || event->type == KMR_EVENT_DAMAGE) {
+    if (event->type == KMR_EVENT_REPLICA || event->type == KMR_EVENT_DAMAGE ||
+        event->type == KMR_EVENT_SUSPEND) {
         kmr_status_schedule(vm->daemon);
     }
     kmr_node_attrs_schedule(vm, vm->pair.phase != phase);

@@ -98,6 +98,10 @@ static void write_pid_file(struct kmr_vm *vm)
         /* kemarictl needs this for a monitor action while kemarid is down. */
         kmr_stateformat_add(text, "want=%s\n", want);
     }
+    if (pair->suspended_until_ms) {
+        kmr_stateformat_add(text, "suspended=%" PRIu64 "\n",
+                            pair->suspended_until_ms);
+    }
     if (vm->lifecycle.unsaved) { /* See kmr_process_restore(). */
         kmr_stateformat_add(text, "writes=%" PRIu64 "\n",
                             pair->consensus.writes);
@@ -338,6 +342,7 @@ static void adopt_from_text(struct kmr_vm *vm, const char *text)
         memset(&vm->proc, 0, sizeof(vm->proc));
         return; /* The state machine will announce the QEMU's death. */
     }
+    kmr_stateformat_number(text, "", "suspended", &pair->suspended_until_ms);
     kmr_qemu_adopt(vm, &event);
 }
 

@@ -53,6 +53,12 @@ static void route_vm_message(struct kmr_daemon *daemon,
         kmr_online_verify_on_message(vm, msg);
         return;
     }
+    if (msg->type == KMR_MSG_SUSPEND) {
+        kmr_vm_step(vm,
+                    &(struct kmr_event){ .type = KMR_EVENT_SUSPEND,
+                                         .suspend.seconds = msg->suspend_s });
+        return;
+    }
     if (!kmr_message_to_event(msg, daemon->config.node_name, &event)) {
         return;
     }

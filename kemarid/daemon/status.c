@@ -21,6 +21,7 @@
 #include "core/disks.h"
 #include "core/group.h"
 #include "core/message.h"
+#include "core/suspension.h"
 #include "core/vm_state.h"
 #include "daemon/broadcast.h"
 #include "daemon/disk_report.h"
@@ -111,6 +112,7 @@ static void fill_status(struct kmr_vm *vm, struct kmr_pair_status *ret)
 
     kmr_message_status(pair, kmr_persist_voter_id(vm), ret);
     ret->since_us = kmr_persist_since_us(vm);
+    ret->suspended_s = kmr_suspension_left_s(pair, kmr_now_ms());
     ret->progress = status->progress;
     ret->network = status->network;
     kmr_mismatch_status(vm, &ret->verify);
@@ -171,8 +173,10 @@ void kmr_status_get_view(struct kmr_vm *vm, struct kmr_status_view *ret)
      * The state comes from the owner, or else the standby, or else this node.
      */
     if (ret->best) {
-        ret->state = kmr_vm_state_of_owner((enum kmr_phase)ret->best->phase,
-                                           has_candidate || ret->standby);
+        ret->state =
+            kmr_vm_state_of_owner((enum kmr_phase)ret->best->phase,
+                                  (has_candidate && !ret->best->suspended_s) ||
+                                      ret->standby);
     } else if (ret->standby &&
                kmr_vm_state_of_standby((enum kmr_phase)ret->standby->phase) !=
                    KMR_VM_STATE_FAILED) {

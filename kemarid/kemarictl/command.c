@@ -184,6 +184,14 @@ static const struct kmr_ctl_option *find_option(
     return NULL;
 }
 
+/* Returns true if `arg` is an option whose value is the next argument. */
+static bool lacks_value(const struct kmr_ctl_command *command, const char *arg)
+{
+    g_autofree char *joined = g_strconcat(arg, "=", NULL);
+
+    return !strchr(arg, '=') && find_option(command, joined);
+}
+
 /*
  * Adds an operand or an option to `args`. Returns 0 or KMR_CTL_USAGE.
  *
@@ -262,10 +270,17 @@ int kmr_ctl_command_dispatch(const struct kmr_ctl_command *commands, int argc,
                              char **argv)
 {
     struct kmr_ctl_args args = { .argv = (const char *const *)argv };
+    g_autoptr(GPtrArray) joined = g_ptr_array_new_with_free_func(g_free);
 
     for (int i = 1; i < argc; i++) {
         const char *arg = argv[i];
 
+        /* "--NAME VALUE" becomes "--NAME=VALUE", in both places of `argv`. */
+        if (i + 1 < argc && lacks_value(args.command, arg)) {
+            argv[i] = argv[i + 1] = g_strjoin("=", arg, argv[i + 1], NULL);
+            g_ptr_array_add(joined, argv[i]);
+            arg = argv[++i];
+        }
         if (strcmp(arg, "--help") == 0 || strcmp(arg, "-h") == 0) {
             if (args.command) {
                 print_command_help(args.command);

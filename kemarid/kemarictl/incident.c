@@ -35,6 +35,7 @@ enum kind {
     FAILOVER, /* The primary failed. */
     HANDOVER,
     STANDBY_LOSS, /* The standby failed, and the guest kept running. */
+    SUSPENSION,   /* The standby was dropped on request. */
     NEW_STANDBY,  /* The VM became protected outside another incident. */
     NOTICE,       /* A disk or the network changed its state. */
     HEALTH        /* A node's health changed, or led to a decision. */
@@ -339,7 +340,10 @@ static bool follow_owner(struct history *history, struct guest *guest,
     } else if (equals(e->to, "HOLDING")) {
         guest->handover_reason = NULL;
         /* A lost standby is an incident only if it was protecting the VM. */
-        if (equals(e->from, "PROTECTED") || equals(e->from, "HANDING_OVER")) {
+        if (has_reason(e, KMR_REASON_SUSPENDED)) {
+            begin_incident(history, guest, SUSPENSION, e);
+        } else if (equals(e->from, "PROTECTED") ||
+                   equals(e->from, "HANDING_OVER")) {
             begin_incident(history, guest, STANDBY_LOSS, e)->node =
                 guest->standby;
         }
@@ -470,6 +474,10 @@ static void print_incident(const struct incident *incident)
     case STANDBY_LOSS:
         printf("its standby on %s was lost", node);
         print_reason(incident->reason);
+        print_standby(incident);
+        break;
+    case SUSPENSION:
+        fputs("its protection was suspended", stdout);
         print_standby(incident);
         break;
     case NEW_STANDBY:

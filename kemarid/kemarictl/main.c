@@ -65,6 +65,11 @@ static const struct kmr_ctl_option import_options[] = {
     { 0 },
 };
 
+static const struct kmr_ctl_option unprotect_options[] = {
+    { "--for", "DURATION", "Required: from 1s to 24h, such as 30m", LOCAL },
+    { 0 },
+};
+
 static const struct kmr_ctl_option verify_options[] = {
     { "--all", NULL, "Verify all running VMs with replicated disks", LOCAL },
     { "--here", NULL, "With --all: only VMs that run on this node", LOCAL },
@@ -175,7 +180,17 @@ static const struct kmr_ctl_command commands[] = {
         .min_operands = 1,
         .max_operands = 1,
         .summary = "Wait until a VM is protected, and show the progress",
+        .details = "This also ends a suspension by unprotect.",
         .run = kmr_ctl_protect_run,
+    },
+    {
+        .name = "unprotect",
+        .operands = "VM",
+        .min_operands = 1,
+        .max_operands = 1,
+        .options = unprotect_options,
+        .summary = "Let a VM run without a standby for a limited time",
+        .run = kmr_ctl_protect_unprotect,
     },
     {
         .name = "handover",

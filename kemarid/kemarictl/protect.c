@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Implements `kemarictl protect` and `drill`. Pacemaker and kemarid protect a
- * VM by themselves; these commands poll its status and explain any delay.
+ * Implements `kemarictl protect`, `unprotect` and `drill`. Pacemaker and
+ * kemarid protect a VM by themselves, unless that is suspended. These commands
+ * poll its status and explain any delay.
  *
  * A VM is protected when a standby QEMU on another node can take over its
  * guest. A drill tests that with a handover, a planned move to the standby. A
@@ -15,14 +16,18 @@
 
 #include <glib.h>
 
+#include "common/clock.h"
 #include "common/ipc.h"
+#include "core/suspension.h"
 #include "kemarictl/client.h"
 #include "kemarictl/json.h"
+#include "kemarictl/lock.h"
 #include "kemarictl/pacemaker.h"
 #include "kemarictl/pair.h"
 #include "kemarictl/timestamp.h"
 
 #define POLL_MS 300
+#define SUSPEND_TIMEOUT_MS 30000
 /* A longer downtime indicates that the clocks of the nodes differ. */
 #define PLAUSIBLE_DOWNTIME_S 60
 
@@ -149,12 +154,13 @@ static json_t *query_status(const char *vm, char **error)
  * - the probes have found a fault in the guest's network;
  * - kemarid reports no status for the VM;
  * - the resource is missing, disabled or not promotable.
+ *
+ * With `hurry`, kemarid does not wait for a retry or for the last standby's node.
  */
-static int wait_until_protected(const char *vm)
+static int wait_until_protected(const char *vm, bool hurry)
 {
     g_autofree char *error = NULL;
     char last[512] = "";
-    bool resync_requested = false;
 
     while (true) {
         json_auto_t *root = query_status(vm, &error);
@@ -186,17 +192,152 @@ static int wait_until_protected(const char *vm)
         }
         print_progress(pair, last, sizeof(last));
         /* Ask once for a new standby now, instead of at the next retry. */
-        if (!resync_requested && kmr_ctl_pair_is(pair, "degraded")) {
+        if (hurry && kmr_ctl_pair_is(pair, "degraded")) {
             call("resync", vm, &error, NULL);
-            resync_requested = true;
+            hurry = false;
         }
         poll(NULL, 0, POLL_MS);
     }
 }
 
+int kmr_ctl_protect_wait(const char *vm)
+{
+    return wait_until_protected(vm, false);
+}
+
+/* Returns true if `pair` shows the effect of a suspension for `seconds`. */
+static bool shows_suspension(const json_t *pair, unsigned seconds)
+{
+    bool suspended = kmr_ctl_json_int(pair, "suspended_s") != 0;
+
+    return seconds == 0 ? !suspended
+                        : suspended && kmr_ctl_pair_is(pair, "unprotected") &&
+                              !*kmr_ctl_pair_node(pair, "standby");
+}
+
+/*
+ * Asks for a suspension of `seconds`, or for its end with 0, and waits for the
+ * effect. The request is repeated, because the guest may be moving.
+ */
+static int set_suspension(const char *vm, unsigned seconds)
+{
+    uint64_t deadline_ms = kmr_now_ms() + SUSPEND_TIMEOUT_MS;
+    g_autofree char *duration = g_strdup_printf("%u", seconds);
+    const char *argv[] = { "suspend", vm, duration };
+
+    while (true) {
+        g_autofree char *out = NULL, *error = NULL;
+        int code = kmr_ipc_call(3, argv, KMR_CTL_CLIENT_WAIT_MS, &out, &error);
+        json_auto_t *root = NULL;
+        const json_t *pair;
+
+        if (code > 0) {
+            fprintf(stderr, "kemarictl: %s\n", error);
+        }
+        if (code != 0) {
+            return kmr_ctl_client_exit_status(code);
+        }
+        poll(NULL, 0, POLL_MS);
+        call("status", vm, &error, &root);
+        pair = kmr_ctl_pair_find(root, vm);
+        if (pair && shows_suspension(pair, seconds)) {
+            return KMR_CTL_SUCCESS;
+        }
+        if (kmr_ctl_pair_is(pair, "stopped")) {
+            fprintf(stderr, "kemarictl: %s is not running\n", vm);
+            return KMR_CTL_FAILED;
+        }
+        if (kmr_now_ms() >= deadline_ms) {
+            fprintf(stderr,
+                    "kemarictl: %s stays %s; its node may be failing, draining "
+                    "or without a majority; see kemarictl status %s\n",
+                    vm, kmr_ctl_json_str(pair, "state"), vm);
+            return KMR_CTL_FAILED;
+        }
+    }
+}
+
+int kmr_ctl_protect_resume(const char *vm)
+{
+    return set_suspension(vm, 0);
+}
+
+static bool is_suspended(const char *vm)
+{
+    g_autofree char *error = NULL;
+    json_auto_t *root = NULL;
+
+    call("status", vm, &error, &root);
+    return kmr_ctl_json_int(kmr_ctl_pair_find(root, vm), "suspended_s") != 0;
+}
+
+int kmr_ctl_protect_suspend(const char *vm, unsigned seconds)
+{
+    int code;
+
+    printf("Suspending the protection of %s\n", vm);
+    fflush(stdout);
+    code = set_suspension(vm, seconds);
+    /* A request that has failed must not take effect later. */
+    if (code != KMR_CTL_SUCCESS && is_suspended(vm)) {
+        kmr_ctl_protect_resume(vm);
+    }
+    return code;
+}
+
+/* Returns the seconds of a text such as "30m", or 0 if it is invalid. */
+static unsigned parse_duration(const char *text)
+{
+    char *unit;
+    guint64 count = g_ascii_strtoull(text, &unit, 10);
+    unsigned unit_s = strcmp(unit, "s") == 0   ? 1
+                      : strcmp(unit, "m") == 0 ? 60
+                      : strcmp(unit, "h") == 0 ? 3600
+                                               : 0;
+
+    return unit_s && count <= KMR_SUSPENSION_MAX_S / unit_s
+               ? (unsigned)count * unit_s
+               : 0;
+}
+
+int kmr_ctl_protect_unprotect(const struct kmr_ctl_args *args)
+{
+    const char *vm = args->operands[0];
+    const char *duration = kmr_ctl_command_value(args, "--for");
+    unsigned seconds = duration ? parse_duration(duration) : 0;
+    struct kmr_ctl_lock *lock;
+    int code;
+
+    if (seconds == 0) {
+        fputs("kemarictl: unprotect needs a duration from 1s to 24h, such as "
+              "--for=30m\n",
+              stderr);
+        return KMR_CTL_USAGE;
+    }
+    lock = kmr_ctl_lock_acquire(vm, args->command->name);
+    code = lock ? kmr_ctl_protect_suspend(vm, seconds) : KMR_CTL_FAILED;
+    kmr_ctl_lock_release(lock);
+    if (code == KMR_CTL_SUCCESS) {
+        printf("%s is unprotected for %s, or until: kemarictl protect %s\n", vm,
+               duration, vm);
+    }
+    return code;
+}
+
 int kmr_ctl_protect_run(const struct kmr_ctl_args *args)
 {
-    return wait_until_protected(args->operands[0]);
+    const char *vm = args->operands[0];
+    struct kmr_ctl_lock *lock;
+    int code;
+
+    if (!is_suspended(vm)) {
+        return wait_until_protected(vm, true);
+    }
+    /* The suspension may belong to a command that is changing the VM. */
+    lock = kmr_ctl_lock_acquire(vm, args->command->name);
+    code = lock ? kmr_ctl_protect_resume(vm) : KMR_CTL_FAILED;
+    kmr_ctl_lock_release(lock);
+    return code == KMR_CTL_SUCCESS ? kmr_ctl_protect_wait(vm) : code;
 }
 
 /*
@@ -232,7 +373,7 @@ int kmr_ctl_protect_drill(const struct kmr_ctl_args *args)
     const char *vm = args->operands[0];
     g_autofree char *error = NULL;
     double seconds;
-    int code = wait_until_protected(vm);
+    int code = wait_until_protected(vm, true);
 
     if (code != KMR_CTL_SUCCESS) {
         return code;
@@ -243,7 +384,7 @@ int kmr_ctl_protect_drill(const struct kmr_ctl_args *args)
         return KMR_CTL_FAILED;
     }
     poll(NULL, 0, POLL_MS); /* The new primary has to publish its status. */
-    code = wait_until_protected(vm);
+    code = wait_until_protected(vm, true);
     seconds = handover_downtime_s(vm);
     if (seconds >= 0 && seconds < PLAUSIBLE_DOWNTIME_S) {
         printf("The guest was paused for %.0f ms.\n", seconds * 1e3);

@@ -2,14 +2,33 @@
 #ifndef KMR_KEMARICTL_PROTECT_H
 #define KMR_KEMARICTL_PROTECT_H
 
-/* `kemarictl protect` and `drill`, which wait for a VM to be protected. */
+/*
+ * `kemarictl protect`, `unprotect` and `drill`, and their steps for other
+ * commands. All functions work on any node, and print their progress and errors.
+ */
 
 #include "kemarictl/command.h"
 
 /*
- * Runs `protect`: waits without a timeout until the VM is protected, and prints
- * the progress. Returns 0, or 1 if waiting cannot succeed.
+ * Suspends the VM's protection for `seconds` (1 to KMR_SUSPENSION_MAX_S), and
+ * waits until its standby is gone. The suspension ends early if the guest has
+ * to leave its node. The caller holds the VM's lock. Returns an exit status.
  */
+int kmr_ctl_protect_suspend(const char *vm, unsigned seconds);
+
+/* Ends a suspension, without waiting for a standby. Returns an exit status. */
+int kmr_ctl_protect_resume(const char *vm);
+
+/*
+ * Waits without a timeout until the VM is protected. Returns 0, or 1 if waiting
+ * cannot succeed.
+ */
+int kmr_ctl_protect_wait(const char *vm);
+
+/* Runs `unprotect`, and returns the exit status. */
+int kmr_ctl_protect_unprotect(const struct kmr_ctl_args *args);
+
+/* Runs `protect`: ends any suspension, and waits. Returns the exit status. */
 int kmr_ctl_protect_run(const struct kmr_ctl_args *args);
 
 /*

@@ -38,6 +38,9 @@ def orphan(spawn):
     fence_option=("fence node2 --force", "unknown option"),
     option_of_other_command=("status --list", "unknown option"),
     fence_timeout=("fence node2 --confirm-ms=soon", "invalid timeout"),
+    no_duration=("unprotect vm0", "needs a duration"),
+    no_unit=("unprotect vm0 --for 30", "needs a duration"),
+    long_duration=("unprotect vm0 --for=25h", "needs a duration"),
     two_nodes=("fence node1 node2", "too many arguments"),
     force_boot_without_vm=("force-boot", "too few arguments"),
     force_boot_option=("force-boot vm0 --accept", "unknown option"))

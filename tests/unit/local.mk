@@ -24,6 +24,7 @@ scenario_tests = \
 	tests/unit/test_pair \
 	tests/unit/test_placement \
 	tests/unit/test_recovery \
+	tests/unit/test_suspension \
 	tests/unit/test_voters
 
 unit_tests = \
@@ -83,6 +84,7 @@ tests_unit_test_nonpromotable_LDADD = $(scenario_libs)
 tests_unit_test_pair_LDADD = $(scenario_libs)
 tests_unit_test_placement_LDADD = $(scenario_libs)
 tests_unit_test_recovery_LDADD = $(scenario_libs)
+tests_unit_test_suspension_LDADD = $(scenario_libs)
 tests_unit_test_voters_LDADD = $(scenario_libs)
 
 core_test_libs = kemarid/libkmrcore.a $(CMOCKA_LIBS)
