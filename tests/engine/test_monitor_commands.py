@@ -33,7 +33,6 @@ BLOCK_COMMANDS = {
     "blockdev-snapshot-internal-sync": {"device": "disk0", "name": "one"},
     "block_resize": {"node_name": "disk0", "size": 512 << 20},
     "blockdev-mirror": BLOCK_JOB,
-    "blockdev-backup": BLOCK_JOB,
     "blockdev-reopen": {"options": [
         {"driver": "raw", "node-name": "disk0", "file": "nbd0",
          "cache": {"direct": False}}]},
@@ -121,11 +120,10 @@ def test_migration_dump_and_hot_plug_are_refused(pair):
     assert_still_fails_over(pair)
 
 
-def test_only_a_persistent_bitmap_is_refused(pair):
-    assert_refused(pair.primary, PROTECTED, "block-dirty-bitmap-add",
-                   node="disk0", name="stored", persistent=True)
-    pair.primary.command("block-dirty-bitmap-add", node="disk0",
-                         name="transient")
+def test_backup_is_refused_on_the_standby(pair):
+    pair.standby.command("blockdev-add", driver="null-co", node_name="spare",
+                         size=256 << 20)
+    assert_refused(pair.standby, PROTECTED, "blockdev-backup", **BLOCK_JOB)
     assert_still_fails_over(pair)
 
 

@@ -66,14 +66,6 @@ def test_disk_is_pinned_before_between_and_after_pairs(qemu):
     assert_pinned(vm)
 
 
-def test_persistent_bitmap_is_refused_without_a_standby(qemu):
-    machine = pinned_node(qemu, "a").start()
-    with pytest.raises(QemuError, match=PINNED):
-        machine.command("block-dirty-bitmap-add", node="d", name="b",
-                        persistent=True)
-    machine.command("block-dirty-bitmap-add", node="d", name="b")
-
-
 def test_backup_resize_and_read_only_media_work_without_a_standby(qemu):
     machine = pinned_node(qemu, "a").start()
     machine.command("blockdev-backup", job_id="j", device="d", target="spare",

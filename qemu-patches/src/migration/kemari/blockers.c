@@ -20,6 +20,7 @@
 #include "qapi/error.h"
 #include "qemu/main-loop.h"
 #include "system/block-backend.h"
+#include "backup.h"
 #include "blockers.h"
 #include "images.h"
 
@@ -31,12 +32,16 @@ static void GRAPH_RDLOCK block_node(BlockDriverState *bs)
 {
     BdrvChild *child;
 
+    /* A backup job blocks its own nodes, and must be able to remove them. */
+    bs = kemari_backup_skip_filter(bs);
     if (g_slist_find(blocked, bs)) {
         return;
     }
     bdrv_ref(bs);
     blocked = g_slist_prepend(blocked, bs);
     bdrv_op_block_all(bs, reason);
+    /* migration_backup_check() decides about backups. */
+    bdrv_op_unblock(bs, BLOCK_OP_TYPE_BACKUP_SOURCE, reason);
     QLIST_FOREACH(child, &bs->children, next) {
         block_node(child->bs);
     }

@@ -17,8 +17,8 @@
 /**
  * kemari_blockers_add:
  *
- * Block all operations on the nodes of all disks.  This includes removable
- * media, because the standby would keep the old medium.
+ * Block all operations but backups on the nodes of all disks.  This includes
+ * removable media, because the standby would keep the old medium.
  */
 void kemari_blockers_add(void);
 

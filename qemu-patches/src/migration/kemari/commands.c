@@ -18,6 +18,7 @@
 #include "qapi/error.h"
 #include "qapi/qapi-commands-kemari.h"
 #include "system/runstate.h"
+#include "backup.h"
 #include "blockers.h"
 #include "devices.h"
 #include "disks.h"
@@ -169,6 +170,9 @@ void qmp_x_kemari_prepare(
         return;
     }
 
+    if (!kemari.prepared) {
+        kemari_backup_init();
+    }
     kemari.replicated_disks = data_id;
     kemari.data_id = data_uuid;
     kemari.instance = own_uuid;

@@ -23,6 +23,7 @@
 #include "system/cpus.h"
 #include "system/replay.h"
 #include "compat.h"
+#include "backup.h"
 #include "devices.h"
 
 /* More vCPUs have not been tested. */
@@ -366,7 +367,8 @@ bool kemari_blk_needs_write_through(BlockBackend *blk)
     bool has;
 
     bdrv_graph_rdlock_main_loop();
-    has = kemari_blk_can_hold_writes(blk) && needs_write_through(blk_bs(blk));
+    has = kemari_blk_can_hold_writes(blk) &&
+          needs_write_through(kemari_blk_bs(blk));
     bdrv_graph_rdunlock_main_loop();
     return has;
 }
@@ -382,7 +384,7 @@ bool kemari_blk_can_hold_writes(BlockBackend *blk)
 static bool check_disk(BlockBackend *blk, bool replicated, Error **errp)
 {
     DeviceState *dev = blk_get_attached_dev(blk);
-    BlockDriverState *bs = blk_bs(blk);
+    BlockDriverState *bs = kemari_blk_bs(blk);
     const char *name, *type;
 
     if (!dev || !bs) {

@@ -22,6 +22,7 @@
 #include "qemu/error-report.h"
 #include "qemu/lockable.h"
 #include "system/block-backend.h"
+#include "backup.h"
 #include "channel.h"
 #include "discard.h"
 #include "disks.h"
@@ -55,7 +56,7 @@ static void require_align(KemariDisk *disk, uint32_t align, const char *side)
 
 void kemari_discard_attach(KemariDisk *disk)
 {
-    BlockDriverState *bs = blk_bs(disk->blk);
+    BlockDriverState *bs = kemari_blk_bs(disk->blk);
     uint32_t align = MAX(bs->bl.pwrite_zeroes_alignment,
                          bs->bl.request_alignment);
 

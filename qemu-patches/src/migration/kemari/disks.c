@@ -21,6 +21,7 @@
 #include "qemu/main-loop.h"
 #include "qemu/timer.h"
 #include "system/block-backend.h"
+#include "backup.h"
 #include "channel.h"
 #include "devices.h"
 #include "discard.h"
@@ -122,6 +123,7 @@ static KemariDisk *get_disk(BlockBackend *blk)
     all_disks = g_slist_prepend(all_disks, disk);
     blk_add_remove_bs_notifier(blk, &disk->removed);
     force_next_flush(blk_bs(blk));
+    kemari_backup_fill_stored_bitmaps(blk);
     blk_divert(blk, kemari_journal_request, disk);
     return disk;
 }
@@ -191,7 +193,7 @@ void kemari_disks_describe(GHashTable *machine)
     /* The value "own" is part of the stream format. */
     g_hash_table_insert(machine, g_strdup("disks"), g_strdup("own"));
     for (BlockBackend *blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
-        BlockDriverState *bs = blk_bs(blk);
+        BlockDriverState *bs = kemari_blk_bs(blk);
         g_autofree char *key = NULL;
 
         if (!kemari_blk_can_hold_writes(blk) || !bs) {

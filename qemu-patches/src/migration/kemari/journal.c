@@ -383,6 +383,7 @@ int coroutine_fn kemari_journal_request(void *opaque, BlockBackend *blk,
         return handle_flush(opaque, blk, op);
     }
     if (op->kind == BLK_OP_DISCARD) {
+        /* The filter of a backup job lacks this flag, and drops discards. */
         return blk_bs(blk)->open_flags & BDRV_O_UNMAP ?
                handle_discard(opaque, blk, *op) : 0;
     }

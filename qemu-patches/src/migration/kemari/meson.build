@@ -2,6 +2,7 @@
 
 system_ss.add(files(
   'activate.c',
+  'backup.c',
   'blockers.c',
   'capture.c',
   'channel.c',

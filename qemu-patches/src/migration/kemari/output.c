@@ -148,7 +148,7 @@ bool kemari_output_start_buffering(Error **errp)
     kemari_output_begin_epoch();
     set_hold_writes(true);
     output_gates_hold(device_held);
-    kemari_primary.buffering = true;
+    qatomic_set(&kemari_primary.buffering, true);
     if (kemari_primary.journaling) {
         /* Queue a flush and the write-intent bitmap of each disk. */
         kemari_journal_join();
@@ -169,7 +169,8 @@ void kemari_output_start_journal(void)
 void kemari_output_stop_buffering(void)
 {
     if (kemari_primary.buffering || kemari_primary.journaling) {
-        kemari_primary.buffering = kemari_primary.journaling = false;
+        qatomic_set(&kemari_primary.buffering, false);
+        kemari_primary.journaling = false;
         kemari_journal_end();
         kemari_output_note_released(UINT64_MAX);
         set_hold_writes(false);

@@ -94,7 +94,7 @@ static bool commit_checkpoint(MigrationState *s, const KemariInFlight *sent)
     kemari.large += c->large;
     kemari_stats_add_sample(&kemari.ack, ack_us);
     trace_kemari_acknowledged(c->seq, KemariReason_str(reason), ack_us);
-    kemari_primary.committed_epoch = epoch;
+    qatomic_set_u64(&kemari_primary.committed_epoch, epoch);
     kemari_primary.ack_us = ack_us;
     if (!kemari_primary.n_in_flight) {
         kemari_overload_set_phase(KEMARI_PHASE_IDLE, NULL);

@@ -52,13 +52,15 @@ typedef struct KemariPrimary {
      */
     uint64_t epoch;
 
-    /* Protected by BQL */
+    /* Written atomically with the BQL held, because backups poll them */
     bool buffering;             /* All output is being held. */
+    aligned_uint64_t committed_epoch; /* the last epoch that may be released */
+
+    /* Protected by BQL */
     bool journaling;            /* Writes are being journaled. */
     bool handover;              /* The next checkpoint is the last. */
     bool was_running;           /* The guest ran before the handover. */
     RunState run_state;         /* the run state before the handover */
-    uint64_t committed_epoch;   /* the last epoch that may be released */
     QEMUBH *release_bh;
 
     /* Private to the stream thread */

@@ -28,6 +28,7 @@
 #include "system/cpus.h"
 #include "system/runstate.h"
 #include "activate.h"
+#include "backup.h"
 #include "compat.h"
 #include "standby.h"
 #include "state.h"
@@ -209,6 +210,7 @@ static void complete_takeover(unsigned tries, const char *why)
         fail_takeover(why);
         return;
     }
+    kemari_backup_inherit_bitmaps();
     qemu_announce_self(&kemari_standby.mis->announce_timer,
                        migrate_announce_params());
     if (kemari_standby.running) {

@@ -1,0 +1,52 @@
+/*
+ * Kemari: backup jobs and dirty bitmaps of a protected VM
+ *
+ * include/migration/backup.h has the functions for the block layer.  Those
+ * below are called with the BQL held.
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#ifndef MIGRATION_KEMARI_BACKUP_H
+#define MIGRATION_KEMARI_BACKUP_H
+
+/**
+ * kemari_backup_skip_filter:
+ *
+ * Returns the node below @bs if @bs is the filter of a backup job, and
+ * otherwise @bs, which may be NULL.  The filter has neither the format nor the
+ * flags of its disk.
+ */
+BlockDriverState *kemari_backup_skip_filter(BlockDriverState *bs);
+
+/**
+ * kemari_blk_bs:
+ *
+ * Like blk_bs(), but the result does not change while a backup job runs.
+ */
+BlockDriverState *kemari_blk_bs(BlockBackend *blk);
+
+/**
+ * kemari_backup_init:
+ *
+ * Add the names of the bitmaps to the device state of checkpoints.  Called
+ * once.
+ */
+void kemari_backup_init(void);
+
+/**
+ * kemari_backup_inherit_bitmaps:
+ *
+ * Create the bitmaps that the loaded checkpoint names, with all bits set.
+ */
+void kemari_backup_inherit_bitmaps(void);
+
+/**
+ * kemari_backup_fill_stored_bitmaps:
+ *
+ * Set all bits of the bitmaps that the image of the replicated disk @blk
+ * brought along.  They miss what happens on other replicas.
+ */
+void kemari_backup_fill_stored_bitmaps(BlockBackend *blk);
+
+#endif
