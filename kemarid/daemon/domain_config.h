@@ -3,9 +3,9 @@
 #define KMR_DAEMON_DOMAIN_CONFIG_H
 
 /*
- * This module reads the operator's domain XML, which is the resource's `config`
- * parameter, and derives the XML of each QEMU instance. Every `ret_error` and
- * `ret_reason` buffer has KMR_REASON_MAX bytes.
+ * This module reads the operator's domain XML, from the VM's definition or the
+ * resource's `config` parameter, and derives the XML of each QEMU instance.
+ * Every `ret_error` and `ret_reason` buffer has KMR_REASON_MAX bytes.
  */
 
 #include <stdint.h>
@@ -15,12 +15,13 @@
 #include "daemon/vm.h"
 
 /*
- * Starts reading the file `path`; see kmr_child_start() for the other
- * arguments. Returns 0, -EINVAL if the path is relative or too long, or another
- * -errno.
+ * Starts reading the XML of `vm` from the file `path`. If that file is a cache,
+ * which may be outdated, the CIB is read instead. See kmr_child_start() for the
+ * other arguments. Returns 0, -EINVAL if the path is relative or too long, or
+ * another -errno.
  */
-int kmr_domain_config_read(const char *path, uint32_t timeout_ms,
-                           kmr_child_cb cb, void *user,
+int kmr_domain_config_read(const char *vm, const char *path,
+                           uint32_t timeout_ms, kmr_child_cb cb, void *user,
                            struct kmr_child **ret_child);
 
 /*

@@ -126,7 +126,7 @@ void kmr_domain_prepare_start(struct kmr_vm *vm, kmr_domain_prepare_cb cb)
         derive_and_check(vm, NULL);
     } else {
         int err =
-            kmr_domain_config_read(vm->xml_path,
+            kmr_domain_config_read(vm->pair.vm, vm->xml_path,
                                    vm->pair.timeouts.qemu_start_ms / 2,
                                    on_config_read, vm, &vm->prepare->child);
 

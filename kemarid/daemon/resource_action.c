@@ -225,8 +225,8 @@ static void defer_until_xml_read(struct kmr_vm *vm,
     for (int i = 0; i < argc; i++) {
         deferred->argv[i] = g_strdup(argv[i]);
     }
-    err = kmr_domain_config_read(path, (uint32_t)timeout_ms, on_xml_read,
-                                 deferred, NULL);
+    err = kmr_domain_config_read(vm->pair.vm, path, (uint32_t)timeout_ms,
+                                 on_xml_read, deferred, NULL);
     if (err) {
         reply(client,
               err == -EINVAL ? KMR_OCF_ERR_CONFIGURED : KMR_OCF_ERR_GENERIC,

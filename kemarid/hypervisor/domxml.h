@@ -21,6 +21,9 @@
 #define KMR_DOMXML_TEXT_MAX (1u << 20)
 #define KMR_DOMXML_NAME_MAX 64
 
+/* This directory caches the XML of each VM that is defined in the CIB. */
+#define KMR_DOMXML_CACHE_DIR KMR_LOCALSTATEDIR "/lib/kemari/definitions/"
+
 struct kmr_domxml;
 
 struct kmr_domxml_error {

@@ -6,6 +6,7 @@
 
 #include <glib.h>
 #include <libxml/parser.h>
+#include <libxml/xpath.h>
 
 bool kmr_xml_is(const xmlNode *node, const char *name)
 {
@@ -60,6 +61,19 @@ bool kmr_xml_prop_is(const xmlNode *node, const char *attr, const char *value)
 
     xmlFree(have);
     return ret;
+}
+
+xmlNode *kmr_xml_find(const xmlNode *node, const char *path)
+{
+    xmlXPathContext *context = node ? xmlXPathNewContext(node->doc) : NULL;
+    xmlXPathObject *result =
+        context ? xmlXPathNodeEval((xmlNode *)node, BAD_CAST path, context)
+                : NULL;
+    xmlNode *found = result ? xmlXPathNodeSetItem(result->nodesetval, 0) : NULL;
+
+    xmlXPathFreeObject(result);
+    xmlXPathFreeContext(context);
+    return found;
 }
 
 int kmr_xml_line(const xmlNode *node)

@@ -30,6 +30,9 @@ bool kmr_xml_prop_is(const xmlNode *node, const char *attr, const char *value);
 bool kmr_xml_prop(const xmlNode *node, const char *attr, char *ret_value,
                   size_t size);
 
+/* Returns the first node that the XPath `path` selects from `node`, or NULL. */
+xmlNode *kmr_xml_find(const xmlNode *node, const char *path);
+
 /* Returns the node's line number in its source, or 0 for NULL. */
 int kmr_xml_line(const xmlNode *node);
 

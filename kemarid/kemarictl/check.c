@@ -42,7 +42,8 @@ GPtrArray *kmr_ctl_check_collect(const char *path, bool replicated_disks)
     return findings;
 }
 
-static void print_finding(const char *path, const struct kmr_finding *finding)
+void kmr_ctl_check_print_finding(const char *path,
+                                 const struct kmr_finding *finding)
 {
     const char *severity = finding->error ? "error" : "warning";
     g_autofree char *text = kmr_finding_text(finding);
@@ -63,7 +64,7 @@ static void print_text(const char *path, const GPtrArray *findings)
     unsigned errors = kmr_finding_count_errors(findings);
 
     for (unsigned i = 0; i < findings->len; i++) {
-        print_finding(path, findings->pdata[i]);
+        kmr_ctl_check_print_finding(path, findings->pdata[i]);
     }
     if (errors > 0) {
         printf("%s: cannot be protected: %u error%s\n", path, errors,

@@ -6,6 +6,7 @@
 
 #include <glib.h>
 
+#include "kemarictl/check/finding.h"
 #include "kemarictl/command.h"
 
 /* Runs `check`. Returns 1 if there is an error, or else 0. */
@@ -26,5 +27,9 @@ bool kmr_ctl_check_is_replicated(const struct kmr_ctl_args *args);
  * new list of findings (check/finding.h).
  */
 GPtrArray *kmr_ctl_check_collect(const char *path, bool replicated_disks);
+
+/* Prints a finding about the file `path` on one line. */
+void kmr_ctl_check_print_finding(const char *path,
+                                 const struct kmr_finding *finding);
 
 #endif

@@ -26,6 +26,7 @@
 #include "kemarictl/client.h"
 #include "kemarictl/diagnosis.h"
 #include "kemarictl/doctor_network.h"
+#include "kemarictl/doctor_resources.h"
 #include "kemarictl/json.h"
 #include "kemarictl/pacemaker.h"
 
@@ -182,46 +183,6 @@ static void check_fencing(json_t *findings)
         kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "fencing", "%u device%s",
                               active, active == 1 ? "" : "s");
     }
-}
-
-/*
- * Finds resources whose demote or stop has an on-fail other than "block". The
- * resource agent does not override a value that the administrator has set.
- */
-static void check_operations(json_t *findings)
-{
-    static char text[XML_OUTPUT_MAX];
-    xmlDoc *doc;
-    xmlNode *first;
-
-    if (!run_command(
-            "timeout 5 cibadmin --query --no-children --xpath \"//primitive"
-            "[@provider='kemari'][operations/op[@name='demote' or "
-            "@name='stop'][@on-fail!='block']]\" 2>/dev/null",
-            text, sizeof(text))) {
-        return;
-    }
-    doc = kmr_xml_parse(text, strlen(text));
-    first = doc ? xmlDocGetRootElement(doc) : NULL;
-    /* cibadmin adds this wrapper only if there are several matches. */
-    if (kmr_xml_is(first, "xpath-query")) {
-        first = first->children;
-    }
-    for (const xmlNode *n = first; n; n = n->next) {
-        char id[128];
-
-        if (kmr_xml_is(n, "primitive") &&
-            kmr_xml_prop(n, "id", id, sizeof(id))) {
-            kmr_ctl_diagnosis_add(
-                findings, KMR_DIAG_WARNING, "resources",
-                "%s has an on-fail setting that can shut the guest down when "
-                "its node is drained; run: pcs resource update %s op demote "
-                "timeout=240s op stop "
-                "timeout=120s",
-                id, id);
-        }
-    }
-    xmlFreeDoc(doc);
 }
 
 static void check_corosync(json_t *findings)
@@ -479,7 +440,7 @@ json_t *kmr_ctl_doctor_node_report(void)
         }
     }
     check_fencing(findings);
-    check_operations(findings);
+    kmr_ctl_doctor_resources_check(findings);
     check_corosync(findings);
     check_emulator(findings, emulator);
     check_clock(findings);

@@ -3,13 +3,20 @@
 bin_PROGRAMS += kemarictl
 kemarictl_SOURCES = \
 	%D%/check.c %D%/check.h \
+	%D%/cib.c %D%/cib.h \
 	%D%/client.c %D%/client.h \
 	%D%/command.c %D%/command.h \
+	%D%/define.c %D%/define.h \
+	%D%/definition.c %D%/definition.h \
+	%D%/definition_cache.c %D%/definition_cache.h \
+	%D%/definition_pin.c %D%/definition_pin.h \
 	%D%/devices.c %D%/devices.h \
 	%D%/diagnosis.c %D%/diagnosis.h \
 	%D%/doctor.c %D%/doctor.h \
 	%D%/doctor_network.c %D%/doctor_network.h \
 	%D%/doctor_node.c %D%/doctor_node.h \
+	%D%/doctor_resources.c %D%/doctor_resources.h \
+	%D%/error.c %D%/error.h \
 	%D%/events.c %D%/events.h \
 	%D%/forward.c %D%/forward.h \
 	%D%/health.c %D%/health.h \
@@ -23,12 +30,14 @@ kemarictl_SOURCES = \
 	%D%/output.c %D%/output.h \
 	%D%/pacemaker.c %D%/pacemaker.h \
 	%D%/pair.c %D%/pair.h \
+	%D%/program.c %D%/program.h \
 	%D%/protect.c %D%/protect.h \
 	%D%/replica.c %D%/replica.h \
 	%D%/resource.c %D%/resource.h \
 	%D%/status.c %D%/status.h \
 	%D%/timestamp.c %D%/timestamp.h \
-	%D%/verify.c %D%/verify.h
+	%D%/verify.c %D%/verify.h \
+	%D%/vm_resource.c %D%/vm_resource.h
 kemarictl_CFLAGS = $(AM_CFLAGS)
 kemarictl_LDADD = $(check_libs) $(kemari_libs) $(XML_LIBS) $(JANSSON_LIBS) \
 	$(UUID_LIBS) $(CPG_LIBS) $(QUORUM_LIBS) $(CMAP_LIBS)

@@ -11,6 +11,8 @@
 
 #include "kemarictl/check.h"
 #include "kemarictl/command.h"
+#include "kemarictl/define.h"
+#include "kemarictl/definition_cache.h"
 #include "kemarictl/devices.h"
 #include "kemarictl/doctor.h"
 #include "kemarictl/events.h"
@@ -51,6 +53,20 @@ static const struct kmr_ctl_option check_options[] = {
     { "--disks=replicated", NULL, "Assume replicated, not shared disks",
       LOCAL },
     { "--disks=own", NULL, NULL, LOCAL },
+    { 0 },
+};
+
+static const struct kmr_ctl_option define_options[] = {
+    { "--disks", "MODE", "Storage mode: shared, replicated or reserved",
+      LOCAL },
+    { "--origin", "NODE", "Node whose replica has the data (default: this one)",
+      LOCAL },
+    { 0 },
+};
+
+static const struct kmr_ctl_option definition_options[] = {
+    { "--parameters", NULL, "Print config, disks and origin, not the XML",
+      LOCAL },
     { 0 },
 };
 
@@ -165,6 +181,40 @@ static const struct kmr_ctl_command commands[] = {
         .summary = "Convert a libvirt domain to one that can be protected",
         .details = "An argument that contains a slash is an XML file.",
         .run = kmr_ctl_import_run,
+    },
+    {
+        .name = "define",
+        .operands = "FILE",
+        .min_operands = 1,
+        .max_operands = 1,
+        .options = define_options,
+        .summary = "Store a VM's domain XML for the whole cluster",
+        .run = kmr_ctl_define_run,
+    },
+    {
+        .name = "edit",
+        .operands = "VM",
+        .min_operands = 1,
+        .max_operands = 1,
+        .summary = "Edit a VM's domain XML, for its next boot",
+        .run = kmr_ctl_define_edit,
+    },
+    {
+        .name = "dumpxml",
+        .operands = "VM",
+        .min_operands = 1,
+        .max_operands = 1,
+        .summary = "Print the domain XML from which a VM boots",
+        .run = kmr_ctl_define_dumpxml,
+    },
+    {
+        .name = "undefine",
+        .operands = "VM",
+        .min_operands = 1,
+        .max_operands = 1,
+        .locks_vm = true,
+        .summary = "Remove a VM's definition, and keep its disks",
+        .run = kmr_ctl_define_undefine,
     },
     {
         .name = "devices",
@@ -283,6 +333,15 @@ static const struct kmr_ctl_command commands[] = {
         .options = fence_options,
         .summary = "Ask a node to kill its QEMU processes and self-fence",
         .run = kmr_ctl_forward_fence,
+    },
+    {
+        .name = "definition",
+        .operands = "VM",
+        .min_operands = 1,
+        .max_operands = 1,
+        .options = definition_options,
+        .summary = "Copy a VM's definition from the CIB to this node's cache",
+        .run = kmr_ctl_definition_cache_run,
     },
     {
         .name = "replica",

@@ -20,6 +20,7 @@
 #include "common/ipc.h"
 #include "core/suspension.h"
 #include "kemarictl/client.h"
+#include "kemarictl/definition.h"
 #include "kemarictl/json.h"
 #include "kemarictl/lock.h"
 #include "kemarictl/pacemaker.h"
@@ -68,7 +69,14 @@ static void advise_resource(const char *vm, const json_t *pair)
                         : json_is_true(json_object_get(pair, "reserved"))
                             ? " disks=reserved"
                             : "";
+    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
 
+    if (kmr_ctl_definition_load(vm, &definition, NULL) == 0) {
+        printf(
+            "%s has no resource; run: pcs resource create %s ocf:kemari:vm promotable\n",
+            vm, vm);
+        return;
+    }
     printf("%s has no resource; run: pcs resource create %s ocf:kemari:vm "
            "config=/etc/kemari/%s.xml%s%s promotable %s\n",
            vm, vm, vm, disks, origin ? origin : "",

@@ -31,6 +31,7 @@
 #include "core/disks.h"
 #include "core/text.h"
 #include "hypervisor/xmltree.h"
+#include "kemarictl/definition_cache.h"
 #include "kemarictl/images.h"
 #include "state/replicajson.h"
 #include "storage/imagewatch.h"
@@ -190,6 +191,7 @@ static bool inspect(struct store *store, json_t *found, bool exclusive)
     if (!config[0]) {
         return fail(store, "the resource was never started on this node");
     }
+    kmr_ctl_definition_cache_refresh(store->vm, config);
     if (kmr_domxml_read_file(config, &dom, &xml_error) != 0) {
         return fail(store, xml_error.text);
     }

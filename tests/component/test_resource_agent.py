@@ -5,12 +5,14 @@ import os
 import re
 import time
 from pathlib import Path
+from urllib.parse import quote
 from xml.etree import ElementTree
 
 import pytest
 
 from kmrtest import build
 from kmrtest.component import TIMEOUT, cases, program, run, write_pid_file
+from kmrtest.wait import wait_for
 
 pytestmark = [pytest.mark.ci, pytest.mark.parallel]
 
@@ -54,6 +56,32 @@ def agent(isolated, workdir, monkeypatch):
         return "\n".join(re.findall("(?m)^ocf-exit-reason:(.*)", output))
 
     return act
+
+
+@pytest.fixture
+def cib(workdir, monkeypatch):
+    """Makes Pacemaker's tools use an empty CIB in a file."""
+    path = workdir / "cib.xml"
+    path.write_text(run("cibadmin", "--empty"))
+    monkeypatch.setenv("CIB_file", str(path))
+    return path
+
+
+@pytest.fixture
+def defined(cib, empty_state):
+    """Defines vm0 with replicated disks, and adds a clone without options."""
+    values = {"disks": "replicated", "origin": "node1",
+              "domain": quote(EXAMPLE.read_text())}
+    nvpairs = "".join(f"<nvpair id='kemari-{name}-vm0' name='{name}' "
+                      f"value='{value}'/>" for name, value in values.items())
+    kind = "class='ocf' provider='kemari' type='vm'"
+    run("cibadmin", "--modify", "--xml-pipe", input=f"""<resources>
+        <template id='kemari-definition-vm0' {kind}>
+        <instance_attributes id='set'>{nvpairs}</instance_attributes></template>
+        <clone id='vm0-clone'><primitive id='vm0' {kind}/>
+        <meta_attributes id='meta'>
+        <nvpair id='promotable' name='promotable' value='true'/>
+        </meta_attributes></clone></resources>""")
 
 
 @pytest.fixture
@@ -111,19 +139,19 @@ def test_unknown_action(agent):
 
 
 @cases("config, status, reason",
-       unset=(None, ERR_CONFIGURED, "config is missing"),
-       empty=("", ERR_CONFIGURED, "config is missing"),
+       unset=(None, ERR_INSTALLED, "config is missing, and vm0 is not defined"),
+       empty=("", ERR_INSTALLED, "config is missing, and vm0 is not defined"),
        relative=("vm0.xml", ERR_CONFIGURED, "not an absolute path: vm0.xml"),
        long=("/" + "0" * 255, ERR_CONFIGURED, "more than 255 bytes"),
        missing=(MISSING, ERR_INSTALLED, f"no such file: {MISSING}"),
        nbd=(EXAMPLE, ERR_CONFIGURED, "NBD disk: set disks=reserved"))
-def test_start_refuses_config(agent, config, status, reason):
+def test_start_refuses_config(agent, cib, config, status, reason):
     assert reason in agent("start", status, config=config)
     assert not Path("/run/kemari").exists()
 
 
-def test_validation_refuses_config(agent):
-    assert "config is missing" in agent("validate-all", ERR_CONFIGURED,
+def test_validation_refuses_config(agent, cib):
+    assert "config is missing" in agent("validate-all", ERR_INSTALLED,
                                         config=None)
     assert "no such file" in agent("validate-all", ERR_INSTALLED,
                                    config=MISSING)
@@ -188,6 +216,37 @@ def test_start_advises_clone_options(agent, fake_command, workdir, wrong):
                         (workdir / "agent.log").read_text())
     assert "".join(advice).split() == [f"{name}={CLONE_OPTIONS[name]}"
                                        for name in wrong]
+
+
+@cases("parameter", disks={"disks": "shared"}, origin={"origin": "node2"})
+def test_resource_cannot_override_definition(agent, defined, parameter):
+    assert "differs from the definition" in agent(
+        "start", ERR_CONFIGURED, config=None, **PROMOTABLE, **parameter)
+
+
+def test_start_adds_only_unset_clone_options(agent, defined, cib):
+    def advice():
+        return re.search("pcs resource meta vm0-clone (.*)",
+                         run("kemarictl", "doctor", "--here", status=1))[1]
+
+    assert set(advice().split()) == set(map("=".join, CLONE_OPTIONS.items()))
+    run("crm_resource", "-r", "vm0-clone", "--meta", "-p", "notify", "-v", "no")
+    assert "kemarid" in agent("start", ERR_GENERIC, config=None, **PROMOTABLE)
+    wait_for("the last option", lambda: "INFINITY" in cib.read_text(), TIMEOUT)
+    assert advice() == "notify=true"
+
+
+def test_started_vm_needs_no_definition(agent, defined, fake_command):
+    agent("start", ERR_GENERIC, config=None, **PROMOTABLE)
+    fake_command("kemarictl", 'echo "$*" >&2; exit 1')
+    request = agent("promote", ERR_GENERIC, config=None, **PROMOTABLE)
+    assert "definitions/vm0.xml" in request
+    assert "disks=own origin=node1" in request
+
+
+def test_doctor_finds_resource_without_definition(agent, defined):
+    run("cibadmin", "--delete", "--xpath", "//template")
+    assert "vm0 cannot boot" in run("kemarictl", "doctor", "--here", status=1)
 
 
 def test_process_with_reused_pid_is_spared(agent, spawn):

@@ -31,7 +31,7 @@ static const char *const trusted_dirs[] = { "/usr/", "/opt/",
 static const char *const users[] = { "libvirt-qemu", "qemu", "nobody" };
 
 struct kmr_emulator {
-    json_t *machines, *devices; /* objects used as sets of names */
+    json_t *machines, *devices; /* QEMU's descriptions, by name */
 };
 
 struct probe {
@@ -43,6 +43,13 @@ struct probe {
 bool kmr_emulator_has_machine(const struct kmr_emulator *caps, const char *name)
 {
     return json_object_get(caps->machines, name) != NULL;
+}
+
+const char *kmr_emulator_resolve_machine(const struct kmr_emulator *caps,
+                                         const char *name)
+{
+    return json_string_value(
+        json_object_get(json_object_get(caps->machines, name), "name"));
 }
 
 bool kmr_emulator_has_device(const struct kmr_emulator *caps, const char *type)
@@ -66,7 +73,7 @@ bool kmr_emulator_is_trusted(const char *path)
     return false;
 }
 
-/* Adds the member `key` of each object in `list` to the set `names`. */
+/* Adds each object in `list` to `names`, under its member `key`. */
 static void collect_names(json_t *names, const json_t *list, const char *key)
 {
     json_t *item;
@@ -76,7 +83,7 @@ static void collect_names(json_t *names, const json_t *list, const char *key)
         const char *name = json_string_value(json_object_get(item, key));
 
         if (name) {
-            json_object_set_new(names, name, json_true());
+            json_object_set(names, name, item);
         }
     }
 }

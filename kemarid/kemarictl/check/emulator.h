@@ -40,6 +40,13 @@ void kmr_emulator_probe(const char *path, kmr_emulator_cb cb, void *user);
 bool kmr_emulator_has_machine(const struct kmr_emulator *caps,
                               const char *name);
 
+/*
+ * Returns the versioned machine type for `name`, which may be an alias such as
+ * "q35", or NULL. The result belongs to `caps`.
+ */
+const char *kmr_emulator_resolve_machine(const struct kmr_emulator *caps,
+                                         const char *name);
+
 /* Returns true if the QOM device `type` is built into the emulator. */
 bool kmr_emulator_has_device(const struct kmr_emulator *caps, const char *type);
 

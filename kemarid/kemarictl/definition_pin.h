@@ -1,0 +1,23 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_DEFINITION_PIN_H
+#define KMR_KEMARICTL_DEFINITION_PIN_H
+
+/*
+ * Kemari's domains are transient, so libvirt would choose anew at each boot
+ * what a domain XML leaves open. This module makes those choices once, as
+ * `virsh define` does.
+ */
+
+#include "kemarictl/definition.h"
+
+/*
+ * Adds a missing UUID and missing MAC addresses to `definition->xml`, and
+ * replaces an alias such as "q35" by the versioned machine type. The UUID and
+ * the addresses are those of `previous`, which may be NULL. Returns 0, or
+ * -errno and a message to g_free().
+ */
+int kmr_ctl_definition_pin(struct kmr_ctl_definition *definition,
+                           const struct kmr_ctl_definition *previous,
+                           char **ret_error);
+
+#endif
