@@ -78,6 +78,19 @@ def test_backup_resize_and_read_only_media_work_without_a_standby(qemu):
     machine.command("device_add", driver="virtio-blk-pci", drive="iso")
 
 
+def test_hotplug_is_allowed_only_until_the_next_pair(qemu):
+    vm = Vm(pinned_node(qemu, "a"))
+    allow = dict(path="/machine", property="x-kemari-disk-hotplug", value=True)
+    vm.primary.machine.command("qom-set", **allow)
+    vm.protect(pinned_node(qemu, "b"))
+    vm.lose_standby()
+    assert_pinned(vm)
+    vm.primary.machine.command("qom-set", **allow)
+    vm.wait_unpaired()
+    vm.primary.machine.command("device_add", driver="virtio-blk-pci",
+                               drive="spare")
+
+
 def test_empty_drive_of_a_pair_takes_no_medium(qemu):
     vm = Vm(pinned_node(qemu, "a"))
     vm.protect(pinned_node(qemu, "b"))

@@ -254,12 +254,15 @@ class Vm:
         """Waits until a packet that the guest sends now would have left."""
         self.primary.machine.wait_checkpoints(2)
 
+    def wait_unpaired(self):
+        poll("the last migration to end", lambda: self.primary.machine.command(
+            "query-migrate").get("status") in (None, "failed", "completed"))
+
     def prepare(self, node, **settings):
         settings = {"timeout_ms": TIMEOUT_S * 1000, "interval_ms": 5,
                     "confirm": True, **settings}
         primary = self.primary.machine
-        poll("the last migration to end", lambda: primary.command(
-            "query-migrate").get("status") in (None, "failed", "completed"))
+        self.wait_unpaired()
         self.standby = node
         node.start(*INCOMING)
         primary.clear_events()

@@ -7,6 +7,8 @@
  * Management also relies on the images while there is no standby, because it
  * boots the VM from the files that it knows.  So with the property
  * x-kemari-pin-disks, writable disks keep their images until QEMU exits.
+ * To attach or detach such a disk, management sets the machine's property
+ * x-kemari-disk-hotplug, which lasts until the next pair at most.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
@@ -20,6 +22,7 @@
 #include "qapi/error.h"
 #include "qemu/main-loop.h"
 #include "system/block-backend.h"
+#include "system/system.h"
 #include "backup.h"
 #include "blockers.h"
 #include "images.h"
@@ -27,6 +30,7 @@
 /* Protected by BQL.  The list holds a reference to each node. */
 static GSList *blocked;
 static Error *reason;
+static bool disk_hotplug;
 
 static void GRAPH_RDLOCK block_node(BlockDriverState *bs)
 {
@@ -51,6 +55,7 @@ void kemari_blockers_add(void)
 {
     BlockBackend *blk;
 
+    disk_hotplug = false;
     if (!reason) {
         error_setg(&reason, "the VM is protected (x-kemari)");
     }
@@ -129,6 +134,9 @@ bool migration_check_device_unpinned(const DeviceState *dev, Error **errp)
 {
     BlockBackend *blk;
 
+    if (disk_hotplug) {
+        return true;
+    }
     for (blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
         if (is_pinned(blk) && contains_device(dev, blk_get_attached_dev(blk))) {
             set_pinned_error(blk, errp);
@@ -136,4 +144,22 @@ bool migration_check_device_unpinned(const DeviceState *dev, Error **errp)
         }
     }
     return true;
+}
+
+static void set_disk_hotplug(Object *obj, bool value, Error **errp)
+{
+    disk_hotplug = value;
+}
+
+static void add_hotplug_property(Notifier *notifier, void *data)
+{
+    object_property_add_bool(qdev_get_machine(), "x-kemari-disk-hotplug", NULL,
+                             set_disk_hotplug);
+}
+
+static void __attribute__((constructor)) kemari_blockers_init(void)
+{
+    static Notifier machine_done = { .notify = add_hotplug_property };
+
+    qemu_add_machine_init_done_notifier(&machine_done);
 }

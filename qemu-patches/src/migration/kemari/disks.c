@@ -72,17 +72,29 @@ static void disk_removed(Notifier *notifier, void *data)
     disk->blk = NULL;
 }
 
-/* A new or resized disk may differ anywhere, so it invalidates the bitmaps. */
+/*
+ * Resizes the write-intent bitmap.  The part that a new or grown disk has
+ * gained may differ from the peer's replica, so it becomes dirty.
+ */
 static void set_size(KemariDisk *disk, int64_t size)
 {
     QEMU_LOCK_GUARD(&kemari_disks.lock);
-    if (disk->size != size) {
-        disk->size = size;
-        disk->n_regions = DIV_ROUND_UP(size, KEMARI_REGION_SIZE);
-        g_free(disk->regions);
-        disk->regions = g_malloc0(disk->n_regions);
+    if (size < disk->size) {
+        disk->size = disk->n_regions = 0;
         memset(disk->last_cleaned, 0, sizeof(disk->last_cleaned));
         kemari_disks.bitmap_data_id = (QemuUUID) {};
+    }
+    if (size > disk->size) {
+        /* Without valid bitmaps, the resync compares everything anyway. */
+        bool valid = !qemu_uuid_is_null(&kemari_disks.bitmap_data_id);
+
+        disk->n_regions = DIV_ROUND_UP(size, KEMARI_REGION_SIZE);
+        disk->regions = g_realloc(disk->regions, disk->n_regions);
+        KEMARI_FOREACH_REGION(r, disk->size, size - disk->size) {
+            disk->regions[r] = valid ? KEMARI_REGION_DIRTY :
+                                       KEMARI_REGION_CLEAN;
+        }
+        disk->size = size;
     }
     g_free(disk->skipped);
     disk->skipped = bitmap_new(disk->n_regions + 1);
@@ -116,6 +128,7 @@ static KemariDisk *get_disk(BlockBackend *blk)
     }
     disk = g_new0(KemariDisk, 1);
     disk->blk = blk;
+    disk->index = UINT_MAX;
     disk->name = g_strdup(kemari_blk_name(blk));
     disk->key = object_get_canonical_path(OBJECT(blk_get_attached_dev(blk)));
     disk->removed.notify = disk_removed;
@@ -169,10 +182,15 @@ bool kemari_disks_attach(bool standby, Error **errp)
         g_ptr_array_add(disks, get_disk(blk));
     }
     g_ptr_array_sort(disks, compare_keys);
+    WITH_QEMU_LOCK_GUARD(&kemari_disks.lock) {
+        for (unsigned i = 0; i < disks->len; i++) {
+            ((KemariDisk *)disks->pdata[i])->index = i;
+        }
+        kemari_mismatch_renumber();
+    }
     for (unsigned i = 0; i < disks->len; i++) {
         KemariDisk *disk = disks->pdata[i];
 
-        disk->index = i;
         disk->sector_size = MAX(blk_get_request_alignment(disk->blk),
                                 BDRV_SECTOR_SIZE);
         kemari_discard_attach(disk);

@@ -248,6 +248,20 @@ int64_t kemari_mismatch_next(const KemariDisk *disk, int64_t offset)
     return next;
 }
 
+void kemari_mismatch_renumber(void)
+{
+    FOREACH_MISMATCH(m) {
+        if (m->unlisted) {
+            continue;
+        }
+        if (kemari_disks.disk[m->disk]->blk) {
+            m->disk = kemari_disks.disk[m->disk]->index;
+        } else {
+            drop(m);
+        }
+    }
+}
+
 /* Makes the next resync cover @m, if need be by comparing everything. */
 static void mark_for_resync(const Mismatch *m)
 {

@@ -97,6 +97,14 @@ bool kemari_mismatch_protects(const KemariDisk *disk, int64_t offset,
 int64_t kemari_mismatch_next(const KemariDisk *disk, int64_t offset);
 
 /**
+ * kemari_mismatch_renumber:
+ *
+ * Follow the disks to their new indexes after a hotplug, and drop the entries
+ * of unplugged disks.  kemari_disks must still list the disks in the old order.
+ */
+void kemari_mismatch_renumber(void);
+
+/**
  * kemari_mismatch_resolve:
  *
  * Drop the entries, so that the next resync overwrites those blocks.  With

@@ -41,9 +41,9 @@ bool kemari_write_intent_mark(KemariDisk *disk, int64_t offset, int64_t bytes)
 {
     bool active = true;
 
-    /* The disk has outgrown its bitmap, so force a full resync. */
-    if (offset + bytes > disk->size) {
-        kemari_disks.bitmap_data_id = (QemuUUID) {};
+    /* kemari_disks_attach() marks the part by which the disk has grown. */
+    bytes = MIN(bytes, disk->size - offset);
+    if (bytes <= 0) {
         return true;
     }
     KEMARI_FOREACH_REGION(r, offset, bytes) {
