@@ -167,9 +167,10 @@ static void stop_for_handover(void)
     vm_stop_force_state(RUN_STATE_FINISH_MIGRATE);
     if (runstate_is_live(runstate_get())) {
         /*
-         * While the BQL was dropped, kemari_primary_release() started the VM
-         * before the devices were notified of the stop.  Repeat both
-         * notifications in the right order.
+         * The handover was canceled while the stop waited for the vCPUs without
+         * the BQL: kemari_primary_release() has restarted the VM.  The devices
+         * were thus told "running" and then "stopped", although the VM runs.
+         * Stop and start it once more, so that the devices run too.
          */
         vm_stop(RUN_STATE_PAUSED);
         vm_start();
@@ -444,9 +445,12 @@ static bool capture_frozen(KemariCheckpoint *c, QIOChannelBuffer *bioc,
     c->packets_len = c->held->len;
     if (ok && kemari_primary.journaling) {
         /*
-         * Defer the records if pages are missing, because records refer to
-         * RAM.  Also defer them between the resync and the join: the vCPUs may
-         * be held then, and must not wait for the target's disks.
+         * Add the journal's records to this checkpoint, except in two cases:
+         * - It omits dirty pages.  A record may refer to guest RAM for its
+         *   data, and the standby's copy of that page would be stale.
+         * - The resync is done, but the join is still to come.  The vCPUs may
+         *   be waiting for this checkpoint, which the standby would acknowledge
+         *   only after writing the records to its disks.
          */
         kemari_journal_cut(kemari_primary.partial ||
                            (kemari_primary.resync &&

@@ -11,6 +11,17 @@
  * A resync target gives no protection, so the guest should not wait for it.  A
  * write that does not fit is then left out, and its region is compared again.
  *
+ * kemari_journal.overflow says what a write does if the journal is full:
+ *
+ *   SKIP      It is left out.  Each resync starts in this state.
+ *   THROTTLE  It waits, because the resync would not converge otherwise.
+ *   STALLED   It is left out, because the target stopped responding during
+ *             THROTTLE.  The next acknowledgement restores THROTTLE.
+ *   WAIT      It waits, because the resync is complete.
+ *
+ * Each connection to a standby has a session number, which its entries carry.
+ * Session 0 means that there is no standby, or that the entry is left out.
+ *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 
@@ -214,7 +225,7 @@ static KemariEntry *coroutine_fn admit_write(KemariDisk *disk, const BlkOp *op)
     e = entry_new(disk, op->qiov ? KEMARI_RECORD_WRITE : KEMARI_RECORD_ZEROES,
                   op->offset, op->bytes);
     if (is_full()) {
-        /* Execute the write without a record; the resync will cover it. */
+        /* Leave it out: complete_write() marks its regions for the resync. */
         e->session = 0;
     }
     e->cheap = zeroes_are_cheap(disk);
@@ -552,7 +563,12 @@ void kemari_journal_acknowledged(const KemariRecords *records, int64_t us)
                                                     KemariRecord, i);
         KemariDisk *disk = kemari_disks.disk[record->disk];
 
-        /* Complete each bitmap change that a later one has not overtaken. */
+        /*
+         * The standby has updated its write-intent bitmap.  A region that
+         * waited for a MARK (PENDING) may now be written (ACTIVE), and one that
+         * waited for a CLEAR (CLEARING) is clean.  In any other state, a later
+         * change has overtaken this record.
+         */
         KEMARI_FOREACH_REGION(r, record->offset, record->bytes) {
             if (record->kind == KEMARI_RECORD_MARK &&
                 disk->regions[r] == KEMARI_REGION_PENDING) {

@@ -36,7 +36,10 @@ static void output_held(KemariReason reason)
     WITH_QEMU_LOCK_GUARD(&kemari_trigger.lock) {
         unsigned n = kemari_primary.n_waiting;
 
-        /* Remember the last epoch that holds a write or device output. */
+        /*
+         * The stream thread can release packets itself, but other output needs
+         * the main loop.  Remember the last epoch that has such output.
+         */
         if (reason != KEMARI_REASON_PACKET) {
             kemari_primary.request_epoch = kemari_primary.epoch;
         }
@@ -160,6 +163,10 @@ void kemari_output_start_journal(void)
 {
     if (kemari.replicated_disks && !kemari_primary.journaling) {
         kemari_output_begin_epoch();
+        /*
+         * On a replicated disk, this holds no write by itself.  It lets the
+         * journal make a write wait for a checkpoint, with blk_co_hold().
+         */
         set_hold_writes(true);
         kemari_journal_begin();
         kemari_primary.journaling = true;

@@ -8,7 +8,9 @@
  * may legitimately differ, and is scanned again.
  *
  * A repair also sends the primary's block through the journal.  The mismatch
- * stays listed until another scan finds the blocks equal.
+ * stays listed until another scan finds the blocks equal.  A replica that is
+ * not connected is repaired by its next resync instead.  A resync spares the
+ * listed blocks, so the repair ends by taking its blocks off the list.
  *
  * A run covers the disks in batches.  A scan hashes the blocks of a batch on
  * one side (scan.h), and a block that differs is a mismatch (mismatch.h).  The
@@ -276,7 +278,8 @@ bool kemari_verify_step(void)
         !start_scan() && !(next_batch() && start_scan())) {
         if (run.repair) {
             /*
-             * Let a resync overwrite the mismatches of other nodes' replicas.
+             * This run has reached only the current standby.  Drop the entries
+             * of former standbys, so that their next resync repairs them.
              */
             kemari_mismatch_resolve(true);
         }
@@ -313,11 +316,14 @@ bool kemari_verify_recv(QIOChannel *ioc, Error **errp)
     return kemari_scan_recv_result(ioc, &scan.answered, &scan.theirs, errp);
 }
 
-/* Without a pair, a repair is left to the next resync. */
+/*
+ * Ends a run that has no standby to scan.  A comparison is aborted.  A repair
+ * counts as done, because the next resync will copy the remaining blocks.
+ */
 static void end_without_pair(void)
 {
     if (is_running() && run.repair) {
-        /* Drop all mismatches, including the last peer's. */
+        /* Move all mismatches from the list to the write-intent bitmaps. */
         kemari_mismatch_resolve(false);
         set_state(KEMARI_VERIFY_STATE_DONE);
     } else if (is_running()) {
@@ -337,8 +343,8 @@ void kemari_verify_end_stream(void)
     g_clear_pointer(&scan.ours, kemari_scan_unref);
     QEMU_LOCK_GUARD(&kemari_disks.lock);
     /*
-     * The bitmaps are lost when this QEMU exits, so keep the mismatches
-     * listed.
+     * After a power-off, QEMU exits and loses its write-intent bitmaps.  Abort
+     * a repair instead of moving its mismatches there, so they stay listed.
      */
     if (is_running() && kemari_poweroff_has_started()) {
         set_state(KEMARI_VERIFY_STATE_ABORTED);

@@ -68,15 +68,18 @@ bool kemari_verify_recv(QIOChannel *ioc, Error **errp);
 /**
  * kemari_verify_begin_stream:
  *
- * End an earlier run when a stream starts.  Fails if mismatches forbid a
- * resync.
+ * Prepare for a new standby.  A leftover run ends as in
+ * kemari_verify_end_stream().  Fails if the table of mismatches has overflowed,
+ * because the resync could not tell which blocks to spare.
  */
 bool kemari_verify_begin_stream(Error **errp);
 
 /**
  * kemari_verify_end_stream:
  *
- * End the current run when the stream ends.  Called with the BQL held.
+ * Abort a running comparison.  A running repair leaves its remaining blocks to
+ * the next resync, or is aborted if the guest has powered off.  Called with
+ * the BQL held.
  */
 void kemari_verify_end_stream(void);
 
