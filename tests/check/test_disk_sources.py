@@ -68,6 +68,17 @@ def test_local_file_is_not_shared():
     assert "io='threads'" not in findings()
 
 
+@cases("replicated, cache, advice",
+       page_cache=(True, "writeback", "threads"),
+       direct=(True, "none", "native"),
+       unsafe_becomes_direct=(True, "unsafe", "native"),
+       shared_becomes_direct=(False, "writeback", "native"))
+def test_native_aio_is_advised_only_with_direct_io(replicated, cache, advice):
+    define(driver=f"io='io_uring' cache='{cache}'")
+    options = ["--disks=replicated"] if replicated else []
+    assert f"set io='{advice}'" in kemarictl("check", XML, *options, status=1)
+
+
 def test_missing_file_is_a_warning():
     define(OTHER)
     assert (f"warning: {XML}:8: disk vda: cannot access {OTHER}: No such file"

@@ -431,6 +431,31 @@ static void test_check_file(void **state)
     assert_int_equal(system(command), 0);
 }
 
+static void test_suggested_target_is_free(void **state)
+{
+    g_autoptr(GString) text = g_string_new(HEAD "<devices>");
+
+    (void)state;
+    for (char letter = 'a'; letter <= 'z'; letter++) {
+        g_string_append_printf(text, "<disk><target dev='vd%c'/></disk>",
+                               letter);
+    }
+    g_string_append(text,
+                    "<disk><target dev='hda'/></disk>"
+                    "<disk><target dev='hdb'/></disk></devices></domain>");
+    check(text->str);
+    assert_has(findings, "<target dev='vdaa' bus='virtio'/>");
+    assert_has(findings, "<target dev='vdab' bus='virtio'/>");
+}
+
+static void test_ide_disk_on_q35(void **state)
+{
+    (void)state;
+    check(HEAD "<os><type machine='q35'>hvm</type></os><devices>"
+               "<disk><target dev='hda' bus='ide'/></disk></devices></domain>");
+    assert_has(findings, "<target dev='vda' bus='virtio'/>");
+}
+
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
@@ -440,6 +465,8 @@ int main(void)
         cmocka_unit_test(test_check_firmware),
         cmocka_unit_test(test_check_file),
         cmocka_unit_test(test_edits),
+        cmocka_unit_test(test_suggested_target_is_free),
+        cmocka_unit_test(test_ide_disk_on_q35),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -12,7 +12,6 @@
  */
 #include "kemarictl/check/disk.h"
 
-#include <stdio.h>
 #include <string.h>
 
 #include "hypervisor/domxml_disks.h"
@@ -20,7 +19,6 @@
 #include "kemarictl/check/disk_source.h"
 
 #define DEFAULT_SCSI_CONTROLLER "lsi53c895a"
-#define TARGET_NAME_MAX 8
 #define LETTERS 26
 
 /* ---- The bus ---- */
@@ -88,6 +86,15 @@ static bool target_in_use(const xmlNode *devices, const char *name)
     return false;
 }
 
+/* Appends libvirt's letters for a disk's `index`: a to z, then aa, ab, ... */
+static void append_letters(GString *name, unsigned index)
+{
+    if (index >= LETTERS) {
+        append_letters(name, index / LETTERS - 1);
+    }
+    g_string_append_c(name, (char)('a' + index % LETTERS));
+}
+
 /*
  * Adds edits that move `disk` to `bus` (virtio, sata or ide), under a name that
  * is neither in use nor suggested for another disk.
@@ -98,14 +105,13 @@ static void move_to_bus(struct kmr_check *check, json_t *edits,
     const char *prefix = strcmp(bus, "virtio") == 0 ? "vd"
                          : strcmp(bus, "sata") == 0 ? "sd"
                                                     : "hd";
-    char name[TARGET_NAME_MAX];
+    g_autoptr(GString) name = g_string_new(NULL);
 
     do {
-        snprintf(name, sizeof(name), "%s%c", prefix,
-                 (char)('a' + check->next_disk_letter++ % LETTERS));
-    } while (target_in_use(disk->parent, name) &&
-             check->next_disk_letter < LETTERS);
-    kmr_edit_set_child(edits, "<target dev='%s' bus='%s'/>", name, bus);
+        g_string_assign(name, prefix);
+        append_letters(name, check->next_disk_letter++);
+    } while (target_in_use(disk->parent, name->str));
+    kmr_edit_set_child(edits, "<target dev='%s' bus='%s'/>", name->str, bus);
     remove_conflicts(edits, disk, bus, true);
 }
 
@@ -155,7 +161,8 @@ static void check_bus_conflicts(struct kmr_check *check, const xmlNode *disk,
 
 /*
  * Checks that Kemari supports the disk's QEMU device, and that libvirt accepts
- * the bus: virtio-blk has no CD-ROMs, and q35 has no IDE.
+ * the bus: virtio-blk has no CD-ROMs, and q35 has no IDE. An IDE hard disk is
+ * unsupported on every machine type.
  */
 static void check_bus(struct kmr_check *check, const xmlNode *disk,
                       const char *label, const char *device)
@@ -231,6 +238,16 @@ static void check_cache(struct kmr_check *check, const xmlNode *driver,
     }
 }
 
+/* Returns true if the disk uses O_DIRECT after the edits of check_cache(). */
+static bool will_use_direct_io(const struct kmr_check *check,
+                               const xmlNode *driver)
+{
+    return !check->replicated_disks ||
+           !(kmr_xml_prop_is(driver, "cache", "default") ||
+             kmr_xml_prop_is(driver, "cache", "writeback") ||
+             kmr_xml_prop_is(driver, "cache", "writethrough"));
+}
+
 static void check_driver(struct kmr_check *check, const xmlNode *driver,
                          const char *label)
 {
@@ -252,7 +269,10 @@ static void check_driver(struct kmr_check *check, const xmlNode *driver,
         edits = kmr_check_error(
             check, driver, label,
             "with io='io_uring', writes can complete after QEMU has exited");
-        kmr_edit_set_attribute(edits, "io", "native");
+        /* libvirt rejects native AIO without O_DIRECT. */
+        kmr_edit_set_attribute(edits, "io",
+                               will_use_direct_io(check, driver) ? "native"
+                                                                 : "threads");
     }
     if (kmr_xml_child(driver, "iothreads")) {
         edits = kmr_check_error(
