@@ -63,7 +63,8 @@ int kmr_ipc_open(int timeout_ms, struct kmr_ipc_session **ret_session);
 /*
  * Sends a request and waits for the response. Returns the exit code (0 or
  * more), and two texts that the caller must free(). On failure it returns
- * -E2BIG, -ETIMEDOUT, -EPROTO or another -errno.
+ * -E2BIG, -ETIMEDOUT, -EPROTO or another -errno. Close the session after a
+ * timeout, or its next call would receive the late response.
  */
 int kmr_ipc_session_call(struct kmr_ipc_session *session, int argc,
                          const char *const *argv, int timeout_ms,

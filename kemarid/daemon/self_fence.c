@@ -36,7 +36,8 @@
 
 struct kmr_self_fence {
     struct kmr_fenced state;
-    struct kmr_timer timer; /* expires at the state machine's deadline */
+    char requester[KMR_NODE_MAX]; /* the sender of the last message */
+    struct kmr_timer timer;       /* expires at the state machine's deadline */
     struct kmr_timer shutdown_timer; /* defers shut_down_node() */
 };
 
@@ -219,7 +220,8 @@ static void step(struct kmr_daemon *daemon, struct kmr_fenced_event *event)
     }
     if (actions & KMR_FENCED_DO_REFUSE) {
         /* `refused` is the request's ID, and `refusal` is the reason. */
-        qb_log(LOG_ERR, "fence: refused: %s", fence->state.refusal);
+        qb_log(LOG_ERR, "fence: refused the request from %s: %s",
+               fence->requester, fence->state.refusal);
         kmr_broadcast_fence(daemon, KMR_FENCE_REFUSE, daemon->config.node_name,
                             fence->state.boot, fence->state.refused,
                             fence->state.action, fence->state.refusal);
@@ -258,6 +260,8 @@ void kmr_self_fence_on_message(struct kmr_daemon *daemon,
     qb_log(LOG_CRIT, "fence: received %s (%s) for this node from %s",
            kmr_fence_step_text(msg->step), kmr_fence_action_text(msg->action),
            msg->node);
+    kmr_text_set(daemon->self_fence->requester,
+                 sizeof(daemon->self_fence->requester), msg->node);
     step(daemon, &event);
 }
 

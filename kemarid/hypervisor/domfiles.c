@@ -157,8 +157,9 @@ static void check_transport(struct walk *walk, const xmlNode *disk)
     if (walk->starting && kmr_domxml_is_writable(disk) &&
         kmr_xml_prop_is(host, "transport", "unix")) {
         refuse(walk, host,
-               "a storage server behind a unix socket may write after a "
-               "takeover: name it by the address that all nodes reach");
+               "a storage server behind a unix socket is local to this host, "
+               "and may still write after another node has taken over: use "
+               "<host name='ADDRESS'/> with one server for all nodes");
     }
 }
 

@@ -398,9 +398,10 @@ static void check_children(struct kmr_check *check, const xmlNode *source,
         } else if (n->type == XML_ELEMENT_NODE &&
                    !kmr_check_is_one_of(n, supported)) {
             edits = kmr_check_error(
-                check, n, label,
-                "<%s> is specific to this host, or not tested with Kemari",
-                (const char *)n->name);
+                check, n, label, "<%s> %s", (const char *)n->name,
+                kmr_xml_is(n, "reservations")
+                    ? "binds the guest's SCSI reservations to this host"
+                    : "is not tested with Kemari");
             kmr_edit_remove(edits);
         }
     }
