@@ -53,12 +53,9 @@ static int write_file(int dir, const uint8_t key[KMR_STREAMKEY_BYTES])
     char line[sizeof("kemari:\n") + 2 * KMR_STREAMKEY_BYTES] = "kemari:";
     size_t len = strlen(line);
     struct stat owner;
+    ssize_t written;
     int fd, err = 0;
 
-    for (unsigned i = 0; i < KMR_STREAMKEY_BYTES; i++) {
-        len += (size_t)snprintf(line + len, sizeof(line) - len, "%02x", key[i]);
-    }
-    line[len++] = '\n';
     if (fstat(dir, &owner) < 0 ||
         (unlinkat(dir, FILE_NAME, 0) < 0 && errno != ENOENT)) {
         return -errno;
@@ -68,8 +65,13 @@ static int write_file(int dir, const uint8_t key[KMR_STREAMKEY_BYTES])
     if (fd < 0) {
         return -errno;
     }
-    if (write(fd, line, len) != (ssize_t)len) {
-        err = errno ? -errno : -EIO;
+    for (unsigned i = 0; i < KMR_STREAMKEY_BYTES; i++) {
+        len += (size_t)snprintf(line + len, sizeof(line) - len, "%02x", key[i]);
+    }
+    line[len++] = '\n';
+    written = write(fd, line, len);
+    if (written != (ssize_t)len) {
+        err = written < 0 ? -errno : -EIO;
     } else if (fchown(fd, owner.st_uid, owner.st_gid) < 0) {
         err = -errno;
     }

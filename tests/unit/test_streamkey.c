@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -118,11 +119,31 @@ static int teardown(void **state)
     return rmdir(top);
 }
 
+static void short_write(void **state)
+{
+    char text[256], dir[128];
+    struct rlimit old;
+    int err;
+
+    (void)state;
+    snprintf(text, sizeof(text), "<domstatus><libDir path='%s'/></domstatus>",
+             top);
+    write_status_file(text);
+    assert_int_equal(getrlimit(RLIMIT_FSIZE, &old), 0);
+    setrlimit(RLIMIT_FSIZE, &(struct rlimit){ 8, old.rlim_max });
+    err = kmr_streamkey_write(top, "vm0", key, dir, sizeof(dir));
+    setrlimit(RLIMIT_FSIZE, &old);
+    snprintf(text, sizeof(text), "%s/keys.psk", top);
+    unlink(text);
+    assert_int_equal(err, -EIO);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(written),
         cmocka_unit_test(refused),
+        cmocka_unit_test(short_write),
     };
 
     return cmocka_run_group_tests(tests, setup, teardown);
