@@ -63,17 +63,23 @@ static int apply(struct kmr_config *config, const char *section,
 int kmr_config_parse(struct kmr_config *config, FILE *file, const char *path,
                      char *ret_error, size_t size)
 {
-    char line[KMR_CONFIG_LINE_MAX];
+    char line[KMR_CONFIG_LINE_MAX + 1]; /* with the newline and a NUL */
     char section[64] = "";
     unsigned number = 0;
     uint32_t timeout_min_ms;
 
     while (fgets(line, sizeof(line), file)) {
+        bool too_long = strcspn(line, "\n") == KMR_CONFIG_LINE_MAX;
         char *text = g_strstrip(line);
         char *equals, why[512];
         int err;
 
         number++;
+        if (too_long) {
+            snprintf(ret_error, size, "%s:%u: the line is longer than %d bytes",
+                     path, number, KMR_CONFIG_LINE_MAX - 1);
+            return -EBADMSG;
+        }
         if (*text == '\0' || *text == '#' || *text == ';') {
             continue;
         }

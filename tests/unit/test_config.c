@@ -337,6 +337,20 @@ static void former_names(void **state)
     }
 }
 
+/* The end of a long comment must not become a setting. */
+static void long_line(void **state)
+{
+    char text[2 * KMR_CONFIG_LINE_MAX];
+
+    (void)state;
+    snprintf(text, sizeof(text), "[replication]\n%-1023stls = no\n", "#");
+    assert_rejected(text, ":2: the line is longer than 1023 bytes");
+    snprintf(text, sizeof(text), "%-1023s\nbad\n", "#");
+    assert_rejected(text, ":2: expected");
+    snprintf(text, sizeof(text), "%-1023s", "#");
+    assert_int_equal(read_text(text), 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -353,6 +367,7 @@ int main(void)
         cmocka_unit_test(overload),
         cmocka_unit_test(recovery_actions),
         cmocka_unit_test(health),
+        cmocka_unit_test(long_line),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
