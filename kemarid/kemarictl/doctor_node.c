@@ -146,8 +146,8 @@ static void check_fencing(json_t *findings)
     const xmlNode *resources = kmr_ctl_pacemaker_section("resources");
     const xmlNode *options =
         kmr_xml_child(kmr_ctl_pacemaker_section("summary"), "cluster_options");
-    unsigned active = 0;
-    char agent[256]; /* It also takes the unused output of a command. */
+    unsigned active;
+    char output[256];
 
     if (!resources) {
         kmr_ctl_diagnosis_add(
@@ -155,12 +155,7 @@ static void check_fencing(json_t *findings)
             "Pacemaker does not respond; run: pcs cluster start");
         return;
     }
-    for (const xmlNode *n = resources->children; n; n = n->next) {
-        active += kmr_xml_prop(n, "resource_agent", agent, sizeof(agent)) &&
-                  strncmp(agent, "stonith:", 8) == 0 &&
-                  kmr_xml_prop_is(n, "active", "true") &&
-                  kmr_xml_prop_is(n, "failed", "false");
-    }
+    active = kmr_ctl_pacemaker_fence_devices(resources);
     if (kmr_xml_prop_is(options, "stonith-enabled", "false")) {
         kmr_ctl_diagnosis_add(findings, KMR_DIAG_ERROR, "fencing",
                               "fencing is disabled, so a VM on shared storage "
@@ -174,7 +169,7 @@ static void check_fencing(json_t *findings)
     } else if (!run_command(
                    "timeout 5 stonith_admin --history '*' 2>/dev/null | "
                    "grep -q ' successful: '",
-                   agent, sizeof(agent))) {
+                   output, sizeof(output))) {
         kmr_ctl_diagnosis_add(
             findings, KMR_DIAG_WARNING, "fencing",
             "fencing has not been tested since the cluster started; for a node "

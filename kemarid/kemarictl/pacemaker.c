@@ -64,6 +64,26 @@ static const xmlNode *find_resource(const xmlNode *parent, const char *name)
     return NULL;
 }
 
+unsigned kmr_ctl_pacemaker_fence_devices(const xmlNode *resources)
+{
+    unsigned count = 0;
+    char agent[256];
+
+    for (const xmlNode *n = resources->children; n; n = n->next) {
+        if (kmr_xml_prop(n, "resource_agent", agent, sizeof(agent))) {
+            count += strncmp(agent, "stonith:", 8) == 0 &&
+                     kmr_xml_prop_is(n, "active", "true") &&
+                     kmr_xml_prop_is(n, "failed", "false");
+        } else if (kmr_xml_is(n, "clone") || kmr_xml_is(n, "group")) {
+            count += kmr_ctl_pacemaker_fence_devices(n);
+        }
+        if (count > 0 && kmr_xml_is(resources, "clone")) {
+            break; /* The other instances are the same devices. */
+        }
+    }
+    return count;
+}
+
 enum kmr_ctl_target kmr_ctl_pacemaker_target(const json_t *pair)
 {
     const char *name = kmr_ctl_json_str(pair, "resource");

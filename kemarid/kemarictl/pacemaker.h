@@ -38,6 +38,9 @@ enum kmr_ctl_target {
  */
 const xmlNode *kmr_ctl_pacemaker_section(const char *name);
 
+/* Counts the working fence devices in `resources`. A clone counts once. */
+unsigned kmr_ctl_pacemaker_fence_devices(const xmlNode *resources);
+
 /* Returns the intended state of `pair`, an entry of kemarid's status. */
 enum kmr_ctl_target kmr_ctl_pacemaker_target(const json_t *pair);
 

@@ -386,9 +386,9 @@ int kmr_ctl_protect_drill(const struct kmr_ctl_args *args)
     if (code != KMR_CTL_SUCCESS) {
         return code;
     }
-    call("handover", vm, &error, NULL);
-    if (error && *error) {
-        fprintf(stderr, "%s\n", error);
+    if (call("handover", vm, &error, NULL) != KMR_CTL_SUCCESS) {
+        fprintf(stderr, "the handover of %s failed: %s\n", vm,
+                error && *error ? error : "see `kemarictl events`");
         return KMR_CTL_FAILED;
     }
     poll(NULL, 0, POLL_MS); /* The new primary has to publish its status. */

@@ -123,6 +123,13 @@ def test_doctor_wants_tested_fencing(pacemaker, set_output):
     assert "ok       fencing      1 device" in doctor_here()
 
 
+def test_doctor_counts_nested_fence_devices(pacemaker, set_output):
+    a, b = (FENCE_DEVICE.replace("/>", f" id='{name}'/>") for name in "ab")
+    pacemaker(f"<clone>{a}{a}</clone><group>{b}</group>")
+    set_output("stonith_admin", "reboot of node2 successful: delegate=node1")
+    assert "ok       fencing      2 devices" in doctor_here()
+
+
 def test_doctor_wants_encryption(set_output):
     set_output("corosync-cmapctl", "totem.crypto_cipher (str) = none")
     assert "ERROR    encryption   corosync is not encrypted" in doctor_here()
@@ -213,6 +220,10 @@ def test_arguments_reach_kemarid(command, status, received):
 @pytest.mark.parametrize("command", ["handover", "drill"])
 def test_error_of_kemarid_is_shown(command):
     assert "it failed" in kemarictl(command, "vm1", status=1)
+
+
+def test_drill_fails_if_handover_fails_silently():
+    assert "handover of mute failed" in kemarictl("drill", "mute", status=1)
 
 
 def test_frozen_kemarid_times_out(kemarid_stub):
