@@ -10,12 +10,9 @@
  */
 #include "daemon/engine_driver.h"
 
-#include <arpa/inet.h>
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/socket.h>
-#include <unistd.h>
 
 #include <glib.h>
 #include <qb/qbdefs.h>
@@ -37,6 +34,7 @@
 #include "daemon/status.h"
 #include "daemon/storage_fence.h"
 #include "hypervisor/qmp_client.h"
+#include "hypervisor/stream_address.h"
 #include "hypervisor/streamkey.h"
 
 #define POLL_MS 5000u           /* the normal poll interval */
@@ -215,23 +213,17 @@ static int find_free_port(struct kmr_daemon *daemon)
     unsigned count = config->port_last - config->port_first + 1;
 
     for (unsigned i = 0; i < count; i++) {
-        struct sockaddr_in address = { .sin_family = AF_INET };
         unsigned port =
             config->port_first + (daemon->last_port_offset + 1 + i) % count;
-        int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-        int one = 1;
-        int err;
+        int err = kmr_stream_address_probe(config->replication_address,
+                                           (uint16_t)port);
 
-        if (fd < 0) {
-            return -errno;
-        }
-        address.sin_port = htons((uint16_t)port);
-        setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one));
-        err = bind(fd, (struct sockaddr *)&address, sizeof(address));
-        close(fd);
         if (err == 0) {
             daemon->last_port_offset = port - config->port_first;
             return (int)port;
+        }
+        if (err != -EADDRINUSE) {
+            return err;
         }
     }
     return -EADDRINUSE;
@@ -356,8 +348,8 @@ static int build_standby_sequence(struct kmr_vm *vm,
     if (port < 0) {
         return port;
     }
-    if (snprintf(vm->engine->address, sizeof(vm->engine->address), "tcp:%s:%d",
-                 host, port) >= (int)sizeof(vm->engine->address)) {
+    if (kmr_stream_address_uri(host, (uint16_t)port, vm->engine->address,
+                               sizeof(vm->engine->address)) < 0) {
         return -ENAMETOOLONG;
     }
     vm->engine->staging_mib = vm->daemon->config.staging_mib;

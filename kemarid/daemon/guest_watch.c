@@ -25,6 +25,9 @@
 
 #define DUMPS_MAX 5u /* dump files per VM */
 
+/* The fixed width keeps the dumps of "web-1" from counting for "web". */
+#define DUMP_SUFFIX_GLOB "-??????????[-]????????.kdump" /* [-]: no trigraph */
+
 struct kmr_guest_watch {
     bool querying;    /* A query-status is in flight. */
     bool query_again; /* Its reply will be out of date. */
@@ -205,7 +208,7 @@ static void on_listed(const struct kmr_child_result *result, void *user)
     } else {
         /* The name is random, since libvirtd would follow a planted symlink. */
         snprintf(guest->dump_path, sizeof(guest->dump_path),
-                 "%s/%s-%llu-%08x.kdump", vm->daemon->config.dump_dir,
+                 "%s/%s-%010llu-%08x.kdump", vm->daemon->config.dump_dir,
                  vm->pair.vm, (unsigned long long)(kmr_wall_us() / 1000000u),
                  g_random_int());
         err = kmr_qemu_call_libvirt(vm, KMR_VIRT_OP_DUMP, guest->dump_path,
@@ -221,7 +224,7 @@ static void on_listed(const struct kmr_child_result *result, void *user)
 
 int kmr_guest_watch_dump(struct kmr_vm *vm, uint32_t tag)
 {
-    char pattern[KMR_VM_MAX + 16];
+    char pattern[KMR_VM_MAX + sizeof(DUMP_SUFFIX_GLOB)];
     /* A child lists the directory, which may be on an unresponsive server. */
     const char *argv[] = { "find",      "-H", vm->daemon->config.dump_dir,
                            "-maxdepth", "1",  "-name",
@@ -231,7 +234,7 @@ int kmr_guest_watch_dump(struct kmr_vm *vm, uint32_t tag)
                                    .out_max = 65536 };
 
     vm->guest->dump_tag = tag;
-    snprintf(pattern, sizeof(pattern), "%s-[0-9]*.kdump", vm->pair.vm);
+    snprintf(pattern, sizeof(pattern), "%s" DUMP_SUFFIX_GLOB, vm->pair.vm);
     return kmr_child_start(&spec, on_listed, vm, &vm->guest->listing);
 }
 

@@ -13,6 +13,8 @@ kemarid_hypervisor_libkmrhypervisor_a_SOURCES = \
 	kemarid/hypervisor/qmp.c kemarid/hypervisor/qmp.h \
 	kemarid/hypervisor/qmp_client.c kemarid/hypervisor/qmp_client.h \
 	kemarid/hypervisor/qomwalk.c kemarid/hypervisor/qomwalk.h \
+	kemarid/hypervisor/stream_address.c \
+	kemarid/hypervisor/stream_address.h \
 	kemarid/hypervisor/streamkey.c kemarid/hypervisor/streamkey.h \
 	kemarid/hypervisor/taps.c kemarid/hypervisor/taps.h \
 	kemarid/hypervisor/virt.c kemarid/hypervisor/virt.h \

@@ -38,6 +38,7 @@ unit_tests = \
 	tests/unit/test_devices \
 	tests/unit/test_udp_channel \
 	tests/unit/test_domxml \
+	tests/unit/test_dump_limit \
 	tests/unit/test_eventlog \
 	tests/unit/test_events \
 	tests/unit/test_health_random \
@@ -55,6 +56,7 @@ unit_tests = \
 	tests/unit/test_replica \
 	tests/unit/test_shared_storage \
 	tests/unit/test_state \
+	tests/unit/test_stream_address \
 	tests/unit/test_streamkey \
 	tests/unit/test_virt_loop \
 	tests/unit/test_wire
@@ -111,6 +113,7 @@ tests_unit_test_cpg_LDADD = $(io_test_libs)
 tests_unit_test_devices_LDADD = $(io_test_libs)
 tests_unit_test_udp_channel_LDADD = $(io_test_libs)
 tests_unit_test_domxml_LDADD = $(io_test_libs)
+tests_unit_test_dump_limit_LDADD = $(io_test_libs)
 tests_unit_test_eventlog_LDADD = $(io_test_libs)
 tests_unit_test_events_LDADD = $(io_test_libs)
 tests_unit_test_fencewatch_LDADD = $(io_test_libs)
@@ -122,6 +125,7 @@ tests_unit_test_qmp_LDADD = $(io_test_libs)
 tests_unit_test_qomwalk_LDADD = $(io_test_libs)
 tests_unit_test_shared_storage_LDADD = $(io_test_libs)
 tests_unit_test_state_LDADD = $(io_test_libs)
+tests_unit_test_stream_address_LDADD = $(io_test_libs)
 tests_unit_test_streamkey_LDADD = $(io_test_libs)
 tests_unit_test_taps_LDADD = $(io_test_libs)
 tests_unit_test_hw_usage_LDADD = $(io_test_libs)
@@ -137,6 +141,8 @@ tests_unit_test_attrwatch_LDFLAGS = $(AM_LDFLAGS) $(fast_clock_ldflags)
 
 tests_unit_test_config_docs_CFLAGS = $(AM_CFLAGS) \
 	-DTOP_SRCDIR='"$(abs_top_srcdir)"'
+tests_unit_test_dump_limit_SOURCES = tests/unit/test_dump_limit.c \
+	kemarid/daemon/guest_watch.c
 tests_unit_test_events_SOURCES = tests/unit/test_events.c \
 	kemarid/kemarictl/incident.c kemarid/kemarictl/timestamp.c
 tests_unit_test_state_SOURCES = tests/unit/test_state.c \

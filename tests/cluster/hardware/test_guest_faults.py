@@ -283,7 +283,8 @@ def test_crashed_guest_is_dumped_and_restarted_in_place(vm, crash):
 def test_dumps_are_limited_to_five(vm):
     set_policy()
     vm.verify()
-    pair.shell(vm.primary, f"touch {DUMPS}/vm0-{{1..5}}.kdump")
+    pair.shell(vm.primary,
+               f"touch {DUMPS}/vm0-1700000000-0000000{{1..5}}.kdump")
     boots_before, dumps_before = boots(), dumps(vm.primary)
     logs = kemarid.Logs()
     panic(vm.primary)
