@@ -473,7 +473,7 @@ void kmr_hw_detail_mce(const struct kmr_hw_record *record, char *ret_text,
     case CODE_MEMORY:
         if (is_amd(record)) {
             snprintf(ret_text, size, "memory, %s%s",
-                     code & 0x10 ? request : "ECC error",
+                     code & 0xf0 ? request : "ECC error",
                      status & KMR_MCI_SCRUB ? ", scrubbing" : "");
         } else {
             snprintf(ret_text, size, "memory, %s",

@@ -356,6 +356,9 @@ static void test_error_location(void **state)
     /* Older AMD CPUs report memory errors as northbridge ECC errors. */
     mce("VAL CECC", 0x0813, "cpu=0 bank=4 cpuvendor=2 mcgcap=0x106");
     assert_int_equal(finding.kind, KMR_HW_K_CHANNEL);
+    mce("VAL CECC", 0x0823, "cpu=0 bank=4 cpuvendor=2 mcgcap=0x106");
+    kmr_hw_detail(&record, detail, sizeof(detail));
+    assert_string_equal(detail, "memory, write");
     mce("VAL", 0x0813, "cpu=0 bank=4 cpuvendor=2 mcgcap=0x106");
     assert_int_equal(finding.kind, KMR_HW_K_BANK);
 }
