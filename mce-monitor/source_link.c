@@ -325,13 +325,34 @@ static int request_dump(const struct kmr_link *link)
     return send(link->fd, &request, sizeof(request), 0) < 0 ? -errno : 0;
 }
 
+/* Makes up for lost messages. A dump does not mention removed interfaces. */
+static void recover_from_overflow(struct kmr_link *link)
+{
+    char name[IF_NAMESIZE];
+
+    for (unsigned i = link->count; i-- > 0;) {
+        struct iface *iface = &link->ifaces[i];
+
+        if (iface->index != 0 &&
+            !if_indextoname((unsigned)iface->index, name) && errno == ENXIO) {
+            handle_removal(link, iface);
+        }
+    }
+    request_dump(link);
+}
+
+/*
+ * After an overflow, the kernel silently drops all notifications until the
+ * socket is empty. So it is drained regardless of READS_MAX before recovering.
+ */
 static int32_t on_readable(int32_t fd, int32_t events, void *data)
 {
     static _Alignas(struct nlmsghdr) char buf[BUFFER];
     struct kmr_link *link = data;
+    bool overflowed = false;
 
     (void)events;
-    for (int turn = 0; turn < READS_MAX; turn++) {
+    for (int turn = 0; turn < READS_MAX; turn += !overflowed) {
         struct sockaddr_nl from = { 0 };
         socklen_t from_len = sizeof(from);
         ssize_t got = recvfrom(fd, buf, sizeof(buf), MSG_DONTWAIT,
@@ -339,7 +360,12 @@ static int32_t on_readable(int32_t fd, int32_t events, void *data)
         unsigned len = got > 0 ? (unsigned)got : 0;
 
         if (got < 0 && errno == ENOBUFS) {
-            request_dump(link); /* The dump makes up for lost messages. */
+            overflowed = true;
+            continue;
+        }
+        if (got <= 0 && overflowed) {
+            overflowed = false;
+            recover_from_overflow(link);
             continue;
         }
         if (got <= 0) {

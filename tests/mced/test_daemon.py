@@ -4,6 +4,7 @@
 import os
 import re
 import signal
+import socket
 import uuid
 from pathlib import Path
 
@@ -172,6 +173,22 @@ def test_nic_that_returns_is_healthy(mced):
     ip("link add eth7 type veth peer name cable", "link set eth7 name other0",
        "link set cable up", "link set other0 up")
     mced.wait_log("up=0x1 name=other0", 2)
+
+
+def test_changes_during_netlink_overflow_are_found(mced):
+    mced.start("interfaces = other0 port0")
+    ip("link set port0-cable down")
+    mced.wait_log("up=0x0 name=port0")
+    mced.process.send_signal(signal.SIGSTOP)
+    # Each change takes more than 1 KiB of the socket's buffer.
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW) as probe:
+        changes = probe.getsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF) // 1024
+    run("ip", "-batch", "-", input="".join(
+        f"link set repl0 mtu {1400 + i % 2}\n" for i in range(changes)))
+    ip("link del other0", "link set port0-cable up")
+    mced.process.send_signal(signal.SIGCONT)
+    mced.wait_log("up=0x0 name=other0")
+    mced.wait_log("up=0x1 name=port0")
 
 
 def test_reload_clears_fault_of_unwatched_nic(mced):
