@@ -247,6 +247,16 @@ static bool can_create(const char *path)
     return true;
 }
 
+static bool rename_draft(const char *draft, const char *output)
+{
+    if (rename(draft, output) != 0) {
+        fprintf(stderr, "cannot rename %s to %s: %s\n", draft, output,
+                strerror(errno));
+        return false;
+    }
+    return true;
+}
+
 /*
  * Writes the draft, prints the remaining findings, and renames the draft to the
  * output unless there is an error or an unaccepted boot risk.
@@ -264,7 +274,7 @@ static bool convert(xmlDoc *doc, const struct import *import)
     }
     if (!findings || !accept_risks(doc, draft, import->allow_guest_changes) ||
         kmr_finding_count_errors(findings) > 0 ||
-        rename(draft, import->output) != 0) {
+        !rename_draft(draft, import->output)) {
         unlink(draft);
         printf("%s was not imported; fix the errors above, and try again\n",
                import->name);

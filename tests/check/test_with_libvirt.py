@@ -141,6 +141,27 @@ def test_risky_import_needs_consent(kemarictl, workdir, sample):
     assert "WARNING  guest: " in kemarictl(*command, "--allow-guest-changes")
 
 
+def test_import_removes_unsupported_nvram(kemarictl, workdir):
+    original, result = workdir / "original.xml", workdir / "vm.xml"
+    original.write_text(ORDINARY_DOMAIN.replace("</os>", """
+        <loader readonly='yes' type='pflash'
+          >/usr/share/OVMF/OVMF_CODE_4M.fd</loader>
+        <nvram format='qcow2'>/var/lib/vars.qcow2</nvram></os>"""))
+    command = "import", original, f"--output={result}"
+    assert "guest: the UEFI variables are" in kemarictl(*command, status=1)
+    kemarictl(*command, "--allow-guest-changes")
+    assert "nvram" not in result.read_text()
+
+
+def test_import_explains_failed_rename(kemarictl, fake_command, workdir):
+    original, result = workdir / "original.xml", workdir / "vm.xml"
+    original.write_text(ORDINARY_DOMAIN)
+    # The checker runs virsh after the output was found not to exist.
+    fake_command("virsh", f'mkdir -p {result}; exec /usr/bin/virsh "$@"')
+    assert f"{result}: Is a directory" in kemarictl(
+        "import", original, f"--output={result}", status=1)
+
+
 def test_import_without_secure_boot_needs_no_consent(kemarictl, workdir):
     path = Domain("19-efi-with-template", workdir, EMULATOR).path
     path.write_text(path.read_text().replace(".ms.", ".")

@@ -105,8 +105,8 @@ static void check_loader(struct kmr_check *check, const xmlNode *loader)
     }
 }
 
-/* Requires that the attribute `attr` of <nvram> is absent or `supported`. */
-static void check_nvram(struct kmr_check *check, const xmlNode *nvram,
+/* Returns false after an error, unless `attr` is absent or `supported`. */
+static bool check_nvram(struct kmr_check *check, const xmlNode *nvram,
                         const char *attr, const char *supported)
 {
     char value[KMR_CHECK_VALUE_MAX];
@@ -116,11 +116,13 @@ static void check_nvram(struct kmr_check *check, const xmlNode *nvram,
     if (strcmp(value, supported) != 0) {
         edits = kmr_check_error(check, nvram, "os",
                                 "<nvram %s='%s'> is not supported: the UEFI "
-                                "variables must be in a raw file",
+                                "variables must be in a raw file, which "
+                                "libvirt creates with default values",
                                 attr, value);
         kmr_edit_remove(edits);
-        kmr_edit_manual(edits, "let libvirt create a new variable store");
+        return false;
     }
+    return true;
 }
 
 void kmr_check_firmware(struct kmr_check *check)
@@ -133,6 +135,8 @@ void kmr_check_firmware(struct kmr_check *check)
     } else if (kmr_xml_child(os, "loader")) {
         check_loader(check, kmr_xml_child(os, "loader"));
     }
-    check_nvram(check, nvram, "type", "file");
-    check_nvram(check, nvram, "format", "raw");
+    /* The element can be removed only once. */
+    if (check_nvram(check, nvram, "type", "file")) {
+        check_nvram(check, nvram, "format", "raw");
+    }
 }
