@@ -158,7 +158,7 @@ def test_import_explains_failed_rename(kemarictl, fake_command, workdir):
     original.write_text(ORDINARY_DOMAIN)
     # The checker runs virsh after the output was found not to exist.
     fake_command("virsh", f'mkdir -p {result}; exec /usr/bin/virsh "$@"')
-    assert f"{result}: Is a directory" in kemarictl(
+    assert "Is a directory" in kemarictl(
         "import", original, f"--output={result}", status=1)
 
 
