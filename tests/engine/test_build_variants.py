@@ -21,7 +21,8 @@ MAIN_TESTS = {
     "checkpoints": "ci", "devices": "ci", "disk_faults": "ci",
     "guest_faults": "full", "guest_io": "ci", "in_flight": "ci", "kills": "ci",
     "monitor_commands": "full", "output_commit": "ci", "pinned_disks": "ci",
-    "replication": "ci", "stream": "ci", "verify": "ci",
+    "recorded_streams": "ci", "replication": "ci", "stream": "ci",
+    "verify": "ci",
 }
 
 ONE_LINE = """\

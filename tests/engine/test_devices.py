@@ -10,15 +10,16 @@ import tempfile
 import pytest
 
 from kmrtest import build
-from kmrtest.engine import nbd
+from kmrtest.engine import nbd, series
 from kmrtest.engine.pair import BOOT_S, LONG_TIMEOUT_MS, READY, SYNC_S
 from kmrtest.engine.qtest import FIRMWARE, INCOMING, Launcher
 from kmrtest.engine.tls import Keys
-from kmrtest.engine.vmconfig import BOARDS, VmConfig, flash_arguments
+from kmrtest.engine.vmconfig import (BOARDS, MACHINE_TYPES, VmConfig,
+                                     flash_arguments)
 from kmrtest.engine.vnc import Screen
 from kmrtest.qmp import QemuError
 
-pytestmark = [pytest.mark.ci, pytest.mark.parallel]
+pytestmark = pytest.mark.parallel
 
 CPU_SUFFIX = "-x86_64-cpu"
 TYPES_PER_CALL = 60  # kemarictl limits the number of its arguments.
@@ -95,16 +96,19 @@ def without_cpus(types):
     return {name for name in types if not name.endswith(CPU_SUFFIX)}
 
 
+@pytest.mark.ci
 def test_each_type_has_a_verdict(verdicts):
     missing = types_of_class(verdicts, "unknown")
     assert not missing, "kemarid/hypervisor/devices.table lacks these types"
 
 
+@pytest.mark.ci
 def test_each_line_matches_a_type(verdicts):
     used = {verdict.get("line") for verdict in verdicts.values()}
     assert not {line["line"] for line in query_table()} - used
 
 
+@pytest.mark.ci
 def test_each_line_has_a_reason():
     assert not [line for line in query_table() if not line["reason"].strip()]
 
@@ -118,6 +122,7 @@ def engine_types():
     return types
 
 
+@pytest.mark.ci
 def test_engine_accepts_the_same_types(verdicts):
     engine = engine_types() & verdicts.keys()
     table = without_cpus(name for name in verdicts
@@ -154,7 +159,7 @@ def start_full_machine(qemu, workdir, request):
                                 "read-zeroes=on,size=1048576"]
 
     def start(board, *more):
-        arguments = ["-machine", board, *common, *more]
+        arguments = ["-machine", MACHINE_TYPES[board], *common, *more]
         if board == "q35":
             arguments += flash_arguments(workdir / "flash")
         for device in EXTRAS[board]:
@@ -175,6 +180,7 @@ def present_types(machine, path="/machine"):
     return types
 
 
+@pytest.mark.ci
 def test_each_accepted_type_is_tested(start_full_machine, verdicts):
     # The class "kvm" is left to test_kills_kvm.py.
     untested = without_cpus(
@@ -201,10 +207,15 @@ def protect(primary, standby, workdir):
 
 
 @pytest.mark.parametrize("board", BOARDS)
-def test_takeover_with_all_devices(start_full_machine, verdicts, workdir,
-                                   board):
+@pytest.mark.parametrize("release", [
+    pytest.param("same", marks=pytest.mark.ci),
+    pytest.param("newer", marks=pytest.mark.timeout(3600))])
+def test_takeover_with_all_devices(start_full_machine, verdicts, qemu, workdir,
+                                   board, release):
+    emulator = series.newer_emulator() if release == "newer" else qemu.emulator
     primary = start_full_machine(board, "-vnc", f"unix:{workdir}/old.vnc")
     primary.wait_console(READY, BOOT_S)
+    qemu.emulator = emulator
     standby = start_full_machine(board, "-vnc", f"unix:{workdir}/new.vnc",
                                  *INCOMING)
     protect(primary, standby, workdir)

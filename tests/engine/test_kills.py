@@ -1,10 +1,12 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Runs each scenario of kmrtest/engine/kills.py once on a fixed guest."""
 
+import dataclasses
+
 import pytest
 
-from kmrtest.engine import kills
-from kmrtest.engine.vmconfig import VmConfig
+from kmrtest.engine import kills, series
+from kmrtest.engine.vmconfig import MACHINE_TYPES, VmConfig
 
 pytestmark = pytest.mark.parallel
 
@@ -13,6 +15,13 @@ SHARED = VmConfig(board="pc", load="parallel", disks=("blk", "scsi"),
 REPLICATED = VmConfig(board="q35", vcpus=2, load="writer", replicated=True,
                       disks=("scsi", "blk"),
                       extras=("balloon", "agent", "iothread"))
+
+
+@pytest.fixture
+def newer_emulator(_guest_cache):
+    # The build may download, which fails in a guest's network namespace.
+    _guest_cache.close()
+    return series.newer_emulator()
 
 
 def each_scenario(quick, ci):
@@ -54,3 +63,15 @@ def test_other_devices(boot_guest, run_scenario):
                                nics=("virtio", "e1000"), extras=("rng", "cd")))
     pair.configure(trial_ms=200)
     run_scenario(pair, kills.kill_twice)
+
+
+@pytest.mark.timeout(3600)
+@pytest.mark.parametrize("config", [SHARED, REPLICATED],
+                         ids=["shared", "replicated"])
+def test_standby_of_a_newer_release(newer_emulator, boot_guest, run_scenario,
+                                    config):
+    pair = boot_guest(dataclasses.replace(
+        config, qemu_args=("-machine", MACHINE_TYPES[config.board])))
+    pair.testbed.use_emulator(newer_emulator)
+    run_scenario(pair, kills.kill_twice)
+    assert pair.primary.command("query-version")["qemu"]["minor"] == 2

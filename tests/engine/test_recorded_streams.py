@@ -130,16 +130,13 @@ def test_current_version_is_recorded(qemu, name):
     assert recording.Hello(load(path)).version == NEWEST
 
 
-@pytest.mark.parametrize("name", sorted(os.listdir(STREAMS)))
+@pytest.mark.parametrize("name", [*sorted(os.listdir(STREAMS)), *SCENARIOS])
 def test_takes_over_from_a_recorded_stream(qemu, name):
     scenario = SCENARIOS[name.split(".")[0]](qemu)
-    stream, current = load(name), record(scenario)
-    if recording.Hello(stream).release != recording.Hello(current).release:
-        pytest.skip("the streams were recorded with another QEMU release")
+    stream = record(scenario) if name in SCENARIOS else load(name)
     standby = scenario.start_standby()
 
-    event = recording.replay(recording.add_new_properties(stream, current),
-                             standby, **scenario.settings)
+    event = recording.replay(stream, standby, **scenario.settings)
 
     assert event["state"] == "primary-lost", event["reason"]
     assert "closed the stream" in event["reason"]
@@ -148,6 +145,25 @@ def test_takes_over_from_a_recorded_stream(qemu, name):
     event = standby.wait_state("running", "failed", timeout=TIMEOUT_S)
     assert event["state"] == "running", event["reason"]
     scenario.check()
+
+
+@pytest.mark.parametrize("changes, reason", [
+    pytest.param({"serial.x-removed": "on"}, "closed the stream",
+                 id="removed_property"),
+    pytest.param({"serial.vectors": None}, "closed the stream",
+                 id="added_property"),
+    pytest.param({"serial.vectors": "7"}, "'serial.vectors' is '7'",
+                 id="different_property"),
+    pytest.param({"pci.1": "pci-bridge"}, "'pci.1' is 'pci-bridge'",
+                 id="missing_device"),
+    pytest.param({"serial": None}, "missing in the primary",
+                 id="extra_device")])
+def test_ignores_only_properties_that_one_build_lacks(qemu, changes, reason):
+    stream = recording.describe(load(f"devices.v{NEWEST}.xz"), changes)
+
+    event = recording.replay(stream, Devices(qemu).start_standby())
+
+    assert reason in event["reason"]
 
 
 @pytest.mark.parametrize("version", [OLDEST - 1, NEWEST + 1],

@@ -197,7 +197,9 @@ def blackhole_port():
     pytest.param([(HELLO, RESERVED, 1)], "the peer's hello is not valid",
                  id="reserved_field"),
     pytest.param([(HELLO, RELEASE, 7 << 16 | 2)],
-                 r"the peer is QEMU 7\.2, not 10\.\d", id="qemu_release")])
+                 r"the peer is QEMU 7\.2, not 10\.\d", id="qemu_release"),
+    pytest.param([(HELLO, RELEASE, 10 << 16 | 9)],
+                 r"the peer is QEMU 10\.9, not 10\.\d", id="newer_release")])
 @pytest.mark.ci
 def test_refuses_an_incompatible_primary(peers, edits, message):
     peers.assert_refused(peers.listen_behind_proxy(*edits), message)

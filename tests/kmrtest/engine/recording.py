@@ -25,8 +25,8 @@ class Hello:
     def __init__(self, stream):
         self.offset = stream.index(HELLO_MAGIC)
         self.end = stream.index(MACHINE_MAGIC, self.offset)
-        self.version, self.release, *instances = struct.unpack_from(
-            ">II16s16s", stream, self.offset + self.VERSION)
+        self.version, *instances = struct.unpack_from(
+            ">I4x16s16s", stream, self.offset + self.VERSION)
         self.primary, self.standby = (str(uuid.UUID(bytes=each))
                                       for each in instances)
 
@@ -83,16 +83,17 @@ def _split_at_machine(stream):
     return stream[:at], dict(zip(strings[::2], strings[1::2])), stream[end:]
 
 
-def add_new_properties(stream, current):
-    """Adds the device properties to `stream` that only `current` describes.
+def describe(stream, changes):
+    """Returns `stream` with `changes` to its machine description.
 
-    A stable update of QEMU may add a property, which a standby would then miss
-    in the recording. That is no change of Kemari's format.
+    The value None removes a key.
     """
     before, machine, after = _split_at_machine(stream)
-    for name, value in _split_at_machine(current)[1].items():
-        if name.partition(b".")[0] in machine:  # DEVICE.PROPERTY
-            machine.setdefault(name, value)
+    for name, value in changes.items():
+        if value is None:
+            del machine[name.encode()]
+        else:
+            machine[name.encode()] = value.encode()
     text = b"".join(b"%s\0%s\0" % item for item in machine.items())
     return before + struct.pack(">I", len(text)) + text + after
 

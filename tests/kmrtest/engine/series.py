@@ -41,6 +41,12 @@ def run_build(*options):
                           stdout=subprocess.PIPE, text=True).stdout.strip()
 
 
+def newer_emulator():
+    """Returns QEMU 10.2: from $KEMARI_NEWER_QEMU, or newly built."""
+    return Path(os.environ.get("KEMARI_NEWER_QEMU")
+                or run_build("--qemu", "10.2"))
+
+
 def outcome(done):
     """Returns "passed", "failed" or "skipped" for a program that prints TAP."""
     results = re.findall(r"^(?:not )?ok\b.*", done.stdout, re.M)

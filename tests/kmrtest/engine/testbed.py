@@ -61,6 +61,10 @@ class Testbed(contextlib.ExitStack):
             self.close()
             raise
 
+    def use_emulator(self, emulator):
+        """Starts all further QEMUs from `emulator`."""
+        self._command[-1] = emulator
+
     def _own(self, resource):
         self.callback(resource.close)
         return resource

@@ -8,6 +8,8 @@ from kmrtest.engine import network
 from kmrtest.engine.image import FORMATS
 
 BOARDS = ("pc", "q35")
+# Each supported release of QEMU has these versions of the boards.
+MACHINE_TYPES = {"pc": "pc-i440fx-10.0", "q35": "pc-q35-10.0"}
 DISKS = ("blk", "scsi")
 NICS = ("virtio", "e1000", "e1000e")
 EXTRAS = ("rng", "balloon", "agent", "flash", "iothread", "cd")

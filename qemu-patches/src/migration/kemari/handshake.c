@@ -26,6 +26,9 @@
 #include "stream.h"
 #include "wire.h"
 
+/* A standby keeps the release from the HELLO here, for its READY. */
+static uint32_t primary_qemu;
+
 static void wire_block(KemariWireBlock *block, const RAMBlock *rb)
 {
     memset(block, 0, sizeof(*block));
@@ -33,12 +36,12 @@ static void wire_block(KemariWireBlock *block, const RAMBlock *rb)
     pstrcpy(block->idstr, sizeof(block->idstr), rb->idstr);
 }
 
-static KemariWireHello make_hello(uint32_t magic)
+static KemariWireHello make_hello(uint32_t magic, uint32_t qemu)
 {
     KemariWireHello hello = {
         .header.magic = cpu_to_be32(magic),
         .header.version = cpu_to_be32(KEMARI_VERSION),
-        .qemu = cpu_to_be32(KEMARI_QEMU_VERSION),
+        .qemu = cpu_to_be32(qemu),
         .page_size = cpu_to_be32(qemu_target_page_size()),
         .staging = cpu_to_be64(kemari.staging),
         .oldest_version = cpu_to_be32(KEMARI_OLDEST_VERSION),
@@ -52,7 +55,7 @@ static KemariWireHello make_hello(uint32_t magic)
 bool kemari_handshake_send_hello(QIOChannel *ioc, Error **errp)
 {
     g_autoptr(GByteArray) msg = g_byte_array_new();
-    KemariWireHello hello = make_hello(MAGIC_HELLO);
+    KemariWireHello hello = make_hello(MAGIC_HELLO, KEMARI_QEMU_VERSION);
     uint32_t n = 0;
     RAMBlock *rb;
 
@@ -117,9 +120,10 @@ static bool check_version(KemariWireHello *hello, Error **errp)
 
 /*
  * Checks that the peer is compatible, is the expected instance, and expects
- * us.
+ * us.  @hello must name a QEMU release from @oldest_qemu to our own.
  */
-static bool check_hello(KemariWireHello *hello, Error **errp)
+static bool check_hello(KemariWireHello *hello, uint32_t oldest_qemu,
+                        Error **errp)
 {
     uint32_t qemu = be32_to_cpu(hello->qemu);
     uint64_t staging;
@@ -127,7 +131,7 @@ static bool check_hello(KemariWireHello *hello, Error **errp)
     if (!check_version(hello, errp)) {
         return false;
     }
-    if (qemu != KEMARI_QEMU_VERSION) {
+    if (qemu < oldest_qemu || qemu > KEMARI_QEMU_VERSION) {
         error_setg(errp, "the peer is QEMU %" PRIu32 ".%" PRIu32 ", not %d.%d",
                    qemu >> 16, qemu & 0xffff, QEMU_VERSION_MAJOR,
                    QEMU_VERSION_MINOR);
@@ -194,7 +198,7 @@ bool kemari_handshake_recv_hello(QEMUFile *f, Error **errp)
         !check_header(&hello.header, MAGIC_HELLO, errp) ||
         !get_all(f, &hello.header + 1, sizeof(hello) - sizeof(hello.header),
                  errp) ||
-        !check_hello(&hello, errp) ||
+        !check_hello(&hello, KEMARI_OLDEST_QEMU_VERSION, errp) ||
         !get_all(f, skipped, be32_to_cpu(hello.extra_len), errp)) {
         return false;
     }
@@ -225,13 +229,14 @@ bool kemari_handshake_recv_hello(QEMUFile *f, Error **errp)
                    PRIu32, n, i);
         return false;
     }
+    primary_qemu = be32_to_cpu(hello.qemu);
     negotiate(&hello);
     return true;
 }
 
 bool kemari_handshake_send_ready(QIOChannel *ioc, Error **errp)
 {
-    KemariWireHello ready = make_hello(MAGIC_READY);
+    KemariWireHello ready = make_hello(MAGIC_READY, primary_qemu);
 
     return kemari_channel_send(ioc, &ready, sizeof(ready), errp);
 }
@@ -253,7 +258,7 @@ bool kemari_handshake_recv_ready(QIOChannel *ioc, Error **errp)
     if (!check_header(&ready.header, MAGIC_READY, errp) ||
         !kemari_channel_recv(ioc, &ready.header + 1,
                              sizeof(ready) - sizeof(ready.header), errp) ||
-        !check_hello(&ready, errp)) {
+        !check_hello(&ready, KEMARI_QEMU_VERSION, errp)) {
         return false;
     }
     if (ready.extra_len &&

@@ -157,6 +157,22 @@ GHashTable *kemari_machine_describe(void)
     return machine;
 }
 
+/*
+ * Returns true if @name is a property that the QEMU of @machine does not know,
+ * of a device that it has.  Updates of QEMU add and remove properties, and the
+ * machine type gives them values that keep the device as it was.
+ */
+static bool is_unknown_property(GHashTable *machine, const char *name)
+{
+    const char *dot = strrchr(name, '.');
+    g_autofree char *device = dot ? g_strndup(name, dot - name) : NULL;
+
+    /* The keys of CPU features and of disks have a space. */
+    return device && !strchr(name, ' ') &&
+           g_hash_table_contains(machine, device) &&
+           !g_hash_table_contains(machine, name);
+}
+
 bool kemari_machine_compare(GHashTable *theirs, Error **errp)
 {
     g_autoptr(GHashTable) ours = kemari_machine_describe();
@@ -168,6 +184,7 @@ bool kemari_machine_compare(GHashTable *theirs, Error **errp)
         other = g_hash_table_lookup(ours, name);
         /* Shared images are left to kemari_images_compare(). */
         if ((other && !strcmp(other, value)) ||
+            is_unknown_property(ours, name) ||
             g_str_has_prefix(name, KEMARI_IMAGE)) {
             continue;
         }
@@ -189,6 +206,7 @@ bool kemari_machine_compare(GHashTable *theirs, Error **errp)
     g_hash_table_iter_init(&iter, ours);
     while (g_hash_table_iter_next(&iter, (void **)&name, (void **)&value)) {
         if (!g_hash_table_contains(theirs, name) &&
+            !is_unknown_property(theirs, name) &&
             !g_str_has_prefix(name, KEMARI_FEATURE)) {
             error_setg(errp, "'%s' is '%s' here, and missing in the primary",
                        name, value);

@@ -36,11 +36,12 @@
 #define KEMARI_DATA_DELTA_VERSION 13 /* adds it for journal data */
 
 /*
- * Both sides must run the same stable branch of QEMU.  Device state changes
- * between releases, and an incompatibility that the machine type does not
- * cover might show only at a takeover.
+ * As in a migration, the standby may be of a newer QEMU release than the
+ * primary, but not of an older one.  HELLO names the primary's release, and a
+ * standby that can load its device state repeats that release in READY.
  */
 #define KEMARI_QEMU_VERSION (QEMU_VERSION_MAJOR << 16 | QEMU_VERSION_MINOR)
+#define KEMARI_OLDEST_QEMU_VERSION (10 << 16)
 
 /* Device state is typically 16 KiB.  A size above this limit is corrupt. */
 #define KEMARI_MAX_DEVICE_STATE (256 * MiB)
@@ -80,7 +81,7 @@ typedef struct QEMU_PACKED {
 /* HELLO and READY */
 typedef struct QEMU_PACKED {
     KemariWireHeader header;
-    uint32_t qemu;              /* KEMARI_QEMU_VERSION */
+    uint32_t qemu;              /* the primary's KEMARI_QEMU_VERSION */
     uint8_t instance[16];       /* UUID of the sending QEMU process */
     uint8_t peer[16];           /* UUID that it expects of the receiver */
     uint32_t page_size;
