@@ -63,7 +63,7 @@ sbin_PROGRAMS += kemarid/kemarid
 kemarid_kemarid_SOURCES = \
 	kemarid/daemon/broadcast.c kemarid/daemon/broadcast.h \
 	kemarid/daemon/client_request.c kemarid/daemon/client_request.h \
-	kemarid/daemon/cluster_doctor.c kemarid/daemon/cluster_doctor.h \
+	kemarid/daemon/cluster_task.c kemarid/daemon/cluster_task.h \
 	kemarid/daemon/context.h \
 	kemarid/daemon/demote_stop_intent.c \
 	kemarid/daemon/demote_stop_intent.h \

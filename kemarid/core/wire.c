@@ -413,6 +413,11 @@ static void walk_body(struct walk *walk, struct kmr_msg *msg)
         walk_blob(walk, &msg->blob, &msg->blob_len, KMR_WIRE_DOCTOR_MAX);
         return;
     }
+    if (msg->type == KMR_MSG_TASK_REQUEST || msg->type == KMR_MSG_TASK_REPLY) {
+        walk_uuid(walk, msg->id, false);
+        walk_blob(walk, &msg->blob, &msg->blob_len, KMR_WIRE_TASK_MAX);
+        return;
+    }
     /* The other types begin with a VM's name. Only EVENT's may be empty. */
     walk_name(walk, msg->vm, sizeof(msg->vm), msg->type == KMR_MSG_EVENT);
     switch (msg->type) {
@@ -421,6 +426,8 @@ static void walk_body(struct walk *walk, struct kmr_msg *msg)
     case KMR_MSG_HEALTH:
     case KMR_MSG_DOCTOR_REQUEST:
     case KMR_MSG_DOCTOR_REPLY:
+    case KMR_MSG_TASK_REQUEST:
+    case KMR_MSG_TASK_REPLY:
     case KMR_MSG_COUNT:
         break;
     case KMR_MSG_PAXOS:

@@ -38,6 +38,7 @@
 #define KMR_WIRE_XML_MAX (384u * 1024)   /* bytes of an XML */
 #define KMR_WIRE_INPUT_MAX (64u * 1024)  /* bytes of frames */
 #define KMR_WIRE_DOCTOR_MAX (32u * 1024) /* bytes of a node's findings */
+#define KMR_WIRE_TASK_MAX (256u * 1024)  /* bytes of a task or its result */
 #define KMR_WIRE_PAIRS_MAX 32            /* pairs in one STATUS */
 #define KMR_WIRE_HEADER 12               /* bytes through the total length */
 
@@ -64,7 +65,9 @@
     X(DOCTOR_REQUEST, "doctor-request") /* for `kemarictl doctor` */      \
     X(DOCTOR_REPLY, "doctor-reply")     /* a node's findings */           \
     X(VERIFY, "verify")   /* for the primary `id`; since version 12 */    \
-    X(SUSPEND, "suspend") /* see suspension.h; since version 14 */
+    X(SUSPEND, "suspend") /* see suspension.h; since version 14 */        \
+    X(TASK_REQUEST, "task-request") /* for all nodes; since version 14 */ \
+    X(TASK_REPLY, "task-reply")     /* a node's result of the task `id` */
 
 enum kmr_msg_type {
 #define X(name, text) KMR_MSG_##name,
@@ -162,7 +165,7 @@ struct kmr_msg {
     char address[KMR_NODE_MAX]; /* READY: "tcp:ADDR:PORT" */
     uint32_t staging_mib;       /* READY: the sender's staging memory */
     /* This is the domain XML in INVITE, Ethernet frames in INPUT, and JSON in
-     * DOCTOR_REPLY. The message does not own it. */
+     * DOCTOR_REPLY and TASK_*. The message does not own it. */
     const char *blob;
     uint32_t blob_len;
     bool moving;               /* INVITE: for a migration */

@@ -17,7 +17,7 @@
 #include "core/wire.h"
 #include "core/vm_state.h"
 #include "daemon/broadcast.h"
-#include "daemon/cluster_doctor.h"
+#include "daemon/cluster_task.h"
 #include "daemon/hardware_report.h"
 #include "daemon/health_query.h"
 #include "daemon/online_verify.h"
@@ -45,10 +45,10 @@ static void reply(struct kmr_ipc_client *client, int code, const char *error)
  */
 static bool needs_root(int argc, const char *const *argv)
 {
-    static const char *const privileged[] = { "resource", "hardware",
-                                              "takeover", "force-boot",
-                                              "discard",  "recording",
-                                              "evacuate", "suspend" };
+    static const char *const privileged[] = {
+        "resource",  "hardware", "takeover", "force-boot", "discard",
+        "recording", "evacuate", "suspend",  "task"
+    };
     const char *command = argc > 0 ? argv[0] : "";
 
     for (size_t i = 0; i < sizeof(privileged) / sizeof(privileged[0]); i++) {
@@ -222,6 +222,10 @@ void kmr_client_request_handle(struct kmr_ipc_client *client, int argc,
         kmr_hardware_report_request(daemon, client, argc - 1, argv + 1);
         return;
     }
+    if (strcmp(command, "task") == 0 && argc == 2) {
+        kmr_cluster_task_request(daemon, client, argv[1]);
+        return;
+    }
     /* The remaining commands take a VM's name, which some of them require. */
     vm = name ? kmr_vm_lookup(daemon, name, false) : NULL;
     if (name && !vm) {
@@ -236,7 +240,7 @@ void kmr_client_request_handle(struct kmr_ipc_client *client, int argc,
     } else if (strcmp(command, "health") == 0) {
         kmr_health_query_reply(daemon, client);
     } else if (strcmp(command, "doctor") == 0) {
-        kmr_cluster_doctor_request(daemon, client);
+        kmr_cluster_task_request(daemon, client, NULL);
     } else if (strcmp(command, "evacuate") == 0) {
         evacuate(daemon, client);
     } else if (strcmp(command, "recording") == 0) {

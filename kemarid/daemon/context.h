@@ -92,7 +92,7 @@ struct kmr_daemon {
     unsigned vm_count;
 
     /* Each of the following members is managed by the module named. */
-    struct kmr_cluster_doctor *doctor;      /* cluster_doctor.c */
+    GQueue task_calls, task_executions;     /* cluster_task.c */
     struct kmr_timer shutdown_timer;        /* dispatch.c */
     unsigned last_port_offset;              /* engine_driver.c */
     struct kmr_host_health *health;         /* host_health.c */

@@ -33,7 +33,7 @@
 #include "core/text.h"
 #include "core/wire.h"
 #include "daemon/client_request.h"
-#include "daemon/cluster_doctor.h"
+#include "daemon/cluster_task.h"
 #include "daemon/dispatch.h"
 #include "daemon/frame_relay.h"
 #include "daemon/hardware_report.h"
@@ -193,7 +193,6 @@ static int start(struct kmr_daemon *daemon)
         return err;
     }
     daemon->attr = kmr_attr_new("attrd_updater");
-    kmr_cluster_doctor_start(daemon);
     kmr_peer_fence_start(daemon);
     kmr_self_fence_start(daemon);
     kmr_host_health_start(daemon);
@@ -241,7 +240,7 @@ static void stop(struct kmr_daemon *daemon)
         kmr_persist_drop_votes(daemon->vms[i]);
     }
     kmr_host_health_stop(daemon);
-    kmr_cluster_doctor_stop(daemon);
+    kmr_cluster_task_stop(daemon);
     kmr_peer_fence_stop(daemon);
     kmr_self_fence_stop(daemon);
     kmr_attr_free(daemon->attr);

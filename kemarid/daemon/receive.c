@@ -17,7 +17,7 @@
 #include "core/message.h"
 #include "core/wire.h"
 #include "daemon/broadcast.h"
-#include "daemon/cluster_doctor.h"
+#include "daemon/cluster_task.h"
 #include "daemon/domain_config.h"
 #include "daemon/engine_driver.h"
 #include "daemon/frame_relay.h"
@@ -140,8 +140,10 @@ void kmr_receive_cpg(uint32_t nodeid, const uint8_t *buf, size_t len,
         } else if (msg.type == KMR_MSG_HEALTH || msg.type == KMR_MSG_MOVING) {
             kmr_host_health_on_message(daemon, node, &msg);
         } else if (msg.type == KMR_MSG_DOCTOR_REQUEST ||
-                   msg.type == KMR_MSG_DOCTOR_REPLY) {
-            kmr_cluster_doctor_on_message(daemon, node, &msg);
+                   msg.type == KMR_MSG_DOCTOR_REPLY ||
+                   msg.type == KMR_MSG_TASK_REQUEST ||
+                   msg.type == KMR_MSG_TASK_REPLY) {
+            kmr_cluster_task_on_message(daemon, node, &msg);
         } else {
             route_vm_message(daemon, &msg);
         }

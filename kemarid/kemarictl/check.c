@@ -18,9 +18,11 @@ bool kmr_ctl_check_is_replicated(const struct kmr_ctl_args *args)
            kmr_ctl_command_flag(args, "--disks=own");
 }
 
-GPtrArray *kmr_ctl_check_collect(const char *path, bool replicated_disks)
+static GPtrArray *collect(const char *path, const char *text,
+                          bool replicated_disks)
 {
-    struct kmr_check_options options = { .replicated_disks = replicated_disks };
+    struct kmr_check_options options = { .replicated_disks = replicated_disks,
+                                         .text = text };
     struct kmr_config config;
     GPtrArray *findings;
     char error[512];
@@ -40,6 +42,16 @@ GPtrArray *kmr_ctl_check_collect(const char *path, bool replicated_disks)
         kmr_finding_add(findings, true, 0, "kemari.conf", error);
     }
     return findings;
+}
+
+GPtrArray *kmr_ctl_check_collect(const char *path, bool replicated_disks)
+{
+    return collect(path, NULL, replicated_disks);
+}
+
+GPtrArray *kmr_ctl_check_collect_text(const char *xml, bool replicated_disks)
+{
+    return collect("the domain XML", xml, replicated_disks);
 }
 
 void kmr_ctl_check_print_finding(const char *path,

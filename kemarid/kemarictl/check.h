@@ -28,6 +28,9 @@ bool kmr_ctl_check_is_replicated(const struct kmr_ctl_args *args);
  */
 GPtrArray *kmr_ctl_check_collect(const char *path, bool replicated_disks);
 
+/* Does the same for a domain XML in memory. */
+GPtrArray *kmr_ctl_check_collect_text(const char *xml, bool replicated_disks);
+
 /* Prints a finding about the file `path` on one line. */
 void kmr_ctl_check_print_finding(const char *path,
                                  const struct kmr_finding *finding);

@@ -75,7 +75,7 @@ static json_t *add_image(json_t *list, const char *name, const char *kind,
     return image;
 }
 
-static bool source_path(const xmlNode *node, char ret_path[PATH_MAX])
+bool kmr_ctl_images_source_path(const xmlNode *node, char ret_path[PATH_MAX])
 {
     const xmlNode *source = kmr_xml_child(node, "source");
 
@@ -91,7 +91,8 @@ static bool add_disk(json_t *list, const xmlNode *disk, char *ret_error)
     unsigned depth = 0;
 
     kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", target, sizeof(target));
-    if (!source_path(disk, path) || kmr_xml_child(disk, "shareable")) {
+    if (!kmr_ctl_images_source_path(disk, path) ||
+        kmr_xml_child(disk, "shareable")) {
         return fail(ret_error,
                     "disk %s: disks=replicated requires a local file or block "
                     "device that is not shareable",
@@ -104,7 +105,8 @@ static bool add_disk(json_t *list, const xmlNode *disk, char *ret_error)
     json_object_set_new(add_image(list, target, "disk", path), "format",
                         json_string(format));
     for (const xmlNode *base = kmr_xml_child(disk, "backingStore");
-         source_path(base, path); base = kmr_xml_child(base, "backingStore")) {
+         kmr_ctl_images_source_path(base, path);
+         base = kmr_xml_child(base, "backingStore")) {
         g_autofree char *name = g_strdup_printf("%s[%u]", target, ++depth);
 
         add_image(list, name, "base", path);
@@ -126,7 +128,7 @@ static void add_nvram(json_t *list, const struct kmr_domxml *dom)
 
     if (text && text[0] == '/') {
         add_image(list, "nvram", "nvram", text);
-    } else if (source_path(nvram, path)) {
+    } else if (kmr_ctl_images_source_path(nvram, path)) {
         add_image(list, "nvram", "nvram", path);
     } else if (nvram || kmr_xml_prop_is(os, "firmware", "efi") ||
                kmr_xml_prop_is(kmr_xml_child(os, "loader"), "type", "pflash")) {

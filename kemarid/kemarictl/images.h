@@ -29,11 +29,19 @@
  * does not know.
  */
 
+#include <limits.h>
+
 #include <jansson.h>
+#include <libxml/tree.h>
 
 #include "core/replica.h"
 #include "hypervisor/domxml.h"
 #include "storage/image.h"
+
+/*
+ * Gets the local path in the <source> of `node`, such as a <disk>. Returns false if there is none.
+ */
+bool kmr_ctl_images_source_path(const xmlNode *node, char ret_path[PATH_MAX]);
 
 /*
  * Adds the images of `dom` to `list`, without stamps. Fails if a writable disk

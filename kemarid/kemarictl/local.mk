@@ -27,11 +27,15 @@ kemarictl_SOURCES = \
 	%D%/lock.c %D%/lock.h \
 	%D%/main.c \
 	%D%/metrics.c %D%/metrics.h \
+	%D%/node_task.c %D%/node_task.h \
+	%D%/nodes.c %D%/nodes.h \
 	%D%/output.c %D%/output.h \
 	%D%/pacemaker.c %D%/pacemaker.h \
 	%D%/pair.c %D%/pair.h \
 	%D%/program.c %D%/program.h \
 	%D%/protect.c %D%/protect.h \
+	%D%/provision.c %D%/provision.h \
+	%D%/provision_node.c %D%/provision_node.h \
 	%D%/replica.c %D%/replica.h \
 	%D%/resource.c %D%/resource.h \
 	%D%/status.c %D%/status.h \

@@ -20,6 +20,7 @@
 #include "kemarictl/health.h"
 #include "kemarictl/import.h"
 #include "kemarictl/metrics.h"
+#include "kemarictl/node_task.h"
 #include "kemarictl/protect.h"
 #include "kemarictl/replica.h"
 #include "kemarictl/resource.h"
@@ -342,6 +343,14 @@ static const struct kmr_ctl_command commands[] = {
         .options = definition_options,
         .summary = "Copy a VM's definition from the CIB to this node's cache",
         .run = kmr_ctl_definition_cache_run,
+    },
+    {
+        .name = "node-task",
+        .operands = "NODE",
+        .min_operands = 1,
+        .max_operands = 1,
+        .summary = "Run this node's part of a cluster-wide command",
+        .run = kmr_ctl_node_task_run,
     },
     {
         .name = "replica",

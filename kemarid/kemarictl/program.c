@@ -15,6 +15,8 @@
 #include "kemarictl/command.h"
 #include "kemarictl/error.h"
 
+#define LIST_TIMEOUT_MS 30000u
+
 /* posix_spawn() cannot set the signal for the parent's death. */
 #define DIE_WITH_PARENT KMR_ARGV("setpriv", "--pdeathsig", "KILL", "--")
 
@@ -118,6 +120,20 @@ int kmr_ctl_program_virsh(const char *const *args, const char *input,
 
     return kmr_ctl_program_run((const char *const *)argv, input, timeout_ms,
                                ret_out, ret_error);
+}
+
+int kmr_ctl_program_virsh_lists(const char *const *args, const char *name,
+                                char **ret_error)
+{
+    g_autofree char *out = NULL;
+    g_auto(GStrv) lines = NULL;
+
+    if (kmr_ctl_program_virsh(args, NULL, LIST_TIMEOUT_MS, &out, ret_error) !=
+        0) {
+        return -EIO;
+    }
+    lines = g_strsplit(out, "\n", -1);
+    return g_strv_contains((const char *const *)lines, name);
 }
 
 int kmr_ctl_program_foreground(const char *const *argv, char **ret_error)

@@ -35,6 +35,13 @@ int kmr_ctl_program_virsh(const char *const *args, const char *input,
 /* Runs `argv` without a timeout, on kemarictl's standard input and outputs. */
 int kmr_ctl_program_foreground(const char *const *argv, char **ret_error);
 
+/*
+ * Runs a virsh command that prints one name per line. Returns 1 if `name` is
+ * among them, 0 if it is not, or -EIO and a message.
+ */
+int kmr_ctl_program_virsh_lists(const char *const *args, const char *name,
+                                char **ret_error);
+
 /* Returns the libvirt URI in kemari.conf, or the default, as a static text. */
 const char *kmr_ctl_program_libvirt_uri(void);
 

@@ -166,7 +166,8 @@ static void test_round_trip(void **state)
         assert_int_equal(got.type, type);
         assert_string_equal(got.node, "node1");
         assert_true(got.boot == msg.boot);
-        if (type == KMR_MSG_INVITE || type == KMR_MSG_INPUT) {
+        if (type == KMR_MSG_INVITE || type == KMR_MSG_INPUT ||
+            type == KMR_MSG_TASK_REQUEST || type == KMR_MSG_TASK_REPLY) {
             assert_int_equal(got.blob_len, msg.blob_len);
             assert_memory_equal(got.blob, msg.blob, msg.blob_len);
         }

@@ -229,7 +229,10 @@ GPtrArray *kmr_check_domain_file(const char *path,
     struct kmr_domxml_error error = { 0 };
     struct kmr_domxml *dom;
     GPtrArray *findings;
-    int err = kmr_domxml_read_file(path, &dom, &error);
+    int err = options->text
+                  ? kmr_domxml_read_text(options->text, strlen(options->text),
+                                         path, &dom, &error)
+                  : kmr_domxml_read_file(path, &dom, &error);
 
     if (err < 0) {
         findings = kmr_finding_list_new();

@@ -21,6 +21,7 @@ struct kmr_check_options {
     const char *emulator; /* path of QEMU; NULL for the domain's <emulator> */
     const char *libvirt_uri; /* NULL to skip the validation by libvirt */
     bool replicated_disks;   /* false for shared storage */
+    const char *text;        /* If set, this is checked instead of the file. */
 };
 
 /*

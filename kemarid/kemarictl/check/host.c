@@ -46,13 +46,16 @@ static void check_bridges(struct kmr_check *check, const xmlNode *devices)
     }
 }
 
-/* Returns 0 if `path` can be opened for writing, or -errno. */
+/*
+ * Returns 0 if `path` can be opened for writing, or -errno. EPERM comes from
+ * the device policy of kemarid's unit, which does not apply to libvirt.
+ */
 static int try_open(const char *path)
 {
     int fd = open(path, O_RDWR | O_CLOEXEC);
 
     if (fd < 0) {
-        return -errno;
+        return errno == EPERM ? 0 : -errno;
     }
     close(fd);
     return 0;

@@ -1,0 +1,274 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * This file runs a task of kemarictl across the cluster. The kemarid that gets
+ * the request broadcasts it, and collects the results. Each kemarid runs the
+ * task in a child process, because a task may hang.
+ *
+ * A UUID matches the results to their request. The doctor's messages have none,
+ * so that they reach a kemarid of any version; their ID is "" here.
+ */
+#include "daemon/cluster_task.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include <glib.h>
+#include <jansson.h>
+#include <qb/qblog.h>
+
+#include "common/child.h"
+#include "common/clock.h"
+#include "common/loop.h"
+#include "core/text.h"
+#include "daemon/broadcast.h"
+#include "daemon/uuid_json.h"
+
+#define DOCTOR_TIMEOUT_MS 20000u /* libvirt's first reply can be slow. */
+#define TASK_TIMEOUT_MS 60000u
+#define DELIVERY_MS 2000u
+#define TASKS_MAX 16 /* This leaves child processes for the VMs. */
+#define TASK_WIRE_VERSION 14
+
+/* An execution is a task that runs on this node. */
+struct execution {
+    char id[KMR_UUID_MAX]; /* This comes first, for find(). */
+    struct kmr_daemon *daemon;
+    struct kmr_child *child;
+};
+
+/* A call is a local client's request that waits for the nodes' results. */
+struct call {
+    char id[KMR_UUID_MAX]; /* This comes first, for find(). */
+    struct kmr_daemon *daemon;
+    struct kmr_ipc_client *client;
+    json_t *results; /* by node name; null until the node has answered */
+    bool answered;   /* At least one node has answered. */
+    struct kmr_timer timer;
+};
+
+static void *find(const GQueue *queue, const char *id)
+{
+    for (const GList *link = queue->head; link; link = link->next) {
+        if (strcmp(link->data, id) == 0) {
+            return link->data;
+        }
+    }
+    return NULL;
+}
+
+static uint32_t timeout_ms(const char *id)
+{
+    return id[0] ? TASK_TIMEOUT_MS : DOCTOR_TIMEOUT_MS;
+}
+
+/* ---- running a task on this node ---- */
+
+static void on_executed(const struct kmr_child_result *result, void *user)
+{
+    g_autofree struct execution *execution = user;
+    struct kmr_msg msg = { .type = execution->id[0] ? KMR_MSG_TASK_REPLY
+                                                    : KMR_MSG_DOCTOR_REPLY };
+
+    g_queue_remove(&execution->daemon->task_executions, execution);
+    if (result->end == KMR_CHILD_TIMEOUT || result->truncated ||
+        result->out_len == 0) {
+        qb_log(LOG_WARNING, "kemarictl %s failed: %s",
+               execution->id[0] ? "node-task" : "doctor --here", result->err);
+        return; /* The requesting node reports the missing result. */
+    }
+    kmr_text_set(msg.id, sizeof(msg.id), execution->id);
+    msg.blob = result->out;
+    msg.blob_len = (uint32_t)result->out_len;
+    kmr_broadcast_message(execution->daemon, &msg);
+}
+
+static void execute(struct kmr_daemon *daemon, const char *id,
+                    const char *request)
+{
+    static const char *const doctor[] = { "kemarictl", "--output-as=json",
+                                          "doctor", "--here", NULL };
+    const char *const task[] = { "kemarictl", "node-task",
+                                 daemon->config.node_name, NULL };
+    struct kmr_child_spec spec = {
+        .argv = request ? task : doctor,
+        .input = request,
+        .timeout_ms = timeout_ms(id),
+        .out_max = request ? KMR_WIRE_TASK_MAX : KMR_WIRE_DOCTOR_MAX,
+    };
+    g_autofree struct execution *execution = g_new0(struct execution, 1);
+    int err = -EAGAIN;
+
+    if (find(&daemon->task_executions, id)) {
+        return; /* The running doctor's result goes to all nodes. */
+    }
+    execution->daemon = daemon;
+    kmr_text_set(execution->id, sizeof(execution->id), id);
+    if (daemon->task_executions.length < TASKS_MAX) {
+        err = kmr_child_start(&spec, on_executed, execution, &execution->child);
+    }
+    if (err < 0) {
+        qb_log(LOG_WARNING, "cannot run kemarictl: %s", strerror(-err));
+        return;
+    }
+    g_queue_push_tail(&daemon->task_executions, g_steal_pointer(&execution));
+}
+
+static void cancel_execution(void *data)
+{
+    g_autofree struct execution *execution = data;
+
+    kmr_child_cancel(execution->child);
+}
+
+/* ---- collecting the results ---- */
+
+static void free_call(void *data)
+{
+    g_autofree struct call *call = data;
+
+    kmr_timer_stop(&call->timer);
+    json_decref(call->results);
+}
+
+/* Replies to the client, once all nodes have answered or at the timeout. */
+static void finish(void *data)
+{
+    struct call *call = data;
+    json_auto_t *root = json_pack("{s:O}", "nodes", call->results);
+    g_autofree char *text = json_dumps(root, JSON_COMPACT);
+
+    if (call->answered) {
+        kmr_ipc_reply(call->client, text ? 0 : 1, text ? text : "", "");
+    } else {
+        /* The doctor then examines this node, and may find the cause. */
+        kmr_ipc_reply(call->client, 1, "", "no node answers through corosync");
+    }
+    g_queue_remove(&call->daemon->task_calls, call);
+    free_call(call);
+}
+
+/* A kemarid that never sent a status is skipped. The other nodes report it. */
+static bool takes_part(const struct kmr_member *node)
+{
+    return node->nodeid != 0 && node->present && node->reported;
+}
+
+static bool all_answered(const struct call *call)
+{
+    for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
+        const struct kmr_member *node = &call->daemon->group.members[i];
+
+        if (takes_part(node) &&
+            json_is_null(json_object_get(call->results, node->name))) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Returns why `request` cannot run now, as a text to g_free(), or NULL. */
+static char *refusal(const struct kmr_daemon *daemon, const char *request)
+{
+    if (!daemon->group.joined) {
+        return g_strdup(KMR_TEXT_NO_CLUSTER);
+    }
+    if (!request && find(&daemon->task_calls, "")) {
+        return g_strdup("another kemarictl doctor runs on this node: try again "
+                        "soon");
+    }
+    if (daemon->task_calls.length >= TASKS_MAX) {
+        return g_strdup("too many commands run on this node: try again soon");
+    }
+    for (unsigned i = 0; request && i < KMR_GROUP_MAX; i++) {
+        const struct kmr_member *node = &daemon->group.members[i];
+
+        if (takes_part(node) && node->latest < TASK_WIRE_VERSION) {
+            return g_strdup_printf("kemarid on %s is too old for this command; "
+                                   "upgrade Kemari there",
+                                   node->name);
+        }
+    }
+    return NULL;
+}
+
+void kmr_cluster_task_request(struct kmr_daemon *daemon,
+                              struct kmr_ipc_client *client,
+                              const char *request)
+{
+    g_autofree char *error = refusal(daemon, request);
+    struct kmr_msg msg = { .type = KMR_MSG_DOCTOR_REQUEST };
+    struct call *call;
+
+    if (error) {
+        kmr_ipc_reply(client, 1, "", error);
+        return;
+    }
+    if (request) {
+        msg.type = KMR_MSG_TASK_REQUEST;
+        msg.blob = request;
+        msg.blob_len = (uint32_t)strlen(request);
+        kmr_new_uuid(msg.id);
+    }
+    call = g_new0(struct call, 1);
+    kmr_text_set(call->id, sizeof(call->id), msg.id);
+    call->daemon = daemon;
+    call->client = client;
+    call->results = json_object();
+    for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
+        const struct kmr_member *node = &daemon->group.members[i];
+
+        if (takes_part(node)) {
+            json_object_set_new(call->results, node->name, json_null());
+        }
+    }
+    g_queue_push_tail(&daemon->task_calls, call);
+    kmr_timer_start(&call->timer, timeout_ms(call->id) + DELIVERY_MS, finish,
+                    call);
+    kmr_broadcast_message(daemon, &msg);
+}
+
+static void collect(struct call *call, const struct kmr_member *node,
+                    const struct kmr_msg *msg)
+{
+    json_t *result =
+        call ? json_loadb(msg->blob, msg->blob_len, 0, NULL) : NULL;
+
+    if (!result) {
+        return;
+    }
+    if (msg->type == KMR_MSG_DOCTOR_REPLY) {
+        /* The doctor derives the sender's clock offset from this time. */
+        json_object_set_new(result, "received_s",
+                            json_integer(
+                                (json_int_t)(kmr_wall_us() / 1000000)));
+    }
+    json_object_set_new(call->results, node->name, result);
+    call->answered = true;
+    if (all_answered(call)) {
+        finish(call);
+    }
+}
+
+void kmr_cluster_task_on_message(struct kmr_daemon *daemon,
+                                 struct kmr_member *node,
+                                 const struct kmr_msg *msg)
+{
+    if (msg->type == KMR_MSG_DOCTOR_REQUEST) {
+        execute(daemon, "", NULL);
+    } else if (msg->type == KMR_MSG_TASK_REQUEST) {
+        g_autofree char *request =
+            g_strndup(msg->blob_len ? msg->blob : "", msg->blob_len);
+
+        execute(daemon, msg->id, request);
+    } else {
+        const char *id = msg->type == KMR_MSG_TASK_REPLY ? msg->id : "";
+
+        collect(find(&daemon->task_calls, id), node, msg);
+    }
+}
+
+void kmr_cluster_task_stop(struct kmr_daemon *daemon)
+{
+    g_queue_clear_full(&daemon->task_executions, cancel_execution);
+    g_queue_clear_full(&daemon->task_calls, free_call);
+}

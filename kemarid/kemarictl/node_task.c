@@ -1,0 +1,42 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Lists the tasks that a command can run on all nodes. A task runs as a child
+ * of kemarid, and so within the limits of its systemd unit: /etc, /usr and
+ * /home are read-only, and block devices can only be read.
+ */
+#include "kemarictl/node_task.h"
+
+#include <stdio.h>
+
+#include <glib.h>
+
+#include "kemarictl/json.h"
+#include "kemarictl/provision_node.h"
+
+/* A task gets this node's name, and returns a new object or array. */
+static const struct {
+    const char *name;
+    json_t *(*run)(const char *node, const json_t *request);
+} tasks[] = {
+    { "provision", kmr_ctl_provision_node },
+};
+
+int kmr_ctl_node_task_run(const struct kmr_ctl_args *args)
+{
+    json_auto_t *message = json_loadf(stdin, 0, NULL);
+
+    for (size_t i = 0; i < G_N_ELEMENTS(tasks); i++) {
+        if (kmr_ctl_json_is(message, "task", tasks[i].name)) {
+            json_auto_t *result =
+                tasks[i].run(args->operands[0],
+                             json_object_get(message, "request"));
+
+            return json_dumpf(result, stdout, JSON_COMPACT) == 0
+                       ? KMR_CTL_SUCCESS
+                       : KMR_CTL_FAILED;
+        }
+    }
+    fputs("kemarictl node-task: expected a known task as JSON on stdin\n",
+          stderr);
+    return KMR_CTL_USAGE;
+}
