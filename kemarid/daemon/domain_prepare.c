@@ -7,6 +7,8 @@
  * 2. Derive the XML for this QEMU instance (domain_config.h).
  * 3. Check the files that the XML names (`kemarictl check-files`).
  * 4. With disks=reserved, take or test the reservation (storage_fence.h).
+ *
+ * If a primary has a saved state, `kemarictl prepare-restore` must approve it first.
  */
 #include "daemon/domain_prepare.h"
 
@@ -20,10 +22,12 @@
 #include "daemon/domain_config.h"
 #include "daemon/local_replica.h"
 #include "daemon/storage_fence.h"
+#include "hypervisor/saved_state.h"
 
 struct kmr_domain_prepare {
     struct kmr_child *child; /* reads the XML, or checks its files */
     char *xml;               /* the result, kept during step 4 */
+    bool restores;           /* The guest continues from a saved state. */
     kmr_domain_prepare_cb cb;
 };
 
@@ -35,6 +39,43 @@ static void finish(struct kmr_vm *vm, const char *error)
     vm->prepare->cb(vm, xml, error);
 }
 
+/* Returns true if a check has passed. Otherwise the preparation fails. */
+static bool passed(struct kmr_vm *vm, const struct kmr_child_result *result)
+{
+    char error[KMR_REASON_MAX];
+
+    vm->prepare->child = NULL;
+    if (result->end == KMR_CHILD_EXITED && result->code == 0) {
+        return true;
+    }
+    snprintf(error, sizeof(error), "%.*s", (int)strcspn(result->err, "\n"),
+             result->err);
+    finish(vm, error[0] ? error
+                        : "timed out checking the domain's files; "
+                          "check that their storage responds");
+    return false;
+}
+
+static void start_check(struct kmr_vm *vm, const char *const *argv,
+                        const char *input, kmr_child_cb cb)
+{
+    struct kmr_child_spec spec = {
+        .argv = argv,
+        .input = input,
+        .timeout_ms = QB_MIN(vm->pair.timeouts.qemu_start_ms / 2,
+                             KMR_CHILD_DEADLINE_MAX_MS),
+        .out_max = KMR_CHILD_OUTPUT_MAX,
+    };
+    int err = kmr_child_start(&spec, cb, vm, &vm->prepare->child);
+    char error[KMR_REASON_MAX];
+
+    if (err) {
+        snprintf(error, sizeof(error), "cannot run kemarictl: %s",
+                 strerror(-err));
+        finish(vm, error);
+    }
+}
+
 /* Takes the final XML from the output of step 3, and runs step 4. */
 static void on_files_checked(const struct kmr_child_result *result, void *user)
 {
@@ -43,13 +84,7 @@ static void on_files_checked(const struct kmr_child_result *result, void *user)
     char error[KMR_REASON_MAX];
     int err = 0;
 
-    vm->prepare->child = NULL;
-    if (result->end != KMR_CHILD_EXITED || result->code != 0) {
-        snprintf(error, sizeof(error), "%.*s", (int)strcspn(result->err, "\n"),
-                 result->err);
-        finish(vm, error[0] ? error
-                            : "timed out checking the domain's files; "
-                              "check that their storage responds");
+    if (!passed(vm, result)) {
         return;
     }
     vm->prepare->xml = g_strdup(result->out);
@@ -77,24 +112,14 @@ static void derive_and_check(struct kmr_vm *vm,
                              const struct kmr_child_result *config)
 {
     const char *argv[] = { "kemarictl", "check-files", "/dev/stdin", NULL };
-    struct kmr_child_spec spec = {
-        .argv = argv,
-        .timeout_ms = QB_MIN(vm->pair.timeouts.qemu_start_ms / 2,
-                             KMR_CHILD_DEADLINE_MAX_MS),
-        .out_max = KMR_CHILD_OUTPUT_MAX,
-    };
     g_autofree char *domain = NULL;
     char error[KMR_REASON_MAX];
     int err = kmr_domain_config_derive(vm, config, &domain, error);
 
-    if (!err) {
-        spec.input = domain;
-        err = kmr_child_start(&spec, on_files_checked, vm, &vm->prepare->child);
-        snprintf(error, sizeof(error), "cannot run kemarictl: %s",
-                 strerror(-err));
-    }
     if (err) {
         finish(vm, error);
+    } else {
+        start_check(vm, argv, domain, on_files_checked);
     }
 }
 
@@ -106,9 +131,8 @@ static void on_config_read(const struct kmr_child_result *config, void *user)
     derive_and_check(vm, config);
 }
 
-void kmr_domain_prepare_start(struct kmr_vm *vm, kmr_domain_prepare_cb cb)
+static void get_config(struct kmr_vm *vm)
 {
-    vm->prepare->cb = cb;
     /*
      * Step 1 has three cases:
      * - With replicated disks, the XML was read when the replica was opened.
@@ -134,6 +158,35 @@ void kmr_domain_prepare_start(struct kmr_vm *vm, kmr_domain_prepare_cb cb)
             finish(vm, strerror(-err));
         }
     }
+}
+
+static void on_saved_state_checked(const struct kmr_child_result *result,
+                                   void *vm)
+{
+    if (passed(vm, result)) {
+        get_config(vm);
+    }
+}
+
+void kmr_domain_prepare_start(struct kmr_vm *vm, kmr_domain_prepare_cb cb)
+{
+    const char *argv[] = { "kemarictl", "prepare-restore", vm->pair.vm,
+                           vm->pair.node, NULL };
+
+    vm->prepare->cb = cb;
+    /* The lookup is in the directory to which the boot claim was just written. */
+    vm->prepare->restores =
+        vm->lifecycle.guest && kmr_saved_state_exists(vm->pair.vm);
+    if (vm->prepare->restores) {
+        start_check(vm, argv, NULL, on_saved_state_checked);
+    } else {
+        get_config(vm);
+    }
+}
+
+bool kmr_domain_prepare_restores(const struct kmr_vm *vm)
+{
+    return vm->prepare->restores;
 }
 
 void kmr_domain_prepare_cancel(struct kmr_vm *vm)

@@ -25,6 +25,12 @@ void kmr_domain_prepare_detach(struct kmr_vm *vm);
  */
 void kmr_domain_prepare_start(struct kmr_vm *vm, kmr_domain_prepare_cb cb);
 
+/*
+ * Returns true if the prepared domain continues a guest that `kemarictl adopt`
+ * has saved (hypervisor/saved_state.h), and does not boot.
+ */
+bool kmr_domain_prepare_restores(const struct kmr_vm *vm);
+
 /* Cancels the preparation, if one is running. There is no callback. */
 void kmr_domain_prepare_cancel(struct kmr_vm *vm);
 

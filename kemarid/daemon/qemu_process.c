@@ -375,9 +375,12 @@ static void create_domain(struct kmr_vm *vm, const char *xml, const char *error)
     struct kmr_process_event event = { .type = KMR_PROCESS_EVENT_SUBMITTED };
 
     if (!error) {
+        enum kmr_virt_op op = kmr_domain_prepare_restores(vm)
+                                  ? KMR_VIRT_OP_RESTORE
+                                  : KMR_VIRT_OP_CREATE;
         int err =
-            kmr_qemu_call_libvirt(vm, KMR_VIRT_OP_CREATE, xml,
-                                  vm->pair.timeouts.qemu_start_ms, on_created);
+            kmr_qemu_call_libvirt(vm, op, xml, vm->pair.timeouts.qemu_start_ms,
+                                  on_created);
 
         error = err ? strerror(-err) : NULL;
     }

@@ -42,6 +42,8 @@ enum kmr_virt_op {
     /* Starts a transient domain from the XML in `text`. The domain is paused,
      * so that a delayed start cannot run a guest. */
     KMR_VIRT_OP_CREATE,
+    /* Does the same from the VM's saved state, and retires that (saved_state.h). */
+    KMR_VIRT_OP_RESTORE,
     KMR_VIRT_OP_GET_XML, /* Gets the live, migratable XML with secrets. */
     KMR_VIRT_OP_RESUME,
     /* Dumps the guest's memory to the file `text`. Meanwhile libvirtd accepts
@@ -51,7 +53,7 @@ enum kmr_virt_op {
 
 struct kmr_virt_request {
     enum kmr_virt_op op;
-    const char *text;    /* only for CREATE and DUMP; copied */
+    const char *text;    /* only for CREATE, RESTORE and DUMP; copied */
     uint32_t timeout_ms; /* includes the time in the queue */
 };
 

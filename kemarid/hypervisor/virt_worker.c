@@ -10,12 +10,13 @@
 #include <libvirt/virterror.h>
 
 #include "common/loop.h"
+#include "hypervisor/saved_state.h"
 #include "hypervisor/virt_priv.h"
 
 struct request {
     struct kmr_virt_worker *worker;
     enum kmr_virt_op op;
-    char *text; /* the domain XML for CREATE, or the path for DUMP */
+    char *text; /* the XML of the domain to start, or the path for DUMP */
     kmr_virt_cb cb;
     void *user;
     struct kmr_timer deadline;
@@ -37,6 +38,11 @@ struct kmr_virt_worker {
 
 static void handle_result(void *owner, void *payload);
 
+static bool starts_domain(enum kmr_virt_op op)
+{
+    return op == KMR_VIRT_OP_CREATE || op == KMR_VIRT_OP_RESTORE;
+}
+
 /* ---- Code that runs in the request's thread ---- */
 
 /* Stores libvirt's last error message in the request, and returns -errno. */
@@ -47,8 +53,7 @@ static int translate_error(struct request *request)
     if (code == VIR_ERR_NO_DOMAIN) {
         return -ENOENT;
     }
-    if (code == VIR_ERR_OPERATION_INVALID &&
-        request->op == KMR_VIRT_OP_CREATE) {
+    if (code == VIR_ERR_OPERATION_INVALID && starts_domain(request->op)) {
         return -EEXIST; /* libvirt says "already active". */
     }
     /* This call resets libvirt's last error, so it must come last. */
@@ -93,6 +98,26 @@ static int do_create(struct kmr_virt_worker *worker, struct request *request)
     return 0;
 }
 
+static int do_restore(struct kmr_virt_worker *worker, struct request *request)
+{
+    g_autofree char *path = kmr_saved_state_path(worker->name);
+    int err;
+
+    if (virDomainRestoreFlags(worker->conn, path, request->text,
+                              VIR_DOMAIN_SAVE_PAUSED) < 0) {
+        return translate_error(request);
+    }
+    if (request->abandoned) {
+        return -ECANCELED; /* This QEMU is killed, so the state is still needed. */
+    }
+    err = kmr_saved_state_retire(worker->name);
+    if (err) {
+        snprintf(request->error, sizeof(request->error), "cannot rename %s: %s",
+                 path, g_strerror(-err));
+    }
+    return err ? -EIO : 0;
+}
+
 static int do_domain(virDomainPtr dom, struct request *request)
 {
     int err = -1;
@@ -113,6 +138,7 @@ static int do_domain(virDomainPtr dom, struct request *request)
                                         VIR_DUMP_MEMORY_ONLY);
         break;
     case KMR_VIRT_OP_CREATE:
+    case KMR_VIRT_OP_RESTORE:
         break;
     }
     err = err < 0 ? translate_error(request) : 0;
@@ -136,6 +162,9 @@ static int execute(struct kmr_virt_worker *worker, struct request *request)
     }
     if (request->op == KMR_VIRT_OP_CREATE) {
         return request->abandoned ? -ECANCELED : do_create(worker, request);
+    }
+    if (request->op == KMR_VIRT_OP_RESTORE) {
+        return request->abandoned ? -ECANCELED : do_restore(worker, request);
     }
     dom = virDomainLookupByName(worker->conn, worker->name);
     if (!dom) {
@@ -236,8 +265,7 @@ int kmr_virt_submit(struct kmr_virt_worker *worker,
                     const struct kmr_virt_request *spec, kmr_virt_cb cb,
                     void *user)
 {
-    bool wants_text =
-        spec->op == KMR_VIRT_OP_CREATE || spec->op == KMR_VIRT_OP_DUMP;
+    bool wants_text = starts_domain(spec->op) || spec->op == KMR_VIRT_OP_DUMP;
     struct request *request;
 
     if (spec->timeout_ms == 0 || spec->timeout_ms > KMR_VIRT_DEADLINE_MAX_MS ||

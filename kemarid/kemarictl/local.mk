@@ -2,10 +2,13 @@
 # Builds kemarictl. Automake replaces %D% with this directory.
 bin_PROGRAMS += kemarictl
 kemarictl_SOURCES = \
+	%D%/adopt.c %D%/adopt.h \
+	%D%/adopt_plan.c %D%/adopt_plan.h \
 	%D%/check.c %D%/check.h \
 	%D%/cib.c %D%/cib.h \
 	%D%/client.c %D%/client.h \
 	%D%/command.c %D%/command.h \
+	%D%/convert.c %D%/convert.h \
 	%D%/define.c %D%/define.h \
 	%D%/definition.c %D%/definition.h \
 	%D%/definition_cache.c %D%/definition_cache.h \
@@ -24,6 +27,7 @@ kemarictl_SOURCES = \
 	%D%/import.c %D%/import.h \
 	%D%/incident.c %D%/incident.h \
 	%D%/json.h \
+	%D%/local_domain.c %D%/local_domain.h \
 	%D%/lock.c %D%/lock.h \
 	%D%/main.c \
 	%D%/metrics.c %D%/metrics.h \
@@ -36,10 +40,13 @@ kemarictl_SOURCES = \
 	%D%/protect.c %D%/protect.h \
 	%D%/provision.c %D%/provision.h \
 	%D%/provision_node.c %D%/provision_node.h \
+	%D%/release.c %D%/release.h \
 	%D%/replica.c %D%/replica.h \
 	%D%/resource.c %D%/resource.h \
 	%D%/status.c %D%/status.h \
 	%D%/timestamp.c %D%/timestamp.h \
+	%D%/transfer.c %D%/transfer.h \
+	%D%/transfer_save.c %D%/transfer_save.h \
 	%D%/verify.c %D%/verify.h \
 	%D%/vm_resource.c %D%/vm_resource.h
 kemarictl_CFLAGS = $(AM_CFLAGS)

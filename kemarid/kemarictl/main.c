@@ -9,6 +9,7 @@
  */
 #include <stddef.h>
 
+#include "kemarictl/adopt.h"
 #include "kemarictl/check.h"
 #include "kemarictl/command.h"
 #include "kemarictl/define.h"
@@ -22,9 +23,11 @@
 #include "kemarictl/metrics.h"
 #include "kemarictl/node_task.h"
 #include "kemarictl/protect.h"
+#include "kemarictl/release.h"
 #include "kemarictl/replica.h"
 #include "kemarictl/resource.h"
 #include "kemarictl/status.h"
+#include "kemarictl/transfer_save.h"
 #include "kemarictl/verify.h"
 
 /*
@@ -47,6 +50,23 @@ static const struct kmr_ctl_option events_options[] = {
 
 static const struct kmr_ctl_option doctor_options[] = {
     { "--here", NULL, "Check only this node", LOCAL },
+    { 0 },
+};
+
+static const struct kmr_ctl_option adopt_options[] = {
+    { "--dry-run", NULL, "Only check, and show the plan", LOCAL },
+    { "--reboot", NULL, "Shut the guest down, and boot it again", LOCAL },
+    { "--disks=replicated", NULL,
+      "Replicate the disks (default if one is local)", LOCAL },
+    { "--disks=shared", NULL, "Use the same disks on all nodes", LOCAL },
+    { "--allow-guest-changes", NULL,
+      "Allow changes after which the guest may not boot", LOCAL },
+    { 0 },
+};
+
+static const struct kmr_ctl_option release_options[] = {
+    { "--dry-run", NULL, "Only check, and show the plan", LOCAL },
+    { "--reboot", NULL, "Shut the guest down, and boot it again", LOCAL },
     { 0 },
 };
 
@@ -163,6 +183,26 @@ static const struct kmr_ctl_command commands[] = {
         .options = doctor_options,
         .summary = "Check the configuration of the nodes, and suggest fixes",
         .run = kmr_ctl_doctor_run,
+    },
+    {
+        .name = "adopt",
+        .operands = "VM",
+        .min_operands = 1,
+        .max_operands = 1,
+        .options = adopt_options,
+        .summary = "Protect a domain of this node's libvirt",
+        .locks_vm = true,
+        .run = kmr_ctl_adopt_run,
+    },
+    {
+        .name = "release",
+        .operands = "VM",
+        .min_operands = 1,
+        .max_operands = 1,
+        .options = release_options,
+        .summary = "Give a VM on this node back to plain libvirt",
+        .locks_vm = true,
+        .run = kmr_ctl_release_run,
     },
     {
         .name = "check",
@@ -367,6 +407,14 @@ static const struct kmr_ctl_command commands[] = {
         .max_operands = 1,
         .summary = "Check the paths and backing chains in a domain XML",
         .run = kmr_ctl_check_files,
+    },
+    {
+        .name = "prepare-restore",
+        .operands = "VM NODE",
+        .min_operands = 2,
+        .max_operands = 2,
+        .summary = "Check that a guest's saved memory matches its disks",
+        .run = kmr_ctl_transfer_save_run,
     },
     { 0 },
 };

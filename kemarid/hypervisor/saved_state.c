@@ -1,0 +1,53 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Names, retires and deletes the file with a guest's saved memory. */
+#include "hypervisor/saved_state.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include <glib.h>
+
+char *kmr_saved_state_path(const char *vm)
+{
+    return g_strdup_printf(KMR_SAVED_STATE_DIR "/%s.save", vm);
+}
+
+static char *retired_path(const char *vm)
+{
+    return g_strdup_printf(KMR_SAVED_STATE_DIR "/.%s.retired", vm);
+}
+
+bool kmr_saved_state_exists(const char *vm)
+{
+    g_autofree char *path = kmr_saved_state_path(vm);
+
+    return access(path, F_OK) == 0 || errno != ENOENT;
+}
+
+int kmr_saved_state_retire(const char *vm)
+{
+    g_autofree char *path = kmr_saved_state_path(vm);
+    g_autofree char *retired = retired_path(vm);
+    int dir = open(KMR_SAVED_STATE_DIR, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int err = 0;
+
+    if (dir < 0) {
+        return -errno;
+    }
+    /* A process that died after the rename may not have synced it. */
+    if ((rename(path, retired) != 0 && errno != ENOENT) || fsync(dir) != 0) {
+        err = -errno;
+    }
+    close(dir);
+    return err;
+}
+
+int kmr_saved_state_delete(const char *vm)
+{
+    g_autofree char *retired = retired_path(vm);
+    int err = kmr_saved_state_retire(vm);
+
+    return err || unlink(retired) == 0 || errno == ENOENT ? err : -errno;
+}

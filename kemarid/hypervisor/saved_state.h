@@ -1,0 +1,33 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_HYPERVISOR_SAVED_STATE_H
+#define KMR_HYPERVISOR_SAVED_STATE_H
+
+/*
+ * A saved state is the file into which libvirt writes a guest's memory, while
+ * `kemarictl adopt` or `release` replaces its QEMU. It matches the disks only
+ * until the guest runs again: a second restore would corrupt them. So a state
+ * is restored paused, and is retired before the guest resumes.
+ *
+ * All functions may block on the file system.
+ */
+
+#include <stdbool.h>
+
+#define KMR_SAVED_STATE_DIR KMR_LOCALSTATEDIR "/lib/kemari"
+
+/* Returns the path of the VM's saved state, to g_free(). */
+char *kmr_saved_state_path(const char *vm);
+
+/* Returns true unless the VM certainly has no saved state. */
+bool kmr_saved_state_exists(const char *vm);
+
+/*
+ * Renames the state, if any, so that it cannot be restored even after a crash.
+ * This is much faster than deleting it. Returns 0 or -errno.
+ */
+int kmr_saved_state_retire(const char *vm);
+
+/* Deletes the state, whether it is retired or not. Returns 0 or -errno. */
+int kmr_saved_state_delete(const char *vm);
+
+#endif

@@ -1,0 +1,324 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Saves a guest, and keeps the evidence that the saved state matches its disks:
+ *
+ *   before     the stamps of the writable images (images.h) before the save
+ *   after      their stamps after the save; absent if the command was killed
+ *   log_bytes  the length of libvirt's log of the domain before the save
+ *
+ * Stamps do not show every write to a block device, and a network disk has
+ * none. With such a disk, any later start in libvirt's log counts as a write.
+ */
+#include "kemarictl/transfer_save.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+#include <glib.h>
+#include <libxml/parser.h>
+
+#include "common/file.h"
+#include "hypervisor/domxml_disks.h"
+#include "hypervisor/saved_state.h"
+#include "hypervisor/xmltree.h"
+#include "kemarictl/error.h"
+#include "kemarictl/images.h"
+#include "kemarictl/json.h"
+#include "kemarictl/local_domain.h"
+#include "kemarictl/program.h"
+#include "state/replicajson.h"
+#include "storage/imagewatch.h"
+
+#define LIBVIRT_LOG "/var/log/libvirt/qemu/%s.log"
+#define COMPLETE_MAGIC "LibvirtQemudSave" /* libvirt writes this header last. */
+#define HEADER_BYTES 92  /* The domain XML follows, and ends with a NUL. */
+#define RESERVE_MIB 256u /* for video memory, and for kemarid's state files */
+
+uint64_t kmr_ctl_transfer_save_mib(xmlDoc *live)
+{
+    g_autofree char *kib =
+        kmr_xml_text(kmr_xml_child(xmlDocGetRootElement(live), "memory"));
+
+    return kib ? g_ascii_strtoull(kib, NULL, 10) >> 10 : 0;
+}
+
+int kmr_ctl_transfer_save_check_room(xmlDoc *live, char **ret_error)
+{
+    uint64_t needed_mib = kmr_ctl_transfer_save_mib(live) + RESERVE_MIB,
+             free_mib;
+    struct statvfs fs = { 0 };
+
+    statvfs(KMR_SAVED_STATE_DIR, &fs);
+    free_mib = (uint64_t)fs.f_bavail * fs.f_frsize >> 20;
+    if (free_mib < needed_mib) {
+        return kmr_ctl_error_set(ret_error, -ENOSPC,
+                                 "saving the guest's memory needs %" PRIu64
+                                 " MiB in " KMR_SAVED_STATE_DIR ", and %" PRIu64
+                                 " MiB are free",
+                                 needed_mib, free_mib);
+    }
+    return 0;
+}
+
+/* ---- The evidence ---- */
+
+/* Returns a new list with the present stamps of the images in `list`. */
+static json_t *take_stamps(const json_t *list)
+{
+    json_t *now = json_deep_copy(list), *image;
+    const char *path;
+    struct stat status;
+
+    json_object_foreach(now, path, image) {
+        stat(path,
+             &status); /* This refreshes the attributes that NFS caches. */
+    }
+    kmr_ctl_images_close(now); /* A replaced image gets no stamp. */
+    return now;
+}
+
+static json_t *log_length(const char *vm)
+{
+    g_autofree char *path = g_strdup_printf(LIBVIRT_LOG, vm);
+    struct stat status = { 0 };
+
+    stat(path, &status);
+    return json_integer(status.st_size);
+}
+
+/* Returns true if libvirt has logged a QEMU command line after `offset`. */
+static bool started_since(const char *vm, size_t offset)
+{
+    static const char option[] = "-name guest=";
+    g_autofree char *path = g_strdup_printf(LIBVIRT_LOG, vm), *log = NULL;
+    size_t len = 0;
+
+    /* A rotated log proves nothing. */
+    return !g_file_get_contents(path, &log, &len, NULL) || len < offset ||
+           memmem(log + offset, len - offset, option, strlen(option));
+}
+
+static json_t *collect_evidence(const char *vm, xmlDoc *live)
+{
+    xmlNode *devices = kmr_xml_child(xmlDocGetRootElement(live), "devices");
+    json_auto_t *images = json_object();
+    bool only_files = true;
+    char path[PATH_MAX];
+
+    for (xmlNode *n = xmlFirstElementChild(devices); n;
+         n = xmlNextElementSibling(n)) {
+        if (!kmr_domxml_is_writable(n)) {
+            continue;
+        }
+        only_files &= kmr_xml_prop_is(n, "type", "file");
+        if (kmr_ctl_images_source_path(n, path)) {
+            json_object_set_new(images, path,
+                                json_pack("{s:s, s:s}", "kind", "disk", "path",
+                                          path));
+        }
+    }
+    return json_pack("{s:o, s:o*}", "before", take_stamps(images), "log_bytes",
+                     only_files ? NULL : log_length(vm));
+}
+
+/* Returns the path of an image that differs from the state in `file`, or NULL. */
+static const char *find_changed(const json_t *evidence, const char *file)
+{
+    json_t *before = json_object_get(evidence, "before"), *old;
+    const json_t *after = json_object_get(evidence, "after");
+    uint64_t saved_ns = kmr_imagewatch_stat(file).mtime_ns;
+    json_auto_t *now = take_stamps(before);
+    const char *path;
+
+    json_object_foreach(before, path, old) {
+        const json_t *image = json_object_get(now, path);
+        uint64_t stamp = kmr_json_u64(image, "stamp");
+        uint64_t mtime_ns = kmr_json_u64(image, "mtime");
+        /* QEMU's last write precedes the completion of the saved state. */
+        bool same =
+            after ? stamp == kmr_json_u64(json_object_get(after, path), "stamp")
+                  : mtime_ns >= kmr_json_u64(old, "mtime") &&
+                        mtime_ns <= saved_ns;
+
+        if (stamp == 0 || !same) {
+            return path;
+        }
+    }
+    return NULL;
+}
+
+/* Returns why the state in `file` must not be restored, to g_free(), or NULL. */
+static char *find_objection(const struct kmr_ctl_transfer *transfer,
+                            const char *file)
+{
+    const json_t *log_bytes = json_object_get(transfer->evidence, "log_bytes");
+    const char *changed = find_changed(transfer->evidence, file);
+    char magic[sizeof(COMPLETE_MAGIC)];
+
+    kmr_file_read(magic, sizeof(magic), "%s", file);
+    if (!transfer->evidence || strcmp(magic, COMPLETE_MAGIC) != 0) {
+        return g_strdup("it is incomplete");
+    }
+    if (changed) {
+        return g_strdup_printf("%s has changed since", changed);
+    }
+    if (log_bytes &&
+        started_since(transfer->vm, (size_t)json_integer_value(log_bytes))) {
+        return g_strdup("the guest may have run since");
+    }
+    return NULL;
+}
+
+int kmr_ctl_transfer_save_check(const struct kmr_ctl_transfer *transfer,
+                                char **ret_error)
+{
+    g_autofree char *file = kmr_saved_state_path(transfer->vm);
+    g_autofree char *objection = kmr_saved_state_exists(transfer->vm)
+                                     ? find_objection(transfer, file)
+                                     : NULL;
+
+    return objection
+               ? kmr_ctl_error_set(
+                     ret_error, -ESTALE,
+                     "the saved memory of %s cannot be used: %s; to boot from the disks instead, delete %s",
+                     transfer->vm, objection, file)
+               : 0;
+}
+
+int kmr_ctl_transfer_save_renew(struct kmr_ctl_transfer *transfer,
+                                char **ret_error)
+{
+    if (json_object_get(transfer->evidence, "log_bytes")) {
+        json_object_set_new(transfer->evidence, "log_bytes",
+                            log_length(transfer->vm));
+    }
+    return kmr_ctl_transfer_store(transfer, ret_error);
+}
+
+/* ---- Saving and resuming ---- */
+
+int kmr_ctl_transfer_save(struct kmr_ctl_transfer *transfer, const char *xml,
+                          char **ret_error)
+{
+    const char *vm = transfer->vm;
+    g_autofree char *file = kmr_saved_state_path(vm);
+    xmlDoc *live;
+    int err = kmr_ctl_local_domain_xml(vm, true, &live, ret_error);
+
+    if (err) {
+        return err;
+    }
+    json_decref(transfer->evidence);
+    transfer->evidence = collect_evidence(vm, live);
+    xmlFreeDoc(live);
+    if ((err = kmr_ctl_transfer_store(transfer, ret_error)) ||
+        (err =
+             kmr_ctl_local_domain_run(KMR_ARGV("save", vm, file,
+                                               xml ? "--xml=/dev/stdin" : NULL),
+                                      xml, ret_error))) {
+        return err;
+    }
+    json_object_set_new(transfer->evidence, "after",
+                        take_stamps(
+                            json_object_get(transfer->evidence, "before")));
+    return kmr_ctl_transfer_store(transfer, ret_error);
+}
+
+int kmr_ctl_transfer_save_resume(const char *vm, enum kmr_ctl_run_state state,
+                                 char **ret_error)
+{
+    int err = kmr_saved_state_retire(vm);
+
+    if (err) {
+        return kmr_ctl_error_set(
+            ret_error, err,
+            "cannot rename the saved memory of %s in " KMR_SAVED_STATE_DIR
+            ": %s",
+            vm, strerror(-err));
+    }
+    return state == KMR_CTL_RUN_RESTORED
+               ? kmr_ctl_local_domain_run(KMR_ARGV("resume", vm), NULL,
+                                          ret_error)
+               : 0;
+}
+
+/* ---- Preparing kemarid's restore ---- */
+
+/*
+ * Gives each NIC that may use vhost an empty <driver>, which changes nothing.
+ * The text loses its indentation, and is padded to its old length `len`.
+ * Returns false if it needs no change, or cannot have it.
+ */
+static bool add_drivers(char *xml, size_t len)
+{
+    xmlDoc *doc = xmlReadMemory(xml, (int)len, NULL, NULL,
+                                XML_PARSE_NONET | XML_PARSE_NOBLANKS);
+    xmlChar *text = NULL;
+    bool added = false;
+    xmlNode *nic;
+    int new_len = 0;
+
+    while ((nic = kmr_xml_find(xmlDocGetRootElement(doc),
+                               "devices/interface[@type!='user'][not(driver)]"
+                               "[starts-with(model/@type, 'virtio')]"))) {
+        xmlNewChild(nic, NULL, BAD_CAST "driver", NULL);
+        added = true;
+    }
+    if (added) {
+        xmlDocDumpMemoryEnc(doc, &text, &new_len, "UTF-8");
+    }
+    added = text && (size_t)new_len <= len;
+    if (added) {
+        memset(xml, ' ', len);
+        memcpy(xml, text, (size_t)new_len);
+    }
+    xmlFree(text);
+    xmlFreeDoc(doc);
+    return added;
+}
+
+/*
+ * Kemari turns vhost off with <driver name='qemu'/>. libvirt takes any new
+ * <driver> for a change of the guest's ABI, even in `virsh save-image-define`.
+ * So the XML in the saved state is edited in place.
+ */
+static int allow_vhost_off(const char *vm, char **ret_error)
+{
+    g_autofree char *file = kmr_saved_state_path(vm);
+    g_autofree char *xml = g_malloc0(KMR_DOMXML_TEXT_MAX + 1);
+    int fd = open(file, O_RDWR | O_CLOEXEC), err = 0;
+
+    if (fd < 0 || pread(fd, xml, KMR_DOMXML_TEXT_MAX, HEADER_BYTES) < 0 ||
+        (add_drivers(xml, strlen(xml)) &&
+         pwrite(fd, xml, strlen(xml), HEADER_BYTES) < 0)) {
+        err = kmr_ctl_error_set(ret_error, -EIO, "cannot edit %s: %s", file,
+                                strerror(errno));
+    }
+    if (fd >= 0) {
+        close(fd);
+    }
+    return err;
+}
+
+int kmr_ctl_transfer_save_run(const struct kmr_ctl_args *args)
+{
+    struct kmr_ctl_transfer transfer = { .vm = args->operands[0] };
+    g_autofree char *error = NULL;
+    int err = kmr_ctl_transfer_open(&transfer, args->operands[1], &error);
+
+    if (!err && transfer.to_libvirt) {
+        err = kmr_ctl_error_set(
+            &error, -EBUSY,
+            "the guest is saved for plain libvirt; run on %s: kemarictl release %s",
+            args->operands[1], transfer.vm);
+    }
+    if (!err && kmr_ctl_transfer_save_check(&transfer, &error) == 0) {
+        allow_vhost_off(transfer.vm, &error);
+    }
+    kmr_ctl_transfer_clear(&transfer);
+    return kmr_ctl_error_exit_status(error);
+}

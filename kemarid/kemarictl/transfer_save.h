@@ -1,0 +1,56 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_TRANSFER_SAVE_H
+#define KMR_KEMARICTL_TRANSFER_SAVE_H
+
+/*
+ * Saves a guest's memory during a transfer (transfer.h), and proves before a
+ * restore that its disks have not changed since. A guest that resumed over
+ * newer disks would corrupt them.
+ *
+ * The functions block, and return 0 or -errno. On failure, `ret_error` receives
+ * a message to g_free().
+ */
+
+#include <stdint.h>
+
+#include <libxml/tree.h>
+
+#include "kemarictl/command.h"
+#include "kemarictl/local_domain.h"
+#include "kemarictl/transfer.h"
+
+/* Returns the memory size in `live`, an XML that libvirt has printed. */
+uint64_t kmr_ctl_transfer_save_mib(xmlDoc *live);
+
+/* Checks that the state directory has room for the memory of that domain. */
+int kmr_ctl_transfer_save_check_room(xmlDoc *live, char **ret_error);
+
+/*
+ * Saves the running guest, which ends its QEMU. Unless it is NULL, `xml`
+ * replaces the domain in the saved state. If libvirt fails, it resumes the guest.
+ */
+int kmr_ctl_transfer_save(struct kmr_ctl_transfer *transfer, const char *xml,
+                          char **ret_error);
+
+/* Succeeds if there is no saved state, or if it may be restored. */
+int kmr_ctl_transfer_save_check(const struct kmr_ctl_transfer *transfer,
+                                char **ret_error);
+
+/*
+ * Records that the starts of the domain since the caller's last check have
+ * failed before the guest ran, and stores the transfer.
+ */
+int kmr_ctl_transfer_save_renew(struct kmr_ctl_transfer *transfer,
+                                char **ret_error);
+
+/* Retires any saved state, and resumes a domain whose `state` is RESTORED. */
+int kmr_ctl_transfer_save_resume(const char *vm, enum kmr_ctl_run_state state,
+                                 char **ret_error);
+
+/*
+ * Runs `prepare-restore`, which kemarid calls before it restores a state.
+ * Returns the exit status.
+ */
+int kmr_ctl_transfer_save_run(const struct kmr_ctl_args *args);
+
+#endif

@@ -1,0 +1,73 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""`kemarictl adopt` and `release` move a Linux guest that serves a client."""
+
+import pytest
+
+from kmrtest.lab import cluster, disks, faults, kemarid, pacemaker, pair, plain
+from kmrtest.lab.client import Client
+from kmrtest.lab.pair import assert_kemarictl
+
+pytestmark = [pytest.mark.parallel,
+              pytest.mark.lab(**cluster.RELAXED_TIMEOUTS)]
+
+STOCK_QEMU = "/usr/bin/qemu-system-x86_64"
+# virt-install adds such devices. The guest does not see the display protocol.
+DEVICES = """<graphics type='spice' autoport='yes'/>
+<video><model type='vga'/></video>
+<channel type='unix'><target type='virtio' name='org.qemu.guest_agent.0'/>
+</channel>
+<rng model='virtio'><backend model='random'>/dev/urandom</backend></rng>"""
+
+
+def serving_client():
+    client = Client()
+    client.start()
+    return client
+
+
+@pytest.mark.parametrize("kind", [
+    pytest.param("replicated", marks=pytest.mark.ci), "shared"])
+def test_connections_survive_adoption_and_release(lab, kind, record_property):
+    plain.start("node2", kind=kind, devices=DEVICES)
+    pair.on("node2", "virsh", "autostart", "vm0")
+    assert plain.emulator("node2") == STOCK_QEMU
+    client = serving_client()
+
+    print(assert_kemarictl("node2", "adopt vm0", 0, f"with {kind} disks"))
+    record_property("adopt_blackout_ms", client.longest_gap_ms())
+    primary, standby = pair.sides()
+    assert primary == "node2"
+    assert not pair.output("node2", "find /etc/libvirt -name 'vm0*'")
+    pacemaker.settle()
+    assert not pair.failed_actions()
+
+    faults.signal_qemu(primary)
+    kemarid.wait_primary(standby)
+    pacemaker.wait_promoted(standby)
+    pair.wait_protected()
+    assert_kemarictl(primary, "release vm0", 1, f"runs on {standby}")
+    print(assert_kemarictl(standby, "release vm0", 0))
+    assert plain.domains(standby, "--persistent") == ["vm0"]
+    assert "vm0" not in pair.on(standby, "pcs", "config")
+    client.wait_for_answers()
+    client.verify()
+    record_property("blackout_ms", client.longest_gap_ms())
+
+
+def test_reboot_needs_consent(lab):
+    plain.start(devices="<video><model type='qxl'/></video>")
+    serving_client().verify()
+    pid = plain.qemu_pid("node1")
+    reason = "has to reboot, because its hardware changes (video)"
+    assert_kemarictl("node1", "adopt vm0 --dry-run", 0, reason)
+    assert "add --reboot" in assert_kemarictl("node1", "adopt vm0", 1, reason)
+    on_terminal = "echo {} | script -qec 'kemarictl adopt vm0' /dev/null"
+    assert "not adopted" in pair.output("node1", on_terminal.format("n"))
+    assert plain.qemu_pid("node1") == pid
+    assert not disks.live_path("node2", disks.image("node1")).exists()
+
+    assert "is protected" in pair.shell("node1", on_terminal.format("y"))
+    serving_client().verify()
+    assert_kemarictl("node1", "release vm0 --reboot", 0, "is shut down")
+    assert plain.emulator("node1") == STOCK_QEMU
+    serving_client().verify()

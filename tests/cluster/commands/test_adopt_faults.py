@@ -1,0 +1,252 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""`kemarictl adopt` and `release` are refused, fail, or are killed."""
+
+import re
+import shlex
+
+import pytest
+
+from kmrtest.lab import admin, cluster, faults, ledger, pacemaker, pair, plain
+from kmrtest.lab.disks import live_path
+from kmrtest.lab.pair import assert_kemarictl
+from kmrtest.wait import now_us
+
+pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
+              pytest.mark.lab(**ledger.LAB_OPTIONS)]
+
+WRAPPER = """#!/bin/sh
+/usr/bin/${0##*/} "$@" || exit
+case "${0##*/} $* " in $LAST_STEP) kill -s $SIGNAL $PPID; esac
+"""
+NBD_DISK = """<disk type='network'><source protocol='nbd' name='{}'>
+<host name='10.77.3.100' port='10809'/></source>
+<target dev='vda' bus='virtio'/></disk>"""
+
+
+def install_wrappers():
+    directory = live_path("node1", "/var/wrappers")
+    directory.mkdir()
+    for name in ("virsh", "cibadmin", "crm_resource"):
+        (directory / name).write_text(WRAPPER)
+        (directory / name).chmod(0o755)
+
+
+class Domain:
+    """A LedgerVM that starts in plain libvirt on node1."""
+
+    def __init__(self, guest):
+        self.guest = guest
+        self.name = guest.name
+        self.saved = f"/var/lib/kemari/{self.name}.save"
+        guest.define()
+        guest.install("node1")
+        self.start()
+
+    def start(self):
+        """Marks the machine in a spare CMOS byte, which a cold boot clears."""
+        pair.on("node1", "virsh", "define", self.guest.xml)
+        self.virsh("start")
+        self.write()
+        self.cmos("o /b 0x71 0x5a")
+
+    def virsh(self, command):
+        return pair.on("node1", "virsh", command, self.name)
+
+    def cmos(self, access):
+        self.guest.monitor("node1", "o /b 0x70 0x7e")
+        return self.guest.monitor("node1", access)
+
+    def write(self):
+        """Asserts that the guest has its whole ledger, and appends to it."""
+        def has_ledger():
+            return self.guest.written("node1") == len(self.guest.ledger)
+
+        self.guest.wait("to run", has_ledger)
+        self.guest.ledger += "x"
+        self.guest.monitor("node1", "sendkey x 1")
+        self.guest.wait("to write", has_ledger)
+
+    def assert_runs(self, rebooted=False):
+        self.write()
+        assert ("0x5a" not in self.cmos("i /b 0x71")) == rebooted
+        assert not re.search(rf"{self.name}\.(save|retired|transfer)",
+                             pair.on("node1", "ls", "-a", "/var/lib/kemari"))
+
+    def assert_plain(self, rebooted=False):
+        self.assert_runs(rebooted)
+        assert self.name in plain.domains("node1", "--persistent")
+        assert self.name not in pair.on("node1", "cibadmin", "-Q", "-o",
+                                        "configuration")
+
+    def run(self, command, status=0, text="", node="node1"):
+        return assert_kemarictl(node, f"{command} {self.name}", status, text)
+
+    def interrupt(self, command, step, signal="KILL"):
+        """Signals kemarictl when it has run a program with these words."""
+        pattern = shlex.quote(step.replace(" ", "*") + " *")
+        printed = pair.output(
+            "node1", f"PATH=/var/wrappers:$PATH LAST_STEP={pattern} "
+            f"SIGNAL={signal} kemarictl {command} {self.name}; kill -l $?")
+        assert printed.split()[-1] == signal, printed
+
+
+@pytest.fixture
+def domain(lab, guest):
+    lab.once(install_wrappers)
+    return Domain(guest)
+
+
+def test_refusals_change_nothing(domain, guest):
+    domain.run("adopt", 1, "node2 has no domain", node="node2")
+    domain.run("adopt --disks=shared", 1, "is on local storage")
+    domain.run("release", 1, domain.name)
+    domain.virsh("managedsave")
+    domain.run("adopt", 1, "has a managed save")
+    domain.virsh("start")
+
+    guest.create_image("node2")
+    guest.qemu_io("node2", "write 0 4k")
+    pair.shell("node3", f"virsh define {guest.xml}; "
+               f"mount -t tmpfs -o size=64k none {guest.directory}")
+    printed = domain.run("adopt", 1)
+    assert f"node2: disk vda: {guest.image('node2')} has data" in printed
+    assert "node3: disk vda: not enough space" in printed
+    assert "node3: libvirt also has a domain" in printed
+
+    guest.create_image("node2", size="32M")
+    pair.shell("node3", f"virsh undefine {guest.name}; "
+               f"umount {guest.directory}")
+    faults.systemctl("node3", "stop", "kemarid")
+    printed = domain.run("adopt", 1, "node3: the node or its kemarid is off")
+    assert "resize it to 67108864" in printed
+    faults.systemctl("node3", "start", "kemarid")
+
+    guest.file("node2").unlink()
+    pair.wait_for_output("node1", f"kemarictl adopt {guest.name} --dry-run",
+                         "The guest pauses")
+    assert not guest.file("node2").exists()
+    domain.assert_plain()
+
+
+@pytest.mark.parametrize("step", [
+    "cibadmin --modify", "cibadmin constraints", "crm_resource Unpromoted",
+    "virsh undefine", "virsh .save", "cibadmin --delete-all"])
+def test_killed_adoption_is_finished(domain, guest, step):
+    domain.interrupt("adopt", step)
+    domain.run("adopt", 0, "is protected")
+    domain.assert_runs()
+    guest.write()
+
+
+def test_killed_release_is_finished(domain, guest):
+    """Each run gets one step further. The VM is then adopted again."""
+    domain.run("adopt")
+    for step in ("cibadmin constraints", "virsh --xml=/dev/stdin",
+                 "crm_resource Stopped", "virsh restore", "virsh resume",
+                 "virsh define", "cibadmin --delete-all"):
+        domain.interrupt("release", step)
+    domain.run("release")
+    domain.assert_plain()
+
+    domain.run("adopt", 1, "has data")
+    for node in ("node2", "node3"):
+        guest.file(node).unlink()
+    domain.run("adopt")
+    domain.assert_runs()
+    guest.write()
+
+
+def test_killed_reboots_are_finished(domain, guest):
+    domain.interrupt("adopt --reboot", "virsh shutdown")
+    domain.interrupt("adopt --reboot", "virsh undefine")
+    domain.run("adopt --reboot")
+    guest.write()
+    domain.interrupt("release --reboot", "crm_resource Stopped")
+    admin.wait_stopped(domain.name)
+    domain.run("release --reboot")
+    domain.assert_plain(rebooted=True)
+
+
+def test_stopped_vm_is_released_only_with_its_data(domain, guest):
+    """Before that, the adoption loses its terminal while the guest is saved."""
+    domain.interrupt("adopt", "virsh .save", "HUP")
+    domain.assert_runs()
+    stale, = set(ledger.NODES) - set(guest.wait_protected())
+    guest.stop()
+    domain.run("release", 1, "is stale", node=stale)
+    domain.run("release", 0, "stays shut off")
+    domain.virsh("start")
+    domain.assert_plain(rebooted=True)
+
+
+@pytest.mark.ci
+def test_state_is_not_restored_over_newer_disk(domain, guest):
+    domain.interrupt("adopt", "virsh .save")
+    domain.run("adopt", 1, "repeat it on node1", node="node2")
+    pair.on("node1", "virsh", "restore", domain.saved)
+    domain.write()
+    domain.virsh("destroy")
+
+    pacemaker.enable(guest.resource)
+    guest.wait_for_output("node1", "events --verbose", "has changed since")
+    domain.run("adopt", 1, "has changed since")
+    domain.run("release", 1, "has changed since")
+    assert not guest.qemu_nodes()
+    pair.on("node1", "rm", domain.saved)
+    domain.run("release")
+    domain.assert_plain(rebooted=True)
+
+
+def test_state_is_not_restored_twice_on_network_disk(domain, guest):
+    domain.virsh("destroy")
+    pair.on("node1", "qemu-img", "convert", "-n", guest.image("node1"),
+            f"nbd://10.77.3.100/{domain.name}")
+    xml = live_path("node1", guest.xml)
+    xml.write_text(re.sub("(?s)<disk .*</disk>", NBD_DISK.format(domain.name),
+                          xml.read_text()))
+    domain.start()
+    domain.interrupt("adopt", "virsh .save")
+    domain.run("release")
+    domain.assert_plain()
+
+    domain.interrupt("adopt", "virsh .save")
+    pair.on("node1", "virsh", "restore", domain.saved)
+    domain.write()
+    domain.virsh("destroy")
+    domain.run("adopt", 1, "may have run since")
+    pair.on("node1", "rm", domain.saved)
+    domain.run("adopt", 0, "is protected")
+    domain.assert_runs(rebooted=True)
+
+
+def test_failed_restore_is_undone(domain):
+    """A hook of libvirt fails each QEMU that kemarid starts for this VM."""
+    hook = live_path("node1", "/etc/libvirt/hooks/qemu")
+    hook.parent.mkdir(exist_ok=True)
+    hook.write_text(f'#!/bin/sh\n[ "$1 $2" != "{domain.name} started" ] || '
+                    "! grep kemari/monitor\n")
+    hook.chmod(0o755)
+    faults.systemctl("node1", "restart", "libvirtd")
+    domain.virsh("autostart")
+    print(domain.run("adopt", 1, "is back in libvirt"))
+    domain.assert_plain()
+    assert domain.name in plain.domains("node1", "--autostart")
+
+    hook.unlink()
+    domain.run("adopt", 0, "is protected")
+    domain.assert_runs()
+
+
+def test_saved_guest_survives_power_cut(domain, guest, lab):
+    """libvirt's autostart must not boot the guest meanwhile."""
+    lab.discard()
+    domain.virsh("autostart")
+    domain.interrupt("adopt", "virsh .save")
+    began = now_us()
+    faults.power_off("node1")
+    faults.wait_fenced("node1", began)
+    faults.wait_rebooted()
+    cluster.wait_for_cluster()
+    assert not guest.qemu_nodes()
+    domain.run("adopt", 0, "is protected")
+    domain.assert_runs()

@@ -1,0 +1,34 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Runs the lab's guests under plain libvirt, in Debian's QEMU."""
+
+import re
+
+from kmrtest.lab import disks, pair
+
+
+def start(node="node1", vm="vm0", kind="replicated", devices=""):
+    """Defines and starts the domain, with libvirt's default drivers.
+
+    For the kind "replicated", its disk is an image that only this node has.
+    """
+    if kind == "replicated":
+        disks.add_replica(node, vm)
+    xml = pair.on(node, "cat", f"/etc/kemari/{vm}.xml")
+    xml = re.sub("<emulator>.*</emulator>|<driver name='qemu'/>| cache='none'",
+                 "", xml).replace("</devices>", devices + "</devices>")
+    disks.live_path(node, "/run/plain.xml").write_text(xml)
+    pair.shell(node, f"virsh define /run/plain.xml; virsh start {vm}")
+
+
+def domains(node, *filters):
+    """Returns the names that `virsh list` prints."""
+    return pair.on(node, "virsh", "list", "--name", *filters).split()
+
+
+def qemu_pid(node, vm="vm0"):
+    return int(pair.on(node, "cat", f"/run/libvirt/qemu/{vm}.pid"))
+
+
+def emulator(node, vm="vm0"):
+    """Returns the path of the program that runs the guest."""
+    return pair.on(node, "readlink", f"/proc/{qemu_pid(node, vm)}/exe").strip()
