@@ -37,6 +37,7 @@ kemari_core_sources = \
 	kemarid/core/process.c kemarid/core/process.h \
 	kemarid/core/promote.c kemarid/core/promote.h \
 	kemarid/core/reason.h \
+	kemarid/core/release.c kemarid/core/release.h \
 	kemarid/core/ownership_record.c kemarid/core/ownership_record.h \
 	kemarid/core/replica.c kemarid/core/replica.h \
 	kemarid/core/replica_boot.c kemarid/core/replica_boot.h \
@@ -87,6 +88,7 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/peer_fence.c kemarid/daemon/peer_fence.h \
 	kemarid/daemon/pending_request.c kemarid/daemon/pending_request.h \
 	kemarid/daemon/persist.c kemarid/daemon/persist.h \
+	kemarid/daemon/qemu_binary.c kemarid/daemon/qemu_binary.h \
 	kemarid/daemon/qemu_events.c kemarid/daemon/qemu_events.h \
 	kemarid/daemon/qemu_monitor.c kemarid/daemon/qemu_monitor.h \
 	kemarid/daemon/qemu_process.c kemarid/daemon/qemu_process.h \

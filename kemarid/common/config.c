@@ -8,10 +8,10 @@
 #include <stdio.h>
 #include <string.h>
 #include <syslog.h>
-#include <unistd.h>
 
 #include <glib.h>
 
+#include "common/qemu_package.h"
 #include "common/setting.h"
 
 /* One lost and one late heartbeat must not cause a timeout. */
@@ -117,9 +117,13 @@ int kmr_config_parse(struct kmr_config *config, FILE *file, const char *path,
 
 const char *kmr_config_emulator(const struct kmr_config *config)
 {
-    return config->emulator[0] || access(KMR_EMULATOR, X_OK) != 0
-               ? config->emulator
-               : KMR_EMULATOR;
+    struct kmr_releases releases;
+
+    if (config->emulator[0]) {
+        return config->emulator;
+    }
+    kmr_qemu_package_list(&releases);
+    return kmr_qemu_package_path(kmr_release_at_least(&releases, 0), false);
 }
 
 int kmr_config_read(const char *path, struct kmr_config *config,

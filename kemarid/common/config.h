@@ -87,7 +87,7 @@ struct kmr_config {
 /* Sets all members to their defaults. */
 void kmr_config_init(struct kmr_config *config);
 
-/* Returns the configured emulator, or else Kemari's QEMU if it is installed.
+/* Returns the configured emulator, or else the oldest installed release.
  * Returns "" if the domain's <emulator> is to be used. */
 const char *kmr_config_emulator(const struct kmr_config *config);
 

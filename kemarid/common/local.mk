@@ -14,5 +14,6 @@ kemarid_common_libkmrcommon_a_SOURCES = \
 	kemarid/common/log.c kemarid/common/log.h \
 	kemarid/common/loop.c kemarid/common/loop.h \
 	kemarid/common/proc.c kemarid/common/proc.h \
+	kemarid/common/qemu_package.c kemarid/common/qemu_package.h \
 	kemarid/common/safepath.c kemarid/common/safepath.h \
 	kemarid/common/setting.c kemarid/common/setting.h

@@ -75,6 +75,21 @@ uint16_t kmr_group_wire_version(const struct kmr_group *group, uint16_t latest)
     return latest;
 }
 
+uint16_t kmr_group_newest_release(const struct kmr_group *group)
+{
+    struct kmr_releases nodes[KMR_GROUP_MAX] = { 0 };
+    unsigned count = 0;
+
+    for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
+        const struct kmr_member *member = &group->members[i];
+
+        if (member->nodeid != 0 && member->present && member->reported) {
+            nodes[count++] = member->releases;
+        }
+    }
+    return count < group->listed ? 0 : kmr_release_newest_common(nodes, count);
+}
+
 /* ---- Membership ---- */
 
 static struct kmr_fencing_op *find_fencing(struct kmr_group *group,
@@ -240,6 +255,7 @@ bool kmr_group_status_begin(struct kmr_member *member,
     kmr_text_set(member->name, sizeof(member->name), msg->node);
     member->boot = msg->boot;
     member->latest = msg->latest;
+    member->releases = msg->releases;
     return is_new;
 }
 

@@ -45,6 +45,7 @@ struct kmr_member {
     bool unresponsive;       /* Its status is overdue, and not awaited. */
     bool up;                 /* The node is a member of corosync. */
     enum kmr_reachability reachability;
+    struct kmr_releases releases; /* of QEMU, as it last reported them */
     uint64_t joined_ms;
     uint64_t left_wall_us; /* when it left, or 0 if we did not see that */
     uint64_t fenced_ms;    /* the time of a deferred fencing, or 0 */
@@ -99,6 +100,12 @@ unsigned kmr_group_online(const struct kmr_group *group);
 
 /* Returns the newest wire version, up to `latest`, that all members support. */
 uint16_t kmr_group_wire_version(const struct kmr_group *group, uint16_t latest);
+
+/*
+ * Returns the newest release of QEMU that all hosts have. Returns 0 if there is
+ * none, or if it is unknown because a node is offline.
+ */
+uint16_t kmr_group_newest_release(const struct kmr_group *group);
 
 /* ---- Membership ---- */
 

@@ -303,8 +303,21 @@ static void walk_pair(struct walk *walk, struct kmr_pair_status *pair)
     }
     if (walk->version >= 14) {
         walk_u32(walk, &pair->suspended_s);
+        walk_u16(walk, &pair->binary.release);
+        walk_u8(walk, &pair->binary.micro);
+        walk_bool(walk, &pair->binary.replaced);
     }
     end_part(walk, part);
+}
+
+static void walk_releases(struct walk *walk, struct kmr_releases *releases)
+{
+    walk_bool(walk, &releases->known);
+    walk_u8(walk, &releases->count);
+    walk->bad |= releases->count > KMR_RELEASES_MAX;
+    for (unsigned i = 0; !walk->bad && i < releases->count; i++) {
+        walk_u16(walk, &releases->list[i]);
+    }
 }
 
 static void walk_status(struct walk *walk, struct kmr_msg *msg)
@@ -320,6 +333,9 @@ static void walk_status(struct walk *walk, struct kmr_msg *msg)
             memset(&msg->pairs[i], 0, sizeof(msg->pairs[i]));
         }
         walk_pair(walk, &msg->pairs[i]);
+    }
+    if (walk->version >= 14) {
+        walk_releases(walk, &msg->releases);
     }
 }
 
@@ -454,6 +470,10 @@ static void walk_body(struct walk *walk, struct kmr_msg *msg)
         walk_uuid(walk, msg->id, false);
         walk_uuid(walk, msg->peer, false);
         walk_blob(walk, &msg->blob, &msg->blob_len, KMR_WIRE_XML_MAX);
+        if (walk->version >= 14) {
+            walk_u16(walk, &msg->release);
+            walk_bool(walk, &msg->previous_build);
+        }
         break;
     case KMR_MSG_INPUT:
         walk_blob(walk, &msg->blob, &msg->blob_len, KMR_WIRE_INPUT_MAX);

@@ -29,6 +29,7 @@
 #include "core/health.h"
 #include "core/nodefence.h"
 #include "core/pair.h"
+#include "core/release.h"
 #include "core/verify.h"
 
 #define KMR_WIRE_MAGIC 0x4b4d5244u
@@ -145,7 +146,8 @@ struct kmr_pair_status {
     struct kmr_disk_list disks;        /* replicated disks; since version 11 */
     struct kmr_network_report network; /* since version 12 */
     struct kmr_verify_status verify;   /* since version 12 */
-    uint32_t suspended_s; /* the rest of a suspension; since version 14 */
+    uint32_t suspended_s;     /* the rest of a suspension; since version 14 */
+    struct kmr_binary binary; /* of its QEMU; since version 14 */
 };
 
 /* A decoded message. walk_body() in wire.c shows the members of each type. */
@@ -172,6 +174,10 @@ struct kmr_msg {
     char from[32], to[32];     /* EVENT: the old and the new state */
     uint64_t time_us, mono_us; /* EVENT: wall and monotonic clocks */
     uint8_t reason_code;       /* enum kmr_reason_code; since version 13 */
+    /* These three members exist since version 14. See release.h. */
+    uint16_t release;             /* INVITE: the standby's QEMU release */
+    bool previous_build;          /* INVITE: see kmr_release_falls_back() */
+    struct kmr_releases releases; /* STATUS: those of the sender */
     /* FENCE uses these, and `target`, `id` and `reason`. */
     enum kmr_fence_step step;
     enum kmr_fence_action action;

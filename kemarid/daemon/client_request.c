@@ -23,6 +23,7 @@
 #include "daemon/online_verify.h"
 #include "daemon/peer_fence.h"
 #include "daemon/pending_request.h"
+#include "daemon/qemu_binary.h"
 #include "daemon/replica_admin.h"
 #include "daemon/resource_action.h"
 #include "daemon/status.h"
@@ -47,7 +48,7 @@ static bool needs_root(int argc, const char *const *argv)
 {
     static const char *const privileged[] = {
         "resource",  "hardware", "takeover", "force-boot", "discard",
-        "recording", "evacuate", "suspend",  "task"
+        "recording", "evacuate", "upgrade",  "suspend",    "task"
     };
     const char *command = argc > 0 ? argv[0] : "";
 
@@ -241,6 +242,12 @@ void kmr_client_request_handle(struct kmr_ipc_client *client, int argc,
         kmr_health_query_reply(daemon, client);
     } else if (strcmp(command, "doctor") == 0) {
         kmr_cluster_task_request(daemon, client, NULL);
+    } else if (strcmp(command, "emulators") == 0) {
+        kmr_status_send(daemon); /* This also rereads what is installed. */
+        reply_json(client, kmr_qemu_binary_list(daemon));
+    } else if (vm && argc == 3 && strcmp(command, "upgrade") == 0) {
+        kmr_qemu_binary_upgrade(vm, kmr_release_parse(argv[2], NULL));
+        reply(client, 0, "");
     } else if (strcmp(command, "evacuate") == 0) {
         evacuate(daemon, client);
     } else if (strcmp(command, "recording") == 0) {

@@ -66,7 +66,6 @@ struct kmr_daemon {
     struct kmr_config config;
     const char *config_path;
     bool config_given; /* The path came from -c, so the file must exist. */
-    char emulator[KMR_CONFIG_TEXT_MAX]; /* "": use the domain XML's emulator */
 
     bool loaded;           /* The state files have been read. */
     bool fencer_connected; /* Pacemaker's fencer is connected. */
@@ -104,6 +103,7 @@ struct kmr_daemon {
     struct kmr_timer purge_timer;           /* node_attrs.c */
     struct kmr_peer_fence *peer_fences;     /* peer_fence.c */
     struct kmr_pending_request *pending;    /* pending_request.c */
+    struct kmr_releases releases;           /* qemu_binary.c */
     uint64_t ignored_count, ignored_log_ms; /* receive.c */
     struct kmr_self_fence *self_fence;      /* self_fence.c */
     struct kmr_child *config_reader;        /* settings.c */

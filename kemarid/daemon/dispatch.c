@@ -40,6 +40,7 @@
 #include "daemon/online_verify.h"
 #include "daemon/pending_request.h"
 #include "daemon/persist.h"
+#include "daemon/qemu_binary.h"
 #include "daemon/qemu_events.h"
 #include "daemon/qemu_process.h"
 #include "daemon/replica_mismatch.h"
@@ -324,6 +325,7 @@ static void attach_modules(struct kmr_vm *vm)
     kmr_online_verify_attach(vm);
     kmr_persist_attach(vm);
     kmr_qemu_attach(vm);
+    kmr_qemu_binary_attach(vm);
     kmr_standby_invite_attach(vm);
     kmr_status_attach(vm);
     kmr_storage_fence_attach(vm);
@@ -344,6 +346,7 @@ static void detach_modules(struct kmr_vm *vm)
     kmr_node_attrs_detach(vm);
     kmr_online_verify_detach(vm);
     kmr_persist_detach(vm);
+    kmr_qemu_binary_detach(vm);
     kmr_standby_invite_detach(vm);
     kmr_status_detach(vm);
     kmr_storage_fence_detach(vm);

@@ -17,6 +17,7 @@
 
 #include "core/ocf.h"
 #include "core/text.h"
+#include "daemon/qemu_binary.h"
 #include "hypervisor/domxml.h"
 #include "hypervisor/domxml_disks.h"
 #include "storage/shareddisk.h"
@@ -106,6 +107,7 @@ int kmr_domain_config_check(const char *vm, const char *path,
 void kmr_domain_config_on_invite(struct kmr_vm *vm, const struct kmr_msg *msg)
 {
     if (!kmr_phase_has_qemu(vm->pair.phase)) {
+        kmr_qemu_binary_on_invite(vm, msg);
         free(vm->primary_xml);
         vm->primary_xml =
             msg->blob_len ? strndup(msg->blob, msg->blob_len) : NULL;
@@ -153,6 +155,7 @@ int kmr_domain_config_derive(struct kmr_vm *vm,
         .reserved = pair->consensus.record.reserved,
     };
     struct kmr_domxml *local = NULL, *primary = NULL;
+    const char *emulator = NULL;
     int err = config ? parse(config, vm->xml_path, &local, ret_error) : 0;
 
     kmr_text_set(options.instance, sizeof(options.instance), pair->instance);
@@ -161,10 +164,14 @@ int kmr_domain_config_derive(struct kmr_vm *vm,
         err = parse_standby(vm, local, &primary, ret_error);
     }
     if (!err) {
-        err = kmr_domxml_derive(primary ? primary : local,
-                                vm->daemon->emulator[0] ? vm->daemon->emulator
-                                                        : NULL,
-                                &options, ret_text);
+        err = kmr_qemu_binary_choose(vm,
+                                     primary ? kmr_domxml_emulator(primary)
+                                             : NULL,
+                                     &emulator, ret_error);
+    }
+    if (!err) {
+        err = kmr_domxml_derive(primary ? primary : local, emulator, &options,
+                                ret_text);
         snprintf(ret_error, KMR_REASON_MAX,
                  "cannot generate the domain XML: %s", strerror(-err));
     }

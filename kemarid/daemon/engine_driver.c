@@ -181,8 +181,8 @@ static void on_sequence_reply(const struct kmr_qmp_client_reply *reply,
     kmr_guest_watch_on_command_done(vm, sequence->command);
     if (reply->err == -EREMOTEIO && strstr(reply->error, "CommandNotFound")) {
         snprintf(text, sizeof(text), "%.200s is not the patched emulator",
-                 vm->daemon->emulator[0] ? vm->daemon->emulator
-                                         : "the domain's <emulator>");
+                 vm->daemon->config.emulator[0] ? vm->daemon->config.emulator
+                                                : "the domain's <emulator>");
     } else {
         kmr_text_set(text, sizeof(text), reply->error);
     }

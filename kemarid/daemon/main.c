@@ -382,9 +382,8 @@ int main(int argc, char **argv)
         qb_log(LOG_CRIT, "cannot start kemarid: %s", strerror(-err));
         return 1;
     }
-    qb_log(LOG_NOTICE, "kemarid " PACKAGE_VERSION " started on %s, emulator %s",
-           daemon->config.node_name,
-           daemon->emulator[0] ? daemon->emulator : "as in the domain XML");
+    qb_log(LOG_NOTICE, "kemarid " PACKAGE_VERSION " started on %s",
+           daemon->config.node_name);
     sd_notify(0, "READY=1");
     ping_watchdog(daemon);
     kmr_loop_run();

@@ -122,8 +122,6 @@ int kmr_settings_load(struct kmr_daemon *daemon, char *ret_error, size_t size)
     if (err && (err != -ENOENT || daemon->config_given)) {
         return err;
     }
-    kmr_text_set(daemon->emulator, sizeof(daemon->emulator),
-                 kmr_config_emulator(&daemon->config));
     return complete(daemon, &daemon->config, ret_error, size);
 }
 
@@ -182,8 +180,6 @@ static void on_read(const struct kmr_child_result *result, void *user)
     kmr_text_set(config.node_name, sizeof(config.node_name),
                  daemon->config.node_name);
     daemon->config = config;
-    kmr_text_set(daemon->emulator, sizeof(daemon->emulator),
-                 kmr_config_emulator(&config));
     for (unsigned i = 0; i < daemon->vm_count; i++) {
         daemon->vms[i]->pair.timeouts = config.timeouts;
         daemon->vms[i]->pair.policy = config.policy;

@@ -20,6 +20,7 @@
 #include "core/text.h"
 #include "core/wire.h"
 #include "daemon/broadcast.h"
+#include "daemon/qemu_binary.h"
 #include "daemon/qemu_process.h"
 #include "daemon/qemu_monitor.h"
 #include "hypervisor/domxml_disks.h"
@@ -61,6 +62,7 @@ static void on_xml(const struct kmr_virt_reply *reply, void *user)
                vm->pair.vm, strerror(-err));
         return;
     }
+    kmr_qemu_binary_invite(vm, msg);
     msg->blob = text;
     msg->blob_len = (uint32_t)strlen(text);
     kmr_broadcast_message(vm->daemon, msg);

@@ -26,6 +26,7 @@
 #include "daemon/broadcast.h"
 #include "daemon/disk_report.h"
 #include "daemon/persist.h"
+#include "daemon/qemu_binary.h"
 #include "daemon/replica_mismatch.h"
 
 #define COALESCE_MS 5u /* Changes within this time share a message. */
@@ -113,6 +114,7 @@ static void fill_status(struct kmr_vm *vm, struct kmr_pair_status *ret)
     kmr_message_status(pair, kmr_persist_voter_id(vm), ret);
     ret->since_us = kmr_persist_since_us(vm);
     ret->suspended_s = kmr_suspension_left_s(pair, kmr_now_ms());
+    ret->binary = kmr_qemu_binary_running(vm);
     ret->progress = status->progress;
     ret->network = status->network;
     kmr_mismatch_status(vm, &ret->verify);
@@ -236,6 +238,7 @@ static void send_pairs(struct kmr_daemon *daemon, bool needs_no_fencing)
         struct kmr_msg msg = { .type = KMR_MSG_STATUS };
 
         msg.pairs = pairs;
+        msg.releases = daemon->releases;
         while (done < daemon->vm_count && msg.count < KMR_WIRE_PAIRS_MAX) {
             struct kmr_vm *vm = daemon->vms[done++];
 
@@ -256,6 +259,7 @@ static void send_pairs(struct kmr_daemon *daemon, bool needs_no_fencing)
 
 void kmr_status_send(struct kmr_daemon *daemon)
 {
+    kmr_qemu_binary_refresh(daemon);
     send_pairs(daemon, true);
     send_pairs(daemon, false);
     send_within(daemon, KMR_STATUS_INTERVAL_MS);

@@ -36,13 +36,27 @@ static json_t *quantiles_json(const struct kmr_quantiles *values)
                      (json_int_t)values->p99, "max", (json_int_t)values->max);
 }
 
-static json_t *instance_json(const char *node, const char *instance)
+static json_t *instance_json(const struct kmr_vm *vm, const char *node,
+                             const struct kmr_pair_status *report)
 {
-    if (instance[0] == '\0') {
+    const struct kmr_binary *binary = &report->binary;
+    bool outdated = binary->replaced;
+    json_t *version = json_null();
+
+    if (report->instance[0] == '\0') {
         return json_null();
     }
-    return json_pack("{s:o, s:o}", "node", kmr_json_text(node), "instance",
-                     kmr_json_text(instance));
+    if (binary->release != 0) {
+        version =
+            json_sprintf(KMR_RELEASE_FORMAT ".%d",
+                         KMR_RELEASE_ARGS(binary->release), binary->micro);
+        outdated |=
+            binary->release < kmr_group_newest_release(&vm->daemon->group);
+    }
+    return json_pack("{s:o, s:o, s:o, s:b, s:b}", "node", kmr_json_text(node),
+                     "instance", kmr_json_text(report->instance), "qemu",
+                     version, "replaced", binary->replaced, "outdated",
+                     outdated);
 }
 
 static json_t *network_json(const struct kmr_status_view *view)
@@ -85,10 +99,9 @@ static json_t *pair_json(struct kmr_vm *vm)
         view.state == KMR_VM_STATE_PROTECTED ? 100 : (int)best->progress,
         "reason", kmr_json_text(best->reason), "generation",
         (json_int_t)best->record.generation, "primary",
-        view.node[0] ? instance_json(view.node, best->instance) : json_null(),
+        view.node[0] ? instance_json(vm, view.node, best) : json_null(),
         "standby",
-        standby ? instance_json(view.standby_node, standby->instance)
-                : json_null(),
+        standby ? instance_json(vm, view.standby_node, standby) : json_null(),
         "checkpoints", (json_int_t)best->checkpoints, "freeze_us",
         quantiles_json(&best->freeze_us), "ack_us",
         quantiles_json(&best->ack_us), "lag_ms", (json_int_t)best->lag_ms,

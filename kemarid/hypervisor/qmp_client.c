@@ -14,6 +14,7 @@
 #include <jansson.h>
 
 #include "common/loop.h"
+#include "core/release.h"
 
 #define RETRY_MIN_MS 5u /* A newly started QEMU listens very soon. */
 #define RETRY_MAX_MS 1000u
@@ -39,6 +40,7 @@ struct kmr_qmp_client {
     pid_t pid;               /* QEMU's pid, or 0 if unknown */
     struct kmr_watch socket; /* active while connected */
     bool greeted;
+    int major, minor, micro; /* QEMU's version, from its greeting */
     struct kmr_timer retry;
     unsigned retry_ms;
     json_int_t last_id;
@@ -187,6 +189,9 @@ static bool handle_message(struct kmr_qmp_client *client, const char *text)
                send_queued(client)) {
         /* This was QEMU's greeting, and the queued commands are now sent. */
         client->greeted = true;
+        json_unpack(message, "{s:{s:{s:{s:i, s:i, s:i}}}}", "QMP", "version",
+                    "qemu", "major", &client->major, "minor", &client->minor,
+                    "micro", &client->micro);
         client->retry_ms = RETRY_MIN_MS;
         kmr_loop_post(client, handle_event, NULL);
     } else {
@@ -276,6 +281,13 @@ static void on_input(void *data)
         }
     }
     schedule_reconnect(client);
+}
+
+void kmr_qmp_client_version(const struct kmr_qmp_client *client,
+                            uint16_t *ret_release, uint8_t *ret_micro)
+{
+    *ret_release = KMR_RELEASE((uint8_t)client->major, (uint8_t)client->minor);
+    *ret_micro = (uint8_t)client->micro;
 }
 
 void kmr_qmp_client_drain(struct kmr_qmp_client *client)

@@ -70,6 +70,10 @@ struct kmr_qmp_client *kmr_qmp_client_new(const char *instance, pid_t pid,
 int kmr_qmp_client_send(struct kmr_qmp_client *client, const char *command,
                         uint32_t timeout_ms, kmr_qmp_client_cb cb, void *user);
 
+/* Gets QEMU's version (core/release.h). It is 0 until QEMU has answered. */
+void kmr_qmp_client_version(const struct kmr_qmp_client *client,
+                            uint16_t *ret_release, uint8_t *ret_micro);
+
 /* Queues the events that a dead QEMU has left unread in the socket. */
 void kmr_qmp_client_drain(struct kmr_qmp_client *client);
 

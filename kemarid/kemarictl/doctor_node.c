@@ -228,9 +228,8 @@ static void check_emulator(json_t *findings, char ret_path[KMR_CONFIG_TEXT_MAX])
     if (!strchr(path, '/')) {
         kmr_ctl_diagnosis_add(
             findings, KMR_DIAG_WARNING, "emulator",
-            "%s is not installed, and kemari.conf sets no emulator; every "
-            "domain must name a patched QEMU in <emulator>",
-            KMR_EMULATOR);
+            "no kemari-qemu package is installed, and kemari.conf sets no "
+            "emulator; every domain must name a patched QEMU in <emulator>");
         return;
     }
     snprintf(ret_path, KMR_CONFIG_TEXT_MAX, "%s", path);

@@ -47,6 +47,8 @@ kemarictl_SOURCES = \
 	%D%/timestamp.c %D%/timestamp.h \
 	%D%/transfer.c %D%/transfer.h \
 	%D%/transfer_save.c %D%/transfer_save.h \
+	%D%/upgrade.c %D%/upgrade.h \
+	%D%/upgrade_node.c %D%/upgrade_node.h \
 	%D%/verify.c %D%/verify.h \
 	%D%/vm_resource.c %D%/vm_resource.h
 kemarictl_CFLAGS = $(AM_CFLAGS)

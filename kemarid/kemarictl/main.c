@@ -28,6 +28,7 @@
 #include "kemarictl/resource.h"
 #include "kemarictl/status.h"
 #include "kemarictl/transfer_save.h"
+#include "kemarictl/upgrade.h"
 #include "kemarictl/verify.h"
 
 /*
@@ -113,6 +114,12 @@ static const struct kmr_ctl_option verify_options[] = {
     { "--bandwidth", "MIB_S", "Limit the rate (1 to 100000 MiB/s)", LOCAL },
     { "--cancel", NULL, "Cancel a running verification", LOCAL },
     { "--keep", "NODE", "Repair mismatches with the data of NODE", LOCAL },
+    { 0 },
+};
+
+static const struct kmr_ctl_option upgrade_options[] = {
+    { "--all", NULL, "Upgrade all running VMs, one at a time", LOCAL },
+    { "--release", "X.Y", "Use this release of QEMU, not the newest", LOCAL },
     { 0 },
 };
 
@@ -306,6 +313,14 @@ static const struct kmr_ctl_command commands[] = {
         .max_operands = 1,
         .summary = "Test a handover, and measure the downtime",
         .run = kmr_ctl_protect_drill,
+    },
+    {
+        .name = "upgrade",
+        .operands = "[VM]",
+        .max_operands = 1,
+        .options = upgrade_options,
+        .summary = "Move running guests to the newest installed QEMU",
+        .run = kmr_ctl_upgrade_run,
     },
     {
         .name = "resync",

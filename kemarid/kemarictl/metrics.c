@@ -94,6 +94,30 @@ static void print_verify_gauge(const json_t *pairs, const char *name,
     }
 }
 
+static void print_emulators(const json_t *pairs)
+{
+    const json_t *pair;
+    size_t i;
+
+    print_family("kemari_vm_emulator_info", "gauge",
+                 "Version of the QEMU that runs the guest; always 1.");
+    json_array_foreach(pairs, i, pair) {
+        const char *version =
+            kmr_ctl_json_str(json_object_get(pair, "primary"), "qemu");
+
+        if (*version) {
+            print_sample("kemari_vm_emulator_info", pair, "version", version,
+                         1);
+        }
+    }
+    print_family("kemari_vm_emulator_outdated", "gauge",
+                 "Whether a newer QEMU is installed than the VM uses.");
+    json_array_foreach(pairs, i, pair) {
+        print_sample("kemari_vm_emulator_outdated", pair, NULL, NULL,
+                     kmr_ctl_pair_is_outdated(pair));
+    }
+}
+
 static void print_vms(const json_t *pairs)
 {
     const json_t *pair;
@@ -129,6 +153,7 @@ static void print_vms(const json_t *pairs)
                          kmr_ctl_json_str(primary, "node"), 1);
         }
     }
+    print_emulators(pairs);
     print_family("kemari_vm_checkpoints_total", "counter",
                  "Number of checkpoints since protection started.");
     json_array_foreach(pairs, i, pair) {

@@ -12,6 +12,7 @@
 
 #include "kemarictl/json.h"
 #include "kemarictl/provision_node.h"
+#include "kemarictl/upgrade_node.h"
 
 /* A task gets this node's name, and returns a new object or array. */
 static const struct {
@@ -19,6 +20,8 @@ static const struct {
     json_t *(*run)(const char *node, const json_t *request);
 } tasks[] = {
     { "provision", kmr_ctl_provision_node },
+    { "probe-emulator", kmr_ctl_upgrade_node_probe },
+    { "select-emulator", kmr_ctl_upgrade_node_select },
 };
 
 int kmr_ctl_node_task_run(const struct kmr_ctl_args *args)

@@ -89,6 +89,15 @@ bool kmr_ctl_pair_is_deleted(const json_t *pair)
            kmr_ctl_pacemaker_target(pair) == KMR_CTL_TARGET_NONE;
 }
 
+bool kmr_ctl_pair_is_outdated(const json_t *pair)
+{
+    const json_t *primary = json_object_get(pair, "primary");
+    const json_t *standby = json_object_get(pair, "standby");
+
+    return json_is_true(json_object_get(primary, "outdated")) ||
+           json_is_true(json_object_get(standby, "outdated"));
+}
+
 const char *kmr_ctl_pair_mismatch(const json_t *pair)
 {
     return kmr_ctl_json_str(json_object_get(pair, "verify"), "mismatch");

@@ -50,6 +50,9 @@ enum kmr_ctl_verdict kmr_ctl_pair_verdict(const json_t *pair);
  */
 bool kmr_ctl_pair_is_deleted(const json_t *pair);
 
+/* Returns true if the primary or the standby runs an outdated emulator. */
+bool kmr_ctl_pair_is_outdated(const json_t *pair);
+
 /* Returns the message about a fault of the guest's network, or "". */
 const char *kmr_ctl_pair_network_fault(const json_t *pair);
 

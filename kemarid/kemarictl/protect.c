@@ -108,8 +108,7 @@ static bool report_misconfiguration(const char *vm, const json_t *pair)
     return false;
 }
 
-/* Prints the VM's state if it differs from `last`, which is then updated. */
-static void print_progress(const json_t *pair, char *last, size_t size)
+void kmr_ctl_protect_print_progress(const json_t *pair, char *last, size_t size)
 {
     const char *state = kmr_ctl_json_str(pair, "state");
     const char *reason = kmr_ctl_json_str(pair, "reason");
@@ -178,7 +177,7 @@ static int wait_until_protected(const char *vm, bool hurry)
         /* Wait for the first probes, or for a bridge port to forward. */
         if (is_protected && (kmr_ctl_pair_network_is(pair, "probing") ||
                              kmr_ctl_pair_network_is(pair, "blocked"))) {
-            print_progress(pair, last, sizeof(last));
+            kmr_ctl_protect_print_progress(pair, last, sizeof(last));
             poll(NULL, 0, POLL_MS);
             continue;
         }
@@ -198,7 +197,7 @@ static int wait_until_protected(const char *vm, bool hurry)
         if (!pair || is_protected || report_misconfiguration(vm, pair)) {
             return is_protected ? KMR_CTL_SUCCESS : KMR_CTL_FAILED;
         }
-        print_progress(pair, last, sizeof(last));
+        kmr_ctl_protect_print_progress(pair, last, sizeof(last));
         /* Ask once for a new standby now, instead of at the next retry. */
         if (hurry && kmr_ctl_pair_is(pair, "degraded")) {
             call("resync", vm, &error, NULL);

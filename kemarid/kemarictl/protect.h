@@ -7,6 +7,8 @@
  * commands. All functions work on any node, and print their progress and errors.
  */
 
+#include <jansson.h>
+
 #include "kemarictl/command.h"
 
 /*
@@ -24,6 +26,10 @@ int kmr_ctl_protect_resume(const char *vm);
  * cannot succeed.
  */
 int kmr_ctl_protect_wait(const char *vm);
+
+/* Prints the VM's state if it differs from `last`, which is then updated. */
+void kmr_ctl_protect_print_progress(const json_t *pair, char *last,
+                                    size_t size);
 
 /* Runs `unprotect`, and returns the exit status. */
 int kmr_ctl_protect_unprotect(const struct kmr_ctl_args *args);

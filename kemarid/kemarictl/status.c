@@ -73,11 +73,15 @@ static void print_instance(const json_t *pair, const char *role)
 {
     const json_t *qemu = json_object_get(pair, role);
 
-    if (json_is_object(qemu)) {
-        printf("  %-9s %s (instance %s)\n", role,
-               kmr_ctl_json_str(qemu, "node"),
-               kmr_ctl_json_str(qemu, "instance"));
+    if (!json_is_object(qemu)) {
+        return;
     }
+    printf("  %-9s %s (instance %s)", role, kmr_ctl_json_str(qemu, "node"),
+           kmr_ctl_json_str(qemu, "instance"));
+    if (*kmr_ctl_json_str(qemu, "qemu")) {
+        printf(", QEMU %s", kmr_ctl_json_str(qemu, "qemu"));
+    }
+    puts(json_is_true(json_object_get(qemu, "outdated")) ? " (old)" : "");
 }
 
 static void print_quantiles(const char *title, const json_t *quantiles)
@@ -176,6 +180,10 @@ static void print_details(const json_t *pair)
     printf("%s%s\n", *reason ? ": " : "", reason);
     print_instance(pair, "primary");
     print_instance(pair, "standby");
+    if (kmr_ctl_pair_is_outdated(pair)) {
+        printf("  %-9s a newer one is installed; run: kemarictl upgrade %s\n",
+               "emulator", kmr_ctl_json_str(pair, "name"));
+    }
     print_network(pair);
     print_disks(kmr_ctl_pair_disks(pair));
     if (json_is_true(json_object_get(pair, "reserved"))) {
@@ -239,7 +247,7 @@ static void fill_row(const json_t *pair, char (*ret_cells)[CELL_MAX])
      * The note is the reason for the state, with these exceptions:
      * - An unprotected VM also shows that its primary has no network.
      * - A protected VM without a network fault shows its throttling.
-     * - A kept replica is mentioned if there is no other note.
+     * - A kept replica or an old emulator is mentioned if nothing else is.
      * - A mismatch between the replicas is always appended.
      */
     if (!kmr_ctl_pair_is(pair, "protected") &&
@@ -255,6 +263,10 @@ static void fill_row(const json_t *pair, char (*ret_cells)[CELL_MAX])
     if (has_kept_replica(pair) && !ret_cells[NOTE][0]) {
         set_cell(ret_cells[NOTE],
                  "a diverged replica is kept; see kemarictl status %s",
+                 kmr_ctl_json_str(pair, "name"));
+    }
+    if (kmr_ctl_pair_is_outdated(pair) && !ret_cells[NOTE][0]) {
+        set_cell(ret_cells[NOTE], "old emulator; run: kemarictl upgrade %s",
                  kmr_ctl_json_str(pair, "name"));
     }
     if (*kmr_ctl_pair_mismatch(pair)) {
@@ -299,7 +311,7 @@ static void print_row(const int *widths, const json_t *pair)
 /* The numbers of VMs for the summary line. */
 struct totals {
     unsigned expected; /* VMs that should be protected */
-    unsigned protected, unprotected, down, nonpromotable, mismatched;
+    unsigned protected, unprotected, down, nonpromotable, mismatched, outdated;
 };
 
 /*
@@ -313,6 +325,7 @@ static void count_pair(struct totals *totals, const json_t *pair)
 
     totals->unprotected += verdict == KMR_CTL_WARNING;
     totals->mismatched += replicas_differ(pair);
+    totals->outdated += kmr_ctl_pair_is_outdated(pair);
     totals->down += verdict == KMR_CTL_CRITICAL;
     if (target == KMR_CTL_TARGET_NONPROMOTABLE) {
         totals->nonpromotable++;
@@ -344,6 +357,9 @@ static enum kmr_ctl_verdict print_summary(const json_t *root,
     }
     if (totals->mismatched) {
         printf(", %u with replicas that differ", totals->mismatched);
+    }
+    if (totals->outdated) {
+        printf(", %u on an old emulator", totals->outdated);
     }
     if (totals->nonpromotable) {
         printf(", %u non-promotable", totals->nonpromotable);

@@ -363,11 +363,38 @@ static void test_reachability(void **state)
     assert_int_equal(changes.count, 0);
 }
 
+static void test_newest_release(void **state)
+{
+    const uint16_t old = KMR_RELEASE(10, 0), new = KMR_RELEASE(10, 2);
+    const struct {
+        struct kmr_releases node2;
+        uint16_t newest;
+    } cases[] = {
+        { { true, 2, { old, new } }, new },
+        { { true, 1, { old } }, old },
+        { { true, 1, { KMR_RELEASE(11, 0) } }, 0 },
+        { { .known = false }, 0 },
+        { { .known = true }, new }, /* This node only votes. */
+    };
+
+    (void)state;
+    receive_status(NODE2, BOOT);
+    kmr_group_by_id(&group, NODE1)->releases =
+        (struct kmr_releases){ true, 2, { new, old } };
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        node2()->releases = cases[i].node2;
+        assert_int_equal(kmr_group_newest_release(&group), cases[i].newest);
+    }
+    set_members(1);
+    assert_int_equal(kmr_group_newest_release(&group), 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(test_synced, setup),
         cmocka_unit_test_setup(test_lowest_wire_version_is_used, setup),
+        cmocka_unit_test_setup(test_newest_release, setup),
         cmocka_unit_test_setup(test_unresponsive_member, setup),
         cmocka_unit_test_setup(test_fenced_after_it_left, setup),
         cmocka_unit_test_setup(test_fenced_before_it_left, setup),

@@ -445,6 +445,34 @@ static void test_reason_codes_need_version_13(void **state)
     }
 }
 
+static void test_qemu_releases_need_version_14(void **state)
+{
+    const uint16_t release = KMR_RELEASE(10, 2);
+
+    (void)state;
+    for (uint16_t version = 13; version <= 14; version++) {
+        struct kmr_msg msg, got = { .pairs = decoded_pairs };
+        int expected = version == 14 ? release : 0;
+        size_t len;
+
+        fill(&msg, KMR_MSG_STATUS);
+        msg.version = version;
+        msg.releases = (struct kmr_releases){ true, 1, { release } };
+        pairs[1].binary.release = release;
+        len = kmr_wire_encode(&msg, buf, sizeof(buf));
+        assert_true(kmr_wire_decode(buf, len, &got));
+        assert_int_equal(got.releases.known, version == 14);
+        assert_int_equal(got.releases.list[0], expected);
+        assert_int_equal(got.pairs[1].binary.release, expected);
+        fill(&msg, KMR_MSG_INVITE);
+        msg.version = version;
+        msg.release = release;
+        len = kmr_wire_encode(&msg, buf, sizeof(buf));
+        assert_true(kmr_wire_decode(buf, len, &got));
+        assert_int_equal(got.release, expected);
+    }
+}
+
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
@@ -458,6 +486,7 @@ int main(void)
         cmocka_unit_test(test_later_version),
         cmocka_unit_test(test_reused_buffer),
         cmocka_unit_test(test_reason_codes_need_version_13),
+        cmocka_unit_test(test_qemu_releases_need_version_14),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

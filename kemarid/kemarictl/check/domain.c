@@ -101,9 +101,9 @@ static void check_xml(struct kmr_check *check, const struct kmr_domxml *dom)
 
 static void advise_installation(json_t *edits)
 {
-    kmr_edit_manual(
-        edits, "install the package kemari-qemu, or run qemu-patches/build and "
-               "set 'emulator' in kemari.conf to the path that it prints");
+    kmr_edit_manual(edits,
+                    "install kemari-qemu-10.0, or run qemu-patches/build and "
+                    "set 'emulator' in kemari.conf to the path that it prints");
 }
 
 static void check_emulator(struct file_check *file, enum kmr_emulator_kind kind,

@@ -1,0 +1,163 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * This file chooses the emulator for a new QEMU, and compares the binary of a
+ * running one with the installed file. QEMU reports its version itself, so a
+ * restarted kemarid needs no stored state for either.
+ */
+#include "daemon/qemu_binary.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <sys/stat.h>
+
+#include <glib.h>
+#include <jansson.h>
+
+#include "common/qemu_package.h"
+#include "core/text.h"
+
+struct kmr_qemu_binary {
+    pid_t replaced_pid; /* the local QEMU if its binary was replaced, or 0 */
+
+    /* The primary `upgrade_of` asks for `upgrade` in its next invitation. */
+    char upgrade_of[KMR_UUID_MAX];
+    uint16_t upgrade;
+
+    /* The last invitation to this node has asked for this build. */
+    uint16_t invited_release;
+    bool invited_previous;
+};
+
+/* Returns the emulator of `release`, or "" for the domain's <emulator>. */
+static const char *path_of(const struct kmr_daemon *daemon, uint16_t release,
+                           bool previous)
+{
+    return daemon->config.emulator[0]
+               ? daemon->config.emulator
+               : kmr_qemu_package_path(release, previous);
+}
+
+struct kmr_binary kmr_qemu_binary_running(const struct kmr_vm *vm)
+{
+    struct kmr_binary binary = { 0 };
+
+    if (vm->monitor && vm->proc.pid != 0) {
+        kmr_qmp_client_version(vm->monitor, &binary.release, &binary.micro);
+        binary.replaced = vm->binary->replaced_pid == vm->proc.pid;
+    }
+    return binary;
+}
+
+/* A package upgrade creates a new file, and the process keeps the old one. */
+static bool is_replaced(const struct kmr_vm *vm)
+{
+    uint16_t release = kmr_qemu_binary_running(vm).release;
+    struct stat running, installed;
+    char exe[32];
+
+    snprintf(exe, sizeof(exe), "/proc/%d/exe", (int)vm->proc.pid);
+    if (release == 0 || stat(exe, &running) != 0) {
+        return false;
+    }
+    release = kmr_release_at_least(&vm->daemon->releases, release);
+    if (stat(path_of(vm->daemon, release, false), &installed) != 0) {
+        return running.st_nlink == 0;
+    }
+    return running.st_dev != installed.st_dev ||
+           running.st_ino != installed.st_ino;
+}
+
+void kmr_qemu_binary_refresh(struct kmr_daemon *daemon)
+{
+    daemon->releases = (struct kmr_releases){ .known = false };
+    if (!daemon->config.emulator[0]) {
+        kmr_qemu_package_list(&daemon->releases);
+    }
+    for (unsigned i = 0; i < daemon->vm_count; i++) {
+        struct kmr_vm *vm = daemon->vms[i];
+
+        vm->binary->replaced_pid = is_replaced(vm) ? vm->proc.pid : 0;
+    }
+}
+
+char *kmr_qemu_binary_list(const struct kmr_daemon *daemon)
+{
+    json_auto_t *paths = json_object();
+
+    if (!daemon->releases.known) {
+        json_object_set_new(paths, "", json_string(path_of(daemon, 0, false)));
+    }
+    for (unsigned i = 0; i < daemon->releases.count; i++) {
+        uint16_t release = daemon->releases.list[i];
+        g_autofree char *name =
+            g_strdup_printf(KMR_RELEASE_FORMAT, KMR_RELEASE_ARGS(release));
+
+        json_object_set_new(paths, name,
+                            json_string(path_of(daemon, release, false)));
+    }
+    return json_dumps(paths, JSON_COMPACT);
+}
+
+void kmr_qemu_binary_upgrade(struct kmr_vm *vm, uint16_t release)
+{
+    if (kmr_pair_owns(&vm->pair)) {
+        kmr_text_set(vm->binary->upgrade_of, KMR_UUID_MAX, vm->pair.instance);
+        vm->binary->upgrade = release;
+    }
+}
+
+void kmr_qemu_binary_invite(struct kmr_vm *vm, struct kmr_msg *msg)
+{
+    struct kmr_binary primary = kmr_qemu_binary_running(vm);
+
+    if (kmr_text_equal(vm->binary->upgrade_of, vm->pair.instance)) {
+        msg->release = MAX(primary.release, vm->binary->upgrade);
+    } else {
+        msg->release = primary.release;
+        msg->previous_build =
+            kmr_release_falls_back(&primary, vm->pair.failures);
+    }
+    vm->binary->upgrade_of[0] = '\0';
+}
+
+void kmr_qemu_binary_on_invite(struct kmr_vm *vm, const struct kmr_msg *msg)
+{
+    vm->binary->invited_release = msg->release;
+    vm->binary->invited_previous = msg->previous_build;
+}
+
+int kmr_qemu_binary_choose(struct kmr_vm *vm, const char *primary_path,
+                           const char **ret_path, char *ret_error)
+{
+    struct kmr_daemon *daemon = vm->daemon;
+    bool standby = !vm->lifecycle.guest;
+    /* An invitation names no release while an older kemarid is online. */
+    uint16_t wanted = standby ? MAX(vm->binary->invited_release,
+                                    kmr_qemu_package_release(primary_path))
+                              : kmr_group_newest_release(&daemon->group);
+    const char *path;
+    uint16_t release;
+
+    kmr_qemu_binary_refresh(daemon);
+    release = kmr_release_at_least(&daemon->releases, wanted);
+    if (release == 0 && daemon->releases.count != 0) {
+        snprintf(ret_error, KMR_REASON_MAX,
+                 "the guest needs a newer QEMU; install "
+                 "kemari-qemu-" KMR_RELEASE_FORMAT " on %.64s",
+                 KMR_RELEASE_ARGS(wanted), vm->pair.node);
+        return -ENOENT;
+    }
+    path = path_of(daemon, release, standby && vm->binary->invited_previous);
+    *ret_path = path[0] ? path : NULL;
+    return 0;
+}
+
+void kmr_qemu_binary_attach(struct kmr_vm *vm)
+{
+    vm->binary = g_new0(struct kmr_qemu_binary, 1);
+}
+
+void kmr_qemu_binary_detach(struct kmr_vm *vm)
+{
+    g_clear_pointer(&vm->binary, g_free);
+}
