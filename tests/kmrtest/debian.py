@@ -3,7 +3,9 @@
 
 import os
 import platform
+import shutil
 import subprocess
+import tempfile
 from pathlib import Path
 
 from kmrtest import build
@@ -20,12 +22,36 @@ def build_package(script, *options):
 
 
 def packages(release):
-    """Returns kemari and kemari-qemu: from $KEMARI_PACKAGES, or newly built."""
+    """Returns kemari and its QEMU: from $KEMARI_PACKAGES, or newly built."""
     if directory := os.environ.get("KEMARI_PACKAGES"):
         return sorted(Path(directory).glob("kemari*.deb"))
     options = [] if release == local_release() else ["--release", release]
     return [build_package(script, *options)
             for script in ("build", "build-qemu")]
+
+
+def repack_emulator(program, release, version, directory):
+    """Returns a package kemari-qemu-`release` around an existing `program`.
+
+    It has the real maintainer scripts, and is made in a moment.
+    """
+    name = f"kemari-qemu-{release}"
+    package = Path(directory) / f"{name}_{version}_amd64.deb"
+    with tempfile.TemporaryDirectory() as top:
+        os.chmod(top, 0o755)
+        control, libexec = Path(top, "DEBIAN"), Path(top, "usr/libexec/kemari")
+        control.mkdir()
+        libexec.mkdir(parents=True)
+        shutil.copy(program, libexec / f"qemu-system-x86_64-{release}")
+        for script in "preinst", "postinst", "prerm", "postrm":
+            shutil.copy(build.TOP / "packaging/qemu/debian" / script, control)
+            (control / script).chmod(0o755)
+        (control / "control").write_text(
+            f"Package: {name}\nVersion: {version}\nArchitecture: amd64\n"
+            "Maintainer: none\nDescription: an emulator for tests\n")
+        subprocess.run(["dpkg-deb", "-Znone", "--build", top, package],
+                       stdout=subprocess.DEVNULL, check=True)
+    return package
 
 
 class Root:

@@ -155,11 +155,13 @@ def test_emulator_package_edits_apparmor_profile(root, profile):
         return rules.count("/usr/libexec/kemari/qemu-system-x86_64")
 
     (root / "etc/apparmor.d/domain").write_text(DOMAIN_PROFILE)
-    shutil.copytree(build.TOP / "packaging/qemu/debian", root / "debian")
-    for _ in range(2):
-        root.run("sh /debian/kemari-qemu.postinst configure")
+    for release in "10.0", "10.0", "10.2":
+        package = debian.repack_emulator("/bin/true", release, "1", root.path)
+        root.run(f"dpkg --install /{package.name}")
+    assert emulator_rules() == 2
+    root.run("dpkg --remove kemari-qemu-10.0")
     assert emulator_rules() == 1
-    root.run("sh /debian/kemari-qemu.postrm remove")
+    root.run("dpkg --remove kemari-qemu-10.2")
     assert emulator_rules() == 0
 
 

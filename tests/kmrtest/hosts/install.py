@@ -113,7 +113,8 @@ def domain_xml(disks):
     """Adapts the lab's domain. It uses KVM, as TCG inside TCG is too slow."""
     text = (build.TESTS / "lab/vm0.xml.in").read_text()
     changes = {
-        "@GUEST@": IMAGES, "@QEMU@": "/usr/libexec/kemari/qemu-system-x86_64",
+        "@GUEST@": IMAGES,
+        "@QEMU@": "/usr/libexec/kemari/qemu-system-x86_64-10.0",
         "br-guest": "br0", r"10\.77\.4\.50": GUEST_ADDRESS,
         "type='qemu'>": "type='kvm'>", r"'MiB'>\d+<": "'MiB'>128<",
         "<cmdline>": "<cmdline>mitigations=off cryptomgr.notests "}
