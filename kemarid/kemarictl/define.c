@@ -161,10 +161,10 @@ static int check_change(const struct kmr_ctl_definition *old,
     const char *what = find_offline_change(old, new);
 
     if (old_uuid && g_strcmp0(old_uuid, new_uuid) != 0) {
-        return kmr_ctl_error_set(
-            ret_error, -EEXIST,
-            "%s already exists with the UUID %s; keep that <uuid>, or choose another <name>",
-            new->vm, old_uuid);
+        return kmr_ctl_error_set(ret_error, -EEXIST,
+                                 "%s already exists with the UUID %s; keep "
+                                 "that <uuid>, or choose another <name>",
+                                 new->vm, old_uuid);
     }
     if (what && (resource->active || resource->enabled)) {
         return kmr_ctl_error_set(
@@ -203,18 +203,18 @@ static void print_next_step(const struct kmr_ctl_definition *new,
            new->origin ? " and the origin " : "",
            new->origin ? new->origin : "");
     if (!resource->id[0]) {
-        printf(
-            "To start it, run: pcs resource create %s ocf:kemari:vm promotable\n",
-            new->vm);
+        printf("To start it, run: pcs resource create %s ocf:kemari:vm "
+               "promotable\n",
+               new->vm);
     } else if (strcmp(resource->id, new->vm) != 0) {
-        printf(
-            "The resource %s still uses %s. Replace it by a resource named %s, without parameters.\n",
-            resource->id, resource->config, new->vm);
+        printf("The resource %s still uses %s. Replace it by a resource named "
+               "%s, without parameters.\n",
+               resource->id, resource->config, new->vm);
     } else if (resource->config[0]) {
-        printf(
-            "Its resource still uses %s. This command switches to the definition, and restarts the guest:\n"
-            "  pcs resource update %s config= disks= origin=\n",
-            resource->config, resource->id);
+        printf("Its resource still uses %s. This command switches to the "
+               "definition, and restarts the guest:\n"
+               "  pcs resource update %s config= disks= origin=\n",
+               resource->config, resource->id);
     } else if (resource->active) {
         puts("The change takes effect when Pacemaker next boots the VM.");
     }
@@ -330,9 +330,9 @@ static char *run_editor(const char *xml, char **ret_error)
                     KMR_ARGV("sh", "-c", "exec ${VISUAL:-${EDITOR:-vi}} \"$1\"",
                              "sh", path),
                     NULL) != 0) {
-        err = kmr_ctl_error_set(
-            ret_error, -EIO,
-            "the editor has failed, so nothing is changed; check $VISUAL and $EDITOR");
+        err = kmr_ctl_error_set(ret_error, -EIO,
+                                "the editor has failed, so nothing is changed; "
+                                "check $VISUAL and $EDITOR");
     }
     if (err) {
         unlink(path);
@@ -341,7 +341,7 @@ static char *run_editor(const char *xml, char **ret_error)
     return g_steal_pointer(&path);
 }
 
-/* The VM is locked only afterward, or a forgotten editor would block backups. */
+/* The VM is locked only afterward, or an open editor would block backups. */
 int kmr_ctl_define_edit(const struct kmr_ctl_args *args)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *old = NULL;
@@ -391,9 +391,9 @@ int kmr_ctl_define_undefine(const struct kmr_ctl_args *args)
     }
     g_clear_pointer(&error, g_free);
     if (!err && !resource.config[0]) {
-        error = g_strdup_printf(
-            "a resource uses the definition of %s; first run: pcs resource delete %s",
-            vm, resource.id);
+        error = g_strdup_printf("a resource uses the definition of %s; first "
+                                "run: pcs resource delete %s",
+                                vm, resource.id);
     } else if (kmr_ctl_definition_load(vm, &definition, NULL) == -ENOENT) {
         error = g_strdup_printf("%s is not defined", vm);
     } else if (kmr_ctl_definition_remove(vm, &error) == 0) {

@@ -172,10 +172,10 @@ int kmr_ctl_definition_load(const char *vm,
                                 "%s is not defined; run: kemarictl define FILE",
                                 vm);
     } else if (!(definition = parse_template(template, vm))) {
-        err = kmr_ctl_error_set(
-            ret_error, -EUCLEAN,
-            "the definition of %s is damaged; run: kemarictl define FILE --disks=MODE",
-            vm);
+        err = kmr_ctl_error_set(ret_error, -EUCLEAN,
+                                "the definition of %s is damaged; run: "
+                                "kemarictl define FILE --disks=MODE",
+                                vm);
     } else {
         *ret_definition = definition;
     }
@@ -269,7 +269,8 @@ int kmr_ctl_definition_validate(const struct kmr_ctl_definition *definition,
     if (definition->file) {
         return kmr_ctl_error_set(
             ret_error, -EINVAL,
-            "%s boots from a file on each node, which this command cannot change; first run: kemarictl define %s",
+            "%s boots from a file on each node, which this command cannot "
+            "change; first run: kemarictl define %s",
             vm, definition->file);
     }
     if (!has_valid_origin(definition)) {

@@ -40,7 +40,7 @@ static xmlNode *nic_at(const xmlNode *root, unsigned position)
     return kmr_xml_find(root, path);
 }
 
-/* A NIC inherits the address at its position, unless `xml` uses it elsewhere. */
+/* A NIC inherits the address at its position, unless another NIC has it. */
 static void pin_macs(xmlNode *root, const xmlNode *previous, const char *xml)
 {
     xmlNode *nic;

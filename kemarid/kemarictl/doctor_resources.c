@@ -80,16 +80,17 @@ static void check_clone(json_t *findings, const xmlNode *primitive,
         }
     }
     if (missing->len > 0) {
-        kmr_ctl_diagnosis_add(
-            findings, KMR_DIAG_WARNING, "resources",
-            "Pacemaker may restart the guest of %s needlessly; run: pcs resource meta %s%s",
-            id, id, missing->str);
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_WARNING, "resources",
+                              "Pacemaker may restart the guest of %s "
+                              "needlessly; run: pcs resource meta %s%s",
+                              id, id, missing->str);
     }
     get_meta(primitive->parent, "clone-max", limit);
     if (replicated && limit[0]) {
         kmr_ctl_diagnosis_add(
             findings, KMR_DIAG_WARNING, "resources",
-            "clone-max can keep %s off the node with the current replica; run: pcs resource meta %s clone-max=",
+            "clone-max can keep %s off the node with the current replica; run: "
+            "pcs resource meta %s clone-max=",
             id, id);
     }
 }
@@ -107,10 +108,10 @@ static const xmlNode *check_definition(json_t *findings,
                             "instance_attributes/nvpair[@name='disks']");
     }
     if (!disks) {
-        kmr_ctl_diagnosis_add(
-            findings, KMR_DIAG_ERROR, "resources",
-            "%s cannot boot, because no VM of that name is defined; run: kemarictl define FILE",
-            id);
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_ERROR, "resources",
+                              "%s cannot boot, because no VM of that name is "
+                              "defined; run: kemarictl define FILE",
+                              id);
     }
     return disks;
 }
@@ -129,18 +130,19 @@ static void check_primitive(json_t *findings, const xmlNode *primitive)
     if (is_true(promotable) || kmr_xml_is(primitive->parent, "master")) {
         check_clone(findings, primitive, replicated);
     } else if (replicated) {
-        kmr_ctl_diagnosis_add(
-            findings, KMR_DIAG_ERROR, "resources",
-            "%s has replicated disks, but is not promotable; run: pcs resource promotable %s " KMR_CTL_META,
-            id, id);
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_ERROR, "resources",
+                              "%s has replicated disks, but is not promotable; "
+                              "run: pcs resource promotable %s " KMR_CTL_META,
+                              id, id);
     }
     /* The agent does not override a value that the administrator has set. */
-    if (kmr_xml_find(
-            primitive,
-            "operations/op[@name='demote' or @name='stop'][@on-fail!='block']")) {
+    if (kmr_xml_find(primitive, "operations/op[@name='demote' or "
+                                "@name='stop'][@on-fail!='block']")) {
         kmr_ctl_diagnosis_add(
             findings, KMR_DIAG_WARNING, "resources",
-            "%s has an on-fail setting that can shut the guest down when its node is drained; run: pcs resource update %s op demote timeout=240s op stop timeout=120s",
+            "%s has an on-fail setting that can shut the guest down when its "
+            "node is drained; run: pcs resource update %s op demote "
+            "timeout=240s op stop timeout=120s",
             id, id);
     }
 }

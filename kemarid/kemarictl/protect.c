@@ -72,9 +72,9 @@ static void advise_resource(const char *vm, const json_t *pair)
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
 
     if (kmr_ctl_definition_load(vm, &definition, NULL) == 0) {
-        printf(
-            "%s has no resource; run: pcs resource create %s ocf:kemari:vm promotable\n",
-            vm, vm);
+        printf("%s has no resource; run: pcs resource create %s ocf:kemari:vm "
+               "promotable\n",
+               vm, vm);
         return;
     }
     printf("%s has no resource; run: pcs resource create %s ocf:kemari:vm "

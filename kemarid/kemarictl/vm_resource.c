@@ -48,7 +48,7 @@ static void read_parameter(const xmlNode *primitive, const char *name,
     kmr_xml_prop(kmr_xml_find(primitive, path), "value", ret_value, size);
 }
 
-/* As in the agent, the name in the file `config` overrides the resource's ID. */
+/* As in the agent, the name in `config` overrides the resource's ID. */
 static bool manages(const struct kmr_ctl_vm_resource *resource, const char *vm)
 {
     struct kmr_domxml *dom = NULL;

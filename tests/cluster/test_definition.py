@@ -65,13 +65,13 @@ def test_edit_reaches_a_node_that_was_away(defined):
     assert "resources" not in admin.run("kemarictl doctor --here")
     pid = pair.qemu_pid("node1", guest.name)
 
-    pair.on("node2", "systemctl", "stop", "pacemaker")
+    admin.run("systemctl stop pacemaker", "node2")
     assert "next boots" in edit(guest, "s/>16</>24</")
     assert "replicated images" in edit(guest, "s/vda/vdb/")
     assert_kemarictl("node1", f"define {guest.xml} --disks=shared", 1,
                      "pcs resource disable")
     assert_kemarictl("node1", f"undefine {guest.name}", 1, "a resource uses")
-    pair.on("node2", "systemctl", "start", "pacemaker")
+    admin.run("systemctl start pacemaker", "node2")
     guest.write()
     assert pair.qemu_pid("node1", guest.name) == pid
     assert memory_mib(guest, "node2") == 16
