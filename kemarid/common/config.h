@@ -39,6 +39,7 @@ struct kmr_config {
     char node_name[KMR_CONFIG_TEXT_MAX];
     char replication_address[KMR_CONFIG_TEXT_MAX];
     unsigned port_first, port_last; /* replication_ports */
+    bool vote_only;
 
     /* [cluster] */
     uint32_t heartbeat_port; /* 0 disables the UDP channel. */

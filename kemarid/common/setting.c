@@ -57,6 +57,7 @@ const struct kmr_setting kmr_setting_table[] = {
     { "node", "replication_address", STRING(TEXT, replication_address) },
     { "node", "replication_ports", FIELD(PORTS, port_first), .min = 1024,
       .max = 65535 },
+    { "node", "vote_only", FIELD(BOOLEAN, vote_only) },
 
     { "cluster", "heartbeat_port", NUMBER(heartbeat_port, 0, 65535) },
     { "cluster", "heartbeat_interval_ms", MS(heartbeat_interval_ms, 10, 1000) },

@@ -144,7 +144,7 @@ void kmr_health_query_reply(struct kmr_daemon *daemon,
 {
     char *json = health_json(daemon);
     char text[PROBLEMS_MAX] = "";
-    bool virt = kmr_virt_is_connected();
+    bool virt = kmr_virt_is_connected() || daemon->config.vote_only;
     /* `synced` means that all responsive kemarids have sent their status. */
     bool ready = daemon->group.joined && daemon->group.quorate &&
                  daemon->group.synced && virt && daemon->fencer_connected;

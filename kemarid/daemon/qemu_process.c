@@ -540,6 +540,9 @@ void kmr_qemu_on_libvirt_connected(bool up, const char *reason, void *user)
 {
     struct kmr_daemon *daemon = user;
 
+    if (!up && daemon->config.vote_only) {
+        return;
+    }
     qb_log(up ? LOG_NOTICE : LOG_WARNING, "libvirt: %s%s",
            up ? "connected" : "not connected: ", up ? "" : reason);
     for (unsigned i = 0; up && i < daemon->vm_count; i++) {

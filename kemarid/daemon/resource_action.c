@@ -271,6 +271,11 @@ static void run_action(struct kmr_daemon *daemon, struct kmr_ipc_client *client,
     if (timeout_ms == 0 || timeout_ms > TIMEOUT_MAX_MS) {
         timeout_ms = DEFAULT_TIMEOUT_MS;
     }
+    if (action == KMR_ACTION_START && daemon->config.vote_only) {
+        reply(client, KMR_OCF_ERR_INSTALLED,
+              "this node only votes; run: kemarictl doctor");
+        return;
+    }
     vm = kmr_vm_lookup(daemon, name, may_start);
     if (!vm) {
         code = action == KMR_ACTION_MONITOR ? KMR_OCF_NOT_RUNNING

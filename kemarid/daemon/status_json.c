@@ -179,6 +179,8 @@ char *kmr_status_json_pairs(struct kmr_daemon *daemon, const char *vm)
                      daemon->group.quorate, "corosync", daemon->group.joined,
                      "libvirt", kmr_virt_is_connected(), "fencer",
                      daemon->fencer_connected, "nodes", nodes, "pairs", pairs);
+    json_object_set_new(root, "vote_only",
+                        json_boolean(daemon->config.vote_only));
     result = json_dumps(root, JSON_COMPACT);
     json_decref(root);
     return result;

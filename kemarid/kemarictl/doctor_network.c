@@ -223,6 +223,8 @@ void kmr_ctl_doctor_network_check(json_t *findings, const json_t *health,
         json_decref(status);
         status = query_status();
     }
-    check_guests(findings, status);
+    if (!json_is_true(json_object_get(status, "vote_only"))) {
+        check_guests(findings, status);
+    }
     json_decref(status);
 }

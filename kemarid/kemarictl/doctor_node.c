@@ -26,6 +26,7 @@
 #include "kemarictl/client.h"
 #include "kemarictl/diagnosis.h"
 #include "kemarictl/doctor_network.h"
+#include "kemarictl/doctor_quorum.h"
 #include "kemarictl/doctor_resources.h"
 #include "kemarictl/json.h"
 #include "kemarictl/pacemaker.h"
@@ -149,13 +150,15 @@ static void check_fencing(json_t *findings)
     unsigned active;
     char output[256];
 
-    if (!resources) {
+    /* A new cluster with watchdog fencing has no resources at all. */
+    if (!options) {
         kmr_ctl_diagnosis_add(
             findings, KMR_DIAG_ERROR, "pacemaker",
             "Pacemaker does not respond; run: pcs cluster start");
         return;
     }
-    active = kmr_ctl_pacemaker_fence_devices(resources);
+    active = resources ? kmr_ctl_pacemaker_fence_devices(resources) : 0;
+    active += kmr_ctl_doctor_quorum_watchdog(findings);
     if (kmr_xml_prop_is(options, "stonith-enabled", "false")) {
         kmr_ctl_diagnosis_add(findings, KMR_DIAG_ERROR, "fencing",
                               "fencing is disabled, so a VM on shared storage "
@@ -416,6 +419,18 @@ static json_t *emulator_version(const char *path)
     return json_string(text);
 }
 
+static bool is_vote_only(void)
+{
+    struct kmr_config config;
+    char error[512];
+
+    /* After an error, check_emulator() runs and reports it. */
+    kmr_config_init(&config);
+    return kmr_config_read(KMR_CTL_CONFIG_FILE, &config, error,
+                           sizeof(error)) == 0 &&
+           config.vote_only;
+}
+
 json_t *kmr_ctl_doctor_node_report(void)
 {
     g_autofree char *problems = NULL;
@@ -424,27 +439,35 @@ json_t *kmr_ctl_doctor_node_report(void)
     json_t *findings = json_array(), *report;
     char emulator[KMR_CONFIG_TEXT_MAX] = "";
     uint64_t start_ms = kmr_now_ms();
+    bool is_host = !is_vote_only();
 
     check_kemarid(findings, health, problems ? problems : "");
     if (health) {
         check_nodes(findings, json_object_get(health, "nodes"));
-        if (json_object_get(health, "replication_address")) {
+        if (!is_host) {
+            kmr_ctl_doctor_quorum_vote_only(findings,
+                                            kmr_ctl_json_str(health, "node"));
+        } else if (json_object_get(health, "replication_address")) {
             check_link(findings,
                        kmr_ctl_json_str(health, "replication_address"));
         }
     }
+    kmr_ctl_doctor_quorum_two_nodes(findings);
     check_fencing(findings);
     kmr_ctl_doctor_resources_check(findings);
     check_corosync(findings);
-    check_emulator(findings, emulator);
+    if (is_host) {
+        check_emulator(findings, emulator);
+    }
     check_clock(findings);
     check_updates(findings);
-    report =
-        json_pack("{s:s,s:o,s:o,s:I,s:I,s:o}", "kemari", PACKAGE_VERSION,
-                  "emulator", emulator_version(emulator), "cpu", host_cpu_xml(),
-                  "memory_kib", (json_int_t)meminfo_kib("MemTotal:"),
-                  "free_kib", (json_int_t)meminfo_kib("MemAvailable:"),
-                  "findings", findings);
+    report = json_pack("{s:s,s:o,s:o,s:I,s:I,s:o}", "kemari", PACKAGE_VERSION,
+                       "emulator", emulator_version(emulator), "cpu",
+                       is_host ? host_cpu_xml() : json_null(), "memory_kib",
+                       (json_int_t)(is_host ? meminfo_kib("MemTotal:") : 0),
+                       "free_kib",
+                       (json_int_t)(is_host ? meminfo_kib("MemAvailable:") : 0),
+                       "findings", findings);
     /*
      * This gives kemarid's network probes some time, counted from `start_ms`.
      */

@@ -18,6 +18,7 @@ kemarictl_SOURCES = \
 	%D%/doctor.c %D%/doctor.h \
 	%D%/doctor_network.c %D%/doctor_network.h \
 	%D%/doctor_node.c %D%/doctor_node.h \
+	%D%/doctor_quorum.c %D%/doctor_quorum.h \
 	%D%/doctor_resources.c %D%/doctor_resources.h \
 	%D%/error.c %D%/error.h \
 	%D%/events.c %D%/events.h \

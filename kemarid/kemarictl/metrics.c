@@ -249,8 +249,10 @@ int kmr_ctl_metrics_run(const struct kmr_ctl_args *args)
         }
         print_flag("kemari_quorate", status, "quorate",
                    "Whether this node has quorum.");
-        print_flag("kemari_libvirt_up", status, "libvirt",
-                   "Whether libvirtd responds on this node.");
+        if (!json_is_true(json_object_get(status, "vote_only"))) {
+            print_flag("kemari_libvirt_up", status, "libvirt",
+                       "Whether libvirtd responds on this node.");
+        }
         print_vms(pairs);
     }
     if (health) {

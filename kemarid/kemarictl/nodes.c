@@ -50,7 +50,7 @@ json_t *kmr_ctl_nodes_hosts(const char *vm)
     g_autofree char *xpath = g_strdup_printf(
         "/cib/configuration/nodes/node[not(@type='remote')]"
         "[not(@uname=//rsc_location[@resource-discovery='never']"
-        "[@rsc='%s' or @rsc='%s-clone']/@node)]",
+        "[@rsc='%s' or @rsc='%s-clone' or @rsc-pattern='.*']/@node)]",
         vm, vm);
     g_autofree char *error = NULL;
     char name[KMR_NODE_MAX];

@@ -9,7 +9,7 @@ import subprocess
 import time
 import xml.etree.ElementTree as ElementTree
 
-from kmrtest.lab import base, net, power, vm
+from kmrtest.lab import base, net, power, quorum, vm
 from kmrtest.lab.base import (DATA, HERE, LOGS, PIDS, POWER, RECORDS, RUN,
                               LabError)
 from kmrtest.wait import wait_for
@@ -36,6 +36,10 @@ class Options:
     token_ms: int = 1000
     # corosync uses cluster-configs/corosync.conf, which has a second link.
     two_links: bool = False
+    # This node has no hypervisor, as with the package kemari-voter.
+    vote_only: str = ""
+    # corosync has a quorum device, whose server is on the storage link.
+    qdevice: bool = False
     # Each node starts kemari-mced.
     mced: bool = True
     # The guest and its client retransmit after 20 ms in place of 200 ms.
@@ -93,7 +97,7 @@ def resolve_settings(options):
              if not any(path.startswith(other + "/") for other in share)]
     chosen = dataclasses.asdict(options)
     chosen.update(stage=stage or "", qemu=qemu, guest=guest,
-                  share=" ".join(share))
+                  share=" ".join(share), **quorum.programs(options))
     if options.vm_nodes:
         chosen.update(kernel=vm.kernel(), token_ms=max(options.token_ms, 5000))
     return chosen
@@ -144,6 +148,8 @@ def up(options=Options()):
         base.write_atomically(RUN + "/settings.json", json.dumps(chosen))
         build_programs()
         net.start_namespaces()
+        if options.qdevice:
+            quorum.start_qnetd()
         base.start("pdu", [HERE + "/lab", "pdu"])
         wait_for("the PDU", power.is_open, 30)
         # VM nodes boot first. They are slow, and Pacemaker fences a node that

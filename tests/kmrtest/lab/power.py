@@ -133,6 +133,8 @@ def environment(node):
             "LAB_TWO_LINKS": "yes" if chosen["two_links"] else "",
             "LAB_TUNED_TCP": "yes" if chosen["tuned_tcp"] else "",
             "LAB_MCED": "kemari-mced" if chosen["mced"] else "",
+            "LAB_VOTE_ONLY": chosen["vote_only"],
+            "LAB_QDEVICE": chosen["qdevice"],
             "LAB_SETTINGS": chosen["settings"],
             "LAB_KERNEL": chosen.get("kernel", ""),
             "LAB_STAGE": chosen["stage"], "LAB_QEMU": chosen["qemu"],

@@ -1,0 +1,51 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Two hosts with corosync-qdevice; see docs/install/two-hosts.md."""
+
+import pytest
+
+from kmrtest.lab import admin, cluster, faults, net, pacemaker, pair
+
+pytestmark = [
+    pytest.mark.reuse_lab, pytest.mark.disks("replicated"),
+    pytest.mark.lab(**cluster.RELAXED_TIMEOUTS),
+    pytest.mark.lab(why="the site has two hosts", nodes=2, qdevice=True)]
+
+DOCTOR = "kemarictl doctor --here"
+
+
+def test_quorum_device_is_lost(vm):
+    pair.wait_for_output("node1", DOCTOR, "two nodes and a quorum device")
+    for node in "node1", "node2":
+        net.cut(node, "storage")
+    pair.wait_for_output("node1", DOCTOR, "the quorum device does not vote")
+    vm.assert_recovers(on=vm.primary)
+    admin.assert_never_entered(vm.since_us, "HOLDING", "TAKING_OVER")
+    for node in "node1", "node2":
+        pair.wait_for_output(node, DOCTOR, "two nodes and a quorum device")
+
+
+def test_primary_loses_power(vm):
+    faults.power_off(vm.primary)
+    vm.assert_fenced_before_takeover()
+    vm.assert_recovers(on=vm.standby)
+
+
+def test_hosts_are_partitioned(vm):
+    """Both reach the quorum device, which prefers the lowest node ID."""
+    for link in "cluster", "repl":
+        net.cut("node2", link)
+    faults.wait_fenced("node2", vm.since_us)
+    vm.assert_recovers(on="node1")
+
+
+@pytest.mark.parametrize("role", ["standby", "primary"])
+def test_guest_waits_while_fencing_fails(vm, role):
+    lost = getattr(vm, role)
+    faults.vanish(lost)
+    faults.wait_fencing_failed(lost, vm.since_us)
+    admin.assert_never_entered(vm.since_us, "DEGRADED", "TAKING_OVER")
+    survivor, = pair.powered_nodes()
+    pacemaker.confirm_fenced(lost)
+    vm.client.wait_for_answers()
+    faults.power_on(lost)
+    vm.assert_recovers(on=survivor)

@@ -1,0 +1,49 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Two hosts and a vote-only node; see docs/install/two-hosts.md."""
+
+import re
+
+import pytest
+
+from kmrtest.lab import admin, cluster, faults, pair, plain
+from kmrtest.lab.protected import ProtectedVM
+from kmrtest.lab.two_hosts import VOTER
+
+pytestmark = [
+    pytest.mark.reuse_lab, pytest.mark.disks("replicated"),
+    pytest.mark.lab(**cluster.RELAXED_TIMEOUTS),
+    pytest.mark.lab(why="node3 has no hypervisor", vote_only=VOTER)]
+
+
+class AdoptedVM(ProtectedVM):
+    def create(self, command):
+        advice = pair.assert_kemarictl(VOTER, "doctor --here", 1, "only votes")
+        admin.run(re.search("pcs constraint .*", advice)[0])
+        plain.start("node1")
+        admin.run("kemarictl adopt vm0", "node1")
+
+
+@pytest.fixture
+def vm_class():
+    return AdoptedVM
+
+
+def test_tools_expect_no_hypervisor(vm):
+    report = pair.assert_kemarictl("node1", "doctor", 0, "node3: only votes")
+    assert not re.search(r"(WARNING|ERROR) +\w+ +node3", report)
+    own = pair.kemarictl(VOTER, "doctor", "--here")
+    assert not (own["memory_kib"] or own["cpu"] or own["emulator"])
+    pair.assert_kemarictl(VOTER, "health", 0)
+    pair.assert_kemarictl(VOTER, "status", 0, "protected")
+    assert "libvirt" not in pair.on(VOTER, "kemarictl", "metrics")
+    pair.assert_kemarictl(VOTER, "resource start vm0 --config=/none", 5,
+                          "only votes")
+
+
+@pytest.mark.parametrize("role", ["third", "standby", "primary"])
+def test_node_vanishes_with_its_fence_device(vm, role):
+    faults.vanish(getattr(vm, role))
+    faults.wait_fencing_failed(getattr(vm, role), vm.since_us)
+    vm.client.wait_for_answers()
+    faults.power_on(getattr(vm, role))
+    vm.assert_recovers(on=vm.standby if role == "primary" else vm.primary)
