@@ -68,6 +68,11 @@ def package(tmpfs):
 
 
 @pytest.fixture(scope="module")
+def voter(package):
+    return next(package.parent.glob("voter/kemari-voter_*.deb"))
+
+
+@pytest.fixture(scope="module")
 def installed(request, tmpfs):
     """A root with the package. Its dependencies install during its build."""
     root = debian.Root(tmpfs / "root")
@@ -109,8 +114,8 @@ def test_install(root):
     assert root.run(STATUS) == "installed"
 
 
-def test_lintian_has_no_warning(package):
-    subprocess.run(["lintian", "--fail-on", "error,warning", package],
+def test_lintian_has_no_warning(package, voter):
+    subprocess.run(["lintian", "--fail-on", "error,warning", package, voter],
                    check=True)
 
 
@@ -177,6 +182,19 @@ def test_removal_is_refused_while_a_guest_runs(root):
              f"{APT} remove kemari", status=100)
     assert root.run(STATUS) == "installed"
     root.run(f"{APT} remove kemari")  # Each script gets an empty /run.
+
+
+def test_voter_needs_no_hypervisor(root, voter):
+    shutil.copy(voter, root / "voter.deb")
+    root.run(f"{APT} purge kemari; {APT} remove "
+             "'?name(^libvirt-daemon)' '?name(^qemu)' libvirt-clients; "
+             "dpkg --install /voter.deb")
+    assert not (root / "usr/sbin/libvirtd").exists()
+    for program in "kemarictl", "kemarid", "kemari-mced":
+        root.run(PROGRAMS[program])
+    root.run("systemd-analyze verify --man=no kemarid.service")
+    assert (root / UNIT_LINK).is_symlink()
+    assert "vote_only = yes" in (root / CONFIGURATION).read_text().splitlines()
 
 
 def test_removal_keeps_configuration(root):
