@@ -3,7 +3,7 @@
 #define KMR_KEMARICTL_DEFINITION_PIN_H
 
 /*
- * Kemari's domains are transient, so libvirt would choose anew at each boot
+ * Kemari's domains are transient, so libvirt would choose again at each boot
  * what a domain XML leaves open. This module makes those choices once, as
  * `virsh define` does.
  */

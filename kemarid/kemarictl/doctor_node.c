@@ -151,7 +151,7 @@ static void check_fencing(json_t *findings)
     char output[256];
 
     /* A new cluster with watchdog fencing has no resources at all. */
-    if (!options) {
+    if (!options && !resources) {
         kmr_ctl_diagnosis_add(
             findings, KMR_DIAG_ERROR, "pacemaker",
             "Pacemaker does not respond; run: pcs cluster start");
