@@ -8,7 +8,7 @@
  * 3. Check the files that the XML names (`kemarictl check-files`).
  * 4. With disks=reserved, take or test the reservation (storage_fence.h).
  *
- * If a primary has a saved state, `kemarictl prepare-restore` must approve it first.
+ * Before that, `kemarictl prepare-restore` must approve any saved state.
  */
 #include "daemon/domain_prepare.h"
 
@@ -174,7 +174,9 @@ void kmr_domain_prepare_start(struct kmr_vm *vm, kmr_domain_prepare_cb cb)
                            vm->pair.node, NULL };
 
     vm->prepare->cb = cb;
-    /* The lookup is in the directory to which the boot claim was just written. */
+    /*
+     * The lookup is in the directory to which the boot claim was just written.
+     */
     vm->prepare->restores =
         vm->lifecycle.guest && kmr_saved_state_exists(vm->pair.vm);
     if (vm->prepare->restores) {

@@ -42,7 +42,10 @@ enum kmr_virt_op {
     /* Starts a transient domain from the XML in `text`. The domain is paused,
      * so that a delayed start cannot run a guest. */
     KMR_VIRT_OP_CREATE,
-    /* Does the same from the VM's saved state, and retires that (saved_state.h). */
+    /*
+     * Does the same from the VM's saved state, and retires that
+     * (saved_state.h).
+     */
     KMR_VIRT_OP_RESTORE,
     KMR_VIRT_OP_GET_XML, /* Gets the live, migratable XML with secrets. */
     KMR_VIRT_OP_RESUME,

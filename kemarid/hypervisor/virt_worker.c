@@ -108,7 +108,7 @@ static int do_restore(struct kmr_virt_worker *worker, struct request *request)
         return translate_error(request);
     }
     if (request->abandoned) {
-        return -ECANCELED; /* This QEMU is killed, so the state is still needed. */
+        return -ECANCELED; /* This QEMU is killed, so keep the state. */
     }
     err = kmr_saved_state_retire(worker->name);
     if (err) {

@@ -41,6 +41,7 @@ struct adoption {
     const struct kmr_ctl_args *args;
     const char *vm, *node;
     bool dry_run;
+    uint64_t began_ms; /* Earlier events belong to another attempt. */
     struct kmr_ctl_transfer transfer;
     struct kmr_ctl_adopt_plan plan;
 };
@@ -53,8 +54,7 @@ struct history {
     char failure[KMR_REASON_MAX]; /* why a boot has failed, or "" */
 };
 
-static struct history read_history(const struct adoption *adoption,
-                                   uint64_t since_ms)
+static struct history read_history(const struct adoption *adoption)
 {
     json_auto_t *events =
         kmr_ctl_client_query("events", KMR_CTL_CLIENT_WAIT_MS, NULL);
@@ -65,7 +65,8 @@ static struct history read_history(const struct adoption *adoption,
     json_array_foreach(events, i, event) {
         if (!kmr_ctl_json_is(event, "vm", adoption->vm) ||
             !kmr_ctl_json_is(event, "node", adoption->node) ||
-            (uint64_t)kmr_ctl_json_int(event, "mono_us") / 1000 < since_ms) {
+            (uint64_t)kmr_ctl_json_int(event, "mono_us") / 1000 <
+                adoption->began_ms) {
             continue;
         }
         for (enum kmr_phase phase = 0; phase < KMR_PHASE_COUNT; phase++) {
@@ -100,7 +101,9 @@ static int time_out(const struct adoption *adoption, const char *action,
             : "see `pcs status` and `kemarictl doctor`");
 }
 
-/* An unpromoted instance has no QEMU, but shows that Pacemaker can run the VM. */
+/*
+ * An unpromoted instance has no QEMU, but shows that Pacemaker can run the VM.
+ */
 static int start_unpromoted(const struct adoption *adoption, char **ret_error)
 {
     g_autofree char *clone = g_strconcat(adoption->vm, "-clone", NULL);
@@ -112,7 +115,7 @@ static int start_unpromoted(const struct adoption *adoption, char **ret_error)
                             NULL, REQUEST_TIMEOUT_MS, NULL, ret_error) != 0) {
         return -EIO;
     }
-    while (read_history(adoption, since_ms).phase != KMR_PHASE_IDLE) {
+    while (read_history(adoption).phase != KMR_PHASE_IDLE) {
         if (kmr_now_ms() >= since_ms + PACEMAKER_TIMEOUT_MS) {
             return time_out(adoption, "start", ret_error);
         }
@@ -128,7 +131,7 @@ static int promote(const struct adoption *adoption, char **ret_error)
     int err = kmr_ctl_vm_resource_enable(adoption->vm, true, ret_error);
 
     while (!err) {
-        struct history history = read_history(adoption, since_ms);
+        struct history history = read_history(adoption);
         bool busy = history.phase == KMR_PHASE_BOOTING ||
                     history.phase == KMR_PHASE_KILLING;
 
@@ -176,7 +179,9 @@ static int create_resource(struct adoption *adoption, char **ret_error)
     return start_unpromoted(adoption, ret_error);
 }
 
-/* Without a definition, neither autostart nor `virsh start` can run the guest. */
+/*
+ * Without a definition, neither autostart nor `virsh start` can run the guest.
+ */
 static int undefine(const struct kmr_ctl_transfer *transfer, char **ret_error)
 {
     g_autofree char *name = g_strconcat(transfer->vm, ".libvirt.xml", NULL);
@@ -201,7 +206,9 @@ static int take_from_libvirt(struct adoption *adoption, char **ret_error)
     struct kmr_ctl_transfer *transfer = &adoption->transfer;
     int err = 0;
 
-    /* libvirt deletes the TPM's state if a domain stops after it is undefined. */
+    /*
+     * libvirt deletes the TPM's state if a domain stops after it is undefined.
+     */
     if (!adoption->plan.live && transfer->running) {
         puts("Shutting the guest down");
         err = kmr_ctl_local_domain_shut_down(adoption->vm, ret_error);
@@ -266,7 +273,9 @@ static int finish(struct adoption *adoption, char **ret_error)
     int err;
 
     puts("Starting a standby");
-    /* A kemarid that was restarted during the restore leaves the guest paused. */
+    /*
+     * A kemarid that was restarted during the restore leaves the guest paused.
+     */
     if ((err = kmr_ctl_vm_resource_wait(adoption->vm, true,
                                         PACEMAKER_TIMEOUT_MS, ret_error)) ||
         (err = kmr_ctl_local_domain_get(adoption->vm, &domain, ret_error))) {
@@ -281,7 +290,9 @@ static int finish(struct adoption *adoption, char **ret_error)
     return err ? err : kmr_ctl_transfer_end(&adoption->transfer, ret_error);
 }
 
-/* Prints `*error`, gives the guest back, and replaces `*error` by the outcome. */
+/*
+ * Prints `*error`, gives the guest back, and replaces `*error` by the outcome.
+ */
 static int undo(struct adoption *adoption, char **error)
 {
     bool saved = kmr_saved_state_exists(adoption->vm);
@@ -295,9 +306,9 @@ static int undo(struct adoption *adoption, char **error)
                      error, -ECANCELED,
                      "%s was not adopted, and is back in libvirt%s",
                      adoption->vm,
-                     saved
-                         ? "; if its memory cannot be restored in Kemari's QEMU, add --reboot"
-                         : "");
+                     saved ? "; if its memory cannot be restored in Kemari's "
+                             "QEMU, add --reboot"
+                           : "");
 }
 
 /* ---- The command ---- */
@@ -312,6 +323,7 @@ static int begin(struct adoption *adoption, char **ret_error)
         (err = kmr_ctl_transfer_store(&adoption->transfer, ret_error))) {
         return err;
     }
+    adoption->began_ms = kmr_now_ms();
     if (create_resource(adoption, ret_error) != 0 ||
         take_from_libvirt(adoption, ret_error) != 0 ||
         start_in_cluster(adoption, ret_error) != 0) {
@@ -331,11 +343,13 @@ static int recover(struct adoption *adoption,
         return finish(adoption, ret_error);
     }
     kmr_ctl_transfer_hold_signals(true);
-    /* A domain that libvirt still has may have changed, and needs a new plan. */
+    /*
+     * A domain that libvirt still has may have changed, and needs a new plan.
+     */
     if (transfer->to_libvirt || !transfer->pinned || domain->persistent ||
         domain->state != KMR_CTL_RUN_OFF) {
-        transfer->running =
-            false; /* A guest that is off need not boot twice. */
+        /* A guest that is off need not boot twice. */
+        transfer->running = false;
         err = kmr_ctl_release_finish(transfer, ret_error);
         kmr_ctl_transfer_hold_signals(false);
         return err ? err : begin(adoption, ret_error);
@@ -390,6 +404,7 @@ int kmr_ctl_adopt_run(const struct kmr_ctl_args *args)
         .vm = args->operands[0],
         .node = node,
         .dry_run = kmr_ctl_command_flag(args, "--dry-run"),
+        .began_ms = kmr_now_ms(),
         .transfer.vm = args->operands[0],
     };
     int err;

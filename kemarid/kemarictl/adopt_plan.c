@@ -34,8 +34,8 @@
 static const struct {
     const char *filter, *problem;
 } attachments[] = {
-    { "--with-managed-save",
-      "a managed save; resume it with `virsh start`, or drop it with `virsh managedsave-remove`" },
+    { "--with-managed-save", "a managed save; resume it with `virsh start`, or "
+                             "drop it with `virsh managedsave-remove`" },
     { "--with-snapshot",
       "snapshots; remove them with `virsh snapshot-delete`" },
     { "--with-checkpoint",
@@ -97,10 +97,10 @@ static int check_virtual_domains(const char *vm, char **ret_error)
                      sizeof(path));
         if (kmr_domxml_read_file(path, &dom, NULL) == 0 &&
             strcmp(kmr_domxml_name(dom), vm) == 0) {
-            err = kmr_ctl_error_set(
-                ret_error, -EBUSY,
-                "the VirtualDomain resource %s manages %s; remove it from Pacemaker first",
-                id, vm);
+            err = kmr_ctl_error_set(ret_error, -EBUSY,
+                                    "the VirtualDomain resource %s manages %s; "
+                                    "remove it from Pacemaker first",
+                                    id, vm);
         }
         kmr_domxml_free(dom);
     }
@@ -117,7 +117,8 @@ static int check_cluster(const char *vm, char **ret_error)
         return err ? err
                    : kmr_ctl_error_set(
                          ret_error, -EEXIST,
-                         "the cluster already has a definition of %s; rename the domain, or run: kemarictl undefine %s",
+                         "the cluster already has a definition of %s; rename "
+                         "the domain, or run: kemarictl undefine %s",
                          vm, vm);
     }
     g_clear_pointer(ret_error, g_free);
@@ -127,7 +128,9 @@ static int check_cluster(const char *vm, char **ret_error)
 
 /* ---- The new definition ---- */
 
-/* Returns true unless all writable disks are on a network or a cluster storage. */
+/*
+ * Returns true unless all writable disks are on a network or a cluster storage.
+ */
 static bool has_local_disk(xmlDoc *doc)
 {
     xmlNode *devices = kmr_xml_child(xmlDocGetRootElement(doc), "devices");

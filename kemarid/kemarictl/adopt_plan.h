@@ -9,9 +9,8 @@
 #include "kemarictl/transfer.h"
 
 struct kmr_ctl_adopt_plan {
-    struct kmr_ctl_definition
-        *definition; /* for the cluster; the caller frees it */
-    bool live;       /* The guest is saved and restored, and does not boot. */
+    struct kmr_ctl_definition *definition; /* The caller frees it. */
+    bool live; /* The guest is saved and restored, and does not boot. */
 };
 
 /*

@@ -88,7 +88,7 @@ static int unknown_command(const struct kmr_ctl_command *commands,
                            const char *name)
 {
     const char *suggestion = NULL;
-    size_t longest = 1; /* One common letter is not enough. */
+    size_t longest = 2; /* Two common letters are not enough. */
 
     for (const struct kmr_ctl_command *c = commands; c->name; c++) {
         size_t common = 0;

@@ -30,7 +30,9 @@ static void report(struct kmr_ctl_conversion *result, const char *prefix,
                            finding->label, text);
 }
 
-/* Returns the domain without the settings that a guest cannot see, to free(). */
+/*
+ * Returns the domain without the settings that a guest cannot see, to free().
+ */
 static char *guest_view(xmlDoc *doc)
 {
     static const char *const backends[] = {
@@ -80,7 +82,9 @@ static bool apply_fix(xmlDoc *doc, const struct kmr_finding *finding,
     return true;
 }
 
-/* Fixes `result->xml` as far as possible, and returns the remaining findings. */
+/*
+ * Fixes `result->xml` as far as possible, and returns the remaining findings.
+ */
 static GPtrArray *apply_fixes(bool replicated_disks,
                               struct kmr_ctl_conversion *result)
 {
@@ -127,9 +131,9 @@ static bool accept_risks(xmlDoc *before, bool allowed,
                                allowed ? "WARNING" : "ERROR", *risk);
     }
     if (risks[0] && !allowed) {
-        g_string_append(
-            result->report,
-            "The guest may not boot after these changes. Prepare it, then add --allow-guest-changes\n");
+        g_string_append(result->report,
+                        "The guest may not boot after these changes. Prepare "
+                        "it, then add --allow-guest-changes\n");
     }
     return allowed || !risks[0];
 }

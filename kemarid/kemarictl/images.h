@@ -39,7 +39,8 @@
 #include "storage/image.h"
 
 /*
- * Gets the local path in the <source> of `node`, such as a <disk>. Returns false if there is none.
+ * Gets the local path in the <source> of `node`, such as a <disk>. Returns
+ * false if there is none.
  */
 bool kmr_ctl_images_source_path(const xmlNode *node, char ret_path[PATH_MAX]);
 

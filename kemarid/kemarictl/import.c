@@ -58,8 +58,8 @@ static void print_next_steps(const struct import *import)
            import->output, import->output,
            replicated ? " --disks=replicated" : "");
     if (replicated) {
-        puts(
-            "  on the other hosts, create an empty image of the same size for each disk (qemu-img create)");
+        puts("  on the other hosts, create an empty image of the same size for "
+             "each disk (qemu-img create)");
     }
     if (import->from_libvirt) {
         printf("  virsh shutdown %s; when it is off: virsh undefine "

@@ -15,7 +15,7 @@
 enum kmr_ctl_run_state {
     KMR_CTL_RUN_OFF, /* The domain is shut off, or does not exist. */
     KMR_CTL_RUN_RUNNING,
-    KMR_CTL_RUN_RESTORED, /* It has loaded a saved state, and has not run yet. */
+    KMR_CTL_RUN_RESTORED, /* It has loaded a saved state, and is paused. */
     KMR_CTL_RUN_HALTED,   /* It is otherwise paused, suspended or crashed. */
 };
 

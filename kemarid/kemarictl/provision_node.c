@@ -179,7 +179,8 @@ static void check_room(struct task *task, const struct image *image,
     json_object_set_new(task->claimed, key, json_integer(needed));
     if (needed > available) {
         add(task->errors,
-            "disk %s: not enough space for %s: it needs %lld MiB, and %lld MiB are free",
+            "disk %s: not enough space for %s: it needs %lld MiB, and %lld MiB "
+            "are free",
             image->target, image->path, (needed >> 20) + 1, available >> 20);
     }
 }
@@ -258,7 +259,8 @@ static void provide_file(struct task *task, const struct image *image)
         g_autofree char *command = g_strjoinv(" ", argv);
 
         add(task->errors,
-            "disk %s: kemarid cannot create an image in %s: %s; run on that node: %s",
+            "disk %s: kemarid cannot create an image in %s: %s; run on that "
+            "node: %s",
             image->target, parent, error, command);
     } else if (json_array_size(task->errors) == 0) {
         add(task->actions, "%s the empty image %s (%s)",
@@ -282,7 +284,8 @@ static void check_image(struct task *task, const struct image *image,
             image->target, error, image->format, image->bytes);
     } else if (!grow && (found.in_use || found.data == KMR_IMAGE_DATA)) {
         add(task->errors,
-            "disk %s: %s %s, and is not overwritten; unless the nodes share it, replace it with an empty image",
+            "disk %s: %s %s, and is not overwritten; unless the nodes share "
+            "it, replace it with an empty image",
             image->target, image->path,
             found.in_use ? "is in use" : "has data");
     } else if (!resizable && found.virtual_bytes != (uint64_t)image->bytes) {

@@ -182,17 +182,18 @@ static int check_node(const struct release *release,
                                  primary);
     }
     if (!primary[0] && !stopped) {
-        return kmr_ctl_error_set(
-            ret_error, -EBUSY,
-            "%s is neither running nor disabled; run: pcs resource disable %s --wait",
-            vm, vm);
+        return kmr_ctl_error_set(ret_error, -EBUSY,
+                                 "%s is neither running nor disabled; run: pcs "
+                                 "resource disable %s --wait",
+                                 vm, vm);
     }
     if (!primary[0] && definition->storage == KMR_CTL_STORAGE_REPLICATED &&
         !(has_booted ? has_current_replica(pair, node)
                      : g_strcmp0(definition->origin, node) == 0)) {
         return kmr_ctl_error_set(
             ret_error, -ESTALE,
-            "the replica on %s is stale; run this command where `kemarictl status %s` shows a current one",
+            "the replica on %s is stale; run this command where `kemarictl "
+            "status %s` shows a current one",
             node, vm);
     }
     return 0;
@@ -209,16 +210,16 @@ static int check_domain(const struct release *release,
     int saved;
 
     if (definition->storage == KMR_CTL_STORAGE_RESERVED) {
-        return kmr_ctl_error_set(
-            ret_error, -ENOTSUP,
-            "%s has reserved disks, to which plain libvirt cannot write; see kemari-reserve(8)",
-            vm);
+        return kmr_ctl_error_set(ret_error, -ENOTSUP,
+                                 "%s has reserved disks, to which plain "
+                                 "libvirt cannot write; see kemari-reserve(8)",
+                                 vm);
     }
     if (domain->persistent && !is_config) {
-        return kmr_ctl_error_set(
-            ret_error, -EEXIST,
-            "libvirt has another definition of %s; run: virsh undefine --keep-nvram %s",
-            vm, vm);
+        return kmr_ctl_error_set(ret_error, -EEXIST,
+                                 "libvirt has another definition of %s; run: "
+                                 "virsh undefine --keep-nvram %s",
+                                 vm, vm);
     }
     if (domain->managed && domain->state != KMR_CTL_RUN_RUNNING) {
         return kmr_ctl_error_set(
@@ -228,10 +229,10 @@ static int check_domain(const struct release *release,
     saved = kmr_ctl_local_domain_is(vm, "--with-managed-save", ret_error);
     return saved <= 0
                ? saved
-               : kmr_ctl_error_set(
-                     ret_error, -ESTALE,
-                     "libvirt would restore an old managed save of %s; run: virsh managedsave-remove %s",
-                     vm, vm);
+               : kmr_ctl_error_set(ret_error, -ESTALE,
+                                   "libvirt would restore an old managed save "
+                                   "of %s; run: virsh managedsave-remove %s",
+                                   vm, vm);
 }
 
 /*
@@ -273,9 +274,9 @@ static int prepare_definition(struct release *release, const char *xml,
         xmlNewTextChild(kmr_xml_child(root, "devices"), NULL,
                         BAD_CAST "emulator",
                         BAD_CAST kmr_config_emulator(&config));
-        printf(
-            "The domain keeps Kemari's emulator, because libvirt's default lacks the machine type %s.\n",
-            machine);
+        printf("The domain keeps Kemari's emulator, because libvirt's default "
+               "lacks the machine type %s.\n",
+               machine);
     }
     release->transfer.libvirt_xml = kmr_xml_dump(root->doc, "UTF-8");
     kmr_domxml_free(dom);
@@ -337,13 +338,13 @@ static int plan(struct release *release,
     transfer->to_libvirt = true;
     transfer->running = domain->managed;
     transfer->replicated = definition->storage == KMR_CTL_STORAGE_REPLICATED;
-    printf(
-        "Plan: %s leaves the cluster, and becomes a plain libvirt domain on %s.\n%s\n",
-        vm, release->node,
-        release->live_xml
-            ? "The guest pauses while its memory is saved and restored."
-        : transfer->running ? "The guest is shut down, and boots again."
-                            : "The guest stays shut off.");
+    printf("Plan: %s leaves the cluster, and becomes a plain libvirt domain on "
+           "%s.\n%s\n",
+           vm, release->node,
+           release->live_xml
+               ? "The guest pauses while its memory is saved and restored."
+           : transfer->running ? "The guest is shut down, and boots again."
+                               : "The guest stays shut off.");
     return 0;
 }
 
@@ -375,12 +376,15 @@ static int wait_until_alone(const struct release *release, char **ret_error)
     }
 }
 
-/* A save is a migration. kemarid makes these settings again for each standby. */
+/*
+ * A save is a migration. kemarid makes these settings again for each standby.
+ */
 static int reset_migration(const char *vm, char **ret_error)
 {
     static const char *const commands[] = {
         "{\"execute\": \"migrate-set-capabilities\", \"arguments\": "
-        "{\"capabilities\": [{\"capability\": \"x-kemari\", \"state\": false}]}}",
+        "{\"capabilities\": [{\"capability\": \"x-kemari\", \"state\": "
+        "false}]}}",
         "{\"execute\": \"migrate-set-parameters\", \"arguments\": "
         "{\"tls-creds\": \"\"}}",
     };
@@ -468,11 +472,10 @@ static int run(struct release *release, char **ret_error)
     kmr_ctl_transfer_hold_signals(true);
     err = kmr_ctl_release_finish(transfer, ret_error);
     if (!err) {
-        printf(
-            "%s is a plain libvirt domain on %s.\n%s", vm, release->node,
-            replicated
-                ? "Its images on the other nodes are stale now, and can be deleted.\n"
-                : "");
+        printf("%s is a plain libvirt domain on %s.\n%s", vm, release->node,
+               replicated ? "Its images on the other nodes are stale now, and "
+                            "can be deleted.\n"
+                          : "");
     }
     return err;
 }

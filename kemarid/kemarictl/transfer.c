@@ -154,7 +154,8 @@ int kmr_ctl_transfer_open(struct kmr_ctl_transfer *transfer, const char *node,
     if (!err && pinned[0] && strcmp(pinned, node) != 0) {
         return kmr_ctl_error_set(
             ret_error, -EBUSY,
-            "an adoption or release of %s is unfinished; repeat it on %s. If that node is lost, run: pcs constraint delete " PIN_ID,
+            "an adoption or release of %s is unfinished; repeat it on %s. If "
+            "that node is lost, run: pcs constraint delete " PIN_ID,
             vm, pinned, vm);
     }
     if (err || (err = load(transfer, ret_error))) {
@@ -164,8 +165,9 @@ int kmr_ctl_transfer_open(struct kmr_ctl_transfer *transfer, const char *node,
         return kmr_ctl_error_set(
             ret_error, -ESTALE,
             "the constraint " PIN_ID
-            " was deleted during an adoption or release, so %s may have run elsewhere. To give up that command and any saved memory, run: rm -f " KMR_SAVED_STATE_DIR
-            "/%s.{save,transfer}",
+            " was deleted during an adoption or release, so %s may have run "
+            "elsewhere. To give up that command and any saved memory, run: rm "
+            "-f " KMR_SAVED_STATE_DIR "/%s.{save,transfer}",
             vm, vm, vm);
     }
     return 0;

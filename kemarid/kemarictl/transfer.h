@@ -21,16 +21,15 @@
 
 struct kmr_ctl_transfer {
     const char *vm;
-    char *
-        libvirt_xml; /* the definition for plain libvirt; NULL without a transfer */
-    bool
-        to_libvirt; /* This is a release, or an adoption that is being undone. */
-    bool running;   /* The guest was running, and libvirt has to run it. */
-    bool transient, autostart; /* These describe the original libvirt domain. */
-    bool replicated;           /* The adopted VM gets replicated disks. */
-    bool pinned;               /* The pin must exist. */
-    bool accepted;             /* kemarid may boot from this node's images. */
-    json_t *evidence; /* what proves a saved state current (transfer_save.h) */
+    char *libvirt_xml; /* libvirt's definition; NULL without a transfer */
+    bool to_libvirt;   /* This is a release, or an adoption is being undone. */
+    bool running;      /* The guest was running, so libvirt has to run it. */
+    bool transient;    /* The adopted domain had no definition. */
+    bool autostart;    /* libvirt started the adopted domain at its start. */
+    bool replicated;   /* The VM has replicated disks in the cluster. */
+    bool pinned;       /* The pin must exist. */
+    bool accepted;     /* kemarid may boot from this node's images. */
+    json_t *evidence;  /* the proof for a saved state (transfer_save.c) */
 };
 
 /*

@@ -125,7 +125,9 @@ static json_t *collect_evidence(const char *vm, xmlDoc *live)
                      only_files ? NULL : log_length(vm));
 }
 
-/* Returns the path of an image that differs from the state in `file`, or NULL. */
+/*
+ * Returns the path of an image that differs from the state in `file`, or NULL.
+ */
 static const char *find_changed(const json_t *evidence, const char *file)
 {
     json_t *before = json_object_get(evidence, "before"), *old;
@@ -151,7 +153,9 @@ static const char *find_changed(const json_t *evidence, const char *file)
     return NULL;
 }
 
-/* Returns why the state in `file` must not be restored, to g_free(), or NULL. */
+/*
+ * Returns why the state in `file` must not be restored, to g_free(), or NULL.
+ */
 static char *find_objection(const struct kmr_ctl_transfer *transfer,
                             const char *file)
 {
@@ -182,10 +186,10 @@ int kmr_ctl_transfer_save_check(const struct kmr_ctl_transfer *transfer,
                                      : NULL;
 
     return objection
-               ? kmr_ctl_error_set(
-                     ret_error, -ESTALE,
-                     "the saved memory of %s cannot be used: %s; to boot from the disks instead, delete %s",
-                     transfer->vm, objection, file)
+               ? kmr_ctl_error_set(ret_error, -ESTALE,
+                                   "the saved memory of %s cannot be used: %s; "
+                                   "to boot from the disks instead, delete %s",
+                                   transfer->vm, objection, file)
                : 0;
 }
 
@@ -311,10 +315,10 @@ int kmr_ctl_transfer_save_run(const struct kmr_ctl_args *args)
     int err = kmr_ctl_transfer_open(&transfer, args->operands[1], &error);
 
     if (!err && transfer.to_libvirt) {
-        err = kmr_ctl_error_set(
-            &error, -EBUSY,
-            "the guest is saved for plain libvirt; run on %s: kemarictl release %s",
-            args->operands[1], transfer.vm);
+        err = kmr_ctl_error_set(&error, -EBUSY,
+                                "the guest is saved for plain libvirt; run on "
+                                "%s: kemarictl release %s",
+                                args->operands[1], transfer.vm);
     }
     if (!err && kmr_ctl_transfer_save_check(&transfer, &error) == 0) {
         allow_vhost_off(transfer.vm, &error);

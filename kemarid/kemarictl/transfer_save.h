@@ -27,7 +27,7 @@ int kmr_ctl_transfer_save_check_room(xmlDoc *live, char **ret_error);
 
 /*
  * Saves the running guest, which ends its QEMU. Unless it is NULL, `xml`
- * replaces the domain in the saved state. If libvirt fails, it resumes the guest.
+ * replaces the domain in the saved state. A failed save resumes the guest.
  */
 int kmr_ctl_transfer_save(struct kmr_ctl_transfer *transfer, const char *xml,
                           char **ret_error);

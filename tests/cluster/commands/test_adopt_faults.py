@@ -15,7 +15,8 @@ pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
               pytest.mark.lab(**ledger.LAB_OPTIONS)]
 
 WRAPPER = """#!/bin/sh
-/usr/bin/${0##*/} "$@" || exit
+PATH=${PATH#*:}
+${0##*/} "$@" || exit
 case "${0##*/} $* " in $LAST_STEP) kill -s $SIGNAL $PPID; esac
 """
 NBD_DISK = """<disk type='network'><source protocol='nbd' name='{}'>
@@ -85,7 +86,7 @@ class Domain:
         """Signals kemarictl when it has run a program with these words."""
         pattern = shlex.quote(step.replace(" ", "*") + " *")
         printed = pair.output(
-            "node1", f"PATH=/var/wrappers:$PATH LAST_STEP={pattern} "
+            "node1", f"exec 2>&1; PATH=/var/wrappers:$PATH LAST_STEP={pattern} "
             f"SIGNAL={signal} kemarictl {command} {self.name}; kill -l $?")
         assert printed.split()[-1] == signal, printed
 
@@ -96,43 +97,12 @@ def domain(lab, guest):
     return Domain(guest)
 
 
-def test_refusals_change_nothing(domain, guest):
-    domain.run("adopt", 1, "node2 has no domain", node="node2")
-    domain.run("adopt --disks=shared", 1, "is on local storage")
-    domain.run("release", 1, domain.name)
-    domain.virsh("managedsave")
-    domain.run("adopt", 1, "has a managed save")
-    domain.virsh("start")
-
-    guest.create_image("node2")
-    guest.qemu_io("node2", "write 0 4k")
-    pair.shell("node3", f"virsh define {guest.xml}; "
-               f"mount -t tmpfs -o size=64k none {guest.directory}")
-    printed = domain.run("adopt", 1)
-    assert f"node2: disk vda: {guest.image('node2')} has data" in printed
-    assert "node3: disk vda: not enough space" in printed
-    assert "node3: libvirt also has a domain" in printed
-
-    guest.create_image("node2", size="32M")
-    pair.shell("node3", f"virsh undefine {guest.name}; "
-               f"umount {guest.directory}")
-    faults.systemctl("node3", "stop", "kemarid")
-    printed = domain.run("adopt", 1, "node3: the node or its kemarid is off")
-    assert "resize it to 67108864" in printed
-    faults.systemctl("node3", "start", "kemarid")
-
-    guest.file("node2").unlink()
-    pair.wait_for_output("node1", f"kemarictl adopt {guest.name} --dry-run",
-                         "The guest pauses")
-    assert not guest.file("node2").exists()
-    domain.assert_plain()
-
-
-@pytest.mark.parametrize("step", [
-    "cibadmin --modify", "cibadmin constraints", "crm_resource Unpromoted",
-    "virsh undefine", "virsh .save", "cibadmin --delete-all"])
-def test_killed_adoption_is_finished(domain, guest, step):
-    domain.interrupt("adopt", step)
+def test_killed_adoption_is_finished(domain, guest):
+    """Each run gets one step further."""
+    for step in ("cibadmin --modify", "cibadmin constraints",
+                 "crm_resource Unpromoted", "virsh undefine", "virsh .save",
+                 "cibadmin --delete-all"):
+        domain.interrupt("adopt", step)
     domain.run("adopt", 0, "is protected")
     domain.assert_runs()
     guest.write()
@@ -168,8 +138,8 @@ def test_killed_reboots_are_finished(domain, guest):
 
 
 def test_stopped_vm_is_released_only_with_its_data(domain, guest):
-    """Before that, the adoption loses its terminal while the guest is saved."""
-    domain.interrupt("adopt", "virsh .save", "HUP")
+    """Before that, the adoption outlasts a SIGTERM while the guest is saved."""
+    domain.interrupt("adopt", "virsh .save", "TERM")
     domain.assert_runs()
     stale, = set(ledger.NODES) - set(guest.wait_protected())
     guest.stop()
@@ -179,7 +149,6 @@ def test_stopped_vm_is_released_only_with_its_data(domain, guest):
     domain.assert_plain(rebooted=True)
 
 
-@pytest.mark.ci
 def test_state_is_not_restored_over_newer_disk(domain, guest):
     domain.interrupt("adopt", "virsh .save")
     domain.run("adopt", 1, "repeat it on node1", node="node2")
@@ -219,14 +188,19 @@ def test_state_is_not_restored_twice_on_network_disk(domain, guest):
     domain.assert_runs(rebooted=True)
 
 
-def test_failed_restore_is_undone(domain):
-    """A hook of libvirt fails each QEMU that kemarid starts for this VM."""
+def install_hook(domain, script):
+    """Makes libvirt run a script when it has restored the VM for kemarid."""
     hook = live_path("node1", "/etc/libvirt/hooks/qemu")
     hook.parent.mkdir(exist_ok=True)
     hook.write_text(f'#!/bin/sh\n[ "$1 $2" != "{domain.name} started" ] || '
-                    "! grep kemari/monitor\n")
+                    f"! grep kemari/monitor || {script}\n")
     hook.chmod(0o755)
     faults.systemctl("node1", "restart", "libvirtd")
+    return hook
+
+
+def test_failed_restore_is_undone(domain):
+    hook = install_hook(domain, "false")
     domain.virsh("autostart")
     print(domain.run("adopt", 1, "is back in libvirt"))
     domain.assert_plain()
@@ -235,6 +209,44 @@ def test_failed_restore_is_undone(domain):
     hook.unlink()
     domain.run("adopt", 0, "is protected")
     domain.assert_runs()
+
+
+def test_refusals_change_nothing(domain, guest, lab):
+    lab.discard()
+    domain.run("adopt", 1, "node2 has no domain", node="node2")
+    domain.run("adopt --disks=shared", 1, "is on local storage")
+    domain.run("release", 1, domain.name)
+    domain.virsh("managedsave")
+    domain.run("adopt", 1, "has a managed save")
+    domain.virsh("start")
+    admin.pcs("resource create old ocf:heartbeat:VirtualDomain "
+              f"config={guest.xml} meta is-managed=false")
+    domain.run("adopt", 1, "the VirtualDomain resource old manages")
+    admin.run("crm_attribute -n stop-orphan-resources -v false; "
+              "crm_resource --delete -t primitive -r old")
+
+    guest.create_image("node2")
+    guest.qemu_io("node2", "write 0 4k")
+    pair.shell("node3", f"virsh define {guest.xml}; "
+               f"mount -t tmpfs -o size=64k none {guest.directory}")
+    printed = domain.run("adopt", 1)
+    assert f"node2: disk vda: {guest.image('node2')} has data" in printed
+    assert "node3: disk vda: not enough space" in printed
+    assert "node3: libvirt also has a domain" in printed
+
+    guest.create_image("node2", size="32M")
+    pair.shell("node3", f"virsh undefine {guest.name}; "
+               f"umount {guest.directory}")
+    faults.systemctl("node3", "stop", "kemarid")
+    printed = domain.run("adopt", 1, "node3: the node or its kemarid is off")
+    assert "resize it to 67108864" in printed
+    faults.systemctl("node3", "start", "kemarid")
+
+    guest.file("node2").unlink()
+    pair.wait_for_output("node1", f"kemarictl adopt {guest.name} --dry-run",
+                         "The guest pauses")
+    assert not guest.file("node2").exists()
+    domain.assert_plain()
 
 
 def test_saved_guest_survives_power_cut(domain, guest, lab):
