@@ -68,6 +68,7 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/context.h \
 	kemarid/daemon/demote_stop_intent.c \
 	kemarid/daemon/demote_stop_intent.h \
+	kemarid/daemon/device_change.c kemarid/daemon/device_change.h \
 	kemarid/daemon/disk_report.c kemarid/daemon/disk_report.h \
 	kemarid/daemon/dispatch.c kemarid/daemon/dispatch.h \
 	kemarid/daemon/domain_config.c kemarid/daemon/domain_config.h \

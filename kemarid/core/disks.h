@@ -56,6 +56,7 @@ struct kmr_disks {
     struct kmr_replica replica;       /* the store's last report */
     struct kmr_store_request request; /* pending unless `op` is NONE */
     bool inspect;                     /* The images may have changed. */
+    bool refresh;    /* The running guest's disks may have changed. */
     bool failed;     /* A request failed; wait until `due_ms`. */
     uint64_t due_ms; /* the time of the next request, or 0 */
     enum kmr_damage damage;

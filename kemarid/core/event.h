@@ -61,7 +61,7 @@
     X(FORCE_BOOT, "force-boot")                                            \
     /* The operator allows the local replica to be overwritten. */         \
     X(DISCARD, "discard")                                                  \
-    /* The local images may have changed while they were closed. */        \
+    /* The closed images, or the owner's disks, may have changed. */       \
     X(INSPECT, "inspect")                                                  \
     X(REPLICA, "replica")                                                  \
     X(DAMAGE, "damage")                                                    \

@@ -84,6 +84,7 @@ static void request_store(struct kmr_step *step, enum kmr_store_op op,
     disks->request.instance = op == KMR_STORE_INSPECT
                                   ? kmr_replica_id(pair->instance)
                                   : disks->replica.meta.instance;
+    disks->refresh = false;
     disks->due_ms = 0;
     disks->inspect = false; /* Each operation ends with an inspection. */
     kmr_step_effect(step, KMR_EFFECT_STORE);
@@ -136,7 +137,8 @@ static void open_to_boot(struct kmr_step *step)
 /*
  * Returns true if the source's write-intent bitmap covers all differences. That
  * requires that:
- * - nothing outside Kemari has changed our images;
+ * - nothing outside Kemari has changed our images, except to add an empty one,
+ *   which the source's bitmap covers completely;
  * - they are not empty after a crash, when a change can go unnoticed;
  * - our replica is an earlier state of the source;
  * - the source's metadata is known, and shows no restore of ours; and
@@ -145,8 +147,9 @@ static void open_to_boot(struct kmr_step *step)
 static bool bitmap_is_valid(const struct kmr_metadata *source,
                             const struct kmr_replica *ours)
 {
-    return ours->images == KMR_IMAGES_INTACT && !ours->meta.tainted &&
-           !(ours->meta.crashed && ours->empty) &&
+    return (ours->images == KMR_IMAGES_INTACT ||
+            ours->images == KMR_IMAGES_ADDED) &&
+           !ours->meta.tainted && !(ours->meta.crashed && ours->empty) &&
            kmr_replica_compare_history(source, &ours->meta) ==
                KMR_RELATION_EARLIER &&
            source->instance != 0 &&
@@ -346,6 +349,8 @@ void kmr_replica_lifecycle_on_event(struct kmr_step *step)
     } else if (type == KMR_EVENT_INSPECT) {
         pair->disks.inspect = true;
         pair->disks.failed = false;
+        pair->disks.refresh =
+            kmr_pair_owns(pair) && kmr_pair_replica_is_open(pair);
     } else if (type == KMR_EVENT_RESUMING) {
         /* From now on, the booted guest may have written to its disks. */
         pair->disks.boot.unstarted = 0;
@@ -508,7 +513,7 @@ static void reconcile_store(struct kmr_step *step, bool due)
                (due || disks->inspect ||
                 disks->replica.images == KMR_IMAGES_UNINSPECTED)) {
         request_store(step, KMR_STORE_INSPECT, &meta);
-    } else if (changed || due) {
+    } else if (changed || due || disks->refresh) {
         /* Each periodic refresh advances the counter that exposes a restore. */
         meta.serial += due;
         request_store(step, KMR_STORE_UPDATE, &meta);

@@ -3,7 +3,7 @@
 #define KMR_CORE_SUSPENSION_H
 
 /*
- * Suspends a VM's protection for a limited time (`kemarictl unprotect`). The
+ * Suspends a VM's protection for a while, as `kemarictl unprotect` asks. The
  * owner, the node that runs the guest, drops its standby as after a failure,
  * and invites none until the suspension ends. So no ownership rule changes.
  */

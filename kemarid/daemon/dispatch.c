@@ -27,6 +27,7 @@
 #include "core/message.h"
 #include "core/wire.h"
 #include "daemon/broadcast.h"
+#include "daemon/device_change.h"
 #include "daemon/domain_config.h"
 #include "daemon/domain_prepare.h"
 #include "daemon/engine_driver.h"
@@ -232,6 +233,7 @@ static void step(struct kmr_vm *vm, struct kmr_event *event)
     enum kmr_want want = vm->pair.want;
     enum kmr_run_state run = vm->pair.fault.run;
     bool unmanaged = vm->pair.unmanaged;
+    bool suspended = vm->pair.suspended_until_ms != 0;
     uint64_t generation = vm->pair.consensus.record.generation;
     uint64_t start_us = kmr_now_us();
 
@@ -252,6 +254,10 @@ static void step(struct kmr_vm *vm, struct kmr_event *event)
     log_claim_duration(vm, start_us);
     if (!kmr_pair_is_dormant(&vm->pair)) {
         vm->active_ms = event->now_ms;
+    }
+    if (suspended && vm->pair.suspended_until_ms == 0 &&
+        kmr_pair_owns(&vm->pair)) {
+        kmr_device_change_rescan(vm);
     }
     /* 3. Execute the effects, save the state, and set the timers. */
     for (unsigned i = 0; i < effects.count; i++) {

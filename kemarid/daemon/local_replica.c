@@ -46,6 +46,8 @@ struct kmr_local_replica {
     pid_t qemu_pid;    /* its pid, kept after its exit; 0 if unknown */
     bool has_device;   /* At least one image is a block device. */
     char *xml;         /* see kmr_local_replica_xml() */
+    char *live_xml;    /* for the next store request, or NULL */
+    char *sizes;       /* see kmr_local_replica_sizes() */
     kmr_local_replica_cb idle_cb;
     void *idle_user;
 };
@@ -59,6 +61,21 @@ void kmr_local_replica_uuid(uint64_t id, char ret_uuid[KMR_UUID_MAX])
 const char *kmr_local_replica_xml(const struct kmr_vm *vm)
 {
     return vm->replica->xml ? vm->replica->xml : "";
+}
+
+void kmr_local_replica_follow(struct kmr_vm *vm, const char *xml)
+{
+    g_clear_pointer(&vm->replica->sizes, g_free);
+    if (kmr_pair_owns(&vm->pair) && kmr_pair_replica_is_open(&vm->pair)) {
+        g_free(vm->replica->live_xml);
+        vm->replica->live_xml = g_strdup(xml);
+        kmr_vm_step(vm, &(struct kmr_event){ .type = KMR_EVENT_INSPECT });
+    }
+}
+
+const char *kmr_local_replica_sizes(const struct kmr_vm *vm)
+{
+    return vm->replica->sizes ? vm->replica->sizes : "";
 }
 
 /* ---- watching the images ---- */
@@ -298,8 +315,13 @@ static void finish_request(struct kmr_vm *vm, json_t *reply, const char *reason)
     check_writers(vm);
     /* Watch the inspected images, unless the same QEMU still has them open. */
     if (event.replica.state.images != KMR_IMAGES_UNINSPECTED &&
-        (instance == 0 || instance != replica->instance)) {
+        (instance == 0 || instance != replica->instance ||
+         json_is_true(json_object_get(reply, "hotplug")))) {
         watch_images(vm, json_object_get(reply, "watch"), instance);
+    }
+    if (json_object_get(reply, "sizes")) {
+        g_free(replica->sizes);
+        replica->sizes = g_strdup(kmr_json_string(reply, "sizes"));
     }
     event.replica.state.has_device = replica->has_device;
     /* The known mismatches refer to the old data. */
@@ -360,6 +382,10 @@ static void start_store(void *data)
         json_pack("{s:s, s:o, s:o, s:s?}", "op", kmr_store_op_text(request->op),
                   "meta", kmr_metadata_to_json(&request->meta), "config",
                   kmr_json_text(vm->xml_path), "room", allocations);
+    if (vm->replica->live_xml) {
+        json_object_set_new(json, "live", json_string(vm->replica->live_xml));
+        g_clear_pointer(&vm->replica->live_xml, g_free);
+    }
     kmr_json_set_u64(json, "instance", request->instance);
     kmr_json_set_u64(json, "fingerprint", request->fingerprint);
     spec.input = text = json_dumps(json, JSON_COMPACT);
@@ -393,5 +419,7 @@ void kmr_local_replica_detach(struct kmr_vm *vm)
     vm->daemon->store_children -= vm->replica->child != NULL;
     kmr_child_cancel(vm->replica->child);
     g_free(vm->replica->xml);
+    g_free(vm->replica->live_xml);
+    g_free(vm->replica->sizes);
     g_clear_pointer(&vm->replica, g_free);
 }

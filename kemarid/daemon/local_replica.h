@@ -42,6 +42,15 @@ bool kmr_local_replica_when_idle(struct kmr_vm *vm, kmr_local_replica_cb cb,
  */
 void kmr_local_replica_check(struct kmr_vm *vm);
 
+/*
+ * Has the store record and measure the disks in `xml`, the primary's live XML,
+ * which is copied. Disks may have been attached, detached or grown.
+ */
+void kmr_local_replica_follow(struct kmr_vm *vm, const char *xml);
+
+/* Returns those sizes (kemarictl/image_size.h) once known, or else "". */
+const char *kmr_local_replica_sizes(const struct kmr_vm *vm);
+
 /* Records `vm->proc` as the only process that may write to the images. */
 void kmr_local_replica_set_writer(struct kmr_vm *vm);
 

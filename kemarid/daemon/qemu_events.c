@@ -11,6 +11,7 @@
 #include <qb/qblog.h>
 
 #include "core/engine.h"
+#include "daemon/device_change.h"
 #include "daemon/engine_driver.h"
 #include "daemon/guest_watch.h"
 #include "daemon/host_health.h"
@@ -104,6 +105,12 @@ static void on_verify(struct kmr_vm *vm, const char *data)
     kmr_online_verify_query(vm);
 }
 
+static void on_tray_moved(struct kmr_vm *vm, const char *data)
+{
+    (void)data;
+    kmr_device_change_on_tray_moved(vm);
+}
+
 static void on_panicked(struct kmr_vm *vm, const char *data)
 {
     (void)data;
@@ -128,6 +135,7 @@ static void on_event(const char *name, const char *data, void *user)
         { "KEMARI_DISKS_IN_SYNC", on_in_sync },
         { "SHUTDOWN", on_shutdown },
         { "BLOCK_IO_ERROR", on_io_error },
+        { "DEVICE_TRAY_MOVED", on_tray_moved },
         { "MEMORY_FAILURE", on_memory_failure },
         { "GUEST_PANICKED", on_panicked },
         { "STOP", on_run_state },

@@ -20,6 +20,7 @@
 #include "core/text.h"
 #include "core/wire.h"
 #include "daemon/broadcast.h"
+#include "daemon/local_replica.h"
 #include "daemon/qemu_binary.h"
 #include "daemon/qemu_process.h"
 #include "daemon/qemu_monitor.h"
@@ -33,29 +34,27 @@
 struct kmr_standby_invite_state {
     struct kmr_qomwalk *walk;  /* the running device check, or NULL */
     struct kmr_msg invitation; /* the message, still without the XML */
+    char *xml;                 /* the live XML for it, or NULL */
 };
 
-/* Sends the invitation, now that libvirt has returned the live XML. */
-static void on_xml(const struct kmr_virt_reply *reply, void *user)
+static void send_invitation(struct kmr_vm *vm, void *unused)
 {
-    struct kmr_vm *vm = user;
+    g_autofree char *xml = g_steal_pointer(&vm->invite->xml);
     struct kmr_msg *msg = &vm->invite->invitation;
     char *text;
     int err;
 
+    (void)unused;
     /* Compare the UUIDs of the expected standby and of the invited one. */
-    if (strcmp(vm->pair.peer, msg->id) != 0) {
+    if (!xml || strcmp(vm->pair.peer, msg->id) != 0) {
         return; /* The invitation was withdrawn in the meantime. */
     }
-    if (reply->err) {
-        qb_log(LOG_ERR, "pair %s: cannot get the domain XML from libvirt: %s",
-               vm->pair.vm, reply->error);
-        return; /* The pair retries when the invitation times out. */
-    }
     /* Add disk IDs and sizes, so that the other node can check its storage. */
-    err =
-        kmr_domxml_annotate_disks(reply->text, kmr_shareddisk_find,
-                                  vm->pair.consensus.record.replicated, &text);
+    err = kmr_domxml_annotate_disks(xml, kmr_shareddisk_find,
+                                    vm->pair.consensus.record.replicated
+                                        ? kmr_local_replica_sizes(vm)
+                                        : NULL,
+                                    &text);
     if (err) {
         qb_log(LOG_ERR,
                "pair %s: cannot add disk details to the domain XML: %s",
@@ -68,6 +67,25 @@ static void on_xml(const struct kmr_virt_reply *reply, void *user)
     kmr_broadcast_message(vm->daemon, msg);
     msg->blob = NULL;
     free(text);
+}
+
+/* Sends the invitation once the replica store has measured the disks. */
+static void on_xml(const struct kmr_virt_reply *reply, void *user)
+{
+    struct kmr_vm *vm = user;
+
+    if (reply->err) {
+        qb_log(LOG_ERR, "pair %s: cannot get the domain XML from libvirt: %s",
+               vm->pair.vm, reply->error);
+        return; /* The pair retries when the invitation times out. */
+    }
+    g_free(vm->invite->xml);
+    vm->invite->xml = g_strdup(reply->text);
+    kmr_local_replica_follow(vm, reply->text);
+    /* A store that has outlasted an earlier invitation is not waited for. */
+    if (!kmr_local_replica_when_idle(vm, send_invitation, NULL)) {
+        send_invitation(vm, NULL);
+    }
 }
 
 static void request_xml(struct kmr_vm *vm)
@@ -157,10 +175,12 @@ void kmr_standby_invite_cancel(struct kmr_vm *vm)
 {
     kmr_qomwalk_free(vm->invite->walk);
     vm->invite->walk = NULL;
+    g_clear_pointer(&vm->invite->xml, g_free);
 }
 
 void kmr_standby_invite_send(struct kmr_vm *vm, const struct kmr_effect *effect)
 {
+    g_clear_pointer(&vm->invite->xml, g_free);
     kmr_message_from_effect(&vm->pair, effect, &vm->invite->invitation);
     start_device_check(vm);
 }

@@ -18,6 +18,7 @@
 #include <stdint.h>
 
 #define KMR_DOMXML_NS "urn:x-kemari:pair:1"
+#define KMR_DOMXML_NIC_ALIAS "ua-kemari-net" /* the prefix of such aliases */
 #define KMR_DOMXML_TEXT_MAX (1u << 20)
 #define KMR_DOMXML_NAME_MAX 64
 
@@ -87,6 +88,7 @@ struct kmr_domxml_pair {
  *     watchdog pauses the guest. kemarid chooses the recovery action.
  *   - Writable disks stop the guest on an I/O error, and default to direct,
  *     native I/O. A reserved NBD export is named NAME@INSTANCE.
+ *   - A primary's NICs get aliases, which its standbys inherit.
  *   - A missing <memballoon> becomes model='none', or libvirt would add one.
  *   - An emulated TPM keeps its state when the domain stops.
  *   - A <kemari:pair> element in <metadata> records `pair`.

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include <glib.h>
 #include <libxml/tree.h>
 
 #include "hypervisor/domxml_disks.h"
@@ -27,13 +28,6 @@ static void set_text(xmlNode *parent, const char *name, const char *text)
     } else {
         xmlNewTextChild(parent, NULL, BAD_CAST name, BAD_CAST text);
     }
-}
-
-static xmlNode *ensure_child(xmlNode *parent, const char *name)
-{
-    xmlNode *node = kmr_xml_child(parent, name);
-
-    return node ? node : xmlNewChild(parent, NULL, BAD_CAST name, NULL);
 }
 
 /* Appends "@INSTANCE" to an NBD export's name. The server identifies writers by
@@ -102,6 +96,29 @@ static void derive_disk(xmlNode *disk, const struct kmr_domxml_pair *pair)
     }
 }
 
+/*
+ * libvirt numbers the NICs by position at each start, unless they have a user
+ * alias ("ua-"). After a detach, a standby would name them unlike its primary.
+ */
+static void derive_nic(xmlNode *nic, unsigned position,
+                       enum kmr_domxml_role role)
+{
+    xmlNode *alias = kmr_xml_child(nic, "alias");
+    char name[256];
+    bool ours;
+
+    kmr_xml_prop(alias, "name", name, sizeof(name));
+    ours = g_str_has_prefix(name, KMR_DOMXML_NIC_ALIAS);
+    if (role == KMR_DOMXML_PLAIN && ours) {
+        kmr_xml_drop(alias);
+    } else if (role == KMR_DOMXML_PRIMARY &&
+               (ours || !g_str_has_prefix(name, "ua-"))) {
+        snprintf(name, sizeof(name), KMR_DOMXML_NIC_ALIAS "%u", position);
+        xmlSetProp(kmr_xml_ensure_child(nic, "alias"), BAD_CAST "name",
+                   BAD_CAST name);
+    }
+}
+
 /* Makes the watchdog pause the guest, so that kemarid can apply the action from
  * kemari.conf. Actions that leave the guest running are kept. */
 static void derive_watchdog(xmlNode *watchdog)
@@ -146,7 +163,7 @@ static void derive_metadata(xmlNode *root, const struct kmr_domxml_pair *pair)
         }
         return;
     }
-    meta = ensure_child(root, "metadata");
+    meta = kmr_xml_ensure_child(root, "metadata");
     node = xmlNewChild(meta, NULL, BAD_CAST "pair", NULL);
     ns = xmlNewNs(node, BAD_CAST KMR_DOMXML_NS, BAD_CAST "kemari");
     xmlSetNs(node, ns);
@@ -291,6 +308,7 @@ int kmr_domxml_derive(const struct kmr_domxml *dom, const char *emulator,
     xmlDoc *doc = xmlCopyDoc(kmr_domxml_doc(dom), 1);
     xmlNode *root = doc ? xmlDocGetRootElement(doc) : NULL;
     xmlNode *devices;
+    unsigned nics = 0;
     char *text;
 
     if (!root) {
@@ -303,7 +321,7 @@ int kmr_domxml_derive(const struct kmr_domxml *dom, const char *emulator,
     set_text(root, "on_reboot", "restart");
     /* kemarid applies the action from kemari.conf to a crashed guest. */
     set_text(root, "on_crash", "preserve");
-    devices = ensure_child(root, "devices");
+    devices = kmr_xml_ensure_child(root, "devices");
     if (emulator) {
         set_text(devices, "emulator", emulator);
     }
@@ -311,6 +329,8 @@ int kmr_domxml_derive(const struct kmr_domxml *dom, const char *emulator,
         next = n->next;
         if (kmr_xml_is(n, "disk")) {
             derive_disk(n, pair);
+        } else if (kmr_xml_is(n, "interface")) {
+            derive_nic(n, nics++, pair->role);
         } else if (kmr_xml_is(n, "watchdog") &&
                    kmr_xml_prop_is(n, "model", "itco")) {
             /* This watchdog is built into q35, and libvirt 9.0 rejects it. */
@@ -323,7 +343,7 @@ int kmr_domxml_derive(const struct kmr_domxml *dom, const char *emulator,
     }
     /* Keep libvirt from adding its default balloon device. */
     if (!kmr_xml_child(devices, "memballoon")) {
-        xmlNode *balloon = ensure_child(devices, "memballoon");
+        xmlNode *balloon = kmr_xml_ensure_child(devices, "memballoon");
 
         xmlSetProp(balloon, BAD_CAST "model", BAD_CAST "none");
     }

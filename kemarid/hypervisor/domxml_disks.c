@@ -82,6 +82,7 @@ char *kmr_domxml_allocations(const struct kmr_domxml *dom)
 {
     const xmlNode *list = find_annotations(dom);
     GString *text = g_string_new("");
+    xmlChar *sizes = xmlGetProp(list, BAD_CAST "sizes");
     char target[64], bytes[32];
 
     for (const xmlNode *n = list ? list->children : NULL; n; n = n->next) {
@@ -91,11 +92,13 @@ char *kmr_domxml_allocations(const struct kmr_domxml *dom)
             g_string_append_printf(text, ",%s=%s", target, bytes);
         }
     }
+    g_string_append(text, sizes ? (char *)sizes : "");
+    xmlFree(sizes);
     return g_string_free(text, false);
 }
 
 int kmr_domxml_annotate_disks(const char *xml, kmr_disk_find_fn find,
-                              bool replicated, char **ret_text)
+                              const char *sizes, char **ret_text)
 {
     struct kmr_domxml *dom;
     xmlNode *root, *meta, *devices, *list;
@@ -118,13 +121,16 @@ int kmr_domxml_annotate_disks(const char *xml, kmr_disk_find_fn find,
     }
     list = xmlNewChild(meta, NULL, BAD_CAST "disks", NULL);
     xmlSetNs(list, xmlNewNs(list, BAD_CAST KMR_DOMXML_NS, BAD_CAST "kemari"));
+    if (sizes) {
+        xmlSetProp(list, BAD_CAST "sizes", BAD_CAST sizes);
+    }
     devices = kmr_xml_child(root, "devices");
     for (xmlNode *n = devices ? devices->children : NULL; n; n = n->next) {
         if (kmr_xml_is(n, "disk")) {
             kmr_xml_prop(kmr_xml_child(n, "target"), "dev", target,
                          sizeof(target));
             annotate_block_devices(n, target, list, find);
-            if (replicated && kmr_domxml_is_writable(n)) {
+            if (sizes && kmr_domxml_is_writable(n)) {
                 annotate_allocation(n, target, list);
             }
         }

@@ -29,14 +29,15 @@ typedef int (*kmr_disk_find_fn)(const char *path, const char *sys,
 
 /*
  * Adds the identifier and size of each block device to the metadata of a live
- * XML. With `replicated` it also adds each writable image's allocated size.
+ * XML. For replicated disks it also adds each writable image's allocated size,
+ * and the text `sizes` (kemarictl/image_size.h), which is otherwise NULL.
  * Returns 0 or -errno. The caller must free() `*ret_text`.
  */
 int kmr_domxml_annotate_disks(const char *xml, kmr_disk_find_fn find,
-                              bool replicated, char **ret_text);
+                              const char *sizes, char **ret_text);
 
-/* Returns those allocated sizes as ",vda=BYTES,vdb=BYTES". Free the result with
- * g_free(). */
+/* Returns those allocated sizes as ",vda=BYTES,vdb=BYTES", followed by
+ * `sizes`. Free the result with g_free(). */
 char *kmr_domxml_allocations(const struct kmr_domxml *dom);
 
 /* Compares the annotated block devices with this node's. Returns 0, or -ESTALE

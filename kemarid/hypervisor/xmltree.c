@@ -31,6 +31,13 @@ xmlNode *kmr_xml_child(const xmlNode *parent, const char *name)
     return NULL;
 }
 
+xmlNode *kmr_xml_ensure_child(xmlNode *parent, const char *name)
+{
+    xmlNode *node = kmr_xml_child(parent, name);
+
+    return node ? node : xmlNewChild(parent, NULL, BAD_CAST name, NULL);
+}
+
 char *kmr_xml_text(const xmlNode *node)
 {
     char *content = node ? (char *)xmlNodeGetContent(node) : NULL;

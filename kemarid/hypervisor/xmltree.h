@@ -19,6 +19,9 @@ bool kmr_xml_is_ns(const xmlNode *node, const char *ns, const char *name);
 /* Returns the first child element of this name, or NULL. */
 xmlNode *kmr_xml_child(const xmlNode *parent, const char *name);
 
+/* Like kmr_xml_child(), but appends a missing child to `parent`. */
+xmlNode *kmr_xml_ensure_child(xmlNode *parent, const char *name);
+
 /* Returns the text without surrounding whitespace, or NULL if it is empty. The
  * caller must free() it. */
 char *kmr_xml_text(const xmlNode *node);

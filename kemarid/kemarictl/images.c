@@ -228,6 +228,44 @@ void kmr_ctl_images_refresh(json_t *recorded)
     }
 }
 
+/* Returns true for a disk that `live` lacks, and for its backing images. */
+static bool is_detached(const char *name, const json_t *image,
+                        const json_t *live)
+{
+    g_autofree char *target = g_strndup(name, strcspn(name, "["));
+
+    return (is_kind(image, "disk") || is_kind(image, "base")) &&
+           !json_object_get(live, target);
+}
+
+bool kmr_ctl_images_follow(json_t *recorded, json_t *live)
+{
+    bool changed = false;
+    const char *name;
+    json_t *image;
+
+    json_object_foreach(recorded, name, image) {
+        if (is_detached(name, image, live)) {
+            /* The stamp stays, because the XML may still name the disk. */
+            json_object_update_new(image, json_pack("{s:s, s:s}", "kind",
+                                                    "dropped", "path", ""));
+            json_object_del(image, "id");
+            changed = true;
+        }
+    }
+    json_object_foreach(live, name, image) {
+        if (is_kind(image, "disk") &&
+            !is_kind(json_object_get(recorded, name), "disk")) {
+            take_stamp(image,
+                       kmr_imagewatch_stat(kmr_json_string(image, "path")),
+                       true);
+            json_object_set(recorded, name, image);
+            changed = true;
+        }
+    }
+    return changed;
+}
+
 void kmr_ctl_images_close(json_t *recorded)
 {
     const char *name;
@@ -303,7 +341,9 @@ static bool is_unchanged(const json_t *image, const json_t *before)
 static enum kmr_images classify(const json_t *image, const json_t *before,
                                 bool empty)
 {
-    if (!before) {
+    /* The other replicas lack the last writes to a disk that was detached. */
+    if (!before ||
+        (is_kind(before, "dropped") && is_unchanged(image, before))) {
         return empty ? KMR_IMAGES_ADDED : KMR_IMAGES_EXTENDED;
     }
     if (is_unchanged(image, before)) {

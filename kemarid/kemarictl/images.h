@@ -54,6 +54,12 @@ bool kmr_ctl_images_from_domain(const struct kmr_domxml *dom, json_t *list,
 /* Updates the stamps of the images that the running QEMU has written to. */
 void kmr_ctl_images_refresh(json_t *recorded);
 
+/*
+ * Makes the disks in `recorded` those in `live`, the list of the running QEMU,
+ * after a hotplug. Returns true if `recorded` has changed.
+ */
+bool kmr_ctl_images_follow(json_t *recorded, json_t *live);
+
 /* Takes the final stamps, right after QEMU has exited. */
 void kmr_ctl_images_close(json_t *recorded);
 

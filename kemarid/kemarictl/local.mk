@@ -4,6 +4,8 @@ bin_PROGRAMS += kemarictl
 kemarictl_SOURCES = \
 	%D%/adopt.c %D%/adopt.h \
 	%D%/adopt_plan.c %D%/adopt_plan.h \
+	%D%/cd.c %D%/cd.h \
+	%D%/change.c %D%/change.h \
 	%D%/check.c %D%/check.h \
 	%D%/cib.c %D%/cib.h \
 	%D%/client.c %D%/client.h \
@@ -23,7 +25,10 @@ kemarictl_SOURCES = \
 	%D%/error.c %D%/error.h \
 	%D%/events.c %D%/events.h \
 	%D%/forward.c %D%/forward.h \
+	%D%/grow.c %D%/grow.h \
 	%D%/health.c %D%/health.h \
+	%D%/hotplug.c %D%/hotplug.h \
+	%D%/image_size.c %D%/image_size.h \
 	%D%/images.c %D%/images.h \
 	%D%/import.c %D%/import.h \
 	%D%/incident.c %D%/incident.h \

@@ -10,6 +10,7 @@
 #include <stddef.h>
 
 #include "kemarictl/adopt.h"
+#include "kemarictl/cd.h"
 #include "kemarictl/check.h"
 #include "kemarictl/command.h"
 #include "kemarictl/define.h"
@@ -18,7 +19,9 @@
 #include "kemarictl/doctor.h"
 #include "kemarictl/events.h"
 #include "kemarictl/forward.h"
+#include "kemarictl/grow.h"
 #include "kemarictl/health.h"
+#include "kemarictl/hotplug.h"
 #include "kemarictl/import.h"
 #include "kemarictl/metrics.h"
 #include "kemarictl/node_task.h"
@@ -100,6 +103,11 @@ static const struct kmr_ctl_option import_options[] = {
     { "--disks=own", NULL, NULL, LOCAL },
     { "--allow-guest-changes", NULL,
       "Allow changes after which the guest may not boot", LOCAL },
+    { 0 },
+};
+
+static const struct kmr_ctl_option cd_options[] = {
+    { "--eject", NULL, "Leave the drive empty", LOCAL },
     { 0 },
 };
 
@@ -344,6 +352,45 @@ static const struct kmr_ctl_command commands[] = {
         .summary = "Hand over this node's VMs, and stop its standbys",
         .details = "The exit status is 1 while any remain; then run it again.",
         .run = kmr_ctl_forward_run,
+    },
+    {
+        .heading = "Changing a running VM (on its primary node)",
+        .name = "grow",
+        .operands = "VM DISK SIZE",
+        .min_operands = 3,
+        .max_operands = 3,
+        .summary = "Enlarge a disk",
+        .details =
+            "DISK is a target such as vda, and SIZE a total such as 200G.",
+        .run = kmr_ctl_grow_run,
+    },
+    {
+        .name = "attach",
+        .operands = "VM FILE",
+        .min_operands = 2,
+        .max_operands = 2,
+        .summary = "Add a disk or a NIC",
+        .details = "FILE contains a libvirt <disk> or <interface> element.",
+        .run = kmr_ctl_hotplug_attach,
+    },
+    {
+        .name = "detach",
+        .operands = "VM DISK|MAC",
+        .min_operands = 2,
+        .max_operands = 2,
+        .summary = "Remove a disk or a NIC",
+        .details = "A disk's images are not deleted.",
+        .run = kmr_ctl_hotplug_detach,
+    },
+    {
+        .name = "cd",
+        .operands = "VM DRIVE FILE|--eject",
+        .min_operands = 2,
+        .max_operands = 3,
+        .options = cd_options,
+        .summary = "Change the medium in a CD drive",
+        .details = "Every host needs the ISO image under the same path.",
+        .run = kmr_ctl_cd_run,
     },
     {
         .heading = "Recovery",

@@ -269,7 +269,7 @@ int kmr_ctl_protect_resume(const char *vm)
     return set_suspension(vm, 0);
 }
 
-static bool is_suspended(const char *vm)
+bool kmr_ctl_protect_is_suspended(const char *vm)
 {
     g_autofree char *error = NULL;
     json_auto_t *root = NULL;
@@ -286,7 +286,7 @@ int kmr_ctl_protect_suspend(const char *vm, unsigned seconds)
     fflush(stdout);
     code = set_suspension(vm, seconds);
     /* A request that has failed must not take effect later. */
-    if (code != KMR_CTL_SUCCESS && is_suspended(vm)) {
+    if (code != KMR_CTL_SUCCESS && kmr_ctl_protect_is_suspended(vm)) {
         kmr_ctl_protect_resume(vm);
     }
     return code;
@@ -337,7 +337,7 @@ int kmr_ctl_protect_run(const struct kmr_ctl_args *args)
     struct kmr_ctl_lock *lock;
     int code;
 
-    if (!is_suspended(vm)) {
+    if (!kmr_ctl_protect_is_suspended(vm)) {
         return wait_until_protected(vm, true);
     }
     /* The suspension may belong to a command that is changing the VM. */

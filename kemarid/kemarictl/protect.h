@@ -18,6 +18,9 @@
  */
 int kmr_ctl_protect_suspend(const char *vm, unsigned seconds);
 
+/* Returns true if the VM's protection is known to be suspended. */
+bool kmr_ctl_protect_is_suspended(const char *vm);
+
 /* Ends a suspension, without waiting for a standby. Returns an exit status. */
 int kmr_ctl_protect_resume(const char *vm);
 

@@ -292,6 +292,9 @@ static void check_image(struct task *task, const struct image *image,
         add(task->errors, "disk %s: %s has %ju bytes; resize it to %lld",
             image->target, image->path, (uintmax_t)found.virtual_bytes,
             image->bytes);
+    } else if (grow && !is_device && access(image->path, W_OK) != 0) {
+        add(task->errors, "disk %s: kemarid cannot grow %s: %s", image->target,
+            image->path, strerror(errno));
     } else if (!is_device) {
         check_room(task, image, image->path);
     } else if (found.allocated_bytes < (uint64_t)image->bytes) {

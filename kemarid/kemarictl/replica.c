@@ -32,6 +32,7 @@
 #include "core/text.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/definition_cache.h"
+#include "kemarictl/image_size.h"
 #include "kemarictl/images.h"
 #include "state/replicajson.h"
 #include "storage/imagewatch.h"
@@ -215,10 +216,11 @@ static bool accept_images(struct store *store, const struct kmr_metadata *meta)
 {
     json_auto_t *found = json_object();
     /*
-     * Before a resync, "room" has the allocated sizes of the primary's disks.
+     * Before a resync, "room" has the sizes of the primary's disks.
      */
     const char *sizes =
         json_string_value(json_object_get(store->request, "room"));
+    int grown;
 
     if (!inspect(store, found, true) ||
         (sizes && !kmr_ctl_images_fit(found, sizes, store->error))) {
@@ -238,7 +240,33 @@ static bool accept_images(struct store *store, const struct kmr_metadata *meta)
     }
     store->replica.images = KMR_IMAGES_INTACT;
     store->error[0] = '\0';
-    return true;
+    /* The replica is open by now, so this counts as a write of its QEMU. */
+    grown = sizes ? kmr_ctl_image_size_grow(found, sizes, store->error) : 0;
+    if (grown != 0) {
+        list_watched(store, found);
+    }
+    return grown >= 0;
+}
+
+/* Records the disks in the running QEMU's XML, if the request has that. */
+static void follow_live_domain(struct store *store)
+{
+    const char *xml = kmr_json_string(store->request, "live");
+    json_auto_t *live = json_object();
+    g_autofree char *sizes = NULL;
+    struct kmr_domxml *dom;
+
+    if (!xml[0] ||
+        kmr_domxml_read_text(xml, strlen(xml), "", &dom, NULL) != 0) {
+        return;
+    }
+    if (kmr_ctl_images_from_domain(dom, live, store->error) &&
+        kmr_ctl_images_follow(store->recorded, live)) {
+        json_object_set_new(store->reply, "hotplug", json_true());
+    }
+    kmr_domxml_free(dom);
+    sizes = kmr_ctl_image_size_measure(store->recorded);
+    json_object_set_new(store->reply, "sizes", json_string(sizes));
 }
 
 /* An open replica is not inspected, because QEMU changes it all the time. */
@@ -289,6 +317,7 @@ static bool execute(struct store *store)
             kmr_ctl_images_close(store->recorded);
         } else {
             kmr_ctl_images_refresh(store->recorded);
+            follow_live_domain(store);
         }
     } else if (stored->open) {
         record_crash(store);

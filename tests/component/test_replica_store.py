@@ -198,6 +198,42 @@ def test_dropped_disk_comes_back_empty():
     assert images() == EMPTIED
 
 
+def follow(**live):
+    """Reports the disks of the running QEMU, and returns the store's reply."""
+    defined = XML.read_text()
+    define(**live)
+    reply = store("update", instance="1", live=XML.read_text(),
+                  meta={"instance": "1", "open": True})
+    XML.write_text(defined)
+    return reply
+
+
+def test_attached_disk_is_recorded():
+    run_guest()
+    define(vda=A, vdb=B, vdc=C)
+    assert f",vdc:size={2 * MIB}" in follow(vda=A, vdb=B, vdc=C)["sizes"]
+    write(C)
+    assert close()["replica"]["images"] == INTACT
+
+
+def test_detached_disk_that_is_still_defined_counts_as_new():
+    run_guest()
+    assert not follow(vda=A)["watch"]["vdb"]["path"]
+    assert close()["replica"]["images"] == EXTENDED
+    write(B)
+    assert images() == CHANGED
+
+
+def test_standby_image_grows_but_never_shrinks():
+    stop_guest()
+    room = f",vda=0,vdb=0,vda:size={MIB},vdb:size={3 * MIB}"
+    assert not accept(room=room, fingerprint="1")["done"]
+    assert B.stat().st_size == 2 * MIB
+    assert accept(room=room)["done"]
+    assert (A.stat().st_size, B.stat().st_size) == (2 * MIB, 3 * MIB)
+    assert close()["replica"]["images"] == INTACT
+
+
 def test_disk_that_the_primary_lacks():
     write(B)
     assert "no such disk" in accept(room=",vda=0")["why"]

@@ -327,7 +327,7 @@ static void test_disks(void **state)
     char *annotated, *again;
 
     (void)state;
-    assert_int_equal(kmr_domxml_annotate_disks(xml, find_on_primary, false,
+    assert_int_equal(kmr_domxml_annotate_disks(xml, find_on_primary, NULL,
                                                &annotated),
                      0);
     find_on_primary("/dev/sdc", NULL, &standby_sdc);
@@ -341,8 +341,8 @@ static void test_disks(void **state)
             "disk vdb: cannot find block device /dev/sdc on this node");
     compare(xml, NULL); /* Without annotations, nothing is compared. */
     /* A promoted standby replaces the annotations with its own. */
-    assert_int_equal(kmr_domxml_annotate_disks(annotated, find_on_primary,
-                                               false, &again),
+    assert_int_equal(kmr_domxml_annotate_disks(annotated, find_on_primary, NULL,
+                                               &again),
                      0);
     assert_string_equal(annotated, again);
     free(annotated);

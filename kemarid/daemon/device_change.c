@@ -1,0 +1,40 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Keeps kemarid up to date with hotplug and CD changes. See device_change.h. */
+#include "daemon/device_change.h"
+
+#include "core/text.h"
+#include "daemon/frame_relay.h"
+#include "daemon/local_replica.h"
+#include "daemon/qemu_process.h"
+
+static void on_xml(const struct kmr_virt_reply *reply, void *vm)
+{
+    if (reply->err == 0) {
+        kmr_local_replica_follow(vm, reply->text);
+    }
+}
+
+void kmr_device_change_rescan(struct kmr_vm *vm)
+{
+    /* The old descriptors would keep a detached NIC's TAP device alive. */
+    kmr_frame_relay_close(vm);
+    kmr_frame_relay_open(vm);
+    /* Each invitation of a standby repeats this, so a failure is harmless. */
+    kmr_qemu_call_libvirt(vm, KMR_VIRT_OP_GET_XML, NULL, KMR_COMMAND_TIMEOUT_MS,
+                          on_xml);
+}
+
+void kmr_device_change_on_tray_moved(struct kmr_vm *vm)
+{
+    struct kmr_event event = { .type = KMR_EVENT_REFUSED,
+                               .reason = "a CD was changed while it started" };
+
+    /* Once the engine replicates, it refuses to change a medium. */
+    if (vm->pair.phase == KMR_PHASE_INVITING ||
+        (vm->pair.phase == KMR_PHASE_SYNCING &&
+         vm->pair.engine != KMR_ENGINE_SYNCING)) {
+        kmr_text_set(event.invite_reply.id, sizeof(event.invite_reply.id),
+                     vm->pair.peer);
+        kmr_vm_step(vm, &event);
+    }
+}

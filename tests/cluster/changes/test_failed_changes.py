@@ -1,0 +1,156 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""A change of the devices is refused, fails, or is killed."""
+
+import signal
+
+import pytest
+
+from kmrtest.lab import admin, devices, disks, faults, ledger, pacemaker, pair
+from kmrtest.wait import now_us
+
+pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
+              pytest.mark.lab(**ledger.LAB_OPTIONS)]
+
+# The boot sector releases no PCI device, but a SCSI disk needs no consent.
+SCSI = "<controller type='scsi' model='virtio-scsi'/>"
+
+
+@pytest.fixture(autouse=True)
+def defined(guest):
+    guest.size = "1G"
+    guest.define()
+    for node in ledger.NODES:
+        guest.create_image(node)
+    guest.install("node1")
+    pair.shell("node1", f"""
+        sed -i "s#</devices>#{SCSI}{devices.CD_DRIVE}&#" {guest.xml}
+        kemarictl define {guest.xml} --disks=replicated
+        pcs resource create {guest.name} ocf:kemari:vm promotable""")
+    guest.write()
+
+
+def run(guest, command, status=0, text="is protected", node="node1"):
+    __tracebackhide__ = True
+    pair.assert_kemarictl(node, command.replace("VM", guest.name), status, text)
+
+
+def kill_at(guest, command, line):
+    """Kills kemarictl when it prints a line that begins with `line`."""
+    pair.shell("node1", f"""
+        exec 3< <(exec kemarictl {command.replace("VM", guest.name)})
+        grep -q '^{line}' <&3; kill -KILL $!""")
+
+
+def scsi_disk(guest, name):
+    return devices.disk_file("node1", f"{guest.directory}/{name}.qcow2", "sdb",
+                             "scsi")
+
+
+def listed(guest):
+    """Returns the devices, on which the guest and its definition must agree."""
+    live = devices.listed("node1", guest.name)
+    assert live == devices.listed("node1", guest.name, "kemarictl")
+    return live
+
+
+def test_bad_input_changes_nothing(guest):
+    def attach(text):
+        return "attach VM " + devices.xml_file("node1", text)
+
+    before, since_us = listed(guest), now_us()
+    run(guest, "grow VM vda 2G", 1, "runs on node1; run this", "node2")
+    run(guest, "grow VM vda 512M", 1, "has 1024 MiB, and cannot shrink")
+    run(guest, "grow VM vda +2G", 2, "invalid size")
+    run(guest, "grow VM sda 2G", 1, "no writable disk sda")
+    run(guest, "grow VM vda 900T", 1, "node3: disk vda: not enough space")
+    run(guest, "detach VM vda", 1, "the only writable disk")
+    run(guest, "detach VM vdx", 1, "no disk or NIC vdx")
+    run(guest, "cd VM vda --eject", 1, "no CD drive vda")
+    run(guest, f"cd VM sda {devices.iso('local', ['node1'])}", 1, "node2: ")
+    run(guest, attach("<rng/>"), 1, "must contain one")
+    run(guest, attach(devices.nic(bridge="br-none")), 1, "no bridge br-none")
+    run(guest, attach(ledger.DISK.format(
+        form="qcow2", path=guest.image("node1"), target="vdb")), 1,
+        "already uses that image")
+    devices.disk_file("node2", f"{guest.directory}/used.qcow2", "vdb")
+    run(guest, f"attach VM {scsi_disk(guest, 'used')}", 1, "has data")
+    idle, = set(ledger.NODES) - set(guest.wait_protected())
+    faults.systemctl(idle, "stop", "kemarid")
+    run(guest, "grow VM vda 1100M", 1, f"{idle}: ")
+    faults.systemctl(idle, "start", "kemarid")
+    admin.assert_never_entered(since_us, "HOLDING", vm=guest.name)
+    assert listed(guest) == before
+
+
+def test_failed_hotplug_is_undone(guest):
+    nic = devices.xml_file("node1", devices.nic())
+    run(guest, f"attach VM {nic}")
+    run(guest, f"attach VM {nic}", 0, "is attached already")
+    before = listed(guest)
+    mac, = before.keys() - {"vda", "sda"}
+    # libvirt has given the machine only one free port.
+    nic = devices.xml_file("node1", devices.nic("52:54:00:ff:00:01"))
+    run(guest, f"attach VM {nic}", 1, "the definition is unchanged")
+    run(guest, f"detach VM {mac}", 1, "has not released")
+    guest.write()
+    assert listed(guest) == before
+
+
+def test_killed_grow_and_cd(guest):
+    _, standby = guest.wait_protected()
+    for mib, line in (1028, "Suspending"), (1032, "Growing"), (1036, "Resum"):
+        kill_at(guest, f"grow VM vda {mib}M", line)
+        run(guest, f"grow VM vda {mib}M")
+        assert devices.capacity_mib("node1", guest.name) == mib
+        disk, = guest.status()["replicated_disks"]["disks"]
+        print(f"compared {disk['total'] >> 20} of {mib} MiB")
+        assert 0 < disk["total"] < 64 << 20, "the resync has compared old data"
+    for line in "Changing", "Updating":
+        iso = devices.iso(line)
+        kill_at(guest, f"cd VM sda {iso}", line)
+        run(guest, f"cd VM sda {iso}")
+        assert listed(guest)["sda"] == iso
+
+    # The third node grows its image only when it gets the standby.
+    third, = set(ledger.NODES[1:]) - {standby}
+    pacemaker.ban(guest.resource, standby)
+    guest.wait("to get a standby on the third node",
+               lambda: pair.roles(guest.name) == ("node1", third))
+    guest.write()
+
+
+def test_killed_attach_and_detach(guest):
+    for at_attach, at_detach in (("Suspending", "Suspending"),
+                                 ("Attaching", "Waiting"),
+                                 ("Resuming", "Updating")):
+        attach = f"attach VM {scsi_disk(guest, at_attach)}"
+        kill_at(guest, attach, at_attach)
+        run(guest, attach)
+        disks.qemu_io(guest.wait_protected()[1], listed(guest)["sdb"],
+                      f"read {devices.DATA}", "-rU")
+        kill_at(guest, "detach VM sdb", at_detach)
+        # This fails if the killed command had just removed the disk.
+        guest.output("node1", "detach", "sdb")
+        assert "sdb" not in listed(guest)
+        assert not guest.status()["suspended_s"]
+        guest.write()
+
+
+def test_crash_during_attach_boots_with_the_disk(guest):
+    kill_at(guest, f"attach VM {scsi_disk(guest, 'new')}", "Attaching")
+    guest.kill("node1")
+    guest.write()
+    disks.qemu_io(guest.wait_protected()[1], listed(guest)["sdb"],
+                  f"read {devices.DATA}", "-rU")
+
+
+def test_cd_changed_while_a_standby_starts(guest):
+    _, standby = guest.wait_protected()
+    faults.signal_service(standby, "libvirtd", signal.SIGSTOP)
+    since_us = now_us()
+    guest.kill(standby)
+    admin.wait_for_phase(since_us, "STANDBY_STARTING", guest.name)
+    iso = devices.iso("late")
+    pair.on("node1", "virsh", "change-media", guest.name, "sda", iso)
+    faults.signal_service(standby, "libvirtd", signal.SIGCONT)
+    assert devices.listed(guest.wait_protected()[1], guest.name)["sda"] == iso

@@ -1,0 +1,112 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Devices change under a Linux guest and its client.
+
+See docs/operate/changes.md.
+"""
+
+import pytest
+
+from kmrtest.lab import cluster, configure, devices, disks, faults
+from kmrtest.lab import pacemaker, pair
+from kmrtest.lab.protected import ProtectedVM
+from kmrtest.wait import now_us
+
+pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
+              pytest.mark.lab(**cluster.RELAXED_TIMEOUTS)]
+
+# The workload uses the NIC with the lowest address.
+SECOND, THIRD, ADDED = (f"52:54:00:ff:00:0{n}" for n in (1, 2, 3))
+IMAGE = f"{disks.IMAGE_DIR}/added.qcow2"
+PORTS = "<controller type='pci' model='pcie-root'/>" + \
+    6 * "<controller type='pci' model='pcie-root-port'/>"
+
+
+class DefinedVM(ProtectedVM):
+    """Has three NICs, a CD drive, and two free PCIe ports."""
+
+    def create(self, command):
+        disks.prepare(self.kind)
+        nics = (devices.nic(SECOND) + devices.nic(THIRD)).replace(
+            "<source", "<model type='virtio'/><driver name='qemu'/><source")
+        configure.domain("</devices>", f"{nics}{devices.CD_DRIVE}{PORTS}&")
+        pair.on("node1", "kemarictl", "define", configure.DOMAIN,
+                f"--disks={self.kind}")
+        pair.on("node1", *(word for word in command if not word.startswith(
+            ("config=", "disks=", "origin="))))
+
+
+@pytest.fixture
+def vm_class():
+    return DefinedVM
+
+
+def change(vm, command):
+    print(pair.assert_kemarictl(vm.primary, command, 0, "vm0 is protected"))
+
+
+def assert_survives_takeover_and_boot(vm):
+    """Returns the devices, which are the same at each step."""
+    expected = devices.listed(vm.primary, "vm0")
+    vm.standby = pair.sides()[1]
+    since_us = now_us()
+    faults.signal_qemu(vm.primary)
+    vm.wait_for_failover()
+    pair.wait_protected_again(since_us)
+    assert devices.listed(vm.standby, "vm0") == expected
+    if vm.kind == "replicated":
+        assert pair.sides() == (vm.standby, vm.primary)
+        assert not disks.difference(vm.client, pair.sides())
+    vm.verify()
+
+    pacemaker.wait_promoted(vm.standby)
+    pacemaker.disable()
+    pacemaker.enable()
+    vm.start_client()
+    assert devices.listed(vm.primary, "vm0") == expected
+    return expected
+
+
+@pytest.mark.ci
+@pytest.mark.disks("replicated")
+def test_added_devices_survive_takeover_and_boot(vm):
+    change(vm, "grow vm0 vda 96M")
+    change(vm, f"attach vm0 {devices.disk_file(vm.primary, IMAGE, 'vdb')}")
+    change(vm, f"attach vm0 {devices.xml_file(vm.primary, devices.nic(ADDED))}")
+    iso = devices.iso("first")
+    change(vm, f"cd vm0 sda {iso}")
+    found = assert_survives_takeover_and_boot(vm)
+    assert (found["vdb"], found["sda"]) == (IMAGE, iso) and ADDED in found
+    assert devices.capacity_mib(vm.primary, "vm0") == 96
+    for node in pair.sides():
+        disks.qemu_io(node, IMAGE, f"read {devices.DATA}", "-rU")
+
+
+@pytest.mark.disks("replicated")
+def test_removed_devices_stay_away(vm):
+    def taps():
+        return pair.on(vm.primary, "ls", "/sys/class/net").count("vnet")
+
+    before = taps()
+    change(vm, f"detach vm0 {SECOND}")
+    assert taps() == before - 1
+    image = f"{disks.IMAGE_DIR}/removed.qcow2"
+    change(vm, f"attach vm0 {devices.disk_file(vm.primary, image, 'vdc')}")
+    change(vm, "detach vm0 vdc")
+    for node in pair.sides():
+        disks.qemu_io(node, image, "write 0 4k")
+        pair.on(node, "rm", image)
+    change(vm, "cd vm0 sda --eject")
+    found = assert_survives_takeover_and_boot(vm)
+    assert not found.keys() & {SECOND, "vdc"} and not found["sda"]
+
+
+def test_changes_with_shared_disks(vm):
+    pair.assert_kemarictl(vm.primary, "grow vm0 vda 1G", 1, "storage server")
+    disk = devices.xml_file(
+        vm.primary, "<disk type='network'><source protocol='nbd' name='added'>"
+        "<host name='10.77.3.100' port='10809'/></source>"
+        "<target dev='vdb' bus='virtio'/></disk>")
+    change(vm, f"attach vm0 {disk}")
+    change(vm, f"detach vm0 {SECOND}")
+    found = assert_survives_takeover_and_boot(vm)
+    assert "vdb" in found and SECOND not in found
