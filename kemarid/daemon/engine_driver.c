@@ -118,8 +118,7 @@ void kmr_engine_driver_on_status(struct kmr_vm *vm,
     kmr_vm_step(vm, &event);
     kmr_frame_relay_on_engine_state(vm, event.engine.state);
     if (event.engine.state == KMR_ENGINE_RUNNING) {
-        kmr_guest_watch_query(
-            vm); /* The guest may have been paused before the takeover. */
+        kmr_guest_watch_on_takeover(vm);
     }
 }
 

@@ -17,6 +17,7 @@
 #include "core/guest_fault.h"
 #include "core/process.h"
 #include "core/text.h"
+#include "daemon/guest_thaw.h"
 #include "daemon/qemu_process.h"
 #include "daemon/qemu_monitor.h"
 #include "hypervisor/qmp.h"
@@ -33,6 +34,8 @@ struct kmr_guest_watch {
     bool query_again; /* Its reply will be out of date. */
     bool crashed;     /* libvirt shows the domain as crashed. */
     char disk[KMR_GUEST_WATCH_DISK_MAX]; /* the disk with the last I/O error */
+
+    struct kmr_guest_thaw thaw;
 
     uint32_t dump_tag;         /* the tag of the running KMR_COMMAND_DUMP */
     struct kmr_child *listing; /* lists the VM's earlier dumps */
@@ -109,6 +112,9 @@ static void on_status_reply(const struct kmr_qmp_client_reply *reply,
         kmr_qemu_call_libvirt(vm, KMR_VIRT_OP_RESUME, NULL,
                               KMR_COMMAND_TIMEOUT_MS, on_resumed);
     }
+    if (event.guest.state == KMR_RUN_RUNNING) {
+        kmr_guest_thaw_poll(&guest->thaw, vm->pair.vm);
+    }
     if (event.guest.state != vm->pair.fault.run) {
         kmr_vm_step(vm, &event);
     }
@@ -136,6 +142,12 @@ void kmr_guest_watch_on_io_error(struct kmr_vm *vm, const char *disk,
                stopped ? "" : ", reported to the guest");
     }
     kmr_text_set(vm->guest->disk, sizeof(vm->guest->disk), disk);
+    kmr_guest_watch_query(vm);
+}
+
+void kmr_guest_watch_on_takeover(struct kmr_vm *vm)
+{
+    vm->guest->thaw.inherited = true;
     kmr_guest_watch_query(vm);
 }
 
@@ -241,6 +253,7 @@ int kmr_guest_watch_dump(struct kmr_vm *vm, uint32_t tag)
 void kmr_guest_watch_reset(struct kmr_vm *vm)
 {
     kmr_child_cancel(vm->guest->listing);
+    kmr_guest_thaw_reset(&vm->guest->thaw);
     *vm->guest = (struct kmr_guest_watch){ 0 };
 }
 

@@ -22,6 +22,9 @@ void kmr_guest_watch_detach(struct kmr_vm *vm);
 /* Queries the run state, if QEMU is active. A change causes KMR_EVENT_GUEST. */
 void kmr_guest_watch_query(struct kmr_vm *vm);
 
+/* Checks whether the guest was paused or frozen before the takeover. */
+void kmr_guest_watch_on_takeover(struct kmr_vm *vm);
+
 /* Handles QEMU's GUEST_PANICKED event. */
 void kmr_guest_watch_on_panic(struct kmr_vm *vm);
 

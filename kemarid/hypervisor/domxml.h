@@ -25,6 +25,11 @@
 /* This directory caches the XML of each VM that is defined in the CIB. */
 #define KMR_DOMXML_CACHE_DIR KMR_LOCALSTATEDIR "/lib/kemari/definitions/"
 
+/* These XPaths lead from <domain> to the channel of the guest agent. */
+#define KMR_DOMXML_AGENT \
+    "devices/channel/target[@name='org.qemu.guest_agent.0']"
+#define KMR_DOMXML_AGENT_CONNECTED KMR_DOMXML_AGENT "[@state='connected']"
+
 struct kmr_domxml;
 
 struct kmr_domxml_error {

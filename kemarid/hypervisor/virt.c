@@ -7,6 +7,7 @@
 
 #include <glib.h>
 #include <libvirt/virterror.h>
+#include <libxml/parser.h>
 
 #include "common/loop.h"
 #include "hypervisor/virt_loop.h"
@@ -175,6 +176,7 @@ int kmr_virt_start(const char *uri, const struct kmr_virt_ops *ops, void *user)
 {
     int err = kmr_loop_thread(callback_thread, kmr_virt_loop_new());
 
+    xmlInitParser(); /* The threads of the workers parse XML. */
     virSetErrorFunc(NULL, ignore_error);
     virt.uri = g_strdup(*uri ? uri : KMR_VIRT_URI_DEFAULT);
     virt.ops = *ops;

@@ -4,8 +4,9 @@
 
 /*
  * Asynchronous access to libvirt. kemarid uses libvirt only to start, resume
- * and dump domains, and to read their XML. It controls the engine through
- * qmp_client.h and kills QEMU through proc.h, neither of which needs libvirtd.
+ * and dump domains, to read their XML, and to thaw them. It controls the engine
+ * through qmp_client.h and kills QEMU through proc.h, neither of which needs
+ * libvirtd.
  *
  * One connection receives lifecycle events; its thread reconnects with
  * back-off. In addition, each VM has a worker with its own connection and a
@@ -52,6 +53,9 @@ enum kmr_virt_op {
     /* Dumps the guest's memory to the file `text`. Meanwhile libvirtd accepts
      * no other request for the domain. */
     KMR_VIRT_OP_DUMP,
+    /* Gets the guest agent's reply to guest-fsfreeze-status. */
+    KMR_VIRT_OP_FREEZE_STATUS,
+    KMR_VIRT_OP_THAW, /* Thaws the guest's file systems. */
 };
 
 struct kmr_virt_request {
@@ -64,6 +68,8 @@ struct kmr_virt_request {
  * The result of a request, valid during the callback. `err` is 0, or:
  *   -ENOENT     The domain is not running.
  *   -EEXIST     The domain to create is already running.
+ *   -ENOTSUP    The domain has no channel for a guest agent.
+ *   -EAGAIN     The guest agent is not connected.
  *   -ENOTCONN   libvirtd is unreachable, or the connection was lost.
  *   -ETIMEDOUT  The timeout has expired.
  *   -EIO        libvirt reported another error.
@@ -72,7 +78,7 @@ struct kmr_virt_reply {
     int err;
     bool maybe;        /* The failed request may still take effect. */
     const char *error; /* one line; "" when err is 0 */
-    const char *text;  /* the result of GET_XML, or "" */
+    const char *text;  /* the result of a query, or "" */
 };
 
 typedef void (*kmr_virt_cb)(const struct kmr_virt_reply *reply, void *user);

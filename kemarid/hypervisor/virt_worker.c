@@ -7,11 +7,16 @@
 #include <string.h>
 
 #include <glib.h>
+#include <libvirt/libvirt-qemu.h>
 #include <libvirt/virterror.h>
 
 #include "common/loop.h"
+#include "hypervisor/domxml.h"
 #include "hypervisor/saved_state.h"
 #include "hypervisor/virt_priv.h"
+#include "hypervisor/xmltree.h"
+
+#define AGENT_TIMEOUT_S 5
 
 struct request {
     struct kmr_virt_worker *worker;
@@ -23,7 +28,7 @@ struct request {
     _Atomic bool abandoned; /* The request has timed out or was canceled. */
     /* The thread owns the remaining members until it posts the result. */
     struct kmr_virt_reply reply;
-    char *xml;
+    char *result;
     char error[512];
 };
 
@@ -118,18 +123,47 @@ static int do_restore(struct kmr_virt_worker *worker, struct request *request)
     return err ? -EIO : 0;
 }
 
+/* libvirtd would log an error for each command to an absent agent. */
+static int query_freeze(virDomainPtr dom, struct request *request)
+{
+    g_autofree char *xml = virDomainGetXMLDesc(dom, 0);
+    xmlDoc *doc = xml ? kmr_xml_parse(xml, strlen(xml)) : NULL;
+    const xmlNode *root = xmlDocGetRootElement(doc);
+    bool configured = kmr_xml_find(root, KMR_DOMXML_AGENT);
+    bool connected = kmr_xml_find(root, KMR_DOMXML_AGENT_CONNECTED);
+
+    xmlFreeDoc(doc);
+    if (xml && !connected) {
+        strcpy(request->error, "no guest agent is connected");
+        return configured ? -EAGAIN : -ENOTSUP;
+    }
+    if (connected) {
+        request->result =
+            virDomainQemuAgentCommand(dom,
+                                      "{\"execute\":\"guest-fsfreeze-status\"}",
+                                      AGENT_TIMEOUT_S, 0);
+    }
+    return request->result ? 0 : translate_error(request);
+}
+
 static int do_domain(virDomainPtr dom, struct request *request)
 {
     int err = -1;
 
     switch (request->op) {
     case KMR_VIRT_OP_GET_XML:
-        request->xml = virDomainGetXMLDesc(dom, VIR_DOMAIN_XML_SECURE |
-                                                    VIR_DOMAIN_XML_MIGRATABLE);
-        err = request->xml ? 0 : -1;
+        request->result =
+            virDomainGetXMLDesc(dom, VIR_DOMAIN_XML_SECURE |
+                                         VIR_DOMAIN_XML_MIGRATABLE);
+        err = request->result ? 0 : -1;
         break;
     case KMR_VIRT_OP_RESUME:
         err = virDomainResume(dom);
+        break;
+    case KMR_VIRT_OP_FREEZE_STATUS:
+        return query_freeze(dom, request);
+    case KMR_VIRT_OP_THAW:
+        err = virDomainFSThaw(dom, NULL, 0, 0);
         break;
     case KMR_VIRT_OP_DUMP:
         err =
@@ -202,7 +236,7 @@ static void request_free(void *data)
 
     kmr_timer_stop(&request->deadline);
     g_free(request->text);
-    g_free(request->xml);
+    g_free(request->result);
     g_free(request);
 }
 
@@ -233,7 +267,7 @@ static void handle_result(void *owner, void *payload)
 
     (void)payload;
     request->reply.error = request->reply.err ? request->error : "";
-    request->reply.text = request->xml ? request->xml : "";
+    request->reply.text = request->result ? request->result : "";
     if (!request->abandoned) {
         request->cb(&request->reply, request->user);
     }
