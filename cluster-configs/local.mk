@@ -9,13 +9,16 @@ dist_kemariexamples_SCRIPTS = cluster-configs/pcs-setup cluster-configs/pcs-drbd
 	cluster-configs/pcs-fencing-topology
 
 systemd_units = cluster-configs/kemarid.service \
+	cluster-configs/kemari-backup.service \
 	cluster-configs/kemari-mced.service \
 	cluster-configs/kemari-metrics.service \
 	cluster-configs/kemari-verify.service
 nodist_systemdsystemunit_DATA = $(systemd_units)
 dist_systemdsystemunit_DATA = cluster-configs/kemari-metrics.timer \
+	cluster-configs/kemari-backup.timer \
 	cluster-configs/kemari-verify.timer
 EXTRA_DIST += cluster-configs/kemarid.service.in \
+	cluster-configs/kemari-backup.service.in \
 	cluster-configs/kemari-mced.service.in \
 	cluster-configs/kemari-verify.service.in \
 	cluster-configs/kemari-metrics.service.in \
@@ -26,6 +29,7 @@ $(systemd_units): Makefile
 	$(AM_V_GEN)$(MKDIR_P) $(@D) && \
 	$(edit) $(srcdir)/$@.in >$@.tmp && mv $@.tmp $@
 cluster-configs/kemarid.service: cluster-configs/kemarid.service.in
+cluster-configs/kemari-backup.service: cluster-configs/kemari-backup.service.in
 cluster-configs/kemari-mced.service: cluster-configs/kemari-mced.service.in
 cluster-configs/kemari-metrics.service: cluster-configs/kemari-metrics.service.in
 cluster-configs/kemari-verify.service: cluster-configs/kemari-verify.service.in

@@ -43,6 +43,15 @@ groups:
           summary: "one replica of {{ $labels.vm }} is damaged"
           description: "For the affected blocks and the repair, run: kemarictl status {{ $labels.vm }}"
 
+      # Remove "> 0" to include the VMs that were never backed up.
+      - alert: KemariBackupOld
+        expr: time() - (max by (vm) (kemari_vm_backup_timestamp_seconds) > 0) > 36 * 3600
+        labels:
+          severity: warning
+        annotations:
+          summary: "the last backup of {{ $labels.vm }} is more than 36 hours old"
+          description: "On the node that runs the VM: journalctl -u kemari-backup"
+
       - alert: KemariNodeHardware
         expr: max by (node, color) (kemari_node_health{color=~"yellow|red"}) == 1
         for: 1m

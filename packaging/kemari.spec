@@ -15,6 +15,7 @@ BuildRequires:  pkgconfig(glib-2.0)
 BuildRequires:  pkgconfig(jansson)
 BuildRequires:  pkgconfig(libcmap)
 BuildRequires:  pkgconfig(libcpg)
+BuildRequires:  pkgconfig(libnbd)
 BuildRequires:  pkgconfig(libqb)
 BuildRequires:  pkgconfig(libquorum)
 BuildRequires:  pkgconfig(libsystemd)
@@ -35,6 +36,7 @@ Requires:       /usr/bin/xmllint
 Requires:       /usr/sbin/attrd_updater
 Requires:       logrotate
 Requires:       pacemaker
+Requires:       qemu-img
 Requires:       resource-agents
 Requires:       util-linux
 Recommends:     ipmitool
@@ -65,7 +67,7 @@ install -d %{buildroot}%{_localstatedir}/log/kemari
 # "make check" needs further packages. "./quickstart test" runs it.
 
 %post
-%systemd_post kemarid.service kemari-mced.service kemari-metrics.timer kemari-verify.timer
+%systemd_post kemarid.service kemari-mced.service kemari-backup.timer kemari-metrics.timer kemari-verify.timer
 
 %preun
 # Without kemarictl the resource agent can't stop a guest, and Pacemaker would
@@ -74,7 +76,7 @@ if [ "$1" -eq 0 ] && ls /run/kemari/*.pid >/dev/null 2>&1; then
     echo "kemari: not removed: virtual machines of Kemari run on this node" >&2
     exit 1
 fi
-%systemd_preun kemarid.service kemari-mced.service kemari-metrics.timer kemari-verify.timer
+%systemd_preun kemarid.service kemari-mced.service kemari-backup.timer kemari-metrics.timer kemari-verify.timer
 
 %postun
 %systemd_postun_with_restart kemarid.service kemari-mced.service
@@ -96,6 +98,8 @@ fi
 %{_unitdir}/kemari-mced.service
 %{_unitdir}/kemari-metrics.service
 %{_unitdir}/kemari-metrics.timer
+%{_unitdir}/kemari-backup.service
+%{_unitdir}/kemari-backup.timer
 %{_unitdir}/kemari-verify.service
 %{_unitdir}/kemari-verify.timer
 %{_unitdir}/kemarid.service

@@ -97,6 +97,17 @@ int kmr_file_replace(const char *directory, const char *name, const char *text)
     return err;
 }
 
+int kmr_file_sync(const char *path)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    int err = fd >= 0 && fsync(fd) == 0 ? 0 : -errno;
+
+    if (fd >= 0) {
+        close(fd);
+    }
+    return err;
+}
+
 int kmr_file_lock(const char *directory, const char *name)
 {
     g_autofree char *path = g_strdup_printf("%s/%s.lock", directory, name);

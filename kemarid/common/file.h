@@ -27,6 +27,9 @@ GStrv kmr_file_list(const char *format, ...) G_GNUC_PRINTF(1, 2);
 /* Replaces a file atomically and syncs it to disk. Returns 0 or -errno. */
 int kmr_file_replace(const char *directory, const char *name, const char *text);
 
+/* Syncs a file or a directory to disk. Returns 0 or -errno. */
+int kmr_file_sync(const char *path);
+
 /* Creates DIRECTORY/NAME.lock and locks it until the process exits. Returns 0,
  * -EAGAIN or -EACCES if another process holds the lock, or another -errno. */
 int kmr_file_lock(const char *directory, const char *name);

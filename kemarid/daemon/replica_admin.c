@@ -82,6 +82,21 @@ static bool is_kept(const struct kmr_pair *pair, const struct entry *entry)
            !kmr_relation_allows_copy(relation);
 }
 
+/* Returns true if a stale replica has data that the local one never had. */
+static bool has_diverged(const struct kmr_pair *pair, const struct entry *entry)
+{
+    const struct kmr_record *record = &pair->consensus.record;
+    enum kmr_relation relation =
+        kmr_replica_compare(&pair->disks.replica.meta, entry->replica);
+
+    return entry->replica != &pair->disks.replica &&
+           !entry->replica->meta.open &&
+           !(record->replicated &&
+             kmr_record_is_current(record, entry->node)) &&
+           relation != KMR_RELATION_UNUSABLE &&
+           !kmr_relation_allows_copy(relation);
+}
+
 /*
  * Completes the sentence "the replica on NODE ...". The text is normally the
  * replica's relation to the owner's. But KMR_RELATION_EARLIER includes the same
@@ -229,10 +244,14 @@ void kmr_replica_admin_json(const struct kmr_vm *vm, json_t *disks)
             add_choices(vm, &entry, choices);
             kept += is_kept(&vm->pair, &entry);
             json_array_append_new(
-                list, json_pack("{s:s, s:b, s:I, s:o, s:o}", "node", entry.node,
-                                "kept", is_kept(&vm->pair, &entry), "written",
-                                (json_int_t)entry.replica->written_s, "text",
-                                kmr_json_text(text), "choices", choices));
+                list,
+                json_pack("{s:s, s:b, s:b, s:b, s:b, s:I, s:o, s:o}", "node",
+                          entry.node, "open", entry.replica->meta.open,
+                          "intact", kmr_replica_is_intact(entry.replica),
+                          "diverged", has_diverged(&vm->pair, &entry), "kept",
+                          is_kept(&vm->pair, &entry), "written",
+                          (json_int_t)entry.replica->written_s, "text",
+                          kmr_json_text(text), "choices", choices));
         }
     }
     json_object_set_new(disks, "replicas", list);

@@ -114,11 +114,8 @@ static bool add_disk(json_t *list, const xmlNode *disk, char *ret_error)
     return true;
 }
 
-/*
- * Adds the UEFI variables, if the domain has any. Their path is the text of
- * <nvram>, or its <source>, or else libvirt's default.
- */
-static void add_nvram(json_t *list, const struct kmr_domxml *dom)
+/* The path is the text of <nvram>, or its <source>, or libvirt's default. */
+char *kmr_ctl_images_nvram(const struct kmr_domxml *dom)
 {
     const xmlNode *os =
         kmr_xml_child(xmlDocGetRootElement(kmr_domxml_doc(dom)), "os");
@@ -127,26 +124,32 @@ static void add_nvram(json_t *list, const struct kmr_domxml *dom)
     char path[PATH_MAX];
 
     if (text && text[0] == '/') {
-        add_image(list, "nvram", "nvram", text);
-    } else if (kmr_ctl_images_source_path(nvram, path)) {
-        add_image(list, "nvram", "nvram", path);
-    } else if (nvram || kmr_xml_prop_is(os, "firmware", "efi") ||
-               kmr_xml_prop_is(kmr_xml_child(os, "loader"), "type", "pflash")) {
-        snprintf(path, sizeof(path), NVRAM_DEFAULT, kmr_domxml_name(dom));
-        add_image(list, "nvram", "nvram", path);
+        return g_strdup(text);
     }
+    if (kmr_ctl_images_source_path(nvram, path)) {
+        return g_strdup(path);
+    }
+    if (nvram || kmr_xml_prop_is(os, "firmware", "efi") ||
+        kmr_xml_prop_is(kmr_xml_child(os, "loader"), "type", "pflash")) {
+        return g_strdup_printf(NVRAM_DEFAULT, kmr_domxml_name(dom));
+    }
+    return NULL;
 }
 
 bool kmr_ctl_images_from_domain(const struct kmr_domxml *dom, json_t *list,
                                 char ret_error[KMR_IMAGE_WHY_MAX])
 {
+    g_autofree char *nvram = kmr_ctl_images_nvram(dom);
+
     for (const xmlNode *disk = kmr_domxml_next_writable(dom, NULL); disk;
          disk = kmr_domxml_next_writable(dom, disk)) {
         if (!add_disk(list, disk, ret_error)) {
             return false;
         }
     }
-    add_nvram(list, dom);
+    if (nvram) {
+        add_image(list, "nvram", "nvram", nvram);
+    }
     return true;
 }
 

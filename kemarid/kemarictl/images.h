@@ -51,6 +51,9 @@ bool kmr_ctl_images_source_path(const xmlNode *node, char ret_path[PATH_MAX]);
 bool kmr_ctl_images_from_domain(const struct kmr_domxml *dom, json_t *list,
                                 char ret_error[KMR_IMAGE_WHY_MAX]);
 
+/* Returns the path of the UEFI variables of `dom` to g_free(), or NULL. */
+char *kmr_ctl_images_nvram(const struct kmr_domxml *dom);
+
 /* Updates the stamps of the images that the running QEMU has written to. */
 void kmr_ctl_images_refresh(json_t *recorded);
 

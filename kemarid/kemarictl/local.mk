@@ -4,6 +4,10 @@ bin_PROGRAMS += kemarictl
 kemarictl_SOURCES = \
 	%D%/adopt.c %D%/adopt.h \
 	%D%/adopt_plan.c %D%/adopt_plan.h \
+	%D%/backup.c %D%/backup.h \
+	%D%/backup_job.c %D%/backup_job.h \
+	%D%/backup_store.c %D%/backup_store.h \
+	%D%/backup_time.c %D%/backup_time.h \
 	%D%/cd.c %D%/cd.h \
 	%D%/change.c %D%/change.h \
 	%D%/check.c %D%/check.h \
@@ -17,6 +21,7 @@ kemarictl_SOURCES = \
 	%D%/definition_pin.c %D%/definition_pin.h \
 	%D%/devices.c %D%/devices.h \
 	%D%/diagnosis.c %D%/diagnosis.h \
+	%D%/disk_copy.c %D%/disk_copy.h \
 	%D%/doctor.c %D%/doctor.h \
 	%D%/doctor_network.c %D%/doctor_network.h \
 	%D%/doctor_node.c %D%/doctor_node.h \
@@ -49,6 +54,8 @@ kemarictl_SOURCES = \
 	%D%/release.c %D%/release.h \
 	%D%/replica.c %D%/replica.h \
 	%D%/resource.c %D%/resource.h \
+	%D%/restore.c %D%/restore.h \
+	%D%/restore_image.c %D%/restore_image.h \
 	%D%/status.c %D%/status.h \
 	%D%/timestamp.c %D%/timestamp.h \
 	%D%/transfer.c %D%/transfer.h \
@@ -59,7 +66,7 @@ kemarictl_SOURCES = \
 	%D%/vm_resource.c %D%/vm_resource.h
 kemarictl_CFLAGS = $(AM_CFLAGS)
 kemarictl_LDADD = $(check_libs) $(kemari_libs) $(XML_LIBS) $(JANSSON_LIBS) \
-	$(UUID_LIBS) $(CPG_LIBS) $(QUORUM_LIBS) $(CMAP_LIBS)
+	$(UUID_LIBS) $(NBD_LIBS) $(CPG_LIBS) $(QUORUM_LIBS) $(CMAP_LIBS)
 
 # The domain checker is a library, so that its tests can link it.
 check_libs = %D%/libkmrcheck.a

@@ -10,6 +10,8 @@
 #include <stddef.h>
 
 #include "kemarictl/adopt.h"
+#include "kemarictl/backup.h"
+#include "kemarictl/backup_job.h"
 #include "kemarictl/cd.h"
 #include "kemarictl/check.h"
 #include "kemarictl/command.h"
@@ -29,6 +31,7 @@
 #include "kemarictl/release.h"
 #include "kemarictl/replica.h"
 #include "kemarictl/resource.h"
+#include "kemarictl/restore.h"
 #include "kemarictl/status.h"
 #include "kemarictl/transfer_save.h"
 #include "kemarictl/upgrade.h"
@@ -128,6 +131,21 @@ static const struct kmr_ctl_option verify_options[] = {
 static const struct kmr_ctl_option upgrade_options[] = {
     { "--all", NULL, "Upgrade all running VMs, one at a time", LOCAL },
     { "--release", "X.Y", "Use this release of QEMU, not the newest", LOCAL },
+    { 0 },
+};
+
+static const struct kmr_ctl_option backup_options[] = {
+    { "--all", NULL, "Back up all VMs that run on this node", LOCAL },
+    { "--full", NULL, "Begin a new chain with a full backup", LOCAL },
+    { "--keep", "COUNT", "Then remove all but the newest COUNT chains", LOCAL },
+    { "--scratch", "DIR", "Buffer overwritten data in DIR meanwhile", LOCAL },
+    { 0 },
+};
+
+static const struct kmr_ctl_option restore_options[] = {
+    { "--from", "BACKUP", "Restore BACKUP instead of the newest one", LOCAL },
+    { "--accept-data-loss", NULL, "Proceed; otherwise only check the backup",
+      LOCAL },
     { 0 },
 };
 
@@ -348,6 +366,16 @@ static const struct kmr_ctl_command commands[] = {
         .run = kmr_ctl_verify_run,
     },
     {
+        .name = "backup",
+        .operands = "VM|--all DIRECTORY",
+        .min_operands = 1,
+        .max_operands = 2,
+        .options = backup_options,
+        .summary = "Back up the disks of a running VM, incrementally",
+        .details = "Run this command on the primary node.",
+        .run = kmr_ctl_backup_run,
+    },
+    {
         .name = "evacuate",
         .summary = "Hand over this node's VMs, and stop its standbys",
         .details = "The exit status is 1 while any remain; then run it again.",
@@ -414,6 +442,16 @@ static const struct kmr_ctl_command commands[] = {
         .run = kmr_ctl_forward_slow,
     },
     {
+        .name = "restore",
+        .operands = "VM DIRECTORY",
+        .min_operands = 2,
+        .max_operands = 2,
+        .options = restore_options,
+        .summary = "Boot a VM from a backup, and keep its old disks",
+        .locks_vm = true,
+        .run = kmr_ctl_restore_run,
+    },
+    {
         .name = "recording",
         .summary = "Save kemarid's flight recorder to a file for a bug report",
         .run = kmr_ctl_forward_run,
@@ -461,6 +499,14 @@ static const struct kmr_ctl_command commands[] = {
         .max_operands = 1,
         .summary = "Inspect the local replica, or update its metadata",
         .run = kmr_ctl_replica_run,
+    },
+    {
+        .name = "backup-job",
+        .operands = "VM SCRATCH BACKUP [PARENT]",
+        .min_operands = 3,
+        .max_operands = 4,
+        .summary = "Run libvirt's backup job until the input ends",
+        .run = kmr_ctl_backup_job_run,
     },
     {
         .name = "check-files",

@@ -11,6 +11,7 @@
 
 #include <stdio.h>
 
+#include "kemarictl/backup_time.h"
 #include "kemarictl/client.h"
 #include "kemarictl/json.h"
 #include "kemarictl/pair.h"
@@ -195,6 +196,13 @@ static void print_vms(const json_t *pairs)
     print_verify_gauge(pairs, "kemari_vm_verified_timestamp_seconds",
                        "verified",
                        "Time when the last verification finished, or 0.");
+    print_family("kemari_vm_backup_timestamp_seconds", "gauge",
+                 "Time when the last successful backup began, or 0.");
+    json_array_foreach(pairs, i, pair) {
+        print_sample("kemari_vm_backup_timestamp_seconds", pair, NULL, NULL,
+                     (double)kmr_ctl_backup_time_get(
+                         kmr_ctl_json_str(pair, "name")));
+    }
     print_summary(pairs, "kemari_vm_freeze_seconds", "freeze_us",
                   "Time for which a checkpoint pauses the guest, over the last "
                   "1024 checkpoints.");

@@ -19,6 +19,7 @@
 
 #include <glib.h>
 
+#include "kemarictl/backup_time.h"
 #include "kemarictl/client.h"
 #include "kemarictl/json.h"
 #include "kemarictl/pacemaker.h"
@@ -65,6 +66,22 @@ static void format_since(const json_t *pair, char *ret_text, size_t size)
         kmr_ctl_timestamp_format(kmr_ctl_timestamp_parse(stamp), ret_text,
                                  size);
     }
+}
+
+/* Formats the age of the last backup. Returns false if there is none. */
+static bool format_backup_age(const json_t *pair, char *ret_text, size_t size)
+{
+    time_t began = kmr_ctl_backup_time_get(kmr_ctl_json_str(pair, "name"));
+    int minutes = (int)(MAX(time(NULL) - began, 0) / 60), hours = minutes / 60;
+
+    if (hours < 2) {
+        snprintf(ret_text, size, "%d min ago", minutes);
+    } else if (hours < 48) {
+        snprintf(ret_text, size, "%d hours ago", hours);
+    } else {
+        snprintf(ret_text, size, "%d days ago", hours / 24);
+    }
+    return began != 0;
 }
 
 /* ---- The details of one VM ---- */
@@ -190,6 +207,9 @@ static void print_details(const json_t *pair)
         printf("  %-9s reserved: only the primary can write\n", "disks");
     }
     print_verify(pair);
+    if (format_backup_age(pair, when, sizeof(when))) {
+        printf("  %-9s %s\n", "backup", when);
+    }
     if (kmr_ctl_json_int(pair, "checkpoints") > 0) {
         printf("  %-9s %lld checkpoints, the last one %lld ms ago\n", "engine",
                kmr_ctl_json_int(pair, "checkpoints"),
@@ -228,6 +248,7 @@ static void set_cell(char *ret_text, const char *format, ...)
 static void fill_row(const json_t *pair, char (*ret_cells)[CELL_MAX])
 {
     long long throttle = kmr_ctl_json_int(pair, "throttle");
+    char age[32];
 
     set_cell(ret_cells[VM], "%s", kmr_ctl_json_str(pair, "name"));
     if (kmr_ctl_pair_is(pair, "syncing")) {
@@ -249,6 +270,7 @@ static void fill_row(const json_t *pair, char (*ret_cells)[CELL_MAX])
      * - A protected VM without a network fault shows its throttling.
      * - A kept replica or an old emulator is mentioned if nothing else is.
      * - A mismatch between the replicas is always appended.
+     * - Without any note, the age of the last backup is shown.
      */
     if (!kmr_ctl_pair_is(pair, "protected") &&
         kmr_ctl_pair_network_is(pair, "primary-down")) {
@@ -274,6 +296,9 @@ static void fill_row(const json_t *pair, char (*ret_cells)[CELL_MAX])
 
         snprintf(ret_cells[NOTE] + used, CELL_MAX - used, "%s%s",
                  used ? "; " : "", kmr_ctl_pair_mismatch(pair));
+    }
+    if (!ret_cells[NOTE][0] && format_backup_age(pair, age, sizeof(age))) {
+        set_cell(ret_cells[NOTE], "backed up %s", age);
     }
 }
 

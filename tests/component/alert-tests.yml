@@ -3,6 +3,27 @@
 rule_files: [../../cluster-configs/prometheus-rules.yml]
 evaluation_interval: 15s
 tests:
+  - name: the backups of one VM stop, and another VM has none
+    interval: 5m
+    input_series:
+      - series: 'kemari_vm_backup_timestamp_seconds{instance="node1",vm="vm0"}'
+        values: '1x450'
+      - series: 'kemari_vm_backup_timestamp_seconds{instance="node1",vm="vm1"}'
+        values: '0x450'
+    alert_rule_test:
+      - eval_time: 35h
+        alertname: KemariBackupOld
+        exp_alerts: []
+      - eval_time: 37h
+        alertname: KemariBackupOld
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              vm: vm0
+            exp_annotations:
+              summary: "the last backup of vm0 is more than 36 hours old"
+              description: "On the node that runs the VM: journalctl -u kemari-backup"
+
   - name: a mismatch is found, and repaired
     interval: 1m
     input_series:

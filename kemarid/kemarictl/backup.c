@@ -1,0 +1,261 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Backs up a running VM into a chain of qcow2 images (backup_store.h).
+ *
+ * An increment holds the blocks in which a disk differs from the previous
+ * backup. A dirty bitmap only saves reading the others. So a chain continues
+ * without one, as after a failover or a boot, and for a raw disk.
+ */
+#include "kemarictl/backup.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "hypervisor/domxml_disks.h"
+#include "hypervisor/xmltree.h"
+#include "kemarictl/backup_job.h"
+#include "kemarictl/backup_store.h"
+#include "kemarictl/backup_time.h"
+#include "kemarictl/client.h"
+#include "kemarictl/disk_copy.h"
+#include "kemarictl/error.h"
+#include "kemarictl/images.h"
+#include "kemarictl/json.h"
+#include "kemarictl/lock.h"
+#include "kemarictl/pair.h"
+
+#define CHAIN_MAX 14u /* backups in a chain */
+#define KEEP_MAX 10000u
+#define SCRATCH_DEFAULT "/var/lib/libvirt/images"
+
+struct options {
+    const char *directory, *scratch;
+    bool full;
+    unsigned keep; /* chains, or 0 for all */
+};
+
+/* Returns the name of the backup to build on, or NULL to begin a chain. */
+static char *choose_parent(const char *vm, const char *store)
+{
+    g_auto(GStrv) names = kmr_ctl_backup_store_list(store);
+    g_autofree char *error = NULL;
+    unsigned count = g_strv_length(names), length = 0;
+
+    for (unsigned i = 0; i < count; i++) {
+        length = kmr_ctl_backup_store_is_full(names[i]) ? 1 : length + 1;
+    }
+    if (count == 0 || length >= CHAIN_MAX) {
+        return NULL;
+    }
+    if (kmr_ctl_backup_store_verify(store, names[count - 1], &error) != 0) {
+        fprintf(stderr, "%s: WARNING: %s; beginning a new chain\n", vm, error);
+        return NULL;
+    }
+    return g_strdup(names[count - 1]);
+}
+
+/* `parent` is the path of the previous backup relative to `path`, or NULL. */
+static int copy_disk(const char *vm, const char *socket, const char *target,
+                     const char *path, const char *parent, char **ret_error)
+{
+    g_autofree char *label = g_strdup_printf("%s: copying %s", vm, target);
+    g_autofree char *file = kmr_ctl_backup_store_image(path, target);
+    g_autofree char *link =
+        parent ? kmr_ctl_backup_store_image(parent, target) : NULL;
+    g_autofree char *below = link ? g_build_filename(path, link, NULL) : NULL;
+    struct kmr_ctl_disk source = { .path = socket, .export = target };
+    const struct kmr_ctl_disk image = { .path = file, .format = "qcow2" };
+    const struct kmr_ctl_disk backing = { .path = link, .format = "qcow2" };
+    struct kmr_qcow2 header;
+    /* The parent lacks a disk that was attached later. */
+    bool incremental = below && kmr_image_qcow2_header(below, &header) == 0;
+    uint64_t bytes;
+    int err = kmr_ctl_disk_copy_size(&source, &bytes, ret_error);
+
+    if (err) {
+        return err;
+    }
+    /* A resize sets no bits, although it may uncover data. */
+    if (incremental && header.virtual_bytes == bytes) {
+        source.bitmap = KMR_CTL_BACKUP_JOB_BITMAP;
+    }
+    err = kmr_ctl_disk_copy_create(&image, bytes, incremental ? &backing : NULL,
+                                   ret_error);
+    return err ? err : kmr_ctl_disk_copy(&source, &image, label, ret_error);
+}
+
+/* Copies the UEFI variables, and the disks that the job exports. */
+static int copy_all(const char *vm, const char *socket, const char *path,
+                    const char *parent, char **ret_error)
+{
+    g_autofree char *file = g_build_filename(path, KMR_CTL_BACKUP_DOMAIN, NULL);
+    g_autofree char *saved = g_build_filename(path, KMR_CTL_BACKUP_NVRAM, NULL);
+    g_autofree char *nvram = NULL;
+    struct kmr_domxml_error error;
+    struct kmr_domxml *dom;
+    int err = kmr_domxml_read_file(file, &dom, &error);
+
+    if (err) {
+        return kmr_ctl_error_set(ret_error, err, "%s", error.text);
+    }
+    nvram = kmr_ctl_images_nvram(dom);
+    err = nvram ? kmr_ctl_disk_copy_nvram(nvram, saved, ret_error) : 0;
+    for (const xmlNode *disk = kmr_domxml_next_writable(dom, NULL);
+         disk && !err; disk = kmr_domxml_next_writable(dom, disk)) {
+        char target[64];
+
+        kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", target,
+                     sizeof(target));
+        err = copy_disk(vm, socket, target, path, parent, ret_error);
+    }
+    kmr_domxml_free(dom);
+    return err;
+}
+
+/* Fills the directory `path`. `parent` is the name of a backup, or NULL. */
+static int run_job(const char *vm, const char *scratch, const char *path,
+                   const char *parent, char **ret_error)
+{
+    g_autofree char *link =
+        parent ? g_build_filename("..", parent, NULL) : NULL;
+    g_autofree char *below = link ? g_build_filename(path, link, NULL) : NULL;
+    struct kmr_ctl_backup_job job;
+    int err;
+
+    printf("%s: starting %s backup\n", vm,
+           parent ? "an incremental" : "a full");
+    err = kmr_ctl_backup_job_start(vm, scratch, path, below, &job, ret_error);
+    if (!err) {
+        err = copy_all(vm, job.socket, path, link, ret_error);
+        kmr_ctl_backup_job_end(&job);
+    }
+    if (err == -ECONNRESET) {
+        fprintf(stderr,
+                "%s: QEMU has ended the backup: the VM has moved or stopped, "
+                "or the scratch directory %s is full (see --scratch)\n",
+                vm, scratch);
+    }
+    return err;
+}
+
+static int back_up_locked(const char *vm, const struct options *options)
+{
+    g_autofree char *store = kmr_ctl_backup_store_path(options->directory, vm);
+    g_autofree char *parent = options->full ? NULL : choose_parent(vm, store);
+    g_autofree char *path = NULL, *final = NULL, *error = NULL;
+    time_t began = time(NULL);
+
+    if (kmr_ctl_backup_store_begin(store, &path, &error) != 0 ||
+        run_job(vm, options->scratch, path, parent, &error) != 0 ||
+        kmr_ctl_backup_store_commit(path, parent, &final, &error) != 0) {
+        kmr_ctl_backup_store_clean(store);
+        fprintf(stderr, "kemarictl: %s was not backed up: %s\n", vm, error);
+        return KMR_CTL_FAILED;
+    }
+    printf("%s: backed up to %s\n", vm, final);
+    if (kmr_ctl_backup_time_set(vm, began, &error) == 0 && options->keep > 0) {
+        kmr_ctl_backup_store_prune(store, options->keep, &error);
+    }
+    return kmr_ctl_error_exit_status(error);
+}
+
+static int back_up(const char *vm, const struct options *options)
+{
+    struct kmr_ctl_lock *lock = kmr_ctl_lock_acquire(vm, "backup");
+    int status = lock ? back_up_locked(vm, options) : KMR_CTL_FAILED;
+
+    kmr_ctl_lock_release(lock);
+    return status;
+}
+
+static bool runs_here(const json_t *status, const json_t *pair)
+{
+    return kmr_ctl_json_is(status, "node", kmr_ctl_pair_node(pair, "primary"));
+}
+
+static int back_up_all(const json_t *status, const struct options *options)
+{
+    const json_t *pair;
+    bool failed = false;
+    size_t i;
+
+    json_array_foreach(json_object_get(status, "pairs"), i, pair) {
+        if (runs_here(status, pair)) {
+            failed |= back_up(kmr_ctl_json_str(pair, "name"), options) != 0;
+        }
+    }
+    return failed ? KMR_CTL_FAILED : KMR_CTL_SUCCESS;
+}
+
+static int back_up_one(const json_t *status, const char *vm,
+                       const struct options *options)
+{
+    const json_t *pair = kmr_ctl_pair_find(status, vm);
+    const char *node = kmr_ctl_pair_node(pair, "primary");
+
+    if (runs_here(status, pair)) {
+        return back_up(vm, options);
+    }
+    if (*node) {
+        fprintf(stderr, "kemarictl: %s runs on %s; run the backup there\n", vm,
+                node);
+    } else {
+        fprintf(stderr, "kemarictl: %s is not running; see: kemarictl status\n",
+                vm);
+    }
+    return KMR_CTL_FAILED;
+}
+
+/* A missing directory is not created, because it may be an unmounted share. */
+static bool require_directory(const char *path)
+{
+    bool exists = g_file_test(path, G_FILE_TEST_IS_DIR);
+
+    if (!exists) {
+        fprintf(stderr,
+                "kemarictl: %s is not a directory; create or mount it\n", path);
+    }
+    return exists;
+}
+
+int kmr_ctl_backup_run(const struct kmr_ctl_args *args)
+{
+    const char *keep = kmr_ctl_command_value(args, "--keep");
+    const char *given = kmr_ctl_command_value(args, "--scratch");
+    g_autofree char *scratch =
+        g_canonicalize_filename(given ? given : SCRATCH_DEFAULT, NULL);
+    bool all = kmr_ctl_command_flag(args, "--all");
+    struct options options = {
+        .directory = args->operands[args->operand_count - 1],
+        .scratch = scratch,
+        .full = kmr_ctl_command_flag(args, "--full"),
+    };
+    json_auto_t *status = NULL;
+    guint64 chains = 0;
+
+    if (args->operand_count != (all ? 1 : 2)) {
+        fputs("kemarictl backup: name a VM or --all, and a directory\n",
+              stderr);
+        return KMR_CTL_USAGE;
+    }
+    if (keep &&
+        !g_ascii_string_to_unsigned(keep, 10, 1, KEEP_MAX, &chains, NULL)) {
+        fprintf(stderr, "kemarictl backup: --keep must be 1 to %u\n", KEEP_MAX);
+        return KMR_CTL_USAGE;
+    }
+    options.keep = (unsigned)chains;
+    if (geteuid() != 0) {
+        return kmr_ctl_error_exit_status("only root may back up a VM");
+    }
+    if (!require_directory(options.directory) || !require_directory(scratch)) {
+        return KMR_CTL_FAILED;
+    }
+    status = kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
+    if (!status) {
+        return kmr_ctl_client_exit_status(-ENOTCONN);
+    }
+    setlinebuf(stdout);
+    return all ? back_up_all(status, &options)
+               : back_up_one(status, args->operands[0], &options);
+}

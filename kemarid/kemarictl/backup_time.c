@@ -1,0 +1,55 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Keeps the time of each VM's last backup in the CIB; see backup_time.h. */
+#include "kemarictl/backup_time.h"
+
+#include <glib.h>
+
+#include "hypervisor/xmltree.h"
+#include "kemarictl/cib.h"
+#include "kemarictl/pacemaker.h"
+#include "kemarictl/vm_resource.h"
+
+#define ATTRIBUTE "kemari-last-backup"
+#define CACHE_S 30
+
+int kmr_ctl_backup_time_set(const char *vm, time_t began, char **ret_error)
+{
+    struct kmr_ctl_vm_resource resource;
+    g_autofree char *xml = NULL;
+    int err = kmr_ctl_vm_resource_get(vm, &resource, ret_error);
+
+    if (err) {
+        return err;
+    }
+    xml = g_markup_printf_escaped(
+        "<primitive id='%s'><meta_attributes id='%s-meta_attributes'>"
+        "<nvpair id='" ATTRIBUTE "-%s' name='" ATTRIBUTE "' value='%lld'/>"
+        "</meta_attributes></primitive>",
+        resource.id, resource.id, vm, (long long)began);
+    return kmr_ctl_cib_merge(xml, ret_error);
+}
+
+time_t kmr_ctl_backup_time_get(const char *vm)
+{
+    static xmlDoc *doc;
+    static time_t cached_at;
+    g_autofree char *query =
+        g_strdup_printf("nvpair[@id='" ATTRIBUTE "-%s']", vm);
+    char value[24];
+    gint64 began;
+
+    /* If crm_mon has timed out, so would this query. */
+    if (time(NULL) >= cached_at + CACHE_S &&
+        kmr_ctl_pacemaker_section("resources")) {
+        cached_at = time(NULL);
+        g_clear_pointer(&doc, xmlFreeDoc);
+        kmr_ctl_cib_query(KMR_CTL_CIB_RESOURCES "//nvpair[@name='" ATTRIBUTE
+                                                "']",
+                          &doc, NULL);
+    }
+    kmr_xml_prop(kmr_xml_find(xmlDocGetRootElement(doc), query), "value", value,
+                 sizeof(value));
+    return g_ascii_string_to_signed(value, 10, 0, G_MAXUINT32, &began, NULL)
+               ? began
+               : 0;
+}

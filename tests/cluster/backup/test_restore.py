@@ -1,0 +1,143 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""`kemarictl restore` boots a backup, and keeps what it replaces."""
+
+import os
+
+import pytest
+
+from kmrtest.lab import base, cluster, ledger, pacemaker, pair
+from kmrtest.lab.backups import (MIB, Backup, assert_same, fill, outside,
+                                 restore, snapshot)
+from kmrtest.lab.disks import live_path
+from kmrtest.lab.protected import create_command
+
+pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
+              pytest.mark.lab(**ledger.LAB_OPTIONS)]
+
+HOSTS = ledger.NODES[:2]
+
+
+def edit_xml(guest, old, new, nodes=ledger.NODES):
+    for node in nodes:
+        path = live_path(node, guest.xml)
+        path.write_text(path.read_text().replace(old, new))
+
+
+def test_killed_restore_can_be_repeated(guest):
+    guest.formats = dict.fromkeys(ledger.NODES, "raw")
+    guest.define(("vda", "vdb"))
+    for node in HOSTS:
+        guest.create_image(node)
+        guest.create_image(node, disk=1)
+    guest.install("node1")
+    guest.create()
+    guest.write()
+    Backup("node1", guest.name)
+    fill(guest, 1, 20, 1, disk=1)
+    backup, old_ledger = Backup("node1", guest.name), guest.ledger
+    guest.write()
+    fill(guest, 2, 20, 2, disk=1)
+    newest = [snapshot(guest, "node1", disk) for disk in (0, 1)]
+
+    for step in ("unpacking", "shutting down", "is kept", "replacing",
+                 "selecting", "booting"):
+        with cluster.spawn(
+                "node1", "bash", "-c", "exec > >(sed -u '/" + step +
+                "/q'; kill -9 $$); exec kemarictl restore "
+                f"{guest.name} {base.SHARED} --accept-data-loss") as process:
+            printed = process.stdout.read()
+        assert step in printed and process.returncode != 0, printed
+    restore("node1", guest.name)
+    guest.ledger = old_ledger
+    guest.write()
+    assert_same(guest.file("node2", 1), backup.path / "vdb.qcow2")
+    directory = live_path("node1", guest.directory)
+    for disk, state in enumerate(newest):
+        assert_same(min(directory.glob(f"disk{disk}*.before-restore-*")), state)
+    assert not list(directory.glob("*.kemari-restore"))
+
+
+def test_restore_into_a_vm_that_never_ran(guest):
+    """The new VM has an overlay, whose backing image must not show through."""
+    guest.deploy()
+    backup = Backup("node1", guest.name)
+    guest.delete()
+    guest.__init__(guest.name + "new")
+    store = backup.path.parent.rename(outside(base.SHARED) / guest.name)
+    guest.define()
+    below = guest.directory + "/base"
+    for node in HOSTS:
+        live_path(node, below).write_bytes(b"x" * MIB)
+    pair.on("node2", "qemu-img", "create", "-f", "qcow2", "-b", below, "-F",
+            "raw", guest.image("node2"), guest.size)
+    edit_xml(guest, "</disk>", "<backingStore type='file'><format type='raw'/>"
+             f"<source file='{below}'/></backingStore></disk>")
+    pair.on("node1", *create_command("replicated", guest.name), "--disabled")
+    pacemaker.settle()
+    restore("node2", guest.name, status=1, text="on its origin, node1")
+    saved = live_path("node1", f"/var/lib/kemari/{guest.name}.save")
+    saved.touch()
+    restore("node1", guest.name, status=1, text="has a saved state")
+    saved.unlink()
+    pair.shell("node1", f"mount -t tmpfs -o size=64k x {guest.directory}")
+    restore("node1", guest.name, status=1, text="not enough space")
+    pair.on("node1", "umount", guest.directory)
+    assert restore("node1", guest.name) == []
+    guest.wait_protected()
+    pair.on("node2", "qemu-img", "compare", "-U", guest.image("node2"),
+            f"{base.SHARED}/{store.name}/{backup.name}/vda.qcow2")
+
+
+def test_restore_of_a_block_device_and_uefi_variables(guest):
+    guest.define()
+    guest.create_image("node2")
+    guest.install("node1")
+    os.truncate(guest.file("node1"), 80 * MIB)
+    device = base.run(["losetup", "--find", "--show",
+                       guest.file("node1")]).stdout.strip()
+    with open(device, "rb"):
+        base.run(["losetup", "--detach", device])  # It ends with its last user.
+        edit_xml(guest, "disk type='file'", "disk type='block'", ["node1"])
+        edit_xml(guest, f"file='{guest.image('node1')}'", f"dev='{device}'",
+                 ["node1"])
+        # SeaBIOS boots from flash, too, and much faster than OVMF.
+        nvram = guest.directory + "/nvram"
+        edit_xml(guest, "</os>", "<loader readonly='yes' type='pflash'>"
+                 f"/usr/share/seabios/bios.bin</loader><nvram>{nvram}</nvram>"
+                 "</os>")
+        variables = os.urandom(128 << 10)
+        for node in HOSTS:
+            live_path(node, nvram).write_bytes(variables)
+        guest.create()
+        guest.write()
+        backup = Backup("node1", guest.name)
+        assert (backup.path / "nvram.fd").read_bytes() == variables
+        guest.write()
+        newest = snapshot(guest, "node2")
+
+        kept, kept_nvram = restore("node1", guest.name)
+        guest.wait_protected()
+        assert_same(outside(kept), newest)
+        assert_same(guest.file("node2"), backup.image)
+        restored = live_path("node1", nvram)
+        assert restored.read_bytes() == variables
+        assert not restored.samefile(live_path("node1", kept_nvram))
+        guest.stop()
+
+
+def test_backup_and_restore_of_a_shared_disk(vm):
+    generation = pair.status()["generation"]
+    Backup(vm.primary, vm.name)
+    vm.client.wait_for_answers()
+    vm.verify()
+    assert pair.status()["generation"] == generation
+    backup = Backup(vm.primary, vm.name)
+    export = "nbd://10.77.3.100/vm0"
+    compare = ("qemu-img", "compare", export,
+               f"{base.SHARED}/vm0/{backup.name}/vda.qcow2")
+    pair.on(vm.third, *compare)
+    pair.on(vm.third, "qemu-io", "-f", "raw", "-c", "write -P 7 60M 1M", export)
+    kept, = restore(vm.third, vm.name)
+    pair.on(vm.third, "qemu-io", "-f", "raw", "-c", "read -P 7 60M 1M", kept)
+    pair.on(vm.third, *compare)
+    pair.wait_protected()

@@ -1,0 +1,83 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Changes the disks of a LedgerVM, and compares them with their backups."""
+
+import re
+import uuid
+from pathlib import Path
+
+from kmrtest.lab import base, cluster, pair
+
+MIB = 1 << 20
+
+
+def outside(path):
+    """Returns the test's path of a file that all nodes share."""
+    return Path(str(path).replace(base.SHARED, f"{base.DATA}/shared"))
+
+
+def fill(guest, byte, offset_mib, mib, disk=0):
+    """Writes through the guest's device, and waits for both replicas."""
+    primary, standby = guest.wait_protected()
+    device = f"/machine/peripheral/virtio-disk{disk}/virtio-backend"
+    data = f"-q -P {byte} {offset_mib}M {mib}M"
+    guest.monitor(primary, f'qemu-io -d {device} "aio_write -f {data}"')
+    guest.wait("to write", lambda: all(base.run(
+        ["qemu-io", "-rU", "-f", guest.formats[node], "-c", f"read {data}",
+         guest.file(node, disk)], check=False).returncode == 0
+        for node in (standby, primary)))
+
+
+def snapshot(guest, node, disk=0):
+    """Returns a copy of an idle guest's disk."""
+    path = f"{base.DATA}/{uuid.uuid4()}"
+    base.run(["qemu-img", "convert", "-U", guest.file(node, disk), path])
+    return path
+
+
+def assert_same(one, other):
+    __tracebackhide__ = True
+    done = base.run(["qemu-img", "compare", "-U", one, other], check=False)
+    assert done.returncode == 0, f"{one}, {other}: {done.stdout}{done.stderr}"
+
+
+class Backup:
+    """Runs `kemarictl backup`. `path` is the result, as the test sees it."""
+
+    def __init__(self, node, vm, options="", directory=base.SHARED):
+        self.text = pair.assert_kemarictl(
+            node, f"backup {vm} {directory} {options}", 0)
+        print(self.text)
+        self.path = outside(re.search(r"backed up to (\S+)", self.text)[1])
+        self.name = self.path.name
+        self.image = self.path / "vda.qcow2"
+        self.compared_mib = float(re.search(r"(\S+) MiB compared",
+                                            self.text)[1])
+
+
+def intercept(node, command, program, word, action="kill -9 $KEMARICTL"):
+    """Runs `kemarictl command`, and returns a CompletedProcess.
+
+    The shell command `action` precedes each call of `program` that has `word`
+    in its arguments.
+    """
+    directory = f"{base.SHARED}/{uuid.uuid4()}"
+    outside(directory).mkdir()
+    wrapper = outside(directory) / program
+    wrapper.write_text(f"#!/bin/sh\nPATH=${{PATH#*:}}\n"
+                       f"case $* in *{word}*) {action} ;; esac\n"
+                       f'exec {program} "$@"\n')
+    wrapper.chmod(0o755)
+    return cluster.in_node(
+        node, "sh", "-c",
+        f"KEMARICTL=$$ PATH={directory}:$PATH exec kemarictl {command}",
+        timeout=120)
+
+
+def restore(node, vm, options="", status=0, text="restored from"):
+    """Runs `kemarictl restore`, and returns the paths of the data it kept."""
+    __tracebackhide__ = True
+    printed = pair.assert_kemarictl(
+        node, f"restore {vm} {base.SHARED} --accept-data-loss {options}",
+        status, text)
+    print(printed)
+    return re.findall(r"is kept in (\S+)", printed)
