@@ -134,7 +134,8 @@ def test_release_of_a_plain_domain_is_not_removed(vm):
                                   "Handing", "Waiting"])
 def test_killed_upgrade_is_repeated(vm, step):
     emulators.install(build.emulator())
-    with cluster.spawn(vm.third, "sh", "-c",
+    # Without timeout in between, nsenter would stop together with its child.
+    with cluster.spawn(vm.third, "timeout", "300", "sh", "-c",
                        "echo $$; exec kemarictl upgrade vm0") as command:
         pid = command.stdout.readline().strip()
         assert any(line.startswith(step) for line in command.stdout)
@@ -175,6 +176,12 @@ def test_newer_release(newer_emulator, lab, vm, tmp_path):
     assert_unchanged_by(vm.third, "upgrade vm0 --release=10.0", 1,
                         "cannot go back")
 
+
+@pytest.mark.timeout(3600)
+def test_boot_uses_the_newest_release(newer_emulator, lab, vm):
+    lab.discard()
+    emulators.install(build.emulator())  # This leaves a previous build.
+    emulators.install(newer_emulator, "10.2")
     vm.verify()
     admin.pcs("resource disable vm0 --wait")
     admin.pcs("resource enable vm0")
