@@ -69,8 +69,11 @@ static bool is_replaced(const struct kmr_vm *vm)
 
 void kmr_qemu_binary_refresh(struct kmr_daemon *daemon)
 {
-    daemon->releases = (struct kmr_releases){ .known = false };
-    if (!daemon->config.emulator[0]) {
+    const struct kmr_config *config = &daemon->config;
+
+    /* A vote-only node starts no QEMU, whatever it has installed. */
+    daemon->releases = (struct kmr_releases){ .known = config->vote_only };
+    if (!config->vote_only && !config->emulator[0]) {
         kmr_qemu_package_list(&daemon->releases);
     }
     for (unsigned i = 0; i < daemon->vm_count; i++) {

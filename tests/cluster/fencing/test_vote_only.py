@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from kmrtest.lab import admin, cluster, faults, pair, plain
+from kmrtest.lab import admin, cluster, configure, faults, pair, plain
 from kmrtest.lab.protected import ProtectedVM
 from kmrtest.lab.two_hosts import VOTER
 
@@ -38,6 +38,11 @@ def test_tools_expect_no_hypervisor(vm):
     assert "libvirt" not in pair.on(VOTER, "kemarictl", "metrics")
     pair.assert_kemarictl(VOTER, "resource start vm0 --config=/none", 5,
                           "only votes")
+
+
+def test_upgrade_ignores_its_emulator(lab):
+    configure.kemarid(VOTER, "[engine]", "emulator = /none")
+    pair.assert_kemarictl("node1", "upgrade --all", 0)
 
 
 @pytest.mark.parametrize("role", ["third", "standby", "primary"])
