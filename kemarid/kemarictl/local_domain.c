@@ -109,15 +109,15 @@ int kmr_ctl_local_domain_get(const char *vm,
     return 0;
 }
 
-int kmr_ctl_local_domain_xml(const char *vm, bool live, xmlDoc **ret_doc,
-                             char **ret_error)
+/* `option` may be NULL. */
+static int dump_xml(const char *vm, const char *option, xmlDoc **ret_doc,
+                    char **ret_error)
 {
     g_autofree char *out = NULL;
     xmlDoc *doc;
 
-    if (kmr_ctl_program_virsh(KMR_ARGV("dumpxml", "--security-info",
-                                       live ? "--migratable" : "--inactive",
-                                       "--domain", vm),
+    if (kmr_ctl_program_virsh(KMR_ARGV("dumpxml", "--security-info", "--domain",
+                                       vm, option),
                               NULL, QUERY_TIMEOUT_MS, &out, ret_error) != 0) {
         return -EIO;
     }
@@ -128,6 +128,46 @@ int kmr_ctl_local_domain_xml(const char *vm, bool live, xmlDoc **ret_doc,
     }
     *ret_doc = doc;
     return 0;
+}
+
+/*
+ * A migratable XML lacks the backing images that libvirt has found in image
+ * headers. Kemari never follows those (hypervisor/domfiles.h), so the chains
+ * that QEMU already has open are copied from the `full` XML.
+ */
+static void add_backing_chains(xmlDoc *doc, xmlDoc *full)
+{
+    for (unsigned i = 1;; i++) {
+        g_autofree char *path = g_strdup_printf("devices/disk[%u]", i);
+        xmlNode *disk = kmr_xml_find(xmlDocGetRootElement(doc), path);
+        xmlNode *opened = kmr_xml_find(xmlDocGetRootElement(full), path);
+        xmlNode *chain = kmr_xml_child(opened, "backingStore");
+
+        if (!disk) {
+            return;
+        }
+        if (kmr_xml_child(chain, "source") &&
+            !kmr_xml_child(disk, "backingStore")) {
+            xmlAddChild(disk, xmlDocCopyNode(chain, doc, 1));
+        }
+    }
+}
+
+int kmr_ctl_local_domain_xml(const char *vm, bool live, xmlDoc **ret_doc,
+                             char **ret_error)
+{
+    xmlDoc *full = NULL;
+    int err;
+
+    if (!live) {
+        return dump_xml(vm, "--inactive", ret_doc, ret_error);
+    }
+    err = dump_xml(vm, NULL, &full, ret_error);
+    if (!err && !(err = dump_xml(vm, "--migratable", ret_doc, ret_error))) {
+        add_backing_chains(*ret_doc, full);
+    }
+    xmlFreeDoc(full);
+    return err;
 }
 
 int kmr_ctl_local_domain_run(const char *const *args, const char *input,

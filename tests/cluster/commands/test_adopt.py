@@ -14,6 +14,9 @@ STOCK_QEMU = "/usr/bin/qemu-system-x86_64"
 # virt-install adds such devices. The guest does not see the display protocol.
 DEVICES = """<graphics type='spice' autoport='yes'/>
 <video><model type='vga'/></video>
+<controller type='usb' model='qemu-xhci' ports='15'/>
+<input type='tablet' bus='usb'/><memballoon model='virtio'/>
+<disk device='cdrom'><target dev='sda' bus='sata'/></disk>
 <channel type='unix'><target type='virtio' name='org.qemu.guest_agent.0'/>
 </channel>
 <rng model='virtio'><backend model='random'>/dev/urandom</backend></rng>"""

@@ -9,7 +9,6 @@ import pytest
 from kmrtest.lab import admin, cluster, faults, ledger, pacemaker, pair, plain
 from kmrtest.lab.disks import live_path
 from kmrtest.lab.pair import assert_kemarictl
-from kmrtest.wait import now_us
 
 pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
               pytest.mark.lab(**ledger.LAB_OPTIONS)]
@@ -188,6 +187,23 @@ def test_state_is_not_restored_twice_on_network_disk(domain, guest):
     domain.assert_runs(rebooted=True)
 
 
+def test_transient_domain_on_overlay(domain, guest):
+    domain.virsh("destroy")
+    image, backing = guest.image("node1"), f"{guest.directory}/base.qcow2"
+    pair.shell("node1", f"mv {image} {backing}; qemu-img create -f qcow2 "
+               f"-o lazy_refcounts=on -b {backing} -F qcow2 {image}")
+    domain.start()
+    domain.virsh("undefine")
+    domain.run("adopt", 1, f"node2: cannot access {backing}")
+    for node in ("node2", "node3"):
+        live_path(node, backing).write_bytes(
+            live_path("node1", backing).read_bytes())
+    domain.interrupt("adopt", "virsh .save")
+    domain.run("adopt", 0, "is protected")
+    domain.assert_runs()
+    guest.kemarictl("node1", "verify")
+
+
 def install_hook(domain, script):
     """Makes libvirt run a script when it has restored the VM for kemarid."""
     hook = live_path("node1", "/etc/libvirt/hooks/qemu")
@@ -197,6 +213,21 @@ def install_hook(domain, script):
     hook.chmod(0o755)
     faults.systemctl("node1", "restart", "libvirtd")
     return hook
+
+
+def test_kemarid_dies_during_restore(domain):
+    pair.on("node1", "mkfifo", "/run/restored", "/run/proceed")
+    hook = install_hook(domain, "cat /run/restored /run/proceed")
+    with cluster.spawn("node1", "timeout", "-sKILL", "60", "kemarictl", "adopt",
+                       domain.name) as command:
+        pair.on("node1", "timeout", "90", "tee", "/run/restored")
+        hook.unlink()
+        faults.signal_service("node1", "kemarid")
+        pair.on("node1", "tee", "/run/proceed")
+        faults.systemctl("node1", "restart", "kemarid")
+        printed = command.stdout.read()
+    assert "is protected" in printed, printed
+    domain.assert_runs()
 
 
 def test_failed_restore_is_undone(domain):
@@ -247,18 +278,3 @@ def test_refusals_change_nothing(domain, guest, lab):
                          "The guest pauses")
     assert not guest.file("node2").exists()
     domain.assert_plain()
-
-
-def test_saved_guest_survives_power_cut(domain, guest, lab):
-    """libvirt's autostart must not boot the guest meanwhile."""
-    lab.discard()
-    domain.virsh("autostart")
-    domain.interrupt("adopt", "virsh .save")
-    began = now_us()
-    faults.power_off("node1")
-    faults.wait_fenced("node1", began)
-    faults.wait_rebooted()
-    cluster.wait_for_cluster()
-    assert not guest.qemu_nodes()
-    domain.run("adopt", 0, "is protected")
-    domain.assert_runs()

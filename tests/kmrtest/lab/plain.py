@@ -14,6 +14,8 @@ def start(node="node1", vm="vm0", kind="replicated", devices=""):
     if kind == "replicated":
         disks.add_replica(node, vm)
     xml = pair.on(node, "cat", f"/etc/kemari/{vm}.xml")
+    if devices:  # They may include a USB controller and a balloon.
+        xml = re.sub("<.* model='none'/>", "", xml)
     xml = re.sub("<emulator>.*</emulator>|<driver name='qemu'/>| cache='none'",
                  "", xml).replace("</devices>", devices + "</devices>")
     disks.live_path(node, "/run/plain.xml").write_text(xml)
