@@ -57,6 +57,26 @@ def test_killed_restore_can_be_repeated(guest):
     assert not list(directory.glob("*.kemari-restore"))
 
 
+def test_chain_and_restore_across_a_resize(guest):
+    guest.define()
+    for node in ledger.NODES:
+        guest.create_image(node)
+    guest.install("node1")
+    pair.shell("node1", f"""
+        kemarictl define {guest.xml} --disks=replicated
+        pcs resource create {guest.name} ocf:kemari:vm promotable""")
+    guest.write()
+    small = Backup("node1", guest.name)
+    guest.kemarictl("node1", "grow", "vda", "96M")
+    fill(guest, 1, 80, 1)
+    large = Backup("node1", guest.name)
+    assert large.name.endswith("inc")
+    assert_same(large.image, guest.file("node1"))
+    restore("node1", guest.name, f"--from={small.name}")
+    for node in guest.wait_protected():
+        assert_same(small.image, guest.file(node))
+
+
 def test_restore_into_a_vm_that_never_ran(guest):
     """The new VM has an overlay, whose backing image must not show through."""
     guest.deploy()
