@@ -83,19 +83,19 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/local_replica.c kemarid/daemon/local_replica.h \
 	kemarid/daemon/main.c \
 	kemarid/daemon/membership.c kemarid/daemon/membership.h \
-	kemarid/daemon/replica_mismatch.c kemarid/daemon/replica_mismatch.h \
 	kemarid/daemon/network_watch.c kemarid/daemon/network_watch.h \
 	kemarid/daemon/node_attrs.c kemarid/daemon/node_attrs.h \
 	kemarid/daemon/online_verify.c kemarid/daemon/online_verify.h \
 	kemarid/daemon/peer_fence.c kemarid/daemon/peer_fence.h \
+	kemarid/daemon/peer_messages.c kemarid/daemon/peer_messages.h \
 	kemarid/daemon/pending_request.c kemarid/daemon/pending_request.h \
 	kemarid/daemon/persist.c kemarid/daemon/persist.h \
 	kemarid/daemon/qemu_binary.c kemarid/daemon/qemu_binary.h \
 	kemarid/daemon/qemu_events.c kemarid/daemon/qemu_events.h \
 	kemarid/daemon/qemu_monitor.c kemarid/daemon/qemu_monitor.h \
 	kemarid/daemon/qemu_process.c kemarid/daemon/qemu_process.h \
-	kemarid/daemon/receive.c kemarid/daemon/receive.h \
 	kemarid/daemon/replica_admin.c kemarid/daemon/replica_admin.h \
+	kemarid/daemon/replica_mismatch.c kemarid/daemon/replica_mismatch.h \
 	kemarid/daemon/resource_action.c kemarid/daemon/resource_action.h \
 	kemarid/daemon/self_fence.c kemarid/daemon/self_fence.h \
 	kemarid/daemon/settings.c kemarid/daemon/settings.h \

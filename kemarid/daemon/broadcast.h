@@ -4,7 +4,7 @@
 
 /*
  * These functions send messages to all kemarids of the cluster. Corosync also
- * delivers each message to its sender (receive.h).
+ * delivers each message to its sender (peer_messages.h).
  */
 
 #include <stdint.h>

@@ -104,7 +104,7 @@ struct kmr_daemon {
     struct kmr_peer_fence *peer_fences;     /* peer_fence.c */
     struct kmr_pending_request *pending;    /* pending_request.c */
     struct kmr_releases releases;           /* qemu_binary.c */
-    uint64_t ignored_count, ignored_log_ms; /* receive.c */
+    uint64_t ignored_count, ignored_log_ms; /* peer_messages.c */
     struct kmr_self_fence *self_fence;      /* self_fence.c */
     struct kmr_child *config_reader;        /* settings.c */
     struct kmr_timer status_timer;          /* status.c */

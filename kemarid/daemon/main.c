@@ -43,7 +43,7 @@
 #include "daemon/peer_fence.h"
 #include "daemon/persist.h"
 #include "daemon/qemu_process.h"
-#include "daemon/receive.h"
+#include "daemon/peer_messages.h"
 #include "daemon/replica_mismatch.h"
 #include "daemon/self_fence.h"
 #include "daemon/settings.h"
@@ -136,11 +136,11 @@ static void join_cluster(struct kmr_daemon *daemon)
     static const struct kmr_cpg_ops cpg_ops = {
         .connected = kmr_membership_on_cpg_connected,
         .members = kmr_membership_on_cpg_members,
-        .message = kmr_receive_cpg,
-        .unauthenticated = kmr_receive_unauthenticated,
+        .message = kmr_peer_messages_cpg,
+        .unauthenticated = kmr_peer_messages_unauthenticated,
     };
     static const struct kmr_udp_channel_ops udp_ops = {
-        .message = kmr_receive_udp,
+        .message = kmr_peer_messages_udp,
         .reachability = kmr_membership_on_reachability,
     };
     const struct kmr_config *config = &daemon->config;

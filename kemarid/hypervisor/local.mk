@@ -5,7 +5,7 @@ kemarid_hypervisor_libkmrhypervisor_a_CFLAGS = $(AM_CFLAGS)
 kemarid_hypervisor_libkmrhypervisor_a_SOURCES = \
 	kemarid/hypervisor/bridge.c kemarid/hypervisor/bridge.h \
 	kemarid/hypervisor/devices.c kemarid/hypervisor/devices.h \
-	kemarid/hypervisor/domfiles.c kemarid/hypervisor/domfiles.h \
+	kemarid/hypervisor/domfile_guard.c kemarid/hypervisor/domfile_guard.h \
 	kemarid/hypervisor/domxml.c kemarid/hypervisor/domxml.h \
 	kemarid/hypervisor/domxml_derive.c \
 	kemarid/hypervisor/domxml_disks.c kemarid/hypervisor/domxml_disks.h \

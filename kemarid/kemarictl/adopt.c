@@ -25,7 +25,7 @@
 #include "kemarictl/json.h"
 #include "kemarictl/local_domain.h"
 #include "kemarictl/nodes.h"
-#include "kemarictl/pair.h"
+#include "kemarictl/pair_status.h"
 #include "kemarictl/program.h"
 #include "kemarictl/protect.h"
 #include "kemarictl/provision.h"
@@ -88,7 +88,7 @@ static int time_out(const struct adoption *adoption, const char *action,
 {
     json_auto_t *status =
         kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
-    const json_t *pair = kmr_ctl_pair_find(status, adoption->vm);
+    const json_t *pair = kmr_ctl_pair_status_find(status, adoption->vm);
     struct kmr_ctl_vm_resource resource = { 0 };
 
     kmr_ctl_vm_resource_get(adoption->vm, &resource, NULL);
@@ -230,13 +230,13 @@ static int accept_images(struct adoption *adoption, char **ret_error)
 {
     json_auto_t *status =
         kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
-    const json_t *pair = kmr_ctl_pair_find(status, adoption->vm);
+    const json_t *pair = kmr_ctl_pair_status_find(status, adoption->vm);
     struct kmr_ctl_transfer *transfer = &adoption->transfer;
     g_autofree char *out = NULL, *error = NULL;
     int code = 0;
 
     if (!transfer->accepted && kmr_ctl_json_int(pair, "generation") > 0 &&
-        (transfer->replicated || kmr_ctl_pair_disks(pair))) {
+        (transfer->replicated || kmr_ctl_pair_status_disks(pair))) {
         code = kmr_ipc_call(3,
                             KMR_ARGV("force-boot", adoption->vm,
                                      "--accept-data-loss"),

@@ -20,7 +20,7 @@
 #include "kemarictl/convert.h"
 #include "kemarictl/definition_pin.h"
 #include "kemarictl/error.h"
-#include "kemarictl/images.h"
+#include "kemarictl/replica_images.h"
 #include "kemarictl/local_domain.h"
 #include "kemarictl/provision.h"
 #include "kemarictl/transfer_save.h"
@@ -142,7 +142,7 @@ static bool has_local_disk(xmlDoc *doc)
         char path[PATH_MAX];
 
         if (!kmr_domxml_is_writable(n) ||
-            !kmr_ctl_images_source_path(n, path)) {
+            !kmr_ctl_replica_images_source_path(n, path)) {
             continue;
         }
         if (kmr_shareddisk_find(path, NULL, &device) != 0) {

@@ -20,10 +20,10 @@
 #include "kemarictl/client.h"
 #include "kemarictl/disk_copy.h"
 #include "kemarictl/error.h"
-#include "kemarictl/images.h"
+#include "kemarictl/replica_images.h"
 #include "kemarictl/json.h"
 #include "kemarictl/lock.h"
-#include "kemarictl/pair.h"
+#include "kemarictl/pair_status.h"
 
 #define CHAIN_MAX 14u /* backups in a chain */
 #define KEEP_MAX 10000u
@@ -99,7 +99,7 @@ static int copy_all(const char *vm, const char *socket, const char *path,
     if (err) {
         return kmr_ctl_error_set(ret_error, err, "%s", error.text);
     }
-    nvram = kmr_ctl_images_nvram(dom);
+    nvram = kmr_ctl_replica_images_nvram(dom);
     err = nvram ? kmr_ctl_disk_copy_nvram(nvram, saved, ret_error) : 0;
     for (const xmlNode *disk = kmr_domxml_next_writable(dom, NULL);
          disk && !err; disk = kmr_domxml_next_writable(dom, disk)) {
@@ -171,7 +171,8 @@ static int back_up(const char *vm, const struct options *options)
 
 static bool runs_here(const json_t *status, const json_t *pair)
 {
-    return kmr_ctl_json_is(status, "node", kmr_ctl_pair_node(pair, "primary"));
+    return kmr_ctl_json_is(status, "node",
+                           kmr_ctl_pair_status_node(pair, "primary"));
 }
 
 static int back_up_all(const json_t *status, const struct options *options)
@@ -191,8 +192,8 @@ static int back_up_all(const json_t *status, const struct options *options)
 static int back_up_one(const json_t *status, const char *vm,
                        const struct options *options)
 {
-    const json_t *pair = kmr_ctl_pair_find(status, vm);
-    const char *node = kmr_ctl_pair_node(pair, "primary");
+    const json_t *pair = kmr_ctl_pair_status_find(status, vm);
+    const char *node = kmr_ctl_pair_status_node(pair, "primary");
 
     if (runs_here(status, pair)) {
         return back_up(vm, options);

@@ -6,14 +6,14 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "hypervisor/domfiles.h"
+#include "hypervisor/domfile_guard.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/check/edit.h"
 #include "kemarictl/client.h"
 #include "kemarictl/json.h"
 #include "kemarictl/lock.h"
 #include "kemarictl/pacemaker.h"
-#include "kemarictl/pair.h"
+#include "kemarictl/pair_status.h"
 #include "kemarictl/program.h"
 #include "kemarictl/protect.h"
 #include "kemarictl/provision.h"
@@ -110,8 +110,9 @@ xmlNode *kmr_ctl_change_prepare(const struct kmr_ctl_change *change,
         kmr_ctl_change_fail("cannot generate the domain XML: %s",
                             strerror(-err));
     } else if (parse(xml, &dom) &&
-               kmr_domfiles_prepare(xmlDocGetRootElement(kmr_domxml_doc(dom)),
-                                    on_file_error, NULL) == 0) {
+               kmr_domfile_guard_prepare(xmlDocGetRootElement(
+                                             kmr_domxml_doc(dom)),
+                                         on_file_error, NULL) == 0) {
         device = xmlDocCopyNode(kmr_ctl_change_find(dom, name),
                                 kmr_domxml_doc(change->defined), 1);
     }
@@ -193,8 +194,8 @@ static bool find_primary(struct kmr_ctl_change *change)
 {
     json_auto_t *status =
         kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
-    const json_t *pair = kmr_ctl_pair_find(status, change->vm);
-    const char *node = kmr_ctl_pair_node(pair, "primary");
+    const json_t *pair = kmr_ctl_pair_status_find(status, change->vm);
+    const char *node = kmr_ctl_pair_status_node(pair, "primary");
     const char *instance =
         kmr_ctl_json_str(json_object_get(pair, "primary"), "instance");
 

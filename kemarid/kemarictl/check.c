@@ -6,7 +6,7 @@
 #include <stdio.h>
 
 #include "common/config.h"
-#include "hypervisor/domfiles.h"
+#include "hypervisor/domfile_guard.h"
 #include "hypervisor/virt.h"
 #include "kemarictl/check/domain.h"
 #include "kemarictl/check/finding.h"
@@ -133,8 +133,8 @@ int kmr_ctl_check_files(const struct kmr_ctl_args *args)
         return KMR_CTL_FAILED;
     }
     doc = kmr_domxml_doc(dom);
-    ok = kmr_domfiles_prepare(xmlDocGetRootElement(doc), print_file_error,
-                              NULL) == 0 &&
+    ok = kmr_domfile_guard_prepare(xmlDocGetRootElement(doc), print_file_error,
+                                   NULL) == 0 &&
          xmlDocDump(stdout, doc) > 0;
     kmr_domxml_free(dom);
     return ok ? KMR_CTL_SUCCESS : KMR_CTL_FAILED;

@@ -6,7 +6,8 @@
  *
  * The probes are frames between the bridges of the node that runs a guest and
  * of its standby's node. They show whether clients would still reach the guest
- * after a failover. A `pair` is one VM's entry in kemarid's status (pair.h).
+ * after a failover. A `pair` is one VM's entry in kemarid's status
+ * (pair_status.h).
  */
 #include "kemarictl/doctor_network.h"
 
@@ -23,7 +24,7 @@
 #include "kemarictl/client.h"
 #include "kemarictl/diagnosis.h"
 #include "kemarictl/json.h"
-#include "kemarictl/pair.h"
+#include "kemarictl/pair_status.h"
 
 #define PATHS_MAX 128
 #define STATUS_TIMEOUT_MS 3000
@@ -129,15 +130,15 @@ static json_t *query_status(void)
 static void check_guest(json_t *findings, const json_t *pair)
 {
     const char *name = kmr_ctl_json_str(pair, "name");
-    const char *fault = kmr_ctl_pair_network_fault(pair);
+    const char *fault = kmr_ctl_pair_status_network_fault(pair);
 
     if (*fault) {
         kmr_ctl_diagnosis_add(findings, KMR_DIAG_ERROR, "network", "%s: %s",
                               name, fault);
-    } else if (kmr_ctl_pair_network_is(pair, "ok")) {
+    } else if (kmr_ctl_pair_status_network_is(pair, "ok")) {
         kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "network",
                               "%s: both nodes are on its network", name);
-    } else if (kmr_ctl_pair_network_is(pair, "unchecked") &&
+    } else if (kmr_ctl_pair_status_network_is(pair, "unchecked") &&
                kmr_ctl_json_is(pair, "state", "protected")) {
         kmr_ctl_diagnosis_add(findings, KMR_DIAG_WARNING, "network",
                               "%s: its network is not probed; run `kemarictl "

@@ -6,8 +6,8 @@
  * Gives a new standby's images the virtual sizes of the primary's. So a replica
  * follows a grown disk whenever its node next gets the standby.
  *
- * `images` is a list as in images.h. The sizes travel as a text that has
- * ",TARGET:size=BYTES" for each disk. Block devices are left to the
+ * `images` is a list as in replica_images.h. The sizes travel as a text that
+ * has ",TARGET:size=BYTES" for each disk. Block devices are left to the
  * administrator. Both functions block.
  */
 

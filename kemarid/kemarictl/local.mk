@@ -15,6 +15,7 @@ kemarictl_SOURCES = \
 	%D%/client.c %D%/client.h \
 	%D%/command.c %D%/command.h \
 	%D%/convert.c %D%/convert.h \
+	%D%/daemon_commands.c %D%/daemon_commands.h \
 	%D%/define.c %D%/define.h \
 	%D%/definition.c %D%/definition.h \
 	%D%/definition_cache.c %D%/definition_cache.h \
@@ -29,12 +30,10 @@ kemarictl_SOURCES = \
 	%D%/doctor_resources.c %D%/doctor_resources.h \
 	%D%/error.c %D%/error.h \
 	%D%/events.c %D%/events.h \
-	%D%/forward.c %D%/forward.h \
 	%D%/grow.c %D%/grow.h \
 	%D%/health.c %D%/health.h \
 	%D%/hotplug.c %D%/hotplug.h \
 	%D%/image_size.c %D%/image_size.h \
-	%D%/images.c %D%/images.h \
 	%D%/import.c %D%/import.h \
 	%D%/incident.c %D%/incident.h \
 	%D%/json.h \
@@ -44,16 +43,17 @@ kemarictl_SOURCES = \
 	%D%/metrics.c %D%/metrics.h \
 	%D%/node_task.c %D%/node_task.h \
 	%D%/nodes.c %D%/nodes.h \
+	%D%/ocf_action.c %D%/ocf_action.h \
 	%D%/output.c %D%/output.h \
 	%D%/pacemaker.c %D%/pacemaker.h \
-	%D%/pair.c %D%/pair.h \
+	%D%/pair_status.c %D%/pair_status.h \
 	%D%/program.c %D%/program.h \
 	%D%/protect.c %D%/protect.h \
 	%D%/provision.c %D%/provision.h \
 	%D%/provision_node.c %D%/provision_node.h \
 	%D%/release.c %D%/release.h \
 	%D%/replica.c %D%/replica.h \
-	%D%/resource.c %D%/resource.h \
+	%D%/replica_images.c %D%/replica_images.h \
 	%D%/restore.c %D%/restore.h \
 	%D%/restore_image.c %D%/restore_image.h \
 	%D%/status.c %D%/status.h \

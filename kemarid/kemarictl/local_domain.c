@@ -132,8 +132,8 @@ static int dump_xml(const char *vm, const char *option, xmlDoc **ret_doc,
 
 /*
  * A migratable XML lacks the backing images that libvirt has found in image
- * headers. Kemari never follows those (hypervisor/domfiles.h), so the chains
- * that QEMU already has open are copied from the `full` XML.
+ * headers. Kemari never follows those (hypervisor/domfile_guard.h), so the
+ * chains that QEMU already has open are copied from the `full` XML.
  */
 static void add_backing_chains(xmlDoc *doc, xmlDoc *full)
 {

@@ -20,7 +20,7 @@
 #include "kemarictl/devices.h"
 #include "kemarictl/doctor.h"
 #include "kemarictl/events.h"
-#include "kemarictl/forward.h"
+#include "kemarictl/daemon_commands.h"
 #include "kemarictl/grow.h"
 #include "kemarictl/health.h"
 #include "kemarictl/hotplug.h"
@@ -30,7 +30,7 @@
 #include "kemarictl/protect.h"
 #include "kemarictl/release.h"
 #include "kemarictl/replica.h"
-#include "kemarictl/resource.h"
+#include "kemarictl/ocf_action.h"
 #include "kemarictl/restore.h"
 #include "kemarictl/status.h"
 #include "kemarictl/transfer_save.h"
@@ -322,7 +322,7 @@ static const struct kmr_ctl_command commands[] = {
         .min_operands = 1,
         .max_operands = 1,
         .summary = "Move a VM to its standby node (switchover)",
-        .run = kmr_ctl_forward_run,
+        .run = kmr_ctl_daemon_commands_run,
     },
     {
         .name = "takeover",
@@ -330,7 +330,7 @@ static const struct kmr_ctl_command commands[] = {
         .min_operands = 1,
         .max_operands = 1,
         .summary = "Make the standby take over, if that is safe (failover)",
-        .run = kmr_ctl_forward_run,
+        .run = kmr_ctl_daemon_commands_run,
     },
     {
         .name = "drill",
@@ -355,7 +355,7 @@ static const struct kmr_ctl_command commands[] = {
         .max_operands = 1,
         .summary = "Start a new standby now, without waiting for a retry",
         .details = "Run this command on the primary node.",
-        .run = kmr_ctl_forward_run,
+        .run = kmr_ctl_daemon_commands_run,
     },
     {
         .name = "verify",
@@ -379,7 +379,7 @@ static const struct kmr_ctl_command commands[] = {
         .name = "evacuate",
         .summary = "Hand over this node's VMs, and stop its standbys",
         .details = "The exit status is 1 while any remain; then run it again.",
-        .run = kmr_ctl_forward_run,
+        .run = kmr_ctl_daemon_commands_run,
     },
     {
         .heading = "Changing a running VM (on its primary node)",
@@ -430,7 +430,7 @@ static const struct kmr_ctl_command commands[] = {
         .summary = "Declare a VM stopped everywhere, so that it can boot here",
         .details = "Data is lost if the VM still runs, or if the replica here "
                    "is outdated.",
-        .run = kmr_ctl_forward_slow,
+        .run = kmr_ctl_daemon_commands_slow,
     },
     {
         .name = "discard",
@@ -439,7 +439,7 @@ static const struct kmr_ctl_command commands[] = {
         .max_operands = 1,
         .options = data_loss_options,
         .summary = "Allow a resync to overwrite this node's disk replica",
-        .run = kmr_ctl_forward_slow,
+        .run = kmr_ctl_daemon_commands_slow,
     },
     {
         .name = "restore",
@@ -454,7 +454,7 @@ static const struct kmr_ctl_command commands[] = {
     {
         .name = "recording",
         .summary = "Save kemarid's flight recorder to a file for a bug report",
-        .run = kmr_ctl_forward_run,
+        .run = kmr_ctl_daemon_commands_run,
     },
     {
         .heading = "Internal (used by the agents and by kemarid)",
@@ -465,7 +465,7 @@ static const struct kmr_ctl_command commands[] = {
         .options = resource_options,
         .summary = "Run an action of the resource agent ocf:kemari:vm",
         .details = "The exit status is an OCF return code.",
-        .run = kmr_ctl_resource_run,
+        .run = kmr_ctl_ocf_action_run,
     },
     {
         .name = "fence",
@@ -473,7 +473,7 @@ static const struct kmr_ctl_command commands[] = {
         .max_operands = 1,
         .options = fence_options,
         .summary = "Ask a node to kill its QEMU processes and self-fence",
-        .run = kmr_ctl_forward_fence,
+        .run = kmr_ctl_daemon_commands_fence,
     },
     {
         .name = "definition",

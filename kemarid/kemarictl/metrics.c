@@ -5,7 +5,7 @@
  * as those in cluster-configs/prometheus-rules.yml do.
  *
  * The values come from kemarid's replies to `status` and `health`. A `pair` is
- * the status of one VM, with its primary and its standby QEMU (pair.h).
+ * the status of one VM, with its primary and its standby QEMU (pair_status.h).
  */
 #include "kemarictl/metrics.h"
 
@@ -14,7 +14,7 @@
 #include "kemarictl/backup_time.h"
 #include "kemarictl/client.h"
 #include "kemarictl/json.h"
-#include "kemarictl/pair.h"
+#include "kemarictl/pair_status.h"
 
 /* core/vm_state.h explains these states. */
 static const char *const states[] = { "protected", "syncing",     "degraded",
@@ -115,7 +115,7 @@ static void print_emulators(const json_t *pairs)
                  "Whether a newer QEMU is installed than the VM uses.");
     json_array_foreach(pairs, i, pair) {
         print_sample("kemari_vm_emulator_outdated", pair, NULL, NULL,
-                     kmr_ctl_pair_is_outdated(pair));
+                     kmr_ctl_pair_status_is_outdated(pair));
     }
 }
 
@@ -129,21 +129,21 @@ static void print_vms(const json_t *pairs)
     json_array_foreach(pairs, i, pair) {
         for (size_t k = 0; k < sizeof(states) / sizeof(states[0]); k++) {
             print_sample("kemari_vm_state", pair, "state", states[k],
-                         kmr_ctl_pair_is(pair, states[k]));
+                         kmr_ctl_pair_status_is(pair, states[k]));
         }
     }
     print_family("kemari_vm_verdict", "gauge",
                  "Monitoring verdict: 0 OK, 1 no usable standby, 2 down.");
     json_array_foreach(pairs, i, pair) {
         print_sample("kemari_vm_verdict", pair, NULL, NULL,
-                     kmr_ctl_pair_verdict(pair));
+                     kmr_ctl_pair_status_verdict(pair));
     }
     print_family("kemari_vm_network_fault", "gauge",
                  "Whether the primary or the standby is disconnected from the "
                  "guest's network.");
     json_array_foreach(pairs, i, pair) {
         print_sample("kemari_vm_network_fault", pair, NULL, NULL,
-                     *kmr_ctl_pair_network_fault(pair) != '\0');
+                     *kmr_ctl_pair_status_network_fault(pair) != '\0');
     }
     print_family("kemari_vm_node", "gauge", "Node that runs the VM; always 1.");
     json_array_foreach(pairs, i, pair) {
@@ -181,14 +181,14 @@ static void print_vms(const json_t *pairs)
         "Number of diverged replicas that await an administrator's decision.");
     json_array_foreach(pairs, i, pair) {
         print_sample("kemari_vm_kept_replicas", pair, NULL, NULL,
-                     (double)kmr_ctl_json_int(kmr_ctl_pair_disks(pair),
+                     (double)kmr_ctl_json_int(kmr_ctl_pair_status_disks(pair),
                                               "kept"));
     }
     print_family("kemari_vm_unreadable_bytes", "gauge",
                  "Size of the sectors that the last resync could not read.");
     json_array_foreach(pairs, i, pair) {
         print_sample("kemari_vm_unreadable_bytes", pair, NULL, NULL,
-                     (double)kmr_ctl_pair_unreadable_bytes(pair));
+                     (double)kmr_ctl_pair_status_unreadable_bytes(pair));
     }
     print_verify_gauge(
         pairs, "kemari_vm_mismatch_bytes", "mismatch_bytes",
@@ -251,7 +251,7 @@ int kmr_ctl_metrics_run(const struct kmr_ctl_args *args)
         json_t *pairs = json_object_get(status, "pairs");
 
         for (size_t i = json_array_size(pairs); i > 0; i--) {
-            if (kmr_ctl_pair_is_deleted(json_array_get(pairs, i - 1))) {
+            if (kmr_ctl_pair_status_is_deleted(json_array_get(pairs, i - 1))) {
                 json_array_remove(pairs, i - 1);
             }
         }

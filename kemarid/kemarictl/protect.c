@@ -6,7 +6,7 @@
  *
  * A VM is protected when a standby QEMU on another node can take over its
  * guest. A drill tests that with a handover, a planned move to the standby. A
- * `pair` is the VM's entry in kemarid's status (pair.h).
+ * `pair` is the VM's entry in kemarid's status (pair_status.h).
  */
 #include "kemarictl/protect.h"
 
@@ -24,7 +24,7 @@
 #include "kemarictl/json.h"
 #include "kemarictl/lock.h"
 #include "kemarictl/pacemaker.h"
-#include "kemarictl/pair.h"
+#include "kemarictl/pair_status.h"
 #include "kemarictl/timestamp.h"
 
 #define POLL_MS 300
@@ -63,7 +63,7 @@ static int call(const char *command, const char *vm, char **error,
 static void advise_resource(const char *vm, const json_t *pair)
 {
     const json_t *current =
-        json_object_get(kmr_ctl_pair_disks(pair), "current");
+        json_object_get(kmr_ctl_pair_status_disks(pair), "current");
     const char *origin = json_string_value(json_array_get(current, 0));
     const char *disks = origin ? " disks=replicated origin="
                         : json_is_true(json_object_get(pair, "reserved"))
@@ -119,7 +119,7 @@ void kmr_ctl_protect_print_progress(const json_t *pair, char *last, size_t size)
         snprintf(line, sizeof(line), "syncing %lld%%",
                  kmr_ctl_json_int(pair, "progress") / 10 * 10);
     } else if (strcmp(state, "protected") == 0) {
-        reason = kmr_ctl_pair_network_fault(pair);
+        reason = kmr_ctl_pair_status_network_fault(pair);
         snprintf(line, sizeof(line), "in sync; %s",
                  *reason ? reason : "probing the guest's network");
     } else {
@@ -171,19 +171,19 @@ static int wait_until_protected(const char *vm, bool hurry)
 
     while (true) {
         json_auto_t *root = query_status(vm, &error);
-        const json_t *pair = kmr_ctl_pair_find(root, vm);
+        const json_t *pair = kmr_ctl_pair_status_find(root, vm);
         bool is_protected = kmr_ctl_json_is(pair, "state", "protected");
 
         /* Wait for the first probes, or for a bridge port to forward. */
-        if (is_protected && (kmr_ctl_pair_network_is(pair, "probing") ||
-                             kmr_ctl_pair_network_is(pair, "blocked"))) {
+        if (is_protected && (kmr_ctl_pair_status_network_is(pair, "probing") ||
+                             kmr_ctl_pair_status_network_is(pair, "blocked"))) {
             kmr_ctl_protect_print_progress(pair, last, sizeof(last));
             poll(NULL, 0, POLL_MS);
             continue;
         }
-        if (is_protected && *kmr_ctl_pair_network_fault(pair)) {
+        if (is_protected && *kmr_ctl_pair_status_network_fault(pair)) {
             fprintf(stderr, "%s is in sync, but %s\n", vm,
-                    kmr_ctl_pair_network_fault(pair));
+                    kmr_ctl_pair_status_network_fault(pair));
             return KMR_CTL_FAILED;
         }
         if (!pair) {
@@ -191,15 +191,15 @@ static int wait_until_protected(const char *vm, bool hurry)
                     error ? error : "invalid reply from kemarid");
         } else if (is_protected) {
             printf("%s is protected: it runs on %s, its standby is on %s\n", vm,
-                   kmr_ctl_pair_node(pair, "primary"),
-                   kmr_ctl_pair_node(pair, "standby"));
+                   kmr_ctl_pair_status_node(pair, "primary"),
+                   kmr_ctl_pair_status_node(pair, "standby"));
         }
         if (!pair || is_protected || report_misconfiguration(vm, pair)) {
             return is_protected ? KMR_CTL_SUCCESS : KMR_CTL_FAILED;
         }
         kmr_ctl_protect_print_progress(pair, last, sizeof(last));
         /* Ask once for a new standby now, instead of at the next retry. */
-        if (hurry && kmr_ctl_pair_is(pair, "degraded")) {
+        if (hurry && kmr_ctl_pair_status_is(pair, "degraded")) {
             call("resync", vm, &error, NULL);
             hurry = false;
         }
@@ -217,9 +217,10 @@ static bool shows_suspension(const json_t *pair, unsigned seconds)
 {
     bool suspended = kmr_ctl_json_int(pair, "suspended_s") != 0;
 
-    return seconds == 0 ? !suspended
-                        : suspended && kmr_ctl_pair_is(pair, "unprotected") &&
-                              !*kmr_ctl_pair_node(pair, "standby");
+    return seconds == 0
+               ? !suspended
+               : suspended && kmr_ctl_pair_status_is(pair, "unprotected") &&
+                     !*kmr_ctl_pair_status_node(pair, "standby");
 }
 
 /*
@@ -246,11 +247,11 @@ static int set_suspension(const char *vm, unsigned seconds)
         }
         poll(NULL, 0, POLL_MS);
         call("status", vm, &error, &root);
-        pair = kmr_ctl_pair_find(root, vm);
+        pair = kmr_ctl_pair_status_find(root, vm);
         if (pair && shows_suspension(pair, seconds)) {
             return KMR_CTL_SUCCESS;
         }
-        if (kmr_ctl_pair_is(pair, "stopped")) {
+        if (kmr_ctl_pair_status_is(pair, "stopped")) {
             fprintf(stderr, "kemarictl: %s is not running\n", vm);
             return KMR_CTL_FAILED;
         }
@@ -275,7 +276,8 @@ bool kmr_ctl_protect_is_suspended(const char *vm)
     json_auto_t *root = NULL;
 
     call("status", vm, &error, &root);
-    return kmr_ctl_json_int(kmr_ctl_pair_find(root, vm), "suspended_s") != 0;
+    return kmr_ctl_json_int(kmr_ctl_pair_status_find(root, vm),
+                            "suspended_s") != 0;
 }
 
 int kmr_ctl_protect_suspend(const char *vm, unsigned seconds)

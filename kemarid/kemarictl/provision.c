@@ -9,7 +9,7 @@
 
 #include <glib.h>
 
-#include "kemarictl/images.h"
+#include "kemarictl/replica_images.h"
 #include "kemarictl/json.h"
 #include "kemarictl/nodes.h"
 
@@ -22,7 +22,7 @@ static bool measure(const struct kmr_ctl_provision *provision,
     const char *name;
     json_t *image;
 
-    if (!kmr_ctl_images_from_domain(dom, images, ret_error)) {
+    if (!kmr_ctl_replica_images_from_domain(dom, images, ret_error)) {
         return false;
     }
     json_object_foreach(images, name, image) {

@@ -21,7 +21,7 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/check.h"
 #include "kemarictl/check/finding.h"
-#include "kemarictl/images.h"
+#include "kemarictl/replica_images.h"
 #include "kemarictl/json.h"
 #include "kemarictl/program.h"
 
@@ -107,7 +107,7 @@ static void check_disk(struct task *task, const xmlNode *disk)
 
     for (const xmlNode *n = replicated ? kmr_xml_child(disk, "backingStore")
                                        : disk;
-         kmr_ctl_images_source_path(n, path);
+         kmr_ctl_replica_images_source_path(n, path);
          n = kmr_xml_child(n, "backingStore")) {
         require_file(task, path);
     }
@@ -194,7 +194,7 @@ static GStrv create_command(const struct image *image, const char *file)
 
     g_strv_builder_add_many(argv, "qemu-img", "create", "-f", image->format,
                             NULL);
-    if (kmr_ctl_images_source_path(image->base, base)) {
+    if (kmr_ctl_replica_images_source_path(image->base, base)) {
         kmr_xml_prop(kmr_xml_child(image->base, "format"), "type", format,
                      sizeof(format));
         /* With -u, qemu-img does not open the base, which it must not trust. */
@@ -316,7 +316,7 @@ static void provide_disk(struct task *task, const xmlNode *disk)
     sizes =
         json_object_get(json_object_get(task->request, "sizes"), image.target);
     if (!sizes || (task->is_source && !grow) ||
-        !kmr_ctl_images_source_path(disk, image.path)) {
+        !kmr_ctl_replica_images_source_path(disk, image.path)) {
         return;
     }
     if (!kmr_xml_prop(kmr_xml_child(disk, "driver"), "type", image.format,

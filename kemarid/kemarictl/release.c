@@ -23,7 +23,7 @@
 #include "kemarictl/json.h"
 #include "kemarictl/local_domain.h"
 #include "kemarictl/nodes.h"
-#include "kemarictl/pair.h"
+#include "kemarictl/pair_status.h"
 #include "kemarictl/program.h"
 #include "kemarictl/transfer_save.h"
 #include "kemarictl/vm_resource.h"
@@ -155,8 +155,9 @@ static bool has_current_replica(const json_t *pair, const char *node)
     const json_t *each;
     size_t i;
 
-    json_array_foreach(json_object_get(kmr_ctl_pair_disks(pair), "current"), i,
-                       each) {
+    json_array_foreach(json_object_get(kmr_ctl_pair_status_disks(pair),
+                                       "current"),
+                       i, each) {
         if (g_strcmp0(json_string_value(each), node) == 0) {
             return true;
         }
@@ -172,8 +173,8 @@ static int check_node(const struct release *release,
     json_auto_t *status =
         kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
     const char *vm = definition->vm, *node = release->node;
-    const json_t *pair = kmr_ctl_pair_find(status, vm);
-    const char *primary = kmr_ctl_pair_node(pair, "primary");
+    const json_t *pair = kmr_ctl_pair_status_find(status, vm);
+    const char *primary = kmr_ctl_pair_status_node(pair, "primary");
     bool has_booted = !status || kmr_ctl_json_int(pair, "generation") > 0;
 
     if (primary[0] && strcmp(primary, node) != 0) {
@@ -359,17 +360,18 @@ static int wait_until_alone(const struct release *release, char **ret_error)
     while (true) {
         json_auto_t *status =
             kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
-        const json_t *pair = kmr_ctl_pair_find(status, vm);
+        const json_t *pair = kmr_ctl_pair_status_find(status, vm);
 
-        if (strcmp(kmr_ctl_pair_node(pair, "primary"), release->node) != 0 ||
+        if (strcmp(kmr_ctl_pair_status_node(pair, "primary"), release->node) !=
+                0 ||
             kmr_now_ms() >= deadline_ms) {
             return kmr_ctl_error_set(
                 ret_error, -EBUSY,
                 "%s has moved, or keeps its standby; see `kemarictl status %s`",
                 vm, vm);
         }
-        if (kmr_ctl_pair_is(pair, "unprotected") &&
-            !*kmr_ctl_pair_node(pair, "standby")) {
+        if (kmr_ctl_pair_status_is(pair, "unprotected") &&
+            !*kmr_ctl_pair_status_node(pair, "standby")) {
             return 0;
         }
         poll(NULL, 0, POLL_MS);

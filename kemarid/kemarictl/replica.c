@@ -2,7 +2,7 @@
 /*
  * The replica store. A replica is this node's copy of a VM's replicated disks.
  * The file VM.replica holds its metadata (core/replica.h) and the stamps of its
- * images (images.h). A replica is "open" while a QEMU may write to it.
+ * images (replica_images.h). A replica is "open" while a QEMU may write to it.
  *
  * kemarid runs this command as a child process, because disks can hang. It
  * executes one struct kmr_store_request; all decisions are made in core/. The
@@ -33,7 +33,7 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/definition_cache.h"
 #include "kemarictl/image_size.h"
-#include "kemarictl/images.h"
+#include "kemarictl/replica_images.h"
 #include "state/replicajson.h"
 #include "storage/imagewatch.h"
 
@@ -149,7 +149,7 @@ static void record_crash(struct store *store)
     if (booted_ns > alive_ns) {
         until_ns = MIN(until_ns, booted_ns);
     }
-    kmr_ctl_images_mark_crashed(store->recorded, until_ns);
+    kmr_ctl_replica_images_mark_crashed(store->recorded, until_ns);
     store->replica.meta.open = store->replica.meta.in_sync = false;
     store->replica.meta.crashed = true;
 }
@@ -200,11 +200,12 @@ static bool inspect(struct store *store, json_t *found, bool exclusive)
     store->replica.defined_vm = kmr_replica_id(kmr_domxml_uuid(dom));
     xml = kmr_xml_dump(kmr_domxml_doc(dom), "UTF-8");
     json_object_set_new(store->reply, "xml", json_string(xml));
-    ok = kmr_ctl_images_from_domain(dom, found, store->error);
+    ok = kmr_ctl_replica_images_from_domain(dom, found, store->error);
     kmr_domxml_free(dom);
     list_watched(store, found);
-    return ok && kmr_ctl_images_inspect(found, store->recorded, exclusive,
-                                        &store->replica, store->error);
+    return ok &&
+           kmr_ctl_replica_images_inspect(found, store->recorded, exclusive,
+                                          &store->replica, store->error);
 }
 
 /*
@@ -223,7 +224,7 @@ static bool accept_images(struct store *store, const struct kmr_metadata *meta)
     int grown;
 
     if (!inspect(store, found, true) ||
-        (sizes && !kmr_ctl_images_fit(found, sizes, store->error))) {
+        (sizes && !kmr_ctl_replica_images_fit(found, sizes, store->error))) {
         return false;
     }
     if (kmr_replica_fingerprint(&store->replica) !=
@@ -234,7 +235,7 @@ static bool accept_images(struct store *store, const struct kmr_metadata *meta)
     /*
      * Remember the disks that were removed from the XML, in case they return.
      */
-    kmr_ctl_images_keep_dropped(found, store->recorded);
+    kmr_ctl_replica_images_keep_dropped(found, store->recorded);
     if (!save(store, meta, found)) {
         return false;
     }
@@ -260,8 +261,8 @@ static void follow_live_domain(struct store *store)
         kmr_domxml_read_text(xml, strlen(xml), "", &dom, NULL) != 0) {
         return;
     }
-    if (kmr_ctl_images_from_domain(dom, live, store->error) &&
-        kmr_ctl_images_follow(store->recorded, live)) {
+    if (kmr_ctl_replica_images_from_domain(dom, live, store->error) &&
+        kmr_ctl_replica_images_follow(store->recorded, live)) {
         json_object_set_new(store->reply, "hotplug", json_true());
     }
     kmr_domxml_free(dom);
@@ -314,16 +315,16 @@ static bool execute(struct store *store)
         (closes || requested.open || is_op(store, KMR_STORE_INSPECT))) {
         record_alive(store);
         if (closes) {
-            kmr_ctl_images_close(store->recorded);
+            kmr_ctl_replica_images_close(store->recorded);
         } else {
-            kmr_ctl_images_refresh(store->recorded);
+            kmr_ctl_replica_images_refresh(store->recorded);
             follow_live_domain(store);
         }
     } else if (stored->open) {
         record_crash(store);
     }
     /* Stamp the crashed or moved images that only QEMU has modified. */
-    kmr_ctl_images_recover_stamps(store->recorded);
+    kmr_ctl_replica_images_recover_stamps(store->recorded);
     if (!save(store, writes_meta && same_instance ? &requested : stored,
               store->recorded)) {
         return false;

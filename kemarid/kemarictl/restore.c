@@ -20,10 +20,10 @@
 #include "kemarictl/client.h"
 #include "kemarictl/definition.h"
 #include "kemarictl/error.h"
-#include "kemarictl/forward.h"
-#include "kemarictl/images.h"
+#include "kemarictl/daemon_commands.h"
+#include "kemarictl/replica_images.h"
 #include "kemarictl/json.h"
-#include "kemarictl/pair.h"
+#include "kemarictl/pair_status.h"
 #include "kemarictl/restore_image.h"
 #include "kemarictl/vm_resource.h"
 
@@ -120,8 +120,8 @@ static int check_replicas(struct restore *restore, char **ret_error)
 {
     json_auto_t *status =
         kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
-    const json_t *disks =
-        kmr_ctl_pair_disks(kmr_ctl_pair_find(status, restore->vm));
+    const json_t *disks = kmr_ctl_pair_status_disks(
+        kmr_ctl_pair_status_find(status, restore->vm));
     const json_t *current = json_object_get(disks, "current"), *replica;
     const char *better = NULL, *diverged = NULL;
     const char *origin = restore->definition->origin;
@@ -197,7 +197,7 @@ static int plan(struct restore *restore, char **ret_error)
     g_autofree char *path =
         g_build_filename(restore->store, restore->name, NULL);
     g_autofree char *saved = g_build_filename(path, KMR_CTL_BACKUP_NVRAM, NULL);
-    g_autofree char *nvram = kmr_ctl_images_nvram(restore->dom);
+    g_autofree char *nvram = kmr_ctl_replica_images_nvram(restore->dom);
 
     printf("%s: the backup %s is intact\n", restore->vm, restore->name);
     for (const xmlNode *disk = kmr_domxml_next_writable(restore->dom, NULL);
@@ -263,16 +263,17 @@ static bool is_closed(const char *vm)
 {
     json_auto_t *status =
         kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
-    const json_t *pair = kmr_ctl_pair_find(status, vm), *replica;
+    const json_t *pair = kmr_ctl_pair_status_find(status, vm), *replica;
     size_t i;
 
-    json_array_foreach(json_object_get(kmr_ctl_pair_disks(pair), "replicas"), i,
-                       replica) {
+    json_array_foreach(json_object_get(kmr_ctl_pair_status_disks(pair),
+                                       "replicas"),
+                       i, replica) {
         if (json_is_true(json_object_get(replica, "open"))) {
             return false;
         }
     }
-    return status && !*kmr_ctl_pair_node(pair, "primary");
+    return status && !*kmr_ctl_pair_status_node(pair, "primary");
 }
 
 static int set_running(const char *vm, bool running, char **ret_error)
@@ -328,7 +329,7 @@ static int replace(const struct restore *restore, char **ret_error)
     }
     if (!err && restore->has_replicas) {
         printf("%s: selecting this node's replica\n", restore->vm);
-        if (kmr_ctl_forward_slow(&force_boot) != 0) {
+        if (kmr_ctl_daemon_commands_slow(&force_boot) != 0) {
             err = kmr_ctl_error_set(ret_error, -EIO, "force-boot has failed");
         }
     }

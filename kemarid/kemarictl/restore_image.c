@@ -19,7 +19,7 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/disk_copy.h"
 #include "kemarictl/error.h"
-#include "kemarictl/images.h"
+#include "kemarictl/replica_images.h"
 #include "kemarictl/json.h"
 #include "kemarictl/program.h"
 #include "storage/image.h"
@@ -56,7 +56,7 @@ static char *location(const xmlNode *layer)
     const xmlNode *server = kmr_xml_child(source, "host");
     char name[PATH_MAX], host[256], port[8];
 
-    if (kmr_ctl_images_source_path(layer, name)) {
+    if (kmr_ctl_replica_images_source_path(layer, name)) {
         return g_strdup(name);
     }
     if (!kmr_xml_prop_is(source, "protocol", "nbd") ||

@@ -3,9 +3,9 @@
  * Prints the status of the VMs: a summary line and a table, or the details of
  * one VM. The summary and the exit status suit a monitoring plugin.
  *
- * A `pair` is one VM's entry in kemarid's reply (pair.h): its primary QEMU runs
- * the guest, and it is protected if its standby QEMU can take over. A replica
- * is one node's copy of the VM's disks.
+ * A `pair` is one VM's entry in kemarid's reply (pair_status.h): its primary
+ * QEMU runs the guest, and it is protected if its standby QEMU can take over. A
+ * replica is one node's copy of the VM's disks.
  */
 #include "kemarictl/status.h"
 
@@ -23,7 +23,7 @@
 #include "kemarictl/client.h"
 #include "kemarictl/json.h"
 #include "kemarictl/pacemaker.h"
-#include "kemarictl/pair.h"
+#include "kemarictl/pair_status.h"
 #include "kemarictl/timestamp.h"
 
 #define WATCH_INTERVAL_MS 1000
@@ -35,7 +35,7 @@
  */
 static bool has_kept_replica(const json_t *pair)
 {
-    return kmr_ctl_json_int(kmr_ctl_pair_disks(pair), "kept") > 0;
+    return kmr_ctl_json_int(kmr_ctl_pair_status_disks(pair), "kept") > 0;
 }
 
 /*
@@ -44,13 +44,13 @@ static bool has_kept_replica(const json_t *pair)
  */
 static bool replicas_differ(const json_t *pair)
 {
-    return *kmr_ctl_pair_mismatch(pair) || has_kept_replica(pair) ||
-           kmr_ctl_pair_unreadable_bytes(pair) > 0;
+    return *kmr_ctl_pair_status_mismatch(pair) || has_kept_replica(pair) ||
+           kmr_ctl_pair_status_unreadable_bytes(pair) > 0;
 }
 
 static enum kmr_ctl_verdict exit_code(const json_t *pair)
 {
-    enum kmr_ctl_verdict verdict = kmr_ctl_pair_verdict(pair);
+    enum kmr_ctl_verdict verdict = kmr_ctl_pair_status_verdict(pair);
 
     return verdict == KMR_CTL_OK && replicas_differ(pair) ? KMR_CTL_WARNING
                                                           : verdict;
@@ -121,13 +121,13 @@ static void print_verify(const json_t *pair)
 
     if (kmr_ctl_json_is(verify, "state", "running")) {
         printf("  %-9s %d %% done\n", "verify",
-               kmr_ctl_pair_verify_percent(pair));
+               kmr_ctl_pair_status_verify_percent(pair));
     } else if (verified && localtime_r(&verified, &tm) &&
                strftime(when, sizeof(when), "%F %R", &tm)) {
         printf("  %-9s %s\n", "verified", when);
     }
-    if (*kmr_ctl_pair_mismatch(pair)) {
-        printf("  %-9s %s\n", "MISMATCH", kmr_ctl_pair_mismatch(pair));
+    if (*kmr_ctl_pair_status_mismatch(pair)) {
+        printf("  %-9s %s\n", "MISMATCH", kmr_ctl_pair_status_mismatch(pair));
     }
 }
 
@@ -165,11 +165,11 @@ static void print_network(const json_t *pair)
 {
     const char *state =
         kmr_ctl_json_str(json_object_get(pair, "network"), "state");
-    const char *fault = kmr_ctl_pair_network_fault(pair);
+    const char *fault = kmr_ctl_pair_status_network_fault(pair);
 
     if (*fault && strcmp(fault, kmr_ctl_json_str(pair, "reason")) != 0) {
         printf("  %-9s %s: %s\n", "network", state, fault);
-    } else if (*state && kmr_ctl_pair_is(pair, "protected")) {
+    } else if (*state && kmr_ctl_pair_status_is(pair, "protected")) {
         printf("  %-9s %s\n", "network", state);
     }
 }
@@ -177,14 +177,14 @@ static void print_network(const json_t *pair)
 /* The first line is like "vm0: protected since 14:02:11 (node1 -> node2)". */
 static void print_details(const json_t *pair)
 {
-    const char *primary = kmr_ctl_pair_node(pair, "primary");
-    const char *standby = kmr_ctl_pair_node(pair, "standby");
+    const char *primary = kmr_ctl_pair_status_node(pair, "primary");
+    const char *standby = kmr_ctl_pair_status_node(pair, "standby");
     const char *reason = kmr_ctl_json_str(pair, "reason");
     char when[32];
 
     printf("%s: %s", kmr_ctl_json_str(pair, "name"),
            kmr_ctl_json_str(pair, "state"));
-    if (kmr_ctl_pair_is(pair, "syncing")) {
+    if (kmr_ctl_pair_status_is(pair, "syncing")) {
         printf(" %lld%%", kmr_ctl_json_int(pair, "progress"));
     }
     format_since(pair, when, sizeof(when));
@@ -197,12 +197,12 @@ static void print_details(const json_t *pair)
     printf("%s%s\n", *reason ? ": " : "", reason);
     print_instance(pair, "primary");
     print_instance(pair, "standby");
-    if (kmr_ctl_pair_is_outdated(pair)) {
+    if (kmr_ctl_pair_status_is_outdated(pair)) {
         printf("  %-9s a newer one is installed; run: kemarictl upgrade %s\n",
                "emulator", kmr_ctl_json_str(pair, "name"));
     }
     print_network(pair);
-    print_disks(kmr_ctl_pair_disks(pair));
+    print_disks(kmr_ctl_pair_status_disks(pair));
     if (json_is_true(json_object_get(pair, "reserved"))) {
         printf("  %-9s reserved: only the primary can write\n", "disks");
     }
@@ -251,16 +251,18 @@ static void fill_row(const json_t *pair, char (*ret_cells)[CELL_MAX])
     char age[32];
 
     set_cell(ret_cells[VM], "%s", kmr_ctl_json_str(pair, "name"));
-    if (kmr_ctl_pair_is(pair, "syncing")) {
+    if (kmr_ctl_pair_status_is(pair, "syncing")) {
         set_cell(ret_cells[STATE], "syncing %lld%%",
                  kmr_ctl_json_int(pair, "progress"));
     } else {
         set_cell(ret_cells[STATE], "%s", kmr_ctl_json_str(pair, "state"));
     }
-    set_cell(ret_cells[RUNS_ON], "%s", kmr_ctl_pair_node(pair, "primary"));
-    set_cell(ret_cells[STANDBY], "%s", kmr_ctl_pair_node(pair, "standby"));
+    set_cell(ret_cells[RUNS_ON], "%s",
+             kmr_ctl_pair_status_node(pair, "primary"));
+    set_cell(ret_cells[STANDBY], "%s",
+             kmr_ctl_pair_status_node(pair, "standby"));
     ret_cells[LAG][0] = '\0';
-    if (kmr_ctl_pair_is(pair, "protected")) {
+    if (kmr_ctl_pair_status_is(pair, "protected")) {
         set_cell(ret_cells[LAG], "%lld ms", kmr_ctl_json_int(pair, "lag_ms"));
     }
     format_since(pair, ret_cells[SINCE], CELL_MAX);
@@ -272,12 +274,12 @@ static void fill_row(const json_t *pair, char (*ret_cells)[CELL_MAX])
      * - A mismatch between the replicas is always appended.
      * - Without any note, the age of the last backup is shown.
      */
-    if (!kmr_ctl_pair_is(pair, "protected") &&
-        kmr_ctl_pair_network_is(pair, "primary-down")) {
+    if (!kmr_ctl_pair_status_is(pair, "protected") &&
+        kmr_ctl_pair_status_network_is(pair, "primary-down")) {
         set_cell(ret_cells[NOTE], "%s; %s", kmr_ctl_json_str(pair, "reason"),
-                 kmr_ctl_pair_network_fault(pair));
-    } else if (kmr_ctl_pair_is(pair, "protected") && throttle > 0 &&
-               !*kmr_ctl_pair_network_fault(pair)) {
+                 kmr_ctl_pair_status_network_fault(pair));
+    } else if (kmr_ctl_pair_status_is(pair, "protected") && throttle > 0 &&
+               !*kmr_ctl_pair_status_network_fault(pair)) {
         set_cell(ret_cells[NOTE], "throttled %lld %% of the time", throttle);
     } else {
         set_cell(ret_cells[NOTE], "%s", kmr_ctl_json_str(pair, "reason"));
@@ -287,15 +289,15 @@ static void fill_row(const json_t *pair, char (*ret_cells)[CELL_MAX])
                  "a diverged replica is kept; see kemarictl status %s",
                  kmr_ctl_json_str(pair, "name"));
     }
-    if (kmr_ctl_pair_is_outdated(pair) && !ret_cells[NOTE][0]) {
+    if (kmr_ctl_pair_status_is_outdated(pair) && !ret_cells[NOTE][0]) {
         set_cell(ret_cells[NOTE], "old emulator; run: kemarictl upgrade %s",
                  kmr_ctl_json_str(pair, "name"));
     }
-    if (*kmr_ctl_pair_mismatch(pair)) {
+    if (*kmr_ctl_pair_status_mismatch(pair)) {
         size_t used = strlen(ret_cells[NOTE]);
 
         snprintf(ret_cells[NOTE] + used, CELL_MAX - used, "%s%s",
-                 used ? "; " : "", kmr_ctl_pair_mismatch(pair));
+                 used ? "; " : "", kmr_ctl_pair_status_mismatch(pair));
     }
     if (!ret_cells[NOTE][0] && format_backup_age(pair, age, sizeof(age))) {
         set_cell(ret_cells[NOTE], "backed up %s", age);
@@ -345,19 +347,20 @@ struct totals {
  */
 static void count_pair(struct totals *totals, const json_t *pair)
 {
-    enum kmr_ctl_verdict verdict = kmr_ctl_pair_verdict(pair);
+    enum kmr_ctl_verdict verdict = kmr_ctl_pair_status_verdict(pair);
     enum kmr_ctl_target target = kmr_ctl_pacemaker_target(pair);
 
     totals->unprotected += verdict == KMR_CTL_WARNING;
     totals->mismatched += replicas_differ(pair);
-    totals->outdated += kmr_ctl_pair_is_outdated(pair);
+    totals->outdated += kmr_ctl_pair_status_is_outdated(pair);
     totals->down += verdict == KMR_CTL_CRITICAL;
     if (target == KMR_CTL_TARGET_NONPROMOTABLE) {
         totals->nonpromotable++;
-    } else if (verdict != KMR_CTL_OK || kmr_ctl_pair_is(pair, "protected")) {
+    } else if (verdict != KMR_CTL_OK ||
+               kmr_ctl_pair_status_is(pair, "protected")) {
         totals->expected++;
-        totals->protected += kmr_ctl_pair_is(pair, "protected") &&
-                             !*kmr_ctl_pair_network_fault(pair);
+        totals->protected += kmr_ctl_pair_status_is(pair, "protected") &&
+                             !*kmr_ctl_pair_status_network_fault(pair);
     }
 }
 
@@ -415,7 +418,7 @@ static enum kmr_ctl_verdict print_table(const json_t *root, bool all)
     size_t i;
 
     json_array_foreach(pairs, i, pair) {
-        if (!all && kmr_ctl_pair_is_deleted(pair)) {
+        if (!all && kmr_ctl_pair_status_is_deleted(pair)) {
             deleted++;
             continue;
         }
@@ -447,7 +450,7 @@ static enum kmr_ctl_verdict print_table(const json_t *root, bool all)
 static int print_status(const json_t *reply, const struct kmr_ctl_args *args)
 {
     const char *vm = args->operands[0];
-    const json_t *pair = vm ? kmr_ctl_pair_find(reply, vm) : NULL;
+    const json_t *pair = vm ? kmr_ctl_pair_status_find(reply, vm) : NULL;
 
     if (!pair) {
         return print_table(reply, kmr_ctl_command_flag(args, "--all"));

@@ -7,8 +7,8 @@
 #include "kemarictl/command.h"
 
 /*
- * Runs `status`. Returns an enum kmr_ctl_verdict (pair.h) for text output. For
- * JSON and XML, returns 0 whenever kemarid has reported the status.
+ * Runs `status`. Returns an enum kmr_ctl_verdict (pair_status.h) for text
+ * output. For JSON and XML, returns 0 whenever kemarid has reported the status.
  */
 int kmr_ctl_status_run(const struct kmr_ctl_args *args);
 

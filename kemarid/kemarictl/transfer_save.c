@@ -2,9 +2,9 @@
 /*
  * Saves a guest, and keeps the evidence that the saved state matches its disks:
  *
- *   before     the stamps of the writable images (images.h) before the save
- *   after      their stamps after the save; absent if the command was killed
- *   log_bytes  the length of libvirt's log of the domain before the save
+ *   before     the stamps of the writable images (replica_images.h) before the
+ *   save after      their stamps after the save; absent if the command was
+ *   killed log_bytes  the length of libvirt's log of the domain before the save
  *
  * Stamps do not show every write to a block device, and a network disk has
  * none. With such a disk, any later start in libvirt's log counts as a write.
@@ -26,7 +26,7 @@
 #include "hypervisor/saved_state.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/error.h"
-#include "kemarictl/images.h"
+#include "kemarictl/replica_images.h"
 #include "kemarictl/json.h"
 #include "kemarictl/local_domain.h"
 #include "kemarictl/program.h"
@@ -77,7 +77,7 @@ static json_t *take_stamps(const json_t *list)
         stat(path,
              &status); /* This refreshes the attributes that NFS caches. */
     }
-    kmr_ctl_images_close(now); /* A replaced image gets no stamp. */
+    kmr_ctl_replica_images_close(now); /* A replaced image gets no stamp. */
     return now;
 }
 
@@ -115,7 +115,7 @@ static json_t *collect_evidence(const char *vm, xmlDoc *live)
             continue;
         }
         only_files &= kmr_xml_prop_is(n, "type", "file");
-        if (kmr_ctl_images_source_path(n, path)) {
+        if (kmr_ctl_replica_images_source_path(n, path)) {
             json_object_set_new(images, path,
                                 json_pack("{s:s, s:s}", "kind", "disk", "path",
                                           path));

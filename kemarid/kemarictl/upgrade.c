@@ -8,8 +8,9 @@
  * 3. Hand the guest over, and wait for its next standby.
  *
  * The command keeps no state, and skips the steps that the VM's status (its
- * `pair`, see pair.h) shows as done. It has nothing to undo either: if it dies,
- * or if step 2 fails, kemarid starts a standby with the old emulator again.
+ * `pair`, see pair_status.h) shows as done. It has nothing to undo either: if
+ * it dies, or if step 2 fails, kemarid starts a standby with the old emulator
+ * again.
  */
 #include "kemarictl/upgrade.h"
 
@@ -26,7 +27,7 @@
 #include "kemarictl/lock.h"
 #include "kemarictl/nodes.h"
 #include "kemarictl/pacemaker.h"
-#include "kemarictl/pair.h"
+#include "kemarictl/pair_status.h"
 #include "kemarictl/program.h"
 #include "kemarictl/protect.h"
 
@@ -164,8 +165,8 @@ static bool expect_standby(const char *vm, const json_t *pair)
     if (suspended_s > 0 && suspended_s <= SUSPEND_S) {
         return kmr_ctl_protect_resume(vm) == KMR_CTL_SUCCESS;
     }
-    if (suspended_s > 0 || kmr_ctl_pair_is(pair, "unprotected") ||
-        kmr_ctl_pair_is(pair, "failed")) {
+    if (suspended_s > 0 || kmr_ctl_pair_status_is(pair, "unprotected") ||
+        kmr_ctl_pair_status_is(pair, "failed")) {
         fprintf(stderr, "%s is not upgraded, because it has no standby: %s\n",
                 vm, kmr_ctl_json_str(pair, "reason"));
         return false;
@@ -182,7 +183,7 @@ static void refresh(const char *vm, json_t **pair)
         kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
 
     json_decref(*pair);
-    *pair = json_deep_copy(kmr_ctl_pair_find(status, vm));
+    *pair = json_deep_copy(kmr_ctl_pair_status_find(status, vm));
 }
 
 /*
@@ -196,18 +197,18 @@ static bool wait_for_standby(const char *vm, long long generation,
 
     for (unsigned idle_ms = 0; idle_ms < NO_STANDBY_MS;) {
         refresh(vm, pair);
-        if (kmr_ctl_pair_is(*pair, "protected") &&
+        if (kmr_ctl_pair_status_is(*pair, "protected") &&
             kmr_ctl_json_int(*pair, "generation") > generation &&
             *version_of(*pair, "primary") && *version_of(*pair, "standby") &&
-            !kmr_ctl_pair_network_is(*pair, "probing") &&
-            !kmr_ctl_pair_network_is(*pair, "blocked")) {
+            !kmr_ctl_pair_status_network_is(*pair, "probing") &&
+            !kmr_ctl_pair_status_network_is(*pair, "blocked")) {
             return true;
         }
         if (*pair) {
             kmr_ctl_protect_print_progress(*pair, last, sizeof(last));
         }
         poll(NULL, 0, POLL_MS);
-        idle_ms += kmr_ctl_pair_is(*pair, "syncing") ? 0 : POLL_MS;
+        idle_ms += kmr_ctl_pair_status_is(*pair, "syncing") ? 0 : POLL_MS;
     }
     fprintf(stderr,
             "%s is not protected, but kemarid keeps trying; see "
@@ -274,7 +275,8 @@ static enum outcome hand_over(const char *vm, const struct target *target,
     g_autofree char *out = NULL, *error = NULL;
     int code;
 
-    printf("Handing %s over to %s\n", vm, kmr_ctl_pair_node(*pair, "standby"));
+    printf("Handing %s over to %s\n", vm,
+           kmr_ctl_pair_status_node(*pair, "standby"));
     code = kmr_ipc_call(2, KMR_ARGV("handover", vm), HANDOVER_WAIT_MS, &out,
                         &error);
     if (code != 0) {
@@ -314,8 +316,8 @@ static enum outcome upgrade_pair(const char *vm, const struct target *target,
     }
     if (outcome == UP_TO_DATE) {
         printf("%s is up to date and protected: QEMU %s on %s and %s\n", vm,
-               target->version, kmr_ctl_pair_node(*pair, "primary"),
-               kmr_ctl_pair_node(*pair, "standby"));
+               target->version, kmr_ctl_pair_status_node(*pair, "primary"),
+               kmr_ctl_pair_status_node(*pair, "standby"));
     }
     return outcome;
 }
@@ -330,7 +332,7 @@ static enum outcome upgrade_vm(const char *vm, const struct target *target)
         return NOT_UPGRADED;
     }
     refresh(vm, &pair);
-    if (kmr_ctl_pair_is(pair, "stopped")) {
+    if (kmr_ctl_pair_status_is(pair, "stopped")) {
         printf("%s is stopped, and needs no upgrade\n", vm);
     } else if (kmr_ctl_pacemaker_target(pair) != KMR_CTL_TARGET_NONPROMOTABLE) {
         outcome = upgrade_pair(vm, target, &pair);
@@ -371,7 +373,8 @@ static int upgrade_vms(const json_t *status, const char *vm,
     json_array_foreach(json_object_get(status, "pairs"), i, pair) {
         const char *name = kmr_ctl_json_str(pair, "name");
 
-        if (vm ? strcmp(vm, name) != 0 : kmr_ctl_pair_is(pair, "stopped")) {
+        if (vm ? strcmp(vm, name) != 0
+               : kmr_ctl_pair_status_is(pair, "stopped")) {
             continue;
         }
         if (worst == LOST_PROTECTION) {
@@ -408,7 +411,7 @@ int kmr_ctl_upgrade_run(const struct kmr_ctl_args *args)
                 error ? error : "kemarid does not answer");
         return KMR_CTL_NO_KEMARID;
     }
-    if (vm && !kmr_ctl_pair_find(status, vm)) {
+    if (vm && !kmr_ctl_pair_status_find(status, vm)) {
         fprintf(stderr, "no such VM: %s\n", vm);
         return KMR_CTL_FAILED;
     }

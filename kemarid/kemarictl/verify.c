@@ -26,7 +26,7 @@
 #include "kemarictl/client.h"
 #include "kemarictl/json.h"
 #include "kemarictl/pacemaker.h"
-#include "kemarictl/pair.h"
+#include "kemarictl/pair_status.h"
 
 #define POLL_MS 300
 #define PRIMARY_TIMEOUT_MS 30000 /* for the primary to act on a request */
@@ -73,7 +73,7 @@ static int refresh(const char *vm, json_t **pair)
     int code = call(2, (const char *[]){ "status", vm }, &root);
 
     json_decref(*pair);
-    *pair = json_deep_copy(kmr_ctl_pair_find(root, vm));
+    *pair = json_deep_copy(kmr_ctl_pair_status_find(root, vm));
     return code;
 }
 
@@ -91,7 +91,7 @@ static long long verify_int(const json_t *pair, const char *key)
 /* With "" as `node`, this returns true if no node has the role. */
 static bool role_is_on(const json_t *pair, const char *role, const char *node)
 {
-    return strcmp(kmr_ctl_pair_node(pair, role), node) == 0;
+    return strcmp(kmr_ctl_pair_status_node(pair, role), node) == 0;
 }
 
 static bool is_protected(const json_t *pair)
@@ -140,7 +140,7 @@ static int wait_for_job(const char *vm, json_t **pair)
     int shown = -1, code = 0;
 
     while (code == 0 && job_is(*pair, "running")) {
-        int percent = kmr_ctl_pair_verify_percent(*pair);
+        int percent = kmr_ctl_pair_status_verify_percent(*pair);
 
         if (percent != shown) {
             printf("%s: %d %% of %lld MiB\n", vm, percent,
@@ -161,8 +161,8 @@ static int wait_for_job(const char *vm, json_t **pair)
         printf("%s: %lld KiB were skipped, because they were being written\n",
                vm, verify_int(*pair, "skipped") >> 10);
     }
-    return *kmr_ctl_pair_mismatch(*pair)
-               ? fail("%s: %s", vm, kmr_ctl_pair_mismatch(*pair))
+    return *kmr_ctl_pair_status_mismatch(*pair)
+               ? fail("%s: %s", vm, kmr_ctl_pair_status_mismatch(*pair))
                : code;
 }
 
@@ -218,7 +218,7 @@ static int repair(const char *vm, json_t **pair, const char *node,
 {
     int code;
 
-    if (!*kmr_ctl_pair_mismatch(*pair)) {
+    if (!*kmr_ctl_pair_status_mismatch(*pair)) {
         printf("%s has no known mismatch; nothing was overwritten\n", vm);
         return KMR_CTL_SUCCESS;
     }
@@ -237,7 +237,7 @@ static int repair(const char *vm, json_t **pair, const char *node,
 
 static bool is_replicated(const json_t *pair)
 {
-    return kmr_ctl_pair_disks(pair) != NULL;
+    return kmr_ctl_pair_status_disks(pair) != NULL;
 }
 
 static int verify_one(const char *vm, const struct options *options)

@@ -8,7 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "hypervisor/domfiles.h"
+#include "hypervisor/domfile_guard.h"
 #include "kemarictl/check/device.h"
 #include "kemarictl/check/disk.h"
 #include "kemarictl/check/finding.h"
@@ -94,7 +94,7 @@ static void check_xml(struct kmr_check *check, const struct kmr_domxml *dom)
     kmr_check_firmware(check);
     check_devices(check);
     check_qemu_namespace(check);
-    kmr_domfiles_check(check->root, on_unsafe_file, check);
+    kmr_domfile_guard_check(check->root, on_unsafe_file, check);
 }
 
 /* ---- The emulator ---- */

@@ -23,7 +23,7 @@
 #include "system/block-backend.h"
 #include "activate.h"
 #include "devices.h"
-#include "images.h"
+#include "shared-images.h"
 #include "state.h"
 
 /*

@@ -25,7 +25,7 @@
 #include "system/system.h"
 #include "backup.h"
 #include "blockers.h"
-#include "images.h"
+#include "shared-images.h"
 
 /* Protected by BQL.  The list holds a reference to each node. */
 static GSList *blocked;

@@ -23,7 +23,7 @@ enum {
 
     /* Only with replicated disks that are in sync, since stream version 17: */
     KEMARI_CKPT_MISMATCHES = 32, /* A list of differing blocks follows. */
-    KEMARI_CKPT_SCAN = 64,      /* Disk digests are requested; see scan.c. */
+    KEMARI_CKPT_SCAN = 64,      /* Digests are requested; see disk-scan.c. */
 };
 
 /* A page ID names page @n of the RAM block with index @b. */

@@ -4,7 +4,7 @@
  * The primary and the standby each have their own copy of the disks, a
  * replica.  This file finds the disks, diverts the guest's writes to
  * journal.c, and provides the reads and digests with which resync.c and
- * verify.c compare the two replicas.
+ * disk-verify.c compare the two replicas.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
@@ -24,14 +24,14 @@
 #include "backup.h"
 #include "channel.h"
 #include "devices.h"
-#include "discard.h"
+#include "disk-discard.h"
 #include "disks.h"
 #include "flash.h"
-#include "images.h"
 #include "journal.h"
 #include "machine.h"
 #include "mismatch.h"
 #include "records.h"
+#include "shared-images.h"
 #include "state.h"
 
 /* These limits bound one search for the end of a hole. */
@@ -193,7 +193,7 @@ bool kemari_disks_attach(bool standby, Error **errp)
 
         disk->sector_size = MAX(blk_get_request_alignment(disk->blk),
                                 BDRV_SECTOR_SIZE);
-        kemari_discard_attach(disk);
+        kemari_disk_discard_attach(disk);
         set_size(disk, blk_bs(disk->blk)->total_sectors * BDRV_SECTOR_SIZE);
         stat64_set(&disk->total, disk->size);
         stat64_set(&disk->done, 0);

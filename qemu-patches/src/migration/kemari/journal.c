@@ -33,15 +33,15 @@
 #include "qemu/range.h"
 #include "qemu/timer.h"
 #include "system/block-backend.h"
-#include "discard.h"
+#include "disk-discard.h"
+#include "disk-verify.h"
 #include "disks.h"
 #include "heartbeat.h"
-#include "journal-internal.h"
 #include "journal.h"
+#include "journal-internal.h"
 #include "records.h"
 #include "state.h"
 #include "trigger.h"
-#include "verify.h"
 #include "write-intent.h"
 
 /*
@@ -246,7 +246,7 @@ static void coroutine_fn complete_write(KemariDisk *disk, KemariEntry *e,
     QLIST_REMOVE(e, next);
     kemari_journal.writing_weight -= entry_weight(e);
     qemu_co_queue_restart_all(&disk->overlapping);
-    kemari_verify_written(disk, e->record.offset, e->record.bytes, ret);
+    kemari_disk_verify_written(disk, e->record.offset, e->record.bytes, ret);
     if (ret < 0) {
         disk->failed = true; /* The write may have partly succeeded. */
     } else if (e->session && e->session == kemari_journal.session) {
@@ -302,7 +302,7 @@ static int coroutine_fn write_part(KemariDisk *disk, BlockBackend *blk,
         op.flags = BDRV_REQ_ZERO_WRITE | BDRV_REQ_MAY_UNMAP;
     }
     ret = e->record.flags & KEMARI_RECORD_DISCARD ?
-              kemari_discard(disk, blk, op) :
+              kemari_disk_discard(disk, blk, op) :
               blk_co_carry_out(blk, &op);
     complete_write(disk, e, op.flags, ret);
     return ret;

@@ -17,8 +17,8 @@
 #include "qemu/cutils.h"
 #include "qemu/main-loop.h"
 #include "disks.h"
-#include "images.h"
 #include "machine.h"
+#include "shared-images.h"
 #include "state.h"
 
 /*
@@ -182,7 +182,7 @@ bool kemari_machine_compare(GHashTable *theirs, Error **errp)
     g_hash_table_iter_init(&iter, theirs);
     while (g_hash_table_iter_next(&iter, (void **)&name, (void **)&value)) {
         other = g_hash_table_lookup(ours, name);
-        /* Shared images are left to kemari_images_compare(). */
+        /* Shared images are left to kemari_shared_images_compare(). */
         if ((other && !strcmp(other, value)) ||
             is_unknown_property(ours, name) ||
             g_str_has_prefix(name, KEMARI_IMAGE)) {

@@ -2,8 +2,8 @@
  * Kemari: the table of blocks in which replicas differ unexpectedly
  *
  * The primary's and the standby's copies of a disk, the replicas, should be
- * equal wherever no write is outstanding.  verify.c and resync.c compare them,
- * and list here the blocks that differ nevertheless.
+ * equal wherever no write is outstanding.  disk-verify.c and resync.c compare
+ * them, and list here the blocks that differ nevertheless.
  *
  * Only the operator can tell which side is corrupt.  So a resync does not
  * overwrite such a block until x-kemari-verify repairs it.  A sector that the
@@ -24,11 +24,11 @@
 #include "qemu/lockable.h"
 #include "system/runstate.h"
 #include "channel.h"
+#include "disk-verify.h"
 #include "disks.h"
 #include "mismatch.h"
 #include "records.h"
 #include "state.h"
-#include "verify.h"
 
 /* Further blocks are only counted, in one entry for each other replica. */
 #define MAX_LISTED 256
@@ -97,7 +97,7 @@ bool kemari_mismatch_handshake(QIOChannel *ioc, Error **errp)
 static void table_changed(void)
 {
     is_valid = is_unsent = true;
-    kemari_verify_notify();
+    kemari_disk_verify_notify();
 }
 
 static void drop(Mismatch *m)

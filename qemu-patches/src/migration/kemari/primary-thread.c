@@ -29,11 +29,11 @@
 #include "capture.h"
 #include "channel.h"
 #include "checkpoint.h"
-#include "discard.h"
+#include "disk-discard.h"
+#include "disk-verify.h"
 #include "disks.h"
 #include "handshake.h"
 #include "heartbeat.h"
-#include "images.h"
 #include "journal.h"
 #include "machine.h"
 #include "mismatch.h"
@@ -43,11 +43,11 @@
 #include "primary.h"
 #include "records.h"
 #include "resync.h"
+#include "shared-images.h"
 #include "state.h"
 #include "stats.h"
 #include "stream.h"
 #include "trigger.h"
-#include "verify.h"
 
 /*
  * A checkpoint is pipelined only if at most this much is in flight.  A busy
@@ -202,10 +202,10 @@ static bool handshake(MigrationState *s, QIOChannel *ioc, Error **errp)
     }
     bql_lock();
     machine = kemari_machine_describe();
-    images = kemari_images_list();
+    images = kemari_shared_images_list();
     bql_unlock();
     /* This also adds the images' identities to @machine, and may block. */
-    kemari_images_lock(images, machine);
+    kemari_shared_images_lock(images, machine);
     /*
      * The standby accepts the machine by acknowledging sequence number 0.  With
      * replicated disks, it also reports the discard alignment of all (NULL)
@@ -215,8 +215,8 @@ static bool handshake(MigrationState *s, QIOChannel *ioc, Error **errp)
            kemari_stream_recv_ack(ioc, 0, errp) &&
            (!kemari.replicated_disks ||
             (kemari_disks_handshake(ioc, errp) &&
-             kemari_discard_recv_limits(ioc, NULL, errp) &&
-             kemari_verify_begin_stream(errp)));
+             kemari_disk_discard_recv_limits(ioc, NULL, errp) &&
+             kemari_disk_verify_begin_stream(errp)));
 }
 
 /* Sends @c and its attachments, and adds it to the checkpoints in flight. */
@@ -242,7 +242,7 @@ static bool send_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
                               kemari_stream_records_delta(c), errp)) &&
          (!(c->flags & KEMARI_CKPT_MISMATCHES) ||
           kemari_mismatch_send(ioc, errp)) &&
-         (!(c->flags & KEMARI_CKPT_SCAN) || kemari_verify_send(ioc, errp));
+         (!(c->flags & KEMARI_CKPT_SCAN) || kemari_disk_verify_send(ioc, errp));
     kemari_heartbeat_unlock_channel();
     /*
      * The acknowledgement may have to wait for the standby's disks.  During a
@@ -314,9 +314,10 @@ static bool wait_for_ack(MigrationState *s, QIOChannel *ioc, Error **errp)
     kemari_heartbeat_lock_channel();
     ok = kemari_stream_recv_ack(ioc, oldest.c.seq, errp) &&
          (!(oldest.c.flags & KEMARI_CKPT_RECORDS) ||
-          kemari_discard_recv_limits(ioc, &kemari_primary.records, errp)) &&
+          kemari_disk_discard_recv_limits(ioc, &kemari_primary.records,
+                                          errp)) &&
          (!(oldest.c.flags & KEMARI_CKPT_SCAN) ||
-          kemari_verify_recv(ioc, errp));
+          kemari_disk_verify_recv(ioc, errp));
     kemari_heartbeat_unlock_channel();
     if (!ok) {
         return false;
@@ -392,7 +393,8 @@ static KemariReason wait_for_trigger(int64_t began_us)
     /* The last millisecond of the interval is left for the checkpoint. */
     reason = kemari_trigger_wait_from(began_us + kemari.min_interval_ms * 1000,
                                       kemari_primary.may_verify ?
-                                          MIN(ms, kemari_verify_delay_ms()) :
+                                          MIN(ms,
+                                              kemari_disk_verify_delay_ms()) :
                                           ms);
     kemari_heartbeat_set_due(g_get_monotonic_time());
     return reason;
@@ -401,7 +403,7 @@ static KemariReason wait_for_trigger(int64_t began_us)
 /*
  * After the handshake, each pass of the loop handles one checkpoint:
  * 1. Capture it, which ends the output @epoch and starts the next one.  With
- *    @scan, it also asks the standby for the disk digests of verify.c.
+ *    @scan, it also asks the standby for the disk digests of disk-verify.c.
  * 2. Send it.
  * 3. Wait for all acknowledgements.  Once the VM is protected (@steady), new
  *    output may cut this short, and start the next pass at once.
@@ -443,7 +445,7 @@ void kemari_primary_run(MigrationState *s)
         kemari_primary.may_verify = kemari.replicated_disks &&
                                     !kemari_poweroff_has_started() &&
                                     kemari.state == KEMARI_STATE_PROTECTED;
-        scan = kemari_primary.may_verify && kemari_verify_step();
+        scan = kemari_primary.may_verify && kemari_disk_verify_step();
         ok = kemari.ioc && kemari_capture_checkpoint(&c, bioc, f, &err);
         c.flags |= scan ? KEMARI_CKPT_SCAN : 0;
         epoch = kemari_primary.epoch - 1;
@@ -481,7 +483,7 @@ void kemari_primary_run(MigrationState *s)
         error_setg(&err, "the stream was closed");
     }
     handle_stream_end(s, err);
-    kemari_verify_end_stream();
+    kemari_disk_verify_end_stream();
     kemari_close_stream();
     migrate_set_state(&s->state, MIGRATION_STATUS_KEMARI,
                       kemari.state == KEMARI_STATE_HANDED_OVER ?

@@ -24,7 +24,7 @@
 #include "qemu/timer.h"
 #include "channel.h"
 #include "checkpoint.h"
-#include "discard.h"
+#include "disk-discard.h"
 #include "disks.h"
 #include "flash.h"
 #include "heartbeat.h"
@@ -217,7 +217,7 @@ static int coroutine_fn replay_record(AioTask *task)
                                                           0;
         /* A guest's discard is also replicated as a write of zeroes. */
         ret = record->flags & KEMARI_RECORD_DISCARD ?
-                  kemari_discard(disk, NULL, op) :
+                  kemari_disk_discard(disk, NULL, op) :
                   kemari_disk_submit(disk, &op);
         break;
     case KEMARI_RECORD_FLUSH:

@@ -27,16 +27,16 @@
 #include "system/runstate.h"
 #include "channel.h"
 #include "checkpoint.h"
-#include "discard.h"
+#include "disk-discard.h"
+#include "disk-scan.h"
 #include "disks.h"
 #include "flash.h"
 #include "handshake.h"
 #include "heartbeat.h"
-#include "images.h"
 #include "machine.h"
 #include "mismatch.h"
 #include "replay.h"
-#include "scan.h"
+#include "shared-images.h"
 #include "standby.h"
 #include "state.h"
 #include "stats.h"
@@ -264,10 +264,8 @@ static bool process_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
         if (!kemari_standby.acks_disabled &&
             kemari_stream_send_ack(ioc, c->seq, errp) && records) {
             /* If there were discards, report their disks' alignment. */
-            kemari_discard_send_limits(ioc,
-                                       kemari_replay_records(
-                                           kemari_standby.replay),
-                                       errp);
+            kemari_disk_discard_send_limits(
+                ioc, kemari_replay_records(kemari_standby.replay), errp);
         }
     }
     return !*errp;
@@ -305,7 +303,8 @@ static bool receive_one(QIOChannel *ioc, KemariCheckpoint *c, Error **errp)
          !kemari_replay_recv(kemari_standby.replay, ioc, c, errp)) ||
         (c->flags & KEMARI_CKPT_MISMATCHES &&
          !kemari_mismatch_recv(ioc, errp)) ||
-        (c->flags & KEMARI_CKPT_SCAN && !kemari_scan_recv_request(ioc, errp)) ||
+        (c->flags & KEMARI_CKPT_SCAN &&
+         !kemari_disk_scan_recv_request(ioc, errp)) ||
         (kemari_standby.replay && !wait_for_disks(ioc, errp))) {
         return false;
     }
@@ -318,7 +317,8 @@ static bool receive_one(QIOChannel *ioc, KemariCheckpoint *c, Error **errp)
         return process_resync(ioc, c->seq, errp);
     }
     return process_checkpoint(ioc, c, errp) &&
-           (!(c->flags & KEMARI_CKPT_SCAN) || kemari_scan_reply(ioc, errp));
+           (!(c->flags & KEMARI_CKPT_SCAN) ||
+            kemari_disk_scan_reply(ioc, errp));
 }
 
 static void receive_loop(QIOChannel *ioc, Error **errp)
@@ -331,7 +331,7 @@ static void receive_loop(QIOChannel *ioc, Error **errp)
     while (receive_one(ioc, &c, errp)) {
         /* Continue until the stream ends. */
     }
-    kemari_scan_end();
+    kemari_disk_scan_end();
     g_clear_pointer(&kemari_standby.replay, kemari_replay_free);
     kemari_checkpoint_destroy(&c);
 }
@@ -352,9 +352,9 @@ static bool check_primary(QIOChannel *ioc, Error **errp)
     }
     bql_lock();
     kemari_machine_compare(machine, &err);
-    images = kemari_images_list();
+    images = kemari_shared_images_list();
     bql_unlock();
-    if (err || !kemari_images_compare(images, machine, &err)) {
+    if (err || !kemari_shared_images_compare(images, machine, &err)) {
         kemari_stream_send_refusal(ioc, error_get_pretty(err));
         error_propagate(errp, err);
         return false;
@@ -362,7 +362,7 @@ static bool check_primary(QIOChannel *ioc, Error **errp)
     return kemari_stream_send_ack(ioc, 0, errp) &&
            (!kemari.replicated_disks ||
             (kemari_disks_handshake(ioc, errp) &&
-             kemari_discard_send_limits(ioc, NULL, errp)));
+             kemari_disk_discard_send_limits(ioc, NULL, errp)));
 }
 
 static void *kemari_standby_thread(void *opaque)

@@ -24,7 +24,7 @@
 #include "system/block-backend.h"
 #include "backup.h"
 #include "channel.h"
-#include "discard.h"
+#include "disk-discard.h"
 #include "disks.h"
 #include "records.h"
 #include "state.h"
@@ -54,7 +54,7 @@ static void require_align(KemariDisk *disk, uint32_t align, const char *side)
     }
 }
 
-void kemari_discard_attach(KemariDisk *disk)
+void kemari_disk_discard_attach(KemariDisk *disk)
 {
     BlockDriverState *bs = kemari_blk_bs(disk->blk);
     uint32_t align = MAX(bs->bl.pwrite_zeroes_alignment,
@@ -70,7 +70,8 @@ void kemari_discard_attach(KemariDisk *disk)
                         align : 0, "this side");
 }
 
-int coroutine_fn kemari_discard(KemariDisk *disk, BlockBackend *blk, BlkOp op)
+int coroutine_fn kemari_disk_discard(KemariDisk *disk, BlockBackend *blk,
+                                     BlkOp op)
 {
     int ret;
 
@@ -104,8 +105,8 @@ static bool has_discard(const KemariRecords *records, unsigned disk)
     return false;
 }
 
-bool kemari_discard_send_limits(QIOChannel *ioc, const KemariRecords *records,
-                                Error **errp)
+bool kemari_disk_discard_send_limits(QIOChannel *ioc,
+                                     const KemariRecords *records, Error **errp)
 {
     for (unsigned i = 0; i < kemari_disks.n; i++) {
         uint32_t align;
@@ -124,8 +125,8 @@ bool kemari_discard_send_limits(QIOChannel *ioc, const KemariRecords *records,
     return true;
 }
 
-bool kemari_discard_recv_limits(QIOChannel *ioc, const KemariRecords *records,
-                                Error **errp)
+bool kemari_disk_discard_recv_limits(QIOChannel *ioc,
+                                     const KemariRecords *records, Error **errp)
 {
     for (unsigned i = 0; i < kemari_disks.n; i++) {
         KemariDisk *disk = kemari_disks.disk[i];

@@ -12,8 +12,8 @@
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 
-#ifndef MIGRATION_KEMARI_DISCARD_H
-#define MIGRATION_KEMARI_DISCARD_H
+#ifndef MIGRATION_KEMARI_DISK_DISCARD_H
+#define MIGRATION_KEMARI_DISK_DISCARD_H
 
 #include "io/channel.h"
 #include "system/block-divert.h"
@@ -21,37 +21,41 @@
 #include "records.h"
 
 /**
- * kemari_discard_attach:
+ * kemari_disk_discard_attach:
  *
  * Reset the discard limits of @disk to the local ones.  Called with the BQL
  * held, before each stream.
  */
-void kemari_discard_attach(KemariDisk *disk);
+void kemari_disk_discard_attach(KemariDisk *disk);
 
 /**
- * kemari_discard:
+ * kemari_disk_discard:
  *
  * Execute @op, a write of zeroes that replaces a discard.  @blk has diverted
  * the request, or is NULL on the standby.  Returns 0 or -errno.
  */
-int coroutine_fn kemari_discard(KemariDisk *disk, BlockBackend *blk, BlkOp op);
+int coroutine_fn kemari_disk_discard(KemariDisk *disk, BlockBackend *blk,
+                                     BlkOp op);
 
 /**
- * kemari_discard_send_limits:
+ * kemari_disk_discard_send_limits:
  *
  * Send the discard alignment of each disk that has a discard in @records,
  * after their acknowledgement.  In the handshake, @records is NULL and selects
  * all disks.
  */
-bool kemari_discard_send_limits(QIOChannel *ioc, const KemariRecords *records,
-                                Error **errp);
+bool kemari_disk_discard_send_limits(QIOChannel *ioc,
+                                     const KemariRecords *records,
+                                     Error **errp);
 
 /**
- * kemari_discard_recv_limits:
+ * kemari_disk_discard_recv_limits:
  *
- * Receive and apply what kemari_discard_send_limits() has sent for @records.
+ * Receive and apply what kemari_disk_discard_send_limits() has sent for
+ * @records.
  */
-bool kemari_discard_recv_limits(QIOChannel *ioc, const KemariRecords *records,
-                                Error **errp);
+bool kemari_disk_discard_recv_limits(QIOChannel *ioc,
+                                     const KemariRecords *records,
+                                     Error **errp);
 
 #endif

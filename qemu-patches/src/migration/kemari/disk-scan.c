@@ -15,9 +15,9 @@
 #include "qemu/main-loop.h"
 #include "qemu/memalign.h"
 #include "channel.h"
+#include "disk-scan.h"
 #include "disks.h"
 #include "records.h"
-#include "scan.h"
 
 /* A guest write may have to queue behind one read of this size. */
 #define READ_BYTES (1 * MiB)
@@ -53,7 +53,7 @@ static void scan_clear(void *opaque)
     qemu_vfree(scan->data);
 }
 
-void kemari_scan_unref(KemariScan *scan)
+void kemari_disk_scan_unref(KemariScan *scan)
 {
     g_atomic_rc_box_release_full(scan, scan_clear);
 }
@@ -103,10 +103,11 @@ static void coroutine_fn scan_entry(void *opaque)
         scan_parts(scan, 0, scan->bytes, READ_BYTES);
     }
     qatomic_store_release(&scan->done, true);
-    kemari_scan_unref(scan);
+    kemari_disk_scan_unref(scan);
 }
 
-KemariScan *kemari_scan_start(KemariDisk *disk, int64_t offset, int64_t bytes)
+KemariScan *kemari_disk_scan_start(KemariDisk *disk, int64_t offset,
+                                   int64_t bytes)
 {
     KemariScan *scan = g_atomic_rc_box_new0(KemariScan);
 
@@ -119,8 +120,8 @@ KemariScan *kemari_scan_start(KemariDisk *disk, int64_t offset, int64_t bytes)
     return scan;
 }
 
-bool kemari_scan_send_request(QIOChannel *ioc, const KemariScan *scan,
-                              Error **errp)
+bool kemari_disk_scan_send_request(QIOChannel *ioc, const KemariScan *scan,
+                                   Error **errp)
 {
     KemariWireScan request = {};
 
@@ -151,7 +152,7 @@ static bool check_request(const KemariWireScan *request)
            request->bytes <= MIN(KEMARI_SCAN_BYTES, size - request->offset);
 }
 
-bool kemari_scan_recv_request(QIOChannel *ioc, Error **errp)
+bool kemari_disk_scan_recv_request(QIOChannel *ioc, Error **errp)
 {
     KemariWireScan *request = &standby.request;
 
@@ -169,7 +170,7 @@ bool kemari_scan_recv_request(QIOChannel *ioc, Error **errp)
     return true;
 }
 
-bool kemari_scan_reply(QIOChannel *ioc, Error **errp)
+bool kemari_disk_scan_reply(QIOChannel *ioc, Error **errp)
 {
     const KemariWireScan *request = &standby.request;
     KemariScanResult result;
@@ -177,25 +178,25 @@ bool kemari_scan_reply(QIOChannel *ioc, Error **errp)
     struct iovec iov[] = { { &ready, 1 }, { &result, sizeof(result) } };
 
     if (request->bytes) {
-        standby.scan = kemari_scan_start(kemari_disks.disk[request->disk],
-                                         request->offset, request->bytes);
+        standby.scan = kemari_disk_scan_start(kemari_disks.disk[request->disk],
+                                              request->offset, request->bytes);
     }
     ready = qatomic_load_acquire(&standby.scan->done);
     if (ready) {
         result = standby.scan->result;
         cpu_to_be64s(&result.hole);
-        kemari_scan_end();
+        kemari_disk_scan_end();
     }
     return kemari_channel_send_iov(ioc, iov, ready ? 2 : 1, errp);
 }
 
-void kemari_scan_end(void)
+void kemari_disk_scan_end(void)
 {
-    g_clear_pointer(&standby.scan, kemari_scan_unref);
+    g_clear_pointer(&standby.scan, kemari_disk_scan_unref);
 }
 
-bool kemari_scan_recv_result(QIOChannel *ioc, bool *ready,
-                             KemariScanResult *result, Error **errp)
+bool kemari_disk_scan_recv_result(QIOChannel *ioc, bool *ready,
+                                  KemariScanResult *result, Error **errp)
 {
     uint8_t byte;
 

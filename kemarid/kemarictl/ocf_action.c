@@ -11,7 +11,7 @@
  * A non-promotable VM has no standby. `instance` is the UUID of a QEMU process,
  * which names its QMP socket.
  */
-#include "kemarictl/resource.h"
+#include "kemarictl/ocf_action.h"
 
 #include <errno.h>
 #include <poll.h>
@@ -294,7 +294,7 @@ static int request_with_retry(const struct kmr_ctl_args *args, int timeout_ms)
     }
 }
 
-int kmr_ctl_resource_run(const struct kmr_ctl_args *args)
+int kmr_ctl_ocf_action_run(const struct kmr_ctl_args *args)
 {
     const char *action = args->operands[0], *vm = args->operands[1], *ipc_error;
     int timeout_ms = kmr_ctl_command_timeout_ms(args, "--timeout-ms",

@@ -9,8 +9,8 @@
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 
-#ifndef MIGRATION_KEMARI_IMAGES_H
-#define MIGRATION_KEMARI_IMAGES_H
+#ifndef MIGRATION_KEMARI_SHARED_IMAGES_H
+#define MIGRATION_KEMARI_SHARED_IMAGES_H
 
 /* The prefix of the keys that name images in the machine description */
 #define KEMARI_IMAGE "image of "
@@ -24,27 +24,28 @@
 const char *kemari_blk_name(BlockBackend *blk);
 
 /**
- * kemari_images_list:
+ * kemari_shared_images_list:
  *
  * Returns a new array of the shared images.  Freeing it releases their locks.
  * Called with the BQL held.
  */
-GPtrArray *kemari_images_list(void);
+GPtrArray *kemari_shared_images_list(void);
 
 /**
- * kemari_images_lock:
+ * kemari_shared_images_lock:
  *
  * Lock the @images on the primary, and add their identities to the description
  * @machine.  Called without the BQL, because a file server may block.
  */
-void kemari_images_lock(GPtrArray *images, GHashTable *machine);
+void kemari_shared_images_lock(GPtrArray *images, GHashTable *machine);
 
 /**
- * kemari_images_compare:
+ * kemari_shared_images_compare:
  *
  * Check that the standby's @images are those in the primary's description
  * @theirs.  Called without the BQL.
  */
-bool kemari_images_compare(GPtrArray *images, GHashTable *theirs, Error **errp);
+bool kemari_shared_images_compare(GPtrArray *images, GHashTable *theirs,
+                                  Error **errp);
 
 #endif

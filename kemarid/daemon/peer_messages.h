@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#ifndef KMR_DAEMON_RECEIVE_H
-#define KMR_DAEMON_RECEIVE_H
+#ifndef KMR_DAEMON_PEER_MESSAGES_H
+#define KMR_DAEMON_PEER_MESSAGES_H
 
 /*
  * This module is the entry point for messages from the kemarids, including this
@@ -15,17 +15,18 @@
  * Handles an authenticated CPG message. A malformed message, or one from a node
  * outside the group, is logged and dropped.
  */
-void kmr_receive_cpg(uint32_t nodeid, const uint8_t *buf, size_t len,
-                     void *user);
+void kmr_peer_messages_cpg(uint32_t nodeid, const uint8_t *buf, size_t len,
+                           void *user);
 
 /* Logs that process `pid` on a node sent a message without a valid HMAC. */
-void kmr_receive_unauthenticated(uint32_t nodeid, uint32_t pid, void *user);
+void kmr_peer_messages_unauthenticated(uint32_t nodeid, uint32_t pid,
+                                       void *user);
 
 /*
  * Handles an authenticated datagram. Only consensus messages from a known boot
  * of a member are accepted.
  */
-void kmr_receive_udp(uint32_t nodeid, const uint8_t *buf, size_t len,
-                     void *user);
+void kmr_peer_messages_udp(uint32_t nodeid, const uint8_t *buf, size_t len,
+                           void *user);
 
 #endif

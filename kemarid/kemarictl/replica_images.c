@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * Lists the disk images of a replica, and detects outside changes by comparing
- * stamps (hashes of file attributes). images.h describes the data.
+ * stamps (hashes of file attributes). replica_images.h describes the data.
  */
-#include "kemarictl/images.h"
+#include "kemarictl/replica_images.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -75,7 +75,8 @@ static json_t *add_image(json_t *list, const char *name, const char *kind,
     return image;
 }
 
-bool kmr_ctl_images_source_path(const xmlNode *node, char ret_path[PATH_MAX])
+bool kmr_ctl_replica_images_source_path(const xmlNode *node,
+                                        char ret_path[PATH_MAX])
 {
     const xmlNode *source = kmr_xml_child(node, "source");
 
@@ -91,7 +92,7 @@ static bool add_disk(json_t *list, const xmlNode *disk, char *ret_error)
     unsigned depth = 0;
 
     kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", target, sizeof(target));
-    if (!kmr_ctl_images_source_path(disk, path) ||
+    if (!kmr_ctl_replica_images_source_path(disk, path) ||
         kmr_xml_child(disk, "shareable")) {
         return fail(ret_error,
                     "disk %s: disks=replicated requires a local file or block "
@@ -105,7 +106,7 @@ static bool add_disk(json_t *list, const xmlNode *disk, char *ret_error)
     json_object_set_new(add_image(list, target, "disk", path), "format",
                         json_string(format));
     for (const xmlNode *base = kmr_xml_child(disk, "backingStore");
-         kmr_ctl_images_source_path(base, path);
+         kmr_ctl_replica_images_source_path(base, path);
          base = kmr_xml_child(base, "backingStore")) {
         g_autofree char *name = g_strdup_printf("%s[%u]", target, ++depth);
 
@@ -115,7 +116,7 @@ static bool add_disk(json_t *list, const xmlNode *disk, char *ret_error)
 }
 
 /* The path is the text of <nvram>, or its <source>, or libvirt's default. */
-char *kmr_ctl_images_nvram(const struct kmr_domxml *dom)
+char *kmr_ctl_replica_images_nvram(const struct kmr_domxml *dom)
 {
     const xmlNode *os =
         kmr_xml_child(xmlDocGetRootElement(kmr_domxml_doc(dom)), "os");
@@ -126,7 +127,7 @@ char *kmr_ctl_images_nvram(const struct kmr_domxml *dom)
     if (text && text[0] == '/') {
         return g_strdup(text);
     }
-    if (kmr_ctl_images_source_path(nvram, path)) {
+    if (kmr_ctl_replica_images_source_path(nvram, path)) {
         return g_strdup(path);
     }
     if (nvram || kmr_xml_prop_is(os, "firmware", "efi") ||
@@ -136,10 +137,11 @@ char *kmr_ctl_images_nvram(const struct kmr_domxml *dom)
     return NULL;
 }
 
-bool kmr_ctl_images_from_domain(const struct kmr_domxml *dom, json_t *list,
-                                char ret_error[KMR_IMAGE_WHY_MAX])
+bool kmr_ctl_replica_images_from_domain(const struct kmr_domxml *dom,
+                                        json_t *list,
+                                        char ret_error[KMR_IMAGE_WHY_MAX])
 {
-    g_autofree char *nvram = kmr_ctl_images_nvram(dom);
+    g_autofree char *nvram = kmr_ctl_replica_images_nvram(dom);
 
     for (const xmlNode *disk = kmr_domxml_next_writable(dom, NULL); disk;
          disk = kmr_domxml_next_writable(dom, disk)) {
@@ -215,7 +217,7 @@ static bool is_same_file(const json_t *image, struct kmr_imagestat status)
     return id == status.id || id == 0;
 }
 
-void kmr_ctl_images_refresh(json_t *recorded)
+void kmr_ctl_replica_images_refresh(json_t *recorded)
 {
     const char *name;
     json_t *image;
@@ -241,7 +243,7 @@ static bool is_detached(const char *name, const json_t *image,
            !json_object_get(live, target);
 }
 
-bool kmr_ctl_images_follow(json_t *recorded, json_t *live)
+bool kmr_ctl_replica_images_follow(json_t *recorded, json_t *live)
 {
     bool changed = false;
     const char *name;
@@ -269,7 +271,7 @@ bool kmr_ctl_images_follow(json_t *recorded, json_t *live)
     return changed;
 }
 
-void kmr_ctl_images_close(json_t *recorded)
+void kmr_ctl_replica_images_close(json_t *recorded)
 {
     const char *name;
     json_t *image;
@@ -286,7 +288,7 @@ void kmr_ctl_images_close(json_t *recorded)
         } else {
             /*
              * The image has left its path. If it returns unmodified,
-             * kmr_ctl_images_recover_stamps() stamps it.
+             * kmr_ctl_replica_images_recover_stamps() stamps it.
              */
             json_object_del(image, "stamp");
             kmr_json_set_u64(image, "moved", kmr_wall_us() * 1000);
@@ -294,7 +296,7 @@ void kmr_ctl_images_close(json_t *recorded)
     }
 }
 
-void kmr_ctl_images_mark_crashed(json_t *recorded, uint64_t until_ns)
+void kmr_ctl_replica_images_mark_crashed(json_t *recorded, uint64_t until_ns)
 {
     const char *name;
     json_t *image;
@@ -308,7 +310,7 @@ void kmr_ctl_images_mark_crashed(json_t *recorded, uint64_t until_ns)
     }
 }
 
-void kmr_ctl_images_recover_stamps(json_t *recorded)
+void kmr_ctl_replica_images_recover_stamps(json_t *recorded)
 {
     const char *name;
     json_t *image;
@@ -392,9 +394,9 @@ static bool has_dropped_disk(const json_t *found, json_t *recorded)
  * its record. `now` accumulates the results: the replica is empty if all disks
  * are, and its stamp is a hash of the host name and of all stamps.
  */
-bool kmr_ctl_images_inspect(json_t *found, json_t *recorded, bool exclusive,
-                            struct kmr_replica *replica,
-                            char ret_error[KMR_IMAGE_WHY_MAX])
+bool kmr_ctl_replica_images_inspect(json_t *found, json_t *recorded,
+                                    bool exclusive, struct kmr_replica *replica,
+                                    char ret_error[KMR_IMAGE_WHY_MAX])
 {
     const char *host = g_get_host_name(), *name;
     struct kmr_replica now = { .meta = replica->meta,
@@ -452,7 +454,7 @@ bool kmr_ctl_images_inspect(json_t *found, json_t *recorded, bool exclusive,
     return true;
 }
 
-void kmr_ctl_images_keep_dropped(json_t *found, json_t *recorded)
+void kmr_ctl_replica_images_keep_dropped(json_t *found, json_t *recorded)
 {
     const char *name;
     json_t *image;
@@ -484,8 +486,8 @@ static uint64_t growth_bytes(const char *name, const json_t *image,
     return bytes - MIN(bytes, (uint64_t)status.st_blocks * 512);
 }
 
-bool kmr_ctl_images_fit(json_t *found, const char *sizes,
-                        char ret_error[KMR_IMAGE_WHY_MAX])
+bool kmr_ctl_replica_images_fit(json_t *found, const char *sizes,
+                                char ret_error[KMR_IMAGE_WHY_MAX])
 {
     const char *name, *other_name;
     json_t *image, *other;

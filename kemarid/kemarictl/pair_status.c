@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Interprets the status that kemarid reports for a VM. See pair.h. */
-#include "kemarictl/pair.h"
+/* Interprets the status that kemarid reports for a VM. */
+#include "kemarictl/pair_status.h"
 
 #include <string.h>
 
 #include "kemarictl/json.h"
 #include "kemarictl/pacemaker.h"
 
-const json_t *kmr_ctl_pair_find(const json_t *status, const char *vm)
+const json_t *kmr_ctl_pair_status_find(const json_t *status, const char *vm)
 {
     const json_t *pair;
     size_t i;
@@ -20,7 +20,7 @@ const json_t *kmr_ctl_pair_find(const json_t *status, const char *vm)
     return NULL;
 }
 
-bool kmr_ctl_pair_is(const json_t *pair, const char *state)
+bool kmr_ctl_pair_status_is(const json_t *pair, const char *state)
 {
     /* An older kemarid, still running after an upgrade, uses this name. */
     if (kmr_ctl_json_is(pair, "state", "solo")) {
@@ -29,12 +29,12 @@ bool kmr_ctl_pair_is(const json_t *pair, const char *state)
     return kmr_ctl_json_is(pair, "state", state);
 }
 
-const char *kmr_ctl_pair_node(const json_t *pair, const char *role)
+const char *kmr_ctl_pair_status_node(const json_t *pair, const char *role)
 {
     return kmr_ctl_json_str(json_object_get(pair, role), "node");
 }
 
-const json_t *kmr_ctl_pair_disks(const json_t *pair)
+const json_t *kmr_ctl_pair_status_disks(const json_t *pair)
 {
     const json_t *disks = json_object_get(pair, "replicated_disks");
 
@@ -45,37 +45,39 @@ const json_t *kmr_ctl_pair_disks(const json_t *pair)
     return json_is_object(disks) ? disks : NULL;
 }
 
-const char *kmr_ctl_pair_network_fault(const json_t *pair)
+const char *kmr_ctl_pair_status_network_fault(const json_t *pair)
 {
     return kmr_ctl_json_str(json_object_get(pair, "network"), "reason");
 }
 
-bool kmr_ctl_pair_network_is(const json_t *pair, const char *state)
+bool kmr_ctl_pair_status_network_is(const json_t *pair, const char *state)
 {
     return kmr_ctl_json_is(json_object_get(pair, "network"), "state", state);
 }
 
-enum kmr_ctl_verdict kmr_ctl_pair_verdict(const json_t *pair)
+enum kmr_ctl_verdict kmr_ctl_pair_status_verdict(const json_t *pair)
 {
     enum kmr_ctl_target target = kmr_ctl_pacemaker_target(pair);
 
     /* Clients cannot reach a guest whose node has lost the guest's network. */
-    if (kmr_ctl_pair_network_is(pair, "primary-down")) {
+    if (kmr_ctl_pair_status_network_is(pair, "primary-down")) {
         return KMR_CTL_CRITICAL;
     }
-    if (kmr_ctl_pair_is(pair, "protected")) {
-        return *kmr_ctl_pair_network_fault(pair) ? KMR_CTL_WARNING : KMR_CTL_OK;
+    if (kmr_ctl_pair_status_is(pair, "protected")) {
+        return *kmr_ctl_pair_status_network_fault(pair) ? KMR_CTL_WARNING
+                                                        : KMR_CTL_OK;
     }
     /* Nothing is expected of a disabled or deleted resource. */
     if (target == KMR_CTL_TARGET_STOPPED || target == KMR_CTL_TARGET_NONE) {
         return KMR_CTL_OK;
     }
-    if (kmr_ctl_pair_is(pair, "stopped")) {
+    if (kmr_ctl_pair_status_is(pair, "stopped")) {
         /* Only Pacemaker knows whether the VM should be running. */
         return target == KMR_CTL_TARGET_UNKNOWN ? KMR_CTL_OK : KMR_CTL_CRITICAL;
     }
     /* A "holding" guest has lost its standby, and its output is blocked. */
-    if (kmr_ctl_pair_is(pair, "holding") || kmr_ctl_pair_is(pair, "failed")) {
+    if (kmr_ctl_pair_status_is(pair, "holding") ||
+        kmr_ctl_pair_status_is(pair, "failed")) {
         return KMR_CTL_CRITICAL;
     }
     /* The guest runs without a standby, as a non-promotable VM always does. */
@@ -83,13 +85,13 @@ enum kmr_ctl_verdict kmr_ctl_pair_verdict(const json_t *pair)
                                                   : KMR_CTL_WARNING;
 }
 
-bool kmr_ctl_pair_is_deleted(const json_t *pair)
+bool kmr_ctl_pair_status_is_deleted(const json_t *pair)
 {
-    return kmr_ctl_pair_is(pair, "stopped") &&
+    return kmr_ctl_pair_status_is(pair, "stopped") &&
            kmr_ctl_pacemaker_target(pair) == KMR_CTL_TARGET_NONE;
 }
 
-bool kmr_ctl_pair_is_outdated(const json_t *pair)
+bool kmr_ctl_pair_status_is_outdated(const json_t *pair)
 {
     const json_t *primary = json_object_get(pair, "primary");
     const json_t *standby = json_object_get(pair, "standby");
@@ -98,12 +100,12 @@ bool kmr_ctl_pair_is_outdated(const json_t *pair)
            json_is_true(json_object_get(standby, "outdated"));
 }
 
-const char *kmr_ctl_pair_mismatch(const json_t *pair)
+const char *kmr_ctl_pair_status_mismatch(const json_t *pair)
 {
     return kmr_ctl_json_str(json_object_get(pair, "verify"), "mismatch");
 }
 
-int kmr_ctl_pair_verify_percent(const json_t *pair)
+int kmr_ctl_pair_status_verify_percent(const json_t *pair)
 {
     const json_t *verify = json_object_get(pair, "verify");
     long long done = kmr_ctl_json_int(verify, "done");
@@ -114,9 +116,10 @@ int kmr_ctl_pair_verify_percent(const json_t *pair)
                : (int)(100.0 * (double)done / (double)total);
 }
 
-long long kmr_ctl_pair_unreadable_bytes(const json_t *pair)
+long long kmr_ctl_pair_status_unreadable_bytes(const json_t *pair)
 {
-    const json_t *disks = json_object_get(kmr_ctl_pair_disks(pair), "disks");
+    const json_t *disks =
+        json_object_get(kmr_ctl_pair_status_disks(pair), "disks");
     const json_t *disk;
     unsigned long long bytes = 0;
     size_t i;

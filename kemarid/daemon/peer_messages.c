@@ -3,7 +3,7 @@
  * This file decodes the messages that arrive from corosync or by UDP, and
  * routes each one to a module or to a VM's state machine.
  */
-#include "daemon/receive.h"
+#include "daemon/peer_messages.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -98,7 +98,8 @@ static void log_ignored(struct kmr_daemon *daemon, uint32_t nodeid,
            daemon->ignored_count, nodeid, reason, len);
 }
 
-void kmr_receive_unauthenticated(uint32_t nodeid, uint32_t pid, void *user)
+void kmr_peer_messages_unauthenticated(uint32_t nodeid, uint32_t pid,
+                                       void *user)
 {
     char text[128];
 
@@ -109,8 +110,8 @@ void kmr_receive_unauthenticated(uint32_t nodeid, uint32_t pid, void *user)
     log_ignored(user, nodeid, text, 0);
 }
 
-void kmr_receive_cpg(uint32_t nodeid, const uint8_t *buf, size_t len,
-                     void *user)
+void kmr_peer_messages_cpg(uint32_t nodeid, const uint8_t *buf, size_t len,
+                           void *user)
 {
     struct kmr_daemon *daemon = user;
     struct kmr_member *node = kmr_group_by_id(&daemon->group, nodeid);
@@ -151,8 +152,8 @@ void kmr_receive_cpg(uint32_t nodeid, const uint8_t *buf, size_t len,
     free(pairs);
 }
 
-void kmr_receive_udp(uint32_t nodeid, const uint8_t *buf, size_t len,
-                     void *user)
+void kmr_peer_messages_udp(uint32_t nodeid, const uint8_t *buf, size_t len,
+                           void *user)
 {
     struct kmr_daemon *daemon = user;
     struct kmr_member *node = kmr_group_by_id(&daemon->group, nodeid);

@@ -14,73 +14,73 @@
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 
-#ifndef MIGRATION_KEMARI_VERIFY_H
-#define MIGRATION_KEMARI_VERIFY_H
+#ifndef MIGRATION_KEMARI_DISK_VERIFY_H
+#define MIGRATION_KEMARI_DISK_VERIFY_H
 
 #include "io/channel.h"
 #include "disks.h"
 
 /**
- * kemari_verify_notify:
+ * kemari_disk_verify_notify:
  *
  * Schedule a KEMARI_VERIFY event.  Called with kemari_disks.lock held.
  */
-void kemari_verify_notify(void);
+void kemari_disk_verify_notify(void);
 
 /**
- * kemari_verify_written:
+ * kemari_disk_verify_written:
  *
  * Note that a guest write has completed with @ret.  Called with
  * kemari_disks.lock held.
  */
-void kemari_verify_written(KemariDisk *disk, int64_t offset, int64_t bytes,
-                           int ret);
+void kemari_disk_verify_written(KemariDisk *disk, int64_t offset, int64_t bytes,
+                                int ret);
 
 /**
- * kemari_verify_step:
+ * kemari_disk_verify_step:
  *
  * Advance the verification before a checkpoint is taken.  Returns true if that
  * checkpoint needs KEMARI_CKPT_SCAN.
  */
-bool kemari_verify_step(void);
+bool kemari_disk_verify_step(void);
 
 /**
- * kemari_verify_delay_ms:
+ * kemari_disk_verify_delay_ms:
  *
  * Returns the time until the next step is due, or UINT32_MAX if none is.
  */
-uint32_t kemari_verify_delay_ms(void);
+uint32_t kemari_disk_verify_delay_ms(void);
 
 /**
- * kemari_verify_send:
+ * kemari_disk_verify_send:
  *
  * Send the scan request that follows a checkpoint with KEMARI_CKPT_SCAN.
  */
-bool kemari_verify_send(QIOChannel *ioc, Error **errp);
+bool kemari_disk_verify_send(QIOChannel *ioc, Error **errp);
 
 /**
- * kemari_verify_recv:
+ * kemari_disk_verify_recv:
  *
  * Receive the reply that follows the acknowledgement of such a checkpoint.
  */
-bool kemari_verify_recv(QIOChannel *ioc, Error **errp);
+bool kemari_disk_verify_recv(QIOChannel *ioc, Error **errp);
 
 /**
- * kemari_verify_begin_stream:
+ * kemari_disk_verify_begin_stream:
  *
  * Prepare for a new standby.  A leftover run ends as in
- * kemari_verify_end_stream().  Fails if the table of mismatches has overflowed,
- * because the resync could not tell which blocks to spare.
+ * kemari_disk_verify_end_stream().  Fails if the table of mismatches has
+ * overflowed, because the resync could not tell which blocks to spare.
  */
-bool kemari_verify_begin_stream(Error **errp);
+bool kemari_disk_verify_begin_stream(Error **errp);
 
 /**
- * kemari_verify_end_stream:
+ * kemari_disk_verify_end_stream:
  *
  * Abort a running comparison.  A running repair leaves its remaining blocks to
  * the next resync, or is aborted if the guest has powered off.  Called with
  * the BQL held.
  */
-void kemari_verify_end_stream(void);
+void kemari_disk_verify_end_stream(void);
 
 #endif

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#ifndef KMR_KEMARICTL_PAIR_H
-#define KMR_KEMARICTL_PAIR_H
+#ifndef KMR_KEMARICTL_PAIR_STATUS_H
+#define KMR_KEMARICTL_PAIR_STATUS_H
 
 /*
  * Interprets kemarid's reply to `status`. A pair is the entry for one VM in
@@ -27,45 +27,45 @@ enum kmr_ctl_verdict {
 };
 
 /* Returns the pair of `vm` in the reply `status`, or NULL. */
-const json_t *kmr_ctl_pair_find(const json_t *status, const char *vm);
+const json_t *kmr_ctl_pair_status_find(const json_t *status, const char *vm);
 
 /* Returns true if the pair is in `state`, for example "protected". */
-bool kmr_ctl_pair_is(const json_t *pair, const char *state);
+bool kmr_ctl_pair_status_is(const json_t *pair, const char *state);
 
 /* Returns the node that has `role` ("primary" or "standby"), or "". */
-const char *kmr_ctl_pair_node(const json_t *pair, const char *role);
+const char *kmr_ctl_pair_status_node(const json_t *pair, const char *role);
 
 /* Returns the state of the replicated disks, or NULL for shared storage. */
-const json_t *kmr_ctl_pair_disks(const json_t *pair);
+const json_t *kmr_ctl_pair_status_disks(const json_t *pair);
 
 /*
  * Compares the pair's state with the one that Pacemaker intends. Differences
  * between replicas are ignored, because they have their own metrics.
  */
-enum kmr_ctl_verdict kmr_ctl_pair_verdict(const json_t *pair);
+enum kmr_ctl_verdict kmr_ctl_pair_status_verdict(const json_t *pair);
 
 /*
  * Returns true if the VM is stopped and its resource was deleted. kemarid keeps
  * the ownership record of such a VM, in case it is configured again.
  */
-bool kmr_ctl_pair_is_deleted(const json_t *pair);
+bool kmr_ctl_pair_status_is_deleted(const json_t *pair);
 
 /* Returns true if the primary or the standby runs an outdated emulator. */
-bool kmr_ctl_pair_is_outdated(const json_t *pair);
+bool kmr_ctl_pair_status_is_outdated(const json_t *pair);
 
 /* Returns the message about a fault of the guest's network, or "". */
-const char *kmr_ctl_pair_network_fault(const json_t *pair);
+const char *kmr_ctl_pair_status_network_fault(const json_t *pair);
 
 /* Returns true if the guest's network is in `state` (KMR_NETWORK_STATES). */
-bool kmr_ctl_pair_network_is(const json_t *pair, const char *state);
+bool kmr_ctl_pair_status_network_is(const json_t *pair, const char *state);
 
 /* Returns the message about mismatches between the replicas, or "". */
-const char *kmr_ctl_pair_mismatch(const json_t *pair);
+const char *kmr_ctl_pair_status_mismatch(const json_t *pair);
 
 /* Returns the progress of the online verification, from 0 to 100. */
-int kmr_ctl_pair_verify_percent(const json_t *pair);
+int kmr_ctl_pair_status_verify_percent(const json_t *pair);
 
 /* Returns the bytes that the last resync could not read, on all disks. */
-long long kmr_ctl_pair_unreadable_bytes(const json_t *pair);
+long long kmr_ctl_pair_status_unreadable_bytes(const json_t *pair);
 
 #endif

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Keeps libvirt from opening files that a domain's XML does not name. */
-#include "hypervisor/domfiles.h"
+#include "hypervisor/domfile_guard.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -21,7 +21,7 @@
 
 struct walk {
     bool starting;
-    kmr_domfiles_cb report;
+    kmr_domfile_guard_cb report;
     void *user;
     unsigned errors;
 };
@@ -193,15 +193,16 @@ static unsigned walk_domain(struct walk *walk, const xmlNode *root)
     return walk->errors;
 }
 
-unsigned kmr_domfiles_check(const xmlNode *root, kmr_domfiles_cb report,
-                            void *user)
+unsigned kmr_domfile_guard_check(const xmlNode *root,
+                                 kmr_domfile_guard_cb report, void *user)
 {
     struct walk walk = { .report = report, .user = user };
 
     return walk_domain(&walk, root);
 }
 
-unsigned kmr_domfiles_prepare(xmlNode *root, kmr_domfiles_cb report, void *user)
+unsigned kmr_domfile_guard_prepare(xmlNode *root, kmr_domfile_guard_cb report,
+                                   void *user)
 {
     struct walk walk = { .starting = true, .report = report, .user = user };
 

@@ -2,14 +2,14 @@
  * Kemari: background reading and hashing for online verification
  *
  * A scan computes a digest of each block in a range of the local disk.  To
- * compare the primary's disks with the standby's, verify.c has both sides scan
- * the same range.
+ * compare the primary's disks with the standby's, disk-verify.c has both sides
+ * scan the same range.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 
-#ifndef MIGRATION_KEMARI_SCAN_H
-#define MIGRATION_KEMARI_SCAN_H
+#ifndef MIGRATION_KEMARI_DISK_SCAN_H
+#define MIGRATION_KEMARI_DISK_SCAN_H
 
 #include "io/channel.h"
 #include "disks.h"
@@ -40,56 +40,57 @@ typedef struct KemariScan {
 bool kemari_digest_is_unreadable(const KemariDigest *sum);
 
 /**
- * kemari_scan_unref:
+ * kemari_disk_scan_unref:
  *
  * Drop a reference to @scan.  A running scan still completes.
  */
-void kemari_scan_unref(KemariScan *scan);
+void kemari_disk_scan_unref(KemariScan *scan);
 
 /**
- * kemari_scan_start:
+ * kemari_disk_scan_start:
  *
  * Start to scan up to KEMARI_SCAN_BYTES in the main loop.  The caller polls
- * the field @done, and releases the result with kemari_scan_unref().
+ * the field @done, and releases the result with kemari_disk_scan_unref().
  */
-KemariScan *kemari_scan_start(KemariDisk *disk, int64_t offset, int64_t bytes);
+KemariScan *kemari_disk_scan_start(KemariDisk *disk, int64_t offset,
+                                   int64_t bytes);
 
 /**
- * kemari_scan_send_request:
+ * kemari_disk_scan_send_request:
  *
  * Ask the standby to scan the same range as @scan.  NULL polls for the result.
  */
-bool kemari_scan_send_request(QIOChannel *ioc, const KemariScan *scan,
-                              Error **errp);
+bool kemari_disk_scan_send_request(QIOChannel *ioc, const KemariScan *scan,
+                                   Error **errp);
 
 /**
- * kemari_scan_recv_request:
+ * kemari_disk_scan_recv_request:
  *
  * Receive and validate a request on the standby.
  */
-bool kemari_scan_recv_request(QIOChannel *ioc, Error **errp);
+bool kemari_disk_scan_recv_request(QIOChannel *ioc, Error **errp);
 
 /**
- * kemari_scan_reply:
+ * kemari_disk_scan_reply:
  *
  * Start the requested scan on the standby, and send the result if it is ready.
  * Called after the checkpoint was replayed and acknowledged.
  */
-bool kemari_scan_reply(QIOChannel *ioc, Error **errp);
+bool kemari_disk_scan_reply(QIOChannel *ioc, Error **errp);
 
 /**
- * kemari_scan_end:
+ * kemari_disk_scan_end:
  *
  * Drop the standby's scan, if there is one.
  */
-void kemari_scan_end(void);
+void kemari_disk_scan_end(void);
 
 /**
- * kemari_scan_recv_result:
+ * kemari_disk_scan_recv_result:
  *
  * Receive the standby's reply.  @result is valid only if *@ready is set.
  */
-bool kemari_scan_recv_result(QIOChannel *ioc, bool *ready,
-                             KemariScanResult *result, Error **errp);
+bool kemari_disk_scan_recv_result(QIOChannel *ioc, bool *ready,
+                                  KemariScanResult *result, Error **errp);
 
 #endif

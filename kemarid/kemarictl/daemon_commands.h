@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#ifndef KMR_KEMARICTL_FORWARD_H
-#define KMR_KEMARICTL_FORWARD_H
+#ifndef KMR_KEMARICTL_DAEMON_COMMANDS_H
+#define KMR_KEMARICTL_DAEMON_COMMANDS_H
 
 /*
  * The handlers of the commands that kemarid implements completely. They send
@@ -10,12 +10,12 @@
 #include "kemarictl/command.h"
 
 /* Forwards a command with the default timeout. */
-int kmr_ctl_forward_run(const struct kmr_ctl_args *args);
+int kmr_ctl_daemon_commands_run(const struct kmr_ctl_args *args);
 
 /* Forwards a command for which kemarid has to inspect disk images. */
-int kmr_ctl_forward_slow(const struct kmr_ctl_args *args);
+int kmr_ctl_daemon_commands_slow(const struct kmr_ctl_args *args);
 
 /* Forwards `fence`, with a timeout that is derived from its options. */
-int kmr_ctl_forward_fence(const struct kmr_ctl_args *args);
+int kmr_ctl_daemon_commands_fence(const struct kmr_ctl_args *args);
 
 #endif

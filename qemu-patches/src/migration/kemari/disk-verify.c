@@ -13,8 +13,8 @@
  * listed blocks, so the repair ends by taking its blocks off the list.
  *
  * A run covers the disks in batches.  A scan hashes the blocks of a batch on
- * one side (scan.h), and a block that differs is a mismatch (mismatch.h).  The
- * journal is the queue of writes that the standby repeats (journal.h).
+ * one side (disk-scan.h), and a block that differs is a mismatch (mismatch.h).
+ * The journal is the queue of writes that the standby repeats (journal.h).
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
@@ -26,15 +26,15 @@
 #include "qemu/cutils.h"
 #include "qemu/lockable.h"
 #include "qemu/main-loop.h"
+#include "disk-scan.h"
+#include "disk-verify.h"
 #include "disks.h"
 #include "journal.h"
 #include "mismatch.h"
 #include "poweroff.h"
 #include "records.h"
-#include "scan.h"
 #include "state.h"
 #include "trigger.h"
-#include "verify.h"
 
 /* A block is skipped if the guest writes to it during this many scans. */
 #define MAX_TRIES 4
@@ -87,7 +87,7 @@ static void send_event(void *opaque)
     qapi_event_send_kemari_verify();
 }
 
-void kemari_verify_notify(void)
+void kemari_disk_verify_notify(void)
 {
     if (!event_pending) {
         event_pending = true;
@@ -103,7 +103,7 @@ static bool is_running(void)
 static void set_state(KemariVerifyState state)
 {
     run.state = state;
-    kemari_verify_notify();
+    kemari_disk_verify_notify();
 }
 
 static KemariBlock *block_at(int64_t offset)
@@ -111,8 +111,8 @@ static KemariBlock *block_at(int64_t offset)
     return &run.block[(offset - run.offset) / KEMARI_BLOCK_SIZE];
 }
 
-void kemari_verify_written(KemariDisk *disk, int64_t offset, int64_t bytes,
-                           int ret)
+void kemari_disk_verify_written(KemariDisk *disk, int64_t offset, int64_t bytes,
+                                int ret)
 {
     int64_t at = MAX(QEMU_ALIGN_DOWN(offset, KEMARI_BLOCK_SIZE), run.offset);
     int64_t end = MIN(offset + bytes, run.offset + run.bytes);
@@ -247,15 +247,15 @@ static bool start_scan(void)
     if (!end) {
         return false;
     }
-    scan.ours = kemari_scan_start(kemari_disks.disk[run.disk], first,
-                                  end - first);
+    scan.ours = kemari_disk_scan_start(kemari_disks.disk[run.disk], first,
+                                       end - first);
     scan.run = run.number;
     scan.since_us = g_get_monotonic_time();
     scan.requested = scan.answered = false;
     return true;
 }
 
-bool kemari_verify_step(void)
+bool kemari_disk_verify_step(void)
 {
     QEMU_LOCK_GUARD(&kemari_disks.lock);
     if (is_running() && kemari.version < KEMARI_REPLICA_VERSION) {
@@ -268,7 +268,7 @@ bool kemari_verify_step(void)
         if (is_running() && scan.run == run.number) {
             compare_scans();
         }
-        g_clear_pointer(&scan.ours, kemari_scan_unref);
+        g_clear_pointer(&scan.ours, kemari_disk_scan_unref);
     }
     /*
      * When the next scan is due, rescan what is left of this batch, or else
@@ -289,7 +289,7 @@ bool kemari_verify_step(void)
     return scan.ours && !scan.answered;
 }
 
-uint32_t kemari_verify_delay_ms(void)
+uint32_t kemari_disk_verify_delay_ms(void)
 {
     int64_t now_us = g_get_monotonic_time();
 
@@ -302,18 +302,19 @@ uint32_t kemari_verify_delay_ms(void)
     return is_running() ? MAX(run.next_us - now_us, 0) / 1000 + 1 : UINT32_MAX;
 }
 
-bool kemari_verify_send(QIOChannel *ioc, Error **errp)
+bool kemari_disk_verify_send(QIOChannel *ioc, Error **errp)
 {
     /* Send the range only once; NULL polls for the result. */
     const KemariScan *request = scan.requested ? NULL : scan.ours;
 
     scan.requested = true;
-    return kemari_scan_send_request(ioc, request, errp);
+    return kemari_disk_scan_send_request(ioc, request, errp);
 }
 
-bool kemari_verify_recv(QIOChannel *ioc, Error **errp)
+bool kemari_disk_verify_recv(QIOChannel *ioc, Error **errp)
 {
-    return kemari_scan_recv_result(ioc, &scan.answered, &scan.theirs, errp);
+    return kemari_disk_scan_recv_result(ioc, &scan.answered, &scan.theirs,
+                                        errp);
 }
 
 /*
@@ -331,16 +332,16 @@ static void end_without_pair(void)
     }
 }
 
-bool kemari_verify_begin_stream(Error **errp)
+bool kemari_disk_verify_begin_stream(Error **errp)
 {
     QEMU_LOCK_GUARD(&kemari_disks.lock);
     end_without_pair();
     return kemari_mismatch_check_resync(errp);
 }
 
-void kemari_verify_end_stream(void)
+void kemari_disk_verify_end_stream(void)
 {
-    g_clear_pointer(&scan.ours, kemari_scan_unref);
+    g_clear_pointer(&scan.ours, kemari_disk_scan_unref);
     QEMU_LOCK_GUARD(&kemari_disks.lock);
     /*
      * After a power-off, QEMU exits and loses its write-intent bitmaps.  Abort

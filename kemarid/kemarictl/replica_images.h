@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#ifndef KMR_KEMARICTL_IMAGES_H
-#define KMR_KEMARICTL_IMAGES_H
+#ifndef KMR_KEMARICTL_REPLICA_IMAGES_H
+#define KMR_KEMARICTL_REPLICA_IMAGES_H
 
 /*
  * Detects whether the disk images of a replica were modified or replaced while
@@ -42,41 +42,43 @@
  * Gets the local path in the <source> of `node`, such as a <disk>. Returns
  * false if there is none.
  */
-bool kmr_ctl_images_source_path(const xmlNode *node, char ret_path[PATH_MAX]);
+bool kmr_ctl_replica_images_source_path(const xmlNode *node,
+                                        char ret_path[PATH_MAX]);
 
 /*
  * Adds the images of `dom` to `list`, without stamps. Fails if a writable disk
  * is not a local, unshared file or block device.
  */
-bool kmr_ctl_images_from_domain(const struct kmr_domxml *dom, json_t *list,
-                                char ret_error[KMR_IMAGE_WHY_MAX]);
+bool kmr_ctl_replica_images_from_domain(const struct kmr_domxml *dom,
+                                        json_t *list,
+                                        char ret_error[KMR_IMAGE_WHY_MAX]);
 
 /* Returns the path of the UEFI variables of `dom` to g_free(), or NULL. */
-char *kmr_ctl_images_nvram(const struct kmr_domxml *dom);
+char *kmr_ctl_replica_images_nvram(const struct kmr_domxml *dom);
 
 /* Updates the stamps of the images that the running QEMU has written to. */
-void kmr_ctl_images_refresh(json_t *recorded);
+void kmr_ctl_replica_images_refresh(json_t *recorded);
 
 /*
  * Makes the disks in `recorded` those in `live`, the list of the running QEMU,
  * after a hotplug. Returns true if `recorded` has changed.
  */
-bool kmr_ctl_images_follow(json_t *recorded, json_t *live);
+bool kmr_ctl_replica_images_follow(json_t *recorded, json_t *live);
 
 /* Takes the final stamps, right after QEMU has exited. */
-void kmr_ctl_images_close(json_t *recorded);
+void kmr_ctl_replica_images_close(json_t *recorded);
 
 /*
  * Drops the stamps because QEMU's exit was not observed, and records that it
  * wrote nothing after `until_ns` (since 1970).
  */
-void kmr_ctl_images_mark_crashed(json_t *recorded, uint64_t until_ns);
+void kmr_ctl_replica_images_mark_crashed(json_t *recorded, uint64_t until_ns);
 
 /*
  * Stamps the crashed or moved images whose timestamps show that only QEMU has
  * modified them.
  */
-void kmr_ctl_images_recover_stamps(json_t *recorded);
+void kmr_ctl_replica_images_recover_stamps(json_t *recorded);
 
 /*
  * Stamps `found`, compares it with `recorded`, and fills in `replica` except
@@ -84,23 +86,23 @@ void kmr_ctl_images_recover_stamps(json_t *recorded);
  * changed image, if any. With `exclusive`, an image that a QEMU has locked is
  * an error.
  */
-bool kmr_ctl_images_inspect(json_t *found, json_t *recorded, bool exclusive,
-                            struct kmr_replica *replica,
-                            char ret_error[KMR_IMAGE_WHY_MAX]);
+bool kmr_ctl_replica_images_inspect(json_t *found, json_t *recorded,
+                                    bool exclusive, struct kmr_replica *replica,
+                                    char ret_error[KMR_IMAGE_WHY_MAX]);
 
 /*
  * Adds the disks that were removed from the XML to `found`, as "dropped".
  * Otherwise such a disk could return as a new, empty one, and replace the data
  * that another node still has.
  */
-void kmr_ctl_images_keep_dropped(json_t *found, json_t *recorded);
+void kmr_ctl_replica_images_keep_dropped(json_t *found, json_t *recorded);
 
 /*
  * Returns true if the images can receive a resync of the primary's disks. A
  * resync that runs out of space would destroy the old replica for nothing.
  * `sizes` has ",TARGET=BYTES" for each disk, from kmr_domxml_allocations().
  */
-bool kmr_ctl_images_fit(json_t *found, const char *sizes,
-                        char ret_error[KMR_IMAGE_WHY_MAX]);
+bool kmr_ctl_replica_images_fit(json_t *found, const char *sizes,
+                                char ret_error[KMR_IMAGE_WHY_MAX]);
 
 #endif

@@ -21,7 +21,7 @@
 #include "qemu/main-loop.h"
 #include "system/block-backend.h"
 #include "devices.h"
-#include "images.h"
+#include "shared-images.h"
 #include "state.h"
 
 /*
@@ -115,7 +115,7 @@ static KemariImage *kemari_image_new(BlockBackend *blk)
     return image;
 }
 
-GPtrArray *kemari_images_list(void)
+GPtrArray *kemari_shared_images_list(void)
 {
     GPtrArray *images = g_ptr_array_new_with_free_func(kemari_image_free);
     BlockBackend *blk;
@@ -142,7 +142,7 @@ static char *describe_file(const KemariImage *image)
                            (uint64_t)st.st_ino, image->size);
 }
 
-void kemari_images_lock(GPtrArray *images, GHashTable *machine)
+void kemari_shared_images_lock(GPtrArray *images, GHashTable *machine)
 {
     for (unsigned i = 0; i < images->len; i++) {
         KemariImage *image = images->pdata[i];
@@ -214,7 +214,8 @@ static bool check_file(const KemariImage *image, const char *theirs,
     return ret == -EAGAIN;
 }
 
-bool kemari_images_compare(GPtrArray *images, GHashTable *theirs, Error **errp)
+bool kemari_shared_images_compare(GPtrArray *images, GHashTable *theirs,
+                                  Error **errp)
 {
     for (unsigned i = 0; i < images->len; i++) {
         KemariImage *image = images->pdata[i];

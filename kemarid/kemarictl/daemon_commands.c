@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Forwards commands to kemarid, each with a suitable timeout. */
-#include "kemarictl/forward.h"
+#include "kemarictl/daemon_commands.h"
 
 #include "core/nodefence.h"
 #include "kemarictl/client.h"
@@ -15,17 +15,17 @@ static int forward(const struct kmr_ctl_args *args, int timeout_ms)
     return kmr_ctl_client_exit_status(result);
 }
 
-int kmr_ctl_forward_run(const struct kmr_ctl_args *args)
+int kmr_ctl_daemon_commands_run(const struct kmr_ctl_args *args)
 {
     return forward(args, KMR_CTL_CLIENT_TIMEOUT_MS);
 }
 
-int kmr_ctl_forward_slow(const struct kmr_ctl_args *args)
+int kmr_ctl_daemon_commands_slow(const struct kmr_ctl_args *args)
 {
     return forward(args, SLOW_TIMEOUT_MS);
 }
 
-int kmr_ctl_forward_fence(const struct kmr_ctl_args *args)
+int kmr_ctl_daemon_commands_fence(const struct kmr_ctl_args *args)
 {
     int confirm_ms =
         kmr_ctl_command_timeout_ms(args, "--confirm-ms", KMR_FENCE_CONFIRM_MS,
@@ -39,7 +39,7 @@ int kmr_ctl_forward_fence(const struct kmr_ctl_args *args)
     }
     if (kmr_ctl_command_flag(args, "--status") ||
         kmr_ctl_command_flag(args, "--list")) {
-        return kmr_ctl_forward_run(args);
+        return kmr_ctl_daemon_commands_run(args);
     }
     /*
      * The target confirms that its QEMUs are dead, and leaves corosync. If it
