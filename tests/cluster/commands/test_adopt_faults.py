@@ -9,6 +9,7 @@ import pytest
 from kmrtest.lab import admin, cluster, faults, ledger, pacemaker, pair, plain
 from kmrtest.lab.disks import live_path
 from kmrtest.lab.pair import assert_kemarictl
+from kmrtest.wait import now_us
 
 pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
               pytest.mark.lab(**ledger.LAB_OPTIONS)]
@@ -278,3 +279,18 @@ def test_refusals_change_nothing(domain, guest, lab):
                          "The guest pauses")
     assert not guest.file("node2").exists()
     domain.assert_plain()
+
+
+def test_saved_guest_survives_power_cut(domain, guest, lab):
+    """libvirt's autostart must not boot the guest meanwhile."""
+    lab.discard()
+    domain.virsh("autostart")
+    domain.interrupt("adopt", "virsh .save")
+    began = now_us()
+    faults.power_off("node1")
+    faults.wait_fenced("node1", began)
+    faults.wait_rebooted()
+    cluster.wait_for_cluster()
+    assert not guest.qemu_nodes()
+    domain.run("adopt", 0, "is protected")
+    domain.assert_runs()
