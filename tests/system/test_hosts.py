@@ -109,7 +109,7 @@ def vm(request, hosts):
     return vm
 
 
-@pytest.mark.parametrize("disks, most", [("shared", 8), ("replicated", 10)])
+@pytest.mark.parametrize("disks, most", [("shared", 8), ("replicated", 7)])
 def test_installation_has_few_commands(disks, most):
     assert 0 < len(install.commands(disks)) <= most
 

@@ -15,7 +15,7 @@ from kmrtest.lab import base
 GUEST_ADDRESS = "10.77.3.50"
 IMAGES = "/var/lib/libvirt/images"
 REPLICA = IMAGES + "/vm0.qcow2"
-REPLICA_SIZE = "64M"  # Comparing the documented 20G would take 15 minutes.
+REPLICA_SIZE = "64M"
 REPLICA_XML = f"""<disk type='file' device='disk'>
       <driver name='qemu' type='qcow2' cache='none'/>
       <source file='{REPLICA}'/>
@@ -71,6 +71,13 @@ cibadmin --query --xpath "//primitive[@id='vm0']" |
 # Pacemaker starts no resource until that has its longer timeouts.
 HOLD_RESOURCES = "crm_attribute --name stop-all-resources --update true"
 RELEASE_RESOURCES = "crm_attribute --name stop-all-resources --delete"
+# `adopt` creates the resource and waits for it, so it is tuned meanwhile.
+AWAIT_RESOURCE = """
+until cibadmin --query --xpath "//primitive[@id='vm0']"; do sleep 2; done
+"""
+# libvirt's first probe of an emulator could outlast the checks of `adopt`.
+PROBE_EMULATORS = ("virsh capabilities && virsh domcapabilities --emulatorbin "
+                   "/usr/libexec/kemari/qemu-system-x86_64-10.0")
 # Nothing needs pcsd after the setup, and its start is half of a reboot.
 STOP_PCSD = "systemctl mask --now --no-reload pcsd pcsd-ruby"
 
@@ -85,8 +92,7 @@ def documented_commands(page, heading):
 
     A comment line selects the hosts for the commands that follow it.
     """
-    comments = {"# On every node:": HOSTS, "# On node1:": HOSTS[:1],
-                "# On node2 and node3 only:": HOSTS[1:]}
+    comments = {"# On every node:": HOSTS, "# On node1:": HOSTS[:1]}
     section = (build.TOP / page).read_text().split(f"\n## {heading}\n")[1]
     block = re.search(r"```sh\n(.*?)```", section, re.S)[1]
     hosts = HOSTS[:1]
@@ -101,10 +107,9 @@ def commands(disks):
     """Returns the installation for "shared" or "replicated" disks."""
     readme = documented_commands("README.md", "Install")
     if disks == "replicated":
-        return [(hosts, command.replace("20G", REPLICA_SIZE))
-                for hosts, command in readme]
+        return list(readme)
     cluster = itertools.takewhile(
-        lambda step: not step[1].startswith("kemarictl check"), readme)
+        lambda step: not step[1].startswith("kemarictl adopt"), readme)
     return [*cluster, *documented_commands("docs/install/shared-disks.md",
                                            "Creating the resource")]
 
@@ -120,6 +125,8 @@ def domain_xml(disks):
         "<cmdline>": "<cmdline>mitigations=off cryptomgr.notests "}
     if disks == "replicated":
         changes["(?s)<disk .*</disk>"] = REPLICA_XML
+        # The domain to adopt runs in Debian's QEMU, with vhost-net.
+        changes["<emulator>.*</emulator>|<driver name='qemu'/>"] = ""
     for pattern, replacement in changes.items():
         text, count = re.subn(pattern, replacement, text)
         assert count, f"vm0.xml.in has no {pattern}"
@@ -128,13 +135,26 @@ def domain_xml(disks):
 
 def prepare_host(host, disks):
     """Adds the administrator's VM, and the settings for a slow host."""
-    ssh.run(host, "cat >/etc/kemari/vm0.xml", domain_xml(disks))
     ssh.copy(host, [build.guest() / "vmlinuz", build.guest() / "initrd"],
              IMAGES)
-    if disks == "replicated" and host == "node1":
+    if disks == "shared":
+        ssh.run(host, "cat >/etc/kemari/vm0.xml", domain_xml(disks))
+    elif host == "node1":
         ssh.run(host, f"qemu-img create -f qcow2 {REPLICA} {REPLICA_SIZE}")
+        ssh.run(host, "virsh define /dev/stdin", domain_xml(disks))
     ssh.run(host, "cat >>/etc/kemari/kemari.conf", KEMARI_CONF)
     ssh.run(host, "sh -e", TUNE_PCS)
+
+
+def before(command):
+    """Starts the guest that `adopt` expects, and prepares the slow hosts."""
+    if not command.startswith("kemarictl adopt"):
+        return
+    ssh.on_each(HOSTS, ssh.run, PROBE_EMULATORS)
+    ssh.run("node1", "virsh list --name | grep -qx vm0 || virsh start vm0")
+    ssh.run("node1", f"until ping -c1 {GUEST_ADDRESS}; do sleep 1; done")
+    ssh.run("node1", "cat >tune; setsid -f sh -e tune </dev/null &>tune.log",
+            AWAIT_RESOURCE + TUNE_OPERATIONS + RELEASE_RESOURCES)
 
 
 def after(command, disks):
@@ -163,6 +183,7 @@ def install(disks):
         if command in seconds:
             continue
         state.log(f"{' '.join(hosts)}: {command}")
+        before(command)
         began = time.monotonic()
         ssh.on_each(hosts, ssh.run, command)
         after(command, disks)
