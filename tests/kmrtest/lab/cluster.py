@@ -40,6 +40,8 @@ class Options:
     vote_only: str = ""
     # corosync has a quorum device, whose server is on the storage link.
     qdevice: bool = False
+    # Each VM node runs SBD, with a watchdog and without a disk.
+    sbd: bool = False
     # Each node starts kemari-mced.
     mced: bool = True
     # The guest and its client retransmit after 20 ms in place of 200 ms.

@@ -135,6 +135,8 @@ def environment(node):
             "LAB_MCED": "kemari-mced" if chosen["mced"] else "",
             "LAB_VOTE_ONLY": chosen["vote_only"],
             "LAB_QDEVICE": chosen["qdevice"],
+            # In a namespace node, SBD would reset this machine.
+            "LAB_SBD": chosen["sbd"] if vm.is_vm(node) else "",
             "LAB_SETTINGS": chosen["settings"],
             "LAB_KERNEL": chosen.get("kernel", ""),
             "LAB_STAGE": chosen["stage"], "LAB_QEMU": chosen["qemu"],

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Provides corosync's quorum device to a lab with two hosts."""
+"""Provides corosync's quorum device and SBD to a lab with two hosts."""
 
 from kmrtest.lab import base, net
 
@@ -13,7 +13,8 @@ def _unpacked(directory, name):
 def programs(options):
     """Returns the paths of the programs that node/setup installs, or ""."""
     return {"qdevice": _unpacked("usr/sbin", "corosync-qdevice")
-            if options.qdevice else ""}
+            if options.qdevice else "",
+            "sbd": _unpacked("usr/sbin", "sbd") if options.sbd else ""}
 
 
 def start_qnetd():
