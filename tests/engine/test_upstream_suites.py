@@ -85,9 +85,12 @@ def test_added_by_series(patched, program):
 
 
 def test_migration_qtests(pristine, assert_no_regression):
-    # A failure aborts the program, so each test gets its own process.
+    # A failure aborts the program, so each test gets its own process. libqtest
+    # names its sockets after the PID, which is equal in all PID namespaces.
     def run(tree, name):
-        return tree.run(*TIMEOUT, MIGRATION_TEST, "--full", "--tap", "-p", name)
+        with tempfile.TemporaryDirectory() as scratch:
+            return tree.run(*TIMEOUT, MIGRATION_TEST, "--full", "--tap",
+                            "-p", name, TMPDIR=scratch)
 
     listing = pristine.run(MIGRATION_TEST, "--full", "-l").stdout
     assert_no_regression(run, re.findall(r"^(?:# )?(/\S+)$", listing, re.M))
