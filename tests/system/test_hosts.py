@@ -22,6 +22,8 @@ pytestmark = pytest.mark.timeout(7200)
 
 QEMU_PID = "$(sed -n s/^pid=//p /run/kemari/vm0.pid)"
 BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
+BACKUPS = "/var/backups/kemari"
+DISKS = {"replicated": install.REPLICA, "shared": "nbd://10.77.3.100/vm0"}
 
 
 class VM:
@@ -67,6 +69,10 @@ def assert_equal_replicas(*hosts):
     done = base.run(["qemu-img", "compare", *ssh.on_each(hosts, download)],
                     check=False)
     assert done.returncode == 0, done.stdout + done.stderr
+
+
+def running_emulator(host):
+    return ssh.run(host, f"readlink /proc/{QEMU_PID}/exe")
 
 
 def assert_no_apparmor_denial():
@@ -128,6 +134,33 @@ class CommonTests:
             assert profile.startswith("libvirt-") and "(enforce)" in profile
             pid = ssh.run(host, "systemctl show -P MainPID kemarid")
             assert "Seccomp:\t2" in ssh.run(host, f"cat /proc/{pid}/status")
+
+    def test_backup(self, vm):
+        """The timer's service makes a full backup, and then an increment."""
+        ssh.run(vm.primary, f"rm -rf {BACKUPS} && mkdir {BACKUPS}")
+        ssh.run(vm.primary, "systemctl start kemari-backup.service")
+        vm.assert_recovers(on=vm.primary)  # The guest stops writing here.
+        ssh.run(vm.primary, "systemctl start kemari-backup.service")
+
+        full, increment = ssh.run(
+            vm.primary, f"ls {BACKUPS}/vm0/*/vda.qcow2").split()
+        assert full.split("/")[-2] in ssh.run(
+            vm.primary, f"qemu-img info {increment}")
+        ssh.run(vm.primary,
+                f"qemu-img compare -U {increment} {DISKS[self.disks]}")
+
+    def test_emulator_upgrade(self, vm):
+        ssh.on_each(HOSTS, ssh.run, "dpkg --install kemari-qemu-*.deb")
+        assert running_emulator(vm.primary) != install.EMULATOR
+        state.wait_for(
+            "the status to name the old emulator",
+            lambda: "old emulator" in ssh.query(vm.third, "kemarictl status"))
+
+        ssh.run(vm.third, "kemarictl upgrade --all")
+
+        hosts = state.wait_protected()
+        assert ssh.on_each(hosts, running_emulator) == [install.EMULATOR] * 2
+        vm.assert_recovers(on=hosts[0])
 
     def test_qemu_killed(self, vm):
         ssh.run(vm.primary, f"kill -KILL {QEMU_PID}")

@@ -13,6 +13,7 @@ from kmrtest.hosts.machines import HOSTS
 from kmrtest.lab import base
 
 GUEST_ADDRESS = "10.77.3.50"
+EMULATOR = "/usr/libexec/kemari/qemu-system-x86_64-10.0"
 IMAGES = "/var/lib/libvirt/images"
 REPLICA = IMAGES + "/vm0.qcow2"
 REPLICA_SIZE = "64M"
@@ -76,8 +77,8 @@ AWAIT_RESOURCE = """
 until cibadmin --query --xpath "//primitive[@id='vm0']"; do sleep 2; done
 """
 # libvirt's first probe of an emulator could outlast the checks of `adopt`.
-PROBE_EMULATORS = ("virsh capabilities && virsh domcapabilities --emulatorbin "
-                   "/usr/libexec/kemari/qemu-system-x86_64-10.0")
+PROBE_EMULATORS = ("virsh capabilities && "
+                   f"virsh domcapabilities --emulatorbin {EMULATOR}")
 # Nothing needs pcsd after the setup, and its start is half of a reboot.
 STOP_PCSD = "systemctl mask --now --no-reload pcsd pcsd-ruby"
 
@@ -119,7 +120,7 @@ def domain_xml(disks):
     text = (build.TESTS / "lab/vm0.xml.in").read_text()
     changes = {
         "@GUEST@": IMAGES,
-        "@QEMU@": "/usr/libexec/kemari/qemu-system-x86_64-10.0",
+        "@QEMU@": EMULATOR,
         "br-guest": "br0", r"10\.77\.4\.50": GUEST_ADDRESS,
         "type='qemu'>": "type='kvm'>", r"'MiB'>\d+<": "'MiB'>128<",
         "<cmdline>": "<cmdline>mitigations=off cryptomgr.notests "}
