@@ -81,24 +81,29 @@ static int replay_pages(const char *path,
     struct kmr_trace_parser *parser = NULL;
     unsigned count = 0;
     char events[4096];
-    int err = cpus ? 0 : -ENOMEM;
+    int err;
 
+    if (!cpus) {
+        snprintf(ret_error, size, "%s: %s", path, strerror(ENOMEM));
+        return -ENOMEM;
+    }
     snprintf(events, sizeof(events), "%s/events", path);
     if (access(events, F_OK) != 0) {
         snprintf(events, sizeof(events), "%s/../events", path);
     }
-    if (!err && (err = kmr_trace_parser_new(events, &parser))) {
+    err = kmr_trace_parser_new(events, &parser);
+    if (err) {
         snprintf(ret_error, size, "%s: cannot read events or header_page: %s",
                  path, strerror(-err));
         goto out;
     }
-    if (!err && (err = open_cpus(path, kmr_trace_parser_page_size(parser), cpus,
-                                 &count))) {
+    err = open_cpus(path, kmr_trace_parser_page_size(parser), cpus, &count);
+    if (err) {
         snprintf(ret_error, size, "%s: cannot open any cpuN.raw: %s", path,
                  strerror(-err));
         goto out;
     }
-    while (!err) {
+    for (;;) {
         struct cpu *first = NULL;
 
         for (unsigned i = 0; i < count; i++) {
@@ -179,8 +184,9 @@ static int parse_line(struct text *text, const char *line)
     if (sscanf(line + used, "x%u/%lf %n", &count, &step, &more) == 2) {
         used += more;
     }
-    if (seconds < 0 || seconds > 1e9 || step < 0 || step > 1e9 || count == 0 ||
-        count > KMR_REPLAY_RECORDS_MAX) {
+    /* The negation also rejects NaN. */
+    if (!(seconds >= 0 && seconds <= 1e9 && step >= 0 && step <= 1e9) ||
+        count == 0 || count > KMR_REPLAY_RECORDS_MAX) {
         return -EBADMSG;
     }
     err = grow((void **)&text->records, &text->records_size, text->record_count,
@@ -239,6 +245,9 @@ static int replay_text(const char *path, FILE *file,
         if (*at != '#' && *at != '\n' && *at != '\0') {
             err = parse_line(&text, at);
         }
+    }
+    if (!err && ferror(file)) {
+        err = -errno;
     }
     if (err) {
         snprintf(ret_error, size, "%s:%u: %s", path, number,

@@ -103,6 +103,12 @@ int kmr_config_parse(struct kmr_config *config, FILE *file, const char *path,
             return -EBADMSG;
         }
     }
+    if (ferror(file)) {
+        int err = -errno;
+
+        snprintf(ret_error, size, "cannot read %s: %s", path, strerror(-err));
+        return err;
+    }
     timeout_min_ms = HEARTBEATS_PER_TIMEOUT_MIN * config->heartbeat_interval_ms;
     if (config->timeouts.heartbeat_ms < timeout_min_ms) {
         snprintf(ret_error, size,

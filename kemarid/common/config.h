@@ -94,8 +94,8 @@ const char *kmr_config_emulator(const struct kmr_config *config);
 
 /*
  * Applies the file `path` to an initialized `config`. Returns 0, -EBADMSG for
- * invalid content, or an error of open(2). On failure `ret_error` names the
- * file and the line, and `config` may be partly changed.
+ * invalid content, or an error of open(2) or read(2). On failure `ret_error`
+ * names the file and the line, and `config` may be partly changed.
  */
 int kmr_config_read(const char *path, struct kmr_config *config,
                     char *ret_error, size_t size);

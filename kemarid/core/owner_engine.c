@@ -10,6 +10,11 @@
  * drop it, and RELEASE then frees the output. This file mostly follows the
  * engine from phase to phase (phase.h); owner_reconcile.c decides what is next.
  *
+ * KMR_PHASE_* is this node's state, and KMR_ENGINE_* is what QEMU reports. The
+ * normal path is DEGRADED, INVITING, SYNCING, IN_SYNC. When the cluster has
+ * recorded the standby, the command CONFIRM tells the engine so, and the phase
+ * becomes PROTECTED.
+ *
  * A candidate is a standby that is still being set up. `retry_ms` is the
  * earliest time for the next standby or command. A command's generation lets
  * QEMU reject a delayed one; it is 0 where that is not needed.

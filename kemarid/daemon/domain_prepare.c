@@ -50,6 +50,11 @@ static bool passed(struct kmr_vm *vm, const struct kmr_child_result *result)
     }
     snprintf(error, sizeof(error), "%.*s", (int)strcspn(result->err, "\n"),
              result->err);
+    if (!error[0] && result->end != KMR_CHILD_TIMEOUT) {
+        snprintf(error, sizeof(error), "the domain's check ended with %s %d",
+                 result->end == KMR_CHILD_SIGNALED ? "signal" : "exit status",
+                 result->code);
+    }
     finish(vm, error[0] ? error
                         : "timed out checking the domain's files; "
                           "check that their storage responds");

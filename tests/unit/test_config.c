@@ -252,6 +252,8 @@ static void unknown(void **state)
     assert_int_equal(kmr_config_read("/nonexistent", &config, error,
                                      sizeof(error)),
                      -ENOENT);
+    assert_int_equal(kmr_config_read("/", &config, error, sizeof(error)),
+                     -EISDIR);
 }
 
 static void health(void **state)
