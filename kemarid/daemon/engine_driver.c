@@ -74,7 +74,7 @@ static void store_status(struct kmr_vm *vm, const struct kmr_qmp_status *status)
 void kmr_engine_driver_reset(struct kmr_vm *vm)
 {
     store_status(vm, &(struct kmr_qmp_status){ 0 });
-    kmr_status_set_progress(vm, 0);
+    kmr_status_reset_progress(vm);
     kmr_timer_stop(&vm->engine->poll);
     kmr_online_verify_reset(vm);
 }
@@ -523,6 +523,10 @@ void kmr_engine_driver_ensure_polling(struct kmr_vm *vm)
 
 void kmr_engine_driver_on_transition(struct kmr_vm *vm)
 {
+    if (vm->pair.phase != KMR_PHASE_SYNCING &&
+        vm->pair.phase != KMR_PHASE_IN_SYNC) {
+        kmr_status_reset_progress(vm);
+    }
     if (vm->pair.consensus.record.replicated && vm->engine->poll.due_ms) {
         kmr_timer_start(&vm->engine->poll, POLL_TRANSITION_MS, poll_engine, vm);
     }

@@ -56,7 +56,10 @@ void kmr_engine_driver_on_status(struct kmr_vm *vm,
 /* Starts the periodic poll if the VM has a QEMU and is not yet polled. */
 void kmr_engine_driver_ensure_polling(struct kmr_vm *vm);
 
-/* Polls soon after a phase change, which may affect replicated disks. */
+/*
+ * Polls soon after a phase change, which may affect replicated disks. Resets
+ * the progress when a synchronization has ended.
+ */
 void kmr_engine_driver_on_transition(struct kmr_vm *vm);
 
 /* Catches up on missed events after QMP has connected. `user` is the VM. */

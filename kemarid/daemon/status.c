@@ -64,6 +64,11 @@ unsigned kmr_status_set_progress(struct kmr_vm *vm, unsigned percent)
     return vm->status->progress;
 }
 
+void kmr_status_reset_progress(struct kmr_vm *vm)
+{
+    vm->status->progress = 0;
+}
+
 /* This counts bytes: 1 % of a large disk may take longer than sync_stall_ms. */
 bool kmr_status_resync_advanced(struct kmr_vm *vm)
 {

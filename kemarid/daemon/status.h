@@ -52,6 +52,9 @@ void kmr_status_set_network(struct kmr_vm *vm,
  */
 unsigned kmr_status_set_progress(struct kmr_vm *vm, unsigned percent);
 
+/* Forgets the progress of a synchronization that has ended. */
+void kmr_status_reset_progress(struct kmr_vm *vm);
+
 /* Returns true if the disk resync has made progress since the last call. */
 bool kmr_status_resync_advanced(struct kmr_vm *vm);
 

@@ -52,6 +52,17 @@ def test_move_during_initial_sync(vm, command, undo):
     vm.assert_recovers(on=vm.standby)
 
 
+def test_progress_ends_with_its_sync(vm):
+    configure.kemarid(vm.primary, "[replication]\nsync_rate_mib_s = 8")
+    faults.signal_qemu(vm.standby)
+    wait_for("progress", lambda: (status := pair.status())["progress"]
+             and status["state"] == "syncing", 60)
+    admin.run("kemarictl unprotect vm0 --for 5m", vm.primary)
+    assert pair.status(nodes=[vm.primary])["progress"] == 0
+    configure.kemarid(vm.primary)
+    admin.run("kemarictl protect vm0", vm.primary)
+
+
 def test_node_standby_with_ordered_clone(vm):
     """A file system that starts on one node restarts no guest on another."""
     admin.pcs("resource create fs ocf:pacemaker:Dummy clone interleave=true")
