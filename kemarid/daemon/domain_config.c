@@ -26,11 +26,10 @@ int kmr_domain_config_read(const char *vm, const char *path,
                            uint32_t timeout_ms, kmr_child_cb cb, void *user,
                            struct kmr_child **ret_child)
 {
-    const char *from_file[] = { "cat", "--", path, NULL };
-    const char *from_cib[] = { "kemarictl", "definition", vm, NULL };
+    g_autofree char *option = g_strconcat("--config=", path, NULL);
+    const char *argv[] = { "kemarictl", "definition", vm, option, NULL };
     struct kmr_child_spec spec = {
-        .argv =
-            g_str_has_prefix(path, KMR_DOMXML_CACHE_DIR) ? from_cib : from_file,
+        .argv = argv,
         .timeout_ms = QB_MIN(timeout_ms, KMR_CHILD_DEADLINE_MAX_MS),
         .out_max = KMR_CHILD_OUTPUT_MAX
     };

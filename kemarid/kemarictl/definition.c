@@ -27,6 +27,7 @@
 #include "hypervisor/domxml.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/cib.h"
+#include "kemarictl/definition_file.h"
 #include "kemarictl/error.h"
 #include "kemarictl/vm_resource.h"
 
@@ -190,7 +191,6 @@ static int read_from_file(const char *vm,
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition =
         g_new0(struct kmr_ctl_definition, 1);
-    g_autoptr(GError) error = NULL;
 
     if (resource->disks[0] &&
         !kmr_ctl_definition_parse_storage(resource->disks,
@@ -200,9 +200,9 @@ static int read_from_file(const char *vm,
             "the resource %s has the invalid parameter disks=%s", resource->id,
             resource->disks);
     }
-    if (!g_file_get_contents(resource->config, &definition->xml, NULL,
-                             &error)) {
-        return kmr_ctl_error_set(ret_error, -EIO, "%s", error->message);
+    if (kmr_ctl_definition_file_read(resource->config, &definition->xml, NULL,
+                                     ret_error) != 0) {
+        return -EIO;
     }
     definition->vm = g_strdup(vm);
     definition->file = g_strdup(resource->config);

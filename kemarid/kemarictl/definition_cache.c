@@ -11,6 +11,7 @@
 #include "core/ocf.h"
 #include "hypervisor/domxml.h"
 #include "kemarictl/definition.h"
+#include "kemarictl/definition_file.h"
 #include "kemarictl/error.h"
 
 #define CACHE_FILE KMR_DOMXML_CACHE_DIR "%s.xml"
@@ -48,7 +49,19 @@ void kmr_ctl_definition_cache_refresh(const char *vm, const char *config)
     }
 }
 
-int kmr_ctl_definition_cache_run(const struct kmr_ctl_args *args)
+static int print_from_file(const char *path)
+{
+    g_autofree char *xml = NULL, *error = NULL;
+
+    if (kmr_ctl_definition_file_read(path, &xml, NULL, &error) != 0) {
+        fprintf(stderr, "%s\n", error);
+        return KMR_OCF_ERR_INSTALLED;
+    }
+    fputs(xml, stdout);
+    return KMR_OCF_SUCCESS;
+}
+
+static int print_from_cib(const struct kmr_ctl_args *args)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
     g_autofree char *error = NULL;
@@ -71,4 +84,13 @@ int kmr_ctl_definition_cache_run(const struct kmr_ctl_args *args)
         fputs(definition->xml, stdout);
     }
     return KMR_OCF_SUCCESS;
+}
+
+int kmr_ctl_definition_cache_run(const struct kmr_ctl_args *args)
+{
+    const char *config = kmr_ctl_command_value(args, "--config");
+
+    return config && !g_str_has_prefix(config, KMR_DOMXML_CACHE_DIR)
+               ? print_from_file(config)
+               : print_from_cib(args);
 }

@@ -13,7 +13,8 @@
 
 /*
  * Runs `definition`: updates the cache from the CIB, and prints the XML or the
- * line "CONFIG DISKS ORIGIN". Returns an OCF exit code.
+ * line "CONFIG DISKS ORIGIN". A `--config` file that is not the cache is
+ * printed instead. Returns an OCF exit code.
  */
 int kmr_ctl_definition_cache_run(const struct kmr_ctl_args *args);
 

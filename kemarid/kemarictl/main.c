@@ -93,6 +93,7 @@ static const struct kmr_ctl_option define_options[] = {
 };
 
 static const struct kmr_ctl_option definition_options[] = {
+    { "--config", "FILE", "Print this file, unless it is the cache", LOCAL },
     { "--parameters", NULL, "Print config, disks and origin, not the XML",
       LOCAL },
     { 0 },

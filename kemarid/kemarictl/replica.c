@@ -32,6 +32,7 @@
 #include "core/text.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/definition_cache.h"
+#include "kemarictl/definition_file.h"
 #include "kemarictl/image_size.h"
 #include "kemarictl/replica_images.h"
 #include "state/replicajson.h"
@@ -183,8 +184,7 @@ static void list_watched(struct store *store, json_t *images)
 static bool inspect(struct store *store, json_t *found, bool exclusive)
 {
     const char *config = kmr_json_string(store->request, "config");
-    struct kmr_domxml_error xml_error = { 0 };
-    g_autofree char *xml = NULL;
+    g_autofree char *xml = NULL, *error = NULL;
     struct kmr_domxml *dom;
     bool ok;
 
@@ -193,8 +193,8 @@ static bool inspect(struct store *store, json_t *found, bool exclusive)
         return fail(store, "the resource was never started on this node");
     }
     kmr_ctl_definition_cache_refresh(store->vm, config);
-    if (kmr_domxml_read_file(config, &dom, &xml_error) != 0) {
-        return fail(store, xml_error.text);
+    if (kmr_ctl_definition_file_read(config, NULL, &dom, &error) != 0) {
+        return fail(store, error);
     }
     /* The XML may define another VM than the metadata names (`meta.vm`). */
     store->replica.defined_vm = kmr_replica_id(kmr_domxml_uuid(dom));

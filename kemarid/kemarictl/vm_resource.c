@@ -13,6 +13,7 @@
 #include "hypervisor/domxml.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/cib.h"
+#include "kemarictl/definition_file.h"
 #include "kemarictl/error.h"
 #include "kemarictl/pacemaker.h"
 #include "kemarictl/program.h"
@@ -52,8 +53,9 @@ static void read_parameter(const xmlNode *primitive, const char *name,
 static bool manages(const struct kmr_ctl_vm_resource *resource, const char *vm)
 {
     struct kmr_domxml *dom = NULL;
-    bool has_file = resource->config[0] &&
-                    kmr_domxml_read_file(resource->config, &dom, NULL) == 0;
+    bool has_file =
+        resource->config[0] &&
+        kmr_ctl_definition_file_read(resource->config, NULL, &dom, NULL) == 0;
     bool same = strcmp(has_file ? kmr_domxml_name(dom) : resource->id, vm) == 0;
 
     kmr_domxml_free(dom);

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from kmrtest import build
 from kmrtest.component import (PID_FILE, STATE_DIRECTORY, TIMEOUT, children,
                                kemarictl, program, run, write_pid_file)
 from kmrtest.wait import assert_stays, wait_for
@@ -22,7 +23,8 @@ INSTANCE = "6ac6d2b6-5a1e-4c52-8b1c-1d8d3b9f6f01"
 
 
 @pytest.fixture
-def start_kemarid(empty_state, spawn):
+def start_kemarid(empty_state, spawn, monkeypatch):
+    monkeypatch.setenv("PATH", str(build.directory()), prepend=os.pathsep)
     CONFIG.write_text("[node]\nname = node1\n")
     return lambda: spawn(program("kemarid/kemarid"), "-f", "-c", CONFIG)
 
@@ -71,6 +73,25 @@ def test_start_fails_if_domain_xml_hangs(kemarid, spawn):
         assert start.poll() is None, "kemarid answered only after the start"
         assert start.wait(TIMEOUT) == 1
     assert "vm0.xml: timed out after" in start.output()
+
+
+def test_only_root_can_supply_a_domain_xml(kemarid):
+    """A loose ACL lets a user of Pacemaker set the parameter `config`."""
+    def assert_refused(path, text):
+        assert text in kemarictl("resource", "start", "vm0", f"--config={path}",
+                                 "promotable=1", status=5)
+        request = f'{{"op": "inspect", "config": "{path}"}}'
+        assert text in kemarictl("replica", "vm0", input=request)
+
+    xml = Path("/run/vm0.xml")
+    xml.write_text((build.TOP / "cluster-configs/vm0.xml").read_text())
+    for uid, gid, mode in (1, 0, 0o444), (0, 1, 0o664), (0, 0, 0o646):
+        os.chown(xml, uid, gid)
+        xml.chmod(mode)
+        assert_refused(xml, "users other than root can write")
+    os.mkfifo("/run/fifo", 0o600)
+    for path in "/run/fifo", "/proc/self/cmdline":
+        assert_refused(path, "not a regular file")
 
 
 def test_sighup_reloads_configuration(kemarid):
