@@ -43,13 +43,9 @@ enum kmr_virt_op {
     /* Starts a transient domain from the XML in `text`. The domain is paused,
      * so that a delayed start cannot run a guest. */
     KMR_VIRT_OP_CREATE,
-    /*
-     * Does the same from the VM's saved state, and retires that
-     * (saved_state.h).
-     */
-    KMR_VIRT_OP_RESTORE,
+    KMR_VIRT_OP_RESTORE, /* Does the same from the VM's saved state. */
     KMR_VIRT_OP_GET_XML, /* Gets the live, migratable XML with secrets. */
-    KMR_VIRT_OP_RESUME,
+    KMR_VIRT_OP_RESUME,  /* Retires any saved state first (saved_state.h). */
     /* Dumps the guest's memory to the file `text`. Meanwhile libvirtd accepts
      * no other request for the domain. */
     KMR_VIRT_OP_DUMP,

@@ -106,21 +106,26 @@ static int do_create(struct kmr_virt_worker *worker, struct request *request)
 static int do_restore(struct kmr_virt_worker *worker, struct request *request)
 {
     g_autofree char *path = kmr_saved_state_path(worker->name);
-    int err;
 
     if (virDomainRestoreFlags(worker->conn, path, request->text,
                               VIR_DOMAIN_SAVE_PAUSED) < 0) {
         return translate_error(request);
     }
-    if (request->abandoned) {
-        return -ECANCELED; /* This QEMU is killed, so keep the state. */
-    }
-    err = kmr_saved_state_retire(worker->name);
+    return 0;
+}
+
+/* Until now, the state could bring the guest back if its QEMU was killed. */
+static int retire_state(const char *vm, struct request *request)
+{
+    int err = kmr_saved_state_exists(vm) ? kmr_saved_state_retire(vm) : 0;
+
     if (err) {
-        snprintf(request->error, sizeof(request->error), "cannot rename %s: %s",
-                 path, g_strerror(-err));
+        snprintf(request->error, sizeof(request->error),
+                 "cannot rename the saved memory in " KMR_SAVED_STATE_DIR
+                 ": %s",
+                 g_strerror(-err));
     }
-    return err ? -EIO : 0;
+    return err;
 }
 
 /* libvirtd would log an error for each command to an absent agent. */
@@ -158,6 +163,9 @@ static int do_domain(virDomainPtr dom, struct request *request)
         err = request->result ? 0 : -1;
         break;
     case KMR_VIRT_OP_RESUME:
+        if (retire_state(virDomainGetName(dom), request) != 0) {
+            return -EIO;
+        }
         err = virDomainResume(dom);
         break;
     case KMR_VIRT_OP_FREEZE_STATUS:

@@ -9,10 +9,12 @@
 #include <glib.h>
 
 #include "common/clock.h"
+#include "common/config.h"
 #include "core/text.h"
 #include "hypervisor/domxml.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/cib.h"
+#include "kemarictl/command.h"
 #include "kemarictl/definition_file.h"
 #include "kemarictl/error.h"
 #include "kemarictl/pacemaker.h"
@@ -20,23 +22,6 @@
 
 #define TOOL_TIMEOUT_MS 30000u
 #define POLL_MS 300
-
-/* These are the actions in the metadata of ocf:kemari:vm, which pcs copies. */
-static const struct {
-    const char *name;
-    unsigned interval_s, timeout_s;
-    const char *attributes;
-} operations[] = {
-    { "start", 0, 90, "" },
-    { "stop", 0, 120, "" },
-    { "promote", 0, 90, "" },
-    { "demote", 0, 240, "" },
-    { "monitor", 10, 20, "role='Promoted'" },
-    { "monitor", 11, 20, "" },
-    { "notify", 0, 20, "" },
-    { "migrate_to", 0, 3600, "" },
-    { "migrate_from", 0, 90, "" },
-};
 
 /* ---- The configuration ---- */
 
@@ -198,9 +183,36 @@ int kmr_ctl_vm_resource_wait(const char *vm, bool running, uint32_t timeout_ms,
 
 /* ---- Changes ---- */
 
+/* A promote includes the boot, or the restore of an adopted guest. */
+static unsigned promote_timeout_s(void)
+{
+    struct kmr_config config;
+    char error[512];
+
+    kmr_config_init(&config);
+    kmr_config_read(KMR_CTL_CONFIG_FILE, &config, error, sizeof(error));
+    return MAX(90, config.timeouts.qemu_start_ms / 1000 + 60);
+}
+
 /* The IDs of the nested elements are those that pcs would choose. */
 static char *clone_xml(const char *vm)
 {
+    /* These are the actions in the agent's metadata, which pcs would copy. */
+    const struct {
+        const char *name;
+        unsigned interval_s, timeout_s;
+        const char *attributes;
+    } operations[] = {
+        { "start", 0, 90, "" },
+        { "stop", 0, 120, "" },
+        { "promote", 0, promote_timeout_s(), "" },
+        { "demote", 0, 240, "" },
+        { "monitor", 10, 20, "role='Promoted'" },
+        { "monitor", 11, 20, "" },
+        { "notify", 0, 20, "" },
+        { "migrate_to", 0, 3600, "" },
+        { "migrate_from", 0, 90, "" },
+    };
     g_auto(GStrv) options =
         g_strsplit("promotable=true target-role=Stopped " KMR_CTL_META, " ",
                    -1);

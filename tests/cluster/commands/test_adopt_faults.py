@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """`kemarictl adopt` and `release` are refused, fail, or are killed."""
 
+import contextlib
 import re
 import shlex
 
@@ -216,19 +217,37 @@ def install_hook(domain, script):
     return hook
 
 
-def test_kemarid_dies_during_restore(domain):
-    pair.on("node1", "mkfifo", "/run/restored", "/run/proceed")
-    hook = install_hook(domain, "cat /run/restored /run/proceed")
-    with cluster.spawn("node1", "timeout", "-sKILL", "60", "kemarictl", "adopt",
-                       domain.name) as command:
-        pair.on("node1", "timeout", "90", "tee", "/run/restored")
-        hook.unlink()
-        faults.signal_service("node1", "kemarid")
-        pair.on("node1", "tee", "/run/proceed")
-        faults.systemctl("node1", "restart", "kemarid")
+@contextlib.contextmanager
+def held_restore(domain, outcome):
+    """Runs `adopt`. libvirt does not finish the restore within the block."""
+    held = live_path("node1", "/run/held")
+    hook = install_hook(domain, "{ touch /run/held; "
+                        "while [ -e /run/held ]; do sleep 0.1; done; }")
+    with cluster.spawn("node1", "timeout", "-sKILL", "150", "kemarictl",
+                       "adopt", domain.name) as command:
+        try:
+            domain.guest.wait("to be restored", held.exists)
+            yield
+        finally:
+            hook.unlink()
+            held.unlink(missing_ok=True)
         printed = command.stdout.read()
-    assert "is protected" in printed, printed
+    assert outcome in printed, printed
+
+
+def test_kemarid_dies_during_restore(domain):
+    with held_restore(domain, "is protected"):
+        faults.signal_service("node1", "kemarid")
+        faults.systemctl("node1", "restart", "kemarid")
     domain.assert_runs()
+
+
+def test_stop_during_restore_keeps_the_memory(domain, guest):
+    """Pacemaker stops an instance whose promote has timed out."""
+    with held_restore(domain, "is back in libvirt"):
+        guest.output("node1", "resource stop", "--timeout-ms=500")
+        guest.wait_for_output("node1", "events --verbose", "KILLING")
+    domain.assert_plain()
 
 
 def test_failed_restore_is_undone(domain):
