@@ -15,6 +15,7 @@
 #include "kemarictl/cib.h"
 #include "kemarictl/error.h"
 #include "kemarictl/json.h"
+#include "kemarictl/local_domain.h"
 #include "kemarictl/program.h"
 #include "kemarictl/vm_resource.h"
 
@@ -144,6 +145,30 @@ static int find_pin(const char *vm, char ret_node[KMR_NODE_MAX],
     return err;
 }
 
+/*
+ * Before and after the pin, this node's libvirt has the domain, and any resource
+ * is disabled. Otherwise the VM has moved on since the command was killed.
+ * Continuing would then stop its guest, and boot this node's old disks.
+ */
+static int forget_if_obsolete(struct kmr_ctl_transfer *transfer,
+                              char **ret_error)
+{
+    struct kmr_ctl_vm_resource resource = { 0 };
+    struct kmr_ctl_local_domain domain;
+    g_autofree char *error = NULL;
+    int err = kmr_ctl_vm_resource_get(transfer->vm, &resource, &error);
+
+    if (err && err != -ENOENT) {
+        return kmr_ctl_error_set(ret_error, err, "%s", error);
+    }
+    err = kmr_ctl_local_domain_get(transfer->vm, &domain, ret_error);
+    if (!err && (resource.enabled ||
+                 (!domain.persistent && domain.state == KMR_CTL_RUN_OFF))) {
+        kmr_ctl_transfer_clear(transfer);
+    }
+    return err;
+}
+
 int kmr_ctl_transfer_open(struct kmr_ctl_transfer *transfer, const char *node,
                           char **ret_error)
 {
@@ -170,7 +195,9 @@ int kmr_ctl_transfer_open(struct kmr_ctl_transfer *transfer, const char *node,
             "-f " KMR_SAVED_STATE_DIR "/%s.{save,transfer}",
             vm, vm, vm);
     }
-    return 0;
+    return transfer->libvirt_xml && !pinned[0]
+               ? forget_if_obsolete(transfer, ret_error)
+               : 0;
 }
 
 void kmr_ctl_transfer_hold_signals(bool hold)

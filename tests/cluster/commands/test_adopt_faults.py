@@ -150,6 +150,19 @@ def test_stopped_vm_is_released_only_with_its_data(domain, guest):
     domain.assert_plain(rebooted=True)
 
 
+def test_abandoned_adoption_is_not_continued(domain, guest):
+    """The VM is moved to node2 instead, and protected there."""
+    domain.interrupt("adopt", "cibadmin --modify")
+    domain.virsh("destroy")
+    domain.virsh("undefine")
+    guest.backup("node1")("node2")
+    assert_kemarictl("node2", f"define {guest.xml} --origin=node2", 0)
+    admin.pcs(f"resource create {guest.name} ocf:kemari:vm promotable")
+    guest.write()
+    domain.run("release", 1, "runs on node2")
+    guest.write()
+
+
 def test_state_is_not_restored_over_newer_disk(domain, guest):
     domain.interrupt("adopt", "virsh .save")
     domain.run("adopt", 1, "repeat it on node1", node="node2")
