@@ -19,6 +19,7 @@
 #include "core/ownership_record.h"
 #include "core/phase.h"
 #include "hypervisor/saved_state.h"
+#include "hypervisor/xmltree.h"
 #include "kemarictl/adopt_plan.h"
 #include "kemarictl/client.h"
 #include "kemarictl/error.h"
@@ -201,6 +202,24 @@ static int undefine(const struct kmr_ctl_transfer *transfer, char **ret_error)
                                           NULL, ret_error);
 }
 
+/* After a snapshot, for example, the planned definition has outdated images. */
+static int check_unchanged(const struct kmr_ctl_transfer *transfer,
+                           char **ret_error)
+{
+    xmlDoc *doc = NULL;
+    int err = kmr_ctl_local_domain_xml(transfer->vm, false, &doc, ret_error);
+    g_autofree char *xml = err ? NULL : kmr_xml_dump(doc, "UTF-8");
+
+    xmlFreeDoc(doc);
+    if (!err && g_strcmp0(xml, transfer->libvirt_xml) != 0) {
+        return kmr_ctl_error_set(
+            ret_error, -ESTALE,
+            "another program has changed the domain %s meanwhile",
+            transfer->vm);
+    }
+    return err;
+}
+
 static int take_from_libvirt(struct adoption *adoption, char **ret_error)
 {
     struct kmr_ctl_transfer *transfer = &adoption->transfer;
@@ -325,6 +344,7 @@ static int begin(struct adoption *adoption, char **ret_error)
     }
     adoption->began_ms = kmr_now_ms();
     if (create_resource(adoption, ret_error) != 0 ||
+        check_unchanged(&adoption->transfer, ret_error) != 0 ||
         take_from_libvirt(adoption, ret_error) != 0 ||
         start_in_cluster(adoption, ret_error) != 0) {
         return undo(adoption, ret_error);

@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
 WRAPPER = """#!/bin/sh
 PATH=${PATH#*:}
 ${0##*/} "$@" || exit
-case "${0##*/} $* " in $LAST_STEP) kill -s $SIGNAL $PPID; esac
+case "${0##*/} $* " in $LAST_STEP) eval "$ACTION"; esac
 """
 NBD_DISK = """<disk type='network'><source protocol='nbd' name='{}'>
 <host name='10.77.3.100' port='10809'/></source>
@@ -83,12 +83,16 @@ class Domain:
     def run(self, command, status=0, text="", node="node1"):
         return assert_kemarictl(node, f"{command} {self.name}", status, text)
 
-    def interrupt(self, command, step, signal="KILL"):
-        """Signals kemarictl when it has run a program with these words."""
+    def disturb(self, command, step, action):
+        """Runs a script when kemarictl has run a program with these words."""
         pattern = shlex.quote(step.replace(" ", "*") + " *")
-        printed = pair.output(
+        return pair.output(
             "node1", f"exec 2>&1; PATH=/var/wrappers:$PATH LAST_STEP={pattern} "
-            f"SIGNAL={signal} kemarictl {command} {self.name}; kill -l $?")
+            f"ACTION={shlex.quote(action)} kemarictl {command} {self.name}; "
+            "kill -l $?")
+
+    def interrupt(self, command, step, signal="KILL"):
+        printed = self.disturb(command, step, f"kill -s {signal} $PPID")
         assert printed.split()[-1] == signal, printed
 
 
@@ -161,6 +165,14 @@ def test_abandoned_adoption_is_not_continued(domain, guest):
     guest.write()
     domain.run("release", 1, "runs on node2")
     guest.write()
+
+
+def test_snapshot_during_adoption_is_noticed(domain):
+    snapshot = f"snapshot-create-as {domain.name} --disk-only --no-metadata"
+    printed = domain.disturb("adopt", "cibadmin constraints",
+                             f"virsh {snapshot}")
+    assert "has changed the domain" in printed, printed
+    domain.assert_plain()
 
 
 def test_state_is_not_restored_over_newer_disk(domain, guest):
