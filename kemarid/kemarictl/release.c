@@ -331,6 +331,8 @@ static int plan(struct release *release,
         (err = check_node(release, definition,
                           !resource.enabled && !resource.active, ret_error)) ||
         (err = check_domain(release, definition, domain, ret_error)) ||
+        (resource.enabled &&
+         (err = kmr_ctl_vm_resource_check_dependents(&resource, ret_error))) ||
         (err = prepare_definition(release, definition->xml, ret_error)) ||
         (domain->managed && resource.enabled && !release->reboot &&
          (err = prepare_live(release, ret_error)))) {

@@ -317,20 +317,29 @@ int kmr_ctl_vm_resource_enable(const char *vm, bool enable, char **ret_error)
     return kmr_ctl_cib_delete(roles, ret_error);
 }
 
-/*
- * Returns an XPath for a resource and for all that refers to it, because
- * Pacemaker rejects a CIB with a dangling reference or an empty container.
- */
-static char *with_references(const char *id)
+/* In these XPaths, $IDS stands for the IDs of a primitive and of its clone. */
+
+/* Pacemaker rejects a CIB with a dangling reference or an empty container. */
+static const char with_references[] =
+    "//primitive[@id=$IDS] | //clone[@id=$IDS] | "
+    "//group[primitive/@id=$IDS][count(primitive)=1] | "
+    "//constraints/*[(@rsc|@with-rsc|@first|@then)=$IDS] | "
+    "//acl_permission[@reference=$IDS] | "
+    "(//resource_ref|//obj_ref)[@id=$IDS] | "
+    "(//resource_set|//tag)[not(*[not(@id=$IDS)])] | "
+    "//constraints/*[resource_set][not(*/resource_ref[not(@id=$IDS)])]";
+
+/* The position within a resource set is not evaluated. */
+static const char dependencies[] =
+    "//group[primitive[@id=$IDS]/following-sibling::primitive] | "
+    "(//rsc_order[not(@kind!='Mandatory' or @score='0')] | "
+    "//rsc_colocation[@score='INFINITY' or @score='+INFINITY'])"
+    "[(@first|@with-rsc|*/resource_ref/@id)=$IDS]";
+
+/* Returns the XPath for the primitive `id`, to g_free(). */
+static char *expand_ids(const char *xpath, const char *id)
 {
-    GString *path = g_string_new(
-        "//primitive[@id=$IDS] | //clone[@id=$IDS] | "
-        "//group[primitive/@id=$IDS][count(primitive)=1] | "
-        "//constraints/*[(@rsc|@with-rsc|@first|@then)=$IDS] | "
-        "//acl_permission[@reference=$IDS] | "
-        "(//resource_ref|//obj_ref)[@id=$IDS] | "
-        "(//resource_set|//tag)[not(*[not(@id=$IDS)])] | "
-        "//constraints/*[resource_set][not(*/resource_ref[not(@id=$IDS)])]");
+    GString *path = g_string_new(xpath);
     g_autofree char *ids =
         g_strdup_printf("(" KMR_CTL_CIB_RESOURCES
                         "//primitive[@id='%s'] | " KMR_CTL_CIB_RESOURCES
@@ -339,6 +348,29 @@ static char *with_references(const char *id)
 
     g_string_replace(path, "$IDS", ids, 0);
     return g_string_free(path, FALSE);
+}
+
+int kmr_ctl_vm_resource_check_dependents(
+    const struct kmr_ctl_vm_resource *resource, char **ret_error)
+{
+    g_autofree char *path = expand_ids(dependencies, resource->id);
+    xmlDoc *doc = NULL;
+    int err = kmr_ctl_cib_query(path, &doc, ret_error);
+    const xmlNode *found = xmlFirstElementChild(xmlDocGetRootElement(doc));
+    char id[512];
+
+    if (found) {
+        kmr_xml_prop(found, "id", id, sizeof(id));
+        err = kmr_ctl_error_set(
+            ret_error, -EBUSY,
+            "Pacemaker would stop the resources that depend on %s; first run: pcs %s %s",
+            resource->id,
+            kmr_xml_is(found, "group") ? "resource ungroup"
+                                       : "constraint delete",
+            id);
+    }
+    xmlFreeDoc(doc);
+    return err;
 }
 
 int kmr_ctl_vm_resource_delete(const char *vm, char **ret_error)
@@ -357,6 +389,6 @@ int kmr_ctl_vm_resource_delete(const char *vm, char **ret_error)
             "%s is still active; run: pcs resource disable %s --wait", vm,
             resource.id);
     }
-    path = with_references(resource.id);
+    path = expand_ids(with_references, resource.id);
     return kmr_ctl_cib_delete(path, ret_error);
 }

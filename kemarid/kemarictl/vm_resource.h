@@ -59,6 +59,10 @@ int kmr_ctl_vm_resource_enable(const char *vm, bool enable, char **ret_error);
 int kmr_ctl_vm_resource_wait(const char *vm, bool running, uint32_t timeout_ms,
                              char **ret_error);
 
+/* Returns -EBUSY if a stop of `resource` would stop other resources. */
+int kmr_ctl_vm_resource_check_dependents(
+    const struct kmr_ctl_vm_resource *resource, char **ret_error);
+
 /*
  * Deletes the resource, if any, with its constraints. Returns -EBUSY if it is
  * active.

@@ -175,6 +175,20 @@ def test_snapshot_during_adoption_is_noticed(domain):
     domain.assert_plain()
 
 
+def test_release_stops_no_other_resource(domain, guest):
+    domain.run("adopt")
+    admin.pcs("resource create app ocf:pacemaker:Dummy")
+    for constraint in ("order promote {} then app", "colocation add app with {}",
+                       "order set {} app setoptions"):
+        admin.pcs(f"constraint {constraint.format(guest.resource)} id=needs")
+        domain.run("release", 1, "pcs constraint delete needs")
+        admin.pcs("constraint delete needs")
+    admin.pcs(f"constraint order {guest.resource} then app kind=Optional")
+    domain.run("release")
+    domain.assert_plain()
+    admin.pcs("resource delete app")
+
+
 def test_state_is_not_restored_over_newer_disk(domain, guest):
     domain.interrupt("adopt", "virsh .save")
     domain.run("adopt", 1, "repeat it on node1", node="node2")
