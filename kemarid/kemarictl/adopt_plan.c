@@ -18,6 +18,7 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/cib.h"
 #include "kemarictl/convert.h"
+#include "kemarictl/definition_conflict.h"
 #include "kemarictl/definition_pin.h"
 #include "kemarictl/error.h"
 #include "kemarictl/replica_images.h"
@@ -282,7 +283,9 @@ int kmr_ctl_adopt_plan(const struct kmr_ctl_args *args, const char *node,
         plan->definition->origin = g_strdup(node);
     }
     if ((err = kmr_ctl_definition_pin(plan->definition, NULL, ret_error)) ||
-        (err = kmr_ctl_definition_validate(plan->definition, ret_error))) {
+        (err = kmr_ctl_definition_validate(plan->definition, ret_error)) ||
+        (err =
+             kmr_ctl_definition_conflict_check(plan->definition, ret_error))) {
         return err;
     }
     puts("Checking the nodes");

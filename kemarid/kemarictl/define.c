@@ -18,6 +18,7 @@
 #include "kemarictl/check.h"
 #include "kemarictl/cib.h"
 #include "kemarictl/definition.h"
+#include "kemarictl/definition_conflict.h"
 #include "kemarictl/definition_pin.h"
 #include "kemarictl/error.h"
 #include "kemarictl/lock.h"
@@ -260,6 +261,7 @@ static int define_locked(struct kmr_ctl_definition *new,
         (err = kmr_ctl_definition_validate(new, ret_error)) ||
         (err = kmr_ctl_definition_pin(new, old, ret_error)) ||
         (old && (err = check_change(old, new, &resource, ret_error))) ||
+        (err = kmr_ctl_definition_conflict_check(new, ret_error)) ||
         (err = check_file(request->path, new, ret_error)) ||
         (err = kmr_ctl_definition_set(new, ret_error))) {
         return err;

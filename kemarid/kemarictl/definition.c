@@ -184,6 +184,32 @@ int kmr_ctl_definition_load(const char *vm,
     return err;
 }
 
+int kmr_ctl_definition_list(char ***ret_vms, char **ret_error)
+{
+    static const char prefix[] = "kemari-disks-";
+    g_autoptr(GStrvBuilder) vms = g_strv_builder_new();
+    xmlDoc *doc;
+    int err = kmr_ctl_cib_query(KMR_CTL_CIB_RESOURCES
+                                "/template/*/nvpair[@name='disks']",
+                                &doc, ret_error);
+
+    if (err) {
+        return err;
+    }
+    for (xmlNode *n = xmlFirstElementChild(xmlDocGetRootElement(doc)); n;
+         n = xmlNextElementSibling(n)) {
+        char id[KMR_CTL_RESOURCE_ID_MAX];
+
+        if (kmr_xml_prop(n, "id", id, sizeof(id)) &&
+            g_str_has_prefix(id, prefix)) {
+            g_strv_builder_add(vms, id + strlen(prefix));
+        }
+    }
+    xmlFreeDoc(doc);
+    *ret_vms = g_strv_builder_end(vms);
+    return 0;
+}
+
 static int read_from_file(const char *vm,
                           const struct kmr_ctl_vm_resource *resource,
                           struct kmr_ctl_definition **ret_definition,

@@ -78,6 +78,9 @@ int kmr_ctl_definition_load(const char *vm,
                             struct kmr_ctl_definition **ret_definition,
                             char **ret_error);
 
+/* Gets the names of the VMs that are defined in the CIB, for g_strfreev(). */
+int kmr_ctl_definition_list(char ***ret_vms, char **ret_error);
+
 /* Removes the definition of `vm`, if any. Delete its resource first. */
 int kmr_ctl_definition_remove(const char *vm, char **ret_error);
 

@@ -19,6 +19,7 @@ kemarictl_SOURCES = \
 	%D%/define.c %D%/define.h \
 	%D%/definition.c %D%/definition.h \
 	%D%/definition_cache.c %D%/definition_cache.h \
+	%D%/definition_conflict.c %D%/definition_conflict.h \
 	%D%/definition_file.c %D%/definition_file.h \
 	%D%/definition_pin.c %D%/definition_pin.h \
 	%D%/devices.c %D%/devices.h \

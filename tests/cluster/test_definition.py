@@ -147,6 +147,18 @@ def test_bad_edits_change_nothing(defined):
     assert "s3cret" not in admin.run("cibadmin --query")
 
 
+def test_copy_needs_its_own_uuid_and_image(defined):
+    xml = dumpxml(defined).replace("<name>", "<name>copy")
+    copy = live_path("node1", "/run/copy.xml")
+    for text, what in ((xml, re.search("<uuid>(.*)</uuid>", xml)[1]),
+                       (re.sub("<uuid>.*</uuid>", "", xml), "disk0.qcow2")):
+        copy.write_text(text)
+        assert_kemarictl("node1", "define /run/copy.xml --disks=replicated", 1,
+                         f"{what} belongs to the VM {defined.name}")
+    copy.write_text(text.replace("disk0", "disk1"))
+    assert_kemarictl("node1", "define /run/copy.xml --disks=replicated", 0)
+
+
 def test_identity_is_pinned_and_text_is_preserved(defined):
     text = "Größe\t100%41\n\\n &amp; \"a\" 'b'"
     file = live_path("node1", defined.xml)
