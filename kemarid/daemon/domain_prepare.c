@@ -8,7 +8,7 @@
  * 3. Check the files that the XML names (`kemarictl check-files`).
  * 4. With disks=reserved, take or test the reservation (storage_fence.h).
  *
- * Before that, `kemarictl prepare-restore` must approve any saved state.
+ * Before that, `kemarictl prepare-boot` must approve the start of a primary.
  */
 #include "daemon/domain_prepare.h"
 
@@ -165,8 +165,7 @@ static void get_config(struct kmr_vm *vm)
     }
 }
 
-static void on_saved_state_checked(const struct kmr_child_result *result,
-                                   void *vm)
+static void on_boot_checked(const struct kmr_child_result *result, void *vm)
 {
     if (passed(vm, result)) {
         get_config(vm);
@@ -175,7 +174,7 @@ static void on_saved_state_checked(const struct kmr_child_result *result,
 
 void kmr_domain_prepare_start(struct kmr_vm *vm, kmr_domain_prepare_cb cb)
 {
-    const char *argv[] = { "kemarictl", "prepare-restore", vm->pair.vm,
+    const char *argv[] = { "kemarictl", "prepare-boot", vm->pair.vm,
                            vm->pair.node, NULL };
 
     vm->prepare->cb = cb;
@@ -184,8 +183,8 @@ void kmr_domain_prepare_start(struct kmr_vm *vm, kmr_domain_prepare_cb cb)
      */
     vm->prepare->restores =
         vm->lifecycle.guest && kmr_saved_state_exists(vm->pair.vm);
-    if (vm->prepare->restores) {
-        start_check(vm, argv, NULL, on_saved_state_checked);
+    if (vm->lifecycle.guest) {
+        start_check(vm, argv, NULL, on_boot_checked);
     } else {
         get_config(vm);
     }

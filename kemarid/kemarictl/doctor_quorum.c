@@ -99,8 +99,8 @@ void kmr_ctl_doctor_quorum_two_nodes(json_t *findings)
     }
 }
 
-/* Returns the cluster property, which is negative for "twice SBD's", or 0. */
-static long pacemaker_watchdog_timeout_s(void)
+/* Returns the cluster property, or 0. A negative one means twice `sbd_s`. */
+static long pacemaker_watchdog_timeout_s(long sbd_s)
 {
     char text[32], *unit;
     xmlDoc *doc;
@@ -115,7 +115,10 @@ static long pacemaker_watchdog_timeout_s(void)
                  sizeof(text));
     xmlFreeDoc(doc);
     value = strtol(text, &unit, 10);
-    value = CLAMP(value, -1, G_MAXINT);
+    if (value < 0) {
+        return 2 * sbd_s;
+    }
+    value = MIN(value, G_MAXINT);
     if (g_str_has_prefix(unit, "ms")) {
         return value / 1000;
     }
@@ -141,38 +144,59 @@ static long sbd_timeout_s(void)
     return timeout_s;
 }
 
-bool kmr_ctl_doctor_quorum_watchdog(json_t *findings)
+/* Returns why a node can outlive its fencing, to g_free(), or NULL. */
+static char *judge_timeouts(long assumed_s, long sbd_s)
 {
-    long assumed_s = pacemaker_watchdog_timeout_s(), sbd_s = sbd_timeout_s();
     long sync_s = 0, reset_s;
 
-    if (assumed_s == 0 || sbd_s == 0) {
-        return assumed_s != 0;
+    if (corosync_value("quorum.two_node", 0) == 1) {
+        return g_strdup(
+            "SBD's watchdog cannot choose between two nodes; add a vote-only node or a quorum device, or unset stonith-watchdog-timeout");
     }
-    assumed_s = assumed_s < 0 ? 2 * sbd_s : assumed_s;
     if (has_qdevice()) {
         sync_s = corosync_value("quorum.device.sync_timeout",
                                 QDEVICE_DEFAULT_SYNC_MS) /
                  1000;
     }
-    /* An isolated node learns of its lost quorum only after `sync_s`. */
-    reset_s = sync_s + SBD_REACTION_S + sbd_s;
-    if (corosync_value("quorum.two_node", 0) == 1) {
-        kmr_ctl_diagnosis_add(findings, KMR_DIAG_ERROR, "fencing",
-                              "SBD's watchdog cannot choose between two nodes; "
-                              "add a vote-only node or a quorum device");
-    } else if (sync_s > sbd_s) {
-        kmr_ctl_diagnosis_add(
-            findings, KMR_DIAG_ERROR, "fencing",
+    if (sync_s > sbd_s) {
+        return g_strdup_printf(
             "SBD ignores a quorum device whose sync_timeout (%ld s) exceeds "
             "SBD_WATCHDOG_TIMEOUT (%ld s); raise the latter in " SBD_CONFIG,
             sync_s, sbd_s);
-    } else if (assumed_s <= reset_s) {
-        kmr_ctl_diagnosis_add(
-            findings, KMR_DIAG_ERROR, "fencing",
+    }
+    /* An isolated node learns of its lost quorum only after `sync_s`. */
+    reset_s = sync_s + SBD_REACTION_S + sbd_s;
+    if (assumed_s <= reset_s) {
+        return g_strdup_printf(
             "an isolated node can run for %ld s, but counts as fenced after "
             "%ld s; run: pcs property set stonith-watchdog-timeout=%ld",
             reset_s, assumed_s, MAX(reset_s + 1, 2 * sbd_s));
+    }
+    return NULL;
+}
+
+char *kmr_ctl_doctor_quorum_watchdog_fault(void)
+{
+    long sbd_s = sbd_timeout_s();
+    long assumed_s = sbd_s ? pacemaker_watchdog_timeout_s(sbd_s) : 0;
+
+    return assumed_s ? judge_timeouts(assumed_s, sbd_s) : NULL;
+}
+
+bool kmr_ctl_doctor_quorum_watchdog(json_t *findings)
+{
+    long sbd_s = sbd_timeout_s();
+    long assumed_s =
+        pacemaker_watchdog_timeout_s(sbd_s ? sbd_s : SBD_DEFAULT_TIMEOUT_S);
+    g_autofree char *fault = NULL;
+
+    if (assumed_s == 0 || sbd_s == 0) {
+        return assumed_s != 0;
+    }
+    fault = judge_timeouts(assumed_s, sbd_s);
+    if (fault) {
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_ERROR, "fencing",
+                              "no VM boots, because %s", fault);
     } else {
         kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "fencing",
                               "SBD's watchdog fences a node in %ld s",

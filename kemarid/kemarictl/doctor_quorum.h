@@ -3,8 +3,8 @@
 #define KMR_KEMARICTL_DOCTOR_QUORUM_H
 
 /*
- * The part of `kemarictl doctor` for a site with two hosts. Each function
- * appends its results to `findings` (diagnosis.h).
+ * The part of `kemarictl doctor` for a site with two hosts. The results are
+ * appended to `findings` (diagnosis.h).
  */
 
 #include <stdbool.h>
@@ -22,5 +22,8 @@ void kmr_ctl_doctor_quorum_two_nodes(json_t *findings);
  * that this node resets itself before Pacemaker assumes that it has.
  */
 bool kmr_ctl_doctor_quorum_watchdog(json_t *findings);
+
+/* Returns the error that this check would report, to g_free(), or NULL. */
+char *kmr_ctl_doctor_quorum_watchdog_fault(void);
 
 #endif

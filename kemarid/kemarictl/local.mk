@@ -49,6 +49,7 @@ kemarictl_SOURCES = \
 	%D%/output.c %D%/output.h \
 	%D%/pacemaker.c %D%/pacemaker.h \
 	%D%/pair_status.c %D%/pair_status.h \
+	%D%/prepare_boot.c %D%/prepare_boot.h \
 	%D%/program.c %D%/program.h \
 	%D%/protect.c %D%/protect.h \
 	%D%/provision.c %D%/provision.h \

@@ -27,13 +27,13 @@
 #include "kemarictl/import.h"
 #include "kemarictl/metrics.h"
 #include "kemarictl/node_task.h"
+#include "kemarictl/prepare_boot.h"
 #include "kemarictl/protect.h"
 #include "kemarictl/release.h"
 #include "kemarictl/replica.h"
 #include "kemarictl/ocf_action.h"
 #include "kemarictl/restore.h"
 #include "kemarictl/status.h"
-#include "kemarictl/transfer_save.h"
 #include "kemarictl/upgrade.h"
 #include "kemarictl/verify.h"
 
@@ -518,12 +518,12 @@ static const struct kmr_ctl_command commands[] = {
         .run = kmr_ctl_check_files,
     },
     {
-        .name = "prepare-restore",
+        .name = "prepare-boot",
         .operands = "VM NODE",
         .min_operands = 2,
         .max_operands = 2,
-        .summary = "Check that a guest's saved memory matches its disks",
-        .run = kmr_ctl_transfer_save_run,
+        .summary = "Check that a VM may boot, or resume from its saved memory",
+        .run = kmr_ctl_prepare_boot_run,
     },
     { 0 },
 };

@@ -21,6 +21,7 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/check.h"
 #include "kemarictl/check/finding.h"
+#include "kemarictl/doctor_quorum.h"
 #include "kemarictl/replica_images.h"
 #include "kemarictl/json.h"
 #include "kemarictl/program.h"
@@ -150,6 +151,17 @@ static void check_domain(struct task *task, const struct kmr_domxml *dom)
         libvirt_lists(task, KMR_ARGV("list", "--all", "--name"), vm)) {
         add(task->errors,
             "libvirt also has a domain %s here; undefine or rename it", vm);
+    }
+}
+
+/* kemarid would refuse the boot only after the guest has left libvirt. */
+static void check_fencing(struct task *task)
+{
+    g_autofree char *fault =
+        has_flag(task, "new") ? kmr_ctl_doctor_quorum_watchdog_fault() : NULL;
+
+    if (fault) {
+        add(task->errors, "%s", fault);
     }
 }
 
@@ -358,6 +370,7 @@ json_t *kmr_ctl_provision_node(const char *node, const json_t *request)
     }
     if (!has_flag(&task, "apply")) {
         check_domain(&task, dom);
+        check_fencing(&task);
     }
     for (const xmlNode *disk = kmr_domxml_next_writable(dom, NULL); disk;
          disk = kmr_domxml_next_writable(dom, disk)) {

@@ -2,9 +2,9 @@
 /*
  * Saves a guest, and keeps the evidence that the saved state matches its disks:
  *
- *   before     the stamps of the writable images (replica_images.h) before the
- *   save after      their stamps after the save; absent if the command was
- *   killed log_bytes  the length of libvirt's log of the domain before the save
+ * - "before" has the stamps of the writable images (replica_images.h).
+ * - "after" has them after the save, unless the command was killed.
+ * - "log_bytes" is the length of libvirt's log of the domain before the save.
  *
  * Stamps do not show every write to a block device, and a network disk has
  * none. With such a disk, any later start in libvirt's log counts as a write.
@@ -74,8 +74,8 @@ static json_t *take_stamps(const json_t *list)
     struct stat status;
 
     json_object_foreach(now, path, image) {
-        stat(path,
-             &status); /* This refreshes the attributes that NFS caches. */
+        /* This refreshes the attributes that NFS caches. */
+        stat(path, &status);
     }
     kmr_ctl_replica_images_close(now); /* A replaced image gets no stamp. */
     return now;
@@ -288,7 +288,8 @@ static bool add_drivers(char *xml, size_t len)
 /*
  * Kemari turns vhost off with <driver name='qemu'/>. libvirt takes any new
  * <driver> for a change of the guest's ABI, even in `virsh save-image-define`.
- * So the XML in the saved state is edited in place.
+ * So the XML in the saved state is edited in place. libvirt 9.0 to 11.3 have
+ * the same header. With another, no XML is found, and nothing is written.
  */
 static int allow_vhost_off(const char *vm, char **ret_error)
 {
@@ -308,21 +309,21 @@ static int allow_vhost_off(const char *vm, char **ret_error)
     return err;
 }
 
-int kmr_ctl_transfer_save_run(const struct kmr_ctl_args *args)
+int kmr_ctl_transfer_save_prepare(const char *vm, const char *node,
+                                  char **ret_error)
 {
-    struct kmr_ctl_transfer transfer = { .vm = args->operands[0] };
-    g_autofree char *error = NULL;
-    int err = kmr_ctl_transfer_open(&transfer, args->operands[1], &error);
+    struct kmr_ctl_transfer transfer = { .vm = vm };
+    int err = kmr_ctl_transfer_open(&transfer, node, ret_error);
 
     if (!err && transfer.to_libvirt) {
-        err = kmr_ctl_error_set(&error, -EBUSY,
+        err = kmr_ctl_error_set(ret_error, -EBUSY,
                                 "the guest is saved for plain libvirt; run on "
                                 "%s: kemarictl release %s",
-                                args->operands[1], transfer.vm);
+                                node, vm);
     }
-    if (!err && kmr_ctl_transfer_save_check(&transfer, &error) == 0) {
-        allow_vhost_off(transfer.vm, &error);
+    if (!err && !(err = kmr_ctl_transfer_save_check(&transfer, ret_error))) {
+        err = allow_vhost_off(vm, ret_error);
     }
     kmr_ctl_transfer_clear(&transfer);
-    return kmr_ctl_error_exit_status(error);
+    return err;
 }

@@ -15,7 +15,6 @@
 
 #include <libxml/tree.h>
 
-#include "kemarictl/command.h"
 #include "kemarictl/local_domain.h"
 #include "kemarictl/transfer.h"
 
@@ -47,10 +46,8 @@ int kmr_ctl_transfer_save_renew(struct kmr_ctl_transfer *transfer,
 int kmr_ctl_transfer_save_resume(const char *vm, enum kmr_ctl_run_state state,
                                  char **ret_error);
 
-/*
- * Runs `prepare-restore`, which kemarid calls before it restores a state.
- * Returns the exit status.
- */
-int kmr_ctl_transfer_save_run(const struct kmr_ctl_args *args);
+/* Checks the state on this `node`, and prepares it for kemarid's restore. */
+int kmr_ctl_transfer_save_prepare(const char *vm, const char *node,
+                                  char **ret_error);
 
 #endif

@@ -1,10 +1,12 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Tests how `kemarictl doctor` judges the timeouts of watchdog fencing."""
+"""Tests how kemarictl judges the timeouts of watchdog fencing."""
 
+import json
 from pathlib import Path
 
 import pytest
 
+from kmrtest import build
 from kmrtest.component import cases, kemarictl, mount_tmpfs, run
 
 pytestmark = [pytest.mark.ci, pytest.mark.parallel]
@@ -21,8 +23,8 @@ TUNED = QDEVICE | {"quorum.device.sync_timeout": 10000}
        early=(TUNED, 10, "20s", "set stonith-watchdog-timeout=25"),
        two_node=({"quorum.two_node": 1}, 5, "10", "cannot choose"),
        unused=(TUNED, 15, "0", "no fence device is active"))
-def test_timeouts(isolated, workdir, monkeypatch, fake_command, corosync, sbd_s,
-                  pacemaker, text):
+def test_timeouts(empty_state, workdir, monkeypatch, fake_command, corosync,
+                  sbd_s, pacemaker, text):
     (workdir / "cib.xml").write_text(run("cibadmin", "--empty"))
     monkeypatch.setenv("CIB_file", str(workdir / "cib.xml"))
     run("crm_attribute", "-n", "stonith-watchdog-timeout", "-v", pacemaker)
@@ -34,3 +36,11 @@ def test_timeouts(isolated, workdir, monkeypatch, fake_command, corosync, sbd_s,
     report = kemarictl("doctor", "--here", status=1)
     assert text in report
     assert ("no fence device" in report) == (pacemaker == "0")
+
+    unsafe = "fences a node" not in text and pacemaker != "0"
+    boot = kemarictl("prepare-boot", "vm0", "node1", status=int(unsafe))
+    request = {"xml": (build.TOP / "cluster-configs/vm0.xml").read_text(),
+               "hosts": {"node1": True}, "source": "node1", "new": True}
+    adoption = kemarictl("node-task", "node1", input=json.dumps(
+        {"task": "provision", "request": request}))
+    assert (text in boot) == (text in adoption) == unsafe
