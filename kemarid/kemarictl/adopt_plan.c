@@ -177,7 +177,7 @@ static char *reason_to_reboot(xmlDoc *live,
             " ms; to allow that, raise qemu_start_ms in kemari.conf, and reload kemarid",
             restore_ms);
     }
-    kmr_ctl_transfer_save_check_room(live, &reason);
+    kmr_ctl_transfer_save_check_domain(live, &reason);
     return reason;
 }
 

@@ -62,6 +62,7 @@ kemarictl_SOURCES = \
 	%D%/status.c %D%/status.h \
 	%D%/timestamp.c %D%/timestamp.h \
 	%D%/transfer.c %D%/transfer.h \
+	%D%/transfer_roms.c %D%/transfer_roms.h \
 	%D%/transfer_save.c %D%/transfer_save.h \
 	%D%/upgrade.c %D%/upgrade.h \
 	%D%/upgrade_node.c %D%/upgrade_node.h \

@@ -30,6 +30,7 @@
 #include "kemarictl/json.h"
 #include "kemarictl/local_domain.h"
 #include "kemarictl/program.h"
+#include "kemarictl/transfer_roms.h"
 #include "state/replicajson.h"
 #include "storage/imagewatch.h"
 
@@ -46,10 +47,12 @@ uint64_t kmr_ctl_transfer_save_mib(xmlDoc *live)
     return kib ? g_ascii_strtoull(kib, NULL, 10) >> 10 : 0;
 }
 
-int kmr_ctl_transfer_save_check_room(xmlDoc *live, char **ret_error)
+int kmr_ctl_transfer_save_check_domain(xmlDoc *live, char **ret_error)
 {
     uint64_t needed_mib = kmr_ctl_transfer_save_mib(live) + RESERVE_MIB,
              free_mib;
+    g_autofree char *vm =
+        kmr_xml_text(kmr_xml_child(xmlDocGetRootElement(live), "name"));
     struct statvfs fs = { 0 };
 
     statvfs(KMR_SAVED_STATE_DIR, &fs);
@@ -61,7 +64,7 @@ int kmr_ctl_transfer_save_check_room(xmlDoc *live, char **ret_error)
                                  " MiB are free",
                                  needed_mib, free_mib);
     }
-    return 0;
+    return kmr_ctl_transfer_roms_check(vm, ret_error);
 }
 
 /* ---- The evidence ---- */

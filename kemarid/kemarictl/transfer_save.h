@@ -21,8 +21,8 @@
 /* Returns the memory size in `live`, an XML that libvirt has printed. */
 uint64_t kmr_ctl_transfer_save_mib(xmlDoc *live);
 
-/* Checks that the state directory has room for the memory of that domain. */
-int kmr_ctl_transfer_save_check_room(xmlDoc *live, char **ret_error);
+/* Checks that there is room to save that domain, and that it could resume. */
+int kmr_ctl_transfer_save_check_domain(xmlDoc *live, char **ret_error);
 
 /*
  * Saves the running guest, which ends its QEMU. Unless it is NULL, `xml`

@@ -189,6 +189,20 @@ def test_release_stops_no_other_resource(domain, guest):
     admin.pcs("resource delete app")
 
 
+def test_guest_with_outdated_rom_is_not_saved(domain, guest):
+    """After such an update of SeaBIOS, no QEMU could load the saved state."""
+    rom = "/usr/share/seabios/vgabios-stdvga.bin"
+    domain.virsh("destroy")
+    pair.on("node1", "sed", "-i", "s|</devices>|<video><model type='vga'/>"
+            "</video>&|", guest.xml)
+    domain.start()
+    domain.run("adopt --dry-run", 0, "The guest pauses")
+    pair.shell("node1", f"truncate -s 100k /run/rom; mount -B /run/rom {rom}")
+    domain.run("adopt", 1, "the ROM vgabios-stdvga.bin has changed")
+    pair.on("node1", "umount", rom)
+    domain.assert_plain()
+
+
 def test_state_is_not_restored_over_newer_disk(domain, guest):
     domain.interrupt("adopt", "virsh .save")
     domain.run("adopt", 1, "repeat it on node1", node="node2")
