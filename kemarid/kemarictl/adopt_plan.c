@@ -13,7 +13,6 @@
 
 #include <glib.h>
 
-#include "common/config.h"
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/cib.h"
@@ -24,6 +23,7 @@
 #include "kemarictl/replica_images.h"
 #include "kemarictl/local_domain.h"
 #include "kemarictl/provision.h"
+#include "kemarictl/settings.h"
 #include "kemarictl/transfer_save.h"
 #include "kemarictl/vm_resource.h"
 
@@ -162,16 +162,13 @@ static char *reason_to_reboot(xmlDoc *live,
 {
     uint64_t restore_ms =
         kmr_ctl_transfer_save_mib(live) * 1000 / RESTORE_MIB_S;
-    struct kmr_config config;
-    char error[512], *reason = NULL;
+    char *reason = NULL;
 
     if (conversion->hardware->len > 0) {
         return g_strdup_printf("its hardware changes (%s)",
                                conversion->hardware->str);
     }
-    kmr_config_init(&config);
-    kmr_config_read(KMR_CTL_CONFIG_FILE, &config, error, sizeof(error));
-    if (restore_ms > config.timeouts.qemu_start_ms) {
+    if (restore_ms > kmr_ctl_settings()->timeouts.qemu_start_ms) {
         return g_strdup_printf(
             "restoring its memory may take %" PRIu64
             " ms; to allow that, raise qemu_start_ms in kemari.conf, and reload kemarid",

@@ -8,13 +8,12 @@
 
 #include <glib.h>
 
-#include "common/config.h"
 #include "hypervisor/domxml.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/check/edit.h"
 #include "kemarictl/check/emulator.h"
-#include "kemarictl/command.h"
 #include "kemarictl/error.h"
+#include "kemarictl/settings.h"
 
 #define DEFAULT_MACHINE "pc" /* libvirt's choice on x86 */
 
@@ -89,12 +88,8 @@ static void pin_machine(const struct kmr_domxml *dom)
 {
     xmlNode *type = kmr_xml_find(root_of(dom), "os/type");
     const char *emulator, *own = kmr_domxml_emulator(dom);
-    struct kmr_config config;
-    char error[512];
 
-    kmr_config_init(&config);
-    kmr_config_read(KMR_CTL_CONFIG_FILE, &config, error, sizeof(error));
-    emulator = kmr_config_emulator(&config);
+    emulator = kmr_config_emulator(kmr_ctl_settings());
     if (!emulator[0] && own && kmr_emulator_is_trusted(own)) {
         emulator = own;
     }

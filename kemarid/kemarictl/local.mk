@@ -59,6 +59,7 @@ kemarictl_SOURCES = \
 	%D%/replica_images.c %D%/replica_images.h \
 	%D%/restore.c %D%/restore.h \
 	%D%/restore_image.c %D%/restore_image.h \
+	%D%/settings.c %D%/settings.h \
 	%D%/status.c %D%/status.h \
 	%D%/timestamp.c %D%/timestamp.h \
 	%D%/transfer.c %D%/transfer.h \

@@ -10,10 +10,9 @@
 #include <glib.h>
 
 #include "common/child.h"
-#include "common/config.h"
 #include "hypervisor/virt.h"
-#include "kemarictl/command.h"
 #include "kemarictl/error.h"
+#include "kemarictl/settings.h"
 
 #define LIST_TIMEOUT_MS 30000u
 
@@ -165,11 +164,7 @@ int kmr_ctl_program_foreground(const char *const *argv, char **ret_error)
 
 const char *kmr_ctl_program_libvirt_uri(void)
 {
-    static struct kmr_config config;
-    char error[512];
+    const char *uri = kmr_ctl_settings()->libvirt_uri;
 
-    /* `kemarictl check` and `doctor` report the errors in kemari.conf. */
-    kmr_config_init(&config);
-    kmr_config_read(KMR_CTL_CONFIG_FILE, &config, error, sizeof(error));
-    return config.libvirt_uri[0] ? config.libvirt_uri : KMR_VIRT_URI_DEFAULT;
+    return uri[0] ? uri : KMR_VIRT_URI_DEFAULT;
 }

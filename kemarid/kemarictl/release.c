@@ -13,7 +13,6 @@
 #include <glib.h>
 
 #include "common/clock.h"
-#include "common/config.h"
 #include "hypervisor/domxml.h"
 #include "hypervisor/saved_state.h"
 #include "hypervisor/xmltree.h"
@@ -25,6 +24,7 @@
 #include "kemarictl/nodes.h"
 #include "kemarictl/pair_status.h"
 #include "kemarictl/program.h"
+#include "kemarictl/settings.h"
 #include "kemarictl/transfer_save.h"
 #include "kemarictl/vm_resource.h"
 
@@ -245,7 +245,6 @@ static int prepare_definition(struct release *release, const char *xml,
 {
     struct kmr_domxml_error error = { 0 };
     struct kmr_domxml *dom;
-    struct kmr_config config;
     xmlNode *root, *emulator;
     char machine[64];
     int err = kmr_domxml_read_text(xml, strlen(xml), release->transfer.vm, &dom,
@@ -269,12 +268,9 @@ static int prepare_definition(struct release *release, const char *xml,
     if (kmr_ctl_local_domain_run(KMR_ARGV("domcapabilities", "--machine",
                                           machine),
                                  NULL, NULL) != 0) {
-        kmr_config_init(&config);
-        kmr_config_read(KMR_CTL_CONFIG_FILE, &config, error.text,
-                        sizeof(error.text));
         xmlNewTextChild(kmr_xml_child(root, "devices"), NULL,
                         BAD_CAST "emulator",
-                        BAD_CAST kmr_config_emulator(&config));
+                        BAD_CAST kmr_config_emulator(kmr_ctl_settings()));
         printf("The domain keeps Kemari's emulator, because libvirt's default "
                "lacks the machine type %s.\n",
                machine);

@@ -9,16 +9,15 @@
 #include <glib.h>
 
 #include "common/clock.h"
-#include "common/config.h"
 #include "core/text.h"
 #include "hypervisor/domxml.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/cib.h"
-#include "kemarictl/command.h"
 #include "kemarictl/definition_file.h"
 #include "kemarictl/error.h"
 #include "kemarictl/pacemaker.h"
 #include "kemarictl/program.h"
+#include "kemarictl/settings.h"
 
 #define TOOL_TIMEOUT_MS 30000u
 #define POLL_MS 300
@@ -186,12 +185,7 @@ int kmr_ctl_vm_resource_wait(const char *vm, bool running, uint32_t timeout_ms,
 /* A promote includes the boot, or the restore of an adopted guest. */
 static unsigned promote_timeout_s(void)
 {
-    struct kmr_config config;
-    char error[512];
-
-    kmr_config_init(&config);
-    kmr_config_read(KMR_CTL_CONFIG_FILE, &config, error, sizeof(error));
-    return MAX(90, config.timeouts.qemu_start_ms / 1000 + 60);
+    return MAX(90, kmr_ctl_settings()->timeouts.qemu_start_ms / 1000 + 60);
 }
 
 /* The IDs of the nested elements are those that pcs would choose. */

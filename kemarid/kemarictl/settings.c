@@ -1,0 +1,15 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Reads kemari.conf for kemarictl. See settings.h. */
+#include "kemarictl/settings.h"
+
+#include "kemarictl/command.h"
+
+const struct kmr_config *kmr_ctl_settings(void)
+{
+    static struct kmr_config config;
+    char error[512];
+
+    kmr_config_init(&config);
+    kmr_config_read(KMR_CTL_CONFIG_FILE, &config, error, sizeof(error));
+    return &config;
+}
