@@ -2,13 +2,14 @@
 """`kemarictl adopt` and `release` are refused, fail, or are killed."""
 
 import contextlib
+import os
 import re
 import shlex
 
 import pytest
 
 from kmrtest.lab import admin, cluster, faults, ledger, pacemaker, pair, plain
-from kmrtest.lab.disks import live_path
+from kmrtest.lab.disks import live_path, loop_device
 from kmrtest.lab.pair import assert_kemarictl
 from kmrtest.wait import now_us
 
@@ -176,17 +177,26 @@ def test_snapshot_during_adoption_is_noticed(domain):
 
 
 def test_release_stops_no_other_resource(domain, guest):
+    def cib(action, scope, xml):
+        pair.on("node1", "cibadmin", action, "--scope", scope, "--xml-text",
+                xml.format(guest.resource))
+
     domain.run("adopt")
-    admin.pcs("resource create app ocf:pacemaker:Dummy")
-    for constraint in ("order promote {} then app", "colocation add app with {}",
-                       "order set {} app setoptions"):
-        admin.pcs(f"constraint {constraint.format(guest.resource)} id=needs")
+    cib("--create", "resources",
+        "<primitive id='app' class='ocf' provider='pacemaker' type='Dummy'/>")
+    for xml in (
+        "<rsc_order id='needs' first='{}' then='app'/>",
+        "<rsc_colocation id='needs' rsc='app' with-rsc='{}' score='INFINITY'/>",
+        "<rsc_order id='needs'><resource_set id='set'><resource_ref id='{}'/>"
+        "<resource_ref id='app'/></resource_set></rsc_order>",
+    ):
+        cib("--create", "constraints", xml)
         domain.run("release", 1, "pcs constraint delete needs")
-        admin.pcs("constraint delete needs")
-    admin.pcs(f"constraint order {guest.resource} then app kind=Optional")
+        cib("--delete", "constraints", xml)
+    cib("--create", "constraints",
+        "<rsc_order id='likes' first='{}' then='app' kind='Optional'/>")
     domain.run("release")
     domain.assert_plain()
-    admin.pcs("resource delete app")
 
 
 def test_guest_with_outdated_rom_is_not_saved(domain, guest):
@@ -257,6 +267,36 @@ def test_transient_domain_on_overlay(domain, guest):
     domain.run("adopt", 0, "is protected")
     domain.assert_runs()
     guest.kemarictl("node1", "verify")
+
+
+def test_block_device_and_uefi_variables(domain, guest):
+    domain.virsh("destroy")
+    disk, nvram = f"{guest.directory}/lv", f"{guest.directory}/nvram"
+    variables = os.urandom(128 << 10)
+    live_path("node1", nvram).write_bytes(variables)
+    xml = live_path("node1", guest.xml)
+    # SeaBIOS boots from flash, too, and much faster than OVMF.
+    bios = "/usr/share/seabios/bios.bin"
+    xml.write_text(xml.read_text().replace("'file'", "'block'").replace(
+        f"file='{guest.image('node1')}'", f"dev='{disk}'").replace(
+        "</os>", f"<loader readonly='yes' type='pflash'>{bios}</loader>"
+        f"<nvram template='{bios}'>{nvram}</nvram></os>"))
+    with contextlib.ExitStack() as devices:
+        for node in ledger.NODES:
+            if node != "node1":
+                guest.create_image(node)
+            os.truncate(guest.file(node), 80 << 20)
+            live_path(node, disk).symlink_to(
+                devices.enter_context(loop_device(guest.file(node))))
+        domain.start()
+        domain.run("adopt", 0, "is protected")
+        guest.write()
+        guest.kemarictl("node1", "drill")
+        assert live_path(guest.wait_running(), nvram).read_bytes() == variables
+        guest.kemarictl("node1", "drill")
+        domain.run("release")
+        domain.assert_plain()
+        domain.virsh("destroy")
 
 
 def install_hook(domain, script):

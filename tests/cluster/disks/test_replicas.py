@@ -7,12 +7,12 @@ guest.write() is the usual last step. It asserts that the VM is protected, has
 all acknowledged writes, and replicates a new one.
 """
 
-import contextlib
 import os
 
 import pytest
 
-from kmrtest.lab import base, disks, faults, ledger, pacemaker, pair
+from kmrtest.lab import disks, faults, ledger, pacemaker, pair
+from kmrtest.lab.disks import loop_device
 from kmrtest.lab.ledger import NODES
 
 pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
@@ -37,14 +37,6 @@ def compared_mib(guest):
         return found and found[0]["state"] == "in-sync" and found[0]
 
     return 2 * guest.wait("to be in sync", in_sync)["total"] / MIB
-
-
-@contextlib.contextmanager
-def loop_device(path):
-    device = base.run(["losetup", "--find", "--show", path]).stdout.strip()
-    with open(device, "rb"):
-        base.run(["losetup", "--detach", device])  # It ends with its last user.
-        yield device
 
 
 @pytest.mark.quick

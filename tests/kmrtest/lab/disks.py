@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Gives the lab's VMs replicated or reserved disks."""
 
+import contextlib
 import os
 import re
 import signal
@@ -103,3 +104,11 @@ def difference(client, nodes):
     finally:
         client.child.send_signal(signal.SIGCONT)
     return f"{client.vm} on {' and '.join(nodes)}: {done.stdout}{done.stderr}"
+
+
+@contextlib.contextmanager
+def loop_device(path):
+    device = base.run(["losetup", "--find", "--show", path]).stdout.strip()
+    with open(device, "rb"):
+        base.run(["losetup", "--detach", device])  # It ends with its last user.
+        yield device
