@@ -171,7 +171,8 @@ static char *reason_to_reboot(xmlDoc *live,
     if (restore_ms > kmr_ctl_settings()->timeouts.qemu_start_ms) {
         return g_strdup_printf(
             "restoring its memory may take %" PRIu64
-            " ms; to allow that, raise qemu_start_ms in kemari.conf, and reload kemarid",
+            " ms; to allow that, raise qemu_start_ms in kemari.conf, and "
+            "reload kemarid",
             restore_ms);
     }
     kmr_ctl_transfer_save_check_domain(live, &reason);

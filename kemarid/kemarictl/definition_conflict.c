@@ -22,7 +22,7 @@ static void append(GString *key, const char *label, const xmlNode *node,
     }
 }
 
-/* Returns a phrase for each thing that the VM cannot share, for g_strfreev(). */
+/* Names each thing that the VM cannot share, for g_strfreev(). */
 static GStrv list_exclusive(const struct kmr_ctl_definition *definition)
 {
     g_autoptr(GString) text = g_string_new(NULL);

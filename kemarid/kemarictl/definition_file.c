@@ -21,7 +21,7 @@ static const char *find_objection(int fd)
     if (fstat(fd, &status) != 0) {
         return strerror(errno);
     }
-    /* Root owns files in /proc whose content a user chooses. They have no size. */
+    /* A user can fill some of root's files in /proc, which have no size. */
     if (!S_ISREG(status.st_mode) || status.st_size == 0) {
         return "the file is empty, or is not a regular file";
     }

@@ -151,7 +151,8 @@ static char *judge_timeouts(long assumed_s, long sbd_s)
 
     if (corosync_value("quorum.two_node", 0) == 1) {
         return g_strdup(
-            "SBD's watchdog cannot choose between two nodes; add a vote-only node or a quorum device, or unset stonith-watchdog-timeout");
+            "SBD's watchdog cannot choose between two nodes; add a vote-only "
+            "node or a quorum device, or unset stonith-watchdog-timeout");
     }
     if (has_qdevice()) {
         sync_s = corosync_value("quorum.device.sync_timeout",

@@ -2,7 +2,7 @@
 #ifndef KMR_KEMARICTL_PREPARE_BOOT_H
 #define KMR_KEMARICTL_PREPARE_BOOT_H
 
-/* Makes the checks that precede each boot, but no standby and no takeover. */
+/* Checks a VM before each boot. Standbys and takeovers are not affected. */
 
 #include "kemarictl/command.h"
 

@@ -7,8 +7,8 @@
 #include "common/config.h"
 
 /*
- * Reads the file into a static structure, which the next call overwrites. Errors
- * are ignored here, because `kemarictl check` and `doctor` report them.
+ * Reads the file into a static structure, which the next call overwrites.
+ * Errors are ignored here, because `kemarictl check` and `doctor` report them.
  */
 const struct kmr_config *kmr_ctl_settings(void);
 

@@ -146,8 +146,8 @@ static int find_pin(const char *vm, char ret_node[KMR_NODE_MAX],
 }
 
 /*
- * Before and after the pin, this node's libvirt has the domain, and any resource
- * is disabled. Otherwise the VM has moved on since the command was killed.
+ * Before and after the pin, this node's libvirt has the domain, and no resource
+ * is enabled. Otherwise the VM has moved on since the command was killed.
  * Continuing would then stop its guest, and boot this node's old disks.
  */
 static int forget_if_obsolete(struct kmr_ctl_transfer *transfer,

@@ -18,9 +18,9 @@
 /* Returns a new reference to a device's property, or NULL if it has none. */
 static json_t *get_property(const char *vm, const char *alias, const char *name)
 {
-    g_autofree char *out = NULL,
-                    *command = g_strdup_printf(
-                        "{\"execute\": \"qom-get\", \"arguments\": {\"path\": "
+    g_autofree char *out = NULL;
+    g_autofree char *command =
+        g_strdup_printf("{\"execute\": \"qom-get\", \"arguments\": {\"path\": "
                         "\"/machine/peripheral/%s\", \"property\": \"%s\"}}",
                         alias, name);
 
@@ -30,7 +30,7 @@ static json_t *get_property(const char *vm, const char *alias, const char *name)
     return out ? json_loads(out, JSON_DECODE_ANY, NULL) : NULL;
 }
 
-/* Returns the size of a firmware file, or 0. `search` has a directory per line. */
+/* Returns a ROM file's size, or 0. `search` has a directory per line. */
 static off_t file_bytes(const char *name, const char *search)
 {
     g_auto(GStrv) directories = g_strsplit(search, "\n", -1);

@@ -4,8 +4,8 @@
 
 /*
  * QEMU sizes a PCI option ROM by its file, and cannot load a saved state whose
- * ROM has another size. After an update of iPXE or SeaBIOS, not even the guest's
- * own emulator may be able to restore it, so it must not be saved.
+ * ROM has another size. After an update of iPXE or SeaBIOS, not even the
+ * guest's own emulator may be able to restore it, so it must not be saved.
  */
 
 /*

@@ -357,7 +357,8 @@ int kmr_ctl_vm_resource_check_dependents(
         kmr_xml_prop(found, "id", id, sizeof(id));
         err = kmr_ctl_error_set(
             ret_error, -EBUSY,
-            "Pacemaker would stop the resources that depend on %s; first run: pcs %s %s",
+            "Pacemaker would stop the resources that depend on %s; first run: "
+            "pcs %s %s",
             resource->id,
             kmr_xml_is(found, "group") ? "resource ungroup"
                                        : "constraint delete",
