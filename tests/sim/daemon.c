@@ -124,6 +124,7 @@ static void state_write(struct sim *sim, unsigned n)
 
     if (kmr_phase_has_qemu(node->pair.phase)) {
         node->pid_want = node->pair.want;
+        node->pid_suspended_until_ms = node->pair.suspended_until_ms;
         node->pid_nonpromotable = node->pair.nonpromotable;
     }
     snapshot(node, &now);
@@ -308,6 +309,7 @@ void sim_daemon_kill(struct sim *sim, unsigned n)
         memcpy(node->unsaved.abandoned, node->process.abandoned,
                sizeof(node->process.abandoned));
         node->pid_want = node->pair.want;
+        node->pid_suspended_until_ms = node->pair.suspended_until_ms;
         node->pid_nonpromotable = node->pair.nonpromotable;
     }
     /* A write in progress may have reached the disk. */
@@ -422,6 +424,7 @@ static void load_state(struct sim *sim, unsigned n)
     if (inst < 0 || (!sim->insts[inst].exists && pid)) {
         return;
     }
+    node->pair.suspended_until_ms = node->pid_suspended_until_ms;
     sim_qemu_uuid(sim, inst, event.adopt.id);
     node->poll_ms = sim->now_ms + 500;
     sim_libvirt_adopt(sim, n, &event);

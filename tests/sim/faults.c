@@ -105,6 +105,26 @@ static void set_health(struct sim *sim, unsigned n, enum kmr_color color)
     }
 }
 
+/* Begins or ends a suspension. A change of the disks ends with a rescan. */
+static void suspend(struct sim *sim)
+{
+    static const uint32_t durations_s[] = { 0, 0, 0, 1, 1, 5, 20, 120 };
+    uint32_t seconds = durations_s[sim_rng_below(sim, 8)];
+
+    sim_trace_log(sim, "the protection is suspended for %u s", seconds);
+    for (unsigned n = 0; n < sim->nodes; n++) {
+        if (!sim->node[n].kemarid) {
+            continue;
+        }
+        sim_daemon_step(sim, n,
+                        &(struct kmr_event){ .type = KMR_EVENT_SUSPEND,
+                                             .suspend.seconds = seconds });
+        if (sim->replicated && kmr_pair_owns(&sim->node[n].pair)) {
+            sim_daemon_event(sim, n, KMR_EVENT_INSPECT);
+        }
+    }
+}
+
 void sim_faults_inject(struct sim *sim)
 {
     unsigned n = sim_rng_below(sim, sim->nodes);
@@ -117,6 +137,14 @@ void sim_faults_inject(struct sim *sim)
     }
     sim->faults.at_ms =
         sim->now_ms + 1 + sim_rng_below(sim, 2 * sim->faults.mean_ms);
+    if (sim->faults.suspensions && sim_rng_chance(sim, 40)) {
+        suspend(sim);
+        /* The next fault often strikes while the standby is dropped. */
+        if (sim_rng_chance(sim, 50)) {
+            sim->faults.at_ms = sim->now_ms + 1 + sim_rng_below(sim, 100);
+        }
+        return;
+    }
     if (sim->faults.mistakes && sim_rng_chance(sim, 25)) {
         sim_mistakes_make(sim, n);
         return;

@@ -25,6 +25,7 @@ struct sim_faults {
     bool guest_faults;   /* There are panics, I/O errors and internal errors. */
     bool health;         /* Nodes turn yellow, red and green. */
     bool heartbeats;     /* Heartbeats and votes also travel as datagrams. */
+    bool suspensions;    /* The operator suspends the protection. */
     bool sbd;            /* Fencing is confirmed after the node has rebooted. */
 };
 

@@ -53,6 +53,7 @@ struct sim_node {
     int run_inst; /* 1 + the instance in the pid file, or 0 */
     bool run_pid; /* The file also names a process. */
     enum kmr_want pid_want;
+    uint64_t pid_suspended_until_ms;
     bool pid_nonpromotable;
     bool has_unsaved;
     struct kmr_unsaved unsaved;

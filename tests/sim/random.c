@@ -31,7 +31,7 @@
 
 static struct sim sim;
 static enum sim_kind kind = SIM_KIND_COUNT;
-static bool replicated, reserved, mistakes;
+static bool replicated, reserved, mistakes, suspensions;
 
 static enum sim_kind kind_for_seed(uint64_t seed)
 {
@@ -211,6 +211,7 @@ static bool episode(uint64_t seed, unsigned nodes)
     }
     sim_replica_init(&sim);
     sim.faults.mistakes = mistakes;
+    sim.faults.suspensions = suspensions;
     sim.pcmk.freezes = sim_rng_chance(&sim, 50);
     sim.faults.mean_ms = means[sim_rng_below(&sim, 4)];
     sim.faults.paxos = sim_rng_chance(&sim, 30);
@@ -255,6 +256,8 @@ int main(int argc, char **argv)
             replicated = mistakes = true;
         } else if (strcmp(argv[i], "--reserved") == 0) {
             reserved = true;
+        } else if (strcmp(argv[i], "--suspensions") == 0) {
+            suspensions = true;
         } else if (strcmp(argv[i], "--keep-going") == 0) {
             keep_going = true;
         } else if (i + 1 < argc && strcmp(argv[i], "--seed") == 0) {
@@ -271,7 +274,7 @@ int main(int argc, char **argv)
                     "usage: %s [--seed S] [--steps N] [--nodes 2..5] "
                     "[--kind promotable|nonpromotable|elections] "
                     "[--replicated|--mistakes|--reserved] [--trace] "
-                    "[--keep-going]\n",
+                    "[--suspensions] [--keep-going]\n",
                     argv[0]);
             return 2;
         }
@@ -291,13 +294,14 @@ int main(int argc, char **argv)
                 sim_trace_print_nodes(&sim);
                 printf("seed %" PRIu64 ", step %" PRIu64
                        ": %s\nto reproduce: %s "
-                       "--seed %" PRIu64 " --steps 1 --kind %s%s%s%s\n",
+                       "--seed %" PRIu64 " --steps 1 --kind %s%s%s%s%s\n",
                        seed, sim.steps, sim.failure, argv[0], seed,
                        sim_world_kind_text(sim.kind),
                        mistakes     ? " --mistakes"
                        : replicated ? " --replicated"
                        : reserved   ? " --reserved"
                                     : "",
+                       suspensions ? " --suspensions" : "",
                        nodes ? " --nodes " : "",
                        nodes == 2   ? "2"
                        : nodes == 3 ? "3"

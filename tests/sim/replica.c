@@ -167,13 +167,18 @@ void sim_replica_on_boot(struct sim *sim, int index)
 {
     const struct sim_inst *inst = &sim->insts[index];
     const struct kmr_pair *pair = &sim->node[inst->node].pair;
+    const struct kmr_data_version *data = &pair->consensus.record.data;
     struct sim_image *image = image_of(sim, index);
 
     if (!image) {
         return;
     }
-    /* A first boot takes what the origin has. */
-    if (!pair->disks.boot.forks && pair->consensus.record.data.min_epoch != 0) {
+    /*
+     * A first boot takes what the origin has. A restarted kemarid has forgotten
+     * `forks`, but the new timeline has the ID of the QEMU that began it.
+     */
+    if (!pair->disks.boot.forks && data->min_epoch != 0 &&
+        data->timeline != kmr_replica_id(pair->instance)) {
         if (image->foreign) {
             sim_world_fail(sim, "invariant 16: i%u boots on foreign data",
                            inst->id);

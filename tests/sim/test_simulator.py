@@ -34,6 +34,12 @@ def test_many_random_faults(options, seed, runs, record_property):
     record_property("summary", simulate(options, seed * 100000, runs or 60))
 
 
+@each_cluster
+def test_suspensions(options, seed, runs, record_property):
+    record_property("summary", simulate([*options, "--suspensions"],
+                                        seed * 100000, runs or 10))
+
+
 @pytest.mark.parametrize("depth", [pytest.param(3, marks=pytest.mark.ci), 4])
 @cases("options", three_nodes=[], two_nodes=["--nodes", 2],
        non_promotable=["--kind", "nonpromotable"])
