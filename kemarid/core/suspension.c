@@ -32,6 +32,7 @@ static bool needs_standby(const struct kmr_pair *pair)
 {
     return kmr_pair_must_move(pair) || pair->handover_wanted ||
            pair->color == KMR_COLOR_RED ||
+           (pair->fault.run == KMR_RUN_IO_ERROR && !pair->nonpromotable) ||
            pair->disks.damage == KMR_DAMAGE_DETACHED;
 }
 

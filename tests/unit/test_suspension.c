@@ -66,6 +66,15 @@ static void test_red_node_ends_it(void **state)
     expect_phase_after(2000, KMR_PHASE_PROTECTED);
 }
 
+static void test_io_error_ends_it(void **state)
+{
+    (void)state;
+    sim.node[0].script.retry_fails = true;
+    scenario_guest(0, KMR_RUN_IO_ERROR, "virtio-disk0");
+    scenario_run(10000);
+    assert_true(kmr_pair_owns(scenario_pair(1)));
+}
+
 static void test_needs_a_majority(void **state)
 {
     (void)state;
@@ -84,6 +93,7 @@ int main(void)
         cmocka_unit_test_setup(test_drops_a_new_standby, setup),
         cmocka_unit_test_setup(test_drain_ends_it, setup),
         cmocka_unit_test_setup(test_red_node_ends_it, setup),
+        cmocka_unit_test_setup(test_io_error_ends_it, setup),
         cmocka_unit_test(test_needs_a_majority),
     };
 
