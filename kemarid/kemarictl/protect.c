@@ -393,7 +393,8 @@ int kmr_ctl_protect_drill(const struct kmr_ctl_args *args)
         return KMR_CTL_FAILED;
     }
     poll(NULL, 0, POLL_MS); /* The new primary has to publish its status. */
-    code = wait_until_protected(vm, true);
+    /* A hurry would pass over the old primary's node while its QEMU exits. */
+    code = kmr_ctl_protect_wait(vm);
     seconds = handover_downtime_s(vm);
     if (seconds >= 0 && seconds < PLAUSIBLE_DOWNTIME_S) {
         printf("The guest was paused for %.0f ms.\n", seconds * 1e3);

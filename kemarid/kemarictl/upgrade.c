@@ -174,6 +174,19 @@ static bool expect_standby(const char *vm, const json_t *pair)
     return true;
 }
 
+/* Refuses to move a guest onto other data, or away from its network. */
+static bool check_handover(const char *vm, const json_t *pair)
+{
+    const char *fault = *kmr_ctl_pair_status_mismatch(pair)
+                            ? kmr_ctl_pair_status_mismatch(pair)
+                            : kmr_ctl_pair_status_network_fault(pair);
+
+    if (*fault) {
+        fprintf(stderr, "%s is not upgraded: %s\n", vm, fault);
+    }
+    return !*fault;
+}
+
 /* ---- Steps ---- */
 
 /* Replaces `*pair` by the VM's current status, or by NULL. */
@@ -249,7 +262,8 @@ static enum outcome replace_standby(const char *vm, const struct target *target,
         json_pack("{s:s, s:s}", "vm", vm, "release", target->version);
     json_auto_t *results = NULL;
 
-    if (kmr_ctl_protect_suspend(vm, SUSPEND_S) != KMR_CTL_SUCCESS) {
+    if (!check_handover(vm, *pair) ||
+        kmr_ctl_protect_suspend(vm, SUSPEND_S) != KMR_CTL_SUCCESS) {
         return NOT_UPGRADED;
     }
     /* After an error here, the next standby simply has the old emulator. */
@@ -275,6 +289,10 @@ static enum outcome hand_over(const char *vm, const struct target *target,
     g_autofree char *out = NULL, *error = NULL;
     int code;
 
+    /* The new standby's resync may have found a mismatch. */
+    if (!check_handover(vm, *pair)) {
+        return NOT_UPGRADED;
+    }
     printf("Handing %s over to %s\n", vm,
            kmr_ctl_pair_status_node(*pair, "standby"));
     code = kmr_ipc_call(2, KMR_ARGV("handover", vm), HANDOVER_WAIT_MS, &out,

@@ -13,29 +13,53 @@
 #include "kemarictl/json.h"
 #include "kemarictl/program.h"
 
+#define LIBVIRT_TIMEOUT_MS 45000u
+
 struct probe {
-    const char *path;
-    json_t *result;
+    char *version, *error;
 };
 
 static void on_probed(enum kmr_emulator_kind kind, const char *detail,
                       const struct kmr_emulator *caps, void *user)
 {
     struct probe *probe = user;
-    g_autofree char *error = g_utf8_make_valid(kind == KMR_EMULATOR_UNPATCHED
-                                                   ? "it lacks Kemari's patches"
-                                                   : detail,
-                                               -1);
 
     (void)caps;
     if (kind == KMR_EMULATOR_PATCHED) {
-        probe->result =
-            json_pack("{s:s}", "version", strpbrk(detail, "0123456789"));
+        probe->version = g_strdup(strpbrk(detail, "0123456789"));
+    } else if (kind == KMR_EMULATOR_UNPATCHED) {
+        probe->error = g_strdup("it lacks Kemari's patches");
     } else {
-        probe->result =
-            json_pack("{s:o}", "error",
-                      json_sprintf("cannot use %s: %s", probe->path, error));
+        probe->error = g_strdup(detail);
     }
+}
+
+/*
+ * Runs the emulator, and has libvirt do so too, which AppArmor may forbid.
+ * libvirt caches its probe, which would otherwise delay the first standby.
+ */
+static json_t *probe_emulator(const char *path)
+{
+    struct probe probe = { 0 };
+    json_t *result;
+
+    kmr_emulator_probe(path, on_probed, &probe);
+    if (!probe.error) {
+        kmr_ctl_program_virsh(KMR_ARGV("domcapabilities", "--emulatorbin", path,
+                                       "--virttype", "qemu"),
+                              NULL, LIBVIRT_TIMEOUT_MS, NULL, &probe.error);
+    }
+    if (probe.error) {
+        g_autofree char *error = g_utf8_make_valid(probe.error, -1);
+
+        result = json_pack("{s:o}", "error",
+                           json_sprintf("cannot use %s: %s", path, error));
+    } else {
+        result = json_pack("{s:s}", "version", probe.version);
+    }
+    g_free(probe.version);
+    g_free(probe.error);
+    return result;
 }
 
 /* Returns the path of `wanted`, or for 0 of the newest release, or NULL. */
@@ -62,9 +86,7 @@ json_t *kmr_ctl_upgrade_node_probe(const char *node, const json_t *request)
     const char *release = kmr_ctl_json_str(request, "release");
     json_auto_t *paths =
         kmr_ctl_client_query("emulators", KMR_CTL_CLIENT_WAIT_MS, NULL);
-    struct probe probe = {
-        .path = find_path(paths, kmr_release_parse(release, NULL)),
-    };
+    const char *path = find_path(paths, kmr_release_parse(release, NULL));
 
     (void)node;
     if (!paths) {
@@ -73,13 +95,12 @@ json_t *kmr_ctl_upgrade_node_probe(const char *node, const json_t *request)
     if (json_object_size(paths) == 0) {
         return json_object();
     }
-    if (!probe.path) {
+    if (!path) {
         return json_pack("{s:o}", "error",
                          json_sprintf("kemari-qemu-%s is not installed",
                                       release));
     }
-    kmr_emulator_probe(probe.path, on_probed, &probe);
-    return probe.result;
+    return probe_emulator(path);
 }
 
 json_t *kmr_ctl_upgrade_node_select(const char *node, const json_t *request)
