@@ -65,6 +65,11 @@ static json_t *build_request(const struct kmr_ctl_provision *provision,
         fprintf(stderr, "%s: %s\n", source, error);
         return NULL;
     }
+    if (!provision->replicated && provision->grow_bytes != 0) {
+        json_object_set_new(sizes, provision->disk,
+                            json_pack("{s:I}", "bytes",
+                                      (json_int_t)provision->grow_bytes));
+    }
     return json_pack("{s:s, s:s, s:O, s:O, s:b, s:b, s:b, s:b}", "xml",
                      provision->xml, "source", source, "hosts", hosts, "sizes",
                      sizes, "replicated", provision->replicated, "new",

@@ -285,8 +285,9 @@ static void check_image(struct task *task, const struct image *image,
                         bool is_device)
 {
     bool grow = has_flag(task, "grow");
-    /* Kemari can grow any image but a raw block device. */
-    bool resizable = grow && (!is_device || strcmp(image->format, "raw") != 0);
+    /* A disk grows to the end of a raw device, so its replicas must agree. */
+    bool resizable = grow && (!is_device || strcmp(image->format, "raw") != 0 ||
+                              !has_flag(task, "replicated"));
     char error[KMR_IMAGE_WHY_MAX];
     struct kmr_image found;
 
@@ -311,8 +312,14 @@ static void check_image(struct task *task, const struct image *image,
         check_room(task, image, image->path);
     } else if (found.allocated_bytes < (uint64_t)image->bytes) {
         add(task->errors,
-            "disk %s: the device %s has less than %lld bytes; extend it",
+            "disk %s: the device %s has less than %lld bytes; extend or "
+            "rescan it",
             image->target, image->path, image->bytes);
+    } else if (!grow && found.data == KMR_IMAGE_UNKNOWN) {
+        add(task->actions,
+            "%s is too large to be proved empty; this node gets a standby "
+            "only after `kemarictl discard` there",
+            image->path);
     }
 }
 
@@ -327,7 +334,9 @@ static void provide_disk(struct task *task, const xmlNode *disk)
                  sizeof(image.target));
     sizes =
         json_object_get(json_object_get(task->request, "sizes"), image.target);
+    /* A shared file has one size, but a node may see a device's old one. */
     if (!sizes || (task->is_source && !grow) ||
+        (!is_device && !has_flag(task, "replicated")) ||
         !kmr_ctl_replica_images_source_path(disk, image.path)) {
         return;
     }

@@ -8,7 +8,7 @@
  *   xml         the domain
  *   source      the node that has the data
  *   hosts       an object whose keys are the nodes that take part
- *   sizes       for each replicated disk that is new or grows, by its target:
+ *   sizes       for a disk that grows, or is new and replicated, by its target:
  *               its size in `bytes`, and the free bytes that it needs in `room`
  *   replicated  whether each node has its own images
  *   new         whether the cluster does not manage the VM yet
