@@ -23,6 +23,8 @@
 #include "daemon/domain_config.h"
 #include "daemon/replica_mismatch.h"
 #include "daemon/uuid_json.h"
+#include "hypervisor/domxml_disks.h"
+#include "hypervisor/xmltree.h"
 #include "state/replicajson.h"
 #include "storage/imagewatch.h"
 
@@ -30,7 +32,7 @@
 #define STORE_RETRY_MS 100u /* the delay if too many stores are running */
 
 struct image {
-    char *path;
+    char *name, *path;  /* A detached disk has the path "". */
     uint64_t id, stamp; /* hashes: identity; also size and mtime */
     bool base;          /* This is a read-only backing file. */
     bool tried;         /* Creating `writers` has been attempted. */
@@ -76,6 +78,40 @@ void kmr_local_replica_follow(struct kmr_vm *vm, const char *xml)
 const char *kmr_local_replica_sizes(const struct kmr_vm *vm)
 {
     return vm->replica->sizes ? vm->replica->sizes : "";
+}
+
+/* Returns the path of the watched image `name`, such as "vda", or "". */
+static const char *watched_path(const struct kmr_vm *vm, const char *name)
+{
+    for (size_t i = 0; i < vm->replica->count; i++) {
+        if (strcmp(vm->replica->images[i].name, name) == 0) {
+            return vm->replica->images[i].path;
+        }
+    }
+    return "";
+}
+
+bool kmr_local_replica_has_disks(const struct kmr_vm *vm,
+                                 const struct kmr_domxml *live,
+                                 char *ret_reason)
+{
+    const xmlNode *disk = NULL;
+    char target[64];
+
+    while (kmr_pair_replica_is_open(&vm->pair) &&
+           (disk = kmr_domxml_next_writable(live, disk))) {
+        kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", target,
+                     sizeof(target));
+        if (!*watched_path(vm, target)) {
+            snprintf(ret_reason, KMR_REASON_MAX,
+                     "the primary's node has not recorded disk %s: %.140s",
+                     target,
+                     vm->pair.disks.problem[0] ? vm->pair.disks.problem
+                                               : "its storage is slow");
+            return false;
+        }
+    }
+    return true;
 }
 
 /* ---- watching the images ---- */
@@ -213,12 +249,28 @@ static void unwatch_images(struct kmr_vm *vm)
 
     for (size_t i = 0; i < replica->count; i++) {
         kmr_imagewatch_free(replica->images[i].writers);
+        g_free(replica->images[i].name);
         g_free(replica->images[i].path);
     }
     g_free(g_steal_pointer(&replica->images));
     replica->count = 0;
     replica->has_device = false;
     kmr_timer_stop(&replica->watch_timer);
+}
+
+/* Returns true if the store's `list` names exactly the watched images. */
+static bool is_watched(const struct kmr_vm *vm, json_t *list)
+{
+    const char *name;
+    json_t *item;
+
+    json_object_foreach(list, name, item) {
+        if (strcmp(watched_path(vm, name), kmr_json_string(item, "path")) !=
+            0) {
+            return false;
+        }
+    }
+    return json_object_size(list) == vm->replica->count;
 }
 
 /* Replaces the watched images with the `list` from the store's reply. */
@@ -236,6 +288,7 @@ static void watch_images(struct kmr_vm *vm, json_t *list, uint64_t instance)
         struct image *image = &replica->images[replica->count++];
 
         *image = (struct image){
+            .name = g_strdup(name),
             .path = g_strdup(kmr_json_string(item, "path")),
             .id = kmr_json_u64(item, "id"),
             .stamp = kmr_json_u64(item, "stamp"),
@@ -298,6 +351,7 @@ static void finish_request(struct kmr_vm *vm, json_t *reply, const char *reason)
             kmr_replica_from_json(json_object_get(reply, "replica")),
     };
     const struct kmr_metadata *meta = &event.replica.state.meta;
+    json_t *images = json_object_get(reply, "watch");
     enum kmr_store_op op = vm->pair.disks.request.op;
     /* The store has marked the replica as open for a QEMU that will start. */
     bool opened = op == KMR_STORE_ACCEPT && event.replica.ok && meta->open;
@@ -316,8 +370,8 @@ static void finish_request(struct kmr_vm *vm, json_t *reply, const char *reason)
     /* Watch the inspected images, unless the same QEMU still has them open. */
     if (event.replica.state.images != KMR_IMAGES_UNINSPECTED &&
         (instance == 0 || instance != replica->instance ||
-         json_is_true(json_object_get(reply, "hotplug")))) {
-        watch_images(vm, json_object_get(reply, "watch"), instance);
+         (meta->open && !is_watched(vm, images)))) {
+        watch_images(vm, images, instance);
     }
     if (json_object_get(reply, "sizes")) {
         g_free(replica->sizes);

@@ -15,6 +15,7 @@
 #include <stdint.h>
 
 #include "daemon/vm.h"
+#include "hypervisor/domxml.h"
 
 typedef void (*kmr_local_replica_cb)(struct kmr_vm *vm, void *user);
 
@@ -50,6 +51,16 @@ void kmr_local_replica_follow(struct kmr_vm *vm, const char *xml);
 
 /* Returns those sizes (kemarictl/image_size.h) once known, or else "". */
 const char *kmr_local_replica_sizes(const struct kmr_vm *vm);
+
+/*
+ * Returns false, and a message of up to KMR_REASON_MAX bytes, if the open
+ * replica does not list each writable disk of `live`. No pair may form then:
+ * after a takeover, an empty image of such a disk would pass for a new one, and
+ * the write-intent bitmap would be trusted for it.
+ */
+bool kmr_local_replica_has_disks(const struct kmr_vm *vm,
+                                 const struct kmr_domxml *live,
+                                 char *ret_reason);
 
 /* Records `vm->proc` as the only process that may write to the images. */
 void kmr_local_replica_set_writer(struct kmr_vm *vm);

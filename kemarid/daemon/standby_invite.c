@@ -25,40 +25,74 @@
 #include "daemon/qemu_process.h"
 #include "daemon/qemu_monitor.h"
 #include "hypervisor/domxml_disks.h"
+#include "hypervisor/domxml_roms.h"
 #include "hypervisor/qmp.h"
 #include "hypervisor/qmp_client.h"
 #include "hypervisor/qomwalk.h"
 #include "hypervisor/virt.h"
+#include "hypervisor/xmltree.h"
 #include "storage/shareddisk.h"
 
 struct kmr_standby_invite_state {
     struct kmr_qomwalk *walk;  /* the running device check, or NULL */
     struct kmr_msg invitation; /* the message, still without the XML */
-    char *xml;                 /* the live XML for it, or NULL */
+    struct kmr_domxml *live;   /* the live XML for it, or NULL */
+    json_t *rom_sizes;         /* from the last device check, or NULL */
 };
+
+/* Gives up the invited standby. The pair tries again after a backoff. */
+static void refuse(struct kmr_vm *vm, const char *reason)
+{
+    struct kmr_event event = { .type = KMR_EVENT_REFUSED };
+
+    qb_log(LOG_ERR, "pair %s: not protected: %s", vm->pair.vm, reason);
+    kmr_text_set(event.invite_reply.id, sizeof(event.invite_reply.id),
+                 vm->invite->invitation.id);
+    kmr_text_set(event.reason, sizeof(event.reason), reason);
+    kmr_vm_step(vm, &event);
+}
+
+/*
+ * Returns the live XML with what the other node needs to check its storage and
+ * to start an equal machine, as a text to free(), or NULL.
+ */
+static char *describe_domain(const struct kmr_vm *vm)
+{
+    xmlDoc *doc = kmr_domxml_doc(vm->invite->live);
+    g_autofree char *xml = NULL;
+    char *text = NULL;
+
+    kmr_domxml_roms_set_sizes(xmlDocGetRootElement(doc), vm->invite->rom_sizes);
+    xml = kmr_xml_dump(doc, "UTF-8");
+    if (xml) {
+        kmr_domxml_annotate_disks(xml, kmr_shareddisk_find,
+                                  vm->pair.consensus.record.replicated
+                                      ? kmr_local_replica_sizes(vm)
+                                      : NULL,
+                                  &text);
+    }
+    return text;
+}
 
 static void send_invitation(struct kmr_vm *vm, void *unused)
 {
-    g_autofree char *xml = g_steal_pointer(&vm->invite->xml);
     struct kmr_msg *msg = &vm->invite->invitation;
+    char reason[KMR_REASON_MAX];
     char *text;
-    int err;
 
     (void)unused;
     /* Compare the UUIDs of the expected standby and of the invited one. */
-    if (!xml || strcmp(vm->pair.peer, msg->id) != 0) {
+    if (!vm->invite->live || strcmp(vm->pair.peer, msg->id) != 0) {
         return; /* The invitation was withdrawn in the meantime. */
     }
-    /* Add disk IDs and sizes, so that the other node can check its storage. */
-    err = kmr_domxml_annotate_disks(xml, kmr_shareddisk_find,
-                                    vm->pair.consensus.record.replicated
-                                        ? kmr_local_replica_sizes(vm)
-                                        : NULL,
-                                    &text);
-    if (err) {
-        qb_log(LOG_ERR,
-               "pair %s: cannot add disk details to the domain XML: %s",
-               vm->pair.vm, strerror(-err));
+    if (!kmr_local_replica_has_disks(vm, vm->invite->live, reason)) {
+        refuse(vm, reason);
+        return;
+    }
+    text = describe_domain(vm);
+    g_clear_pointer(&vm->invite->live, kmr_domxml_free);
+    if (!text) {
+        refuse(vm, "the domain XML is too large");
         return;
     }
     kmr_qemu_binary_invite(vm, msg);
@@ -73,14 +107,19 @@ static void send_invitation(struct kmr_vm *vm, void *unused)
 static void on_xml(const struct kmr_virt_reply *reply, void *user)
 {
     struct kmr_vm *vm = user;
+    struct kmr_domxml_error error = { 0 };
 
     if (reply->err) {
         qb_log(LOG_ERR, "pair %s: cannot get the domain XML from libvirt: %s",
                vm->pair.vm, reply->error);
         return; /* The pair retries when the invitation times out. */
     }
-    g_free(vm->invite->xml);
-    vm->invite->xml = g_strdup(reply->text);
+    g_clear_pointer(&vm->invite->live, kmr_domxml_free);
+    if (kmr_domxml_read_text(reply->text, strlen(reply->text), "libvirt's XML",
+                             &vm->invite->live, &error) != 0) {
+        refuse(vm, error.text);
+        return;
+    }
     kmr_local_replica_follow(vm, reply->text);
     /* A store that has outlasted an earlier invitation is not waited for. */
     if (!kmr_local_replica_when_idle(vm, send_invitation, NULL)) {
@@ -107,18 +146,14 @@ static void continue_device_check(struct kmr_vm *vm);
  */
 static void finish_device_check(struct kmr_vm *vm, const char *reason)
 {
-    struct kmr_event event = { .type = KMR_EVENT_REFUSED };
-
+    json_decref(vm->invite->rom_sizes);
+    vm->invite->rom_sizes = kmr_qomwalk_rom_sizes(vm->invite->walk);
     kmr_standby_invite_cancel(vm);
-    if (!reason[0]) {
+    if (reason[0]) {
+        refuse(vm, reason);
+    } else {
         request_xml(vm);
-        return;
     }
-    qb_log(LOG_ERR, "pair %s: not protected: %s", vm->pair.vm, reason);
-    kmr_text_set(event.invite_reply.id, sizeof(event.invite_reply.id),
-                 vm->invite->invitation.id);
-    kmr_text_set(event.reason, sizeof(event.reason), reason);
-    kmr_vm_step(vm, &event);
 }
 
 static void on_qom_reply(const struct kmr_qmp_client_reply *reply, void *user)
@@ -175,12 +210,12 @@ void kmr_standby_invite_cancel(struct kmr_vm *vm)
 {
     kmr_qomwalk_free(vm->invite->walk);
     vm->invite->walk = NULL;
-    g_clear_pointer(&vm->invite->xml, g_free);
+    g_clear_pointer(&vm->invite->live, kmr_domxml_free);
 }
 
 void kmr_standby_invite_send(struct kmr_vm *vm, const struct kmr_effect *effect)
 {
-    g_clear_pointer(&vm->invite->xml, g_free);
+    g_clear_pointer(&vm->invite->live, kmr_domxml_free);
     kmr_message_from_effect(&vm->pair, effect, &vm->invite->invitation);
     start_device_check(vm);
 }
@@ -193,5 +228,6 @@ void kmr_standby_invite_attach(struct kmr_vm *vm)
 void kmr_standby_invite_detach(struct kmr_vm *vm)
 {
     kmr_standby_invite_cancel(vm);
+    json_decref(vm->invite->rom_sizes);
     g_clear_pointer(&vm->invite, g_free);
 }

@@ -18,6 +18,7 @@
 #include <stdint.h>
 
 #define KMR_DOMXML_NS "urn:x-kemari:pair:1"
+#define KMR_DOMXML_QEMU_NS "http://libvirt.org/schemas/domain/qemu/1.0"
 #define KMR_DOMXML_NIC_ALIAS "ua-kemari-net" /* the prefix of such aliases */
 #define KMR_DOMXML_TEXT_MAX (1u << 20)
 #define KMR_DOMXML_NAME_MAX 64
@@ -99,6 +100,7 @@ struct kmr_domxml_pair {
  *   - A <kemari:pair> element in <metadata> records `pair`.
  *   - <qemu:commandline> gains kemarid's QMP socket (qmp_client.h),
  *     x-kemari-pin-disks, and for a standby `-incoming defer`.
+ *   - A plain domain loses the ROM sizes of domxml_roms.h.
  *   - The domain ID and the dynamic <seclabel> of a live XML are removed.
  */
 int kmr_domxml_derive(const struct kmr_domxml *dom, const char *emulator,

@@ -11,10 +11,9 @@
 #include <libxml/tree.h>
 
 #include "hypervisor/domxml_disks.h"
+#include "hypervisor/domxml_roms.h"
 #include "hypervisor/qmp_client.h"
 #include "hypervisor/xmltree.h"
-
-#define QEMU_NS "http://libvirt.org/schemas/domain/qemu/1.0"
 
 static const char *const role_text[] = { "plain", "primary", "standby" };
 
@@ -203,9 +202,9 @@ static bool is_kemari_arg(const xmlNode *name, const xmlNode *value)
 {
     char text[2][256];
 
-    if (!kmr_xml_is_ns(name, QEMU_NS, "arg") ||
+    if (!kmr_xml_is_ns(name, KMR_DOMXML_QEMU_NS, "arg") ||
         !kmr_xml_prop(name, "value", text[0], sizeof(text[0])) || !value ||
-        !kmr_xml_is_ns(value, QEMU_NS, "arg") ||
+        !kmr_xml_is_ns(value, KMR_DOMXML_QEMU_NS, "arg") ||
         !kmr_xml_prop(value, "value", text[1], sizeof(text[1]))) {
         return false;
     }
@@ -229,10 +228,10 @@ static void add_arg(xmlNode *cmd, const char *value)
 static xmlNode *add_commandline(xmlNode *root)
 {
     xmlNode *cmd = xmlNewChild(root, NULL, BAD_CAST "commandline", NULL);
-    xmlNs *ns = xmlSearchNsByHref(root->doc, root, BAD_CAST QEMU_NS);
+    xmlNs *ns = xmlSearchNsByHref(root->doc, root, BAD_CAST KMR_DOMXML_QEMU_NS);
 
     if (!ns || !ns->prefix) {
-        ns = xmlNewNs(cmd, BAD_CAST QEMU_NS, BAD_CAST "qemu");
+        ns = xmlNewNs(cmd, BAD_CAST KMR_DOMXML_QEMU_NS, BAD_CAST "qemu");
     }
     xmlSetNs(cmd, ns);
     return cmd;
@@ -248,7 +247,7 @@ static void derive_arguments(xmlNode *root, const struct kmr_domxml_pair *pair)
     xmlNode *cmd = NULL, *next, *node;
 
     for (node = root->children; node; node = node->next) {
-        if (kmr_xml_is_ns(node, QEMU_NS, "commandline")) {
+        if (kmr_xml_is_ns(node, KMR_DOMXML_QEMU_NS, "commandline")) {
             cmd = node;
         }
     }
@@ -349,6 +348,9 @@ int kmr_domxml_derive(const struct kmr_domxml *dom, const char *emulator,
     }
     derive_metadata(root, pair);
     derive_arguments(root, pair);
+    if (pair->role == KMR_DOMXML_PLAIN) {
+        kmr_domxml_roms_set_sizes(root, NULL);
+    }
 
     text = kmr_xml_dump(doc, "UTF-8");
     xmlFreeDoc(doc);

@@ -19,6 +19,8 @@ struct kmr_qomwalk {
     unsigned seen;
     char *path;          /* object being listed; NULL for qom-list-types */
     GHashTable *unknown; /* types that are not in the device table */
+    json_t *rom_sizes;
+    bool at_rom; /* The size of the ROM of `path` is read next. */
     bool types_asked, done;
     char refused[KMR_DEVICE_TEXT_MAX];
 };
@@ -29,6 +31,7 @@ struct kmr_qomwalk *kmr_qomwalk_new(void)
 
     walk->unknown =
         g_hash_table_new_full(g_str_hash, g_str_equal, g_free, NULL);
+    walk->rom_sizes = json_object();
     g_queue_push_tail(&walk->paths, g_strdup(ROOT));
     return walk;
 }
@@ -38,6 +41,7 @@ void kmr_qomwalk_free(struct kmr_qomwalk *walk)
     if (walk) {
         g_queue_clear_full(&walk->paths, g_free);
         g_hash_table_unref(walk->unknown);
+        json_decref(walk->rom_sizes);
         g_free(walk->path);
         g_free(walk);
     }
@@ -62,7 +66,6 @@ bool kmr_qomwalk_next(struct kmr_qomwalk *walk, char *ret_command, size_t size)
     json_t *root;
     size_t n;
 
-    g_clear_pointer(&walk->path, g_free);
     if (walk->done || walk->refused[0]) {
         return false;
     }
@@ -70,11 +73,16 @@ bool kmr_qomwalk_next(struct kmr_qomwalk *walk, char *ret_command, size_t size)
      * First list every object. Then, if some types are not in the table, ask
      * once which types are devices; other unknown objects are accepted.
      */
-    if (walk->paths.length > 0) {
+    if (walk->at_rom) {
+        root = json_pack("{s:s,s:{s:s,s:s}}", "execute", "qom-get", "arguments",
+                         "path", walk->path, "property", "romsize");
+    } else if (walk->paths.length > 0) {
+        g_free(walk->path);
         walk->path = g_queue_pop_tail(&walk->paths);
         root = json_pack("{s:s,s:{s:s}}", "execute", "qom-list", "arguments",
                          "path", walk->path);
     } else if (!walk->types_asked && g_hash_table_size(walk->unknown) > 0) {
+        g_clear_pointer(&walk->path, g_free);
         walk->types_asked = true;
         root = json_pack("{s:s,s:{s:s,s:b}}", "execute", "qom-list-types",
                          "arguments", "implements", "device", "abstract", 0);
@@ -133,6 +141,7 @@ static int check_child(struct kmr_qomwalk *walk, const char *name,
 static int handle_properties(struct kmr_qomwalk *walk, const json_t *list)
 {
     static const char start[] = "child<";
+    bool is_pci = false, has_rom = false;
     const json_t *item;
     size_t i;
 
@@ -149,7 +158,21 @@ static int handle_properties(struct kmr_qomwalk *walk, const json_t *list)
         if (err) {
             return err;
         }
+        is_pci |= strcmp(name, "romsize") == 0;
+        has_rom |= g_str_has_suffix(name, ".rom[0]");
     }
+    walk->at_rom =
+        is_pci && has_rom && g_str_has_prefix(walk->path, PERIPHERAL);
+    return 0;
+}
+
+static int handle_rom_size(struct kmr_qomwalk *walk, json_t *bytes)
+{
+    if (json_integer_value(bytes) <= 0) {
+        return -EBADMSG;
+    }
+    json_object_set(walk->rom_sizes, walk->path + strlen(PERIPHERAL), bytes);
+    walk->at_rom = false;
     return 0;
 }
 
@@ -179,12 +202,14 @@ static int handle_types(struct kmr_qomwalk *walk, const json_t *list)
 int kmr_qomwalk_handle_reply(struct kmr_qomwalk *walk, const char *json)
 {
     json_t *root = json_loads(json, JSON_REJECT_DUPLICATES, NULL);
-    const json_t *list = json_object_get(root, "return");
+    json_t *result = json_object_get(root, "return");
     int err = -EBADMSG;
 
-    if (json_is_array(list) && !walk->done) {
-        err = walk->path ? handle_properties(walk, list)
-                         : handle_types(walk, list);
+    if (walk->at_rom) {
+        err = handle_rom_size(walk, result);
+    } else if (json_is_array(result) && !walk->done) {
+        err = walk->path ? handle_properties(walk, result)
+                         : handle_types(walk, result);
     }
     json_decref(root);
     walk->done = walk->done || err;
@@ -194,4 +219,9 @@ int kmr_qomwalk_handle_reply(struct kmr_qomwalk *walk, const char *json)
 const char *kmr_qomwalk_refused(const struct kmr_qomwalk *walk)
 {
     return walk->refused;
+}
+
+json_t *kmr_qomwalk_rom_sizes(const struct kmr_qomwalk *walk)
+{
+    return json_incref(walk->rom_sizes);
 }

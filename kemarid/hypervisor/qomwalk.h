@@ -5,7 +5,8 @@
 /*
  * Checks that each device of a running QEMU can be protected. The walk lists
  * QEMU's object tree (QOM) and looks each type up in the device table
- * (devices.h). A device type that the table lacks is refused.
+ * (devices.h). A device type that the table lacks is refused. The walk also
+ * reads the sizes of the PCI option ROMs.
  *
  * The module does no I/O. The caller alternates between kmr_qomwalk_next() and
  * kmr_qomwalk_handle_reply(), and finally calls kmr_qomwalk_refused().
@@ -13,6 +14,8 @@
 
 #include <stdbool.h>
 #include <stddef.h>
+
+#include <jansson.h>
 
 #define KMR_QOMWALK_OBJECTS_MAX 4096 /* A small machine has about 60. */
 #define KMR_QOMWALK_PATH_MAX 512
@@ -38,5 +41,8 @@ int kmr_qomwalk_handle_reply(struct kmr_qomwalk *walk, const char *json);
 
 /* Returns why the VM cannot be protected, or "". The walk owns the text. */
 const char *kmr_qomwalk_refused(const struct kmr_qomwalk *walk);
+
+/* Returns the bytes of each option ROM by device ID, as a new reference. */
+json_t *kmr_qomwalk_rom_sizes(const struct kmr_qomwalk *walk);
 
 #endif

@@ -23,10 +23,12 @@
 #include "kemarictl/check.h"
 #include "kemarictl/check/edit.h"
 #include "kemarictl/check/finding.h"
+#include "kemarictl/json.h"
 #include "kemarictl/program.h"
 #include "kemarictl/protect.h"
 
 #define UNPLUG_TIMEOUT_MS 30000
+#define STORE_TIMEOUT_MS 30000u
 #define POLL_MS 500
 
 /* QEMU otherwise refuses to hotplug a writable disk (x-kemari-pin-disks). */
@@ -205,6 +207,27 @@ static bool check_storage(const struct kmr_ctl_change *change,
     return true;
 }
 
+/*
+ * Makes the local replica forget a detached disk that had this target. A boot
+ * would otherwise take the new image for that disk, modified outside Kemari.
+ */
+static bool forget_target(const struct kmr_ctl_change *change, const char *name)
+{
+    json_auto_t *request =
+        json_pack("{s:s, s:s}", "op", "forget", "disk", name);
+    g_autofree char *input = json_dumps(request, JSON_COMPACT);
+    g_autofree char *out = NULL, *error = NULL;
+    json_auto_t *reply = NULL;
+
+    if (kmr_ctl_program_run(KMR_ARGV("kemarictl", "replica", change->vm), input,
+                            STORE_TIMEOUT_MS, &out, &error) != 0) {
+        return kmr_ctl_change_fail("%s", error);
+    }
+    reply = json_loads(out, 0, NULL);
+    return json_is_true(json_object_get(reply, "done")) ||
+           kmr_ctl_change_fail("%s", kmr_ctl_json_str(reply, "why"));
+}
+
 /* Restores the definition, if libvirt has certainly not attached the device. */
 static void undo_attach(struct kmr_ctl_change *change, const char *name)
 {
@@ -242,11 +265,13 @@ static bool plug(struct kmr_ctl_change *change, xmlNode *device,
     if (!kmr_ctl_change_provision(change, writable ? name : "", 0, false) ||
         (writable && !kmr_ctl_change_provision(change, name, 0, true)) ||
         !kmr_ctl_change_suspend(change) ||
+        (writable && !forget_target(change, name)) ||
         !kmr_ctl_change_store(change, false)) {
         return false;
     }
     kmr_ctl_change_print("Attaching %s", name);
     if (writable && !allow_disk_hotplug(change->vm, true)) {
+        undo_attach(change, name);
         return false;
     }
     status = kmr_ctl_change_virsh(KMR_ARGV("attach-device", "--live",
@@ -268,6 +293,15 @@ static bool attach_device(struct kmr_ctl_change *change, xmlNode *device,
     xmlNode *prepared;
     bool ok;
 
+    /*
+     * A pair needs its RAM blocks in the same order, which QEMU derives from
+     * their size and age. Only a standard ROM gets the same place on a standby.
+     */
+    if (kmr_xml_find(device, "rom/@file")) {
+        return kmr_ctl_change_fail("a NIC with its own option ROM needs a "
+                                   "restart; add it with: kemarictl edit %s",
+                                   change->vm);
+    }
     if (!check_unique(change->live, device, name) ||
         !check_unique(change->defined, device, name) ||
         (kmr_domxml_is_writable(device) && !check_storage(change, device)) ||

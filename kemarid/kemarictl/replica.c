@@ -8,11 +8,18 @@
  * executes one struct kmr_store_request; all decisions are made in core/. The
  * formats are in docs/develop/internal-interfaces.md.
  *
- * A stamp is a hash of an image's file attributes, which reveals changes made
- * outside Kemari. A request is "inspect" (compare the images with their
- * stamps), "update" (store new metadata), "close" (also take the final stamps,
- * after QEMU has exited) or "accept" (record the images that the XML names
- * now). Its instance identifies a QEMU process; "update" and "close" fail
+ * A stamp is a hash of one image's file attributes, which reveals changes made
+ * outside Kemari. A fingerprint is a hash of all stamps and of the replica's
+ * identity. kemarid sends it to name the state on which it has decided.
+ *
+ *   inspect  compares the images with their stamps
+ *   update   stores new metadata
+ *   close    also takes the final stamps, after QEMU has exited
+ *   accept   records the images that the XML names now
+ *   forget   makes the next disk with a given target count as a new one; only
+ *            `kemarictl attach` sends this
+ *
+ * A request's instance identifies a QEMU process. "update" and "close" fail
  * unless the stored metadata names the same one.
  */
 #include "kemarictl/replica.h"
@@ -34,12 +41,15 @@
 #include "kemarictl/definition_cache.h"
 #include "kemarictl/definition_file.h"
 #include "kemarictl/image_size.h"
+#include "kemarictl/json.h"
 #include "kemarictl/replica_images.h"
 #include "state/replicajson.h"
 #include "storage/imagewatch.h"
 
 #define STATE_DIR KMR_LOCALSTATEDIR "/lib/kemari"
 #define FORMAT_VERSION 1
+#define LOCK_TRIES 20
+#define LOCK_RETRY_US 100000
 #define NS_PER_S UINT64_C(1000000000)
 /*
  * kemarid refreshes an open replica's metadata periodically. A crashed QEMU may
@@ -94,6 +104,7 @@ static void load(struct store *store)
     store->on_disk = to_json(store, &store->replica.meta, store->recorded);
 }
 
+/* Writes VM.replica. On success, `meta` becomes `store->replica.meta`. */
 static bool save(struct store *store, const struct kmr_metadata *meta,
                  const json_t *images)
 {
@@ -261,9 +272,8 @@ static void follow_live_domain(struct store *store)
         kmr_domxml_read_text(xml, strlen(xml), "", &dom, NULL) != 0) {
         return;
     }
-    if (kmr_ctl_replica_images_from_domain(dom, live, store->error) &&
-        kmr_ctl_replica_images_follow(store->recorded, live)) {
-        json_object_set_new(store->reply, "hotplug", json_true());
+    if (kmr_ctl_replica_images_from_domain(dom, live, store->error)) {
+        kmr_ctl_replica_images_follow(store->recorded, live);
     }
     kmr_domxml_free(dom);
     sizes = kmr_ctl_image_size_measure(store->recorded);
@@ -286,6 +296,31 @@ static bool is_op(const struct store *store, enum kmr_store_op op)
 }
 
 /*
+ * Brings the stamps of an open replica up to date. The writes so far count as
+ * QEMU's only if the request names the instance that has opened the replica.
+ *
+ *   instance  request                       action
+ *   the same  close                         take the final stamps
+ *   the same  inspect, or keep it open      refresh them, and follow hotplug
+ *   any other combination                   record a crash: no exit was seen
+ */
+static void stamp_open_replica(struct store *store, bool same_instance,
+                               const struct kmr_metadata *requested)
+{
+    if (same_instance && is_op(store, KMR_STORE_CLOSE)) {
+        record_alive(store);
+        kmr_ctl_replica_images_close(store->recorded);
+    } else if (same_instance &&
+               (is_op(store, KMR_STORE_INSPECT) || requested->open)) {
+        record_alive(store);
+        kmr_ctl_replica_images_refresh(store->recorded);
+        follow_live_domain(store);
+    } else {
+        record_crash(store);
+    }
+}
+
+/*
  * Executes the request. On failure, returns false and sets `error`.
  *
  * The steps are:
@@ -297,48 +332,52 @@ static bool execute(struct store *store)
 {
     struct kmr_metadata requested =
         kmr_metadata_from_json(json_object_get(store->request, "meta"));
-    struct kmr_metadata *stored = &store->replica.meta;
-    bool same_instance =
-        stored->instance == kmr_json_u64(store->request, "instance");
+    bool same_instance = store->replica.meta.instance ==
+                         kmr_json_u64(store->request, "instance");
     bool writes_meta =
         is_op(store, KMR_STORE_UPDATE) || is_op(store, KMR_STORE_CLOSE);
     json_auto_t *found = json_object();
-    bool closes = is_op(store, KMR_STORE_CLOSE);
 
-    /*
-     * The writes so far count as QEMU's if the request names the QEMU that has
-     * opened the replica, and closes the replica, keeps it open or only
-     * inspects it. Any other request for an open replica means that QEMU's exit
-     * was not observed.
-     */
-    if (stored->open && same_instance &&
-        (closes || requested.open || is_op(store, KMR_STORE_INSPECT))) {
-        record_alive(store);
-        if (closes) {
-            kmr_ctl_replica_images_close(store->recorded);
-        } else {
-            kmr_ctl_replica_images_refresh(store->recorded);
-            follow_live_domain(store);
-        }
-    } else if (stored->open) {
-        record_crash(store);
+    if (store->replica.meta.open) {
+        stamp_open_replica(store, same_instance, &requested);
     }
     /* Stamp the crashed or moved images that only QEMU has modified. */
     kmr_ctl_replica_images_recover_stamps(store->recorded);
-    if (!save(store, writes_meta && same_instance ? &requested : stored,
+    if (!save(store,
+              writes_meta && same_instance ? &requested : &store->replica.meta,
               store->recorded)) {
         return false;
     }
     if (is_op(store, KMR_STORE_ACCEPT)) {
         return accept_images(store, &requested);
     }
-    if (stored->open) {
+    if (store->replica.meta.open) {
         list_watched(store, store->recorded);
     } else {
         inspect(store, found, false); /* A failure is reported as "unusable". */
     }
     return !writes_meta || same_instance ||
            fail(store, "the replica metadata was replaced or deleted");
+}
+
+static bool forget_disk(struct store *store)
+{
+    json_object_del(store->recorded, kmr_json_string(store->request, "disk"));
+    return save(store, &store->replica.meta, store->recorded);
+}
+
+/* This waits briefly, because kemarid and `kemarictl attach` may coincide. */
+static bool lock_store(const char *vm)
+{
+    g_autofree char *name = g_strdup_printf("%s.replica", vm);
+
+    for (unsigned i = 0; i < LOCK_TRIES; i++) {
+        if (kmr_file_lock(KMR_CTL_RUN_DIR, name) == 0) {
+            return true;
+        }
+        g_usleep(LOCK_RETRY_US);
+    }
+    return false;
 }
 
 int kmr_ctl_replica_run(const struct kmr_ctl_args *args)
@@ -350,7 +389,6 @@ int kmr_ctl_replica_run(const struct kmr_ctl_args *args)
     struct store store = {
         .vm = vm, .path = path, .request = request, .reply = reply
     };
-    g_autofree char *lock = g_strdup_printf("%s.replica", vm);
     g_autofree char *error = NULL;
     bool done;
 
@@ -361,13 +399,14 @@ int kmr_ctl_replica_run(const struct kmr_ctl_args *args)
         return KMR_CTL_USAGE;
     }
     /* An earlier child that has timed out may still be blocked on a disk. */
-    if (kmr_file_lock(KMR_CTL_RUN_DIR, lock) != 0) {
+    if (!lock_store(vm)) {
         fputs("an earlier inspection of the disk images is still running\n",
               stderr);
         return KMR_CTL_FAILED;
     }
     load(&store);
-    done = execute(&store);
+    done = kmr_ctl_json_is(request, "op", "forget") ? forget_disk(&store)
+                                                    : execute(&store);
     if (done && store.replica.meta.open) {
         describe_open(&store);
     }

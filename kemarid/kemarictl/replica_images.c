@@ -243,9 +243,8 @@ static bool is_detached(const char *name, const json_t *image,
            !json_object_get(live, target);
 }
 
-bool kmr_ctl_replica_images_follow(json_t *recorded, json_t *live)
+void kmr_ctl_replica_images_follow(json_t *recorded, json_t *live)
 {
-    bool changed = false;
     const char *name;
     json_t *image;
 
@@ -255,7 +254,6 @@ bool kmr_ctl_replica_images_follow(json_t *recorded, json_t *live)
             json_object_update_new(image, json_pack("{s:s, s:s}", "kind",
                                                     "dropped", "path", ""));
             json_object_del(image, "id");
-            changed = true;
         }
     }
     json_object_foreach(live, name, image) {
@@ -265,10 +263,8 @@ bool kmr_ctl_replica_images_follow(json_t *recorded, json_t *live)
                        kmr_imagewatch_stat(kmr_json_string(image, "path")),
                        true);
             json_object_set(recorded, name, image);
-            changed = true;
         }
     }
-    return changed;
 }
 
 void kmr_ctl_replica_images_close(json_t *recorded)

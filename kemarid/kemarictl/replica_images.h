@@ -61,9 +61,9 @@ void kmr_ctl_replica_images_refresh(json_t *recorded);
 
 /*
  * Makes the disks in `recorded` those in `live`, the list of the running QEMU,
- * after a hotplug. Returns true if `recorded` has changed.
+ * after a hotplug.
  */
-bool kmr_ctl_replica_images_follow(json_t *recorded, json_t *live);
+void kmr_ctl_replica_images_follow(json_t *recorded, json_t *live);
 
 /* Takes the final stamps, right after QEMU has exited. */
 void kmr_ctl_replica_images_close(json_t *recorded);

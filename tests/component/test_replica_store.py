@@ -224,6 +224,15 @@ def test_detached_disk_that_is_still_defined_counts_as_new():
     assert images() == CHANGED
 
 
+def test_forgotten_target_can_have_another_image():
+    run_guest()
+    follow(vda=A)
+    assert store("forget", disk="vdb")["replica"]["meta"]["open"]
+    write(C)
+    define(vda=A, vdb=C)
+    assert close()["replica"]["images"] == EXTENDED
+
+
 def test_standby_image_grows_but_never_shrinks():
     stop_guest()
     room = f",vda=0,vdb=0,vda:size={MIB},vdb:size={3 * MIB}"

@@ -34,6 +34,7 @@ CORRECT = [
     ci("replicated_disks WRITES=3"),
     "replicated_disks NO_WAIT AT_END",
     ci("replica EPOCHS=4"),
+    "hotplug",
     # The rest takes minutes, and up to 5 GiB.
     "two_voters PROGRESS",
     "two_voters BALLOTS=3 IN_TURN",
@@ -129,6 +130,9 @@ BROKEN = [
     "replica NO_MIN_EPOCH",
     "replica TRUST_CRASHED",
     "replica FORK_OUTDATED",
+    "hotplug NEW_CLEAN",
+    "hotplug UNRECORDED",
+    "hotplug TRUST_EMPTIED",
     # The rest takes minutes, and up to 5 GiB.
     "two_voters BALLOTS=3 IN_TURN AT_ONCE",
 ]

@@ -12,6 +12,7 @@
 
 #include "hypervisor/domxml.h"
 #include "hypervisor/domxml_disks.h"
+#include "hypervisor/domxml_roms.h"
 #include "hypervisor/xmltree.h"
 
 #define HEAD                                                                   \
@@ -279,6 +280,31 @@ static void test_derive_minimal(void **state)
     free(plain);
 }
 
+static void test_rom_sizes(void **state)
+{
+    struct kmr_domxml *dom =
+        parse(HEAD "<override xmlns='" KMR_DOMXML_QEMU_NS "'>"
+                   "<device alias='ua-own'><frontend><property name='x'/>"
+                   "</frontend></device></override></domain>");
+    xmlNode *root = xmlDocGetRootElement(kmr_domxml_doc(dom));
+    json_auto_t *old = json_pack("{s:i}", "net0", 1024);
+    json_auto_t *new = json_pack("{s:i}", "net1", 262144);
+    char *text, *plain;
+
+    (void)state;
+    kmr_domxml_roms_set_sizes(root, old);
+    kmr_domxml_roms_set_sizes(root, new);
+    text = kmr_xml_dump(kmr_domxml_doc(dom), NULL);
+    lacks(text, "net0");
+    has(text, "262144");
+    plain = derive(text, KMR_DOMXML_PLAIN, NULL);
+    lacks(plain, "romsize");
+    has(plain, "ua-own");
+    free(text);
+    free(plain);
+    kmr_domxml_free(dom);
+}
+
 /* Both nodes have /dev/sdb and /dev/sdc. This is the standby's /dev/sdc. */
 static struct kmr_shareddisk standby_sdc;
 
@@ -427,6 +453,7 @@ int main(void)
         cmocka_unit_test(test_memory),         cmocka_unit_test(test_derive),
         cmocka_unit_test(test_derive_minimal), cmocka_unit_test(test_disks),
         cmocka_unit_test(test_reserved),       cmocka_unit_test(test_nvram),
+        cmocka_unit_test(test_rom_sizes),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -21,6 +21,7 @@ struct object {
 
 #define CHILD(name, type) \
     "{\"name\":\"" name "\",\"type\":\"child<" type ">\"},"
+#define ROMSIZE "{\"name\":\"romsize\",\"type\":\"uint32\"},"
 #define END "{\"name\":\"type\",\"type\":\"string\"}]}"
 #define TYPES(more) "{\"return\":[{\"name\":\"VGA\"}" more "]}"
 
@@ -219,12 +220,39 @@ static void limits(void **state)
     kmr_qomwalk_free(walk);
 }
 
+static void rom_sizes(void **state)
+{
+    static const struct object tree[] = {
+        { "/machine", CHILD("peripheral", "container") },
+        { "/machine/peripheral", CHILD("with", "VGA") CHILD("without", "VGA") },
+        { "/machine/peripheral/with",
+          ROMSIZE CHILD("vga.rom[0]", "memory-region") },
+        { "/machine/peripheral/without", ROMSIZE },
+        { NULL, NULL },
+    };
+    struct kmr_qomwalk *walk = kmr_qomwalk_new();
+    json_auto_t *expected = json_pack("{s:i}", "with", 65536), *sizes = NULL;
+    char command[1024];
+
+    (void)state;
+    while (kmr_qomwalk_next(walk, command, sizeof(command))) {
+        const char *reply = strstr(command, "qom-get")
+                                ? "{\"return\":65536}"
+                                : answer(tree, command, TYPES(""));
+
+        assert_int_equal(kmr_qomwalk_handle_reply(walk, reply), 0);
+    }
+    sizes = kmr_qomwalk_rom_sizes(walk);
+    kmr_qomwalk_free(walk);
+    assert_true(json_equal(sizes, expected));
+}
+
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
         cmocka_unit_test(accepted),      cmocka_unit_test(refusals),
         cmocka_unit_test(unknown_types), cmocka_unit_test(bad_replies),
-        cmocka_unit_test(limits),
+        cmocka_unit_test(limits),        cmocka_unit_test(rom_sizes),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

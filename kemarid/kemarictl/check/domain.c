@@ -17,8 +17,6 @@
 #include "kemarictl/check/libvirt.h"
 #include "kemarictl/check/machine.h"
 
-#define QEMU_NS "http://libvirt.org/schemas/domain/qemu/1.0"
-
 struct file_check {
     struct kmr_check check;
     const struct kmr_domxml *dom;
@@ -61,9 +59,9 @@ static void check_qemu_namespace(struct kmr_check *check)
     json_t *edits;
 
     for (const xmlNode *n = check->root->children; n; n = n->next) {
-        if (!kmr_xml_is_ns(n, QEMU_NS, "commandline") &&
-            !kmr_xml_is_ns(n, QEMU_NS, "override") &&
-            !kmr_xml_is_ns(n, QEMU_NS, "capabilities")) {
+        if (!kmr_xml_is_ns(n, KMR_DOMXML_QEMU_NS, "commandline") &&
+            !kmr_xml_is_ns(n, KMR_DOMXML_QEMU_NS, "override") &&
+            !kmr_xml_is_ns(n, KMR_DOMXML_QEMU_NS, "capabilities")) {
             continue;
         }
         for (const xmlNode *arg = n->children; arg; arg = arg->next) {

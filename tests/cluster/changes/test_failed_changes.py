@@ -1,10 +1,12 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A change of the devices is refused, fails, or is killed."""
 
+import os
 import signal
 
 import pytest
 
+from kmrtest import build
 from kmrtest.lab import admin, devices, disks, faults, ledger, pacemaker, pair
 from kmrtest.wait import now_us
 
@@ -13,6 +15,7 @@ pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
 
 # The boot sector releases no PCI device, but a SCSI disk needs no consent.
 SCSI = "<controller type='scsi' model='virtio-scsi'/>"
+VIDEO = "<video><model type='vga' vram='1024'/></video>"
 
 
 @pytest.fixture(autouse=True)
@@ -23,7 +26,7 @@ def defined(guest):
         guest.create_image(node)
     guest.install("node1")
     pair.shell("node1", f"""
-        sed -i "s#</devices>#{SCSI}{devices.CD_DRIVE}&#" {guest.xml}
+        sed -i "s#</devices>#{SCSI}{VIDEO}{devices.CD_DRIVE}&#" {guest.xml}
         kemarictl define {guest.xml} --disks=replicated
         pcs resource create {guest.name} ocf:kemari:vm promotable""")
     guest.write()
@@ -69,6 +72,8 @@ def test_bad_input_changes_nothing(guest):
     run(guest, f"cd VM sda {devices.iso('local', ['node1'])}", 1, "node2: ")
     run(guest, attach("<rng/>"), 1, "must contain one")
     run(guest, attach(devices.nic(bridge="br-none")), 1, "no bridge br-none")
+    run(guest, attach(devices.nic().replace("<s", "<rom file='/rom'/><s")), 1,
+        "its own option ROM")
     run(guest, attach(ledger.DISK.format(
         form="qcow2", path=guest.image("node1"), target="vdb")), 1,
         "already uses that image")
@@ -137,11 +142,29 @@ def test_killed_attach_and_detach(guest):
 
 
 def test_crash_during_attach_boots_with_the_disk(guest):
+    # The replica remembers this disk, whose target is then reused.
+    run(guest, f"attach VM {scsi_disk(guest, 'old')}")
+    run(guest, "detach VM sdb")
     kill_at(guest, f"attach VM {scsi_disk(guest, 'new')}", "Attaching")
     guest.kill("node1")
     guest.write()
     disks.qemu_io(guest.wait_protected()[1], listed(guest)["sdb"],
                   f"read {devices.DATA}", "-rU")
+
+
+def test_no_standby_until_an_attached_disk_is_recorded(guest):
+    faults.install_wrapper("node1", "kemarictl", """#!/bin/bash
+        PATH=${PATH//local/none}
+        [[ $1 == replica ]] || exec kemarictl "$@"
+        grep -v '"live"' | kemarictl "$@" """)
+    since_us = now_us()
+    kill_at(guest, f"attach VM {scsi_disk(guest, 'new')}",
+            r"  \(degraded\|syncing\|unprotected\)")
+    guest.wait("to refuse a standby", lambda: pair.transitions(
+        since_us, vm=guest.name, reason="has not recorded disk sdb"))
+    admin.assert_never_entered(since_us, "SYNCING", vm=guest.name)
+    pair.on("node1", "rm", "/usr/local/sbin/kemarictl")
+    guest.write()
 
 
 def test_cd_changed_while_a_standby_starts(guest):
@@ -154,3 +177,17 @@ def test_cd_changed_while_a_standby_starts(guest):
     pair.on("node1", "virsh", "change-media", guest.name, "sda", iso)
     faults.signal_service(standby, "libvirtd", signal.SIGCONT)
     assert devices.listed(guest.wait_protected()[1], guest.name)["sda"] == iso
+
+
+def test_option_roms_are_updated(lab, guest):
+    lab.discard()
+    run(guest, f"attach VM {devices.xml_file('node1', devices.nic())}")
+    directories = pair.on("node1", build.emulator(), "-L", "help").split()
+    larger = devices.iso("rom")
+    for name in "efi-virtio.rom", "vgabios-stdvga.bin":
+        rom = next(filter(os.path.exists,
+                          (f"{path}/{name}" for path in directories)))
+        for node in ledger.NODES:
+            pair.on(node, "mount", "--bind", larger, rom)
+    run(guest, "drill VM")
+    guest.write()
