@@ -10,6 +10,7 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/check/edit.h"
 #include "kemarictl/client.h"
+#include "kemarictl/definition_conflict.h"
 #include "kemarictl/json.h"
 #include "kemarictl/lock.h"
 #include "kemarictl/pacemaker.h"
@@ -180,11 +181,11 @@ bool kmr_ctl_change_store(const struct kmr_ctl_change *change, bool dry_run)
     g_autofree char *error = NULL;
 
     definition.xml = xml;
-    if (dry_run) {
-        kmr_ctl_definition_validate(&definition, &error);
-    } else {
+    if (!dry_run) {
         kmr_ctl_change_print("Updating the definition");
         kmr_ctl_definition_set(&definition, &error);
+    } else if (kmr_ctl_definition_validate(&definition, &error) == 0) {
+        kmr_ctl_definition_conflict_check(&definition, &error);
     }
     return !error || kmr_ctl_change_fail("%s", error);
 }

@@ -77,6 +77,13 @@ def test_bad_input_changes_nothing(guest):
     run(guest, attach(ledger.DISK.format(
         form="qcow2", path=guest.image("node1"), target="vdb")), 1,
         "already uses that image")
+    other = ledger.LedgerVM("other")
+    other.define()
+    other.install("node1")
+    pair.on("node1", "kemarictl", "define", other.xml, "--disks=replicated")
+    run(guest, attach(ledger.DISK.format(
+        form="qcow2", path=other.image("node1"), target="vdb")), 1,
+        "belongs to the VM other")
     devices.disk_file("node2", f"{guest.directory}/used.qcow2", "vdb")
     run(guest, f"attach VM {scsi_disk(guest, 'used')}", 1, "has data")
     idle, = set(ledger.NODES) - set(guest.wait_protected())
