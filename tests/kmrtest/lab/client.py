@@ -28,7 +28,7 @@ class Client:
     """
 
     def __init__(self, vm="vm0", connections=4, interval_ms=40, host=None,
-                 exec_prefix=None, first_s=60, last_s=30, stderr=None):
+                 exec_prefix=None, first_s=180, last_s=30, stderr=None):
         self.vm = vm
         self.host = host or base.address("guest",
                                          50 + int(vm.removeprefix("vm")))
