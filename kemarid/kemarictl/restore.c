@@ -3,8 +3,8 @@
  * Replaces the disks of a VM with a backup (backup_store.h), and boots it.
  *
  * The backup is checked and unpacked before the guest is shut down. Then all
- * old data is kept before any is replaced. The resource stays disabled until
- * the end, and each step may be repeated.
+ * old data is kept before any is replaced. From then until the end, the
+ * resource's parameter `restoring` prevents a boot. Each step may be repeated.
  */
 #include "kemarictl/restore.h"
 
@@ -34,8 +34,7 @@
 struct restore {
     const char *vm;
     char *store, *name; /* the backup */
-    /* This file says that a restore has kept the replica, and changed it. */
-    char *marker;
+    char node[256];     /* the local node */
     struct kmr_ctl_definition *definition;
     struct kmr_domxml *dom;
     struct kmr_ctl_vm_resource resource; /* its state before the restore */
@@ -132,6 +131,8 @@ static int check_replicas(struct restore *restore, char **ret_error)
         return kmr_ctl_error_set(ret_error, -ENOTCONN, "%s",
                                  kmr_ctl_client_strerror(-ENOTCONN));
     }
+    g_strlcpy(restore->node, kmr_ctl_json_str(status, "node"),
+              sizeof(restore->node));
     restore->has_replicas = json_is_object(disks);
     if (restore->definition->storage == KMR_CTL_STORAGE_REPLICATED &&
         !restore->has_replicas && origin &&
@@ -150,7 +151,9 @@ static int check_replicas(struct restore *restore, char **ret_error)
         } else if (!contains(current, json_object_get(replica, "node"))) {
             continue;
         } else if (kmr_ctl_json_is(status, "node", node)) {
-            has_newest = intact || access(restore->marker, F_OK) == 0;
+            /* An incomplete restore has kept this replica, and changed it. */
+            has_newest =
+                intact || strcmp(restore->resource.restoring, node) == 0;
         } else if (intact) {
             better = node;
         }
@@ -165,8 +168,8 @@ static int check_replicas(struct restore *restore, char **ret_error)
         return kmr_ctl_error_set(
             ret_error, -EBUSY,
             "the replica on %s has data of its own, which the restore would "
-            "overwrite; "
-            "discard it or move its images aside, see: kemarictl status %s",
+            "overwrite; discard it or move its images aside, see: "
+            "kemarictl status %s",
             diverged, restore->vm);
     }
     return 0;
@@ -287,6 +290,20 @@ static int set_running(const char *vm, bool running, char **ret_error)
                                           ret_error);
 }
 
+/* Saving a disk can take hours, in which someone may have started the VM. */
+static int require_disabled(const char *vm, char **ret_error)
+{
+    struct kmr_ctl_vm_resource resource;
+    int err = kmr_ctl_vm_resource_get(vm, &resource, ret_error);
+
+    if (!err && (resource.enabled || resource.active)) {
+        return kmr_ctl_error_set(
+            ret_error, -EBUSY,
+            "%s was enabled during the restore; repeat the command", vm);
+    }
+    return err;
+}
+
 static int stop_and_keep(struct restore *restore, char **ret_error)
 {
     g_autoptr(GDateTime) now = g_date_time_new_now_utc();
@@ -310,7 +327,12 @@ static int stop_and_keep(struct restore *restore, char **ret_error)
         err = kmr_ctl_restore_image_keep(restore->images->pdata[i],
                                          restore->store, suffix, ret_error);
     }
-    return err;
+    if (!err && restore->resource.restoring[0]) {
+        printf("%s: this data is partly restored; the original is what the "
+               "first attempt has kept\n",
+               restore->vm);
+    }
+    return err ? err : require_disabled(restore->vm, ret_error);
 }
 
 static int replace(const struct restore *restore, char **ret_error)
@@ -319,10 +341,11 @@ static int replace(const struct restore *restore, char **ret_error)
         .request = { "force-boot", restore->vm, "--accept-data-loss" },
         .request_count = 3,
     };
-    int err = 0;
+    int err = kmr_ctl_vm_resource_set_restoring(restore->vm, restore->node,
+                                                ret_error);
 
-    /* Without the marker, a repetition has to run on the other replica. */
-    g_file_set_contents(restore->marker, restore->name, -1, NULL);
+    /* A start may have come just before the parameter. */
+    err = err ? err : require_disabled(restore->vm, ret_error);
     for (unsigned i = 0; !err && i < restore->images->len; i++) {
         err =
             kmr_ctl_restore_image_replace(restore->images->pdata[i], ret_error);
@@ -333,10 +356,9 @@ static int replace(const struct restore *restore, char **ret_error)
             err = kmr_ctl_error_set(ret_error, -EIO, "force-boot has failed");
         }
     }
-    if (!err) {
-        unlink(restore->marker);
-    }
-    return err;
+    return err ? err
+               : kmr_ctl_vm_resource_set_restoring(restore->vm, NULL,
+                                                   ret_error);
 }
 
 static int execute(struct restore *restore)
@@ -356,9 +378,7 @@ static int execute(struct restore *restore)
         fprintf(stderr, "%s: no disk was changed%s\n", vm,
                 enabled ? ", and the resource is enabled again" : "");
     } else if (replace(restore, &error) != 0) {
-        fprintf(stderr,
-                "%s: the restore is incomplete; leave the resource disabled, "
-                "and repeat the command\n",
+        fprintf(stderr, "%s: the restore is incomplete; repeat the command\n",
                 vm);
     } else if (set_running(vm, true, &error) == 0) {
         printf("%s: restored from %s; to follow its synchronization: kemarictl "
@@ -374,8 +394,6 @@ int kmr_ctl_restore_run(const struct kmr_ctl_args *args)
     struct restore restore = {
         .vm = vm,
         .store = kmr_ctl_backup_store_path(args->operands[1], vm),
-        .marker =
-            g_strdup_printf(KMR_LOCALSTATEDIR "/lib/kemari/%s.restoring", vm),
         .images = g_ptr_array_new_with_free_func(kmr_ctl_restore_image_free),
     };
     g_autofree char *error = NULL;
@@ -387,17 +405,16 @@ int kmr_ctl_restore_run(const struct kmr_ctl_args *args)
     } else if (kmr_ctl_command_flag(args, "--accept-data-loss")) {
         status = execute(&restore);
     } else {
-        fprintf(stderr,
-                "%s would be shut down, and boot without its later writes. The "
-                "old images "
-                "would be kept.\nTo proceed, add --accept-data-loss\n",
-                vm);
+        fprintf(
+            stderr,
+            "%s would be shut down, and boot without its later writes. The "
+            "old images would be kept.\nTo proceed, add --accept-data-loss\n",
+            vm);
     }
     g_ptr_array_unref(restore.images);
     kmr_domxml_free(restore.dom);
     kmr_ctl_definition_free(restore.definition);
     g_free(restore.store);
     g_free(restore.name);
-    g_free(restore.marker);
     return status;
 }

@@ -66,6 +66,7 @@ int kmr_ctl_vm_resource_find(const char *vm,
         read_parameter(n, "config", each.config, sizeof(each.config));
         read_parameter(n, "disks", each.disks, sizeof(each.disks));
         read_parameter(n, "origin", each.origin, sizeof(each.origin));
+        read_parameter(n, "restoring", each.restoring, sizeof(each.restoring));
         /* Of two resources for one VM, the one with its name is preferred. */
         if ((!found || strcmp(each.id, vm) == 0) && manages(&each, vm)) {
             *ret_resource = each;
@@ -309,6 +310,30 @@ int kmr_ctl_vm_resource_enable(const char *vm, bool enable, char **ret_error)
                         "/meta_attributes/nvpair[@name='target-role']",
                         resource.id, resource.id);
     return kmr_ctl_cib_delete(roles, ret_error);
+}
+
+int kmr_ctl_vm_resource_set_restoring(const char *vm, const char *node,
+                                      char **ret_error)
+{
+    struct kmr_ctl_vm_resource resource;
+    g_autofree char *path = NULL, *xml = NULL;
+    int err = kmr_ctl_vm_resource_find(vm, &resource, ret_error);
+
+    if (err) {
+        return err;
+    }
+    if (!node) {
+        path =
+            g_strdup_printf("//primitive[@id='%s']//nvpair[@name='restoring']",
+                            resource.id);
+        return kmr_ctl_cib_delete(path, ret_error);
+    }
+    xml = g_markup_printf_escaped(
+        "<primitive id='%s'><instance_attributes id='%s-instance_attributes'>"
+        "<nvpair id='kemari-restoring-%s' name='restoring' value='%s'/>"
+        "</instance_attributes></primitive>",
+        resource.id, resource.id, vm, node);
+    return kmr_ctl_cib_merge(xml, ret_error);
 }
 
 /* In these XPaths, $IDS stands for the IDs of a primitive and of its clone. */

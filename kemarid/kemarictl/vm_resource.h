@@ -20,6 +20,7 @@
 struct kmr_ctl_vm_resource {
     char id[KMR_CTL_RESOURCE_ID_MAX];         /* the primitive */
     char config[256], disks[16], origin[256]; /* its parameters, or "" */
+    char restoring[256]; /* the node of an incomplete restore, or "" */
 
     char clone[KMR_CTL_RESOURCE_ID_MAX]; /* "" if it is not promotable */
     char failure[256]; /* the exit reason of a failed action, or "" */
@@ -50,6 +51,13 @@ int kmr_ctl_vm_resource_create(const char *vm, char **ret_error);
 
 /* Enables or disables the resource, and does not wait. */
 int kmr_ctl_vm_resource_enable(const char *vm, bool enable, char **ret_error);
+
+/*
+ * Sets the parameter `restoring` to `node`, or removes it for NULL. While it is
+ * set, the agent refuses to start the VM on any node.
+ */
+int kmr_ctl_vm_resource_set_restoring(const char *vm, const char *node,
+                                      char **ret_error);
 
 /*
  * Waits until the resource is `running`, or else until it is not `active`.
