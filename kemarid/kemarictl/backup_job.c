@@ -10,6 +10,7 @@
 #include "kemarictl/backup_job.h"
 
 #include <errno.h>
+#include <poll.h>
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
@@ -22,6 +23,7 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/backup_store.h"
 #include "kemarictl/error.h"
+#include "kemarictl/free_space.h"
 #include "kemarictl/json.h"
 #include "kemarictl/program.h"
 
@@ -311,6 +313,19 @@ static int begin(const struct job *job, char **ret_error)
     return err ? err : begin_frozen(job, xml->str, checkpoint, ret_error);
 }
 
+/* Returns when the input ends, or when the scratch files must stop growing. */
+static void supervise(const struct job *job, char **ret_error)
+{
+    struct pollfd input = { .fd = STDIN_FILENO, .events = POLLIN };
+
+    while (poll(&input, 1, POLL_US / 1000) <= 0) {
+        if (kmr_ctl_free_space_check(job->scratch, job->scratch, 0,
+                                     ret_error)) {
+            return;
+        }
+    }
+}
+
 /* Prints the socket's path, and keeps the job until the input ends. */
 int kmr_ctl_backup_job_run(const struct kmr_ctl_args *args)
 {
@@ -329,7 +344,7 @@ int kmr_ctl_backup_job_run(const struct kmr_ctl_args *args)
     }
     if (read_domain(&job, &error) == 0 && begin(&job, &error) == 0) {
         dprintf(STDOUT_FILENO, "%s", job.socket);
-        getchar();
+        supervise(&job, &error);
     }
     abort_own_job(job.vm);
     forget_checkpoints(job.vm);

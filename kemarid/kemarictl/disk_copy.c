@@ -18,6 +18,7 @@
 
 #include "common/safepath.h"
 #include "kemarictl/error.h"
+#include "kemarictl/free_space.h"
 #include "kemarictl/program.h"
 
 #define CLUSTER_BYTES (64u << 10) /* the unit of comparison, as in qcow2 */
@@ -210,7 +211,9 @@ static int copy_next(struct side *from, struct side *to,
         return 0;
     }
     bytes = MIN(end - offset, READ_BYTES);
-    if ((err = fill_buffer(from, offset, bytes, ret_error)) ||
+    if ((err = kmr_ctl_free_space_check(to->disk->path, to->disk->path, bytes,
+                                        ret_error)) ||
+        (err = fill_buffer(from, offset, bytes, ret_error)) ||
         (err = fill_buffer(to, offset, bytes, ret_error))) {
         return err;
     }

@@ -39,7 +39,8 @@ int kmr_ctl_disk_copy_create(const struct kmr_ctl_disk *image, uint64_t bytes,
 
 /*
  * Copies `source` to the start of `target`, and flushes that. Each line of
- * progress begins with `label`. Returns -ECONNRESET if an export has failed.
+ * progress begins with `label`. Returns -ECONNRESET if an export has failed,
+ * and -ENOSPC before the file system of `target` is full (free_space.h).
  */
 int kmr_ctl_disk_copy(const struct kmr_ctl_disk *source,
                       const struct kmr_ctl_disk *target, const char *label,

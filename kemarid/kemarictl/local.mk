@@ -32,6 +32,7 @@ kemarictl_SOURCES = \
 	%D%/doctor_resources.c %D%/doctor_resources.h \
 	%D%/error.c %D%/error.h \
 	%D%/events.c %D%/events.h \
+	%D%/free_space.c %D%/free_space.h \
 	%D%/grow.c %D%/grow.h \
 	%D%/health.c %D%/health.h \
 	%D%/hotplug.c %D%/hotplug.h \

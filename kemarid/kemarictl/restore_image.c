@@ -9,7 +9,6 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include <glib.h>
@@ -19,6 +18,7 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/disk_copy.h"
 #include "kemarictl/error.h"
+#include "kemarictl/free_space.h"
 #include "kemarictl/replica_images.h"
 #include "kemarictl/json.h"
 #include "kemarictl/program.h"
@@ -200,30 +200,26 @@ static int write_disk(const struct kmr_ctl_restore_image *image,
                : 0;
 }
 
-/* A full file system would stop the guests that still run on it. */
-static int check_space(const struct kmr_ctl_restore_image *image, int fd,
-                       char **ret_error)
+/* Checks that the data fits into the file `path`, in place of its content. */
+static int check_space(const struct kmr_ctl_restore_image *image,
+                       const char *path, char **ret_error)
 {
     g_autofree char *out = NULL;
     json_auto_t *sizes = NULL;
     uint64_t needed;
-    struct statvfs fs;
+    struct stat old;
     int err = kmr_ctl_program_run(KMR_ARGV("qemu-img", "measure",
                                            "--output=json", "-f", "qcow2", "-O",
                                            "qcow2", image->source),
                                   NULL, MEASURE_TIMEOUT_MS, &out, ret_error);
 
-    if (err || fstatvfs(fd, &fs) != 0) {
+    if (err || stat(path, &old) != 0) {
         return err;
     }
     sizes = json_loads(out, 0, NULL);
     needed = (uint64_t)kmr_ctl_json_int(sizes, "required");
-    return needed <= (uint64_t)fs.f_bavail * fs.f_frsize
-               ? 0
-               : kmr_ctl_error_set(ret_error, -ENOSPC,
-                                   "not enough space for %s: it needs %" PRIu64
-                                   " MiB",
-                                   image->unpacked, (needed >> 20) + 1);
+    needed -= MIN(needed, (uint64_t)old.st_blocks * S_BLKSIZE);
+    return kmr_ctl_free_space_check(path, image->path, needed, ret_error);
 }
 
 int kmr_ctl_restore_image_unpack(struct kmr_ctl_restore_image *image,
@@ -248,7 +244,7 @@ int kmr_ctl_restore_image_unpack(struct kmr_ctl_restore_image *image,
     }
     /* QEMU's user might replace the name with a link to a file of the host. */
     opened = g_strdup_printf("/proc/%d/fd/%d", getpid(), fd);
-    err = check_space(image, fd, ret_error);
+    err = check_space(image, opened, ret_error);
     err = err ? err : write_disk(image, opened, ret_error);
     if (!err && stat(image->path, &old) == 0 &&
         (fchown(fd, old.st_uid, old.st_gid) != 0 ||

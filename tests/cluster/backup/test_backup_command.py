@@ -119,7 +119,8 @@ def test_bad_input_harms_neither_guest_nor_chain(guest):
     pair.assert_kemarictl("node2", f"backup {name} {SHARED}", 1, "on node1")
     pair.assert_kemarictl("node1", f"backup {name} /none", 1, "/none is not")
     pair.shell("node1", f"mkdir {small}; mount -t tmpfs -o size=2m x {small}")
-    pair.assert_kemarictl("node1", f"backup {name} {small}", 1, "No space left")
+    pair.assert_kemarictl("node1", f"backup {name} {small}", 1,
+                          f"not enough space for {small}/{name}")
     assert not os.listdir(live_path("node1", f"{small}/{name}"))
 
     # The guest overwrites more than the scratch directory can hold.
@@ -132,6 +133,14 @@ def test_bad_input_harms_neither_guest_nor_chain(guest):
         "do :; done >/dev/null")
     assert done.returncode == 1 and f"{small} is full" in done.stderr
     assert stored(guest) == [first.name]
+    assert_no_job(guest)
+
+    # The job ends while the guests' images could still grow.
+    done = intercept(
+        "node1", f"backup {name} {SHARED} --scratch={small}", "qemu-img",
+        "create", f"cat /dev/zero >{small}/x; truncate -s -64K {small}/x; "
+        f"while virsh backup-dumpxml {name}; do :; done >/dev/null")
+    assert done.returncode == 1 and f"space for {small}:" in done.stderr
     assert_no_job(guest)
     second = back_up(guest, "node1", "inc")
 
