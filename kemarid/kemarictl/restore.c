@@ -89,8 +89,7 @@ static int read_vm(struct restore *restore, char **ret_error)
         return kmr_ctl_error_set(
             ret_error, -ENOTSUP,
             "only the QEMU of %s may write to its reserved disks; stop the VM, "
-            "and "
-            "restore them on the storage server with `qemu-img convert`",
+            "and restore them on the storage server with `qemu-img convert`",
             vm);
     }
     xml = restore->definition->xml;
@@ -217,8 +216,13 @@ static int plan(struct restore *restore, char **ret_error)
             printf("  %s is NOT in the backup, and keeps its data\n", target);
             continue;
         }
-        if ((err =
-                 kmr_ctl_restore_image_disk(disk, source, &image, ret_error))) {
+        if (kmr_xml_child(disk, "shareable")) {
+            printf("  %s is NOT restored: other VMs may be using it\n", target);
+            continue;
+        }
+        err = kmr_ctl_restore_image_disk(disk, restore->definition->storage,
+                                         source, &image, ret_error);
+        if (err) {
             return err;
         }
         printf("  %s replaces %s\n", target, kmr_ctl_restore_image_path(image));

@@ -29,12 +29,15 @@
 
 struct kmr_ctl_restore_image {
     const xmlNode *disk; /* NULL for the UEFI variables */
+    enum kmr_ctl_storage storage;
     char target[64], format[16];
     char *source, *path;
-    char *unpacked; /* the new file, once it exists */
-    bool in_place;  /* `path` is a block device or an NBD export. */
-    uint64_t bytes; /* the virtual size after the restore */
-    uint64_t room;  /* with `in_place`, the size of the device */
+    char *unpacked;    /* the new file, once it exists */
+    bool in_place;     /* `path` is overwritten, and not renamed. */
+    char *shared_file; /* the name of `fd`, or NULL */
+    int fd;            /* the file that is overwritten */
+    uint64_t bytes;    /* the virtual size after the restore */
+    uint64_t room;     /* the size of a block device or an NBD export */
 };
 
 static int fail(const char *verb, const char *path, int err, char **ret_error)
@@ -42,6 +45,16 @@ static int fail(const char *verb, const char *path, int err, char **ret_error)
     return kmr_ctl_error_set(ret_error, err, "cannot %s %s: %s", verb, path,
                              err == -ELOOP ? KMR_SAFEPATH_REFUSED
                                            : strerror(-err));
+}
+
+static bool is_device(const struct kmr_ctl_restore_image *image)
+{
+    return image->in_place && !image->shared_file;
+}
+
+static const char *in_place_path(const struct kmr_ctl_restore_image *image)
+{
+    return image->shared_file ? image->shared_file : image->path;
 }
 
 static bool is_raw(const struct kmr_ctl_restore_image *image)
@@ -72,11 +85,20 @@ static char *location(const xmlNode *layer)
                       name, NULL, NULL);
 }
 
+/*
+ * Returns a name of `fd` for other programs. QEMU's user might replace the
+ * file's own name with a link to a file of the host.
+ */
+static char *name_of(int fd)
+{
+    return g_strdup_printf("/proc/%d/fd/%d", getpid(), fd);
+}
+
 /* Resolves a local path, and reads its sizes. A file may be lost or damaged. */
 static int inspect_path(struct kmr_ctl_restore_image *image, char **ret_error)
 {
     int fd = kmr_safepath_open(image->path, O_RDONLY | O_NONBLOCK);
-    g_autofree char *link = g_strdup_printf("/proc/self/fd/%d", fd);
+    g_autofree char *link = name_of(fd);
     char why[KMR_IMAGE_WHY_MAX];
     struct kmr_image present;
     struct stat status;
@@ -90,7 +112,13 @@ static int inspect_path(struct kmr_ctl_restore_image *image, char **ret_error)
     image->room = (uint64_t)lseek(fd, 0, SEEK_END);
     g_free(image->path);
     image->path = g_file_read_link(link, NULL);
-    close(fd);
+    if (image->in_place || image->storage == KMR_CTL_STORAGE_REPLICATED) {
+        close(fd);
+    } else {
+        image->in_place = true;
+        image->shared_file = g_steal_pointer(&link);
+        image->fd = fd;
+    }
     /* A disk that has grown keeps its size, which the other replicas have. */
     if (kmr_image_inspect(image->path, image->format, 0, &present, why) == 0) {
         image->bytes = MAX(image->bytes, present.virtual_bytes);
@@ -118,7 +146,7 @@ static int inspect(struct kmr_ctl_restore_image *image, char **ret_error)
     err = image->in_place
               ? kmr_ctl_disk_copy_size(&export, &image->room, ret_error)
               : inspect_path(image, ret_error);
-    if (!err && image->in_place && image->room < image->bytes) {
+    if (!err && is_device(image) && image->room < image->bytes) {
         return kmr_ctl_error_set(ret_error, -ENOSPC,
                                  "disk %s needs %" PRIu64
                                  " bytes, but %s has only %" PRIu64
@@ -129,7 +157,8 @@ static int inspect(struct kmr_ctl_restore_image *image, char **ret_error)
     return err;
 }
 
-int kmr_ctl_restore_image_disk(const xmlNode *disk, const char *source,
+int kmr_ctl_restore_image_disk(const xmlNode *disk,
+                               enum kmr_ctl_storage storage, const char *source,
                                struct kmr_ctl_restore_image **ret_image,
                                char **ret_error)
 {
@@ -138,6 +167,7 @@ int kmr_ctl_restore_image_disk(const xmlNode *disk, const char *source,
     int err;
 
     image->disk = disk;
+    image->storage = storage;
     image->source = g_strdup(source);
     image->path = location(disk);
     kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", image->target,
@@ -189,7 +219,7 @@ static int write_disk(const struct kmr_ctl_restore_image *image,
 
     kmr_xml_prop(kmr_xml_child(below, "format"), "type", format,
                  sizeof(format));
-    if (!image->in_place || !is_raw(image)) {
+    if (!is_device(image) || !is_raw(image)) {
         err = kmr_ctl_disk_copy_create(&target, image->bytes,
                                        base ? &backing : NULL, &error);
     }
@@ -230,7 +260,9 @@ int kmr_ctl_restore_image_unpack(struct kmr_ctl_restore_image *image,
     int fd, err;
 
     if (image->in_place) {
-        return 0;
+        return is_device(image)
+                   ? 0
+                   : check_space(image, image->shared_file, ret_error);
     }
     image->unpacked = g_strconcat(image->path, UNPACKED_SUFFIX, NULL);
     unlink(image->unpacked);
@@ -242,8 +274,7 @@ int kmr_ctl_restore_image_unpack(struct kmr_ctl_restore_image *image,
     if (fd < 0) {
         return fail("create", image->unpacked, -errno, ret_error);
     }
-    /* QEMU's user might replace the name with a link to a file of the host. */
-    opened = g_strdup_printf("/proc/%d/fd/%d", getpid(), fd);
+    opened = name_of(fd);
     err = check_space(image, opened, ret_error);
     err = err ? err : write_disk(image, opened, ret_error);
     if (!err && stat(image->path, &old) == 0 &&
@@ -262,19 +293,22 @@ static int sync_directory_of(const char *path)
     return kmr_file_sync(directory);
 }
 
-/* Saves the bytes of a device as they are, because its image may be damaged. */
-static int save_device(const struct kmr_ctl_restore_image *image,
-                       const char *kept, char **ret_error)
+/* Saves the bytes of a disk as they are, because its image may be damaged. */
+static int save_disk(const struct kmr_ctl_restore_image *image,
+                     const char *kept, char **ret_error)
 {
     g_autofree char *label = g_strconcat("saving ", image->path, NULL);
     g_autofree char *store = g_path_get_dirname(kept);
     g_autofree char *partial =
         g_strdup_printf("%s/%s" UNPACKED_SUFFIX, store, image->target);
-    const struct kmr_ctl_disk device = { .path = image->path, .format = "raw" };
+    const struct kmr_ctl_disk disk = { .path = in_place_path(image),
+                                       .format = "raw" };
     const struct kmr_ctl_disk file = { .path = partial, .format = "raw" };
-    int err = kmr_ctl_disk_copy_create(&file, image->room, NULL, ret_error);
+    uint64_t bytes;
+    int err = kmr_ctl_disk_copy_size(&disk, &bytes, ret_error);
 
-    err = err ? err : kmr_ctl_disk_copy(&device, &file, label, ret_error);
+    err = err ? err : kmr_ctl_disk_copy_create(&file, bytes, NULL, ret_error);
+    err = err ? err : kmr_ctl_disk_copy(&disk, &file, label, ret_error);
     if (!err && rename(partial, kept) != 0) {
         err = fail("create", kept, -errno, ret_error);
     }
@@ -292,7 +326,7 @@ int kmr_ctl_restore_image_keep(const struct kmr_ctl_restore_image *image,
                         : g_strconcat(image->path, suffix, NULL);
     int err;
 
-    if (image->in_place && (err = save_device(image, kept, ret_error))) {
+    if (image->in_place && (err = save_disk(image, kept, ret_error))) {
         return err;
     }
     /* With a link, the path has a complete image at all times. */
@@ -313,7 +347,7 @@ int kmr_ctl_restore_image_replace(const struct kmr_ctl_restore_image *image,
 
     printf("replacing %s\n", image->path);
     if (image->in_place) {
-        return write_disk(image, image->path, ret_error);
+        return write_disk(image, in_place_path(image), ret_error);
     }
     err = rename(image->unpacked, image->path) == 0
               ? sync_directory_of(image->path)
@@ -328,6 +362,10 @@ void kmr_ctl_restore_image_free(void *data)
     if (image->unpacked) {
         unlink(image->unpacked);
     }
+    if (image->shared_file) {
+        close(image->fd);
+    }
+    g_free(image->shared_file);
     g_free(image->unpacked);
     g_free(image->source);
     g_free(image->path);

@@ -6,8 +6,10 @@
  * Replaces one disk, or the UEFI variables, with its content in a backup, and
  * keeps the old content.
  *
- * A file is unpacked beside the old one while the guest still runs, and renamed
- * later. A block device or NBD export is saved to a file, and then overwritten.
+ * A replica's file is unpacked beside the old one while the guest still runs,
+ * and renamed later. Any other disk is saved to a file, and then overwritten.
+ * A shared file must keep its inode: NFS clients cache names, so after a rename
+ * another node could boot the old file.
  *
  * The functions block and print their progress. They return 0, or else a
  * message to g_free() in `ret_error` and a value that is not 0.
@@ -15,13 +17,16 @@
 
 #include <libxml/tree.h>
 
+#include "kemarictl/definition.h"
+
 struct kmr_ctl_restore_image;
 
 /*
  * Checks that the image `source` of a backup can replace the <disk> element
  * `disk`, which must outlive the result. This changes nothing.
  */
-int kmr_ctl_restore_image_disk(const xmlNode *disk, const char *source,
+int kmr_ctl_restore_image_disk(const xmlNode *disk,
+                               enum kmr_ctl_storage storage, const char *source,
                                struct kmr_ctl_restore_image **ret_image,
                                char **ret_error);
 
@@ -39,7 +44,7 @@ int kmr_ctl_restore_image_unpack(struct kmr_ctl_restore_image *image,
 
 /*
  * Keeps the stopped guest's data under a name that ends with `suffix`: beside a
- * file, and otherwise in the directory `store`. The disk is not changed.
+ * replica's file, or else in the directory `store`. The disk is not changed.
  */
 int kmr_ctl_restore_image_keep(const struct kmr_ctl_restore_image *image,
                                const char *store, const char *suffix,

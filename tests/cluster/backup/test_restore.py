@@ -6,8 +6,8 @@ import os
 import pytest
 
 from kmrtest.lab import base, cluster, ledger, pacemaker, pair
-from kmrtest.lab.backups import (MIB, Backup, assert_same, fill, outside,
-                                 restore, snapshot)
+from kmrtest.lab.backups import (MIB, Backup, assert_same, fill, intercept,
+                                 outside, restore, snapshot)
 from kmrtest.lab.disks import live_path
 from kmrtest.lab.protected import create_command
 
@@ -143,6 +143,47 @@ def test_restore_of_a_block_device_and_uefi_variables(guest):
         assert restored.read_bytes() == variables
         assert not restored.samefile(live_path("node1", kept_nvram))
         guest.stop()
+
+
+def test_shared_file_boots_only_when_it_is_fully_restored(guest):
+    guest.directory = f"{base.SHARED}/images"
+    guest.define(("vda", "vdb"))
+    edit_xml(guest, "<target dev='vdb'", "<shareable/><target dev='vdb'")
+    source = f"' cache='none'/>\n<source file='{guest.image('node1', 1)}"
+    edit_xml(guest, "qcow2" + source, "raw" + source)
+    edit_xml(guest, "cache='none'", "cache='directsync'")
+    guest.install("node1")
+    image, shareable = guest.file("node1"), guest.file("node1", 1)
+    shareable.write_bytes(bytes(MIB))
+    pair.on("node1", *create_command("shared", guest.name))
+    guest.write()
+    node, _ = guest.wait_protected()
+    Backup(node, guest.name)
+    old_ledger, inode = guest.ledger, image.stat().st_ino
+    guest.write()
+    with open(shareable, "r+b") as file:
+        file.write(b"another VM")
+    command = f"restore {guest.name} {base.SHARED} --accept-data-loss"
+
+    done = intercept("node3", command, "qemu-img", "raw",
+                     f"pcs resource enable {guest.resource}")
+    assert "enabled during the restore" in done.stderr
+    guest.write()
+    newest = snapshot(guest, node)
+
+    done = intercept("node3", command, "qemu-nbd", "qcow2?--detect-zeroes")
+    assert "replacing" in done.stdout and done.returncode != 0
+    assert_same(max(outside(base.SHARED).glob(f"{guest.name}/*.before-*")),
+                newest)
+    guest.start()
+    pair.wait_for_output("node1", "crm_mon -1", "only partly restored", 30)
+    assert not guest.qemu_nodes()
+
+    restore("node1", guest.name, text="the first attempt has kept")
+    guest.ledger = old_ledger
+    guest.write()
+    assert image.stat().st_ino == inode, "NFS clients would open the old file"
+    assert shareable.read_bytes().startswith(b"another VM")
 
 
 def test_backup_and_restore_of_a_shared_disk(vm):
