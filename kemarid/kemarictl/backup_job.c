@@ -177,6 +177,7 @@ static int read_domain(struct job *job, char **ret_error)
 {
     const struct kmr_domxml_pair role = { .role = KMR_DOMXML_PLAIN };
     g_autofree char *xml = NULL, *plain = NULL;
+    g_autofree char *store = g_path_get_dirname(job->path);
     char id[16];
     int err = virsh(KMR_ARGV("dumpxml", job->vm), &xml, ret_error);
 
@@ -192,6 +193,14 @@ static int read_domain(struct job *job, char **ret_error)
     if (!kmr_domxml_next_writable(job->dom, NULL)) {
         return kmr_ctl_error_set(ret_error, -ENOENT, "%s has no writable disk",
                                  job->vm);
+    }
+    /* --keep would remove that VM's backups. */
+    if (kmr_ctl_backup_store_is_foreign(store, job->dom)) {
+        return kmr_ctl_error_set(
+            ret_error, -EEXIST,
+            "%s has the backups of a VM with another UUID; rename it, or "
+            "use another directory",
+            store);
     }
     kmr_xml_prop(xmlDocGetRootElement(kmr_domxml_doc(job->dom)), "id", id,
                  sizeof(id));

@@ -76,6 +76,25 @@ bool kmr_ctl_backup_store_is_full(const char *name)
     return g_str_has_suffix(name, "-full");
 }
 
+bool kmr_ctl_backup_store_is_foreign(const char *store,
+                                     const struct kmr_domxml *dom)
+{
+    g_auto(GStrv) names = kmr_ctl_backup_store_list(store);
+    g_autofree char *path = NULL;
+    struct kmr_domxml *saved = NULL;
+    bool foreign;
+
+    if (!names[0]) {
+        return false;
+    }
+    path = g_build_filename(store, names[g_strv_length(names) - 1],
+                            KMR_CTL_BACKUP_DOMAIN, NULL);
+    foreign = kmr_domxml_read_file(path, &saved, NULL) == 0 &&
+              strcmp(kmr_domxml_uuid(saved), kmr_domxml_uuid(dom)) != 0;
+    kmr_domxml_free(saved);
+    return foreign;
+}
+
 /* ---- Checksums ---- */
 
 /* Appends the line that sha256sum(1) would print for `name` in `directory`. */

@@ -19,6 +19,8 @@
 
 #include <glib.h>
 
+#include "hypervisor/domxml.h"
+
 /* These are the files of a backup. */
 #define KMR_CTL_BACKUP_IMAGE_SUFFIX ".qcow2"
 #define KMR_CTL_BACKUP_DOMAIN "domain.xml"
@@ -36,6 +38,10 @@ GStrv kmr_ctl_backup_store_list(const char *store);
 
 /* Returns true if `name` is that of a full backup. */
 bool kmr_ctl_backup_store_is_full(const char *name);
+
+/* Returns true if the newest backup is of a VM with another UUID than `dom`. */
+bool kmr_ctl_backup_store_is_foreign(const char *store,
+                                     const struct kmr_domxml *dom);
 
 /* Checks each file that the backup `name` needs, and prints the progress. */
 int kmr_ctl_backup_store_verify(const char *store, const char *name,

@@ -257,6 +257,14 @@ static int prepare(struct restore *restore, const char *wanted,
         (err = check_replicas(restore, ret_error))) {
         return err;
     }
+    if (!wanted &&
+        kmr_ctl_backup_store_is_foreign(restore->store, restore->dom)) {
+        return kmr_ctl_error_set(
+            ret_error, -EEXIST,
+            "%s has the backups of a VM with another UUID; to use them "
+            "anyway, add --from=%s",
+            restore->store, restore->name);
+    }
     err = kmr_ctl_backup_store_verify(restore->store, restore->name, &damage);
     return err ? kmr_ctl_error_set(ret_error, err,
                                    "%s; choose another backup with --from",

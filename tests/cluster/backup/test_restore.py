@@ -100,10 +100,15 @@ def test_restore_into_a_vm_that_never_ran(guest):
     restore("node1", guest.name, status=1, text="has a saved state")
     saved.unlink()
     pair.shell("node1", f"mount -t tmpfs -o size=64k x {guest.directory}")
-    restore("node1", guest.name, status=1, text="not enough space")
+    restore("node1", guest.name, status=1, text="another UUID")
+    chosen = f"--from={backup.name}"
+    restore("node1", guest.name, chosen, 1, "not enough space")
     pair.on("node1", "umount", guest.directory)
-    assert restore("node1", guest.name) == []
+    assert restore("node1", guest.name, chosen) == []
     guest.wait_protected()
+    pair.assert_kemarictl(
+        "node1", f"backup {guest.name} {base.SHARED} --full --keep=1", 1,
+        "another UUID")
     pair.on("node2", "qemu-img", "compare", "-U", guest.image("node2"),
             f"{base.SHARED}/{store.name}/{backup.name}/vda.qcow2")
 
