@@ -33,6 +33,7 @@ PKG_CHECK_MODULES([UUID], [uuid])
 # An untested major release of Pacemaker might send no fencing notifications.
 PKG_CHECK_MODULES([FENCING], [pacemaker-fencing >= 2.1 pacemaker-fencing < 4
                               glib-2.0 libxml-2.0])
+PKG_CHECK_MODULES([GNUTLS], [gnutls >= 3.6])
 PKG_CHECK_MODULES([NBD], [libnbd >= 1.14])
 PKG_CHECK_MODULES([NBDKIT], [nbdkit >= 1.24])
 PKG_CHECK_MODULES([SYSTEMD], [libsystemd])

@@ -12,6 +12,7 @@ ExclusiveArch:  x86_64
 BuildRequires:  gcc
 BuildRequires:  make
 BuildRequires:  pkgconfig(glib-2.0)
+BuildRequires:  pkgconfig(gnutls)
 BuildRequires:  pkgconfig(jansson)
 BuildRequires:  pkgconfig(libcmap)
 BuildRequires:  pkgconfig(libcpg)

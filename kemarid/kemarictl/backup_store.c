@@ -11,6 +11,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include <gnutls/crypto.h>
+
 #include "common/file.h"
 #include "kemarictl/error.h"
 
@@ -103,7 +105,8 @@ static int add_sum(GString *sums, const char *directory, const char *name,
 {
     static guchar buffer[1 << 20];
     g_autofree char *path = g_canonicalize_filename(name, directory);
-    g_autoptr(GChecksum) checksum = g_checksum_new(G_CHECKSUM_SHA256);
+    guchar digest[DIGEST_LENGTH / 2];
+    gnutls_hash_hd_t hash;
     int64_t report_us = g_get_monotonic_time() + PROGRESS_US;
     int fd = open(path, O_RDONLY | O_CLOEXEC), err;
     long long done = 0;
@@ -112,8 +115,13 @@ static int add_sum(GString *sums, const char *directory, const char *name,
     if (fd < 0) {
         return fail("open", path, -errno, ret_error);
     }
+    /* GLib's SHA-256 does not use the CPU's instructions for it. */
+    if (gnutls_hash_init(&hash, GNUTLS_DIG_SHA256) != 0) {
+        close(fd);
+        return fail("checksum", path, -ENOTSUP, ret_error);
+    }
     while ((bytes = read(fd, buffer, sizeof(buffer))) > 0) {
-        g_checksum_update(checksum, buffer, bytes);
+        gnutls_hash(hash, buffer, (size_t)bytes);
         done += bytes;
         if (g_get_monotonic_time() >= report_us) {
             report_us = g_get_monotonic_time() + PROGRESS_US;
@@ -122,8 +130,11 @@ static int add_sum(GString *sums, const char *directory, const char *name,
     }
     err = bytes < 0 ? fail("read", path, -errno, ret_error) : 0;
     close(fd);
-    g_string_append_printf(sums, "%s  %s\n", g_checksum_get_string(checksum),
-                           name);
+    gnutls_hash_deinit(hash, digest);
+    for (size_t i = 0; i < sizeof(digest); i++) {
+        g_string_append_printf(sums, "%02x", digest[i]);
+    }
+    g_string_append_printf(sums, "  %s\n", name);
     return err;
 }
 

@@ -34,6 +34,9 @@ struct extent {
     const char *context;
     uint64_t end;
     uint32_t flags;
+    /* The last reply has a length and flags for each of many extents. */
+    uint32_t *reply;
+    size_t count, next; /* its number of values, and the first unused one */
 };
 
 struct side {
@@ -42,6 +45,12 @@ struct side {
     uint64_t bytes;
     char *bitmap_context;
     struct extent allocation, dirty;
+    /*
+     * The status of a backup's export is not atomic: the guest may zero a block
+     * after QEMU has looked at the scratch image, and before it looks at the
+     * disk. That happens only once to a block, so of two requests one is right.
+     */
+    struct extent confirmation;
     char *buffer; /* READ_BYTES */
 };
 
@@ -52,6 +61,9 @@ static void close_side(struct side *side)
         nbd_close(side->nbd);
     }
     g_free(side->bitmap_context);
+    g_free(side->allocation.reply);
+    g_free(side->dirty.reply);
+    g_free(side->confirmation.reply);
     g_free(side->buffer);
 }
 
@@ -112,6 +124,9 @@ static int open_side(struct side *side, bool writable, char **ret_error)
     }
     side->bytes = (uint64_t)bytes;
     side->allocation = first_extent(side, LIBNBD_CONTEXT_BASE_ALLOCATION, 0);
+    side->confirmation = side->disk->export
+                             ? side->allocation
+                             : first_extent(side, NULL, LIBNBD_STATE_ZERO);
     side->dirty = first_extent(side, side->bitmap_context, STATE_DIRTY);
     side->buffer = g_malloc(READ_BYTES);
     return 0;
@@ -123,26 +138,42 @@ static int on_extent(void *user, const char *context, uint64_t offset,
     struct extent *extent = user;
 
     (void)error;
-    if (strcmp(context, extent->context) == 0 && count >= 2 && entries[0] > 0) {
-        extent->end = offset + entries[0];
-        extent->flags = entries[1];
+    if (strcmp(context, extent->context) == 0) {
+        g_free(extent->reply);
+        extent->reply = g_memdup2(entries, count * sizeof(*entries));
+        extent->count = count;
+        extent->next = 0;
+        extent->end = offset;
     }
     return 0;
 }
 
-/* Moves `extent` forward so that it includes `offset`. */
+/* Returns true if the last reply reaches `offset`, and moves `extent` there. */
+static bool advance(struct extent *extent, uint64_t offset)
+{
+    while (offset >= extent->end && extent->next + 1 < extent->count) {
+        extent->end += extent->reply[extent->next++];
+        extent->flags = extent->reply[extent->next++];
+    }
+    return offset < extent->end;
+}
+
+/*
+ * Moves `extent` forward so that it includes `offset`. Requests must be rare:
+ * QEMU scans the whole range, and with a shared disk waits for a checkpoint.
+ */
 static int seek(struct side *side, struct extent *extent, uint64_t offset,
                 char **ret_error)
 {
     nbd_extent_callback callback = { .callback = on_extent,
                                      .user_data = extent };
 
-    if (offset >= extent->end &&
+    if (!advance(extent, offset) &&
         nbd_block_status(side->nbd, MIN(side->bytes - offset, STATUS_BYTES),
-                         offset, callback, LIBNBD_CMD_FLAG_REQ_ONE) < 0) {
+                         offset, callback, 0) < 0) {
         return fail(side, "read", ret_error);
     }
-    return offset < extent->end
+    return advance(extent, offset)
                ? 0
                : kmr_ctl_error_set(ret_error, -EPROTO,
                                    "%s reports no block status",
@@ -151,27 +182,8 @@ static int seek(struct side *side, struct extent *extent, uint64_t offset,
 
 static bool is_zero(const struct side *side)
 {
-    return side->allocation.flags & LIBNBD_STATE_ZERO;
-}
-
-/*
- * The status of a backup's export is not atomic: the guest may zero a block
- * after QEMU has looked at the scratch image, and before it looks at the disk.
- * The old data is then in the scratch image, where a second request finds it.
- */
-static int seek_allocation(struct side *side, uint64_t offset, char **ret_error)
-{
-    struct extent *extent = &side->allocation;
-    bool is_new = offset >= extent->end;
-    int err = seek(side, extent, offset, ret_error);
-    uint64_t end = extent->end;
-
-    if (!err && is_new && is_zero(side) && side->disk->export) {
-        extent->end = offset;
-        err = seek(side, extent, offset, ret_error);
-        extent->end = MIN(extent->end, end);
-    }
-    return err;
+    return side->allocation.flags & side->confirmation.flags &
+           LIBNBD_STATE_ZERO;
 }
 
 static int fill_buffer(struct side *side, uint64_t offset, size_t bytes,
@@ -201,11 +213,13 @@ static int copy_next(struct side *from, struct side *to,
         progress->offset = from->dirty.end;
         return err;
     }
-    if ((err = seek_allocation(from, offset, ret_error)) ||
-        (err = seek_allocation(to, offset, ret_error))) {
+    if ((err = seek(from, &from->allocation, offset, ret_error)) ||
+        (err = seek(from, &from->confirmation, offset, ret_error)) ||
+        (err = seek(to, &to->allocation, offset, ret_error))) {
         return err;
     }
-    end = MIN(from->dirty.end, MIN(from->allocation.end, to->allocation.end));
+    end = MIN(from->allocation.end, from->confirmation.end);
+    end = MIN(end, MIN(from->dirty.end, to->allocation.end));
     if (is_zero(from) && is_zero(to)) {
         progress->offset = end;
         return 0;

@@ -72,7 +72,8 @@ kemarictl_SOURCES = \
 	%D%/vm_resource.c %D%/vm_resource.h
 kemarictl_CFLAGS = $(AM_CFLAGS)
 kemarictl_LDADD = $(check_libs) $(kemari_libs) $(XML_LIBS) $(JANSSON_LIBS) \
-	$(UUID_LIBS) $(NBD_LIBS) $(CPG_LIBS) $(QUORUM_LIBS) $(CMAP_LIBS)
+	$(UUID_LIBS) $(NBD_LIBS) $(CPG_LIBS) $(QUORUM_LIBS) $(CMAP_LIBS) \
+	$(GNUTLS_LIBS)
 
 # The domain checker is a library, so that its tests can link it.
 check_libs = %D%/libkmrcheck.a

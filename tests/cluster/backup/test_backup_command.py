@@ -93,6 +93,25 @@ def test_chains_do_not_disturb_each_other(guest):
         "query-named-block-nodes"))) == 4
 
 
+def test_scattered_changes_of_a_large_disk(guest):
+    def scatter(byte, first_kib):
+        """Writes 40 clusters across each of two boundaries of 1 GiB."""
+        device = "/machine/peripheral/virtio-disk0/virtio-backend"
+        pair.on("node1", "virsh", ";".join(
+            f"qemu-monitor-command --hmp {guest.name} 'qemu-io -d {device} "
+            f'"aio_write -q -P {byte} {(gib << 20) + first_kib + 192 * i}k 4k"'
+            "'" for gib in (1, 2047) for i in range(-20, 20)))
+        fill(guest, byte, 20, 1)
+
+    guest.size = "2T"
+    guest.deploy()
+    scatter(1, 0)
+    back_up(guest, "node1", "full")
+    scatter(0, 0)
+    scatter(2, 64)
+    assert back_up(guest, "node1", "inc").compared_mib == 11
+
+
 def test_killed_backup_leaves_a_working_chain(guest):
     guest.deploy()
     first = back_up(guest, "node1", "full")
