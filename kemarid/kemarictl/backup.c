@@ -9,6 +9,7 @@
 #include "kemarictl/backup.h"
 
 #include <errno.h>
+#include <signal.h>
 #include <stdio.h>
 #include <unistd.h>
 
@@ -257,6 +258,8 @@ int kmr_ctl_backup_run(const struct kmr_ctl_args *args)
         return kmr_ctl_client_exit_status(-ENOTCONN);
     }
     setlinebuf(stdout);
+    /* After Ctrl-Z, a drain in QEMU would wait for us to read its reply. */
+    signal(SIGTSTP, SIG_IGN);
     return all ? back_up_all(status, &options)
                : back_up_one(status, args->operands[0], &options);
 }

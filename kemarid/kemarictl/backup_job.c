@@ -28,6 +28,8 @@
 #include "kemarictl/program.h"
 
 #define VIRSH_TIMEOUT_MS 60000u
+/* libvirtd would go on to start a job that nobody ends. */
+#define BEGIN_TIMEOUT_MS 600000u
 #define END_TIMEOUT_US (60 * G_USEC_PER_SEC)
 #define POLL_US 100000u
 #define CHECKPOINT_PREFIX "kemari-"
@@ -248,6 +250,17 @@ static void add_disk(GString *xml, const struct job *job, const char *target,
     g_string_append_printf(xml, "><scratch file='%s'/></disk>", escaped);
 }
 
+/* kemarid ends a freeze that lasts too long, and so may another program. */
+static bool is_frozen(const char *vm)
+{
+    g_autofree char *out = NULL;
+
+    return virsh(KMR_ARGV("qemu-agent-command", vm,
+                          "{\"execute\":\"guest-fsfreeze-status\"}"),
+                 &out, NULL) == 0 &&
+           strstr(out, "\"frozen\"");
+}
+
 /* Starts the job. `checkpoint` is the path of an XML file, or NULL. */
 static int begin_frozen(const struct job *job, const char *xml,
                         const char *checkpoint, char **ret_error)
@@ -259,8 +272,12 @@ static int begin_frozen(const struct job *job, const char *xml,
                                  &freeze_error) == 0;
     int err = kmr_ctl_program_virsh(KMR_ARGV("backup-begin", job->vm,
                                              "/dev/stdin", checkpoint),
-                                    xml, VIRSH_TIMEOUT_MS, NULL, ret_error);
+                                    xml, BEGIN_TIMEOUT_MS, NULL, ret_error);
 
+    if (frozen && !is_frozen(job->vm)) {
+        frozen = false;
+        freeze_error = g_strdup("the freeze has ended too early");
+    }
     /* A freeze that has timed out may still take effect. */
     if (agent &&
         virsh(KMR_ARGV("domfsthaw", job->vm), NULL, &thaw_error) != 0) {

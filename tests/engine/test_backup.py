@@ -146,6 +146,19 @@ def test_takeovers_keep_each_bitmap_with_all_bits_set(qemu, storage):
     assert dirty_bytes(a) == {"kept": SIZE, "reused": SIZE}
 
 
+@each_storage
+def test_handover_during_a_backup(qemu, storage):
+    vm = protected(qemu, storage)
+    Backup(vm.primary).client.pread(BLOCK, 0)
+    vm.complete((OUT, 0, BLOCK))
+    vm.command(vm.primary, "handover")
+    vm.primary.machine.wait_state("handed-over")
+    vm.take_over()
+    vm.swap_roles()
+    vm.flush()
+    assert vm.primary.read(0, BLOCK) == vm.requests[1][1]
+
+
 def test_bitmap_is_never_stored(qemu):
     node, _ = nodes(qemu)
     machine = node.start()

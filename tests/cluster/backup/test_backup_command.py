@@ -3,7 +3,9 @@
 
 import os
 import re
+import signal
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -110,6 +112,40 @@ def test_scattered_changes_of_a_large_disk(guest):
     scatter(0, 0)
     scatter(2, 64)
     assert back_up(guest, "node1", "inc").compared_mib == 11
+
+
+def test_pair_changes_during_a_backup(guest):
+    name = guest.name
+    command = f"backup {name} {SHARED}"
+    guest.deploy()
+    generation = guest.status()["generation"]
+    gate = f"{SHARED}/gate"
+    with ThreadPoolExecutor() as pool:
+        backup = pool.submit(
+            intercept, "node1", command, "qemu-img", "create",
+            f"touch {gate}; while [ -e {gate} ]; do sleep 0.1; done")
+        guest.wait("to have a backup job", outside(gate).exists)
+        ignored = pair.shell("node1", "ps -o ignored= "
+                             "$(pgrep -f '^kemarictl backup ')")
+        assert int(ignored, 16) & 1 << signal.SIGTSTP - 1
+        before = snapshot(guest, "node1")
+        guest.kill("node2")
+        guest.wait("to get a new standby",
+                   lambda: guest.status()["generation"] > generation + 1)
+        guest.write()
+        outside(gate).unlink()
+    assert backup.result().returncode == 0, backup.result().stderr
+    assert_same(outside(SHARED) / name / stored(guest)[0] / "vda.qcow2", before)
+
+    done = intercept(
+        "node1", command, "qemu-img", "create", f"kemarictl handover {name} "
+        f"|| exit; while virsh backup-dumpxml {name}; do :; done >/dev/null")
+    assert done.returncode == 1 and "has moved" in done.stderr
+    guest.write()
+    guest.kemarictl("node2", "handover")
+    guest.wait("to return", lambda: pair.roles(name) == ("node1", "node2"))
+    back_up(guest, "node1", "inc")
+    assert_no_job(guest)
 
 
 def test_killed_backup_leaves_a_working_chain(guest):

@@ -92,7 +92,9 @@ def guest(lab):
 def test_backups_have_a_frozen_file_system(guest):
     node, _ = guest.wait_protected()
     assert needs_recovery(guest.file(node))
-    assert not needs_recovery(Backup(node, "agent").image)
+    backup = Backup(node, "agent")
+    assert not needs_recovery(backup.image)
+    assert "crash-consistent" not in backup.text
     assert "thawed" in freeze_status(node)
     pair.on(node, "virtnbdbackup", "-n", "--raw", "-d", "agent", "-o",
             f"{base.SHARED}/copy")
@@ -106,6 +108,13 @@ def test_backup_that_is_killed_in_the_freeze_thaws(guest):
                      "backup-begin")
     assert done.returncode != 0
     assert "thawed" in freeze_status(node)
+
+
+def test_early_thaw_is_reported(guest):
+    node, _ = guest.wait_protected()
+    done = intercept(node, f"backup agent {base.SHARED}", "virsh",
+                     "backup-begin", "virsh domfsthaw agent")
+    assert done.returncode == 0 and "crash-consistent" in done.stderr
 
 
 def test_takeover_thaws(guest):
