@@ -10,7 +10,7 @@
 #include "kemarictl/vm_resource.h"
 
 #define ATTRIBUTE "kemari-last-backup"
-#define CACHE_S 30
+#define CACHE_US (30 * G_USEC_PER_SEC)
 
 int kmr_ctl_backup_time_set(const char *vm, time_t began, char **ret_error)
 {
@@ -32,16 +32,16 @@ int kmr_ctl_backup_time_set(const char *vm, time_t began, char **ret_error)
 time_t kmr_ctl_backup_time_get(const char *vm)
 {
     static xmlDoc *doc;
-    static time_t cached_at;
+    static int64_t expiry_us;
     g_autofree char *query =
         g_strdup_printf("nvpair[@id='" ATTRIBUTE "-%s']", vm);
     char value[24];
     gint64 began;
 
     /* If crm_mon has timed out, so would this query. */
-    if (time(NULL) >= cached_at + CACHE_S &&
+    if (g_get_monotonic_time() >= expiry_us &&
         kmr_ctl_pacemaker_section("resources")) {
-        cached_at = time(NULL);
+        expiry_us = g_get_monotonic_time() + CACHE_US;
         g_clear_pointer(&doc, xmlFreeDoc);
         kmr_ctl_cib_query(KMR_CTL_CIB_RESOURCES "//nvpair[@name='" ATTRIBUTE
                                                 "']",

@@ -22,6 +22,13 @@ static void print_lines(FILE *file, const char *text)
 int kmr_ctl_client_request(const struct kmr_ctl_args *args, int timeout_ms,
                            kmr_ctl_client_printer print_text)
 {
+    return kmr_ctl_client_request_amended(args, timeout_ms, NULL, print_text);
+}
+
+int kmr_ctl_client_request_amended(const struct kmr_ctl_args *args,
+                                   int timeout_ms, void (*amend)(json_t *reply),
+                                   kmr_ctl_client_printer print_text)
+{
     g_autofree char *out = NULL, *err = NULL;
     json_auto_t *reply = NULL;
     int print_status = KMR_CTL_SUCCESS;
@@ -32,6 +39,9 @@ int kmr_ctl_client_request(const struct kmr_ctl_args *args, int timeout_ms,
         return status;
     }
     reply = out ? json_loads(out, 0, NULL) : NULL;
+    if (reply && amend) {
+        amend(reply);
+    }
     if (!reply) {
         print_lines(stdout, out);
     } else if (args->format == KMR_CTL_TEXT && print_text) {

@@ -34,6 +34,11 @@ typedef int (*kmr_ctl_client_printer)(const json_t *reply,
 int kmr_ctl_client_request(const struct kmr_ctl_args *args, int timeout_ms,
                            kmr_ctl_client_printer print_text);
 
+/* Does the same, but first lets the optional `amend` add to the reply. */
+int kmr_ctl_client_request_amended(const struct kmr_ctl_args *args,
+                                   int timeout_ms, void (*amend)(json_t *reply),
+                                   kmr_ctl_client_printer print_text);
+
 /*
  * Sends `command` without arguments, and waits up to `wait_ms`. Returns the
  * JSON output as a new reference, even if the command failed, or NULL. Unless

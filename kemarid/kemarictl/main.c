@@ -47,6 +47,8 @@
 
 static const struct kmr_ctl_option status_options[] = {
     { "--all", NULL, "Include VMs whose resource was deleted", LOCAL },
+    { "--backups", NULL, "Add the time of the last backup to JSON or XML",
+      LOCAL },
     { 0 },
 };
 

@@ -459,10 +459,31 @@ static int print_status(const json_t *reply, const struct kmr_ctl_args *args)
     return exit_code(pair);
 }
 
+/* This is optional, because JSON and XML otherwise never wait for Pacemaker. */
+static void add_backup_times(json_t *reply)
+{
+    json_t *pair;
+    size_t i;
+
+    json_array_foreach(json_object_get(reply, "pairs"), i, pair) {
+        time_t began = kmr_ctl_backup_time_get(kmr_ctl_json_str(pair, "name"));
+
+        json_object_set_new(pair, "last_backup", json_integer(began));
+    }
+}
+
+static int request_status(const struct kmr_ctl_args *args,
+                          kmr_ctl_client_printer print_text)
+{
+    return kmr_ctl_client_request_amended(
+        args, KMR_CTL_CLIENT_TIMEOUT_MS,
+        kmr_ctl_command_flag(args, "--backups") ? add_backup_times : NULL,
+        print_text);
+}
+
 int kmr_ctl_status_run(const struct kmr_ctl_args *args)
 {
-    int result =
-        kmr_ctl_client_request(args, KMR_CTL_CLIENT_TIMEOUT_MS, print_status);
+    int result = request_status(args, print_status);
 
     if (result < 0) {
         fprintf(stderr, "kemarictl: %s\n", kmr_ctl_client_strerror(result));
@@ -489,8 +510,7 @@ int kmr_ctl_status_watch(const struct kmr_ctl_args *args)
         if (isatty(STDOUT_FILENO)) {
             fputs(CLEAR_SCREEN, stdout);
         }
-        result = kmr_ctl_client_request(&status_args, KMR_CTL_CLIENT_TIMEOUT_MS,
-                                        print_watched);
+        result = request_status(&status_args, print_watched);
         if (result != 0) {
             return kmr_ctl_client_exit_status(result);
         }

@@ -111,7 +111,10 @@ def test_scattered_changes_of_a_large_disk(guest):
     back_up(guest, "node1", "full")
     scatter(0, 0)
     scatter(2, 64)
+    began = int(time.time())
     assert back_up(guest, "node1", "inc").compared_mib == 11
+    status = pair.kemarictl("node3", "status", guest.name, "--backups")
+    assert began <= status["pairs"][0]["last_backup"] <= time.time()
 
 
 def test_pair_changes_during_a_backup(guest):
