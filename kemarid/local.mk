@@ -82,8 +82,10 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/host_health.c kemarid/daemon/host_health.h \
 	kemarid/daemon/local_replica.c kemarid/daemon/local_replica.h \
 	kemarid/daemon/main.c \
+	kemarid/daemon/json_text.c kemarid/daemon/json_text.h \
 	kemarid/daemon/membership.c kemarid/daemon/membership.h \
 	kemarid/daemon/network_watch.c kemarid/daemon/network_watch.h \
+	kemarid/daemon/new_uuid.c kemarid/daemon/new_uuid.h \
 	kemarid/daemon/node_attrs.c kemarid/daemon/node_attrs.h \
 	kemarid/daemon/online_verify.c kemarid/daemon/online_verify.h \
 	kemarid/daemon/peer_fence.c kemarid/daemon/peer_fence.h \
@@ -103,7 +105,6 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/status.c kemarid/daemon/status.h \
 	kemarid/daemon/status_json.c kemarid/daemon/status_json.h \
 	kemarid/daemon/storage_fence.c kemarid/daemon/storage_fence.h \
-	kemarid/daemon/uuid_json.c kemarid/daemon/uuid_json.h \
 	kemarid/daemon/vm.c kemarid/daemon/vm.h
 kemarid_kemarid_CFLAGS = $(AM_CFLAGS) $(ALL_LIB_CFLAGS)
 kemarid_kemarid_LDADD = $(kemari_libs) $(CPG_LIBS) $(QUORUM_LIBS) $(CMAP_LIBS) \

@@ -21,7 +21,7 @@
 #include "common/loop.h"
 #include "core/text.h"
 #include "daemon/broadcast.h"
-#include "daemon/uuid_json.h"
+#include "daemon/new_uuid.h"
 
 #define DOCTOR_TIMEOUT_MS 20000u /* libvirt's first reply can be slow. */
 #define TASK_TIMEOUT_MS 60000u

@@ -20,8 +20,8 @@
 #include "core/replica.h"
 #include "core/text.h"
 #include "daemon/broadcast.h"
+#include "daemon/json_text.h"
 #include "daemon/replica_admin.h"
-#include "daemon/uuid_json.h"
 
 static unsigned percent_of(uint64_t done, uint64_t total)
 {

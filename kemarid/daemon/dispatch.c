@@ -37,6 +37,7 @@
 #include "daemon/local_replica.h"
 #include "daemon/membership.h"
 #include "daemon/network_watch.h"
+#include "daemon/new_uuid.h"
 #include "daemon/node_attrs.h"
 #include "daemon/online_verify.h"
 #include "daemon/pending_request.h"
@@ -49,7 +50,6 @@
 #include "daemon/standby_invite.h"
 #include "daemon/status.h"
 #include "daemon/storage_fence.h"
-#include "daemon/uuid_json.h"
 #include "daemon/vm.h"
 #include "state/recorder.h"
 

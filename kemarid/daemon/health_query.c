@@ -18,7 +18,7 @@
 #include "core/health_verdict.h"
 #include "core/wire.h"
 #include "daemon/host_health.h"
-#include "daemon/uuid_json.h"
+#include "daemon/json_text.h"
 #include "hypervisor/virt.h"
 #include "state/eventlog.h"
 

@@ -21,8 +21,8 @@
 #include "core/ownership_record.h"
 #include "core/text.h"
 #include "daemon/broadcast.h"
+#include "daemon/new_uuid.h"
 #include "daemon/self_fence.h"
-#include "daemon/uuid_json.h"
 
 #define OPERATIONS_MAX 8 /* concurrent fencing operations */
 

@@ -21,9 +21,9 @@
 
 #include "core/replica.h"
 #include "daemon/broadcast.h"
+#include "daemon/json_text.h"
 #include "daemon/local_replica.h"
 #include "daemon/persist.h"
-#include "daemon/uuid_json.h"
 
 #define FAILED 1
 #define NOT_ACCEPTED 2 /* exit status without --accept-data-loss */

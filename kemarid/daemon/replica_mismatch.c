@@ -24,8 +24,9 @@
 #include "common/loop.h"
 #include "core/text.h"
 #include "daemon/broadcast.h"
+#include "daemon/json_text.h"
+#include "daemon/new_uuid.h"
 #include "daemon/qemu_monitor.h"
-#include "daemon/uuid_json.h"
 #include "hypervisor/qmp_client.h"
 #include "state/statefile.h"
 

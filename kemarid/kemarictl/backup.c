@@ -17,14 +17,14 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/backup_job.h"
 #include "kemarictl/backup_store.h"
-#include "kemarictl/backup_time.h"
 #include "kemarictl/client.h"
 #include "kemarictl/disk_copy.h"
 #include "kemarictl/error.h"
-#include "kemarictl/replica_images.h"
 #include "kemarictl/json.h"
+#include "kemarictl/last_backup.h"
 #include "kemarictl/lock.h"
 #include "kemarictl/pair_status.h"
+#include "kemarictl/replica_images.h"
 
 #define CHAIN_MAX 14u /* backups in a chain */
 #define KEEP_MAX 10000u
@@ -155,7 +155,7 @@ static int back_up_locked(const char *vm, const struct options *options)
         return KMR_CTL_FAILED;
     }
     printf("%s: backed up to %s\n", vm, final);
-    if (kmr_ctl_backup_time_set(vm, began, &error) == 0 && options->keep > 0) {
+    if (kmr_ctl_last_backup_set(vm, began, &error) == 0 && options->keep > 0) {
         kmr_ctl_backup_store_prune(store, options->keep, &error);
     }
     return kmr_ctl_error_exit_status(error);

@@ -11,7 +11,7 @@
 
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/xmltree.h"
-#include "kemarictl/change.h"
+#include "kemarictl/device_change.h"
 #include "kemarictl/program.h"
 
 #define SIZE_MAX_BYTES (UINT64_C(1) << 50)
@@ -44,8 +44,8 @@ static bool get_capacity(const char *vm, const char *target,
     g_autofree char *name = g_strdup_printf(".name=%s\n", target);
     const char *disk, *capacity, *next;
 
-    if (kmr_ctl_change_virsh(KMR_ARGV("domstats", "--block", vm), NULL,
-                             &stats) != 0) {
+    if (kmr_ctl_device_change_virsh(KMR_ARGV("domstats", "--block", vm), NULL,
+                                    &stats) != 0) {
         return false;
     }
     /* The lines have the form "block.0.name=vda", grouped by disk. */
@@ -53,32 +53,34 @@ static bool get_capacity(const char *vm, const char *target,
     capacity = disk ? strstr(disk, ".capacity=") : NULL;
     next = disk ? strstr(disk + 1, ".name=") : NULL;
     if (!capacity || (next && next < capacity)) {
-        return kmr_ctl_change_fail(
+        return kmr_ctl_device_change_fail(
             "libvirt reports no size for disk %s; try again", target);
     }
     *ret_bytes = g_ascii_strtoull(capacity + strlen(".capacity="), NULL, 10);
     return true;
 }
 
-static bool check_disk(const struct kmr_ctl_change *change, const char *target)
+static bool check_disk(const struct kmr_ctl_device_change *change,
+                       const char *target)
 {
-    const xmlNode *disk = kmr_ctl_change_find(change->live, target);
+    const xmlNode *disk = kmr_ctl_device_change_find(change->live, target);
 
     if (!kmr_domxml_is_writable(disk)) {
-        return kmr_ctl_change_fail(
+        return kmr_ctl_device_change_fail(
             "%s has no writable disk %s; see virsh domblklist %s", change->vm,
             target, change->vm);
     }
     if (kmr_xml_prop_is(disk, "type", "network")) {
-        return kmr_ctl_change_fail("disk %s is on a storage server; "
-                                   "enlarge it there while %s is stopped",
-                                   target, change->vm);
+        return kmr_ctl_device_change_fail(
+            "disk %s is on a storage server; "
+            "enlarge it there while %s is stopped",
+            target, change->vm);
     }
     /* kemarid's sandbox may not write the header on another node's device. */
     if (change->definition->storage == KMR_CTL_STORAGE_REPLICATED &&
         kmr_xml_prop_is(disk, "type", "block") &&
         kmr_xml_prop_is(kmr_xml_child(disk, "driver"), "type", "qcow2")) {
-        return kmr_ctl_change_fail(
+        return kmr_ctl_device_change_fail(
             "disk %s is a qcow2 image on a block device; "
             "resize it while %s is stopped",
             target, change->vm);
@@ -86,7 +88,7 @@ static bool check_disk(const struct kmr_ctl_change *change, const char *target)
     return true;
 }
 
-static bool grow(struct kmr_ctl_change *change)
+static bool grow(struct kmr_ctl_device_change *change)
 {
     const char *target = change->args->operands[1],
                *size = change->args->operands[2];
@@ -98,23 +100,23 @@ static bool grow(struct kmr_ctl_change *change)
         return false;
     }
     if (bytes < capacity) {
-        return kmr_ctl_change_fail("disk %s has %" PRIu64
-                                   " MiB, and cannot shrink to %s",
-                                   target, capacity >> 20, size);
+        return kmr_ctl_device_change_fail("disk %s has %" PRIu64
+                                          " MiB, and cannot shrink to %s",
+                                          target, capacity >> 20, size);
     }
     if (bytes > capacity) {
-        if (!kmr_ctl_change_provision(change, target, bytes, false) ||
-            !kmr_ctl_change_suspend(change)) {
+        if (!kmr_ctl_device_change_provision(change, target, bytes, false) ||
+            !kmr_ctl_device_change_suspend(change)) {
             return false;
         }
-        kmr_ctl_change_print("Growing disk %s", target);
-        if (kmr_ctl_change_virsh(KMR_ARGV("blockresize", change->vm, target,
-                                          exact),
-                                 NULL, NULL) != 0) {
+        kmr_ctl_device_change_print("Growing disk %s", target);
+        if (kmr_ctl_device_change_virsh(KMR_ARGV("blockresize", change->vm,
+                                                 target, exact),
+                                        NULL, NULL) != 0) {
             return false;
         }
     }
-    kmr_ctl_change_print(
+    kmr_ctl_device_change_print(
         "Disk %s has %s; enlarge its partition and file system in the guest",
         target, size);
     return true;
@@ -123,10 +125,10 @@ static bool grow(struct kmr_ctl_change *change)
 int kmr_ctl_grow_run(const struct kmr_ctl_args *args)
 {
     if (parse_size(args->operands[2]) == 0) {
-        kmr_ctl_change_fail(
+        kmr_ctl_device_change_fail(
             "invalid size %s: give the new total with M, G or T, such as 200G",
             args->operands[2]);
         return KMR_CTL_USAGE;
     }
-    return kmr_ctl_change_run(args, grow);
+    return kmr_ctl_device_change_run(args, grow);
 }

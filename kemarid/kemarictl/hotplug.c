@@ -19,10 +19,10 @@
 #include "core/text.h"
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/xmltree.h"
-#include "kemarictl/change.h"
 #include "kemarictl/check.h"
 #include "kemarictl/check/edit.h"
 #include "kemarictl/check/finding.h"
+#include "kemarictl/device_change.h"
 #include "kemarictl/json.h"
 #include "kemarictl/program.h"
 #include "kemarictl/protect.h"
@@ -41,32 +41,34 @@ static bool allow_disk_hotplug(const char *vm, bool allow)
         allow ? "true" : "false");
     json_auto_t *reply = NULL;
 
-    if (kmr_ctl_change_virsh(KMR_ARGV("qemu-monitor-command", vm, command),
-                             NULL, &out) != 0) {
+    if (kmr_ctl_device_change_virsh(KMR_ARGV("qemu-monitor-command", vm,
+                                             command),
+                                    NULL, &out) != 0) {
         return false;
     }
     reply = json_loads(out, 0, NULL);
     return json_object_get(reply, "return") ||
-           kmr_ctl_change_fail("the QEMU of %s is too old for disk hotplug; "
-                               "run: kemarictl upgrade %s",
-                               vm, vm);
+           kmr_ctl_device_change_fail(
+               "the QEMU of %s is too old for disk hotplug; "
+               "run: kemarictl upgrade %s",
+               vm, vm);
 }
 
-static bool check_bus(const struct kmr_ctl_change *change,
+static bool check_bus(const struct kmr_ctl_device_change *change,
                       const xmlNode *device)
 {
     if (!kmr_xml_is(device, "disk")) {
         return true;
     }
     if (!kmr_xml_find(device, "target[@bus='virtio' or @bus='scsi']")) {
-        return kmr_ctl_change_fail(
+        return kmr_ctl_device_change_fail(
             "hotplug needs a disk with bus='virtio' or bus='scsi'");
     }
     /* libvirt would add a controller that cannot be protected. */
     if (kmr_xml_find(device, "target[@bus='scsi']") &&
-        !kmr_xml_find(kmr_ctl_change_devices(change->live),
+        !kmr_xml_find(kmr_ctl_device_change_devices(change->live),
                       "controller[@type='scsi']")) {
-        return kmr_ctl_change_fail(
+        return kmr_ctl_device_change_fail(
             "%s has no SCSI controller; use bus='virtio'", change->vm);
     }
     /* This changes nothing, but fails on an old QEMU. */
@@ -79,19 +81,20 @@ static bool check_bus(const struct kmr_ctl_change *change,
  * names them. Otherwise libvirt would renumber them at the next boot. Returns
  * true if it has added any. It adds none if they conflict with a pending edit.
  */
-static bool pin_addresses(const struct kmr_ctl_change *change)
+static bool pin_addresses(const struct kmr_ctl_device_change *change)
 {
     g_autoptr(GPtrArray) added = g_ptr_array_new(), findings = NULL;
     xmlDoc *doc = kmr_domxml_doc(change->defined);
     char name[KMR_CTL_CHANGE_NAME_MAX];
     g_autofree char *xml = NULL;
 
-    for (xmlNode *n = kmr_ctl_change_devices(change->live)->children; n;
+    for (xmlNode *n = kmr_ctl_device_change_devices(change->live)->children; n;
          n = n->next) {
         xmlNode *address = kmr_xml_child(n, "address");
-        xmlNode *defined = kmr_ctl_change_name(n, name)
-                               ? kmr_ctl_change_find(change->defined, name)
-                               : NULL;
+        xmlNode *defined =
+            kmr_ctl_device_change_name(n, name)
+                ? kmr_ctl_device_change_find(change->defined, name)
+                : NULL;
 
         if (address && defined && !kmr_xml_child(defined, "address")) {
             g_ptr_array_add(added,
@@ -111,7 +114,7 @@ static bool pin_addresses(const struct kmr_ctl_change *change)
     for (unsigned i = 0; i < added->len; i++) {
         kmr_xml_drop(added->pdata[i]);
     }
-    kmr_ctl_change_print(
+    kmr_ctl_device_change_print(
         "The devices may get other addresses at the next boot");
     return false;
 }
@@ -171,10 +174,10 @@ static bool has_source(const xmlNode *other, const xmlNode *device)
 static bool check_unique(const struct kmr_domxml *dom, const xmlNode *device,
                          const char *name)
 {
-    const xmlNode *namesake = kmr_ctl_change_find(dom, name);
+    const xmlNode *namesake = kmr_ctl_device_change_find(dom, name);
 
     if (namesake && !has_source(namesake, device)) {
-        return kmr_ctl_change_fail(
+        return kmr_ctl_device_change_fail(
             "%s already has a device %s with another source",
             kmr_domxml_name(dom), name);
     }
@@ -182,7 +185,7 @@ static bool check_unique(const struct kmr_domxml *dom, const xmlNode *device,
          disk = kmr_domxml_next_writable(dom, disk)) {
         if (disk != namesake && kmr_xml_find(device, "source/@*") &&
             has_source(disk, device)) {
-            return kmr_ctl_change_fail(
+            return kmr_ctl_device_change_fail(
                 "another disk of %s already uses that image",
                 kmr_domxml_name(dom));
         }
@@ -190,18 +193,19 @@ static bool check_unique(const struct kmr_domxml *dom, const xmlNode *device,
     return true;
 }
 
-static bool check_storage(const struct kmr_ctl_change *change,
+static bool check_storage(const struct kmr_ctl_device_change *change,
                           const xmlNode *disk)
 {
     if (change->definition->storage == KMR_CTL_STORAGE_RESERVED) {
-        return kmr_ctl_change_fail("disks are reserved only at a boot; "
-                                   "add this one with: kemarictl edit %s",
-                                   change->vm);
+        return kmr_ctl_device_change_fail(
+            "disks are reserved only at a boot; "
+            "add this one with: kemarictl edit %s",
+            change->vm);
     }
     /* R9: an unknown base would make each other node keep its replica. */
     if (change->definition->storage == KMR_CTL_STORAGE_REPLICATED &&
         kmr_xml_find(disk, "backingStore/source")) {
-        return kmr_ctl_change_fail(
+        return kmr_ctl_device_change_fail(
             "an overlay cannot be attached; flatten it with qemu-img convert");
     }
     return true;
@@ -211,7 +215,8 @@ static bool check_storage(const struct kmr_ctl_change *change,
  * Makes the local replica forget a detached disk that had this target. A boot
  * would otherwise take the new image for that disk, modified outside Kemari.
  */
-static bool forget_target(const struct kmr_ctl_change *change, const char *name)
+static bool forget_target(const struct kmr_ctl_device_change *change,
+                          const char *name)
 {
     json_auto_t *request =
         json_pack("{s:s, s:s}", "op", "forget", "disk", name);
@@ -221,33 +226,34 @@ static bool forget_target(const struct kmr_ctl_change *change, const char *name)
 
     if (kmr_ctl_program_run(KMR_ARGV("kemarictl", "replica", change->vm), input,
                             STORE_TIMEOUT_MS, &out, &error) != 0) {
-        return kmr_ctl_change_fail("%s", error);
+        return kmr_ctl_device_change_fail("%s", error);
     }
     reply = json_loads(out, 0, NULL);
     return json_is_true(json_object_get(reply, "done")) ||
-           kmr_ctl_change_fail("%s", kmr_ctl_json_str(reply, "why"));
+           kmr_ctl_device_change_fail("%s", kmr_ctl_json_str(reply, "why"));
 }
 
 /* Restores the definition, if libvirt has certainly not attached the device. */
-static void undo_attach(struct kmr_ctl_change *change, const char *name)
+static void undo_attach(struct kmr_ctl_device_change *change, const char *name)
 {
     g_autofree char *error = NULL;
 
-    if (!kmr_ctl_change_reload(change) ||
-        kmr_ctl_change_find(change->live, name)) {
+    if (!kmr_ctl_device_change_reload(change) ||
+        kmr_ctl_device_change_find(change->live, name)) {
         return;
     }
     if (kmr_ctl_definition_set(change->definition, &error) == 0) {
-        kmr_ctl_change_fail(
+        kmr_ctl_device_change_fail(
             "%s is not attached, and the definition is unchanged", name);
     } else {
-        kmr_ctl_change_fail("%s; to clean up, run: kemarictl detach %s %s",
-                            error, change->vm, name);
+        kmr_ctl_device_change_fail(
+            "%s; to clean up, run: kemarictl detach %s %s", error, change->vm,
+            name);
     }
 }
 
 /* Stores the definition, and plugs in the prepared `device`. */
-static bool plug(struct kmr_ctl_change *change, xmlNode *device,
+static bool plug(struct kmr_ctl_device_change *change, xmlNode *device,
                  const char *name)
 {
     bool writable = kmr_domxml_is_writable(device);
@@ -262,21 +268,22 @@ static bool plug(struct kmr_ctl_change *change, xmlNode *device,
         xmlSetProp(kmr_xml_ensure_child(device, "alias"), BAD_CAST "name",
                    BAD_CAST g_strdelimit(alias, ":", '-'));
     }
-    if (!kmr_ctl_change_provision(change, writable ? name : "", 0, false) ||
-        (writable && !kmr_ctl_change_provision(change, name, 0, true)) ||
-        !kmr_ctl_change_suspend(change) ||
+    if (!kmr_ctl_device_change_provision(change, writable ? name : "", 0,
+                                         false) ||
+        (writable && !kmr_ctl_device_change_provision(change, name, 0, true)) ||
+        !kmr_ctl_device_change_suspend(change) ||
         (writable && !forget_target(change, name)) ||
-        !kmr_ctl_change_store(change, false)) {
+        !kmr_ctl_device_change_store(change, false)) {
         return false;
     }
-    kmr_ctl_change_print("Attaching %s", name);
+    kmr_ctl_device_change_print("Attaching %s", name);
     if (writable && !allow_disk_hotplug(change->vm, true)) {
         undo_attach(change, name);
         return false;
     }
-    status = kmr_ctl_change_virsh(KMR_ARGV("attach-device", "--live",
-                                           change->vm, "/dev/stdin"),
-                                  device, NULL);
+    status = kmr_ctl_device_change_virsh(KMR_ARGV("attach-device", "--live",
+                                                  change->vm, "/dev/stdin"),
+                                         device, NULL);
     if (writable) {
         allow_disk_hotplug(change->vm, false);
     }
@@ -284,10 +291,10 @@ static bool plug(struct kmr_ctl_change *change, xmlNode *device,
     if (status > 0) {
         undo_attach(change, name);
     }
-    return status == 0 && kmr_ctl_change_reload(change);
+    return status == 0 && kmr_ctl_device_change_reload(change);
 }
 
-static bool attach_device(struct kmr_ctl_change *change, xmlNode *device,
+static bool attach_device(struct kmr_ctl_device_change *change, xmlNode *device,
                           const char *name)
 {
     xmlNode *prepared;
@@ -298,9 +305,10 @@ static bool attach_device(struct kmr_ctl_change *change, xmlNode *device,
      * their size and age. Only a standard ROM gets the same place on a standby.
      */
     if (kmr_xml_find(device, "rom/@file")) {
-        return kmr_ctl_change_fail("a NIC with its own option ROM needs a "
-                                   "restart; add it with: kemarictl edit %s",
-                                   change->vm);
+        return kmr_ctl_device_change_fail(
+            "a NIC with its own option ROM needs a "
+            "restart; add it with: kemarictl edit %s",
+            change->vm);
     }
     if (!check_unique(change->live, device, name) ||
         !check_unique(change->defined, device, name) ||
@@ -308,27 +316,27 @@ static bool attach_device(struct kmr_ctl_change *change, xmlNode *device,
         !check_bus(change, device)) {
         return false;
     }
-    if (!kmr_ctl_change_find(change->defined, name)) {
-        xmlAddChild(kmr_ctl_change_devices(change->defined),
+    if (!kmr_ctl_device_change_find(change->defined, name)) {
+        xmlAddChild(kmr_ctl_device_change_devices(change->defined),
                     xmlDocCopyNode(device, kmr_domxml_doc(change->defined), 1));
     }
-    if (!kmr_ctl_change_store(change, true)) {
+    if (!kmr_ctl_device_change_store(change, true)) {
         return false;
     }
-    if (kmr_ctl_change_find(change->live, name)) {
-        kmr_ctl_change_print("%s is attached already", name);
+    if (kmr_ctl_device_change_find(change->live, name)) {
+        kmr_ctl_device_change_print("%s is attached already", name);
         pin_addresses(change);
-        return kmr_ctl_change_provision(change, "", 0, false) &&
-               kmr_ctl_change_store(change, false);
+        return kmr_ctl_device_change_provision(change, "", 0, false) &&
+               kmr_ctl_device_change_store(change, false);
     }
-    prepared = kmr_ctl_change_prepare(change, name);
+    prepared = kmr_ctl_device_change_prepare(change, name);
     ok = prepared && plug(change, prepared, name);
     xmlFreeNode(prepared);
-    return ok &&
-           (!pin_addresses(change) || kmr_ctl_change_store(change, false));
+    return ok && (!pin_addresses(change) ||
+                  kmr_ctl_device_change_store(change, false));
 }
 
-static bool attach(struct kmr_ctl_change *change)
+static bool attach(struct kmr_ctl_device_change *change)
 {
     static char text[KMR_CTL_DEFINITION_XML_MAX];
     const char *path = change->args->operands[1];
@@ -339,42 +347,42 @@ static bool attach(struct kmr_ctl_change *change)
     bool ok;
 
     if (len < 0) {
-        return kmr_ctl_change_fail("cannot read %s: %s", path,
-                                   strerror((int)-len));
+        return kmr_ctl_device_change_fail("cannot read %s: %s", path,
+                                          strerror((int)-len));
     }
     doc = kmr_xml_parse(text, (size_t)len);
     device = xmlDocGetRootElement(doc);
     if (kmr_xml_is(device, "interface")) {
         complete_nic(device, kmr_domxml_uuid(change->live), text);
     }
-    ok = kmr_ctl_change_name(device, name)
+    ok = kmr_ctl_device_change_name(device, name)
              ? attach_device(change, device, name)
-             : kmr_ctl_change_fail("%s must contain one <interface>, "
-                                   "or one <disk> with a <target dev=>",
-                                   path);
+             : kmr_ctl_device_change_fail("%s must contain one <interface>, "
+                                          "or one <disk> with a <target dev=>",
+                                          path);
     xmlFreeDoc(doc);
     return ok;
 }
 
 int kmr_ctl_hotplug_attach(const struct kmr_ctl_args *args)
 {
-    return kmr_ctl_change_run(args, attach);
+    return kmr_ctl_device_change_run(args, attach);
 }
 
 /* ---- detach ---- */
 
-static bool check_detachable(const struct kmr_ctl_change *change,
+static bool check_detachable(const struct kmr_ctl_device_change *change,
                              const xmlNode *device, const char *name)
 {
     if (device == kmr_domxml_next_writable(change->live, NULL) &&
         !kmr_domxml_next_writable(change->live, device)) {
-        return kmr_ctl_change_fail("%s is the only writable disk of %s", name,
-                                   change->vm);
+        return kmr_ctl_device_change_fail("%s is the only writable disk of %s",
+                                          name, change->vm);
     }
     /* A guest that an older kemarid has booted has no user aliases. */
     if (kmr_xml_find(device, "self::interface[not(alias)]/"
                              "following-sibling::interface[not(alias)]")) {
-        return kmr_ctl_change_fail(
+        return kmr_ctl_device_change_fail(
             "until %s is restarted, only its last NIC can be detached",
             change->vm);
     }
@@ -382,23 +390,23 @@ static bool check_detachable(const struct kmr_ctl_change *change,
 }
 
 /* Asks the guest to release the device, and waits until it is gone. */
-static bool unplug(struct kmr_ctl_change *change, xmlNode *device,
+static bool unplug(struct kmr_ctl_device_change *change, xmlNode *device,
                    const char *name)
 {
     uint64_t deadline_ms = kmr_now_ms() + UNPLUG_TIMEOUT_MS;
 
-    kmr_ctl_change_print("Waiting for the guest to release %s", name);
-    if (kmr_ctl_change_virsh(KMR_ARGV("detach-device", "--live", change->vm,
-                                      "/dev/stdin"),
-                             device, NULL) != 0) {
+    kmr_ctl_device_change_print("Waiting for the guest to release %s", name);
+    if (kmr_ctl_device_change_virsh(KMR_ARGV("detach-device", "--live",
+                                             change->vm, "/dev/stdin"),
+                                    device, NULL) != 0) {
         return false;
     }
-    while (kmr_ctl_change_reload(change)) {
-        if (!kmr_ctl_change_find(change->live, name)) {
+    while (kmr_ctl_device_change_reload(change)) {
+        if (!kmr_ctl_device_change_find(change->live, name)) {
             return true;
         }
         if (kmr_now_ms() >= deadline_ms) {
-            return kmr_ctl_change_fail(
+            return kmr_ctl_device_change_fail(
                 "the guest has not released %s in %d s; stop using it "
                 "there, and run this command again",
                 name, UNPLUG_TIMEOUT_MS / 1000);
@@ -408,11 +416,11 @@ static bool unplug(struct kmr_ctl_change *change, xmlNode *device,
     return false;
 }
 
-static bool detach(struct kmr_ctl_change *change)
+static bool detach(struct kmr_ctl_device_change *change)
 {
     const char *name = change->args->operands[1];
-    xmlNode *live = kmr_ctl_change_find(change->live, name);
-    xmlNode *defined = kmr_ctl_change_find(change->defined, name);
+    xmlNode *live = kmr_ctl_device_change_find(change->live, name);
+    xmlNode *defined = kmr_ctl_device_change_find(change->defined, name);
     bool writable = kmr_domxml_is_writable(live), ok = true;
 
     if (!live && !defined) {
@@ -420,20 +428,20 @@ static bool detach(struct kmr_ctl_change *change)
         if (kmr_ctl_protect_is_suspended(change->vm)) {
             kmr_ctl_protect_resume(change->vm);
         }
-        return kmr_ctl_change_fail(
+        return kmr_ctl_device_change_fail(
             "%s has no disk or NIC %s; see virsh domblklist and domiflist",
             change->vm, name);
     }
     if (defined) {
         kmr_xml_drop(defined);
     }
-    if (!kmr_ctl_change_store(change, true) ||
+    if (!kmr_ctl_device_change_store(change, true) ||
         (live && !check_detachable(change, live, name))) {
         return false;
     }
     pin_addresses(change);
     /* Even if the guest lacks the disk, the standby's replica may list it. */
-    if (!kmr_ctl_change_suspend(change)) {
+    if (!kmr_ctl_device_change_suspend(change)) {
         return false;
     }
     if (live) {
@@ -443,10 +451,10 @@ static bool detach(struct kmr_ctl_change *change)
     if (writable) {
         allow_disk_hotplug(change->vm, false);
     }
-    return ok && kmr_ctl_change_store(change, false);
+    return ok && kmr_ctl_device_change_store(change, false);
 }
 
 int kmr_ctl_hotplug_detach(const struct kmr_ctl_args *args)
 {
-    return kmr_ctl_change_run(args, detach);
+    return kmr_ctl_device_change_run(args, detach);
 }

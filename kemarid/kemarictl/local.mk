@@ -7,9 +7,7 @@ kemarictl_SOURCES = \
 	%D%/backup.c %D%/backup.h \
 	%D%/backup_job.c %D%/backup_job.h \
 	%D%/backup_store.c %D%/backup_store.h \
-	%D%/backup_time.c %D%/backup_time.h \
 	%D%/cd.c %D%/cd.h \
-	%D%/change.c %D%/change.h \
 	%D%/check.c %D%/check.h \
 	%D%/cib.c %D%/cib.h \
 	%D%/client.c %D%/client.h \
@@ -22,6 +20,7 @@ kemarictl_SOURCES = \
 	%D%/definition_conflict.c %D%/definition_conflict.h \
 	%D%/definition_file.c %D%/definition_file.h \
 	%D%/definition_pin.c %D%/definition_pin.h \
+	%D%/device_change.c %D%/device_change.h \
 	%D%/devices.c %D%/devices.h \
 	%D%/diagnosis.c %D%/diagnosis.h \
 	%D%/disk_copy.c %D%/disk_copy.h \
@@ -40,6 +39,7 @@ kemarictl_SOURCES = \
 	%D%/import.c %D%/import.h \
 	%D%/incident.c %D%/incident.h \
 	%D%/json.h \
+	%D%/last_backup.c %D%/last_backup.h \
 	%D%/local_domain.c %D%/local_domain.h \
 	%D%/lock.c %D%/lock.h \
 	%D%/main.c \
@@ -56,8 +56,8 @@ kemarictl_SOURCES = \
 	%D%/provision.c %D%/provision.h \
 	%D%/provision_node.c %D%/provision_node.h \
 	%D%/release.c %D%/release.h \
-	%D%/replica.c %D%/replica.h \
 	%D%/replica_images.c %D%/replica_images.h \
+	%D%/replica_store.c %D%/replica_store.h \
 	%D%/restore.c %D%/restore.h \
 	%D%/restore_image.c %D%/restore_image.h \
 	%D%/settings.c %D%/settings.h \

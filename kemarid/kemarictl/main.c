@@ -15,23 +15,23 @@
 #include "kemarictl/cd.h"
 #include "kemarictl/check.h"
 #include "kemarictl/command.h"
+#include "kemarictl/daemon_commands.h"
 #include "kemarictl/define.h"
 #include "kemarictl/definition_cache.h"
 #include "kemarictl/devices.h"
 #include "kemarictl/doctor.h"
 #include "kemarictl/events.h"
-#include "kemarictl/daemon_commands.h"
 #include "kemarictl/grow.h"
 #include "kemarictl/health.h"
 #include "kemarictl/hotplug.h"
 #include "kemarictl/import.h"
 #include "kemarictl/metrics.h"
 #include "kemarictl/node_task.h"
+#include "kemarictl/ocf_action.h"
 #include "kemarictl/prepare_boot.h"
 #include "kemarictl/protect.h"
 #include "kemarictl/release.h"
-#include "kemarictl/replica.h"
-#include "kemarictl/ocf_action.h"
+#include "kemarictl/replica_store.h"
 #include "kemarictl/restore.h"
 #include "kemarictl/status.h"
 #include "kemarictl/upgrade.h"
@@ -501,7 +501,7 @@ static const struct kmr_ctl_command commands[] = {
         .min_operands = 1,
         .max_operands = 1,
         .summary = "Inspect the local replica, or update its metadata",
-        .run = kmr_ctl_replica_run,
+        .run = kmr_ctl_replica_store_run,
     },
     {
         .name = "backup-job",

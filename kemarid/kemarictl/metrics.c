@@ -11,9 +11,9 @@
 
 #include <stdio.h>
 
-#include "kemarictl/backup_time.h"
 #include "kemarictl/client.h"
 #include "kemarictl/json.h"
+#include "kemarictl/last_backup.h"
 #include "kemarictl/pair_status.h"
 
 /* core/vm_state.h explains these states. */
@@ -200,7 +200,7 @@ static void print_vms(const json_t *pairs)
                  "Time when the last successful backup began, or 0.");
     json_array_foreach(pairs, i, pair) {
         print_sample("kemari_vm_backup_timestamp_seconds", pair, NULL, NULL,
-                     (double)kmr_ctl_backup_time_get(
+                     (double)kmr_ctl_last_backup_get(
                          kmr_ctl_json_str(pair, "name")));
     }
     print_summary(pairs, "kemari_vm_freeze_seconds", "freeze_us",

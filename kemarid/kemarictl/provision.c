@@ -9,9 +9,9 @@
 
 #include <glib.h>
 
-#include "kemarictl/replica_images.h"
 #include "kemarictl/json.h"
 #include "kemarictl/nodes.h"
+#include "kemarictl/replica_images.h"
 
 /* Adds the sizes of the replicated disks that are new, or grow, to `sizes`. */
 static bool measure(const struct kmr_ctl_provision *provision,

@@ -22,9 +22,9 @@
 #include "kemarictl/check.h"
 #include "kemarictl/check/finding.h"
 #include "kemarictl/doctor_quorum.h"
-#include "kemarictl/replica_images.h"
 #include "kemarictl/json.h"
 #include "kemarictl/program.h"
+#include "kemarictl/replica_images.h"
 
 #define PROGRAM_TIMEOUT_MS 20000u
 #define SCAN_TIMEOUT_MS 5000u

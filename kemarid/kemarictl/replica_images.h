@@ -24,7 +24,7 @@
  * All functions block. One that returns false has put a message in `ret_error`.
  *
  * A replica is this node's copy of a VM's disks, and a resync overwrites it
- * with the data of the node that runs the guest. replica.c calls these
+ * with the data of the node that runs the guest. replica_store.c calls these
  * functions, so that kemarid neither boots from nor overwrites data that it
  * does not know.
  */

@@ -19,9 +19,9 @@
 #include "kemarictl/disk_copy.h"
 #include "kemarictl/error.h"
 #include "kemarictl/free_space.h"
-#include "kemarictl/replica_images.h"
 #include "kemarictl/json.h"
 #include "kemarictl/program.h"
+#include "kemarictl/replica_images.h"
 #include "storage/image.h"
 
 #define UNPACKED_SUFFIX ".kemari-restore"

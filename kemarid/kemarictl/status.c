@@ -19,9 +19,9 @@
 
 #include <glib.h>
 
-#include "kemarictl/backup_time.h"
 #include "kemarictl/client.h"
 #include "kemarictl/json.h"
+#include "kemarictl/last_backup.h"
 #include "kemarictl/pacemaker.h"
 #include "kemarictl/pair_status.h"
 #include "kemarictl/timestamp.h"
@@ -71,7 +71,7 @@ static void format_since(const json_t *pair, char *ret_text, size_t size)
 /* Formats the age of the last backup. Returns false if there is none. */
 static bool format_backup_age(const json_t *pair, char *ret_text, size_t size)
 {
-    time_t began = kmr_ctl_backup_time_get(kmr_ctl_json_str(pair, "name"));
+    time_t began = kmr_ctl_last_backup_get(kmr_ctl_json_str(pair, "name"));
     int minutes = (int)(MAX(time(NULL) - began, 0) / 60), hours = minutes / 60;
 
     if (hours < 2) {
@@ -466,7 +466,7 @@ static void add_backup_times(json_t *reply)
     size_t i;
 
     json_array_foreach(json_object_get(reply, "pairs"), i, pair) {
-        time_t began = kmr_ctl_backup_time_get(kmr_ctl_json_str(pair, "name"));
+        time_t began = kmr_ctl_last_backup_get(kmr_ctl_json_str(pair, "name"));
 
         json_object_set_new(pair, "last_backup", json_integer(began));
     }

@@ -149,6 +149,7 @@ tests_unit_test_state_SOURCES = tests/unit/test_state.c \
 	kemarid/daemon/persist.c
 tests_unit_test_state_LDFLAGS = $(AM_LDFLAGS) -Wl,--wrap=fsync
 tests_unit_test_mismatch_SOURCES = tests/unit/test_mismatch.c \
-	kemarid/daemon/replica_mismatch.c kemarid/daemon/uuid_json.c
+	kemarid/daemon/replica_mismatch.c kemarid/daemon/json_text.c \
+	kemarid/daemon/new_uuid.c
 tests_unit_test_mismatch_LDFLAGS = $(AM_LDFLAGS) -Wl,--wrap=kmr_statefile_write
 endif

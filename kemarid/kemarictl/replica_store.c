@@ -22,7 +22,7 @@
  * A request's instance identifies a QEMU process. "update" and "close" fail
  * unless the stored metadata names the same one.
  */
-#include "kemarictl/replica.h"
+#include "kemarictl/replica_store.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -380,7 +380,7 @@ static bool lock_store(const char *vm)
     return false;
 }
 
-int kmr_ctl_replica_run(const struct kmr_ctl_args *args)
+int kmr_ctl_replica_store_run(const struct kmr_ctl_args *args)
 {
     const char *vm = args->operands[0];
     json_auto_t *request = json_loadf(stdin, 0, NULL);

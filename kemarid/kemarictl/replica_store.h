@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#ifndef KMR_KEMARICTL_REPLICA_H
-#define KMR_KEMARICTL_REPLICA_H
+#ifndef KMR_KEMARICTL_REPLICA_STORE_H
+#define KMR_KEMARICTL_REPLICA_STORE_H
 
 /* `kemarictl replica`: kemarid's helper for the metadata of a replica. */
 
@@ -10,6 +10,6 @@
  * Executes the JSON request on stdin, and prints the reply. Returns 0 if a
  * reply was printed, even one that reports a failure.
  */
-int kmr_ctl_replica_run(const struct kmr_ctl_args *args);
+int kmr_ctl_replica_store_run(const struct kmr_ctl_args *args);
 
 #endif

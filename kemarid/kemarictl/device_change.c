@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* The steps that `grow`, `attach`, `detach` and `cd` share. See change.h. */
-#include "kemarictl/change.h"
+/* The steps that `grow`, `attach`, `detach` and `cd` share. */
+#include "kemarictl/device_change.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -23,7 +23,7 @@
 #define SUSPENSION_S 120
 #define VIRSH_TIMEOUT_MS 60000u
 
-void kmr_ctl_change_print(const char *format, ...)
+void kmr_ctl_device_change_print(const char *format, ...)
 {
     va_list args;
 
@@ -34,7 +34,7 @@ void kmr_ctl_change_print(const char *format, ...)
     fflush(stdout);
 }
 
-bool kmr_ctl_change_fail(const char *format, ...)
+bool kmr_ctl_device_change_fail(const char *format, ...)
 {
     va_list args;
 
@@ -54,17 +54,17 @@ static bool parse(const char *xml, struct kmr_domxml **ret_dom)
 
     return kmr_domxml_read_text(xml, strlen(xml), "the domain XML", ret_dom,
                                 &error) == 0 ||
-           kmr_ctl_change_fail("%s", error.text);
+           kmr_ctl_device_change_fail("%s", error.text);
 }
 
-xmlNode *kmr_ctl_change_devices(const struct kmr_domxml *dom)
+xmlNode *kmr_ctl_device_change_devices(const struct kmr_domxml *dom)
 {
     return kmr_xml_ensure_child(xmlDocGetRootElement(kmr_domxml_doc(dom)),
                                 "devices");
 }
 
-bool kmr_ctl_change_name(const xmlNode *device,
-                         char ret_name[KMR_CTL_CHANGE_NAME_MAX])
+bool kmr_ctl_device_change_name(const xmlNode *device,
+                                char ret_name[KMR_CTL_CHANGE_NAME_MAX])
 {
     bool disk = kmr_xml_is(device, "disk");
 
@@ -73,12 +73,14 @@ bool kmr_ctl_change_name(const xmlNode *device,
                         KMR_CTL_CHANGE_NAME_MAX);
 }
 
-xmlNode *kmr_ctl_change_find(const struct kmr_domxml *dom, const char *name)
+xmlNode *kmr_ctl_device_change_find(const struct kmr_domxml *dom,
+                                    const char *name)
 {
     char other[KMR_CTL_CHANGE_NAME_MAX];
 
-    for (xmlNode *n = kmr_ctl_change_devices(dom)->children; n; n = n->next) {
-        if (kmr_ctl_change_name(n, other) &&
+    for (xmlNode *n = kmr_ctl_device_change_devices(dom)->children; n;
+         n = n->next) {
+        if (kmr_ctl_device_change_name(n, other) &&
             g_ascii_strcasecmp(other, name) == 0) {
             return n;
         }
@@ -90,16 +92,16 @@ static void on_file_error(const xmlNode *node, const char *text, void *user)
 {
     (void)node;
     (void)user;
-    kmr_ctl_change_fail("%s", text);
+    kmr_ctl_device_change_fail("%s", text);
 }
 
-static bool is_replicated(const struct kmr_ctl_change *change)
+static bool is_replicated(const struct kmr_ctl_device_change *change)
 {
     return change->definition->storage == KMR_CTL_STORAGE_REPLICATED;
 }
 
-xmlNode *kmr_ctl_change_prepare(const struct kmr_ctl_change *change,
-                                const char *name)
+xmlNode *kmr_ctl_device_change_prepare(
+    const struct kmr_ctl_device_change *change, const char *name)
 {
     struct kmr_domxml_pair plain = { .replicated = is_replicated(change) };
     g_autofree char *xml = NULL;
@@ -108,13 +110,13 @@ xmlNode *kmr_ctl_change_prepare(const struct kmr_ctl_change *change,
     int err = kmr_domxml_derive(change->defined, NULL, &plain, &xml);
 
     if (err) {
-        kmr_ctl_change_fail("cannot generate the domain XML: %s",
-                            strerror(-err));
+        kmr_ctl_device_change_fail("cannot generate the domain XML: %s",
+                                   strerror(-err));
     } else if (parse(xml, &dom) &&
                kmr_domfile_guard_prepare(xmlDocGetRootElement(
                                              kmr_domxml_doc(dom)),
                                          on_file_error, NULL) == 0) {
-        device = xmlDocCopyNode(kmr_ctl_change_find(dom, name),
+        device = xmlDocCopyNode(kmr_ctl_device_change_find(dom, name),
                                 kmr_domxml_doc(change->defined), 1);
     }
     kmr_domxml_free(dom);
@@ -123,8 +125,8 @@ xmlNode *kmr_ctl_change_prepare(const struct kmr_ctl_change *change,
 
 /* ---- libvirt and the cluster ---- */
 
-int kmr_ctl_change_virsh(const char *const *args, xmlNode *device,
-                         char **ret_out)
+int kmr_ctl_device_change_virsh(const char *const *args, xmlNode *device,
+                                char **ret_out)
 {
     xmlBuffer *input = xmlBufferCreate();
     g_autofree char *error = NULL;
@@ -137,18 +139,19 @@ int kmr_ctl_change_virsh(const char *const *args, xmlNode *device,
                                    VIRSH_TIMEOUT_MS, ret_out, &error);
     xmlBufferFree(input);
     if (status != 0) {
-        kmr_ctl_change_fail("%s", error);
+        kmr_ctl_device_change_fail("%s", error);
     }
     return status;
 }
 
-bool kmr_ctl_change_reload(struct kmr_ctl_change *change)
+bool kmr_ctl_device_change_reload(struct kmr_ctl_device_change *change)
 {
     g_autofree char *xml = NULL;
     struct kmr_domxml *live;
 
-    if (kmr_ctl_change_virsh(KMR_ARGV("dumpxml", "--migratable", change->vm),
-                             NULL, &xml) != 0 ||
+    if (kmr_ctl_device_change_virsh(KMR_ARGV("dumpxml", "--migratable",
+                                             change->vm),
+                                    NULL, &xml) != 0 ||
         !parse(xml, &live)) {
         return false;
     }
@@ -157,13 +160,14 @@ bool kmr_ctl_change_reload(struct kmr_ctl_change *change)
     return true;
 }
 
-bool kmr_ctl_change_provision(const struct kmr_ctl_change *change,
-                              const char *disk, uint64_t grow_bytes, bool apply)
+bool kmr_ctl_device_change_provision(const struct kmr_ctl_device_change *change,
+                                     const char *disk, uint64_t grow_bytes,
+                                     bool apply)
 {
     g_autofree char *xml = kmr_edit_serialize(kmr_domxml_doc(change->defined));
 
     if (!apply) {
-        kmr_ctl_change_print("Checking all hosts");
+        kmr_ctl_device_change_print("Checking all hosts");
     }
     return kmr_ctl_provision(&(struct kmr_ctl_provision){
         .xml = xml,
@@ -174,7 +178,8 @@ bool kmr_ctl_change_provision(const struct kmr_ctl_change *change,
     });
 }
 
-bool kmr_ctl_change_store(const struct kmr_ctl_change *change, bool dry_run)
+bool kmr_ctl_device_change_store(const struct kmr_ctl_device_change *change,
+                                 bool dry_run)
 {
     g_autofree char *xml = kmr_edit_serialize(kmr_domxml_doc(change->defined));
     struct kmr_ctl_definition definition = *change->definition;
@@ -182,16 +187,16 @@ bool kmr_ctl_change_store(const struct kmr_ctl_change *change, bool dry_run)
 
     definition.xml = xml;
     if (!dry_run) {
-        kmr_ctl_change_print("Updating the definition");
+        kmr_ctl_device_change_print("Updating the definition");
         kmr_ctl_definition_set(&definition, &error);
     } else if (kmr_ctl_definition_validate(&definition, &error) == 0) {
         kmr_ctl_definition_conflict_check(&definition, &error);
     }
-    return !error || kmr_ctl_change_fail("%s", error);
+    return !error || kmr_ctl_device_change_fail("%s", error);
 }
 
 /* Checks that the guest runs here, in the same QEMU as at any earlier call. */
-static bool find_primary(struct kmr_ctl_change *change)
+static bool find_primary(struct kmr_ctl_device_change *change)
 {
     json_auto_t *status =
         kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
@@ -201,18 +206,19 @@ static bool find_primary(struct kmr_ctl_change *change)
         kmr_ctl_json_str(json_object_get(pair, "primary"), "instance");
 
     if (!status) {
-        return kmr_ctl_change_fail("kemarid does not answer on this node");
+        return kmr_ctl_device_change_fail(
+            "kemarid does not answer on this node");
     }
     if (!pair) {
-        return kmr_ctl_change_fail("no such VM: %s", change->vm);
+        return kmr_ctl_device_change_fail("no such VM: %s", change->vm);
     }
     if (!node[0]) {
-        return kmr_ctl_change_fail("%s is not running; start it first",
-                                   change->vm);
+        return kmr_ctl_device_change_fail("%s is not running; start it first",
+                                          change->vm);
     }
     if (!kmr_ctl_json_is(status, "node", node)) {
-        return kmr_ctl_change_fail("%s runs on %s; run this command there",
-                                   change->vm, node);
+        return kmr_ctl_device_change_fail(
+            "%s runs on %s; run this command there", change->vm, node);
     }
     if (!change->instance) {
         change->instance = g_strdup(instance);
@@ -220,18 +226,18 @@ static bool find_primary(struct kmr_ctl_change *change)
             kmr_ctl_pacemaker_target(pair) != KMR_CTL_TARGET_NONPROMOTABLE;
     }
     return strcmp(change->instance, instance) == 0 ||
-           kmr_ctl_change_fail(
+           kmr_ctl_device_change_fail(
                "%s was restarted meanwhile; run this command again",
                change->vm);
 }
 
-bool kmr_ctl_change_suspend(struct kmr_ctl_change *change)
+bool kmr_ctl_device_change_suspend(struct kmr_ctl_device_change *change)
 {
     change->suspended = kmr_ctl_protect_suspend(change->vm, SUSPENSION_S) == 0;
     return change->suspended && find_primary(change);
 }
 
-static bool load(struct kmr_ctl_change *change)
+static bool load(struct kmr_ctl_device_change *change)
 {
     g_autofree char *error = NULL;
 
@@ -239,21 +245,23 @@ static bool load(struct kmr_ctl_change *change)
         return false;
     }
     if (kmr_ctl_definition_get(change->vm, &change->definition, &error) != 0) {
-        return kmr_ctl_change_fail("%s", error);
+        return kmr_ctl_device_change_fail("%s", error);
     }
     return parse(change->definition->xml, &change->defined) &&
-           kmr_ctl_change_reload(change);
+           kmr_ctl_device_change_reload(change);
 }
 
-int kmr_ctl_change_run(const struct kmr_ctl_args *args,
-                       bool (*apply)(struct kmr_ctl_change *change))
+int kmr_ctl_device_change_run(
+    const struct kmr_ctl_args *args,
+    bool (*apply)(struct kmr_ctl_device_change *change))
 {
-    struct kmr_ctl_change change = { .args = args, .vm = args->operands[0] };
+    struct kmr_ctl_device_change change = { .args = args,
+                                            .vm = args->operands[0] };
     struct kmr_ctl_lock *lock;
     bool ok;
 
     if (geteuid() != 0) {
-        kmr_ctl_change_fail(
+        kmr_ctl_device_change_fail(
             "permission denied: only root may run this command");
         return KMR_CTL_FAILED;
     }
@@ -261,7 +269,7 @@ int kmr_ctl_change_run(const struct kmr_ctl_args *args,
     ok = lock && load(&change) && apply(&change);
     /* A success also ends the suspension that a killed run has left. */
     if (ok || change.suspended) {
-        kmr_ctl_change_print("Resuming the protection of %s", change.vm);
+        kmr_ctl_device_change_print("Resuming the protection of %s", change.vm);
         ok &= kmr_ctl_protect_resume(change.vm) == 0;
     }
     /* If no standby comes, another command may have to undo the change. */

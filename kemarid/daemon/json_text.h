@@ -1,15 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#ifndef KMR_DAEMON_UUID_JSON_H
-#define KMR_DAEMON_UUID_JSON_H
-
-/* These small helpers are shared by several modules of the daemon. */
+#ifndef KMR_DAEMON_JSON_TEXT_H
+#define KMR_DAEMON_JSON_TEXT_H
 
 #include <jansson.h>
-
-#include "core/ownership_record.h"
-
-/* Writes a random (version 4) UUID in lower case. */
-void kmr_new_uuid(char ret_uuid[KMR_UUID_MAX]);
 
 /*
  * Returns a new JSON string. Text from QEMU or from an operator may be invalid

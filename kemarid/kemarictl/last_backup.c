@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Keeps the time of each VM's last backup in the CIB; see backup_time.h. */
-#include "kemarictl/backup_time.h"
+/* Keeps the time of each VM's last backup in the CIB; see last_backup.h. */
+#include "kemarictl/last_backup.h"
 
 #include <glib.h>
 
@@ -12,7 +12,7 @@
 #define ATTRIBUTE "kemari-last-backup"
 #define CACHE_US (30 * G_USEC_PER_SEC)
 
-int kmr_ctl_backup_time_set(const char *vm, time_t began, char **ret_error)
+int kmr_ctl_last_backup_set(const char *vm, time_t began, char **ret_error)
 {
     struct kmr_ctl_vm_resource resource;
     g_autofree char *xml = NULL;
@@ -29,7 +29,7 @@ int kmr_ctl_backup_time_set(const char *vm, time_t began, char **ret_error)
     return kmr_ctl_cib_merge(xml, ret_error);
 }
 
-time_t kmr_ctl_backup_time_get(const char *vm)
+time_t kmr_ctl_last_backup_get(const char *vm)
 {
     static xmlDoc *doc;
     static int64_t expiry_us;
