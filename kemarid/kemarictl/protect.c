@@ -162,7 +162,8 @@ static json_t *query_status(const char *vm, char **error)
  * - kemarid reports no status for the VM;
  * - the resource is missing, disabled or not promotable.
  *
- * With `hurry`, kemarid does not wait for a retry or for the last standby's node.
+ * With `hurry`, kemarid does not wait for a retry or for the last standby's
+ * node.
  */
 static int wait_until_protected(const char *vm, bool hurry)
 {

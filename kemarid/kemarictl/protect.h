@@ -4,7 +4,8 @@
 
 /*
  * `kemarictl protect`, `unprotect` and `drill`, and their steps for other
- * commands. All functions work on any node, and print their progress and errors.
+ * commands. All functions work on any node, and print their progress and
+ * errors.
  */
 
 #include <jansson.h>
