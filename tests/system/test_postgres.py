@@ -4,26 +4,13 @@
 No connection may break, and each acknowledged commit must be there once.
 """
 
-import re
 import signal
 
 import pytest
 
-from kmrtest.lab import base, faults, net, pair, postgres
+from kmrtest.lab import faults, net, pair, postgres
 
 pytestmark = [pytest.mark.reuse_lab, pytest.mark.timeout(1800)]
-
-CONSOLE = "/var/log/libvirt/qemu/vm0-console.log"
-KERNEL_ERROR = (r"BUG:|Call Trace|I/O error|EXT4-fs (error|warning)|Oops|"
-                r"soft lockup|rcu: INFO|clocksource: .*unstable")
-# The test connects while the server is starting up.
-SERVER_ERROR = r" (WARNING|ERROR|FATAL|PANIC): (?!.*is starting up)"
-SERVER_LOG = """SELECT pg_read_file('/var/log/postgresql/' || name)
-                FROM pg_ls_dir('/var/log/postgresql') AS name"""
-
-
-def grep(pattern, text):
-    return [line for line in text.splitlines() if re.search(pattern, line)]
 
 
 @pytest.fixture(scope="module")
@@ -39,12 +26,7 @@ def guest_notices_nothing(vm, final_check, record_property):
     def check():
         record_property("transactions", len(pgbench.commit_times))
         assert postgres.identity() == vm.identity, "the server has restarted"
-        server_log = postgres.query(SERVER_LOG)
-        assert "ready to accept connections" in server_log
-        assert not grep(SERVER_ERROR, server_log)
-        for node in base.nodes():
-            console = pair.shell(node, f"[ ! -e {CONSOLE} ] || cat {CONSOLE}")
-            assert not grep(KERNEL_ERROR, console)
+        assert not postgres.logged_errors()
 
     final_check(check)
 

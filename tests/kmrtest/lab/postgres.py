@@ -3,6 +3,7 @@
 
 import functools
 import itertools
+import math
 import re
 import signal
 import subprocess
@@ -18,6 +19,13 @@ ADDRESS = base.address("guest", 50)
 CMDLINE = (f"console=ttyS0 root=/dev/vda net.ifnames=0 ip={ADDRESS}::"
            f"{base.address('guest', 200)}:255.255.255.0::eth0:none")
 TIMEOUT = 120
+CONSOLE = "/var/log/libvirt/qemu/vm0-console.log"
+KERNEL_ERROR = (r"BUG:|Call Trace|I/O error|EXT4-fs (error|warning)|Oops|"
+                r"soft lockup|rcu: INFO|clocksource: .*unstable")
+# The test connects while the server is starting up.
+SERVER_ERROR = r" (WARNING|ERROR|FATAL|PANIC): (?!.*is starting up)"
+SERVER_LOG = """SELECT pg_read_file('/var/log/postgresql/' || name)
+                FROM pg_ls_dir('/var/log/postgresql') AS name"""
 
 
 @functools.cache
@@ -27,9 +35,9 @@ def guest():
                                         text=True).strip())
 
 
-def command(program, *options):
+def command(program, *options, address=ADDRESS):
     return [*net.namespace("client"), guest() / "client" / program,
-            "-h", ADDRESS, "-U", "postgres", *options, "bench"]
+            "-h", address, "-U", "postgres", *options, "bench"]
 
 
 def query(sql):
@@ -48,6 +56,43 @@ def identity():
     """Returns a value that changes if the guest or the server restarts."""
     return query("SELECT pg_postmaster_start_time(), "
                  "pg_read_file('/proc/sys/kernel/random/boot_id')")
+
+
+def shell(script):
+    """Runs a script as the guest's root, and returns its output.
+
+    The guest needs the kernel parameter systemd.wants=shell.socket.
+    """
+    output = base.run(
+        [*net.namespace("client"), "busybox", "nc", ADDRESS, "7000"],
+        text=f"set -e\n{script}\necho done\n", timeout=TIMEOUT).stdout
+    assert output.endswith("done\n"), f"{script}: {output}"
+    return output.removesuffix("done\n").strip()
+
+
+def grep(pattern, text):
+    return [line for line in text.splitlines() if re.search(pattern, line)]
+
+
+def logged_errors():
+    """Returns the errors that the server and the kernel have logged."""
+    server_log = query(SERVER_LOG)
+    assert "ready to accept connections" in server_log
+    errors = grep(SERVER_ERROR, server_log)
+    for node in base.nodes():
+        console = pair.shell(node, f"[ ! -e {CONSOLE} ] || cat {CONSOLE}")
+        errors += grep(KERNEL_ERROR, console)
+    return errors
+
+
+def assert_balanced():
+    """Asserts that no transaction of pgbench is applied only in part."""
+    sums = query("""
+        SELECT (SELECT sum(delta) FROM pgbench_history),
+               (SELECT sum(abalance) FROM pgbench_accounts),
+               (SELECT sum(tbalance) FROM pgbench_tellers),
+               (SELECT sum(bbalance) FROM pgbench_branches)""").split("|")
+    assert len(set(sums)) == 1, f"the balances differ: {sums}"
 
 
 class Pgbench:
@@ -76,37 +121,34 @@ class Pgbench:
         with open(f"{self.prefix}.{self.child.pid}") as log:
             self.commit_times = sorted(int(fields[4]) + int(fields[5]) / 1e6
                                        for fields in map(str.split, log))
-        count, *sums = map(int, query("""
-            SELECT (SELECT count(*) FROM pgbench_history),
-                   (SELECT sum(delta) FROM pgbench_history),
-                   (SELECT sum(abalance) FROM pgbench_accounts),
-                   (SELECT sum(tbalance) FROM pgbench_tellers),
-                   (SELECT sum(bbalance) FROM pgbench_branches)""").split("|"))
+        count = int(query("SELECT count(*) FROM pgbench_history"))
         assert count - self.earlier == len(self.commit_times)
-        assert len(set(sums)) == 1, f"the balances differ: {sums}"
+        assert_balanced()
 
 
 class Ledger(threading.Thread):
     """Inserts numbered rows over one connection, and counts the commits."""
 
-    def __init__(self):
+    def __init__(self, table="ledger", address=ADDRESS):
         super().__init__(daemon=True)
-        self.rows = int(query("SELECT count(*) FROM ledger"))
+        self.table = table
+        self.rows = int(query(f"SELECT count(*) FROM {table}"))
         self.backends = set()
         self.error = None
         self.stopping = threading.Event()
         self.child = subprocess.Popen(
-            command("psql", "-qAtX", "-v", "ON_ERROR_STOP=1"),
+            command("psql", "-qAtX", "-v", "ON_ERROR_STOP=1", address=address),
             stdin=subprocess.PIPE, stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT, text=True, bufsize=1)
-        base.remember("ledger", self.child.pid)
+        base.remember(table, self.child.pid)
 
     def run(self):
         while not self.stopping.wait(0.05):
             number = self.rows + 1
             try:
-                self.child.stdin.write(f"INSERT INTO ledger VALUES ({number}) "
-                                       "RETURNING number, pg_backend_pid();\n")
+                self.child.stdin.write(
+                    f"INSERT INTO {self.table} VALUES ({number}) "
+                    "RETURNING number, pg_backend_pid();\n")
                 answer = self.child.stdout.readline().strip()
             except OSError as error:
                 answer = str(error)
@@ -116,6 +158,11 @@ class Ledger(threading.Thread):
             self.backends.add(match[1])
             self.rows = number
 
+    def wait_for_commits(self, count=20):
+        wanted = self.rows + count
+        wait_for("commits", lambda: self.error or self.rows > wanted, TIMEOUT)
+        assert not self.error
+
     def verify(self):
         """Stops. Asserts that each acknowledged row exists exactly once."""
         self.stopping.set()
@@ -124,8 +171,8 @@ class Ledger(threading.Thread):
         assert not self.error
         self.child.communicate(timeout=TIMEOUT)
         assert len(self.backends) == 1
-        assert query("SELECT count(*), min(number), max(number) FROM ledger"
-                     ) == f"{self.rows}|1|{self.rows}"
+        assert query("SELECT count(*), min(number), max(number) "
+                     f"FROM {self.table}") == f"{self.rows}|1|{self.rows}"
 
 
 class Clients:
@@ -140,19 +187,18 @@ class Clients:
         self.wait_for_answers()
 
     def wait_for_answers(self):
-        wanted = self.ledger.rows + 20
-        wait_for("commits", lambda: self.ledger.error
-                 or self.ledger.rows > wanted, TIMEOUT)
-        assert not self.ledger.error
+        self.ledger.wait_for_commits()
 
     def verify(self):
         self.ledger.verify()
         self.pgbench.verify()
 
-    def longest_gap_ms(self):
+    def longest_gap_ms(self, begin=0, end=math.inf):
+        """Considers the gaps that overlap a period of time.time()."""
         return round(1000 * max(
             after - before for before, after
-            in itertools.pairwise(self.pgbench.commit_times)))
+            in itertools.pairwise(self.pgbench.commit_times)
+            if after > begin and before < end))
 
 
 class PostgresVM(ProtectedVM):
