@@ -59,6 +59,9 @@ class Guest(ledger.LedgerVM):
 
 
 def test_isolated_primary_resets_before_the_takeover(lab, record_property):
+    # The fencer of Pacemaker 2.1.5 misses the exit of a running agent while it
+    # reads the metadata of a new device.
+    pair.on("node2", "crm_resource", "--wait")
     pair.on("node2", "cibadmin", "--modify", "--xml-text", WATCHDOG_FENCING)
     faults.install_wrapper("node1", "attrd_updater",
                            nested.SERIAL_ATTRD_UPDATER)
