@@ -291,17 +291,36 @@ int kmr_ctl_backup_store_commit(const char *path, const char *parent,
 }
 
 /* An increment goes before its parent, so that each remaining backup works. */
+static bool is_intact(const char *store, const char *name)
+{
+    g_autofree char *error = NULL;
+
+    if (kmr_ctl_backup_store_verify(store, name, &error) != 0) {
+        fprintf(stderr, "kemarictl: %s; keeping an older chain\n", error);
+        return false;
+    }
+    return true;
+}
+
 int kmr_ctl_backup_store_prune(const char *store, unsigned keep,
                                char **ret_error)
 {
     g_auto(GStrv) names = kmr_ctl_backup_store_list(store);
+    unsigned chains = 0;
 
+    for (char **name = names; *name; name++) {
+        chains += kmr_ctl_backup_store_is_full(*name);
+    }
+    if (chains <= keep) {
+        return 0;
+    }
     for (unsigned i = g_strv_length(names); i-- > 0;) {
         g_autofree char *path = g_build_filename(store, names[i], NULL);
         g_autofree char *partial = g_strconcat(path, PARTIAL, NULL);
 
         if (keep > 0) {
-            keep -= kmr_ctl_backup_store_is_full(names[i]);
+            keep -= kmr_ctl_backup_store_is_full(names[i]) &&
+                    is_intact(store, names[i]);
             continue;
         }
         printf("removing %s\n", path);

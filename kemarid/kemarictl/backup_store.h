@@ -61,7 +61,10 @@ int kmr_ctl_backup_store_commit(const char *path, const char *parent,
 /* Removes the incomplete backups. */
 void kmr_ctl_backup_store_clean(const char *store);
 
-/* Removes all but the newest `keep` chains, and prints each backup's name. */
+/*
+ * Removes all but the newest `keep` chains, and prints each backup's name. A
+ * chain whose full backup is damaged does not count.
+ */
 int kmr_ctl_backup_store_prune(const char *store, unsigned keep,
                                char **ret_error);
 

@@ -95,6 +95,18 @@ def test_chains_do_not_disturb_each_other(guest):
         "query-named-block-nodes"))) == 4
 
 
+def test_damaged_chain_displaces_no_good_one(guest):
+    guest.deploy()
+    good = back_up(guest, "node1", "full")
+    back_up(guest, "node1", "full", "--full").image.write_text("damaged")
+
+    back_up(guest, "node1", "full", "--keep=2")
+    assert good.name in stored(guest)
+
+    back_up(guest, "node1", "full", "--full --keep=2")
+    assert len(stored(guest)) == 2
+
+
 def test_scattered_changes_of_a_large_disk(guest):
     def scatter(byte, first_kib):
         """Writes 40 clusters across each of two boundaries of 1 GiB."""
