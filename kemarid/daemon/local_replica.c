@@ -50,8 +50,10 @@ struct kmr_local_replica {
     char *xml;         /* see kmr_local_replica_xml() */
     char *live_xml;    /* for the next store request, or NULL */
     char *sizes;       /* see kmr_local_replica_sizes() */
-    kmr_local_replica_cb idle_cb;
-    void *idle_user;
+    struct {
+        kmr_local_replica_cb cb;
+        void *user;
+    } waiters[KMR_REPLICA_WAITER_COUNT];
 };
 
 void kmr_local_replica_uuid(uint64_t id, char ret_uuid[KMR_UUID_MAX])
@@ -303,22 +305,25 @@ static void watch_images(struct kmr_vm *vm, json_t *list, uint64_t instance)
 
 static void call_if_idle(struct kmr_vm *vm)
 {
-    kmr_local_replica_cb idle = vm->replica->idle_cb;
+    for (size_t i = 0; i < KMR_REPLICA_WAITER_COUNT; i++) {
+        kmr_local_replica_cb cb = vm->replica->waiters[i].cb;
 
-    if (idle && vm->pair.disks.request.op == KMR_STORE_NONE) {
-        vm->replica->idle_cb = NULL;
-        idle(vm, vm->replica->idle_user);
+        if (cb && vm->pair.disks.request.op == KMR_STORE_NONE) {
+            vm->replica->waiters[i].cb = NULL;
+            cb(vm, vm->replica->waiters[i].user);
+        }
     }
 }
 
-bool kmr_local_replica_when_idle(struct kmr_vm *vm, kmr_local_replica_cb cb,
-                                 void *user)
+bool kmr_local_replica_when_idle(struct kmr_vm *vm,
+                                 enum kmr_replica_waiter waiter,
+                                 kmr_local_replica_cb cb, void *user)
 {
-    if (vm->replica->idle_cb) {
+    if (vm->replica->waiters[waiter].cb) {
         return false;
     }
-    vm->replica->idle_cb = cb;
-    vm->replica->idle_user = user;
+    vm->replica->waiters[waiter].cb = cb;
+    vm->replica->waiters[waiter].user = user;
     call_if_idle(vm);
     return true;
 }

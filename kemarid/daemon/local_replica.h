@@ -29,13 +29,20 @@ void kmr_local_replica_detach(struct kmr_vm *vm);
  */
 void kmr_local_replica_submit(struct kmr_vm *vm);
 
+/* These callers wait for the store independently of each other. */
+enum kmr_replica_waiter {
+    KMR_REPLICA_WAITER_INVITATION,
+    KMR_REPLICA_WAITER_COMMAND,
+    KMR_REPLICA_WAITER_COUNT,
+};
+
 /*
  * Calls `cb` once, as soon as no store request is running, which may be at
- * once. Returns false, without a callback, if another caller is already
- * waiting.
+ * once. Returns false, without a callback, if this `waiter` is already waiting.
  */
-bool kmr_local_replica_when_idle(struct kmr_vm *vm, kmr_local_replica_cb cb,
-                                 void *user);
+bool kmr_local_replica_when_idle(struct kmr_vm *vm,
+                                 enum kmr_replica_waiter waiter,
+                                 kmr_local_replica_cb cb, void *user);
 
 /*
  * Checks the images for outside changes now, as a timer does every second. A

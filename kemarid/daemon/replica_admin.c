@@ -297,7 +297,8 @@ static void step_then(struct kmr_vm *vm, enum kmr_event_type type,
                       kmr_local_replica_cb cb, struct kmr_ipc_client *client)
 {
     kmr_vm_step(vm, &(struct kmr_event){ .type = type });
-    if (!kmr_local_replica_when_idle(vm, cb, client)) {
+    if (!kmr_local_replica_when_idle(vm, KMR_REPLICA_WAITER_COMMAND, cb,
+                                     client)) {
         reply(client, FAILED,
               "another command is using this replica; try again");
     }

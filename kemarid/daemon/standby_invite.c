@@ -122,7 +122,8 @@ static void on_xml(const struct kmr_virt_reply *reply, void *user)
     }
     kmr_local_replica_follow(vm, reply->text);
     /* A store that has outlasted an earlier invitation is not waited for. */
-    if (!kmr_local_replica_when_idle(vm, send_invitation, NULL)) {
+    if (!kmr_local_replica_when_idle(vm, KMR_REPLICA_WAITER_INVITATION,
+                                     send_invitation, NULL)) {
         send_invitation(vm, NULL);
     }
 }
