@@ -495,6 +495,12 @@ static void record_handshake(void)
     kemari_handshake_send_hello(&channel, &err);
     fuzz_hello = fuzz_sent;
     fuzz_sent = g_byte_array_new();
+    /* A READY repeats the QEMU release of the HELLO that it answers. */
+    fuzz_in = (struct fuzz_stream){ .data = fuzz_hello->data,
+                                    .size = fuzz_hello->len };
+    swap_sides();
+    check(kemari_handshake_recv_hello(NULL, &err), "our HELLO is refused");
+    swap_sides();
     kemari_handshake_send_ready(&channel, &err);
     fuzz_ready = fuzz_sent;
     fuzz_sent = g_byte_array_new();
