@@ -54,8 +54,9 @@ class VM:
         if self.disks == "replicated":
             assert_equal_replicas(primary, standby)
             return
-        detector.assert_no_double_run(detector.all_writes("vm0"),
-                                      [self.primary, on], self.since_us)
+        owners = [on] if on == self.primary else [self.primary, on]
+        detector.assert_no_double_run(detector.all_writes("vm0"), owners,
+                                      self.since_us)
 
 
 def assert_equal_replicas(*hosts):
