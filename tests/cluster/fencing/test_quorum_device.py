@@ -13,15 +13,24 @@ pytestmark = [
 DOCTOR = "kemarictl doctor --here"
 
 
+def wait_for_votes():
+    for node in "node1", "node2":
+        pair.wait_for_output(node, DOCTOR, "two nodes and a quorum device")
+
+
+@pytest.fixture(autouse=True)
+def voting_quorum_device(vm):
+    """A rebooted node joins the cluster before its quorum device votes."""
+    wait_for_votes()
+
+
 def test_quorum_device_is_lost(vm):
-    pair.wait_for_output("node1", DOCTOR, "two nodes and a quorum device")
     for node in "node1", "node2":
         net.cut(node, "storage")
     pair.wait_for_output("node1", DOCTOR, "the quorum device does not vote")
     vm.assert_recovers(on=vm.primary)
     admin.assert_never_entered(vm.since_us, "HOLDING", "TAKING_OVER")
-    for node in "node1", "node2":
-        pair.wait_for_output(node, DOCTOR, "two nodes and a quorum device")
+    wait_for_votes()
 
 
 def test_primary_loses_power(vm):
