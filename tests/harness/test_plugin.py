@@ -107,6 +107,23 @@ def test_resumed_run_reports_each_revision(run, pytester, monkeypatch):
         "| `third` | full | not run | 0 |  |"])
 
 
+def test_partial_run_keeps_the_other_results(run, pytester, monkeypatch):
+    source = ("class TestGood:\n    def test_boot(self): pass\n"
+              "class TestBad:\n    def test_boot(self): assert False\n"
+              "def test_repeated(): pass")
+    for revision, name in ("old", "sample"), ("new", "repeated"):
+        monkeypatch.setenv("KEMARI_REVISION", revision)
+        monkeypatch.setenv("KEMARI_RESULTS", str(pytester.path / revision))
+        run(source, f"--only={name}")
+        run(source, "--report=report.md")
+    report = (pytester.path / "report.md").read_text()
+    pytest.LineMatcher(report.splitlines()).fnmatch_lines([
+        "The last run had 1 of these tests*",
+        "| `TestGood/boot` | full | passed | * | old |",
+        "| `TestBad/boot` | full | failed | * | old |",
+        "| `repeated` | full | passed | * | new |"])
+
+
 def test_file_without_the_parallel_marker_runs_alone(run, pytester):
     source = """
 import os, time

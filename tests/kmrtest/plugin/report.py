@@ -3,6 +3,7 @@
 
 import collections
 import itertools
+import re
 from pathlib import Path
 
 from kmrtest import build, coverage
@@ -11,6 +12,7 @@ from kmrtest.plugin.selection import TIERS, normalize, tier_of
 
 RESULTS = ("passed", "failed", "skipped", "not run")
 NOT_RUN = {"result": "not run", "seconds": 0, "revision": ""}
+TEST_ROW = re.compile(r"\| `(.+)` \| \w+ \| (\w+) \| ([\d.]+) \| (\S+) \|")
 INTRODUCTION = """\
 # Test report
 
@@ -47,9 +49,31 @@ class Reporter:
         return True
 
 
+def read_report(path):
+    """Returns the results in an existing report, by file and test name."""
+    reported, file = {}, None
+    for line in path.read_text().splitlines() if path.exists() else []:
+        if line.startswith("### "):
+            file = line.removeprefix("### ")
+        elif row := TEST_ROW.fullmatch(line):
+            name, result, seconds, revision = row.groups()
+            reported[file, name.replace(r"\|", "|")] = {
+                "result": result, "seconds": float(seconds),
+                "revision": revision}
+    return reported
+
+
 def write_report(config, items):
     recorded = results.load(config)
-    config.option.report.write_text(render(items, recorded))
+    reported = read_report(config.option.report)
+    records = []
+    for item in items:
+        file, name = map(normalize, item.nodeid.split("::", 1))
+        last = recorded.get(item.nodeid) or reported.get((file, name), NOT_RUN)
+        records.append({**last, "tier": tier_of(item), "file": file,
+                        "name": name})
+    config.option.report.write_text(
+        render(records, sum(item.nodeid in recorded for item in items)))
     # This file tells ./quickstart that there is nothing left to resume.
     complete = config.option.results / "complete"
     complete.unlink(missing_ok=True)
@@ -77,16 +101,17 @@ def coverage_rows():
             in sorted(coverage.measure(build.directory()).items()) if total]
 
 
-def render(items, recorded):
-    records = [{**recorded.get(item.nodeid, NOT_RUN), "tier": tier_of(item),
-                "file": normalize(item.nodeid.partition("::")[0]),
-                "name": normalize(item.name)} for item in items]
+def render(records, tests_in_run):
     files = {file: list(group) for file, group
              in itertools.groupby(records, lambda record: record["file"])}
     columns = [*RESULTS, "minutes"]
     text = INTRODUCTION + table("## Summary", ["tier", *columns], [
         *(totals(tier, [each for each in records if each["tier"] == tier])
           for tier in TIERS), totals("all", records)])
+    if tests_in_run < len(records):
+        text += (f"\nThe last run had {tests_in_run} of these tests, and only "
+                 "they count for the coverage.\nAll other results are from "
+                 "earlier runs.\n")
     if incomplete := [totals(f"`{file}`", group)
                       for file, group in files.items()
                       if any(each["result"] != "passed" for each in group)]:
