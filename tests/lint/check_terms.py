@@ -44,6 +44,8 @@ EXEMPT = [
     (r"\.patch$", "^[- @].*"),
     # These cards are not NICs.
     ("", "(smart|memory|sd|ccid)[ -]card"),
+    # Linux has this term for a memfd.
+    ("kept.memory", "(?i)seal"),
     # Former names of settings, values and commands remain as aliases.
     (r"setting\.c|test_config\.c|kemari\.conf\.5", "beat_ms|lost_ms"),
     (r"kemarictl|stop_intent|/vm\.in|test_domains|test_drbd", "disks=own"),

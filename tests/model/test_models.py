@@ -35,6 +35,7 @@ CORRECT = [
     "replicated_disks NO_WAIT AT_END",
     ci("replica EPOCHS=4"),
     "hotplug",
+    "kept_memory",
     # The rest takes minutes, and up to 5 GiB.
     "two_voters PROGRESS",
     "two_voters BALLOTS=3 IN_TURN",
@@ -133,6 +134,9 @@ BROKEN = [
     "hotplug NEW_CLEAN",
     "hotplug UNRECORDED",
     "hotplug TRUST_EMPTIED",
+    "kept_memory NO_LOCK",
+    "kept_memory CLEAR_LATE",
+    "kept_memory SKIP_ZERO",
     # The rest takes minutes, and up to 5 GiB.
     "two_voters BALLOTS=3 IN_TURN AT_ONCE",
 ]

@@ -34,6 +34,7 @@ class Machine(Monitor):
         self.event_names = []
         self.events = []  # the data of each KEMARI_STATE
         self.overloads = []  # the data of each KEMARI_OVERLOAD
+        self.compared = None  # the data of the last KEMARI_MEMORY_COMPARED
         self._prefix = prefix = os.path.join(directory, name)
         self.console = prefix + ".console"
         self.side = 0
@@ -77,10 +78,13 @@ class Machine(Monitor):
             self.events.append(data)
         elif name == "KEMARI_OVERLOAD":
             self.overloads.append(data)
+        elif name == "KEMARI_MEMORY_COMPARED":
+            self.compared = data
 
     def clear_events(self):
         self.events = []
         self.overloads = []
+        self.compared = None
 
     def enable_kemari(self):
         self.command("migrate-set-capabilities", capabilities=[

@@ -256,7 +256,8 @@ class Vm:
 
     def wait_unpaired(self):
         poll("the last migration to end", lambda: self.primary.machine.command(
-            "query-migrate").get("status") in (None, "failed", "completed"))
+            "query-migrate").get("status") in (None, "failed", "completed",
+                                               "cancelled"))
 
     def prepare(self, node, **settings):
         settings = {"timeout_ms": TIMEOUT_S * 1000, "interval_ms": 5,

@@ -39,14 +39,22 @@ static QIOChannelSocket *get_socket(QIOChannel *ioc)
                             TYPE_QIO_CHANNEL_SOCKET);
 }
 
+bool kemari_channel_check(QIOChannel *ioc, Error **errp)
+{
+    if (!get_socket(ioc)) {
+        error_setg(errp, "the stream must be a socket, with or without TLS");
+        return false;
+    }
+    return true;
+}
+
 bool kemari_channel_setup(QIOChannel *ioc, Error **errp)
 {
     QIOChannelSocket *sioc = get_socket(ioc);
     unsigned ms = kemari.timeout_ms;
     Error *err = NULL;
 
-    if (!sioc) {
-        error_setg(errp, "the stream must be a socket, with or without TLS");
+    if (!kemari_channel_check(ioc, errp)) {
         return false;
     }
     qio_channel_set_blocking(ioc, false, &err);

@@ -14,6 +14,13 @@
 #include "io/channel.h"
 
 /**
+ * kemari_channel_check:
+ *
+ * Fails unless @ioc is a socket, with or without TLS.
+ */
+bool kemari_channel_check(QIOChannel *ioc, Error **errp);
+
+/**
  * kemari_channel_setup:
  *
  * Make @ioc non-blocking, and set its TCP options.  Fails unless @ioc is a

@@ -23,6 +23,7 @@
 #include "devices.h"
 #include "disks.h"
 #include "heartbeat.h"
+#include "kept-memory.h"
 #include "primary.h"
 #include "state.h"
 #include "stats.h"
@@ -173,6 +174,7 @@ void qmp_x_kemari_prepare(
     if (!kemari.prepared) {
         kemari_backup_init();
     }
+    kemari_kept_memory_lock();
     kemari.replicated_disks = data_id;
     kemari.data_id = data_uuid;
     kemari.instance = own_uuid;

@@ -1,0 +1,223 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""A standby reuses the memory of the previous QEMU on its node."""
+
+import os
+import random
+import time
+from pathlib import Path
+
+import pytest
+
+from kmrtest.engine import bare_metal, qtest
+from kmrtest.engine.kept import KeepingNode, KeepingVm, open_ram, reuse
+from kmrtest.engine.machine import PAGE, assert_same_memory
+from kmrtest.engine.qtest import INCOMING, QTEST, poll
+from kmrtest.engine.replicated import BLOCK, IN, MIB, OUT
+from kmrtest.engine.tls import Keys
+from kmrtest.qmp import QemuError
+
+pytestmark = pytest.mark.parallel
+
+FREE = 16 * MIB  # The disk driver uses no memory from here on.
+TWO_BATCHES_MIB = 130
+
+
+def protected(qemu, mib, *arguments):
+    """Returns a VM whose memory is full, and its two nodes."""
+    a, b = (KeepingNode(qemu, name, mib, *arguments) for name in "ab")
+    vm = KeepingVm(a)
+    data = os.urandom(MIB)
+    for at in range(FREE, mib * MIB, MIB):
+        a.poke(at, data)
+    vm.protect(b)
+    return vm, a, b
+
+
+def differing_bytes(vm):
+    return vm.primary.machine.compared["differing"]
+
+
+@pytest.mark.ci
+def test_only_changed_pages_are_sent(qemu, workdir):
+    vm, a, b = protected(qemu, TWO_BATCHES_MIB)
+    vm.keys = Keys("psk", workdir / "psk")
+    whole = vm.sent_bytes()
+    for byte, fault in enumerate((vm.hand_over, vm.lose_standby, vm.fail_over)):
+        fault()
+        for at in FREE, 128 * MIB - PAGE, TWO_BATCHES_MIB * MIB - 2 * PAGE:
+            vm.primary.bus("memset", at, 2 * PAGE, byte)
+        vm.protect(a if vm.primary is b else b, interval_ms=50)
+        assert differing_bytes(vm) == 6 * PAGE
+        assert vm.sent_bytes() < whole * 0.02
+        vm.assert_equal()
+
+
+@pytest.mark.ci
+def test_damage_to_kept_memory_is_repaired(qemu):
+    vm, a, b = protected(qemu, 32)
+    vm.lose_standby()
+    for at in 0, FREE + 77, 32 * MIB - 1:
+        b.poke(at, bytes([b.peek(at, 1)[0] ^ 1]))
+    vm.protect(b)
+    assert differing_bytes(vm) == 3 * PAGE
+    vm.assert_equal()
+    assert_same_memory(a.machine, b.machine, 32)
+
+
+@pytest.mark.parametrize("compares", (True, False))
+def test_useless_memory_is_overwritten(qemu, compares):
+    """More than a checkpoint differs. An older primary does not compare."""
+    vm, _, b = protected(qemu, 96)
+    vm.lose_standby()
+    b.poke(0, b"x" * 96 * MIB)
+    vm.compares = compares
+    vm.protect(b, staging=64 * MIB)
+    vm.assert_equal()
+
+
+def test_next_standby_without_memory_is_not_asked(qemu):
+    vm, a, b = protected(qemu, 32)
+    vm.lose_standby()
+    vm.protect(b)
+    vm.lose_standby()
+    vm.protect(KeepingNode(qemu, "c", 32))
+    assert not a.machine.compared
+    vm.assert_equal()
+
+
+def stall_comparison(vm, node, **settings):
+    """Makes the primary wait for the digests of a frozen standby."""
+    primary = vm.primary.machine
+    vm.lose_standby()
+    vm.prepare(node, **settings)
+    uri = "unix:" + node.qemu.path("stalled")
+    primary.command("x-kemari-compare-memory", peer=node.machine.instance)
+    node.machine.command("migrate-incoming", uri=uri)
+    node.machine.freeze()
+    primary.command("migrate", uri=uri)
+    tasks = Path(f"/proc/{primary.process.pid}/task")
+
+    def is_polling(task):
+        try:
+            return ((task / "comm").read_text() == "mig/src/main\n" and
+                    "poll" in (task / "wchan").read_text())
+        except OSError:
+            return False
+
+    poll("the primary to wait for digests",
+         lambda: any(map(is_polling, tasks.iterdir())) or
+         primary.kemari()["state"] == "none", 20)
+
+
+def test_write_after_the_digest_is_sent(qemu):
+    vm, a, b = protected(qemu, 32, "-name", "debug-threads=on")
+    stall_comparison(vm, b)
+    a.bus("memset", FREE, PAGE, 1)
+    b.machine.thaw()
+    vm.confirm()
+    assert differing_bytes(vm) == 0
+    vm.assert_equal()
+
+
+@pytest.mark.parametrize("end", ("timeout", "release", "kill"))
+def test_stalled_comparison_ends(qemu, end):
+    vm, a, b = protected(qemu, 32, "-name", "debug-threads=on")
+    stall_comparison(vm, b, busy_timeout_ms=0,
+                     timeout_ms=200 if end == "timeout" else 600000)
+    if end == "release":
+        vm.command(a, "release")
+    elif end == "kill":
+        b.kill()
+    assert "cannot compare" in a.machine.wait_state("none")["reason"]
+    assert a.machine.run_state() == "running"
+    b.kill()
+    vm.protect(b)
+    vm.assert_equal()
+
+
+def start(qemu, backend, *more):
+    return qemu.start(*QTEST, "-M", "pc,memory-backend=ram", "-object",
+                      f"memory-backend-{backend},id=ram", *more)
+
+
+@pytest.mark.ci
+def test_memory_of_a_living_qemu_is_refused(qemu):
+    vm, a, b = protected(qemu, 32)
+    vm.lose_standby()
+    vm.protect(b)
+    third = start(qemu, "memfd,size=32M", *INCOMING)
+    for node in a, b:
+        with pytest.raises(QemuError, match="can still write"):
+            reuse(third, node.ram)
+        with open_ram(third) as ram, \
+                pytest.raises(QemuError, match="only before migrate-incoming"):
+            reuse(node.machine, ram)
+    vm.assert_equal()
+
+
+@pytest.mark.parametrize("old, new, disk, reason", [
+    ("", "memfd,size=16M", "", "has 33554432 bytes"),
+    (",seal=off", "memfd,size=32M", "", "not a sealed memfd"),
+    ("", "ram,size=32M", "", "not a shared memfd"),
+    ("", "memfd,size=32M,share=off", "", "not a shared memfd"),
+    ("", "memfd,size=32M,prealloc=on", "", "preallocated"),
+    ("", "memfd,size=32M", ",aio=io_uring", "could outlive"),
+    ("", "memfd,size=32M", ",cache.direct=on", "could outlive"),
+], ids="size unsealed anonymous private prealloc io_uring threads".split())
+def test_unfit_memory_is_refused(qemu, old, new, disk, reason):
+    standby = start(qemu, new, *INCOMING, "-blockdev",
+                    f"file,node-name=f,filename={qemu.image('d', MIB)}{disk}")
+    with open_ram(start(qemu, "memfd,size=32M" + old)) as ram, \
+            pytest.raises(QemuError, match=reason):
+        reuse(standby, ram)
+
+
+def superseded(vm):
+    """The old primary runs on, as after a pause of its host."""
+    vm.take_over()
+    before = vm.primary.peek(FREE, MIB)
+    poll("the old primary to diverge",
+         lambda: vm.primary.peek(FREE, MIB) != before, 20)
+    vm.primary.kill()
+    vm.swap_roles()
+
+
+def link_cut(vm):
+    vm.primary.machine.yank()
+    vm.standby.machine.wait_state("primary-lost")
+    vm.lose_standby()
+
+
+@pytest.mark.seeds(full=10)
+def test_thirty_random_joins(qemu, seed, monkeypatch, workdir):
+    """A vCPU and the disk write to memory during all faults and joins."""
+    rng = random.Random(seed)
+    monkeypatch.setattr(qtest, "QTEST", ("-accel", "tcg"))
+    bios = bare_metal.assemble(Path(__file__).with_name("scribble.S"),
+                               qemu.path("bios"), bare_metal.ROM, START=FREE)
+    vm, a, b = protected(qemu, 32, "-bios", bios, "-cpu", "qemu64,apic=off")
+    if seed % 2:
+        vm.keys = Keys("psk", workdir / "psk")
+
+    def use_disk():
+        vm.wait_done()
+        vm.submit(*((rng.choice((IN, OUT)), at * MIB, rng.randint(1, 8) * BLOCK)
+                    for at in rng.sample(range(8), 3)))
+
+    for _ in range(30):
+        use_disk()
+        time.sleep(rng.random() * 0.005)
+        rng.choice((KeepingVm.hand_over, KeepingVm.fail_over, superseded,
+                    KeepingVm.lose_standby, link_cut))(vm)
+        other = a if vm.primary is b else b
+        while rng.randrange(3) == 0:
+            vm.start_sync(other)
+            use_disk()
+            time.sleep(rng.random() ** 2 * 0.15)
+            vm.lose_standby()
+        vm.start_sync(other)
+        use_disk()
+        vm.confirm()
+        vm.wait_done()
+        assert 0 < differing_bytes(vm) < 32 * MIB
+        vm.assert_equal()
