@@ -18,6 +18,7 @@ kemari_core_sources = \
 	kemarid/core/health_verdict.h \
 	kemarid/core/heartbeat.c kemarid/core/heartbeat.h \
 	kemarid/core/liveness.c kemarid/core/liveness.h \
+	kemarid/core/load.h \
 	kemarid/core/message.c kemarid/core/message.h \
 	kemarid/core/move_history.c kemarid/core/move_history.h \
 	kemarid/core/network.c kemarid/core/network.h \
@@ -46,6 +47,7 @@ kemari_core_sources = \
 	kemarid/core/standby.c kemarid/core/standby.h \
 	kemarid/core/step.c kemarid/core/step.h \
 	kemarid/core/suspension.c kemarid/core/suspension.h \
+	kemarid/core/sync_queue.c kemarid/core/sync_queue.h \
 	kemarid/core/text.c kemarid/core/text.h \
 	kemarid/core/timeouts.h \
 	kemarid/core/verify.h \
@@ -53,7 +55,8 @@ kemari_core_sources = \
 	kemarid/core/vote_queue.c kemarid/core/vote_queue.h \
 	kemarid/core/wait_reason.c kemarid/core/wait_reason.h \
 	kemarid/core/wire.c kemarid/core/wire.h \
-	kemarid/core/wire_codec.h
+	kemarid/core/wire_codec.h \
+	kemarid/core/wire_node.c kemarid/core/wire_node.h
 
 # compiled once: for kemarid, the simulator and the unit tests
 noinst_LIBRARIES += kemarid/libkmrcore.a
@@ -87,6 +90,7 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/network_watch.c kemarid/daemon/network_watch.h \
 	kemarid/daemon/new_uuid.c kemarid/daemon/new_uuid.h \
 	kemarid/daemon/node_attrs.c kemarid/daemon/node_attrs.h \
+	kemarid/daemon/node_load.c kemarid/daemon/node_load.h \
 	kemarid/daemon/online_verify.c kemarid/daemon/online_verify.h \
 	kemarid/daemon/peer_fence.c kemarid/daemon/peer_fence.h \
 	kemarid/daemon/peer_messages.c kemarid/daemon/peer_messages.h \
@@ -99,9 +103,11 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/replica_admin.c kemarid/daemon/replica_admin.h \
 	kemarid/daemon/replica_mismatch.c kemarid/daemon/replica_mismatch.h \
 	kemarid/daemon/resource_action.c kemarid/daemon/resource_action.h \
+	kemarid/daemon/room.c kemarid/daemon/room.h \
 	kemarid/daemon/self_fence.c kemarid/daemon/self_fence.h \
 	kemarid/daemon/settings.c kemarid/daemon/settings.h \
 	kemarid/daemon/standby_invite.c kemarid/daemon/standby_invite.h \
+	kemarid/daemon/standby_queue.c kemarid/daemon/standby_queue.h \
 	kemarid/daemon/status.c kemarid/daemon/status.h \
 	kemarid/daemon/status_json.c kemarid/daemon/status_json.h \
 	kemarid/daemon/storage_fence.c kemarid/daemon/storage_fence.h \

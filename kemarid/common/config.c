@@ -13,6 +13,7 @@
 
 #include "common/qemu_package.h"
 #include "common/setting.h"
+#include "core/text.h"
 
 /* One lost and one late heartbeat must not cause a timeout. */
 #define HEARTBEATS_PER_TIMEOUT_MIN 3
@@ -28,6 +29,7 @@ void kmr_config_init(struct kmr_config *config)
     config->overload = "throttle";
     config->staging_mib = 128;
     config->sync_rate_mib_s = KMR_CONFIG_RATE_MAX_MIB_S;
+    config->max_syncs = 2; /* One QEMU can start while another one copies. */
     config->verify_rate_mib_s = 50; /* low enough for a busy hard disk */
     config->checkpoint_interval_ms = 100;
     config->max_in_flight = 1;
@@ -130,6 +132,21 @@ const char *kmr_config_emulator(const struct kmr_config *config)
     }
     kmr_qemu_package_list(&releases);
     return kmr_qemu_package_path(kmr_release_at_least(&releases, 0), false);
+}
+
+unsigned kmr_config_rank(const struct kmr_config *config, const char *vm)
+{
+    char list[KMR_CONFIG_LINE_MAX], *rest = NULL;
+    unsigned rank = 0;
+
+    kmr_text_set(list, sizeof(list), config->priority);
+    for (char *name = strtok_r(list, " ,", &rest); name;
+         name = strtok_r(NULL, " ,", &rest), rank++) {
+        if (strcmp(name, vm) == 0) {
+            return rank;
+        }
+    }
+    return UINT32_MAX;
 }
 
 int kmr_config_read(const char *path, struct kmr_config *config,

@@ -40,6 +40,7 @@ struct kmr_config {
     char replication_address[KMR_CONFIG_TEXT_MAX];
     unsigned port_first, port_last; /* replication_ports */
     bool vote_only;
+    uint32_t vm_memory_mib; /* 0 derives it from the size of the memory. */
 
     /* [cluster] */
     uint32_t heartbeat_port; /* 0 disables the UDP channel. */
@@ -49,6 +50,7 @@ struct kmr_config {
     enum kmr_tls tls;
     char tls_dir[KMR_CONFIG_TEXT_MAX];
     uint32_t sync_rate_mib_s;
+    uint32_t max_syncs;
     uint32_t verify_rate_mib_s;
     uint32_t checkpoint_interval_ms;
     uint32_t max_in_flight; /* limit on unacknowledged checkpoints */
@@ -91,6 +93,9 @@ void kmr_config_init(struct kmr_config *config);
 /* Returns the configured emulator, or else the oldest installed release.
  * Returns "" if the domain's <emulator> is to be used. */
 const char *kmr_config_emulator(const struct kmr_config *config);
+
+/* Returns the VM's position in move_priority. Unlisted VMs come last. */
+unsigned kmr_config_rank(const struct kmr_config *config, const char *vm);
 
 /*
  * Applies the file `path` to an initialized `config`. Returns 0, -EBADMSG for

@@ -57,6 +57,8 @@ const struct kmr_setting kmr_setting_table[] = {
     { "node", "replication_address", STRING(TEXT, replication_address) },
     { "node", "replication_ports", FIELD(PORTS, port_first), .min = 1024,
       .max = 65535 },
+    { "node", "vm_memory_mib", NUMBER(vm_memory_mib, 0, 1073741824),
+      .unit = "MiB" },
     { "node", "vote_only", FIELD(BOOLEAN, vote_only) },
 
     { "cluster", "heartbeat_port", NUMBER(heartbeat_port, 0, 65535) },
@@ -66,6 +68,7 @@ const struct kmr_setting kmr_setting_table[] = {
     { "replication", "tls_dir", STRING(PATH, tls_dir) },
     { "replication", "sync_rate_mib_s",
       NUMBER(sync_rate_mib_s, 1, KMR_CONFIG_RATE_MAX_MIB_S), .unit = "MiB/s" },
+    { "replication", "max_syncs", NUMBER(max_syncs, 1, 256) },
     { "replication", "verify_rate_mib_s",
       NUMBER(verify_rate_mib_s, 1, KMR_CONFIG_RATE_MAX_MIB_S),
       .unit = "MiB/s" },

@@ -119,7 +119,9 @@ bool kmr_disks_wait_for_last_peer(struct kmr_step *step,
         return false;
     }
     if (last && kmr_placement_is_available(last, now_ms)) {
-        *best = last;
+        if (kmr_placement_lacks_mib(step, last) == 0) {
+            *best = last;
+        }
         return false;
     }
     /* A guest that has to leave this node can't wait. */

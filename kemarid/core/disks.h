@@ -142,7 +142,7 @@ void kmr_disks_stream_broke(struct kmr_step *step, enum kmr_engine_cause cause);
 /*
  * Prefers the last peer, which needs only a partial resync. Returns true if no
  * standby should be invited yet. Otherwise it may replace `*best`, which can be
- * NULL, with that peer.
+ * NULL, with that peer. The step must have a PLACE event.
  */
 bool kmr_disks_wait_for_last_peer(struct kmr_step *step,
                                   const struct kmr_peer **best);

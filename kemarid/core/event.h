@@ -26,8 +26,11 @@
 #include "core/engine.h"
 #include "core/guest_fault.h"
 #include "core/health_color.h"
+#include "core/load.h"
 #include "core/network.h"
 #include "core/ownership_record.h"
+
+#define KMR_PEERS_MAX 32 /* nodes of a cluster */
 
 /* The event types that have a payload are described at their structs. */
 /* clang-format off */
@@ -39,6 +42,7 @@
     X(UNMANAGED, "unmanaged domain")                                       \
     X(HEALTH, "health")                                                    \
     X(NETWORK, "network")                                                  \
+    X(PLACE, "place")                                                      \
     X(FENCED, "fenced")                                                    \
     X(START, "start")                                                      \
     X(PROMOTE, "promote")                                                  \
@@ -131,6 +135,7 @@ struct kmr_event_peer {
     bool idle;      /* The resource is started, and has no QEMU. */
     bool has_qemu;  /* An instance of the VM exists there. */
     bool unmanaged; /* An unmanaged domain with the VM's name runs there. */
+    bool full; /* The node lacks the memory for a further QEMU of the VM. */
     struct kmr_replica replica;
 };
 
@@ -138,6 +143,12 @@ struct kmr_event_peer {
 struct kmr_event_health {
     char node[KMR_NODE_MAX];
     enum kmr_color color;
+};
+
+/* It is this VM's turn to get a standby; see sync_queue.h. */
+struct kmr_event_place {
+    struct kmr_load local;
+    struct kmr_load peers[KMR_PEERS_MAX]; /* in the order of the pair's peers */
 };
 
 /* Pacemaker has confirmed the power fencing of a node. */
@@ -215,11 +226,13 @@ struct kmr_event_invite {
     char owner[KMR_UUID_MAX];   /* the owner's instance */
     char standby[KMR_UUID_MAX]; /* the UUID for the new instance */
     bool migration; /* The standby is the target of a non-promotable VM. */
+    struct kmr_load load; /* of this node; the daemon adds it */
 };
 
 /* An invited standby listens for the stream (READY), or failed (REFUSED). */
 struct kmr_event_invite_reply {
     char id[KMR_UUID_MAX];
+    bool busy; /* The node only receives too many synchronizations now. */
 };
 
 /* A standby is no longer wanted, and its node should kill it. */
@@ -307,6 +320,7 @@ struct kmr_event {
         struct kmr_event_cluster cluster;
         struct kmr_event_peer peer;
         struct kmr_event_health health;
+        struct kmr_event_place place;
         struct kmr_event_fenced fenced;
         struct kmr_event_start start;
         struct kmr_event_promote promote;

@@ -256,6 +256,7 @@ bool kmr_group_status_begin(struct kmr_member *member,
     member->boot = msg->boot;
     member->latest = msg->latest;
     member->releases = msg->releases;
+    member->load = msg->load;
     return is_new;
 }
 
@@ -432,6 +433,7 @@ static bool cluster_event(const struct kmr_group *group,
  */
 static bool peer_event(const struct kmr_group *group,
                        const struct kmr_member *member,
+                       const struct kmr_pair *pair,
                        const struct kmr_pair_status *view,
                        struct kmr_event *event)
 {
@@ -451,6 +453,8 @@ static bool peer_event(const struct kmr_group *group,
         event->peer.idle = event->peer.started && view->phase == KMR_PHASE_IDLE;
         event->peer.has_qemu = view->instance[0] != '\0';
         event->peer.unmanaged = view->unmanaged;
+        event->peer.full =
+            kmr_load_lacks_mib(&member->load, pair->demand.memory_mib) != 0;
         event->peer.replica = view->replica;
     }
     return true;
@@ -470,7 +474,7 @@ bool kmr_group_event(const struct kmr_group *group,
     case KMR_CHANGE_LEFT:
         return false;
     case KMR_CHANGE_PEER:
-        return peer_event(group, member, view, ret_event);
+        return peer_event(group, member, pair, view, ret_event);
     case KMR_CHANGE_FENCED:
         ret_event->type = KMR_EVENT_FENCED;
         kmr_text_set(ret_event->fenced.node, sizeof(ret_event->fenced.node),

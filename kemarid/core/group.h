@@ -46,6 +46,7 @@ struct kmr_member {
     bool up;                 /* The node is a member of corosync. */
     enum kmr_reachability reachability;
     struct kmr_releases releases; /* of QEMU, as it last reported them */
+    struct kmr_load load;         /* likewise */
     uint64_t joined_ms;
     uint64_t left_wall_us; /* when it left, or 0 if we did not see that */
     uint64_t fenced_ms;    /* the time of a deferred fencing, or 0 */

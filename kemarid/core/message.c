@@ -50,6 +50,7 @@ bool kmr_message_from_effect(const struct kmr_pair *pair,
     ret_msg->generation = effect->generation;
     ret_msg->paxos = effect->paxos;
     ret_msg->moving = effect->moving;
+    ret_msg->reason_code = (uint8_t)effect->reason_code;
     return true;
 }
 
@@ -98,6 +99,7 @@ static void copy_payload(const struct kmr_msg *msg, struct kmr_event *event)
                event->type == KMR_EVENT_REFUSED) {
         kmr_text_set(event->invite_reply.id, sizeof(event->invite_reply.id),
                      msg->id);
+        event->invite_reply.busy = msg->reason_code == KMR_REASON_QUEUED;
     } else if (event->type == KMR_EVENT_DROP) {
         kmr_text_set(event->drop.id, sizeof(event->drop.id), msg->id);
     }

@@ -46,14 +46,17 @@ void kmr_owner_lost_candidate(struct kmr_step *step, const char *reason)
     struct kmr_peer *peer = kmr_step_peer(step, pair->peer_node);
     struct kmr_effect *effect = kmr_step_effect(step, KMR_EFFECT_DROP);
     char text[KMR_REASON_MAX] = "standby on ";
+    /* Another node's guest was faster, which is no failure. */
+    bool busy = step->event->type == KMR_EVENT_REFUSED &&
+                step->event->invite_reply.busy;
 
     kmr_text_set(effect->id, sizeof(effect->id), pair->peer);
     kmr_text_set(effect->reason, sizeof(effect->reason),
                  "the primary dropped this standby");
-    pair->failures++;
+    pair->failures += !busy;
     /* Another node may be tried soon, but this one only after a backoff. */
     pair->retry_ms = now_ms + KMR_BACKOFF_MIN_MS / 2;
-    if (peer) {
+    if (peer && !busy) {
         peer->avoid_until_ms = now_ms + backoff_ms(pair->failures);
     }
     kmr_text_add(text, sizeof(text), pair->peer_node);

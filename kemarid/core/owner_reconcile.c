@@ -68,24 +68,18 @@ static void reconcile_degraded(struct kmr_step *step)
         kmr_nonpromotable_invite_target(step);
         return;
     }
-    /*
-     * Wait for the backoff, for quorum, for the status of all nodes (`synced`),
-     * and for the end of a pending vote or command.
-     */
-    if (pair->retry_ms != 0 || !pair->quorate || !pair->synced ||
-        pair->claim != KMR_CLAIM_NONE || pair->command != KMR_COMMAND_NONE) {
+    if (step->event->type != KMR_EVENT_PLACE || !kmr_placement_is_due(pair)) {
         return;
     }
-    /* KMR_COLOR_COUNT admits a node of any health, even a red one. */
-    best = kmr_placement_best(pair, now_ms, KMR_COLOR_COUNT);
+    best = kmr_placement_best(step);
     /* The last peer needs only a partial resync, so it may replace `best`. */
     if (kmr_disks_wait_for_last_peer(step, &best)) {
         return;
     }
     if (best) {
-        kmr_owner_invite(step, best);
+        kmr_placement_invite_or_queue(step, best);
     } else {
-        kmr_wait_reason_no_standby(pair);
+        kmr_wait_reason_no_standby(step);
     }
 }
 

@@ -34,8 +34,6 @@
 #include "core/reason.h"
 #include "core/timeouts.h"
 
-#define KMR_PEERS_MAX 32 /* nodes of a cluster */
-
 /* The role that Pacemaker has requested last for this node. */
 #define KMR_WANTS(X)            \
     X(STOPPED, "stopped")       \
@@ -74,7 +72,7 @@ struct kmr_peer {
     uint64_t boot;           /* its boot ID, or 0 if unknown */
     uint64_t fenced_boot;    /* the boot ID that was fenced, or 0 */
     /* struct kmr_event_peer describes these flags. */
-    bool present, up, started, idle, has_qemu, reported, unmanaged;
+    bool present, up, started, idle, has_qemu, reported, unmanaged, full;
     bool was_started; /* `started` when the node was last present */
     enum kmr_reachability reachability;
     enum kmr_color color;
@@ -156,6 +154,7 @@ struct kmr_pair {
     uint64_t suspended_until_ms;
 
     /* placement.c uses these. */
+    struct kmr_demand demand;
     enum kmr_color color; /* the health of the local node */
     bool replacing;       /* The standby is being moved to a healthier node. */
     unsigned replaced;    /* the number of consecutive replacements */

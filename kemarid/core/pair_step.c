@@ -312,6 +312,7 @@ static void apply_event(struct kmr_step *step)
 
     switch (event->type) {
     case KMR_EVENT_TICK:
+    case KMR_EVENT_PLACE: /* See owner_reconcile.c. */
         break;
     case KMR_EVENT_CLUSTER:
         pair->quorate = event->cluster.quorate;

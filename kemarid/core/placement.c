@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Chooses the node for a VM's standby by the hardware health of the nodes, and
- * moves a standby off a node that is failing.
+ * Chooses the node for a VM's standby, and moves a standby off a node that is
+ * failing.
  *
  * The standby is moved by killing it. The guest then runs without one until a
  * new standby is in sync, so these replacements are rate-limited.
@@ -11,6 +11,33 @@
 #include "core/owner.h"
 #include "core/step.h"
 #include "core/text.h"
+
+/* A hard disk and a link of 1 Gbit/s both reach about this rate. */
+#define RESYNC_MIB_S 100u
+
+/* How much of the VM's disks a node needs, from the least to the most. */
+enum resync {
+    RESYNC_CHANGES,  /* QEMU's write-intent bitmap applies. */
+    RESYNC_COMPARED, /* All is read, and the differences are sent. */
+    RESYNC_ALL,
+    RESYNC_REFUSED
+};
+
+/* Nodes are compared by these in turn, and the lower value wins. */
+enum criterion {
+    BY_HEALTH,
+    BY_REFUSAL,
+    BY_ROOM,
+    BY_RESYNC,
+    BY_QUEUE,
+    BY_PAIRS,
+    BY_MEMORY,
+    CRITERIA
+};
+
+struct rating {
+    uint64_t by[CRITERIA];
+};
 
 bool kmr_placement_is_available(const struct kmr_peer *peer, uint64_t now_ms)
 {
@@ -26,15 +53,174 @@ bool kmr_placement_is_available(const struct kmr_peer *peer, uint64_t now_ms)
            now_ms >= peer->avoid_until_ms;
 }
 
-const struct kmr_peer *kmr_placement_best(const struct kmr_pair *pair,
-                                          uint64_t now_ms, unsigned rank_limit)
+bool kmr_placement_is_due(const struct kmr_pair *pair)
+{
+    /*
+     * Wait for the backoff, for quorum, for the status of all nodes (`synced`),
+     * and for the end of a pending vote or command.
+     */
+    return pair->phase == KMR_PHASE_DEGRADED && !pair->nonpromotable &&
+           pair->suspended_until_ms == 0 && pair->retry_ms == 0 &&
+           pair->quorate && pair->synced && pair->claim == KMR_CLAIM_NONE &&
+           pair->command == KMR_COMMAND_NONE;
+}
+
+bool kmr_placement_is_urgent(const struct kmr_pair *pair)
+{
+    return pair->demoted || pair->color == KMR_COLOR_RED ||
+           pair->fault.run == KMR_RUN_IO_ERROR ||
+           pair->disks.damage != KMR_DAMAGE_NONE;
+}
+
+static enum resync resync_to(const struct kmr_pair *pair,
+                             const struct kmr_peer *peer)
+{
+    const struct kmr_disks *disks = &pair->disks;
+    enum kmr_relation relation;
+
+    if (!pair->consensus.record.replicated) {
+        return RESYNC_CHANGES;
+    }
+    if (peer->replica.images == KMR_IMAGES_UNINSPECTED) {
+        return RESYNC_ALL;
+    }
+    relation = kmr_replica_compare(&disks->replica.meta, &peer->replica);
+    if (relation != KMR_RELATION_EARLIER) {
+        return kmr_relation_allows_copy(relation) ? RESYNC_ALL : RESYNC_REFUSED;
+    }
+    /* Until its first standby, QEMU tracks the changes since the boot. */
+    if (disks->last_node[0] != '\0'
+            ? kmr_text_equal(peer->node, disks->last_node)
+            : peer->replica.meta.copy == disks->boot.equal_copy) {
+        return RESYNC_CHANGES;
+    }
+    return RESYNC_COMPARED;
+}
+
+bool kmr_placement_accepts_resync(const struct kmr_pair *pair,
+                                  const struct kmr_peer *peer)
+{
+    return resync_to(pair, peer) != RESYNC_REFUSED;
+}
+
+static const struct kmr_load *load_of(const struct kmr_step *step,
+                                      const struct kmr_peer *peer)
+{
+    return &step->event->place.peers[peer - step->pair->peers];
+}
+
+uint64_t kmr_placement_lacks_mib(const struct kmr_step *step,
+                                 const struct kmr_peer *peer)
+{
+    return kmr_load_lacks_mib(load_of(step, peer),
+                              step->pair->demand.memory_mib);
+}
+
+static uint32_t limited(uint32_t rate_mib_s, const struct kmr_load *load)
+{
+    return load->rate_mib_s != 0 && load->rate_mib_s < rate_mib_s
+               ? load->rate_mib_s
+               : rate_mib_s;
+}
+
+uint64_t kmr_placement_resync_ms(const struct kmr_step *step,
+                                 const struct kmr_peer *peer)
+{
+    uint32_t rate_mib_s = limited(RESYNC_MIB_S, &step->event->place.local);
+
+    return step->pair->demand.disk_mib * UINT64_C(1000) /
+           limited(rate_mib_s, load_of(step, peer));
+}
+
+/* Returns the node whose synchronizations delay one to `peer`, or NULL. */
+static const char *busy_node(const struct kmr_step *step,
+                             const struct kmr_peer *peer)
+{
+    const struct kmr_load *from = &step->event->place.local;
+    const struct kmr_load *to = load_of(step, peer);
+    bool overtakes = kmr_placement_is_urgent(step->pair) ||
+                     resync_to(step->pair, peer) == RESYNC_CHANGES ||
+                     kmr_placement_resync_ms(step, peer) < KMR_SLOW_SYNC_MS;
+
+    if (kmr_load_is_busy(from, &from->sending, overtakes)) {
+        return step->pair->node;
+    }
+    return kmr_load_is_busy(to, &to->receiving, overtakes) ? peer->node : NULL;
+}
+
+static struct rating rate(const struct kmr_step *step,
+                          const struct kmr_peer *peer)
+{
+    const struct kmr_load *load = load_of(step, peer);
+    enum resync resync = resync_to(step->pair, peer);
+    struct rating rating = { 0 };
+
+    rating.by[BY_HEALTH] = kmr_color_rank(peer->color);
+    rating.by[BY_REFUSAL] = resync == RESYNC_REFUSED;
+    rating.by[BY_ROOM] = kmr_load_shares_room(load, &step->event->place.local);
+    rating.by[BY_RESYNC] = resync;
+    rating.by[BY_QUEUE] = busy_node(step, peer) != NULL;
+    rating.by[BY_PAIRS] = load->pairs;
+    if (load->memory_mib != 0) {
+        rating.by[BY_MEMORY] = load->used_mib * 1000 / load->memory_mib;
+    }
+    return rating;
+}
+
+static bool is_better(struct rating a, struct rating b)
+{
+    for (unsigned i = 0; i < CRITERIA; i++) {
+        if (a.by[i] != b.by[i]) {
+            return a.by[i] < b.by[i];
+        }
+    }
+    return false;
+}
+
+const struct kmr_peer *kmr_placement_best(const struct kmr_step *step)
+{
+    const struct kmr_peer *best = NULL;
+
+    for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
+        const struct kmr_peer *peer = &step->pair->peers[i];
+
+        if (kmr_placement_is_available(peer, step->event->now_ms) &&
+            kmr_placement_lacks_mib(step, peer) == 0 &&
+            (!best || is_better(rate(step, peer), rate(step, best)))) {
+            best = peer;
+        }
+    }
+    return best;
+}
+
+void kmr_placement_invite_or_queue(struct kmr_step *step,
+                                   const struct kmr_peer *peer)
+{
+    struct kmr_pair *pair = step->pair;
+    const char *busy = busy_node(step, peer);
+
+    if (busy) {
+        kmr_step_set_reason(pair, KMR_REASON_QUEUED, "queued: ");
+        kmr_text_add(pair->reason, sizeof(pair->reason), busy);
+        kmr_text_add(pair->reason, sizeof(pair->reason),
+                     " synchronizes other VMs first");
+    } else {
+        kmr_owner_invite(step, peer);
+    }
+}
+
+/* ---- Replacing a standby ---- */
+
+/* Returns the healthiest usable node that ranks below `rank_limit`, or NULL. */
+static const struct kmr_peer *healthiest(const struct kmr_pair *pair,
+                                         uint64_t now_ms, unsigned rank_limit)
 {
     const struct kmr_peer *best = NULL;
 
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
         const struct kmr_peer *peer = &pair->peers[i];
 
-        if (kmr_placement_is_available(peer, now_ms) &&
+        if (kmr_placement_is_available(peer, now_ms) && !peer->full &&
             kmr_color_rank(peer->color) < rank_limit) {
             best = peer;
             /* A lower rank is healthier. A later node must rank even lower. */
@@ -75,7 +261,7 @@ static const struct kmr_peer *find_better_node(const struct kmr_pair *pair,
         /* This node is even worse, so the guest will move to the standby. */
         return NULL;
     }
-    return kmr_placement_best(pair, now_ms, rank);
+    return healthiest(pair, now_ms, rank);
 }
 
 /*

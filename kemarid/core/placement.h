@@ -3,7 +3,7 @@
 #define KMR_CORE_PLACEMENT_H
 
 /*
- * Chooses the node for a VM's standby, by hardware health.
+ * Chooses the node for a VM's standby, by health, room, replica and load.
  *
  * owner_reconcile.c calls this on the node that runs the guest. Health is a
  * color, as in Pacemaker (health_color.h), and a "peer" is another node as the
@@ -15,12 +15,34 @@
 /* Returns true if `peer` could start a standby now. */
 bool kmr_placement_is_available(const struct kmr_peer *peer, uint64_t now_ms);
 
-/*
- * Returns the healthiest available node whose kmr_color_rank() is below
- * `rank_limit`, or NULL.
- */
-const struct kmr_peer *kmr_placement_best(const struct kmr_pair *pair,
-                                          uint64_t now_ms, unsigned rank_limit);
+/* Returns true if the guest only waits for a PLACE event (sync_queue.h). */
+bool kmr_placement_is_due(const struct kmr_pair *pair);
+
+/* Returns true if the guest needs a standby in order to leave this node. */
+bool kmr_placement_is_urgent(const struct kmr_pair *pair);
+
+/* Returns false if a resync to `peer` is known to be refused (R9). */
+bool kmr_placement_accepts_resync(const struct kmr_pair *pair,
+                                  const struct kmr_peer *peer);
+
+/* ---- These functions need a step with a PLACE event. ---- */
+
+/* Returns how many MiB of memory `peer` lacks for the standby. */
+uint64_t kmr_placement_lacks_mib(const struct kmr_step *step,
+                                 const struct kmr_peer *peer);
+
+/* Estimates the duration of a full resync of the disks; 0 if unknown. */
+uint64_t kmr_placement_resync_ms(const struct kmr_step *step,
+                                 const struct kmr_peer *peer);
+
+/* Returns the best available node with enough memory, or NULL. */
+const struct kmr_peer *kmr_placement_best(const struct kmr_step *step);
+
+/* Invites `peer`, unless it or this node has too many synchronizations. */
+void kmr_placement_invite_or_queue(struct kmr_step *step,
+                                   const struct kmr_peer *peer);
+
+/* ---- Replacing a standby ---- */
 
 /*
  * Drops a standby on a yellow or red node if a healthier node is available.

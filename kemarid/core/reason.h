@@ -21,7 +21,11 @@
     /* The guest boots as a non-promotable resource: no standby follows. */ \
     X(NONPROMOTABLE_START, "non-promotable-start")                          \
     /* An operator or a command has suspended the protection. */            \
-    X(SUSPENDED, "suspended")
+    X(SUSPENDED, "suspended")                                               \
+    /* The VM waits for the synchronizations of other VMs. */               \
+    X(QUEUED, "queued")                                                     \
+    /* No node that could have the standby has enough memory. */            \
+    X(NO_MEMORY, "no-memory")
 
 enum kmr_reason_code {
 #define X(name, text) KMR_REASON_##name,

@@ -13,12 +13,41 @@
 #include "core/step.h"
 #include "core/text.h"
 
-static void refuse(struct kmr_step *step, const char *id, const char *reason)
+static struct kmr_effect *refuse(struct kmr_step *step, const char *id,
+                                 const char *reason)
 {
     struct kmr_effect *effect = kmr_step_effect(step, KMR_EFFECT_REFUSE);
 
     kmr_text_set(effect->id, sizeof(effect->id), id);
     kmr_text_set(effect->reason, sizeof(effect->reason), reason);
+    return effect;
+}
+
+/*
+ * Refuses a standby that exceeds this node's limits, and then returns false.
+ * The owner has checked them, but other owners may have invited meanwhile.
+ */
+static bool admit(struct kmr_step *step)
+{
+    const struct kmr_event_invite *invite = &step->event->invite;
+    uint64_t lacks_mib =
+        kmr_load_lacks_mib(&invite->load, step->pair->demand.memory_mib);
+    char text[KMR_REASON_MAX] = "it lacks ";
+
+    if (lacks_mib != 0) {
+        kmr_text_add_u64(text, sizeof(text), lacks_mib);
+        kmr_text_add(text, sizeof(text), " MiB of memory; see vm_memory_mib");
+        refuse(step, invite->standby, text);
+        return false;
+    }
+    if (kmr_load_is_busy(&invite->load, &invite->load.receiving, true)) {
+        struct kmr_effect *effect =
+            refuse(step, invite->standby, "it synchronizes other VMs first");
+
+        effect->reason_code = KMR_REASON_QUEUED;
+        return false;
+    }
+    return true;
 }
 
 void kmr_standby_on_invite(struct kmr_step *step)
@@ -58,6 +87,10 @@ void kmr_standby_on_invite(struct kmr_step *step)
         !event->invite.migration) {
         refuse(step, event->invite.standby,
                "the guest was booted without disks=replicated: restart it");
+        return;
+    }
+    /* After a refused migration, Pacemaker would boot the guest here anyway. */
+    if (!event->invite.migration && !admit(step)) {
         return;
     }
     /* Accept. Only a non-promotable VM invites a standby for a migration. */

@@ -222,11 +222,67 @@ void kmr_wait_reason_format(const struct kmr_pair *pair, enum kmr_claim claim,
     }
 }
 
-void kmr_wait_reason_no_standby(struct kmr_pair *pair)
+static const char *why_unavailable(const struct kmr_peer *peer)
 {
+    if (!peer->present) {
+        return " is offline";
+    }
+    if (!peer->started) {
+        return " has not started the resource";
+    }
+    if (!peer->idle) {
+        return " still has a QEMU";
+    }
+    return peer->avoid_until_ms != 0 ? " has failed as a standby"
+                                     : " is unreachable";
+}
+
+/*
+ * Says what is missing on each node, if memory is missing on any. Those nodes
+ * come first, because the text may be truncated. Returns true in that case.
+ */
+static bool explain_no_memory(struct kmr_step *step)
+{
+    struct kmr_pair *pair = step->pair;
+    char full[KMR_REASON_MAX] = "", others[KMR_REASON_MAX] = "";
+
+    for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
+        const struct kmr_peer *peer = &pair->peers[i];
+        uint64_t lacks_mib = kmr_load_lacks_mib(&step->event->place.peers[i],
+                                                pair->demand.memory_mib);
+        bool first = full[0] == '\0';
+
+        if (peer->idle && lacks_mib != 0) {
+            append(full, first ? "" : ", ", peer->node);
+            append(full, " lacks ", "");
+            kmr_text_add_u64(full, sizeof(full), lacks_mib);
+            append(full, " MiB", first ? " of memory" : "");
+        } else if (peer->node[0] != '\0') {
+            append(others, ", ", peer->node);
+            append(others, why_unavailable(peer), "");
+        }
+    }
+    if (full[0] == '\0') {
+        return false;
+    }
+    kmr_step_set_reason(pair, KMR_REASON_NO_MEMORY, "no node for a standby: ");
+    append(pair->reason, full, others);
+    return true;
+}
+
+void kmr_wait_reason_no_standby(struct kmr_step *step)
+{
+    struct kmr_pair *pair = step->pair;
     const struct kmr_peer *offline = NULL, *present = NULL;
     char *text = pair->reason;
 
+    if (explain_no_memory(step)) {
+        return;
+    }
+    if (pair->reason_code == KMR_REASON_QUEUED ||
+        pair->reason_code == KMR_REASON_NO_MEMORY) {
+        kmr_step_set_reason(pair, KMR_REASON_OTHER, "no node for a standby");
+    }
     /*
      * Stop if some node could have a standby. Otherwise find one whose kemarid
      * is online without the resource (`present`), and one that is offline.

@@ -17,7 +17,7 @@
 void kmr_wait_reason_format(const struct kmr_pair *pair, enum kmr_claim claim,
                             enum kmr_blocker blocker, char *ret_text);
 
-/* Sets the owner's reason if the resource is started on no other node. */
-void kmr_wait_reason_no_standby(struct kmr_pair *pair);
+/* Sets the owner's reason if a PLACE event has found no node for a standby. */
+void kmr_wait_reason_no_standby(struct kmr_step *step);
 
 #endif

@@ -15,6 +15,7 @@
 
 #include "core/text.h"
 #include "core/wire_codec.h"
+#include "core/wire_node.h"
 
 #define X(name, text) text,
 KMR_TEXT_OF(kmr_msg_text, kmr_msg_type, KMR_MSGS(X))
@@ -310,16 +311,6 @@ static void walk_pair(struct walk *walk, struct kmr_pair_status *pair)
     end_part(walk, part);
 }
 
-static void walk_releases(struct walk *walk, struct kmr_releases *releases)
-{
-    walk_bool(walk, &releases->known);
-    walk_u8(walk, &releases->count);
-    walk->bad |= releases->count > KMR_RELEASES_MAX;
-    for (unsigned i = 0; !walk->bad && i < releases->count; i++) {
-        walk_u16(walk, &releases->list[i]);
-    }
-}
-
 static void walk_status(struct walk *walk, struct kmr_msg *msg)
 {
     walk_bool(walk, &msg->last);
@@ -335,53 +326,10 @@ static void walk_status(struct walk *walk, struct kmr_msg *msg)
         walk_pair(walk, &msg->pairs[i]);
     }
     if (walk->version >= 14) {
-        walk_releases(walk, &msg->releases);
+        kmr_wire_node_releases(walk, &msg->releases);
     }
-}
-
-static void walk_health_log_entry(struct walk *walk,
-                                  struct kmr_health_log_entry *entry)
-{
-    size_t part = begin_part(walk);
-
-    walk_u64(walk, &entry->time_us);
-    walk_u8(walk, &entry->verdict);
-    walk_u8(walk, &entry->color);
-    if (entry->verdict >= KMR_VERDICT_COUNT ||
-        entry->color >= KMR_COLOR_COUNT) {
-        walk->bad = true;
-    }
-    walk_text(walk, entry->scope, sizeof(entry->scope));
-    walk_text(walk, entry->reason, sizeof(entry->reason));
-    end_part(walk, part);
-}
-
-static void walk_health(struct walk *walk, struct kmr_node_health *health)
-{
-    if (!walk->out) {
-        memset(health, 0, sizeof(*health));
-    }
-    walk_u8(walk, &health->mced);
-    walk_u8(walk, &health->color);
-    if (health->mced >= KMR_MCED_COUNT || health->color >= KMR_COLOR_COUNT) {
-        walk->bad = true;
-    }
-    walk_text(walk, health->reason, sizeof(health->reason));
-    walk_u64(walk, &health->lost);
-    walk_u64(walk, &health->reports);
-    walk_u64(walk, &health->moves);
-    walk_u64(walk, &health->memory_failures);
-    walk_text(walk, health->sources, sizeof(health->sources));
-    walk_u8(walk, &health->count);
-    if (health->count > KMR_HEALTH_LOG_MAX) {
-        walk->bad = true;
-    }
-    for (unsigned i = 0; !walk->bad && i < health->count; i++) {
-        walk_health_log_entry(walk, &health->log[i]);
-    }
-    if (walk->version >= 12) {
-        walk_text(walk, health->replication_address,
-                  sizeof(health->replication_address));
+    if (walk->version >= 15) {
+        kmr_wire_node_load(walk, &msg->load);
     }
 }
 
@@ -419,7 +367,7 @@ static void walk_body(struct walk *walk, struct kmr_msg *msg)
         return;
     }
     if (msg->type == KMR_MSG_HEALTH) {
-        walk_health(walk, msg->health);
+        kmr_wire_node_health(walk, msg->health);
         return;
     }
     if (msg->type == KMR_MSG_DOCTOR_REQUEST) {
@@ -458,6 +406,9 @@ static void walk_body(struct walk *walk, struct kmr_msg *msg)
     case KMR_MSG_DROP:
         walk_uuid(walk, msg->id, false);
         walk_text(walk, msg->reason, sizeof(msg->reason));
+        if (msg->type == KMR_MSG_REFUSE && walk->version >= 15) {
+            walk_u8(walk, &msg->reason_code);
+        }
         break;
     case KMR_MSG_HANDOVER:
     case KMR_MSG_TAKEOVER:

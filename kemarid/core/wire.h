@@ -34,7 +34,7 @@
 
 #define KMR_WIRE_MAGIC 0x4b4d5244u
 #define KMR_WIRE_OLDEST 10 /* Every later kemarid must support it. */
-#define KMR_WIRE_VERSION 14
+#define KMR_WIRE_VERSION 15
 #define KMR_WIRE_MAX (512u * 1024)       /* bytes of a message */
 #define KMR_WIRE_XML_MAX (384u * 1024)   /* bytes of an XML */
 #define KMR_WIRE_INPUT_MAX (64u * 1024)  /* bytes of frames */
@@ -178,6 +178,7 @@ struct kmr_msg {
     uint16_t release;             /* INVITE: the standby's QEMU release */
     bool previous_build;          /* INVITE: see kmr_release_falls_back() */
     struct kmr_releases releases; /* STATUS: those of the sender */
+    struct kmr_load load;         /* STATUS: the sender's; since version 15 */
     /* FENCE uses these, and `target`, `id` and `reason`. */
     enum kmr_fence_step step;
     enum kmr_fence_action action;

@@ -105,8 +105,11 @@ struct kmr_daemon {
     struct kmr_pending_request *pending;    /* pending_request.c */
     struct kmr_releases releases;           /* qemu_binary.c */
     uint64_t ignored_count, ignored_log_ms; /* peer_messages.c */
+    char room[KMR_ROOM_MAX];                /* room.c */
+    uint64_t room_due_ms;                   /* room.c */
     struct kmr_self_fence *self_fence;      /* self_fence.c */
     struct kmr_child *config_reader;        /* settings.c */
+    struct kmr_timer queue_timer;           /* standby_queue.c */
     struct kmr_timer status_timer;          /* status.c */
     GQueue deferred_events;                 /* vm.c */
     bool stepping;                          /* vm.c */

@@ -48,6 +48,7 @@
 #include "daemon/replica_mismatch.h"
 #include "daemon/self_fence.h"
 #include "daemon/standby_invite.h"
+#include "daemon/standby_queue.h"
 #include "daemon/status.h"
 #include "daemon/storage_fence.h"
 #include "daemon/vm.h"
@@ -288,6 +289,9 @@ static void step(struct kmr_vm *vm, struct kmr_event *event)
         kmr_host_health_schedule(vm->daemon);
     }
     /* 5. Complete whatever was waiting for the new state. */
+    if (event->type != KMR_EVENT_PLACE) {
+        kmr_standby_queue_schedule(vm->daemon);
+    }
     kmr_pending_request_check(vm);
     kmr_self_fence_check(vm->daemon);
     if (vm->daemon->shutting_down) {

@@ -17,6 +17,7 @@
 
 #include "core/ocf.h"
 #include "core/text.h"
+#include "daemon/node_load.h"
 #include "daemon/qemu_binary.h"
 #include "hypervisor/domxml.h"
 #include "hypervisor/domxml_disks.h"
@@ -105,11 +106,18 @@ int kmr_domain_config_check(const char *vm, const char *path,
 
 void kmr_domain_config_on_invite(struct kmr_vm *vm, const struct kmr_msg *msg)
 {
-    if (!kmr_phase_has_qemu(vm->pair.phase)) {
-        kmr_qemu_binary_on_invite(vm, msg);
-        free(vm->primary_xml);
-        vm->primary_xml =
-            msg->blob_len ? strndup(msg->blob, msg->blob_len) : NULL;
+    struct kmr_domxml *dom;
+
+    if (kmr_phase_has_qemu(vm->pair.phase)) {
+        return;
+    }
+    kmr_qemu_binary_on_invite(vm, msg);
+    free(vm->primary_xml);
+    vm->primary_xml = msg->blob_len ? strndup(msg->blob, msg->blob_len) : NULL;
+    if (vm->primary_xml &&
+        kmr_domxml_read_text(msg->blob, msg->blob_len, "", &dom, NULL) == 0) {
+        kmr_node_load_set_memory(vm, kmr_domxml_memory_bytes(dom));
+        kmr_domxml_free(dom);
     }
 }
 
@@ -161,6 +169,8 @@ int kmr_domain_config_derive(struct kmr_vm *vm,
     kmr_text_set(options.peer, sizeof(options.peer), pair->peer);
     if (!err && !vm->lifecycle.guest) {
         err = parse_standby(vm, local, &primary, ret_error);
+    } else if (!err) {
+        kmr_node_load_set_memory(vm, kmr_domxml_memory_bytes(local));
     }
     if (!err) {
         err = kmr_qemu_binary_choose(vm,

@@ -27,6 +27,7 @@
 #include "daemon/frame_relay.h"
 #include "daemon/guest_watch.h"
 #include "daemon/node_attrs.h"
+#include "daemon/node_load.h"
 #include "daemon/online_verify.h"
 #include "daemon/qemu_monitor.h"
 #include "daemon/qemu_process.h"
@@ -57,6 +58,7 @@ struct kmr_engine_driver {
     struct sequence sequence;
     char address[KMR_NODE_MAX]; /* the standby's migration URI */
     uint32_t staging_mib;       /* the size of the standby's staging buffer */
+    uint32_t rate_mib_s;        /* the bandwidth limit that QEMU has */
     struct kmr_timer poll;
     uint64_t polled_generation; /* pair.engine_generation at the last poll */
     bool overloaded;            /* The engine asks to continue unprotected. */
@@ -305,7 +307,6 @@ static int find_tls_creds(struct kmr_vm *vm, const char *instance,
 static int build_stream_sequence(struct kmr_vm *vm,
                                  const struct kmr_effect *effect, bool standby)
 {
-    const struct kmr_config *config = &vm->daemon->config;
     struct sequence *sequence = &vm->engine->sequence;
     char dir[KMR_CONFIG_TEXT_MAX];
     const char *kind;
@@ -327,7 +328,8 @@ static int build_stream_sequence(struct kmr_vm *vm,
         err = kmr_qmp_add_tls_creds(kind, dir, standby, sequence->text[n++],
                                     KMR_QMP_COMMAND_MAX);
     }
-    kmr_qmp_set_parameters(kind, standby, config->sync_rate_mib_s,
+    vm->engine->rate_mib_s = kmr_node_load_rate_mib_s(vm);
+    kmr_qmp_set_parameters(kind, standby, vm->engine->rate_mib_s,
                            sequence->text[n++], KMR_QMP_COMMAND_MAX);
     if (err == 0) {
         err = kmr_qmp_migrate(vm->engine->address, standby, sequence->text[n++],
@@ -508,8 +510,10 @@ static void poll_engine(void *data)
     vm->engine->polled_generation = vm->pair.engine_generation;
     kmr_qemu_monitor_send(vm, KMR_QMP("query-kemari"), on_poll);
     kmr_guest_watch_query(vm);
+    kmr_node_load_query_memory(vm);
     if (syncing) {
         kmr_qemu_monitor_send(vm, KMR_QMP("query-migrate"), on_progress);
+        kmr_node_load_update_rate(vm, &vm->engine->rate_mib_s);
     }
 }
 

@@ -120,27 +120,11 @@ void kmr_host_health_publish(struct kmr_daemon *daemon)
 
 /* ---- decisions ---- */
 
-/* Returns the VM's position in the priority setting. Unlisted VMs come last. */
-static unsigned rank_of(const struct kmr_daemon *daemon, const char *vm)
-{
-    char list[KMR_CONFIG_LINE_MAX], *rest = NULL;
-    unsigned rank = 0;
-
-    kmr_text_set(list, sizeof(list), daemon->config.priority);
-    for (char *name = strtok_r(list, " ,", &rest); name;
-         name = strtok_r(NULL, " ,", &rest), rank++) {
-        if (strcmp(name, vm) == 0) {
-            return rank;
-        }
-    }
-    return UINT32_MAX;
-}
-
 static int by_priority(const void *a, const void *b)
 {
     const struct kmr_vm *const *left = a, *const *right = b;
-    unsigned l = rank_of((*left)->daemon, (*left)->pair.vm);
-    unsigned r = rank_of((*right)->daemon, (*right)->pair.vm);
+    unsigned l = kmr_config_rank(&(*left)->daemon->config, (*left)->pair.vm);
+    unsigned r = kmr_config_rank(&(*right)->daemon->config, (*right)->pair.vm);
 
     return l < r ? -1 : l > r ? 1 : strcmp((*left)->pair.vm, (*right)->pair.vm);
 }

@@ -201,6 +201,7 @@ void kmr_local_replica_set_writer(struct kmr_vm *vm)
 static void check_paths(struct kmr_vm *vm, bool unstarted)
 {
     const char *detached = NULL;
+    uint64_t bytes = 0;
     bool changed = false;
 
     for (size_t i = 0; i < vm->replica->count; i++) {
@@ -209,6 +210,7 @@ static void check_paths(struct kmr_vm *vm, bool unstarted)
 
         watch_writers(vm, image);
         status = kmr_imagewatch_stat(image->path);
+        bytes += status.bytes;
         /*
          * There are three cases:
          * - No QEMU has the image open. A change leads to a new inspection.
@@ -224,6 +226,8 @@ static void check_paths(struct kmr_vm *vm, bool unstarted)
             report_damage(vm, KMR_DAMAGE_WRITTEN, image->path);
         }
     }
+    vm->pair.demand.disk_mib =
+        (uint32_t)MIN((bytes >> 20) + (bytes != 0), UINT32_MAX);
     report_damage(vm, detached ? KMR_DAMAGE_DETACHED : KMR_DAMAGE_NONE,
                   detached);
     if (changed) {

@@ -24,11 +24,13 @@
 #include "daemon/host_health.h"
 #include "daemon/local_replica.h"
 #include "daemon/membership.h"
+#include "daemon/node_load.h"
 #include "daemon/online_verify.h"
 #include "daemon/peer_fence.h"
 #include "daemon/vm.h"
 
 #define IGNORED_LOG_INTERVAL_MS 60000u
+#define QUEUE_WIRE_VERSION 15
 
 /* Handles a message about one VM, and adds the VM if it is unknown. */
 static void route_vm_message(struct kmr_daemon *daemon,
@@ -72,6 +74,11 @@ static void route_vm_message(struct kmr_daemon *daemon,
     }
     if (msg->type == KMR_MSG_INVITE) {
         kmr_domain_config_on_invite(vm, msg);
+        event.invite.load = kmr_node_load_get(daemon);
+        if (msg->version < QUEUE_WIRE_VERSION) {
+            /* The owner would take a refusal for a failure of this node. */
+            event.invite.load.max_syncs = 0;
+        }
     }
     /* Take the address only from the standby that is being invited now. */
     if (msg->type == KMR_MSG_READY && strcmp(vm->pair.peer, msg->id) == 0 &&

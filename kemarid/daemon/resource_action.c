@@ -24,6 +24,7 @@
 #include "daemon/domain_config.h"
 #include "daemon/pending_request.h"
 #include "daemon/qemu_process.h"
+#include "daemon/room.h"
 #include "daemon/vm.h"
 
 #define DEFAULT_TIMEOUT_MS 20000u
@@ -298,6 +299,7 @@ static void run_action(struct kmr_daemon *daemon, struct kmr_ipc_client *client,
         defer_until_xml_read(vm, client, action, argc, argv, timeout_ms / 2);
         return;
     }
+    kmr_room_refresh(daemon);
     /* A monitor restores the parameters if the state file was lost. */
     if (may_start ||
         (action == KMR_ACTION_MONITOR && vm->xml_path[0] == '\0')) {

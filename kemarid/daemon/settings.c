@@ -22,6 +22,8 @@
 #include "common/loop.h"
 #include "core/text.h"
 #include "daemon/host_health.h"
+#include "daemon/standby_queue.h"
+#include "daemon/status.h"
 #include "daemon/vm.h"
 
 /*
@@ -187,6 +189,8 @@ static void on_read(const struct kmr_child_result *result, void *user)
     daemon->health->core.limits = config.moves;
     /* The health message also carries the replication address. */
     kmr_host_health_send(daemon);
+    kmr_status_schedule(daemon); /* It carries the node's limits. */
+    kmr_standby_queue_schedule(daemon);
     qb_log(LOG_NOTICE, "reloaded %s", daemon->config_path);
 }
 

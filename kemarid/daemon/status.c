@@ -25,6 +25,7 @@
 #include "core/vm_state.h"
 #include "daemon/broadcast.h"
 #include "daemon/disk_report.h"
+#include "daemon/node_load.h"
 #include "daemon/persist.h"
 #include "daemon/qemu_binary.h"
 #include "daemon/replica_mismatch.h"
@@ -244,6 +245,7 @@ static void send_pairs(struct kmr_daemon *daemon, bool needs_no_fencing)
 
         msg.pairs = pairs;
         msg.releases = daemon->releases;
+        msg.load = kmr_node_load_get(daemon);
         while (done < daemon->vm_count && msg.count < KMR_WIRE_PAIRS_MAX) {
             struct kmr_vm *vm = daemon->vms[done++];
 

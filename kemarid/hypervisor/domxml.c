@@ -27,6 +27,7 @@ struct kmr_domxml {
     char *emulator;
     char uuid[37];
     unsigned vcpus;
+    uint64_t memory_bytes;
 };
 
 __attribute__((format(printf, 4, 5))) static int fail(
@@ -92,10 +93,10 @@ static uint64_t unit_bytes(const char *unit)
 }
 
 /*
- * Returns true if the element holds a positive number with a known unit, and
- * the size in bytes can be rounded up to KiB without an overflow.
+ * Returns the element's size in bytes. Returns 0 unless it is a positive number
+ * with a known unit, which can be rounded up to KiB without an overflow.
  */
-static bool is_valid_size(const xmlNode *node)
+static uint64_t size_bytes(const xmlNode *node)
 {
     xmlChar *unit = xmlGetNoNsProp(node, BAD_CAST "unit");
     char *text = kmr_xml_text(node), *end = NULL;
@@ -110,7 +111,7 @@ static bool is_valid_size(const xmlNode *node)
     }
     xmlFree(unit);
     free(text);
-    return valid;
+    return valid ? value * scale : 0;
 }
 
 /* Validates the tree, and caches the values that the getters return. */
@@ -160,7 +161,8 @@ static int validate(struct kmr_domxml *dom, struct kmr_domxml_error *error)
     uuid_unparse_lower(uuid, dom->uuid);
 
     node = kmr_xml_child(root, "memory");
-    if (!node || !is_valid_size(node)) {
+    dom->memory_bytes = node ? size_bytes(node) : 0;
+    if (dom->memory_bytes == 0) {
         return fail(error, dom->source, kmr_xml_line(node ? node : root),
                     "<domain> needs a <memory> with a size, as <memory "
                     "unit='MiB'>1024</memory>");
@@ -292,6 +294,11 @@ const char *kmr_domxml_uuid(const struct kmr_domxml *dom)
 const char *kmr_domxml_emulator(const struct kmr_domxml *dom)
 {
     return dom->emulator;
+}
+
+uint64_t kmr_domxml_memory_bytes(const struct kmr_domxml *dom)
+{
+    return dom->memory_bytes;
 }
 
 unsigned kmr_domxml_vcpus(const struct kmr_domxml *dom)

@@ -65,6 +65,9 @@ const char *kmr_domxml_uuid(const struct kmr_domxml *dom);
 /* Returns the <emulator>, or NULL if the domain has none. */
 const char *kmr_domxml_emulator(const struct kmr_domxml *dom);
 
+/* Returns the size of the guest's <memory>, which is never 0. */
+uint64_t kmr_domxml_memory_bytes(const struct kmr_domxml *dom);
+
 /* Returns the number of vCPUs, 1 to 4096. */
 unsigned kmr_domxml_vcpus(const struct kmr_domxml *dom);
 

@@ -313,6 +313,14 @@ int kmr_qmp_parse_run_state(const char *json, char *ret_status, size_t size)
     return -EBADMSG;
 }
 
+uint64_t kmr_qmp_parse_memory_bytes(const char *json)
+{
+    json_auto_t *root = parse_object(json);
+    const json_t *sizes = json_object_get(root, "return");
+
+    return (uint64_t)json_integer_value(json_object_get(sizes, "base-memory"));
+}
+
 /* ---- QEMU's own events ---- */
 
 bool kmr_qmp_is_guest_shutdown(const char *json)
@@ -525,6 +533,14 @@ int kmr_qmp_migrate(const char *uri, bool incoming, char *ret_text, size_t size)
 {
     return format_command(incoming ? "migrate-incoming" : "migrate",
                           json_pack("{s:s}", "uri", uri), ret_text, size);
+}
+
+int kmr_qmp_set_bandwidth(uint32_t rate_mib_s, char *ret_text, size_t size)
+{
+    return format_command("migrate-set-parameters",
+                          json_pack("{s:I}", "max-bandwidth",
+                                    (json_int_t)rate_mib_s << 20),
+                          ret_text, size);
 }
 
 int kmr_qmp_engine_command(enum kmr_command command, const char *instance,

@@ -70,6 +70,9 @@ int kmr_qmp_parse_migrate(const char *json, unsigned *ret_percent);
 /* Gets the run state, such as "running", from the reply to query-status. */
 int kmr_qmp_parse_run_state(const char *json, char *ret_status, size_t size);
 
+/* Parses the reply to query-memory-size-summary. Returns 0 if it is invalid. */
+uint64_t kmr_qmp_parse_memory_bytes(const char *json);
+
 /* Returns true if a SHUTDOWN event says that the guest powered itself off. */
 bool kmr_qmp_is_guest_shutdown(const char *json);
 
@@ -147,5 +150,8 @@ int kmr_qmp_engine_command(enum kmr_command command, const char *instance,
 
 /* Expands to the JSON of a command without arguments. */
 #define KMR_QMP(name) "{\"execute\":\"" name "\"}"
+
+/* Changes the bandwidth limit of a running synchronization. */
+int kmr_qmp_set_bandwidth(uint32_t rate_mib_s, char *ret_text, size_t size);
 
 #endif

@@ -75,10 +75,12 @@ struct kmr_imagestat kmr_imagewatch_stat(const char *path)
                                       status.stx_rdev_minor, NULL, &disk);
         name = disk.id[0] ? disk.id : path;
         image.device = true;
+        image.bytes = disk.sectors * 512;
         image.id = kmr_fnv1a(KMR_FNV1A_INIT, name, strlen(name));
         image.stamp = hash_u64(image.id, disk.sectors);
         return image;
     }
+    image.bytes = status.stx_blocks * 512;
     image.mtime_ns = nanoseconds(status.stx_mtime);
     image.ctime_ns = nanoseconds(status.stx_ctime);
     image.id = hash_u64(hash_u64(KMR_FNV1A_INIT, status.stx_ino),

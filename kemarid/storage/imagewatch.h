@@ -22,6 +22,7 @@ struct kmr_imagestat {
     uint64_t id;
     uint64_t stamp; /* A hash of `id`, the size and a file's mtime. */
     uint64_t mtime_ns, ctime_ns; /* Since 1970; both are 0 for a device. */
+    uint64_t bytes; /* A file's allocated size, or a device's size. */
     bool device;
 };
 

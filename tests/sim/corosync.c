@@ -147,6 +147,7 @@ void sim_corosync_send_status(struct sim *sim, unsigned n)
         .last = true,
         .count = 1,
         .pairs = &status,
+        .load = node->load,
     };
 
     kmr_message_status(&node->pair, written ? node->disk.id : "", &status);

@@ -10,6 +10,8 @@
 #include "agent.h"
 #include "command.h"
 #include "core/message.h"
+#include "core/placement.h"
+#include "core/sync_queue.h"
 #include "core/text.h"
 #include "corosync.h"
 #include "heartbeat.h"
@@ -222,7 +224,7 @@ static void do_effect(struct sim *sim, unsigned n,
 /* One buffer is enough: effects only schedule work, so steps never nest. */
 static struct kmr_effects effects;
 
-void sim_daemon_step(struct sim *sim, unsigned n, struct kmr_event *event)
+static void step(struct sim *sim, unsigned n, struct kmr_event *event)
 {
     struct sim_node *node = &sim->node[n];
     enum kmr_phase phase = node->pair.phase;
@@ -231,7 +233,6 @@ void sim_daemon_step(struct sim *sim, unsigned n, struct kmr_event *event)
     bool unmanaged = node->pair.unmanaged;
 
     event->now_ms = sim->now_ms;
-    sim_world_new_uuid(sim, event->fresh);
     kmr_pair_step(&node->pair, event, &effects);
     for (unsigned i = 0; i < effects.count; i++) {
         do_effect(sim, n, &effects.list[i]);
@@ -250,6 +251,31 @@ void sim_daemon_step(struct sim *sim, unsigned n, struct kmr_event *event)
     }
     sim_agent_latch_promote(sim, n);
     sim_invariants_check_step(sim, n, event, &effects);
+}
+
+/* Serves the queue of standbys, in which this VM is the only one. */
+static void place(struct sim *sim, unsigned n)
+{
+    struct sim_node *node = &sim->node[n];
+    const struct kmr_sync_queue queue = { .group = &node->group,
+                                          .limits = node->load };
+    struct kmr_event event;
+
+    kmr_sync_queue_event(&queue, &node->pair, &event);
+    sim_world_new_uuid(sim, event.fresh);
+    step(sim, n, &event);
+}
+
+void sim_daemon_step(struct sim *sim, unsigned n, struct kmr_event *event)
+{
+    if (event->type == KMR_EVENT_INVITE) {
+        event->invite.load = sim->node[n].load;
+    }
+    sim_world_new_uuid(sim, event->fresh);
+    step(sim, n, event);
+    if (kmr_placement_is_due(&sim->node[n].pair)) {
+        place(sim, n);
+    }
 }
 
 void sim_daemon_event(struct sim *sim, unsigned n, enum kmr_event_type type)

@@ -31,6 +31,7 @@ struct sim_node {
     bool power;
     uint64_t boot_ms; /* when the node powers on */
     enum kmr_color color;
+    struct kmr_load load; /* its limits, and what other VMs use */
     struct sim_script script;
     struct sim_deferred deferred[SIM_DEFERRED_MAX];
 

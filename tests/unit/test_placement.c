@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "core/sync_queue.h"
 #include "tests/sim/scenario.h"
 
 /* Tells every kemarid the health of `node`. */
@@ -138,12 +139,157 @@ static void test_forgotten_standby_goes(void **state)
     assert_int_equal(scenario_pair(1)->phase, KMR_PHASE_KILLING);
 }
 
+#define STATUS_MS 6000 /* Each node reports its load within this time. */
+#define VM_MIB 1000
+
+static int four_nodes(void **state)
+{
+    (void)state;
+    scenario_init(4);
+    for (unsigned i = 0; i < sim.nodes; i++) {
+        scenario_pair(i)->demand.memory_mib = VM_MIB;
+        sim.node[i].load.memory_mib = 4 * VM_MIB;
+        sim.node[i].load.max_syncs = 2;
+        scenario_event(i, KMR_EVENT_START);
+    }
+    return 0;
+}
+
+static void boot(void)
+{
+    scenario_run(STATUS_MS);
+    scenario_event(0, KMR_EVENT_PROMOTE);
+    scenario_run(1000);
+}
+
+static void expect_standby(unsigned n)
+{
+    scenario_run(STATUS_MS);
+    assert_int_equal(scenario_pair(n)->phase, KMR_PHASE_SYNCHRONIZED);
+}
+
+static void test_fewest_pairs_then_most_memory(void **state)
+{
+    (void)state;
+    sim.node[1].load.pairs = 2;
+    sim.node[2].load.pairs = sim.node[3].load.pairs = 1;
+    sim.node[2].load.used_mib = VM_MIB;
+    boot();
+    expect_standby(3);
+}
+
+/* Another room is worth both a higher load and a wait. */
+static void test_other_room(void **state)
+{
+    (void)state;
+    for (unsigned i = 0; i < sim.nodes; i++) {
+        strcpy(sim.node[i].load.room, i == 2 ? "west" : "east");
+    }
+    sim.node[2].load.pairs = sim.node[2].load.receiving.all = 2;
+    boot();
+    assert_string_equal(scenario_pair(0)->reason,
+                        "queued: node3 synchronizes other VMs first");
+    sim.node[2].load.receiving.all = 1;
+    expect_standby(2);
+}
+
+static void test_fits_nowhere(void **state)
+{
+    (void)state;
+    scenario_event(1, KMR_EVENT_STOP);
+    sim.node[2].load.used_mib = 3 * VM_MIB + 200;
+    sim.node[3].load.used_mib = 3 * VM_MIB + 1;
+    boot();
+    assert_string_equal(
+        scenario_pair(0)->reason,
+        "no node for a standby: node3 lacks 200 MiB of memory, "
+        "node4 lacks 1 MiB, node2 has not started the resource");
+    sim.node[3].load.used_mib--;
+    expect_standby(3);
+    /* A standby is not given up for a healthier node that is full. */
+    scenario_clear_log();
+    set_health(3, KMR_COLOR_RED);
+    scenario_run(STATUS_MS);
+    scenario_expect("");
+}
+
+/* Other owners have filled a node since its last report. */
+static void test_target_has_the_last_word(void **state)
+{
+    (void)state;
+    sim.node[0].load.sending.all = 2;
+    boot();
+    sim.node[0].load.sending.all = 0;
+    sim.node[1].load.receiving.all = 2;
+    scenario_event(0, KMR_EVENT_TICK);
+    scenario_run(1000);
+    assert_non_null(strstr(scenario_log(), "node2: it synchronizes other VMs"));
+    assert_int_equal(scenario_pair(0)->failures, 0);
+    sim.node[1].load.used_mib = 4 * VM_MIB;
+    expect_standby(2);
+    assert_non_null(strstr(scenario_log(), "node2: it lacks 1000 MiB"));
+}
+
+static void test_slow_syncs_are_overtaken(void **state)
+{
+    (void)state;
+    sim.node[0].load.sending.all = 2;
+    boot();
+    assert_int_equal(scenario_pair(0)->reason_code, KMR_REASON_QUEUED);
+    sim.node[0].load.sending.slow = 1;
+    expect_standby(1);
+}
+
+static void test_order_and_bandwidth(void **state)
+{
+    static struct kmr_pair vms[4];
+    static struct kmr_group group;
+    const struct kmr_pair *pairs[] = { vms, vms + 1, vms + 2, vms + 3 };
+    struct kmr_sync_queue queue = { .group = &group,
+                                    .pairs = pairs,
+                                    .count = 4 };
+    const unsigned expected[] = { 1, 0, 3, 2 };
+    unsigned order[4];
+
+    (void)state;
+    for (unsigned i = 0; i < 4; i++) {
+        vms[i].phase = KMR_PHASE_DEGRADED;
+        vms[i].quorate = vms[i].synced = true;
+        vms[i].since_ms = 10 - i;
+        vms[i].demand.rank = i != 1;
+    }
+    vms[0].demoted = true;
+    assert_int_equal(kmr_sync_queue_order(&queue, order), 4);
+    assert_memory_equal(order, expected, sizeof(order));
+
+    vms[0].phase = vms[1].phase = KMR_PHASE_SYNCING;
+    strcpy(vms[0].peer_node, "node2");
+    assert_int_equal(kmr_sync_queue_rate_mib_s(&queue, vms, 999), 999);
+    queue.limits.rate_mib_s = 100;
+    assert_int_equal(kmr_sync_queue_rate_mib_s(&queue, vms, 999), 50);
+    group.members[0] = (struct kmr_member){
+        .name = "node2",
+        .present = true,
+        .load.rate_mib_s = 90,
+        .load.receiving.all = 3,
+    };
+    assert_int_equal(kmr_sync_queue_rate_mib_s(&queue, vms, 999), 30);
+    queue.limits.rate_mib_s = 1;
+    assert_int_equal(kmr_sync_queue_rate_mib_s(&queue, vms, 999), 1);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_standby_replaced),
         cmocka_unit_test(test_best_place),
         cmocka_unit_test(test_forgotten_standby_goes),
+        cmocka_unit_test_setup(test_fewest_pairs_then_most_memory, four_nodes),
+        cmocka_unit_test_setup(test_other_room, four_nodes),
+        cmocka_unit_test_setup(test_fits_nowhere, four_nodes),
+        cmocka_unit_test_setup(test_target_has_the_last_word, four_nodes),
+        cmocka_unit_test_setup(test_slow_syncs_are_overtaken, four_nodes),
+        cmocka_unit_test(test_order_and_bandwidth),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,0 +1,100 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * This file measures the node's load. Memory counts as used as soon as a guest
+ * may touch it. The kernel's free memory would admit too many standbys, because
+ * a QEMU allocates its pages only when they are written.
+ */
+#include "daemon/node_load.h"
+
+#include <unistd.h>
+
+#include "common/clock.h"
+#include "core/text.h"
+#include "daemon/qemu_monitor.h"
+#include "hypervisor/qmp.h"
+
+/* By default, the rest is left to the host and to the QEMUs' own data. */
+#define VM_MEMORY_PERCENT 90u
+
+static uint32_t memory_limit_mib(const struct kmr_config *config)
+{
+    uint64_t bytes;
+
+    if (config->vm_memory_mib != 0) {
+        return config->vm_memory_mib;
+    }
+    bytes = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
+    return (uint32_t)((bytes >> 20) * VM_MEMORY_PERCENT / 100);
+}
+
+struct kmr_sync_queue kmr_node_load_queue(const struct kmr_daemon *daemon)
+{
+    static const struct kmr_pair *pairs[KMR_VMS_MAX];
+    const struct kmr_config *config = &daemon->config;
+    struct kmr_sync_queue queue = {
+        .group = &daemon->group,
+        .limits.memory_mib = memory_limit_mib(config),
+        .limits.max_syncs = config->max_syncs,
+        .pairs = pairs,
+        .count = daemon->vm_count,
+        .now_ms = kmr_now_ms(),
+    };
+
+    if (config->sync_rate_mib_s < KMR_CONFIG_RATE_MAX_MIB_S) {
+        queue.limits.rate_mib_s = config->sync_rate_mib_s;
+    }
+    kmr_text_set(queue.limits.room, KMR_ROOM_MAX, daemon->room);
+    for (unsigned i = 0; i < daemon->vm_count; i++) {
+        pairs[i] = &daemon->vms[i]->pair;
+    }
+    return queue;
+}
+
+struct kmr_load kmr_node_load_get(const struct kmr_daemon *daemon)
+{
+    struct kmr_sync_queue queue = kmr_node_load_queue(daemon);
+
+    return kmr_sync_queue_load(&queue);
+}
+
+uint32_t kmr_node_load_rate_mib_s(const struct kmr_vm *vm)
+{
+    struct kmr_sync_queue queue = kmr_node_load_queue(vm->daemon);
+
+    return kmr_sync_queue_rate_mib_s(&queue, &vm->pair,
+                                     KMR_CONFIG_RATE_MAX_MIB_S);
+}
+
+void kmr_node_load_update_rate(struct kmr_vm *vm, uint32_t *rate_mib_s)
+{
+    uint32_t share_mib_s = kmr_node_load_rate_mib_s(vm);
+    char text[KMR_QMP_COMMAND_MAX];
+
+    if (share_mib_s != *rate_mib_s &&
+        kmr_qmp_set_bandwidth(share_mib_s, text, sizeof(text)) == 0 &&
+        kmr_qemu_monitor_send(vm, text, NULL) == 0) {
+        *rate_mib_s = share_mib_s;
+    }
+}
+
+void kmr_node_load_set_memory(struct kmr_vm *vm, uint64_t guest_bytes)
+{
+    uint64_t mib = (guest_bytes >> 20) + vm->daemon->config.staging_mib;
+
+    vm->pair.demand.memory_mib = (uint32_t)MIN(mib, UINT32_MAX);
+}
+
+static void on_memory_size(const struct kmr_qmp_client_reply *reply, void *vm)
+{
+    if (reply->err == 0) {
+        kmr_node_load_set_memory(vm, kmr_qmp_parse_memory_bytes(reply->text));
+    }
+}
+
+void kmr_node_load_query_memory(struct kmr_vm *vm)
+{
+    if (vm->pair.demand.memory_mib == 0) {
+        kmr_qemu_monitor_send(vm, KMR_QMP("query-memory-size-summary"),
+                              on_memory_size);
+    }
+}
