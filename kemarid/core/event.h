@@ -48,6 +48,7 @@
     X(PROMOTE, "promote")                                                  \
     X(DEMOTE, "demote")                                                    \
     X(STOP, "stop")                                                        \
+    X(DRAIN, "drain")                                                      \
     X(HANDOVER_TIMEOUT, "handover timeout")                                \
     X(MIGRATE_TO, "migrate_to")                                            \
     /* Pacemaker completes a migration on its target, this node. */        \
@@ -135,6 +136,7 @@ struct kmr_event_peer {
     bool idle;      /* The resource is started, and has no QEMU. */
     bool has_qemu;  /* An instance of the VM exists there. */
     bool unmanaged; /* An unmanaged domain with the VM's name runs there. */
+    bool draining;  /* Pacemaker is about to stop the resource there. */
     bool full; /* The node lacks the memory for a further QEMU of the VM. */
     struct kmr_replica replica;
 };
@@ -182,6 +184,11 @@ struct kmr_event_stop {
     uint32_t shutdown_ms;
     bool hand_over; /* The resource stays started on other nodes. */
     bool waits;     /* The guest runs on even if no node could take it now. */
+};
+
+/* Pacemaker has told whether it is about to stop the resource on this node. */
+struct kmr_event_drain {
+    bool planned;
 };
 
 /* A stop or demote can wait no longer for its handover. */
@@ -326,6 +333,7 @@ struct kmr_event {
         struct kmr_event_promote promote;
         struct kmr_event_demote demote;
         struct kmr_event_stop stop;
+        struct kmr_event_drain drain;
         struct kmr_event_handover_timeout handover_timeout;
         struct kmr_event_migrate_to migrate_to;
         struct kmr_event_record record;

@@ -453,6 +453,7 @@ static bool peer_event(const struct kmr_group *group,
         event->peer.idle = event->peer.started && view->phase == KMR_PHASE_IDLE;
         event->peer.has_qemu = view->instance[0] != '\0';
         event->peer.unmanaged = view->unmanaged;
+        event->peer.draining = view->draining;
         event->peer.full =
             kmr_load_lacks_mib(&member->load, pair->demand.memory_mib) != 0;
         event->peer.replica = view->replica;

@@ -74,6 +74,7 @@ void kmr_message_status(const struct kmr_pair *pair, const char *voter,
         kmr_text_set(ret_status->voter, sizeof(ret_status->voter), voter);
     }
     ret_status->unmanaged = pair->unmanaged;
+    ret_status->draining = pair->drain_ms != 0;
     ret_status->replica = pair->disks.replica;
 }
 

@@ -116,6 +116,21 @@ void kmr_owner_drop_standby(struct kmr_step *step, const char *reason)
     kmr_step_set_timeout(step, KMR_DROP_MS);
 }
 
+void kmr_owner_lost_standby(struct kmr_step *step, const char *symptom)
+{
+    const struct kmr_pair *pair = step->pair;
+    const struct kmr_peer *standby = kmr_pair_peer(pair, pair->peer_node);
+    const char *plan = NULL;
+
+    if (standby && standby->draining) {
+        plan = "Pacemaker stops the resource on the standby's node";
+    }
+    kmr_step_transition(step, KMR_PHASE_HOLDING, plan ? plan : symptom);
+    if (plan) {
+        kmr_step_tag_transition(step, KMR_REASON_STANDBY_STOPPED);
+    }
+}
+
 bool kmr_owner_standby_unreachable(const struct kmr_pair *pair)
 {
     const struct kmr_peer *standby = kmr_pair_peer(pair, pair->peer_node);

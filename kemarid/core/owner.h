@@ -30,6 +30,9 @@ void kmr_owner_lost_candidate(struct kmr_step *step, const char *reason);
  */
 void kmr_owner_drop_standby(struct kmr_step *step, const char *reason);
 
+/* Enters HOLDING. `symptom` is the reason, unless the loss was planned. */
+void kmr_owner_lost_standby(struct kmr_step *step, const char *symptom);
+
 /* Returns true if the heartbeats of the standby's node have timed out. */
 bool kmr_owner_standby_unreachable(const struct kmr_pair *pair);
 

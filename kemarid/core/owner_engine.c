@@ -226,7 +226,7 @@ static void enter_holding(struct kmr_step *step, const char *reason)
     }
     kmr_disks_stream_broke(step, step->event->engine.cause);
     kmr_owner_migration_failed(step, reason);
-    kmr_step_transition(step, KMR_PHASE_HOLDING, reason);
+    kmr_owner_lost_standby(step, reason);
 }
 
 /*

@@ -165,7 +165,7 @@ static void reconcile_protected(struct kmr_step *step)
     }
     if (pair->consensus.record.standby.dead) {
         pair->retry_ms = 0;
-        kmr_step_transition(step, KMR_PHASE_HOLDING, "the standby died");
+        kmr_owner_lost_standby(step, "the standby died");
     } else if (pair->consensus.record.mode != KMR_MODE_PAIRED) {
         /* A claim from before kemarid's restart was decided after it. */
         pair->retry_ms = 0;

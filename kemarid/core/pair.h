@@ -72,7 +72,8 @@ struct kmr_peer {
     uint64_t boot;           /* its boot ID, or 0 if unknown */
     uint64_t fenced_boot;    /* the boot ID that was fenced, or 0 */
     /* struct kmr_event_peer describes these flags. */
-    bool present, up, started, idle, has_qemu, reported, unmanaged, full;
+    bool present, up, started, idle, has_qemu, reported, unmanaged, draining,
+        full;
     bool was_started; /* `started` when the node was last present */
     enum kmr_reachability reachability;
     enum kmr_color color;
@@ -155,6 +156,7 @@ struct kmr_pair {
 
     /* placement.c uses these. */
     struct kmr_demand demand;
+    uint64_t drain_ms;    /* Until then, this node takes no standby. */
     enum kmr_color color; /* the health of the local node */
     bool replacing;       /* The standby is being moved to a healthier node. */
     unsigned replaced;    /* the number of consecutive replacements */

@@ -104,6 +104,12 @@ static void reconcile_common(struct kmr_step *step)
         pair->failure_ms = 0;
         pair->failure[0] = '\0';
     }
+    /* A planned stop follows the handover, however long that has to wait. */
+    if (pair->drain_ms != 0 && pair->demoted) {
+        pair->drain_ms = step->event->now_ms + KMR_DRAIN_MS;
+    } else if (step->event->now_ms >= pair->drain_ms) {
+        pair->drain_ms = 0;
+    }
     /* Report dead instances, and ask the voters for any missed decision. */
     kmr_liveness_announce_deaths(step);
     kmr_claim_probe(step);

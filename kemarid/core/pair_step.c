@@ -74,6 +74,7 @@ uint64_t kmr_pair_deadline(const struct kmr_pair *pair)
     }
     earliest(&when, pair->announce_ms);
     earliest(&when, pair->failure_ms);
+    earliest(&when, pair->drain_ms);
     earliest(&when, pair->disks.due_ms);
     earliest(&when, pair->promote_next_ms);
     earliest(&when, kmr_consensus_deadline(&pair->consensus));
@@ -340,6 +341,7 @@ static void apply_event(struct kmr_step *step)
         kmr_liveness_on_fenced(step);
         break;
     case KMR_EVENT_START:
+        pair->drain_ms = 0;
         if (event->start.nonpromotable) {
             pair->nonpromotable = true;
             kmr_nonpromotable_start(step);
@@ -362,6 +364,10 @@ static void apply_event(struct kmr_step *step)
         break;
     case KMR_EVENT_STOP:
         on_stop(step);
+        break;
+    case KMR_EVENT_DRAIN:
+        pair->drain_ms =
+            event->drain.planned ? event->now_ms + KMR_DRAIN_MS : 0;
         break;
     case KMR_EVENT_HANDOVER_TIMEOUT:
         /* If only a network fault blocks the handover, allow it anyway. */

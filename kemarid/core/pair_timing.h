@@ -73,4 +73,7 @@
 #define KMR_REPLACE_MIN_MS 60000u
 #define KMR_REPLACE_MAX_MS 3600000u
 
+/* An announced stop expires, because Pacemaker announces no change of mind. */
+#define KMR_DRAIN_MS 60000u
+
 #endif

@@ -44,11 +44,12 @@ bool kmr_placement_is_available(const struct kmr_peer *peer, uint64_t now_ms)
     /*
      * The slot is in use, the node's kemarid is online (`present`), and
      * Pacemaker has started the resource there, but it has no QEMU (`idle`).
-     * Its heartbeats to us have not timed out, and the backoff after its last
-     * failed standby is over.
+     * No stop is planned, its heartbeats to us have not timed out, and the
+     * backoff after its last failed standby is over.
      */
     return peer->node[0] != '\0' && peer->present && peer->started &&
-           peer->idle && peer->reachability != KMR_REACH_LOST &&
+           peer->idle && !peer->draining &&
+           peer->reachability != KMR_REACH_LOST &&
            peer->reachability != KMR_REACH_INDIRECT &&
            now_ms >= peer->avoid_until_ms;
 }

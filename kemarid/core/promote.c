@@ -41,6 +41,7 @@ void kmr_promote_begin(struct kmr_step *step)
     /* Cancel all requests to move the guest away from this node. */
     pair->handover_wanted = false;
     pair->demoted = false;
+    pair->drain_ms = 0;
     pair->network.overruled = false;
     pair->logged_blocker = KMR_BLOCKER_NONE; /* Log any obstacle again. */
     kmr_step_effect(step, KMR_EFFECT_PERSIST);

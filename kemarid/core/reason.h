@@ -25,7 +25,9 @@
     /* The VM waits for the synchronizations of other VMs. */               \
     X(QUEUED, "queued")                                                     \
     /* No node that could have the standby has enough memory. */            \
-    X(NO_MEMORY, "no-memory")
+    X(NO_MEMORY, "no-memory")                                               \
+    /* The standby was stopped on purpose, and has not failed. */           \
+    X(STANDBY_STOPPED, "standby-stopped")
 
 enum kmr_reason_code {
 #define X(name, text) KMR_REASON_##name,

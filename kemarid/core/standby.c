@@ -34,6 +34,10 @@ static bool admit(struct kmr_step *step)
         kmr_load_lacks_mib(&invite->load, step->pair->demand.memory_mib);
     char text[KMR_REASON_MAX] = "it lacks ";
 
+    if (step->pair->drain_ms != 0) {
+        refuse(step, invite->standby, "it is being drained");
+        return false;
+    }
     if (lacks_mib != 0) {
         kmr_text_add_u64(text, sizeof(text), lacks_mib);
         kmr_text_add(text, sizeof(text), " MiB of memory; see vm_memory_mib");

@@ -230,6 +230,9 @@ static const char *why_unavailable(const struct kmr_peer *peer)
     if (!peer->started) {
         return " has not started the resource";
     }
+    if (peer->draining) {
+        return " is being drained";
+    }
     if (!peer->idle) {
         return " still has a QEMU";
     }
@@ -290,7 +293,7 @@ void kmr_wait_reason_no_standby(struct kmr_step *step)
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
         const struct kmr_peer *peer = &pair->peers[i];
 
-        if (peer->present && peer->started) {
+        if (peer->present && peer->started && !peer->draining) {
             return;
         }
         if (peer->present) {

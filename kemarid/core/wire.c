@@ -308,6 +308,9 @@ static void walk_pair(struct walk *walk, struct kmr_pair_status *pair)
         walk_u8(walk, &pair->binary.micro);
         walk_bool(walk, &pair->binary.replaced);
     }
+    if (walk->version >= 15) {
+        walk_bool(walk, &pair->draining);
+    }
     end_part(walk, part);
 }
 

@@ -148,6 +148,7 @@ struct kmr_pair_status {
     struct kmr_verify_status verify;   /* since version 12 */
     uint32_t suspended_s;     /* the rest of a suspension; since version 14 */
     struct kmr_binary binary; /* of its QEMU; since version 14 */
+    bool draining;            /* A stop is planned; since version 15. */
 };
 
 /* A decoded message. walk_body() in wire.c shows the members of each type. */

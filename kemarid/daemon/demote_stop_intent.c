@@ -136,6 +136,15 @@ bool kmr_action_intent_is_handover(const struct kmr_vm *vm, int argc,
             is_leaving(vm->daemon, argc, argv));
 }
 
+bool kmr_action_intent_is_drain(const struct kmr_daemon *daemon, int argc,
+                                const char *const *argv)
+{
+    const char *self = daemon->config.node_name;
+
+    return list_contains(kmr_ipc_value(argc, argv, "stop-nodes"), self) &&
+           !list_contains(kmr_ipc_value(argc, argv, "start-nodes"), self);
+}
+
 bool kmr_action_intent_is_replicated(int argc, const char *const *argv)
 {
     const char *disks = kmr_ipc_value(argc, argv, "disks");

@@ -26,6 +26,10 @@ bool kmr_action_intent_is_handover(const struct kmr_vm *vm, int argc,
 bool kmr_action_intent_others_stay(const struct kmr_daemon *daemon, int argc,
                                    const char *const *argv);
 
+/* Returns true if the transition stops this instance without a restart. */
+bool kmr_action_intent_is_drain(const struct kmr_daemon *daemon, int argc,
+                                const char *const *argv);
+
 /* Returns true for disks=replicated, and for its alias disks=own. */
 bool kmr_action_intent_is_replicated(int argc, const char *const *argv);
 

@@ -234,6 +234,7 @@ static void step(struct kmr_vm *vm, struct kmr_event *event)
     enum kmr_want want = vm->pair.want;
     enum kmr_run_state run = vm->pair.fault.run;
     bool unmanaged = vm->pair.unmanaged;
+    bool draining = vm->pair.drain_ms != 0;
     bool suspended = vm->pair.suspended_until_ms != 0;
     uint64_t generation = vm->pair.consensus.record.generation;
     uint64_t start_us = kmr_now_us();
@@ -280,7 +281,8 @@ static void step(struct kmr_vm *vm, struct kmr_event *event)
         kmr_status_schedule(vm->daemon);
     }
     if (event->type == KMR_EVENT_REPLICA || event->type == KMR_EVENT_DAMAGE ||
-        event->type == KMR_EVENT_SUSPEND) {
+        event->type == KMR_EVENT_SUSPEND ||
+        draining != (vm->pair.drain_ms != 0)) {
         kmr_status_schedule(vm->daemon);
     }
     kmr_node_attrs_schedule(vm, vm->pair.phase != phase);

@@ -328,6 +328,9 @@ static void run_action(struct kmr_daemon *daemon, struct kmr_ipc_client *client,
                 strcmp(kmr_ipc_value(argc, argv, "interval-ms"), "0") == 0);
         return;
     case KMR_ACTION_NOTIFY:
+        event.type = KMR_EVENT_DRAIN;
+        event.drain.planned = kmr_action_intent_is_drain(daemon, argc, argv);
+        kmr_vm_step(vm, &event);
         reply(client, KMR_OCF_SUCCESS, "");
         return;
     case KMR_ACTION_MIGRATE_TO:

@@ -35,6 +35,7 @@ enum kind {
     FAILOVER, /* The primary failed. */
     HANDOVER,
     STANDBY_LOSS, /* The standby failed, and the guest kept running. */
+    STANDBY_STOP, /* The standby had to leave its node. */
     SUSPENSION,   /* The standby was dropped on request. */
     NEW_STANDBY,  /* The VM became protected outside another incident. */
     NOTICE,       /* A disk or the network changed its state. */
@@ -344,8 +345,11 @@ static bool follow_owner(struct history *history, struct guest *guest,
             begin_incident(history, guest, SUSPENSION, e);
         } else if (equals(e->from, "PROTECTED") ||
                    equals(e->from, "HANDING_OVER")) {
-            begin_incident(history, guest, STANDBY_LOSS, e)->node =
-                guest->standby;
+            enum kind kind = has_reason(e, KMR_REASON_STANDBY_STOPPED)
+                                 ? STANDBY_STOP
+                                 : STANDBY_LOSS;
+
+            begin_incident(history, guest, kind, e)->node = guest->standby;
         }
     } else if (equals(e->to, "PROTECTED")) {
         on_protected(history, guest, e);
@@ -472,7 +476,9 @@ static void print_incident(const struct incident *incident)
         print_standby(incident);
         break;
     case STANDBY_LOSS:
-        printf("its standby on %s was lost", node);
+    case STANDBY_STOP:
+        printf("its standby on %s was %s", node,
+               incident->kind == STANDBY_LOSS ? "lost" : "stopped");
         print_reason(incident->reason);
         print_standby(incident);
         break;

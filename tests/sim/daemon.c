@@ -231,6 +231,7 @@ static void step(struct sim *sim, unsigned n, struct kmr_event *event)
     enum kmr_want want = node->pair.want;
     enum kmr_run_state run = node->pair.fault.run;
     bool unmanaged = node->pair.unmanaged;
+    bool draining = node->pair.drain_ms != 0;
 
     event->now_ms = sim->now_ms;
     kmr_pair_step(&node->pair, event, &effects);
@@ -241,7 +242,8 @@ static void step(struct sim *sim, unsigned n, struct kmr_event *event)
     node->tick_ms = sim->now_ms + 5;
     if ((node->pair.phase != phase || node->pair.want != want ||
          node->pair.fault.run != run || node->pair.unmanaged != unmanaged ||
-         event->type == KMR_EVENT_REPLICA) &&
+         event->type == KMR_EVENT_REPLICA ||
+         draining != (node->pair.drain_ms != 0)) &&
         (node->status_ms == 0 ||
          node->status_ms > sim->now_ms + STATUS_SOON_MS)) {
         node->status_ms = sim->now_ms + STATUS_SOON_MS;

@@ -278,6 +278,33 @@ static void test_order_and_bandwidth(void **state)
     assert_int_equal(kmr_sync_queue_rate_mib_s(&queue, vms, 999), 1);
 }
 
+static void announce_stop(unsigned n)
+{
+    scenario_step(n, &(struct kmr_event){ .type = KMR_EVENT_DRAIN,
+                                          .drain.planned = true });
+    scenario_run(100);
+}
+
+static void test_no_copy_to_draining_node(void **state)
+{
+    (void)state;
+    scenario_init(3);
+    scenario_protect();
+    announce_stop(0);
+    scenario_demote_for_move(0);
+    scenario_run(KMR_DRAIN_MS - 1000);
+    assert_int_equal(scenario_pair(1)->phase, KMR_PHASE_DEGRADED);
+    assert_null(strstr(scenario_log(), "INVITING"));
+    expect_standby(0); /* The stop has never come. */
+
+    announce_stop(0);
+    scenario_event(0, KMR_EVENT_STOP);
+    scenario_run(1000);
+    assert_non_null(strstr(scenario_log(), "HOLDING (Pacemaker stops"));
+    scenario_event(0, KMR_EVENT_START);
+    expect_standby(0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -290,6 +317,7 @@ int main(void)
         cmocka_unit_test_setup(test_target_has_the_last_word, four_nodes),
         cmocka_unit_test_setup(test_slow_syncs_are_overtaken, four_nodes),
         cmocka_unit_test(test_order_and_bandwidth),
+        cmocka_unit_test(test_no_copy_to_draining_node),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
