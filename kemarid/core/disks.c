@@ -90,6 +90,23 @@ static bool is_unhealthy(enum kmr_color color)
     return color == KMR_COLOR_YELLOW || color == KMR_COLOR_RED;
 }
 
+/*
+ * Returns true if a full resync to `other` probably ends before `last`, which
+ * may be NULL, is back. A node that is still in corosync and keeps the resource
+ * has only paused or lost a process, and returns within seconds.
+ */
+static bool rebuild_is_quicker(const struct kmr_step *step,
+                               const struct kmr_peer *last,
+                               const struct kmr_peer *other)
+{
+    bool away = !last || !last->up || last->draining ||
+                (last->present && !last->started);
+    uint64_t resync_ms = kmr_placement_resync_ms(step, other);
+
+    return away && kmr_placement_accepts_resync(step->pair, other) &&
+           resync_ms != 0 && resync_ms < step->pair->timeouts.node_return_ms;
+}
+
 bool kmr_disks_wait_for_last_peer(struct kmr_step *step,
                                   const struct kmr_peer **best)
 {
@@ -127,6 +144,9 @@ bool kmr_disks_wait_for_last_peer(struct kmr_step *step,
     /* A guest that has to leave this node can't wait. */
     if (pair->demoted || is_unhealthy(pair->color) ||
         disks->damage != KMR_DAMAGE_NONE || now_ms >= disks->rebuild_ms) {
+        return false;
+    }
+    if (rebuild_is_quicker(step, last, *best)) {
         return false;
     }
     kmr_step_set_reason(pair, KMR_REASON_OTHER, "waits for ");

@@ -23,6 +23,8 @@
     X(heartbeat, 30, 60, 600000)                                             \
     /* A lost standby's node has this long to return before a rebuild. */    \
     X(rebuild_delay, 0, 600000, 86400000)                                    \
+    /* It is not awaited if a rebuild is expected to take less than this. */ \
+    X(node_return, 0, 300000, 86400000)                                      \
     /* An initial synchronization fails after this long without progress. */ \
     X(sync_stall, 10000, 900000, 86400000)                                   \
     /* A handover is aborted after this time. */                             \

@@ -167,8 +167,9 @@ class Lifecycle:
         faults.vanish(self.primary)
         self.owners.append(standby)
         self.wait_for_commits()
-        pair.wait_for_output(standby, "kemarictl status vm0", "waits for")
-        kemarictl(standby, "resync vm0")
+        wait_for("a new standby on the third node",
+                 lambda: pair.status(nodes=[standby])["state"] == "syncing",
+                 TIMEOUT_S, 1)
         kemarictl(standby, "protect vm0")
 
     def repair_host(self):

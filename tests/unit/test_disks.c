@@ -157,6 +157,24 @@ static void test_no_force_while_it_may_run(void **state)
         strstr(scenario_pair(2)->reason, "systemctl start kemarid"));
 }
 
+/* 10 GiB take 100 s, but not within a limit of 10 MiB/s. */
+static void test_waits_only_if_resync_is_slower(void **state)
+{
+    (void)state;
+    scenario_pair(0)->demand.disk_mib = 10240;
+    scenario_kill_qemu(1);
+    scenario_run(5000);
+    assert_int_equal(scenario_pair(1)->phase, KMR_PHASE_SYNCHRONIZED);
+
+    sim.node[0].load.rate_mib_s = 10;
+    scenario_power_off(1);
+    scenario_run(5000);
+    assert_non_null(strstr(scenario_pair(0)->reason, "waits for node2"));
+    sim.node[0].load.rate_mib_s = 0;
+    scenario_run(5000);
+    assert_int_equal(scenario_pair(2)->phase, KMR_PHASE_SYNCHRONIZED);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -168,6 +186,7 @@ int main(void)
         cmocka_unit_test_setup(test_third_node_later, paired),
         cmocka_unit_test_setup(test_third_node_after_disk_failure, paired),
         cmocka_unit_test_setup(test_no_force_while_it_may_run, paired),
+        cmocka_unit_test_setup(test_waits_only_if_resync_is_slower, paired),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

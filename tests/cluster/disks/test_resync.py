@@ -125,6 +125,7 @@ def test_slow_copy_shows_progress_and_interruption(vm):
 @pytest.mark.ci
 def test_third_node_replaces_lost_standby_on_resync(vm, lab):
     lab.discard()
+    configure.kemarid("node2", "[timeouts]", "node_return_ms = 0")
     disks.add_replica(VOTER)
     pair.on(VOTER, "pcs", "constraint", "remove", two_hosts.CONSTRAINT)
     pair.wait_for_output(

@@ -21,7 +21,7 @@ NODES = ("node1", "node2", "node3")
 # With these options of the lab, a third node soon replaces a lost standby.
 LAB_OPTIONS = cluster.RELAXED_TIMEOUTS | {
     "settings": cluster.RELAXED_TIMEOUTS["settings"]
-    + "[timeouts]\nrebuild_delay_ms = 5000\n"}
+    + "[timeouts]\nrebuild_delay_ms = 5000\nnode_return_ms = 0\n"}
 TIMEOUT_S = 120
 LEDGER_OFFSET = 0x8000 * 512
 WRITTEN_ADDRESS = 0x8200
