@@ -50,6 +50,7 @@ kemari_core_sources = \
 	kemarid/core/sync_queue.c kemarid/core/sync_queue.h \
 	kemarid/core/text.c kemarid/core/text.h \
 	kemarid/core/timeouts.h \
+	kemarid/core/unprotected.c kemarid/core/unprotected.h \
 	kemarid/core/verify.h \
 	kemarid/core/vm_state.c kemarid/core/vm_state.h \
 	kemarid/core/vote_queue.c kemarid/core/vote_queue.h \

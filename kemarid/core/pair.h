@@ -33,6 +33,7 @@
 #include "core/phase.h"
 #include "core/reason.h"
 #include "core/timeouts.h"
+#include "core/unprotected.h"
 
 /* The role that Pacemaker has requested last for this node. */
 #define KMR_WANTS(X)            \
@@ -170,6 +171,8 @@ struct kmr_pair {
     } network;
 
     struct kmr_disks disks;
+
+    struct kmr_unprotected unprotected;
 
     struct kmr_guest_fault fault;
     char fault_text[KMR_REASON_MAX];

@@ -485,4 +485,5 @@ void kmr_pair_step(struct kmr_pair *pair, const struct kmr_event *event,
         kmr_pair_reconcile(&step);
     } while (pair->phase != before && effects->count < 8);
     kmr_promote_reconcile(&step);
+    kmr_unprotected_update(pair, event->now_ms);
 }

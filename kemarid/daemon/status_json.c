@@ -15,6 +15,7 @@
 #include <glib.h>
 #include <jansson.h>
 
+#include "common/clock.h"
 #include "common/ipc.h"
 #include "core/group.h"
 #include "core/network.h"
@@ -162,8 +163,12 @@ char *kmr_status_json_pairs(struct kmr_daemon *daemon, const char *vm)
     for (unsigned i = 0; i < daemon->vm_count; i++) {
         if (!vm || strcmp(vm, daemon->vms[i]->pair.vm) == 0) {
             json_t *pair = pair_json(daemon->vms[i]);
+            uint64_t unprotected_ms =
+                kmr_unprotected_total_ms(&daemon->vms[i]->pair, kmr_now_ms());
 
             json_object_set_new(pair, "verify", verify_json(daemon->vms[i]));
+            json_object_set_new(pair, "unprotected_ms",
+                                json_integer((json_int_t)unprotected_ms));
             json_array_append_new(pairs, pair);
         }
     }

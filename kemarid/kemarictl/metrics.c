@@ -138,6 +138,12 @@ static void print_vms(const json_t *pairs)
         print_sample("kemari_vm_verdict", pair, NULL, NULL,
                      kmr_ctl_pair_status_verdict(pair));
     }
+    print_family("kemari_vm_unprotected_seconds_total", "counter",
+                 "Time for which the guest has run without a standby.");
+    json_array_foreach(pairs, i, pair) {
+        print_sample("kemari_vm_unprotected_seconds_total", pair, NULL, NULL,
+                     (double)kmr_ctl_json_int(pair, "unprotected_ms") / 1e3);
+    }
     print_family("kemari_vm_network_fault", "gauge",
                  "Whether the primary or the standby is disconnected from the "
                  "guest's network.");

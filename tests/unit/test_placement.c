@@ -305,6 +305,24 @@ static void test_no_copy_to_draining_node(void **state)
     expect_standby(0);
 }
 
+/* The node that only votes counts as well as the others. */
+static void test_time_without_protection(void **state)
+{
+    (void)state;
+    scenario_init(3);
+    scenario_protect();
+    scenario_stop_for_move(0);
+    scenario_run(20000);
+    assert_in_range(kmr_unprotected_total_ms(scenario_pair(2), sim.now_ms),
+                    19500, 20500);
+    scenario_event(0, KMR_EVENT_START);
+    scenario_run(20000);
+    for (unsigned n = 0; n < sim.nodes; n++) {
+        assert_in_range(kmr_unprotected_total_ms(scenario_pair(n), sim.now_ms),
+                        19500, 20500);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -318,6 +336,7 @@ int main(void)
         cmocka_unit_test_setup(test_slow_syncs_are_overtaken, four_nodes),
         cmocka_unit_test(test_order_and_bandwidth),
         cmocka_unit_test(test_no_copy_to_draining_node),
+        cmocka_unit_test(test_time_without_protection),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
