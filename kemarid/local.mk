@@ -38,6 +38,7 @@ kemari_core_sources = \
 	kemarid/core/process.c kemarid/core/process.h \
 	kemarid/core/promote.c kemarid/core/promote.h \
 	kemarid/core/reason.h \
+	kemarid/core/rebalance.c kemarid/core/rebalance.h \
 	kemarid/core/release.c kemarid/core/release.h \
 	kemarid/core/ownership_record.c kemarid/core/ownership_record.h \
 	kemarid/core/replica.c kemarid/core/replica.h \
@@ -101,6 +102,7 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/qemu_events.c kemarid/daemon/qemu_events.h \
 	kemarid/daemon/qemu_monitor.c kemarid/daemon/qemu_monitor.h \
 	kemarid/daemon/qemu_process.c kemarid/daemon/qemu_process.h \
+	kemarid/daemon/rebalance_request.c kemarid/daemon/rebalance_request.h \
 	kemarid/daemon/replica_admin.c kemarid/daemon/replica_admin.h \
 	kemarid/daemon/replica_mismatch.c kemarid/daemon/replica_mismatch.h \
 	kemarid/daemon/resource_action.c kemarid/daemon/resource_action.h \

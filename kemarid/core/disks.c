@@ -120,7 +120,8 @@ bool kmr_disks_wait_for_last_peer(struct kmr_step *step,
     if (disks->damage == KMR_DAMAGE_WRITTEN) {
         return true; /* R9: an earlier replica may be the better one now. */
     }
-    if (disks->last_node[0] == '\0') {
+    if (disks->last_node[0] == '\0' ||
+        (*best && kmr_text_equal((*best)->node, pair->standby_to))) {
         return false;
     }
     /* Start the wait. At `rebuild_ms`, another node gets a full resync. */

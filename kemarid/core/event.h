@@ -60,6 +60,7 @@
     /* The operator asks for a new standby without further backoff. */     \
     X(RESYNC, "resync")                                                    \
     X(SUSPEND, "suspend")                                                  \
+    X(MOVE_STANDBY, "move standby")                                        \
     /* This kemarid is shutting down, and should give up its vote. */      \
     X(LEAVE, "leave")                                                      \
     /* The operator declares the VM stopped on all nodes. */               \
@@ -252,6 +253,11 @@ struct kmr_event_suspend {
     uint32_t seconds; /* 0 ends a suspension. */
 };
 
+/* The owner is asked to replace its standby by one on another node. */
+struct kmr_event_move_standby {
+    char node[KMR_NODE_MAX];
+};
+
 /* ---- The local QEMU, its disks and its network ---- */
 
 /* A restarted kemarid has found an instance that its predecessor started. */
@@ -343,6 +349,7 @@ struct kmr_event {
         struct kmr_event_invite_reply invite_reply; /* READY and REFUSED */
         struct kmr_event_drop drop;
         struct kmr_event_suspend suspend;
+        struct kmr_event_move_standby move_standby;
         struct kmr_event_adopt adopt;
         struct kmr_event_unmanaged unmanaged;
         struct kmr_event_done done;

@@ -124,6 +124,8 @@ void kmr_owner_lost_standby(struct kmr_step *step, const char *symptom)
 
     if (standby && standby->draining) {
         plan = "Pacemaker stops the resource on the standby's node";
+    } else if (pair->standby_to[0] != '\0') {
+        plan = "the standby moves to another node";
     }
     kmr_step_transition(step, KMR_PHASE_HOLDING, plan ? plan : symptom);
     if (plan) {

@@ -159,9 +159,10 @@ struct kmr_pair {
     struct kmr_demand demand;
     uint64_t drain_ms;    /* Until then, this node takes no standby. */
     enum kmr_color color; /* the health of the local node */
-    bool replacing;       /* The standby is being moved to a healthier node. */
+    bool replacing;       /* The standby is being moved to another node. */
     unsigned replaced;    /* the number of consecutive replacements */
     uint64_t replace_ms;  /* the earliest next replacement */
+    char standby_to[KMR_NODE_MAX]; /* the target of a requested move, or "" */
 
     /* The owner's last evaluation of the guest's network (network.h). */
     struct {

@@ -23,6 +23,7 @@
 #include "core/owner_engine.h"
 #include "core/owner_network.h"
 #include "core/pair_reconcile.h"
+#include "core/placement.h"
 #include "core/promote.h"
 #include "core/replica_lifecycle.h"
 #include "core/standby.h"
@@ -401,6 +402,9 @@ static void apply_event(struct kmr_step *step)
         break;
     case KMR_EVENT_SUSPEND:
         kmr_suspension_on_request(step);
+        break;
+    case KMR_EVENT_MOVE_STANDBY:
+        kmr_placement_on_move(step);
         break;
     case KMR_EVENT_LEAVE:
         on_leave(step);

@@ -8,6 +8,7 @@
  */
 #include "core/placement.h"
 
+#include "core/claim.h"
 #include "core/owner.h"
 #include "core/step.h"
 #include "core/text.h"
@@ -25,6 +26,7 @@ enum resync {
 
 /* Nodes are compared by these in turn, and the lower value wins. */
 enum criterion {
+    BY_REQUEST,
     BY_HEALTH,
     BY_REFUSAL,
     BY_ROOM,
@@ -156,6 +158,7 @@ static struct rating rate(const struct kmr_step *step,
     enum resync resync = resync_to(step->pair, peer);
     struct rating rating = { 0 };
 
+    rating.by[BY_REQUEST] = !kmr_text_equal(peer->node, step->pair->standby_to);
     rating.by[BY_HEALTH] = kmr_color_rank(peer->color);
     rating.by[BY_REFUSAL] = resync == RESYNC_REFUSED;
     rating.by[BY_ROOM] = kmr_load_shares_room(load, &step->event->place.local);
@@ -212,6 +215,46 @@ void kmr_placement_invite_or_queue(struct kmr_step *step,
 
 /* ---- Replacing a standby ---- */
 
+/*
+ * The standby, which is on `peer_node`, stays there if:
+ * - that node is unknown;
+ * - no new standby could be started, because quorum is lost or a kemarid has
+ *   not sent its status yet (`synced`);
+ * - a promote, a demote or a handover is pending, which may need it;
+ * - the nodes are voting on a change that we have proposed (`claim`); or
+ * - a command to QEMU waits for its retry (`retry_ms`).
+ */
+static bool may_drop_standby(const struct kmr_pair *pair)
+{
+    return pair->peer_node[0] != '\0' && pair->quorate && pair->synced &&
+           !pair->promote && !pair->demoted && !pair->handover_wanted &&
+           pair->claim == KMR_CLAIM_NONE && pair->retry_ms == 0;
+}
+
+void kmr_placement_on_move(struct kmr_step *step)
+{
+    struct kmr_pair *pair = step->pair;
+    const struct kmr_peer *to =
+        kmr_pair_peer(pair, step->event->move_standby.node);
+
+    if (pair->phase != KMR_PHASE_PROTECTED || pair->nonpromotable ||
+        pair->shutting_down) {
+        return;
+    }
+    /* R5: without a majority, the guest's output would be held. */
+    if (!may_drop_standby(pair) || kmr_placement_is_urgent(pair) ||
+        kmr_claim_blocker(pair, KMR_CLAIM_DEGRADED) != KMR_BLOCKER_NONE) {
+        kmr_step_log(step, "the standby stays: the VM needs it now");
+    } else if (!to || !kmr_placement_is_available(to, step->event->now_ms) ||
+               to->full || !kmr_placement_accepts_resync(pair, to)) {
+        kmr_step_log(step, "the standby stays: the other node cannot take it");
+    } else {
+        kmr_text_set(pair->standby_to, sizeof(pair->standby_to), to->node);
+        pair->replacing = true;
+        pair->deadline_ms = 0;
+    }
+}
+
 /* Returns the healthiest usable node that ranks below `rank_limit`, or NULL. */
 static const struct kmr_peer *healthiest(const struct kmr_pair *pair,
                                          uint64_t now_ms, unsigned rank_limit)
@@ -239,21 +282,13 @@ static const struct kmr_peer *find_better_node(const struct kmr_pair *pair,
     unsigned rank;
 
     /*
-     * The standby, which is on `peer_node`, stays there if:
-     * - its node is unknown, or is neither yellow nor red;
-     * - no new standby could be started, because quorum is lost or a kemarid
-     *   has not sent its status yet (`synced`);
-     * - a promote, a demote or a handover is pending, which may need it;
-     * - the nodes are voting on a change that we have proposed (`claim`);
-     * - a command to QEMU waits for its retry (`retry_ms`); or
-     * - the last replacement is too recent (`replace_ms`).
+     * The standby stays if its node is neither yellow nor red, or if the last
+     * replacement is too recent (`replace_ms`).
      */
-    if (!standby || pair->peer_node[0] == '\0' ||
+    if (!standby ||
         (standby->color != KMR_COLOR_YELLOW &&
          standby->color != KMR_COLOR_RED) ||
-        !pair->quorate || !pair->synced || pair->promote || pair->demoted ||
-        pair->handover_wanted || pair->claim != KMR_CLAIM_NONE ||
-        pair->retry_ms != 0 || pair->replace_ms != 0) {
+        !may_drop_standby(pair) || pair->replace_ms != 0) {
         return NULL;
     }
     /* A higher rank is less healthy. `pair->color` is this node's health. */
@@ -280,7 +315,7 @@ bool kmr_placement_replace_standby(struct kmr_step *step)
 
     /* Repeat the request. The next change of phase clears `replacing`. */
     if (pair->replacing) {
-        kmr_owner_drop_standby(step, "a healthier node is available");
+        kmr_owner_drop_standby(step, "the standby moves to another node");
         return true;
     }
     /*

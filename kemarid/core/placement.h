@@ -44,6 +44,9 @@ void kmr_placement_invite_or_queue(struct kmr_step *step,
 
 /* ---- Replacing a standby ---- */
 
+/* Handles MOVE_STANDBY. The owner logs why if it keeps its standby. */
+void kmr_placement_on_move(struct kmr_step *step);
+
 /*
  * Drops a standby on a yellow or red node if a healthier node is available.
  * Returns true while that replacement is in progress.

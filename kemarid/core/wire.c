@@ -310,6 +310,8 @@ static void walk_pair(struct walk *walk, struct kmr_pair_status *pair)
     }
     if (walk->version >= 15) {
         walk_bool(walk, &pair->draining);
+        walk_u32(walk, &pair->memory_mib);
+        walk_u32(walk, &pair->disk_mib);
     }
     end_part(walk, part);
 }
@@ -445,6 +447,9 @@ static void walk_body(struct walk *walk, struct kmr_msg *msg)
         break;
     case KMR_MSG_SUSPEND:
         walk_u32(walk, &msg->suspend_s);
+        break;
+    case KMR_MSG_MOVE_STANDBY:
+        walk_name(walk, msg->target, sizeof(msg->target), false);
         break;
     case KMR_MSG_EVENT:
         walk_text(walk, msg->from, sizeof(msg->from));

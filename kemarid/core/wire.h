@@ -35,6 +35,7 @@
 #define KMR_WIRE_MAGIC 0x4b4d5244u
 #define KMR_WIRE_OLDEST 10 /* Every later kemarid must support it. */
 #define KMR_WIRE_VERSION 15
+#define KMR_WIRE_WITH_LOAD 15            /* the first version with load.h */
 #define KMR_WIRE_MAX (512u * 1024)       /* bytes of a message */
 #define KMR_WIRE_XML_MAX (384u * 1024)   /* bytes of an XML */
 #define KMR_WIRE_INPUT_MAX (64u * 1024)  /* bytes of frames */
@@ -47,28 +48,29 @@
  * The position of a type is its number on the wire, so only append. The types
  * from PAXOS to TAKEOVER carry the effects of the same names (effect.h).
  */
-#define KMR_MSGS(X)                                                       \
-    X(STATUS, "status") /* the status of the sender's pairs */            \
-    X(PAXOS, "paxos")                                                     \
-    X(DEATH, "death")                                                     \
-    X(FROZEN, "frozen")                                                   \
-    X(INVITE, "invite")                                                   \
-    X(READY, "ready")                                                     \
-    X(REFUSE, "refuse")                                                   \
-    X(DROP, "drop")                                                       \
-    X(HANDOVER, "handover")                                               \
-    X(TAKEOVER, "takeover")                                               \
-    X(EVENT, "event")   /* an entry for `kemarictl events` */             \
-    X(FENCE, "fence")   /* a step of the protocol in nodefence.h */       \
-    X(INPUT, "input")   /* frames that arrived for a dead QEMU's guest */ \
-    X(HEALTH, "health") /* the hardware health of the sender */           \
-    X(MOVING, "moving") /* the announcement of a move (health.h) */       \
-    X(DOCTOR_REQUEST, "doctor-request") /* for `kemarictl doctor` */      \
-    X(DOCTOR_REPLY, "doctor-reply")     /* a node's findings */           \
-    X(VERIFY, "verify")   /* for the primary `id`; since version 12 */    \
-    X(SUSPEND, "suspend") /* see suspension.h; since version 14 */        \
-    X(TASK_REQUEST, "task-request") /* for all nodes; since version 14 */ \
-    X(TASK_REPLY, "task-reply")     /* a node's result of the task `id` */
+#define KMR_MSGS(X)                                                        \
+    X(STATUS, "status") /* the status of the sender's pairs */             \
+    X(PAXOS, "paxos")                                                      \
+    X(DEATH, "death")                                                      \
+    X(FROZEN, "frozen")                                                    \
+    X(INVITE, "invite")                                                    \
+    X(READY, "ready")                                                      \
+    X(REFUSE, "refuse")                                                    \
+    X(DROP, "drop")                                                        \
+    X(HANDOVER, "handover")                                                \
+    X(TAKEOVER, "takeover")                                                \
+    X(EVENT, "event")   /* an entry for `kemarictl events` */              \
+    X(FENCE, "fence")   /* a step of the protocol in nodefence.h */        \
+    X(INPUT, "input")   /* frames that arrived for a dead QEMU's guest */  \
+    X(HEALTH, "health") /* the hardware health of the sender */            \
+    X(MOVING, "moving") /* the announcement of a move (health.h) */        \
+    X(DOCTOR_REQUEST, "doctor-request") /* for `kemarictl doctor` */       \
+    X(DOCTOR_REPLY, "doctor-reply")     /* a node's findings */            \
+    X(VERIFY, "verify")   /* for the primary `id`; since version 12 */     \
+    X(SUSPEND, "suspend") /* see suspension.h; since version 14 */         \
+    X(TASK_REQUEST, "task-request") /* for all nodes; since version 14 */  \
+    X(TASK_REPLY, "task-reply")     /* a node's result of the task `id` */ \
+    X(MOVE_STANDBY, "move-standby") /* to `target`; since version 15 */
 
 enum kmr_msg_type {
 #define X(name, text) KMR_MSG_##name,
@@ -149,6 +151,7 @@ struct kmr_pair_status {
     uint32_t suspended_s;     /* the rest of a suspension; since version 14 */
     struct kmr_binary binary; /* of its QEMU; since version 14 */
     bool draining;            /* A stop is planned; since version 15. */
+    uint32_t memory_mib, disk_mib; /* see struct kmr_demand; since version 15 */
 };
 
 /* A decoded message. walk_body() in wire.c shows the members of each type. */

@@ -24,6 +24,7 @@
 #include "daemon/peer_fence.h"
 #include "daemon/pending_request.h"
 #include "daemon/qemu_binary.h"
+#include "daemon/rebalance_request.h"
 #include "daemon/replica_admin.h"
 #include "daemon/resource_action.h"
 #include "daemon/status.h"
@@ -47,8 +48,9 @@ static void reply(struct kmr_ipc_client *client, int code, const char *error)
 static bool needs_root(int argc, const char *const *argv)
 {
     static const char *const privileged[] = {
-        "resource",  "hardware", "takeover", "force-boot", "discard",
-        "recording", "evacuate", "upgrade",  "suspend",    "task"
+        "resource", "hardware",  "takeover",    "force-boot",
+        "discard",  "recording", "evacuate",    "upgrade",
+        "suspend",  "task",      "move-standby"
     };
     const char *command = argc > 0 ? argv[0] : "";
 
@@ -248,6 +250,10 @@ void kmr_client_request_handle(struct kmr_ipc_client *client, int argc,
     } else if (vm && argc == 3 && strcmp(command, "upgrade") == 0) {
         kmr_qemu_binary_upgrade(vm, kmr_release_parse(argv[2], NULL));
         reply(client, 0, "");
+    } else if (strcmp(command, "rebalance") == 0) {
+        kmr_rebalance_request_plan(daemon, client);
+    } else if (vm && argc == 3 && strcmp(command, "move-standby") == 0) {
+        kmr_rebalance_request_move(vm, client, argv[2]);
     } else if (strcmp(command, "evacuate") == 0) {
         evacuate(daemon, client);
     } else if (strcmp(command, "recording") == 0) {

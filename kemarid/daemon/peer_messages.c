@@ -30,7 +30,6 @@
 #include "daemon/vm.h"
 
 #define IGNORED_LOG_INTERVAL_MS 60000u
-#define QUEUE_WIRE_VERSION 15
 
 /* Handles a message about one VM, and adds the VM if it is unknown. */
 static void route_vm_message(struct kmr_daemon *daemon,
@@ -61,6 +60,12 @@ static void route_vm_message(struct kmr_daemon *daemon,
                                          .suspend.seconds = msg->suspend_s });
         return;
     }
+    if (msg->type == KMR_MSG_MOVE_STANDBY) {
+        event = (struct kmr_event){ .type = KMR_EVENT_MOVE_STANDBY };
+        strcpy(event.move_standby.node, msg->target);
+        kmr_vm_step(vm, &event);
+        return;
+    }
     if (!kmr_message_to_event(msg, daemon->config.node_name, &event)) {
         return;
     }
@@ -75,7 +80,7 @@ static void route_vm_message(struct kmr_daemon *daemon,
     if (msg->type == KMR_MSG_INVITE) {
         kmr_domain_config_on_invite(vm, msg);
         event.invite.load = kmr_node_load_get(daemon);
-        if (msg->version < QUEUE_WIRE_VERSION) {
+        if (msg->version < KMR_WIRE_WITH_LOAD) {
             /* The owner would take a refusal for a failure of this node. */
             event.invite.load.max_syncs = 0;
         }

@@ -50,11 +50,13 @@ kemarictl_SOURCES = \
 	%D%/output.c %D%/output.h \
 	%D%/pacemaker.c %D%/pacemaker.h \
 	%D%/pair_status.c %D%/pair_status.h \
+	%D%/pair_wait.c %D%/pair_wait.h \
 	%D%/prepare_boot.c %D%/prepare_boot.h \
 	%D%/program.c %D%/program.h \
 	%D%/protect.c %D%/protect.h \
 	%D%/provision.c %D%/provision.h \
 	%D%/provision_node.c %D%/provision_node.h \
+	%D%/rebalance.c %D%/rebalance.h \
 	%D%/release.c %D%/release.h \
 	%D%/replica_images.c %D%/replica_images.h \
 	%D%/replica_store.c %D%/replica_store.h \

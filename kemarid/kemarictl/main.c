@@ -30,6 +30,7 @@
 #include "kemarictl/ocf_action.h"
 #include "kemarictl/prepare_boot.h"
 #include "kemarictl/protect.h"
+#include "kemarictl/rebalance.h"
 #include "kemarictl/release.h"
 #include "kemarictl/replica_store.h"
 #include "kemarictl/restore.h"
@@ -134,6 +135,11 @@ static const struct kmr_ctl_option verify_options[] = {
 static const struct kmr_ctl_option upgrade_options[] = {
     { "--all", NULL, "Upgrade all running VMs, one at a time", LOCAL },
     { "--release", "X.Y", "Use this release of QEMU, not the newest", LOCAL },
+    { 0 },
+};
+
+static const struct kmr_ctl_option rebalance_options[] = {
+    { "--dry-run", NULL, "Only show the nodes' loads and the plan", LOCAL },
     { 0 },
 };
 
@@ -350,6 +356,12 @@ static const struct kmr_ctl_command commands[] = {
         .options = upgrade_options,
         .summary = "Move running guests to the newest installed QEMU",
         .run = kmr_ctl_upgrade_run,
+    },
+    {
+        .name = "rebalance",
+        .options = rebalance_options,
+        .summary = "Spread the guests and standbys evenly over the nodes",
+        .run = kmr_ctl_rebalance_run,
     },
     {
         .name = "resync",

@@ -14,7 +14,6 @@
  */
 #include "kemarictl/upgrade.h"
 
-#include <poll.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -28,15 +27,13 @@
 #include "kemarictl/nodes.h"
 #include "kemarictl/pacemaker.h"
 #include "kemarictl/pair_status.h"
+#include "kemarictl/pair_wait.h"
 #include "kemarictl/program.h"
 #include "kemarictl/protect.h"
 
-#define POLL_MS 300
 #define HANDOVER_WAIT_MS 25000 /* kemarid gives up first. */
 /* Protection resumes after this time if the command dies in step 2. */
 #define SUSPEND_S 20
-/* A wait ends when no standby has been synchronizing for so long in total. */
-#define NO_STANDBY_MS 90000
 
 /* The emulator to which the guests move. */
 struct target {
@@ -189,47 +186,6 @@ static bool check_handover(const char *vm, const json_t *pair)
 
 /* ---- Steps ---- */
 
-/* Replaces `*pair` by the VM's current status, or by NULL. */
-static void refresh(const char *vm, json_t **pair)
-{
-    json_auto_t *status =
-        kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
-
-    json_decref(*pair);
-    *pair = json_deep_copy(kmr_ctl_pair_status_find(status, vm));
-}
-
-/*
- * Refreshes `*pair` until the VM is protected under an ownership record that is
- * newer than `generation`, and its network probes have settled.
- */
-static bool wait_for_standby(const char *vm, long long generation,
-                             json_t **pair)
-{
-    char last[512] = "";
-
-    for (unsigned idle_ms = 0; idle_ms < NO_STANDBY_MS;) {
-        refresh(vm, pair);
-        if (kmr_ctl_pair_status_is(*pair, "protected") &&
-            kmr_ctl_json_int(*pair, "generation") > generation &&
-            *version_of(*pair, "primary") && *version_of(*pair, "standby") &&
-            !kmr_ctl_pair_status_network_is(*pair, "probing") &&
-            !kmr_ctl_pair_status_network_is(*pair, "blocked")) {
-            return true;
-        }
-        if (*pair) {
-            kmr_ctl_protect_print_progress(*pair, last, sizeof(last));
-        }
-        poll(NULL, 0, POLL_MS);
-        idle_ms += kmr_ctl_pair_status_is(*pair, "syncing") ? 0 : POLL_MS;
-    }
-    fprintf(stderr,
-            "%s is not protected, but kemarid keeps trying; see "
-            "kemarictl status %s\n",
-            vm, vm);
-    return false;
-}
-
 /* Prints why the first standby since the last suspension has failed. */
 static void print_cause(const char *vm)
 {
@@ -271,7 +227,8 @@ static enum outcome replace_standby(const char *vm, const struct target *target,
     check_results(results);
     printf("Starting a standby of %s with QEMU %s\n", vm, target->version);
     kmr_ctl_protect_resume(vm);
-    if (!wait_for_standby(vm, kmr_ctl_json_int(*pair, "generation"), pair)) {
+    if (!kmr_ctl_pair_wait_protected(vm, kmr_ctl_json_int(*pair, "generation"),
+                                     pair)) {
         print_cause(vm);
         return LOST_PROTECTION;
     }
@@ -300,10 +257,12 @@ static enum outcome hand_over(const char *vm, const struct target *target,
     if (code != 0) {
         fprintf(stderr, "%s is not upgraded: %s\n", vm,
                 code < 0 ? kmr_ctl_client_strerror(code) : error);
-        return wait_for_standby(vm, 0, pair) ? NOT_UPGRADED : LOST_PROTECTION;
+        return kmr_ctl_pair_wait_protected(vm, 0, pair) ? NOT_UPGRADED
+                                                        : LOST_PROTECTION;
     }
     printf("Waiting for the next standby of %s\n", vm);
-    if (!wait_for_standby(vm, kmr_ctl_json_int(*pair, "generation"), pair)) {
+    if (!kmr_ctl_pair_wait_protected(vm, kmr_ctl_json_int(*pair, "generation"),
+                                     pair)) {
         return LOST_PROTECTION;
     }
     if (!runs_target(*pair, "primary", target) ||
@@ -322,7 +281,8 @@ static enum outcome upgrade_pair(const char *vm, const struct target *target,
 {
     enum outcome outcome = UP_TO_DATE;
 
-    if (!expect_standby(vm, *pair) || !wait_for_standby(vm, 0, pair) ||
+    if (!expect_standby(vm, *pair) ||
+        !kmr_ctl_pair_wait_protected(vm, 0, pair) ||
         !check_release(vm, *pair, target)) {
         return NOT_UPGRADED;
     }
@@ -349,7 +309,7 @@ static enum outcome upgrade_vm(const char *vm, const struct target *target)
     if (!lock) {
         return NOT_UPGRADED;
     }
-    refresh(vm, &pair);
+    kmr_ctl_pair_wait_refresh(vm, &pair);
     if (kmr_ctl_pair_status_is(pair, "stopped")) {
         printf("%s is stopped, and needs no upgrade\n", vm);
     } else if (kmr_ctl_pacemaker_target(pair) != KMR_CTL_TARGET_NONPROMOTABLE) {

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "core/rebalance.h"
 #include "core/sync_queue.h"
 #include "tests/sim/scenario.h"
 
@@ -323,6 +324,50 @@ static void test_time_without_protection(void **state)
     }
 }
 
+static void move_standby_to_node4(void)
+{
+    scenario_step(0, &(struct kmr_event){ .type = KMR_EVENT_MOVE_STANDBY,
+                                          .move_standby.node = "node4" });
+}
+
+static void test_standby_moves_only_where_it_fits(void **state)
+{
+    (void)state;
+    sim.node[3].load.used_mib = 4 * VM_MIB;
+    boot();
+    scenario_clear_log();
+    move_standby_to_node4();
+    sim.node[3].load.used_mib = 3 * VM_MIB;
+    expect_standby(1);
+    scenario_expect("node1 the standby stays: the other node cannot take it\n");
+    move_standby_to_node4();
+    expect_standby(3);
+}
+
+/* The emptiest node is in the primary's room, and the next one is full. */
+static void test_rebalance_separates_rooms(void **state)
+{
+    struct kmr_rebalance_vm vm = { .standby = 1,
+                                   .targets = 0x1c,
+                                   .memory_mib = VM_MIB };
+    struct kmr_rebalance cluster = {
+        .loads = { { .room = "east", .pairs = 1 },
+                   { .room = "east", .pairs = 3 },
+                   { .room = "east" },
+                   { .room = "west", .memory_mib = VM_MIB - 1 },
+                   { .room = "west", .pairs = 9 } },
+        .vms = &vm,
+        .count = 1,
+    };
+    struct kmr_rebalance_move move;
+
+    (void)state;
+    assert_true(kmr_rebalance_next(&cluster, &move));
+    assert_int_equal(move.to, 4);
+    vm.targets = 0x0e;
+    assert_false(kmr_rebalance_next(&cluster, &move));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -337,6 +382,9 @@ int main(void)
         cmocka_unit_test(test_order_and_bandwidth),
         cmocka_unit_test(test_no_copy_to_draining_node),
         cmocka_unit_test(test_time_without_protection),
+        cmocka_unit_test_setup(test_standby_moves_only_where_it_fits,
+                               four_nodes),
+        cmocka_unit_test(test_rebalance_separates_rooms),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,0 +1,22 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_DAEMON_REBALANCE_REQUEST_H
+#define KMR_DAEMON_REBALANCE_REQUEST_H
+
+/* This module answers the requests of `kemarictl rebalance`. */
+
+#include "common/ipc.h"
+#include "daemon/vm.h"
+
+/* Replies with the nodes' loads and the planned moves, as JSON. */
+void kmr_rebalance_request_plan(struct kmr_daemon *daemon,
+                                struct kmr_ipc_client *client);
+
+/*
+ * Asks the owner to move the VM's standby to `node`, and replies at once. The
+ * client finds the result in the status.
+ */
+void kmr_rebalance_request_move(struct kmr_vm *vm,
+                                struct kmr_ipc_client *client,
+                                const char *node);
+
+#endif

@@ -1,0 +1,59 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Polls a VM's status until it has a new standby. */
+#include "kemarictl/pair_wait.h"
+
+#include <poll.h>
+#include <stdio.h>
+
+#include "kemarictl/client.h"
+#include "kemarictl/json.h"
+#include "kemarictl/pair_status.h"
+#include "kemarictl/protect.h"
+
+#define POLL_MS 300
+/* A wait ends when no standby has been synchronizing for so long in total. */
+#define NO_STANDBY_MS 90000
+
+static bool has_version(const json_t *pair, const char *role)
+{
+    return *kmr_ctl_json_str(json_object_get(pair, role), "qemu") != '\0';
+}
+
+void kmr_ctl_pair_wait_refresh(const char *vm, json_t **pair)
+{
+    json_auto_t *status =
+        kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
+
+    json_decref(*pair);
+    *pair = json_deep_copy(kmr_ctl_pair_status_find(status, vm));
+}
+
+bool kmr_ctl_pair_wait_protected(const char *vm, long long generation,
+                                 json_t **pair)
+{
+    char last[512] = "";
+
+    for (unsigned idle_ms = 0; idle_ms < NO_STANDBY_MS;) {
+        kmr_ctl_pair_wait_refresh(vm, pair);
+        if (kmr_ctl_pair_status_is(*pair, "protected") &&
+            kmr_ctl_json_int(*pair, "generation") > generation &&
+            has_version(*pair, "primary") && has_version(*pair, "standby") &&
+            !kmr_ctl_pair_status_network_is(*pair, "probing") &&
+            !kmr_ctl_pair_status_network_is(*pair, "blocked")) {
+            return true;
+        }
+        if (*pair) {
+            kmr_ctl_protect_print_progress(*pair, last, sizeof(last));
+        }
+        poll(NULL, 0, POLL_MS);
+        if (!kmr_ctl_pair_status_is(*pair, "syncing") &&
+            !kmr_ctl_json_is(*pair, "reason_code", "queued")) {
+            idle_ms += POLL_MS;
+        }
+    }
+    fprintf(stderr,
+            "%s is not protected, but kemarid keeps trying; see "
+            "kemarictl status %s\n",
+            vm, vm);
+    return false;
+}
