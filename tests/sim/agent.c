@@ -200,7 +200,7 @@ static int poll_result(struct sim *sim, unsigned n)
     return KMR_OCF_PENDING;
 }
 
-static void on_timeout(struct sim *sim, unsigned n, uint8_t partition)
+static void on_timeout(struct sim *sim, unsigned n, uint16_t partition)
 {
     struct sim_agent_run *run = &sim->pcmk.run[n];
     enum sim_action action = run->action;
@@ -231,7 +231,7 @@ static void on_timeout(struct sim *sim, unsigned n, uint8_t partition)
     }
 }
 
-void sim_agent_poll(struct sim *sim, unsigned n, uint8_t partition)
+void sim_agent_poll(struct sim *sim, unsigned n, uint16_t partition)
 {
     struct sim_agent_run *run = &sim->pcmk.run[n];
     enum sim_action action = run->action;

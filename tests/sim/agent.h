@@ -53,7 +53,7 @@ void sim_agent_begin(struct sim *sim, enum sim_action action, unsigned n,
 void sim_agent_latch_promote(struct sim *sim, unsigned n);
 
 /* Tells Pacemaker if the action has completed or timed out. */
-void sim_agent_poll(struct sim *sim, unsigned n, uint8_t partition);
+void sim_agent_poll(struct sim *sim, unsigned n, uint16_t partition);
 
 /* Returns true if an action is in progress on any node. */
 bool sim_agent_any_busy(const struct sim *sim);

@@ -126,7 +126,8 @@ static bool start_sync(struct sim *sim, int index, uint64_t generation,
     other->link = index;
     sim->node[other->node].stale = true;
     sim_replica_on_resync_begin(sim, index, peer);
-    inst->work_ms = sim->now_ms + sim_rng_delay(sim, 50, 3000);
+    inst->work_ms = sim->now_ms + sim_rng_delay(sim, 50, 3000) +
+                    sim->node[inst->node].script.sync_ms;
     sim_qmp_emit(sim, index, KMR_ENGINE_SYNCING, false);
     sim_qmp_emit(sim, peer, KMR_ENGINE_SYNCING, false);
     return true;

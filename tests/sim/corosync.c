@@ -239,7 +239,7 @@ void sim_corosync_multicast(struct sim *sim, unsigned n)
 /* ---- Membership ---- */
 
 static void notify(struct sim *sim, unsigned n, enum sim_msg_kind kind,
-                   uint8_t mask)
+                   uint16_t mask)
 {
     int msg = new_slot(sim);
 
@@ -250,13 +250,13 @@ static void notify(struct sim *sim, unsigned n, enum sim_msg_kind kind,
     sim_corosync_unref(sim, msg);
 }
 
-static uint8_t daemon_mask(const struct sim *sim, uint8_t corosync)
+static uint16_t daemon_mask(const struct sim *sim, uint16_t corosync)
 {
-    uint8_t mask = 0;
+    uint16_t mask = 0;
 
     for (unsigned m = 0; m < sim->nodes; m++) {
         if ((corosync & (1u << m)) && sim->node[m].kemarid) {
-            mask |= (uint8_t)(1u << m);
+            mask |= (uint16_t)(1u << m);
         }
     }
     return mask;
@@ -264,7 +264,7 @@ static uint8_t daemon_mask(const struct sim *sim, uint8_t corosync)
 
 void sim_corosync_group_changed(struct sim *sim, unsigned n)
 {
-    uint8_t corosync = sim->node[n].corosync;
+    uint16_t corosync = sim->node[n].corosync;
 
     for (unsigned m = 0; m < sim->nodes; m++) {
         if ((corosync & (1u << m)) && sim->node[m].kemarid &&
@@ -290,11 +290,11 @@ void sim_corosync_reform(struct sim *sim)
 {
     sim->reform_ms = 0;
     for (unsigned n = 0; n < sim->nodes; n++) {
-        uint8_t mask = 0;
+        uint16_t mask = 0;
 
         for (unsigned m = 0; m < sim->nodes; m++) {
             if (sim_corosync_connected(sim, n, m)) {
-                mask |= (uint8_t)(1u << m);
+                mask |= (uint16_t)(1u << m);
             }
         }
         if (!sim->node[n].power || mask == sim->node[n].corosync) {

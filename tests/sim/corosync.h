@@ -27,7 +27,8 @@ enum sim_msg_kind {
 /* A reference-counted message. Its index in the pool serves as its handle. */
 struct sim_msg {
     enum sim_msg_kind kind;
-    uint8_t refs, from, mask;
+    uint8_t refs, from;
+    uint16_t mask;
     enum kmr_msg_type type;
     uint16_t len;
     uint8_t bytes[SIM_MSG_BYTES];

@@ -275,7 +275,7 @@ void sim_daemon_step(struct sim *sim, unsigned n, struct kmr_event *event)
     }
     sim_world_new_uuid(sim, event->fresh);
     step(sim, n, event);
-    if (kmr_placement_is_due(&sim->node[n].pair)) {
+    if (!sim->in_site && kmr_placement_is_due(&sim->node[n].pair)) {
         place(sim, n);
     }
 }
@@ -464,7 +464,8 @@ void sim_daemon_set_disks(struct sim *sim, unsigned n)
 
     disks->replicated = sim->replicated;
     disks->reserved = sim->reserved;
-    kmr_text_set(disks->origin, sizeof(disks->origin), sim->node[0].name);
+    kmr_text_set(disks->origin, sizeof(disks->origin),
+                 sim->node[sim->origin].name);
 }
 
 void sim_daemon_start(struct sim *sim, unsigned n)

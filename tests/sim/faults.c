@@ -125,6 +125,28 @@ static void suspend(struct sim *sim)
     }
 }
 
+/* Changes what other VMs use of node `n`, drains it, or moves a standby. */
+static void change_load(struct sim *sim, unsigned n)
+{
+    struct sim_node *node = &sim->node[n];
+    struct kmr_event move = { .type = KMR_EVENT_MOVE_STANDBY };
+    struct kmr_event drain = { .type = KMR_EVENT_DRAIN };
+
+    sim_trace_log(sim, "%s has a new load", node->name);
+    node->load = (struct kmr_load){ .memory_mib = 4, .max_syncs = 1 };
+    node->load.used_mib = node->load.pairs = sim_rng_below(sim, 6);
+    node->load.sending.all = sim_rng_chance(sim, 15);
+    node->load.receiving.all = sim_rng_chance(sim, 15);
+    node->pair.demand.disk_mib = sim_rng_below(sim, 40000);
+    drain.drain.planned = sim_rng_chance(sim, 15);
+    strcpy(move.move_standby.node, node->name);
+    for (unsigned m = 0; m < sim->nodes; m++) {
+        if (sim->node[m].kemarid) {
+            sim_daemon_step(sim, m, m == n ? &drain : &move);
+        }
+    }
+}
+
 void sim_faults_inject(struct sim *sim)
 {
     unsigned n = sim_rng_below(sim, sim->nodes);
@@ -144,6 +166,9 @@ void sim_faults_inject(struct sim *sim)
             sim->faults.at_ms = sim->now_ms + 1 + sim_rng_below(sim, 100);
         }
         return;
+    }
+    if (sim->faults.loads && sim_rng_chance(sim, 40)) {
+        change_load(sim, n);
     }
     if (sim->faults.mistakes && sim_rng_chance(sim, 25)) {
         sim_mistakes_make(sim, n);
@@ -238,6 +263,8 @@ void sim_faults_repair_all(struct sim *sim)
         struct sim_node *node = &sim->node[n];
 
         node->unresponsive = node->disk_full = node->path_failed = false;
+        node->load = (struct kmr_load){ 0 };
+        node->pair.drain_ms = 0;
         if (!node->power && node->boot_ms == 0) {
             node->boot_ms = sim->now_ms + 5000;
         } else if (node->power && !node->kemarid && node->restart_ms == 0) {

@@ -31,6 +31,13 @@ noinst_PROGRAMS += tests/sim/random tests/sim/explore tests/sim/replay
 tests_sim_random_LDADD = $(sim_libs)
 tests_sim_explore_LDADD = $(sim_libs)
 tests_sim_replay_LDADD = $(kemari_libs)
+
+# This program needs other bounds, so it compiles the models again.
+noinst_PROGRAMS += tests/sim/site
+tests_sim_site_SOURCES = tests/sim/site.c $(tests_sim_libsim_a_SOURCES)
+tests_sim_site_CPPFLAGS = $(AM_CPPFLAGS) -DSIM_SITE
+tests_sim_site_LDADD = kemarid/libkmrcore.a
+
 TESTS += tests/sim/check
 EXTRA_DIST += tests/sim/README.md tests/sim/check tests/sim/seeds \
 	tests/sim/test_simulator.py

@@ -46,7 +46,7 @@ void sim_node_power_on(struct sim *sim, unsigned n)
     node->power = true;
     node->unresponsive = false;
     sim_trace_log(sim, "%s boots", node->name);
-    node->corosync = (uint8_t)(1u << n);
+    node->corosync = (uint16_t)(1u << n);
     node->wait_for_all = sim->kind == SIM_NONPROMOTABLE && sim->nodes == 2;
     node->restart_ms = sim->now_ms + sim_rng_delay(sim, 10, 2000);
     sim_corosync_links_changed(sim, false);

@@ -88,7 +88,7 @@ struct sim_node {
     uint64_t kill_ms; /* when it exits */
 
     /* corosync */
-    uint8_t corosync;  /* the members as this node sees them */
+    uint16_t corosync; /* the members as this node sees them */
     bool wait_for_all; /* The node has seen no other since it booted. */
     struct sim_delivery in[SIM_RECV_QUEUE];
     unsigned in_head, in_count;

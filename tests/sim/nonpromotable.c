@@ -14,7 +14,7 @@
 
 #define BAN_MS 60000u /* how long a node is avoided after a failed start */
 
-static bool contains(uint8_t mask, unsigned n)
+static bool contains(uint16_t mask, unsigned n)
 {
     return (mask & (1u << n)) != 0;
 }
@@ -77,7 +77,7 @@ void sim_nonpromotable_action_done(struct sim *sim, enum sim_action action,
     }
 }
 
-void sim_nonpromotable_probe(struct sim *sim, uint8_t partition)
+void sim_nonpromotable_probe(struct sim *sim, uint16_t partition)
 {
     struct sim_pacemaker *pcmk = &sim->pcmk;
     char reason[KMR_REASON_MAX];
@@ -98,14 +98,14 @@ void sim_nonpromotable_probe(struct sim *sim, uint8_t partition)
     }
 }
 
-static bool may_run(const struct sim *sim, uint8_t partition, unsigned n)
+static bool may_run(const struct sim *sim, uint16_t partition, unsigned n)
 {
     return contains(partition, n) && !sim->pcmk.standby[n] &&
            sim->now_ms >= sim->pcmk.ban_ms[n];
 }
 
 /* Returns a random node that may run the VM, or -1. */
-static int choose_node(struct sim *sim, uint8_t partition, int except)
+static int choose_node(struct sim *sim, uint16_t partition, int except)
 {
     unsigned from = sim->deterministic ? 0 : sim_rng_below(sim, sim->nodes);
 
@@ -120,7 +120,7 @@ static int choose_node(struct sim *sim, uint8_t partition, int except)
 }
 
 /* Stops failed or disabled instances. Returns true if there are any. */
-static bool stop_unwanted(struct sim *sim, uint8_t partition)
+static bool stop_unwanted(struct sim *sim, uint16_t partition)
 {
     struct sim_pacemaker *pcmk = &sim->pcmk;
     bool pending = false;
@@ -138,7 +138,7 @@ static bool stop_unwanted(struct sim *sim, uint8_t partition)
     return pending;
 }
 
-static void begin_migration(struct sim *sim, uint8_t partition, unsigned n)
+static void begin_migration(struct sim *sim, uint16_t partition, unsigned n)
 {
     struct sim_pacemaker *pcmk = &sim->pcmk;
     int to = choose_node(sim, partition, (int)n);
@@ -161,7 +161,7 @@ static void begin_migration(struct sim *sim, uint8_t partition, unsigned n)
     }
 }
 
-static void monitor(struct sim *sim, uint8_t partition, unsigned n)
+static void monitor(struct sim *sim, uint16_t partition, unsigned n)
 {
     struct sim_pacemaker *pcmk = &sim->pcmk;
     const struct sim_node *node = &sim->node[n];
@@ -179,7 +179,7 @@ static void monitor(struct sim *sim, uint8_t partition, unsigned n)
 }
 
 /* A DC that is elected during a migration may assume any state of it. */
-static void new_dc(struct sim *sim, uint8_t partition)
+static void new_dc(struct sim *sim, uint16_t partition)
 {
     struct sim_pacemaker *pcmk = &sim->pcmk;
 
@@ -201,7 +201,7 @@ static void new_dc(struct sim *sim, uint8_t partition)
     }
 }
 
-void sim_nonpromotable_schedule(struct sim *sim, uint8_t partition)
+void sim_nonpromotable_schedule(struct sim *sim, uint16_t partition)
 {
     struct sim_pacemaker *pcmk = &sim->pcmk;
     unsigned active = 0, last = 0;

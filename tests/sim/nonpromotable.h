@@ -18,13 +18,13 @@
 struct sim;
 
 /* Begins the next actions in the quorate `partition`. */
-void sim_nonpromotable_schedule(struct sim *sim, uint8_t partition);
+void sim_nonpromotable_schedule(struct sim *sim, uint16_t partition);
 
 /* Records that an action has completed, with an OCF code or SIM_TIMED_OUT. */
 void sim_nonpromotable_action_done(struct sim *sim, enum sim_action action,
                                    unsigned n, int code);
 
 /* Probes all nodes again, as `crm_resource --refresh` does. */
-void sim_nonpromotable_probe(struct sim *sim, uint8_t partition);
+void sim_nonpromotable_probe(struct sim *sim, uint16_t partition);
 
 #endif

@@ -21,17 +21,17 @@
 #define VIEW_STALE 1
 #define VIEW_MISSING 2
 
-static unsigned count_nodes(uint8_t mask)
+static unsigned count_nodes(uint16_t mask)
 {
     unsigned count = 0;
 
-    for (; mask != 0; mask &= (uint8_t)(mask - 1)) {
+    for (; mask != 0; mask &= (uint16_t)(mask - 1)) {
         count++;
     }
     return count;
 }
 
-static bool contains(uint8_t mask, unsigned n)
+static bool contains(uint16_t mask, unsigned n)
 {
     return (mask & (1u << n)) != 0;
 }
@@ -44,7 +44,7 @@ static bool quorate(const struct sim *sim, unsigned n)
 }
 
 /* Returns the nodes of a partition that has quorum, or 0. */
-static uint8_t quorate_partition(struct sim *sim)
+static uint16_t quorate_partition(struct sim *sim)
 {
     unsigned from = sim->deterministic ? 0 : sim_rng_below(sim, sim->nodes);
 
@@ -61,7 +61,7 @@ static uint8_t quorate_partition(struct sim *sim)
 /* ---- Fencing ---- */
 
 static void notify_fencing_begun(struct sim *sim, unsigned n,
-                                 uint8_t recipients, bool earlier)
+                                 uint16_t recipients, bool earlier)
 {
     struct sim_deferred task = {
         .kind = SIM_DEFERRED_FENCING,
@@ -77,7 +77,7 @@ static void notify_fencing_begun(struct sim *sim, unsigned n,
     }
 }
 
-void sim_pacemaker_fence(struct sim *sim, unsigned n, uint8_t partition)
+void sim_pacemaker_fence(struct sim *sim, unsigned n, uint16_t partition)
 {
     struct sim_pacemaker *pcmk = &sim->pcmk;
 
@@ -86,12 +86,12 @@ void sim_pacemaker_fence(struct sim *sim, unsigned n, uint8_t partition)
         pcmk->fence_ms[n] = sim->now_ms + (sim_rng_chance(sim, 10)
                                                ? sim_rng_delay(sim, 300, 30000)
                                                : sim_rng_delay(sim, 300, 3000));
-        pcmk->fencers[n] = partition & (uint8_t) ~(1u << n);
+        pcmk->fencers[n] = partition & (uint16_t) ~(1u << n);
         notify_fencing_begun(sim, n, pcmk->fencers[n], false);
     }
 }
 
-static void fence_done(struct sim *sim, unsigned n, uint8_t partition)
+static void fence_done(struct sim *sim, unsigned n, uint16_t partition)
 {
     struct sim_pacemaker *pcmk = &sim->pcmk;
     bool has_executor = false;
@@ -112,7 +112,7 @@ static void fence_done(struct sim *sim, unsigned n, uint8_t partition)
         sim->now_ms + (sim->faults.sbd ? sim_rng_delay(sim, 4000, 120000) : 0);
     /* Nodes that have joined since learn of it from the fencing history. */
     notify_fencing_begun(sim, n,
-                         partition & (uint8_t) ~(pcmk->fencers[n] | (1u << n)),
+                         partition & (uint16_t) ~(pcmk->fencers[n] | (1u << n)),
                          true);
     for (unsigned m = 0; m < sim->nodes; m++) {
         struct sim_deferred task = {
@@ -129,7 +129,7 @@ static void fence_done(struct sim *sim, unsigned n, uint8_t partition)
 }
 
 /* Fences lost nodes. Returns true while a fencing is unconfirmed. */
-static bool run_fencing(struct sim *sim, uint8_t partition)
+static bool run_fencing(struct sim *sim, uint16_t partition)
 {
     struct sim_pacemaker *pcmk = &sim->pcmk;
     bool busy = false;
@@ -189,7 +189,7 @@ void sim_pacemaker_action_done(struct sim *sim, enum sim_action action,
 }
 
 /* Returns the promotion score of node `n` as the DC sees it. */
-static int32_t score(const struct sim *sim, uint8_t partition, unsigned n)
+static int32_t score(const struct sim *sim, uint16_t partition, unsigned n)
 {
     if (!contains(partition, n) || !sim->node[n].kemarid ||
         sim->pcmk.role[n] == SIM_STOPPED || sim->pcmk.standby[n] ||
@@ -204,7 +204,7 @@ static int32_t score(const struct sim *sim, uint8_t partition, unsigned n)
 }
 
 /* A new DC knows only the scores that attrd happens to have. */
-static void maybe_elect_dc(struct sim *sim, uint8_t partition)
+static void maybe_elect_dc(struct sim *sim, uint16_t partition)
 {
     struct sim_pacemaker *pcmk = &sim->pcmk;
     bool changed = pcmk->partition != partition;
@@ -238,7 +238,7 @@ static void maybe_elect_dc(struct sim *sim, uint8_t partition)
  * If two instances are promoted, demotes the one with the lower score and
  * returns true.
  */
-static bool demote_duplicate(struct sim *sim, uint8_t partition)
+static bool demote_duplicate(struct sim *sim, uint16_t partition)
 {
     int first = -1;
 
@@ -298,7 +298,7 @@ static bool monitor(struct sim *sim, unsigned n)
     return false;
 }
 
-static void random_admin_command(struct sim *sim, uint8_t partition)
+static void random_admin_command(struct sim *sim, uint16_t partition)
 {
     struct sim_pacemaker *pcmk = &sim->pcmk;
     unsigned n = sim_rng_below(sim, sim->nodes);
@@ -338,7 +338,7 @@ static void random_admin_command(struct sim *sim, uint8_t partition)
 }
 
 /* Begins at most one action: stop, start, demote or promote, in that order. */
-static void schedule(struct sim *sim, uint8_t partition)
+static void schedule(struct sim *sim, uint16_t partition)
 {
     struct sim_pacemaker *pcmk = &sim->pcmk;
     int best = -1, current = promoted_node(sim);
@@ -389,7 +389,7 @@ static void schedule(struct sim *sim, uint8_t partition)
 void sim_pacemaker_run(struct sim *sim)
 {
     struct sim_pacemaker *pcmk = &sim->pcmk;
-    uint8_t partition = quorate_partition(sim);
+    uint16_t partition = quorate_partition(sim);
 
     pcmk->at_ms = sim->now_ms + sim_rng_delay(sim, 200, 900);
     for (unsigned n = 0; n < sim->nodes && !pcmk->freezes; n++) {

@@ -35,7 +35,7 @@ struct sim_pacemaker {
     bool unclean[SIM_NODES];
     uint64_t fence_ms[SIM_NODES];   /* when the power is cut */
     uint64_t confirm_ms[SIM_NODES]; /* when that is confirmed */
-    uint8_t fencers[SIM_NODES];     /* the nodes that can execute it */
+    uint16_t fencers[SIM_NODES];    /* the nodes that can execute it */
 
     /* SIM_NONPROMOTABLE */
     unsigned source, target;
@@ -45,7 +45,7 @@ struct sim_pacemaker {
 
     /* SIM_ELECTIONS */
     uint64_t election_ms; /* when the new DC has the current scores */
-    uint8_t partition;    /* the members at the last scheduler run */
+    uint16_t partition;   /* the members at the last scheduler run */
     uint8_t score_view[SIM_NODES];
     int32_t stale_score[SIM_NODES];
 };
@@ -58,6 +58,6 @@ void sim_pacemaker_action_done(struct sim *sim, enum sim_action action,
                                unsigned n, int code);
 
 /* Has `partition` fence node `n`, unless that is already in progress. */
-void sim_pacemaker_fence(struct sim *sim, unsigned n, uint8_t partition);
+void sim_pacemaker_fence(struct sim *sim, unsigned n, uint16_t partition);
 
 #endif

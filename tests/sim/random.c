@@ -31,7 +31,7 @@
 
 static struct sim sim;
 static enum sim_kind kind = SIM_KIND_COUNT;
-static bool replicated, reserved, mistakes, suspensions;
+static bool replicated, reserved, mistakes, suspensions, loads;
 
 static enum sim_kind kind_for_seed(uint64_t seed)
 {
@@ -212,6 +212,7 @@ static bool episode(uint64_t seed, unsigned nodes)
     sim_replica_init(&sim);
     sim.faults.mistakes = mistakes;
     sim.faults.suspensions = suspensions;
+    sim.faults.loads = loads;
     sim.pcmk.freezes = sim_rng_chance(&sim, 50);
     sim.faults.mean_ms = means[sim_rng_below(&sim, 4)];
     sim.faults.paxos = sim_rng_chance(&sim, 30);
@@ -258,6 +259,8 @@ int main(int argc, char **argv)
             reserved = true;
         } else if (strcmp(argv[i], "--suspensions") == 0) {
             suspensions = true;
+        } else if (strcmp(argv[i], "--loads") == 0) {
+            loads = true;
         } else if (strcmp(argv[i], "--keep-going") == 0) {
             keep_going = true;
         } else if (i + 1 < argc && strcmp(argv[i], "--seed") == 0) {
@@ -274,7 +277,7 @@ int main(int argc, char **argv)
                     "usage: %s [--seed S] [--steps N] [--nodes 2..5] "
                     "[--kind promotable|nonpromotable|elections] "
                     "[--replicated|--mistakes|--reserved] [--trace] "
-                    "[--suspensions] [--keep-going]\n",
+                    "[--suspensions] [--loads] [--keep-going]\n",
                     argv[0]);
             return 2;
         }
@@ -294,7 +297,7 @@ int main(int argc, char **argv)
                 sim_trace_print_nodes(&sim);
                 printf("seed %" PRIu64 ", step %" PRIu64
                        ": %s\nto reproduce: %s "
-                       "--seed %" PRIu64 " --steps 1 --kind %s%s%s%s%s\n",
+                       "--seed %" PRIu64 " --steps 1 --kind %s%s%s%s%s%s\n",
                        seed, sim.steps, sim.failure, argv[0], seed,
                        sim_world_kind_text(sim.kind),
                        mistakes     ? " --mistakes"
@@ -302,7 +305,7 @@ int main(int argc, char **argv)
                        : reserved   ? " --reserved"
                                     : "",
                        suspensions ? " --suspensions" : "",
-                       nodes ? " --nodes " : "",
+                       loads ? " --loads" : "", nodes ? " --nodes " : "",
                        nodes == 2   ? "2"
                        : nodes == 3 ? "3"
                        : nodes == 4 ? "4"

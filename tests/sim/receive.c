@@ -11,7 +11,7 @@
 #include "world.h"
 
 /* Converts a set of nodes to corosync's node IDs, and returns their number. */
-static unsigned mask_to_nodeids(uint8_t mask, uint32_t ret_nodeids[SIM_NODES])
+static unsigned mask_to_nodeids(uint16_t mask, uint32_t ret_nodeids[SIM_NODES])
 {
     unsigned count = 0;
 
@@ -67,7 +67,7 @@ void sim_receive_changes(struct sim *sim, unsigned n,
     }
 }
 
-static void on_quorum(struct sim *sim, unsigned n, uint8_t mask)
+static void on_quorum(struct sim *sim, unsigned n, uint16_t mask)
 {
     uint32_t nodeids[SIM_NODES];
     unsigned count = mask_to_nodeids(mask, nodeids);
@@ -79,7 +79,7 @@ static void on_quorum(struct sim *sim, unsigned n, uint8_t mask)
     sim_receive_changes(sim, n, &changes);
 }
 
-static void on_members(struct sim *sim, unsigned n, uint8_t mask)
+static void on_members(struct sim *sim, unsigned n, uint16_t mask)
 {
     struct kmr_group *group = &sim->node[n].group;
     uint32_t nodeids[SIM_NODES];

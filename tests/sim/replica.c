@@ -35,8 +35,8 @@ void sim_replica_init(struct sim *sim)
     for (unsigned n = 0; n < sim->nodes; n++) {
         sim->node[n].replica.image = (struct sim_image){
             .inode = ++sim->data.clock,
-            .empty = n != 0,
-            .state = n == 0 ? sim_replica_new_state(sim, 0) : 0,
+            .empty = n != sim->origin,
+            .state = n == sim->origin ? sim_replica_new_state(sim, 0) : 0,
         };
     }
 }
@@ -247,8 +247,8 @@ void sim_replica_on_release(struct sim *sim, int index, uint32_t number)
     const struct sim_node *node = peer ? &sim->node[peer->node] : NULL;
     bool both = node && peer->named && node->copy_of == index &&
                 node->copy_has >= number;
-    uint8_t holders =
-        (uint8_t)(1u << inst->node | (both ? 1u << peer->node : 0));
+    uint16_t holders =
+        (uint16_t)(1u << inst->node | (both ? 1u << peer->node : 0));
     uint16_t before = inst->data;
 
     if (!sim->replicated || (before != 0 && before == sim->data.tip &&

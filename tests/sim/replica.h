@@ -48,8 +48,8 @@ struct sim_data {
     uint32_t clock; /* the source of inodes and mtimes */
     uint16_t parent[SIM_STATES];
     uint16_t states;
-    uint16_t tip;    /* the state that still receives writes */
-    uint8_t holders; /* the nodes that have `tip` */
+    uint16_t tip;     /* the state that still receives writes */
+    uint16_t holders; /* the nodes that have `tip` */
     unsigned mistakes, questions;
 };
 

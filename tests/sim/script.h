@@ -15,7 +15,8 @@ struct sim_script {
     bool load_stalls;     /* The standby acknowledges, but is still loading. */
     bool retry_fails;     /* A failed disk request fails again when retried. */
     unsigned ignored_presses; /* how often the guest ignores its power button */
-    unsigned lag_ms; /* the additional delay of messages to this node */
+    unsigned lag_ms;  /* the additional delay of messages to this node */
+    unsigned sync_ms; /* the additional duration of a synchronization */
 };
 
 #endif

@@ -40,6 +40,16 @@ def test_suspensions(options, seed, runs, record_property):
                                         seed * 100000, runs or 10))
 
 
+@each_cluster
+def test_loads(options, seed, runs, record_property):
+    record_property("summary", simulate([*options, "--loads"],
+                                        seed * 100000, runs or 2))
+
+
+def test_200_vms_on_16_nodes(record_property):
+    record_property("summary", run(program("tests/sim/site"), 200, 16).strip())
+
+
 @pytest.mark.parametrize("depth", [pytest.param(3, marks=pytest.mark.ci), 4])
 @cases("options", three_nodes=[], two_nodes=["--nodes", 2],
        non_promotable=["--kind", "nonpromotable"])

@@ -41,12 +41,14 @@ struct sim {
     uint64_t now_ms, seed, rng, steps;
     unsigned nodes;
     enum sim_kind kind;
-    bool replicated; /* disks=replicated, with the first node as origin */
-    bool reserved;   /* disks=reserved */
-    int writer;      /* the instance that holds the reservation */
+    bool replicated;            /* disks=replicated */
+    unsigned origin;            /* the node that has their data at first */
+    bool reserved;              /* disks=reserved */
+    int writer;                 /* the instance that holds the reservation */
     uint64_t writer_generation; /* the generation of that reservation */
     bool deterministic;         /* Each delay has its minimum. */
     bool scripted;              /* A test drives this run; see scenario.h. */
+    bool in_site;               /* site.c serves the queue of standbys. */
     char failure[256];          /* the first violation, or "" */
 
     /* Nodes with equal numbers are connected by that network. */
