@@ -81,7 +81,7 @@ struct kmr_daemon {
     struct kmr_eventlog *events;
     struct kmr_recorder *recorder;
 
-    /* Each writer has a thread, so a vote never waits for another file. */
+    /* Each writer has threads, so a vote never waits for another file. */
     struct kmr_statefile *state_writer;    /* VM.state */
     struct kmr_statefile *mismatch_writer; /* VM.mismatches */
     struct kmr_statefile *run_writer;      /* files in KMR_RUN_DIR */

@@ -184,14 +184,11 @@ static int start(struct kmr_daemon *daemon)
     daemon->events = kmr_eventlog_new(KMR_RUN_DIR "/events");
     daemon->recorder = crash_recorder = kmr_recorder_new();
     set_crash_handler(on_crash);
-    if ((err = kmr_statefile_new(KMR_STATE_DIR, kmr_dispatch_on_state_written,
-                                 daemon, &daemon->state_writer)) ||
-        (err = kmr_statefile_new(KMR_STATE_DIR, kmr_mismatch_on_written, daemon,
-                                 &daemon->mismatch_writer)) ||
-        (err =
-             kmr_statefile_new(KMR_RUN_DIR, NULL, NULL, &daemon->run_writer))) {
-        return err;
-    }
+    daemon->state_writer =
+        kmr_statefile_new(KMR_STATE_DIR, kmr_dispatch_on_state_written, daemon);
+    daemon->mismatch_writer =
+        kmr_statefile_new(KMR_STATE_DIR, kmr_mismatch_on_written, daemon);
+    daemon->run_writer = kmr_statefile_new(KMR_RUN_DIR, NULL, NULL);
     daemon->attr = kmr_attr_new("attrd_updater");
     kmr_peer_fence_start(daemon);
     kmr_self_fence_start(daemon);

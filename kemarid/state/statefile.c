@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Reads small state files, and writes them to disk in a thread. */
+/* Reads small state files, and writes them to disk in threads. */
 #include "state/statefile.h"
 
 #include <errno.h>
@@ -19,6 +19,9 @@
  */
 #define SLOW_MS 100u
 
+/* Threads exist only while there is work. Further files wait for one. */
+#define THREADS_MAX 32
+
 struct item {
     char *text; /* NULL deletes the file. */
     uint64_t ticket, took_ms;
@@ -28,9 +31,10 @@ struct item {
 
 struct kmr_statefile {
     char *directory;
-    GThreadPool *writer; /* A single thread preserves the order. */
-    GMutex lock;         /* protects `waiting` and its items */
+    GThreadPool *writer; /* A task is the name of a file. */
+    GMutex lock;         /* protects the tables and the waiting items */
     GHashTable *waiting; /* queued items, by file name */
+    GHashTable *active;  /* the files with a task; one each keeps the order */
     uint64_t tickets;    /* the number of the last write submitted */
     kmr_statefile_cb cb;
     void *user;
@@ -57,20 +61,27 @@ static void handle_written(void *owner, void *payload)
 }
 
 /*
- * Runs in the writer thread. Once an item has left `waiting`, the event loop no
- * longer changes it, so the I/O needs no lock.
+ * Returns the file's next write, or ends its task and frees `name`. Once an
+ * item has left `waiting`, the event loop no longer changes it, so the I/O
+ * needs no lock.
  */
-static void write_item(void *data, void *user)
+static struct item *take_item(struct kmr_statefile *files, const char *name)
 {
-    struct kmr_statefile *files = user;
-    struct item *item = data;
+    struct item *item;
+
+    g_mutex_lock(&files->lock);
+    item = g_hash_table_lookup(files->waiting, name);
+    g_hash_table_remove(item ? files->waiting : files->active, name);
+    g_mutex_unlock(&files->lock);
+    return item;
+}
+
+static void write_item(struct kmr_statefile *files, struct item *item)
+{
     g_autofree char *path =
         g_build_filename(files->directory, item->name, NULL);
     uint64_t since_ms = kmr_now_ms();
 
-    g_mutex_lock(&files->lock);
-    g_hash_table_remove(files->waiting, item->name);
-    g_mutex_unlock(&files->lock);
     if (item->text) {
         item->err = kmr_file_replace(files->directory, item->name, item->text);
     } else if (unlink(path) != 0 && errno != ENOENT) {
@@ -81,22 +92,30 @@ static void write_item(void *data, void *user)
     kmr_loop_post(files, handle_written, item);
 }
 
-int kmr_statefile_new(const char *directory, kmr_statefile_cb cb, void *user,
-                      struct kmr_statefile **ret_files)
+/* Runs in a thread of the pool. */
+static void write_file(void *name, void *files)
+{
+    struct item *item;
+
+    while ((item = take_item(files, name))) {
+        write_item(files, item);
+    }
+}
+
+struct kmr_statefile *kmr_statefile_new(const char *directory,
+                                        kmr_statefile_cb cb, void *user)
 {
     struct kmr_statefile *files = g_new0(struct kmr_statefile, 1);
 
     files->directory = g_strdup(directory);
-    files->writer = g_thread_pool_new(write_item, files, 1, TRUE, NULL);
+    files->writer =
+        g_thread_pool_new(write_file, files, THREADS_MAX, FALSE, NULL);
     files->waiting = g_hash_table_new(g_str_hash, g_str_equal);
+    files->active =
+        g_hash_table_new_full(g_str_hash, g_str_equal, g_free, NULL);
     files->cb = cb;
     files->user = user;
-    if (g_thread_pool_get_num_threads(files->writer) == 0) {
-        kmr_statefile_free(files);
-        return -EAGAIN;
-    }
-    *ret_files = files;
-    return 0;
+    return files;
 }
 
 void kmr_statefile_free(struct kmr_statefile *files)
@@ -105,6 +124,7 @@ void kmr_statefile_free(struct kmr_statefile *files)
     g_thread_pool_free(files->writer, FALSE, TRUE);
     kmr_loop_cancel(files);
     g_hash_table_unref(files->waiting);
+    g_hash_table_unref(files->active);
     g_free(files->directory);
     g_free(files);
 }
@@ -120,7 +140,12 @@ uint64_t kmr_statefile_write(struct kmr_statefile *files, const char *name,
     if (!item) {
         item = g_malloc0(sizeof(*item) + strlen(name) + 1);
         g_hash_table_insert(files->waiting, strcpy(item->name, name), item);
-        g_thread_pool_push(files->writer, item, NULL);
+    }
+    if (!g_hash_table_contains(files->active, name)) {
+        char *task = g_strdup(name);
+
+        g_hash_table_add(files->active, task);
+        g_thread_pool_push(files->writer, task, NULL);
     }
     g_free(item->text);
     item->text = g_strdup(text);

@@ -6,6 +6,10 @@
  * Durable storage for small text files. Each is replaced atomically: write,
  * fsync, rename, fsync of the directory. A thread does this, because fsync can
  * take seconds. Queued writes of one file are coalesced to the newest.
+ *
+ * Different files are written concurrently, in no particular order. The file
+ * system then commits them as a group, which matters when the loss of a node
+ * needs a vote for each of its VMs.
  */
 
 #include <stdbool.h>
@@ -24,10 +28,9 @@ struct kmr_statefile;
 typedef void (*kmr_statefile_cb)(const char *name, uint64_t ticket, int err,
                                  void *user);
 
-/* Starts a writer for `directory`. `cb` may be NULL. Returns 0, or -EAGAIN if
- * the thread cannot start. */
-int kmr_statefile_new(const char *directory, kmr_statefile_cb cb, void *user,
-                      struct kmr_statefile **ret_files);
+/* Starts a writer for `directory`. `cb` may be NULL. */
+struct kmr_statefile *kmr_statefile_new(const char *directory,
+                                        kmr_statefile_cb cb, void *user);
 
 /* Waits for the queued writes, without callbacks, and frees the writer. */
 void kmr_statefile_free(struct kmr_statefile *files);

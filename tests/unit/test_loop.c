@@ -189,9 +189,7 @@ static void state_files(void **state)
     uint64_t ticket = 0;
 
     (void)state;
-    assert_int_equal(kmr_statefile_new(mkdtemp(directory), on_written,
-                                       directory, &files),
-                     0);
+    files = kmr_statefile_new(mkdtemp(directory), on_written, directory);
     for (int i = 1; i <= 500; i++) {
         snprintf(text, sizeof(text), "%d", i);
         ticket = kmr_statefile_write(files, "f", text);

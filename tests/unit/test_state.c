@@ -5,6 +5,7 @@
  */
 #include <errno.h>
 #include <string.h>
+#include <pthread.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -24,6 +25,7 @@ static struct kmr_vm vm;
 static char *directory;
 static unsigned writes_finished, votes_sent;
 static _Atomic mode_t failing_type; /* fsync() fails for this type of file. */
+static pthread_barrier_t *_Atomic group; /* If set, each fsync() waits here. */
 
 int __real_fsync(int fd);
 int __wrap_fsync(int fd);
@@ -32,6 +34,9 @@ int __wrap_fsync(int fd)
 {
     struct stat status;
 
+    if (group) {
+        pthread_barrier_wait(group);
+    }
     if (fstat(fd, &status) == 0 && (status.st_mode & S_IFMT) == failing_type) {
         errno = EIO;
         return -1;
@@ -93,10 +98,9 @@ static int setup(void **state)
     load_previous_state();
     strcpy(vm.pair.consensus.id, ID);
     directory = g_dir_make_tmp("kemari-state.XXXXXX", NULL);
-    return !directory ||
-           kmr_statefile_new(directory, on_written, &context,
-                             &context.state_writer) ||
-           kmr_statefile_new(directory, NULL, NULL, &context.run_writer);
+    context.state_writer = kmr_statefile_new(directory, on_written, &context);
+    context.run_writer = kmr_statefile_new(directory, NULL, NULL);
+    return !directory;
 }
 
 static int teardown(void **state)
@@ -206,6 +210,26 @@ static void voter_is_not_announced_before_it_is_stored(void **state)
     assert_string_equal(kmr_persist_voter_id(&vm), ID);
 }
 
+/* No flush returns before those of all 30 files have begun. */
+static void votes_of_many_vms_are_flushed_together(void **state)
+{
+    struct kmr_statefile *files = kmr_statefile_new(directory, NULL, NULL);
+    pthread_barrier_t barrier;
+
+    (void)state;
+    alarm(TIMEOUT_MS / 1000);
+    pthread_barrier_init(&barrier, NULL, 30);
+    group = &barrier;
+    for (unsigned i = 0; i < 30; i++) {
+        g_autofree char *name = g_strdup_printf("vm%u.state", i);
+
+        kmr_statefile_write(files, name, "a vote");
+    }
+    kmr_statefile_free(files);
+    group = NULL;
+    alarm(0);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
@@ -213,6 +237,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(vote_is_not_sent_before_it_is_stored),
         TEST(accepted_record_is_stored),
+        TEST(votes_of_many_vms_are_flushed_together),
         TEST(vote_is_dropped_if_a_flush_fails),
         TEST(voter_is_not_announced_before_it_is_stored),
     };
