@@ -6,9 +6,9 @@
 #include <pthread.h>
 #include <signal.h>
 #include <sys/eventfd.h>
+#include <sys/timerfd.h>
 
 #include <glib.h>
-#include <qb/qbdefs.h>
 
 #include "common/clock.h"
 
@@ -22,6 +22,12 @@ static bool running, dispatching;
 static GMutex lock; /* protects `queue` */
 static GQueue queue;
 static int wakeup_fd; /* an eventfd that counts new work items */
+
+/* libqb's timers would spin during their last millisecond. */
+static GSequence *timers; /* the armed timers, the earliest first */
+static int timer_fd;      /* expires no later than the first of them */
+
+static int32_t expire_timers(int32_t fd, int32_t events, void *unused);
 
 /* Aborts unless `ok`. A lost event or timer would stall a VM forever, whereas a
  * restarted kemarid adopts the running VMs. */
@@ -69,6 +75,11 @@ qb_loop_t *kmr_loop(void)
         require(created && qb_loop_poll_add(created, QB_LOOP_HIGH, wakeup_fd,
                                             POLLIN, NULL, dispatch_queue) == 0,
                 "the event loop");
+        timers = g_sequence_new(NULL);
+        timer_fd = timerfd_create(CLOCK_MONOTONIC, TFD_NONBLOCK | TFD_CLOEXEC);
+        require(qb_loop_poll_add(created, QB_LOOP_HIGH, timer_fd, POLLIN, NULL,
+                                 expire_timers) == 0,
+                "a timer");
         g_once_init_leave(&loop, created);
     }
     return loop;
@@ -138,37 +149,74 @@ static void handle_timer(void *owner, void *payload)
     timer->fn(timer->data);
 }
 
-static void on_timer(void *data)
+/* Makes `timer_fd` readable after `us`, and not before. 0 means never. */
+static void set_timer_fd(uint64_t us)
 {
-    struct kmr_timer *timer = data;
+    struct itimerspec spec = {
+        .it_value.tv_sec = (time_t)(us / G_USEC_PER_SEC),
+        .it_value.tv_nsec = (long)(us % G_USEC_PER_SEC) * 1000,
+    };
 
-    timer->handle = 0;
-    kmr_loop_post(&timer->fn, handle_timer, NULL);
+    require(timerfd_settime(timer_fd, 0, &spec, NULL) == 0, "a timer");
+}
+
+static int32_t expire_timers(int32_t fd, int32_t events, void *unused)
+{
+    uint64_t now_us = kmr_now_us(), next_us = 0;
+
+    (void)fd;
+    (void)events;
+    (void)unused;
+    while (next_us == 0 && !g_sequence_is_empty(timers)) {
+        struct kmr_timer *timer =
+            g_sequence_get(g_sequence_get_begin_iter(timers));
+
+        if (timer->expiry_us > now_us) {
+            next_us = timer->expiry_us - now_us;
+        } else {
+            g_clear_pointer(&timer->position, g_sequence_remove);
+            kmr_loop_post(&timer->fn, handle_timer, NULL);
+        }
+    }
+    set_timer_fd(next_us);
+    return 0;
 }
 
 void kmr_timer_stop(struct kmr_timer *timer)
 {
-    /* A timer is either waiting in libqb, or expired and in the event queue. */
-    if (timer->handle) {
-        qb_loop_timer_del(kmr_loop(), timer->handle);
+    /* A timer is either in `timers`, or expired and in the event queue. */
+    if (timer->position) {
+        g_clear_pointer(&timer->position, g_sequence_remove);
     } else if (timer->due_ms) {
         kmr_loop_cancel(&timer->fn);
     }
-    timer->handle = timer->due_ms = 0;
+    timer->due_ms = 0;
+}
+
+static int by_expiry(const void *a, const void *b, void *unused)
+{
+    const struct kmr_timer *x = a, *y = b;
+
+    (void)unused;
+    return (x->expiry_us > y->expiry_us) - (x->expiry_us < y->expiry_us);
 }
 
 void kmr_timer_start(struct kmr_timer *timer, uint64_t ms, void (*fn)(void *),
                      void *data)
 {
+    uint64_t expiry_us = kmr_now_us() + ms * 1000;
+
     kmr_timer_stop(timer);
-    *timer = (struct kmr_timer){ kmr_now_ms() + ms, 0, fn, data };
+    *timer = (struct kmr_timer){ expiry_us / 1000, expiry_us, NULL, fn, data };
     if (ms == 0) {
-        on_timer(timer);
+        kmr_loop_post(&timer->fn, handle_timer, NULL);
         return;
     }
-    require(qb_loop_timer_add(kmr_loop(), QB_LOOP_HIGH, ms * QB_TIME_NS_IN_MSEC,
-                              timer, on_timer, &timer->handle) == 0,
-            "a timer");
+    kmr_loop(); /* This creates `timers`. */
+    timer->position = g_sequence_insert_sorted(timers, timer, by_expiry, NULL);
+    if (g_sequence_iter_is_begin(timer->position)) {
+        set_timer_fd(ms * 1000);
+    }
 }
 
 void kmr_timer_start_at(struct kmr_timer *timer, uint64_t due_ms,

@@ -18,6 +18,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include <glib.h>
 #include <qb/qbloop.h>
 
 /* Returns libqb's loop, and creates it on the first call. */
@@ -43,7 +44,8 @@ void kmr_loop_cancel(const void *owner);
 /* A one-shot timer. It must start out zeroed, and must not move while armed. */
 struct kmr_timer {
     uint64_t due_ms; /* 0 while the timer is not armed */
-    qb_loop_timer_handle handle;
+    uint64_t expiry_us;
+    GSequenceIter *position;
     void (*fn)(void *data);
     void *data;
 };

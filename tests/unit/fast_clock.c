@@ -2,13 +2,14 @@
 /* The linker's --wrap option sends the program's calls to these functions. */
 #include "fast_clock.h"
 
+#include <stdint.h>
+#include <sys/timerfd.h>
 #include <time.h>
 
 #include <qb/qbdefs.h>
-#include <qb/qbloop.h>
 
 typeof(clock_gettime) __real_clock_gettime, __wrap_clock_gettime;
-typeof(qb_loop_timer_add) __real_qb_loop_timer_add, __wrap_qb_loop_timer_add;
+typeof(timerfd_settime) __real_timerfd_settime, __wrap_timerfd_settime;
 
 unsigned clock_speed = 1;
 
@@ -22,11 +23,15 @@ int __wrap_clock_gettime(clockid_t clock, struct timespec *now)
     return result;
 }
 
-int32_t __wrap_qb_loop_timer_add(qb_loop_t *loop,
-                                 enum qb_loop_priority priority, uint64_t ns,
-                                 void *data, qb_loop_timer_dispatch_fn fn,
-                                 qb_loop_timer_handle *handle)
+int __wrap_timerfd_settime(int fd, int flags, const struct itimerspec *spec,
+                           struct itimerspec *old)
 {
-    return __real_qb_loop_timer_add(loop, priority, ns / clock_speed, data, fn,
-                                    handle);
+    uint64_t ns =
+        (spec->it_value.tv_sec * QB_TIME_NS_IN_SEC + spec->it_value.tv_nsec) /
+        clock_speed;
+    struct itimerspec sooner = {
+        .it_value = { ns / QB_TIME_NS_IN_SEC, ns % QB_TIME_NS_IN_SEC },
+    };
+
+    return __real_timerfd_settime(fd, flags, &sooner, old);
 }

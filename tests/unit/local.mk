@@ -133,7 +133,7 @@ tests_unit_test_virt_LDADD = $(check_libs) $(io_test_libs)
 tests_unit_test_virt_loop_LDADD = $(io_test_libs)
 
 fast_clock = tests/unit/fast_clock.c tests/unit/fast_clock.h
-fast_clock_ldflags = -Wl,--wrap=clock_gettime,--wrap=qb_loop_timer_add
+fast_clock_ldflags = -Wl,--wrap=clock_gettime,--wrap=timerfd_settime
 tests_unit_test_attr_SOURCES = tests/unit/test_attr.c $(fast_clock)
 tests_unit_test_attr_LDFLAGS = $(AM_LDFLAGS) $(fast_clock_ldflags)
 tests_unit_test_attrwatch_SOURCES = tests/unit/test_attrwatch.c $(fast_clock)

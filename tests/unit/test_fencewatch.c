@@ -18,12 +18,12 @@
 static struct kmr_fencewatch *watch;
 static bool is_up;
 
-#define MAX 32
+#define EVENTS_MAX 32
 static struct {
     char target[64], action[16];
     bool ok, power, history;
     uint64_t completed_us;
-} events[MAX];
+} events[EVENTS_MAX];
 static unsigned count, wanted;
 static char begun[64];
 static bool begun_earlier;
@@ -40,7 +40,7 @@ static void on_fenced(const struct kmr_fence_event *ev, void *user)
     (void)user;
     print_message("fenced %s %s ok %d power %d history %d\n", ev->target,
                   ev->action, ev->ok, ev->power, ev->history);
-    assert_in_range(count, 0, MAX - 1);
+    assert_in_range(count, 0, EVENTS_MAX - 1);
     snprintf(events[count].target, 64, "%.63s", ev->target);
     snprintf(events[count].action, 16, "%s", ev->action);
     events[count].ok = ev->ok;
