@@ -74,7 +74,8 @@ struct kmr_udp_channel {
     int out[LINKS];
     int stop_pipe[2];
     pthread_t thread;
-    GMutex lock; /* protects the members below */
+    bool started; /* `thread` exists. */
+    GMutex lock;  /* protects the members below */
     struct group group;
     unsigned changes, joins; /* count updates of `group`, and new members */
 };
@@ -432,12 +433,15 @@ static int open_all(struct kmr_udp_channel *channel)
     return pipe2(channel->stop_pipe, O_CLOEXEC) == 0 ? 0 : -errno;
 }
 
-static int start_thread(struct kmr_udp_channel *channel)
+int kmr_udp_channel_start(struct kmr_udp_channel *channel)
 {
     struct sched_param priority = { .sched_priority = 1 };
     pthread_attr_t attr;
     int err;
 
+    if (!channel || channel->started) {
+        return 0;
+    }
     pthread_attr_init(&attr);
     pthread_attr_setinheritsched(&attr, PTHREAD_EXPLICIT_SCHED);
     pthread_attr_setschedpolicy(&attr, SCHED_RR);
@@ -450,13 +454,14 @@ static int start_thread(struct kmr_udp_channel *channel)
                "under load, this node may be declared unreachable");
         err = pthread_create(&channel->thread, NULL, heartbeat_thread, channel);
     }
+    channel->started = err == 0;
     return -err;
 }
 
-int kmr_udp_channel_start(unsigned port, uint64_t boot, uint32_t interval_ms,
-                          uint32_t timeout_ms,
-                          const struct kmr_udp_channel_ops *ops, void *user,
-                          struct kmr_udp_channel **ret_channel)
+int kmr_udp_channel_open(unsigned port, uint64_t boot, uint32_t interval_ms,
+                         uint32_t timeout_ms,
+                         const struct kmr_udp_channel_ops *ops, void *user,
+                         struct kmr_udp_channel **ret_channel)
 {
     struct kmr_udp_channel *channel = g_new0(struct kmr_udp_channel, 1);
     int err;
@@ -470,9 +475,6 @@ int kmr_udp_channel_start(unsigned port, uint64_t boot, uint32_t interval_ms,
     channel->fd = channel->stop_pipe[0] = channel->stop_pipe[1] = -1;
     memset(channel->out, -1, sizeof(channel->out));
     err = open_all(channel);
-    if (err == 0) {
-        err = start_thread(channel);
-    }
     if (err) {
         if (channel->stop_pipe[1] >= 0) {
             close(channel->stop_pipe[1]);
@@ -491,7 +493,9 @@ void kmr_udp_channel_stop(struct kmr_udp_channel *channel)
         return;
     }
     close(channel->stop_pipe[1]); /* The hang-up stops the thread. */
-    pthread_join(channel->thread, NULL);
+    if (channel->started) {
+        pthread_join(channel->thread, NULL);
+    }
     kmr_loop_cancel(channel);
     close_all(channel);
     g_free(channel);

@@ -37,15 +37,20 @@ struct kmr_udp_channel_ops {
 };
 
 /*
- * Binds `port` and starts the heartbeat thread, of which a process can have
- * only one. `port` and `interval_ms` must be equal on all nodes. `boot` is this
- * node's boot ID. `ops` is copied, and its callbacks run in the event loop.
- * Returns 0 or -errno.
+ * Binds `port`. `port` and `interval_ms` must be equal on all nodes. `boot` is
+ * this node's boot ID. `ops` is copied, and its callbacks run in the event
+ * loop. Returns 0 or -errno.
  */
-int kmr_udp_channel_start(unsigned port, uint64_t boot, uint32_t interval_ms,
-                          uint32_t timeout_ms,
-                          const struct kmr_udp_channel_ops *ops, void *user,
-                          struct kmr_udp_channel **ret_channel);
+int kmr_udp_channel_open(unsigned port, uint64_t boot, uint32_t interval_ms,
+                         uint32_t timeout_ms,
+                         const struct kmr_udp_channel_ops *ops, void *user,
+                         struct kmr_udp_channel **ret_channel);
+
+/*
+ * Starts the thread that sends heartbeats and receives, unless it runs already
+ * or `channel` is NULL. A process can have only one. Returns 0 or -errno.
+ */
+int kmr_udp_channel_start(struct kmr_udp_channel *channel);
 
 /* Stops the thread and frees the channel. NULL is allowed. */
 void kmr_udp_channel_stop(struct kmr_udp_channel *channel);

@@ -369,6 +369,9 @@ static void detach_modules(struct kmr_vm *vm)
 static void on_discovered(struct kmr_vm *vm)
 {
     kmr_persist_load(vm);
+    if (vm->daemon->vm_count == 1) {
+        kmr_membership_update_udp(vm->daemon);
+    }
     /* Tell the new state machine the cluster's current membership. */
     kmr_membership_replay(vm);
     kmr_qemu_check_unmanaged(vm);

@@ -148,10 +148,10 @@ static void join_cluster(struct kmr_daemon *daemon)
 
     err = config->heartbeat_port == 0
               ? 0
-              : kmr_udp_channel_start(config->heartbeat_port, daemon->boot,
-                                      config->heartbeat_interval_ms,
-                                      config->timeouts.heartbeat_ms, &udp_ops,
-                                      daemon, &daemon->udp);
+              : kmr_udp_channel_open(config->heartbeat_port, daemon->boot,
+                                     config->heartbeat_interval_ms,
+                                     config->timeouts.heartbeat_ms, &udp_ops,
+                                     daemon, &daemon->udp);
     if (err) {
         qb_log(LOG_ERR,
                "cannot open heartbeat port %u/udp: %s. If a standby's "

@@ -91,21 +91,27 @@ static void check_unresponsive(struct kmr_daemon *daemon)
     }
 }
 
-/* Gives the UDP channel the current members, addresses and HMAC keys. */
-static void update_udp_members(struct kmr_daemon *daemon)
+void kmr_membership_update_udp(struct kmr_daemon *daemon)
 {
     uint32_t nodeids[KMR_GROUP_MAX];
     unsigned count = 0;
+    int err;
 
+    if (!daemon->cpg || daemon->vm_count == 0) {
+        return;
+    }
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
         if (daemon->group.members[i].present) {
             nodeids[count++] = daemon->group.members[i].nodeid;
         }
     }
-    if (daemon->cpg) {
-        kmr_udp_channel_set_members(daemon->udp, kmr_cpg_keys(daemon->cpg),
-                                    daemon->group.nodeid, nodeids, count,
-                                    kmr_cmap_member_addresses);
+    kmr_udp_channel_set_members(daemon->udp, kmr_cpg_keys(daemon->cpg),
+                                daemon->group.nodeid, nodeids, count,
+                                kmr_cmap_member_addresses);
+    err = kmr_udp_channel_start(daemon->udp);
+    if (err) {
+        qb_log(LOG_ERR, "cannot start the heartbeats, will retry: %s",
+               strerror(-err));
     }
 }
 
@@ -120,7 +126,7 @@ static void periodic_check(void *data)
     if (daemon->cpg) {
         kmr_cpg_check_key(daemon->cpg, kmr_now_ms());
     }
-    update_udp_members(daemon);
+    kmr_membership_update_udp(daemon);
     for (unsigned i = 0; i < daemon->vm_count; i++) {
         if (daemon->vms[i]->pair.unmanaged) {
             /*
@@ -171,7 +177,7 @@ void kmr_membership_on_cpg_members(const uint32_t *ids, unsigned count,
     kmr_group_set_members(&daemon->group, ids, count, kmr_now_ms(),
                           kmr_wall_us(), &changes);
     apply_changes(daemon, &changes);
-    update_udp_members(daemon);
+    kmr_membership_update_udp(daemon);
     /* Start the periodic check, unless its timer is already armed. */
     if (!daemon->membership_timer.due_ms) {
         periodic_check(daemon);

@@ -66,4 +66,11 @@ void kmr_membership_on_fencing_started(const char *node, bool earlier,
 void kmr_membership_on_fencing_result(const struct kmr_fence_event *event,
                                       void *user);
 
+/*
+ * Gives the UDP channel the current members, addresses and HMAC keys, and
+ * starts its heartbeats. It does nothing before the first VM: a node that has
+ * never sent a heartbeat is not missed.
+ */
+void kmr_membership_update_udp(struct kmr_daemon *daemon);
+
 #endif

@@ -100,8 +100,9 @@ static unsigned start(struct observed *seen,
                       struct kmr_udp_channel **ret_channel)
 {
     for (unsigned port = 40000; port < 40100; port++) {
-        if (kmr_udp_channel_start(port, 9, INTERVAL_MS, TIMEOUT_MS, &ops, seen,
-                                  ret_channel) == 0) {
+        if (kmr_udp_channel_open(port, 9, INTERVAL_MS, TIMEOUT_MS, &ops, seen,
+                                 ret_channel) == 0) {
+            assert_int_equal(kmr_udp_channel_start(*ret_channel), 0);
             return port;
         }
     }
