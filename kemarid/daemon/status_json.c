@@ -30,6 +30,8 @@
 #include "hypervisor/virt.h"
 #include "state/eventlog.h"
 
+#define EVENTS_MAX 1000u /* per reply; more would stall the event loop */
+
 static json_t *quantiles_json(const struct kmr_quantiles *values)
 {
     return json_pack("{s:I, s:I, s:I, s:I}", "p50", (json_int_t)values->p50,
@@ -222,9 +224,15 @@ static char *events_from(struct kmr_daemon *daemon, const char *vm,
 
 char *kmr_status_json_events(struct kmr_daemon *daemon, const char *vm)
 {
-    unsigned count = kmr_eventlog_count(daemon->events), first = 0;
-    char *result = events_from(daemon, vm, first);
+    unsigned count = kmr_eventlog_count(daemon->events), first = count;
+    char *result;
 
+    for (unsigned found = 0; first > 0 && found < EVENTS_MAX;) {
+        first--;
+        found +=
+            !vm || strcmp(vm, kmr_eventlog_at(daemon->events, first)->vm) == 0;
+    }
+    result = events_from(daemon, vm, first);
     /* Drop the older half until the text fits into one reply. */
     while (result && strlen(result) > KMR_IPC_MAX - KMR_IPC_MAX / 8) {
         free(result);

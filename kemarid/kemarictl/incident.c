@@ -26,7 +26,7 @@
 #include "kemarictl/json.h"
 #include "kemarictl/timestamp.h"
 
-#define INCIDENTS_MAX 1024 /* more than the entries of the event log */
+#define INCIDENTS_MAX 1024 /* more than the entries in kemarid's reply */
 #define VMS_MAX 256
 
 enum kind {

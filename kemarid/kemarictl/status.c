@@ -402,8 +402,8 @@ static enum kmr_ctl_verdict print_summary(const json_t *root,
 
 static int compare_names(const void *a, const void *b)
 {
-    return strcmp(kmr_ctl_json_str(*(const json_t *const *)a, "name"),
-                  kmr_ctl_json_str(*(const json_t *const *)b, "name"));
+    return strverscmp(kmr_ctl_json_str(*(const json_t *const *)a, "name"),
+                      kmr_ctl_json_str(*(const json_t *const *)b, "name"));
 }
 
 static enum kmr_ctl_verdict print_table(const json_t *root, bool all)

@@ -15,9 +15,10 @@
 #define LINE_MAX_BYTES 2048 /* allows for JSON escapes in the reason */
 
 struct kmr_eventlog {
-    char path[256];
+    char path[256], old_path[260];
     int fd;         /* -1 if the file could not be created */
     unsigned lines; /* lines in the file */
+    bool torn;      /* The last of them is incomplete. */
     unsigned head, count;
     struct kmr_transition ring[KMR_EVENTLOG_MAX];
 };
@@ -33,8 +34,14 @@ static void ring_append(struct kmr_eventlog *log,
     }
 }
 
-/* Appends an entry to the file. Returns false if the write was incomplete. */
-static bool write_line(int fd, const struct kmr_transition *transition)
+static void write_text(struct kmr_eventlog *log, const char *text, size_t len)
+{
+    log->torn = (log->torn && write(log->fd, "\n", 1) != 1) ||
+                write(log->fd, text, len) != (ssize_t)len;
+}
+
+static void write_line(struct kmr_eventlog *log,
+                       const struct kmr_transition *transition)
 {
     char line[LINE_MAX_BYTES];
     json_t *json =
@@ -46,40 +53,34 @@ static bool write_line(int fd, const struct kmr_transition *transition)
                   (int)transition->reason_code);
     size_t len =
         json ? json_dumpb(json, line, sizeof(line) - 1, JSON_COMPACT) : 0;
-    bool ok = true;
 
     json_decref(json);
     /* An entry that is too long or not valid UTF-8 is skipped. */
     if (len > 0 && len < sizeof(line)) {
         line[len] = '\n';
-        ok = write(fd, line, len + 1) == (ssize_t)(len + 1);
+        write_text(log, line, len + 1);
     }
-    return ok;
 }
 
-/* Replaces the file by the ring's entries. On failure the old file remains. */
-static void compact_file(struct kmr_eventlog *log)
+static void open_file(struct kmr_eventlog *log)
 {
-    char path[sizeof(log->path) + 4];
-    bool ok = true;
-    int fd;
+    log->fd =
+        open(log->path, O_WRONLY | O_CREAT | O_APPEND | O_NONBLOCK | O_CLOEXEC,
+             0640);
+}
 
-    snprintf(path, sizeof(path), "%s.new", log->path);
-    fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_APPEND | O_CLOEXEC, 0640);
-    for (unsigned i = 0; fd >= 0 && ok && i < log->count; i++) {
-        ok = write_line(fd, kmr_eventlog_at(log, i));
+/* Begins a new file. Rewriting the old one would stall the event loop. */
+static void rotate(struct kmr_eventlog *log)
+{
+    if (log->fd >= 0) {
+        close(log->fd);
     }
-    /* After a failure, this delays the next attempt. */
-    log->lines = log->count;
-    if (fd >= 0 && ok && rename(path, log->path) == 0) {
-        if (log->fd >= 0) {
-            close(log->fd);
-        }
-        log->fd = fd;
-    } else if (fd >= 0) {
-        close(fd);
-        unlink(path);
+    if (rename(log->path, log->old_path) != 0) {
+        unlink(log->path);
     }
+    log->lines = 0;
+    log->torn = false;
+    open_file(log);
 }
 
 static bool get_text(const json_t *json, const char *key, char *ret_text,
@@ -110,12 +111,13 @@ static void read_line(struct kmr_eventlog *log, const char *line)
     json_decref(json);
 }
 
-static void read_file(struct kmr_eventlog *log)
+static void read_file(struct kmr_eventlog *log, const char *path)
 {
-    int fd = open(log->path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    int fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
     FILE *file = fd >= 0 ? fdopen(fd, "r") : NULL;
     char line[LINE_MAX_BYTES];
 
+    log->lines = 0;
     if (!file) {
         if (fd >= 0) {
             close(fd);
@@ -123,10 +125,9 @@ static void read_file(struct kmr_eventlog *log)
         return;
     }
     /* The bound protects against a huge file that kemarid did not write. */
-    for (unsigned i = 0; i < 4 * KMR_EVENTLOG_MAX; i++) {
-        if (!fgets(line, sizeof(line), file)) {
-            break;
-        }
+    while (log->lines < KMR_EVENTLOG_MAX && fgets(line, sizeof(line), file)) {
+        log->lines++;
+        log->torn = !strchr(line, '\n');
         read_line(log, line);
     }
     fclose(file);
@@ -137,9 +138,10 @@ struct kmr_eventlog *kmr_eventlog_new(const char *path)
     struct kmr_eventlog *log = g_new0(struct kmr_eventlog, 1);
 
     kmr_text_set(log->path, sizeof(log->path), path);
-    log->fd = -1;
-    read_file(log);
-    compact_file(log); /* This drops malformed lines. */
+    snprintf(log->old_path, sizeof(log->old_path), "%.255s.old", path);
+    read_file(log, log->old_path);
+    read_file(log, log->path);
+    open_file(log);
     return log;
 }
 
@@ -155,11 +157,12 @@ void kmr_eventlog_add(struct kmr_eventlog *log,
                       const struct kmr_transition *transition)
 {
     ring_append(log, transition);
-    /* The file may grow to twice the ring's size, so rewrites are rare. */
-    if (++log->lines > 2 * KMR_EVENTLOG_MAX) {
-        compact_file(log);
-    } else if (log->fd >= 0) {
-        write_line(log->fd, transition);
+    if (log->lines >= KMR_EVENTLOG_MAX) {
+        rotate(log);
+    }
+    log->lines++;
+    if (log->fd >= 0) {
+        write_line(log, transition);
     }
 }
 

@@ -8,6 +8,7 @@
  * A ring buffer in memory is mirrored to a file of JSON lines, so that it
  * survives a crash of kemarid. The event loop writes that file, so it must be
  * on a tmpfs. No decision depends on the log, and I/O errors are ignored.
+ * A full file is renamed to PATH.old.
  */
 
 #include <stdint.h>
@@ -16,7 +17,8 @@
 
 #include "core/ownership_record.h"
 
-#define KMR_EVENTLOG_MAX 512 /* The file holds up to twice as many. */
+/* A failover has about 20 entries, so this is 13 for each of 30 VMs. */
+#define KMR_EVENTLOG_MAX 8192
 
 struct kmr_transition {
     uint64_t time_us, mono_us; /* the node's wall and monotonic clocks */

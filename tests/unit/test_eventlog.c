@@ -37,11 +37,12 @@ static void add(struct kmr_eventlog *log, unsigned i)
 static void test_survives(void **state)
 {
     struct kmr_eventlog *log = kmr_eventlog_new(path), *next;
+    char old_path[sizeof(path) + 4];
     struct stat status;
 
     (void)state;
     assert_int_equal(kmr_eventlog_count(log), 0);
-    for (unsigned i = 0; i < 5 * KMR_EVENTLOG_MAX + 7; i++) {
+    for (unsigned i = 0; i < 2 * KMR_EVENTLOG_MAX + 7; i++) {
         add(log, i);
     }
     next = kmr_eventlog_new(path);
@@ -50,10 +51,11 @@ static void test_survives(void **state)
         assert_memory_equal(kmr_eventlog_at(next, i), kmr_eventlog_at(log, i),
                             sizeof(struct kmr_transition));
     }
-    assert_int_equal(kmr_eventlog_at(next, 0)->time_us,
-                     4 * KMR_EVENTLOG_MAX + 7);
-    assert_int_equal(stat(path, &status), 0);
-    assert_true(status.st_size < 2 * KMR_EVENTLOG_MAX * 1024);
+    assert_int_equal(kmr_eventlog_at(next, 0)->time_us, KMR_EVENTLOG_MAX + 7);
+    snprintf(old_path, sizeof(old_path), "%s.old", path);
+    assert_int_equal(stat(old_path, &status), 0);
+    assert_true(status.st_size < KMR_EVENTLOG_MAX * 1024);
+    unlink(old_path);
     kmr_eventlog_free(log);
     kmr_eventlog_free(next);
 }
