@@ -29,11 +29,12 @@
  */
 #define DELAY_MS 250u
 #define DELAY_MAX_MS 1500u
-#define PURGE_DELAY_MS 60000u /* from a VM's stop to purge_empty_attrs() */
+#define PURGE_DELAY_MS 60000u /* from a deletion to purge_empty_attrs() */
 
 struct kmr_node_attrs {
     struct kmr_timer timer; /* delays the next update */
     uint64_t since_ms;      /* when that update was first scheduled */
+    bool needs_purge;       /* Attributes are set that the VM lacks at rest. */
     bool has_state;         /* kemari-VM-state is set. */
     bool has_disks;         /* kemari-VM-disks is set. */
 };
@@ -106,13 +107,16 @@ static void purge_empty_attrs(void *data)
     struct kmr_child_spec spec = { .argv = argv,
                                    .timeout_ms = KMR_ATTR_TIMEOUT_MS,
                                    .out_max = 256 };
-    bool any_stopped = false;
+    bool any_at_rest = false;
     int err;
 
     for (unsigned i = 0; i < daemon->vm_count; i++) {
-        any_stopped |= is_stopped(daemon->vms[i]);
+        const struct kmr_vm *vm = daemon->vms[i];
+
+        any_at_rest |=
+            is_stopped(vm) || vm->pair.consensus.record.mode == KMR_MODE_PAIRED;
     }
-    if (!any_stopped) {
+    if (!any_at_rest) {
         return;
     }
     snprintf(xpath, sizeof(xpath),
@@ -124,6 +128,27 @@ static void purge_empty_attrs(void *data)
         qb_log(LOG_INFO, "cannot purge empty node attributes: cibadmin: %s",
                strerror(-err));
     }
+}
+
+/* Purges once no VM has been stopped or become protected for a while. */
+static void schedule_purge(struct kmr_vm *vm)
+{
+    if (vm->attrs->needs_purge) {
+        vm->attrs->needs_purge = false;
+        kmr_timer_start(&vm->daemon->purge_timer, PURGE_DELAY_MS,
+                        purge_empty_attrs, vm->daemon);
+    }
+}
+
+static void delete_state(struct kmr_vm *vm)
+{
+    set_attr(vm, "state", NULL);
+    set_attr(vm, "peer", NULL);
+    set_attr(vm, "lag", NULL);
+    set_attr(vm, "reason", NULL);
+    vm->attrs->needs_purge |= vm->attrs->has_state;
+    vm->attrs->has_state = false;
+    schedule_purge(vm);
 }
 
 /* Publishes the VM's cluster-wide state, so that all nodes show the same. */
@@ -153,6 +178,7 @@ static void publish_disks(struct kmr_vm *vm, const struct kmr_status_view *view)
         set_attr(vm, "disks", text);
     } else if (vm->attrs->has_disks) {
         set_attr(vm, "disks", NULL);
+        vm->attrs->needs_purge = true;
     }
     vm->attrs->has_disks = view != NULL;
 }
@@ -173,7 +199,8 @@ bool kmr_node_attrs_score_is_pending(const struct kmr_vm *vm)
 
 /*
  * Writes the VM's promotion score and its kemari-VM-* attributes. The latter
- * are deleted while the VM is stopped on this node.
+ * are deleted while the VM is stopped on this node. To keep crm_mon short, a
+ * protected VM has its state only on the primary's node.
  */
 static void publish(void *data)
 {
@@ -190,21 +217,21 @@ static void publish(void *data)
         kmr_attr_set_score(vm->daemon->attr, vm->resource, score_of(vm));
     }
     if (is_stopped(vm)) {
-        set_attr(vm, "state", NULL);
-        set_attr(vm, "peer", NULL);
         publish_disks(vm, NULL);
-        set_attr(vm, "lag", NULL);
-        set_attr(vm, "reason", NULL);
-        if (vm->attrs->has_state && !vm->daemon->purge_timer.due_ms) {
-            kmr_timer_start(&vm->daemon->purge_timer, PURGE_DELAY_MS,
-                            purge_empty_attrs, vm->daemon);
-        }
-        vm->attrs->has_state = false;
+        delete_state(vm);
         return;
     }
     kmr_status_get_view(vm, &view);
-    publish_state(vm, &view);
     publish_disks(vm, pair->consensus.record.replicated ? &view : NULL);
+    if (view.state != KMR_VM_STATE_PROTECTED) {
+        vm->attrs->needs_purge = true;
+    } else if (view.best == &view.local) {
+        schedule_purge(vm);
+    } else {
+        delete_state(vm);
+        return;
+    }
+    publish_state(vm, &view);
     set_attr(vm, "peer", pair->peer_node[0] ? pair->peer_node : NULL);
     if (pair->phase == KMR_PHASE_PROTECTED) {
         /* The idle time between two checkpoints does not count as lag. */
