@@ -78,6 +78,7 @@ static void check_message(const struct kmr_msg *msg, const uint8_t *data,
     CHECK_TEXT(msg->id);
     CHECK_TEXT(msg->peer);
     CHECK_TEXT(msg->target);
+    CHECK_TEXT(msg->load.room);
     CHECK_TEXT(msg->reason);
     CHECK_TEXT(msg->address);
     CHECK_TEXT(msg->from);
