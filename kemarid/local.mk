@@ -17,6 +17,7 @@ kemari_core_sources = \
 	kemarid/core/health_color.h \
 	kemarid/core/health_verdict.h \
 	kemarid/core/heartbeat.c kemarid/core/heartbeat.h \
+	kemarid/core/kept_memory.c kemarid/core/kept_memory.h \
 	kemarid/core/liveness.c kemarid/core/liveness.h \
 	kemarid/core/load.h \
 	kemarid/core/message.c kemarid/core/message.h \
@@ -88,6 +89,7 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/local_replica.c kemarid/daemon/local_replica.h \
 	kemarid/daemon/main.c \
 	kemarid/daemon/json_text.c kemarid/daemon/json_text.h \
+	kemarid/daemon/memory_keeper.c kemarid/daemon/memory_keeper.h \
 	kemarid/daemon/membership.c kemarid/daemon/membership.h \
 	kemarid/daemon/network_watch.c kemarid/daemon/network_watch.h \
 	kemarid/daemon/new_uuid.c kemarid/daemon/new_uuid.h \

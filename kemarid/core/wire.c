@@ -438,6 +438,9 @@ static void walk_body(struct walk *walk, struct kmr_msg *msg)
         walk_uuid(walk, msg->id, false);
         walk_text(walk, msg->address, sizeof(msg->address));
         walk_u32(walk, &msg->staging_mib);
+        if (walk->version >= 15) {
+            walk_bool(walk, &msg->kept_memory);
+        }
         break;
     case KMR_MSG_VERIFY:
         walk_uuid(walk, msg->id, false);

@@ -170,6 +170,7 @@ struct kmr_msg {
     char reason[KMR_REASON_MAX];
     char address[KMR_NODE_MAX]; /* READY: "tcp:ADDR:PORT" */
     uint32_t staging_mib;       /* READY: the sender's staging memory */
+    bool kept_memory;           /* READY: It is reused; since version 15. */
     /* This is the domain XML in INVITE, Ethernet frames in INPUT, and JSON in
      * DOCTOR_REPLY and TASK_*. The message does not own it. */
     const char *blob;

@@ -36,6 +36,7 @@
 #include "daemon/host_health.h"
 #include "daemon/local_replica.h"
 #include "daemon/membership.h"
+#include "daemon/memory_keeper.h"
 #include "daemon/network_watch.h"
 #include "daemon/new_uuid.h"
 #include "daemon/node_attrs.h"
@@ -269,6 +270,7 @@ static void step(struct kmr_vm *vm, struct kmr_event *event)
     kmr_timer_start_at(&vm->dispatch->tick, kmr_pair_deadline(&vm->pair),
                        TICK_MIN_MS, on_tick, vm);
     kmr_engine_driver_ensure_polling(vm);
+    kmr_memory_keeper_update(vm);
     check_phase(vm);
     /*
      * 4. Tell the other nodes about a change of the phase, the role that
@@ -331,6 +333,7 @@ static void attach_modules(struct kmr_vm *vm)
     kmr_frame_relay_attach(vm);
     kmr_guest_watch_attach(vm);
     kmr_local_replica_attach(vm);
+    kmr_memory_keeper_attach(vm);
     kmr_mismatch_attach(vm);
     kmr_network_watch_attach(vm);
     kmr_node_attrs_attach(vm);
@@ -353,6 +356,7 @@ static void detach_modules(struct kmr_vm *vm)
     kmr_frame_relay_detach(vm);
     kmr_guest_watch_detach(vm);
     kmr_local_replica_detach(vm);
+    kmr_memory_keeper_detach(vm);
     kmr_mismatch_detach(vm);
     kmr_network_watch_detach(vm);
     kmr_node_attrs_detach(vm);

@@ -26,6 +26,7 @@
 #include "core/text.h"
 #include "daemon/frame_relay.h"
 #include "daemon/guest_watch.h"
+#include "daemon/memory_keeper.h"
 #include "daemon/node_attrs.h"
 #include "daemon/node_load.h"
 #include "daemon/online_verify.h"
@@ -59,6 +60,7 @@ struct kmr_engine_driver {
     char address[KMR_NODE_MAX]; /* the standby's migration URI */
     uint32_t staging_mib;       /* the size of the standby's staging buffer */
     uint32_t rate_mib_s;        /* the bandwidth limit that QEMU has */
+    bool kept_memory;           /* The standby has reused kept memory. */
     struct kmr_timer poll;
     uint64_t polled_generation; /* pair.engine_generation at the last poll */
     bool overloaded;            /* The engine asks to continue unprotected. */
@@ -85,6 +87,7 @@ void kmr_engine_driver_fill_ready(const struct kmr_vm *vm, struct kmr_msg *msg)
 {
     kmr_text_set(msg->address, sizeof(msg->address), vm->engine->address);
     msg->staging_mib = vm->engine->staging_mib;
+    msg->kept_memory = kmr_memory_keeper_is_reused(vm);
 }
 
 void kmr_engine_driver_on_ready(struct kmr_vm *vm, const struct kmr_msg *msg)
@@ -92,6 +95,7 @@ void kmr_engine_driver_on_ready(struct kmr_vm *vm, const struct kmr_msg *msg)
     kmr_text_set(vm->engine->address, sizeof(vm->engine->address),
                  msg->address);
     vm->engine->staging_mib = msg->staging_mib;
+    vm->engine->kept_memory = msg->kept_memory;
 }
 
 bool kmr_engine_driver_is_local(const struct kmr_vm *vm, const char *instance)
@@ -317,6 +321,11 @@ static int build_stream_sequence(struct kmr_vm *vm,
     /* QEMU must first load the saved list of blocks where replicas differ. */
     if (err || (err = kmr_mismatch_restore(vm))) {
         return err;
+    }
+    if (standby) {
+        kmr_memory_keeper_pass(vm);
+    } else if (vm->engine->kept_memory) {
+        kmr_memory_keeper_compare(vm, effect->peer);
     }
     format_prepare(vm, effect, sequence->text[n++]);
     kmr_qmp_set_capability(sequence->text[n++], KMR_QMP_COMMAND_MAX);

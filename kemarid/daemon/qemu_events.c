@@ -16,6 +16,7 @@
 #include "daemon/guest_watch.h"
 #include "daemon/host_health.h"
 #include "daemon/local_replica.h"
+#include "daemon/memory_keeper.h"
 #include "daemon/online_verify.h"
 #include "daemon/qemu_process.h"
 #include "daemon/vm.h"
@@ -95,6 +96,7 @@ static void on_memory_failure(struct kmr_vm *vm, const char *data)
 
     if (kmr_qmp_parse_memory_failure(data, &guest, action, sizeof(action), text,
                                      sizeof(text)) == 0) {
+        kmr_memory_keeper_distrust(vm, "QEMU has reported a memory failure");
         kmr_host_health_on_memory_failure(vm, guest, action, text);
     }
 }
@@ -133,6 +135,7 @@ static void on_event(const char *name, const char *data, void *user)
         { "KEMARI_VERIFY", on_verify },
         { "KEMARI_OVERLOAD", on_overload },
         { "KEMARI_DISKS_IN_SYNC", on_in_sync },
+        { "KEMARI_MEMORY_COMPARED", kmr_memory_keeper_on_compared },
         { "SHUTDOWN", on_shutdown },
         { "BLOCK_IO_ERROR", on_io_error },
         { "DEVICE_TRAY_MOVED", on_tray_moved },

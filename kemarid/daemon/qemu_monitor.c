@@ -21,6 +21,13 @@ int kmr_qemu_monitor_send(struct kmr_vm *vm, const char *command,
                                vm);
 }
 
+int kmr_qemu_monitor_send_fd(struct kmr_vm *vm, const char *command, int fd)
+{
+    kmr_qemu_monitor_open(vm);
+    return kmr_qmp_client_send_fd(vm->monitor, command, fd,
+                                  KMR_COMMAND_TIMEOUT_MS);
+}
+
 void kmr_qemu_monitor_drain(struct kmr_vm *vm)
 {
     kmr_qmp_client_drain(vm->monitor);

@@ -21,6 +21,9 @@ void kmr_qemu_monitor_open(struct kmr_vm *vm);
 int kmr_qemu_monitor_send(struct kmr_vm *vm, const char *command,
                           kmr_qmp_client_cb cb);
 
+/* Queues `command` with a descriptor; see kmr_qmp_client_send_fd(). */
+int kmr_qemu_monitor_send_fd(struct kmr_vm *vm, const char *command, int fd);
+
 /* Moves the last events of a QEMU that has exited into the event queue. */
 void kmr_qemu_monitor_drain(struct kmr_vm *vm);
 

@@ -59,6 +59,7 @@ struct kmr_vm {
     struct kmr_frame_relay *relay;
     struct kmr_guest_watch *guest;
     struct kmr_local_replica *replica;
+    struct kmr_memory_keeper *keeper;
     struct kmr_mismatch *mismatch;
     struct kmr_network_watch *network;
     struct kmr_node_attrs *attrs;

@@ -25,6 +25,7 @@ struct command {
     struct kmr_qmp_client *client;
     json_int_t id;
     char *text;             /* NULL once the command is sent */
+    int fd;                 /* a descriptor to send with `text`, or -1 */
     struct kmr_timer timer; /* fires at the timeout, or when `finished` */
     kmr_qmp_client_cb cb;
     void *user;
@@ -71,6 +72,9 @@ static void command_free(void *data)
     struct command *command = data;
 
     kmr_timer_stop(&command->timer);
+    if (command->fd >= 0) {
+        close(command->fd);
+    }
     g_free(command->text);
     g_free(command->response);
     g_free(command);
@@ -150,11 +154,25 @@ static void match_reply(struct kmr_qmp_client *client, const json_t *message,
 
 /* A short write counts as a failure, because all queued commands together are
  * far smaller than the socket's buffer. */
-static bool write_all(struct kmr_qmp_client *client, const char *text)
+static bool write_all(struct kmr_qmp_client *client, const char *text, int fd)
 {
-    size_t len = strlen(text);
+    struct iovec iov = { (void *)(uintptr_t)text, strlen(text) };
+    struct msghdr msg = { .msg_iov = &iov, .msg_iovlen = 1 };
+    _Alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof(fd))] = { 0 };
 
-    return send(client->socket.fd, text, len, MSG_NOSIGNAL) == (ssize_t)len;
+    if (fd >= 0) {
+        struct cmsghdr *header;
+
+        msg.msg_control = control;
+        msg.msg_controllen = sizeof(control);
+        header = CMSG_FIRSTHDR(&msg);
+        header->cmsg_level = SOL_SOCKET;
+        header->cmsg_type = SCM_RIGHTS;
+        header->cmsg_len = CMSG_LEN(sizeof(fd));
+        memcpy(CMSG_DATA(header), &fd, sizeof(fd));
+    }
+    return sendmsg(client->socket.fd, &msg, MSG_NOSIGNAL) ==
+           (ssize_t)iov.iov_len;
 }
 
 static bool send_queued(struct kmr_qmp_client *client)
@@ -162,7 +180,7 @@ static bool send_queued(struct kmr_qmp_client *client)
     for (GList *at = client->commands.head; at; at = at->next) {
         struct command *command = at->data;
 
-        if (command->text && !write_all(client, command->text)) {
+        if (command->text && !write_all(client, command->text, command->fd)) {
             return false;
         }
         g_clear_pointer(&command->text, g_free);
@@ -185,7 +203,7 @@ static bool handle_message(struct kmr_qmp_client *client, const char *text)
     } else if (client->greeted) {
         match_reply(client, message, text);
     } else if (json_object_get(message, "QMP") &&
-               write_all(client, "{\"execute\": \"qmp_capabilities\"}\n") &&
+               write_all(client, "{\"execute\": \"qmp_capabilities\"}\n", -1) &&
                send_queued(client)) {
         /* This was QEMU's greeting, and the queued commands are now sent. */
         client->greeted = true;
@@ -359,8 +377,8 @@ void kmr_qmp_client_free(struct kmr_qmp_client *client)
     }
 }
 
-int kmr_qmp_client_send(struct kmr_qmp_client *client, const char *text,
-                        uint32_t timeout_ms, kmr_qmp_client_cb cb, void *user)
+static int enqueue(struct kmr_qmp_client *client, const char *text, int fd,
+                   uint32_t timeout_ms, kmr_qmp_client_cb cb, void *user)
 {
     const char *body = strchr(text, '{');
     struct command *command;
@@ -374,6 +392,7 @@ int kmr_qmp_client_send(struct kmr_qmp_client *client, const char *text,
     command = g_new0(struct command, 1);
     command->client = client;
     command->id = ++client->last_id;
+    command->fd = fd;
     command->cb = cb;
     command->user = user;
     /* Insert the id after the opening brace. QEMU repeats it in the reply. */
@@ -386,4 +405,21 @@ int kmr_qmp_client_send(struct kmr_qmp_client *client, const char *text,
         send_queued(client);
     }
     return 0;
+}
+
+int kmr_qmp_client_send(struct kmr_qmp_client *client, const char *text,
+                        uint32_t timeout_ms, kmr_qmp_client_cb cb, void *user)
+{
+    return enqueue(client, text, -1, timeout_ms, cb, user);
+}
+
+int kmr_qmp_client_send_fd(struct kmr_qmp_client *client, const char *text,
+                           int fd, uint32_t timeout_ms)
+{
+    int err = enqueue(client, text, fd, timeout_ms, NULL, NULL);
+
+    if (err) {
+        close(fd);
+    }
+    return err;
 }

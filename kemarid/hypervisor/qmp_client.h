@@ -70,6 +70,13 @@ struct kmr_qmp_client *kmr_qmp_client_new(const char *instance, pid_t pid,
 int kmr_qmp_client_send(struct kmr_qmp_client *client, const char *command,
                         uint32_t timeout_ms, kmr_qmp_client_cb cb, void *user);
 
+/*
+ * Does the same for a command that takes a descriptor, and ignores the reply.
+ * The client closes `fd`, even on failure.
+ */
+int kmr_qmp_client_send_fd(struct kmr_qmp_client *client, const char *command,
+                           int fd, uint32_t timeout_ms);
+
 /* Gets QEMU's version (core/release.h). It is 0 until QEMU has answered. */
 void kmr_qmp_client_version(const struct kmr_qmp_client *client,
                             uint16_t *ret_release, uint8_t *ret_micro);

@@ -241,14 +241,15 @@ static void on_qemu_gone(struct history *history, struct guest *guest,
 }
 
 /*
- * Adds an entry about a disk, the network or a node's health. For the first
- * two, `from` names the subject instead of a phase. The dummy guest keeps the
- * VM's incident open.
+ * Adds an entry about a disk, the network, kept memory or a node's health.
+ * Except for the last, `from` names the subject instead of a phase. The dummy
+ * guest keeps the VM's incident open.
  */
 static void add_notice(struct history *history, const struct event *e)
 {
     struct guest unrelated = { 0 };
-    bool is_notice = equals(e->from, "disk") || equals(e->from, "network");
+    bool is_notice = equals(e->from, "disk") || equals(e->from, "network") ||
+                     equals(e->from, "memory");
 
     begin_incident(history, &unrelated, is_notice ? NOTICE : HEALTH, e)
         ->outcome = e->to;

@@ -19,6 +19,7 @@ scenario_tests = \
 	tests/unit/test_guest_fault \
 	tests/unit/test_handover \
 	tests/unit/test_heartbeat_loss \
+	tests/unit/test_kept_memory \
 	tests/unit/test_network \
 	tests/unit/test_nonpromotable \
 	tests/unit/test_pair \
@@ -81,6 +82,7 @@ tests_unit_test_disks_LDADD = $(scenario_libs)
 tests_unit_test_guest_fault_LDADD = $(scenario_libs)
 tests_unit_test_handover_LDADD = $(scenario_libs)
 tests_unit_test_heartbeat_loss_LDADD = $(scenario_libs)
+tests_unit_test_kept_memory_LDADD = $(scenario_libs)
 tests_unit_test_network_LDADD = $(scenario_libs) $(kemari_libs)
 tests_unit_test_nonpromotable_LDADD = $(scenario_libs)
 tests_unit_test_pair_LDADD = $(scenario_libs)

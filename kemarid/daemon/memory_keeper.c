@@ -1,0 +1,231 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * This file holds a descriptor of the guest's RAM while QEMU runs, because a
+ * crash gives no warning. core/kept_memory.c decides when it is closed.
+ */
+#include "daemon/memory_keeper.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include <glib.h>
+#include <jansson.h>
+#include <qb/qblog.h>
+
+#include "common/clock.h"
+#include "common/loop.h"
+#include "core/kept_memory.h"
+#include "daemon/broadcast.h"
+#include "daemon/node_load.h"
+#include "daemon/qemu_monitor.h"
+#include "hypervisor/guest_ram.h"
+#include "hypervisor/qmp.h"
+
+#define FD_COMMAND(name) \
+    "{\"execute\":\"" name "\",\"arguments\":{\"fdname\":\"kemari-ram\"}}"
+
+struct kmr_memory_keeper {
+    int fd; /* the guest's RAM, or -1 */
+    struct kmr_kept_memory kept;
+    struct kmr_timer expiry;
+    enum kmr_phase phase; /* the VM's phase at the last update */
+    bool inspected; /* The current QEMU's memory is not to be opened again. */
+    bool reused;    /* The current QEMU has accepted kept memory. */
+};
+
+/* Adds an event about the memory on `node`. */
+static void report(struct kmr_vm *vm, const char *node, const char *what,
+                   const char *reason)
+{
+    g_autofree char *text =
+        g_strdup_printf("kept memory on %s %s: %s", node, what, reason);
+
+    qb_log(LOG_NOTICE, "pair %s: %s", vm->pair.vm, text);
+    kmr_broadcast_event(vm->daemon, vm->pair.vm, "memory", what, text);
+}
+
+static void release(struct kmr_memory_keeper *keeper)
+{
+    if (keeper->fd >= 0) {
+        kmr_guest_ram_close(keeper->fd);
+    }
+    keeper->fd = -1;
+    keeper->kept = (struct kmr_kept_memory){ 0 };
+    kmr_timer_stop(&keeper->expiry);
+}
+
+static void discard(struct kmr_vm *vm, const char *reason)
+{
+    if (vm->keeper->fd >= 0) {
+        release(vm->keeper);
+        report(vm, vm->pair.node, "discarded", reason);
+    }
+}
+
+void kmr_memory_keeper_distrust(struct kmr_vm *vm, const char *reason)
+{
+    vm->keeper->inspected = true;
+    discard(vm, reason);
+}
+
+static void open_memory(struct kmr_vm *vm)
+{
+    int fd = kmr_guest_ram_open(&vm->proc);
+
+    vm->keeper->inspected = true;
+    if (fd >= 0) {
+        vm->keeper->fd = fd;
+    } else if (fd == -ENOLCK) {
+        report(vm, vm->pair.node, "unavailable",
+               "QEMU is too old, or a memory or disk option of the domain "
+               "rules it out; see kept_memory_ms in kemari.conf(5)");
+    } else if (fd != -ENOENT && fd != -ESRCH) {
+        report(vm, vm->pair.node, "unavailable", strerror(-fd));
+    }
+}
+
+/* Kept memory is not part of the node's load, so it yields to each QEMU. */
+static void make_room(struct kmr_daemon *daemon)
+{
+    struct kmr_load load = kmr_node_load_get(daemon);
+
+    for (unsigned i = 0; i < daemon->vm_count; i++) {
+        struct kmr_vm *vm = daemon->vms[i];
+        uint32_t mib;
+
+        if (vm->keeper->fd < 0 || kmr_phase_has_qemu(vm->pair.phase)) {
+            continue;
+        }
+        mib = (uint32_t)(lseek(vm->keeper->fd, 0, SEEK_END) >> 20);
+        if (kmr_load_lacks_mib(&load, mib) != 0) {
+            discard(vm, "other VMs need the memory");
+        } else {
+            load.used_mib += mib;
+        }
+    }
+}
+
+static void on_expiry(void *vm)
+{
+    kmr_memory_keeper_update(vm);
+}
+
+void kmr_memory_keeper_update(struct kmr_vm *vm)
+{
+    struct kmr_memory_keeper *keeper = vm->keeper;
+    const char *reason;
+
+    if (keeper->phase != vm->pair.phase) {
+        keeper->phase = vm->pair.phase;
+        make_room(vm->daemon);
+    }
+    if (vm->proc.pid == 0) {
+        keeper->inspected = false;
+        keeper->reused = false;
+    } else if (keeper->fd < 0 && !keeper->inspected &&
+               kmr_kept_memory_is_due(&vm->pair)) {
+        open_memory(vm);
+    }
+    if (keeper->fd < 0) {
+        return;
+    }
+    reason = kmr_kept_memory_step(&keeper->kept, &vm->pair, kmr_now_ms());
+    if (reason) {
+        discard(vm, reason);
+    } else {
+        kmr_timer_start_at(&keeper->expiry, keeper->kept.until_ms, 0, on_expiry,
+                           vm);
+    }
+}
+
+static void on_reuse_reply(const struct kmr_qmp_client_reply *reply, void *user)
+{
+    struct kmr_vm *vm = user;
+
+    vm->keeper->reused = reply->err == 0;
+    if (reply->err) {
+        /* An engine that lacks the command still has the descriptor. */
+        kmr_qemu_monitor_send(vm, FD_COMMAND("closefd"), NULL);
+        discard(vm, reply->error);
+    }
+}
+
+void kmr_memory_keeper_pass(struct kmr_vm *vm)
+{
+    int fd, err;
+
+    if (vm->keeper->fd < 0) {
+        return;
+    }
+    kmr_kept_memory_reuse(&vm->keeper->kept);
+    fd = kmr_guest_ram_reopen(vm->keeper->fd);
+    err = fd < 0 ? fd : kmr_qemu_monitor_send_fd(vm, FD_COMMAND("getfd"), fd);
+    if (!err) {
+        err = kmr_qemu_monitor_send(vm, FD_COMMAND("x-kemari-reuse-memory"),
+                                    on_reuse_reply);
+    }
+    if (err) {
+        discard(vm, strerror(-err));
+    }
+}
+
+bool kmr_memory_keeper_is_reused(const struct kmr_vm *vm)
+{
+    return vm->keeper->reused;
+}
+
+static void on_compare_reply(const struct kmr_qmp_client_reply *reply,
+                             void *user)
+{
+    struct kmr_vm *vm = user;
+
+    if (reply->err) {
+        report(vm, vm->pair.peer_node, "overwritten", reply->error);
+    }
+}
+
+void kmr_memory_keeper_compare(struct kmr_vm *vm, const char *peer)
+{
+    char text[KMR_QMP_COMMAND_MAX];
+    int err;
+
+    snprintf(text, sizeof(text),
+             "{\"execute\":\"x-kemari-compare-memory\","
+             "\"arguments\":{\"peer\":\"%s\"}}",
+             peer);
+    err = kmr_qemu_monitor_send(vm, text, on_compare_reply);
+    if (err) {
+        report(vm, vm->pair.peer_node, "overwritten", strerror(-err));
+    }
+}
+
+void kmr_memory_keeper_on_compared(struct kmr_vm *vm, const char *data)
+{
+    json_auto_t *json = json_loads(data, 0, NULL);
+    json_int_t total, differing, duration_ms;
+    char text[KMR_REASON_MAX];
+
+    if (vm->pair.phase == KMR_PHASE_SYNCING &&
+        json_unpack(json, "{s:I, s:I, s:I}", "total", &total, "differing",
+                    &differing, "duration-ms", &duration_ms) == 0) {
+        snprintf(text, sizeof(text),
+                 "%.1f of %.0f MiB differ; compared in %.1f s",
+                 (double)differing / (1 << 20), (double)total / (1 << 20),
+                 (double)duration_ms / 1000);
+        report(vm, vm->pair.peer_node, "reused", text);
+    }
+}
+
+void kmr_memory_keeper_attach(struct kmr_vm *vm)
+{
+    vm->keeper = g_new0(struct kmr_memory_keeper, 1);
+    vm->keeper->fd = -1;
+}
+
+void kmr_memory_keeper_detach(struct kmr_vm *vm)
+{
+    release(vm->keeper);
+    g_clear_pointer(&vm->keeper, g_free);
+}

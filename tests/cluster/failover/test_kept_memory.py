@@ -1,0 +1,109 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""A node keeps a guest's memory, so its next standby needs few pages."""
+
+import re
+import signal
+
+import pytest
+
+from kmrtest.lab import admin, base, cluster, faults, ledger, net, pair
+from kmrtest.lab.protected import ProtectedVM
+from kmrtest.wait import now_us, wait_for
+
+pytestmark = pytest.mark.lab(
+    why="kept memory is optional, and no false alarm may move the standby",
+    token_ms=cluster.RELAXED_TIMEOUTS["token_ms"],
+    settings=cluster.RELAXED_TIMEOUTS["settings"] + "kept_memory_ms = 600000\n"
+    "[node]\nvm_memory_mib = 390\n")  # vm0 and its buffer need 384 MiB.
+
+BACKING = ("<memoryBacking><source type='memfd'/><access mode='shared'/>"
+           "</memoryBacking>")
+
+
+class MemfdVM(ProtectedVM):
+    def create(self, command):
+        for node in base.nodes():
+            pair.on(node, "sed", "-i", f"/<vcpu>/i{BACKING}",
+                    "/etc/kemari/vm0.xml")
+        super().create(command)
+
+
+@pytest.fixture
+def vm_class():
+    return MemfdVM
+
+
+def hand_over(primary, standby):
+    admin.run("kemarictl handover vm0", primary)
+
+
+def cut_link(primary, standby):
+    since_us = now_us()
+    net.cut(standby, "repl")
+    admin.wait_for_phase(since_us, "DEGRADED")
+    net.heal(standby, "repl")
+
+
+def pause_primary(primary, standby):
+    faults.signal_qemu(primary, signal.SIGSTOP)
+
+
+def kill_standby(primary, standby):
+    faults.signal_qemu(standby)
+
+
+def keeps_memory(node):
+    return "memory-backend-memfd" in pair.output(
+        node, "read -r pid _ </run/lab/kemarid; ls -l /proc/$pid/fd")
+
+
+def assert_memory_is_reused(vm, fault):
+    since_us = now_us()
+    fault(*pair.sides())
+    pair.wait_protected_again(since_us)
+    events = pair.transitions(since_us, "reused")
+    assert events, f"all memory was copied after {fault.__name__}"
+    reason = events[-1]["reason"]
+    print(f"{fault.__name__}: {reason}")
+    assert f"vm0: {reason}" in pair.on(vm.third, "kemarictl", "events")
+    differing, total = re.search(r"(\S+) of (\d+) MiB", reason).groups()
+    assert float(differing) < int(total) / 10
+    assert set(pair.sides()) == {vm.primary, vm.standby}
+    vm.client.wait_for_answers()
+
+
+def assert_discarded(since_us, node, reason):
+    wait_for("the event", lambda: pair.transitions(
+        since_us, reason=f"on {node} discarded: {reason}"), 120, 0.5)
+    wait_for("the memory to be freed", lambda: not keeps_memory(node), 30)
+
+
+@pytest.mark.disks("replicated")
+def test_memory_is_reused_after_each_fault(vm):
+    # The cut makes the standby's node yellow, and the third one preferable.
+    admin.pcs(f"node standby {vm.third}")
+    for fault in hand_over, kill_standby, pause_primary, cut_link:
+        assert_memory_is_reused(vm, fault)
+
+
+def test_memory_is_freed_if_the_standby_moves(vm):
+    assert_memory_is_reused(vm, hand_over)
+    assert keeps_memory(vm.primary)
+    since_us = now_us()
+    admin.pcs(f"node standby {vm.primary}")
+    pair.wait_protected_again(since_us)
+    assert_discarded(since_us, vm.primary, "another node has the standby")
+
+
+@pytest.mark.disks("replicated")
+def test_memory_yields_to_another_vm(vm):
+    admin.pcs(f"node standby {vm.third}")
+    admin.pcs("resource ban vm0-clone node1")
+    admin.wait_for_phase(vm.since_us, "KILLING")
+    assert keeps_memory("node1")
+    ledger.assemble()
+    other = ledger.LedgerVM("vm1")
+    other.define()
+    other.install("node1")
+    other.create()
+    assert_discarded(vm.since_us, "node1", "other VMs need the memory")

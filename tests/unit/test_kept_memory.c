@@ -1,0 +1,119 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Tests how long a node keeps the memory of a QEMU that has ended. */
+#include "core/kept_memory.h"
+#include "tests/sim/scenario.h"
+
+#define KEPT_MS 60000
+
+static struct kmr_kept_memory kept; /* on node 1, the first standby's */
+
+static const char *discard_reason(void)
+{
+    const char *reason =
+        kmr_kept_memory_step(&kept, scenario_pair(1), sim.now_ms);
+
+    return reason ? reason : "";
+}
+
+static void init(void)
+{
+    scenario_init(3);
+    for (unsigned n = 0; n < sim.nodes; n++) {
+        scenario_pair(n)->timeouts.kept_memory_ms = KEPT_MS;
+    }
+}
+
+static void stop_standby(void)
+{
+    scenario_stop_for_move(1);
+    scenario_run(1000);
+    assert_int_equal(scenario_pair(1)->phase, KMR_PHASE_STOPPED);
+}
+
+static int keep(void **state)
+{
+    (void)state;
+    init();
+    scenario_protect();
+    kept = (struct kmr_kept_memory){ 0 };
+    assert_true(kmr_kept_memory_is_due(scenario_pair(0)));
+    assert_true(kmr_kept_memory_is_due(scenario_pair(1)));
+    stop_standby();
+    assert_string_equal(discard_reason(), "");
+    return 0;
+}
+
+static void test_off_by_default(void **state)
+{
+    (void)state;
+    scenario_init(3);
+    scenario_protect();
+    assert_false(kmr_kept_memory_is_due(scenario_pair(0)));
+    assert_false(kmr_kept_memory_is_due(scenario_pair(1)));
+}
+
+static void test_expiry(void **state)
+{
+    (void)state;
+    scenario_run(KEPT_MS - 100);
+    assert_string_equal(discard_reason(), "");
+    scenario_run(100);
+    assert_string_equal(discard_reason(),
+                        "no standby has started within kept_memory_ms");
+}
+
+static void test_standby_elsewhere(void **state)
+{
+    (void)state;
+    scenario_event(2, KMR_EVENT_START);
+    scenario_run(3000);
+    assert_string_equal(discard_reason(), "another node has the standby");
+}
+
+static void test_guest_stopped(void **state)
+{
+    (void)state;
+    scenario_event(0, KMR_EVENT_POWEROFF);
+    scenario_run(3000);
+    assert_string_equal(discard_reason(), "the guest has stopped");
+}
+
+static void test_hardware_errors(void **state)
+{
+    (void)state;
+    scenario_step(1, &(struct kmr_event){ .type = KMR_EVENT_HEALTH,
+                                          .health.node = "node2",
+                                          .health.color = KMR_COLOR_RED });
+    assert_string_equal(discard_reason(), "this node reports hardware errors");
+}
+
+/* Only consecutive failures count, and memory in use does not expire. */
+static void test_failed_standbys(void **state)
+{
+    (void)state;
+    kmr_kept_memory_reuse(&kept);
+    scenario_event(1, KMR_EVENT_START);
+    scenario_run(2 * KEPT_MS);
+    assert_string_equal(discard_reason(), "");
+    stop_standby();
+    for (unsigned i = 0; i < KMR_KEPT_MEMORY_TRIES; i++) {
+        assert_string_equal(discard_reason(), "");
+        kmr_kept_memory_reuse(&kept);
+    }
+    assert_string_equal(discard_reason(),
+                        "several standbys in a row have failed with it");
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_off_by_default),
+        cmocka_unit_test_setup(test_expiry, keep),
+        cmocka_unit_test_setup(test_standby_elsewhere, keep),
+        cmocka_unit_test_setup(test_guest_stopped, keep),
+        cmocka_unit_test_setup(test_hardware_errors, keep),
+        cmocka_unit_test_setup(test_failed_standbys, keep),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
