@@ -56,3 +56,27 @@ void kmr_kept_memory_reuse(struct kmr_kept_memory *kept)
     kept->until_ms = 0;
     kept->tries++;
 }
+
+void kmr_kept_memory_reconcile(struct kmr_pair *pair, uint64_t now_ms)
+{
+    const struct kmr_record *record = &pair->consensus.record;
+
+    if (!kmr_phase_has_qemu(pair->phase) || !pair->demand.keeps_memory) {
+        pair->last_peer.node[0] = '\0';
+    } else if (record->mode == KMR_MODE_PAIRED) {
+        pair->last_peer = kmr_inst_is(&record->owner, pair->instance)
+                              ? record->standby
+                              : record->owner;
+        pair->unpaired_ms = 0;
+    } else if (pair->unpaired_ms == 0) {
+        pair->unpaired_ms = now_ms;
+    }
+}
+
+bool kmr_kept_memory_is_on(const struct kmr_pair *pair,
+                           const struct kmr_peer *peer, uint64_t now_ms)
+{
+    return kmr_text_equal(peer->node, pair->last_peer.node) &&
+           peer->boot == pair->last_peer.boot &&
+           now_ms < pair->unpaired_ms + pair->timeouts.kept_memory_ms;
+}

@@ -35,4 +35,14 @@ const char *kmr_kept_memory_step(struct kmr_kept_memory *kept,
 /* Notes that the memory was passed to the local standby. */
 void kmr_kept_memory_reuse(struct kmr_kept_memory *kept);
 
+/* Remembers the local QEMU's last peer. This is part of each step. */
+void kmr_kept_memory_reconcile(struct kmr_pair *pair, uint64_t now_ms);
+
+/*
+ * Returns true if `peer` probably has the guest's memory. This assumes that it
+ * has our settings. A wrong guess only costs a whole copy.
+ */
+bool kmr_kept_memory_is_on(const struct kmr_pair *pair,
+                           const struct kmr_peer *peer, uint64_t now_ms);
+
 #endif

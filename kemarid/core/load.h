@@ -45,6 +45,7 @@ struct kmr_demand {
     uint32_t memory_mib; /* the guest's memory and the checkpoint buffer */
     uint32_t disk_mib;   /* the data in the local replica */
     uint32_t rank;       /* The VM with the lowest rank gets a standby first. */
+    bool keeps_memory;   /* The guest's memory outlives its QEMU. */
 };
 
 /* Returns how many MiB the node lacks for a further QEMU of `memory_mib`. */

@@ -73,7 +73,8 @@ static void reconcile_degraded(struct kmr_step *step)
     }
     best = kmr_placement_best(step);
     /* The last peer needs only a partial resync, so it may replace `best`. */
-    if (kmr_disks_wait_for_last_peer(step, &best)) {
+    if (kmr_disks_wait_for_last_peer(step, &best) ||
+        kmr_placement_wait_for_kept_memory(step, best)) {
         return;
     }
     if (best) {

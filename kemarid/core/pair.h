@@ -164,6 +164,10 @@ struct kmr_pair {
     uint64_t replace_ms;  /* the earliest next replacement */
     char standby_to[KMR_NODE_MAX]; /* the target of a requested move, or "" */
 
+    /* The last peer probably keeps the guest's memory (kept_memory.h). */
+    struct kmr_inst last_peer;
+    uint64_t unpaired_ms; /* when that pair ended */
+
     /* The owner's last evaluation of the guest's network (network.h). */
     struct {
         enum kmr_network_move move;

@@ -16,6 +16,7 @@
 
 #include "core/claim.h"
 #include "core/disks.h"
+#include "core/kept_memory.h"
 #include "core/liveness.h"
 #include "core/nonpromotable.h"
 #include "core/owner.h"
@@ -83,6 +84,7 @@ static void reconcile_common(struct kmr_step *step)
 
     warn_of_duplicate(pair);
     kmr_disks_reconcile(pair);
+    kmr_kept_memory_reconcile(pair, step->event->now_ms);
     kmr_replica_lifecycle_reconcile(step);
     /*
      * `down_id` is an owner that this node stopped on purpose. Propose to

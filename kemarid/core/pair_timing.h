@@ -41,6 +41,13 @@
  */
 #define KMR_SETTLE_MS 800u
 
+/*
+ * A node with kept memory has this long to become available, before another one
+ * gets a whole copy. The owner checks at the given interval.
+ */
+#define KMR_KEPT_MEMORY_WAIT_MS 5000u
+#define KMR_KEPT_MEMORY_POLL_MS 100u
+
 /* The backoff after a failed standby or command doubles within this range. */
 #define KMR_BACKOFF_MIN_MS 1000u
 #define KMR_BACKOFF_MAX_MS 60000u

@@ -9,6 +9,7 @@
 #include "core/placement.h"
 
 #include "core/claim.h"
+#include "core/kept_memory.h"
 #include "core/owner.h"
 #include "core/step.h"
 #include "core/text.h"
@@ -31,6 +32,7 @@ enum criterion {
     BY_REFUSAL,
     BY_ROOM,
     BY_RESYNC,
+    BY_KEPT_MEMORY,
     BY_QUEUE,
     BY_PAIRS,
     BY_MEMORY,
@@ -163,6 +165,8 @@ static struct rating rate(const struct kmr_step *step,
     rating.by[BY_REFUSAL] = resync == RESYNC_REFUSED;
     rating.by[BY_ROOM] = kmr_load_shares_room(load, &step->event->place.local);
     rating.by[BY_RESYNC] = resync;
+    rating.by[BY_KEPT_MEMORY] =
+        !kmr_kept_memory_is_on(step->pair, peer, step->event->now_ms);
     rating.by[BY_QUEUE] = busy_node(step, peer) != NULL;
     rating.by[BY_PAIRS] = load->pairs;
     if (load->memory_mib != 0) {
@@ -195,6 +199,27 @@ const struct kmr_peer *kmr_placement_best(const struct kmr_step *step)
         }
     }
     return best;
+}
+
+bool kmr_placement_wait_for_kept_memory(struct kmr_step *step,
+                                        const struct kmr_peer *best)
+{
+    struct kmr_pair *pair = step->pair;
+    uint64_t now_ms = step->event->now_ms;
+    const struct kmr_peer *last = kmr_pair_peer(pair, pair->last_peer.node);
+
+    if (!best || !last || !kmr_kept_memory_is_on(pair, last, now_ms) ||
+        now_ms >= pair->unpaired_ms + KMR_KEPT_MEMORY_WAIT_MS ||
+        kmr_placement_is_urgent(pair)) {
+        return false;
+    }
+    /* Only the exit of its old QEMU may be missing. */
+    if (!last->present || !last->started || last->draining || last->idle ||
+        !is_better(rate(step, last), rate(step, best))) {
+        return false;
+    }
+    pair->retry_ms = now_ms + KMR_KEPT_MEMORY_POLL_MS;
+    return true;
 }
 
 void kmr_placement_invite_or_queue(struct kmr_step *step,

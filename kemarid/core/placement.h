@@ -38,6 +38,13 @@ uint64_t kmr_placement_resync_ms(const struct kmr_step *step,
 /* Returns the best available node with enough memory, or NULL. */
 const struct kmr_peer *kmr_placement_best(const struct kmr_step *step);
 
+/*
+ * Returns true if a node with kept memory is about to become a better choice
+ * than `best`, which may be NULL. It then sets the time of the next attempt.
+ */
+bool kmr_placement_wait_for_kept_memory(struct kmr_step *step,
+                                        const struct kmr_peer *best);
+
 /* Invites `peer`, unless it or this node has too many synchronizations. */
 void kmr_placement_invite_or_queue(struct kmr_step *step,
                                    const struct kmr_peer *peer);

@@ -128,6 +128,7 @@ void kmr_memory_keeper_update(struct kmr_vm *vm)
                kmr_kept_memory_is_due(&vm->pair)) {
         open_memory(vm);
     }
+    vm->pair.demand.keeps_memory = keeper->fd >= 0;
     if (keeper->fd < 0) {
         return;
     }

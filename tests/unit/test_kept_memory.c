@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Tests how long a node keeps the memory of a QEMU that has ended. */
+/* Tests how long a node keeps a guest's memory, and when it is preferred. */
 #include "core/kept_memory.h"
 #include "tests/sim/scenario.h"
 
@@ -20,6 +20,7 @@ static void init(void)
     scenario_init(3);
     for (unsigned n = 0; n < sim.nodes; n++) {
         scenario_pair(n)->timeouts.kept_memory_ms = KEPT_MS;
+        scenario_pair(n)->demand.keeps_memory = true;
     }
 }
 
@@ -104,6 +105,71 @@ static void test_failed_standbys(void **state)
                         "several standbys in a row have failed with it");
 }
 
+/* ---- Placement ---- */
+
+/* Node 2 has the least load, and would get the next standby. */
+static int protect(void **state)
+{
+    (void)state;
+    init();
+    sim.node[0].load.pairs = sim.node[1].load.pairs = 5;
+    scenario_protect();
+    scenario_event(2, KMR_EVENT_START);
+    scenario_run(2 * KEPT_MS);
+    return 0;
+}
+
+static void expect_standby(unsigned n, uint64_t within_ms)
+{
+    scenario_run(within_ms);
+    assert_int_equal(scenario_pair(n)->phase, KMR_PHASE_SYNCHRONIZED);
+}
+
+static void test_handover_swaps_roles(void **state)
+{
+    (void)state;
+    scenario_demote_for_move(0);
+    expect_standby(0, 3000);
+}
+
+static void test_standby_returns(void **state)
+{
+    (void)state;
+    scenario_engine(0, KMR_ENGINE_HOLDING, "the link is cut");
+    expect_standby(1, 1000);
+    scenario_pair(0)->demand.keeps_memory = false;
+    scenario_engine(0, KMR_ENGINE_HOLDING, "the link is cut");
+    expect_standby(2, 1000);
+}
+
+static void test_wait_is_limited(void **state)
+{
+    (void)state;
+    sim.node[1].script.hung = true;
+    scenario_engine(0, KMR_ENGINE_HOLDING, "the link is cut");
+    scenario_run(KMR_KEPT_MEMORY_WAIT_MS - 500);
+    assert_int_equal(scenario_pair(0)->phase, KMR_PHASE_DEGRADED);
+    expect_standby(2, 1500);
+}
+
+static void test_requested_node_wins(void **state)
+{
+    (void)state;
+    scenario_step(0, &(struct kmr_event){ .type = KMR_EVENT_MOVE_STANDBY,
+                                          .move_standby.node = "node3" });
+    expect_standby(2, 1000);
+}
+
+static void test_drained_node_is_avoided(void **state)
+{
+    (void)state;
+    scenario_step(1, &(struct kmr_event){ .type = KMR_EVENT_DRAIN,
+                                          .drain.planned = true });
+    scenario_run(500);
+    scenario_kill_qemu(1);
+    expect_standby(2, 1000);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -113,6 +179,11 @@ int main(void)
         cmocka_unit_test_setup(test_guest_stopped, keep),
         cmocka_unit_test_setup(test_hardware_errors, keep),
         cmocka_unit_test_setup(test_failed_standbys, keep),
+        cmocka_unit_test_setup(test_handover_swaps_roles, protect),
+        cmocka_unit_test_setup(test_standby_returns, protect),
+        cmocka_unit_test_setup(test_wait_is_limited, protect),
+        cmocka_unit_test_setup(test_requested_node_wins, protect),
+        cmocka_unit_test_setup(test_drained_node_is_avoided, protect),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

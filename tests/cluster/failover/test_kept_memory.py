@@ -25,7 +25,8 @@ class MemfdVM(ProtectedVM):
         for node in base.nodes():
             pair.on(node, "sed", "-i", f"/<vcpu>/i{BACKING}",
                     "/etc/kemari/vm0.xml")
-        super().create(command)
+        # Without a limit, the third node competes for the standby.
+        super().create([word for word in command if word != "clone-max=2"])
 
 
 @pytest.fixture
@@ -86,8 +87,9 @@ def test_memory_is_reused_after_each_fault(vm):
         assert_memory_is_reused(vm, fault)
 
 
-def test_memory_is_freed_if_the_standby_moves(vm):
-    assert_memory_is_reused(vm, hand_over)
+def test_pair_stays_on_its_nodes_until_one_is_drained(vm):
+    for fault in hand_over, kill_standby, pause_primary:
+        assert_memory_is_reused(vm, fault)
     assert keeps_memory(vm.primary)
     since_us = now_us()
     admin.pcs(f"node standby {vm.primary}")
