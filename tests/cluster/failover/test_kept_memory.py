@@ -1,12 +1,15 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A node keeps a guest's memory, so its next standby needs few pages."""
 
+import fcntl
+import os
 import re
 import signal
+import threading
 
 import pytest
 
-from kmrtest.lab import admin, base, cluster, faults, ledger, net, pair
+from kmrtest.lab import admin, base, cluster, disks, faults, ledger, net, pair
 from kmrtest.lab.protected import ProtectedVM
 from kmrtest.wait import now_us, wait_for
 
@@ -109,3 +112,18 @@ def test_memory_yields_to_another_vm(vm):
     other.install("node1")
     other.create()
     assert_discarded(vm.since_us, "node1", "other VMs need the memory")
+
+
+def test_refused_memory_gets_a_whole_copy(vm):
+    """The test's lock stands for a disk read that has outlived its QEMU."""
+    fds = disks.live_path(vm.standby, f"/proc/{pair.qemu_pid(vm.standby)}/fd")
+    link, = (each for each in fds.iterdir()
+             if "memory-backend-memfd" in os.readlink(each))
+    with open(link, "r+b") as ram:
+        threading.Thread(target=fcntl.lockf, args=(ram, fcntl.LOCK_EX),
+                         daemon=True).start()
+        faults.signal_qemu(vm.standby)
+        pair.wait_protected_again(vm.since_us)
+    assert pair.transitions(vm.since_us, "discarded", reason="can still write")
+    assert not pair.transitions(vm.since_us, "reused")
+    assert_memory_is_reused(vm, kill_standby)
