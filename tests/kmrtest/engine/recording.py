@@ -41,7 +41,7 @@ class Recorder:
     """A TCP proxy that keeps a copy of the stream."""
 
     def __init__(self):
-        self._stream = bytearray()
+        self.stream = bytearray()
         self._primary = self._thread = None
 
     def connect(self, primary, standby):
@@ -63,7 +63,7 @@ class Recorder:
                 if not (data := readable.recv(1 << 20)):
                     return
                 if readable is source:
-                    self._stream += data
+                    self.stream += data
                     sink.sendall(data)
                 else:
                     source.sendall(data)
@@ -72,7 +72,7 @@ class Recorder:
         """Kills the primary, and returns its stream."""
         self._primary.kill()
         self._thread.join()
-        return bytes(self._stream)
+        return bytes(self.stream)
 
 
 def _split_at_machine(stream):

@@ -131,6 +131,16 @@ static bool wait_for(QIOChannel *ioc, short event, Error **errp)
 
 #define KEMARI_MAX_IOV 8
 
+/* The maximum payload of a TLS record (RFC 8446, section 5.1) */
+#define KEMARI_CORK_BYTES 16384
+
+/* Only the thread that is using the channel accesses this. */
+static struct {
+    bool on;
+    size_t len;
+    uint8_t data[KEMARI_CORK_BYTES];
+} cork;
+
 typedef ssize_t KemariTransfer(QIOChannel *ioc, const struct iovec *iov,
                                size_t niov, Error **errp);
 
@@ -142,11 +152,11 @@ static bool transfer_all(QIOChannel *ioc, const struct iovec *iov,
                          unsigned niov, KemariTransfer *transfer, short event,
                          Error **errp)
 {
-    struct iovec left[KEMARI_MAX_IOV], *at = left;
+    struct iovec left[KEMARI_MAX_IOV + 1], *at = left;
     unsigned n_left = 0;
     ssize_t n;
 
-    g_assert(niov <= KEMARI_MAX_IOV);
+    g_assert(niov <= ARRAY_SIZE(left));
     for (unsigned i = 0; i < niov; i++) {
         if (iov[i].iov_len) { /* TLS treats an empty element as an error. */
             left[n_left++] = iov[i];
@@ -181,7 +191,36 @@ bool kemari_channel_recv_iov(QIOChannel *ioc, const struct iovec *iov,
 bool kemari_channel_send_iov(QIOChannel *ioc, const struct iovec *iov,
                              unsigned niov, Error **errp)
 {
-    return transfer_all(ioc, iov, niov, qio_channel_writev, POLLOUT, errp);
+    struct iovec all[KEMARI_MAX_IOV + 1] = { { cork.data, cork.len } };
+    size_t size = iov_size(iov, niov);
+
+    g_assert(niov <= KEMARI_MAX_IOV);
+    if (cork.on && size <= sizeof(cork.data) - cork.len) {
+        for (unsigned i = 0; i < niov; i++) {
+            if (iov[i].iov_len) {
+                memcpy(cork.data + cork.len, iov[i].iov_base, iov[i].iov_len);
+                cork.len += iov[i].iov_len;
+            }
+        }
+        return true;
+    }
+    cork.len = 0;
+    memcpy(all + 1, iov, niov * sizeof(*iov));
+    return transfer_all(ioc, all, niov + 1, qio_channel_writev, POLLOUT, errp);
+}
+
+void kemari_channel_cork(void)
+{
+    cork.on = true;
+}
+
+bool kemari_channel_uncork(QIOChannel *ioc, bool ok, Error **errp)
+{
+    size_t len = cork.len;
+
+    cork.on = false;
+    cork.len = 0;
+    return ok && kemari_channel_send(ioc, cork.data, len, errp);
 }
 
 bool kemari_channel_recv(QIOChannel *ioc, void *buf, size_t size, Error **errp)

@@ -77,6 +77,23 @@ bool kemari_channel_send_iov(QIOChannel *ioc, const struct iovec *iov,
                              unsigned niov, Error **errp);
 
 /**
+ * kemari_channel_cork:
+ *
+ * Collect what is sent from now on, so that a message of up to 16 KiB needs one
+ * system call and one TLS record.  The caller must keep the channel to itself,
+ * and must not wait for a reply, until kemari_channel_uncork().
+ */
+void kemari_channel_cork(void);
+
+/**
+ * kemari_channel_uncork:
+ *
+ * Send what was collected.  If @ok is false, because the message has failed
+ * already, drop it instead, and return false without touching @errp.
+ */
+bool kemari_channel_uncork(QIOChannel *ioc, bool ok, Error **errp);
+
+/**
  * kemari_channel_recv:
  *
  * Like kemari_channel_recv_iov(), for one buffer.

@@ -236,6 +236,7 @@ static bool send_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
         }
     }
     kemari_heartbeat_lock_channel();
+    kemari_channel_cork();
     ok = kemari_stream_send_checkpoint(ioc, c, errp) &&
          (!(c->flags & KEMARI_CKPT_RECORDS) ||
           kemari_records_send(ioc, &kemari_primary.records,
@@ -243,6 +244,7 @@ static bool send_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
          (!(c->flags & KEMARI_CKPT_MISMATCHES) ||
           kemari_mismatch_send(ioc, errp)) &&
          (!(c->flags & KEMARI_CKPT_SCAN) || kemari_disk_verify_send(ioc, errp));
+    ok = kemari_channel_uncork(ioc, ok, errp);
     kemari_heartbeat_unlock_channel();
     /*
      * The acknowledgement may have to wait for the standby's disks.  During a

@@ -179,8 +179,10 @@ static bool send_records(KemariResync *resync, Error **errp)
                           resync->records.data_len * 1000000ULL / bandwidth;
     }
     kemari_heartbeat_lock_channel();
+    kemari_channel_cork();
     sent = kemari_stream_send_checkpoint(resync->ioc, &c, errp) &&
            kemari_records_send(resync->ioc, &resync->records, NULL, errp);
+    sent = kemari_channel_uncork(resync->ioc, sent, errp);
     kemari_heartbeat_unlock_channel();
     kemari_records_reset(&resync->records);
     return sent;
