@@ -222,6 +222,10 @@ void kmr_online_verify_on_transition(struct kmr_vm *vm)
     const struct kmr_peer *peer = kmr_pair_peer(pair, pair->peer_node);
     bool rebooted;
 
+    /* A first resync may be resumed after a reboot of its target. */
+    if (peer && pair->phase == KMR_PHASE_SYNCING && vm->peer_boot == 0) {
+        vm->peer_boot = peer->boot;
+    }
     /* Act only on a primary or a standby whose pair is now in sync. */
     if (!peer || (pair->phase != KMR_PHASE_PROTECTED &&
                   pair->phase != KMR_PHASE_SYNCHRONIZED)) {

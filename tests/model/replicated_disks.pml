@@ -46,6 +46,10 @@ byte phase;
 #define CLEARING 4
 byte region;
 bool bitmap_valid; /* The bitmap covers all differences from S. */
+#define UNKNOWN 0
+#define WATCHED 1 /* The resync has read the region, and it is unchanged. */
+#define RESYNCED 2 /* The next resync of S skips the region. */
+byte map;
 bool cleaning; /* The flush before a CLEAR is in progress. */
 
 /* The primary's guest. */
@@ -142,6 +146,16 @@ hidden byte x;
 #else
 #define S_CURRENT (record == PAIRED || (record == DOWN && in_sync))
 #endif
+#ifdef RESUME_WRITTEN
+#define COMPLETED skip
+#else
+#define COMPLETED map = UNKNOWN
+#endif
+#ifdef RESUME_REPLAYED
+#define SENT skip
+#else
+#define SENT map = UNKNOWN
+#endif
 #ifdef LAZY_FLUSH
 #define WROTE(n) wrote[n] = true
 #define FLUSHES(n) wrote[n]
@@ -177,7 +191,8 @@ inline touch()
 inline checkpoint()
 {
     do
-    :: journal?x -> backlog!x; c_ack = c_ack | (x & (MARK | CLEAR))
+    :: journal?x -> backlog!x; c_ack = c_ack | (x & (MARK | CLEAR));
+        WHEN(x != FLUSH, SENT)
     :: empty(journal) -> break
     od;
     ack_due = true;
@@ -189,7 +204,7 @@ inline checkpoint()
 inline kill_primary()
 {
     done = NEWEST; flight = 0; phase = DEAD; region = CLEAN;
-    bitmap_valid = false;
+    bitmap_valid = false; map = UNKNOWN;
     cleaning = false; ack = 0; reads[P] = 0; wrote[P] = false; DROP(journal)
 }
 
@@ -252,7 +267,7 @@ end:
     :: d_step { /* The write completes. */
         flight >= ISSUED && reads[P] != done -> done++;
         WHEN(flight == ISSUED, APPEND(done));
-        flight = 0; RELEASE
+        flight = 0; COMPLETED; RELEASE
     }
     :: d_step {
         phase != DEAD && synced != done -> FLUSH_P; synced = done;
@@ -302,7 +317,8 @@ end:
         ack ->
         WHEN((ack & CLEAR) && region == CLEARING, region = CLEAN);
         WHEN((ack & MARK) && region == SETTING, region = WRITABLE);
-        WHEN(ack & FIRST, bitmap_valid = true; claimed = (phase == JOINED));
+        WHEN(ack & FIRST, bitmap_valid = true; map = UNKNOWN;
+             claimed = (phase == JOINED));
         ack = 0
     }
 
@@ -346,11 +362,19 @@ end:
 #ifndef OLD_ACK
         ack = 0;
 #endif
-        standby = true; phase = COPYING
+        standby = true; phase = COPYING; WHEN(map == WATCHED, map = UNKNOWN)
     }
     :: d_step {
-        phase == COPYING && standby && WAITED -> phase = COPIED;
-        WHEN(region != CLEAN || !BITMAP_VALID, data = reads[P] + 1)
+        phase == COPYING && standby && WAITED && CAN_COMMIT -> phase = COPIED;
+        WHEN((region != CLEAN || !BITMAP_VALID) && map != RESYNCED,
+             data = reads[P] + 1; map = WATCHED)
+    }
+    :: d_step { /* The target flushes, after all earlier messages. */
+        phase == COPIED && standby && map == WATCHED && !data && CAN_COMMIT ->
+#ifndef RESUME_UNFLUSHED
+        WHEN(FLUSHES(S), on_disk[S] = BIT(reads[S]));
+#endif
+        map = RESYNCED
     }
     :: d_step {
         data -> x = data - 1; data = 0;

@@ -125,6 +125,11 @@ class Node:
     def disk(self):
         return self.machine.kemari()["disks"][0]
 
+    def bytes_read(self):
+        """Returns what its QEMU has read from files, but not from sockets."""
+        with open(f"/proc/{self.machine.process.pid}/io") as file:
+            return int(file.readline().removeprefix("rchar:"))
+
     def assert_state(self, state):
         """Checks the engine's state, and returns all of query-kemari."""
         info = self.machine.kemari()

@@ -25,12 +25,14 @@
 #include "channel.h"
 #include "devices.h"
 #include "disk-discard.h"
+#include "disk-verify.h"
 #include "disks.h"
 #include "flash.h"
 #include "journal.h"
 #include "machine.h"
 #include "mismatch.h"
 #include "records.h"
+#include "resync-map.h"
 #include "shared-images.h"
 #include "state.h"
 
@@ -56,12 +58,14 @@ void kemari_disks_forget(void)
 {
     QEMU_LOCK_GUARD(&kemari_disks.lock);
     kemari_disks.bitmap_data_id = (QemuUUID) {};
+    kemari_resync_map_forget();
 }
 
 void kemari_disks_joined(void)
 {
     QEMU_LOCK_GUARD(&kemari_disks.lock);
     kemari_disks.bitmap_data_id = kemari_disks.peer_data_id;
+    kemari_resync_map_forget();
 }
 
 static void disk_removed(Notifier *notifier, void *data)
@@ -79,6 +83,9 @@ static void disk_removed(Notifier *notifier, void *data)
 static void set_size(KemariDisk *disk, int64_t size)
 {
     QEMU_LOCK_GUARD(&kemari_disks.lock);
+    if (size != disk->size) {
+        g_clear_pointer(&disk->resync_map, g_free);
+    }
     if (size < disk->size) {
         disk->size = disk->n_regions = 0;
         memset(disk->last_cleaned, 0, sizeof(disk->last_cleaned));
@@ -197,6 +204,7 @@ bool kemari_disks_attach(bool standby, Error **errp)
         set_size(disk, blk_bs(disk->blk)->total_sectors * BDRV_SECTOR_SIZE);
         stat64_set(&disk->total, disk->size);
         stat64_set(&disk->done, 0);
+        stat64_set(&disk->resumed, 0);
         stat64_set(&disk->copied, 0);
         stat64_set(&disk->unreadable, 0);
     }
@@ -241,6 +249,13 @@ void kemari_disk_clear_region(KemariDisk *disk, size_t region)
     memmove(disk->last_cleaned + 1, disk->last_cleaned,
             sizeof(disk->last_cleaned) - sizeof(disk->last_cleaned[0]));
     disk->last_cleaned[0] = region;
+}
+
+void kemari_disk_written(KemariDisk *disk, int64_t offset, int64_t bytes,
+                         int ret)
+{
+    kemari_resync_map_invalidate(disk, offset, bytes);
+    kemari_disk_verify_written(disk, offset, bytes, ret);
 }
 
 int coroutine_fn kemari_disk_submit(KemariDisk *disk, const BlkOp *op)
@@ -353,7 +368,7 @@ KemariDiskInfoList *kemari_disks_query(void)
         info->unreadable = stat64_get(&disk->unreadable);
 
         /* The disks are resynchronized in order, so the estimates add up. */
-        done += info->done;
+        done += info->done - MIN(stat64_get(&disk->resumed), info->done);
         left += info->total - info->done;
         if (done && info->state == KEMARI_DISK_STATE_COPYING) {
             info->has_left_ms = true;

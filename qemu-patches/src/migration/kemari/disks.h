@@ -72,6 +72,7 @@ typedef struct KemariDisk {
     uint8_t *regions;           /* write-intent bitmap: one KemariRegion each */
     size_t n_regions;
     unsigned long *skipped;     /* regions for the next resync pass */
+    uint64_t *resync_map;       /* see resync-map.h; may be NULL */
     size_t last_cleaned[KEMARI_LAST_CLEANED];
     QLIST_HEAD(, KemariEntry) writing; /* writes in flight */
     CoQueue overlapping;        /* writes that wait for one in @writing */
@@ -85,6 +86,7 @@ typedef struct KemariDisk {
 
     /* Progress of the last resync, in bytes */
     Stat64 total, done, copied, unreadable;
+    Stat64 resumed;             /* the part of @done from earlier attempts */
 } KemariDisk;
 
 typedef struct KemariDisks {
@@ -154,6 +156,15 @@ bool kemari_disks_handshake(QIOChannel *ioc, Error **errp);
  * Mark @region clean.  Called with kemari_disks.lock held.
  */
 void kemari_disk_clear_region(KemariDisk *disk, size_t region);
+
+/**
+ * kemari_disk_written:
+ *
+ * Tell the resync and the verification that a guest's write has ended with
+ * @ret.  Called with kemari_disks.lock held.
+ */
+void kemari_disk_written(KemariDisk *disk, int64_t offset, int64_t bytes,
+                         int ret);
 
 /**
  * kemari_disk_submit:

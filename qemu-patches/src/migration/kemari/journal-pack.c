@@ -25,6 +25,7 @@
 #include "journal-internal.h"
 #include "journal.h"
 #include "records.h"
+#include "resync-map.h"
 
 /* Notes which guest pages the buffer at @host consists of. */
 static void add_sources(KemariEntry *e, uintptr_t host, size_t bytes)
@@ -86,6 +87,12 @@ void kemari_journal_cut(bool defer)
         kemari_journal.cut_weight = kemari_journal.queued_weight;
         kemari_journal.queued = empty;
         kemari_journal.queued_weight = 0;
+    }
+    /* The resync may have copied newer data, which these writes replace. */
+    for (unsigned i = 0; i < kemari_journal.cut->len; i++) {
+        e = kemari_journal.cut->pdata[i];
+        kemari_resync_map_invalidate(kemari_disks.disk[e->record.disk],
+                                     e->record.offset, e->record.bytes);
     }
     /*
      * Note the writes that a later checkpoint will carry: the deferred ones and

@@ -34,7 +34,6 @@
 #include "qemu/timer.h"
 #include "system/block-backend.h"
 #include "disk-discard.h"
-#include "disk-verify.h"
 #include "disks.h"
 #include "heartbeat.h"
 #include "journal.h"
@@ -246,7 +245,7 @@ static void coroutine_fn complete_write(KemariDisk *disk, KemariEntry *e,
     QLIST_REMOVE(e, next);
     kemari_journal.writing_weight -= entry_weight(e);
     qemu_co_queue_restart_all(&disk->overlapping);
-    kemari_disk_verify_written(disk, e->record.offset, e->record.bytes, ret);
+    kemari_disk_written(disk, e->record.offset, e->record.bytes, ret);
     if (ret < 0) {
         disk->failed = true; /* The write may have partly succeeded. */
     } else if (e->session && e->session == kemari_journal.session) {

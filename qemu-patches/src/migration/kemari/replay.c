@@ -21,6 +21,7 @@
 #include "qemu/lockable.h"
 #include "qemu/main-loop.h"
 #include "qemu/memalign.h"
+#include "qemu/range.h"
 #include "qemu/timer.h"
 #include "channel.h"
 #include "checkpoint.h"
@@ -30,6 +31,7 @@
 #include "heartbeat.h"
 #include "records.h"
 #include "replay.h"
+#include "resync-read.h"
 #include "state.h"
 #include "stream.h"
 
@@ -51,10 +53,10 @@ struct KemariReplay {
     Error *err;
     bool bad_crc;               /* @err is not the fault of a disk. */
 
-    /* The result of the last COMPARE record */
-    uint8_t *region;
-    size_t region_size;
-    bool unreadable[KEMARI_REGION_BLOCKS];
+    /* The main loop owns these fields while it executes a COMPARE record. */
+    GQueue ahead;               /* KemariRead: the regions after the last one */
+    int64_t compared_end;       /* the end of the last one */
+    KemariDigest digests[KEMARI_REGION_BLOCKS];
     uint64_t hole;              /* bytes of hole from the start of the region */
 };
 
@@ -77,7 +79,6 @@ KemariReplay *kemari_replay_new(void)
         r->sizes[i] = kemari_disks.disk[i]->size;
     }
     r->busy = g_new0(unsigned, kemari_disks.n);
-    r->region = qemu_memalign(KEMARI_BLOCK_SIZE, KEMARI_REGION_SIZE);
     qemu_sem_init(&r->done, 0);
     return r;
 }
@@ -93,7 +94,7 @@ void kemari_replay_free(KemariReplay *r)
     g_array_unref(r->ram);
     g_free(r->sizes);
     g_free(r->busy);
-    qemu_vfree(r->region);
+    g_queue_clear_full(&r->ahead, kemari_read_unref);
     qemu_sem_destroy(&r->done);
     g_free(r);
 }
@@ -101,6 +102,10 @@ void kemari_replay_free(KemariReplay *r)
 bool kemari_replay_recv(KemariReplay *r, QIOChannel *ioc,
                         const KemariCheckpoint *c, Error **errp)
 {
+    if (!(c->flags & KEMARI_CKPT_UNSYNCED)) {
+        /* The resync has ended. */
+        g_queue_clear_full(&r->ahead, kemari_read_unref);
+    }
     return kemari_records_recv(ioc, &r->received,
                                kemari_stream_records_delta(c), r->ram, r->sizes,
                                kemari_disks.n, errp);
@@ -173,22 +178,85 @@ static int coroutine_fn salvage(KemariReplay *r, KemariDisk *disk,
     unsigned bad = 0;
 
     for (int64_t at = 0; at < record->bytes; at += KEMARI_BLOCK_SIZE) {
-        int64_t offset = record->offset + at;
-        int64_t bytes = MIN(KEMARI_BLOCK_SIZE, record->bytes - at);
-        int ret = kemari_disk_read(disk, offset, bytes, r->region + at);
+        KemariDigest *digest = &r->digests[at / KEMARI_BLOCK_SIZE];
+        g_autoptr(KemariRead) read = kemari_read_start(
+            disk, record->offset + at,
+            MIN(KEMARI_BLOCK_SIZE, record->bytes - at), true);
 
-        if (ret > 0) {
-            /* The block is a hole, so nothing was read. */
-            memset(r->region + at, 0, bytes);
-        } else if (ret < 0) {
-            if (++bad == BAD_BLOCKS_LIMIT) {
-                return ret;
-            }
+        kemari_read_co_wait(read);
+        if (!read->ret) {
+            *digest = *kemari_read_digests(read);
+        } else if (++bad == BAD_BLOCKS_LIMIT) {
+            return read->ret;
+        } else {
             warn_report("disk '%s' can't be read in the block at offset %"
-                        PRId64 ": %s", disk->name, offset, strerror(-ret));
-            r->unreadable[at / KEMARI_BLOCK_SIZE] = true;
+                        PRId64 ": %s", disk->name, read->offset,
+                        strerror(-read->ret));
+            memset(digest, 0xff, sizeof(*digest)); /* This matches no block. */
         }
     }
+    return 0;
+}
+
+/* Starts to read the regions that follow @read. */
+static void read_ahead(KemariReplay *r, KemariRead *read)
+{
+    while (r->ahead.length < KEMARI_READ_AHEAD) {
+        KemariRead *last = g_queue_peek_tail(&r->ahead) ?: read;
+        int64_t offset = last->offset + last->bytes;
+
+        if (offset == read->disk->size) {
+            break;
+        }
+        g_queue_push_tail(&r->ahead,
+                          kemari_read_start(read->disk, offset,
+                                            KEMARI_REGION_SIZE, true));
+    }
+}
+
+/* Drops the read-ahead if the records may change its data. */
+static void check_read_ahead(KemariReplay *r)
+{
+    for (unsigned i = 0; r->ahead.length && i < r->records.headers->len; i++) {
+        const KemariRecord *record = &g_array_index(r->records.headers,
+                                                    KemariRecord, i);
+        KemariRead *first = g_queue_peek_head(&r->ahead);
+
+        if (record->bytes && record->disk == first->disk->index &&
+            ranges_overlap(record->offset, record->bytes, first->offset,
+                           KEMARI_READ_AHEAD * KEMARI_REGION_SIZE)) {
+            g_queue_clear_full(&r->ahead, kemari_read_unref);
+        }
+    }
+}
+
+/* Computes the reply to a COMPARE record.  No write is in flight. */
+static int coroutine_fn compare(KemariReplay *r, KemariDisk *disk,
+                                const KemariRecord *record)
+{
+    g_autoptr(KemariRead) read = g_queue_pop_head(&r->ahead);
+
+    if (read) {
+        kemari_read_co_wait(read);
+    }
+    /* A hole may extend beyond the range that check_read_ahead() watches. */
+    if (!read || read->disk != disk || read->offset != record->offset ||
+        read->bytes != record->bytes || read->hole) {
+        g_queue_clear_full(&r->ahead, kemari_read_unref);
+        g_clear_pointer(&read, kemari_read_unref);
+        read = kemari_read_start(disk, record->offset, record->bytes, true);
+        kemari_read_co_wait(read);
+    }
+    r->hole = read->hole;
+    if (read->ret < 0) {
+        return salvage(r, disk, record);
+    }
+    memcpy(r->digests, kemari_read_digests(read), sizeof(r->digests));
+    /* After two adjacent regions, the primary probably asks for the next. */
+    if (!read->hole && read->offset && read->offset == r->compared_end) {
+        read_ahead(r, read);
+    }
+    r->compared_end = read->offset + read->bytes;
     return 0;
 }
 
@@ -227,14 +295,7 @@ static int coroutine_fn replay_record(AioTask *task)
         break;
     case KEMARI_RECORD_COMPARE:
         what = "read";
-        memset(r->unreadable, 0, sizeof(r->unreadable));
-        ret = kemari_disk_read(disk, record->offset, record->bytes, r->region);
-        if (ret < 0) {
-            ret = salvage(r, disk, record);
-        }
-        /* A positive result means a hole, which leaves no data to hash. */
-        r->region_size = ret ? 0 : record->bytes;
-        r->hole = ret > 0 ? kemari_disk_hole_size(disk, record->offset) : 0;
+        ret = compare(r, disk, record);
         break;
     default:
         /* KEMARI_RECORD_MARK or KEMARI_RECORD_CLEAR */
@@ -297,6 +358,7 @@ void kemari_replay_begin(KemariReplay *r)
     g_assert(!r->running);
     r->records = r->received;
     r->received = spare;
+    check_read_ahead(r);
     start(r);
 }
 
@@ -331,7 +393,7 @@ bool kemari_replay_begin_compare(KemariReplay *r)
                              NULL;
 
     g_assert(!r->running);
-    r->region_size = 0;
+    memset(r->digests, 0, sizeof(r->digests));
     if (!last || last->kind != KEMARI_RECORD_COMPARE) {
         return false;
     }
@@ -404,21 +466,9 @@ bool kemari_replay_wait(KemariReplay *r, QIOChannel *ioc, uint32_t timeout_ms,
 
 bool kemari_replay_send_digests(KemariReplay *r, QIOChannel *ioc, Error **errp)
 {
-    KemariDigest digests[KEMARI_REGION_BLOCKS] = {};
     uint64_t hole = cpu_to_be64(r->hole);
 
-    for (size_t at = 0; at < r->region_size; at += KEMARI_BLOCK_SIZE) {
-        KemariDigest *digest = &digests[at / KEMARI_BLOCK_SIZE];
-
-        if (r->unreadable[at / KEMARI_BLOCK_SIZE]) {
-            memset(digest, 0xff, sizeof(*digest)); /* This matches no block. */
-        } else {
-            kemari_block_digest(r->region + at,
-                                MIN(KEMARI_BLOCK_SIZE, r->region_size - at),
-                                digest);
-        }
-    }
-    return kemari_channel_send(ioc, digests, sizeof(digests), errp) &&
+    return kemari_channel_send(ioc, r->digests, sizeof(r->digests), errp) &&
            (kemari.version < KEMARI_REPLICA_VERSION ||
             kemari_channel_send(ioc, &hole, sizeof(hole), errp));
 }

@@ -17,6 +17,7 @@
 #include "disks.h"
 #include "journal.h"
 #include "records.h"
+#include "resync-map.h"
 #include "resync-plan.h"
 #include "resync.h"
 
@@ -34,6 +35,7 @@
 static void plan_samples(KemariDisk *disk, unsigned long *todo)
 {
     set_bit(0, todo);
+    set_bit(kemari_resync_map_newest(disk), todo);
     for (int i = 0; i < KEMARI_LAST_CLEANED; i++) {
         set_bit(disk->last_cleaned[i], todo);
     }
@@ -54,23 +56,34 @@ void kemari_resync_plan(KemariResync *resync)
     resync->use_bitmap = !qemu_uuid_is_null(&kemari_disks.bitmap_data_id) &&
                          qemu_uuid_is_equal(&kemari_disks.bitmap_data_id,
                                             &kemari_disks.peer_data_id);
+    if (resync->suspect) {
+        kemari_resync_map_forget();
+    }
+    kemari_resync_map_begin();
     for (unsigned i = 0; i < kemari_disks.n; i++) {
         KemariDisk *disk = kemari_disks.disk[i];
-        uint64_t bytes = 0;
+        uint64_t total = 0, resumed = 0;
 
         plan_samples(disk, resync->todo[i]);
         for (size_t r = 0; r < disk->n_regions; r++) {
-            if (!resync->use_bitmap || resync->suspect ||
-                disk->regions[r] != KEMARI_REGION_CLEAN) {
+            uint64_t bytes = MIN(KEMARI_REGION_SIZE,
+                                 disk->size - r * KEMARI_REGION_SIZE);
+            bool sample = test_bit(r, resync->todo[i]);
+
+            if (!sample && resync->use_bitmap && !resync->suspect &&
+                disk->regions[r] == KEMARI_REGION_CLEAN) {
+                continue;
+            }
+            if (!sample && kemari_resync_map_is_in_sync(disk, r)) {
+                resumed += bytes;
+            } else {
                 set_bit(r, resync->todo[i]);
             }
-            if (test_bit(r, resync->todo[i])) {
-                bytes += MIN(KEMARI_REGION_SIZE,
-                             disk->size - r * KEMARI_REGION_SIZE);
-            }
+            total += bytes;
         }
-        stat64_set(&disk->total, bytes);
-        stat64_set(&disk->done, 0);
+        stat64_set(&disk->total, total);
+        stat64_set(&disk->resumed, resumed);
+        stat64_set(&disk->done, resumed);
     }
 }
 

@@ -12,7 +12,8 @@
  * 2. The first pass compares the regions that the write-intent bitmaps list as
  *    dirty, or all regions if the bitmaps refer to another node's disks.  It
  *    also compares a few clean regions as "samples", to detect a replaced
- *    image.  If a sample differs, the pass restarts with all regions.
+ *    image.  If a sample differs, the pass restarts with all regions.  What an
+ *    interrupted resync has completed is skipped (resync-map.h).
  *
  * 3. Meanwhile, the guest's new writes reach the target through the journal
  *    (journal.h).  Each further pass compares the regions of the writes that
@@ -40,6 +41,13 @@ typedef struct KemariFlush {
     int ret;                    /* atomic; initially -EINPROGRESS */
 } KemariFlush;
 
+/* A region that was compared, and that the target has yet to flush */
+typedef struct KemariCompared {
+    KemariDisk *disk;
+    size_t region;
+    bool copied;
+} KemariCompared;
+
 struct KemariResync {
     QIOChannel *ioc;
     uint64_t *seq;              /* the stream's last checkpoint number */
@@ -61,8 +69,12 @@ struct KemariResync {
     GArray *bad;                /* KemariBadSector */
 
     KemariRecords records;      /* the differences in the previous region */
-    KemariRecords next;         /* its buffer receives the current region */
-    uint64_t unflushed;         /* bytes since the target's last flush */
+    GQueue ahead;               /* KemariRead: the next regions of this disk */
+    GArray *compared;           /* KemariCompared */
+    unsigned n_flushing;        /* The last flush covers so many of them. */
+    uint64_t flush_seq;         /* the message with that flush */
+    uint64_t unflushed;         /* bytes of data compared since that flush */
+    uint64_t flushed;           /* and before it */
     int64_t next_us;            /* earliest next step, for max-bandwidth */
 
     /*
@@ -71,8 +83,7 @@ struct KemariResync {
      * needs no local hashes.
      */
     bool hash_early;
-    /* The current region's block hashes on the primary, and on the target */
-    KemariDigest ours[KEMARI_REGION_BLOCKS];
+    /* The current region's block hashes on the target */
     KemariDigest theirs[KEMARI_REGION_BLOCKS];
     uint64_t their_hole;        /* target: zero bytes from the region's start */
 };

@@ -8,7 +8,9 @@
  * rest.
  *
  * A guest write to a region that is being read is harmless.  The standby gets
- * the resync blocks first, and the write with the next checkpoint.
+ * the resync blocks first, and the write with the next checkpoint.  But a
+ * checkpoint may overtake a region that was read ahead, so such a region is
+ * read again if the guest has written to it.
  *
  * A region is clean if the write-intent bitmap says that both sides are equal
  * there.  A block that differs nevertheless is a mismatch, and is left for the
@@ -26,7 +28,6 @@
 #include "qemu/cutils.h"
 #include "qemu/error-report.h"
 #include "qemu/lockable.h"
-#include "qemu/main-loop.h"
 #include "channel.h"
 #include "checkpoint.h"
 #include "disks.h"
@@ -34,15 +35,20 @@
 #include "journal.h"
 #include "mismatch.h"
 #include "records.h"
+#include "resync-map.h"
 #include "resync-plan.h"
+#include "resync-read.h"
 #include "resync.h"
 #include "state.h"
 #include "stream.h"
 
 /*
- * The standby flushes after this many bytes, so that no flush takes very long.
+ * An interruption loses what the standby has not flushed.  So it flushes
+ * whenever the data has grown by 1/FLUSH_PART, within these limits.
  */
-#define FLUSH_BYTES (256 * MiB)
+#define FLUSH_PART 32
+#define FLUSH_MIN_BYTES (32 * MiB)
+#define FLUSH_MAX_BYTES (256 * MiB)
 
 /* With more unreadable sectors the whole disk counts as failed. */
 #define MAX_BAD_SECTORS 1024
@@ -52,16 +58,6 @@ typedef struct KemariBadSector {
     int64_t offset;
     bool failed;                /* The last attempt has failed too. */
 } KemariBadSector;
-
-/* A read from the local replica, which runs in the main loop */
-typedef struct KemariRead {
-    KemariDisk *disk;
-    int64_t offset, bytes;
-    uint8_t *buf;
-    int ret; /* 0, -errno, or 1 for a hole, which leaves @buf unfilled */
-    uint64_t hole; /* bytes of hole at @offset; may exceed @bytes */
-    QemuSemaphore done;
-} KemariRead;
 
 KemariResync *kemari_resync_new(QIOChannel *ioc, uint64_t *seq)
 {
@@ -75,7 +71,7 @@ KemariResync *kemari_resync_new(QIOChannel *ioc, uint64_t *seq)
         resync->todo[i] = bitmap_new(kemari_disks.disk[i]->n_regions + 1);
     }
     kemari_records_init(&resync->records);
-    kemari_records_init(&resync->next);
+    resync->compared = g_array_new(false, false, sizeof(KemariCompared));
     return resync;
 }
 
@@ -88,7 +84,8 @@ void kemari_resync_free(KemariResync *resync)
     g_array_unref(resync->bad);
     g_clear_pointer(&resync->flush, g_atomic_rc_box_release);
     kemari_records_destroy(&resync->records);
-    kemari_records_destroy(&resync->next);
+    g_queue_clear_full(&resync->ahead, kemari_read_unref);
+    g_array_unref(resync->compared);
     g_free(resync);
 }
 
@@ -108,29 +105,37 @@ uint32_t kemari_resync_delay_ms(const KemariResync *resync)
                UINT32_MAX);
 }
 
-static void coroutine_fn read_entry(void *opaque)
+static KemariRead *read_region(KemariResync *resync, KemariDisk *disk,
+                               size_t region)
 {
-    KemariRead *read = opaque;
-
-    read->ret = kemari_disk_read(read->disk, read->offset, read->bytes,
-                                 read->buf);
-    read->hole = read->ret > 0 ?
-                     kemari_disk_hole_size(read->disk, read->offset) :
-                     0;
-    qemu_sem_post(&read->done);
+    kemari_resync_map_watch(disk, region);
+    return kemari_read_start(disk, region * KEMARI_REGION_SIZE,
+                             KEMARI_REGION_SIZE, resync->hash_early);
 }
 
-static void begin_read(KemariRead *read)
+/* Returns the read of the current region, and starts those of the next ones. */
+static KemariRead *take_read(KemariResync *resync, KemariDisk *disk)
 {
-    qemu_sem_init(&read->done, 0);
-    aio_co_schedule(qemu_get_aio_context(),
-                    qemu_coroutine_create(read_entry, read));
-}
+    KemariRead *read = g_queue_pop_head(&resync->ahead);
 
-static void end_read(KemariRead *read)
-{
-    qemu_sem_wait(&read->done);
-    qemu_sem_destroy(&read->done);
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    if (!kemari_resync_map_is_unchanged(disk, resync->region)) {
+        g_clear_pointer(&read, kemari_read_unref);
+    }
+    read = read ?: read_region(resync, disk, resync->region);
+    g_assert(read->disk == disk &&
+             read->offset == resync->region * KEMARI_REGION_SIZE);
+    while (resync->ahead.length < KEMARI_READ_AHEAD) {
+        KemariRead *last = g_queue_peek_tail(&resync->ahead) ?: read;
+        size_t next = find_next_bit(resync->todo[resync->disk], disk->n_regions,
+                                    last->offset / KEMARI_REGION_SIZE + 1);
+
+        if (next >= disk->n_regions) {
+            break;
+        }
+        g_queue_push_tail(&resync->ahead, read_region(resync, disk, next));
+    }
+    return read;
 }
 
 /* Appends a record, or extends the last one if the two are adjacent. */
@@ -154,10 +159,37 @@ static void add_record(KemariResync *resync, KemariRecordKind kind,
     }
 }
 
+/* Queues a flush of all of the target's disks. */
 static void add_flush(KemariResync *resync)
 {
-    add_record(resync, KEMARI_RECORD_FLUSH, KEMARI_RECORD_BARRIER, 0, 0);
+    for (unsigned i = 0; i < kemari_disks.n; i++) {
+        KemariRecord record = {
+            .kind = KEMARI_RECORD_FLUSH, .flags = KEMARI_RECORD_BARRIER,
+            .disk = i,
+        };
+
+        g_array_append_val(resync->records.headers, record);
+    }
+    resync->n_flushing = resync->compared->len;
+    resync->flush_seq = *resync->seq + 1;
+    resync->flushed += resync->unflushed;
     resync->unflushed = 0;
+}
+
+/* Notes that the target has executed all messages up to number @seq. */
+static void note_executed(KemariResync *resync, uint64_t seq)
+{
+    if (!resync->n_flushing || seq < resync->flush_seq) {
+        return;
+    }
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    for (unsigned i = 0; i < resync->n_flushing; i++) {
+        KemariCompared *c = &g_array_index(resync->compared, KemariCompared, i);
+
+        kemari_resync_map_flushed(c->disk, c->region, c->copied);
+    }
+    g_array_remove_range(resync->compared, 0, resync->n_flushing);
+    resync->n_flushing = 0;
 }
 
 /*
@@ -204,17 +236,6 @@ static bool recv_digests(KemariResync *resync, Error **errp)
     return got;
 }
 
-static void hash_region(KemariResync *resync, const KemariRead *read)
-{
-    memset(resync->ours, 0, sizeof(resync->ours));
-    for (int64_t at = 0; at < read->bytes && !read->ret;
-         at += KEMARI_BLOCK_SIZE) {
-        kemari_block_digest(read->buf + at,
-                            MIN(KEMARI_BLOCK_SIZE, read->bytes - at),
-                            &resync->ours[at / KEMARI_BLOCK_SIZE]);
-    }
-}
-
 /*
  * Queues a range within one block, except for sectors with a known mismatch.
  * @data is NULL for zeroes.
@@ -228,6 +249,9 @@ static void add_block(KemariResync *resync, KemariDisk *disk, int64_t offset,
         bytes = size - at;
         qemu_mutex_lock(&kemari_disks.lock);
         kept = kemari_mismatch_protects(disk, offset + at, &bytes);
+        if (kept) {
+            kemari_resync_map_invalidate(disk, offset + at, bytes);
+        }
         qemu_mutex_unlock(&kemari_disks.lock);
         if (kept) {
             continue;
@@ -240,13 +264,13 @@ static void add_block(KemariResync *resync, KemariDisk *disk, int64_t offset,
             add_record(resync, KEMARI_RECORD_ZEROES, KEMARI_RECORD_UNMAP,
                        offset + at, bytes);
         }
-        resync->unflushed += bytes;
     }
 }
 
 /*
  * Returns true if the block must be sent.  A difference in a clean region is
- * recorded as a mismatch instead; a new one sets *@found.
+ * recorded as a mismatch instead.  A new mismatch sets *@found, and so does a
+ * difference in a region that an earlier attempt has brought in sync.
  */
 static bool should_send(KemariResync *resync, KemariDisk *disk, int64_t offset,
                         bool equal, bool *found)
@@ -256,10 +280,15 @@ static bool should_send(KemariResync *resync, KemariDisk *disk, int64_t offset,
         kemari_mismatch_equal(disk, offset, KEMARI_BLOCK_SIZE);
         return false;
     }
+    if (kemari_resync_map_is_in_sync(disk, resync->region)) {
+        *found |= !kemari_journal_is_writing(disk, offset, KEMARI_BLOCK_SIZE);
+        kemari_resync_map_invalidate(disk, offset, KEMARI_BLOCK_SIZE);
+    }
     if (!resync->use_bitmap ||
         disk->regions[resync->region] != KEMARI_REGION_CLEAN) {
         return true;
     }
+    kemari_resync_map_invalidate(disk, offset, KEMARI_BLOCK_SIZE);
     *found |= !kemari_mismatch_is_listed(disk, offset);
     if (!kemari_mismatch_add(disk, offset)) {
         /* The table is full, so only count the block. */
@@ -271,26 +300,28 @@ static bool should_send(KemariResync *resync, KemariDisk *disk, int64_t offset,
 
 /*
  * Queues the blocks that differ.  If the standby's region is @empty, no local
- * digests are needed.  Returns true if there is a new mismatch.
+ * digests are needed.  Returns true if a difference is unexpected.
  */
-static bool add_differences(KemariResync *resync, const KemariRead *read,
-                            bool empty)
+static bool add_differences(KemariResync *resync, KemariRead *read, bool empty)
 {
+    KemariCompared compared = { read->disk, resync->region };
     bool found = false;
 
     for (int64_t at = 0; at < read->bytes; at += KEMARI_BLOCK_SIZE) {
         int64_t bytes = MIN(KEMARI_BLOCK_SIZE, read->bytes - at);
-        bool zeroes = read->ret || buffer_is_zero(read->buf + at, bytes);
+        const uint8_t *data = kemari_read_block(read, at);
         unsigned i = at / KEMARI_BLOCK_SIZE;
-        bool equal = empty ? zeroes :
-                             !memcmp(&resync->ours[i], &resync->theirs[i],
-                                     sizeof(KemariDigest));
+        bool equal = empty ? !data :
+                             !memcmp(&kemari_read_digests(read)[i],
+                                     &resync->theirs[i], sizeof(KemariDigest));
 
         if (should_send(resync, read->disk, read->offset + at, equal, &found)) {
-            add_block(resync, read->disk, read->offset + at, bytes,
-                      zeroes ? NULL : read->buf + at);
+            add_block(resync, read->disk, read->offset + at, bytes, data);
+            compared.copied = true;
         }
+        resync->unflushed += data || !equal ? bytes : 0;
     }
+    g_array_append_val(resync->compared, compared);
     return found;
 }
 
@@ -304,23 +335,6 @@ static bool is_clean(KemariDisk *disk, size_t region)
 {
     QEMU_LOCK_GUARD(&kemari_disks.lock);
     return disk->regions[region] == KEMARI_REGION_CLEAN;
-}
-
-/* Reads this region on both sides while the previous one is being sent. */
-static bool send_and_read(KemariResync *resync, KemariRead *read, Error **errp)
-{
-    KemariRecords filled = resync->next;
-    bool sent;
-
-    read->buf = filled.data;
-    begin_read(read);
-    add_record(resync, KEMARI_RECORD_COMPARE, 0, read->offset, read->bytes);
-    sent = send_records(resync, errp);
-    /* Swap the lists: the one with this region's data collects its records. */
-    resync->next = resync->records;
-    resync->records = filled;
-    end_read(read);
-    return sent;
 }
 
 /*
@@ -398,31 +412,28 @@ static void report_bad_sectors(KemariResync *resync)
 static bool salvage(KemariResync *resync, KemariDisk *disk, Error **errp)
 {
     bool by_sector = resync->salvage_at < resync->bad_block_end;
-    KemariRead read = {
-        .disk = disk, .offset = resync->salvage_at, .buf = resync->next.data,
-        .bytes = MIN(by_sector ? disk->sector_size : KEMARI_BLOCK_SIZE,
-                     resync->salvage_end - resync->salvage_at),
-    };
+    g_autoptr(KemariRead) read = kemari_read_start(
+        disk, resync->salvage_at,
+        by_sector ? disk->sector_size : KEMARI_BLOCK_SIZE, false);
 
-    begin_read(&read);
-    end_read(&read);
+    kemari_read_wait(read);
     /* Retry a failed block sector by sector in the next steps. */
-    if (read.ret < 0 && !by_sector) {
-        resync->bad_block_end = read.offset + read.bytes;
+    if (read->ret < 0 && !by_sector) {
+        resync->bad_block_end = read->offset + read->bytes;
         return true;
     }
-    if (read.ret < 0) {
-        if (!note_bad_sector(resync, &read, errp)) {
+    if (read->ret < 0) {
+        if (!note_bad_sector(resync, read, errp)) {
             return false;
         }
     } else if (resync->use_bitmap && is_clean(disk, resync->region)) {
         /* A clean region is only compared as a check, and never copied. */
     } else {
-        add_block(resync, disk, read.offset, read.bytes,
-                  read.ret ? NULL : read.buf);
+        add_block(resync, disk, read->offset, read->bytes,
+                  kemari_read_block(read, 0));
     }
-    stat64_add(&disk->done, read.bytes);
-    resync->salvage_at += read.bytes;
+    stat64_add(&disk->done, read->bytes);
+    resync->salvage_at += read->bytes;
     if (resync->salvage_at == resync->salvage_end) {
         resync->region++;
     }
@@ -438,75 +449,72 @@ static void skip_hole(KemariResync *resync, const KemariRead *read)
 
     for (; resync->region < end / KEMARI_REGION_SIZE; resync->region++) {
         if (test_bit(resync->region, resync->todo[resync->disk])) {
+            if (resync->ahead.length) {
+                kemari_read_unref(g_queue_pop_head(&resync->ahead));
+            }
             stat64_add(&read->disk->done, KEMARI_REGION_SIZE);
         }
     }
 }
 
+/* Restarts the pass with all regions, because the target is not as expected. */
+static bool compare_all(KemariResync *resync, KemariDisk *disk, Error **errp)
+{
+    warn_report("the replicas of disk '%s' differ where the guest has not "
+                "written: comparing all blocks", disk->name);
+    g_queue_clear_full(&resync->ahead, kemari_read_unref);
+    g_array_set_size(resync->compared, 0);
+    resync->n_flushing = 0;
+    resync->suspect = true;
+    kemari_resync_plan(resync);
+    /* The target must have the queued blocks before it reads them again. */
+    return kemari_resync_drain(resync, errp);
+}
+
 /* Compares the current region, queues its differences, and advances. */
 static bool compare_region(KemariResync *resync, KemariDisk *disk, Error **errp)
 {
-    int64_t offset = resync->region * KEMARI_REGION_SIZE;
-    KemariRead read = {
-        .disk = disk, .offset = offset,
-        .bytes = MIN(KEMARI_REGION_SIZE, disk->size - offset),
-    };
+    g_autoptr(KemariRead) read = NULL;
     bool empty;
 
     if (resync->salvage_at < resync->salvage_end) {
         return salvage(resync, disk, errp);
     }
     retry_bad_sectors(resync, disk);
-    if (!send_and_read(resync, &read, errp)) {
+    read = take_read(resync, disk);
+    add_record(resync, KEMARI_RECORD_COMPARE, 0, read->offset, read->bytes);
+    if (!send_records(resync, errp)) {
         return false;
     }
-    /*
-     * Leave the region to salvage().  The standby's reply must still be read.
-     */
-    if (read.ret < 0) {
-        resync->salvage_at = resync->bad_block_end = offset;
-        resync->salvage_end = offset + read.bytes;
-        return recv_digests(resync, errp);
-    }
-    /*
-     * Local digests are needless if the standby's region is all zeroes.  If its
-     * previous region had data, expect data again, and hash while the standby
-     * does.  Otherwise wait for its reply first.
-     */
-    if (resync->hash_early) {
-        hash_region(resync, &read);
-    }
+    kemari_read_wait(read);
     if (!recv_digests(resync, errp)) {
         return false;
     }
-    empty = buffer_is_zero(resync->theirs, sizeof(resync->theirs));
-    if (!empty && !resync->hash_early) {
-        hash_region(resync, &read);
+    /* The target answers a COMPARE before it executes the other records. */
+    note_executed(resync, *resync->seq - 1);
+    if (read->ret < 0) {
+        /* Leave the region to salvage(). */
+        resync->salvage_at = resync->bad_block_end = read->offset;
+        resync->salvage_end = read->offset + read->bytes;
+        return true;
     }
+    empty = buffer_is_zero(resync->theirs, sizeof(resync->theirs));
     resync->hash_early = !empty;
-    /*
-     * A new mismatch shows that the bitmap does not cover all differences.  The
-     * first one restarts the pass, with all regions.
-     */
-    if (add_differences(resync, &read, empty)) {
+    if (add_differences(resync, read, empty)) {
         if (!check_mismatches(errp)) {
             return false;
         }
         if (!resync->suspect) {
-            warn_report("the replicas of disk '%s' differ where the guest has "
-                        "not written: comparing all blocks",
-                        disk->name);
-            resync->suspect = true;
-            kemari_resync_plan(resync);
-            return true;
+            return compare_all(resync, disk, errp);
         }
     }
-    stat64_add(&disk->done, read.bytes);
-    if (resync->unflushed >= FLUSH_BYTES) {
+    stat64_add(&disk->done, read->bytes);
+    if (resync->unflushed >= CLAMP(resync->flushed / FLUSH_PART,
+                                   FLUSH_MIN_BYTES, FLUSH_MAX_BYTES)) {
         add_flush(resync);
     }
     resync->region++;
-    skip_hole(resync, &read);
+    skip_hole(resync, read);
     return true;
 }
 
@@ -528,12 +536,11 @@ bool kemari_resync_step(KemariResync *resync, Error **errp)
      * The pass is complete.  Flush the standby's disks now, because output
      * waits for the flush at the join.
      */
-    for (resync->disk = 0; resync->disk < kemari_disks.n; resync->disk++) {
-        add_flush(resync);
-    }
+    add_flush(resync);
     if (!kemari_resync_drain(resync, errp)) {
         return false;
     }
+    note_executed(resync, *resync->seq);
     resync->done = kemari_journal_end_resync();
     if (!resync->done) {
         return kemari_resync_next_pass(resync, errp);
