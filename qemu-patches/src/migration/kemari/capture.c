@@ -425,7 +425,7 @@ static bool capture_frozen(KemariCheckpoint *c, QIOChannelBuffer *bioc,
     ok = !c->full && save_devices(c, bioc, f);
     fz->saved_us = g_get_monotonic_time();
     if (c->full) {
-        /* The standby's buffer is no larger. */
+        /* The standby is too old to accept parts. */
         error_setg(errp,
                    "overload: the guest's dirty pages overflowed the staging "
                    "buffer of %" PRIu64 " MiB",
@@ -475,6 +475,33 @@ static void unquiesce(KemariFreeze *fz)
 }
 
 /*
+ * Returns true if some of the @dirty pages must be sent ahead in a part.  Once
+ * that has begun, it continues until a short freeze can copy the rest.
+ */
+static bool needs_part(const KemariCheckpoint *c, uint64_t dirty)
+{
+    return kemari.version >= KEMARI_PARTS_VERSION &&
+           !(c->seq && may_be_partial()) &&
+           (dirty > c->max_pages - c->n_pages ||
+            (c->split && dirty > KEMARI_FREEZE_PAGES));
+}
+
+/* Makes @c a part, and ends the freeze.  The epoch continues. */
+static void capture_part(KemariCheckpoint *c, KemariFreeze *fz)
+{
+    ram_checkpoint_foreach_dirty(add_page, c,
+                                 MIN(c->max_pages - c->n_pages,
+                                     KEMARI_FREEZE_PAGES));
+    c->flags = KEMARI_CKPT_PART;
+    c->device_len = c->packets_len = 0;
+    if (kemari_primary.journaling) {
+        kemari_journal_cut(true);
+    }
+    unquiesce(fz);
+    kemari_overload_hold();
+}
+
+/*
  * Each pass of the loop freezes the guest and counts its dirty pages.  Usually
  * they are few, so the loop ends at once and capture_frozen() copies them.  If
  * they are many, a "live round" keeps the freeze short: it thaws the guest and
@@ -497,16 +524,20 @@ bool kemari_capture_checkpoint(KemariCheckpoint *c, QIOChannelBuffer *bioc,
     while ((ok = quiesce(c, &fz, errp))) {
         quiesced_us = g_get_monotonic_time();
         dirty = ram_checkpoint_sync();
+        if (needs_part(c, dirty)) {
+            capture_part(c, &fz);
+            return true;
+        }
         /*
          * Finish in this freeze, without another live round, if:
-         * - the VM is stopped anyway;
+         * - the VM is stopped anyway, or was held for parts;
          * - few pages are left;
          * - the rounds are used up;
          * - the last round has shrunk the dirty count by 25% or less, so the
          *   rounds do not converge; or
          * - the staging buffer is full.
          */
-        if (!fz.frozen || dirty <= KEMARI_LIVE_PAGES ||
+        if (!fz.frozen || c->split || dirty <= KEMARI_LIVE_PAGES ||
             live == KEMARI_LIVE_ROUNDS || dirty >= before - before / 4 ||
             c->n_pages >= c->max_pages) {
             break;

@@ -40,6 +40,9 @@ void kemari_capture_unthrottle(void);
  * Capture the next checkpoint into @c.  The device state is written through @f
  * to @bioc, which keeps owning it.
  *
+ * If the dirty pages do not fit, @c becomes a part (KEMARI_CKPT_PART).  The
+ * caller then sends it, sets @c->split, and calls this function again.
+ *
  * Called with the BQL held, and may drop it.  Returns false on an error, or
  * without setting @errp if the stream was closed.
  */

@@ -24,6 +24,9 @@ enum {
     /* Only with replicated disks that are in sync, since stream version 17: */
     KEMARI_CKPT_MISMATCHES = 32, /* A list of differing blocks follows. */
     KEMARI_CKPT_SCAN = 64,      /* Digests are requested; see disk-scan.c. */
+
+    /* Without any other flag, since stream version 20: */
+    KEMARI_CKPT_PART = 128,     /* There are only pages; see parts.h. */
 };
 
 /* A page ID names page @n of the RAM block with index @b. */
@@ -54,6 +57,7 @@ typedef struct KemariCheckpoint {
     uint64_t *first;            /* per RAM block: its first index in @slot */
     uint32_t *slot; /* per guest page: its index in @table, or stale */
     size_t slots;               /* length of @slot */
+    bool split;                 /* Parts have preceded this checkpoint. */
     bool full;                  /* A page did not fit. */
 } KemariCheckpoint;
 

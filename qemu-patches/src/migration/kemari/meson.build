@@ -26,6 +26,7 @@ system_ss.add(files(
   'mismatch.c',
   'output.c',
   'overload.c',
+  'parts.c',
   'poweroff.c',
   'primary.c',
   'primary-thread.c',

@@ -13,6 +13,9 @@
  * for pages that are dirtied between two polls.  Pre-copy is throttled too:
  * after a few rounds, each may leave at most 3/4 of the previous one.
  *
+ * If the pages exceed the buffer nevertheless, they are sent in parts
+ * (parts.h), and the vCPUs wait for the last one.
+ *
  * The vCPUs never wait for a resync target.  The pages that they dirty
  * meanwhile may be spread over several checkpoints, none of which allows a
  * takeover.
@@ -231,6 +234,9 @@ static KemariHeadroom checkpoint_headroom(int64_t dirty)
         /* Limit the pages that must be copied while the guest is frozen. */
         room.soft = MIN(room.hard, MIN(KEMARI_FREEZE_PAGES, staging / 16) -
                                    dirty);
+        return room;
+    case KEMARI_PHASE_PART:
+        room.soft = room.hard = 0;
         return room;
     case KEMARI_PHASE_RESYNC:
         room.soft = room.hard = INT64_MAX;
@@ -487,6 +493,17 @@ void kemari_overload_set_phase(KemariPhase phase, const KemariCheckpoint *c)
     overload.phase = phase;
     overload.freezing = phase == KEMARI_PHASE_CAPTURING;
     overload.c = c;
+}
+
+void kemari_overload_hold(void)
+{
+    kemari_overload_set_phase(KEMARI_PHASE_PART, NULL);
+    if (overload.on && runstate_is_running()) {
+        if (!overload.held) {
+            note_hold_start(g_get_monotonic_time());
+        }
+        hold_all_vcpus();
+    }
 }
 
 void kemari_overload_renew_budget(void)

@@ -26,6 +26,7 @@ typedef enum KemariPhase {
     KEMARI_PHASE_IDLE,          /* No checkpoint is in progress. */
     KEMARI_PHASE_CAPTURING,
     KEMARI_PHASE_SENDING,       /* lasts until the acknowledgement */
+    KEMARI_PHASE_PART,          /* sending a part of a checkpoint */
     KEMARI_PHASE_RESYNC,        /* waiting for the disks of a resync target */
 } KemariPhase;
 
@@ -43,6 +44,14 @@ void kemari_overload_state_changed(void);
  * must stay valid until the next call.  Called with the BQL held.
  */
 void kemari_overload_set_phase(KemariPhase phase, const KemariCheckpoint *c);
+
+/**
+ * kemari_overload_hold:
+ *
+ * Enter KEMARI_PHASE_PART, and hold the vCPUs at once.  The next checkpoint, or
+ * the end of the stream, releases them.  Called with the BQL held.
+ */
+void kemari_overload_hold(void);
 
 /**
  * kemari_overload_renew_budget:

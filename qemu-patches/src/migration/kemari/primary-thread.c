@@ -330,6 +330,54 @@ static bool wait_for_ack(MigrationState *s, QIOChannel *ioc, Error **errp)
     return commit_checkpoint(s, &oldest);
 }
 
+/* Sends the part @c, and waits until the standby has stored it. */
+static bool send_part(MigrationState *s, QIOChannel *ioc, KemariCheckpoint *c,
+                      Error **errp)
+{
+    bool ok = true;
+
+    if (kemari.replicated_disks) {
+        /* This packs no record, but notes the buffers that @c overwrites. */
+        kemari_journal_pack(c, &kemari_primary.records);
+    }
+    while (ok && kemari_primary.n_in_flight) {
+        ok = wait_for_ack(s, ioc, errp);
+    }
+    c->seq++; /* A part has the number of the checkpoint that follows. */
+    kemari_heartbeat_lock_channel();
+    ok = ok && kemari_stream_send_checkpoint(ioc, c, errp) &&
+         kemari_stream_recv_ack(ioc, 0, errp);
+    kemari_heartbeat_unlock_channel();
+    c->seq--;
+    if (ok) {
+        kemari_stats_add_pages(c);
+    }
+    kemari_checkpoint_trim(c);
+    return ok;
+}
+
+/*
+ * Captures a checkpoint, and first sends the pages that do not fit into it.
+ * Called with the BQL held, which it may drop.
+ */
+static bool capture(MigrationState *s, QIOChannel *ioc, KemariCheckpoint *c,
+                    QIOChannelBuffer *bioc, QEMUFile *f, Error **errp)
+{
+    bool ok = true;
+
+    c->split = false;
+    while (ok && kemari.ioc && kemari_capture_checkpoint(c, bioc, f, errp)) {
+        if (!(c->flags & KEMARI_CKPT_PART)) {
+            return true;
+        }
+        c->split = true;
+        bql_unlock();
+        ok = send_part(s, ioc, c, errp);
+        bql_lock();
+    }
+    return false;
+}
+
 /* Runs the resync until the next checkpoint is due, and stores its cause. */
 static bool run_resync(KemariReason *reason, Error **errp)
 {
@@ -448,7 +496,7 @@ void kemari_primary_run(MigrationState *s)
                                     !kemari_poweroff_has_started() &&
                                     kemari.state == KEMARI_STATE_PROTECTED;
         scan = kemari_primary.may_verify && kemari_disk_verify_step();
-        ok = kemari.ioc && kemari_capture_checkpoint(&c, bioc, f, &err);
+        ok = capture(s, ioc, &c, bioc, f, &err);
         c.flags |= scan ? KEMARI_CKPT_SCAN : 0;
         epoch = kemari_primary.epoch - 1;
         steady = kemari.state == KEMARI_STATE_PROTECTED;

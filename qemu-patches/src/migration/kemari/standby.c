@@ -35,6 +35,7 @@
 #include "heartbeat.h"
 #include "machine.h"
 #include "mismatch.h"
+#include "parts.h"
 #include "replay.h"
 #include "shared-images.h"
 #include "standby.h"
@@ -210,12 +211,14 @@ static bool wait_for_disks(QIOChannel *ioc, Error **errp)
  * - @records: replaying the guest's writes on the local disks;
  * - @flash: storing changed UEFI variables;
  * - @trial: a trial load, for the first checkpoint and then every trial-ms.
+ * Applying @parts defers it too, because that may take long.
  */
 static bool process_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
                                Error **errp)
 {
     ERRP_GUARD();
     bool records = c->flags & KEMARI_CKPT_RECORDS;
+    bool parts = kemari_parts_are_stored();
     bool unsynced = c->flags & KEMARI_CKPT_UNSYNCED;
     /* Note changed UEFI variables, but only once the disks are in sync. */
     bool flash = kemari_standby.replay && !unsynced &&
@@ -228,10 +231,11 @@ static bool process_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
     int64_t begin, us;
 
     trace_kemari_received(c->seq, c->n_pages, c->device_len, c->packets_len);
-    if (!commit_checkpoint(ioc, c, trial || records || flash, errp)) {
+    if (!commit_checkpoint(ioc, c, trial || records || flash || parts, errp)) {
         return false;
     }
     begin = g_get_monotonic_time();
+    kemari_parts_apply(ioc);
     kemari_stream_apply_checkpoint(c);
     us = g_get_monotonic_time() - begin;
     kemari_stats_add_sample(&kemari.apply, us);
@@ -259,7 +263,7 @@ static bool process_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
         kemari_stream_send_refusal(ioc, error_get_pretty(*errp));
         return false;
     }
-    if (trial || records || flash) {
+    if (trial || records || flash || parts) {
         QEMU_LOCK_GUARD(&kemari_standby.lock);
         if (!kemari_standby.acks_disabled &&
             kemari_stream_send_ack(ioc, c->seq, errp) && records) {
@@ -291,6 +295,24 @@ static bool process_resync(QIOChannel *ioc, uint64_t seq, Error **errp)
            kemari_replay_send_digests(kemari_standby.replay, ioc, errp);
 }
 
+/* Stores a part of the next checkpoint. */
+static bool process_part(QIOChannel *ioc, KemariCheckpoint *c, Error **errp)
+{
+    ERRP_GUARD();
+
+    c->seq--; /* The next message has the same number. */
+    if (!kemari_parts_store(c, errp)) {
+        kemari_stream_send_refusal(ioc, error_get_pretty(*errp));
+        return false;
+    }
+    if (kemari_standby.replay) {
+        kemari_flash_note_pages(c);
+    }
+    kemari_stats_add_pages(c);
+    kemari_checkpoint_trim(c);
+    return kemari_stream_send_ack(ioc, 0, errp);
+}
+
 /* Receives and handles one message.  Returns false if the stream must end. */
 static bool receive_one(QIOChannel *ioc, KemariCheckpoint *c, Error **errp)
 {
@@ -313,6 +335,9 @@ static bool receive_one(QIOChannel *ioc, KemariCheckpoint *c, Error **errp)
                    "the primary sent resync data, but the disks are in sync");
         return false;
     }
+    if (c->flags & KEMARI_CKPT_PART) {
+        return process_part(ioc, c, errp);
+    }
     if (c->flags & KEMARI_CKPT_RESYNC) {
         return process_resync(ioc, c->seq, errp);
     }
@@ -331,6 +356,7 @@ static void receive_loop(QIOChannel *ioc, Error **errp)
     while (receive_one(ioc, &c, errp)) {
         /* Continue until the stream ends. */
     }
+    kemari_parts_drop();
     kemari_disk_scan_end();
     g_clear_pointer(&kemari_standby.replay, kemari_replay_free);
     kemari_checkpoint_destroy(&c);

@@ -55,13 +55,18 @@ void kemari_stats_add_sample(KemariSamples *samples, int64_t us)
     stat64_add(&samples->n, 1);
 }
 
+void kemari_stats_add_pages(const KemariCheckpoint *c)
+{
+    stat64_add(&kemari.pages, c->n_pages);
+    stat64_max(&kemari.largest, c->n_pages * (uint64_t)qemu_target_page_size());
+    stat64_add(&kemari.bytes, c->bytes);
+}
+
 void kemari_stats_add_checkpoint(const KemariCheckpoint *c)
 {
     stat64_set(&kemari.checkpoint, c->seq);
     stat64_add(&kemari.checkpoints, 1);
-    stat64_add(&kemari.pages, c->n_pages);
-    stat64_max(&kemari.largest, c->n_pages * (uint64_t)qemu_target_page_size());
-    stat64_add(&kemari.bytes, c->bytes);
+    kemari_stats_add_pages(c);
     stat64_set(&kemari.committed_ms, qemu_clock_get_ms(QEMU_CLOCK_REALTIME));
 }
 

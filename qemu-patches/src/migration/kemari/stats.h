@@ -44,6 +44,13 @@ void kemari_stats_reset(void);
 void kemari_stats_add_sample(KemariSamples *samples, int64_t us);
 
 /**
+ * kemari_stats_add_pages:
+ *
+ * Count the pages and bytes of @c, which is only a part of a checkpoint.
+ */
+void kemari_stats_add_pages(const KemariCheckpoint *c);
+
+/**
  * kemari_stats_add_checkpoint:
  *
  * Count @c as committed.  Called in the stream thread.

@@ -318,6 +318,7 @@ static bool handle_heartbeat(uint64_t ms, Error **errp)
 /*
  * Returns true for a valid combination of the flags in checkpoint.h:
  * - a resync message has exactly RESYNC, RECORDS and UNSYNCED;
+ * - a part has only PART;
  * - any other may have RUNNING and FINAL;
  * - replicated disks also allow RECORDS and UNSYNCED, and without UNSYNCED also
  *   MISMATCHES and SCAN.
@@ -328,6 +329,9 @@ static bool check_flags(uint32_t flags)
                               KEMARI_CKPT_RECORDS | KEMARI_CKPT_UNSYNCED :
                               0;
 
+    if (flags == KEMARI_CKPT_PART) {
+        return kemari.version >= KEMARI_PARTS_VERSION;
+    }
     if (disk_flags && flags == (disk_flags | KEMARI_CKPT_RESYNC)) {
         return true;
     }
@@ -433,6 +437,19 @@ bool kemari_stream_recv_ack(QIOChannel *ioc, uint64_t seq, Error **errp)
         return false;
     }
     return true;
+}
+
+void kemari_stream_copy_pages(KemariCheckpoint *c, uint8_t *to)
+{
+    size_t page_size = qemu_target_page_size();
+
+    for (uint32_t i = 0; i < c->n_pages; i++) {
+        uint64_t page_id;
+        const uint8_t *page = page_at(c, i, &page_id);
+
+        memcpy(to + i * page_size,
+               kemari_delta_collect(c->delta, page_id, page), page_size);
+    }
 }
 
 void kemari_stream_apply_checkpoint(KemariCheckpoint *c)

@@ -75,7 +75,7 @@ bool kemari_stream_recv_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
 /**
  * kemari_stream_send_ack:
  *
- * Acknowledge checkpoint @seq, or with 0 the machine description.
+ * Acknowledge checkpoint @seq, or with 0 the machine description or a part.
  */
 bool kemari_stream_send_ack(QIOChannel *ioc, uint64_t seq, Error **errp);
 
@@ -86,6 +86,13 @@ bool kemari_stream_send_ack(QIOChannel *ioc, uint64_t seq, Error **errp);
  * returned as an error.
  */
 bool kemari_stream_recv_ack(QIOChannel *ioc, uint64_t seq, Error **errp);
+
+/**
+ * kemari_stream_copy_pages:
+ *
+ * Copy the pages of the part @c to @to, instead of applying them.
+ */
+void kemari_stream_copy_pages(KemariCheckpoint *c, uint8_t *to);
 
 /**
  * kemari_stream_apply_checkpoint:

@@ -16,6 +16,9 @@
  * attachments that the flags in checkpoint.h announce.  All numbers are
  * big-endian.
  *
+ * A part (parts.h) has the form and the number of the checkpoint that it
+ * precedes.  It commits nothing, and so gets ACK 0.
+ *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 
@@ -30,10 +33,11 @@
  * checkpoint (migration_in_checkpoint()).  Also raise KEMARI_OLDEST_VERSION,
  * unless the code still supports the old format for an older peer.
  */
-#define KEMARI_VERSION 19
+#define KEMARI_VERSION 20
 #define KEMARI_OLDEST_VERSION 8
 #define KEMARI_DELTA_VERSION 11 /* adds delta encoding of pages */
 #define KEMARI_DATA_DELTA_VERSION 13 /* adds it for journal data */
+#define KEMARI_PARTS_VERSION 20 /* adds checkpoints in parts */
 
 /*
  * As in a migration, the standby may be of a newer QEMU release than the
