@@ -116,7 +116,7 @@ def idle(directory, pairs, rounds, settings):
             side.append(Machine(str(number), directory, guestless() + more))
             stack.callback(side[-1].kill)
         for pair in zip(primaries, standbys):
-            protect(*pair, **settings)
+            protect(directory, *pair, **settings)
         time.sleep(SETTLE_S)
         added = []
         for _ in range(rounds):

@@ -5,9 +5,11 @@ import argparse
 import math
 import statistics
 import subprocess
+import tempfile
 
 from kmrtest import build
 from kmrtest.engine.qtest import FIRMWARE
+from kmrtest.engine.tls import Keys
 
 
 def argument_parser(name, description):
@@ -27,12 +29,21 @@ def guestless(accel="tcg", mib=16):
             "-machine", "pc", "-accel", accel, "-m", str(mib)]
 
 
-def protect(primary, standby, timeout=20, **settings):
+def use_tls(directory, source, target):
+    """Encrypts the next stream as kemarid does. The key is in `directory`."""
+    unique = tempfile.mkdtemp(dir=directory)
+    keys = Keys("psk", f"{unique}/keys-{target.name}")
+    keys.use(target, "server")
+    keys.use(source, "client")
+
+
+def protect(directory, primary, standby, timeout=20, **settings):
     """Makes a pair of two machines that have no disks."""
     for one, other in (standby, primary), (primary, standby):
         one.command("x-kemari-prepare", instance=one.instance, generation=1,
                     peer=other.instance, **settings)
         one.enable_kemari()
+    use_tls(directory, primary, standby)
     standby.command("migrate-incoming", uri="tcp:127.0.0.1:0")
     port = standby.command("query-migrate")["socket-address"][0]["port"]
     primary.command("migrate", uri=f"tcp:127.0.0.1:{port}")

@@ -6,7 +6,7 @@ import statistics
 import tempfile
 import time
 
-from bench.common import argument_parser
+from bench.common import argument_parser, use_tls
 from kmrtest import build
 from kmrtest.engine import image
 from kmrtest.engine.qtest import Launcher, poll
@@ -15,6 +15,13 @@ from kmrtest.engine.replicated import MIB, Node, Vm, fill
 WRITE_S = 3
 COPY_MIB = 512
 INTERVAL_MS = 100  # kemarid's
+
+
+class EncryptedVm(Vm):
+    def migrate(self):
+        use_tls(self.primary.qemu.directory, self.primary.machine,
+                self.standby.machine)
+        super().migrate()
 
 
 class Host(Node):
@@ -42,7 +49,7 @@ class Host(Node):
                 time.monotonic())
 
 
-class Guest(Vm):
+class Guest(EncryptedVm):
     def reset(self):
         poll("the guest to write", lambda: self.primary.counts()[0] > 100)
 
@@ -75,7 +82,7 @@ def copies(qemu):
     os.sync()
     for node in a, b:
         node.protocol += ",cache.direct=on"
-    vm = Vm(a)
+    vm = EncryptedVm(a)
     a.machine.command("migrate-set-parameters", max_bandwidth=0)
     vm.start_sync(b, interval_ms=INTERVAL_MS)
     began = time.monotonic()

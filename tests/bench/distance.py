@@ -51,7 +51,7 @@ def measure(pair, runs):
         waits = {count: [] for count in IN_FLIGHT}
         for _ in range(runs):
             for count, found in waits.items():
-                pair.configure(tls=None, round_trip_ms=round_trip_ms,
+                pair.configure(round_trip_ms=round_trip_ms,
                                max_in_flight=count)
                 found.append(wait_ms(pair))
         one, more = waits.values()

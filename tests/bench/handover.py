@@ -5,7 +5,7 @@ import statistics
 import tempfile
 import time
 
-from bench.common import argument_parser
+from bench.common import argument_parser, use_tls
 from kmrtest.engine.pair import Pair
 from kmrtest.engine.testbed import Testbed
 from kmrtest.engine.vmconfig import VmConfig
@@ -31,6 +31,7 @@ def migrate(pair):
     old.command("migrate-set-capabilities", capabilities=[
         {"capability": "x-kemari", "state": False}])
     old.command("migrate-set-parameters", max_bandwidth=0, downtime_limit=5)
+    use_tls(pair.testbed.directory, old, new)
     new.command("migrate-incoming", uri=uri)
     began = now_us()
     old.command("migrate", uri=uri)
@@ -43,7 +44,7 @@ def migrate(pair):
 
 
 def measure(pair, runs):
-    pair.configure(tls=None)
+    pair.configure()
     client = pair.testbed.start_client(connections=1, interval_ms=10)
     waits = {hand_over: [], migrate: []}
     client.wait_replies(100)

@@ -14,7 +14,7 @@ import tempfile
 import time
 import uuid
 
-from bench.common import run
+from bench.common import run, use_tls
 from kmrtest import build
 from kmrtest.engine.machine import Machine
 from kmrtest.engine.network import CLIENT_IP, GUEST_IP
@@ -247,6 +247,7 @@ class Shared(Unprotected):
             one.command("x-kemari-prepare", instance=one.instance, generation=1,
                         peer=other.instance, **disks, **self.settings)
             one.enable_kemari()
+        use_tls(self.directory, self.primary, standby)
         self.migrate_to(standby)
         self.primary.wait_state("protected", "none", timeout=BOOT_S)
         self.pause()

@@ -23,7 +23,7 @@ def start(stack, directory, accel, mib):
             *guestless(accel, mib), "-machine", "memory-backend=ram", "-object",
             f"memory-backend-ram,id=ram,size={mib}M,reserve=off", *more]))
         stack.callback(pair[-1].kill)
-    protect(*pair, COPY_S, timeout_ms=60000)
+    protect(directory, *pair, COPY_S, timeout_ms=60000)
     return pair[0]
 
 
