@@ -50,6 +50,7 @@ kemari_core_sources = \
 	kemarid/core/step.c kemarid/core/step.h \
 	kemarid/core/suspension.c kemarid/core/suspension.h \
 	kemarid/core/sync_queue.c kemarid/core/sync_queue.h \
+	kemarid/core/sync_progress.c kemarid/core/sync_progress.h \
 	kemarid/core/text.c kemarid/core/text.h \
 	kemarid/core/timeouts.h \
 	kemarid/core/unprotected.c kemarid/core/unprotected.h \

@@ -312,6 +312,7 @@ static void walk_pair(struct walk *walk, struct kmr_pair_status *pair)
         walk_bool(walk, &pair->draining);
         walk_u32(walk, &pair->memory_mib);
         walk_u32(walk, &pair->disk_mib);
+        walk_u32(walk, &pair->left_s);
     }
     end_part(walk, part);
 }

@@ -138,7 +138,8 @@ struct kmr_pair_status {
     char voter[KMR_UUID_MAX]; /* the id of its state file, or "" */
     bool unmanaged;           /* An unmanaged domain has the VM's name. */
     uint32_t progress;        /* percent */
-    uint32_t throttle;        /* percent of time the guest is held */
+    uint32_t left_s;   /* of the synchronization, or 0; since version 15 */
+    uint32_t throttle; /* percent of time the guest is held */
     /* when the owner entered this state (wall clock), or 0 */
     uint64_t since_us;
     uint64_t checkpoints, lag_ms; /* Lag is the time since the last commit. */

@@ -29,20 +29,6 @@ static unsigned percent_of(uint64_t done, uint64_t total)
                          : (unsigned)(100.0 * (double)done / (double)total);
 }
 
-/* Disks are usually much larger than memory, so they count for 90 %. */
-unsigned kmr_disk_report_progress(const struct kmr_disk_list *disks,
-                                  unsigned memory_percent)
-{
-    uint64_t done = 0, total = 0;
-
-    for (unsigned i = 0; i < disks->count; i++) {
-        done += disks->list[i].done;
-        total += disks->list[i].total;
-    }
-    return total ? (memory_percent + 9 * percent_of(done, total)) / 10
-                 : memory_percent;
-}
-
 /* Formats a size in MiB, or in GiB from 10 GiB on. Free it with g_free(). */
 static char *size_text(uint64_t bytes)
 {

@@ -14,10 +14,6 @@
 #include "daemon/status.h"
 #include "daemon/vm.h"
 
-/* Returns the combined progress of disks and memory, from 0 to 100. */
-unsigned kmr_disk_report_progress(const struct kmr_disk_list *disks,
-                                  unsigned memory_percent);
-
 /*
  * Returns a new JSON object that describes the disks in `status` and all
  * replicas. Returns JSON null if the VM has no replicated disks.

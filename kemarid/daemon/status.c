@@ -22,6 +22,7 @@
 #include "core/group.h"
 #include "core/message.h"
 #include "core/suspension.h"
+#include "core/sync_progress.h"
 #include "core/vm_state.h"
 #include "daemon/broadcast.h"
 #include "daemon/disk_report.h"
@@ -34,7 +35,7 @@
 
 struct kmr_status {
     struct kmr_qmp_status engine; /* the last reply to query-kemari */
-    unsigned progress;            /* of the synchronization, in percent */
+    struct kmr_sync_progress progress;
     struct kmr_network_report network;
     uint64_t compared; /* bytes that the resync had compared at the last poll */
     struct kmr_pair_status *members[KMR_GROUP_MAX]; /* as in group.members */
@@ -58,16 +59,16 @@ void kmr_status_set_network(struct kmr_vm *vm,
     vm->status->network = *report;
 }
 
-unsigned kmr_status_set_progress(struct kmr_vm *vm, unsigned percent)
+void kmr_status_set_progress(struct kmr_vm *vm, unsigned percent,
+                             uint64_t memory_bytes)
 {
-    vm->status->progress =
-        kmr_disk_report_progress(&vm->status->engine.disks, percent);
-    return vm->status->progress;
+    kmr_sync_progress_update(&vm->status->progress, kmr_now_ms(), percent,
+                             memory_bytes, &vm->status->engine.disks);
 }
 
 void kmr_status_reset_progress(struct kmr_vm *vm)
 {
-    vm->status->progress = 0;
+    vm->status->progress = (struct kmr_sync_progress){ 0 };
 }
 
 /* This counts bytes: 1 % of a large disk may take longer than sync_stall_ms. */
@@ -121,7 +122,8 @@ static void fill_status(struct kmr_vm *vm, struct kmr_pair_status *ret)
     ret->since_us = kmr_persist_since_us(vm);
     ret->suspended_s = kmr_suspension_left_s(pair, kmr_now_ms());
     ret->binary = kmr_qemu_binary_running(vm);
-    ret->progress = status->progress;
+    ret->progress = status->progress.percent;
+    ret->left_s = status->progress.left_s;
     ret->network = status->network;
     kmr_mismatch_status(vm, &ret->verify);
     ret->checkpoints = status->engine.checkpoints;

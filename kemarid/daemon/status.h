@@ -47,10 +47,11 @@ void kmr_status_set_network(struct kmr_vm *vm,
                             const struct kmr_network_report *report);
 
 /*
- * Stores that `percent` (0 to 100) of the memory is synchronized. Returns the
- * combined percentage for memory and disks.
+ * Updates the progress of a synchronization, from the last engine status and
+ * the `percent` (0 to 100) of `memory_bytes` that is copied.
  */
-unsigned kmr_status_set_progress(struct kmr_vm *vm, unsigned percent);
+void kmr_status_set_progress(struct kmr_vm *vm, unsigned percent,
+                             uint64_t memory_bytes);
 
 /* Forgets the progress of a synchronization that has ended. */
 void kmr_status_reset_progress(struct kmr_vm *vm);

@@ -95,7 +95,7 @@ static json_t *pair_json(struct kmr_vm *vm)
     }
     return json_pack(
         "{s:o, s:o, s:s, s:o, s:i, s:o, s:I,"
-        " s:o, s:o, s:I, s:o, s:o, s:I, s:i, s:o, s:b, s:o, s:s, s:I}",
+        " s:o, s:o, s:I, s:o, s:o, s:I, s:i, s:o, s:b, s:o, s:s, s:I, s:I}",
         "name", kmr_json_text(vm->pair.vm), "resource",
         kmr_json_text(vm->resource), "state", kmr_vm_state_text(view.state),
         "since", since[0] ? json_string(since) : json_null(), "progress",
@@ -112,7 +112,7 @@ static json_t *pair_json(struct kmr_vm *vm)
         kmr_disk_report_json(vm, best), "reserved", best->record.reserved,
         "network", network_json(&view), "reason_code",
         kmr_reason_code_text(best->reason_code), "suspended_s",
-        (json_int_t)best->suspended_s);
+        (json_int_t)best->suspended_s, "left_s", (json_int_t)best->left_s);
 }
 
 /*

@@ -64,8 +64,12 @@ int kmr_qmp_parse_overload(const char *json, struct kmr_qmp_status *ret_status);
 /* Parses the reply to query-kemari. */
 int kmr_qmp_parse_query(const char *json, struct kmr_qmp_status *ret_status);
 
-/* Gets the percentage of RAM transferred from the reply to query-migrate. */
-int kmr_qmp_parse_migrate(const char *json, unsigned *ret_percent);
+/*
+ * Gets the percentage of RAM transferred from the reply to query-migrate. While
+ * RAM is being copied, `ret_bytes` gets its size, and otherwise 0.
+ */
+int kmr_qmp_parse_migrate(const char *json, unsigned *ret_percent,
+                          uint64_t *ret_bytes);
 
 /* Gets the run state, such as "running", from the reply to query-status. */
 int kmr_qmp_parse_run_state(const char *json, char *ret_status, size_t size);

@@ -185,7 +185,14 @@ static void print_details(const json_t *pair)
     printf("%s: %s", kmr_ctl_json_str(pair, "name"),
            kmr_ctl_json_str(pair, "state"));
     if (kmr_ctl_pair_status_is(pair, "syncing")) {
+        long long left_s = kmr_ctl_json_int(pair, "left_s");
+
         printf(" %lld%%", kmr_ctl_json_int(pair, "progress"));
+        if (left_s > 120) {
+            printf(" (about %lld min left)", (left_s + 30) / 60);
+        } else if (left_s > 0) {
+            printf(" (about %lld s left)", left_s);
+        }
     }
     format_since(pair, when, sizeof(when));
     if (*when) {

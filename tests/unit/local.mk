@@ -59,6 +59,7 @@ unit_tests = \
 	tests/unit/test_state \
 	tests/unit/test_stream_address \
 	tests/unit/test_streamkey \
+	tests/unit/test_sync_progress \
 	tests/unit/test_virt_loop \
 	tests/unit/test_wire
 check_PROGRAMS += $(unit_tests)
@@ -100,6 +101,7 @@ tests_unit_test_move_history_LDADD = $(core_test_libs)
 tests_unit_test_nodefence_LDADD = $(core_test_libs)
 tests_unit_test_reason_LDADD = $(core_test_libs)
 tests_unit_test_replica_LDADD = $(core_test_libs)
+tests_unit_test_sync_progress_LDADD = $(core_test_libs)
 tests_unit_test_wire_LDADD = $(core_test_libs)
 
 io_test_libs = $(kemari_libs) $(CPG_LIBS) $(QUORUM_LIBS) $(CMAP_LIBS) \

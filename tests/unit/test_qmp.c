@@ -185,23 +185,27 @@ static void test_overload(void **state)
 static void test_migrate(void **state)
 {
     unsigned percent = 5;
+    uint64_t bytes;
 
     (void)state;
-    assert_int_equal(kmr_qmp_parse_migrate("{\"return\":{}}", &percent), 0);
+    assert_int_equal(kmr_qmp_parse_migrate("{\"return\":{}}", &percent, &bytes),
+                     0);
     assert_int_equal(percent, 0);
     assert_int_equal(
         kmr_qmp_parse_migrate(
             "{\"return\":{\"status\":\"active\",\"ram\":{\"total\":268435456,"
             "\"remaining\":67108864}}}",
-            &percent),
+            &percent, &bytes),
         0);
     assert_in_range(percent, 74, 75);
+    assert_int_equal(bytes, 268435456);
     assert_int_equal(
-        kmr_qmp_parse_migrate("{\"return\":{\"status\":\"kemari\"}}", &percent),
+        kmr_qmp_parse_migrate("{\"return\":{\"status\":\"kemari\"}}", &percent,
+                              &bytes),
         0);
     assert_int_equal(percent, 100);
     assert_int_equal(kmr_qmp_parse_migrate("{\"return\":{\"status\":7}}",
-                                           &percent),
+                                           &percent, &bytes),
                      -EBADMSG);
 }
 

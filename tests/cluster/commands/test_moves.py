@@ -57,6 +57,7 @@ def test_progress_ends_with_its_sync(vm):
     faults.signal_qemu(vm.standby)
     wait_for("progress", lambda: (status := pair.status())["progress"]
              and status["state"] == "syncing", 60)
+    pair.wait_for_output(vm.third, "kemarictl status vm0", " left)")
     admin.run("kemarictl unprotect vm0 --for 5m", vm.primary)
     assert pair.status(nodes=[vm.primary])["progress"] == 0
     configure.kemarid(vm.primary)
