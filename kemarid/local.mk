@@ -17,7 +17,9 @@ kemari_core_sources = \
 	kemarid/core/health_color.h \
 	kemarid/core/health_verdict.h \
 	kemarid/core/heartbeat.c kemarid/core/heartbeat.h \
+	kemarid/core/kept_memory.c kemarid/core/kept_memory.h \
 	kemarid/core/liveness.c kemarid/core/liveness.h \
+	kemarid/core/load.h \
 	kemarid/core/message.c kemarid/core/message.h \
 	kemarid/core/move_history.c kemarid/core/move_history.h \
 	kemarid/core/network.c kemarid/core/network.h \
@@ -37,6 +39,7 @@ kemari_core_sources = \
 	kemarid/core/process.c kemarid/core/process.h \
 	kemarid/core/promote.c kemarid/core/promote.h \
 	kemarid/core/reason.h \
+	kemarid/core/rebalance.c kemarid/core/rebalance.h \
 	kemarid/core/release.c kemarid/core/release.h \
 	kemarid/core/ownership_record.c kemarid/core/ownership_record.h \
 	kemarid/core/replica.c kemarid/core/replica.h \
@@ -46,14 +49,18 @@ kemari_core_sources = \
 	kemarid/core/standby.c kemarid/core/standby.h \
 	kemarid/core/step.c kemarid/core/step.h \
 	kemarid/core/suspension.c kemarid/core/suspension.h \
+	kemarid/core/sync_queue.c kemarid/core/sync_queue.h \
+	kemarid/core/sync_progress.c kemarid/core/sync_progress.h \
 	kemarid/core/text.c kemarid/core/text.h \
 	kemarid/core/timeouts.h \
+	kemarid/core/unprotected.c kemarid/core/unprotected.h \
 	kemarid/core/verify.h \
 	kemarid/core/vm_state.c kemarid/core/vm_state.h \
 	kemarid/core/vote_queue.c kemarid/core/vote_queue.h \
 	kemarid/core/wait_reason.c kemarid/core/wait_reason.h \
 	kemarid/core/wire.c kemarid/core/wire.h \
-	kemarid/core/wire_codec.h
+	kemarid/core/wire_codec.h \
+	kemarid/core/wire_node.c kemarid/core/wire_node.h
 
 # compiled once: for kemarid, the simulator and the unit tests
 noinst_LIBRARIES += kemarid/libkmrcore.a
@@ -83,10 +90,12 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/local_replica.c kemarid/daemon/local_replica.h \
 	kemarid/daemon/main.c \
 	kemarid/daemon/json_text.c kemarid/daemon/json_text.h \
+	kemarid/daemon/memory_keeper.c kemarid/daemon/memory_keeper.h \
 	kemarid/daemon/membership.c kemarid/daemon/membership.h \
 	kemarid/daemon/network_watch.c kemarid/daemon/network_watch.h \
 	kemarid/daemon/new_uuid.c kemarid/daemon/new_uuid.h \
 	kemarid/daemon/node_attrs.c kemarid/daemon/node_attrs.h \
+	kemarid/daemon/node_load.c kemarid/daemon/node_load.h \
 	kemarid/daemon/online_verify.c kemarid/daemon/online_verify.h \
 	kemarid/daemon/peer_fence.c kemarid/daemon/peer_fence.h \
 	kemarid/daemon/peer_messages.c kemarid/daemon/peer_messages.h \
@@ -96,12 +105,15 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/qemu_events.c kemarid/daemon/qemu_events.h \
 	kemarid/daemon/qemu_monitor.c kemarid/daemon/qemu_monitor.h \
 	kemarid/daemon/qemu_process.c kemarid/daemon/qemu_process.h \
+	kemarid/daemon/rebalance_request.c kemarid/daemon/rebalance_request.h \
 	kemarid/daemon/replica_admin.c kemarid/daemon/replica_admin.h \
 	kemarid/daemon/replica_mismatch.c kemarid/daemon/replica_mismatch.h \
 	kemarid/daemon/resource_action.c kemarid/daemon/resource_action.h \
+	kemarid/daemon/room.c kemarid/daemon/room.h \
 	kemarid/daemon/self_fence.c kemarid/daemon/self_fence.h \
 	kemarid/daemon/settings.c kemarid/daemon/settings.h \
 	kemarid/daemon/standby_invite.c kemarid/daemon/standby_invite.h \
+	kemarid/daemon/standby_queue.c kemarid/daemon/standby_queue.h \
 	kemarid/daemon/status.c kemarid/daemon/status.h \
 	kemarid/daemon/status_json.c kemarid/daemon/status_json.h \
 	kemarid/daemon/storage_fence.c kemarid/daemon/storage_fence.h \

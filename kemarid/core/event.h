@@ -26,8 +26,11 @@
 #include "core/engine.h"
 #include "core/guest_fault.h"
 #include "core/health_color.h"
+#include "core/load.h"
 #include "core/network.h"
 #include "core/ownership_record.h"
+
+#define KMR_PEERS_MAX 32 /* nodes of a cluster */
 
 /* The event types that have a payload are described at their structs. */
 /* clang-format off */
@@ -39,11 +42,13 @@
     X(UNMANAGED, "unmanaged domain")                                       \
     X(HEALTH, "health")                                                    \
     X(NETWORK, "network")                                                  \
+    X(PLACE, "place")                                                      \
     X(FENCED, "fenced")                                                    \
     X(START, "start")                                                      \
     X(PROMOTE, "promote")                                                  \
     X(DEMOTE, "demote")                                                    \
     X(STOP, "stop")                                                        \
+    X(DRAIN, "drain")                                                      \
     X(HANDOVER_TIMEOUT, "handover timeout")                                \
     X(MIGRATE_TO, "migrate_to")                                            \
     /* Pacemaker completes a migration on its target, this node. */        \
@@ -55,6 +60,7 @@
     /* The operator asks for a new standby without further backoff. */     \
     X(RESYNC, "resync")                                                    \
     X(SUSPEND, "suspend")                                                  \
+    X(MOVE_STANDBY, "move standby")                                        \
     /* This kemarid is shutting down, and should give up its vote. */      \
     X(LEAVE, "leave")                                                      \
     /* The operator declares the VM stopped on all nodes. */               \
@@ -131,6 +137,8 @@ struct kmr_event_peer {
     bool idle;      /* The resource is started, and has no QEMU. */
     bool has_qemu;  /* An instance of the VM exists there. */
     bool unmanaged; /* An unmanaged domain with the VM's name runs there. */
+    bool draining;  /* Pacemaker is about to stop the resource there. */
+    bool full; /* The node lacks the memory for a further QEMU of the VM. */
     struct kmr_replica replica;
 };
 
@@ -138,6 +146,12 @@ struct kmr_event_peer {
 struct kmr_event_health {
     char node[KMR_NODE_MAX];
     enum kmr_color color;
+};
+
+/* It is this VM's turn to get a standby; see sync_queue.h. */
+struct kmr_event_place {
+    struct kmr_load local;
+    struct kmr_load peers[KMR_PEERS_MAX]; /* in the order of the pair's peers */
 };
 
 /* Pacemaker has confirmed the power fencing of a node. */
@@ -171,6 +185,11 @@ struct kmr_event_stop {
     uint32_t shutdown_ms;
     bool hand_over; /* The resource stays started on other nodes. */
     bool waits;     /* The guest runs on even if no node could take it now. */
+};
+
+/* Pacemaker has told whether it is about to stop the resource on this node. */
+struct kmr_event_drain {
+    bool planned;
 };
 
 /* A stop or demote can wait no longer for its handover. */
@@ -215,11 +234,13 @@ struct kmr_event_invite {
     char owner[KMR_UUID_MAX];   /* the owner's instance */
     char standby[KMR_UUID_MAX]; /* the UUID for the new instance */
     bool migration; /* The standby is the target of a non-promotable VM. */
+    struct kmr_load load; /* of this node; the daemon adds it */
 };
 
 /* An invited standby listens for the stream (READY), or failed (REFUSED). */
 struct kmr_event_invite_reply {
     char id[KMR_UUID_MAX];
+    bool busy; /* The node only receives too many synchronizations now. */
 };
 
 /* A standby is no longer wanted, and its node should kill it. */
@@ -230,6 +251,11 @@ struct kmr_event_drop {
 /* The owner is asked to run without a standby for a while. */
 struct kmr_event_suspend {
     uint32_t seconds; /* 0 ends a suspension. */
+};
+
+/* The owner is asked to replace its standby by one on another node. */
+struct kmr_event_move_standby {
+    char node[KMR_NODE_MAX];
 };
 
 /* ---- The local QEMU, its disks and its network ---- */
@@ -307,11 +333,13 @@ struct kmr_event {
         struct kmr_event_cluster cluster;
         struct kmr_event_peer peer;
         struct kmr_event_health health;
+        struct kmr_event_place place;
         struct kmr_event_fenced fenced;
         struct kmr_event_start start;
         struct kmr_event_promote promote;
         struct kmr_event_demote demote;
         struct kmr_event_stop stop;
+        struct kmr_event_drain drain;
         struct kmr_event_handover_timeout handover_timeout;
         struct kmr_event_migrate_to migrate_to;
         struct kmr_event_record record;
@@ -321,6 +349,7 @@ struct kmr_event {
         struct kmr_event_invite_reply invite_reply; /* READY and REFUSED */
         struct kmr_event_drop drop;
         struct kmr_event_suspend suspend;
+        struct kmr_event_move_standby move_standby;
         struct kmr_event_adopt adopt;
         struct kmr_event_unmanaged unmanaged;
         struct kmr_event_done done;

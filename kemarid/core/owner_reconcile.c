@@ -68,24 +68,19 @@ static void reconcile_degraded(struct kmr_step *step)
         kmr_nonpromotable_invite_target(step);
         return;
     }
-    /*
-     * Wait for the backoff, for quorum, for the status of all nodes (`synced`),
-     * and for the end of a pending vote or command.
-     */
-    if (pair->retry_ms != 0 || !pair->quorate || !pair->synced ||
-        pair->claim != KMR_CLAIM_NONE || pair->command != KMR_COMMAND_NONE) {
+    if (step->event->type != KMR_EVENT_PLACE || !kmr_placement_is_due(pair)) {
         return;
     }
-    /* KMR_COLOR_COUNT admits a node of any health, even a red one. */
-    best = kmr_placement_best(pair, now_ms, KMR_COLOR_COUNT);
+    best = kmr_placement_best(step);
     /* The last peer needs only a partial resync, so it may replace `best`. */
-    if (kmr_disks_wait_for_last_peer(step, &best)) {
+    if (kmr_disks_wait_for_last_peer(step, &best) ||
+        kmr_placement_wait_for_kept_memory(step, best)) {
         return;
     }
     if (best) {
-        kmr_owner_invite(step, best);
+        kmr_placement_invite_or_queue(step, best);
     } else {
-        kmr_wait_reason_no_standby(pair);
+        kmr_wait_reason_no_standby(step);
     }
 }
 
@@ -171,7 +166,7 @@ static void reconcile_protected(struct kmr_step *step)
     }
     if (pair->consensus.record.standby.dead) {
         pair->retry_ms = 0;
-        kmr_step_transition(step, KMR_PHASE_HOLDING, "the standby died");
+        kmr_owner_lost_standby(step, "the standby died");
     } else if (pair->consensus.record.mode != KMR_MODE_PAIRED) {
         /* A claim from before kemarid's restart was decided after it. */
         pair->retry_ms = 0;

@@ -33,8 +33,7 @@
 #include "core/phase.h"
 #include "core/reason.h"
 #include "core/timeouts.h"
-
-#define KMR_PEERS_MAX 32 /* nodes of a cluster */
+#include "core/unprotected.h"
 
 /* The role that Pacemaker has requested last for this node. */
 #define KMR_WANTS(X)            \
@@ -74,7 +73,8 @@ struct kmr_peer {
     uint64_t boot;           /* its boot ID, or 0 if unknown */
     uint64_t fenced_boot;    /* the boot ID that was fenced, or 0 */
     /* struct kmr_event_peer describes these flags. */
-    bool present, up, started, idle, has_qemu, reported, unmanaged;
+    bool present, up, started, idle, has_qemu, reported, unmanaged, draining,
+        full;
     bool was_started; /* `started` when the node was last present */
     enum kmr_reachability reachability;
     enum kmr_color color;
@@ -156,10 +156,17 @@ struct kmr_pair {
     uint64_t suspended_until_ms;
 
     /* placement.c uses these. */
+    struct kmr_demand demand;
+    uint64_t drain_ms;    /* Until then, this node takes no standby. */
     enum kmr_color color; /* the health of the local node */
-    bool replacing;       /* The standby is being moved to a healthier node. */
+    bool replacing;       /* The standby is being moved to another node. */
     unsigned replaced;    /* the number of consecutive replacements */
     uint64_t replace_ms;  /* the earliest next replacement */
+    char standby_to[KMR_NODE_MAX]; /* the target of a requested move, or "" */
+
+    /* The last peer probably keeps the guest's memory (kept_memory.h). */
+    struct kmr_inst last_peer;
+    uint64_t unpaired_ms; /* when that pair ended */
 
     /* The owner's last evaluation of the guest's network (network.h). */
     struct {
@@ -169,6 +176,8 @@ struct kmr_pair {
     } network;
 
     struct kmr_disks disks;
+
+    struct kmr_unprotected unprotected;
 
     struct kmr_guest_fault fault;
     char fault_text[KMR_REASON_MAX];

@@ -16,6 +16,7 @@
 
 #include "core/claim.h"
 #include "core/disks.h"
+#include "core/kept_memory.h"
 #include "core/liveness.h"
 #include "core/nonpromotable.h"
 #include "core/owner.h"
@@ -83,6 +84,7 @@ static void reconcile_common(struct kmr_step *step)
 
     warn_of_duplicate(pair);
     kmr_disks_reconcile(pair);
+    kmr_kept_memory_reconcile(pair, step->event->now_ms);
     kmr_replica_lifecycle_reconcile(step);
     /*
      * `down_id` is an owner that this node stopped on purpose. Propose to
@@ -103,6 +105,12 @@ static void reconcile_common(struct kmr_step *step)
     if (pair->failure_ms != 0 && step->event->now_ms >= pair->failure_ms) {
         pair->failure_ms = 0;
         pair->failure[0] = '\0';
+    }
+    /* A planned stop follows the handover, however long that has to wait. */
+    if (pair->drain_ms != 0 && pair->demoted) {
+        pair->drain_ms = step->event->now_ms + KMR_DRAIN_MS;
+    } else if (step->event->now_ms >= pair->drain_ms) {
+        pair->drain_ms = 0;
     }
     /* Report dead instances, and ask the voters for any missed decision. */
     kmr_liveness_announce_deaths(step);

@@ -23,6 +23,7 @@
 #include "core/owner_engine.h"
 #include "core/owner_network.h"
 #include "core/pair_reconcile.h"
+#include "core/placement.h"
 #include "core/promote.h"
 #include "core/replica_lifecycle.h"
 #include "core/standby.h"
@@ -74,6 +75,7 @@ uint64_t kmr_pair_deadline(const struct kmr_pair *pair)
     }
     earliest(&when, pair->announce_ms);
     earliest(&when, pair->failure_ms);
+    earliest(&when, pair->drain_ms);
     earliest(&when, pair->disks.due_ms);
     earliest(&when, pair->promote_next_ms);
     earliest(&when, kmr_consensus_deadline(&pair->consensus));
@@ -312,6 +314,7 @@ static void apply_event(struct kmr_step *step)
 
     switch (event->type) {
     case KMR_EVENT_TICK:
+    case KMR_EVENT_PLACE: /* See owner_reconcile.c. */
         break;
     case KMR_EVENT_CLUSTER:
         pair->quorate = event->cluster.quorate;
@@ -339,6 +342,7 @@ static void apply_event(struct kmr_step *step)
         kmr_liveness_on_fenced(step);
         break;
     case KMR_EVENT_START:
+        pair->drain_ms = 0;
         if (event->start.nonpromotable) {
             pair->nonpromotable = true;
             kmr_nonpromotable_start(step);
@@ -361,6 +365,10 @@ static void apply_event(struct kmr_step *step)
         break;
     case KMR_EVENT_STOP:
         on_stop(step);
+        break;
+    case KMR_EVENT_DRAIN:
+        pair->drain_ms =
+            event->drain.planned ? event->now_ms + KMR_DRAIN_MS : 0;
         break;
     case KMR_EVENT_HANDOVER_TIMEOUT:
         /* If only a network fault blocks the handover, allow it anyway. */
@@ -394,6 +402,9 @@ static void apply_event(struct kmr_step *step)
         break;
     case KMR_EVENT_SUSPEND:
         kmr_suspension_on_request(step);
+        break;
+    case KMR_EVENT_MOVE_STANDBY:
+        kmr_placement_on_move(step);
         break;
     case KMR_EVENT_LEAVE:
         on_leave(step);
@@ -478,4 +489,5 @@ void kmr_pair_step(struct kmr_pair *pair, const struct kmr_event *event,
         kmr_pair_reconcile(&step);
     } while (pair->phase != before && effects->count < 8);
     kmr_promote_reconcile(&step);
+    kmr_unprotected_update(pair, event->now_ms);
 }

@@ -1,40 +1,295 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Chooses the node for a VM's standby by the hardware health of the nodes, and
- * moves a standby off a node that is failing.
+ * Chooses the node for a VM's standby, and moves a standby off a node that is
+ * failing.
  *
  * The standby is moved by killing it. The guest then runs without one until a
  * new standby is in sync, so these replacements are rate-limited.
  */
 #include "core/placement.h"
 
+#include "core/claim.h"
+#include "core/kept_memory.h"
 #include "core/owner.h"
 #include "core/step.h"
 #include "core/text.h"
+
+/* A hard disk and a link of 1 Gbit/s both reach about this rate. */
+#define RESYNC_MIB_S 100u
+
+/* How much of the VM's disks a node needs, from the least to the most. */
+enum resync {
+    RESYNC_CHANGES,  /* QEMU's write-intent bitmap applies. */
+    RESYNC_COMPARED, /* All is read, and the differences are sent. */
+    RESYNC_ALL,
+    RESYNC_REFUSED
+};
+
+/* Nodes are compared by these in turn, and the lower value wins. */
+enum criterion {
+    BY_REQUEST,
+    BY_HEALTH,
+    BY_REFUSAL,
+    BY_ROOM,
+    BY_RESYNC,
+    BY_KEPT_MEMORY,
+    BY_QUEUE,
+    BY_PAIRS,
+    BY_MEMORY,
+    CRITERIA
+};
+
+struct rating {
+    uint64_t by[CRITERIA];
+};
 
 bool kmr_placement_is_available(const struct kmr_peer *peer, uint64_t now_ms)
 {
     /*
      * The slot is in use, the node's kemarid is online (`present`), and
      * Pacemaker has started the resource there, but it has no QEMU (`idle`).
-     * Its heartbeats to us have not timed out, and the backoff after its last
-     * failed standby is over.
+     * No stop is planned, its heartbeats to us have not timed out, and the
+     * backoff after its last failed standby is over.
      */
     return peer->node[0] != '\0' && peer->present && peer->started &&
-           peer->idle && peer->reachability != KMR_REACH_LOST &&
+           peer->idle && !peer->draining &&
+           peer->reachability != KMR_REACH_LOST &&
            peer->reachability != KMR_REACH_INDIRECT &&
            now_ms >= peer->avoid_until_ms;
 }
 
-const struct kmr_peer *kmr_placement_best(const struct kmr_pair *pair,
-                                          uint64_t now_ms, unsigned rank_limit)
+bool kmr_placement_is_due(const struct kmr_pair *pair)
+{
+    /*
+     * Wait for the backoff, for quorum, for the status of all nodes (`synced`),
+     * and for the end of a pending vote or command.
+     */
+    return pair->phase == KMR_PHASE_DEGRADED && !pair->nonpromotable &&
+           pair->suspended_until_ms == 0 && pair->retry_ms == 0 &&
+           pair->quorate && pair->synced && pair->claim == KMR_CLAIM_NONE &&
+           pair->command == KMR_COMMAND_NONE;
+}
+
+bool kmr_placement_is_urgent(const struct kmr_pair *pair)
+{
+    return pair->demoted || pair->color == KMR_COLOR_RED ||
+           pair->fault.run == KMR_RUN_IO_ERROR ||
+           pair->disks.damage != KMR_DAMAGE_NONE;
+}
+
+static enum resync resync_to(const struct kmr_pair *pair,
+                             const struct kmr_peer *peer)
+{
+    const struct kmr_disks *disks = &pair->disks;
+    enum kmr_relation relation;
+
+    if (!pair->consensus.record.replicated) {
+        return RESYNC_CHANGES;
+    }
+    if (peer->replica.images == KMR_IMAGES_UNINSPECTED) {
+        return RESYNC_ALL;
+    }
+    relation = kmr_replica_compare(&disks->replica.meta, &peer->replica);
+    if (relation != KMR_RELATION_EARLIER) {
+        return kmr_relation_allows_copy(relation) ? RESYNC_ALL : RESYNC_REFUSED;
+    }
+    /* Until its first standby, QEMU tracks the changes since the boot. */
+    if (disks->last_node[0] != '\0'
+            ? kmr_text_equal(peer->node, disks->last_node)
+            : peer->replica.meta.copy == disks->boot.equal_copy) {
+        return RESYNC_CHANGES;
+    }
+    return RESYNC_COMPARED;
+}
+
+bool kmr_placement_accepts_resync(const struct kmr_pair *pair,
+                                  const struct kmr_peer *peer)
+{
+    return resync_to(pair, peer) != RESYNC_REFUSED;
+}
+
+static const struct kmr_load *load_of(const struct kmr_step *step,
+                                      const struct kmr_peer *peer)
+{
+    return &step->event->place.peers[peer - step->pair->peers];
+}
+
+uint64_t kmr_placement_lacks_mib(const struct kmr_step *step,
+                                 const struct kmr_peer *peer)
+{
+    return kmr_load_lacks_mib(load_of(step, peer),
+                              step->pair->demand.memory_mib);
+}
+
+static uint32_t limited(uint32_t rate_mib_s, const struct kmr_load *load)
+{
+    return load->rate_mib_s != 0 && load->rate_mib_s < rate_mib_s
+               ? load->rate_mib_s
+               : rate_mib_s;
+}
+
+uint64_t kmr_placement_resync_ms(const struct kmr_step *step,
+                                 const struct kmr_peer *peer)
+{
+    uint32_t rate_mib_s = limited(RESYNC_MIB_S, &step->event->place.local);
+
+    return step->pair->demand.disk_mib * UINT64_C(1000) /
+           limited(rate_mib_s, load_of(step, peer));
+}
+
+/* Returns the node whose synchronizations delay one to `peer`, or NULL. */
+static const char *busy_node(const struct kmr_step *step,
+                             const struct kmr_peer *peer)
+{
+    const struct kmr_load *from = &step->event->place.local;
+    const struct kmr_load *to = load_of(step, peer);
+    bool overtakes = kmr_placement_is_urgent(step->pair) ||
+                     resync_to(step->pair, peer) == RESYNC_CHANGES ||
+                     kmr_placement_resync_ms(step, peer) < KMR_SLOW_SYNC_MS;
+
+    if (kmr_load_is_busy(from, &from->sending, overtakes)) {
+        return step->pair->node;
+    }
+    return kmr_load_is_busy(to, &to->receiving, overtakes) ? peer->node : NULL;
+}
+
+static struct rating rate(const struct kmr_step *step,
+                          const struct kmr_peer *peer)
+{
+    const struct kmr_load *load = load_of(step, peer);
+    enum resync resync = resync_to(step->pair, peer);
+    struct rating rating = { 0 };
+
+    rating.by[BY_REQUEST] = !kmr_text_equal(peer->node, step->pair->standby_to);
+    rating.by[BY_HEALTH] = kmr_color_rank(peer->color);
+    rating.by[BY_REFUSAL] = resync == RESYNC_REFUSED;
+    rating.by[BY_ROOM] = kmr_load_shares_room(load, &step->event->place.local);
+    rating.by[BY_RESYNC] = resync;
+    rating.by[BY_KEPT_MEMORY] =
+        !kmr_kept_memory_is_on(step->pair, peer, step->event->now_ms);
+    rating.by[BY_QUEUE] = busy_node(step, peer) != NULL;
+    rating.by[BY_PAIRS] = load->pairs;
+    if (load->memory_mib != 0) {
+        rating.by[BY_MEMORY] = load->used_mib * 1000 / load->memory_mib;
+    }
+    return rating;
+}
+
+static bool is_better(struct rating a, struct rating b)
+{
+    for (unsigned i = 0; i < CRITERIA; i++) {
+        if (a.by[i] != b.by[i]) {
+            return a.by[i] < b.by[i];
+        }
+    }
+    return false;
+}
+
+const struct kmr_peer *kmr_placement_best(const struct kmr_step *step)
+{
+    const struct kmr_peer *best = NULL;
+
+    for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
+        const struct kmr_peer *peer = &step->pair->peers[i];
+
+        if (kmr_placement_is_available(peer, step->event->now_ms) &&
+            kmr_placement_lacks_mib(step, peer) == 0 &&
+            (!best || is_better(rate(step, peer), rate(step, best)))) {
+            best = peer;
+        }
+    }
+    return best;
+}
+
+bool kmr_placement_wait_for_kept_memory(struct kmr_step *step,
+                                        const struct kmr_peer *best)
+{
+    struct kmr_pair *pair = step->pair;
+    uint64_t now_ms = step->event->now_ms;
+    const struct kmr_peer *last = kmr_pair_peer(pair, pair->last_peer.node);
+
+    if (!best || !last || !kmr_kept_memory_is_on(pair, last, now_ms) ||
+        now_ms >= pair->unpaired_ms + KMR_KEPT_MEMORY_WAIT_MS ||
+        kmr_placement_is_urgent(pair)) {
+        return false;
+    }
+    /* Only the exit of its old QEMU may be missing. */
+    if (!last->present || !last->started || last->draining || last->idle ||
+        !is_better(rate(step, last), rate(step, best))) {
+        return false;
+    }
+    pair->retry_ms = now_ms + KMR_KEPT_MEMORY_POLL_MS;
+    return true;
+}
+
+void kmr_placement_invite_or_queue(struct kmr_step *step,
+                                   const struct kmr_peer *peer)
+{
+    struct kmr_pair *pair = step->pair;
+    const char *busy = busy_node(step, peer);
+
+    if (busy) {
+        kmr_step_set_reason(pair, KMR_REASON_QUEUED, "queued: ");
+        kmr_text_add(pair->reason, sizeof(pair->reason), busy);
+        kmr_text_add(pair->reason, sizeof(pair->reason),
+                     " synchronizes other VMs first");
+    } else {
+        kmr_owner_invite(step, peer);
+    }
+}
+
+/* ---- Replacing a standby ---- */
+
+/*
+ * The standby, which is on `peer_node`, stays there if:
+ * - that node is unknown;
+ * - no new standby could be started, because quorum is lost or a kemarid has
+ *   not sent its status yet (`synced`);
+ * - a promote, a demote or a handover is pending, which may need it;
+ * - the nodes are voting on a change that we have proposed (`claim`); or
+ * - a command to QEMU waits for its retry (`retry_ms`).
+ */
+static bool may_drop_standby(const struct kmr_pair *pair)
+{
+    return pair->peer_node[0] != '\0' && pair->quorate && pair->synced &&
+           !pair->promote && !pair->demoted && !pair->handover_wanted &&
+           pair->claim == KMR_CLAIM_NONE && pair->retry_ms == 0;
+}
+
+void kmr_placement_on_move(struct kmr_step *step)
+{
+    struct kmr_pair *pair = step->pair;
+    const struct kmr_peer *to =
+        kmr_pair_peer(pair, step->event->move_standby.node);
+
+    if (pair->phase != KMR_PHASE_PROTECTED || pair->nonpromotable ||
+        pair->shutting_down) {
+        return;
+    }
+    /* R5: without a majority, the guest's output would be held. */
+    if (!may_drop_standby(pair) || kmr_placement_is_urgent(pair) ||
+        kmr_claim_blocker(pair, KMR_CLAIM_DEGRADED) != KMR_BLOCKER_NONE) {
+        kmr_step_log(step, "the standby stays: the VM needs it now");
+    } else if (!to || !kmr_placement_is_available(to, step->event->now_ms) ||
+               to->full || !kmr_placement_accepts_resync(pair, to)) {
+        kmr_step_log(step, "the standby stays: the other node cannot take it");
+    } else {
+        kmr_text_set(pair->standby_to, sizeof(pair->standby_to), to->node);
+        pair->replacing = true;
+        pair->deadline_ms = 0;
+    }
+}
+
+/* Returns the healthiest usable node that ranks below `rank_limit`, or NULL. */
+static const struct kmr_peer *healthiest(const struct kmr_pair *pair,
+                                         uint64_t now_ms, unsigned rank_limit)
 {
     const struct kmr_peer *best = NULL;
 
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
         const struct kmr_peer *peer = &pair->peers[i];
 
-        if (kmr_placement_is_available(peer, now_ms) &&
+        if (kmr_placement_is_available(peer, now_ms) && !peer->full &&
             kmr_color_rank(peer->color) < rank_limit) {
             best = peer;
             /* A lower rank is healthier. A later node must rank even lower. */
@@ -52,21 +307,13 @@ static const struct kmr_peer *find_better_node(const struct kmr_pair *pair,
     unsigned rank;
 
     /*
-     * The standby, which is on `peer_node`, stays there if:
-     * - its node is unknown, or is neither yellow nor red;
-     * - no new standby could be started, because quorum is lost or a kemarid
-     *   has not sent its status yet (`synced`);
-     * - a promote, a demote or a handover is pending, which may need it;
-     * - the nodes are voting on a change that we have proposed (`claim`);
-     * - a command to QEMU waits for its retry (`retry_ms`); or
-     * - the last replacement is too recent (`replace_ms`).
+     * The standby stays if its node is neither yellow nor red, or if the last
+     * replacement is too recent (`replace_ms`).
      */
-    if (!standby || pair->peer_node[0] == '\0' ||
+    if (!standby ||
         (standby->color != KMR_COLOR_YELLOW &&
          standby->color != KMR_COLOR_RED) ||
-        !pair->quorate || !pair->synced || pair->promote || pair->demoted ||
-        pair->handover_wanted || pair->claim != KMR_CLAIM_NONE ||
-        pair->retry_ms != 0 || pair->replace_ms != 0) {
+        !may_drop_standby(pair) || pair->replace_ms != 0) {
         return NULL;
     }
     /* A higher rank is less healthy. `pair->color` is this node's health. */
@@ -75,7 +322,7 @@ static const struct kmr_peer *find_better_node(const struct kmr_pair *pair,
         /* This node is even worse, so the guest will move to the standby. */
         return NULL;
     }
-    return kmr_placement_best(pair, now_ms, rank);
+    return healthiest(pair, now_ms, rank);
 }
 
 /*
@@ -93,7 +340,7 @@ bool kmr_placement_replace_standby(struct kmr_step *step)
 
     /* Repeat the request. The next change of phase clears `replacing`. */
     if (pair->replacing) {
-        kmr_owner_drop_standby(step, "a healthier node is available");
+        kmr_owner_drop_standby(step, "the standby moves to another node");
         return true;
     }
     /*

@@ -36,6 +36,7 @@
 #include "daemon/host_health.h"
 #include "daemon/local_replica.h"
 #include "daemon/membership.h"
+#include "daemon/memory_keeper.h"
 #include "daemon/network_watch.h"
 #include "daemon/new_uuid.h"
 #include "daemon/node_attrs.h"
@@ -48,6 +49,7 @@
 #include "daemon/replica_mismatch.h"
 #include "daemon/self_fence.h"
 #include "daemon/standby_invite.h"
+#include "daemon/standby_queue.h"
 #include "daemon/status.h"
 #include "daemon/storage_fence.h"
 #include "daemon/vm.h"
@@ -233,6 +235,7 @@ static void step(struct kmr_vm *vm, struct kmr_event *event)
     enum kmr_want want = vm->pair.want;
     enum kmr_run_state run = vm->pair.fault.run;
     bool unmanaged = vm->pair.unmanaged;
+    bool draining = vm->pair.drain_ms != 0;
     bool suspended = vm->pair.suspended_until_ms != 0;
     uint64_t generation = vm->pair.consensus.record.generation;
     uint64_t start_us = kmr_now_us();
@@ -267,6 +270,7 @@ static void step(struct kmr_vm *vm, struct kmr_event *event)
     kmr_timer_start_at(&vm->dispatch->tick, kmr_pair_deadline(&vm->pair),
                        TICK_MIN_MS, on_tick, vm);
     kmr_engine_driver_ensure_polling(vm);
+    kmr_memory_keeper_update(vm);
     check_phase(vm);
     /*
      * 4. Tell the other nodes about a change of the phase, the role that
@@ -279,7 +283,8 @@ static void step(struct kmr_vm *vm, struct kmr_event *event)
         kmr_status_schedule(vm->daemon);
     }
     if (event->type == KMR_EVENT_REPLICA || event->type == KMR_EVENT_DAMAGE ||
-        event->type == KMR_EVENT_SUSPEND) {
+        event->type == KMR_EVENT_SUSPEND ||
+        draining != (vm->pair.drain_ms != 0)) {
         kmr_status_schedule(vm->daemon);
     }
     kmr_node_attrs_schedule(vm, vm->pair.phase != phase);
@@ -288,6 +293,9 @@ static void step(struct kmr_vm *vm, struct kmr_event *event)
         kmr_host_health_schedule(vm->daemon);
     }
     /* 5. Complete whatever was waiting for the new state. */
+    if (event->type != KMR_EVENT_PLACE) {
+        kmr_standby_queue_schedule(vm->daemon);
+    }
     kmr_pending_request_check(vm);
     kmr_self_fence_check(vm->daemon);
     if (vm->daemon->shutting_down) {
@@ -325,6 +333,7 @@ static void attach_modules(struct kmr_vm *vm)
     kmr_frame_relay_attach(vm);
     kmr_guest_watch_attach(vm);
     kmr_local_replica_attach(vm);
+    kmr_memory_keeper_attach(vm);
     kmr_mismatch_attach(vm);
     kmr_network_watch_attach(vm);
     kmr_node_attrs_attach(vm);
@@ -347,6 +356,7 @@ static void detach_modules(struct kmr_vm *vm)
     kmr_frame_relay_detach(vm);
     kmr_guest_watch_detach(vm);
     kmr_local_replica_detach(vm);
+    kmr_memory_keeper_detach(vm);
     kmr_mismatch_detach(vm);
     kmr_network_watch_detach(vm);
     kmr_node_attrs_detach(vm);
@@ -363,6 +373,9 @@ static void detach_modules(struct kmr_vm *vm)
 static void on_discovered(struct kmr_vm *vm)
 {
     kmr_persist_load(vm);
+    if (vm->daemon->vm_count == 1) {
+        kmr_membership_update_udp(vm->daemon);
+    }
     /* Tell the new state machine the cluster's current membership. */
     kmr_membership_replay(vm);
     kmr_qemu_check_unmanaged(vm);

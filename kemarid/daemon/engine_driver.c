@@ -26,7 +26,9 @@
 #include "core/text.h"
 #include "daemon/frame_relay.h"
 #include "daemon/guest_watch.h"
+#include "daemon/memory_keeper.h"
 #include "daemon/node_attrs.h"
+#include "daemon/node_load.h"
 #include "daemon/online_verify.h"
 #include "daemon/qemu_monitor.h"
 #include "daemon/qemu_process.h"
@@ -57,6 +59,8 @@ struct kmr_engine_driver {
     struct sequence sequence;
     char address[KMR_NODE_MAX]; /* the standby's migration URI */
     uint32_t staging_mib;       /* the size of the standby's staging buffer */
+    uint32_t rate_mib_s;        /* the bandwidth limit that QEMU has */
+    bool kept_memory;           /* The standby has reused kept memory. */
     struct kmr_timer poll;
     uint64_t polled_generation; /* pair.engine_generation at the last poll */
     bool overloaded;            /* The engine asks to continue unprotected. */
@@ -83,6 +87,7 @@ void kmr_engine_driver_fill_ready(const struct kmr_vm *vm, struct kmr_msg *msg)
 {
     kmr_text_set(msg->address, sizeof(msg->address), vm->engine->address);
     msg->staging_mib = vm->engine->staging_mib;
+    msg->kept_memory = kmr_memory_keeper_is_reused(vm);
 }
 
 void kmr_engine_driver_on_ready(struct kmr_vm *vm, const struct kmr_msg *msg)
@@ -90,6 +95,7 @@ void kmr_engine_driver_on_ready(struct kmr_vm *vm, const struct kmr_msg *msg)
     kmr_text_set(vm->engine->address, sizeof(vm->engine->address),
                  msg->address);
     vm->engine->staging_mib = msg->staging_mib;
+    vm->engine->kept_memory = msg->kept_memory;
 }
 
 bool kmr_engine_driver_is_local(const struct kmr_vm *vm, const char *instance)
@@ -305,7 +311,6 @@ static int find_tls_creds(struct kmr_vm *vm, const char *instance,
 static int build_stream_sequence(struct kmr_vm *vm,
                                  const struct kmr_effect *effect, bool standby)
 {
-    const struct kmr_config *config = &vm->daemon->config;
     struct sequence *sequence = &vm->engine->sequence;
     char dir[KMR_CONFIG_TEXT_MAX];
     const char *kind;
@@ -317,6 +322,11 @@ static int build_stream_sequence(struct kmr_vm *vm,
     if (err || (err = kmr_mismatch_restore(vm))) {
         return err;
     }
+    if (standby) {
+        kmr_memory_keeper_pass(vm);
+    } else if (vm->engine->kept_memory) {
+        kmr_memory_keeper_compare(vm, effect->peer);
+    }
     format_prepare(vm, effect, sequence->text[n++]);
     kmr_qmp_set_capability(sequence->text[n++], KMR_QMP_COMMAND_MAX);
     if (kind) {
@@ -327,7 +337,8 @@ static int build_stream_sequence(struct kmr_vm *vm,
         err = kmr_qmp_add_tls_creds(kind, dir, standby, sequence->text[n++],
                                     KMR_QMP_COMMAND_MAX);
     }
-    kmr_qmp_set_parameters(kind, standby, config->sync_rate_mib_s,
+    vm->engine->rate_mib_s = kmr_node_load_rate_mib_s(vm);
+    kmr_qmp_set_parameters(kind, standby, vm->engine->rate_mib_s,
                            sequence->text[n++], KMR_QMP_COMMAND_MAX);
     if (err == 0) {
         err = kmr_qmp_migrate(vm->engine->address, standby, sequence->text[n++],
@@ -451,15 +462,17 @@ void kmr_engine_driver_execute(struct kmr_vm *vm,
 static void on_progress(const struct kmr_qmp_client_reply *reply, void *user)
 {
     struct kmr_vm *vm = user;
+    uint64_t bytes;
     unsigned percent;
 
-    if (reply->err == 0 && kmr_qmp_parse_migrate(reply->text, &percent) == 0) {
+    if (reply->err == 0 && vm->pair.phase == KMR_PHASE_SYNCING &&
+        kmr_qmp_parse_migrate(reply->text, &percent, &bytes) == 0) {
         struct kmr_event event = { .type = KMR_EVENT_PROGRESS,
                                    .progress.disks_advanced =
                                        kmr_status_resync_advanced(vm),
-                                   .progress.percent =
-                                       kmr_status_set_progress(vm, percent) };
+                                   .progress.percent = percent };
 
+        kmr_status_set_progress(vm, percent, bytes);
         kmr_vm_step(vm, &event);
         kmr_node_attrs_schedule(vm, false);
     }
@@ -508,8 +521,10 @@ static void poll_engine(void *data)
     vm->engine->polled_generation = vm->pair.engine_generation;
     kmr_qemu_monitor_send(vm, KMR_QMP("query-kemari"), on_poll);
     kmr_guest_watch_query(vm);
+    kmr_node_load_query_memory(vm);
     if (syncing) {
         kmr_qemu_monitor_send(vm, KMR_QMP("query-migrate"), on_progress);
+        kmr_node_load_update_rate(vm, &vm->engine->rate_mib_s);
     }
 }
 

@@ -24,6 +24,7 @@
 #include "daemon/host_health.h"
 #include "daemon/local_replica.h"
 #include "daemon/membership.h"
+#include "daemon/node_load.h"
 #include "daemon/online_verify.h"
 #include "daemon/peer_fence.h"
 #include "daemon/vm.h"
@@ -59,6 +60,12 @@ static void route_vm_message(struct kmr_daemon *daemon,
                                          .suspend.seconds = msg->suspend_s });
         return;
     }
+    if (msg->type == KMR_MSG_MOVE_STANDBY) {
+        event = (struct kmr_event){ .type = KMR_EVENT_MOVE_STANDBY };
+        strcpy(event.move_standby.node, msg->target);
+        kmr_vm_step(vm, &event);
+        return;
+    }
     if (!kmr_message_to_event(msg, daemon->config.node_name, &event)) {
         return;
     }
@@ -72,6 +79,11 @@ static void route_vm_message(struct kmr_daemon *daemon,
     }
     if (msg->type == KMR_MSG_INVITE) {
         kmr_domain_config_on_invite(vm, msg);
+        event.invite.load = kmr_node_load_get(daemon);
+        if (msg->version < KMR_WIRE_WITH_LOAD) {
+            /* The owner would take a refusal for a failure of this node. */
+            event.invite.load.max_syncs = 0;
+        }
     }
     /* Take the address only from the standby that is being invited now. */
     if (msg->type == KMR_MSG_READY && strcmp(vm->pair.peer, msg->id) == 0 &&

@@ -15,6 +15,7 @@
 #include <glib.h>
 #include <jansson.h>
 
+#include "common/clock.h"
 #include "common/ipc.h"
 #include "core/group.h"
 #include "core/network.h"
@@ -28,6 +29,8 @@
 #include "daemon/vm.h"
 #include "hypervisor/virt.h"
 #include "state/eventlog.h"
+
+#define EVENTS_MAX 1000u /* per reply; more would stall the event loop */
 
 static json_t *quantiles_json(const struct kmr_quantiles *values)
 {
@@ -92,7 +95,7 @@ static json_t *pair_json(struct kmr_vm *vm)
     }
     return json_pack(
         "{s:o, s:o, s:s, s:o, s:i, s:o, s:I,"
-        " s:o, s:o, s:I, s:o, s:o, s:I, s:i, s:o, s:b, s:o, s:s, s:I}",
+        " s:o, s:o, s:I, s:o, s:o, s:I, s:i, s:o, s:b, s:o, s:s, s:I, s:I}",
         "name", kmr_json_text(vm->pair.vm), "resource",
         kmr_json_text(vm->resource), "state", kmr_vm_state_text(view.state),
         "since", since[0] ? json_string(since) : json_null(), "progress",
@@ -109,7 +112,7 @@ static json_t *pair_json(struct kmr_vm *vm)
         kmr_disk_report_json(vm, best), "reserved", best->record.reserved,
         "network", network_json(&view), "reason_code",
         kmr_reason_code_text(best->reason_code), "suspended_s",
-        (json_int_t)best->suspended_s);
+        (json_int_t)best->suspended_s, "left_s", (json_int_t)best->left_s);
 }
 
 /*
@@ -162,8 +165,12 @@ char *kmr_status_json_pairs(struct kmr_daemon *daemon, const char *vm)
     for (unsigned i = 0; i < daemon->vm_count; i++) {
         if (!vm || strcmp(vm, daemon->vms[i]->pair.vm) == 0) {
             json_t *pair = pair_json(daemon->vms[i]);
+            uint64_t unprotected_ms =
+                kmr_unprotected_total_ms(&daemon->vms[i]->pair, kmr_now_ms());
 
             json_object_set_new(pair, "verify", verify_json(daemon->vms[i]));
+            json_object_set_new(pair, "unprotected_ms",
+                                json_integer((json_int_t)unprotected_ms));
             json_array_append_new(pairs, pair);
         }
     }
@@ -217,9 +224,15 @@ static char *events_from(struct kmr_daemon *daemon, const char *vm,
 
 char *kmr_status_json_events(struct kmr_daemon *daemon, const char *vm)
 {
-    unsigned count = kmr_eventlog_count(daemon->events), first = 0;
-    char *result = events_from(daemon, vm, first);
+    unsigned count = kmr_eventlog_count(daemon->events), first = count;
+    char *result;
 
+    for (unsigned found = 0; first > 0 && found < EVENTS_MAX;) {
+        first--;
+        found +=
+            !vm || strcmp(vm, kmr_eventlog_at(daemon->events, first)->vm) == 0;
+    }
+    result = events_from(daemon, vm, first);
     /* Drop the older half until the text fits into one reply. */
     while (result && strlen(result) > KMR_IPC_MAX - KMR_IPC_MAX / 8) {
         free(result);

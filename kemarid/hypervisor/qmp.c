@@ -267,14 +267,15 @@ int kmr_qmp_parse_query(const char *json, struct kmr_qmp_status *ret_status)
     return 0;
 }
 
-int kmr_qmp_parse_migrate(const char *json, unsigned *ret_percent)
+int kmr_qmp_parse_migrate(const char *json, unsigned *ret_percent,
+                          uint64_t *ret_bytes)
 {
     json_auto_t *root = parse_object(json);
     const json_t *obj = json_object_get(root, "return");
     const json_t *status = json_object_get(obj, "status");
     const json_t *ram = json_object_get(obj, "ram");
     const char *text = "none";
-    uint64_t total, remaining;
+    uint64_t total = 0, remaining;
     unsigned percent = 0;
 
     if (!json_is_object(obj) || (status && !json_is_string(status))) {
@@ -296,6 +297,7 @@ int kmr_qmp_parse_migrate(const char *json, unsigned *ret_percent)
             percent = (unsigned)((total - remaining) / (total / 100 + 1));
         }
     }
+    *ret_bytes = total;
     *ret_percent = percent > 100 ? 100 : percent;
     return 0;
 }
@@ -311,6 +313,14 @@ int kmr_qmp_parse_run_state(const char *json, char *ret_status, size_t size)
         return 0;
     }
     return -EBADMSG;
+}
+
+uint64_t kmr_qmp_parse_memory_bytes(const char *json)
+{
+    json_auto_t *root = parse_object(json);
+    const json_t *sizes = json_object_get(root, "return");
+
+    return (uint64_t)json_integer_value(json_object_get(sizes, "base-memory"));
 }
 
 /* ---- QEMU's own events ---- */
@@ -525,6 +535,14 @@ int kmr_qmp_migrate(const char *uri, bool incoming, char *ret_text, size_t size)
 {
     return format_command(incoming ? "migrate-incoming" : "migrate",
                           json_pack("{s:s}", "uri", uri), ret_text, size);
+}
+
+int kmr_qmp_set_bandwidth(uint32_t rate_mib_s, char *ret_text, size_t size)
+{
+    return format_command("migrate-set-parameters",
+                          json_pack("{s:I}", "max-bandwidth",
+                                    (json_int_t)rate_mib_s << 20),
+                          ret_text, size);
 }
 
 int kmr_qmp_engine_command(enum kmr_command command, const char *instance,

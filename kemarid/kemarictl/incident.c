@@ -26,7 +26,7 @@
 #include "kemarictl/json.h"
 #include "kemarictl/timestamp.h"
 
-#define INCIDENTS_MAX 1024 /* more than the entries of the event log */
+#define INCIDENTS_MAX 1024 /* more than the entries in kemarid's reply */
 #define VMS_MAX 256
 
 enum kind {
@@ -35,6 +35,7 @@ enum kind {
     FAILOVER, /* The primary failed. */
     HANDOVER,
     STANDBY_LOSS, /* The standby failed, and the guest kept running. */
+    STANDBY_STOP, /* The standby had to leave its node. */
     SUSPENSION,   /* The standby was dropped on request. */
     NEW_STANDBY,  /* The VM became protected outside another incident. */
     NOTICE,       /* A disk or the network changed its state. */
@@ -240,14 +241,15 @@ static void on_qemu_gone(struct history *history, struct guest *guest,
 }
 
 /*
- * Adds an entry about a disk, the network or a node's health. For the first
- * two, `from` names the subject instead of a phase. The dummy guest keeps the
- * VM's incident open.
+ * Adds an entry about a disk, the network, kept memory or a node's health.
+ * Except for the last, `from` names the subject instead of a phase. The dummy
+ * guest keeps the VM's incident open.
  */
 static void add_notice(struct history *history, const struct event *e)
 {
     struct guest unrelated = { 0 };
-    bool is_notice = equals(e->from, "disk") || equals(e->from, "network");
+    bool is_notice = equals(e->from, "disk") || equals(e->from, "network") ||
+                     equals(e->from, "memory");
 
     begin_incident(history, &unrelated, is_notice ? NOTICE : HEALTH, e)
         ->outcome = e->to;
@@ -344,8 +346,11 @@ static bool follow_owner(struct history *history, struct guest *guest,
             begin_incident(history, guest, SUSPENSION, e);
         } else if (equals(e->from, "PROTECTED") ||
                    equals(e->from, "HANDING_OVER")) {
-            begin_incident(history, guest, STANDBY_LOSS, e)->node =
-                guest->standby;
+            enum kind kind = has_reason(e, KMR_REASON_STANDBY_STOPPED)
+                                 ? STANDBY_STOP
+                                 : STANDBY_LOSS;
+
+            begin_incident(history, guest, kind, e)->node = guest->standby;
         }
     } else if (equals(e->to, "PROTECTED")) {
         on_protected(history, guest, e);
@@ -472,7 +477,9 @@ static void print_incident(const struct incident *incident)
         print_standby(incident);
         break;
     case STANDBY_LOSS:
-        printf("its standby on %s was lost", node);
+    case STANDBY_STOP:
+        printf("its standby on %s was %s", node,
+               incident->kind == STANDBY_LOSS ? "lost" : "stopped");
         print_reason(incident->reason);
         print_standby(incident);
         break;

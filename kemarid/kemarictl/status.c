@@ -185,7 +185,14 @@ static void print_details(const json_t *pair)
     printf("%s: %s", kmr_ctl_json_str(pair, "name"),
            kmr_ctl_json_str(pair, "state"));
     if (kmr_ctl_pair_status_is(pair, "syncing")) {
+        long long left_s = kmr_ctl_json_int(pair, "left_s");
+
         printf(" %lld%%", kmr_ctl_json_int(pair, "progress"));
+        if (left_s > 120) {
+            printf(" (about %lld min left)", (left_s + 30) / 60);
+        } else if (left_s > 0) {
+            printf(" (about %lld s left)", left_s);
+        }
     }
     format_since(pair, when, sizeof(when));
     if (*when) {
@@ -402,8 +409,8 @@ static enum kmr_ctl_verdict print_summary(const json_t *root,
 
 static int compare_names(const void *a, const void *b)
 {
-    return strcmp(kmr_ctl_json_str(*(const json_t *const *)a, "name"),
-                  kmr_ctl_json_str(*(const json_t *const *)b, "name"));
+    return strverscmp(kmr_ctl_json_str(*(const json_t *const *)a, "name"),
+                      kmr_ctl_json_str(*(const json_t *const *)b, "name"));
 }
 
 static enum kmr_ctl_verdict print_table(const json_t *root, bool all)

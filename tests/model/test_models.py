@@ -35,6 +35,7 @@ CORRECT = [
     "replicated_disks NO_WAIT AT_END",
     ci("replica EPOCHS=4"),
     "hotplug",
+    "kept_memory",
     # The rest takes minutes, and up to 5 GiB.
     "two_voters PROGRESS",
     "two_voters BALLOTS=3 IN_TURN",
@@ -115,6 +116,9 @@ BROKEN = [
     "replicated_disks TRUST_BITMAP",
     "replicated_disks VALID_EARLY",
     "replicated_disks DATA_LATE",
+    "replicated_disks RESUME_UNFLUSHED",
+    "replicated_disks RESUME_WRITTEN",
+    "replicated_disks RESUME_REPLAYED",
     "replicated_disks JOIN_NO_PEER_FLUSH",
     "replicated_disks OLD_ACK",
     "replicated_disks TWO_QEMUS",
@@ -133,6 +137,9 @@ BROKEN = [
     "hotplug NEW_CLEAN",
     "hotplug UNRECORDED",
     "hotplug TRUST_EMPTIED",
+    "kept_memory NO_LOCK",
+    "kept_memory CLEAR_LATE",
+    "kept_memory SKIP_ZERO",
     # The rest takes minutes, and up to 5 GiB.
     "two_voters BALLOTS=3 IN_TURN AT_ONCE",
 ]

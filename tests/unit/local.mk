@@ -19,6 +19,7 @@ scenario_tests = \
 	tests/unit/test_guest_fault \
 	tests/unit/test_handover \
 	tests/unit/test_heartbeat_loss \
+	tests/unit/test_kept_memory \
 	tests/unit/test_network \
 	tests/unit/test_nonpromotable \
 	tests/unit/test_pair \
@@ -58,6 +59,7 @@ unit_tests = \
 	tests/unit/test_state \
 	tests/unit/test_stream_address \
 	tests/unit/test_streamkey \
+	tests/unit/test_sync_progress \
 	tests/unit/test_virt_loop \
 	tests/unit/test_wire
 check_PROGRAMS += $(unit_tests)
@@ -81,6 +83,7 @@ tests_unit_test_disks_LDADD = $(scenario_libs)
 tests_unit_test_guest_fault_LDADD = $(scenario_libs)
 tests_unit_test_handover_LDADD = $(scenario_libs)
 tests_unit_test_heartbeat_loss_LDADD = $(scenario_libs)
+tests_unit_test_kept_memory_LDADD = $(scenario_libs)
 tests_unit_test_network_LDADD = $(scenario_libs) $(kemari_libs)
 tests_unit_test_nonpromotable_LDADD = $(scenario_libs)
 tests_unit_test_pair_LDADD = $(scenario_libs)
@@ -98,6 +101,7 @@ tests_unit_test_move_history_LDADD = $(core_test_libs)
 tests_unit_test_nodefence_LDADD = $(core_test_libs)
 tests_unit_test_reason_LDADD = $(core_test_libs)
 tests_unit_test_replica_LDADD = $(core_test_libs)
+tests_unit_test_sync_progress_LDADD = $(core_test_libs)
 tests_unit_test_wire_LDADD = $(core_test_libs)
 
 io_test_libs = $(kemari_libs) $(CPG_LIBS) $(QUORUM_LIBS) $(CMAP_LIBS) \
@@ -133,7 +137,7 @@ tests_unit_test_virt_LDADD = $(check_libs) $(io_test_libs)
 tests_unit_test_virt_loop_LDADD = $(io_test_libs)
 
 fast_clock = tests/unit/fast_clock.c tests/unit/fast_clock.h
-fast_clock_ldflags = -Wl,--wrap=clock_gettime,--wrap=qb_loop_timer_add
+fast_clock_ldflags = -Wl,--wrap=clock_gettime,--wrap=timerfd_settime
 tests_unit_test_attr_SOURCES = tests/unit/test_attr.c $(fast_clock)
 tests_unit_test_attr_LDFLAGS = $(AM_LDFLAGS) $(fast_clock_ldflags)
 tests_unit_test_attrwatch_SOURCES = tests/unit/test_attrwatch.c $(fast_clock)

@@ -14,6 +14,13 @@
 #include "io/channel.h"
 
 /**
+ * kemari_channel_check:
+ *
+ * Fails unless @ioc is a socket, with or without TLS.
+ */
+bool kemari_channel_check(QIOChannel *ioc, Error **errp);
+
+/**
  * kemari_channel_setup:
  *
  * Make @ioc non-blocking, and set its TCP options.  Fails unless @ioc is a
@@ -68,6 +75,23 @@ bool kemari_channel_recv_iov(QIOChannel *ioc, const struct iovec *iov,
  */
 bool kemari_channel_send_iov(QIOChannel *ioc, const struct iovec *iov,
                              unsigned niov, Error **errp);
+
+/**
+ * kemari_channel_cork:
+ *
+ * Collect what is sent from now on, so that a message of up to 16 KiB needs one
+ * system call and one TLS record.  The caller must keep the channel to itself,
+ * and must not wait for a reply, until kemari_channel_uncork().
+ */
+void kemari_channel_cork(void);
+
+/**
+ * kemari_channel_uncork:
+ *
+ * Send what was collected.  If @ok is false, because the message has failed
+ * already, drop it instead, and return false without touching @errp.
+ */
+bool kemari_channel_uncork(QIOChannel *ioc, bool ok, Error **errp);
 
 /**
  * kemari_channel_recv:
