@@ -12,7 +12,7 @@ import time
 
 from kmrtest import build
 from kmrtest.lab import (base, cluster, detector, disks, evidence, faults,
-                         pair, protected, timeline)
+                         pacemaker, pair, protected, timeline)
 from kmrtest.lab.client import Client, mac
 from kmrtest.wait import Timeout, now_us, wait_for
 
@@ -59,6 +59,8 @@ def vanish(primary, _standby):
 def move(primary, standby):
     command = "pcs resource move vm0-clone --promoted"
     third, = set(base.nodes()) - {primary, standby}
+    cluster.wait_for_cluster()  # The third node may still be booting.
+    pacemaker.settle()
     print(f"$ {command}        # on {third}")
     began = now_us()
     # On a real third node, pcs would take no CPU time from the guest.
