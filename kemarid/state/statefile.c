@@ -145,7 +145,10 @@ uint64_t kmr_statefile_write(struct kmr_statefile *files, const char *name,
         char *task = g_strdup(name);
 
         g_hash_table_add(files->active, task);
-        g_thread_pool_push(files->writer, task, NULL);
+        /* Nothing would retry, whereas a restarted kemarid adopts the VMs. */
+        if (!g_thread_pool_push(files->writer, task, NULL)) {
+            g_error("cannot create a thread to write %s", name);
+        }
     }
     g_free(item->text);
     item->text = g_strdup(text);
