@@ -240,6 +240,11 @@ void kmr_process_forget_abandoned(struct kmr_process *process, const char *id)
     }
 }
 
+bool kmr_process_abandoned_is_full(const struct kmr_process *process)
+{
+    return process->abandoned[KMR_ABANDONED_MAX - 1][0] != '\0';
+}
+
 void kmr_process_restore(struct kmr_process *process,
                          const struct kmr_unsaved *unsaved, uint64_t writes,
                          const char *instance)

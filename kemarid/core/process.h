@@ -123,6 +123,12 @@ void kmr_process_write_done(struct kmr_process *process, uint64_t ticket,
 void kmr_process_forget_abandoned(struct kmr_process *process, const char *id);
 
 /*
+ * Returns true if the next abandoned start displaces the oldest one. Before a
+ * REPLY event, the caller must then kill any QEMU of an abandoned start.
+ */
+bool kmr_process_abandoned_is_full(const struct kmr_process *process);
+
+/*
  * Checks whether the state file is out of date. Call it at kemarid's start,
  * before ADOPT, if the previous kemarid has left a note in /run.
  *

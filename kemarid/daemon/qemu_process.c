@@ -338,9 +338,11 @@ static void on_libvirt_reply(const struct kmr_virt_reply *reply, void *user)
     };
     struct kmr_vm *vm = user;
 
-    if (event.result == KMR_PROCESS_RESULT_BUSY) {
+    if (event.result == KMR_PROCESS_RESULT_BUSY ||
+        kmr_process_abandoned_is_full(&vm->lifecycle)) {
         kill_abandoned(vm);
-    } else {
+    }
+    if (event.result != KMR_PROCESS_RESULT_BUSY) {
         find_process(vm);
     }
     step_process(vm, &event, reply);

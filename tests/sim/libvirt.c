@@ -273,6 +273,9 @@ void sim_libvirt_complete(struct sim *sim, unsigned n)
             sim_libvirt_create(sim, n, virt->inst, virt->command, virt->peer);
         }
     }
+    if (kmr_process_abandoned_is_full(&node->process)) {
+        sim_libvirt_kill_abandoned(sim, n);
+    }
     step_process(sim, n, &event);
 }
 
