@@ -78,6 +78,36 @@ def test_starts_over_if_the_target_was_rolled_back(qemu):
     vm.assert_in_sync()
 
 
+def test_rollback_is_found_after_a_second_interruption(qemu):
+    a, b = two_nodes(qemu, SIZE)
+    vm = boot(a)
+    interrupt(vm, b, CUT)
+    for region in range(14):
+        vm.complete((OUT, region * REGION, BLOCK))
+    with open(b.path, "r+b") as file:
+        file.write(bytes(14 * REGION))  # The next attempt flushes some of this.
+        file.truncate(15 * REGION)
+        file.truncate(SIZE)
+    interrupt(vm, b, 12 * REGION)
+    vm.protect(b)
+    vm.assert_in_sync()
+
+
+def test_full_comparison_continues_after_an_interruption(qemu):
+    a, b = two_nodes(qemu, SIZE)
+    vm = boot(a)
+    vm.protect(b)
+    vm.lose_standby()
+    with open(b.path, "r+b") as file:
+        file.write(bytes(BLOCK))
+    vm.complete((OUT, REGION, BLOCK))
+    interrupt(vm, b, REGION)
+    assert SUSPECT in a.machine.stderr_text()
+    before = a.bytes_read()
+    vm.protect(b)
+    assert a.bytes_read() - before >= SIZE - 4 * REGION
+
+
 def test_starts_over_with_another_target(qemu):
     a, b = two_nodes(qemu, SIZE)
     vm = boot(a)

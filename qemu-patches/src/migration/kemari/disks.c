@@ -65,6 +65,7 @@ void kemari_disks_joined(void)
 {
     QEMU_LOCK_GUARD(&kemari_disks.lock);
     kemari_disks.bitmap_data_id = kemari_disks.peer_data_id;
+    kemari_disks.bitmap_suspect = false;
     kemari_resync_map_forget();
 }
 

@@ -31,6 +31,7 @@ void kemari_resync_map_begin(void)
             g_free(disk->resync_map);
             disk->resync_map = g_new0(uint64_t, disk->n_regions);
         }
+        disk->resync_sample = kemari_resync_map_newest(disk);
     }
 }
 
@@ -62,6 +63,12 @@ bool kemari_resync_map_is_unchanged(const KemariDisk *disk, size_t region)
 
 void kemari_resync_map_flushed(KemariDisk *disk, size_t region, bool copied)
 {
+    /* Keep the sample that shows a rollback until the pass has reached it. */
+    if (region >= disk->resync_sample) {
+        disk->resync_sample = 0;
+    } else if (copied) {
+        return;
+    }
     if (disk->resync_map[region] == MAP_WATCHED) {
         disk->resync_map[region] = MAP_IN_SYNC + (copied ? ++n_copied : 0);
     }

@@ -56,9 +56,6 @@ void kemari_resync_plan(KemariResync *resync)
     resync->use_bitmap = !qemu_uuid_is_null(&kemari_disks.bitmap_data_id) &&
                          qemu_uuid_is_equal(&kemari_disks.bitmap_data_id,
                                             &kemari_disks.peer_data_id);
-    if (resync->suspect) {
-        kemari_resync_map_forget();
-    }
     kemari_resync_map_begin();
     for (unsigned i = 0; i < kemari_disks.n; i++) {
         KemariDisk *disk = kemari_disks.disk[i];
@@ -70,7 +67,7 @@ void kemari_resync_plan(KemariResync *resync)
                                  disk->size - r * KEMARI_REGION_SIZE);
             bool sample = test_bit(r, resync->todo[i]);
 
-            if (!sample && resync->use_bitmap && !resync->suspect &&
+            if (!sample && resync->use_bitmap && !kemari_disks.bitmap_suspect &&
                 disk->regions[r] == KEMARI_REGION_CLEAN) {
                 continue;
             }

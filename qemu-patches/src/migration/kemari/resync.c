@@ -501,6 +501,12 @@ static bool compare_region(KemariResync *resync, KemariDisk *disk, Error **errp)
     empty = buffer_is_zero(resync->theirs, sizeof(resync->theirs));
     resync->hash_early = !empty;
     if (add_differences(resync, read, empty)) {
+        if (!resync->suspect) {
+            /* The doubt must outlast this attempt. */
+            QEMU_LOCK_GUARD(&kemari_disks.lock);
+            kemari_disks.bitmap_suspect |= resync->use_bitmap;
+            kemari_resync_map_forget();
+        }
         if (!check_mismatches(errp)) {
             return false;
         }
