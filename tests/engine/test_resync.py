@@ -78,6 +78,24 @@ def test_starts_over_if_the_target_was_rolled_back(qemu):
     vm.assert_in_sync()
 
 
+def test_rollback_is_found_if_the_guest_rewrites_the_sample(qemu):
+    a, b = two_nodes(qemu, SIZE)
+    vm = boot(a)
+    interrupt(vm, b, CUT)
+    vm.complete(*((OUT, region * REGION, BLOCK) for region in range(3)))
+    with open(b.path, "r+b") as file:
+        file.write(bytes(3 * REGION))  # These regions delay the sample.
+        file.truncate(14 * REGION)
+        file.truncate(SIZE)
+    a.machine.command("migrate-set-parameters", max_bandwidth=REGION // 2)
+    vm.start_sync(b)
+    poll("the plan", lambda: a.disk()["resumed"])
+    vm.complete((OUT, 15 * REGION, BLOCK))
+    a.machine.command("migrate-set-parameters", max_bandwidth=0)
+    vm.confirm()
+    vm.assert_in_sync()
+
+
 def test_rollback_is_found_after_a_second_interruption(qemu):
     a, b = two_nodes(qemu, SIZE)
     vm = boot(a)

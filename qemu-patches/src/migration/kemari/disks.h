@@ -73,7 +73,7 @@ typedef struct KemariDisk {
     size_t n_regions;
     unsigned long *skipped;     /* regions for the next resync pass */
     uint64_t *resync_map;       /* see resync-map.h; may be NULL */
-    size_t resync_sample;       /* its newest region when this attempt began */
+    size_t resync_sample;       /* see kemari_resync_map_choose_sample() */
     size_t last_cleaned[KEMARI_LAST_CLEANED];
     QLIST_HEAD(, KemariEntry) writing; /* writes in flight */
     CoQueue overlapping;        /* writes that wait for one in @writing */

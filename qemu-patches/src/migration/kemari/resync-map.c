@@ -14,6 +14,9 @@ enum {
     MAP_IN_SYNC,                /* A copied region adds its serial number. */
 };
 
+/* KemariDisk.resync_sample, once nothing is left to check */
+#define NO_SAMPLE SIZE_MAX
+
 /* Protected by kemari_disks.lock */
 static QemuUUID target;         /* the target's data ID, or the null UUID */
 static uint64_t n_copied;
@@ -31,7 +34,7 @@ void kemari_resync_map_begin(void)
             g_free(disk->resync_map);
             disk->resync_map = g_new0(uint64_t, disk->n_regions);
         }
-        disk->resync_sample = kemari_resync_map_newest(disk);
+        disk->resync_sample = 0; /* A sample is due. */
     }
 }
 
@@ -63,10 +66,8 @@ bool kemari_resync_map_is_unchanged(const KemariDisk *disk, size_t region)
 
 void kemari_resync_map_flushed(KemariDisk *disk, size_t region, bool copied)
 {
-    /* Keep the sample that shows a rollback until the pass has reached it. */
-    if (region >= disk->resync_sample) {
-        disk->resync_sample = 0;
-    } else if (copied) {
+    /* This region must not displace the sample that would show a rollback. */
+    if (copied && disk->resync_sample != NO_SAMPLE) {
         return;
     }
     if (disk->resync_map[region] == MAP_WATCHED) {
@@ -79,14 +80,27 @@ bool kemari_resync_map_is_in_sync(const KemariDisk *disk, size_t region)
     return disk->resync_map[region] >= MAP_IN_SYNC;
 }
 
-size_t kemari_resync_map_newest(const KemariDisk *disk)
+bool kemari_resync_map_choose_sample(KemariDisk *disk)
 {
-    size_t newest = 0;
+    uint64_t newest = MAP_IN_SYNC;
 
-    for (size_t r = 1; r < disk->n_regions; r++) {
-        if (disk->resync_map[r] > disk->resync_map[newest]) {
-            newest = r;
+    if (disk->resync_sample == NO_SAMPLE) {
+        return false;
+    }
+    disk->resync_sample = NO_SAMPLE;
+    for (size_t r = 0; r < disk->n_regions; r++) {
+        if (disk->resync_map[r] > newest) {
+            newest = disk->resync_map[r];
+            disk->resync_sample = r;
         }
     }
-    return newest;
+    return disk->resync_sample != NO_SAMPLE;
+}
+
+void kemari_resync_map_compared(KemariDisk *disk, size_t region)
+{
+    if (region == disk->resync_sample &&
+        kemari_resync_map_is_in_sync(disk, region)) {
+        disk->resync_sample = NO_SAMPLE;
+    }
 }

@@ -72,11 +72,19 @@ void kemari_resync_map_flushed(KemariDisk *disk, size_t region, bool copied);
 bool kemari_resync_map_is_in_sync(const KemariDisk *disk, size_t region);
 
 /**
- * kemari_resync_map_newest:
+ * kemari_resync_map_choose_sample:
  *
- * Returns the region in sync that was copied last, or any region if there is
- * none.  A target that was rolled back differs there.
+ * Set @disk->resync_sample to the region in sync that was copied last.  A
+ * target that was rolled back differs there.  Returns false if there is no such
+ * region, or if this attempt has already found one equal.
  */
-size_t kemari_resync_map_newest(const KemariDisk *disk);
+bool kemari_resync_map_choose_sample(KemariDisk *disk);
+
+/**
+ * kemari_resync_map_compared:
+ *
+ * Note that @region was compared, and invalidated if it differs.
+ */
+void kemari_resync_map_compared(KemariDisk *disk, size_t region);
 
 #endif

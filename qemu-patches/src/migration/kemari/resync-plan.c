@@ -27,6 +27,11 @@
 /* This many passes may fail to halve the remaining work. */
 #define MAX_FUTILE_PASSES 16
 
+static uint64_t region_bytes(const KemariDisk *disk, size_t region)
+{
+    return MIN(KEMARI_REGION_SIZE, disk->size - region * KEMARI_REGION_SIZE);
+}
+
 /*
  * Adds spot checks that detect a replaced image on the standby.  An older
  * image differs where the guest wrote last, and an unrelated one almost
@@ -35,7 +40,9 @@
 static void plan_samples(KemariDisk *disk, unsigned long *todo)
 {
     set_bit(0, todo);
-    set_bit(kemari_resync_map_newest(disk), todo);
+    if (kemari_resync_map_choose_sample(disk)) {
+        set_bit(disk->resync_sample, todo);
+    }
     for (int i = 0; i < KEMARI_LAST_CLEANED; i++) {
         set_bit(disk->last_cleaned[i], todo);
     }
@@ -63,8 +70,7 @@ void kemari_resync_plan(KemariResync *resync)
 
         plan_samples(disk, resync->todo[i]);
         for (size_t r = 0; r < disk->n_regions; r++) {
-            uint64_t bytes = MIN(KEMARI_REGION_SIZE,
-                                 disk->size - r * KEMARI_REGION_SIZE);
+            uint64_t bytes = region_bytes(disk, r);
             bool sample = test_bit(r, resync->todo[i]);
 
             if (!sample && resync->use_bitmap && !kemari_disks.bitmap_suspect &&
@@ -82,6 +88,21 @@ void kemari_resync_plan(KemariResync *resync)
         stat64_set(&disk->resumed, resumed);
         stat64_set(&disk->done, resumed);
     }
+}
+
+bool kemari_resync_plan_sample(KemariResync *resync)
+{
+    KemariDisk *disk = kemari_disks.disk[resync->disk];
+
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    if (!kemari_resync_map_choose_sample(disk)) {
+        return false;
+    }
+    resync->region = disk->resync_sample;
+    bitmap_zero(resync->todo[resync->disk], disk->n_regions);
+    set_bit(resync->region, resync->todo[resync->disk]);
+    stat64_add(&disk->total, region_bytes(disk, resync->region));
+    return true;
 }
 
 static void coroutine_fn flush_entry(void *opaque)
@@ -137,8 +158,7 @@ static uint64_t plan_skipped(KemariResync *resync)
         bitmap_zero(disk->skipped, n);
         for (size_t r = find_first_bit(resync->todo[i], n); r < n;
              r = find_next_bit(resync->todo[i], n, r + 1)) {
-            uint64_t bytes = MIN(KEMARI_REGION_SIZE,
-                                 disk->size - r * KEMARI_REGION_SIZE);
+            uint64_t bytes = region_bytes(disk, r);
 
             stat64_add(&disk->total, bytes);
             all += bytes;

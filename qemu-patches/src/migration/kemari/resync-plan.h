@@ -97,6 +97,15 @@ struct KemariResync {
 void kemari_resync_plan(KemariResync *resync);
 
 /**
+ * kemari_resync_plan_sample:
+ *
+ * Call this at the end of the current disk.  A sample that the guest has
+ * rewritten shows no rollback, so select another one.  Returns false if none is
+ * needed.
+ */
+bool kemari_resync_plan_sample(KemariResync *resync);
+
+/**
  * kemari_resync_prepare:
  *
  * Advance the initial flush of the local disks, and plan the first pass when

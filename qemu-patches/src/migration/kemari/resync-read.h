@@ -47,7 +47,7 @@ KemariRead *kemari_read_start(KemariDisk *disk, int64_t offset, int64_t bytes,
 /**
  * kemari_read_unref:
  *
- * Release the KemariRead @read.  If it is still running, it completes first.
+ * Release the KemariRead @read.  A running read continues in the background.
  */
 void kemari_read_unref(void *read);
 

@@ -322,6 +322,8 @@ static bool add_differences(KemariResync *resync, KemariRead *read, bool empty)
         resync->unflushed += data || !equal ? bytes : 0;
     }
     g_array_append_val(resync->compared, compared);
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    kemari_resync_map_compared(read->disk, resync->region);
     return found;
 }
 
@@ -493,7 +495,9 @@ static bool compare_region(KemariResync *resync, KemariDisk *disk, Error **errp)
     /* The target answers a COMPARE before it executes the other records. */
     note_executed(resync, *resync->seq - 1);
     if (read->ret < 0) {
-        /* Leave the region to salvage(). */
+        /* Leave the region to salvage().  It cannot serve as a sample. */
+        QEMU_LOCK_GUARD(&kemari_disks.lock);
+        kemari_resync_map_invalidate(disk, read->offset, read->bytes);
         resync->salvage_at = resync->bad_block_end = read->offset;
         resync->salvage_end = read->offset + read->bytes;
         return true;
@@ -534,7 +538,8 @@ bool kemari_resync_step(KemariResync *resync, Error **errp)
 
         resync->region = find_next_bit(resync->todo[resync->disk],
                                        disk->n_regions, resync->region);
-        if (resync->region < disk->n_regions) {
+        if (resync->region < disk->n_regions ||
+            kemari_resync_plan_sample(resync)) {
             return compare_region(resync, disk, errp);
         }
     }
