@@ -476,12 +476,14 @@ static void unquiesce(KemariFreeze *fz)
 
 /*
  * Returns true if some of the @dirty pages must be sent ahead in a part.  Once
- * that has begun, it continues until a short freeze can copy the rest.
+ * that has begun, it continues until a short freeze can copy the rest.  A
+ * buffer with room for all of the guest's pages never overflows.
  */
 static bool needs_part(const KemariCheckpoint *c, uint64_t dirty)
 {
     return kemari.version >= KEMARI_PARTS_VERSION &&
            !(c->seq && may_be_partial()) &&
+           c->max_pages < c->slots &&
            (dirty > c->max_pages - c->n_pages ||
             (c->split && dirty > KEMARI_FREEZE_PAGES));
 }

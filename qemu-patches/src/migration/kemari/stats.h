@@ -46,7 +46,7 @@ void kemari_stats_add_sample(KemariSamples *samples, int64_t us);
 /**
  * kemari_stats_add_pages:
  *
- * Count the pages and bytes of @c, which is only a part of a checkpoint.
+ * Count the pages and bytes of @c, which is a checkpoint or a part.
  */
 void kemari_stats_add_pages(const KemariCheckpoint *c);
 
