@@ -3,6 +3,7 @@
 
 import contextlib
 import os
+import re
 from pathlib import Path
 
 import pytest
@@ -21,6 +22,7 @@ COUNTERS = {"COMMANDS": 0x1000, "STARTS": 0x1004, "SMIS": 0x1008,
 COMMAND_PORT, STAY_IN_SMM_PORT = 0x81, 0x82
 CMD_WRITE, CMD_SMI, CMD_INIT, CMD_SIPI = 1, 0x42, 0x45, 0x46
 WRITER_MIB = 32
+KVM_GET_REGS, IOC_WRITE = 0x8090ae81, 1  # from <linux/kvm.h> and <asm/ioctl.h>
 # With chunks of 256 KiB, a small guest has as many as a large one.
 SMALL_CHUNKS = ("-global", "migration.x-clear-bitmap-shift=6")
 
@@ -135,6 +137,29 @@ def guest(qemu, firmware):
     guest.expect("STARTS", 1)
     guest.protect()
     return guest
+
+
+def test_checkpoints_write_no_register(guest, record_property):
+    """Each freeze reads each vCPU once."""
+    def ioctls():
+        return [int(number, 16) for number in re.findall(
+            r"type 0x(\w+),", guest.primary.stderr_text())]
+
+    def trace(enable):
+        guest.primary.command("trace-event-set-state", name="kvm_vcpu_ioctl",
+                              enable=enable)
+
+    guest.primary.wait_checkpoints(2)
+    before = guest.primary.kemari()["checkpoint"]
+    trace(True)
+    guest.primary.wait_checkpoints(10)
+    trace(False)
+    at_most = guest.primary.kemari()["checkpoint"] - before + 1
+    reads = ioctls().count(KVM_GET_REGS)
+    writes = sum(number >> 30 == IOC_WRITE for number in ioctls())
+    record_property("reads_and_writes", (reads, writes))
+    assert 0 < reads <= 2 * at_most
+    assert writes == 0
 
 
 def test_late_vcpu(guest):
