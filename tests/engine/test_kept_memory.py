@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from kmrtest.engine import bare_metal, qtest
-from kmrtest.engine.kept import KeepingNode, KeepingVm, open_ram, reuse
+from kmrtest.engine.kept import FREE, KeepingNode, KeepingVm, open_ram, reuse
 from kmrtest.engine.machine import PAGE, assert_same_memory
 from kmrtest.engine.qtest import INCOMING, QTEST, poll
 from kmrtest.engine.replicated import BLOCK, IN, MIB, OUT
@@ -18,7 +18,6 @@ from kmrtest.qmp import QemuError
 
 pytestmark = pytest.mark.parallel
 
-FREE = 16 * MIB  # The disk driver uses no memory from here on.
 TWO_BATCHES_MIB = 130
 
 
@@ -26,9 +25,7 @@ def protected(qemu, mib, *arguments):
     """Returns a VM whose memory is full, and its two nodes."""
     a, b = (KeepingNode(qemu, name, mib, *arguments) for name in "ab")
     vm = KeepingVm(a)
-    data = os.urandom(MIB)
-    for at in range(FREE, mib * MIB, MIB):
-        a.poke(at, data)
+    a.fill_memory()
     vm.protect(b)
     return vm, a, b
 
@@ -226,11 +223,11 @@ def test_thirty_random_joins(qemu, seed, monkeypatch, workdir):
                     KeepingVm.lose_standby, link_cut))(vm)
         other = a if vm.primary is b else b
         while rng.randrange(3) == 0:
-            vm.start_sync(other)
+            vm.start_sync(other, sync_channels=rng.randint(1, 3))
             use_disk()
             time.sleep(rng.random() ** 2 * 0.15)
             vm.lose_standby()
-        vm.start_sync(other)
+        vm.start_sync(other, sync_channels=rng.randint(1, 3))
         use_disk()
         vm.confirm()
         vm.wait_done()

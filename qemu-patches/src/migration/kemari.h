@@ -74,6 +74,21 @@ void kemari_standby_refused(const char *why);
 void coroutine_fn kemari_incoming_co(MigrationIncomingState *mis);
 
 /**
+ * kemari_multifd_connected:
+ *
+ * Note the socket @ioc of a new multifd channel.  A TLS channel is ignored, and
+ * needs no BQL.
+ */
+void kemari_multifd_connected(QIOChannel *ioc);
+
+/**
+ * kemari_multifd_cancel:
+ *
+ * Shut those sockets down, so that no thread waits for a cut link.
+ */
+void kemari_multifd_cancel(void);
+
+/**
  * kemari_overload_threshold:
  *
  * Returns the number of pending bytes below which pre-copy ends.  @usual is

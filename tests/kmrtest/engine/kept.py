@@ -7,6 +7,8 @@ from pathlib import Path
 
 from kmrtest.engine.replicated import MIB, Node, Vm, differing
 
+FREE = 16 * MIB  # The disk driver uses no memory from here on.
+
 
 def open_ram(machine):
     """Opens the memfd of the guest's RAM again, without QEMU's lock."""
@@ -47,6 +49,11 @@ class KeepingNode(Node):
     def poke(self, address, data):
         """Changes the memory without QEMU's knowledge."""
         os.pwrite(self.ram.fileno(), data, address)
+
+    def fill_memory(self):
+        data = os.urandom(MIB)
+        for at in range(FREE, self.memory_mib * MIB, MIB):
+            self.poke(at, data)
 
     def peek(self, address, size):
         return os.pread(self.ram.fileno(), size, address)

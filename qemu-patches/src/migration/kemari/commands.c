@@ -27,6 +27,7 @@
 #include "primary.h"
 #include "state.h"
 #include "stats.h"
+#include "sync-channels.h"
 #include "takeover.h"
 
 /* Fails unless the state is @a or @b.  @what names the command in the error. */
@@ -55,7 +56,8 @@ void qmp_x_kemari_prepare(
     uint32_t trial_ms, bool has_heartbeat_ms, uint32_t heartbeat_ms,
     const char *data_id, bool has_clean_ms, uint32_t clean_ms,
     bool has_min_interval_ms, uint32_t min_interval_ms, bool has_max_in_flight,
-    uint32_t max_in_flight, Error **errp)
+    uint32_t max_in_flight, bool has_sync_channels, uint8_t sync_channels,
+    Error **errp)
 {
     bool standby = runstate_check(RUN_STATE_INMIGRATE);
     QemuUUID own_uuid, peer_uuid, data_uuid = {};
@@ -117,6 +119,14 @@ void qmp_x_kemari_prepare(
         error_setg(errp, "max-in-flight must be 1 to %d", KEMARI_MAX_IN_FLIGHT);
         return;
     }
+    if (!has_sync_channels) {
+        sync_channels = 1;
+    }
+    if (sync_channels == 0 || sync_channels > KEMARI_SYNC_CHANNELS_MAX) {
+        error_setg(errp, "sync-channels must be 1 to %d",
+                   KEMARI_SYNC_CHANNELS_MAX);
+        return;
+    }
     if (!has_trial_ms) {
         trial_ms = KEMARI_TRIAL_DEFAULT_MS;
     }
@@ -153,7 +163,7 @@ void qmp_x_kemari_prepare(
      * Without a running migration, accept "none", "preparing" and "syncing".
      * The state stays "syncing" if "migrate" failed before its thread started.
      */
-    if (migration_is_running() ||
+    if (migration_is_running() || kemari_multifd_is_enabled() ||
         (kemari.state != KEMARI_STATE_NONE &&
          !check_state(KEMARI_STATE_PREPARING, KEMARI_STATE_SYNCING, "preparing",
                       errp))) {
@@ -185,6 +195,7 @@ void qmp_x_kemari_prepare(
     kemari.interval_ms = interval_ms;
     kemari.min_interval_ms = min_interval_ms;
     kemari.max_in_flight = max_in_flight;
+    kemari.sync_channels = sync_channels;
     kemari.trial_ms = trial_ms;
     /* The heartbeat period is at most a quarter of the timeout. */
     kemari.heartbeat_ms = MIN(has_heartbeat_ms ? heartbeat_ms : UINT32_MAX,

@@ -42,6 +42,7 @@ system_ss.add(files(
   'state.c',
   'stats.c',
   'stream.c',
+  'sync-channels.c',
   'takeover.c',
   'trigger.c',
   'write-intent.c',

@@ -29,6 +29,7 @@
 #include "primary.h"
 #include "state.h"
 #include "stream.h"
+#include "sync-channels.h"
 #include "trigger.h"
 
 KemariPrimary kemari_primary;
@@ -149,6 +150,7 @@ bool kemari_primary_start(Error **errp)
     }
     kemari_primary.handover = false;
     kemari_blockers_add();
+    kemari_multifd_enable();
     kemari_set_state(KEMARI_ROLE_PRIMARY, KEMARI_STATE_SYNCING,
                      "copying memory");
     return true;
@@ -156,6 +158,7 @@ bool kemari_primary_start(Error **errp)
 
 void kemari_primary_ended(MigrationState *s)
 {
+    kemari_multifd_disable();
     if (kemari.state == KEMARI_STATE_SYNCING) {
         g_autofree char *why = NULL;
 

@@ -42,6 +42,7 @@
 #include "state.h"
 #include "stats.h"
 #include "stream.h"
+#include "sync-channels.h"
 #include "takeover.h"
 
 KemariStandby kemari_standby;
@@ -55,6 +56,7 @@ bool kemari_standby_start(Error **errp)
     }
     /* Leave incoming packets unread while the guest does not run here. */
     filter_kemari_listen(false);
+    kemari_multifd_enable();
     return true;
 }
 
@@ -448,6 +450,7 @@ void coroutine_fn kemari_incoming_co(MigrationIncomingState *mis)
     QIOChannel *ioc = qemu_file_get_ioc(mis->from_src_file);
     Error *err = NULL;
 
+    kemari_multifd_end_recv();
     migrate_set_state(&mis->state, MIGRATION_STATUS_ACTIVE,
                       MIGRATION_STATUS_KEMARI);
     if (!kemari_channel_setup(ioc, &err)) {

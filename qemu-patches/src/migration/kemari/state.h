@@ -71,6 +71,7 @@ typedef struct KemariVM {
     uint32_t interval_ms;
     uint32_t min_interval_ms;
     uint32_t max_in_flight;
+    uint8_t sync_channels;
     uint32_t trial_ms;
     uint32_t heartbeat_ms;
     uint32_t clean_ms;

@@ -116,6 +116,7 @@ KemariInfo *qmp_query_kemari(Error **errp)
     info->role = kemari.role;
     info->state = kemari.state;
     info->generation = kemari.generation;
+    info->sync_channels = MAX(kemari.sync_channels, 1);
     /* x-kemari-prepare assigns the UUIDs of this QEMU and of its peer. */
     if (kemari.prepared) {
         info->instance = qemu_uuid_unparse_strdup(&kemari.instance);

@@ -1,0 +1,33 @@
+/*
+ * Kemari: pre-copy over several connections (multifd)
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#ifndef MIGRATION_KEMARI_SYNC_CHANNELS_H
+#define MIGRATION_KEMARI_SYNC_CHANNELS_H
+
+#define KEMARI_SYNC_CHANNELS_MAX 16
+
+/* Enables multifd for the next migration, if requested.  Needs the BQL. */
+void kemari_multifd_enable(void);
+
+/* Returns true until pre-copy has closed its channels.  Needs the BQL. */
+bool kemari_multifd_is_enabled(void);
+
+/* Undoes kemari_multifd_enable() when no channel is left.  Needs the BQL. */
+void kemari_multifd_disable(void);
+
+/*
+ * Sends the queued pages and a final mark on each channel.  Returns false if a
+ * channel has failed.  Called in the migration thread, without the BQL.
+ */
+bool kemari_multifd_flush(void);
+
+/* Closes the primary's channels after the standby's READY.  Needs the BQL. */
+void kemari_multifd_end_send(void);
+
+/* Waits for all final marks, and closes the channels.  Needs the BQL. */
+void kemari_multifd_end_recv(void);
+
+#endif
