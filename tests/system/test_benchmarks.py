@@ -14,6 +14,7 @@ SHORTEST_RUNS = {
     "disks": "--runs 1",
     "distance": "--runs 1",
     "handover": "--runs 1",
+    "memory": "--mib 64 --runs 1 --stock /usr/bin/qemu-system-x86_64",
     "size": "--mib 16 64 --seconds 1",
 }
 
