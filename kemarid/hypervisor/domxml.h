@@ -22,6 +22,7 @@
 #define KMR_DOMXML_NIC_ALIAS "ua-kemari-net" /* the prefix of such aliases */
 #define KMR_DOMXML_TEXT_MAX (1u << 20)
 #define KMR_DOMXML_NAME_MAX 64
+#define KMR_DOMXML_LARGE_BYTES (4ull << 30) /* Such a QEMU exits slowly. */
 
 /* This directory caches the XML of each VM that is defined in the CIB. */
 #define KMR_DOMXML_CACHE_DIR KMR_LOCALSTATEDIR "/lib/kemari/definitions/"
@@ -102,7 +103,8 @@ struct kmr_domxml_pair {
  *   - An emulated TPM keeps its state when the domain stops.
  *   - A <kemari:pair> element in <metadata> records `pair`.
  *   - <qemu:commandline> gains kemarid's QMP socket (qmp_client.h),
- *     x-kemari-pin-disks, and for a standby `-incoming defer`.
+ *     x-kemari-pin-disks, and for a standby `-incoming defer`. A large guest
+ *     with replicated disks also gets async-teardown.
  *   - A plain domain loses the ROM sizes of domxml_roms.h.
  *   - The domain ID and the dynamic <seclabel> of a live XML are removed.
  */

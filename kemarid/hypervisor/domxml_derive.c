@@ -179,6 +179,7 @@ static void derive_metadata(xmlNode *root, const struct kmr_domxml_pair *pair)
 /* These QEMU arguments are Kemari's, matched by a prefix of their value. Those
  * inherited from the VM's previous QEMU are replaced. */
 #define MONITOR_ID "kemari"
+#define ASYNC_TEARDOWN "async-teardown=on"
 #define PIN_DISKS "migration.x-kemari-pin-disks="
 static const struct {
     const char *name, *value;
@@ -187,6 +188,7 @@ static const struct {
     { "-chardev", "socket,id=" MONITOR_ID "," },
     { "-mon", "chardev=" MONITOR_ID "," },
     { "-global", PIN_DISKS },
+    { "-run-with", ASYNC_TEARDOWN },
 };
 
 static xmlNode *next_element(xmlNode *node)
@@ -238,10 +240,28 @@ static xmlNode *add_commandline(xmlNode *root)
 }
 
 /*
+ * Linux frees a process's memory before it reports the exit, and a takeover
+ * waits for that report. With async-teardown, a helper process frees it later.
+ *
+ * The exit then no longer waits for Linux AIO, on which shared disks rely
+ * (common/proc.h). The helper would also keep a memfd from being reused.
+ */
+static bool wants_async_teardown(xmlNode *root,
+                                 const struct kmr_domxml_pair *pair,
+                                 uint64_t memory_bytes)
+{
+    return pair->replicated && memory_bytes >= KMR_DOMXML_LARGE_BYTES &&
+           !kmr_xml_prop_is(kmr_xml_child(kmr_xml_child(root, "memoryBacking"),
+                                          "source"),
+                            "type", "memfd");
+}
+
+/*
  * Removes Kemari's old arguments from <qemu:commandline>. Then, unless the
  * domain is plain, adds kemarid's own QMP monitor and a standby's -incoming.
  */
-static void derive_arguments(xmlNode *root, const struct kmr_domxml_pair *pair)
+static void derive_arguments(xmlNode *root, const struct kmr_domxml_pair *pair,
+                             uint64_t memory_bytes)
 {
     char path[KMR_QMP_CLIENT_PATH_MAX], text[KMR_QMP_CLIENT_PATH_MAX + 64];
     xmlNode *cmd = NULL, *next, *node;
@@ -280,6 +300,10 @@ static void derive_arguments(xmlNode *root, const struct kmr_domxml_pair *pair)
     /* Forbid switching images: the next boot uses those in the original XML. */
     add_arg(cmd, "-global");
     add_arg(cmd, PIN_DISKS "on");
+    if (wants_async_teardown(root, pair, memory_bytes)) {
+        add_arg(cmd, "-run-with");
+        add_arg(cmd, ASYNC_TEARDOWN);
+    }
     if (pair->role == KMR_DOMXML_STANDBY) {
         add_arg(cmd, "-incoming");
         add_arg(cmd, "defer");
@@ -347,7 +371,7 @@ int kmr_domxml_derive(const struct kmr_domxml *dom, const char *emulator,
         xmlSetProp(balloon, BAD_CAST "model", BAD_CAST "none");
     }
     derive_metadata(root, pair);
-    derive_arguments(root, pair);
+    derive_arguments(root, pair, kmr_domxml_memory_bytes(dom));
     if (pair->role == KMR_DOMXML_PLAIN) {
         kmr_domxml_roms_set_sizes(root, NULL);
     }

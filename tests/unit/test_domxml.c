@@ -446,14 +446,54 @@ static void test_reserved(void **state)
     check_reservable("", "there is no disk");
 }
 
+static bool has_async_teardown(bool replicated, unsigned gib, const char *more)
+{
+    struct kmr_domxml_pair pair = { .role = KMR_DOMXML_PRIMARY,
+                                    .instance = INSTANCE,
+                                    .replicated = replicated };
+    char xml[256], *derived = NULL, *plain;
+    struct kmr_domxml *dom;
+    bool found;
+
+    snprintf(xml, sizeof(xml),
+             "<domain type='kvm'><name>a</name>"
+             "<memory unit='GiB'>%u</memory>%s</domain>",
+             gib, more);
+    dom = parse(xml);
+    assert_int_equal(kmr_domxml_derive(dom, NULL, &pair, &derived), 0);
+    found = strstr(derived, "async-teardown=on");
+    plain = derive(derived, KMR_DOMXML_PLAIN, NULL);
+    lacks(plain, "-run-with");
+    kmr_domxml_free(dom);
+    free(derived);
+    free(plain);
+    return found;
+}
+
+static void test_async_teardown(void **state)
+{
+    const char *memfd = "<memoryBacking><source type='memfd'/></memoryBacking>";
+
+    (void)state;
+    assert_true(has_async_teardown(true, 4, ""));
+    assert_false(has_async_teardown(true, 3, ""));
+    assert_false(has_async_teardown(false, 4, ""));
+    assert_false(has_async_teardown(true, 4, memfd));
+}
+
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_refused),        cmocka_unit_test(test_accessors),
-        cmocka_unit_test(test_memory),         cmocka_unit_test(test_derive),
-        cmocka_unit_test(test_derive_minimal), cmocka_unit_test(test_disks),
-        cmocka_unit_test(test_reserved),       cmocka_unit_test(test_nvram),
+        cmocka_unit_test(test_refused),
+        cmocka_unit_test(test_accessors),
+        cmocka_unit_test(test_memory),
+        cmocka_unit_test(test_derive),
+        cmocka_unit_test(test_derive_minimal),
+        cmocka_unit_test(test_disks),
+        cmocka_unit_test(test_reserved),
+        cmocka_unit_test(test_nvram),
         cmocka_unit_test(test_rom_sizes),
+        cmocka_unit_test(test_async_teardown),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
