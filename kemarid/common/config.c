@@ -18,6 +18,15 @@
 /* One lost and one late heartbeat must not cause a timeout. */
 #define HEARTBEATS_PER_TIMEOUT_MIN 3
 
+/* The values that follow from a guest's size; see kemari.conf(5). */
+#define MEMORY_PER_STAGING 128u
+#define STAGING_MIN_MIB 128u
+#define STAGING_MAX_MIB 1024u
+#define MEMORY_PER_CHANNEL_MIB 2048u
+#define SYNC_CHANNELS_MAX 4u
+#define PREALLOC_FREE_MIB 16384u /* The plain timeouts cover this much. */
+#define PREALLOC_MS_PER_GIB 1000u
+
 void kmr_config_init(struct kmr_config *config)
 {
     memset(config, 0, sizeof(*config));
@@ -26,26 +35,61 @@ void kmr_config_init(struct kmr_config *config)
     config->heartbeat_port = 49364;
     config->heartbeat_interval_ms = 10;
     config->log_level = LOG_INFO;
-    config->overload = "throttle";
-    config->staging_mib = 128;
+    config->vm.overload = "throttle";
     config->sync_rate_mib_s = KMR_CONFIG_RATE_MAX_MIB_S;
     config->max_syncs = 2; /* One QEMU can start while another one copies. */
     config->verify_rate_mib_s = 50; /* low enough for a busy hard disk */
-    config->checkpoint_interval_ms = 100;
-    config->max_in_flight = 1;
-    config->timeouts = kmr_timeouts_default();
+    config->vm.checkpoint_interval_ms = 100;
+    config->vm.max_in_flight = 1;
+    config->vm.timeouts = kmr_timeouts_default();
     kmr_health_limits_init(&config->health);
     config->moves = kmr_move_limits_default();
     config->network_probes = true;
     config->policy = kmr_guest_policy_default();
 }
 
-/* Applies one line. Returns 0, or -errno and a message in `ret_error`. */
+/* Stores a valid `value` for one VM. Returns like apply(). */
+static int add_override(struct kmr_config *config, const char *vm,
+                        const struct kmr_setting *setting, const char *value,
+                        char *ret_error, size_t size)
+{
+    struct kmr_config_override *override =
+        config->overrides + config->override_count;
+
+    if (!kmr_text_is_name(vm) || strlen(vm) >= sizeof(override->vm)) {
+        snprintf(ret_error, size, "'%s' is not a valid name of a VM", vm);
+    } else if (!kmr_setting_is_per_vm(setting)) {
+        snprintf(ret_error, size,
+                 "'%s' cannot be set for one VM; move it to [%s]", setting->key,
+                 setting->section);
+    } else if (strlen(value) >= sizeof(override->value)) {
+        snprintf(ret_error, size, "the value of '%s' is too long",
+                 setting->key);
+    } else if (config->override_count == KMR_CONFIG_OVERRIDES_MAX) {
+        snprintf(ret_error, size, "more than %d settings are for single VMs",
+                 KMR_CONFIG_OVERRIDES_MAX);
+    } else {
+        override->setting = setting;
+        kmr_text_set(override->vm, sizeof(override->vm), vm);
+        kmr_text_set(override->value, sizeof(override->value), value);
+        config->override_count++;
+        return 0;
+    }
+    return -EINVAL;
+}
+
+/*
+ * Applies one line of `section`, which is "NAME" or "NAME VM". Returns 0, or
+ * -errno and a message in `ret_error`.
+ */
 static int apply(struct kmr_config *config, const char *section,
                  const char *key, const char *value, char *ret_error,
                  size_t size)
 {
-    const struct kmr_setting *setting = kmr_setting_find(section, key);
+    g_auto(GStrv) words = g_strsplit_set(section, " \t", 2);
+    const struct kmr_setting *setting =
+        words[0] ? kmr_setting_find(words[0], key) : NULL;
+    const struct kmr_vm_config node_values = config->vm;
 
     if (!setting) {
         snprintf(ret_error, size,
@@ -59,14 +103,19 @@ static int apply(struct kmr_config *config, const char *section,
                  key, section, valid);
         return -EINVAL;
     }
-    return 0;
+    if (!words[1]) {
+        return 0;
+    }
+    config->vm = node_values;
+    return add_override(config, g_strstrip(words[1]), setting, value, ret_error,
+                        size);
 }
 
 int kmr_config_parse(struct kmr_config *config, FILE *file, const char *path,
                      char *ret_error, size_t size)
 {
     char line[KMR_CONFIG_LINE_MAX + 1]; /* with the newline and a NUL */
-    char section[64] = "";
+    char section[64 + KMR_VM_MAX] = "";
     unsigned number = 0;
     uint32_t timeout_min_ms;
 
@@ -112,7 +161,7 @@ int kmr_config_parse(struct kmr_config *config, FILE *file, const char *path,
         return err;
     }
     timeout_min_ms = HEARTBEATS_PER_TIMEOUT_MIN * config->heartbeat_interval_ms;
-    if (config->timeouts.heartbeat_ms < timeout_min_ms) {
+    if (config->vm.timeouts.heartbeat_ms < timeout_min_ms) {
         snprintf(ret_error, size,
                  "%s: [cluster] heartbeat_interval_ms = %u needs "
                  "[timeouts] heartbeat_ms = %u or more",
@@ -132,6 +181,39 @@ const char *kmr_config_emulator(const struct kmr_config *config)
     }
     kmr_qemu_package_list(&releases);
     return kmr_qemu_package_path(kmr_release_at_least(&releases, 0), false);
+}
+
+static void derive_from_size(struct kmr_vm_config *vm, uint32_t memory_mib)
+{
+    uint32_t extra_gib =
+        (memory_mib - MIN(memory_mib, PREALLOC_FREE_MIB)) / 1024;
+
+    if (vm->staging_mib == 0) {
+        vm->staging_mib = CLAMP(memory_mib / MEMORY_PER_STAGING,
+                                STAGING_MIN_MIB, STAGING_MAX_MIB);
+    }
+    if (vm->sync_channels == 0) {
+        vm->sync_channels =
+            CLAMP(memory_mib / MEMORY_PER_CHANNEL_MIB, 1, SYNC_CHANNELS_MAX);
+    }
+    vm->timeouts.qemu_start_ms += extra_gib * PREALLOC_MS_PER_GIB;
+    vm->timeouts.standby_ready_ms += extra_gib * PREALLOC_MS_PER_GIB;
+}
+
+struct kmr_vm_config kmr_config_for_vm(const struct kmr_config *config,
+                                       const char *name, uint32_t memory_mib)
+{
+    struct kmr_config result = { .vm = config->vm };
+
+    derive_from_size(&result.vm, memory_mib);
+    for (unsigned i = 0; i < config->override_count; i++) {
+        const struct kmr_config_override *override = &config->overrides[i];
+
+        if (strcmp(override->vm, name) == 0) {
+            kmr_setting_parse(override->setting, override->value, &result);
+        }
+    }
+    return result.vm;
 }
 
 unsigned kmr_config_rank(const struct kmr_config *config, const char *vm)

@@ -20,6 +20,7 @@
 
 #define KMR_CONFIG_TEXT_MAX 256
 #define KMR_CONFIG_LINE_MAX 1024
+#define KMR_CONFIG_OVERRIDES_MAX 512
 #define KMR_CONFIG_RATE_MAX_MIB_S 100000 /* faster than any link */
 
 /* The encryption of the replication streams. */
@@ -32,6 +33,28 @@ enum kmr_tls {
 
 /* Returns the keyword that kemari.conf uses for `tls`. */
 const char *kmr_tls_text(enum kmr_tls tls);
+
+/* The settings that can differ between VMs. */
+struct kmr_vm_config {
+    /* [replication] */
+    uint32_t sync_channels; /* 0 derives it from the guest's size. */
+    uint32_t checkpoint_interval_ms;
+    uint32_t max_in_flight; /* limit on unacknowledged checkpoints */
+
+    /* [overload] */
+    const char *overload; /* policy; a static string */
+    uint32_t staging_mib; /* 0 derives it from the guest's size. */
+
+    /* [timeouts] */
+    struct kmr_timeouts timeouts;
+};
+
+/* A line of a section such as [overload db0]. */
+struct kmr_config_override {
+    const struct kmr_setting *setting;
+    char vm[KMR_VM_MAX];
+    char value[16];
+};
 
 /* A string that the file does not set is empty. */
 struct kmr_config {
@@ -52,17 +75,11 @@ struct kmr_config {
     uint32_t sync_rate_mib_s;
     uint32_t max_syncs;
     uint32_t verify_rate_mib_s;
-    uint32_t checkpoint_interval_ms;
-    uint32_t max_in_flight; /* limit on unacknowledged checkpoints */
 
     /* [engine], [libvirt] and [pacemaker] */
     char emulator[KMR_CONFIG_TEXT_MAX];
     char libvirt_uri[KMR_CONFIG_TEXT_MAX];
     bool degraded_monitor; /* A monitor may return OCF_DEGRADED_PROMOTED. */
-
-    /* [overload] */
-    const char *overload; /* policy; a static string */
-    uint32_t staging_mib; /* size of a VM's checkpoint buffer */
 
     /* [io_error] and [guest] */
     struct kmr_guest_policy policy;
@@ -73,9 +90,6 @@ struct kmr_config {
     char self_fence_command[KMR_CONFIG_TEXT_MAX];
     uint32_t watchdog_timeout_ms;
 
-    /* [timeouts] */
-    struct kmr_timeouts timeouts;
-
     /* [health] */
     struct kmr_health_limits health;
     struct kmr_move_limits moves;
@@ -85,6 +99,10 @@ struct kmr_config {
     /* [log] */
     char log_file[KMR_CONFIG_TEXT_MAX];
     int log_level; /* a syslog priority */
+
+    struct kmr_vm_config vm; /* the node's values; see kmr_config_for_vm() */
+    struct kmr_config_override overrides[KMR_CONFIG_OVERRIDES_MAX];
+    unsigned override_count;
 };
 
 /* Sets all members to their defaults. */
@@ -93,6 +111,13 @@ void kmr_config_init(struct kmr_config *config);
 /* Returns the configured emulator, or else the oldest installed release.
  * Returns "" if the domain's <emulator> is to be used. */
 const char *kmr_config_emulator(const struct kmr_config *config);
+
+/*
+ * Returns the settings of the VM `name`, whose guest has `memory_mib` (0 if
+ * unknown). They include its overrides, and the values derived from its size.
+ */
+struct kmr_vm_config kmr_config_for_vm(const struct kmr_config *config,
+                                       const char *name, uint32_t memory_mib);
 
 /* Returns the VM's position in move_priority. Unlisted VMs come last. */
 unsigned kmr_config_rank(const struct kmr_config *config, const char *vm);

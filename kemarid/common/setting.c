@@ -50,8 +50,8 @@ static const char *const recovery_names[] = {
 #define RECOVERY(member, actions) \
     FIELD(ENUM, policy.member), .names = recovery_names, .allowed = (actions)
 
-/* The ranges of max_in_flight, checkpoint_interval_ms and staging_mib are those
- * that the engine accepts (qapi/kemari.json). */
+/* The settings that go to the engine have the ranges that it accepts
+ * (qapi/kemari.json). */
 const struct kmr_setting kmr_setting_table[] = {
     { "node", "name", STRING(TEXT, node_name) },
     { "node", "replication_address", STRING(TEXT, replication_address) },
@@ -68,18 +68,19 @@ const struct kmr_setting kmr_setting_table[] = {
     { "replication", "tls_dir", STRING(PATH, tls_dir) },
     { "replication", "sync_rate_mib_s",
       NUMBER(sync_rate_mib_s, 1, KMR_CONFIG_RATE_MAX_MIB_S), .unit = "MiB/s" },
+    { "replication", "sync_channels", NUMBER(vm.sync_channels, 1, 16) },
     { "replication", "max_syncs", NUMBER(max_syncs, 1, 256) },
     { "replication", "verify_rate_mib_s",
       NUMBER(verify_rate_mib_s, 1, KMR_CONFIG_RATE_MAX_MIB_S),
       .unit = "MiB/s" },
-    { "replication", "max_in_flight", NUMBER(max_in_flight, 1, 8) },
+    { "replication", "max_in_flight", NUMBER(vm.max_in_flight, 1, 8) },
     { "replication", "checkpoint_interval_ms",
-      MS(checkpoint_interval_ms, 1, 10000) },
+      MS(vm.checkpoint_interval_ms, 1, 10000) },
 
     { "engine", "emulator", STRING(TEXT, emulator) },
 
-    { "overload", "policy", CHOICE(KEYWORD, overload, overload_names) },
-    { "overload", "staging_mib", NUMBER(staging_mib, 64, 65536),
+    { "overload", "policy", CHOICE(KEYWORD, vm.overload, overload_names) },
+    { "overload", "staging_mib", NUMBER(vm.staging_mib, 64, 65536),
       .unit = "MiB" },
 
     { "io_error", "policy",
@@ -134,7 +135,7 @@ const struct kmr_setting kmr_setting_table[] = {
     { "log", "level", CHOICE(ENUM, log_level, level_names) },
 
 #define X(name, low, preset, high) \
-    { "timeouts", #name "_ms", MS(timeouts.name##_ms, low, high) },
+    { "timeouts", #name "_ms", MS(vm.timeouts.name##_ms, low, high) },
     KMR_TIMEOUTS(X)
 #undef X
         { .key = NULL },
@@ -204,6 +205,17 @@ const struct kmr_setting *kmr_setting_find(const char *section, const char *key)
         }
     }
     return NULL;
+}
+
+bool kmr_setting_is_per_vm(const struct kmr_setting *setting)
+{
+    size_t first = offsetof(struct kmr_config, vm);
+
+    /* Heartbeats judge a node, and not a VM. */
+    return setting->offset >= first &&
+           setting->offset < first + sizeof(struct kmr_vm_config) &&
+           setting->offset !=
+               offsetof(struct kmr_config, vm.timeouts.heartbeat_ms);
 }
 
 static int parse_text(const struct kmr_setting *setting, const char *value,

@@ -48,6 +48,9 @@ const struct kmr_setting *kmr_setting_find(const char *section,
 /* Returns the setting's former key, or NULL if it was never renamed. */
 const char *kmr_setting_alias(const struct kmr_setting *setting);
 
+/* Returns true if a section such as [overload db0] may have the setting. */
+bool kmr_setting_is_per_vm(const struct kmr_setting *setting);
+
 /* Parses `value` and stores it in `config`. Returns 0 or -EINVAL. */
 int kmr_setting_parse(const struct kmr_setting *setting, const char *value,
                       struct kmr_config *config);

@@ -431,6 +431,9 @@ static void walk_body(struct walk *walk, struct kmr_msg *msg)
             walk_u16(walk, &msg->release);
             walk_bool(walk, &msg->previous_build);
         }
+        if (walk->version >= 16) {
+            walk_u8(walk, &msg->sync_channels);
+        }
         break;
     case KMR_MSG_INPUT:
         walk_blob(walk, &msg->blob, &msg->blob_len, KMR_WIRE_INPUT_MAX);
@@ -441,6 +444,9 @@ static void walk_body(struct walk *walk, struct kmr_msg *msg)
         walk_u32(walk, &msg->staging_mib);
         if (walk->version >= 15) {
             walk_bool(walk, &msg->kept_memory);
+        }
+        if (walk->version >= 16) {
+            walk_u8(walk, &msg->sync_channels);
         }
         break;
     case KMR_MSG_VERIFY:

@@ -112,6 +112,7 @@ void kmr_domain_config_on_invite(struct kmr_vm *vm, const struct kmr_msg *msg)
         return;
     }
     kmr_qemu_binary_on_invite(vm, msg);
+    vm->sync_channels = msg->sync_channels;
     free(vm->primary_xml);
     vm->primary_xml = msg->blob_len ? strndup(msg->blob, msg->blob_len) : NULL;
     if (vm->primary_xml &&

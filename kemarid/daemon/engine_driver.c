@@ -87,6 +87,7 @@ void kmr_engine_driver_fill_ready(const struct kmr_vm *vm, struct kmr_msg *msg)
 {
     kmr_text_set(msg->address, sizeof(msg->address), vm->engine->address);
     msg->staging_mib = vm->engine->staging_mib;
+    msg->sync_channels = vm->sync_channels;
     msg->kept_memory = kmr_memory_keeper_is_reused(vm);
 }
 
@@ -95,6 +96,7 @@ void kmr_engine_driver_on_ready(struct kmr_vm *vm, const struct kmr_msg *msg)
     kmr_text_set(vm->engine->address, sizeof(vm->engine->address),
                  msg->address);
     vm->engine->staging_mib = msg->staging_mib;
+    vm->sync_channels = msg->sync_channels;
     vm->engine->kept_memory = msg->kept_memory;
 }
 
@@ -183,6 +185,13 @@ static void on_sequence_reply(const struct kmr_qmp_client_reply *reply,
         run_sequence(vm);
         return;
     }
+    /* An older standby has only one channel. Its READY tells the primary. */
+    if (reply->err == -EREMOTEIO && sequence->command == KMR_COMMAND_PREPARE &&
+        kmr_qmp_drop_sync_channels(sequence->text[0], reply->error)) {
+        vm->sync_channels = 1;
+        run_sequence(vm);
+        return;
+    }
     kmr_guest_watch_on_command_done(vm, sequence->command);
     if (reply->err == -EREMOTEIO && strstr(reply->error, "CommandNotFound")) {
         snprintf(text, sizeof(text), "%.200s is not the patched emulator",
@@ -238,7 +247,7 @@ static int find_free_port(struct kmr_daemon *daemon)
 static void format_prepare(struct kmr_vm *vm, const struct kmr_effect *effect,
                            char *ret_text)
 {
-    const struct kmr_config *config = &vm->daemon->config;
+    const struct kmr_vm_config *config = &vm->config;
     /* An ID that the peer does not know forces a full comparison. */
     const char *replica_uuid =
         vm->replica_uuid[0] ? vm->replica_uuid : effect->id;
@@ -252,6 +261,7 @@ static void format_prepare(struct kmr_vm *vm, const struct kmr_effect *effect,
         .timeout_ms = config->timeouts.stream_ms,
         .interval_ms = config->checkpoint_interval_ms,
         .max_in_flight = config->max_in_flight,
+        .sync_channels = vm->sync_channels,
         /* Without throttling, a busy guest could never leave this node. */
         .overload =
             kmr_pair_must_move(&vm->pair) ? "throttle" : config->overload,
@@ -362,7 +372,7 @@ static int build_standby_sequence(struct kmr_vm *vm,
                                sizeof(vm->engine->address)) < 0) {
         return -ENAMETOOLONG;
     }
-    vm->engine->staging_mib = vm->daemon->config.staging_mib;
+    vm->engine->staging_mib = vm->config.staging_mib;
     return build_stream_sequence(vm, effect, true);
 }
 

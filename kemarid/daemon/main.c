@@ -150,7 +150,7 @@ static void join_cluster(struct kmr_daemon *daemon)
               ? 0
               : kmr_udp_channel_open(config->heartbeat_port, daemon->boot,
                                      config->heartbeat_interval_ms,
-                                     config->timeouts.heartbeat_ms, &udp_ops,
+                                     config->vm.timeouts.heartbeat_ms, &udp_ops,
                                      daemon, &daemon->udp);
     if (err) {
         qb_log(LOG_ERR,

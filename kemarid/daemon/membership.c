@@ -281,7 +281,7 @@ void kmr_membership_on_reachability(uint32_t nodeid,
 
     if (node && reachability == KMR_REACH_LOST) {
         qb_log(LOG_WARNING, "no heartbeat from %s for %u ms", node->name,
-               daemon->config.timeouts.heartbeat_ms);
+               daemon->config.vm.timeouts.heartbeat_ms);
     } else if (node && reachability == KMR_REACH_INDIRECT) {
         qb_log(LOG_WARNING,
                "the heartbeats of %s reach another node, but not this one",

@@ -236,7 +236,7 @@ static void publish(void *data)
     if (pair->phase == KMR_PHASE_PROTECTED) {
         /* The idle time between two checkpoints does not count as lag. */
         uint64_t idle_ms =
-            MIN(view.local.lag_ms, vm->daemon->config.checkpoint_interval_ms);
+            MIN(view.local.lag_ms, vm->config.checkpoint_interval_ms);
 
         snprintf(lag, sizeof(lag), "%" PRIu64 "s",
                  (view.local.lag_ms - idle_ms) / 1000);

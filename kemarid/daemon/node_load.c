@@ -79,9 +79,9 @@ void kmr_node_load_update_rate(struct kmr_vm *vm, uint32_t *rate_mib_s)
 
 void kmr_node_load_set_memory(struct kmr_vm *vm, uint64_t guest_bytes)
 {
-    uint64_t mib = (guest_bytes >> 20) + vm->daemon->config.staging_mib;
-
-    vm->pair.demand.memory_mib = (uint32_t)MIN(mib, UINT32_MAX);
+    vm->guest_mib = (uint32_t)MIN(guest_bytes >> 20, INT32_MAX);
+    kmr_vm_configure(vm);
+    vm->pair.demand.memory_mib = vm->guest_mib + vm->config.staging_mib;
 }
 
 static void on_memory_size(const struct kmr_qmp_client_reply *reply, void *vm)
@@ -93,7 +93,7 @@ static void on_memory_size(const struct kmr_qmp_client_reply *reply, void *vm)
 
 void kmr_node_load_query_memory(struct kmr_vm *vm)
 {
-    if (vm->pair.demand.memory_mib == 0) {
+    if (vm->guest_mib == 0) {
         kmr_qemu_monitor_send(vm, KMR_QMP("query-memory-size-summary"),
                               on_memory_size);
     }

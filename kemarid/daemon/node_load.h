@@ -22,7 +22,7 @@ uint32_t kmr_node_load_rate_mib_s(const struct kmr_vm *vm);
 /* Gives a synchronizing QEMU that share, unless `*rate_mib_s` equals it. */
 void kmr_node_load_update_rate(struct kmr_vm *vm, uint32_t *rate_mib_s);
 
-/* Derives the memory that a QEMU of the VM needs from the guest's. */
+/* Derives the VM's settings, and the memory that its QEMU needs. */
 void kmr_node_load_set_memory(struct kmr_vm *vm, uint64_t guest_bytes);
 
 /* Asks QEMU for the guest's memory if it is unknown, as after an adoption. */

@@ -172,7 +172,8 @@ static void on_read(const struct kmr_child_result *result, void *user)
         config.log_level != daemon->config.log_level ||
         config.heartbeat_port != daemon->config.heartbeat_port ||
         config.heartbeat_interval_ms != daemon->config.heartbeat_interval_ms ||
-        config.timeouts.heartbeat_ms != daemon->config.timeouts.heartbeat_ms) {
+        config.vm.timeouts.heartbeat_ms !=
+            daemon->config.vm.timeouts.heartbeat_ms) {
         qb_log(LOG_WARNING,
                "changes to [node] name, [libvirt], [log], "
                "fabric_devices, heartbeat_port, heartbeat_interval_ms "
@@ -183,8 +184,7 @@ static void on_read(const struct kmr_child_result *result, void *user)
                  daemon->config.node_name);
     daemon->config = config;
     for (unsigned i = 0; i < daemon->vm_count; i++) {
-        daemon->vms[i]->pair.timeouts = config.timeouts;
-        daemon->vms[i]->pair.policy = config.policy;
+        kmr_vm_configure(daemon->vms[i]);
     }
     daemon->health->core.limits = config.moves;
     /* The health message also carries the replication address. */

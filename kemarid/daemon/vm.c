@@ -66,8 +66,7 @@ struct kmr_vm *kmr_vm_lookup(struct kmr_daemon *daemon, const char *name,
     vm->daemon = daemon;
     vm->active_ms = kmr_now_ms();
     kmr_pair_init(&vm->pair, name, daemon->config.node_name, daemon->boot);
-    vm->pair.timeouts = daemon->config.timeouts;
-    vm->pair.policy = daemon->config.policy;
+    kmr_vm_configure(vm);
     /* The VM has missed the earlier membership events, so copy their result. */
     vm->pair.quorate = daemon->group.quorate;
     vm->pair.synced = daemon->group.synced;
@@ -117,4 +116,13 @@ void kmr_vm_step_all(struct kmr_daemon *daemon, const struct kmr_event *event)
 
         kmr_vm_step(daemon->vms[i], &copy);
     }
+}
+
+void kmr_vm_configure(struct kmr_vm *vm)
+{
+    const struct kmr_config *config = &vm->daemon->config;
+
+    vm->config = kmr_config_for_vm(config, vm->pair.vm, vm->guest_mib);
+    vm->pair.timeouts = vm->config.timeouts;
+    vm->pair.policy = config->policy;
 }

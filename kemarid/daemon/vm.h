@@ -32,6 +32,8 @@ struct kmr_vm {
     struct kmr_pair pair; /* the state machine; pair.vm is the VM's name */
     struct kmr_process lifecycle; /* start and exit of the local QEMU */
     struct kmr_proc proc;         /* the local QEMU; pid 0 if unknown */
+    struct kmr_vm_config config;  /* see kmr_vm_configure() */
+    uint32_t guest_mib;           /* the guest's memory, or 0 if unknown */
 
     /* Each of these strings is empty while its value is unknown. */
     char xml_path[256];              /* the resource's `config` parameter */
@@ -41,6 +43,7 @@ struct kmr_vm {
     struct kmr_verify_run verify; /* the current or last online verify */
     bool assumed_in_sync; /* The boot skipped the comparison of the replicas. */
     uint64_t peer_boot;   /* boot ID of the last peer node, or 0 */
+    uint8_t sync_channels; /* from the last INVITE or READY; 0 means 1 */
 
     /* Each of these members is managed by the module named. */
     struct kmr_qmp_client *monitor; /* qemu_monitor.c */
@@ -79,6 +82,9 @@ struct kmr_vm {
  */
 struct kmr_vm *kmr_vm_lookup(struct kmr_daemon *daemon, const char *name,
                              bool create);
+
+/* Derives the VM's settings from kemari.conf and from `guest_mib`. */
+void kmr_vm_configure(struct kmr_vm *vm);
 
 /*
  * Runs the VM's state machine on `event`, and executes the actions ("effects")

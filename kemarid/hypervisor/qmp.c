@@ -239,6 +239,7 @@ int kmr_qmp_parse_query(const char *json, struct kmr_qmp_status *ret_status)
         { "held-packets", offsetof(struct kmr_qmp_status, held_packets) },
         { "lag-ms", offsetof(struct kmr_qmp_status, lag_ms) },
         { "silent-ms", offsetof(struct kmr_qmp_status, silent_ms) },
+        { "sync-channels", offsetof(struct kmr_qmp_status, sync_channels) },
         { "throttle", offsetof(struct kmr_qmp_status, throttle) },
     };
     struct kmr_qmp_status st = { 0 };
@@ -439,7 +440,11 @@ int kmr_qmp_prepare(const char *instance, const char *peer, uint64_t generation,
         json_object_set_new(args, "interval-ms",
                             json_integer(settings->interval_ms));
     }
-    /* Older engines reject this argument, so the default is not sent. */
+    /* Older engines reject these arguments, so the defaults are not sent. */
+    if (settings->sync_channels > 1) {
+        json_object_set_new(args, "sync-channels",
+                            json_integer(settings->sync_channels));
+    }
     if (settings->max_in_flight > 1) {
         json_object_set_new(args, "max-in-flight",
                             json_integer(settings->max_in_flight));
@@ -449,33 +454,41 @@ int kmr_qmp_prepare(const char *instance, const char *peer, uint64_t generation,
     return format_command("x-kemari-prepare", args, ret_text, size);
 }
 
-bool kmr_qmp_use_old_argument(char command[KMR_QMP_COMMAND_MAX],
-                              const char *error)
+/* If `error` rejects the argument `name`, renames it, or with NULL drops it. */
+static bool replace_argument(char command[KMR_QMP_COMMAND_MAX],
+                             const char *error, const char *name,
+                             const char *old_name)
 {
-    static const struct {
-        const char *name, *old_name;
-    } renamed[] = {
-        { "data-id", "copy" },
-        { "heartbeat-ms", "beat-ms" },
-    };
     json_auto_t *root = parse_object(command);
     const char *execute = json_string_value(json_object_get(root, "execute"));
     json_t *args = json_object_get(root, "arguments");
+    json_t *value = json_object_get(args, name);
+    /* QMP has no error class for this; the text is upstream QEMU's. */
+    g_autofree char *rejection =
+        g_strdup_printf("Parameter '%s' is unexpected", name);
 
-    for (size_t i = 0; i < G_N_ELEMENTS(renamed); i++) {
-        json_t *value = json_object_get(args, renamed[i].name);
-        /* QMP has no error class for this; the text is upstream QEMU's. */
-        g_autofree char *rejection =
-            g_strdup_printf("Parameter '%s' is unexpected", renamed[i].name);
-
-        if (value && strstr(error, rejection)) {
-            json_object_set(args, renamed[i].old_name, value);
-            json_object_del(args, renamed[i].name);
-            return format_command(execute, json_incref(args), command,
-                                  KMR_QMP_COMMAND_MAX) == 0;
-        }
+    if (!value || !strstr(error, rejection)) {
+        return false;
     }
-    return false;
+    if (old_name) {
+        json_object_set(args, old_name, value);
+    }
+    json_object_del(args, name);
+    return format_command(execute, json_incref(args), command,
+                          KMR_QMP_COMMAND_MAX) == 0;
+}
+
+bool kmr_qmp_use_old_argument(char command[KMR_QMP_COMMAND_MAX],
+                              const char *error)
+{
+    return replace_argument(command, error, "data-id", "copy") ||
+           replace_argument(command, error, "heartbeat-ms", "beat-ms");
+}
+
+bool kmr_qmp_drop_sync_channels(char command[KMR_QMP_COMMAND_MAX],
+                                const char *error)
+{
+    return replace_argument(command, error, "sync-channels", NULL);
 }
 
 int kmr_qmp_set_capability(char *ret_text, size_t size)

@@ -47,6 +47,7 @@ struct kmr_qmp_status {
     uint64_t checkpoints, pages, bytes, held_requests, held_packets, lag_ms;
     struct kmr_qmp_quantiles freeze_us, ack_us;
     uint64_t silent_ms; /* how long QEMU has waited for data from its peer */
+    uint64_t sync_channels; /* 0 if the engine has no multifd */
     struct kmr_disk_list disks;
     /* query-kemari and KEMARI_OVERLOAD set these members. */
     uint64_t throttle; /* percent of the last second */
@@ -105,6 +106,7 @@ struct kmr_qmp_settings {
     uint32_t heartbeat_interval_ms; /* 0 for the engine's default */
     uint32_t interval_ms;   /* between idle checkpoints; 0 for the default */
     uint32_t max_in_flight; /* unacknowledged checkpoints */
+    uint32_t sync_channels; /* connections for the memory; 0 means 1 */
 };
 
 /* Builds x-kemari-prepare, which pairs the QEMU `instance` with `peer` (may be
@@ -120,6 +122,10 @@ int kmr_qmp_prepare(const char *instance, const char *peer, uint64_t generation,
  */
 bool kmr_qmp_use_old_argument(char command[KMR_QMP_COMMAND_MAX],
                               const char *error);
+
+/* Likewise removes sync-channels, if the engine has rejected that argument. */
+bool kmr_qmp_drop_sync_channels(char command[KMR_QMP_COMMAND_MAX],
+                                const char *error);
 
 /* Builds the command that enables the migration capability x-kemari. */
 int kmr_qmp_set_capability(char *ret_text, size_t size);

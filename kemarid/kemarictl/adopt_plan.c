@@ -160,6 +160,8 @@ static bool has_local_disk(xmlDoc *doc)
 static char *reason_to_reboot(xmlDoc *live,
                               const struct kmr_ctl_conversion *conversion)
 {
+    g_autofree char *vm =
+        kmr_xml_text(kmr_xml_child(xmlDocGetRootElement(live), "name"));
     uint64_t restore_ms =
         kmr_ctl_transfer_save_mib(live) * 1000 / RESTORE_MIB_S;
     char *reason = NULL;
@@ -168,7 +170,7 @@ static char *reason_to_reboot(xmlDoc *live,
         return g_strdup_printf("its hardware changes (%s)",
                                conversion->hardware->str);
     }
-    if (restore_ms > kmr_ctl_settings()->timeouts.qemu_start_ms) {
+    if (restore_ms > kmr_ctl_settings_start_ms(vm)) {
         return g_strdup_printf(
             "restoring its memory may take %" PRIu64
             " ms; to allow that, raise qemu_start_ms in kemari.conf, and "

@@ -13,3 +13,8 @@ const struct kmr_config *kmr_ctl_settings(void)
     kmr_config_read(KMR_CTL_CONFIG_FILE, &config, error, sizeof(error));
     return &config;
 }
+
+uint32_t kmr_ctl_settings_start_ms(const char *vm)
+{
+    return kmr_config_for_vm(kmr_ctl_settings(), vm, 0).timeouts.qemu_start_ms;
+}

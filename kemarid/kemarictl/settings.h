@@ -12,4 +12,7 @@
  */
 const struct kmr_config *kmr_ctl_settings(void);
 
+/* Returns the VM's qemu_start_ms, without the addition for a large guest. */
+uint32_t kmr_ctl_settings_start_ms(const char *vm);
+
 #endif

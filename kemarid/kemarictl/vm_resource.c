@@ -184,9 +184,9 @@ int kmr_ctl_vm_resource_wait(const char *vm, bool running, uint32_t timeout_ms,
 /* ---- Changes ---- */
 
 /* A promote includes the boot, or the restore of an adopted guest. */
-static unsigned promote_timeout_s(void)
+static unsigned promote_timeout_s(const char *vm)
 {
-    return MAX(90, kmr_ctl_settings()->timeouts.qemu_start_ms / 1000 + 60);
+    return MAX(90, kmr_ctl_settings_start_ms(vm) / 1000 + 60);
 }
 
 /* The IDs of the nested elements are those that pcs would choose. */
@@ -200,7 +200,7 @@ static char *clone_xml(const char *vm)
     } operations[] = {
         { "start", 0, 90, "" },
         { "stop", 0, 120, "" },
-        { "promote", 0, promote_timeout_s(), "" },
+        { "promote", 0, promote_timeout_s(vm), "" },
         { "demote", 0, 240, "" },
         { "monitor", 10, 20, "role='Promoted'" },
         { "monitor", 11, 20, "" },

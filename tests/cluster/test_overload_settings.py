@@ -1,8 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """The guest dirties memory faster than the replication link carries it."""
 
-import json
-
 import pytest
 
 from kmrtest.lab import configure, faults, pair, timeline
@@ -40,17 +38,12 @@ def vm_class():
     return LoadedVM
 
 
-def query_engine(node):
-    return json.loads(pair.on(node, "virsh", "qemu-monitor-command", "vm0",
-                              '{"execute": "query-kemari"}'))["return"]
-
-
 def wait_without_overload(node):
     def settled():
         last = pair.events()[-1]
         if last["to"] != "PROTECTED" or now_us() < last["mono_us"] + SETTLE_US:
             return None
-        engine = query_engine(node)
+        engine = pair.qmp(node, "query-kemari")
         return (pair.roles() and engine["state"] == "protected"
                 and not engine["overload"]["active"] and engine["overload"])
 
@@ -61,7 +54,7 @@ def wait_without_overload(node):
 
 def test_smaller_staging_memory_of_standby_counts(vm):
     def staging_during_sync():
-        engine = query_engine(vm.primary)
+        engine = pair.qmp(vm.primary, "query-kemari")
         return engine["state"] == "syncing" and engine["overload"]["staging"]
 
     configure.kemarid(vm.primary, "[overload]",

@@ -47,15 +47,15 @@ static void defaults(void **state)
 {
     (void)state;
     assert_int_equal(read_text("# nothing\n\n; here\n"), 0);
-#define X(name, min, preset, max)                        \
-    assert_int_equal(config.timeouts.name##_ms, preset); \
+#define X(name, min, preset, max)                           \
+    assert_int_equal(config.vm.timeouts.name##_ms, preset); \
     assert_true((min) <= (preset) && (preset) <= (max));
     KMR_TIMEOUTS(X)
 #undef X
     assert_int_equal(config.watchdog_timeout_ms, 0);
     assert_int_equal(config.port_first, 49300);
-    assert_string_equal(config.overload, "throttle");
-    assert_int_equal(config.staging_mib, 128);
+    assert_string_equal(config.vm.overload, "throttle");
+    assert_int_equal(kmr_config_for_vm(&config, "a", 0).staging_mib, 128);
     assert_int_equal(config.sync_rate_mib_s, 100000);
 }
 
@@ -82,12 +82,12 @@ static void bandwidth(void **state)
     assert_rejected("[replication]\nsync_rate_mib_s = 0\n",
                     ":2: bad value for 'sync_rate_mib_s' in [replication]");
     assert_int_equal(read_text("[replication]\nmax_in_flight = 8\n"), 0);
-    assert_int_equal(config.max_in_flight, 8);
+    assert_int_equal(config.vm.max_in_flight, 8);
     assert_rejected("[replication]\nmax_in_flight = 9\n", ":2: bad value");
     assert_int_equal(read_text(
                          "[replication]\ncheckpoint_interval_ms = 10000\n"),
                      0);
-    assert_int_equal(config.checkpoint_interval_ms, 10000);
+    assert_int_equal(config.vm.checkpoint_interval_ms, 10000);
     assert_rejected("[replication]\ncheckpoint_interval_ms = 10001\n",
                     ":2: bad value");
     assert_rejected("[replication]\nsync_rate_mib_s = 100001\n",
@@ -100,10 +100,10 @@ static void overload(void **state)
     assert_int_equal(read_text(
                          "[overload]\npolicy = wait\nstaging_mib = 65536\n"),
                      0);
-    assert_string_equal(config.overload, "wait");
-    assert_int_equal(config.staging_mib, 65536);
+    assert_string_equal(config.vm.overload, "wait");
+    assert_int_equal(config.vm.staging_mib, 65536);
     assert_int_equal(read_text("[overload]\npolicy=unprotected\n"), 0);
-    assert_string_equal(config.overload, "unprotected");
+    assert_string_equal(config.vm.overload, "unprotected");
     assert_rejected("[overload]\npolicy = pause\n",
                     ":2: bad value for 'policy'");
     assert_rejected("[overload]\nstaging_mib = 63\n",
@@ -172,10 +172,10 @@ static void timeout_ranges(void **state)
 #define X(name, min, preset, max)                                              \
     snprintf(text, sizeof(text), "[timeouts]\n%s_ms = %u\n", #name, min);      \
     assert_int_equal(read_text(text), 0);                                      \
-    assert_int_equal(config.timeouts.name##_ms, min);                          \
+    assert_int_equal(config.vm.timeouts.name##_ms, min);                       \
     snprintf(text, sizeof(text), "[timeouts]\n%s_ms = %u\n", #name, max);      \
     assert_int_equal(read_text(text), 0);                                      \
-    assert_int_equal(config.timeouts.name##_ms, max);                          \
+    assert_int_equal(config.vm.timeouts.name##_ms, max);                       \
     snprintf(text, sizeof(text), "[timeouts]\n%s_ms = %u\n", #name, (min)-1u); \
     assert_rejected(text, ":2: bad value for '" #name                          \
                           "_ms' in [timeouts]: expected " #min " to " #max     \
@@ -194,7 +194,7 @@ static void other_timeouts_keep_defaults(void **state)
     (void)state;
     want.sync_stall_ms = 12345;
     assert_int_equal(read_text("[timeouts]\n  sync_stall_ms=12345 \n"), 0);
-    assert_memory_equal(&config.timeouts, &want, sizeof(want));
+    assert_memory_equal(&config.vm.timeouts, &want, sizeof(want));
 }
 
 static void malformed_numbers(void **state)
@@ -353,6 +353,61 @@ static void long_line(void **state)
     assert_int_equal(read_text(text), 0);
 }
 
+static void guest_size(void **state)
+{
+    static const struct {
+        uint32_t gib, staging_mib, channels, start_ms;
+    } cases[] = {
+        { 1, 128, 1, 30000 },  { 4, 128, 2, 30000 },     { 16, 128, 4, 30000 },
+        { 64, 512, 4, 78000 }, { 256, 1024, 4, 270000 },
+    };
+
+    (void)state;
+    assert_int_equal(read_text(""), 0);
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        struct kmr_vm_config vm =
+            kmr_config_for_vm(&config, "a", cases[i].gib << 10);
+
+        assert_int_equal(vm.staging_mib, cases[i].staging_mib);
+        assert_int_equal(vm.sync_channels, cases[i].channels);
+        assert_int_equal(vm.timeouts.qemu_start_ms, cases[i].start_ms);
+    }
+}
+
+static void overrides(void **state)
+{
+    struct kmr_vm_config vm;
+
+    (void)state;
+    assert_int_equal(read_text("[overload db]\nstaging_mib = 70\n"
+                               "staging_mib = 80\npolicy = wait\n"
+                               "[timeouts  db]\nqemu_start_ms = 9000\n"
+                               "[overload]\nstaging_mib = 90\n"),
+                     0);
+    vm = kmr_config_for_vm(&config, "db", 65536);
+    assert_int_equal(vm.staging_mib, 80);
+    assert_string_equal(vm.overload, "wait");
+    assert_int_equal(vm.timeouts.qemu_start_ms, 9000);
+    vm = kmr_config_for_vm(&config, "db2", 65536);
+    assert_int_equal(vm.staging_mib, 90);
+    assert_string_equal(vm.overload, "throttle");
+}
+
+static void bad_overrides(void **state)
+{
+    char text[16 * KMR_CONFIG_OVERRIDES_MAX] = "[overload db]\n";
+
+    (void)state;
+    assert_rejected("[overload db]\nstaging_mib = 1\n", ":2: bad value");
+    assert_rejected("[overload a b]\npolicy = wait\n", "'a b' is not a valid");
+    assert_rejected("[replication db]\ntls = no\n", "move it to [replication]");
+    assert_rejected("[timeouts db]\nheartbeat_ms = 90\n", "cannot be set for");
+    for (unsigned i = 0; i <= KMR_CONFIG_OVERRIDES_MAX; i++) {
+        strcat(text, "policy = wait\n");
+    }
+    assert_rejected(text, "more than 512 settings");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -370,6 +425,9 @@ int main(void)
         cmocka_unit_test(recovery_actions),
         cmocka_unit_test(health),
         cmocka_unit_test(long_line),
+        cmocka_unit_test(guest_size),
+        cmocka_unit_test(overrides),
+        cmocka_unit_test(bad_overrides),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -42,13 +42,17 @@ static void check_line(const struct kmr_setting *setting, const char *entry,
     }
 }
 
-/* Returns true for a string that is empty by default. The documents describe
+/* Returns true for an empty string or a derived number. The documents describe
  * such a default in prose. */
 static bool is_unset_by_default(const struct kmr_setting *setting)
 {
     struct kmr_config config;
 
     kmr_config_init(&config);
+    if (setting->type == KMR_SETTING_NUMBER) {
+        return G_STRUCT_MEMBER(uint32_t, &config, setting->offset) <
+               setting->min;
+    }
     return (setting->type == KMR_SETTING_TEXT ||
             setting->type == KMR_SETTING_PATH ||
             setting->type == KMR_SETTING_VM_LIST) &&

@@ -385,9 +385,14 @@ static void test_old_arguments(void **state)
     const char *no_ms = "GenericError: Parameter 'heartbeat-ms' is unexpected";
     char text[KMR_QMP_COMMAND_MAX] =
         "{\"execute\":\"x-kemari-prepare\",\"arguments\":"
-        "{\"data-id\":\"a\",\"heartbeat-ms\":15,\"confirm\":true}}";
+        "{\"data-id\":\"a\",\"heartbeat-ms\":15,\"confirm\":true,"
+        "\"sync-channels\":2}}";
 
     (void)state;
+    assert_false(kmr_qmp_drop_sync_channels(text, no_id));
+    assert_true(
+        kmr_qmp_drop_sync_channels(text,
+                                   "Parameter 'sync-channels' is unexpected"));
     assert_false(kmr_qmp_use_old_argument(text, "invalid 'data-id'"));
     assert_true(kmr_qmp_use_old_argument(text, no_id));
     assert_false(kmr_qmp_use_old_argument(text, no_id));

@@ -147,6 +147,12 @@ def qemu_pid(node, vm="vm0"):
     raise base.LabError(f"{node}: no pid in /run/kemari/{vm}.pid")
 
 
+def qmp(node, command, vm="vm0"):
+    """Returns the result of a QMP command that has no arguments."""
+    return json.loads(on(node, "virsh", "qemu-monitor-command", vm,
+                         json.dumps({"execute": command})))["return"]
+
+
 def events(vm="vm0"):
     """Returns the events of all powered nodes, sorted by their shared clock."""
     found = {}
