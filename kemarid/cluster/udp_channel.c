@@ -487,7 +487,7 @@ int kmr_udp_channel_open(unsigned port, uint64_t boot, uint32_t interval_ms,
     return 0;
 }
 
-void kmr_udp_channel_stop(struct kmr_udp_channel *channel)
+void kmr_udp_channel_close(struct kmr_udp_channel *channel)
 {
     if (!channel) {
         return;

@@ -53,7 +53,7 @@ int kmr_udp_channel_open(unsigned port, uint64_t boot, uint32_t interval_ms,
 int kmr_udp_channel_start(struct kmr_udp_channel *channel);
 
 /* Stops the thread and frees the channel. NULL is allowed. */
-void kmr_udp_channel_stop(struct kmr_udp_channel *channel);
+void kmr_udp_channel_close(struct kmr_udp_channel *channel);
 
 /* Gets up to `max` numeric addresses of a node, and returns their number. */
 typedef unsigned (*kmr_udp_channel_address_fn)(uint32_t nodeid, char (*ret)[64],

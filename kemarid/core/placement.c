@@ -153,8 +153,8 @@ static const char *busy_node(const struct kmr_step *step,
     return kmr_load_is_busy(to, &to->receiving, overtakes) ? peer->node : NULL;
 }
 
-static struct rating rate(const struct kmr_step *step,
-                          const struct kmr_peer *peer)
+static struct rating rating_of(const struct kmr_step *step,
+                               const struct kmr_peer *peer)
 {
     const struct kmr_load *load = load_of(step, peer);
     enum resync resync = resync_to(step->pair, peer);
@@ -194,7 +194,8 @@ const struct kmr_peer *kmr_placement_best(const struct kmr_step *step)
 
         if (kmr_placement_is_available(peer, step->event->now_ms) &&
             kmr_placement_lacks_mib(step, peer) == 0 &&
-            (!best || is_better(rate(step, peer), rate(step, best)))) {
+            (!best ||
+             is_better(rating_of(step, peer), rating_of(step, best)))) {
             best = peer;
         }
     }
@@ -215,7 +216,7 @@ bool kmr_placement_wait_for_kept_memory(struct kmr_step *step,
     }
     /* Only the exit of its old QEMU may be missing. */
     if (!last->present || !last->started || last->draining || last->idle ||
-        !is_better(rate(step, last), rate(step, best))) {
+        !is_better(rating_of(step, last), rating_of(step, best))) {
         return false;
     }
     pair->retry_ms = now_ms + KMR_KEPT_MEMORY_POLL_MS;

@@ -35,7 +35,7 @@
 #define KMR_WIRE_MAGIC 0x4b4d5244u
 #define KMR_WIRE_OLDEST 10 /* Every later kemarid must support it. */
 #define KMR_WIRE_VERSION 16
-#define KMR_WIRE_WITH_LOAD 15            /* the first version with load.h */
+#define KMR_LOAD_WIRE_VERSION 15         /* the first version with load.h */
 #define KMR_WIRE_MAX (512u * 1024)       /* bytes of a message */
 #define KMR_WIRE_XML_MAX (384u * 1024)   /* bytes of an XML */
 #define KMR_WIRE_INPUT_MAX (64u * 1024)  /* bytes of frames */

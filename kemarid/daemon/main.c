@@ -229,7 +229,7 @@ static void stop(struct kmr_daemon *daemon)
     kmr_fencewatch_stop(daemon->fencewatch);
     kmr_quorum_stop();
     kmr_cpg_stop(daemon->cpg);
-    kmr_udp_channel_stop(daemon->udp);
+    kmr_udp_channel_close(daemon->udp);
     for (unsigned i = 0; i < daemon->vm_count; i++) {
         kmr_qemu_disconnect(daemon->vms[i]);
         kmr_standby_invite_cancel(daemon->vms[i]);

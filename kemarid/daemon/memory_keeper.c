@@ -87,7 +87,7 @@ static void open_memory(struct kmr_vm *vm)
 }
 
 /* Kept memory is not part of the node's load, so it yields to each QEMU. */
-static void make_room(struct kmr_daemon *daemon)
+static void discard_excess(struct kmr_daemon *daemon)
 {
     struct kmr_load load = kmr_node_load_get(daemon);
 
@@ -119,7 +119,7 @@ void kmr_memory_keeper_update(struct kmr_vm *vm)
 
     if (keeper->phase != vm->pair.phase) {
         keeper->phase = vm->pair.phase;
-        make_room(vm->daemon);
+        discard_excess(vm->daemon);
     }
     if (vm->proc.pid == 0) {
         keeper->inspected = false;

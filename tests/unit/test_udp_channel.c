@@ -136,7 +136,7 @@ static void test_own_messages_come_back(void **state)
     assert_true(run_until(has_message, &seen, WAIT_MS));
     assert_int_equal(seen.nodeid, 1);
     assert_string_equal(seen.text, "a vote");
-    kmr_udp_channel_stop(channel);
+    kmr_udp_channel_close(channel);
 }
 
 /* Sends heartbeats of node 3, and of node 2 if `both`, for `ms` or until a
@@ -200,7 +200,7 @@ static void test_silent_node_is_lost(void **state)
     assert_int_equal(seen.reach[2], KMR_REACH_LOST);
     send_heartbeats(&seen, port, &keys, true, WAIT_MS);
     assert_int_equal(seen.reach[2], KMR_REACH_DIRECT);
-    kmr_udp_channel_stop(channel);
+    kmr_udp_channel_close(channel);
 }
 
 /* Returns when a node is declared lost. Its last direct heartbeat has time 0,
