@@ -85,11 +85,6 @@ void kmr_disks_stream_broke(struct kmr_step *step, enum kmr_engine_cause cause)
     }
 }
 
-static bool is_unhealthy(enum kmr_color color)
-{
-    return color == KMR_COLOR_YELLOW || color == KMR_COLOR_RED;
-}
-
 /*
  * Returns true if a full resync to `other` probably ends before `last`, which
  * may be NULL, is back. A node that is still in corosync and keeps the resource
@@ -133,7 +128,7 @@ bool kmr_disks_wait_for_last_peer(struct kmr_step *step,
      * standbys in a row have failed, or if the last peer's hardware is failing.
      */
     if (!*best || pair->failures >= KMR_LAST_PEER_TRIES ||
-        (last && is_unhealthy(last->color))) {
+        (last && kmr_color_is_unhealthy(last->color))) {
         return false;
     }
     if (last && kmr_placement_is_available(last, now_ms)) {
@@ -143,7 +138,7 @@ bool kmr_disks_wait_for_last_peer(struct kmr_step *step,
         return false;
     }
     /* A guest that has to leave this node can't wait. */
-    if (pair->demoted || is_unhealthy(pair->color) ||
+    if (pair->demoted || kmr_color_is_unhealthy(pair->color) ||
         disks->damage != KMR_DAMAGE_NONE || now_ms >= disks->rebuild_ms) {
         return false;
     }

@@ -27,6 +27,12 @@ static inline unsigned kmr_color_rank(enum kmr_color color)
                                      : (unsigned)color;
 }
 
+/* Returns true for yellow and red. */
+static inline bool kmr_color_is_unhealthy(enum kmr_color color)
+{
+    return color == KMR_COLOR_YELLOW || color == KMR_COLOR_RED;
+}
+
 #define X(name, text) text,
 static inline KMR_TEXT_OF(kmr_color_text, kmr_color, KMR_COLORS(X))
 #undef X

@@ -311,9 +311,7 @@ static const struct kmr_peer *find_better_node(const struct kmr_pair *pair,
      * The standby stays if its node is neither yellow nor red, or if the last
      * replacement is too recent (`replace_ms`).
      */
-    if (!standby ||
-        (standby->color != KMR_COLOR_YELLOW &&
-         standby->color != KMR_COLOR_RED) ||
+    if (!standby || !kmr_color_is_unhealthy(standby->color) ||
         !may_drop_standby(pair) || pair->replace_ms != 0) {
         return NULL;
     }

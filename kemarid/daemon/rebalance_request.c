@@ -42,9 +42,8 @@ static bool is_healthy(const struct kmr_vm *vm, unsigned node)
 {
     const struct kmr_peer *peer =
         kmr_pair_peer(&vm->pair, vm->daemon->group.members[node].name);
-    enum kmr_color color = peer ? peer->color : vm->pair.color;
 
-    return color != KMR_COLOR_YELLOW && color != KMR_COLOR_RED;
+    return !kmr_color_is_unhealthy(peer ? peer->color : vm->pair.color);
 }
 
 static bool accepts_resync(const struct kmr_pair_status *owner,

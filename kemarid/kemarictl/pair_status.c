@@ -34,6 +34,11 @@ const char *kmr_ctl_pair_status_node(const json_t *pair, const char *role)
     return kmr_ctl_json_str(json_object_get(pair, role), "node");
 }
 
+const char *kmr_ctl_pair_status_qemu(const json_t *pair, const char *role)
+{
+    return kmr_ctl_json_str(json_object_get(pair, role), "qemu");
+}
+
 const json_t *kmr_ctl_pair_status_disks(const json_t *pair)
 {
     const json_t *disks = json_object_get(pair, "replicated_disks");
@@ -53,6 +58,12 @@ const char *kmr_ctl_pair_status_network_fault(const json_t *pair)
 bool kmr_ctl_pair_status_network_is(const json_t *pair, const char *state)
 {
     return kmr_ctl_json_is(json_object_get(pair, "network"), "state", state);
+}
+
+bool kmr_ctl_pair_status_network_is_pending(const json_t *pair)
+{
+    return kmr_ctl_pair_status_network_is(pair, "probing") ||
+           kmr_ctl_pair_status_network_is(pair, "blocked");
 }
 
 enum kmr_ctl_verdict kmr_ctl_pair_status_verdict(const json_t *pair)

@@ -35,6 +35,9 @@ bool kmr_ctl_pair_status_is(const json_t *pair, const char *state);
 /* Returns the node that has `role` ("primary" or "standby"), or "". */
 const char *kmr_ctl_pair_status_node(const json_t *pair, const char *role);
 
+/* Returns the QEMU version of `role`, or "". */
+const char *kmr_ctl_pair_status_qemu(const json_t *pair, const char *role);
+
 /* Returns the state of the replicated disks, or NULL for shared storage. */
 const json_t *kmr_ctl_pair_status_disks(const json_t *pair);
 
@@ -58,6 +61,9 @@ const char *kmr_ctl_pair_status_network_fault(const json_t *pair);
 
 /* Returns true if the guest's network is in `state` (KMR_NETWORK_STATES). */
 bool kmr_ctl_pair_status_network_is(const json_t *pair, const char *state);
+
+/* Returns true during the first probes, or until a bridge port forwards. */
+bool kmr_ctl_pair_status_network_is_pending(const json_t *pair);
 
 /* Returns the message about mismatches between the replicas, or "". */
 const char *kmr_ctl_pair_status_mismatch(const json_t *pair);

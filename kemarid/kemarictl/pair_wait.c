@@ -14,11 +14,6 @@
 /* A wait ends when no standby has been synchronizing for so long in total. */
 #define NO_STANDBY_MS 90000
 
-static bool has_version(const json_t *pair, const char *role)
-{
-    return *kmr_ctl_json_str(json_object_get(pair, role), "qemu") != '\0';
-}
-
 void kmr_ctl_pair_wait_refresh(const char *vm, json_t **pair)
 {
     json_auto_t *status =
@@ -37,9 +32,9 @@ bool kmr_ctl_pair_wait_protected(const char *vm, long long generation,
         kmr_ctl_pair_wait_refresh(vm, pair);
         if (kmr_ctl_pair_status_is(*pair, "protected") &&
             kmr_ctl_json_int(*pair, "generation") > generation &&
-            has_version(*pair, "primary") && has_version(*pair, "standby") &&
-            !kmr_ctl_pair_status_network_is(*pair, "probing") &&
-            !kmr_ctl_pair_status_network_is(*pair, "blocked")) {
+            *kmr_ctl_pair_status_qemu(*pair, "primary") &&
+            *kmr_ctl_pair_status_qemu(*pair, "standby") &&
+            !kmr_ctl_pair_status_network_is_pending(*pair)) {
             return true;
         }
         if (*pair) {

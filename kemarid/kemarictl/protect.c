@@ -175,9 +175,7 @@ static int wait_until_protected(const char *vm, bool hurry)
         const json_t *pair = kmr_ctl_pair_status_find(root, vm);
         bool is_protected = kmr_ctl_json_is(pair, "state", "protected");
 
-        /* Wait for the first probes, or for a bridge port to forward. */
-        if (is_protected && (kmr_ctl_pair_status_network_is(pair, "probing") ||
-                             kmr_ctl_pair_status_network_is(pair, "blocked"))) {
+        if (is_protected && kmr_ctl_pair_status_network_is_pending(pair)) {
             kmr_ctl_protect_print_progress(pair, last, sizeof(last));
             poll(NULL, 0, POLL_MS);
             continue;

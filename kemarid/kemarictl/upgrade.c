@@ -103,16 +103,10 @@ static bool find_version(struct target *target, uint16_t wanted)
     return true;
 }
 
-/* Returns the QEMU version of `role` ("primary" or "standby"), or "". */
-static const char *version_of(const json_t *pair, const char *role)
-{
-    return kmr_ctl_json_str(json_object_get(pair, role), "qemu");
-}
-
 static bool runs_target(const json_t *pair, const char *role,
                         const struct target *target)
 {
-    return strcmp(version_of(pair, role), target->version) == 0 &&
+    return strcmp(kmr_ctl_pair_status_qemu(pair, role), target->version) == 0 &&
            json_is_false(
                json_object_get(json_object_get(pair, role), "replaced"));
 }
@@ -121,7 +115,8 @@ static bool runs_target(const json_t *pair, const char *role,
 static bool check_release(const char *vm, const json_t *pair,
                           const struct target *target)
 {
-    uint16_t release = kmr_release_parse(version_of(pair, "primary"), NULL);
+    uint16_t release =
+        kmr_release_parse(kmr_ctl_pair_status_qemu(pair, "primary"), NULL);
     json_auto_t *hosts = NULL;
     const char *node;
     json_t *value;
@@ -133,7 +128,7 @@ static bool check_release(const char *vm, const json_t *pair,
         fprintf(stderr,
                 "%s runs on QEMU %s, and cannot go back to %s without "
                 "a restart\n",
-                vm, version_of(pair, "primary"), target->version);
+                vm, kmr_ctl_pair_status_qemu(pair, "primary"), target->version);
         return false;
     }
     hosts = kmr_ctl_nodes_hosts(vm);
@@ -317,8 +312,8 @@ static enum outcome upgrade_vm(const char *vm, const struct target *target)
     } else if (runs_target(pair, "primary", target)) {
         printf("%s is up to date: QEMU %s\n", vm, target->version);
     } else {
-        bool same = kmr_release_parse(version_of(pair, "primary"), NULL) ==
-                    target->release;
+        bool same = kmr_release_parse(kmr_ctl_pair_status_qemu(pair, "primary"),
+                                      NULL) == target->release;
 
         fprintf(stderr,
                 "%s is not promotable; to upgrade it, run: pcs resource "
