@@ -235,6 +235,7 @@ struct kmr_event_invite {
     char standby[KMR_UUID_MAX]; /* the UUID for the new instance */
     bool migration; /* The standby is the target of a non-promotable VM. */
     struct kmr_load load; /* of this node; the daemon adds it */
+    bool old_protocol;    /* The owner cannot see our load, or a drain. */
 };
 
 /* An invited standby listens for the stream (READY), or failed (REFUSED). */

@@ -26,6 +26,9 @@ static struct kmr_effect *refuse(struct kmr_step *step, const char *id,
 /*
  * Refuses a standby that exceeds this node's limits, and then returns false.
  * The owner has checked them, but other owners may have invited meanwhile.
+ *
+ * With the old protocol, only a lack of memory counts. The owner would repeat
+ * its invitation, take each refusal for a failure, and resync to a third node.
  */
 static bool admit(struct kmr_step *step)
 {
@@ -34,7 +37,7 @@ static bool admit(struct kmr_step *step)
         kmr_load_lacks_mib(&invite->load, step->pair->demand.memory_mib);
     char text[KMR_REASON_MAX] = "it lacks ";
 
-    if (step->pair->drain_ms != 0) {
+    if (!invite->old_protocol && step->pair->drain_ms != 0) {
         refuse(step, invite->standby, "it is being drained");
         return false;
     }
@@ -44,7 +47,8 @@ static bool admit(struct kmr_step *step)
         refuse(step, invite->standby, text);
         return false;
     }
-    if (kmr_load_is_busy(&invite->load, &invite->load.receiving, true)) {
+    if (!invite->old_protocol &&
+        kmr_load_is_busy(&invite->load, &invite->load.receiving, true)) {
         struct kmr_effect *effect =
             refuse(step, invite->standby, "it synchronizes other VMs first");
 

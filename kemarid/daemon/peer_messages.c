@@ -80,10 +80,7 @@ static void route_vm_message(struct kmr_daemon *daemon,
     if (msg->type == KMR_MSG_INVITE) {
         kmr_domain_config_on_invite(vm, msg);
         event.invite.load = kmr_node_load_get(daemon);
-        if (msg->version < KMR_LOAD_WIRE_VERSION) {
-            /* The owner would take a refusal for a failure of this node. */
-            event.invite.load.max_syncs = 0;
-        }
+        event.invite.old_protocol = msg->version < KMR_LOAD_WIRE_VERSION;
     }
     /* Take the address only from the standby that is being invited now. */
     if (msg->type == KMR_MSG_READY && strcmp(vm->pair.peer, msg->id) == 0 &&

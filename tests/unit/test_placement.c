@@ -368,6 +368,26 @@ static void test_rebalance_separates_rooms(void **state)
     assert_false(kmr_rebalance_next(&cluster, &move));
 }
 
+/* An owner that cannot see a drain would count the refusal as a failure. */
+static void test_drain_with_old_protocol(void **state)
+{
+    struct kmr_event event = { .type = KMR_EVENT_INVITE,
+                               .invite.node = "node1",
+                               .invite.standby =
+                                   "00000000-0000-4000-8000-00000000ffff" };
+
+    (void)state;
+    sim.node[0].load.sending.all = 2;
+    boot();
+    announce_stop(1);
+    strcpy(event.invite.owner, scenario_pair(0)->instance);
+    scenario_step(1, &event);
+    assert_int_equal(scenario_pair(1)->phase, KMR_PHASE_IDLE);
+    event.invite.old_protocol = true;
+    scenario_step(1, &event);
+    assert_int_equal(scenario_pair(1)->phase, KMR_PHASE_STANDBY_STARTING);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -385,6 +405,7 @@ int main(void)
         cmocka_unit_test_setup(test_standby_moves_only_where_it_fits,
                                four_nodes),
         cmocka_unit_test(test_rebalance_separates_rooms),
+        cmocka_unit_test_setup(test_drain_with_old_protocol, four_nodes),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
