@@ -53,7 +53,10 @@ void kmr_owner_lost_candidate(struct kmr_step *step, const char *reason)
     kmr_text_set(effect->id, sizeof(effect->id), pair->peer);
     kmr_text_set(effect->reason, sizeof(effect->reason),
                  "the primary dropped this standby");
-    pair->failures += !busy;
+    if (!busy) {
+        pair->failures++;
+        pair->standby_to[0] = '\0';
+    }
     /* Another node may be tried soon, but this one only after a backoff. */
     pair->retry_ms = now_ms + KMR_BACKOFF_MIN_MS / 2;
     if (peer && !busy) {

@@ -50,7 +50,8 @@ void kmr_step_transition(struct kmr_step *step, enum kmr_phase to,
     pair->takeover_requested = false;
     pair->handover_wanted = false; /* The request applied to the old standby. */
     pair->replacing = false;
-    if (to != KMR_PHASE_HOLDING && to != KMR_PHASE_DEGRADED) {
+    if (to != KMR_PHASE_HOLDING && to != KMR_PHASE_DEGRADED &&
+        to != KMR_PHASE_INVITING) {
         pair->standby_to[0] = '\0';
     }
     if (!kmr_phase_has_qemu(to)) {

@@ -27,6 +27,7 @@
 #include "daemon/node_load.h"
 #include "daemon/online_verify.h"
 #include "daemon/peer_fence.h"
+#include "daemon/qemu_binary.h"
 #include "daemon/vm.h"
 
 #define IGNORED_LOG_INTERVAL_MS 60000u
@@ -82,10 +83,14 @@ static void route_vm_message(struct kmr_daemon *daemon,
         event.invite.load = kmr_node_load_get(daemon);
         event.invite.old_protocol = msg->version < KMR_LOAD_WIRE_VERSION;
     }
-    /* Take the address only from the standby that is being invited now. */
-    if (msg->type == KMR_MSG_READY && strcmp(vm->pair.peer, msg->id) == 0 &&
-        vm->pair.phase == KMR_PHASE_INVITING) {
-        kmr_engine_driver_on_ready(vm, msg);
+    /* A reply counts only from the standby that is being invited now. */
+    if (vm->pair.phase == KMR_PHASE_INVITING &&
+        strcmp(vm->pair.peer, msg->id) == 0) {
+        if (msg->type == KMR_MSG_READY) {
+            kmr_engine_driver_on_ready(vm, msg);
+        } else if (msg->type == KMR_MSG_REFUSE && event.invite_reply.busy) {
+            kmr_qemu_binary_on_busy(vm);
+        }
     }
     kmr_vm_step(vm, &event);
 }

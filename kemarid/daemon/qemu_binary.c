@@ -22,6 +22,7 @@ struct kmr_qemu_binary {
     /* The primary `upgrade_of` asks for `upgrade` in its next invitation. */
     char upgrade_of[KMR_UUID_MAX];
     uint16_t upgrade;
+    bool upgrade_tried; /* That invitation has been sent. */
 
     /* The last invitation to this node has asked for this build. */
     uint16_t invited_release;
@@ -106,6 +107,7 @@ void kmr_qemu_binary_upgrade(struct kmr_vm *vm, uint16_t release)
     if (kmr_pair_owns(&vm->pair)) {
         kmr_text_set(vm->binary->upgrade_of, KMR_UUID_MAX, vm->pair.instance);
         vm->binary->upgrade = release;
+        vm->binary->upgrade_tried = false;
     }
 }
 
@@ -113,6 +115,9 @@ void kmr_qemu_binary_invite(struct kmr_vm *vm, struct kmr_msg *msg)
 {
     struct kmr_binary primary = kmr_qemu_binary_running(vm);
 
+    if (vm->binary->upgrade_tried) {
+        vm->binary->upgrade_of[0] = '\0';
+    }
     if (kmr_text_equal(vm->binary->upgrade_of, vm->pair.instance)) {
         msg->release = MAX(primary.release, vm->binary->upgrade);
     } else {
@@ -120,7 +125,12 @@ void kmr_qemu_binary_invite(struct kmr_vm *vm, struct kmr_msg *msg)
         msg->previous_build =
             kmr_release_falls_back(&primary, vm->pair.failures);
     }
-    vm->binary->upgrade_of[0] = '\0';
+    vm->binary->upgrade_tried = true;
+}
+
+void kmr_qemu_binary_on_busy(struct kmr_vm *vm)
+{
+    vm->binary->upgrade_tried = false;
 }
 
 void kmr_qemu_binary_on_invite(struct kmr_vm *vm, const struct kmr_msg *msg)

@@ -46,6 +46,9 @@ void kmr_qemu_binary_upgrade(struct kmr_vm *vm, uint16_t release);
 /* Names the standby's emulator in an invitation that is about to be sent. */
 void kmr_qemu_binary_invite(struct kmr_vm *vm, struct kmr_msg *msg);
 
+/* Notes that the invited node was busy, so that the attempt does not count. */
+void kmr_qemu_binary_on_busy(struct kmr_vm *vm);
+
 /* Notes the emulator that an invitation to this node names. */
 void kmr_qemu_binary_on_invite(struct kmr_vm *vm, const struct kmr_msg *msg);
 

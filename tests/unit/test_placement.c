@@ -388,6 +388,18 @@ static void test_drain_with_old_protocol(void **state)
     assert_int_equal(scenario_pair(1)->phase, KMR_PHASE_STANDBY_STARTING);
 }
 
+static void test_move_outlasts_a_busy_target(void **state)
+{
+    (void)state;
+    boot();
+    sim.node[3].load.receiving.all = 2;
+    move_standby_to_node4();
+    scenario_run(1000);
+    assert_non_null(strstr(scenario_log(), "node4: it synchronizes other VMs"));
+    sim.node[3].load.receiving.all = 0;
+    expect_standby(3);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -406,6 +418,7 @@ int main(void)
                                four_nodes),
         cmocka_unit_test(test_rebalance_separates_rooms),
         cmocka_unit_test_setup(test_drain_with_old_protocol, four_nodes),
+        cmocka_unit_test_setup(test_move_outlasts_a_busy_target, four_nodes),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
