@@ -240,6 +240,28 @@ static const char *why_unavailable(const struct kmr_peer *peer)
                                      : " is unreachable";
 }
 
+/* Returns true if the reason tells why a node with enough memory has failed. */
+static bool shows_failure(const struct kmr_step *step)
+{
+    const struct kmr_pair *pair = step->pair;
+
+    if (pair->reason_code == KMR_REASON_QUEUED ||
+        pair->reason_code == KMR_REASON_NO_MEMORY) {
+        return false;
+    }
+    for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
+        const struct kmr_peer *peer = &pair->peers[i];
+        /* The load includes the failed QEMU until that has exited. */
+        uint32_t mib = peer->has_qemu ? 0 : pair->demand.memory_mib;
+
+        if (peer->present && peer->started && peer->avoid_until_ms != 0 &&
+            kmr_load_lacks_mib(&step->event->place.peers[i], mib) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /*
  * Says what is missing on each node, if memory is missing on any. Those nodes
  * come first, because the text may be truncated. Returns true in that case.
@@ -279,7 +301,7 @@ void kmr_wait_reason_no_standby(struct kmr_step *step)
     const struct kmr_peer *offline = NULL, *present = NULL;
     char *text = pair->reason;
 
-    if (explain_no_memory(step)) {
+    if (shows_failure(step) || explain_no_memory(step)) {
         return;
     }
     if (pair->reason_code == KMR_REASON_QUEUED ||

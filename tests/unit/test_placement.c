@@ -400,6 +400,22 @@ static void test_move_outlasts_a_busy_target(void **state)
     expect_standby(3);
 }
 
+static void test_full_node_hides_no_failure(void **state)
+{
+    struct kmr_event event = { .type = KMR_EVENT_REFUSED,
+                               .reason = "no bridge" };
+
+    (void)state;
+    sim.node[2].load.used_mib = sim.node[3].load.used_mib = 4 * VM_MIB;
+    sim.node[1].script.hung = true;
+    boot();
+    strcpy(event.invite_reply.id, scenario_pair(0)->peer);
+    scenario_step(0, &event);
+    scenario_run(KMR_BACKOFF_MIN_MS - 100);
+    assert_string_equal(scenario_pair(0)->reason,
+                        "standby on node2: no bridge");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -419,6 +435,7 @@ int main(void)
         cmocka_unit_test(test_rebalance_separates_rooms),
         cmocka_unit_test_setup(test_drain_with_old_protocol, four_nodes),
         cmocka_unit_test_setup(test_move_outlasts_a_busy_target, four_nodes),
+        cmocka_unit_test_setup(test_full_node_hides_no_failure, four_nodes),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
