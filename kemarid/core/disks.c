@@ -138,8 +138,8 @@ bool kmr_disks_wait_for_last_peer(struct kmr_step *step,
         return false;
     }
     /* A guest that has to leave this node can't wait. */
-    if (pair->demoted || kmr_color_is_unhealthy(pair->color) ||
-        disks->damage != KMR_DAMAGE_NONE || now_ms >= disks->rebuild_ms) {
+    if (kmr_placement_is_urgent(pair) || kmr_color_is_unhealthy(pair->color) ||
+        now_ms >= disks->rebuild_ms) {
         return false;
     }
     if (rebuild_is_quicker(step, last, *best)) {

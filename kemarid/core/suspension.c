@@ -27,7 +27,11 @@ void kmr_suspension_on_request(struct kmr_step *step)
     }
 }
 
-/* A guest can leave its node only by way of a standby. */
+/*
+ * A guest can leave its node only by way of a standby. Unlike
+ * kmr_placement_is_urgent(), this covers non-promotable VMs, and ignores images
+ * that another process wrote to, which are never copied.
+ */
 static bool needs_standby(const struct kmr_pair *pair)
 {
     return kmr_pair_must_move(pair) || pair->handover_wanted ||

@@ -175,6 +175,17 @@ static void test_waits_only_if_resync_is_slower(void **state)
     assert_int_equal(scenario_pair(2)->phase, KMR_PHASE_SYNCHRONIZED);
 }
 
+static void test_no_wait_after_io_error(void **state)
+{
+    (void)state;
+    scenario_power_off(1);
+    scenario_run(5000);
+    assert_non_null(strstr(scenario_pair(0)->reason, "waits for node2"));
+    scenario_guest(0, KMR_RUN_IO_ERROR, "vda");
+    scenario_run(500);
+    assert_non_null(strstr(scenario_log(), "starting a standby on node3"));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -187,6 +198,7 @@ int main(void)
         cmocka_unit_test_setup(test_third_node_after_disk_failure, paired),
         cmocka_unit_test_setup(test_no_force_while_it_may_run, paired),
         cmocka_unit_test_setup(test_waits_only_if_resync_is_slower, paired),
+        cmocka_unit_test_setup(test_no_wait_after_io_error, paired),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
