@@ -145,8 +145,12 @@ uint64_t kmr_statefile_write(struct kmr_statefile *files, const char *name,
         char *task = g_strdup(name);
 
         g_hash_table_add(files->active, task);
-        /* Nothing would retry, whereas a restarted kemarid adopts the VMs. */
-        if (!g_thread_pool_push(files->writer, task, NULL)) {
+        /*
+         * The task is queued even if no further thread starts. With none at
+         * all, nothing would retry, whereas a restarted kemarid adopts the VMs.
+         */
+        if (!g_thread_pool_push(files->writer, task, NULL) &&
+            g_thread_pool_get_num_threads(files->writer) == 0) {
             g_error("cannot create a thread to write %s", name);
         }
     }
