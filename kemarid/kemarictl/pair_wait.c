@@ -5,9 +5,13 @@
 #include <poll.h>
 #include <stdio.h>
 
+#include <glib.h>
+
+#include "common/ipc.h"
 #include "kemarictl/client.h"
 #include "kemarictl/json.h"
 #include "kemarictl/pair_status.h"
+#include "kemarictl/program.h"
 #include "kemarictl/protect.h"
 
 #define POLL_MS 300
@@ -16,8 +20,10 @@
 
 void kmr_ctl_pair_wait_refresh(const char *vm, json_t **pair)
 {
-    json_auto_t *status =
-        kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
+    g_autofree char *out = NULL, *error = NULL;
+    int code = kmr_ipc_call(2, KMR_ARGV("status", vm), KMR_CTL_CLIENT_WAIT_MS,
+                            &out, &error);
+    json_auto_t *status = code == 0 ? json_loads(out, 0, NULL) : NULL;
 
     json_decref(*pair);
     *pair = json_deep_copy(kmr_ctl_pair_status_find(status, vm));
@@ -47,8 +53,8 @@ bool kmr_ctl_pair_wait_protected(const char *vm, long long generation,
         }
     }
     fprintf(stderr,
-            "%s is not protected, but kemarid keeps trying; see "
-            "kemarictl status %s\n",
+            "gave up waiting for a usable standby of %s; see kemarictl "
+            "status %s\n",
             vm, vm);
     return false;
 }
