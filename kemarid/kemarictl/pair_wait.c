@@ -58,3 +58,10 @@ bool kmr_ctl_pair_wait_protected(const char *vm, long long generation,
             vm, vm);
     return false;
 }
+
+bool kmr_ctl_pair_wait_replaced(const char *vm, long long generation,
+                                json_t **pair)
+{
+    return kmr_ctl_pair_wait_protected(vm, generation, pair) &&
+           kmr_ctl_protect_check_network(vm, *pair);
+}

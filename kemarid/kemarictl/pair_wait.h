@@ -19,4 +19,8 @@ void kmr_ctl_pair_wait_refresh(const char *vm, json_t **pair);
 bool kmr_ctl_pair_wait_protected(const char *vm, long long generation,
                                  json_t **pair);
 
+/* Does the same, but also fails if the guest's network then has a fault. */
+bool kmr_ctl_pair_wait_replaced(const char *vm, long long generation,
+                                json_t **pair);
+
 #endif

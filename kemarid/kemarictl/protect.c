@@ -133,6 +133,16 @@ void kmr_ctl_protect_print_progress(const json_t *pair, char *last, size_t size)
     }
 }
 
+bool kmr_ctl_protect_check_network(const char *vm, const json_t *pair)
+{
+    const char *fault = kmr_ctl_pair_status_network_fault(pair);
+
+    if (*fault) {
+        fprintf(stderr, "%s is in sync, but %s\n", vm, fault);
+    }
+    return !*fault;
+}
+
 /*
  * Returns the reply to `status VM`, or NULL. kemarid fails that request for a
  * VM that it does not know, which includes a new resource that Pacemaker has
@@ -180,9 +190,7 @@ static int wait_until_protected(const char *vm, bool hurry)
             poll(NULL, 0, POLL_MS);
             continue;
         }
-        if (is_protected && *kmr_ctl_pair_status_network_fault(pair)) {
-            fprintf(stderr, "%s is in sync, but %s\n", vm,
-                    kmr_ctl_pair_status_network_fault(pair));
+        if (is_protected && !kmr_ctl_protect_check_network(vm, pair)) {
             return KMR_CTL_FAILED;
         }
         if (!pair) {

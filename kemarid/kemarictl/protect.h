@@ -31,6 +31,9 @@ int kmr_ctl_protect_resume(const char *vm);
  */
 int kmr_ctl_protect_wait(const char *vm);
 
+/* Returns false if the network of a protected VM has a fault. */
+bool kmr_ctl_protect_check_network(const char *vm, const json_t *pair);
+
 /* Prints the VM's state if it differs from `last`, which is then updated. */
 void kmr_ctl_protect_print_progress(const json_t *pair, char *last,
                                     size_t size);

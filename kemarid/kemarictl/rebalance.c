@@ -117,7 +117,7 @@ static bool make_move(const char *vm, const json_t *move)
         kmr_ctl_pair_wait_refresh(vm, &pair);
     }
     if (!is_at(pair, move, "from") &&
-        !kmr_ctl_pair_wait_protected(vm, generation, &pair)) {
+        !kmr_ctl_pair_wait_replaced(vm, generation, &pair)) {
         return false;
     }
     if (!is_at(pair, move, "to")) {

@@ -182,7 +182,7 @@ static bool check_handover(const char *vm, const json_t *pair)
 /* ---- Steps ---- */
 
 /* Prints why the first standby since the last suspension has failed. */
-static void print_cause(const char *vm)
+static void print_cause(const char *vm, const char *fallback)
 {
     json_auto_t *events =
         kmr_ctl_client_query("events", KMR_CTL_CLIENT_WAIT_MS, NULL);
@@ -202,8 +202,7 @@ static void print_cause(const char *vm)
             cause = kmr_ctl_json_str(event, "reason");
         }
     }
-    fprintf(stderr, "%s is not upgraded: %s\n", vm,
-            cause ? cause : "its new standby has the old emulator; try again");
+    fprintf(stderr, "%s is not upgraded: %s\n", vm, cause ? cause : fallback);
 }
 
 static enum outcome replace_standby(const char *vm, const struct target *target,
@@ -222,13 +221,13 @@ static enum outcome replace_standby(const char *vm, const struct target *target,
     check_results(results);
     printf("Starting a standby of %s with QEMU %s\n", vm, target->version);
     kmr_ctl_protect_resume(vm);
-    if (!kmr_ctl_pair_wait_protected(vm, kmr_ctl_json_int(*pair, "generation"),
-                                     pair)) {
-        print_cause(vm);
+    if (!kmr_ctl_pair_wait_replaced(vm, kmr_ctl_json_int(*pair, "generation"),
+                                    pair)) {
+        print_cause(vm, "it has no usable standby");
         return LOST_PROTECTION;
     }
     if (!runs_target(*pair, "standby", target)) {
-        print_cause(vm);
+        print_cause(vm, "its new standby has the old emulator; try again");
         printf("%s is protected again, with the old emulator\n", vm);
         return NOT_UPGRADED;
     }
@@ -256,8 +255,8 @@ static enum outcome hand_over(const char *vm, const struct target *target,
                                                         : LOST_PROTECTION;
     }
     printf("Waiting for the next standby of %s\n", vm);
-    if (!kmr_ctl_pair_wait_protected(vm, kmr_ctl_json_int(*pair, "generation"),
-                                     pair)) {
+    if (!kmr_ctl_pair_wait_replaced(vm, kmr_ctl_json_int(*pair, "generation"),
+                                    pair)) {
         return LOST_PROTECTION;
     }
     if (!runs_target(*pair, "primary", target) ||
