@@ -205,6 +205,13 @@ static void print_cause(const char *vm, const char *fallback)
     fprintf(stderr, "%s is not upgraded: %s\n", vm, cause ? cause : fallback);
 }
 
+/* A request that has failed may still have cost the VM its standby. */
+static enum outcome after_failure(const char *vm, json_t **pair)
+{
+    return kmr_ctl_pair_wait_replaced(vm, 0, pair) ? NOT_UPGRADED
+                                                   : LOST_PROTECTION;
+}
+
 static enum outcome replace_standby(const char *vm, const struct target *target,
                                     json_t **pair)
 {
@@ -212,9 +219,11 @@ static enum outcome replace_standby(const char *vm, const struct target *target,
         json_pack("{s:s, s:s}", "vm", vm, "release", target->version);
     json_auto_t *results = NULL;
 
-    if (!check_handover(vm, *pair) ||
-        kmr_ctl_protect_suspend(vm, SUSPEND_S) != KMR_CTL_SUCCESS) {
+    if (!check_handover(vm, *pair)) {
         return NOT_UPGRADED;
+    }
+    if (kmr_ctl_protect_suspend(vm, SUSPEND_S) != KMR_CTL_SUCCESS) {
+        return after_failure(vm, pair);
     }
     /* After an error here, the next standby simply has the old emulator. */
     results = kmr_ctl_nodes_run("select-emulator", request);
@@ -251,8 +260,7 @@ static enum outcome hand_over(const char *vm, const struct target *target,
     if (code != 0) {
         fprintf(stderr, "%s is not upgraded: %s\n", vm,
                 code < 0 ? kmr_ctl_client_strerror(code) : error);
-        return kmr_ctl_pair_wait_protected(vm, 0, pair) ? NOT_UPGRADED
-                                                        : LOST_PROTECTION;
+        return after_failure(vm, pair);
     }
     printf("Waiting for the next standby of %s\n", vm);
     if (!kmr_ctl_pair_wait_replaced(vm, kmr_ctl_json_int(*pair, "generation"),
