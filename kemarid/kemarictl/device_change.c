@@ -15,6 +15,7 @@
 #include "kemarictl/lock.h"
 #include "kemarictl/pacemaker.h"
 #include "kemarictl/pair_status.h"
+#include "kemarictl/pair_wait.h"
 #include "kemarictl/program.h"
 #include "kemarictl/protect.h"
 #include "kemarictl/provision.h"
@@ -237,11 +238,20 @@ bool kmr_ctl_device_change_suspend(struct kmr_ctl_device_change *change)
     return change->suspended && find_primary(change);
 }
 
+/* Refuses to give up a standby that its node would not admit again. */
+static bool check_memory(const char *vm)
+{
+    json_auto_t *pair = NULL;
+
+    kmr_ctl_pair_wait_refresh(vm, &pair);
+    return kmr_ctl_protect_check_memory(pair, "standby");
+}
+
 static bool load(struct kmr_ctl_device_change *change)
 {
     g_autofree char *error = NULL;
 
-    if (!find_primary(change)) {
+    if (!find_primary(change) || !check_memory(change->vm)) {
         return false;
     }
     if (kmr_ctl_definition_get(change->vm, &change->definition, &error) != 0) {

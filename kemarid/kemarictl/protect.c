@@ -143,6 +143,30 @@ bool kmr_ctl_protect_check_network(const char *vm, const json_t *pair)
     return !*fault;
 }
 
+bool kmr_ctl_protect_check_memory(const json_t *pair, const char *role)
+{
+    json_auto_t *plan =
+        kmr_ctl_client_query("rebalance", KMR_CTL_CLIENT_WAIT_MS, NULL);
+    const char *node = kmr_ctl_pair_status_node(pair, role);
+    const json_t *load;
+    size_t i;
+
+    json_array_foreach(json_object_get(plan, "nodes"), i, load) {
+        long long limit_mib = kmr_ctl_json_int(load, "memory_mib");
+        long long lacks_mib = kmr_ctl_json_int(load, "used_mib") - limit_mib;
+
+        if (kmr_ctl_json_is(load, "node", node) && limit_mib != 0 &&
+            lacks_mib > 0) {
+            fprintf(stderr,
+                    "%s lacks %lld MiB of memory for a new standby of %s; "
+                    "raise vm_memory_mib there, or move a VM away\n",
+                    node, lacks_mib, kmr_ctl_json_str(pair, "name"));
+            return false;
+        }
+    }
+    return true;
+}
+
 /*
  * Returns the reply to `status VM`, or NULL. kemarid fails that request for a
  * VM that it does not know, which includes a new resource that Pacemaker has

@@ -34,6 +34,12 @@ int kmr_ctl_protect_wait(const char *vm);
 /* Returns false if the network of a protected VM has a fault. */
 bool kmr_ctl_protect_check_network(const char *vm, const json_t *pair);
 
+/*
+ * Returns false if the node of `role` ("primary" or "standby") is known to
+ * exceed its memory limit. It would admit no standby in place of that QEMU.
+ */
+bool kmr_ctl_protect_check_memory(const json_t *pair, const char *role);
+
 /* Prints the VM's state if it differs from `last`, which is then updated. */
 void kmr_ctl_protect_print_progress(const json_t *pair, char *last,
                                     size_t size);

@@ -179,6 +179,14 @@ static bool check_handover(const char *vm, const json_t *pair)
     return !*fault;
 }
 
+/* The node of each QEMU that is replaced has to admit a new standby. */
+static bool check_memory(const json_t *pair, const char *role,
+                         const struct target *target)
+{
+    return runs_target(pair, role, target) ||
+           kmr_ctl_protect_check_memory(pair, role);
+}
+
 /* ---- Steps ---- */
 
 /* Prints why the first standby since the last suspension has failed. */
@@ -285,7 +293,9 @@ static enum outcome upgrade_pair(const char *vm, const struct target *target,
 
     if (!expect_standby(vm, *pair) ||
         !kmr_ctl_pair_wait_protected(vm, 0, pair) ||
-        !check_release(vm, *pair, target)) {
+        !check_release(vm, *pair, target) ||
+        !check_memory(*pair, "standby", target) ||
+        !check_memory(*pair, "primary", target)) {
         return NOT_UPGRADED;
     }
     if (!runs_target(*pair, "standby", target)) {
