@@ -105,8 +105,14 @@ static bool make_move(const char *vm, const json_t *move)
     json_auto_t *pair = NULL;
     long long generation;
 
-    print_move("Moving", move);
     kmr_ctl_pair_wait_refresh(vm, &pair);
+    /* A handover has no direction, and would move the guest back. */
+    if (!is_at(pair, move, "from")) {
+        fprintf(stderr, "%s is not moved: its status has changed; try again\n",
+                vm);
+        return false;
+    }
+    print_move("Moving", move);
     generation = kmr_ctl_json_int(pair, "generation");
     if (!request_move(vm, move)) {
         return false;
@@ -130,32 +136,51 @@ static bool make_move(const char *vm, const json_t *move)
 }
 
 /*
- * Makes the planned moves. A move that comes up again was undone, as by a
+ * Adds a move to the set `made`. A move that comes up again was undone, as by a
  * constraint in Pacemaker, and repeating it would never end.
  */
+static bool note_move(GHashTable *made, const char *vm, const json_t *move)
+{
+    char *key = g_strjoin(" ", vm, kmr_ctl_json_str(move, "role"),
+                          kmr_ctl_json_str(move, "to"), NULL);
+
+    if (!g_hash_table_add(made, key)) {
+        fprintf(stderr, "%s has moved back; see kemarictl events %s\n", vm, vm);
+        return false;
+    }
+    return true;
+}
+
+static json_t *first_move(const json_t *plan)
+{
+    return json_array_get(json_object_get(plan, "moves"), 0);
+}
+
+/* Makes the first move, if it is still planned once its VM is locked. */
+static int make_first_move(GHashTable *made, json_t **plan)
+{
+    json_auto_t *move = json_incref(first_move(*plan));
+    const char *vm = kmr_ctl_json_str(move, "vm");
+    struct kmr_ctl_lock *lock = kmr_ctl_lock_acquire(vm, "rebalance");
+    int status = lock ? refresh_plan(plan) : KMR_CTL_FAILED;
+
+    if (status == KMR_CTL_SUCCESS && json_equal(move, first_move(*plan))) {
+        status = note_move(made, vm, move) && make_move(vm, move)
+                     ? refresh_plan(plan)
+                     : KMR_CTL_FAILED;
+    }
+    kmr_ctl_lock_release(lock);
+    return status;
+}
+
 static int make_moves(json_t **plan)
 {
     g_autoptr(GHashTable) made =
         g_hash_table_new_full(g_str_hash, g_str_equal, g_free, NULL);
-    const json_t *move;
     int status = KMR_CTL_SUCCESS;
 
-    while (status == KMR_CTL_SUCCESS &&
-           (move = json_array_get(json_object_get(*plan, "moves"), 0))) {
-        const char *vm = kmr_ctl_json_str(move, "vm");
-        char *key = g_strjoin(" ", vm, kmr_ctl_json_str(move, "role"),
-                              kmr_ctl_json_str(move, "to"), NULL);
-        struct kmr_ctl_lock *lock;
-
-        if (!g_hash_table_add(made, key)) {
-            fprintf(stderr, "%s has moved back; see kemarictl events %s\n", vm,
-                    vm);
-            return KMR_CTL_FAILED;
-        }
-        lock = kmr_ctl_lock_acquire(vm, "rebalance");
-        status =
-            lock && make_move(vm, move) ? refresh_plan(plan) : KMR_CTL_FAILED;
-        kmr_ctl_lock_release(lock);
+    while (status == KMR_CTL_SUCCESS && first_move(*plan)) {
+        status = make_first_move(made, plan);
     }
     return status;
 }
