@@ -89,6 +89,17 @@ static void apply(struct kmr_rebalance *cluster, struct kmr_rebalance_move move)
     vm->targets = 0;
 }
 
+/* Returns true if either node of `vm` has no synchronization to spare. */
+static bool is_busy(const struct kmr_rebalance *cluster,
+                    const struct kmr_rebalance_vm *vm)
+{
+    const struct kmr_load *from = &cluster->loads[vm->primary];
+    const struct kmr_load *to = &cluster->loads[vm->standby];
+
+    return kmr_load_is_busy(from, &from->sending, false) ||
+           kmr_load_is_busy(to, &to->receiving, false);
+}
+
 bool kmr_rebalance_next(struct kmr_rebalance *cluster,
                         struct kmr_rebalance_move *ret_move)
 {
@@ -103,5 +114,6 @@ bool kmr_rebalance_next(struct kmr_rebalance *cluster,
     }
     *ret_move = standby.gain != 0 ? standby.move : handover.move;
     apply(cluster, *ret_move);
+    ret_move->must_wait = is_busy(cluster, &cluster->vms[ret_move->vm]);
     return true;
 }

@@ -35,6 +35,7 @@ struct kmr_rebalance_move {
     unsigned vm;   /* an index into `vms` */
     bool handover; /* The guest moves, and not its standby. */
     unsigned from, to;
+    bool must_wait; /* The new standby could be queued behind other VMs. */
 };
 
 /*

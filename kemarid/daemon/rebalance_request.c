@@ -111,10 +111,11 @@ static json_t *move_json(const struct kmr_daemon *daemon,
     const struct kmr_member *members = daemon->group.members;
 
     return json_pack(
-        "{s:s, s:s, s:s, s:s, s:I}", "vm", daemon->vms[move.vm]->pair.vm,
+        "{s:s, s:s, s:s, s:s, s:I, s:b}", "vm", daemon->vms[move.vm]->pair.vm,
         "role", move.handover ? "primary" : "standby", "from",
         members[move.from].name, "to", members[move.to].name, "disk_mib",
-        (json_int_t)(move.handover ? 0 : cluster->vms[move.vm].disk_mib));
+        (json_int_t)(move.handover ? 0 : cluster->vms[move.vm].disk_mib),
+        "must_wait", move.must_wait);
 }
 
 void kmr_rebalance_request_plan(struct kmr_daemon *daemon,

@@ -156,6 +156,24 @@ static json_t *first_move(const json_t *plan)
     return json_array_get(json_object_get(plan, "moves"), 0);
 }
 
+static bool must_wait(const json_t *plan)
+{
+    return json_is_true(json_object_get(first_move(plan), "must_wait"));
+}
+
+/* The VM keeps its standby here. In kemarid's queue, it would have none. */
+static int wait_for_syncs(json_t **plan)
+{
+    int status = KMR_CTL_SUCCESS;
+
+    puts("Waiting for the synchronizations of other VMs");
+    while (status == KMR_CTL_SUCCESS && must_wait(*plan)) {
+        poll(NULL, 0, POLL_MS);
+        status = refresh_plan(plan);
+    }
+    return status;
+}
+
 /* Makes the first move, if it is still planned once its VM is locked. */
 static int make_first_move(GHashTable *made, json_t **plan)
 {
@@ -180,7 +198,8 @@ static int make_moves(json_t **plan)
     int status = KMR_CTL_SUCCESS;
 
     while (status == KMR_CTL_SUCCESS && first_move(*plan)) {
-        status = make_first_move(made, plan);
+        status = must_wait(*plan) ? wait_for_syncs(plan)
+                                  : make_first_move(made, plan);
     }
     return status;
 }

@@ -416,6 +416,32 @@ static void test_full_node_hides_no_failure(void **state)
                         "standby on node2: no bridge");
 }
 
+/* The standby moves to node 2, which then gets the guest and sends the copy. */
+static void test_rebalance_waits_for_syncs(void **state)
+{
+    (void)state;
+    for (unsigned sends = 0; sends <= 1; sends++) {
+        struct kmr_rebalance_vm vm = { .standby = 1,
+                                       .targets = 0x04,
+                                       .may_hand_over = true };
+        struct kmr_rebalance cluster = {
+            .loads[1].pairs = 2,
+            .loads[2] = { .max_syncs = 1,
+                          .sending.all = sends,
+                          .receiving.all = !sends },
+            .guests = { 2 },
+            .vms = &vm,
+            .count = 1,
+        };
+        struct kmr_rebalance_move move;
+
+        assert_true(kmr_rebalance_next(&cluster, &move));
+        assert_int_equal(move.must_wait, !sends);
+        assert_true(kmr_rebalance_next(&cluster, &move));
+        assert_int_equal(move.must_wait, sends);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -436,6 +462,7 @@ int main(void)
         cmocka_unit_test_setup(test_drain_with_old_protocol, four_nodes),
         cmocka_unit_test_setup(test_move_outlasts_a_busy_target, four_nodes),
         cmocka_unit_test_setup(test_full_node_hides_no_failure, four_nodes),
+        cmocka_unit_test(test_rebalance_waits_for_syncs),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
