@@ -241,7 +241,7 @@ struct kmr_event_invite {
 /* An invited standby listens for the stream (READY), or failed (REFUSED). */
 struct kmr_event_invite_reply {
     char id[KMR_UUID_MAX];
-    bool busy; /* The node only receives too many synchronizations now. */
+    bool busy; /* The node has reached max_syncs, which is no failure. */
 };
 
 /* A standby is no longer wanted, and its node should kill it. */
@@ -282,7 +282,7 @@ struct kmr_event_done {
 /* The initial synchronization is still running. */
 struct kmr_event_progress {
     unsigned percent;    /* 0 to 100 */
-    bool disks_advanced; /* The disks' resync advanced, if by less than 1 %. */
+    bool disks_advanced; /* The resync advanced, even if `percent` did not. */
 };
 
 /* The engine has reported its state, in a QMP event or in a query's reply. */

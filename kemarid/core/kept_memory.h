@@ -40,7 +40,7 @@ void kmr_kept_memory_reconcile(struct kmr_pair *pair, uint64_t now_ms);
 
 /*
  * Returns true if `peer` probably has the guest's memory. This assumes that it
- * has our settings. A wrong guess only costs a whole copy.
+ * has our settings. A wrong guess only costs a full copy.
  */
 bool kmr_kept_memory_is_on(const struct kmr_pair *pair,
                            const struct kmr_peer *peer, uint64_t now_ms);

@@ -43,7 +43,7 @@
 
 /*
  * A node with kept memory has this long to become available, before another one
- * gets a whole copy. The owner checks at the given interval.
+ * gets a full copy. The owner checks at the given interval.
  */
 #define KMR_KEPT_MEMORY_WAIT_MS 5000u
 #define KMR_KEPT_MEMORY_POLL_MS 100u

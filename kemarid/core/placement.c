@@ -326,7 +326,7 @@ static const struct kmr_peer *find_better_node(const struct kmr_pair *pair,
 
 /*
  * This only has the old standby killed. This node then goes on as after any
- * loss of a standby: it starts a new one on the healthiest available node.
+ * loss of a standby: it starts a new one on the best available node.
  */
 bool kmr_placement_replace_standby(struct kmr_step *step)
 {

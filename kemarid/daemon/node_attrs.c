@@ -151,7 +151,7 @@ static void delete_state(struct kmr_vm *vm)
     schedule_purge(vm);
 }
 
-/* Publishes the VM's cluster-wide state, so that all nodes show the same. */
+/* Publishes the VM's state as the cluster sees it, and not the local phase. */
 static void publish_state(struct kmr_vm *vm, const struct kmr_status_view *view)
 {
     const struct kmr_pair *pair = &vm->pair;

@@ -17,7 +17,7 @@
 
 #include "core/ownership_record.h"
 
-/* A failover has about 20 entries, so this is 13 for each of 30 VMs. */
+/* In entries. At about 20 per failover, 30 VMs can each fail over 13 times. */
 #define KMR_EVENTLOG_MAX 8192
 
 struct kmr_transition {
