@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A standby reuses the memory of the previous QEMU on its node."""
 
-import os
 import random
 import time
 from pathlib import Path
