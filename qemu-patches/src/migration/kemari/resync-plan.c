@@ -19,6 +19,7 @@
 #include "records.h"
 #include "resync-map.h"
 #include "resync-plan.h"
+#include "resync-read.h"
 #include "resync.h"
 
 /* This many random regions of each disk are compared even if they are clean. */
@@ -90,19 +91,23 @@ void kemari_resync_plan(KemariResync *resync)
     }
 }
 
-bool kemari_resync_plan_sample(KemariResync *resync)
+void kemari_resync_replace_sample(KemariResync *resync)
 {
     KemariDisk *disk = kemari_disks.disk[resync->disk];
+    unsigned long *todo = resync->todo[resync->disk];
 
     QEMU_LOCK_GUARD(&kemari_disks.lock);
-    if (!kemari_resync_map_choose_sample(disk)) {
-        return false;
+    if (resync->region <= disk->resync_sample ||
+        !kemari_resync_map_choose_sample(disk)) {
+        return;
     }
-    resync->region = disk->resync_sample;
-    bitmap_zero(resync->todo[resync->disk], disk->n_regions);
-    set_bit(resync->region, resync->todo[resync->disk]);
-    stat64_add(&disk->total, region_bytes(disk, resync->region));
-    return true;
+    /* The pass may go back for the sample, but repeats nothing else. */
+    g_queue_clear_full(&resync->ahead, kemari_read_unref);
+    bitmap_clear(todo, 0, resync->region);
+    resync->region = MIN(resync->region, disk->resync_sample);
+    if (!test_and_set_bit(disk->resync_sample, todo)) {
+        stat64_add(&disk->total, region_bytes(disk, disk->resync_sample));
+    }
 }
 
 static void coroutine_fn flush_entry(void *opaque)

@@ -97,13 +97,12 @@ struct KemariResync {
 void kemari_resync_plan(KemariResync *resync);
 
 /**
- * kemari_resync_plan_sample:
+ * kemari_resync_replace_sample:
  *
- * Call this at the end of the current disk.  A sample that the guest has
- * rewritten shows no rollback, so select another one.  Returns false if none is
- * needed.
+ * A sample that the guest has rewritten shows no rollback.  If the pass has
+ * left such a sample behind, add another one.
  */
-bool kemari_resync_plan_sample(KemariResync *resync);
+void kemari_resync_replace_sample(KemariResync *resync);
 
 /**
  * kemari_resync_prepare:

@@ -536,10 +536,10 @@ bool kemari_resync_step(KemariResync *resync, Error **errp)
     for (; resync->disk < kemari_disks.n; resync->disk++, resync->region = 0) {
         KemariDisk *disk = kemari_disks.disk[resync->disk];
 
+        kemari_resync_replace_sample(resync);
         resync->region = find_next_bit(resync->todo[resync->disk],
                                        disk->n_regions, resync->region);
-        if (resync->region < disk->n_regions ||
-            kemari_resync_plan_sample(resync)) {
+        if (resync->region < disk->n_regions) {
             return compare_region(resync, disk, errp);
         }
     }
