@@ -4,6 +4,7 @@
 A starved L1 host spends its time on timer interrupts, so this file runs alone.
 """
 
+import dataclasses
 from pathlib import Path
 
 import pytest
@@ -23,6 +24,14 @@ CORRUPT_PFN = Path("/sys/kernel/debug/hwpoison/corrupt-pfn")
                                       kills.handover])
 def test_scenario(boot_guest, run_scenario, scenario):
     run_scenario(boot_guest(GUEST), scenario)
+
+
+@pytest.mark.parametrize("changes", [
+    pytest.param({"accel": "kvm,dirty-ring-size=1024"}, id="dirty_ring"),
+    pytest.param({"accel": "kvm,kernel-irqchip=split"}, id="split_irqchip"),
+    pytest.param({"vcpus": 2}, id="two_vcpus")])
+def test_variant(boot_guest, run_scenario, changes):
+    run_scenario(boot_guest(dataclasses.replace(GUEST, **changes)), kills.kill)
 
 
 def test_host_memory_error(boot_guest, run_scenario):
