@@ -168,21 +168,6 @@ def test_unfit_memory_is_refused(qemu, old, new, disk, reason):
         reuse(standby, ram)
 
 
-def test_multifd_clears_zero_pages(qemu):
-    """It would assume that the destination's memory is still empty."""
-    old, source = (start(qemu, "memfd,size=32M") for _ in range(2))
-    target = start(qemu, "memfd,size=32M", *INCOMING)
-    with open_ram(old) as ram:
-        ram.write(b"x" * 32 * MIB)
-        reuse(target, ram)
-    for machine, command in (target, "migrate-incoming"), (source, "migrate"):
-        machine.command("migrate-set-capabilities", capabilities=[
-            {"capability": "multifd", "state": True}])
-        machine.command(command, uri="unix:" + qemu.path("stream"))
-    poll("the migration", lambda: target.run_state() == "running")
-    assert_same_memory(source, target, 32)
-
-
 def superseded(vm):
     """The old primary runs on, as after a pause of its host."""
     vm.take_over()

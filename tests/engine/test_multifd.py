@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """The initial synchronization copies the memory over several connections."""
 
+import socket
+
 import pytest
 
 from kmrtest.engine.kept import FREE, KeepingNode, KeepingVm
@@ -70,6 +72,29 @@ def test_release_does_not_wait_for_a_hung_standby(vm):
     primary.wait_state("none")
     vm.other.kill()
     assert_protects(vm, vm.other, 4)
+
+
+def test_release_does_not_wait_for_connections(vm):
+    """A listener whose queue is full does not answer the later channels."""
+    primary = vm.primary.machine
+    vm.prepare(vm.other, sync_channels=4)
+    with socket.create_server(("127.0.0.1", 0), backlog=0) as listener:
+        primary.command("migrate",
+                        uri=f"tcp:127.0.0.1:{listener.getsockname()[1]}")
+        primary.assert_state_stays("syncing", 1)
+        vm.command(vm.primary, "release")
+        primary.wait_state("none")
+    vm.other.kill()
+    assert_protects(vm, vm.other, 4)
+
+
+def test_zero_pages_are_cleared(vm):
+    """multifd would assume that the standby's memory is still empty."""
+    vm.prepare(vm.other, sync_channels=2)
+    vm.other.poke(0, b"x" * FREE)
+    vm.migrate()
+    vm.confirm()
+    vm.assert_equal()
 
 
 def test_standby_dies(vm):

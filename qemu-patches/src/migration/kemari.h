@@ -20,7 +20,9 @@
 #ifndef MIGRATION_KEMARI_H
 #define MIGRATION_KEMARI_H
 
+#include "io/task.h"
 #include "migration/kemari/state.h"
+#include "qapi/qapi-types-sockets.h"
 
 /* The timeout for connect(); the kernel's own is about two minutes. */
 #define KEMARI_CONNECT_MS 5000
@@ -74,17 +76,18 @@ void kemari_standby_refused(const char *why);
 void coroutine_fn kemari_incoming_co(MigrationIncomingState *mis);
 
 /**
- * kemari_multifd_connected:
+ * kemari_multifd_connect:
  *
- * Note the socket @ioc of a new multifd channel.  A TLS channel is ignored, and
- * needs no BQL.
+ * Like socket_send_channel_create(), but the connection can be cancelled.
+ * Called in the migration thread, without the BQL.
  */
-void kemari_multifd_connected(QIOChannel *ioc);
+void kemari_multifd_connect(SocketAddress *address, QIOTaskFunc done,
+                            void *opaque);
 
 /**
  * kemari_multifd_cancel:
  *
- * Shut those sockets down, so that no thread waits for a cut link.
+ * End those connections, so that no thread waits for a cut link.
  */
 void kemari_multifd_cancel(void);
 

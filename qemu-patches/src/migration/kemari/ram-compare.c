@@ -258,18 +258,6 @@ static int compare_save_setup(QEMUFile *f, void *opaque, Error **errp)
     return 0;
 }
 
-/*
- * multifd does not clear a zero page that it receives for the first time.  This
- * also runs if the primary sends everything without a comparison.
- */
-static int compare_load_setup(QEMUFile *f, void *opaque, Error **errp)
-{
-    RAMBlock *rb = opaque;
-
-    ramblock_recv_bitmap_set_range(rb, rb->host, block_pages(rb));
-    return 0;
-}
-
 /* Runs on the standby, and sends the digests. */
 static int coroutine_mixed_fn compare_load(QEMUFile *f, void *opaque,
                                            int version_id)
@@ -311,7 +299,6 @@ static void register_section(RAMBlock *rb)
     static const SaveVMHandlers handlers = {
         .is_active = compare_is_active,
         .save_setup = compare_save_setup,
-        .load_setup = compare_load_setup,
         .load_state = compare_load,
     };
     static bool registered;

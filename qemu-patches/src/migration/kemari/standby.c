@@ -450,10 +450,10 @@ void coroutine_fn kemari_incoming_co(MigrationIncomingState *mis)
     QIOChannel *ioc = qemu_file_get_ioc(mis->from_src_file);
     Error *err = NULL;
 
-    kemari_multifd_end_recv();
     migrate_set_state(&mis->state, MIGRATION_STATUS_ACTIVE,
                       MIGRATION_STATUS_KEMARI);
-    if (!kemari_channel_setup(ioc, &err)) {
+    if (!kemari_multifd_end_recv(mis->from_src_file, &err) ||
+        !kemari_channel_setup(ioc, &err)) {
         kemari_set_state(KEMARI_ROLE_STANDBY, KEMARI_STATE_FAILED, "%s",
                          error_get_pretty(err));
         error_free(err);

@@ -18,19 +18,37 @@
 #include "migration/migration.h"
 #include "migration/multifd.h"
 #include "migration/qemu-file.h"
+#include "qapi/error.h"
+#include "qemu/main-loop.h"
 #include "state.h"
 #include "sync-channels.h"
 
-/* The primary's sockets; NULL unless multifd is enabled.  The BQL guards it. */
-static GPtrArray *sockets;
+/* One of the primary's connections, in a GRcBox */
+typedef struct KemariSyncChannel {
+    QIOTaskFunc done;
+    void *opaque;
+    bool pending;               /* @done is still due. */
+    QIOChannel *ioc;            /* NULL until connect() has returned */
+} KemariSyncChannel;
+
+/* The BQL guards these.  The array is NULL unless multifd is enabled. */
+static GPtrArray *channels;
 static bool cancelled;
+
+static void release_channel(void *opaque)
+{
+    KemariSyncChannel *channel = opaque;
+
+    g_clear_pointer(&channel->ioc, object_unref);
+    g_rc_box_release(channel);
+}
 
 void kemari_multifd_enable(void)
 {
     MigrationState *s = migrate_get_current();
 
-    if (kemari.sync_channels > 1 && !sockets) {
-        sockets = g_ptr_array_new_with_free_func(object_unref);
+    if (kemari.sync_channels > 1 && !channels) {
+        channels = g_ptr_array_new_with_free_func(release_channel);
         cancelled = false;
         s->parameters.multifd_channels = kemari.sync_channels;
         s->capabilities[MIGRATION_CAPABILITY_MULTIFD] = true;
@@ -39,35 +57,77 @@ void kemari_multifd_enable(void)
 
 bool kemari_multifd_is_enabled(void)
 {
-    return sockets;
+    return channels;
 }
 
 void kemari_multifd_disable(void)
 {
     MigrationState *s = migrate_get_current();
 
-    if (sockets) {
-        g_clear_pointer(&sockets, g_ptr_array_unref);
+    if (channels) {
+        g_clear_pointer(&channels, g_ptr_array_unref);
         s->capabilities[MIGRATION_CAPABILITY_MULTIFD] = false;
     }
 }
 
-void kemari_multifd_connected(QIOChannel *ioc)
+static void connected(QIOTask *task, void *opaque)
 {
-    if (object_dynamic_cast(OBJECT(ioc), TYPE_QIO_CHANNEL_SOCKET) && sockets) {
-        g_ptr_array_add(sockets, object_ref(ioc));
-        if (cancelled) {
-            kemari_multifd_cancel();
-        }
+    KemariSyncChannel *channel = opaque;
+    Object *sioc = qio_task_get_source(task);
+
+    if (channel->pending) {
+        channel->pending = false;
+        channel->ioc = QIO_CHANNEL(object_ref(sioc));
+        channel->done(task, channel->opaque);
+    } else {
+        object_unref(sioc);
     }
+}
+
+/* connect() cannot be interrupted, so report a failure in its place. */
+static void abandon(KemariSyncChannel *channel)
+{
+    QIOTask *task = qio_task_new(OBJECT(qio_channel_socket_new()),
+                                 channel->done, channel->opaque, NULL);
+    Error *err = NULL;
+
+    channel->pending = false;
+    error_setg(&err, "the migration was cancelled");
+    qio_task_set_error(task, err);
+    qio_task_complete(task);
+    qio_task_free(task);
+}
+
+void kemari_multifd_connect(SocketAddress *address, QIOTaskFunc done,
+                            void *opaque)
+{
+    KemariSyncChannel *channel = g_rc_box_new0(KemariSyncChannel);
+
+    BQL_LOCK_GUARD();
+    channel->done = done;
+    channel->opaque = opaque;
+    channel->pending = true;
+    g_ptr_array_add(channels, channel);
+    if (cancelled || !address) {
+        abandon(channel);
+        return;
+    }
+    qio_channel_socket_connect_async(qio_channel_socket_new(), address,
+                                     connected, g_rc_box_acquire(channel),
+                                     g_rc_box_release, NULL);
 }
 
 void kemari_multifd_cancel(void)
 {
     cancelled = true;
-    for (unsigned i = 0; sockets && i < sockets->len; i++) {
-        qio_channel_shutdown(sockets->pdata[i], QIO_CHANNEL_SHUTDOWN_BOTH,
-                             NULL);
+    for (unsigned i = 0; channels && i < channels->len; i++) {
+        KemariSyncChannel *channel = channels->pdata[i];
+
+        if (channel->pending) {
+            abandon(channel);
+        } else if (channel->ioc) {
+            qio_channel_shutdown(channel->ioc, QIO_CHANNEL_SHUTDOWN_BOTH, NULL);
+        }
     }
 }
 
@@ -91,9 +151,14 @@ void kemari_multifd_end_send(void)
     kemari_multifd_disable();
 }
 
-void kemari_multifd_end_recv(void)
+bool kemari_multifd_end_recv(QEMUFile *f, Error **errp)
 {
     multifd_recv_sync_main();
     multifd_recv_cleanup();
     kemari_multifd_disable();
+    if (qemu_file_get_error(f)) {
+        error_setg(errp, "a connection was lost before all memory had arrived");
+        return false;
+    }
+    return true;
 }

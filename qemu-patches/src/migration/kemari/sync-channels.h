@@ -27,7 +27,10 @@ bool kemari_multifd_flush(void);
 /* Closes the primary's channels after the standby's READY.  Needs the BQL. */
 void kemari_multifd_end_send(void);
 
-/* Waits for all final marks, and closes the channels.  Needs the BQL. */
-void kemari_multifd_end_recv(void);
+/*
+ * Waits for all final marks, and closes the standby's channels.  Fails if a
+ * page may be missing.  @f is the main channel.  Needs the BQL.
+ */
+bool kemari_multifd_end_recv(QEMUFile *f, Error **errp);
 
 #endif
