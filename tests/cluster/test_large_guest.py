@@ -7,9 +7,8 @@ from kmrtest.lab import base, cluster, configure, faults, pair
 from kmrtest.lab.protected import ProtectedVM
 from kmrtest.wait import wait_for
 
-pytestmark = [pytest.mark.disks("replicated"), pytest.mark.lab(
-    why="copying 4 GiB on two cores must not cause a false alarm",
-    **cluster.RELAXED_TIMEOUTS)]
+pytestmark = [pytest.mark.disks("replicated"),
+              pytest.mark.lab(**cluster.RELAXED_TIMEOUTS)]
 
 
 class LargeVM(ProtectedVM):

@@ -8,10 +8,11 @@ import collections
 import json
 import os
 import re
+import time
 
 import pytest
 
-from kmrtest.lab import configure, faults, ledger, pacemaker, pair
+from kmrtest.lab import configure, faults, ledger, pacemaker, pair, timeline
 from kmrtest.lab.ledger import NODES
 from kmrtest.wait import now_us, wait_for
 
@@ -113,9 +114,31 @@ def test_standbys_are_spread(guests, record_property):
     assert most <= COUNT * 2 // 3 + 1
 
 
-def test_returning_node_moves_nothing(guests):
+def test_idle_kemarid_is_small(guests, record_property):
+    def usage():
+        """Returns the time, the CPU time in seconds, and the resident MiB."""
+        fields = pair.output("node1", "read -r pid _ </run/lab/kemarid; "
+                             "cat /proc/$pid/stat").split()
+        return (time.monotonic(),
+                (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK"),
+                int(fields[23]) * os.sysconf("SC_PAGESIZE") >> 20)
+
+    began, cpu_before, _ = usage()
+    time.sleep(20)  # This is the measurement's window.
+    ended, cpu_after, mib = usage()
+    record_property("cpu_percent",
+                    round(100 * (cpu_after - cpu_before) / (ended - began), 1))
+    record_property("resident_mib", mib)
+    assert mib <= 100
+
+
+def test_returning_node_moves_nothing(guests, record_property):
     faults.vanish("node2")
     sides = wait_protected(without="node2")
+    off_us = timeline.power_time("node2 off")
+    record_property("takeovers_ms", sorted(
+        (event["mono_us"] - off_us) // 1000
+        for event in transitions(off_us, "TAKING_OVER")))
     since_us = now_us()
     faults.repair()
     pacemaker.settle(TIMEOUT_S)
