@@ -244,16 +244,18 @@ static xmlNode *add_commandline(xmlNode *root)
  * waits for that report. With async-teardown, a helper process frees it later.
  *
  * The exit then no longer waits for Linux AIO, on which shared disks rely
- * (common/proc.h). The helper would also keep a memfd from being reused.
+ * (common/proc.h). The helper would also keep huge pages and a memfd from the
+ * next QEMU.
  */
 static bool wants_async_teardown(xmlNode *root,
                                  const struct kmr_domxml_pair *pair,
                                  uint64_t memory_bytes)
 {
+    xmlNode *backing = kmr_xml_child(root, "memoryBacking");
+
     return pair->replicated && memory_bytes >= KMR_DOMXML_LARGE_BYTES &&
-           !kmr_xml_prop_is(kmr_xml_child(kmr_xml_child(root, "memoryBacking"),
-                                          "source"),
-                            "type", "memfd");
+           !kmr_xml_child(backing, "hugepages") &&
+           !kmr_xml_prop_is(kmr_xml_child(backing, "source"), "type", "memfd");
 }
 
 /*

@@ -35,6 +35,10 @@
 #define SCAN_TIMEOUT_MS 5000u
 #define SCAN_UNCHANGED_TIMEOUT_MS 200u
 
+/* A write that takes even longer makes the image count as modified. */
+#define LATE_WRITE_TIMEOUT_MS 5000u
+#define LATE_WRITE_POLL_US 20000u
+
 /*
  * A block device has no mtime, so its stamp includes samples of its data. Most
  * are at the start, where partition tables and superblocks are.
@@ -267,11 +271,35 @@ void kmr_ctl_replica_images_follow(json_t *recorded, json_t *live)
     }
 }
 
+/*
+ * With async-teardown, a killed QEMU's writes can complete after its exit. Its
+ * lock on the image lasts as long as they do.
+ */
+static void wait_for_late_writes(json_t *recorded)
+{
+    uint64_t until_ms = kmr_now_ms() + LATE_WRITE_TIMEOUT_MS;
+    char why[KMR_IMAGE_WHY_MAX];
+    struct kmr_image content;
+    const char *name;
+    json_t *image;
+
+    json_object_foreach(recorded, name, image) {
+        while (is_kind(image, "disk") && kmr_now_ms() < until_ms &&
+               kmr_image_inspect(kmr_json_string(image, "path"),
+                                 kmr_json_string(image, "format"), 0, &content,
+                                 why) == 0 &&
+               content.in_use) {
+            g_usleep(LATE_WRITE_POLL_US);
+        }
+    }
+}
+
 void kmr_ctl_replica_images_close(json_t *recorded)
 {
     const char *name;
     json_t *image;
 
+    wait_for_late_writes(recorded);
     json_object_foreach(recorded, name, image) {
         struct kmr_imagestat status =
             kmr_imagewatch_stat(kmr_json_string(image, "path"));

@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Tests what `kemarictl replica` finds in real image files."""
 
+import concurrent.futures
+import fcntl
 import json
 import os
 import shutil
@@ -85,6 +87,18 @@ def run_guest():
 def stop_guest():
     run_guest()
     assert close()["replica"]["images"] == INTACT
+
+
+def test_write_that_outlasts_qemu_is_no_change():
+    run_guest()
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        with open(A, "r+b") as file:
+            fcntl.lockf(file, fcntl.LOCK_SH)
+            closed = pool.submit(close)
+            assert not concurrent.futures.wait([closed], timeout=0.5).done
+            file.write(b"late")
+        assert closed.result()["done"]
+    assert images() == INTACT
 
 
 def test_data_far_inside():
