@@ -89,7 +89,7 @@ def test_rollback_is_found_if_the_guest_rewrites_the_sample(qemu):
         file.truncate(SIZE)
     a.machine.command("migrate-set-parameters", max_bandwidth=REGION // 2)
     vm.start_sync(b)
-    poll("the plan", lambda: a.disk().get("resumed"))
+    poll("the plan", lambda: a.disk()["done"])
     vm.complete((OUT, 15 * REGION, BLOCK))
     a.machine.command("migrate-set-parameters", max_bandwidth=0)
     vm.confirm()
