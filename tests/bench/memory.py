@@ -11,7 +11,7 @@ from bench.common import argument_parser, run, use_tls
 from bench.disks import INTERVAL_MS
 from kmrtest import build
 from kmrtest.engine.kept import FREE, KeepingNode, KeepingVm
-from kmrtest.engine.qtest import INCOMING, TIMEOUT_S, Launcher
+from kmrtest.engine.qtest import INCOMING, QTEST, TIMEOUT_S, Launcher
 from kmrtest.engine.replicated import MIB
 from kmrtest.engine.tls import Keys
 from kmrtest.wait import wait_for
@@ -21,10 +21,16 @@ CHANGED_MIB = 16  # after each event
 
 
 @contextlib.contextmanager
-def guest(emulator, mib):
-    """Yields an unprotected VM, and another node."""
+def launcher(emulator):
     with tempfile.TemporaryDirectory() as path, \
             contextlib.closing(Launcher(emulator, path)) as qemu:
+        yield qemu
+
+
+@contextlib.contextmanager
+def guest(emulator, mib):
+    """Yields an unprotected VM, and another node."""
+    with launcher(emulator) as qemu:
         a, b = (KeepingNode(qemu, name, mib) for name in "ab")
         vm = KeepingVm(a)
         vm.keys = Keys("psk", qemu.path("psk"))
@@ -91,6 +97,19 @@ def measure_kept_memory(mib, full_s, channels):
         vm.assert_equal()
 
 
+def measure_exit(mib):
+    """A takeover after a crash of QEMU waits for this."""
+    for switch in "off", "on":
+        with launcher(build.emulator()) as qemu:
+            machine = qemu.start(*QTEST, "-m", str(mib), "-mem-prealloc",
+                                 "-run-with", f"async-teardown={switch}")
+            machine.run_state()  # The memory is allocated when this returns.
+            began = time.monotonic()
+            machine.kill()
+            print(f"exit with async-teardown={switch}: "
+                  f"{(time.monotonic() - began) * 1000:.0f} ms")
+
+
 def main():
     parser = argument_parser("memory", __doc__)
     parser.add_argument("--mib", type=int, default=4096, help="default: 4096")
@@ -102,6 +121,7 @@ def main():
                                    "--pristine").splitlines()[-1]
     best = measure_full_copies(stock, arguments.mib, arguments.runs)
     measure_kept_memory(arguments.mib, *best)
+    measure_exit(arguments.mib)
 
 
 if __name__ == "__main__":

@@ -14,7 +14,7 @@ SHORTEST_RUNS = {
     "disks": "--runs 1",
     "distance": "--runs 1",
     "handover": "--runs 1",
-    "memory": "--mib 64 --runs 1 --stock /usr/bin/qemu-system-x86_64",
+    "memory": "--mib 64 --runs 1 --stock {emulator}",
     "size": "--mib 16 64 --seconds 1",
 }
 
@@ -33,4 +33,5 @@ def test_help(name):
 
 @pytest.mark.parametrize("name", SHORTEST_RUNS)
 def test_shortest_run(name):
-    assert run(name, *SHORTEST_RUNS[name].split())
+    options = SHORTEST_RUNS[name].format(emulator=build.emulator())
+    assert run(name, *options.split())
