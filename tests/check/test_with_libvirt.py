@@ -35,12 +35,21 @@ PREPARE = json.dumps({"execute": "x-kemari-prepare", "arguments": {
 
 
 @pytest.fixture(scope="module")
-def on_host(tmp_path_factory):
+def sandbox_log(tmp_path_factory):
+    return tmp_path_factory.mktemp("libvirt") / "sandbox.log"
+
+
+@pytest.fixture(autouse=True)
+def keep_sandbox_log(sandbox_log, on_failure):
+    on_failure(lambda _: sandbox_log.read_text(errors="replace")[-4000:])
+
+
+@pytest.fixture(scope="module")
+def on_host(sandbox_log):
     """Runs a command in namespaces with a libvirtd and the patched emulator."""
     command = [build.TESTS / "unit/libvirt-sandbox", "sh", "-c",
                "echo ready; cat"]
-    log = tmp_path_factory.mktemp("libvirt") / "sandbox.log"
-    with Process(command, log) as sandbox:
+    with Process(command, sandbox_log) as sandbox:
         sandbox.wait_output("ready")
         [unshare] = children(sandbox.pid)
         [init] = children(unshare)

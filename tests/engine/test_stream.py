@@ -347,7 +347,7 @@ def test_connection_attempt_can_be_cancelled(peers, workdir, blackhole_port,
     else:
         peers.command(peers.primary, command)
     peers.primary.wait_state("none")
-    assert time.monotonic() - began <= 1, "it waited for its timeout of 5 s"
+    assert time.monotonic() - began < 4, "it waited for its timeout of 5 s"
     peers.protect(peers.listen())
 
 

@@ -61,6 +61,11 @@ def test_runs_option_sets_the_number_of_seeds(run):
     assert_ends(run(source, "--runs=5"), passed=5)
 
 
+def test_rerun_command_has_the_seed(run):
+    result = run("def test_kill(seed): assert seed != 7", "--seed=7")
+    assert "test 'sample/kill' --seed 7\n" in result.stdout.str()
+
+
 def test_what_counts_as_a_failure(run):
     assert_ends(run("""
 import time

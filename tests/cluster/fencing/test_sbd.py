@@ -15,7 +15,8 @@ from kmrtest.lab import (admin, base, disks, faults, ledger, nested, net, pair,
 from kmrtest.wait import now_us, wait_for
 
 pytestmark = [pytest.mark.timeout(1200), pytest.mark.lab(
-    why="SBD needs a kernel with a watchdog, and such a node is slow",
+    why="SBD needs a kernel with a watchdog, and such a node has no CPU time "
+        "to spare for TLS, heartbeats or kemari-mced",
     nodes=2, vm_nodes=("node1",), qdevice=True, sbd=True, mced=False,
     settings=nested.SETTINGS)]
 

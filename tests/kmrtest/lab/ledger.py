@@ -18,8 +18,9 @@ from kmrtest.lab.protected import create_command
 from kmrtest.wait import wait_for
 
 NODES = ("node1", "node2", "node3")
-# With these options of the lab, a third node soon replaces a lost standby.
 LAB_OPTIONS = cluster.RELAXED_TIMEOUTS | {
+    "why": cluster.RELAXED_TIMEOUTS["why"]
+    + ", and a third node has to replace a lost standby soon",
     "settings": cluster.RELAXED_TIMEOUTS["settings"]
     + "[timeouts]\nrebuild_delay_ms = 5000\nnode_return_ms = 0\n"}
 TIMEOUT_S = 120

@@ -11,7 +11,8 @@ HOSTS = ("node1", "node2")
 # This namespace node never runs the guest. It is fast, so queries go to it.
 QUORUM_NODE = "node3"
 TIMEOUT_S = 600
-# Heartbeats on the direct port would take a third of a VM node's time.
+# Heartbeats on the direct port would take a third of a VM node's time, and TLS
+# would run on emulated AES instructions.
 SETTINGS = """
 [cluster]
 heartbeat_port = 0
@@ -27,12 +28,13 @@ standby_ready_ms = 180000
 # These are options of the `lab` marker. Without KVM, a guest in a VM node does
 # not get through its boot.
 KVM_HOSTS = {
-    "why": "both hosts need a kernel of their own, and emulation is slow",
+    "why": "both hosts need a kernel of their own, and emulation is too slow "
+           "for TLS, heartbeats and the default timeouts",
     "vm_nodes": HOSTS, "vm_cpu": "EPYC,+svm,+npt", "token_ms": 10000,
     "settings": SETTINGS,
 }
-# kemarid starts four attrd_updaters at once, and kills each after 5 s. On a
-# busy VM node none would ever finish. See docs/known-issues.md.
+# On a busy VM node, concurrent attrd_updaters exceed kemarid's first timeout of
+# 5 s. This wrapper saves the retries with longer timeouts.
 SERIAL_ATTRD_UPDATER = """#!/bin/sh
 exec 9>/run/attrd_updater.lock
 flock 9

@@ -108,7 +108,13 @@ class Recorder:
             reason = crash.message if crash else worst.longreprtext
             self.print("         " + reason.partition("\n")[0][:200])
             self.print(f"         logs: {log_directory(self.config, test)}")
-            self.print(f"         rerun: ./quickstart test '{normalize(test)}'")
+            self.print(f"         rerun: {self.rerun_command(test)}")
+
+    def rerun_command(self, test):
+        option = self.config.option
+        return (f"./quickstart test '{normalize(test)}'"
+                + (f" --seed {option.seed}" if option.seed != 1 else "")
+                + (f" --runs {option.runs}" if option.runs else ""))
 
     def pytest_sessionfinish(self, session, exitstatus):
         if exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED and self.resumed:
