@@ -26,6 +26,10 @@
 #define SYNC_CHANNELS_MAX 4u
 #define PREALLOC_FREE_MIB 16384u /* The plain timeouts cover this much. */
 #define PREALLOC_MS_PER_GIB 1000u
+#define DIRTY_BITMAP_MAX_MIB 16384u
+#define DIRTY_RING_MIN 1024u /* KVM reserves up to 576 entries of a ring. */
+#define DIRTY_RING_MAX 4096u /* The throttle acts only on a full ring. */
+#define PAGES_PER_MIB 256u
 
 void kmr_config_init(struct kmr_config *config)
 {
@@ -214,6 +218,27 @@ struct kmr_vm_config kmr_config_for_vm(const struct kmr_config *config,
         }
     }
     return result.vm;
+}
+
+/*
+ * The engine can stop polling an idle guest if all rings together cover at most
+ * a quarter of the staging buffer. KVM requires a power of two.
+ */
+uint32_t kmr_config_dirty_ring_size(const struct kmr_vm_config *vm,
+                                    uint32_t memory_mib, unsigned vcpus)
+{
+    uint32_t limit = vm->staging_mib * PAGES_PER_MIB / 4 / vcpus;
+    uint32_t size = DIRTY_RING_MAX;
+
+    if (vm->dirty_ring == KMR_DIRTY_RING_NO ||
+        (vm->dirty_ring == KMR_DIRTY_RING_AUTO &&
+         memory_mib <= DIRTY_BITMAP_MAX_MIB)) {
+        return 0;
+    }
+    while (size > limit && size > DIRTY_RING_MIN) {
+        size /= 2;
+    }
+    return size;
 }
 
 unsigned kmr_config_rank(const struct kmr_config *config, const char *vm)

@@ -34,6 +34,13 @@ enum kmr_tls {
 /* Returns the keyword that kemari.conf uses for `tls`. */
 const char *kmr_tls_text(enum kmr_tls tls);
 
+/* Whether a guest under KVM gets the dirty ring instead of the dirty bitmap. */
+enum kmr_dirty_ring {
+    KMR_DIRTY_RING_AUTO, /* if the guest is large */
+    KMR_DIRTY_RING_NO,
+    KMR_DIRTY_RING_YES
+};
+
 /* The settings that can differ between VMs. */
 struct kmr_vm_config {
     /* [replication] */
@@ -44,6 +51,7 @@ struct kmr_vm_config {
     /* [overload] */
     const char *overload; /* policy; a static string */
     uint32_t staging_mib; /* 0 derives it from the guest's size. */
+    enum kmr_dirty_ring dirty_ring;
 
     /* [timeouts] */
     struct kmr_timeouts timeouts;
@@ -118,6 +126,13 @@ const char *kmr_config_emulator(const struct kmr_config *config);
  */
 struct kmr_vm_config kmr_config_for_vm(const struct kmr_config *config,
                                        const char *name, uint32_t memory_mib);
+
+/*
+ * Returns the entries in each vCPU's dirty ring, or 0 for the dirty bitmap.
+ * `vm` is the result of kmr_config_for_vm() for this `memory_mib`.
+ */
+uint32_t kmr_config_dirty_ring_size(const struct kmr_vm_config *vm,
+                                    uint32_t memory_mib, unsigned vcpus);
 
 /* Returns the VM's position in move_priority. Unlisted VMs come last. */
 unsigned kmr_config_rank(const struct kmr_config *config, const char *vm);

@@ -20,6 +20,12 @@ static const char *const tls_names[] = {
 };
 static const char *const overload_names[] = { "throttle", "wait", "unprotected",
                                               NULL };
+static const char *const dirty_ring_names[] = {
+    [KMR_DIRTY_RING_AUTO] = "auto",
+    [KMR_DIRTY_RING_NO] = "no",
+    [KMR_DIRTY_RING_YES] = "yes",
+    NULL,
+};
 static const char *const level_names[] = {
     [LOG_EMERG] = "",    [LOG_ALERT] = "",          [LOG_CRIT] = "",
     [LOG_ERR] = "err",   [LOG_WARNING] = "warning", [LOG_NOTICE] = "notice",
@@ -82,6 +88,7 @@ const struct kmr_setting kmr_setting_table[] = {
     { "overload", "policy", CHOICE(KEYWORD, vm.overload, overload_names) },
     { "overload", "staging_mib", NUMBER(vm.staging_mib, 64, 65536),
       .unit = "MiB" },
+    { "overload", "dirty_ring", CHOICE(ENUM, vm.dirty_ring, dirty_ring_names) },
 
     { "io_error", "policy",
       RECOVERY(io_error, ACTION(HOLD) | ACTION(REPORT) | ACTION(STOP)) },

@@ -180,8 +180,12 @@ int kmr_domain_config_derive(struct kmr_vm *vm,
                                      &emulator, ret_error);
     }
     if (!err) {
-        err = kmr_domxml_derive(primary ? primary : local, emulator, &options,
-                                ret_text);
+        const struct kmr_domxml *dom = primary ? primary : local;
+
+        options.dirty_ring_size =
+            kmr_config_dirty_ring_size(&vm->config, vm->guest_mib,
+                                       kmr_domxml_vcpus(dom));
+        err = kmr_domxml_derive(dom, emulator, &options, ret_text);
         snprintf(ret_error, KMR_REASON_MAX,
                  "cannot generate the domain XML: %s", strerror(-err));
     }

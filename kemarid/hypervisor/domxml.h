@@ -85,6 +85,7 @@ struct kmr_domxml_pair {
     /* the version of the roles (core/ownership_record.h) */
     uint64_t generation;
     bool replicated, reserved; /* the disk mode; neither means shared */
+    uint32_t dirty_ring_size;  /* entries per vCPU, or 0 for no ring */
 };
 
 /*
@@ -105,6 +106,7 @@ struct kmr_domxml_pair {
  *   - <qemu:commandline> gains kemarid's QMP socket (qmp_client.h),
  *     x-kemari-pin-disks, and for a standby `-incoming defer`. A large guest
  *     with replicated disks also gets async-teardown.
+ *   - A KVM domain without a <dirty-ring> gets an argument for the ring.
  *   - A plain domain loses the ROM sizes of domxml_roms.h.
  *   - The domain ID and the dynamic <seclabel> of a live XML are removed.
  */

@@ -179,6 +179,7 @@ static void derive_metadata(xmlNode *root, const struct kmr_domxml_pair *pair)
 /* These QEMU arguments are Kemari's, matched by a prefix of their value. Those
  * inherited from the VM's previous QEMU are replaced. */
 #define MONITOR_ID "kemari"
+#define DIRTY_RING "kvm-accel.dirty-ring-size="
 #define ASYNC_TEARDOWN "async-teardown=on"
 #define PIN_DISKS "migration.x-kemari-pin-disks="
 static const struct {
@@ -189,6 +190,7 @@ static const struct {
     { "-mon", "chardev=" MONITOR_ID "," },
     { "-global", PIN_DISKS },
     { "-run-with", ASYNC_TEARDOWN },
+    { "-global", DIRTY_RING },
 };
 
 static xmlNode *next_element(xmlNode *node)
@@ -259,6 +261,23 @@ static bool wants_async_teardown(xmlNode *root,
 }
 
 /*
+ * libvirt counts <dirty-ring> as part of the guest's ABI, so a restore could
+ * not add it, and a save could not remove it. An argument avoids that check,
+ * and lets each node choose for itself. Without support in KVM, or in an older
+ * build of the emulator, QEMU only warns and uses the bitmap.
+ */
+static void add_dirty_ring(xmlNode *root, xmlNode *cmd, uint32_t size)
+{
+    if (size != 0 && kmr_xml_prop_is(root, "type", "kvm") &&
+        !kmr_xml_find(root, "features/kvm/dirty-ring")) {
+        g_autofree char *value = g_strdup_printf(DIRTY_RING "%u", size);
+
+        add_arg(cmd, "-global");
+        add_arg(cmd, value);
+    }
+}
+
+/*
  * Removes Kemari's old arguments from <qemu:commandline>. Then, unless the
  * domain is plain, adds kemarid's own QMP monitor and a standby's -incoming.
  */
@@ -306,6 +325,7 @@ static void derive_arguments(xmlNode *root, const struct kmr_domxml_pair *pair,
         add_arg(cmd, "-run-with");
         add_arg(cmd, ASYNC_TEARDOWN);
     }
+    add_dirty_ring(root, cmd, pair->dirty_ring_size);
     if (pair->role == KMR_DOMXML_STANDBY) {
         add_arg(cmd, "-incoming");
         add_arg(cmd, "defer");

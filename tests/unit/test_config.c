@@ -374,6 +374,30 @@ static void guest_size(void **state)
     }
 }
 
+static uint32_t ring_size(const char *name, uint32_t gib, unsigned vcpus)
+{
+    struct kmr_vm_config vm = kmr_config_for_vm(&config, name, gib << 10);
+
+    return kmr_config_dirty_ring_size(&vm, gib << 10, vcpus);
+}
+
+static void dirty_ring(void **state)
+{
+    (void)state;
+    assert_int_equal(read_text("[overload on]\ndirty_ring = yes\n"
+                               "staging_mib = 64\n"
+                               "[overload off]\ndirty_ring = no\n"),
+                     0);
+    assert_int_equal(ring_size("a", 16, 1), 0);
+    assert_int_equal(ring_size("a", 17, 1), 4096);
+    assert_int_equal(ring_size("a", 17, 3), 2048);
+    assert_int_equal(ring_size("a", 17, 8), 1024);
+    assert_int_equal(ring_size("a", 32, 8), 2048);
+    assert_int_equal(ring_size("on", 1, 2), 2048);
+    assert_int_equal(ring_size("on", 1, 8), 1024);
+    assert_int_equal(ring_size("off", 128, 8), 0);
+}
+
 static void overrides(void **state)
 {
     struct kmr_vm_config vm;
@@ -426,6 +450,7 @@ int main(void)
         cmocka_unit_test(health),
         cmocka_unit_test(long_line),
         cmocka_unit_test(guest_size),
+        cmocka_unit_test(dirty_ring),
         cmocka_unit_test(overrides),
         cmocka_unit_test(bad_overrides),
     };

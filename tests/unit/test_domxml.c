@@ -481,6 +481,60 @@ static void test_async_teardown(void **state)
     assert_false(has_async_teardown(true, 4, memfd));
 }
 
+/* Returns the derived XML, to free(). */
+static char *derive_with_ring(const char *text, enum kmr_domxml_role role,
+                              uint32_t size)
+{
+    struct kmr_domxml_pair pair = { .role = role,
+                                    .instance = INSTANCE,
+                                    .dirty_ring_size = size };
+    struct kmr_domxml *dom = parse(text);
+    char *derived = NULL;
+
+    assert_int_equal(kmr_domxml_derive(dom, NULL, &pair, &derived), 0);
+    kmr_domxml_free(dom);
+    return derived;
+}
+
+#define KVM_HEAD "<domain type='kvm'><name>a</name><memory>65536</memory>"
+
+static void test_dirty_ring_is_chosen_for_each_qemu(void **state)
+{
+    g_autofree char *primary =
+        derive_with_ring(KVM_HEAD "</domain>", KMR_DOMXML_PRIMARY, 4096);
+    g_autofree char *smaller =
+        derive_with_ring(primary, KMR_DOMXML_STANDBY, 1024);
+    g_autofree char *without = derive_with_ring(primary, KMR_DOMXML_STANDBY, 0);
+    g_autofree char *plain = derive_with_ring(primary, KMR_DOMXML_PLAIN, 4096);
+
+    (void)state;
+    has(primary, "kvm-accel.dirty-ring-size=4096");
+    lacks(primary, "<features"); /* libvirt would see another ABI. */
+    has(smaller, "kvm-accel.dirty-ring-size=1024");
+    lacks(smaller, "size=4096");
+    lacks(without, "dirty-ring");
+    lacks(plain, "-global");
+}
+
+static void test_domain_overrules_dirty_ring(void **state)
+{
+    static const char *const domains[] = {
+        HEAD "</domain>",
+        KVM_HEAD "<features><kvm><dirty-ring state='off'/></kvm></features>"
+                 "</domain>",
+        KVM_HEAD "<features><kvm><dirty-ring state='on' size='8192'/></kvm>"
+                 "</features></domain>",
+    };
+
+    (void)state;
+    for (size_t i = 0; i < G_N_ELEMENTS(domains); i++) {
+        g_autofree char *derived =
+            derive_with_ring(domains[i], KMR_DOMXML_PRIMARY, 4096);
+
+        lacks(derived, "kvm-accel");
+    }
+}
+
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
@@ -494,6 +548,8 @@ int main(void)
         cmocka_unit_test(test_nvram),
         cmocka_unit_test(test_rom_sizes),
         cmocka_unit_test(test_async_teardown),
+        cmocka_unit_test(test_dirty_ring_is_chosen_for_each_qemu),
+        cmocka_unit_test(test_domain_overrules_dirty_ring),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
