@@ -281,8 +281,8 @@ struct kmr_event_done {
 
 /* The initial synchronization is still running. */
 struct kmr_event_progress {
-    unsigned percent;    /* 0 to 100 */
-    bool disks_advanced; /* The resync advanced, even if `percent` did not. */
+    unsigned percent; /* 0 to 100 */
+    bool advanced;    /* The copy advanced, even if `percent` did not. */
 };
 
 /* The engine has reported its state, in a QMP event or in a query's reply. */

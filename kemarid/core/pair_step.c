@@ -300,7 +300,7 @@ static void on_progress(struct kmr_step *step)
         /* The owner decides whether the synchronization is too slow. */
         kmr_step_set_timeout(step, pair->timeouts.sync_stall_ms);
     } else if (pair->phase == KMR_PHASE_SYNCING &&
-               (event->progress.disks_advanced ||
+               (event->progress.advanced ||
                 event->progress.percent > pair->percent)) {
         pair->percent = event->progress.percent;
         kmr_step_set_timeout(step, pair->timeouts.sync_stall_ms);

@@ -6,6 +6,13 @@
  */
 #include "core/sync_progress.h"
 
+/*
+ * The engine makes up to four full passes over the memory. It then throttles
+ * the guest, so that each pass is at most 3/4 of the previous one. These add up
+ * to three more. One is the margin.
+ */
+#define CONVERGING_PASSES 8u
+
 static uint64_t excess(uint64_t value, uint64_t base)
 {
     return value > base ? value - base : 0;
@@ -60,4 +67,14 @@ void kmr_sync_progress_update(struct kmr_sync_progress *progress,
     progress->left_s = left_ms < 1000.0 * INT32_MAX
                            ? (uint32_t)((left_ms + 999) / 1000)
                            : INT32_MAX;
+}
+
+bool kmr_sync_progress_add_sent(struct kmr_sync_progress *progress,
+                                uint64_t sent_bytes)
+{
+    uint64_t before = progress->sent_bytes;
+
+    progress->sent_bytes = sent_bytes;
+    return sent_bytes > before &&
+           sent_bytes / CONVERGING_PASSES <= progress->memory_bytes;
 }

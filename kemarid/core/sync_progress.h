@@ -3,11 +3,12 @@
 #define KMR_CORE_SYNC_PROGRESS_H
 
 /*
- * The progress of an initial synchronization, for display. The engine copies
- * the memory first, and then the disks. Each may need further passes, so its
- * counters can go back. The progress never does.
+ * The progress of an initial synchronization. The engine copies the memory
+ * first, and then the disks. Each may need further passes, so its counters can
+ * go back. The progress never does.
  */
 
+#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/disks.h"
@@ -22,6 +23,7 @@ struct kmr_sync_progress {
     uint64_t memory_bytes, memory_done, disks_done;
     uint64_t began_ms; /* the time of the first report */
     uint64_t advanced; /* the bytes that were completed since then */
+    uint64_t sent_bytes;
 };
 
 /*
@@ -33,5 +35,12 @@ void kmr_sync_progress_update(struct kmr_sync_progress *progress,
                               uint64_t now_ms, unsigned memory_percent,
                               uint64_t memory_bytes,
                               const struct kmr_disk_list *disks);
+
+/*
+ * Adds the `sent_bytes` of all passes over the memory, after an update. Returns
+ * true if they have grown, and the passes can still converge.
+ */
+bool kmr_sync_progress_add_sent(struct kmr_sync_progress *progress,
+                                uint64_t sent_bytes);
 
 #endif

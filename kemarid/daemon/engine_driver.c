@@ -472,17 +472,14 @@ void kmr_engine_driver_execute(struct kmr_vm *vm,
 static void on_progress(const struct kmr_qmp_client_reply *reply, void *user)
 {
     struct kmr_vm *vm = user;
-    uint64_t bytes;
-    unsigned percent;
+    struct kmr_qmp_migration migration;
 
     if (reply->err == 0 && vm->pair.phase == KMR_PHASE_SYNCING &&
-        kmr_qmp_parse_migrate(reply->text, &percent, &bytes) == 0) {
+        kmr_qmp_parse_migrate(reply->text, &migration) == 0) {
         struct kmr_event event = { .type = KMR_EVENT_PROGRESS,
-                                   .progress.disks_advanced =
-                                       kmr_status_resync_advanced(vm),
-                                   .progress.percent = percent };
+                                   .progress.percent = migration.percent };
 
-        kmr_status_set_progress(vm, percent, bytes);
+        event.progress.advanced = kmr_status_update_progress(vm, &migration);
         kmr_vm_step(vm, &event);
         kmr_node_attrs_schedule(vm, false);
     }

@@ -59,20 +59,13 @@ void kmr_status_set_network(struct kmr_vm *vm,
     vm->status->network = *report;
 }
 
-void kmr_status_set_progress(struct kmr_vm *vm, unsigned percent,
-                             uint64_t memory_bytes)
-{
-    kmr_sync_progress_update(&vm->status->progress, kmr_now_ms(), percent,
-                             memory_bytes, &vm->status->engine.disks);
-}
-
 void kmr_status_reset_progress(struct kmr_vm *vm)
 {
     vm->status->progress = (struct kmr_sync_progress){ 0 };
 }
 
 /* This counts bytes: 1 % of a large disk may take longer than sync_stall_ms. */
-bool kmr_status_resync_advanced(struct kmr_vm *vm)
+static bool resync_advanced(struct kmr_vm *vm)
 {
     struct kmr_status *status = vm->status;
     const struct kmr_disk_list *disks = &status->engine.disks;
@@ -83,6 +76,19 @@ bool kmr_status_resync_advanced(struct kmr_vm *vm)
         status->compared += disks->list[i].done;
     }
     return status->compared != before;
+}
+
+bool kmr_status_update_progress(struct kmr_vm *vm,
+                                const struct kmr_qmp_migration *migration)
+{
+    struct kmr_sync_progress *progress = &vm->status->progress;
+    bool memory_advanced;
+
+    kmr_sync_progress_update(progress, kmr_now_ms(), migration->percent,
+                             migration->ram_bytes, &vm->status->engine.disks);
+    memory_advanced =
+        kmr_sync_progress_add_sent(progress, migration->sent_bytes);
+    return resync_advanced(vm) || memory_advanced;
 }
 
 void kmr_status_set_member(struct kmr_vm *vm, unsigned member,

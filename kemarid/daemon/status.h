@@ -48,16 +48,13 @@ void kmr_status_set_network(struct kmr_vm *vm,
 
 /*
  * Updates the progress of a synchronization, from the last engine status and
- * the `percent` (0 to 100) of `memory_bytes` that is copied.
+ * `migration`. Returns true if the memory or a disk has advanced.
  */
-void kmr_status_set_progress(struct kmr_vm *vm, unsigned percent,
-                             uint64_t memory_bytes);
+bool kmr_status_update_progress(struct kmr_vm *vm,
+                                const struct kmr_qmp_migration *migration);
 
 /* Forgets the progress of a synchronization that has ended. */
 void kmr_status_reset_progress(struct kmr_vm *vm);
-
-/* Returns true if the disk resync has made progress since the last call. */
-bool kmr_status_resync_advanced(struct kmr_vm *vm);
 
 /* Stores a copy of the report of group.members[member]. NULL deletes it. */
 void kmr_status_set_member(struct kmr_vm *vm, unsigned member,

@@ -268,15 +268,15 @@ int kmr_qmp_parse_query(const char *json, struct kmr_qmp_status *ret_status)
     return 0;
 }
 
-int kmr_qmp_parse_migrate(const char *json, unsigned *ret_percent,
-                          uint64_t *ret_bytes)
+int kmr_qmp_parse_migrate(const char *json,
+                          struct kmr_qmp_migration *ret_migration)
 {
     json_auto_t *root = parse_object(json);
     const json_t *obj = json_object_get(root, "return");
     const json_t *status = json_object_get(obj, "status");
     const json_t *ram = json_object_get(obj, "ram");
     const char *text = "none";
-    uint64_t total = 0, remaining;
+    uint64_t total = 0, sent = 0, remaining;
     unsigned percent = 0;
 
     if (!json_is_object(obj) || (status && !json_is_string(status))) {
@@ -290,6 +290,7 @@ int kmr_qmp_parse_migrate(const char *json, unsigned *ret_percent,
         percent = 100;
     } else if (json_is_object(ram)) {
         if (get_u64(ram, "total", &total) ||
+            get_u64(ram, "transferred", &sent) ||
             get_u64(ram, "remaining", &remaining)) {
             return -EBADMSG;
         }
@@ -298,8 +299,9 @@ int kmr_qmp_parse_migrate(const char *json, unsigned *ret_percent,
             percent = (unsigned)((total - remaining) / (total / 100 + 1));
         }
     }
-    *ret_bytes = total;
-    *ret_percent = percent > 100 ? 100 : percent;
+    ret_migration->percent = percent > 100 ? 100 : percent;
+    ret_migration->ram_bytes = total;
+    ret_migration->sent_bytes = sent;
     return 0;
 }
 

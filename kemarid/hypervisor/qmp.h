@@ -65,12 +65,16 @@ int kmr_qmp_parse_overload(const char *json, struct kmr_qmp_status *ret_status);
 /* Parses the reply to query-kemari. */
 int kmr_qmp_parse_query(const char *json, struct kmr_qmp_status *ret_status);
 
-/*
- * Gets the percentage of RAM transferred from the reply to query-migrate. While
- * RAM is being copied, `ret_bytes` gets its size, and otherwise 0.
- */
-int kmr_qmp_parse_migrate(const char *json, unsigned *ret_percent,
-                          uint64_t *ret_bytes);
+/* The state of the copy of the RAM. The sizes are 0 unless it is running. */
+struct kmr_qmp_migration {
+    unsigned percent; /* It falls when a further pass begins. */
+    uint64_t ram_bytes;
+    uint64_t sent_bytes; /* in all passes */
+};
+
+/* Parses the reply to query-migrate. */
+int kmr_qmp_parse_migrate(const char *json,
+                          struct kmr_qmp_migration *ret_migration);
 
 /* Gets the run state, such as "running", from the reply to query-status. */
 int kmr_qmp_parse_run_state(const char *json, char *ret_status, size_t size);

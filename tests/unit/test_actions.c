@@ -129,7 +129,7 @@ static void progress(unsigned percent, bool disks)
 {
     for (unsigned i = 0; i < 2; i++) {
         struct kmr_event event = { .type = KMR_EVENT_PROGRESS,
-                                   .progress.disks_advanced = disks,
+                                   .progress.advanced = disks,
                                    .progress.percent = percent };
 
         scenario_step(i, &event);

@@ -184,28 +184,24 @@ static void test_overload(void **state)
 
 static void test_migrate(void **state)
 {
-    unsigned percent = 5;
-    uint64_t bytes;
+    struct kmr_qmp_migration got = { .percent = 5 };
 
     (void)state;
-    assert_int_equal(kmr_qmp_parse_migrate("{\"return\":{}}", &percent, &bytes),
-                     0);
-    assert_int_equal(percent, 0);
+    assert_int_equal(kmr_qmp_parse_migrate("{\"return\":{}}", &got), 0);
+    assert_int_equal(got.percent, 0);
     assert_int_equal(
         kmr_qmp_parse_migrate(
             "{\"return\":{\"status\":\"active\",\"ram\":{\"total\":268435456,"
-            "\"remaining\":67108864}}}",
-            &percent, &bytes),
+            "\"remaining\":67108864,\"transferred\":300000000}}}",
+            &got),
         0);
-    assert_in_range(percent, 74, 75);
-    assert_int_equal(bytes, 268435456);
+    assert_in_range(got.percent, 74, 75);
+    assert_int_equal(got.ram_bytes, 268435456);
+    assert_int_equal(got.sent_bytes, 300000000);
     assert_int_equal(
-        kmr_qmp_parse_migrate("{\"return\":{\"status\":\"kemari\"}}", &percent,
-                              &bytes),
-        0);
-    assert_int_equal(percent, 100);
-    assert_int_equal(kmr_qmp_parse_migrate("{\"return\":{\"status\":7}}",
-                                           &percent, &bytes),
+        kmr_qmp_parse_migrate("{\"return\":{\"status\":\"kemari\"}}", &got), 0);
+    assert_int_equal(got.percent, 100);
+    assert_int_equal(kmr_qmp_parse_migrate("{\"return\":{\"status\":7}}", &got),
                      -EBADMSG);
 }
 

@@ -58,11 +58,27 @@ static void test_memory_and_dirty_regions_count_by_size(void **state)
     assert_int_equal(progress.percent, 95);
 }
 
+/* After the first pass, the percentage no longer shows that a copy advances. */
+static void test_later_passes_advance_while_they_can_converge(void **state)
+{
+    struct kmr_sync_progress progress = { 0 };
+    struct kmr_disk_list none = { 0 };
+
+    (void)state;
+    for (uint64_t gib = 128; gib <= 7 * 128; gib++) {
+        kmr_sync_progress_update(&progress, gib, 90, 128 * GIB, &none);
+        assert_true(kmr_sync_progress_add_sent(&progress, gib * GIB));
+        assert_false(kmr_sync_progress_add_sent(&progress, gib * GIB));
+    }
+    assert_false(kmr_sync_progress_add_sent(&progress, 9 * 128 * GIB));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_new_pass_does_not_go_back),
         cmocka_unit_test(test_memory_and_dirty_regions_count_by_size),
+        cmocka_unit_test(test_later_passes_advance_while_they_can_converge),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
