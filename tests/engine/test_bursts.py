@@ -10,14 +10,14 @@ import pytest
 
 from kmrtest.engine.faulty_disk import HANG, ScriptedDisk
 from kmrtest.engine.machine import assert_same_memory
-from kmrtest.engine.qtest import FIRMWARE, INCOMING, QTEST, poll, synchronize
+from kmrtest.engine.qtest import (BIOS_TICKS, FIRMWARE, INCOMING, QTEST, poll,
+                                  synchronize)
 from kmrtest.engine.recording import Recorder, replay
 from kmrtest.engine.replicated import BLOCK, BUFFERS, MIB, OUT, Vm, two_nodes
 
 pytestmark = pytest.mark.parallel
 
 MEMORY_MIB, STAGING, BURST = 128, 64 * MIB, 112 * MIB
-BIOS_TICKS = 0x46c  # The BIOS counts its timer interrupts here.
 PART = b"KMRT\0\0\0\x80"  # the magic number and the flags of a part
 
 

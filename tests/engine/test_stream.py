@@ -16,7 +16,8 @@ import pytest
 
 from kmrtest.engine import tls
 from kmrtest.engine.machine import PAGE, assert_same_memory
-from kmrtest.engine.qtest import FIRMWARE, INCOMING, poll
+from kmrtest.engine.qtest import BIOS_TICKS, FIRMWARE, INCOMING, QTEST, poll
+from kmrtest.engine.replicated import SIZE, Vm, fill, two_nodes
 
 pytestmark = pytest.mark.parallel
 
@@ -35,11 +36,13 @@ class Proxy:
     An edit is (magic, offset, value). An integer replaces the word at that
     offset from the magic number, and bytes are inserted there. Once `stalled`
     is set, or at the magic number `stall_at`, the proxy stops in the middle of
-    a message and keeps both connections open.
+    a message and keeps both connections open. Setting the event `resume` ends
+    a stall at `stall_at`.
     """
 
     def __init__(self, port, edits, stall_at):
         self.stalled = False
+        self.resume = threading.Event()
         self._edits = edits
         self._stall_at = stall_at
         self._ends = ()
@@ -70,8 +73,10 @@ class Proxy:
                 data += more
             if self._stall_at and self._stall_at in data:
                 self.stalled = True
-                sink.sendall(data[:data.find(self._stall_at)])
-                return
+                at = data.find(self._stall_at)
+                sink.sendall(data[:at])
+                self.resume.wait()
+                self.stalled, self._stall_at, data = False, None, data[at:]
             if self.stalled:
                 sink.sendall(data[:FRAGMENT])
                 return
@@ -92,13 +97,13 @@ class Proxy:
 class Peers:
     """Two unconnected QEMUs. `primary` and `standby` are extra arguments."""
 
-    def __init__(self, qemu, primary=(), standby=(), timeout_ms=10000):
+    def __init__(self, qemu, primary=(), standby=(), **settings):
         common = ("-M", "pc", "-accel", "tcg", "-m", str(MEMORY_MIB), *FIRMWARE)
         self.primary = qemu.start(*common, *primary)
         self.standby = qemu.start(*common, *standby, *INCOMING)
         self.proxy = None
         self._generation = 0
-        self._timeout_ms = timeout_ms
+        self._settings = {"timeout_ms": 10000, **settings}
 
     def command(self, machine, name, **arguments):
         self._generation += 1
@@ -107,8 +112,7 @@ class Peers:
 
     def _prepare(self, machine, peer):
         machine.clear_events()
-        self.command(machine, "x-kemari-prepare", peer=peer,
-                     timeout_ms=self._timeout_ms)
+        self.command(machine, "x-kemari-prepare", peer=peer, **self._settings)
         machine.enable_kemari()
 
     def use_tls(self, keys):
@@ -309,10 +313,46 @@ def test_stall_within_a_message_times_out_on_both_sides(qemu, kind):
 
 
 def test_stall_between_memory_and_hello_times_out(qemu):
-    peers = Peers(qemu, timeout_ms=STALL_MS)
+    peers = Peers(qemu, timeout_ms=STALL_MS // 2, busy_timeout_ms=STALL_MS)
     peers.connect(peers.listen_behind_proxy(stall_at=HELLO))
     peers.assert_standby_fails("before its hello")
     peers.assert_primary_gives_up(f"silent for {STALL_MS} ms")
+
+
+def test_stall_before_the_join_stops_neither_sync_nor_guest(qemu):
+    """Meanwhile the guest dirties more than the staging buffer holds."""
+    bus, memory = qemu.bus(), ("-m", "128")
+    peers = Peers(qemu, (*memory, *bus.arguments[len(QTEST):]), memory,
+                  timeout_ms=STALL_MS, staging=64 << 20)
+    poll("the BIOS to start", lambda: bus("readl", BIOS_TICKS))
+    peers.connect(peers.listen_behind_proxy(stall_at=HELLO))
+    poll("the hello", lambda: peers.proxy.stalled)
+    bus("memset", 16 << 20, 80 << 20, 1)
+    peers.primary.assert_state_stays("syncing", 2 * STALL_MS / 1000)
+    ticks = bus("readl", BIOS_TICKS)
+    poll("the guest to run", lambda: bus("readl", BIOS_TICKS) != ticks, 10)
+    peers.proxy.resume.set()
+    peers.primary.wait_state("protected")
+    peers.primary.command("stop")
+    peers.primary.wait_checkpoints(3)
+    assert_same_memory(peers.primary, peers.standby, 128)
+
+
+@pytest.mark.parametrize("stalled", ["primary", "standby"])
+def test_resync_survives_a_stall(qemu, stalled):
+    a, b = two_nodes(qemu)
+    fill(a, 0, SIZE)
+    vm = Vm(a)
+    a.machine.command("migrate-set-parameters", max_bandwidth=1 << 20)
+    vm.start_sync(b, timeout_ms=STALL_MS)
+    poll("the resync to begin", lambda: a.disk()["done"])
+    getattr(vm, stalled).machine.freeze()
+    time.sleep(2 * STALL_MS / 1000)
+    getattr(vm, stalled).machine.thaw()
+    a.assert_state("syncing")
+    a.machine.command("migrate-set-parameters", max_bandwidth=0)
+    vm.confirm()
+    vm.assert_in_sync()
 
 
 def test_connect_times_out(peers, blackhole_port):

@@ -16,6 +16,7 @@ QTEST = ("-accel", "qtest")
 INCOMING = ("-incoming", "defer")
 FIRMWARE = ("-L", "/usr/share/seabios", "-L", "/usr/share/qemu")
 TIMEOUT_S = 120
+BIOS_TICKS = 0x46c  # The BIOS counts its timer interrupts here.
 NEXT, WRITE = 1, 2  # the flags of a virtio descriptor
 PORT, RING = 0xc000, 0x100000  # where submit() maps the device and its queue
 PORT_QUEUE = 5  # the transmit queue of port 1 of virtio-serial

@@ -29,6 +29,9 @@
 #include "channel.h"
 #include "state.h"
 
+/* Both are atomic.  See kemari_channel_timeout_ms() and _is_stalled(). */
+static bool before_join, stalled;
+
 static QIOChannelSocket *get_socket(QIOChannel *ioc)
 {
     QIOChannelTLS *tls = (QIOChannelTLS *)
@@ -48,10 +51,23 @@ bool kemari_channel_check(QIOChannel *ioc, Error **errp)
     return true;
 }
 
+uint32_t kemari_channel_timeout_ms(void)
+{
+    return qatomic_read(&before_join) ?
+           MAX(kemari.timeout_ms, kemari.busy_timeout_ms) : kemari.timeout_ms;
+}
+
+/* Also times out data that the peer's kernel does not acknowledge. */
+static void set_tcp_timeout(QIOChannel *ioc)
+{
+    unsigned ms = kemari_channel_timeout_ms();
+
+    setsockopt(get_socket(ioc)->fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &ms,
+               sizeof(ms));
+}
+
 bool kemari_channel_setup(QIOChannel *ioc, Error **errp)
 {
-    QIOChannelSocket *sioc = get_socket(ioc);
-    unsigned ms = kemari.timeout_ms;
     Error *err = NULL;
 
     if (!kemari_channel_check(ioc, errp)) {
@@ -63,9 +79,22 @@ bool kemari_channel_setup(QIOChannel *ioc, Error **errp)
         return false;
     }
     qio_channel_set_delay(ioc, false);
-    /* Also time out data that the peer's kernel does not acknowledge. */
-    setsockopt(sioc->fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &ms, sizeof(ms));
+    qatomic_set(&before_join, true);
+    set_tcp_timeout(ioc);
     return true;
+}
+
+void kemari_channel_join(QIOChannel *ioc)
+{
+    if (qatomic_read(&before_join)) {
+        qatomic_set(&before_join, false);
+        set_tcp_timeout(ioc);
+    }
+}
+
+bool kemari_channel_is_stalled(void)
+{
+    return qatomic_read(&stalled);
 }
 
 int kemari_channel_fd(QIOChannel *ioc)
@@ -101,32 +130,46 @@ bool kemari_channel_await_input(QIOChannel *ioc, int64_t end_us)
                         MAX(end_us - g_get_monotonic_time(), 0) * SCALE_US);
 }
 
-/* Waits for POLLIN or POLLOUT.  Fails after the stream's timeout. */
-static bool wait_for(QIOChannel *ioc, short event, Error **errp)
+/* Returns false if @event has not occurred by the monotonic time @end_us. */
+static bool poll_until(QIOChannel *ioc, short event, int64_t end_us)
 {
     struct pollfd pfd = {
         .fd = get_socket(ioc)->fd,
         .events = event,
     };
-    int64_t end = g_get_monotonic_time() + kemari.timeout_ms * 1000LL;
-    int64_t left;
     int n;
 
-    if (event == POLLIN) {
-        stat64_set(&kemari.waiting_us, g_get_monotonic_time());
-    }
     do {
-        left = MAX(0, (end - g_get_monotonic_time() + 999) / 1000);
-        n = poll(&pfd, 1, left);
+        n = poll(&pfd, 1,
+                 MAX(0, (end_us - g_get_monotonic_time() + 999) / 1000));
     } while (n < 0 && errno == EINTR);
+    return n != 0;
+}
+
+/* Waits for POLLIN or POLLOUT.  Fails after kemari_channel_timeout_ms(). */
+static bool wait_for(QIOChannel *ioc, short event, Error **errp)
+{
+    uint32_t timeout_ms = kemari_channel_timeout_ms();
+    int64_t since_us = g_get_monotonic_time();
+    bool ready;
+
+    if (event == POLLIN) {
+        stat64_set(&kemari.waiting_us, since_us);
+    }
+    ready = poll_until(ioc, event, since_us + kemari.timeout_ms * 1000LL);
+    if (!ready && timeout_ms > kemari.timeout_ms) {
+        qatomic_set(&stalled, true);
+        ready = poll_until(ioc, event, since_us + timeout_ms * 1000LL);
+        qatomic_set(&stalled, false);
+    }
     stat64_set(&kemari.waiting_us, 0);
-    if (n == 0) {
+    if (!ready) {
         error_setg(errp, event == POLLIN ?
                    "the peer has been silent for %" PRIu32 " ms" :
                    "the peer has accepted no data for %" PRIu32 " ms",
-                   kemari.timeout_ms);
+                   timeout_ms);
     }
-    return n != 0;
+    return ready;
 }
 
 #define KEMARI_MAX_IOV 8

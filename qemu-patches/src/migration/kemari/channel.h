@@ -29,6 +29,29 @@ bool kemari_channel_check(QIOChannel *ioc, Error **errp);
 bool kemari_channel_setup(QIOChannel *ioc, Error **errp);
 
 /**
+ * kemari_channel_timeout_ms:
+ *
+ * Returns the limit of each wait for the peer.  Until the join, that is
+ * busy-timeout-ms: no output is held, no takeover is possible, and a failure
+ * would repeat the copy of all memory.  From then on, it is timeout-ms.
+ */
+uint32_t kemari_channel_timeout_ms(void);
+
+/**
+ * kemari_channel_join:
+ *
+ * Switch @ioc to timeout-ms, because this side has reached the join.
+ */
+void kemari_channel_join(QIOChannel *ioc);
+
+/**
+ * kemari_channel_is_stalled:
+ *
+ * Returns true while a wait before the join has lasted longer than timeout-ms.
+ */
+bool kemari_channel_is_stalled(void);
+
+/**
  * kemari_channel_fd:
  *
  * Returns the socket's file descriptor, which @ioc keeps owning.
@@ -63,7 +86,7 @@ bool kemari_channel_await_input(QIOChannel *ioc, int64_t end_us);
  * kemari_channel_recv_iov:
  *
  * Fill all @niov (at most 8) elements of @iov.  Fails on an error, at the end
- * of the stream, or after kemari.timeout_ms without progress.
+ * of the stream, or after kemari_channel_timeout_ms() without progress.
  */
 bool kemari_channel_recv_iov(QIOChannel *ioc, const struct iovec *iov,
                              unsigned niov, Error **errp);

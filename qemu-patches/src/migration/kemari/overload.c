@@ -18,7 +18,7 @@
  *
  * The vCPUs never wait for a resync target.  The pages that they dirty
  * meanwhile may be spread over several checkpoints, none of which allows a
- * takeover.
+ * takeover.  Nor do they wait for a standby that stalls before the join.
  *
  * While the guest dirties little, an alarm in the dirty log replaces polling.
  *
@@ -278,6 +278,9 @@ static void set_budget(int64_t pages)
 
 static KemariHeadroom headroom(int64_t dirty)
 {
+    if (kemari_channel_is_stalled()) {
+        return (KemariHeadroom) { INT64_MAX, INT64_MAX };
+    }
     return overload.phase == KEMARI_PHASE_PRECOPY ? precopy_headroom(dirty) :
                                                  checkpoint_headroom(dirty);
 }

@@ -221,6 +221,19 @@ static bool handshake(MigrationState *s, QIOChannel *ioc, Error **errp)
              kemari_disk_verify_begin_stream(errp)));
 }
 
+/*
+ * Ends the long timeout once output is held.  The guest's writes can wait for
+ * the standby a little earlier, as soon as the resync is done.
+ */
+static void update_timeout(QIOChannel *ioc)
+{
+    if (kemari_primary.buffering ||
+        (kemari_primary.resync &&
+         kemari_resync_is_done(kemari_primary.resync))) {
+        kemari_channel_join(ioc);
+    }
+}
+
 /* Sends @c and its attachments, and adds it to the checkpoints in flight. */
 static bool send_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
                             uint64_t epoch, KemariReason reason, Error **errp)
@@ -228,6 +241,7 @@ static bool send_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
     int64_t sent_us = g_get_monotonic_time();
     bool ok;
 
+    update_timeout(ioc);
     if (kemari.replicated_disks) {
         kemari_journal_pack(c, &kemari_primary.records);
         c->flags |= kemari_primary.records.headers->len ? KEMARI_CKPT_RECORDS :
@@ -338,6 +352,7 @@ static bool send_part(MigrationState *s, QIOChannel *ioc, KemariCheckpoint *c,
 {
     bool ok = true;
 
+    update_timeout(ioc);
     if (kemari.replicated_disks) {
         /* This packs no record, but notes the buffers that @c overwrites. */
         kemari_journal_pack(c, &kemari_primary.records);

@@ -107,6 +107,7 @@ static bool commit_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
 
     if (joins) {
         kemari_standby.joined = true;
+        kemari_channel_join(ioc);
         /* The write-intent bitmaps now refer to the primary's replica. */
         kemari_disks_joined();
         bql_lock();
@@ -468,7 +469,8 @@ void coroutine_fn kemari_incoming_co(MigrationIncomingState *mis)
         kemari_standby.hello_timer = timer_new_ms(QEMU_CLOCK_REALTIME,
                                                   hello_timeout, NULL);
         timer_mod(kemari_standby.hello_timer,
-                  qemu_clock_get_ms(QEMU_CLOCK_REALTIME) + kemari.timeout_ms);
+                  qemu_clock_get_ms(QEMU_CLOCK_REALTIME) +
+                      kemari_channel_timeout_ms());
         qemu_thread_create(&kemari_standby.thread, "mig/dst/kemari",
                            kemari_standby_thread, mis->from_src_file,
                            QEMU_THREAD_JOINABLE);
