@@ -1,10 +1,12 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """The initial synchronization copies the memory over several connections."""
 
+import select
 import socket
 
 import pytest
 
+from kmrtest.engine import link
 from kmrtest.engine.kept import FREE, KeepingNode, KeepingVm
 from kmrtest.engine.qtest import poll
 from kmrtest.engine.replicated import MIB
@@ -14,6 +16,7 @@ from kmrtest.qmp import QemuError
 pytestmark = pytest.mark.parallel
 
 MEMORY_MIB = 64
+TLS_HANDSHAKE = b"\x16"  # the type of a TLS record
 
 
 @pytest.fixture(params=["tls", "plain"])
@@ -75,15 +78,28 @@ def test_release_does_not_wait_for_a_hung_standby(vm):
 
 
 def test_release_does_not_wait_for_connections(vm):
-    """A listener whose queue is full does not answer the later channels."""
+    """Only the main channel reaches the standby.
+
+    The next channel stays in the listener's queue, where a TLS handshake hangs.
+    The later ones get no answer, because that queue is full.
+    """
     primary = vm.primary.machine
     vm.prepare(vm.other, sync_channels=4)
+    vm.use_tls()
+    vm.other.machine.command("migrate-incoming", uri="tcp:127.0.0.1:0")
+    address = vm.other.machine.command("query-migrate")["socket-address"][0]
     with socket.create_server(("127.0.0.1", 0), backlog=0) as listener:
         primary.command("migrate",
                         uri=f"tcp:127.0.0.1:{listener.getsockname()[1]}")
+        link.relay(listener.accept()[0], int(address["port"]))
+        poll("the next channel",
+             lambda: select.select([listener], [], [], 0)[0])
         primary.assert_state_stays("syncing", 1)
         vm.command(vm.primary, "release")
         primary.wait_state("none")
+        vm.wait_unpaired()
+        with listener.accept()[0] as channel:
+            assert (channel.recv(1) == TLS_HANDSHAKE) == bool(vm.keys)
     vm.other.kill()
     assert_protects(vm, vm.other, 4)
 

@@ -67,10 +67,13 @@ class KeepingVm(Vm):
         primary, standby = self.primary.machine, self.standby.machine
         if self.compares and self.standby.has_reused:
             primary.command("x-kemari-compare-memory", peer=standby.instance)
-        if self.keys:
-            self.keys.use(standby, "server")
-            self.keys.use(primary, "client")
+        self.use_tls()
         super().migrate()
+
+    def use_tls(self):
+        if self.keys:
+            self.keys.use(self.standby.machine, "server")
+            self.keys.use(self.primary.machine, "client")
 
     def hand_over(self):
         self.command(self.primary, "handover")

@@ -36,6 +36,15 @@ def _forward(source, sink, delay_s):
         in_flight.put(None)
 
 
+def relay(primary, port, round_trip_ms=0):
+    """Forwards the connected socket `primary` to the standby's `port`."""
+    standby = socket.create_connection(("127.0.0.1", port))
+    for end in primary, standby:
+        end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    _in_thread(_forward, standby, primary, round_trip_ms / 1000)
+    _in_thread(_forward, primary, standby, 0)
+
+
 def delay(port, round_trip_ms):
     """Starts a proxy to the standby's `port`, and returns the proxy's port.
 
@@ -43,15 +52,11 @@ def delay(port, round_trip_ms):
     """
     listener = socket.create_server(("127.0.0.1", 0))
 
-    def relay():
+    def accept():
         with listener:
             primary = listener.accept()[0]
-        standby = socket.create_connection(("127.0.0.1", port))
-        for end in primary, standby:
-            end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        _in_thread(_forward, standby, primary, round_trip_ms / 1000)
-        _forward(primary, standby, 0)
+        relay(primary, port, round_trip_ms)
 
     proxy_port = listener.getsockname()[1]
-    _in_thread(relay)
+    _in_thread(accept)
     return proxy_port
