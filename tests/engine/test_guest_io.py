@@ -2,6 +2,7 @@
 """Unusual guest I/O on replicated disks: discards, shared buffers, flash."""
 
 import os
+import tempfile
 import time
 
 import pytest
@@ -9,9 +10,9 @@ import pytest
 from kmrtest.engine import image
 from kmrtest.engine.faulty_disk import FAIL, HANG, ScriptedDisk
 from kmrtest.engine.qtest import poll
-from kmrtest.engine.replicated import (BLOCK, BUFFER, BUFFERS, DISCARD, IN,
-                                       MIB, OUT, SECTOR, SIZE, USED, Vm, fill,
-                                       read, two_nodes)
+from kmrtest.engine.replicated import (BLOCK, BUFFER, BUFFERS, DISCARD, FLUSH,
+                                       IN, MIB, OUT, SECTOR, SIZE, USED, Vm,
+                                       fill, read, two_nodes)
 from kmrtest.engine.vmconfig import BIOS, FLASH_ADDRESS, FLASH_SIZE
 
 pytestmark = pytest.mark.parallel
@@ -30,6 +31,45 @@ def test_unaligned_discard_frees_both_images(qemu):
         "data after the discard is gone"
     for node in a, b:
         assert os.stat(node.path).st_blocks * 512 <= SIZE // 4
+
+
+def test_slow_disks_flush_at_the_same_time(qemu):
+    a, b = two_nodes(qemu)
+    with ScriptedDisk.attach(a) as first, ScriptedDisk.attach(b) as second:
+        vm = Vm(a)
+        first.set_rule("[ $1 != flush ] || sleep 0.02")
+        vm.protect(b, interval_ms=10000)
+        vm.complete((OUT, 0, BLOCK))
+        vm.flush()
+        vm.complete((OUT, 0, BLOCK))
+        first.set_rule(f"[ $1 = flush ] && {HANG}")
+        requested = a.machine.checkpoints_for("write")
+        # This hangs the standby's flush only if it follows the last write.
+        second.set_rule(f"[ $1 = flush ] && cmp -s $f {a.path} && {HANG}")
+        vm.submit((FLUSH, 0, 0))
+        first.wait_hung()
+        second.wait_hung()
+        second.set_rule("")
+        poll("the flush's own checkpoint",
+             lambda: a.machine.checkpoints_for("write") > requested, 5)
+        assert not vm.is_done()
+        first.set_rule("")
+        vm.wait_done()
+
+
+def test_fast_flush_needs_no_checkpoint(qemu):
+    a, b = two_nodes(qemu)
+    with tempfile.NamedTemporaryFile(dir="/dev/shm") as in_memory:
+        in_memory.truncate(SIZE)
+        a.protocol = f"file,filename={in_memory.name}"
+        vm = Vm(a)
+    vm.protect(b, interval_ms=10000)
+    for _ in range(100):
+        vm.complete((OUT, 0, BLOCK))
+        vm.flush()
+        time.sleep(0.005)  # This is enough for a checkpoint.
+    # The journal asks for one when it fills, after four flushes at the least.
+    assert a.machine.checkpoints_for("write") < 50
 
 
 @pytest.mark.ci

@@ -80,6 +80,7 @@ typedef struct KemariDisk {
     uint64_t written;           /* number of journaled writes */
     uint64_t flushed;           /* @written at the last journaled flush */
     uint64_t unflushed;         /* bytes journaled since that flush */
+    int64_t flush_us;           /* duration of the guest's last flush */
     uint32_t discard_align;     /* bytes; 0 if the pair ignores discards */
     bool discard_tried;         /* Both sides have tried one in this stream. */
     uint64_t clearing_session;  /* session that is clearing regions, or 0 */

@@ -18,6 +18,9 @@
 #include "disks.h"
 #include "records.h"
 
+/* A flush that takes this long is worth the freeze of an extra checkpoint. */
+#define SLOW_FLUSH_US 5000
+
 /* The treatment of a write when the journal is full */
 typedef enum KemariOverflow {
     OVERFLOW_SKIP,              /* Leave it to the next resync pass. */

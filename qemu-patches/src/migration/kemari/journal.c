@@ -1,7 +1,7 @@
 /*
  * Kemari: the primary's journal of writes to replicated disks
  *
- * A request is appended to the journal when it completes.  A request in flight
+ * A write is appended to the journal when it completes.  A request in flight
  * is part of its device's state, and is resubmitted after a takeover.
  *
  * A write waits for a checkpoint only if the standby has not yet marked its
@@ -307,29 +307,29 @@ static int coroutine_fn write_part(KemariDisk *disk, BlockBackend *blk,
     return ret;
 }
 
-/* Before the join, the standby's replica is inconsistent and needs no flush. */
+/*
+ * A flush covers only completed writes, so it can be queued at once.  If it is
+ * likely to be slow, a checkpoint lets both disks flush at the same time.
+ * Before the join, the standby's replica is inconsistent and needs no flush.
+ */
 static int coroutine_fn handle_flush(KemariDisk *disk, BlockBackend *blk,
                                      const BlkOp *op)
 {
-    g_autoptr(KemariEntry) e = NULL;
-    uint64_t written;
+    int64_t began_us = g_get_monotonic_time();
     int ret;
 
-    qemu_mutex_lock(&kemari_disks.lock);
-    e = entry_new(disk, KEMARI_RECORD_FLUSH, 0, 0);
-    written = disk->written;
-    qemu_mutex_unlock(&kemari_disks.lock);
-
-    ret = blk_co_carry_out(blk, op);
-
-    QEMU_LOCK_GUARD(&kemari_disks.lock);
-    if (ret < 0) {
-        disk->failed = true;
-    } else if (kemari_journal.joined && written > disk->flushed) {
-        disk->flushed = written;
-        disk->unflushed = 0;
-        queue_entry(e);
+    WITH_QEMU_LOCK_GUARD(&kemari_disks.lock) {
+        if (kemari_journal.joined && disk->written > disk->flushed) {
+            queue_flush(disk);
+            if (disk->flush_us >= SLOW_FLUSH_US) {
+                kemari_trigger_request(KEMARI_REASON_WRITE);
+            }
+        }
     }
+    ret = blk_co_carry_out(blk, op);
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    disk->flush_us = g_get_monotonic_time() - began_us;
+    disk->failed |= ret < 0;
     return ret;
 }
 
