@@ -76,20 +76,20 @@ void kemari_standby_refused(const char *why);
 void coroutine_fn kemari_incoming_co(MigrationIncomingState *mis);
 
 /**
- * kemari_multifd_connect:
+ * kemari_sync_channels_connect:
  *
  * Like socket_send_channel_create(), but the connection can be cancelled.
  * Called in the migration thread, without the BQL.
  */
-void kemari_multifd_connect(SocketAddress *address, QIOTaskFunc done,
-                            void *opaque);
+void kemari_sync_channels_connect(SocketAddress *address, QIOTaskFunc done,
+                                  void *opaque);
 
 /**
- * kemari_multifd_cancel:
+ * kemari_sync_channels_cancel:
  *
  * End those connections, so that no thread waits for a cut link.
  */
-void kemari_multifd_cancel(void);
+void kemari_sync_channels_cancel(void);
 
 /**
  * kemari_overload_threshold:

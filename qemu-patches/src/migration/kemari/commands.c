@@ -163,7 +163,7 @@ void qmp_x_kemari_prepare(
      * Without a running migration, accept "none", "preparing" and "syncing".
      * The state stays "syncing" if "migrate" failed before its thread started.
      */
-    if (migration_is_running() || kemari_multifd_is_enabled() ||
+    if (migration_is_running() || kemari_sync_channels_enabled() ||
         (kemari.state != KEMARI_STATE_NONE &&
          !check_state(KEMARI_STATE_PREPARING, KEMARI_STATE_SYNCING, "preparing",
                       errp))) {

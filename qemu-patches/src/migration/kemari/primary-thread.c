@@ -192,7 +192,7 @@ static bool handshake(MigrationState *s, QIOChannel *ioc, Error **errp)
 
     /* End the migration stream.  Kemari's protocol follows. */
     qemu_put_byte(s->to_dst_file, QEMU_VM_EOF);
-    if (!kemari_multifd_flush() || qemu_fflush(s->to_dst_file) < 0) {
+    if (!kemari_sync_channels_flush() || qemu_fflush(s->to_dst_file) < 0) {
         error_setg(errp, "the connection to the standby was lost");
         return false;
     }
@@ -202,7 +202,7 @@ static bool handshake(MigrationState *s, QIOChannel *ioc, Error **errp)
         return false;
     }
     bql_lock();
-    kemari_multifd_end_send();
+    kemari_sync_channels_end_send();
     machine = kemari_machine_describe();
     images = kemari_shared_images_list();
     bql_unlock();

@@ -150,7 +150,7 @@ bool kemari_primary_start(Error **errp)
     }
     kemari_primary.handover = false;
     kemari_blockers_add();
-    kemari_multifd_enable();
+    kemari_sync_channels_enable();
     kemari_set_state(KEMARI_ROLE_PRIMARY, KEMARI_STATE_SYNCING,
                      "copying memory");
     return true;
@@ -158,7 +158,7 @@ bool kemari_primary_start(Error **errp)
 
 void kemari_primary_ended(MigrationState *s)
 {
-    kemari_multifd_disable();
+    kemari_sync_channels_disable();
     if (kemari.state == KEMARI_STATE_SYNCING) {
         g_autofree char *why = NULL;
 

@@ -56,7 +56,7 @@ bool kemari_standby_start(Error **errp)
     }
     /* Leave incoming packets unread while the guest does not run here. */
     filter_kemari_listen(false);
-    kemari_multifd_enable();
+    kemari_sync_channels_enable();
     return true;
 }
 
@@ -453,7 +453,7 @@ void coroutine_fn kemari_incoming_co(MigrationIncomingState *mis)
 
     migrate_set_state(&mis->state, MIGRATION_STATUS_ACTIVE,
                       MIGRATION_STATUS_KEMARI);
-    if (!kemari_multifd_end_recv(mis->from_src_file, &err) ||
+    if (!kemari_sync_channels_end_recv(mis->from_src_file, &err) ||
         !kemari_channel_setup(ioc, &err)) {
         kemari_set_state(KEMARI_ROLE_STANDBY, KEMARI_STATE_FAILED, "%s",
                          error_get_pretty(err));

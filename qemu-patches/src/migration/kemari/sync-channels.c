@@ -43,7 +43,7 @@ static void release_channel(void *opaque)
     g_rc_box_release(channel);
 }
 
-void kemari_multifd_enable(void)
+void kemari_sync_channels_enable(void)
 {
     MigrationState *s = migrate_get_current();
 
@@ -55,12 +55,12 @@ void kemari_multifd_enable(void)
     }
 }
 
-bool kemari_multifd_is_enabled(void)
+bool kemari_sync_channels_enabled(void)
 {
     return channels;
 }
 
-void kemari_multifd_disable(void)
+void kemari_sync_channels_disable(void)
 {
     MigrationState *s = migrate_get_current();
 
@@ -98,8 +98,8 @@ static void abandon(KemariSyncChannel *channel)
     qio_task_free(task);
 }
 
-void kemari_multifd_connect(SocketAddress *address, QIOTaskFunc done,
-                            void *opaque)
+void kemari_sync_channels_connect(SocketAddress *address, QIOTaskFunc done,
+                                  void *opaque)
 {
     KemariSyncChannel *channel = g_rc_box_new0(KemariSyncChannel);
 
@@ -117,7 +117,7 @@ void kemari_multifd_connect(SocketAddress *address, QIOTaskFunc done,
                                      g_rc_box_release, NULL);
 }
 
-void kemari_multifd_cancel(void)
+void kemari_sync_channels_cancel(void)
 {
     cancelled = true;
     for (unsigned i = 0; channels && i < channels->len; i++) {
@@ -131,7 +131,7 @@ void kemari_multifd_cancel(void)
     }
 }
 
-bool kemari_multifd_flush(void)
+bool kemari_sync_channels_flush(void)
 {
     /*
      * The flush announces itself in a RAM section, but none is open.  Discard
@@ -145,17 +145,17 @@ bool kemari_multifd_flush(void)
     return ret == 0;
 }
 
-void kemari_multifd_end_send(void)
+void kemari_sync_channels_end_send(void)
 {
     multifd_send_shutdown();
-    kemari_multifd_disable();
+    kemari_sync_channels_disable();
 }
 
-bool kemari_multifd_end_recv(QEMUFile *f, Error **errp)
+bool kemari_sync_channels_end_recv(QEMUFile *f, Error **errp)
 {
     multifd_recv_sync_main();
     multifd_recv_cleanup();
-    kemari_multifd_disable();
+    kemari_sync_channels_disable();
     if (qemu_file_get_error(f)) {
         error_setg(errp, "a connection was lost before all memory had arrived");
         return false;
