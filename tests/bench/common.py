@@ -10,6 +10,7 @@ import tempfile
 from kmrtest import build
 from kmrtest.engine.qtest import FIRMWARE
 from kmrtest.engine.tls import Keys
+from kmrtest.qmp import QemuError
 
 
 def argument_parser(name, description):
@@ -47,7 +48,9 @@ def protect(directory, primary, standby, timeout=20, **settings):
     standby.command("migrate-incoming", uri="tcp:127.0.0.1:0")
     port = standby.command("query-migrate")["socket-address"][0]["port"]
     primary.command("migrate", uri=f"tcp:127.0.0.1:{port}")
-    primary.wait_state("protected", timeout=timeout)
+    event = primary.wait_state("protected", "none", timeout=timeout)
+    if event["state"] == "none":
+        raise QemuError(event["reason"])
 
 
 def percentile(values, percent):

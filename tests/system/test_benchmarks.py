@@ -11,6 +11,7 @@ pytestmark = pytest.mark.parallel
 
 SHORTEST_RUNS = {
     "baseline": "--pairs 1 --rounds 1",
+    "bursts": "--gib 4 --staging-mib 64 --timeout-ms 60000",
     "disks": "--runs 1",
     "distance": "--runs 1",
     "handover": "--runs 1",
