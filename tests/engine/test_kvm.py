@@ -9,8 +9,9 @@ from pathlib import Path
 import pytest
 
 from kmrtest.engine import bare_metal
-from kmrtest.engine.machine import PAGE, assert_same_memory
-from kmrtest.engine.qtest import INCOMING, synchronize
+from kmrtest.engine.kept import open_ram
+from kmrtest.engine.machine import PAGE, assert_same_memory, dirty_ring_sizes
+from kmrtest.engine.qtest import INCOMING, QTEST, TIMEOUT_S, synchronize
 from kmrtest.wait import wait_for
 
 pytestmark = pytest.mark.nested_kvm
@@ -25,26 +26,33 @@ WRITER_MIB = 32
 KVM_GET_REGS, IOC_WRITE = 0x8090ae81, 1  # from <linux/kvm.h> and <asm/ioctl.h>
 # With chunks of 256 KiB, a small guest has as many as a large one.
 SMALL_CHUNKS = ("-global", "migration.x-clear-bitmap-shift=6")
+RING = ("-global", "kvm-accel.dirty-ring-size=1024")  # as kemarid writes it
+STAGING, BURST_MIB = 64 << 20, 80
+
+
+def assemble(directory, writer_mib):
+    return bare_metal.assemble(
+        Path(__file__).with_name("firmware.S"), directory / "firmware",
+        bare_metal.ROM, COMMAND_PORT=COMMAND_PORT,
+        STAY_IN_SMM_PORT=STAY_IN_SMM_PORT, CMD_WRITE=CMD_WRITE,
+        WRITER_MIB=writer_mib, **COUNTERS)
 
 
 @pytest.fixture(scope="module")
 def firmware(tmp_path_factory):
-    return bare_metal.assemble(
-        Path(__file__).with_name("firmware.S"),
-        tmp_path_factory.mktemp("kvm") / "firmware", bare_metal.ROM,
-        COMMAND_PORT=COMMAND_PORT, STAY_IN_SMM_PORT=STAY_IN_SMM_PORT,
-        CMD_WRITE=CMD_WRITE, WRITER_MIB=WRITER_MIB, **COUNTERS)
+    return assemble(tmp_path_factory.mktemp("kvm"), WRITER_MIB)
 
 
 class Guest:
-    """The firmware on two vCPUs."""
+    """The firmware on two vCPUs. `first` are arguments of the first QEMU."""
 
-    def __init__(self, qemu, firmware, *more, mib=4):
+    def __init__(self, qemu, firmware, *more, mib=4, first=()):
         self.qemu = qemu
+        self.mib = mib
         self.arguments = ("-accel", "kvm", "-bios", firmware, "-M", "pc",
                           "-smp", "2", "-m", str(mib),
                           "-global", "apic-common.vapic=off", *more)
-        self.primary, self.standby = qemu.start(*self.arguments), None
+        self.primary, self.standby = qemu.start(*self.arguments, *first), None
         self.expect("COMMANDS", 1)
 
     def count(self, name):
@@ -64,11 +72,27 @@ class Guest:
             self.out(COMMAND_PORT, ipi)
             self.expect("COMMANDS", done + 1)
 
-    def protect(self):
-        self.standby = self.qemu.start(*self.arguments, *INCOMING)
-        synchronize(self.qemu, self.primary, self.standby)
+    def protect(self, *more, **settings):
+        self.standby = self.qemu.start(*self.arguments, *more, *INCOMING)
+        synchronize(self.qemu, self.primary, self.standby, **settings)
         self.primary.command("x-kemari-confirm", generation=2,
                              instance=self.primary.instance)
+
+    def assert_writes(self):
+        before = self.count("WRITES")
+        wait_for("the guest to write", lambda: self.count("WRITES") != before,
+                 EVENT_S, 0.02)
+
+    def assert_standby_is_equal(self):
+        """Also asserts that the writer continues after a takeover."""
+        self.primary.wait_checkpoints(3)
+        self.assert_writes()
+        self.primary.command("stop")
+        self.primary.wait_checkpoints(3)
+        assert_same_memory(self.primary, self.standby, self.mib)
+        self.take_over()
+        self.primary.command("cont")
+        self.assert_writes()
 
     def take_over(self):
         self.primary.kill()
@@ -106,27 +130,81 @@ def schedule(threads, policy, priority):
             os.sched_setscheduler(thread, policy, os.sched_param(priority))
 
 
-@pytest.mark.parametrize("options", [(), SMALL_CHUNKS],
-                         ids=["one_chunk", "many_chunks"])
-def test_initial_sync_sends_each_page_once(qemu, firmware, options,
+@pytest.mark.parametrize("options, channels", [
+    pytest.param((), 1, id="one_chunk"),
+    pytest.param(SMALL_CHUNKS, 1, id="many_chunks"),
+    pytest.param(SMALL_CHUNKS, 4, id="multifd")])
+def test_initial_sync_sends_each_page_once(qemu, firmware, options, channels,
                                            record_property):
     guest = Guest(qemu, firmware, *options, mib=128)
-    guest.protect()
+    guest.protect(sync_channels=channels)
     ram = guest.primary.command("query-migrate")["ram"]
     ratio = (ram["duplicate"] + ram["normal"]) * PAGE / ram["total"]
     record_property("sent_per_page", round(ratio, 2))
     assert 1 <= ratio <= 1.1
 
 
-def test_dirty_log_misses_no_write(qemu, firmware):
-    guest = Guest(qemu, firmware, *SMALL_CHUNKS, mib=WRITER_MIB)
+@pytest.mark.parametrize("primary, standby, channels", [
+    pytest.param((), (), 1, id="bitmap"),
+    pytest.param((), RING, 4, id="multifd_to_ring"),
+    pytest.param(RING, (), 4, id="multifd_from_ring")])
+def test_dirty_log_misses_no_write(qemu, firmware, primary, standby, channels):
+    guest = Guest(qemu, firmware, *SMALL_CHUNKS, mib=WRITER_MIB, first=primary)
     guest.out(COMMAND_PORT, CMD_WRITE)
-    guest.protect()
-    guest.primary.wait_checkpoints(3)
-    guest.primary.command("stop")
-    guest.primary.wait_checkpoints(3)
-    assert_same_memory(guest.primary, guest.standby, WRITER_MIB)
-    assert guest.count("WRITES") > 0
+    guest.protect(*standby, sync_channels=channels)
+    for machine, ring in (guest.primary, primary), (guest.standby, standby):
+        maps = Path(f"/proc/{machine.process.pid}/maps").read_text()
+        assert dirty_ring_sizes(maps) == ([1024, 1024] if ring else [])
+    ram = guest.primary.command("query-migrate")["ram"]
+    assert bool(ram["multifd-bytes"]) == (channels > 1)
+    guest.assert_standby_is_equal()
+
+
+def assert_has_sent_parts(guest, pages_before):
+    """The burst came all at once, and was larger than the staging buffer."""
+    guest.primary.wait_checkpoints(2)
+    info = guest.primary.kemari()
+    assert (info["pages"] - pages_before) * PAGE > STAGING
+    assert info["overload"]["pauses"] > 0
+
+
+def test_burst_of_a_vcpu(qemu, workdir):
+    """With the bitmap, nothing stops a vCPU while the main loop is blocked."""
+    guest = Guest(qemu, assemble(workdir, BURST_MIB), "-M",
+                  "memory-backend=ram", "-object",
+                  f"memory-backend-memfd,id=ram,size={BURST_MIB}M",
+                  mib=BURST_MIB)
+    guest.protect(staging=STAGING, interval_ms=2000)
+    os.mkfifo(workdir / "fifo")
+    with open_ram(guest.primary) as ram:
+        def writes():
+            return int.from_bytes(os.pread(ram.fileno(), 4, COUNTERS["WRITES"]),
+                                  "little")
+
+        guest.primary.wait_checkpoints(1)
+        pages = guest.primary.kemari()["pages"]
+        guest.out(COMMAND_PORT, CMD_WRITE)
+        wait_for("the first write", writes, EVENT_S, 0.01)
+        guest.primary.send("pmemsave", val=0, size=1, filename=workdir / "fifo")
+        end = writes() + (BURST_MIB << 20) // PAGE
+        wait_for("the burst", lambda: writes() > end, TIMEOUT_S, 0.2)
+    (workdir / "fifo").read_bytes()
+    guest.primary.receive("pmemsave")
+    assert_has_sent_parts(guest, pages)
+    guest.assert_standby_is_equal()
+
+
+def test_burst_of_a_device(qemu, firmware):
+    """The ring would stop a vCPU in time, but it does not limit DMA."""
+    bus = qemu.bus()
+    guest = Guest(qemu, firmware, *RING, mib=BURST_MIB,
+                  first=bus.arguments[len(QTEST):])
+    guest.protect(staging=STAGING)
+    guest.out(COMMAND_PORT, CMD_WRITE)
+    pages = guest.primary.kemari()["pages"]
+    bus("memset", 2 << 20, BURST_MIB - 2 << 20, 1)
+    assert_has_sent_parts(guest, pages)
+    guest.assert_standby_is_equal()
 
 
 @pytest.fixture

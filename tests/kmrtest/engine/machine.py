@@ -261,3 +261,10 @@ def assert_same_memory(one, other, mib):
              if ours[at:at + PAGE] != theirs[at:at + PAGE]]
     assert not pages, (f"{len(pages)} pages of guest memory differ between "
                        f"{one.name} and {other.name}")
+
+
+def dirty_ring_sizes(maps):
+    """Returns the entries of each vCPU's dirty ring, given /proc/PID/maps."""
+    # KVM maps a ring at page 64 of the vCPU's file. An entry has 16 bytes.
+    return [(int(end, 16) - int(begin, 16)) // 16 for begin, end in re.findall(
+        r"^(\w+)-(\w+) \S+ 00040000 .*kvm-vcpu", maps, re.MULTILINE)]
