@@ -1,0 +1,39 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""A synchronization that takes long must not start over."""
+
+import pytest
+
+from kmrtest.lab import cluster, configure, faults, pair
+from kmrtest.lab.protected import ProtectedVM
+from kmrtest.wait import now_us, wait_for
+
+GUEST_MIB = 256
+
+pytestmark = pytest.mark.lab(**cluster.RELAXED_TIMEOUTS)
+
+
+class LoadedVM(ProtectedVM):
+    def create(self, command):
+        configure.memory_load(48)
+        super().create(command)
+
+
+@pytest.fixture
+def vm_class():
+    return LoadedVM
+
+
+def test_later_passes_outlast_the_stall_timeout(vm):
+    """Each of several passes over the guest's working set takes 4 s."""
+    def ended():
+        return [event for event in pair.transitions(since_us)
+                if event["from"] == "SYNCING"]
+
+    configure.kemarid(vm.primary, "[replication]", "sync_rate_mib_s = 12",
+                      "[timeouts]", "sync_stall_ms = 10000")
+    since_us = now_us()
+    faults.signal_qemu(vm.standby)
+    first, *_ = wait_for("the end of the synchronization", ended, 180, 1)
+    assert first["to"] == "IN_SYNC", first["reason"]
+    sent = pair.qmp(vm.primary, "query-migrate")["ram"]["transferred"]
+    assert sent > GUEST_MIB << 20, "the later passes were too short"
