@@ -198,8 +198,7 @@ static void apply_link_event(struct kmr_policy_context *step,
                 policy->limits.link_down_ms * MS_US) {
             kmr_policy_note(step, source, "has its carrier again");
         }
-        kmr_policy_schedule(policy,
-                            policy->now_us + policy->limits.recover_ms * MS_US);
+        kmr_policy_schedule(policy, policy->now_us);
         return;
     }
     source->down_us = policy->now_us;
@@ -209,7 +208,9 @@ static void apply_link_event(struct kmr_policy_context *step,
     kmr_rate_text(&policy->limits.flaps, limit, sizeof(limit));
     snprintf(why, sizeof(why), "lost its carrier %.1f times, threshold %s",
              source->fill, limit);
+    source->was_green = source->health == KMR_COLOR_GREEN;
     if (reached(source->fill, policy->limits.flaps.count)) {
+        source->was_green = false;
         kmr_policy_escalate(step, source, KMR_VERDICT_MOVE_PAIR, why);
     } else if (is_new || source->health == KMR_COLOR_GREEN) {
         kmr_policy_note(step, source, why);
@@ -400,13 +401,17 @@ static void tick_source(struct kmr_policy_context *step,
     }
     /*
      * 3. Return to green at `quiet_us`, when there has been no error for
-     * recover_ms and the bucket has drained to `low`.
+     * recover_ms and the bucket has drained to `low`. After a glitch, that
+     * would cost each standby on the node a full copy to another one.
      */
     if (source->health == KMR_COLOR_GREEN || source->down) {
         return;
     }
     left = kmr_policy_fill_at(source, rate, policy->now_us) - low;
-    if (left > 0) {
+    if (source->was_green &&
+        source->last_us - source->down_us < KMR_POLICY_GLITCH_MS * MS_US) {
+        quiet_us = policy->now_us;
+    } else if (left > 0) {
         uint64_t leaks_us =
             policy->now_us +
             (uint64_t)(left * (double)rate->period_us / rate->count) + 1;

@@ -35,7 +35,8 @@
 #define KMR_POLICY_VERDICTS 8  /* most verdicts of one step */
 #define KMR_POLICY_REASON 256
 #define KMR_POLICY_SCOPE (KMR_HW_NAME_MAX + 8)
-#define KMR_POLICY_NOTES 20 /* most error notes per minute */
+#define KMR_POLICY_NOTES 20       /* most error notes per minute */
+#define KMR_POLICY_GLITCH_MS 5000 /* A shorter loss of carrier is forgiven. */
 
 struct kmr_hw_verdict {
     enum kmr_verdict action;
@@ -54,6 +55,7 @@ struct kmr_policy_source {
     enum kmr_verdict issued;    /* worst verdict since it was green */
     enum kmr_verdict postponed; /* rate-limited verdict, or NOTE */
     bool down;                  /* The NIC has had no carrier since down_us. */
+    bool was_green;             /* until that loss, and it did not flap */
     uint64_t down_us;
     double fill; /* errors in the bucket, at fill_us */
     uint64_t fill_us;

@@ -224,6 +224,7 @@ def test_guest_without_uplink_moves_to_yellow_node(vm, lab):
     wait_for_network("primary-down")
     assert_kemarictl(VOTER, "status vm0", 2,
                      f"the guest has no network on {vm.primary}")
+    time.sleep(5)  # After a shorter outage, the node would be green again.
     net.heal(vm.standby, "guest")
     vm.assert_serves_on(vm.standby)
     net.heal(vm.primary, "guest")

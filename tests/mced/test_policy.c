@@ -276,6 +276,24 @@ static void test_link_loss(void **state)
     expect_trace("363601 note link:eth1 green;");
 }
 
+static void test_link_glitch(void **state)
+{
+    (void)state;
+    feed_at(1, "link:carrier name=eth1 up=0");
+    advance_to(2 * S_US);
+    feed_at(3, "link:carrier name=eth1 up=1");
+    expect_trace("1 note link:eth1 green;2 move-pair link:eth1 yellow;"
+                 "3 note link:eth1 yellow;3 note link:eth1 green;");
+    /* A glitch does not end the probation after a longer outage. */
+    feed_at(1000, "link:carrier name=eth1 up=0");
+    advance_to(1001 * S_US);
+    feed_at(1010, "link:carrier name=eth1 up=1");
+    feed_at(2000, "link:carrier name=eth1 up=0");
+    feed_at(2000.5, "link:carrier name=eth1 up=1");
+    expect_trace("1000 note link:eth1 green;1001 move-pair link:eth1 yellow;"
+                 "1010 note link:eth1 yellow;");
+}
+
 /* A rate-limited move happens later, if its cause persists. */
 static void test_postponed_move(void **state)
 {
@@ -479,6 +497,7 @@ int main(void)
         cmocka_unit_test_setup(test_page_and_channel, set_up),
         cmocka_unit_test_setup(test_disk_errors, set_up),
         cmocka_unit_test_setup(test_link_loss, set_up),
+        cmocka_unit_test_setup(test_link_glitch, set_up),
         cmocka_unit_test_setup(test_postponed_move, set_up),
         cmocka_unit_test_setup(test_pair_move_limit, set_up),
         cmocka_unit_test_setup(test_node_move_limit, set_up),
