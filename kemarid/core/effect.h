@@ -77,6 +77,7 @@ struct kmr_effect {
     /* A durable PAXOS or COMMAND waits until the new state is on disk. */
     bool durable;
     bool moving; /* INVITE: the standby is the target of a migration. */
+    bool retire; /* KILL: QEMU may first store its dirty log (process.h). */
 };
 
 struct kmr_effects {

@@ -4,10 +4,15 @@
 
 #include "core/text.h"
 
-bool kmr_kept_memory_is_due(const struct kmr_pair *pair)
+uint32_t kmr_kept_memory_ms(const struct kmr_pair *pair)
 {
     /* A non-promotable VM does not come back to the node that it has left. */
-    return pair->timeouts.kept_memory_ms != 0 && !pair->nonpromotable &&
+    return pair->nonpromotable ? 0 : pair->timeouts.kept_memory_ms;
+}
+
+bool kmr_kept_memory_is_due(const struct kmr_pair *pair)
+{
+    return kmr_kept_memory_ms(pair) != 0 &&
            (pair->phase == KMR_PHASE_PROTECTED || kmr_pair_hosts_standby(pair));
 }
 

@@ -4,8 +4,8 @@
 
 /*
  * Decides how long a node keeps a guest's memory after its QEMU has ended
- * (docs/design/kept-memory.md). The engine compares each page of it, so no
- * safety rule depends on these decisions.
+ * (docs/design/kept-memory.md). The engine itself finds out what that memory
+ * holds, so no safety rule depends on these decisions.
  */
 
 #include <stdbool.h>
@@ -22,7 +22,10 @@ struct kmr_kept_memory {
     unsigned tries;    /* standbys that got it since the last one was in sync */
 };
 
-/* Returns true if the engine has locked its memory, if it is ever going to. */
+/* Returns how long this VM's memory is kept, or 0 if it is not. */
+uint32_t kmr_kept_memory_ms(const struct kmr_pair *pair);
+
+/* Returns true if the local QEMU's memory is worth keeping from now on. */
 bool kmr_kept_memory_is_due(const struct kmr_pair *pair);
 
 /*

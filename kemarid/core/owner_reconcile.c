@@ -305,9 +305,9 @@ void kmr_owner_reconcile(struct kmr_step *step)
             return;
         }
         if (pair->phase == KMR_PHASE_HANDED_OVER) {
-            kmr_step_kill(step, "handed over");
+            kmr_step_retire(step, "handed over");
         } else {
-            kmr_step_kill(step, "another QEMU is now the primary");
+            kmr_step_retire(step, "another QEMU is now the primary");
             kmr_step_tag_transition(step, KMR_REASON_SUPERSEDED);
         }
         return;

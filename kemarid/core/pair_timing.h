@@ -18,6 +18,9 @@
 /* A QEMU's death is announced at this interval until it is recorded. */
 #define KMR_ANNOUNCE_MS 2000u
 
+/* A former primary has this long to store its dirty log and to exit. */
+#define KMR_RETIRE_MS 500u
+
 /* A kill is repeated at this interval until QEMU exits. */
 #define KMR_KILL_MS 1000u
 
@@ -46,7 +49,7 @@
  * gets a full copy. The owner checks at the given interval.
  */
 #define KMR_KEPT_MEMORY_WAIT_MS 5000u
-#define KMR_KEPT_MEMORY_POLL_MS 100u
+#define KMR_KEPT_MEMORY_POLL_MS 50u
 
 /* The backoff after a failed standby or command doubles within this range. */
 #define KMR_BACKOFF_MIN_MS 1000u

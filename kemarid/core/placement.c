@@ -128,13 +128,18 @@ static uint32_t limited(uint32_t rate_mib_s, const struct kmr_load *load)
                : rate_mib_s;
 }
 
-uint64_t kmr_placement_resync_ms(const struct kmr_step *step,
-                                 const struct kmr_peer *peer)
+static uint64_t copy_ms(const struct kmr_step *step,
+                        const struct kmr_peer *peer, uint64_t mib)
 {
     uint32_t rate_mib_s = limited(RESYNC_MIB_S, &step->event->place.local);
 
-    return step->pair->demand.disk_mib * UINT64_C(1000) /
-           limited(rate_mib_s, load_of(step, peer));
+    return mib * 1000 / limited(rate_mib_s, load_of(step, peer));
+}
+
+uint64_t kmr_placement_resync_ms(const struct kmr_step *step,
+                                 const struct kmr_peer *peer)
+{
+    return copy_ms(step, peer, step->pair->demand.disk_mib);
 }
 
 /* Returns the node whose synchronizations delay one to `peer`, or NULL. */
@@ -202,21 +207,41 @@ const struct kmr_peer *kmr_placement_best(const struct kmr_step *step)
     return best;
 }
 
+/* Returns true if a full copy to `peer` outlasts the wait for kept memory. */
+static bool copy_is_slow(const struct kmr_step *step,
+                         const struct kmr_peer *peer)
+{
+    return copy_ms(step, peer,
+                   (uint64_t)step->pair->demand.memory_mib +
+                       step->pair->demand.disk_mib) > KMR_KEPT_MEMORY_WAIT_MS;
+}
+
 bool kmr_placement_wait_for_kept_memory(struct kmr_step *step,
                                         const struct kmr_peer *best)
 {
     struct kmr_pair *pair = step->pair;
     uint64_t now_ms = step->event->now_ms;
     const struct kmr_peer *last = kmr_pair_peer(pair, pair->last_peer.node);
+    struct rating rating;
 
     if (!best || !last || !kmr_kept_memory_is_on(pair, last, now_ms) ||
         now_ms >= pair->unpaired_ms + KMR_KEPT_MEMORY_WAIT_MS ||
-        kmr_placement_is_urgent(pair)) {
+        kmr_placement_is_urgent(pair) || !last->present || !last->started ||
+        last->draining) {
         return false;
     }
-    /* Only the exit of its old QEMU may be missing. */
-    if (!last->present || !last->started || last->draining || last->idle ||
-        !is_better(rating_of(step, last), rating_of(step, best))) {
+    /*
+     * Wait for the exit of its old QEMU. A yellow node may have lost its
+     * carrier only briefly, so a large guest also waits for it to turn green.
+     */
+    rating = rating_of(step, last);
+    if (last->color == KMR_COLOR_YELLOW && best != last &&
+        copy_is_slow(step, best)) {
+        rating.by[BY_HEALTH] = kmr_color_rank(KMR_COLOR_GREEN);
+    } else if (last->idle) {
+        return false;
+    }
+    if (!is_better(rating, rating_of(step, best))) {
         return false;
     }
     pair->retry_ms = now_ms + KMR_KEPT_MEMORY_POLL_MS;

@@ -9,6 +9,7 @@
 
 #include <string.h>
 
+#include "core/pair_timing.h"
 #include "core/text.h"
 
 /* Remembers that libvirtd may still start this QEMU. */
@@ -166,6 +167,18 @@ static enum kmr_process_action on_kill(struct kmr_process *process,
     return request_kill(process, event);
 }
 
+/* The TIMER event kills a QEMU that has not exited by then. */
+static enum kmr_process_action on_retire(struct kmr_process *process,
+                                         const struct kmr_process_event *event)
+{
+    if (!kmr_process_is_active(process) || !event->exists) {
+        return on_kill(process, event);
+    }
+    process->killed = true;
+    process->due_ms = event->now_ms + KMR_RETIRE_MS;
+    return KMR_PROCESS_DO_RETIRE;
+}
+
 enum kmr_process_action kmr_process_step(struct kmr_process *process,
                                          const struct kmr_process_event *event,
                                          const char **ret_reason)
@@ -186,6 +199,8 @@ enum kmr_process_action kmr_process_step(struct kmr_process *process,
         return on_reply(process, event, ret_reason);
     case KMR_PROCESS_EVENT_KILL:
         return on_kill(process, event);
+    case KMR_PROCESS_EVENT_RETIRE:
+        return on_retire(process, event);
     case KMR_PROCESS_EVENT_EXITED:
         return report_death(process, event);
     case KMR_PROCESS_EVENT_ADOPT:

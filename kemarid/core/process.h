@@ -78,6 +78,7 @@ enum kmr_process_event_type {
     KMR_PROCESS_EVENT_SUBMITTED, /* The request was sent to libvirtd. */
     KMR_PROCESS_EVENT_REPLY,     /* The request has completed with `result`. */
     KMR_PROCESS_EVENT_KILL,      /* The pair wants QEMU dead. */
+    KMR_PROCESS_EVENT_RETIRE,    /* The same, within KMR_RETIRE_MS. */
     KMR_PROCESS_EVENT_EXITED,    /* The process has exited. */
     KMR_PROCESS_EVENT_ADOPT,     /* A previous kemarid started the instance. */
     /* The daemon has looked for the process again. */
@@ -99,6 +100,7 @@ enum kmr_process_action {
     KMR_PROCESS_DO_START,  /* Prepare the domain, and submit it. */
     KMR_PROCESS_DO_RESUME, /* Ask libvirtd to resume the guest. */
     KMR_PROCESS_DO_KILL,
+    KMR_PROCESS_DO_RETIRE, /* Ask QEMU to store its dirty log, and to exit. */
     KMR_PROCESS_REPORT_RESULT,  /* Pass libvirtd's result to the pair. */
     KMR_PROCESS_REPORT_FAILURE, /* Tell the pair that the start has failed. */
     KMR_PROCESS_REPORT_DEATH    /* Tell the pair that QEMU is dead. */

@@ -143,7 +143,7 @@ void kmr_step_command(struct kmr_step *step, enum kmr_command command,
     kmr_text_set(effect->peer, sizeof(effect->peer), pair->peer);
 }
 
-void kmr_step_kill(struct kmr_step *step, const char *reason)
+static struct kmr_effect *kill_qemu(struct kmr_step *step, const char *reason)
 {
     struct kmr_pair *pair = step->pair;
     struct kmr_effect *effect;
@@ -159,6 +159,21 @@ void kmr_step_kill(struct kmr_step *step, const char *reason)
     effect = kmr_step_effect(step, KMR_EFFECT_KILL);
     kmr_text_set(effect->id, sizeof(effect->id), pair->instance);
     kmr_text_set(effect->reason, sizeof(effect->reason), reason);
+    return effect;
+}
+
+void kmr_step_kill(struct kmr_step *step, const char *reason)
+{
+    kill_qemu(step, reason);
+}
+
+void kmr_step_retire(struct kmr_step *step, const char *reason)
+{
+    const struct kmr_pair *pair = step->pair;
+
+    kill_qemu(step, reason)->retire =
+        pair->demand.keeps_memory &&
+        pair->consensus.record.mode != KMR_MODE_DOWN;
 }
 
 struct kmr_peer *kmr_step_peer(struct kmr_step *step, const char *node)

@@ -74,6 +74,12 @@ void kmr_step_command(struct kmr_step *step, enum kmr_command command,
 void kmr_step_kill(struct kmr_step *step, const char *reason);
 
 /*
+ * Does the same for a former primary. If its memory is kept, QEMU may first
+ * store its dirty log there, which delays its death by up to KMR_RETIRE_MS.
+ */
+void kmr_step_retire(struct kmr_step *step, const char *reason);
+
+/*
  * Finds or adds the entry for `node`. Returns NULL for "", for the local node,
  * and if the table is full.
  */

@@ -443,10 +443,14 @@ static void walk_body(struct walk *walk, struct kmr_msg *msg)
         walk_text(walk, msg->address, sizeof(msg->address));
         walk_u32(walk, &msg->staging_mib);
         if (walk->version >= 15) {
-            walk_bool(walk, &msg->kept_memory);
+            /* This asked for a comparison that no standby knows any more. */
+            walk_bool(walk, &(bool){ false });
         }
         if (walk->version >= 16) {
             walk_u8(walk, &msg->sync_channels);
+        }
+        if (walk->version >= 17) {
+            walk_bool(walk, &msg->compares_ram);
         }
         break;
     case KMR_MSG_VERIFY:

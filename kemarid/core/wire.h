@@ -34,7 +34,7 @@
 
 #define KMR_WIRE_MAGIC 0x4b4d5244u
 #define KMR_WIRE_OLDEST 10 /* Every later kemarid must support it. */
-#define KMR_WIRE_VERSION 16
+#define KMR_WIRE_VERSION 17
 #define KMR_LOAD_WIRE_VERSION 15         /* the first version with load.h */
 #define KMR_WIRE_MAX (512u * 1024)       /* bytes of a message */
 #define KMR_WIRE_XML_MAX (384u * 1024)   /* bytes of an XML */
@@ -171,8 +171,8 @@ struct kmr_msg {
     char reason[KMR_REASON_MAX];
     char address[KMR_NODE_MAX]; /* READY: "tcp:ADDR:PORT" */
     uint32_t staging_mib;       /* READY: the sender's staging memory */
-    bool kept_memory;           /* READY: It is reused; since version 15. */
-    uint8_t sync_channels;      /* INVITE, READY: 0 means 1; since version 16 */
+    bool compares_ram;     /* READY: see memory_keeper.h; since version 17 */
+    uint8_t sync_channels; /* INVITE, READY: 0 means 1; since version 16 */
     /* This is the domain XML in INVITE, Ethernet frames in INPUT, and JSON in
      * DOCTOR_REPLY and TASK_*. The message does not own it. */
     const char *blob;

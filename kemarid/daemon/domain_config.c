@@ -16,6 +16,7 @@
 #include <qb/qbdefs.h>
 
 #include "core/ocf.h"
+#include "core/kept_memory.h"
 #include "core/text.h"
 #include "daemon/node_load.h"
 #include "daemon/qemu_binary.h"
@@ -161,6 +162,7 @@ int kmr_domain_config_derive(struct kmr_vm *vm,
         .generation = pair->consensus.record.generation,
         .replicated = pair->consensus.record.replicated,
         .reserved = pair->consensus.record.reserved,
+        .kept_memory_ms = kmr_kept_memory_ms(pair),
     };
     struct kmr_domxml *local = NULL, *primary = NULL;
     const char *emulator = NULL;

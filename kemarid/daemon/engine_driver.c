@@ -60,7 +60,7 @@ struct kmr_engine_driver {
     char address[KMR_NODE_MAX]; /* the standby's migration URI */
     uint32_t staging_mib;       /* the size of the standby's staging buffer */
     uint32_t rate_mib_s;        /* the bandwidth limit that QEMU has */
-    bool kept_memory;           /* The standby has reused kept memory. */
+    bool compares_ram;          /* The standby can compare its RAM. */
     struct kmr_timer poll;
     uint64_t polled_generation; /* pair.engine_generation at the last poll */
     bool overloaded;            /* The engine asks to continue unprotected. */
@@ -88,7 +88,7 @@ void kmr_engine_driver_fill_ready(const struct kmr_vm *vm, struct kmr_msg *msg)
     kmr_text_set(msg->address, sizeof(msg->address), vm->engine->address);
     msg->staging_mib = vm->engine->staging_mib;
     msg->sync_channels = vm->sync_channels;
-    msg->kept_memory = kmr_memory_keeper_is_reused(vm);
+    msg->compares_ram = kmr_memory_keeper_can_compare(vm);
 }
 
 void kmr_engine_driver_on_ready(struct kmr_vm *vm, const struct kmr_msg *msg)
@@ -97,7 +97,7 @@ void kmr_engine_driver_on_ready(struct kmr_vm *vm, const struct kmr_msg *msg)
                  msg->address);
     vm->engine->staging_mib = msg->staging_mib;
     vm->sync_channels = msg->sync_channels;
-    vm->engine->kept_memory = msg->kept_memory;
+    vm->engine->compares_ram = msg->compares_ram;
 }
 
 bool kmr_engine_driver_is_local(const struct kmr_vm *vm, const char *instance)
@@ -334,7 +334,7 @@ static int build_stream_sequence(struct kmr_vm *vm,
     }
     if (standby) {
         kmr_memory_keeper_pass(vm);
-    } else if (vm->engine->kept_memory) {
+    } else if (vm->engine->compares_ram) {
         kmr_memory_keeper_compare(vm, effect->peer);
     }
     format_prepare(vm, effect, sequence->text[n++]);

@@ -32,8 +32,8 @@ void kmr_engine_driver_execute(struct kmr_vm *vm,
 void kmr_engine_driver_reset(struct kmr_vm *vm);
 
 /*
- * On the standby: adds its migration URI, its staging size, and whether it has
- * kept memory, to a READY message.
+ * On the standby: adds its migration URI, its staging size, and whether it can
+ * compare its RAM, to a READY message.
  */
 void kmr_engine_driver_fill_ready(const struct kmr_vm *vm, struct kmr_msg *msg);
 

@@ -23,8 +23,13 @@
 #include "hypervisor/guest_ram.h"
 #include "hypervisor/qmp.h"
 
-#define FD_COMMAND(name) \
-    "{\"execute\":\"" name "\",\"arguments\":{\"fdname\":\"kemari-ram\"}}"
+#define FD_COMMAND(name, more)                                                \
+    "{\"execute\":\"" name "\",\"arguments\":{\"fdname\":\"kemari-ram\"" more \
+    "}}"
+
+/* The commands behind this one wait, too, within KMR_COMMAND_TIMEOUT_MS. */
+#define REUSE_COMMAND \
+    FD_COMMAND("x-kemari-reuse-memory", ",\"timeout-ms\":5000")
 
 struct kmr_memory_keeper {
     int fd; /* the guest's RAM, or -1 */
@@ -32,7 +37,6 @@ struct kmr_memory_keeper {
     struct kmr_timer expiry;
     enum kmr_phase phase; /* the VM's phase at the last update */
     bool inspected; /* The current QEMU's memory is not to be opened again. */
-    bool reused;    /* The current QEMU has accepted kept memory. */
 };
 
 /* Adds an event about the memory on `node`. */
@@ -60,7 +64,10 @@ static void discard(struct kmr_vm *vm, const char *reason)
 {
     if (vm->keeper->fd >= 0) {
         release(vm->keeper);
-        report(vm, vm->pair.node, "discarded", reason);
+        /* Nobody expects the memory of a stopped guest to be kept. */
+        if (vm->pair.consensus.record.mode != KMR_MODE_DOWN) {
+            report(vm, vm->pair.node, "discarded", reason);
+        }
     }
 }
 
@@ -70,18 +77,24 @@ void kmr_memory_keeper_distrust(struct kmr_vm *vm, const char *reason)
     discard(vm, reason);
 }
 
+/* Opens the current QEMU's memory once, unless the keeper has it already. */
 static void open_memory(struct kmr_vm *vm)
 {
-    int fd = kmr_guest_ram_open(&vm->proc);
+    int fd;
 
+    if (vm->keeper->fd >= 0 || vm->keeper->inspected ||
+        kmr_kept_memory_ms(&vm->pair) == 0) {
+        return;
+    }
+    fd = kmr_guest_ram_open(&vm->proc);
     vm->keeper->inspected = true;
     if (fd >= 0) {
         vm->keeper->fd = fd;
-    } else if (fd == -ENOLCK) {
+    } else if (fd == -ENOENT) {
         report(vm, vm->pair.node, "unavailable",
-               "QEMU is too old, or a memory or disk option of the domain "
-               "rules it out; see kept_memory_ms in kemari.conf(5)");
-    } else if (fd != -ENOENT && fd != -ESRCH) {
+               "QEMU is too old, or its log names a memory or disk option that "
+               "rules this out");
+    } else if (fd != -ESRCH) {
         report(vm, vm->pair.node, "unavailable", strerror(-fd));
     }
 }
@@ -123,9 +136,7 @@ void kmr_memory_keeper_update(struct kmr_vm *vm)
     }
     if (vm->proc.pid == 0) {
         keeper->inspected = false;
-        keeper->reused = false;
-    } else if (keeper->fd < 0 && !keeper->inspected &&
-               kmr_kept_memory_is_due(&vm->pair)) {
+    } else if (kmr_kept_memory_is_due(&vm->pair)) {
         open_memory(vm);
     }
     vm->pair.demand.keeps_memory = keeper->fd >= 0;
@@ -145,11 +156,11 @@ static void on_reuse_reply(const struct kmr_qmp_client_reply *reply, void *user)
 {
     struct kmr_vm *vm = user;
 
-    vm->keeper->reused = reply->err == 0;
     if (reply->err) {
         /* An engine that lacks the command still has the descriptor. */
-        kmr_qemu_monitor_send(vm, FD_COMMAND("closefd"), NULL);
+        kmr_qemu_monitor_send(vm, FD_COMMAND("closefd", ""), NULL);
         discard(vm, reply->error);
+        open_memory(vm);
     }
 }
 
@@ -157,24 +168,25 @@ void kmr_memory_keeper_pass(struct kmr_vm *vm)
 {
     int fd, err;
 
-    if (vm->keeper->fd < 0) {
+    if (vm->keeper->kept.until_ms == 0) {
+        open_memory(vm); /* The READY message needs to know about it. */
         return;
     }
     kmr_kept_memory_reuse(&vm->keeper->kept);
     fd = kmr_guest_ram_reopen(vm->keeper->fd);
-    err = fd < 0 ? fd : kmr_qemu_monitor_send_fd(vm, FD_COMMAND("getfd"), fd);
+    err =
+        fd < 0 ? fd : kmr_qemu_monitor_send_fd(vm, FD_COMMAND("getfd", ""), fd);
     if (!err) {
-        err = kmr_qemu_monitor_send(vm, FD_COMMAND("x-kemari-reuse-memory"),
-                                    on_reuse_reply);
+        err = kmr_qemu_monitor_send(vm, REUSE_COMMAND, on_reuse_reply);
     }
     if (err) {
         discard(vm, strerror(-err));
     }
 }
 
-bool kmr_memory_keeper_is_reused(const struct kmr_vm *vm)
+bool kmr_memory_keeper_can_compare(const struct kmr_vm *vm)
 {
-    return vm->keeper->reused;
+    return vm->keeper->fd >= 0;
 }
 
 static void on_compare_reply(const struct kmr_qmp_client_reply *reply,
@@ -193,7 +205,7 @@ void kmr_memory_keeper_compare(struct kmr_vm *vm, const char *peer)
     int err;
 
     snprintf(text, sizeof(text),
-             "{\"execute\":\"x-kemari-compare-memory\","
+             "{\"execute\":\"x-kemari-compare-ram\","
              "\"arguments\":{\"peer\":\"%s\"}}",
              peer);
     err = kmr_qemu_monitor_send(vm, text, on_compare_reply);
@@ -202,19 +214,34 @@ void kmr_memory_keeper_compare(struct kmr_vm *vm, const char *peer)
     }
 }
 
+/* Returns why every page was compared, for a KemariCompareScope. */
+static const char *scope_text(const char *scope)
+{
+    if (strcmp(scope, "unlogged") == 0) {
+        return ", because a dirty log is missing";
+    }
+    return strcmp(scope, "suspect") == 0
+               ? ", because a page outside the dirty logs differs"
+               : "";
+}
+
 void kmr_memory_keeper_on_compared(struct kmr_vm *vm, const char *data)
 {
     json_auto_t *json = json_loads(data, 0, NULL);
-    json_int_t total, differing, duration_ms;
+    json_int_t total, compared, differing, duration_ms;
     char text[KMR_REASON_MAX];
+    const char *scope;
 
     if (vm->pair.phase == KMR_PHASE_SYNCING &&
-        json_unpack(json, "{s:I, s:I, s:I}", "total", &total, "differing",
-                    &differing, "duration-ms", &duration_ms) == 0) {
+        json_unpack(json, "{s:s, s:I, s:I, s:I, s:I}", "scope", &scope, "total",
+                    &total, "compared", &compared, "differing", &differing,
+                    "duration-ms", &duration_ms) == 0 &&
+        strcmp(scope, "empty") != 0) {
         snprintf(text, sizeof(text),
-                 "%.1f of %.0f MiB differ; compared in %.1f s",
+                 "%.1f of %.0f MiB differ; compared %.0f MiB in %.1f s%s",
                  (double)differing / (1 << 20), (double)total / (1 << 20),
-                 (double)duration_ms / 1000);
+                 (double)compared / (1 << 20), (double)duration_ms / 1000,
+                 scope_text(scope));
         report(vm, vm->pair.peer_node, "reused", text);
     }
 }

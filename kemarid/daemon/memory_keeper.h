@@ -28,8 +28,11 @@ void kmr_memory_keeper_distrust(struct kmr_vm *vm, const char *reason);
  */
 void kmr_memory_keeper_pass(struct kmr_vm *vm);
 
-/* Returns true if the local standby has accepted kept memory. */
-bool kmr_memory_keeper_is_reused(const struct kmr_vm *vm);
+/*
+ * Returns true if the prepared local standby is known to answer a comparison.
+ * That also pays with new memory, because holes are then not sent.
+ */
+bool kmr_memory_keeper_can_compare(const struct kmr_vm *vm);
 
 /*
  * Queues the QMP command that makes the local primary compare its memory with

@@ -239,7 +239,10 @@ void kmr_qemu_on_state_saved(struct kmr_vm *vm, uint64_t ticket)
 void kmr_qemu_kill(struct kmr_vm *vm, const struct kmr_effect *effect)
 {
     struct kmr_qemu *qemu = vm->qemu;
-    struct kmr_process_event event = { .type = KMR_PROCESS_EVENT_KILL };
+    struct kmr_process_event event = {
+        .type =
+            effect->retire ? KMR_PROCESS_EVENT_RETIRE : KMR_PROCESS_EVENT_KILL,
+    };
 
     kmr_text_set(qemu->exit_reason, sizeof(qemu->exit_reason), "killed");
     if (effect->reason[0]) {
@@ -493,6 +496,9 @@ static void step_process(struct kmr_vm *vm, struct kmr_process_event *event,
     switch (action) {
     case KMR_PROCESS_DO_NOTHING:
     case KMR_PROCESS_DO_KILL:
+        break;
+    case KMR_PROCESS_DO_RETIRE:
+        kmr_qemu_monitor_send(vm, KMR_QMP("x-kemari-retire"), NULL);
         break;
     case KMR_PROCESS_DO_START:
         start(vm);

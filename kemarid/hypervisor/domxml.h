@@ -86,6 +86,7 @@ struct kmr_domxml_pair {
     uint64_t generation;
     bool replicated, reserved; /* the disk mode; neither means shared */
     uint32_t dirty_ring_size;  /* entries per vCPU, or 0 for no ring */
+    uint32_t kept_memory_ms;   /* 0 if the guest's memory is not kept */
 };
 
 /*
@@ -104,8 +105,9 @@ struct kmr_domxml_pair {
  *   - An emulated TPM keeps its state when the domain stops.
  *   - A <kemari:pair> element in <metadata> records `pair`.
  *   - <qemu:commandline> gains kemarid's QMP socket (qmp_client.h),
- *     x-kemari-pin-disks, and for a standby `-incoming defer`. A large guest
- *     with replicated disks also gets async-teardown.
+ *     x-kemari-pin-disks, the option for kept memory, and for a standby
+ *     `-incoming defer`. A large guest with replicated disks also gets
+ *     async-teardown.
  *   - A KVM domain without a <dirty-ring> gets an argument for the ring.
  *   - A plain domain loses the ROM sizes of domxml_roms.h.
  *   - The domain ID and the dynamic <seclabel> of a live XML are removed.

@@ -182,6 +182,7 @@ static void derive_metadata(xmlNode *root, const struct kmr_domxml_pair *pair)
 #define DIRTY_RING "kvm-accel.dirty-ring-size="
 #define ASYNC_TEARDOWN "async-teardown=on"
 #define PIN_DISKS "migration.x-kemari-pin-disks="
+#define KEEP_MEMORY "kemari-memory.keep-ms="
 static const struct {
     const char *name, *value;
 } kemari_args[] = {
@@ -189,6 +190,7 @@ static const struct {
     { "-chardev", "socket,id=" MONITOR_ID "," },
     { "-mon", "chardev=" MONITOR_ID "," },
     { "-global", PIN_DISKS },
+    { "-global", KEEP_MEMORY },
     { "-run-with", ASYNC_TEARDOWN },
     { "-global", DIRTY_RING },
 };
@@ -246,8 +248,7 @@ static xmlNode *add_commandline(xmlNode *root)
  * waits for that report. With async-teardown, a helper process frees it later.
  *
  * The exit then no longer waits for Linux AIO, on which shared disks rely
- * (common/proc.h). The helper would also keep huge pages and a memfd from the
- * next QEMU.
+ * (common/proc.h). The helper would also keep huge pages from the next QEMU.
  */
 static bool wants_async_teardown(xmlNode *root,
                                  const struct kmr_domxml_pair *pair,
@@ -256,8 +257,7 @@ static bool wants_async_teardown(xmlNode *root,
     xmlNode *backing = kmr_xml_child(root, "memoryBacking");
 
     return pair->replicated && memory_bytes >= KMR_DOMXML_LARGE_BYTES &&
-           !kmr_xml_child(backing, "hugepages") &&
-           !kmr_xml_prop_is(kmr_xml_child(backing, "source"), "type", "memfd");
+           !kmr_xml_child(backing, "hugepages");
 }
 
 /*
@@ -321,6 +321,12 @@ static void derive_arguments(xmlNode *root, const struct kmr_domxml_pair *pair,
     /* Forbid switching images: the next boot uses those in the original XML. */
     add_arg(cmd, "-global");
     add_arg(cmd, PIN_DISKS "on");
+    /* An emulator that does not know this option only warns. */
+    if (pair->kept_memory_ms != 0) {
+        snprintf(text, sizeof(text), KEEP_MEMORY "%u", pair->kept_memory_ms);
+        add_arg(cmd, "-global");
+        add_arg(cmd, text);
+    }
     if (wants_async_teardown(root, pair, memory_bytes)) {
         add_arg(cmd, "-run-with");
         add_arg(cmd, ASYNC_TEARDOWN);

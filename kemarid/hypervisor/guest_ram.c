@@ -11,7 +11,7 @@
 #include "common/file.h"
 #include "common/loop.h"
 
-#define RAM_LINK "/memfd:memory-backend-memfd (deleted)"
+#define RAM_LINK "/memfd:kemari-ram (deleted)"
 
 static bool links_to_ram(const char *path)
 {
@@ -46,17 +46,9 @@ static int open_link(const char *path)
     return fd;
 }
 
-static bool is_locked(int fd)
-{
-    struct flock lock = { .l_type = F_WRLCK, .l_whence = SEEK_SET };
-
-    return fcntl(fd, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
-}
-
 int kmr_guest_ram_open(const struct kmr_proc *proc)
 {
     g_auto(GStrv) names = kmr_file_list("/proc/%d/fd", (int)proc->pid);
-    int err = -ENOENT;
 
     for (char **name = names; *name; name++) {
         g_autofree char *path =
@@ -67,17 +59,14 @@ int kmr_guest_ram_open(const struct kmr_proc *proc)
             continue;
         }
         fd = open_link(path);
-        if (fd < 0) {
-            return fd;
-        }
         /* A reused pid could belong to the QEMU of another guest. */
-        err = kmr_proc_alive(proc) == 1 ? -ENOLCK : -ESRCH;
-        if (err != -ESRCH && is_locked(fd)) {
-            return fd;
+        if (fd >= 0 && kmr_proc_alive(proc) != 1) {
+            kmr_guest_ram_close(fd);
+            return -ESRCH;
         }
-        kmr_guest_ram_close(fd);
+        return fd;
     }
-    return err;
+    return kmr_proc_alive(proc) == 1 ? -ENOENT : -ESRCH;
 }
 
 static void *close_fd(void *fd)

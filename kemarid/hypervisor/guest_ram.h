@@ -11,8 +11,8 @@
 
 /*
  * Returns a descriptor for the RAM of the QEMU `proc`, or -errno. -ENOENT means
- * that QEMU has no memfd. -ENOLCK means that its engine has not locked it, so
- * it must not be reused (docs/design/kept-memory.md).
+ * that QEMU does not keep its memory (docs/design/kept-memory.md), and -ESRCH
+ * that it has exited.
  */
 int kmr_guest_ram_open(const struct kmr_proc *proc);
 

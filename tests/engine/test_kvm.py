@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from kmrtest.engine import bare_metal
-from kmrtest.engine.kept import open_ram
+from kmrtest.engine import bare_metal, qtest
+from kmrtest.engine.kept import KeepingNode, KeepingVm, keep_for, open_ram
 from kmrtest.engine.machine import PAGE, assert_same_memory, dirty_ring_sizes
 from kmrtest.engine.qtest import INCOMING, QTEST, TIMEOUT_S, synchronize
 from kmrtest.wait import wait_for
@@ -170,9 +170,7 @@ def assert_has_sent_parts(guest, pages_before):
 
 def test_burst_of_a_vcpu(qemu, workdir):
     """With the bitmap, nothing stops a vCPU while the main loop is blocked."""
-    guest = Guest(qemu, assemble(workdir, BURST_MIB), "-M",
-                  "memory-backend=ram", "-object",
-                  f"memory-backend-memfd,id=ram,size={BURST_MIB}M",
+    guest = Guest(qemu, assemble(workdir, BURST_MIB), *keep_for(),
                   mib=BURST_MIB)
     guest.protect(staging=STAGING, interval_ms=2000)
     os.mkfifo(workdir / "fifo")
@@ -205,6 +203,27 @@ def test_burst_of_a_device(qemu, firmware):
     bus("memset", 2 << 20, BURST_MIB - 2 << 20, 1)
     assert_has_sent_parts(guest, pages)
     guest.assert_standby_is_equal()
+
+
+@pytest.mark.parametrize("options", [SMALL_CHUNKS, RING],
+                         ids=["bitmap", "dirty_ring"])
+def test_dirty_logs_outlast_the_pair(qemu, firmware, options, monkeypatch):
+    """The guest writes to a quarter of its memory during each event."""
+    monkeypatch.setattr(qtest, "QTEST", ())
+    a, b = (KeepingNode(qemu, name, 4 * WRITER_MIB, "-accel", "kvm", "-bios",
+                        firmware, "-smp", "2", "-global",
+                        "apic-common.vapic=off", *options) for name in "ab")
+    vm = KeepingVm(a)
+    a.machine.hmp(f"o /b {COMMAND_PORT:#x} {CMD_WRITE:#x}")
+    vm.protect(b, interval_ms=200)
+    for event in vm.hand_over, vm.lose_standby, vm.supersede:
+        event()
+        vm.protect(a if vm.primary is b else b, interval_ms=200)
+        compared = vm.primary.machine.compared
+        assert compared["scope"] == "logged"
+        assert 0 < compared["differing"] < compared["compared"]
+        assert compared["compared"] < compared["total"] / 2
+        vm.assert_equal()
 
 
 @pytest.fixture

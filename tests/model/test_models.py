@@ -140,6 +140,11 @@ BROKEN = [
     "kept_memory NO_LOCK",
     "kept_memory CLEAR_LATE",
     "kept_memory SKIP_ZERO",
+    "kept_memory ANY_PAIR",
+    "kept_memory FORGET_AT_ACK",
+    "kept_memory NO_TRIAL_LOG",
+    "kept_memory NO_PRECOPY_LOG",
+    "kept_memory STAMP_SURVIVES",
     # The rest takes minutes, and up to 5 GiB.
     "two_voters BALLOTS=3 IN_TURN AT_ONCE",
 ]

@@ -190,7 +190,9 @@ static void do_effect(struct sim *sim, unsigned n,
         break;
     case KMR_EFFECT_KILL:
         if (!node->script.hung) {
-            sim_libvirt_process_event(sim, n, KMR_PROCESS_EVENT_KILL);
+            sim_libvirt_process_event(sim, n,
+                                      effect->retire ? KMR_PROCESS_EVENT_RETIRE
+                                                     : KMR_PROCESS_EVENT_KILL);
         }
         break;
     case KMR_EFFECT_STORE:

@@ -139,7 +139,6 @@ static void change_load(struct sim *sim, unsigned n)
     node->load.receiving.all = sim_rng_chance(sim, 15);
     node->pair.demand.disk_mib = sim_rng_below(sim, 40000);
     node->pair.demand.keeps_memory = true;
-    node->pair.timeouts.kept_memory_ms = 60000;
     drain.drain.planned = sim_rng_chance(sim, 15);
     strcpy(move.move_standby.node, node->name);
     for (unsigned m = 0; m < sim->nodes; m++) {

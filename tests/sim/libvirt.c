@@ -157,7 +157,8 @@ static void step_process(struct sim *sim, unsigned n,
     struct kmr_process_event submitted = { .type =
                                                KMR_PROCESS_EVENT_SUBMITTED };
     const char *reason = "refused by libvirt";
-    bool hidden = event->type == KMR_PROCESS_EVENT_KILL &&
+    bool hidden = (event->type == KMR_PROCESS_EVENT_KILL ||
+                   event->type == KMR_PROCESS_EVENT_RETIRE) &&
                   node->process.stage == KMR_PROCESS_CREATING;
 
     event->now_ms = sim->now_ms;
@@ -190,6 +191,12 @@ static void step_process(struct sim *sim, unsigned n,
         break;
     case KMR_PROCESS_DO_KILL:
         kill_process(sim, n);
+        break;
+    case KMR_PROCESS_DO_RETIRE:
+        /* A QEMU that is blocked runs on until the timer has it killed. */
+        if (sim->faults.quiet || sim_rng_chance(sim, 50)) {
+            kill_process(sim, n);
+        }
         break;
     case KMR_PROCESS_REPORT_RESULT:
         report_done(sim, n, event->result == KMR_PROCESS_RESULT_OK,

@@ -450,7 +450,8 @@ static bool has_async_teardown(bool replicated, unsigned gib, const char *more)
 {
     struct kmr_domxml_pair pair = { .role = KMR_DOMXML_PRIMARY,
                                     .instance = INSTANCE,
-                                    .replicated = replicated };
+                                    .replicated = replicated,
+                                    .kept_memory_ms = 7 };
     char xml[256], *derived = NULL, *plain;
     struct kmr_domxml *dom;
     bool found;
@@ -464,6 +465,8 @@ static bool has_async_teardown(bool replicated, unsigned gib, const char *more)
     found = strstr(derived, "async-teardown=on");
     plain = derive(derived, KMR_DOMXML_PLAIN, NULL);
     lacks(plain, "-run-with");
+    assert_non_null(strstr(derived, "kemari-memory.keep-ms=7"));
+    lacks(plain, "kemari-memory");
     kmr_domxml_free(dom);
     free(derived);
     free(plain);
@@ -472,13 +475,13 @@ static bool has_async_teardown(bool replicated, unsigned gib, const char *more)
 
 static void test_async_teardown(void **state)
 {
-    const char *memfd = "<memoryBacking><source type='memfd'/></memoryBacking>";
+    const char *huge = "<memoryBacking><hugepages/></memoryBacking>";
 
     (void)state;
     assert_true(has_async_teardown(true, 4, ""));
     assert_false(has_async_teardown(true, 3, ""));
     assert_false(has_async_teardown(false, 4, ""));
-    assert_false(has_async_teardown(true, 4, memfd));
+    assert_false(has_async_teardown(true, 4, huge));
 }
 
 /* Returns the derived XML, to free(). */

@@ -44,10 +44,12 @@ static int keep(void **state)
     return 0;
 }
 
-static void test_off_by_default(void **state)
+static void test_switched_off(void **state)
 {
     (void)state;
-    scenario_init(3);
+    init();
+    scenario_pair(0)->timeouts.kept_memory_ms = 0;
+    scenario_pair(1)->timeouts.kept_memory_ms = 0;
     scenario_protect();
     assert_false(kmr_kept_memory_is_due(scenario_pair(0)));
     assert_false(kmr_kept_memory_is_due(scenario_pair(1)));
@@ -152,6 +154,36 @@ static void test_wait_is_limited(void **state)
     expect_standby(2, 1500);
 }
 
+static void report_standby_health(enum kmr_color color)
+{
+    scenario_step(0, &(struct kmr_event){ .type = KMR_EVENT_HEALTH,
+                                          .health.node = "node2",
+                                          .health.color = color });
+}
+
+static void cut_cable(uint32_t memory_mib)
+{
+    scenario_pair(0)->demand.memory_mib = memory_mib;
+    scenario_engine(0, KMR_ENGINE_HOLDING, "the link is cut");
+    report_standby_health(KMR_COLOR_YELLOW);
+}
+
+static void test_large_guest_waits_for_carrier(void **state)
+{
+    (void)state;
+    cut_cable(4096);
+    scenario_run(2000);
+    report_standby_health(KMR_COLOR_GREEN);
+    expect_standby(1, 1000);
+}
+
+static void test_small_guest_does_not_wait(void **state)
+{
+    (void)state;
+    cut_cable(256);
+    expect_standby(2, 1000);
+}
+
 static void test_requested_node_wins(void **state)
 {
     (void)state;
@@ -173,7 +205,7 @@ static void test_drained_node_is_avoided(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_off_by_default),
+        cmocka_unit_test(test_switched_off),
         cmocka_unit_test_setup(test_expiry, keep),
         cmocka_unit_test_setup(test_standby_elsewhere, keep),
         cmocka_unit_test_setup(test_guest_stopped, keep),
@@ -182,6 +214,8 @@ int main(void)
         cmocka_unit_test_setup(test_handover_swaps_roles, protect),
         cmocka_unit_test_setup(test_standby_returns, protect),
         cmocka_unit_test_setup(test_wait_is_limited, protect),
+        cmocka_unit_test_setup(test_large_guest_waits_for_carrier, protect),
+        cmocka_unit_test_setup(test_small_guest_does_not_wait, protect),
         cmocka_unit_test_setup(test_requested_node_wins, protect),
         cmocka_unit_test_setup(test_drained_node_is_avoided, protect),
     };

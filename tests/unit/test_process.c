@@ -7,6 +7,7 @@
 
 #include <cmocka.h>
 
+#include "core/pair_timing.h"
 #include "core/process.h"
 
 #define START_MS 30000u
@@ -81,6 +82,20 @@ static void test_primary_is_resumed(void **state)
     assert_int_equal(send_event(KMR_PROCESS_EVENT_EXITED),
                      KMR_PROCESS_REPORT_DEATH);
     assert_int_equal(process.stage, KMR_PROCESS_NONE);
+}
+
+static void test_retiring_qemu_is_killed(void **state)
+{
+    (void)state;
+    submit_start(false);
+    exists = true;
+    reply(KMR_PROCESS_RESULT_OK);
+    assert_int_equal(send_event(KMR_PROCESS_EVENT_RETIRE),
+                     KMR_PROCESS_DO_RETIRE);
+    assert_false(kmr_process_is_active(&process));
+    assert_int_equal(process.due_ms, now_ms + KMR_RETIRE_MS);
+    assert_int_equal(send_event(KMR_PROCESS_EVENT_TIMER), KMR_PROCESS_DO_KILL);
+    assert_int_equal(send_event(KMR_PROCESS_EVENT_RETIRE), KMR_PROCESS_DO_KILL);
 }
 
 static void test_standby_is_not_resumed(void **state)
@@ -220,6 +235,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(test_primary_is_resumed, setup),
+        cmocka_unit_test_setup(test_retiring_qemu_is_killed, setup),
         cmocka_unit_test_setup(test_standby_is_not_resumed, setup),
         cmocka_unit_test_setup(test_start_waits_for_state_file, setup),
         cmocka_unit_test_setup(test_state_file_timeout, setup),

@@ -90,6 +90,7 @@ static void fill(struct kmr_msg *msg, enum kmr_msg_type type)
     strcpy(msg->address, "tcp:10.77.2.12:49300");
     msg->staging_mib = 128;
     msg->sync_channels = 4;
+    msg->compares_ram = true;
     msg->verify = (struct kmr_verify_request){ KMR_VERIFY_REPAIR, 50 };
     msg->blob = xml;
     msg->blob_len = sizeof(xml) - 1;

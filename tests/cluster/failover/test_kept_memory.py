@@ -9,32 +9,26 @@ import threading
 
 import pytest
 
-from kmrtest.lab import admin, base, cluster, disks, faults, ledger, net, pair
+from kmrtest.lab import admin, cluster, disks, faults, ledger, net, pair
 from kmrtest.lab.protected import ProtectedVM
 from kmrtest.wait import now_us, wait_for
 
 pytestmark = pytest.mark.lab(
-    why="kept memory is optional, and no false alarm may move the standby",
+    why="no false alarm may move the standby",
     token_ms=cluster.RELAXED_TIMEOUTS["token_ms"],
     settings=cluster.RELAXED_TIMEOUTS["settings"] + "kept_memory_ms = 600000\n"
     "[node]\nvm_memory_mib = 390\n")  # vm0 and its buffer need 384 MiB.
 
-BACKING = ("<memoryBacking><source type='memfd'/><access mode='shared'/>"
-           "</memoryBacking>")
 
-
-class MemfdVM(ProtectedVM):
+class UnlimitedVM(ProtectedVM):
     def create(self, command):
-        for node in base.nodes():
-            pair.on(node, "sed", "-i", f"/<vcpu>/i{BACKING}",
-                    "/etc/kemari/vm0.xml")
         # Without a limit, the third node competes for the standby.
         super().create([word for word in command if word != "clone-max=2"])
 
 
 @pytest.fixture
 def vm_class():
-    return MemfdVM
+    return UnlimitedVM
 
 
 def hand_over(primary, standby):
@@ -49,6 +43,10 @@ def cut_link(primary, standby):
 
 
 def pause_primary(primary, standby):
+    faults.pause(primary, 2.5)  # between the heartbeat's and the token's limit
+
+
+def hang_primary(primary, standby):
     faults.signal_qemu(primary, signal.SIGSTOP)
 
 
@@ -57,7 +55,7 @@ def kill_standby(primary, standby):
 
 
 def keeps_memory(node):
-    return "memory-backend-memfd" in pair.output(
+    return "kemari-ram" in pair.output(
         node, "read -r pid _ </run/lab/kemarid; ls -l /proc/$pid/fd")
 
 
@@ -72,6 +70,8 @@ def assert_memory_is_reused(vm, fault):
     assert f"vm0: {reason}" in pair.on(vm.third, "kemarictl", "events")
     differing, total = re.search(r"(\S+) of (\d+) MiB", reason).groups()
     assert float(differing) < int(total) / 10
+    assert ("dirty log is missing" in reason) == (fault is hang_primary)
+    assert "outside the dirty logs" not in reason
     assert set(pair.sides()) == {vm.primary, vm.standby}
     vm.client.wait_for_answers()
 
@@ -91,7 +91,7 @@ def test_memory_is_reused_after_each_fault(vm):
 
 
 def test_pair_stays_on_its_nodes_until_one_is_drained(vm):
-    for fault in hand_over, kill_standby, pause_primary:
+    for fault in hand_over, kill_standby, hang_primary:
         assert_memory_is_reused(vm, fault)
     assert keeps_memory(vm.primary)
     since_us = now_us()
@@ -118,7 +118,7 @@ def test_refused_memory_gets_a_whole_copy(vm):
     """The test's lock stands for a disk read that has outlived its QEMU."""
     fds = disks.live_path(vm.standby, f"/proc/{pair.qemu_pid(vm.standby)}/fd")
     link, = (each for each in fds.iterdir()
-             if "memory-backend-memfd" in os.readlink(each))
+             if "kemari-ram" in os.readlink(each))
     with open(link, "r+b") as ram:
         threading.Thread(target=fcntl.lockf, args=(ram, fcntl.LOCK_EX),
                          daemon=True).start()

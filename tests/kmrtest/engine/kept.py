@@ -5,24 +5,33 @@ import contextlib
 import os
 from pathlib import Path
 
+from kmrtest.engine.qtest import TIMEOUT_S
 from kmrtest.engine.replicated import MIB, Node, Vm, differing
+from kmrtest.qmp import QemuError
 
 FREE = 16 * MIB  # The disk driver uses no memory from here on.
 
 
+def keep_for(ms=600000):
+    """Returns QEMU's arguments for kept memory."""
+    return "-global", f"kemari-memory.keep-ms={ms}"
+
+
 def open_ram(machine):
     """Opens the memfd of the guest's RAM again, without QEMU's lock."""
+    machine.run_state()  # The machine exists when this returns.
     for link in Path(f"/proc/{machine.process.pid}/fd").iterdir():
         with contextlib.suppress(FileNotFoundError):
-            if "memory-backend-memfd" in os.readlink(link):
+            if "kemari-ram" in os.readlink(link):
                 return open(link, "r+b", buffering=0)
     raise AssertionError(f"{machine.name} has no memfd")
 
 
-def reuse(machine, ram):
+def reuse(machine, ram, timeout_ms=0):
     with open(f"/proc/self/fd/{ram.fileno()}", "r+b") as file:
         machine.pass_fd("ram", file)
-    machine.command("x-kemari-reuse-memory", fdname="ram")
+    machine.command("x-kemari-reuse-memory", fdname="ram",
+                    timeout_ms=timeout_ms)
 
 
 class KeepingNode(Node):
@@ -31,20 +40,25 @@ class KeepingNode(Node):
     def __init__(self, qemu, name, memory_mib, *arguments):
         super().__init__(qemu, name, 8 * MIB)
         self.memory_mib = memory_mib
-        self.arguments = [
-            "-M", "memory-backend=ram", "-object",
-            f"memory-backend-memfd,id=ram,size={memory_mib}M", *arguments]
+        self.arguments = [*keep_for(), *arguments]
         self.ram = None
-        self.has_reused = False
 
     def start(self, *more):
         machine = super().start(*more)
-        self.has_reused = bool(self.ram)
         if self.ram:
             reuse(machine, self.ram)
         else:
             self.ram = open_ram(machine)
         return machine
+
+    def retire(self):
+        with contextlib.suppress(QemuError):  # There is no reply.
+            self.machine.command("x-kemari-retire")
+        assert self.machine.process.wait(TIMEOUT_S) == 0
+        self.kill()
+
+    def resident_bytes(self):
+        return os.fstat(self.ram.fileno()).st_blocks * 512
 
     def poke(self, address, data):
         """Changes the memory without QEMU's knowledge."""
@@ -65,8 +79,8 @@ class KeepingVm(Vm):
 
     def migrate(self):
         primary, standby = self.primary.machine, self.standby.machine
-        if self.compares and self.standby.has_reused:
-            primary.command("x-kemari-compare-memory", peer=standby.instance)
+        if self.compares:
+            primary.command("x-kemari-compare-ram", peer=standby.instance)
         self.use_tls()
         super().migrate()
 
@@ -78,7 +92,13 @@ class KeepingVm(Vm):
     def hand_over(self):
         self.command(self.primary, "handover")
         self.primary.machine.wait_state("handed-over")
-        self.fail_over()
+        self.supersede()
+
+    def supersede(self):
+        """The standby takes over while the primary lives, as after a pause."""
+        self.take_over()
+        self.primary.retire()
+        self.swap_roles()
 
     def fail_over(self):
         self.primary.kill()

@@ -17,6 +17,11 @@ def signal_service(node, name, number=signal.SIGKILL):
     pair.shell(node, f"read -r pid _ </run/lab/{name}; kill -{number:d} $pid")
 
 
+def pause(node, seconds):
+    """Stops all processes in the node's PID namespace for a while."""
+    pair.shell(node, f"kill -STOP -1; sleep {seconds}; kill -CONT -1")
+
+
 def systemctl(node, action, name):
     pair.on(node, "systemctl", action, name)
 

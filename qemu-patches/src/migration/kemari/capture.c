@@ -42,6 +42,7 @@
 #include "overload.h"
 #include "poweroff.h"
 #include "primary.h"
+#include "ram-log.h"
 #include "resync.h"
 #include "state.h"
 #include "stats.h"
@@ -526,6 +527,7 @@ bool kemari_capture_checkpoint(KemariCheckpoint *c, QIOChannelBuffer *bioc,
     while ((ok = quiesce(c, &fz, errp))) {
         quiesced_us = g_get_monotonic_time();
         dirty = ram_checkpoint_sync();
+        kemari_ram_log_synced();
         if (needs_part(c, dirty)) {
             capture_part(c, &fz);
             return true;

@@ -25,6 +25,7 @@
 #include "heartbeat.h"
 #include "kept-memory.h"
 #include "primary.h"
+#include "ram-compare.h"
 #include "state.h"
 #include "stats.h"
 #include "sync-channels.h"
@@ -184,7 +185,8 @@ void qmp_x_kemari_prepare(
     if (!kemari.prepared) {
         kemari_backup_init();
     }
-    kemari_kept_memory_lock();
+    kemari_kept_memory_check_disks();
+    kemari_ram_compare_register();
     kemari.replicated_disks = data_id;
     kemari.data_id = data_uuid;
     kemari.instance = own_uuid;

@@ -31,6 +31,8 @@ system_ss.add(files(
   'primary.c',
   'primary-thread.c',
   'ram-compare.c',
+  'ram-digest.c',
+  'ram-log.c',
   'records.c',
   'replay.c',
   'resync.c',

@@ -41,6 +41,7 @@
 #include "overload.h"
 #include "poweroff.h"
 #include "primary.h"
+#include "ram-log.h"
 #include "records.h"
 #include "resync.h"
 #include "shared-images.h"
@@ -97,6 +98,7 @@ static bool commit_checkpoint(MigrationState *s, const KemariInFlight *sent)
     trace_kemari_acknowledged(c->seq, KemariReason_str(reason), ack_us);
     qatomic_set_u64(&kemari_primary.committed_epoch, epoch);
     kemari_primary.ack_us = ack_us;
+    kemari_ram_log_acknowledged(c->seq, kemari_primary.n_in_flight);
     if (!kemari_primary.n_in_flight) {
         kemari_overload_set_phase(KEMARI_PHASE_IDLE, NULL);
         if (kemari_primary.journaling) {

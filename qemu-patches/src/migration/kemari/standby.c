@@ -33,9 +33,11 @@
 #include "flash.h"
 #include "handshake.h"
 #include "heartbeat.h"
+#include "kept-memory.h"
 #include "machine.h"
 #include "mismatch.h"
 #include "parts.h"
+#include "ram-log.h"
 #include "replay.h"
 #include "shared-images.h"
 #include "standby.h"
@@ -145,8 +147,12 @@ static void trial_load_bh(void *opaque)
     int64_t begin = g_get_monotonic_time();
 
     if (!kemari_standby.takeover) { /* A takeover loads the state itself. */
+        if (stat64_get(&kemari.checkpoint) == 1) {
+            kemari_ram_log_start_standby();
+        }
         if (kemari_takeover_load_devices(errp)) {
             qemu_system_reset(SHUTDOWN_CAUSE_SNAPSHOT_LOAD);
+            kemari_kept_memory_stamp();
         }
         kemari_stats_add_sample(&kemari.trial, g_get_monotonic_time() - begin);
     }

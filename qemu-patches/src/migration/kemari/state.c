@@ -19,6 +19,7 @@
 #include "devices.h"
 #include "overload.h"
 #include "poweroff.h"
+#include "ram-log.h"
 #include "state.h"
 
 KemariVM kemari;
@@ -56,6 +57,7 @@ void kemari_set_state(KemariRole role, KemariState state, const char *reason,
         kemari_devices_set_write_through(false);
     }
     kemari_overload_state_changed();
+    kemari_ram_log_state_changed();
     /* Any state change lets a deferred guest shutdown proceed. */
     kemari_poweroff_end();
     qapi_event_send_kemari_state(role, state, instance, kemari.generation,

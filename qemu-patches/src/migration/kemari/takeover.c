@@ -30,6 +30,7 @@
 #include "activate.h"
 #include "backup.h"
 #include "compat.h"
+#include "kept-memory.h"
 #include "standby.h"
 #include "state.h"
 #include "takeover.h"
@@ -68,6 +69,8 @@ bool kemari_takeover_load_devices(Error **errp)
     f = qemu_file_new_input(QIO_CHANNEL(bioc));
     object_unref(OBJECT(bioc));
 
+    /* Devices may write to RAM while they load. */
+    kemari_kept_memory_unstamp();
     migration_set_in_checkpoint(true);
     cpu_synchronize_all_pre_loadvm();
 #ifdef KEMARI_QEMU_10_0
