@@ -87,7 +87,7 @@ def measure_kept_memory(mib, full_s, channels):
         nodes = {vm.primary, node}
         protect(vm, node, channels)
         for byte, event in enumerate((vm.hand_over, vm.lose_standby,
-                                      vm.fail_over), 1):
+                                      vm.supersede, vm.fail_over), 1):
             event()
             vm.primary.bus("memset", FREE, CHANGED_MIB * MIB, byte)
             seconds = protect(vm, *nodes - {vm.primary}, channels)
