@@ -35,6 +35,7 @@ class Machine(Monitor):
         self.events = []  # the data of each KEMARI_STATE
         self.overloads = []  # the data of each KEMARI_OVERLOAD
         self.compared = None  # the data of the last KEMARI_MEMORY_COMPARED
+        self.bitmap_events = []  # the data of each KEMARI_BITMAP_FILE
         self._prefix = prefix = os.path.join(directory, name)
         self.console = prefix + ".console"
         self.side = 0
@@ -80,6 +81,8 @@ class Machine(Monitor):
             self.overloads.append(data)
         elif name == "KEMARI_MEMORY_COMPARED":
             self.compared = data
+        elif name == "KEMARI_BITMAP_FILE":
+            self.bitmap_events.append(data)
 
     def clear_events(self):
         self.events = []

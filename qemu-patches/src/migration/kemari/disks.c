@@ -27,6 +27,7 @@
 #include "disk-discard.h"
 #include "disk-verify.h"
 #include "disks.h"
+#include "extents.h"
 #include "flash.h"
 #include "journal.h"
 #include "machine.h"
@@ -59,6 +60,7 @@ void kemari_disks_forget(void)
     QEMU_LOCK_GUARD(&kemari_disks.lock);
     kemari_disks.bitmap_data_id = (QemuUUID) {};
     kemari_resync_map_forget();
+    kemari_extents_forget();
 }
 
 void kemari_disks_joined(void)
@@ -67,6 +69,7 @@ void kemari_disks_joined(void)
     kemari_disks.bitmap_data_id = kemari_disks.peer_data_id;
     kemari_disks.bitmap_suspect = false;
     kemari_resync_map_forget();
+    kemari_extents_joined();
 }
 
 static void disk_removed(Notifier *notifier, void *data)
@@ -75,6 +78,7 @@ static void disk_removed(Notifier *notifier, void *data)
 
     notifier_remove(notifier);
     disk->blk = NULL;
+    kemari_extents_disk_removed();
 }
 
 /*
@@ -212,6 +216,9 @@ bool kemari_disks_attach(bool standby, Error **errp)
     g_free(kemari_disks.disk);
     kemari_disks.n = disks->len;
     kemari_disks.disk = (KemariDisk **)g_ptr_array_steal(disks, NULL);
+    WITH_QEMU_LOCK_GUARD(&kemari_disks.lock) {
+        kemari_extents_attach();
+    }
     return kemari_flash_attach(standby, errp);
 }
 
@@ -241,7 +248,8 @@ bool kemari_disks_handshake(QIOChannel *ioc, Error **errp)
     return kemari_channel_send(ioc, &kemari.data_id, sizeof(QemuUUID), errp) &&
            kemari_channel_recv(ioc, &kemari_disks.peer_data_id,
                                sizeof(QemuUUID), errp) &&
-           kemari_mismatch_handshake(ioc, errp);
+           kemari_mismatch_handshake(ioc, errp) &&
+           kemari_extents_handshake(ioc, errp);
 }
 
 void kemari_disk_clear_region(KemariDisk *disk, size_t region)
@@ -261,6 +269,9 @@ void kemari_disk_written(KemariDisk *disk, int64_t offset, int64_t bytes,
 
 int coroutine_fn kemari_disk_submit(KemariDisk *disk, const BlkOp *op)
 {
+    if (op->kind == BLK_OP_WRITE || op->kind == BLK_OP_DISCARD) {
+        kemari_extents_mark(disk, op->offset, op->bytes);
+    }
     return disk->blk ? blk_co_bypass(disk->blk, op) : -ENOMEDIUM;
 }
 

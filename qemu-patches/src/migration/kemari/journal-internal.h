@@ -79,7 +79,7 @@ extern KemariJournal kemari_journal;
  * kemari_journal_queue_region:
  *
  * Queue a MARK or CLEAR record, which sets or clears @region in the standby's
- * write-intent bitmap.  Adjacent regions share a record.
+ * write-intent bitmap, or a REVOKE record.  Adjacent regions share a record.
  * Called with kemari_disks.lock held.
  */
 void kemari_journal_queue_region(KemariDisk *disk, KemariRecordKind kind,

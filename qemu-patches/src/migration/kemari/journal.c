@@ -35,6 +35,7 @@
 #include "system/block-backend.h"
 #include "disk-discard.h"
 #include "disks.h"
+#include "extents.h"
 #include "heartbeat.h"
 #include "journal.h"
 #include "journal-internal.h"
@@ -300,6 +301,7 @@ static int coroutine_fn write_part(KemariDisk *disk, BlockBackend *blk,
         op.kind = BLK_OP_WRITE;
         op.flags = BDRV_REQ_ZERO_WRITE | BDRV_REQ_MAY_UNMAP;
     }
+    kemari_extents_mark(disk, op.offset, op.bytes);
     ret = e->record.flags & KEMARI_RECORD_DISCARD ?
               kemari_disk_discard(disk, blk, op) :
               blk_co_carry_out(blk, &op);
@@ -557,27 +559,7 @@ void kemari_journal_join(void)
 void kemari_journal_acknowledged(const KemariRecords *records, int64_t us)
 {
     QEMU_LOCK_GUARD(&kemari_disks.lock);
-    for (unsigned i = 0; i < records->headers->len; i++) {
-        const KemariRecord *record = &g_array_index(records->headers,
-                                                    KemariRecord, i);
-        KemariDisk *disk = kemari_disks.disk[record->disk];
-
-        /*
-         * The standby has updated its write-intent bitmap.  A region that
-         * waited for a MARK (PENDING) may now be written (ACTIVE), and one that
-         * waited for a CLEAR (CLEARING) is clean.  In any other state, a later
-         * change has overtaken this record.
-         */
-        KEMARI_FOREACH_REGION(r, record->offset, record->bytes) {
-            if (record->kind == KEMARI_RECORD_MARK &&
-                disk->regions[r] == KEMARI_REGION_PENDING) {
-                disk->regions[r] = KEMARI_REGION_ACTIVE;
-            } else if (record->kind == KEMARI_RECORD_CLEAR &&
-                       disk->regions[r] == KEMARI_REGION_CLEARING) {
-                kemari_disk_clear_region(disk, r);
-            }
-        }
-    }
+    kemari_write_intent_acknowledged(records);
     /* The resync target has responded, so it is not stalled. */
     if (kemari_journal.overflow == OVERFLOW_THROTTLE ||
         kemari_journal.overflow == OVERFLOW_STALLED) {

@@ -3,6 +3,7 @@
 system_ss.add(files(
   'activate.c',
   'backup.c',
+  'bitmap-file.c',
   'blockers.c',
   'capture.c',
   'channel.c',
@@ -14,6 +15,7 @@ system_ss.add(files(
   'disk-scan.c',
   'disk-verify.c',
   'disks.c',
+  'extents.c',
   'flash.c',
   'guest-recovery.c',
   'handshake.c',

@@ -26,6 +26,7 @@
 #include "channel.h"
 #include "disk-verify.h"
 #include "disks.h"
+#include "extents.h"
 #include "mismatch.h"
 #include "records.h"
 #include "state.h"
@@ -265,6 +266,7 @@ void kemari_mismatch_renumber(void)
 /* Makes the next resync cover @m, if need be by comparing everything. */
 static void mark_for_resync(const Mismatch *m)
 {
+    kemari_extents_distrust();
     if (m->unlisted || m->disk >= kemari_disks.n ||
         m->offset >= kemari_disks.disk[m->disk]->size) {
         /* Declare the write-intent bitmaps valid for no peer. */

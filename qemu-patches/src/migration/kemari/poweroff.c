@@ -59,6 +59,11 @@ bool kemari_poweroff_has_started(void)
     return poweroff.deferred || poweroff.in_sync;
 }
 
+bool kemari_poweroff_guest_has_run(void)
+{
+    return poweroff.guest_ran;
+}
+
 void kemari_poweroff_end(void)
 {
     if (!poweroff.deferred) {

@@ -29,6 +29,13 @@ bool kemari_poweroff_is_deferred(void);
 bool kemari_poweroff_has_started(void);
 
 /**
+ * kemari_poweroff_guest_has_run:
+ *
+ * Returns true if the guest has ever run in this QEMU.
+ */
+bool kemari_poweroff_guest_has_run(void);
+
+/**
  * kemari_poweroff_end:
  *
  * Let a deferred shutdown proceed, if there is one.

@@ -242,6 +242,7 @@ static bool check_records(const KemariRecords *l, const GArray *ram,
         [KEMARI_RECORD_MARK] = UINT64_MAX,
         [KEMARI_RECORD_CLEAR] = UINT64_MAX,
         [KEMARI_RECORD_COMPARE] = KEMARI_REGION_SIZE,
+        [KEMARI_RECORD_REVOKE] = KEMARI_REGION_SIZE,
     };
     unsigned at = 0;
 

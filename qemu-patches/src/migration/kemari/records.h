@@ -45,6 +45,7 @@ typedef enum KemariRecordKind {
     KEMARI_RECORD_MARK,         /* Mark regions dirty in the bitmap. */
     KEMARI_RECORD_CLEAR,        /* Mark regions clean. */
     KEMARI_RECORD_COMPARE, /* Reply with digests; only as the last record. */
+    KEMARI_RECORD_REVOKE,       /* Empty the bitmap file. */
     KEMARI_RECORD__MAX,
 } KemariRecordKind;
 

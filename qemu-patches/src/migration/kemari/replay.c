@@ -27,6 +27,7 @@
 #include "checkpoint.h"
 #include "disk-discard.h"
 #include "disks.h"
+#include "extents.h"
 #include "flash.h"
 #include "heartbeat.h"
 #include "records.h"
@@ -169,6 +170,9 @@ static void update_bitmap(KemariDisk *disk, const KemariRecord *record)
             kemari_disk_clear_region(disk, r);
         }
     }
+    if (record->kind == KEMARI_RECORD_CLEAR) {
+        kemari_extents_count_clear();
+    }
 }
 
 /* Reads a region block by block, and notes the blocks that fail. */
@@ -296,6 +300,9 @@ static int coroutine_fn replay_record(AioTask *task)
     case KEMARI_RECORD_COMPARE:
         what = "read";
         ret = compare(r, disk, record);
+        break;
+    case KEMARI_RECORD_REVOKE:
+        kemari_extents_revoke();
         break;
     default:
         /* KEMARI_RECORD_MARK or KEMARI_RECORD_CLEAR */

@@ -15,6 +15,7 @@
 #include "qemu/lockable.h"
 #include "qemu/main-loop.h"
 #include "disks.h"
+#include "extents.h"
 #include "journal.h"
 #include "records.h"
 #include "resync-map.h"
@@ -52,6 +53,16 @@ static void plan_samples(KemariDisk *disk, unsigned long *todo)
     }
 }
 
+static bool is_known_equal(const KemariResync *resync, const KemariDisk *disk,
+                           size_t region)
+{
+    if (resync->use_extents) {
+        return !kemari_extents_is_marked(disk, region);
+    }
+    return resync->use_bitmap && !kemari_disks.bitmap_suspect &&
+           disk->regions[region] == KEMARI_REGION_CLEAN;
+}
+
 void kemari_resync_plan(KemariResync *resync)
 {
     QEMU_LOCK_GUARD(&kemari_disks.lock);
@@ -64,18 +75,21 @@ void kemari_resync_plan(KemariResync *resync)
     resync->use_bitmap = !qemu_uuid_is_null(&kemari_disks.bitmap_data_id) &&
                          qemu_uuid_is_equal(&kemari_disks.bitmap_data_id,
                                             &kemari_disks.peer_data_id);
+    resync->use_extents = !resync->use_bitmap && kemari_extents_plan();
     kemari_resync_map_begin();
     for (unsigned i = 0; i < kemari_disks.n; i++) {
         KemariDisk *disk = kemari_disks.disk[i];
         uint64_t total = 0, resumed = 0;
 
         plan_samples(disk, resync->todo[i]);
+        if (resync->use_extents) {
+            set_bit(kemari_extents_sample(disk), resync->todo[i]);
+        }
         for (size_t r = 0; r < disk->n_regions; r++) {
             uint64_t bytes = region_bytes(disk, r);
             bool sample = test_bit(r, resync->todo[i]);
 
-            if (!sample && resync->use_bitmap && !kemari_disks.bitmap_suspect &&
-                disk->regions[r] == KEMARI_REGION_CLEAN) {
+            if (!sample && is_known_equal(resync, disk, r)) {
                 continue;
             }
             if (!sample && kemari_resync_map_is_in_sync(disk, r)) {

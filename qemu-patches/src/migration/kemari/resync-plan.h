@@ -10,10 +10,11 @@
  *    ("clean") only if its data is durable on both sides.
  *
  * 2. The first pass compares the regions that the write-intent bitmaps list as
- *    dirty, or all regions if the bitmaps refer to another node's disks.  It
- *    also compares a few clean regions as "samples", to detect a replaced
- *    image.  If a sample differs, the pass restarts with all regions.  What an
- *    interrupted resync has completed is skipped (resync-map.h).
+ *    dirty.  If they do not refer to the target's disks, it compares the marked
+ *    extents (extents.h), or else all regions.  It also compares a few clean
+ *    regions as "samples", to detect a replaced image.  If a sample differs,
+ *    the pass restarts with all regions.  What an interrupted resync has
+ *    completed is skipped (resync-map.h).
  *
  * 3. Meanwhile, the guest's new writes reach the target through the journal
  *    (journal.h).  Each further pass compares the regions of the writes that
@@ -54,6 +55,7 @@ struct KemariResync {
     KemariFlush *flush;         /* the flush in progress, or NULL */
     bool planned;               /* The first pass has been planned. */
     bool use_bitmap;            /* The bitmaps refer to the peer's replica. */
+    bool use_extents;           /* Only the bitmap files do (extents.h). */
     bool suspect;               /* A sample differed, so compare everything. */
     bool done;
     bool new_pass;              /* A pass starts after the next checkpoint. */

@@ -31,6 +31,7 @@
 #include "channel.h"
 #include "checkpoint.h"
 #include "disks.h"
+#include "extents.h"
 #include "heartbeat.h"
 #include "journal.h"
 #include "mismatch.h"
@@ -270,7 +271,8 @@ static void add_block(KemariResync *resync, KemariDisk *disk, int64_t offset,
 /*
  * Returns true if the block must be sent.  A difference in a clean region is
  * recorded as a mismatch instead.  A new mismatch sets *@found, and so does a
- * difference in a region that an earlier attempt has brought in sync.
+ * difference in a region that an earlier attempt has brought in sync, or that
+ * the bitmap files do not mark.
  */
 static bool should_send(KemariResync *resync, KemariDisk *disk, int64_t offset,
                         bool equal, bool *found)
@@ -284,6 +286,9 @@ static bool should_send(KemariResync *resync, KemariDisk *disk, int64_t offset,
         *found |= !kemari_journal_is_writing(disk, offset, KEMARI_BLOCK_SIZE);
         kemari_resync_map_invalidate(disk, offset, KEMARI_BLOCK_SIZE);
     }
+    *found |= resync->use_extents &&
+              !kemari_extents_is_marked(disk, resync->region) &&
+              !kemari_mismatch_is_listed(disk, offset);
     if (!resync->use_bitmap ||
         disk->regions[resync->region] != KEMARI_REGION_CLEAN) {
         return true;
@@ -510,6 +515,7 @@ static bool compare_region(KemariResync *resync, KemariDisk *disk, Error **errp)
             QEMU_LOCK_GUARD(&kemari_disks.lock);
             kemari_disks.bitmap_suspect |= resync->use_bitmap;
             kemari_resync_map_forget();
+            kemari_extents_distrust();
         }
         if (!check_mismatches(errp)) {
             return false;

@@ -33,7 +33,7 @@
  * checkpoint (migration_in_checkpoint()).  Also raise KEMARI_OLDEST_VERSION,
  * unless the code still supports the old format for an older peer.
  */
-#define KEMARI_VERSION 20
+#define KEMARI_VERSION 21
 #define KEMARI_OLDEST_VERSION 8
 #define KEMARI_DELTA_VERSION 11 /* adds delta encoding of pages */
 #define KEMARI_DATA_DELTA_VERSION 13 /* adds it for journal data */

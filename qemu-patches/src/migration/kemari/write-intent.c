@@ -11,8 +11,8 @@
  * is cleared when it has been idle for a whole pass and both sides have
  * flushed.
  *
- * The bitmaps are not persistent.  After a boot, the first resync is a full
- * one, unless x-kemari-assume-in-sync has named the standby's replica.
+ * These bitmaps are not persistent.  After a boot, the first resync relies on
+ * x-kemari-assume-in-sync, or on the coarser bitmaps of extents.h.
  *
  * The standby's bitmap follows the MARK and CLEAR records that the journal
  * sends with the checkpoints.  Until the standby has joined, that is, can take
@@ -26,9 +26,11 @@
 #include "qemu/timer.h"
 #include "system/block-backend.h"
 #include "disks.h"
+#include "extents.h"
 #include "journal-internal.h"
 #include "records.h"
 #include "state.h"
+#include "trigger.h"
 #include "write-intent.h"
 
 void kemari_write_intent_request(KemariDisk *disk, size_t region)
@@ -67,6 +69,48 @@ bool kemari_write_intent_mark(KemariDisk *disk, int64_t offset, int64_t bytes)
         }
     }
     return active;
+}
+
+void kemari_write_intent_acknowledged(const KemariRecords *records)
+{
+    for (unsigned i = 0; i < records->headers->len; i++) {
+        const KemariRecord *record = &g_array_index(records->headers,
+                                                    KemariRecord, i);
+        KemariDisk *disk = kemari_disks.disk[record->disk];
+
+        /*
+         * The standby has updated its write-intent bitmap.  A region that
+         * waited for a MARK (PENDING) may now be written (ACTIVE), and one that
+         * waited for a CLEAR (CLEARING) is clean.  In any other state, a later
+         * change has overtaken this record.
+         */
+        KEMARI_FOREACH_REGION(r, record->offset, record->bytes) {
+            if (record->kind == KEMARI_RECORD_MARK &&
+                disk->regions[r] == KEMARI_REGION_PENDING) {
+                disk->regions[r] = KEMARI_REGION_ACTIVE;
+            } else if (record->kind == KEMARI_RECORD_CLEAR &&
+                       disk->regions[r] == KEMARI_REGION_CLEARING) {
+                kemari_disk_clear_region(disk, r);
+            }
+        }
+        if (record->kind == KEMARI_RECORD_CLEAR) {
+            kemari_extents_count_clear();
+        } else if (record->kind == KEMARI_RECORD_REVOKE) {
+            kemari_extents_revoked();
+        }
+    }
+}
+
+bool kemari_write_intent_revoke(void)
+{
+    if (!kemari_disks.n || !kemari_journal.joined ||
+        (kemari.state != KEMARI_STATE_IN_SYNC &&
+         kemari.state != KEMARI_STATE_PROTECTED)) {
+        return false;
+    }
+    kemari_journal_queue_region(kemari_disks.disk[0], KEMARI_RECORD_REVOKE, 0);
+    kemari_trigger_request(KEMARI_REASON_WRITE);
+    return true;
 }
 
 /*

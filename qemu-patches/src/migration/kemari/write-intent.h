@@ -33,6 +33,22 @@ void kemari_write_intent_request(KemariDisk *disk, size_t region);
 bool kemari_write_intent_mark(KemariDisk *disk, int64_t offset, int64_t bytes);
 
 /**
+ * kemari_write_intent_acknowledged:
+ *
+ * Update the bitmaps after the standby has replayed @records.  Called with
+ * kemari_disks.lock held, which it may drop.
+ */
+void kemari_write_intent_acknowledged(const KemariRecords *records);
+
+/**
+ * kemari_write_intent_revoke:
+ *
+ * Ask the standby to empty its bitmap file.  Returns false unless this is the
+ * primary of a pair.  Called with the BQL and kemari_disks.lock held.
+ */
+bool kemari_write_intent_revoke(void);
+
+/**
  * kemari_write_intent_schedule:
  *
  * Schedule the next pass that clears idle regions.

@@ -1,0 +1,468 @@
+/*
+ * Kemari: the file that keeps a coarse write-intent bitmap across a crash
+ *
+ * A thread of its own overwrites the whole file in place, so a slow file delays
+ * only the writes that need a new mark.  A torn file fails its checksum.
+ *
+ * A file that cannot be written would lack marks, and must never be believed.
+ * A write without a durable mark therefore waits until one of these is done:
+ *
+ * 1. The file is durably empty.  That also works on a full file system.
+ * 2. The standby has emptied its file, after a REVOKE record.  Ours is useless
+ *    without it.
+ *
+ * If neither is possible, the write keeps waiting.  Nothing else could tell the
+ * next QEMU that it took place.
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#include "qemu/osdep.h"
+#include "block/block_int.h"
+#include "monitor/monitor.h"
+#include "qapi/error.h"
+#include "qapi/qapi-commands-kemari-common.h"
+#include "qapi/qapi-events-kemari-common.h"
+#include "qemu/bswap.h"
+#include "qemu/error-report.h"
+#include "qemu/lockable.h"
+#include "qemu/timer.h"
+#include "system/block-backend.h"
+#include "system/runstate.h"
+#include "bitmap-file.h"
+#include "poweroff.h"
+#include "state.h"
+#include "write-intent.h"
+
+#define FILE_MAGIC "KMRBMAP1"
+#define FILE_MAX_BYTES (1 * MiB)
+
+/* A file that takes this long for one write counts as stuck. */
+#define STUCK_MS 2000
+#define RETRY_US G_USEC_PER_SEC
+
+/* A later ctime means that another program has written or copied the file. */
+#define CTIME_SLACK_US G_USEC_PER_SEC
+
+typedef struct QEMU_PACKED KemariFileDisk {
+    uint64_t sample;
+    KemariMarks marks;
+} KemariFileDisk;
+
+/* All numbers are big-endian. */
+typedef struct QEMU_PACKED KemariFile {
+    KemariDigest checksum;      /* of all that follows */
+    char magic[8];
+    uint64_t written_us;        /* since 1970 */
+    QemuUUID data_id;
+    QemuUUID writer;
+    KemariDigest layout;        /* see digest_layout() */
+    KemariPairing pairing;
+    uint32_t n_disks;
+    KemariFileDisk disk[];
+} KemariFile;
+
+KemariBitmap kemari_bitmap;
+
+/* Protected by kemari_disks.lock */
+static struct {
+    int fd;
+    QemuUUID data_id, writer;
+    KemariDigest layout;
+    KemariFile *loaded;         /* until the disks are known */
+    QemuThread thread;
+    QemuCond cond;              /* for @due, and for kemari_bitmap.binding */
+    bool due;                   /* The thread has to store kemari_bitmap. */
+    bool busy;                  /* It is doing so. */
+    uint64_t generation;        /* changes with the pairing's ID */
+    QEMUTimer *stuck_timer;
+    bool stuck;                 /* This attempt was reported as stuck. */
+} file;
+
+void kemari_bitmap_file_report(KemariBitmapFileStatus status, const char *fmt,
+                               ...)
+{
+    g_autofree char *reason = NULL;
+    va_list ap;
+
+    va_start(ap, fmt);
+    reason = g_strdup_vprintf(fmt, ap);
+    va_end(ap);
+    if (status == KEMARI_BITMAP_FILE_STATUS_FAILED) {
+        warn_report("%s", reason);
+    }
+    qapi_event_send_kemari_bitmap_file(status, reason);
+}
+
+static size_t file_size(uint32_t n_disks)
+{
+    return sizeof(KemariFile) + (size_t)n_disks * sizeof(KemariFileDisk);
+}
+
+static KemariDigest checksum(const KemariFile *f)
+{
+    KemariDigest digest;
+
+    kemari_block_digest((const uint8_t *)f + sizeof(digest),
+                        file_size(be32_to_cpu(f->n_disks)) - sizeof(digest),
+                        &digest);
+    return digest;
+}
+
+/* Identifies the disks by their devices, images and sizes. */
+static void digest_layout(KemariDigest *digest)
+{
+    g_autoptr(GString) text = g_string_new("");
+
+    GRAPH_RDLOCK_GUARD_MAINLOOP();
+    for (unsigned i = 0; i < kemari_bitmap.n; i++) {
+        KemariDisk *disk = kemari_bitmap.disk[i].disk;
+        BlockDriverState *bs = blk_bs(disk->blk);
+
+        while (bdrv_primary_bs(bs)) {
+            bs = bdrv_primary_bs(bs);
+        }
+        g_string_append_printf(text, "%s %" PRId64 " %s\n", disk->key,
+                               disk->size, bs->filename);
+    }
+    kemari_block_digest((uint8_t *)text->str, text->len, digest);
+}
+
+void kemari_bitmap_file_get_marks(const KemariBitmapDisk *disk,
+                                  KemariMarks *marks)
+{
+    *marks = (KemariMarks) {};
+    for (size_t e = 0; e < KEMARI_MAX_EXTENTS; e++) {
+        marks->bits[e / 8] |= disk->extent[e].marked << e % 8;
+    }
+}
+
+/* Returns new contents for the file, or NULL if it has to be empty. */
+static KemariFile *encode(void)
+{
+    KemariFile *f;
+
+    if (qemu_uuid_is_null(&kemari_bitmap.pairing.id)) {
+        return NULL;
+    }
+    f = g_malloc0(file_size(kemari_bitmap.n));
+    memcpy(f->magic, FILE_MAGIC, sizeof(f->magic));
+    f->written_us = cpu_to_be64(g_get_real_time());
+    f->data_id = file.data_id;
+    f->writer = file.writer;
+    f->layout = file.layout;
+    f->pairing.id = kemari_bitmap.pairing.id;
+    f->pairing.position = cpu_to_be64(kemari_bitmap.pairing.position);
+    f->pairing.needed = cpu_to_be64(kemari_bitmap.pairing.needed);
+    f->n_disks = cpu_to_be32(kemari_bitmap.n);
+    for (unsigned i = 0; i < kemari_bitmap.n; i++) {
+        f->disk[i].sample = cpu_to_be64(kemari_bitmap.disk[i].sample);
+        kemari_bitmap_file_get_marks(&kemari_bitmap.disk[i], &f->disk[i].marks);
+    }
+    return f;
+}
+
+static void decode(const KemariFile *f)
+{
+    kemari_bitmap.pairing.id = f->pairing.id;
+    kemari_bitmap.pairing.position = be64_to_cpu(f->pairing.position);
+    kemari_bitmap.pairing.needed = be64_to_cpu(f->pairing.needed);
+    for (unsigned i = 0; i < kemari_bitmap.n; i++) {
+        KemariBitmapDisk *disk = &kemari_bitmap.disk[i];
+
+        disk->sample = be64_to_cpu(f->disk[i].sample);
+        for (size_t e = 0; e < KEMARI_MAX_EXTENTS; e++) {
+            disk->extent[e].marked = kemari_marks_test(&f->disk[i].marks, e);
+        }
+    }
+}
+
+/* Stores @f, or with NULL empties the file.  Returns 0 or -errno. */
+static int write_file(KemariFile *f)
+{
+    ssize_t size, written;
+
+    if (!f) {
+        return ftruncate(file.fd, 0) || fsync(file.fd) ? -errno : 0;
+    }
+    f->checksum = checksum(f);
+    size = file_size(be32_to_cpu(f->n_disks));
+    written = RETRY_ON_EINTR(pwrite(file.fd, f, size, 0));
+    if (written != size) {
+        return written < 0 ? -errno : -ENOSPC;
+    }
+    return qemu_fdatasync(file.fd) ? -errno : 0;
+}
+
+/* This may drop the lock. */
+static void wake_waiters(void)
+{
+    CoQueue woken;
+
+    /* A woken write may wait again, and must not be woken in a loop. */
+    qemu_co_queue_init(&woken);
+    QSIMPLEQ_CONCAT(&woken.entries, &kemari_bitmap.waiting.entries);
+    qemu_cond_broadcast(&file.cond);
+    qemu_co_enter_all(&woken, &kemari_disks.lock);
+}
+
+/* Notes that the file has the contents @f, which are of the present pairing. */
+static void note_stored(const KemariFile *f)
+{
+    kemari_bitmap.others = false;
+    kemari_bitmap.binding = f;
+    for (unsigned i = 0; f && i < kemari_bitmap.n; i++) {
+        for (size_t e = 0; e < KEMARI_MAX_EXTENTS; e++) {
+            KemariExtent *extent = &kemari_bitmap.disk[i].extent[e];
+
+            extent->durable = extent->marked &&
+                              kemari_marks_test(&f->disk[i].marks, e);
+        }
+    }
+}
+
+/* Makes one attempt, without the lock.  Returns 0 or -errno. */
+static int store_once(void)
+{
+    g_autofree KemariFile *f = encode();
+    uint64_t generation = file.generation;
+    int ret;
+
+    file.due = false;
+    qemu_mutex_unlock(&kemari_disks.lock);
+    ret = write_file(f);
+    qemu_mutex_lock(&kemari_disks.lock);
+    if (!ret && generation == file.generation) {
+        note_stored(f);
+    }
+    return ret;
+}
+
+static void store(void)
+{
+    int ret = store_once();
+
+    if (!ret) {
+        return;
+    }
+    kemari_bitmap_file_report(KEMARI_BITMAP_FILE_STATUS_FAILED,
+                              "the bitmap file can't be written: %s",
+                              strerror(-ret));
+    for (;;) {
+        kemari_bitmap_file_invalidate(KEMARI_DOUBT_IO_ERROR);
+        if (!store_once()) {
+            return;
+        }
+        timer_mod(file.stuck_timer, 0);
+        qemu_mutex_unlock(&kemari_disks.lock);
+        g_usleep(RETRY_US);
+        qemu_mutex_lock(&kemari_disks.lock);
+    }
+}
+
+static void arm_stuck_timer(void)
+{
+    timer_mod(file.stuck_timer,
+              qemu_clock_get_ms(QEMU_CLOCK_REALTIME) + STUCK_MS);
+}
+
+static void *store_thread(void *opaque)
+{
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    for (;;) {
+        while (!file.due) {
+            qemu_cond_wait(&file.cond, &kemari_disks.lock);
+        }
+        file.busy = true;
+        arm_stuck_timer();
+        store();
+        file.busy = file.stuck = false;
+        timer_del(file.stuck_timer);
+        wake_waiters();
+    }
+    return NULL;
+}
+
+static void file_is_stuck(void *opaque)
+{
+    bool revoking;
+
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    if (!file.busy || !kemari_bitmap.binding) {
+        return;
+    }
+    revoking = !kemari_bitmap.others && kemari_write_intent_revoke();
+    if (!revoking && !file.stuck) {
+        file.stuck = true;
+        kemari_bitmap_file_report(KEMARI_BITMAP_FILE_STATUS_FAILED,
+                                  "the bitmap file is stuck, and writes to "
+                                  "unmarked extents wait for it");
+    }
+    arm_stuck_timer();
+}
+
+void kemari_bitmap_file_store(void)
+{
+    if (kemari_bitmap.binding) {
+        file.due = true;
+        qemu_cond_broadcast(&file.cond);
+    }
+}
+
+static void set_pairing(const QemuUUID *id)
+{
+    kemari_bitmap.pairing = (KemariPairing) { .id = *id };
+    file.generation++;
+    kemari_bitmap_file_store();
+}
+
+void kemari_bitmap_file_bind(const QemuUUID *id)
+{
+    if (!kemari_bitmap.binding) {
+        if (file.busy) {
+            return;
+        }
+        for (unsigned i = 0; i < kemari_bitmap.n; i++) {
+            for (size_t e = 0; e < KEMARI_MAX_EXTENTS; e++) {
+                kemari_bitmap.disk[i].extent[e].durable = false;
+            }
+        }
+        kemari_bitmap.binding = true;
+    }
+    set_pairing(id);
+}
+
+void kemari_bitmap_file_invalidate(KemariDoubt doubt)
+{
+    if (kemari_bitmap.binding) {
+        kemari_bitmap.doubt = doubt;
+        set_pairing(&(QemuUUID) {});
+    }
+}
+
+void kemari_bitmap_file_wait_unbound(void)
+{
+    while (kemari_bitmap.binding) {
+        qemu_cond_wait(&file.cond, &kemari_disks.lock);
+    }
+}
+
+void kemari_bitmap_file_revoked(void)
+{
+    if (kemari_bitmap.binding) {
+        kemari_bitmap_file_report(KEMARI_BITMAP_FILE_STATUS_FAILED,
+                                  "the bitmap file is stuck, so the standby "
+                                  "has emptied its own");
+        kemari_bitmap_file_invalidate(KEMARI_DOUBT_IO_ERROR);
+        kemari_bitmap.binding = kemari_bitmap.others = false;
+        wake_waiters();
+    }
+}
+
+void kemari_bitmap_file_set_disks(void)
+{
+    g_autofree KemariFile *f = g_steal_pointer(&file.loaded);
+
+    digest_layout(&file.layout);
+    if (!f) {
+        kemari_bitmap_file_invalidate(KEMARI_DOUBT_DISKS_CHANGED);
+    } else if (kemari_poweroff_guest_has_run()) {
+        /* An ordinary incoming migration has let the guest write unmarked. */
+        kemari_bitmap.doubt = KEMARI_DOUBT_STALE;
+    } else if (be32_to_cpu(f->n_disks) != kemari_bitmap.n ||
+               memcmp(&f->layout, &file.layout, sizeof(file.layout))) {
+        kemari_bitmap.doubt = KEMARI_DOUBT_DISKS_CHANGED;
+    } else {
+        /* The next QEMU believes the file only if this one has written it. */
+        decode(f);
+        kemari_bitmap.binding = true;
+        kemari_bitmap_file_store();
+    }
+}
+
+/*
+ * Reads the file into file.loaded if the QEMU @previous has left it.  Otherwise
+ * returns the reason for doubt.  Such a file need not be emptied, because it
+ * does not name this QEMU.
+ */
+static KemariDoubt load(const QemuUUID *previous)
+{
+    g_autofree KemariFile *f = g_malloc0(FILE_MAX_BYTES);
+    ssize_t size = RETRY_ON_EINTR(pread(file.fd, f, FILE_MAX_BYTES, 0));
+    KemariDigest digest;
+    struct stat st;
+
+    if (size < 0 || fstat(file.fd, &st)) {
+        return KEMARI_DOUBT_IO_ERROR;
+    }
+    if (!size) {
+        return KEMARI_DOUBT_EMPTY;
+    }
+    if (size < file_size(be32_to_cpu(f->n_disks)) ||
+        memcmp(f->magic, FILE_MAGIC, sizeof(f->magic))) {
+        return KEMARI_DOUBT_DAMAGED;
+    }
+    digest = checksum(f);
+    if (memcmp(&f->checksum, &digest, sizeof(digest))) {
+        return KEMARI_DOUBT_DAMAGED;
+    }
+    if (!qemu_uuid_is_equal(&f->data_id, &file.data_id)) {
+        return KEMARI_DOUBT_FOREIGN;
+    }
+    if (qemu_uuid_is_null(previous) ||
+        !qemu_uuid_is_equal(&f->writer, previous)) {
+        return KEMARI_DOUBT_STALE;
+    }
+    /* An older copy from the same QEMU would pass all other checks. */
+    if (st.st_ctim.tv_sec * G_USEC_PER_SEC + st.st_ctim.tv_nsec / 1000 >
+        be64_to_cpu(f->written_us) + CTIME_SLACK_US) {
+        return KEMARI_DOUBT_TOUCHED;
+    }
+    file.loaded = g_steal_pointer(&f);
+    return KEMARI_DOUBT_EMPTY;
+}
+
+void qmp_x_kemari_open_bitmap(const char *fdname, const char *data_id,
+                              const char *writer, const char *previous,
+                              Error **errp)
+{
+    int fd = monitor_get_fd(monitor_cur(), fdname, errp);
+    QemuUUID data_uuid, writer_uuid, previous_uuid = {};
+    KemariDoubt doubt;
+
+    if (fd < 0) {
+        return;
+    }
+    if (qemu_uuid_parse(data_id, &data_uuid) < 0 ||
+        qemu_uuid_parse(writer, &writer_uuid) < 0 ||
+        (previous && qemu_uuid_parse(previous, &previous_uuid) < 0)) {
+        error_setg(errp, "data-id, writer and previous must be UUIDs");
+        close(fd);
+        return;
+    }
+    if (kemari_poweroff_guest_has_run() || kemari.prepared ||
+        kemari_bitmap.open) {
+        error_setg(errp, "the bitmap file can be opened only once, before the "
+                   "guest first runs, and before x-kemari-prepare");
+        close(fd);
+        return;
+    }
+    file.fd = fd;
+    file.data_id = data_uuid;
+    file.writer = writer_uuid;
+    doubt = load(&previous_uuid);
+    qemu_cond_init(&file.cond);
+    file.stuck_timer = timer_new_ms(QEMU_CLOCK_REALTIME, file_is_stuck, NULL);
+    WITH_QEMU_LOCK_GUARD(&kemari_disks.lock) {
+        qemu_co_queue_init(&kemari_bitmap.waiting);
+        kemari_bitmap.doubt = doubt;
+        kemari_bitmap.open = true;
+    }
+    qemu_thread_create(&file.thread, "kemari/bitmap", store_thread, NULL,
+                       QEMU_THREAD_DETACHED);
+    /* A standby attaches its disks in x-kemari-prepare. */
+    if (!runstate_check(RUN_STATE_INMIGRATE) &&
+        kemari_disks_attach(false, errp)) {
+        kemari.replicated_disks = true;
+    }
+}
