@@ -93,10 +93,10 @@ static enum resync resync_to(const struct kmr_pair *pair,
     if (relation != KMR_RELATION_EARLIER) {
         return kmr_relation_allows_copy(relation) ? RESYNC_ALL : RESYNC_REFUSED;
     }
-    /* Until its first standby, QEMU tracks the changes since the boot. */
+    /* Until its first standby, QEMU's bitmaps apply to the replica's last. */
     if (disks->last_node[0] != '\0'
             ? kmr_text_equal(peer->node, disks->last_node)
-            : peer->replica.meta.copy == disks->boot.equal_copy) {
+            : peer->replica.meta.copy == disks->replica.meta.peer_copy) {
         return RESYNC_CHANGES;
     }
     return RESYNC_COMPARED;

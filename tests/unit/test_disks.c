@@ -146,6 +146,23 @@ static void test_third_node_after_disk_failure(void **state)
     assert_int_equal(scenario_pair(2)->phase, KMR_PHASE_SYNCHRONIZED);
 }
 
+/* Both other replicas are earlier states, but only one has a bitmap for us. */
+static void test_last_peer_after_a_crash(void **state)
+{
+    test_third_node_after_disk_failure(state);
+    scenario_run(KMR_FAILED_DISK_AVOID_MS);
+    scenario_kill_qemu(2);
+    scenario_kill_qemu(0);
+    scenario_run(5000);
+    scenario_event(0, KMR_EVENT_STOP);
+    scenario_run(1000);
+    scenario_event(0, KMR_EVENT_START);
+    scenario_run(1000);
+    scenario_event(0, KMR_EVENT_PROMOTE);
+    scenario_run(5000);
+    assert_int_equal(scenario_pair(2)->phase, KMR_PHASE_SYNCHRONIZED);
+}
+
 /* The guest runs on without its kemarid: force-boot would run it twice. */
 static void test_no_force_while_it_may_run(void **state)
 {
@@ -196,6 +213,7 @@ int main(void)
         cmocka_unit_test_setup(test_relayed_owner_that_hangs, paired),
         cmocka_unit_test_setup(test_third_node_later, paired),
         cmocka_unit_test_setup(test_third_node_after_disk_failure, paired),
+        cmocka_unit_test_setup(test_last_peer_after_a_crash, paired),
         cmocka_unit_test_setup(test_no_force_while_it_may_run, paired),
         cmocka_unit_test_setup(test_waits_only_if_resync_is_slower, paired),
         cmocka_unit_test_setup(test_no_wait_after_io_error, paired),
