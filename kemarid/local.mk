@@ -69,6 +69,7 @@ kemarid_libkmrcore_a_CFLAGS = $(AM_CFLAGS)
 
 sbin_PROGRAMS += kemarid/kemarid
 kemarid_kemarid_SOURCES = \
+	kemarid/daemon/bitmap_file.c kemarid/daemon/bitmap_file.h \
 	kemarid/daemon/broadcast.c kemarid/daemon/broadcast.h \
 	kemarid/daemon/client_request.c kemarid/daemon/client_request.h \
 	kemarid/daemon/cluster_task.c kemarid/daemon/cluster_task.h \

@@ -24,6 +24,7 @@
 #include "core/command.h"
 #include "core/process.h"
 #include "core/text.h"
+#include "daemon/bitmap_file.h"
 #include "daemon/frame_relay.h"
 #include "daemon/guest_watch.h"
 #include "daemon/memory_keeper.h"
@@ -373,6 +374,7 @@ static int build_standby_sequence(struct kmr_vm *vm,
         return -ENAMETOOLONG;
     }
     vm->engine->staging_mib = vm->config.staging_mib;
+    kmr_bitmap_file_pass(vm);
     return build_stream_sequence(vm, effect, true);
 }
 

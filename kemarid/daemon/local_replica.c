@@ -44,12 +44,13 @@ struct kmr_local_replica {
     struct kmr_timer store_timer, watch_timer;
     struct image *images;
     size_t count;
-    uint64_t instance; /* the QEMU that has the images open, or 0 */
-    pid_t qemu_pid;    /* its pid, kept after its exit; 0 if unknown */
-    bool has_device;   /* At least one image is a block device. */
-    char *xml;         /* see kmr_local_replica_xml() */
-    char *live_xml;    /* for the next store request, or NULL */
-    char *sizes;       /* see kmr_local_replica_sizes() */
+    uint64_t instance;         /* the QEMU that has the images open, or 0 */
+    pid_t qemu_pid;            /* its pid, kept after its exit; 0 if unknown */
+    bool has_device;           /* At least one image is a block device. */
+    char *xml;                 /* see kmr_local_replica_xml() */
+    char *live_xml;            /* for the next store request, or NULL */
+    char *sizes;               /* see kmr_local_replica_sizes() */
+    uint64_t opened, previous; /* see kmr_local_replica_take_previous() */
     struct {
         kmr_local_replica_cb cb;
         void *user;
@@ -65,6 +66,16 @@ void kmr_local_replica_uuid(uint64_t id, char ret_uuid[KMR_UUID_MAX])
 const char *kmr_local_replica_xml(const struct kmr_vm *vm)
 {
     return vm->replica->xml ? vm->replica->xml : "";
+}
+
+bool kmr_local_replica_take_previous(struct kmr_vm *vm, uint64_t *ret_instance)
+{
+    if (vm->replica->opened != kmr_replica_id(vm->pair.instance)) {
+        return false;
+    }
+    vm->replica->opened = 0;
+    *ret_instance = vm->replica->previous;
+    return true;
 }
 
 void kmr_local_replica_follow(struct kmr_vm *vm, const char *xml)
@@ -393,6 +404,11 @@ static void finish_request(struct kmr_vm *vm, json_t *reply, const char *reason)
         kmr_mismatch_reset(vm);
     }
     if (opened) {
+        const struct kmr_replica *old = &vm->pair.disks.replica;
+        bool unchanged = old->images == KMR_IMAGES_INTACT && !old->meta.tainted;
+
+        replica->opened = meta->instance;
+        replica->previous = unchanged ? old->meta.instance : 0;
         g_free(replica->xml);
         replica->xml = g_strdup(kmr_json_string(reply, "xml"));
         kmr_local_replica_uuid(meta->copy, vm->replica_uuid);

@@ -78,6 +78,13 @@ void kmr_local_replica_set_writer(struct kmr_vm *vm);
  */
 const char *kmr_local_replica_xml(const struct kmr_vm *vm);
 
+/*
+ * Returns true once for a QEMU for which this kemarid has opened the replica.
+ * `ret_instance` is then the QEMU that had it open before, or 0 if anything
+ * else may have changed the images since.
+ */
+bool kmr_local_replica_take_previous(struct kmr_vm *vm, uint64_t *ret_instance);
+
 /* Formats a replica's 64-bit ID as the UUID that QEMU expects. */
 void kmr_local_replica_uuid(uint64_t id, char ret_uuid[KMR_UUID_MAX]);
 

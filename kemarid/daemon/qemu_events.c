@@ -11,6 +11,7 @@
 #include <qb/qblog.h>
 
 #include "core/engine.h"
+#include "daemon/bitmap_file.h"
 #include "daemon/device_change.h"
 #include "daemon/engine_driver.h"
 #include "daemon/guest_watch.h"
@@ -135,6 +136,7 @@ static void on_event(const char *name, const char *data, void *user)
         { "KEMARI_VERIFY", on_verify },
         { "KEMARI_OVERLOAD", on_overload },
         { "KEMARI_DISKS_IN_SYNC", on_in_sync },
+        { "KEMARI_BITMAP_FILE", kmr_bitmap_file_on_event },
         { "KEMARI_MEMORY_COMPARED", kmr_memory_keeper_on_compared },
         { "SHUTDOWN", on_shutdown },
         { "BLOCK_IO_ERROR", on_io_error },

@@ -23,6 +23,7 @@
 #include "common/proc.h"
 #include "core/process.h"
 #include "core/text.h"
+#include "daemon/bitmap_file.h"
 #include "daemon/domain_prepare.h"
 #include "daemon/frame_relay.h"
 #include "daemon/local_replica.h"
@@ -442,6 +443,7 @@ static void resume(struct kmr_vm *vm)
     char command[KMR_QMP_COMMAND_MAX] = KMR_QMP("query-status"),
          peer_uuid[KMR_UUID_MAX];
 
+    kmr_bitmap_file_pass(vm);
     /*
      * Load the saved list of blocks that differ between the replicas into QEMU.
      * If this fails, it is repeated when replication starts.
@@ -450,7 +452,7 @@ static void resume(struct kmr_vm *vm)
     /*
      * `equal_copy` names another replica that is known to be identical, so the
      * first resync need not compare it. Without one, query-status only serves
-     * to wait until QEMU has handled the command above.
+     * to wait until QEMU has handled the commands above.
      */
     vm->assumed_in_sync = vm->pair.disks.boot.equal_copy != 0;
     if (vm->assumed_in_sync) {

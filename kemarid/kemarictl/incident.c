@@ -241,7 +241,7 @@ static void on_qemu_gone(struct history *history, struct guest *guest,
 }
 
 /*
- * Adds an entry about a disk, the network, kept memory or a node's health.
+ * Adds an entry about disks, bitmaps, the network, memory or a node's health.
  * Except for the last, `from` names the subject instead of a phase. The dummy
  * guest keeps the VM's incident open.
  */
@@ -249,7 +249,7 @@ static void add_notice(struct history *history, const struct event *e)
 {
     struct guest unrelated = { 0 };
     bool is_notice = equals(e->from, "disk") || equals(e->from, "network") ||
-                     equals(e->from, "memory");
+                     equals(e->from, "memory") || equals(e->from, "bitmap");
 
     begin_incident(history, &unrelated, is_notice ? NOTICE : HEALTH, e)
         ->outcome = e->to;

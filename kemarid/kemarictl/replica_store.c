@@ -220,6 +220,20 @@ static bool inspect(struct store *store, json_t *found, bool exclusive)
 }
 
 /*
+ * Creates VM.bitmap for kemarid, which must not wait for a disk. kemarid
+ * reports it if the file is missing.
+ */
+static void create_bitmap_file(const struct store *store)
+{
+    g_autofree char *path = g_strdup_printf(STATE_DIR "/%s.bitmap", store->vm);
+    int fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+
+    if (fd >= 0) {
+        close(fd);
+    }
+}
+
+/*
  * Records the current images as the replica that `meta` describes. Fails if
  * they have changed since the inspection on which kemarid has based its
  * decision.
@@ -247,6 +261,7 @@ static bool accept_images(struct store *store, const struct kmr_metadata *meta)
      * Remember the disks that were removed from the XML, in case they return.
      */
     kmr_ctl_replica_images_keep_dropped(found, store->recorded);
+    create_bitmap_file(store); /* Saving syncs the directory. */
     if (!save(store, meta, found)) {
         return false;
     }

@@ -83,3 +83,18 @@ def test_booted_replica_has_all_acknowledged_writes(vm, order):
     assert not lost, f"{booted} has booted without acknowledged writes"
     faults.repair()
     pair.wait_protected()
+
+
+def test_resync_after_a_blackout_follows_the_bitmap_files(vm):
+    nodes = {vm.primary, vm.standby}
+    faults.blackout(vm.primary, vm.standby, vm.third)
+    kill_client(vm)
+    since_us = now_us()
+    faults.repair()
+    pair.wait_protected()
+    assert set(pair.sides()) == nodes
+    assert [event["to"] for event in pair.events()
+            if event["from"] == "bitmap" and event["mono_us"] > since_us
+            ] == ["used"]
+    vm.start_client()
+    assert not disks.difference(vm.client, nodes)
