@@ -155,8 +155,8 @@ inline land(n)
 inline complete(n)
 {
     WHEN(written.id == memory[n].id,
-         durable[n] = HAS_MARK && memory[n].mark; binding[n] = (written.id != 0);
-         others = others && n != P);
+         durable[n] = HAS_MARK && memory[n].mark;
+         binding[n] = (written.id != 0); others = others && n != P);
     end_write()
 }
 
