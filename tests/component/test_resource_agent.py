@@ -236,6 +236,25 @@ def test_start_adds_only_unset_clone_options(agent, defined, cib):
     assert advice() == "notify=true"
 
 
+def test_one_query_recognizes_complete_clone_options(defined):
+    def set_option(resource, name, value):
+        run("crm_resource", "-r", resource, "--meta", "--force", "-p", name,
+            "-v", value)
+
+    def query(status):
+        run("sh", "-c", 'RESOURCE=vm0 CLONE_OPTIONS=$1; . "$0"; '
+            "clone_has_options || exit 1",
+            build.TOP / "resource-agents/drain.sh",
+            " ".join(map("=".join, CLONE_OPTIONS.items())), status=status)
+
+    for name, value in CLONE_OPTIONS.items():
+        query(1)
+        set_option("vm0-clone", name, value)
+    query(0)
+    set_option("vm0", "resource-stickiness", "100")
+    query(1)
+
+
 def test_started_vm_needs_no_definition(agent, defined, fake_command):
     agent("start", ERR_GENERIC, config=None, **PROMOTABLE)
     fake_command("kemarictl", 'echo "$*" >&2; exit 1')
