@@ -34,6 +34,9 @@ class Options:
     vm_cpu: str = "Skylake-Server"
     # This is corosync's token timeout. With VM nodes it is at least 5000.
     token_ms: int = 1000
+    # The token circles this often after each message (seqno_unchanged_const).
+    # The lab's links have no latency, so that is real-time CPU load.
+    token_rotations: int = 30
     # corosync uses cluster-configs/corosync.conf, which has a second link.
     two_links: bool = False
     # This node has no hypervisor, as with the package kemari-voter.

@@ -130,6 +130,7 @@ def environment(node):
             "LAB_NODE": node, "LAB_NUMBER": str(base.number_of(node)),
             "LAB_NODES": str(chosen["nodes"]),
             "LAB_TOKEN": str(chosen["token_ms"]),
+            "LAB_TOKEN_ROTATIONS": str(chosen["token_rotations"]),
             "LAB_TWO_LINKS": "yes" if chosen["two_links"] else "",
             "LAB_TUNED_TCP": "yes" if chosen["tuned_tcp"] else "",
             "LAB_MCED": "kemari-mced" if chosen["mced"] else "",
