@@ -128,23 +128,23 @@ class Site:
 
     def bring_back(self, node):
         """Boots a vanished node, and returns the moves that this causes."""
-        witness = pair.others(node)[0]
+        observer = pair.others(node)[0]
         since_us = now_us()
         faults.repair()
         self.settle()
         return self.transitions(since_us, "HANDING_OVER", "INVITING",
-                                node=witness)
+                                node=observer)
 
     def update(self, node):
         """Drains and reboots a node, as docs/operate/maintenance.md says."""
-        witness = pair.others(node)[0]
+        observer = pair.others(node)[0]
         since_us = now_us()
-        pair.on(witness, "crm_standby", f"--node={node}", "--update=on")
+        pair.on(observer, "crm_standby", f"--node={node}", "--update=on")
         self.wait_protected(without=node)
         self.settle()
         faults.systemctl(node, "stop", "corosync")
         faults.power_off(node)
         faults.repair()
-        pair.on(witness, "crm_standby", f"--node={node}", "--delete")
+        pair.on(observer, "crm_standby", f"--node={node}", "--delete")
         self.settle()
-        self.assert_intact(since_us, witness)
+        self.assert_intact(since_us, observer)
