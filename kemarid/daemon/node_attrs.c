@@ -31,7 +31,17 @@
 #define DELAY_MAX_MS 1500u
 #define PURGE_DELAY_MS 60000u /* from a deletion to purge_empty_attrs() */
 
+/*
+ * Each write aborts Pacemaker's transition, and the next takes longer to compute
+ * with each VM. After a node failure, thirty VMs would overload the DC. So a
+ * node with more than a few VMs writes their status in rounds.
+ */
+#define FEW_VMS 3u
+#define ROUND_MS_PER_VM 500u
+#define ROUND_MAX_MS 15000u
+
 struct kmr_node_attrs {
+    struct kmr_timer round; /* delays the status until the next round */
     struct kmr_timer timer; /* delays the next update */
     uint64_t since_ms;      /* when that update was first scheduled */
     bool needs_purge;       /* Attributes are set that the VM lacks at rest. */
@@ -198,11 +208,11 @@ bool kmr_node_attrs_score_is_pending(const struct kmr_vm *vm)
 }
 
 /*
- * Writes the VM's promotion score and its kemari-VM-* attributes. The latter
- * are deleted while the VM is stopped on this node. To keep crm_mon short, a
- * protected VM has its state only on the primary's node.
+ * Writes the VM's kemari-VM-* attributes. They are deleted while the VM is
+ * stopped on this node. To keep crm_mon short, a protected VM has its state only
+ * on the primary's node.
  */
-static void publish(void *data)
+static void publish_status(void *data)
 {
     struct kmr_vm *vm = data;
     const struct kmr_pair *pair = &vm->pair;
@@ -212,9 +222,6 @@ static void publish(void *data)
 
     if (!vm->daemon->attr || !vm->daemon->group.joined) {
         return;
-    }
-    if (vm->resource[0]) {
-        kmr_attr_set_score(vm->daemon->attr, vm->resource, score_of(vm));
     }
     if (is_stopped(vm)) {
         publish_disks(vm, NULL);
@@ -252,6 +259,30 @@ static void publish(void *data)
     set_attr(vm, "reason", reason[0] ? reason : NULL);
 }
 
+/* Rounds follow the wall clock, so that those of all nodes coincide. */
+static unsigned next_round_in_ms(const struct kmr_daemon *daemon)
+{
+    unsigned round_ms = MIN(daemon->vm_count * ROUND_MS_PER_VM, ROUND_MAX_MS);
+
+    return round_ms - (unsigned)(g_get_real_time() / 1000 % round_ms);
+}
+
+/* The promotion score never waits for a round. */
+static void publish(void *data)
+{
+    struct kmr_vm *vm = data;
+
+    if (vm->daemon->attr && vm->daemon->group.joined && vm->resource[0]) {
+        kmr_attr_set_score(vm->daemon->attr, vm->resource, score_of(vm));
+    }
+    if (vm->daemon->vm_count <= FEW_VMS || is_stopped(vm)) {
+        publish_status(vm);
+    } else if (!vm->attrs->round.due_ms) {
+        kmr_timer_start(&vm->attrs->round, next_round_in_ms(vm->daemon),
+                        publish_status, vm);
+    }
+}
+
 void kmr_node_attrs_schedule(struct kmr_vm *vm, bool postpone)
 {
     uint64_t now_ms = kmr_now_ms();
@@ -274,5 +305,6 @@ void kmr_node_attrs_attach(struct kmr_vm *vm)
 void kmr_node_attrs_detach(struct kmr_vm *vm)
 {
     kmr_timer_stop(&vm->attrs->timer);
+    kmr_timer_stop(&vm->attrs->round);
     g_clear_pointer(&vm->attrs, g_free);
 }
