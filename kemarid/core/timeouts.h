@@ -28,7 +28,7 @@
     /* An initial synchronization fails after this long without progress. */ \
     X(sync_stall, 10000, 900000, 86400000)                                   \
     /* A node keeps the memory of a QEMU that has ended for this long. */    \
-    X(kept_memory, 60000, 0, 86400000)                                       \
+    X(kept_memory, 0, 60000, 86400000)                                       \
     /* A handover is aborted after this time. */                             \
     X(handover, 1000, 15000, 600000)                                         \
     /* libvirt has this long to start a domain. */                           \

@@ -40,7 +40,7 @@ def vm_class():
 
 def wait_without_overload(node):
     def settled():
-        last = pair.events()[-1]
+        *_, last = (each for each in pair.events() if each["from"] != "memory")
         if last["to"] != "PROTECTED" or now_us() < last["mono_us"] + SETTLE_US:
             return None
         engine = pair.qmp(node, "query-kemari")

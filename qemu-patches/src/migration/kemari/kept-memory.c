@@ -342,8 +342,11 @@ static bool has_failed_request(void)
  */
 void qmp_x_kemari_retire(Error **errp)
 {
+    CPUFrozenTicks ticks;
+
     bdrv_drain_all_begin();
-    pause_all_vcpus();
+    /* After pause_all_vcpus(), the stream thread could have thawed them. */
+    vm_freeze(&ticks);
     if (kemari_ram_log_pair() && !runstate_check(RUN_STATE_INMIGRATE) &&
         !has_failed_request()) {
         kemari_kept_memory_stamp();
