@@ -42,7 +42,7 @@
 /*
  * After a takeover, the guest gets the CPU for this long before a QEMU starts.
  */
-#define KMR_SETTLE_MS 400u
+#define KMR_SETTLE_MS 800u
 
 /*
  * A node with kept memory has this long to become available, before another one
