@@ -32,9 +32,9 @@
 #define PURGE_DELAY_MS 60000u /* from a deletion to purge_empty_attrs() */
 
 /*
- * Each write aborts Pacemaker's transition, and the next takes longer to compute
- * with each VM. After a node failure, thirty VMs would overload the DC. So a
- * node with more than a few VMs writes their status in rounds.
+ * Each write aborts Pacemaker's transition, and each VM makes the next one
+ * slower to compute. After a node failure, thirty VMs would overload the DC. So
+ * a node with more than a few VMs writes their status in rounds.
  */
 #define FEW_VMS 3u
 #define ROUND_MS_PER_VM 500u
@@ -209,8 +209,8 @@ bool kmr_node_attrs_score_is_pending(const struct kmr_vm *vm)
 
 /*
  * Writes the VM's kemari-VM-* attributes. They are deleted while the VM is
- * stopped on this node. To keep crm_mon short, a protected VM has its state only
- * on the primary's node.
+ * stopped on this node. To keep crm_mon short, a protected VM has its state
+ * only on the primary's node.
  */
 static void publish_status(void *data)
 {

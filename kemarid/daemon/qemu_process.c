@@ -444,10 +444,7 @@ static void resume(struct kmr_vm *vm)
          peer_uuid[KMR_UUID_MAX];
 
     kmr_bitmap_file_pass(vm);
-    /*
-     * Load the saved list of blocks that differ between the replicas into QEMU.
-     * If this fails, it is repeated when replication starts.
-     */
+    /* If this fails, it is repeated when replication starts. */
     kmr_mismatch_restore(vm);
     /*
      * `equal_copy` names another replica that is known to be identical, so the

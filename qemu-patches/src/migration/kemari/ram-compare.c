@@ -37,7 +37,7 @@
 #include "migration/register.h"
 #include "qapi/error.h"
 #include "qapi/qapi-commands-kemari.h"
-#include "qapi/qapi-events-kemari.h"
+#include "qapi/qapi-events-kemari-common.h"
 #include "qemu/bitmap.h"
 #include "qemu/coroutine.h"
 #include "qemu/error-report.h"
