@@ -107,7 +107,7 @@ void kmr_bitmap_file_on_event(struct kmr_vm *vm, const char *data)
         return;
     }
     if (strcmp(status, "used") == 0) {
-        vm->assumed_in_sync = true; /* Block devices are verified later. */
+        vm->assumed_in_sync = vm->used_marks = true;
         report(vm, LOG_NOTICE, "used", reason);
     } else if (strcmp(status, "unused") == 0) {
         report(vm, LOG_NOTICE, "unused", reason);

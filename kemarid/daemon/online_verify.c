@@ -91,7 +91,7 @@ static void handle_info(struct kmr_vm *vm, const json_t *info)
     /* A complete comparison makes up for one that the VM's boot skipped. */
     if (done && !now.run.repair) {
         kmr_mismatch_set_verified(vm);
-        vm->assumed_in_sync = false;
+        vm->assumed_in_sync = vm->used_marks = false;
     }
     if (ended && !done) {
         report(vm, LOG_NOTICE, "aborted", "the verification was aborted");
@@ -160,7 +160,7 @@ void kmr_online_verify_reset(struct kmr_vm *vm)
     kmr_timer_stop(&vm->verifier->timer);
     *vm->verifier = (struct kmr_online_verify){ 0 };
     vm->verify = (struct kmr_verify_run){ 0 };
-    vm->assumed_in_sync = false;
+    vm->assumed_in_sync = vm->used_marks = false;
 }
 
 /* ---- requests ---- */
@@ -239,10 +239,12 @@ void kmr_online_verify_on_transition(struct kmr_vm *vm)
     }
     /*
      * Start a comparison, at the default rate, if:
+     * - the resync relied on the bitmap files, since a crash leaves no stamp;
      * - the VM's boot skipped it, and either replica has a block device; or
      * - the standby's replica has a block device, and its node has rebooted.
      */
-    if ((vm->assumed_in_sync && pair->disks.replica.has_device) ||
+    if (vm->used_marks ||
+        (vm->assumed_in_sync && pair->disks.replica.has_device) ||
         ((vm->assumed_in_sync || rebooted) && peer->replica.has_device)) {
         execute_request(vm,
                         (struct kmr_verify_request){ KMR_VERIFY_COMPARE, 0 });
