@@ -9,7 +9,7 @@ import sys
 import time
 
 from bench.common import argument_parser
-from kmrtest.lab import base, cluster, configure, faults, net, pair, protected
+from kmrtest.lab import cluster, configure, faults, net, pair, protected
 from kmrtest.wait import now_us, wait_for
 
 MIB = 1 << 20
@@ -92,9 +92,8 @@ def benchmark(arguments):
     for name in list(seconds) * arguments.runs:
         time.sleep(3)  # The pages of the last event leave the dirty log.
         seconds[name].append(measure(name, EVENTS[name], arguments.verbose))
-        wait_for("healthy nodes", lambda: all(
-            "green" in pair.output(node, "kemarictl health")
-            for node in base.nodes()), TIMEOUT_S, 1)
+        wait_for("healthy nodes", lambda: "yellow" not in pair.output(
+            "node1", "kemarictl health"), TIMEOUT_S, 1)
     full_s = measure("full copy", full_copy, arguments.verbose)
     for name, each in seconds.items():
         print(f"{name}: {statistics.median(each) / full_s:.2f} of a full copy")

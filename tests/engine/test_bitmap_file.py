@@ -354,6 +354,16 @@ def test_standby_empties_its_file_for_a_stuck_primary(qemu, flags):
     assert_full_resync(vm, a, b, "the standby's bitmap file is empty")
 
 
+def test_stuck_file_does_not_block_a_device_reset(qemu):
+    vm, a, _ = idle_pair(qemu)
+    a.flag("hang").touch()
+    vm.submit((OUT, 9 * REGION, BLOCK))
+    vm.wait_committed()  # The standby has marked the region by now.
+    vm.reset()
+    write(vm, 11)
+    a.assert_state("protected")
+
+
 def test_write_waits_if_nothing_can_be_invalidated(qemu):
     vm, a, b = idle_pair(qemu)
     vm.lose_standby()

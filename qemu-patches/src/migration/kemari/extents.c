@@ -173,11 +173,9 @@ void kemari_extents_attach(void)
     kemari_bitmap_file_set_disks();
 }
 
-/*
- * Marks the extents of a write, and returns true if it may proceed.  A new disk
- * or range needs no mark, because the file then describes other disks.
- */
-static bool mark(const KemariDisk *disk, int64_t offset, int64_t bytes)
+/* A new disk or range needs no mark: the file then describes other disks. */
+bool kemari_extents_try_mark(const KemariDisk *disk, int64_t offset,
+                             int64_t bytes)
 {
     bool durable = true;
 
@@ -204,7 +202,7 @@ void coroutine_fn kemari_extents_mark(KemariDisk *disk, int64_t offset,
                                       int64_t bytes)
 {
     QEMU_LOCK_GUARD(&kemari_disks.lock);
-    while (!mark(disk, offset, bytes)) {
+    while (!kemari_extents_try_mark(disk, offset, bytes)) {
         qemu_co_queue_wait(&kemari_bitmap.waiting, &kemari_disks.lock);
     }
 }

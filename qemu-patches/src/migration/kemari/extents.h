@@ -32,6 +32,14 @@
 void kemari_extents_attach(void);
 
 /**
+ * kemari_extents_try_mark:
+ *
+ * Mark the extents of a write.  Returns true if it may reach the local image.
+ */
+bool kemari_extents_try_mark(const KemariDisk *disk, int64_t offset,
+                             int64_t bytes);
+
+/**
  * kemari_extents_mark:
  *
  * Wait until a write to the range may reach the local image.  Called without

@@ -213,13 +213,19 @@ static bool zeroes_are_cheap(KemariDisk *disk)
 static KemariEntry *coroutine_fn admit_write(KemariDisk *disk, const BlkOp *op)
 {
     KemariEntry *e;
+    bool durable;
 
     QEMU_LOCK_GUARD(&kemari_disks.lock);
     while (overlaps(disk, op)) {
         qemu_co_queue_wait(&disk->overlapping, &kemari_disks.lock);
     }
+    /*
+     * In a pair, a write is held until its mark is durable.  In flight, it
+     * would block a drain, and with it the main loop that handles a stuck file.
+     */
+    durable = kemari_extents_try_mark(disk, op->offset, op->bytes);
     if (!kemari_write_intent_mark(disk, op->offset, op->bytes) ||
-        (is_full() && !may_skip())) {
+        (kemari_journal.joined && !durable) || (is_full() && !may_skip())) {
         return NULL;
     }
     e = entry_new(disk, op->qiov ? KEMARI_RECORD_WRITE : KEMARI_RECORD_ZEROES,
