@@ -19,6 +19,7 @@ pytestmark = pytest.mark.parallel
 
 MEMORY_MIB, STAGING, BURST = 128, 64 * MIB, 112 * MIB
 PART = b"KMRT\0\0\0\x80"  # the magic number and the flags of a part
+PROGRESS = b"KMRB" + bytes(12)  # a heartbeat of a standby that is not blocked
 
 
 @pytest.fixture
@@ -47,6 +48,21 @@ def test_pair_survives(nodes):
     assert overload["largest"] <= STAGING
     assert resident_mib[1] < resident_mib[0] + 32, "the parts were not freed"
     assert_same_memory(a.machine, b.machine, MEMORY_MIB)
+
+
+@pytest.mark.ci
+def test_standby_sends_heartbeats_during_a_large_checkpoint(nodes):
+    a, b = nodes
+    vm = Vm(a)
+    vm.prepare(b, staging=MEMORY_MIB * MIB)
+    recorder = Recorder()
+    recorder.connect(a.machine, b.machine)
+    vm.confirm()
+    burst(a, 1)
+    vm.wait_committed()
+    recorder.finish()
+    # One is due after decoding 32 MiB, and one after applying as much.
+    assert recorder.replies.count(PROGRESS) >= 2 * (BURST // (32 * MIB))
 
 
 def test_vcpus_run_again(qemu):

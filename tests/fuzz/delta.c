@@ -53,7 +53,7 @@ static void receive_input(const uint8_t *data, size_t size)
     begin(&receiver);
     fuzz_in = (struct fuzz_stream){ .data = data, .size = size };
     while (kemari_stream_recv_checkpoint(&channel, &receiver, &err)) {
-        kemari_stream_apply_checkpoint(&receiver);
+        kemari_stream_apply_checkpoint(&receiver, NULL);
         received++;
     }
     check(err, "failure without an error set");
@@ -104,7 +104,7 @@ static void receive_one(unsigned chunking)
 
 static void apply_one(void)
 {
-    kemari_stream_apply_checkpoint(&receiver);
+    kemari_stream_apply_checkpoint(&receiver, NULL);
     for (unsigned i = 0; i < sender.n_pages; i++) {
         check(!memcmp(fuzz_blocks[0].host + be64_to_cpu(sender.table[i]) * PAGE,
                       sender.pages + i * PAGE, PAGE),

@@ -194,7 +194,7 @@ static void check_checkpoint(size_t from, uint64_t seq)
         memcpy(shadow[block] + KEMARI_PAGE_NUMBER(page) * PAGE,
                c.pages + i * PAGE, PAGE);
     }
-    kemari_stream_apply_checkpoint(&c);
+    kemari_stream_apply_checkpoint(&c, NULL);
     check(memcmp(shadow[0], fuzz_blocks[0].host, BLOCK0 * PAGE) == 0 &&
               memcmp(shadow[1], fuzz_blocks[2].host, BLOCK1 * PAGE) == 0,
           "guest RAM differs from the model");

@@ -38,10 +38,10 @@ def _connect_to(standby):
 
 
 class Recorder:
-    """A TCP proxy that keeps a copy of the stream."""
+    """A TCP proxy that keeps a copy of the stream, and of the replies."""
 
     def __init__(self):
-        self.stream = bytearray()
+        self.stream, self.replies = bytearray(), bytearray()
         self._primary = self._thread = None
 
     def connect(self, primary, standby):
@@ -66,6 +66,7 @@ class Recorder:
                     self.stream += data
                     sink.sendall(data)
                 else:
+                    self.replies += data
                     source.sendall(data)
 
     def finish(self):

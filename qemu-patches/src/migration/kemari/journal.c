@@ -5,8 +5,8 @@
  * is part of its device's state, and is resubmitted after a takeover.
  *
  * A write waits for a checkpoint only if the standby has not yet marked its
- * region dirty, or if the journal is full.  It has not touched the disk at
- * that point, so a device reset may cancel it.
+ * region dirty, if the bitmap file lacks its mark, or if the journal is full.
+ * It has not touched the disk at that point, so a device reset may cancel it.
  *
  * A resync target gives no protection, so the guest should not wait for it.  A
  * write that does not fit is then left out, and its region is compared again.

@@ -81,7 +81,7 @@ static void part_free(void *opaque)
     g_free(part);
 }
 
-bool kemari_parts_store(KemariCheckpoint *c, Error **errp)
+bool kemari_parts_store(QIOChannel *ioc, KemariCheckpoint *c, Error **errp)
 {
     int64_t bytes = c->n_pages * qemu_target_page_size();
     void *pages = MAP_FAILED;
@@ -106,7 +106,7 @@ bool kemari_parts_store(KemariCheckpoint *c, Error **errp)
     part->n_pages = c->n_pages;
     part->table = g_memdup2(c->table, c->n_pages * sizeof(*c->table));
     part->pages = pages;
-    kemari_stream_copy_pages(c, pages);
+    kemari_stream_copy_pages(c, pages, ioc);
     stored_bytes += bytes;
     g_queue_push_tail(&parts, part);
     return true;
@@ -123,7 +123,7 @@ void kemari_parts_apply(QIOChannel *ioc)
     bool connected = true;
 
     while ((part = g_queue_pop_head(&parts))) {
-        kemari_stream_apply_checkpoint(part);
+        kemari_stream_apply_checkpoint(part, connected ? ioc : NULL);
         part_free(part);
         connected = connected &&
             kemari_stream_send_heartbeat(ioc, KEMARI_ROLE_STANDBY, 0, NULL);

@@ -23,7 +23,7 @@
  * Store a copy of the pages in the part @c.  Fails if the host or the cgroup
  * would run short of memory, or if the parts exceed twice the guest's RAM.
  */
-bool kemari_parts_store(KemariCheckpoint *c, Error **errp);
+bool kemari_parts_store(QIOChannel *ioc, KemariCheckpoint *c, Error **errp);
 
 /**
  * kemari_parts_are_stored:

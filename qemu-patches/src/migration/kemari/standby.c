@@ -90,10 +90,10 @@ static void keep_device_state(KemariCheckpoint *c)
 }
 
 /*
- * Commits @c, and acknowledges it unless @defer_ack is set for a trial load or
- * for disk writes.  Returns true if @c is committed, even if the
- * acknowledgement could not be sent.  Nothing is committed after the takeover
- * command, because that decision may rest on the previous checkpoint.
+ * Commits @c, and acknowledges it unless @defer_ack is set.  Returns true if @c
+ * is committed, even if the acknowledgement could not be sent.  Nothing is
+ * committed after the takeover command, because that decision may rest on the
+ * previous checkpoint.
  *
  * The primary holds no output for the first checkpoint or during a resync, so
  * clients may have seen a later state.  The next checkpoint is the join.  The
@@ -220,14 +220,15 @@ static bool wait_for_disks(QIOChannel *ioc, Error **errp)
  * - @records: replaying the guest's writes on the local disks;
  * - @flash: storing changed UEFI variables;
  * - @trial: a trial load, for the first checkpoint and then every trial-ms.
- * Applying @parts defers it too, because that may take long.
+ * A @large checkpoint defers it too.  Applying one may take long, and the
+ * primary reads heartbeats only while it waits for an acknowledgement.
  */
 static bool process_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
                                Error **errp)
 {
     ERRP_GUARD();
     bool records = c->flags & KEMARI_CKPT_RECORDS;
-    bool parts = kemari_parts_are_stored();
+    bool large = kemari_parts_are_stored() || c->n_pages > KEMARI_LARGE_PAGES;
     bool unsynced = c->flags & KEMARI_CKPT_UNSYNCED;
     /* Note changed UEFI variables, but only once the disks are in sync. */
     bool flash = kemari_standby.replay && !unsynced &&
@@ -240,12 +241,12 @@ static bool process_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
     int64_t begin, us;
 
     trace_kemari_received(c->seq, c->n_pages, c->device_len, c->packets_len);
-    if (!commit_checkpoint(ioc, c, trial || records || flash || parts, errp)) {
+    if (!commit_checkpoint(ioc, c, trial || records || flash || large, errp)) {
         return false;
     }
     begin = g_get_monotonic_time();
     kemari_parts_apply(ioc);
-    kemari_stream_apply_checkpoint(c);
+    kemari_stream_apply_checkpoint(c, large ? ioc : NULL);
     us = g_get_monotonic_time() - begin;
     kemari_stats_add_sample(&kemari.apply, us);
     trace_kemari_applied(c->seq, c->n_pages, us);
@@ -272,7 +273,7 @@ static bool process_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
         kemari_stream_send_refusal(ioc, error_get_pretty(*errp));
         return false;
     }
-    if (trial || records || flash || parts) {
+    if (trial || records || flash || large) {
         QEMU_LOCK_GUARD(&kemari_standby.lock);
         if (!kemari_standby.acks_disabled &&
             kemari_stream_send_ack(ioc, c->seq, errp) && records) {
@@ -310,7 +311,7 @@ static bool process_part(QIOChannel *ioc, KemariCheckpoint *c, Error **errp)
     ERRP_GUARD();
 
     c->seq--; /* The next message has the same number. */
-    if (!kemari_parts_store(c, errp)) {
+    if (!kemari_parts_store(ioc, c, errp)) {
         kemari_stream_send_refusal(ioc, error_get_pretty(*errp));
         return false;
     }

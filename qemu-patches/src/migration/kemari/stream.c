@@ -224,6 +224,16 @@ static void grow_device(KemariCheckpoint *c, uint32_t size)
 }
 
 /*
+ * Sends the standby's heartbeat if one is due after @done pages.  A gigabyte of
+ * small deltas fits into the socket's buffers, so the primary may already wait.
+ */
+static bool report_progress(QIOChannel *ioc, uint32_t done, Error **errp)
+{
+    return done % KEMARI_LARGE_PAGES ||
+           kemari_stream_send_heartbeat(ioc, KEMARI_ROLE_STANDBY, 0, errp);
+}
+
+/*
  * Receives the page IDs and the pages.  With delta encoding, RAM pages stay in
  * the delta cache until they are applied, which saves a copy.  The pages of the
  * device state follow them, and are copied to c->device.
@@ -250,7 +260,7 @@ static bool recv_pages(QIOChannel *ioc, KemariCheckpoint *c, Error **errp)
                       kemari_delta_recv(ioc, c->delta, page_id, page, &c->bytes,
                                         errp);
 
-        if (!ok) {
+        if (!ok || !report_progress(ioc, i + 1, errp)) {
             return false;
         }
     }
@@ -439,7 +449,7 @@ bool kemari_stream_recv_ack(QIOChannel *ioc, uint64_t seq, Error **errp)
     return true;
 }
 
-void kemari_stream_copy_pages(KemariCheckpoint *c, uint8_t *to)
+void kemari_stream_copy_pages(KemariCheckpoint *c, uint8_t *to, QIOChannel *ioc)
 {
     size_t page_size = qemu_target_page_size();
 
@@ -449,10 +459,13 @@ void kemari_stream_copy_pages(KemariCheckpoint *c, uint8_t *to)
 
         memcpy(to + i * page_size,
                kemari_delta_collect(c->delta, page_id, page), page_size);
+        if (ioc && !report_progress(ioc, i + 1, NULL)) {
+            ioc = NULL; /* The acknowledgement will fail, too. */
+        }
     }
 }
 
-void kemari_stream_apply_checkpoint(KemariCheckpoint *c)
+void kemari_stream_apply_checkpoint(KemariCheckpoint *c, QIOChannel *ioc)
 {
     size_t page_size = qemu_target_page_size();
     RAMBlock *rb;
@@ -480,6 +493,9 @@ void kemari_stream_apply_checkpoint(KemariCheckpoint *c)
                 memcpy(rb->host + KEMARI_PAGE_NUMBER(page_id) * page_size, page,
                        page_size);
                 i++;
+                if (ioc && !report_progress(ioc, i, NULL)) {
+                    ioc = NULL; /* A committed checkpoint must be completed. */
+                }
             }
             index++;
         }

@@ -90,16 +90,22 @@ bool kemari_stream_recv_ack(QIOChannel *ioc, uint64_t seq, Error **errp);
 /**
  * kemari_stream_copy_pages:
  *
- * Copy the pages of the part @c to @to, instead of applying them.
+ * Copy the pages of the part @c to @to, instead of applying them.  Heartbeats
+ * go to @ioc.
  */
-void kemari_stream_copy_pages(KemariCheckpoint *c, uint8_t *to);
+void kemari_stream_copy_pages(KemariCheckpoint *c, uint8_t *to,
+                              QIOChannel *ioc);
+
+/* The standby sends a heartbeat after decoding or applying so many pages. */
+#define KEMARI_LARGE_PAGES 8192
 
 /**
  * kemari_stream_apply_checkpoint:
  *
  * Copy the pages of @c to guest RAM.  Call this once for each checkpoint with
- * pages, before the next one is received.
+ * pages, before the next one is received.  Heartbeats go to @ioc, unless it
+ * is NULL.
  */
-void kemari_stream_apply_checkpoint(KemariCheckpoint *c);
+void kemari_stream_apply_checkpoint(KemariCheckpoint *c, QIOChannel *ioc);
 
 #endif
