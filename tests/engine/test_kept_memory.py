@@ -2,6 +2,7 @@
 """A standby reuses the memory of the previous QEMU on its node."""
 
 import random
+import struct
 import threading
 import time
 from pathlib import Path
@@ -88,6 +89,18 @@ def test_holes_stay_holes(qemu):
     assert a.peek(500 * MIB, MIB) == b.peek(500 * MIB, MIB) == b"\1" * MIB
 
 
+def test_holes_stay_holes_without_a_comparison(qemu):
+    a, b = (KeepingNode(qemu, name, 256) for name in "ab")
+    vm = KeepingVm(a)
+    vm.compares = False  # as with an older peer
+    vm.protect(b)
+    vm.lose_standby()
+    b.poke(FREE, b"stale")
+    vm.protect(b)
+    assert max(a.resident_bytes(), b.resident_bytes()) < 4 * MIB
+    assert b.peek(FREE, PAGE) == bytes(PAGE)
+
+
 def test_acknowledged_pages_leave_the_log(qemu):
     vm, a, b = protected(qemu, 64)
     a.bus("memset", FREE, 32 * MIB, 1)
@@ -118,6 +131,22 @@ def test_diverged_primary_has_logged_its_writes(qemu):
     vm.swap_roles()
     vm.protect(a)
     assert (scope(vm), differing_bytes(vm)) == ("logged", PAGE)
+    vm.assert_equal()
+
+
+def test_ballooned_page_is_freed_and_logged(qemu):
+    vm, a, b = protected(qemu, 32, "-device", "virtio-balloon,addr=6")
+    vm.lose_standby()
+    a.bus.write(FREE - PAGE, struct.pack("<I", FREE // PAGE))
+    # The balloon borrows the disk's ports and its queue.
+    a.bus.write_config(5, 0, {0x04: 0})
+    qtest.submit(a.bus, 0, (FREE - PAGE, 4, 0, 0), slot=6)
+    poll("the page to be freed", lambda: a.peek(FREE, PAGE) == bytes(PAGE))
+    a.bus("outb", qtest.PORT + 18, 0)
+    a.bus.write_config(6, 0, {0x04: 0})
+    vm.reset()
+    vm.protect(b)
+    assert scope(vm) == "logged"
     vm.assert_equal()
 
 

@@ -113,6 +113,14 @@ uint64_t kemari_overload_threshold(uint64_t usual, bool exact);
 bool kemari_overload_give_up(uint64_t left, Error **errp);
 
 /**
+ * kemari_page_is_zero:
+ *
+ * Like buffer_is_zero() for a page of guest RAM, but does not allocate a hole
+ * of kept memory by reading it.  Called in any thread.
+ */
+bool kemari_page_is_zero(const void *host, size_t size);
+
+/**
  * kemari_disks_forget:
  *
  * Make the next resync a full one.  Call this when the disks have changed

@@ -132,13 +132,13 @@ class Bus:
                 self._file.close()
 
 
-def submit(bus, queue, *descriptors, features=0):
-    """Resets the legacy virtio device in slot 5, and submits one request.
+def submit(bus, queue, *descriptors, features=0, slot=5):
+    """Resets the legacy virtio device in `slot`, and submits one request.
 
     A descriptor is (address, length, flags, next). Without descriptors, the
     device is only reset.
     """
-    bus.write_config(5, 0, {0x10: PORT, 0x04: 5})
+    bus.write_config(slot, 0, {0x10: PORT, 0x04: 5})
     bus("outb", PORT + 18, 0)
     bus("outb", PORT + 18, 3)
     if features:

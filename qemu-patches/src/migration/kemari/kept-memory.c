@@ -24,6 +24,7 @@
 #include "exec/target_page.h"
 #include "hw/boards.h"
 #include "hw/qdev-properties.h"
+#include "migration/kemari.h"
 #include "migration/migration.h"
 #include "migration/register.h"
 #include "monitor/monitor.h"
@@ -31,6 +32,7 @@
 #include "qapi/qapi-commands-kemari.h"
 #include "qemu/bitmap.h"
 #include "qemu/coroutine.h"
+#include "qemu/cutils.h"
 #include "qemu/error-report.h"
 #include "qemu/madvise.h"
 #include "qemu/memfd.h"
@@ -273,6 +275,27 @@ void kemari_kept_memory_find_data(RAMBlock *rb, unsigned long *pages)
                    (MIN(hole, size) - data) / page_size);
     }
     bitmap_set(pages, 0, size / page_size);
+}
+
+bool kemari_kept_memory_is_hole(const void *host, size_t size)
+{
+    uintptr_t offset;
+    off_t data;
+
+    if (!kept_ram) {
+        return false;
+    }
+    offset = (uintptr_t)host - (uintptr_t)kept_ram->host;
+    if (offset >= kept_ram->used_length) {
+        return false;
+    }
+    data = lseek(kept_ram->fd, offset, SEEK_DATA);
+    return data < 0 ? errno == ENXIO : data >= offset + size;
+}
+
+bool kemari_page_is_zero(const void *host, size_t size)
+{
+    return kemari_kept_memory_is_hole(host, size) || buffer_is_zero(host, size);
 }
 
 /* With async-teardown, the previous QEMU's mapping outlasts its exit. */

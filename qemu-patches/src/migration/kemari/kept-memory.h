@@ -37,8 +37,8 @@ void kemari_kept_memory_unstamp(void);
  * kemari_kept_memory_resume:
  *
  * Returns the log that the previous QEMU has stored for @pair, or NULL.  The
- * caller is a primary with a log for @pair, so the stamp stays valid while it
- * sends pages.
+ * primary has a log for @pair, too, so the stamp stays valid while this standby
+ * receives pages.
  */
 const unsigned long *kemari_kept_memory_resume(const QemuUUID *pair);
 
@@ -49,5 +49,13 @@ const unsigned long *kemari_kept_memory_resume(const QemuUUID *pair);
  * hole of a memfd would allocate it.  Called in any thread, without the BQL.
  */
 void kemari_kept_memory_find_data(RAMBlock *rb, unsigned long *pages);
+
+/**
+ * kemari_kept_memory_is_hole:
+ *
+ * Returns true if the @size bytes at @host are in a hole of the memfd.  Called
+ * in any thread, without the BQL.
+ */
+bool kemari_kept_memory_is_hole(const void *host, size_t size);
 
 #endif

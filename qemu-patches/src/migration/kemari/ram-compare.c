@@ -190,6 +190,7 @@ static bool compare_logged(KemariComparison *c, const QemuUUID *pair,
 {
     g_autofree unsigned long *samples = bitmap_new(c->n_pages);
     g_autofree unsigned long *logged = bitmap_new(c->n_pages);
+    size_t page_size = qemu_target_page_size();
     uint8_t has_log;
 
     qemu_put_byte(c->f, REQUEST_LOG);
@@ -207,7 +208,12 @@ static bool compare_logged(KemariComparison *c, const QemuUUID *pair,
     kemari_ram_log_merge(c->pages);
     bql_unlock();
     for (int i = 0; i < SAMPLES; i++) {
-        set_bit(g_random_int() % c->n_pages, samples);
+        uint64_t page = g_random_int() % c->n_pages;
+
+        if (!kemari_kept_memory_is_hole(main_ram->host + page * page_size,
+                                        page_size)) {
+            set_bit(page, samples);
+        }
     }
     bitmap_andnot(samples, samples, c->pages, c->n_pages);
     if (!drop_equal_pages(c, samples, errp)) {
