@@ -2,6 +2,7 @@
 # kemarid and kemarictl; included by Makefile.am.
 kemari_core_sources = \
 	kemarid/core/adopt.c kemarid/core/adopt.h \
+	kemarid/core/ballot_timeout.c kemarid/core/ballot_timeout.h \
 	kemarid/core/claim.c kemarid/core/claim.h \
 	kemarid/core/command.h \
 	kemarid/core/consensus.c kemarid/core/consensus.h \

@@ -112,6 +112,7 @@ static void learn(struct kmr_consensus *self, const struct kmr_record *record,
         memset(&self->accepted, 0, sizeof(self->accepted));
         memset(&self->value, 0, sizeof(self->value));
         reset_proposer(self);
+        self->timeout = (struct kmr_ballot_timeout){ 0 };
         self->highest_round = 0;
         self->lost = false;
         out->decided = true;
@@ -251,7 +252,7 @@ static void begin_ballot(struct kmr_consensus *self, uint64_t now_ms,
     self->attempts++;
     self->proposer = KMR_PROPOSER_PREPARING;
     self->began_ms = now_ms;
-    self->deadline_ms = now_ms + KMR_ROUND_MS;
+    self->deadline_ms = now_ms + kmr_ballot_timeout_ms(&self->timeout);
     msg = add_message(self, out, KMR_PAXOS_PREPARE, false);
     msg->ballot = self->ballot;
     msg->base = self->record;
@@ -281,6 +282,8 @@ static void back_off(struct kmr_consensus *self, uint64_t now_ms,
          i++) {
         span_ms *= 2;
     }
+    /* A rival needs two round trips to finish. */
+    span_ms += 4 * self->timeout.latency_ms;
     for (const char *at = fresh; *at != '\0'; at++) {
         jitter = jitter * 31 + (unsigned char)*at;
     }
@@ -295,6 +298,7 @@ void kmr_consensus_claim(struct kmr_consensus *self,
     self->desired = *wanted;
     if (self->proposer == KMR_PROPOSER_IDLE || self->probing) {
         self->probing = false;
+        self->timeout = (struct kmr_ballot_timeout){ 0 };
         begin_ballot(self, now_ms, fresh, out);
     }
 }
@@ -412,7 +416,7 @@ static void propose(struct kmr_consensus *self, uint64_t now_ms,
     }
     self->proposer = KMR_PROPOSER_ACCEPTING;
     self->tally_count = 0;
-    self->deadline_ms = now_ms + KMR_ROUND_MS;
+    self->deadline_ms = now_ms + kmr_ballot_timeout_ms(&self->timeout);
     msg = add_message(self, out, KMR_PAXOS_ACCEPT, false);
     msg->ballot = self->ballot;
     msg->value = self->proposal;
@@ -507,6 +511,9 @@ void kmr_consensus_receive(struct kmr_consensus *self, const char *node,
     if (is_duplicate(self, msg->checksum)) {
         return;
     }
+    if (msg->kind != KMR_PAXOS_PREPARE && msg->kind != KMR_PAXOS_ACCEPT) {
+        kmr_ballot_timeout_on_reply(&self->timeout, msg->ballot.id, now_ms);
+    }
     switch (msg->kind) {
     case KMR_PAXOS_PREPARE:
         on_prepare(self, msg, fresh, out);
@@ -543,6 +550,13 @@ void kmr_consensus_receive(struct kmr_consensus *self, const char *node,
     }
 }
 
+static void time_out(struct kmr_consensus *self, uint64_t now_ms,
+                     const char *fresh)
+{
+    kmr_ballot_timeout_expired(&self->timeout, self->ballot.id, self->began_ms);
+    back_off(self, now_ms, fresh);
+}
+
 void kmr_consensus_tick(struct kmr_consensus *self, uint64_t now_ms,
                         const char *fresh, struct kmr_consensus_out *out)
 {
@@ -559,10 +573,10 @@ void kmr_consensus_tick(struct kmr_consensus *self, uint64_t now_ms,
             propose(self, now_ms, out);
             break;
         }
-        back_off(self, now_ms, fresh);
+        time_out(self, now_ms, fresh);
         break;
     case KMR_PROPOSER_ACCEPTING:
-        back_off(self, now_ms, fresh);
+        time_out(self, now_ms, fresh);
         break;
     case KMR_PROPOSER_WAITING:
         if (self->probing && self->attempts >= KMR_PROBES_MAX) {

@@ -34,14 +34,15 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "core/ballot_timeout.h"
 #include "core/ownership_record.h"
 
 #define KMR_RECENT_MAX 32u /* messages kept to detect duplicates */
 #define KMR_TALLY_MAX 32   /* nodes that answer a ballot */
-#define KMR_ROUND_MS 400u  /* the timeout of each Paxos phase */
 /* The first record waits this long for the promises of all online nodes. */
 #define KMR_GATHER_MS 300u
-/* The backoff after a failed ballot doubles within this range. */
+/* The backoff after a failed ballot doubles within this range. Late replies
+ * add to it. */
 #define KMR_BALLOT_MIN_MS 5u
 #define KMR_BALLOT_MAX_MS 1000u
 #define KMR_PROBES_MAX 5u /* ballots before a probe gives up */
@@ -128,6 +129,7 @@ struct kmr_consensus {
     unsigned attempts;
     uint32_t highest_round;
     uint64_t began_ms, deadline_ms;
+    struct kmr_ballot_timeout timeout;
 
     /* This ring holds the checksums of handled messages. Each message may
      * arrive twice: through corosync, and as a datagram. */

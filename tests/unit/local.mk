@@ -32,6 +32,7 @@ unit_tests = \
 	$(scenario_tests) \
 	tests/unit/test_attr \
 	tests/unit/test_attrwatch \
+	tests/unit/test_ballot_timeout \
 	tests/unit/test_check \
 	tests/unit/test_child \
 	tests/unit/test_config \
@@ -93,6 +94,7 @@ tests_unit_test_suspension_LDADD = $(scenario_libs)
 tests_unit_test_voters_LDADD = $(scenario_libs)
 
 core_test_libs = kemarid/libkmrcore.a $(CMOCKA_LIBS)
+tests_unit_test_ballot_timeout_LDADD = $(core_test_libs)
 tests_unit_test_health_random_LDADD = $(core_test_libs)
 tests_unit_test_group_LDADD = $(core_test_libs)
 tests_unit_test_health_LDADD = $(core_test_libs)

@@ -4,6 +4,8 @@
 See docs/design/ownership.md.
 """
 
+import uuid
+
 import pytest
 
 from kmrtest.lab import admin, cluster, faults, pair
@@ -77,3 +79,42 @@ def test_takeover_with_full_state_directory(vm):
     vm.client.wait_for_answers()
     pair.on(vm.standby, "umount", "/var/lib/kemari", "/run/full")
     vm.assert_recovers(on=vm.standby)
+
+
+def add_undecided_leave(text, node):
+    """Returns a state file that has accepted the removal of a voter."""
+    lines = text.splitlines()[:-1]
+    fields = dict(line.split("=", 1) for line in lines)
+    ballot = f"2 {uuid.UUID(int=1, version=4)}"
+    voters = [value for key, value in fields.items()
+              if key.startswith("voter") and value.split()[0] != node]
+    value = {"generation": int(fields["generation"]) + 1,
+             **{key: fields[key] for key in ("mode", "owner", "standby")},
+             **{f"voter{i}": voter for i, voter in enumerate(voters)}}
+    fields.update(promised=ballot, accepted=ballot,
+                  **{f"value.{key}": each for key, each in value.items()})
+    text = "".join(f"{key}={each}\n" for key, each in fields.items())
+    checksum = 0xcbf29ce484222325  # FNV-1a
+    for byte in text.encode():
+        checksum = (checksum ^ byte) * 0x100000001b3 % 2**64
+    return f"{text}sum={checksum:016x}\n"
+
+
+def test_undecided_leave_is_completed(vm):
+    """The third node has exited just before it could announce the decision."""
+    def generation():
+        return pair.status("vm0", [vm.primary])["generation"]
+
+    wait_admitted(vm, vm.third)
+    before = generation()
+    for node in vm.third, vm.standby, vm.primary:
+        faults.signal_service(node, "kemarid")
+        faults.systemctl(node, "stop", "kemarid")
+    for node in vm.third, vm.standby, vm.primary:
+        text = add_undecided_leave(pair.on(node, "cat", STATE), vm.third)
+        pair.on(node, "sh", "-c", f'printf %s "$0" >{STATE}', text)
+    for node in vm.third, vm.standby, vm.primary:
+        faults.systemctl(node, "start", "kemarid")
+    vm.assert_recovers(on=vm.primary)
+    wait_for("its removal and admission", lambda: generation() >= before + 2,
+             30)
