@@ -93,6 +93,7 @@ static void on_transition(struct kmr_vm *vm, const struct kmr_effect *effect)
     kmr_persist_on_transition(vm, effect->to);
     kmr_engine_driver_on_transition(vm);
     kmr_online_verify_on_transition(vm);
+    kmr_standby_invite_on_transition(vm);
     kmr_network_watch_on_transition(vm, effect->to);
     kmr_broadcast_transition(vm->daemon, vm->pair.vm, effect);
 }

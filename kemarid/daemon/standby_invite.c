@@ -38,6 +38,8 @@ struct kmr_standby_invite_state {
     struct kmr_msg invitation; /* the message, still without the XML */
     struct kmr_domxml *live;   /* the live XML for it, or NULL */
     json_t *rom_sizes;         /* from the last device check, or NULL */
+    /* the ID of a QEMU whose built-in devices are known to be accepted */
+    char checked[KMR_UUID_MAX];
 };
 
 /* Gives up the invited standby. The pair tries again after a backoff. */
@@ -203,8 +205,22 @@ static void start_device_check(struct kmr_vm *vm)
     if (vm->invite->walk) {
         return; /* The check for the previous invitation serves this one. */
     }
-    vm->invite->walk = kmr_qomwalk_new();
+    /* The VM has no standby meanwhile, so skip what cannot have changed. */
+    vm->invite->walk =
+        kmr_qomwalk_new(kmr_text_equal(vm->invite->checked, vm->pair.instance)
+                            ? KMR_QOMWALK_PERIPHERAL
+                            : KMR_QOMWALK_MACHINE);
     continue_device_check(vm);
+}
+
+void kmr_standby_invite_on_transition(struct kmr_vm *vm)
+{
+    /* The primary has passed the check, and the standby has its devices. */
+    if (vm->pair.phase == KMR_PHASE_PROTECTED ||
+        vm->pair.phase == KMR_PHASE_SYNCHRONIZED) {
+        kmr_text_set(vm->invite->checked, sizeof(vm->invite->checked),
+                     vm->pair.instance);
+    }
 }
 
 void kmr_standby_invite_cancel(struct kmr_vm *vm)

@@ -21,6 +21,9 @@ void kmr_standby_invite_detach(struct kmr_vm *vm);
 void kmr_standby_invite_send(struct kmr_vm *vm,
                              const struct kmr_effect *effect);
 
+/* Notes a new phase. A QEMU that was in a pair gets a shorter device check. */
+void kmr_standby_invite_on_transition(struct kmr_vm *vm);
+
 /* Frees the state of the device check. No QMP reply may be pending for it. */
 void kmr_standby_invite_cancel(struct kmr_vm *vm);
 

@@ -25,14 +25,19 @@ struct kmr_qomwalk {
     char refused[KMR_DEVICE_TEXT_MAX];
 };
 
-struct kmr_qomwalk *kmr_qomwalk_new(void)
+struct kmr_qomwalk *kmr_qomwalk_new(enum kmr_qomwalk_scope scope)
 {
     struct kmr_qomwalk *walk = g_new0(struct kmr_qomwalk, 1);
 
     walk->unknown =
         g_hash_table_new_full(g_str_hash, g_str_equal, g_free, NULL);
     walk->rom_sizes = json_object();
-    g_queue_push_tail(&walk->paths, g_strdup(ROOT));
+    if (scope == KMR_QOMWALK_MACHINE) {
+        g_queue_push_tail(&walk->paths, g_strdup(ROOT));
+    } else {
+        g_queue_push_tail(&walk->paths, g_strdup(ROOT "/peripheral"));
+        g_queue_push_tail(&walk->paths, g_strdup(ROOT "/peripheral-anon"));
+    }
     return walk;
 }
 

@@ -24,8 +24,13 @@
 
 struct kmr_qomwalk;
 
-/* Starts a walk at /machine. Never returns NULL. */
-struct kmr_qomwalk *kmr_qomwalk_new(void);
+enum kmr_qomwalk_scope {
+    KMR_QOMWALK_MACHINE,    /* all objects below /machine */
+    KMR_QOMWALK_PERIPHERAL, /* only the devices of -device and device_add */
+};
+
+/* Starts a walk. Never returns NULL. */
+struct kmr_qomwalk *kmr_qomwalk_new(enum kmr_qomwalk_scope scope);
 
 /* Frees the walk. NULL is allowed. */
 void kmr_qomwalk_free(struct kmr_qomwalk *walk);

@@ -56,7 +56,7 @@ static const char *answer(const struct object *tree, const char *command,
 static const char *walk_tree(const struct object *tree, const char *types)
 {
     static char text[512];
-    struct kmr_qomwalk *walk = kmr_qomwalk_new();
+    struct kmr_qomwalk *walk = kmr_qomwalk_new(KMR_QOMWALK_MACHINE);
     char command[1024];
 
     assert_non_null(walk);
@@ -163,7 +163,7 @@ static void bad_replies(void **state)
 
     (void)state;
     for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++) {
-        struct kmr_qomwalk *walk = kmr_qomwalk_new();
+        struct kmr_qomwalk *walk = kmr_qomwalk_new(KMR_QOMWALK_MACHINE);
 
         assert_true(kmr_qomwalk_next(walk, command, sizeof(command)));
         assert_int_equal(kmr_qomwalk_handle_reply(walk, bad[i]), -EBADMSG);
@@ -175,7 +175,7 @@ static void bad_replies(void **state)
 /* Covers an endless tree, many unknown types, and names that need escaping. */
 static void limits(void **state)
 {
-    struct kmr_qomwalk *walk = kmr_qomwalk_new();
+    struct kmr_qomwalk *walk = kmr_qomwalk_new(KMR_QOMWALK_MACHINE);
     char command[1024], reply[256];
     unsigned n = 0;
     int err = 0;
@@ -189,7 +189,7 @@ static void limits(void **state)
     assert_int_equal(err, -E2BIG); /* The path is too long. */
     kmr_qomwalk_free(walk);
 
-    walk = kmr_qomwalk_new();
+    walk = kmr_qomwalk_new(KMR_QOMWALK_MACHINE);
     for (err = 0; !err; n++) {
         if (!kmr_qomwalk_next(walk, command, sizeof(command))) {
             break;
@@ -202,7 +202,7 @@ static void limits(void **state)
     assert_int_equal(n, KMR_QOMWALK_UNKNOWN_MAX + 1);
     kmr_qomwalk_free(walk);
 
-    walk = kmr_qomwalk_new();
+    walk = kmr_qomwalk_new(KMR_QOMWALK_MACHINE);
     assert_true(kmr_qomwalk_next(walk, command, sizeof(command)));
     assert_int_equal(kmr_qomwalk_handle_reply(walk,
                                               "{\"return\":[" CHILD("a\\\"b",
@@ -230,7 +230,7 @@ static void rom_sizes(void **state)
         { "/machine/peripheral/without", ROMSIZE },
         { NULL, NULL },
     };
-    struct kmr_qomwalk *walk = kmr_qomwalk_new();
+    struct kmr_qomwalk *walk = kmr_qomwalk_new(KMR_QOMWALK_MACHINE);
     json_auto_t *expected = json_pack("{s:i}", "with", 65536), *sizes = NULL;
     char command[1024];
 
@@ -247,12 +247,33 @@ static void rom_sizes(void **state)
     assert_true(json_equal(sizes, expected));
 }
 
+static void peripheral_scope(void **state)
+{
+    static const struct object tree[] = {
+        { "/machine", CHILD("built-in", "ide-hd") },
+        { "/machine/peripheral", CHILD("disk0", "pvscsi") },
+        { NULL, NULL },
+    };
+    struct kmr_qomwalk *walk = kmr_qomwalk_new(KMR_QOMWALK_PERIPHERAL);
+    char command[1024];
+
+    (void)state;
+    while (kmr_qomwalk_next(walk, command, sizeof(command))) {
+        assert_int_equal(kmr_qomwalk_handle_reply(walk,
+                                                  answer(tree, command, "")),
+                         0);
+    }
+    assert_non_null(strstr(kmr_qomwalk_refused(walk), "disk0 is pvscsi"));
+    kmr_qomwalk_free(walk);
+}
+
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
-        cmocka_unit_test(accepted),      cmocka_unit_test(refusals),
-        cmocka_unit_test(unknown_types), cmocka_unit_test(bad_replies),
-        cmocka_unit_test(limits),        cmocka_unit_test(rom_sizes),
+        cmocka_unit_test(accepted),         cmocka_unit_test(refusals),
+        cmocka_unit_test(unknown_types),    cmocka_unit_test(bad_replies),
+        cmocka_unit_test(limits),           cmocka_unit_test(rom_sizes),
+        cmocka_unit_test(peripheral_scope),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
