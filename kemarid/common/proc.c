@@ -237,3 +237,13 @@ void kmr_proc_watch_stop(struct kmr_proc_watch *watch)
         g_free(watch);
     }
 }
+
+long long kmr_proc_meminfo_kib(const char *name)
+{
+    char text[4096];
+    const char *line;
+
+    kmr_file_read(text, sizeof(text), "/proc/meminfo");
+    line = strstr(text, name);
+    return line ? atoll(line + strlen(name)) : 0;
+}

@@ -66,6 +66,9 @@ int kmr_proc_open(const struct kmr_proc *proc);
  */
 int kmr_proc_kill(const struct kmr_proc *proc);
 
+/* Returns a field of /proc/meminfo, such as "MemTotal:", in KiB, or 0. */
+long long kmr_proc_meminfo_kib(const char *name);
+
 struct kmr_proc_watch;
 
 /* Called once, in the loop, when the process is dead (see above). */

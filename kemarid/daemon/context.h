@@ -97,6 +97,8 @@ struct kmr_daemon {
     struct kmr_host_health *health;         /* host_health.c */
     unsigned store_children;                /* local_replica.c */
     struct kmr_timer watchdog_timer;        /* main.c */
+    struct kmr_timer memory_timer;          /* memory_keeper.c */
+    bool memory_is_short;                   /* memory_keeper.c */
     struct kmr_timer membership_timer;      /* membership.c */
     struct kmr_timer network_timer;         /* network_watch.c */
     int probe_fd;                           /* network_watch.c */

@@ -16,6 +16,7 @@
 
 #include "common/clock.h"
 #include "common/loop.h"
+#include "common/proc.h"
 #include "core/kept_memory.h"
 #include "daemon/broadcast.h"
 #include "daemon/node_load.h"
@@ -30,6 +31,10 @@
 /* The commands behind this one wait, too, within KMR_COMMAND_TIMEOUT_MS. */
 #define REUSE_COMMAND \
     FD_COMMAND("x-kemari-reuse-memory", ",\"timeout-ms\":5000")
+
+/* No memory is kept while less than this share of the host's is available. */
+#define RESERVE_PERCENT 3
+#define MEMORY_POLL_MS 1000
 
 struct kmr_memory_keeper {
     int fd; /* the guest's RAM, or -1 */
@@ -83,7 +88,7 @@ static void open_memory(struct kmr_vm *vm)
     int fd;
 
     if (vm->keeper->fd >= 0 || vm->keeper->inspected ||
-        kmr_kept_memory_ms(&vm->pair) == 0) {
+        vm->daemon->memory_is_short || kmr_kept_memory_ms(&vm->pair) == 0) {
         return;
     }
     fd = kmr_guest_ram_open(&vm->proc);
@@ -120,6 +125,49 @@ static void discard_excess(struct kmr_daemon *daemon)
     }
 }
 
+/*
+ * Killing a QEMU frees none of its guest's RAM while kemarid holds that open,
+ * so the kernel's OOM killer would go on to the next guest. Under pressure,
+ * the memory of running QEMUs is therefore released, too.
+ */
+static void check_host_memory(struct kmr_daemon *daemon)
+{
+    long long reserve_kib =
+        kmr_proc_meminfo_kib("MemTotal:") * RESERVE_PERCENT / 100;
+
+    /* Twice the reserve ends the shortage, so that it does not flap. */
+    daemon->memory_is_short = kmr_proc_meminfo_kib("MemAvailable:") <
+                              reserve_kib * (daemon->memory_is_short ? 2 : 1);
+    for (unsigned i = 0; daemon->memory_is_short && i < daemon->vm_count; i++) {
+        struct kmr_vm *vm = daemon->vms[i];
+
+        if (vm->keeper->fd >= 0) {
+            discard(vm, "the host is short of memory");
+            vm->keeper->inspected = vm->pair.demand.keeps_memory = false;
+        }
+    }
+}
+
+/* Runs while any memory is kept, or would be but for a shortage. */
+static void poll_host_memory(void *data)
+{
+    struct kmr_daemon *daemon = data;
+    bool was_short = daemon->memory_is_short, needed;
+
+    check_host_memory(daemon);
+    needed = daemon->memory_is_short;
+    for (unsigned i = 0; i < daemon->vm_count; i++) {
+        if (was_short) {
+            kmr_memory_keeper_update(daemon->vms[i]);
+        }
+        needed |= daemon->vms[i]->keeper->fd >= 0;
+    }
+    if (needed) {
+        kmr_timer_start(&daemon->memory_timer, MEMORY_POLL_MS, poll_host_memory,
+                        daemon);
+    }
+}
+
 static void on_expiry(void *vm)
 {
     kmr_memory_keeper_update(vm);
@@ -132,6 +180,7 @@ void kmr_memory_keeper_update(struct kmr_vm *vm)
 
     if (keeper->phase != vm->pair.phase) {
         keeper->phase = vm->pair.phase;
+        check_host_memory(vm->daemon);
         discard_excess(vm->daemon);
     }
     if (vm->proc.pid == 0) {
@@ -140,6 +189,11 @@ void kmr_memory_keeper_update(struct kmr_vm *vm)
         open_memory(vm);
     }
     vm->pair.demand.keeps_memory = keeper->fd >= 0;
+    if ((keeper->fd >= 0 || vm->daemon->memory_is_short) &&
+        !vm->daemon->memory_timer.due_ms) {
+        kmr_timer_start(&vm->daemon->memory_timer, MEMORY_POLL_MS,
+                        poll_host_memory, vm->daemon);
+    }
     if (keeper->fd < 0) {
         return;
     }

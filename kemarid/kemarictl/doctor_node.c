@@ -22,6 +22,7 @@
 #include "common/clock.h"
 #include "common/config.h"
 #include "common/file.h"
+#include "common/proc.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/client.h"
 #include "kemarictl/diagnosis.h"
@@ -378,16 +379,6 @@ static void check_link(json_t *findings, const char *address)
 
 /* ---- Properties to compare between the nodes ---- */
 
-static long long meminfo_kib(const char *name)
-{
-    char text[4096];
-    const char *line;
-
-    kmr_file_read(text, sizeof(text), "/proc/meminfo");
-    line = strstr(text, name);
-    return line ? atoll(line + strlen(name)) : 0;
-}
-
 /* Returns the host's <cpu> element from libvirt's capabilities, or null. */
 static json_t *host_cpu_xml(void)
 {
@@ -461,13 +452,15 @@ json_t *kmr_ctl_doctor_node_report(void)
     }
     check_clock(findings);
     check_updates(findings);
-    report = json_pack("{s:s,s:o,s:o,s:I,s:I,s:o}", "kemari", PACKAGE_VERSION,
-                       "emulator", emulator_version(emulator), "cpu",
-                       is_host ? host_cpu_xml() : json_null(), "memory_kib",
-                       (json_int_t)(is_host ? meminfo_kib("MemTotal:") : 0),
-                       "free_kib",
-                       (json_int_t)(is_host ? meminfo_kib("MemAvailable:") : 0),
-                       "findings", findings);
+    report =
+        json_pack("{s:s,s:o,s:o,s:I,s:I,s:o}", "kemari", PACKAGE_VERSION,
+                  "emulator", emulator_version(emulator), "cpu",
+                  is_host ? host_cpu_xml() : json_null(), "memory_kib",
+                  (json_int_t)(is_host ? kmr_proc_meminfo_kib("MemTotal:") : 0),
+                  "free_kib",
+                  (json_int_t)(is_host ? kmr_proc_meminfo_kib("MemAvailable:")
+                                       : 0),
+                  "findings", findings);
     /*
      * This gives kemarid's network probes some time, counted from `start_ms`.
      */

@@ -6,6 +6,7 @@ import os
 import re
 import signal
 import threading
+import time
 
 import pytest
 
@@ -90,6 +91,22 @@ def test_memory_is_reused_after_each_fault(vm):
         assert_memory_is_reused(vm, fault)
 
 
+@pytest.mark.disks("replicated")
+def test_flapping_link_costs_no_full_copy(vm):
+    """The link fails in turn in a pair, and while the next standby starts."""
+    admin.pcs(f"node standby {vm.third}")
+    for _ in range(3):
+        since_us = now_us()
+        cut_link(*pair.sides())
+        admin.wait_for_phase(since_us, "STANDBY_STARTING")
+        net.cut(vm.standby, "repl")
+        time.sleep(2)
+        net.heal(vm.standby, "repl")
+        pair.wait_protected_again(since_us)
+        assert pair.transitions(since_us, "reused")
+    assert not pair.transitions(vm.since_us, "discarded", "overwritten")
+
+
 def test_pair_stays_on_its_nodes_until_one_is_drained(vm):
     for fault in hand_over, kill_standby, hang_primary:
         assert_memory_is_reused(vm, fault)
@@ -112,6 +129,19 @@ def test_memory_yields_to_another_vm(vm):
     other.install("node1")
     other.create()
     assert_discarded(vm.since_us, "node1", "other VMs need the memory")
+
+
+def test_memory_is_not_kept_under_pressure(vm):
+    """An OOM kill has to free the memory of a QEMU that runs now."""
+    pair.shell(vm.standby, "sed 's/^MemAvailable:.*/MemAvailable: 1 kB/' "
+               "/proc/meminfo >/run/meminfo; "
+               "mount --bind /run/meminfo /proc/meminfo")
+    try:
+        assert_discarded(vm.since_us, vm.standby, "the host is short of memory")
+    finally:
+        pair.on(vm.standby, "umount", "/proc/meminfo")
+    wait_for("the memory to be kept", lambda: keeps_memory(vm.standby), 30)
+    assert_memory_is_reused(vm, kill_standby)
 
 
 def test_refused_memory_gets_a_whole_copy(vm):
