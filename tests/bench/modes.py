@@ -98,6 +98,7 @@ class Unprotected:
     answer_s = ANSWER_S
     stops_clock = False  # whether a checkpoint stops the guest's clock
     trace = ()  # the trace points that measure a freeze
+    unprotected_s = None  # from the standby's start until it is in sync
 
     def __init__(self, saved, emulator):
         self.saved = saved
@@ -239,8 +240,9 @@ class Shared(Unprotected):
     def begin(self):
         disk = self.copy_disk()
         self.load(self.drive(disk))
-        standby = self.start(self.drive(self.standby_disk(disk)),
-                             "-incoming", "defer")
+        drive = self.drive(self.standby_disk(disk))
+        began = time.monotonic()
+        standby = self.start(drive, "-incoming", "defer")
         self.primary.command("cont")
         for one, other in (standby, self.primary), (self.primary, standby):
             disks = {"data_id": str(uuid.uuid4())} if self.replicated else {}
@@ -250,6 +252,7 @@ class Shared(Unprotected):
         use_tls(self.directory, self.primary, standby)
         self.migrate_to(standby)
         self.primary.wait_state("protected", "none", timeout=BOOT_S)
+        self.unprotected_s = time.monotonic() - began
         self.pause()
 
     def pause(self):

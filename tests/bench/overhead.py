@@ -135,7 +135,8 @@ class Run:
         self.step = None
         self.end = time.monotonic() + arguments.minutes * 60
         self.result = {"machine": describe(arguments, self.ours), "modes": [],
-                       "samples": {}, "profile": {}, "failed": {}}
+                       "samples": {}, "profile": {}, "failed": {},
+                       "unprotected_s": {}}
 
     def fail(self, name, *why):
         self.result["failed"][name] = "; ".join(why)
@@ -157,6 +158,8 @@ class Run:
         self.step = "at its start"
         with self.watching(name):
             mode.begin()
+            if mode.unprotected_s:
+                self.result["unprotected_s"][name] = mode.unprotected_s
 
     def boot(self, gib):
         log(f"booting a guest of {gib} GiB")

@@ -106,6 +106,11 @@ class Report:
                                         for side in SIDES)))
                for mode in self.modes)] for workload in self.samples])
 
+    def synchronizations(self):
+        return table(["mode", "seconds"], [
+            [mode, f"{seconds:.1f}"]
+            for mode, seconds in self.result["unprotected_s"].items()])
+
     def freezes(self):
         def cell(rounds, step, percent):
             values = [one[step][percent] for one in rounds if step in one]
@@ -142,6 +147,9 @@ class Report:
             "\n\n", self.rates(), "![speed](speed.svg)\n\n",
             "## Latency\n\nMilliseconds that each mode adds to a reply.\n\n",
             self.waits(), "![latency](waiting.svg)\n\n",
+            "## Time without protection\n\nThe first synchronization copies "
+            "all memory, and compares replicated disks.\n\n",
+            self.synchronizations(),
             "## Checkpoints\n\nCheckpoints per second / pages per checkpoint / "
             "bytes sent per page.\n\n", self.checkpoints(),
             "## CPU usage\n\nPercent of a core: the primary + the standby."

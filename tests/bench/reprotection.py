@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Measures the time without protection after each event, in a cluster.
 
-Exits with 1 if the client has lost anything.
+Fails if the client has lost anything, or if an event costs more than 2 % of the
+memory.
 """
 
 import statistics
@@ -14,7 +15,7 @@ from kmrtest.wait import now_us, wait_for
 
 MIB = 1 << 20
 TIMEOUT_S = 600
-KERNEL_MIB = 256  # The guest has this much more memory than it fills.
+KERNEL_MIB = 512  # The guest has this much more memory than it fills.
 
 
 class FullVM(protected.ProtectedVM):
@@ -78,6 +79,7 @@ def measure(name, event, verbose):
     print(f"{name}: unprotected for {seconds:.2f} s, pre-copy sent "
           f"{ram['transferred'] / MIB:.1f} of {ram['total'] // MIB} MiB "
           f"({ram['transferred'] / ram['total']:.2%})")
+    assert event is full_copy or ram["transferred"] <= 0.02 * ram["total"]
     return seconds
 
 
@@ -85,14 +87,14 @@ def benchmark(arguments):
     # A pause must end the pair, and the load of a full copy must not.
     cluster.up(cluster.Options(
         token_ms=5000, settings=f"[timeouts]\nheartbeat_ms = 500\n"
-        f"[node]\nvm_memory_mib = {2 * arguments.mib + 1024}\n"))
+        f"[node]\nvm_memory_mib = {2 * arguments.mib + 2048}\n"))
     vm = FullVM(arguments.disks, arguments.mib)
     vm.start_client(connections=1, interval_ms=50, first_s=TIMEOUT_S)
     seconds = {name: [] for name in arguments.event or EVENTS}
     for name in list(seconds) * arguments.runs:
         time.sleep(3)  # The pages of the last event leave the dirty log.
         seconds[name].append(measure(name, EVENTS[name], arguments.verbose))
-        wait_for("healthy nodes", lambda: "yellow" not in pair.output(
+        wait_for("healthy nodes", lambda: ": yellow" not in pair.output(
             "node1", "kemarictl health"), TIMEOUT_S, 1)
     full_s = measure("full copy", full_copy, arguments.verbose)
     for name, each in seconds.items():

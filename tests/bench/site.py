@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Measures many small VMs on three nodes, while nodes fail and are updated.
 
-Fails if a guest boots again or loses a write.
+Fails if a guest boots again or loses a write, if a node is in too many pairs,
+or if a node's return moves a guest.
 """
 
 import contextlib
@@ -25,15 +26,21 @@ def timed(what):
     print(f"{what}: {time.monotonic() - began:.0f} s")
 
 
-def print_pairs(vms):
-    print("pairs:", dict(site.pairs_on(vms.wait_protected())))
+def check_pairs(vms):
+    pairs = site.pairs_on(vms.wait_protected())
+    print("pairs:", dict(pairs))
+    assert max(pairs.values()) <= len(vms.guests) * 2 // 3 + 1
 
 
 def lose_node(vms):
+    """Returns the milliseconds until the last takeover was ordered."""
     with timed("a node vanishes, until all VMs are protected"):
-        print("takeovers in ms:", vms.vanish("node1"))
+        takeovers_ms = vms.vanish("node1")
+        print("takeovers in ms:", takeovers_ms)
     with timed("it returns"):
-        print("moves:", len(vms.bring_back("node1")))
+        moves = vms.bring_back("node1")
+        assert not moves, moves
+    return takeovers_ms[-1]
 
 
 def add(vms, count):
@@ -47,14 +54,14 @@ def benchmark(count):
     print("kemarid without a VM:", site.kemarid_usage(IDLE_S))
     vms = site.Site()
     add(vms, 1)
-    lose_node(vms)
+    alone_ms = lose_node(vms)
     add(vms, count - 1)
-    print_pairs(vms)
+    check_pairs(vms)
     print(f"kemarid with {count} idle VMs:", site.kemarid_usage(IDLE_S))
     with timed("a write in each guest"):
         vms.write()
     since_us = now_us()
-    lose_node(vms)
+    print(f"last takeover: {lose_node(vms) / alone_ms:.1f} times one alone")
     vms.assert_intact(since_us, "node2")
     for node in reversed(NODES):
         with timed(f"updating {node}"):
@@ -63,7 +70,7 @@ def benchmark(count):
     with timed("rebalancing"):
         pair.on("node1", "kemarictl", "rebalance")
         vms.settle()
-    print_pairs(vms)
+    check_pairs(vms)
     vms.write()
     vms.assert_intact(since_us)
     print("no guest has booted again or lost a write")

@@ -16,6 +16,7 @@ SHORTEST_RUNS = {
     "distance": "--runs 1",
     "handover": "--runs 1",
     "memory": "--mib 64 --runs 1 --stock {emulator}",
+    "resync": "--mib 64",
     "size": "--mib 16 64 --seconds 1",
 }
 
@@ -27,7 +28,8 @@ def run(*arguments):
 
 @pytest.mark.quick
 @pytest.mark.parametrize("name",
-                         [*SHORTEST_RUNS, "blackout", "overhead", "rdma"])
+                         [*SHORTEST_RUNS, "blackout", "overhead", "rdma",
+                          "reprotection", "site"])
 def test_help(name):
     assert run(name, "--help").startswith(f"usage: tests/bench/run {name}")
 
