@@ -63,7 +63,12 @@ def test_returning_node_moves_nothing(vms):
     sides = vms.wait_protected()
     assert not vms.bring_back("node2")
     assert vms.wait_protected() == sides
-    assert all(vm["unprotected_ms"] for vm in site.statuses())
+    metrics = pair.on("node1", "kemarictl", "metrics")
+    for vm in site.statuses():
+        seconds = re.search("kemari_vm_unprotected_seconds_total"
+                            f'{{vm="{vm["name"]}"}} (.*)', metrics)[1]
+        assert float(seconds) * 1000 == pytest.approx(vm["unprotected_ms"])
+        assert vm["unprotected_ms"] > 0
 
 
 def test_drain_and_rebalance(vms):

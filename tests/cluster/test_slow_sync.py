@@ -3,7 +3,7 @@
 
 import pytest
 
-from kmrtest.lab import cluster, configure, faults, pair
+from kmrtest.lab import admin, cluster, configure, faults, pair
 from kmrtest.lab.protected import ProtectedVM
 from kmrtest.wait import now_us, wait_for
 
@@ -37,3 +37,19 @@ def test_later_passes_outlast_the_stall_timeout(vm):
     assert first["to"] == "IN_SYNC", first["reason"]
     sent = pair.qmp(vm.primary, "query-migrate")["ram"]["transferred"]
     assert sent > GUEST_MIB << 20, "the later passes were too short"
+
+
+def test_running_copy_follows_a_new_rate(vm):
+    def rate_mib_s():
+        parameters = pair.qmp(vm.primary, "query-migrate-parameters")
+        return parameters["max-bandwidth"] >> 20
+
+    configure.kemarid(vm.primary, "[replication]", "sync_rate_mib_s = 2")
+    since_us = now_us()
+    faults.signal_qemu(vm.standby)
+    admin.wait_for_phase(since_us, "SYNCING")
+    wait_for("the first rate", lambda: rate_mib_s() == 2, 30)
+    configure.kemarid(vm.primary, "[replication]", "sync_rate_mib_s = 500")
+    wait_for("the second rate", lambda: rate_mib_s() == 500, 30)
+    pair.wait_protected_again(since_us)
+    assert len(pair.transitions(since_us, "SYNCING")) == 1

@@ -149,6 +149,7 @@ static void start(unsigned n)
         unsigned gib = 1 + i / nodes % 3;
 
         node->pair.demand.memory_mib = node->pair.demand.disk_mib = gib * GIB;
+        node->pair.demand.keeps_memory = true;
         node->script.sync_ms = gib * 150 + i % 7 * 20;
         sim_daemon_event(&vms[i], n, KMR_EVENT_START);
     }
