@@ -4,6 +4,9 @@
 
 #include "core/text.h"
 
+/* The rival may be dead, and the guest's output may be held meanwhile. */
+#define RIVAL_MAX_MS 8000u
+
 uint64_t kmr_ballot_timeout_ms(const struct kmr_ballot_timeout *timeout)
 {
     uint64_t ms = 2 * timeout->latency_ms;
@@ -12,6 +15,14 @@ uint64_t kmr_ballot_timeout_ms(const struct kmr_ballot_timeout *timeout)
         return KMR_ROUND_MIN_MS;
     }
     return ms < KMR_ROUND_MAX_MS ? ms : KMR_ROUND_MAX_MS;
+}
+
+uint64_t kmr_ballot_timeout_rival_ms(const struct kmr_ballot_timeout *timeout)
+{
+    /* The rival needs two round trips. */
+    uint64_t ms = 4 * timeout->latency_ms;
+
+    return ms < RIVAL_MAX_MS ? ms : RIVAL_MAX_MS;
 }
 
 void kmr_ballot_timeout_expired(struct kmr_ballot_timeout *timeout,

@@ -27,6 +27,9 @@ struct kmr_ballot_timeout {
 /* Returns how long a phase waits for its replies. */
 uint64_t kmr_ballot_timeout_ms(const struct kmr_ballot_timeout *timeout);
 
+/* Returns how much longer to back off, so that a slow rival can finish. */
+uint64_t kmr_ballot_timeout_rival_ms(const struct kmr_ballot_timeout *timeout);
+
 /* Notes that the ballot `id`, which began at `began_ms`, has timed out. */
 void kmr_ballot_timeout_expired(struct kmr_ballot_timeout *timeout,
                                 const char *id, uint64_t began_ms);

@@ -273,7 +273,7 @@ static void begin_ballot(struct kmr_consensus *self, uint64_t now_ms,
  * dueling proposers. The UUID `fresh` is the source of randomness.
  */
 static void back_off(struct kmr_consensus *self, uint64_t now_ms,
-                     const char *fresh)
+                     uint64_t extra_ms, const char *fresh)
 {
     uint64_t span_ms = KMR_BALLOT_MIN_MS;
     uint64_t jitter = 0;
@@ -282,8 +282,7 @@ static void back_off(struct kmr_consensus *self, uint64_t now_ms,
          i++) {
         span_ms *= 2;
     }
-    /* A rival needs two round trips to finish. */
-    span_ms += 4 * self->timeout.latency_ms;
+    span_ms += extra_ms;
     for (const char *at = fresh; *at != '\0'; at++) {
         jitter = jitter * 31 + (unsigned char)*at;
     }
@@ -400,6 +399,7 @@ static void propose(struct kmr_consensus *self, uint64_t now_ms,
 
     if (self->probing && self->highest_accepted.round == 0) {
         reset_proposer(self); /* The probe found no accepted value. */
+        self->timeout = (struct kmr_ballot_timeout){ 0 };
         return;
     }
     if (self->record.generation == 0 && self->highest_accepted.round == 0) {
@@ -491,7 +491,7 @@ static void on_reject(struct kmr_consensus *self, const struct kmr_paxos *msg,
     if (msg->other.round > self->highest_round) {
         self->highest_round = msg->other.round;
     }
-    back_off(self, now_ms, fresh);
+    back_off(self, now_ms, kmr_ballot_timeout_rival_ms(&self->timeout), fresh);
 }
 
 static bool is_duplicate(const struct kmr_consensus *self, uint64_t checksum)
@@ -554,7 +554,7 @@ static void time_out(struct kmr_consensus *self, uint64_t now_ms,
                      const char *fresh)
 {
     kmr_ballot_timeout_expired(&self->timeout, self->ballot.id, self->began_ms);
-    back_off(self, now_ms, fresh);
+    back_off(self, now_ms, 0, fresh);
 }
 
 void kmr_consensus_tick(struct kmr_consensus *self, uint64_t now_ms,

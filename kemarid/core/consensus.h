@@ -41,8 +41,7 @@
 #define KMR_TALLY_MAX 32   /* nodes that answer a ballot */
 /* The first record waits this long for the promises of all online nodes. */
 #define KMR_GATHER_MS 300u
-/* The backoff after a failed ballot doubles within this range. Late replies
- * add to it. */
+/* The backoff after a failed ballot doubles within this range. */
 #define KMR_BALLOT_MIN_MS 5u
 #define KMR_BALLOT_MAX_MS 1000u
 #define KMR_PROBES_MAX 5u /* ballots before a probe gives up */

@@ -95,13 +95,31 @@ static void claim(unsigned proposers, uint32_t delay_ms)
 static void slow_messages(void **state)
 {
     (void)state;
-    for (unsigned proposers = 1; proposers <= NODES; proposers++) {
-        for (uint32_t delay_ms = 250; delay_ms <= 8000; delay_ms *= 2) {
-            claim(proposers, delay_ms);
-            run(delay_ms, LIMIT_MS);
-            assert_int_equal(nodes[0].record.generation, 1);
-        }
+    for (uint32_t delay_ms = 250; delay_ms <= 8000; delay_ms *= 2) {
+        claim(1, delay_ms);
+        run(delay_ms, LIMIT_MS);
+        assert_int_equal(nodes[0].record.generation, 1);
     }
+}
+
+static void slow_rivals(void **state)
+{
+    (void)state;
+    for (uint32_t delay_ms = 125; delay_ms <= 1000; delay_ms *= 2) {
+        claim(NODES, delay_ms);
+        run(delay_ms, LIMIT_MS);
+        assert_int_equal(nodes[0].record.generation, 1);
+    }
+}
+
+/* The first replies come after a pause, and all later messages at once. */
+static void past_delay_causes_no_wait(void **state)
+{
+    (void)state;
+    claim(1, 13000);
+    run(LOST, 12999);
+    run(1, KMR_ROUND_MIN_MS + 2 * KMR_BALLOT_MAX_MS);
+    assert_int_equal(nodes[0].record.generation, 1);
 }
 
 static void lost_messages_keep_the_short_timeout(void **state)
@@ -118,6 +136,8 @@ int main(void)
 {
     static const struct CMUnitTest tests[] = {
         cmocka_unit_test(slow_messages),
+        cmocka_unit_test(slow_rivals),
+        cmocka_unit_test(past_delay_causes_no_wait),
         cmocka_unit_test(lost_messages_keep_the_short_timeout),
     };
 

@@ -68,7 +68,10 @@ typedef struct KemariStamp {
     unsigned long pages[];
 } KemariStamp;
 
-/* Protected by the BQL.  Both pointers are NULL if the RAM is not kept. */
+/*
+ * Protected by the BQL, but @kept_ram is constant during a migration.  Both
+ * pointers are NULL if the RAM is not kept.
+ */
 static RAMBlock *kept_ram;
 static KemariStamp *stamp;
 static bool was_stamped;        /* when the incoming migration began */

@@ -56,6 +56,8 @@
 
 /* So many samples reveal damage to 1 % of the pages, all but once in 29000. */
 #define SAMPLES 1024
+/* A guest that has used less than 1/64 of its RAM gets fewer samples. */
+#define MAX_DRAWS (64 * SAMPLES)
 
 enum { REQUEST_END, REQUEST_LOG, REQUEST_DATA, REQUEST_DIGESTS };
 
@@ -181,6 +183,22 @@ static bool drop_equal_pages(KemariComparison *c, unsigned long *pages,
     return true;
 }
 
+/* Chooses random pages, but no holes, which reading would allocate. */
+static void draw_samples(const KemariComparison *c, unsigned long *samples)
+{
+    size_t page_size = qemu_target_page_size();
+
+    for (int drawn = 0, n = 0; n < SAMPLES && drawn < MAX_DRAWS; drawn++) {
+        uint64_t page = g_random_int() % c->n_pages;
+
+        if (!kemari_kept_memory_is_hole(main_ram->host + page * page_size,
+                                        page_size)) {
+            set_bit(page, samples);
+            n++;
+        }
+    }
+}
+
 /*
  * Compares the pages in the logs of @pair, and samples of the others.  Sets
  * *@scope only if the standby has such a log.
@@ -190,7 +208,6 @@ static bool compare_logged(KemariComparison *c, const QemuUUID *pair,
 {
     g_autofree unsigned long *samples = bitmap_new(c->n_pages);
     g_autofree unsigned long *logged = bitmap_new(c->n_pages);
-    size_t page_size = qemu_target_page_size();
     uint8_t has_log;
 
     qemu_put_byte(c->f, REQUEST_LOG);
@@ -207,14 +224,7 @@ static bool compare_logged(KemariComparison *c, const QemuUUID *pair,
     bql_lock();
     kemari_ram_log_merge(c->pages);
     bql_unlock();
-    for (int i = 0; i < SAMPLES; i++) {
-        uint64_t page = g_random_int() % c->n_pages;
-
-        if (!kemari_kept_memory_is_hole(main_ram->host + page * page_size,
-                                        page_size)) {
-            set_bit(page, samples);
-        }
-    }
+    draw_samples(c, samples);
     bitmap_andnot(samples, samples, c->pages, c->n_pages);
     if (!drop_equal_pages(c, samples, errp)) {
         return false;
