@@ -7,7 +7,7 @@ from kmrtest.lab import admin, cluster, configure, faults, pair
 from kmrtest.lab.protected import ProtectedVM
 from kmrtest.wait import now_us, wait_for
 
-GUEST_MIB = 256
+RATE_MIB_S, STALL_S = 12, 10
 
 pytestmark = pytest.mark.lab(**cluster.RELAXED_TIMEOUTS)
 
@@ -29,14 +29,15 @@ def test_later_passes_outlast_the_stall_timeout(vm):
         return [event for event in pair.transitions(since_us)
                 if event["from"] == "SYNCING"]
 
-    configure.kemarid(vm.primary, "[replication]", "sync_rate_mib_s = 12",
-                      "[timeouts]", "sync_stall_ms = 10000")
+    configure.kemarid(vm.primary, "[replication]",
+                      f"sync_rate_mib_s = {RATE_MIB_S}", "[timeouts]",
+                      f"sync_stall_ms = {STALL_S * 1000}")
     since_us = now_us()
     faults.signal_qemu(vm.standby)
     first, *_ = wait_for("the end of the synchronization", ended, 180, 1)
     assert first["to"] == "IN_SYNC", first["reason"]
     sent = pair.qmp(vm.primary, "query-migrate")["ram"]["transferred"]
-    assert sent > GUEST_MIB << 20, "the later passes were too short"
+    assert sent > RATE_MIB_S * STALL_S << 20, "the passes were too short"
 
 
 def test_running_copy_follows_a_new_rate(vm):
