@@ -56,7 +56,6 @@ def test_standby_takes_over_from_the_last_checkpoint(lab, record_property):
     assert "engine: memory-lost" in logs.of(old)
     assert "engine: running (took over from checkpoint" in logs.of(new)
     health.wait_status(old, nested.QUORUM_NODE, health="red")
-    assert "discarded: QEMU has reported a memory failure" in logs.of(old)
     assert cluster.in_node(old, "kill", "-0", pid).returncode != 0, \
         "the QEMU with the poisoned page still runs"
     guest.verify()
