@@ -151,6 +151,11 @@ void kmr_owner_engine_on_done(struct kmr_step *step)
         }
         break;
     case KMR_COMMAND_QUERY:
+        /* The reply has left `stuck_ms` at 0 if no output is held. */
+        if (pair->phase == KMR_PHASE_PROTECTED && event->done.ok &&
+            kmr_owner_standby_unreachable(pair) && pair->stuck_ms == 0) {
+            pair->retry_ms = event->now_ms + KMR_UNREACHABLE_IDLE_POLL_MS;
+        }
         if (pair->phase != KMR_PHASE_TAKING_OVER) {
             break;
         }

@@ -73,8 +73,13 @@
 /* A request to kill the standby (DROP) is repeated at this interval. */
 #define KMR_DROP_MS 1000u
 
-/* The engine is queried at this interval while the peer is unreachable. */
+/*
+ * The engine is queried at this interval while the peer is unreachable. A
+ * primary that holds no output has a longer one, because its queries would
+ * compete with the takeovers of other VMs.
+ */
 #define KMR_UNREACHABLE_POLL_MS 20u
+#define KMR_UNREACHABLE_IDLE_POLL_MS 100u
 
 /*
  * The interval between moves of a standby to a healthier node doubles within

@@ -60,6 +60,26 @@
 #define NICE_LEVEL (-15)
 #define DEFAULT_CONFIG KMR_SYSCONFDIR "/kemari/kemari.conf"
 
+/*
+ * Linux schedules groups of processes first, so a nice value counts only within
+ * the group. That is the session (sched(7), "autogroup"), or else the unit's
+ * cgroup, which has CPUWeight. A shell's session is left alone.
+ */
+static void raise_priority(void)
+{
+    FILE *group;
+
+    if (setpriority(PRIO_PROCESS, 0, NICE_LEVEL) != 0) {
+        qb_log(LOG_INFO, "cannot raise the scheduling priority: %s",
+               strerror(errno));
+    }
+    if (getsid(0) == getpid() &&
+        (group = fopen("/proc/self/autogroup", "we"))) {
+        fprintf(group, "%d", NICE_LEVEL);
+        fclose(group);
+    }
+}
+
 static void on_signal(int signal_number, void *data)
 {
     struct kmr_daemon *daemon = data;
@@ -359,10 +379,7 @@ int main(int argc, char **argv)
         return 1;
     }
     signal(SIGPIPE, SIG_IGN);
-    if (setpriority(PRIO_PROCESS, 0, NICE_LEVEL) != 0) {
-        qb_log(LOG_INFO, "cannot raise the scheduling priority: %s",
-               strerror(errno));
-    }
+    raise_priority();
     daemon->boot = read_boot_id();
     err = kmr_qmp_client_make_dir();
     if (err) {

@@ -97,6 +97,28 @@ static void test_idle_guest_keeps_standby(void **state)
     assert_false(holds());
 }
 
+static uint64_t next_query_ms(bool held)
+{
+    struct kmr_event done = { .type = KMR_EVENT_DONE,
+                              .done.command = KMR_COMMAND_QUERY,
+                              .done.tag = scenario_pair(0)->tag,
+                              .done.ok = true };
+
+    engine_replies(0, held, 7);
+    scenario_step(0, &done);
+    return kmr_pair_deadline(scenario_pair(0)) - sim.now_ms;
+}
+
+static void test_idle_guest_is_polled_less(void **state)
+{
+    (void)state;
+    set_reachability(1, KMR_REACH_LOST);
+    assert_int_equal(next_query_ms(false), KMR_UNREACHABLE_IDLE_POLL_MS);
+    sim.now_ms += KMR_UNREACHABLE_IDLE_POLL_MS;
+    scenario_event(0, KMR_EVENT_TICK);
+    assert_int_equal(next_query_ms(true), KMR_UNREACHABLE_POLL_MS);
+}
+
 static void test_only_peer_daemon_hangs(void **state)
 {
     (void)state;
@@ -127,6 +149,7 @@ int main(void)
         cmocka_unit_test_setup(test_output_waits, setup),
         cmocka_unit_test_setup(test_timeouts_overlap, setup),
         cmocka_unit_test_setup(test_idle_guest_keeps_standby, setup),
+        cmocka_unit_test_setup(test_idle_guest_is_polled_less, setup),
         cmocka_unit_test_setup(test_only_peer_daemon_hangs, setup),
         cmocka_unit_test_setup(test_timeout_restarts, setup),
     };

@@ -5,7 +5,7 @@ import collections
 import os
 import time
 
-from kmrtest.lab import faults, ledger, pacemaker, pair, timeline
+from kmrtest.lab import faults, ledger, pacemaker, pair
 from kmrtest.lab.ledger import NODES
 from kmrtest.wait import now_us, wait_for
 
@@ -24,6 +24,10 @@ CLONE = """<clone id='{0}-clone'><meta_attributes id='{0}-meta'>
 </instance_attributes><operations>
 <op id='{0}-9' name='monitor' interval='40s' role='Promoted'/>
 </operations></primitive></clone>"""
+
+STOP_NODE = ("import os, signal, time; print(time.monotonic_ns() // 1000); "
+             "os.kill(-1, signal.SIGSTOP)")
+STOPPED_S = 2
 
 
 def timeout_s(count):
@@ -118,10 +122,15 @@ class Site:
                 assert guest.ledger_on(each) == guest.ledger
 
     def vanish(self, node):
-        """Returns the milliseconds from the power cut to each takeover."""
+        """Returns the milliseconds from the node's failure to each takeover.
+
+        The node first only stops. Removing its processes and mounts takes the
+        CPU and the disk of the survivors, which a real power cut does not.
+        """
+        off_us = int(pair.on(node, "/usr/bin/python3", "-c", STOP_NODE))
+        time.sleep(STOPPED_S)
         faults.vanish(node)
         self.wait_protected(without=node)
-        off_us = timeline.power_time(f"{node} off")
         return sorted((event["mono_us"] - off_us) // 1000
                       for event in self.transitions(
                           off_us, "TAKING_OVER", node=pair.others(node)[0]))
