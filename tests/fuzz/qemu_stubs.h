@@ -155,6 +155,7 @@ typedef enum KemariCause {
     KEMARI_CAUSE_STANDBY_DISK,
 } KemariCause;
 typedef int KemariState;
+typedef int KemariPostcopy;
 typedef int KemariReason;
 #define KEMARI_REASON__MAX 1
 typedef struct Stat64 {

@@ -135,4 +135,58 @@ void kemari_disks_forget(void);
  */
 void kemari_blockers_remove(void);
 
+/**
+ * kemari_wait_for_transition:
+ *
+ * Wait until no reset or shutdown is pending, so that the device state can be
+ * saved.  Called with the BQL held, outside the main loop.  Drops the BQL.
+ */
+void kemari_wait_for_transition(void);
+
+/**
+ * kemari_postcopy_enabled:
+ *
+ * Returns true while a migration that x-kemari-postcopy has started exists.
+ */
+bool kemari_postcopy_enabled(void);
+
+/**
+ * kemari_postcopy_tune_socket:
+ *
+ * Make the TCP socket @fd detect a cut link, and keep its send queue short.
+ */
+void kemari_postcopy_tune_socket(int fd);
+
+/**
+ * kemari_postcopy_source_iterate:
+ *
+ * Do one iteration of the migration thread before the switch to post-copy.
+ * Returns true if the caller must switch now.  Called without the BQL.
+ */
+bool kemari_postcopy_source_iterate(MigrationState *s);
+
+/**
+ * kemari_postcopy_source_switched:
+ *
+ * Note that the guest is stopped, its images are inactive, and its device
+ * state is sent.  Called without the BQL.
+ */
+void kemari_postcopy_source_switched(MigrationState *s);
+
+/**
+ * kemari_postcopy_source_is_frozen:
+ *
+ * Returns true if the migration code must leave the run state and the images
+ * alone, because the target may run the guest.  Called with the BQL held.
+ */
+bool kemari_postcopy_source_is_frozen(void);
+
+/**
+ * kemari_postcopy_target_loaded:
+ *
+ * Note that the device state is loaded.  The guest stays stopped until
+ * x-kemari-takeover.  Called with the BQL held.
+ */
+void kemari_postcopy_target_loaded(MigrationIncomingState *mis);
+
 #endif

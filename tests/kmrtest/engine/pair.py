@@ -72,8 +72,8 @@ class Pair:
         self._keys[self.tls].use(self.standby, "server")
         self._keys[self.tls].use(self.primary, "client")
 
-    def start_sync(self, **settings):
-        """Starts a standby and the initial synchronization."""
+    def _prepare(self, settings):
+        """Starts a standby, prepares both sides, and returns a free port."""
         primary = self.primary
         standby = self.standby = self.start_peer()
         settings = {**self.settings, **settings, "confirm": True,
@@ -85,11 +85,21 @@ class Pair:
             self.command(machine, "prepare", peer=peer.instance, **settings)
             machine.enable_kemari()
         self._set_up_tls()
-        port = next(self._ports)
-        standby.command("migrate-incoming", uri=f"tcp:127.0.0.1:{port}")
+        return next(self._ports)
+
+    def start_sync(self, **settings):
+        """Starts a standby and the initial synchronization."""
+        port = self._prepare(settings)
+        self.standby.command("migrate-incoming", uri=f"tcp:127.0.0.1:{port}")
         if self.round_trip_ms:
             port = link.delay(port, self.round_trip_ms)
-        primary.command("migrate", uri=f"tcp:127.0.0.1:{port}")
+        self.primary.command("migrate", uri=f"tcp:127.0.0.1:{port}")
+
+    def start_postcopy(self, hybrid):
+        """Like start_sync(), for a post-copy migration."""
+        uri = f"tcp:127.0.0.1:{self._prepare({})}"
+        for machine in self.standby, self.primary:
+            machine.command("x-kemari-postcopy", uri=uri, hybrid=hybrid)
 
     def wait_in_sync(self):
         event = self.primary.wait_state("in-sync", "none", timeout=SYNC_S)

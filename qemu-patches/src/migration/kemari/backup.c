@@ -21,6 +21,7 @@
 #include "block/volatile-bitmap.h"
 #include "migration/backup.h"
 #include "migration/migration.h"
+#include "migration/kemari.h"
 #include "migration/misc.h"
 #include "migration/vmstate.h"
 #include "qapi/error.h"
@@ -157,7 +158,8 @@ static int names_pre_save(void *opaque)
 
 static bool names_needed(void *opaque)
 {
-    return migration_in_checkpoint() && kemari.version >= BITMAPS_VERSION;
+    return kemari_postcopy_enabled() ||
+           (migration_in_checkpoint() && kemari.version >= BITMAPS_VERSION);
 }
 
 static bool names_fit(void *opaque, int version_id)

@@ -18,6 +18,7 @@
 #include "qemu/osdep.h"
 #include "exec/target_page.h"
 #include "migration/global_state.h"
+#include "migration/kemari.h"
 #include "migration/misc.h"
 #include "migration/qemu-file.h"
 #include "migration/ram.h"
@@ -250,7 +251,7 @@ static bool wait_while_internal_error(void)
  * Drops the BQL.  This cannot deadlock, because the main loop never waits for
  * a checkpoint.  If QEMU is exiting, no further checkpoint is taken.
  */
-static void wait_for_transition(void)
+void kemari_wait_for_transition(void)
 {
     while (qemu_system_transition_due()) {
         bql_unlock();
@@ -297,7 +298,7 @@ static void thaw_for_retry(KemariFreeze *fz)
  */
 static bool try_freeze(KemariCheckpoint *c, KemariFreeze *fz)
 {
-    wait_for_transition();
+    kemari_wait_for_transition();
     kemari_overload_set_phase(KEMARI_PHASE_CAPTURING, c);
     fz->since_us = g_get_monotonic_time();
     fz->frozen = vm_freeze(&fz->ticks);

@@ -13,10 +13,12 @@
  */
 
 #include "qemu/osdep.h"
+#include "migration/kemari.h"
 #include "migration/migration.h"
 #include "migration/misc.h"
 #include "qapi/error.h"
 #include "qapi/qapi-commands-kemari.h"
+#include "qapi/qapi-commands-kemari-migration.h"
 #include "system/runstate.h"
 #include "backup.h"
 #include "blockers.h"
@@ -165,6 +167,7 @@ void qmp_x_kemari_prepare(
      * The state stays "syncing" if "migrate" failed before its thread started.
      */
     if (migration_is_running() || kemari_sync_channels_enabled() ||
+        kemari_postcopy_enabled() || kemari_postcopy_source_is_frozen() ||
         (kemari.state != KEMARI_STATE_NONE &&
          !check_state(KEMARI_STATE_PREPARING, KEMARI_STATE_SYNCING, "preparing",
                       errp))) {
@@ -208,6 +211,8 @@ void qmp_x_kemari_prepare(
                                      KEMARI_OVERLOAD_POLICY_THROTTLE;
     kemari.staging = staging;
     kemari.prepared = true;
+    kemari.postcopy = KEMARI_POSTCOPY_NONE;
+    kemari.expedited = false;
     qatomic_set(&kemari.cause, KEMARI_CAUSE_OTHER);
     kemari_stats_reset();
     if (standby) {
@@ -215,6 +220,11 @@ void qmp_x_kemari_prepare(
     }
     kemari_set_state(standby ? KEMARI_ROLE_STANDBY : KEMARI_ROLE_PRIMARY,
                      KEMARI_STATE_PREPARING, "prepared, peer %s", peer);
+}
+
+void qmp_x_kemari_expedite(Error **errp)
+{
+    qatomic_set(&kemari.expedited, true);
 }
 
 /* Lets the primary release output, now that its standby is registered. */

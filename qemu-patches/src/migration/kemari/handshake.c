@@ -275,11 +275,9 @@ bool kemari_handshake_recv_ready(QIOChannel *ioc, Error **errp)
     return true;
 }
 
-bool kemari_handshake_send_machine(QIOChannel *ioc, GHashTable *machine,
-                                   Error **errp)
+GByteArray *kemari_handshake_pack_machine(GHashTable *machine)
 {
-    g_autoptr(GByteArray) text = g_byte_array_new();
-    KemariWireMachine head = { .magic = cpu_to_be32(MAGIC_MACHINE) };
+    GByteArray *text = g_byte_array_new();
     GHashTableIter iter;
     const char *name, *value;
 
@@ -288,6 +286,36 @@ bool kemari_handshake_send_machine(QIOChannel *ioc, GHashTable *machine,
         g_byte_array_append(text, (const uint8_t *)name, strlen(name) + 1);
         g_byte_array_append(text, (const uint8_t *)value, strlen(value) + 1);
     }
+    return text;
+}
+
+GHashTable *kemari_handshake_unpack_machine(const char *text, size_t size,
+                                            Error **errp)
+{
+    g_autoptr(GHashTable) machine = g_hash_table_new_full(
+        g_str_hash, g_str_equal, g_free, g_free);
+    const char *at, *end = text + size;
+
+    for (at = text; at < end; ) {
+        const char *value = memchr(at, 0, end - at);
+        const char *next = value ? memchr(value + 1, 0, end - value - 1) : NULL;
+
+        if (!next) {
+            error_setg(errp, "the primary's machine description is truncated");
+            return NULL;
+        }
+        g_hash_table_insert(machine, g_strdup(at), g_strdup(value + 1));
+        at = next + 1;
+    }
+    return g_steal_pointer(&machine);
+}
+
+bool kemari_handshake_send_machine(QIOChannel *ioc, GHashTable *machine,
+                                   Error **errp)
+{
+    g_autoptr(GByteArray) text = kemari_handshake_pack_machine(machine);
+    KemariWireMachine head = { .magic = cpu_to_be32(MAGIC_MACHINE) };
+
     head.length = cpu_to_be32(text->len);
     return kemari_channel_send(ioc, &head, sizeof(head), errp) &&
            kemari_channel_send(ioc, text->data, text->len, errp);
@@ -295,11 +323,8 @@ bool kemari_handshake_send_machine(QIOChannel *ioc, GHashTable *machine,
 
 GHashTable *kemari_handshake_recv_machine(QIOChannel *ioc, Error **errp)
 {
-    g_autoptr(GHashTable) machine = g_hash_table_new_full(
-        g_str_hash, g_str_equal, g_free, g_free);
     g_autofree char *text = NULL;
     KemariWireMachine head;
-    const char *at, *end;
 
     if (!kemari_channel_recv(ioc, &head, sizeof(head), errp)) {
         return NULL;
@@ -315,17 +340,5 @@ GHashTable *kemari_handshake_recv_machine(QIOChannel *ioc, Error **errp)
     if (!kemari_channel_recv(ioc, text, head.length, errp)) {
         return NULL;
     }
-    end = text + head.length;
-    for (at = text; at < end; ) {
-        const char *value = memchr(at, 0, end - at);
-        const char *next = value ? memchr(value + 1, 0, end - value - 1) : NULL;
-
-        if (!next) {
-            error_setg(errp, "the primary's machine description is truncated");
-            return NULL;
-        }
-        g_hash_table_insert(machine, g_strdup(at), g_strdup(value + 1));
-        at = next + 1;
-    }
-    return g_steal_pointer(&machine);
+    return kemari_handshake_unpack_machine(text, head.length, errp);
 }

@@ -64,4 +64,19 @@ bool kemari_handshake_send_machine(QIOChannel *ioc, GHashTable *machine,
  */
 GHashTable *kemari_handshake_recv_machine(QIOChannel *ioc, Error **errp);
 
+/**
+ * kemari_handshake_pack_machine:
+ *
+ * Returns a new array with the keys and values of @machine, each ended by NUL.
+ */
+GByteArray *kemari_handshake_pack_machine(GHashTable *machine);
+
+/**
+ * kemari_handshake_unpack_machine:
+ *
+ * Returns a new table from @size such bytes, or NULL if they are truncated.
+ */
+GHashTable *kemari_handshake_unpack_machine(const char *text, size_t size,
+                                            Error **errp);
+
 #endif

@@ -61,7 +61,7 @@
 #define OVERLOAD_PERCENT 5      /* threshold for KEMARI_OVERLOAD */
 
 /* This many pre-copy rounds are not throttled. */
-#define UNTHROTTLED_ROUNDS 3
+#define UNTHROTTLED_ROUNDS (qatomic_read(&kemari.expedited) ? 0 : 3)
 
 /*
  * The BQL protects all fields but @left, which the migration thread owns in
@@ -88,6 +88,12 @@ static struct {
     int64_t window_us;          /* start of the current window */
     int64_t held_us;            /* time held in the current window */
 } overload;
+
+static KemariOverloadPolicy precopy_policy(void)
+{
+    return qatomic_read(&kemari.expedited) ? KEMARI_OVERLOAD_POLICY_THROTTLE :
+                                             kemari.overload;
+}
 
 static uint64_t staging_pages(void)
 {
@@ -190,11 +196,11 @@ static KemariHeadroom precopy_headroom(int64_t dirty)
         overload.round_pages = pending;
     }
     if (round <= UNTHROTTLED_ROUNDS ||
-        kemari.overload == KEMARI_OVERLOAD_POLICY_UNPROTECTED) {
+        precopy_policy() == KEMARI_OVERLOAD_POLICY_UNPROTECTED) {
         return room;
     }
     sent = MAX(overload.round_pages - pending, 0);
-    if (kemari.overload == KEMARI_OVERLOAD_POLICY_THROTTLE) {
+    if (precopy_policy() == KEMARI_OVERLOAD_POLICY_THROTTLE) {
         room.soft = staging / 32 + sent / 2;
         room.hard = MAX(staging / 8, sent - sent / 4);
     } else {
@@ -462,6 +468,7 @@ static void alarm_bh(void *opaque)
 void kemari_overload_state_changed(void)
 {
     bool on = kemari.role == KEMARI_ROLE_PRIMARY &&
+              kemari.postcopy == KEMARI_POSTCOPY_NONE &&
               (kemari.state == KEMARI_STATE_SYNCING ||
                kemari.state == KEMARI_STATE_IN_SYNC ||
                kemari.state == KEMARI_STATE_PROTECTED ||
@@ -561,7 +568,7 @@ bool kemari_overload_give_up(uint64_t left, Error **errp)
      * Continue if the policy allows throttling, in the first rounds, or if this
      * round has shrunk the remainder by more than 25%.
      */
-    if (kemari.overload != KEMARI_OVERLOAD_POLICY_UNPROTECTED ||
+    if (precopy_policy() != KEMARI_OVERLOAD_POLICY_UNPROTECTED ||
         stat64_get(&mig_stats.dirty_sync_count) <= UNTHROTTLED_ROUNDS ||
         left < before - before / 4) {
         return false;

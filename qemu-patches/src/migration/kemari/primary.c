@@ -26,6 +26,7 @@
 #include "disks.h"
 #include "heartbeat.h"
 #include "output.h"
+#include "postcopy.h"
 #include "primary.h"
 #include "state.h"
 #include "stream.h"
@@ -158,14 +159,17 @@ bool kemari_primary_start(Error **errp)
 
 void kemari_primary_ended(MigrationState *s)
 {
-    kemari_sync_channels_disable();
-    if (kemari.state == KEMARI_STATE_SYNCING) {
-        g_autofree char *why = NULL;
+    g_autofree char *why = NULL;
 
-        WITH_QEMU_LOCK_GUARD(&s->error_mutex) {
-            why = g_strdup(s->error ? error_get_pretty(s->error) :
-                                      "the migration was cancelled");
-        }
+    WITH_QEMU_LOCK_GUARD(&s->error_mutex) {
+        why = g_strdup(s->error ? error_get_pretty(s->error) :
+                                  "the migration was cancelled");
+    }
+    kemari_sync_channels_disable();
+    if (kemari_postcopy_enabled()) {
+        kemari_postcopy_source_ended(
+            s->state == MIGRATION_STATUS_COMPLETED ? NULL : why);
+    } else if (kemari.state == KEMARI_STATE_SYNCING) {
         kemari_set_state(KEMARI_ROLE_NONE, KEMARI_STATE_NONE,
                          "synchronization failed: %s", why);
     }
@@ -174,7 +178,9 @@ void kemari_primary_ended(MigrationState *s)
 void kemari_primary_confirm(void)
 {
     kemari_set_state(KEMARI_ROLE_PRIMARY, KEMARI_STATE_PROTECTED, "confirmed");
-    qemu_bh_schedule(kemari_primary.release_bh);
+    if (kemari.postcopy == KEMARI_POSTCOPY_NONE) {
+        qemu_bh_schedule(kemari_primary.release_bh);
+    }
 }
 
 void kemari_primary_release(void)
@@ -190,6 +196,10 @@ void kemari_primary_release(void)
                     kemari.state == KEMARI_STATE_MEMORY_LOST) &&
                    kemari_primary.handover);
 
+    if (kemari.postcopy != KEMARI_POSTCOPY_NONE) {
+        kemari_postcopy_source_release();
+        return;
+    }
     kemari_set_state(KEMARI_ROLE_NONE, KEMARI_STATE_NONE, "released");
     kemari_close_stream();
     if (resume) {
@@ -211,6 +221,10 @@ void kemari_primary_handover(void)
 {
     kemari_set_state(KEMARI_ROLE_PRIMARY, KEMARI_STATE_HANDING_OVER,
                      "handover requested");
+    if (kemari.postcopy != KEMARI_POSTCOPY_NONE) {
+        kemari_postcopy_source_handover();
+        return;
+    }
     kemari_primary.handover = true;
     kemari_primary.was_running = false; /* A failed handover may have set it. */
     kemari_trigger_request(KEMARI_REASON_HANDOVER);

@@ -43,7 +43,7 @@ void kemari_shared_images_lock(GPtrArray *images, GHashTable *machine);
  * kemari_shared_images_compare:
  *
  * Check that the standby's @images are those in the primary's description
- * @theirs.  Called without the BQL.
+ * @theirs.  This may block, and does not need the BQL.
  */
 bool kemari_shared_images_compare(GPtrArray *images, GHashTable *theirs,
                                   Error **errp);

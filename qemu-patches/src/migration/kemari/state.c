@@ -29,9 +29,10 @@ KemariVM kemari;
  */
 static bool must_match_peer(void)
 {
-    return kemari.state != KEMARI_STATE_NONE &&
-           (kemari.role != KEMARI_ROLE_PRIMARY ||
-            kemari.state != KEMARI_STATE_PREPARING);
+    return kemari_postcopy_enabled() ||
+           (kemari.state != KEMARI_STATE_NONE &&
+            (kemari.role != KEMARI_ROLE_PRIMARY ||
+             kemari.state != KEMARI_STATE_PREPARING));
 }
 
 void kemari_set_state(KemariRole role, KemariState state, const char *reason,
@@ -62,7 +63,8 @@ void kemari_set_state(KemariRole role, KemariState state, const char *reason,
     kemari_poweroff_end();
     qapi_event_send_kemari_state(role, state, instance, kemari.generation,
                                  kemari.reason, qatomic_read(&kemari.cause),
-                                 stat64_get(&kemari.checkpoint));
+                                 stat64_get(&kemari.checkpoint),
+                                 kemari.postcopy);
 }
 
 void kemari_open_stream(QIOChannel *ioc)
@@ -87,6 +89,10 @@ bool migration_check_not_standby(const char *what, Error **errp)
     if (kemari.role == KEMARI_ROLE_STANDBY) {
         error_setg(errp, "%s is not possible: this is the standby of a VM that "
                    "is protected (x-kemari)", what);
+        return false;
+    }
+    if (kemari_postcopy_source_is_frozen()) {
+        error_setg(errp, "%s is not possible: the guest has migrated", what);
         return false;
     }
     return true;

@@ -58,6 +58,8 @@ typedef struct KemariVM {
     uint64_t generation;        /* generation of the last accepted command */
     char *reason;               /* explanation of the last state change */
     KemariCause cause;          /* why the stream failed; atomic, no BQL */
+    KemariPostcopy postcopy;
+    bool expedited;             /* see x-kemari-expedite; atomic */
 
     /*
      * The arguments of x-kemari-prepare; see qapi/kemari.json.  That command

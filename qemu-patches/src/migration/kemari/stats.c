@@ -18,6 +18,7 @@
 #include "channel.h"
 #include "checkpoint.h"
 #include "disks.h"
+#include "postcopy.h"
 #include "state.h"
 #include "stats.h"
 
@@ -113,6 +114,8 @@ KemariInfo *qmp_query_kemari(Error **errp)
     int64_t committed_ms = stat64_get(&kemari.committed_ms);
     BlockBackend *blk;
 
+    kemari_postcopy_target_update();
+    info->postcopy = kemari.postcopy;
     info->role = kemari.role;
     info->state = kemari.state;
     info->generation = kemari.generation;

@@ -100,9 +100,19 @@ bool kemari_takeover_is_pending(void)
             kemari_standby.takeover_failed);
 }
 
+static KemariActivateDoneFunc complete_takeover;
+
 void kemari_takeover_start(void)
 {
     if (kemari.state == KEMARI_STATE_TAKING_OVER) {
+        return;
+    }
+    kemari_standby.takeover_us = g_get_monotonic_time();
+    if (kemari.postcopy != KEMARI_POSTCOPY_NONE) {
+        /* The device state is loaded, and the stream must stay open. */
+        kemari_set_state(KEMARI_ROLE_STANDBY, KEMARI_STATE_TAKING_OVER,
+                         "takeover by post-copy");
+        kemari_activate_images(complete_takeover);
         return;
     }
     if (kemari_standby.takeover_failed) {
@@ -111,7 +121,6 @@ void kemari_takeover_start(void)
         kemari_standby.takeover_failed = false;
     }
     kemari_standby.takeover = true;
-    kemari_standby.takeover_us = g_get_monotonic_time();
     kemari_set_state(KEMARI_ROLE_STANDBY, KEMARI_STATE_TAKING_OVER,
                      "takeover from checkpoint %" PRIu64,
                      stat64_get(&kemari.checkpoint));
@@ -243,7 +252,9 @@ static void complete_takeover(unsigned tries, const char *why)
                      tries);
     kemari_set_state(KEMARI_ROLE_NONE, KEMARI_STATE_NONE, "took over");
     /* Let the incoming migration finish; it waits in kemari_incoming_co(). */
-    aio_co_wake(kemari_standby.co);
+    if (kemari_standby.co) {
+        aio_co_wake(kemari_standby.co);
+    }
 }
 
 void kemari_takeover_bh(void *opaque)

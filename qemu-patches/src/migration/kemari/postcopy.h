@@ -1,0 +1,85 @@
+/*
+ * Kemari: post-copy migration under the control of the cluster manager
+ *
+ * QEMU's own post-copy moves the pages.  These files give it the states and
+ * the commands of a handover, so that the same ownership rules apply, and
+ * recover a broken connection without the manager's help.
+ *
+ * migration/kemari.h has the functions for the migration code.  Those below
+ * are called with the BQL held.
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#ifndef MIGRATION_KEMARI_POSTCOPY_H
+#define MIGRATION_KEMARI_POSTCOPY_H
+
+#include "qapi/qapi-types-migration.h"
+
+/* Both sides look at the state of the migration at this interval. */
+#define KEMARI_POSTCOPY_POLL_MS 100
+
+/**
+ * kemari_postcopy_report:
+ *
+ * Derive kemari.postcopy from @status, and emit KEMARI_STATE if it changes.
+ */
+void kemari_postcopy_report(MigrationStatus status);
+
+/**
+ * kemari_postcopy_tls_creds:
+ *
+ * Returns the migration's TLS credentials, or NULL without TLS.
+ */
+Object *kemari_postcopy_tls_creds(void);
+
+/**
+ * kemari_postcopy_disable:
+ *
+ * Return the migration code to its usual behavior.
+ */
+void kemari_postcopy_disable(void);
+
+/**
+ * kemari_postcopy_source_start:
+ *
+ * Connect to @uri.  See x-kemari-postcopy for @hybrid.
+ */
+void kemari_postcopy_source_start(const char *uri, bool hybrid, Error **errp);
+
+/**
+ * kemari_postcopy_source_handover:
+ *
+ * Let the migration thread stop the guest and switch to post-copy.
+ */
+void kemari_postcopy_source_handover(void);
+
+/**
+ * kemari_postcopy_source_release:
+ *
+ * Abort the migration.  A stopped guest resumes when the thread has ended.
+ */
+void kemari_postcopy_source_release(void);
+
+/**
+ * kemari_postcopy_source_ended:
+ *
+ * Handle the end of the migration thread.  @error is NULL after a success.
+ */
+void kemari_postcopy_source_ended(const char *error);
+
+/**
+ * kemari_postcopy_target_start:
+ *
+ * Listen on @uri.  Fails without userfaultfd.
+ */
+void kemari_postcopy_target_start(const char *uri, Error **errp);
+
+/**
+ * kemari_postcopy_target_update:
+ *
+ * Bring kemari.postcopy up to date, if this QEMU is a target.
+ */
+void kemari_postcopy_target_update(void);
+
+#endif
