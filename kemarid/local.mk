@@ -22,6 +22,7 @@ kemari_core_sources = \
 	kemarid/core/liveness.c kemarid/core/liveness.h \
 	kemarid/core/load.h \
 	kemarid/core/message.c kemarid/core/message.h \
+	kemarid/core/migration.h \
 	kemarid/core/move_history.c kemarid/core/move_history.h \
 	kemarid/core/network.c kemarid/core/network.h \
 	kemarid/core/nodefence.c kemarid/core/nodefence.h \
@@ -37,6 +38,7 @@ kemari_core_sources = \
 	kemarid/core/pair_timing.h \
 	kemarid/core/phase.c kemarid/core/phase.h \
 	kemarid/core/placement.c kemarid/core/placement.h \
+	kemarid/core/postcopy.c kemarid/core/postcopy.h \
 	kemarid/core/process.c kemarid/core/process.h \
 	kemarid/core/promote.c kemarid/core/promote.h \
 	kemarid/core/reason.h \
@@ -119,6 +121,7 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/status.c kemarid/daemon/status.h \
 	kemarid/daemon/status_json.c kemarid/daemon/status_json.h \
 	kemarid/daemon/storage_fence.c kemarid/daemon/storage_fence.h \
+	kemarid/daemon/stream_setup.c kemarid/daemon/stream_setup.h \
 	kemarid/daemon/vm.c kemarid/daemon/vm.h
 kemarid_kemarid_CFLAGS = $(AM_CFLAGS) $(ALL_LIB_CFLAGS)
 kemarid_kemarid_LDADD = $(kemari_libs) $(CPG_LIBS) $(QUORUM_LIBS) $(CMAP_LIBS) \

@@ -40,6 +40,18 @@ cib_lacks()
     [ $? -eq "$NO_SUCH_OBJECT" ]
 }
 
+# Succeeds if the promoted role is banned from this node, as by "pcs resource
+# move --promoted". A ban with a lifetime uses a rule. Pacemaker names no node
+# to promote until a standby is in sync.
+is_banned()
+{
+    timeout 5 cibadmin --query --xpath "//rsc_location[(@rsc='$RESOURCE' or \
+@rsc='$RESOURCE-clone') and (@role='Promoted' or @role='Master' or \
+rule/@role='Promoted' or rule/@role='Master') and ((@node='$NODE' and \
+@score='-INFINITY') or rule[@score='-INFINITY']/expression[\
+@attribute='#uname' and @value='$NODE'])]" >/dev/null 2>&1
+}
+
 # Succeeds if the clone itself sets all of $CLONE_OPTIONS, and its primitive
 # overrides none. Each crm_resource would unpack all resources of the cluster.
 clone_has_options()

@@ -13,6 +13,7 @@
 
 #include "core/guest_fault.h"
 #include "core/owner_engine.h"
+#include "core/postcopy.h"
 #include "core/standby.h"
 #include "core/step.h"
 #include "core/text.h"
@@ -124,6 +125,11 @@ void kmr_adopt_on_engine(struct kmr_step *step)
     if (kmr_inst_is(&pair->consensus.record.owner, pair->instance)) {
         adopt_owner(step);
         kmr_guest_fault_adopted(step);
+        return;
+    }
+    if (kmr_postcopy_may_be_serving(pair)) {
+        kmr_text_set(pair->peer, sizeof(pair->peer), event->engine.peer);
+        kmr_step_transition(step, KMR_PHASE_HANDED_OVER, "adopted");
         return;
     }
     if (event->engine.role != KMR_ENGINE_ROLE_STANDBY) {

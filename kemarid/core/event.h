@@ -27,6 +27,7 @@
 #include "core/guest_fault.h"
 #include "core/health_color.h"
 #include "core/load.h"
+#include "core/migration.h"
 #include "core/network.h"
 #include "core/ownership_record.h"
 
@@ -200,6 +201,7 @@ struct kmr_event_handover_timeout {
 /* Pacemaker migrates a non-promotable VM away from this node. */
 struct kmr_event_migrate_to {
     char node[KMR_NODE_MAX]; /* the target, or "" to cancel the migration */
+    enum kmr_migration_mode mode;
 };
 
 /* ---- Messages from a kemarid, possibly this one ---- */
@@ -234,6 +236,7 @@ struct kmr_event_invite {
     char owner[KMR_UUID_MAX];   /* the owner's instance */
     char standby[KMR_UUID_MAX]; /* the UUID for the new instance */
     bool migration; /* The standby is the target of a non-promotable VM. */
+    bool postcopy;  /* That migration uses post-copy. */
     struct kmr_load load; /* of this node; the daemon adds it */
     bool old_protocol;    /* The owner cannot see our load, or a drain. */
 };
@@ -290,6 +293,7 @@ struct kmr_event_engine {
     enum kmr_engine state;
     enum kmr_engine_role role;
     enum kmr_engine_cause cause;
+    enum kmr_postcopy_status postcopy;
     bool unsolicited;        /* This is a QMP event, which lacks `peer`. */
     char id[KMR_UUID_MAX];   /* the local instance, or "" */
     char peer[KMR_UUID_MAX]; /* the instance at the stream's other end */

@@ -50,6 +50,8 @@ bool kmr_message_from_effect(const struct kmr_pair *pair,
     ret_msg->generation = effect->generation;
     ret_msg->paxos = effect->paxos;
     ret_msg->moving = effect->moving;
+    ret_msg->postcopy =
+        effect->moving && kmr_migration_uses_postcopy(pair->migration);
     ret_msg->reason_code = (uint8_t)effect->reason_code;
     return true;
 }
@@ -98,6 +100,7 @@ static void copy_payload(const struct kmr_msg *msg, struct kmr_event *event)
         kmr_text_set(event->invite.standby, sizeof(event->invite.standby),
                      msg->id);
         event->invite.migration = msg->moving;
+        event->invite.postcopy = msg->postcopy;
     } else if (event->type == KMR_EVENT_READY ||
                event->type == KMR_EVENT_REFUSED) {
         kmr_text_set(event->invite_reply.id, sizeof(event->invite_reply.id),

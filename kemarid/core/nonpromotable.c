@@ -7,6 +7,7 @@
 #include "core/nonpromotable.h"
 
 #include "core/owner.h"
+#include "core/postcopy.h"
 #include "core/step.h"
 #include "core/text.h"
 
@@ -68,6 +69,16 @@ void kmr_nonpromotable_check_start(struct kmr_step *step,
 
 /* ---- The source of a migration ---- */
 
+/* Post-copy sends each page once, so it leaves a failing host soonest. */
+static enum kmr_migration_mode choose_mode(const struct kmr_pair *pair,
+                                           enum kmr_migration_mode wanted)
+{
+    if (wanted != KMR_MIGRATION_PRECOPY && pair->color == KMR_COLOR_RED) {
+        return KMR_MIGRATION_POSTCOPY;
+    }
+    return wanted == KMR_MIGRATION_AUTO ? KMR_MIGRATION_PRECOPY : wanted;
+}
+
 void kmr_nonpromotable_migrate_to(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
@@ -80,8 +91,10 @@ void kmr_nonpromotable_migrate_to(struct kmr_step *step)
         /* Once the handover has begun, it can't be cancelled. */
         if (pair->phase != KMR_PHASE_HANDING_OVER &&
             pair->phase != KMR_PHASE_HANDED_OVER) {
-            kmr_owner_migration_failed(step, "the migration timed out");
+            kmr_owner_cancel_migration(step, "the migration timed out");
         }
+        pair->migration = KMR_MIGRATION_PRECOPY;
+        pair->fallback_until_ms = 0;
         return;
     }
     if (kmr_text_equal(pair->moving_to, event->migrate_to.node)) {
@@ -89,11 +102,12 @@ void kmr_nonpromotable_migrate_to(struct kmr_step *step)
     }
     if (!pair->nonpromotable) {
         reason = "the resource is promotable; use a handover";
-    } else if (!kmr_pair_owns(pair) || pair->phase == KMR_PHASE_SHUTTING_DOWN) {
+    } else if (!kmr_pair_hosts_guest(pair) ||
+               pair->phase == KMR_PHASE_SHUTTING_DOWN) {
         reason = "the VM does not run on this node";
     } else if (pair->moving_to[0] != '\0') {
         reason = "another migration is in progress";
-    } else if (!peer || !peer->present) {
+    } else if (pair->synced && (!peer || !peer->present)) {
         reason = "kemarid is offline on the target node";
     }
     if (reason) {
@@ -105,6 +119,8 @@ void kmr_nonpromotable_migrate_to(struct kmr_step *step)
     kmr_text_set(pair->moving_to, sizeof(pair->moving_to),
                  event->migrate_to.node);
     pair->migration_error[0] = '\0';
+    pair->migration = choose_mode(pair, event->migrate_to.mode);
+    pair->fallback_until_ms = 0;
 }
 
 void kmr_nonpromotable_invite_target(struct kmr_step *step)
@@ -112,12 +128,18 @@ void kmr_nonpromotable_invite_target(struct kmr_step *step)
     struct kmr_pair *pair = step->pair;
     const struct kmr_peer *peer = kmr_pair_peer(pair, pair->moving_to);
 
-    if (pair->moving_to[0] == '\0') {
+    if (pair->moving_to[0] == '\0' || kmr_postcopy_lacks_pages(pair)) {
+        return;
+    }
+    /* Only a repeated attempt waits for the backoff. */
+    if (pair->fallback_until_ms != 0 &&
+        (pair->retry_ms != 0 || (peer && peer->avoid_until_ms != 0))) {
         return;
     }
     if (!peer || !peer->present) {
         kmr_owner_migration_failed(step,
                                    "kemarid went offline on the target node");
+        pair->retry_ms = step->event->now_ms + KMR_BACKOFF_MIN_MS;
     } else if (pair->quorate && pair->synced && pair->claim == KMR_CLAIM_NONE &&
                pair->command == KMR_COMMAND_NONE) {
         /* All nodes have reported, and no vote or QEMU command is pending. */
@@ -129,7 +151,9 @@ bool kmr_nonpromotable_reconcile_standby(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
-    if (!pair->nonpromotable) {
+    /* A post-copy target protects nothing, whatever the resource is by now. */
+    if (!pair->nonpromotable &&
+        !kmr_postcopy_is_incomplete(pair->postcopy.status)) {
         return false;
     }
     /* A standby may finish syncing only while a migration has a target. */
@@ -141,13 +165,14 @@ bool kmr_nonpromotable_reconcile_standby(struct kmr_step *step)
         return false;
     }
     if (pair->moving_to[0] != '\0') {
-        if (pair->claim == KMR_CLAIM_NONE &&
+        if (pair->retry_ms == 0 && pair->claim == KMR_CLAIM_NONE &&
             pair->command == KMR_COMMAND_NONE) {
             kmr_owner_hand_over(step, "migrated by Pacemaker");
             /* An unchanged phase means that the handover was refused. */
             if (pair->phase == KMR_PHASE_PROTECTED) {
                 kmr_owner_migration_failed(step,
                                            "the guest cannot be handed over");
+                pair->retry_ms = step->event->now_ms + KMR_BACKOFF_MIN_MS;
             }
         }
         return true;

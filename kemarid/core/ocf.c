@@ -11,6 +11,7 @@
  */
 #include "core/ocf.h"
 
+#include "core/postcopy.h"
 #include "core/text.h"
 
 static void set_reason(char *ret_reason, const char *a, const char *b)
@@ -100,8 +101,11 @@ int kmr_ocf_migrate_to(const struct kmr_pair *pair, const char *instance,
 {
     const struct kmr_record *record = &pair->consensus.record;
 
-    if (pair->phase == KMR_PHASE_ADOPTING) {
-        /* After a restart of kemarid, the stored record may be out of date. */
+    /*
+     * After a restart of kemarid, the stored record may be out of date. And a
+     * success would let Pacemaker stop a post-copy source.
+     */
+    if (pair->phase == KMR_PHASE_ADOPTING || kmr_postcopy_is_serving(pair)) {
         set_reason(ret_reason, "not migrated yet: ", pair->reason);
         return KMR_OCF_PENDING;
     }
@@ -126,7 +130,7 @@ int kmr_ocf_migrate_to(const struct kmr_pair *pair, const char *instance,
 
 int kmr_ocf_migrate_from(const struct kmr_pair *pair, char *ret_reason)
 {
-    if (guest_is_running(pair)) {
+    if (guest_is_running(pair) && !kmr_postcopy_lacks_pages(pair)) {
         return KMR_OCF_SUCCESS;
     }
     set_reason(ret_reason, "the guest does not run here: ", pair->reason);

@@ -28,7 +28,7 @@ void kmr_owner_forget_candidate(struct kmr_pair *pair)
     pair->peer_node[0] = '\0';
 }
 
-void kmr_owner_migration_failed(struct kmr_step *step, const char *reason)
+void kmr_owner_cancel_migration(struct kmr_step *step, const char *reason)
 {
     struct kmr_pair *pair = step->pair;
 
@@ -37,6 +37,22 @@ void kmr_owner_migration_failed(struct kmr_step *step, const char *reason)
     }
     kmr_text_set(pair->migration_error, sizeof(pair->migration_error), reason);
     pair->moving_to[0] = '\0';
+}
+
+void kmr_owner_migration_failed(struct kmr_step *step, const char *reason)
+{
+    struct kmr_pair *pair = step->pair;
+
+    if (pair->moving_to[0] != '\0' &&
+        kmr_migration_uses_postcopy(pair->migration)) {
+        pair->migration = KMR_MIGRATION_PRECOPY;
+        pair->fallback_until_ms = step->event->now_ms + KMR_FALLBACK_MS;
+        kmr_text_set(pair->migration_error, sizeof(pair->migration_error),
+                     reason);
+    }
+    if (step->event->now_ms >= pair->fallback_until_ms) {
+        kmr_owner_cancel_migration(step, reason);
+    }
 }
 
 void kmr_owner_lost_candidate(struct kmr_step *step, const char *reason)
@@ -206,6 +222,13 @@ void kmr_owner_invite(struct kmr_step *step, const struct kmr_peer *peer)
     kmr_text_set(pair->peer, sizeof(pair->peer), step->event->fresh);
     kmr_text_set(pair->peer_node, sizeof(pair->peer_node), peer->node);
     kmr_text_add(text, sizeof(text), peer->node);
+    if (!pair->nonpromotable) {
+        pair->migration = KMR_MIGRATION_PRECOPY;
+    } else if (kmr_migration_uses_postcopy(pair->migration)) {
+        kmr_text_add(text, sizeof(text), " for a post-copy migration");
+    } else if (pair->fallback_until_ms != 0) {
+        kmr_text_add(text, sizeof(text), " for pre-copy, as post-copy failed");
+    }
     kmr_step_transition(step, KMR_PHASE_INVITING, text);
     kmr_step_set_timeout(step, pair->timeouts.standby_ready_ms);
     effect = kmr_step_effect(step, KMR_EFFECT_INVITE);

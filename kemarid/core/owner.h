@@ -43,6 +43,12 @@ bool kmr_owner_standby_unreachable(const struct kmr_pair *pair);
 void kmr_owner_hand_over(struct kmr_step *step, const char *reason);
 
 /* Cancels the pending migration, if any, and stores `reason` as its error. */
+void kmr_owner_cancel_migration(struct kmr_step *step, const char *reason);
+
+/*
+ * Does the same, except that a post-copy migration falls back to pre-copy:
+ * Pacemaker restarts a guest whose migration fails.
+ */
 void kmr_owner_migration_failed(struct kmr_step *step, const char *reason);
 
 /* Kills both QEMUs, and has the VM recorded as down. */

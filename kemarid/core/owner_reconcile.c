@@ -23,6 +23,7 @@
 #include "core/owner.h"
 #include "core/owner_network.h"
 #include "core/placement.h"
+#include "core/postcopy.h"
 #include "core/disk_reservation.h"
 #include "core/step.h"
 #include "core/suspension.h"
@@ -121,6 +122,9 @@ static void reconcile_in_sync(struct kmr_step *step)
             kmr_step_transition(step, KMR_PHASE_PROTECTED,
                                 "the cluster has registered the standby; the "
                                 "guest's output is released");
+            if (pair->nonpromotable) {
+                kmr_step_tag_transition(step, KMR_REASON_MIGRATION);
+            }
         } else if (pair->command == KMR_COMMAND_NONE && pair->retry_ms == 0) {
             kmr_step_command(step, KMR_COMMAND_CONFIRM,
                              kmr_step_next_generation(step));
@@ -293,7 +297,10 @@ void kmr_owner_reconcile(struct kmr_step *step)
 
     if (!kmr_inst_is(&pair->consensus.record.owner, pair->instance) ||
         pair->consensus.record.mode == KMR_MODE_DOWN) {
-        if (pair->phase == KMR_PHASE_HANDED_OVER &&
+        if (kmr_postcopy_reconcile_source(step)) {
+            return;
+        }
+        if (pair->phase == KMR_PHASE_HANDED_OVER && !pair->shutting_down &&
             kmr_record_needs_no_fencing(&pair->consensus.record) &&
             step->event->now_ms < pair->since_ms + KMR_SETTLE_MS) {
             /*
@@ -317,6 +324,7 @@ void kmr_owner_reconcile(struct kmr_step *step)
         kmr_step_kill(step, "this QEMU was declared dead in the cluster");
         return;
     }
+    kmr_postcopy_reconcile_target(step);
     if (kmr_guest_shutdown_reconcile(step)) {
         return;
     }

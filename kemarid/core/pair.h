@@ -9,7 +9,7 @@
  * kmr_pair_step() takes an event (event.h), may change the phase (phase.h), and
  * returns effects (effect.h) for the daemon to carry out. It does no I/O, reads
  * no clock and allocates nothing, so the simulator can run the same code. All
- * times are monotonic, and 0 means "none". The rules R1 to R9 are in
+ * times are monotonic, and 0 means "none". The rules R1 to R10 are in
  * docs/design/ownership.md.
  *
  * The nodes agree on both roles by Paxos, in the ownership record
@@ -27,6 +27,7 @@
 #include "core/event.h"
 #include "core/guest_fault.h"
 #include "core/health_color.h"
+#include "core/migration.h"
 #include "core/network.h"
 #include "core/ownership_record.h"
 #include "core/pair_timing.h"
@@ -99,6 +100,9 @@ struct kmr_pair {
     bool nonpromotable;
     char moving_to[KMR_NODE_MAX];         /* the migration's target, or "" */
     char migration_error[KMR_REASON_MAX]; /* why the last one failed */
+    enum kmr_migration_mode migration;    /* of the current attempt */
+    uint64_t fallback_until_ms; /* Until then, a failed attempt is repeated. */
+    struct kmr_postcopy postcopy;
 
     /* These describe the local QEMU. */
     char instance[KMR_UUID_MAX];

@@ -21,6 +21,7 @@
 #include "core/nonpromotable.h"
 #include "core/owner.h"
 #include "core/owner_reconcile.h"
+#include "core/postcopy.h"
 #include "core/replica_lifecycle.h"
 #include "core/standby.h"
 #include "core/step.h"
@@ -193,6 +194,7 @@ static void reconcile_adopting(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     const struct kmr_record *record = &pair->consensus.record;
+    bool may_serve = kmr_postcopy_may_be_serving(pair);
 
     if (pair->shutting_down &&
         step->event->now_ms >= pair->shutdown_deadline_ms) {
@@ -209,12 +211,12 @@ static void reconcile_adopting(struct kmr_step *step)
      * A former owner is killed at once. A QEMU that the record does not name
      * may be a new standby, so it gets KMR_ADOPT_MS to answer. Even then it is
      * killed only with quorum, and if the VM has a live owner. Otherwise the
-     * query is repeated.
+     * query is repeated, as it always is for a possible post-copy source (R10).
      */
-    if (kmr_record_was_owner(record, pair->instance)) {
+    if (!may_serve && kmr_record_was_owner(record, pair->instance)) {
         kmr_step_kill(step, "another QEMU is now the primary");
         kmr_step_tag_transition(step, KMR_REASON_SUPERSEDED);
-    } else if (pair->quorate && record->generation != 0 &&
+    } else if (!may_serve && pair->quorate && record->generation != 0 &&
                !record->owner.dead &&
                !kmr_inst_is(&record->owner, pair->instance) &&
                !kmr_inst_is(&record->standby, pair->instance) &&

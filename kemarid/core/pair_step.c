@@ -24,6 +24,7 @@
 #include "core/owner_network.h"
 #include "core/pair_reconcile.h"
 #include "core/placement.h"
+#include "core/postcopy.h"
 #include "core/promote.h"
 #include "core/replica_lifecycle.h"
 #include "core/standby.h"
@@ -72,6 +73,9 @@ uint64_t kmr_pair_deadline(const struct kmr_pair *pair)
     }
     if (pair->shutting_down) {
         earliest(&when, pair->shutdown_deadline_ms);
+    }
+    if (kmr_pair_owns(pair)) {
+        earliest(&when, pair->postcopy.due_ms);
     }
     earliest(&when, pair->announce_ms);
     earliest(&when, pair->failure_ms);
@@ -132,8 +136,8 @@ static void on_reaped(struct kmr_step *step)
     pair->shutting_down = false;
     pair->takeover_requested = false;
     pair->suspended_until_ms = 0;
-    /* Cancel a pending migration, if any. */
-    kmr_owner_migration_failed(step, reason);
+    pair->postcopy = (struct kmr_postcopy){ 0 };
+    kmr_owner_cancel_migration(step, reason);
     kmr_guest_fault_reset(pair);
     pair->disks.inspect = true; /* The images may have changed. */
     pair->command = KMR_COMMAND_NONE;
@@ -150,7 +154,8 @@ static void on_reaped(struct kmr_step *step)
 
 /*
  * Handles Pacemaker's stop. A guest that runs here is handed over to its
- * standby or shut down. Any other QEMU is killed.
+ * standby or shut down. A post-copy source may finish. Any other QEMU is
+ * killed.
  */
 static void on_stop(struct kmr_step *step)
 {
@@ -174,8 +179,9 @@ static void on_stop(struct kmr_step *step)
         kmr_step_transition(step, KMR_PHASE_STOPPED, "stopped by Pacemaker");
     } else if (pair->demoted) {
         return; /* The guest is handed over, as for a demote. */
-    } else if (kmr_pair_hosts_guest(pair)) {
-        kmr_owner_migration_failed(step, "stopped by Pacemaker");
+    } else if (kmr_pair_hosts_guest(pair) || kmr_postcopy_is_serving(pair) ||
+               kmr_postcopy_may_be_serving(pair)) {
+        kmr_owner_cancel_migration(step, "stopped by Pacemaker");
         kmr_guest_shutdown_begin(step, "stopped by Pacemaker");
     } else if (kmr_phase_has_qemu(pair->phase) &&
                pair->phase != KMR_PHASE_KILLING) {
@@ -252,6 +258,9 @@ static void on_done(struct kmr_step *step)
         return; /* We are no longer waiting for this command. */
     }
     pair->command = KMR_COMMAND_NONE;
+    if (kmr_postcopy_on_done(step)) {
+        return;
+    }
     if (kmr_phase_is_owner(pair->phase)) {
         kmr_owner_engine_on_done(step);
     } else if (pair->phase == KMR_PHASE_ADOPTING) {
@@ -274,6 +283,7 @@ static void on_engine(struct kmr_step *step)
         return;
     }
     pair->engine = step->event->engine.state;
+    kmr_postcopy_on_engine(step);
     if (step->event->engine.generation > pair->engine_generation) {
         pair->engine_generation = step->event->engine.generation;
     }
@@ -304,6 +314,21 @@ static void on_progress(struct kmr_step *step)
                 event->progress.percent > pair->percent)) {
         pair->percent = event->progress.percent;
         kmr_step_set_timeout(step, pair->timeouts.sync_stall_ms);
+    }
+}
+
+static void on_drop(struct kmr_step *step)
+{
+    struct kmr_pair *pair = step->pair;
+
+    if (!kmr_text_equal(pair->instance, step->event->drop.id)) {
+        return;
+    }
+    pair->postcopy.dropped |= kmr_postcopy_is_serving(pair);
+    /* Once a takeover is claimed, only the consensus can stop it. */
+    if (kmr_phase_has_qemu(pair->phase) && !kmr_phase_is_owner(pair->phase) &&
+        pair->phase != KMR_PHASE_KILLING && pair->claim != KMR_CLAIM_TAKEOVER) {
+        kmr_step_kill(step, step->event->reason);
     }
 }
 
@@ -439,14 +464,7 @@ static void apply_event(struct kmr_step *step)
         kmr_owner_engine_on_invite_reply(step);
         break;
     case KMR_EVENT_DROP:
-        /* Once a takeover is claimed, only the consensus can stop it. */
-        if (kmr_text_equal(pair->instance, event->drop.id) &&
-            kmr_phase_has_qemu(pair->phase) &&
-            !kmr_phase_is_owner(pair->phase) &&
-            pair->phase != KMR_PHASE_KILLING &&
-            pair->claim != KMR_CLAIM_TAKEOVER) {
-            kmr_step_kill(step, event->reason);
-        }
+        on_drop(step);
         break;
     case KMR_EVENT_DONE:
         on_done(step);

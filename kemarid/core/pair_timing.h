@@ -88,6 +88,9 @@
 #define KMR_REPLACE_MIN_MS 60000u
 #define KMR_REPLACE_MAX_MS 3600000u
 
+/* After a post-copy attempt has failed, pre-copy is tried for this long. */
+#define KMR_FALLBACK_MS 60000u
+
 /* An announced stop expires, because Pacemaker announces no change of mind. */
 #define KMR_DRAIN_MS 60000u
 

@@ -27,7 +27,13 @@
     /* No node that could have the standby has enough memory. */            \
     X(NO_MEMORY, "no-memory")                                               \
     /* The standby was stopped on purpose, and has not failed. */           \
-    X(STANDBY_STOPPED, "standby-stopped")
+    X(STANDBY_STOPPED, "standby-stopped")                                   \
+    /* The standby exists only for a migration. */                          \
+    X(MIGRATION, "migration")                                               \
+    /* The guest runs on its target, and fetches memory from the source. */ \
+    X(POSTCOPY, "postcopy")                                                 \
+    /* The connection of that post-copy migration is broken. */             \
+    X(POSTCOPY_PAUSED, "postcopy-paused")
 
 enum kmr_reason_code {
 #define X(name, text) KMR_REASON_##name,

@@ -10,6 +10,7 @@
 
 #include "core/claim.h"
 #include "core/disks.h"
+#include "core/postcopy.h"
 #include "core/step.h"
 #include "core/text.h"
 
@@ -103,6 +104,8 @@ void kmr_standby_on_invite(struct kmr_step *step)
     }
     /* Accept. Only a non-promotable VM invites a standby for a migration. */
     pair->nonpromotable = event->invite.migration;
+    pair->migration =
+        event->invite.postcopy ? KMR_MIGRATION_POSTCOPY : KMR_MIGRATION_PRECOPY;
     /* Check the images again. A migration drops a pending promote action. */
     pair->disks.inspect = true;
     pair->promote = pair->promote && !pair->nonpromotable;
@@ -233,6 +236,10 @@ static const char *takeover_reason(struct kmr_step *step)
     const struct kmr_peer *peer = kmr_pair_peer(pair, owner->node);
     uint64_t due_ms = pair->since_ms + kmr_disks_takeover_ms(pair);
 
+    /* R10: the source must be able to send the remaining pages. */
+    if (kmr_postcopy_lacks_pages(pair) && !owner->frozen) {
+        return NULL;
+    }
     if (owner->dead) {
         return "the primary is dead";
     }
@@ -330,7 +337,9 @@ void kmr_standby_reconcile(struct kmr_step *step)
                             "QEMU");
         return;
     }
-    if (has_checkpoint(pair)) {
+    if (kmr_postcopy_lacks_pages(pair) && pair->consensus.record.owner.dead) {
+        kmr_step_kill(step, "the source of the post-copy migration died");
+    } else if (has_checkpoint(pair)) {
         if (kmr_inst_is(&pair->consensus.record.standby, pair->instance)) {
             reconcile_paired(step);
         } else if (pair->consensus.record.mode == KMR_MODE_DEGRADED) {

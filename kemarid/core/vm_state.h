@@ -17,6 +17,7 @@
     X(DEGRADED, "degraded")       /* The owner is looking for a standby. */ \
     X(HOLDING, "holding")         /* The guest's output is on hold. */      \
     X(UNPROTECTED, "unprotected") /* No node could have a standby. */       \
+    X(MIGRATING, "migrating")     /* The guest fetches its memory. */       \
     X(STOPPED, "stopped")         /* The VM is stopped on purpose. */       \
     X(FAILED, "failed")           /* The VM should run, but has no owner. */
 enum kmr_vm_state {

@@ -434,6 +434,9 @@ static void walk_body(struct walk *walk, struct kmr_msg *msg)
         if (walk->version >= 16) {
             walk_u8(walk, &msg->sync_channels);
         }
+        if (walk->version >= 18) {
+            walk_bool(walk, &msg->postcopy);
+        }
         break;
     case KMR_MSG_INPUT:
         walk_blob(walk, &msg->blob, &msg->blob_len, KMR_WIRE_INPUT_MAX);

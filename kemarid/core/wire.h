@@ -34,8 +34,9 @@
 
 #define KMR_WIRE_MAGIC 0x4b4d5244u
 #define KMR_WIRE_OLDEST 10 /* Every later kemarid must support it. */
-#define KMR_WIRE_VERSION 17
+#define KMR_WIRE_VERSION 18
 #define KMR_LOAD_WIRE_VERSION 15         /* the first version with load.h */
+#define KMR_POSTCOPY_WIRE_VERSION 18     /* the first version with post-copy */
 #define KMR_WIRE_MAX (512u * 1024)       /* bytes of a message */
 #define KMR_WIRE_XML_MAX (384u * 1024)   /* bytes of an XML */
 #define KMR_WIRE_INPUT_MAX (64u * 1024)  /* bytes of frames */
@@ -178,6 +179,7 @@ struct kmr_msg {
     const char *blob;
     uint32_t blob_len;
     bool moving;               /* INVITE: for a migration */
+    bool postcopy;             /* INVITE: by post-copy; since version 18 */
     char from[32], to[32];     /* EVENT: the old and the new state */
     uint64_t time_us, mono_us; /* EVENT: wall and monotonic clocks */
     uint8_t reason_code;       /* enum kmr_reason_code; since version 13 */

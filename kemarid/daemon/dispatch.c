@@ -25,6 +25,7 @@
 #include "common/loop.h"
 #include "core/guest_fault.h"
 #include "core/message.h"
+#include "core/postcopy.h"
 #include "core/wire.h"
 #include "daemon/broadcast.h"
 #include "daemon/device_change.h"
@@ -227,6 +228,26 @@ static void check_phase(struct kmr_vm *vm)
     vm->dispatch->violation_logged = violation != NULL;
 }
 
+/* Adds the events of a post-copy migration, which change no phase. */
+static void report_postcopy(struct kmr_vm *vm, enum kmr_reason_code old_code,
+                            uint64_t old_fallback_ms)
+{
+    const struct kmr_pair *pair = &vm->pair;
+
+    if (pair->fallback_until_ms > old_fallback_ms) {
+        g_autofree char *text =
+            g_strconcat("migrates by pre-copy instead: ", pair->migration_error,
+                        NULL);
+
+        kmr_broadcast_event(vm->daemon, pair->vm, "migration", "precopy", text);
+    } else if (pair->reason_code != old_code && kmr_postcopy_is_serving(pair)) {
+        kmr_broadcast_event(vm->daemon, pair->vm, "migration",
+                            kmr_reason_code_text(pair->reason_code),
+                            pair->reason);
+        kmr_status_schedule(vm->daemon);
+    }
+}
+
 /* Handles one event. kmr_vm_step() ensures that calls never nest. */
 static void step(struct kmr_vm *vm, struct kmr_event *event)
 {
@@ -235,6 +256,8 @@ static void step(struct kmr_vm *vm, struct kmr_event *event)
     enum kmr_phase phase = vm->pair.phase;
     enum kmr_want want = vm->pair.want;
     enum kmr_run_state run = vm->pair.fault.run;
+    enum kmr_reason_code code = vm->pair.reason_code;
+    uint64_t fallback_ms = vm->pair.fallback_until_ms;
     bool unmanaged = vm->pair.unmanaged;
     bool draining = vm->pair.drain_ms != 0;
     bool suspended = vm->pair.suspended_until_ms != 0;
@@ -273,6 +296,7 @@ static void step(struct kmr_vm *vm, struct kmr_event *event)
     kmr_engine_driver_ensure_polling(vm);
     kmr_memory_keeper_update(vm);
     check_phase(vm);
+    report_postcopy(vm, code, fallback_ms);
     /*
      * 4. Tell the other nodes about a change of the phase, the role that
      *    Pacemaker wants, the guest's run state, a same-named domain that

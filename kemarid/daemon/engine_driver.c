@@ -18,10 +18,10 @@
 #include <qb/qbdefs.h>
 #include <qb/qblog.h>
 
-#include "cluster/cpg.h"
 #include "common/config.h"
 #include "common/loop.h"
 #include "core/command.h"
+#include "core/postcopy.h"
 #include "core/process.h"
 #include "core/text.h"
 #include "daemon/bitmap_file.h"
@@ -36,9 +36,9 @@
 #include "daemon/replica_mismatch.h"
 #include "daemon/status.h"
 #include "daemon/storage_fence.h"
+#include "daemon/stream_setup.h"
 #include "hypervisor/qmp_client.h"
 #include "hypervisor/stream_address.h"
-#include "hypervisor/streamkey.h"
 
 #define POLL_MS 5000u           /* the normal poll interval */
 #define POLL_FAST_MS 500u       /* the interval during a sync or an overload */
@@ -116,6 +116,7 @@ void kmr_engine_driver_on_status(struct kmr_vm *vm,
     event.engine.state = status->state;
     event.engine.role = status->role;
     event.engine.cause = status->cause;
+    event.engine.postcopy = status->postcopy;
     event.engine.overloaded = status->unprotected;
     event.engine.output_held = status->held_requests + status->held_packets > 0;
     event.engine.silent_ms = (uint32_t)MIN(status->silent_ms, UINT32_MAX);
@@ -194,7 +195,9 @@ static void on_sequence_reply(const struct kmr_qmp_client_reply *reply,
         return;
     }
     kmr_guest_watch_on_command_done(vm, sequence->command);
-    if (reply->err == -EREMOTEIO && strstr(reply->error, "CommandNotFound")) {
+    /* If only a later command is unknown, the engine is merely too old. */
+    if (reply->err == -EREMOTEIO && sequence->current == 0 &&
+        strstr(reply->error, "CommandNotFound")) {
         snprintf(text, sizeof(text), "%.200s is not the patched emulator",
                  vm->daemon->config.emulator[0] ? vm->daemon->config.emulator
                                                 : "the domain's <emulator>");
@@ -216,32 +219,6 @@ static void run_sequence(struct kmr_vm *vm)
         kmr_qemu_command_done(vm, sequence->command, sequence->tag, false,
                               false, strerror(-err));
     }
-}
-
-/*
- * Returns an unused port of the replication range, or -errno. QEMU binds the
- * port only later, so the next search starts after it.
- */
-static int find_free_port(struct kmr_daemon *daemon)
-{
-    const struct kmr_config *config = &daemon->config;
-    unsigned count = config->port_last - config->port_first + 1;
-
-    for (unsigned i = 0; i < count; i++) {
-        unsigned port =
-            config->port_first + (daemon->last_port_offset + 1 + i) % count;
-        int err = kmr_stream_address_probe(config->replication_address,
-                                           (uint16_t)port);
-
-        if (err == 0) {
-            daemon->last_port_offset = port - config->port_first;
-            return (int)port;
-        }
-        if (err != -EADDRINUSE) {
-            return err;
-        }
-    }
-    return -EADDRINUSE;
 }
 
 /* Writes the QMP command that gives the engine its identity and settings. */
@@ -278,43 +255,6 @@ static void format_prepare(struct kmr_vm *vm, const struct kmr_effect *effect,
 }
 
 /*
- * Selects the TLS credentials for the stream to the standby `instance`. Sets
- * `ret_kind` to "psk", "x509", or NULL for no TLS, and `ret_dir` to the
- * directory with the keys. Returns 0 or -errno.
- */
-static int find_tls_creds(struct kmr_vm *vm, const char *instance,
-                          const char **ret_kind, char *ret_dir, size_t size)
-{
-    const struct kmr_config *config = &vm->daemon->config;
-    uint8_t key[KMR_STREAMKEY_BYTES];
-    int err;
-
-    *ret_kind = NULL;
-    if (config->tls == KMR_TLS_NO) {
-        return 0;
-    }
-    if (config->tls != KMR_TLS_AUTO) {
-        *ret_kind = kmr_tls_text(config->tls);
-        kmr_text_set(ret_dir, size, config->tls_dir);
-        return 0;
-    }
-    if (!kmr_cpg_stream_key(vm->daemon->cpg, instance, key)) {
-        return 0; /* Corosync has no key, which was logged earlier. */
-    }
-    *ret_kind = kmr_tls_text(KMR_TLS_PSK);
-    err = kmr_streamkey_write(NULL, vm->pair.vm, key, ret_dir, size);
-    explicit_bzero(key, sizeof(key));
-    if (err) {
-        qb_log(LOG_ERR,
-               "pair %s: cannot write the TLS key to libvirt's domain "
-               "directory: %s; to replicate unencrypted, set "
-               "[replication] tls = no",
-               vm->pair.vm, strerror(-err));
-    }
-    return err;
-}
-
-/*
  * Builds the commands that start the replication stream. The last one is
  * `migrate` on the primary, and `migrate-incoming` on the standby. Returns 0 or
  * -errno.
@@ -326,8 +266,8 @@ static int build_stream_sequence(struct kmr_vm *vm,
     char dir[KMR_CONFIG_TEXT_MAX];
     const char *kind;
     unsigned n = 0;
-    int err = find_tls_creds(vm, standby ? effect->id : effect->peer, &kind,
-                             dir, sizeof(dir));
+    int err = kmr_stream_setup_tls(vm, standby ? effect->id : effect->peer,
+                                   &kind, dir, sizeof(dir));
 
     /* QEMU must first load the saved list of blocks where replicas differ. */
     if (err || (err = kmr_mismatch_restore(vm))) {
@@ -351,7 +291,11 @@ static int build_stream_sequence(struct kmr_vm *vm,
     vm->engine->rate_mib_s = kmr_node_load_rate_mib_s(vm);
     kmr_qmp_set_parameters(kind, standby, vm->engine->rate_mib_s,
                            sequence->text[n++], KMR_QMP_COMMAND_MAX);
-    if (err == 0) {
+    if (err == 0 && kmr_migration_uses_postcopy(vm->pair.migration)) {
+        err = kmr_qmp_postcopy(vm->engine->address,
+                               vm->pair.migration == KMR_MIGRATION_HYBRID,
+                               sequence->text[n++], KMR_QMP_COMMAND_MAX);
+    } else if (err == 0) {
         err = kmr_qmp_migrate(vm->engine->address, standby, sequence->text[n++],
                               KMR_QMP_COMMAND_MAX);
     }
@@ -364,7 +308,7 @@ static int build_standby_sequence(struct kmr_vm *vm,
                                   const struct kmr_effect *effect)
 {
     const char *host = vm->daemon->config.replication_address;
-    int port = find_free_port(vm->daemon);
+    int port = kmr_stream_setup_port(vm->daemon);
 
     if (port < 0) {
         return port;
@@ -470,13 +414,18 @@ void kmr_engine_driver_execute(struct kmr_vm *vm,
 
 /* ---- polling ---- */
 
+static bool sends_memory(const struct kmr_pair *pair)
+{
+    return pair->phase == KMR_PHASE_SYNCING || kmr_postcopy_is_serving(pair);
+}
+
 /* Reports the progress of a sync, from the reply to query-migrate. */
 static void on_progress(const struct kmr_qmp_client_reply *reply, void *user)
 {
     struct kmr_vm *vm = user;
     struct kmr_qmp_migration migration;
 
-    if (reply->err == 0 && vm->pair.phase == KMR_PHASE_SYNCING &&
+    if (reply->err == 0 && sends_memory(&vm->pair) &&
         kmr_qmp_parse_migrate(reply->text, &migration) == 0) {
         struct kmr_event event = { .type = KMR_EVENT_PROGRESS,
                                    .progress.percent = migration.percent };
@@ -515,7 +464,8 @@ static void poll_engine(void *data)
     struct kmr_vm *vm = data;
     bool syncing = vm->pair.phase == KMR_PHASE_SYNCING;
     /* An overloaded guest is slowed down until kemarid has decided. */
-    bool fast = syncing || vm->engine->overloaded;
+    bool fast = syncing || vm->engine->overloaded ||
+                kmr_postcopy_is_incomplete(vm->pair.postcopy.status);
 
     if (!kmr_phase_has_qemu(vm->pair.phase)) {
         return;
@@ -531,8 +481,14 @@ static void poll_engine(void *data)
     kmr_qemu_monitor_send(vm, KMR_QMP("query-kemari"), on_poll);
     kmr_guest_watch_query(vm);
     kmr_node_load_query_memory(vm);
-    if (syncing) {
+    if (sends_memory(&vm->pair)) {
         kmr_qemu_monitor_send(vm, KMR_QMP("query-migrate"), on_progress);
+    }
+    if (syncing && vm->pair.color == KMR_COLOR_RED) {
+        /* The guest can leave this host only when it has a standby. */
+        kmr_qemu_monitor_send(vm, KMR_QMP("x-kemari-expedite"), NULL);
+    }
+    if (syncing) {
         kmr_node_load_update_rate(vm, &vm->engine->rate_mib_s);
     }
 }

@@ -160,8 +160,10 @@ void kmr_frame_relay_on_message(struct kmr_vm *vm, const struct kmr_msg *msg)
         return; /* An earlier owner sent these for the current primary. */
     }
     if (vm->pair.phase == KMR_PHASE_SYNCHRONIZED ||
-        vm->pair.phase == KMR_PHASE_CLAIMED) {
-        /* The frames may arrive before the engine reports PRIMARY_LOST. */
+        vm->pair.phase == KMR_PHASE_CLAIMED ||
+        (vm->pair.phase == KMR_PHASE_STANDBY_READY &&
+         kmr_migration_uses_postcopy(vm->pair.migration))) {
+        /* The frames may arrive before the engine reports its new state. */
         kmr_frame_relay_prepare_takeover(vm);
     }
     count = kmr_taps_inject(vm->relay->taps, (const uint8_t *)msg->blob,

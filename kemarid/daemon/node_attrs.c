@@ -167,8 +167,11 @@ static void publish_state(struct kmr_vm *vm, const struct kmr_status_view *view)
     const struct kmr_pair *pair = &vm->pair;
     char state[64];
 
-    if (pair->phase == KMR_PHASE_SYNCING) {
-        /* Steps of 10 % limit the number of CIB writes. */
+    /* Steps of 10 % limit the number of CIB writes. */
+    if (view->state == KMR_VM_STATE_MIGRATING) {
+        snprintf(state, sizeof(state), "migrating %u%%",
+                 view->source->progress / 10 * 10);
+    } else if (pair->phase == KMR_PHASE_SYNCING) {
         snprintf(state, sizeof(state), "syncing %u%%",
                  view->local.progress / 10 * 10);
     } else {

@@ -98,6 +98,9 @@ static void write_pid_file(struct kmr_vm *vm)
         /* kemarictl needs this for a monitor action while kemarid is down. */
         kmr_stateformat_add(text, "want=%s\n", want);
     }
+    if (pair->postcopy.status != KMR_POSTCOPY_NONE) {
+        kmr_stateformat_add(text, "postcopy=1\n");
+    }
     if (pair->suspended_until_ms) {
         kmr_stateformat_add(text, "suspended=%" PRIu64 "\n",
                             pair->suspended_until_ms);
@@ -343,6 +346,9 @@ static void adopt_from_text(struct kmr_vm *vm, const char *text)
         return; /* The state machine will announce the QEMU's death. */
     }
     kmr_stateformat_number(text, "", "suspended", &pair->suspended_until_ms);
+    if (kmr_statefile_get(text, "postcopy", value, sizeof(value))) {
+        pair->postcopy.status = KMR_POSTCOPY_ACTIVE;
+    }
     kmr_qemu_adopt(vm, &event);
 }
 

@@ -15,6 +15,7 @@
 #include <string.h>
 
 #include <glib.h>
+#include <qb/qblog.h>
 
 #include "common/child.h"
 #include "core/disks.h"
@@ -110,6 +111,24 @@ static enum kmr_if_stuck parse_if_stuck(int argc, const char *const *argv)
     return strcmp(value, "report") == 0    ? KMR_STUCK_REPORT
            : strcmp(value, "end-now") == 0 ? KMR_STUCK_SHUTDOWN_NOW
                                            : KMR_STUCK_SHUTDOWN;
+}
+
+/* A typo must not fail the action: Pacemaker would restart the guest. */
+static enum kmr_migration_mode parse_migration(const struct kmr_vm *vm,
+                                               int argc,
+                                               const char *const *argv)
+{
+    const char *value = kmr_ipc_value(argc, argv, "migration");
+    enum kmr_migration_mode mode = kmr_migration_mode_parse(value);
+
+    if (mode != KMR_MIGRATION_INVALID) {
+        return mode;
+    }
+    qb_log(LOG_ERR,
+           "pair %s: kemari-migration=%.32s is invalid, so pre-copy is used; "
+           "run: kemarictl doctor",
+           vm->pair.vm, value);
+    return KMR_MIGRATION_PRECOPY;
 }
 
 /*
@@ -371,6 +390,7 @@ static void run_action(struct kmr_daemon *daemon, struct kmr_ipc_client *client,
     } else if (action == KMR_ACTION_MIGRATE_TO) {
         kmr_text_set(event.migrate_to.node, sizeof(event.migrate_to.node),
                      target);
+        event.migrate_to.mode = parse_migration(vm, argc, argv);
     }
     /* A spurious demote leaves the guest running, so it succeeds at once. */
     if (action == KMR_ACTION_DEMOTE && event.demote.spurious) {

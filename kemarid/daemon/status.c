@@ -21,6 +21,7 @@
 #include "core/disks.h"
 #include "core/group.h"
 #include "core/message.h"
+#include "core/postcopy.h"
 #include "core/suspension.h"
 #include "core/sync_progress.h"
 #include "core/vm_state.h"
@@ -88,6 +89,9 @@ bool kmr_status_update_progress(struct kmr_vm *vm,
                              migration->ram_bytes, &vm->status->engine.disks);
     memory_advanced =
         kmr_sync_progress_add_sent(progress, migration->sent_bytes);
+    if (kmr_postcopy_is_serving(&vm->pair)) {
+        kmr_status_schedule(vm->daemon);
+    }
     return resync_advanced(vm) || memory_advanced;
 }
 
@@ -176,6 +180,9 @@ void kmr_status_get_view(struct kmr_vm *vm, struct kmr_status_view *ret)
             }
             ret->best = view;
             ret->node = node ? node->name : daemon->config.node_name;
+        } else if (view->reason_code == KMR_REASON_POSTCOPY ||
+                   view->reason_code == KMR_REASON_POSTCOPY_PAUSED) {
+            ret->source = view;
         } else if (kmr_phase_has_qemu(phase) && phase != KMR_PHASE_KILLING) {
             ret->standby = view;
             ret->standby_node = node ? node->name : daemon->config.node_name;
@@ -202,6 +209,11 @@ void kmr_status_get_view(struct kmr_vm *vm, struct kmr_status_view *ret)
     } else {
         ret->best = &ret->local;
         ret->state = kmr_vm_state_of_pair(&vm->pair);
+    }
+    if (ret->source && ret->state != KMR_VM_STATE_HOLDING) {
+        ret->state = ret->source->reason_code == KMR_REASON_POSTCOPY
+                         ? KMR_VM_STATE_MIGRATING
+                         : KMR_VM_STATE_HOLDING;
     }
 }
 

@@ -31,6 +31,7 @@ struct kmr_status_view {
     const char *node;                      /* the owner's node, or "" */
     const struct kmr_pair_status *standby; /* NULL if there is no standby */
     const char *standby_node;              /* "" if there is no standby */
+    const struct kmr_pair_status *source;  /* of a post-copy, or NULL */
     struct kmr_pair_status local;          /* this node's report */
 };
 

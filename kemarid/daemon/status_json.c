@@ -82,13 +82,14 @@ static json_t *network_json(const struct kmr_status_view *view)
 
 static json_t *pair_json(struct kmr_vm *vm)
 {
-    const struct kmr_pair_status *best, *standby;
+    const struct kmr_pair_status *best, *standby, *sender;
     struct kmr_status_view view;
     char since[64] = "";
 
     kmr_status_get_view(vm, &view);
     best = view.best;
     standby = view.standby;
+    sender = view.source ? view.source : best;
     /* `view.node` is the primary's node, or "" if there is no primary. */
     if (view.node[0] && best->since_us != 0) {
         kmr_eventlog_format_time(best->since_us, since, sizeof(since));
@@ -99,8 +100,8 @@ static json_t *pair_json(struct kmr_vm *vm)
         "name", kmr_json_text(vm->pair.vm), "resource",
         kmr_json_text(vm->resource), "state", kmr_vm_state_text(view.state),
         "since", since[0] ? json_string(since) : json_null(), "progress",
-        view.state == KMR_VM_STATE_PROTECTED ? 100 : (int)best->progress,
-        "reason", kmr_json_text(best->reason), "generation",
+        view.state == KMR_VM_STATE_PROTECTED ? 100 : (int)sender->progress,
+        "reason", kmr_json_text(sender->reason), "generation",
         (json_int_t)best->record.generation, "primary",
         view.node[0] ? instance_json(vm, view.node, best) : json_null(),
         "standby",
@@ -111,8 +112,8 @@ static json_t *pair_json(struct kmr_vm *vm)
         "throttle", (int)best->throttle, "replicated_disks",
         kmr_disk_report_json(vm, best), "reserved", best->record.reserved,
         "network", network_json(&view), "reason_code",
-        kmr_reason_code_text(best->reason_code), "suspended_s",
-        (json_int_t)best->suspended_s, "left_s", (json_int_t)best->left_s);
+        kmr_reason_code_text(sender->reason_code), "suspended_s",
+        (json_int_t)best->suspended_s, "left_s", (json_int_t)sender->left_s);
 }
 
 /*

@@ -29,6 +29,11 @@ static const char *const cause_text[] = {
     KMR_ENGINE_CAUSES(X)
 #undef X
 };
+static const char *const postcopy_text[] = {
+#define X(name, text) text,
+    KMR_POSTCOPY_STATUSES(X)
+#undef X
+};
 
 /*
  * Engines before stream version 18 use these names. Their guests keep running
@@ -133,6 +138,8 @@ static int get_common(const json_t *obj, struct kmr_qmp_status *st)
                        G_N_ELEMENTS(state_text));
     int cause = lookup(json_object_get(obj, "cause"), cause_text,
                        G_N_ELEMENTS(cause_text));
+    int postcopy = lookup(json_object_get(obj, "postcopy"), postcopy_text,
+                          G_N_ELEMENTS(postcopy_text));
 
     if (state < 0) {
         state = lookup(json_object_get(obj, "state"), old_state_text,
@@ -148,6 +155,8 @@ static int get_common(const json_t *obj, struct kmr_qmp_status *st)
     /* An older engine reports no cause, and a newer one may know more. */
     st->cause =
         cause < 0 ? KMR_ENGINE_CAUSE_OTHER : (enum kmr_engine_cause)cause;
+    st->postcopy =
+        postcopy < 0 ? KMR_POSTCOPY_NONE : (enum kmr_postcopy_status)postcopy;
     if (json_object_get(obj, "checkpoint") &&
         get_u64(obj, "checkpoint", &st->checkpoint)) {
         return -EBADMSG;
@@ -550,6 +559,13 @@ int kmr_qmp_migrate(const char *uri, bool incoming, char *ret_text, size_t size)
 {
     return format_command(incoming ? "migrate-incoming" : "migrate",
                           json_pack("{s:s}", "uri", uri), ret_text, size);
+}
+
+int kmr_qmp_postcopy(const char *uri, bool hybrid, char *ret_text, size_t size)
+{
+    return format_command("x-kemari-postcopy",
+                          json_pack("{s:s,s:b}", "uri", uri, "hybrid", hybrid),
+                          ret_text, size);
 }
 
 int kmr_qmp_set_bandwidth(uint32_t rate_mib_s, char *ret_text, size_t size)

@@ -34,6 +34,7 @@ struct kmr_qmp_status {
     enum kmr_engine_role role;
     enum kmr_engine_cause cause;
     enum kmr_engine state;
+    enum kmr_postcopy_status postcopy;
     uint64_t generation;
     char instance[37];               /* "" before x-kemari-prepare */
     char peer[37];                   /* likewise, and "" in events */
@@ -156,6 +157,9 @@ int kmr_qmp_set_parameters(const char *kind, bool server,
 /* Builds migrate, or migrate-incoming if `incoming` is true. */
 int kmr_qmp_migrate(const char *uri, bool incoming, char *ret_text,
                     size_t size);
+
+/* Builds x-kemari-postcopy, which replaces both of those commands. */
+int kmr_qmp_postcopy(const char *uri, bool hybrid, char *ret_text, size_t size);
 
 /* Builds an x-kemari-* command. `command` must be CONFIRM, RELEASE, TAKEOVER,
  * HANDOVER, RETRY_IO, REPORT_IO or RESTART. */

@@ -10,6 +10,7 @@
 
 #include <glib.h>
 
+#include "core/migration.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/cib.h"
 #include "kemarictl/diagnosis.h"
@@ -116,18 +117,44 @@ static const xmlNode *check_definition(json_t *findings,
     return disks;
 }
 
+static void check_migration(json_t *findings, const xmlNode *primitive,
+                            const char *id, const char *obstacle)
+{
+    enum kmr_migration_mode mode;
+    char value[TEXT_MAX];
+
+    get_meta(primitive, "kemari-migration", value);
+    mode = kmr_migration_mode_parse(value);
+    if (mode == KMR_MIGRATION_INVALID) {
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_ERROR, "resources",
+                              "%s has kemari-migration=%s; use auto, precopy, "
+                              "postcopy or hybrid",
+                              id, value);
+    } else if (kmr_migration_uses_postcopy(mode) && obstacle) {
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_ERROR, "resources",
+                              "%s cannot use post-copy, because it %s; run: "
+                              "pcs resource meta %s kemari-migration=auto",
+                              id, obstacle, id);
+    }
+}
+
 static void check_primitive(json_t *findings, const xmlNode *primitive)
 {
     char id[TEXT_MAX], promotable[TEXT_MAX];
     const xmlNode *disks;
-    bool replicated;
+    bool replicated, is_clone;
 
     kmr_xml_prop(primitive, "id", id, sizeof(id));
     disks = check_definition(findings, primitive, id);
     replicated = kmr_xml_prop_is(disks, "value", "replicated") ||
                  kmr_xml_prop_is(disks, "value", "own");
     get_meta(primitive->parent, "promotable", promotable);
-    if (is_true(promotable) || kmr_xml_is(primitive->parent, "master")) {
+    is_clone = is_true(promotable) || kmr_xml_is(primitive->parent, "master");
+    check_migration(findings, primitive, id,
+                    replicated ? "has replicated disks"
+                    : is_clone ? "is promotable"
+                               : NULL);
+    if (is_clone) {
         check_clone(findings, primitive, replicated);
     } else if (replicated) {
         kmr_ctl_diagnosis_add(findings, KMR_DIAG_ERROR, "resources",

@@ -68,6 +68,7 @@ struct guest {
     double lost_s;               /* the time of that loss */
     const char *handover_reason; /* NULL unless a handover is in progress */
     double handover_s;
+    bool migrates; /* Its last standby was only the target of a migration. */
     struct incident *incident; /* most recent incident, or NULL */
 };
 
@@ -191,6 +192,7 @@ static void on_claimed(struct history *history, struct guest *guest,
         incident->kind = HANDOVER;
         incident->reason = guest->handover_reason;
         incident->start_s = guest->handover_s;
+        incident->closed = guest->migrates;
     }
     guest->handover_reason = NULL;
     guest->owner = e->node;
@@ -249,7 +251,8 @@ static void add_notice(struct history *history, const struct event *e)
 {
     struct guest unrelated = { 0 };
     bool is_notice = equals(e->from, "disk") || equals(e->from, "network") ||
-                     equals(e->from, "memory") || equals(e->from, "bitmap");
+                     equals(e->from, "memory") || equals(e->from, "bitmap") ||
+                     equals(e->from, "migration");
 
     begin_incident(history, &unrelated, is_notice ? NOTICE : HEALTH, e)
         ->outcome = e->to;
@@ -267,6 +270,10 @@ static void on_protected(struct history *history, struct guest *guest,
     }
     /* Only the transition from IN_SYNC completes a synchronization. */
     if (!is_phase(e->from, "IN_SYNC", "IN_STEP")) {
+        return;
+    }
+    guest->migrates = has_reason(e, KMR_REASON_MIGRATION);
+    if (guest->migrates) {
         return;
     }
     if (!incident || incident->closed) {

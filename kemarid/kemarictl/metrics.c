@@ -19,7 +19,7 @@
 /* core/vm_state.h explains these states. */
 static const char *const states[] = { "protected", "syncing",     "degraded",
                                       "holding",   "unprotected", "stopped",
-                                      "failed" };
+                                      "failed",    "migrating" };
 static const char *const quantile_keys[] = { "p50", "p95", "p99" };
 static const char *const quantile_labels[] = { "0.5", "0.95", "0.99" };
 

@@ -105,7 +105,7 @@ static int find_qemu(const char *vm, struct qemu_info *ret_info)
 struct shutdown {
     struct kmr_qmp_client *qmp;
     const struct kmr_proc *proc;
-    struct kmr_timer powerdown_timer, kill_timer, timeout_timer;
+    struct kmr_timer query_timer, powerdown_timer, kill_timer, timeout_timer;
     bool powerdown_sent, killed, dead;
 };
 
@@ -143,6 +143,8 @@ static void send_powerdown(void *data)
                     send_powerdown, shutdown);
 }
 
+static void send_query(void *data);
+
 /*
  * Handles QEMU's replication state, KMR_ENGINE_*. Only a guest without a
  * synchronized standby is shut down. Any other QEMU is killed, because the
@@ -153,17 +155,31 @@ static void on_status(const struct kmr_qmp_client_reply *reply, void *user)
 {
     struct shutdown *shutdown = user;
     struct kmr_qmp_status status;
+    bool known =
+        reply->err == 0 && kmr_qmp_parse_query(reply->text, &status) == 0;
 
-    if (reply->err == 0 && kmr_qmp_parse_query(reply->text, &status) == 0 &&
-        status.role != KMR_ENGINE_ROLE_STANDBY &&
-        (status.state == KMR_ENGINE_NONE ||
-         status.state == KMR_ENGINE_PREPARING ||
-         status.state == KMR_ENGINE_SYNCING)) {
+    if (known && status.state == KMR_ENGINE_HANDED_OVER &&
+        kmr_postcopy_is_incomplete(status.postcopy)) {
+        /* The guest runs elsewhere, and still needs this QEMU's pages. */
+        kmr_timer_start(&shutdown->query_timer, RECONNECT_INTERVAL_MS,
+                        send_query, shutdown);
+    } else if (known && status.role != KMR_ENGINE_ROLE_STANDBY &&
+               (status.state == KMR_ENGINE_NONE ||
+                status.state == KMR_ENGINE_PREPARING ||
+                status.state == KMR_ENGINE_SYNCING)) {
         shutdown->powerdown_sent = true;
         send_powerdown(shutdown);
     } else {
         kill_qemu(shutdown);
     }
+}
+
+static void send_query(void *data)
+{
+    struct shutdown *shutdown = data;
+
+    kmr_qmp_client_send(shutdown->qmp, KMR_QMP("query-kemari"),
+                        QUERY_TIMEOUT_MS, on_status, shutdown);
 }
 
 /*
@@ -180,8 +196,7 @@ static void stop_qemu(struct shutdown *shutdown, const char *instance,
     }
     shutdown->qmp =
         kmr_qmp_client_new(instance, shutdown->proc->pid, NULL, NULL);
-    kmr_qmp_client_send(shutdown->qmp, KMR_QMP("query-kemari"),
-                        QUERY_TIMEOUT_MS, on_status, shutdown);
+    send_query(shutdown);
     kmr_timer_start(&shutdown->kill_timer, (uint64_t)timeout_ms / 4 * 3,
                     kill_qemu, shutdown);
     kmr_timer_start(&shutdown->timeout_timer, (uint64_t)timeout_ms, on_timeout,

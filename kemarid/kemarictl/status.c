@@ -174,6 +174,12 @@ static void print_network(const json_t *pair)
     }
 }
 
+static bool has_progress(const json_t *pair)
+{
+    return kmr_ctl_pair_status_is(pair, "syncing") ||
+           kmr_ctl_pair_status_is(pair, "migrating");
+}
+
 /* The first line is like "vm0: protected since 14:02:11 (node1 -> node2)". */
 static void print_details(const json_t *pair)
 {
@@ -184,7 +190,7 @@ static void print_details(const json_t *pair)
 
     printf("%s: %s", kmr_ctl_json_str(pair, "name"),
            kmr_ctl_json_str(pair, "state"));
-    if (kmr_ctl_pair_status_is(pair, "syncing")) {
+    if (has_progress(pair)) {
         long long left_s = kmr_ctl_json_int(pair, "left_s");
 
         printf(" %lld%%", kmr_ctl_json_int(pair, "progress"));
@@ -258,8 +264,8 @@ static void fill_row(const json_t *pair, char (*ret_cells)[CELL_MAX])
     char age[32];
 
     set_cell(ret_cells[VM], "%s", kmr_ctl_json_str(pair, "name"));
-    if (kmr_ctl_pair_status_is(pair, "syncing")) {
-        set_cell(ret_cells[STATE], "syncing %lld%%",
+    if (has_progress(pair)) {
+        set_cell(ret_cells[STATE], "%s %lld%%", kmr_ctl_json_str(pair, "state"),
                  kmr_ctl_json_int(pair, "progress"));
     } else {
         set_cell(ret_cells[STATE], "%s", kmr_ctl_json_str(pair, "state"));

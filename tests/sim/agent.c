@@ -84,6 +84,8 @@ static bool send_request(struct sim *sim, unsigned n, int *ret_code)
     } else if (run->action == SIM_MIGRATE_TO) {
         kmr_text_set(event.migrate_to.node, sizeof(event.migrate_to.node),
                      sim->node[sim->pcmk.target].name);
+        event.migrate_to.mode =
+            sim->faults.postcopy ? KMR_MIGRATION_POSTCOPY : KMR_MIGRATION_AUTO;
         memcpy(run->owner, node->pair.instance, sizeof(run->owner));
     }
     sim_daemon_step(sim, n, &event);

@@ -8,6 +8,7 @@
 #include "daemon.h"
 #include "invariants.h"
 #include "libvirt.h"
+#include "postcopy.h"
 #include "qemu.h"
 #include "qmp.h"
 #include "replica.h"
@@ -96,9 +97,10 @@ static bool start_sync(struct sim *sim, int index, uint64_t generation,
     struct sim_inst *other = sim_qemu_get(sim, peer);
 
     if ((inst->role != KMR_ENGINE_ROLE_NONE && !is_only_prepared(inst)) ||
-        generation <= inst->generation) {
+        generation <= inst->generation || inst->missing != 0) {
         return false;
     }
+    inst->postcopy = KMR_POSTCOPY_NONE;
     inst->generation = generation;
     inst->peer = peer;
     if (sim->scripted && other && other->exists && other->peer != index) {
@@ -106,6 +108,7 @@ static bool start_sync(struct sim *sim, int index, uint64_t generation,
     }
     if (!other || !other->exists || other->role != KMR_ENGINE_ROLE_STANDBY ||
         other->state != KMR_ENGINE_PREPARING || other->peer != index ||
+        other->postcopy != sim_postcopy_initial(sim, inst->node) ||
         !sim_stream_connected(sim, inst->node, other->node)) {
         if (sim_rng_chance(sim, 50)) {
             /* Only the first of several QMP commands succeeded. */
@@ -122,6 +125,7 @@ static bool start_sync(struct sim *sim, int index, uint64_t generation,
     inst->role = KMR_ENGINE_ROLE_PRIMARY;
     inst->state = other->state = KMR_ENGINE_SYNCING;
     inst->acks = 0;
+    inst->postcopy = other->postcopy;
     inst->link = peer;
     other->link = index;
     sim->node[other->node].stale = true;
@@ -159,6 +163,7 @@ static bool execute(struct sim *sim, enum kmr_command command, int index,
         inst->generation = generation;
         inst->role = KMR_ENGINE_ROLE_STANDBY;
         inst->state = KMR_ENGINE_PREPARING;
+        inst->postcopy = sim_postcopy_initial(sim, inst->node);
         inst->peer = peer;
         return true;
     case KMR_COMMAND_SYNC:
@@ -181,6 +186,7 @@ static bool execute(struct sim *sim, enum kmr_command command, int index,
         inst->role = KMR_ENGINE_ROLE_NONE;
         inst->state = KMR_ENGINE_NONE;
         inst->buffering = inst->last = false;
+        inst->postcopy = KMR_POSTCOPY_NONE;
         if (inst->frozen && inst->run == KMR_RUN_IO_ERROR) {
             inst->run = KMR_RUN_RUNNING;
         }

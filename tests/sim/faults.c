@@ -306,7 +306,7 @@ bool sim_faults_recovered(const struct sim *sim, bool protected)
     for (unsigned n = 0; n < sim->nodes; n++) {
         const struct sim_node *node = &sim->node[n];
 
-        if (guest_is_serving(sim, n)) {
+        if (guest_is_serving(sim, n) && sim->insts[node->qemu].missing == 0) {
             running += !protected || sim->kind == SIM_NONPROMOTABLE ||
                        (node->pair.phase == KMR_PHASE_PROTECTED &&
                         node->pair.disks.damage == KMR_DAMAGE_NONE &&

@@ -6,6 +6,7 @@
 #include <stddef.h>
 #include <string.h>
 
+#include "postcopy.h"
 #include "qemu.h"
 #include "replica.h"
 #include "trace.h"
@@ -164,6 +165,17 @@ static void check_termination(struct sim *sim, unsigned n,
     const struct kmr_record *record = &pair->consensus.record;
 
     if (moved->to == KMR_PHASE_KILLING) {
+        int index = sim_qemu_find(sim, pair->instance);
+
+        /* R10: a post-copy guest lives on two QEMUs, and needs both. */
+        if (index >= 0 && sim_postcopy_is_starved(sim, index)) {
+            return;
+        }
+        if (sim_postcopy_is_needed(sim, index) && !sim->node[n].shutting_down &&
+            !may_terminate(pair, event)) {
+            sim_world_fail(sim, "invariant 9: %s kills a post-copy source (%s)",
+                           sim->node[n].name, moved->reason);
+        }
         if (!kmr_phase_is_owner(moved->from) ||
             moved->from == KMR_PHASE_BOOTING ||
             moved->from == KMR_PHASE_CLAIMED ||

@@ -15,6 +15,7 @@ tests_sim_libsim_a_SOURCES = \
 	tests/sim/node.c tests/sim/node.h \
 	tests/sim/nonpromotable.c tests/sim/nonpromotable.h \
 	tests/sim/pacemaker.c tests/sim/pacemaker.h \
+	tests/sim/postcopy.c tests/sim/postcopy.h \
 	tests/sim/qemu.c tests/sim/qemu.h \
 	tests/sim/qmp.c tests/sim/qmp.h \
 	tests/sim/receive.c tests/sim/receive.h \

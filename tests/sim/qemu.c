@@ -47,7 +47,7 @@ void sim_qemu_exit(struct sim *sim, int index, bool observed)
     node->power = powered && observed; /* Without power, no FIN is sent. */
     sim_stream_close(sim, index);
     node->power = powered;
-    inst->run_ms = inst->work_ms = inst->broken_ms = 0;
+    inst->run_ms = inst->work_ms = inst->broken_ms = inst->pages_ms = 0;
     node->qemu = -1;
     node->kill_ms = 0;
     if (node->kemarid && observed) {

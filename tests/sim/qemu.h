@@ -14,6 +14,7 @@
 
 #include "core/engine.h"
 #include "core/guest_fault.h"
+#include "core/migration.h"
 
 struct sim;
 
@@ -40,6 +41,11 @@ struct sim_inst {
     uint64_t broken_ms;  /* when this end detects a broken stream */
     uint64_t run_ms;     /* when the takeover completes */
     uint64_t work_ms;    /* when the checkpoint interval ends */
+
+    /* Post-copy */
+    enum kmr_postcopy_status postcopy;
+    unsigned missing;  /* the batches of pages that a target lacks */
+    uint64_t pages_ms; /* when the next one is due */
 
     /* The guest */
     bool running;

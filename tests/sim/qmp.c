@@ -40,6 +40,7 @@ void sim_qmp_emit(struct sim *sim, int index, enum kmr_engine state,
     entry->inst = index;
     entry->state = state;
     entry->role = inst->role;
+    entry->postcopy = inst->postcopy;
     entry->generation = inst->generation;
     entry->poweroff = poweroff;
     entry->in_sync = sim->replicated && state == KMR_ENGINE_PROTECTED;
@@ -107,6 +108,7 @@ static void report(struct sim *sim, unsigned n,
     }
     event.engine.state = entry->state;
     event.engine.role = entry->role;
+    event.engine.postcopy = entry->postcopy;
     event.engine.generation = entry->generation;
     event.engine.checkpoint = entry->checkpoint;
     event.engine.overloaded = entry->overloaded;
@@ -152,6 +154,7 @@ void sim_qmp_query(struct sim *sim, unsigned n, int index)
         .inst = index,
         .state = inst->state,
         .role = inst->role,
+        .postcopy = inst->postcopy,
         .generation = inst->generation,
         .peer = inst->peer,
         .overloaded = overloaded(sim, inst),

@@ -8,6 +8,7 @@
 #include <stdint.h>
 
 #include "core/engine.h"
+#include "core/migration.h"
 
 struct sim;
 
@@ -17,6 +18,7 @@ struct sim_qmp_report {
     int inst, peer;
     enum kmr_engine state;
     enum kmr_engine_role role;
+    enum kmr_postcopy_status postcopy;
     uint64_t generation, checkpoint;
     bool poweroff;
     bool in_sync; /* KEMARI_DISKS_IN_SYNC came before the power-off. */

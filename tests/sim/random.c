@@ -31,7 +31,7 @@
 
 static struct sim sim;
 static enum sim_kind kind = SIM_KIND_COUNT;
-static bool replicated, reserved, mistakes, suspensions, loads;
+static bool replicated, reserved, mistakes, suspensions, loads, postcopy;
 
 static enum sim_kind kind_for_seed(uint64_t seed)
 {
@@ -213,6 +213,7 @@ static bool episode(uint64_t seed, unsigned nodes)
     sim.faults.mistakes = mistakes;
     sim.faults.suspensions = suspensions;
     sim.faults.loads = loads;
+    sim.faults.postcopy = postcopy;
     sim.pcmk.freezes = sim_rng_chance(&sim, 50);
     sim.faults.mean_ms = means[sim_rng_below(&sim, 4)];
     sim.faults.paxos = sim_rng_chance(&sim, 30);
@@ -261,6 +262,9 @@ int main(int argc, char **argv)
             suspensions = true;
         } else if (strcmp(argv[i], "--loads") == 0) {
             loads = true;
+        } else if (strcmp(argv[i], "--postcopy") == 0) {
+            postcopy = true;
+            kind = SIM_NONPROMOTABLE;
         } else if (strcmp(argv[i], "--keep-going") == 0) {
             keep_going = true;
         } else if (i + 1 < argc && strcmp(argv[i], "--seed") == 0) {
@@ -277,7 +281,7 @@ int main(int argc, char **argv)
                     "usage: %s [--seed S] [--steps N] [--nodes 2..5] "
                     "[--kind promotable|nonpromotable|elections] "
                     "[--replicated|--mistakes|--reserved] [--trace] "
-                    "[--suspensions] [--loads] [--keep-going]\n",
+                    "[--suspensions] [--loads] [--postcopy] [--keep-going]\n",
                     argv[0]);
             return 2;
         }
@@ -297,7 +301,7 @@ int main(int argc, char **argv)
                 sim_trace_print_nodes(&sim);
                 printf("seed %" PRIu64 ", step %" PRIu64
                        ": %s\nto reproduce: %s "
-                       "--seed %" PRIu64 " --steps 1 --kind %s%s%s%s%s%s\n",
+                       "--seed %" PRIu64 " --steps 1 --kind %s%s%s%s%s%s%s\n",
                        seed, sim.steps, sim.failure, argv[0], seed,
                        sim_world_kind_text(sim.kind),
                        mistakes     ? " --mistakes"
@@ -305,7 +309,8 @@ int main(int argc, char **argv)
                        : reserved   ? " --reserved"
                                     : "",
                        suspensions ? " --suspensions" : "",
-                       loads ? " --loads" : "", nodes ? " --nodes " : "",
+                       loads ? " --loads" : "", postcopy ? " --postcopy" : "",
+                       nodes ? " --nodes " : "",
                        nodes == 2   ? "2"
                        : nodes == 3 ? "3"
                        : nodes == 4 ? "4"

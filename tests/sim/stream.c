@@ -4,6 +4,7 @@
 
 #include "invariants.h"
 #include "libvirt.h"
+#include "postcopy.h"
 #include "qemu.h"
 #include "qmp.h"
 #include "replica.h"
@@ -15,8 +16,8 @@
 
 uint64_t sim_stream_next_ms(const struct sim *sim, const struct sim_inst *inst)
 {
-    const uint64_t at[] = { inst->run_ms, inst->work_ms, inst->broken_ms,
-                            inst->arrival_ms, inst->ack_ms };
+    const uint64_t at[] = { inst->run_ms,     inst->work_ms, inst->broken_ms,
+                            inst->arrival_ms, inst->ack_ms,  inst->pages_ms };
     uint64_t next = 0;
 
     (void)sim;
@@ -39,6 +40,7 @@ static void on_stream_broken(struct sim *sim, int index)
         if (inst->role == KMR_ENGINE_ROLE_PRIMARY) {
             inst->state = KMR_ENGINE_NONE;
             inst->role = KMR_ENGINE_ROLE_NONE;
+            inst->postcopy = KMR_POSTCOPY_NONE;
             inst->buffering = false;
         } else if (!sim->node[inst->node].script.load_stalls) {
             inst->state = KMR_ENGINE_FAILED;
@@ -50,7 +52,9 @@ static void on_stream_broken(struct sim *sim, int index)
         inst->state = KMR_ENGINE_HOLDING;
         break;
     case KMR_ENGINE_SYNCHRONIZED:
-        inst->state = KMR_ENGINE_PRIMARY_LOST;
+        if (inst->postcopy == KMR_POSTCOPY_NONE) {
+            inst->state = KMR_ENGINE_PRIMARY_LOST;
+        }
         break;
     default:
         break;
@@ -85,6 +89,9 @@ static void on_checkpoint_received(struct sim *sim, int index)
         sim->node[other->node].stale = false;
         sim_replica_on_resync_end(sim, index, inst->link);
         sim_qmp_emit(sim, inst->link, KMR_ENGINE_SYNCHRONIZED, false);
+        if (other->postcopy != KMR_POSTCOPY_NONE) {
+            sim_postcopy_on_loaded(sim, inst->link);
+        }
     }
     inst->ack_ms = sim->now_ms + sim_rng_delay(sim, 1, 4);
 }
@@ -270,7 +277,12 @@ static void run_interval(struct sim *sim, int index)
         inst->acked = inst->produced;
         sim_stream_release(sim, index, inst->produced);
     }
-    take_checkpoint(sim, index);
+    if (inst->postcopy != KMR_POSTCOPY_NONE &&
+        inst->role == KMR_ENGINE_ROLE_PRIMARY) {
+        sim_postcopy_run_source(sim, index);
+    } else {
+        take_checkpoint(sim, index);
+    }
     if (inst->running && inst->powers_off) {
         sim_qmp_emit(sim, index, inst->state, true);
         sim_libvirt_kill(sim, inst->node, 6);
@@ -312,6 +324,8 @@ void sim_stream_step(struct sim *sim, int index)
         on_checkpoint_received(sim, index);
     } else if (inst->ack_ms == now_ms) {
         on_ack_received(sim, index);
+    } else if (inst->pages_ms == now_ms) {
+        sim_postcopy_transfer(sim, index);
     } else if (inst->run_ms == now_ms) {
         finish_takeover(sim, index);
     } else {

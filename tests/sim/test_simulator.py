@@ -46,6 +46,13 @@ def test_loads(options, seed, runs, record_property):
                                         seed * 100000, runs or 2))
 
 
+@cases("options", shared_disks=[], two_nodes=["--nodes", 2],
+       reserved_disks=["--reserved"])
+def test_postcopy(options, seed, runs, record_property):
+    record_property("summary", simulate([*options, "--postcopy"],
+                                        seed * 100000, runs or 20))
+
+
 def test_200_vms_on_16_nodes(record_property):
     record_property("summary", run(program("tests/sim/site"), 200, 16).strip())
 

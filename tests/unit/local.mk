@@ -22,6 +22,7 @@ scenario_tests = \
 	tests/unit/test_kept_memory \
 	tests/unit/test_network \
 	tests/unit/test_nonpromotable \
+	tests/unit/test_postcopy \
 	tests/unit/test_pair \
 	tests/unit/test_placement \
 	tests/unit/test_recovery \
@@ -87,6 +88,7 @@ tests_unit_test_heartbeat_loss_LDADD = $(scenario_libs)
 tests_unit_test_kept_memory_LDADD = $(scenario_libs)
 tests_unit_test_network_LDADD = $(scenario_libs) $(kemari_libs)
 tests_unit_test_nonpromotable_LDADD = $(scenario_libs)
+tests_unit_test_postcopy_LDADD = $(scenario_libs)
 tests_unit_test_pair_LDADD = $(scenario_libs)
 tests_unit_test_placement_LDADD = $(scenario_libs)
 tests_unit_test_recovery_LDADD = $(scenario_libs)

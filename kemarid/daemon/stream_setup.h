@@ -1,0 +1,25 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_DAEMON_STREAM_SETUP_H
+#define KMR_DAEMON_STREAM_SETUP_H
+
+/* This module provides the port and the keys for a stream between two QEMUs. */
+
+#include <stddef.h>
+
+#include "daemon/vm.h"
+
+/*
+ * Returns an unused port of the replication range, or -errno. QEMU binds the
+ * port only later, so the next search starts after it.
+ */
+int kmr_stream_setup_port(struct kmr_daemon *daemon);
+
+/*
+ * Selects the TLS credentials for the stream to the standby `instance`. Sets
+ * `ret_kind` to "psk", "x509", or NULL for no TLS, and `ret_dir` to the
+ * directory with the keys. Returns 0 or -errno.
+ */
+int kmr_stream_setup_tls(struct kmr_vm *vm, const char *instance,
+                         const char **ret_kind, char *ret_dir, size_t size);
+
+#endif

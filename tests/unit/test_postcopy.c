@@ -1,0 +1,184 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Tests R10, with a post-copy migration from node1 to node2. */
+#include <string.h>
+
+#include "tests/sim/scenario.h"
+#include "core/ocf.h"
+#include "core/postcopy.h"
+
+enum { SOURCE, TARGET };
+
+static char reason[KMR_REASON_MAX], source[KMR_UUID_MAX];
+
+static int boot(void **state)
+{
+    (void)state;
+    scenario_init(3);
+    scenario_step(SOURCE, &(struct kmr_event){ .type = KMR_EVENT_START,
+                                               .start.nonpromotable = true });
+    scenario_run(5000);
+    strcpy(source, scenario_pair(SOURCE)->instance);
+    return 0;
+}
+
+static void request(enum kmr_migration_mode mode)
+{
+    scenario_step(SOURCE,
+                  &(struct kmr_event){ .type = KMR_EVENT_MIGRATE_TO,
+                                       .migrate_to = { "node2", mode } });
+}
+
+static int migrate_to(void)
+{
+    return kmr_ocf_migrate_to(scenario_pair(SOURCE), source, "node2", reason);
+}
+
+static int migrate_from(void)
+{
+    return kmr_ocf_migrate_from(scenario_pair(TARGET), reason);
+}
+
+/* The guest runs on the target, and lacks pages. */
+static int switch_over(void **state)
+{
+    boot(state);
+    request(KMR_MIGRATION_POSTCOPY);
+    for (int i = 0; i < 100 && !strstr(scenario_log(), "took over"); i++) {
+        scenario_run(100);
+    }
+    assert_true(scenario_qemu(TARGET)->running);
+    assert_true(kmr_postcopy_is_serving(scenario_pair(SOURCE)));
+    assert_int_equal(migrate_to(), KMR_OCF_PENDING);
+    assert_int_equal(migrate_from(), KMR_OCF_PENDING);
+    scenario_clear_log();
+    return 0;
+}
+
+static void assert_completes(void)
+{
+    scenario_run(20000);
+    assert_int_equal(migrate_to(), KMR_OCF_SUCCESS);
+    assert_int_equal(migrate_from(), KMR_OCF_SUCCESS);
+    assert_int_equal(sim.node[SOURCE].qemu, -1);
+    assert_int_equal(sim.max_running, 1);
+}
+
+static void test_cut_link_has_no_timeout(void **state)
+{
+    (void)state;
+    sim.repl[SOURCE]++;
+    scenario_run(600000);
+    scenario_expect("node1 post-copy is paused: repair the replication link to "
+                    "node1\n");
+    sim.repl[SOURCE]--;
+    assert_completes();
+}
+
+static void test_both_daemons_restart(void **state)
+{
+    (void)state;
+    for (unsigned n = SOURCE; n <= TARGET; n++) {
+        scenario_kill_daemon(n);
+        scenario_start_daemon(n);
+    }
+    assert_completes();
+}
+
+static void test_stop_of_source_waits(void **state)
+{
+    (void)state;
+    scenario_event(SOURCE, KMR_EVENT_STOP);
+    assert_completes();
+}
+
+static void test_stop_of_source_keeps_its_timeout(void **state)
+{
+    (void)state;
+    sim.repl[SOURCE]++;
+    scenario_step(SOURCE, &(struct kmr_event){ .type = KMR_EVENT_STOP,
+                                               .stop.shutdown_ms = 10000 });
+    scenario_run(11000);
+    assert_int_equal(kmr_ocf_stop(scenario_pair(SOURCE), reason),
+                     KMR_OCF_SUCCESS);
+}
+
+static void test_either_death_ends_both(void **state)
+{
+    for (unsigned n = SOURCE; n <= TARGET; n++) {
+        switch_over(state);
+        scenario_kill_qemu(n);
+        scenario_run(5000);
+        assert_int_equal(migrate_from(), KMR_OCF_ERR_GENERIC);
+        assert_int_equal(kmr_pair_may_boot(scenario_pair(2)), KMR_BLOCKER_NONE);
+    }
+}
+
+/* The event of the completion is lost, and the source dies before a poll. */
+static void test_source_dies_after_last_page(void **state)
+{
+    struct sim_inst *target = scenario_qemu(TARGET);
+
+    (void)state;
+    target->missing = 0;
+    target->pages_ms = 0;
+    target->postcopy = KMR_POSTCOPY_COMPLETED;
+    scenario_kill_qemu(SOURCE);
+    assert_completes();
+}
+
+static void test_failure_falls_back_to_precopy(void **state)
+{
+    (void)state;
+    sim.node[SOURCE].script.sync_fails = true;
+    request(KMR_MIGRATION_HYBRID);
+    scenario_run(10000);
+    assert_int_equal(migrate_to(), KMR_OCF_PENDING);
+    sim.node[SOURCE].script.sync_fails = false;
+    assert_completes();
+    assert_int_equal(scenario_qemu(TARGET)->postcopy, KMR_POSTCOPY_NONE);
+}
+
+static void test_fallback_ends(void **state)
+{
+    (void)state;
+    sim.node[SOURCE].script.sync_fails = true;
+    request(KMR_MIGRATION_POSTCOPY);
+    scenario_run(2 * KMR_FALLBACK_MS);
+    assert_int_equal(migrate_to(), KMR_OCF_ERR_GENERIC);
+    assert_true(scenario_qemu(SOURCE)->running);
+}
+
+static void test_red_node_is_left_by_postcopy(void **state)
+{
+    for (enum kmr_migration_mode mode = 0; mode < KMR_MIGRATION_INVALID;
+         mode++) {
+        boot(state);
+        scenario_step(SOURCE, &(struct kmr_event){
+                                  .type = KMR_EVENT_HEALTH,
+                                  .health = { "node1", KMR_COLOR_RED } });
+        request(mode);
+        assert_int_equal(scenario_pair(SOURCE)->migration,
+                         mode == KMR_MIGRATION_PRECOPY
+                             ? mode
+                             : KMR_MIGRATION_POSTCOPY);
+        assert_completes();
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup(test_cut_link_has_no_timeout, switch_over),
+        cmocka_unit_test_setup(test_both_daemons_restart, switch_over),
+        cmocka_unit_test_setup(test_stop_of_source_waits, switch_over),
+        cmocka_unit_test_setup(test_stop_of_source_keeps_its_timeout,
+                               switch_over),
+        cmocka_unit_test(test_either_death_ends_both),
+        cmocka_unit_test_setup(test_source_dies_after_last_page, switch_over),
+        cmocka_unit_test_setup(test_failure_falls_back_to_precopy, boot),
+        cmocka_unit_test_setup(test_fallback_ends, boot),
+        cmocka_unit_test(test_red_node_is_left_by_postcopy),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
