@@ -22,6 +22,7 @@
 #include "daemon/qemu_process.h"
 #include "daemon/vm.h"
 #include "hypervisor/qmp.h"
+#include "hypervisor/qmp_event.h"
 
 /*
  * Handles a change of the replication state. `instance` is the UUID of the QEMU
@@ -68,7 +69,7 @@ static void on_overload(struct kmr_vm *vm, const char *data)
 static void on_shutdown(struct kmr_vm *vm, const char *data)
 {
     /* With -no-shutdown QEMU only pauses. libvirtd or kemarid kills it. */
-    if (kmr_qmp_is_guest_shutdown(data)) {
+    if (kmr_qmp_event_is_guest_shutdown(data)) {
         kmr_qemu_on_power_off(vm);
     }
 }
@@ -85,7 +86,7 @@ static void on_io_error(struct kmr_vm *vm, const char *data)
     char disk[KMR_GUEST_WATCH_DISK_MAX];
     bool stopped;
 
-    if (kmr_qmp_parse_io_error(data, disk, sizeof(disk), &stopped) == 0) {
+    if (kmr_qmp_event_parse_io_error(data, disk, sizeof(disk), &stopped) == 0) {
         kmr_guest_watch_on_io_error(vm, disk, stopped);
     }
 }
@@ -95,8 +96,8 @@ static void on_memory_failure(struct kmr_vm *vm, const char *data)
     char text[96], action[16];
     bool guest; /* The failed memory is the guest's, and not QEMU's own. */
 
-    if (kmr_qmp_parse_memory_failure(data, &guest, action, sizeof(action), text,
-                                     sizeof(text)) == 0) {
+    if (kmr_qmp_event_parse_memory_failure(data, &guest, action, sizeof(action),
+                                           text, sizeof(text)) == 0) {
         kmr_memory_keeper_distrust(vm, "QEMU has reported a memory failure");
         kmr_host_health_on_memory_failure(vm, guest, action, text);
     }

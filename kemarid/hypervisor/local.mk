@@ -14,6 +14,7 @@ kemarid_hypervisor_libkmrhypervisor_a_SOURCES = \
 	kemarid/hypervisor/hw_usage.c kemarid/hypervisor/hw_usage.h \
 	kemarid/hypervisor/qmp.c kemarid/hypervisor/qmp.h \
 	kemarid/hypervisor/qmp_client.c kemarid/hypervisor/qmp_client.h \
+	kemarid/hypervisor/qmp_event.c kemarid/hypervisor/qmp_event.h \
 	kemarid/hypervisor/qomwalk.c kemarid/hypervisor/qomwalk.h \
 	kemarid/hypervisor/stream_address.c \
 	kemarid/hypervisor/stream_address.h \

@@ -83,23 +83,6 @@ int kmr_qmp_parse_run_state(const char *json, char *ret_status, size_t size);
 /* Parses the reply to query-memory-size-summary. Returns 0 if it is invalid. */
 uint64_t kmr_qmp_parse_memory_bytes(const char *json);
 
-/* Returns true if a SHUTDOWN event says that the guest powered itself off. */
-bool kmr_qmp_is_guest_shutdown(const char *json);
-
-/* Parses a BLOCK_IO_ERROR event into libvirt's alias of the disk, and whether
- * the error has paused the guest. */
-int kmr_qmp_parse_io_error(const char *json, char *ret_disk, size_t size,
-                           bool *ret_stopped);
-
-/*
- * Parses a MEMORY_FAILURE event. `ret_guest` is false if QEMU's own memory
- * failed. `ret_action` is QEMU's MemoryFailureAction, and `ret_text` is a
- * summary for the log.
- */
-int kmr_qmp_parse_memory_failure(const char *json, bool *ret_guest,
-                                 char *ret_action, size_t action_size,
-                                 char *ret_text, size_t text_size);
-
 /* A buffer of this size is large enough for the builders. */
 #define KMR_QMP_COMMAND_MAX 1024
 

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "hypervisor/qmp.h"
+#include "hypervisor/qmp_event.h"
 
 #define UUID_A "11111111-2222-4333-8444-555555555555"
 #define UUID_B "66666666-2222-4333-8444-555555555555"
@@ -231,13 +232,13 @@ static void test_qemu_events(void **state)
     bool flag;
 
     (void)state;
-    assert_true(kmr_qmp_is_guest_shutdown(
+    assert_true(kmr_qmp_event_is_guest_shutdown(
         "{\"guest\": true, \"reason\": \"guest-shutdown\"}"));
-    assert_false(kmr_qmp_is_guest_shutdown(
+    assert_false(kmr_qmp_event_is_guest_shutdown(
         "{\"guest\": false, \"reason\": \"host-signal\"}"));
-    assert_false(kmr_qmp_is_guest_shutdown("junk"));
+    assert_false(kmr_qmp_event_is_guest_shutdown("junk"));
     assert_int_equal(
-        kmr_qmp_parse_io_error(
+        kmr_qmp_event_parse_io_error(
             "{\"qom-path\":"
             " \"/machine/peripheral/virtio-disk0/virtio-backend\","
             " \"device\": \"\", \"node-name\": \"libvirt-1-format\","
@@ -247,16 +248,18 @@ static void test_qemu_events(void **state)
         0);
     assert_string_equal(disk, "virtio-disk0");
     assert_true(flag);
-    assert_int_equal(kmr_qmp_parse_io_error("{\"qom-path\": \"/machine/x\","
-                                            " \"node-name\": \"n0\","
-                                            " \"action\": \"report\"}",
-                                            disk, sizeof(disk), &flag),
-                     0);
+    assert_int_equal(
+        kmr_qmp_event_parse_io_error("{\"qom-path\": \"/machine/x\","
+                                     " \"node-name\": \"n0\","
+                                     " \"action\": \"report\"}",
+                                     disk, sizeof(disk), &flag),
+        0);
     assert_string_equal(disk, "n0");
     assert_false(flag);
-    assert_int_equal(kmr_qmp_parse_io_error("{}", disk, sizeof(disk), &flag),
+    assert_int_equal(kmr_qmp_event_parse_io_error("{}", disk, sizeof(disk),
+                                                  &flag),
                      -EBADMSG);
-    assert_int_equal(kmr_qmp_parse_memory_failure(
+    assert_int_equal(kmr_qmp_event_parse_memory_failure(
                          "{\"recipient\": \"guest\", \"action\": \"inject\","
                          " \"flags\": {\"action-required\": true,"
                          " \"recursive\": false}}",
@@ -265,9 +268,9 @@ static void test_qemu_events(void **state)
     assert_true(flag);
     assert_string_equal(action, "inject");
     assert_string_equal(text, "guest inject action-required");
-    assert_int_equal(kmr_qmp_parse_memory_failure("{\"recipient\": \"guest\"}",
-                                                  &flag, action, sizeof(action),
-                                                  text, sizeof(text)),
+    assert_int_equal(kmr_qmp_event_parse_memory_failure(
+                         "{\"recipient\": \"guest\"}", &flag, action,
+                         sizeof(action), text, sizeof(text)),
                      -EBADMSG);
 }
 

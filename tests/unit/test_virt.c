@@ -20,6 +20,7 @@
 #include "hypervisor/qmp_client.h"
 #include "common/proc.h"
 #include "hypervisor/qmp.h"
+#include "hypervisor/qmp_event.h"
 #include "hypervisor/virt.h"
 
 #define INSTANCE "11111111-2222-4333-8444-555555555555"
@@ -61,7 +62,7 @@ static void on_event(const char *name, const char *data, void *user)
     (void)user;
     print_message("event %s %s\n", name, data);
     if (strcmp(name, "SHUTDOWN") == 0) {
-        powered_off += kmr_qmp_is_guest_shutdown(data);
+        powered_off += kmr_qmp_event_is_guest_shutdown(data);
     } else if (strcmp(name, "KEMARI_STATE") == 0) {
         snprintf(engine_text, sizeof(engine_text), "%s", data);
     }
