@@ -217,6 +217,9 @@ struct kmr_vm_config kmr_config_for_vm(const struct kmr_config *config,
             kmr_setting_parse(override->setting, override->value, &result);
         }
     }
+    if (result.vm.checkpoint_period_ms) {
+        result.vm.checkpoint_interval_ms = result.vm.checkpoint_period_ms;
+    }
     return result.vm;
 }
 

@@ -46,7 +46,8 @@ struct kmr_vm_config {
     /* [replication] */
     uint32_t sync_channels; /* 0 derives it from the guest's size. */
     uint32_t checkpoint_interval_ms;
-    uint32_t max_in_flight; /* limit on unacknowledged checkpoints */
+    uint32_t checkpoint_period_ms; /* 0 lets output trigger checkpoints. */
+    uint32_t max_in_flight;        /* limit on unacknowledged checkpoints */
 
     /* [overload] */
     const char *overload; /* policy; a static string */
@@ -123,6 +124,7 @@ const char *kmr_config_emulator(const struct kmr_config *config);
 /*
  * Returns the settings of the VM `name`, whose guest has `memory_mib` (0 if
  * unknown). They include its overrides, and the values derived from its size.
+ * A checkpoint period replaces the checkpoint interval.
  */
 struct kmr_vm_config kmr_config_for_vm(const struct kmr_config *config,
                                        const char *name, uint32_t memory_mib);

@@ -82,6 +82,9 @@ const struct kmr_setting kmr_setting_table[] = {
     { "replication", "max_in_flight", NUMBER(vm.max_in_flight, 1, 8) },
     { "replication", "checkpoint_interval_ms",
       MS(vm.checkpoint_interval_ms, 1, 10000) },
+    /* A longer period would come close to TCP's retransmission timeout. */
+    { "replication", "checkpoint_period_ms",
+      MS(vm.checkpoint_period_ms, 0, 100) },
 
     { "engine", "emulator", STRING(TEXT, emulator) },
 

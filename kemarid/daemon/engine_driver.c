@@ -238,6 +238,7 @@ static void format_prepare(struct kmr_vm *vm, const struct kmr_effect *effect,
                 : 0,
         .timeout_ms = config->timeouts.stream_ms,
         .interval_ms = config->checkpoint_interval_ms,
+        .min_interval_ms = config->checkpoint_period_ms,
         .max_in_flight = config->max_in_flight,
         .sync_channels = vm->sync_channels,
         /* Without throttling, a busy guest could never leave this node. */
@@ -354,6 +355,7 @@ void kmr_engine_driver_execute(struct kmr_vm *vm,
         err = build_standby_sequence(vm, effect);
         break;
     case KMR_COMMAND_SYNC:
+        kmr_status_report_period(vm);
         err = build_stream_sequence(vm, effect, false);
         kmr_timer_start(&vm->engine->poll, POLL_FAST_MS, poll_engine, vm);
         break;

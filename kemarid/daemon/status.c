@@ -11,6 +11,7 @@
  */
 #include "daemon/status.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -21,6 +22,7 @@
 #include "core/disks.h"
 #include "core/group.h"
 #include "core/message.h"
+#include "core/postcopy.h"
 #include "core/postcopy.h"
 #include "core/suspension.h"
 #include "core/sync_progress.h"
@@ -58,6 +60,21 @@ void kmr_status_set_network(struct kmr_vm *vm,
                             const struct kmr_network_report *report)
 {
     vm->status->network = *report;
+}
+
+void kmr_status_report_period(struct kmr_vm *vm)
+{
+    char text[96];
+
+    if (vm->config.checkpoint_period_ms &&
+        !kmr_migration_uses_postcopy(vm->pair.migration)) {
+        snprintf(text, sizeof(text),
+                 "output waits for a checkpoint every %u ms "
+                 "(checkpoint_period_ms)",
+                 vm->config.checkpoint_period_ms);
+        kmr_broadcast_event(vm->daemon, vm->pair.vm, "checkpoints", "periodic",
+                            text);
+    }
 }
 
 void kmr_status_reset_progress(struct kmr_vm *vm)

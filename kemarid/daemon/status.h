@@ -57,6 +57,9 @@ bool kmr_status_update_progress(struct kmr_vm *vm,
 /* Forgets the progress of a synchronization that has ended. */
 void kmr_status_reset_progress(struct kmr_vm *vm);
 
+/* Adds an event if the stream that now starts has a fixed checkpoint period. */
+void kmr_status_report_period(struct kmr_vm *vm);
+
 /* Stores a copy of the report of group.members[member]. NULL deletes it. */
 void kmr_status_set_member(struct kmr_vm *vm, unsigned member,
                            const struct kmr_pair_status *status);

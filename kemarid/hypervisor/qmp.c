@@ -387,6 +387,10 @@ int kmr_qmp_prepare(const char *instance, const char *peer, uint64_t generation,
                             json_integer(settings->interval_ms));
     }
     /* Older engines reject these arguments, so the defaults are not sent. */
+    if (settings->min_interval_ms) {
+        json_object_set_new(args, "min-interval-ms",
+                            json_integer(settings->min_interval_ms));
+    }
     if (settings->sync_channels > 1) {
         json_object_set_new(args, "sync-channels",
                             json_integer(settings->sync_channels));

@@ -92,9 +92,10 @@ struct kmr_qmp_settings {
     uint32_t staging_mib; /* the buffer for the memory in a checkpoint */
     const char *data_id;  /* this node's replica ID; NULL with shared disks */
     uint32_t heartbeat_interval_ms; /* 0 for the engine's default */
-    uint32_t interval_ms;   /* between idle checkpoints; 0 for the default */
-    uint32_t max_in_flight; /* unacknowledged checkpoints */
-    uint32_t sync_channels; /* connections for the memory; 0 means 1 */
+    uint32_t interval_ms;     /* between idle checkpoints; 0 for the default */
+    uint32_t min_interval_ms; /* between any two; 0 to `interval_ms` */
+    uint32_t max_in_flight;   /* unacknowledged checkpoints */
+    uint32_t sync_channels;   /* connections for the memory; 0 means 1 */
 };
 
 /* Builds x-kemari-prepare, which pairs the QEMU `instance` with `peer` (may be

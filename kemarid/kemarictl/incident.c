@@ -252,6 +252,7 @@ static void add_notice(struct history *history, const struct event *e)
     struct guest unrelated = { 0 };
     bool is_notice = equals(e->from, "disk") || equals(e->from, "network") ||
                      equals(e->from, "memory") || equals(e->from, "bitmap") ||
+                     equals(e->from, "checkpoints") ||
                      equals(e->from, "migration");
 
     begin_incident(history, &unrelated, is_notice ? NOTICE : HEALTH, e)

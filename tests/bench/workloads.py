@@ -11,14 +11,16 @@ import os
 import re
 import socket
 import struct
+import threading
 import time
 
 from bench.common import percentile
 from bench.modes import ANSWER_S
-from kmrtest.engine.network import GUEST_IP
+from kmrtest.engine.network import GUEST_IP, Ping
 from kmrtest.qmp import QemuError
 
 ECHO_PORT, SINK_PORT, SOURCE_PORT = 7001, 7002, 7003  # see workload.c
+PING_S = 0.001
 PGBENCH = ("setpriv --reuid postgres /usr/lib/postgresql/*/bin/pgbench "
            "-U postgres -n -c 2 -T {} bench")
 
@@ -36,6 +38,23 @@ def inside(name, number="", writes=False):
         factor = pace if writes or mode.stops_clock else 1
         return {"rate": float(text) * factor}
     return workload
+
+
+def pinged(mode, seconds):
+    """The guest computes while it answers clients that do not wait for it."""
+    def ping():
+        while not done.wait(PING_S):
+            with Ping():
+                pass
+
+    done = threading.Event()
+    thread = threading.Thread(target=ping)
+    thread.start()
+    try:
+        return inside("cpu")(mode, seconds)
+    finally:
+        done.set()
+        thread.join()
 
 
 def pgbench(mode, seconds):
@@ -110,6 +129,7 @@ def idle(_, seconds):
 
 WORKLOADS = {
     "cpu": Workload("CPU", "loops/s", inside("cpu")),
+    "pinged": Workload("CPU, a ping each ms", "loops/s", pinged),
     "fork": Workload("fork", "1/s", inside("fork")),
     "exec": Workload("fork and exec", "1/s", inside("exec")),
     "sh": Workload("sh -c", "1/s", inside("sh")),

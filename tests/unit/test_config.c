@@ -417,6 +417,24 @@ static void overrides(void **state)
     assert_string_equal(vm.overload, "throttle");
 }
 
+static void period_replaces_interval(void **state)
+{
+    struct kmr_vm_config vm;
+
+    (void)state;
+    assert_int_equal(read_text("[replication db]\ncheckpoint_period_ms = 25\n"
+                               "[replication]\ncheckpoint_interval_ms = 5\n"),
+                     0);
+    vm = kmr_config_for_vm(&config, "db", 0);
+    assert_int_equal(vm.checkpoint_period_ms, 25);
+    assert_int_equal(vm.checkpoint_interval_ms, 25);
+    vm = kmr_config_for_vm(&config, "web", 0);
+    assert_int_equal(vm.checkpoint_period_ms, 0);
+    assert_int_equal(vm.checkpoint_interval_ms, 5);
+    assert_rejected("[replication db]\ncheckpoint_period_ms = 101\n",
+                    "expected 0 to 100");
+}
+
 static void bad_overrides(void **state)
 {
     char text[16 * KMR_CONFIG_OVERRIDES_MAX] = "[overload db]\n";
@@ -452,6 +470,7 @@ int main(void)
         cmocka_unit_test(guest_size),
         cmocka_unit_test(dirty_ring),
         cmocka_unit_test(overrides),
+        cmocka_unit_test(period_replaces_interval),
         cmocka_unit_test(bad_overrides),
     };
 

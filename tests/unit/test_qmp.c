@@ -295,9 +295,11 @@ static void test_commands(void **state)
               "\"staging\":4294967296,\"confirm\":true}}");
     settings.max_in_flight = 4;
     settings.interval_ms = 5000;
+    settings.min_interval_ms = 25;
     kmr_qmp_prepare(UUID_A, UUID_B, 7, &settings, text, sizeof(text));
     assert_non_null(strstr(text, "\"max-in-flight\":4"));
     assert_non_null(strstr(text, "\"interval-ms\":5000"));
+    assert_non_null(strstr(text, "\"min-interval-ms\":25"));
     assert_int_equal(kmr_qmp_engine_command(KMR_COMMAND_CONFIRM, UUID_A, 8,
                                             text, sizeof(text)),
                      0);
