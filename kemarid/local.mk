@@ -56,6 +56,7 @@ kemari_core_sources = \
 	kemarid/core/sync_progress.c kemarid/core/sync_progress.h \
 	kemarid/core/text.c kemarid/core/text.h \
 	kemarid/core/timeouts.h \
+	kemarid/core/transport.h \
 	kemarid/core/unprotected.c kemarid/core/unprotected.h \
 	kemarid/core/verify.h \
 	kemarid/core/vm_state.c kemarid/core/vm_state.h \

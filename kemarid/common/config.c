@@ -40,6 +40,7 @@ void kmr_config_init(struct kmr_config *config)
     config->heartbeat_interval_ms = 10;
     config->log_level = LOG_INFO;
     config->vm.overload = "throttle";
+    config->transport = KMR_TRANSPORT_TCP;
     config->sync_rate_mib_s = KMR_CONFIG_RATE_MAX_MIB_S;
     config->max_syncs = 2; /* One QEMU can start while another one copies. */
     config->verify_rate_mib_s = 50; /* low enough for a busy hard disk */

@@ -15,6 +15,7 @@
 
 #include "core/health.h"
 #include "core/timeouts.h"
+#include "core/transport.h"
 #include "common/health_limits.h"
 #include "core/guest_fault.h"
 
@@ -79,6 +80,7 @@ struct kmr_config {
     uint32_t heartbeat_interval_ms;
 
     /* [replication] */
+    enum kmr_transport transport;
     enum kmr_tls tls;
     char tls_dir[KMR_CONFIG_TEXT_MAX];
     uint32_t sync_rate_mib_s;

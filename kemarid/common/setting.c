@@ -18,6 +18,12 @@ static const char *const tls_names[] = {
     [KMR_TLS_X509] = "x509",
     NULL,
 };
+static const char *const transport_names[] = {
+    [KMR_TRANSPORT_UNKNOWN] = "",
+    [KMR_TRANSPORT_TCP] = "tcp",
+    [KMR_TRANSPORT_SMC_R] = "smc-r",
+    NULL,
+};
 static const char *const overload_names[] = { "throttle", "wait", "unprotected",
                                               NULL };
 static const char *const dirty_ring_names[] = {
@@ -72,6 +78,7 @@ const struct kmr_setting kmr_setting_table[] = {
 
     { "replication", "tls", CHOICE(ENUM, tls, tls_names) },
     { "replication", "tls_dir", STRING(PATH, tls_dir) },
+    { "replication", "transport", CHOICE(ENUM, transport, transport_names) },
     { "replication", "sync_rate_mib_s",
       NUMBER(sync_rate_mib_s, 1, KMR_CONFIG_RATE_MAX_MIB_S), .unit = "MiB/s" },
     { "replication", "sync_channels", NUMBER(vm.sync_channels, 1, 16) },

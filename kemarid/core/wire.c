@@ -314,6 +314,10 @@ static void walk_pair(struct walk *walk, struct kmr_pair_status *pair)
         walk_u32(walk, &pair->disk_mib);
         walk_u32(walk, &pair->left_s);
     }
+    if (walk->version >= 18) {
+        walk_u8(walk, &pair->transport.used);
+        walk_u32(walk, &pair->transport.fallback);
+    }
     end_part(walk, part);
 }
 

@@ -30,6 +30,7 @@
 #include "core/nodefence.h"
 #include "core/pair.h"
 #include "core/release.h"
+#include "core/transport.h"
 #include "core/verify.h"
 
 #define KMR_WIRE_MAGIC 0x4b4d5244u
@@ -150,6 +151,8 @@ struct kmr_pair_status {
     struct kmr_disk_list disks;        /* replicated disks; since version 11 */
     struct kmr_network_report network; /* since version 12 */
     struct kmr_verify_status verify;   /* since version 12 */
+    /* of the stream that it sends; since version 18 */
+    struct kmr_transport_status transport;
     uint32_t suspended_s;     /* the rest of a suspension; since version 14 */
     struct kmr_binary binary; /* of its QEMU; since version 14 */
     bool draining;            /* A stop is planned; since version 15. */

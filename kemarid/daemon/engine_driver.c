@@ -38,6 +38,7 @@
 #include "daemon/storage_fence.h"
 #include "daemon/stream_setup.h"
 #include "hypervisor/qmp_client.h"
+#include "hypervisor/smc.h"
 #include "hypervisor/stream_address.h"
 
 #define POLL_MS 5000u           /* the normal poll interval */
@@ -297,7 +298,10 @@ static int build_stream_sequence(struct kmr_vm *vm,
                                vm->pair.migration == KMR_MIGRATION_HYBRID,
                                sequence->text[n++], KMR_QMP_COMMAND_MAX);
     } else if (err == 0) {
-        err = kmr_qmp_migrate(vm->engine->address, standby, sequence->text[n++],
+        g_autofree char *uri =
+            kmr_smc_uri(vm->engine->address, vm->daemon->config.transport);
+
+        err = kmr_qmp_migrate(uri, standby, sequence->text[n++],
                               KMR_QMP_COMMAND_MAX);
     }
     sequence->count = n;

@@ -25,6 +25,7 @@
 #include "daemon/standby_queue.h"
 #include "daemon/status.h"
 #include "daemon/vm.h"
+#include "hypervisor/smc.h"
 
 /*
  * Derives the node name as Pacemaker does. Fencing results carry Pacemaker's
@@ -108,6 +109,10 @@ static int complete(const struct kmr_daemon *daemon, struct kmr_config *config,
                  "%s: [replication] tls = psk or x509 requires tls_dir",
                  daemon->config_path);
         return -EINVAL;
+    }
+    if (config->transport == KMR_TRANSPORT_SMC_R &&
+        kmr_smc_check_kernel(ret_error, size) < 0) {
+        return -EPROTONOSUPPORT;
     }
     /* `loaded` is set later in the startup, so here it indicates a reload. */
     return default_replication_address(config, daemon->loaded, ret_error, size);

@@ -16,6 +16,7 @@
 #include <string.h>
 
 #include <glib.h>
+#include <qb/qblog.h>
 
 #include "common/clock.h"
 #include "common/loop.h"
@@ -33,6 +34,7 @@
 #include "daemon/persist.h"
 #include "daemon/qemu_binary.h"
 #include "daemon/replica_mismatch.h"
+#include "hypervisor/smc.h"
 
 #define COALESCE_MS 5u /* Changes within this time share a message. */
 
@@ -40,9 +42,31 @@ struct kmr_status {
     struct kmr_qmp_status engine; /* the last reply to query-kemari */
     struct kmr_sync_progress progress;
     struct kmr_network_report network;
+    struct kmr_transport_status transport;
     uint64_t compared; /* bytes that the resync had compared at the last poll */
     struct kmr_pair_status *members[KMR_GROUP_MAX]; /* as in group.members */
 };
+
+static void update_transport(struct kmr_vm *vm)
+{
+    const struct kmr_qmp_status *engine = &vm->status->engine;
+    struct kmr_transport_status before = vm->status->transport, now = { 0 };
+
+    if (engine->role == KMR_ENGINE_ROLE_PRIMARY &&
+        (engine->state == KMR_ENGINE_SYNCING ||
+         engine->state == KMR_ENGINE_IN_SYNC ||
+         engine->state == KMR_ENGINE_PROTECTED)) {
+        now = kmr_smc_transport(vm->proc.pid);
+    }
+    if (now.fallback && now.fallback != before.fallback) {
+        qb_log(LOG_WARNING, "pair %s: the stream uses TCP instead of SMC-R: %s",
+               vm->pair.vm, kmr_smc_fallback_text(now.fallback));
+    }
+    if (now.used != before.used) {
+        kmr_status_schedule(vm->daemon);
+    }
+    vm->status->transport = now;
+}
 
 void kmr_status_set_engine(struct kmr_vm *vm,
                            const struct kmr_qmp_status *status)
@@ -54,6 +78,7 @@ void kmr_status_set_engine(struct kmr_vm *vm,
         kmr_status_schedule(vm->daemon);
     }
     vm->status->engine = *status;
+    update_transport(vm);
 }
 
 void kmr_status_set_network(struct kmr_vm *vm,
@@ -152,6 +177,7 @@ static void fill_status(struct kmr_vm *vm, struct kmr_pair_status *ret)
     ret->progress = status->progress.percent;
     ret->left_s = status->progress.left_s;
     ret->network = status->network;
+    ret->transport = status->transport;
     kmr_mismatch_status(vm, &ret->verify);
     ret->checkpoints = status->engine.checkpoints;
     ret->lag_ms = status->engine.lag_ms;

@@ -27,6 +27,7 @@
 #include "daemon/replica_mismatch.h"
 #include "daemon/status.h"
 #include "daemon/vm.h"
+#include "hypervisor/smc.h"
 #include "hypervisor/virt.h"
 #include "state/eventlog.h"
 
@@ -80,6 +81,21 @@ static json_t *network_json(const struct kmr_status_view *view)
                      kmr_json_text(verdict.reason), "bridges", bridges);
 }
 
+static json_t *transport_json(const struct kmr_status_view *view)
+{
+    const struct kmr_transport_status *transport = &view->best->transport;
+    bool is_tcp = transport->used == KMR_TRANSPORT_TCP;
+    uint32_t code = transport->fallback;
+
+    if (!view->standby || (!is_tcp && transport->used != KMR_TRANSPORT_SMC_R)) {
+        return json_null();
+    }
+    return json_pack("{s:s, s:o}", "used", is_tcp ? "tcp" : "smc-r", "fallback",
+                     code ? json_sprintf("%s (0x%08x)",
+                                         kmr_smc_fallback_text(code), code)
+                          : json_null());
+}
+
 static json_t *pair_json(struct kmr_vm *vm)
 {
     const struct kmr_pair_status *best, *standby, *sender;
@@ -95,14 +111,15 @@ static json_t *pair_json(struct kmr_vm *vm)
         kmr_eventlog_format_time(best->since_us, since, sizeof(since));
     }
     return json_pack(
-        "{s:o, s:o, s:s, s:o, s:i, s:o, s:I,"
+        "{s:o, s:o, s:s, s:o, s:i, s:o, s:I, s:o,"
         " s:o, s:o, s:I, s:o, s:o, s:I, s:i, s:o, s:b, s:o, s:s, s:I, s:I}",
         "name", kmr_json_text(vm->pair.vm), "resource",
         kmr_json_text(vm->resource), "state", kmr_vm_state_text(view.state),
         "since", since[0] ? json_string(since) : json_null(), "progress",
         view.state == KMR_VM_STATE_PROTECTED ? 100 : (int)sender->progress,
         "reason", kmr_json_text(sender->reason), "generation",
-        (json_int_t)best->record.generation, "primary",
+        (json_int_t)best->record.generation, "transport", transport_json(&view),
+        "primary",
         view.node[0] ? instance_json(vm, view.node, best) : json_null(),
         "standby",
         standby ? instance_json(vm, view.standby_node, standby) : json_null(),

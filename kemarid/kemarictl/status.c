@@ -180,6 +180,26 @@ static bool has_progress(const json_t *pair)
            kmr_ctl_pair_status_is(pair, "migrating");
 }
 
+/* Returns why the stream uses TCP instead of SMC-R, or "". */
+static const char *fallback_of(const json_t *pair)
+{
+    return kmr_ctl_json_str(json_object_get(pair, "transport"), "fallback");
+}
+
+static void print_transport(const json_t *pair)
+{
+    const char *used =
+        kmr_ctl_json_str(json_object_get(pair, "transport"), "used");
+
+    if (*fallback_of(pair)) {
+        printf("  %-9s tcp instead of smc-r: %s\n", "transport",
+               fallback_of(pair));
+    } else if (*used) {
+        printf("  %-9s %s%s\n", "transport", used,
+               strcmp(used, "smc-r") == 0 ? " (RDMA, experimental)" : "");
+    }
+}
+
 /* The first line is like "vm0: protected since 14:02:11 (node1 -> node2)". */
 static void print_details(const json_t *pair)
 {
@@ -214,6 +234,7 @@ static void print_details(const json_t *pair)
         printf("  %-9s a newer one is installed; run: kemarictl upgrade %s\n",
                "emulator", kmr_ctl_json_str(pair, "name"));
     }
+    print_transport(pair);
     print_network(pair);
     print_disks(kmr_ctl_pair_status_disks(pair));
     if (json_is_true(json_object_get(pair, "reserved"))) {
@@ -283,7 +304,8 @@ static void fill_row(const json_t *pair, char (*ret_cells)[CELL_MAX])
      * The note is the reason for the state, with these exceptions:
      * - An unprotected VM also shows that its primary has no network.
      * - A protected VM without a network fault shows its throttling.
-     * - A kept replica or an old emulator is mentioned if nothing else is.
+     * - A kept replica, an old emulator or a fallback to TCP is mentioned if
+     *   nothing else is.
      * - A mismatch between the replicas is always appended.
      * - Without any note, the age of the last backup is shown.
      */
@@ -304,6 +326,11 @@ static void fill_row(const json_t *pair, char (*ret_cells)[CELL_MAX])
     }
     if (kmr_ctl_pair_status_is_outdated(pair) && !ret_cells[NOTE][0]) {
         set_cell(ret_cells[NOTE], "old emulator; run: kemarictl upgrade %s",
+                 kmr_ctl_json_str(pair, "name"));
+    }
+    if (*fallback_of(pair) && !ret_cells[NOTE][0]) {
+        set_cell(ret_cells[NOTE],
+                 "tcp instead of smc-r; see kemarictl status %s",
                  kmr_ctl_json_str(pair, "name"));
     }
     if (*kmr_ctl_pair_status_mismatch(pair)) {

@@ -105,6 +105,14 @@ def test_reload_names_bad_line(kemarid):
     kemarid.wait_output(f"old configuration: {CONFIG}:3:")
 
 
+def test_smc_is_refused_on_an_old_kernel(start_kemarid):
+    command = ("setarch", "--uname-2.6", program("kemarid/kemarid"), "-t", "-c",
+               CONFIG)
+    run(*command)
+    CONFIG.write_text(CONFIG.read_text() + "[replication]\ntransport = smc-r\n")
+    assert "smc-r can hang Linux 2.6" in run(*command, status=1)
+
+
 def test_reload_gives_up_on_hung_file(kemarid):
     with hung_file_system() as hung:
         CONFIG.unlink()

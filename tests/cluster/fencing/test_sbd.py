@@ -4,10 +4,6 @@
 SBD resets its machine, so it runs only on node1, which is a VM node.
 """
 
-import base64
-import uuid
-from pathlib import Path
-
 import pytest
 
 from kmrtest.lab import (admin, base, disks, faults, ledger, nested, net, pair,
@@ -32,24 +28,10 @@ WATCHDOG_FENCING = """<configuration><crm_config>
 </instance_attributes></primitive></resources></configuration>"""
 
 
-class Guest(ledger.LedgerVM):
-    """Uses commands on the nodes, because a VM node's files are not visible."""
-
-    def qemu_io(self, node, command, *options):
-        return disks.qemu_io(node, self.image(node), command, *options)
-
+class Guest(ledger.VMNodeLedgerVM):
     def deploy(self):
-        ledger.assemble()
-        sector = base64.b64encode(Path(ledger.BOOT_SECTOR).read_bytes())
-        for node in base.nodes():
-            pair.shell(node, f"mkdir -p {self.directory}; qemu-img create "
-                       f"-f qcow2 {self.image(node)} {self.size}")
-        pair.shell("node1", f"echo {sector.decode()} | base64 -d >/run/sector")
-        self.qemu_io("node1", "write -s /run/sector 0 512")
-        disk = ledger.DISK.format(form="qcow2", target="vda",
-                                  path=self.image("node2"))
-        disks.live_path("node2", self.xml).write_text(ledger.DOMAIN.format(
-            name=self.name, uuid=uuid.uuid4(), disks=disk))
+        disks.live_path("node2", self.xml).write_text(
+            self.install_on(base.nodes()))
         admin.run(f"kemarictl define {self.xml} --disks=replicated "
                   "--origin=node1", "node2")
         admin.pcs(f"resource create {self.name} ocf:kemari:vm op promote "

@@ -32,6 +32,8 @@ class Options:
     vm_nodes: tuple = ()
     # This is their CPU model. "EPYC,+svm,+npt" gives them KVM.
     vm_cpu: str = "Skylake-Server"
+    # They boot the kernel of this meta-package, if apt knows it.
+    vm_kernel: str = ""
     # This is corosync's token timeout. With VM nodes it is at least 5000.
     token_ms: int = 1000
     # The token circles this often after each message (seqno_unchanged_const).
@@ -104,7 +106,8 @@ def resolve_settings(options):
     chosen.update(stage=stage or "", qemu=qemu, guest=guest,
                   share=" ".join(share), **quorum.programs(options))
     if options.vm_nodes:
-        chosen.update(kernel=vm.kernel(), token_ms=max(options.token_ms, 5000))
+        chosen.update(kernel=vm.kernel(options.vm_kernel),
+                      token_ms=max(options.token_ms, 5000))
     return chosen
 
 

@@ -4,6 +4,7 @@
 The guest boots at once, and appends each key press to a ledger on its disk.
 """
 
+import base64
 import hashlib
 import random
 import re
@@ -226,3 +227,22 @@ class LedgerVM:
         self.wait("to write", lambda: self.written(node) == len(self.ledger))
         self.wait("to have the write on both replicas", lambda: all(
             self.ledger_on(each) == self.ledger for each in nodes))
+
+
+class VMNodeLedgerVM(LedgerVM):
+    """Uses commands on the nodes, because a VM node's files are not visible."""
+
+    def qemu_io(self, node, command, *options):
+        return disks.qemu_io(node, self.image(node), command, *options)
+
+    def install_on(self, nodes):
+        """Makes the replicas, and returns the domain's XML."""
+        assemble()
+        sector = base64.b64encode(Path(BOOT_SECTOR).read_bytes())
+        for node in nodes:
+            pair.shell(node, f"mkdir -p {self.directory}; qemu-img create "
+                       f"-f qcow2 {self.image(node)} {self.size}")
+        pair.shell("node1", f"echo {sector.decode()} | base64 -d >/run/sector")
+        self.qemu_io("node1", "write -s /run/sector 0 512")
+        disk = DISK.format(form="qcow2", target="vda", path=self.image("node1"))
+        return DOMAIN.format(name=self.name, uuid=uuid.uuid4(), disks=disk)

@@ -28,9 +28,15 @@ def is_vm(node):
     return node in base.settings().get("vm_nodes", [])
 
 
-def kernel():
-    """Returns the directory with the kernel, and builds it if necessary."""
-    done = base.run([HERE + "/vm/build"], check=False)
+def kernel(package=""):
+    """Returns the directory with the kernel, and builds it if necessary.
+
+    It is the release's default kernel, unless apt knows `package`.
+    """
+    command = [HERE + "/vm/build"]
+    if package and base.run(["apt-cache", "show", package], check=False).stdout:
+        command = ["env", f"KEMARI_VM_KERNEL={package}", *command]
+    done = base.run(command, check=False)
     if done.returncode != 0:
         raise LabError(done.stderr.strip() or "vm/build failed")
     return done.stdout.strip()
