@@ -91,6 +91,8 @@
     /* The guest has powered itself off. */                                \
     X(POWEROFF, "poweroff")                                                \
     X(GUEST, "guest")                                                      \
+    /* The operator asks the owner to reset the guest. */                  \
+    X(RESET, "reset")                                                      \
     /* The local QEMU process has exited. */                               \
     X(REAPED, "reaped")
 /* clang-format on */

@@ -190,6 +190,35 @@ static void log_fault(struct kmr_step *step, const char *what)
     kmr_step_log(step, text);
 }
 
+const char *kmr_guest_fault_why_no_reset(const struct kmr_pair *pair)
+{
+    if (pair->fault.run == KMR_RUN_IO_ERROR) {
+        return "the guest waits for a failed disk; repair the storage, and it "
+               "continues";
+    }
+    if (pair->command == KMR_COMMAND_DUMP) {
+        return "the guest's memory is being dumped; try again later";
+    }
+    if (!may_recover(pair) || pair->command != KMR_COMMAND_NONE) {
+        return "the VM is changing its state; see kemarictl status, and try "
+               "again";
+    }
+    /* RESTART would resume it, against the will of whoever has paused it. */
+    if (pair->fault.run == KMR_RUN_PAUSED) {
+        return "the guest is paused; run virsh resume on that node first";
+    }
+    return NULL;
+}
+
+void kmr_guest_fault_on_reset_request(struct kmr_step *step)
+{
+    if (!kmr_guest_fault_why_no_reset(step->pair)) {
+        step->pair->fault.reset_done = false;
+        kmr_step_log(step, "an operator resets the guest");
+        send_command(step, KMR_COMMAND_RESTART);
+    }
+}
+
 /*
  * RETRY_IO has two uses. It resumes a guest that has stopped for an I/O error.
  * Sent while there is no fault, it only undoes REPORT_IO, which passes errors
@@ -225,6 +254,8 @@ void kmr_guest_fault_on_done(struct kmr_step *step)
         fault->refused = 0;
     } else if (event->done.command == KMR_COMMAND_RETRY_IO && event->done.ok) {
         fault->report_ms = 0;
+    } else if (event->done.command == KMR_COMMAND_RESTART) {
+        fault->reset_done = event->done.ok;
     }
     /* QEMU will report whether the guest runs or has stopped again. */
     fault->tries++;

@@ -86,11 +86,16 @@ struct kmr_guest_fault {
     uint64_t report_ms; /* until when I/O errors are passed to the guest */
     unsigned refused;   /* consecutive failures to turn that off */
     enum kmr_run_state dumped; /* the fault last dumped in these attempts */
+    bool reset_done; /* QEMU has confirmed the reset that was last requested. */
 };
+
+struct kmr_pair;
+
+/* Returns why a RESET event would be ignored, as a static string, or NULL. */
+const char *kmr_guest_fault_why_no_reset(const struct kmr_pair *pair);
 
 /* ---- Internal to the pair's state machine ---- */
 
-struct kmr_pair;
 struct kmr_step;
 
 /* Clears the recovery state when QEMU has exited. */
@@ -105,6 +110,9 @@ void kmr_guest_fault_adopted(struct kmr_step *step);
 
 /* Handles a GUEST event, and schedules the recovery from a new fault. */
 void kmr_guest_fault_on_run_state(struct kmr_step *step);
+
+/* Handles a RESET event: sends RESTART once, and never repeats it. */
+void kmr_guest_fault_on_reset_request(struct kmr_step *step);
 
 /* Handles the result of RETRY_IO, REPORT_IO, RESTART or DUMP. */
 void kmr_guest_fault_on_done(struct kmr_step *step);

@@ -425,6 +425,9 @@ static void apply_event(struct kmr_step *step)
             pair->peers[i].avoid_until_ms = 0;
         }
         break;
+    case KMR_EVENT_RESET:
+        kmr_guest_fault_on_reset_request(step);
+        break;
     case KMR_EVENT_SUSPEND:
         kmr_suspension_on_request(step);
         break;

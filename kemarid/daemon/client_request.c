@@ -33,6 +33,7 @@
 #include "state/recorder.h"
 
 #define MOVE_TIMEOUT_MS 20000u
+#define RESET_TIMEOUT_MS 10000u
 #define SUSPEND_WIRE_VERSION 14
 
 static void reply(struct kmr_ipc_client *client, int code, const char *error)
@@ -48,9 +49,9 @@ static void reply(struct kmr_ipc_client *client, int code, const char *error)
 static bool needs_root(int argc, const char *const *argv)
 {
     static const char *const privileged[] = {
-        "resource", "hardware",  "takeover",    "force-boot",
-        "discard",  "recording", "evacuate",    "upgrade",
-        "suspend",  "task",      "move-standby"
+        "resource", "hardware",  "takeover",     "force-boot",
+        "discard",  "recording", "evacuate",     "upgrade",
+        "suspend",  "task",      "move-standby", "reset"
     };
     const char *command = argc > 0 ? argv[0] : "";
 
@@ -189,6 +190,20 @@ static void suspend_vm(struct kmr_daemon *daemon, struct kmr_ipc_client *client,
     }
 }
 
+/* Resets a guest that runs on this node. The reply waits for QEMU's. */
+static void reset_guest(struct kmr_ipc_client *client, struct kmr_vm *vm)
+{
+    const char *refusal = kmr_guest_fault_why_no_reset(&vm->pair);
+
+    if (refusal) {
+        reply(client, 1, refusal);
+    } else if (kmr_pending_request_add(client, vm, KMR_ACTION_RESET,
+                                       RESET_TIMEOUT_MS, "", "",
+                                       KMR_STUCK_SHUTDOWN)) {
+        kmr_vm_step(vm, &(struct kmr_event){ .type = KMR_EVENT_RESET });
+    }
+}
+
 /* Replies with `json`, and frees it. NULL means out of memory. */
 static void reply_json(struct kmr_ipc_client *client, char *json)
 {
@@ -264,6 +279,8 @@ void kmr_client_request_handle(struct kmr_ipc_client *client, int argc,
         move_vm(daemon, client, vm, KMR_MSG_HANDOVER);
     } else if (vm && strcmp(command, "takeover") == 0) {
         move_vm(daemon, client, vm, KMR_MSG_TAKEOVER);
+    } else if (vm && strcmp(command, "reset") == 0) {
+        reset_guest(client, vm);
     } else if (vm && strcmp(command, "force-boot") == 0) {
         kmr_replica_admin_force_boot(vm, client, accepted);
     } else if (vm && strcmp(command, "discard") == 0) {

@@ -97,6 +97,14 @@ static int get_result(const struct kmr_pending_request *request,
             return KMR_OCF_SUCCESS;
         }
         return why_not_moved(request->vm, ret_reason);
+    case KMR_ACTION_RESET:
+        if (pair->fault.reset_done) {
+            return KMR_OCF_SUCCESS;
+        }
+        kmr_text_set(ret_reason, KMR_REASON_MAX,
+                     "QEMU has not confirmed the reset; see kemarid's log");
+        return pair->command == KMR_COMMAND_RESTART ? KMR_OCF_PENDING
+                                                    : KMR_OCF_ERR_GENERIC;
     default:
         return KMR_OCF_SUCCESS;
     }

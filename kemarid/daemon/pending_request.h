@@ -32,7 +32,8 @@ enum kmr_action {
     KMR_ACTIONS(X)
 #undef X
         KMR_ACTION_COUNT,
-    KMR_ACTION_HANDOVER /* an operator's handover or takeover */
+    KMR_ACTION_HANDOVER, /* an operator's handover or takeover */
+    KMR_ACTION_RESET     /* an operator's reset of the guest */
 };
 
 /* A demote or stop does this if the guest cannot be handed over. */

@@ -8,6 +8,7 @@
 #include "common/config.h"
 #include "hypervisor/domfile_guard.h"
 #include "hypervisor/virt.h"
+#include "hypervisor/xmltree.h"
 #include "kemarictl/check/domain.h"
 #include "kemarictl/check/finding.h"
 #include "kemarictl/output.h"
@@ -71,12 +72,51 @@ void kmr_ctl_check_print_finding(const char *path,
     }
 }
 
-static void print_text(const char *path, const GPtrArray *findings)
+/*
+ * Returns a new array of advice on the devices that reveal a guest's own
+ * faults. It is no finding, because protection works without them.
+ */
+static json_t *collect_hints(const char *path)
+{
+    static const struct {
+        const char *xpath, *text;
+    } devices[] = {
+        /* libvirt adds itco to each q35 machine, and kemarid drops it. */
+        { "devices/watchdog[not(@model='itco' or @action='none')]",
+          "a hung guest or service is not noticed; use "
+          "<watchdog model='i6300esb'/> in <devices>, and see \"Hung guests\" "
+          "in the manual" },
+        { "devices/panic", "a panic of the guest's kernel is not noticed; add "
+                           "<panic model='isa'/> to <devices>" },
+    };
+    struct kmr_domxml_error error = { 0 };
+    json_t *hints = json_array();
+    struct kmr_domxml *dom;
+
+    if (kmr_domxml_read_file(path, &dom, &error) != 0) {
+        return hints; /* A finding has the reason. */
+    }
+    for (size_t i = 0; i < G_N_ELEMENTS(devices); i++) {
+        if (!kmr_xml_find(xmlDocGetRootElement(kmr_domxml_doc(dom)),
+                          devices[i].xpath)) {
+            json_array_append_new(hints, json_string(devices[i].text));
+        }
+    }
+    kmr_domxml_free(dom);
+    return hints;
+}
+
+static void print_text(const char *path, const GPtrArray *findings,
+                       const json_t *hints)
 {
     unsigned errors = kmr_finding_count_errors(findings);
 
     for (unsigned i = 0; i < findings->len; i++) {
         kmr_ctl_check_print_finding(path, findings->pdata[i]);
+    }
+    for (size_t i = 0; i < json_array_size(hints); i++) {
+        printf("hint: %s: %s\n", path,
+               json_string_value(json_array_get(hints, i)));
     }
     if (errors > 0) {
         printf("%s: cannot be protected: %u error%s\n", path, errors,
@@ -94,10 +134,11 @@ int kmr_ctl_check_run(const struct kmr_ctl_args *args)
     const char *path = args->operands[0];
     g_autoptr(GPtrArray) findings =
         kmr_ctl_check_collect(path, kmr_ctl_check_is_replicated(args));
+    json_auto_t *hints = collect_hints(path);
     bool ok = kmr_finding_count_errors(findings) == 0;
 
     if (args->format == KMR_CTL_TEXT) {
-        print_text(path, findings);
+        print_text(path, findings, hints);
     } else {
         g_autofree char *name = g_utf8_make_valid(path, -1);
         json_t *list = json_array();
@@ -107,8 +148,8 @@ int kmr_ctl_check_run(const struct kmr_ctl_args *args)
             json_array_append_new(list,
                                   kmr_finding_to_json(findings->pdata[i]));
         }
-        root = json_pack("{s:s,s:b,s:o}", "file", name, "ok", ok, "findings",
-                         list);
+        root = json_pack("{s:s,s:b,s:o,s:O}", "file", name, "ok", ok,
+                         "findings", list, "hints", hints);
         kmr_ctl_output_print(root, args->format);
     }
     return ok ? KMR_CTL_SUCCESS : KMR_CTL_FAILED;

@@ -60,6 +60,7 @@ kemarictl_SOURCES = \
 	%D%/release.c %D%/release.h \
 	%D%/replica_images.c %D%/replica_images.h \
 	%D%/replica_store.c %D%/replica_store.h \
+	%D%/reset.c %D%/reset.h \
 	%D%/restore.c %D%/restore.h \
 	%D%/restore_image.c %D%/restore_image.h \
 	%D%/settings.c %D%/settings.h \

@@ -33,6 +33,7 @@
 #include "kemarictl/rebalance.h"
 #include "kemarictl/release.h"
 #include "kemarictl/replica_store.h"
+#include "kemarictl/reset.h"
 #include "kemarictl/restore.h"
 #include "kemarictl/status.h"
 #include "kemarictl/upgrade.h"
@@ -437,6 +438,15 @@ static const struct kmr_ctl_command commands[] = {
     },
     {
         .heading = "Recovery",
+        .name = "reset",
+        .operands = "VM",
+        .min_operands = 1,
+        .max_operands = 1,
+        .summary = "Reset a hung guest, which loses its unsaved data",
+        .locks_vm = true,
+        .run = kmr_ctl_reset_run,
+    },
+    {
         .name = "force-boot",
         .operands = "VM",
         .min_operands = 1,

@@ -12,6 +12,7 @@
 
 #include "kemarictl/json.h"
 #include "kemarictl/provision_node.h"
+#include "kemarictl/reset.h"
 #include "kemarictl/upgrade_node.h"
 
 /* A task gets this node's name, and returns a new object or array. */
@@ -21,6 +22,7 @@ static const struct {
 } tasks[] = {
     { "provision", kmr_ctl_provision_node },
     { "probe-emulator", kmr_ctl_upgrade_node_probe },
+    { "reset", kmr_ctl_reset_node },
     { "select-emulator", kmr_ctl_upgrade_node_select },
 };
 

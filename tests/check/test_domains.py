@@ -49,6 +49,22 @@ def test_finding_carries_its_edits(workdir):
         {"op": "remove-child", "tag": "address"}]]
 
 
+@pytest.mark.parametrize("devices, missing", [
+    ("", ["watchdog", "panic"]),
+    ("<panic/><watchdog model='itco'/>", ["watchdog"]),
+    ("<panic/><watchdog model='i6300esb' action='none'/>", ["watchdog"]),
+    ("<panic model='isa'/><watchdog model='i6300esb'/>", []),
+], ids=["neither", "itco", "no_action", "both"])
+def test_hints_name_missing_fault_detectors(devices, missing, workdir):
+    domain = Domain("12-sata-as-dumped", workdir)
+    domain.path.write_text(
+        domain.path.read_text().replace("</devices>", devices + "</devices>"))
+    hints = domain.check()["hints"]
+    assert [re.search(r"<(\w+)", hint)[1] for hint in hints] == missing
+    assert hints == re.findall(r"(?m)^hint: \S+ (.*)",
+                               kemarictl("check", domain.path, status=1))
+
+
 def test_tpm_state_survives_stop():
     assert 'persistent_state="yes"' in run(program("tests/check/derive"),
                                            SAMPLES / "20-tpm-and-sata.xml")

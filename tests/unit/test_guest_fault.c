@@ -304,6 +304,47 @@ static void test_panic_held(void **state)
     scenario_expect("node1 the guest runs again\n");
 }
 
+static void test_reset_resumes_held_guest(void **state)
+{
+    struct kmr_guest_policy policy = kmr_guest_policy_default();
+
+    (void)state;
+    policy.watchdog = KMR_RECOVERY_HOLD;
+    protect(policy);
+    scenario_guest(0, KMR_RUN_WATCHDOG, "");
+    scenario_event(0, KMR_EVENT_RESET);
+    scenario_run(10000);
+    scenario_expect("node1 the guest's watchdog expired\n"
+                    "node1 an operator resets the guest\n"
+                    "node1 the guest runs again\n");
+    assert_true(scenario_pair(0)->fault.reset_done);
+    /* That success does not count for the next reset. */
+    sim.node[0].script.hung = true;
+    scenario_event(0, KMR_EVENT_RESET);
+    assert_false(scenario_pair(0)->fault.reset_done);
+    complete_command(KMR_COMMAND_RESTART, false);
+    assert_false(scenario_pair(0)->fault.reset_done);
+    assert_int_equal(scenario_pair(0)->command, KMR_COMMAND_NONE);
+}
+
+/* A standby, a paused guest and one that is being handed over stay stopped. */
+static void test_reset_is_refused(void **state)
+{
+    (void)state;
+    protect(kmr_guest_policy_default());
+    scenario_event(1, KMR_EVENT_RESET);
+    scenario_guest(0, KMR_RUN_PAUSED, "");
+    scenario_event(0, KMR_EVENT_RESET);
+    scenario_guest(0, KMR_RUN_RUNNING, "");
+    scenario_event(0, KMR_EVENT_HANDOVER);
+    for (unsigned ms = 0; ms < 100; ms++) {
+        scenario_event(0, KMR_EVENT_RESET);
+        scenario_run(1);
+    }
+    await_protected(1);
+    assert_int_equal(count("resets the guest"), 0);
+}
+
 static void test_dump_first(void **state)
 {
     struct kmr_guest_policy policy = kmr_guest_policy_default();
@@ -389,6 +430,8 @@ int main(void)
         cmocka_unit_test(test_stop_policy),
         cmocka_unit_test(test_panic),
         cmocka_unit_test(test_panic_held),
+        cmocka_unit_test(test_reset_resumes_held_guest),
+        cmocka_unit_test(test_reset_is_refused),
         cmocka_unit_test(test_dump_first),
         cmocka_unit_test(test_internal_error),
         cmocka_unit_test(test_fault_is_cleared_with_qemu),

@@ -49,6 +49,27 @@ def test_guest_is_reset(vm):
         admin.run("virsh reset vm0", vm.primary)
 
 
+@pytest.mark.parametrize("role", ["primary", "third"])
+def test_kemarictl_reset(vm, role):
+    with reboots_in_place(vm):
+        output = admin.run("kemarictl reset vm0", getattr(vm, role))
+        assert f"is booting on {vm.primary}" in output
+
+
+def test_refused_reset_leaves_the_guest_alone(vm):
+    def refusal(name, *wrapper):
+        done = cluster.in_node(vm.third, *wrapper, "kemarictl", "reset", name)
+        assert done.returncode == 1
+        return done.stderr
+
+    assert "no such VM: vm9" in refusal("vm9")
+    assert "root" in refusal("vm0", "setpriv", "--reuid=nobody",
+                             "--regid=nogroup", "--groups=haclient")
+    admin.run("virsh suspend vm0", vm.primary)
+    assert "virsh resume" in refusal("vm0")
+    admin.run("virsh resume vm0", vm.primary)
+
+
 def test_guest_panics(vm):
     """The standby has the same dead kernel, so a takeover would not help."""
     with reboots_in_place(vm):

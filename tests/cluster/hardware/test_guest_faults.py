@@ -313,8 +313,7 @@ def test_panic_policy_hold(vm):
     assert pair.wait_protected()["primary"]["node"] == vm.standby
     assert "panicked" in reason()
 
-    virsh(vm.standby, "reset")
-    virsh(vm.standby, "resume")
+    pair.on(vm.third, "kemarictl", "reset", "vm0")
     wait_reason_cleared("panicked")
     wait_boot(boots_before)
 

@@ -205,14 +205,18 @@ class PostgresVM(ProtectedVM):
     """Replaces the lab's guest. Its name, address and disk stay the same."""
 
     client_class = Clients
+    elements = {}  # A subclass can replace the text of these XML elements,
+    devices = ""  # and add this XML to <devices>.
 
     def create(self, command):
         domain = pair.on("node1", "cat", "/etc/kemari/vm0.xml")
         for tag, value in {"memory unit='MiB'": 512, "cmdline": CMDLINE,
                            "kernel": guest() / "vmlinuz",
-                           "initrd": guest() / "initrd"}.items():
+                           "initrd": guest() / "initrd",
+                           **self.elements}.items():
             domain, count = re.subn(f"<{tag}>.*?<", f"<{tag}>{value}<", domain)
             assert count == 1, f"vm0.xml has no <{tag}>"
+        domain = domain.replace("</devices>", self.devices + "</devices>")
         for node in base.nodes():
             pair.on(node, "sh", "-c", 'printf %s "$0" >/etc/kemari/vm0.xml',
                     domain)
