@@ -16,6 +16,7 @@ import uuid
 
 from bench.common import run, use_tls
 from kmrtest import build
+from kmrtest.engine import colo
 from kmrtest.engine.machine import Machine
 from kmrtest.engine.network import CLIENT_IP, GUEST_IP
 from kmrtest.engine.qtest import FIRMWARE
@@ -315,67 +316,11 @@ class Colo(Unprotected):
     stops_clock = True
     trace = ("colo_vm_state_change",)
 
-    def _sockets(self, *ends):
-        return [word for name, path, server in ends for word in (
-            "-chardev", f"socket,id={name},path={self.directory}/{path}" +
-            (",server=on,wait=off" if server else ""))]
-
-    @staticmethod
-    def _objects(*texts):
-        return [word for text in texts
-                for word in ("-object", text + ",vnet_hdr_support=on")]
-
-    def _load_primary(self):
-        self.load(
-            ["-drive", "if=none,id=disk,driver=quorum,read-pattern=fifo,"
-             "vote-threshold=1,cache=none,children.0.driver=raw,"
-             f"children.0.file.filename={self.copy_disk()}"],
-            *self._sockets(("mirror", "in", True), ("second", "out", True),
-                           ("first", "a", True), ("first2", "a", False),
-                           ("equal", "b", True), ("equal2", "b", False)),
-            "-object", "iothread,id=io", *self._objects(
-                "filter-mirror,id=m,netdev=net,queue=tx,outdev=mirror",
-                "filter-redirector,id=r0,netdev=net,queue=rx,indev=equal",
-                "filter-redirector,id=r1,netdev=net,queue=rx,outdev=first",
-                "colo-compare,id=c,primary_in=first2,secondary_in=second,"
-                "outdev=equal2,iothread=io"))
-
-    def _start_secondary(self):
-        disk = self.copy_disk()
-        for name in "active", "hidden":
-            run("qemu-img", "create", "-q", "-f", "qcow2",
-                f"{self.directory}/{name}", str(os.path.getsize(disk)))
-        return self.start(
-            ["-drive", f"if=none,id=parent,driver=raw,cache=none,file={disk}",
-             "-drive", "if=none,id=child,driver=replication,mode=secondary,"
-             "top-id=disk,file.driver=qcow2,file.backing.driver=qcow2,"
-             f"file.file.filename={self.directory}/active,"
-             f"file.backing.file.filename={self.directory}/hidden,"
-             "file.backing.backing=parent",
-             "-drive", "if=none,id=disk,driver=quorum,read-pattern=fifo,"
-             "vote-threshold=1,children.0=child"],
-            *self._sockets(("in", "in", False), ("out", "out", False)),
-            *self._objects(
-                "filter-redirector,id=r0,netdev=net,queue=tx,indev=in",
-                "filter-redirector,id=r1,netdev=net,queue=rx,outdev=out",
-                "filter-rewriter,id=w,netdev=net,queue=all"),
-            "-incoming", "defer")
-
     def begin(self):
-        self._load_primary()
-        secondary = self._start_secondary()
-        nbd = self.directory + "/nbd"
-        secondary.command("nbd-server-start",
-                          addr={"type": "unix", "data": {"path": nbd}})
-        secondary.command("nbd-server-add", device="parent", writable=True)
-        self.primary.command(
-            "human-monitor-command", command_line="drive_add -n buddy "
-            "driver=replication,mode=primary,node-name=copy,file.driver=nbd,"
-            f"file.path={nbd},file.export=parent")
-        self.primary.command("x-blockdev-change", parent="disk", node="copy")
-        for machine in self.machines:
-            machine.command("migrate-set-capabilities", capabilities=[
-                {"capability": "x-colo", "state": True}])
+        setup = colo.Setup(self.directory, drive="disk", netdev="net")
+        self.load(setup.primary_arguments(self.copy_disk()))
+        secondary = self.start(setup.secondary_arguments(self.copy_disk()))
+        setup.connect(self.primary, secondary)
         self.primary.command("cont")
         self.migrate_to(secondary)
         wait_migration(self.primary, "colo")

@@ -8,11 +8,12 @@ This is a lower bound: a busy machine cannot make these tests fail.
 import itertools
 import os
 import socket
-import struct
 import time
 
 import pytest
 
+from kmrtest.engine.client import (WORKLOAD_HELLO, WORKLOAD_WRITE,
+                                   workload_request)
 from kmrtest.engine.network import GUEST_IP, WORKLOAD_PORT, Ping
 from kmrtest.engine.vmconfig import VmConfig
 from kmrtest.wait import wait_for
@@ -22,18 +23,7 @@ pytestmark = [pytest.mark.quick, pytest.mark.parallel]
 ACK_DELAY_MS = 300
 SAMPLES = 3
 TIMEOUT_S = 60
-WORKLOAD_HELLO, WORKLOAD_WRITE = 1, 2
 BLOCK_SIZE = 4096
-
-
-def workload_request(operation, sequence):
-    """Returns a struct workload_request (guest/workload_protocol.h)."""
-    client, connection, check = 1, 0, 1
-    for value in client, connection, sequence:
-        check = (check ^ value) * 0x9e3779b97f4a7c15 % 2**64
-        check ^= check >> 29
-    return struct.pack("<4sH2xQI4xQI4x", b"WTK1", operation, client, connection,
-                       sequence, check >> 32 | 2)
 
 
 @pytest.fixture

@@ -333,14 +333,18 @@ static int listen_on(const struct workload_config *config)
     struct sockaddr_in name = { .sin_family = AF_INET,
                                 .sin_port = htons((uint16_t)config->port),
                                 .sin_addr = config->ip };
-    int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    struct sockaddr_in6 any = { .sin6_family = AF_INET6,
+                                .sin6_port = name.sin_port };
+    int fd = socket(config->ipv6 ? AF_INET6 : AF_INET,
+                    SOCK_STREAM | SOCK_CLOEXEC, 0);
     int one = 1;
 
     if (fd < 0) {
         return -errno;
     }
     setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one));
-    if (bind(fd, (struct sockaddr *)&name, sizeof(name)) < 0 ||
+    if ((config->ipv6 ? bind(fd, (struct sockaddr *)&any, sizeof(any))
+                      : bind(fd, (struct sockaddr *)&name, sizeof(name))) < 0 ||
         listen(fd, WORKLOAD_MAX_CONNECTIONS) < 0) {
         int error = errno;
         close(fd);
@@ -383,6 +387,7 @@ static void parse_parameter(struct workload_config *config, const char *arg)
         thin_timeouts = 0;
         heartbeat_ms = IDLE_TIMEOUT_S * 1000;
     } else if (sscanf(arg, "workload.port=%u", &config->port) == 1 ||
+               sscanf(arg, "workload.ipv6=%u", &config->ipv6) == 1 ||
                sscanf(arg, "workload.load=mem:%u", &config->load_mib) == 1 ||
                sscanf(arg, "workload.load=full:%u", &config->full_mib) == 1 ||
                sscanf(arg, "workload.load=port:%u", &config->port_load) == 1 ||

@@ -23,6 +23,7 @@ struct workload_config {
     unsigned prefix;    /* prefix length of both addresses */
     bool has_ip;
     bool has_ip2;
+    unsigned ipv6; /* Listen on all addresses of both IP versions. */
     unsigned port;
     char disk[WORKLOAD_NAME_MAX];
     unsigned load_mib; /* size of the paced memory load, or 0 */

@@ -28,7 +28,7 @@ def run(*arguments):
 
 @pytest.mark.quick
 @pytest.mark.parametrize("name",
-                         [*SHORTEST_RUNS, "blackout", "overhead",
+                         [*SHORTEST_RUNS, "blackout", "colo", "overhead",
                           "reprotection", "site"])
 def test_help(name):
     assert run(name, "--help").startswith(f"usage: tests/bench/run {name}")

@@ -2,6 +2,7 @@
 """Runs the client of the test workload. See tests/guest/README.md."""
 
 import json
+import struct
 import subprocess
 
 from kmrtest import build
@@ -9,9 +10,20 @@ from kmrtest.engine.network import GUEST_IP, WORKLOAD_PORT
 from kmrtest.wait import wait_for
 
 TIMEOUT_S = 60
+WORKLOAD_HELLO, WORKLOAD_WRITE, WORKLOAD_VERIFY = 1, 2, 3
 # All other fields of the client's report count errors.
 MEASUREMENTS = ("requests", "acknowledged", "latency_us", "longest_gap_ms",
                 "gaps", "good")
+
+
+def workload_request(operation, sequence):
+    """Returns a struct workload_request (guest/workload_protocol.h)."""
+    client, connection, check = 1, 0, 1
+    for value in client, connection, sequence:
+        check = (check ^ value) * 0x9e3779b97f4a7c15 % 2**64
+        check ^= check >> 29
+    return struct.pack("<4sH2xQIIQI4x", b"WTK1", operation, client, connection,
+                       operation == WORKLOAD_VERIFY, sequence, check >> 32 | 2)
 
 
 class Client:
@@ -40,19 +52,19 @@ class Client:
         self.process.wait()
 
     def summary(self):
-        return "\n  ".join([f"{self._log.stem}: {self._replies()} replies",
+        return "\n  ".join([f"{self._log.stem}: {self.replies()} replies",
                             *self._stderr.read_text().splitlines()[:8]])
 
-    def _replies(self):
+    def replies(self):
         return self._log.read_bytes().count(b"\n")
 
     def wait_replies(self, count):
         """Waits for `count` more replies."""
         def have_arrived():
             assert self.process.poll() is None, "the client has exited"
-            return self._replies() >= wanted
+            return self.replies() >= wanted
 
-        wanted = self._replies() + count
+        wanted = self.replies() + count
         wait_for(f"{count} replies from the guest", have_arrived, TIMEOUT_S,
                  0.05)
 

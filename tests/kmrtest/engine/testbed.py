@@ -118,6 +118,10 @@ class Testbed(contextlib.ExitStack):
         """Checks the idle qcow2 images. Returns the leaked clusters' count."""
         return sum(map(image.check, self.qcow2_sockets))
 
+    def replica(self, side, disk=0):
+        """Returns the path of a replicated disk's image."""
+        return self._disks[disk][side]
+
     def replicas_are_equal(self):
         return all("Images are identical" in image.run(
             "qemu-img", "compare", "-U", "-f", "raw", "-F", "raw",
