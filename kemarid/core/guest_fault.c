@@ -15,6 +15,7 @@
 #include <string.h>
 
 #include "core/owner.h"
+#include "core/postcopy.h"
 #include "core/step.h"
 #include "core/text.h"
 
@@ -199,7 +200,9 @@ const char *kmr_guest_fault_why_no_reset(const struct kmr_pair *pair)
     if (pair->command == KMR_COMMAND_DUMP) {
         return "the guest's memory is being dumped; try again later";
     }
-    if (!may_recover(pair) || pair->command != KMR_COMMAND_NONE) {
+    /* A QEMU that waits for a page would reset the guest much later. */
+    if (!may_recover(pair) || pair->command != KMR_COMMAND_NONE ||
+        kmr_postcopy_lacks_pages(pair)) {
         return "the VM is changing its state; see kemarictl status, and try "
                "again";
     }

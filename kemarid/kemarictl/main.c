@@ -443,7 +443,6 @@ static const struct kmr_ctl_command commands[] = {
         .min_operands = 1,
         .max_operands = 1,
         .summary = "Reset a hung guest, which loses its unsaved data",
-        .locks_vm = true,
         .run = kmr_ctl_reset_run,
     },
     {

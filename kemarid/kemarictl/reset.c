@@ -2,6 +2,7 @@
 /*
  * Asks the primary's kemarid to reset a guest. Unlike `virsh reset`, that also
  * resumes a guest that a fault has stopped, and only while it is the owner.
+ * The command does not take the VM's lock, which a backup may hold for hours.
  */
 #include "kemarictl/reset.h"
 

@@ -74,6 +74,15 @@ static void test_cut_link_has_no_timeout(void **state)
     assert_completes();
 }
 
+static void test_reset_needs_all_pages(void **state)
+{
+    (void)state;
+    assert_non_null(kmr_guest_fault_why_no_reset(scenario_pair(SOURCE)));
+    assert_non_null(kmr_guest_fault_why_no_reset(scenario_pair(TARGET)));
+    assert_completes();
+    assert_null(kmr_guest_fault_why_no_reset(scenario_pair(TARGET)));
+}
+
 static void test_both_daemons_restart(void **state)
 {
     (void)state;
@@ -169,6 +178,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(test_cut_link_has_no_timeout, switch_over),
+        cmocka_unit_test_setup(test_reset_needs_all_pages, switch_over),
         cmocka_unit_test_setup(test_both_daemons_restart, switch_over),
         cmocka_unit_test_setup(test_stop_of_source_waits, switch_over),
         cmocka_unit_test_setup(test_stop_of_source_keeps_its_timeout,
