@@ -349,7 +349,9 @@ int main(int argc, char **argv)
     /* 1. Read the configuration. */
     daemon->config_path = path;
     daemon->config_given = given;
-    if (kmr_settings_load(daemon, error, sizeof(error))) {
+    if (kmr_settings_load(daemon, error, sizeof(error)) ||
+        (test &&
+         kmr_settings_check_kernel(&daemon->config, error, sizeof(error)))) {
         fprintf(stderr, "kemarid: %s\n", error);
         return 1;
     }
@@ -377,6 +379,11 @@ int main(int argc, char **argv)
         fprintf(stderr, "kemarid: cannot open log file %s\n",
                 daemon->config.log_file);
         return 1;
+    }
+    /* A node that has booted an older kernel must still protect its VMs. */
+    if (kmr_settings_check_kernel(&daemon->config, error, sizeof(error))) {
+        qb_log(LOG_ERR, "replicating over TCP: %s", error);
+        daemon->config.transport = KMR_TRANSPORT_TCP;
     }
     signal(SIGPIPE, SIG_IGN);
     raise_priority();

@@ -110,10 +110,6 @@ static int complete(const struct kmr_daemon *daemon, struct kmr_config *config,
                  daemon->config_path);
         return -EINVAL;
     }
-    if (config->transport == KMR_TRANSPORT_SMC_R &&
-        kmr_smc_check_kernel(ret_error, size) < 0) {
-        return -EPROTONOSUPPORT;
-    }
     /* `loaded` is set later in the startup, so here it indicates a reload. */
     return default_replication_address(config, daemon->loaded, ret_error, size);
 }
@@ -130,6 +126,14 @@ int kmr_settings_load(struct kmr_daemon *daemon, char *ret_error, size_t size)
         return err;
     }
     return complete(daemon, &daemon->config, ret_error, size);
+}
+
+int kmr_settings_check_kernel(const struct kmr_config *config, char *ret_error,
+                              size_t size)
+{
+    return config->transport == KMR_TRANSPORT_SMC_R
+               ? kmr_smc_check_kernel(ret_error, size)
+               : 0;
 }
 
 static int parse(const struct kmr_daemon *daemon,
@@ -165,7 +169,7 @@ static void on_read(const struct kmr_child_result *result, void *user)
     int err = parse(daemon, result, &config, error, sizeof(error));
 
     daemon->config_reader = NULL;
-    if (err) {
+    if (err || kmr_settings_check_kernel(&config, error, sizeof(error))) {
         qb_log(LOG_ERR, "reload failed, keeping the old configuration: %s",
                error);
         return;

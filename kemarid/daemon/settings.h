@@ -15,6 +15,10 @@
  */
 int kmr_settings_load(struct kmr_daemon *daemon, char *ret_error, size_t size);
 
+/* Tests whether the kernel supports `config`. Returns like the above. */
+int kmr_settings_check_kernel(const struct kmr_config *config, char *ret_error,
+                              size_t size);
+
 /*
  * Reopens the log file, and reloads the configuration in the background. If
  * that fails, the error is logged and the old configuration stays in effect.

@@ -105,12 +105,19 @@ def test_reload_names_bad_line(kemarid):
     kemarid.wait_output(f"old configuration: {CONFIG}:3:")
 
 
-def test_smc_is_refused_on_an_old_kernel(start_kemarid):
-    command = ("setarch", "--uname-2.6", program("kemarid/kemarid"), "-t", "-c",
-               CONFIG)
-    run(*command)
+def test_smc_is_refused_on_an_old_kernel(start_kemarid, spawn):
+    command = "setarch", "--uname-2.6", program("kemarid/kemarid"), "-c", CONFIG
+    refusal = "smc-r can hang Linux 2.6"
+    run(*command, "-t")
     CONFIG.write_text(CONFIG.read_text() + "[replication]\ntransport = smc-r\n")
-    assert "smc-r can hang Linux 2.6" in run(*command, status=1)
+    assert refusal in run(*command, "-t", status=1)
+
+    daemon = spawn(*command, "-f")
+    daemon.wait_output(f"replicating over TCP: .*{refusal}")
+    wait_for("kemarid to answer",
+             lambda: "\nkemari_up 1" in kemarictl("metrics"), TIMEOUT)
+    daemon.send_signal(signal.SIGHUP)
+    daemon.wait_output(f"old configuration: .*{refusal}")
 
 
 def test_reload_gives_up_on_hung_file(kemarid):
