@@ -13,7 +13,7 @@ tests_guest_workload_SOURCES = tests/guest/workload.c \
 	tests/guest/workload_boot.c tests/guest/workload_cd.c \
 	tests/guest/workload_clock.c \
 	tests/guest/workload_device.c tests/guest/workload_disk.c \
-	tests/guest/workload.h \
+	tests/guest/workload.h tests/guest/workload_meter.c \
 	tests/guest/workload_load.c tests/guest/workload_port.c \
 	tests/guest/workload_power.c
 tests_guest_workload_CFLAGS = $(AM_CFLAGS) -pthread

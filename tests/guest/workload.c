@@ -390,6 +390,7 @@ static void parse_parameter(struct workload_config *config, const char *arg)
                sscanf(arg, "workload.ipv6=%u", &config->ipv6) == 1 ||
                sscanf(arg, "workload.load=mem:%u", &config->load_mib) == 1 ||
                sscanf(arg, "workload.load=full:%u", &config->full_mib) == 1 ||
+               sscanf(arg, "workload.meter=%u", &config->meter_mib) == 1 ||
                sscanf(arg, "workload.load=port:%u", &config->port_load) == 1 ||
                sscanf(arg, "workload.predirty=%u", &config->predirty_mib) ==
                    1 ||
@@ -517,6 +518,9 @@ int main(int argc, char **argv)
         ret = ret ? ret
                   : workload_disk_start_writers(config.writers,
                                                 config.random_data);
+        ret = ret || !config.meter_mib
+                  ? ret
+                  : workload_meter_start(config.meter_mib, config.port);
         ret = ret || !config.port_load ? ret : workload_port_start();
         ret = ret || !config.clocks ? ret : workload_clock_start();
         ret = ret || !config.rng ? ret : workload_rng_start();

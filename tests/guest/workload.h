@@ -28,7 +28,8 @@ struct workload_config {
     char disk[WORKLOAD_NAME_MAX];
     unsigned load_mib; /* size of the paced memory load, or 0 */
     unsigned predirty_mib;
-    unsigned full_mib; /* size of the unpaced memory load, or 0 */
+    unsigned full_mib;  /* size of the unpaced memory load, or 0 */
+    unsigned meter_mib; /* size of the metered memory load, or 0 */
     unsigned writers;
     unsigned random_data; /* Writers use random data instead of zeros. */
     unsigned clocks;
@@ -117,6 +118,15 @@ int workload_power_start(void);
  * is set. Call this at most once for each value of `full`.
  */
 int workload_load_start(unsigned mib, bool full);
+
+/*
+ * Verifies that page `index` of the initially zero `memory` was rewritten
+ * `round` times, and rewrites it again. Counts and logs a mismatch.
+ */
+void workload_load_rewrite(uint64_t *memory, uint64_t index, uint64_t round);
+
+/* Starts the metered load on `mib` MiB, which is controlled at a UDP `port`. */
+int workload_meter_start(unsigned mib, unsigned port);
 
 /* Fills `mib` MiB of memory with a nonzero pattern, and frees them. */
 int workload_load_predirty(unsigned mib);

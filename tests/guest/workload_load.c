@@ -18,6 +18,25 @@ struct load {
     bool full;
 };
 
+void workload_load_rewrite(uint64_t *memory, uint64_t index, uint64_t round)
+{
+    uint64_t *page = &memory[index * (PAGE / sizeof(uint64_t))];
+    uint64_t filler = (index * 65537 + round) * 0x9e3779b97f4a7c15u;
+
+    /* Checking the first and the last word detects a torn page. */
+    if (page[0] != round || page[511] != ~round + 1) {
+        workload_count(&workload_counters.memory_errors);
+        workload_log("MEMORY page %lu has %lu/%lu, not %lu", index, page[0],
+                     -page[511], round);
+    }
+    page[0] = round + 1;
+    /* Rewrite the whole page, or its delta would not load the link. */
+    for (unsigned k = 1; k < 511; k++) {
+        page[k] = filler;
+    }
+    page[511] = ~(round + 1) + 1;
+}
+
 static void *load_main(void *arg)
 {
     struct load *load = arg;
@@ -25,21 +44,8 @@ static void *load_main(void *arg)
 
     for (;;) {
         for (unsigned i = 0; i < PAGES_PER_STEP; i++, n++) {
-            uint64_t *page =
-                &load->memory[(n % load->pages) * (PAGE / sizeof(uint64_t))];
-            uint64_t round = n / load->pages;
-            /* Checking the first and the last word detects a torn page. */
-            if (page[0] != round || page[511] != ~round + 1) {
-                workload_count(&workload_counters.memory_errors);
-                workload_log("MEMORY page %lu has %lu/%lu, not %lu",
-                             n % load->pages, page[0], -page[511], round);
-            }
-            page[0] = round + 1;
-            /* Rewrite the whole page, or its delta would not load the link. */
-            for (unsigned k = 1; k < 511; k++) {
-                page[k] = n * 0x9e3779b97f4a7c15u;
-            }
-            page[511] = ~(round + 1) + 1;
+            workload_load_rewrite(load->memory, n % load->pages,
+                                  n / load->pages);
         }
         if (!load->full) {
             nanosleep(&(struct timespec){ .tv_nsec = STEP_NS }, NULL);
