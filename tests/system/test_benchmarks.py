@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""The benchmarks still start. Their figures are not judged."""
+"""The benchmarks still start. Their times are not judged."""
 
+import csv
 import subprocess
 
 import pytest
@@ -29,7 +30,7 @@ def run(*arguments):
 @pytest.mark.quick
 @pytest.mark.parametrize("name",
                          [*SHORTEST_RUNS, "blackout", "colo", "overhead",
-                          "reprotection", "site"])
+                          "reprotection", "site", "migration", "asyncpf"])
 def test_help(name):
     assert run(name, "--help").startswith(f"usage: tests/bench/run {name}")
 
@@ -38,3 +39,17 @@ def test_help(name):
 def test_shortest_run(name):
     options = SHORTEST_RUNS[name].format(emulator=build.emulator())
     assert run(name, *options.split())
+
+
+def test_postcopy_sends_each_page_once(tmp_path):
+    """The guest dirties its memory at twice the link's speed."""
+    run("migration", "--output", tmp_path, "--rounds", "1", "--rates", "2",
+        "--methods", "postcopy", "tuned", "hybrid")
+    with open(tmp_path / "migration.csv") as file:
+        sent = {row["method"]: float(row["sent"])
+                for row in csv.DictReader(file)}
+    # The lower bound shows that the guest's memory is in use.
+    assert 0.8 < sent["postcopy"] <= 1.1
+    assert 0.8 < sent["tuned"] <= 1.1
+    assert sent["postcopy"] < sent["hybrid"] <= 2.1
+    assert "hybrid" in (tmp_path / "migration.svg").read_text()
